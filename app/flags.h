@@ -31,6 +31,12 @@
 #define FLAGS_FIELD(type, member) \
     .field_offset = offsetof(type, member), .field_bytes = sizeof(((type *)0)->member)
 
+/* The row of --json, for the member `json` of the struct @type. */
+/* clang-format off */
+#define FLAGS_JSON_ROW(type, help) \
+    {"json", NULL, NULL, help, flags_parse_switch, FLAGS_FIELD(type, json)}
+/* clang-format on */
+
 struct flags_command {
     const char *name;    /* "serve" */
     const char *usage;   /* "--node N --peers LIST --data DIR [OPTION...]" */

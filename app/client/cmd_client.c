@@ -34,9 +34,8 @@ struct client_call {
 };
 
 static const struct flags_row rows[] = {
-    {"connect", "LIST", NODES_DEFAULT,
-     "Client addresses of the nodes to try in order, separated by commas.", nodes_parse,
-     FLAGS_FIELD(struct client_options, nodes)},
+    NODES_CONNECT_ROW(struct client_options,
+                      "Client addresses of the nodes to try in order, separated by commas."),
     {"timeout-ms", "MS", "10000", "How long to keep trying.", flags_parse_number,
      FLAGS_FIELD(struct client_options, timeout_ns), 1, 3600000, 1000000},
     NODES_API_ROWS(struct client_options),
@@ -45,9 +44,8 @@ static const struct flags_row rows[] = {
 
 #define READ_LEVELS "linearizable, lease, follower or stale:MS"
 static const struct flags_row get_rows[] = {
-    {"connect", "LIST", NODES_DEFAULT,
-     "Client addresses of the nodes to try in order, separated by commas.", nodes_parse,
-     FLAGS_FIELD(struct client_options, nodes)},
+    NODES_CONNECT_ROW(struct client_options,
+                      "Client addresses of the nodes to try in order, separated by commas."),
     {"timeout-ms", "MS", "10000", "How long to keep trying.", flags_parse_number,
      FLAGS_FIELD(struct client_options, timeout_ns), 1, 3600000, 1000000},
     {"read-level", "LEVEL", NULL,

@@ -59,6 +59,12 @@ flags_parse_fn nodes_parse_relay;
 /* The row every client command has. */
 #define NODES_DEFAULT "127.0.0.1:7001,127.0.0.1:7002,127.0.0.1:7003"
 
+/* The row of --connect, for the member `nodes` of the struct @type. */
+/* clang-format off */
+#define NODES_CONNECT_ROW(type, help) \
+    {"connect", "LIST", NODES_DEFAULT, help, nodes_parse, FLAGS_FIELD(type, nodes)}
+/* clang-format on */
+
 /* The rows for TLS and passwords, of a command whose options @type has a member `nodes`. The
  * variables of --tls-cert and --tls-key differ from those of `skein serve`. */
 /* clang-format off */

@@ -48,13 +48,12 @@ static const struct flags_row rows[] = {
      "has reached it. restart, restore and recover: continue even if the configuration files are "
      "outdated or fail their check.",
      flags_parse_switch, FLAGS_FIELD(struct cluster_options, force)},
-    {"json", NULL, NULL, "Print JSON.", flags_parse_switch,
-     FLAGS_FIELD(struct cluster_options, json)},
-    {"connect", "LIST", NODES_DEFAULT,
-     "Any one node, or several separated by commas: client addresses, or http://, https:// or "
-     "quic:// "
-     "addresses of the management API.",
-     nodes_parse, FLAGS_FIELD(struct cluster_options, nodes)},
+    FLAGS_JSON_ROW(struct cluster_options, "Print JSON."),
+    NODES_CONNECT_ROW(
+        struct cluster_options,
+        "Any one node, or several separated by commas: client addresses, or http://, https:// or "
+        "quic:// "
+        "addresses of the management API."),
     {"data", "DIR", NULL, "recover, put-back and init: the data directory of a stopped node.",
      flags_parse_text, FLAGS_FIELD(struct cluster_options, data_dir)},
     {"node", "N", "1", "init: the first node's number.", flags_parse_number,

@@ -37,15 +37,13 @@ struct status {
 };
 
 static const struct flags_row rows[] = {
-    {"connect", "LIST", NODES_DEFAULT,
-     "The nodes, separated by commas: client addresses, or http://, https:// or quic:// addresses "
-     "of the management API.",
-     nodes_parse, FLAGS_FIELD(struct status_options, nodes)},
+    NODES_CONNECT_ROW(struct status_options, "The nodes, separated by commas: client addresses, or "
+                                             "http://, https:// or quic:// addresses "
+                                             "of the management API."),
     {"timeout-ms", "MS", "2000",
      "How long to wait for each node. The default grows with the distances in the cluster.",
      flags_parse_number, FLAGS_FIELD(struct status_options, timeout_ns), 1, 3600000, 1000000},
-    {"json", NULL, NULL, "Print every field of INFO skein as JSON.", flags_parse_switch,
-     FLAGS_FIELD(struct status_options, json)},
+    FLAGS_JSON_ROW(struct status_options, "Print every field of INFO skein as JSON."),
     NODES_API_ROWS(struct status_options),
     NODES_ACCESS_ROWS(struct status_options),
 };

@@ -40,9 +40,9 @@ replace_by_copy(struct follow *follow, struct follow_source *source, const struc
     struct kv_reply keys;
     char first[256];
     follow_quote(argv[0], follow->lacking);
-    follow_quote(argc > 1 ? argv[1] : follow_word(""), first);
-    question[0] = follow_word("COMMAND");
-    question[1] = follow_word("GETKEYS");
+    follow_quote(argc > 1 ? argv[1] : kv_arg_of(""), first);
+    question[0] = kv_arg_of("COMMAND");
+    question[1] = kv_arg_of("GETKEYS");
     memcpy(question + 2, argv, argc * sizeof *argv);
     kv_client_send(source->client, question, argc + 2);
     mem_free(question);
@@ -56,7 +56,7 @@ replace_by_copy(struct follow *follow, struct follow_source *source, const struc
         follow_say(follow, "the source ran %s, which Skein lacks: its keys are copied instead",
                    follow->lacking);
     kv_reply_deinit(&keys);
-    return rc < 0 ? rc : follow_learn_command(follow, source, follow_word(follow->lacking));
+    return rc < 0 ? rc : follow_learn_command(follow, source, kv_arg_of(follow->lacking));
 }
 
 /* A master of a Redis Cluster flushes only its own slots. The deletions take several transactions,
@@ -75,7 +75,7 @@ flush_slots(struct follow *follow, struct follow_source *source, bool is_all)
                 if (source != follow_owner(follow, name))
                     continue;
                 follow_target_select(&follow->target, db);
-                follow_target_add(&follow->target, (struct kv_arg[]){follow_word("DEL"), name}, 2);
+                follow_target_add(&follow->target, (struct kv_arg[]){kv_arg_of("DEL"), name}, 2);
             }
             rc = follow->target.command_count ? follow_target_advance(follow) : 0;
         }
@@ -108,8 +108,8 @@ add_idempotent(struct follow_target *target, struct kv_arg *argv, uint32_t argc,
 {
     uint8_t digest[STREAM_AUTO_IID_BYTES];
     bool has_iid = follow_is(argv[at], "IDMP");
-    struct kv_arg record[] = {follow_word("XIDMPRECORD"), argv[1], argv[at + 1], argv[at + 2], {0}};
-    struct kv_arg trim[8] = {follow_word("XTRIM"), argv[1]};
+    struct kv_arg record[] = {kv_arg_of("XIDMPRECORD"), argv[1], argv[at + 1], argv[at + 2], {0}};
+    struct kv_arg trim[8] = {kv_arg_of("XTRIM"), argv[1]};
     uint32_t trim_count = 2;
     argc = cut_out(argv, argc, at, has_iid ? 3 : 2);
     uint32_t id_at = kv_stream_options_end(argv, argc);

@@ -78,7 +78,7 @@ add_in_parts(struct follow *follow, const struct follow_key *key, const struct d
     if (parts.failure == 0 && dump->expiry.integer != FOLLOW_PERSISTENT) {
         char text[24];
         snprintf(text, sizeof text, "%" PRIu64, expiry_ms);
-        const struct kv_arg argv[] = {follow_word("PEXPIREAT"), key->name, follow_word(text)};
+        const struct kv_arg argv[] = {kv_arg_of("PEXPIREAT"), key->name, kv_arg_of(text)};
         put_part(&parts.sink, argv, 3);
     }
     return parts.failure;
@@ -93,12 +93,12 @@ restore(struct follow *follow, const struct follow_key *key, const struct dump *
     char text[24];
     int rc = 0;
     snprintf(text, sizeof text, "%" PRId64, expiry == FOLLOW_PERSISTENT ? 0 : expiry);
-    const struct kv_arg argv[] = {follow_word("RESTORE"), key->name,
-                                  follow_word(text),      follow_text_of(&dump->payload),
-                                  follow_word("REPLACE"), follow_word("ABSTTL")};
+    const struct kv_arg argv[] = {kv_arg_of("RESTORE"), key->name,
+                                  kv_arg_of(text),      follow_text_of(&dump->payload),
+                                  kv_arg_of("REPLACE"), kv_arg_of("ABSTTL")};
     follow_target_select(target, key->db);
     if (dump->payload.type != KV_REPLY_BULK || expiry == FOLLOW_ABSENT || expiry == 0)
-        follow_target_add(target, (struct kv_arg[]){follow_word("DEL"), key->name}, 2);
+        follow_target_add(target, (struct kv_arg[]){kv_arg_of("DEL"), key->name}, 2);
     else if (dump->payload.text.count > FOLLOW_BATCH_BYTES)
         rc = add_in_parts(follow, key, dump);
     else

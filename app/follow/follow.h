@@ -153,12 +153,6 @@ struct follow_key {
 };
 
 static inline struct kv_arg
-follow_word(const char *text)
-{
-    return (struct kv_arg){(const uint8_t *)text, strlen(text)};
-}
-
-static inline struct kv_arg
 follow_text_of(const struct kv_reply *reply)
 {
     return (struct kv_arg){reply->text.data, reply->text.count};

@@ -45,8 +45,7 @@ list_source(struct follow *follow, struct follow_source *source, struct kv_reply
 static int
 change(struct follow *follow, const char *verb, const struct kv_reply *library, const char *field)
 {
-    const struct kv_arg argv[] = {follow_word("FUNCTION"), follow_word(verb),
-                                  text_of(library, field)};
+    const struct kv_arg argv[] = {kv_arg_of("FUNCTION"), kv_arg_of(verb), text_of(library, field)};
     uint64_t error_count = follow->target.error_count;
     char name[256];
     follow_quote(text_of(library, "library_name"), name);

@@ -30,14 +30,14 @@ void
 follow_leave_out(void *follow, const struct rdb_module_data *data)
 {
     if (data->key ? is_new(follow, data->db, *data->key)
-                  : is_new(follow, OF_AUXILIARY_DATA, follow_word(data->type)))
+                  : is_new(follow, OF_AUXILIARY_DATA, kv_arg_of(data->type)))
         snapshot_list_left_out(NULL, data);
 }
 
 void
 follow_leave_out_command(struct follow *follow, const char *name)
 {
-    if (is_new(follow, OF_COMMAND, follow_word(name)))
+    if (is_new(follow, OF_COMMAND, kv_arg_of(name)))
         fprintf(stderr, "left out: the command %s\n", name);
 }
 

@@ -92,7 +92,7 @@ follow_replication_send(struct follow_replication *replication, const char *cons
     uint32_t argc = 0;
     for (; words[argc]; argc++) {
         skein_assert(argc < BASE_COUNT_OF(argv));
-        argv[argc] = follow_word(words[argc]);
+        argv[argc] = kv_arg_of(words[argc]);
     }
     kv_client_encode(&out, argv, argc);
     int rc =

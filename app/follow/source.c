@@ -19,7 +19,7 @@ follow_send(struct follow *follow, struct follow_source *side, const char *const
     uint32_t argc = 0;
     for (; words[argc]; argc++) {
         skein_assert(argc < BASE_COUNT_OF(argv));
-        argv[argc] = *words[argc] ? follow_word(words[argc]) : key;
+        argv[argc] = *words[argc] ? kv_arg_of(words[argc]) : key;
     }
     kv_client_send(side ? side->client : follow->target.client, argv, argc);
 }
@@ -89,7 +89,7 @@ int
 follow_call(struct follow *follow, struct follow_source *side, const char *const *words,
             struct kv_reply *out_reply)
 {
-    follow_send(follow, side, words, follow_word(""));
+    follow_send(follow, side, words, kv_arg_of(""));
     return follow_expect(follow, side, words[0], out_reply);
 }
 
@@ -99,7 +99,7 @@ follow_select(struct follow *follow, struct follow_source *side, uint32_t db)
     struct kv_reply reply;
     char text[12];
     snprintf(text, sizeof text, "%u", db);
-    follow_send(follow, side, (const char *[]){"SELECT", text, NULL}, follow_word(""));
+    follow_send(follow, side, (const char *[]){"SELECT", text, NULL}, kv_arg_of(""));
     int rc = follow_receive(follow, side, &reply);
     bool is_absent = follow_begins(&reply, "ERR DB index is out of range") ||
                      follow_begins(&reply, "ERR SELECT is not allowed in cluster mode");
@@ -181,7 +181,7 @@ static int
 probe_field_expiry(struct follow *follow, struct follow_source *source)
 {
     struct kv_reply reply;
-    follow_send(follow, source, (const char *[]){"HPEXPIRETIME", NULL}, follow_word(""));
+    follow_send(follow, source, (const char *[]){"HPEXPIRETIME", NULL}, kv_arg_of(""));
     int rc = follow_receive(follow, source, &reply);
     source->has_field_expiry = !follow_begins(&reply, "ERR unknown command");
     kv_reply_deinit(&reply);
@@ -231,7 +231,7 @@ follow_source_open(struct follow *follow, struct follow_source *source, bool *ou
 void
 follow_source_ask_offset(struct follow *follow, struct follow_source *source)
 {
-    follow_send(follow, source, (const char *[]){"INFO", "replication", NULL}, follow_word(""));
+    follow_send(follow, source, (const char *[]){"INFO", "replication", NULL}, kv_arg_of(""));
 }
 
 int

@@ -133,9 +133,9 @@ load(struct follow *follow, const int *files)
         rc = read_snapshot(follow, &follow->sources[i], files[i], false);
     if (rc < 0)
         return rc;
-    follow_target_add(&follow->target, (struct kv_arg[]){follow_word("FLUSHALL")}, 1);
-    follow_target_add(&follow->target,
-                      (struct kv_arg[]){follow_word("FUNCTION"), follow_word("FLUSH")}, 2);
+    follow_target_add(&follow->target, (struct kv_arg[]){kv_arg_of("FLUSHALL")}, 1);
+    follow_target_add(&follow->target, (struct kv_arg[]){kv_arg_of("FUNCTION"), kv_arg_of("FLUSH")},
+                      2);
     follow_marker_format(follow, FOLLOW_LOADING, marker);
     if ((rc = follow_target_commit(follow, marker)) < 0)
         return rc;

@@ -22,7 +22,7 @@ send_words(struct kv_client *client, const char *first, const char *second, cons
     struct kv_arg argv[3];
     uint32_t argc = 0;
     for (; argc < 3 && words[argc]; argc++)
-        argv[argc] = follow_word(words[argc]);
+        argv[argc] = kv_arg_of(words[argc]);
     kv_client_send(client, argv, argc);
 }
 
@@ -164,7 +164,7 @@ follow_target_select(struct follow_target *target, uint32_t db)
         return;
     target->db = db;
     snprintf(text, sizeof text, "%" PRIu32, db);
-    follow_target_add(target, (struct kv_arg[]){follow_word("SELECT"), follow_word(text)}, 2);
+    follow_target_add(target, (struct kv_arg[]){kv_arg_of("SELECT"), kv_arg_of(text)}, 2);
 }
 
 static uint64_t
@@ -203,7 +203,7 @@ replay_to(struct replay *replay, const struct follow_target *target, uint32_t in
             (void)kv_resp_integer(parser->argv[1].data, parser->argv[1].count, &replay->db);
     }
     snprintf(out, 300, "%.30s \"%s\"", follow_quote(parser->argv[0], name),
-             follow_quote(parser->argc > 1 ? parser->argv[1] : follow_word(""), key));
+             follow_quote(parser->argc > 1 ? parser->argv[1] : kv_arg_of(""), key));
     return out;
 }
 

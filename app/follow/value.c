@@ -138,7 +138,7 @@ digest_set(const struct reading *reading, const struct kv_reply *reply, struct f
 {
     const struct kv_reply *members = &reply->elements[1];
     for (size_t i = 0; i < members->element_count; i++)
-        add_field(value, add_reply(0, &members->elements[i]), follow_word(""));
+        add_field(value, add_reply(0, &members->elements[i]), kv_arg_of(""));
     advance_scan(reply, value, progress);
 }
 
@@ -427,10 +427,10 @@ ask_fields(const struct reading *reading, struct asked *asked, struct kv_arg key
         asked->bytes += field->name_bytes;
     }
     snprintf(text, sizeof text, "%zu", count);
-    asked->argv[0] = follow_word("HPEXPIRETIME");
+    asked->argv[0] = kv_arg_of("HPEXPIRETIME");
     asked->argv[1] = key;
-    asked->argv[2] = follow_word("FIELDS");
-    asked->argv[3] = follow_word(text);
+    asked->argv[2] = kv_arg_of("FIELDS");
+    asked->argv[3] = kv_arg_of(text);
     kv_client_send(reading->side ? reading->side->client : reading->follow->target.client,
                    asked->argv, (uint32_t)(4 + count));
     asked->commands[asked->command_count].fields = &value->fields[first];

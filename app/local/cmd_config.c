@@ -36,8 +36,7 @@ static const struct flags_row rows[] = {
      "convert: in JSON, write each scalar as an object with its type and its value, as the "
      "toml-test suite does.",
      flags_parse_switch, FLAGS_FIELD(struct convert_options, tagged)},
-    {"json", NULL, NULL, "show: print JSON.", flags_parse_switch,
-     FLAGS_FIELD(struct convert_options, json)},
+    FLAGS_JSON_ROW(struct convert_options, "show: print JSON."),
 };
 
 static const struct flags_command config_command = {

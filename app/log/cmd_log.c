@@ -25,8 +25,7 @@ struct log_options {
 static const struct flags_row rows[] = {
     {"entries", NULL, NULL, "inspect: also list every entry.", flags_parse_switch,
      FLAGS_FIELD(struct log_options, entries)},
-    {"json", NULL, NULL, "Print one JSON object instead of a table.", flags_parse_switch,
-     FLAGS_FIELD(struct log_options, json)},
+    FLAGS_JSON_ROW(struct log_options, "Print one JSON object instead of a table."),
 };
 
 static const struct flags_command log_command = {

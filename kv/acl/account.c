@@ -23,12 +23,6 @@ static const char too_long[] = "The user's rules would take more than 8 KiB";
 static const char hex_digits[] = "0123456789abcdef";
 
 static struct kv_arg
-arg_of(const char *text)
-{
-    return (struct kv_arg){(const uint8_t *)text, strlen(text)};
-}
-
-static struct kv_arg
 view_of(const struct wire_writer *bytes)
 {
     return (struct kv_arg){bytes->data, bytes->count};
@@ -281,7 +275,7 @@ edit_selector(struct wire_writer *selector, struct kv_arg word)
                                              {"allcommands", "+@all"},
                                              {"nocommands", "-@all"}};
     for (size_t i = 0; i < BASE_COUNT_OF(aliases); i++)
-        word = is(word, aliases[i][0]) ? arg_of(aliases[i][1]) : word;
+        word = is(word, aliases[i][0]) ? kv_arg_of(aliases[i][1]) : word;
     if (is(word, "resetkeys") || is(word, "resetchannels")) {
         remove_items(selector, is(word, "resetkeys") ? KEY_KINDS : KIND(KV_RULE_CHANNELS), NULL);
         return NULL;
@@ -369,7 +363,7 @@ add_selector(struct draft *draft, struct kv_arg text)
         text = after(text, word.count + (space != NULL));
         why = word.count ? edit_selector(&selector, word) : NULL;
     }
-    put_item(&draft->others, KV_RULE_SELECTOR, arg_of(""));
+    put_item(&draft->others, KV_RULE_SELECTOR, kv_arg_of(""));
     wire_put_raw(&draft->others, selector.data, selector.count);
     wire_writer_deinit(&selector);
     return why;
@@ -490,9 +484,9 @@ describe_items(struct kv_arg selector, unsigned kinds, struct wire_writer *out)
         if (item.kind >= KV_RULE_SELECTOR || !(kinds & KIND(item.kind)))
             continue;
         if (CATEGORY_KINDS & KIND(item.kind) && item.text.count == 1)
-            item.text =
-                arg_of(item.text.data[0] < KV_CATEGORY_COUNT ? kv_category_names[item.text.data[0]]
-                                                             : "all");
+            item.text = kv_arg_of(item.text.data[0] < KV_CATEGORY_COUNT
+                                      ? kv_category_names[item.text.data[0]]
+                                      : "all");
         put_word(out, prefixes[item.kind], item.text);
     }
 }
@@ -518,7 +512,7 @@ kv_selector_describe_commands(struct kv_arg selector, struct wire_writer *out)
         allows_all |= item.kind == KV_RULE_ALLOW_CATEGORY && item.text.count == 1 &&
                       item.text.data[0] == KV_RULE_ALL;
     if (!allows_all)
-        put_word(out, "-@all", arg_of(""));
+        put_word(out, "-@all", kv_arg_of(""));
     describe_items(selector, CATEGORY_KINDS | COMMAND_KINDS, out);
 }
 
@@ -536,8 +530,8 @@ static void
 describe_selector(struct kv_arg selector, struct wire_writer *out)
 {
     kv_selector_describe_keys(selector, out);
-    if (!kv_rules_allow_channel(selector, arg_of("*"), true))
-        put_word(out, "resetchannels", arg_of(""));
+    if (!kv_rules_allow_channel(selector, kv_arg_of("*"), true))
+        put_word(out, "resetchannels", kv_arg_of(""));
     kv_selector_describe_channels(selector, out);
     kv_selector_describe_commands(selector, out);
 }
@@ -548,9 +542,9 @@ kv_account_describe(const struct kv_account *account, struct wire_writer *out)
     struct kv_arg rules = account->rules, selector;
     put_word(out, "user ", account->name);
     put_word(out, account->is_on ? "on" : "off",
-             arg_of(account->needs_no_password ? " nopass" : ""));
+             kv_arg_of(account->needs_no_password ? " nopass" : ""));
     for (size_t n = 0; n < account->digests.count / DIGEST_BYTES; n++) {
-        put_word(out, "#", arg_of(""));
+        put_word(out, "#", kv_arg_of(""));
         kv_account_describe_digest(account, n, out);
     }
     bool has_more = kv_rules_next_selector(&rules, &selector);

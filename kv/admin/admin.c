@@ -58,12 +58,6 @@ check_password(void *arg, const char *name, const char *password)
     return role;
 }
 
-static struct kv_arg
-arg_of(const char *text)
-{
-    return (struct kv_arg){(const uint8_t *)text, strlen(text)};
-}
-
 static bool
 rules_allow(void *arg, const struct admin_question *question)
 {
@@ -73,11 +67,11 @@ rules_allow(void *arg, const struct admin_question *question)
     struct kv_request request;
     if (!server) /* a node that stops still shows its status to whoever has the role */
         return question->is_allowed_unless_denied;
-    if (!kv_access_find(server, arg_of(question->user), &account))
+    if (!kv_access_find(server, kv_arg_of(question->user), &account))
         return !question->needs_user;
     for (uint32_t i = 0; i < question->word_count; i++)
-        argv[i] = arg_of(question->words[i]);
-    const struct kv_command *command = kv_command_find(arg_of(question->words[0]));
+        argv[i] = kv_arg_of(question->words[i]);
+    const struct kv_command *command = kv_command_find(kv_arg_of(question->words[0]));
     struct kv_verdict verdict =
         kv_access_judge(account.rules, command, argv, question->word_count, &request);
     bool is_allowed = verdict.refusal == KV_ALLOWED || (question->is_allowed_unless_denied &&

@@ -55,12 +55,6 @@ struct reader {
 };
 
 static struct kv_arg
-word(const char *text)
-{
-    return (struct kv_arg){(const uint8_t *)text, strlen(text)};
-}
-
-static struct kv_arg
 text_of(const struct kv_reply *reply)
 {
     return (struct kv_arg){reply->text.data, reply->text.count};
@@ -158,14 +152,14 @@ reader_init(struct reader *reader, struct kv_admin *admin, struct admin_browse *
     *reader = (struct reader){.browse = browse};
     reader->rc = connect_pipe(reader, kv_node_server(admin->node));
     if (browse->secret) {
-        SEND(reader, word("AUTH"),
-             word(browse->user && browse->user[0] ? browse->user : KV_USER_DEFAULT),
-             word(browse->secret));
+        SEND(reader, kv_arg_of("AUTH"),
+             kv_arg_of(browse->user && browse->user[0] ? browse->user : KV_USER_DEFAULT),
+             kv_arg_of(browse->secret));
         receive(reader);
     }
     if (admin_integer(browse->args, "db")) {
         snprintf(db, sizeof(db), "%" PRId64, admin_integer(browse->args, "db"));
-        SEND(reader, word("SELECT"), word(db));
+        SEND(reader, kv_arg_of("SELECT"), kv_arg_of(db));
         receive(reader);
     }
 }
@@ -232,13 +226,13 @@ summarize(struct reader *reader, const struct kv_arg *keys, size_t count, json_t
     const struct type *found[PIPELINE_COUNT];
     skein_assert(count <= PIPELINE_COUNT);
     for (size_t i = 0; i < count; i++)
-        SEND(reader, word("TYPE"), keys[i]);
+        SEND(reader, kv_arg_of("TYPE"), keys[i]);
     for (size_t i = 0; i < count; i++)
         found[i] = find_type(text_of(receive(reader)));
     for (size_t i = 0; i < count; i++) {
         if (found[i]) {
-            SEND(reader, word("PTTL"), keys[i]);
-            SEND(reader, word(found[i]->size_command), keys[i]);
+            SEND(reader, kv_arg_of("PTTL"), keys[i]);
+            SEND(reader, kv_arg_of(found[i]->size_command), keys[i]);
         }
     }
     for (size_t i = 0; i < count; i++) {
@@ -265,7 +259,8 @@ text_or(const json_t *args, const char *name, const char *fallback)
 static json_t *
 next_cursor(const struct kv_reply *reply)
 {
-    struct kv_arg cursor = reply->element_count == 2 ? text_of(&reply->elements[0]) : word("0");
+    struct kv_arg cursor =
+        reply->element_count == 2 ? text_of(&reply->elements[0]) : kv_arg_of("0");
     return cursor.count == 1 && cursor.data[0] == '0' ? json_null()
                                                       : admin_json_bytes(cursor.data, cursor.count);
 }
@@ -277,10 +272,10 @@ scan(struct reader *reader, const char *cursor, int count, json_t *list)
     const json_t *args = reader->browse->args;
     char number[16];
     snprintf(number, sizeof(number), "%d", count);
-    const struct kv_arg argv[] = {word("SCAN"),  word(cursor),
-                                  word("COUNT"), word(number),
-                                  word("MATCH"), word(text_or(args, "pattern", "*")),
-                                  word("TYPE"),  word(admin_text(args, "type"))};
+    const struct kv_arg argv[] = {kv_arg_of("SCAN"),  kv_arg_of(cursor),
+                                  kv_arg_of("COUNT"), kv_arg_of(number),
+                                  kv_arg_of("MATCH"), kv_arg_of(text_or(args, "pattern", "*")),
+                                  kv_arg_of("TYPE"),  kv_arg_of(admin_text(args, "type"))};
     send_words(reader, argv, argv[7].count ? 8 : 6);
     struct kv_reply step = *receive(reader);
     reader->reply = (struct kv_reply){0};
@@ -337,7 +332,7 @@ label_of(int64_t number)
 {
     char text[24];
     snprintf(text, sizeof(text), "%" PRId64, number);
-    return describe_bytes(word(text), CELL_BYTES_MAX);
+    return describe_bytes(kv_arg_of(text), CELL_BYTES_MAX);
 }
 
 /* Each of these reads one page into @rows, and returns the next cursor. */
@@ -355,8 +350,8 @@ read_range(struct reader *reader, const struct type *type, struct kv_arg key, co
     }
     /* The range is inclusive, and its extra element shows whether there is another page. */
     snprintf(last, sizeof(last), "%" PRId64, first + count);
-    const struct kv_arg argv[] = {word(type->read_command), key, word(cursor), word(last),
-                                  word("WITHSCORES")};
+    const struct kv_arg argv[] = {kv_arg_of(type->read_command), key, kv_arg_of(cursor),
+                                  kv_arg_of(last), kv_arg_of("WITHSCORES")};
     send_words(reader, argv, type->width == 2 ? 5 : 4);
     const struct kv_reply *reply = receive(reader);
     int64_t found = (int64_t)(reply->element_count / type->width);
@@ -377,7 +372,8 @@ static json_t *
 read_scanned(struct reader *reader, const struct type *type, struct kv_arg key, const char *cursor,
              json_t *rows)
 {
-    SEND(reader, word(type->read_command), key, word(cursor), word("COUNT"), word("50"));
+    SEND(reader, kv_arg_of(type->read_command), key, kv_arg_of(cursor), kv_arg_of("COUNT"),
+         kv_arg_of("50"));
     const struct kv_reply *reply = receive(reader);
     size_t count = reply->element_count == 2 ? reply->elements[1].element_count : 0;
     for (size_t i = 0; i + type->width <= count; i += type->width)
@@ -389,7 +385,8 @@ static json_t *
 read_stream(struct reader *reader, const struct type *type, struct kv_arg key, const char *cursor,
             json_t *rows)
 {
-    SEND(reader, word(type->read_command), key, word(cursor), word("+"), word("COUNT"), word("51"));
+    SEND(reader, kv_arg_of(type->read_command), key, kv_arg_of(cursor), kv_arg_of("+"),
+         kv_arg_of("COUNT"), kv_arg_of("51"));
     const struct kv_reply *reply = receive(reader);
     for (size_t i = 0; i < reply->element_count && reply->elements[i].element_count == 2; i++) {
         struct kv_arg id = text_of(&reply->elements[i].elements[0]);
@@ -415,7 +412,7 @@ key_of(struct reader *reader, uint8_t buffer[ID_BYTES_MAX])
         buffer[count++] = (uint8_t)(hex_digit(id[0]) * 16 + hex_digit(id[1]));
     if (*id)
         fail(reader, -SKEIN_EREFUSED, "\"id\" must be pairs of hexadecimal digits");
-    return count ? (struct kv_arg){buffer, count} : word(admin_text(args, "key"));
+    return count ? (struct kv_arg){buffer, count} : kv_arg_of(admin_text(args, "key"));
 }
 
 int
@@ -428,7 +425,7 @@ kv_browse_value(void *arg, struct admin_browse *browse)
     struct kv_arg key = key_of(&reader, buffer);
     summarize(&reader, &key, 1, found);
     json_t *summary = json_array_get(found, 0);
-    const struct type *type = find_type(word(admin_text(summary, "type")));
+    const struct type *type = find_type(kv_arg_of(admin_text(summary, "type")));
     if (type) {
         json_t *rows = json_array();
         json_t *cursor = (type->paging == BY_ID       ? read_stream
@@ -469,7 +466,7 @@ kv_report_contended(const struct kv_server *server, json_t *report)
 static bool
 may_read(const struct kv_conn *conn, struct kv_arg key)
 {
-    const struct kv_arg argv[] = {word("get"), key};
+    const struct kv_arg argv[] = {kv_arg_of("get"), key};
     struct kv_request request = kv_request_of(kv_command_find(argv[0]), argv, 2);
     return kv_rules_check(kv_login_rules(&conn->user), &request).refusal == KV_ALLOWED;
 }

@@ -174,12 +174,6 @@ receive(struct kv_client *client, bool *out_is_ok)
     return rc;
 }
 
-static struct kv_arg
-word(const char *text)
-{
-    return (struct kv_arg){(const uint8_t *)text, strlen(text)};
-}
-
 static int
 fill(const struct sim_lines *lines, struct kv_client *client)
 {
@@ -190,7 +184,8 @@ fill(const struct sim_lines *lines, struct kv_client *client)
         char key[24];
         snprintf(key, sizeof key, "ballast%u", i);
         skein_entropy(value, lines->value_bytes);
-        const struct kv_arg argv[] = {word("SET"), word(key), {value, lines->value_bytes}};
+        const struct kv_arg argv[] = {
+            kv_arg_of("SET"), kv_arg_of(key), {value, lines->value_bytes}};
         kv_client_send(client, argv, BASE_COUNT_OF(argv));
         rc = receive(client, &is_ok);
     }
@@ -201,7 +196,7 @@ fill(const struct sim_lines *lines, struct kv_client *client)
 static int
 back_up(struct kv_client *client)
 {
-    const struct kv_arg argv[] = {word("SKEIN"), word("SNAPSHOT"), word("PIECES")};
+    const struct kv_arg argv[] = {kv_arg_of("SKEIN"), kv_arg_of("SNAPSHOT"), kv_arg_of("PIECES")};
     bool is_ok = false;
     int rc = 0;
     kv_client_send(client, argv, BASE_COUNT_OF(argv));
@@ -228,7 +223,7 @@ write_meanwhile(void *arg)
 {
     struct sim_lines *lines = arg;
     struct kv_client *client = NULL;
-    const struct kv_arg argv[] = {word("INCR"), word("meanwhile")};
+    const struct kv_arg argv[] = {kv_arg_of("INCR"), kv_arg_of("meanwhile")};
     const struct skein_addr addr = sim_host_addr(lines->bystander->host->number, SIM_CLIENT_PORT);
     bool is_ok;
     int rc = kv_client_connect(&client, &addr, skein_deadline_in(PATIENCE_NS));

@@ -67,9 +67,8 @@ struct snapshot_options {
 };
 
 static const struct flags_row rows[] = {
-    {"connect", "LIST", NODES_DEFAULT,
-     "save, load: client addresses of the nodes, separated by commas.", nodes_parse,
-     FLAGS_FIELD(struct snapshot_options, nodes)},
+    NODES_CONNECT_ROW(struct snapshot_options,
+                      "save, load: client addresses of the nodes, separated by commas."),
     {"timeout-ms", "MS", "60000", "save, load: give up after this long without progress.",
      flags_parse_number, FLAGS_FIELD(struct snapshot_options, timeout_ns), 1, 86400000, 1000000},
     {"stale", NULL, NULL,
@@ -129,8 +128,7 @@ static const struct flags_row rows[] = {
      "verify, restore, load: leave out the data of Redis modules in an RDB file, and list what was "
      "left out.",
      flags_parse_switch, FLAGS_FIELD(struct snapshot_options, skip_modules)},
-    {"json", NULL, NULL, "Print JSON.", flags_parse_switch,
-     FLAGS_FIELD(struct snapshot_options, json)},
+    FLAGS_JSON_ROW(struct snapshot_options, "Print JSON."),
     NODES_API_ROWS(struct snapshot_options),
     NODES_ACCESS_ROWS(struct snapshot_options),
 };

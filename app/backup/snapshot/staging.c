@@ -28,16 +28,10 @@
 static const char staging_prefix[] = "skein-loading:";
 
 static struct kv_arg
-word_of(const char *text)
-{
-    return (struct kv_arg){(const uint8_t *)text, strlen(text)};
-}
-
-static struct kv_arg
 digits_of(int64_t number, char out[24])
 {
     snprintf(out, 24, "%" PRId64, number);
-    return word_of(out);
+    return kv_arg_of(out);
 }
 
 bool
@@ -58,8 +52,8 @@ staging_name(struct kv_arg name, char out[STAGING_NAME_BYTES])
     for (uint32_t tag = 0;; tag++) {
         snprintf(out, STAGING_NAME_BYTES, "%s{%" PRIu32 "}%016" PRIx64, staging_prefix, tag,
                  digest);
-        if (kv_slot(word_of(out)) == slot)
-            return word_of(out);
+        if (kv_slot(kv_arg_of(out)) == slot)
+            return kv_arg_of(out);
     }
 }
 
@@ -91,8 +85,8 @@ staging_add_guarded(struct pipeline *pipeline, struct kv_arg name, const struct 
         name,
         other ? *other : name,
         digits_of(probe->expiry_ms ? (int64_t)probe->expiry_ms : -1, expiry),
-        word_of(probe->type == KV_NONE ? "" : kv_probe_command(probe)),
-        word_of(digest)};
+        kv_arg_of(probe->type == KV_NONE ? "" : kv_probe_command(probe)),
+        kv_arg_of(digest)};
     skein_assert(GUARDED_HEAD_ARGC + argc <= GUARDED_ARGC_MAX);
     mem_copy(all + GUARDED_HEAD_ARGC, argv, argc * sizeof *argv);
     pipeline_add(pipeline, all, GUARDED_HEAD_ARGC + argc);
@@ -204,8 +198,8 @@ build(struct building *building)
     if (pipeline->failure || building->is_lost || building->has_expiring_fields)
         return;
     const struct kv_probe length = {building->whole.type, .is_length = true};
-    pipeline_add(pipeline, (struct kv_arg[]){word_of(kv_probe_command(&length)), building->staging},
-                 2);
+    pipeline_add(pipeline,
+                 (struct kv_arg[]){kv_arg_of(kv_probe_command(&length)), building->staging}, 2);
     building->is_lost = (uint64_t)pipeline_flush(pipeline) != building->whole.length;
 }
 
@@ -230,10 +224,10 @@ rename_staged(struct building *building, const struct kv_probe *probe, bool repl
     struct pipeline *pipeline = building->pipeline;
     uint64_t expiry_ms = building->whole.expiry_ms;
     char digits[24];
-    const struct kv_arg expire[] = {word_of(expiry_ms ? "PEXPIREAT" : "PERSIST"), building->staging,
-                                    digits_of((int64_t)expiry_ms, digits)};
+    const struct kv_arg expire[] = {kv_arg_of(expiry_ms ? "PEXPIREAT" : "PERSIST"),
+                                    building->staging, digits_of((int64_t)expiry_ms, digits)};
     static const char *const names[2][2] = {{"RENAMENX", "RENAME"}, {"rENAMENX", "rENAME"}};
-    const struct kv_arg rename[] = {word_of(names[building->load->signs][replaces]),
+    const struct kv_arg rename[] = {kv_arg_of(names[building->load->signs][replaces]),
                                     building->staging, building->key->name};
     pipeline_add(pipeline, expire, expiry_ms ? 3 : 2);
     if (probe)

@@ -12,12 +12,6 @@
 #include "kv/server/timeouts.h"
 #include "skein/shard.h"
 
-static struct kv_arg
-arg_of(const char *text)
-{
-    return (struct kv_arg){(const uint8_t *)text, strlen(text)};
-}
-
 static bool
 begins(struct kv_arg text, const char *prefix)
 {
@@ -80,7 +74,7 @@ kv_access_find(const struct kv_server *server, struct kv_arg name, struct kv_acc
 {
     const struct kv_user *listed = kv_users_named(&server->access.users, name);
     if (listed) {
-        *out_account = preset_account(arg_of(listed->name), listed->preset);
+        *out_account = preset_account(kv_arg_of(listed->name), listed->preset);
         return true;
     }
     /* If this node was started with passwords, the user "default" always needs one, whatever its
@@ -93,7 +87,7 @@ kv_access_find(const struct kv_server *server, struct kv_arg name, struct kv_acc
     }
     if (!may_be_open || !is_default(name))
         return false;
-    *out_account = preset_account(arg_of(KV_USER_DEFAULT), KV_PRESET_ADMIN);
+    *out_account = preset_account(kv_arg_of(KV_USER_DEFAULT), KV_PRESET_ADMIN);
     out_account->needs_no_password = true;
     return true;
 }
@@ -102,7 +96,7 @@ bool
 kv_access_is_open(const struct kv_server *server)
 {
     struct kv_account account;
-    bool is_open = kv_access_find(server, arg_of(KV_USER_DEFAULT), &account) && account.is_on &&
+    bool is_open = kv_access_find(server, kv_arg_of(KV_USER_DEFAULT), &account) && account.is_on &&
                    account.needs_no_password;
     bytes_unref(&account.record);
     return is_open;
@@ -169,8 +163,8 @@ find_token_rules(const struct kv_server *server, struct kv_login *login)
     enum skein_role role = server->options.acl_cache->token_role(view_of(server), login->token_id);
     if (role == SKEIN_ROLE_NONE)
         return false;
-    if (!find_record(server, ACCESS_OF_TOKEN, arg_of(login->name), &account))
-        account = preset_account(arg_of(login->name), (enum kv_preset)role);
+    if (!find_record(server, ACCESS_OF_TOKEN, kv_arg_of(login->name), &account))
+        account = preset_account(kv_arg_of(login->name), (enum kv_preset)role);
     take_rules(login, &account);
     return true;
 }
@@ -199,7 +193,7 @@ common_name(const char *subject)
             return (struct kv_arg){(const uint8_t *)subject + 3, count - 3};
         subject += count + (subject[count] != '\0');
     }
-    return arg_of("");
+    return kv_arg_of("");
 }
 
 /* **Ownership**: as kv_access_find. The account may borrow its name from @out_peer. */
@@ -240,8 +234,8 @@ implicit_login(const struct kv_conn *conn)
     if (find_certificate_user(conn, &peer, &account)) {
         if (account.is_on)
             return login_of(KV_BY_CERTIFICATE, &account);
-    } else if (kv_access_find(conn->server, arg_of(KV_USER_DEFAULT), &account) && account.is_on &&
-               account.needs_no_password) {
+    } else if (kv_access_find(conn->server, kv_arg_of(KV_USER_DEFAULT), &account) &&
+               account.is_on && account.needs_no_password) {
         return login_of(KV_BY_DEFAULT, &account);
     }
     bytes_unref(&account.record);
@@ -270,8 +264,8 @@ void
 kv_conn_log_in_for_api(struct kv_conn *conn, const char *user)
 {
     struct kv_account account;
-    if (!user || !kv_access_find(conn->server, arg_of(user), &account))
-        account = preset_account(arg_of(KV_USER_DEFAULT), KV_PRESET_ADMIN);
+    if (!user || !kv_access_find(conn->server, kv_arg_of(user), &account))
+        account = preset_account(kv_arg_of(KV_USER_DEFAULT), KV_PRESET_ADMIN);
     become(conn, login_of(KV_BY_API, &account));
     kv_conn_untrack_unauthenticated(conn);
 }
@@ -285,8 +279,8 @@ refuse_login(struct kv_conn *conn, struct kv_arg name)
     bytes_unref(&account.record);
     access_log_failed_login("resp", &conn->peer);
     conn->server->access.auth_failure_count++;
-    kv_acl_log_add(conn, &(struct kv_refused){KV_ALLOWED, is_known ? name : arg_of("(unknown)"),
-                                              arg_of("AUTH")});
+    kv_acl_log_add(conn, &(struct kv_refused){KV_ALLOWED, is_known ? name : kv_arg_of("(unknown)"),
+                                              kv_arg_of("AUTH")});
     kv_reply_error(conn_buffer_out(conn),
                    "WRONGPASS invalid username-password pair or user is disabled.");
     kv_conn_count_refusal(conn);
@@ -322,7 +316,7 @@ kv_conn_log_in(struct kv_conn *conn, const struct kv_arg *given_name, struct kv_
 {
     struct kv_server *server = conn->server;
     struct kv_acl_cache *cache = server->options.acl_cache;
-    struct kv_arg name = given_name ? *given_name : arg_of(KV_USER_DEFAULT);
+    struct kv_arg name = given_name ? *given_name : kv_arg_of(KV_USER_DEFAULT);
     struct kv_login login = {0};
     bool is_token = cache && begins(password, ACCESS_TOKEN_PREFIX);
     bool ok = is_token && check_token(server, password, &login);
@@ -344,7 +338,7 @@ kv_conn_log_in(struct kv_conn *conn, const struct kv_arg *given_name, struct kv_
     if (!ok && ((is_open && is_token) || escapes_certificate(conn, name) ||
                 !kv_access_check_password(server, name, password, &login))) {
         if (server->options.is_witness && (is_token || !is_default(name)))
-            refuse_login_at_witness(conn, is_token ? arg_of("") : name);
+            refuse_login_at_witness(conn, is_token ? kv_arg_of("") : name);
         else
             refuse_login(conn, name);
         return false;
@@ -370,10 +364,10 @@ look_up_again(const struct kv_conn *conn, struct kv_login *login)
         *login = implicit_login(conn);
         return login->proof != KV_BY_NOTHING;
     }
-    if (login->proof == KV_BY_PASSWORD && escapes_certificate(conn, arg_of(login->name)))
+    if (login->proof == KV_BY_PASSWORD && escapes_certificate(conn, kv_arg_of(login->name)))
         return false;
     /* If the account is now a preset, a user from the files has taken over the name. */
-    bool is_valid = kv_access_find(server, arg_of(login->name), &account) &&
+    bool is_valid = kv_access_find(server, kv_arg_of(login->name), &account) &&
                     (account.is_on || login->is_kept) &&
                     (account.preset == KV_PRESET_CUSTOM || login->proof == KV_BY_DEFAULT);
     take_rules(login, &account);

@@ -20,12 +20,6 @@
 #define ACTOR_BYTES (KV_USER_NAME_BYTES_MAX + 32)
 #define ROLE_CATEGORIES (KV_ACL_OBSERVER | KV_ACL_MONITOR | KV_ACL_MEMBER_MANAGER)
 
-static struct kv_arg
-arg_of(const char *text)
-{
-    return (struct kv_arg){(const uint8_t *)text, strlen(text)};
-}
-
 /* A management operation needs its role by every route. */
 static struct kv_request
 request_of(const struct kv_command *command, const struct kv_arg *argv, uint32_t argc)
@@ -197,8 +191,8 @@ kv_conn_permit(struct kv_conn *conn, const struct kv_command **command)
         !((*command)->flags & KV_FLAG_READONLY)) {
         char name[KV_REQUEST_NAME_BYTES];
         snprintf(name, sizeof(name), "%s_ro", (*command)->name);
-        *command = kv_command_find(arg_of(name));
-        conn->parser.argv[0] = arg_of((*command)->name);
+        *command = kv_command_find(kv_arg_of(name));
+        conn->parser.argv[0] = kv_arg_of((*command)->name);
     }
     return judge(conn, *command, &request, &preset).refusal == KV_ALLOWED;
 }
@@ -212,7 +206,7 @@ kv_conn_may_see_key(const struct kv_conn *conn, struct kv_arg key)
 bool
 kv_conn_may_monitor(const struct kv_conn *conn)
 {
-    const struct kv_arg name = arg_of("monitor");
+    const struct kv_arg name = kv_arg_of("monitor");
     struct kv_request request = kv_request_of(kv_command_find(name), &name, 1);
     return kv_rules_check(kv_login_rules(&conn->user), &request).refusal == KV_ALLOWED;
 }
@@ -503,14 +497,14 @@ kv_conn_deny(struct kv_conn *conn, const struct kv_command *command)
     if (verdict.refusal == KV_ALLOWED)
         verdict.refusal = KV_REFUSED_COMMAND;
     if (verdict.refusal == KV_REFUSED_COMMAND)
-        verdict.object = arg_of(kv_request_name(&request, name));
+        verdict.object = kv_arg_of(kv_request_name(&request, name));
     /* Libraries try subcommands that a server may lack whenever they connect. */
     bool is_unknown = command->subcommands && command->local != kv_local_skein &&
                       conn->parser.argc > 1 &&
                       kv_subcommand_arity(command, conn->parser.argv[1]) == 0;
     if (!is_unknown)
-        kv_acl_log_add(
-            conn, &(struct kv_refused){verdict.refusal, arg_of(conn->user.name), verdict.object});
+        kv_acl_log_add(conn, &(struct kv_refused){verdict.refusal, kv_arg_of(conn->user.name),
+                                                  verdict.object});
     audit(conn->server, actor_of(conn, actor), &request, false);
     /* The certificate may have a user who is allowed this, so a tool must try another node. */
     if (conn->server->options.is_witness && conn->user.proof == KV_BY_DEFAULT && conn->tls &&

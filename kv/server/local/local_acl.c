@@ -16,12 +16,6 @@
     "ERR this user is defined by --requirepass or the file of --users-file, which is read again " \
     "when it changes"
 
-static struct kv_arg
-arg_of(const char *text)
-{
-    return (struct kv_arg){(const uint8_t *)text, strlen(text)};
-}
-
 static bool
 is_named(struct kv_arg name, const char *text)
 {
@@ -75,9 +69,9 @@ acl_users(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
     struct wire_writer names = {0}, lines = {0}, line = {0};
     uint64_t count = 0;
     kv_access_learn(local->server);
-    add_name(&names, arg_of(KV_USER_DEFAULT));
+    add_name(&names, kv_arg_of(KV_USER_DEFAULT));
     for (size_t i = 0; i < listed->count; i++)
-        add_name(&names, arg_of(listed->list[i].name));
+        add_name(&names, kv_arg_of(listed->list[i].name));
     if (cache && cache->view(cache).registry)
         registry_each(cache->view(cache).registry, ACCESS_USERS, add_name_of_record, &names);
     qsort(names.data, names.count / NAME_BYTES, NAME_BYTES, compare_names);
@@ -85,7 +79,7 @@ acl_users(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
         const char *name = (const char *)names.data + at;
         struct kv_account account;
         if ((at > 0 && strcmp(name, name - NAME_BYTES) == 0) ||
-            !kv_access_find(local->server, arg_of(name), &account))
+            !kv_access_find(local->server, kv_arg_of(name), &account))
             continue;
         line.count = 0;
         if (kv_local_is(&argv[1], "users"))
@@ -168,7 +162,7 @@ list_in_category(const struct kv_command *command, uint32_t category, struct wir
     }
     for (const struct kv_subcommands *some = command->subcommands; some && some->names; some++) {
         for (const char *names = some->names; *names;) {
-            const struct kv_arg argv[] = {arg_of(command->name), kv_subcommand_next(&names)};
+            const struct kv_arg argv[] = {kv_arg_of(command->name), kv_subcommand_next(&names)};
             struct kv_request request = kv_request_of(command, argv, 2);
             if (!(request.categories & category))
                 continue;
@@ -305,7 +299,7 @@ restricts_certificate(const struct kv_server *server, const struct kv_account *a
     struct kv_account anybody;
     if (!kv_account_name_is_certificate(account->name) || !kv_access_is_open(server))
         return false;
-    bool gains = kv_access_find(server, arg_of(KV_USER_DEFAULT), &anybody) &&
+    bool gains = kv_access_find(server, kv_arg_of(KV_USER_DEFAULT), &anybody) &&
                  !allows_as_much(account, anybody.rules);
     bytes_unref(&anybody.record);
     if (gains)
@@ -424,8 +418,8 @@ acl_setuser(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
     own->is_kept |= own->proof != KV_BY_TOKEN && is_named(argv[2], own->name);
     int rc = change(local, argv[2], argv + 3, argc - 3);
     struct kv_account account;
-    bool has_access = kv_access_find(local->server, arg_of(own->name), &account) && account.is_on &&
-                      (own->proof != KV_BY_DEFAULT || account.needs_no_password);
+    bool has_access = kv_access_find(local->server, kv_arg_of(own->name), &account) &&
+                      account.is_on && (own->proof != KV_BY_DEFAULT || account.needs_no_password);
     bytes_unref(&account.record);
     own->is_kept = was_kept || (own->is_kept && !has_access);
     if (rc >= 0)

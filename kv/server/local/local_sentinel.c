@@ -28,12 +28,6 @@ struct kv_sentinel {
     size_t listed_bytes;      /* the configured names come first */
 };
 
-static struct kv_arg
-text_arg(const char *text)
-{
-    return (struct kv_arg){(const uint8_t *)text, strlen(text)};
-}
-
 /* Takes the next name off a list in which commas end or separate them. */
 static struct kv_arg
 next_name(struct kv_arg *list)
@@ -85,7 +79,7 @@ publish_switch(struct kv_server *server, const struct kv_place *from, const stru
         struct kv_arg name = next_name(&list);
         kv_local_printf(&text, "%.*s %s %u %s %u", (int)name.count, (const char *)name.data,
                         from->host[0] ? from->host : to->host, from->port, to->host, to->port);
-        kv_pubsub_publish(&server->pubsub, false, text_arg(SWITCH_CHANNEL),
+        kv_pubsub_publish(&server->pubsub, false, kv_arg_of(SWITCH_CHANNEL),
                           &(struct kv_arg){text.data, text.count});
     }
     wire_writer_deinit(&text);
@@ -128,11 +122,11 @@ begin(struct kv_server *server)
         server->sentinel = mem_zalloc(sizeof(*server->sentinel));
     if (server->sentinel->is_following || server->stopping)
         return;
-    for (struct kv_arg list = text_arg(options->sentinel_names ? options->sentinel_names : "");
+    for (struct kv_arg list = kv_arg_of(options->sentinel_names ? options->sentinel_names : "");
          list.count > 0;)
         add_name(server, next_name(&list));
     if (options->cluster_name)
-        add_name(server, text_arg(options->cluster_name));
+        add_name(server, kv_arg_of(options->cluster_name));
     server->sentinel->listed_bytes = server->sentinel->names.count;
     server->sentinel->is_following =
         skein_spawn(&server->scope, "sentinel", follower_main, server, SKEIN_STACK_SMALL) == 0;
@@ -259,7 +253,7 @@ sentinel_replicas(struct kv_local *local, const struct kv_arg *argv, uint32_t ar
     kv_reply_array(local->out, shard->count - 1);
     for (const struct kv_place *place = master + 1; place < master + shard->count; place++) {
         snprintf(name, sizeof name, "%s:%u", place->host, place->port);
-        put_instance(local, text_arg(name), place, "slave", 4);
+        put_instance(local, kv_arg_of(name), place, "slave", 4);
         put_pair(local, "role-reported", "slave");
         put_pair(local, "master-link-status", place->is_up ? "ok" : "err");
         put_pair(local, "master-host", master->host);
@@ -279,7 +273,7 @@ sentinel_sentinels(struct kv_local *local, const struct kv_arg *argv, uint32_t a
     for (const struct kv_place *place = shard->places; place < shard->places + shard->count;
          place++)
         if (!place->is_self)
-            put_instance(local, text_arg(place->id), place, "sentinel", 0);
+            put_instance(local, kv_arg_of(place->id), place, "sentinel", 0);
     mem_free(shard);
 }
 

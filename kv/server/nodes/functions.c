@@ -17,19 +17,13 @@
 /* A payload without libraries is a version and a checksum. */
 #define EMPTY_PAYLOAD_BYTES 10u
 
-static struct kv_arg
-word(const char *text)
-{
-    return (struct kv_arg){(const uint8_t *)text, strlen(text)};
-}
-
 /* Builds a FUNCTION DUMP if @policy is NULL, and otherwise a FUNCTION RESTORE. */
 static struct replica_call
 call_of(const struct kv_limits *limits, uint32_t generation, struct kv_arg payload,
         const char *policy)
 {
-    const struct kv_arg argv[] = {word("function"), word(policy ? "restore" : "dump"), payload,
-                                  word(policy ? policy : "")};
+    const struct kv_arg argv[] = {kv_arg_of("function"), kv_arg_of(policy ? "restore" : "dump"),
+                                  payload, kv_arg_of(policy ? policy : "")};
     struct wire_writer out = {0};
     struct kv_limits own = *limits;
     own.reply_bytes_max = KV_REPLY_BYTES_MAX; /* --reply-bytes-max is only for clients */

@@ -254,12 +254,6 @@ kv_pubsub_each_topic(struct kv_pubsub *pubsub, enum kv_topic_kind kind, kv_topic
     wire_writer_deinit(&topic);
 }
 
-static struct kv_arg
-text_arg(const char *text)
-{
-    return (struct kv_arg){(const uint8_t *)text, strlen(text)};
-}
-
 static uint64_t
 deliver_exact(struct kv_pubsub *pubsub, enum kv_topic_kind kind, struct kv_arg channel,
               const struct kv_arg *message)
@@ -272,7 +266,7 @@ deliver_exact(struct kv_pubsub *pubsub, enum kv_topic_kind kind, struct kv_arg c
     for (; walk_next(&walk); count++) {
         if (!message || !may_receive(&walk, channel))
             continue;
-        const struct kv_arg parts[] = {text_arg(kind == KV_CHANNEL ? "message" : "smessage"),
+        const struct kv_arg parts[] = {kv_arg_of(kind == KV_CHANNEL ? "message" : "smessage"),
                                        channel, *message};
         kv_conn_push(walk_conn(&walk), parts, BASE_COUNT_OF(parts));
     }
@@ -295,7 +289,7 @@ deliver_matching(struct kv_pubsub *pubsub, struct kv_arg channel, const struct k
         count++;
         if (!message || !may_receive(&walk, channel))
             continue;
-        const struct kv_arg parts[] = {text_arg("pmessage"), pattern, channel, *message};
+        const struct kv_arg parts[] = {kv_arg_of("pmessage"), pattern, channel, *message};
         kv_conn_push(walk_conn(&walk), parts, BASE_COUNT_OF(parts));
     }
     walk_close(&walk);
@@ -350,7 +344,7 @@ kv_pubsub_report_gap_in(struct kv_server *server, uint32_t first_slot, uint32_t 
         return;
     list_for_each (link, &server->clients.open) {
         struct kv_conn *conn = LIST_ENTRY(link, struct kv_conn, link);
-        bool takes_invalidations = is_subscribed(conn, KV_CHANNEL, text_arg(KV_TRACKING_CHANNEL));
+        bool takes_invalidations = is_subscribed(conn, KV_CHANNEL, kv_arg_of(KV_TRACKING_CHANNEL));
         if (kv_conn_subscriptions(conn) == 0 || conn->subscriber->dropped)
             continue;
         const uint64_t *counts = conn->subscriber->counts;

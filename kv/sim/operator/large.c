@@ -54,16 +54,10 @@ succeeds(struct drill *drill, const struct kv_arg *argv, uint32_t argc)
     return rc == 0;
 }
 
-static struct kv_arg
-word(const char *text)
-{
-    return (struct kv_arg){(const uint8_t *)text, strlen(text)};
-}
-
 static bool
 checkpoint(struct drill *drill)
 {
-    const struct kv_arg save = word("SAVE");
+    const struct kv_arg save = kv_arg_of("SAVE");
     return succeeds(drill, &save, 1);
 }
 
@@ -105,7 +99,8 @@ fill(struct drill *drill)
         snprintf(key, sizeof key, "ballast%u", i);
         for (size_t at = 0; at < VALUE_BYTES / sizeof *value; at++)
             value[at] = prng_next(&random);
-        const struct kv_arg argv[] = {word("SET"), word(key), {(uint8_t *)value, VALUE_BYTES}};
+        const struct kv_arg argv[] = {
+            kv_arg_of("SET"), kv_arg_of(key), {(uint8_t *)value, VALUE_BYTES}};
         ok = succeeds(drill, argv, BASE_COUNT_OF(argv));
     }
     mem_free(value);
@@ -195,7 +190,7 @@ add_node(struct drill *drill)
     char peer[SIM_PEER_TEXT_BYTES];
     struct sim_node *spare = &drill->cluster->nodes[SPARE_NODE - 1];
     sim_keys_format_peer(spare, peer);
-    const struct kv_arg argv[] = {word("SKEIN"), word("ADD"), word(peer)};
+    const struct kv_arg argv[] = {kv_arg_of("SKEIN"), kv_arg_of("ADD"), kv_arg_of(peer)};
     operator_act(drill->admin, start_spare, spare);
     drill->node = sim_leader_of(drill->cluster, 0);
     if (!drill->node || !succeeds(drill, argv, BASE_COUNT_OF(argv)))

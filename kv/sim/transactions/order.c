@@ -49,12 +49,6 @@ is_order_total(const struct sim_plan *plan)
     return plan->partitions && !plan->calm && plan->seed % TOTAL_ORDER_EVERY == 1;
 }
 
-static struct kv_arg
-arg_of(const char *text)
-{
-    return (struct kv_arg){(const uint8_t *)text, strlen(text)};
-}
-
 void
 sim_order_on_applied(struct sim_cluster *cluster, const struct replica_command *command)
 {
@@ -147,7 +141,7 @@ send_words(struct kv_client *writer, const char *const *words)
     struct kv_arg argv[6];
     uint32_t argc = 0;
     for (; words[argc]; argc++)
-        argv[argc] = arg_of(words[argc]);
+        argv[argc] = kv_arg_of(words[argc]);
     kv_client_send(writer, argv, argc);
 }
 #define SEND(...) send_words(writer, (const char *const[]){__VA_ARGS__, NULL})
@@ -228,8 +222,8 @@ find_rule(const struct step *a, const struct step *b, const struct kv_layout *la
         return NULL;
     if (b->kind == JOB && a->kind != JOB)
         return "a job must not arrive before its data";
-    if (layout && kv_layout_owner(layout, kv_slot(arg_of(a->key))) ==
-                      kv_layout_owner(layout, kv_slot(arg_of(b->key))))
+    if (layout && kv_layout_owner(layout, kv_slot(kv_arg_of(a->key))) ==
+                      kv_layout_owner(layout, kv_slot(kv_arg_of(b->key))))
         return "they are in one partition";
     return NULL;
 }
