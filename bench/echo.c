@@ -6,7 +6,7 @@
  *     echo [--seconds S] [--repeats N] [--connections N,N,...] [--servers all|NAME,NAME,...]
  *          [--idle N] [--json]
  *
- * Bare loops with other ways (plain, direct, gather, epoll, threads: bench/echo.h) show how far a
+ * Bare loops with other ways (plain, direct, gather: bench/echo.h) show how far a
  * server can go; --servers all has them beside the three.
  *
  * Every connection has one message in flight. What counts is the server's processor time (user and
@@ -47,9 +47,8 @@ struct server {
 };
 
 static const struct server servers[] = {
-    {"ours", echo_serve_ours},   {"bare", echo_serve_bare},       {"libuv", echo_serve_uv},
-    {"plain", echo_serve_plain}, {"direct", echo_serve_direct},   {"gather", echo_serve_gather},
-    {"epoll", echo_serve_epoll}, {"threads", echo_serve_threads},
+    {"ours", echo_serve_ours},   {"bare", echo_serve_bare},     {"libuv", echo_serve_uv},
+    {"plain", echo_serve_plain}, {"direct", echo_serve_direct}, {"gather", echo_serve_gather},
 };
 
 #define SERVER_COUNT (sizeof(servers) / sizeof(servers[0]))

@@ -4,7 +4,7 @@
 
 /*
  * The servers that bench/echo.c compares. Each echoes what it receives on every connection, on one
- * thread if nothing else is said, and never returns.
+ * thread, and never returns.
  */
 
 /* A bound, listening TCP socket on the loopback; blocking. */
@@ -15,12 +15,9 @@ void echo_serve_uv(int listener);
 
 /* Other bare loops, each with something that might give more: what is the least a server can cost?
  * With sends by calls of their own; with connections in the ring's own table; with sleeps that
- * gather completions; epoll, edge-triggered. And without any loop: a thread for each connection
- * that receives and sends, which for a single connection is the least the kernel can be asked. */
+ * gather completions. */
 void echo_serve_plain(int listener);
 void echo_serve_direct(int listener);
 void echo_serve_gather(int listener);
-void echo_serve_epoll(int listener);
-void echo_serve_threads(int listener);
 
 #endif

@@ -2,7 +2,6 @@
 # Programs that only bench/run needs: not built by default.
 executable('floor', 'floor.c', build_by_default: false)
 executable('bench_fiber', 'fiber.c', dependencies: core, build_by_default: false)
-executable('bench_groups', 'groups.c', dependencies: core, build_by_default: false)
 bench_hosts = executable('bench_hosts', 'hosts.c', 'hosts_node.c', include_directories: inc,
   dependencies: [replica, linear, core], build_by_default: build_tests)
 if build_tests
@@ -13,28 +12,20 @@ endif
 executable('bench_partitions_sim', 'partitions_sim.c', dependencies: sim, build_by_default: false)
 executable('bench_raft', 'raft.c', include_directories: inc, dependencies: [raft, base],
   build_by_default: false)
-executable('bench_shards_echo', 'shards_echo.c', 'echo_bare.c', include_directories: inc,
-  dependencies: [net, core, liburing], build_by_default: false)
 executable('bench_shards', 'shards.c', include_directories: inc, dependencies: core,
   build_by_default: false)
 libuv = dependency('libuv', required: false)
 if libuv.found()
-  executable('echo', 'echo.c', 'echo_bare.c', 'echo_epoll.c', 'echo_ours.c', 'echo_threads.c',
-    'echo_uv.c', include_directories: inc, dependencies: [core, liburing, libuv], build_by_default: false)
+  executable('echo', 'echo.c', 'echo_bare.c', 'echo_ours.c', 'echo_uv.c',
+    include_directories: inc, dependencies: [core, liburing, libuv], build_by_default: false)
 endif
 executable('bench_splice', 'splice.c', include_directories: inc, dependencies: core,
   build_by_default: false)
 executable('bench_store', 'store.c', include_directories: inc,
   dependencies: [table_lmdb, core], build_by_default: false)
-executable('bench_apply', 'apply.c', include_directories: inc, dependencies: kv,
-  build_by_default: false)
 executable('bench_counters', 'counters.c', dependencies: node, build_by_default: false)
-executable('bench_timer', 'timer.c', dependencies: core, build_by_default: false)
 executable('bench_overload', 'overload.c', 'overload_client.c', 'overload_server.c',
   include_directories: inc, dependencies: [net, core], build_by_default: false)
-# The test of tests/conformance, in its long form.
-executable('bench_soak', '../tests/conformance/backend_soak.c', include_directories: inc, dependencies: core,
-  build_by_default: false)
 executable('bench_file', 'file.c', include_directories: inc, dependencies: core, build_by_default: false)
 executable('bench_wal_log', 'wal_log.c', include_directories: inc, dependencies: [disk, core],
   build_by_default: false)

@@ -44,7 +44,7 @@ def log(session: Session) -> None:
 
 def runtime(session: Session) -> None:
     """Each program takes turns with libuv, fio, or a bare loop that makes only the necessary system
-    calls. `bench/runtime` measures more: timers, scheduling groups, overload and many connections."""
+    calls."""
     form = session.form
     rows = session.table("measures", "result")
     fiber = report(session, "bench_fiber", "--parked", int(200_000 * form.scale))[0]
@@ -62,6 +62,18 @@ def runtime(session: Session) -> None:
     files = report(session, "bench_file", "--dir", session.folder, "--seconds", form.seconds / 3,
                    "--repeats", form.long_repeats, "--file-mib", math.ceil(512 * form.scale))[0]
     rows.append(["random reads of 4 KiB, to fio's rate", number(files["cases"][0]["ratio"])])
+
+
+def overload(session: Session) -> None:
+    """A service gets three times the requests that it can answer. Goodput counts the replies that
+    arrive within 50 ms, and the peak is the best goodput without overload."""
+    result = report(session, "bench_overload", "--seconds", max(session.form.seconds / 2, 0.1),
+                    "--repeats", session.form.long_repeats)[0]
+    rows = session.table("protection", "goodput, to the peak")
+    for name, title in (("neither", "none"), ("breaker", "a circuit breaker in the clients"),
+                        ("pressure", "a bounded queue in the server"), ("both", "both")):
+        rows.append([title, number(result[f"{name}_of_peak"])])
+    session.target("goodput under overload, to the peak", [result["both_of_peak"]], None, 0.8)
 
 
 def splice(session: Session) -> None:

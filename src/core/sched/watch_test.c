@@ -129,8 +129,7 @@ hog(void *arg)
     }
 }
 
-/* How well they share is measured by bench/groups, on a quiet machine; here both get slices, of a
- * length that only the quota can have given them. */
+/* Both groups get slices, of a length that only the quota can have given them. */
 static void
 two_groups(struct fixture *f)
 {
