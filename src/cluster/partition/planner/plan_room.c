@@ -12,7 +12,8 @@
 #include "base/amount.h"
 #include "cluster/partition/planner/planner.h"
 
-/* Until a node with data has told better. LMDB's pages are about two thirds full. */
+/* The space that data takes, as a percentage of its size. These estimates apply until a node that
+ * holds data reports its own figure. LMDB's pages are about two thirds full. */
 #define PERCENT_IN_MEMORY 100u
 #define PERCENT_ON_DISK 150u
 /* Equal nodes report slightly different room, so this part of a copy may lie above the median. */
