@@ -55,6 +55,8 @@ if build_tests
   test('docs_performance', find_program('docs/performance_test.py'), suite: 'unsanitized')
   test('manual', find_program('docs/manual_test.py'), args: meson.project_build_root(),
     depends: installable, suite: ['program', 'long', 'unsanitized'], timeout: 900)
+  test('record', find_program('tools/record_test.sh'), args: files('../tools/run-tests'),
+    suite: ['long', 'unsanitized'])
   test('layers', find_program('tools/layers_test.sh'), args: files('../tools/check-layers'),
     suite: 'unsanitized')
 
