@@ -54,6 +54,13 @@ refuses kv/server/b.c sim/a.h 'kv/ includes sim/a.h'
 refuses kv/server/b.c kv/sim/a.h 'kv/server lies below kv/sim'
 refuses kv/new/b.c low/a.h 'its folder is not in kv/FOLDERS'
 
+for _ in {1..400}; do
+    printf '%s\n' '/* a comment */' '' '    "/*"' "*p = '\"'; /* a \"long\"" '   comment */' '// another'
+done >src/low/long.c
+"$check" "$tree"
+echo '/* one more */ }' >>src/low/long.c
+faulty src/low/long.c 'more than 800 lines of code'
+
 refuses src/low/b.c high/a.h 'low lies below high'
 refuses src/low/b.c sim/a.h 'src/ includes sim/a.h'
 refuses include/skein/b.h low/a.h 'a public header includes'
