@@ -239,13 +239,13 @@ run_publisher(const struct peer *peer, uint64_t gather_ns)
 static void
 feed_pub(const struct peer *peer)
 {
-    run_publisher(peer, 0);
+    run_publisher(peer, SKEIN_MS);
 }
 
 static void
 prompt_feed_pub(const struct peer *peer)
 {
-    run_publisher(peer, SKEIN_NEVER);
+    run_publisher(peer, 0);
 }
 
 static void
@@ -261,13 +261,13 @@ run_proxy(const struct peer *peer, uint64_t gather_ns)
 static void
 feed_proxy(const struct peer *peer)
 {
-    run_proxy(peer, 0);
+    run_proxy(peer, SKEIN_MS);
 }
 
 static void
 prompt_feed_proxy(const struct peer *peer)
 {
-    run_proxy(peer, SKEIN_NEVER);
+    run_proxy(peer, 0);
 }
 
 static void

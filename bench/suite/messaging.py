@@ -29,10 +29,10 @@ FEED_SUBSCRIBERS = 10
 FEED_COUNT = 100_000
 # The title, the program, whether gathering is off in the publisher and in the proxy, and the subscribers.
 FEEDS = {
-    "threads": ("Skein's threads", "skein", False, False, "feed-sub"),
-    "skein": ("with subscribers in fibers", "skein", False, False, "fiber-feed-sub"),
+    "prompt": ("Skein's threads, by default", "skein", True, True, "feed-sub"),
+    "threads": ("gathering for 1 ms", "skein", False, False, "feed-sub"),
+    "skein": ("gathering, with subscribers in fibers", "skein", False, False, "fiber-feed-sub"),
     "proxy": ("gathering only in the proxy", "skein", True, False, "feed-sub"),
-    "prompt": ("without gathering", "skein", True, True, "feed-sub"),
     "libzmq": ("libzmq", "zmq", False, False, "feed-sub"),
     "bare": ("bare sockets", "bare", True, True, "feed-sub"),
     "gathering": ("bare sockets that gather for 1 ms", "bare", False, False, "feed-sub"),
@@ -250,8 +250,8 @@ def measure_feed(session: Session, system: str) -> Run:
 
 def feed(session: Session) -> None:
     """A publisher sends 20,000 messages of 64 bytes a second through a proxy to ten subscribers. The table
-    has the CPU time for one publication and its delay, in microseconds. By default Skein lets such a feed
-    gather for 1 ms, for which libzmq has no option.
+    has the CPU time for one publication and its delay, in microseconds. With `gather_ns`, Skein lets such
+    a feed gather, for which libzmq has no option.
 
     The messages are evenly spaced. All twelve parties are processes, and the subscribers have a core of their
     own. The bare sockets only move the bytes, with one thread in each process."""

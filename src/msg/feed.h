@@ -108,6 +108,12 @@ struct msg_source {
     uint64_t forgotten_serial;
 };
 
+/* The publishers for which overdue subscriptions still wait. */
+struct msg_laggards {
+    struct msg_source *sources;
+    size_t count, capacity;
+};
+
 /* The state of the two sockets of a proxy for publications. */
 struct msg_proxy_state {
     /* The fields of the SUB or XSUB. */
@@ -119,6 +125,8 @@ struct msg_proxy_state {
     bool has_forgotten;   /* cached values became outdated while no proxy ran */
     bool has_lost_dialer; /* a publisher that had dialed this socket has left */
     uint64_t serial;      /* the serial of the latest subscription */
+    /* At overdue_ns, unless that is 0, the subscriptions up to this serial have waited too long. */
+    uint64_t overdue_ns, overdue_serial;
 
     /* The fields of the XPUB. */
     struct skein_msg_socket *upstream; /* the XSUB to which this socket passes its subscriptions */

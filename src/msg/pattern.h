@@ -107,6 +107,8 @@ struct msg_search {
     struct msg_entry **found;
     size_t count, capacity;
     uint32_t id;
+    /* If set, the search leaves out the values of publishers that have not answered yet. */
+    const struct msg_laggards *laggards;
 };
 
 /* msg_last_values_put - take over @entry as the latest value of its topic. */
@@ -186,6 +188,10 @@ void msg_publisher_on_fetch(struct msg_peer *peer);
 /* msg_publisher_settle - record that the subscriptions up to @serial are in effect at every
  * publisher. */
 void msg_publisher_settle(struct skein_msg_socket *socket, uint64_t serial);
+/* msg_publisher_serve_overdue - send cached values to the unsettled subscriptions up to @serial,
+ * except the values of @laggards. */
+void msg_publisher_serve_overdue(struct skein_msg_socket *socket, uint64_t serial,
+                                 const struct msg_laggards *laggards);
 void msg_publisher_on_peer_end(struct msg_peer *peer);
 
 /* ---- source.c: the SUB or XSUB of a proxy ---- */
@@ -200,6 +206,11 @@ bool msg_sources_answer(const struct skein_msg_socket *socket);
  * forwarded all publications that preceded the answer. The fetch's subscriptions then count as
  * being in effect. */
 void msg_sources_catch_up(struct skein_msg_socket *socket);
+/* msg_sources_watch - keep a slow publisher from holding back the cached values of the others.
+ * **Returns** when to call it again, unless a subscription arrives first. */
+uint64_t msg_sources_watch(struct skein_msg_socket *socket);
+/* msg_laggards_limit - the latest subscription that may have the cached value @entry. */
+uint64_t msg_laggards_limit(const struct msg_laggards *laggards, const struct msg_entry *entry);
 /* msg_source_forward - publish a received message. **Returns** 0, or as msg_publish. */
 int msg_source_forward(struct skein_msg_socket *socket, struct skein_msg *message) SKEIN_MUST_CHECK;
 /* msg_source_stamp - note in an arriving publication which subscriptions it is for. */

@@ -223,14 +223,19 @@ direction_main(void *arg)
 }
 
 /* Ends the proxy when a socket closes. The forwarding fibers notice that only if they are waiting
- * on that socket. */
+ * on that socket. For a feed, this fiber also looks after subscriptions that wait too long. */
 static void
 watch_main(void *arg)
 {
     const struct direction *direction = arg;
     int rc = 0;
-    while (rc == 0)
-        rc = msg_socket_wait(direction->to, &direction->to->changed, SKEIN_NEVER);
+    while (rc == 0) {
+        bool is_feed = direction->from && carries_feed(direction);
+        uint64_t until_ns = is_feed ? msg_sources_watch(direction->from) : SKEIN_NEVER;
+        rc = msg_socket_wait(direction->to, &direction->to->changed, until_ns);
+        if (rc == -SKEIN_ETIMEDOUT && skein_now_ns() >= until_ns)
+            rc = 0;
+    }
     if (direction->proxy->result == 0)
         direction->proxy->result = rc;
     skein_wake_all(&direction->proxy->ended);
@@ -244,7 +249,7 @@ run(struct proxy *proxy, struct direction directions[3], uint64_t deadline_ns)
     skein_waitq_init(&proxy->ended);
     int rc = 0;
     for (size_t i = 0; rc == 0 && i < 3 && directions[i].to; i++) {
-        rc = skein_spawn(&scope, "msg-proxy-watch", watch_main, &directions[i], SKEIN_STACK_SMALL);
+        rc = skein_spawn(&scope, "msg-proxy-watch", watch_main, &directions[i], SKEIN_STACK_LARGE);
         if (rc == 0 && directions[i].from && flows(&directions[i]))
             rc =
                 skein_spawn(&scope, "msg-proxy", direction_main, &directions[i], SKEIN_STACK_LARGE);

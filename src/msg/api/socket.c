@@ -154,7 +154,7 @@ apply_settings(struct skein_msg_socket *socket)
     OR_DEFAULT(settings->subscription_bytes_max,
                msg_max(512 * MIB, 2 * KIB * settings->subscription_count_max));
     OR_DEFAULT(settings->gather_ns,
-               socket->options.profile == SKEIN_MSG_LATENCY ? SKEIN_NEVER : MS_NS);
+               socket->options.profile == SKEIN_MSG_THROUGHPUT ? MS_NS : SKEIN_NEVER);
     if (socket->pattern == SKEIN_MSG_PUB)
         socket->topics.bytes_max = settings->subscription_bytes_max;
     socket->pool.chooses = settings->outstanding_max > 0 || settings->send_deadlines;

@@ -245,10 +245,11 @@ msg_publisher_on_fetch(struct msg_peer *peer)
 /* Sends values from the proxy's own cache, for the topics on which a newly settled subscription has
  * received nothing from the publishers. */
 static void
-send_own_values(struct msg_peer *peer, uint64_t after, uint64_t until)
+send_own_values(struct msg_peer *peer, uint64_t after, uint64_t until,
+                const struct msg_laggards *laggards)
 {
     const struct topic_list *list = &peer->subscriber.subscriptions;
-    struct msg_search search = {.socket = peer->socket};
+    struct msg_search search = {.socket = peer->socket, .laggards = laggards};
     for (uint32_t i = 0; i < list->count; i++) {
         const struct topic_subscription *item = list->items[i];
         if (item->renewed <= after || item->renewed > until)
@@ -258,7 +259,7 @@ send_own_values(struct msg_peer *peer, uint64_t after, uint64_t until)
         sometimes_if(search.count > 0, "msg.proxy_serves_own_values");
         if (!peer->feed.is_proxy) { /* each subscription gets its own copy */
             msg_last_values_send(&search, peer);
-            search = (struct msg_search){.socket = peer->socket};
+            search = (struct msg_search){.socket = peer->socket, .laggards = laggards};
         }
     }
     msg_last_values_send(&search, peer);
@@ -275,7 +276,7 @@ msg_publisher_settle(struct skein_msg_socket *socket, uint64_t serial)
         struct msg_peer *peer = BASE_CONTAINER_OF(link, struct msg_peer, feed.link);
         struct msg_feed *feed = &peer->feed;
         if (socket->cache.count > 0)
-            send_own_values(peer, previous, serial);
+            send_own_values(peer, previous, serial, NULL);
         if (!feed->is_proxy)
             release_cancellations(peer, serial);
         if (feed->fetch_serial != 0 && feed->fetch_serial <= serial && peer->state == PEER_READY) {
@@ -288,6 +289,32 @@ msg_publisher_settle(struct skein_msg_socket *socket, uint64_t serial)
         }
     }
     msg_wake_all(&socket->changed);
+}
+
+void
+msg_publisher_serve_overdue(struct skein_msg_socket *socket, uint64_t serial,
+                            const struct msg_laggards *laggards)
+{
+    /* This runs repeatedly while a publisher is frozen, so skip the subscriptions that already have
+     * every value that they may get. */
+    uint64_t after = serial;
+    list_for_each (link, &socket->cache.entries) {
+        const struct msg_entry *entry = LIST_ENTRY(link, struct msg_entry, link);
+        uint64_t served = msg_max(entry->serial, socket->proxy_state.settled_serial);
+        if (served < after && served < msg_laggards_limit(laggards, entry))
+            after = served;
+    }
+    if (after == serial)
+        return;
+    list_for_each_safe (link, &socket->proxy_state.unsettled)
+        send_own_values(BASE_CONTAINER_OF(link, struct msg_peer, feed.link), after, serial,
+                        laggards);
+    /* Record who has each value, so that settling does not send it again. */
+    list_for_each (link, &socket->cache.entries) {
+        struct msg_entry *entry = LIST_ENTRY(link, struct msg_entry, link);
+        entry->serial =
+            msg_max(entry->serial, msg_min(serial, msg_laggards_limit(laggards, entry)));
+    }
 }
 
 void

@@ -150,6 +150,8 @@ consider(void *arg, const struct topic_subscription *item)
         !topic_pattern_matches(visit->kind, visit->filter.data, visit->filter.count, topic.data,
                                topic.count))
         return;
+    if (search->laggards && visit->serial > msg_laggards_limit(search->laggards, entry))
+        return;
     entry->id = search->id;
     mem_grow(&search->found, &search->capacity, search->count, sizeof(struct msg_entry *));
     search->found[search->count++] = entry;

@@ -7,9 +7,13 @@
  * arrive. So it deletes a publisher's values when the connection breaks or has a gap, and the
  * values of a prefix when that prefix loses its last subscriber.
  */
+#include "base/mem.h"
 #include "base/sometimes.h"
 #include "msg/pattern.h"
 #include "msg/peer/control.h"
+
+/* How long cached values wait for all publishers, which may have newer values of their topics. */
+#define OVERDUE_NS (100 * MS_NS)
 
 static bool
 answers(const struct msg_peer *peer)
@@ -189,6 +193,53 @@ msg_source_stamp(const struct msg_peer *peer, struct skein_msg *message)
     if (source->answered_serial > 0)
         message->internal.route_bytes_or_id =
             (uint32_t)msg_min(message->tag - source->answered_serial, UINT32_MAX);
+}
+
+/* ---- publishers that are slow to answer ---- */
+
+uint64_t
+msg_laggards_limit(const struct msg_laggards *laggards, const struct msg_entry *entry)
+{
+    uint64_t serial = UINT64_MAX;
+    for (size_t i = 0; i < laggards->count; i++)
+        if (laggards->sources[i].key == entry->message.peer)
+            serial = msg_min(serial, laggards->sources[i].forwarded_serial);
+    return serial;
+}
+
+static void
+serve_overdue(struct skein_msg_socket *socket, uint64_t serial)
+{
+    struct msg_laggards laggards = {0};
+    for (size_t i = 0; i < socket->peers.count; i++) {
+        const struct msg_peer *peer = socket->peers.ready[i];
+        if (!answers(peer) || peer->source.forwarded_serial >= serial)
+            continue;
+        mem_grow(&laggards.sources, &laggards.capacity, laggards.count, sizeof(peer->source));
+        laggards.sources[laggards.count++] = peer->source;
+    }
+    if (laggards.count > 0)
+        msg_publisher_serve_overdue(socket->proxy_state.downstream, serial, &laggards);
+    mem_free(laggards.sources);
+}
+
+uint64_t
+msg_sources_watch(struct skein_msg_socket *socket)
+{
+    struct msg_proxy_state *state = &socket->proxy_state;
+    const struct skein_msg_socket *xpub = state->downstream;
+    if (!xpub || xpub->proxy_state.upstream != socket || xpub->options.last_value_bytes_max == 0 ||
+        xpub->proxy_state.settled_serial >= state->serial) {
+        state->overdue_ns = 0;
+        return SKEIN_NEVER;
+    }
+    if (skein_now_ns() < state->overdue_ns)
+        return state->overdue_ns;
+    if (state->overdue_ns != 0)
+        serve_overdue(socket, state->overdue_serial);
+    state->overdue_serial = state->serial;
+    state->overdue_ns = skein_deadline_in(OVERDUE_NS);
+    return state->overdue_ns;
 }
 
 /* ---- connections ---- */
