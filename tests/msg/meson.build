@@ -22,7 +22,7 @@ foreach t : ['tool', 'nng', 'zmq', 'msgrs']
 endforeach
 foreach name, speedups : {'python': 'yes', 'python_ctypes': 'no'}
   foreach suffix, script : {'': 'skein_test.py', '_native': 'native_test.py',
-      '_pool': 'pool_test.py'}
+      '_pool': 'pool_test.py', '_pickle': '../../tests/compat/behaviour/pickle_test.py'}
     test('msg/' + name + suffix, msg_python, args: ['-B', files('../../bindings/python' / script)],
       env: {'SKEIN_LIBRARY': libskein.full_path(), 'SKEIN_PYTHON_SPEEDUPS': speedups},
       depends: [libskein_files, python_speedups],

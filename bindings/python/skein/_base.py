@@ -658,6 +658,8 @@ class BaseSocket:
         return message
 
     def _answer(self, request: Message, body: Data, parts: Sequence[Data], error: bool) -> Outgoing:
+        if request._pointer is None and request._token:
+            raise Error(_abi.EINVALID, "this copy has outlived its request; keep the original")
         if request._pointer is None:
             raise Error(_abi.EINVALID, "only a rep, a respondent or a router receives requests")
         message = Outgoing(body, parts=parts)

@@ -5,6 +5,8 @@ from __future__ import annotations
 
 import ctypes
 import json
+import os
+import weakref
 from collections.abc import Sequence
 from functools import cached_property
 from typing import Any
@@ -16,6 +18,8 @@ from ._convert import Data, as_bytes, as_text, name_of, nanoseconds, read
 from ._errors import Error, error_of
 
 ANSWERING = ("rep", "respondent")
+# The requests that were pickled or copied, by the tokens that their copies carry.
+_originals: weakref.WeakValueDictionary[bytes, Message] = weakref.WeakValueDictionary()
 
 
 class Outgoing:
@@ -83,6 +87,7 @@ class Message:
     error: Error | None = None
     _flags = 0
     _pointer: int | None = None
+    _token = b""
 
     def __init__(self, pointer: ctypes.c_void_p, pattern: str = "rep", copy: bool = True) -> None:
         c = ctypes.cast(pointer, ctypes.POINTER(_abi.skein_msg)).contents
@@ -129,6 +134,20 @@ class Message:
     def json(self) -> Any:
         """Decode the body as JSON."""
         return json.loads(bytes(self.body))
+
+    def __getstate__(self) -> dict[str, Any]:
+        """Replace the C message by a token, because its address may be invalid when it is read."""
+        if self._pointer is not None:
+            self._token = self._token or os.urandom(16)
+            _originals.setdefault(self._token, self)
+        return {key: value for key, value in vars(self).items() if key not in ("_pointer", "_owner")}
+
+    def __setstate__(self, state: dict[str, Any]) -> None:
+        """Share the C message if this process still has it, so that the copy can be answered."""
+        vars(self).update(state)
+        original = _originals.get(self._token)
+        if original is not None:
+            self._pointer, self._owner = original._pointer, original._owner
 
     def __repr__(self) -> str:
         return f"Message(body={self.body!r}, topic={self.topic!r}, peer={self.peer})"
