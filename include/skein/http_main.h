@@ -151,7 +151,8 @@ struct skein_http_main_extras {
 /* NOLINTEND(bugprone-macro-parentheses) */
 /* clang-format on */
 
-/* skein_http_main_with_extras - skein_http_main_with, and @extras unless that is NULL. */
+/* skein_http_main_with_extras - skein_http_main_with, and @extras unless that is NULL. With extras,
+ * a failed readiness check also turns gRPC's health service to NOT_SERVING. */
 int skein_http_main_with_extras(const struct skein_http_main_options *options,
                                 const struct skein_http_main_extras *extras);
 

@@ -37,7 +37,8 @@ struct skein_http_proxy_options {
     uint64_t idle_ns;    /* a WebSocket or an event stream may be silent this long; 0: 1 hour */
     /* For TLS, HTTP/2, Unix sockets, several backends and the pool's limits. Redirects are never
      * followed, and bodies never decoded. A `pool.conn_count_max` that is left at its default
-     * becomes 65,536, so that each request gets a connection. May be NULL. */
+     * becomes 65,536, so that each request gets a connection. The initializer's 64 counts as that
+     * default, so set a limit of 64 in the extras. May be NULL. */
     const struct skein_http_client_options *client;
     /* The backend serves gRPC, whose streams may be long and silent. This selects HTTP/2, lifts the
      * server's limits on the bodies of calls, and makes `idle_ns` the default of `timeout_ns`. */
@@ -46,14 +47,18 @@ struct skein_http_proxy_options {
 
 #define SKEIN_HTTP_PROXY_OPTIONS_INIT SKEIN_ZEROED
 
-/* Further options, whose strings are borrowed too. */
+/*
+ * Further options, whose strings are borrowed too. Passing extras has two effects of its own. If
+ * `proxies.header` is "forwarded", X-Forwarded-Proto is ignored. And the proxy tests at once
+ * whether a client has left, and not after 5 s.
+ */
 struct skein_http_proxy_extras {
     size_t struct_bytes; /* set by SKEIN_HTTP_PROXY_EXTRAS_INIT, so that the struct can grow */
     /* Headers that pass from a trusted proxy and from nobody else, such as "X-Forwarded-Host,
      * X-Forwarded-Port". List only those that it always replaces. NULL: none. */
     const char *trusted_headers;
-    /* Keep serving an HTTP/1 client that has closed its sending side. A client that has left looks
-     * the same, so it is then noticed only when something is written to it. */
+    /* Never test whether an HTTP/1 client that has closed its sending side has left. Its departure
+     * is then noticed only when the response is written. */
     bool serve_half_closed;
     /* Use the circuit breakers as a client does: every timeout counts, and requests are refused
      * while all breakers are open. Changing `client->pool.breaker` has this effect too. */
@@ -64,11 +69,15 @@ struct skein_http_proxy_extras {
     int (*on_response)(struct skein_http_exchange *x, const struct skein_http_exchange *backend,
                        void *arg);
     void *arg;
+    /* Pass "103 Early Hints" to HTTP/1.1 clients too. Some of them, such as Python's, mistake the
+     * hints for the response. */
+    bool http1_early_hints;
+    uint32_t conn_count_max; /* replaces `client->pool.conn_count_max`, unless it is 0 */
 };
 
-#define SKEIN_HTTP_PROXY_EXTRAS_INIT                                           \
-    {                                                                          \
-        sizeof(struct skein_http_proxy_extras), NULL, false, false, NULL, NULL \
+#define SKEIN_HTTP_PROXY_EXTRAS_INIT                                                     \
+    {                                                                                    \
+        sizeof(struct skein_http_proxy_extras), NULL, false, false, NULL, NULL, false, 0 \
     }
 
 /*

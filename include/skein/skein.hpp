@@ -48,31 +48,50 @@
 #include "skein/detail/proto_check.hpp"
 
 // Only templates refer to protobuf, so a program without messages does not need that library.
-namespace google::protobuf {
+namespace google::protobuf
+{
 class FileDescriptorProto;
 }
 
-namespace skein {
+namespace skein
+{
 
 // ---- handles ----
 
 // Owns an object of the C library, and passes it to Close. Destroy it where Close may be called,
 // which is usually in a fiber of the shard that opened the object.
-template <class T, auto Close> class handle {
-public:
+template <class T, auto Close> class handle
+{
+  public:
     handle() = default;
-    explicit handle(T *object) : object_(object) {}
-    handle(handle &&other) noexcept : object_(other.release()) {}
+    explicit handle(T *object) : object_(object)
+    {
+    }
+    handle(handle &&other) noexcept : object_(other.release())
+    {
+    }
     handle &operator=(handle &&other) noexcept
     {
         reset(other.release());
         return *this;
     }
-    ~handle() { reset(); }
+    ~handle()
+    {
+        reset();
+    }
 
-    T *get() const { return object_; }
-    explicit operator bool() const { return object_ != nullptr; }
-    T *release() { return std::exchange(object_, nullptr); }
+    T *get() const
+    {
+        return object_;
+    }
+    explicit operator bool() const
+    {
+        return object_ != nullptr;
+    }
+    T *release()
+    {
+        return std::exchange(object_, nullptr);
+    }
     void reset(T *object = nullptr)
     {
         if (T *old = std::exchange(object_, object))
@@ -85,7 +104,7 @@ public:
         return &object_;
     }
 
-private:
+  private:
     T *object_ = nullptr;
 };
 
@@ -101,7 +120,8 @@ using rpc_channel = handle<skein_rpc_channel, skein_rpc_channel_close>;
 using stream = handle<skein_stream, skein_stream_close>;
 using tls = handle<skein_tls, skein_tls_close>;
 
-namespace detail {
+namespace detail
+{
 
 // The C library keeps pointers to such an object.
 struct immovable {
@@ -111,18 +131,20 @@ struct immovable {
 };
 
 // Values of any type that the C library borrows.
-class storage {
-public:
+class storage
+{
+  public:
     template <class T> T *keep(T value)
     {
         return static_cast<T *>(values_.emplace_back(std::make_shared<T>(std::move(value))).get());
     }
 
-private:
+  private:
     std::vector<std::shared_ptr<void>> values_;
 };
 
-inline void require(int rc, const char *action, const char *name)
+inline void
+require(int rc, const char *action, const char *name)
 {
     if (rc < 0)
         throw std::invalid_argument(std::string("cannot ") + action + " " + name + ": " +
@@ -130,7 +152,8 @@ inline void require(int rc, const char *action, const char *name)
 }
 
 // Logs the exception that is being handled.
-inline void log_exception(const char *place, const char *what) noexcept
+inline void
+log_exception(const char *place, const char *what) noexcept
 {
     const std::type_info *info = abi::__cxa_current_exception_type();
     char *demangled = info ? abi::__cxa_demangle(info->name(), nullptr, nullptr, nullptr) : nullptr;
@@ -144,7 +167,9 @@ inline void log_exception(const char *place, const char *what) noexcept
 }
 
 // Returns the result of fn(), or 0 if it has none.
-template <class F> int code_of(F &&fn)
+template <class F>
+int
+code_of(F &&fn)
 {
     if constexpr (std::is_void_v<decltype(fn())>)
         return fn(), 0;
@@ -159,7 +184,9 @@ template <class F> int code_of(F &&fn)
 // Runs fn() within a callback of the C library, which no exception may leave. After an exception it
 // returns -ENOTRECOVERABLE, which makes an HTTP server answer 500, or the code of a call_error. The
 // log names `place`.
-template <class F> int guard(const char *place, F &&fn) noexcept
+template <class F>
+int
+guard(const char *place, F &&fn) noexcept
 {
     try {
         return detail::code_of(fn);
@@ -179,7 +206,9 @@ template <class F> int guard(const char *place, F &&fn) noexcept
 // The same within an RPC handler, where an exception becomes INTERNAL. Its text is only logged,
 // because it may reveal what the client must not see. The same holds if fn returns the result of a
 // fiber that has thrown. A call_error counts as if fn had returned its code.
-template <class F> int guard(skein_rpc_call *call, F &&fn) noexcept
+template <class F>
+int
+guard(skein_rpc_call *call, F &&fn) noexcept
 {
     int result = guard(skein_rpc_call_method(call)->path, [&] {
         try {
@@ -197,7 +226,9 @@ template <class F> int guard(skein_rpc_call *call, F &&fn) noexcept
 
 // skein_runtime_run with fn() as the main fiber, whose result it returns. Warnings and errors go to
 // standard error, unless the thread has a log sink. Throws if the runtime cannot start.
-template <class F> int run(F fn, const skein_runtime_options &options = SKEIN_RUNTIME_OPTIONS_INIT)
+template <class F>
+int
+run(F fn, const skein_runtime_options &options = SKEIN_RUNTIME_OPTIONS_INIT)
 {
     skein_log_sink sink = skein_log_stderr(SKEIN_LOG_WARN), *before = skein_log_set_sink(&sink);
     if (before)
@@ -215,7 +246,8 @@ template <class F> int run(F fn, const skein_runtime_options &options = SKEIN_RU
 // skein_spawn with fn(), which the fiber owns, in a scope of the C library. Its result is dropped.
 // `name` is borrowed, so it is usually a literal.
 template <class F>
-int spawn(skein_scope *where, const char *name, F fn, skein_stack_class stack = SKEIN_STACK_LARGE)
+int
+spawn(skein_scope *where, const char *name, F fn, skein_stack_class stack = SKEIN_STACK_LARGE)
 {
     struct job {
         const char *name;
@@ -234,9 +266,13 @@ int spawn(skein_scope *where, const char *name, F fn, skein_stack_class stack = 
 
 // The destructor cancels the fibers that still run and waits for them, so declare a scope after the
 // variables that they use.
-class scope : detail::immovable {
-public:
-    scope() { skein_scope_init(&scope_); }
+class scope : detail::immovable
+{
+  public:
+    scope()
+    {
+        skein_scope_init(&scope_);
+    }
     ~scope()
     {
         cancel();
@@ -259,10 +295,16 @@ public:
         skein_scope_join(&scope_);
         return std::exchange(failure_, 0);
     }
-    void cancel() { skein_scope_cancel(&scope_); }
-    skein_scope *get() { return &scope_; }
+    void cancel()
+    {
+        skein_scope_cancel(&scope_);
+    }
+    skein_scope *get()
+    {
+        return &scope_;
+    }
 
-private:
+  private:
     void note(int rc)
     {
         if (rc < 0 && failure_ == 0)
@@ -274,45 +316,69 @@ private:
 };
 
 // Limits all waits of the running fiber while it exists, as skein_deadline_push does.
-class deadline : detail::immovable {
-public:
-    explicit deadline(uint64_t deadline_ns) { skein_deadline_push(&record_, deadline_ns); }
-    ~deadline() { skein_deadline_pop(&record_); }
+class deadline : detail::immovable
+{
+  public:
+    explicit deadline(uint64_t deadline_ns)
+    {
+        skein_deadline_push(&record_, deadline_ns);
+    }
+    ~deadline()
+    {
+        skein_deadline_pop(&record_);
+    }
 
-private:
+  private:
     skein_deadline record_;
 };
 
 // A mutex for the fibers of one shard, which works with std::lock_guard. Since lock() cannot fail,
 // it ignores deadlines and cancellation.
-class mutex : detail::immovable {
-public:
-    mutex() { skein_mutex_init(&mutex_); }
+class mutex : detail::immovable
+{
+  public:
+    mutex()
+    {
+        skein_mutex_init(&mutex_);
+    }
     void lock()
     {
         skein_shield(true);
         [[maybe_unused]] int rc = skein_mutex_lock(&mutex_, SKEIN_NEVER);
         skein_shield(false);
     }
-    bool try_lock() { return skein_mutex_try_lock(&mutex_); }
-    void unlock() { skein_mutex_unlock(&mutex_); }
-    skein_mutex *get() { return &mutex_; }
+    bool try_lock()
+    {
+        return skein_mutex_try_lock(&mutex_);
+    }
+    void unlock()
+    {
+        skein_mutex_unlock(&mutex_);
+    }
+    skein_mutex *get()
+    {
+        return &mutex_;
+    }
 
-private:
+  private:
     skein_mutex mutex_;
 };
 
 // skein_call: runs fn() in a fiber of another shard, on a stack of 64 KiB, and returns its result.
 template <class F>
-[[nodiscard]] int on_shard(unsigned shard, F fn, uint64_t deadline_ns = SKEIN_NEVER)
+[[nodiscard]] int
+on_shard(unsigned shard, F fn, uint64_t deadline_ns = SKEIN_NEVER)
 {
     auto start = [](void *arg) -> int64_t { return guard("on_shard", *static_cast<F *>(arg)); };
     return static_cast<int>(skein_call(shard, start, &fn, deadline_ns));
 }
 
-namespace detail {
+namespace detail
+{
 
-template <class F, class Submit> int work(F &fn, Submit submit)
+template <class F, class Submit>
+int
+work(F &fn, Submit submit)
 {
     struct job {
         F &fn;
@@ -340,13 +406,17 @@ template <class F, class Submit> int work(F &fn, Submit submit)
 
 // skein_work: runs fn(), which may block, on a helper thread, and returns its result. An exception
 // is thrown again in the calling fiber.
-template <class F> int work(F fn)
+template <class F>
+int
+work(F fn)
 {
     return detail::work(fn, skein_work);
 }
 
 // skein_work_until: fn() does not start once the fiber is cancelled or the deadline has passed.
-template <class F> int work(F fn, uint64_t deadline_ns)
+template <class F>
+int
+work(F fn, uint64_t deadline_ns)
 {
     return detail::work(fn, [deadline_ns](int64_t (*start)(void *), void *arg) {
         return skein_work_until(start, arg, deadline_ns);
@@ -358,7 +428,8 @@ template <class F> int work(F fn, uint64_t deadline_ns)
 // Marks the side of a method that streams.
 template <class Message> struct streamed;
 
-namespace detail {
+namespace detail
+{
 
 template <class Message> struct side {
     using message = Message;
@@ -370,7 +441,9 @@ template <class Message> struct side<streamed<Message>> {
 };
 
 // Protobuf recurses to parse, to serialize and to destroy, and a peer chooses the depth.
-template <class F> int run_deep(F fn)
+template <class F>
+int
+run_deep(F fn)
 {
     int result = 0;
     auto body = [&] { result = guard("protobuf", fn); };
@@ -378,7 +451,9 @@ template <class F> int run_deep(F fn)
     return result;
 }
 
-template <class Message> int encode(const void *, const void *source, skein_rpc_buffer *out)
+template <class Message>
+int
+encode(const void *, const void *source, skein_rpc_buffer *out)
 {
     return run_deep([&]() -> int {
         const Message &message = *static_cast<const Message *>(source);
@@ -395,7 +470,9 @@ template <class Message> int encode(const void *, const void *source, skein_rpc_
     });
 }
 
-template <class Message> void *decode(const void *, const void *data, size_t count)
+template <class Message>
+void *
+decode(const void *, const void *data, size_t count)
 {
     void *result = nullptr;
     run_deep([&] {
@@ -406,7 +483,9 @@ template <class Message> void *decode(const void *, const void *data, size_t cou
     return result;
 }
 
-template <class Message> void release(const void *, void *message)
+template <class Message>
+void
+release(const void *, void *message)
 {
     run_deep([&] { delete static_cast<Message *>(message); });
 }
@@ -429,10 +508,16 @@ inline constexpr skein_rpc_codec protobuf_codec = {
     }};
 
 // A call on either side.
-template <class Incoming, class Outgoing> class call {
-public:
-    explicit call(skein_rpc_call *object) : call_(object) {}
-    skein_rpc_call *get() const { return call_; }
+template <class Incoming, class Outgoing> class call
+{
+  public:
+    explicit call(skein_rpc_call *object) : call_(object)
+    {
+    }
+    skein_rpc_call *get() const
+    {
+        return call_;
+    }
     [[nodiscard]] int send(const typename side<Outgoing>::message &message)
     {
         return skein_rpc_send(call_, &message);
@@ -446,14 +531,14 @@ public:
         return rc;
     }
 
-protected:
+  protected:
     template <class Message> static void take(void *received, Message &out_message)
     {
         if (received)
             out_message = std::move(*static_cast<Message *>(received));
     }
 
-private:
+  private:
     skein_rpc_call *call_;
 };
 
@@ -489,17 +574,21 @@ template <class Request, class Response> struct server_call : detail::call<Reque
 
 // A client's call, with send(), recv() and get(). The destructor cancels it unless it has ended.
 template <class Request, class Response>
-class client_call : public detail::call<Response, Request>, detail::immovable {
+class client_call : public detail::call<Response, Request>, detail::immovable
+{
     using types = method<Request, Response>;
 
-public:
+  public:
     client_call(const rpc_channel &channel, const method<Request, Response> &target,
                 uint64_t deadline_ns)
         : detail::call<Response, Request>(skein_rpc_open(channel.get(), &target, deadline_ns))
     {
     }
     client_call(const rpc_channel &, const method<Request, Response> &&, uint64_t) = delete;
-    ~client_call() { skein_rpc_close(this->get()); }
+    ~client_call()
+    {
+        skein_rpc_close(this->get());
+    }
 
     // The whole of a unary call.
     [[nodiscard]] int request(const typename types::request &message,
@@ -510,21 +599,37 @@ public:
         this->take(received, out_response);
         return rc;
     }
-    [[nodiscard]] int end_sending() { return skein_rpc_end_sending(this->get()); }
-    [[nodiscard]] int wait() { return skein_rpc_wait(this->get()); }
-    int status() const { return skein_rpc_status(this->get()); }
-    std::string status_message() const { return skein_rpc_status_message(this->get()); }
+    [[nodiscard]] int end_sending()
+    {
+        return skein_rpc_end_sending(this->get());
+    }
+    [[nodiscard]] int wait()
+    {
+        return skein_rpc_wait(this->get());
+    }
+    int status() const
+    {
+        return skein_rpc_status(this->get());
+    }
+    std::string status_message() const
+    {
+        return skein_rpc_status_message(this->get());
+    }
 };
 
 // A table of services, which owns their handlers. All shards call a handler at once, so a lambda
 // cannot be `mutable`. A malformed or repeated path throws std::invalid_argument.
-class rpc_server : detail::immovable {
-public:
+class rpc_server : detail::immovable
+{
+  public:
     explicit rpc_server(const skein_rpc_server_options &options = SKEIN_RPC_SERVER_OPTIONS_INIT)
         : server_(skein_rpc_server_open(&options))
     {
     }
-    skein_rpc_server *get() const { return server_.get(); }
+    skein_rpc_server *get() const
+    {
+        return server_.get();
+    }
 
     // The handler is fn(server_call &, Request &), or fn(server_call &) if the client streams.
     template <class Request, class Response, class F>
@@ -587,7 +692,7 @@ public:
         check_.describe(file);
     }
 
-private:
+  private:
     detail::storage kept_;
     std::vector<const void *> described_;
     detail::proto_check check_;
@@ -597,8 +702,9 @@ private:
 // ---- HTTP ----
 
 // The key of a T that middleware or an interceptor attaches to a request, which then owns it.
-template <class T> class request_value : detail::immovable {
-public:
+template <class T> class request_value : detail::immovable
+{
+  public:
     void set(skein_http_exchange *x, T value) const
     {
         skein_http_set_value(x, &key_, new T(std::move(value)));
@@ -617,16 +723,22 @@ public:
         return static_cast<T *>(skein_rpc_value(call, &key_));
     }
 
-private:
+  private:
     skein_local key_{[](void *value) { delete static_cast<T *>(value); }};
 };
 
 // A router, which owns its handlers. Each is fn(skein_http_exchange *), and all shards call it at
 // once. A malformed or repeated pattern throws std::invalid_argument.
-class router : detail::immovable {
-public:
-    router() : router_(skein_http_router_open()) {}
-    skein_http_router *get() const { return router_.get(); }
+class router : detail::immovable
+{
+  public:
+    router() : router_(skein_http_router_open())
+    {
+    }
+    skein_http_router *get() const
+    {
+        return router_.get();
+    }
 
     template <class F> void route(const char *verb, const char *pattern, F fn)
     {
@@ -684,7 +796,7 @@ public:
         return result;
     }
 
-private:
+  private:
     template <class F> struct entry {
         const router *owner;
         F fn;
@@ -726,14 +838,12 @@ private:
     handle<skein_http_router, skein_http_router_close> router_;
 };
 
-// skein_http_main_with, where each shard has a State(args...). That is constructed and destroyed in
-// a fiber of its shard, so it may wait and own handles. If a constructor throws, the program does
-// not start. It sets `state_bytes`, `start` and `stop` of the options.
-//
-// The constructor may take a skein_scope * before `args`. The fibers that it spawns there end
-// before the State of any shard is destroyed. Spawn them last, when nothing can wait or throw.
+namespace detail
+{
+
 template <class State, class... Args>
-int http_main(skein_http_main_options options, skein_http_main_extras extras, Args &&...args)
+int
+http_main(skein_http_main_options options, const skein_http_main_extras *extras, Args &...args)
 {
     auto create = [&]([[maybe_unused]] skein_scope *background) {
         if constexpr (std::is_constructible_v<State, Args &...>)
@@ -762,18 +872,36 @@ int http_main(skein_http_main_options options, skein_http_main_extras extras, Ar
         return rc;
     };
     options.stop = [](void *slot, void *) { delete *static_cast<State **>(slot); };
-    return skein_http_main_with_extras(&options, &extras);
+    return skein_http_main_with_extras(&options, extras);
+}
+
+} // namespace detail
+
+// skein_http_main_with, where each shard has a State(args...). That is constructed and destroyed in
+// a fiber of its shard, so it may wait and own handles. If a constructor throws, the program does
+// not start. It sets `state_bytes`, `start` and `stop` of the options.
+//
+// The constructor may take a skein_scope * before `args`. The fibers that it spawns there end
+// before the State of any shard is destroyed. Spawn them last, when nothing can wait or throw.
+template <class State, class... Args>
+int
+http_main(skein_http_main_options options, skein_http_main_extras extras, Args &&...args)
+{
+    return detail::http_main<State>(options, &extras, args...);
 }
 
 // The same without extras.
-template <class State, class... Args> int http_main(skein_http_main_options options, Args &&...args)
+template <class State, class... Args>
+int
+http_main(skein_http_main_options options, Args &&...args)
 {
-    const skein_http_main_extras extras = SKEIN_HTTP_MAIN_EXTRAS_INIT;
-    return http_main<State>(options, extras, args...);
+    return detail::http_main<State>(options, nullptr, args...);
 }
 
 // The current shard's State under http_main<State>, once its constructor has returned.
-template <class State> State &shard_state()
+template <class State>
+State &
+shard_state()
 {
     return **static_cast<State **>(skein_http_main_state());
 }

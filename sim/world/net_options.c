@@ -83,6 +83,15 @@ get_unacked(struct sim_op *sop)
     return found->end->reset ? -ENOTCONN : 0;
 }
 
+static int
+get_error(struct sim_op *sop)
+{
+    const struct sim_handle *found =
+        sim_handle_get(&sop->host->backend, sop->op->handle, SIM_HANDLE_END);
+    sop->op->options->value = found && found->end->reset ? ECONNRESET : 0;
+    return 0;
+}
+
 void
 options_submit(struct sim_op *sop)
 {
@@ -97,6 +106,8 @@ options_submit(struct sim_op *sop)
         rc = set(options, sop->op);
     else if (sop->op->options->name == SOCKET_UNACKED_BYTES)
         rc = get_unacked(sop);
+    else if (sop->op->options->name == SKEIN_SOCKET_ERROR)
+        rc = get_error(sop);
     else
         rc = get(options, sop->op->options);
     sim_op_finish(sop, rc, CALL_NS);

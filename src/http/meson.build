@@ -7,7 +7,7 @@ have_http2 = nghttp2.found()
 
 http_sources = files('body.c', 'buffer.c', 'exchange.c', 'fields.c', 'gzip.c', 'io.c', 'json.c',
   'status.c', 'text.c', 'trace.c', 'url.c',
-  'front/blocks.c', 'front/front.c', 'h1/call.c', 'h1/input.c', 'h1/output.c', 'h1/parse.c', 'h1/serve.c',
+  'front/blocks.c', 'front/front.c', 'h1/call.c', 'h1/input.c', 'h1/output.c', 'h1/parse.c', 'h1/probe.c', 'h1/serve.c',
   'server/listen.c', 'server/main.c', 'server/observe.c', 'server/reply.c', 'server/router.c',
   'server/server.c', 'server/auth.c', 'server/limiter.c', 'server/negotiate.c',
   'server/reload.c', 'h1/repair.c', 'client/client.c', 'client/fetch.c', 'client/origin.c',

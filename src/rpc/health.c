@@ -23,7 +23,7 @@ health_of(const struct skein_rpc_server *server, struct skein_rpc_call *call,
         rpc_service_find(server, pb_get((struct pb_bytes){request->data, request->count}, 1).bytes);
     if (!service)
         return SERVICE_UNKNOWN;
-    bool stopped = atomic_load(&service->stopped) || !http_is_ready(skein_rpc_exchange(call));
+    bool stopped = atomic_load(&service->stopped) || !http_is_serving(skein_rpc_exchange(call));
     return stopped ? NOT_SERVING : SERVING;
 }
 

@@ -10,6 +10,9 @@ cpp_test = {'dependencies': [rpc, telemetry, protobuf_cpp, without_debug_info],
 test('cpp/header', executable('cpp_header_test', 'header_test.cc', cpp_args: ['-Wshadow', '-Wpedantic'],
   kwargs: cpp_test), suite: 'unit', timeout: 120)
 
+test('compat_gateway', find_program('../compat/behaviour/gateway_test.py'), suite: ['program', 'long'], timeout: 120,
+  args: executable('compat_gateway', '../compat/behaviour/gateway.cc', kwargs: cpp_test))
+
 shop_messages = custom_target('shop_messages', input: '../../examples/cpp/shop.proto',
   output: ['shop.pb.cc', 'shop.pb.h'],
   command: [protoc, '--cpp_out=@OUTDIR@', '-I', meson.project_source_root() / 'examples/cpp', 'shop.proto'])

@@ -302,7 +302,9 @@ see_hints(struct http_tap *tap, const struct http_fields *hints)
 static void
 early_hints(void)
 {
-    start((struct skein_http_proxies){0}, NULL);
+    struct skein_http_proxy_extras extras = SKEIN_HTTP_PROXY_EXTRAS_INIT;
+    extras.http1_early_hints = true;
+    start((struct skein_http_proxies){0}, rig.version == 20 ? NULL : &extras);
     struct skein_http_exchange *x = rig_begin("GET", "/a?hint");
     struct http_tap tap = {.attempt = x, .on_hints = see_hints};
     x->tap = &tap;

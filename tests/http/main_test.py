@@ -10,16 +10,16 @@ import json
 import os
 import pathlib
 import re
+import select
 import signal
 import socket
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
 from harness import PATIENCE, Sandbox, basic, run, run_cases, until
-from harness.web import request
+from harness.web import GRPC_CHECK, grpc_is_serving, request
 
 PROGRAM = os.path.abspath(sys.argv[1])
-GRPC_CHECK = "/grpc.health.v1.Health/Check"
 
 
 def command(box, *flags):
@@ -179,35 +179,18 @@ def all_ports_agree_on_readiness(box):
     assert readiness() == [503] * 3 and ask_port(box, 1, "/healthz").status == 200
 
 
-def grpc_is_serving(box):
-    def frame(kind, flags, stream, data):
-        return len(data).to_bytes(3, "big") + bytes([kind, flags]) + stream.to_bytes(4, "big") + data
-
-    fields = (b":method", b"POST", b":scheme", b"http", b":authority", b"a", b":path", GRPC_CHECK.encode(),
-              b"content-type", b"application/grpc", b"te", b"trailers")
-    head = b"".join(bytes([0] * (1 - i % 2) + [len(text)]) + text for i, text in enumerate(fields))
-    with socket.create_connection(("127.0.0.1", box.base), PATIENCE) as connection, connection.makefile("rb") as reader:
-        connection.sendall(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + frame(4, 0, 0, b"") + frame(1, 4, 1, head)
-                           + frame(0, 1, 1, bytes(5)))
-        while True:
-            header = reader.read(9)
-            data = reader.read(int.from_bytes(header[:3], "big"))
-            if header[3] == 0:
-                return {b"\x08\x01": True, b"\x08\x02": False}[data[5:]]
-
-
 def grpc_health_follows_readiness(box):
     process = start(box, "--stop-delay-ms=1h")
     if ask(box, GRPC_CHECK, "POST").status == 404:  # a build without HTTP/2
         return
-    assert grpc_is_serving(box)
+    assert grpc_is_serving(box.base)
     ask(box, "/set/cold")
-    until(lambda: not grpc_is_serving(box), "it is not serving")
+    until(lambda: not grpc_is_serving(box.base), "it is not serving")
     ask(box, "/set/well")
-    until(lambda: grpc_is_serving(box), "it is serving")
+    until(lambda: grpc_is_serving(box.base), "it is serving")
     process.terminate()
     box.logged("app", "main stopping")
-    assert not grpc_is_serving(box)
+    assert not grpc_is_serving(box.base)
 
 
 def the_second_port_outlasts_a_full_first_one(box):
@@ -227,6 +210,18 @@ def the_second_port_outlasts_a_full_first_one(box):
     box.await_exit("app")
 
 
+def the_second_port_answers_without_descriptors(box):
+    box.spawn("app", ["prlimit", "--nofile=64", *command(box, "--admin-listen", f"127.0.0.1:{box.base + 1}", "--shards=2")])
+    box.logged("app", "main listening")
+    crowd = [socket.create_connection(("127.0.0.1", box.base)) for _ in range(100)]
+    for connection in crowd:  # without a request, they would soon time out
+        connection.sendall(b"GET /healthz HTTP/1.1\r\nHost: a\r\n\r\n")
+    box.logged("app", "cannot accept")
+    for path in ("/healthz", "/readyz", "/metrics") * 10:
+        assert ask_port(box, 1, path).status == 200
+    assert len(select.select(crowd, [], [], 0)[0]) < 64, "the probes have waited for connections to end"
+
+
 def the_access_log_has_the_client_and_the_trace(box):
     start(box, "--log-format=json")
     trace = "1" * 32
@@ -241,4 +236,5 @@ def the_access_log_has_the_client_and_the_trace(box):
 run_cases([help_and_bad_options, failed_starts, a_signal_ends_a_start_that_hangs, probes_cover_all_shards,
            uploads_are_whole_or_absent, a_request_in_flight_ends_before_the_hooks, the_drain_has_a_limit,
            it_serves_but_is_not_ready_during_the_delay, all_ports_agree_on_readiness, grpc_health_follows_readiness,
-           the_second_port_outlasts_a_full_first_one, the_access_log_has_the_client_and_the_trace], sys.argv[2:], Sandbox)
+           the_second_port_outlasts_a_full_first_one, the_second_port_answers_without_descriptors,
+           the_access_log_has_the_client_and_the_trace], sys.argv[2:], Sandbox)

@@ -283,10 +283,10 @@ frozen_backend_is_left_out(void)
 /* ---- clients that leave ---- */
 
 static void
-backend_learns_that_the_client_left(void)
+expect_departures(const struct skein_http_proxy_extras *extras, uint64_t within_ns)
 {
     static const char *const targets[] = {"/slow", "/stream", "/stream?type=application/x-ndjson"};
-    start_proxy(backend_options(1), NULL, 3600 * SECOND_NS);
+    start_proxy(backend_options(1), extras, 3600 * SECOND_NS);
     for (size_t i = 0; i < 3 * BASE_COUNT_OF(targets); i++) {
         struct skein_http_exchange *x = rig_begin(i % 3 ? "POST" : "GET", targets[i / 3]);
         if (i % 3 == 2) { /* a streamed body */
@@ -297,10 +297,22 @@ backend_learns_that_the_client_left(void)
         pause_for(SECOND_NS);
         EXPECT(backends[0].held_count == 1);
         skein_http_close(x);
-        pause_for(3 * SECOND_NS);
+        pause_for(within_ns);
         EXPECT(backends[0].held_count == 0);
     }
     stop();
+}
+
+static void
+backend_learns_that_the_client_left(void)
+{
+    expect_departures(NULL, (rig.version == 20 ? 3 : 8) * SECOND_NS);
+}
+
+static void
+backend_learns_it_sooner_with_extras(void)
+{
+    expect_departures(&(struct skein_http_proxy_extras)SKEIN_HTTP_PROXY_EXTRAS_INIT, 3 * SECOND_NS);
 }
 
 /* The writes wait for the only connection until long after their clients have left. */
@@ -321,7 +333,7 @@ write_of_a_departed_client_is_delivered(void)
     skein_http_close(holder);
     EXPECT(skein_stream_write(upload, large, sizeof(large), soon()) == 0);
     skein_stream_close(upload);
-    pause_for(10 * SECOND_NS);
+    pause_for(20 * SECOND_NS);
     EXPECT(backends[0].written_bytes == 3 + sizeof(large));
     EXPECT(backends[0].quick_count == 0 && backends[0].held_count == 0);
     stop();
@@ -378,10 +390,17 @@ ask_half_closed(void)
 }
 
 static void
-half_closed_client_has_left(void)
+half_closed_client_is_probed(void)
 {
-    start_proxy(backend_options(1), NULL, 0);
-    EXPECT_TEXT(ask_half_closed(), "");
+    start_proxy(backend_options(1), &(struct skein_http_proxy_extras)SKEIN_HTTP_PROXY_EXTRAS_INIT,
+                0);
+    const char *late = ask_half_closed();
+    EXPECT(strncmp(late, "HTTP/1.1 200 OK\r\n", 17) == 0 && strstr(late, "\r\n\r\nlate"));
+    /* This one waits until the probes have no bytes left. */
+    struct skein_stream *slow = rig_connect("GET /slow HTTP/1.1\r\nHost: a\r\n\r\n");
+    EXPECT(skein_stream_shutdown(slow, soon()) == 0);
+    pause_for(60 * SECOND_NS);
+    EXPECT(strncmp(rig_read_all(slow), "HTTP/1.1 504 ", 13) == 0);
     /* Neither a pipelined request nor the next one is lost to the watch. */
     struct skein_stream *stream = rig_connect("GET /late HTTP/1.1\r\nHost: a\r\n\r\n");
     static const char next[] = "GET /quick HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n";
@@ -419,6 +438,36 @@ long_requests_leave_room_in_the_proxy(void)
     expect_quick(3);
     close_all(open, BASE_COUNT_OF(open));
     stop();
+}
+
+static void
+expect_limit_of_64(struct skein_http_client_options client,
+                   const struct skein_http_proxy_extras *extras)
+{
+    struct skein_http_exchange *open[70];
+    start_proxy(client, extras, 0);
+    for (size_t i = 0; i < BASE_COUNT_OF(open); i++)
+        open[i] = send_only("/slow");
+    pause_for(SECOND_NS);
+    EXPECT(backends[0].held_count == 64);
+    close_all(open, BASE_COUNT_OF(open));
+    stop();
+}
+
+static void
+proxy_obeys_a_sparse_limit(void)
+{
+    struct skein_http_client_options client = backend_options(1);
+    client.pool = (struct skein_pool_options){.conn_count_max = 64};
+    expect_limit_of_64(client, NULL);
+}
+
+static void
+proxy_obeys_the_limit_of_its_extras(void)
+{
+    struct skein_http_proxy_extras extras = SKEIN_HTTP_PROXY_EXTRAS_INIT;
+    extras.conn_count_max = 64;
+    expect_limit_of_64(backend_options(1), &extras);
 }
 
 static int
@@ -589,11 +638,14 @@ main(int argc, char **argv)
         CASE(slow_route_opens_no_breaker, IN_SIMULATOR),
         CASE(frozen_backend_is_left_out, IN_SIMULATOR | ONLY_H1),
         CASE(backend_learns_that_the_client_left, IN_SIMULATOR),
+        CASE(backend_learns_it_sooner_with_extras, IN_SIMULATOR),
         CASE(write_of_a_departed_client_is_delivered, IN_SIMULATOR | ONLY_H1),
         CASE(writes_outlive_an_http2_connection, IN_SIMULATOR | ONLY_H2),
-        CASE(half_closed_client_has_left, IN_SIMULATOR | ONLY_H1),
+        CASE(half_closed_client_is_probed, IN_SIMULATOR | ONLY_H1),
         CASE(half_closed_client_is_served_if_asked, IN_SIMULATOR | ONLY_H1),
         CASE(long_requests_leave_room_in_the_proxy, IN_SIMULATOR),
+        CASE(proxy_obeys_a_sparse_limit, IN_SIMULATOR | ONLY_H1),
+        CASE(proxy_obeys_the_limit_of_its_extras, IN_SIMULATOR | ONLY_H1),
         CASE(full_pool_of_a_client_is_a_limit, IN_SIMULATOR | ONLY_H1),
         CASE(connections_of_a_server_are_a_limit, IN_SIMULATOR | ONLY_H1),
         CASE(event_streams_fit_the_memory_of_a_server, IN_SIMULATOR),

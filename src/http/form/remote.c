@@ -177,20 +177,24 @@ http_remote_report(const struct skein_http_exchange *x, const struct skein_http_
                    const struct http_remote *remote, const char *parameter, const char *header)
 {
     struct http_text none = {0}, value;
-    const struct skein_http_field *fields;
     if (!remote->is_behind_proxy)
         return none;
     if (proxies->header && http_same(proxies->header, "forwarded"))
         return find_parameter(remote->element, parameter, &value) ? trimmed(value) : none;
-    /* Use the last value, because a proxy that appends its report leaves the client's own claim in
-     * front. */
+    return http_last_value(x, header);
+}
+
+struct http_text
+http_last_value(const struct skein_http_exchange *x, const char *header)
+{
+    const struct skein_http_field *fields;
     for (size_t i = skein_http_headers(x, &fields); i-- > 0;) {
         if (!http_same(fields[i].name, header))
             continue;
         const char *text = fields[i].value, *comma = strrchr(text, ',');
         return trimmed((struct http_text){comma ? comma + 1 : text, text + strlen(text)});
     }
-    return none;
+    return (struct http_text){0};
 }
 
 int

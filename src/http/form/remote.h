@@ -39,6 +39,10 @@ struct http_text http_remote_report(const struct skein_http_exchange *x,
                                     const struct http_remote *remote, const char *parameter,
                                     const char *header);
 
+/* http_last_value - the last element of the list in @header. Only that element can be trusted,
+ * because a proxy that appends its report leaves the client's own claim in front. */
+struct http_text http_last_value(const struct skein_http_exchange *x, const char *header);
+
 /* http_remote_format - the IP address without a port, or "unknown" for NULL or a Unix socket. */
 const char *http_remote_format(const struct skein_endpoint *endpoint, char out[INET6_ADDRSTRLEN]);
 

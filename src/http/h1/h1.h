@@ -20,7 +20,8 @@ struct h1_conn {
     char *retired; /* a replaced large buffer, which is kept because it holds the head */
     size_t scanned, head_bytes_max;
     bool pinned, filled;
-    bool broken; /* a write failed */
+    bool has_ended; /* the input has ended in good order, so the peer may still read */
+    bool broken;    /* a write failed */
     struct http_io reading, writing;
 };
 
@@ -34,6 +35,7 @@ struct h1_exchange {
     int read_failure;
     bool peer_closes, sends_chunks;
     bool sends_until_close; /* only the end of the connection ends the body */
+    uint8_t probe_bytes;    /* of the next status line or chunk size, which are already sent */
     /* Unsent output. On a server it outlasts the exchange, to collect a pipeline's responses. */
     struct http_buffer output;
     /* Needed because the reading fiber also flushes, and sends 100 Continue. */
@@ -86,6 +88,21 @@ void h1_put_headers(struct h1_exchange *h1, bool framed);
 int h1_put_body(struct h1_exchange *h1, const void *data, size_t count, bool last, bool hold,
                 uint64_t deadline_ns) SKEIN_MUST_CHECK;
 int h1_flush(struct h1_exchange *h1, uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/* ---- probe.c: whether a client whose input has ended is still there ---- */
+
+/* h1_probe - send one byte of the response early, if that is possible. The request's body must have
+ * been read. Another fiber may be sending the response. Suspends. */
+void h1_probe(struct h1_exchange *h1);
+/* h1_probe_by_keepalive - let the kernel probe too, which works at any point of a response. It
+ * causes a reset only once the client's system has forgotten the socket, after about a minute. */
+void h1_probe_by_keepalive(struct h1_exchange *h1);
+/* h1_is_reset - whether the connection has failed. */
+bool h1_is_reset(struct h1_exchange *h1);
+/* h1_skip_probed - remove what the probes have sent from the status line that is now the output. */
+void h1_skip_probed(struct h1_exchange *h1);
+/* h1_reset_at_close - choose whether closing resets the connection, also if the process dies. */
+void h1_reset_at_close(struct h1_exchange *h1, bool reset);
 
 /* ---- splice.c ---- */
 

@@ -91,8 +91,10 @@ h1_fill(struct h1_conn *conn, uint64_t deadline_ns)
         return rc;
     ssize_t n = http_io_read(&conn->reading, conn->stream, conn->data + conn->end,
                              conn->capacity - conn->end, deadline_ns);
-    if (n <= 0)
+    if (n <= 0) {
+        conn->has_ended = n == 0;
         return n < 0 ? (int)n : -SKEIN_EEOF;
+    }
     conn->end += (size_t)n;
     conn->filled = conn->end == conn->capacity;
     return 0;
@@ -135,6 +137,7 @@ h1_exchange_init(struct h1_exchange *h1, const struct http_exchange_ops *ops, st
     h1->body = H1_BODY_DONE;
     h1->chunks = (struct h1_chunks){0};
     h1->read_failure = 0;
+    h1->probe_bytes = 0;
     h1->peer_closes = h1->sends_chunks = h1->sends_until_close = false;
 }
 

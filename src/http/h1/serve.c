@@ -114,6 +114,8 @@ put_head(struct h1_exchange *h1, bool last)
         http_buffer_put(output, reason, strlen(reason));
         HTTP_PUT_LITERAL(output, "\r\n");
     }
+    if (h1->probe_bytes > 0)
+        h1_skip_probed(h1);
     if (!x->out.has_date) {
         HTTP_PUT_LITERAL(output, "Date: ");
         http_buffer_put(output, http_front_date(x->front), HTTP_DATE_BYTES);
@@ -123,34 +125,28 @@ put_head(struct h1_exchange *h1, bool last)
     return 0;
 }
 
-/* An HTTP/1.0 client, such as nginx by default, takes an orderly close for the end of the body. So
- * until the body is complete, closing must reset the connection, also if the process dies. */
-static void
-reset_at_close(struct h1_exchange *h1, bool reset)
-{
-    int handle = h1->sends_until_close ? skein_stream_socket(h1->conn->stream) : -1;
-    if (handle >= 0)
-        (void)!skein_net_set(handle, SKEIN_SOCKET_LINGER_S, reset ? 0 : -1);
-}
-
 static int
 serve_send(struct skein_http_exchange *x, const void *data, size_t count, bool last,
            uint64_t deadline_ns)
 {
     struct h1_exchange *h1 = h1_of(x);
-    /* The lock is needed only while the request's body is unread, because only a fiber that reads
-     * the body also writes to the output. */
-    bool lock = h1->body != H1_BODY_DONE;
+    /* Another fiber writes to the output only while it reads the request's body, or probes. */
+    bool lock = h1->body != H1_BODY_DONE || h1->probe_bytes > 0;
     int rc = lock ? skein_mutex_lock(&h1->output_lock, deadline_ns) : 0;
     if (rc < 0)
         return rc;
-    if (!x->out.head_sent && (rc = put_head(h1, last)) == 0)
-        reset_at_close(h1, true);
+    /* An HTTP/1.0 client, such as nginx by default, takes an orderly close for the end of the body.
+     * So until the body is complete, closing must reset the connection. */
+    if (!x->out.head_sent && (rc = put_head(h1, last)) == 0 && h1->sends_until_close)
+        h1_reset_at_close(h1, true);
     bool pipelined = last && !lock && !x->out.close && h1->conn->begin < h1->conn->end;
     if (rc == 0)
         rc = h1_put_body(h1, data, count, last, pipelined, deadline_ns);
-    if (rc == 0 && last)
-        reset_at_close(h1, false);
+    bool completes_size = h1->probe_bytes > 0 && (count > 0 || last);
+    if (rc == 0 && (completes_size || (last && h1->sends_until_close))) {
+        h1->probe_bytes = 0;
+        h1_reset_at_close(h1, false);
+    }
     if (lock)
         skein_mutex_unlock(&h1->output_lock);
     return rc;
@@ -167,6 +163,8 @@ serve_send_hints(struct skein_http_exchange *x, const struct http_fields *hints)
     if (rc < 0)
         return rc;
     rc = h1_put_hints(h1, hints);
+    if (rc == 0 && h1->probe_bytes > 0)
+        h1_skip_probed(h1);
     if (rc == 0)
         rc = h1_flush(h1, deadline_ns);
     skein_mutex_unlock(&h1->output_lock);
@@ -340,6 +338,10 @@ serve_request(struct serving *serving, size_t bytes, int refusal)
         refusal = parse(serving, bytes);
     x->out.close = refusal != 0 || skein_coarse_now_ns() >= serving->conn->aged_ns;
     x->front->handle(x, refusal);
+    /* If the body breaks off after a probe's zero, announce a chunk that never comes. A reset would
+     * not pass through a Unix socket or a tunnel. */
+    if (h1->probe_bytes > 0 && h1->sends_chunks)
+        (void)!http_buffer_append(&h1->output, x->budget, "1\r\n", 3);
     enum next next = NEXT_REQUEST;
     if (x->upgraded || x->aborted || serving->wire.broken || skein_cancelled())
         next = NEXT_DROP;

@@ -217,6 +217,9 @@ find_origin(struct skein_http_exchange *x, const struct skein_http_proxy *proxy,
     origin->is_behind_proxy = remote.is_behind_proxy;
     struct http_text scheme =
         http_remote_report(x, proxies, &remote, "proto=", "x-forwarded-proto");
+    /* Some balancers name only the client in Forwarded, and the scheme in its own header. */
+    if (scheme.begin == scheme.end && remote.is_behind_proxy && !proxy->has_extras)
+        scheme = http_last_value(x, "x-forwarded-proto");
     if (scheme.begin != scheme.end)
         origin->is_secure = is_word(scheme, "https") || is_word(scheme, "wss");
     if (!http_list_find(proxy->extras.trusted_headers, "x-forwarded-host"))

@@ -231,8 +231,10 @@ extend_for_upload(const struct pass *pass, uint64_t *deadline_ns)
 static void
 pass_hints_on(struct http_tap *tap, const struct http_fields *hints)
 {
-    struct skein_http_exchange *x = BASE_CONTAINER_OF(tap, struct pass, tap)->x;
-    if (!x->out.head_sent && !x->aborted)
+    const struct pass *pass = BASE_CONTAINER_OF(tap, struct pass, tap);
+    struct skein_http_exchange *x = pass->x;
+    bool is_welcome = x->version == 20 || pass->proxy->extras.http1_early_hints;
+    if (is_welcome && !x->out.head_sent && !x->aborted)
         (void)x->ops->send_hints(x, hints);
 }
 
@@ -363,6 +365,7 @@ copy_response(struct pass *pass)
     int rc = adopt_head(pass);
     if (rc < 0 || x->out.head_sent)
         return rc;
+    pass->watch.has_events = has_events;
     return copy_body(pass, piece, n,
                      has_events ? pass->options->idle_ns : pass->options->timeout_ns);
 }
@@ -432,7 +435,7 @@ skein_http_proxy_pass_with(struct skein_http_exchange *x, struct skein_http_prox
     if (rc < 0 || !pass.request.url)
         return -SKEIN_ENOMEM;
     skein_scope_init(&pass.fibers);
-    proxy_watch_init(&pass.watch, x, &pass.tap);
+    proxy_watch_init(&pass.watch, x, proxy, &pass.tap);
     rc = forward(&pass, proxy);
     skein_scope_cancel(&pass.fibers);
     skein_scope_join(&pass.fibers);

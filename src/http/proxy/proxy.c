@@ -16,6 +16,8 @@
 /* The connection limit equals a shard's default fiber limit. It can be this high because the server
  * already limits the number of requests. */
 #define CONNECTION_COUNT_MAX 65536
+/* The size that the extras had in release 0.8.0. */
+#define EXTRAS_BYTES_MIN offsetof(struct skein_http_proxy_extras, http1_early_hints)
 
 static const char *
 fault_of(const struct skein_http_proxy_options *options, struct http_url *out_url)
@@ -35,7 +37,7 @@ fault_of(const struct skein_http_proxy_options *options, struct http_url *out_ur
 static const char *
 fault_of_extras(const struct skein_http_proxy_extras *extras)
 {
-    if (extras->struct_bytes != sizeof(*extras))
+    if (extras->struct_bytes != sizeof(*extras) && extras->struct_bytes != EXTRAS_BYTES_MIN)
         return "the proxy's extras must begin as SKEIN_HTTP_PROXY_EXTRAS_INIT";
     const char *list = extras->trusted_headers;
     while (list && *(list += strspn(list, ", \t"))) {
@@ -61,6 +63,24 @@ is_usual_breaker(const struct skein_breaker_options *own)
            own->failure_per_mille == usual.failure_per_mille && own->open_ns == usual.open_ns &&
            own->open_ns_max == usual.open_ns_max && own->probe_count == usual.probe_count &&
            own->failure_run == usual.failure_run;
+}
+
+/* The default limit is higher than a client's, because each download, long poll and event stream
+ * holds a connection and would keep other requests waiting. */
+static uint32_t
+conn_count_max_of(const struct skein_http_client_options *client,
+                  const struct skein_http_proxy_extras *extras)
+{
+    static const struct skein_pool_options usual = SKEIN_POOL_OPTIONS_INIT;
+    if (extras->conn_count_max > 0)
+        return extras->conn_count_max;
+    if (!client || client->pool.conn_count_max == 0)
+        return CONNECTION_COUNT_MAX;
+    /* In a sparse struct (base/options.h), only the program can have put the usual number. */
+    bool is_sparse = !client->pool.name || client->pool.target_count_max == 0;
+    if (!is_sparse && client->pool.conn_count_max == usual.conn_count_max)
+        return CONNECTION_COUNT_MAX;
+    return client->pool.conn_count_max;
 }
 
 int
@@ -91,7 +111,8 @@ skein_http_proxy_open_with(struct skein_http_proxy **out_proxy,
     struct skein_http_proxy *proxy = mem_zalloc(sizeof(*proxy));
     OBJECT_OPEN(proxy);
     proxy->options = *options;
-    proxy->extras = *extras;
+    memcpy(&proxy->extras, extras, extras->struct_bytes);
+    proxy->has_extras = extras != &no_extras;
     proxy->has_path = url.target_bytes > 0;
     if (options->idle_ns == 0)
         proxy->options.idle_ns = IDLE_NS;
@@ -99,10 +120,7 @@ skein_http_proxy_open_with(struct skein_http_proxy **out_proxy,
         proxy->options.timeout_ns = options->grpc ? proxy->options.idle_ns : TIMEOUT_NS;
     proxy->client = http_client_options_complete(options->client);
     proxy->extras.fail_fast |= !is_usual_breaker(&proxy->client.pool.breaker);
-    /* Raise the default connection limit, because each download, long poll and event stream holds a
-     * connection and would keep other requests waiting. */
-    if (proxy->client.pool.conn_count_max == http_client_options_complete(NULL).pool.conn_count_max)
-        proxy->client.pool.conn_count_max = CONNECTION_COUNT_MAX;
+    proxy->client.pool.conn_count_max = conn_count_max_of(options->client, &proxy->extras);
     if (!options->client)
         proxy->client.pool.name = "proxy";
     if (options->grpc)

@@ -18,7 +18,8 @@ struct skein_http_proxy {
     struct skein_http_proxy_options options;
     struct skein_http_proxy_extras extras;
     struct skein_http_client_options client;
-    bool has_path; /* `options.url` has a path */
+    bool has_extras; /* the program has passed them */
+    bool has_path;   /* `options.url` has a path */
 };
 
 /* ---- proxy.c ---- */
@@ -57,11 +58,13 @@ struct proxy_watch {
     struct http_tap *tap;
     struct skein_timer timer;
     struct skein_scope fiber;
+    uint64_t patience_ns; /* how long the status line is kept in one piece */
+    bool has_events;      /* the response is an event stream */
     bool has_left;
 };
 
 void proxy_watch_init(struct proxy_watch *watch, struct skein_http_exchange *x,
-                      struct http_tap *tap);
+                      const struct skein_http_proxy *proxy, struct http_tap *tap);
 /* proxy_watch_start - start watching for the client to leave. Call it once the request's body has
  * been read, because from then on only the watch may read from the connection. */
 void proxy_watch_start(struct proxy_watch *watch);

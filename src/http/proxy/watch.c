@@ -3,6 +3,9 @@
  * Detects that an HTTP/1 client has left, which needs a fiber that reads from the connection. Most
  * requests end before that fiber starts, and cost only a timer. HTTP/2 cancels the handler by
  * itself, so there the watch only delays the cancellation of a write request.
+ *
+ * The end of the input does not prove that a client has left, because it may have closed only its
+ * sending side. The watch then probes it (h1/probe.c), and waits for a reset.
  */
 #include "http/h1/h1.h"
 #include "http/h2/h2.h"
@@ -13,6 +16,11 @@
  * after it was sent. Many servers drop a request whose connection closes before its handler has
  * begun. */
 #define DELIVERY_NS (2 * SECOND_NS)
+/* Simple clients expect the whole status line from one read, so only a response that takes longer
+ * than this gets its first bytes early. */
+#define PATIENCE_NS (5 * SECOND_NS)
+#define PROBE_GAP_NS (5 * SECOND_NS)
+#define POLL_NS (250 * MS_NS)
 
 void
 proxy_abandon(struct http_tap *tap)
@@ -38,23 +46,45 @@ await_delivery(const struct http_tap *tap)
     return 0;
 }
 
-/* Waits for the client to close the connection, and returns whether it has. On HTTP/2 there is no
- * wait, because the watch's fiber starts only after the connection has closed. */
+/* Waits until a client whose input has ended turns out to have left. Returns false if the watch is
+ * stopped first. */
 static bool
-await_departure(struct skein_http_exchange *x)
+await_reset(const struct proxy_watch *watch)
 {
-    if (x->version == 20)
-        return true;
-    bool has_own_watch = h1_of(x)->conn->reading.fiber != NULL;
-    return !has_own_watch && skein_http_wait_gone(x, SKEIN_NEVER) == 0;
+    struct skein_http_exchange *x = watch->x;
+    struct h1_exchange *h1 = h1_of(x);
+    uint64_t patient_until_ns = skein_deadline_in(watch->patience_ns), probe_ns = 0;
+    h1_probe_by_keepalive(h1);
+    while (!h1_is_reset(h1)) {
+        /* Such a stream cannot be probed, and might hold its backend for an hour. */
+        if (watch->has_events && h1->sends_until_close)
+            return true;
+        uint64_t now_ns = skein_now_ns();
+        if (now_ns >= probe_ns && (x->out.head_sent || now_ns >= patient_until_ns)) {
+            h1_probe(h1);
+            probe_ns = now_ns + PROBE_GAP_NS;
+        }
+        if (skein_sleep(skein_deadline_in(POLL_NS)) < 0)
+            return false;
+    }
+    return true;
 }
 
 static void
 watch_main(void *arg)
 {
     struct proxy_watch *watch = arg;
-    bool may_write = !http_list_find("GET,HEAD,OPTIONS,TRACE", watch->x->method);
-    if (!await_departure(watch->x) || (may_write && await_delivery(watch->tap) < 0))
+    struct skein_http_exchange *x = watch->x;
+    bool may_write = !http_list_find("GET,HEAD,OPTIONS,TRACE", x->method);
+    /* On HTTP/2, this fiber starts only after the connection has closed. */
+    if (x->version < 20) {
+        bool has_own_watch = h1_of(x)->conn->reading.fiber != NULL;
+        if (has_own_watch || skein_http_wait_gone(x, SKEIN_NEVER) < 0)
+            return;
+    }
+    if (may_write && await_delivery(watch->tap) < 0)
+        return;
+    if (x->version < 20 && h1_of(x)->conn->has_ended && !await_reset(watch))
         return;
     watch->has_left = true;
     proxy_abandon(watch->tap);
@@ -69,11 +99,13 @@ on_timer(void *arg)
 }
 
 void
-proxy_watch_init(struct proxy_watch *watch, struct skein_http_exchange *x, struct http_tap *tap)
+proxy_watch_init(struct proxy_watch *watch, struct skein_http_exchange *x,
+                 const struct skein_http_proxy *proxy, struct http_tap *tap)
 {
     watch->x = x;
     watch->tap = tap;
-    watch->has_left = false;
+    watch->patience_ns = proxy->has_extras ? 0 : PATIENCE_NS;
+    watch->has_events = watch->has_left = false;
     skein_timer_init(&watch->timer, on_timer, watch);
     skein_scope_init(&watch->fiber);
     if (x->version == 20)

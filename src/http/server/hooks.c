@@ -14,7 +14,7 @@
 struct launch {
     const struct skein_http_main_options *options;
     char *why;
-    const _Atomic enum http_phase *phase;
+    const struct http_readiness *readiness;
 };
 
 struct part {
@@ -62,7 +62,14 @@ enum http_phase
 http_hooks_phase(void)
 {
     const struct part *this_part = *part_slot();
-    return this_part ? atomic_load(this_part->launch.phase) : HTTP_SERVING;
+    return this_part ? atomic_load(&this_part->launch.readiness->phase) : HTTP_SERVING;
+}
+
+bool
+http_hooks_govern_grpc(void)
+{
+    const struct part *this_part = *part_slot();
+    return this_part && this_part->launch.readiness->governs_grpc;
 }
 
 static int
@@ -129,12 +136,12 @@ start_on_large_stack(void *part, void *unused)
 
 int
 http_hooks_start(struct skein_service **out_service, const struct skein_http_main_options *options,
-                 const _Atomic enum http_phase *phase, char out_why[SKEIN_WHY_BYTES_MAX])
+                 const struct http_readiness *readiness, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     static const struct skein_service_ops ops = {sizeof(struct part), open_part, close_part,
                                                  end_fibers};
     struct skein_service *service = NULL;
-    int rc = skein_service_start(&service, &ops, &(struct launch){options, out_why, phase});
+    int rc = skein_service_start(&service, &ops, &(struct launch){options, out_why, readiness});
     for (unsigned i = 0; rc >= 0 && i < skein_shard_count(); i++) {
         out_why[0] = '\0';
         rc = (int)skein_service_invoke_on(service, i, start_on_large_stack, NULL, SKEIN_NEVER);

@@ -6,6 +6,7 @@
 #include "base/mem.h"
 #include "core/fiber/fiber.h"
 #include "http/server/server.h"
+#include "net/listen.h"
 #include "net/listener.h"
 #include "skein/file.h"
 
@@ -16,6 +17,35 @@ serve_listened(void *arg, struct skein_stream *stream, const struct skein_addr *
 {
     struct skein_http_server *server = arg;
     http_front_serve(http_front_of(server), stream, server->tls != NULL);
+}
+
+static bool
+is_short(const struct http_reserve *reserve)
+{
+    return reserve->is_wanted && reserve->count < BASE_COUNT_OF(reserve->handles);
+}
+
+static void
+refill(struct http_reserve *reserve)
+{
+    while (is_short(reserve)) {
+        int handle = skein_file_open("/dev/null", SKEIN_FILE_RDONLY, 0);
+        if (handle < 0)
+            return;
+        /* Opening suspends, so another fiber may have filled the reserve or given it up. */
+        if (is_short(reserve))
+            reserve->handles[reserve->count++] = handle;
+        else
+            skein_close(handle);
+    }
+}
+
+void
+http_reserve_descriptors(struct skein_http_server *server)
+{
+    skein_assert(server->local); /* only one shard may touch the reserve */
+    server->reserve.is_wanted = true;
+    refill(&server->reserve);
 }
 
 struct accepted {
@@ -31,6 +61,7 @@ serve_accepted(void *arg)
     mem_free(arg);
     http_front_serve(front, skein_stream_from_socket(accepted.handle),
                      accepted.server->tls != NULL);
+    refill(&accepted.server->reserve);
     front->accepted_count--;
 }
 
@@ -67,16 +98,35 @@ place(struct accepted *accepted, unsigned *turn)
     skein_close(accepted->handle);
 }
 
+static int
+accept_next(struct skein_http_server *server)
+{
+    struct http_reserve *reserve = &server->reserve;
+    for (;;) {
+        int rc = net_accept(server->acceptor.listener);
+        if (rc >= 0 || rc == -SKEIN_ECANCELED)
+            return rc;
+        if (rc == -EMFILE && reserve->count > 0) {
+            skein_close(reserve->handles[--reserve->count]);
+            continue;
+        }
+        /* The acceptor logs the error and retries. A reserve may be refilled in the meantime. */
+        uint64_t until_ns = reserve->is_wanted ? skein_deadline_in(SECOND_NS) : SKEIN_NEVER;
+        rc = skein_acceptor_accept(&server->acceptor, NULL, until_ns);
+        if (rc >= 0)
+            skein_acceptor_release(&server->acceptor);
+        if (rc != -SKEIN_ETIMEDOUT || !reserve->is_wanted)
+            return rc;
+    }
+}
+
 static void
 accept_main(void *arg)
 {
     struct accepted accepted = {.server = arg};
-    struct skein_acceptor *acceptor = &accepted.server->acceptor;
     unsigned turn = 0;
-    while ((accepted.handle = skein_acceptor_accept(acceptor, NULL, SKEIN_NEVER)) >= 0) {
+    while ((accepted.handle = accept_next(accepted.server)) >= 0)
         place(&accepted, &turn);
-        skein_acceptor_release(acceptor);
-    }
 }
 
 static int
@@ -138,6 +188,10 @@ http_stop_accepting(struct skein_http_server *server)
         return;
     skein_scope_cancel(&server->accepting);
     skein_scope_join(&server->accepting);
+    if (server->local)
+        server->reserve.is_wanted = false;
+    while (server->reserve.count > 0)
+        skein_close(server->reserve.handles[--server->reserve.count]);
     const char *path = server->endpoint.unix_addr.path;
     if (server->endpoint.is_unix && path[0] != '@')
         (void)!skein_file_unlink(path, 0);

@@ -25,7 +25,7 @@
 struct program {
     struct skein_http_main_options options;
     struct skein_http_main_extras extras;
-    _Atomic enum http_phase phase;
+    struct http_readiness readiness;
     /* False under the plain skein_http_main, which prints its address and reports nothing else. */
     bool is_service;
     const struct skein_service_ops *telemetry_ops;
@@ -96,7 +96,10 @@ start_admin(struct program *program)
     options.arg = program->admin_router;
     options.all_shards = false;
     options.stack = program->options.server.stack;
-    return skein_http_server_start(&program->admin, &options, program->why);
+    int rc = skein_http_server_start(&program->admin, &options, program->why);
+    if (rc == 0)
+        http_reserve_descriptors(program->admin);
+    return rc;
 }
 
 static int
@@ -109,14 +112,14 @@ start_and_serve(void *arg)
         rc = skein_service_start(&program->telemetry, program->telemetry_ops,
                                  (void *)name_of(program));
     if (rc == 0)
-        rc = http_hooks_start(&program->hooks, options, &program->phase, program->why);
+        rc = http_hooks_start(&program->hooks, options, &program->readiness, program->why);
     if (rc == 0 && program->admin_router)
         rc = start_admin(program);
     if (rc == 0)
         rc = skein_http_server_start(&program->server, &options->server, program->why);
     if (rc < 0)
         return rc;
-    program->phase = HTTP_SERVING;
+    program->readiness.phase = HTTP_SERVING;
     report_listening(program);
     while (program->reload_wanted || skein_wait(&program->reload, SKEIN_NEVER) == 0) {
         program->reload_wanted = false;
@@ -130,7 +133,7 @@ start_and_serve(void *arg)
 static void
 stop_all(struct program *program)
 {
-    program->phase = HTTP_STOPPING;
+    program->readiness.phase = HTTP_STOPPING;
     if (program->server && program->is_service) {
         skein_log(SKEIN_LOG_INFO, "main", "stopping", "signal=%d", program->stop_signal);
         notify_manager("STOPPING=1");
@@ -319,6 +322,7 @@ http_main_service(const struct skein_http_main_options *options,
                   const struct skein_service_ops *telemetry)
 {
     struct program program = {.options = *options, .is_service = true, .telemetry_ops = telemetry};
+    program.readiness.governs_grpc = extras != NULL;
     limits_raise_descriptors();
     return run_program(&program, extras);
 }

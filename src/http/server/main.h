@@ -10,6 +10,12 @@
 /* A program is ready only in HTTP_SERVING, regardless of the port on which it is probed. */
 enum http_phase { HTTP_STARTING, HTTP_SERVING, HTTP_STOPPING };
 
+/* What all shards of a program read to answer probes. */
+struct http_readiness {
+    _Atomic enum http_phase phase;
+    bool governs_grpc; /* gRPC's health service follows /readyz */
+};
+
 /* ---- main.c ---- */
 
 /* http_main_service - the implementation of skein_http_main_with_extras. Telemetry is a higher
@@ -22,20 +28,22 @@ int http_main_service(const struct skein_http_main_options *options,
 /* ---- hooks.c ---- */
 
 /* http_hooks_start - run the start hooks. Stopping *@out_service runs the stop hooks. All shards
- * read *@phase until then. */
+ * read *@readiness until then. */
 int http_hooks_start(struct skein_service **out_service,
                      const struct skein_http_main_options *options,
-                     const _Atomic enum http_phase *phase,
+                     const struct http_readiness *readiness,
                      char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 /* http_hooks_health - this shard's checks, or NULL in a program with its own runtime. */
 struct skein_health *http_hooks_health(void);
 /* http_hooks_phase - the program's phase, or HTTP_SERVING in a program with its own runtime. */
 enum http_phase http_hooks_phase(void);
+/* http_hooks_govern_grpc - whether the program has asked that gRPC's health follows /readyz. */
+bool http_hooks_govern_grpc(void);
 
 /* ---- probes.c ---- */
 
-/* http_is_ready - whether /readyz would succeed on the port of @x. It may suspend. */
-bool http_is_ready(struct skein_http_exchange *x);
+/* http_is_serving - whether the port of @x is healthy in the sense of gRPC. It may suspend. */
+bool http_is_serving(struct skein_http_exchange *x);
 
 /* http_reply_checks - answer with the result of every check, as JSON for the dashboard. */
 int http_reply_checks(struct skein_http_exchange *x, const struct skein_health *health);

@@ -87,11 +87,13 @@ survey_all(struct survey *survey)
 }
 
 bool
-http_is_ready(struct skein_http_exchange *x)
+http_is_serving(struct skein_http_exchange *x)
 {
     struct survey survey = {.server = x->front->server, .probe = SKEIN_HEALTH_READY};
-    if (!http_hooks_health()) /* the program has its own runtime, so no shard has checks */
-        return !x->front->draining;
+    /* The answer may go to a liveness probe, so the checks count only on request. Otherwise an
+     * outage of the database would restart every instance. */
+    if (!http_hooks_govern_grpc())
+        return !x->front->draining && http_hooks_phase() != HTTP_STOPPING;
     survey_all(&survey);
     return !survey.failed[0];
 }

@@ -15,6 +15,13 @@ struct http_reloader {
     bool asked;
 };
 
+/* Open files that a server closes to accept connections when the process is out of descriptors. */
+struct http_reserve {
+    bool is_wanted;
+    uint32_t count;
+    int handles[8];
+};
+
 struct skein_http_server {
     uint64_t magic; /* base/usage.h */
     struct skein_http_server_options options;
@@ -28,6 +35,7 @@ struct skein_http_server {
     struct skein_listener *listener;
     struct skein_acceptor acceptor;
     struct skein_scope accepting;
+    struct http_reserve reserve;
     struct http_reloader reloader;
     struct tls_expiry_metrics expiry;
 };
@@ -47,6 +55,8 @@ void http_count_failed_login(struct skein_http_exchange *x, uint32_t count_max);
 /* ---- listen.c ---- */
 
 int http_listen(struct skein_http_server *server, char out_why[SKEIN_WHY_BYTES]) SKEIN_MUST_CHECK;
+/* http_reserve_descriptors - give a server on one shard its reserve, until it stops accepting. */
+void http_reserve_descriptors(struct skein_http_server *server);
 void http_stop_accepting(struct skein_http_server *server);
 
 /* ---- reload.c ---- */
