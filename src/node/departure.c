@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A message is u8 CONTROL_SIDE_SERVICE | u8 kind. Release 0.4.0 ignores it. */
+/* A message is u8 CONTROL_SIDE_SERVICE | u8 kind. */
 #include "node/departure.h"
 
 #include "base/units.h"

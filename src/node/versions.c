@@ -419,7 +419,7 @@ run_round(struct skein_node *node)
             retire(versions, &versions->list[i]);
     judge(node);
     save(node);
-    /* Nodes of release 0.5.0 do not tell a data node which edition is in force, so the data node
+    /* While some nodes do not answer, a data node may not hear which edition is in force, so it
      * consults its own replicas. */
     if (awaits_edition && common == 0 && !node->replicas.root) {
         uint16_t highest = 0;

@@ -154,18 +154,6 @@ tell_progress(struct ship_cluster *cluster, struct ship_progress *progress)
     if (progress->orphans)
         json_object_set_new(args, "orphans", json_string(progress->orphans));
     json_t *answer = tell(bucket, "record-shipping", args, &errors);
-    /* A node of version 0.6.0 does not know this argument. */
-    if (!answer && strstr(tool_text(&errors), "\"orphans\"")) {
-        json_object_del(args, "orphans");
-        answer = tell(bucket, "record-shipping", args, &errors);
-    }
-    /* A node of version 0.5.0 knows none of these. */
-    if (!answer && strstr(tool_text(&errors), "\"place\"")) {
-        json_object_del(args, "place");
-        json_object_del(args, "timeline");
-        json_object_del(args, "orphans");
-        answer = tell(bucket, "record-shipping", args, &errors);
-    }
     if (!answer && !bucket->is_unheard)
         place_say(&bucket->place, PLACE_WARNING,
                   "the cluster was not told how far its history is shipped: %s",
@@ -221,15 +209,8 @@ bucket_tell_backup(struct bucket *bucket, const char *name)
 {
     const struct bucket_text age_s = bucket_text("%" PRIu32, bucket->settings.age_hours_max * 3600);
     const struct bucket_text place = bucket_text("place=%s", bucket->settings.label);
-    struct wire_writer errors = {0};
-    int status = tool_run(&(struct tool){
-        {"skein", "cluster", "record-backup", name, age_s.text, place.text}, .errors = &errors});
-    /* A node of version 0.6.0 does not know this argument. */
-    if (status != 0 && strstr(tool_text(&errors), "\"place\""))
-        status = tool_run(&(struct tool){{"skein", "cluster", "record-backup", name, age_s.text}});
-    else
-        fputs(tool_text(&errors), stderr);
-    wire_writer_deinit(&errors);
+    int status = tool_run(
+        &(struct tool){{"skein", "cluster", "record-backup", name, age_s.text, place.text}});
     if (status != 0)
         place_say(&bucket->place, PLACE_WARNING,
                   "the cluster was not told about %s, so it cannot report that backup's age", name);

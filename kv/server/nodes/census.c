@@ -5,8 +5,7 @@
  *   u32 partition | u8 flags | u16 its leader | u16 a bit for each database that follows |
  *   for each of those, u64 keys | u64 expiring keys
  *
- * Releases up to 0.6.0 send an empty request, and ignore its body. Their records lack the flag
- * RECORD_NAMES_LEADER and the two u16, and list every database.
+ * Every record has the flag RECORD_NAMES_LEADER. The reader stops at a record without it.
  */
 #include "kv/server/nodes/census.h"
 
@@ -60,31 +59,21 @@ struct kv_census {
 
 /* ---- answering ---- */
 
-struct answer {
-    struct wire_writer *out;
-    bool is_for_older;
-};
-
 static void
 put_record(void *arg, uint32_t id, struct replica *replica)
 {
-    const struct answer *answer = arg;
-    struct wire_writer *out = answer->out;
+    struct wire_writer *out = arg;
     struct kv_machine_stats stats;
     uint8_t flags = replica_leads(replica) ? RECORD_LEADS : 0;
     uint16_t listed = 0;
     kv_machine_stats(replica_machine(replica), &stats);
     for (size_t db = 0; db < KV_DB_COUNT; db++)
-        if (answer->is_for_older || stats.dbs[db].key_count > 0)
+        if (stats.dbs[db].key_count > 0)
             listed |= (uint16_t)(1u << db);
     wire_put_u32(out, id);
-    if (answer->is_for_older) {
-        wire_put_u8(out, flags);
-    } else {
-        wire_put_u8(out, flags | RECORD_NAMES_LEADER);
-        wire_put_u16(out, (uint16_t)replica_leader(replica));
-        wire_put_u16(out, listed);
-    }
+    wire_put_u8(out, flags | RECORD_NAMES_LEADER);
+    wire_put_u16(out, (uint16_t)replica_leader(replica));
+    wire_put_u16(out, listed);
     for (size_t db = 0; db < KV_DB_COUNT; db++) {
         if (listed >> db & 1) {
             wire_put_u64(out, stats.dbs[db].key_count);
@@ -96,11 +85,12 @@ put_record(void *arg, uint32_t id, struct replica *replica)
 void
 kv_census_serve(struct kv_server *server, struct bytes request, struct wire_writer *out)
 {
-    struct answer answer = {out, request.count == 0};
+    if (request.count == 0) /* the sender is too old to read the answer */
+        return;
     for (uint32_t id = 0; id < server->group_count; id++)
-        put_record(&answer, id, kv_server_group(server, id));
+        put_record(out, id, kv_server_group(server, id));
     if (server->layout->epoch)
-        server->options.visit_part_replicas(server->options.owner, put_record, &answer);
+        server->options.visit_part_replicas(server->options.owner, put_record, out);
 }
 
 /* ---- asking ---- */
@@ -123,20 +113,17 @@ tally_of(struct kv_census *census, uint32_t id)
 static bool
 get_record(struct wire_reader *in, struct record *out)
 {
-    uint16_t listed = UINT16_MAX;
     *out = (struct record){.id = wire_get_u32(in)};
     out->flags = wire_get_u8(in);
-    if (out->flags & RECORD_NAMES_LEADER) {
-        out->leader = wire_get_u16(in);
-        listed = wire_get_u16(in);
-    }
+    out->leader = wire_get_u16(in);
+    uint16_t listed = wire_get_u16(in);
     for (size_t db = 0; db < KV_DB_COUNT; db++) {
         if (listed >> db & 1) {
             out->keys[db] = wire_get_u64(in);
             out->expiring[db] = wire_get_u64(in);
         }
     }
-    return !in->failed;
+    return !in->failed && (out->flags & RECORD_NAMES_LEADER);
 }
 
 static void

@@ -388,7 +388,7 @@ json_t *
 admin_places(const struct skein_admin *admin)
 {
     json_t *list = read_records(admin, SHIPPING);
-    /* During an upgrade, a shipper that reaches a node of version 0.5.0 reports without naming its
+    /* The shipper of release 0.5.0, which still works with this node, does not name its
      * destination. If that record shows more progress, it counts for every destination. */
     json_t *unnamed = read_record(admin, SHIPPING, "");
     for (size_t i = 0; i < json_array_size(list); i++) {

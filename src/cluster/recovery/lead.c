@@ -125,7 +125,7 @@ mark_superseded(const struct reconciler *reconciler, struct survey *survey)
 }
 
 /* A spare that gossips but never joins must not block the others. Its next attempt is with a new
- * node assignment, because one of version 0.2.0 keeps the member list of its first, however old. */
+ * node assignment, which carries the current list of members. */
 static void
 pass_over_stuck(struct reconciler *reconciler, const struct replica_change_status *status,
                 struct survey *survey)

@@ -146,8 +146,8 @@ edition_bars_names(const struct replica *replica)
            common(replica).log < REPLICA_EDITION_KEYS;
 }
 
-/* Returns whether @node would need a relay to reach some member, but cannot use one. Neither
- * release 0.6.0 nor a node without --relay can dial a node that has no address. */
+/* Returns whether @node would need a relay to reach some member, but cannot use one. A node
+ * without --relay cannot dial a node that has no address. */
 static bool
 lacks_needed_relay(const struct replica *replica, uint32_t node)
 {

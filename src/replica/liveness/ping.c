@@ -399,8 +399,8 @@ ping_main(void *arg)
         if (rc == -ECONNREFUSED)
             break;
         /* Lengthen the pause between attempts, because a peer refuses pings until it has connected
-         * to this node too, and release 0.6.0 always refuses them. Keep the pause short for a
-         * silent peer, so that its return is noticed quickly. */
+         * to this node too. Keep the pause short for a silent peer, so that its return is
+         * noticed quickly. */
         uint64_t pause_ns = peer->table->period_ns;
         if (!is_silent(peer))
             pause_ns += skein_now_ns() - since_ns;

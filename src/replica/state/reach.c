@@ -136,7 +136,7 @@ reach_own_place(struct host *host, uint32_t node, struct replica_peer *out_peer)
         memcpy(out_peer->host, peer->reach.host, sizeof out_peer->host);
         return out_peer->addr.port != 0 || link_relays(host->link);
     }
-    /* A node of release 0.4.0 does not report its address, so use this node's options. When
+    /* The node has not reported its address yet, so use this node's options. When
      * addresses change, all nodes are given the new list. */
     const struct replica_peer *given = roster_find(&host->configured, node);
     if (given)

@@ -22,6 +22,7 @@ from nodes import ENV, PORT, SKEIN, Cluster
 from samples import Moments, Twin, compare, listing, nothing_is_damaged, pack, skein, wait, write_types
 
 MADE_AT_PORT = 7560
+PEER_PORT = PORT + (10000 if PORT == MADE_AT_PORT else 20)
 TIMING = {"tick-ms": "200", "election-ticks": "15"}
 
 
@@ -37,13 +38,13 @@ class Nodes(Cluster):
         self.procs = [self.start(n) for n in nodes]
 
     def start(self, n, env=ENV):
-        relay = f"{run(SKEIN, 'key', 'show', f'{self.root}/1.key')}@127.0.0.1:{PORT + 10001}"
+        relay = f"{run(SKEIN, 'key', 'show', f'{self.root}/1.key')}@127.0.0.1:{PEER_PORT + 1}"
         if n == 1:
-            own = ["--node", "1", "--key", f"{self.root}/1.key", "--peers", f"1={relay}", "--relay", f"{relay}/tcp={PORT + 10005}",
+            own = ["--node", "1", "--key", f"{self.root}/1.key", "--peers", f"1={relay}", "--relay", f"{relay}/tcp={PEER_PORT + 5}",
                    *(f"--{name}={value}" for name, value in TIMING.items())]
         else:  # the tickets have the relay's port, so another one needs the flag
             own = ["--ticket-file", f"{self.root}/{n}.ticket", *(["--relay", relay] if PORT != MADE_AT_PORT else [])]
-        own += ["--peer-listen", f"127.0.0.1:{PORT + 10000 + n}"] * self.has_fixed_ports
+        own += ["--peer-listen", f"127.0.0.1:{PEER_PORT + n}"] * self.has_fixed_ports
         return subprocess.Popen([SKEIN, "serve", *own, "--data", f"{self.root}/node-{n}", "--listen", f"127.0.0.1:{PORT + n}", "--shards", "1",
                                  "--segment-bytes", "1M", "--history-ms", "0", "--command-timeout-ms", "20000", "--refuse-damaged"],
                                 env=env, stdout=subprocess.DEVNULL, stderr=open(f"{self.root}/node-{n}.log", "a"))
@@ -107,10 +108,18 @@ def check_addresses(root, expected):
     return "without their relay, 2 nodes find each other at the stored addresses"
 
 
+def enter_own_network():
+    """The stored addresses have fixed ports, which are sure to be free only in a new network namespace."""
+    isolated = ["unshare", "--net", *["--map-root-user"] * (os.getuid() != 0), "sh", "-ec", 'ip link set lo up; exec "$@"', "sh"]
+    if PORT != MADE_AT_PORT and subprocess.run([*isolated, "true"], capture_output=True).returncode == 0:
+        os.execvpe("unshare", [*isolated, sys.executable, "-B", *sys.argv], os.environ | {"COMPAT_PORT": str(MADE_AT_PORT)})
+
+
 if __name__ == "__main__" and sys.argv[1:2] == ["make"]:
     with tempfile.TemporaryDirectory() as root:
         make(root)
 elif __name__ == "__main__":
+    enter_own_network()
     checks, good = (check_tickets, check_addresses), 0
     for check in checks:
         with tempfile.TemporaryDirectory() as root:

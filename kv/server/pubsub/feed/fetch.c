@@ -5,7 +5,7 @@
  * The streams that one shard of one node leads have a common source, and share its polls and
  * barriers. A shared request is tried once, and handles only success. After any other outcome, a
  * stream is requested separately: the partition library then finds a replica, and the other streams
- * do not wait. Separate requests also work with older nodes. A stream gets a source again when a
+ * do not wait. A stream gets a source again when a
  * leader replies with KV_FEED_LEADS.
  */
 #include "base/amount.h"

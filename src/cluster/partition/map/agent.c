@@ -310,8 +310,8 @@ edit_described(struct partition_map *map, void *arg)
 
 /*
  * Keeps a data node's listed address if dropping it would give the map its first node without an
- * address. Release 0.6.0 cannot read such a map, so only an operation that has checked every node's
- * version may add the first such node.
+ * address. A node without relays could not dial it, so only an operation that has checked every
+ * node may add the first such node.
  */
 static void
 keep_needed_address(const struct partition_map *map, const struct replica_peer *listed,

@@ -36,11 +36,8 @@
 #define COPY_GAP_NS_PER_PARTITION (20 * MS_NS)
 #define LOOK_NS (2 * MS_NS)
 
-/*
- * The optional parts of a report. Each value includes those before it. Release 0.6.0 does not know
- * EXTRAS_RELAYED.
- */
-enum extras { EXTRAS_NONE, EXTRAS_LINKS, EXTRAS_OUTLOOK, EXTRAS_RELAYED };
+/* Whether a report includes the node's links, its outlook and its relayed peers. */
+enum extras { EXTRAS_NONE, EXTRAS_ALL = 3 };
 
 struct subject;
 
@@ -252,7 +249,7 @@ void
 local_report_request(struct wire_writer *out, uint32_t partition)
 {
     wire_put_u32(out, partition);
-    wire_put_u8(out, partition == REPLICA_REPORTS_ALL ? EXTRAS_RELAYED : EXTRAS_NONE);
+    wire_put_u8(out, partition == REPLICA_REPORTS_ALL ? EXTRAS_ALL : EXTRAS_NONE);
 }
 
 static void
@@ -362,21 +359,19 @@ local_report_serve(const struct ask_request *request, struct wire_writer *reply)
      */
     visit.leaderless_until_ns =
         timeouts_deadline(partition_timeouts(host->shards[0]), TIMEOUT_EXCHANGE);
-    uint8_t extras = wire_get_u8(&in);
-    bool asks_links = extras >= EXTRAS_LINKS;
-    if (asks_links)
+    bool has_extras = wire_get_u8(&in) >= EXTRAS_ALL;
+    if (has_extras)
         visit_with_links(&visit, &trial);
     else
         visit_shards(&visit);
     int rc = part_replica_dirs_describe(host, visit.partition, &found);
     for (size_t i = 0; i < found.count; i++)
         put_replica_report(reply, &found.list[i]);
-    if (extras >= EXTRAS_OUTLOOK)
+    if (has_extras) {
         outlook_put(host, reply);
-    if (extras >= EXTRAS_RELAYED)
         local_relayed_put(host, reply);
-    if (asks_links)
         local_links_put(host, &trial.cuts, reply);
+    }
     wire_writer_deinit(&trial.cuts);
     replica_reports_deinit(&found);
     return rc;

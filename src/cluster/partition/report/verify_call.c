@@ -4,7 +4,7 @@
  *
  *   request: u8 action | u32 group | u64 number | u8 count x u16 node
  *            | only to begin a range: u64 index | u32 range
- *   reply:   u8 state | u64 index | u64 hash | u16 machine edition | since 0.6.0: u32 range
+ *   reply:   u8 state | u64 index | u64 hash | u16 machine edition | u32 range
  */
 #include "cluster/partition/report/verify_call.h"
 

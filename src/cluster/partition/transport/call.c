@@ -194,8 +194,8 @@ needs_stamp(const struct partition_call *call)
 }
 
 /* Whether the message to @node carries a write number (CALL_NUMBERED). An inquiry to another node
- * always does, with the number 0. That makes release 0.6.0 drop the inquiry, whereas it would pass
- * an unnumbered inquiry to its state machine. */
+ * always does, with the number 0. A forgotten data node of 0.6.0, which the mesh cannot recognize,
+ * would pass an unnumbered inquiry to its state machine. */
 static bool
 is_numbered(const struct partition_shard *shard, const struct attempt *attempt, uint32_t node)
 {

@@ -60,8 +60,8 @@ objection(const struct inbound *in)
 }
 
 /*
- * Sends the refusal, and keeps the connection open for a while. Version 0.2.0 mistakes any byte for
- * an admission, and would dial again at once if the connection closed.
+ * Sends the refusal, and waits briefly for the peer to close. Closing with unread input would reset
+ * the connection, and the peer could lose the refusal.
  */
 static void
 say_refusal(struct skein_stream *stream, uint8_t verdict, uint32_t epoch)

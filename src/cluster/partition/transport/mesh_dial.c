@@ -235,8 +235,7 @@ mesh_finds_twin(struct partition_shard *shard, const struct replica_peer *place,
     return rc == 0;
 }
 
-/* Asks @peer for its key history, to learn a new key that the listed key has endorsed. The deadline
- * is short, because a peer of version 0.2.0 waits for TLS instead of answering. */
+/* Asks @peer for its key history, to learn a new key that the listed key has endorsed. */
 static void
 ask_for_successor(struct partition_shard *shard, const struct replica_peer *peer, uint32_t epoch)
 {
