@@ -81,7 +81,7 @@ kv = declare_dependency(link_with: kv_lib, include_directories: inc,
   dependencies: [base, raft, obs, core, net, table, table_lmdb, resp, http, redis, db, replica, admin, partition, node, lua, lzf, xxhash, cc.find_library('m'), tls])
 
 if build_tests
-  foreach t : ['acl/account', 'command/category', 'command/glob', 'command/route', 'group/group_stats', 'machine/machine_disk', 'settings']
+  foreach t : ['acl/account', 'command/category', 'command/glob', 'command/route', 'group/group_stats', 'machine/machine_disk', 'server/stats/latency', 'settings']
     test('kv/' + fs.name(t), executable('kv_' + fs.name(t) + '_test', t + '_test.c', dependencies: [kv, cmocka]),
       suite: 'unit', protocol: 'exitcode')
   endforeach
@@ -103,7 +103,7 @@ if build_tests
     args: files('machine/types/tree_test_snapshot.bin'), suite: 'unit', protocol: 'exitcode', timeout: 120)
   # The server over sockets, with a fake in place of replica and machine.
   foreach t : ['caller', 'server/client', 'server/turn/combine', 'server/conn/conn_migrate', 'server/conn/conn_multi', 'server/server',
-    'server/groups', 'server/local/local', 'server/local/local_fence', 'server/local/local_report', 'server/turn/split', 'server/turn/submit']
+    'server/groups', 'server/conn/conn_session', 'server/local/local_fence', 'server/local/local_report', 'server/turn/split', 'server/turn/submit']
     test('kv/' + fs.name(t), executable('kv_' + fs.name(t) + '_test', t + '_test.c',
       dependencies: [server_fake, kv, cmocka]), suite: ['unit'] + (t == 'server/server' ? ['threads'] : []),
       protocol: 'exitcode')
