@@ -25,6 +25,8 @@ enum failure_flags {
     FAILURE_MAY_HAVE_ACTED = 2,
     /* The error is a normal answer and not an outage, such as a missing name or a refused value. */
     FAILURE_ANSWER = 4,
+    /* The call may succeed later, although its code does not say so. */
+    FAILURE_TEMPORARY = 8,
 };
 
 struct failure {

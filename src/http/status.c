@@ -120,6 +120,8 @@ http_status_of_failure(const struct failure *failure)
     int status = http_status_of_error(failure->code);
     if (status == 504 || failure->code == -SKEIN_EUNKNOWN)
         return status;
+    if (failure->flags & FAILURE_TEMPORARY)
+        status = 503;
     if ((status == 502 || status == 503) && !(failure->flags & FAILURE_MAY_HAVE_ACTED))
         return status;
     return failure->flags & FAILURE_UPSTREAM ? 502 : 500;

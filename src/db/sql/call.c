@@ -84,12 +84,15 @@ record_failure(const struct skein_db *db)
         return;
     if (is_refusal && (db->error.state[0] || db->error.server_code))
         db_error_note_rejection(&db->error);
-    if (is_refusal && rejects_values(db, db->failed ? &db->failure : &db->error)) {
+    const struct skein_db_error *cause = db->failed ? &db->failure : &db->error;
+    if (is_refusal && rejects_values(db, cause)) {
         failure_forget(rc);
         return;
     }
     bool may_have_acted = db->partial || (db->busy && db->exposed);
     unsigned flags = may_have_acted ? FAILURE_MAY_HAVE_ACTED : 0;
+    if (is_refusal && cause->retry_safe)
+        flags |= FAILURE_TEMPORARY;
     /* A refused login is recorded as a normal answer here, not as an outage. If a pool made the
      * connection, the pool records it again as an outage, because the program's own credentials are
      * then wrong. */
