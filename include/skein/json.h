@@ -13,7 +13,7 @@ extern "C" {
 #endif
 
 /*
- * A writer of JSON text, which builds no tree of values.
+ * A writer and a reader of JSON text, which build no tree of values.
  *
  *     struct skein_json json;
  *     skein_http_begin_json(x, &json);
@@ -30,8 +30,8 @@ extern "C" {
  *
  * Writing returns nothing. The writer remembers its first failure, such as a misplaced call, and
  * then gives an error instead of its text, so the text is always valid JSON. Only the functions
- * that send a reply suspend, and only those for HTTP need a shard. skein/db.h writes a query's rows
- * in one call.
+ * that read a body or send a reply suspend, and only those for HTTP need a shard. skein/db.h writes
+ * a query's rows in one call.
  */
 
 struct skein_http_exchange;
@@ -107,7 +107,45 @@ void skein_json_null(struct skein_json *json, const char *key);
 /* skein_json_raw - write a value that is JSON already. It is checked, and copied as it is. */
 void skein_json_raw(struct skein_json *json, const char *key, const char *text, size_t bytes);
 
+/* ---- reading ---- */
+
+/* A value within checked JSON text, which it borrows. Its first byte shows its kind, and a number
+ * keeps its digits. No NUL follows it. Only the functions below may make one. */
+struct skein_json_value {
+    const char *text;
+    size_t bytes;
+};
+
+/*
+ * skein_json_parse - check that @text is one value. It accepts all that the writer can produce.
+ * **Returns** how many levels deep it is nested; -SKEIN_EINVALID if it is malformed, or deeper than
+ * SKEIN_JSON_DEPTH_MAX.
+ */
+int skein_json_parse(const char *text, size_t bytes,
+                     struct skein_json_value *out_value) SKEIN_MUST_CHECK;
+
+/* skein_json_next - advance @item, which starts zeroed, within the array or object @outer. An
+ * object gives its keys and values in turn. **Returns** false if no item is left. */
+bool skein_json_next(struct skein_json_value outer, struct skein_json_value *item);
+
+/* skein_json_unquote - write the text of @string, without a NUL, to @out_text, which must hold
+ * string.bytes. Half a surrogate pair becomes U+FFFD. **Returns** the length. */
+size_t skein_json_unquote(struct skein_json_value string, char *out_text);
+
+/* skein_json_compact - copy @value, without white space between its tokens and without a NUL, to
+ * @out_text, which must hold value.bytes. **Returns** the length. */
+size_t skein_json_compact(struct skein_json_value value, char *out_text);
+
 /* ---- HTTP ---- */
+
+/*
+ * skein_http_parse_json - read and check the JSON body of @x, which owns the value's text. Unlike
+ * skein_json_parse, it refuses a repeated key, an escaped NUL and half a surrogate pair.
+ * **Returns** as skein_json_parse and skein_http_body; -SKEIN_EFORMAT for another content type;
+ * -SKEIN_ETOOBIG if so many values would not fit the server's budget; -SKEIN_ENOMEM.
+ */
+int skein_http_parse_json(struct skein_http_exchange *x, struct skein_json_value *out_value,
+                          uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
 /* skein_http_begin_json - begin a text in the memory of @x, which counts against the server's
  * budget and is freed with the exchange. A handler may return at any point without cleaning up. */

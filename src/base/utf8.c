@@ -47,3 +47,14 @@ utf8_valid(const void *data, size_t count)
     struct utf8_state state = {0};
     return utf8_feed(&state, data, count) && state.missing_count == 0;
 }
+
+size_t
+utf8_encode(uint32_t code, char *out)
+{
+    static const uint8_t leads[] = {0, 0xc0, 0xe0, 0xf0};
+    int more = (code >= 0x80) + (code >= 0x800) + (code >= 0x10000);
+    for (int i = more; i > 0; i--, code >>= 6)
+        out[i] = (char)(0x80 | (code & 0x3f));
+    out[0] = (char)(leads[more] | code);
+    return (size_t)more + 1;
+}

@@ -37,4 +37,7 @@ utf16_marked(const void *data, size_t count)
 /* utf8_valid - whether @data is complete, valid UTF-8. */
 bool utf8_valid(const void *data, size_t count);
 
+/* utf8_encode - write the code point @code to @out. **Returns** its length, which is at most 4. */
+size_t utf8_encode(uint32_t code, char *out);
+
 #endif

@@ -2,17 +2,8 @@
 /* TOML 1.0: the four kinds of strings. */
 #include <ctype.h>
 
+#include "base/utf8.h"
 #include "config/toml.h"
-
-static void
-put_utf8(struct wire_writer *out, uint32_t code)
-{
-    static const uint8_t leads[] = {0x00, 0xc0, 0xe0, 0xf0};
-    int more = (code >= 0x80) + (code >= 0x800) + (code >= 0x10000);
-    wire_put_u8(out, (uint8_t)(leads[more] | code >> (6 * more)));
-    while (more-- > 0)
-        wire_put_u8(out, (uint8_t)(0x80 | (code >> (6 * more) & 0x3f)));
-}
 
 /* The cursor is after a backslash. */
 static bool
@@ -34,7 +25,8 @@ read_escape(struct toml *toml)
     }
     if (code > 0x10ffff || (code >= 0xd800 && code <= 0xdfff))
         return toml_fail(toml, "the escape is not a Unicode scalar value");
-    put_utf8(&toml->scratch, code);
+    char encoded[4];
+    wire_put_raw(&toml->scratch, encoded, utf8_encode(code, encoded));
     return true;
 }
 

@@ -1,11 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* JSON bodies, through jansson. */
+/* JSON bodies, as text or as jansson's values. */
 #include "http/json.h"
 
 #include <errno.h>
 
 #include "base/usage.h"
 #include "base/utf8.h"
+#include "core/json/json.h"
 #include "http/blame.h"
 #include "http/exchange.h"
 #include "http/url.h"
@@ -27,9 +28,6 @@ http_json_is_shallow(const char *text, size_t bytes)
     return depth <= depth_max;
 }
 
-#ifdef HAVE_JANSSON
-#include <jansson.h>
-
 /* The tree of "[{},{},..." takes about this many times the memory of its text. */
 #define EXPANSION 80
 
@@ -50,10 +48,10 @@ tree_bytes(const char *text, size_t bytes)
     return values * EXPANSION + bytes;
 }
 
-int
-skein_http_json(struct skein_http_exchange *x, struct json_t **out_value, uint64_t deadline_ns)
+static int
+read_body(struct skein_http_exchange *x, const char **out_text, size_t *out_bytes,
+          uint64_t deadline_ns)
 {
-    OBJECT_CHECK(x);
     const char *text;
     size_t bytes;
     int rc = skein_http_body(x, &text, &bytes, deadline_ns);
@@ -69,6 +67,40 @@ skein_http_json(struct skein_http_exchange *x, struct json_t **out_value, uint64
         return http_blame_peer(x, -SKEIN_ETOOBIG, "the JSON is too large");
     if (!http_json_is_shallow(text, bytes))
         return http_blame_peer(x, -SKEIN_EINVALID, "the JSON is nested too deeply");
+    *out_text = text;
+    *out_bytes = bytes;
+    return 0;
+}
+
+int
+skein_http_parse_json(struct skein_http_exchange *x, struct skein_json_value *out_value,
+                      uint64_t deadline_ns)
+{
+    OBJECT_CHECK(x);
+    const char *text = NULL;
+    size_t bytes = 0;
+    int rc = read_body(x, &text, &bytes, deadline_ns);
+    if (rc < 0)
+        return rc;
+    int depth = skein_json_parse(text, bytes, out_value);
+    rc = depth < 0 ? depth : json_check_strict(*out_value);
+    if (rc == -SKEIN_EINVALID)
+        return http_blame_peer(x, rc, "the JSON is malformed");
+    return rc < 0 ? rc : depth;
+}
+
+#ifdef HAVE_JANSSON
+#include <jansson.h>
+
+int
+skein_http_json(struct skein_http_exchange *x, struct json_t **out_value, uint64_t deadline_ns)
+{
+    OBJECT_CHECK(x);
+    const char *text = NULL;
+    size_t bytes = 0;
+    int rc = read_body(x, &text, &bytes, deadline_ns);
+    if (rc < 0)
+        return rc;
     *out_value = json_loadb(text, bytes, JSON_DECODE_ANY | JSON_REJECT_DUPLICATES, NULL);
     return *out_value ? 0 : http_blame_peer(x, -SKEIN_EINVALID, "the JSON is malformed");
 }

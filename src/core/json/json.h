@@ -16,6 +16,12 @@
  * objects and arrays. That limit is at most SKEIN_JSON_DEPTH_MAX. */
 bool json_check(const char *text, size_t bytes, unsigned depth_max);
 
+/* ---- reader.c ---- */
+
+/* json_check_strict - refuse what other programs may read differently: a repeated key, an escaped
+ * NUL, or half a surrogate pair. **Returns** 0; -SKEIN_EINVALID; -SKEIN_ENOMEM. */
+int json_check_strict(struct skein_json_value value) SKEIN_MUST_CHECK;
+
 /* ---- writer.c ---- */
 
 /* Internal additions to skein/json.h. */

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Goal: whatever the calls and their text, the writer gives valid JSON or an error. */
+/* Goal: whatever the calls and their text, the writer gives valid JSON or an error, and the reader
+ * takes it apart again. */
 #include <math.h>
 #include <stdarg.h>
 #include <stdlib.h>
@@ -174,6 +175,29 @@ random_calls_give_valid_text(void **state)
     }
 }
 
+static void
+the_reader_finds_each_item(void **state)
+{
+    static const char text[] = " { \"\\ud83e\\n\" : [ 1.50 , { } , \"] \\\"\" ] , \"b\":1e400} ";
+    static const char *const items[] = {"\"\\ud83e\\n\"", "[1.50,{},\"] \\\"\"]", "\"b\"", "1e400"};
+    struct skein_json_value outer, item = {0};
+    char out[sizeof(text)];
+    for (size_t bytes = 0; bytes < strlen(text) - 1; bytes++)
+        assert_int_equal(skein_json_parse(text, bytes, &outer), -SKEIN_EINVALID);
+    assert_int_equal(skein_json_parse(text, strlen(text), &outer), 3);
+    for (size_t i = 0; i < sizeof(items) / sizeof(items[0]); i++) {
+        assert_true(skein_json_next(outer, &item));
+        out[skein_json_compact(item, out)] = 0;
+        assert_string_equal(out, items[i]);
+        if (i == 0) {
+            out[skein_json_unquote(item, out)] = 0;
+            assert_string_equal(out, REPLACED "\n");
+        }
+    }
+    assert_false(skein_json_next(outer, &item));
+    assert_false(skein_json_next(item, &(struct skein_json_value){0}));
+}
+
 int
 main(void)
 {
@@ -184,6 +208,7 @@ main(void)
         cmocka_unit_test(text_is_escaped),
         cmocka_unit_test(numbers_read_back),
         cmocka_unit_test(random_calls_give_valid_text),
+        cmocka_unit_test(the_reader_finds_each_item),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
