@@ -107,6 +107,21 @@ skein_db_blob(const void *data, size_t bytes)
     return value;
 }
 
+/*
+ * skein_db_uint - make a parameter of an unsigned integer. Above INT64_MAX it is text, which is
+ * written to @digits and borrowed. SQLite refuses to store it in a column that would round it,
+ * except in a transaction that was begun with plain SQL.
+ */
+struct skein_db_value skein_db_uint(uint64_t integer, char digits[20]);
+
+/*
+ * skein_db_as_iso - get a row's @value with PostgreSQL's dates and timestamps in the ISO style, as
+ * in 2026-11-20 21:00:00+01:00, whatever the session's DateStyle is. That includes arrays of them.
+ * Other values stay as they are, and so does a time whose zone this machine cannot resolve. The
+ * result is borrowed from the row. Does not suspend.
+ */
+struct skein_db_value skein_db_as_iso(const struct skein_db_value *value);
+
 /* A row is borrowed from its connection, until the next call on that connection. */
 struct skein_db_row {
     size_t count;
@@ -163,6 +178,10 @@ void skein_db_array_init(struct skein_db_array *array, char *text);
  */
 int skein_db_array_next(struct skein_db_array *array,
                         struct skein_db_value *out_item) SKEIN_MUST_CHECK;
+
+/* skein_db_bytea_decode - turn the text of a bytea, such as an item of a bytea[], into its bytes in
+ * place. **Returns** their number; -SKEIN_EFORMAT if the text is malformed. */
+ssize_t skein_db_bytea_decode(char *text, size_t bytes) SKEIN_MUST_CHECK;
 
 /* ---- connections ---- */
 
@@ -356,6 +375,9 @@ int skein_db_pool_open(struct skein_db_pool **out_pool, const char *url,
                        struct skein_db_error *out_error) SKEIN_MUST_CHECK
     SKEIN_OLD_FORM(skein_db_pool_open_why);
 
+/* skein_db_pool_dialect - get the kind of the database. Does not suspend. */
+enum skein_db_kind skein_db_pool_dialect(const struct skein_db_pool *pool);
+
 /* skein_db_pool_close - wait for all connections to be released, and free the pool or NULL. */
 void skein_db_pool_close(struct skein_db_pool *pool);
 
@@ -417,7 +439,8 @@ struct skein_db_share_options {
  *
  * Each statement is still a transaction of its own, but waits for those before it. Only queries,
  * INSERT, UPDATE, DELETE and MERGE are shared. Other statements, large ones, and those that find
- * every shared connection slow or full get a connection to themselves.
+ * every shared connection slow or full get a connection to themselves. Behind a pooler such as
+ * PgBouncer, a shared connection carries one statement at a time.
  *
  * At its deadline or a cancellation the call returns at once, and a statement that was sent may
  * still run. The error is then not retry_safe, and for a write it is -SKEIN_EUNKNOWN.

@@ -7,7 +7,7 @@ redis = declare_dependency(link_with: redis_lib, dependencies: [net, resp])
 db_sources = files('number.c', 'url.c', 'sql/call.c', 'sql/connection.c', 'sql/migrate.c',
   'sql/array.c', 'sql/error_names.c', 'sql/json.c', 'sql/pool_calls.c',
   'sql/migrate_lock.c', 'sql/migrate_session.c', 'sql/pool.c', 'sql/query.c', 'sql/text.c',
-  'sql/listener.c', 'sql/span.c', 'sql/transaction.c')
+  'sql/listener.c', 'sql/span.c', 'sql/transaction.c', 'sql/value.c')
 db_args = []
 db_deps = []
 db_drivers = []
@@ -15,11 +15,12 @@ db_clients = {}
 db_libs = []
 foreach name, driver : {
     'postgres': ['libpq',
-      ['connect.c', 'copy.c', 'driver.c', 'hosts.c', 'shared_call.c', 'shared_conn.c', 'values.c']],
+      ['connect.c', 'copy.c', 'date_style.c', 'driver.c', 'hosts.c', 'shared_call.c',
+        'shared_conn.c', 'values.c', 'zone.c']],
     'mysql': ['libmariadb',
       ['connect.c', 'delimiter.c', 'driver.c', 'error_names.c', 'placeholders.c', 'server.c',
         'tls.c', 'values.c']],
-    'sqlite': ['sqlite3', ['driver.c', 'error_names.c', 'simulated.c']],
+    'sqlite': ['sqlite3', ['driver.c', 'error_names.c', 'rounding.c', 'simulated.c']],
   }
   client = libs[driver[0]]
   if client.found()
@@ -27,8 +28,9 @@ foreach name, driver : {
     foreach source : driver[1]
       driver_sources += files(name / source)
     endforeach
+    has_hook = name == 'sqlite' and cc.has_function('sqlite3_preupdate_hook', dependencies: client)
     db_libs += static_library('skein_db_' + name, driver_sources, include_directories: inc,
-      dependencies: client)
+      c_args: has_hook ? ['-DHAVE_SQLITE_PREUPDATE'] : [], dependencies: client)
     db_clients += {name: client}
     db_args += '-DHAVE_' + name.to_upper()
     db_deps += client

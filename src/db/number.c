@@ -69,14 +69,14 @@ db_parse_real(const char *text, double *out_value)
     return end != text && *end == 0;
 }
 
-/* The shorter form comes first, so that 0.1 arrives in a decimal column as 0.1. */
+/* The shorter forms come first, so that 0.1 arrives in a decimal column as 0.1. */
 size_t
 db_format_real(char out[DB_NUMBER_BYTES], double value)
 {
     locale_t before = enter_c_locale();
     int bytes = snprintf(out, DB_NUMBER_BYTES, "%.15g", value);
-    if (strtod(out, NULL) != value)
-        bytes = snprintf(out, DB_NUMBER_BYTES, "%.17g", value);
+    for (int digits = 16; digits <= 17 && strtod(out, NULL) != value; digits++)
+        bytes = snprintf(out, DB_NUMBER_BYTES, "%.*g", digits, value);
     uselocale(before);
     return (size_t)bytes;
 }

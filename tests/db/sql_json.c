@@ -77,6 +77,10 @@ types_in_json(void)
         {"'{\"a\": [1]}'::jsonb", "{\"a\": [1]}"},
         {"'2026-11-20 21:00:00.5+00'::timestamptz", "\"2026-11-20T22:00:00.5+01:00\""},
         {"'infinity'::timestamp", "\"infinity\""},
+        {"'9999-12-31 23:30+00'::timestamptz", "\"10000-01-01T00:30:00+01:00\""},
+        {"ARRAY['\\xff00'::bytea, '', NULL]", "[\"/wA=\",\"\",null]"},
+        {"'{12:00+01}'::timetz[]", "[\"12:00:00+01\"]"},
+        {"'{(1,1),(0,0);NULL}'::box[]", "[\"(1,1),(0,0)\",null]"},
         {"'{}'::int[]", "[]"},
         {"'[0:1]={t,NULL}'::bool[]", "[true,null]"},
         {"'{{1.5,NaN},{3,4}}'::numeric[]", "[[1.5,null],[3,4]]"},
@@ -96,6 +100,56 @@ types_in_json(void)
         expect_column(db, "CAST(x'61ff' AS TEXT)", "\"a\xef\xbf\xbd\"");
     }
     disconnect_db(db);
+}
+
+static void
+every_built_in_array_is_an_array(void)
+{
+    if (kind != SKEIN_DB_POSTGRES)
+        return;
+    struct skein_db *catalog = connect_db(), *db = connect_db();
+    struct skein_db_row row;
+    size_t count = 0;
+    OK(skein_db_query(catalog,
+                      "SELECT typarray::regtype FROM pg_type WHERE typarray BETWEEN 1 AND 9999 AND "
+                      "typtype NOT IN ('c', 'p')",
+                      NULL, 0, patient()));
+    for (; skein_db_next(catalog, &row, patient()) == 1; count++)
+        expect_column(db, text("'{NULL}'::%s", row.values[0].data), "[null]");
+    MUST(count > 60);
+    disconnect_db(catalog);
+    disconnect_db(db);
+}
+
+static void
+times_have_both_forms(void)
+{
+    if (kind != SKEIN_DB_POSTGRES)
+        return;
+    struct skein_db *db = connect_db();
+    struct skein_db_row row;
+    run_sql(db, "SET DateStyle = German; SET TIME ZONE 'Europe/Moscow'");
+    EQUAL(skein_db_get(db,
+                       "SELECT timestamptz '2012-01-02 03:04Z', timestamptz '2014-10-25 21:30Z'",
+                       NULL, 0, &row, patient()),
+          1);
+    OK(strcmp(row.values[0].data, "02.01.2012 07:04:00 MSK"));
+    OK(strcmp(skein_db_as_iso(&row.values[0]).data, "2012-01-02 07:04:00+04:00"));
+    /* The clocks were put back then, and kept their abbreviation, so this text has two meanings. */
+    OK(strcmp(skein_db_as_iso(&row.values[1]).data, "26.10.2014 01:30:00 MSK"));
+    run_sql(db, "RESET ALL");
+    disconnect_db(db);
+}
+
+static void
+values_as_text(void)
+{
+    char bad[][8] = {"\\x1", "\\xzz", "\\", "\\12", "\\400", "\\008"}, digits[20];
+    for (size_t i = 0; i < BASE_COUNT_OF(bad); i++)
+        EQUAL(skein_db_bytea_decode(bad[i], strlen(bad[i])), -SKEIN_EFORMAT);
+    EQUAL(skein_db_uint(INT64_MAX, digits).integer, INT64_MAX);
+    EQUAL(skein_db_uint(UINT64_MAX, digits).bytes, 20);
+    OK(memcmp(digits, "18446744073709551615", 20));
 }
 
 static void
@@ -192,8 +246,13 @@ errors_name_the_constraint(void)
 void
 test_json(void)
 {
-    static const struct test_case cases[] = {CASE(malformed_arrays), CASE(arrays_come_back),
-                                             CASE(rows_as_json), CASE(types_in_json),
+    static const struct test_case cases[] = {CASE(malformed_arrays),
+                                             CASE(arrays_come_back),
+                                             CASE(rows_as_json),
+                                             CASE(types_in_json),
+                                             CASE(every_built_in_array_is_an_array),
+                                             CASE(times_have_both_forms),
+                                             CASE(values_as_text),
                                              CASE(errors_name_the_constraint)};
     run_cases(cases, BASE_COUNT_OF(cases));
 }

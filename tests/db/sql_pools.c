@@ -1,8 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Goal: pooled connections come back clean, and transactions survive conflicts. */
+/* Goal: pooled connections come back clean, and transactions survive conflicts. On PostgreSQL,
+ * every case runs a second time on a pool that shares connections. */
 #include <errno.h>
 
+#include "core/failure.h"
 #include "tests/db/sql.h"
+
+static bool is_shared;
 
 static struct skein_db_pool *
 open_pool(uint32_t conn_count_max)
@@ -13,6 +17,8 @@ open_pool(uint32_t conn_count_max)
     options.connect_ns_max = options.db.cleanup_ns = 60000 * MS_NS;
     options.setup_sql = pooled ? NULL : "CREATE TEMPORARY TABLE set_up (i INT)";
     OK(skein_db_pool_open(&pool, url, &options, NULL));
+    if (is_shared)
+        OK(skein_db_pool_share(pool, NULL));
     return pool;
 }
 
@@ -219,11 +225,88 @@ single_calls_return_their_connection(void)
     skein_db_pool_close(pool);
 }
 
+/* The sleep makes a shared connection slow, so that the callers spread over several. */
+static int
+find_own_row(void *pool, size_t index)
+{
+    struct skein_db_error error;
+    int64_t id = 0;
+    pause_ms((unsigned)(index / 8 * 15));
+    int64_t rc =
+        skein_db_pool_query(pool, "SELECT t.* FROM t, pg_sleep(0.003) WHERE n = $1",
+                            PARAMS(skein_db_int((int64_t)index)), add_id, &id, &error, patient());
+    failure_context = rc < 0 ? text("%s", error.text) : NULL;
+    MUST(rc == 1 && id == (int64_t)index);
+    return 0;
+}
+
+static void
+commit_once_awaited(void *db)
+{
+    EVENTUALLY(number(db, "SELECT count(*) FROM pg_locks WHERE NOT granted") > 0);
+    run_sql(db, "COMMIT");
+}
+
+static void
+single_calls_follow_the_schema(void)
+{
+    static const char *const changes[] = {"ADD a int", "ALTER n TYPE text", "DROP a",
+                                          "ALTER n TYPE int USING n::int"};
+    if (kind != SKEIN_DB_POSTGRES)
+        return;
+    struct skein_db *db = fresh_table();
+    struct skein_db_pool *pool = open_pool(4);
+    run_sql(db, "INSERT INTO t SELECT i, i FROM generate_series(0, 39) i");
+    for (size_t i = 0; i < 2 * BASE_COUNT_OF(changes); i++) {
+        /* In the second half, the callers' statements wait for the change to commit. */
+        struct skein_scope scope;
+        skein_scope_init(&scope);
+        run_sql(db, text("BEGIN; ALTER TABLE t %s", changes[i % BASE_COUNT_OF(changes)]));
+        if (i < BASE_COUNT_OF(changes))
+            run_sql(db, "COMMIT");
+        else
+            OK(skein_spawn(&scope, "commit", commit_once_awaited, db, SKEIN_STACK_LARGE));
+        run_fibers(40, find_own_row, pool);
+        skein_scope_join(&scope);
+    }
+    skein_db_pool_close(pool);
+    disconnect_db(db);
+}
+
+static void
+a_read_only_server_is_a_passing_failure(void)
+{
+    if (kind != SKEIN_DB_POSTGRES)
+        return;
+    struct skein_db *db = connect_db();
+    struct skein_db_pool *pool = open_pool(1);
+    struct skein_db_error error;
+    run_sql(db, "CREATE OR REPLACE FUNCTION refuse(state text) RETURNS int LANGUAGE plpgsql AS "
+                "'BEGIN RAISE USING errcode = state; END'");
+    for (int is_read_only = 1; is_read_only >= 0; is_read_only--) {
+        EQUAL(skein_db_pool_query(pool, "SELECT refuse($1)",
+                                  PARAMS(skein_db_text(is_read_only ? "25006" : "XX000")), NULL,
+                                  NULL, &error, patient()),
+              -SKEIN_EREFUSED);
+        EQUAL(error.retry_safe, is_read_only);
+        EQUAL(failure_find(-SKEIN_EREFUSED)->flags, is_read_only ? FAILURE_TEMPORARY : 0);
+    }
+    skein_db_pool_close(pool);
+    disconnect_db(db);
+}
+
 void
 test_pools(void)
 {
-    static const struct test_case cases[] = {
-        CASE(never_returned_in_a_transaction), CASE(table_locks_are_released), CASE(health_checks),
-        CASE(conflicts_are_retried), CASE(single_calls_return_their_connection)};
+    static const struct test_case cases[] = {CASE(never_returned_in_a_transaction),
+                                             CASE(table_locks_are_released),
+                                             CASE(health_checks),
+                                             CASE(conflicts_are_retried),
+                                             CASE(single_calls_return_their_connection),
+                                             CASE(single_calls_follow_the_schema),
+                                             CASE(a_read_only_server_is_a_passing_failure)};
     run_cases(cases, BASE_COUNT_OF(cases));
+    is_shared = kind == SKEIN_DB_POSTGRES;
+    if (is_shared)
+        run_cases(cases, BASE_COUNT_OF(cases));
 }

@@ -168,6 +168,8 @@ static void
 a_shared_cancellation_spares_others(void)
 {
     static const char update[] = "UPDATE t SET n = n + 1 RETURNING n";
+    if (pooled) /* no statement waits behind another there */
+        return;
     struct skein_db *db = fresh_table();
     struct skein_scope scope;
     struct call first, second, third;
@@ -188,6 +190,30 @@ a_shared_cancellation_spares_others(void)
     run_sql(db, "COMMIT");
     EQUAL(result_of(&second), 1);
     EQUAL(second.last, 3);
+    skein_scope_join(&scope);
+    skein_db_pool_close(pool);
+    disconnect_db(db);
+}
+
+/* A pooler may give the session to another client between the statements of a pipeline. */
+static void
+nothing_is_pipelined_through_a_pooler(void)
+{
+    if (!pooled)
+        return;
+    struct skein_db *db = fresh_table();
+    struct skein_scope scope;
+    struct call blocked;
+    EQUAL(insert(db, 1), 1);
+    open_shared(url, NULL, 1, SKEIN_NEVER);
+    skein_scope_init(&scope);
+    run_sql(db, "BEGIN; SELECT * FROM t FOR UPDATE");
+    start_call(&blocked, &scope, "DELETE FROM t");
+    EQUAL(ask("SELECT 7"), 7);
+    EQUAL(stats().pool.acquired_count, 1);
+    skein_task_cancel(&blocked.task);
+    EQUAL(result_of(&blocked), -SKEIN_EUNKNOWN);
+    run_sql(db, "COMMIT");
     skein_scope_join(&scope);
     skein_db_pool_close(pool);
     disconnect_db(db);
@@ -330,6 +356,7 @@ test_sharing(void)
         CASE(each_shared_statement_is_a_transaction),
         CASE(sessions_are_not_shared),
         CASE(a_shared_cancellation_spares_others),
+        CASE(nothing_is_pipelined_through_a_pooler),
         CASE(a_slow_shared_connection_is_avoided),
         CASE(shared_statements_follow_the_schema),
         CASE(large_values_are_shared_or_not),

@@ -234,7 +234,7 @@ postgres_fetch(struct skein_db *db)
     if (rc < 0 || !pg->row)
         return rc;
     if (PQresultStatus(pg->row) == PGRES_SINGLE_TUPLE) {
-        rc = postgres_decode(pg, pg->row, 0);
+        rc = postgres_decode(pg, pg->row, 0, db);
         return rc < 0 ? drain(pg, rc) : 1;
     }
     db->changed_count = postgres_changed_count(pg->row);
@@ -518,7 +518,7 @@ take_step(struct postgres *pg, PGresult *result, void *arg)
     int row_count = PQntuples(result);
     progress->steps[index].row_count = row_count ? row_count : postgres_changed_count(result);
     for (int i = 0; progress->on_row && i < row_count; i++) {
-        int rc = postgres_decode(pg, result, i);
+        int rc = postgres_decode(pg, result, i, &pg->base);
         if (rc < 0)
             return rc;
         struct skein_db_row row = {pg->base.column_count, pg->base.values, pg->base.names};
@@ -564,6 +564,7 @@ close_connection(struct skein_db *db)
     db_forget_statements(db);
     PQclear(pg->row);
     PQfinish(pg->conn);
+    postgres_zone_deinit(&pg->zone);
     wire_writer_deinit(&pg->deallocates);
     wire_writer_deinit(&pg->scratch);
 }

@@ -4,6 +4,7 @@
 
 #include <libpq-fe.h>
 
+#include "db/postgres/zone.h"
 #include "db/sql/driver.h"
 
 struct postgres {
@@ -18,6 +19,7 @@ struct postgres {
     bool doomed_commit; /* the running statement is a COMMIT of a transaction that has failed */
     struct wire_writer deallocates; /* a script that drops evicted statements */
     struct wire_writer scratch;     /* the parameters of one statement, as libpq wants them */
+    struct postgres_zone zone;
 };
 
 struct postgres_statement {
@@ -99,8 +101,15 @@ int postgres_check(struct postgres *pg, const struct postgres_statement *stateme
 /* postgres_send - queue a prepared statement with checked parameters. **Returns** success. */
 bool postgres_send(struct postgres *pg, const struct postgres_statement *statement,
                    const struct skein_db_value *params) SKEIN_MUST_CHECK;
-/* postgres_decode - put row number @row of @result into the connection's values. Row 0 comes
- * first, and also sets the columns. */
-int postgres_decode(struct postgres *pg, PGresult *result, int row) SKEIN_MUST_CHECK;
+/* postgres_decode - put row number @row of @result, which came from @session, into the values of
+ * @db. Row 0 comes first, and also sets the columns. It may suspend. */
+int postgres_decode(struct postgres *session, PGresult *result, int row,
+                    struct skein_db *db) SKEIN_MUST_CHECK;
+
+/* date_style.c */
+/* postgres_add_iso - give @value, which is a date, a timestamp or an array of them, the form that
+ * skein_db_as_iso returns. The memory belongs to @result. It may suspend. */
+int postgres_add_iso(struct postgres *session, PGresult *result, bool has_zone,
+                     struct skein_db_value *value) SKEIN_MUST_CHECK;
 
 #endif

@@ -18,6 +18,9 @@
  *   caller has given up. Only the answer to the Sync shows that the statement has committed.
  * - A cancellation hits whichever statement the server is running. So it is sent only when no entry
  *   is awaited, and the connection never takes another statement after that.
+ * - Behind a pooler, `sent` has at most one entry. PgBouncer 1.18 takes a session for idle after
+ * the answer to a Sync, although a later statement is running, if that statement's Sync is still on
+ *   its way or its client disconnects. Another client then gets that statement's result.
  */
 
 /* The most bytes of statements that are in flight on a connection. */
@@ -53,7 +56,7 @@ struct shared_conn {
     int socket;
     bool can_cork, is_corked;
     struct skein_list sent; /* struct shared_entry, oldest first */
-    size_t sent_bytes, window_bytes;
+    size_t sent_bytes;
     uint32_t awaited_count; /* entries of `sent` whose caller is waiting */
     uint32_t holder_count;  /* callers that use this struct */
     uint64_t round_trip_ns; /* the shortest round trip so far */

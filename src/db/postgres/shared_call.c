@@ -87,8 +87,6 @@ choose(struct call *call, struct shared_conn **out_conn)
         }
         if (load == SHARED_BUSY && (!least_busy || conn->sent_bytes < least_busy->sent_bytes))
             least_busy = conn;
-        if (conn->state == SHARED_OPEN && call->bytes > conn->window_bytes)
-            return DECLINED;
         is_opening = is_opening || conn->state == SHARED_CONNECTING;
     }
     if (!is_opening && sharing->conn_count < sharing->options.conn_count_max &&
@@ -184,19 +182,34 @@ fail_without_reply(struct call *call, struct shared_conn *conn, int rc)
     return rc;
 }
 
+/* A change of the schema concerns every connection, and the next attempt may use any of them. */
+static void
+outdate_all(struct db_sharing *sharing)
+{
+    list_for_each (link, &sharing->conns) {
+        struct shared_conn *conn = LIST_ENTRY(link, struct shared_conn, link);
+        if (conn->state == SHARED_OPEN)
+            db_outdate_statements(&conn->pg->base);
+    }
+}
+
 static int
-check_reply(struct call *call, struct shared_conn *conn, const struct shared_reply *reply)
+check_reply(struct call *call, struct shared_conn *conn, uint64_t run_count,
+            const struct shared_reply *reply)
 {
     struct skein_db *db = &call->own.base, *shared = &conn->pg->base;
     ExecStatusType status = PQresultStatus(reply->result);
     db->unconfirmed = reply->is_unconfirmed;
     if (status == PGRES_TUPLES_OK || status == PGRES_COMMAND_OK)
         return db_confirm(db);
-    /* Look the statement up again, because it may have been evicted from the cache since it was
-     * sent. */
-    db->running = db_statement_lookup(shared, call->request->sql);
+    /* Judge the statement as it was sent. Other callers may have evicted or replaced it since. */
+    struct postgres_statement sent = {.run_count = run_count};
+    db->running = &sent.base;
     int rc = postgres_check_result(&call->own, reply->result);
     db->running = NULL;
+    struct db_statement *cached = db_statement_lookup(shared, call->request->sql);
+    if (cached && sent.base.outdated)
+        cached->outdated = true;
     if (rc == 0 || db->broken)
         return rc;
     db->exposed = false;
@@ -204,7 +217,7 @@ check_reply(struct call *call, struct shared_conn *conn, const struct shared_rep
         call->sharing->pool->generation++;
     if (!db->stale)
         return rc;
-    db_outdate_statements(shared);
+    outdate_all(call->sharing);
     if (call->was_stale)
         return rc;
     call->was_stale = true;
@@ -213,7 +226,7 @@ check_reply(struct call *call, struct shared_conn *conn, const struct shared_rep
 }
 
 static int
-deliver_rows(struct call *call, PGresult *result)
+deliver_rows(struct call *call, struct shared_conn *conn, PGresult *result)
 {
     struct skein_db *db = &call->own.base;
     const struct db_request *request = call->request;
@@ -229,7 +242,7 @@ deliver_rows(struct call *call, PGresult *result)
     for (int i = 0; request->on_row && i < row_count && rc == 0; i++) {
         if (i % DB_ROWS_PER_TURN == DB_ROWS_PER_TURN - 1)
             skein_yield();
-        rc = postgres_decode(&call->own, result, i);
+        rc = postgres_decode(conn->pg, result, i, db);
         if (rc == 0)
             request->on_row(request->arg, db);
     }
@@ -251,15 +264,22 @@ execute(struct call *call, struct shared_conn *conn, struct postgres_statement *
     db->counts->statement_count++;
     db->counts->shared_count++;
     db->exposed = true;
-    statement->run_count++;
+    uint64_t run_count = ++statement->run_count;
+    /* A second attempt sends the statement's text, which no further change can outdate. */
+    struct postgres_statement unnamed;
+    if (call->was_stale) {
+        unnamed = *statement;
+        unnamed.exists = false;
+        statement = &unnamed;
+    }
     struct shared_reply reply = {0};
     rc = shared_conn_exchange(conn, postgres_send(conn->pg, statement, request->params),
                               call->bytes, &reply, db->deadline_ns);
     if (rc < 0)
         return fail_without_reply(call, conn, rc);
-    rc = check_reply(call, conn, &reply);
+    rc = check_reply(call, conn, run_count, &reply);
     if (rc == 0)
-        rc = deliver_rows(call, reply.result);
+        rc = deliver_rows(call, conn, reply.result);
     PQclear(reply.result);
     return rc;
 }

@@ -25,8 +25,6 @@
 #define REOPEN_NS (1000 * MS_NS)
 /* A connection that has been quiet for this long is checked before a statement is sent. */
 #define TRUST_NS MS_NS
-/* The default size of PgBouncer's buffer. */
-#define POOLER_WINDOW_BYTES 4096
 #define CHORE_BYTES 128
 
 struct shared_entry {
@@ -186,6 +184,7 @@ static void
 submit(struct shared_conn *conn, struct shared_entry *entry, bool is_queued)
 {
     skein_assert(conn->state == SHARED_OPEN && conn->give_up_ns == 0);
+    skein_assert(!conn->pg->base.shares_sessions || list_is_empty(&conn->sent));
     if (conn->can_cork && !conn->is_corked && !list_is_empty(&conn->sent))
         set_cork(conn, true);
     entry->sent_ns = skein_coarse_now_ns();
@@ -286,10 +285,12 @@ shared_conn_load(struct shared_conn *conn, size_t bytes)
     if (conn->state == SHARED_OPEN &&
         conn->pg->base.pool_generation != conn->sharing->pool->generation)
         shared_conn_drain(conn);
-    if (conn->state != SHARED_OPEN || conn->sent_bytes + bytes > conn->window_bytes)
+    if (conn->state != SHARED_OPEN || conn->sent_bytes + bytes > SHARED_WINDOW_BYTES)
         return SHARED_BLOCKED;
     uint64_t now_ns = skein_coarse_now_ns();
     const struct shared_entry *oldest = first_entry(conn);
+    if (oldest && conn->pg->base.shares_sessions)
+        return SHARED_BLOCKED;
     if (oldest && is_long_ago(conn, oldest->sent_ns, now_ns))
         return is_long_ago(conn, conn->answered_ns, now_ns) ? SHARED_BLOCKED : SHARED_BUSY;
     /* Check an idle connection first, because the server may have closed it and the reader fiber
@@ -412,21 +413,6 @@ serve(struct shared_conn *conn)
         (void)!skein_wait(&conn->keeper, SKEIN_NEVER);
 }
 
-/*
- * Returns the most bytes that may be in flight. With a connection pooler, everything in flight must
- * fit into one packet and into the pooler's buffer, so that the pooler never sees half a statement.
- * A pooler gives the session to another client once every Sync that it has seen is answered, even
- * if it has already forwarded half of the next statement.
- */
-static size_t
-window_bytes_of(const struct shared_conn *conn, size_t packet_bytes)
-{
-    if (!conn->pg->base.shares_sessions)
-        return SHARED_WINDOW_BYTES;
-    return packet_bytes > 0 && packet_bytes < POOLER_WINDOW_BYTES ? packet_bytes
-                                                                  : POOLER_WINDOW_BYTES;
-}
-
 static int
 enter_pipeline(struct shared_conn *conn, uint64_t deadline_ns)
 {
@@ -449,7 +435,6 @@ enter_pipeline(struct shared_conn *conn, uint64_t deadline_ns)
     int packet_bytes = 0;
     conn->can_cork = getsockopt(conn->socket, IPPROTO_TCP, TCP_MAXSEG, &packet_bytes,
                                 &(socklen_t){sizeof(packet_bytes)}) == 0;
-    conn->window_bytes = window_bytes_of(conn, (size_t)packet_bytes);
     conn->opened_ns = conn->used_ns = conn->answered_ns = skein_coarse_now_ns();
     return 0;
 }

@@ -20,6 +20,7 @@ enum {
     TYPE_TIME = 1083,
     TYPE_TIMESTAMP = 1114,
     TYPE_TIMESTAMPTZ = 1184,
+    TYPE_TIMESTAMPTZ_ARRAY = 1185,
     TYPE_NUMERIC = 1700,
     TYPE_UUID = 2950,
     TYPE_JSONB = 3802,
@@ -145,14 +146,11 @@ postgres_send(struct postgres *pg, const struct postgres_statement *statement,
 static int
 decode_bytea(char *text, struct skein_db_value *out_value)
 {
-    size_t bytes;
-    unsigned char *decoded = PQunescapeBytea((unsigned char *)text, &bytes);
-    if (!decoded)
-        return -SKEIN_ENOMEM;
-    memcpy(text, decoded, bytes);
+    ssize_t bytes = skein_db_bytea_decode(text, strlen(text));
+    if (bytes < 0)
+        return -SKEIN_EPROTO;
     text[bytes] = 0;
-    PQfreemem(decoded);
-    *out_value = skein_db_blob(text, bytes);
+    *out_value = skein_db_blob(text, (size_t)bytes);
     return 0;
 }
 
@@ -175,6 +173,23 @@ decode_value(Oid type, char *text, size_t bytes, struct skein_db_value *out_valu
     return 0;
 }
 
+/* Whether @type is a built-in array whose items are strings in JSON. The list is in ascending
+ * order, and a test compares it with the server's catalog. */
+static bool
+is_plain_array(Oid type)
+{
+    static const uint16_t types[] = {
+        143,  271,  629,  651,  719,  775,  791,  1002, 1003, 1006, 1008, 1009, 1010,
+        1011, 1012, 1013, 1014, 1015, 1017, 1018, 1019, 1027, 1034, 1040, 1041, 1183,
+        1187, 1263, 1270, 1561, 1563, 2201, 2207, 2208, 2209, 2210, 2211, 2287, 2949,
+        2951, 3221, 3643, 3644, 3645, 3735, 3770, 3905, 3907, 3909, 3911, 3913, 3927,
+        4073, 4090, 4097, 4192, 5039, 6150, 6151, 6152, 6153, 6155, 6157};
+    for (size_t i = 0; i < BASE_COUNT_OF(types) && types[i] <= type; i++)
+        if (types[i] == type)
+            return true;
+    return false;
+}
+
 static uint8_t
 form_of(Oid type)
 {
@@ -186,6 +201,7 @@ form_of(Oid type)
     case TYPE_JSON:
     case TYPE_JSONB:
         return DB_FORM_JSON;
+    case TYPE_DATE:
     case TYPE_TIMESTAMP:
     case TYPE_TIMESTAMPTZ:
         return DB_FORM_TIME;
@@ -196,27 +212,22 @@ form_of(Oid type)
     case 1016: /* bigint[] */
     case 1021: /* real[] */
     case 1022: /* double precision[] */
+    case 1028: /* oid[] */
     case 1231: /* numeric[] */
         return DB_FORM_ARRAY | DB_FORM_NUMBER;
     case 199:  /* json[] */
     case 3807: /* jsonb[] */
         return DB_FORM_ARRAY | DB_FORM_JSON;
     case 1115: /* timestamp[] */
-    case 1185: /* timestamptz[] */
-        return DB_FORM_ARRAY | DB_FORM_TIME;
-    case 651:  /* cidr[] */
-    case 1003: /* name[] */
-    case 1009: /* text[] */
-    case 1014: /* char[] */
-    case 1015: /* varchar[] */
-    case 1041: /* inet[] */
     case 1182: /* date[] */
-    case 1183: /* time[] */
-    case 1187: /* interval[] */
-    case 2951: /* uuid[] */
-        return DB_FORM_ARRAY | DB_FORM_PLAIN;
+    case TYPE_TIMESTAMPTZ_ARRAY:
+        return DB_FORM_ARRAY | DB_FORM_TIME;
+    case 1001: /* bytea[] */
+        return DB_FORM_ARRAY | DB_FORM_BYTEA;
+    case 1020: /* box[] */
+        return DB_FORM_ARRAY | DB_FORM_BOX;
     default:
-        return DB_FORM_PLAIN;
+        return is_plain_array(type) ? DB_FORM_ARRAY | DB_FORM_PLAIN : DB_FORM_PLAIN;
     }
 }
 
@@ -232,19 +243,23 @@ set_columns(struct skein_db *db, const PGresult *result)
 }
 
 int
-postgres_decode(struct postgres *pg, PGresult *result, int row)
+postgres_decode(struct postgres *session, PGresult *result, int row, struct skein_db *db)
 {
-    struct skein_db *db = &pg->base;
     if (row == 0)
         set_columns(db, result);
     int rc = 0;
     for (int i = 0; i < (int)db->column_count && rc == 0; i++) {
         size_t bytes = (size_t)PQgetlength(result, row, i);
-        if (bytes == 0 && PQgetisnull(result, row, i))
+        if (bytes == 0 && PQgetisnull(result, row, i)) {
             db->values[i] = skein_db_null();
-        else
-            rc =
-                decode_value(PQftype(result, i), PQgetvalue(result, row, i), bytes, &db->values[i]);
+            continue;
+        }
+        Oid type = PQftype(result, i);
+        rc = decode_value(type, PQgetvalue(result, row, i), bytes, &db->values[i]);
+        if ((db->forms[i] & ~DB_FORM_ARRAY) == DB_FORM_TIME) {
+            bool has_zone = type == TYPE_TIMESTAMPTZ || type == TYPE_TIMESTAMPTZ_ARRAY;
+            rc = postgres_add_iso(session, result, has_zone, &db->values[i]);
+        }
     }
     return rc;
 }

@@ -2,6 +2,7 @@
 /* The text form of PostgreSQL's arrays, such as {1,NULL,"a \"b\""}. */
 #include "db/sql/array.h"
 
+#include "base/hex.h"
 #include "base/usage.h"
 #include "db/number.h"
 
@@ -135,4 +136,48 @@ skein_db_array_next(struct skein_db_array *array, struct skein_db_value *out_ite
         if (token == DB_ARRAY_ITEM || token == DB_ARRAY_END)
             return token == DB_ARRAY_ITEM;
     }
+}
+
+/* ---- bytea ---- */
+
+/* **Returns** the byte that @count digits in base @radix stand for, or -1. */
+static int
+byte_of(const char *at, const char *end, int count, int radix)
+{
+    int byte = 0;
+    if (end - at < count)
+        return -1;
+    for (int i = 0; i < count; i++) {
+        int digit = hex_digit(at[i]);
+        if (digit < 0 || digit >= radix)
+            return -1;
+        byte = byte * radix + digit;
+    }
+    return byte <= UINT8_MAX ? byte : -1;
+}
+
+/* The server's setting bytea_output chooses between \x61ff and a\377. */
+ssize_t
+skein_db_bytea_decode(char *text, size_t bytes)
+{
+    bool is_hex = bytes >= 2 && text[0] == '\\' && text[1] == 'x';
+    char *out = text;
+    for (size_t at = is_hex ? 2 : 0; at < bytes;) {
+        int byte = (uint8_t)text[at];
+        if (is_hex) {
+            byte = byte_of(text + at, text + bytes, 2, 16);
+            at += 2;
+        } else if (byte != '\\') {
+            at++;
+        } else if (at + 1 < bytes && text[at + 1] == '\\') {
+            at += 2;
+        } else {
+            byte = byte_of(text + at + 1, text + bytes, 3, 8);
+            at += 4;
+        }
+        if (byte < 0)
+            return -SKEIN_EFORMAT;
+        *out++ = (char)byte;
+    }
+    return out - text;
 }

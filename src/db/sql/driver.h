@@ -28,7 +28,9 @@ enum db_form {
     DB_FORM_BOOL,
     DB_FORM_NUMBER,
     DB_FORM_JSON,
-    DB_FORM_TIME,
+    DB_FORM_TIME,      /* a date or a timestamp */
+    DB_FORM_BYTEA,     /* only in an array, whose items are text */
+    DB_FORM_BOX,       /* only in an array, whose items are separated by semicolons */
     DB_FORM_ARRAY = 8, /* a flag for an array of one of the forms above */
 };
 
@@ -237,6 +239,8 @@ void db_error_set_names(struct skein_db_error *error, struct db_name table, stru
 
 /* ---- within src/db/sql ---- */
 
+/* db_value_bytes - how many bytes at `data` belong to a row's @value. */
+size_t db_value_bytes(const struct skein_db_value *value);
 /* db_error_set - fill in @error, which may be NULL. **Returns** @code. */
 int db_error_set(struct skein_db_error *error, int code, const char *format, ...)
     __attribute__((format(printf, 3, 4)));

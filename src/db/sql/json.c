@@ -8,8 +8,6 @@
 #include "db/sql/array.h"
 #include "db/sql/pool.h"
 
-#define DATE_BYTES 10 /* the length of a date such as 2026-11-20 */
-
 struct output {
     struct skein_json *json, savepoint;
     const char *key;
@@ -21,18 +19,20 @@ struct output {
 /* Writes a timestamp in the form of RFC 3339. Servers send 2026-11-20 21:00:00.5+01, which lacks
  * the T and the zone's minutes. Any other text, such as "infinity", stays as it is. */
 static void
-write_time(struct skein_json *json, const char *key, const struct skein_db_value *value)
+write_time(struct skein_json *json, const char *key, struct skein_db_value value)
 {
     char text[48];
-    const char *data = value->data;
-    if (value->bytes < DATE_BYTES + sizeof(" 21:00:00") - 1 ||
-        value->bytes + sizeof(":00") > sizeof(text) || data[4] != '-' || data[DATE_BYTES] != ' ') {
-        skein_json_text_bytes(json, key, data, value->bytes);
+    const char *data = value.data;
+    size_t year_bytes = strspn(data, "0123456789"), date_bytes = year_bytes + strlen("-11-20");
+    if (value.bytes < date_bytes + strlen(" 21:00:00") ||
+        value.bytes + sizeof(":00") > sizeof(text) || data[year_bytes] != '-' ||
+        data[date_bytes] != ' ') {
+        skein_json_text_bytes(json, key, data, value.bytes);
         return;
     }
-    size_t bytes = value->bytes;
+    size_t bytes = value.bytes;
     memcpy(text, data, bytes);
-    text[DATE_BYTES] = 'T';
+    text[date_bytes] = 'T';
     if (data[bytes - 3] == '+' || data[bytes - 3] == '-') {
         memcpy(text + bytes, ":00", sizeof(":00"));
         bytes += strlen(":00");
@@ -69,24 +69,50 @@ write_text(struct skein_json *json, const char *key, const struct skein_db_value
         skein_json_raw(json, key, value->data, value->bytes);
         break;
     case DB_FORM_TIME:
-        write_time(json, key, value);
+        write_time(json, key, skein_db_as_iso(value));
         break;
     default:
         skein_json_text_bytes(json, key, value->data, value->bytes);
     }
 }
 
+/* An array of boxes has semicolons between its items, and commas within them. */
+static void
+swap_separators(char *text)
+{
+    for (; (text = strpbrk(text, ",;")); text++)
+        *text = *text == ',' ? ';' : ',';
+}
+
+/* Writes an item of an array, whose @text it may change. */
+static void
+write_item(struct skein_json *json, char *text, size_t bytes, unsigned form)
+{
+    if (form == DB_FORM_BOX)
+        swap_separators(text);
+    ssize_t blob_bytes = form == DB_FORM_BYTEA ? skein_db_bytea_decode(text, bytes) : -1;
+    struct skein_db_value item = skein_db_text_bytes(text, bytes);
+    if (blob_bytes >= 0)
+        skein_json_base64(json, NULL, text, (size_t)blob_bytes);
+    else
+        write_text(json, NULL, &item, form);
+}
+
 static int
 write_array(struct skein_json *json, const char *key, const struct skein_db_value *value,
             unsigned form)
 {
-    char *copy = mem_try_alloc(value->bytes + 1);
-    if (!copy)
-        return -SKEIN_ENOMEM;
     struct skein_db_array array;
     struct skein_db_value item;
     enum db_array_token token;
-    skein_db_array_init(&array, memcpy(copy, value->data, value->bytes + 1));
+    struct skein_db_value iso = skein_db_as_iso(value);
+    char *copy = mem_try_alloc(iso.bytes + 1);
+    if (!copy)
+        return -SKEIN_ENOMEM;
+    memcpy(copy, iso.data, iso.bytes + 1);
+    if (form == DB_FORM_BOX)
+        swap_separators(copy);
+    skein_db_array_init(&array, copy);
     for (; (token = db_array_step(&array, &item)) != DB_ARRAY_END && token != DB_ARRAY_BAD;
          key = NULL) {
         if (token == DB_ARRAY_OPEN)
@@ -96,7 +122,7 @@ write_array(struct skein_json *json, const char *key, const struct skein_db_valu
         else if (item.type == SKEIN_DB_NULL)
             skein_json_null(json, NULL);
         else
-            write_text(json, NULL, &item, form);
+            write_item(json, copy + (item.data - copy), item.bytes, form);
     }
     mem_free(copy);
     return token == DB_ARRAY_BAD ? -SKEIN_EPROTO : 0;

@@ -190,6 +190,13 @@ skein_db_pool_open_why(struct skein_db_pool **out_pool, const char *url,
     return WHY_EXPLAIN(out_why, rc < 0 ? why_fail(rc, "%s", error.text) : rc, "database");
 }
 
+enum skein_db_kind
+skein_db_pool_dialect(const struct skein_db_pool *pool)
+{
+    OBJECT_CHECK(pool);
+    return pool->driver->kind;
+}
+
 void
 skein_db_pool_close(struct skein_db_pool *pool)
 {

@@ -192,7 +192,7 @@ keep_row(struct skein_db *db, struct skein_db_row *out_row)
     size_t count = db->column_count;
     size_t bytes = count * (sizeof(struct skein_db_value) + sizeof(char *));
     for (size_t i = 0; i < count; i++)
-        bytes += strlen(db->names[i]) + db->values[i].bytes + 2;
+        bytes += strlen(db->names[i]) + 1 + db_value_bytes(&db->values[i]);
     char *block = mem_try_alloc(bytes);
     if (!block)
         return -SKEIN_ENOMEM;
@@ -204,8 +204,8 @@ keep_row(struct skein_db *db, struct skein_db_row *out_row)
         at = stpcpy(at, db->names[i]) + 1;
         values[i] = db->values[i];
         if (values[i].data) {
-            values[i].data = memcpy(at, values[i].data, values[i].bytes + 1);
-            at += values[i].bytes + 1;
+            values[i].data = memcpy(at, values[i].data, db_value_bytes(&values[i]));
+            at += db_value_bytes(&values[i]);
         }
     }
     mem_free(db->kept);

@@ -44,6 +44,7 @@ struct sqlite {
     size_t chunk_read;
     int status; /* what follows the chunk: SQLITE_ROW, SQLITE_DONE or an error */
     int64_t total_changes_before;
+    struct sqlite_rounding rounding;
 };
 
 static struct sqlite *
@@ -271,6 +272,9 @@ start(struct skein_db *db, struct db_statement *base, const struct skein_db_valu
         if (status != SQLITE_OK)
             return fail(lite, status);
     }
+    /* A transaction of plain SQL goes on after a failure, so it would keep a refused row. */
+    if (db->depth > 0 || !in_transaction(db))
+        db_sqlite_rounding_watch(&lite->rounding, lite->conn, params, base->param_count);
     lite->statement = statement_of(base);
     lite->status = stmt ? SQLITE_ROW : SQLITE_DONE;
     lite->chunk.count = lite->chunk_read = 0;
@@ -314,6 +318,12 @@ fill_chunk(void *arg)
                 lite->chunk.count = row_begin;
                 return SQLITE_NOMEM;
             }
+    }
+    if (lite->rounding.param_number) {
+        lite->chunk.count = 0;
+        while (status == SQLITE_ROW)
+            status = sqlite3_step(stmt);
+        db_sqlite_rounding_name(&lite->rounding, lite->conn);
     }
     return status;
 }
@@ -389,7 +399,7 @@ fetch(struct skein_db *db)
         sqlite3_reset(lite->statement->stmt);
         sqlite3_clear_bindings(lite->statement->stmt);
     }
-    return rc;
+    return db_sqlite_rounding_end(&lite->rounding, lite->conn, db, rc);
 }
 
 /* ---- connections ---- */
@@ -518,6 +528,7 @@ close_connection(struct skein_db *db)
     if (lite->conn && work_own(close_file, lite) < 0)
         close_file(lite);
     wire_writer_deinit(&lite->chunk);
+    wire_writer_deinit(&lite->rounding.watched);
 }
 
 const struct db_driver db_sqlite_driver = {

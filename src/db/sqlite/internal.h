@@ -6,7 +6,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "skein/db.h"
+#include "db/sql/driver.h"
 
 /* The interfaces of the files in this folder that export only a few functions. */
 
@@ -21,5 +21,23 @@ void db_sqlite_set_names(struct skein_db_error *error, const char *message);
 /* sqlite_simulated_open - sqlite3_open_v2 on the disk of the running simulated machine. A crash of
  * the machine closes the connection, until forget_crash of core/stand_in.h is called for it. */
 int sqlite_simulated_open(const char *uri, sqlite3 **out_conn, int flags);
+
+/* ---- rounding.c ---- */
+
+struct sqlite_rounding {
+    struct wire_writer watched; /* the running statement's large parameters from skein_db_uint */
+    size_t param_number;        /* the parameter that was rounded, or 0 */
+    int column_index;
+    char table[64], column[64];
+};
+
+/* db_sqlite_rounding_watch - watch the statement that is about to run with @params. */
+void db_sqlite_rounding_watch(struct sqlite_rounding *rounding, sqlite3 *conn,
+                              const struct skein_db_value *params, size_t count);
+/* db_sqlite_rounding_name - look up the name of the rounded column, on a helper thread. */
+void db_sqlite_rounding_name(struct sqlite_rounding *rounding, sqlite3 *conn);
+/* db_sqlite_rounding_end - stop watching. **Returns** an error after a rounding, and else @rc. */
+int db_sqlite_rounding_end(struct sqlite_rounding *rounding, sqlite3 *conn, struct skein_db *db,
+                           int rc);
 
 #endif

@@ -1,0 +1,35 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Text values that carry a second form. The released struct cannot grow, so they use the fields
+ * that a text leaves free:
+ * - In a parameter, `real` is the approximate value of digits that must not be rounded.
+ * - In a row, `integer` is the size of the ISO form, with its NUL, that follows the text's NUL.
+ */
+#include "base/decimal.h"
+#include "base/usage.h"
+#include "db/sql/driver.h"
+
+struct skein_db_value
+skein_db_uint(uint64_t integer, char digits[20])
+{
+    if (integer <= INT64_MAX)
+        return skein_db_int((int64_t)integer);
+    struct skein_db_value value = skein_db_text_bytes(digits, decimal_put(digits, integer));
+    value.real = (double)integer;
+    return value;
+}
+
+struct skein_db_value
+skein_db_as_iso(const struct skein_db_value *value)
+{
+    USAGE_NOT_NULL(value);
+    if (value->type != SKEIN_DB_TEXT || value->integer == 0)
+        return *value;
+    return skein_db_text_bytes(value->data + value->bytes + 1, (size_t)value->integer - 1);
+}
+
+size_t
+db_value_bytes(const struct skein_db_value *value)
+{
+    return value->bytes + 1 + (value->type == SKEIN_DB_TEXT ? (size_t)value->integer : 0);
+}
