@@ -41,6 +41,23 @@ private:
     skein_db_error details_;
 };
 
+// A time as a parameter in SQL's own form, "2026-11-20 21:00:00", in UTC and with microseconds if
+// it has any. That suits MariaDB's DATETIME, and SQLite's CURRENT_TIMESTAMP and datetime().
+template <class Unit>
+std::string sql_time(std::chrono::time_point<std::chrono::system_clock, Unit> time)
+{
+    if (!detail::has_near_limits<decltype(time)> && detail::is_infinite(time))
+        return detail::format_time(time);
+    std::string text = detail::format_date(time);
+    text[text.find('T')] = ' ';
+    return text.substr(0, std::min(text.find(".000000"), text.find('Z')));
+}
+
+template <class Time> std::optional<std::string> sql_time(const std::optional<Time> &time)
+{
+    return time ? std::optional(sql_time(*time)) : std::nullopt;
+}
+
 // The calls that a database and a transaction have in common. Each runs one statement, with `args`
 // as $1, $2 and so on.
 class statements {
@@ -48,7 +65,7 @@ public:
     // Returns the number of rows that were changed or returned.
     template <class... Args> int64_t exec(const std::string &sql, const Args &...args) const
     {
-        detail::sql_params<Args...> params(args...);
+        detail::sql_params<Args...> params(dialect(), args...);
         const skein_db_value *values = params.values.data();
         skein_db_error error;
         return check(pool_ ? skein_db_pool_query(pool_, sql.c_str(), values, sizeof...(Args),
@@ -62,7 +79,7 @@ public:
     std::vector<Row> all(const std::string &sql, const Args &...args) const
     {
         std::vector<Row> rows;
-        detail::row_reader<Row> read;
+        detail::row_reader<Row> read(dialect());
         collect([&](const skein_db_row &row) { rows.push_back(read(row)); }, sql, args...);
         return rows;
     }
@@ -74,7 +91,7 @@ public:
         std::optional<Row> first;
         auto take = [&](const skein_db_row &row) {
             if (!first)
-                first.emplace(detail::row_reader<Row>()(row));
+                first.emplace(detail::row_reader<Row>(dialect())(row));
         };
         collect(take, sql, args...);
         return first;
@@ -94,7 +111,7 @@ public:
     void each(F &&fn, const std::string &sql, const Args &...args) const
     {
         using taken = detail::row_of<decltype(std::function(std::declval<F>()))>;
-        detail::row_reader<typename taken::type> read;
+        detail::row_reader<typename taken::type> read(dialect());
         auto take = [&](const skein_db_row &row) {
             if constexpr (taken::is_spread)
                 std::apply(fn, read(row));
@@ -138,11 +155,16 @@ protected:
     uint64_t timeout_ns_;
 
 private:
+    skein_db_kind dialect() const
+    {
+        return pool_ ? skein_db_pool_dialect(pool_) : skein_db_dialect(conn_);
+    }
+
     template <class F, class... Args>
     void scan(skein_db *conn, F &take, uint64_t deadline_ns, const std::string &sql,
               const Args &...args) const
     {
-        detail::sql_params<Args...> params(args...);
+        detail::sql_params<Args...> params(dialect(), args...);
         int rc =
             skein_db_query(conn, sql.c_str(), params.values.data(), sizeof...(Args), deadline_ns);
         try {
@@ -177,7 +199,7 @@ private:
                 own->thrown = std::current_exception();
             }
         };
-        detail::sql_params<Args...> params(args...);
+        detail::sql_params<Args...> params(dialect(), args...);
         skein_db_error error;
         check(skein_db_pool_query(pool_, sql.c_str(), params.values.data(), sizeof...(Args), on_row,
                                   &pending, &error, limit_ns()),
@@ -190,7 +212,7 @@ private:
     raw_json as_json(OnPool on_pool, OnConnection on_connection, const std::string &sql,
                      const Args &...args) const
     {
-        detail::sql_params<Args...> params(args...);
+        detail::sql_params<Args...> params(dialect(), args...);
         const skein_db_value *values = params.values.data();
         detail::json_text text;
         skein_db_error error;

@@ -2,8 +2,8 @@
 #ifndef SKEIN_JSON_HPP
 #define SKEIN_JSON_HPP
 
-// C++ values to JSON through skein/json.h, and from JSON through jansson. The manual's page "A REST
-// service in C++" lists the types.
+// C++ values to and from JSON, through skein/json.h. The manual's page "Values in JSON and SQL"
+// lists the types.
 
 #include <cmath>
 #include <cstdlib>
@@ -12,7 +12,7 @@
 #include <stdexcept>
 #include <utility>
 
-#include <jansson.h>
+#include <jansson.h> // programs written for 0.8.0 get it from here
 
 #include "skein/detail/values.hpp"
 #include "skein/json.h"
@@ -58,15 +58,6 @@ namespace detail {
 
 inline const char *key_text(const char *key) { return key; }
 inline const char *key_text(const std::string &key) { return key.c_str(); }
-
-// The double with the same shortest digits, so that 19.99f is not written as 19.989999771118164.
-inline double widen(float value)
-{
-    char text[32];
-    double wide = value;
-    std::from_chars(text, std::to_chars(text, text + sizeof(text), value).ptr, wide);
-    return wide;
-}
 
 inline void write_pairs(skein_json *) {}
 template <class Key, class T, class... Rest>
@@ -156,11 +147,6 @@ struct json_text {
     }
 };
 
-struct json_release {
-    void operator()(json_t *tree) const { json_decref(tree); }
-};
-using json_tree = std::unique_ptr<json_t, json_release>;
-
 // Where a value lies. Its text is built only for an error.
 struct json_path {
     const json_path *outer;
@@ -178,71 +164,193 @@ inline std::string path_text(const json_path *path)
     return text + (text.empty() ? "" : ".") + path->key;
 }
 
-template <class T> void read_json(json_t *in, const json_path *path, T &out_value);
+// Where JSON comes from. A client can correct its request, so that is read strictly. A column is
+// read in every form that a database gives to a value.
+enum class json_source { request, text, column };
+
+inline std::string_view text_of(skein_json_value in) { return {in.text, in.bytes}; }
+
+inline bool is_number(skein_json_value in)
+{
+    return in.text[0] == '-' || (in.text[0] >= '0' && in.text[0] <= '9');
+}
+
+// The text of a string, or "" for another value.
+inline std::string unquote(skein_json_value in)
+{
+    if (in.text[0] != '"')
+        return "";
+    std::string text(in.bytes, '\0');
+    text.resize(skein_json_unquote(in, text.data()));
+    return text;
+}
+
+// Reads base64, or the form \x00ff that PostgreSQL gives to a bytea in JSON.
+inline bool parse_bytes(std::string_view text, std::vector<std::byte> &out_bytes)
+{
+    bool is_hex = text.substr(0, 2) == "\\x";
+    std::string_view digits =
+        is_hex ? "0123456789abcdef"
+               : "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
+    size_t width = is_hex ? 4 : 6, bits = 0, bit_count = 0;
+    out_bytes.clear();
+    for (char c : is_hex ? text.substr(2) : text.substr(0, text.find_last_not_of('=') + 1)) {
+        size_t digit = digits.find(c);
+        if (digit == digits.npos)
+            return false;
+        bits = bits << width | digit;
+        bit_count += width;
+        if (bit_count >= 8) {
+            bit_count -= 8;
+            out_bytes.push_back(static_cast<std::byte>(bits >> bit_count));
+        }
+    }
+    return bit_count < width;
+}
+
+// A jsonb column writes a number out in full, so a few bytes with a huge exponent would make every
+// later response huge, or be refused by the server without the field's name.
+inline bool has_huge_number(skein_json_value in)
+{
+    const int64_t exponent_max = 1000;
+    for (skein_json_value item{}; skein_json_next(in, &item);)
+        if (has_huge_number(item))
+            return true;
+    decimal number;
+    return is_number(in) && number.parse(text_of(in)) &&
+           number.exponent > exponent_max + static_cast<int64_t>(in.bytes);
+}
+
+template <class T> bool read_real(skein_json_value in, json_source source, T &out_value)
+{
+    // The writer has the range of a double.
+    std::conditional_t<std::is_same_v<T, float>, float, double> real = NAN;
+    bool is_valid = false;
+    if (is_number(in))
+        is_valid = parse_number(text_of(in), real);
+    else if (source ==
+             json_source::column) // our writer stores NaN as null, and PostgreSQL as "NaN"
+        is_valid = text_of(in) == "null" || (parse_all(unquote(in), real) && !std::isfinite(real));
+    out_value = real;
+    return is_valid;
+}
 
 // Returns false if `in` is of the wrong kind or out of range.
-template <class T> bool read_present(json_t *in, const json_path *path, T &out_value)
+template <class T>
+bool read_scalar(skein_json_value in, [[maybe_unused]] json_source source, T &out_value)
 {
     if constexpr (std::is_same_v<T, bool>) {
-        out_value = json_is_true(in);
-        return json_is_boolean(in);
+        return (source == json_source::column || !is_number(in)) &&
+               parse_text(text_of(in), out_value);
     } else if constexpr (std::is_integral_v<T>) {
-        return json_is_integer(in) && narrow(json_integer_value(in), out_value);
-    } else if constexpr (std::is_floating_point_v<T>) {
-        if (!json_is_number(in) || std::fabs(json_number_value(in)) > std::numeric_limits<T>::max())
+        bool is_plain = text_of(in).find_first_of(".eE") == std::string_view::npos;
+        // The standard library parses no digits into a character type, such as char32_t.
+        std::conditional_t<std::is_signed_v<T>, int64_t, uint64_t> wide = 0;
+        if ((!is_plain && source == json_source::request) || !parse_number(text_of(in), wide))
             return false;
-        out_value = static_cast<T>(json_number_value(in));
-        return true;
-    } else if constexpr (std::is_same_v<T, raw_json>) {
-        const size_t flags = JSON_COMPACT | JSON_ENCODE_ANY;
-        out_value.text.resize(json_dumpb(in, nullptr, 0, flags));
-        if (json_dumpb(in, out_value.text.data(), out_value.text.size(), flags) == 0)
-            throw std::bad_alloc();
-        return true;
-    } else if constexpr (is_vector<T>) {
-        out_value.clear();
-        for (json_path inner{path, nullptr, 0}; inner.index < json_array_size(in); inner.index++) {
-            typename T::value_type item{};
-            read_json(json_array_get(in, inner.index), &inner, item);
-            out_value.push_back(std::move(item));
-        }
-        return json_is_array(in);
-    } else if constexpr (is_map<T>) {
-        out_value.clear();
-        for (void *at = json_object_iter(in); at; at = json_object_iter_next(in, at)) {
-            json_path inner{path, json_object_iter_key(at), 0};
-            read_json(json_object_iter_value(at), &inner, out_value[inner.key]);
-        }
-        return json_is_object(in);
-    } else if constexpr (has_fields<T>) {
-        if (json_is_object(in))
-            for_each_field(out_value, [&](const char *key, auto &member) {
-                json_path inner{path, key, 0};
-                read_json(json_object_get(in, key), &inner, member);
-            });
-        return json_is_object(in);
+        out_value = static_cast<T>(wide);
+        return out_value == wide;
+    } else if constexpr (std::is_floating_point_v<T>) {
+        return read_real(in, source, out_value);
+    } else if constexpr (std::is_same_v<T, std::vector<std::byte>>) {
+        return in.text[0] == '"' && parse_bytes(unquote(in), out_value);
     } else {
-        (void)path;
-        return json_is_string(in) &&
-               parse_text({json_string_value(in), json_string_length(in)}, out_value);
+        if (source == json_source::column && is_number(in)) // a numeric, as a string
+            return parse_text(text_of(in), out_value);
+        return in.text[0] == '"' && parse_text(unquote(in), out_value);
     }
 }
 
-// `in` is null for a key that is absent.
-template <class T> void read_json(json_t *in, const json_path *path, T &out_value)
+template <class T>
+void read_json(skein_json_value in, json_source source, const json_path *path, T &out_value);
+
+// Of a repeated key the last value counts, as in PostgreSQL.
+template <class T>
+void read_object(skein_json_value in, json_source source, const json_path *path, T &out_value)
+{
+    std::vector<std::pair<std::string, skein_json_value>> members;
+    for (skein_json_value at{}; skein_json_next(in, &at);) {
+        std::string key = unquote(at);
+        skein_json_next(in, &at);
+        members.emplace_back(std::move(key), at);
+    }
+    if constexpr (is_map<T>) {
+        out_value.clear();
+        for (const auto &[key, value] : members) {
+            json_path inner{path, key.c_str(), 0};
+            if constexpr (std::is_same_v<typename T::key_type, std::string>)
+                read_json(value, source, &inner, out_value[key]);
+            else
+                read_json(value, source, &inner, out_value[inner.key]);
+        }
+    } else {
+        for_each_field(out_value, [&](const char *name, auto &field) {
+            json_path inner{path, name, 0};
+            skein_json_value found{};
+            for (const auto &member : members)
+                if (member.first == name)
+                    found = member.second;
+            read_json(found, source, &inner, field);
+        });
+    }
+}
+
+// Returns like read_scalar.
+template <class T>
+bool read_present(skein_json_value in, json_source source, [[maybe_unused]] const json_path *path,
+                  T &out_value)
+{
+    if constexpr (std::is_same_v<T, raw_json>) {
+        if (source == json_source::request && has_huge_number(in))
+            throw json_error(path_text(path), "must have no number with an exponent above 1000");
+        out_value.text.resize(in.bytes);
+        out_value.text.resize(skein_json_compact(in, out_value.text.data()));
+    } else if constexpr (is_vector<T> && !std::is_same_v<T, std::vector<std::byte>>) {
+        if (in.text[0] != '[')
+            return false;
+        out_value.clear();
+        for (skein_json_value at{}; skein_json_next(in, &at);) {
+            json_path inner{path, nullptr, out_value.size()};
+            typename T::value_type item{};
+            read_json(at, source, &inner, item);
+            out_value.push_back(std::move(item));
+        }
+    } else if constexpr (is_map<T> || has_fields<T>) {
+        if (in.text[0] != '{')
+            return false;
+        read_object(in, source, path, out_value);
+    } else {
+        return read_scalar(in, source, out_value);
+    }
+    return true;
+}
+
+// `in` has no text for a key that is absent.
+template <class T>
+void read_json(skein_json_value in, json_source source, const json_path *path, T &out_value)
 {
     if constexpr (is_optional<T>) {
-        if (in && (!json_is_null(in) || is_optional<typename T::value_type>)) {
+        if (in.text && (text_of(in) != "null" || is_optional<typename T::value_type>)) {
             out_value = T(std::in_place);
-            read_json(in, path, *out_value);
-        } else if (in) {
+            read_json(in, source, path, *out_value);
+        } else if (in.text) {
             out_value.reset();
         }
-    } else if (!in) {
+    } else if (!in.text) {
         throw json_error(path_text(path), "is missing");
-    } else if (!read_present(in, path, out_value)) {
-        throw json_error(path_text(path), "must be " + describe_type<T>());
+    } else if (!read_present(in, source, path, out_value)) {
+        throw json_error(path_text(path), "must be " + describe_type<T>(unquote(in)));
     }
+}
+
+template <class T> T parse_json(std::string_view text, json_source source)
+{
+    skein_json_value in;
+    if (skein_json_parse(text.data(), text.size(), &in) < 0)
+        throw json_error("", "is malformed, or nested too deeply");
+    T value{};
+    read_json(in, source, nullptr, value);
+    return value;
 }
 
 } // namespace detail
@@ -257,19 +365,7 @@ template <class T> std::string to_json(const T &value)
 // Throws json_error.
 template <class T> T from_json(std::string_view text)
 {
-    // Jansson recurses, and a fiber's stack is small, so the writer checks the depth first.
-    detail::json_text checked;
-    const char *copy = nullptr;
-    skein_json_raw(&checked.out, nullptr, text.data(), text.size());
-    detail::json_tree tree;
-    if (skein_json_finish(&checked.out, &copy, nullptr, nullptr) == 0)
-        tree.reset(
-            json_loadb(copy, text.size(), JSON_DECODE_ANY | JSON_REJECT_DUPLICATES, nullptr));
-    if (!tree)
-        throw json_error("", "is malformed, or nested too deeply");
-    T value{};
-    detail::read_json(tree.get(), nullptr, value);
-    return value;
+    return detail::parse_json<T>(text, detail::json_source::text);
 }
 
 } // namespace skein

@@ -16,6 +16,14 @@ namespace skein {
 
 namespace detail {
 
+inline bool is_utf8(const char *text)
+{
+    json_t *string = json_string(text);
+    bool is_valid = string != nullptr;
+    json_decref(string);
+    return is_valid;
+}
+
 template <class T> T read_parameter(const char *name, const char *text)
 {
     if constexpr (is_optional<T>) {
@@ -28,9 +36,9 @@ template <class T> T read_parameter(const char *name, const char *text)
         if constexpr (std::is_floating_point_v<T>)
             is_valid = is_valid && std::isfinite(value);
         if (!is_valid)
-            throw http_error(400, name + (" must be " + describe_type<T>()), name);
+            throw http_error(400, name + (" must be " + describe_type<T>(text)), name);
         if constexpr (std::is_same_v<T, std::string>)
-            if (!json_tree(json_string(text)))
+            if (!is_utf8(text))
                 throw http_error(400, std::string(name) + " must be UTF-8", name);
         return value;
     }
@@ -40,39 +48,25 @@ template <class T> T read_parameter(const char *name, const char *text)
 // body could be as deep as a reply, one request could make every list with its row fail.
 inline constexpr int body_depth_max = SKEIN_JSON_DEPTH_MAX / 2;
 
-inline bool is_deeper(json_t *tree, int depth)
-{
-    if (depth == 0)
-        return json_is_array(tree) || json_is_object(tree);
-    for (size_t i = 0; i < json_array_size(tree); i++)
-        if (is_deeper(json_array_get(tree, i), depth - 1))
-            return true;
-    for (void *at = json_object_iter(tree); at; at = json_object_iter_next(tree, at))
-        if (is_deeper(json_object_iter_value(at), depth - 1))
-            return true;
-    return false;
-}
-
 } // namespace detail
 
 // Reads the request's JSON body. Another content type gives 415.
 template <class T> T body(skein_http_exchange *x)
 {
-    json_t *parsed = nullptr;
-    int rc = skein_http_json(x, &parsed, SKEIN_NEVER);
-    detail::json_tree tree(parsed);
+    skein_json_value parsed;
+    int rc = skein_http_parse_json(x, &parsed, SKEIN_NEVER);
     if (rc == -SKEIN_EINVALID)
         throw http_error(400, "the body is not valid JSON");
     if (rc == -SKEIN_EFORMAT)
         throw http_error(415, "the body must have the type application/json");
     if (rc < 0)
         throw call_error(rc);
-    if (detail::is_deeper(tree.get(), detail::body_depth_max))
+    if (rc > detail::body_depth_max)
         throw http_error(400, "the body is nested more than " +
                                   std::to_string(detail::body_depth_max) + " levels deep");
     try {
         T value{};
-        detail::read_json(tree.get(), nullptr, value);
+        detail::read_json(parsed, detail::json_source::request, nullptr, value);
         return value;
     } catch (const json_error &error) {
         throw http_error(400, error.what(), error.field());

@@ -26,11 +26,19 @@ endif
 rest_test = {'dependencies': [telemetry, db, without_debug_info],
   'cpp_args': ['-Wshadow', '-Wpedantic', no_old_forms], 'override_options': cpp_test['override_options']}
 cpp_rest_test = executable('cpp_rest_test', 'rest_test.cc', kwargs: rest_test)
+cpp_values_test = executable('cpp_values_test', 'values_test.cc', kwargs: rest_test)
+foreach name : db_drivers
+  if name == 'sqlite'
+    test('cpp/values', cpp_values_test, suite: 'unit', timeout: 120)
+  else
+    test('cpp/values_' + name, bash, args: [files('with_server.sh'), name, cpp_values_test], suite: 'long', timeout: 300)
+  endif
+endforeach
 if 'sqlite' in db_drivers
   test('cpp/rest', cpp_rest_test, suite: 'unit', timeout: 120)
 endif
 if 'postgres' in db_drivers
-  test('cpp/rest_postgres', bash, args: [files('with_postgres.sh'), cpp_rest_test], suite: 'full', timeout: 300)
+  test('cpp/rest_postgres', bash, args: [files('with_server.sh'), 'postgres', cpp_rest_test], suite: 'full', timeout: 300)
   test('cpp/notes', bash, suite: ['program', 'full'], timeout: 300,
     args: [files('../db/notes_test.sh'), executable('cpp_notes', '../../examples/notes/notes.cc', kwargs: rest_test)])
 endif

@@ -24,11 +24,24 @@ template <class T> inline constexpr bool is_document<std::optional<T>> = is_docu
 template <class T>
 inline constexpr bool is_document<std::vector<T>> = is_document<T> || (is_vector<T> && !is_blob<T>);
 
+// The type within any optionals and vectors, other than a blob's.
+template <class T> struct item_of {
+    using type = T;
+};
+template <class T> struct item_of<std::optional<T>> : item_of<T> {
+};
+template <class T> struct item_of<std::vector<T>> {
+    using type =
+        std::conditional_t<is_blob<std::vector<T>>, std::vector<T>, typename item_of<T>::type>;
+};
+
 // ---- parameters ----
 
 // Holds the text that parameters are converted to. All other bytes are borrowed.
 class sql_texts {
 public:
+    explicit sql_texts(skein_db_kind dialect) : dialect_(dialect) {}
+
     template <class T> skein_db_value convert(const T &value)
     {
         if constexpr (std::is_same_v<T, skein_db_value>) {
@@ -39,14 +52,22 @@ public:
             return value ? convert(*value) : skein_db_null();
         } else if constexpr (std::is_integral_v<T>) {
             auto integer = static_cast<int64_t>(value);
-            return integer < 0 && std::is_unsigned_v<T> ? keep(std::to_string(value))
-                                                        : skein_db_int(integer);
+            if (integer >= 0 || std::is_signed_v<T>)
+                return skein_db_int(integer);
+            return skein_db_uint(static_cast<uint64_t>(value), kept_.emplace_front(20, '0').data());
+        } else if constexpr (std::is_same_v<T, float>) {
+            // MariaDB compares a FLOAT column as a double, so only the exact value finds its row.
+            return skein_db_real(dialect_ == SKEIN_DB_MYSQL ? value : widen(value));
         } else if constexpr (std::is_floating_point_v<T>) {
             return skein_db_real(static_cast<double>(value));
         } else if constexpr (is_text<T>) {
             return is_null_text(value) ? skein_db_null() : borrow(value);
         } else if constexpr (is_time<T>) {
-            return keep(format_time(value));
+            // Only PostgreSQL has an infinity, so the others get a limit's date if they can hold
+            // it.
+            if (dialect_ != SKEIN_DB_POSTGRES && has_near_limits<T>)
+                return keep(format_date(value));
+            return keep(format_time(value, dialect_ == SKEIN_DB_POSTGRES));
         } else if constexpr (is_blob<T>) {
             return skein_db_blob(value.data(), value.size());
         } else if constexpr (std::is_same_v<T, raw_json>) {
@@ -73,11 +94,15 @@ private:
     }
     skein_db_value keep(std::string text) { return borrow(kept_.emplace_front(std::move(text))); }
 
+    skein_db_kind dialect_;
     std::forward_list<std::string> kept_;
 };
 
 template <class... Args> struct sql_params : immovable {
-    explicit sql_params(const Args &...args) : values{texts.convert(args)...} {}
+    explicit sql_params(skein_db_kind dialect, const Args &...args)
+        : texts(dialect), values{texts.convert(args)...}
+    {
+    }
 
     sql_texts texts;
     std::array<skein_db_value, sizeof...(Args)> values;
@@ -95,12 +120,17 @@ template <class T> void read_column(const skein_db_value &in, const char *name, 
 
 template <class T> bool read_array(std::string text, const char *name, T &out_items)
 {
-    static_assert(!is_blob<typename T::value_type>, "an array of blobs cannot be read; unnest it");
     skein_db_array array;
     skein_db_value in;
     int rc;
     out_items.clear();
     for (skein_db_array_init(&array, text.data()); (rc = skein_db_array_next(&array, &in)) > 0;) {
+        if (is_blob<typename item_of<T>::type> && in.type == SKEIN_DB_TEXT) {
+            ssize_t bytes = skein_db_bytea_decode(text.data() + (in.data - text.data()), in.bytes);
+            if (bytes < 0)
+                return false;
+            in.bytes = static_cast<size_t>(bytes);
+        }
         typename T::value_type item{};
         read_column(in, name, item);
         out_items.push_back(std::move(item));
@@ -118,11 +148,13 @@ template <class T> bool read_bytes(std::string_view in, const char *name, T &out
     } else if constexpr (std::is_same_v<T, raw_json>) {
         out_value.text = in;
     } else if constexpr (is_document<T>) {
-        out_value = from_json<T>(in);
+        out_value = parse_json<T>(in, json_source::column);
     } else if constexpr (is_vector<T>) {
         if (in.empty() || in.back() != ']')
             return read_array(std::string(in), name, out_value);
-        out_value = from_json<T>(in);
+        out_value = parse_json<T>(in, json_source::column);
+    } else if constexpr (std::is_arithmetic_v<T> && !std::is_same_v<T, bool>) {
+        return parse_number(in, out_value);
     } else {
         return parse_text(in, out_value);
     }
@@ -132,10 +164,17 @@ template <class T> bool read_bytes(std::string_view in, const char *name, T &out
 template <class T> bool read_number(const skein_db_value &in, T &out_value)
 {
     if constexpr (std::is_floating_point_v<T>) {
+        // A cast would round a second time, and turn what is too large into infinity.
+        if (std::is_same_v<T, float> && in.type == SKEIN_DB_REAL)
+            return parse_number(digits_of(in.real), out_value);
         out_value = in.type == SKEIN_DB_INT ? static_cast<T>(in.integer) : static_cast<T>(in.real);
         return true;
     } else if constexpr (std::is_integral_v<T>) {
-        return in.type == SKEIN_DB_INT && narrow(in.integer, out_value);
+        if (in.type == SKEIN_DB_INT)
+            return narrow(in.integer, out_value);
+        // From 2^53 on, a double may be the rounded form of another integer.
+        return std::fabs(in.real) < 0x1p53 && std::trunc(in.real) == in.real &&
+               narrow(static_cast<int64_t>(in.real), out_value);
     } else {
         return false;
     }
@@ -158,8 +197,8 @@ template <class T> void read_column(const skein_db_value &in, const char *name, 
         } catch (const json_error &error) {
             refuse_column(name, std::string("does not fit its type: ") + error.what());
         }
-        refuse_column(name,
-                      "is not " + describe_type<T>() + "; change its type, or cast it in SQL");
+        refuse_column(name, "is not " + describe_type<T>({in.data, in.bytes}) +
+                                "; change its type, or cast it in SQL");
     }
 }
 
@@ -202,11 +241,13 @@ inline void require_columns(const skein_db_row &row, size_t count)
 // Reads the rows of one result: a struct by name, a tuple in order, or else a single column.
 template <class T> class row_reader {
 public:
+    explicit row_reader(skein_db_kind dialect) : dialect_(dialect) {}
+
     T operator()(const skein_db_row &row)
     {
         T value{};
         size_t index = 0;
-        auto read = [&](size_t i, auto &part) { read_column(row.values[i], row.names[i], part); };
+        auto read = [&](size_t i, auto &part) { read_value(row.values[i], row.names[i], part); };
         if constexpr (has_fields<T>) {
             for_each_field(value, [&](const char *name, auto &member) {
                 if (index == columns_.size())
@@ -224,6 +265,22 @@ public:
     }
 
 private:
+    template <class Part>
+    void read_value(const skein_db_value &in, const char *name, Part &out_part)
+    {
+        using item = typename item_of<Part>::type;
+        if constexpr (std::is_same_v<item, std::string> || std::is_same_v<item, raw_json>) {
+            // In a column such as DECIMAL or JSON, SQLite turns the text "19.99" into a number.
+            if (dialect_ == SKEIN_DB_SQLITE &&
+                (in.type == SKEIN_DB_INT || in.type == SKEIN_DB_REAL)) {
+                std::string text = in.type == SKEIN_DB_INT ? to_json(in.integer) : to_json(in.real);
+                return read_column(skein_db_text(text.c_str()), name, out_part);
+            }
+        }
+        read_column(is_time<item> ? skein_db_as_iso(&in) : in, name, out_part);
+    }
+
+    skein_db_kind dialect_;
     std::vector<size_t> columns_;
 };
 

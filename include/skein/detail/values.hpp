@@ -20,6 +20,9 @@
 #include <type_traits>
 #include <vector>
 
+#include "skein/detail/numbers.hpp"
+#include "skein/detail/times.hpp"
+
 // Lists the members of a struct that are read and written, after their declarations. Their names
 // are the keys in JSON, and find the columns of a row.
 //
@@ -100,91 +103,6 @@ template <class T, class F> void for_each_field(T &object, F &&fn)
                object.skein_fields());
 }
 
-template <class T> bool narrow(int64_t value, T &out_value)
-{
-    out_value = static_cast<T>(value);
-    return static_cast<int64_t>(out_value) == value && (std::is_signed_v<T> || value >= 0);
-}
-
-// ---- times, in the form of RFC 3339 and in UTC ----
-
-template <class Time> std::string format_time(Time time)
-{
-    using namespace std::chrono;
-    auto whole = floor<seconds>(time);
-    std::time_t since_1970 = whole.time_since_epoch().count();
-    std::tm parts{};
-    gmtime_r(&since_1970, &parts);
-    char text[96];
-    std::snprintf(text, sizeof(text), "%04d-%02d-%02dT%02d:%02d:%02d.%06dZ", parts.tm_year + 1900,
-                  parts.tm_mon + 1, parts.tm_mday, parts.tm_hour, parts.tm_min, parts.tm_sec,
-                  static_cast<int>(duration_cast<microseconds>(time - whole).count()));
-    return text;
-}
-
-// Reads the fields of a time from the front of `rest`.
-struct time_text {
-    std::string_view rest;
-
-    bool skip(std::string_view choices)
-    {
-        bool found = !rest.empty() && choices.find(rest[0]) != choices.npos;
-        rest.remove_prefix(found);
-        return found;
-    }
-    bool digits(size_t count, int most, int &out_number)
-    {
-        if (std::min(rest.find_first_not_of("0123456789"), rest.size()) < count)
-            return false;
-        std::from_chars(rest.data(), rest.data() + count, out_number);
-        rest.remove_prefix(count);
-        return out_number <= most;
-    }
-    bool time_of_day(std::tm &out_parts, int &out_us)
-    {
-        if (!digits(2, 23, out_parts.tm_hour) || !skip(":") || !digits(2, 59, out_parts.tm_min) ||
-            !skip(":") || !digits(2, 59, out_parts.tm_sec))
-            return false;
-        if (skip("."))
-            for (int digit, scale = 100000; digits(1, 9, digit); scale /= 10)
-                out_us += digit * scale;
-        return true;
-    }
-    bool zone(int &out_seconds)
-    {
-        int sign = skip("+") ? 1 : -static_cast<int>(skip("-")), hour = 0, minute = 0, second = 0;
-        if (sign == 0)
-            return rest.empty() || skip("Zz");
-        bool is_valid = digits(2, 23, hour) && (!skip(":") || digits(2, 59, minute)) &&
-                        (!skip(":") || digits(2, 59, second));
-        out_seconds = sign * (hour * 3600 + minute * 60 + second);
-        return is_valid;
-    }
-};
-
-// It also takes a date, and the forms that databases write. A time without a zone is in UTC.
-template <class Time> bool parse_time(std::string_view text, Time &out_time)
-{
-    using namespace std::chrono;
-    time_text in{text};
-    std::tm parts{};
-    int years = 0, months = 0, days = 0, us = 0, offset = 0;
-    if (!in.digits(4, 9999, years) || !in.skip("-") || !in.digits(2, 12, months) || !in.skip("-") ||
-        !in.digits(2, 31, days))
-        return false;
-    if ((in.skip("Tt ") && !(in.time_of_day(parts, us) && in.zone(offset))) || !in.rest.empty())
-        return false;
-    parts.tm_year = years - 1900;
-    parts.tm_mon = months - 1;
-    parts.tm_mday = days;
-    seconds whole(timegm(&parts) - offset); // this turns February 30 into a day in March
-    duration<double> limit = typename Time::duration(Time::duration::max());
-    if (parts.tm_mon != months - 1 || abs(whole) + seconds(1) >= limit)
-        return false;
-    out_time = Time(floor<typename Time::duration>(whole + microseconds(us)));
-    return true;
-}
-
 // ---- values as plain text ----
 
 template <class T> bool parse_text(std::string_view text, T &out_value)
@@ -196,8 +114,7 @@ template <class T> bool parse_text(std::string_view text, T &out_value)
         out_value = text == "true" || text == "t" || text == "1";
         return out_value || text == "false" || text == "f" || text == "0";
     } else if constexpr (std::is_arithmetic_v<T>) {
-        auto parsed = std::from_chars(text.data(), text.data() + text.size(), out_value);
-        return parsed.ec == std::errc() && parsed.ptr == text.data() + text.size();
+        return parse_all(text, out_value);
     } else if constexpr (is_time<T>) {
         return parse_time(text, out_value);
     } else {
@@ -205,8 +122,8 @@ template <class T> bool parse_text(std::string_view text, T &out_value)
     }
 }
 
-// What a value must be in order to become a T, for a message.
-template <class T> std::string describe_type()
+// What a value must be in order to become a T, for a message about the text `refused`.
+template <class T> std::string describe_type([[maybe_unused]] std::string_view refused = {})
 {
     if constexpr (std::is_same_v<T, bool>)
         return "true or false";
@@ -218,7 +135,9 @@ template <class T> std::string describe_type()
     else if constexpr (std::is_floating_point_v<T>)
         return "a number";
     else if constexpr (is_time<T>)
-        return "a time such as 2026-11-20T21:00:00Z";
+        return "a time such as 2026-11-20T21:00:00Z" + describe_years<T>(refused);
+    else if constexpr (std::is_same_v<T, std::vector<std::byte>>)
+        return "bytes in base64";
     else if constexpr (is_vector<T>)
         return "an array";
     else if constexpr (is_map<T> || has_fields<T>)
