@@ -13,11 +13,18 @@ sim_world_lib = static_library('skein_sim_world', draw_page, 'draw/draw.c',
 sim_world = declare_dependency(link_with: sim_world_lib, include_directories: inc,
   dependencies: [base, obs, core])
 
+if cc.has_header_symbol('stdlib.h', '__GLIBC__')
+  sim_loader_sources = files('libc/clock.c', 'libc/entropy.c', 'libc/escape.c', 'libc/hooks.c', 'libc/life.c',
+    'program/elf_file.c', 'program/image.c', 'program/output.c')
+else
+  sim_loader_sources = files('program/without_glibc.c')
+endif
+
 # What users get: their own programs on simulated machines (skein/sim.h).
 sim_user_lib = static_library('skein_sim_user', 'user/user.c', 'user/user_faults.c', 'user/user_log.c', 'user/user_main.c', 'user/user_marks.c', 'user/user_settings.c',
   'user/user_direct.c', 'user/user_network.c', 'user/user_draw.c', 'user/user_setup.c',
-  'libc/clock.c', 'libc/entropy.c', 'libc/escape.c', 'libc/hooks.c', 'libc/life.c', 'libc/linkage.c', 'libc/report.c',
-  'program/command.c', 'program/elf_file.c', 'program/files.c', 'program/image.c', 'program/output.c',
+  sim_loader_sources, 'libc/linkage.c', 'libc/report.c',
+  'program/command.c', 'program/files.c',
   'program/process.c', 'program/signals.c',
   include_directories: inc)
 sim_user = declare_dependency(link_with: sim_user_lib, dependencies: [sim_world, linear])

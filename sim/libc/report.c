@@ -3,13 +3,13 @@
  * callers. */
 #include <dlfcn.h>
 #include <errno.h>
-#include <execinfo.h>
 #include <stdatomic.h>
 #include <string.h>
 #include <sys/mman.h>
 
 #include "core/stack/symbol.h"
 #include "sim/program/process.h"
+#include "sim/runner/backtrace.h"
 
 #define WARNED_COUNT_MAX 256
 

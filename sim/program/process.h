@@ -51,9 +51,11 @@ struct sim_life {
     /* The time of the latest clock reading, which read_count counts repetitions of. */
     uint64_t read_ns;
     uint32_t read_count;
+#ifdef __GLIBC__
     struct random_data generator;
     int32_t generator_state[32];
     struct drand48_data generator48;
+#endif
 };
 
 struct sim_process {

@@ -1,13 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "sim/runner/loop.h"
 
-#include <execinfo.h>
 #include <signal.h>
 #include <sys/time.h>
 
 #include "core/sched/stall.h"
 #include "core/stack/symbol.h"
 #include "sim/world/world.h"
+#include "sim/runner/backtrace.h"
 
 static struct {
     struct sim_loop *loop;

@@ -30,7 +30,7 @@ rig_visit_numbers(const char *path, void (*visit)(pid_t pid, void *arg), void *a
 {
     _Alignas(struct dirent64) char buffer[4096];
     int fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    for (ssize_t count; fd >= 0 && (count = getdents64(fd, buffer, sizeof(buffer))) > 0;)
+    for (ssize_t count; fd >= 0 && (count = getdents64(fd, (void *)buffer, sizeof(buffer))) > 0;)
         for (ssize_t at = 0; at < count;) {
             const struct dirent64 *entry = (const void *)(buffer + at);
             if (entry->d_name[0] >= '0' && entry->d_name[0] <= '9')
