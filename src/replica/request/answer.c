@@ -30,6 +30,15 @@ struct read_turn {
     bool is_over;
 };
 
+/* An unconfirmed read counts if its answer names the current term. A deposed leader that is
+ * catching up would name its successor's term, although it may lack writes that preceded the read.
+ */
+static bool
+has_lost_its_leader(const struct replica *replica, const struct request *request)
+{
+    return request->is_unconfirmed && !replica_is_leader(replica);
+}
+
 /* Runs the read on the state machine. Returns false if the machine gave up because the read is
  * long. The read is then repeated after the peers have been told that this node will be busy. */
 static bool
@@ -65,6 +74,7 @@ apply_parked_read(struct replica *replica, struct request *request)
     /* A long read is requeued instead of answered here. The peers must first be told that this node
      * will be busy, and only the normal path of reads does that. */
     bool answered = request->resolve_need != RESOLVE_LONG &&
+                    !has_lost_its_leader(replica, request) &&
                     request->generation == fence_generation(replica) &&
                     query(replica, request, replica_now_ms(replica));
     bool has_failed = persist_machine_failed(replica);
@@ -126,6 +136,10 @@ answer_batch(struct replica *replica, struct read_batch *batch, struct read_turn
         if (request->generation != generation && request->command.count > 0 &&
             !mutation_on(MUTATION_STALE_MAP)) {
             request_finish(replica, request, -SKEIN_EMOVED, NULL, 0);
+            continue;
+        }
+        if (has_lost_its_leader(replica, request)) {
+            request_requeue(replica, request);
             continue;
         }
         uint64_t blocker = replica->sessions->locks.held_count && !request->is_barrier

@@ -479,3 +479,19 @@ REPLICA_SCENARIO(starving_lock, 1)
     expect_parked("");
     EXPECT(calls['B'].verdict == TXN_HELD);
 }
+
+/* This follower stands for a deposed leader, which applies its successor's release of a lock while
+ * an unconfirmed read is still parked. It may lack later writes, so the new leader must answer. */
+REPLICA_SCENARIO(unconfirmed_read_after_deposal, 3)
+{
+    fixture.tune = tune;
+    replica = fixture_replica(cluster, fixture_start_all(cluster) % 3 + 1);
+    enqueue('r', &(struct replica_call){replica, REPLICA_READ,
+                                        .command = bytes_borrow(&calls['r'].key, 4),
+                                        .is_unconfirmed = true});
+    txn_park(replica, calls['r'].request, 'A');
+    txn_answer_parked(replica);
+    expect_list(&replica->queue, "r");
+    sleep_ms(FIXTURE_TIMEOUT_MS);
+    EXPECT(!calls['r'].request);
+}
