@@ -6,6 +6,8 @@ draw_page = custom_target('draw_page', input: 'draw/draw_page.html', output: 'dr
   command: [find_program('../tools/text-to-c'), 'sim_draw_page', '@INPUT@'], capture: true)
 sim_world_lib = static_library('skein_sim_world', draw_page, 'draw/draw.c',
   'world/backend.c', 'world/backend_file.c', 'world/disk.c', 'world/disk_audit.c', 'world/disk_crash.c', 'world/disk_names.c', 'world/disk_watch.c', 'world/net.c',
+  'world/disk_damage.c', 'world/disk_data.c', 'world/disk_journal.c', 'world/disk_map.c', 'world/extents.c',
+  'world/story.c', 'world/story_op.c',
   'world/nat.c', 'world/net_datagram.c', 'world/net_line.c', 'world/net_options.c', 'world/marks.c', 'hunt/coverage.c', 'hunt/guide.c', 'hunt/hunt.c',
   'runner/runner.c', 'runner/loop.c', 'runner/repeat.c', 'runner/shrinker.c',
   'world/judge.c', 'world/raft_judge.c', 'world/heap.c', 'world/net_stream.c', 'world/queue.c', 'world/setting_text.c', 'world/trace.c', 'world/world.c',
@@ -14,7 +16,7 @@ sim_world = declare_dependency(link_with: sim_world_lib, include_directories: in
   dependencies: [base, obs, core])
 
 if cc.has_header_symbol('stdlib.h', '__GLIBC__')
-  sim_loader_sources = files('libc/clock.c', 'libc/entropy.c', 'libc/escape.c', 'libc/hooks.c', 'libc/life.c',
+  sim_loader_sources = files('libc/clock.c', 'libc/entropy.c', 'libc/escape.c', 'libc/handles.c', 'libc/hooks.c', 'libc/life.c',
     'program/elf_file.c', 'program/image.c', 'program/output.c')
 else
   sim_loader_sources = files('program/without_glibc.c')
@@ -40,7 +42,7 @@ sim_counters = declare_dependency(dependencies: [sim_user, partition],
   link_with: static_library('skein_sim_counters', 'partitions/partitions_machine.c', include_directories: inc))
 
 if build_tests
-  foreach t : ['disk', 'judge', 'net', 'raft_judge']
+  foreach t : ['disk', 'disk_model', 'judge', 'net', 'raft_judge']
     test('sim/' + t, executable('sim_' + t + '_test', 'world' / t + '_test.c',
         dependencies: [sim_world, cmocka]), suite: 'unit', protocol: 'exitcode')
   endforeach

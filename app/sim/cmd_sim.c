@@ -521,6 +521,8 @@ run_apart(struct sim_flags *flags, struct sim_run_options *run)
         fprintf(stderr, "skein sim: no process could be started: %s\n", skein_error_text(rc));
         return SIM_CRASHED;
     }
+    if (!flags->json && job.status != FLAGS_EXIT_OUTPUT)
+        sim_crashes_print(&job.crashes, stdout);
     if (!job.crash[0])
         return job.status;
     snprintf(result.reason, sizeof(result.reason), "%s", job.crash);

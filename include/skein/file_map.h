@@ -24,8 +24,8 @@ extern "C" {
  * Touching a page past the end of the file raises SIGBUS. skein_map_read and skein_map_write avoid
  * both problems.
  *
- * Where a file cannot be mapped, as in the simulator and on some file systems, the map is a private
- * copy that is read at open and written back by skein_map_flush.
+ * Where a file cannot be mapped, as on some file systems, the map is a private copy that is read at
+ * open and written back by skein_map_flush.
  *
  * The handle is borrowed and must stay open until the map is closed. Unless noted otherwise, every
  * function runs in a fiber and suspends until its operation is complete. A range outside the map

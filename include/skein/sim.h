@@ -90,6 +90,14 @@ enum skein_sim_fault {
 /* The faults that any program should survive if it syncs data before acknowledging it. */
 #define SKEIN_SIM_FAULTS_USUAL (((1 << 13) - 1) & ~SKEIN_SIM_REFORMAT & ~SKEIN_SIM_DISK_FULL)
 
+/*
+ * Two more bits for options.faults, which hold for the whole run and have no weight. With
+ * SKEIN_SIM_REORDER, a power loss may keep a later unsynced change of a folder and undo an earlier
+ * one. With SKEIN_SIM_YIELD, skein_should_yield is true now and then, as it also is with --aim.
+ */
+#define SKEIN_SIM_REORDER (1u << 24)
+#define SKEIN_SIM_YIELD (1u << 25)
+
 /* Base rates per mille while faults are on. Injected faults add to them. */
 struct skein_sim_rates {
     uint32_t loss, duplicate, late; /* of datagrams; late also applies to streams */
@@ -148,7 +156,7 @@ int skein_sim_run(const struct skein_sim_options *options,
  * skein_sim_set - change @options from text such as "crash=40,rot=off,loss=5%,fault-gap-ms=200". A
  * kind of fault ("power-loss", "disk-error" ...) takes off, on or a weight. A rate ("loss",
  * "write-error" ...) takes a percentage. The times are faults-ms, fault-gap-ms, latency-max-us and
- * time-ms.
+ * time-ms. "reorder" and "yield" take on or off.
  * **Returns** 0; -SKEIN_EINVALID, with the cause in @out_why and @options unchanged.
  */
 int skein_sim_set(struct skein_sim_options *options, const char *list,
@@ -185,9 +193,10 @@ enum skein_sim_allowance {
  *
  * Each start gets fresh global variables, and runs the constructors and main. A program that exits
  * is started again. Its runtime has the shards that it asks for, up to SKEIN_SIM_SHARDS_MAX, or
- * else options.shard_count. The C library's clocks, sleeps and entropy follow the machine and the
- * seed, in the workload too. A program's call that reaches the real world fails the run, apart from
- * reading files and printing.
+ * else options.shard_count. The runtime's limits hold, and a warning names each option that cannot.
+ * The C library's clocks, sleeps and entropy follow the machine and the seed, in the workload too.
+ * A program's call that reaches the real world fails the run, apart from reading files and
+ * printing. So does a call of the C library on one of Skein's handles.
  */
 struct skein_sim_setup {
     size_t struct_bytes;

@@ -380,10 +380,10 @@ a_run_is_drawn(void **state)
 static void
 every_line_is_drawn(void **state)
 {
-    static char trace[] = "1.000000000 1 host.start 1 0 0\n"
+    static char trace[] = "1.000000000 1 host.start starts\n"
                           "1.100000000 3 state 3 1 0\n"
-                          "1.200000000 1 net.segment 4 1 99\n"
-                          "1.200000000 1 net.segment 2 1 99\n"
+                          "1.200000000 1 net.segment 99 bytes reach 4\n"
+                          "1.200000000 1 net.segment 99 bytes reach 2\n"
                           "1.200000000 1 roster 2 77 1\n"
                           "1.300000000 2 pending-change 1 77 2\n"
                           "1.400000000 2 torn \"4 blocks\"\n"

@@ -9,6 +9,7 @@
 #include "base/mem.h"
 
 #define LINE_BYTES 1024
+#define CALLS_MAX 500
 #define DATA_MARKER "/* the run */"
 /* Messages with ids from this value on are not drawn, which bounds the index by id. */
 #define IDS_MAX ((uint64_t)1 << 24)
@@ -114,6 +115,7 @@ is_annotation(const char *what)
 {
     static const char *const annotations[] = {"fault",
                                               "flip",
+                                              "lost",
                                               "heal",
                                               "violation",
                                               "repaired",
@@ -136,35 +138,55 @@ is_annotation(const char *what)
     return false;
 }
 
+/* The calls that change a disk. They are drawn only for users' programs, and only the last ones. */
+static bool
+is_file_call(const char *text)
+{
+    static const char *const calls[] = {"open ",     "write ",  "sync ",   "allocate ",
+                                        "truncate ", "rename ", "unlink ", "mkdir "};
+    for (size_t i = 0; i < BASE_COUNT_OF(calls); i++)
+        if (strncmp(text, calls[i], strlen(calls[i])) == 0)
+            return true;
+    return false;
+}
+
+static uint32_t
+number_of(const struct drawing *drawing, const char *machine)
+{
+    for (uint32_t i = 0; i < drawing->options->name_count; i++)
+        if (strcmp(drawing->options->names[i], machine) == 0)
+            return i + 1;
+    return (uint32_t)strtoul(machine, NULL, 10);
+}
+
 /* Parses a line of the trace, such as "12.034567890 2 raft.append 3 91234 17". */
 static void
 take_line(struct drawing *drawing, const char *line)
 {
     uint64_t seconds, ns, a = 0, b = 0, c = 0;
-    uint32_t node;
-    char what[32];
+    char machine[32], what[32];
     int at = 0;
-    if (sscanf(line, "%" SCNu64 ".%9" SCNu64 " %" SCNu32 " %31s %n", &seconds, &ns, &node, what,
-               &at) < 4)
+    if (sscanf(line, "%" SCNu64 ".%9" SCNu64 " %31s %31s %n", &seconds, &ns, machine, what, &at) <
+        4)
         return;
+    uint32_t node = number_of(drawing, machine);
+    bool is_packet = strcmp(what, "net.segment") == 0 ||
+                     (drawing->options->names && strcmp(what, "net.datagram") == 0);
     uint64_t at_us = seconds * 1000000 + ns / 1000;
     bool figures = sscanf(line + at, "%" SCNu64 " %" SCNu64 " %" SCNu64, &a, &b, &c) == 3;
     if (strcmp(what, "state") == 0 && node > drawing->node_max)
         drawing->node_max = node;
-    if (figures && strcmp(what, "fault") == 0 && a > 0 && drawing->options->name_fault)
-        add_annotation(drawing, at_us, node, what,
-                       drawing->options->name_fault((uint32_t)__builtin_ctzll(a)));
-    else if (is_annotation(what))
+    if (is_annotation(what))
+        add_annotation(drawing, at_us, node, what, line + at);
+    else if (drawing->options->names && is_file_call(line + at - strlen(what) - 1))
         add_annotation(drawing, at_us, node, what, line + at);
     else if (figures && strcmp(what, "link.arrive") == 0)
         add_arrived(drawing, at_us, c);
     else if (figures && drawing->options->is_message && drawing->options->is_message(what))
         add_sent(drawing, at_us, node, (uint32_t)a, c, what);
-    else if (figures && strcmp(what, "net.segment") == 0 && node != a && c > 0)
-        add_segment(drawing, at_us, node, (uint32_t)a);
-    else if (figures && strcmp(what, "net.datagram") == 0 && drawing->options->names && node != a &&
-             a > 0 && c == 0)
-        add_segment(drawing, at_us, node, (uint32_t)a);
+    else if (is_packet && sscanf(line + at, "%" SCNu64 " bytes reach %31s", &a, machine) == 2 &&
+             a > 0 && number_of(drawing, machine) != node)
+        add_segment(drawing, at_us, node, number_of(drawing, machine));
 }
 
 /* Writes @text as a JSON string that is also safe within a script element. */
@@ -227,6 +249,21 @@ keep_nodes(struct drawing *drawing)
     drawing->message_count = kept;
 }
 
+static void
+keep_last_calls(struct drawing *drawing)
+{
+    size_t call_count = 0, kept = 0;
+    for (size_t i = 0; i < drawing->annotation_count; i++)
+        call_count += is_file_call(drawing->annotations[i].text);
+    for (size_t i = 0; i < drawing->annotation_count; i++) {
+        if (is_file_call(drawing->annotations[i].text) && call_count-- > CALLS_MAX)
+            mem_free(drawing->annotations[i].text);
+        else
+            drawing->annotations[kept++] = drawing->annotations[i];
+    }
+    drawing->annotation_count = kept;
+}
+
 void
 sim_draw_trace(FILE *trace, const struct sim_draw_options *options, FILE *page)
 {
@@ -239,6 +276,7 @@ sim_draw_trace(FILE *trace, const struct sim_draw_options *options, FILE *page)
     if (options->names)
         drawing.node_max = options->name_count;
     keep_nodes(&drawing);
+    keep_last_calls(&drawing);
     const char *data = strstr(sim_draw_page, DATA_MARKER);
     skein_assert(data);
     fwrite(sim_draw_page, 1, (size_t)(data - sim_draw_page), page);

@@ -27,8 +27,6 @@ struct sim_draw_options {
     const char *const *names;
     uint32_t name_count;
     bool (*is_message)(const char *event); /* may be NULL */
-    /* Names a fault that the trace gives as a bit mask. @kind is the bit's number. May be NULL. */
-    const char *(*name_fault)(uint32_t kind);
 };
 
 /* sim_draw_trace - read a run's @trace from its beginning, and write the page to @page. The caller

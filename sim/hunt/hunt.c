@@ -212,9 +212,10 @@ on_end(void *owner, const struct sim_job *job)
     if (job->status != 0) {
         hunt->failed_count++;
         hunt->status = hunt->status ? hunt->status : job->status;
-        printf("FAILED (%s, after %.0f s of processor time): %s\n  replay: %s %s\n",
+        printf("FAILED (%s, after %.0f s of processor time): %s\n  replay: %s %s%s\n",
                hunt->options->kinds[seed->trial.kind].name, in_seconds(hunt->cpu_ns), seed->why,
-               hunt->options->command, seed->flags);
+               hunt->options->command, seed->flags,
+               hunt->options->replays_with_trace ? " --trace" : "");
     } else if (job->difference[0]) {
         printf("passed, but its runs differ: %s %s\n", hunt->options->command, seed->flags);
     }

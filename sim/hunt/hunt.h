@@ -21,7 +21,8 @@ struct sim_hunt_options {
     const char *command; /* what precedes the flags in a replay, such as "skein sim" */
     const struct sim_kind *kinds;
     uint32_t kind_count;
-    const char *last_words; /* flags for every trial (sim_guide_flags) */
+    const char *last_words;  /* flags for every trial (sim_guide_flags) */
+    bool replays_with_trace; /* the command that replays a failure ends with --trace */
     /* No seed begins after either time limit. 0 means no limit, but at least one limit must be
      * set. */
     uint64_t seconds, cpu_seconds;

@@ -188,6 +188,8 @@ HOOK(int, poll, struct pollfd *fds, nfds_t count, int ms)
     struct sim_process *process = count == 0 ? SLEEPING("poll") : NULL;
     if (process)
         return sleep_for(process, ms < 0 ? SKEIN_SIM_TIME_NS_MAX : (uint64_t)ms * MS_NS);
+    for (nfds_t i = 0; i < count; i++)
+        SIM_REFUSE_HANDLE(fds[i].fd, "poll", "skein_net_wait");
     if (count > 0 && ms != 0)
         WAITING("poll");
     return real_poll(fds, count, ms);

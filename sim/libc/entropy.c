@@ -174,6 +174,7 @@ forget_device(int fd)
 HOOK(ssize_t, read, int fd, void *data, size_t count)
 {
     struct sim_process *process = sim_process_current();
+    SIM_REFUSE_HANDLE(fd, "read", "skein_file_pread or skein_socket_recv");
     if (!find_device(process, fd))
         return real_read(fd, data, count);
     fill(process, data, count);
@@ -182,6 +183,7 @@ HOOK(ssize_t, read, int fd, void *data, size_t count)
 
 HOOK(ssize_t, __read_chk, int fd, void *data, size_t count, size_t capacity)
 {
+    SIM_REFUSE_HANDLE(fd, "read", "skein_file_pread or skein_socket_recv");
     if (count > capacity || !find_device(sim_process_current(), fd))
         return real___read_chk(fd, data, count, capacity);
     return hook_read(fd, data, count);
@@ -189,6 +191,7 @@ HOOK(ssize_t, __read_chk, int fd, void *data, size_t count, size_t capacity)
 
 HOOK(int, close, int fd)
 {
+    SIM_REFUSE_HANDLE(fd, "close", "skein_close");
     forget_device(fd);
     return real_close(fd);
 }

@@ -20,10 +20,7 @@
 #define STUCK "would block all shards", "use skein/sync.h", SKEIN_SIM_ALLOW_THREADS
 #define BLOCKING(instead) "waits for a real signal", "use " instead, 0
 
-/* The hooks below all share one signature of six words. That works because each replaced function
- * takes at most six integers or pointers, which the calling conventions pass in the same way. */
 typedef intptr_t word;
-#define WORDS word a, word b, word c, word d, word e, word f
 
 static bool
 is_printing(word path)
@@ -80,51 +77,24 @@ is_file(word fd)
     X(mkdtemp, true, FILES("skein_file_mkdir")) \
     X(shm_open, true, FILES("skein_file_open")) \
     X(mkdir, true, FILES("skein_file_mkdir")) \
-    X(mkdirat, true, FILES("skein_file_mkdir")) \
     X(mkfifo, true, FILES("a socket")) \
     X(rmdir, true, FILES("skein_file_unlink")) \
     X(remove, true, FILES("skein_file_unlink")) \
     X(unlink, true, FILES("skein_file_unlink")) \
-    X(unlinkat, true, FILES("skein_file_unlink")) \
     X(rename, true, FILES("skein_file_rename")) \
-    X(renameat, true, FILES("skein_file_rename")) \
-    X(renameat2, true, FILES("skein_file_rename")) \
     X(link, true, FILES("skein_file_rename")) \
-    X(linkat, true, FILES("skein_file_rename")) \
     X(symlink, true, FILES("skein_file_store")) \
     X(symlinkat, true, FILES("skein_file_store")) \
     X(chmod, true, FILES("the mode of skein_file_open")) \
-    X(fchmodat, true, FILES("the mode of skein_file_open")) \
     X(chown, true, FILES("the mode of skein_file_open")) \
     X(utime, true, FILES("skein_file_store")) \
     X(utimes, true, FILES("skein_file_store")) \
-    X(utimensat, true, FILES("skein_file_store")) \
     X(truncate, true, FILES("skein_file_truncate")) \
     X(truncate64, true, FILES("skein_file_truncate")) \
     X(chdir, true, "changes the folder of all machines", "use whole paths", SKEIN_SIM_ALLOW_FILES) \
-    X(write, is_file(a), DESCRIPTORS("skein_file_pwrite or skein_socket_send")) \
-    X(writev, is_file(a), DESCRIPTORS("skein_file_pwritev")) \
-    X(pwrite, is_file(a), FILES("skein_file_pwrite")) \
-    X(pwrite64, is_file(a), FILES("skein_file_pwrite")) \
-    X(pwritev, is_file(a), FILES("skein_file_pwritev")) \
-    X(pwritev64, is_file(a), FILES("skein_file_pwritev")) \
-    X(ftruncate, is_file(a), FILES("skein_file_truncate")) \
-    X(ftruncate64, is_file(a), FILES("skein_file_truncate")) \
-    X(fsync, is_file(a), FILES("skein_file_sync")) \
-    X(fdatasync, is_file(a), FILES("skein_file_sync")) \
     X(sync, true, FILES("skein_file_sync")) \
     X(socket, true, SOCKETS("skein_socket_connect or skein_socket_listen")) \
     X(socketpair, true, SOCKETS("skein/channel.h")) \
-    X(connect, true, SOCKETS("skein_socket_connect")) \
-    X(accept, true, SOCKETS("skein_socket_accept")) \
-    X(accept4, true, SOCKETS("skein_socket_accept")) \
-    X(send, true, SOCKETS("skein_socket_send")) \
-    X(sendto, true, SOCKETS("skein_socket_send")) \
-    X(sendmsg, true, SOCKETS("skein_socket_send")) \
-    X(recv, true, SOCKETS("skein_socket_recv")) \
-    X(recvfrom, true, SOCKETS("skein_socket_recv")) \
-    X(recvmsg, true, SOCKETS("skein_socket_recv")) \
-    X(setsockopt, true, SOCKETS("the options of skein/net.h")) \
     X(epoll_wait, true, SOCKETS("skein_socket_recv")) \
     X(getaddrinfo, !c || !(((struct addrinfo *)c)->ai_flags & AI_NUMERICHOST), \
       SOCKETS("skein_dns_lookup")) \
@@ -152,6 +122,36 @@ is_file(word fd)
     X(execve, true, PROGRAMS) \
     X(execvp, true, PROGRAMS)
 
+/* The first argument of these is a descriptor, or one of Skein's handles. */
+#define DESCRIPTOR_ESCAPES(X) \
+    X(write, is_file(a), DESCRIPTORS("skein_file_pwrite or skein_socket_send")) \
+    X(writev, is_file(a), DESCRIPTORS("skein_file_pwritev")) \
+    X(pwrite, is_file(a), FILES("skein_file_pwrite")) \
+    X(pwrite64, is_file(a), FILES("skein_file_pwrite")) \
+    X(pwritev, is_file(a), FILES("skein_file_pwritev")) \
+    X(pwritev64, is_file(a), FILES("skein_file_pwritev")) \
+    X(ftruncate, is_file(a), FILES("skein_file_truncate")) \
+    X(ftruncate64, is_file(a), FILES("skein_file_truncate")) \
+    X(fsync, is_file(a), FILES("skein_file_sync")) \
+    X(fdatasync, is_file(a), FILES("skein_file_sync")) \
+    X(mkdirat, true, FILES("skein_file_mkdir")) \
+    X(unlinkat, true, FILES("skein_file_unlink")) \
+    X(renameat, true, FILES("skein_file_rename")) \
+    X(renameat2, true, FILES("skein_file_rename")) \
+    X(linkat, true, FILES("skein_file_rename")) \
+    X(fchmodat, true, FILES("the mode of skein_file_open")) \
+    X(utimensat, true, FILES("skein_file_store")) \
+    X(connect, true, SOCKETS("skein_socket_connect")) \
+    X(accept, true, SOCKETS("skein_socket_accept")) \
+    X(accept4, true, SOCKETS("skein_socket_accept")) \
+    X(send, true, SOCKETS("skein_socket_send")) \
+    X(sendto, true, SOCKETS("skein_socket_send")) \
+    X(sendmsg, true, SOCKETS("skein_socket_send")) \
+    X(recv, true, SOCKETS("skein_socket_recv")) \
+    X(recvfrom, true, SOCKETS("skein_socket_recv")) \
+    X(recvmsg, true, SOCKETS("skein_socket_recv")) \
+    X(setsockopt, true, SOCKETS("the options of skein/net.h"))
+
 /* These are replaced only in a simulated program, because the original function either depends on
  * who calls it, or is Skein's own. */
 #define PROGRAM_ESCAPES(X) \
@@ -165,7 +165,7 @@ is_file(word fd)
 /* clang-format on */
 
 #define DEFINE(name, condition, ...)                       \
-    HOOK(word, name, WORDS)                                \
+    HOOK(word, name, SIM_WORDS)                            \
     {                                                      \
         if (stand_in && (condition))                       \
             sim_call_escape(SIM_CALL(#name, __VA_ARGS__)); \
@@ -174,6 +174,26 @@ is_file(word fd)
 ESCAPES(DEFINE)
 PROGRAM_ESCAPES(DEFINE)
 DEFINE(pthread_create, true, THREADS)
+
+/* Released simulations pass with a permission for these calls, so that turns the failure into a
+ * warning. */
+static void
+escape_by_descriptor(struct sim_call call, word fd)
+{
+    call.is_futile = sim_is_handle((int)fd);
+    if (call.is_futile)
+        call.effect = SIM_HANDLE_EFFECT;
+    sim_call_escape(&call);
+}
+
+#define DEFINE_DESCRIPTOR(name, condition, ...)                     \
+    HOOK(word, name, SIM_WORDS)                                     \
+    {                                                               \
+        if (stand_in && (condition))                                \
+            escape_by_descriptor(*SIM_CALL(#name, __VA_ARGS__), a); \
+        return real_##name(a, b, c, d, e, f);                       \
+    }
+DESCRIPTOR_ESCAPES(DEFINE_DESCRIPTOR)
 
 /* Defines the hook of a blocking wait. It tries without blocking, and reports the call if that
  * fails. The code that could end the wait runs on the same thread, so blocking would hang the
@@ -196,10 +216,11 @@ DEFINE_WAIT(sem_wait, sem_t, sem_trywait)
 #define DRAWING(name) \
     sim_call_simulate(SIM_CALL(name " of /dev/urandom", "draws real entropy", "use skein_entropy"))
 
-#define DEFINE_OPEN(name, shown, path, flags)                           \
-    HOOK(word, name, WORDS)                                             \
+#define DEFINE_OPEN(name, shown, folder, path, flags)                   \
+    HOOK(word, name, SIM_WORDS)                                         \
     {                                                                   \
         struct sim_process *process = NULL;                             \
+        SIM_REFUSE_HANDLE(folder, shown, "skein_file_open");            \
         if (stand_in && sim_entropy_is_device((const char *)(path)))    \
             process = DRAWING(shown);                                   \
         else if (stand_in && opens_to_write(path, flags))               \
@@ -209,12 +230,12 @@ DEFINE_WAIT(sem_wait, sem_t, sem_trywait)
             sim_entropy_adopt(process, (int)fd);                        \
         return fd;                                                      \
     }
-DEFINE_OPEN(open, "open", a, b)
-DEFINE_OPEN(open64, "open", a, b)
-DEFINE_OPEN(__open_2, "open", a, b)
-DEFINE_OPEN(__open64_2, "open", a, b)
-DEFINE_OPEN(openat, "openat", b, c)
-DEFINE_OPEN(openat64, "openat", b, c)
+DEFINE_OPEN(open, "open", AT_FDCWD, a, b)
+DEFINE_OPEN(open64, "open", AT_FDCWD, a, b)
+DEFINE_OPEN(__open_2, "open", AT_FDCWD, a, b)
+DEFINE_OPEN(__open64_2, "open", AT_FDCWD, a, b)
+DEFINE_OPEN(openat, "openat", a, b, c)
+DEFINE_OPEN(openat64, "openat", a, b, c)
 
 #define DEFINE_FOPEN(name)                                                                    \
     HOOK(void *, name, const char *path, const char *mode)                                    \
@@ -231,7 +252,7 @@ DEFINE_FOPEN(fopen)
 DEFINE_FOPEN(fopen64)
 
 /* Rust and some C libraries make these system calls by number. */
-HOOK(word, syscall, word number, WORDS)
+HOOK(word, syscall, word number, SIM_WORDS)
 {
     struct sim_process *process = NULL;
     if (number == SYS_getrandom)
@@ -270,4 +291,4 @@ const struct sim_hook sim_escape_hooks[] = {
     HOOK_ROW(fopen, USERS),
     HOOK_ROW(fopen64, USERS),
     HOOK_ROW(syscall, USERS),
-    ESCAPES(USERS_ROW) PROGRAM_ESCAPES(COPIES_ROW){NULL}};
+    ESCAPES(USERS_ROW) DESCRIPTOR_ESCAPES(USERS_ROW) PROGRAM_ESCAPES(COPIES_ROW){NULL}};

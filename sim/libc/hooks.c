@@ -9,7 +9,7 @@
 
 #include "base/assert.h"
 
-#define HOOK_COUNT_MAX 256
+#define HOOK_COUNT_MAX 384
 
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
 static const struct sim_hook *sorted[HOOK_COUNT_MAX];
@@ -27,7 +27,7 @@ static void
 collect_hooks(void)
 {
     const struct sim_hook *const tables[] = {sim_clock_hooks, sim_entropy_hooks, sim_life_hooks,
-                                             sim_escape_hooks};
+                                             sim_escape_hooks, sim_handle_hooks};
     for (size_t i = 0; i < BASE_COUNT_OF(tables); i++) {
         for (const struct sim_hook *hook = tables[i]; hook->name; hook++) {
             skein_assert(hook_count < HOOK_COUNT_MAX);

@@ -44,7 +44,11 @@ struct sim_hook {
     }
 
 extern const struct sim_hook sim_clock_hooks[], sim_entropy_hooks[], sim_life_hooks[],
-    sim_escape_hooks[];
+    sim_escape_hooks[], sim_handle_hooks[];
+
+/* Many hooks share one signature of six words. That works because each replaced function takes at
+ * most six integers or pointers, which the calling conventions pass in the same way. */
+#define SIM_WORDS intptr_t a, intptr_t b, intptr_t c, intptr_t d, intptr_t e, intptr_t f
 
 /* sim_hooks_install - replace the functions in all objects that have been loaded so far. */
 void sim_hooks_install(void);
@@ -62,6 +66,7 @@ struct sim_call {
     uint32_t permission;         /* the bit of enum skein_sim_allowance that allows it, or 0 */
     void *frames[SIM_CALL_FRAME_COUNT];
     int frame_count;
+    bool is_futile; /* it cannot work, and so draws a warning even if it is allowed */
 };
 
 #define SIM_CALL(...) \
@@ -79,6 +84,29 @@ void sim_calls_report(struct sim_process *process);
 /* sim_calls_share - make all child processes from now on share their warnings, so that each is
  * given only once. */
 void sim_calls_share(void);
+
+/* sim_is_first_warning - true once for each constant @name. */
+bool sim_is_first_warning(const char *name);
+
+/* ---- Skein's handles (handles.c) ---- */
+
+#define SIM_PLACEHOLDER_COUNT 128
+
+/* During a run these occupy the low numbers, so that a real file which a program opens cannot be
+ * mistaken for one of its simulated handles. */
+struct sim_placeholders {
+    int fds[SIM_PLACEHOLDER_COUNT], count;
+};
+void sim_placeholders_open(struct sim_placeholders *placeholders);
+void sim_placeholders_close(const struct sim_placeholders *placeholders);
+
+#define SIM_HANDLE_EFFECT "cannot reach a simulated file or socket"
+
+bool sim_is_handle(int fd);
+/* In a hook: report the call if @fd is a handle of the running machine. No permission allows it. */
+#define SIM_REFUSE_HANDLE(fd, name, instead)                                                       \
+    (sim_is_handle((int)(fd)) ? sim_call_escape(SIM_CALL(name, SIM_HANDLE_EFFECT, "use " instead)) \
+                              : (void)0)
 
 /* ---- /dev/urandom (entropy.c) ---- */
 

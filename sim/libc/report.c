@@ -38,8 +38,8 @@ has_warned(const char *name)
     return false;
 }
 
-static bool
-is_first_warning(const char *name)
+bool
+sim_is_first_warning(const char *name)
 {
     for (size_t i = 0; i < WARNED_COUNT_MAX; i++) {
         const char *found = warned[i];
@@ -83,8 +83,9 @@ is_for_skein(const struct sim_call *call)
 static void
 warn_once(struct sim_process *process, const struct sim_call *call)
 {
-    if (process->is_node && process->call_count < BASE_COUNT_OF(process->calls) &&
-        !has_warned(call->name) && !is_for_skein(call) && is_first_warning(call->name))
+    /* The last place is kept for a call that fails the run. */
+    if (process->is_node && process->call_count + 1 < BASE_COUNT_OF(process->calls) &&
+        !has_warned(call->name) && !is_for_skein(call) && sim_is_first_warning(call->name))
         note_call(process, call);
 }
 
@@ -99,17 +100,23 @@ sim_call_simulate(const struct sim_call *call)
     return process;
 }
 
+static bool
+is_fatal(const struct sim_process *process, const struct sim_call *call)
+{
+    return process->base.stand_in.has_main && !(process->allowed & call->permission);
+}
+
 void
 sim_call_escape(const struct sim_call *call)
 {
     struct sim_process *process = sim_process_current();
-    if (!process || (process->allowed & call->permission))
+    if (!process || ((process->allowed & call->permission) && !call->is_futile))
         return;
-    if (!process->base.stand_in.has_main) {
+    if (!is_fatal(process, call)) {
         warn_once(process, call);
         return;
     }
-    if (process->call_count == 0)
+    if (process->call_count < BASE_COUNT_OF(process->calls))
         note_call(process, call);
     sim_process_doom(process, SIM_END_CRASH, 0);
     sim_process_halt(process);
@@ -162,10 +169,10 @@ sim_calls_report(struct sim_process *process)
         const struct sim_call *call = &process->calls[i];
         char caller[100];
         name_caller(process, call, caller, sizeof(caller));
-        if (process->base.stand_in.has_main)
+        if (is_fatal(process, call))
             skein_sim_fail(process->sim, "%s called %s in %s, which %s; %s%s", process->name,
                            call->name, caller, call->effect, call->remedy,
-                           permission_name(call->permission));
+                           call->is_futile ? "" : permission_name(call->permission));
         else
             fprintf(stderr, "skein: warning: node %u called %s in %s, which %s; %s\n",
                     process->host->number, call->name, caller, call->effect, call->remedy);

@@ -11,7 +11,7 @@
 
 #include "sim/program/command.h"
 
-#define DEPTH_MAX 12
+#define DEPTH_MAX 128
 
 static int
 sync_path(struct sim_disk *disk, const char *path, uint32_t flags)
@@ -20,7 +20,7 @@ sync_path(struct sim_disk *disk, const char *path, uint32_t flags)
     int rc = sim_disk_lookup(disk, path, SKEIN_FILE_RDONLY | flags, &inode);
     if (rc < 0)
         return rc;
-    sim_disk_sync(disk, inode, sim_disk_stamp(disk));
+    sim_disk_sync(disk, inode);
     sim_disk_release(disk, inode, false);
     return 0;
 }

@@ -7,6 +7,7 @@
 
 #include "core/sched/internal.h"
 #include "sim/world/backend.h"
+#include "skein/runtime.h"
 
 _Static_assert(STAND_IN_SHARDS_MAX == SIM_SHARD_MAX, "what a host can have");
 
@@ -54,19 +55,52 @@ start_main(void *process)
     return rc;
 }
 
+/* Names the options that ask for something which a simulated machine lacks. */
+static void
+warn_of_options(struct sim_process *process, const struct skein_runtime_options *options)
+{
+    const struct skein_runtime_options usual = SKEIN_RUNTIME_OPTIONS_INIT;
+    const struct {
+        bool is_ignored;
+        const char *text;
+    } rows[] = {
+        {options->shard_count > SIM_SHARD_MAX,
+         "shard_count, because a machine has at most 4 shards"},
+        {options->cpus != NULL, "cpus, because all shards share one thread"},
+        {options->spread, "spread, because all shards share one thread"},
+        {options->idle_poll_ns && options->idle_poll_ns != usual.idle_poll_ns,
+         "idle_poll_ns, because no shard polls"},
+        {options->stall_ns && options->stall_ns != SKEIN_NEVER,
+         "stall_ns, because code takes no simulated time"},
+        {options->backend != usual.backend, "backend, because the simulator is the backend"},
+        {options->gather_ns != 0, "gather_ns, because the simulator is the backend"},
+        {options->helper_count != 0, "helper_count, because all work can run at once"},
+        {options->measure_stacks, "measure_stacks, because all machines share their stacks"},
+        {options->root != NULL, "root, because a machine has no /sys or /proc"},
+    };
+    sim_output_leave(&process->output);
+    for (size_t i = 0; i < BASE_COUNT_OF(rows); i++)
+        if (rows[i].is_ignored && sim_is_first_warning(rows[i].text))
+            fprintf(stderr, "skein: warning: %s cannot keep its runtime option %s\n", process->name,
+                    rows[i].text);
+    sim_output_enter(&process->output);
+}
+
 static int
-run_shards(unsigned shard_count, int (*main_fn)(void *arg), void *arg)
+run_shards(const struct skein_runtime_options *options, int (*main_fn)(void *arg), void *arg)
 {
     struct sim_process *process = sim_process_current();
     USAGE_REQUIRE(process->life.hidden_shard,
                   "a simulated program can start a runtime only from its main function");
-    unsigned count = shard_count ? shard_count : process->shard_count;
+    struct skein_runtime_options kept = *options;
+    kept.shard_count = (unsigned)amount_min(
+        kept.shard_count ? kept.shard_count : process->shard_count, SIM_SHARD_MAX);
+    warn_of_options(process, options);
     reveal_shard(process);
     /* All log lines go to the simulation's sink, because the program's own sink would end with this
      * turn. */
     struct skein_log_sink *sink = skein_log_set_sink(&process->host->sink);
-    int result = sim_host_run_shards(process->host, (unsigned)amount_min(count, SIM_SHARD_MAX),
-                                     main_fn, arg);
+    int result = sim_host_run_shards(process->host, &kept, main_fn, arg);
     skein_log_set_sink(sink);
     hide_shard(process);
     return result;
@@ -280,12 +314,28 @@ forget_crash(const void *user)
     backend->ops->file_release(backend, user);
 }
 
+/* The chance changes with each start, since some bugs need many yields and others a long slice. */
+static bool
+ends_slice(void)
+{
+    static const uint32_t per_mille[] = {10, 200, 50, 500};
+    const struct sim_process *process = sim_process_current();
+    struct sim_host *host = process->host;
+    if (!process->yields ||
+        !sim_chance(host->world, per_mille[host->boot % BASE_COUNT_OF(per_mille)]))
+        return false;
+    sim_trace_tell(&host->world->trace, host->number, "should_yield", "is true [%s]",
+                   shard_current->running ? skein_fiber_name(shard_current->running)
+                                          : "a callback");
+    return true;
+}
+
 void
 sim_process_init(struct sim_process *process, struct sim_host *host)
 {
     static const struct stand_in_ops ops = {run_shards, sim_signals_block, sim_signals_next,
                                             perform,    wall_ns,           entropy,
-                                            on_crash,   forget_crash};
+                                            on_crash,   forget_crash,      ends_slice};
     *process = (struct sim_process){
         .base = {{&ops}, on_enter, on_leave, on_end, call_with_way_out},
         .host = host,

@@ -67,6 +67,7 @@ struct sim_process {
     bool simulates_libc; /* the clocks and the entropy of the C library follow the machine */
     uint32_t allowed;    /* bits of enum skein_sim_allowance */
     uint32_t shard_count;
+    bool yields; /* skein_should_yield is true now and then */
     /* Called after a file operation that did not suspend. May be NULL. */
     void (*on_file_op)(struct sim_process *process, const struct backend_op *op);
     /* Carries out SIM_END_CRASH and SIM_END_POWER_LOSS. */

@@ -67,3 +67,14 @@ void
 sim_output_deinit(struct sim_output *output)
 {
 }
+
+void
+sim_placeholders_open(struct sim_placeholders *placeholders)
+{
+    placeholders->count = 0;
+}
+
+void
+sim_placeholders_close(const struct sim_placeholders *placeholders)
+{
+}

@@ -9,8 +9,6 @@
 #include <sys/resource.h>
 #include <unistd.h>
 
-#include "core/backend.h"
-
 /* A repetition allocates blocks of this many sizes, to use up the heap's free blocks. */
 #define SHIFT_COUNT 320
 
@@ -61,27 +59,6 @@ sim_repeat_enter(struct sim_recording *recording)
     shift_addresses();
 }
 
-/* Explains a line of the trace, which names an operation only by its number. */
-static const char *
-explain_event(const char *line)
-{
-    static const char *const texts[] = {[BACKEND_OPEN] = " (a file is opened)",
-                                        [BACKEND_CLOSE] = " (a file or socket is closed)",
-                                        [BACKEND_READ] = " (a file is read)",
-                                        [BACKEND_WRITE] = " (a file is written)",
-                                        [BACKEND_SYNC] = " (a file is synced)",
-                                        [BACKEND_ACCEPT] = " (a connection is accepted)",
-                                        [BACKEND_CONNECT] = " (a connection is made)",
-                                        [BACKEND_RECV] = " (bytes are received)",
-                                        [BACKEND_SEND] = " (bytes are sent)",
-                                        [BACKEND_WORK] = " (skein_work ends)"};
-    const char *event = strstr(line, " op");
-    if (!event || strchr(line, '"'))
-        return "";
-    unsigned long kind = strtoul(event + 1 + strcspn(event + 1, " "), NULL, 10);
-    return kind < BASE_COUNT_OF(texts) && texts[kind] ? texts[kind] : "";
-}
-
 void
 sim_repeat_compare(const struct sim_recording *recording, struct sim_job *first,
                    const struct sim_job *again)
@@ -91,9 +68,8 @@ sim_repeat_compare(const struct sim_recording *recording, struct sim_job *first,
     if (line[0])
         snprintf(first->difference, sizeof(first->difference),
                  "the program is not deterministic: a repetition of the seed %s, and its event "
-                 "%" PRIu64 " is the first that differs: %.*s%s",
-                 outcome, recording->repeated_count + 1, (int)strcspn(line, "\n"), line,
-                 explain_event(line));
+                 "%" PRIu64 " is the first that differs: %s",
+                 outcome, recording->repeated_count + 1, line);
     else if (recording->repeated_count != recording->count || again->status != first->status)
         snprintf(first->difference, sizeof(first->difference),
                  "the program is not deterministic: a repetition of the seed %s after %" PRIu64

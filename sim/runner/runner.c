@@ -22,6 +22,7 @@
 struct shared {
     bool has_returned;
     struct sim_loop loop;
+    struct sim_crashes crashes;
     max_align_t data[];
 };
 
@@ -87,6 +88,7 @@ child_main(const struct sim_runner *runner, const struct child *child)
         setrlimit(RLIMIT_CORE, &(struct rlimit){0, 0});
     }
     mem_prefer_huge_pages();
+    sim_crashes = &child->shared->crashes;
     sim_loop_watch(&child->shared->loop, runner->checks.turn_seconds_max);
     if (child->recording)
         sim_repeat_enter(child->recording);
@@ -127,6 +129,8 @@ note_end(struct child *child, int wait_status, const struct rusage *usage)
         snprintf(job->crash, sizeof(job->crash), "ended with status %d", WEXITSTATUS(wait_status));
     else
         job->status = WEXITSTATUS(wait_status);
+    if (job->status != 0)
+        job->crashes = child->shared->crashes;
 }
 
 /* **Returns** the index of the child that has ended, or -errno. */
@@ -168,6 +172,7 @@ sim_runner_one(const struct sim_runner *runner, struct sim_job *job)
 void
 sim_job_print_notes(const struct sim_job *job)
 {
+    sim_crashes_print(&job->crashes, stdout);
     if (job->backtrace[0])
         printf("  stopped in: %s\n", job->backtrace);
     if (job->difference[0] && job->is_difference_fatal)
@@ -181,7 +186,7 @@ sim_job_print_notes(const struct sim_job *job)
 
 struct pool {
     const struct sim_runner *runner;
-    struct child children[SIM_JOBS_MAX];
+    struct child *children;
     uint32_t count;
     bool is_stopped;
     uint64_t passed_count;
@@ -273,8 +278,8 @@ start_next(struct pool *pool)
 int
 sim_runner_many(const struct sim_runner *runner)
 {
-    struct pool pool = {runner};
     uint32_t count_max = sim_runner_job_count(runner);
+    struct pool pool = {runner, mem_alloc(count_max * sizeof(struct child))};
     bool has_more = true;
     int rc = 0;
     while (rc >= 0 && !pool.is_stopped && (has_more || pool.count > 0)) {
@@ -287,5 +292,6 @@ sim_runner_many(const struct sim_runner *runner)
     }
     while (pool.count > 0)
         child_deinit(runner, &pool.children[--pool.count]);
+    mem_free(pool.children);
     return rc < 0 ? rc : 0;
 }

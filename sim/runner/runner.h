@@ -7,6 +7,7 @@
 #include <stdint.h>
 
 #include "skein/error.h"
+#include "sim/world/story.h"
 
 /*
  * Runs each seed in a child process, so that a failed assertion is a result like any other. Single
@@ -31,6 +32,7 @@ struct sim_job {
     char backtrace[1024]; /* set if the child was stopped for its processor time; else empty */
     char difference[512]; /* how a repetition differed, or empty */
     bool is_difference_fatal;
+    struct sim_crashes crashes; /* of a job that has failed */
 };
 
 /* What the runner checks in a simulation of skein/sim.h. If all fields are zero, nothing is
@@ -63,7 +65,7 @@ struct sim_runner {
     struct sim_checks checks; /* sim_runner_one heeds only turn_seconds_max */
 };
 
-/* sim_job_print_notes - print the job's backtrace and difference, below its result. */
+/* sim_job_print_notes - print the job's crashes, backtrace and difference, below its result. */
 void sim_job_print_notes(const struct sim_job *job);
 
 /* sim_runner_many - run jobs until there are no more. **Returns** 0, or -errno if no child could be

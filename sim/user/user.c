@@ -173,6 +173,7 @@ open_world(struct skein_sim *sim)
     struct sim_world *world = &sim->world;
     sim_world_open(world, options->seed, options->trace);
     world->owner = sim;
+    world->reorders_names = sim->reorders;
     user_diagnostics_open(sim);
     sim_hooks_install();
     sim->processes = mem_zalloc((options->node_count + 1) * sizeof(sim->processes[0]));
@@ -361,7 +362,11 @@ int
 skein_sim_run_with(const struct skein_sim_options *options, const struct skein_sim_setup *setup,
                    struct skein_sim_result *out_result)
 {
-    struct skein_sim sim = {.options = *options, .setup = setup};
+    struct skein_sim sim = {.options = *options,
+                            .setup = setup,
+                            .yields = options->faults & SKEIN_SIM_YIELD,
+                            .reorders = options->faults & SKEIN_SIM_REORDER};
+    sim.options.faults &= ~(SKEIN_SIM_YIELD | SKEIN_SIM_REORDER);
     if (sim.options.shard_count == 0)
         sim.options.shard_count = 1;
     if (sim.options.faults_ns == 0)
@@ -384,6 +389,8 @@ skein_sim_run_with(const struct skein_sim_options *options, const struct skein_s
      * may forge messages, or put an old disk back. */
     if (sim.options.faults)
         sim_raft_judge_start(&judge);
+    struct sim_placeholders placeholders;
+    sim_placeholders_open(&placeholders);
     open_world(&sim);
     bool within = sim_world_run(&sim.world, SIM_TIME_START + sim.options.time_ns_max);
     if (!sim.failed && !sim.done) {
@@ -397,6 +404,7 @@ skein_sim_run_with(const struct skein_sim_options *options, const struct skein_s
     explain_programs(&sim);
     explain_loopback(&sim);
     close_world(&sim);
+    sim_placeholders_close(&placeholders);
     sim_judge_stop(&judge);
     user_marks_stop();
     *out_result = sim.result;

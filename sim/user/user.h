@@ -49,6 +49,7 @@ struct skein_sim {
     struct sim_event fault_event, calm_event;
     struct user_node *target; /* the target of the next fault, or NULL for any node */
     bool calm, done, failed;
+    bool yields, reorders;       /* these bits are taken out of options.faults */
     struct skein_log_sink *sink; /* the calling thread's log sink; may be NULL */
     void *signal_stack;
     /* May change the machine, such as its disk, while it is down. NULL for users' programs. */

@@ -7,6 +7,7 @@
 #include "sim/user/user.h"
 #include "sim/world/disk.h"
 #include "sim/world/net.h"
+#include "sim/world/story.h"
 
 #define POLL_NS MS_NS
 
@@ -41,6 +42,7 @@ kill_node(struct user_node *node, bool power_loss)
 {
     struct mem_arena *arena = mem_arena_set_current(NULL);
     node->orders.stays_down = true;
+    sim_story_crash(node->host, "lost power"); /* unless a process ends below, and says how */
     if (is_up(node) && sim_process_current() == node->process)
         sim_process_doom(node->process, power_loss ? SIM_END_POWER_LOSS : SIM_END_CRASH, 0);
     else if (is_up(node))

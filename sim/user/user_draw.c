@@ -22,7 +22,6 @@ user_draw(FILE *trace, const struct skein_sim_setup *setup, const struct skein_s
                                            .verdict = verdict,
                                            .figures = figures,
                                            .names = names,
-                                           .name_count = count + 1,
-                                           .name_fault = user_fault_name};
+                                           .name_count = count + 1};
     sim_draw_trace(trace, &drawn, page);
 }

@@ -4,6 +4,7 @@
 #include "sim/world/disk.h"
 #include "sim/world/marks.h"
 #include "sim/world/net.h"
+#include "sim/world/story.h"
 #include "sim/user/user.h"
 #include "skein/shard.h"
 
@@ -18,11 +19,23 @@ draw_node(struct skein_sim *sim)
     return &sim->nodes[sim_draw(&sim->world, 0, sim->options.node_count - 1)];
 }
 
+/* Each random fault is told once, as soon as its details have been drawn. */
+#define TELL(sim, number, fault, format, ...)                                             \
+    (sim_trace_hash(&(sim)->world.trace, 0, "fault", fault, 0, 0)                         \
+         ? sim_trace_tell(&(sim)->world.trace, number, "fault", "%s" format,              \
+                          user_fault_name((uint32_t)__builtin_ctz(fault)), ##__VA_ARGS__) \
+         : (void)0)
+
 static void
 split(struct skein_sim *sim)
 {
     uint32_t count = sim->options.node_count;
     uint64_t side = sim_draw(&sim->world, 0, (1u << count) - 1);
+    char names[SKEIN_SIM_NODES_MAX * SIM_NAME_BYTES + 1] = " no node", *end = names;
+    for (uint32_t i = 0; i < count; i++)
+        if (side >> i & 1)
+            end = stpcpy(stpcpy(end, " "), sim->processes[i].name);
+    TELL(sim, 0, SKEIN_SIM_PARTITION, ": one side has%s", names);
     for (uint32_t a = 1; a <= count; a++)
         for (uint32_t b = 1; b <= count; b++)
             if ((side >> (a - 1) & 1) != (side >> (b - 1) & 1))
@@ -99,6 +112,7 @@ trouble_machine(struct skein_sim *sim, enum skein_sim_fault fault, struct user_n
 {
     struct sim_world *world = &sim->world;
     struct sim_disk_faults *disk = sim_disk_faults(node->host->disk);
+    TELL(sim, node->number, fault, "");
     if (fault == SKEIN_SIM_DISK_ERROR) {
         disk->write_error_per_mille += (uint32_t)sim_draw(world, 0, 100);
         disk->sync_error_per_mille += (uint32_t)sim_draw(world, 0, 200);
@@ -118,6 +132,7 @@ trouble_net(struct skein_sim *sim, enum skein_sim_fault fault)
 {
     struct sim_world *world = &sim->world;
     struct sim_net_options *net = sim_net_options(world->net);
+    TELL(sim, 0, fault, "");
     if (fault == SKEIN_SIM_LOSS) {
         net->loss_per_mille = sim->options.always.loss + (uint32_t)sim_draw(world, 1, 300);
         return;
@@ -133,17 +148,24 @@ lose_power(struct skein_sim *sim, enum skein_sim_fault fault, struct user_node *
 {
     uint32_t torn = sim->options.always.torn;
     char where[256];
+    TELL(sim, node->number, fault, "%s",
+         node->host->state == SIM_HOST_UP ? "" : ": it is down already");
     if (fault == SKEIN_SIM_TORN)
         torn = (uint32_t)sim_draw(&sim->world, 300, 1000);
     user_node_crash(node, true, torn);
     if (node->host->state != SIM_HOST_DOWN || node->is_disk_protected)
         return;
     if (fault == SKEIN_SIM_REFORMAT) {
+        sim_story_crash(node->host, "met the fault reformat");
+        sim_story_loss(&sim->world, "all files, synced or not");
         sim_disk_wipe(node->host->disk);
         user_setup_copy_files(sim, node->host->disk);
     }
-    if (fault == SKEIN_SIM_ROT && sim_disk_rot_any(node->host->disk, where, sizeof(where)))
+    if (fault == SKEIN_SIM_ROT && sim_disk_rot_any(node->host->disk, where, sizeof(where))) {
         sim_trace_text(&sim->world.trace, node->number, "rot", "%s", where);
+        sim_story_crash(node->host, "met the fault rot");
+        sim_story_loss(&sim->world, "the synced data in %s", where);
+    }
 }
 
 static void
@@ -156,6 +178,7 @@ begin(struct skein_sim *sim, enum skein_sim_fault fault)
     sim->target = NULL;
     switch (fault) {
     case SKEIN_SIM_CRASH:
+        TELL(sim, node->number, fault, "");
         user_node_crash(node, false, 0);
         return;
     case SKEIN_SIM_POWER_LOSS:
@@ -167,15 +190,20 @@ begin(struct skein_sim *sim, enum skein_sim_fault fault)
     case SKEIN_SIM_PAUSE:
         user_faults_note_delay(node);
         sim_host_pause(node->host, sim_draw(world, 10, 4000) * MS_NS);
+        TELL(sim, node->number, fault, ": until " SIM_TIME,
+             SIM_TIME_OF(node->host->paused_until_ns));
         return;
     case SKEIN_SIM_PARTITION:
         split(sim);
         return;
     case SKEIN_SIM_ONE_WAY:
+        TELL(sim, node->number, fault, ": the link to %s",
+             node != other ? other->process->name : "no node");
         if (node != other)
             sim_net_block(world->net, node->number, other->number, true);
         return;
     case SKEIN_SIM_ISOLATE:
+        TELL(sim, node->number, fault, "");
         isolate(sim, node->number);
         return;
     case SKEIN_SIM_DELAY:
@@ -192,6 +220,8 @@ begin(struct skein_sim *sim, enum skein_sim_fault fault)
     case SKEIN_SIM_CLOCK:
         node->host->wall_offset_ns =
             (int64_t)sim_draw(world, 0, 20 * SECOND_NS) - (int64_t)(10 * SECOND_NS);
+        TELL(sim, node->number, fault, ": it is wrong by %" PRId64 " ms",
+             node->host->wall_offset_ns / (int64_t)MS_NS);
         return;
     case SKEIN_SIM_FAULTS_ALL:
         break;
@@ -232,7 +262,6 @@ on_fault(struct sim_event *event)
             calm_machine(&sim->nodes[i]);
     uint32_t kind = draw_kind(sim), fault = 1u << kind;
     sim_coverage_fault(user_fault_name(kind), world->now_ns);
-    sim_trace_event(&world->trace, 0, "fault", fault, 0, 0);
     sim->result.faults++;
     begin(sim, (enum skein_sim_fault)fault);
     for (uint32_t i = 0; i < sim->options.node_count; i++)

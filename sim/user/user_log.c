@@ -21,8 +21,7 @@ write_line(void *owner, const char *line, uint64_t line_bytes)
     /* Write the line to the trace file but not into the trace's hash, so that the log level does
      * not change the hash. */
     if (world->trace.file && !watch_is_reporting(world->watch))
-        fprintf(world->trace.file, "%" PRIu64 ".%09" PRIu64 " %" PRIu32 " log %.*s\n", seconds,
-                rest_ns, host->number, bytes, line);
+        sim_trace_tell(&world->trace, host->number, "log", "%.*s", bytes, line);
     if (!sim->sink)
         return;
     char text[1200];

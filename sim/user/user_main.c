@@ -28,7 +28,8 @@ static const char help[] =
     "  --seeds N        How many seeds to run (default 1).\n"
     "  --set LIST       Changes to the faults, such as crash=40,rot=off,faults-ms=30000.\n"
     "  --faults LIST    The same as --set.\n"
-    "  --aim            Aim faults at marks, and arm the fault points of Skein's own code.\n"
+    "  --aim            Aim faults at marks, arm the fault points of Skein's own code, and make\n"
+    "                   skein_should_yield true now and then.\n"
     "  --trace          Print every event and log line.\n"
     "  --html FILE      Draw the run of one seed as a page for a browser.\n"
     "  --shrink         Search for a smaller failure of the seed, with fewer and shorter faults.\n"
@@ -196,8 +197,10 @@ run_seed(void *owner, void *data)
     options->seed = seed->number;
     if (program->prepare)
         program->prepare(options);
-    if (seed->traces)
+    if (seed->traces) {
         options->trace = stdout;
+        setvbuf(stdout, NULL, _IOLBF, 0); /* a failed assertion must not cost the last lines */
+    }
     if (command->trace)
         options->trace = command->trace;
     user_marks_watch_library(seed->aims);
@@ -438,6 +441,7 @@ hunt(const struct skein_sim_program *program, const struct flags *flags)
                                              .kinds = &kind,
                                              .kind_count = 1,
                                              .last_words = words,
+                                             .replays_with_trace = true,
                                              .seconds = flags->seconds,
                                              .cpu_seconds = flags->cpu_seconds,
                                              .first_seed = flags->has_seed ? flags->seed : 0,

@@ -32,6 +32,7 @@ user_marks_start(struct skein_sim *sim)
     current->points.seed = sim->options.seed;
     current->points.armed_per_mille = sim->options.faults ? ARMED_PER_MILLE : 0;
     current->library_points.seed = sim->options.seed;
+    sim->yields |= aims;
     if (!aims || !sim->options.faults)
         return;
     current->points.strike_per_mille = current->library_points.strike_per_mille = STRIKE_PER_MILLE;

@@ -48,6 +48,11 @@ static const struct {
     {"time-ms", offsetof(struct skein_sim_options, time_ns_max), MS_NS},
 };
 
+static const struct {
+    const char *name;
+    uint32_t bit; /* in options.faults */
+} switches[] = {{"reorder", SKEIN_SIM_REORDER}, {"yield", SKEIN_SIM_YIELD}};
+
 _Static_assert(USER_SETTING_COUNT == SKEIN_SIM_FAULT_KINDS + BASE_COUNT_OF(rates),
                "each has a number");
 
@@ -108,6 +113,22 @@ set_time(struct skein_sim_options *options, size_t row, const char *value)
     return true;
 }
 
+static int
+set_switch(struct skein_sim_options *options, size_t row, const char *value,
+           char out_why[SETTING_WHY_BYTES])
+{
+    if (strcmp(value, "on") == 0) {
+        options->faults |= switches[row].bit;
+    } else if (strcmp(value, "off") == 0) {
+        options->faults &= ~switches[row].bit;
+    } else {
+        snprintf(out_why, SETTING_WHY_BYTES, "%s=%s: the value must be on or off",
+                 switches[row].name, value);
+        return -SKEIN_EINVALID;
+    }
+    return 0;
+}
+
 /* A kind of fault and a rate may have one name: a percentage is the rate's, "off" is for both. */
 static int
 take(void *owner, const char *text, char out_why[SETTING_WHY_BYTES])
@@ -117,6 +138,9 @@ take(void *owner, const char *text, char out_why[SETTING_WHY_BYTES])
     int rc = setting_split(text, name, value, out_why);
     if (rc < 0)
         return rc;
+    for (size_t i = 0; i < BASE_COUNT_OF(switches); i++)
+        if (strcmp(switches[i].name, name) == 0)
+            return set_switch(options, i, value, out_why);
     bool known = false, taken = false;
     for (uint32_t i = 0; i < SKEIN_SIM_FAULT_KINDS; i++)
         if (strcmp(kinds[i], name) == 0) {

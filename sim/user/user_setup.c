@@ -135,6 +135,7 @@ user_setup_add(struct skein_sim *sim, struct sim_host *host)
     sim_process_init(process, host);
     const char *line =
         user_setup_name(sim->setup, sim->options.node_count, host->number, process->name);
+    sim->world.trace.names[host->number] = process->name;
     process->sim = sim;
     process->is_node = host->number <= sim->options.node_count;
     process->shard_count = sim->options.shard_count;
@@ -154,6 +155,7 @@ user_setup_add(struct skein_sim *sim, struct sim_host *host)
         return;
     struct user_node *node = &sim->nodes[host->number - 1];
     process->on_file_op = user_faults_on_file_op;
+    process->yields = sim->yields;
     process->crash = crash;
     node->process = process;
     node->command = line ? mem_strdup(line) : NULL;

@@ -6,6 +6,7 @@
 #include "base/arena.h"
 #include "sim/world/disk.h"
 #include "sim/world/net.h"
+#include "sim/world/story.h"
 #include "skein/error.h"
 
 #define HANDLE_FIRST 3
@@ -95,8 +96,7 @@ on_op(struct sim_event *event)
         sop->result = sop->op->kind == BACKEND_WORK ? 0 : sim_file_perform(sop);
     struct backend_op *op = sop->op;
     op->result = sop->result;
-    sim_trace_event(&host->world->trace, host->number, "op", (uint64_t)op->kind,
-                    (uint64_t)op->result, 0);
+    sim_story_op(sop, "op");
     unsigned shard = sop->shard;
     list_remove(&sop->link);
     op_free(host->world, sop);
@@ -148,6 +148,7 @@ add_op(struct sim_host *host, unsigned shard, struct backend_op *op)
     struct sim_op *sop = op_new(host->world);
     *sop = (struct sim_op){
         .op = op, .host = host, .shard = shard, .event = {.fire = on_op, .owner = sop}};
+    sim_story_begin(sop);
     op->scratch[0] = (uint64_t)(uintptr_t)sop;
     list_push_back(&host->backend.ops, &sop->link);
     return sop;
@@ -226,8 +227,7 @@ sim_backend_perform(struct sim_host *host, struct backend_op *op)
         sim_host_block(host, sim_file_latency_ns(&sop));
         op->result = sim_file_perform(&sop);
     }
-    sim_trace_event(&host->world->trace, host->number, "op.now", (uint64_t)op->kind,
-                    (uint64_t)op->result, 0);
+    sim_story_op(&sop, "op.now");
     mem_arena_set_current(previous);
     return op->result;
 }
@@ -256,14 +256,15 @@ try_now(struct backend *backend, struct backend_op *op)
         prng_chance(&world->random, 1, WAITS_ONE_IN))
         return false;
     struct mem_arena *previous = mem_arena_set_current(NULL);
+    struct sim_op sop = {.op = op, .host = host};
     bool done = true;
+    sim_story_begin(&sop);
     if (sim_is_file_op(op->kind))
-        op->result = sim_file_perform(&(struct sim_op){.op = op, .host = host});
+        op->result = sim_file_perform(&sop);
     else
         done = sim_net_try_now(host, op);
     if (done)
-        sim_trace_event(&world->trace, host->number, "op.now", (uint64_t)op->kind,
-                        (uint64_t)op->result, 0);
+        sim_story_op(&sop, "op.now");
     mem_arena_set_current(previous);
     return done;
 }
@@ -428,12 +429,19 @@ sim_handle_new(struct sim_backend *backend, enum sim_handle_kind kind)
 }
 
 struct sim_handle *
-sim_handle_get(struct sim_backend *backend, int handle, enum sim_handle_kind kind)
+sim_handle_find(struct sim_backend *backend, int handle)
 {
     if (handle < HANDLE_FIRST || (size_t)(handle - HANDLE_FIRST) >= backend->handle_count)
         return NULL;
     struct sim_handle *found = &backend->handles[handle - HANDLE_FIRST];
-    return found->kind == kind ? found : NULL;
+    return found->kind == SIM_HANDLE_FREE ? NULL : found;
+}
+
+struct sim_handle *
+sim_handle_get(struct sim_backend *backend, int handle, enum sim_handle_kind kind)
+{
+    struct sim_handle *found = sim_handle_find(backend, handle);
+    return found && found->kind == kind ? found : NULL;
 }
 
 void

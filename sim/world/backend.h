@@ -3,6 +3,7 @@
 #define SIM_BACKEND_H
 
 #include "core/backend.h"
+#include "sim/world/disk.h"
 #include "sim/world/world.h"
 
 /*
@@ -48,7 +49,9 @@ struct sim_op {
     struct sim_host *host;
     unsigned shard; /* the shard whose fiber waits for the op */
     struct sim_event event;
-    uint64_t stamp;    /* for a sync: identifies the writes that it makes durable */
+    struct sim_sync sync;
+    uint64_t begun_ns;
+    char fiber[24];    /* the name of its caller, if the run is told */
     uint64_t tries;    /* for a connect, the attempts so far */
     bool decided;      /* the result is final */
     bool waiting;      /* a socket op that has no event yet, and so can be cancelled */
@@ -91,6 +94,8 @@ void sim_shard_complete(struct sim_host *host, unsigned shard, struct backend_op
 int sim_handle_new(struct sim_backend *backend, enum sim_handle_kind kind);
 struct sim_handle *sim_handle_get(struct sim_backend *backend, int handle,
                                   enum sim_handle_kind kind);
+/* sim_handle_find - like sim_handle_get, for an open handle of any kind. */
+struct sim_handle *sim_handle_find(struct sim_backend *backend, int handle);
 void sim_handle_free(struct sim_backend *backend, int handle);
 
 /* File ops (backend_file.c). sim_file_perform carries out an op at its completion, and

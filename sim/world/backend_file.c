@@ -6,6 +6,7 @@
 #include "base/amount.h"
 #include "sim/world/backend.h"
 #include "sim/world/disk.h"
+#include "sim/world/story.h"
 
 #define DIRECT_ALIGN 4096u
 /* Healing a slow disk does not speed up an operation that has begun. */
@@ -56,8 +57,10 @@ sim_file_latency_ns(struct sim_op *sop)
     bool is_steady = sop->host->disk && sim_disk_faults(sop->host->disk)->is_steady;
     if (!is_steady && sim_chance(world, 10))
         latency_ns += sim_draw(world, 0, 20 * MS_NS);
-    if (op->kind == BACKEND_SYNC && sop->host->disk)
-        sop->stamp = sim_disk_stamp(sop->host->disk);
+    const struct sim_handle *file =
+        sim_handle_get(&sop->host->backend, op->handle, SIM_HANDLE_FILE);
+    if (op->kind == BACKEND_SYNC && file)
+        sop->sync = sim_disk_sync_begin(sop->host->disk, file->inode, op->offset, op->bytes);
     if (sop->host->disk) {
         const struct sim_disk_faults *faults = sim_disk_faults(sop->host->disk);
         if (faults->is_hung)
@@ -78,6 +81,12 @@ is_aligned(const struct backend_op *op)
         aligned = aligned && (uintptr_t)op->iov[v].iov_base % DIRECT_ALIGN == 0;
     }
     return aligned;
+}
+
+static bool
+is_in_range(const struct backend_op *op)
+{
+    return backend_op_in_range(op) && backend_op_bytes(op) <= INT64_MAX - op->offset;
 }
 
 static int64_t
@@ -108,45 +117,50 @@ perform_write(struct sim_op *sop, struct sim_handle *file, uint32_t block_per_mi
         (durable ? op->flags & SKEIN_FILE_DSYNC : 0) | (file->flags & SKEIN_FILE_DIRECT);
     if (!(file->flags & SKEIN_FILE_RDWR))
         return -EBADF;
-    if ((file->flags & SKEIN_FILE_DIRECT) && !is_aligned(op))
+    if (!is_in_range(op) || ((file->flags & SKEIN_FILE_DIRECT) && !is_aligned(op)))
         return -EINVAL;
     return sim_disk_write(disk, file->inode, op->iov, op->iov_count, op->offset, flags,
                           block_per_mille);
 }
 
-/* Zeros over what there is of the range. */
-static int
-write_zeros(struct sim_disk *disk, struct sim_inode *inode, uint64_t offset, uint64_t bytes)
-{
-    static const char zeros[4096];
-    uint64_t end = sim_inode_bytes(inode);
-    end = bytes < end && offset < end - bytes ? offset + bytes : end;
-    while (offset < end) {
-        size_t n = end - offset < sizeof(zeros) ? (size_t)(end - offset) : sizeof(zeros);
-        struct iovec iov = {(char *)(uintptr_t)zeros, n};
-        int64_t rc = sim_disk_write(disk, inode, &iov, 1, offset, 0, 1000);
-        if (rc < 0)
-            return (int)rc;
-        offset += n;
-    }
-    return 0;
-}
-
 static int
 perform_allocate(struct sim_op *sop, struct sim_handle *file)
 {
-    struct backend_op *op = sop->op;
-    struct sim_disk *disk = sop->host->disk;
-    bool zeros = op->flags & (SKEIN_FILE_PUNCH | SKEIN_FILE_ZERO);
-    bool grows = !(op->flags & (SKEIN_FILE_PUNCH | SKEIN_FILE_RESERVE));
+    const struct backend_op *op = sop->op;
+    if (op->bytes == 0 || op->bytes > INT64_MAX || op->offset > INT64_MAX)
+        return -EINVAL;
     if (!(file->flags & SKEIN_FILE_RDWR))
         return -EBADF;
-    if (op->bytes == 0 || op->offset + op->bytes < op->bytes)
-        return -EINVAL;
-    int rc = zeros ? write_zeros(disk, file->inode, op->offset, op->bytes) : 0;
-    if (rc == 0 && grows)
-        rc = sim_disk_resize(disk, file->inode, op->offset + op->bytes, false);
-    return rc;
+    if (op->offset + op->bytes > INT64_MAX)
+        return -EFBIG;
+    return sim_disk_allocate(sop->host->disk, file->inode, op->offset, op->bytes, op->flags);
+}
+
+/* A BACKEND_MAP without bytes ends a map (core/io/io_file_map.c). */
+static int
+perform_map(struct sim_op *sop)
+{
+    const struct backend_op *op = sop->op;
+    const struct sim_handle *file =
+        sim_handle_get(&sop->host->backend, op->handle, SIM_HANDLE_FILE);
+    if (op->bytes == 0) {
+        sim_disk_unmap(sop->host->disk, op->iov->iov_base);
+        return 0;
+    }
+    if (!file)
+        return -EBADF;
+    if (op->flags & ~file->flags & SKEIN_FILE_RDWR)
+        return -EACCES;
+    return sim_disk_map(sop->host->disk, file->inode, op);
+}
+
+static int
+fail_on_purpose(struct sim_op *sop, const struct sim_handle *file, const char *what)
+{
+    struct sim_host *host = sop->host;
+    SIM_TRACE_TOLD(&host->world->trace, host->number, what, sop->op->offset, 0, 0, "in %s",
+                   sim_disk_name_of(host->disk, file->inode));
+    return -EIO;
 }
 
 static int64_t
@@ -162,11 +176,10 @@ perform_on_handle(struct sim_op *sop)
     if ((op->kind == BACKEND_READ || op->kind == BACKEND_WRITE) && !backend_op_in_range(op))
         return -EINVAL;
     if (op->kind == BACKEND_READ) {
-        if ((file->flags & SKEIN_FILE_DIRECT) && !is_aligned(op))
+        if (!is_in_range(op) || ((file->flags & SKEIN_FILE_DIRECT) && !is_aligned(op)))
             return -EINVAL;
         if (sim_chance(world, faults->read_error_per_mille)) {
-            sim_trace_event(&world->trace, sop->host->number, "disk.read-error", op->offset, 0, 0);
-            return -EIO;
+            return fail_on_purpose(sop, file, "disk.read-error");
         }
         return sim_disk_read(disk, file->inode, op->iov, op->iov_count, op->offset);
     }
@@ -174,23 +187,21 @@ perform_on_handle(struct sim_op *sop)
         if (faults->next_write_fails || sim_chance(world, faults->write_error_per_mille)) {
             sim_disk_faults(disk)->next_write_fails = false;
             perform_write(sop, file, (uint32_t)sim_draw(world, 0, 1000), false);
-            sim_trace_event(&world->trace, sop->host->number, "disk.write-error", op->offset, 0, 0);
-            return -EIO;
+            return fail_on_purpose(sop, file, "disk.write-error");
         }
         return perform_write(sop, file, 1000, true);
     }
     if (op->kind == BACKEND_SYNC) {
         if (sim_chance(world, faults->sync_error_per_mille)) {
-            sim_disk_sync_failed(disk, file->inode, sop->stamp);
-            sim_trace_event(&world->trace, sop->host->number, "disk.sync-error", 0, 0, 0);
-            return -EIO;
+            sim_disk_sync_failed(disk, file->inode, sop->sync);
+            return fail_on_purpose(sop, file, "disk.sync-error");
         }
-        sim_disk_sync(disk, file->inode, sop->stamp);
+        sim_disk_sync_end(disk, file->inode, sop->sync);
         return 0;
     }
     if (op->kind == BACKEND_LOCK) {
-        int rc = sim_disk_lock(file->inode);
-        file->locked = file->locked || rc == 0;
+        int rc = file->locked ? 0 : sim_disk_lock(file->inode);
+        file->locked = rc == 0;
         return rc;
     }
     if (op->kind == BACKEND_ALLOCATE)
@@ -204,7 +215,10 @@ perform_on_handle(struct sim_op *sop)
         return 0;
     }
     skein_assert(op->kind == BACKEND_TRUNCATE);
-    return sim_disk_resize(disk, file->inode, op->bytes, true);
+    if (!(file->flags & SKEIN_FILE_RDWR) || op->bytes > INT64_MAX)
+        return -EINVAL;
+    sim_disk_truncate(disk, file->inode, op->bytes);
+    return 0;
 }
 
 static int64_t
@@ -247,7 +261,7 @@ intercept(struct sim_op *sop)
         return rc;
     struct sim_handle *file = sim_handle_get(&sop->host->backend, sop->op->handle, SIM_HANDLE_FILE);
     if (file)
-        sim_disk_sync_failed(disk, file->inode, sop->stamp);
+        sim_disk_sync_failed(disk, file->inode, sop->sync);
     return rc;
 }
 
@@ -256,8 +270,10 @@ sim_file_perform(struct sim_op *sop)
 {
     struct backend_op *op = sop->op;
     struct sim_disk *disk = sop->host->disk;
-    if (op->kind == BACKEND_SEND_FILE || op->kind == BACKEND_MAP)
+    if (op->kind == BACKEND_SEND_FILE)
         return -EOPNOTSUPP;
+    if (op->kind == BACKEND_MAP)
+        return perform_map(sop);
     if (!disk)
         return -EROFS;
     if (op->kind >= BACKEND_WATCH_OPEN)
@@ -304,10 +320,13 @@ sim_file_cut(struct sim_op *sop)
             block_per_mille = 1000;
             durable = false;
         }
+        sim_story_cut(sop, block_per_mille < 1000 ? "some or all blocks of" : "only the result of");
         if (file)
             perform_write(sop, file, block_per_mille, durable);
         return;
     }
-    if (sim_chance(world, 500))
+    bool is_done = sim_chance(world, 500);
+    sim_story_cut(sop, is_done ? "only the result of" : "the effect of");
+    if (is_done)
         sim_file_perform(sop);
 }

@@ -10,28 +10,22 @@
 #include "sim/world/world.h"
 
 /*
- * A disk with a file system on it, as unkind as POSIX allows.
+ * A disk with a file system on it. Its calls answer as Linux does, and a power loss is as unkind as
+ * POSIX allows. disk_model_test.c holds it to these rules:
  *
- *   write --> block.data (page cache) --sync--> durable
- *                |                                 |
- *                +------------- crash: each unsynced block, on its own, is the old one or the new
- * one
- *
- *   create, rename, unlink, mkdir --> the directory as seen --directory sync--> durable
- *                                        |
- *                                        +-- crash: the unsynced ones are undone from some drawn
- * point on
- *
- * - A file is 4 KiB blocks. A write with SKEIN_FILE_DSYNC makes its own blocks and the size
- * durable, nothing else.
- * - A sync covers the writes that were complete when it was submitted.
+ * - A sync covers what was complete when it began, whatever is written while it runs. A write with
+ *   SKEIN_FILE_DSYNC covers its own bytes, and the size that is needed to read them.
+ * - A power loss keeps or loses the uncovered writes of each 4 KiB block separately, and with
+ *   torn_per_mille those of each sector. The file gets a size that it has had since its last sync.
  * - A sync that fails loses the dirty blocks of the page cache in silence: they are read as before,
- *   a later sync "succeeds" and does not cover them (fsyncgate), until they are written again. What
- *   was written past the cache (SKEIN_FILE_DIRECT) is in the device, and a later sync covers it.
- * - A write in flight at the crash may be there in part, block by block, and with torn_per_mille
- * also sector by sector (SIM_SECTOR_BYTES).
+ *   and a later sync does not cover them until they are written again. What was written past the
+ *   cache (SKEIN_FILE_DIRECT) is in the device, and a later sync covers it.
+ * - A name is durable once its directory is synced. A power loss undoes the other changes of names
+ *   from a drawn point on, or each on its own if the world has `reorders_names`.
+ * - A rename never leaves a file without either name. If only the destination's directory was
+ *   synced, a file may have both.
  *
- * Blocks of zeros cost no memory. Paths are absolute, components separated by '/'.
+ * Blocks of zeros cost no memory. A relative path starts at the root.
  */
 
 #define SIM_BLOCK_BYTES 4096u
@@ -72,12 +66,12 @@ void sim_disk_close(struct sim_disk *disk);
 struct sim_disk_faults *sim_disk_faults(struct sim_disk *disk);
 const struct sim_disk_stats *sim_disk_stats(const struct sim_disk *disk);
 uint64_t sim_disk_used_bytes(const struct sim_disk *disk);
-/* sim_disk_file_bytes - the sizes of all files that have a name, including LMDB's. */
+/* sim_disk_file_bytes - the space of all files that have a name, including LMDB's. */
 uint64_t sim_disk_file_bytes(const struct sim_disk *disk);
 /* sim_disk_wipe - an empty disk, durably. Only while its host is down. */
 void sim_disk_wipe(struct sim_disk *disk);
-/* sim_disk_process_died - handles and locks are gone; @power_loss: and what was not synced is
- * drawn. */
+/* sim_disk_process_died - its maps are gone. With @power_loss, this draws what remains of the
+ * unsynced changes, and tells the story what was lost. */
 void sim_disk_process_died(struct sim_disk *disk, bool power_loss);
 /* sim_disk_flip_bit - one bit of one durable, non-zero block of a drawn file whose name ends in one
  * of wal/skc. **Returns** false: there is none. */
@@ -98,6 +92,9 @@ bool sim_disk_rot_any(struct sim_disk *disk, char *out_path, size_t path_bytes);
 /* sim_disk_path_of - "" if @inode has no name. */
 void sim_disk_path_of(const struct sim_disk *disk, const struct sim_inode *inode, char *out_path,
                       size_t path_bytes);
+/* sim_disk_name_of - a path for people, which a removed file has too. It is valid until the next
+ * call on the disk. */
+const char *sim_disk_name_of(struct sim_disk *disk, struct sim_inode *inode);
 /* sim_disk_find_unsynced - a path that begins with @prefix, is no temporary file, and whose name or
  * bytes a power loss could take. **Returns** false if there is none. */
 bool sim_disk_find_unsynced(const struct sim_disk *disk, const char *prefix, char *out_path,
@@ -113,11 +110,26 @@ int64_t sim_disk_read(struct sim_disk *disk, struct sim_inode *inode, const stru
  * covers, how many are written at all (1000: every one; less only for a write that a crash cut). */
 int64_t sim_disk_write(struct sim_disk *disk, struct sim_inode *inode, const struct iovec *iov,
                        int iov_count, uint64_t offset, uint32_t flags, uint32_t block_per_mille);
-/* sim_disk_stamp - what a sync submitted now will cover. */
-uint64_t sim_disk_stamp(const struct sim_disk *disk);
-void sim_disk_sync(struct sim_disk *disk, struct sim_inode *inode, uint64_t stamp);
-void sim_disk_sync_failed(struct sim_disk *disk, struct sim_inode *inode, uint64_t stamp);
-int sim_disk_resize(struct sim_disk *disk, struct sim_inode *inode, uint64_t bytes, bool shrink);
+
+/* What a sync covers: the changes before `stamp`, to the bytes from `offset` up to `end`. */
+struct sim_sync {
+    uint64_t stamp, offset, end, begun_ns;
+};
+/* sim_disk_sync_begin - @bytes of 0 means the whole file. */
+struct sim_sync sim_disk_sync_begin(struct sim_disk *disk, struct sim_inode *inode, uint64_t offset,
+                                    uint64_t bytes);
+void sim_disk_sync_end(struct sim_disk *disk, struct sim_inode *inode, struct sim_sync sync);
+void sim_disk_sync_failed(struct sim_disk *disk, struct sim_inode *inode, struct sim_sync sync);
+/* sim_disk_sync - begin and end a sync of the whole file. */
+void sim_disk_sync(struct sim_disk *disk, struct sim_inode *inode);
+
+void sim_disk_truncate(struct sim_disk *disk, struct sim_inode *inode, uint64_t bytes);
+/* sim_disk_allocate - @flags are those of BACKEND_ALLOCATE. */
+int sim_disk_allocate(struct sim_disk *disk, struct sim_inode *inode, uint64_t offset,
+                      uint64_t bytes, uint32_t flags);
+/* sim_disk_map - carry out a BACKEND_MAP. */
+int sim_disk_map(struct sim_disk *disk, struct sim_inode *inode, const struct backend_op *op);
+void sim_disk_unmap(struct sim_disk *disk, const void *data);
 int sim_disk_stat(struct sim_disk *disk, const char *path, struct skein_stat *out_stat);
 int sim_disk_rename(struct sim_disk *disk, const char *from, const char *to);
 int sim_disk_link(struct sim_disk *disk, const char *from, const char *to);

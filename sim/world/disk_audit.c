@@ -50,8 +50,8 @@ sim_disk_path_of(const struct sim_disk *disk, const struct sim_inode *inode, cha
 static bool
 has_unsynced_bytes(const struct sim_inode *inode)
 {
-    for (size_t i = 0; i < inode->block_count && i * SIM_BLOCK_BYTES < inode->size_bytes; i++)
-        if (inode->blocks[i].dirty)
+    for (size_t i = 0; i < inode->block_count; i++)
+        if (inode->blocks[i].dirty && inode->blocks[i].index * SIM_BLOCK_BYTES < inode->size_bytes)
             return true;
     return inode->size_bytes > inode->synced_size_bytes;
 }

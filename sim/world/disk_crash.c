@@ -1,54 +1,56 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include <stdio.h>
+/* What a power loss leaves of each file. */
 #include <string.h>
 
+#include "base/amount.h"
 #include "sim/world/disk_internal.h"
+#include "sim/world/story.h"
 
-/* Each file reachable by name, once, with its path. Depth is bounded by PATH_DEPTH_MAX. */
-#define PATH_DEPTH_MAX 8
+enum fate { FATE_UNSYNCED, FATE_SYNC_FAILED, FATE_TORN };
 
-struct walk {
-    void (*visit)(struct walk *walk, struct sim_inode *inode, const char *path);
+/* Adjacent bytes of a file with the same fate, which the story tells in one line. */
+struct loss {
     struct sim_disk *disk;
-    uint64_t count, chosen;
-    char *out_path;
-    size_t path_bytes;
-    bool any_file; /* not only those of the log and checkpoints */
+    const struct sim_inode *inode;
+    const char *path;
+    uint64_t offset, end, written_ns;
+    enum fate fate;
 };
 
 static void
-walk_directory(struct walk *walk, struct sim_inode *directory, const char *path, int depth)
+tell(const struct loss *loss)
 {
-    for (size_t i = 0; depth < PATH_DEPTH_MAX && i < directory->entry_count; i++) {
-        struct sim_entry *entry = &directory->entries[i];
-        char below[512];
-        int bytes = snprintf(below, sizeof(below), "%s/%s", path, entry->name);
-        skein_assert(bytes > 0 && (size_t)bytes < sizeof(below));
-        if (entry->inode->is_directory)
-            walk_directory(walk, entry->inode, below, depth + 1);
-        else
-            walk->visit(walk, entry->inode, below);
-    }
-}
-
-static bool
-has_suffix(const char *path, const char *suffix)
-{
-    size_t n = strlen(path), m = strlen(suffix);
-    return n >= m && strcmp(path + n - m, suffix) == 0;
-}
-
-/* What the damage that is drawn is for: the log's segments and the checkpoints. */
-static bool
-is_log(const char *path)
-{
-    return has_suffix(path, ".wal") || has_suffix(path, ".skc");
+    char why[80] = "the file was never synced";
+    if (loss->offset >= loss->end)
+        return;
+    if (loss->fate == FATE_SYNC_FAILED)
+        snprintf(why, sizeof(why), "their sync failed, and a later sync does not make up for that");
+    else if (loss->inode->synced_ns)
+        snprintf(why, sizeof(why), "its last completed sync began at " SIM_TIME,
+                 SIM_TIME_OF(loss->inode->synced_ns));
+    sim_story_loss(loss->disk->world,
+                   "%sthe writes since " SIM_TIME " to bytes %" PRIu64 "-%" PRIu64 " of %s; %s",
+                   loss->fate == FATE_TORN ? "some sectors of " : "", SIM_TIME_OF(loss->written_ns),
+                   loss->offset, loss->end - 1, loss->path, why);
 }
 
 static void
-unlock(struct walk *walk, struct sim_inode *inode, const char *path)
+note_loss(struct loss *loss, const struct sim_block *block, enum fate fate)
 {
-    inode->locked = false;
+    uint64_t start = block->index * SIM_BLOCK_BYTES, offset = UINT64_MAX, end = 0, written_ns = 0;
+    for (; block; block = block->older) {
+        offset = amount_min(offset, start + block->from);
+        end = amount_max(end, start + block->to);
+        written_ns = block->written_ns;
+    }
+    if (loss->end == 0 || loss->end != offset || loss->fate != fate) {
+        tell(loss);
+        loss->offset = offset;
+        loss->fate = fate;
+        loss->written_ns = written_ns;
+    }
+    loss->end = amount_min(end, loss->inode->size_bytes);
+    loss->written_ns = amount_min(loss->written_ns, written_ns);
 }
 
 static void
@@ -57,23 +59,14 @@ block_back(struct sim_disk *disk, struct sim_block *block)
     block_free_data(disk, block->data);
     block->data = block->synced;
     block->synced = NULL;
-    block->dirty = false;
+    block_settle(disk, block);
     disk->stats.lost_blocks++;
-}
-
-static void
-block_stays(struct sim_disk *disk, struct sim_block *block)
-{
-    block_free_data(disk, block->synced);
-    block->synced = NULL;
-    block->dirty = false;
 }
 
 /* Of the sectors of a block that was being written each is there or not. */
 static void
-block_torn(struct walk *walk, struct sim_block *block, bool counts)
+block_torn(struct sim_disk *disk, struct sim_block *block, bool counts)
 {
-    struct sim_disk *disk = walk->disk;
     uint8_t both[2][SIM_BLOCK_BYTES] = {0};
     bool differs[2] = {false};
     const uint8_t *sides[2] = {block->synced, block->data};
@@ -89,212 +82,87 @@ block_torn(struct walk *walk, struct sim_block *block, bool counts)
     block_free_data(disk, block->data);
     block->data = block_new_data(disk);
     memcpy(block->data, both[1], SIM_BLOCK_BYTES);
-    block_stays(disk, block);
+    block_settle(disk, block);
     disk->stats.torn_blocks += counts && differs[0] && differs[1];
 }
 
-/* Per crash and file one of: all lost, each block drawn, all kept. */
 static void
-draw_file(struct walk *walk, struct sim_inode *inode, const char *path)
+draw_blocks(struct sim_disk *disk, struct sim_inode *inode, const char *path, uint32_t keep)
 {
-    struct sim_disk *disk = walk->disk;
-    static const uint32_t keep_per_mille[] = {0, 0, 300, 500, 800, 1000};
-    uint32_t keep = keep_per_mille[sim_draw(disk->world, 0, BASE_COUNT_OF(keep_per_mille) - 1)];
+    struct loss loss = {disk, inode, path};
     for (size_t i = 0; i < inode->block_count; i++) {
         struct sim_block *block = &inode->blocks[i];
         if (!block->dirty)
             continue;
-        if (!sim_chance(disk->world, keep) || block->stamp == STAMP_LOST)
+        bool is_kept = sim_chance(disk->world, keep), has_failed = block->stamp == STAMP_LOST;
+        if (block->is_cut && !has_failed)
+            continue;
+        if (!is_kept || has_failed) {
+            note_loss(&loss, block, has_failed ? FATE_SYNC_FAILED : FATE_UNSYNCED);
             block_back(disk, block);
-        else if (sim_chance(disk->world, disk->faults.torn_per_mille))
-            block_torn(walk, block, is_log(path));
-        else
-            block_stays(disk, block);
+        } else if (sim_chance(disk->world, disk->faults.torn_per_mille)) {
+            note_loss(&loss, block, FATE_TORN);
+            block_torn(disk, block, disk_is_log(path));
+        } else {
+            block_settle(disk, block);
+        }
     }
-    if (inode->size_bytes != inode->synced_size_bytes && !sim_chance(disk->world, keep))
-        inode->size_bytes = inode->synced_size_bytes;
-    inode->synced_size_bytes = inode->size_bytes;
-    /* What lies behind the end is not there. */
-    size_t count = (size_t)((inode->size_bytes + SIM_BLOCK_BYTES - 1) / SIM_BLOCK_BYTES);
-    for (size_t i = count; i < inode->block_count; i++) {
-        block_free_data(disk, inode->blocks[i].data);
-        inode->blocks[i] = (struct sim_block){0};
-    }
-    if (count < inode->block_count)
-        inode->block_count = count;
+    tell(&loss);
 }
 
-/* The journal of names was written up to some point; what came later is undone, newest first. */
-static void
-draw_names(struct sim_disk *disk)
+static struct sim_file_size
+draw_size(struct sim_disk *disk, const struct sim_inode *inode, uint32_t keep)
 {
-    size_t keep = (size_t)sim_draw(disk->world, 0, disk->change_count);
-    while (keep < disk->change_count && disk->changes[keep].joined)
-        keep++;
-    for (size_t i = disk->change_count; i-- > keep;) {
-        struct sim_change *change = &disk->changes[i];
-        entry_set(disk, change->directory, change->name, change->before);
-        disk->stats.undone_names++;
+    bool is_kept = inode->size_bytes != inode->synced_size_bytes
+                       ? sim_chance(disk->world, keep)
+                       : prng_chance(&disk->random, keep, 1000);
+    if (is_kept)
+        return (struct sim_file_size){inode->size_bytes, inode->size_stamp};
+    if (inode->size_count > 0 && prng_chance(&disk->random, 1, 3)) {
+        struct sim_file_size between = inode->sizes[prng_below(&disk->random, inode->size_count)];
+        if (between.bytes != inode->size_bytes)
+            return between;
     }
-    for (size_t i = 0; i < disk->change_count; i++)
-        change_deinit(disk, &disk->changes[i]);
-    disk->change_count = 0;
+    return (struct sim_file_size){inode->synced_size_bytes};
+}
+
+/* Each file has its own chance to keep a change, so that some lose all and some keep all. */
+static void
+draw_file(void *owner, struct sim_inode *inode, const char *path)
+{
+    static const uint32_t keep_per_mille[] = {0, 0, 300, 500, 800, 1000};
+    struct sim_disk *disk = owner;
+    uint32_t keep = keep_per_mille[sim_draw(disk->world, 0, BASE_COUNT_OF(keep_per_mille) - 1)];
+    path = sim_story_path(path);
+    draw_blocks(disk, inode, path, keep);
+    struct sim_file_size size = draw_size(disk, inode, keep);
+    bool is_uncut = size.bytes > inode->size_bytes;
+    for (size_t i = 0; i < inode->block_count; i++) {
+        struct sim_block *block = &inode->blocks[i];
+        if (block->dirty && block->stamp > size.stamp) {
+            block_back(disk, block);
+            is_uncut = true;
+        }
+        block_settle(disk, block);
+    }
+    if (is_uncut || size.bytes != inode->size_bytes)
+        sim_story_loss(disk->world,
+                       "the unsynced %s of %s, whose size goes from %" PRIu64 " back to %" PRIu64
+                       " bytes",
+                       is_uncut ? "truncation" : "growth", path, inode->size_bytes, size.bytes);
+    sim_extents_add(&inode->space, inode->size_bytes, size.bytes);
+    sim_extents_remove(&inode->space, amount_max(size.bytes, inode->reserved_end), UINT64_MAX);
+    inode->size_bytes = inode->synced_size_bytes = size.bytes;
+    inode->size_count = 0;
+    blocks_drop_from(disk, inode, size.bytes);
 }
 
 void
 sim_disk_process_died(struct sim_disk *disk, bool power_loss)
 {
-    struct walk walk = {.visit = unlock, .disk = disk};
-    walk_directory(&walk, disk->root, "", 0);
+    maps_close(disk);
     if (!power_loss)
         return;
-    draw_names(disk);
-    walk.visit = draw_file;
-    walk_directory(&walk, disk->root, "", 0);
-}
-
-static bool
-can_flip(const struct walk *walk, const struct sim_inode *inode, const char *path, size_t block)
-{
-    return (walk->any_file || is_log(path)) && inode->blocks[block].data &&
-           !inode->blocks[block].dirty;
-}
-
-static void
-count_blocks(struct walk *walk, struct sim_inode *inode, const char *path)
-{
-    for (size_t i = 0; i < inode->block_count; i++)
-        walk->count += can_flip(walk, inode, path, i);
-}
-
-static void
-flip_chosen(struct walk *walk, struct sim_inode *inode, const char *path)
-{
-    for (size_t i = 0; i < inode->block_count; i++) {
-        if (!can_flip(walk, inode, path, i) || walk->count++ != walk->chosen)
-            continue;
-        uint64_t bit = sim_draw(walk->disk->world, 0, SIM_BLOCK_BYTES * 8 - 1);
-        inode->blocks[i].data[bit / 8] ^= (uint8_t)(1u << (bit % 8));
-        snprintf(walk->out_path, walk->path_bytes, "%s block %zu bit %llu", path, i,
-                 (unsigned long long)bit);
-        walk->disk->stats.flipped_bits++;
-    }
-}
-
-static bool
-block_is_blank(const struct sim_block *block)
-{
-    for (size_t i = 0; i < SIM_BLOCK_BYTES; i++)
-        if (block->data[i])
-            return false;
-    return true;
-}
-
-/*
- * Block @to holds what belongs behind or before it, in the same file. Where that belongs may be
- * left as it was before only in a checkpoint: of a log's last batch nobody could tell that from a
- * write that was never made (docs/design/0002-log-format.md), and no more if zeros had gone astray.
- */
-static void
-misdirect(struct walk *walk, struct sim_inode *inode, const char *path, size_t to)
-{
-    struct sim_disk *disk = walk->disk;
-    size_t other = (size_t)sim_draw(disk->world, 0, inode->block_count - 1);
-    struct sim_block *source = &inode->blocks[other];
-    if (!source->data || block_is_blank(source) ||
-        memcmp(source->data, inode->blocks[to].data, SIM_BLOCK_BYTES) == 0)
-        return;
-    memcpy(inode->blocks[to].data, source->data, SIM_BLOCK_BYTES);
-    bool lost = has_suffix(path, ".skc") && !source->dirty && sim_chance(disk->world, 500);
-    if (lost) {
-        block_free_data(disk, source->data);
-        source->data = NULL;
-    }
-    snprintf(walk->out_path, walk->path_bytes, "%s block %zu holds block %zu%s", path, to, other,
-             lost ? ", which is blank" : "");
-}
-
-static void
-misdirect_chosen(struct walk *walk, struct sim_inode *inode, const char *path)
-{
-    for (size_t i = 0; i < inode->block_count; i++)
-        if (can_flip(walk, inode, path, i) && walk->count++ == walk->chosen)
-            misdirect(walk, inode, path, i);
-}
-
-static void
-rot_sectors(struct walk *walk, struct sim_inode *inode, const char *path)
-{
-    struct prng *random = &walk->disk->world->random;
-    bool meant = walk->any_file || has_suffix(path, ".wal");
-    for (size_t i = 0; meant && i < inode->block_count; i++) {
-        if (!can_flip(walk, inode, path, i))
-            continue;
-        for (size_t at = 0; at < SIM_BLOCK_BYTES; at += SIM_SECTOR_BYTES) {
-            if (!prng_chance(random, 1, 100))
-                continue;
-            prng_fill(random, inode->blocks[i].data + at, SIM_SECTOR_BYTES);
-            size_t used = strlen(walk->out_path);
-            snprintf(walk->out_path + used, walk->path_bytes - used, "%s%s block %zu sector %zu",
-                     used ? ", " : "", path, i, at / SIM_SECTOR_BYTES);
-            walk->count++;
-        }
-    }
-}
-
-/* One block of all, drawn; @visit looks for the one whose turn it is. */
-static bool
-strike(struct sim_disk *disk,
-       void (*visit)(struct walk *walk, struct sim_inode *inode, const char *path), char *out_path,
-       size_t path_bytes)
-{
-    struct walk walk = {.visit = count_blocks, .disk = disk};
-    out_path[0] = '\0';
-    walk_directory(&walk, disk->root, "", 0);
-    if (walk.count == 0)
-        return false;
-    walk.chosen = sim_draw(disk->world, 0, walk.count - 1);
-    walk.count = 0;
-    walk.out_path = out_path;
-    walk.path_bytes = path_bytes;
-    walk.visit = visit;
-    walk_directory(&walk, disk->root, "", 0);
-    return out_path[0] != '\0';
-}
-
-bool
-sim_disk_misdirect(struct sim_disk *disk, char *out_path, size_t path_bytes)
-{
-    return strike(disk, misdirect_chosen, out_path, path_bytes);
-}
-
-bool
-sim_disk_flip_bit(struct sim_disk *disk, char *out_path, size_t path_bytes)
-{
-    return strike(disk, flip_chosen, out_path, path_bytes);
-}
-
-static bool
-rot(struct sim_disk *disk, bool any_file, char *out_path, size_t path_bytes)
-{
-    struct walk walk = {.visit = rot_sectors,
-                        .disk = disk,
-                        .out_path = out_path,
-                        .path_bytes = path_bytes,
-                        .any_file = any_file};
-    out_path[0] = '\0';
-    walk_directory(&walk, disk->root, "", 0);
-    return walk.count > 0;
-}
-
-bool
-sim_disk_rot(struct sim_disk *disk, char *out_path, size_t path_bytes)
-{
-    return rot(disk, false, out_path, path_bytes);
-}
-
-bool
-sim_disk_rot_any(struct sim_disk *disk, char *out_path, size_t path_bytes)
-{
-    return rot(disk, true, out_path, path_bytes);
+    names_lose(disk);
+    disk_walk(disk, draw_file, disk);
 }

@@ -10,7 +10,7 @@
 #include "sim/world/disk_internal.h"
 
 #define NAME_BYTES_MAX 255
-#define PATH_DEPTH_MAX 16
+#define PATH_BYTES_MAX 4095
 
 /* Where @name is or would be among the entries. */
 static size_t
@@ -50,6 +50,7 @@ entry_set(struct sim_disk *disk, struct sim_inode *directory, const char *name,
     if (inode) {
         inode->refs++;
         inode->name_count++;
+        inode->parent = directory;
     }
     if (found) {
         struct sim_entry *entry = &directory->entries[slot];
@@ -75,113 +76,123 @@ entry_set(struct sim_disk *disk, struct sim_inode *directory, const char *name,
     directory->entry_count++;
 }
 
-void
-change_deinit(struct sim_disk *disk, struct sim_change *change)
-{
-    inode_unref(disk, change->directory);
-    inode_unref(disk, change->before);
-    mem_free(change->name);
-    *change = (struct sim_change){0};
-}
+/* Where a path leads. */
+struct place {
+    const char *path;
+    struct sim_inode *directory; /* that holds the last component */
+    struct sim_inode *inode;     /* NULL if there is none */
+    int error;                   /* why there is none */
+    char name[NAME_BYTES_MAX + 1];
+    bool is_entry;  /* the last component is not ".", ".." or the root */
+    bool has_slash; /* at its end, which demands a directory */
+};
 
-/* Change a name and remember how to undo it. */
 static void
-change_name(struct sim_disk *disk, struct sim_inode *directory, const char *name,
-            struct sim_inode *inode, bool joined)
+step(struct place *place, const char *name, size_t bytes)
 {
-    mem_grow(&disk->changes, &disk->change_capacity, disk->change_count, sizeof(disk->changes[0]));
-    struct sim_inode *before = entry_get(directory, name);
-    directory->refs++;
-    if (before)
-        before->refs++;
-    disk->changes[disk->change_count++] = (struct sim_change){.directory = directory,
-                                                              .name = mem_strdup(name),
-                                                              .before = before,
-                                                              .stamp = disk->next_stamp++,
-                                                              .joined = joined};
-    entry_set(disk, directory, name, inode);
-    inode_touch(disk, directory);
-}
-
-void
-names_sync(struct sim_disk *disk, struct sim_inode *directory, uint64_t stamp)
-{
-    size_t kept = 0;
-    bool is_synced = false;
-    for (size_t i = 0; i < disk->change_count; i++) {
-        struct sim_change *change = &disk->changes[i];
-        bool has_pairs = disk->faults.has_atomic_renames;
-        bool is_first_half = has_pairs && i + 1 < disk->change_count && change[1].joined;
-        if (!has_pairs || !change->joined)
-            is_synced =
-                change->stamp < stamp && (change->directory == directory ||
-                                          (is_first_half && change[1].directory == directory));
-        if (is_synced)
-            change_deinit(disk, change);
-        else
-            disk->changes[kept++] = *change;
+    struct sim_inode *directory = place->directory = place->inode;
+    place->is_entry = bytes > 2 || strspn(name, ".") != bytes;
+    if (bytes > NAME_BYTES_MAX) {
+        place->inode = NULL;
+        place->error = -ENAMETOOLONG;
+        return;
     }
-    disk->change_count = kept;
+    memcpy(place->name, name, bytes);
+    place->name[bytes] = '\0';
+    if (place->is_entry)
+        place->inode = entry_get(directory, place->name);
+    else if (bytes == 2 && directory->parent)
+        place->inode = directory->parent;
 }
 
-/*
- * The directory a path's last component lies in, and that component (empty: the path is
- * @out_directory itself).
- */
+/* Fails only for what precedes the last component. */
 static int
-resolve_parent(struct sim_disk *disk, const char *path, struct sim_inode **out_directory,
-               char out_name[NAME_BYTES_MAX + 1])
+locate(struct sim_disk *disk, const char *path, struct place *out)
 {
-    struct sim_inode *above[PATH_DEPTH_MAX] = {disk->root};
-    int depth = 0;
-    out_name[0] = '\0';
-    for (const char *at = path; *at;) {
-        while (*at == '/')
-            at++;
-        size_t n = 0;
-        while (at[n] && at[n] != '/')
-            n++;
-        if (n == 0 || (n == 1 && at[0] == '.')) {
-            at += n;
-            continue;
-        }
-        if (n > NAME_BYTES_MAX)
-            return -ENAMETOOLONG;
-        if (n == 2 && at[0] == '.' && at[1] == '.') {
-            if (!out_name[0] && depth > 0)
-                depth--;
-            out_name[0] = '\0';
-            at += n;
-            continue;
-        }
-        if (out_name[0]) {
-            struct sim_inode *below = entry_get(above[depth], out_name);
-            if (!below || !below->is_directory)
-                return below ? -ENOTDIR : -ENOENT;
-            if (++depth == PATH_DEPTH_MAX)
-                return -ELOOP;
-            above[depth] = below;
-        }
-        memcpy(out_name, at, n);
-        out_name[n] = '\0';
-        at += n;
+    *out = (struct place){path, disk->root, disk->root, -ENOENT};
+    if (!path[0])
+        return -ENOENT;
+    if (strlen(path) > PATH_BYTES_MAX)
+        return -ENAMETOOLONG;
+    for (const char *at = path + strspn(path, "/"); *at; at += strspn(at, "/")) {
+        size_t bytes = strcspn(at, "/");
+        if (!out->inode)
+            return out->error;
+        if (!out->inode->is_directory)
+            return -ENOTDIR;
+        step(out, at, bytes);
+        at += bytes;
+        out->has_slash = *at == '/';
     }
-    *out_directory = above[depth];
     return 0;
+}
+
+static int
+check_present(const struct place *place)
+{
+    if (!place->inode)
+        return place->error;
+    return place->has_slash && !place->inode->is_directory ? -ENOTDIR : 0;
+}
+
+static int
+check_vacant(const struct place *place)
+{
+    if (place->inode)
+        return -EEXIST;
+    return place->error == -ENOENT ? 0 : place->error;
 }
 
 static int
 resolve(struct sim_disk *disk, const char *path, struct sim_inode **out_inode)
 {
-    struct sim_inode *directory;
-    char name[NAME_BYTES_MAX + 1];
-    int rc = resolve_parent(disk, path, &directory, name);
+    struct place place;
+    int rc = locate(disk, path, &place);
+    *out_inode = place.inode;
+    return rc < 0 ? rc : check_present(&place);
+}
+
+const char *
+sim_disk_name_of(struct sim_disk *disk, struct sim_inode *inode)
+{
+    struct sim_inode *found;
+    char path[256] = "";
+    if (inode->name_count > 0 && (resolve(disk, inode->path, &found) < 0 || found != inode))
+        sim_disk_path_of(disk, inode, path, sizeof(path));
+    if (path[0]) {
+        mem_free(inode->path);
+        inode->path = mem_strdup(path);
+    }
+    return inode->path;
+}
+
+static void
+change_name(struct sim_disk *disk, struct place *place, struct sim_inode *inode, bool joined)
+{
+    names_change(disk, (struct sim_change){place->directory, place->name, .joined = joined},
+                 place->path, inode);
+    place->inode = inode;
+}
+
+static void
+create(struct sim_disk *disk, struct place *place, bool is_directory)
+{
+    change_name(disk, place, inode_new(disk, is_directory, place->path), false);
+    place->inode->refs--; /* the name holds it now */
+    watch_name(disk, place->directory, place->name, IN_CREATE | (is_directory ? IN_ISDIR : 0), 0);
+}
+
+static int
+create_file(struct sim_disk *disk, struct place *place, uint32_t flags)
+{
+    int rc = place->is_entry && place->has_slash ? -EISDIR : check_vacant(place);
     if (rc < 0)
-        return rc;
-    struct sim_inode *inode = name[0] ? entry_get(directory, name) : directory;
-    if (!inode)
-        return -ENOENT;
-    *out_inode = inode;
+        return rc == -EEXIST && !(flags & SKEIN_FILE_EXCLUSIVE) ? 0 : rc;
+    if (disk_lacks_room(disk, SIM_BLOCK_BYTES)) {
+        disk->stats.full_errors++;
+        return -ENOSPC;
+    }
+    create(disk, place, false);
     return 0;
 }
 
@@ -189,35 +200,21 @@ int
 sim_disk_lookup(struct sim_disk *disk, const char *path, uint32_t flags,
                 struct sim_inode **out_inode)
 {
-    struct sim_inode *directory;
-    char name[NAME_BYTES_MAX + 1];
-    int rc = resolve_parent(disk, path, &directory, name);
-    if (rc < 0)
+    struct place place;
+    if ((flags & SKEIN_FILE_CREATE) && (flags & SKEIN_FILE_DIRECTORY))
+        return -EINVAL;
+    int rc = locate(disk, path, &place);
+    if (rc == 0 && (flags & SKEIN_FILE_CREATE))
+        rc = create_file(disk, &place, flags);
+    if (rc < 0 || (rc = check_present(&place)) < 0)
         return rc;
-    struct sim_inode *inode = name[0] ? entry_get(directory, name) : directory;
-    if (inode && (flags & SKEIN_FILE_CREATE) && (flags & SKEIN_FILE_EXCLUSIVE))
-        return -EEXIST;
-    if (!inode && !(flags & SKEIN_FILE_CREATE))
-        return -ENOENT;
-    if (!inode) {
-        if (disk_lacks_room(disk, SIM_BLOCK_BYTES)) {
-            disk->stats.full_errors++;
-            return -ENOSPC;
-        }
-        inode = inode_new(disk, false);
-        change_name(disk, directory, name, inode, false);
-        inode_unref(disk, inode);
-        watch_name(disk, directory, name, IN_CREATE, 0);
-    }
+    struct sim_inode *inode = place.inode;
     if ((flags & SKEIN_FILE_DIRECTORY) && !inode->is_directory)
         return -ENOTDIR;
-    if (!(flags & SKEIN_FILE_DIRECTORY) && inode->is_directory && (flags & SKEIN_FILE_RDWR))
+    if (inode->is_directory && (flags & (SKEIN_FILE_RDWR | SKEIN_FILE_CREATE | SKEIN_FILE_TRUNC)))
         return -EISDIR;
-    if (flags & SKEIN_FILE_TRUNC) {
-        rc = sim_disk_resize(disk, inode, 0, true);
-        if (rc < 0)
-            return rc;
-    }
+    if (flags & SKEIN_FILE_TRUNC)
+        sim_disk_truncate(disk, inode, 0);
     inode->refs++;
     *out_inode = inode;
     return 0;
@@ -234,53 +231,72 @@ sim_disk_stat(struct sim_disk *disk, const char *path, struct skein_stat *out_st
     return 0;
 }
 
+static bool
+is_within(const struct sim_inode *directory, const struct sim_inode *top)
+{
+    while (directory && directory != top)
+        directory = directory->parent;
+    return directory != NULL;
+}
+
+static int
+check_rename(const struct place *from, const struct place *to)
+{
+    if (!from->is_entry || !to->is_entry)
+        return -EBUSY;
+    if (!from->inode)
+        return from->error;
+    if (to->error != -ENOENT)
+        return to->error;
+    if (is_within(to->directory, from->inode))
+        return -EINVAL;
+    if (is_within(from->directory, to->inode))
+        return -ENOTEMPTY;
+    if (!from->inode->is_directory && (from->has_slash || to->has_slash))
+        return -ENOTDIR;
+    if (!to->inode || to->inode == from->inode)
+        return 0;
+    if (to->inode->is_directory != from->inode->is_directory)
+        return to->inode->is_directory ? -EISDIR : -ENOTDIR;
+    return to->inode->entry_count > 0 ? -ENOTEMPTY : 0;
+}
+
 int
 sim_disk_rename(struct sim_disk *disk, const char *from, const char *to)
 {
-    struct sim_inode *from_directory, *to_directory;
-    char from_name[NAME_BYTES_MAX + 1] = "", to_name[NAME_BYTES_MAX + 1] = "";
-    int rc = resolve_parent(disk, from, &from_directory, from_name);
-    if (rc == 0)
-        rc = resolve_parent(disk, to, &to_directory, to_name);
-    if (rc < 0)
+    struct place source, target;
+    int rc = locate(disk, from, &source);
+    if (rc < 0 || (rc = locate(disk, to, &target)) < 0 || (rc = check_rename(&source, &target)) < 0)
         return rc;
-    if (!from_name[0] || !to_name[0])
-        return -EBUSY;
-    struct sim_inode *inode = entry_get(from_directory, from_name);
-    struct sim_inode *over = entry_get(to_directory, to_name);
-    if (!inode)
-        return -ENOENT;
-    if (inode == over)
+    /* The record of each change keeps the inode that has lost its name. */
+    struct sim_inode *inode = source.inode, *replaced = target.inode;
+    if (inode == replaced)
         return 0;
-    if (over && over->is_directory != inode->is_directory)
-        return over->is_directory ? -EISDIR : -ENOTDIR;
-    if (over && over->entry_count > 0)
-        return -ENOTEMPTY;
-    inode->refs++;
-    change_name(disk, from_directory, from_name, NULL, false);
-    change_name(disk, to_directory, to_name, inode, true);
+    change_name(disk, &source, NULL, false);
+    change_name(disk, &target, inode, true);
+    mem_free(inode->path);
+    inode->path = mem_strdup(to);
     uint32_t cookie = (uint32_t)disk->next_stamp, kind = inode->is_directory ? IN_ISDIR : 0;
-    watch_name(disk, from_directory, from_name, IN_MOVED_FROM | kind, cookie);
-    watch_name(disk, to_directory, to_name, IN_MOVED_TO | kind, cookie);
+    watch_name(disk, source.directory, source.name, IN_MOVED_FROM | kind, cookie);
+    watch_name(disk, target.directory, target.name, IN_MOVED_TO | kind, cookie);
     sim_watch_tell(disk, inode, IN_MOVE_SELF);
-    inode_unref(disk, inode);
+    if (replaced && replaced->name_count == 0)
+        sim_watch_tell(disk, replaced, IN_DELETE_SELF);
     return 0;
 }
 
 int
 sim_disk_link(struct sim_disk *disk, const char *from, const char *to)
 {
-    struct sim_inode *inode, *directory;
-    char name[NAME_BYTES_MAX + 1];
+    struct sim_inode *inode;
+    struct place place;
     int rc = resolve(disk, from, &inode);
-    if (rc < 0 || (rc = resolve_parent(disk, to, &directory, name)) < 0)
+    if (rc < 0 || (rc = locate(disk, to, &place)) < 0 || (rc = check_vacant(&place)) < 0)
         return rc;
     if (inode->is_directory)
         return -EPERM;
-    if (!name[0] || entry_get(directory, name))
-        return -EEXIST;
-    change_name(disk, directory, name, inode, false);
-    watch_name(disk, directory, name, IN_CREATE, 0);
+    change_name(disk, &place, inode, false);
+    watch_name(disk, place.directory, place.name, IN_CREATE, 0);
     return 0;
 }
 
@@ -288,7 +304,7 @@ static uint64_t
 bytes_below(const struct sim_inode *inode) /* NOLINT(misc-no-recursion) */
 {
     struct stat file;
-    uint64_t bytes = inode->size_bytes;
+    uint64_t bytes = inode->space.bytes;
     if (inode->memory_file > 0 && fstat(inode->memory_file, &file) == 0)
         bytes = (uint64_t)file.st_size;
     for (size_t i = 0; i < inode->entry_count; i++)
@@ -325,43 +341,31 @@ sim_disk_space(struct sim_disk *disk, const char *path, struct backend_space *ou
 int
 sim_disk_unlink(struct sim_disk *disk, const char *path, bool is_directory)
 {
-    struct sim_inode *directory;
-    char name[NAME_BYTES_MAX + 1];
-    int rc = resolve_parent(disk, path, &directory, name);
-    if (rc < 0)
+    struct place place;
+    int rc = locate(disk, path, &place);
+    if (rc < 0 || (rc = check_present(&place)) < 0)
         return rc;
-    struct sim_inode *inode = name[0] ? entry_get(directory, name) : directory;
-    if (!inode)
-        return -ENOENT;
+    struct sim_inode *inode = place.inode;
     if (inode->is_directory != is_directory)
         return is_directory ? -ENOTDIR : -EISDIR;
-    if (inode->entry_count > 0)
+    if (!place.is_entry && strcmp(place.name, "..") != 0)
+        return place.name[0] ? -EINVAL : -EBUSY;
+    if (!place.is_entry || inode->entry_count > 0)
         return -ENOTEMPTY;
-    if (inode == disk->root)
-        return -EBUSY;
-    inode->refs++;
-    change_name(disk, directory, name, NULL, false);
+    change_name(disk, &place, NULL, false);
     sim_watch_tell(disk, inode, IN_DELETE_SELF);
-    watch_name(disk, directory, name, IN_DELETE | (is_directory ? IN_ISDIR : 0), 0);
-    inode_unref(disk, inode);
+    watch_name(disk, place.directory, place.name, IN_DELETE | (is_directory ? IN_ISDIR : 0), 0);
     return 0;
 }
 
 int
 sim_disk_mkdir(struct sim_disk *disk, const char *path)
 {
-    struct sim_inode *directory;
-    char name[NAME_BYTES_MAX + 1];
-    int rc = resolve_parent(disk, path, &directory, name);
-    if (rc < 0)
-        return rc;
-    if (!name[0] || entry_get(directory, name))
-        return -EEXIST;
-    struct sim_inode *inode = inode_new(disk, true);
-    change_name(disk, directory, name, inode, false);
-    inode_unref(disk, inode);
-    watch_name(disk, directory, name, IN_CREATE | IN_ISDIR, 0);
-    return 0;
+    struct place place;
+    int rc = locate(disk, path, &place);
+    if (rc == 0 && (rc = check_vacant(&place)) == 0)
+        create(disk, &place, true);
+    return rc;
 }
 
 int
@@ -401,4 +405,30 @@ sim_disk_list_below(struct sim_disk *disk, const char *path, /* NOLINT(misc-no-r
     }
     if (rc == 0)
         skein_names_deinit(&names);
+}
+
+static void
+walk_below(const struct sim_inode *directory,
+           struct wire_writer *path, /* NOLINT(misc-no-recursion) */
+           disk_visit_fn *visit, void *owner)
+{
+    for (size_t i = 0, at = path->count; i < directory->entry_count; i++) {
+        const struct sim_entry *entry = &directory->entries[i];
+        path->count = at;
+        wire_put_u8(path, '/');
+        wire_put_raw(path, entry->name, strlen(entry->name) + 1);
+        path->count--;
+        if (entry->inode->is_directory)
+            walk_below(entry->inode, path, visit, owner);
+        else
+            visit(owner, entry->inode, (const char *)path->data);
+    }
+}
+
+void
+disk_walk(const struct sim_disk *disk, disk_visit_fn *visit, void *owner)
+{
+    struct wire_writer path = {0};
+    walk_below(disk->root, &path, visit, owner);
+    wire_writer_deinit(&path);
 }

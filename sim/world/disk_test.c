@@ -48,7 +48,7 @@ static void
 sync_path(struct sim_disk *disk, const char *path)
 {
     struct sim_inode *inode = must_open(disk, path, SKEIN_FILE_DIRECTORY);
-    sim_disk_sync(disk, inode, sim_disk_stamp(disk));
+    sim_disk_sync(disk, inode);
     sim_disk_release(disk, inode, false);
 }
 
@@ -90,7 +90,7 @@ unsynced_blocks_are_old_or_new_each_on_its_own(void **state)
         sync_path(disk, "/");
         for (uint64_t i = 0; i < FILE_BLOCKS; i++)
             put(disk, file, i, 'o', i % 2);
-        sim_disk_sync(disk, file, sim_disk_stamp(disk));
+        sim_disk_sync(disk, file);
         for (uint64_t i = 0; i < FILE_BLOCKS; i++)
             put(disk, file, i, 'n', i == 0);
         sim_disk_process_died(disk, true);
@@ -119,9 +119,9 @@ a_sync_covers_what_was_written_before_it(void **state)
         struct sim_inode *file = must_open(disk, "/f", SKEIN_FILE_RDWR | SKEIN_FILE_CREATE);
         sync_path(disk, "/");
         put(disk, file, 0, 'a', false);
-        uint64_t stamp = sim_disk_stamp(disk);
+        struct sim_sync sync = sim_disk_sync_begin(disk, file, 0, 0);
         put(disk, file, 1, 'b', false);
-        sim_disk_sync(disk, file, stamp);
+        sim_disk_sync_end(disk, file, sync);
         sim_disk_process_died(disk, true);
         assert_int_equal(get(disk, file, 0), seed ? 'a' : 0);
         lost_count += get(disk, file, 1) != 'b';
@@ -150,8 +150,8 @@ a_failed_sync_is_not_mended_by_the_next(void **state)
         assert_int_equal(
             sim_disk_write(disk, file, &iov, 1, SIM_BLOCK_BYTES, SKEIN_FILE_DIRECT, 1000),
             SIM_BLOCK_BYTES);
-        sim_disk_sync_failed(disk, file, sim_disk_stamp(disk));
-        sim_disk_sync(disk, file, sim_disk_stamp(disk));
+        sim_disk_sync_failed(disk, file, sim_disk_sync_begin(disk, file, 0, 0));
+        sim_disk_sync(disk, file);
         sim_disk_process_died(disk, true);
         lost_count += get(disk, file, 0) == 'o';
         assert_int_equal(get(disk, file, 1), 'd');
@@ -201,7 +201,7 @@ a_full_disk_says_so_and_takes_overwrites(void **state)
     uint8_t byte = 1;
     struct iovec iov = {&byte, 1};
     assert_int_equal(sim_disk_write(disk, file, &iov, 1, SIM_BLOCK_BYTES, 0, 1000), -ENOSPC);
-    assert_int_equal(sim_disk_resize(disk, file, 3 * SIM_BLOCK_BYTES, false), -ENOSPC);
+    assert_int_equal(sim_disk_allocate(disk, file, 0, 3 * SIM_BLOCK_BYTES, 0), -ENOSPC);
     put(disk, file, 0, 'b', true);
     assert_int_equal(get(disk, file, 0), 'b');
     sim_disk_release(disk, file, false);

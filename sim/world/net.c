@@ -177,6 +177,28 @@ sim_net_latency_ns(struct sim_net *net, uint32_t from, uint32_t to)
     return latency_ns;
 }
 
+bool
+net_is_ipv4(const struct skein_addr *addr)
+{
+    return memcmp(addr->ip, mapped_prefix, sizeof(mapped_prefix)) == 0;
+}
+
+bool
+net_is_loopback(const struct skein_addr *addr)
+{
+    static const uint8_t loopback6[16] = {[15] = 1};
+    return memcmp(addr->ip, loopback6, 16) == 0 || (net_is_ipv4(addr) && addr->ip[12] == 127);
+}
+
+int
+net_misuse(struct sim_backend *backend, int handle, int error)
+{
+    const struct sim_handle *found = sim_handle_find(backend, handle);
+    if (!found)
+        return -EBADF;
+    return found->kind == SIM_HANDLE_FILE || found->kind == SIM_HANDLE_WATCH ? -ENOTSOCK : error;
+}
+
 struct sim_host *
 net_host_of(struct sim_net *net, struct sim_host *self, const struct skein_addr *addr)
 {
@@ -327,6 +349,10 @@ finish_accept(struct sim_listener *listener)
     struct sim_op *sop = listener->accept_op;
     if (!sop || list_is_empty(&listener->accepts))
         return;
+    if (sop->op->kind == BACKEND_POLL) {
+        sim_op_finish(sop, 0, CALL_NS);
+        return;
+    }
     struct sim_end *end =
         LIST_ENTRY(list_pop_front(&listener->accepts), struct sim_end, accept_link);
     listener->accept_count--;
@@ -346,23 +372,15 @@ connect_again(struct sim_op *sop, uint64_t delay_ns)
         sim_event_at(world, &sop->event, world->now_ns + delay_ns);
 }
 
-static bool
-is_loopback(const struct skein_addr *addr)
-{
-    static const uint8_t loopback6[16] = {[15] = 1};
-    return memcmp(addr->ip, loopback6, 16) == 0 ||
-           (memcmp(addr->ip, mapped_prefix, sizeof(mapped_prefix)) == 0 && addr->ip[12] == 127);
-}
-
 static void
 note_refusal(struct sim_net *net, const struct backend_op *op)
 {
-    if (op->unix_addr || !is_loopback(&op->addr))
+    if (op->unix_addr || !net_is_loopback(&op->addr))
         return;
     list_for_each (link, &net->listeners) {
         const struct sim_listener *listener = LIST_ENTRY(link, struct sim_listener, link);
         if (!listener->is_unix && listener->addr.port == op->addr.port &&
-            is_loopback(&listener->addr))
+            net_is_loopback(&listener->addr))
             net->mistaken_port = op->addr.port;
     }
 }
@@ -398,7 +416,8 @@ try_connect(struct sim_net *net, struct sim_op *sop)
     struct sim_listener *listener = listener_draw(net, server, op);
     if (!listener || (!op->unix_addr && op->addr.port == net->refused_ports[server->number])) {
         note_refusal(net, op);
-        sim_op_finish(sop, op->unix_addr ? -ENOENT : -ECONNREFUSED, back_ns);
+        sim_op_finish(sop, op->unix_addr && op->unix_addr->path[0] != '@' ? -ENOENT : -ECONNREFUSED,
+                      back_ns);
         return;
     }
     if (listener->accept_count >= listener->backlog) {
@@ -418,6 +437,8 @@ try_connect(struct sim_net *net, struct sim_op *sop)
     conn->ends[1].unix_addr = listener->unix_addr;
     if (!listener->is_unix)
         conn->ends[0].addr = sim_host_addr(client->number, net_pick_port(net, client));
+    if (!listener->is_unix && net_is_loopback(&op->addr))
+        memcpy(conn->ends[0].addr.ip, op->addr.ip, sizeof(op->addr.ip));
     /* If the listener has a wildcard address, the accepted end gets the address that was dialed. */
     bool is_wildcard = !listener->is_unix && memcmp(listener->addr.ip + 12, "\0\0\0", 4) == 0;
     conn->ends[1].addr = is_wildcard ? op->addr : listener->addr;
@@ -460,7 +481,9 @@ do_accept(struct sim_op *sop)
     struct sim_handle *found =
         sim_handle_get(&sop->host->backend, sop->op->handle, SIM_HANDLE_LISTENER);
     if (!found || found->listener->accept_op) {
-        sim_op_finish(sop, found ? -EBUSY : -EBADF, CALL_NS);
+        sim_op_finish(sop,
+                      found ? -EBUSY : net_misuse(&sop->host->backend, sop->op->handle, -EINVAL),
+                      CALL_NS);
         return;
     }
     sop->waiting = true;
@@ -493,7 +516,7 @@ do_local(struct backend_op *op, struct sim_backend *backend)
     }
     found = sim_handle_get(backend, op->handle, SIM_HANDLE_END);
     if (!found)
-        return -EBADF;
+        return net_misuse(backend, op->handle, -EBADF);
     return tell_name(op, &found->end->addr, found->end->is_unix, &found->end->unix_addr);
 }
 
@@ -511,7 +534,7 @@ do_peer(struct backend_op *op, struct sim_backend *backend)
             return -ENOTCONN;
         return tell_name(op, &socket->peer.addr, socket->peer.is_unix, &socket->peer.unix_addr);
     }
-    return sim_handle_get(backend, op->handle, SIM_HANDLE_LISTENER) ? -ENOTCONN : -EBADF;
+    return net_misuse(backend, op->handle, -ENOTCONN);
 }
 
 /* The simulator treats a host as one process, with the process id 1 and the user id 0. */
@@ -520,7 +543,7 @@ do_credentials(struct backend_op *op, struct sim_backend *backend)
 {
     const struct sim_handle *found = sim_handle_get(backend, op->handle, SIM_HANDLE_END);
     if (!found)
-        return sim_handle_get(backend, op->handle, SIM_HANDLE_LISTENER) ? -EOPNOTSUPP : -EBADF;
+        return net_misuse(backend, op->handle, -EOPNOTSUPP);
     if (!found->end->is_unix)
         return -EOPNOTSUPP;
     *op->credentials = (struct skein_credentials){.process_id = 1};
@@ -545,7 +568,9 @@ do_stream(struct sim_op *sop)
 {
     struct sim_handle *found = sim_handle_get(&sop->host->backend, sop->op->handle, SIM_HANDLE_END);
     if (!found) {
-        sim_op_finish(sop, -EBADF, CALL_NS);
+        int rc = net_misuse(&sop->host->backend, sop->op->handle, -ENOTCONN);
+        /* A file is always ready. */
+        sim_op_finish(sop, rc == -ENOTSOCK && sop->op->kind == BACKEND_POLL ? 0 : rc, CALL_NS);
         return;
     }
     if (sop->op->kind == BACKEND_POLL && (sop->op->flags & SKEIN_WRITABLE)) {
@@ -568,7 +593,9 @@ sim_net_submit(struct sim_net *net, struct sim_op *sop)
         sop->waiting = true;
         sim_event_at(net->world, &sop->event,
                      net->world->now_ns + sim_net_latency_ns(net, sop->host->number, 0));
-    } else if (kind == BACKEND_ACCEPT) {
+    } else if (kind == BACKEND_ACCEPT ||
+               (kind == BACKEND_POLL &&
+                sim_handle_get(&sop->host->backend, sop->op->handle, SIM_HANDLE_LISTENER))) {
         do_accept(sop);
     } else if (kind == BACKEND_LISTEN) {
         sim_op_finish(sop, do_listen(net, sop), CALL_NS);

@@ -7,7 +7,9 @@
 #include "sim/world/net_line.h"
 #include "skein/error.h"
 
-#define DATAGRAM_BYTES_MAX 65507
+#define IPV4_BYTES_MAX 65507u
+#define IPV6_BYTES_MAX 65527u
+#define UNIX_OVERHEAD_BYTES 32u
 /* A send to a full Unix socket is retried after this time. */
 #define FULL_RETRY_NS (1 * MS_NS)
 
@@ -226,7 +228,9 @@ on_arrival(struct sim_event *event)
     struct sim_datagram *socket = find_ranked(net, packet->to_host, &name, packet->rank);
     bool lost = from != to && (net_drops(net, from, to, false) ||
                                sim_chance(net->world, net->options.loss_per_mille));
-    sim_trace_event(&net->world->trace, from, "net.datagram", to, packet->bytes, lost);
+    SIM_TRACE_TOLD(&net->world->trace, from, "net.datagram", to, packet->bytes, lost,
+                   "%zu bytes %s %s", packet->bytes, lost ? "are dropped on the way to" : "reach",
+                   sim_trace_name(&net->world->trace, to));
     if (!lost && !socket) {
         refuse(packet);
         return;
@@ -255,7 +259,7 @@ post(struct sim_datagram *from, struct sim_host *to_host, const struct skein_end
         .is_unix = from->is_unix, .addr = from->addr, .unix_addr = from->unix_addr};
     if (!from->is_unix)
         packet->from.addr = sim_host_addr(from->host->number, from->addr.port);
-    if (!from->is_unix && from->host == to_host && to->addr.ip[12] == 127)
+    if (!from->is_unix && from->host == to_host && net_is_loopback(&to->addr))
         memcpy(packet->from.addr.ip, to->addr.ip, 16);
     packet->to = *to;
     packet->source = packet->from.addr;
@@ -308,6 +312,15 @@ post_to_all(struct sim_datagram *from, const struct skein_endpoint *to, const ui
 
 /* ---- sending and receiving ---- */
 
+static size_t
+bytes_max(const struct sim_datagram *socket, const struct skein_endpoint *to)
+{
+    if (socket->is_unix)
+        return 2 * (size_t)socket->options.values[SKEIN_SOCKET_SEND_BUFFER_BYTES] -
+               UNIX_OVERHEAD_BYTES;
+    return net_is_ipv4(&to->addr) ? IPV4_BYTES_MAX : IPV6_BYTES_MAX;
+}
+
 static int
 send_one(struct sim_datagram *socket, const struct skein_datagram *message)
 {
@@ -315,7 +328,7 @@ send_one(struct sim_datagram *socket, const struct skein_datagram *message)
     struct skein_endpoint to = socket->peer;
     size_t bytes = 0, at = 0;
     if (!message->has_addr && !socket->has_peer)
-        return -EDESTADDRREQ;
+        return socket->is_unix ? -ENOTCONN : -EDESTADDRREQ;
     if (message->has_addr) {
         to = (struct skein_endpoint){.is_unix = socket->is_unix, .addr = message->addr};
         if (socket->is_unix && !message->unix_addr)
@@ -325,14 +338,15 @@ send_one(struct sim_datagram *socket, const struct skein_datagram *message)
     }
     for (int v = 0; v < message->iov_count; v++)
         bytes += message->iov[v].iov_len;
-    if (bytes > DATAGRAM_BYTES_MAX)
+    if (bytes > bytes_max(socket, &to))
         return -EMSGSIZE;
     if (socket->is_unix) {
         const struct sim_datagram *peer = find(socket->net, socket->host, &to);
         if (!peer)
-            return -ENOENT;
-        if (peer->rx_bytes + bytes >
-            2 * (size_t)peer->options.values[SKEIN_SOCKET_RECV_BUFFER_BYTES])
+            return to.unix_addr.path[0] == '@' ? -ECONNREFUSED : -ENOENT;
+        if (peer->rx_bytes > 0 &&
+            peer->rx_bytes + bytes >
+                2 * (size_t)peer->options.values[SKEIN_SOCKET_RECV_BUFFER_BYTES])
             return -EAGAIN;
     }
     uint8_t *data = bytes ? mem_alloc(bytes) : &empty;
@@ -472,7 +486,7 @@ datagram_submit(struct sim_net *net, struct sim_op *sop)
     if (op->kind == BACKEND_DATAGRAM)
         result = do_open(net, sop);
     else if (!socket)
-        result = -EBADF;
+        result = net_misuse(&sop->host->backend, op->handle, -EBADF);
     else if (op->kind == BACKEND_SEND_MESSAGES)
         result = do_send(socket, op);
     else if (op->kind == BACKEND_RECV_MESSAGES)

@@ -27,6 +27,7 @@ struct segment {
  * sizes of datagram sockets and PACKET_INFO have an effect. */
 struct sim_socket_options {
     int64_t values[SKEIN_SOCKET_OPTION_COUNT];
+    bool is_stream, is_unix, is_ipv4; /* these decide which options it has */
 };
 
 struct sim_conn;
@@ -132,6 +133,10 @@ struct sim_host *net_host_of(struct sim_net *net, struct sim_host *self,
                              const struct skein_addr *addr);
 /* net_drops - whether a packet of this protocol is lost on its way, by a block or by a rule. */
 bool net_drops(const struct sim_net *net, uint32_t from, uint32_t to, bool is_tcp);
+/* net_misuse - the error for a handle of the wrong kind, which is @error if it is a socket. */
+int net_misuse(struct sim_backend *backend, int handle, int error);
+bool net_is_ipv4(const struct skein_addr *addr);
+bool net_is_loopback(const struct skein_addr *addr);
 bool net_port_taken(struct sim_net *net, const struct sim_host *host, uint16_t port);
 uint16_t net_pick_port(struct sim_net *net, struct sim_host *host);
 

@@ -5,12 +5,47 @@
 #include "core/backend/socket_unacked.h"
 #include "sim/world/net_internal.h"
 
+/* Whether the option belongs to a protocol of this socket. */
+static bool
+has_option(const struct sim_socket_options *options, int name)
+{
+    switch (name) {
+    case SKEIN_SOCKET_NODELAY:
+    case SKEIN_SOCKET_KEEPALIVE_IDLE_S:
+    case SKEIN_SOCKET_KEEPALIVE_INTERVAL_S:
+    case SKEIN_SOCKET_KEEPALIVE_COUNT:
+    case SKEIN_SOCKET_FASTOPEN:
+    case SKEIN_SOCKET_FASTOPEN_CONNECT:
+    case SKEIN_SOCKET_QUICKACK:
+    case SKEIN_SOCKET_USER_TIMEOUT_MS:
+    case SKEIN_SOCKET_UNSENT_BYTES:
+    case SKEIN_SOCKET_DEFER_ACCEPT_S:
+    case SKEIN_SOCKET_RTT_US:
+    case SKEIN_SOCKET_RETRANSMIT_COUNT:
+        return !options->is_unix && options->is_stream;
+    case SKEIN_SOCKET_GRO:
+        return !options->is_unix && !options->is_stream;
+    case SKEIN_SOCKET_V6ONLY:
+        return !options->is_unix && !options->is_ipv4;
+    case SKEIN_SOCKET_TOS:
+    case SKEIN_SOCKET_HOP_LIMIT:
+    case SKEIN_SOCKET_MULTICAST_HOPS:
+    case SKEIN_SOCKET_MULTICAST_LOOP:
+    case SKEIN_SOCKET_PACKET_INFO:
+        return !options->is_unix;
+    default:
+        return true;
+    }
+}
+
 static int
 set(struct sim_socket_options *options, const struct backend_op *op)
 {
     for (int i = 0; i < op->option_count; i++) {
         if (!socket_option_check(&op->options[i]))
             return -SKEIN_EINVALID;
+        if (!has_option(options, (int)op->options[i].name))
+            return options->is_unix ? -EOPNOTSUPP : -ENOPROTOOPT;
         options->values[op->options[i].name] = op->options[i].value;
     }
     return 0;
@@ -34,6 +69,9 @@ options_init(struct sim_socket_options *options, const struct backend_op *op, bo
                                         [SKEIN_SOCKET_MULTICAST_HOPS] = 1,
                                         [SKEIN_SOCKET_MULTICAST_LOOP] = 1,
                                     }};
+    options->is_stream = is_stream;
+    options->is_unix = op->unix_addr != NULL;
+    options->is_ipv4 = net_is_ipv4(&op->addr);
     return set(options, op);
 }
 
@@ -56,6 +94,8 @@ get(const struct sim_socket_options *options, struct skein_socket_option *option
 {
     if ((unsigned)option->name >= SKEIN_SOCKET_OPTION_COUNT)
         return -SKEIN_EINVALID;
+    if (!has_option(options, (int)option->name))
+        return options->is_unix || options->is_ipv4 ? -EOPNOTSUPP : -ENOPROTOOPT;
     option->value = options->values[option->name];
     return 0;
 }
@@ -98,8 +138,7 @@ options_submit(struct sim_op *sop)
     struct sim_socket_options *options = options_of(sop);
     int rc;
     if (!options)
-        rc = sim_handle_get(&sop->host->backend, sop->op->handle, SIM_HANDLE_FILE) ? -ENOTSOCK
-                                                                                   : -EBADF;
+        rc = net_misuse(&sop->host->backend, sop->op->handle, -ENOTSOCK);
     else if (sop->op->flags & BACKEND_REFUSALS)
         rc = keep_refusals(sop);
     else if (sop->op->kind == BACKEND_SET_OPTIONS)

@@ -271,8 +271,14 @@ on_arrival(struct sim_event *event)
         return;
     struct segment *segment = LIST_ENTRY(list_pop_front(&from->out), struct segment, link);
     from->out_bytes -= segment->bytes;
-    sim_trace_event(&from->conn->net->world->trace, from->host->number, "net.segment",
-                    from->peer->host->number, (uint64_t)segment->kind, segment->bytes);
+    static const char *const kinds[] = {[SEGMENT_DATA] = "",
+                                        [SEGMENT_END] = ", and the stream ends",
+                                        [SEGMENT_RESET] = ", and a reset"};
+    struct sim_trace *trace = &from->conn->net->world->trace;
+    uint32_t to = from->peer->host->number;
+    SIM_TRACE_TOLD(trace, from->host->number, "net.segment", to, (uint64_t)segment->kind,
+                   segment->bytes, "%zu bytes reach %s%s", segment->bytes,
+                   sim_trace_name(trace, to), kinds[segment->kind]);
     deliver(from, segment);
     mem_free(segment);
     finish_send(from);

@@ -63,30 +63,73 @@ record(const struct sim_trace *trace)
     return false;
 }
 
-#define LINE_START "%" PRIu64 ".%09" PRIu64 " %" PRIu32 " %s "
-#define FIGURES_LINE                                                                              \
-    LINE_START "%" PRIu64 " %" PRIu64 " %" PRIu64 "\n", now_ns / 1000000000, now_ns % 1000000000, \
-        node, what, a, b, c
-#define TEXT_LINE LINE_START "\"%s\"\n", now_ns / 1000000000, now_ns % 1000000000, node, what, text
-
 void
 sim_trace_init(struct sim_trace *trace, const uint64_t *now_ns, FILE *file)
 {
-    *trace = (struct sim_trace){.now_ns = now_ns, .hash = HASH_BASIS, .file = file};
+    *trace = (struct sim_trace){.now_ns = now_ns, .hash = HASH_BASIS, .file = file, .names = {"-"}};
+}
+
+static const char *
+name_of(const struct sim_trace *trace, uint32_t node, char number[12])
+{
+    snprintf(number, 12, "%" PRIu32, node);
+    return node < SIM_TRACE_NAMES && trace->names[node] ? trace->names[node] : number;
+}
+
+const char *
+sim_trace_name(struct sim_trace *trace, uint32_t node)
+{
+    return name_of(trace, node, trace->number);
+}
+
+void
+sim_trace_tell(struct sim_trace *trace, uint32_t node, const char *what, const char *format, ...)
+{
+    char start[100], number[12];
+    va_list args;
+    if (!trace->file && !trace->differs)
+        return;
+    snprintf(start, sizeof(start), SIM_TIME " %.32s %.32s ", SIM_TIME_OF(*trace->now_ns),
+             name_of(trace, node, number), what);
+    if (trace->differs) {
+        va_start(args, format);
+        vsnprintf(stpcpy(sim_recording->difference, start),
+                  sizeof(sim_recording->difference) - strlen(start), format, args);
+        va_end(args);
+        trace->differs = false;
+    }
+    if (trace->file) {
+        fputs(start, trace->file);
+        va_start(args, format);
+        vfprintf(trace->file, format, args);
+        va_end(args);
+        fputc('\n', trace->file);
+    }
+}
+
+/* **Returns** whether the event needs a line. */
+static bool
+count_event(struct sim_trace *trace)
+{
+    trace->event_count++;
+    trace->differs = sim_recording && record(trace);
+    return trace->file || trace->differs;
+}
+
+bool
+sim_trace_hash(struct sim_trace *trace, uint32_t node, const char *what, uint64_t a, uint64_t b,
+               uint64_t c)
+{
+    uint64_t hash = mix(mix(mix(trace->hash, *trace->now_ns), node), hash_of(trace, what));
+    trace->hash = mix(mix(mix(hash, a), b), c);
+    return count_event(trace);
 }
 
 void
 sim_trace_event(struct sim_trace *trace, uint32_t node, const char *what, uint64_t a, uint64_t b,
                 uint64_t c)
 {
-    uint64_t now_ns = *trace->now_ns;
-    uint64_t hash = mix(mix(mix(trace->hash, now_ns), node), hash_of(trace, what));
-    trace->hash = mix(mix(mix(hash, a), b), c);
-    trace->event_count++;
-    if (trace->file)
-        fprintf(trace->file, FIGURES_LINE);
-    if (sim_recording && record(trace))
-        snprintf(sim_recording->difference, sizeof(sim_recording->difference), FIGURES_LINE);
+    SIM_TRACE_TOLD(trace, node, what, a, b, c, "%" PRIu64 " %" PRIu64 " %" PRIu64, a, b, c);
 }
 
 void
@@ -105,12 +148,8 @@ sim_trace_line(struct sim_trace *trace, uint32_t node, const char *what, const c
 {
     uint64_t now_ns = *trace->now_ns;
     trace->hash = mix_text(mix_text(mix(mix(trace->hash, now_ns), node), what), text);
-    trace->event_count++;
-    if (trace->file)
-        fprintf(trace->file, TEXT_LINE);
-    if (sim_recording && record(trace) &&
-        snprintf(sim_recording->difference, sizeof(sim_recording->difference), TEXT_LINE) < 0)
-        skein_unreachable();
+    if (count_event(trace))
+        sim_trace_tell(trace, node, what, "\"%s\"", text);
 }
 
 int

@@ -2,6 +2,7 @@
 #ifndef SIM_TRACE_H
 #define SIM_TRACE_H
 
+#include <inttypes.h>
 #include <stdbool.h>
 #include <stdint.h>
 #include <stdio.h>
@@ -11,11 +12,20 @@
  * is a file, writes one line of text. The same seed always gives the same bytes, so a trace must
  * contain no memory address and no real time.
  *
- *      12.034567890 2 disk.write 17 4096 0        seconds, node (0: the world), what, three figures
- *      12.034567890 0 fault "one-way 1->3"
+ * A line has the time, the machine ("-" for the world), a word, and then words or three figures:
+ *
+ *      12.034567890 web write orders.log, 8 bytes at 0: ok [main, since 12.034520011]
+ *      12.034567890 2 raft.append 3 91234 17
+ *
+ * Frequent events hash only figures, and are put into words only if somebody reads them.
  */
 
 #define SIM_TRACE_WORDS 64
+#define SIM_TRACE_NAMES 17
+
+/* A format for a time, and its arguments. */
+#define SIM_TIME "%" PRIu64 ".%09" PRIu64
+#define SIM_TIME_OF(ns) (uint64_t)(ns) / 1000000000, (uint64_t)(ns) % 1000000000
 
 #define SIM_RECORDING_COUNT_MAX ((uint64_t)1 << 26)
 
@@ -42,13 +52,29 @@ struct sim_trace {
     } words[SIM_TRACE_WORDS];
     uint64_t hash;
     uint64_t event_count;
-    FILE *file; /* NULL if only the hash is kept */
+    FILE *file;                         /* NULL if only the hash is kept */
+    const char *names[SIM_TRACE_NAMES]; /* of the machines, by number; NULL shows the number */
+    char number[12];                    /* for sim_trace_name */
+    bool differs; /* the latest event is the first that differs from the recording */
 };
 
 void sim_trace_init(struct sim_trace *trace, const uint64_t *now_ns, FILE *file);
 /* sim_trace_event - record an event. @what must be a string constant. */
 void sim_trace_event(struct sim_trace *trace, uint32_t node, const char *what, uint64_t a,
                      uint64_t b, uint64_t c);
+/* sim_trace_hash - like sim_trace_event, but without a line. **Returns** whether the caller must
+ * supply one with sim_trace_tell. */
+bool sim_trace_hash(struct sim_trace *trace, uint32_t node, const char *what, uint64_t a,
+                    uint64_t b, uint64_t c);
+/* sim_trace_tell - write a line that is not hashed. */
+void sim_trace_tell(struct sim_trace *trace, uint32_t node, const char *what, const char *format,
+                    ...) __attribute__((format(printf, 4, 5)));
+/* Does both. The format's arguments are evaluated only if the line is needed. */
+#define SIM_TRACE_TOLD(trace, node, what, a, b, c, ...)                                          \
+    (sim_trace_hash(trace, node, what, a, b, c) ? sim_trace_tell(trace, node, what, __VA_ARGS__) \
+                                                : (void)0)
+/* sim_trace_name - a machine's name, which is valid until the next call. */
+const char *sim_trace_name(struct sim_trace *trace, uint32_t node);
 /* sim_trace_text - record an event with formatted text. Use it for rare events. */
 void sim_trace_text(struct sim_trace *trace, uint32_t node, const char *what, const char *format,
                     ...) __attribute__((format(printf, 4, 5)));

@@ -6,6 +6,8 @@
 #include <string.h>
 #include <sys/mman.h>
 
+#include "base/amount.h"
+#include "core/mem/heap.h"
 #include "core/sched/internal.h"
 #include "core/smp/runtime.h"
 #include "skein/fiber.h"
@@ -13,6 +15,7 @@
 #include "sim/world/disk.h"
 #include "sim/world/heap.h"
 #include "sim/world/net.h"
+#include "sim/world/story.h"
 
 #define EVENT_COUNT_MAX 5000000ull
 #define BUSY_TURN_NS 50000
@@ -50,6 +53,8 @@ sim_world_open(struct sim_world *world, uint64_t seed, FILE *trace)
     *world = (struct sim_world){.now_ns = SIM_TIME_START, .event_count_max = EVENT_COUNT_MAX};
     prng_init(&world->random, seed);
     sim_trace_init(&world->trace, &world->now_ns, trace);
+    if (sim_crashes)
+        sim_crashes->count = 0;
     world->stacks = skein_stack_pool_open();
     world->net = sim_net_open(world);
 }
@@ -57,6 +62,9 @@ sim_world_open(struct sim_world *world, uint64_t seed, FILE *trace)
 void
 sim_world_close(struct sim_world *world)
 {
+    /* The crashes below are no part of the run. */
+    world->is_closing = true;
+    world->trace.file = NULL;
     for (uint32_t i = 0; i < world->host_count; i++) {
         struct sim_host *host = world->hosts[i];
         if (host->state == SIM_HOST_UP)
@@ -114,7 +122,8 @@ static void
 on_exhausted(struct sim_event *event)
 {
     struct sim_host *host = event->owner;
-    sim_trace_event(&host->world->trace, host->number, "memory.exhausted", 0, 0, 0);
+    SIM_TRACE_TOLD(&host->world->trace, host->number, "memory.exhausted", 0, 0, 0,
+                   "lacks memory that it cannot do without");
     sim_host_crash(host, false);
     if (host->on_exit)
         host->on_exit(host, -ENOMEM);
@@ -196,8 +205,8 @@ sim_host_leave(struct sim_context context)
         uint64_t count = mem_fail_at(0), left = context.failing->failing_in;
         context.failing->failing_in = count < left ? left - count : 0;
         if (count >= left)
-            sim_trace_event(&context.failing->world->trace, context.failing->number, "memory.full",
-                            left, 0, 0);
+            SIM_TRACE_TOLD(&context.failing->world->trace, context.failing->number, "memory.full",
+                           left, 0, 0, "an allocation has failed");
     }
     obs_set_sink(context.sink);
     mem_arena_set_current(context.arena);
@@ -219,17 +228,33 @@ open_shard(struct sim_world *world, struct backend *backend)
     return shard;
 }
 
+/* The fibers that the shard has already are those on which a program's main runs. */
+static void
+limit_shard(struct skein_shard *shard, unsigned index, const struct skein_runtime_options *options)
+{
+    if (options->fiber_count_max)
+        shard->fiber_count_max = (uint32_t)amount_min(
+            (uint64_t)options->fiber_count_max + shard->fiber_count, UINT32_MAX);
+    if (options->group_count_max)
+        shard->sched.group_count_max = options->group_count_max;
+    if (shard->pool)
+        shard->pool->held_bytes_max = options->memory_bytes_max;
+    else if (options->memory_bytes_max)
+        shard->pool = pool_open(index, -1, options->memory_bytes_max);
+}
+
 /* Sets up the host's shards as skein_runtime_run does, but without threads. The caller starts the
  * main fiber of the first shard. */
 static void
-start_runtime(struct sim_host *host, int (*main_fn)(void *arg), void *arg)
+start_runtime(struct sim_host *host, const struct skein_runtime_options *options,
+              int (*main_fn)(void *arg), void *arg)
 {
     unsigned count = host->shard_count;
     skein_assert(count <= SIM_SHARD_MAX);
     struct launch *launch = mem_zalloc(sizeof(*launch));
     *launch = (struct launch){.main_fn = main_fn, .main_arg = arg, .count = count};
     launch->shards = mem_zalloc(count * sizeof(launch->shards[0]));
-    launch->runtime = group_open(count, 0, PORT_FENCE_NONE);
+    launch->runtime = group_open(count, options->call_count_max, PORT_FENCE_NONE);
     host->launch = launch;
     for (unsigned i = 0; i < count; i++) {
         struct launch_shard *mine = &launch->shards[i];
@@ -237,7 +262,8 @@ start_runtime(struct sim_host *host, int (*main_fn)(void *arg), void *arg)
             host->others[i - 1].shard = open_shard(host->world, &host->others[i - 1].backend.base);
         *mine = (struct launch_shard){.launch = launch, .index = i, .shard = shard_of(host, i)};
         skein_waitq_init(&mine->changed);
-        mine->port = port_open(launch->runtime, i, mine->shard, 0);
+        limit_shard(mine->shard, i, options);
+        mine->port = port_open(launch->runtime, i, mine->shard, options->inbox_count_max);
     }
     for (unsigned i = 0; i < count; i++) {
         port_connect(launch->shards[i].port);
@@ -270,15 +296,19 @@ sim_host_wake(struct sim_host *host)
 }
 
 int
-sim_host_run_shards(struct sim_host *host, unsigned count, int (*main_fn)(void *arg), void *arg)
+sim_host_run_shards(struct sim_host *host, const struct skein_runtime_options *options,
+                    int (*main_fn)(void *arg), void *arg)
 {
+    unsigned count = options->shard_count;
+    uint32_t fiber_count_max = host->shard->fiber_count_max;
+    uint32_t group_count_max = host->shard->sched.group_count_max;
     struct skein_scope scope;
     struct skein_task task;
     int result = 0, other;
     skein_assert(!host->launch && skein_shard_current() == host->shard);
     skein_scope_init(&scope);
     host->shard_count = count;
-    start_runtime(host, main_fn, arg);
+    start_runtime(host, options, main_fn, arg);
     sim_host_wake(host);
     int rc = skein_task_spawn(&task, &scope, "main", launch_main_first, host->launch->shards,
                               SKEIN_STACK_LARGE);
@@ -294,7 +324,10 @@ sim_host_run_shards(struct sim_host *host, unsigned count, int (*main_fn)(void *
         skein_shard_close(shard_of(host, i));
     }
     host->shard_count = 0;
-    /* Reset the shard's scope, which was cancelled, because the caller may run another runtime. */
+    /* Reset the shard's limits and its cancelled scope, because the caller may run another runtime.
+     */
+    host->shard->fiber_count_max = fiber_count_max;
+    host->shard->sched.group_count_max = group_count_max;
     skein_scope_init(skein_shard_scope());
     return result;
 }
@@ -314,11 +347,12 @@ sim_host_start(struct sim_host *host)
     host->paused_until_ns = host->blocked_until_ns = 0;
     host->mono_offset_ns = sim_draw(world, 0, 1000 * SECOND_NS);
     host->arena = arena_init(host->region, SIM_ARENA_LIMIT_BYTES);
-    sim_trace_event(&world->trace, host->number, "host.start", host->boot, 0, 0);
+    SIM_TRACE_TOLD(&world->trace, host->number, "host.start", host->boot, 0, 0, "starts%s",
+                   host->boot > 1 ? " again" : "");
     struct sim_context context = sim_host_enter(host);
     host->shard = open_shard(world, &host->backend.base);
     if (host->shard_count > 0) {
-        start_runtime(host, host->main_fn, host->main_arg);
+        start_runtime(host, &(struct skein_runtime_options){0}, host->main_fn, host->main_arg);
         skein_shard_start(host->shard, launch_main_first, host->launch->shards);
     } else {
         skein_shard_start(host->shard, host->main_fn, host->main_arg);
@@ -376,15 +410,19 @@ void
 sim_host_crash(struct sim_host *host, bool power_loss)
 {
     skein_assert(host->state == SIM_HOST_UP);
-    sim_trace_event(&host->world->trace, host->number, "host.crash", host->boot, power_loss, 0);
+    SIM_TRACE_TOLD(&host->world->trace, host->number, "host.crash", host->boot, power_loss, 0, "%s",
+                   power_loss ? "loses power" : "is killed");
+    sim_story_crash(host, power_loss ? "lost power" : "was killed");
     end_life(host, false, power_loss);
 }
 
 static void
 finish(struct sim_host *host, int result, bool is_unwound)
 {
-    sim_trace_event(&host->world->trace, host->number, "host.exit", (uint64_t)(int64_t)result, 0,
-                    0);
+    SIM_TRACE_TOLD(&host->world->trace, host->number, "host.exit", (uint64_t)(int64_t)result, 0, 0,
+                   "ends with %d%s%s", result, result < 0 ? ", " : "",
+                   result < 0 ? skein_error_name(result) : "");
+    sim_story_crash(host, "ended its process");
     end_life(host, is_unwound, false);
     if (host->on_exit)
         host->on_exit(host, result);

@@ -186,8 +186,16 @@ struct sim_world {
     uint32_t host_count;
     struct sim_net *net;
     struct sim_op *free_ops;
-    bool log;     /* print the nodes' log lines to standard error */
-    bool shuffle; /* ready fibers run in an order drawn from the seed (struct skein_chaos) */
+    bool log;            /* print the nodes' log lines to standard error */
+    bool shuffle;        /* ready fibers run in an order drawn from the seed (struct skein_chaos) */
+    bool reorders_names; /* a power loss undoes changes of names in any order (disk.h) */
+    bool is_closing;
+    /* The latest end of a process, to which the story attributes losses. */
+    struct sim_ending {
+        uint32_t node;
+        const char *how;
+        uint64_t loss_count;
+    } ending;
     bool stopped; /* sim_world_stop was called */
     void *owner;
     /* Called when a durable write of @host was submitted that will take @latency_ns; may be NULL.
@@ -214,10 +222,11 @@ void sim_host_start(struct sim_host *host);
 void sim_host_crash(struct sim_host *host, bool power_loss);
 /* sim_host_exit - the process ends as by exit: nothing is unwound, and on_exit gets @result. */
 void sim_host_exit(struct sim_host *host, int result);
-/* sim_host_run_shards - run @main_fn on @count shards, as skein_runtime_run does. Call it from a
- * fiber of a host that was started without a runtime. **Returns** the result of @main_fn. */
-int sim_host_run_shards(struct sim_host *host, unsigned count, int (*main_fn)(void *arg),
-                        void *arg);
+/* sim_host_run_shards - run @main_fn with the limits of @options, as skein_runtime_run does. Call
+ * it from a fiber of a host that was started without a runtime. **Returns** the result of @main_fn.
+ */
+int sim_host_run_shards(struct sim_host *host, const struct skein_runtime_options *options,
+                        int (*main_fn)(void *arg), void *arg);
 /* sim_host_block - simulate that the running code blocks for @ns without suspending. The host's
  * clocks jump ahead of the world's, and its next ops begin only once the world has caught up. */
 void sim_host_block(struct sim_host *host, uint64_t ns);

@@ -12,6 +12,7 @@
  */
 
 struct backend_op;
+struct skein_runtime_options;
 struct skein_signal;
 
 #define STAND_IN_SHARDS_MAX 4
@@ -19,10 +20,11 @@ struct skein_signal;
 
 struct stand_in_ops {
     /*
-     * These three callbacks exist only for a machine that runs a program's main. A @shard_count of
-     * 0 selects the default, and @signals are bits of STAND_IN_SIGNAL.
+     * These three callbacks exist only for a machine that runs a program's main. @signals are
+     * bits of STAND_IN_SIGNAL.
      */
-    int (*run_shards)(unsigned shard_count, int (*main_fn)(void *arg), void *arg);
+    int (*run_shards)(const struct skein_runtime_options *options, int (*main_fn)(void *arg),
+                      void *arg);
     void (*block_signals)(uint64_t signals, bool are_blocked);
     int (*next_signal)(uint64_t signals, struct skein_signal *out_signal, uint64_t deadline_ns);
 
@@ -33,6 +35,8 @@ struct stand_in_ops {
     /* @abandon(@user) is called if the machine crashes before forget_crash(@user). */
     void (*on_crash)(void (*abandon)(void *user), void *user);
     void (*forget_crash)(const void *user);
+    /* Whether the running fiber is to act as if it had used up its time slice. */
+    bool (*ends_slice)(void);
 };
 
 struct stand_in {

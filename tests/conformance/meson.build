@@ -26,6 +26,12 @@ test('conformance/backend_sim', executable('conformance_backend_sim_test', 'back
     include_directories: conformance_inc, link_with: backend_suite,
     dependencies: [sim_world, net, core, cmocka]),
   suite: 'conformance', protocol: 'exitcode', timeout: 120)
+agreement_test = executable('conformance_agreement_test', 'agreement/agreement_test.c',
+  'agreement/files.c', 'agreement/sockets.c',
+  include_directories: conformance_inc, dependencies: [sim_world, net, core])
+# It changes its root, which hides /proc from the sanitizers.
+test('conformance/agreement', agreement_test, args: '1000', suite: ['conformance', 'unsanitized'], timeout: 300)
+test('conformance/agreement_soak', agreement_test, args: '100000', suite: 'soak', timeout: 3600)
 
 table_test = executable('conformance_table_test', 'table_test.c', 'table_array.c',
   dependencies: testkit)

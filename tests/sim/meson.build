@@ -17,6 +17,10 @@ if not link_static
     workdir: meson.current_build_dir(), suite: ['unit', 'unsanitized'], timeout: 120)
   test('sim/program_loop', program_test, args: 'slow', depends: [subjects, libskein_files],
     workdir: meson.current_build_dir(), suite: ['full', 'unsanitized'], timeout: 300)
+  storage = shared_module('storage', 'storage.c', name_prefix: '', dependencies: skein_dep)
+  test('sim/storage', executable('sim_storage_test', 'storage_test.c', include_directories: inc,
+      dependencies: [skein_sim_dep, cmocka]), depends: [storage, libskein_files],
+    workdir: meson.current_build_dir(), suite: ['unit', 'unsanitized'], timeout: 120)
   if have_http2 and have_cluster
     test('sim/examples', find_program('examples_test.sh'), args: meson.project_build_root(),
       depends: installable, suite: ['program', 'full', 'unsanitized'], timeout: 600)

@@ -131,6 +131,16 @@ pages_of(const struct skein_map *map, uint64_t offset, uint64_t bytes, int advic
     return (struct range_call){map->data + offset - before, (size_t)(bytes + before), advice};
 }
 
+/*
+ * The simulated disk cannot see munmap and msync, so it gets an op instead of each: a BACKEND_MAP
+ * without bytes, and a BACKEND_SYNC with a range.
+ */
+static bool
+is_simulated(void)
+{
+    return skein_shard_backend()->ops->virtual_time;
+}
+
 void
 skein_map_close(struct skein_map *map)
 {
@@ -141,7 +151,10 @@ skein_map_close(struct skein_map *map)
         mem_free(map->data);
     } else {
         struct range_call call = pages_of(map, 0, map->bytes, 0);
-        skein_assert(work_own(run_unmap, &call) == 0);
+        struct iovec iov = {call.at, call.bytes};
+        struct backend_op op = {.kind = BACKEND_MAP, .handle = map->handle, .iov = &iov};
+        int64_t rc = is_simulated() ? await_op_to_end(&op) : work_own(run_unmap, &call);
+        skein_assert(rc == 0);
     }
     OBJECT_CLOSE(map);
     mem_free(map);
@@ -232,6 +245,13 @@ skein_map_flush(struct skein_map *map, uint64_t offset, uint64_t bytes)
         return -SKEIN_EINVALID;
     if (map->is_copy)
         return flush_copy(map, offset, bytes);
+    if (is_simulated() && bytes > 0) {
+        struct backend_op op = {.kind = BACKEND_SYNC,
+                                .handle = map->handle,
+                                .offset = map->offset + offset,
+                                .bytes = bytes};
+        return (int)await_op_to_end(&op);
+    }
     struct range_call call = pages_of(map, offset, bytes, 0);
     int rc = (int)work_own(run_sync, &call);
 #ifdef __APPLE__ /* on macOS, msync leaves the data in the drive's cache */

@@ -6,6 +6,7 @@
 #include "base/mem.h"
 #include "core/sched/run_queue.h"
 #include "core/sched/internal.h"
+#include "core/stand_in.h"
 #include "core/why.h"
 #include "skein/metrics.h"
 
@@ -394,8 +395,10 @@ skein_should_yield(void)
      * Detect the end of the time slice by reading the clock. A flag set by a timer would be
      * cheaper, but the timer's signal would interrupt a later blocking call.
      */
-    if (watch->used_up || shard->backend->ops->virtual_time)
-        return watch->used_up;
+    if (watch->used_up)
+        return true;
+    if (shard->backend->ops->virtual_time)
+        return stand_in && stand_in->ops->ends_slice();
     uint64_t now_ns = shard->backend->ops->now_ns(shard->backend);
     if (watch->until_ns == 0)
         watch->until_ns = now_ns + SKEIN_GROUP_QUOTA_NS;

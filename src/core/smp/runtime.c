@@ -274,7 +274,7 @@ skein_runtime_run(const struct skein_runtime_options *options, int (*main_fn)(vo
     descriptor_hold_standard();
     int rc = check_options(options, out_why);
     if (rc == 0 && stand_in_has_main()) {
-        *out_result = stand_in->ops->run_shards(options->shard_count, main_fn, arg);
+        *out_result = stand_in->ops->run_shards(options, main_fn, arg);
         return 0;
     }
     if (rc == 0)

@@ -1,0 +1,60 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "sim/world/story.h"
+
+#include <stdarg.h>
+#include <string.h>
+
+#include "base/amount.h"
+
+#define SHOWN_PATH_BYTES_MAX 130u
+
+struct sim_crashes *sim_crashes;
+
+const char *
+sim_story_path(const char *path)
+{
+    return path + amount_less(strlen(path), SHOWN_PATH_BYTES_MAX);
+}
+
+void
+sim_story_crash(struct sim_host *host, const char *how)
+{
+    host->world->ending = (struct sim_ending){host->number, how};
+}
+
+void
+sim_story_loss(struct sim_world *world, const char *format, ...)
+{
+    struct sim_ending *ending = &world->ending;
+    char text[SIM_LOSS_BYTES];
+    va_list args;
+    if (!ending->how || world->is_closing)
+        return;
+    va_start(args, format);
+    vsnprintf(text, sizeof(text), format, args);
+    va_end(args);
+    sim_trace_tell(&world->trace, ending->node, "lost", "%s", text);
+    if (!sim_crashes)
+        return;
+    sim_crashes->count += ending->loss_count == 0;
+    struct sim_crash *crash = &sim_crashes->ring[(sim_crashes->count - 1) % SIM_CRASHES_KEPT];
+    snprintf(crash->title, sizeof(crash->title), "at " SIM_TIME ", machine %.32s %s",
+             SIM_TIME_OF(world->now_ns), sim_trace_name(&world->trace, ending->node), ending->how);
+    if (ending->loss_count < SIM_LOSSES_KEPT)
+        strcpy(crash->losses[ending->loss_count], text);
+    crash->loss_count = ++ending->loss_count;
+}
+
+void
+sim_crashes_print(const struct sim_crashes *crashes, FILE *file)
+{
+    for (uint64_t i = amount_less(crashes->count, SIM_CRASHES_KEPT); i < crashes->count; i++) {
+        const struct sim_crash *crash = &crashes->ring[i % SIM_CRASHES_KEPT];
+        fprintf(file, "  %s, which took away:\n", crash->title);
+        for (uint64_t n = 0; n < amount_min(crash->loss_count, SIM_LOSSES_KEPT); n++)
+            fprintf(file, "    %s\n", crash->losses[n]);
+        if (crash->loss_count > SIM_LOSSES_KEPT)
+            fprintf(file, "    %" PRIu64 " more changes, which the trace lists\n",
+                    crash->loss_count - SIM_LOSSES_KEPT);
+    }
+}
