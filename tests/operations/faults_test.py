@@ -7,6 +7,10 @@ The clients keep their connections and repeat nothing. They leave a node before 
 but stay at both ends of a link that is cut. There is one fault at a time, so a majority is always up.
 The only error allowed is UNKNOWN for a transaction on contended keys of several partitions, which
 may have been forwarded to a coordinator that fails.
+
+The partitioned shape needs the disk to itself. A lock is held for several syncs, so once a sync takes
+100 ms, the queue for the contended keys outlasts the command timeout even without a fault, and some of
+those transactions get BUSY. Busy processors alone do not cause that.
 """
 import argparse
 import collections
