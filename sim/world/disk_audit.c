@@ -98,3 +98,18 @@ sim_disk_could_lose(struct sim_disk *disk, const char *path)
     inode_unref(disk, inode);
     return could_lose;
 }
+
+uint64_t
+sim_disk_deleted_bytes(const struct sim_disk *disk)
+{
+    uint64_t bytes = 0;
+    for (size_t i = 0; i < disk->change_count; i++) {
+        const struct sim_inode *inode = disk->changes[i].before;
+        bool counts = inode && inode->name_count == 0;
+        for (size_t earlier = 0; counts && earlier < i; earlier++)
+            counts = disk->changes[earlier].before != inode;
+        for (size_t n = 0; counts && n < inode->block_count; n++)
+            bytes += inode->blocks[n].data ? SIM_BLOCK_BYTES : 0;
+    }
+    return bytes;
+}

@@ -9,6 +9,7 @@
 #include "core/sched/internal.h"
 #include "kv/sim/transcript/transcript.h"
 #include "sim/world/disk.h"
+#include "sim/world/disk_audit.h"
 #include "sim/world/nat.h"
 #include "sim/world/net_line.h"
 #include "skein/file.h"
@@ -173,8 +174,9 @@ static void
 fill_disk(struct transcript *transcript, const struct transcript_words *words)
 {
     struct sim_disk *disk = host_of(transcript, words, 1)->disk;
-    sim_disk_faults(disk)->capacity_bytes =
-        sim_disk_used_bytes(disk) + transcript_number(transcript, words, 2, UINT32_MAX);
+    sim_disk_faults(disk)->capacity_bytes = sim_disk_used_bytes(disk) -
+                                            sim_disk_deleted_bytes(disk) +
+                                            transcript_number(transcript, words, 2, UINT32_MAX);
 }
 
 static void
