@@ -20,7 +20,7 @@ struct h1_conn {
     char *retired; /* a replaced large buffer, which is kept because it holds the head */
     size_t scanned, head_bytes_max;
     bool pinned, filled;
-    bool has_ended; /* the input has ended in good order, so the peer may still read */
+    bool was_reset; /* a read has met a reset; after any other end, the peer may still read */
     bool broken;    /* a write failed */
     struct http_io reading, writing;
 };

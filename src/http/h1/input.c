@@ -1,5 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The input buffer of a connection, and reading a body from it. */
+#include <errno.h>
+
 #include "base/mem.h"
 #include "http/h1/h1.h"
 
@@ -92,7 +94,7 @@ h1_fill(struct h1_conn *conn, uint64_t deadline_ns)
     ssize_t n = http_io_read(&conn->reading, conn->stream, conn->data + conn->end,
                              conn->capacity - conn->end, deadline_ns);
     if (n <= 0) {
-        conn->has_ended = n == 0;
+        conn->was_reset = n == -ECONNRESET;
         return n < 0 ? (int)n : -SKEIN_EEOF;
     }
     conn->end += (size_t)n;

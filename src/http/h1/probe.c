@@ -79,7 +79,7 @@ h1_is_reset(struct h1_exchange *h1)
     /* A read would only report the end of the input again. */
     if (handle >= 0 && skein_net_get(handle, SKEIN_SOCKET_ERROR, &error) == 0 && error != 0)
         return true;
-    return h1->conn->broken;
+    return h1->conn->was_reset || h1->conn->broken;
 }
 
 void

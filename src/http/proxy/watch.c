@@ -84,7 +84,7 @@ watch_main(void *arg)
     }
     if (may_write && await_delivery(watch->tap) < 0)
         return;
-    if (x->version < 20 && h1_of(x)->conn->has_ended && !await_reset(watch))
+    if (x->version < 20 && !await_reset(watch))
         return;
     watch->has_left = true;
     proxy_abandon(watch->tap);
