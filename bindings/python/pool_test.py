@@ -2,6 +2,7 @@
 """Goal: Python has the options and calls of a pool of workers, for threads and for asyncio."""
 
 import asyncio
+import select
 import time
 import unittest
 
@@ -58,6 +59,43 @@ class PoolTest(Fixture):
         self.assertEqual(job.frames, [b"in", b"time"])
         self.assertAlmostEqual(job.deadline, deadline, delta=WAIT)
         self.assertIsNone(pull.recv(timeout=WAIT).deadline)
+
+    def test_a_message_that_a_poll_has_reported_is_received(self):
+        push, pull = self.open("push", send_deadlines=True), self.open("pull")
+        pull.connect(push.listen(ANY))
+        poller = skein.Poller()
+        poller.register(pull)
+        push.send("expired", deadline=time.monotonic() - 1)
+        while not pull.stats().drops:
+            self.assertFalse(poller.poll(0.01))
+        skipped = pull.stats().drops
+        push.send("reported", deadline=time.monotonic() + 0.3)
+        while not poller.poll(0.01):
+            if (drops := pull.stats().drops) != skipped:  # it has expired on a busy machine
+                skipped = drops
+                push.send("reported", deadline=time.monotonic() + 0.3)
+        time.sleep(0.4)
+        self.assertEqual(pull.recv(timeout=0).body, b"reported")
+        push.send("promised", deadline=time.monotonic() - 1)
+        self.assertTrue(select.select([pull], [], [], WAIT)[0])
+        self.assertEqual(pull.recv(timeout=WAIT).body, b"promised")
+
+    def test_a_held_request_keeps_its_place_and_an_ignored_one_does_not(self):
+        async def work():
+            async with skein.asyncio.Socket("rep") as worker:
+                worker.connect(url)
+                request = await worker.recv(timeout=WAIT)
+                await asyncio.sleep(0.3)
+                self.assertEqual(worker.stats().received, 1)
+                for _ in range(2):  # the variable still refers to the ignored request
+                    request = await worker.recv(timeout=WAIT)
+                self.assertEqual(request.json(), 2)
+
+        dealer = self.open("dealer", peer_outstanding_max=1, timeout=0.02)
+        url = dealer.listen(ANY)
+        for number in range(3):
+            dealer.send_json(number)
+        asyncio.run(work())
 
     def test_a_worker_leaves_without_loss(self):
         async def work_in_a_loop():

@@ -224,7 +224,9 @@ enum skein_msg_event_kind {
     SKEIN_MSG_FAILED, /* an attempt to connect, or a handshake in either direction */
     /* This socket or its peer refused a subscription, a message or a routing id, and the connection
      * stays open. Each reason is reported at most once a second for each peer. A message that could
-     * not be sent has no peer and no identity, and the endpoint -1. */
+     * not be sent has no peer and no identity, and the endpoint -1. With the error -ENOBUFS, a
+     * ROUTER or DEALER also reports a peer that has accepted nothing for a second and holds it up.
+     * The text then says who waits for whom. */
     SKEIN_MSG_REFUSED,
 };
 
@@ -250,7 +252,10 @@ struct skein_msg_options {
      * which slows the sender down. An empty queue always takes one message, so a budget can be
      * exceeded by one message for each peer. Replies are limited by the socket's budgets only, and
      * a peer whose replies exceed its own send budget is not read from, except that a ROUTER reads
-     * from a DEALER at intervals. A message above 64 KiB counts against recv_bytes_max from its
+     * from a DEALER at intervals. Between a ROUTER and a DEALER, a peer's budget that is left at
+     * zero gives way to the socket's budget wherever the two could wait for each other.
+     *
+     * A message above 64 KiB counts against recv_bytes_max from its
      * first byte. A peer that stops in the middle of one for heartbeat_timeout_ns is disconnected
      * if others wait for that memory.
      */
@@ -407,7 +412,8 @@ enum skein_msg_option_name {
      * REQ, PUSH and DEALER: send each message to the peer that has the fewest outstanding, and
      * wait while every peer has this many. A request is outstanding until it is answered or
      * skipped, and a job until its worker has taken it and asks for the next one. By default the
-     * peers take turns. A PULL of another library reports nothing, and just gets its turn.
+     * peers take turns. A PULL of another library reports nothing, and just gets its turn:
+     * one of every n messages, if there are n workers.
      */
     SKEIN_MSG_PEER_OUTSTANDING_MAX,
     /*
@@ -422,7 +428,14 @@ enum skein_msg_option_name {
      * proxy or to at least 4 subscribers. At most 1 s; SKEIN_NEVER turns gathering off. The default
      * is SKEIN_NEVER, or 1 ms with the profile SKEIN_MSG_THROUGHPUT.
      */
-    SKEIN_MSG_GATHER_NS
+    SKEIN_MSG_GATHER_NS,
+    /*
+     * REP and ROUTER, for threads: an unanswered request keeps its place in a pool until it is
+     * released. A program that releases requests late, as a garbage collector does, sets how many
+     * of them do not count once it asks for more. Any value also excuses one request for each
+     * thread that is receiving, and with SKEIN_NEVER no request counts. It may be set at any time.
+     */
+    SKEIN_MSG_UNRELEASED_COUNT_MAX
 };
 
 /*
@@ -522,6 +535,8 @@ int skein_msg_close(struct skein_msg_socket *socket, uint64_t deadline_ns,
  * full, it waits only while the peer keeps reading, and refuses messages for a peer that has been
  * stuck for a second. SKEIN_MSG_NOW stays within peer_send_bytes_max, and so do three overflow
  * policies: BLOCK waits, DROP_NEWEST drops and counts the message, and DISCONNECT ends the peer.
+ * A DEALER's queue grows likewise once its ROUTERs have read nothing for 100 ms, unless it has set
+ * peer_send_bytes_max, peer_outstanding_max or an overflow policy.
  *
  * **Returns** how many were queued, which is less than @count only if the next one failed. If the
  * first one fails: -SKEIN_ETOOBIG if it exceeds message_bytes_max or a limit above;

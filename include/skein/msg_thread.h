@@ -248,6 +248,8 @@ int skein_msgt_flush(struct skein_msgt *socket, int timeout_ms) SKEIN_MUST_CHECK
  * long as skein_msgt_recv would not wait, and with POLLOUT it is *readable* for as long as sending
  * would not wait (except for one addressee of a ROUTER). Both are readable after a shutdown. Only
  * poll the descriptor: the socket reads it, and closing or retiring the socket closes it.
+ * If all messages have expired since it became readable, a receive with a timeout other than 0
+ * returns the last of them instead of waiting.
  * **Returns** the descriptor; -SKEIN_EINVALID for another @event; -EMFILE.
  */
 int skein_msgt_fd(struct skein_msgt *socket, short event) SKEIN_MUST_CHECK;
@@ -261,6 +263,7 @@ struct skein_msgt_poll_item {
 
 /*
  * skein_msgt_poll - wait until one of @count sockets or descriptors is ready, as poll(2) does.
+ * A message that it reports counts as taken, so it is received even if its deadline passes first.
  * **Returns** how many items have revents; 0 after the timeout; -EINTR; -EMFILE; -SKEIN_ENOMEM.
  */
 int skein_msgt_poll(struct skein_msgt_poll_item *items, size_t count,

@@ -2,6 +2,7 @@
 #ifndef MSG_FEED_H
 #define MSG_FEED_H
 
+#include "msg/queue/index.h"
 #include "msg/queue/store.h"
 
 /*
@@ -84,6 +85,8 @@ struct msg_feed {
     struct msg_store held;
     /* At a proxy, the serial numbers of this subscriber's first and latest subscriptions. */
     uint64_t first_serial, last_serial;
+    uint32_t settled_count; /* at least this many at the start of its list of subscriptions are
+                               settled */
     /* The serial of the peer's fetch while this proxy's publishers have not all answered it, and
      * otherwise 0. */
     uint64_t fetch_serial;
@@ -102,16 +105,14 @@ struct msg_source {
     /* Subscriptions with a higher serial than this lost no publications when the publisher last
      * reconnected. */
     uint64_t reconnected_serial;
-    uint64_t key; /* identifies the publisher across its connections */
-    /* The publisher's cached values up to this cache serial have already been deleted, so the next
-     * deletion can skip them. */
-    uint64_t forgotten_serial;
+    uint64_t key;                          /* identifies the publisher across its connections */
+    struct skein_list key_link, news_link; /* in the socket's `sources` and `news` */
 };
 
 /* The publishers for which overdue subscriptions still wait. */
 struct msg_laggards {
-    struct msg_source *sources;
-    size_t count, capacity;
+    const struct skein_msg_socket *socket; /* the XSUB */
+    uint64_t serial; /* a publisher lags if it has not got as far as this subscription */
 };
 
 /* The state of the two sockets of a proxy for publications. */
@@ -122,9 +123,12 @@ struct msg_proxy_state {
     bool is_forwarding; /* the proxy is forwarding a batch from the inbox */
     /* msg_sources_catch_up has an answer or a lost publisher to handle. */
     bool has_news;
-    bool has_forgotten;   /* cached values became outdated while no proxy ran */
-    bool has_lost_dialer; /* a publisher that had dialed this socket has left */
-    uint64_t serial;      /* the serial of the latest subscription */
+    struct skein_list news;   /* the publishers whose answers it has to look at */
+    struct msg_index sources; /* the ready publishers, by their keys */
+    size_t laggard_index;     /* the ready peer that last kept subscriptions from settling */
+    bool has_forgotten;       /* cached values became outdated while no proxy ran */
+    bool has_lost_dialer;     /* a publisher that had dialed this socket has left */
+    uint64_t serial;          /* the serial of the latest subscription */
     /* At overdue_ns, unless that is 0, the subscriptions up to this serial have waited too long. */
     uint64_t overdue_ns, overdue_serial;
 

@@ -22,7 +22,7 @@ void msg_lane_join(struct msg_peer *peer);
 /* msg_lane_leave - the peer adds no more messages. */
 void msg_lane_leave(struct msg_peer *peer);
 /* msg_lane_shrink - free the slots, now or when they are empty. */
-void msg_lane_shrink(struct msg_lane *lane);
+void msg_lane_shrink(struct msg_inbox *inbox, struct msg_lane *lane);
 void msg_lane_grow(struct msg_lane *lane);
 
 /* msg_lane_at - the slot that is @index places after the oldest message. */

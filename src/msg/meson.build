@@ -21,6 +21,7 @@ msg_sources = files(
   'pattern/conflate.c',
   'pattern/fetch.c',
   'pattern/gather.c',
+  'pattern/held.c',
   'pattern/last_value.c',
   'pattern/leftover.c',
   'pattern/publish.c',
@@ -38,11 +39,13 @@ msg_sources = files(
   'peer/peer.c',
   'peer/reader.c',
   'peer/refusal.c',
+  'peer/stall.c',
   'peer/target.c',
   'peer/watch.c',
   'peer/writer.c',
   'api/proxy.c',
   'queue/buffer.c',
+  'queue/index.c',
   'queue/send_queue.c',
   'queue/spare.c',
   'queue/store.c',
@@ -99,7 +102,7 @@ if build_tests
   test('msg/inproc', executable('msg_inproc_test', 'transport/inproc_test.c',
     dependencies: [msg, cmocka]), suite: ['unit', 'threads'], protocol: 'exitcode', timeout: 120)
   foreach t : ['pattern/feed', 'pattern/leftover', 'pattern/pool', 'pattern/router',
-      'peer/refusal', 'peer/throttle', 'api/proxy', 'transport/address']
+      'pattern/balance', 'peer/refusal', 'peer/throttle', 'api/proxy', 'transport/address']
     test('msg/' + fs.name(t), executable('msg_' + fs.name(t) + '_test', t + '_test.c',
       dependencies: [msg, cmocka]), suite: 'unit', protocol: 'exitcode', timeout: 120)
   endforeach

@@ -128,11 +128,10 @@ void msg_last_values_find(struct msg_search *search, enum topic_kind kind,
                           struct skein_bytes filter, uint64_t serial);
 /* msg_last_values_send - end the search, and queue its values for @peer, oldest first. */
 void msg_last_values_send(struct msg_search *search, struct msg_peer *peer);
-/* msg_last_values_forget_source - delete the values of the publisher @key that were cached after
- * @after_serial. A @key of 0 means all of a proxy's publishers. **Returns** the serial of the
- * cache's latest value. */
-uint64_t msg_last_values_forget_source(struct skein_msg_socket *socket, uint64_t key,
-                                       uint64_t after_serial);
+/* msg_last_values_forget_source - delete the values of the publisher @key. A @key of 0 means all of
+ * a proxy's publishers. */
+void msg_last_values_forget_source(struct skein_msg_socket *socket, uint64_t key);
+
 /* msg_last_values_forget_uncovered - delete the cached values under @prefix for the topics that the
  * proxy's subscribing socket @sub no longer subscribes to. */
 void msg_last_values_forget_uncovered(struct skein_msg_socket *socket, struct skein_msg_socket *sub,
@@ -252,7 +251,17 @@ int msg_balance_send(struct msg_peer *peer, struct msg_outgoing *out,
 /* msg_balance_resume - retry the waiting sends of the socket @arg, because a worker may be
  * available again. */
 void msg_balance_resume(void *arg);
-void msg_balance_on_report(struct msg_peer *peer, const uint8_t *body);
+/* msg_balance_add, msg_balance_remove - call these when @peer becomes ready, and when it stops
+ * taking work. */
+void msg_balance_add(struct msg_peer *peer);
+void msg_balance_remove(struct msg_peer *peer);
+
+/* msg_balance_send_clock - let a worker compare the clocks, if it may be sent deadlines. */
+void msg_balance_send_clock(struct msg_peer *peer);
+
+/* msg_balance_on_input - call this after reading from @peer, which may have finished some work. */
+void msg_balance_on_input(struct msg_peer *peer);
+void msg_balance_on_report(struct msg_peer *peer, struct skein_bytes body);
 void msg_balance_on_leave(struct msg_peer *peer);
 
 /* ---- worker.c: taking work in a pool ---- */
@@ -273,6 +282,22 @@ void msg_worker_on_deadline(struct msg_peer *peer, const uint8_t *body);
 void msg_worker_on_hello(struct msg_peer *peer);
 void msg_worker_on_peer_end(struct msg_peer *peer);
 void msg_worker_on_close(struct skein_msg_socket *socket);
+
+/* ---- held.c: the requests that a worker's application still has ---- */
+
+void msg_held_init(struct msg_peer *peer);
+void msg_held_clear(struct msg_peer *peer);
+void msg_held_add(struct msg_peer *peer, const struct skein_msg *request);
+void msg_held_on_reply(struct msg_peer *peer, const struct skein_msg *request);
+void msg_held_on_release(struct msg_peer *peer, const struct skein_msg *request);
+
+/* msg_held_count - how many requests to report to @peer as held. */
+uint64_t msg_held_count(const struct msg_peer *peer);
+
+/* msg_held_share - let a thread's copy hold @request instead of the message itself. **Returns** a
+ * reference for msg_held_unref, which any thread may call; NULL if the request is not tracked. */
+struct msg_entry *msg_held_share(const struct skein_msg *request);
+void msg_held_unref(struct msg_entry *entry);
 
 /* ---- leftover.c: what was still queued for a connection that has ended ---- */
 
@@ -351,6 +376,11 @@ msg_next_peer(struct skein_msg_socket *socket, size_t bytes)
     }
     return NULL;
 }
+
+/* msg_await_peer - wait for a peer of a PUSH, PAIR or DEALER, after msg_next_peer has found none.
+ * **Returns** as msg_socket_wait. */
+int msg_await_peer(struct skein_msg_socket *socket, size_t bytes, struct msg_peer **out_peer,
+                   uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
 /* msg_peer_send_work - send to the peer that msg_next_peer chose. @deadline_ns may be 0. */
 static inline int

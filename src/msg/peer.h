@@ -64,6 +64,7 @@ struct msg_latency_run {
 struct msg_control {
     /* The dialer's previous connection, and how many messages the dialer has read from it. */
     uint64_t previous_id, previous_read_count;
+    struct skein_list connection_link, previous_link; /* in the socket's indexes of peers */
     bool offered, hello_sent, hello_received;
     /* The replier lacks the extensions: it answered their offer as a health check. */
     bool offer_declined;
@@ -132,12 +133,26 @@ struct msg_asked {
     uint8_t route[96];
 };
 
-/* How far a throttled peer's send queue may exceed its budget (peer/reader.c). It is zeroed
+/* How far a throttled peer's send queue may exceed its budget (peer/stall.c). It is zeroed
  * whenever the queue is within the budget again. */
 struct msg_throttle {
     uint64_t extra_bytes;
     uint64_t raised_ns;
     unsigned raise_count;
+};
+
+/* The state of a peer that has stopped reading (peer/stall.c). */
+struct msg_stall {
+    bool blocks_sender;      /* a send has waited for this peer */
+    bool is_reported;        /* an event has named the peer since its last write */
+    size_t extra_recv_bytes; /* how much of the peer's recv_bytes_max was added for that reason */
+};
+
+/* What a raw DEALER knows of the requests that it has sent to one REP (pattern/raw.c). */
+struct msg_envelopes {
+    size_t count;
+    uint32_t answered_id; /* the latest request that was answered */
+    uint64_t answered_ns;
 };
 
 struct msg_peer {
@@ -158,6 +173,7 @@ struct msg_peer {
     /* The peer is not read from until the same sender's earlier connection has ended. */
     bool is_held;
     bool sp_ipc, sp_hops, sp_websocket;
+    bool is_router;
     bool has_metrics;
     bool keeps_envelopes; /* a raw DEALER has sent requests to this peer */
     /* The number of the next publication in either direction, or a DEALER's last id. */
@@ -203,6 +219,9 @@ struct msg_peer {
     struct msg_sender sender;
     struct msg_watch watch;
     struct msg_throttle throttle;
+    struct msg_stall stall;
+    struct msg_envelopes envelopes;
+    struct skein_list requests; /* at a REQ: the requests that this peer has not answered */
 };
 
 /* ---- peer.c ---- */
@@ -299,12 +318,41 @@ int msg_reader_unread(struct msg_peer *peer, uint8_t byte) SKEIN_MUST_CHECK;
 
 void msg_input_drop_runs(struct msg_input *input);
 
+/* ---- stall.c ---- */
+
+/* msg_stall_wait - wait until a ROUTER or DEALER may try again to send to @peer. If @peer is NULL,
+ * no peer could take the message. **Returns** as msg_socket_wait. */
+int msg_stall_wait(struct skein_msg_socket *socket, struct msg_peer *peer,
+                   uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/* msg_stall_overflow_peer - the peer to which a DEALER may queue @bytes beyond its budget, or NULL.
+ */
+struct msg_peer *msg_stall_overflow_peer(struct skein_msg_socket *socket, size_t bytes);
+
+/* msg_stall_relieve - raise the budget that keeps @peer from being read, if that is allowed.
+ * **Returns** 0 if it was raised, or else when to try again. */
+uint64_t msg_stall_relieve(struct msg_peer *peer);
+
+/* msg_stall_report - raise an event if @peer has been stuck for long. **Returns** when to call this
+ * again. */
+uint64_t msg_stall_report(struct msg_peer *peer);
+
+/* msg_stall_on_write - call this when a write to @peer has completed. */
+void msg_stall_on_write(struct msg_peer *peer);
+
+/* A peer whose send queue exceeds its budget gets only this much of the inbox, because each of its
+ * requests may add a much larger reply. */
+#define MSG_THROTTLED_RECV_BYTES ((size_t)64 << 10)
+
 static inline bool
 msg_peer_is_throttled(const struct msg_peer *peer)
 {
-    return peer->throttled &&
-           peer->traffic.send_queue_bytes >=
-               peer->socket->options.peer_send_bytes_max + peer->throttle.extra_bytes;
+    size_t budget = peer->socket->options.peer_send_bytes_max;
+    if (!peer->throttled || peer->traffic.send_queue_bytes < budget)
+        return false;
+    return peer->traffic.send_queue_bytes >= budget + peer->throttle.extra_bytes ||
+           peer->traffic.recv_queue_bytes >=
+               MSG_THROTTLED_RECV_BYTES + peer->stall.extra_recv_bytes;
 }
 
 /* msg_peer_may_read - whether the budgets allow another message from @peer. */

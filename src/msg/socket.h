@@ -10,6 +10,7 @@
 #include "msg/pool.h"
 #include "msg/topic/topic.h"
 #include "msg/queue/buffer.h"
+#include "msg/queue/index.h"
 #include "msg/queue/store.h"
 #include "skein/fiber.h"
 #include "skein/msg.h"
@@ -46,7 +47,9 @@ struct msg_lane {
     struct skein_list link; /* in the inbox's `turns` list while the lane has messages */
     /* The connections that add to the lane; it is freed once it has none and is empty. */
     size_t refs;
-    uint64_t origin; /* identifies the sender across its connections; 0 if that is unknown */
+    size_t draining_count; /* those of them that are only being read to their end */
+    uint64_t origin;       /* identifies the sender across its connections; 0 if that is unknown */
+    struct skein_list origin_link; /* in the inbox's `lanes` */
     bool conflates;
     bool shrinks; /* the sender is idle, so the slots are freed once they are empty */
 };
@@ -55,6 +58,7 @@ struct msg_lane {
 struct msg_inbox {
     size_t count;
     struct skein_list turns;
+    struct msg_index lanes; /* the lanes whose origin is known, by that origin */
     /* The lane that all peers share, in patterns that keep all messages in a single order. */
     struct msg_lane common;
     struct msg_store latest; /* conflation: an entry for each message of `common`, by topic */
@@ -90,6 +94,9 @@ struct msg_peers {
      * deadline. */
     size_t silent_count;
     struct skein_list draining; /* former peers that are still being read */
+    size_t draining_count;
+    /* The accepted connections that have not failed, by their ids and by their predecessors'. */
+    struct msg_index by_connection, by_previous;
     size_t metrics_count;
 };
 
@@ -104,6 +111,9 @@ struct msg_requests {
     struct skein_list others; /* requests with a deadline of their own */
     struct skein_list unsent; /* requests that wait for a peer that has room */
     struct skein_list spare;
+    /* The submitted requests by their tags, which only a socket that has cancelled one keeps. */
+    struct msg_index by_tag;
+    bool has_cancelled;
     size_t kept_bytes; /* the size of the copies for sending later, which count as queued */
     /* Fires at the deadline of the first request in `usual`, or earlier. */
     struct skein_timer timer;
@@ -177,7 +187,7 @@ struct msg_recent_refusals {
 struct msg_settings {
     uint32_t subscription_count_max, ipc_mode;
     size_t subscription_bytes_max;
-    uint64_t outstanding_max, gather_ns;
+    uint64_t outstanding_max, gather_ns, unreleased_count_max;
     bool send_deadlines;
 };
 
@@ -188,6 +198,9 @@ struct skein_msg_socket {
     bool is_xpub_or_xsub;           /* the socket is an XPUB or an XSUB */
     bool heartbeat_chosen;          /* the application has set a heartbeat option explicitly */
     bool linger_chosen;             /* the application has set the linger time explicitly */
+    /* The application has set peer_send_bytes_max, peer_recv_bytes_max or request_count_max. */
+    bool peer_send_chosen, peer_recv_chosen, request_count_chosen;
+    bool is_proxied; /* the socket is the front or the back of a running proxy */
     bool closing;
     bool yield_due; /* a batch is full, so the sender should let the writers run */
     size_t batch_bytes, burst_bytes;
@@ -210,10 +223,10 @@ struct skein_msg_socket {
     /* PUB: the last values. REP and ROUTER: recent replies. DEALER: the envelopes of raw requests.
      */
     struct msg_store cache;
+    struct msg_index cache_by_peer; /* the envelopes by worker, or the last values by publisher */
     /* XPUB: the subscribed prefixes; an entry's `id` counts its subscriptions. */
     struct msg_store prefixes;
-    uint64_t answered_ns; /* raw DEALER: when a REP peer last answered */
-    uint64_t sweep_ns;    /* raw DEALER: when to look for expired envelopes */
+    uint64_t sweep_ns; /* raw DEALER: when to look for expired envelopes */
     uint64_t stamp_us, stamp_at_ns;
 
     struct skein_waitq room;    /* woken when a send queue has shrunk, or a peer has come or gone */

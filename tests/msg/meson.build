@@ -16,6 +16,10 @@ test('msg/sim_200', msg_sim, args: '200', suite: ['unit', 'long'], timeout: 600)
 test('msg/sim_5000', msg_sim, args: ['5000', '201'], suite: ['unit', 'soak'], timeout: 3600)
 
 msg_python = find_program('python3')
+if cc.has_header('valgrind/callgrind.h')
+  test('msg/scale', msg_python, args: [files('scale_test.py'), executable('msg_scale', 'scale.c',
+    dependencies: msg)], suite: ['program', 'full', 'unsanitized'], timeout: 900)
+endif
 foreach t : ['tool', 'nng', 'zmq', 'msgrs']
   test('msg/' + t, msg_python, args: ['-B', files(t + '_test.py'), skein_exe], depends: example_msg,
     suite: ['program'] + (t == 'msgrs' ? ['soak'] : []), timeout: 300)

@@ -149,7 +149,9 @@ class Socket(BaseSocket):
         """Wait for the next message. With `copy=False` its contents are memoryviews."""
         if self._address:
             form = self._form if copy else self._form | VIEWS
-            result: Message = speedups.recv(self._address, form, SLICE_MS if timeout is None else 0)
+            # After fileno() has promised a message, only a call that may wait is sure to get it.
+            wait_ms = SLICE_MS if timeout is None else self._has_fileno and timeout > 0
+            result: Message = speedups.recv(self._address, form, wait_ms)
             if type(result) is not Message or self._has_events:
                 result = self._finish_recv(result, form, timeout)
             elif self._answers:
@@ -167,7 +169,8 @@ class Socket(BaseSocket):
         if not self._address:
             return checked(self.recv(timeout=timeout, copy=copy)).frames
         form = self._frames_form if copy else self._frames_form | VIEWS
-        result = speedups.recv(self._address, form, SLICE_MS if timeout is None else 0)
+        wait_ms = SLICE_MS if timeout is None else self._has_fileno and timeout > 0
+        result = speedups.recv(self._address, form, wait_ms)
         if type(result) is not list or self._has_events:
             result = self._finish_recv(result, form, timeout)
         return result if type(result) is list else checked(result).frames

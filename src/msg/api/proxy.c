@@ -196,8 +196,10 @@ direction_main(void *arg)
     /* Even a stopped proxy forwards the publications that arrived during its pause, because without
      * the pause they would already have been sent. */
     size_t gathered_count = 0;
+    /* Messages for a pool wait in the inbox, where the clients take turns, and not in a batch. */
+    size_t count_max = direction->to->settings.outstanding_max > 0 ? 1 : BATCH_COUNT;
     while (result == 0 && (!skein_cancelled() || gathered_count > 0)) {
-        int count = skein_msg_recv_batch(direction->from, batch, BATCH_COUNT, SKEIN_NEVER);
+        int count = skein_msg_recv_batch(direction->from, batch, count_max, SKEIN_NEVER);
         /* End only this direction, because a socket that has left its pool of workers may still
          * have replies to send. */
         if (count == -SKEIN_EEOF && sends(direction->from))
@@ -291,10 +293,16 @@ skein_msg_proxy(struct skein_msg_socket *front, struct skein_msg_socket *back,
     for (size_t i = 0; i < 2; i++)
         if (carries_feed(&directions[i]))
             msg_sources_link(directions[i].from, directions[i].to);
+    for (size_t i = 0; i < 2; i++) {
+        sockets[i]->is_proxied = true;
+        for (size_t j = sockets[i]->peers.count; j-- > 0;)
+            msg_balance_send_clock(sockets[i]->peers.ready[j]);
+    }
     int rc = run(&proxy, directions, deadline_ns);
     for (size_t i = 0; i < 2; i++) {
         if (carries_feed(&directions[i]))
             msg_sources_unlink(directions[i].from);
+        sockets[i]->is_proxied = false;
         sockets[i]->settings.send_deadlines = sockets[i]->given.send_deadlines;
     }
     front->options.raw = was_raw[0];

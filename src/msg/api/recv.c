@@ -16,6 +16,7 @@ msg_inbox_init(struct skein_msg_socket *socket)
     const struct skein_msg_options *options = &socket->options;
     struct msg_inbox *inbox = &socket->inbox;
     list_init(&inbox->turns);
+    inbox->lanes = MSG_INDEX_OF(struct msg_lane, origin_link, origin, socket->seed);
     inbox->common.refs = 1;
     inbox->common.conflates =
         options->latest_only ||
@@ -32,6 +33,7 @@ msg_inbox_deinit(struct skein_msg_socket *socket)
 {
     skein_assert(list_is_empty(&socket->inbox.turns) && socket->partials.bytes == 0);
     msg_store_clear(&socket->inbox.latest);
+    msg_index_deinit(&socket->inbox.lanes);
     mem_free(socket->inbox.common.slots);
 }
 
@@ -49,7 +51,7 @@ msg_lane_grow(struct msg_lane *lane)
 }
 
 void
-msg_lane_shrink(struct msg_lane *lane)
+msg_lane_shrink(struct msg_inbox *inbox, struct msg_lane *lane)
 {
     lane->shrinks = lane->count > 0;
     if (lane->count > 0)
@@ -57,8 +59,10 @@ msg_lane_shrink(struct msg_lane *lane)
     mem_free(lane->slots);
     lane->slots = NULL;
     lane->capacity = 0;
-    if (lane->refs == 0)
-        mem_free(lane);
+    if (lane->refs > 0)
+        return;
+    msg_index_remove(&inbox->lanes, lane);
+    mem_free(lane);
 }
 
 /* Whether all peers must share one queue (lane) of the inbox. For example, the end of a survey must
@@ -81,16 +85,17 @@ msg_lane_join(struct msg_peer *peer)
      * earlier messages. */
     uint64_t origin = msg_peer_origin(peer);
     struct msg_lane *lane = NULL;
-    list_for_each (link, &socket->inbox.turns)
-        if (origin != 0 && LIST_ENTRY(link, struct msg_lane, link)->origin == origin)
-            lane = LIST_ENTRY(link, struct msg_lane, link);
-    /* Also search the connections that are still being read, because their lanes may be empty at
-     * this moment, and so not in `turns`. */
-    list_for_each (link, &socket->peers.draining)
-        if (origin != 0 && LIST_ENTRY(link, struct msg_peer, link)->lane->origin == origin)
-            lane = LIST_ENTRY(link, struct msg_peer, link)->lane;
-    peer->lane = lane ? lane : mem_zalloc(sizeof(*lane));
-    peer->lane->origin = origin;
+    /* An empty lane matters only while an ended connection is still being read into it. */
+    do
+        lane = msg_index_find(&socket->inbox.lanes, origin, lane);
+    while (lane && lane->count == 0 && lane->draining_count == 0);
+    if (!lane) {
+        lane = mem_zalloc(sizeof(*lane));
+        lane->origin = origin;
+        if (origin != 0)
+            msg_index_add(&socket->inbox.lanes, lane);
+    }
+    peer->lane = lane;
     peer->lane->refs++;
 }
 
@@ -100,7 +105,7 @@ msg_lane_leave(struct msg_peer *peer)
     struct msg_lane *lane = peer->lane;
     peer->lane = NULL;
     if (lane != &peer->socket->inbox.common && --lane->refs == 0)
-        msg_lane_shrink(lane);
+        msg_lane_shrink(&peer->socket->inbox, lane);
 }
 
 /* ---- messages ---- */
@@ -141,8 +146,12 @@ skein_msg_release(struct skein_msg *messages, size_t count)
         msg_unref(&message->topic);
         msg_unref(&message->body);
         message->topic.count = message->body.count = 0;
-        if (message->identity)
-            msg_peer_unref(msg_peer_of(message));
+        if (message->identity) {
+            struct msg_peer *peer = msg_peer_of(message);
+            if (MSG_UNLIKELY(peer->sender.requests.count > 0))
+                msg_held_on_release(peer, message);
+            msg_peer_unref(peer);
+        }
         message->identity = NULL;
         message->internal.queued_bytes = 0; /* the message cannot be replied to any more */
     }
@@ -192,7 +201,7 @@ take(struct skein_msg_socket *socket, struct skein_msg *out_messages, size_t cou
         if (lane->count > 0)
             list_push_back(&inbox->turns, &lane->link);
         else if (MSG_UNLIKELY(lane->shrinks))
-            msg_lane_shrink(lane);
+            msg_lane_shrink(inbox, lane);
     }
     inbox->count -= count;
     while (MSG_UNLIKELY(inbox->latest.count > inbox->count))

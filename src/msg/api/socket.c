@@ -230,6 +230,40 @@ adopt_options(struct skein_msg_socket *socket, enum skein_msg_pattern pattern,
     socket->options.routing_id = socket->routing_id;
 }
 
+static void
+note_choices(struct skein_msg_socket *socket, const struct skein_msg_options *given)
+{
+    socket->heartbeat_chosen = given->heartbeat_ns || given->heartbeat_timeout_ns;
+    socket->linger_chosen = given->linger_ns;
+    socket->peer_send_chosen = given->peer_send_bytes_max;
+    socket->peer_recv_chosen = given->peer_recv_bytes_max;
+    socket->request_count_chosen = given->request_count_max;
+}
+
+static void
+init_containers(struct skein_msg_socket *socket)
+{
+    uint64_t seed = socket->seed;
+    msg_store_init(&socket->cache, true, seed);
+    msg_store_init(&socket->prefixes, true, seed);
+    socket->cache_by_peer = MSG_INDEX_OF(struct msg_entry, peer_link, message.peer, seed);
+    socket->peers.by_connection =
+        MSG_INDEX_OF(struct msg_peer, control.connection_link, control.connection_id, seed);
+    socket->peers.by_previous =
+        MSG_INDEX_OF(struct msg_peer, control.previous_link, control.previous_id, seed);
+    socket->proxy_state.sources = MSG_INDEX_OF(struct msg_peer, source.key_link, source.key, seed);
+    list_init(&socket->endpoints);
+    list_init(&socket->leftovers.queues);
+    list_init(&socket->peers.handshaking);
+    list_init(&socket->peers.draining);
+    list_init(&socket->proxy_state.unsettled);
+    list_init(&socket->proxy_state.news);
+    list_init(&socket->pool.holders);
+    list_init(&socket->pool.open);
+    list_init(&socket->pool.full);
+    list_init(&socket->pool.unmeasured);
+}
+
 int
 skein_msg_open(struct skein_msg_socket **out_socket, enum skein_msg_pattern pattern,
                const struct skein_msg_options *options, char out_why[SKEIN_MSG_WHY_BYTES])
@@ -248,8 +282,8 @@ skein_msg_open(struct skein_msg_socket **out_socket, enum skein_msg_pattern patt
     OBJECT_OPEN(socket);
     socket->shard = shard;
     adopt_options(socket, pattern, &filled);
-    socket->heartbeat_chosen = options && (options->heartbeat_ns || options->heartbeat_timeout_ns);
-    socket->linger_chosen = options && options->linger_ns;
+    if (options)
+        note_choices(socket, options);
     socket->shared = shared_acquire(shard);
     socket->id = skein_random();
     socket->seed = skein_random();
@@ -263,14 +297,7 @@ skein_msg_open(struct skein_msg_socket **out_socket, enum skein_msg_pattern patt
     choose_sizes(socket);
     apply_settings(socket);
     socket->stamp_at_ns = SKEIN_NEVER;
-    msg_store_init(&socket->cache, true, socket->seed);
-    msg_store_init(&socket->prefixes, true, socket->seed);
-    list_init(&socket->endpoints);
-    list_init(&socket->leftovers.queues);
-    list_init(&socket->peers.handshaking);
-    list_init(&socket->peers.draining);
-    list_init(&socket->proxy_state.unsettled);
-    list_init(&socket->pool.holders);
+    init_containers(socket);
     skein_timer_init(&socket->pool.timer, msg_balance_resume, socket);
     msg_inbox_init(socket);
     skein_waitq_init(&socket->room);
@@ -290,6 +317,13 @@ skein_msg_set(struct skein_msg_socket *socket, enum skein_msg_option_name name, 
 {
     OBJECT_CHECK(socket);
     OWNER_CHECK(socket->shard);
+    if (name == SKEIN_MSG_UNRELEASED_COUNT_MAX) {
+        if (value != 0 && socket->pattern != SKEIN_MSG_REP && socket->pattern != SKEIN_MSG_ROUTER)
+            return msg_explain(-SKEIN_EINVALID, out_why,
+                               "unreleased_count_max is only for rep and router sockets");
+        socket->given.unreleased_count_max = socket->settings.unreleased_count_max = value;
+        return 0;
+    }
     if (!list_is_empty(&socket->endpoints))
         return msg_explain(-SKEIN_EINVALID, out_why, "set options before listening or connecting");
     switch (name) {
@@ -496,6 +530,10 @@ skein_msg_close(struct skein_msg_socket *socket, uint64_t deadline_ns,
     skein_dns_close(socket->own_dns);
     msg_store_clear(&socket->prefixes);
     msg_inbox_deinit(socket);
+    msg_index_deinit(&socket->cache_by_peer);
+    msg_index_deinit(&socket->peers.by_connection);
+    msg_index_deinit(&socket->peers.by_previous);
+    msg_index_deinit(&socket->proxy_state.sources);
     mem_free(socket->routes.buckets);
     mem_free(socket->peers.ready);
     mem_free(socket->peers.slots);

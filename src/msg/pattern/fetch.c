@@ -102,6 +102,8 @@ subscribe(struct msg_peer *peer, enum topic_kind kind, struct skein_bytes filter
                 is_unasked ? MSG_SERIAL_UNASKED : serial);
     if (peer->subscriber.subscriptions.count == 1 && rc == 1)
         peer->feed.first_serial = serial;
+    if (rc == 0)
+        peer->feed.settled_count = 0;
     if (serial != 0)
         await_settling(peer, serial);
     if (rc == 1)
@@ -116,6 +118,7 @@ static void
 cancel(struct msg_peer *peer, enum topic_kind kind, struct skein_bytes filter)
 {
     struct topic_index *topics = &peer->socket->topics;
+    peer->feed.settled_count = 0; /* the list changes its order */
     if (topic_unsubscribe(topics, &peer->subscriber, kind, filter.data, filter.count) == 1)
         msg_xpub_on_filter(peer, false, kind, filter.data, filter.count);
 }
@@ -250,8 +253,11 @@ send_own_values(struct msg_peer *peer, uint64_t after, uint64_t until,
 {
     const struct topic_list *list = &peer->subscriber.subscriptions;
     struct msg_search search = {.socket = peer->socket, .laggards = laggards};
-    for (uint32_t i = 0; i < list->count; i++) {
+    for (uint32_t i = peer->feed.settled_count; i < list->count; i++) {
         const struct topic_subscription *item = list->items[i];
+        if (i == peer->feed.settled_count &&
+            item->renewed <= peer->socket->proxy_state.settled_serial)
+            peer->feed.settled_count++;
         if (item->renewed <= after || item->renewed > until)
             continue;
         msg_last_values_find(&search, item->kind,

@@ -67,6 +67,7 @@ static void
 take_out(struct skein_msg_socket *socket, struct msg_entry *entry)
 {
     sometimes_if(entry->ref_count > 0, "msg.last_value_replaced_while_awaited");
+    msg_index_remove(&socket->cache_by_peer, entry);
     msg_store_remove(&socket->cache, entry);
     msg_last_values_retire(socket, entry);
 }
@@ -108,23 +109,26 @@ msg_last_values_put(struct skein_msg_socket *socket, struct msg_entry *entry,
     entry->message.peer = audience->source;
     entry->serial = msg_min(audience->until, socket->shared->serial);
     msg_store_push(&socket->cache, entry);
+    if (audience->source != 0)
+        msg_index_add(&socket->cache_by_peer, entry);
     while (socket->cache.bytes > socket->options.last_value_bytes_max)
         forget(socket, msg_store_oldest(&socket->cache));
 }
 
-uint64_t
-msg_last_values_forget_source(struct skein_msg_socket *socket, uint64_t key, uint64_t after_serial)
+void
+msg_last_values_forget_source(struct skein_msg_socket *socket, uint64_t key)
 {
-    struct skein_list *head = &socket->cache.entries;
-    for (struct skein_list *link = head->prev; link != head;) {
-        struct msg_entry *entry = LIST_ENTRY(link, struct msg_entry, link);
-        link = link->prev;
-        if (entry->message.tag <= after_serial)
-            break;
-        if (key == 0 ? entry->message.peer != 0 : entry->message.peer == key)
+    struct msg_entry *entry;
+    if (key != 0) {
+        while ((entry = msg_index_find(&socket->cache_by_peer, key, NULL)))
+            forget(socket, entry);
+        return;
+    }
+    list_for_each_safe (link, &socket->cache.entries) {
+        entry = LIST_ENTRY(link, struct msg_entry, link);
+        if (entry->message.peer != 0)
             forget(socket, entry);
     }
-    return socket->last_values.serial;
 }
 
 /* ---- searching ---- */

@@ -107,9 +107,13 @@ msg_broadcast_wait(struct skein_msg_socket *socket, const struct msg_outgoing *o
 {
     if (socket->options.overflow != SKEIN_MSG_OVERFLOW_BLOCK)
         return 0;
-    for (size_t i = 0; i < socket->peers.count;) {
-        if (msg_peer_has_room(socket->peers.ready[i++], out->queued_bytes))
+    /* After a wait every peer is checked again, beginning with the one that was full. */
+    for (size_t i = 0, at = 0; i < socket->peers.count;) {
+        if (msg_peer_has_room(socket->peers.ready[at % socket->peers.count], out->queued_bytes)) {
+            i++;
+            at++;
             continue;
+        }
         int rc = msg_socket_wait(socket, &socket->room, deadline_ns);
         if (rc < 0)
             return rc;
@@ -292,7 +296,8 @@ skein_msg_wait_subscribers(struct skein_msg_socket *socket, const void *topic, s
     OBJECT_CHECK(socket);
     OWNER_CHECK(socket->shard);
     int rc = socket->pattern == SKEIN_MSG_PUB ? 0 : -EOPNOTSUPP;
-    while (rc == 0 && count_subscribers(socket, topic, topic_bytes) < count)
+    while (rc == 0 &&
+           (socket->peers.count < count || count_subscribers(socket, topic, topic_bytes) < count))
         rc = msg_socket_wait(socket, &socket->changed, deadline_ns);
     return rc;
 }

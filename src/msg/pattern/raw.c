@@ -14,6 +14,8 @@
 #define ID_BYTES 4
 #define KEY_BYTES 12
 #define SWEEP_NS (100 * MS_NS)
+/* How far the envelopes may exceed the default of request_count_max before a sender waits. */
+#define DEFAULT_COUNT_FACTOR 4
 
 /* **Returns** a view of @message without its first @count parts. */
 static struct skein_msg
@@ -165,10 +167,27 @@ key_of(const struct msg_peer *peer, uint32_t id, uint8_t key[KEY_BYTES])
 }
 
 static bool
-has_room_for_envelope(const struct skein_msg_socket *socket)
+has_room_for_envelope(const struct skein_msg_socket *socket, size_t factor)
 {
-    return socket->cache.count < socket->options.request_count_max &&
+    return socket->cache.count < factor * socket->options.request_count_max &&
            socket->cache.bytes <= socket->options.send_bytes_max / 2;
+}
+
+static void
+forget_envelope(struct skein_msg_socket *socket, struct msg_entry *entry)
+{
+    struct msg_peer *peer = msg_peer_find(socket, entry->message.peer);
+    if (peer)
+        peer->envelopes.count--;
+    msg_index_remove(&socket->cache_by_peer, entry);
+    msg_store_delete(&socket->cache, entry);
+}
+
+/* **Returns** how many requests were sent to @peer after the request @id. */
+static uint32_t
+count_after(const struct msg_peer *peer, uint32_t id)
+{
+    return (peer->sequence - id) & INT32_MAX;
 }
 
 /* Deletes the envelopes of expired requests, which workers skip without a reply. **Returns** the
@@ -180,32 +199,39 @@ sweep_expired_envelopes(struct skein_msg_socket *socket)
     list_for_each_safe (link, &socket->cache.entries) {
         struct msg_entry *entry = LIST_ENTRY(link, struct msg_entry, link);
         if (entry->message.deadline_ns <= now_ns)
-            msg_store_delete(&socket->cache, entry);
+            forget_envelope(socket, entry);
         else
             next_ns = msg_min(next_ns, entry->message.deadline_ns);
     }
     return msg_max(next_ns, now_ns + SWEEP_NS);
 }
 
-/* A REP need not answer, so envelopes can pile up. If their limit is reached and no reply has come
- * for timeout_ns, the oldest envelope is deleted. **Returns** 0 if another envelope can be kept, or
- * else when to try again. */
+/*
+ * A REP need not answer, so envelopes pile up, and at their limit the oldest is forgotten. But the
+ * limit is also reached when requests merely queue at the workers, and those replies must not be
+ * lost. So the oldest envelope goes at once only if its worker has passed over most of its
+ * unanswered requests by answering a later one. Otherwise it goes when the worker has answered
+ * nothing for timeout_ns. **Returns** 0 if another envelope can be kept, or else when to try again.
+ */
 static uint64_t
 make_room_for_envelope(struct skein_msg_socket *socket)
 {
-    const struct skein_msg_options *options = &socket->options;
-    struct msg_store *kept = &socket->cache;
-    if (kept->count == 0)
-        socket->answered_ns = skein_coarse_now_ns();
-    if (!has_room_for_envelope(socket) && socket->sweep_ns <= skein_now_ns())
+    if (!has_room_for_envelope(socket, 1) && socket->sweep_ns <= skein_now_ns())
         socket->sweep_ns = sweep_expired_envelopes(socket);
-    if (has_room_for_envelope(socket))
-        return 0;
-    uint64_t until_ns = msg_after(socket->answered_ns, options->timeout_ns);
-    if (until_ns > skein_now_ns())
-        return msg_min(until_ns, socket->sweep_ns);
-    msg_store_delete(kept, msg_store_oldest(kept));
-    msg_store_trim(kept, options->send_bytes_max / 2);
+    while (!has_room_for_envelope(socket, 1)) {
+        struct msg_entry *oldest = msg_store_oldest(&socket->cache);
+        const struct msg_peer *peer = msg_peer_find(socket, oldest->message.peer);
+        if (peer && count_after(peer, peer->envelopes.answered_id) > peer->envelopes.count / 2) {
+            if (!socket->request_count_chosen &&
+                has_room_for_envelope(socket, DEFAULT_COUNT_FACTOR))
+                return 0;
+            uint64_t since_ns = msg_max(oldest->stamp_us * 1000, peer->envelopes.answered_ns);
+            uint64_t until_ns = msg_after(since_ns, socket->options.timeout_ns);
+            if (until_ns > skein_now_ns())
+                return msg_min(until_ns, socket->sweep_ns);
+        }
+        forget_envelope(socket, oldest);
+    }
     return 0;
 }
 
@@ -241,13 +267,16 @@ ask(struct msg_peer *peer, const struct skein_msg *message)
     /* Ids wrap around, so an old entry may exist. */
     struct msg_entry *stale = msg_store_find(&socket->cache, envelope.topic);
     if (stale)
-        msg_store_delete(&socket->cache, stale);
+        forget_envelope(socket, stale);
     entry->id = count;
+    entry->stamp_us = skein_coarse_now_ns() / 1000;
     entry->message.peer = peer->id;
     bool expires = socket->settings.send_deadlines && message->deadline_ns != 0;
     entry->message.deadline_ns = expires ? message->deadline_ns : SKEIN_NEVER;
     socket->sweep_ns = msg_min(socket->sweep_ns, entry->message.deadline_ns);
     msg_store_push(&socket->cache, entry);
+    msg_index_add(&socket->cache_by_peer, entry);
+    peer->envelopes.count++;
     peer->keeps_envelopes = true;
     return 0;
 }
@@ -257,12 +286,15 @@ msg_raw_deal(struct skein_msg_socket *socket, struct msg_outgoing *out, uint64_t
 {
     for (;;) {
         struct msg_peer *peer = msg_next_peer(socket, out->queued_bytes);
-        if (peer && peer->role != ROLE_ASK)
+        int rc = peer ? 0 : msg_await_peer(socket, out->queued_bytes, &peer, deadline_ns);
+        if (rc < 0)
+            return rc;
+        if (peer->role != ROLE_ASK)
             return msg_peer_send_work(peer, out, out->message->deadline_ns);
-        uint64_t until_ns = peer ? make_room_for_envelope(socket) : SKEIN_NEVER;
-        if (peer && until_ns == 0)
+        uint64_t until_ns = make_room_for_envelope(socket);
+        if (until_ns == 0)
             return ask(peer, out->message);
-        int rc = msg_socket_wait(socket, &socket->room, msg_min(until_ns, deadline_ns));
+        rc = msg_socket_wait(socket, &socket->room, msg_min(until_ns, deadline_ns));
         if (rc < 0 && (rc != -SKEIN_ETIMEDOUT || until_ns >= skein_deadline_nearest(deadline_ns)))
             return rc;
     }
@@ -274,6 +306,9 @@ msg_raw_on_reply(struct msg_peer *peer, struct skein_msg *message, uint32_t id)
     struct skein_msg_socket *socket = peer->socket;
     uint8_t key[KEY_BYTES];
     struct msg_entry *entry = msg_store_find(&socket->cache, key_of(peer, id, key));
+    peer->envelopes.answered_ns = skein_coarse_now_ns();
+    if (count_after(peer, id) < count_after(peer, peer->envelopes.answered_id))
+        peer->envelopes.answered_id = id;
     if (!entry && socket->options.raw) {
         msg_peer_refuse(peer, message, SKEIN_MSG_DROP_LATE);
         return;
@@ -284,8 +319,7 @@ msg_raw_on_reply(struct msg_peer *peer, struct skein_msg *message, uint32_t id)
             heads[i] = msg_part_at(&entry->message, i);
         if (entry->id > 0)
             prepend(peer, message, heads, entry->id);
-        msg_store_delete(&socket->cache, entry);
-        socket->answered_ns = skein_coarse_now_ns();
+        forget_envelope(socket, entry);
         msg_wake_all(&socket->room);
     }
     msg_peer_commit(peer, message);
@@ -294,13 +328,10 @@ msg_raw_on_reply(struct msg_peer *peer, struct skein_msg *message, uint32_t id)
 void
 msg_raw_on_peer_end(struct msg_peer *peer)
 {
-    struct msg_store *kept = &peer->socket->cache;
+    struct skein_msg_socket *socket = peer->socket;
     if (!peer->keeps_envelopes)
         return;
-    list_for_each_safe (link, &kept->entries) {
-        struct msg_entry *entry = LIST_ENTRY(link, struct msg_entry, link);
-        if (entry->message.peer == peer->id)
-            msg_store_delete(kept, entry);
-    }
-    msg_wake_all(&peer->socket->room);
+    for (struct msg_entry *entry; (entry = msg_index_find(&socket->cache_by_peer, peer->id, NULL));)
+        forget_envelope(socket, entry);
+    msg_wake_all(&socket->room);
 }

@@ -122,12 +122,14 @@ msg_replies_wait_for_room(struct msg_peer *peer, size_t bytes, uint64_t deadline
         uint64_t stalled_ns = msg_after(
             peer->wrote_ns, hurried ? ROUTER_PATIENCE_NS : socket->options.heartbeat_timeout_ns);
         if (stalled_ns <= skein_now_ns()) {
-            if (hurried)
+            if (hurried) {
+                msg_stall_report(peer);
                 return -ENOBUFS;
+            }
             msg_peer_fail(peer, -ENOBUFS, "the peer has stopped reading its replies");
             break;
         }
-        rc = msg_socket_wait(socket, &socket->room, msg_min(deadline_ns, stalled_ns));
+        rc = msg_stall_wait(socket, peer, msg_min(deadline_ns, stalled_ns));
         if (rc == -SKEIN_ETIMEDOUT && stalled_ns < skein_deadline_nearest(deadline_ns))
             rc = 0;
     }
@@ -165,6 +167,8 @@ send_slowly(struct msg_peer *peer, struct msg_outgoing *out, uint64_t deadline_n
         struct msg_peer *latest = remember_reply(socket, peer->control.remote_id, peer->id, out);
         peer = latest ? latest : peer;
     }
+    if (rc < 0) /* stop reading requests whose replies would be dropped too */
+        peer->throttle.extra_bytes = 0;
     if (peer->state != PEER_READY || rc < 0) {
         msg_peer_count_sent(peer);
         msg_peer_count_drop(peer, rc < 0 ? SKEIN_MSG_DROP_NEWEST : SKEIN_MSG_DROP_DISCONNECTED, 1);
@@ -194,6 +198,8 @@ msg_replies_send(struct skein_msg_socket *socket, const struct skein_msg *reques
     struct msg_peer *peer =
         request->identity ? msg_peer_of(request) : msg_peer_find(socket, request->peer);
     out->is_error = out->message->status < 0;
+    if (MSG_UNLIKELY(peer && peer->sender.requests.count > 0))
+        msg_held_on_reply(peer, request);
     if (MSG_UNLIKELY(!peer || peer->state != PEER_READY)) {
         struct msg_peer *successor = msg_router_successor(socket, request);
         peer = successor ? successor : peer;

@@ -22,7 +22,8 @@ struct waiter {
 };
 
 struct msg_request {
-    struct skein_list link; /* in the socket's list `usual`, `others` or `spare` */
+    struct skein_list link;                /* in the socket's list `usual`, `others` or `spare` */
+    struct skein_list peer_link, tag_link; /* in its peer's `requests`, and the socket's `by_tag` */
     uint32_t id;
     bool has_timer;
     struct msg_peer *peer; /* NULL while the request is unsent, and for a survey */
@@ -99,6 +100,9 @@ close_request(struct skein_msg_socket *socket, struct msg_request *request)
     request->has_timer = false;
     requests->table[request->id & (requests->capacity - 1)] = NULL;
     list_remove(&request->link);
+    list_remove(&request->peer_link);
+    if (MSG_UNLIKELY(requests->has_cancelled))
+        msg_index_remove(&requests->by_tag, request);
     list_push_front(&requests->spare, &request->link);
     socket->stats.request_count--;
     msg_wake_all(&socket->room);
@@ -249,6 +253,10 @@ start_request(struct skein_msg_socket *socket, struct msg_outgoing *out, struct 
     request->peer = peer;
     request->tag = out->message->tag;
     request->waiter = waiter;
+    if (peer)
+        list_push_back(&peer->requests, &request->peer_link);
+    if (MSG_UNLIKELY(requests->has_cancelled) && !waiter)
+        msg_index_add(&requests->by_tag, request);
     request->sent_ns = skein_coarse_now_ns();
     set_deadline(socket, request, out->message->deadline_ns);
     request->expires_ns = request->deadline_ns;
@@ -294,22 +302,27 @@ msg_requests_submit(struct skein_msg_socket *socket, struct msg_outgoing *out, u
                : start_request(socket, out, NULL, &request, deadline_ns);
 }
 
-static struct msg_request *
-find_by_tag(struct skein_list *list, uint64_t tag)
+static void
+index_tags(struct msg_requests *requests, struct skein_list *list)
 {
     list_for_each (link, list) {
         struct msg_request *request = LIST_ENTRY(link, struct msg_request, link);
-        if (request->tag == tag && !request->waiter)
-            return request;
+        if (!request->waiter)
+            msg_index_add(&requests->by_tag, request);
     }
-    return NULL;
 }
 
 bool
 msg_requests_cancel(struct skein_msg_socket *socket, uint64_t tag)
 {
-    struct msg_request *request = find_by_tag(&socket->requests.usual, tag);
-    if (!request && !(request = find_by_tag(&socket->requests.others, tag)))
+    struct msg_requests *requests = &socket->requests;
+    if (!requests->has_cancelled) {
+        requests->has_cancelled = true;
+        index_tags(requests, &requests->usual);
+        index_tags(requests, &requests->others);
+    }
+    struct msg_request *request = msg_index_find(&requests->by_tag, tag, NULL);
+    if (!request)
         return false;
     close_request(socket, request);
     msg_requests_pump(socket);
@@ -331,6 +344,7 @@ msg_requests_pump(struct skein_msg_socket *socket)
             return;
         out.id = entry->id;
         request->peer = peer;
+        list_push_back(&peer->requests, &request->peer_link);
         list_remove(&entry->link);
         rc = msg_peer_send_work(peer, &out, request->expires_ns);
         msg_outgoing_deinit(&out);
@@ -423,14 +437,12 @@ msg_requests_on_bad_reply(struct msg_peer *peer, uint32_t id, int error)
         end_without_reply(peer->socket, request, error);
 }
 
-static void
-take_back(struct msg_peer *peer, struct skein_list *list)
+void
+msg_requests_on_peer_end(struct msg_peer *peer)
 {
     struct skein_msg_socket *socket = peer->socket;
-    list_for_each_safe (link, list) {
-        struct msg_request *request = LIST_ENTRY(link, struct msg_request, link);
-        if (request->peer != peer)
-            continue;
+    for (struct skein_list *link; (link = list_pop_front(&peer->requests));) {
+        struct msg_request *request = LIST_ENTRY(link, struct msg_request, peer_link);
         if (!request->kept || socket->closing) {
             end_without_reply(socket, request, -ECONNRESET);
             continue;
@@ -439,16 +451,7 @@ take_back(struct msg_peer *peer, struct skein_list *list)
         list_push_back(&socket->requests.unsent, &request->kept->link);
         socket->stats.resend_count++;
     }
-}
-
-void
-msg_requests_on_peer_end(struct msg_peer *peer)
-{
-    if (peer->socket->pattern != SKEIN_MSG_REQ)
-        return;
-    take_back(peer, &peer->socket->requests.usual);
-    take_back(peer, &peer->socket->requests.others);
-    msg_requests_pump(peer->socket);
+    msg_requests_pump(socket);
 }
 
 /* ---- the socket's life ---- */
@@ -461,6 +464,7 @@ msg_requests_init(struct skein_msg_socket *socket)
     list_init(&requests->others);
     list_init(&requests->unsent);
     list_init(&requests->spare);
+    requests->by_tag = MSG_INDEX_OF(struct msg_request, tag_link, tag, socket->seed);
     skein_timer_init(&requests->timer, on_usual_deadline, socket);
 }
 
@@ -486,6 +490,7 @@ msg_requests_deinit(struct skein_msg_socket *socket)
         socket->report.unsent_count += request->kept != NULL;
         close_request(socket, request);
     }
+    msg_index_deinit(&requests->by_tag);
     list_for_each_safe (link, &requests->spare)
         mem_free(LIST_ENTRY(link, struct msg_request, link));
     mem_free(requests->table);

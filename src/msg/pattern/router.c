@@ -256,7 +256,7 @@ on_overflow(struct msg_peer *peer, struct msg_outgoing *out, uint64_t deadline_n
         return 1;
     }
     if (policy == SKEIN_MSG_OVERFLOW_BLOCK || deadline_ns == SKEIN_MSG_NOW)
-        return msg_socket_wait(socket, &socket->room, deadline_ns);
+        return msg_stall_wait(socket, peer, deadline_ns);
     peer->refs++;
     int rc = msg_replies_wait_for_room(peer, out->queued_bytes, deadline_ns);
     if (rc == 0 && peer->state == PEER_READY && (rc = msg_peer_send(peer, out)) == 0)

@@ -7,7 +7,6 @@
  * arrive. So it deletes a publisher's values when the connection breaks or has a gap, and the
  * values of a prefix when that prefix loses its last subscriber.
  */
-#include "base/mem.h"
 #include "base/sometimes.h"
 #include "msg/pattern.h"
 #include "msg/peer/control.h"
@@ -32,26 +31,24 @@ msg_sources_answer(const struct skein_msg_socket *socket)
 
 /* ---- outdated values ---- */
 
-/* Deletes the cached values of the publisher @key, or of all publishers if @key is 0. **Returns**
- * the serial of the cache's latest value. */
-static uint64_t
-forget(struct skein_msg_socket *socket, uint64_t key, uint64_t after_serial)
+/* Deletes the cached values of the publisher @key, or of all publishers if @key is 0. */
+static void
+forget(struct skein_msg_socket *socket, uint64_t key)
 {
     struct skein_msg_socket *pub = socket->proxy_state.downstream;
     if (!pub) {
         socket->proxy_state.has_forgotten = true;
-        return after_serial;
+        return;
     }
     for (size_t i = 0; i < pub->peers.count; i++)
         pub->peers.ready[i]->feed.is_stale = true;
-    return msg_last_values_forget_source(pub, key, after_serial);
+    msg_last_values_forget_source(pub, key);
 }
 
 void
 msg_source_forget(struct msg_peer *peer)
 {
-    struct msg_source *source = &peer->source;
-    source->forgotten_serial = forget(peer->socket, source->key, source->forgotten_serial);
+    forget(peer->socket, peer->source.key);
 }
 
 static void
@@ -134,10 +131,28 @@ settle(struct skein_msg_socket *socket)
     uint64_t serial = socket->proxy_state.serial;
     if (!xpub || xpub->proxy_state.upstream != socket)
         return;
-    for (size_t i = 0; i < socket->peers.count; i++)
-        if (answers(socket->peers.ready[i]))
-            serial = msg_min(serial, socket->peers.ready[i]->source.forwarded_serial);
+    /* The search stops at a publisher that allows no progress, and starts there the next time. So
+     * all the answers to one fetch together cost about two passes over the publishers. */
+    size_t first = socket->proxy_state.laggard_index;
+    for (size_t i = 0; i < socket->peers.count && serial > xpub->proxy_state.settled_serial; i++) {
+        const struct msg_peer *peer = socket->peers.ready[(first + i) % socket->peers.count];
+        socket->proxy_state.laggard_index = peer->ready_index;
+        if (answers(peer))
+            serial = msg_min(serial, peer->source.forwarded_serial);
+    }
     msg_publisher_settle(xpub, serial);
+}
+
+/* Has msg_sources_catch_up look at @peer, if its last answer has not taken effect yet. */
+static void
+note_news(struct msg_peer *peer)
+{
+    struct msg_source *source = &peer->source;
+    if (source->forwarded_serial >= source->answered_serial || peer->state != PEER_READY ||
+        list_is_linked(&source->news_link))
+        return;
+    list_push_back(&peer->socket->proxy_state.news, &source->news_link);
+    peer->socket->proxy_state.has_news = true;
 }
 
 void
@@ -147,11 +162,11 @@ msg_sources_catch_up(struct skein_msg_socket *socket)
     if (!proxy_state->has_news || proxy_state->is_forwarding || !proxy_state->downstream)
         return;
     proxy_state->has_news = false;
-    for (size_t i = 0; i < socket->peers.count; i++) {
-        struct msg_peer *peer = socket->peers.ready[i];
+    /* A publisher that has messages in the inbox is noted again when those are forwarded. */
+    for (struct skein_list *link; (link = list_pop_front(&proxy_state->news));) {
+        struct msg_peer *peer = BASE_CONTAINER_OF(link, struct msg_peer, source.news_link);
         if (peer->traffic.recv_queue_bytes == 0)
             advance(peer, peer->source.answered_serial);
-        proxy_state->has_news |= peer->source.forwarded_serial < peer->source.answered_serial;
     }
     settle(socket);
 }
@@ -173,7 +188,7 @@ msg_source_on_frame(struct msg_peer *peer, uint32_t flags, struct skein_bytes bo
     source->answered_serial = source->asked_serial;
     if (flags & FEED_STALE)
         source->stale_serial = source->asked_serial;
-    peer->socket->proxy_state.has_news = true;
+    note_news(peer);
     msg_sources_catch_up(peer->socket);
     if (source->asked_serial < peer->socket->proxy_state.serial)
         msg_peer_wake_writer(peer);
@@ -201,26 +216,19 @@ uint64_t
 msg_laggards_limit(const struct msg_laggards *laggards, const struct msg_entry *entry)
 {
     uint64_t serial = UINT64_MAX;
-    for (size_t i = 0; i < laggards->count; i++)
-        if (laggards->sources[i].key == entry->message.peer)
-            serial = msg_min(serial, laggards->sources[i].forwarded_serial);
+    const struct msg_index *sources = &laggards->socket->proxy_state.sources;
+    for (struct msg_peer *peer = NULL; (peer = msg_index_find(sources, entry->message.peer, peer));)
+        if (answers(peer) && peer->source.forwarded_serial < laggards->serial)
+            serial = msg_min(serial, peer->source.forwarded_serial);
     return serial;
 }
 
 static void
 serve_overdue(struct skein_msg_socket *socket, uint64_t serial)
 {
-    struct msg_laggards laggards = {0};
-    for (size_t i = 0; i < socket->peers.count; i++) {
-        const struct msg_peer *peer = socket->peers.ready[i];
-        if (!answers(peer) || peer->source.forwarded_serial >= serial)
-            continue;
-        mem_grow(&laggards.sources, &laggards.capacity, laggards.count, sizeof(peer->source));
-        laggards.sources[laggards.count++] = peer->source;
-    }
-    if (laggards.count > 0)
-        msg_publisher_serve_overdue(socket->proxy_state.downstream, serial, &laggards);
-    mem_free(laggards.sources);
+    struct skein_msg_socket *xpub = socket->proxy_state.downstream;
+    if (xpub->proxy_state.settled_serial < serial)
+        msg_publisher_serve_overdue(xpub, serial, &(struct msg_laggards){socket, serial});
 }
 
 uint64_t
@@ -254,12 +262,9 @@ may_have_returned(const struct msg_peer *peer)
     if (!peer->endpoint->place.listens ||
         !(socket->proxy_state.downstream || socket->proxy_state.fetches))
         return false;
-    for (size_t i = 0; peer->extended && i < socket->peers.count; i++) {
-        const struct msg_peer *other = socket->peers.ready[i];
-        if (other != peer && other->source.key == peer->source.key) {
-            note_interruption(socket, 0);
-            return true;
-        }
+    if (peer->extended && msg_index_find(&socket->proxy_state.sources, peer->source.key, NULL)) {
+        note_interruption(socket, 0);
+        return true;
     }
     return socket->proxy_state.has_lost_dialer;
 }
@@ -273,6 +278,7 @@ msg_source_on_ready(struct msg_peer *peer)
     peer->source.reconnected_serial = socket->shared->serial;
     if (may_have_returned(peer))
         peer->next_flags |= SKEIN_MSG_RECONNECTED;
+    msg_index_add(&socket->proxy_state.sources, peer);
     if (peer->next_flags & SKEIN_MSG_RECONNECTED)
         msg_source_forget(peer);
     if (socket->proxy_state.fetches)
@@ -290,6 +296,8 @@ msg_source_on_stop(struct msg_peer *peer)
         peer->extended ? peer->control.answered_count > 0 : peer->error == -SKEIN_EEOF;
     note_interruption(peer->socket, 0);
     peer->socket->proxy_state.has_lost_dialer |= has_dialed;
+    msg_index_remove(&peer->socket->proxy_state.sources, peer);
+    list_remove(&peer->source.news_link);
     peer->source.is_lost = !has_dialed || !has_closed;
     if (peer->source.is_lost)
         msg_source_forget(peer);
@@ -325,6 +333,7 @@ msg_source_forward(struct skein_msg_socket *socket, struct skein_msg *message)
     if (MSG_UNLIKELY(message->gap_count > 0 || (message->flags & SKEIN_MSG_RECONNECTED)))
         pass_on_missed(peer, message);
     struct msg_audience audience = audience_of(peer, message);
+    note_news(peer);
     message->flags &= ~MSG_PROXY_FLAGS;
     if (pub->options.last_value_bytes_max > 0)
         audience.is_unreliable = msg_match(&socket->topics, message, 0, audience.until) == 0;
@@ -356,12 +365,10 @@ msg_sources_link(struct skein_msg_socket *socket, struct skein_msg_socket *pub)
     proxy_state->downstream = pub;
     note_interruption(socket, 0); /* a publisher may have been lost while no proxy ran */
     if (proxy_state->has_forgotten)
-        forget(socket, 0, 0);
+        forget(socket, 0);
     proxy_state->has_forgotten = false;
-    /* Reset how far each publisher's cached values were deleted, because those positions may refer
-     * to the cache of an earlier proxy's PUB. */
     for (size_t i = 0; i < socket->peers.count; i++)
-        socket->peers.ready[i]->source.forgotten_serial = 0;
+        note_news(socket->peers.ready[i]);
     if (!socket->is_xpub_or_xsub || !pub->is_xpub_or_xsub)
         return;
     /* A conflating socket uses no fetches, because a last value for one subscriber could replace a
@@ -400,7 +407,7 @@ msg_sources_unlink(struct skein_msg_socket *socket)
 {
     struct skein_msg_socket *pub = socket->proxy_state.downstream;
     if (socket->closing) {
-        forget(socket, 0, 0);
+        forget(socket, 0);
         flag_end_of_source(socket);
     }
     socket->proxy_state.downstream = NULL;

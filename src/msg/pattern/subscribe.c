@@ -160,10 +160,13 @@ skein_msg_wait_subscribed(struct skein_msg_socket *socket, uint64_t deadline_ns)
     OWNER_CHECK(socket->shard);
     if (socket->pattern != SKEIN_MSG_SUB)
         return -EOPNOTSUPP;
-    for (;;) {
+    /* Each search starts at the peer that was last awaited, and not at those that have answered. */
+    for (size_t at = 0;;) {
         uint64_t now_ns = skein_now_ns(), until_ns = socket->peers.count > 0 ? 0 : SKEIN_NEVER;
-        for (size_t i = 0; i < socket->peers.count && until_ns == 0; i++)
-            until_ns = pending_until_ns(socket->peers.ready[i], now_ns);
+        for (size_t i = 0; i < socket->peers.count && until_ns == 0; i++) {
+            until_ns = pending_until_ns(socket->peers.ready[at % socket->peers.count], now_ns);
+            at += until_ns == 0;
+        }
         if (until_ns == 0)
             break;
         int rc = msg_socket_wait(socket, &socket->changed, msg_min(until_ns, deadline_ns));

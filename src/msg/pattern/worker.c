@@ -35,11 +35,15 @@ msg_worker_put_report(struct msg_peer *peer)
     /* Finished messages are those read minus those still open, so a message that was dropped on
      * arrival also counts as finished. */
     uint64_t read_count = peer->control.read_count;
-    uint64_t open_count = (peer->lane ? peer->lane->count : 0) + sender->held_count;
-    uint8_t *body = msg_control_put(peer, CONTROL_WORK, WORK_REPORT, WORK_REPORT_BYTES);
-    if (body)
-        frame_store(frame_store(body, read_count - msg_min(open_count, read_count), 8),
-                    sender->skipped_count, 8);
+    uint64_t open_count = (peer->lane ? peer->lane->count : 0) + sender->taken_count;
+    uint8_t *at =
+        msg_control_put(peer, CONTROL_WORK, WORK_REPORT, WORK_REPORT_BYTES + WORK_HELD_BYTES);
+    if (!at)
+        return;
+    sender->reported_count = msg_held_count(peer);
+    at = frame_store(at, read_count - msg_min(open_count, read_count), 8);
+    at = frame_store(at, sender->skipped_count, 8);
+    frame_store(at, sender->reported_count, WORK_HELD_BYTES);
 }
 
 static void
@@ -56,7 +60,7 @@ msg_worker_on_return(struct skein_msg_socket *socket)
 {
     for (struct skein_list *link; (link = list_pop_front(&socket->pool.holders));) {
         struct msg_peer *peer = BASE_CONTAINER_OF(link, struct msg_peer, sender.link);
-        peer->sender.held_count = 0;
+        peer->sender.taken_count = 0;
         report(peer);
     }
 }
@@ -67,7 +71,8 @@ msg_worker_on_taken(struct skein_msg_socket *socket, struct skein_msg *message)
     if (!message->identity)
         return true;
     struct msg_peer *peer = msg_peer_of(message);
-    if (message->deadline_ns != 0 && message->deadline_ns <= skein_now_ns()) {
+    bool is_owed = socket->pool.owes_message && socket->inbox.count == 0;
+    if (message->deadline_ns != 0 && message->deadline_ns <= skein_now_ns() && !is_owed) {
         sometimes("msg.expired_message_skipped");
         peer->sender.skipped_count++;
         report(peer);
@@ -75,7 +80,9 @@ msg_worker_on_taken(struct skein_msg_socket *socket, struct skein_msg *message)
         skein_msg_release(message, 1); /* this may free the peer */
         return false;
     }
-    if (peer->state == PEER_READY && peer->sender.held_count++ == 0)
+    socket->pool.owes_message = false;
+    msg_held_add(peer, message);
+    if (peer->state == PEER_READY && peer->sender.taken_count++ == 0)
         list_push_back(&socket->pool.holders, &peer->sender.link);
     return true;
 }
@@ -167,6 +174,7 @@ void
 msg_worker_on_peer_end(struct msg_peer *peer)
 {
     list_remove(&peer->sender.link);
+    msg_held_clear(peer);
     msg_worker_set_awaited(peer, false);
 }
 

@@ -130,6 +130,8 @@ msg_control_on_end(struct msg_peer *peer)
 {
     struct skein_msg_socket *socket = peer->socket;
     struct msg_control *control = &peer->control;
+    msg_index_remove(&socket->peers.by_connection, peer);
+    msg_index_remove(&socket->peers.by_previous, peer);
     /* Count all messages as confirmed once this side has shut down an SP WebSocket. nng may reset
      * such a connection even after an orderly close, so a reset does not indicate a loss. */
     if (peer->shut_down && peer->sp_websocket)
@@ -204,10 +206,10 @@ settle_previous(struct msg_peer *peer)
 void
 msg_control_settle_late(struct msg_peer *ended)
 {
-    const struct msg_peers *peers = &ended->socket->peers;
-    for (size_t i = 0; ended->control.connection_id != 0 && i < peers->count; i++) {
-        struct msg_peer *peer = peers->ready[i];
-        if (peer->control.previous_id == ended->control.connection_id) {
+    const struct msg_index *index = &ended->socket->peers.by_previous;
+    for (struct msg_peer *peer = NULL;
+         (peer = msg_index_find(index, ended->control.connection_id, peer));) {
+        if (peer->state == PEER_READY) {
             settle_previous(peer);
             msg_peer_wake_writer(peer);
             return;
@@ -220,10 +222,7 @@ msg_control_settle_late(struct msg_peer *ended)
 static bool
 may_drain_another(struct skein_msg_socket *socket)
 {
-    size_t count = socket->peers.count;
-    list_for_each (link, &socket->peers.draining)
-        count++;
-    return count < socket->options.peer_count_max;
+    return socket->peers.count + socket->peers.draining_count < socket->options.peer_count_max;
 }
 
 /* The dialer has abandoned its previous connection, which this side may not have noticed yet. A
@@ -234,25 +233,20 @@ on_reconnected(struct msg_peer *peer, uint64_t previous_id, uint64_t read_count)
 {
     struct skein_msg_socket *socket = peer->socket;
     peer->next_flags = SKEIN_MSG_RECONNECTED;
-    for (size_t i = 0; i < socket->peers.count; i++) {
-        struct msg_peer *old = socket->peers.ready[i];
-        if (old == peer || old->control.connection_id != previous_id)
-            continue;
+    struct msg_peer *old = msg_index_find(&socket->peers.by_connection, previous_id, NULL);
+    if (old && old != peer && old->state == PEER_READY) {
         if (old->role == ROLE_SUBSCRIBE && may_drain_another(socket))
             msg_peer_stop_sending(old);
         else
             msg_peer_fail(old, -SKEIN_EEOF, "the peer has connected again");
-        break;
     }
-    list_for_each (link, &socket->peers.draining) {
-        struct msg_peer *old = LIST_ENTRY(link, struct msg_peer, link);
-        if (old->control.connection_id != previous_id)
-            continue;
+    if (old && old->state == PEER_DRAINING) {
         old->control.heard_bytes = 0;
         skein_timer_arm_periodic(&old->timer, skein_now_ns(), REPLACED_NS);
     }
     peer->control.previous_id = previous_id;
     peer->control.previous_read_count = read_count;
+    msg_index_add(&socket->peers.by_previous, peer);
     settle_previous(peer);
 }
 
@@ -363,15 +357,15 @@ on_hello(struct msg_peer *peer, const uint8_t *body, size_t body_bytes)
                                         asked_ns > HEARTBEAT_NS_MIN ? asked_ns : HEARTBEAT_NS_MIN);
     }
     msg_control_put_hello(peer);
-    if (peer->endpoint->place.listens) {
+    if (peer->endpoint->place.listens && peer->state != PEER_FAILED) {
         control->connection_id = frame_load(body + 16, 8);
+        msg_index_add(&peer->socket->peers.by_connection, peer);
         if (frame_load(body + 24, 8) != 0)
             on_reconnected(peer, frame_load(body + 24, 8), frame_load(body + 32, 8));
     }
     if (flags & HELLO_LEAVING)
         msg_balance_on_leave(peer);
-    if (control->reports_work && peer->socket->given.send_deadlines)
-        msg_native_put_clock(peer);
+    msg_balance_send_clock(peer);
     msg_worker_on_hello(peer);
     if (peer->state == PEER_HANDSHAKE && msg_peer_ready(peer) < 0)
         return;
@@ -470,7 +464,7 @@ static void
 on_work(struct msg_peer *peer, const struct frame *frame, const uint8_t *body)
 {
     if ((frame->id & WORK_REPORT) && frame->body_bytes >= WORK_REPORT_BYTES)
-        msg_balance_on_report(peer, body);
+        msg_balance_on_report(peer, skein_bytes_static(body, frame->body_bytes));
     if (frame->id & WORK_LEAVE)
         msg_balance_on_leave(peer);
     if (frame->id & WORK_LAST)

@@ -51,6 +51,7 @@ table_add(struct msg_peer *peer)
     mem_grow(&peers->ready, &peers->capacity, peers->count, sizeof(struct msg_peer *));
     peer->ready_index = peers->count;
     peers->ready[peers->count++] = peer;
+    msg_balance_add(peer);
     update_share(peer->socket);
 }
 
@@ -63,6 +64,7 @@ table_remove(struct msg_peer *peer)
     last->ready_index = peer->ready_index;
     peers->slots[(uint32_t)peer->id] = NULL;
     msg_router_remove(peer);
+    msg_balance_remove(peer);
     update_share(peer->socket);
 }
 
@@ -162,6 +164,7 @@ msg_peer_meet(struct msg_peer *peer, enum skein_msg_pattern remote)
         peer->role = ROLE_ANSWER;
     else
         peer->role = ROLE_PLAIN;
+    peer->is_router = remote == SKEIN_MSG_ROUTER;
     /* Two routers that throttled each other would deadlock. */
     peer->throttled =
         peer->role == ROLE_ANSWER || (pattern == SKEIN_MSG_ROUTER && remote != SKEIN_MSG_ROUTER);
@@ -252,6 +255,8 @@ msg_peer_stop_sending(struct msg_peer *peer)
     skein_assert(peer->state == PEER_READY);
     peer->state = PEER_DRAINING;
     list_push_back(&peer->socket->peers.draining, &peer->link);
+    peer->socket->peers.draining_count++;
+    peer->lane->draining_count++;
     skein_timer_cancel(&peer->timer);
     if (!peer->dismissed)
         msg_leftovers_keep(peer);
@@ -293,6 +298,8 @@ msg_peer_fail(struct msg_peer *peer, int error, const char *format, ...)
         if (peer->state == PEER_READY)
             msg_peer_stop_sending(peer);
         list_remove(&peer->link);
+        peer->socket->peers.draining_count--;
+        peer->lane->draining_count--;
         msg_wake_all(&peer->socket->changed);
     }
     skein_timer_cancel(&peer->timer);
@@ -453,6 +460,8 @@ msg_peer_start(struct msg_endpoint *endpoint, struct skein_stream *stream)
     peer->control.heartbeat_ns = options->heartbeat_ns;
     msg_store_init(&peer->backlog, options->overflow == SKEIN_MSG_OVERFLOW_CONFLATE, socket->seed);
     msg_store_init(&peer->feed.held, true, socket->seed);
+    msg_held_init(peer);
+    list_init(&peer->requests);
     skein_scope_init(&peer->writer);
     skein_waitq_init(&peer->resumed);
     skein_timer_init(&peer->timer, msg_control_on_timer, peer);

@@ -26,10 +26,6 @@
 #define UNRESERVED_BYTES_MAX ((size_t)64 << 10)
 #define BEHIND_NS (100 * MS_NS)
 #define RESERVE_RETRY_NS (250 * MS_NS)
-/* wait_for_writer explains these limits. */
-#define STALL_NS (100 * MS_NS)
-#define RAISE_COUNT_MAX 24
-#define PROGRESS_RAISE_COUNT_MAX 4
 
 static size_t
 unread_bytes(const struct msg_input *input)
@@ -191,7 +187,7 @@ on_idle(struct msg_peer *peer)
     struct msg_input *input = &peer->input;
     input->buffer_bytes = BUFFER_BYTES_MIN;
     input->message_bytes = 0;
-    msg_lane_shrink(peer->lane);
+    msg_lane_shrink(&peer->socket->inbox, peer->lane);
     if (input->need_bytes <= BUFFER_BYTES_MIN)
         (void)replace_buffer(peer, BUFFER_BYTES_MIN);
 }
@@ -358,39 +354,6 @@ read_inproc(struct msg_peer *peer)
     return (size_t)n;
 }
 
-/*
- * Pauses reading from a peer whose send queue is full, but not forever. The peer may be a worker
- * that must send a result before it reads the next job, and then both sides would deadlock. So when
- * no write has completed for a while, the queue's limit is raised and reading resumes. The new
- * limit is the queue's size plus a quarter of the budget, plus as much as the queue grew during the
- * pause. Without the last term, the application's next job could stop the reading at once.
- *
- * The wait doubles each time, so the queue of a client that never reads grows only with the
- * logarithm of the time. A completed write shows that the peer is not stuck, and limits the next
- * wait to 1.6 s. It does not reset the wait, because a client on a slow link would then be granted
- * more after each write and never be throttled.
- */
-static void
-wait_for_writer(struct msg_peer *peer)
-{
-    struct msg_throttle *throttle = &peer->throttle;
-    size_t budget = peer->socket->options.peer_send_bytes_max;
-    if (peer->wrote_ns >= throttle->raised_ns && throttle->raise_count > PROGRESS_RAISE_COUNT_MAX)
-        throttle->raise_count = PROGRESS_RAISE_COUNT_MAX;
-    uint64_t due_ns =
-        msg_max(peer->wrote_ns, throttle->raised_ns) + (STALL_NS << throttle->raise_count);
-    if (skein_now_ns() < due_ns) {
-        pause_on(peer, &peer->resumed, due_ns);
-        return;
-    }
-    sometimes("msg.throttle_raised");
-    uint64_t excess_bytes = peer->traffic.send_queue_bytes - budget;
-    uint64_t grown_bytes = excess_bytes - throttle->extra_bytes;
-    throttle->extra_bytes = excess_bytes + budget / 4 + grown_bytes + 1;
-    throttle->raised_ns = skein_coarse_now_ns();
-    throttle->raise_count += throttle->raise_count < RAISE_COUNT_MAX;
-}
-
 static void
 wait_for_budget(struct msg_peer *peer)
 {
@@ -402,11 +365,10 @@ wait_for_budget(struct msg_peer *peer)
             pause_on(peer, &socket->changed, SKEIN_NEVER);
     } else if (socket->stats.traffic.recv_queue_bytes >= socket->partials.inbox_bytes_max) {
         pause_on(peer, &socket->inbox.drained, SKEIN_NEVER);
-    } else if (peer->role == ROLE_PLAIN && msg_peer_is_throttled(peer) &&
-               peer->traffic.recv_queue_bytes == 0) {
-        wait_for_writer(peer);
     } else {
-        pause_on(peer, &peer->resumed, SKEIN_NEVER);
+        uint64_t until_ns = msg_stall_relieve(peer);
+        if (until_ns != 0)
+            pause_on(peer, &peer->resumed, until_ns);
     }
 }
 
@@ -426,7 +388,7 @@ consume(struct msg_peer *peer)
         msg_target_finish(peer);
     msg_stats_flush_latency(peer);
     if (MSG_UNLIKELY(peer->socket->pool.chooses))
-        msg_balance_resume(peer->socket);
+        msg_balance_on_input(peer);
     if (MSG_UNLIKELY(peer->socket->closing))
         msg_inbox_discard(peer->socket);
     struct msg_input *input = &peer->input;

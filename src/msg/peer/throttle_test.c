@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Goal: a client that never reads cannot make its queue of replies grow much, and a worker whose
- * queue of jobs keeps growing is still read from at short intervals. Time is virtual. */
+ * queue of jobs keeps growing is still read from at short intervals. With the default budgets for
+ * a peer, neither side waits for the other, and an event names a wait that remains. Time is
+ * virtual. */
 #include "tests/support/clock_cases.h"
 
 #include "tests/support/msg_fixture.h"
@@ -114,6 +116,91 @@ a_worker_with_a_growing_backlog_is_read_regularly(void)
     EXPECT(msg_test_stats(pair.server).traffic.send_queue_bytes > 16 * BUDGET_BYTES);
 }
 
+static char event_text[512];
+
+static void
+on_event(void *arg, const struct skein_msg_event *event)
+{
+    if (event->kind == SKEIN_MSG_REFUSED)
+        snprintf(event_text, sizeof(event_text), "%s", event->text);
+}
+
+static void
+pair_open_with(struct skein_msg_options router, struct skein_msg_options dealer, uint64_t limit)
+{
+    event_text[0] = '\0';
+    router.on_event = on_event;
+    pair.server = msg_test_open(SKEIN_MSG_ROUTER, &router);
+    pair.dealer = msg_test_open(SKEIN_MSG_DEALER, &dealer);
+    MUST_BE(skein_msg_set(pair.dealer, SKEIN_MSG_PEER_OUTSTANDING_MAX, limit, NULL), 0);
+    MUST(skein_msg_connect(pair.dealer, msg_test_listen(pair.server, "inproc://throttle", NULL),
+                           NULL, NULL) >= 0);
+}
+
+/* Sends 16 MiB, and only then receives the echoes. */
+static void
+expect_pipeline(bool echoes_at_once)
+{
+    if (echoes_at_once)
+        spawn(echo_main);
+    for (int i = 0; i < 1024; i++)
+        MUST_BE(skein_msg_send(pair.dealer, padding, sizeof(padding), msg_test_soon()), 0);
+    if (!echoes_at_once)
+        spawn(echo_main);
+    for (int i = 0; i < 1024; i++) {
+        struct skein_msg echo = msg_test_recv(pair.dealer);
+        skein_msg_release(&echo, 1);
+    }
+    EXPECT(lap_ms() <= 200 && !event_text[0]);
+}
+
+static const struct skein_msg_options defaults;
+
+static void
+a_router_reads_on(void)
+{
+    pair_open_with(defaults, small, 0);
+    expect_pipeline(true);
+}
+
+static void
+a_dealer_reads_ahead(void)
+{
+    pair_open_with(small, (struct skein_msg_options){.peer_send_bytes_max = BUDGET_BYTES}, 0);
+    expect_pipeline(true);
+}
+
+static void
+a_dealer_with_a_limit_reads_ahead(void)
+{
+    pair_open_with(defaults, defaults, 2);
+    expect_pipeline(true);
+}
+
+static void
+a_dealer_queues_for_a_router_that_receives_later(void)
+{
+    pair_open_with(defaults, defaults, 0);
+    expect_pipeline(false);
+}
+
+static void
+a_client_that_never_reads_is_named_and_starves_nobody(void)
+{
+    pair_open_with((struct skein_msg_options){.send_bytes_max = 32 << 20}, small, 0);
+    spawn(flood_main);
+    spawn(echo_main);
+    sleep_ms(3600000);
+    EXPECT(strstr(event_text, "this router waits for the peer") != NULL);
+    EXPECT(msg_test_stats(pair.server).traffic.send_queue_bytes <= 16 << 20);
+    struct skein_msg_socket *other = msg_test_dial(SKEIN_MSG_DEALER, NULL, "inproc://throttle", 0);
+    lap_ms();
+    msg_test_send(other, "hello");
+    msg_test_expect_text(other, "hello");
+    EXPECT(lap_ms() == 0);
+    msg_test_abort(other);
+}
+
 static void
 around(clock_case_fn *body)
 {
@@ -130,6 +217,11 @@ main(void)
 {
     clock_case_fn *cases[] = {a_replier_keeps_a_stuck_client_at_its_budget,
                               a_router_keeps_a_stuck_client_within_a_few_budgets,
-                              a_worker_with_a_growing_backlog_is_read_regularly};
+                              a_worker_with_a_growing_backlog_is_read_regularly,
+                              a_router_reads_on,
+                              a_dealer_reads_ahead,
+                              a_dealer_with_a_limit_reads_ahead,
+                              a_dealer_queues_for_a_router_that_receives_later,
+                              a_client_that_never_reads_is_named_and_starves_nobody};
     return CLOCK_CASES_RUN(cases, around);
 }

@@ -59,10 +59,7 @@ write_batch(struct msg_peer *peer)
         msg_unref(&pieces[i].bytes);
     msg_peer_count_dequeued(peer, bytes);
     msg_wake_all(&socket->room);
-    if (peer->traffic.send_queue_bytes < socket->options.peer_send_bytes_max)
-        peer->throttle = (struct msg_throttle){0};
-    if (peer->paused && peer->throttled)
-        msg_wake_all(&peer->resumed);
+    msg_stall_on_write(peer);
     if (rc < 0) {
         if (peer->state == PEER_READY && rc != -SKEIN_ENOMEM)
             msg_peer_stop_sending(peer);

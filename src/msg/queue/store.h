@@ -18,8 +18,16 @@ struct msg_entry {
     uint64_t stamp_us;
     uint64_t serial; /* at a proxy: the serial of a subscription */
     uint32_t id;
-    uint32_t ref_count;       /* for a last value: the number of subscribers that have it queued */
-    struct skein_msg message; /* only body, topic, parts, status and flags are set */
+    uint32_t ref_count; /* for a last value: the number of subscribers that have it queued */
+    union {
+        struct skein_msg message; /* only body, topic, parts, status and flags are set */
+        /* A stored message does not use `internal`, so that space holds the link for the socket's
+         * `cache_by_peer`. A larger entry would reduce how many messages fit in each budget. */
+        struct {
+            char before_internal[offsetof(struct skein_msg, internal)];
+            struct skein_list peer_link;
+        };
+    };
 };
 
 struct msg_store {

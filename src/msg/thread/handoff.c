@@ -152,6 +152,7 @@ push_into(struct handoff *queue, struct handoff_chunk *chunk, const struct skein
     record->next = NULL;
     record->is_reply = record->is_cancelled = record->has_foreign_body = false;
     record->receiver = NULL;
+    record->held = NULL;
     copy_contents(chunk, &record->message, lent);
     record->bytes = chunk->used_bytes - start + lent_bytes;
     *(queue->first ? &queue->last->next : &queue->first) = record;

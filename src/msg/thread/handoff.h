@@ -18,6 +18,7 @@
 #define HANDOFF_LEND_BYTES_MIN (32 << 10)
 
 struct handoff_chunk;
+struct msg_entry;
 
 /* The owner of the bytes that are not copied. */
 struct handoff_lender {
@@ -35,7 +36,8 @@ struct handoff_record {
     bool is_reply, is_cancelled;
     /* The body is in a buffer of the application, so the record cannot lend it. */
     bool has_foreign_body;
-    const void *receiver; /* the socket that gave the message to the application */
+    const void *receiver;   /* the socket that gave the message to the application */
+    struct msg_entry *held; /* from msg_held_share, or NULL */
 };
 
 struct handoff {

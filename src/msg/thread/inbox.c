@@ -26,14 +26,29 @@ msgt_copy_out(const struct skein_msg *message)
 void
 skein_msgt_free(struct skein_msg *message)
 {
-    if (message)
-        handoff_release(BASE_CONTAINER_OF(message, struct handoff_record, message));
+    if (!message)
+        return;
+    struct handoff_record *record = BASE_CONTAINER_OF(message, struct handoff_record, message);
+    if (record->held)
+        msg_held_unref(record->held);
+    handoff_release(record);
 }
 
 void
 skein_msgt_release(struct skein_msg *message)
 {
     skein_msgt_free(message);
+}
+
+size_t
+msgt_inbox_discard(struct skein_msgt *socket)
+{
+    struct msgt_pump *pump = &socket->in;
+    handoff_move(&pump->queue, &pump->in_hand);
+    for (const struct handoff_record *record = pump->queue.first; record; record = record->next)
+        if (record->held)
+            msg_held_unref(record->held);
+    return handoff_deinit(&pump->queue) + handoff_deinit(&pump->in_hand);
 }
 
 /* ---- reading ahead ---- */
@@ -78,7 +93,12 @@ hand_over(struct skein_msgt *socket, bool *out_sleep)
     pthread_mutex_lock(&socket->lock);
     bool has_starved = window->has_waiting && window->waiter_count > 0 && !pump->queue.first &&
                        !pump->in_hand.first && window->taken_count > 0;
+    if (pump->in_hand.first)
+        window->is_asking = window->owes_message = false;
     handoff_move(&pump->queue, &pump->in_hand);
+    socket->core->pool.owes_message = window->owes_message;
+    socket->core->pool.asking_count = msg_max(
+        window->is_asking, window->waiter_count - msg_min(pump->queue.count, window->waiter_count));
     window_adapt(window, has_starved, skein_coarse_now_ns());
     window->is_worker = socket->core->pool.is_worker;
     window->open &= !window->is_worker;
@@ -121,8 +141,11 @@ take(struct skein_msgt *socket, size_t count)
         n = skein_msg_recv_batch(socket->core, batch, msg_min(count - in_hand->count, BATCH_COUNT),
                                  SKEIN_MSG_NOW);
         for (int i = 0; i < n; i++) {
-            if (!handoff_push_received(in_hand, &batch[i]))
+            struct handoff_record *record = handoff_push_received(in_hand, &batch[i]);
+            if (!record)
                 mem_exhausted("a received message cannot be copied");
+            if (socket->core->pool.is_worker)
+                record->held = msg_held_share(&batch[i]);
             skein_msg_release(&batch[i], 1);
         }
     } while (n == BATCH_COUNT && in_hand->count < count && in_hand->bytes < MSGT_QUEUE_BYTES &&
@@ -167,7 +190,8 @@ await_message(struct skein_msgt *socket, int timeout_ms)
     window->open = !window->conflates && !window->proxied && !window->is_worker;
     window->waiter_count++;
     if (rc == 0 && window->is_worker) {
-        window->has_returned = true;
+        window->has_returned = window->is_asking = true;
+        window->owes_message |= window->is_exported && window->has_waiting && timeout_ms != 0;
         pump->asleep = false;
         msgt_post(socket, wake_for_return, socket);
     }
@@ -181,7 +205,31 @@ await_message(struct skein_msgt *socket, int timeout_ms)
                                 window->caught_up ? deadline_ns : SKEIN_NEVER);
     }
     window->waiter_count--;
+    window->owes_message &= window->waiter_count > 0;
     return rc;
+}
+
+void
+msgt_inbox_on_poll(struct skein_msgt *socket)
+{
+    struct msgt_window *window = &socket->window;
+    if (!window->is_worker || window->is_asking || window->has_waiting || socket->in.queue.first)
+        return;
+    window->is_asking = true;
+    msgt_post(socket, wake_for_return, socket);
+}
+
+/* A message cannot expire once it is in the threads' inbox, so this moves one there. */
+bool
+msgt_inbox_claim(struct skein_msgt *socket)
+{
+    if (!socket->window.is_worker || socket->in.queue.first || socket->closing)
+        return true;
+    int rc;
+    do
+        rc = await_message(socket, 0);
+    while (rc == -EINTR);
+    return rc != -SKEIN_ETIMEDOUT || socket->in.queue.first;
 }
 
 int

@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include "base/mem.h"
+#include "base/units.h"
 #include "base/usage.h"
 #include "msg/thread/socket.h"
 
@@ -41,6 +42,7 @@ skein_msgt_fd(struct skein_msgt *socket, short event)
         return -SKEIN_EINVALID;
     if (!msgt_enter(socket))
         return -SKEIN_ECLOSED;
+    socket->window.is_exported |= event == POLLIN;
     int fd = lamp_fd(socket, event == POLLIN ? &socket->in.lamp : &socket->out.lamp);
     msgt_leave(socket);
     return fd;
@@ -70,8 +72,10 @@ add_item(struct polling *polling, const struct skein_msgt_poll_item *item, bool 
     if (!socket) {
         polling->fds[polling->fd_count++] = (struct pollfd){.fd = item->fd, .events = item->events};
     } else if ((*out_entered = msgt_enter(socket))) {
-        if (item->events & POLLIN)
+        if (item->events & POLLIN) {
             rc = add_lamp(polling, socket, &socket->in.lamp);
+            msgt_inbox_on_poll(socket);
+        }
         if (rc == 0 && item->events & POLLOUT)
             rc = add_lamp(polling, socket, &socket->out.lamp);
         pthread_mutex_unlock(&socket->lock);
@@ -83,7 +87,7 @@ add_item(struct polling *polling, const struct skein_msgt_poll_item *item, bool 
 
 /* **Returns** the item's revents, and moves @at past its descriptors. */
 static short
-finish_item(const struct skein_msgt_poll_item *item, bool entered, const struct pollfd **at)
+check_item(const struct skein_msgt_poll_item *item, bool entered, const struct pollfd **at)
 {
     if (!item->socket)
         return (*at)++->revents;
@@ -95,10 +99,38 @@ finish_item(const struct skein_msgt_poll_item *item, bool entered, const struct 
     if (wanted & POLLOUT && (*at)++->revents)
         ready |= POLLOUT;
     pthread_mutex_lock(&item->socket->lock);
+    if ((ready & POLLIN) && !msgt_inbox_claim(item->socket))
+        ready &= ~POLLIN;
     if (item->socket->closing)
         ready = wanted | POLLHUP;
-    msgt_leave(item->socket);
+    pthread_mutex_unlock(&item->socket->lock);
     return (short)ready;
+}
+
+/* Polls again for the rest of the time if the only messages have turned out to be expired.
+ * **Returns** as skein_msgt_poll. */
+static int
+await_items(const struct polling *polling, struct skein_msgt_poll_item *items, size_t count,
+            int timeout_ms)
+{
+    uint64_t deadline_ns = timeout_ms > 0 ? condition_deadline(timeout_ms) : 0;
+    for (;;) {
+        int lit_count = poll(polling->fds, polling->fd_count, timeout_ms), ready_count = 0;
+        if (lit_count < 0)
+            return -errno;
+        const struct pollfd *at = polling->fds;
+        for (size_t i = 0; i < count; i++) {
+            items[i].revents = check_item(&items[i], polling->entered[i], &at);
+            ready_count += items[i].revents != 0;
+        }
+        if (ready_count > 0 || lit_count == 0 || timeout_ms == 0)
+            return ready_count;
+        if (timeout_ms > 0) {
+            uint64_t now_ns = condition_deadline(0);
+            timeout_ms =
+                now_ns < deadline_ns ? (int)((deadline_ns - now_ns + MS_NS - 1) / MS_NS) : 0;
+        }
+    }
 }
 
 int
@@ -112,17 +144,20 @@ skein_msgt_poll(struct skein_msgt_poll_item *items, size_t count, int timeout_ms
         return -SKEIN_ENOMEM;
     memset(polling.fds, 0, bytes);
     polling.entered = (bool *)polling.fds + fds_bytes;
-    int rc = 0, ready_count = 0;
-    size_t added = 0;
-    for (; rc == 0 && added < count; added++)
-        rc = add_item(&polling, &items[added], &polling.entered[added]);
-    if (rc == 0 && poll(polling.fds, polling.fd_count, polling.has_closed ? 0 : timeout_ms) < 0)
-        rc = -errno;
-    const struct pollfd *at = polling.fds;
-    for (size_t i = 0; i < added; i++) {
-        items[i].revents = finish_item(&items[i], polling.entered[i], &at);
-        ready_count += items[i].revents != 0;
+
+    int rc = 0;
+    for (size_t i = 0; rc == 0 && i < count; i++) {
+        items[i].revents = 0;
+        rc = add_item(&polling, &items[i], &polling.entered[i]);
+    }
+    if (rc == 0)
+        rc = await_items(&polling, items, count, polling.has_closed ? 0 : timeout_ms);
+    for (size_t i = 0; i < count; i++) {
+        if (!polling.entered[i])
+            continue;
+        pthread_mutex_lock(&items[i].socket->lock);
+        msgt_leave(items[i].socket);
     }
     mem_free(polling.fds);
-    return rc < 0 ? rc : ready_count;
+    return rc;
 }

@@ -238,7 +238,7 @@ close_on_shard(struct skein_msgt *socket, void *arg)
 
     pthread_mutex_lock(&socket->lock);
     size_t unsent = msgt_outbox_discard(socket);
-    size_t unread = handoff_deinit(&socket->in.queue) + handoff_deinit(&socket->in.in_hand);
+    size_t unread = msgt_inbox_discard(socket);
     pthread_mutex_unlock(&socket->lock);
 
     socket->core = NULL;

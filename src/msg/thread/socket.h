@@ -62,7 +62,10 @@ struct msgt_window {
     /* The socket is a worker of a pool. It does not read ahead, because it reports to its senders
      * which messages the threads have taken. */
     bool is_worker;
-    bool has_returned;   /* a thread has asked for more since the pump last looked */
+    bool has_returned; /* a thread has asked for more since the pump last looked */
+    bool is_asking; /* a thread has received or polled since the pump last handed a message over */
+    bool is_exported;    /* the application has the descriptor, and may poll it unnoticed */
+    bool owes_message;   /* a thread is waiting although that descriptor was readable */
     bool has_left;       /* the socket has left its pool, and nothing more will come */
     bool proxied;        /* a proxy receives from the socket, so the pump does not */
     size_t waiter_count; /* threads in skein_msgt_recv */
@@ -150,6 +153,16 @@ bool msgt_outbox_cancel(struct skein_msgt *socket, uint64_t tag);
 /* msgt_outbox_discard - empty the outbox. Call it with the lock, after the pumps have ended.
  * **Returns** how many messages it held. */
 size_t msgt_outbox_discard(struct skein_msgt *socket);
+
+/* msgt_inbox_discard - the same for the inbox. */
+size_t msgt_inbox_discard(struct skein_msgt *socket);
+
+/* msgt_inbox_on_poll - note that a thread polls for a message. Call it with the lock. */
+void msgt_inbox_on_poll(struct skein_msgt *socket);
+
+/* msgt_inbox_claim - make sure of the message that a poll is about to report. Call it on a thread,
+ * with the lock. **Returns** false if all messages have expired. */
+bool msgt_inbox_claim(struct skein_msgt *socket);
 
 /* msgt_copy_out - copy a received message into the form that skein_msgt_free frees. **Returns**
  * NULL without memory. */
