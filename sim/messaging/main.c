@@ -106,9 +106,9 @@ prepare(struct skein_sim_options *options)
 static int
 run_seed(const struct skein_sim_options *options, struct skein_sim_result *out_result)
 {
-    static const struct scenario *const scenarios[] = {&feed_scenario, &pool_scenario,
-                                                       &feed_scenario, &mesh_scenario,
-                                                       &feed_scenario, &pool_scenario};
+    static const struct scenario *const scenarios[] = {
+        &feed_scenario, &pool_scenario,    &feed_scenario,     &mesh_scenario,   &feed_scenario,
+        &pool_scenario, &company_scenario, &exchange_scenario, &company_scenario};
     memset(&run, 0, sizeof(run));
     prng_init(&run.prng, options->seed);
     run.trace = options->trace;

@@ -144,8 +144,10 @@ void
 watched_open(struct watched *watched, enum skein_msg_pattern pattern, const struct actor *actor,
              const struct skein_msg_options *options)
 {
-    *watched = (struct watched){
-        .machine = actor->machine, .port = actor->port, .on_event = options->on_event};
+    *watched = (struct watched){.machine = actor->machine,
+                                .port = actor->port,
+                                .lacks_extensions = actor->lacks_extensions,
+                                .on_event = options->on_event};
     struct skein_msg_options noted = *options;
     noted.on_event = on_event;
     noted.arg = watched;
@@ -172,7 +174,8 @@ attach(struct watched *watched, const struct actor *owner, unsigned offset, bool
        enum skein_msg_dialect dialect)
 {
     char url[SKEIN_MSG_URL_BYTES] = "tcp://", why[SKEIN_MSG_WHY_BYTES] = "";
-    struct skein_msg_endpoint_options options = {.dialect = dialect};
+    struct skein_msg_endpoint_options options = {.dialect = dialect,
+                                                 .no_extensions = watched->lacks_extensions};
     format_address(owner->machine, (uint16_t)(owner->port + offset), url + strlen(url));
     int rc = (listens ? skein_msg_listen : skein_msg_connect)(watched->socket, url, &options, why);
     JUDGE(rc >= 0 || skein_cancelled(), "%s", why);

@@ -9,7 +9,7 @@
 #include "skein/sim.h"
 
 /*
- * Random topologies of messaging sockets. A seed draws a feed, a pool of workers or a mesh, and
+ * Random topologies of messaging sockets. A seed draws a feed, a pool, a mesh or an exchange, and
  * places its actors on machines. What they send and receive goes into ledgers outside the
  * simulation, which survive crashes. The actors use only the public interface.
  *
@@ -37,6 +37,7 @@ struct actor {
     uint16_t port;            /* the actor may listen at this port and the next */
     struct skein_msg_options options;
     enum skein_msg_dialect dialect;
+    bool lacks_extensions; /* in the msg dialect, the actor behaves as msg-rs does */
     struct actor *partner; /* the next actor toward the sender */
     bool listens;          /* the actor listens for its partner; otherwise the partner listens */
 };
@@ -46,7 +47,8 @@ struct scenario {
     void (*judge)(void); /* called at the end of the run */
 };
 
-extern const struct scenario feed_scenario, pool_scenario, mesh_scenario;
+extern const struct scenario feed_scenario, pool_scenario, mesh_scenario, company_scenario,
+    exchange_scenario;
 
 extern struct run {
     struct skein_sim *sim;
@@ -68,6 +70,7 @@ struct watched {
     struct skein_scope scope;
     uint32_t machine;
     uint16_t port; /* names its actor in the trace */
+    bool lacks_extensions;
     void (*on_event)(void *arg, const struct skein_msg_event *event);
     uint64_t running_since_ns; /* since when its machine has run without a pause */
     uint64_t behind_ns;        /* when it last had unread messages */
