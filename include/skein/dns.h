@@ -21,7 +21,7 @@ extern "C" {
  *
  * A lookup tries IP literals and localhost, the static entries, the hosts file, the cache and the
  * name servers, in that order. It uses UDP, falls back to TCP for a truncated answer, and tries the
- * servers in rounds.
+ * servers in rounds. A server that rejects or ignores EDNS is asked again without it.
  *
  * A resolver belongs to one shard and uses that shard's sockets, clock and entropy, so it also runs
  * in the simulator. There, use static entries or a simulated node as the name server.
@@ -35,7 +35,9 @@ extern "C" {
  * and a change clears the cache. If a file disappears, its last contents stay in effect.
  *
  * A name has 1 to 253 letters, digits, hyphens, underscores and dots. The search list of
- * resolv.conf, of up to 256 domains, applies unless the name ends with a dot.
+ * resolv.conf, of up to 256 domains, applies unless the name ends with a dot. As in the C library,
+ * a domain for which the servers fail is skipped, and after one for which they are silent, only the
+ * name itself is still tried.
  *
  * As resolv.conf(5) says, the default server is the local one, the default search list is the
  * domain of the host's name, and LOCALDOMAIN and RES_OPTIONS override the file. None of that

@@ -13,3 +13,6 @@ if have_tls
   test('tls/stream', executable('tls_stream_test', 'tls_stream_test.c',
       dependencies: [tls_fixture, tls_pair, stream_suite, tls, cmocka]), suite: 'unit', protocol: 'exitcode', timeout: 120)
 endif
+test('net/resolver', find_program('resolver_test.py'),
+  args: executable('resolve', 'resolve.c', dependencies: [net, without_debug_info]),
+  suite: ['program', 'long', 'unsanitized'], timeout: 300)

@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/amount.h"
 #include "base/mem.h"
 #include "base/options.h"
 #include "base/units.h"
@@ -205,10 +206,19 @@ ask_v4(void *arg)
         ask_family(other->dns, other->name, DNS_A, &other->addresses, other->deadline_ns);
 }
 
+/* The error of a name for which neither family has an address. Some servers never answer for AAAA,
+ * so a negative answer for one family shows that the domain is not silent. */
+static int
+joint_error(int one, int other, bool *out_has_answered)
+{
+    *out_has_answered = one == -SKEIN_ENOTFOUND || other == -SKEIN_ENOTFOUND;
+    return one == -SKEIN_ENOTFOUND ? other : one;
+}
+
 /* Queries both address families concurrently, and succeeds if either has an answer. */
 static int
 ask_both(struct skein_dns *dns, const char *name, struct skein_dns_addresses *out,
-         uint64_t deadline_ns)
+         bool *out_has_answered, uint64_t deadline_ns)
 {
     struct other_family four = {
         .dns = dns, .name = name, .deadline_ns = skein_deadline_nearest(deadline_ns)};
@@ -228,19 +238,19 @@ ask_both(struct skein_dns *dns, const char *name, struct skein_dns_addresses *ou
         out->ttl_ns = four.addresses.ttl_ns;
     if (rc == -SKEIN_ECANCELED || rc == 0 || four.result == 0)
         return rc == -SKEIN_ECANCELED ? rc : 0;
-    return rc == -SKEIN_ENOTFOUND ? four.result : rc;
+    return joint_error(rc, four.result, out_has_answered);
 }
 
 static int
 ask_name(struct skein_dns *dns, const char *name, enum skein_dns_family family,
-         struct skein_dns_addresses *out, uint64_t deadline_ns)
+         struct skein_dns_addresses *out, bool *out_has_answered, uint64_t deadline_ns)
 {
     bool known = false;
     look_at_home(dns, name, family, out, &known);
     if (known)
         return out->count > 0 ? 0 : -SKEIN_ENOTFOUND;
     if (family == SKEIN_DNS_ANY)
-        return ask_both(dns, name, out, deadline_ns);
+        return ask_both(dns, name, out, out_has_answered, deadline_ns);
     return ask_family(dns, name, family == SKEIN_DNS_V4 ? DNS_A : DNS_AAAA, out, deadline_ns);
 }
 
@@ -270,28 +280,69 @@ candidate(const struct skein_dns *dns, const char *name, bool absolute, uint32_t
     return true;
 }
 
+/* A walk through the candidates for a name, by the rules of the C library. */
+struct search {
+    const char *name;
+    bool absolute;
+    uint32_t index;
+    char full[SKEIN_DNS_NAME_BYTES]; /* the current candidate */
+    bool has_answered;               /* one of its two address families got a negative answer */
+    bool skips_domains;
+    int failure; /* of the first candidate that got no answer */
+};
+
+static bool
+search_next(const struct skein_dns *dns, struct search *search)
+{
+    search->has_answered = false;
+    while (candidate(dns, search->name, search->absolute, search->index++, search->full))
+        if (!search->skips_domains || strcmp(search->full, search->name) == 0)
+            return true;
+    return false;
+}
+
+/* Takes the current candidate's result. A domain for which the servers fail is skipped. After one
+ * for which they are silent, only the name itself is left, or every domain would take as long. */
+static bool
+search_goes_on(struct search *search, int rc, uint64_t deadline_ns)
+{
+    if (rc == -SKEIN_ENOTFOUND)
+        return true;
+    bool is_silent = rc == -SKEIN_ETIMEDOUT && skein_now_ns() < skein_deadline_nearest(deadline_ns);
+    if (!is_silent && rc != -SKEIN_EAGAIN && rc != -SKEIN_EPROTO)
+        return false;
+    if (rc != -SKEIN_EAGAIN && !search->has_answered && strcmp(search->full, search->name) != 0)
+        search->skips_domains = true;
+    if (search->failure == 0)
+        search->failure = rc;
+    return true;
+}
+
 /* Like ask_name, for a caller that looks up the two address families in parallel. If @name has
  * addresses only in the other family, this sets *@out_known. The caller then tries no further
  * search domains, so that both lookups settle on the same name. */
 static int
-ask_side(struct skein_dns *dns, const char *name, enum skein_dns_family family,
+ask_side(struct skein_dns *dns, struct search *search, enum skein_dns_family family,
          struct skein_dns_addresses *out, bool *out_known, uint64_t deadline_ns)
 {
     enum skein_dns_family other = family == SKEIN_DNS_V4 ? SKEIN_DNS_V6 : SKEIN_DNS_V4;
     struct skein_dns_addresses ignored = {.ttl_ns = UINT64_MAX};
-    int rc = ask_name(dns, name, family, out, deadline_ns);
-    if (rc != -SKEIN_ENOTFOUND)
+    int rc = ask_name(dns, search->full, family, out, &search->has_answered, deadline_ns);
+    if (rc != -SKEIN_ENOTFOUND && rc != -SKEIN_ETIMEDOUT && rc != -SKEIN_EAGAIN)
         return rc;
-    rc = ask_name(dns, name, other, &ignored, deadline_ns);
-    *out_known = rc == 0;
-    return rc == 0 ? -SKEIN_ENOTFOUND : rc;
+    /* After a timeout, the other family has had its time too. */
+    if (rc == -SKEIN_ETIMEDOUT)
+        deadline_ns = amount_min(deadline_ns, skein_deadline_in(dns->config.timeout_ns / 4));
+    int other_rc = ask_name(dns, search->full, other, &ignored, &search->has_answered, deadline_ns);
+    *out_known = other_rc == 0;
+    return other_rc == 0 ? rc : joint_error(rc, other_rc, &search->has_answered);
 }
 
 static int
 lookup(struct skein_dns *dns, const char *name, enum skein_dns_family family, bool side,
        struct skein_dns_addresses *out_addresses, uint64_t deadline_ns)
 {
-    char checked[SKEIN_DNS_NAME_BYTES], full[SKEIN_DNS_NAME_BYTES];
+    char checked[SKEIN_DNS_NAME_BYTES];
     struct skein_dns_addresses found = {.ttl_ns = UINT64_MAX};
     struct skein_addr literal;
     if (dns_parse_ip(name, &literal)) {
@@ -308,18 +359,16 @@ lookup(struct skein_dns *dns, const char *name, enum skein_dns_family family, bo
     dns_files_follow(dns);
     look_at_home(dns, checked, family, &found, &known);
     rc = found.count > 0 ? 0 : -SKEIN_ENOTFOUND;
-    bool failed = false;
-    for (uint32_t i = 0;
-         !known && rc == -SKEIN_ENOTFOUND && candidate(dns, checked, absolute, i, full); i++) {
-        rc = side ? ask_side(dns, full, family, &found, &known, deadline_ns)
-                  : ask_name(dns, full, family, &found, deadline_ns);
-        /* A server's failure in one domain does not end the search, as in the C library. */
-        failed |= rc == -SKEIN_EAGAIN;
-        rc = rc == -SKEIN_EAGAIN ? -SKEIN_ENOTFOUND : rc;
+    struct search search = {checked, absolute};
+    while (!known && search_goes_on(&search, rc, deadline_ns)) {
+        if (!search_next(dns, &search))
+            return search.failure ? search.failure : -SKEIN_ENOTFOUND;
+        rc = side ? ask_side(dns, &search, family, &found, &known, deadline_ns)
+                  : ask_name(dns, search.full, family, &found, &search.has_answered, deadline_ns);
     }
     if (rc == 0)
         *out_addresses = found;
-    return rc == -SKEIN_ENOTFOUND && failed && !known ? -SKEIN_EAGAIN : rc;
+    return rc;
 }
 
 static int
@@ -419,16 +468,13 @@ static int
 search_services(struct skein_dns *dns, const char *name, bool absolute,
                 struct dns_answer *out_answer, uint64_t deadline_ns)
 {
-    char full[SKEIN_DNS_NAME_BYTES];
-    int missing = -SKEIN_ENOTFOUND;
-    for (uint32_t i = 0; candidate(dns, name, absolute, i, full); i++) {
-        int rc = dns_resolve(dns, full, DNS_SRV, out_answer, deadline_ns);
-        if (rc == -SKEIN_EAGAIN)
-            missing = rc;
-        else if (rc != -SKEIN_ENOTFOUND)
+    struct search search = {name, absolute};
+    while (search_next(dns, &search)) {
+        int rc = dns_resolve(dns, search.full, DNS_SRV, out_answer, deadline_ns);
+        if (!search_goes_on(&search, rc, deadline_ns))
             return rc;
     }
-    return missing;
+    return search.failure ? search.failure : -SKEIN_ENOTFOUND;
 }
 
 int

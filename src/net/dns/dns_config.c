@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "net/dns/dns_config.h"
 
+#include <arpa/inet.h>
+#include <net/if.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -60,17 +62,38 @@ dns_parse_ip(const char *text, struct skein_addr *out_addr)
     return net_addr_parse(full, out_addr, why) == 0;
 }
 
+/* A server may also be written as "127.1", or with an interface's name, as in "fe80::1%eth0". */
+static bool
+parse_server(char *word, struct skein_addr *out_addr)
+{
+    struct in_addr v4;
+    char *percent = strchr(word, '%');
+    if (dns_parse_ip(word, out_addr))
+        return true;
+    if (inet_aton(word, &v4)) {
+        *out_addr = (struct skein_addr){.ip = {[10] = 0xff, 0xff}};
+        memcpy(out_addr->ip + 12, &v4, sizeof v4);
+        return true;
+    }
+    if (!percent)
+        return false;
+    *percent = '\0';
+    if (!strchr(word, ':') || !dns_parse_ip(word, out_addr))
+        return false;
+    out_addr->scope = if_nametoindex(percent + 1);
+    return true;
+}
+
 /* "ndots:2": whether @word begins with @key; its number, at most @max. */
 static bool
 number_after(const char *word, const char *key, uint32_t max, uint32_t *out)
 {
     size_t count = strlen(key);
     uint32_t value = 0;
-    if (strncmp(word, key, count) != 0 || word[count] == '\0')
+    if (strncmp(word, key, count) != 0 || word[count] < '0' || word[count] > '9')
         return false;
-    for (const char *at = word + count; *at; at++) {
-        if (*at < '0' || *at > '9')
-            return false;
+    /* The C library ignores what follows the digits, such as a comma. */
+    for (const char *at = word + count; *at >= '0' && *at <= '9'; at++) {
         value = value * 10 + (uint32_t)(*at - '0');
         if (value > max)
             value = max;
@@ -87,6 +110,8 @@ read_options(struct dns_config *config, struct text *text)
     while (next_word(text, word)) {
         if (strcmp(word, "rotate") == 0)
             config->rotate = true;
+        else if (strcmp(word, "use-vc") == 0)
+            config->uses_tcp = true;
         else if (number_after(word, "ndots:", 15, &value))
             config->dot_count_min = value;
         else if (number_after(word, "timeout:", 30, &value) && value > 0)
@@ -122,9 +147,11 @@ dns_config_resolv(struct dns_config *config, const char *data, size_t count, uin
         if (strcmp(word, "options") == 0) {
             read_options(config, &text);
         } else if (strcmp(word, "search") == 0 || strcmp(word, "domain") == 0) {
-            read_search(config, &text);
+            struct text rest = text;
+            if (next_word(&rest, word))
+                read_search(config, &text);
         } else if (strcmp(word, "nameserver") == 0 && next_word(&text, word) &&
-                   config->server_count < DNS_SERVERS_MAX && dns_parse_ip(word, &addr)) {
+                   config->server_count < DNS_SERVERS_MAX && parse_server(word, &addr)) {
             addr.port = port;
             config->servers[config->server_count++] = addr;
         }

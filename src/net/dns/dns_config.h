@@ -17,8 +17,15 @@ struct dns_host {
     struct skein_addr addr;
 };
 
+/* What a server has shown of its support for EDNS. */
+struct dns_edns {
+    bool has_worked;
+    uint64_t avoid_until_ns;
+};
+
 struct dns_config {
     struct skein_addr servers[DNS_SERVERS_MAX];
+    struct dns_edns edns[DNS_SERVERS_MAX]; /* it is here so that it ends with the list of servers */
     uint32_t server_count;
     char (*search)[SKEIN_DNS_NAME_BYTES];
     uint32_t search_count;
@@ -26,7 +33,8 @@ struct dns_config {
     uint32_t dot_count_min; /* ndots: fewer dots than these, and the search list comes first */
     uint64_t timeout_ns;
     uint32_t attempt_count;
-    bool rotate; /* take the servers in turn */
+    bool rotate;   /* take the servers in turn */
+    bool uses_tcp; /* use-vc */
     struct dns_host *hosts;
     size_t host_count, host_capacity;
 };

@@ -3,6 +3,8 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "base/amount.h"
+#include "base/units.h"
 #include "core/backoff.h"
 #include "net/dns/dns_internal.h"
 #include "skein/file.h"
@@ -12,17 +14,34 @@
 #define UDP_ROOM_BYTES 4096
 /* A flood of wrong answers is as good as none. */
 #define LIES_MAX 1000
+/* Some servers and firewalls drop a query with EDNS, so one without it follows after this time. */
+#define EDNS_PATIENCE_NS SECOND_NS
+#define EDNS_AVOID_NS (60 * SECOND_NS)
+
+/* The forms in which a question is sent. Each has its own id, which shows what an answer is to. */
+enum form { FORM_EDNS, FORM_PLAIN };
 
 struct question {
     struct skein_dns *dns;
     const char *name;
     enum dns_type type;
-    uint16_t id;
-    uint8_t message[2 + DNS_QUERY_BYTES]; /* with TCP's length in front */
-    size_t message_bytes;                 /* without it */
     const struct skein_addr *server;
     uint64_t deadline_ns; /* of this server's answer */
+    bool is_last_try;     /* this server will not be asked again */
+    uint16_t ids[2];
+    bool is_awaited[2];
+    enum form form; /* of the query that was last sent or answered */
 };
+
+static int
+encode(struct question *q, uint8_t out[DNS_QUERY_BYTES])
+{
+    q->is_awaited[q->form] = true;
+    q->dns->stats.message_count++;
+    if (q->form == FORM_EDNS)
+        return dns_encode(q->name, q->type, q->ids[FORM_EDNS], out);
+    return dns_encode_plain(q->name, q->type, q->ids[FORM_PLAIN], out);
+}
 
 static int
 recv_exactly(int handle, uint8_t *data, size_t count, uint64_t deadline_ns)
@@ -41,9 +60,12 @@ static int
 converse(struct question *q, int handle, uint8_t *data, struct dns_answer *out_answer)
 {
     uint8_t head[2] = {0};
-    q->message[0] = (uint8_t)(q->message_bytes >> 8);
-    q->message[1] = (uint8_t)q->message_bytes;
-    int rc = skein_socket_send(handle, q->message, 2 + q->message_bytes, q->deadline_ns);
+    int rc = encode(q, data + 2);
+    if (rc < 0)
+        return rc;
+    data[0] = (uint8_t)(rc >> 8);
+    data[1] = (uint8_t)rc;
+    rc = skein_socket_send(handle, data, 2 + (size_t)rc, q->deadline_ns);
     if (rc == 0)
         rc = recv_exactly(handle, head, sizeof(head), q->deadline_ns);
     if (rc < 0)
@@ -51,7 +73,7 @@ converse(struct question *q, int handle, uint8_t *data, struct dns_answer *out_a
     size_t bytes = (size_t)head[0] << 8 | head[1];
     rc = recv_exactly(handle, data, bytes, q->deadline_ns);
     if (rc == 0)
-        rc = dns_decode(data, bytes, q->name, q->type, q->id, out_answer);
+        rc = dns_decode(data, bytes, q->name, q->type, q->ids[q->form], out_answer);
     q->dns->stats.lie_count += rc == -SKEIN_EPROTO;
     return rc == -SKEIN_ETOOBIG ? -SKEIN_EPROTO : rc;
 }
@@ -64,7 +86,6 @@ ask_by_tcp(struct question *q, struct dns_answer *out_answer)
     int handle = skein_net_connect(&endpoint, NULL, q->deadline_ns);
     if (handle < 0)
         return handle;
-    q->dns->stats.message_count++;
     uint8_t *data = mem_alloc(MESSAGE_BYTES_MAX);
     int rc = converse(q, handle, data, out_answer);
     mem_free(data);
@@ -72,27 +93,77 @@ ask_by_tcp(struct question *q, struct dns_answer *out_answer)
     return rc;
 }
 
+/* **Returns** as dns_decode; -EOPNOTSUPP if the server cannot read EDNS. */
+static int
+read_answer(struct question *q, const uint8_t *data, size_t count, bool is_cut,
+            struct dns_answer *out_answer)
+{
+    for (enum form form = FORM_EDNS; form <= FORM_PLAIN; form++) {
+        int rc = -SKEIN_EPROTO;
+        if (!q->is_awaited[form])
+            continue;
+        if (form == FORM_EDNS && dns_rejects_edns(data, count, q->name, q->type, q->ids[form]))
+            rc = -EOPNOTSUPP;
+        else if (!is_cut)
+            rc = dns_decode(data, count, q->name, q->type, q->ids[form], out_answer);
+        else if (dns_is_answer(data, count, q->name, q->type, q->ids[form]))
+            rc = -SKEIN_ETOOBIG;
+        if (rc != -SKEIN_EPROTO) {
+            q->is_awaited[form] = false;
+            q->form = form;
+            return rc;
+        }
+    }
+    return -SKEIN_EPROTO;
+}
+
 /* Answers until the true one. */
 static int
-await_answer(struct question *q, int handle, struct dns_answer *out_answer)
+await_answer(struct question *q, int handle, struct dns_answer *out_answer, uint64_t deadline_ns)
 {
     uint8_t data[UDP_ROOM_BYTES];
     for (int lies = 0; lies < LIES_MAX; lies++) {
         struct iovec iov = {data, sizeof(data)};
         struct skein_datagram message = {.iov = &iov, .iov_count = 1};
-        int rc = skein_datagram_recv(handle, &message, 1, q->deadline_ns);
+        int rc = skein_datagram_recv(handle, &message, 1, deadline_ns);
         if (rc < 0)
             return rc;
-        if (message.truncated)
-            rc = dns_is_answer(data, sizeof(data), q->name, q->type, q->id) ? -SKEIN_ETOOBIG
-                                                                            : -SKEIN_EPROTO;
-        else
-            rc = dns_decode(data, message.bytes, q->name, q->type, q->id, out_answer);
-        if (rc != -SKEIN_EPROTO)
+        rc = read_answer(q, data, amount_min(message.bytes, sizeof(data)), message.truncated,
+                         out_answer);
+        if (rc == -SKEIN_EPROTO)
+            q->dns->stats.lie_count++;
+        else if (rc == 0 || rc == -SKEIN_ETOOBIG || !q->is_awaited[FORM_PLAIN])
             return rc;
-        q->dns->stats.lie_count++;
     }
     return -SKEIN_ETIMEDOUT;
+}
+
+static int
+exchange(struct question *q, int handle, struct dns_answer *out_answer, uint64_t deadline_ns)
+{
+    uint8_t query[DNS_QUERY_BYTES];
+    int rc = encode(q, query);
+    if (rc < 0)
+        return rc;
+    struct iovec iov = {query, (size_t)rc};
+    struct skein_datagram message = {.iov = &iov, .iov_count = 1};
+    rc = skein_datagram_send(handle, &message, 1, q->deadline_ns);
+    return rc < 0 ? rc : await_answer(q, handle, out_answer, deadline_ns);
+}
+
+/* The next round asks without EDNS anyway, so a failure that may have another cause waits for it.
+ */
+static int
+exchange_with_fallback(struct question *q, int handle, struct dns_answer *out_answer)
+{
+    uint64_t now_ns = skein_now_ns(), left_ns = amount_less(q->deadline_ns, now_ns);
+    uint64_t patience_ns = amount_min(EDNS_PATIENCE_NS, q->is_last_try ? left_ns / 2 : left_ns);
+    int rc = exchange(q, handle, out_answer, now_ns + patience_ns);
+    bool is_silent = rc == -SKEIN_ETIMEDOUT && patience_ns < left_ns;
+    if (!is_silent && rc != -EOPNOTSUPP && !(rc == -SKEIN_EAGAIN && q->is_last_try))
+        return rc;
+    q->form = FORM_PLAIN;
+    return exchange(q, handle, out_answer, q->deadline_ns);
 }
 
 /* A socket of its own for each try: its port is one more thing a liar has to guess. */
@@ -106,26 +177,28 @@ ask_by_udp(struct question *q, struct dns_answer *out_answer)
     int handle = skein_datagram_open(&any, &server, NULL);
     if (handle < 0)
         return handle;
-    struct iovec iov = {q->message + 2, q->message_bytes};
-    struct skein_datagram message = {.iov = &iov, .iov_count = 1};
-    q->dns->stats.message_count++;
-    int rc = skein_datagram_send(handle, &message, 1, q->deadline_ns);
-    if (rc > 0)
-        rc = await_answer(q, handle, out_answer);
+    int rc = q->form == FORM_EDNS ? exchange_with_fallback(q, handle, out_answer)
+                                  : exchange(q, handle, out_answer, q->deadline_ns);
     skein_close(handle);
     return rc;
 }
 
 static int
-ask_one(struct question *q, struct dns_answer *out_answer)
+ask_one(struct question *q, struct dns_edns *edns, uint32_t round, struct dns_answer *out_answer)
 {
-    q->id = (uint16_t)skein_random();
-    int bytes = dns_encode(q->name, q->type, q->id, q->message + 2);
-    if (bytes < 0)
-        return bytes;
-    q->message_bytes = (size_t)bytes;
-    int rc = ask_by_udp(q, out_answer);
-    return rc == -SKEIN_ETOOBIG ? ask_by_tcp(q, out_answer) : rc;
+    bool avoids_edns = q->dns->config.uses_tcp || skein_now_ns() < edns->avoid_until_ns;
+    q->form = avoids_edns || round % 2 ? FORM_PLAIN : FORM_EDNS;
+    q->ids[FORM_EDNS] = (uint16_t)skein_random();
+    q->ids[FORM_PLAIN] = (uint16_t)~q->ids[FORM_EDNS];
+    q->is_awaited[FORM_EDNS] = q->is_awaited[FORM_PLAIN] = false;
+    int rc = q->dns->config.uses_tcp ? -SKEIN_ETOOBIG : ask_by_udp(q, out_answer);
+    if (rc == -SKEIN_ETOOBIG)
+        rc = ask_by_tcp(q, out_answer);
+    if (rc == 0 && q->form == FORM_EDNS)
+        *edns = (struct dns_edns){.has_worked = true};
+    else if (rc == 0 && !avoids_edns && !edns->has_worked)
+        edns->avoid_until_ns = skein_deadline_in(EDNS_AVOID_NS);
+    return rc;
 }
 
 /* Of several failures the one that says most: nonsense, refusal, silence. */
@@ -161,12 +234,20 @@ dns_ask(struct skein_dns *dns, const char *name, enum dns_type type, struct dns_
     deadline_ns = skein_deadline_nearest(deadline_ns);
     dns->stats.query_count++;
     uint32_t first = dns->config.rotate ? (uint32_t)dns->stats.query_count : dns->first_server;
-    for (uint32_t round = 0; round < attempt_count; round++) {
+    bool was_referred = false;
+    for (uint32_t round = 0; round < attempt_count && !was_referred; round++) {
         for (uint32_t i = 0; i < server_count; i++) {
             uint32_t index = (first + i) % server_count;
             q.server = &servers[index];
             q.deadline_ns = try_deadline(timeout_ns, server_count - i, deadline_ns);
-            int rc = ask_one(&q, out_answer);
+            q.is_last_try =
+                round + 1 == attempt_count ||
+                amount_less(deadline_ns, skein_now_ns()) / (server_count - i) <= timeout_ns;
+            int rc = ask_one(&q, &dns->config.edns[index], round, out_answer);
+            if (rc == 0 && out_answer->is_referral && i + 1 < server_count) {
+                was_referred = true;
+                continue;
+            }
             /* Or every name of the search list would wait for the same dead server. */
             if (rc == -SKEIN_ETIMEDOUT && dns->first_server % server_count == index)
                 dns->first_server = index + 1;
@@ -179,5 +260,8 @@ dns_ask(struct skein_dns *dns, const char *name, enum dns_type type, struct dns_
         }
         timeout_ns = backoff_doubled(timeout_ns, 1, SKEIN_NEVER);
     }
-    return failure;
+    if (!was_referred)
+        return failure;
+    memset(out_answer, 0, sizeof(*out_answer)); /* the only answer had no records */
+    return 0;
 }

@@ -9,6 +9,10 @@
 #define HEADER_BYTES 12
 #define CLASS_IN 1
 #define TYPE_OPT 41
+#define OPT_BYTES 11
+#define RCODE_FORMERR 1
+#define RCODE_NXDOMAIN 3
+#define RCODE_NOTIMP 4
 #define LABEL_BYTES_MAX 63
 #define ALIASES_MAX 8
 /* Of one message; what stands behind them is not looked at. */
@@ -89,6 +93,14 @@ dns_encode(const char *name, enum dns_type type, uint16_t id, uint8_t out[DNS_QU
     return (int)(at + 6 - out);
 }
 
+int
+dns_encode_plain(const char *name, enum dns_type type, uint16_t id, uint8_t out[DNS_QUERY_BYTES])
+{
+    int bytes = dns_encode(name, type, id, out);
+    put_u16(out + 10, 0);
+    return bytes < 0 ? bytes : bytes - OPT_BYTES;
+}
+
 static uint16_t
 u16_at(const uint8_t *p)
 {
@@ -101,7 +113,8 @@ u32_at(const uint8_t *p)
     return (uint32_t)p[0] << 24 | (uint32_t)p[1] << 16 | (uint32_t)p[2] << 8 | p[3];
 }
 
-/* A name at *@at, which moves behind it. One that no host can have comes out as "?". */
+/* A name at *@at, which moves behind it. One that no host can have begins with "?". Its text
+ * follows if that is unambiguous, because an alias may lead through such a name (RFC 2317). */
 static bool
 read_name(const struct reader *r, size_t *at, char out[SKEIN_DNS_NAME_BYTES])
 {
@@ -133,8 +146,10 @@ read_name(const struct reader *r, size_t *at, char out[SKEIN_DNS_NAME_BYTES])
         return false;
     if (length == 0)
         out[0] = '\0';
-    else if (!valid || dns_name_check(text, out) < 0)
+    else if (!valid)
         memcpy(out, "?", 2);
+    else if (dns_name_check(text, out) < 0)
+        memcpy(stpcpy(out, "?"), text, length + 1);
     *at = end ? end : next + 1;
     return true;
 }
@@ -222,7 +237,7 @@ follow_alias(struct reader r, unsigned answer_count, char name[SKEIN_DNS_NAME_BY
         if (rr.type != DNS_CNAME || rr.class != CLASS_IN || strcmp(rr.owner, name) != 0)
             continue;
         size_t at = rr.data_at;
-        if (!read_name(&r, &at, target) || target[0] == '?' || target[0] == '\0')
+        if (!read_name(&r, &at, target) || strcmp(target, "?") == 0 || target[0] == '\0')
             return false;
         *ttl_s = rr.ttl_s < *ttl_s ? rr.ttl_s : *ttl_s;
         memcpy(name, target, SKEIN_DNS_NAME_BYTES);
@@ -273,6 +288,37 @@ at_most(unsigned count)
     return count < RECORDS_SEEN_MAX ? count : RECORDS_SEEN_MAX;
 }
 
+/* Some servers report a failure with a header alone. */
+static bool
+is_bare_failure(const uint8_t *data, size_t count, uint16_t id)
+{
+    if (count < HEADER_BYTES || u16_at(data) != id || (data[2] & 0xf8) != 0x80)
+        return false;
+    unsigned rcode = data[3] & 15;
+    return rcode != 0 && rcode != RCODE_NXDOMAIN &&
+           (count == HEADER_BYTES || u16_at(data + 4) == 0);
+}
+
+bool
+dns_rejects_edns(const uint8_t *data, size_t count, const char *name, enum dns_type type,
+                 uint16_t id)
+{
+    struct reader r = {.data = data, .count = count};
+    struct rr rr;
+    if (count < HEADER_BYTES || !is_to_question(&r, name, type, id))
+        return is_bare_failure(data, count, id);
+    unsigned rcode = data[3] & 15, answer_count = u16_at(data + 6);
+    if (rcode == RCODE_FORMERR || rcode == RCODE_NOTIMP)
+        return true;
+    /* The top byte of the OPT record's TTL holds errors such as BADVERS. That record stands among
+     * the answers if the server has simply appended its own to the query. */
+    unsigned total = at_most(answer_count + u16_at(data + 8) + u16_at(data + 10));
+    for (unsigned i = 0; i < total && read_rr(&r, &rr); i++)
+        if (rr.type == TYPE_OPT)
+            return i < answer_count || rr.ttl_s >> 24 != 0;
+    return false;
+}
+
 int
 dns_decode(const uint8_t *data, size_t count, const char *name, enum dns_type type, uint16_t id,
            struct dns_answer *out_answer)
@@ -280,17 +326,19 @@ dns_decode(const uint8_t *data, size_t count, const char *name, enum dns_type ty
     struct reader r = {.data = data, .count = count};
     char at[SKEIN_DNS_NAME_BYTES];
     if (count < HEADER_BYTES || !is_to_question(&r, name, type, id))
-        return -SKEIN_EPROTO;
+        return is_bare_failure(data, count, id) ? -SKEIN_EAGAIN : -SKEIN_EPROTO;
     unsigned rcode = data[3] & 15;
     if (data[2] & 2)
         return -SKEIN_ETOOBIG;
-    if (rcode != 0 && rcode != 3)
+    if (rcode != 0 && rcode != RCODE_NXDOMAIN)
         return -SKEIN_EAGAIN;
     struct dns_answer *answer = out_answer;
     answer->ttl_s = UINT32_MAX;
     answer->count = 0;
     answer->alias[0] = '\0';
     unsigned answer_count = at_most(u16_at(data + 6));
+    bool is_authority = data[2] & 4, recurses = data[3] & 0x80;
+    answer->is_referral = rcode == 0 && answer_count == 0 && !is_authority && !recurses;
     size_t name_count = strlen(name);
     skein_assert(name_count < sizeof(at));
     memcpy(at, name, name_count + 1);
@@ -302,7 +350,7 @@ dns_decode(const uint8_t *data, size_t count, const char *name, enum dns_type ty
         return 0;
     uint32_t negative_s = 0;
     bool zone_says = read_negative_ttl(&r, at_most(u16_at(data + 8)), &negative_s);
-    bool elsewhere = rcode == 0 && !zone_says && strcmp(at, name) != 0;
+    bool elsewhere = rcode == 0 && !zone_says && at[0] != '?' && strcmp(at, name) != 0;
     if (elsewhere)
         memcpy(answer->alias, at, sizeof(at));
     else

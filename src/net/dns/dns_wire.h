@@ -36,6 +36,7 @@ struct dns_record {
 struct dns_answer {
     uint32_t ttl_s;
     uint32_t count;
+    bool is_referral; /* the server neither has the zone nor recurses, so another may know more */
     char alias[SKEIN_DNS_NAME_BYTES];
     struct dns_record records[DNS_RECORDS_MAX];
 };
@@ -47,6 +48,15 @@ int dns_name_check(const char *name, char out[SKEIN_DNS_NAME_BYTES]) SKEIN_MUST_
 /* dns_encode - **Returns** the bytes of @out; -SKEIN_EINVALID. */
 int dns_encode(const char *name, enum dns_type type, uint16_t id,
                uint8_t out[DNS_QUERY_BYTES]) SKEIN_MUST_CHECK;
+
+/* dns_encode_plain - the same without EDNS (RFC 6891). */
+int dns_encode_plain(const char *name, enum dns_type type, uint16_t id,
+                     uint8_t out[DNS_QUERY_BYTES]) SKEIN_MUST_CHECK;
+
+/* dns_rejects_edns - whether @data answers that question as a server that cannot read EDNS would.
+ */
+bool dns_rejects_edns(const uint8_t *data, size_t count, const char *name, enum dns_type type,
+                      uint16_t id);
 
 /*
  * dns_decode - the answer to (@name, @type, @id) in @data.
