@@ -78,11 +78,15 @@ struct skein_quic_options {
     uint64_t keep_alive_ns;        /* a third of the idle timeout; SKEIN_NEVER sends no pings */
 
     /* What a peer may send that the program has not read: 2 MiB on a stream, and 8 MiB on a
-     * connection. Writers wait when half as much is unacknowledged. */
+     * connection. Writers wait when half as much is unacknowledged. A stream's window ends at least
+     * 32 KiB below its connection's, so one unread stream never blocks the others. Several can fill
+     * the connection's window, and then only urgent streams move until the program reads. */
     size_t stream_window_bytes;
     size_t connection_window_bytes;
     /* The buffers of all connections together; 512 MiB. Once half is reserved, new connections get
-     * smaller windows, down to 64 KiB, and once all is reserved they are refused. */
+     * smaller windows, down to 64 KiB, and each of their streams at most half of that. Once all is
+     * reserved, existing connections keep their windows and go on working, but new ones are
+     * refused: a peer's dial fails with -ECONNREFUSED, and our own with -SKEIN_ENOMEM. */
     size_t budget_bytes;
     uint32_t stream_count_max;     /* streams that a peer may have open on a connection; 1024 */
     uint32_t connection_count_max; /* accepted connections; 4096 */
@@ -91,7 +95,8 @@ struct skein_quic_options {
     uint32_t handshake_count_max;
     bool always_retry; /* every client must prove its address, which costs a round trip */
     /* The UDP payload size, 1200 to 32000, for a network whose MTU is known. By default it is
-     * discovered, up to 1452, and it is 32000 between loopback addresses. */
+     * discovered, up to 1452, and it is 32000 between loopback addresses. While long packets
+     * vanish on a path, the size falls back to 1200. */
     uint32_t packet_bytes;
 };
 
@@ -253,7 +258,7 @@ int skein_quic_stream_accept(struct skein_quic_conn *conn, struct skein_stream *
                              uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
 enum skein_quic_priority {
-    SKEIN_QUIC_URGENT, /* also has flow control credit and buffer space reserved for it */
+    SKEIN_QUIC_URGENT, /* credit and buffer space are reserved for it, whenever it is opened */
     SKEIN_QUIC_NORMAL, /* the default */
     SKEIN_QUIC_BULK,
     SKEIN_QUIC_PRIORITY_COUNT

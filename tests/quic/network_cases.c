@@ -209,6 +209,76 @@ a_whole_window_of_datagrams_is_lost(struct check *check)
     quic_pair_close(&pair);
 }
 
+static void
+open_wired(struct quic_pair *pair, struct quic_wire *wire, uint32_t packet_bytes)
+{
+    for (size_t i = 0; i < 2; i++)
+        quic_node_open(&pair->nodes[i], (struct skein_quic_options){.packet_bytes = packet_bytes});
+    quic_wire_open(wire, &pair->nodes[1].addr);
+    quic_pair_connect(pair, &wire->addr);
+}
+
+static void
+long_packets_vanish_and_return(struct check *check)
+{
+    for (uint32_t packet_bytes = 0; packet_bytes <= 1452; packet_bytes += 1452) {
+        struct quic_pair pair;
+        struct quic_wire wire;
+        struct skein_stream *ends[2];
+        open_wired(&pair, &wire, packet_bytes);
+        skein_assert(quic_pair_streams(&pair, ends) == 0);
+        CHECK(check, quic_test_transfer(ends[1], ends[0], 100 * KIB));
+        wire.reply_bytes_max = 1300;
+        for (int i = 0; i < 10; i++) {
+            uint64_t end_ns = skein_deadline_in(i == 0 ? 2 * SECOND_NS : 250 * MS_NS);
+            CHECK(check,
+                  quic_test_transfer(ends[1], ends[0], 100 * KIB) && skein_now_ns() < end_ns);
+            skein_sleep(skein_deadline_in(SECOND_NS));
+        }
+        wire.reply_bytes_max = 0;
+        skein_sleep(skein_deadline_in(61 * SECOND_NS));
+        CHECK(check, quic_test_transfer(ends[1], ends[0], 200 * KIB));
+        wire.largest_bytes = 0;
+        CHECK(check, quic_test_transfer(ends[1], ends[0], 100 * KIB) && wire.largest_bytes > 1300);
+        skein_stream_close(ends[0]);
+        skein_stream_close(ends[1]);
+        quic_wire_close(&wire);
+        quic_pair_close(&pair);
+    }
+}
+
+/* An outage leaves the datagrams' limit alone, and a path that drops only long ones lowers it. */
+static void
+long_datagrams_vanish(struct check *check)
+{
+    static char data[5000];
+    struct quic_pair pair;
+    struct quic_wire wire;
+    struct skein_stream *ends[2];
+    open_wired(&pair, &wire, 1452);
+    skein_assert(quic_pair_streams(&pair, ends) == 0);
+    wire.drops_replies = true;
+    CHECK(check, skein_stream_write(ends[1], data, sizeof(data), PATIENT) == 0);
+    skein_sleep(skein_deadline_in(3 * SECOND_NS));
+    wire.drops_replies = false;
+    CHECK(check, skein_stream_read_all(ends[0], data, sizeof(data), PATIENT) == 0);
+    CHECK(check, skein_quic_datagram_send(pair.conns[1], data, 1400) == 0);
+    CHECK(check, skein_quic_datagram_recv(pair.conns[0], data, sizeof(data), PATIENT) == 1400);
+    wire.reply_bytes_max = 1300;
+    for (int i = 0; i < 10 && skein_quic_datagram_send(pair.conns[1], data, 1400) == 0; i++) {
+        skein_sleep(skein_deadline_in(SECOND_NS));
+        CHECK(check, quic_test_transfer(ends[1], ends[0], 10));
+    }
+    size_t bytes = quic_test_info(pair.conns[1]).datagram_bytes_max;
+    CHECK(check, bytes >= 1100 && skein_quic_datagram_send(pair.conns[1], data, bytes) == 0);
+    CHECK(check,
+          skein_quic_datagram_recv(pair.conns[0], data, sizeof(data), PATIENT) == (ssize_t)bytes);
+    skein_stream_close(ends[0]);
+    skein_stream_close(ends[1]);
+    quic_wire_close(&wire);
+    quic_pair_close(&pair);
+}
+
 const struct quic_case network_cases[] = {
     QUIC_CASE(loss_and_reordering, ANYWHERE),
     QUIC_CASE(loss_and_reordering_of_large_packets, IN_SIMULATOR),
@@ -216,6 +286,8 @@ const struct quic_case network_cases[] = {
     QUIC_CASE(migration_loses_nothing, ANYWHERE),
     QUIC_CASE(a_nat_changes_the_port, IN_SIMULATOR),
     QUIC_CASE(a_whole_window_of_datagrams_is_lost, IN_SIMULATOR),
+    QUIC_CASE(long_packets_vanish_and_return, IN_SIMULATOR),
+    QUIC_CASE(long_datagrams_vanish, IN_SIMULATOR),
     QUIC_CASE(wildcard_replies_from_the_dialed_address, ON_KERNEL),
     {0},
 };

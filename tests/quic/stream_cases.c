@@ -173,6 +173,72 @@ unread_bulk_cannot_block_urgent(struct check *check)
 }
 
 static void
+fill_stream(struct check *check, struct quic_pair *pair, struct skein_stream *out_ends[2])
+{
+    static char data[4 * MIB];
+    skein_assert(quic_pair_streams(pair, out_ends) == 0);
+    CHECK(check, skein_stream_write(out_ends[0], data, sizeof(data),
+                                    skein_deadline_in(SECOND_NS)) == -SKEIN_ETIMEDOUT);
+}
+
+/* Each side in turn has a window that the budget has cut, or that is less than a stream's. */
+static void
+an_unread_stream_blocks_no_other(struct check *check)
+{
+    const struct skein_quic_options tight[] = {
+        {.budget_bytes = 8 * MIB}, {.budget_bytes = MIB}, {.connection_window_bytes = 64 * KIB}};
+    for (size_t i = 0; i < 2 * BASE_COUNT_OF(tight); i++) {
+        struct quic_pair pair;
+        struct skein_stream *unread[2], *other[2];
+        quic_node_open(&pair.nodes[i % 2], tight[i / 2]);
+        quic_node_open(&pair.nodes[1 - i % 2], DEFAULTS);
+        quic_pair_connect(&pair, &pair.nodes[1].addr);
+        fill_stream(check, &pair, unread);
+        skein_assert(quic_pair_streams(&pair, other) == 0);
+        CHECK(check, quic_test_transfer(other[0], other[1], 200 * KIB));
+        close_ends(unread);
+        close_ends(other);
+        quic_pair_close(&pair);
+    }
+}
+
+static void
+a_late_urgent_stream_has_credit(struct check *check)
+{
+    struct quic_pair pair;
+    struct skein_stream *ends[6][2];
+    quic_pair_open(&pair, (struct skein_quic_options){.budget_bytes = MIB});
+    for (size_t i = 0; i < 5; i++)
+        fill_stream(check, &pair, ends[i]);
+    skein_assert(quic_pair_streams(&pair, ends[5]) == 0);
+    skein_quic_stream_set_priority(ends[5][0], SKEIN_QUIC_URGENT);
+    CHECK(check, quic_test_transfer(ends[5][0], ends[5][1], 200 * KIB));
+    for (size_t i = 0; i < 6; i++)
+        close_ends(ends[i]);
+    quic_pair_close(&pair);
+}
+
+/* The budget cuts the second connection's window only while the first is open. */
+static void
+a_cut_window_grows_again(struct check *check)
+{
+    static char data[2 * MIB];
+    struct quic_pair pair;
+    struct skein_stream *ends[2];
+    quic_pair_open(&pair, (struct skein_quic_options){.budget_bytes = 32 * MIB});
+    struct quic_pair first = pair;
+    quic_pair_connect(&pair, &pair.nodes[1].addr);
+    skein_quic_conn_close(first.conns[0]);
+    skein_quic_conn_close(first.conns[1]);
+    skein_sleep(skein_deadline_in(5 * SECOND_NS));
+    skein_assert(quic_pair_streams(&pair, ends) == 0);
+    CHECK(check, quic_test_transfer(ends[0], ends[1], 300 * KIB));
+    CHECK(check, skein_stream_write(ends[0], data, 1500 * KIB, PATIENT) == 0);
+    close_ends(ends);
+    quic_pair_close(&pair);
+}
+
+static void
 acknowledgements_ride_on_replies(struct check *check)
 {
     struct quic_pair pair;
@@ -224,6 +290,9 @@ const struct quic_case stream_cases[] = {
     QUIC_CASE(a_released_connection_refuses_new_streams, IN_SIMULATOR),
     QUIC_CASE(urgent_overtakes_bulk, IN_SIMULATOR),
     QUIC_CASE(unread_bulk_cannot_block_urgent, IN_SIMULATOR),
+    QUIC_CASE(an_unread_stream_blocks_no_other, IN_SIMULATOR),
+    QUIC_CASE(a_late_urgent_stream_has_credit, IN_SIMULATOR),
+    QUIC_CASE(a_cut_window_grows_again, IN_SIMULATOR),
     QUIC_CASE(acknowledgements_ride_on_replies, IN_SIMULATOR),
     QUIC_CASE(datagrams, IN_SIMULATOR),
     {0},

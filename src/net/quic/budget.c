@@ -8,6 +8,9 @@
 #include "net/quic/internal.h"
 
 #define DATAGRAM_QUEUE_BYTES_MAX ((size_t)512 << 10)
+/* What one stream leaves of its connection's window: half for urgent streams, half for the others.
+ */
+#define SPARE_BYTES (2 * QUIC_CREDIT_BYTES_FIRST)
 #define LIBRARY_BYTES_BASE ((size_t)512 << 10)
 #define LIBRARY_BYTES_PER_STREAM ((size_t)64 << 10)
 
@@ -45,16 +48,60 @@ quic_budget_has_room(const struct skein_quic *quic)
     return quic->stats.promised_bytes + promise_of(QUIC_WINDOW_BYTES_MIN) <= total_bytes(quic);
 }
 
-bool
-quic_budget_grant(struct skein_quic_conn *conn)
+/* The window of a connection beside @others bytes of promises. */
+static size_t
+window_beside(const struct skein_quic *quic, size_t others)
 {
-    struct skein_quic *quic = conn->quic;
     size_t budget = quic->options.budget_bytes, window = quic->options.connection_window_bytes;
-    size_t others = quic->stats.promised_bytes - promise_of(conn->window_bytes);
     if (others + promise_of(window) > budget / 2)
         window = MAX(window / 8, QUIC_WINDOW_BYTES_MIN);
     if (others + promise_of(window) > budget / 4 * 3)
         window = QUIC_WINDOW_BYTES_MIN;
+    return window;
+}
+
+static size_t
+stream_window_within(const struct skein_quic *quic, size_t window)
+{
+    bool is_cut = window < quic->options.connection_window_bytes;
+    return MIN(quic->options.stream_window_bytes, is_cut ? window / 2 : window - SPARE_BYTES);
+}
+
+size_t
+quic_budget_stream_window(const struct skein_quic_conn *conn)
+{
+    return stream_window_within(conn->quic, conn->window_bytes);
+}
+
+/* The handshake announces the streams' window before the connection has its own. So this assumes
+ * that all earlier handshakes succeed. If they do not, each stream's window grows with its first
+ * data. */
+void
+quic_budget_plan(struct skein_quic_conn *conn)
+{
+    struct skein_quic *quic = conn->quic;
+    conn->planned_window_bytes =
+        window_beside(quic, quic->stats.promised_bytes + quic->planned_bytes);
+    conn->first_stream_window_bytes = stream_window_within(quic, conn->planned_window_bytes);
+    quic->planned_bytes += promise_of(conn->planned_window_bytes);
+}
+
+void
+quic_budget_end_plan(struct skein_quic_conn *conn)
+{
+    skein_assert(conn->quic->planned_bytes >= promise_of(conn->planned_window_bytes));
+    conn->quic->planned_bytes -= promise_of(conn->planned_window_bytes);
+    conn->planned_window_bytes = 0;
+}
+
+bool
+quic_budget_grant(struct skein_quic_conn *conn)
+{
+    struct skein_quic *quic = conn->quic;
+    size_t others = quic->stats.promised_bytes - promise_of(conn->window_bytes);
+    /* Later handshakes may have overtaken this one, but what it has announced must still fit. */
+    size_t window = MAX(window_beside(quic, others), conn->first_stream_window_bytes + SPARE_BYTES);
+    quic_budget_end_plan(conn);
     if (window <= conn->window_bytes || others + promise_of(window) > total_bytes(quic))
         return conn->window_bytes > 0;
     quic->stats.promised_bytes = others + promise_of(window);
@@ -92,7 +139,7 @@ size_t
 quic_budget_write_room(const struct quic_stream *stream)
 {
     const struct skein_quic_conn *conn = stream->conn;
-    size_t stream_max = conn->quic->options.stream_window_bytes / 2;
+    size_t stream_max = quic_budget_stream_window(conn) / 2;
     size_t conn_max = conn->window_bytes / 2;
     if (stream->priority == SKEIN_QUIC_URGENT)
         conn_max += conn->window_bytes / 8;

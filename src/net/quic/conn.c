@@ -137,6 +137,7 @@ quic_conn_end(struct skein_quic_conn *conn, int error, const ngtcp2_ccerr *reaso
     if (conn->error)
         return;
     conn->error = error;
+    quic_budget_end_plan(conn);
     list_remove(&conn->link);
     list_remove(&conn->due_link);
     skein_timer_cancel(&conn->timer);

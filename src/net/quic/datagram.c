@@ -3,9 +3,6 @@
 #include "base/usage.h"
 #include "net/quic/internal.h"
 
-#define FRAME_HEADER_BYTES 3
-/* Flags, the longest connection ID and packet number, and the authentication tag. */
-#define PACKET_HEADER_BYTES (1 + NGTCP2_MAX_CIDLEN + 4 + 16)
 #define DATAGRAM_BYTES_MAX 16383 /* the most that a length of two bytes can say */
 
 size_t
@@ -13,10 +10,10 @@ quic_datagram_bytes_max(struct skein_quic_conn *conn)
 {
     uint64_t frame_bytes =
         MIN(ngtcp2_conn_get_remote_transport_params(conn->ng)->max_datagram_frame_size,
-            quic_conn_packet_bytes(conn) - PACKET_HEADER_BYTES);
-    if (frame_bytes <= FRAME_HEADER_BYTES)
+            quic_mtu_datagram_packet_bytes(conn) - QUIC_PACKET_HEADER_BYTES);
+    if (frame_bytes <= QUIC_DATAGRAM_HEADER_BYTES)
         return 0;
-    return (size_t)MIN(frame_bytes - FRAME_HEADER_BYTES, DATAGRAM_BYTES_MAX);
+    return (size_t)MIN(frame_bytes - QUIC_DATAGRAM_HEADER_BYTES, DATAGRAM_BYTES_MAX);
 }
 
 /* **Returns** a queued datagram for the caller to fill, or NULL. */

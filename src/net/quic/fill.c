@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* What goes into the next packet: urgent streams, then datagrams, then the other streams. */
-#include "net/addr.h"
 #include "net/quic/internal.h"
 
 #define PIECE_COUNT_MAX 16
@@ -13,26 +12,8 @@ struct draft {
     size_t bytes_max;
     uint64_t credit; /* what is left of the connection's flow control window */
     size_t datagram_bytes_max;
+    size_t datagram_frame_bytes; /* of the datagrams that were offered for this packet */
 };
-
-size_t
-quic_conn_packet_bytes(struct skein_quic_conn *conn)
-{
-    if (!conn->established || conn->route.relayed)
-        return QUIC_PACKET_BYTES_MIN;
-    if (conn->exceeded_mtu) {
-        bool carries_packets = conn->quic->serves_relay || quic_relay_owns(conn->quic, conn);
-        return carries_packets && conn->fixed_packet_bytes ? QUIC_PACKET_BYTES_RELAY
-                                                           : QUIC_PACKET_BYTES_MIN;
-    }
-    if (!conn->fixed_packet_bytes)
-        return ngtcp2_conn_get_path_max_tx_udp_payload_size(conn->ng);
-    size_t bytes = MIN(conn->fixed_packet_bytes,
-                       ngtcp2_conn_get_remote_transport_params(conn->ng)->max_udp_payload_size);
-    bool left_loopback =
-        !conn->quic->options.packet_bytes && !net_addr_is_loopback(&conn->route.remote);
-    return left_loopback ? MIN(bytes, QUIC_PACKET_BYTES_RELAY) : bytes;
-}
 
 bool
 quic_conn_has_sendable(const struct skein_quic_conn *conn)
@@ -44,12 +25,13 @@ quic_conn_has_sendable(const struct skein_quic_conn *conn)
 }
 
 /* The last of the connection's credit is kept for urgent streams, so that data which the peer does
- * not read cannot block them. It is a small part, or the peer might never send more credit. */
+ * not read cannot block them, even if they are opened later. It is a small part, or the peer might
+ * never send more credit. */
 static size_t
 credit_for(const struct skein_quic_conn *conn, uint64_t credit, enum skein_quic_priority priority)
 {
     uint64_t kept = 0;
-    if (priority != SKEIN_QUIC_URGENT && conn->urgent_stream_count > 0)
+    if (priority != SKEIN_QUIC_URGENT)
         kept = MIN(QUIC_CREDIT_BYTES_FIRST, conn->largest_credit_bytes / 4);
     return credit > kept ? (size_t)MIN(credit - kept, QUIC_PACKET_BYTES_MAX) : 0;
 }
@@ -86,6 +68,8 @@ next_stream(struct skein_quic_conn *conn, uint64_t credit, enum skein_quic_prior
 static void
 note_sent(struct quic_stream *stream, size_t count, bool with_fin)
 {
+    if (stream->out.bytes == stream->out.unsent_bytes)
+        stream->progress_ns = stream->conn->quic->now_ns;
     quic_buffer_mark_sent(&stream->out, count);
     stream->unannounced = false;
     if (with_fin && stream->out.unsent_bytes == 0) {
@@ -136,12 +120,14 @@ add_datagram(struct skein_quic_conn *conn, struct draft *draft)
     struct quic_packet *datagram = quic_queue_first(&conn->datagrams_out);
     ngtcp2_vec vec = {datagram->data, datagram->bytes};
     ngtcp2_ssize rc = NGTCP2_ERR_WRITE_MORE;
+    draft->datagram_frame_bytes += QUIC_DATAGRAM_HEADER_BYTES + datagram->bytes;
+    uint64_t id = MIN(QUIC_PACKET_HEADER_BYTES + draft->datagram_frame_bytes, draft->bytes_max);
     int done = datagram->bytes > draft->datagram_bytes_max; /* since the path changed */
     if (done)
         conn->quic->stats.dropped_datagram_count++;
     else
         rc = ngtcp2_conn_writev_datagram(conn->ng, draft->path, NULL, draft->out, draft->bytes_max,
-                                         &done, NGTCP2_WRITE_DATAGRAM_FLAG_MORE, 0, &vec, 1,
+                                         &done, NGTCP2_WRITE_DATAGRAM_FLAG_MORE, id, &vec, 1,
                                          conn->quic->now_ns);
     if (done)
         mem_free(quic_queue_pop(&conn->datagrams_out));

@@ -227,6 +227,8 @@ static const ngtcp2_callbacks callbacks = {
     .remove_connection_id = on_retired_id,
     .dcid_status = on_peer_id,
     .recv_datagram = quic_on_datagram,
+    .ack_datagram = quic_mtu_on_datagram_acked,
+    .lost_datagram = quic_mtu_on_datagram_lost,
 #if COMPAT_DISCOVERS_EARLY
     .path_validation = on_validation_ended,
 #endif
@@ -264,9 +266,10 @@ prepare(struct skein_quic_conn *conn, uint32_t packet_bytes_min, struct setup *s
 
     ngtcp2_transport_params *params = &setup->params;
     ngtcp2_transport_params_default(params);
+    quic_budget_plan(conn);
     params->initial_max_data = QUIC_CREDIT_BYTES_FIRST;
-    params->initial_max_stream_data_bidi_local = options->stream_window_bytes;
-    params->initial_max_stream_data_bidi_remote = options->stream_window_bytes;
+    params->initial_max_stream_data_bidi_local = conn->first_stream_window_bytes;
+    params->initial_max_stream_data_bidi_remote = conn->first_stream_window_bytes;
     params->initial_max_streams_bidi = options->stream_count_max;
     params->max_idle_timeout = conn->idle_timeout_ns;
     params->max_datagram_frame_size = DATAGRAM_FRAME_BYTES_MAX;

@@ -39,6 +39,9 @@
 /* The packet size between a relay and its clients. It fits a whole QUIC packet of the minimum size
  * plus the relay's headers. */
 #define QUIC_PACKET_BYTES_RELAY 1280
+/* Flags, the longest connection ID and packet number, and the authentication tag. */
+#define QUIC_PACKET_HEADER_BYTES (1 + NGTCP2_MAX_CIDLEN + 4 + 16)
+#define QUIC_DATAGRAM_HEADER_BYTES 3
 #define QUIC_WINDOW_BYTES_MIN ((size_t)64 << 10)
 /* The flow control credit that the handshake announces. ngtcp2 announces more credit only in steps
  * of at least half this size. */
@@ -114,6 +117,7 @@ struct skein_quic {
     struct skein_list farewells;  /* Ended connections that still repeat their CONNECTION_CLOSE. */
     size_t farewell_count, accepted_count;
     size_t extra_budget_bytes; /* set by quic_budget_for_all, or 0 */
+    size_t planned_bytes;      /* what the unfinished handshakes would be promised (budget.c) */
     struct quic_rejection_handler rejections;
 
     struct quic_listener listeners[SKEIN_TLS_PROTOCOL_COUNT_MAX];
@@ -165,6 +169,25 @@ struct quic_channel {
     void (*on_message)(struct quic_channel *channel, uint8_t *message, size_t count);
 };
 
+/* What is known about the long packets on a connection's current path (mtu.c). */
+struct quic_mtu {
+    bool is_exceeded;  /* the kernel has refused a packet as too large */
+    uint64_t check_ns; /* when to look for stalled streams; 0 if no long packet is in doubt */
+    size_t stream_packet_bytes; /* a lower limit after a stall, or 0 */
+    uint64_t next_probe_ns;
+    unsigned probe_count;
+    struct {
+        int64_t stream_id;
+        size_t unacked_bytes; /* of that stream, up to the probe's end; 0 without a probe */
+        size_t packet_bytes, loss_count;
+        uint64_t deadline_ns;
+    } probe;
+    /* The losses of long datagrams since one as long has arrived, and the shortest of them. */
+    unsigned datagram_loss_count;
+    uint64_t lost_packet_bytes;
+    uint64_t datagram_loss_ns, short_datagrams_until_ns;
+};
+
 struct skein_quic_conn {
     uint64_t magic; /* detects misuse of the handle (base/usage.h) */
     struct skein_quic *quic;
@@ -178,7 +201,7 @@ struct skein_quic_conn {
     bool finishing; /* the connection closes once all its data is acknowledged */
     struct quic_route route;
     uint32_t fixed_packet_bytes; /* 0 if ngtcp2 discovers the size */
-    bool exceeded_mtu;           /* a packet was too large for the current route */
+    struct quic_mtu mtu;
     struct skein_list link;      /* in conns, and then in farewells */
     struct skein_list wait_link; /* in handshakes, and then in a listener's conns */
     struct skein_list ids;
@@ -199,7 +222,8 @@ struct skein_quic_conn {
     bool delivered;
 
     /* Flow control; see budget.c. */
-    size_t window_bytes;
+    size_t window_bytes, planned_window_bytes;
+    size_t first_stream_window_bytes; /* as announced in the handshake */
     size_t unread_bytes, unreturned_bytes, unacked_bytes;
     uint64_t largest_credit_bytes;
     ngtcp2_mem allocator;
@@ -210,7 +234,7 @@ struct skein_quic_conn {
     struct skein_list sendable[SKEIN_QUIC_PRIORITY_COUNT];
     struct skein_list starved;  /* streams that wait for the connection's credit */
     struct skein_list incoming; /* streams that were not accepted yet */
-    size_t stream_count, stream_count_peak, held_stream_count, urgent_stream_count;
+    size_t stream_count, stream_count_peak, held_stream_count;
     /* On a connection to a relay, the send time of the oldest unanswered message; otherwise 0. */
     uint64_t asked_ns;
     uint64_t last_used_ns; /* when a stream was last closed */
@@ -251,7 +275,7 @@ struct quic_stream {
     struct skein_list link, send_link, incoming_link;
 
     struct quic_buffer in;
-    size_t unreturned_bytes;
+    size_t window_bytes, unreturned_bytes;
     bool in_ended;
     int in_error;
     struct skein_waitq readable;
@@ -260,7 +284,8 @@ struct quic_stream {
     size_t direct_capacity, direct_bytes;
 
     struct quic_buffer out;
-    bool unannounced; /* no frame of this stream has been sent yet */
+    uint64_t progress_ns; /* since when its oldest bytes in flight await their acknowledgement */
+    bool unannounced;     /* no frame of this stream has been sent yet */
     bool fin_wanted, fin_sent, fin_acked;
     int out_error;
     struct skein_waitq writable;
@@ -348,9 +373,22 @@ void quic_conn_schedule(struct skein_quic_conn *conn);
 void quic_send_loose(struct skein_quic *quic, const struct quic_route *route, const void *data,
                      size_t count);
 
-/* ---- fill.c ---- */
-/* The largest packet that the current path is known to carry. */
+/* ---- mtu.c ---- */
+/* The packet size that was configured or discovered for the current path. */
 size_t quic_conn_packet_bytes(struct skein_quic_conn *conn);
+/* The size of packets that carry datagrams, which is less while long datagrams vanish. */
+size_t quic_mtu_datagram_packet_bytes(struct skein_quic_conn *conn);
+/* Like quic_conn_fill, but it keeps the packet short if the path drops long ones. */
+ngtcp2_ssize quic_mtu_fill(struct skein_quic_conn *conn, ngtcp2_path *out_path, uint8_t *out,
+                           size_t bytes_max);
+/* Looks for stalled streams, if mtu.check_ns has come. */
+void quic_mtu_check(struct skein_quic_conn *conn);
+void quic_mtu_on_acked(struct quic_stream *stream, size_t count);
+/* A datagram's id is the size of its packet up to the datagram's end, without streams' data. */
+int quic_mtu_on_datagram_acked(ngtcp2_conn *ng, uint64_t id, void *arg);
+int quic_mtu_on_datagram_lost(ngtcp2_conn *ng, uint64_t id, void *arg);
+
+/* ---- fill.c ---- */
 bool quic_conn_has_sendable(const struct skein_quic_conn *conn);
 void quic_conn_check_credit(struct skein_quic_conn *conn);
 /* Returns the packet's size, 0 if nothing can be sent now, or an error of ngtcp2. */
@@ -398,6 +436,11 @@ int quic_dial(struct skein_quic *quic, const struct quic_dial *dial,
 
 /* ---- budget.c ---- */
 bool quic_budget_has_room(const struct skein_quic *quic);
+/* Chooses first_stream_window_bytes, before the handshake. */
+void quic_budget_plan(struct skein_quic_conn *conn);
+/* Drops that plan, when the handshake has ended in any way. */
+void quic_budget_end_plan(struct skein_quic_conn *conn);
+size_t quic_budget_stream_window(const struct skein_quic_conn *conn);
 /* Gives the connection the largest window that the budget allows. Returns false if the budget is
  * exhausted. */
 bool quic_budget_grant(struct skein_quic_conn *conn);

@@ -128,7 +128,7 @@ shrink_packets(struct skein_quic *quic, const struct skein_addr *remote)
 {
     list_for_each (link, &quic->conns) {
         struct skein_quic_conn *conn = LIST_ENTRY(link, struct skein_quic_conn, link);
-        conn->exceeded_mtu |= quic_addr_equal(&conn->route.remote, remote);
+        conn->mtu.is_exceeded |= quic_addr_equal(&conn->route.remote, remote);
     }
 }
 
@@ -189,7 +189,7 @@ note_path(struct skein_quic_conn *conn)
     if (quic_route_equal(&route, &conn->route))
         return;
     conn->route = route;
-    conn->exceeded_mtu = false;
+    conn->mtu = (struct quic_mtu){0};
     if (conn->punch) /* restart the silence timer for the new path */
         conn->punch->heard_ns = conn->quic->now_ns;
     conn->quic->stats.migration_count++;
@@ -204,7 +204,7 @@ write_packets(struct batch *batch, struct skein_quic_conn *conn)
     /* If ngtcp2 may probe for a larger MTU, give it a buffer that fits the probes. It still limits
      * ordinary packets to the path's known size. */
     bool probes = conn->established && !conn->fixed_packet_bytes && !conn->route.relayed &&
-                  !conn->exceeded_mtu;
+                  !conn->mtu.is_exceeded;
     size_t room = probes ? QUIC_PACKET_BYTES_DISCOVERED : path_bytes;
     /* The congestion controller may allow a smaller burst, but never less than a packet. */
     size_t burst_bytes = MIN(VISIT_BYTES_MAX, MAX(room, ngtcp2_conn_get_send_quantum(conn->ng)));
@@ -218,7 +218,7 @@ write_packets(struct batch *batch, struct skein_quic_conn *conn)
             quic_conn_schedule(conn);
             break;
         }
-        ngtcp2_ssize bytes = quic_conn_fill(conn, &path.path, batch->data + batch->bytes, room);
+        ngtcp2_ssize bytes = quic_mtu_fill(conn, &path.path, batch->data + batch->bytes, room);
         conn->has_short_challenge |= conn->writes_challenge && bytes < QUIC_PACKET_BYTES_MIN;
         conn->writes_challenge = false;
         if (bytes < 0)
@@ -244,6 +244,8 @@ arm_timer(struct skein_quic_conn *conn, bool has_sent)
      * every packet, and that timer would only cause a useless wake-up. */
     if (conn->established && !quic_conn_has_sendable(conn))
         expiry_ns = MAX(expiry_ns, conn->quic->now_ns + QUIC_ACK_HOLD_NS);
+    if (conn->mtu.check_ns)
+        at_ns = MIN(at_ns, conn->mtu.check_ns);
     if (conn->stuck_end_ns)
         at_ns = MIN(at_ns, conn->stuck_end_ns);
     skein_timer_arm(&conn->timer, MIN(MIN(at_ns, expiry_ns), conn->deadline_ns));
@@ -277,6 +279,7 @@ visit(struct batch *batch, struct skein_quic_conn *conn)
     if (rc == 0) {
         conn->held_bytes = conn->held_count = 0;
         note_path(conn);
+        quic_mtu_check(conn);
         quic_conn_check_credit(conn);
         rc = write_packets(batch, conn);
     }

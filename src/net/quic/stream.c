@@ -21,6 +21,7 @@ quic_stream_new(struct skein_quic_conn *conn)
     stream->conn = conn;
     stream->held = stream->known = true;
     stream->priority = SKEIN_QUIC_NORMAL;
+    stream->window_bytes = conn->first_stream_window_bytes;
     skein_waitq_init(&stream->readable);
     skein_waitq_init(&stream->writable);
     list_push_back(&conn->streams, &stream->link);
@@ -44,7 +45,6 @@ quic_stream_check_unused(struct quic_stream *stream)
         ngtcp2_conn_extend_max_streams_bidi(conn->ng, 1);
         quic_conn_schedule(conn);
     }
-    conn->urgent_stream_count -= stream->priority == SKEIN_QUIC_URGENT;
     conn->quic->stats.memory_bytes -= sizeof(*stream);
     conn->stream_count--;
     list_remove(&stream->link);
@@ -71,7 +71,7 @@ return_credit(struct quic_stream *stream, size_t count)
     stream->unreturned_bytes += count;
     /* Grant new flow control credit only once over half of the stream's window has been read,
      * because ngtcp2 does not announce smaller increases. */
-    if (stream->unreturned_bytes <= conn->quic->options.stream_window_bytes / 2 || !stream->known)
+    if (stream->unreturned_bytes <= stream->window_bytes / 2 || !stream->known)
         return;
     if (ngtcp2_conn_extend_max_stream_offset(conn->ng, stream->id, stream->unreturned_bytes) < 0) {
         quic_conn_fail(conn, NGTCP2_ERR_NOMEM);
@@ -120,7 +120,7 @@ write_piece(struct quic_stream *stream, const uint8_t *data, size_t count, uint6
             return 0;
         data += piece;
         count -= piece;
-        bool stream_full = stream->out.bytes >= conn->quic->options.stream_window_bytes / 2;
+        bool stream_full = stream->out.bytes >= quic_budget_stream_window(conn) / 2;
         int rc = skein_wait(stream_full ? &stream->writable : &conn->roomier, deadline_ns);
         if (rc < 0)
             return rc;
@@ -264,9 +264,8 @@ skein_quic_stream_set_priority(struct skein_stream *base, enum skein_quic_priori
     USAGE_REQUIRE((unsigned)priority < SKEIN_QUIC_PRIORITY_COUNT,
                   "`priority` is out of range; pass a value of its enum");
     struct quic_stream *stream = stream_of(base);
-    stream->conn->urgent_stream_count -= stream->priority == SKEIN_QUIC_URGENT;
-    stream->conn->urgent_stream_count += priority == SKEIN_QUIC_URGENT;
     stream->priority = priority;
+    skein_wake_all(&stream->conn->roomier); /* its writer may now use the urgent space */
     list_remove(&stream->send_link);
     quic_stream_schedule(stream);
 }

@@ -58,6 +58,20 @@ on_open(ngtcp2_conn *ng, int64_t id, void *arg)
     return ngtcp2_conn_shutdown_stream(ng, 0, id, 0) < 0 ? NGTCP2_ERR_CALLBACK_FAILURE : 0;
 }
 
+/* The connection's window may be larger than the handshake had assumed. */
+static int
+grow_window(struct quic_stream *stream)
+{
+    struct skein_quic_conn *conn = stream->conn;
+    size_t before = stream->window_bytes;
+    stream->window_bytes = MAX(before, quic_budget_stream_window(conn));
+    if (stream->window_bytes == before)
+        return 0;
+    quic_conn_schedule(conn);
+    return ngtcp2_conn_extend_max_stream_offset(conn->ng, stream->id,
+                                                stream->window_bytes - before);
+}
+
 static int
 on_data(ngtcp2_conn *ng, uint32_t flags, int64_t id, uint64_t offset, const uint8_t *data,
         size_t count, void *arg, void *stream_arg)
@@ -82,6 +96,8 @@ on_data(ngtcp2_conn *ng, uint32_t flags, int64_t id, uint64_t offset, const uint
     if (flags & NGTCP2_STREAM_DATA_FLAG_FIN) {
         stream->in_ended = true;
         conn->delivered = false; /* the peer may wait for this acknowledgement to close */
+    } else if (grow_window(stream) < 0) {
+        return NGTCP2_ERR_CALLBACK_FAILURE;
     }
     skein_wake_all(&stream->readable);
     quic_budget_return(conn, 0);
@@ -92,6 +108,7 @@ static int
 on_acked(ngtcp2_conn *ng, int64_t id, uint64_t offset, uint64_t count, void *arg, void *stream_arg)
 {
     struct quic_stream *stream = stream_arg;
+    quic_mtu_on_acked(stream, (size_t)count);
     if (count == 0)
         stream->fin_acked = stream->fin_sent;
     else
