@@ -92,12 +92,13 @@ struct skein_cluster_options {
     size_t secret_bytes; /* 0: the secret ends at its NUL */
     const char *ticket;  /* from skein_cluster_invite; ignored once data_dir holds its result */
 
-    /* For the key, known peers, the founders and the outbox. Created if absent. Default: none. */
+    /* For the key, known peers, the founders and the outbox. Created if absent. Never start a
+     * second node on a copy of it, because both would have one id. Default: none. */
     const char *data_dir;
     const struct skein_key *key; /* default: kept in data_dir, or else new at every start */
     const char *listen;          /* "0.0.0.0:7301"; port 0 picks a free one */
-    /* Where the others reach this node. Default: `listen`, or if that is a wildcard, the address of
-     * the first connection with another node. */
+    /* Where the others reach this node. Default: `listen`, or if that is a wildcard, the address
+     * from which this host reaches the other nodes, which is announced again when it changes. */
     const char *advertise;
 
     /*
@@ -123,17 +124,27 @@ struct skein_cluster_options {
     uint64_t probe_ns;         /* 500 ms, from 10 ms to 1 min; at least 3 round trips */
     uint64_t forget_ns;        /* a node that failed or left stays listed for this long; 1 h */
     uint32_t member_count_max; /* 4,096; at most 16,384 */
-    size_t queue_bytes_max;    /* of unacknowledged messages; 64 MiB, a quarter for one node */
+    /* Of unacknowledged messages; 64 MiB, a quarter for one node. The sends of on_message have a
+     * reserve of the same size in addition. */
+    size_t queue_bytes_max;
 
-    /* Handles one message at a time, in a fiber of the cluster. It may suspend and send. 0
-     * acknowledges the message; after an error it is offered again, unless it is AT_MOST_ONCE. */
+    /*
+     * Handles one message at a time, in a fiber of the cluster. It may suspend and send. 0
+     * acknowledges the message. An error drops an AT_MOST_ONCE message, and no other. With the
+     * other guarantees the message is offered again until its timeout, and holds back all later
+     * messages of its sender. To reject a message for good, use skein_cluster_refuse.
+     */
     int (*on_message)(void *arg, const struct skein_cluster_message *message);
     /*
-     * Reports what became of a message, once for each addressee. It must not suspend or send.
-     * @status is 0 if on_message has accepted it. It was not delivered after -SKEIN_ETIMEDOUT,
-     * -SKEIN_ECLOSED or -SKEIN_EREFUSED (the addressee has no on_message). After -SKEIN_EUNKNOWN it
-     * was not acknowledged, but may have been or may yet be handled. A durable message fails only
-     * in that way, and may be reported again after a crash.
+     * Reports what became of a message, once for each addressee, soon after its handler has
+     * returned. It must not suspend or send. @status is one of these:
+     * - 0: on_message has accepted it.
+     * - -SKEIN_EREFUSED: the addressee has called skein_cluster_refuse, or has no on_message.
+     * - -SKEIN_ETIMEDOUT or -SKEIN_ECLOSED: it was not delivered.
+     * - -SKEIN_EUNKNOWN: it was not acknowledged, but may have been or may yet be handled. This is
+     *   also the outcome if on_message has returned an error.
+     * A durable message fails only as unknown or by skein_cluster_refuse, and may be reported again
+     * after a crash.
      */
     void (*on_outcome)(void *arg, uint64_t id, const struct skein_public_key *to, int status);
     void *arg;
@@ -293,9 +304,14 @@ struct skein_cluster_send_options {
 /*
  * skein_cluster_send - queue a copy of a message for the member @to, which may be down now or be
  * this node. It waits for room until @deadline_ns. @options and @out_id may be NULL.
- * **Returns** 0; -SKEIN_ENOTFOUND if @to is not listed; -SKEIN_ETOOBIG; -SKEIN_EINVALID for bad
- * options; an error of skein_spawn; an error of the outbox, after which the message may still be
- * sent at the next start.
+ *
+ * A send from on_message, or from a fiber in a scope on its stack, uses the reserve when the queue
+ * is full, and keeps its place in the order. If the reserve is full too, it waits for a slow
+ * addressee. It fails before its deadline only if the reserve cannot drain, because the addressee
+ * has failed or left, or because handlers wait for each other in a cycle.
+ * **Returns** 0; -SKEIN_EAGAIN in that case; -SKEIN_ENOTFOUND if @to is not listed; -SKEIN_ETOOBIG;
+ * -SKEIN_EINVALID for bad options; an error of skein_spawn; an error of the outbox, after which the
+ * message may still be sent at the next start.
  */
 int skein_cluster_send(struct skein_cluster *cluster, const struct skein_public_key *to,
                        const void *data, size_t count,
@@ -304,14 +320,27 @@ int skein_cluster_send(struct skein_cluster *cluster, const struct skein_public_
 
 /*
  * skein_cluster_send_tag - the same for all members that have @tag and are alive or suspect now,
- * including this node. It is queued for all of them or for none.
+ * including this node. It is queued for all of them or for none. With `any_one` it goes to one of
+ * those whose queue has room, and while none has, members that join or fail are taken into account.
+ * A queued message never changes its addressee.
  * **Returns** their number; -SKEIN_ENOTFOUND if there is none; as skein_cluster_send.
  */
 int skein_cluster_send_tag(struct skein_cluster *cluster, const char *tag, const void *data,
                            size_t count, const struct skein_cluster_send_options *options,
                            uint64_t *out_id, uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
-/* skein_cluster_flush - wait until every queued message has its outcome. **Returns** 0. */
+/*
+ * skein_cluster_refuse - reject the @message that on_message is handling, whatever that handler
+ * then returns. Later messages follow, and the sender's outcome is -SKEIN_EREFUSED. After a lost
+ * connection or a crash, a refused message may be repeated like an accepted one. A sender of 0.8.0
+ * or earlier takes the refusal for an error of the handler.
+ * **Returns** -SKEIN_EREFUSED, for the handler to return.
+ */
+int skein_cluster_refuse(struct skein_cluster *cluster,
+                         const struct skein_cluster_message *message);
+
+/* skein_cluster_flush - wait until every queued message has its outcome. In on_message, that can
+ * last until the messages time out, because the node handles no others meanwhile. **Returns** 0. */
 int skein_cluster_flush(struct skein_cluster *cluster, uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
 #ifndef SKEIN_NO_OLD_FORMS

@@ -63,6 +63,8 @@ struct gossip_handler {
     void (*on_diverged)(void *owner, const struct gossip_node *node);
     void (*on_broadcast)(void *owner, const struct skein_public_key *origin, struct bytes data);
     void (*on_direct)(void *owner, const struct skein_public_key *from, struct bytes data);
+    /* An earlier or a second process has announced this node's id at @addr. It may be NULL. */
+    void (*on_claimed)(void *owner, const struct skein_addr *addr);
 };
 
 struct gossip_options {

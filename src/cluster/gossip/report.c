@@ -114,6 +114,8 @@ refute(struct gossip *gossip, const struct record *record, uint64_t now_ns)
     if (record->state != GOSSIP_ALIVE) {
         gossip->stats.refuted_count++;
         probe_adjust_health(gossip, 1);
+    } else if (gossip->options.handler.on_claimed) {
+        gossip->options.handler.on_claimed(gossip->options.handler.owner, &record->addr);
     }
     report_set(gossip, self, GOSSIP_ALIVE, record->incarnation + 1, now_ns);
 }

@@ -17,6 +17,7 @@
 #include "skein/tls.h"
 
 #define CLUSTER_KEY_FILE "cluster.key"
+#define TWIN_DIAL_NS (10 * SECOND_NS)
 #define HANDSHAKES_MAX 1024u
 
 int
@@ -240,6 +241,26 @@ derive_keys(struct skein_cluster *cluster, const struct skein_cluster_options *o
 }
 
 static void
+on_event(void *owner, enum gossip_event event, const struct gossip_node *member)
+{
+    struct skein_cluster *cluster = owner;
+    cluster_on_event(cluster, event, member);
+    discovery_add_hint(cluster->discovery, &member->addr);
+    skein_wake_all(&cluster->senders);
+}
+
+/* Only a connection shows whether that process still runs. Twins refute each other all the time. */
+static void
+on_claimed(void *owner, const struct skein_addr *addr)
+{
+    struct skein_cluster *cluster = owner;
+    if (skein_now_ns() < cluster->twin.next_dial_ns)
+        return;
+    cluster->twin.next_dial_ns = skein_deadline_in(TWIN_DIAL_NS);
+    discovery_exchange_soon(cluster->discovery, addr);
+}
+
+static void
 on_diverged(void *owner, const struct gossip_node *member)
 {
     discovery_exchange_soon(((struct skein_cluster *)owner)->discovery, &member->addr);
@@ -274,8 +295,8 @@ open_gossip(struct skein_cluster *cluster, const struct skein_cluster_options *o
         .probe_ns = options->probe_ns ? options->probe_ns : 500 * MS_NS,
         .forget_ns = options->forget_ns ? options->forget_ns : 3600 * SECOND_NS,
         .member_count_max = options->member_count_max ? options->member_count_max : 4096,
-        .handler = {cluster, cluster_queue_packet, cluster_on_event, on_diverged,
-                    cluster_on_broadcast, on_direct}};
+        .handler = {cluster, cluster_queue_packet, on_event, on_diverged, cluster_on_broadcast,
+                    on_direct, on_claimed}};
     cluster->exchange_ns =
         amount_min(amount_max(2 * gossip.probe_ns, EXCHANGE_NS_MIN), EXCHANGE_NS_MAX);
     cluster->gossip = gossip_open(&gossip, skein_now_ns());
@@ -337,11 +358,9 @@ start_fibers(struct skein_cluster *cluster, char out_why[SKEIN_CLUSTER_WHY_BYTES
         const char *name;
         void (*run)(void *arg);
     } fibers[] = {
-        {"gossip-send", cluster_pump_run},
-        {"gossip-receive", cluster_receive_run},
-        {"cluster-accept", cluster_accept_run},
-        {"discovery", discovery_run},
-        {"founding", founding_run},
+        {"gossip-send", cluster_pump_run},      {"gossip-receive", cluster_receive_run},
+        {"cluster-accept", cluster_accept_run}, {"cluster-address", cluster_address_run},
+        {"discovery", discovery_run},           {"founding", founding_run},
     };
     int rc = 0;
     for (size_t i = 0; rc == 0 && i < BASE_COUNT_OF(fibers); i++)
@@ -390,6 +409,8 @@ skein_cluster_open(struct skein_cluster **out_cluster, const struct skein_cluste
     list_init(&cluster->events);
     skein_waitq_init(&cluster->pump_wake);
     skein_waitq_init(&cluster->event_wake);
+    skein_waitq_init(&cluster->senders);
+    skein_entropy(&cluster->twin.process, sizeof cluster->twin.process);
     skein_scope_init(&cluster->scope);
     owner_hold_acquire(&cluster->hold, "skein_cluster_close");
     int rc = start(cluster, options, out_why);

@@ -10,7 +10,9 @@
 #define EAGER_NS SECOND_NS
 #define CALM_NS (10 * SECOND_NS)
 #define FIND_NS (3 * SECOND_NS)
-#define HINTS_MAX 16u
+#define HINTS_MAX 32u
+/* Release 0.8.0 has room for 16 hints, one of which is the issuer of its ticket. */
+#define STORED_MAX 15u
 #define CONTACTS_MAX (3 * SKEIN_CLUSTER_FOUND_MAX + HINTS_MAX)
 #define PEERS_FILE "peers"
 
@@ -42,7 +44,7 @@ struct discovery {
     bool is_complete; /* every source answered in the last round */
     bool has_looked;
     struct source_failure failure;
-    struct skein_addr hints[HINTS_MAX];
+    struct skein_addr hints[HINTS_MAX]; /* the latest first */
     uint32_t hint_count;
     uint64_t stored_digest;
     struct skein_addr wanted; /* the address to exchange states with soon; port 0 if none */
@@ -65,8 +67,13 @@ discovery_failure(const struct discovery *discovery, const char **out_name)
 void
 discovery_add_hint(struct discovery *discovery, const struct skein_addr *addr)
 {
-    if (discovery->hint_count < HINTS_MAX)
-        discovery->hints[discovery->hint_count++] = *addr;
+    struct skein_addr *hints = discovery->hints;
+    uint32_t at = 0;
+    while (at < discovery->hint_count && at < HINTS_MAX - 1 && !cluster_same_addr(&hints[at], addr))
+        at++;
+    discovery->hint_count += at == discovery->hint_count;
+    memmove(hints + 1, hints, at * sizeof hints[0]);
+    hints[0] = *addr;
 }
 
 /*
@@ -80,7 +87,8 @@ load_peers(struct discovery *discovery)
     struct bytes data;
     if (cluster_file_load(discovery->cluster->data_dir, PEERS_FILE, &data, why) < 0)
         return;
-    for (size_t at = 0; at + 18 <= data.count; at += 18) {
+    for (size_t left = data.count / 18; left > 0; left--) {
+        size_t at = (left - 1) * 18;
         struct skein_addr addr = {.port = (uint16_t)wire_load(data.data + at + 16, 2)};
         memcpy(addr.ip, data.data + at, sizeof addr.ip);
         discovery_add_hint(discovery, &addr);
@@ -88,23 +96,30 @@ load_peers(struct discovery *discovery)
     bytes_unref(&data);
 }
 
-/*
- * Stores at most half of HINTS_MAX addresses, which leaves room for the address of a ticket's
- * issuer at the next start.
- */
+/* Keeps some live members among the latest hints, however many others come and go. */
+static void
+refresh_hints(struct discovery *discovery)
+{
+    const struct gossip *gossip = discovery->cluster->gossip;
+    for (uint32_t i = 1, count = 0; i < gossip_count(gossip) && count <= STORED_MAX / 2; i++) {
+        if (!gossip_is_live(gossip_at(gossip, i)))
+            continue;
+        discovery_add_hint(discovery, &gossip_at(gossip, i)->addr);
+        count++;
+    }
+}
+
 static void
 store_peers(struct discovery *discovery)
 {
     struct skein_cluster *cluster = discovery->cluster;
     struct wire_writer out = {0};
     uint64_t digest = 0;
-    for (uint32_t i = 1; i < gossip_count(cluster->gossip) && out.count < 18 * HINTS_MAX / 2; i++) {
-        const struct gossip_node *member = gossip_at(cluster->gossip, i);
-        if (!gossip_is_live(member))
-            continue;
-        wire_put_raw(&out, member->addr.ip, sizeof member->addr.ip);
-        wire_put_u16(&out, member->addr.port);
-        digest += skein_addr_hash(&member->addr) + member->addr.port;
+    for (uint32_t i = 0; i < discovery->hint_count && i < STORED_MAX; i++) {
+        const struct skein_addr *addr = &discovery->hints[i];
+        wire_put_raw(&out, addr->ip, sizeof addr->ip);
+        wire_put_u16(&out, addr->port);
+        digest += skein_addr_hash(addr) + addr->port;
     }
     if (out.count && digest != discovery->stored_digest &&
         cluster_file_store(cluster->data_dir, PEERS_FILE, bytes_borrow(out.data, out.count)) == 0)
@@ -301,7 +316,8 @@ run_round(struct discovery *discovery)
     }
     skein_scope_join(&scope);
     discovery->has_looked |= discovery->is_complete;
-    if (discovery->cluster->data_dir)
+    refresh_hints(discovery);
+    if (discovery->cluster->data_dir && !is_alone(discovery->cluster))
         store_peers(discovery);
 }
 

@@ -18,7 +18,7 @@ int discovery_open(struct skein_cluster *cluster, const struct skein_cluster_opt
 void discovery_run(void *arg);
 void discovery_close(struct discovery *discovery);
 
-/* discovery_add_hint - try @addr whenever this node is alone. */
+/* discovery_add_hint - try @addr whenever this node is alone. Only the latest hints are kept. */
 void discovery_add_hint(struct discovery *discovery, const struct skein_addr *addr);
 /* discovery_exchange_soon - exchange member lists with @addr once. */
 void discovery_exchange_soon(struct discovery *discovery, const struct skein_addr *addr);

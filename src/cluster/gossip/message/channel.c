@@ -17,6 +17,10 @@ channel_add(struct channel *channel, const struct mailbox_msg *model)
     list_push_back(&channel->mailbox_msgs, &mailbox_msg->link);
     channel->bytes += mailbox_msg_cost(mailbox_msg->body.count);
     channel->post->bytes += mailbox_msg_cost(mailbox_msg->body.count);
+    if (mailbox_msg->is_reserved) {
+        channel->reserved_bytes += mailbox_msg_cost(mailbox_msg->body.count);
+        channel->post->reserved_bytes += mailbox_msg_cost(mailbox_msg->body.count);
+    }
     if (mailbox_msg->expiry_ns < channel->expiry_ns)
         channel->expiry_ns = mailbox_msg->expiry_ns;
     skein_wake_one(&channel->wake);
@@ -29,12 +33,16 @@ channel_drop(struct channel *channel, struct mailbox_msg *mailbox_msg)
     list_remove(&mailbox_msg->link);
     channel->bytes -= mailbox_msg_cost(mailbox_msg->body.count);
     channel->post->bytes -= mailbox_msg_cost(mailbox_msg->body.count);
+    if (mailbox_msg->is_reserved) {
+        channel->reserved_bytes -= mailbox_msg_cost(mailbox_msg->body.count);
+        channel->post->reserved_bytes -= mailbox_msg_cost(mailbox_msg->body.count);
+    }
     bytes_unref(&mailbox_msg->body);
     if (mailbox_msg->durable)
         list_push_back(&channel->spent, &mailbox_msg->link);
     else
         mem_free(mailbox_msg);
-    skein_wake_all(&channel->post->room);
+    skein_wake_all(&channel->post->cluster->senders);
 }
 
 static void
@@ -77,54 +85,136 @@ compose(struct channel *channel, struct wire_writer *out)
         mailbox_msg_encode(out, mailbox_msg);
         mailbox_msg->position = ++count;
     }
+    wire_put_u8(out, POST_TRAILER);
+    wire_put_u64(out, channel->post->stream);
     return count;
 }
 
-/*
- * Applies the reply to the messages that were just sent. The receiver has accepted the first
- * @handled of them. With @refused, it will never accept the others.
- */
+enum flight_state {
+    FLIGHT_SENT,
+    FLIGHT_POLLING,
+    FLIGHT_ENDED,      /* the messages without a verdict were not offered to the handler */
+    FLIGHT_LOST,       /* nothing is known of them */
+    FLIGHT_NO_HANDLER, /* they will never be accepted */
+};
+
+/* The batch that is in flight. */
+struct flight {
+    enum flight_state state;
+    uint32_t verdict_count;
+    bool is_held_back; /* a message has failed and will be offered again */
+};
+
 static void
-settle(struct channel *channel, uint32_t handled, bool refused)
+take_verdict(struct channel *channel, struct flight *flight, enum post_verdict verdict)
+{
+    flight->verdict_count++;
+    if (list_is_empty(&channel->mailbox_msgs))
+        return;
+    struct mailbox_msg *head = LIST_ENTRY(channel->mailbox_msgs.next, struct mailbox_msg, link);
+    if (head->position != flight->verdict_count)
+        return; /* the message has expired meanwhile */
+    if (verdict == POST_ACCEPTED)
+        finish(channel, head, 0);
+    else if (verdict == POST_REFUSED)
+        finish(channel, head, -SKEIN_EREFUSED);
+    else if (head->guarantee == SKEIN_CLUSTER_AT_MOST_ONCE)
+        finish(channel, head, -SKEIN_EUNKNOWN);
+    else
+        head->may_have_arrived = flight->is_held_back = true;
+}
+
+static enum flight_state
+take_reply(struct channel *channel, struct flight *flight, const struct skein_msg *reply)
+{
+    struct wire_reader in = wire_reader_of(reply->body.data, reply->body.count);
+    /* A poll may have reached a later process, which knows nothing of the batch. */
+    bool is_first = flight->state == FLIGHT_SENT;
+    if (reply->status != 0)
+        return is_first && reply->status == -EREMOTEIO ? FLIGHT_NO_HANDLER : FLIGHT_LOST;
+    /* A receiver of 0.8.0 or earlier stops at the first error, and counts the messages before it.
+     */
+    if (is_first && reply->body.count == POST_COUNT_BYTES) {
+        uint32_t count = wire_get_u32(&in);
+        for (uint32_t i = 0; i <= count && i < POST_BATCH_COUNT_MAX; i++)
+            take_verdict(channel, flight, i < count ? POST_ACCEPTED : POST_FAILED);
+        return FLIGHT_ENDED;
+    }
+    bool has_ended = wire_get_u8(&in);
+    uint32_t depth = wire_get_u32(&in);
+    if (in.failed)
+        return FLIGHT_LOST;
+    while (wire_left(&in) > 0)
+        take_verdict(channel, flight, wire_get_u8(&in));
+    channel->wait_depth = depth;
+    skein_wake_all(&channel->post->cluster->senders);
+    return has_ended ? FLIGHT_ENDED : FLIGHT_POLLING;
+}
+
+/* The request has no timeout, so a slow handler is never sent a message twice. The socket's
+ * heartbeats end it if the addressee is gone. */
+static enum flight_state
+await_reply(struct channel *channel, struct flight *flight)
+{
+    struct skein_msg reply;
+    int rc;
+    do {
+        expire(channel);
+        rc = skein_msg_recv(channel->socket, &reply, skein_deadline_in(LOOK_NS));
+    } while (rc == -SKEIN_ETIMEDOUT);
+    if (rc < 0)
+        return FLIGHT_LOST;
+    enum flight_state state = take_reply(channel, flight, &reply);
+    skein_msg_release(&reply, 1);
+    return state;
+}
+
+static enum flight_state
+poll_report(struct channel *channel, struct flight *flight)
+{
+    /* A crash should not repeat all of a slow batch. The next turn retries after an error. */
+    (void)!outbox_clean(channel);
+    if (skein_msg_wait_peers(channel->socket, 1, SKEIN_MSG_NOW) < 0 ||
+        skein_msg_send(channel->socket, &(uint8_t){POST_POLL}, 1, SKEIN_NEVER) < 0)
+        return FLIGHT_LOST;
+    return await_reply(channel, flight);
+}
+
+/* Decides about the messages of the batch that are still queued. */
+static void
+settle(struct channel *channel, enum flight_state state)
 {
     list_for_each_safe (link, &channel->mailbox_msgs) {
         struct mailbox_msg *mailbox_msg = LIST_ENTRY(link, struct mailbox_msg, link);
-        uint32_t position = mailbox_msg->position;
-        if (position == 0)
+        if (mailbox_msg->position == 0)
             break;
         mailbox_msg->position = 0;
-        if (position <= handled)
-            finish(channel, mailbox_msg, 0);
-        else if (refused && !mailbox_msg->may_have_arrived)
+        if (state == FLIGHT_ENDED)
+            continue;
+        if (state == FLIGHT_NO_HANDLER && !mailbox_msg->may_have_arrived)
             finish(channel, mailbox_msg, -SKEIN_EREFUSED);
-        else if (refused || mailbox_msg->guarantee == SKEIN_CLUSTER_AT_MOST_ONCE)
+        else if (state == FLIGHT_NO_HANDLER || mailbox_msg->guarantee == SKEIN_CLUSTER_AT_MOST_ONCE)
             finish(channel, mailbox_msg, -SKEIN_EUNKNOWN);
         else
             mailbox_msg->may_have_arrived = true;
     }
 }
 
-/* The request has no timeout, so a slow handler is never sent a message twice. The socket's
- * heartbeats end it if the addressee is gone. */
 static void
 transmit(struct channel *channel)
 {
     struct wire_writer out = {0};
-    struct skein_msg reply = {0};
-    uint32_t count = compose(channel, &out), handled = 0;
-    if (count == 0)
-        return;
-    int rc = skein_msg_send(channel->socket, out.data, out.count, SKEIN_NEVER);
+    struct flight flight = {FLIGHT_SENT};
+    bool is_sent = compose(channel, &out) > 0 &&
+                   skein_msg_send(channel->socket, out.data, out.count, SKEIN_NEVER) == 0;
     wire_writer_deinit(&out);
-    while (rc == 0 &&
-           skein_msg_recv(channel->socket, &reply, skein_deadline_in(LOOK_NS)) == -SKEIN_ETIMEDOUT)
-        expire(channel);
-    if (reply.status == 0 && reply.body.count == 4)
-        handled = (uint32_t)wire_load(reply.body.data, 4);
-    settle(channel, handled, reply.status == -EREMOTEIO);
-    skein_msg_release(&reply, 1);
-    if (handled < count)
+    flight.state = is_sent ? await_reply(channel, &flight) : FLIGHT_LOST;
+    while (flight.state == FLIGHT_POLLING)
+        flight.state = poll_report(channel, &flight);
+    settle(channel, flight.state);
+    if (flight.is_held_back || flight.verdict_count == 0)
         (void)!skein_sleep(skein_deadline_in(RETRY_NS));
+    channel->wait_depth = 0;
 }
 
 static int

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Sending: the addressees, the budget, and the outbox. */
+/* Sending: the public calls, which put a message into its queues and the outbox. */
 #include "cluster/gossip/message/post.h"
 
 #include "base/usage.h"
@@ -26,12 +26,6 @@ static const struct skein_metric metrics[] = {
         SKEIN_COUNTER, repeated_count),
 };
 
-struct addressee {
-    struct skein_public_key id;
-    struct channel *channel;
-    struct mailbox_msg *mailbox_msg;
-};
-
 int
 post_open(struct skein_cluster *cluster, const struct skein_cluster_options *options,
           char out_why[SKEIN_CLUSTER_WHY_BYTES])
@@ -47,7 +41,7 @@ post_open(struct skein_cluster *cluster, const struct skein_cluster_options *opt
     post->last_id = skein_wall_ns(); /* so that ids are not reused after a restart */
     list_init(&post->channels);
     skein_scope_init(&post->scope);
-    skein_waitq_init(&post->room);
+    post_inbox_init(&post->inbox);
     skein_waitq_init(&post->arrived);
     /* A full registry counts what it refuses. */
     (void)!skein_metrics_add(skein_shard_metrics(), post, metrics, BASE_COUNT_OF(metrics), NULL, 0);
@@ -60,27 +54,18 @@ post_close(struct post *post)
 {
     if (!post)
         return;
+    post_inbox_finish(post, skein_deadline_in(SECOND_NS / 4));
     skein_scope_cancel(&post->scope);
     skein_scope_join(&post->scope);
+    post_inbox_deinit(&post->inbox);
     skein_msg_close(post->receiver, skein_deadline_in(SECOND_NS / 4), NULL);
     skein_assert(post->bytes == 0 && list_is_empty(&post->channels) && post->arrival_count == 0);
     skein_metrics_remove(skein_shard_metrics(), post);
+    for (size_t i = 0; i < post->mark_count; i++)
+        mem_free(post->marks[i].refused_ids);
     mem_free(post->marks);
     mem_free(post->outbox);
     mem_free(post);
-}
-
-/* One addressee may fill only a quarter, so that a dead node does not block all others. */
-static bool
-has_room(struct post *post, const struct addressee *to, size_t count, size_t cost)
-{
-    for (size_t i = 0; i < count; i++) {
-        skein_assert(!to[i].mailbox_msg); /* nothing is queued until all have room */
-        const struct channel *channel = channel_find(post, &to[i].id);
-        if (channel && channel->bytes && channel->bytes + cost > post->bytes_max / 4)
-            return false;
-    }
-    return post->bytes + count * cost <= post->bytes_max;
 }
 
 /* The mailbox messages are in their queues already, which keeps their order among concurrent
@@ -101,11 +86,12 @@ make_durable(struct addressee *to, size_t count)
 }
 
 static int
-send_to(struct post *post, struct addressee *to, size_t count, struct bytes body,
+send_to(struct post *post, struct addressees *addressees, struct bytes body,
         const struct skein_cluster_send_options *options, uint64_t *out_id, uint64_t deadline_ns)
 {
     size_t cost = mailbox_msg_cost(body.count);
-    int rc = 0;
+    size_t count = addressees->any_tag ? addressees->count > 0 : addressees->count;
+    bool is_reserved;
     if ((unsigned)options->guarantee > SKEIN_CLUSTER_ORDERED ||
         (options->durable && (!post->outbox || options->guarantee == SKEIN_CLUSTER_AT_MOST_ONCE)))
         return -SKEIN_EINVALID;
@@ -113,8 +99,9 @@ send_to(struct post *post, struct addressee *to, size_t count, struct bytes body
         return -SKEIN_ETOOBIG;
     if (count == 0)
         return -SKEIN_ENOTFOUND;
-    while (rc == 0 && !has_room(post, to, count, cost))
-        rc = skein_wait(&post->room, deadline_ns);
+    int rc = post_await_room(post, addressees, cost, &is_reserved, deadline_ns);
+    struct addressee *to = addressees->list;
+    skein_assert(rc < 0 || addressees->count == count);
     for (size_t i = 0; rc == 0 && i < count; i++)
         rc = channel_open(post, &to[i].id, &to[i].channel);
     if (rc < 0)
@@ -126,6 +113,7 @@ send_to(struct post *post, struct addressee *to, size_t count, struct bytes body
         .expiry_ns = skein_deadline_in(options->timeout_ns ? options->timeout_ns : TIMEOUT_NS),
         .body = bytes_copy(body.data, body.count),
         .durable = options->durable,
+        .is_reserved = is_reserved,
         .held = options->durable,
         /* A crash between its report and the deletion of its file could still send it. */
         .may_have_arrived = options->durable};
@@ -146,9 +134,9 @@ skein_cluster_send(struct skein_cluster *cluster, const struct skein_public_key 
 {
     OBJECT_CHECK(cluster);
     OWNER_CHECK(cluster->shard);
-    int rc =
-        send_to(cluster->post, &(struct addressee){*to}, gossip_find(cluster->gossip, to) != NULL,
-                bytes_borrow(data, count), options ? options : &defaults, out_id, deadline_ns);
+    struct addressees one = {&(struct addressee){*to}, gossip_find(cluster->gossip, to) != NULL};
+    int rc = send_to(cluster->post, &one, bytes_borrow(data, count), options ? options : &defaults,
+                     out_id, deadline_ns);
     return failure_of(rc, FAILURE_UPSTREAM, "sending to a node");
 }
 
@@ -159,23 +147,12 @@ skein_cluster_send_tag(struct skein_cluster *cluster, const char *tag, const voi
 {
     OBJECT_CHECK(cluster);
     OWNER_CHECK(cluster->shard);
-    struct addressee *to = mem_alloc(gossip_count(cluster->gossip) * sizeof to[0]);
-    size_t found = 0;
-    for (uint32_t i = 0; i < gossip_count(cluster->gossip); i++) {
-        const struct gossip_node *member = gossip_at(cluster->gossip, i);
-        struct cluster_meta meta;
-        cluster_describe(member, &meta);
-        if (gossip_is_live(member) && skein_cluster_has_tag(&meta.member, tag))
-            to[found++] = (struct addressee){member->id};
-    }
-    if (found > 1 && options && options->any_one) {
-        to[0] = to[skein_random() % found];
-        found = 1;
-    }
-    int rc = send_to(cluster->post, to, found, bytes_borrow(data, count),
-                     options ? options : &defaults, out_id, deadline_ns);
-    mem_free(to);
-    return rc < 0 ? failure_of(rc, FAILURE_UPSTREAM, "sending to tagged nodes") : (int)found;
+    struct addressees to = {.any_tag = options && options->any_one ? tag : NULL};
+    post_list_tagged(cluster->post, tag, &to);
+    int rc = send_to(cluster->post, &to, bytes_borrow(data, count), options ? options : &defaults,
+                     out_id, deadline_ns);
+    mem_free(to.list);
+    return rc < 0 ? failure_of(rc, FAILURE_UPSTREAM, "sending to tagged nodes") : (int)to.count;
 }
 
 int
@@ -185,6 +162,6 @@ skein_cluster_flush(struct skein_cluster *cluster, uint64_t deadline_ns)
     int rc = 0;
     OWNER_CHECK(cluster->shard);
     while (rc == 0 && cluster->post->bytes > 0)
-        rc = skein_wait(&cluster->post->room, deadline_ns);
+        rc = skein_wait(&cluster->senders, deadline_ns);
     return rc;
 }

@@ -1,11 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The sockets' transport, and the fiber that hands incoming messages to the program. */
+/* The sockets' transport, the format of a message, and the socket that receives. */
 #include <stdio.h>
 
 #include "cluster/gossip/message/post.h"
 #include "net/addr.h"
-
-#define MARKS_MAX 32768u
 
 /* ---- transport: connections come from cluster_dial, and from the cluster's own port ---- */
 
@@ -98,82 +96,12 @@ mailbox_msg_decode(struct wire_reader *in, struct skein_cluster_message *out_mes
            out_message->count <= SKEIN_CLUSTER_MESSAGE_BYTES_MAX;
 }
 
-/* At the limit, the process that has been silent for the longest is forgotten. */
-static struct mark *
-find_mark(struct post *post, const struct skein_cluster_message *message)
-{
-    size_t slot = 0;
-    for (size_t i = 0; i < post->mark_count; i++) {
-        struct mark *mark = &post->marks[i];
-        if (mark->stream == message->stream && skein_public_key_equal(&mark->from, &message->from))
-            return mark;
-        if (mark->used_ns < post->marks[slot].used_ns)
-            slot = i;
-    }
-    if (post->mark_count < MARKS_MAX) {
-        mem_grow(&post->marks, &post->mark_capacity, post->mark_count, sizeof post->marks[0]);
-        slot = post->mark_count++;
-    }
-    post->marks[slot] = (struct mark){.from = message->from, .stream = message->stream};
-    return &post->marks[slot];
-}
-
-/* Returns how many messages of the request were accepted, now or earlier. */
-static uint32_t
-deliver(struct post *post, const struct skein_msg *request)
-{
-    struct wire_reader in = wire_reader_of(request->body.data, request->body.count);
-    struct skein_cluster_message message;
-    struct mark *mark = NULL;
-    uint32_t handled = 0;
-    memcpy(&message.from, request->identity->key, sizeof message.from);
-    for (; wire_left(&in) > 0 && !skein_cancelled() && mailbox_msg_decode(&in, &message);
-         handled++) {
-        bool ordered = message.guarantee == SKEIN_CLUSTER_ORDERED;
-        if (ordered && (!mark || mark->stream != message.stream)) {
-            mark = find_mark(post, &message);
-            mark->used_ns = skein_now_ns();
-        }
-        if (ordered && message.id <= mark->id) {
-            post->repeated_count++;
-            continue;
-        }
-        if (post->on_message(post->arg, &message) != 0)
-            break;
-        post->received_count++;
-        if (ordered)
-            mark->id = message.id;
-    }
-    return handled;
-}
-
-static void
-receive_run(void *arg)
-{
-    struct post *post = arg;
-    while (!skein_cancelled()) {
-        struct skein_msg request, reply = skein_msg_of("no handler", 10);
-        uint8_t count[4];
-        if (skein_msg_recv(post->receiver, &request, SKEIN_NEVER) < 0)
-            continue;
-        reply.status = -SKEIN_EREFUSED;
-        if (post->on_message) {
-            wire_store(count, deliver(post, &request), sizeof count);
-            reply = skein_msg_of(count, sizeof count);
-        }
-        /* The sender waits for as long as the connection lasts. */
-        if (skein_msg_reply(post->receiver, &request, &reply, SKEIN_MSG_NOW) < 0)
-            (void)!skein_msg_disconnect(post->receiver, request.peer);
-        skein_msg_release(&request, 1);
-        skein_yield();
-    }
-}
-
 int
 post_listen(struct post *post, char out_why[SKEIN_CLUSTER_WHY_BYTES])
 {
     struct skein_msg_options options = {.name = "cluster-receive",
                                         .message_bytes_max = POST_FRAME_BYTES_MAX,
+                                        .recv_bytes_max = 64u << 20,
                                         .peer_recv_bytes_max = (size_t)2 * POST_FRAME_BYTES_MAX,
                                         .heartbeat_ns = 2 * SECOND_NS};
     struct skein_msg_endpoint_options endpoint = {.transport = &post_transport,
@@ -184,8 +112,13 @@ post_listen(struct post *post, char out_why[SKEIN_CLUSTER_WHY_BYTES])
         rc = skein_msg_listen(post->receiver, "cluster://node", &endpoint, out_why);
     if (rc < 0)
         return rc;
-    rc =
-        skein_spawn(&post->cluster->scope, "cluster-receive", receive_run, post, SKEIN_STACK_LARGE);
+    rc = skein_spawn(&post->scope, "cluster-intake", post_intake_run, post, SKEIN_STACK_LARGE);
+    if (rc == 0)
+        rc =
+            skein_spawn(&post->scope, "cluster-report", post_reporter_run, post, SKEIN_STACK_LARGE);
+    if (rc == 0)
+        rc = skein_spawn(&post->cluster->scope, "cluster-receive", post_handler_run, post,
+                         SKEIN_STACK_LARGE);
     return rc < 0 ? cluster_explain(out_why, rc, "cannot start a fiber: %s", skein_error_text(rc))
                   : 0;
 }

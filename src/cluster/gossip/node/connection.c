@@ -9,7 +9,6 @@
 #include "base/usage.h"
 #include "cluster/gossip/node/node.h"
 #include "net/addr.h"
-#include "net/local_addr.h"
 #include "obs/log.h"
 #include "skein/file.h"
 #include "skein/tls.h"
@@ -17,6 +16,7 @@
 #define SHOWS_SECRET 1
 #define SHOWS_TICKET 2
 #define SERVE_NS (10 * SECOND_NS)
+#define TWIN_WARNING_NS (60 * SECOND_NS)
 #define STATE_BYTES_MAX (16384u * GOSSIP_RECORD_BYTES_MAX)
 
 struct visitor {
@@ -44,43 +44,6 @@ make_proof(const struct skein_cluster *cluster, char role, const struct skein_pu
     memcpy(text + 1, prover, sizeof *prover);
     memcpy(text + 1 + sizeof *prover, verifier, sizeof *verifier);
     digest_hmac_sha256(cluster->cluster_key, DIGEST_BYTES, text, sizeof text, out_proof);
-}
-
-static enum cluster_reach
-reach_of(const struct skein_addr *local, const struct skein_addr *remote)
-{
-    static const uint8_t link_local[] = {[10] = 0xff, 0xff, 169, 254};
-    if (net_addr_is_loopback(local))
-        return CLUSTER_REACH_LOOPBACK;
-    if (memcmp(local->ip, remote->ip, sizeof local->ip) == 0)
-        return CLUSTER_REACH_HOST;
-    if (memcmp(local->ip, link_local, sizeof link_local) == 0)
-        return CLUSTER_REACH_LINK;
-    return CLUSTER_REACH_NETWORK;
-}
-
-/* A node that listens on a wildcard learns its address from its connections. It keeps the address
- * until a connection shows a better one or the host loses it, so two networks do not take turns. */
-static void
-learn_address(struct skein_cluster *cluster, const struct skein_addr *local,
-              const struct skein_addr *remote)
-{
-    struct skein_addr *addr = &cluster->self.member.addr;
-    enum cluster_reach reach = reach_of(local, remote);
-    bool is_new = memcmp(addr->ip, local->ip, sizeof addr->ip) != 0;
-    if (cluster->reach == CLUSTER_REACH_CONFIGURED)
-        return;
-    if (reach <= cluster->reach) {
-        const struct skein_addr old = *addr;
-        /* The question suspends, and another connection may replace the address meanwhile. */
-        if (!is_new || reach == CLUSTER_REACH_LOOPBACK || !net_host_lacks_addr(old) ||
-            (!cluster_same_addr(addr, &old) && reach <= cluster->reach))
-            return;
-    }
-    cluster->reach = reach;
-    memcpy(addr->ip, local->ip, sizeof addr->ip);
-    if (is_new)
-        cluster_announce(cluster);
 }
 
 static int
@@ -157,7 +120,7 @@ cluster_dial(struct skein_cluster *cluster, const struct skein_addr *addr,
         skein_stream_close(stream);
         return rc;
     }
-    learn_address(cluster, &local, addr);
+    cluster_learn_address(cluster, &local, addr);
     *out_stream = stream;
     return 0;
 }
@@ -196,6 +159,30 @@ receive_state(struct skein_cluster *cluster, struct skein_stream *stream, uint64
     return rc;
 }
 
+/*
+ * A peer with this node's key is usually this node, which discovery finds too. Both ends send
+ * u32 0 | u64 random number of the process, to tell that from a second process with the same key.
+ * A node of 0.8.0 or earlier reads an empty member list there, and hangs up.
+ */
+static void
+check_for_twin(struct skein_cluster *cluster, struct skein_stream *stream,
+               const struct skein_addr *addr, uint64_t deadline_ns)
+{
+    uint8_t own[12] = {0}, other[sizeof own];
+    char text[NET_ADDR_TEXT_BYTES];
+    wire_store(own + 4, cluster->twin.process, 8);
+    if (skein_stream_write(stream, own, sizeof own, deadline_ns) < 0 ||
+        skein_stream_read_all(stream, other, sizeof other, deadline_ns) < 0 ||
+        memcmp(own, other, sizeof own) == 0 || skein_now_ns() < cluster->twin.next_warning_ns)
+        return;
+    cluster->twin.next_warning_ns = skein_deadline_in(TWIN_WARNING_NS);
+    obs_log(
+        OBS_WARN, "cluster", "another node has this node's key",
+        "addr=%s why=\"a data directory or a key was copied, so messages may reach either node\" "
+        "fix=\"start one of them with an empty data directory and a key of its own\"",
+        net_addr_format(addr, text));
+}
+
 int
 cluster_exchange(struct skein_cluster *cluster, const struct skein_addr *addr,
                  struct skein_public_key *out_id, uint64_t deadline_ns)
@@ -205,8 +192,9 @@ cluster_exchange(struct skein_cluster *cluster, const struct skein_addr *addr,
     if (rc < 0)
         return rc;
     *out_id = peer_key(stream);
-    /* Discovery finds this node too, and there is nothing to learn from it. */
-    if (!skein_public_key_equal(out_id, &cluster->key.public_key)) {
+    if (skein_public_key_equal(out_id, &cluster->key.public_key)) {
+        check_for_twin(cluster, stream, addr, deadline_ns);
+    } else {
         rc = send_state(cluster, stream, deadline_ns);
         if (rc == 0)
             rc = receive_state(cluster, stream, deadline_ns);
@@ -223,6 +211,17 @@ skein_cluster_join(struct skein_cluster *cluster, const struct skein_addr *addr,
     struct skein_public_key id;
     OWNER_CHECK(cluster->shard);
     return cluster_exchange(cluster, addr, &id, deadline_ns);
+}
+
+static void
+serve_exchange(struct skein_cluster *cluster, struct skein_stream *stream,
+               const struct skein_addr *addr, uint64_t deadline_ns)
+{
+    const struct skein_public_key peer = peer_key(stream);
+    if (skein_public_key_equal(&peer, &cluster->key.public_key))
+        check_for_twin(cluster, stream, addr, deadline_ns);
+    else if (receive_state(cluster, stream, deadline_ns) == 0)
+        (void)send_state(cluster, stream, deadline_ns); /* the dialer tries again */
 }
 
 static void
@@ -248,12 +247,12 @@ serve(void *arg)
     }
     const char *protocol = rc == 0 ? skein_stream_protocol(stream) : NULL;
     if (protocol)
-        learn_address(cluster, &local, &visitor.addr);
+        cluster_learn_address(cluster, &local, &visitor.addr);
     if (protocol && strcmp(protocol, CLUSTER_ALPN_MESSAGE) == 0) {
         cluster->take_message_stream(cluster->post, stream);
     } else {
-        if (protocol && receive_state(cluster, stream, deadline_ns) == 0)
-            (void)send_state(cluster, stream, deadline_ns); /* the dialer tries again */
+        if (protocol)
+            serve_exchange(cluster, stream, &visitor.addr, deadline_ns);
         skein_stream_close(stream);
     }
     skein_acceptor_release(&cluster->acceptor);

@@ -75,6 +75,7 @@ cluster_announce(struct skein_cluster *cluster)
     gossip_set_self(cluster->gossip, &self->addr, bytes_borrow(out.data, out.count));
     wire_writer_deinit(&out);
     cluster_wake(cluster);
+    skein_wake_all(&cluster->senders);
 }
 
 static struct skein_cluster_member

@@ -5,11 +5,12 @@ if not have_cluster
   subdir_done()
 endif
 cluster_lib = static_library('skein_cluster',
-  'connection.c', 'datagram.c', 'file.c', 'members.c', 'ticket.c',
+  'address.c', 'connection.c', 'datagram.c', 'file.c', 'members.c', 'ticket.c',
   '../api/open.c', '../formation/founding.c',
   '../discovery/discovery.c', '../discovery/mdns.c', '../discovery/mdns_wire.c',
   '../discovery/source.c', '../formation/formation.c', '../formation/placement.c',
   '../message/channel.c', '../message/outbox.c', '../message/post.c', '../message/receive.c',
+  '../message/handler.c', '../message/inbox.c', '../message/room.c',
   include_directories: inc, dependencies: msg_libraries)
 cluster = declare_dependency(link_with: cluster_lib, dependencies: [gossip, msg, tls])
 libskein_parts += cluster_lib

@@ -68,6 +68,12 @@ enum cluster_reach {
     CLUSTER_REACH_CONFIGURED
 };
 
+/* The search for a second process with this node's key. */
+struct cluster_twin {
+    uint64_t process; /* a random number that tells this process from it */
+    uint64_t next_dial_ns, next_warning_ns;
+};
+
 struct skein_cluster {
     uint64_t magic; /* base/usage.h */
     struct skein_shard *shard;
@@ -83,6 +89,7 @@ struct skein_cluster {
     enum cluster_reach reach; /* of the address in `self` */
     struct cluster_counts counts;
     struct cluster_refusal refusal;
+    struct cluster_twin twin;
     uint64_t exchange_ns; /* the time to connect to another node and get its first answer */
 
     /* datagram.c */
@@ -111,6 +118,7 @@ struct skein_cluster {
     struct discovery *discovery;
     struct founding *founding;
     struct post *post;
+    struct skein_waitq senders; /* woken when a queue of messages or a member changes */
     /* Takes over an admitted incoming connection for messages. It is set with `post`. */
     void (*take_message_stream)(struct post *post, struct skein_stream *stream);
 };
@@ -148,6 +156,12 @@ void cluster_wake(struct skein_cluster *cluster);
 void cluster_flush_packets(struct skein_cluster *cluster);
 void cluster_pump_run(void *arg);
 void cluster_receive_run(void *arg);
+
+/* ---- address.c ---- */
+/* cluster_learn_address - consider announcing the @local address of a connection. Suspends. */
+void cluster_learn_address(struct skein_cluster *cluster, const struct skein_addr *local,
+                           const struct skein_addr *remote);
+void cluster_address_run(void *arg);
 
 /* ---- connection.c ---- */
 void cluster_accept_run(void *arg);

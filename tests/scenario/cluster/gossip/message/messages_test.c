@@ -18,6 +18,8 @@ on_message(void *arg, const struct skein_cluster_message *message)
     struct peer *peer = arg;
     if (peer->handling_ns && skein_sleep(skein_deadline_in(peer->handling_ns)) < 0)
         return -SKEIN_ECANCELED;
+    if (*(const char *)message->data == '?')
+        return skein_cluster_refuse(peer->cluster, message);
     if (peer->refusals_left > 0 && *(const char *)message->data == '!') {
         peer->refusals_left--;
         return -SKEIN_EAGAIN;
@@ -179,6 +181,118 @@ HOST_SCENARIO(refusals)
     close_sender();
     EXPECT_IS(a.outcome, -SKEIN_EUNKNOWN);
     close_receiver();
+}
+
+HOST_SCENARIO(own_outcomes)
+{
+    open_sender("/a", 0);
+    open_receiver();
+    for (int guarantee = 0; guarantee <= SKEIN_CLUSTER_ORDERED; guarantee++) {
+        b.refusals_left = 1;
+        SEND("!", guarantee);
+        SEND("?", guarantee);
+        SEND("1", SKEIN_CLUSTER_AT_MOST_ONCE);
+        FLUSH(SECOND_NS);
+    }
+    EXPECT(strcmp(b.received, "1!1!1") == 0 && a.failure_count == 4);
+
+    b.handling_ns = SECOND_NS;
+    for (int i = 0; i < 3; i++)
+        SEND("2", SKEIN_CLUSTER_ORDERED);
+    for (uint32_t i = 1; i <= 3; i++) {
+        AWAIT(b.received_count == 5 + i, 2 * SECOND_NS);
+        AWAIT(a.outcome_count == 9 + i, 2 * SOON);
+    }
+
+    /* A refusal that the sender has missed is not taken for a success when the message is repeated.
+     */
+    SEND("?", SKEIN_CLUSTER_ORDERED, true);
+    sleep_ns(500 * MS_NS);
+    close_sender();
+    open_sender("/a", 0);
+    peer_join(&a, &b);
+    FLUSH(3 * SECOND_NS);
+    EXPECT(a.outcome == -SKEIN_EREFUSED && b.cluster->post->repeated_count == 1);
+    close_receiver();
+    close_sender();
+}
+
+static struct flood {
+    const struct peer *to;
+    uint32_t queued_count;
+    int rc;
+} flood;
+
+static int
+send_flood(void *arg, size_t index)
+{
+    int rc = skein_cluster_send(a.cluster, &flood.to->self.id, "x", 1, NULL, NULL, SKEIN_NEVER);
+    flood.queued_count += rc == 0;
+    return rc;
+}
+
+static int
+on_flood(void *arg, const struct skein_cluster_message *message)
+{
+    if (*(const char *)message->data == 'f')
+        flood.rc = skein_for_each(10, 2, send_flood, NULL);
+    return 0;
+}
+
+static void
+expect_flood(const struct peer *to, int rc, uint32_t queued_count, uint64_t within_ns)
+{
+    flood = (struct flood){to, .rc = 1};
+    EXPECT_IS(skein_cluster_send(a.cluster, &a.self.id, "f", 1, NULL, NULL, SKEIN_NEVER), 0);
+    AWAIT(flood.rc != 1, within_ns);
+    EXPECT_IS(flood.rc, rc);
+    EXPECT_IS(flood.queued_count, queued_count);
+}
+
+/* A queue holds two messages, and its reserve two more. The handler sends from fibers of its own.
+ */
+HOST_SCENARIO(reserve)
+{
+    OPEN(&a, 1, .queue_bytes_max = 8 * mailbox_msg_cost(1), .on_message = on_flood);
+    open_receiver();
+    b.handling_ns = 10 * SECOND_NS;
+    expect_flood(&b, 0, 10, 61 * SECOND_NS);
+    FLUSH(41 * SECOND_NS);
+    EXPECT_IS(b.received_count, 10);
+    expect_flood(&a, -SKEIN_EAGAIN, 3, 100 * MS_NS);
+    close_receiver();
+    expect_flood(&b, -SKEIN_EAGAIN, 4, 100 * MS_NS);
+    skein_cluster_close(a.cluster);
+}
+
+static void
+send_to_any(void *out_rc)
+{
+    const struct skein_cluster_send_options any = {.any_one = true};
+    *(int *)out_rc = skein_cluster_send_tag(a.cluster, "b", "y", 1, &any, NULL, SKEIN_NEVER);
+}
+
+HOST_SCENARIO(any_one_chooses_again)
+{
+    struct skein_scope scope;
+    struct peer c;
+    int rc = 0;
+    open_sender(NULL, 4 * mailbox_msg_cost(1));
+    open_receiver();
+    b.handling_ns = 50 * SECOND_NS;
+    SEND("x", SKEIN_CLUSTER_ORDERED);
+    skein_scope_init(&scope);
+    EXPECT_IS(skein_spawn(&scope, "any", send_to_any, &rc, SKEIN_STACK_LARGE), 0);
+    sleep_ns(SECOND_NS);
+    close_receiver();
+    sleep_ns(SECOND_NS);
+    EXPECT_IS(rc, 0);
+    OPEN(&c, 3, .on_message = on_message, .tags = "b");
+    peer_join(&c, &a);
+    AWAIT(rc == 1 && strcmp(c.received, "y") == 0, 2 * SOON);
+    skein_scope_join(&scope);
+    skein_cluster_close(c.cluster);
+    close_sender();
 }
 
 HOST_SCENARIO(limits)

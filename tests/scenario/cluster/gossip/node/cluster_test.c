@@ -415,6 +415,49 @@ HOST_SCENARIO(divergence)
     close_all(peers, 2);
 }
 
+/* It needs neither a source nor a data directory, and the last peer to go need not return. */
+HOST_SCENARIO(former_peers)
+{
+    struct peer peers[3];
+    for (uint32_t i = 0; i < 3; i++) {
+        OPEN(&peers[i], i + 1, .forget_ns = SECOND_NS);
+        peer_join(&peers[i], &peers[0]);
+    }
+    for (uint32_t i = 1; i < 3; i++) {
+        skein_cluster_close(peers[i].cluster);
+        sleep_ns(30 * SECOND_NS);
+    }
+    EXPECT_IS(skein_cluster_members(peers[0].cluster, NULL, 0), 1);
+    OPEN(&peers[1], 2, 0);
+    AWAIT(sees(&peers[0], &peers[1], SKEIN_CLUSTER_ALIVE), 3 * SECOND_NS);
+    close_all(peers, 2);
+}
+
+/* Two nodes with one key both warn, whether they meet directly or through a third. */
+HOST_SCENARIO(twins)
+{
+    static const char warning[] = "warn cluster \"another node has this node's key\"";
+    const struct skein_key key = fixture_key(1);
+    struct peer peers[3];
+    for (int met = 0; met < 2; met++) {
+        forget_log();
+        OPEN(&peers[0], 1, 0);
+        OPEN(&peers[1], 4, .key = &key);
+        peer_join(&peers[1], &peers[0]);
+        skein_cluster_close(peers[1].cluster);
+        OPEN(&peers[1], 2, .key = &key);
+        peer_join(&peers[1], &peers[0]);
+        peer_join(&peers[1], &peers[1]);
+        sleep_ns(20 * SECOND_NS);
+        EXPECT_IS(logged_count(warning), 0);
+        OPEN(&peers[2], 3, .key = &key);
+        peer_join(&peers[2], &peers[met]);
+        sleep_ns(30 * SECOND_NS);
+        EXPECT_IS(logged_count(warning), 2);
+        close_all(peers, 3);
+    }
+}
+
 struct source {
     uint32_t first, count, listed_count, call_count;
     int rc;
