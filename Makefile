@@ -63,6 +63,7 @@ sim: program  ## simulate one seed (SEED=7), or SEEDS=100 of them
 hunt: program  ## fresh seeds of both programs on all cores, for 300 s (HUNT="--seconds 1800"; see tools/hunt)
 	@-ninja -C $(BUILD) $(NINJA_QUIET) etcd/skein-etcd
 	@-ninja -C $(BUILD) $(NINJA_QUIET) sim/messaging/sim_messaging
+	@-ninja -C $(BUILD) $(NINJA_QUIET) sim/nodes/sim_nodes
 	@tools/hunt --build $(BUILD) $(HUNT)
 
 coverage: deps-build deps-test  ## the lines and branches that RUNS=200 simulations reach, by folder

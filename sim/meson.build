@@ -35,6 +35,7 @@ libskein_sim_parts += [sim_world_lib, sim_user_lib, linear_lib]
 subdir('small')
 if have_msg
   subdir('messaging')
+  subdir('nodes')
 endif
 
 # Counters on skein/partition.h.
