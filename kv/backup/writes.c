@@ -277,6 +277,42 @@ is_followed_in_multi(const struct kv_batch_reader *reader)
     return kv_batch_skim(&next, &name, 1, &(uint32_t){0}) == 0 && next.context.is_joined;
 }
 
+/* The keyspace reports no change for the deletion of an absent key, so this reads the command. */
+static void
+report_absent(struct watching *watching, uint8_t db, const struct kv_arg *argv, uint32_t argc)
+{
+    struct kv_write_visitor *visitor = watching->visitor;
+    const struct kv_command *command = kv_data_command_find(argv[0]);
+    if (!command || !kv_command_arity_ok(command, argc))
+        return;
+    const char *name = name_of(command, argv);
+    if (strncmp(name, "flush", 5) == 0)
+        for (uint8_t other = 0; other < KV_DB_COUNT; other++)
+            if (other == db || strcmp(name, "flushall") == 0)
+                visitor->on_absent(visitor, &watching->write, other, NULL);
+    if (strcmp(name, "del") != 0 && strcmp(name, "unlink") != 0 && strcmp(name, "getdel") != 0)
+        return;
+    /* A transaction's deletion has its only key after the operation. */
+    size_t end = command->internal ? amount_min(argc, 3) : argc;
+    for (size_t i = command->internal ? 2 : 1; i < end; i++)
+        if (state_of(watching->write.after, db, argv[i]).type == KV_NONE)
+            visitor->on_absent(visitor, &watching->write, db, &argv[i]);
+}
+
+static void
+report_absent_in_script(struct watching *watching, struct kv_arg effects)
+{
+    struct kv_batch_reader reader;
+    struct kv_arg *argv = NULL;
+    size_t capacity = 0;
+    uint32_t argc;
+    if (kv_batch_open(&reader, bytes_borrow(effects.data, effects.count)) < 0)
+        return;
+    while (kv_batch_next(&reader, &argv, &capacity, &argc) >= 0)
+        report_absent(watching, reader.context.db, argv, argc);
+    mem_free(argv);
+}
+
 static void
 before_command(struct kv_watcher *watcher, const struct kv_batch_reader *reader,
                const struct kv_arg *argv, uint32_t argc)
@@ -299,6 +335,12 @@ before_command(struct kv_watcher *watcher, const struct kv_batch_reader *reader,
         watching->running_name = name_of(command, argv);
         watching->write.is_signed |= is_signed(argv, argc);
         watching->write.last_position = watching->position;
+        bool is_script = is_internal(argv[0], KV_INTERNAL_EFFECTS) && argc == EFFECTS_ARGC;
+        bool reports_absent = watching->visitor->on_absent && !watching->write.is_signed;
+        if (reports_absent && is_script)
+            report_absent_in_script(watching, argv[3]);
+        else if (reports_absent)
+            report_absent(watching, reader->context.db, argv, argc);
     }
     watching->position++;
 }
@@ -372,8 +414,12 @@ kv_writes_replay(const char *history, const struct moment *until, const char *di
                                 {before_command, after_batch},
                                 {on_changed, on_blocked, on_unblocked},
                                 visitor};
-    const struct replay_job job = {&kv_past_machine, history, *until, dir,
-                                   .observer = &watching.replay};
+    const struct replay_job job = {&kv_past_machine,
+                                   history,
+                                   *until,
+                                   dir,
+                                   .observer = &watching.replay,
+                                   .on_short_memory = visitor->on_short_memory};
     int rc = replay_backup(&job, &(struct replay_report){0}, out_why);
     wire_writer_deinit(&watching.names);
     mem_free(watching.touched);

@@ -88,7 +88,8 @@ struct bucket_restore {
     struct moment moment;            /* the same */
     const char *timeline;            /* a prefix, which may be empty */
     const char *program, *into, *to; /* may be NULL; without the last two, standard output */
-    uint64_t end_ms; /* if not 0, "latest" is this time, which an earlier run has chosen */
+    uint64_t end_ms;  /* if not 0, "latest" is this time, which an earlier run has chosen */
+    bool takes_later; /* with `into`: also fetch the writes after the moment */
 
     /* What was chosen. */
     bool is_attempted; /* the request was clear, so a failure is the place's or the key's */

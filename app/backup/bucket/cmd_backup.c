@@ -49,6 +49,9 @@ static const struct flags_row rows[] = {
      flags_parse_text, FIELD(restore.program)},
     {"into", "FOLDER", NULL, "fetch: only decrypt the pieces of the history into this new folder.",
      flags_parse_text, FIELD(restore.into), .env = "backup-into"},
+    {"with-later", NULL, NULL,
+     "fetch --into: also take the writes after --at, up to the first gap.", flags_parse_switch,
+     FIELD(restore.takes_later), .env = "backup-with-later"},
     {"stale", NULL, NULL,
      "save FILE: save even if no majority is available. The backup may lack acknowledged writes.",
      flags_parse_switch, FIELD(stale), .env = "backup-stale"},
@@ -376,6 +379,8 @@ find_mistake(const struct job *job)
         return "--timeline takes an ID as skein backup list prints it";
     if (wanted->into && !(action->traits & PRINTS_BACKUP))
         return "--into is only for fetch";
+    if (wanted->takes_later && !wanted->into)
+        return "--with-later needs --into";
     if (wanted->into && access(wanted->into, F_OK) == 0)
         return "that folder exists; give --into a new one";
     if (!wanted->into && (action->traits & PRINTS_BACKUP) && isatty(STDOUT_FILENO))

@@ -154,10 +154,12 @@ copy_early(struct bucket *bucket, const struct ship_timeline *timeline,
 }
 
 static int
-download(struct bucket *bucket, const struct ship_choice *choice, size_t *out_count)
+download(struct bucket *bucket, const struct ship_choice *choice, bool takes_later,
+         size_t *out_count)
 {
     const struct ship_timeline *timeline = choice->timeline;
-    struct ship_piece *pieces = ship_choice_pieces(choice, out_count);
+    const struct ship_choice whole = {timeline, choice->range, choice->range->until_ms};
+    struct ship_piece *pieces = ship_choice_pieces(takes_later ? &whole : choice, out_count);
     const struct bucket_text own = bucket_text("%s/download", bucket->work);
     struct bucket_text folder = own;
     /* Copy the newest log first. The shipper of an idle cluster replaces that log in each round, so
@@ -310,12 +312,14 @@ fetch_from(struct bucket *bucket, const struct ship_inventory *inventory,
     int status;
     do {
         ship_range_keys(timeline, choice.range, time_ms, restore->keys);
-        status = download(bucket, &choice, &count);
+        status = download(bucket, &choice, restore->takes_later, &count);
     } while (status == BASE_UNREADABLE && choose_other_key(&choice));
     if (status != 0)
         return status == BASE_UNREADABLE ? BUCKET_EXIT_DAMAGED : status;
     if ((status = check_reach(bucket, restore)) != 0)
         return status;
+    if (restore->takes_later)
+        restore->time_ms = choice.range->until_ms;
     return restore->into ? hand_over(bucket, restore) : replay(bucket, restore, count);
 }
 

@@ -33,12 +33,6 @@
 #define ORDER_OF(a, b) (((a) > (b)) - ((a) < (b)))
 
 static int
-compare_numbers(const void *left, const void *right)
-{
-    return ORDER_OF(*(const uint64_t *)left, *(const uint64_t *)right);
-}
-
-static int
 compare_beginnings(const void *left, const void *right)
 {
     const struct burst *a = left, *b = right;
@@ -67,13 +61,16 @@ append(struct burst_list *bursts, const struct burst *burst)
     bursts->list[bursts->count++] = *burst;
 }
 
-static void
-join(struct burst *burst, const struct burst *other)
+void
+burst_join(struct burst *burst, const struct burst *other)
 {
     enum harm harm = other->first.harm > burst->first.harm ? other->first.harm : burst->first.harm;
+    uint8_t shared_bytes =
+        row_shared_bytes(&burst->first, other->first.key, other->first.key_bytes);
     if (compare_beginnings(other, burst) < 0)
         burst->first = other->first;
     burst->first.harm = harm;
+    burst->first.prefix_bytes = (uint8_t)amount_min(shared_bytes, other->first.prefix_bytes);
     burst->last_ms = amount_max(burst->last_ms, other->last_ms);
     burst->key_count += other->key_count;
     burst->repeat_count += other->repeat_count;
@@ -81,8 +78,9 @@ join(struct burst *burst, const struct burst *other)
     burst->hot_count += other->hot_count;
     burst->db_mask |= other->db_mask;
     burst->creates |= other->creates;
-    burst->is_in_transaction |= other->is_in_transaction;
-    burst->is_mixed |= other->is_mixed;
+    burst->fresh_count += other->fresh_count;
+    burst->undone_count += other->undone_count;
+    burst->touched_max = (uint32_t)amount_max(burst->touched_max, other->touched_max);
 }
 
 /* ---- families ---- */
@@ -111,10 +109,20 @@ key_stem(uint8_t db, const uint8_t *key, size_t bytes)
     return crc32c(db, key, stem_bytes(key, amount_min(bytes, KEY_SHOWN_BYTES)));
 }
 
-static bool
-is_bulk(const struct row *row)
+uint8_t
+row_shared_bytes(const struct row *row, const uint8_t *key, size_t bytes)
 {
-    return row->touched_count >= BULK_KEYS;
+    size_t end = amount_min(row->prefix_bytes, stem_bytes(key, amount_min(bytes, KEY_SHOWN_BYTES)));
+    uint8_t at = 0;
+    while (at < end && key[at] == row->key[at])
+        at++;
+    return at;
+}
+
+unsigned
+row_size(const struct row *row)
+{
+    return row->touched_count >= BULK_KEYS ? 2 : row->touched_count > 1;
 }
 
 static uint32_t
@@ -129,20 +137,19 @@ row_stem(const struct row *row)
     return key_stem(row->db, row->key, row->key_bytes);
 }
 
-/* The family of a flush or of a large transaction ignores the key's stem, so that all of its parts
- * get the same family although their first keys differ. */
+/* The family of a flush ignores the key's stem, so that all of its parts get the same family. */
 uint32_t
 row_family(const struct row *row)
 {
-    if (row->flushes || (row->is_transaction && is_bulk(row)))
+    if (row->flushes)
         return command_hash(row) ^ row->db;
-    return command_hash(row) * 31 + 2 * row_stem(row) + is_bulk(row);
+    return command_hash(row) * 31 + ROW_SIZE_COUNT * row_stem(row) + row_size(row);
 }
 
 /* ---- counting ---- */
 
-static uint32_t
-family_mask(const struct bursts *bursts)
+uint32_t
+bursts_family_mask(const struct bursts *bursts)
 {
     return UINT32_MAX >> amount_min(amount_less(bursts->coarseness, LONGER_TICK_STEPS), 31);
 }
@@ -163,10 +170,10 @@ find_slot(const struct bursts *bursts, const struct burst *tick)
 static void
 count_tick(struct bursts *bursts, struct burst tick)
 {
-    tick.pool = tick.family &= family_mask(bursts);
+    tick.pool = tick.family &= bursts_family_mask(bursts);
     uint32_t *slot = find_slot(bursts, &tick);
     if (*slot) {
-        join(&bursts->ticks.list[*slot - 1], &tick);
+        burst_join(&bursts->ticks.list[*slot - 1], &tick);
         return;
     }
     append(&bursts->ticks, &tick);
@@ -202,17 +209,17 @@ bursts_add(struct bursts *bursts, const struct row *row)
     if (2 * bursts->ticks.count >= bursts->slot_count)
         grow_table(bursts);
     count_tick(bursts, (struct burst){*row, row->time_ms, row->key_count, row->repeat_count,
-                                      row->quick_count, row->db_mask, row->creates,
-                                      row->is_transaction, .family = row_family(row)});
+                                      row->quick_count, row->fresh_count, row->db_mask,
+                                      row->touched_count, row->creates, .family = row_family(row)});
 }
 
-void
-bursts_note_hot(struct bursts *bursts, uint32_t family, uint64_t time_ms)
+struct burst *
+bursts_tick(struct bursts *bursts, uint32_t family, uint64_t time_ms)
 {
-    const struct burst tick = {.first.time_ms = time_ms, .family = family & family_mask(bursts)};
+    const struct burst tick = {.first.time_ms = time_ms,
+                               .family = family & bursts_family_mask(bursts)};
     uint32_t number = bursts->slot_count ? *find_slot(bursts, &tick) : 0;
-    if (number)
-        bursts->ticks.list[number - 1].hot_count++;
+    return number ? &bursts->ticks.list[number - 1] : NULL;
 }
 
 /* ---- one family or pool ---- */
@@ -276,7 +283,7 @@ label_ticks(struct bursts *bursts, struct burst *ticks, size_t count)
         skein_assert(ticks[i].label == 0);
         ticks[i].label = all.label;
         if (i > 0)
-            join(&all, &ticks[i]);
+            burst_join(&all, &ticks[i]);
     }
     return all;
 }
@@ -284,7 +291,7 @@ label_ticks(struct bursts *bursts, struct burst *ticks, size_t count)
 static uint64_t
 median(uint64_t *numbers, size_t count)
 {
-    qsort(numbers, count, sizeof *numbers, compare_numbers);
+    qsort(numbers, count, sizeof *numbers, numbers_compare);
     return numbers[(count - 1) / 2];
 }
 
@@ -362,6 +369,11 @@ take_spike(struct pool *pool, size_t at, size_t end, uint64_t level)
                               ticks[i].first.time_ms < ticks[last].last_ms + SHORT_PAUSE_MS;
          i++)
         last = weight_at(pool, i) > level ? i : last;
+    /* All keys are new to an application that has just started, although its rate is as usual. */
+    if (pool->counts_cold && second_of(&ticks[first]) <= second_of(ticks) + 1 &&
+        ticks->is_routine && last + 1 < pool->count &&
+        pause_before(&ticks[last + 1]) < LONG_PAUSE_MS)
+        return;
     if (pool->counts_cold)
         last = end_of_repeats(pool, last);
     if (first > 0 && !ticks[first - 1].label && pause_before(&ticks[first]) < TICK_MS)
@@ -373,9 +385,6 @@ take_spike(struct pool *pool, size_t at, size_t end, uint64_t level)
     for (size_t i = first; i < last; i++)
         last = ticks[i + 1].label ? i : last;
     struct burst spike = label_ticks(pool->bursts, ticks + first, last + 1 - first);
-    spike.is_mixed = !pool->counts_cold || spike.hot_count > 0 ||
-                     (first > 0 && pause_before(&ticks[first]) < LONG_PAUSE_MS) ||
-                     (last + 1 < pool->count && pause_before(&ticks[last + 1]) < LONG_PAUSE_MS);
     append(distinct_count(&spike) < BULK_KEYS ? &pool->bursts->small : &pool->bursts->large,
            &spike);
 }
@@ -407,7 +416,7 @@ sum_unlabelled(const struct pool *pool)
         if (!tick->label && all.key_count == 0)
             all = *tick;
         else if (!tick->label)
-            join(&all, tick);
+            burst_join(&all, tick);
     }
     return all;
 }
@@ -417,8 +426,10 @@ take_routine(struct pool *pool, const struct usual *usual)
 {
     struct bursts *bursts = pool->bursts;
     struct burst all = sum_unlabelled(pool);
+    /* An application that has started recently is judged by the time since then. */
+    uint64_t since = pool->ticks->is_routine ? second_of(pool->ticks) : bursts->first_second;
     bool is_steady = usual->second_count >= STEADY_SECONDS &&
-                     usual->second_count > (bursts->last_second - bursts->first_second) * 3 / 4;
+                     usual->second_count > (bursts->last_second - since) * 3 / 4;
     if (!is_steady && all.repeat_count <= all.key_count * 3 / 4)
         return false;
     pool->counts_cold = true;
@@ -427,8 +438,10 @@ take_routine(struct pool *pool, const struct usual *usual)
     take_spikes(pool, &cold);
     all = sum_unlabelled(pool);
     all.label = ++bursts->label_count;
-    for (size_t i = 0; i < pool->count; i++)
+    for (size_t i = 0; i < pool->count; i++) {
         pool->ticks[i].label = pool->ticks[i].label ? pool->ticks[i].label : all.label;
+        pool->ticks[i].is_routine = true;
+    }
     if (all.key_count >= MANY_KEYS)
         append(&bursts->routine, &all);
     return true;
@@ -525,13 +538,13 @@ belong_together(const struct burst *a, const struct burst *b)
         return from_ms < until_ms + LONG_PAUSE_MS;
     /* If a node has run part of a pipeline as transactions, the rest runs as single commands,
      * before and among those transactions. */
-    if (x->is_transaction && is_bulk(x) && !y->is_transaction && row_stem(x) == row_stem(y) &&
-        strcmp(x->name, y->name) == 0)
+    if (x->is_transaction && x->touched_count >= BULK_KEYS && !y->is_transaction &&
+        row_stem(x) == row_stem(y) && strcmp(x->name, y->name) == 0)
         return b->last_ms <= a->last_ms && b->last_ms + SHORT_PAUSE_MS > x->time_ms &&
                y->time_ms + LONG_PAUSE_MS > x->time_ms;
     if (command_hash(x) != command_hash(y))
         return false;
-    if (is_alike && is_bulk(x) != is_bulk(y))
+    if (is_alike && row_size(x) != row_size(y))
         return from_ms <= until_ms + TICK_MS;
     if (b->key_count - b->repeat_count < BULK_KEYS) /* a burst this small may overlap by chance */
         return false;
@@ -547,7 +560,7 @@ absorb(struct burst_list *large, size_t count, const struct burst *other, uint32
         if (other->first.time_ms > large->list[i].last_ms + LONG_PAUSE_MS ||
             !belong_together(&large->list[i], other))
             continue;
-        join(&large->list[i], other);
+        burst_join(&large->list[i], other);
         labels[other->label] = large->list[i].label;
         return true;
     }
@@ -559,6 +572,9 @@ bursts_judge(struct bursts *bursts)
 {
     struct burst_list *small = &bursts->small, *large = &bursts->large;
     struct burst *ticks = bursts->ticks.list;
+    (void)numbers_sort(&bursts->ongoing);
+    for (size_t i = 0; i < bursts->ticks.count; i++)
+        ticks[i].is_routine = numbers_has(&bursts->ongoing, ticks[i].family);
     judge_pools(bursts, false);
     for (size_t i = 0; i < bursts->ticks.count; i++)
         ticks[i].pool = ticks[i].label ? 0 : command_hash(&ticks[i].first) | 1;
@@ -571,14 +587,15 @@ bursts_judge(struct bursts *bursts)
         if (!absorb(large, count, &large->list[i], labels))
             large->list[count++] = large->list[i];
     large->count = count;
-    count = 0;
+    for (size_t i = 0; i < count; i++)
+        labels[large->list[i].label] = large->list[i].label;
     for (size_t i = 0; i < small->count; i++)
-        if (!absorb(large, large->count, &small->list[i], labels))
-            small->list[count++] = small->list[i];
-    small->count = count;
-    sort(small, compare_beginnings);
-    for (size_t i = 0; i < bursts->ticks.count; i++)
-        ticks[i].label = labels[ticks[i].label] ? labels[ticks[i].label] : ticks[i].label;
+        (void)absorb(large, count, &small->list[i], labels);
+    for (size_t i = 0; i < bursts->ticks.count; i++) {
+        ticks[i].label = labels[ticks[i].label];
+        ticks[i].is_large = ticks[i].label != 0;
+    }
+    sort(&bursts->ticks, compare_beginnings);
     sort(large, compare_beginnings);
     sort(&bursts->routine, compare_beginnings);
     mem_free(labels);
@@ -589,66 +606,9 @@ bursts_deinit(struct bursts *bursts)
 {
     mem_free(bursts->ticks.list);
     mem_free(bursts->slots);
+    mem_free(bursts->ongoing.list);
     mem_free(bursts->large.list);
     mem_free(bursts->small.list);
     mem_free(bursts->routine.list);
     *bursts = (struct bursts){0};
-}
-
-/* ---- the members of a burst ---- */
-
-void
-burst_members_add(struct burst_members *members, const struct bursts *bursts,
-                  const struct burst *burst)
-{
-    size_t begin = members->count, end = begin;
-    members->family_mask = family_mask(bursts);
-    for (size_t i = 0; i < bursts->ticks.count; i++) {
-        const struct burst *tick = &bursts->ticks.list[i];
-        const struct burst_span spans[] = {{tick->family, tick->first.time_ms, tick->last_ms},
-                                           {tick->first.identity, 0, INT64_MAX}};
-        for (size_t k = 0; tick->label == burst->label && k <= tick->first.is_transaction; k++) {
-            mem_grow(&members->spans, &members->capacity, end, sizeof *spans);
-            members->spans[end++] = spans[k];
-        }
-    }
-    skein_assert(end > begin);
-    qsort(members->spans + begin, end - begin, sizeof *members->spans, compare_numbers);
-    members->count++;
-    for (const struct burst_span *span = members->spans + begin; span < members->spans + end;
-         span++) {
-        struct burst_span *last = &members->spans[members->count - 1];
-        if (span->key != last->key) {
-            members->spans[members->count++] = *span;
-            continue;
-        }
-        last->from_ms = amount_min(last->from_ms, span->from_ms);
-        last->until_ms = amount_max(last->until_ms, span->until_ms);
-    }
-    qsort(members->spans, members->count, sizeof *members->spans, compare_numbers);
-}
-
-void
-burst_members_add_family(struct burst_members *members, struct burst_span span)
-{
-    span.key &= members->family_mask;
-    mem_grow(&members->spans, &members->capacity, members->count, sizeof span);
-    members->spans[members->count++] = span;
-    qsort(members->spans, members->count, sizeof span, compare_numbers);
-}
-
-bool
-burst_has(const struct burst_members *members, const struct row *row, uint64_t slack_ms)
-{
-    const uint64_t keys[] = {row_family(row) & members->family_mask, row->identity};
-    for (size_t i = 0; members->count > 0 && i <= row->is_transaction; i++) {
-        const struct burst_span *span =
-            bsearch(&keys[i], members->spans, members->count, sizeof *span, compare_numbers);
-        while (span && span > members->spans && span[-1].key == keys[i])
-            span--;
-        for (; span && span < members->spans + members->count && span->key == keys[i]; span++)
-            if (row->time_ms >= span->from_ms && row->time_ms <= span->until_ms + slack_ms)
-                return true;
-    }
-    return false;
 }

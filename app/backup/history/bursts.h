@@ -4,6 +4,7 @@
 
 #include <stddef.h>
 
+#include "app/backup/history/numbers.h"
 #include "cluster/history/moment.h"
 
 /* Finds mass deletions and mass changes among the writes that an application makes all the time. */
@@ -12,8 +13,9 @@
 #define MANY_KEYS 100u
 /* Writes that continue for this long may be the application's ordinary work. */
 #define STEADY_SECONDS 4u
-/* A write of this many keys is in a different family from a write of one key. */
+/* Writes of one key, of a few keys and of this many keys are in different families. */
 #define BULK_KEYS 10u
+#define ROW_SIZE_COUNT 3u
 /* A long pause ends a burst. A short pause ends a burst only if the same keys are written again
  * after it. A short pause also separates a stray write from the edge of a burst. */
 #define LONG_PAUSE_MS 900u
@@ -39,9 +41,10 @@ struct row {
     uint32_t repeat_count; /* keys that a similar write has just changed */
     uint32_t quick_count;  /* the repeated keys whose last change was within SHORT_PAUSE_MS */
     uint32_t new_count;    /* keys that a similar write has just created */
+    uint32_t fresh_count;  /* keys that this command, of any size, has not just changed */
     uint32_t touched_count, db_mask;
 
-    uint8_t key_bytes;
+    uint8_t key_bytes, prefix_bytes; /* all keys of the write share the prefix with `key` */
     bool is_key_cut;
     uint8_t key[KEY_SHOWN_BYTES];
 };
@@ -61,6 +64,10 @@ row_is_large(const struct row *row)
 /* key_stem - a hash that is equal for keys of one database with the same kind of prefix. */
 uint32_t key_stem(uint8_t db, const uint8_t *key, size_t bytes);
 uint32_t row_stem(const struct row *row);
+/* row_size - the write's class of size, below ROW_SIZE_COUNT. */
+unsigned row_size(const struct row *row);
+/* row_shared_bytes - how much of the row's prefix is also in the stem of @key. */
+uint8_t row_shared_bytes(const struct row *row, const uint8_t *key, size_t bytes);
 /* row_family - a hash that is equal for writes of one command and similar size, on keys with the
  * same stem. */
 uint32_t row_family(const struct row *row);
@@ -68,18 +75,18 @@ uint32_t row_family(const struct row *row);
 /* Writes that belong together. */
 struct burst {
     struct row first;
-    uint64_t last_ms, key_count, repeat_count, quick_count;
-    uint32_t db_mask;
+    uint64_t last_ms, key_count, repeat_count, quick_count, fresh_count;
+    uint32_t db_mask, touched_max;
     bool creates;
-    bool is_in_transaction; /* at least some of its writes are in a transaction */
-    /* The burst is a spike among routine writes of its kind, and may include a few of them. */
-    bool is_mixed;
+    bool is_large, is_routine; /* a tick is part of a large burst; its family is routine */
     uint32_t family;
     uint32_t pool;  /* its family, or the group of small families with which it is judged */
     uint32_t label; /* identifies the burst that this tick belongs to; 0 if there is none */
     /* Counts the hot keys that this tick writes first. A hot key is rewritten for seconds. */
     uint64_t hot_count;
+    uint64_t undone_count; /* keys that an earlier undo has put back */
 };
+void burst_join(struct burst *burst, const struct burst *other);
 
 struct burst_list {
     struct burst *list;
@@ -95,34 +102,19 @@ struct bursts {
     uint64_t first_second, last_second;      /* the time span of all writes */
     struct burst_list large, small, routine; /* the results, in the order of time */
     uint32_t label_count;
+    struct numbers ongoing; /* the families that are known to be still at work */
 };
 
 /* bursts_see - record that a write of any kind happened at @time_ms. */
 void bursts_see(struct bursts *bursts, uint64_t time_ms);
 /* bursts_add - count a write. Writes may be added in any order. */
 void bursts_add(struct bursts *bursts, const struct row *row);
-/* bursts_note_hot - record that the write of @family at @time_ms was the first of many writes to
- * the same key. */
-void bursts_note_hot(struct bursts *bursts, uint32_t family, uint64_t time_ms);
-/* bursts_judge - compute the results. Call it only once. */
+/* bursts_tick - the tick that has counted the write of @family at @time_ms, or NULL. */
+struct burst *bursts_tick(struct bursts *bursts, uint32_t family, uint64_t time_ms);
+/* bursts_family_mask - the bits of row_family that the ticks keep. */
+uint32_t bursts_family_mask(const struct bursts *bursts);
+/* bursts_judge - compute the results, and sort the ticks by time. Call it only once. */
 void bursts_judge(struct bursts *bursts);
 void bursts_deinit(struct bursts *bursts);
-
-/* Describes some bursts, so that another replay can recognize their writes. A zeroed struct is
- * empty. */
-struct burst_members {
-    struct burst_span {
-        uint64_t key; /* a family, or the identity of a transaction */
-        uint64_t from_ms, until_ms;
-    } * spans; /* sorted by key. **Ownership**: mem_free. */
-    size_t count, capacity;
-    uint32_t family_mask;
-};
-void burst_members_add(struct burst_members *members, const struct bursts *bursts,
-                       const struct burst *burst);
-void burst_members_add_family(struct burst_members *members, struct burst_span span);
-/* burst_has - whether @row belongs to one of the bursts. Each burst is extended by @slack_ms at its
- * end. */
-bool burst_has(const struct burst_members *members, const struct row *row, uint64_t slack_ms);
 
 #endif

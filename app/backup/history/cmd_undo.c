@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* skein undo: hold the history, find the mistake, save the old values, preview, ask and load. */
+#include <ctype.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -14,6 +15,7 @@
 #include "base/units.h"
 #include "core/process/limits.h"
 #include "kv/machine/machine.h"
+#include "skein/fiber.h"
 #include "skein/file.h"
 #include "skein/shard.h"
 
@@ -34,7 +36,9 @@ struct undo {
     struct mistake_search search;
     struct mistake mistake;
     struct damage damage;
-    bool is_by_key; /* the backup has only the keys that the mistake changed */
+    uint64_t reach_ms;   /* where the nodes' history begins */
+    bool has_exceptions; /* the report has named keys */
+    bool is_by_key;      /* the backup has only the keys that the mistake changed */
 };
 
 #define FIELD(member) FLAGS_FIELD(struct undo, member)
@@ -73,8 +77,8 @@ static const struct flags_row rows[] = {
     {"to-db", "N", NULL, "Put the keys into this database.", flags_parse_number, FIELD(target_db),
      0, KV_DB_COUNT - 1},
     {"list-kept", NULL, NULL,
-     "Name all keys that are not put back, and with --keep all that are skipped because they "
-     "exist.",
+     "Name all keys that are not put back or are in doubt, and with --keep all that are skipped "
+     "because they exist.",
      flags_parse_switch, FIELD(lists_kept), .env = "undo-list-kept"},
     {"dry-run", NULL, NULL, "Count what would change, and write nothing.", flags_parse_switch,
      FIELD(dry_run)},
@@ -101,7 +105,7 @@ static const struct flags_command undo_command = {
         "\n"
         "It shows how many keys would change, asks before it writes any, and names those that it\n"
         "has not put back. It deletes no key. TMPDIR needs free space of four times the data,\n"
-        "plus the size of the history.\n"
+        "plus the size of the history. It may take twice the data's size in memory.\n"
         "\n"
         "Exit status: 0 done; 1 failure, or not confirmed; 2 the history is damaged.",
     .rows = rows,
@@ -132,6 +136,7 @@ hold(struct undo *undo)
     if (!described)
         return manage_complain(&result);
     history_print_reach(described);
+    undo->reach_ms = (uint64_t)admin_integer(described, "from_ms");
     json_decref(described);
     return 0;
 }
@@ -147,6 +152,22 @@ before_text(const struct row *row)
 {
     char id[MOMENT_TEXT_BYTES];
     return bucket_text("before %s", moment_format_write(row->time_ms, &row->id, id));
+}
+
+/* The pattern for a key or a prefix. A prefix is printed, so unprintable bytes become wildcards. */
+static struct bucket_text
+pattern_of(const char *key, size_t bytes, bool is_prefix)
+{
+    struct bucket_text pattern = {""};
+    char *at = pattern.text;
+    skein_assert(2 * bytes + 1 < sizeof pattern.text);
+    for (size_t i = 0; i < bytes; i++) {
+        if (key[i] && strchr("*?[]\\", key[i]))
+            *at++ = '\\';
+        *at++ = (char)(is_prefix && !isprint((uint8_t)key[i]) ? '?' : key[i]);
+    }
+    *at = is_prefix ? '*' : '\0';
+    return pattern;
 }
 
 /* ---- advice ---- */
@@ -167,10 +188,10 @@ add_flag(struct wire_writer *out, const char *flag, const char *value)
 }
 
 /* Prints a command for the operator to run, with all flags that limit its scope. @db may be
- * KV_DB_COUNT. */
+ * KV_DB_COUNT. @pattern, which may be NULL, applies unless the operator has selected keys. */
 static void
 advise(const struct undo *undo, FILE *to, const char *text, const char *at, const char *until,
-       uint32_t db)
+       uint32_t db, const char *pattern)
 {
     char db_text[16], target_db_text[16];
     snprintf(db_text, sizeof db_text, "%" PRIu32, db);
@@ -183,7 +204,7 @@ advise(const struct undo *undo, FILE *to, const char *text, const char *at, cons
         {"--at", at},
         {"--until", until},
         {"--key", undo->listing.key},
-        {"--match", undo->listing.pattern},
+        {"--match", undo->listing.pattern || undo->listing.key ? undo->listing.pattern : pattern},
         {"--db", db < KV_DB_COUNT ? db_text : NULL},
         {"--prefix", undo->prefix},
         {"--to-db", undo->target_db < KV_DB_COUNT ? target_db_text : NULL},
@@ -210,11 +231,11 @@ advise_retry(const struct undo *undo)
     const struct bucket_text until = time_text(undo->mistake.searched_ms);
     /* Advise repeating the search by --key only without `replace`, and otherwise advise --at. An
      * answer at the prompt may have set `replace`, and with it the search would find another
-     * write. */
-    bool searches_key = undo->is_by_key && !undo->exact && !undo->replace;
+     * write. --exact repeats its search, because an ID would also select the writes in doubt. */
+    bool searches = undo->exact ? !undo->at : undo->is_by_key && !undo->replace;
     advise(undo, stderr, "skein undo: to try again with the same keys and values, run",
-           searches_key ? NULL : undo->moment.text, searches_key || undo->exact ? until.text : NULL,
-           undo->db);
+           searches ? NULL : undo->moment.text, searches || undo->exact ? until.text : NULL,
+           undo->db, NULL);
 }
 
 /* Restricts the undo to the mistake's database, because going back in the other databases would
@@ -235,16 +256,52 @@ advise_earlier(const struct undo *undo)
     const struct burst *earlier = &undo->mistake.earlier;
     const struct bucket_text until = time_text(undo->mistake.searched_ms);
     uint32_t db = undo->search.db < 0 ? KV_DB_COUNT : (uint32_t)undo->search.db;
-    /* The earlier burst may have turned out to be part of the mistake (companions.c). */
-    if (!undo->mistake.has_earlier ||
-        (undo->exact && burst_has(&undo->mistake.members, &earlier->first, 0)))
+    if (!undo->mistake.has_earlier)
         return;
     advise(undo, stdout,
            earlier->first.harm == HARM_DELETES
                ? "An EARLIER large deletion is not undone; for that, run"
                : "An EARLIER large change is not undone; for that, run",
            before_text(&earlier->first).text, undo->exact ? until.text : NULL,
-           narrow_db(undo, db, &earlier->first, earlier->db_mask));
+           narrow_db(undo, db, &earlier->first, earlier->db_mask), NULL);
+}
+
+/* Prints the command that takes all writes to the selected keys, in the mistake's span and in that
+ * of @more. */
+static void
+advise_span(const struct undo *undo, const char *text, const struct burst *more)
+{
+    const struct mistake *mistake = &undo->mistake;
+    const struct row *first = &mistake->span.first;
+    uint32_t dbs = mistake->span.db_mask;
+    advise(undo, stdout, text,
+           time_text(amount_min(mistake->from_ms, more->first.time_ms) - 1).text,
+           time_text(amount_max(mistake->until_ms, more->last_ms)).text,
+           __builtin_popcount(dbs) == 1 ? (uint32_t)__builtin_ctz(dbs) : undo->db,
+           pattern_of((const char *)first->key, first->prefix_bytes, true).text);
+}
+
+static void
+print_selection(const struct undo *undo)
+{
+    static const char *const places[] = {"shortly before", "within", "shortly after"};
+    static const size_t order[] = {1, 0, 2};
+    if (!undo->mistake.has_all_writes)
+        advise_span(undo, "The proposed selection, as flags", &undo->mistake.span);
+    for (size_t i = 0; i < BASE_COUNT_OF(order); i++) {
+        const struct burst *omitted = &undo->damage.omitted[order[i]];
+        if (omitted->key_count == 0)
+            continue;
+        printf("Changes of such keys %s that span, which may be the application's and are NOT "
+               "included: %" PRIu64 ", beginning with\n",
+               places[order[i]], omitted->key_count);
+        struct row first = omitted->first;
+        first.key_count = first.touched_count;
+        row_print(&first, NULL);
+        advise_span(undo, "To take those back too, run", omitted);
+    }
+    printf("A later deletion that found nothing to delete may be missing from the history, and its "
+           "key then returns.\n");
 }
 
 /* ---- finding the mistake ---- */
@@ -266,7 +323,11 @@ fetch_shipped(struct undo *undo)
         return 0;
     tool_add(&tool, "--at", undo->until ? undo->until : undo->at ? undo->moment.text : NULL);
     tool_add(&tool, "--timeline", undo->timeline);
-    return tool_run(&tool);
+    struct tool whole = tool;
+    tool_add(&whole, NULL, "--with-later");
+    /* If a later piece is damaged, the undo goes on without it, and names the keys in doubt. */
+    int status = undo->exact ? tool_run(&whole) : 2;
+    return status == 2 ? tool_run(&tool) : status;
 }
 
 static int
@@ -291,6 +352,7 @@ take_span(struct undo *undo)
     undo->mistake = (struct mistake){.is_found = true,
                                      .from_ms = undo->given.time_ms + 1,
                                      .until_ms = undo->until ? until_ms : INT64_MAX,
+                                     .near_from_ms = UINT64_MAX,
                                      .has_all_writes = true,
                                      .searched_ms = until_ms};
 }
@@ -320,6 +382,10 @@ find_write(struct undo *undo)
     char why[512] = "";
     if (undo->at && !has_id && !undo->exact)
         return 0;
+    /* The operator has stopped the mistake, so the writes that go on now are the application's. */
+    if (!undo->shipped && !undo->listing.key && (!undo->at || (has_id && undo->exact)))
+        undo->search.has_waited =
+            skein_sleep(skein_deadline_in((ONGOING_MS + FOLLOW_MS) * MS_NS)) == 0;
     int rc = fetch_recent(undo, why);
     putchar('\n');
     if (rc == 0 && undo->at && !has_id)
@@ -336,12 +402,9 @@ find_write(struct undo *undo)
         return history_failed(undo, rc, why);
     if (!mistake->is_found)
         return refuse_unfound(undo);
-    if (undo->shipped && undo->exact && mistake->members.count > 0 &&
-        mistake->until_ms + 1000 > mistake->searched_ms)
-        printf("The fetched history ends there; if the mistake went on, give a later --until.\n");
     if (!undo->at) {
-        undo->moment = before_text(&mistake->first);
-        undo->db = narrow_db(undo, undo->db, &mistake->first, mistake->db_mask);
+        undo->moment = before_text(&mistake->span.first);
+        undo->db = narrow_db(undo, undo->db, &mistake->span.first, mistake->span.db_mask);
     }
     return 0;
 }
@@ -350,7 +413,7 @@ static int
 find_damage(struct undo *undo)
 {
     char why[512] = "";
-    if (!undo->mistake.is_found || (!undo->is_by_key && !undo->mistake.may_create))
+    if (!undo->mistake.is_found || (!undo->is_by_key && !undo->mistake.span.creates))
         return 0;
     undo->damage =
         (struct damage){&undo->search, &undo->mistake, undo->is_by_key ? undo->backup.text : NULL};
@@ -385,17 +448,6 @@ save(struct undo *undo)
         undo->shipped ? "" : "; if the history is shipped, --shipped reaches further back");
 }
 
-static struct bucket_text
-pattern_of_key(const char *key)
-{
-    struct bucket_text pattern = {""};
-    skein_assert(2 * strlen(key) < sizeof pattern.text);
-    for (char *at = pattern.text; *key; *at++ = *key++)
-        if (strchr("*?[]\\", *key))
-            *at++ = '\\';
-    return pattern;
-}
-
 static void
 print_kept(uint8_t db, struct kv_arg key)
 {
@@ -418,7 +470,7 @@ run_load(struct undo *undo, bool is_preview, struct left_out *left_out)
 {
     const char *key = undo->listing.key,
                *others = undo->listing.pattern ? undo->listing.pattern : "*";
-    const struct bucket_text pattern = pattern_of_key(key ? key : "");
+    const struct bucket_text pattern = pattern_of(key, key ? strlen(key) : 0, false);
     struct progress_bar progress = progress_bar_begin();
     const struct backup_progress report = {progress_bar_show, &progress};
     /* Always pass a pattern, if only "*". The load then leaves functions alone, and refuses only if
@@ -457,17 +509,30 @@ run_load(struct undo *undo, bool is_preview, struct left_out *left_out)
     return rc == -SKEIN_ECORRUPT ? 2 : 1;
 }
 
+static bool
+takes_nothing(const struct undo *undo)
+{
+    return undo->damage.write_count == 0 && undo->damage.omitted[1].key_count > 0;
+}
+
 static int
 load(struct undo *undo, bool is_preview)
 {
     struct left_out left_out = {undo->lists_kept};
     /* With --yes the preview prints no report, because the real report follows at once. */
-    bool reports = !is_preview || undo->dry_run || !undo->yes;
+    bool reports = !is_preview || undo->dry_run || !undo->yes || takes_nothing(undo);
+    if (undo->exact && reports)
+        damage_follow(&undo->damage, undo->reach_ms);
     int status = run_load(undo, is_preview, reports ? &left_out : NULL);
     if (status != 0 || !reports)
         return status;
-    damage_each_left(&undo->damage, left_out_add_damage, &left_out);
-    left_out_print_totals(&left_out);
+    undo->damage.is_loaded = !is_preview;
+    if (undo->exact && !is_preview && undo->damage.unsure_dbs != UINT32_MAX)
+        damage_follow(&undo->damage, undo->reach_ms);
+    damage_report(&undo->damage, &left_out);
+    undo->has_exceptions = left_out_print_totals(&left_out) && undo->exact;
+    if (undo->exact)
+        print_selection(undo);
     if (undo->listing.key && left_out.counts[LEFT_OUT_REMOVED] > 0 && !is_preview)
         return tool_error(1, "the key had a later value, which is gone but not by that write; "
                              "--replace puts back the older value anyway");
@@ -479,6 +544,9 @@ preview(struct undo *undo)
 {
     int status = load(undo, true);
     advise_earlier(undo);
+    if (status == 0 && takes_nothing(undo))
+        return tool_error(1, "the suspect writes cannot be told from the application's, so nothing "
+                             "was changed; to take back both, run the proposed selection above");
     return status;
 }
 
@@ -526,8 +594,9 @@ put_back(struct undo *undo)
     if (status == 0)
         status = load(undo, false);
     if (status == 0)
-        printf("done. The history stays held, in case more keys are missing, and then expires by "
-               "itself.\n");
+        printf("done%s. The history stays held, in case more keys are missing, and then expires by "
+               "itself.\n",
+               undo->has_exceptions ? ", except as reported above" : "");
     return status;
 }
 
@@ -541,7 +610,10 @@ undo_main(void *arg)
     for (size_t i = 0; status == 0 && i < BASE_COUNT_OF(steps); i++)
         status = steps[i](undo);
     damage_deinit(&undo->damage);
-    mem_free(undo->mistake.members.spans);
+    mem_free(undo->mistake.identities.list);
+    mem_free(undo->mistake.families.list);
+    mem_free(undo->mistake.ongoing.list);
+    mem_free(undo->mistake.companions);
     return status < 0 ? 1 : status;
 }
 
@@ -563,6 +635,7 @@ run_in(void *arg, const char *work)
                                          !undo->replace && !undo->exact),
         .goes_back = !undo->is_by_key,
         .takes_any_loss = undo->keep || undo->replace,
+        .is_exact = undo->exact,
         .given = undo->at ? &undo->given : NULL};
     limits_raise_descriptors(); /* each partition that is replayed on disk keeps files open */
     setenv("TMPDIR", work, 1);

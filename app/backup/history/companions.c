@@ -23,7 +23,7 @@ struct neighbour {
 };
 
 struct candidate {
-    struct burst_span span;
+    struct companion span;
     uint64_t key_count;
     struct row first;
 };
@@ -45,20 +45,6 @@ companions_open(struct mistake *mistake, const struct mistake_search *search)
     return companions;
 }
 
-void
-companions_close(struct companions *companions)
-{
-    mem_free(companions);
-}
-
-void
-companions_begin(struct companions *companions)
-{
-    companions->wrong_count = companions->key_count = 0;
-    memset(companions->neighbours, 0, sizeof companions->neighbours);
-    memset(companions->candidates, 0, sizeof companions->candidates);
-}
-
 /* Counts the row in its family. If the table is full, a new family replaces the family with the
  * fewest keys. */
 static void
@@ -66,10 +52,10 @@ count_row(struct companions *companions, const struct row *row)
 {
     uint32_t family = row_family(row);
     struct candidate *all = companions->candidates, *own = all;
-    for (size_t i = 1; i < CANDIDATE_COUNT_MAX && own->span.key != family; i++)
-        if (all[i].span.key == family || all[i].key_count < own->key_count)
+    for (size_t i = 1; i < CANDIDATE_COUNT_MAX && own->span.family != family; i++)
+        if (all[i].span.family == family || all[i].key_count < own->key_count)
             own = &all[i];
-    if (own->span.key != family || own->key_count == 0)
+    if (own->span.family != family || own->key_count == 0)
         *own = (struct candidate){{family, row->time_ms, row->time_ms}, 0, *row};
     own->span.from_ms = amount_min(own->span.from_ms, row->time_ms);
     own->span.until_ms = amount_max(own->span.until_ms, row->time_ms);
@@ -106,15 +92,16 @@ on_change(void *arg, const struct kv_write *write, const struct kv_change *chang
 }
 
 void
-companions_see(struct companions *companions, const struct kv_write *write, bool is_wrong)
+companions_see(struct companions *companions, const struct kv_write *write, const struct row *row,
+               bool is_wrong)
 {
     const struct mistake *mistake = companions->mistake;
-    if (mistake->members.count == 0 || write->is_signed || write->replaced_dbs ||
+    if (mistake->families.count == 0 || write->is_signed || write->replaced_dbs ||
+        write->time_ms + FOLLOW_MS < mistake->from_ms ||
         write->time_ms > mistake->until_ms + FOLLOW_MS)
         return;
-    const struct row row = mistake_row_of(companions->search, write);
     companions->wrong_count += is_wrong;
-    companions->present = (struct neighbour){0, companions->wrong_count, is_wrong, row};
+    companions->present = (struct neighbour){0, companions->wrong_count, is_wrong, *row};
     kv_write_each_change(write, on_change, companions);
 }
 
@@ -128,7 +115,9 @@ companions_adopt(struct companions *companions)
         if (2 * candidate->key_count <=
             amount_max(companions->key_count, 2 * (uint64_t)FOLLOW_WRITES))
             continue;
-        burst_members_add_family(&mistake->members, candidate->span);
+        mem_grow(&mistake->companions, &mistake->companion_capacity, mistake->companion_count,
+                 sizeof candidate->span);
+        mistake->companions[mistake->companion_count++] = candidate->span;
         mistake->from_ms = amount_min(mistake->from_ms, candidate->span.from_ms);
         mistake->until_ms = amount_max(mistake->until_ms, candidate->span.until_ms);
         printf("Most of these keys got another write at the same moment, which is included:\n");

@@ -10,11 +10,14 @@
  *   part of the old value. That needs a wrong expiry by which to recognize the key, so it does not
  *   hold after a PERSIST.
  * - A key may be in the file several times, and its record names the value that counts.
+ * - Every other change of a selected key near the mistake is counted, and its key is noted in the
+ *   index, under its database's number plus KV_DB_COUNT.
  */
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "app/backup/history/mistake.h"
+#include "app/backup/history/left_out.h"
+#include "app/backup/history/writes.h"
 #include "app/backup/snapshot/staging.h"
 #include "base/amount.h"
 #include "base/units.h"
@@ -32,7 +35,7 @@
  * yielding. */
 #define COMPARED_BYTES_MAX ((size_t)16 << 20)
 /* The limit on extra replays. Each may find one more command of a faulty loop (companions.c). */
-#define COMPANION_ROUNDS_MAX 8u
+#define EXTRA_REPLAYS_MAX 12u
 
 struct record {
     uint64_t offset; /* where the old value begins in the file */
@@ -43,7 +46,10 @@ struct record {
     uint64_t early_count;
     struct kv_key_state wrong;   /* the key's state just after the mistake */
     struct kv_probe wrong_probe; /* a probe of that state; set only with has_gap */
+    uint64_t seen_index;         /* the log index of the key's last write in the replay */
     bool is_created, exists;
+    bool has_unseen_write; /* a client has written the key after the end of the replay */
+    bool is_unsure;        /* the old value may take back a client's write too */
     struct snapshot_guard guard;
 };
 
@@ -224,22 +230,31 @@ on_wrong_change(void *arg, const struct kv_write *write, const struct kv_change 
         save_value(damage, write->before, change, &record);
     }
     bool is_early = record.is_created && !damage->mistake->has_all_writes &&
-                    write->time_ms <= damage->mistake->first.time_ms;
+                    write->time_ms <= damage->mistake->span.first.time_ms;
     record.early_count = is_first && is_early ? damage->write_count : 0;
     record.guard.has_only_expiry &=
         !keeps_expiry && change->after.expiry_ms != 0 && keeps_value(write, change);
     record.guard.left.expiry_ms = change->after.expiry_ms;
     record.wrong = change->after;
+    record.seen_index = write->id.index;
+    struct mistake *mistake = damage->mistake;
+    unsigned size = row_size(&damage->row);
+    bool is_shared =
+        mistake->is_shared[size] ||
+        (mistake->companion_count > 0 && numbers_has(&mistake->ongoing, row_family(&damage->row)));
+    record.is_unsure |= is_shared && mistake->touched_min[size] == 0;
+    /* A write is never split, so the stated selection grows to cover all of its keys. */
+    struct burst *span = &mistake->span;
+    if (damage->search->is_exact && !mistake->has_all_writes &&
+        !selection_covers(span, change->db, change->key)) {
+        span->first.prefix_bytes =
+            row_shared_bytes(&span->first, change->key.data, change->key.count);
+        span->db_mask |= 1u << change->db;
+        damage->has_widened = true;
+    }
     if (damage->has_gap)
         record.wrong_probe = probe_of(write->after, change->db, change->key, FLUSH_BYTES);
     put_record(damage, &record);
-}
-
-static int
-compare_identities(const void *left, const void *right)
-{
-    const uint64_t *a = left, *b = right;
-    return (*a > *b) - (*a < *b);
 }
 
 /* Whether to save the key's value after this write. A small value is always saved, but saving a
@@ -249,11 +264,8 @@ static bool
 saves_after(const struct damage *damage, const struct kv_write *write,
             const struct kv_change *change)
 {
-    if (damage->sorted_count > 0 &&
-        bsearch(&write->identity, damage->last_writes, damage->sorted_count, sizeof write->identity,
-                compare_identities))
-        return true;
-    return !probe_of(write->after, change->db, change->key, FLUSH_BYTES).is_length;
+    return numbers_has(&damage->last_writes, write->identity) ||
+           !probe_of(write->after, change->db, change->key, FLUSH_BYTES).is_length;
 }
 
 static void
@@ -267,6 +279,7 @@ on_other_change(void *arg, const struct kv_write *write, const struct kv_change 
     if (change->before.type == KV_NONE || change->after.type == KV_NONE ||
         change->after.expiry_ms != guard->left.expiry_ms)
         guard->has_only_expiry = false;
+    record.seen_index = write->id.index;
     guard->is_superseded |= !guard->has_only_expiry;
     record.unsaved_write = guard->is_superseded ? 0 : write->identity;
     if (!guard->is_superseded && saves_after(damage, write, change))
@@ -303,18 +316,90 @@ on_late_change(void *arg, const struct kv_write *write, const struct kv_change *
 }
 
 static void
-on_write(struct kv_write_visitor *visitor, const struct kv_write *write)
+on_omitted_change(void *arg, const struct kv_write *write, const struct kv_change *change)
+{
+    struct damage *damage = arg;
+    const struct mistake *mistake = damage->mistake;
+    if (change->before.type == KV_NONE || snapshot_is_staging(change->key) ||
+        !selection_covers(&mistake->span, change->db, change->key) ||
+        !mistake_selects(damage->search, change->db, change->key))
+        return;
+    const struct burst one = {damage->row, write->time_ms, 1};
+    struct burst *all =
+        &damage
+             ->omitted[(write->time_ms >= mistake->from_ms) + (write->time_ms > mistake->until_ms)];
+    if (all->key_count == 0)
+        all->first = one.first;
+    burst_join(all, &one);
+    /* A later write to a key of the mistake is reported with that key, if it affects the undo. */
+    if (write->time_ms > mistake->until_ms &&
+        get_record(damage, change->db, change->key, &(struct record){0}))
+        return;
+    set_row_key(damage, (uint8_t)(change->db + KV_DB_COUNT), change->key);
+    put_record(damage, &(struct record){0});
+}
+
+/* A client that deletes an absent key wants it gone. Within the span, the mistake itself may have
+ * named the key twice. A later flush may be a second mistake, so it only casts doubt. */
+static void
+on_absent(struct kv_write_visitor *visitor, const struct kv_write *write, uint8_t db,
+          const struct kv_arg *key)
 {
     struct damage *damage = BASE_CONTAINER_OF(visitor, struct damage, visitor);
     const struct mistake *mistake = damage->mistake;
+    bool is_later =
+        write->time_ms > mistake->until_ms && !numbers_has(&mistake->identities, write->identity);
+    struct record record;
+    if (!key && is_later)
+        damage->unsure_dbs |= 1u << db;
+    if (!key || !get_record(damage, db, *key, &record))
+        return;
+    record.guard.is_superseded |= is_later;
+    record.is_unsure |= !mistake->has_all_writes;
+    record.seen_index = write->id.index;
+    put_record(damage, &record);
+}
+
+/* Whether the write sets the expiry of a key that a client has only just written. The search has
+ * taken that for one operation of the application (harm_of in suspect.c), so it is not undone. */
+static bool
+completes_other(struct damage *damage, bool is_wrong)
+{
+    const struct row *row = &damage->row;
+    uint64_t hash = kv_keyspace_hash((struct kv_arg){row->key, row->key_bytes}) + row->db;
+    bool follows = false;
+    for (size_t i = 0; i < FOLLOW_WRITES; i++)
+        follows |= damage->other_keys[i] == hash && row->time_ms - damage->other_ms[i] <= FOLLOW_MS;
+    damage->other_keys[++damage->step % FOLLOW_WRITES] = is_wrong ? 0 : hash;
+    damage->other_ms[damage->step % FOLLOW_WRITES] = row->time_ms;
+    return follows && row->touched_count == 1 && !row->is_transaction &&
+           damage->mistake->families.count > 0 && damage->mistake->span.first.harm == HARM_EXPIRES;
+}
+
+static void
+on_write(struct kv_write_visitor *visitor, const struct kv_write *write)
+{
+    struct damage *damage = BASE_CONTAINER_OF(visitor, struct damage, visitor);
+    struct mistake *mistake = damage->mistake;
+    bool is_near =
+        write->time_ms >= mistake->near_from_ms && write->time_ms <= mistake->near_until_ms;
     if (damage->failure)
         return;
-    bool is_wrong = write->before && mistake_has(mistake, damage->search, write, 0);
-    companions_see(damage->companions, write, is_wrong);
+    damage->row =
+        write->before || is_near ? mistake_row_of(damage->search, write) : (struct row){0};
+    bool is_wrong = write->before && mistake_has(mistake, write, &damage->row, 0);
+    is_wrong &= !completes_other(damage, is_wrong);
+    companions_see(damage->companions, write, &damage->row, is_wrong);
+    damage->omits_transaction |= is_near && !is_wrong && write->is_transaction;
+    if (is_near && !is_wrong && !write->is_signed && damage->search->is_exact)
+        kv_write_each_change(write, on_omitted_change, damage);
     if (is_wrong) {
         damage->write_count++;
+        mistake->has_earlier &= !damage->path || write->identity != mistake->earlier.first.identity;
+        if (write->is_transaction && !mistake->has_all_writes)
+            numbers_add(&mistake->identities, write->identity);
         kv_write_each_change(write, on_wrong_change, damage);
-    } else if (write->before && mistake_has(mistake, damage->search, write, CREATION_SLACK_MS)) {
+    } else if (write->before && mistake_has(mistake, write, &damage->row, CREATION_SLACK_MS)) {
         kv_write_each_change(write, on_late_change, damage);
     } else if (damage->write_count > 0) {
         kv_write_each_change(write, write->is_signed ? on_undone_change : on_other_change, damage);
@@ -326,8 +411,12 @@ on_begin(struct kv_write_visitor *visitor)
 {
     struct damage *damage = BASE_CONTAINER_OF(visitor, struct damage, visitor);
     damage->index->ops->clear(damage->index);
-    companions_begin(damage->companions);
-    damage->last_write_count = damage->sorted_count;
+    mem_free(damage->companions);
+    damage->companions = companions_open(damage->mistake, damage->search);
+    memset(damage->other_keys, 0, sizeof damage->other_keys);
+    memset(damage->omitted, 0, sizeof damage->omitted);
+    damage->omits_transaction = damage->has_widened = false;
+    damage->unsure_dbs = 0;
     damage->write_count = damage->file_bytes = damage->writer.checksum = 0;
     damage->writer.out.count = 0;
     damage->file_db = -1;
@@ -363,6 +452,8 @@ on_end(struct kv_write_visitor *visitor, struct keyspace *const *by_slot, char o
     for (damage->row_key.count = 0; next_record(damage, &key, &record);) {
         struct keyspace *keys = by_slot[kv_slot(key)];
         const struct kv_change change = {damage->row_key.data[0], key};
+        if (change.db >= KV_DB_COUNT)
+            break;
         const struct kv_probe left = probe_of(keys, change.db, key, COMPARED_BYTES_MAX);
         if (damage->has_gap && may_have_changed(&record, &left)) {
             record.guard.is_superseded = true;
@@ -370,11 +461,8 @@ on_end(struct kv_write_visitor *visitor, struct keyspace *const *by_slot, char o
             record.unsaved_write = 0;
             put_record(damage, &record);
         }
-        if (left.type == KV_NONE && record.unsaved_write) {
-            mem_grow(&damage->last_writes, &damage->last_write_capacity, damage->last_write_count,
-                     sizeof *damage->last_writes);
-            damage->last_writes[damage->last_write_count++] = record.unsaved_write;
-        }
+        if (left.type == KV_NONE && record.unsaved_write)
+            numbers_add(&damage->last_writes, record.unsaved_write);
         if (left.type == KV_NONE)
             continue;
         if (record.unsaved_write || (damage->has_gap && record.guard.has_only_expiry))
@@ -399,14 +487,18 @@ replay(struct damage *damage, char out_why[512])
     const struct mistake *mistake = damage->mistake;
     const char *history = damage->search->listing->history;
     /* Allow for clock skew, because each part of a transaction has its own partition's time. */
-    uint64_t skew_ms = mistake->first.is_transaction ? HISTORY_SKEW_MS : 0;
+    uint64_t skew_ms =
+        mistake->span.first.is_transaction || mistake->identities.count > 1 ? HISTORY_SKEW_MS : 0;
     uint64_t from_ms = amount_less(mistake->from_ms, skew_ms);
-    damage->visitor = (struct kv_write_visitor){amount_less(from_ms, FOLLOW_MS),
-                                                from_ms,
-                                                mistake->until_ms + skew_ms + CREATION_SLACK_MS,
-                                                on_begin,
-                                                on_write,
-                                                on_end};
+    damage->visitor = (struct kv_write_visitor){
+        amount_min(amount_less(from_ms, FOLLOW_MS), mistake->near_from_ms),
+        from_ms,
+        mistake->until_ms + skew_ms + CREATION_SLACK_MS,
+        on_begin,
+        on_write,
+        on_end,
+        damage->search->is_exact ? on_absent : NULL,
+        history_warn_of_memory};
     struct moment until = {MOMENT_LATEST};
     int rc = kv_writes_replay(history, &until, damage->search->dir, &damage->visitor, out_why);
     /* If the replay to the end of the history has failed or missed the mistake, a gap may lie in
@@ -414,6 +506,7 @@ replay(struct damage *damage, char out_why[512])
     if ((rc < 0 || damage->visitor.seen_from_ms > mistake->from_ms) && !damage->failure) {
         until = (struct moment){MOMENT_TIME, mistake->searched_ms};
         rc = kv_writes_replay(history, &until, damage->search->dir, &damage->visitor, out_why);
+        damage->unsure_dbs = UINT32_MAX;
     }
     const struct kv_write_visitor *seen = &damage->visitor;
     bool is_in_gap =
@@ -426,6 +519,15 @@ replay(struct damage *damage, char out_why[512])
     return -SKEIN_ENOTFOUND;
 }
 
+/* Whether the last replay has learnt something that it needed from its beginning. */
+static bool
+needs_replay(struct damage *damage)
+{
+    bool may_have_split = numbers_sort(&damage->mistake->identities) && damage->omits_transaction;
+    return companions_adopt(damage->companions) || may_have_split || damage->has_widened ||
+           numbers_sort(&damage->last_writes);
+}
+
 int
 damage_find(struct damage *damage, char out_why[512])
 {
@@ -435,7 +537,6 @@ damage_find(struct damage *damage, char out_why[512])
     if (rc < 0)
         return rc;
     damage->index = kv_machine_keys(damage->scratch.machines[0])->table;
-    damage->companions = companions_open(damage->mistake, damage->search);
     rc = replay(damage, out_why);
     damage->has_gap = damage->visitor.gap_until_ms > damage->mistake->from_ms;
     if (rc == 0 && damage->path && damage->has_gap) {
@@ -444,9 +545,8 @@ damage_find(struct damage *damage, char out_why[512])
                "return.\n");
         rc = replay(damage, out_why);
     }
-    for (unsigned round = 0; rc == 0 && damage->path && companions_adopt(damage->companions);
-         round++) {
-        if (round == COMPANION_ROUNDS_MAX) {
+    for (unsigned round = 0; rc == 0 && damage->path && needs_replay(damage); round++) {
+        if (round == EXTRA_REPLAYS_MAX) {
             snprintf(out_why, 512,
                      "too many kinds of writes go with the mistake to tell which belong to it; "
                      "give its times with --at and --until");
@@ -454,27 +554,64 @@ damage_find(struct damage *damage, char out_why[512])
         }
         rc = replay(damage, out_why);
     }
-    if (rc < 0 || !damage->path || damage->last_write_count == 0)
-        return rc;
-    damage->sorted_count = damage->last_write_count;
-    qsort(damage->last_writes, damage->sorted_count, sizeof *damage->last_writes,
-          compare_identities);
-    return replay(damage, out_why);
+    return rc;
 }
 
 void
 damage_deinit(struct damage *damage)
 {
-    companions_close(damage->companions);
-    mem_free(damage->last_writes);
-    damage->companions = NULL;
-    damage->last_writes = NULL;
+    mem_free(damage->companions);
+    mem_free(damage->last_writes.list);
     if (damage->index && damage->handle >= 0)
         skein_close(damage->handle);
     kv_scratch_close(&damage->scratch);
     wire_writer_deinit(&damage->row_key);
     wire_writer_deinit(&damage->writer.out);
-    damage->index = NULL;
+    *damage = (struct damage){0};
+}
+
+/* ---- the writes since the replay ---- */
+
+static void
+on_unseen_write(void *arg, const struct write *write)
+{
+    struct damage *damage = arg;
+    struct record record;
+    bool is_later = write->time_ms > damage->visitor.seen_until_ms;
+    if (write->affects_all_keys && is_later)
+        damage->unsure_dbs |= strcmp(write->name, "flushdb") == 0 ? 1u << write->db : UINT32_MAX;
+    for (uint32_t i = 0; i < kv_key_count(write->keys) && strcmp(write->name, "evict") != 0; i++) {
+        /* A write that was in flight during the fetch has an earlier time, but a later index. */
+        if (!get_record(damage, write->db, write->argv[kv_key_at(write->keys, i)], &record) ||
+            (!is_later && write->id.index <= record.seen_index))
+            continue;
+        if (!kv_command_is_signed(write->argv[0])) {
+            record.has_unseen_write = true;
+            record.guard.is_superseded |=
+                is_later && write->deletes_keys && !record.exists && !damage->is_loaded;
+        } else if (is_later && strcmp(write->name, "persist") != 0 &&
+                   strcmp(write->name, "pexpireat") != 0) {
+            record.is_unsure |= record.has_unseen_write;
+        }
+        put_record(damage, &record);
+    }
+}
+
+void
+damage_follow(struct damage *damage, uint64_t reach_ms)
+{
+    struct api_source source = api_source_of(damage->search->listing->timeout_ns);
+    struct write_scan scan = {.visit = on_unseen_write, .arg = damage};
+    uint64_t seen_ms = damage->visitor.seen_until_ms;
+    char why[512] = "", time[MOMENT_TEXT_BYTES];
+    int rc = history_fetch_entries(&source.base, amount_less(seen_ms, HISTORY_SKEW_MS), INT64_MAX,
+                                   scan.machine, write_scan_block, &scan, why);
+    write_scan_deinit(&scan);
+    if (rc == 0 && !why[0] && reach_ms != 0 && reach_ms <= seen_ms)
+        return;
+    damage->unsure_dbs = UINT32_MAX;
+    printf("Writes after %s may be unknown: %s.\n", moment_format_time(seen_ms, time),
+           why[0] ? why : "the nodes' history does not reach back that far");
 }
 
 /* ---- the results ---- */
@@ -491,17 +628,23 @@ damage_guard(void *damage, uint8_t db, struct kv_arg key, size_t offset,
 }
 
 void
-damage_each_left(struct damage *damage,
-                 void (*visit)(void *arg, enum damage_left why, uint8_t db, struct kv_arg key),
-                 void *arg)
+damage_report(struct damage *damage, struct left_out *left_out)
 {
     uint64_t now_ms = skein_wall_ns() / MS_NS;
     struct record record;
     struct kv_arg key;
     for (damage->row_key.count = 0; damage->index && next_record(damage, &key, &record);) {
         bool has_expired = record.old_expiry_ms != 0 && record.old_expiry_ms <= now_ms;
-        if (record.exists && (record.is_created || has_expired))
-            visit(arg, record.is_created ? DAMAGE_CREATED : DAMAGE_EXPIRED, damage->row_key.data[0],
-                  key);
+        uint8_t db = damage->row_key.data[0] % KV_DB_COUNT;
+        bool is_unsure = record.is_unsure || (damage->unsure_dbs >> db & 1) ||
+                         (damage->has_gap && !record.exists);
+        bool has_value = !record.is_created && !has_expired;
+        if (db != damage->row_key.data[0])
+            left_out_add(left_out, LEFT_OUT_OMITTED, db, key);
+        else if (record.exists && !has_value)
+            left_out_add(left_out, record.is_created ? LEFT_OUT_CREATED : LEFT_OUT_EXPIRED, db,
+                         key);
+        else if (is_unsure && has_value && !record.guard.is_superseded && damage->search->is_exact)
+            left_out_add(left_out, LEFT_OUT_UNSURE, db, key);
     }
 }

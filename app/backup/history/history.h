@@ -51,6 +51,9 @@ struct history_save {
  * piece, or another error. */
 int history_save(const struct history_save *save, char out_why[512]) SKEIN_MUST_CHECK;
 
+/* history_warn_of_memory - say, only once, that a replay continues on disk. */
+void history_warn_of_memory(void);
+
 /* ---- list.c ---- */
 
 struct history_listing {

@@ -4,7 +4,8 @@
 
 #include "app/backup/history/mistake.h"
 
-/* The report of skein undo on the keys that it has not restored. A zeroed report is empty. */
+/* The report of skein undo on the keys that it has not restored, or is unsure of. A zeroed report
+ * is empty. */
 
 enum left_out_kind {
     LEFT_OUT_DIFFERENT,
@@ -12,6 +13,8 @@ enum left_out_kind {
     LEFT_OUT_REMOVED,
     LEFT_OUT_EXPIRED,
     LEFT_OUT_CREATED,
+    LEFT_OUT_OMITTED,
+    LEFT_OUT_UNSURE,
     LEFT_OUT_KIND_COUNT
 };
 
@@ -23,8 +26,9 @@ struct left_out {
 
 /* These print a line for the key. */
 void left_out_add_kept(void *left_out, enum snapshot_kept why, uint8_t db, struct kv_arg key);
-void left_out_add_damage(void *left_out, enum damage_left why, uint8_t db, struct kv_arg key);
-/* left_out_print_totals - one line for each kind that has keys. */
-void left_out_print_totals(const struct left_out *left_out);
+void left_out_add(struct left_out *left_out, enum left_out_kind kind, uint8_t db,
+                  struct kv_arg key);
+/* left_out_print_totals - one line for each kind that has keys. **Returns** whether any has. */
+bool left_out_print_totals(const struct left_out *left_out);
 
 #endif

@@ -93,13 +93,25 @@ run_program(const struct history_save *save, const char *history, const char *di
     return rc;
 }
 
+void
+history_warn_of_memory(void)
+{
+    static bool has_warned;
+    if (!has_warned)
+        fprintf(stderr, "skein: warning: memory may be short, because a replay can take twice the "
+                        "size of the data; it continues in files, which is slower\n");
+    has_warned = true;
+}
+
 static int
 replay_store(const struct history_save *save, const char *history, const char *dir,
              char out_why[512])
 {
     struct replay_report report;
     char *inner = history_path(dir, "replay");
-    const struct replay_job job = {&kv_past_machine, history, save->moment, inner, save->path};
+    const struct replay_job job = {&kv_past_machine, history,
+                                   save->moment,     inner,
+                                   save->path,       .on_short_memory = history_warn_of_memory};
     int rc = replay_backup(&job, &report, out_why);
     mem_free(inner);
     replay_print_report("skein snapshot", &save->moment, &report);

@@ -11,10 +11,9 @@
 #define RECENT_COUNT ((size_t)1 << 16)
 /* A key that similar writes change again within this time is in routine use by the application. */
 #define REPEAT_MS 5000u
-/* The longest pause between the batches of one mistake. */
-#define CHAIN_MS 2000u
 #define EDGE_MS 1000u
-#define SIMILAR_COUNT_MAX 10u
+/* The search looks this far beyond --until, only to learn which writes go on. */
+#define BEYOND_MS 60000u
 
 /* The last write of a key. Keys share these slots, so another key may have replaced the entry. */
 struct recent {
@@ -23,6 +22,7 @@ struct recent {
     bool sets_expiry;
     bool is_new;       /* the key is being created, in several steps */
     uint64_t since_ms; /* when `family` began to write the key; 0 once the key counts as hot */
+    const char *name;  /* the command of `family` */
 };
 
 struct survey {
@@ -31,6 +31,7 @@ struct survey {
     struct lister lister;
     struct recent *recent;
     uint64_t now_ms, write_number;
+    struct mistake *mistake;
     bool has_given;
     struct row given;
 };
@@ -61,7 +62,9 @@ note_touched(void *arg, const struct kv_write *write, const struct kv_change *ch
     if (!mistake_selects(describing->search, change->db, change->key))
         return;
     uint32_t stem = key_stem(change->db, change->key.data, change->key.count);
-    row->touched_count++;
+    if (row->touched_count++ == 0)
+        row_set_key(row, change->key);
+    row->prefix_bytes = row_shared_bytes(row, change->key.data, change->key.count);
     if (describing->vote_count > 0) {
         describing->vote_count += stem == describing->stem ? 1 : -1;
         return;
@@ -79,7 +82,8 @@ describe(const struct mistake_search *search, const struct kv_write *write)
     struct describing describing = {search,
                                     {write->time_ms, write->identity, 0, write->id, write->name,
                                      write->within, .flushes = write->replaced_dbs != 0,
-                                     .is_transaction = write->is_transaction}};
+                                     .is_transaction = write->is_transaction,
+                                     .prefix_bytes = write->replaced_dbs ? 0 : KEY_SHOWN_BYTES}};
     kv_write_each_change(write, note_touched, &describing);
     describing.family = row_family(&describing.row);
     return describing;
@@ -89,22 +93,6 @@ struct row
 mistake_row_of(const struct mistake_search *search, const struct kv_write *write)
 {
     return describe(search, write).row;
-}
-
-bool
-mistake_has(const struct mistake *mistake, const struct mistake_search *search,
-            const struct kv_write *write, uint64_t slack_ms)
-{
-    if (write->identity == mistake->first.identity)
-        return true;
-    if (write->is_signed || write->time_ms < mistake->from_ms ||
-        write->time_ms > mistake->until_ms + slack_ms)
-        return false;
-    if (mistake->has_all_writes)
-        return write->time_ms <= mistake->until_ms;
-    const struct describing describing = describe(search, write);
-    return describing.row.touched_count > 0 &&
-           burst_has(&mistake->members, &describing.row, slack_ms);
 }
 
 static bool
@@ -153,15 +141,22 @@ rate_change(void *arg, const struct kv_write *write, const struct kv_change *cha
     bool is_small = row->touched_count < BULK_KEYS;
     bool is_new = is_small && follows && recent->is_new && harm != HARM_DELETES;
     uint64_t since_ms = recent->since_ms;
+    struct bursts *bursts = &survey->lister.bursts;
+    struct burst *tick;
+    if (write->is_signed && recent->key_hash == hash &&
+        (tick = bursts_tick(bursts, recent->family, recent->time_ms)))
+        tick->undone_count++;
     row->creates |= change->before.type == KV_NONE;
     if (harm != HARM_NONE) {
         row->key_count++;
         row->repeat_count += repeats;
         row->quick_count += repeats && age_ms < SHORT_PAUSE_MS;
+        row->fresh_count += age_ms > REPEAT_MS || !recent->family || recent->name != write->name;
         row->new_count += is_new;
         since_ms = repeats ? since_ms : write->time_ms;
         if (since_ms != 0 && write->time_ms >= since_ms + (STEADY_SECONDS - 1) * UINT64_C(1000)) {
-            bursts_note_hot(&survey->lister.bursts, describing->family, since_ms);
+            if ((tick = bursts_tick(bursts, describing->family, since_ms)))
+                tick->hot_count++;
             since_ms = 0;
         }
         row->harm = harm > row->harm ? harm : row->harm;
@@ -178,7 +173,8 @@ rate_change(void *arg, const struct kv_write *write, const struct kv_change *cha
         recent->family,
         change->after.expiry_ms != change->before.expiry_ms,
         is_new || (is_small && change->before.type == KV_NONE && age_ms > FOLLOW_MS),
-        since_ms};
+        since_ms,
+        harm != HARM_NONE ? write->name : recent->name};
 }
 
 static bool
@@ -197,10 +193,16 @@ on_write(struct kv_write_visitor *visitor, const struct kv_write *write)
     struct describing describing = describe(survey->search, write);
     describing.survey = survey;
     survey->write_number++;
-    bursts_see(&survey->lister.bursts, write->time_ms);
+    bursts_see(&survey->lister.bursts,
+               amount_min(write->time_ms, survey->search->listing->until_ms));
     if (describing.row.touched_count > 0)
         kv_write_each_change(write, rate_change, &describing);
-    if (describing.row.harm != HARM_NONE && !write->is_signed)
+    bool is_harmful = describing.row.harm != HARM_NONE && !write->is_signed;
+    if (write->time_ms >= survey->mistake->ongoing_ms && !write->is_signed)
+        numbers_add(&survey->mistake->ongoing, describing.family);
+    if (write->time_ms >= survey->mistake->ongoing_ms && is_harmful)
+        numbers_add(&survey->lister.bursts.ongoing, describing.family);
+    if (is_harmful && write->time_ms <= survey->search->listing->until_ms)
         lister_add(&survey->lister, &describing.row);
     if (is_given(survey->search->given, write)) {
         survey->given = describing.row;
@@ -220,14 +222,25 @@ on_begin(struct kv_write_visitor *visitor)
 /* ---- choosing ---- */
 
 static void
-choose_write(const struct row *row, struct mistake *mistake)
+choose_span(const struct burst *span, struct mistake *mistake)
 {
     mistake->is_found = true;
-    mistake->first = *row;
-    mistake->from_ms = mistake->until_ms = row->time_ms;
+    mistake->span = *span;
+    mistake->from_ms = span->first.time_ms;
+    mistake->until_ms = span->last_ms;
+    mistake->near_from_ms = amount_less(mistake->from_ms, NEAR_MS);
+    mistake->near_until_ms = mistake->until_ms + NEAR_MS;
+}
+
+static void
+choose_write(const struct row *row, struct mistake *mistake)
+{
     /* Assume that a transaction creates keys, because its other parts are not known yet. */
-    mistake->db_mask = row->db_mask;
-    mistake->may_create = row->creates || row->is_transaction;
+    choose_span(&(struct burst){*row, row->time_ms, .db_mask = row->db_mask,
+                                .creates = row->creates || row->is_transaction},
+                mistake);
+    numbers_add(&mistake->identities, row->identity);
+    (void)numbers_sort(&mistake->identities);
 }
 
 /* Whether the write is an explicit deletion. Without --exact, undo suspects only such writes, as
@@ -242,76 +255,51 @@ is_plain_deletion(const struct row *row)
     return is_named && row->harm == HARM_DELETES;
 }
 
-/* Whether @later is the next batch of the same mistake. Batches are chained because going back
- * only to before the last one would leave part of the mistake. A mass change that hits the same
- * keys again is another mistake. */
-static bool
-continues(const struct mistake_search *search, const struct burst *earlier,
-          const struct burst *later)
-{
-    const struct row *a = &earlier->first, *b = &later->first;
-    if (earlier->last_ms + (b->flushes ? EDGE_MS : CHAIN_MS) < b->time_ms)
-        return false;
-    if (search->goes_back)
-        return !search->given && is_plain_deletion(a) && is_plain_deletion(b) &&
-               a->flushes == b->flushes && earlier->last_ms / 1000 + 1 >= b->time_ms / 1000;
-    return earlier->family == later->family && !b->flushes &&
-           later->key_count - later->repeat_count >= MANY_KEYS;
-}
-
-/* Joins the large burst at @at with its other batches: the later ones if the operator named the
- * write, and otherwise the earlier ones. Their writes are added to @members, which may be NULL. */
+/* Joins the large burst at @at with its other batches, because going back only to before the last
+ * one would leave part of the mistake. */
 static struct burst
-chain(const struct survey *survey, size_t at, struct burst_members *members)
+chain(const struct survey *survey, size_t at)
 {
     const struct bursts *bursts = &survey->lister.bursts;
-    const struct burst *list = bursts->large.list, *edge = &list[at];
-    bool is_forward = survey->search->given != NULL;
-    struct burst all = *edge;
-    if (members)
-        burst_members_add(members, bursts, edge);
-    while (is_forward ? ++at < bursts->large.count : at-- > 0) {
-        if (!continues(survey->search, is_forward ? edge : &list[at],
-                       is_forward ? &list[at] : edge))
-            continue;
-        edge = &list[at];
-        all.first = is_forward ? all.first : edge->first;
-        all.last_ms = amount_max(all.last_ms, edge->last_ms);
-        all.key_count += edge->key_count;
-        all.repeat_count += edge->repeat_count;
-        all.db_mask |= edge->db_mask;
-        all.creates |= edge->creates;
-        all.is_mixed |= edge->is_mixed;
-        if (members)
-            burst_members_add(members, bursts, edge);
+    const struct moment *given = survey->search->given;
+    struct burst all = bursts->large.list[at];
+    if (!survey->search->goes_back)
+        return selection_span(bursts, &all, given ? given->time_ms : 0, CHAIN_MS);
+    while (!given && is_plain_deletion(&all.first) && at-- > 0) {
+        const struct burst *earlier = &bursts->large.list[at];
+        if (is_plain_deletion(&earlier->first) && earlier->first.flushes == all.first.flushes &&
+            earlier->last_ms / 1000 + 1 >= all.first.time_ms / 1000 &&
+            (!all.first.flushes || earlier->last_ms + EDGE_MS >= all.first.time_ms))
+            burst_join(&all, earlier);
     }
     return all;
 }
 
-static bool
-is_part(const struct mistake *mistake, const struct burst *burst)
-{
-    return burst_has(&mistake->members, &burst->first, 0);
-}
-
-static struct burst
+static void
 choose_burst(const struct survey *survey, size_t at, struct mistake *mistake)
 {
-    const struct burst_list *large = &survey->lister.bursts.large;
-    const struct burst burst = chain(survey, at, &mistake->members);
-    bool wants_deletion = survey->search->goes_back && is_plain_deletion(&burst.first);
-    choose_write(&burst.first, mistake);
-    mistake->until_ms = burst.last_ms;
-    mistake->db_mask = burst.db_mask;
-    mistake->may_create = burst.creates || !burst.first.flushes;
-    while (!survey->search->given && !mistake->has_earlier && at-- > 0) {
-        if (is_part(mistake, &large->list[at]) ||
-            (wants_deletion && !is_plain_deletion(&large->list[at].first)))
+    const struct mistake_search *search = survey->search;
+    const struct burst *large = survey->lister.bursts.large.list, span = chain(survey, at);
+    bool wants_deletion = search->goes_back && is_plain_deletion(&span.first);
+    choose_span(&span, mistake);
+    selection_propose(&survey->lister.bursts, &large[at], search->given || search->goes_back,
+                      mistake);
+    mistake->span.creates |= !span.first.flushes;
+    if (search->goes_back)
+        mistake->span.key_count = span.key_count;
+    while (!search->given && !mistake->has_earlier && at-- > 0) {
+        const struct burst *other = &large[at];
+        bool is_part = other->first.time_ms >= mistake->from_ms &&
+                       (search->goes_back || numbers_has(&mistake->families, other->family));
+        /* Only some of the keys of a very large burst are remembered until their undo. */
+        bool was_undone =
+            2 * other->undone_count > amount_min(other->fresh_count, RECENT_COUNT / 16);
+        if (is_part || was_undone || other->last_ms >= mistake->ongoing_ms ||
+            (wants_deletion && !is_plain_deletion(&other->first)))
             continue;
         mistake->has_earlier = true;
-        mistake->earlier = chain(survey, at, NULL);
+        mistake->earlier = chain(survey, at);
     }
-    return burst;
 }
 
 /* **Returns** the number of the large burst that is suspected, or SIZE_MAX. */
@@ -327,64 +315,29 @@ find_last(const struct survey *survey)
 
 /* Chooses the mistake. An application deletes single keys all the time, so a small write is
  * chosen only if the operator selects it. If several small writes match a pattern, nothing tells
- * where the mistake began.
- * **Returns** the burst, which has no keys if a single write or none was chosen. */
-static struct burst
+ * where the mistake began. */
+static void
 choose(const struct survey *survey, struct mistake *mistake)
 {
     const struct history_listing *listing = survey->search->listing;
     const struct burst_list *large = &survey->lister.bursts.large;
     const struct rows *last = &survey->lister.before;
     if (survey->search->given) {
-        for (size_t i = 0; survey->has_given && i < large->count; i++)
-            if (large->list[i].first.identity == survey->given.identity)
-                return choose_burst(survey, i, mistake);
-        if (survey->has_given)
+        for (size_t i = 0; survey->has_given && !mistake->is_found && i < large->count; i++) {
+            const struct row *first = &large->list[i].first, *given = &survey->given;
+            bool is_soon =
+                first->time_ms > given->time_ms && first->time_ms < given->time_ms + NEAR_MS;
+            if (first->identity == given->identity ||
+                (is_soon && chain(survey, i).first.identity == given->identity))
+                choose_burst(survey, i, mistake);
+        }
+        if (survey->has_given && !mistake->is_found)
             choose_write(&survey->given, mistake);
     } else if (find_last(survey) != SIZE_MAX && !listing->key) {
-        return choose_burst(survey, find_last(survey), mistake);
+        choose_burst(survey, find_last(survey), mistake);
     } else if ((listing->key && last->count > 0) || (listing->pattern && last->count == 1)) {
         choose_write(&last->list[last->count - 1], mistake);
     }
-    return (struct burst){0};
-}
-
-/* Prints the batches and the similar writes for the operator to judge, because the length of a
- * pause does not prove whether a mistake has ended. */
-static void
-print_batches(const struct survey *survey, const struct mistake *mistake,
-              const struct burst *chosen)
-{
-    const struct bursts *bursts = &survey->lister.bursts;
-    size_t part_count = 0, other_count = 0;
-    for (size_t i = 0; i < bursts->large.count; i++)
-        part_count += is_part(mistake, &bursts->large.list[i]);
-    if (part_count > 1)
-        printf("It has %zu batches, which may not all be wrong. The ID of a later batch leaves out "
-               "those before it, and --until those after a time.\n",
-               part_count);
-    for (size_t i = bursts->large.count + bursts->small.count; i-- > 0;) {
-        bool is_large = i >= bursts->small.count;
-        const struct burst *other =
-            is_large ? &bursts->large.list[i - bursts->small.count] : &bursts->small.list[i];
-        bool is_near = other->last_ms + CHAIN_MS >= mistake->from_ms &&
-                       other->first.time_ms <= mistake->until_ms + CHAIN_MS;
-        /* A transaction hides its commands, so if either burst has one, any nearby write on keys
-         * with the same stem counts as similar. */
-        bool has_transaction = chosen->is_in_transaction || other->is_in_transaction;
-        bool is_similar =
-            other->family == chosen->family ||
-            (is_near && row_stem(&other->first) == row_stem(&chosen->first) && has_transaction);
-        if (!is_similar || is_part(mistake, other) || (!is_large && !is_near))
-            continue;
-        if (other_count == 0)
-            printf("These similar writes may be wrong too, but are NOT included; --at with an ID, "
-                   "or with a time and --until, takes them back:\n");
-        if (other_count++ < SIMILAR_COUNT_MAX)
-            row_print(&other->first, other);
-    }
-    if (other_count > SIMILAR_COUNT_MAX)
-        printf("... and %zu more\n", other_count - SIMILAR_COUNT_MAX);
 }
 
 /* Prints the routine writes that began after the chosen mistake, because a mistake that lasts for
@@ -398,9 +351,9 @@ print_new_routine(const struct survey *survey, const struct mistake *mistake)
         if (other->first.time_ms <= mistake->from_ms ||
             other->key_count - other->repeat_count < MANY_KEYS)
             continue;
-        printf("These writes began LATER, and count as routine. If they are the mistake, give "
-               "their times with --at and --until:\n");
-        row_print(&other->first, other);
+        printf("These writes began later, count as routine and stay; --at and --until would select "
+               "them:\n");
+        row_print(&other->first, NULL);
     }
 }
 
@@ -416,30 +369,24 @@ print_later(const struct survey *survey, const struct mistake *mistake)
 }
 
 static void
-print_choice(const struct survey *survey, const struct mistake *mistake, const struct burst *burst)
+print_choice(const struct survey *survey, const struct mistake *mistake)
 {
     const struct kv_write_visitor *visitor = &survey->visitor;
-    char time[MOMENT_TEXT_BYTES];
+    const struct burst *burst = &mistake->span;
     if (!survey->search->given)
         putchar('\n');
     if (survey->search->goes_back)
         printf("Going back to just before this write; --at \"before ID\" chooses another write:\n");
     else
-        printf("Taking back this write%s; --at \"before ID\" chooses another write:\n",
-               mistake->members.count && burst->key_count > burst->first.key_count
-                   ? " and the similar ones that follow it"
-                   : "");
-    row_print(&mistake->first, burst->key_count ? burst : NULL);
+        printf("The suspect is this write%s; --at \"before ID\" chooses another write:\n",
+               burst->key_count > burst->first.key_count ? " and the similar ones that follow it"
+                                                         : "");
+    row_print(&burst->first, burst->key_count ? burst : NULL);
     if (survey->search->goes_back) {
         print_later(survey, mistake);
         return;
     }
-    if (burst->key_count && !burst->first.flushes)
-        print_batches(survey, mistake, burst);
     print_new_routine(survey, mistake);
-    if (burst->is_mixed)
-        printf("The application makes such writes too, and those until %s are included.\n",
-               moment_format_time(mistake->until_ms, time));
     if (mistake->from_ms < visitor->seen_from_ms + EDGE_MS && burst->key_count)
         printf("The history begins just before it, so the mistake may have begun earlier.\n");
 }
@@ -450,25 +397,35 @@ mistake_find(const struct mistake_search *search, struct mistake *out_mistake, c
     const struct history_listing *listing = search->listing;
     struct archive archive;
     int rc = archive_open(&archive, listing->history, out_why);
-    const struct moment until = {listing->until_ms < archive.until_ms ? MOMENT_TIME : MOMENT_LATEST,
-                                 listing->until_ms};
+    uint64_t last_ms = archive.until_ms,
+             end_ms = amount_min(last_ms, listing->until_ms + BEYOND_MS);
     archive_close(&archive);
     if (rc < 0)
         return rc == -SKEIN_EIDENTITY ? -SKEIN_ECORRUPT : rc;
-    struct survey survey = {{listing->from_ms, .on_begin = on_begin, .on_write = on_write},
+    struct survey survey = {{listing->from_ms, .on_begin = on_begin, .on_write = on_write,
+                             .on_short_memory = history_warn_of_memory},
                             search,
                             {listing},
                             mem_alloc(RECENT_COUNT * sizeof *survey.recent),
-                            skein_wall_ns() / MS_NS};
+                            skein_wall_ns() / MS_NS,
+                            .mistake = out_mistake};
+    bool sees_beyond = search->has_waited || end_ms > listing->until_ms + ONGOING_MS;
+    *out_mistake = (struct mistake){.ongoing_ms = sees_beyond ? end_ms - ONGOING_MS : UINT64_MAX};
+    struct moment until = {end_ms < last_ms ? MOMENT_TIME : MOMENT_LATEST, end_ms};
     rc = kv_writes_replay(listing->history, &until, search->dir, &survey.visitor, out_why);
-    *out_mistake = (struct mistake){.searched_ms = survey.visitor.seen_until_ms};
+    /* The history may have a gap after --until. */
+    until = (struct moment){MOMENT_TIME, listing->until_ms};
+    if (until.time_ms < end_ms && (rc < 0 || survey.visitor.seen_from_ms > until.time_ms))
+        rc = kv_writes_replay(listing->history, &until, search->dir, &survey.visitor, out_why);
+    out_mistake->searched_ms = amount_min(survey.visitor.seen_until_ms, listing->until_ms);
     if (rc == 0) {
+        (void)numbers_sort(&out_mistake->ongoing);
         lister_finish(&survey.lister);
         if (!search->given)
             lister_print(&survey.lister, "--until and --key");
-        const struct burst burst = choose(&survey, out_mistake);
+        choose(&survey, out_mistake);
         if (out_mistake->is_found)
-            print_choice(&survey, out_mistake, &burst);
+            print_choice(&survey, out_mistake);
     }
     lister_deinit(&survey.lister);
     mem_free(survey.recent);

@@ -31,11 +31,17 @@ if jansson.found() and have_quic
     suite: ['program', 'long'], timeout: 600)
   test('history/exact_full', find_program('undo_exact_test.py'),
     args: [skein_exe, 'twice', 'whole', 'killed', 'routine', 'split', 'loops', 'partitioned_loops', 'large', 'cache',
-      'hot', 'paced'], suite: ['program', 'full'], timeout: 900)
+      'hot', 'paced', 'stated', 'unseen', 'shipped', 'newcomer', 'unsplit', 'memory'], suite: ['program', 'full'], timeout: 900)
   test('history/seeds', find_program('undo_seeds_test.py'), args: [skein_exe, '0', '10'],
     suite: ['program', 'long'], timeout: 600)
   test('history/seeds_full', find_program('undo_seeds_test.py'), args: [skein_exe, '0', '500'],
     suite: ['program', 'full', 'unsanitized'], timeout: 3600)
+  test('history/tools', find_program('undo_tools_test.py'), args: [skein_exe, '0', '2'],
+    suite: ['program', 'long'], timeout: 600)
+  test('history/tools_full', find_program('undo_tools_test.py'), args: [skein_exe, '0', '30'],
+    suite: ['program', 'full', 'unsanitized'], timeout: 1200)
+  test('history/tools_soak', find_program('undo_tools_test.py'), args: [skein_exe, '0', '500'],
+    suite: ['program', 'soak', 'unsanitized'], timeout: 7200)
   test('history/size', find_program('undo_size_test.py'), args: [skein_exe, 'nodes', 'bucket', 'tools', 'split'],
     suite: ['program', 'full', 'unsanitized'], timeout: 1200)
   test('history/size_with_partitions', find_program('undo_size_test.py'), args: [skein_exe, 'nodes', '--partitions', '8'],

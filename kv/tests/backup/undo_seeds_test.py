@@ -129,14 +129,14 @@ class Seed:
         self.world.fill_cache(100)
 
     def write_others(self, keys, count):
-        """**Returns** the keys that were changed."""
+        """**Returns** the keys that were written, which includes a deletion that finds nothing."""
         written = set()
         for db, name in self.draw.sample(keys, count):
             # The log does not name clients, so a write that looks like a mass mistake's would be part of it.
             deletion = "UNLINK" if self.text.startswith("DEL") else "DEL"
             command = self.draw.choice([["MSET", name, f"right{next(self.world.serials)}"], [deletion, name]])
-            if self.world.send(db, [command]) != [0]:
-                written.add((db, name))
+            self.world.send(db, [command, f"SET {{{name}}}logged 1 PX 1"])  # alone, such a deletion may not be logged
+            written.add((db, name))
         self.world.fill_cache(self.draw.randrange(8))
         return written
 
@@ -187,6 +187,7 @@ class Seed:
         if " 20" in self.text:
             time.sleep(0.03)  # the wrong expiry passes
             world.send(3, ["SET tick 1"])
+        time.sleep(0.002)  # in the mistake's own millisecond, a deletion that finds nothing may be part of it
         later = self.write_others(self.keys, 4)
         world.fill_cache(self.draw.choice([0, 150]))
         present = world.read(self.keys)

@@ -565,6 +565,8 @@ replay_backup(const struct replay_job *given, struct replay_report *out_report, 
         job.machine->use_disk) {
         struct replay_machine on_disk = *job.machine;
         struct replica_machine_ops ops;
+        if (job.on_short_memory)
+            job.on_short_memory();
         on_disk.use_disk(on_disk.config, &ops);
         on_disk.use_disk = NULL;
         on_disk.ops = &ops;

@@ -84,6 +84,7 @@ struct replay_job {
      */
     uint64_t memory_bytes;
     struct replay_observer *observer; /* may be NULL */
+    void (*on_short_memory)(void);    /* called before the replay restarts on disk; may be NULL */
 };
 
 struct replay_report {
