@@ -586,6 +586,8 @@ on_unseen_write(void *arg, const struct write *write)
             (!is_later && write->id.index <= record.seen_index))
             continue;
         if (!kv_command_is_signed(write->argv[0])) {
+            if (record.has_unseen_write && !write->deletes_keys)
+                continue;
             record.has_unseen_write = true;
             record.guard.is_superseded |=
                 is_later && write->deletes_keys && !record.exists && !damage->is_loaded;

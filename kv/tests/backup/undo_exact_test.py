@@ -436,6 +436,12 @@ def case_unseen():
             output = undo(store, "--exact", "--connect", address)
         assert re.findall('may not have its last value: "(.*)"', output) == ["user:7"], output
 
+        # A key that only gets its old expiry back keeps such a write, and so is not in doubt.
+        client.pipeline(["MULTI", "DEL big", *each(USERS, "EXPIRE K 900"), "EXEC"])
+        with interrupting(store, lambda: not client("APPEND user:7 !")) as address:
+            assert "last value" not in undo(store, "--exact", "--connect", address)
+        assert client.pipeline(["GET user:7", "TTL user:7"]) == ["right!", -1]
+
 
 def case_shipped():
     """The writes after --until count, whether they are shipped, only on the nodes, or lost."""

@@ -113,6 +113,11 @@ class Seed:
                 self.ending.set()
             application.result()
         wrong, output = self.differing(), done.stdout + done.stderr
+        # Slow single writes may not stand out from the application's. Undo then fails, and counts them as routine.
+        if self.shares_prefix and done.returncode == 1 and "no write stands out" in output:
+            assert self.tool == "singles" or self.name == "EXPIREAT", output
+            assert sum(map(int, re.findall(r"the first of (\d+) such keys", output))) >= len(self.victims), output
+            return
         assert done.returncode == 0 or (self.shares_prefix and "cannot be told from" in output), output
         if not self.shares_prefix:
             assert not wrong and "NOT included" not in output and "EARLIER" not in output, f"{wrong}\n{output}"
