@@ -33,7 +33,7 @@ app_sources += files('local/cmd_completion.c', 'local/cmd_config.c', 'local/cmd_
 app_sources += files('sim/cmd_check_history.c', 'sim/cmd_sim.c', 'sim/cmd_sim_hunt.c')
 app_sources += files('backup/snapshot/cmd_snapshot.c', 'backup/snapshot/download.c', 'backup/snapshot/fit.c', 'backup/snapshot/load.c',
   'backup/snapshot/merge.c', 'backup/snapshot/origin.c', 'backup/snapshot/pipe.c', 'backup/snapshot/pipeline.c', 'backup/snapshot/room.c',
-  'backup/snapshot/rdb.c', 'backup/snapshot/staging.c')
+  'backup/snapshot/rdb.c', 'backup/snapshot/service.c', 'backup/snapshot/staging.c')
 app_version = vcs_tag(command: ['git', 'rev-parse', '--short=12', 'HEAD'],
   input: 'version.h.in', output: 'version.h', fallback: 'unknown revision')
 app_args = ['-DSKEIN_VERSION="@0@"'.format(meson.project_version())]

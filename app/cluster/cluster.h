@@ -124,7 +124,7 @@ cluster_action_fn cluster_show_map, cluster_change_map, cluster_recover_all, clu
 cluster_action_fn cluster_show_settings, cluster_change_setting, cluster_verify;
 cluster_action_fn cluster_release_stop, cluster_restart;
 cluster_action_fn cluster_rebuild, cluster_inspect, cluster_set_aside; /* see rebuild.h */
-cluster_action_fn cluster_remove_replaced;
+cluster_action_fn cluster_remove_replaced, cluster_remove_strays;
 
 /* cluster_make_parent - create the parent of @data_dir, if no higher directory is missing too. */
 void cluster_make_parent(const char *data_dir);

@@ -161,6 +161,7 @@ static const struct flags_command cluster_command = {
         "undrain NODE                 let a drained node hold replicas again\n"
         "split PARTITION [SLOT]       split a partition in the middle, or before SLOT\n"
         "move PARTITION NODE NODE     move a replica from the first node to the second\n"
+        "remove-strays                delete the misplaced entries that verify reports\n"
         "attach NODE=ADDR:PORT        admit a data node, which is not a member of the root\n"
         "detach NODE                  forget a data node that has been drained\n\n"
         "After a lost majority, or at an entry that crashes the nodes:\n"
@@ -210,6 +211,7 @@ static const struct action {
     {"inspect", NULL, cluster_inspect, "no argument"},
     {"set-aside", NULL, cluster_set_aside, "at most a mark", 0, 1},
     {"verify", NULL, cluster_verify, "no argument"},
+    {"remove-strays", NULL, cluster_remove_strays, "no argument"},
     {"members", "members", NULL, "no node"},
     {"partitions", "partitions", NULL, "no argument"},
     {"rebalance", "rebalance", NULL, "only flags"},
@@ -402,7 +404,8 @@ find_action(struct cluster *cluster, const char *name, int count)
     cluster->action = name;
     if (action.verb && is_lower_case)
         cluster->operation = admin_command_find(action.verb, word_count);
-    if (action.run == cluster_verify) /* it has no SKEIN subcommand */
+    /* These have no SKEIN subcommand. */
+    if (action.run == cluster_verify || action.run == cluster_remove_strays)
         cluster->operation = admin_operation_find(name);
     if (!action.run && !cluster->operation) {
         fprintf(stderr,

@@ -91,6 +91,20 @@ ask_info(const struct skein_addr *addr, json_t *node, uint64_t deadline_ns)
     return rc;
 }
 
+/* A data node passes on a member's view, in which the role and the log are not its own. */
+static void
+describe_data_node(const json_t *cluster, json_t *node)
+{
+    json_int_t number = admin_integer(cluster, "asked_node");
+    json_t *keys = NULL;
+    cluster_for_each (one, cluster, "data_nodes")
+        if (admin_integer(one, "node") == number)
+            keys = json_object_get(one, "keys");
+    json_object_update_new(node,
+                           json_pack("{s:I,s:s,s:i,s:i,s:i,s:O?}", "node", number, "role", "data",
+                                     "term", 0, "commit", 0, "applied", 0, "keys", keys));
+}
+
 /* Asks the management API for those fields of INFO skein that every service has. */
 static int
 ask_api(uint32_t at, json_t *node, uint64_t deadline_ns)
@@ -118,6 +132,8 @@ ask_api(uint32_t at, json_t *node, uint64_t deadline_ns)
                                      (json_int_t)admin_integer(cluster, "commit_index"), "applied",
                                      (json_int_t)admin_integer(cluster, "applied_index"), "keys",
                                      keys, "cluster_id", admin_text(cluster, "id")));
+    if (admin_integer_or(cluster, "asked_node", number) != number)
+        describe_data_node(cluster, node);
     json_decref(cluster);
     return 0;
 }

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* skein cluster verify: ask for a comparison of all replicas, and wait for its result. */
+/* skein cluster verify: ask for a comparison of all replicas, and wait for its result. It also
+ * looks for the stray entries of a service, which skein cluster remove-strays deletes. */
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -79,6 +80,66 @@ print_outcome(const struct cluster *cluster, json_t *state)
     return !agrees;
 }
 
+/* Runs @operation page by page. **Returns** the first page with strays, or else the last page, with
+ * the count of all pages; NULL after a failure. */
+static json_t *
+visit_strays(const struct cluster *cluster, const char *operation, struct manage_result *out_result)
+{
+    json_t *all = NULL, *args = NULL;
+    int64_t count = 0;
+    do {
+        json_t *page =
+            manage_get(operation, args, out_result, skein_deadline_in(cluster->options.timeout_ns));
+        if (count == 0 || !page) {
+            json_decref(all);
+            all = json_incref(page);
+        }
+        const char *cursor = admin_text(page, "cursor");
+        count += admin_integer(page, "count");
+        args = cursor[0] ? json_pack("{s:s}", "cursor", cursor) : NULL;
+        json_decref(page);
+    } while (args);
+    json_object_del(all, "cursor");
+    json_object_set_new(all, "count", json_integer(count));
+    return all;
+}
+
+/* Strays leave the exit status alone, because a timer may keep such entries on purpose. */
+static void
+report_strays(const struct cluster *cluster, json_t *state)
+{
+    struct manage_result result;
+    json_t *strays = visit_strays(cluster, "list-strays", &result);
+    if (!strays && !manage_lacks_operation(&result))
+        fprintf(stderr, "skein cluster: warning: cannot look for stray entries: %s\n", result.why);
+    if (admin_integer(strays, "count") > 0) {
+        fprintf(stderr,
+                "skein cluster: warning: stray entries, which lie outside the partition of their "
+                "routing key: %" PRId64 ", such as \"%s\" in partition %" PRId64
+                "; unless the service keeps them there on purpose, delete them with: skein cluster "
+                "remove-strays\n",
+                admin_integer(strays, "count"), admin_text(strays, "key"),
+                admin_integer(strays, "partition"));
+        json_object_set(state, "strays", strays);
+    }
+    json_decref(strays);
+}
+
+int
+cluster_remove_strays(struct cluster *cluster)
+{
+    struct manage_result result;
+    json_t *strays = visit_strays(cluster, "remove-strays", &result);
+    if (!strays)
+        return cluster_refused(cluster, &result);
+    if (cluster->options.json)
+        cluster_print_json(strays);
+    else
+        printf("stray entries removed: %" PRId64 "\n", admin_integer(strays, "count"));
+    json_decref(strays);
+    return 0;
+}
+
 int
 cluster_verify(struct cluster *cluster)
 {
@@ -100,6 +161,8 @@ cluster_verify(struct cluster *cluster)
                  "get-verification shows the progress");
         return cluster_failed(cluster);
     }
+    if (!manage_uses_resp()) /* only the store has client addresses */
+        report_strays(cluster, state);
     int status = print_outcome(cluster, state);
     json_decref(state);
     return status;

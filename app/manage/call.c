@@ -279,7 +279,9 @@ manage_prefer_most_advanced(void)
     for (uint32_t at = 0; at < run.nodes->count; at++) {
         struct manage_result result;
         json_t *view = manage_ask_within(at, "get-cluster", NULL, &result, READ_NS, SKEIN_NEVER);
-        if (admin_integer(view, "applied_index") > best) {
+        int64_t member = admin_integer(view, "node"); /* a data node shows a member's view */
+        if (admin_integer_or(view, "asked_node", member) == member &&
+            admin_integer(view, "applied_index") > best) {
             best = admin_integer(view, "applied_index");
             run.last = at;
         }

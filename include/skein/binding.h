@@ -56,7 +56,7 @@ struct skein_binding_machine {
      * without timers leaves both NULL. */
     uint64_t (*next_timer_ms)(void *state, char out_why[SKEIN_WHY_BYTES_MAX]);
     /* routing_key - as in skein/machine.h, or NULL. The key must last until the thread's next call
-     * of it. It also runs within a change of the table. A failure is a fatal entry. */
+     * of it. It also runs within a call on the table. A failure is a fatal entry. */
     size_t (*routing_key)(const void *row_key, size_t count, const void **out_key,
                           char out_why[SKEIN_WHY_BYTES_MAX]);
 };
@@ -97,11 +97,13 @@ struct skein_binding_extras {
     const void *description;
     size_t description_bytes;
     uint16_t state_tag; /* a hash of the stored type */
+    /* As in skein/partition.h, for a machine with a routing_key; 0 means no transactions. */
+    uint64_t transaction_edition;
 };
 
-#define SKEIN_BINDING_EXTRAS_INIT                                               \
-    {                                                                           \
-        sizeof(struct skein_binding_extras), NULL, NULL, NULL, NULL, NULL, 0, 0 \
+#define SKEIN_BINDING_EXTRAS_INIT                                                  \
+    {                                                                              \
+        sizeof(struct skein_binding_extras), NULL, NULL, NULL, NULL, NULL, 0, 0, 0 \
     }
 
 /* skein_binding_report_unreadable - in a callback that has stored a value in its table, report that
@@ -154,7 +156,17 @@ enum skein_gateway_kind {
     /* skein_node_link for the member `number`. The reply is a little-endian uint64_t. */
     SKEIN_GATEWAY_LINK,
     /* A query on the state of skein_node_local, which may be of any age. */
-    SKEIN_GATEWAY_READ_LOCAL
+    SKEIN_GATEWAY_READ_LOCAL,
+    /* Starts skein_partitions_transact, or with a session skein_partitions_transact_once, which has
+     * `timeout_ns` for all its steps. The reply is a little-endian uint64_t, which the next three
+     * kinds take as their `number`. Those are the steps of the body, one at a time. After
+     * -SKEIN_EAGAIN, begin the body again. After any other error, abandon the transaction. */
+    SKEIN_GATEWAY_TRANSACTION_BEGIN,
+    SKEIN_GATEWAY_TRANSACTION_READ,
+    SKEIN_GATEWAY_TRANSACTION_WRITE,
+    /* The command is the body's result, as a little-endian uint16_t, and the reply is that of the
+     * transaction, as a uint64_t. An empty command abandons the transaction. */
+    SKEIN_GATEWAY_TRANSACTION_END
 };
 
 /* The caller owns a call and its bytes, and must not change them until `done`. */

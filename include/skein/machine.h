@@ -76,7 +76,8 @@ struct skein_machine_extras {
      * the commands for the entry @row_key, and return its length. With it, and `key_of` in
      * skein_node_options, the service can be partitioned without `drop` and `merge`, and a command
      * can change only entries of its own hash slot. It must be deterministic, and take any bytes.
-     */
+     * After a split, no callback sees the entries that have gone to other partitions. Return an
+     * empty key for an entry that a timer keeps for its whole partition. */
     size_t (*routing_key)(const void *row_key, size_t count, const void **out_key);
 
     /* digest - have the replicas compared, once a day and on `skein cluster verify`; it needs a

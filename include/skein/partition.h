@@ -85,7 +85,8 @@ struct skein_partitions_options {
     enum skein_partition_scheme scheme;
     struct skein_partition_policy policy;
     /* drop - remove some of the data outside @keep. It is called like `apply`, so it must be
-     * deterministic and brief. Return true when nothing outside @keep remains. */
+     * deterministic and brief. Return true when nothing outside @keep remains. Until then, timers,
+     * migrations, and the commands and queries for which key_of finds no key are held back. */
     bool (*drop)(void *machine, const struct skein_partition_range *keep);
     /* admit - decide whether a node that the map does not list may join. It runs on any shard of a
      * node in `peers`. Without it, a plaintext cluster admits all and one with keys admits none. */
@@ -202,6 +203,9 @@ typedef int skein_transaction_fn(struct skein_transaction *transaction, void *ar
  * skein_partitions_transact - run @body so that its reads and writes take effect at one instant,
  * on any keys. Transactions and single commands are strictly serializable, also during splits,
  * moves and crashes. Conflicts are retried until @deadline_ns.
+ * A lock covers all that a command may use: the hash slot of its key in a table with a routing_key,
+ * the key alone with key ranges, and otherwise the key's {tag}. A timer, and a command without a
+ * key, wait until their partition has no lock.
  * **Returns** the result of @body; -SKEIN_EUNKNOWN: all its writes are applied, or none;
  * -SKEIN_EBUSY: other transactions held its keys until the deadline; -SKEIN_ETIMEDOUT: it was still
  * reading then; -SKEIN_EFORMAT: transaction_edition is not in force yet; -EOPNOTSUPP: that option

@@ -54,6 +54,7 @@ enum judge_table {
     EXECUTED,
     COMMITTED,
     OUTCOME,
+    KEYED,    /* key: a tag; present if a service's command has had it */
     NUMBERED, /* key: a write's number; says if it was executed (is_committed) or void */
     PLACED,   /* key: a write's number and Raft group; says where in the log it was executed */
     RECORDED  /* key: a write's number and a reply; present if a replica has built that reply */
@@ -656,6 +657,18 @@ on_damage(struct sim_judge *judge, const struct audit_event *event)
 
 /* ---- events ---- */
 
+/* An entry whose tag no command has had is one that a timer keeps for its whole partition. */
+static void
+check_owner(struct sim_judge *judge, const struct audit_event *event)
+{
+    if (event->kind == AUDIT_KEYED)
+        (void)get(judge, KEYED, event->request.command);
+    else if (find(judge, KEYED, event->request.command))
+        complain(judge, event,
+                 "the partition wrote an entry that a split is removing; a timer or a migration "
+                 "must reach a key only through entries with the same routing_key");
+}
+
 static void
 dispatch(struct sim_judge *judge, const struct audit_event *event)
 {
@@ -710,6 +723,11 @@ dispatch(struct sim_judge *judge, const struct audit_event *event)
     case AUDIT_QUARANTINE:
         on_damage(judge, event);
         break;
+    case AUDIT_KEYED:
+    case AUDIT_FOREIGN:
+        check_owner(judge, event);
+        break;
+    case AUDIT_MAY_DISTURB:
     case AUDIT_DOUBT:
     case AUDIT_SHORTCUT:
         break;
@@ -720,6 +738,8 @@ static bool
 on_event(const struct audit_event *event)
 {
     struct sim_judge *judge = current;
+    if (event->kind == AUDIT_MAY_DISTURB)
+        return judge->are_faults_on(judge->owner);
     if (judge->follows_shortcut && event->kind == AUDIT_ANSWER &&
         event->request.promise != AUDIT_CONFIRMED && event->request.promise != AUDIT_WRITE)
         complain(judge, event, "a write was answered by a read that is not linearizable");

@@ -37,6 +37,11 @@ enum audit_kind {
 
     AUDIT_DAMAGE,     /* a replica finds that its directory is damaged */
     AUDIT_QUARANTINE, /* it gives that directory up */
+
+    /* In the first two, request.command is the hash of a key's tag. */
+    AUDIT_KEYED,       /* a service's table gets a command with that key */
+    AUDIT_FOREIGN,     /* it writes an entry with that routing key, which a split is removing */
+    AUDIT_MAY_DISTURB, /* asks whether faults are being injected, which the hook returns */
 };
 
 enum audit_promise {

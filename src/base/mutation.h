@@ -85,6 +85,8 @@ enum mutation {
     MUTATION_BACKUP_WITHOUT_LOCKS,  /* a backup is accepted although recovery released its locks */
     MUTATION_DEPOSED_READ_BELIEVED, /* a transaction believes a deposed leader's read */
     MUTATION_ABSENT_KEY_UNCHECKED,  /* a read without locks misses a key that came and went */
+    MUTATION_SPLIT_HIDES_NOTHING,   /* a service sees the entries that a split is removing */
+    MUTATION_LOCK_COVERS_ONLY_KEY,  /* a service's command passes a lock on its tag */
     MUTATION_READ_IGNORES_LOCKS,    /* a read does not wait for a pending commit */
     MUTATION_UNREADABLE_IS_DAMAGE,  /* a state that the machine refuses counts as corrupt */
     MUTATION_QUARANTINE_UNPROVEN,   /* a damaged replica is quarantined without a read barrier */

@@ -4,15 +4,19 @@
 #include <stdio.h>
 
 #include "base/mem.h"
+#include "cluster/partition/api/commands.h"
 #include "node/machine.h"
 #include "replica/control.h"
 #include "replica/fence.h"
 #include "replica/edition.h"
+#include "replica/pruning.h"
 #include "replica/replica.h"
 #include "replica/snapshot/backup.h"
 #include "replica/snapshot/state_stream.h"
+#include "replica/status.h"
 #include "skein/shard.h"
 #include "table/table.h"
+#include "table/view.h"
 
 #define PARTS_STATE 1
 #define HEAD_BYTES 10u
@@ -85,6 +89,10 @@ capture(struct transfer_source *source)
     /* Check for a migration in progress, because a backup cannot store the migration's cursor. */
     bool was_migrating = adapter_is_migrating(replica_machine(source->replica));
     struct source *own = BASE_CONTAINER_OF(source, struct source, base);
+    if (pruning_is_loading(source->replica) ||
+        partition_shows_foreign(replica_machine(source->replica),
+                                source->request.parts & TRANSFER_PRUNING))
+        return -SKEIN_EBUSY;
     int rc = own->has_claim
                  ? replica_backup_begin(source->replica)
                  : state_stream_open(&own->stream, source->replica, STATE_STREAM_MACHINE, "backup");
@@ -163,7 +171,7 @@ static int
 fetch_all(struct backup *backup)
 {
     struct transfer_fetch *fetch = &backup->fetch;
-    int rc = transfer_fetch_snapshot(fetch, PARTS_STATE, 0);
+    int rc = fetch->is_stale ? 0 : transfer_fetch_snapshot(fetch, PARTS_STATE, 0);
     if (rc < 0)
         return rc;
     fetch->begin = backup->count = 0;
@@ -215,17 +223,32 @@ save_parts(void *arg, struct replica_sink *sink)
     return rc;
 }
 
+/* A stale backup takes the roles and tokens as this member has them. */
+static int
+open_registry(struct backup *backup, struct root_access *root, struct table **out_registry,
+              uint8_t out_cluster_id[CLUSTER_ID_BYTES])
+{
+    struct replica_status status;
+    if (!backup->fetch.is_stale || !root->replica || !control_registry(root->replica))
+        return root_access_snapshot(root, skein_deadline_in(backup->fetch.timeout_ns), out_registry,
+                                    out_cluster_id);
+    replica_status(root->replica, &status);
+    memcpy(out_cluster_id, status.cluster_id, CLUSTER_ID_BYTES);
+    *out_registry = table_view_open(control_registry(root->replica));
+    return 0;
+}
+
 static int
 write_file(struct backup *backup, struct root_access *root)
 {
     static const struct replica_machine_ops ops = {.snapshot_save = save_parts};
     struct table *registry;
     uint8_t cluster_id[CLUSTER_ID_BYTES];
-    int rc = root_access_snapshot(root, skein_deadline_in(backup->fetch.timeout_ns), &registry,
-                                  cluster_id);
+    int rc = open_registry(backup, root, &registry, cluster_id);
     if (rc < 0) {
-        snprintf(backup->fetch.why, 512,
-                 "the root Raft group is unavailable; try again when it has a leader");
+        snprintf(backup->fetch.why, 512, "the root Raft group is unavailable; %s",
+                 backup->fetch.is_stale ? "ask one of its members"
+                                        : "try again when it has a leader");
         return rc;
     }
     const struct backup_state state = {.ops = &ops,
@@ -243,11 +266,6 @@ int
 node_backup_send(struct root_access *root, const char *name, uint64_t timeout_ns,
                  struct backup_sink *sink, char out_why[512])
 {
-    if (sink->is_stale) {
-        snprintf(out_why, 512,
-                 "a partitioned service cannot save a stale backup; save without --stale");
-        return -SKEIN_EREFUSED;
-    }
     struct backup *backup = mem_zalloc(sizeof *backup);
     sink->expected_bytes = 0;
     backup->sink = sink;
@@ -256,6 +274,7 @@ node_backup_send(struct root_access *root, const char *name, uint64_t timeout_ns
                                             .service = NODE_SERVE_BACKUP,
                                             .timeout_ns = timeout_ns,
                                             .awaits_pruning = true,
+                                            .is_stale = sink->is_stale,
                                             .tick = tick,
                                             .why = out_why};
     int rc = transfer_fetch_open(&backup->fetch);

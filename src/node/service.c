@@ -116,6 +116,7 @@ open_replicas(struct skein_node *user, char out_why[512])
         return rc;
     partition_api_attach(user->machine.partitions, user->replicas.root, user->replicas.host);
     partition_api_observe(user->machine.partitions, node_record_request, user);
+    node_draw_splits(user);
     return 0;
 }
 
@@ -156,6 +157,8 @@ static int
 stop_replicas(void *node, uint64_t deadline_ns)
 {
     struct skein_node *user = user_of(node);
+    skein_scope_cancel(&user->scope);
+    skein_scope_join(&user->scope);
     node_departure_stop(&user->departure);
     node_cluster_deinit(&user->cluster);
     node_credentials_deinit(&user->credentials);
@@ -194,6 +197,8 @@ open_service(struct node *node, char out_why[512])
     user->shard = skein_shard_current();
     user->timeout_ns = node_command_timeout_ns(node->settings);
     node->replicas = &user->replicas;
+    skein_scope_init(&user->scope);
+    list_init(&user->transactions);
     node_cluster_init(&user->cluster);
     if ((rc = open_replicas(user, out_why)) < 0 || (rc = start_port(user, out_why)) < 0) {
         skein_shield(true);
@@ -222,8 +227,9 @@ save_partitions(void *arg, struct backup_sink *sink, char out_why[512])
     struct partition_editions editions;
     /* Refuse a backup during a migration. A migrating partition would also refuse, but could not
      * report why. */
-    if (user->machine.adapter->extras.migrate && user->options.machine->edition > 1 &&
-        read_editions(user, &editions) == 0 && editions.is_migrating) {
+    if (!sink->is_stale && user->machine.adapter->extras.migrate &&
+        user->options.machine->edition > 1 && read_editions(user, &editions) == 0 &&
+        editions.is_migrating) {
         snprintf(out_why, 512,
                  "the state is being migrated to edition %u; try again when that has ended",
                  editions.highest);

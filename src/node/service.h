@@ -37,6 +37,8 @@ struct skein_node {
     struct node_versions versions;
     struct node_watches watches;
     struct node_cluster cluster;
+    struct skein_scope scope;       /* for fibers that use the replicas until those stop */
+    struct skein_list transactions; /* binding/transaction.c */
     /* In a simulated upgrade, clients must not spend it waiting, and some starts replay the log. */
     bool is_in_rollout, skips_last_checkpoint;
     _Atomic uint64_t timeout_ns; /* written on shard 0, and read on all */
@@ -54,6 +56,9 @@ void node_service_init(struct skein_node *user, const struct skein_machine_extra
 void node_record_request(void *node, bool is_write, uint64_t began_ns, int rc);
 /* node_command_deadline - @deadline_ns, or the end of --command-timeout-ms if that comes first. */
 uint64_t node_command_deadline(struct skein_node *node, uint64_t deadline_ns);
+
+/* node_draw_splits - in a simulation with faults, split partitions at random (sim/splits.c). */
+void node_draw_splits(struct skein_node *node);
 
 /* node_release - free a node of skein_node_open after node_stop. */
 void node_release(struct skein_node *node);

@@ -83,6 +83,7 @@ struct replica_command {
 struct replica_sink {
     int (*write)(struct replica_sink *sink, const void *data, size_t count);
     struct table_range *range; /* only for a digest: the rows to write; NULL: all */
+    bool is_backup;            /* of one partition, so it omits the rows that a split is removing */
 };
 struct replica_source {
     /* Reads exactly @count bytes. Returns 0; -SKEIN_EEOF at the end; -SKEIN_ECORRUPT if the data is
@@ -259,6 +260,9 @@ struct replica_machine_ops {
      */
     uint64_t (*blocker)(void *machine, const struct txn_locks *locks, struct bytes command,
                         bool writes);
+    /* is_keyless - whether @command, which may be any bytes, could see the entries that a split is
+     * removing. Only a machine with this callback gets the records of replica/pruning.h. */
+    bool (*is_keyless)(void *machine, struct bytes command, bool writes);
 
     /* If the machine keeps its state on disk, the name of its subdirectory in the Raft group's
      * directory. */

@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/amount.h"
 #include "base/callback.h"
 #include "base/mem.h"
 #include "core/fiber/fiber.h"
@@ -110,6 +111,33 @@ is_refused(const struct skein_table *table, const void *key, size_t key_bytes)
 }
 
 void
+table_set_mask(struct skein_table *table, struct table_mask mask)
+{
+    bytes_unref(&table->mask.rule);
+    table->mask = mask;
+}
+
+static bool
+mask_refuses(struct skein_table *table, struct bytes key)
+{
+    const char *why = table->mask.before_put ? table->mask.before_put(&table->mask, key) : NULL;
+    if (why && table->guard)
+        table->guard->refused = why;
+    return why != NULL;
+}
+
+int
+table_remove_any(struct skein_table *table, struct bytes key, size_t value_bytes)
+{
+    if (table->mask.is_counted && table_hides(table, key)) {
+        table->mask.hidden_count--;
+        table->mask.hidden_bytes -= key.count + value_bytes;
+    }
+    table->version++;
+    return table->inner->ops->remove(table->inner, key.data, key.count);
+}
+
+void
 skein_table_close(struct skein_table *table)
 {
     if (!table)
@@ -126,6 +154,7 @@ skein_table_close(struct skein_table *table)
         list_remove(&table->link);
         table->inner->ops->close(table->inner);
     }
+    bytes_unref(&table->mask.rule);
     OBJECT_CLOSE(table);
     mem_free(table);
 }
@@ -142,6 +171,10 @@ skein_table_get(struct skein_table *table, const void *key, size_t key_bytes,
         return -SKEIN_ENOTFOUND;
     int rc = table->origin ? ops->snapshot_get(table->snapshot, key, key_bytes, &value)
                            : ops->get(table->inner, key, key_bytes, &value);
+    if (rc == 0 && table_hides(table, bytes_borrow(key ? key : "", key_bytes))) {
+        bytes_unref(&value);
+        return -SKEIN_ENOTFOUND;
+    }
     if (rc == 0)
         *out_value = bytes_to_public(value);
     return note_failure(table, rc);
@@ -179,7 +212,8 @@ skein_table_put(struct skein_table *table, const void *key, size_t key_bytes,
     TABLE_CHECK_CURRENT(table);
     if (key_bytes > SKEIN_TABLE_KEY_BYTES_MAX || value.count > SKEIN_TABLE_VALUE_BYTES_MAX)
         return -SKEIN_ETOOBIG;
-    if (is_refused(table, key ? key : "", key_bytes))
+    if (is_refused(table, key ? key : "", key_bytes) ||
+        mask_refuses(table, bytes_borrow(key ? key : "", key_bytes)))
         return -SKEIN_EINVALID;
     table->version++;
     struct table *inner = table->inner;
@@ -198,6 +232,8 @@ skein_table_remove(struct skein_table *table, const void *key, size_t key_bytes)
         return -SKEIN_ENOTFOUND;
     if (is_refused(table, key ? key : "", key_bytes))
         return -SKEIN_EINVALID;
+    if (table_hides(table, bytes_borrow(key ? key : "", key_bytes)))
+        return -SKEIN_ENOTFOUND;
     table->version++;
     return note_failure(table, table->inner->ops->remove(table->inner, key, key_bytes));
 }
@@ -210,14 +246,13 @@ skein_table_clear(struct skein_table *table)
     if (is_refused(table, NULL, 0))
         return;
     table->version++;
+    table->mask.is_counted = false;
     table->inner->ops->clear(table->inner);
 }
 
-void
-skein_table_stats(struct skein_table *table, struct skein_table_stats *out_stats)
+static void
+read_stats(struct skein_table *table, struct skein_table_stats *out_stats)
 {
-    OBJECT_CHECK(table);
-    OWNER_CHECK(table->shard);
     const struct table_ops *ops = table->inner->ops;
     struct table_stats stats;
     struct table_disk_stats disk = {0};
@@ -235,6 +270,37 @@ skein_table_stats(struct skein_table *table, struct skein_table_stats *out_stats
                                             .used_bytes = disk.used_bytes};
 }
 
+static void
+count_hidden(struct skein_table *table)
+{
+    const struct table_ops *ops = table->inner->ops;
+    struct table_cursor *cursor = ops->cursor_open(table->inner, table->snapshot, "", 0);
+    struct table_mask *mask = &table->mask;
+    struct bytes key, value;
+    int rc;
+    mask->hidden_count = mask->hidden_bytes = 0;
+    while ((rc = ops->cursor_next(cursor, &key, &value)) == 0) {
+        if (!table_hides(table, key))
+            continue;
+        mask->hidden_count++;
+        mask->hidden_bytes += key.count + value.count;
+    }
+    ops->cursor_close(cursor);
+    mask->is_counted = note_failure(table, rc) == -SKEIN_ENOTFOUND;
+}
+
+void
+skein_table_stats(struct skein_table *table, struct skein_table_stats *out_stats)
+{
+    OBJECT_CHECK(table);
+    OWNER_CHECK(table->shard);
+    read_stats(table, out_stats);
+    if (table->mask.hides && !table->mask.is_counted)
+        count_hidden(table);
+    out_stats->key_count -= table->mask.hidden_count;
+    out_stats->data_bytes = amount_less(out_stats->data_bytes, table->mask.hidden_bytes);
+}
+
 struct skein_table *
 skein_table_snapshot(struct skein_table *table)
 {
@@ -245,7 +311,9 @@ skein_table_snapshot(struct skein_table *table)
     struct skein_table *snapshot = table_publish(table->inner);
     snapshot->origin = table;
     snapshot->snapshot = table->inner->ops->snapshot_take(table->inner);
-    skein_table_stats(table, &snapshot->stats);
+    snapshot->mask = table->mask;
+    snapshot->mask.rule = bytes_ref(table->mask.rule);
+    read_stats(table, &snapshot->stats);
     table->user_count++;
     return snapshot;
 }
@@ -296,7 +364,10 @@ skein_table_cursor_next(struct skein_table_cursor *cursor, struct skein_bytes *o
         cursor->skips_values = !out_value;
         (void)table_cursor_skip_values(cursor->table->inner, cursor->inner, cursor->skips_values);
     }
-    int rc = cursor->table->inner->ops->cursor_next(cursor->inner, &key, &value);
+    int rc;
+    do
+        rc = cursor->table->inner->ops->cursor_next(cursor->inner, &key, &value);
+    while (rc == 0 && table_hides(cursor->table, key));
     if (rc == 0) {
         *out_key = bytes_to_public(key);
         if (out_value)

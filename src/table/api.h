@@ -19,6 +19,19 @@ struct table_guard {
     int failure;
 };
 
+/* Hides rows from the functions of skein/table.h. A zeroed mask hides nothing. */
+struct table_mask {
+    bool (*hides)(const struct table_mask *mask, struct bytes key);
+    /* before_put - replace the mask, if need be, by one that shows @key. Return NULL, or why the
+     * row may not be written. */
+    const char *(*before_put)(const struct table_mask *mask, struct bytes key);
+    void *owner;
+    struct bytes rule; /* for the callbacks; the mask holds a reference */
+    /* The hidden rows are counted only once somebody asks, because that reads the whole table. */
+    bool is_counted;
+    uint64_t hidden_count, hidden_bytes;
+};
+
 /* The struct behind the handles of skein/table.h. It wraps an internal table (table/table.h), or a
  * snapshot of such a table. */
 struct skein_table {
@@ -29,6 +42,7 @@ struct skein_table {
     uint64_t version;    /* incremented by every change that invalidates cursors */
     bool is_persisting;
     struct table_guard *guard; /* may be NULL */
+    struct table_mask mask;    /* a snapshot keeps the mask of its moment */
     struct skein_list link;    /* in the list that was passed to table_collect */
     /* The remaining fields are set only in a snapshot. */
     struct skein_table *origin;
@@ -45,6 +59,19 @@ struct skein_table {
 /* table_collect - add the tables that this fiber opens to @tables, or stop collecting if @tables is
  * NULL. A table leaves the list when it is closed. */
 void table_collect(struct skein_list *tables);
+
+/* table_set_mask - **Ownership**: takes the reference to the mask's rule. */
+void table_set_mask(struct skein_table *table, struct table_mask mask);
+
+static inline bool
+table_hides(const struct skein_table *table, struct bytes key)
+{
+    return table->mask.hides && table->mask.hides(&table->mask, key);
+}
+
+/* table_remove_any - remove a row, even a hidden one, whose value has @value_bytes. */
+int table_remove_any(struct skein_table *table, struct bytes key,
+                     size_t value_bytes) SKEIN_MUST_CHECK;
 
 /* table_publish - wrap @inner in a public table object, which takes ownership of it. */
 struct skein_table *table_publish(struct table *inner);

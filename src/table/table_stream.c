@@ -73,10 +73,10 @@ stop_before(struct table_range *range, struct bytes key, uint64_t saved_count, u
     range->next_key = bytes_copy(key.data, key.count);
 }
 
-int
-table_stream_save_mapped(struct table *table, struct table_snapshot *snapshot,
-                         struct table_range *range, table_stream_map_fn map,
-                         table_stream_write_fn write, void *context)
+static int
+save_rows(struct table *table, struct table_snapshot *snapshot, struct table_range *range,
+          table_stream_map_fn map, table_stream_omit_fn omits, table_stream_write_fn write,
+          void *context)
 {
     struct saver saver = {.write = write, .context = context};
     saver.chunk =
@@ -96,6 +96,10 @@ table_stream_save_mapped(struct table *table, struct table_snapshot *snapshot,
             stop_before(range, key, saved_count, key_count);
             range->row_bytes = row_bytes;
             break;
+        }
+        if (omits && omits(context, key)) {
+            key_count--;
+            continue;
         }
         value = map ? map(context, value) : value;
         row_bytes += ENTRY_HEAD_BYTES + key.count + value.count;
@@ -118,6 +122,21 @@ table_stream_save_mapped(struct table *table, struct table_snapshot *snapshot,
     table->ops->cursor_close(cursor);
     wire_writer_deinit(&saver.chunk);
     return rc;
+}
+
+int
+table_stream_save_mapped(struct table *table, struct table_snapshot *snapshot,
+                         struct table_range *range, table_stream_map_fn map,
+                         table_stream_write_fn write, void *context)
+{
+    return save_rows(table, snapshot, range, map, NULL, write, context);
+}
+
+int
+table_stream_save_except(struct table *table, struct table_snapshot *snapshot,
+                         table_stream_omit_fn omits, table_stream_write_fn write, void *context)
+{
+    return save_rows(table, snapshot, NULL, NULL, omits, write, context);
 }
 
 struct loader {
@@ -154,8 +173,11 @@ load_entry(struct loader *loader, struct wire_reader *in, struct bytes *last)
         return -SKEIN_ECORRUPT;
     if (loader->key_count > 0 && !is_ascending(*last, key))
         return -SKEIN_ECORRUPT;
-    const struct table_ops *ops = loader->table->ops;
-    int rc = (loader->appends ? ops->append : ops->put)(loader->table, key.data, key.count, value);
+    struct table *table = loader->table;
+    int rc = 0;
+    if (table)
+        rc = (loader->appends ? table->ops->append : table->ops->put)(table, key.data, key.count,
+                                                                      value);
     if (rc == 0 && loader->check)
         rc = loader->check(loader->context, key, value);
     *last = key;
@@ -187,7 +209,7 @@ load_chunk(struct loader *loader, size_t chunk_bytes)
     struct wire_reader in = wire_reader_of(loader->chunk, chunk_bytes);
     struct bytes last = bytes_borrow(loader->last_key, loader->last_key_bytes);
     int rc = 0;
-    loader->appends = can_append(loader);
+    loader->appends = loader->table && can_append(loader);
     while (rc == 0 && wire_left(&in) > 0)
         rc = load_entry(loader, &in, &last);
     if (rc)

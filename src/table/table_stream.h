@@ -61,6 +61,12 @@ int table_stream_save_mapped(struct table *table, struct table_snapshot *snapsho
                              struct table_range *range, table_stream_map_fn map,
                              table_stream_write_fn write, void *context) SKEIN_MUST_CHECK;
 
+/* table_stream_save_except - like table_stream_save, without the rows for which @omits is true. */
+typedef bool (*table_stream_omit_fn)(void *context, struct bytes key);
+int table_stream_save_except(struct table *table, struct table_snapshot *snapshot,
+                             table_stream_omit_fn omits, table_stream_write_fn write,
+                             void *context) SKEIN_MUST_CHECK;
+
 struct table_stream_limits {
     size_t key_bytes_max;   /* at most TABLE_KEY_BYTES_MAX */
     size_t value_bytes_max; /* at most TABLE_VALUE_BYTES_MAX */
@@ -68,7 +74,8 @@ struct table_stream_limits {
 
 /*
  * table_stream_load - put every entry of a stream into @table. Holds one chunk in memory.
- * @check may be NULL. **Returns** 0; -SKEIN_ECORRUPT: the stream is malformed or exceeds a limit;
+ * Either @table or @check may be NULL.
+ * **Returns** 0; -SKEIN_ECORRUPT: the stream is malformed or exceeds a limit;
  * -SKEIN_EEOF: the source ended early; -SKEIN_ENOMEM; @read's and @check's codes. After a failure
  * the table holds some of the rows, so clear it.
  */

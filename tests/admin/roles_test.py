@@ -68,6 +68,9 @@ OPERATIONS = {
     "stream-backup": ("admin", {}),
     "download-backup": ("admin", {"name": "absent"}),
     "verify": ("admin", {}),
+    "list-strays": ("admin", {}),
+    "remove-strays": ("admin", {}),
+    "load-entries": ("admin", {"step": "check"}),
     "record-backup": ("admin", {"name": "none", "max_age_seconds": 0}),
     "record-backup-files": ("admin", {"place": "far:bucket", "revision": "1-00"}),
     "record-inventory": ("admin", {"place": "far:bucket", "missing": "none"}),
@@ -183,7 +186,7 @@ def try_resp(cluster, role, token):
         judge("RESP", command, role, least if token or binds_anonymous else "none", allowed)
     with log_in() as resp:
         for name, (least, args) in OPERATIONS.items():
-            reply = resp("SKEIN", "API", name, *words_of(args), *["value"] * (name == "put-key"))
+            reply = resp("SKEIN", "API", name, *words_of(args), *["value"] * (name in ("put-key", "load-entries")))
             judge("SKEIN API", name, role, least, not reply.startswith("-NOPERM"))
         subcommands = {word for line in resp("SKEIN", "HELP").split(" +")[1:] if line[0] != " "
                        for word in line.split()[0].split("|")}

@@ -75,7 +75,7 @@ def check(sample, is_one_lost, root):
             keys.append(b"meanwhile")
             assert edition(1) < (7, 8), "the edition has risen without the lost member"
             remove_third("partitions" in name)
-        harness.until(lambda: all(edition(node) >= (7, 8) for node in nodes), "the edition rises")
+        harness.until(lambda: all(edition(node) >= (8, 8) for node in nodes), "the edition rises")
         assert ask(1, *SPANNING) == b"OK" and ask(2, "INCREX", "counter")
         for node in nodes:
             check_keys(node, keys + [key.encode() for key in SPANNING[1::2]])

@@ -141,8 +141,9 @@ static const struct flags_command snapshot_command = {
                "of FILE. restore creates the data directory of a new cluster's first node. Start\n"
                "that node with skein serve, or with the program of your own service, then start\n"
                "the other nodes on empty directories; they join by themselves. load writes a\n"
-               "backup's keys and functions to a running store of any kind. verify, restore and\n"
-               "load also take an RDB file of Redis or Valkey.\n"
+               "backup's keys and functions to a running store of any kind, or its entries to a\n"
+               "service with a routing_key. verify, restore and load also take an RDB file of\n"
+               "Redis or Valkey.\n"
                "\n"
                "FILE may be - for standard output or input. The backup then passes through a\n"
                "temporary file in $TMPDIR, by default /var/tmp.\n"
@@ -369,7 +370,8 @@ save_whole(const struct snapshot_options *options)
         fprintf(stderr,
                 "skein snapshot: warning: no majority has confirmed this backup. It may lack "
                 "acknowledged writes, including changes of users%s.\n",
-                is_rdb || group_count > 1 ? ", and may hold only part of a transaction" : "");
+                is_rdb || group_count > 1 || by_api ? ", and may hold only part of a transaction"
+                                                    : "");
     if (is_rdb)
         snapshot_print_rdb(&import, options->json);
     else
@@ -480,7 +482,7 @@ static int
 make_directory(const struct snapshot_options *options)
 {
     struct checkpoint_info info = {0};
-    uint32_t group_count = 0;
+    uint32_t group_count = 1;
     char why[512] = "";
     struct progress_bar progress = progress_bar_begin();
     struct backup_progress report = {report_restored, &progress};
@@ -496,17 +498,19 @@ make_directory(const struct snapshot_options *options)
         return snapshot_import_rdb(&target, options->group_count, options->without_keys,
                                    skipper_of(options), options->json);
     }
-    if (options->without_keys)
-        return refuse_checkpoint(options, "--without-keys");
     struct snapshot_origin origin = snapshot_origin(options->path);
+    if (options->without_keys && origin.kind != SNAPSHOT_SERVICE)
+        return refuse_checkpoint(options, "--without-keys");
     if (origin.kind == SNAPSHOT_STORE)
         target.set_time = kv_machine_set_snapshot_time;
     else /* only its own program can build a service's table */
         target.table_ops = NULL;
     int rc = backup_check_unpartitioned(options->path, why);
-    if (rc == 0 && !snapshot_has_room(&target, &progress))
+    if (rc == 0 && options->without_keys)
+        rc = snapshot_restore_without_entries(&target, &info, why);
+    else if (rc == 0 && !snapshot_has_room(&target, &progress))
         return 1;
-    if (rc == 0)
+    else if (rc == 0)
         rc = backup_restore(&target, &info, &group_count, why);
     progress_bar_clear(&progress);
     if (rc < 0)
@@ -518,6 +522,9 @@ make_directory(const struct snapshot_options *options)
         print_info(options, &info, group_count);
     else
         snapshot_print_start(&origin, &target, info.snapshot.index, group_count);
+    if (options->without_keys && !options->json)
+        printf("the table is empty; once the cluster is partitioned, fill it with: skein backup "
+               "load FILE\n");
     return 0;
 }
 
@@ -566,6 +573,24 @@ print_kept_json(uint8_t db, struct kv_arg key)
 }
 
 static int
+load_service(const struct snapshot_load *job, struct progress_bar *progress, bool json)
+{
+    char why[512] = "";
+    uint64_t count = 0;
+    int rc = snapshot_load_entries(job, &count, why);
+    progress_bar_clear(progress);
+    if (rc < 0)
+        return failed(rc, why, "nothing was loaded");
+    if (json)
+        printf("{\"dry_run\":%s,\"keys\":%" PRIu64 "}\n", job->is_dry_run ? "true" : "false",
+               count);
+    else
+        printf("%s %" PRIu64 " entries\n", job->is_dry_run ? "dry run, would load" : "loaded",
+               count);
+    return 0;
+}
+
+static int
 load(const struct snapshot_options *options)
 {
     struct kv_import import = {0};
@@ -591,7 +616,9 @@ load(const struct snapshot_options *options)
     struct snapshot_changes changes;
     char why[512] = "";
     enum snapshot_kind kind = snapshot_origin(options->path).kind;
-    if (kind == SNAPSHOT_SERVICE || kind == SNAPSHOT_OTHER)
+    if (kind == SNAPSHOT_SERVICE)
+        return load_service(&job, &progress, options->json);
+    if (kind == SNAPSHOT_OTHER)
         return failed(-SKEIN_EREFUSED,
                       "load writes keys to the store, and this is the backup of another state "
                       "machine; use skein snapshot restore",

@@ -25,6 +25,19 @@ struct snapshot_download {
  * fails. It runs inside nodes_run. */
 backup_make_fn snapshot_download;
 
+/* ---- service.c: the backup of a service whose state is a table ---- */
+
+/* snapshot_restore_without_entries - like backup_restore, but the table is left empty. */
+int snapshot_restore_without_entries(const struct backup_restore *target,
+                                     struct checkpoint_info *out_info,
+                                     char out_why[512]) SKEIN_MUST_CHECK;
+
+/* snapshot_load_entries - write the entries to a running cluster, through its management API. Of
+ * the options that select keys, it takes none. It runs inside nodes_run. */
+struct snapshot_load;
+int snapshot_load_entries(const struct snapshot_load *load, uint64_t *out_count,
+                          char out_why[512]) SKEIN_MUST_CHECK;
+
 /* ---- room.c ---- */
 
 /* snapshot_has_room - whether the disk can hold what a restore to @target writes; if not, it prints

@@ -14,6 +14,8 @@
 #include "replica/snapshot/backup.h"
 
 #define PIECE_BYTES ((size_t)256 << 10)
+/* No log takes a larger command. */
+#define ENTRIES_BYTES_MAX ((uint64_t)64 << 20)
 
 struct admin_subject
 admin_subject_of(const struct skein_admin *admin)
@@ -63,6 +65,13 @@ admin_call_deinit(struct admin_call *call)
     wire_writer_deinit(&call->bytes);
     if (call->file >= 0)
         skein_close(call->file);
+}
+
+uint64_t
+admin_value_bytes_max(const struct admin_call *call)
+{
+    return call->operation->run == admin_load_entries ? ENTRIES_BYTES_MAX
+                                                      : call->admin->options.value_bytes_max;
 }
 
 void

@@ -50,6 +50,8 @@ forward(struct admin_call *call)
     if (rc < 0 || status < 200 || status > 599) {
         admin_fail_with(call, rc < 0 ? rc : -SKEIN_EUNKNOWN, "");
     } else {
+        if (call->operation->run == admin_get_cluster && status == 200)
+            json_object_set_new(result, "asked_node", json_integer(call->subject.node));
         admin_reply(call, json_is_object(result) ? json_incref(result) : NULL);
         call->status = (int)status;
         call->error = (int)admin_integer(reply, "error");

@@ -201,6 +201,8 @@ void admin_nodes(const struct skein_admin *admin, struct node_list *out_nodes);
 bool admin_is_witness(const struct skein_admin *admin);
 void admin_call_init(struct admin_call *call, struct skein_admin *admin);
 void admin_call_deinit(struct admin_call *call);
+/* admin_value_bytes_max - the limit for the body of an operation with ADMIN_TAKES_BYTES. */
+uint64_t admin_value_bytes_max(const struct admin_call *call);
 /* admin_authorize - check that the caller may run the operation. If not, set the result and return
  * false. For roles above monitor it first catches up with the cluster, so it sees every revocation.
  * Suspends. */
@@ -431,8 +433,9 @@ admin_handler admin_list_settings, admin_set_setting, admin_unset_setting; /* op
 admin_handler admin_get_log, admin_list_entries, admin_compact_log;        /* op_storage.c */
 admin_handler admin_get_snapshot, admin_take_snapshot, admin_list_backups;
 admin_handler admin_create_backup, admin_stream_backup, admin_download_backup, admin_delete_backup;
-admin_handler admin_verify, admin_get_verification; /* verify_report.c */
-admin_handler admin_record_backup;                  /* health_backup.c */
+admin_handler admin_list_strays, admin_remove_strays, admin_load_entries; /* op_entries.c */
+admin_handler admin_verify, admin_get_verification;                       /* verify_report.c */
+admin_handler admin_record_backup;                                        /* health_backup.c */
 /* places.c */
 admin_handler admin_record_shipping, admin_record_inventory, admin_record_rehearsal;
 admin_handler admin_describe_history, admin_read_history; /* op_history.c */

@@ -29,10 +29,12 @@ static const struct {
     {"Error", "`error` is a code for programs, such as no_leader or outcome_unknown.",
      "error:string message:string"},
     {"Cluster",
-     "`node` is the member whose view this is. `health` is ok, degraded or unavailable. "
+     "`node` is the member whose view this is, and `asked_node` is that member or the data node "
+     "that has asked it. `health` is ok, degraded or unavailable. "
      "`failures_tolerated` is how many more nodes can fail, whichever they are. Only a store has "
      "slow commands and keys to browse.",
-     "name:string id:string node:integer phase:string health:string problems:Problem[] "
+     "name:string id:string node:integer asked_node:integer phase:string health:string "
+     "problems:Problem[] "
      "leader:integer? term:integer commit_index:integer applied_index:integer "
      "requests_per_second:integer " LATENCY " members:Node[] partitions:Partition[] "
      "standbys:Standby[] is_store:boolean data_nodes:DataNode[] links:Link[] "
@@ -120,6 +122,10 @@ static const struct {
      "requested:integer begun:integer running:boolean groups:integer differed:integer "
      "skipped:integer first_skipped:string? ended_ms:integer? complete_ms:integer? "
      "findings:Finding[]"},
+    {"Strays",
+     "The stray entries in one page, with the partition and the escaped key of the first. `cursor` "
+     "is null on the last page.",
+     "count:integer partition:integer? key:string? cursor:string?"},
     {"Finding", "A replica that differs. `node` is null if no majority agrees.",
      "group:integer node:integer? message:string"},
     {"Reservation", "If the answer is yes but nothing was reserved, `reason` says why.",

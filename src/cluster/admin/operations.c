@@ -36,6 +36,7 @@
 #define STALE {"stale", ADMIN_BOOLEAN, false,                                                      \
     "Save even without a majority. The store supports this only over RESP."}
 #define PAGE {"cursor", ADMIN_TEXT, false, "The cursor from the previous page.", 1, 48}
+#define STRAYS {"cursor", ADMIN_TEXT, false, "The cursor from the previous page.", 4, 1028}
 #define METADATA \
     {"origin", ADMIN_TEXT, false, "Who proposes the write; stored in the log.", 0, 63}, \
     {"correlation_id", ADMIN_TEXT, false, "The request's ID, stored in the log.", 0, 63}, \
@@ -170,6 +171,11 @@ const struct admin_operation admin_operations[] = {
      "Begin to compare the replicas of every Raft group and partition."},
     {"get-verification", "GET", V1 "/verification", OBSERVER, 200, "Verification",
      admin_get_verification, "Show the running or last comparison, and the replicas that differ."},
+    {"list-strays", "GET", V1 "/strays", ADMIN, 200, "Strays", admin_list_strays,
+     "Count the entries of a service that lie in another partition than their routing key.", LOCAL,
+     {STRAYS}},
+    {"remove-strays", "DELETE", V1 "/strays", ADMIN, 200, "Strays", admin_remove_strays,
+     "Delete the entries that list-strays counts.", LOCAL, {STRAYS}},
     {"list-fatal-entries", "GET", V1 "/fatal-entries", ADMIN, 200, "FatalEntries",
      admin_list_fatal_entries,
      "List the replicas that have halted at a fatal entry, and the writes that a recovery from "
@@ -232,6 +238,13 @@ const struct admin_operation admin_operations[] = {
      LOCAL | ADMIN_GIVES_BYTES | ADMIN_AUDITED_READ,
      {{"pieces", ADMIN_BOOLEAN, false, "Frame the download as SKEIN SNAPSHOT PIECES does."}, STALE},
      .same_as = "SKEIN SNAPSHOT"},
+    {"load-entries", "PUT", V1 "/backup/{step}", ADMIN, 204, NULL, admin_load_entries,
+     "Take one step of skein backup load for a service. The body has a batch of entries.",
+     LOCAL | ADMIN_TAKES_BYTES | ADMIN_ROUTINE,
+     {{"step", ADMIN_CHOICE, true, "Timers wait from begin to end.",
+       .choices = "check-empty check begin entries end"},
+      {"service", ADMIN_TEXT, false, "Refuse the step unless the service has this name.", 1, 32},
+      {"edition", ADMIN_INTEGER, false, "The backup's edition; 1 by default.", 1, UINT16_MAX}}},
     {"download-backup", "GET", V1 "/backups/{name}", ADMIN, 200, NULL, admin_download_backup,
      "Download a backup, for skein snapshot restore.",
      LOCAL | ADMIN_GIVES_BYTES | ADMIN_AUDITED_READ,

@@ -197,6 +197,7 @@ admin_get_cluster(struct admin_call *call)
                   health->unavailable, "clock_skew_ms", (json_int_t)health->figures.clock_skew_ms));
     json_object_set_new(cluster, "work", admin_describe_work(health));
     json_object_set_new(cluster, "nodes_without_udp", admin_describe_nodes_without_udp(health));
+    json_object_set_new(cluster, "asked_node", json_integer(admin->node));
     health_close(health);
     admin_reply(call, cluster);
 }

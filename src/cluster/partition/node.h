@@ -285,8 +285,8 @@ int partition_route(struct partition_shard *shard, struct bytes key, struct repl
 
 /*
  * partition_route_all - make @call on every partition in turn, and pass each reply to @visit. It
- * waits until a partition has dropped the keys that a split has given away. **Returns** 0 or the
- * first failure.
+ * waits until a partition hides or has dropped the keys that a split has given away. **Returns** 0
+ * or the first failure.
  */
 int partition_route_all(struct partition_shard *shard, const struct replica_call *call,
                         void (*visit)(void *arg, struct bytes reply), void *arg,

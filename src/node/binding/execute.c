@@ -119,6 +119,23 @@ run_request(struct skein_node *node, const struct skein_gateway_call *call,
     return rc;
 }
 
+static int
+write_in_transaction(struct skein_node *node, const struct skein_gateway_call *call,
+                     struct bytes *out_reply)
+{
+    struct skein_gateway_call step = *call;
+    struct wire_writer form = {0};
+    int rc = await_upgrade(node, call, &form);
+    if (form.count > 0) {
+        step.request.command = form.data;
+        step.request.command_bytes = form.count;
+    }
+    if (rc == 0)
+        rc = binding_transaction_step(node, &step, out_reply);
+    wire_writer_deinit(&form);
+    return rc;
+}
+
 static void
 on_written(void *call, int status, struct bytes reply, const struct trace_stages *stages)
 {
@@ -361,6 +378,14 @@ binding_execute(void *owner, const struct skein_gateway_call *call, struct wire_
     case SKEIN_GATEWAY_SESSION_OPEN:
         rc = outcome_of_write(
             skein_partitions_session_open(partitions, call->number, &number, call->deadline_ns));
+        break;
+    case SKEIN_GATEWAY_TRANSACTION_READ:
+    case SKEIN_GATEWAY_TRANSACTION_END:
+        return binding_transaction_step(node, call, out_reply);
+    case SKEIN_GATEWAY_TRANSACTION_WRITE:
+        return write_in_transaction(node, call, out_reply);
+    case SKEIN_GATEWAY_TRANSACTION_BEGIN:
+        rc = binding_transaction_begin(node, call, &number);
         break;
     case SKEIN_GATEWAY_WAIT:
         rc = wait_for_change(node, &number);

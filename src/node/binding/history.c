@@ -7,6 +7,7 @@
 #include "base/mem.h"
 #include "base/prng.h"
 #include "core/fiber/crash.h"
+#include "replica/api/adapter.h"
 
 /* About this much of the state is read for each command. */
 #define STATE_BYTES_PER_COMMAND 1024u
@@ -37,8 +38,8 @@ history_wants_query(struct history *history)
     return history_wants_state(history, history->query_count++);
 }
 
-/* A hash of the command's place in the logs of all partitions. An index alone is shared by the
- * commands of an entry, but the fiber's crash activity names the command exactly. */
+/* A hash of the command's place in the logs of all partitions. The fiber's crash activity names the
+ * entry. Its ordinal would not do, because the commands of a transaction share one. */
 static uint64_t
 find_place(void)
 {
@@ -51,7 +52,7 @@ find_place(void)
     if (entry->index == 0)
         return 0;
     const uint64_t parts[] = {entry->lineage, entry->group, entry->term, entry->index,
-                              entry->ordinal};
+                              adapter_command_number()};
     uint64_t hash = 0;
     for (size_t i = 0; i < BASE_COUNT_OF(parts); i++) {
         struct prng mixer;

@@ -15,6 +15,8 @@
 
 _Static_assert(SKEIN_BINDING_STACK_BYTES == DEEP_STACK_BYTES, "as the public header says");
 
+/* The size that struct skein_binding_extras had up to release 0.8.0. */
+#define EXTRAS_BYTES_0_8 offsetof(struct skein_binding_extras, transaction_edition)
 #define CHUNK_BYTES ((size_t)1 << 20)
 #define REPORT_GAP_NS UINT64_C(60000000000)
 
@@ -604,8 +606,11 @@ binding_objection(const struct skein_binding_machine *machine,
         return "a machine with on_timer needs the callback next_timer_ms";
     if (!extras)
         return NULL;
-    if (extras->struct_bytes != sizeof *extras)
+    if (extras->struct_bytes != sizeof *extras && extras->struct_bytes != EXTRAS_BYTES_0_8)
         return "the extras must begin as this library's SKEIN_BINDING_EXTRAS_INIT";
+    if (extras->struct_bytes > EXTRAS_BYTES_0_8 && extras->transaction_edition &&
+        (!machine->routing_key || extras->transaction_edition > UINT16_MAX))
+        return "transaction_edition needs a routing_key, and is at most the machine's edition";
     if ((extras->project || extras->description_bytes) &&
         !(extras->project && extras->encode_again && extras->description &&
           extras->description_bytes))
@@ -628,7 +633,7 @@ binding_init(struct binding *binding, const struct skein_binding_machine *machin
                                 .extras = SKEIN_MACHINE_EXTRAS_INIT,
                                 .checks = checks};
     if (extras)
-        binding->own = *extras;
+        memcpy(&binding->own, extras, extras->struct_bytes);
     binding->extras.replies_on_all_nodes = true;
     if (machine->next_timer_ms) {
         binding->extras.next_timer_ms = next_timer_ms;
@@ -682,5 +687,7 @@ binding_options(const struct binding *binding, uint32_t node)
 {
     return (struct skein_node_options){.machine = &binding->ops,
                                        .machine_config = (void *)(uintptr_t)node,
-                                       .key_of = binding->machine->routing_key ? key_of : NULL};
+                                       .key_of = binding->machine->routing_key ? key_of : NULL,
+                                       .transaction_edition =
+                                           (uint16_t)binding->own.transaction_edition};
 }

@@ -58,6 +58,15 @@ void binding_close_values(struct binding_checks *checks, uint32_t node);
 /* binding_put_command - frame the key and the command of @request. */
 void binding_put_command(struct wire_writer *out, const struct skein_partition_request *request);
 
+/* ---- transaction.c ---- */
+
+/* binding_transaction_begin - carry out a SKEIN_GATEWAY_TRANSACTION_BEGIN. */
+int binding_transaction_begin(struct skein_node *node, const struct skein_gateway_call *call,
+                              uint64_t *out_id) SKEIN_MUST_CHECK;
+/* binding_transaction_step - carry out any later call of a transaction. Suspends. */
+int binding_transaction_step(struct skein_node *node, const struct skein_gateway_call *call,
+                             struct bytes *out_reply) SKEIN_MUST_CHECK;
+
 /* ---- negotiate.c ---- */
 
 /* binding_attach - in the service's `start`: tell @node what its commands are like. */

@@ -14,6 +14,7 @@
 #include "replica/state/log.h"
 #include "replica/api/table_machine.h"
 #include "replica/log_timer.h"
+#include "replica/pruning.h"
 #include "replica/state/replica.h"
 #include "replica/upcoming.h"
 #include "skein/file.h"
@@ -164,6 +165,12 @@ skein_command_edition(void)
     return adapter_edition(running);
 }
 
+uint64_t
+adapter_command_number(void)
+{
+    return applying ? running->command_count : 0;
+}
+
 void
 adapter_note_unreadable(void)
 {
@@ -182,12 +189,35 @@ skein_command_keep(const void *data, size_t count)
     return bytes_to_public(bytes_copy(data, count));
 }
 
+static void
+update_mask(struct adapted *adapted)
+{
+    if (adapted->adapter->update_mask)
+        adapted->adapter->update_mask(adapted);
+}
+
 /* ---- timers ---- */
+
+/* An interrupted load of a backup holds the timers for good, so the operator must learn of it. */
+static void
+note_loading(struct adapted *adapted, bool is_loading)
+{
+    if (is_loading && !adapted->is_loading)
+        adapted->adapter->upgrade.loading_count++;
+    else if (!is_loading && adapted->is_loading)
+        adapted->adapter->upgrade.loading_count--;
+    adapted->is_loading = is_loading;
+}
 
 static uint64_t
 next_timer_ms(void *machine)
 {
     struct adapted *adapted = machine;
+    if (pruning_holds_keyless(adapted->replica)) {
+        note_loading(adapted, pruning_is_loading(adapted->replica));
+        return adapted->timer_ms = UINT64_MAX;
+    }
+    update_mask(adapted);
     running = adapted;
     adapted->timer_ms = adapted->adapter->extras.next_timer_ms(adapted->user);
     running = NULL;
@@ -295,6 +325,7 @@ static void
 adapter_close(void *machine)
 {
     struct adapted *adapted = machine;
+    note_loading(adapted, false);
     adapted->adapter->user.close(adapted->user);
     free_adapted(adapted);
 }
@@ -317,6 +348,15 @@ note_change(struct adapted *adapted)
     skein_wake_all(&adapted->changed);
 }
 
+void
+adapter_note_change(struct adapted *adapted)
+{
+    note_change(adapted);
+    note_loading(adapted, pruning_is_loading(adapted->replica));
+    if (adapted->alarm)
+        skein_wake_one(adapted->alarm);
+}
+
 static struct skein_command
 outer(const struct replica_command *command)
 {
@@ -329,6 +369,8 @@ outer(const struct replica_command *command)
 static void
 guard_begin(struct adapted *adapted, struct table_guard *guard)
 {
+    if (guard)
+        update_mask(adapted);
     running = guard ? adapted : NULL;
     if (adapted->adapter->is_table)
         ((struct skein_table *)adapted->user)->guard = guard;
@@ -364,6 +406,9 @@ adapter_apply_guarded(struct adapted *adapted, const struct replica_command *com
         "a state machine's apply callback suspended, which would stall the "
         "replica; do not sleep, wait or do I/O in apply: leave that work to another fiber");
     applying = &command->data;
+    adapted->command_count =
+        command->index == adapted->entry_index ? adapted->command_count + 1 : 1;
+    adapted->entry_index = command->index;
     guard_begin(adapted, guard);
     adapted->adapter->user.apply(adapted->user, &one, out ? &reply : NULL);
     guard_end(adapted, guard, command->time_ms);
@@ -450,6 +495,10 @@ int
 adapter_save(void *machine, struct replica_sink *inner)
 {
     struct adapted *adapted = machine;
+    if (inner->is_backup && adapted->adapter->update_mask) {
+        update_mask(adapted);
+        return save_with(adapted, "snapshot_save", table_machine_save_visible, inner);
+    }
     return save_with(adapted, "snapshot_save", adapted->adapter->user.snapshot_save, inner);
 }
 
@@ -459,6 +508,7 @@ adapter_digest(void *machine, struct replica_sink *inner)
     struct adapted *adapted = machine;
     if (adapted->adapter->extras.digest_value)
         return adapter_digest_values(adapted, inner);
+    update_mask(adapted);
     return save_with(adapted, "digest", adapted->adapter->extras.digest, inner);
 }
 
@@ -470,6 +520,10 @@ adapter_load_with(struct adapted *adapted, int (*load)(void *user, struct skein_
         adapted->failure = 0;
     struct skein_source source = {inner, adapter_cluster_id(adapted)};
     int rc = 0;
+    note_loading(adapted, pruning_is_loading(adapted->replica));
+    /* The mask and its counts describe the state that is being replaced. */
+    if (adapted->adapter->update_mask)
+        table_set_mask(adapted->user, (struct table_mask){0});
     if (adapted->adapter->extras.convert && load == adapted->adapter->user.snapshot_load) {
         skein_table_clear(adapted->user);
         if ((rc = adapted->adapter->extras.convert(adapted->user, &source)) < 0)

@@ -18,6 +18,7 @@
  * the offline tools know. */
 #define ADAPTER_DIR "table"
 
+struct adapted;
 struct table_guard;
 
 struct skein_reply {
@@ -35,6 +36,7 @@ struct adapter_upgrade {
     _Atomic uint16_t old_edition;     /* of a command that was applied before has_asked; or 0 */
     _Atomic bool has_asked;           /* for skein_command_edition */
     _Atomic uint64_t unreadable_ns;   /* when a value last failed to decode; or 0 */
+    _Atomic uint32_t loading_count;   /* of the machines with is_loading */
     const char *_Atomic slow_callback;
     _Atomic uint64_t slow_ms, slow_at_ns;
 };
@@ -49,19 +51,23 @@ struct adapter {
     struct bytes command_prefix; /* that `ops` expect before a user's command */
     struct adapter_upgrade upgrade;
     void *owner; /* for a layer above */
+    /* update_mask - called before the user's code sees its table (table/api.h); may be NULL. */
+    void (*update_mask)(struct adapted *adapted);
 };
 
 /* What `ops.open` returns. */
 struct adapted {
     struct adapter *adapter;
     void *user;
-    const struct replica *replica; /* NULL in tests of the machine alone */
-    struct skein_list tables;      /* that the user's machine opened with itself */
+    const struct replica *replica;       /* NULL in tests of the machine alone */
+    struct skein_list tables;            /* that the user's machine opened with itself */
+    uint64_t entry_index, command_count; /* the last entry with commands, and their number so far */
     uint64_t change_count;
     struct skein_waitq changed;
     struct skein_waitq *alarm;  /* of replica/log_timer.h */
     uint64_t timer_ms;          /* as the timer's fiber last saw it */
     int failure;                /* of `throttle`, or of the table */
+    bool is_loading;            /* as pruning_is_loading last said */
     uint64_t capture_ms;        /* of the last snapshot_save or digest */
     uint64_t next_complaint_ms; /* the log time from which a refused change is logged again */
 };
@@ -92,6 +98,13 @@ int adapter_load_with(struct adapted *adapted, int (*load)(void *user, struct sk
 
 /* adapter_sink_range - the rows that a digest wants of a table; NULL: all. */
 struct table_range *adapter_sink_range(const struct skein_sink *sink);
+
+/* adapter_command_number - in `apply`, the command's number among those that its log entry has
+ * applied, from 1; 0 elsewhere. */
+uint64_t adapter_command_number(void);
+
+/* adapter_note_change - the library itself has changed the state, so a timer may be due. */
+void adapter_note_change(struct adapted *adapted);
 
 /* adapter_cluster_id - the id that the public headers speak of. */
 uint64_t adapter_cluster_id(const struct adapted *adapted);
@@ -127,7 +140,7 @@ struct adapter_problem {
     const char *code, *fix;
     char message[160];
 };
-#define ADAPTER_PROBLEM_COUNT_MAX 3
+#define ADAPTER_PROBLEM_COUNT_MAX 4
 /* adapter_problems - list what the operator should know of the user's code. **Returns** the count.
  */
 size_t adapter_problems(const struct adapter *adapter,

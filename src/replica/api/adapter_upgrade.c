@@ -187,6 +187,10 @@ adapter_problems(const struct adapter *adapter,
         out[count++] = (struct adapter_problem){"unreadable_value",
                                                 "run a version whose type reads all stored values",
                                                 "its program cannot decode a value of the table"};
+    if (upgrade->loading_count > 0)
+        out[count++] = (struct adapter_problem){
+            "unfinished_load", "if skein backup load no longer runs, repeat it with --replace",
+            "a backup is partly loaded, and the service's timers wait for the rest"};
     return count;
 }
 

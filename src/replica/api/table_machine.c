@@ -6,6 +6,7 @@
 #include "base/callback.h"
 #include "replica/api/adapter.h"
 #include "replica/compat/compat.h"
+#include "skein/group.h"
 #include "table/api.h"
 #include "table/table_stream.h"
 
@@ -29,6 +30,39 @@ skein_table_save(struct skein_table *table, struct skein_sink *sink)
     int rc = table_stream_save_mapped(table->inner, frozen->snapshot, adapter_sink_range(sink),
                                       NULL, write_to_sink, sink);
     skein_table_close(frozen);
+    return rc;
+}
+
+struct saving {
+    struct skein_table *frozen;
+    struct skein_sink *sink;
+};
+
+static bool
+is_hidden(void *arg, struct bytes key)
+{
+    const struct saving *saving = arg;
+    if (!table_hides(saving->frozen, key))
+        return false;
+    /* A long run of hidden rows writes nothing, so nothing else would let other fibers run. */
+    if (skein_should_yield())
+        skein_yield();
+    return true;
+}
+
+static int
+write_visible(void *saving, const void *data, size_t count)
+{
+    return skein_sink_put(((struct saving *)saving)->sink, data, count);
+}
+
+int
+table_machine_save_visible(void *table, struct skein_sink *sink)
+{
+    struct saving saving = {skein_table_snapshot(table), sink};
+    int rc = table_stream_save_except(saving.frozen->inner, saving.frozen->snapshot, is_hidden,
+                                      write_visible, &saving);
+    skein_table_close(saving.frozen);
     return rc;
 }
 
@@ -179,8 +213,9 @@ table_machine_merge(void *table, struct skein_source *source)
 uint64_t
 table_machine_count_bytes(void *table)
 {
-    struct skein_table_stats stats;
-    skein_table_stats(table, &stats);
+    struct table *inner = ((struct skein_table *)table)->inner; /* hidden rows take space too */
+    struct table_stats stats;
+    inner->ops->stats(inner, &stats);
     return stats.data_bytes;
 }
 

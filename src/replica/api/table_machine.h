@@ -19,6 +19,9 @@ bool table_machine_is(const struct skein_machine_ops *ops,
  * including those that keep the table on disk. */
 void table_machine_complete(struct skein_machine_ops *ops, struct skein_machine_extras *extras);
 
+/* table_machine_save_visible - like skein_table_save, without the rows that the table hides. */
+int table_machine_save_visible(void *table, struct skein_sink *sink) SKEIN_MUST_CHECK;
+
 /* A table machine's implementations of the callbacks `merge` and `count_bytes` of skein/node.h. */
 int table_machine_merge(void *table, struct skein_source *source) SKEIN_MUST_CHECK;
 uint64_t table_machine_count_bytes(void *table);

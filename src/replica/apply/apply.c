@@ -14,6 +14,7 @@
 #include "replica/control/internal.h"
 #include "replica/history/recorder.h"
 #include "replica/propose/propose.h"
+#include "replica/pruning.h"
 #include "replica/reconfig/members.h"
 #include "replica/request/answer.h"
 #include "replica/request/parking.h"
@@ -156,7 +157,7 @@ apply_one(struct replica *replica, struct replica_command *command, bool in_sess
         answer_inquiry(replica, command->data, waiter);
         return;
     }
-    if ((in_session || replica->sessions->locks.held_count) &&
+    if ((in_session || replica->sessions->locks.held_count || ops->is_keyless) &&
         apply_locking(replica, command, in_session, waiter)) {
         if (records && mutation_on(MUTATION_OUTCOME_OF_SKIPPED))
             outcomes_record(replica, *stamp, ordinal, &kept);
@@ -433,6 +434,9 @@ edition_apply(struct replica *replica, const struct raft_entry *entry)
         host_fail(replica->host, rc, "%s", why);
         return;
     }
+    /* The entry would run a step of a migration, so skip it. The leader proposes it again. */
+    if (pruning_holds_keyless(replica))
+        return;
     const struct replica_edition before = replica->edition;
     if (edition_covers(next, replica->edition))
         replica->edition = next;

@@ -16,6 +16,7 @@
 #include "replica/fence.h"
 #include "replica/link/link_relay.h"
 #include "replica/membership/indexes.h"
+#include "replica/pruning.h"
 #include "replica/replica.h"
 #include "replica/request/request.h"
 #include "replica/state/log.h"
@@ -239,7 +240,8 @@ edition_tick(struct replica *replica, uint64_t now_ns)
         return;
     /* Do not raise the edition during a split. The new Raft group begins with one member, and must
      * still be able to admit members that run older releases. */
-    if (fence_generation(replica) < replica->fence.least_generation)
+    if (fence_generation(replica) < replica->fence.least_generation ||
+        pruning_holds_keyless(replica))
         return;
     replica->next_edition_ns = now_ns + LOOK_NS;
     next = common(replica);

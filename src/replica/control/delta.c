@@ -8,6 +8,7 @@
 #include "base/spare.h"
 #include "replica/control.h"
 #include "replica/fence.h"
+#include "replica/pruning.h"
 #include "replica/session/fence_record.h"
 #include "replica/session/sessions_internal.h"
 #include "replica/state/replica.h"
@@ -209,6 +210,9 @@ apply_delta(struct replica *replica, struct bytes delta)
         rc = fence_record_child(replica->sessions->table, flags & DELTA_CONSISTENT
                                                               ? FENCE_CHILD_CONSISTENT
                                                               : FENCE_CHILD_UNFINISHED);
+    /* The parent's sessions say what the parent must remove. A child has only its own rows. */
+    if (is_last)
+        pruning_set(replica, (struct pruning){PRUNING_NONE});
     /* Wake transaction recovery, because the copied state may hold transaction records. */
     if (is_last)
         skein_wake_all(&replica->parking.begun);

@@ -7,6 +7,7 @@
 #include "base/mem.h"
 #include "base/mutation.h"
 #include "replica/control.h"
+#include "replica/pruning.h"
 #include "replica/replica.h"
 #include "replica/request/request.h"
 #include "replica/session/fence_record.h"
@@ -64,6 +65,18 @@ fence_store_map(struct replica *replica, uint32_t epoch, struct bytes map, uint6
     return control_change(replica, CONTROL_MAP, &body, deadline_ns);
 }
 
+/* Only a split's fence has a @rule. Any other fence ends a split that has removed nothing yet. */
+static void
+note_fence(struct replica *replica, uint32_t generation, struct bytes rule)
+{
+    struct pruning pruning = pruning_get(replica);
+    if (rule.count > 0)
+        pruning_set(replica, (struct pruning){PRUNING_FENCED, generation, rule});
+    else if (pruning.state == PRUNING_FENCED)
+        pruning_set(replica, (struct pruning){PRUNING_NONE});
+    bytes_unref(&pruning.rule);
+}
+
 int
 fence_take(struct replica *replica, uint64_t kind, struct bytes body)
 {
@@ -71,6 +84,12 @@ fence_take(struct replica *replica, uint64_t kind, struct bytes body)
     const char *key = kind == CONTROL_MAP ? FENCE_MAP_KEY : FENCE_GENERATION_KEY;
     if (kind == CONTROL_FENCE && body.count == FENCE_NUMBER_BYTES + 1)
         body.count--; /* drop the extra byte of fence_raise_past_locks */
+    struct bytes rule = {0};
+    if (kind == CONTROL_FENCE && body.count == FENCE_NUMBER_BYTES + PRUNING_RULE_BYTES &&
+        replica->edition.log >= REPLICA_EDITION_SERVICES) {
+        rule = bytes_borrow(body.data + FENCE_NUMBER_BYTES, PRUNING_RULE_BYTES);
+        body.count = FENCE_NUMBER_BYTES;
+    }
     if (!fence_owns(bytes_borrow(key, FENCE_KEY_BYTES), body))
         return -SKEIN_EINVALID;
     uint32_t stored = fence_record_get(table, key, NULL),
@@ -83,6 +102,8 @@ fence_take(struct replica *replica, uint64_t kind, struct bytes body)
     if (table->ops->put(table, key, FENCE_KEY_BYTES, value) != 0)
         mem_exhausted("out of memory while a committed command was applied");
     bytes_unref(&value);
+    if (kind == CONTROL_FENCE && pruning_is_offered(replica))
+        note_fence(replica, number, rule);
     if (kind == CONTROL_MAP && replica->fence.map_changed)
         skein_wake_all(replica->fence.map_changed);
     return 0;

@@ -142,9 +142,10 @@ answer_batch(struct replica *replica, struct read_batch *batch, struct read_turn
             request_requeue(replica, request);
             continue;
         }
-        uint64_t blocker = replica->sessions->locks.held_count && !request->is_barrier
-                               ? txn_read_blocker(replica, request->command)
-                               : 0;
+        bool may_wait =
+            replica->sessions->locks.held_count || replica->host->options.machine_ops->is_keyless;
+        uint64_t blocker =
+            may_wait && !request->is_barrier ? txn_read_blocker(replica, request->command) : 0;
         /* A follower passes a read that is blocked by a lock on to the leader. The leader learns
          * first of the lock's release, and keeps waiting reads from starving. */
         if (blocker && request->prefers_local) {

@@ -5,6 +5,7 @@
 
 #include "base/wire.h"
 #include "replica/fence.h"
+#include "replica/pruning.h"
 #include "table/table.h"
 
 uint32_t
@@ -46,7 +47,11 @@ fence_owns(struct bytes key, struct bytes value)
     if (memcmp(key.data, FENCE_MAP_KEY, FENCE_KEY_BYTES) == 0 ||
         memcmp(key.data, FENCE_MIGRATION_KEY, FENCE_KEY_BYTES) == 0)
         return value.count <= FENCE_NUMBER_BYTES + FENCE_MAP_BYTES_MAX;
+    if (memcmp(key.data, FENCE_PRUNING_KEY, FENCE_KEY_BYTES) == 0)
+        return value.count > FENCE_NUMBER_BYTES + PRUNING_RULE_BYTES &&
+               value.data[FENCE_NUMBER_BYTES] <= PRUNING_DONE;
     return (memcmp(key.data, FENCE_GENERATION_KEY, FENCE_KEY_BYTES) == 0 ||
+            memcmp(key.data, FENCE_LOADING_KEY, FENCE_KEY_BYTES) == 0 ||
             memcmp(key.data, FENCE_CHILD_KEY, FENCE_KEY_BYTES) == 0) &&
            value.count == FENCE_NUMBER_BYTES;
 }

@@ -125,6 +125,10 @@ typedef void backup_registry_fn(void *arg, const struct checkpoint_info *info,
 int backup_read_registry(const char *path, backup_registry_fn *read, void *arg,
                          char out_why[512]) SKEIN_MUST_CHECK;
 
+/* backup_is_midway - whether the registry of backup_read_registry shows that the state was being
+ * migrated or loaded. */
+bool backup_is_midway(struct table *registry);
+
 /* replica_backup_read_state - like backup_read_state, but for the open @file. */
 int replica_backup_read_state(const struct replica *replica, const struct replica_backup_file *file,
                               backup_state_fn *read, void *arg, char out_why[512]) SKEIN_MUST_CHECK;

@@ -96,6 +96,13 @@ backup_read_registry(const char *path, backup_registry_fn *read, void *arg, char
     return read_first_group(path, read, NULL, arg, out_why);
 }
 
+bool
+backup_is_midway(struct table *registry)
+{
+    return fence_record_get(registry, FENCE_MIGRATION_KEY, NULL) != 0 ||
+           fence_record_get(registry, FENCE_LOADING_KEY, NULL) != 0;
+}
+
 int
 replica_backup_read_state(const struct replica *replica, const struct replica_backup_file *file,
                           backup_state_fn *read, void *arg, char out_why[512])

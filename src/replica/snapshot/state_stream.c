@@ -146,6 +146,7 @@ state_stream_open(struct state_stream **out_stream, struct replica *replica,
     struct state_stream *stream = mem_alloc(sizeof *stream);
     *stream = (struct state_stream){
         .sink.write = write_state, .replica = replica, .content = content, .what = what};
+    stream->sink.is_backup = content == STATE_STREAM_MACHINE;
     skein_waitq_init(&stream->changed);
     int rc = check_wanted(stream);
     if (rc == 0)

@@ -26,6 +26,7 @@
 #include "replica/audit.h"
 #include "replica/control.h"
 #include "replica/fence.h"
+#include "replica/pruning.h"
 #include "replica/replica.h"
 #include "replica/session/sessions_internal.h"
 #include "replica/state/replica.h"
@@ -34,6 +35,8 @@
 
 /* A commit keeps replies up to this size, for a coordinator that has lost them with a leader. */
 #define KEPT_BYTES_MAX ((size_t)16 << 10)
+/* The blocker of a command that waits for replica/pruning.h, and not for a transaction. */
+#define PRUNING_BLOCKER UINT64_MAX
 
 static struct txn_locks *
 locks_of(const struct replica *replica)
@@ -92,14 +95,20 @@ has_op(struct bytes command, enum txn_op op)
 static uint64_t
 machine_blocker(struct replica *replica, struct bytes command, bool writes)
 {
-    return replica->host->options.machine_ops->blocker(replica->machine, locks_of(replica), command,
-                                                       writes);
+    const struct replica_machine_ops *ops = replica->host->options.machine_ops;
+    const struct txn_locks *locks = locks_of(replica);
+    if (ops->is_keyless && pruning_holds_keyless(replica) &&
+        ops->is_keyless(replica->machine, command, writes))
+        return PRUNING_BLOCKER;
+    if ((writes ? locks->held_count : locks->exclusive_count) == 0)
+        return 0;
+    return ops->blocker(replica->machine, locks, command, writes);
 }
 
 uint64_t
 txn_read_blocker(struct replica *replica, struct bytes query)
 {
-    if (!locks_of(replica)->exclusive_count || mutation_on(MUTATION_READ_IGNORES_LOCKS))
+    if (mutation_on(MUTATION_READ_IGNORES_LOCKS))
         return 0;
     return machine_blocker(replica, query, false);
 }
@@ -111,7 +120,7 @@ txn_blocks_query(struct replica *replica, struct bytes query)
 }
 
 /* The fence of a split waits for all locks, so that the split divides no transaction. The fence
- * that follows an aborted split or recovers a lost partition has a longer body and does not wait,
+ * that follows an aborted split or recovers a lost partition has one extra byte and does not wait,
  * because the other participants may be down or lost. */
 static uint64_t
 control_blocker(struct replica *replica, struct bytes command)
@@ -119,7 +128,8 @@ control_blocker(struct replica *replica, struct bytes command)
     struct bytes body = body_of(command), tagged;
     if (control_untag(command, NULL, &tagged))
         return machine_blocker(replica, tagged, true);
-    if (wire_load(command.data + 8, 8) != CONTROL_FENCE || body.count != 4 ||
+    bool is_split = body.count == 4 || body.count == 4 + PRUNING_RULE_BYTES;
+    if (wire_load(command.data + 8, 8) != CONTROL_FENCE || !is_split ||
         wire_load(body.data, 4) <= fence_offline_generation(replica))
         return 0;
     if (mutation_on(MUTATION_SPLIT_DROPS_LOCKS))
@@ -132,9 +142,10 @@ control_blocker(struct replica *replica, struct bytes command)
 uint64_t
 txn_write_blocker(struct replica *replica, struct bytes command, bool in_session)
 {
-    const struct txn_locks *locks = txn_held_locks(replica);
+    const struct txn_locks *locks = locks_of(replica);
     struct txn_request request;
-    if (!locks || (in_session && command.count < SESSIONS_HEAD_BYTES))
+    if ((locks->held_count == 0 && !pruning_holds_keyless(replica)) ||
+        (in_session && command.count < SESSIONS_HEAD_BYTES))
         return 0;
     if (!in_session)
         return machine_blocker(replica, command, true);

@@ -57,6 +57,9 @@ pub enum Reason {
     NotFound(String),
     /// The cluster refuses a management operation.
     Refused(String),
+    /// A step of a [transaction](crate::Node::transact) has met a conflict. Return this error from
+    /// the body, which is then run again.
+    Conflict,
 }
 
 impl Error {
@@ -80,12 +83,14 @@ impl Error {
                 sys::SKEIN_GATEWAY_WRITE
                     | sys::SKEIN_GATEWAY_SESSION_OPEN
                     | sys::SKEIN_GATEWAY_SESSION_CLOSE
+                    | sys::SKEIN_GATEWAY_TRANSACTION_END
             );
         let reason = match code {
             _ if is_operation && !message.is_empty() => Reason::of_operation(code, message),
             sys::SKEIN_EMOVED if kind == sys::SKEIN_GATEWAY_READ_LOCAL => {
                 Reason::Invalid("a partitioned cluster has no local state to read".into())
             }
+            sys::SKEIN_EAGAIN if kind >= sys::SKEIN_GATEWAY_TRANSACTION_BEGIN => Reason::Conflict,
             sys::SKEIN_ENOLEADER => Reason::NoLeader,
             sys::SKEIN_EUNKNOWN | sys::SKEIN_ETIMEDOUT => Reason::NoAnswer,
             sys::SKEIN_EBUSY => Reason::Busy,
@@ -147,6 +152,7 @@ impl fmt::Display for Reason {
             Self::Edition => "not every node runs a version that knows the command",
             Self::SessionExpired => "the session is closed or has expired",
             Self::Repeated => "the session has passed this sequence number, and kept no reply",
+            Self::Conflict => "the transaction has met a conflict",
             Self::TooLarge => "the command is too large",
             Self::Invalid(text)
             | Self::Failed(text)

@@ -98,6 +98,7 @@ mod service;
 #[cfg(feature = "sim")]
 pub mod sim;
 mod table;
+mod transaction;
 mod versions;
 
 pub use cluster::{Event, Events, Member, View, Views};
@@ -109,3 +110,4 @@ pub use node::{Level, Node, Session, Status, Stopping, Watch};
 pub use program::{LocalNode, Program, run};
 pub use service::{Context, FromValue, Routing, Service, State};
 pub use table::{Iter, Migration, Refused, Table};
+pub use transaction::Transaction;

@@ -22,7 +22,7 @@ use crate::{Error, Reason, Service, encoding, ffi, versions};
 /// outcome for at most `--command-timeout-ms`, by default 5 seconds. Calls that are in progress
 /// together have no order. See [`Call`] for what dropping one means.
 pub struct Node<S: Service> {
-    gateway: Arc<Gateway>,
+    pub(crate) gateway: Arc<Gateway>,
     process: Arc<Process>,
     /// In a simulation, the node to ask.
     number: u32,
@@ -97,7 +97,7 @@ impl<S: Service> Node<S> {
 
     /// Applies a command, and returns its reply once it is on the disks of a majority.
     pub fn write(&self, command: &S::Command) -> Call<S::Reply> {
-        self.send(self.call(sys::SKEIN_GATEWAY_WRITE), command)
+        self.send(self.call(sys::SKEIN_GATEWAY_WRITE), command, decode_reply)
     }
 
     /// Like [`write`](Self::write), but safe to repeat, on any node: a `session` applies each
@@ -134,7 +134,7 @@ impl<S: Service> Node<S> {
         }
         raw.request.session = session.0;
         raw.request.sequence = sequence;
-        self.send(raw, command)
+        self.send(raw, command, decode_reply)
     }
 
     /// Opens a session, which expires after `lifetime` without a write: from a second to a week.
@@ -243,7 +243,7 @@ impl<S: Service> Node<S> {
         self.process.options.get()?.get(name).map(String::as_str)
     }
 
-    fn call(&self, kind: sys::skein_gateway_kind) -> sys::skein_gateway_call {
+    pub(crate) fn call(&self, kind: sys::skein_gateway_kind) -> sys::skein_gateway_call {
         sys::skein_gateway_call {
             kind,
             node: self.number,
@@ -263,7 +263,7 @@ impl<S: Service> Node<S> {
         raw
     }
 
-    fn ask<T>(
+    pub(crate) fn ask<T>(
         &self,
         raw: sys::skein_gateway_call,
         decode: fn(&[u8]) -> Result<T, Error>,
@@ -293,7 +293,12 @@ impl<S: Service> Node<S> {
         Call::new(&self.gateway, raw, Ok(request), decode)
     }
 
-    fn send(&self, mut raw: sys::skein_gateway_call, command: &S::Command) -> Call<S::Reply> {
+    pub(crate) fn send<T>(
+        &self,
+        mut raw: sys::skein_gateway_call,
+        command: &S::Command,
+        decode: fn(&[u8]) -> Result<T, Error>,
+    ) -> Call<T> {
         let request = encode(command, S::ROUTING.map(|routing| routing.command));
         let request = request.and_then(|(request, command)| {
             raw.edition = S::edition(&command);
@@ -304,10 +309,10 @@ impl<S: Service> Node<S> {
             }
             Ok(request)
         });
-        Call::new(&self.gateway, raw, request, decode_reply)
+        Call::new(&self.gateway, raw, request, decode)
     }
 
-    fn encode_query(query: &S::Query) -> Result<Request, Error> {
+    pub(crate) fn encode_query(query: &S::Query) -> Result<Request, Error> {
         encode(query, S::ROUTING.map(|routing| routing.query)).map(|(request, _)| request)
     }
 }
@@ -364,7 +369,7 @@ fn decode_reply<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Error> {
     decode_value(bytes).map_err(Error::ReplyLost)
 }
 
-fn decode_answer<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Error> {
+pub(crate) fn decode_answer<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Error> {
     decode_value(bytes).map_err(Error::NotApplied)
 }
 

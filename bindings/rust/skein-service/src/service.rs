@@ -32,6 +32,11 @@ pub trait Service: Sized + 'static {
     /// With this, a service whose state is a [`Table`] can be partitioned.
     const ROUTING: Option<Routing<Self>> = None;
 
+    /// The first [`EDITION`](Self::EDITION) that has [transactions](crate::Node::transact), or 0 for
+    /// none. They need a [`ROUTING`](Self::ROUTING). A new program gives 1. A version that adds them
+    /// raises its edition and gives that, so that they begin only when all nodes know them.
+    const TRANSACTION_EDITION: u16 = 0;
+
     /// For a state that was a value and is now a [`Table`]: fills the empty table from the value's
     /// bytes, which [`encoding::decode`] reads. It runs when a node loads a backup or a checkpoint
     /// of the earlier version. That cannot read a table, so the two must not run together.
@@ -137,7 +142,8 @@ impl Context {
 /// A command may change only the entries that have its routing key, and [`Table`] refuses others,
 /// also before there are partitions. A query likewise sees only those for sure. If a key has a part
 /// in braces, such as `{ann}/cart`, only that part counts. [`Service::on_timer`] runs in each
-/// partition, and may change all of its entries.
+/// partition, and may change all of its entries. Give an empty routing key to an entry that it
+/// keeps for the whole partition.
 ///
 /// The program then has the flag `--partitions N`, and `skein cluster rebalance` splits a running
 /// cluster.

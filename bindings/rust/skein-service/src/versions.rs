@@ -52,6 +52,7 @@ pub(crate) fn extras<S: Service>(description: &[u8]) -> sys::skein_binding_extra
         description: description.as_ptr().cast(),
         description_bytes: description.len(),
         state_tag: hash(&Schema::of::<Stored<S>>().encode(String::new)) as u16,
+        transaction_edition: S::TRANSACTION_EDITION.into(),
     }
 }
 

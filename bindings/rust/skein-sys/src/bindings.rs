@@ -511,6 +511,7 @@ pub struct skein_binding_extras {
     pub description: *const ::core::ffi::c_void,
     pub description_bytes: usize,
     pub state_tag: u16,
+    pub transaction_edition: u64,
 }
 impl Default for skein_binding_extras {
     fn default() -> Self {
@@ -560,6 +561,10 @@ pub const SKEIN_GATEWAY_KEY_ROLE: skein_gateway_kind = 11;
 pub const SKEIN_GATEWAY_TOKEN_ROLE: skein_gateway_kind = 12;
 pub const SKEIN_GATEWAY_LINK: skein_gateway_kind = 13;
 pub const SKEIN_GATEWAY_READ_LOCAL: skein_gateway_kind = 14;
+pub const SKEIN_GATEWAY_TRANSACTION_BEGIN: skein_gateway_kind = 15;
+pub const SKEIN_GATEWAY_TRANSACTION_READ: skein_gateway_kind = 16;
+pub const SKEIN_GATEWAY_TRANSACTION_WRITE: skein_gateway_kind = 17;
+pub const SKEIN_GATEWAY_TRANSACTION_END: skein_gateway_kind = 18;
 pub type skein_gateway_kind = ::core::ffi::c_uint;
 #[repr(C)]
 pub struct skein_gateway_call {

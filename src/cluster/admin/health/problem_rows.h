@@ -145,6 +145,8 @@ ROW(OLD_EDITION, "old_edition", NOTICE, "../library/upgrades.md#a-changed-rule",
 ROW(SLOW_CALLBACK, "slow_callback", NOTICE, "../library/tables.md",
     "A service's callback has blocked its node for over 500 ms within the last day. The message "
     "names the callback.")
+ROW(UNFINISHED_LOAD, "unfinished_load", NOTICE, "../library/services.md",
+    "A backup is being loaded into a service, or its load was interrupted, so its timers wait.")
 ROW(UNREADABLE_VALUE, "unreadable_value", NOTICE, "../library/upgrades.md",
     "A write or a comparison of replicas has found a value that the service's program cannot "
     "decode.")

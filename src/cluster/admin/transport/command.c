@@ -91,7 +91,7 @@ static bool
 read_arguments(struct admin_call *call, const struct admin_api_command *command)
 {
     bool takes_value = call->operation->flags & ADMIN_TAKES_BYTES;
-    uint64_t limit = call->admin->options.value_bytes_max;
+    uint64_t limit = admin_value_bytes_max(call);
     char why[512];
     for (uint32_t i = 1; i + takes_value < command->count; i++) {
         if (!admin_argument_add(call->operation, call->args, command->words[i], why)) {

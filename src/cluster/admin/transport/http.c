@@ -151,7 +151,7 @@ static bool
 read_body(struct admin_call *call, struct skein_http_exchange *x)
 {
     bool is_value = call->operation->flags & ADMIN_TAKES_BYTES;
-    uint64_t limit = is_value ? call->admin->options.value_bytes_max : ADMIN_REQUEST_BYTES_MAX;
+    uint64_t limit = is_value ? admin_value_bytes_max(call) : ADMIN_REQUEST_BYTES_MAX;
     json_error_t error;
     const char *body;
     size_t bytes;

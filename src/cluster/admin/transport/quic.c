@@ -104,7 +104,7 @@ read_request(struct admin_call *call, struct exchange *exchange)
 static bool
 read_value(struct admin_call *call, struct exchange *exchange)
 {
-    uint64_t limit = call->admin->options.value_bytes_max;
+    uint64_t limit = admin_value_bytes_max(call);
     char piece[16 << 10];
     ssize_t count = call->operation->flags & ADMIN_TAKES_BYTES;
     while (count > 0 && exchange->value.count <= limit) {

@@ -5,33 +5,24 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/audit.h"
 #include "base/callback.h"
 #include "base/mem.h"
+#include "base/mutation.h"
 #include "base/usage.h"
 #include "cluster/failure/detector.h"
 #include "cluster/partition/api/api_table.h"
+#include "cluster/partition/api/commands.h"
 #include "cluster/partition/node.h"
 #include "cluster/partition/replica/owner.h"
 #include "replica/api/api.h"
+#include "replica/edition.h"
 #include "replica/locks/locks.h"
 #include "replica/replica.h"
 #include "replica/session/sessions.h"
 #include "skein/call.h"
 #include "skein/file.h"
 #include "skein/timer.h"
-
-enum command_kind {
-    COMMAND_USER,
-    /*
-     * Deletes the keys outside a range. The format is u8 scheme | u8 endless | start | end, with
-     * each bound as a u8 count and 63 bytes. For a table with a routing_key, the key at which to
-     * resume follows.
-     */
-    COMMAND_DROP,
-    /* A query. Its reply is u16 edition | u8 whether a migration is running. */
-    COMMAND_EDITION
-};
-#define DROP_BYTES (3 + 2 * sizeof(struct partition_bound))
 
 struct skein_partitions {
     uint64_t magic; /* detects misuse (base/usage.h) */
@@ -47,8 +38,8 @@ struct skein_partitions {
     void *observer_arg;
 };
 
-static const struct skein_partitions_options *
-options_of(const struct adapted *adapted)
+const struct skein_partitions_options *
+partition_api_options_of(const struct adapted *adapted)
 {
     return &BASE_CONTAINER_OF(adapted->adapter, struct skein_partitions, handle.adapter)->options;
 }
@@ -64,30 +55,25 @@ unwrap(const struct replica_command *command, struct replica_command *out_comman
     return true;
 }
 
-static void
-apply_drop(struct adapted *adapted, struct bytes command, struct wire_writer *reply)
+/* A timer may change anything, whatever `key_of` makes of its command. */
+static bool
+is_timer(const struct adapted *adapted, struct bytes command)
 {
-    const uint8_t *data = command.data;
-    struct skein_partition_range keep = {.scheme = data[1], .endless = data[2]};
-    memcpy(&keep.start, data + 3, sizeof keep.start);
-    memcpy(&keep.end, data + 3 + sizeof keep.start, sizeof keep.end);
-    keep.start.count &= SKEIN_PARTITION_BOUND_BYTES;
-    keep.end.count &= SKEIN_PARTITION_BOUND_BYTES;
-    if (adapted->adapter->extras.routing_key) {
-        partition_table_drop(adapted, &keep,
-                             bytes_borrow(data + DROP_BYTES, command.count - DROP_BYTES), reply);
-        return;
-    }
-    if (!options_of(adapted)->drop)
-        base_die(__FILE__, __LINE__,
-                 "the cluster is partitioned, and this program has no `drop`; run one that "
-                 "sets drop and merge in skein_node_options");
-    owner_forbid_suspending(
-        "a state machine's drop callback suspended; do not sleep, wait or do I/O in it");
-    bool is_done = options_of(adapted)->drop(adapted->user, &keep);
-    owner_forbid_suspending(NULL);
-    if (reply)
-        wire_put_u8(reply, is_done);
+    const struct skein_machine_extras *extras = &adapted->adapter->extras;
+    return extras->timer_command && command.count == extras->timer_command_bytes &&
+           memcmp(command.data, extras->timer_command, command.count) == 0;
+}
+
+static bool
+has_kind(struct bytes command, enum command_kind kind)
+{
+    return command.count > 0 && command.data[0] == kind;
+}
+
+static struct bytes
+body_of(struct bytes command)
+{
+    return bytes_borrow(command.data + 1, command.count - 1);
 }
 
 static void
@@ -98,7 +84,10 @@ apply_own(struct adapted *adapted, const struct replica_command *command, struct
         return;
     }
     const void *key = NULL;
-    size_t key_bytes = options_of(adapted)->key_of(command->data.data, command->data.count, &key);
+    size_t key_bytes =
+        partition_api_options_of(adapted)->key_of(command->data.data, command->data.count, &key);
+    if (audit_is_on() && key && !is_timer(adapted, command->data))
+        partition_table_audit(adapted, AUDIT_KEYED, bytes_borrow(key, key_bytes));
     partition_table_apply(adapted, command, key, key_bytes, reply);
 }
 
@@ -110,8 +99,11 @@ machine_apply(void *machine, const struct replica_command *command, struct wire_
     if (unwrap(command, &own)) {
         apply_own(adapted, &own, reply);
     } else if (command->data.count >= DROP_BYTES && command->data.data[0] == COMMAND_DROP) {
-        apply_drop(adapted, command->data, reply);
-        skein_wake_all(&adapted->changed);
+        partition_apply_drop(adapted, command, reply);
+    } else if (has_kind(command->data, COMMAND_STRAYS)) {
+        partition_run_strays(adapted, body_of(command->data), true, reply);
+    } else if (has_kind(command->data, COMMAND_LOAD)) {
+        partition_run_load(adapted, body_of(command->data), true, reply);
     }
 }
 
@@ -124,71 +116,50 @@ machine_query(void *machine, const struct replica_command *command, struct wire_
     } else if (command->data.count == 1 && command->data.data[0] == COMMAND_EDITION) {
         wire_put_u16(reply, adapter_edition(machine));
         wire_put_u8(reply, adapter_is_migrating(machine));
+    } else if (has_kind(command->data, COMMAND_HIDES)) {
+        wire_put_u8(reply, !partition_shows_foreign(machine, true));
+    } else if (has_kind(command->data, COMMAND_STRAYS)) {
+        partition_run_strays(machine, body_of(command->data), false, reply);
+    } else if (has_kind(command->data, COMMAND_LOAD)) {
+        partition_run_load(machine, body_of(command->data), false, reply);
     }
 }
 
 static uint64_t
 machine_blocker(void *machine, const struct txn_locks *locks, struct bytes command, bool writes)
 {
+    const struct adapted *adapted = machine;
+    bool has_scopes = replica_edition(adapted->replica).log >= REPLICA_EDITION_SERVICES;
     const void *key = NULL;
-    if (command.count == 0 || command.data[0] != COMMAND_USER)
+    if (has_scopes && writes && has_kind(command, COMMAND_LOAD))
+        return txn_locks_blocker(locks, TXN_ALL, true);
+    if (!has_kind(command, COMMAND_USER))
         return 0;
-    size_t key_bytes = options_of(machine)->key_of(command.data + 1, command.count - 1, &key);
-    return txn_locks_blocker(locks, key ? txn_key_hash(key, key_bytes) : TXN_ALL, writes);
+    size_t key_bytes =
+        partition_api_options_of(machine)->key_of(command.data + 1, command.count - 1, &key);
+    if (!key || (has_scopes && writes && is_timer(adapted, body_of(command))))
+        return txn_locks_blocker(locks, TXN_ALL, writes);
+    /* A coordinator of release 0.8.0 locks only the key, and so does any with key ranges. */
+    uint64_t blocker = txn_locks_blocker(locks, txn_key_hash(key, key_bytes), writes);
+    if (blocker || !has_scopes || mutation_on(MUTATION_LOCK_COVERS_ONLY_KEY))
+        return blocker;
+    return txn_locks_blocker(locks, partition_scope_hash(adapted->adapter, key, key_bytes), writes);
 }
 
-static void
-put_drop(struct wire_writer *out, const struct skein_partition_range *keep, struct bytes cursor)
+static bool
+machine_is_keyless(void *machine, struct bytes command, bool writes)
 {
-    wire_put_raw(out, (uint8_t[]){COMMAND_DROP, (uint8_t)keep->scheme, keep->endless}, 3);
-    wire_put_raw(out, &keep->start, sizeof keep->start);
-    wire_put_raw(out, &keep->end, sizeof keep->end);
-    wire_put_raw(out, cursor.data, cursor.count);
-}
-
-int
-partition_api_prune_offline(struct replica *replica, const struct skein_partition_range *keep)
-{
-    struct adapted *adapted = replica_machine(replica);
-    struct wire_writer command = {0}, reply = {0};
-    char why[512] = "";
-    int rc = 0;
-    while (rc == 0 && !(reply.count == 1 && reply.data[0])) {
-        command.count = 0;
-        put_drop(&command, keep,
-                 reply.count > 1 ? bytes_borrow(reply.data + 1, reply.count - 1)
-                                 : (struct bytes){0});
-        reply.count = 0;
-        apply_drop(adapted, bytes_borrow(command.data, command.count), &reply);
-        if (adapted->adapter->ops.failure)
-            rc = adapted->adapter->ops.failure(adapted, why);
-    }
-    wire_writer_deinit(&command);
-    wire_writer_deinit(&reply);
-    return rc;
-}
-
-int
-partition_api_prune(void *owner, struct replica *replica, uint32_t generation,
-                    const struct skein_partition_range *keep, struct wire_writer *cursor,
-                    uint64_t deadline_ns)
-{
-    struct wire_writer command = {0};
-    put_drop(&command, keep, bytes_borrow(cursor->data, cursor->count));
-    struct replica_call call = {.replica = replica,
-                                .kind = REPLICA_WRITE,
-                                .generation = generation,
-                                .command = bytes_copy(command.data, command.count)};
-    wire_writer_deinit(&command);
-    replica_submit_all(&call, 1, deadline_ns);
-    int rc = call.status < 0 ? call.status : call.reply.count == 1 && call.reply.data[0];
-    if (rc == 0 && call.reply.count > 1) {
-        cursor->count = 0;
-        wire_put_raw(cursor, call.reply.data + 1, call.reply.count - 1);
-    }
-    bytes_unref(&call.reply);
-    bytes_unref(&call.command);
-    return rc;
+    const struct adapted *adapted = machine;
+    const void *key = NULL;
+    /* A table hides the foreign entries from every query. */
+    if (!has_kind(command, COMMAND_USER) || (!writes && adapted->adapter->extras.routing_key))
+        return false;
+    if (writes && is_timer(adapted, body_of(command)))
+        return true;
+    if (!partition_api_options_of(adapted)->key_of)
+        return false;
+    (void)partition_api_options_of(adapted)->key_of(command.data + 1, command.count - 1, &key);
+    return !key;
 }
 
 static bool
@@ -311,7 +282,12 @@ create(const struct skein_partitions_options *options, const struct skein_machin
     adapter->ops.query = machine_query;
     adapter->ops.txn_edition = options->transaction_edition;
     adapter->ops.blocker = machine_blocker;
-    adapter->ops.divide = adapter->extras.routing_key ? &partition_table_divide_ops : NULL;
+    if (options->drop || adapter->extras.routing_key)
+        adapter->ops.is_keyless = machine_is_keyless;
+    if (adapter->extras.routing_key) {
+        adapter->ops.divide = &partition_table_divide_ops;
+        adapter->update_mask = partition_update_mask;
+    }
     node->lock = -1;
     return node;
 }
@@ -432,6 +408,12 @@ const struct skein_partitions_options *
 partition_api_options(struct skein_partitions *node)
 {
     return &node->options;
+}
+
+const struct adapter *
+partition_api_adapter(const struct skein_partitions *node)
+{
+    return &node->handle.adapter;
 }
 
 bool

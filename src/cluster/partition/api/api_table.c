@@ -1,25 +1,22 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "cluster/partition/api/api_table.h"
 
+#include "base/hash_slot.h"
+#include "replica/audit.h"
 #include "replica/divide.h"
+#include "replica/replica.h"
 #include "table/api.h"
-
-/*
- * The number of rows that one drop command examines. It must never change, because it determines
- * the effect of a log entry.
- */
-#define DROP_VISIT_COUNT 512u
 
 struct slot_rule {
     const struct adapter *adapter;
     uint32_t slot;
 };
 
-static struct bytes
-routing_key_of(const struct adapter *adapter, const void *row_key, size_t count)
+struct bytes
+partition_table_routing_key(const struct adapter *adapter, struct bytes row_key)
 {
     const void *key = NULL;
-    size_t key_bytes = adapter->extras.routing_key(row_key, count, &key);
+    size_t key_bytes = adapter->extras.routing_key(row_key.data, row_key.count, &key);
     return key ? bytes_borrow(key, key_bytes) : bytes_borrow("", 0);
 }
 
@@ -33,7 +30,7 @@ refuse_other_slots(const void *arg, const void *row_key, size_t count)
     const struct slot_rule *rule = arg;
     if (!row_key)
         return "a command with a key may not clear the entries of all keys";
-    struct bytes key = routing_key_of(rule->adapter, row_key, count);
+    struct bytes key = partition_table_routing_key(rule->adapter, bytes_borrow(row_key, count));
     if (skein_partition_slot(key.data, key.count) == rule->slot)
         return NULL;
     return "the entry's routing_key is in another hash slot than the command's key_of; give both "
@@ -50,31 +47,24 @@ partition_table_apply(struct adapted *adapted, const struct replica_command *com
     adapter_apply_guarded(adapted, command, &guard, reply);
 }
 
-void
-partition_table_drop(struct adapted *adapted, const struct skein_partition_range *keep,
-                     struct bytes from, struct wire_writer *reply)
+bool
+partition_table_is_stray(struct partition_slots own, struct bytes routing_key)
 {
-    struct skein_table *table = adapted->user;
-    /* Iterate over a snapshot, because its cursor stays valid while rows are removed. */
-    struct skein_table *snapshot = skein_table_snapshot(table);
-    struct skein_table_cursor *cursor = skein_table_cursor_open(snapshot, from.data, from.count);
-    struct skein_bytes row_key = {0}, value;
-    int rc = skein_table_cursor_next(cursor, &row_key, &value);
-    for (unsigned count = 0; rc == 0 && count < DROP_VISIT_COUNT; count++) {
-        struct bytes key = routing_key_of(adapted->adapter, row_key.data, row_key.count);
-        if (!skein_partition_contains(keep, key.data, key.count))
-            rc = skein_table_remove(table, row_key.data, row_key.count);
-        if (rc == 0)
-            rc = skein_table_cursor_next(cursor, &row_key, &value);
-    }
-    if (rc < 0 && rc != -SKEIN_ENOTFOUND && adapted->failure == 0)
-        adapted->failure = rc;
-    if (reply)
-        wire_put_u8(reply, rc == -SKEIN_ENOTFOUND);
-    if (reply && rc == 0)
-        wire_put_raw(reply, row_key.data, row_key.count);
-    skein_table_cursor_close(cursor);
-    skein_table_close(snapshot);
+    uint32_t slot = hash_slot(routing_key.data, routing_key.count);
+    if (routing_key.count == 0)
+        return own.first == own.end;
+    return slot < own.first || slot >= own.end;
+}
+
+void
+partition_table_audit(const struct adapted *adapted, enum audit_kind kind, struct bytes key)
+{
+    const struct bytes tag = hash_slot_tag(key.data, key.count);
+    struct audit_event event = {kind, .request.command = audit_hash(tag.data, tag.count)};
+    if (kind == AUDIT_FOREIGN && replica_leads(adapted->replica))
+        event.replica = audit_replica_of(adapted->replica);
+    if (key.count > 0)
+        (void)audit_hook(&event);
 }
 
 /* ---- splits (replica/divide.h) ---- */
@@ -88,7 +78,7 @@ table_of(void *machine)
 static enum divide_row
 locate(void *machine, struct bytes key, struct bytes *out_by)
 {
-    *out_by = routing_key_of(((struct adapted *)machine)->adapter, key.data, key.count);
+    *out_by = partition_table_routing_key(((struct adapted *)machine)->adapter, key);
     return DIVIDE_ROUTED;
 }
 

@@ -2,6 +2,8 @@
 #ifndef CLUSTER_PARTITION_API_TABLE_H
 #define CLUSTER_PARTITION_API_TABLE_H
 
+#include "base/audit.h"
+#include "cluster/partition/map/map.h"
 #include "replica/api/adapter.h"
 #include "skein/partition.h"
 
@@ -13,13 +15,15 @@
 void partition_table_apply(struct adapted *adapted, const struct replica_command *command,
                            const void *key, size_t key_bytes, struct wire_writer *reply);
 
-/*
- * partition_table_drop - remove a bounded number of the entries outside @keep, from the key @from
- * on. The cursor travels in the command, so that every replica removes the same entries.
- * @reply, which may be NULL, gets u8 is_done | the key at which to go on.
- */
-void partition_table_drop(struct adapted *adapted, const struct skein_partition_range *keep,
-                          struct bytes from, struct wire_writer *reply);
+/* partition_table_routing_key - the result is valid until the next call. */
+struct bytes partition_table_routing_key(const struct adapter *adapter, struct bytes row_key);
+
+/* partition_table_is_stray - whether the entry with @routing_key does not belong in a partition
+ * with the slots @own. An empty key suits every partition that has any slot. */
+bool partition_table_is_stray(struct partition_slots own, struct bytes routing_key);
+
+/* partition_table_audit - tell the simulator's judge of a write with @key. */
+void partition_table_audit(const struct adapted *adapted, enum audit_kind kind, struct bytes key);
 
 extern const struct replica_divide_ops partition_table_divide_ops;
 

@@ -10,8 +10,10 @@
 #include <string.h>
 
 #include "base/callback.h"
+#include "base/hash_slot.h"
 #include "base/mem.h"
 #include "base/usage.h"
+#include "cluster/partition/api/commands.h"
 #include "cluster/partition/internal.h"
 #include "core/failure.h"
 #include "replica/locks/locks.h"
@@ -26,6 +28,7 @@ struct check {
 
 struct skein_transaction {
     const struct skein_partitions_options *options;
+    const struct adapter *adapter;
     struct partition_shard *shard;
     skein_transaction_fn *body;
     void *arg;
@@ -53,7 +56,27 @@ fail(struct skein_transaction *transaction, int status)
     return transaction->status == -SKEIN_EMOVED ? -SKEIN_EAGAIN : transaction->status;
 }
 
-/* Adds the lock of a command's key, and returns its partition. NULL if the attempt has failed. */
+void
+partition_transaction_abandon(struct skein_transaction *transaction, int status)
+{
+    skein_assert(status < 0);
+    (void)fail(transaction, status);
+}
+
+/* Logs store the result, so it must never change. Hashing twice keeps a tag's lock apart from that
+ * of the key with the same bytes, which with key ranges is in no way related. */
+uint64_t
+partition_scope_hash(const struct adapter *adapter, const void *key, size_t count)
+{
+    const struct bytes tag = hash_slot_tag(key, count);
+    uint8_t name[16] = "\377scope";
+    wire_store(
+        name + 8,
+        adapter->extras.routing_key ? hash_slot(key, count) : txn_key_hash(tag.data, tag.count), 8);
+    return txn_key_hash(name, sizeof name);
+}
+
+/* Adds the locks of a command's key, and returns its partition. NULL if the attempt has failed. */
 static struct txn_part *
 want(struct skein_transaction *transaction, struct bytes command, bool is_exclusive)
 {
@@ -68,6 +91,8 @@ want(struct skein_transaction *transaction, struct bytes command, bool is_exclus
     struct txn_part *part =
         txn_part(transaction->txn, owner ? owner->id : 0, owner ? owner->generation : 0);
     txn_want(part, txn_key_hash(key, key_bytes), is_exclusive);
+    if ((map ? map->scheme : transaction->options->scheme) != SKEIN_PARTITION_RANGES)
+        txn_want(part, partition_scope_hash(transaction->adapter, key, key_bytes), is_exclusive);
     transaction->first = transaction->first ? transaction->first : part;
     return part;
 }
@@ -101,6 +126,13 @@ skein_transaction_read(struct skein_transaction *transaction, const void *query,
     if (answer.count > 0 && capacity > 0)
         memcpy(reply, answer.data, answer.count < capacity ? answer.count : capacity);
     return (ssize_t)answer.count;
+}
+
+struct bytes
+partition_transaction_reply(const struct skein_transaction *transaction)
+{
+    skein_assert(transaction->check_count > 0);
+    return transaction->checks[transaction->check_count - 1].reply;
 }
 
 int
@@ -203,6 +235,7 @@ static int
 transact(struct skein_partitions *node, struct skein_transaction *transaction, uint64_t deadline_ns)
 {
     transaction->options = partition_api_options(node);
+    transaction->adapter = partition_api_adapter(node);
     transaction->shard = partition_api_shard(node);
     if (!transaction->options->transaction_edition)
         return -EOPNOTSUPP;

@@ -42,6 +42,8 @@ enum transfer_op {
 /* `parts` selects the content of a transfer. This value asks for the cluster-wide data in the
  * root's first Raft group. The service that uses transfers defines all other values. */
 #define TRANSFER_ROOT 4
+/* A stale fetch that awaits pruning adds this bit if its map says that the partition is pruning. */
+#define TRANSFER_PRUNING 128
 
 struct transfer_request {
     uint8_t parts;
@@ -113,7 +115,7 @@ struct transfer_fetch {
     struct partition_shard *shard;
     uint8_t service;     /* the first byte of each request */
     uint64_t timeout_ns; /* limits one call; a partition is given up after a few timeouts */
-    bool awaits_pruning; /* wait until a partition has nothing but its own keys */
+    bool awaits_pruning; /* wait until a partition shows nothing but its own keys */
     bool has_spares;     /* a second replica captures each partition, in case the first is lost */
     /* Read without leaders and without a consistent snapshot; only on shard 0. */
     bool is_stale;

@@ -7,6 +7,7 @@
 
 #include "base/amount.h"
 #include "base/crc32c.h"
+#include "cluster/partition/api/commands.h"
 #include "cluster/partition/backup/transfer_part.h"
 #include "disk/explain.h"
 #include "replica/snapshot/backup.h"
@@ -229,6 +230,14 @@ transfer_part_at(const struct partition_map *map, uint8_t parts, uint32_t slot)
         .pruning = owner->pruning};
 }
 
+bool
+transfer_awaits_pruning(const struct transfer_fetch *fetch, const struct transfer_part *part)
+{
+    return fetch->awaits_pruning && part->pruning &&
+           !partition_hides(fetch->shard, part->id, part->request.generation,
+                            skein_deadline_in(fetch->timeout_ns));
+}
+
 int
 transfer_give_up(struct transfer_fetch *fetch, const struct transfer_part *part, int rc)
 {
@@ -272,7 +281,7 @@ transfer_fetch_one(struct transfer_fetch *fetch, uint8_t parts, uint32_t slot,
         *out_next_slot = part.request.last_slot + 1u;
         int rc = -SKEIN_ENOLEADER;
         if (map)
-            rc = part.pruning && fetch->awaits_pruning ? -SKEIN_EMOVED
+            rc = transfer_awaits_pruning(fetch, &part) ? -SKEIN_EMOVED
                                                        : transfer_open(fetch, &part, TRANSFER_OPEN);
         if (rc == 0 && (rc = transfer_read_all(fetch, &part, fetch->timeout_ns)) == 0)
             return 0;

@@ -54,4 +54,7 @@ void transfer_snapshot_close(struct transfer_fetch *fetch);
 int transfer_stale_fetch(struct transfer_fetch *fetch, uint8_t parts, uint32_t slot,
                          uint32_t *out_next_slot) SKEIN_MUST_CHECK;
 
+/* transfer_awaits_pruning - whether @part cannot be read yet. It may suspend to ask. */
+bool transfer_awaits_pruning(const struct transfer_fetch *fetch, const struct transfer_part *part);
+
 #endif

@@ -200,9 +200,9 @@ static int
 prepare_all(struct transfer_snapshot *snapshot, uint32_t wait_count)
 {
     struct transfer_fetch *fetch = snapshot->fetch;
-    for (uint32_t i = 0; fetch->awaits_pruning && i < snapshot->count; i++) {
+    for (uint32_t i = 0; i < snapshot->count; i++) {
         snapshot->failed = i;
-        if (snapshot->sources[(size_t)i * COPY_COUNT].pruning)
+        if (transfer_awaits_pruning(fetch, &snapshot->sources[(size_t)i * COPY_COUNT]))
             return -SKEIN_EMOVED;
     }
     int rc = prepare_copies(snapshot, 0, fetch->timeout_ns);

@@ -29,6 +29,8 @@ try_fetch(struct transfer_fetch *fetch, uint8_t parts, uint32_t slot,
 {
     struct partition_map *map = partition_map_ref(partition_shard_map(fetch->shard));
     *out_part = transfer_part_at(map, parts, slot);
+    if (fetch->awaits_pruning && out_part->pruning)
+        out_part->request.parts |= TRANSFER_PRUNING;
     /* Asking waits for the nodes that are down, so the answers serve until a transfer fails. */
     if (fetch->reports.count == 0)
         replica_reports_collect(fetch->shard, map, REPLICA_REPORTS_ALL, &fetch->reports);
@@ -59,6 +61,9 @@ give_up(struct transfer_fetch *fetch, const struct transfer_part *part, int rc)
         cause = "its most recent replica has other slots than this node's map shows; ask another "
                 "node, or "
                 "recover the cluster";
+    else if (rc == -SKEIN_EBUSY && fetch->awaits_pruning)
+        cause = "it is in the middle of a migration, a load or the removal of a split's keys; copy "
+                "the data directories instead, and recover the cluster";
     else if (rc == -SKEIN_EPROTO)
         cause = "the node with its best replica runs an older version";
     snprintf(fetch->why, 512, "%s is unavailable: %s", name, cause);

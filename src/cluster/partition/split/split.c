@@ -18,12 +18,14 @@
 #include "base/mutation.h"
 #include "base/sometimes.h"
 #include "base/spare.h"
+#include "cluster/partition/api/commands.h"
 #include "cluster/partition/split/split_seed.h"
 #include "cluster/partition/timeouts.h"
 #include "core/backoff.h"
 #include "obs/log.h"
 #include "replica/control.h"
 #include "replica/inspect.h"
+#include "replica/pruning.h"
 #include "replica/replica.h"
 
 #define PAUSE_NS (10 * MS_NS)
@@ -302,8 +304,10 @@ edit_commit(struct partition_map *map, void *arg)
      * routed by the old map. */
     skein_assert(have_fence(split));
     partition_map_commit_split(map);
-    for (uint32_t i = 0; split->seeding && i < split->child_count; i++)
-        partition_map_find(map, split->children[i].partition->id)->pruning = false;
+    /* A copy has replayed the fence. If that has a rule, the copy's timers wait for a drop command,
+     * even if it keeps all keys. */
+    for (uint32_t i = 0; (split->seeding || split->fence_has_rule) && i < split->child_count; i++)
+        partition_map_find(map, split->children[i].partition->id)->pruning = !split->seeding;
     return 1;
 }
 
@@ -442,7 +446,14 @@ fence(struct split *split)
 {
     skein_assert(have_caught_up(split));
     split->fenced_until_ns = timeouts_deadline(partition_timeouts(split->shard), TIMEOUT_FAILOVER);
-    return fence_raise(split->replica, split->fence_generation, split->fenced_until_ns);
+    split->fence_has_rule = pruning_is_offered(split->replica);
+    if (!split->fence_has_rule)
+        return fence_raise(split->replica, split->fence_generation, split->fenced_until_ns);
+    struct skein_partition_range given =
+        partition_range(split->map, partition_map_find(split->map, split->parent->id));
+    given.start = split->map->split.child.start;
+    return partition_fence_split(split->replica, split->fence_generation,
+                                 partition_range_slots(given), split->fenced_until_ns);
 }
 
 /*

@@ -52,6 +52,7 @@ struct split {
     struct partition_map *map; /* the map when the split began */
     uint32_t id;               /* the first child's partition id */
     uint32_t fence_generation;
+    bool fence_has_rule; /* replica/pruning.h; set by FENCING */
     uint32_t child_count;
     struct split_child children[PARTITION_SPLIT_CHILDREN_MAX];
     struct seeding *seeding; /* NULL if the children are whole copies */

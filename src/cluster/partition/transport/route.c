@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Routes calls by the map: to the partition of one key, to all partitions, and for sessions. */
 #include "base/amount.h"
+#include "cluster/partition/api/commands.h"
 #include "cluster/partition/internal.h"
 #include "cluster/partition/timeouts.h"
 #include "replica/audit.h"
@@ -65,6 +66,67 @@ partition_route(struct partition_shard *shard, struct bytes key, struct replica_
     if (audit_is_on())
         audit_offer(call, true);
     return call->status;
+}
+
+bool
+partition_hides(struct partition_shard *shard, uint32_t id, uint32_t generation,
+                uint64_t deadline_ns)
+{
+    const struct replica_call call = {.kind = REPLICA_READ,
+                                      .generation = generation,
+                                      .command = bytes_copy(&(uint8_t){COMMAND_HIDES}, 1)};
+    struct partition_call one = call_for(shard, id, &call);
+    bool hides = call_one(shard, &one, deadline_ns) == 0 && one.call.reply.count == 1 &&
+                 one.call.reply.data[0] == 1;
+    bytes_unref(&one.call.reply);
+    bytes_unref(&one.call.command);
+    return hides;
+}
+
+/* A partition that is pruning still holds keys of its children, which a query must not see. */
+static bool
+is_readable(struct partition_shard *shard, const struct partition *partition, uint64_t deadline_ns)
+{
+    return !partition->pruning ||
+           partition_hides(shard, partition->id, partition->generation, deadline_ns);
+}
+
+static int
+try_errand(struct partition_shard *shard, uint32_t slot, struct partition_errand *errand,
+           uint64_t deadline_ns)
+{
+    const struct partition_bound at = partition_bound_of_slot(slot);
+    const struct partition *owner = partition_map_owner(map_of(shard), &at);
+    struct partition_call one =
+        call_for(shard, owner->id,
+                 &(struct replica_call){.kind = errand->kind, .generation = owner->generation});
+    struct wire_writer command = {0};
+    errand->id = owner->id;
+    errand->slots = partition_range_slots(partition_range(map_of(shard), owner));
+    if (!is_readable(shard, owner, deadline_ns))
+        return -SKEIN_EMOVED;
+    errand->put_command(errand, &command);
+    errand->is_skipped = command.count == 0;
+    one.call.command = bytes_copy(command.data, command.count);
+    wire_writer_deinit(&command);
+    int rc = errand->is_skipped ? 0 : call_one(shard, &one, deadline_ns);
+    errand->reply = one.call.reply;
+    bytes_unref(&one.call.command);
+    return rc;
+}
+
+int
+partition_route_slot(struct partition_shard *shard, uint32_t slot, struct partition_errand *errand,
+                     uint64_t deadline_ns)
+{
+    int rc = await_first_map(shard, deadline_ns);
+    while (rc == 0) {
+        uint32_t epoch = map_of(shard)->epoch;
+        if ((rc = try_errand(shard, slot, errand, deadline_ns)) != -SKEIN_EMOVED)
+            break;
+        rc = partition_await_map(shard, epoch, deadline_ns);
+    }
+    return rc;
 }
 
 /* Consecutive partitions, copied because the map may change while they are called. */
@@ -141,8 +203,8 @@ visit_batch(struct partition_shard *shard, struct batch *batch, void *arg, uint6
     struct partition_call *calls = mem_alloc(batch->count * sizeof(*calls));
     uint32_t count = 0;
     int rc = 0;
-    /* A partition that is pruning still holds keys of its child, so it cannot be read yet. */
-    for (; count < batch->count && !batch->partitions[count].pruning; count++) {
+    for (; count < batch->count && is_readable(shard, &batch->partitions[count], deadline_ns);
+         count++) {
         calls[count] = call_for(shard, batch->partitions[count].id, visit->call);
         calls[count].call.generation = batch->partitions[count].generation;
     }

@@ -333,16 +333,18 @@ PARTITION_SCENARIO(fail_the_fetch, {.partition_count = 2})
     transfer_fetch_close(&fetch, -EPIPE);
     EXPECT(strstr(t.why, "the backup was interrupted (EPIPE)"));
 
-    /* The store's export cannot leave out the keys that a split has yet to drop. */
+    /* A pruning partition is not read unless it hides its foreign keys in the map's generation. */
     for (int has_snapshot = 0; has_snapshot <= 1; has_snapshot++) {
         struct partition *last = &fetch.shard->map->partitions[fetch.shard->map->count - 1];
         begin((struct trial){10}, true);
         last->pruning = fetch.awaits_pruning = true;
+        last->generation--;
         fetch.timeout_ns = 100 * MS_NS;
         EXPECT_ERROR(has_snapshot ? fetch_snapshot() : fetch_half(HALF), -SKEIN_EMOVED,
                      "is still dropping the keys of a split");
         EXPECT(now.capture_count == 0);
         last->pruning = false;
+        last->generation++;
         transfer_fetch_close(&fetch, 0);
     }
 }

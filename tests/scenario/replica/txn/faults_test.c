@@ -114,7 +114,8 @@ judge(const struct txn_call *call, bool is_recovery)
     EXPECT(history == &tap.histories[0] || history->id.timestamp > history[-1].id.timestamp);
     EXPECT(request.participants.count > 0 || request.commands.count == 0);
     tap.now.has_whole_lock = request.locks.count > 0 && wire_load(request.locks.data, 8) == TXN_ALL;
-    EXPECT(!tap.now.has_whole_lock || request.locks.count <= 2 * TXN_LOCK_BYTES);
+    /* Beside the whole partition, only the current key and its tag are locked. */
+    EXPECT(!tap.now.has_whole_lock || request.locks.count <= 3 * TXN_LOCK_BYTES);
     tap.now.patience_ms = request.patience_ms;
 }
 
