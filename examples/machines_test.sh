@@ -26,11 +26,6 @@ timeout 60 "$build/08_bank" "$dir/bank" "$port" >"$dir/out" 2>&1 || fault "08_ba
 [ "$(grep -c ': 8000 in all' "$dir/out")" -eq 3 ] || fault "08_bank: $(cat "$dir/out")"
 port=$((base + 20))
 timeout 60 "$build/09_lock" "$dir/lock" "$port" >"$dir/out" 2>&1 || fault "09_lock: $(cat "$dir/out")"
-if [ -x "$build/11_transactions" ]; then
-    timeout 120 "$build/11_transactions" "$dir/transactions" $((base + 30)) >"$dir/out" 2>&1 ||
-        fault "11_transactions: $(cat "$dir/out")"
-    grep -q ': 1600 in all' "$dir/out" || fault "11_transactions: $(cat "$dir/out")"
-fi
 
 peers=1=127.0.0.1:$base,2=127.0.0.1:$((base + 1)),3=127.0.0.1:$((base + 2))
 start() {

@@ -80,8 +80,6 @@ if have_cluster
     dependencies: cluster)
   example_partitions = executable('10_partitions', '10_partitions.c',
     kwargs: example, dependencies: partition)
-  example_transactions = executable('11_transactions', '11_transactions.c',
-    kwargs: example, dependencies: partition)
 endif
 
 install_subdir('drop', install_dir: get_option('datadir') / 'doc/skein/examples')
@@ -103,6 +101,8 @@ install_subdir('counters', install_dir: get_option('datadir') / 'doc/skein/examp
 executable('counters', 'counters/counters.c', kwargs: example, dependencies: node)
 executable('counters_simulate', 'counters/simulate.c', kwargs: example,
   dependencies: [http, sim_user])
+example_transactions = executable('11_transactions', '11_transactions.c', kwargs: example,
+  dependencies: node)
 example_pinboard = executable('pinboard', 'pinboard.c', kwargs: example,
   dependencies: node)
 executable('raft_core', 'raft_core.c', kwargs: example, dependencies: [raft, base])

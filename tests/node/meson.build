@@ -9,6 +9,10 @@ test('node/transactions', executable('node_transactions_test', 'transactions_tes
 # (docs/library/embedding.md).
 test('node/job_queue_sim', example_job_queue_sim, args: ['1', '2'], suite: ['unit', 'unsanitized'],
   timeout: 180)
+inventory_sim = executable('inventory_sim', 'inventory_sim.c', dependencies: [node, sim_user])
+test('node/inventory_sim', inventory_sim, args: ['--seeds', '6', '--jobs', '1'],
+  suite: ['unit', 'unsanitized'], timeout: 180)
+test('node/inventory_hunt', inventory_sim, args: ['--hunt', '1200'], suite: 'soak', timeout: 3600)
 test('node/extras', executable('node_extras_test', 'extras_test.c',
   dependencies: [node, testkit, sim_user, cmocka]), suite: 'unit', timeout: 180,
   env: {'LSAN_OPTIONS': 'detect_leaks=0'})
@@ -24,6 +28,13 @@ test('node/binding', executable('node_binding_test', 'binding_test.c',
 if jansson.found()
   test('node/fatal', executable('node_fatal_test', 'fatal_test.c',
     dependencies: [node, sim_user, cmocka]), suite: ['unit', 'unsanitized'], timeout: 180)
+  test('node/pruning', executable('node_pruning_test', 'pruning_test.c',
+    dependencies: [node, sim_user, cmocka]), suite: 'unit', timeout: 180)
+  foreach scenario : ['rescue', 'sample', 'upgrade', 'large']
+    test('node/inventory_' + scenario, find_program('inventory_test.py'),
+      args: [skein_exe, example_transactions, scenario], timeout: 900,
+      suite: ['program', 'unsanitized', scenario in ['rescue', 'sample'] ? 'long' : 'full'])
+  endforeach
   test('node/slow_digest', executable('node_slow_digest_test', 'slow_digest_test.c',
     dependencies: [node, sim_user, cmocka]), suite: 'unit', timeout: 180,
     env: {'LSAN_OPTIONS': 'detect_leaks=0'})

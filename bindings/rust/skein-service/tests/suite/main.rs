@@ -11,6 +11,7 @@ mod faults;
 mod services;
 mod soundness;
 mod tables;
+mod transactions;
 mod upgrades;
 
 use std::time::Duration;

@@ -1,0 +1,239 @@
+#!/usr/bin/python3
+# SPDX-License-Identifier: Apache-2.0
+"""Goal: examples/11_transactions.c keeps its data on real nodes.
+
+    inventory_test.py SKEIN INVENTORY SCENARIO
+
+rescue        a stale backup is loaded into a new cluster, whose timers wait until that has ended
+sample        a directory of log edition 8, which was stored in the middle of pruning, opens whole
+write_sample  stores that directory; never do so again once it is released
+upgrade       five nodes equal a model through an upgrade from 0.8.0, splits, moves, kills and a restore
+large         data of twice a node's memory limit is restored
+"""
+import collections
+import concurrent.futures
+import http.client
+import json
+import os
+import pathlib
+import random
+import shutil
+import struct
+import sys
+import threading
+import urllib.parse
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+from harness import Cluster, Disk, run, until, web
+
+SKEIN, INVENTORY = (os.path.abspath(path) for path in sys.argv[1:3])
+TOP = pathlib.Path(__file__).resolve().parents[2]
+SAMPLE = TOP / "tests/node/pruning_sample.tar.xz"
+
+
+class Inventory(Cluster):
+    def __init__(self, count, *flags):
+        super().__init__(SKEIN, count, "--shards", 1, *flags, started=False, graceful=False)
+        self.backup = self.dir / "backup"
+
+    def server(self):
+        return [INVENTORY]
+
+    def start_all(self, **options):
+        for node in self.founders():
+            self.start(node, **options)
+        self.await_ready(*self.founders())
+        until(lambda: len(self.voters(self.url(1))) == self.count, "all nodes vote")
+
+    def manage(self, *words, **options):
+        return self.run(*words, "--connect", ",".join(map(self.url, self.running())), **options)
+
+    def insist(self, path, **query):
+        def attempt():
+            try:
+                answer = web.request(self.host, self.base + random.choice(self.founders()), "POST",
+                                     f"/{path}?{urllib.parse.urlencode(query)}")
+            except (OSError, http.client.HTTPException):
+                return None
+            return answer.status in (200, 409) and answer
+        return until(attempt, f"/{path} is served")
+
+    def stock(self):
+        rows = [line.split() for line in self.insist("stock").body.decode().splitlines()]
+        stock = {item: (int(free), int(reserved)) for item, free, reserved in rows}
+        assert len(stock) == len(rows) and all(min(pair) >= 0 for pair in stock.values()), rows
+        return stock
+
+    def expect(self, model):
+        until(lambda: not any(reserved for _, reserved in self.stock().values()), "all reservations lapse")
+        assert self.stock() == {item: (count, 0) for item, count in model.items()}
+
+    def load_shops(self, shops, padding=0, lapses_ms=1):
+        """Each shop gets 9 pieces of tea, and one more that is reserved. The load stays open."""
+        def entry(end_ms, shop, value):
+            key = struct.pack(">Q32s", end_ms, b"{%d}tea" % shop)
+            return b"".join(struct.pack("<I", len(part)) + part for part in (key, value))
+        self.api(1, "PUT", "backup/begin")
+        for end_ms, value in (lapses_ms, struct.pack("qq", 0, 1)), (0, struct.pack("qq", 9, 1) + bytes(padding)):
+            self.api(1, "PUT", "backup/entries", b"".join(entry(end_ms, shop, value) for shop in shops))
+
+    def restore(self, *flags, **options):
+        for node in self.running():
+            self.kill(node)
+        for node in self.founders():
+            shutil.rmtree(self.data(node))
+        self.run("snapshot", "restore", self.backup, "--data", self.data(1), *flags)
+        self.start_all(**options)
+
+
+def shops_with_tea(count):
+    return {f"{shop}/tea": 10 for shop in range(count)}
+
+
+def rescue():
+    with Inventory(2) as cluster:
+        cluster.start_all()
+        for path, body, status in ("entries", b"x", 400), ("begin?service=other", b"", 409), ("begin?edition=2", b"", 409):
+            until(lambda: cluster.http(1, "PUT", f"/api/v1/backup/{path}", body).status == status, f"{path} is refused")
+        assert cluster.http(1, "GET", "/api/v1/strays?cursor=ffff").status == 400
+        cluster.load_shops(range(2000))
+        cluster.manage("cluster", "rebalance", "--partitions", 2)
+        until(lambda: "unfinished_load" in str(cluster.api(1, "GET", "cluster")), "the load is listed")
+        assert set(cluster.stock().values()) == {(9, 1)}
+        cluster.api(1, "PUT", "backup/end")
+        cluster.expect(shops_with_tea(2000))
+        until(lambda: "unfinished_load" not in str(cluster.api(1, "GET", "cluster")), "the load has ended")
+        assert "stray" not in cluster.manage("cluster", "verify").stderr
+        assert cluster.manage("cluster", "remove-strays").stdout == "stray entries removed: 0\n"
+        cluster.api(1, "POST", "access/tokens", {"name": "clerk", "role": "observer"})
+        cluster.kill(2)
+        cluster.manage("backup", "save", cluster.backup, "--stale")
+
+        cluster.restore("--without-keys")
+        assert not cluster.stock() and "clerk" in str(cluster.api(1, "GET", "access"))
+        cluster.manage("cluster", "rebalance", "--partitions", 3, "--replicas", 1)
+        assert "load it whole" in cluster.manage("backup", "load", cluster.backup, "--keep", status=1).stderr
+        cluster.manage("backup", "load", cluster.backup, "--dry-run")
+        cluster.manage("backup", "load", cluster.backup)
+        assert "--replace" in cluster.manage("backup", "load", cluster.backup, status=1).stderr
+        cluster.manage("backup", "load", cluster.backup, "--replace")
+        cluster.expect(shops_with_tea(2000))
+
+        cluster.manage("cluster", "attach", cluster.peers(3))
+        cluster.start(3, "--data-node")
+        cluster.await_ready(3)
+        row = json.loads(cluster.manage("status", "--json").stdout)["nodes"][2]
+        assert (row["node"], row["role"]) == (3, "data"), row
+
+
+def is_dropping(cluster):
+    return "dropping" in str(cluster.api(1, "GET", "partitions"))
+
+
+def write_sample():
+    with Inventory(1) as cluster:
+        cluster.start_all(disk=Disk(size_bytes=8 << 30, sync_ms=100))
+        cluster.manage("cluster", "rebalance", "--partitions", 1)
+        cluster.insist("transfer", item="0/tea", to="1/tea", count=1, session=int(cluster.insist("session").body), sequence=1)
+        cluster.load_shops(range(6000))
+        cluster.manage("cluster", "split", 1, "--no-wait")
+        until(lambda: is_dropping(cluster), "the parent drops keys")
+        cluster.stop(1)
+        run("tar", "--owner=0", "--group=0", "--exclude=history", "-cJf", SAMPLE, "-C", cluster.data(1), ".")
+
+
+def sample():
+    with Inventory(1) as cluster:
+        cluster.data(1).mkdir(mode=0o700)
+        run("tar", "--no-same-owner", "-xf", SAMPLE, "-C", cluster.data(1))
+        cluster.start_all(disk=Disk(size_bytes=8 << 30, sync_ms=50))  # the next steps meet the pruning
+        assert cluster.stock() == dict.fromkeys(shops_with_tea(6000), (9, 1))
+        cluster.api(1, "PUT", "backup/end")
+        cluster.manage("backup", "save", cluster.backup)
+        cluster.expect(shops_with_tea(6000))
+        cluster.restore()
+        cluster.expect(shops_with_tea(6000))
+
+
+def build_with_old_library(path):
+    release = run(TOP / "tools/build-release", "0.8.0", "optimized", status=None)
+    if release.returncode:
+        sys.exit(release.returncode)
+    lib = release.stdout.strip() + "/lib"
+    flags = run("pkg-config", f"--with-path={lib}/pkgconfig", "--cflags", "--libs", "skein").stdout.split()
+    run("cc", "-o", path, TOP / "examples/11_transactions.c", *flags, f"-Wl,--disable-new-dtags,-rpath,{lib}")
+
+
+def trade(cluster, items, stop):
+    """Returns what it has added to each item."""
+    session, sequence, changes = int(cluster.insist("session").body), 0, collections.Counter()
+    while not stop.wait(0.01):
+        sequence += 1
+        action, count = random.choice(["reserve", "relabel", "transfer"]), random.randint(1, 8)
+        item, to = random.sample(items, 2)
+        if action == "relabel":
+            # Under the old edition, a command must not take from an item that it does not name as its key.
+            to = item.split("/")[0] + "/tea" if cluster.is_upgraded else item
+        answer = cluster.insist(action, item=item, to=to, count=count, ms=random.randrange(3000), session=session,
+                                sequence=sequence)
+        if answer.status == 200 and action != "reserve":
+            changes[item] -= count
+            changes[to] += count
+    return changes
+
+
+def upgrade():
+    model = collections.Counter({f"{shop}/{product}": 20 for shop in range(20) for product in ("tea", "chai")})
+    stop = threading.Event()
+    with Inventory(5) as cluster, concurrent.futures.ThreadPoolExecutor() as pool:
+        build_with_old_library(cluster.dir / "old")
+        cluster.start_all(program=[cluster.dir / "old"])
+        cluster.is_upgraded = False
+        cluster.manage("cluster", "rebalance", "--partitions", 2, "--replicas", 3)
+        for item, count in model.items():
+            cluster.insist("add", item=item, count=count, session=int(cluster.insist("session").body), sequence=1)
+        clients = [pool.submit(trade, cluster, list(model), stop) for _ in range(4)]
+        try:
+            for node in cluster.founders():
+                cluster.manage("cluster", "can-stop", node, "--wait")
+                cluster.kill(node)
+                cluster.start(node)
+                cluster.await_ready(node)
+            cluster.api(1, "PUT", "backup/check")  # waits until every partition has the new edition
+            cluster.is_upgraded = True
+            for node, change in enumerate([("rebalance", "--partitions", 10), ("drain", 5), ("undrain", 5)], 1):
+                cluster.manage("cluster", *change, "--no-wait")
+                cluster.kill(node)
+                assert cluster.stock().keys() == model.keys()
+                cluster.start(node)
+                cluster.await_ready(node)
+                cluster.manage("cluster", "rebalance")
+        finally:
+            stop.set()
+        for client in clients:
+            model.update(client.result())
+        cluster.manage("backup", "save", cluster.backup)
+        cluster.expect(model)
+        assert "stray" not in cluster.manage("cluster", "verify").stderr
+        cluster.restore()
+        cluster.expect(model)
+
+
+def large():
+    limit_bytes, entry_bytes = 192 << 20, 16 << 10
+    count = 2 * limit_bytes // entry_bytes
+    with Inventory(7) as cluster:
+        cluster.start_all(memory_bytes=limit_bytes)
+        cluster.manage("cluster", "rebalance", "--partitions", 7, "--replicas", 1)
+        for first in range(0, count, 128):
+            cluster.load_shops(range(first, first + 128), entry_bytes, lapses_ms=1 << 60)
+        cluster.api(1, "PUT", "backup/end")
+        cluster.manage("backup", "save", cluster.backup)
+        assert cluster.backup.stat().st_size > 2 * limit_bytes
+        cluster.restore("--without-keys", memory_bytes=limit_bytes)
+        cluster.manage("cluster", "rebalance", "--partitions", 7, "--replicas", 1)
+        cluster.manage("backup", "load", cluster.backup)
+        assert cluster.stock() == dict.fromkeys(shops_with_tea(count), (9, 1))
+
+
+{scenario.__name__: scenario for scenario in (rescue, sample, write_sample, upgrade, large)}[sys.argv[3]]()
