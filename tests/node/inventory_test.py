@@ -225,8 +225,8 @@ def large():
     with Inventory(7) as cluster:
         cluster.start_all(memory_bytes=limit_bytes)
         cluster.manage("cluster", "rebalance", "--partitions", 7, "--replicas", 1)
-        for first in range(0, count, 128):
-            cluster.load_shops(range(first, first + 128), entry_bytes, lapses_ms=1 << 60)
+        for first in range(0, count, 256):
+            cluster.load_shops(range(first, first + 256), entry_bytes, lapses_ms=1 << 60)
         cluster.api(1, "PUT", "backup/end")
         cluster.manage("backup", "save", cluster.backup)
         assert cluster.backup.stat().st_size > 2 * limit_bytes

@@ -13,7 +13,7 @@
 #include "skein/shard.h"
 #include "table/table_stream.h"
 
-#define BATCH_BYTES ((size_t)512 << 10)
+#define BATCH_BYTES ((size_t)1 << 20)
 #define DEPTH_MAX 4u /* of parts within parts, as in node/machine.c */
 
 /* The passes over one file. */

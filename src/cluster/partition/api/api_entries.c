@@ -14,6 +14,8 @@
 
 /* It must never change, because it determines the effect of a log entry. */
 #define STRAY_VISIT_COUNT 512u
+/* So many partitions commit their shares of a batch at once. */
+#define SENDER_COUNT 16u
 
 static void
 note_failure(struct adapted *adapted, int rc)
@@ -189,7 +191,11 @@ partition_run_load(struct adapted *adapted, struct bytes body, bool writes,
 
 struct batch {
     const struct partition_entries *load;
+    struct partition_shard *shard;
+    uint64_t timeout_ns;
     struct wire_writer slots; /* a u16 for each entry */
+    uint32_t next_slot;       /* the first that no fiber has taken */
+    int result;               /* the first that is not 0 */
 };
 
 static void
@@ -214,27 +220,49 @@ put_share(const struct partition_errand *errand, struct wire_writer *out)
         out->count = 0;
 }
 
+/* Takes one partition after another. Each may have split by the time that it is called. */
+static void
+send_shares(void *arg)
+{
+    struct batch *batch = arg;
+    struct partition_errand errand = {
+        batch->load->step >= PARTITION_LOAD_BEGIN ? REPLICA_WRITE : REPLICA_READ, put_share, batch};
+    while (batch->result == 0 && batch->next_slot < SKEIN_PARTITION_SLOT_COUNT) {
+        const struct partition_map *map = partition_shard_map(batch->shard);
+        uint32_t slot = batch->next_slot, end = SKEIN_PARTITION_SLOT_COUNT;
+        const struct partition_bound at = partition_bound_of_slot(slot);
+        if (map)
+            end = partition_range_slots(partition_range(map, partition_map_owner(map, &at))).end;
+        for (batch->next_slot = end; batch->result == 0 && slot < end; slot = errand.slots.end) {
+            int rc = partition_route_slot(batch->shard, slot, &errand,
+                                          skein_deadline_in(batch->timeout_ns));
+            if (rc == 0 && !errand.is_skipped)
+                rc = errand.reply.count == 1 ? errand.reply.data[0] : -SKEIN_EFORMAT;
+            bytes_unref(&errand.reply);
+            if (batch->result == 0)
+                batch->result = rc;
+        }
+    }
+}
+
 int
 partition_load_entries(struct partition_shard *shard, const struct partition_entries *load,
                        uint64_t timeout_ns)
 {
     struct wire_reader in = wire_reader_of(load->entries.data, load->entries.count);
-    struct batch batch = {load};
-    struct partition_errand errand = {
-        load->step >= PARTITION_LOAD_BEGIN ? REPLICA_WRITE : REPLICA_READ, put_share, &batch};
-    int rc = 0;
+    struct batch batch = {load, shard, timeout_ns};
+    struct skein_scope scope;
     if (!are_entries(in))
         return PARTITION_LOAD_MALFORMED;
     for (; wire_left(&in) > 0; (void)txn_get_list(&in)) {
         const struct bytes key = partition_table_routing_key(load->adapter, txn_get_list(&in));
         wire_put_u16(&batch.slots, (uint16_t)skein_partition_slot(key.data, key.count));
     }
-    while (rc == 0 && errand.slots.end < SKEIN_PARTITION_SLOT_COUNT) {
-        rc = partition_route_slot(shard, errand.slots.end, &errand, skein_deadline_in(timeout_ns));
-        if (rc == 0 && !errand.is_skipped)
-            rc = errand.reply.count == 1 ? errand.reply.data[0] : -SKEIN_EFORMAT;
-        bytes_unref(&errand.reply);
-    }
+    skein_scope_init(&scope);
+    for (unsigned i = 1; i < SENDER_COUNT; i++)
+        (void)!skein_spawn(&scope, "load", send_shares, &batch, SKEIN_STACK_LARGE);
+    send_shares(&batch);
+    skein_scope_join(&scope);
     wire_writer_deinit(&batch.slots);
-    return rc;
+    return batch.result;
 }
