@@ -8,6 +8,7 @@
 #include <valgrind/callgrind.h>
 
 #include "msg/pattern.h"
+#include "msg/stats.h"
 #include "tests/support/clock_world.h"
 #include "tests/support/msg_fixture.h"
 
@@ -15,10 +16,8 @@
 #define FRONT "inproc://front"
 #define BACK "inproc://back"
 
-static const struct skein_msg_options options = {.heartbeat_ns = SKEIN_NEVER,
-                                                 .last_value_bytes_max = 64 << 20,
-                                                 .peer_recv_bytes_max = 64 << 20,
-                                                 .peer_metrics_count_max = 1};
+static const struct skein_msg_options options = {
+    .heartbeat_ns = SKEIN_NEVER, .last_value_bytes_max = 64 << 20, .peer_recv_bytes_max = 64 << 20};
 static size_t count;
 static struct skein_msg_socket *peers[COUNT_MAX], *ends[2];
 static struct skein_scope scope;
@@ -37,10 +36,22 @@ step_ends(const char *name)
     CALLGRIND_DUMP_STATS;
 }
 
+/* The sockets have no metrics. The peers stand for other processes, and their series would fill the
+ * one registry here, whose bounded but high cost would hide any growth in connecting and closing.
+ */
+static struct skein_msg_socket *
+open_socket(enum skein_msg_pattern pattern)
+{
+    struct skein_msg_socket *socket = msg_test_open(pattern, &options);
+    msg_stats_remove_socket(socket);
+    socket->options.peer_metrics_count_max = 0;
+    return socket;
+}
+
 static struct skein_msg_socket *
 listen_at(enum skein_msg_pattern pattern, const char *url, uint64_t limit)
 {
-    struct skein_msg_socket *socket = msg_test_open(pattern, &options);
+    struct skein_msg_socket *socket = open_socket(pattern);
     MUST_BE(skein_msg_set(socket, SKEIN_MSG_PEER_OUTSTANDING_MAX, limit, NULL), 0);
     msg_test_listen(socket, url, NULL);
     return socket;
@@ -49,7 +60,9 @@ listen_at(enum skein_msg_pattern pattern, const char *url, uint64_t limit)
 static struct skein_msg_socket *
 dial(enum skein_msg_pattern pattern, const char *url)
 {
-    return msg_test_dial(pattern, &options, url, SKEIN_MSG_DIALECT_MSG);
+    struct skein_msg_socket *socket = open_socket(pattern);
+    MUST(skein_msg_connect(socket, url, NULL, NULL) >= 0);
+    return socket;
 }
 
 static const char *
@@ -90,7 +103,7 @@ static void
 peers_open(enum skein_msg_pattern pattern)
 {
     for (size_t i = 0; i < count; i++)
-        peers[i] = msg_test_open(pattern, &options);
+        peers[i] = open_socket(pattern);
     step_ends("open");
 }
 
