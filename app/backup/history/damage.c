@@ -47,6 +47,10 @@ struct record {
     struct kv_key_state wrong;   /* the key's state just after the mistake */
     struct kv_probe wrong_probe; /* a probe of that state; set only with has_gap */
     uint64_t seen_index;         /* the log index of the key's last write in the replay */
+    /* For a key with omitted changes: their number, and the element of damage.omitted that counts
+     * the last one. `wrong` is then the state before that change. */
+    uint32_t omitted_count;
+    struct burst *omitted_in;
     bool is_created, exists;
     bool has_unseen_write; /* a client has written the key after the end of the replay */
     bool is_unsure;        /* the old value may take back a client's write too */
@@ -335,8 +339,24 @@ on_omitted_change(void *arg, const struct kv_write *write, const struct kv_chang
     if (write->time_ms > mistake->until_ms &&
         get_record(damage, change->db, change->key, &(struct record){0}))
         return;
-    set_row_key(damage, (uint8_t)(change->db + KV_DB_COUNT), change->key);
-    put_record(damage, &(struct record){0});
+    struct record record = {0};
+    (void)get_record(damage, (uint8_t)(change->db + KV_DB_COUNT), change->key, &record);
+    put_record(damage, &(struct record){.wrong = change->before,
+                                        .omitted_count = record.omitted_count + 1,
+                                        .omitted_in = all});
+}
+
+/* An omitted change that an earlier undo has taken back does not remain, so it is not reported. */
+static void
+on_restored_change(void *arg, const struct kv_write *write, const struct kv_change *change)
+{
+    struct record record;
+    if (!get_record(arg, (uint8_t)(change->db + KV_DB_COUNT), change->key, &record) ||
+        !record.omitted_in || record.wrong.expiry_ms != change->after.expiry_ms ||
+        !kv_change_keeps_row(&(struct kv_change){.before = record.wrong, .after = change->after}))
+        return;
+    record.omitted_in->key_count--;
+    put_record(arg, &(struct record){.omitted_count = record.omitted_count - 1});
 }
 
 /* A client that deletes an absent key wants it gone. Within the span, the mistake itself may have
@@ -393,6 +413,8 @@ on_write(struct kv_write_visitor *visitor, const struct kv_write *write)
     damage->omits_transaction |= is_near && !is_wrong && write->is_transaction;
     if (is_near && !is_wrong && !write->is_signed && damage->search->is_exact)
         kv_write_each_change(write, on_omitted_change, damage);
+    if (write->is_signed)
+        kv_write_each_change(write, on_restored_change, damage);
     if (is_wrong) {
         damage->write_count++;
         mistake->has_earlier &= !damage->path || write->identity != mistake->earlier.first.identity;
@@ -640,8 +662,8 @@ damage_report(struct damage *damage, struct left_out *left_out)
         uint8_t db = damage->row_key.data[0] % KV_DB_COUNT;
         bool is_unsure = record.is_unsure || (damage->unsure_dbs >> db & 1) ||
                          (damage->has_gap && !record.exists);
-        bool has_value = !record.is_created && !has_expired;
-        if (db != damage->row_key.data[0])
+        bool has_value = db == damage->row_key.data[0] && !record.is_created && !has_expired;
+        if (record.omitted_count > 0)
             left_out_add(left_out, LEFT_OUT_OMITTED, db, key);
         else if (record.exists && !has_value)
             left_out_add(left_out, record.is_created ? LEFT_OUT_CREATED : LEFT_OUT_EXPIRED, db,

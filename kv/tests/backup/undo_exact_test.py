@@ -437,10 +437,10 @@ def case_unseen():
         assert re.findall('may not have its last value: "(.*)"', output) == ["user:7"], output
 
         # A key that only gets its old expiry back keeps such a write, and so is not in doubt.
-        client.pipeline(["MULTI", "DEL big", *each(USERS, "EXPIRE K 900"), "EXEC"])
+        client.pipeline(["MULTI", "UNLINK big", *each(USERS, "EXPIRE K 900"), "EXEC"])
         with interrupting(store, lambda: not client("APPEND user:7 !")) as address:
-            assert "last value" not in undo(store, "--exact", "--connect", address)
-        assert client.pipeline(["GET user:7", "TTL user:7"]) == ["right!", -1]
+            output = undo(store, "--exact", "--connect", address)
+        assert "last value" not in output and client.pipeline(["GET user:7", "TTL user:7"]) == ["right!", -1], output
 
 
 def case_shipped():
