@@ -208,6 +208,16 @@ inline bool parse_bytes(std::string_view text, std::vector<std::byte> &out_bytes
     return bit_count < width;
 }
 
+// A server breaks its base64 into lines, and always pads it. Text without the padding is the raw
+// content of a blob, as in MariaDB's JSON_OBJECT, and would be decoded to other bytes.
+inline bool parse_column_bytes(std::string text, std::vector<std::byte> &out_bytes)
+{
+    const size_t line_bytes = 76;
+    if (text.find('\n') == line_bytes)
+        text.erase(std::remove(text.begin(), text.end(), '\n'), text.end());
+    return (text[0] == '\\' || text.size() % 4 == 0) && parse_bytes(text, out_bytes);
+}
+
 // A jsonb column writes a number out in full, so a few bytes with a huge exponent would make every
 // later response huge, or be refused by the server without the field's name.
 inline bool has_huge_number(skein_json_value in)
@@ -253,6 +263,8 @@ bool read_scalar(skein_json_value in, [[maybe_unused]] json_source source, T &ou
     } else if constexpr (std::is_floating_point_v<T>) {
         return read_real(in, source, out_value);
     } else if constexpr (std::is_same_v<T, std::vector<std::byte>>) {
+        if (source == json_source::column)
+            return in.text[0] == '"' && parse_column_bytes(unquote(in), out_value);
         return in.text[0] == '"' && parse_bytes(unquote(in), out_value);
     } else {
         if (source == json_source::column && is_number(in)) // a numeric, as a string

@@ -273,6 +273,31 @@ void sqlite_rounds_no_integer()
     SAME(selected<float>("max(amount) FROM prices"), "19.99");
 }
 
+void servers_compute_exactly()
+{
+    SAME(to_json(db->one<uint64_t>("SELECT 18446744073709551615 - $1", UINT64_MAX - 1)), "1");
+    SAME(db->one<std::string>("SELECT 12345678901234567.01 + CAST($1 AS DECIMAL(19, 2))", "19.99"),
+         "12345678901234587.00");
+    if (kind != SKEIN_DB_MYSQL)
+        return;
+    db->exec("CREATE TABLE masks (bits BIT(64), digits TEXT)");
+    db->exec("INSERT INTO masks VALUES ($1, $1)", UINT64_MAX);
+    SAME(db->json_row("SELECT *, $1 AS word FROM masks", "9223372036854775808").text,
+         R"({"bits":18446744073709551615,"digits":"18446744073709551615",)"
+         R"("word":"9223372036854775808"})");
+}
+
+void servers_put_bytes_in_json()
+{
+    const char *sql = kind == SKEIN_DB_MYSQL ? "SELECT JSON_ARRAY(TO_BASE64($1))"
+                                             : "SELECT json_build_array(encode($1, 'base64'))";
+    for (size_t bytes : {0, 1, 56, 57, 58, 200}) {
+        blob sent(bytes, std::byte(0xfb));
+        EXPECT(db->one<std::vector<blob>>(sql, sent).at(0) == sent);
+    }
+    EXPECT(has(selected<std::vector<blob>>("'[\"00\"]'"), "must be bytes in base64"));
+}
+
 void records_come_back(int count)
 {
     for (int i = 0; i < count; i++) {
@@ -328,6 +353,10 @@ void run_cases(const std::string &url)
              db->exec(std::string("CREATE TABLE records (") + columns[kind] + ")");
              json_keeps_its_digits();
              columns_of_other_types();
+             if (kind != SKEIN_DB_SQLITE) {
+                 servers_compute_exactly();
+                 servers_put_bytes_in_json();
+             }
              if (kind == SKEIN_DB_POSTGRES) {
                  postgres_varies(url);
              } else if (kind == SKEIN_DB_MYSQL) {

@@ -14,11 +14,19 @@ db_mysql_bind_params(const struct mariadb_statement *statement, const struct ske
         [SKEIN_DB_REAL] = MYSQL_TYPE_DOUBLE,    [SKEIN_DB_TEXT] = MYSQL_TYPE_STRING,
         [SKEIN_DB_BLOB] = MYSQL_TYPE_LONG_BLOB,
     };
-    MYSQL_BIND *binds = mem_zalloc(statement->placeholder_count * sizeof(*binds));
-    for (size_t i = 0; i < statement->placeholder_count; i++) {
+    size_t count = statement->placeholder_count;
+    MYSQL_BIND *binds = mem_zalloc(count * (sizeof(*binds) + sizeof(uint64_t)));
+    for (size_t i = 0; i < count; i++) {
         const struct skein_db_value *value = &params[statement->numbers[i]];
         binds[i].buffer_type = types[value->type];
-        if (value->type == SKEIN_DB_INT) {
+        uint64_t *large = (uint64_t *)(binds + count) + i;
+        *large = db_value_large_uint(value);
+        if (*large) {
+            /* The server would compute with the digits as a double, and refuse them for a BIT. */
+            binds[i].buffer_type = MYSQL_TYPE_LONGLONG;
+            binds[i].is_unsigned = true;
+            binds[i].buffer = large;
+        } else if (value->type == SKEIN_DB_INT) {
             binds[i].buffer = (void *)&value->integer;
         } else if (value->type == SKEIN_DB_REAL) {
             binds[i].buffer = (void *)&value->real;
@@ -41,7 +49,8 @@ db_mysql_execute_bytes(const struct mariadb_statement *statement,
     for (size_t i = 0; i < count; i++) {
         const struct skein_db_value *value = &params[statement->numbers[i]];
         size_t bytes = value->bytes;
-        if (value->type == SKEIN_DB_TEXT || value->type == SKEIN_DB_BLOB)
+        if ((value->type == SKEIN_DB_TEXT && !db_value_large_uint(value)) ||
+            value->type == SKEIN_DB_BLOB)
             total += bytes + (bytes < 251 ? 1 : bytes < 1u << 16 ? 3 : bytes < 1u << 24 ? 4 : 9);
         else if (value->type != SKEIN_DB_NULL)
             total += 8;
@@ -55,10 +64,11 @@ form_of(const MYSQL_FIELD *field)
     if (field->type == MYSQL_TYPE_DATETIME || field->type == MYSQL_TYPE_TIMESTAMP)
         return DB_FORM_TIME;
     /*
-     * Flag BIGINT as numeric like DECIMAL, because an unsigned value above INT64_MAX is returned as
-     * text too.
+     * Flag BIGINT and BIT as numeric like DECIMAL, because an unsigned value above INT64_MAX is
+     * returned as text too.
      */
-    if (field->type == MYSQL_TYPE_NEWDECIMAL || field->type == MYSQL_TYPE_LONGLONG)
+    if (field->type == MYSQL_TYPE_NEWDECIMAL || field->type == MYSQL_TYPE_LONGLONG ||
+        field->type == MYSQL_TYPE_BIT)
         return DB_FORM_NUMBER;
     return DB_FORM_PLAIN;
 }

@@ -237,6 +237,10 @@ struct db_name db_name_between(const char *text, const char *before, const char 
 void db_error_set_names(struct skein_db_error *error, struct db_name table, struct db_name column,
                         struct db_name constraint);
 
+/* db_value_large_uint - get the integer above INT64_MAX that skein_db_uint has made into @param.
+ * **Returns** 0 for any other parameter, including a text of digits. */
+uint64_t db_value_large_uint(const struct skein_db_value *param);
+
 /* ---- within src/db/sql ---- */
 
 /* db_value_bytes - how many bytes at `data` belong to a row's @value. */

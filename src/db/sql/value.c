@@ -19,6 +19,21 @@ skein_db_uint(uint64_t integer, char digits[20])
     return value;
 }
 
+uint64_t
+db_value_large_uint(const struct skein_db_value *param)
+{
+    if (param->type != SKEIN_DB_TEXT || param->bytes > DECIMAL_BYTES_MAX)
+        return 0;
+    uint64_t integer = 0;
+    for (size_t i = 0; i < param->bytes; i++) {
+        int digit = param->data[i] - '0';
+        if (digit < 0 || digit > 9 || __builtin_mul_overflow(integer, 10, &integer) ||
+            __builtin_add_overflow(integer, digit, &integer))
+            return 0;
+    }
+    return integer > INT64_MAX && (double)integer == param->real ? integer : 0;
+}
+
 struct skein_db_value
 skein_db_as_iso(const struct skein_db_value *value)
 {

@@ -88,13 +88,10 @@ db_sqlite_rounding_watch(struct sqlite_rounding *rounding, sqlite3 *conn,
                          const struct skein_db_value *params, size_t count)
 {
     for (size_t i = 0; i < count; i++) {
-        if (params[i].type != SKEIN_DB_TEXT || params[i].bytes < 19 || params[i].bytes > 20)
+        if (!db_value_large_uint(&params[i]))
             continue;
-        struct watched param = {.number = i + 1};
+        struct watched param = {.rounded = params[i].real, .number = i + 1};
         memcpy(param.digits, params[i].data, params[i].bytes);
-        if (!db_parse_real(param.digits, &param.rounded) || param.rounded < 0x1p63 ||
-            param.rounded != params[i].real)
-            continue;
         wire_put_raw(&rounding->watched, &param, sizeof(param));
         set_hooks(conn, rounding);
     }
