@@ -247,6 +247,30 @@ int skein_http_send_event(struct skein_http_exchange *x, const char *event, cons
 bool skein_http_draining(const struct skein_http_exchange *x);
 
 /*
+ * skein_http_drain_connection - make the client of @x use a new connection for further requests, so
+ * that a load balancer can give it another server. Requests in flight may finish. HTTP/2 sends
+ * GOAWAY, and HTTP/1 closes the connection after this response. On a client it does nothing.
+ */
+void skein_http_drain_connection(struct skein_http_exchange *x);
+
+/* How much of the limit of skein_http_server_limit_clients may be in use with a request. */
+enum skein_http_tier {
+    SKEIN_HTTP_TIER_LASTING,  /* 10/16: it may stay open for long, as a subscription does */
+    SKEIN_HTTP_TIER_ORDINARY, /* 13/16 */
+    SKEIN_HTTP_TIER_VITAL     /* 15/16: a heartbeat, for example */
+};
+
+/*
+ * skein_http_admit - check that the server can afford a request of @tier, for which the handler
+ * will start @fiber_count more fibers with the server's `stack`. Those are counted until the
+ * handler returns. A handler that does not ask, such as a health probe's, can use the whole limit.
+ * **Returns** 0; -SKEIN_EBUSY if the handler should refuse; -SKEIN_EINVALID on a client or for an
+ * unknown tier.
+ */
+int skein_http_admit(struct skein_http_exchange *x, enum skein_http_tier tier,
+                     uint32_t fiber_count) SKEIN_MUST_CHECK;
+
+/*
  * skein_http_wait_gone - wait until an HTTP/1 client has closed its side of the connection, which a
  * handler that sends nothing would not notice. It counts as reading, and the body must have been
  * read. It cannot detect a close after a pipelined request, or on HTTP/2, which cancels the handler
@@ -387,6 +411,16 @@ struct skein_http_server_options {
 int skein_http_server_start(struct skein_http_server **out_server,
                             const struct skein_http_server_options *options,
                             char out_why[256]) SKEIN_MUST_CHECK;
+
+/*
+ * skein_http_server_limit_clients - limit the memory of each shard's connections, requests and
+ * their stacks to @bytes_max. Heads and bodies count against `memory_bytes_max` instead. At the
+ * limit, new connections are closed and new HTTP/2 streams are refused. Once half of
+ * `memory_bytes_max` is in use, such a server also ends the HTTP/2 responses that their clients
+ * have stopped reading. Call it again to change the limit; 0 removes it.
+ * **Runs on** the shard that started the server, and suspends if that runs on other shards too.
+ */
+void skein_http_server_limit_clients(struct skein_http_server *server, uint64_t bytes_max);
 
 /* skein_http_server_port - the TCP port on which the server listens; 0 if it has none. */
 uint16_t skein_http_server_port(const struct skein_http_server *server);

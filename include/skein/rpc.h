@@ -173,6 +173,18 @@ int skein_rpc_send_piece(struct skein_rpc_call *call, const void *data, size_t c
 int skein_rpc_recv(struct skein_rpc_call *call, void **out_message) SKEIN_MUST_CHECK;
 
 /*
+ * skein_rpc_wait_input - in a handler, wait until the client's next message begins to arrive, or
+ * until @queue is woken. A handler can thus serve both directions of a stream without a second
+ * fiber. No other fiber may wait on @queue or receive meanwhile. A long wait returns the unused
+ * pages of the fiber's stack to the system. With a deadline of 0 it does not suspend.
+ * **Returns** 1 if skein_rpc_recv has a message, the end or an error to report; 0 if @queue was
+ * woken, which can also happen without a cause; -SKEIN_ETIMEDOUT; -SKEIN_ECANCELED;
+ * -SKEIN_EINVALID on a client. None of these ends the call.
+ */
+int skein_rpc_wait_input(struct skein_rpc_call *call, struct skein_waitq *queue,
+                         uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/*
  * skein_rpc_add_metadata - add an entry to the request, or to the head of the response, before the
  * first message is sent. If @key ends in "-bin" the value may be any bytes, else printable ASCII.
  * **Returns** 0; -SKEIN_EINVALID for such a value, or a key that is reserved or not made of a-z,

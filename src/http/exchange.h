@@ -124,8 +124,9 @@ struct skein_http_exchange {
     int version, status;
     enum http_loss loss;
     uint32_t reset_code;
-    bool secure;     /* on a client: the scheme is https */
-    bool decompress; /* a client decodes gzip */
+    uint32_t admitted_fiber_count; /* of skein_http_admit */
+    bool secure;                   /* on a client: the scheme is https */
+    bool decompress;               /* a client decodes gzip */
     bool is_head, aborted, finished, upgraded;
     bool failing; /* on_error was called */
     enum http_blame blame;

@@ -19,7 +19,7 @@ http_sources += files('files/copy.c', 'files/lookup.c', 'files/send.c', 'server/
   'client/verdict.c')
 http_sources += files('form/cookie.c', 'form/multipart.c', 'form/multipart_write.c',
   'form/remote.c', 'form/values.c')
-http_sources += files('blame.c', 'server/value.c')
+http_sources += files('blame.c', 'front/clients.c', 'server/value.c')
 http_sources += files('dashboard/dashboard.c', 'form/save.c', 'server/hooks.c', 'server/probes.c')
 http_sources += custom_target('dashboard-assets', output: 'dashboard_assets.h', capture: true,
   input: ['dashboard/service.html', 'dashboard/service.js', 'dashboard/dashboard.css',
@@ -28,7 +28,7 @@ http_sources += custom_target('dashboard-assets', output: 'dashboard_assets.h', 
 http_args = libraries_only ? ['-DWITHOUT_TELEMETRY'] : []
 if have_http2
   http_sources += files('h2/events.c', 'h2/keepalive.c', 'h2/ping.c', 'h2/session.c', 'h2/stream.c',
-                        'h2/window.c')
+                        'h2/window.c', 'h2/flood.c', 'h2/stalls.c')
   if cc.has_function('nghttp2_option_set_stream_reset_rate_limit', dependencies: nghttp2)
     http_args += '-DHAVE_NGHTTP2_RESET_RATE_LIMIT'
   endif

@@ -12,10 +12,13 @@
 #include "core/failure.h"
 #include "core/fiber/fiber.h"
 #include "core/why.h"
+#include "http/h2/h2.h"
 #include "http/trace.h"
 #include "rpc/gzip.h"
+#include "skein/timer.h"
 
 #define TEXT_BYTES_MAX 1024
+#define IDLE_NS (2 * SECOND_NS)
 #define READ_STEP_BYTES ((size_t)64 << 10)
 #define METADATA_BYTES_MAX ((size_t)1 << 20)
 /* The largest header block that nghttp2 sends, and the part of it that Skein's own fields need. */
@@ -392,6 +395,30 @@ skein_rpc_recv(struct skein_rpc_call *call, void **out_message)
                                            : rpc_read(call);
     *out_message = rc == 1 ? call->message : NULL;
     return rc;
+}
+
+int
+skein_rpc_wait_input(struct skein_rpc_call *call, struct skein_waitq *queue, uint64_t deadline_ns)
+{
+    OBJECT_CHECK(call);
+    OWNER_CHECK(call->shard);
+    if (call->channel)
+        return -SKEIN_EINVALID;
+    if (call->code != RPC_UNDECIDED || call->receiver_cancelled)
+        return 1;
+    if (deadline_ns == 0)
+        return h2_wait_input(call->x, queue, 0);
+    if (call->is_idle) {
+        call->is_idle = false;
+        fiber_trim_stack();
+        return h2_wait_input(call->x, queue, deadline_ns);
+    }
+    uint64_t idle_ns = skein_coarse_now_ns() + IDLE_NS;
+    int rc = h2_wait_input(call->x, queue, http_min(deadline_ns, idle_ns));
+    /* Return to the caller before the long wait, because @queue may have been woken after the
+     * timeout and before this fiber ran. */
+    call->is_idle = rc == -SKEIN_ETIMEDOUT && idle_ns < skein_deadline_nearest(deadline_ns);
+    return call->is_idle ? 0 : rc;
 }
 
 /* ---- metadata ---- */

@@ -60,6 +60,7 @@ struct skein_rpc_call {
     size_t next_interceptor;
     struct skein_fiber *handler;
     bool receiver_cancelled; /* another fiber than that was cancelled while it received */
+    bool is_idle;            /* nothing happened during the last skein_rpc_wait_input */
     bool has_metadata;       /* of the handler's own, in the head or the trailers */
 
     /* On a client. */

@@ -35,6 +35,8 @@ static struct fixture {
     int refusal_count;        /* connections still to be refused */
     int stream_refusal_count; /* calls still to be refused unprocessed */
     int run_count, wait_result, last_code;
+    struct skein_waitq news;
+    bool has_news;
 } s;
 
 static const struct skein_rpc_method echo_method = {"/t.T/Echo", &skein_rpc_bytes_codec};
@@ -100,6 +102,44 @@ chat(struct skein_rpc_call *call, void *request, void *arg)
     while (rc == 0 && (rc = skein_rpc_recv(call, &message)) == 1)
         rc = skein_rpc_send(call, message);
     return s.wait_result = rc;
+}
+
+static const struct skein_rpc_method feed_method = {"/t.T/Feed", &skein_rpc_bytes_codec,
+                                                    .client_streams = true, .server_streams = true};
+
+static int
+feed(struct skein_rpc_call *call, void *request, void *arg)
+{
+    void *message;
+    CHECK(&check, skein_rpc_wait_input(call, &s.news, 0) == -SKEIN_ETIMEDOUT);
+    CHECK(&check,
+          skein_rpc_wait_input(call, &s.news, skein_deadline_in(MS_NS)) == -SKEIN_ETIMEDOUT);
+    int rc = skein_rpc_send(call, BYTES("hello"));
+    while (rc == 0 && (rc = skein_rpc_wait_input(call, &s.news, SKEIN_NEVER)) == 0)
+        if (s.has_news)
+            rc = skein_rpc_send(call, BYTES("news"));
+    if (rc == 1 && (rc = skein_rpc_recv(call, &message)) == 1)
+        rc = skein_rpc_send(call, message);
+    return rc;
+}
+
+static void
+stream_with_one_fiber(void)
+{
+    void *message;
+    skein_waitq_init(&s.news);
+    struct skein_rpc_call *call = skein_rpc_open(s.channel, &feed_method, SKEIN_NEVER);
+    CHECK(&check, skein_rpc_wait_input(call, &s.news, 0) == -SKEIN_EINVALID);
+    CHECK(&check, skein_rpc_recv(call, &message) == 1 && is(message, "hello"));
+    skein_sleep(skein_deadline_in(10 * SECOND_NS));
+    s.has_news = true;
+    skein_wake_one(&s.news);
+    CHECK(&check, skein_rpc_recv(call, &message) == 1 && is(message, "news"));
+    s.has_news = false;
+    CHECK(&check, skein_rpc_send(call, BYTES("bye")) == 0);
+    CHECK(&check, skein_rpc_recv(call, &message) == 1 && is(message, "bye"));
+    CHECK(&check, skein_rpc_finish(call) == SKEIN_RPC_OK);
+    skein_rpc_close(call);
 }
 
 static int
@@ -498,6 +538,7 @@ all_cases(void *compress)
     CHECK(&check, skein_rpc_server_add(s.server, &echo_method, echo, NULL) == -SKEIN_EEXIST);
     CHECK(&check, skein_rpc_server_add(s.server, &safe_method, echo, NULL) == 0);
     CHECK(&check, skein_rpc_server_add(s.server, &chat_method, chat, NULL) == 0);
+    CHECK(&check, skein_rpc_server_add(s.server, &feed_method, feed, NULL) == 0);
     http.handler = dispatch_or_refuse;
     http.arg = s.server;
     http.all_shards = false;
@@ -517,6 +558,7 @@ all_cases(void *compress)
     malformed_requests();
     health();
     json_codec();
+    stream_with_one_fiber();
     skein_rpc_channel_close(s.channel);
     skein_scope_join(&s.serving);
     skein_http_server_stop(s.http, 0);

@@ -230,6 +230,110 @@ reset_flood(void)
     skein_http_close(x);
 }
 
+static int
+endless(struct skein_http_exchange *x, void *arg)
+{
+    rig.count++;
+    int rc = rig.result == 200 ? skein_http_write(x, "a", 1, soon()) : 0;
+    return rc < 0 ? rc : skein_sleep(SKEIN_NEVER);
+}
+
+static void
+ordinary_cancellations(void)
+{
+    rig_route("GET", "/wait", endless);
+    rig_start();
+    struct skein_stream *stream = connect_h2();
+    /* The first half is cancelled right after its answers, and the second after a timeout. */
+    for (uint32_t round = 0; round < 30; round++) {
+        uint32_t first = 200 * round + 1;
+        rig.result = round < 15 ? 200 : 0;
+        for (uint32_t id = first; id < first + 200; id += 2)
+            REQUIRE(send_frame(stream, HEAD, END_STREAM | END_HEADERS, id, BLOCK,
+                               sizeof(BLOCK) - 1) == 0);
+        WAIT_UNTIL(rig.count == 100 * (round + 1));
+        if (rig.result == 0)
+            (void)skein_sleep(skein_deadline_in(50 * MS_NS));
+        for (uint32_t id = first; id < first + 200; id += 2)
+            REQUIRE(send_frame(stream, RST_STREAM, 0, id, "\0\0\0\x08", 4) == 0);
+    }
+    skein_stream_close(stream);
+}
+
+static int
+subscribe(struct skein_http_exchange *x, void *arg)
+{
+    EXPECT(skein_http_admit(x, (enum skein_http_tier)3, 0) == -SKEIN_EINVALID);
+    int rc = skein_http_admit(x, SKEIN_HTTP_TIER_LASTING, 0);
+    return rc < 0 ? rc : endless(x, arg);
+}
+
+static void
+clients_leave_a_reserve(void)
+{
+    struct skein_stream *silent[60];
+    rig_route("GET", "/wait", subscribe);
+    rig.server_options.stream_count_max = 2000;
+    rig_start();
+    skein_http_server_limit_clients(rig.server, 4 << 20);
+    struct skein_stream *stream = connect_h2();
+    for (uint32_t id = 1; id < 3000; id += 2)
+        EXPECT(send_frame(stream, HEAD, END_STREAM | END_HEADERS, id, BLOCK, sizeof(BLOCK) - 1) ==
+               0);
+    for (size_t i = 0; i < BASE_COUNT_OF(silent); i++)
+        silent[i] = rig_connect("");
+    (void)skein_sleep(skein_deadline_in(SECOND_NS));
+    EXPECT(rig.count > 10 && rig.count < 500);
+    FINISH(rig_fetch("GET", "/", NULL, NULL), 200, "hello");
+    FINISH(rig_fetch("GET", "/wait", NULL, NULL), 503, NULL);
+    skein_stream_close(stream);
+    for (size_t i = 0; i < BASE_COUNT_OF(silent); i++)
+        skein_stream_close(silent[i]);
+}
+
+static int
+download(struct skein_http_exchange *x, void *arg)
+{
+    static const char body[60000];
+    return skein_http_reply(x, 200, NULL, body, sizeof(body));
+}
+
+static void
+stalled_responses_give_way(void)
+{
+    rig_route("GET", "/wait", download);
+    rig.server_options.memory_bytes_max = 2 << 20;
+    rig_start();
+    skein_http_server_limit_clients(rig.server, UINT64_MAX);
+    struct skein_stream *stream = connect_h2();
+    for (uint32_t id = 1; id < 100; id += 2)
+        EXPECT(send_frame(stream, HEAD, END_STREAM | END_HEADERS, id, BLOCK, sizeof(BLOCK) - 1) ==
+               0);
+    (void)skein_sleep(skein_deadline_in(100 * MS_NS));
+    FINISH(rig_fetch("GET", "/wait", NULL, NULL), 200, NULL);
+    skein_stream_close(stream);
+}
+
+static int
+send_away(struct skein_http_exchange *x, void *arg)
+{
+    skein_http_drain_connection(x);
+    rig.result = skein_sleep(skein_deadline_in(3 * SECOND_NS));
+    return 0;
+}
+
+static void
+drained_connection(void)
+{
+    rig_route("GET", "/wait", send_away);
+    rig_start();
+    expect_end_after(rig_connect("GET /wait HTTP/1.1\r\nHost: a\r\n\r\n"), 2, 5, "200");
+    struct skein_stream *stream = connect_h2();
+    EXPECT(send_frame(stream, HEAD, END_STREAM | END_HEADERS, 1, BLOCK, sizeof(BLOCK) - 1) == 0);
+    expect_end_after(stream, 2, 5, "");
+    EXPECT(rig.result == 0);
+}
+
 static void
 header_bomb(void)
 {
@@ -376,6 +480,10 @@ main(int argc, char **argv)
         {"continue_is_sent_on_demand", continue_is_sent_on_demand, ONLY_H1},
         {"slow_senders", slow_senders, ONLY_H1 | IN_SIMULATOR},
         {"reset_flood", reset_flood, ONLY_H2 | IN_SIMULATOR},
+        {"ordinary_cancellations", ordinary_cancellations, ONLY_H2 | IN_SIMULATOR},
+        {"clients_leave_a_reserve", clients_leave_a_reserve, ONLY_H2 | IN_SIMULATOR},
+        {"stalled_responses_give_way", stalled_responses_give_way, ONLY_H2 | IN_SIMULATOR},
+        {"drained_connection", drained_connection, ONLY_H2 | IN_SIMULATOR},
         {"header_bomb", header_bomb, ONLY_H2 | IN_SIMULATOR},
         {"frames_for_closed_streams", frames_for_closed_streams, ONLY_H2 | IN_SIMULATOR},
         {"stalled_frames", stalled_frames, ONLY_H2 | IN_SIMULATOR},

@@ -244,6 +244,16 @@ skein_memory_current_limit_bytes(void)
     return headroom_limits().limit_bytes;
 }
 
+bool
+headroom_counts_untouched(void)
+{
+    uint64_t limit_bytes, used_bytes;
+    if (ask_simulator(&limit_bytes, &used_bytes))
+        return false;
+    follow_limits();
+    return data_bytes_max != NO_LIMIT || mapped_bytes_max != NO_LIMIT;
+}
+
 uint64_t
 headroom_measure(void)
 {

@@ -2,6 +2,7 @@
 #ifndef CORE_PROCESS_HEADROOM_H
 #define CORE_PROCESS_HEADROOM_H
 
+#include <stdbool.h>
 #include <stdint.h>
 
 #include "core/process/admission.h"
@@ -47,5 +48,9 @@ headroom_tool_bytes(void)
     uint64_t bound_bytes = headroom_limits().bound_bytes;
     return (bound_bytes ? bound_bytes : HEADROOM_UNLIMITED) / 8;
 }
+
+/* headroom_counts_untouched - whether a limit also counts the pages that are mapped and have never
+ * been used, as those of ulimit do. */
+bool headroom_counts_untouched(void);
 
 #endif

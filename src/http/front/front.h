@@ -4,6 +4,7 @@
 
 #include "http/exchange.h"
 #include "http/front/blocks.h"
+#include "http/front/clients.h"
 #include "skein/sync.h"
 
 /* What HTTP/1 and HTTP/2 know of the server whose connections they serve. */
@@ -12,7 +13,7 @@
 
 struct http_front_stats {
     uint64_t response_counts[5]; /* by the first digit of the status */
-    uint64_t aborted_count, flood_count, handshake_failed_count;
+    uint64_t aborted_count, flood_count, handshake_failed_count, client_refused_count;
     uint32_t connection_count, request_count;
 };
 
@@ -39,6 +40,7 @@ struct http_front {
     /* Answers a request, with the status @refusal unless that is 0. */
     void (*handle)(struct skein_http_exchange *x, int refusal);
     struct skein_budget budget;
+    struct http_clients clients;
     struct skein_list conns;
     struct skein_waitq conn_ended;
     struct skein_abort leave;    /* tells WebSockets that the server is stopping */
@@ -64,7 +66,11 @@ struct http_conn {
     uint64_t aged_ns;            /* when the connection reaches `age_ns_max` */
     /* Makes the connection end once its requests are answered. Does not suspend; may be NULL. */
     void (*drain)(void *arg);
+    /* Frees spare buffers, and ends the responses that have not moved for @stall_ns. It gets
+     * `drain_arg`. Does not suspend; may be NULL. */
+    void (*relieve)(void *arg, uint64_t stall_ns);
     void *drain_arg;
+    struct http_client_share share;
     uint32_t failed_login_count;
     bool knows_peer; /* whether http_front_peer has cached the address in `peer` */
     struct skein_endpoint peer;

@@ -13,10 +13,6 @@
 #define FRAME_HEAD_BYTES 9
 /* The unread body of an answered request is dropped up to this size; then the stream is reset. */
 #define DISCARD_BYTES_MAX ((size_t)2 * H2_STREAM_WINDOW_BYTES)
-/* Each reset stream costs a credit. One credit is earned for each completed stream, and one for
- * each RESET_CREDIT_NS. */
-#define RESET_CREDIT_MAX 1000
-#define RESET_CREDIT_NS UINT64_C(10000000)
 
 /* Caches the last stream, because every frame and header field looks up its stream. */
 static struct h2_stream *
@@ -44,6 +40,10 @@ on_begin_headers(nghttp2_session *ng, const nghttp2_frame *frame, void *arg)
      * streams, which nghttp2 no longer counts. */
     bool room = session->held_count / 2 < session->limits.stream_count_max;
     struct h2_stream *stream = room ? h2_stream_open(session) : NULL;
+    if (!room)
+        h2_note_refusal(session, "too many handlers of its cancelled streams are still running");
+    else if (!stream)
+        h2_flood_excuse(session);
     if (!stream)
         return nghttp2_submit_rst_stream(ng, NGHTTP2_FLAG_NONE, id, NGHTTP2_REFUSED_STREAM);
     stream->id = id;
@@ -108,6 +108,7 @@ on_header(nghttp2_session *ng, const nghttp2_frame *frame, const uint8_t *name, 
     /* Stop decoding at four times the head limit, because a few bytes can repeat a large HPACK
      * table entry many times. */
     if (stream->head_bytes / 4 > session->limits.head_bytes_max) {
+        h2_note_refusal(session, "its headers are far larger than head_bytes_max");
         h2_stream_reset(stream, NGHTTP2_ENHANCE_YOUR_CALM, -SKEIN_ETOOBIG);
         return NGHTTP2_ERR_TEMPORAL_CALLBACK_FAILURE;
     }
@@ -217,7 +218,7 @@ on_frame(nghttp2_session *ng, const nghttp2_frame *frame, void *arg)
         on_headers_end(stream);
     if ((frame->hd.flags & NGHTTP2_FLAG_END_STREAM) && stream->failure == 0)
         stream->in_ended = true;
-    skein_wake_all(&stream->readable);
+    h2_stream_wake_reader(stream);
     return 0;
 }
 
@@ -233,7 +234,7 @@ on_data(nghttp2_session *ng, uint8_t flags, int32_t id, const uint8_t *data, siz
     if (stream->held) {
         if (http_buffer_append(&stream->in, session->budget, data, count) < 0)
             h2_stream_reset(stream, NGHTTP2_ENHANCE_YOUR_CALM, -SKEIN_ENOMEM);
-        skein_wake_all(&stream->readable);
+        h2_stream_wake_reader(stream);
         return 0;
     }
     stream->discarded_bytes += count;
@@ -244,39 +245,13 @@ on_data(nghttp2_session *ng, uint8_t flags, int32_t id, const uint8_t *data, siz
     return 0;
 }
 
-/* Limits the rate of resets, because opening and resetting streams is cheap for a client and costly
- * for the server (CVE-2023-44487). */
-static void
-account_for_close(struct h2_session *session, bool reset)
-{
-    if (!reset) {
-        session->reset_credit += session->reset_credit < RESET_CREDIT_MAX;
-        return;
-    }
-    uint64_t now_ns = skein_coarse_now_ns();
-    uint64_t earned = session->credited_ns == 0 ? RESET_CREDIT_MAX
-                                                : (now_ns - session->credited_ns) / RESET_CREDIT_NS;
-    if (earned > 0) {
-        session->reset_credit =
-            (uint32_t)http_min(session->reset_credit + earned, RESET_CREDIT_MAX);
-        session->credited_ns = now_ns + (now_ns == 0);
-    }
-    if (session->reset_credit > 0) {
-        session->reset_credit--;
-    } else if (session->drain != H2_DRAIN_FINAL) {
-        session->drain = H2_DRAIN_FINAL;
-        session->front->stats.flood_count++;
-        nghttp2_session_terminate_session(session->ng, NGHTTP2_ENHANCE_YOUR_CALM);
-    }
-}
-
 static int
 on_stream_close(nghttp2_session *ng, int32_t id, uint32_t code, void *arg)
 {
     struct h2_session *session = arg;
     struct h2_stream *stream = stream_of(arg, id);
     if (session->front)
-        account_for_close(session, !stream || !stream->out_sent);
+        h2_flood_note_close(session, stream);
     if (!stream)
         return 0;
     stream->x.reset_code = code;

@@ -40,6 +40,8 @@ void h2_serve(struct http_conn *conn, const char *data, size_t count);
  * change data. A NULL @timer ends the deferral, and cancels the handler if the connection has
  * closed meanwhile. */
 void h2_defer_cancel(struct skein_http_exchange *x, struct skein_timer *timer);
+/* h2_wait_input - wait for input on @x or for @queue. **Returns** as skein_rpc_wait_input. */
+int h2_wait_input(struct skein_http_exchange *x, struct skein_waitq *queue, uint64_t deadline_ns);
 
 /* h2_client_open - a client's session on @stream, which it owns. It has one reference. Fibers
  * in @changed are woken when its state changes or it has room for another stream. */

@@ -65,3 +65,9 @@ h2_defer_cancel(struct skein_http_exchange *x, struct skein_timer *timer)
 {
     skein_unreachable();
 }
+
+int
+h2_wait_input(struct skein_http_exchange *x, struct skein_waitq *queue, uint64_t deadline_ns)
+{
+    skein_unreachable();
+}

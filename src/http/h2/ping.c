@@ -38,7 +38,10 @@ h2_answer_ping(struct h2_session *session, const uint8_t data[8])
         return 0;
     }
     held->sent_bytes = 0;
-    return nghttp2_submit_ping(session->ng, NGHTTP2_FLAG_ACK, data);
+    int rc = nghttp2_submit_ping(session->ng, NGHTTP2_FLAG_ACK, data);
+    if (rc != 0)
+        h2_note_refusal(session, "it sends pings faster than it reads their answers");
+    return rc;
 }
 
 void

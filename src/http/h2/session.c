@@ -13,11 +13,10 @@
 #define BATCH_BYTES 65536
 #define BULK_BYTES_MIN 16384
 #define OUTPUT_KEPT_BYTES_MAX 16384
-/* A peer that causes this many frames without reading any is flooding us. */
-#define QUEUED_FRAME_COUNT_MAX 10000
 /* What a client assumes until the server's SETTINGS arrive (RFC 9113, section 6.5.2). */
 #define ASSUMED_STREAM_COUNT 100
 #define LAST_TURN_COUNT 20
+#define QUIET_CHECK_NS (20 * SECOND_NS)
 
 const bool h2_available = true;
 
@@ -39,7 +38,7 @@ open_nghttp2(struct h2_session *session)
         nghttp2_option_set_no_rfc9113_leading_and_trailing_ws_validation(option, 1);
 #ifdef HAVE_NGHTTP2_RESET_RATE_LIMIT
     /* Disable nghttp2's limit on resets, which reads the real clock and punishes busy clients.
-     * events.c has its own limit. */
+     * flood.c has its own limit. */
     nghttp2_option_set_stream_reset_rate_limit(option, UINT64_MAX / 2, 0);
 #endif
     int rc = session->front
@@ -149,8 +148,9 @@ write_batch(struct h2_session *session)
     if (count == 0)
         return 0;
     session->keepalive.writing = true;
+    session->write_began_ns = skein_coarse_now_ns();
     rc = skein_stream_write(session->stream, output->data, count,
-                            http_after(skein_coarse_now_ns(), session->limits.write_ns));
+                            http_after(session->write_began_ns, session->limits.write_ns));
     session->keepalive.writing = false;
     /* A large write that completes counts as a sign of life, because bulk data would soon fill the
      * buffers of a dead peer. */
@@ -241,15 +241,39 @@ check_age(struct h2_session *session, uint64_t now_ns)
         h2_client_retire(session);
 }
 
+static uint64_t
+check_interval_ns(const struct h2_limits *limits)
+{
+    uint64_t shortest_ns = http_min(limits->idle_ns, http_min(limits->answer_ns, limits->write_ns));
+    return http_min(shortest_ns, http_min(limits->ping_ns, limits->ping_timeout_ns)) / 4 + 1;
+}
+
+/* A server may have thousands of connections whose handlers only wait. The short timeouts for heads
+ * and probes do not apply to those, so they are checked less often. */
+static uint64_t
+next_check_ns(const struct h2_session *session, uint64_t now_ns)
+{
+    const struct h2_limits *limits = &session->limits;
+    uint64_t usual_ns = http_after(now_ns, check_interval_ns(limits));
+    if (!session->front || session->held_count == 0 ||
+        session->held_count < session->stream_count || session->drain != H2_DRAIN_NONE ||
+        session->read_count != session->checked_read_count ||
+        session->keepalive.answer_due_ns != SKEIN_NEVER)
+        return usual_ns;
+    uint64_t pause_ns = http_min(QUIET_CHECK_NS, http_min(limits->idle_ns, limits->write_ns) / 4);
+    uint64_t quiet_ns =
+        http_min(now_ns + pause_ns, http_after(session->keepalive.heard_ns, limits->ping_ns));
+    return quiet_ns > usual_ns ? quiet_ns : usual_ns;
+}
+
 static void
 check_timeouts(struct h2_session *session, uint64_t now_ns)
 {
     const struct h2_limits *limits = &session->limits;
-    uint64_t shortest_ns = http_min(limits->idle_ns, http_min(limits->answer_ns, limits->write_ns));
-    shortest_ns = http_min(shortest_ns, http_min(limits->ping_ns, limits->ping_timeout_ns));
-    session->check_ns = http_after(now_ns, shortest_ns / 4 + 1);
     if (!h2_check_alive(session, now_ns))
         fail(session, -ETIMEDOUT);
+    session->check_ns = next_check_ns(session, now_ns);
+    session->checked_read_count = session->read_count;
     check_age(session, now_ns);
     bool idle = list_is_empty(&session->streams) &&
                 now_ns >= http_after(session->active_ns, limits->idle_ns);
@@ -280,9 +304,15 @@ check_timeouts(struct h2_session *session, uint64_t now_ns)
 static void
 receive(struct h2_session *session, const char *data, size_t count)
 {
-    session->read_count++;
-    if (nghttp2_session_mem_recv(session->ng, (const uint8_t *)data, count) < 0 ||
-        nghttp2_session_get_outbound_queue_size(session->ng) > QUEUED_FRAME_COUNT_MAX)
+    if (session->read_count++ == session->checked_read_count) /* a quiet spell has ended */
+        session->check_ns =
+            http_min(session->check_ns,
+                     http_after(skein_coarse_now_ns(), check_interval_ns(&session->limits)));
+    ssize_t n = nghttp2_session_mem_recv(session->ng, (const uint8_t *)data, count);
+    bool is_flood = n == NGHTTP2_ERR_FLOODED || h2_flood_fills_queue(session);
+    if (is_flood)
+        h2_note_refusal(session, "it sends frames faster than it reads their answers");
+    if (n < 0 || is_flood)
         fail(session, -SKEIN_EPROTO);
     else if (nghttp2_session_want_write(session->ng) || !nghttp2_session_want_read(session->ng))
         h2_wake(session);
@@ -306,6 +336,8 @@ read_until_end(struct h2_session *session)
             receive(session, input, (size_t)n);
         else if (n != -SKEIN_ETIMEDOUT || skein_deadline_ns() <= skein_now_ns())
             fail(session, n < 0 ? (int)n : -SKEIN_EEOF);
+        if (session->refusal)
+            h2_log_refusal(session);
         /* Yield, because a pipe or a TLS stream can keep returning input without suspending. */
         if (n == INPUT_BYTES || n == -SKEIN_ETIMEDOUT)
             skein_yield();
@@ -397,11 +429,13 @@ h2_serve(struct http_conn *conn, const char *data, size_t count)
     session->conn = conn;
     session->runners.connection = skein_fiber_self();
     conn->drain = drain;
+    conn->relieve = h2_relieve;
     conn->drain_arg = session;
     if (conn->front->draining)
         drain(session);
     run(session, data, count);
     conn->drain = NULL;
+    conn->relieve = NULL;
     release(session);
 }
 

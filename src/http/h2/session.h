@@ -52,6 +52,13 @@ struct h2_window {
     uint64_t since_ns;
 };
 
+/* A client's credit for resetting streams (flood.c). */
+struct h2_resets {
+    uint32_t spent_count;
+    uint32_t excused_count; /* streams that the server has refused, and that have yet to close */
+    uint64_t credited_ns;
+};
+
 /* What only a client's session has. */
 struct h2_client {
     struct skein_waitq *changed;
@@ -78,6 +85,7 @@ struct h2_session {
     struct skein_budget *budget;
     struct h2_limits limits;
     struct skein_list streams;
+    uint32_t stream_count;
     uint32_t held_count; /* streams that a handler or a caller has */
     bool released;
     struct skein_scope fibers;
@@ -97,8 +105,10 @@ struct h2_session {
     struct h2_held_ping held_ping;
     struct h2_client client;
     uint64_t read_count;
-    uint32_t reset_credit;
-    uint64_t credited_ns;
+    uint64_t checked_read_count; /* `read_count` when the timeouts were last looked at */
+    uint64_t write_began_ns;
+    struct h2_resets resets;
+    const char *refusal; /* the cause of a refusal that has yet to be logged, or NULL */
 };
 
 struct h2_stream {
@@ -115,10 +125,11 @@ struct h2_stream {
     int failure;
     int status; /* the status in the header block that a client is receiving */
     size_t head_bytes, discarded_bytes;
-    uint64_t progress_ns, read_count;
+    uint64_t opened_ns, progress_ns, read_count;
     struct h2_window window;
     struct http_buffer in, out;
     struct skein_waitq readable, writable;
+    struct skein_waitq *listener;    /* of h2_wait_input; it is woken with `readable` */
     struct skein_abort reset;        /* cancels the handler */
     struct skein_timer *close_timer; /* set by h2_defer_cancel */
     _Alignas(16) char memory[1280];
@@ -160,6 +171,24 @@ void h2_ping_init(struct h2_session *session);
 int h2_answer_ping(struct h2_session *session, const uint8_t data[8]);
 void h2_ping_note_sent(struct h2_session *session, size_t bytes);
 
+/* ---- flood.c ---- */
+
+/* h2_note_refusal - on a server, record that the client loses a stream or its connection. */
+void h2_note_refusal(struct h2_session *session, const char *why);
+/* h2_log_refusal - log that record. The reader does it, because getting the address suspends. */
+void h2_log_refusal(struct h2_session *session);
+/* h2_flood_fills_queue - whether the peer has caused too many frames without reading them. */
+bool h2_flood_fills_queue(struct h2_session *session);
+/* h2_flood_excuse - record that the server refuses a stream for its own lack of resources. */
+void h2_flood_excuse(struct h2_session *session);
+/* h2_flood_note_close - judge the end of a server's stream, which is NULL if it was refused. */
+void h2_flood_note_close(struct h2_session *session, const struct h2_stream *stream);
+
+/* ---- stalls.c ---- */
+
+/* h2_relieve - the function `relieve` of struct http_conn. */
+void h2_relieve(void *session, uint64_t stall_ns);
+
 /* ---- window.c ---- */
 
 /* h2_window_note_read - record that the reader of an open stream has taken @count bytes. */
@@ -170,6 +199,14 @@ void h2_window_note_read(struct h2_stream *stream, size_t count);
 void h2_set_callbacks(nghttp2_session_callbacks *callbacks, bool is_client);
 
 /* ---- stream.c ---- */
+
+static inline void
+h2_stream_wake_reader(struct h2_stream *stream)
+{
+    skein_wake_all(&stream->readable);
+    if (stream->listener)
+        skein_wake_all(stream->listener);
+}
 
 struct h2_stream *h2_stream_open(struct h2_session *session);
 /* h2_stream_start - run the handler of a request whose head is complete. */

@@ -27,6 +27,7 @@ free_if_unused(struct h2_stream *stream)
         return;
     struct skein_budget *budget = stream->x.budget;
     list_remove(&stream->link);
+    stream->session->stream_count--;
     http_buffer_deinit(&stream->in, budget);
     if (!stream->out_in_memory)
         http_buffer_deinit(&stream->out, budget);
@@ -40,7 +41,7 @@ fail(struct h2_stream *stream, int failure)
 {
     if (stream->failure == 0)
         stream->failure = failure;
-    skein_wake_all(&stream->readable);
+    h2_stream_wake_reader(stream);
     skein_wake_all(&stream->writable);
 }
 
@@ -124,6 +125,10 @@ release(struct h2_stream *stream)
         nghttp2_session_consume_stream(session->ng, stream->id, unread);
         h2_wake(session);
     }
+    if (session->front) {
+        session->front->clients.fiber_count--;
+        http_clients_end_request(session->conn);
+    }
     stream->held = false;
     stream->progress_ns = skein_coarse_now_ns();
     free_if_unused(stream);
@@ -183,6 +188,27 @@ stream_read(struct skein_http_exchange *x, void *data, size_t count, uint64_t de
             h2_wake(stream->session);
     }
     return (ssize_t)count;
+}
+
+static bool
+has_input(const struct h2_stream *stream)
+{
+    return http_buffer_count(&stream->in) > 0 || stream->in_ended || stream->failure != 0;
+}
+
+int
+h2_wait_input(struct skein_http_exchange *x, struct skein_waitq *queue, uint64_t deadline_ns)
+{
+    struct h2_stream *stream = stream_of(x);
+    if (has_input(stream))
+        return 1;
+    if (deadline_ns == 0)
+        return -SKEIN_ETIMEDOUT;
+    http_buffer_deinit(&stream->in, x->budget);
+    stream->listener = queue;
+    int rc = skein_wait(queue, deadline_ns);
+    stream->listener = NULL;
+    return has_input(stream) ? 1 : rc;
 }
 
 static int
@@ -353,6 +379,14 @@ stream_send(struct skein_http_exchange *x, const void *data, size_t count, bool 
         if (stream->failure != 0 && rc != -SKEIN_ECANCELED)
             rc = stream->failure;
     }
+    if (rc == 0 && x->front && x->front->clients.bytes_max > 0) {
+        if (count > stream->out.capacity - stream->out.end)
+            http_clients_await_buffer(x->front, count, deadline_ns);
+        /* The time without output is no stall of the client. */
+        if (http_buffer_count(&stream->out) == 0)
+            stream->progress_ns = skein_coarse_now_ns();
+        rc = stream->failure;
+    }
     if (rc == 0)
         rc = queue_body(stream, data, count, last);
     if (rc < 0)
@@ -425,11 +459,12 @@ h2_stream_open(struct h2_session *session)
     if (session->front)
         http_front_adopt(session->conn, &stream->x);
     stream->session = session;
-    stream->progress_ns = session->active_ns = skein_coarse_now_ns();
+    stream->opened_ns = stream->progress_ns = session->active_ns = skein_coarse_now_ns();
     skein_waitq_init(&stream->readable);
     skein_waitq_init(&stream->writable);
     skein_abort_init(&stream->reset);
     list_push_back(&session->streams, &stream->link);
+    session->stream_count++;
     return stream;
 }
 
@@ -498,11 +533,19 @@ take_waiting(struct h2_runners *runners)
 }
 
 static void
+refuse(struct h2_stream *stream)
+{
+    if (stream->open)
+        h2_flood_excuse(stream->session);
+    h2_stream_reset(stream, NGHTTP2_REFUSED_STREAM, -ECONNRESET);
+}
+
+static void
 refuse_waiting(struct h2_runners *runners)
 {
     while (runners->waiting_count > 0) {
         struct h2_stream *stream = take_waiting(runners);
-        h2_stream_reset(stream, NGHTTP2_REFUSED_STREAM, -ECONNRESET);
+        refuse(stream);
         release(stream);
     }
 }
@@ -547,17 +590,31 @@ standby_main(void *arg)
     runner_main(session);
 }
 
+/* Every request is charged for a fiber, because all of a burst get theirs at once. */
+static bool
+find_runner(struct h2_session *session)
+{
+    if (session->front->clients.bytes_max > 0 && !http_clients_afford_fiber(session->front))
+        return false;
+    if (session->runners.spawned_count == 0) {
+        if (!spawn_runner(session, first_runner_main))
+            return false;
+        fiber_run_newest_next();
+    }
+    session->front->clients.fiber_count++;
+    return true;
+}
+
 void
 h2_stream_start(struct h2_stream *stream)
 {
     struct h2_session *session = stream->session;
     struct h2_runners *runners = &session->runners;
-    if (runners->spawned_count == 0) {
-        if (!spawn_runner(session, first_runner_main)) {
-            h2_stream_reset(stream, NGHTTP2_REFUSED_STREAM, -ECONNRESET);
-            return;
-        }
-        fiber_run_newest_next();
+    http_clients_begin_request(session->conn);
+    if (!find_runner(session)) {
+        refuse(stream);
+        http_clients_end_request(session->conn);
+        return;
     }
     list_push_back(&runners->waiting, &stream->waiting_link);
     runners->waiting_count++;

@@ -137,13 +137,6 @@ skein_http_user(const struct skein_http_exchange *x)
 void
 http_count_failed_login(struct skein_http_exchange *x, uint32_t count_max)
 {
-    const struct skein_stream *stream = x->ops->transport(x);
-    list_for_each (link, &x->front->conns) {
-        struct http_conn *conn = LIST_ENTRY(link, struct http_conn, link);
-        if (!stream || conn->stream != stream || ++conn->failed_login_count < count_max)
-            continue;
-        x->out.close = true; /* this closes an HTTP/1 connection */
-        if (conn->drain)
-            conn->drain(conn->drain_arg);
-    }
+    if (++x->conn->failed_login_count >= count_max)
+        skein_http_drain_connection(x);
 }

@@ -186,6 +186,7 @@ http_handle(struct skein_http_exchange *x, int refusal)
     struct fiber_request request;
     fiber_request_begin(&request);
     front->stats.request_count++;
+    http_clients_begin_request(x->conn);
     if (refusal == 0)
         refusal = set_path(x);
     if (refusal != 0)
@@ -202,6 +203,8 @@ http_handle(struct skein_http_exchange *x, int refusal)
     if (x->values)
         http_values_destroy(x);
     fiber_request_end(&request);
+    front->clients.fiber_count -= x->admitted_fiber_count;
+    http_clients_end_request(x->conn);
 }
 
 bool
@@ -209,6 +212,18 @@ skein_http_draining(const struct skein_http_exchange *x)
 {
     OBJECT_CHECK(x);
     return x->front && x->front->draining;
+}
+
+void
+skein_http_drain_connection(struct skein_http_exchange *x)
+{
+    OBJECT_CHECK(x);
+    OWNER_CHECK(x->shard);
+    if (!x->front)
+        return;
+    x->out.close = true; /* this closes an HTTP/1 connection */
+    if (x->conn->drain)
+        x->conn->drain(x->conn->drain_arg);
 }
 
 /* ---- queries and forms ---- */

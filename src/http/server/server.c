@@ -48,13 +48,14 @@ http_front_serve(struct http_front *front, struct skein_stream *stream, bool sec
     list_push_back(&front->conns, &conn.link);
     front->stats.connection_count++;
     skein_abort_attach(&front->stop, &stop);
-    if (!secure || shake_hands(&conn) == 0) {
+    if (http_clients_enter(&conn) && (!secure || shake_hands(&conn) == 0)) {
         const char *protocol = skein_stream_protocol(conn.stream);
         if (front->options->http2 && protocol && strcmp(protocol, "h2") == 0)
             h2_serve(&conn, NULL, 0);
         else
             h1_serve(&conn);
     }
+    http_clients_leave(&conn);
     skein_stream_close(conn.stream);
     skein_abort_unsubscribe(&stop);
     front->stats.connection_count--;
@@ -91,6 +92,7 @@ front_open(void *arg)
     skein_abort_init(&front->leave);
     skein_abort_init(&front->stop);
     skein_scope_init(&front->accepted);
+    http_clients_init(front);
     http_metrics_open(front);
     server->fronts[server->local ? 0 : skein_shard_index()] = front;
     return 0;
@@ -131,11 +133,20 @@ front_close(void *arg)
         skein_http_client_close(entry->client);
         mem_free(entry);
     }
+    http_clients_deinit(front);
     http_metrics_close(front);
     h1_drop_spares(front);
     h2_blocks_deinit(&front->h2_blocks);
     skein_budget_deinit(&front->budget);
     mem_free(front);
+    return 0;
+}
+
+static int64_t
+front_limit(void *arg)
+{
+    struct skein_http_server *server = ((struct visit *)arg)->server;
+    http_clients_limit(http_front_of(server), server->client_bytes_max, server->tls != NULL);
     return 0;
 }
 
@@ -247,6 +258,17 @@ skein_http_server_start(struct skein_http_server **out_server,
     }
     *out_server = server;
     return 0;
+}
+
+void
+skein_http_server_limit_clients(struct skein_http_server *server, uint64_t bytes_max)
+{
+    OBJECT_CHECK(server);
+    OWNER_CHECK(server->shard);
+    server->client_bytes_max = bytes_max;
+    skein_shield(true);
+    on_every_shard(server, front_limit);
+    skein_shield(false);
 }
 
 uint16_t

@@ -28,6 +28,7 @@ struct skein_http_server {
     struct skein_shard *shard;
     struct owner_hold hold;
     struct skein_tls *tls;
+    _Atomic uint64_t client_bytes_max; /* of skein_http_server_limit_clients */
     struct skein_endpoint endpoint;
     bool local; /* the server runs only on the shard that started it */
     struct http_front **fronts;

@@ -1,0 +1,213 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "http/front/clients.h"
+
+#include <inttypes.h>
+
+#include "base/list.h"
+#include "core/owner.h"
+#include "core/process/headroom.h"
+#include "core/sched/internal.h"
+#include "core/stack/stack_slab.h"
+#include "http/front/front.h"
+#include "skein/log.h"
+
+/* The pages that a stack usually touches, with their page tables. */
+#define TOUCHED_STACK_BYTES (UINT64_C(16) << 10)
+/* What nghttp2 and a handler keep for a request in small allocations. */
+#define REQUEST_STATE_BYTES (UINT64_C(4) << 10)
+/* The socket, the input buffer and nghttp2's session. A connection can turn out to be HTTP/2 at its
+ * first bytes, so each is charged for that. */
+#define CONNECTION_STATE_BYTES (UINT64_C(64) << 10)
+#define TLS_STATE_BYTES (UINT64_C(48) << 10)
+
+/* Levels of use, in sixteenths of the limit. */
+enum level { LASTING = 10, EVICTION = 11, ORDINARY = 13, VITAL = 15, FULL = 16 };
+/* The newest idle connections stay, because their first requests may be on the way. */
+#define SPARED_COUNT 4
+
+#define RELIEF_NS (100 * MS_NS)
+#define STALL_NS SECOND_NS
+#define SMALL_BUFFER_BYTES 4096
+
+/* ---- connections and fibers ---- */
+
+static bool
+fits(const struct http_clients *clients, uint64_t more_bytes, enum level level)
+{
+    uint64_t used_bytes = clients->fiber_count * clients->fiber_bytes +
+                          clients->connection_count * clients->connection_bytes;
+    return clients->bytes_max == 0 || used_bytes + more_bytes <= clients->bytes_max / FULL * level;
+}
+
+static bool
+afford(struct http_front *front, uint64_t bytes, enum level level)
+{
+    struct http_clients *clients = &front->clients;
+    while (clients->idle_count > SPARED_COUNT && !fits(clients, bytes, EVICTION)) {
+        struct http_conn *oldest =
+            LIST_ENTRY(clients->idle.next, struct http_conn, share.idle_link);
+        http_clients_leave(oldest);
+        fiber_cancel(oldest->share.fiber);
+    }
+    if (fits(clients, bytes, level))
+        return true;
+    front->stats.client_refused_count++;
+    skein_log(SKEIN_LOG_WARN, "http", "refusing a client, because the others use up their memory",
+              "server=%s connections=%" PRIu64 " fibers=%" PRIu64 " limit_bytes=%" PRIu64
+              " fix=\"give the server more memory, or spread the clients over more servers\"",
+              front->options->name, clients->connection_count, clients->fiber_count,
+              clients->bytes_max);
+    return false;
+}
+
+static void
+become_idle(struct http_conn *conn)
+{
+    list_push_back(&conn->front->clients.idle, &conn->share.idle_link);
+    conn->front->clients.idle_count++;
+}
+
+static void
+end_idleness(struct http_conn *conn)
+{
+    skein_assert(conn->front->clients.idle_count > 0);
+    list_remove(&conn->share.idle_link);
+    conn->front->clients.idle_count--;
+}
+
+bool
+http_clients_enter(struct http_conn *conn)
+{
+    struct http_clients *clients = &conn->front->clients;
+    if (!afford(conn->front, clients->connection_bytes, FULL))
+        return false;
+    clients->connection_count++;
+    conn->share.fiber = skein_fiber_self();
+    conn->share.standing = HTTP_SETTLED;
+    if (!fits(clients, 0, LASTING)) {
+        conn->share.standing = HTTP_PROVISIONAL;
+        become_idle(conn);
+    }
+    return true;
+}
+
+void
+http_clients_leave(struct http_conn *conn)
+{
+    if (conn->share.standing == HTTP_UNCOUNTED)
+        return;
+    if (conn->share.standing == HTTP_PROVISIONAL) {
+        skein_assert(conn->share.request_count == 0); /* a connection outlives its handlers */
+        end_idleness(conn);
+    }
+    conn->share.standing = HTTP_UNCOUNTED;
+    conn->front->clients.connection_count--;
+}
+
+void
+http_clients_begin_request(struct http_conn *conn)
+{
+    if (conn->share.standing == HTTP_PROVISIONAL && conn->share.request_count++ == 0)
+        end_idleness(conn);
+}
+
+void
+http_clients_end_request(struct http_conn *conn)
+{
+    if (conn->share.standing == HTTP_PROVISIONAL && --conn->share.request_count == 0)
+        become_idle(conn);
+}
+
+bool
+http_clients_afford_fiber(struct http_front *front)
+{
+    return afford(front, front->clients.fiber_bytes, FULL);
+}
+
+int
+skein_http_admit(struct skein_http_exchange *x, enum skein_http_tier tier, uint32_t fiber_count)
+{
+    static const enum level levels[] = {[SKEIN_HTTP_TIER_LASTING] = LASTING,
+                                        [SKEIN_HTTP_TIER_ORDINARY] = ORDINARY,
+                                        [SKEIN_HTTP_TIER_VITAL] = VITAL};
+    OBJECT_CHECK(x);
+    OWNER_CHECK(x->shard);
+    if (!x->front || (unsigned)tier > SKEIN_HTTP_TIER_VITAL)
+        return -SKEIN_EINVALID;
+    if (!afford(x->front, fiber_count * x->front->clients.fiber_bytes, levels[tier]))
+        return -SKEIN_EBUSY;
+    x->admitted_fiber_count += fiber_count;
+    x->front->clients.fiber_count += fiber_count;
+    return 0;
+}
+
+/* ---- buffers ---- */
+
+static bool
+has_short_buffers(const struct http_front *front)
+{
+    return front->clients.bytes_max > 0 && front->budget.used_bytes > front->budget.bytes_max / 2;
+}
+
+static void
+relieve(void *arg)
+{
+    struct http_front *front = arg;
+    list_for_each (link, &front->conns) {
+        struct http_conn *conn = LIST_ENTRY(link, struct http_conn, link);
+        if (conn->relieve && has_short_buffers(front))
+            conn->relieve(conn->drain_arg, STALL_NS);
+    }
+    if (has_short_buffers(front))
+        skein_timer_arm(&front->clients.relief, skein_deadline_in(RELIEF_NS));
+}
+
+void
+http_clients_await_buffer(struct http_front *front, size_t bytes, uint64_t deadline_ns)
+{
+    if (!has_short_buffers(front))
+        return;
+    if (!skein_timer_is_armed(&front->clients.relief))
+        skein_timer_arm(&front->clients.relief, skein_now_ns());
+    /* The last quarter is for requests and short responses. The wait is bounded, because the memory
+     * may be held by the requests of the handlers that wait here. */
+    uint64_t until_ns = http_min(deadline_ns, skein_deadline_in(5 * STALL_NS));
+    while (bytes > SMALL_BUFFER_BYTES &&
+           front->budget.used_bytes > front->budget.bytes_max / 4 * 3 && skein_now_ns() < until_ns)
+        if (skein_sleep(http_min(until_ns, skein_deadline_in(RELIEF_NS / 4))) < 0)
+            return;
+}
+
+/* ---- the limit ---- */
+
+void
+http_clients_init(struct http_front *front)
+{
+    list_init(&front->clients.idle);
+    skein_timer_init(&front->clients.relief, relieve, front);
+}
+
+void
+http_clients_deinit(struct http_front *front)
+{
+    skein_assert(front->clients.connection_count == 0 && front->clients.fiber_count == 0);
+    skein_timer_cancel(&front->clients.relief);
+}
+
+static uint64_t
+stack_bytes(enum skein_stack_class stack)
+{
+    return headroom_counts_untouched() ? slab_class_bytes(stack) : TOUCHED_STACK_BYTES;
+}
+
+void
+http_clients_limit(struct http_front *front, uint64_t bytes_max, bool has_tls)
+{
+    struct http_clients *clients = &front->clients;
+    clients->bytes_max = bytes_max;
+    clients->fiber_bytes = stack_bytes(front->options->stack) + REQUEST_STATE_BYTES;
+    /* An HTTP/2 connection has a reader and a writer. */
+    clients->connection_bytes = stack_bytes(front->options->stack) +
+                                stack_bytes(SKEIN_STACK_SMALL) + CONNECTION_STATE_BYTES +
+                                (has_tls ? TLS_STATE_BYTES : 0);
+}
