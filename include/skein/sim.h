@@ -292,6 +292,13 @@ void skein_sim_heal(struct skein_sim *sim, uint32_t from, uint32_t to);
 /* skein_sim_fill_disk - while @is_full, a write that needs more space fails with -ENOSPC. */
 void skein_sim_fill_disk(struct skein_sim *sim, uint32_t node, bool is_full);
 
+/* skein_sim_slow_disk - make each sync of the node take @delay_ns longer. 0 undoes it. */
+void skein_sim_slow_disk(struct skein_sim *sim, uint32_t node, uint64_t delay_ns);
+
+/* skein_sim_limit_memory - set what skein_memory_current_limit_bytes reports on the node, or remove
+ * that limit with 0. The simulator does not enforce it. */
+void skein_sim_limit_memory(struct skein_sim *sim, uint32_t node, uint64_t limit_bytes);
+
 /* skein_sim_shift_clock - make the node's wall clock jump by @offset_ns, forwards or backwards. A
  * random fault of the clock sets it anew. */
 void skein_sim_shift_clock(struct skein_sim *sim, uint32_t node, int64_t offset_ns);

@@ -26,7 +26,7 @@ struct user_node {
     /* What the test has asked for (user_direct.c). Random faults do not undo it. */
     struct user_orders {
         bool stays_down, is_stopping, restarts_at_once, is_disk_full;
-        uint64_t paused_until_ns;
+        uint64_t paused_until_ns, sync_delay_ns;
     } orders;
 };
 

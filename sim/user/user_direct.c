@@ -233,6 +233,26 @@ skein_sim_fill_disk(struct skein_sim *sim, uint32_t node, bool is_full)
 }
 
 void
+skein_sim_slow_disk(struct skein_sim *sim, uint32_t node, uint64_t delay_ns)
+{
+    OBJECT_CHECK_LENT(sim);
+    CHECK_NODE(sim, node);
+    CHECK_TIME(delay_ns);
+    struct user_node *slowed =
+        begin_fault(sim, node, delay_ns > 0 ? "has a slow disk" : "has a fast disk");
+    slowed->orders.sync_delay_ns = delay_ns;
+    sim_disk_faults(slowed->host->disk)->sync_delay_ns = delay_ns;
+}
+
+void
+skein_sim_limit_memory(struct skein_sim *sim, uint32_t node, uint64_t limit_bytes)
+{
+    OBJECT_CHECK_LENT(sim);
+    CHECK_NODE(sim, node);
+    begin_fault(sim, node, "has a new memory limit")->host->memory_bytes_max = limit_bytes;
+}
+
+void
 skein_sim_shift_clock(struct skein_sim *sim, uint32_t node, int64_t offset_ns)
 {
     OBJECT_CHECK_LENT(sim);

@@ -88,6 +88,8 @@ user_faults_keep_orders(struct user_node *node)
     struct sim_host *host = node->host;
     if (node->orders.is_disk_full)
         sim_disk_faults(host->disk)->capacity_bytes = 1;
+    if (node->orders.sync_delay_ns > 0)
+        sim_disk_faults(host->disk)->sync_delay_ns = node->orders.sync_delay_ns;
     if (node->orders.paused_until_ns > amount_max(host->paused_until_ns, host->world->now_ns))
         host->paused_until_ns = node->orders.paused_until_ns;
 }

@@ -341,7 +341,11 @@ direct_faults(void)
     skein_sim_fill_disk(sim, 1, true);
     EXPECT("web", "store", "x", "ENOSPC");
     skein_sim_fill_disk(sim, 1, false);
+    skein_sim_slow_disk(sim, 1, 300 * MS_NS);
+    uint64_t slowed_ns = skein_now_ns();
     EXPECT("web", "store", "kept", "ok");
+    CHECK(skein_now_ns() - slowed_ns >= 300 * MS_NS);
+    skein_sim_slow_disk(sim, 1, 0);
     skein_sim_power_off(sim, 1);
     restart(1);
     ask("web", "count", ""); /* it finds the old connection dead */
