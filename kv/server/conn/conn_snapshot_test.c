@@ -24,7 +24,7 @@ static struct {
     struct kv_conn conn;
     struct skein_stream *client;
     struct bench bench;
-    int read_status, export_status;
+    int read_status, export_status, pin_status;
     uint64_t checkpoint_index, checkpoint_step;
     bool wants_checkpoint;
     bool exports_nothing;
@@ -99,7 +99,7 @@ state_pin_open(struct replica *replica, const char *what)
 int
 state_pin_check(struct state_pin *pin, uint64_t done_bytes)
 {
-    return 0;
+    return fake.pin_status;
 }
 
 void
@@ -244,6 +244,9 @@ own_rdb_file(void)
     lap_ms();
     sync_reply(); /* the client reads only when the node has given up */
     EXPECT(lap_ms() == 1000 && server->stats.output_bytes < 400000);
+    fake.pin_status = -SKEIN_ENOMEM;
+    sync_reply();
+    EXPECT(lap_ms() == STATE_PIN_CHECK_NS / MS_NS);
     bench_close(&fake.bench);
 }
 

@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "core/fiber/fiber.h"
 #include "kv/backup/export.h"
 #include "kv/machine/libraries.h"
 #include "kv/machine/machine.h"
@@ -13,6 +14,7 @@
 #include "replica/replica.h"
 #include "replica/snapshot/state_stream.h"
 #include "skein/error.h"
+#include "skein/fiber.h"
 #include "skein/shard.h"
 
 #define PIECE_BYTES ((size_t)128 << 10)
@@ -27,6 +29,7 @@ struct export
     struct progress_task task;
     uint64_t sent_bytes;
     int failure;
+    struct skein_fiber *sender;
 };
 
 void
@@ -61,16 +64,22 @@ send_bytes(struct kv_conn *conn, const void *data, size_t count)
                               skein_deadline_in(conn->server->options.send_timeout_ns));
 }
 
+static void
+check_pins(struct export *export)
+{
+    uint32_t group_count = export->conn->server->group_count;
+    for (uint32_t i = 0; i < group_count && export->failure == 0; i++)
+        export->failure = state_pin_check(export->pins[i], export->sent_bytes / group_count);
+}
+
 static bool
 flush(struct rdb_writer *writer)
 {
     struct export *export = BASE_CONTAINER_OF(writer, struct export, writer);
     export->failure = send_bytes(export->conn, writer->out.data, writer->out.count);
-    uint32_t group_count = export->conn->server->group_count;
     export->sent_bytes += writer->out.count;
     progress_reach(&export->task, export->sent_bytes);
-    for (uint32_t i = 0; i < group_count && export->failure == 0; i++)
-        export->failure = state_pin_check(export->pins[i], export->sent_bytes / group_count);
+    check_pins(export);
     rdb_writer_take(writer);
     return export->failure == 0;
 }
@@ -117,6 +126,40 @@ send_file(struct export *export)
     return send_bytes(conn, writer->out.data, writer->out.count);
 }
 
+static void
+guard_main(void *arg)
+{
+    struct export *export = arg;
+    while (export->failure == 0) {
+        if (skein_sleep(skein_deadline_in(STATE_PIN_CHECK_NS)) < 0)
+            return;
+        check_pins(export);
+    }
+    fiber_expire(export->sender);
+}
+
+/* A second fiber interrupts the export once it pins too much. A client that has stopped reading
+ * would otherwise keep that memory, and slow all writes down, until its send times out. */
+static int
+send_guarded(struct export *export)
+{
+    struct skein_scope guard;
+    struct skein_deadline deadline;
+    int rc = conn_output_flush(export->conn);
+    if (rc < 0)
+        return rc;
+    export->sender = skein_fiber_self();
+    skein_scope_init(&guard);
+    skein_deadline_push(&deadline, SKEIN_NEVER); /* its pop undoes fiber_expire */
+    rc = skein_spawn(&guard, "export-guard", guard_main, export, SKEIN_STACK_SMALL);
+    if (rc == 0)
+        rc = send_file(export);
+    skein_scope_cancel(&guard);
+    skein_scope_join(&guard);
+    skein_deadline_pop(&deadline);
+    return rc;
+}
+
 static int
 export_all(struct kv_conn *conn)
 {
@@ -131,9 +174,7 @@ export_all(struct kv_conn *conn)
     for (uint32_t i = 0; i < server->group_count; i++)
         kv_keyspace_open_view(&export->views[i],
                               kv_machine_keys(replica_machine(kv_server_group(server, i))));
-    int rc = conn_output_flush(conn);
-    if (rc == 0)
-        rc = send_file(export);
+    int rc = send_guarded(export);
     for (uint32_t i = 0; i < server->group_count; i++) {
         kv_keyspace_deinit(&export->views[i]);
         state_pin_close(export->pins[i]);
