@@ -20,7 +20,7 @@ etcd_sources = files(
   'state/access.c', 'state/history.c', 'state/lease.c', 'state/machine.c', 'state/range.c',
   'state/members.c', 'state/store.c', 'state/txn.c', 'state/upkeep.c', 'state/users.c',
   'api/auth.c', 'api/call.c', 'api/election.c', 'api/inbox.c', 'api/interests.c', 'api/kv.c',
-  'api/index.c', 'api/lag.c', 'api/members.c', 'api/metrics.c',
+  'api/lease_clock.c', 'api/stalls.c', 'api/waits.c', 'api/index.c', 'api/lag.c', 'api/members.c', 'api/metrics.c',
   'api/lease.c', 'api/maintenance.c', 'api/methods.c', 'api/pages.c', 'api/server.c',
   'api/slices.c', 'api/snapshot.c', 'api/ticker.c', 'api/token.c', 'api/validate.c', 'api/watch.c',
   'port/gateway.c', 'port/port.c', 'port/probes.c',

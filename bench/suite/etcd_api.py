@@ -4,6 +4,7 @@
 import re
 import struct
 import subprocess
+import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -90,6 +91,41 @@ def etcd_resume(session: Session) -> None:
         rows = session.table("CPU us per watch", "etcd's", "ratio")
         rows.append([median(runs["ours"], "cpu_us"), median(runs["peer"], "cpu_us"), spread(costs)])
         session.target("skein-etcd: CPU to resume watches, to etcd's", costs, 2, 0.5)
+
+
+def idle_costs(server: Server, count: int) -> Run:
+    def resident() -> float:
+        return sum(status_bytes(pid, "VmRSS") for pid in server.pids()) / (1 << 20)
+
+    seconds, empty = 20 if server.session.form.is_real else 1, resident()
+    with subprocess.Popen([generator(), f"-endpoints={','.join(addresses(server))}", f"-keys={count}", "idle"],
+                          stdin=subprocess.PIPE, stdout=subprocess.PIPE) as watchers:
+        if not watchers.stdout or not watchers.stdout.readline():
+            raise Failed(f"{server.name} did not accept all watches")
+        time.sleep(3)  # the work of opening the watches is not part of the figures
+        before = server.cpu_seconds()
+        time.sleep(seconds)
+        costs = {"resident memory, MiB": resident(), "memory that the watches add, MiB": resident() - empty,
+                 "CPU, ms per second": (server.cpu_seconds() - before) * 1000 / seconds}
+        watchers.communicate()
+    return costs
+
+
+def etcd_idle(session: Session) -> None:
+    """{count} watches of quiet keys have a stream each, on 50 connections to three nodes. The figures
+    are the sums of the nodes, from one run, and the CPU time includes their heartbeats. The peer is
+    etcd {version}."""
+    generator()
+    count = WATCH_COUNT if session.form.is_real else WATCH_COUNT // 10
+    session.result.values["count"] = f"{count:,}"
+    with skein_etcd(session) as server:
+        ours = idle_costs(server, count)
+    with etcd.cluster(session) as server:
+        peer = idle_costs(server, count)
+    rows = session.table("idle watches", "skein-etcd", "etcd", "ratio")
+    for what in ours:
+        rows.append([what, number(ours[what]), number(peer[what]), number(ours[what] / peer[what])])
+        session.target(f"skein-etcd: idle watches, {what.split(',')[0]}, to etcd's", [ours[what] / peer[what]], 1, 0.33)
 
 
 def list_unpaged(server: Server, count: int) -> None:

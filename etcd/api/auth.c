@@ -35,13 +35,20 @@ static enum etcd_error
 hash_password(struct etcd_server *server, const char *password, const char *setting,
               char out_hash[BCRYPT_TEXT_BYTES])
 {
-    struct hashing hashing = {password, setting};
     int rc = skein_mutex_lock(&server->hashing, SKEIN_NEVER);
     if (rc < 0)
         return etcd_error_of(rc);
-    int64_t result = skein_work(hash_on_helper, &hashing);
+    struct hashing *hashing = skein_zalloc(sizeof(*hashing)); /* it would fill half of the stack */
+    if (!hashing) {
+        skein_mutex_unlock(&server->hashing);
+        return ETCD_NO_MEMORY;
+    }
+    hashing->password = password;
+    hashing->setting = setting;
+    int64_t result = skein_work(hash_on_helper, hashing);
     skein_mutex_unlock(&server->hashing);
-    memcpy(out_hash, hashing.data.output, BCRYPT_TEXT_BYTES);
+    memcpy(out_hash, hashing->data.output, BCRYPT_TEXT_BYTES);
+    skein_free(hashing);
     return result == 1 ? ETCD_OK : ETCD_AUTH_FAILED;
 }
 

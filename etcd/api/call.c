@@ -4,7 +4,6 @@
 #include "etcd/api/token.h"
 #include "skein/timer.h"
 
-#define CHECK_NS (500 * MS_NS)
 #define IMPORT_SLACK_BYTES ((size_t)64 << 10)
 
 enum { HEADER = 1 };
@@ -49,39 +48,120 @@ admit(struct etcd_call *call)
             return ETCD_NO_LEADER;
         server->is_leaderless = false;
     }
+    if (call->method->command && call->method->command != ETCD_COMMAND_RENEW)
+        etcd_stalls_await_relief(server);
     return call->method->is_local ? ETCD_OK : etcd_server_ready(server);
 }
 
 enum etcd_error
-etcd_call_run(struct etcd_call *call)
+etcd_call_admit(struct etcd_call *call, uint32_t fiber_count)
 {
     const struct etcd_method *method = call->method;
+    enum skein_http_tier tier = SKEIN_HTTP_TIER_ORDINARY;
+    if (method->is_local) /* clients probe a node with these */
+        return ETCD_OK;
+    if (method->command == ETCD_COMMAND_RENEW) {
+        tier = SKEIN_HTTP_TIER_VITAL;
+        fiber_count++; /* for the renewal in flight */
+    } else if (method->may_last || method->handle == etcd_handle_watch ||
+               method->handle == etcd_handle_observe) {
+        tier = SKEIN_HTTP_TIER_LASTING;
+    }
+    if (method->client_streams && !call->transport->wait_input)
+        fiber_count++; /* for the inbox */
+    if (skein_http_admit(call->x, tier, fiber_count) == 0)
+        return ETCD_OK;
+    /* Clients resume a stream on another node only after Unavailable. */
+    enum etcd_error error = method->server_streams ? ETCD_MEMORY_IN_USE : ETCD_TOO_MANY_REQUESTS;
+    etcd_metrics_begin(call);
+    etcd_metrics_end(call, error, skein_coarse_now_ns());
+    return error;
+}
+
+/* Whether only another node can help a client whose call has ended with @error. */
+static bool
+needs_another_node(const struct etcd_call *call, enum etcd_error error)
+{
+    if (error == ETCD_NO_LEADER)
+        return call->method->server_streams && call->server->is_leaderless;
+    return error == ETCD_LEFT_BEHIND || error == ETCD_WITNESS || error == ETCD_STORAGE;
+}
+
+/* This and identify_stream are not inlined, so that an idle stream has no arena on its stack. */
+__attribute__((noinline)) static enum etcd_error
+run_request(struct etcd_call *call)
+{
     struct etcd_arena arena;
     void *message = NULL;
     etcd_arena_init(&arena);
-    arena.pool = &call->server->memory.pool;
-    call->out = (struct etcd_buffer){.pool = arena.pool};
-    uint64_t began_ns = skein_coarse_now_ns();
-    etcd_metrics_begin(call);
-    enum etcd_error error = admit(call);
-    if (!error && !method->client_streams)
-        error = etcd_decode(&arena, method->request_type, call->request, &message);
+    arena.pool = call->out.pool;
+    enum etcd_error error =
+        etcd_decode(&arena, call->method->request_type, call->request, &message);
     if (error == ETCD_NO_MEMORY)
         error = ETCD_TOO_MANY_REQUESTS;
     call->message = message;
     if (!error)
         error = identify(call, &arena);
     if (!error)
-        error = method->handle(call, message);
-    if (error == ETCD_CANCELED && call->server->is_stopping)
-        error = ETCD_TIMED_OUT;
-    etcd_metrics_end(call, error, began_ns);
-    etcd_buffer_deinit(&call->out);
+        error = call->method->handle(call, message);
     etcd_arena_deinit(&arena);
     return error;
 }
 
+__attribute__((noinline)) static enum etcd_error
+identify_stream(struct etcd_call *call)
+{
+    struct etcd_span *name = &call->user.name;
+    struct etcd_arena arena;
+    etcd_arena_init(&arena);
+    enum etcd_error error = identify(call, &arena);
+    if (!error && name->count > 0) {
+        uint8_t *copy = skein_http_alloc(call->x, name->count);
+        if (copy)
+            name->data = memcpy(copy, name->data, name->count);
+        else
+            error = ETCD_MEMORY_IN_USE;
+    }
+    etcd_arena_deinit(&arena);
+    return error;
+}
+
+enum etcd_error
+etcd_call_run(struct etcd_call *call)
+{
+    call->out = (struct etcd_buffer){.pool = &call->server->memory.pool};
+    uint64_t began_ns = skein_coarse_now_ns();
+    etcd_metrics_begin(call);
+    enum etcd_error error = admit(call);
+    if (!error && !call->method->client_streams)
+        error = run_request(call);
+    else if (!error && !(error = identify_stream(call)))
+        error = call->method->handle(call, NULL);
+    if (error == ETCD_CANCELED && call->server->is_stopping)
+        error = ETCD_TIMED_OUT;
+    /* A client that knows only a load balancer's address would resume on the same connection. */
+    if (error && needs_another_node(call, error))
+        skein_http_drain_connection(call->x);
+    etcd_metrics_end(call, error, began_ns);
+    etcd_buffer_deinit(&call->out);
+    return error;
+}
+
 /* ---- the state ---- */
+
+enum etcd_error
+etcd_call_login(struct etcd_call *call, struct etcd_context *context)
+{
+    enum etcd_error error = etcd_context_login(context, call->user);
+    call->auth_epoch = etcd_auth_epoch(&context->store->meta);
+    call->was_logged_in |= !error;
+    if (!error || !call->was_logged_in || !call->method->server_streams)
+        return error;
+    /* A new login cannot help a user who has been deleted. */
+    if (call->user.password_revision > 0 && !etcd_user_get(context, call->user.name))
+        return ETCD_PERMISSION_DENIED;
+    return ETCD_LOGIN_ENDED;
+}
 
 /* Opens a context for the call's user. Call etcd_context_deinit afterwards, even after a
  * failure. */
@@ -95,7 +175,7 @@ open_context(struct etcd_call *call, enum etcd_freshness freshness,
         call->user.password_revision > 0)
         freshness = ETCD_LINEARIZABLE;
     enum etcd_error error = etcd_server_store(call->server, freshness, &out_context->store);
-    return error ? error : etcd_context_login(out_context, call->user);
+    return error ? error : etcd_call_login(call, out_context);
 }
 
 enum etcd_error
@@ -263,7 +343,9 @@ etcd_call_send(struct etcd_call *call, size_t remaining_bytes)
     if (call->out.count + remaining_bytes > INT32_MAX)
         return ETCD_RESPONSE_TOO_LARGE;
     call->server->metrics.sent_bytes += call->out.count;
+    etcd_stalls_begin_send(call, call->out.capacity);
     int rc = call->transport->send(call, etcd_buffer_span(&call->out), remaining_bytes);
+    etcd_stalls_end_send(call);
     etcd_buffer_clear(&call->out);
     return rc < 0 ? ETCD_CANCELED : ETCD_OK;
 }
@@ -275,33 +357,4 @@ etcd_call_respond(struct etcd_call *call, int64_t revision, const ProtobufCMessa
     if (message)
         etcd_encode(out, message);
     return etcd_call_send(call, 0);
-}
-
-/* ---- long calls ---- */
-
-enum etcd_error
-etcd_call_check(const struct etcd_call *call)
-{
-    if (call->server->is_stopping)
-        return ETCD_STOPPED;
-    if (skein_coarse_now_ns() >= skein_deadline_ns())
-        return ETCD_DEADLINE;
-    if (skein_cancelled())
-        return ETCD_CANCELED;
-    if (call->awaits_changes && call->server->is_left_behind)
-        return ETCD_LEFT_BEHIND;
-    return call->requires_leader && call->server->is_leaderless ? ETCD_NO_LEADER : ETCD_OK;
-}
-
-enum etcd_error
-etcd_call_wait(struct etcd_call *call, struct skein_waitq *queue, uint64_t deadline_ns)
-{
-    uint64_t until_ns = skein_coarse_now_ns() + CHECK_NS;
-    if (deadline_ns < until_ns)
-        until_ns = deadline_ns;
-    etcd_buffer_deinit(&call->out); /* free the buffer, because thousands of streams may be idle */
-    int rc = queue ? skein_wait(queue, until_ns) : skein_sleep(until_ns);
-    if (rc == -SKEIN_ETIMEDOUT && skein_now_ns() >= skein_deadline_ns())
-        return ETCD_DEADLINE;
-    return etcd_call_check(call);
 }

@@ -2,12 +2,14 @@
 #ifndef ETCD_API_CALL_H
 #define ETCD_API_CALL_H
 
+#include "etcd/api/stalls.h"
 #include "etcd/state/access.h"
+#include "skein/http.h"
 
 /*
  * The API, for any transport. A transport looks a method up in etcd_methods, embeds a struct
  * etcd_call in its own, and runs etcd_call_run. Messages pass in protobuf's wire form. Everything
- * runs on shard 0, in a fiber with a large stack. Cancelling that fiber ends the call.
+ * runs on shard 0, in a fiber with a small stack. Cancelling that fiber ends the call.
  */
 
 /* The release of etcd whose API this is. Clients choose features by it. */
@@ -26,12 +28,13 @@ struct etcd_method {
     bool client_streams, server_streams;
     /* The method also works on a node that has not reached a leader since its start. */
     bool is_local;
+    bool may_last; /* a call can stay open for long, although it has only one response */
 };
 
 extern const struct etcd_method etcd_methods[];
 extern const size_t etcd_method_count;
 
-/* Both functions may suspend, and one fiber may receive while another sends. */
+/* These functions may suspend, and one fiber may receive while another sends. */
 struct etcd_transport {
     /* receive - get the next request of a client's stream, which is valid until the next call.
      * Returns 1, 0 at the end of the stream, or a negative code. */
@@ -40,6 +43,8 @@ struct etcd_transport {
      * consists of whole fields, and the elements of a repeated field are adjacent. It waits while
      * the client is slow. Returns 0 or a negative code. */
     int (*send)(struct etcd_call *call, struct etcd_span piece, size_t remaining_bytes);
+    /* wait_input - as skein_rpc_wait_input. If it is NULL, a second fiber receives. */
+    int (*wait_input)(struct etcd_call *call, struct skein_waitq *queue, uint64_t deadline_ns);
 };
 
 /* The transport sets the fields up to `requires_leader`. */
@@ -47,6 +52,7 @@ struct etcd_call {
     const struct etcd_transport *transport;
     struct etcd_server *server;
     const struct etcd_method *method;
+    struct skein_http_exchange *x;
     struct etcd_span request;     /* set unless the client streams its requests */
     const char *token;            /* the metadata `token` or `authorization`, or NULL */
     const char *certificate_name; /* the common name of a verified client certificate, or NULL */
@@ -54,9 +60,16 @@ struct etcd_call {
     bool awaits_changes; /* the call waits for this node's own state to change, as a watch does */
 
     struct etcd_user user;
+    bool was_logged_in; /* the state has accepted `user` during this call */
+    int64_t auth_epoch; /* the etcd_auth_epoch at which `user` was last looked up */
+    struct etcd_holdings holdings;
     const void *message;    /* the decoded request, unless the client streams */
     struct etcd_buffer out; /* the response that is being made */
 };
+
+/* etcd_call_admit - check that the node can afford the call, for which the transport will start
+ * @fiber_count fibers. Call it before etcd_call_run. */
+enum etcd_error etcd_call_admit(struct etcd_call *call, uint32_t fiber_count);
 
 /* etcd_call_run - serve a call to its end. An error may follow responses, or a part of one. It is
  * ETCD_CANCELED after a failure of the transport. */

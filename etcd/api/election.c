@@ -370,8 +370,12 @@ observe(struct etcd_call *call, struct waiter *waiter)
     while (!error && !(error = etcd_call_as_reader(call, ETCD_ANY_AGE, interest->keys, &store))) {
         if (waiter->revision > store->meta.revision || waiter->revision > interest->last_revision) {
             etcd_subscriber_sleep(&waiter->subscriber);
-            while (!error && waiter->subscriber.sleeps)
-                error = etcd_call_wait(call, waiter->queue, SKEIN_NEVER);
+            while (!error && waiter->subscriber.sleeps) {
+                if (etcd_call_has_old_login(call))
+                    error = etcd_call_as_reader(call, ETCD_ANY_AGE, interest->keys, &store);
+                else
+                    error = etcd_call_wait(call, waiter->queue, SKEIN_NEVER);
+            }
             continue;
         }
         if (waiter->revision < store->meta.floor)

@@ -36,6 +36,10 @@ etcd_handler etcd_handle_auth_enable, etcd_handle_auth_status, etcd_handle_authe
 
 /* ---- the state ---- */
 
+/* etcd_call_login - etcd_context_login for the caller. A stream whose credentials were good earlier
+ * gets ETCD_LOGIN_ENDED, or ETCD_PERMISSION_DENIED if its user was deleted. */
+enum etcd_error etcd_call_login(struct etcd_call *call, struct etcd_context *context);
+
 /* etcd_call_query - run @read on a snapshot with the caller's rights, and send its response. */
 enum etcd_error etcd_call_query(struct etcd_call *call, enum etcd_freshness freshness,
                                 etcd_apply_fn *read, const void *message);
@@ -72,13 +76,23 @@ enum etcd_error etcd_call_send(struct etcd_call *call, size_t remaining_bytes);
 enum etcd_error etcd_call_respond(struct etcd_call *call, int64_t revision,
                                   const ProtobufCMessage *message);
 
-/* ---- long calls ---- */
+/* ---- long calls (waits.c) ---- */
 
 /* etcd_call_check - the error with which a long call has to end now, or ETCD_OK. */
 enum etcd_error etcd_call_check(const struct etcd_call *call);
-/* etcd_call_wait - wait for @queue, which may be NULL, or for @deadline_ns. It also returns early,
- * to make that check. */
+/* etcd_call_wait - wait for @queue, which may be NULL, or for @deadline_ns. With a queue, it also
+ * returns when that check would fail, or when users, roles or settings have changed. */
 enum etcd_error etcd_call_wait(struct etcd_call *call, struct skein_waitq *queue,
                                uint64_t deadline_ns);
+/* etcd_call_wait_input - the same, but also return when the transport has input. */
+enum etcd_error etcd_call_wait_input(struct etcd_call *call, struct skein_waitq *queue,
+                                     uint64_t deadline_ns);
+
+/* etcd_call_has_old_login - whether users or roles have changed since etcd_call_login. */
+static inline bool
+etcd_call_has_old_login(const struct etcd_call *call)
+{
+    return call->auth_epoch != etcd_auth_epoch(call->server->meta);
+}
 
 #endif

@@ -4,8 +4,8 @@
 
 #include "etcd/api/handlers.h"
 
-/* The requests of a client's stream. A second fiber collects them, so that the handler can wait for
- * requests and for other things at once, and alone has the stream's state. */
+/* The requests of a client's stream, for a handler that waits for requests and for other things at
+ * once. If the transport cannot do that, a second fiber collects them. */
 
 struct etcd_inbox {
     struct etcd_call *call;
@@ -22,7 +22,7 @@ void etcd_inbox_open(struct etcd_inbox *inbox, struct etcd_call *call);
 void etcd_inbox_close(struct etcd_inbox *inbox);
 
 /* etcd_inbox_take - take all requests so far, for etcd_take_field. They are valid until the next
- * call. Returns the error with which the stream has to end, if any. */
+ * call on the inbox. Returns the error with which the stream has to end, if any. */
 enum etcd_error etcd_inbox_take(struct etcd_inbox *inbox, struct etcd_span *out_requests);
 /* etcd_inbox_wait - etcd_call_wait for `wake`, unless there is something to take. */
 enum etcd_error etcd_inbox_wait(struct etcd_inbox *inbox, uint64_t deadline_ns);

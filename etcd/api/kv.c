@@ -75,7 +75,9 @@ etcd_handle_range(struct etcd_call *call, void *message)
     if (etcd_keys_is_single(ETCD_KEYS_OF(request)) && !store->is_on_disk)
         return send_range(call, store, request);
     etcd_store_snapshot(store, &snapshot);
+    call->holdings.snapshot = &snapshot;
     error = send_range(call, &snapshot, request);
+    call->holdings.snapshot = NULL;
     etcd_store_close(&snapshot);
     return error;
 }

@@ -73,7 +73,7 @@ renew_in_this_term(struct etcd_call *call, const Skeinetcd__Renew *batch,
     enum etcd_error error = ETCD_OK;
     skein_waitq_init(&attempt.ended);
     skein_scope_init(&scope);
-    if (skein_spawn(&scope, "etcd-renew", attempt_main, &attempt, SKEIN_STACK_LARGE) < 0)
+    if (skein_spawn(&scope, "etcd-renew", attempt_main, &attempt, SKEIN_STACK_SMALL) < 0)
         return ETCD_TOO_MANY_REQUESTS;
     while (!attempt.has_ended && !error) {
         error = etcd_call_wait(call, &attempt.ended, skein_deadline_in(TERM_CHECK_NS));
@@ -100,6 +100,9 @@ renew(struct etcd_call *call, const Skeinetcd__Renew *batch)
         if (!(error = etcd_call_check(call)))
             error = renew_in_this_term(call, batch, &reply);
     }
+    if (call->was_logged_in && (error == ETCD_INVALID_TOKEN || error == ETCD_USER_EMPTY))
+        error = ETCD_LOGIN_ENDED;
+    call->was_logged_in |= !error;
     uint64_t ttl_s;
     for (size_t i = 0; !error && i < batch->n_ids && etcd_take_varint(&reply.fields, &ttl_s); i++) {
         Etcdserverpb__LeaseKeepAliveResponse response =

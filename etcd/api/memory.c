@@ -27,6 +27,9 @@
 #define VOTER_ROOM_DIVISOR 3u
 /* A smaller table says little about the memory that a byte of data takes. */
 #define SAMPLE_BYTES_MIN (UINT64_C(1) << 20)
+/* A client may pin this part of the space that is left for growth, and always PINNED_BYTES_MIN. */
+#define PINNED_DIVISOR 4u
+#define PINNED_BYTES_MIN (UINT64_C(256) << 10)
 #define WARNING_SECONDS 60u
 
 static uint64_t
@@ -126,13 +129,18 @@ estimate_capacity(const struct etcd_memory *memory, struct etcd_store *store)
 }
 
 /* A node whose part for changes is smaller than CHANGE_ROOM_BYTES thus stops growing earlier. */
+static uint64_t
+reported_room(const struct etcd_memory *memory, uint64_t used_bytes)
+{
+    return smaller(less(percent_of(memory, GROWTH_PERCENT) + CHANGE_ROOM_BYTES, used_bytes),
+                   less(percent_of(memory, CHANGE_PERCENT), used_bytes));
+}
+
 void
 etcd_memory_exchange(struct etcd_memory *memory, struct skein_node *node, struct etcd_store *store)
 {
     memory->limit_bytes = skein_memory_current_limit_bytes();
-    uint64_t used = table_bytes(store);
-    uint64_t room = smaller(less(percent_of(memory, GROWTH_PERCENT) + CHANGE_ROOM_BYTES, used),
-                            less(percent_of(memory, CHANGE_PERCENT), used));
+    uint64_t used = table_bytes(store), room = reported_room(memory, used);
     room = room - room % REPORT_STEP_BYTES + 1;
     memory->voter_room_bytes = skein_node_exchange_room(node, memory->limit_bytes ? room : 0);
     memory->earlier_table_bytes[1] = memory->earlier_table_bytes[0];
@@ -229,6 +237,48 @@ etcd_memory_wants_compaction(const struct etcd_memory *memory, struct etcd_store
     return memory->limit_bytes > 0 && stats.file_bytes == 0 &&
            stats.memory_bytes > percent_of(memory, COMPACTION_PERCENT) &&
            (uint64_t)store->meta.history_bytes > percent_of(memory, 1);
+}
+
+static bool
+is_too_much(uint64_t pinned_bytes, uint64_t room_bytes)
+{
+    return pinned_bytes > PINNED_BYTES_MIN &&
+           pinned_bytes > less(room_bytes, CHANGE_ROOM_BYTES) / PINNED_DIVISOR;
+}
+
+bool
+etcd_memory_wants_disk(const struct etcd_memory *memory, uint64_t held_bytes)
+{
+    /* The voters' figure includes this node's disk. */
+    return memory->voter_room_bytes < 2 * CHANGE_ROOM_BYTES &&
+           is_too_much(held_bytes, memory->voter_room_bytes);
+}
+
+bool
+etcd_memory_is_pinned(const struct etcd_memory *memory, const struct etcd_store *store,
+                      const struct etcd_store *snapshot)
+{
+    struct skein_table_stats now, then;
+    skein_table_stats(store->table, &now);
+    skein_table_stats(snapshot->table, &then);
+    /* The table does not tell what one snapshot keeps. So the snapshot is charged with all space
+     * that has been added since it was taken, and that the present data does not explain. */
+    uint64_t pinned_bytes;
+    if (store->is_on_disk) {
+        if (is_too_much(
+                less(less(now.file_bytes, now.used_bytes), less(then.file_bytes, then.used_bytes)),
+                memory->voter_room_bytes))
+            return true;
+        pinned_bytes = less(now.memory_bytes, then.memory_bytes);
+    } else {
+        pinned_bytes =
+            less(less(now.memory_bytes, now.data_bytes), less(then.memory_bytes, then.data_bytes));
+    }
+    if (memory->limit_bytes == 0)
+        return false;
+    return is_too_much(pinned_bytes, reported_room(memory, now.memory_bytes)) ||
+           (now.memory_bytes > percent_of(memory, COMPACTION_PERCENT) &&
+            pinned_bytes > percent_of(memory, 1));
 }
 
 int64_t

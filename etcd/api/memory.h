@@ -59,6 +59,13 @@ void etcd_memory_release(struct etcd_memory *memory, struct etcd_grant *grant);
 /* etcd_memory_wants_compaction - whether the history has to shrink to leave room for writes. */
 bool etcd_memory_wants_compaction(const struct etcd_memory *memory, struct etcd_store *store);
 
+/* etcd_memory_is_pinned - whether @snapshot keeps memory or disk space of @store that writes or the
+ * history will soon need. */
+bool etcd_memory_is_pinned(const struct etcd_memory *memory, const struct etcd_store *store,
+                           const struct etcd_store *snapshot);
+/* etcd_memory_wants_disk - whether writes may soon need @held_bytes of this node's disk. */
+bool etcd_memory_wants_disk(const struct etcd_memory *memory, uint64_t held_bytes);
+
 /* etcd_memory_quota - the quota that binds: @quota_bytes, or less if a voter can hold no more. */
 int64_t etcd_memory_quota(const struct etcd_memory *memory, int64_t quota_bytes);
 /* etcd_memory_warning - what the node gives up for a voter's limit, or NULL. */

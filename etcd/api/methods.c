@@ -31,7 +31,7 @@ const struct etcd_method etcd_methods[] = {
     {"/etcdserverpb.Lease/LeaseRevoke", "lease/revoke", TYPES(etcdserverpb__lease_revoke),
      etcd_handle_write, ETCD_COMMAND_REVOKE},
     {"/etcdserverpb.Lease/LeaseKeepAlive", "lease/keepalive", TYPES(etcdserverpb__lease_keep_alive),
-     etcd_handle_keep_alive, .client_streams = true, .server_streams = true},
+     etcd_handle_keep_alive, ETCD_COMMAND_RENEW, .client_streams = true, .server_streams = true},
     {"/etcdserverpb.Lease/LeaseTimeToLive", "lease/timetolive",
      TYPES(etcdserverpb__lease_time_to_live), etcd_handle_time_to_live},
     {"/etcdserverpb.Lease/LeaseLeases", "lease/leases", TYPES(etcdserverpb__lease_leases),
@@ -92,11 +92,11 @@ const struct etcd_method etcd_methods[] = {
     {"/etcdserverpb.Auth/RoleRevokePermission", "auth/role/revoke",
      TYPES(etcdserverpb__auth_role_revoke_permission), etcd_handle_write, ETCD_COMMAND_ROLE_REVOKE},
 
-    {"/v3lockpb.Lock/Lock", "lock/lock", TYPES(v3lockpb__lock), etcd_handle_lock},
+    {"/v3lockpb.Lock/Lock", "lock/lock", TYPES(v3lockpb__lock), etcd_handle_lock, .may_last = true},
     {"/v3lockpb.Lock/Unlock", "lock/unlock", TYPES(v3lockpb__unlock), etcd_handle_unlock},
 
     {"/v3electionpb.Election/Campaign", "election/campaign", TYPES(v3electionpb__campaign),
-     etcd_handle_campaign},
+     etcd_handle_campaign, .may_last = true},
     {"/v3electionpb.Election/Proclaim", "election/proclaim", TYPES(v3electionpb__proclaim),
      etcd_handle_proclaim},
     {"/v3electionpb.Election/Leader", "election/leader", TYPES(v3electionpb__leader),

@@ -9,6 +9,32 @@
 #define REQUEST_SLACK_BYTES ((size_t)512 << 10)
 #define WATCH_BYTES_MAX (UINT64_C(512) << 20)
 #define INDEX_BYTES_MAX (UINT64_C(128) << 20)
+#define LEADERLESS_TIMEOUTS 3u
+#define BEAT_NS (100 * MS_NS)
+
+int
+etcd_sleep_to_beat(void)
+{
+    return skein_sleep((skein_now_ns() / BEAT_NS + 1) * BEAT_NS);
+}
+
+/* Looks after all calls. Unlike the ticker, it never waits for the cluster. */
+static void
+supervisor_main(void *arg)
+{
+    struct etcd_server *server = arg;
+    uint64_t led_ns = skein_now_ns();
+    while (etcd_sleep_to_beat() == 0) {
+        struct skein_node_status status;
+        skein_node_status(server->node, &status);
+        if (status.leader_node != 0)
+            led_ns = skein_now_ns();
+        server->is_leaderless = skein_now_ns() - led_ns >=
+                                LEADERLESS_TIMEOUTS * skein_node_peer_timeout_ns(server->node);
+        etcd_waits_review(server);
+        etcd_stalls_relieve(server);
+    }
+}
 
 int
 etcd_server_start(struct etcd_server *server, struct skein_node *node,
@@ -22,6 +48,7 @@ etcd_server_start(struct etcd_server *server, struct skein_node *node,
     etcd_slices_init(&server->slices, &server->memory.pool, &server->interests,
                      etcd_memory_share(memory_bytes_max, 64, 0, INDEX_BYTES_MAX));
     server->has_tls = has_tls;
+    TAILQ_INIT(&server->senders);
     skein_scope_init(&server->scope);
     skein_mutex_init(&server->hashing);
     skein_mutex_init(&server->saving);
@@ -31,6 +58,12 @@ etcd_server_start(struct etcd_server *server, struct skein_node *node,
             skein_spawn(&server->scope, "etcd-ticker", etcd_ticker_main, server, SKEIN_STACK_LARGE);
     if (rc == 0)
         rc = skein_spawn(&server->scope, "etcd-lag", etcd_lag_main, server, SKEIN_STACK_LARGE);
+    if (rc == 0)
+        rc = skein_spawn(&server->scope, "etcd-lease-clock", etcd_lease_clock_main, server,
+                         SKEIN_STACK_SMALL);
+    if (rc == 0)
+        rc = skein_spawn(&server->scope, "etcd-supervisor", supervisor_main, server,
+                         SKEIN_STACK_SMALL);
     if (rc < 0)
         etcd_server_stop(server);
     return rc;
@@ -95,6 +128,7 @@ etcd_server_store(struct etcd_server *server, enum etcd_freshness freshness,
     struct etcd_store *store = machine;
     if (server->meta != &store->meta) {
         server->meta = &store->meta;
+        server->store = store;
         store->replies.bytes_max = server->memory.pool.bytes_max / 4 * 3;
         store->observer = etcd_interests_observer(&server->interests);
         etcd_metrics_add_state(server);

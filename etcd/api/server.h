@@ -20,6 +20,13 @@ struct etcd_limits {
     uint64_t progress_ns, token_ns; /* token_ns may be SKEIN_NEVER */
 };
 
+/* The calls that wait, and the values for which they were last woken (waits.c). */
+struct etcd_waits {
+    LIST_HEAD(, etcd_wait) all;
+    int64_t auth_epoch;
+    uint64_t progress_ns;
+};
+
 struct etcd_server {
     struct skein_node *node;
     const struct etcd_limits *limits;
@@ -27,13 +34,16 @@ struct etcd_server {
     struct skein_scope scope;
     /* The store's counters, for use in responses. They are zero until the store is first read. */
     const struct etcd_meta *meta;
-    int64_t answered_revision; /* the newest revision in any reply to this node's writes */
+    const struct etcd_store *store; /* only for its sizes; NULL until it is first read */
+    int64_t answered_revision;      /* the newest revision in any reply to this node's writes */
     /* The node has known no leader for a while, so it ends the streams that require one. */
     bool is_leaderless;
     bool is_left_behind; /* this node lags, so calls that wait for its state end (lag.c) */
     bool is_ready, is_stopping;
     bool is_leaving; /* this node's removal is planned, so it is not offered to clients */
     struct etcd_memory memory;
+    struct etcd_waits waits;
+    struct etcd_senders senders;
     struct etcd_interests interests;
     struct etcd_slices slices;
     struct etcd_pages pages;
@@ -84,8 +94,16 @@ enum etcd_error etcd_server_write_own(struct etcd_server *server, enum etcd_comm
  * of a former member. */
 void etcd_members_publish(struct etcd_server *server);
 
+/* etcd_waits_review - wake the waiting calls that have to end, or to look at a change. */
+void etcd_waits_review(struct etcd_server *server);
+
+/* etcd_sleep_to_beat - sleep until the next tenth of a second, so that all periodic fibers share
+ * one wake-up. Returns as skein_sleep. */
+int etcd_sleep_to_beat(void);
 /* etcd_ticker_main - the fiber of ticker.c, which runs until it is cancelled. */
 void etcd_ticker_main(void *server);
+/* etcd_lease_clock_main - the fiber of lease_clock.c, which runs until it is cancelled. */
+void etcd_lease_clock_main(void *server);
 /* etcd_lag_main - the fiber of lag.c, which runs until it is cancelled. */
 void etcd_lag_main(void *server);
 

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Maintenance.Snapshot: a backup of the node, and then its SHA-256, which etcd's clients expect. */
+#include <errno.h>
 #include <gnutls/crypto.h>
 #include <limits.h>
 #include <stdio.h>
@@ -51,6 +52,7 @@ send_file(struct etcd_call *call, int64_t revision, int handle, gnutls_hash_hd_t
     uint8_t *blob;
     if (skein_file_size(handle, &size_bytes) < 0)
         return ETCD_STORAGE;
+    call->holdings.file_bytes = size_bytes;
     for (uint64_t at = 0; at < size_bytes; at += BLOB_BYTES) {
         size_t count = size_bytes - at < BLOB_BYTES ? size_bytes - at : BLOB_BYTES;
         if (!(blob = begin_blob(call, revision, count, size_bytes - at - count)))
@@ -78,6 +80,10 @@ etcd_handle_snapshot(struct etcd_call *call, void *message)
         return error;
     int64_t revision = store->meta.revision;
     int handle = open_backup(call->server);
+    if (handle == -ENOSPC || handle == -EDQUOT)
+        return ETCD_NO_SPACE_FOR_SNAPSHOT;
+    if (handle == -SKEIN_ENOMEM)
+        return ETCD_NO_MEMORY;
     if (handle < 0)
         return handle > -SKEIN_ECANCELED ? ETCD_STORAGE
                                          : etcd_error_of(handle); /* -errno, or Skein's */

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Periodic work. The leader writes a tick whenever the lease clock, an expiry, the quota or the
- * history needs one. Followers keep the same measurements, so that a new leader goes on at once.
+ * Periodic work. The leader writes a tick whenever an expiry, the quota or the history needs one.
+ * Followers keep the same measurements, so that a new leader goes on at once.
  * A follower that is short of memory writes ticks too, because the leader may have a higher limit
  * or keep its history on disk.
  */
@@ -10,11 +10,8 @@
 #include "etcd/state/lease.h"
 #include "skein/sim.h"
 
-#define POLL_NS (100 * MS_NS)
-#define CLOCK_STEP_MS_MIN 200
 /* History is freed between one and two such periods after its compaction. */
 #define SETTLE_NS (2000 * MS_NS)
-#define LEADERLESS_TIMEOUTS 3u
 /* The index is freed between one and two such periods after its last use. */
 #define INDEX_IDLE_NS (10000 * MS_NS)
 #define SWEEP_COUNT_MIN 2000
@@ -22,23 +19,16 @@
 
 struct ticker {
     struct etcd_server *server;
-    int64_t clock_ms;    /* a reading of the lease clock */
-    uint64_t counted_ns; /* the local time up to which clock_ms has counted */
     /* Two earlier copies of the store's `meta`. `settled` is at least SETTLE_NS old. */
     struct etcd_meta recent, settled;
     uint64_t sampled_ns;
     int64_t change_count; /* the store's count at the previous step */
-    uint64_t led_ns;      /* when a leader was last known */
     uint64_t index_use_count, index_look_ns;
 };
 
 static void
 observe(struct ticker *ticker, const struct etcd_meta *meta, uint64_t now_ns)
 {
-    if (meta->clock_ms != ticker->clock_ms || meta->lease_count == 0 || meta->is_importing) {
-        ticker->clock_ms = meta->clock_ms;
-        ticker->counted_ns = now_ns;
-    }
     if (now_ns - ticker->sampled_ns >= SETTLE_NS) {
         ticker->settled = ticker->recent;
         ticker->recent = *meta;
@@ -51,7 +41,8 @@ choose_floor(const struct ticker *ticker, struct etcd_store *store)
 {
     const struct etcd_meta *meta = &store->meta;
     bool is_long = meta->history_bytes > (int64_t)ticker->server->limits->history_bytes ||
-                   etcd_memory_wants_compaction(&ticker->server->memory, store);
+                   (etcd_memory_wants_compaction(&ticker->server->memory, store) &&
+                    !etcd_stalls_pin_table(ticker->server));
     int64_t floor = meta->floor > 0 ? meta->floor : 0;
     /* If the history is too long, compact a sixteenth of its revisions at a time. */
     if (is_long && etcd_history_is_swept(meta) && ticker->settled.revision > floor)
@@ -63,26 +54,20 @@ choose_floor(const struct ticker *ticker, struct etcd_store *store)
 
 /* Returns whether the tick has anything to do. */
 static bool
-plan(struct ticker *ticker, struct etcd_store *store, uint64_t now_ns, Skeinetcd__Tick *tick)
+plan(struct ticker *ticker, struct etcd_store *store, Skeinetcd__Tick *tick)
 {
     const struct etcd_meta *meta = &store->meta;
-    uint64_t elapsed_ms = (now_ns - ticker->counted_ns) / MS_NS;
     /* Sweep twice as many changes as were added since the last step, so that the sweep outruns the
      * writers. */
     uint64_t sweep_count =
         SWEEP_COUNT_MIN + 2 * (uint64_t)(meta->change_count - ticker->change_count);
-    tick->clock_ms = meta->clock_ms;
-    if (elapsed_ms >= CLOCK_STEP_MS_MIN)
-        tick->elapsed_ms =
-            elapsed_ms < ETCD_CLOCK_STEP_MS_MAX ? elapsed_ms : ETCD_CLOCK_STEP_MS_MAX;
     tick->quota_bytes = (int64_t)ticker->server->limits->quota_bytes;
     tick->floor = choose_floor(ticker, store);
     tick->sweep_count = sweep_count < SWEEP_COUNT_MAX ? sweep_count : SWEEP_COUNT_MAX;
     if (tick->quota_bytes != meta->quota_bytes)
         return true;
     return !meta->is_importing &&
-           (tick->elapsed_ms > 0 || tick->floor > 0 || !etcd_history_is_swept(meta) ||
-            etcd_lease_first_due(store) != 0);
+           (tick->floor > 0 || !etcd_history_is_swept(meta) || etcd_lease_first_due(store) != 0);
 }
 
 /* Plans the tick of a follower that is short of memory. Such a tick only frees history. Returns
@@ -115,19 +100,12 @@ step(struct ticker *ticker, bool leads)
     observe(ticker, &store->meta, now_ns);
     etcd_memory_exchange(&server->memory, server->node, store);
     int64_t change_count = store->meta.change_count;
-    bool is_needed = leads ? plan(ticker, store, now_ns, &tick) : plan_relief(ticker, store, &tick);
+    bool is_needed = leads ? plan(ticker, store, &tick) : plan_relief(ticker, store, &tick);
     ticker->change_count = change_count;
     if (!is_needed || etcd_server_write_own(server, ETCD_COMMAND_TICK, &tick.base))
         return false;
     if (tick.floor > 0)
         SKEIN_SOMETIMES("history.floor_raised");
-    /* Start the next interval at the time of the proposal. Otherwise the lease clock would lose the
-     * duration of each commit. */
-    if (tick.elapsed_ms > 0) {
-        SKEIN_SOMETIMES("lease.clock_advanced");
-        ticker->clock_ms += tick.elapsed_ms;
-        ticker->counted_ns = now_ns - (now_ns - ticker->counted_ns) % MS_NS;
-    }
     return true;
 }
 
@@ -158,19 +136,14 @@ count_leaders(struct etcd_server *server, uint64_t term)
 void
 etcd_ticker_main(void *server)
 {
-    struct ticker ticker = {.server = server, .clock_ms = -1, .led_ns = skein_now_ns()};
+    struct ticker ticker = {.server = server};
     bool is_busy;
     do {
         struct skein_node_status status;
         skein_node_status(ticker.server->node, &status);
-        if (status.leader_node != 0)
-            ticker.led_ns = skein_now_ns();
-        ticker.server->is_leaderless =
-            skein_now_ns() - ticker.led_ns >=
-            LEADERLESS_TIMEOUTS * skein_node_peer_timeout_ns(ticker.server->node);
         count_leaders(ticker.server, status.term);
         free_caches(&ticker);
         is_busy = step(&ticker, status.leads);
         etcd_members_publish(ticker.server);
-    } while (is_busy || skein_sleep(skein_deadline_in(POLL_NS)) == 0);
+    } while (is_busy || etcd_sleep_to_beat() == 0);
 }

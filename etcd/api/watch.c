@@ -209,14 +209,6 @@ send_slice(struct stream *stream, struct watch *watch, const struct etcd_slice *
 
 /* ---- permissions ---- */
 
-/* A number that changes with every change of users or roles. It is 0 while authentication is
- * off. */
-static int64_t
-auth_epoch(const struct etcd_meta *meta)
-{
-    return meta->auth_enabled ? meta->auth_revision : 0;
-}
-
 /* The reason for a cancelled watch. Its text must be exact, because clientv3 compares it with a Go
  * error to decide whether to log in again. */
 static const char *
@@ -234,17 +226,28 @@ reason_for(enum etcd_error error)
     }
 }
 
-static enum etcd_error
+/* This and handle_request are not inlined, so that an idle stream has no arena on its stack. */
+__attribute__((noinline)) static enum etcd_error
 check_permission(struct stream *stream, struct etcd_store *store, struct watch *watch)
 {
     struct etcd_context context;
     etcd_context_init(&context, store, NULL);
-    enum etcd_error error = etcd_context_login(&context, stream->call->user);
+    enum etcd_error error = etcd_call_login(stream->call, &context);
     if (!error && !etcd_may(&context, ETCD_READ, watch->subscriber.interest->keys))
         error = ETCD_PERMISSION_DENIED;
     etcd_context_deinit(&context);
-    watch->auth_epoch = auth_epoch(&store->meta);
+    watch->auth_epoch = etcd_auth_epoch(&store->meta);
     return error;
+}
+
+/* Ends the stream if its client has to log in again. A lost permission ends only the watches that
+ * need it, at their next events. */
+static enum etcd_error
+check_login(struct stream *stream)
+{
+    struct etcd_store *store;
+    enum etcd_error error = etcd_call_as_user(stream->call, ETCD_ANY_AGE, &store);
+    return reason_for(error) ? ETCD_OK : error;
 }
 
 /* ---- events and progress ---- */
@@ -276,8 +279,9 @@ serve(struct stream *stream, struct watch *watch, int64_t ceiling)
         return error;
     const struct etcd_meta *meta = &store->meta;
     const struct etcd_slice *slice = NULL;
-    if (watch->auth_epoch != auth_epoch(meta) && (error = check_permission(stream, store, watch)))
-        return end_watch(stream, watch, 0, reason_for(error));
+    if (watch->auth_epoch != etcd_auth_epoch(meta) &&
+        (error = check_permission(stream, store, watch)))
+        return reason_for(error) ? end_watch(stream, watch, 0, reason_for(error)) : error;
     if (ceiling > meta->revision)
         ceiling = meta->revision;
     int64_t last = interest->last_revision < ceiling ? interest->last_revision : ceiling;
@@ -445,7 +449,7 @@ create(struct stream *stream, const Etcdserverpb__WatchCreateRequest *request)
     watch->start = request->start_revision;
     watch->next = watch->start > 0 ? watch->start : meta->revision + 1;
     watch->compacted = meta->compacted;
-    watch->auth_epoch = auth_epoch(meta);
+    watch->auth_epoch = etcd_auth_epoch(meta);
     watch->flags = flags_of(request);
     watch->fragments = request->fragment;
     watch->wants_progress = request->progress_notify;
@@ -472,6 +476,21 @@ dispatch(struct stream *stream, const Etcdserverpb__WatchRequest *request)
     }
 }
 
+__attribute__((noinline)) static enum etcd_error
+handle_request(struct stream *stream, struct etcd_span bytes)
+{
+    Etcdserverpb__WatchRequest *request;
+    struct etcd_arena arena;
+    etcd_arena_init(&arena);
+    arena.pool = &stream->server->memory.pool;
+    enum etcd_error error =
+        etcd_decode(&arena, &etcdserverpb__watch_request__descriptor, bytes, &request);
+    if (!error)
+        error = dispatch(stream, request);
+    etcd_arena_deinit(&arena);
+    return error;
+}
+
 static enum etcd_error
 handle_requests(struct stream *stream)
 {
@@ -479,14 +498,7 @@ handle_requests(struct stream *stream)
     struct etcd_field field;
     enum etcd_error error = etcd_inbox_take(&stream->inbox, &requests);
     while (!error && etcd_take_field(&requests, &field)) {
-        Etcdserverpb__WatchRequest *request;
-        struct etcd_arena arena;
-        etcd_arena_init(&arena);
-        arena.pool = &stream->server->memory.pool;
-        if (!(error = etcd_decode(&arena, &etcdserverpb__watch_request__descriptor, field.bytes,
-                                  &request)))
-            error = dispatch(stream, request);
-        etcd_arena_deinit(&arena);
+        error = handle_request(stream, field.bytes);
         if (skein_should_yield())
             skein_yield();
     }
@@ -504,7 +516,9 @@ etcd_handle_watch(struct etcd_call *call, void *message)
     while (!error && !(error = handle_requests(&stream)) &&
            !(error = serve_round(&stream, INT64_MAX))) {
         uint64_t notify_ns = stream.notified_ns + call->server->limits->progress_ns;
-        if (skein_now_ns() >= notify_ns)
+        if (call->was_logged_in && etcd_call_has_old_login(call))
+            error = check_login(&stream);
+        else if (skein_now_ns() >= notify_ns)
             error = notify_idle_watches(&stream);
         else if (stream.ready_count == 0)
             error = etcd_inbox_wait(&stream.inbox, notify_ns);

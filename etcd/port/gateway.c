@@ -122,8 +122,20 @@ flush(struct gateway *gateway, bool is_last)
         gateway->output_error = etcd_buffer_error(out, ETCD_RESPONSE_TOO_LARGE);
         return -SKEIN_ENOMEM;
     }
+    struct etcd_span rest = etcd_buffer_span(out), step;
+    int rc = 0;
+    if (is_last && !gateway->has_sent && rest.count > ETCD_SEND_STEP_BYTES) {
+        char length[24];
+        snprintf(length, sizeof(length), "%zu", rest.count);
+        rc = skein_http_set_header(gateway->x, "Content-Length", length);
+    }
     gateway->has_sent = true;
-    int rc = (is_last ? skein_http_end : skein_http_write)(gateway->x, out->data, out->count,
+    while (rc == 0 && rest.count > ETCD_SEND_STEP_BYTES &&
+           etcd_take_raw(&rest, ETCD_SEND_STEP_BYTES, &step))
+        if ((rc = skein_http_write(gateway->x, step.data, step.count, SKEIN_NEVER)) == 0)
+            etcd_stalls_note_progress(&gateway->call);
+    if (rc == 0)
+        rc = (is_last ? skein_http_end : skein_http_write)(gateway->x, rest.data, rest.count,
                                                            SKEIN_NEVER);
     etcd_buffer_deinit(out);
     return rc;
@@ -211,7 +223,7 @@ run_while_connected(struct gateway *gateway)
     gateway->error = ETCD_TOO_MANY_REQUESTS;
     int rc = skein_spawn(&scope, "etcd-departure", await_departure, gateway, SKEIN_STACK_SMALL);
     if (rc == 0)
-        rc = skein_spawn(&scope, "etcd-json", call_main, gateway, SKEIN_STACK_LARGE);
+        rc = skein_spawn(&scope, "etcd-json", call_main, gateway, SKEIN_STACK_SMALL);
     while (rc == 0 && !gateway->has_ended)
         rc = skein_wait(&gateway->changed, SKEIN_NEVER);
     skein_scope_cancel(&scope);
@@ -221,8 +233,7 @@ run_while_connected(struct gateway *gateway)
 static bool
 may_last(const struct etcd_method *method)
 {
-    return method->server_streams || strcmp(method->json_path, "lock/lock") == 0 ||
-           strcmp(method->json_path, "election/campaign") == 0;
+    return method->server_streams || method->may_last;
 }
 
 static int
@@ -232,7 +243,11 @@ serve_method(struct gateway *gateway)
     gateway->writer.type = method->response_type;
     if (method->client_streams)
         skein_http_limit_body(gateway->x, UINT64_MAX, SKEIN_NEVER);
-    if (!method->client_streams && read_only_request(gateway) < 0)
+    /* run_while_connected starts two fibers. */
+    enum etcd_error refusal = etcd_call_admit(&gateway->call, may_last(method) ? 2 : 0);
+    if (refusal)
+        gateway->error = refusal;
+    else if (!method->client_streams && read_only_request(gateway) < 0)
         gateway->error = ETCD_CANCELED;
     else if (may_last(method))
         run_while_connected(gateway);
@@ -243,8 +258,12 @@ serve_method(struct gateway *gateway)
         error = gateway->output_error;
     if (gateway->input_error == ETCD_MALFORMED)
         return send_error(gateway, SKEIN_RPC_INVALID_ARGUMENT, gateway->why);
-    return error ? send_error(gateway, etcd_error_code(error), etcd_error_text(error))
-                 : flush(gateway, true);
+    if (error)
+        return send_error(gateway, etcd_error_code(error), etcd_error_text(error));
+    etcd_stalls_begin_send(&gateway->call, gateway->output.capacity);
+    int rc = flush(gateway, true);
+    etcd_stalls_end_send(&gateway->call);
+    return rc;
 }
 
 static const struct etcd_method *

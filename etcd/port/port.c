@@ -7,6 +7,7 @@
 #include "skein/memory.h"
 
 #define GRPC_TYPE "application/grpc"
+#define CLIENTS_DIVISOR 4u
 
 struct route {
     struct skein_rpc_method rpc;
@@ -18,6 +19,7 @@ struct etcd_port {
     struct etcd_server *server;
     struct skein_http_server *http;
     struct skein_rpc_server *rpc;
+    uint64_t limit_bytes; /* the memory limit of which the clients have their share */
     struct route routes[];
 };
 
@@ -50,6 +52,7 @@ etcd_port_read_metadata(struct etcd_call *call, struct skein_http_exchange *x,
                         struct skein_identity *identity)
 {
     const struct skein_http_field *fields;
+    call->x = x;
     for (size_t i = skein_http_headers(x, &fields); i-- > 0;) {
         const char *name = fields[i].name;
         if (strcmp(name, "token") == 0 || (!call->token && strcmp(name, "authorization") == 0))
@@ -83,14 +86,28 @@ grpc_receive(struct etcd_call *call, struct etcd_span *out_request)
 static int
 grpc_send(struct etcd_call *call, struct etcd_span piece, size_t remaining_bytes)
 {
-    return skein_rpc_send_piece(((struct grpc_call *)call)->rpc, piece.data, piece.count,
-                                remaining_bytes);
+    struct skein_rpc_call *rpc = ((struct grpc_call *)call)->rpc;
+    struct etcd_span step;
+    while (piece.count > ETCD_SEND_STEP_BYTES &&
+           etcd_take_raw(&piece, ETCD_SEND_STEP_BYTES, &step)) {
+        int rc = skein_rpc_send_piece(rpc, step.data, step.count, piece.count + remaining_bytes);
+        if (rc < 0)
+            return rc;
+        etcd_stalls_note_progress(call);
+    }
+    return skein_rpc_send_piece(rpc, piece.data, piece.count, remaining_bytes);
+}
+
+static int
+grpc_wait_input(struct etcd_call *call, struct skein_waitq *queue, uint64_t deadline_ns)
+{
+    return skein_rpc_wait_input(((struct grpc_call *)call)->rpc, queue, deadline_ns);
 }
 
 static int
 serve_grpc(struct skein_rpc_call *rpc, void *request, void *arg)
 {
-    static const struct etcd_transport transport = {grpc_receive, grpc_send};
+    static const struct etcd_transport transport = {grpc_receive, grpc_send, grpc_wait_input};
     const struct route *route = arg;
     struct grpc_call grpc = {.call = {.transport = &transport,
                                       .server = route->server,
@@ -99,15 +116,27 @@ serve_grpc(struct skein_rpc_call *rpc, void *request, void *arg)
                              .rpc = rpc};
     struct skein_identity identity;
     etcd_port_read_metadata(&grpc.call, skein_rpc_exchange(rpc), &identity);
-    enum etcd_error error = etcd_call_run(&grpc.call);
+    enum etcd_error error = etcd_call_admit(&grpc.call, 0);
+    if (!error)
+        error = etcd_call_run(&grpc.call);
     return error ? skein_rpc_fail(rpc, etcd_error_code(error), "%s", etcd_error_text(error))
                  : SKEIN_RPC_OK;
+}
+
+static void
+limit_clients(struct etcd_port *port)
+{
+    port->limit_bytes = port->server->memory.limit_bytes;
+    skein_http_server_limit_clients(
+        port->http, etcd_memory_share(port->limit_bytes, CLIENTS_DIVISOR, 0, UINT64_MAX));
 }
 
 static int
 serve_http(struct skein_http_exchange *x, void *arg)
 {
-    const struct etcd_port *port = arg;
+    struct etcd_port *port = arg;
+    if (port->limit_bytes != port->server->memory.limit_bytes)
+        limit_clients(port);
     const char *type = skein_http_header(x, "content-type");
     if (type && strncmp(type, GRPC_TYPE, strlen(GRPC_TYPE)) == 0)
         return skein_rpc_dispatch(x, port->rpc);
@@ -151,7 +180,6 @@ etcd_port_open(struct etcd_port **out_port, struct etcd_server *server, const ch
     options.tls = tls;
     options.name = "etcd";
     options.all_shards = false;
-    options.stack = SKEIN_STACK_LARGE;
     /* A client keeps one connection for all its calls and watches, through long idle spells. */
     options.stream_count_max = 16384;
     options.memory_bytes_max = etcd_memory_share(
@@ -168,6 +196,7 @@ etcd_port_open(struct etcd_port **out_port, struct etcd_server *server, const ch
         etcd_port_close(port, 0);
         return rc;
     }
+    limit_clients(port);
     *out_port = port;
     return skein_http_server_port(port->http);
 }

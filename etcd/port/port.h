@@ -17,7 +17,7 @@ int etcd_port_open(struct etcd_port **out_port, struct etcd_server *server, cons
  */
 void etcd_port_close(struct etcd_port *port, uint64_t deadline_ns);
 
-/* etcd_port_read_metadata - fill the credentials and `requires_leader` of @call from @x. They
+/* etcd_port_read_metadata - fill `x`, the credentials and `requires_leader` of @call from @x. They
  * point into @x and @identity. */
 void etcd_port_read_metadata(struct etcd_call *call, struct skein_http_exchange *x,
                              struct skein_identity *identity);

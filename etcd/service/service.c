@@ -26,7 +26,7 @@ struct etcd_service {
     struct etcd_server server;
     struct etcd_port *port; /* NULL while the node is leaving */
     char listen[SKEIN_NODE_ADDRESS_BYTES];
-    uint64_t memory_bytes_max; /* of the process; 0: none, as in the simulator */
+    uint64_t memory_bytes_max; /* of the process; 0: none */
 };
 
 static int
@@ -292,6 +292,7 @@ etcd_service_open(struct etcd_service **out_service, int argc, char **argv,
         snprintf(out_why, SKEIN_REPLICA_WHY_BYTES, "out of memory");
         return -SKEIN_ENOMEM;
     }
+    service->memory_bytes_max = skein_memory_current_limit_bytes();
     fill_options(service);
     int rc = skein_node_open_with(&service->server.node, &service->options, &etcd_machine_extras,
                                   argc, argv, out_why);

@@ -2,11 +2,11 @@
 #ifndef ETCD_SERVICE_SERVICE_H
 #define ETCD_SERVICE_SERVICE_H
 
-#include "etcd/api/call.h"
 #include "skein/node.h"
 
 /* skein-etcd as the service of one node. It has no globals, so a simulation can open several. */
 
+struct etcd_server;
 struct etcd_service;
 
 /* etcd_service_main - the program `skein-etcd` without a command; see skein_node_main. */

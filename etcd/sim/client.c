@@ -5,6 +5,7 @@
 #include <assert.h>
 #include <inttypes.h>
 
+#include "etcd/api/call.h"
 #include "etcd/proto/kv.pb-c.h"
 #include "etcd/proto/lease.pb-c.h"
 #include "skein/fiber.h"
@@ -363,4 +364,41 @@ client_send(struct clients *clients, uint32_t node, const struct request *given)
     skein_rpc_close(x.call);
     etcd_arena_deinit(&x.arena);
     return request;
+}
+
+/* ---- calls outside the record ---- */
+
+const struct skein_rpc_method *
+client_method(const char *path)
+{
+    static struct skein_rpc_method methods[64];
+    size_t i = 0;
+    while (i < etcd_method_count && strcmp(etcd_methods[i].grpc_path, path) != 0)
+        i++;
+    assert(i < etcd_method_count && i < ETCD_COUNT_OF(methods));
+    methods[i] = (struct skein_rpc_method){
+        .path = path, .codec = &client_codec, .response_type = etcd_methods[i].response_type};
+    return &methods[i];
+}
+
+void *
+client_demand(struct clients *clients, uint32_t node, const char *path, const void *request,
+              struct skein_rpc_call **out_call)
+{
+    for (;; client_pause(200)) {
+        struct skein_rpc_call *call =
+            skein_rpc_open(clients->channels[node], client_method(path), SKEIN_NEVER);
+        void *response;
+        int rc = skein_rpc_request(call, request, &response);
+        if (rc >= 0 && out_call) {
+            *out_call = call;
+            return response;
+        }
+        if (rc < 0 && skein_rpc_status(call) != SKEIN_RPC_UNAVAILABLE)
+            skein_sim_fail(clients->sim, "node %u refuses %s without a fault: %s", node + 1, path,
+                           skein_rpc_status_message(call));
+        skein_rpc_close(call);
+        if (rc >= 0)
+            return NULL;
+    }
 }

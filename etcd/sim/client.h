@@ -12,6 +12,14 @@
 
 #define CLIENT_PORT 2379
 
+/* What a seed has drawn for the nodes. */
+struct conditions {
+    uint32_t node_count;
+    uint32_t stretch;       /* as in struct clients */
+    uint64_t sync_delay_ns; /* of all disks, while the end of a lease is timed */
+    bool has_memory_limit;  /* of NEIGHBOURS_LIMIT_BYTES */
+};
+
 struct clients {
     struct skein_sim *sim;
     struct record *record;
@@ -53,6 +61,13 @@ struct model_pair client_pair(struct clients *clients, const Mvccpb__KeyValue *p
 /* client_send - record @given, send it to @node (from 0), and return it with its outcome. */
 const struct request *client_send(struct clients *clients, uint32_t node,
                                   const struct request *given);
+/* client_demand - make a call that is not recorded, and repeat it while the node is unavailable.
+ * Any other error fails the run, and the function then never returns. Close *@out_call after using
+ * the response. If @out_call is NULL, the response is discarded. */
+void *client_demand(struct clients *clients, uint32_t node, const char *path, const void *request,
+                    struct skein_rpc_call **out_call);
+/* client_method - the method that has this gRPC path. */
+const struct skein_rpc_method *client_method(const char *path);
 
 /* ---- watcher.c: fibers that take a struct clients ---- */
 
@@ -61,10 +76,22 @@ void watcher_record_history(void *clients);
 /* watcher_run_random - record the deliveries of several watches on one stream. */
 void watcher_run_random(void *clients);
 
+/* ---- expiry.c and neighbours.c: trials after the faults, which the record does not cover ---- */
+
+/* expiry_judge - check that a lease ends on time, and does not age while nothing can commit. */
+void expiry_judge(struct clients *clients, uint64_t sync_delay_ns);
+
+/* Under this limit, a node's table may grow to 5 MiB. */
+#define NEIGHBOURS_LIMIT_BYTES (UINT64_C(42) << 20)
+
+/* neighbours_judge - check that idle and stalled clients get nobody else refused. */
+void neighbours_judge(struct clients *clients);
+/* neighbours_run_stalled - a fiber that opens watches during the faults, and never reads them. */
+void neighbours_run_stalled(void *clients);
+
 /* ---- workload.c ---- */
 
 /* workload_run - run all clients until the faults have ended and the cluster is at rest. */
-int workload_run(struct skein_sim *sim, uint32_t node_count, uint32_t stretch,
-                 struct record *record);
+int workload_run(struct skein_sim *sim, const struct conditions *conditions, struct record *record);
 
 #endif

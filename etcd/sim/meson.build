@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 etcd_sim_lib = static_library('skein_etcd_sim', 'client.c', 'command.c', 'model.c', 'record.c',
-  'sim.c', 'watcher.c', 'workload.c', dependencies: etcd_headers)
+  'expiry.c', 'neighbours.c', 'sim.c', 'watcher.c', 'workload.c', dependencies: etcd_headers)
 etcd_sim = declare_dependency(link_with: etcd_sim_lib,
   dependencies: [etcd, sim_user.partial_dependency(links: true, link_args: true)])
 

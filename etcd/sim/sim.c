@@ -24,12 +24,33 @@ round_trip_ms(uint64_t seed)
     return seed % 6 == 5 ? distant_ms[seed / 6 % ETCD_COUNT_OF(distant_ms)] : 0;
 }
 
+/* One seed in nine has slow disks. */
+static uint64_t
+sync_delay_ms(uint64_t seed)
+{
+    static const uint64_t delays_ms[] = {600, 100, 1000};
+    return seed % 9 == 4 ? delays_ms[seed / 9 % ETCD_COUNT_OF(delays_ms)] : 0;
+}
+
+static bool
+has_small_quota(uint64_t seed)
+{
+    return seed % 5 == 0;
+}
+
+static bool
+has_memory_limit(uint64_t seed)
+{
+    return (seed % 4 == 3 || seed % 8 == 6) && !has_small_quota(seed);
+}
+
 /* The factor by which all times are stretched, so that the election timeout covers five round
- * trips. */
+ * trips and three syncs. */
 static uint32_t
 stretch_of(uint64_t seed)
 {
-    return 1 + (uint32_t)(round_trip_ms(seed) * 5 / (ELECTION_TICKS * TICK_MS));
+    uint64_t needed_ms = round_trip_ms(seed) * 5 + sync_delay_ms(seed) * 3;
+    return 1 + (uint32_t)(needed_ms / (ELECTION_TICKS * TICK_MS));
 }
 
 static void
@@ -69,7 +90,7 @@ write_flags(const struct skein_sim_options *options, uint32_t number, struct mod
               TICK_MS * stretch, ELECTION_TICKS, CLIENT_PORT, 800 * stretch);
     if (options->seed % 2 == 0)
         model_say(out, " --store lmdb --store-buffer-bytes 64K");
-    if (options->seed % 5 == 0)
+    if (has_small_quota(options->seed))
         model_say(out, " --quota-bytes 64K");
     model_say(out, " --node %u --peers ", number);
     for (uint32_t i = 1; i <= options->node_count; i++)
@@ -94,6 +115,8 @@ node_main(struct skein_sim *sim, uint32_t number, void *arg)
     write_flags(&run->options, number, &flags);
     for (char *word = strtok_r(flags.text, " ", &rest); word; word = strtok_r(NULL, " ", &rest))
         argv[argc++] = word;
+    if (has_memory_limit(run->options.seed))
+        skein_sim_limit_memory(sim, number, NEIGHBOURS_LIMIT_BYTES);
     int rc = etcd_service_open(&service, argc, argv, why);
     if (rc == -SKEIN_EINVALID)
         skein_sim_fail(sim, "%s", why);
@@ -118,7 +141,12 @@ workload_main(struct skein_sim *sim, void *arg)
         if (number != victim_of(&run->options))
             skein_sim_protect_disk(sim, number);
     place_nodes(sim, &run->options);
-    return workload_run(sim, count, stretch_of(run->options.seed), run->record);
+    uint64_t seed = run->options.seed;
+    const struct conditions conditions = {.node_count = count,
+                                          .stretch = stretch_of(seed),
+                                          .sync_delay_ns = sync_delay_ms(seed) * MS_NS,
+                                          .has_memory_limit = has_memory_limit(seed)};
+    return workload_run(sim, &conditions, run->record);
 }
 
 int
@@ -130,6 +158,6 @@ etcd_sim_run(const struct skein_sim_options *options, struct record *record,
     run.options.workload_main = workload_main;
     run.options.arg = &run;
     if (options->time_ns_max == 0)
-        run.options.time_ns_max = options->faults_ns + 90000 * MS_NS * stretch_of(options->seed);
+        run.options.time_ns_max = options->faults_ns + 130000 * MS_NS * stretch_of(options->seed);
     return skein_sim_run(&run.options, out_result);
 }

@@ -262,10 +262,14 @@ spawn(struct skein_scope *scope, int count, void (*function)(void *), struct cli
 }
 
 int
-workload_run(struct skein_sim *sim, uint32_t node_count, uint32_t stretch, struct record *record)
+workload_run(struct skein_sim *sim, const struct conditions *conditions, struct record *record)
 {
-    struct clients clients = {
-        .sim = sim, .record = record, .node_count = node_count, .stretch = stretch, .seen = 1};
+    uint32_t node_count = conditions->node_count;
+    struct clients clients = {.sim = sim,
+                              .record = record,
+                              .node_count = node_count,
+                              .stretch = conditions->stretch,
+                              .seen = 1};
     struct skein_scope writers, watchers;
     record->last_revision = 1;
     for (uint32_t i = 0; i < node_count; i++) {
@@ -279,6 +283,7 @@ workload_run(struct skein_sim *sim, uint32_t node_count, uint32_t stretch, struc
     skein_scope_init(&watchers);
     spawn(&watchers, 1, watcher_record_history, &clients);
     spawn(&watchers, WATCHER_COUNT, watcher_run_random, &clients);
+    spawn(&watchers, (int)client_draw(0, 2), neighbours_run_stalled, &clients);
     spawn(&writers, WRITER_COUNT, writer_main, &clients);
     spawn(&writers, INSISTER_COUNT, insister_main, &clients);
     skein_scope_join(&writers);
@@ -287,6 +292,9 @@ workload_run(struct skein_sim *sim, uint32_t node_count, uint32_t stretch, struc
     /* Record the rest of the history, because a write whose client timed out may have been applied
      * after the previous recording ended. */
     watcher_record_history(&clients);
+    if (conditions->has_memory_limit)
+        neighbours_judge(&clients);
+    expiry_judge(&clients, conditions->sync_delay_ns);
     for (uint32_t i = 0; i < node_count; i++)
         skein_rpc_channel_close(clients.channels[i]);
     return 0;

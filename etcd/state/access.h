@@ -35,6 +35,14 @@ void etcd_context_deinit(struct etcd_context *context);
  * ETCD_INVALID_TOKEN. */
 enum etcd_error etcd_context_login(struct etcd_context *context, struct etcd_user user);
 
+/* etcd_auth_epoch - a number that changes with every change of users or roles. It is 0 while
+ * authentication is off. */
+static inline int64_t
+etcd_auth_epoch(const struct etcd_meta *meta)
+{
+    return meta->auth_enabled ? meta->auth_revision : 0;
+}
+
 enum etcd_right { ETCD_READ, ETCD_WRITE };
 
 bool etcd_may(const struct etcd_context *context, enum etcd_right right, struct etcd_keys keys);

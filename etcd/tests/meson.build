@@ -2,7 +2,7 @@
 test('etcd/import', find_program('import_test.py'), args: [skein_etcd_exe, 'self'],
   suite: ['program', 'long', 'sanitized'], timeout: 300)
 # These build etcd and its clients with Go, or fetch Kubernetes.
-foreach name, more : {'import': 'etcd', 'clients': [], 'kubernetes': [], 'compare': [], 'members': skein_exe,
+foreach name, more : {'import': 'etcd', 'administration': 'etcd', 'clients': [], 'kubernetes': [], 'compare': [], 'members': skein_exe,
     'claims': shared_module('wrong_clock', '../../tests/operations/wrong_clock.c')}
   test('etcd/' + name + '_soak', find_program(name + '_test.py'), args: [skein_etcd_exe, more],
     suite: ['program', 'soak', 'unsanitized'], timeout: 3600)
@@ -16,6 +16,10 @@ test('etcd/nodes', find_program('nodes_test.py'), args: [skein_etcd_exe, skein_e
   suite: 'program', timeout: 180)
 test('etcd/operations', find_program('operations_test.py'), args: [skein_etcd_exe, skein_exe],
   suite: ['program', 'long', 'sanitized'], timeout: 300)
+test('etcd/administration', find_program('administration_test.py'), args: [skein_etcd_exe, 'self'],
+  suite: ['program', 'long', 'sanitized'], timeout: 300)
+test('etcd/neighbours', find_program('neighbours_test.py'), args: skein_etcd_exe,
+  suite: ['program', 'long', 'unsanitized'], timeout: 300)
 test('etcd/cut', find_program('cut_test.py'), args: skein_etcd_exe,
   suite: ['program', 'full', 'unsanitized'], timeout: 300)
 test('etcd/memory', find_program('memory_test.py'), args: skein_etcd_exe,

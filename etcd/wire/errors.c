@@ -78,6 +78,14 @@ static const struct {
                       "skein-etcd: this node is a witness and holds no data; use another node"},
     [ETCD_LEFT_BEHIND] = {SKEIN_RPC_UNAVAILABLE,
                           "skein-etcd: the cluster commits without this node; use another node"},
+    [ETCD_LOGIN_ENDED] =
+        {SKEIN_RPC_UNAVAILABLE,
+         "skein-etcd: the password has changed or authentication was enabled; log in again"},
+    /* With UNAVAILABLE, clients would try again until they time out, and never show the text. */
+    [ETCD_NO_SPACE_FOR_SNAPSHOT] =
+        {SKEIN_RPC_RESOURCE_EXHAUSTED,
+         "skein-etcd: this node lacks the disk space for a temporary copy of the snapshot; free "
+         "some space, ask another node, or use skein backup save, which needs none"},
     [ETCD_STORAGE] = {SKEIN_RPC_UNAVAILABLE,
                       "skein-etcd: this node's storage has failed; see its log"},
     [ETCD_IMPORTING] = {SKEIN_RPC_UNAVAILABLE, "skein-etcd: an import has not finished"},

@@ -25,3 +25,9 @@ etcd_pool_resize(struct etcd_pool *pool, size_t old_bytes, size_t bytes)
     pool->used_bytes = used;
     return true;
 }
+
+bool
+etcd_pool_wants_back(const struct etcd_pool *pool, size_t bytes)
+{
+    return counted(bytes) > 0 && pool->used_bytes > pool->bytes_max / 3;
+}

@@ -20,5 +20,7 @@ struct etcd_pool {
 /* etcd_pool_resize - a holder that has @old_bytes is to have @bytes. False, and nothing changes, if
  * there is no room; shrinking always succeeds. @pool may be NULL. */
 bool etcd_pool_resize(struct etcd_pool *pool, size_t old_bytes, size_t bytes);
+/* etcd_pool_wants_back - whether the pool is short, and would gain from a holder of @bytes. */
+bool etcd_pool_wants_back(const struct etcd_pool *pool, size_t bytes);
 
 #endif

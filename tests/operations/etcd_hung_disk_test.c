@@ -10,8 +10,10 @@
 #include "etcd/sim/client.h"
 #include "sim/user/user.h"
 #include "sim/world/disk.h"
+#include "skein/memory.h"
 
 #define NODE_COUNT 3u
+#define LIMIT_BYTES (UINT64_C(1) << 30)
 
 static uint32_t victim; /* from 0 */
 
@@ -26,6 +28,9 @@ node_main(struct skein_sim *sim, uint32_t number, void *arg)
              CLIENT_PORT, number);
     for (char *word = strtok_r(flags, " ", &rest); word; word = strtok_r(NULL, " ", &rest))
         argv[argc++] = word;
+    skein_sim_limit_memory(sim, number, LIMIT_BYTES);
+    if (skein_memory_current_limit_bytes() != LIMIT_BYTES)
+        skein_sim_fail(sim, "the node does not see its memory limit");
     struct etcd_service *service;
     int rc = etcd_service_open(&service, argc, argv, why);
     if (rc < 0) {

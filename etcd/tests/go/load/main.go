@@ -7,9 +7,11 @@ import (
 	"context"
 	"flag"
 	"fmt"
+	"io"
 	"log"
 	"math"
 	"math/rand/v2"
+	"os"
 	"runtime/debug"
 	"strings"
 	"sync"
@@ -234,6 +236,21 @@ func resume() {
 	})
 }
 
+// idle opens a stream for each quiet key, prints a line, and keeps the streams until its input ends.
+func idle() {
+	eachClient(func(client int, _ pb.KVClient) {
+		for n := client; n < *keys; n += *clients {
+			stream := must(pb.NewWatchClient(connections[client%connectionCount]).Watch(ctx))
+			must(0, stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{
+				CreateRequest: &pb.WatchCreateRequest{Key: quietKey(n)}}}))
+			require(!must(stream.Recv()).Canceled, "a watch was refused")
+			done.Add(1)
+		}
+	})
+	fmt.Println("watching")
+	must(io.Copy(io.Discard, os.Stdin))
+}
+
 func main() {
 	flag.Parse()
 	debug.SetGCPercent(800)
@@ -264,8 +281,10 @@ func main() {
 		history()
 	case "resume":
 		resume()
+	case "idle":
+		idle()
 	default:
-		log.Fatal("usage: load [FLAG...] fill|list|put|range|update|watch|history|resume")
+		log.Fatal("usage: load [FLAG...] fill|list|put|range|update|watch|history|resume|idle")
 	}
 	fmt.Println(done.Load(), time.Since(began).Seconds())
 }
