@@ -48,13 +48,11 @@ admit(struct etcd_call *call)
             return ETCD_NO_LEADER;
         server->is_leaderless = false;
     }
-    if (call->method->command && call->method->command != ETCD_COMMAND_RENEW)
-        etcd_stalls_await_relief(server);
     return call->method->is_local ? ETCD_OK : etcd_server_ready(server);
 }
 
 enum etcd_error
-etcd_call_admit(struct etcd_call *call, uint32_t fiber_count)
+etcd_call_admit(struct etcd_call *call, size_t request_bytes, uint32_t fiber_count)
 {
     const struct etcd_method *method = call->method;
     enum skein_http_tier tier = SKEIN_HTTP_TIER_ORDINARY;
@@ -69,8 +67,11 @@ etcd_call_admit(struct etcd_call *call, uint32_t fiber_count)
     }
     if (method->client_streams && !call->transport->wait_input)
         fiber_count++; /* for the inbox */
-    if (skein_http_admit(call->x, tier, fiber_count) == 0)
+    if (skein_http_admit(call->x, tier, fiber_count) == 0) {
+        if (method->command && method->command != ETCD_COMMAND_RENEW)
+            etcd_stalls_await_relief(call->server, request_bytes);
         return ETCD_OK;
+    }
     /* Clients resume a stream on another node only after Unavailable. */
     enum etcd_error error = method->server_streams ? ETCD_MEMORY_IN_USE : ETCD_TOO_MANY_REQUESTS;
     etcd_metrics_begin(call);

@@ -68,8 +68,8 @@ struct etcd_call {
 };
 
 /* etcd_call_admit - check that the node can afford the call, for which the transport will start
- * @fiber_count fibers. Call it before etcd_call_run. */
-enum etcd_error etcd_call_admit(struct etcd_call *call, uint32_t fiber_count);
+ * @fiber_count fibers. Call it before etcd_call_run. A write may wait here for memory. */
+enum etcd_error etcd_call_admit(struct etcd_call *call, size_t request_bytes, uint32_t fiber_count);
 
 /* etcd_call_run - serve a call to its end. An error may follow responses, or a part of one. It is
  * ETCD_CANCELED after a failure of the transport. */

@@ -44,6 +44,7 @@ struct etcd_server {
     struct etcd_memory memory;
     struct etcd_waits waits;
     struct etcd_senders senders;
+    uint32_t needy_count; /* writes that wait for what the senders hold */
     struct etcd_interests interests;
     struct etcd_slices slices;
     struct etcd_pages pages;

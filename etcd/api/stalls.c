@@ -7,6 +7,10 @@
 #include "skein/timer.h"
 
 #define PATIENCE_NS SECOND_NS
+/* A busy client can pause for seconds. So it keeps a buffer longer while no write waits for that,
+ * and longer still while the pool refuses nobody. */
+#define WANTED_BUFFER_NS (5 * SECOND_NS)
+#define UNWANTED_BUFFER_NS (30 * SECOND_NS)
 #define RELIEF_CHECK_NS (20 * MS_NS)
 
 enum burden { NO_BURDEN, SNAPSHOT, BUFFER, BACKUP_FILE };
@@ -78,6 +82,14 @@ end_response(struct etcd_call *call)
     skein_http_abort(call->x, SKEIN_HTTP_RESET_INTERNAL_ERROR);
 }
 
+static uint64_t
+patience_ns(const struct etcd_server *server, enum burden burden)
+{
+    if (burden != BUFFER || server->needy_count > 0)
+        return PATIENCE_NS;
+    return server->memory.pool.has_refused ? WANTED_BUFFER_NS : UNWANTED_BUFFER_NS;
+}
+
 void
 etcd_stalls_relieve(struct etcd_server *server)
 {
@@ -87,9 +99,11 @@ etcd_stalls_relieve(struct etcd_server *server)
         /* A client that reads a little now and then keeps its snapshot all the same. */
         if (burden == SNAPSHOT)
             waited_ns += call->holdings.waited_ns;
-        if (burden != NO_BURDEN && waited_ns >= PATIENCE_NS && !call->holdings.is_ended)
+        if (burden != NO_BURDEN && waited_ns >= patience_ns(server, burden) &&
+            !call->holdings.is_ended)
             end_response(call);
     }
+    server->memory.pool.has_refused = false;
 }
 
 bool
@@ -115,14 +129,15 @@ has_burden_from(struct etcd_server *server, uint64_t ns)
 }
 
 void
-etcd_stalls_await_relief(struct etcd_server *server)
+etcd_stalls_await_relief(struct etcd_server *server, size_t request_bytes)
 {
-    /* Most writes are spared the walk over all senders. */
     if (TAILQ_EMPTY(&server->senders) ||
-        (!server->memory.is_full && !etcd_pool_wants_back(&server->memory.pool, SIZE_MAX)))
+        (!server->memory.is_full && etcd_pool_has_room(&server->memory.pool, request_bytes)))
         return;
     uint64_t arrived_ns = skein_coarse_now_ns();
+    server->needy_count++;
     while (has_burden_from(server, arrived_ns) &&
            skein_sleep(skein_deadline_in(RELIEF_CHECK_NS)) == 0)
         continue;
+    server->needy_count--;
 }

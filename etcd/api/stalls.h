@@ -43,8 +43,8 @@ void etcd_stalls_relieve(struct etcd_server *server);
 /* etcd_stalls_pin_table - whether a response keeps so much of the table that it will be ended
  * unless it finishes soon. Dropping history would then free nothing. */
 bool etcd_stalls_pin_table(struct etcd_server *server);
-/* etcd_stalls_await_relief - wait until the responses that now hold what is short have moved on or
- * have been ended. */
-void etcd_stalls_await_relief(struct etcd_server *server);
+/* etcd_stalls_await_relief - if a write of @request_bytes might be refused, wait until the
+ * responses that now hold what is short have moved on or have been ended. */
+void etcd_stalls_await_relief(struct etcd_server *server, size_t request_bytes);
 
 #endif

@@ -4,6 +4,7 @@
  * another in the body, and a stream of responses is lines of {"result":...}.
  */
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "etcd/api/server.h"
 #include "etcd/port/port.h"
@@ -243,8 +244,10 @@ serve_method(struct gateway *gateway)
     gateway->writer.type = method->response_type;
     if (method->client_streams)
         skein_http_limit_body(gateway->x, UINT64_MAX, SKEIN_NEVER);
+    const char *length = skein_http_header(gateway->x, "content-length");
     /* run_while_connected starts two fibers. */
-    enum etcd_error refusal = etcd_call_admit(&gateway->call, may_last(method) ? 2 : 0);
+    enum etcd_error refusal = etcd_call_admit(
+        &gateway->call, length ? strtoul(length, NULL, 10) : 0, may_last(method) ? 2 : 0);
     if (refusal)
         gateway->error = refusal;
     else if (!method->client_streams && read_only_request(gateway) < 0)

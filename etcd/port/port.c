@@ -116,7 +116,7 @@ serve_grpc(struct skein_rpc_call *rpc, void *request, void *arg)
                              .rpc = rpc};
     struct skein_identity identity;
     etcd_port_read_metadata(&grpc.call, skein_rpc_exchange(rpc), &identity);
-    enum etcd_error error = etcd_call_admit(&grpc.call, 0);
+    enum etcd_error error = etcd_call_admit(&grpc.call, grpc.call.request.count, 0);
     if (!error)
         error = etcd_call_run(&grpc.call);
     return error ? skein_rpc_fail(rpc, etcd_error_code(error), "%s", etcd_error_text(error))

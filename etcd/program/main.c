@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include <stdio.h>
 
+#include "etcd/api/call.h"
 #include "etcd/program/commands.h"
 #include "etcd/service/service.h"
 #include "etcd/sim/sim.h"

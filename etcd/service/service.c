@@ -3,6 +3,7 @@
 
 #include <inttypes.h>
 #include <stdio.h>
+#include <sys/resource.h>
 
 #include "etcd/api/server.h"
 #include "etcd/port/port.h"
@@ -27,6 +28,7 @@ struct etcd_service {
     struct etcd_port *port; /* NULL while the node is leaving */
     char listen[SKEIN_NODE_ADDRESS_BYTES];
     uint64_t memory_bytes_max; /* of the process; 0: none */
+    bool has_ulimit;
 };
 
 static int
@@ -176,6 +178,7 @@ start(void *arg, struct skein_node *node, const char *listen, char out_why[SKEIN
                                settings->cert_file != NULL);
     if (rc < 0)
         return rc;
+    service->server.memory.pool.counts_untouched = service->has_ulimit;
     int port = open_port(service, listen, out_why);
     if (port < 0 || (rc = skein_node_on_leave(node, on_leave, service)) < 0) {
         close_port(service, 0);
@@ -272,10 +275,18 @@ fit_defaults(struct etcd_service *service, struct fitted_rows *out_fitted)
     service->options.option_count = count;
 }
 
+static bool
+is_limited(int resource)
+{
+    struct rlimit limit;
+    return getrlimit(resource, &limit) == 0 && limit.rlim_cur != RLIM_INFINITY;
+}
+
 int
 etcd_service_main(int argc, char **argv)
 {
-    struct etcd_service service = {.memory_bytes_max = skein_memory_limit_bytes()};
+    struct etcd_service service = {.memory_bytes_max = skein_memory_limit_bytes(),
+                                   .has_ulimit = is_limited(RLIMIT_DATA) || is_limited(RLIMIT_AS)};
     struct fitted_rows fitted;
     fill_options(&service);
     fit_defaults(&service, &fitted);

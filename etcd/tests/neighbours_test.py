@@ -52,9 +52,19 @@ class Neighbours(Case):
     def test_stalled_watchers_get_no_write_refused(self):
         node = self.start()
         stalled = [self.ask("/v3/watch", {"create_request": {"key": KEY}}) for _ in range(20)]
-        for _ in range(12):
+        for _ in range(6):
             node.Put(key=b"k", value=bytes(1_000_000))
+            self.assertEqual(self.ask("/v3/kv/put", {"key": KEY, "value": "AAAA" * 333_333}).status, 200)
         self.assertEqual({response.status for response in stalled}, {200})
+
+    def test_stalled_lists_are_charged_with_their_mappings(self):
+        node = self.start(limit_bytes=160 << 20)
+        for n in range(90):
+            node.Put(key=b"k%d" % n, value=bytes(300_000))
+        stalled = [self.ask("/v3/kv/range", {"key": KEY, "range_end": "AA=="}) for _ in range(40)]
+        for n in range(30):
+            node.Put(key=b"more%d" % n, value=bytes(300_000))
+        self.assertEqual(stalled[0].status, 200)
 
     def test_many_waiting_calls_are_cancelled_at_once(self):
         node = self.start(limit_bytes=0)

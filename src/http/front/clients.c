@@ -143,8 +143,8 @@ skein_http_admit(struct skein_http_exchange *x, enum skein_http_tier tier, uint3
 
 /* ---- buffers ---- */
 
-static bool
-has_short_buffers(const struct http_front *front)
+bool
+http_clients_lack_buffers(const struct http_front *front)
 {
     return front->clients.bytes_max > 0 && front->budget.used_bytes > front->budget.bytes_max / 2;
 }
@@ -155,25 +155,25 @@ relieve(void *arg)
     struct http_front *front = arg;
     list_for_each (link, &front->conns) {
         struct http_conn *conn = LIST_ENTRY(link, struct http_conn, link);
-        if (conn->relieve && has_short_buffers(front))
+        if (conn->relieve && http_clients_lack_buffers(front))
             conn->relieve(conn->drain_arg, STALL_NS);
     }
-    if (has_short_buffers(front))
+    if (http_clients_lack_buffers(front))
         skein_timer_arm(&front->clients.relief, skein_deadline_in(RELIEF_NS));
 }
 
 void
 http_clients_await_buffer(struct http_front *front, size_t bytes, uint64_t deadline_ns)
 {
-    if (!has_short_buffers(front))
+    if (!http_clients_lack_buffers(front))
         return;
     if (!skein_timer_is_armed(&front->clients.relief))
         skein_timer_arm(&front->clients.relief, skein_now_ns());
-    /* The last quarter is for requests and short responses. The wait is bounded, because the memory
+    /* The last third is for requests and short responses. The wait is bounded, because the memory
      * may be held by the requests of the handlers that wait here. */
     uint64_t until_ns = http_min(deadline_ns, skein_deadline_in(5 * STALL_NS));
     while (bytes > SMALL_BUFFER_BYTES &&
-           front->budget.used_bytes > front->budget.bytes_max / 4 * 3 && skein_now_ns() < until_ns)
+           front->budget.used_bytes > front->budget.bytes_max / 3 * 2 && skein_now_ns() < until_ns)
         if (skein_sleep(http_min(until_ns, skein_deadline_in(RELIEF_NS / 4))) < 0)
             return;
 }

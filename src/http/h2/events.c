@@ -282,7 +282,7 @@ on_send_data(nghttp2_session *ng, nghttp2_frame *frame, const uint8_t *head, siz
         stream->progress_ns = skein_coarse_now_ns();
     if (http_buffer_count(&stream->out) < HTTP_PIECE_BYTES)
         skein_wake_all(&stream->writable);
-    return session->output.end < HTTP_PIECE_BYTES ? 0 : NGHTTP2_ERR_PAUSE;
+    return session->output.end < session->batch_bytes ? 0 : NGHTTP2_ERR_PAUSE;
 }
 
 static int

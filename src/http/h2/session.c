@@ -11,6 +11,7 @@
 
 #define INPUT_BYTES 32768
 #define BATCH_BYTES 65536
+#define SHORT_BATCH_BYTES 1024
 #define BULK_BYTES_MIN 16384
 #define OUTPUT_KEPT_BYTES_MAX 16384
 /* What a client assumes until the server's SETTINGS arrive (RFC 9113, section 6.5.2). */
@@ -114,7 +115,10 @@ static int
 fill_output(struct h2_session *session)
 {
     struct http_buffer *output = &session->output;
-    while (output->end < BATCH_BYTES) {
+    /* While buffers are short, a connection that stalls is to hold only about one frame. */
+    bool is_short = session->front && http_clients_lack_buffers(session->front);
+    session->batch_bytes = is_short ? SHORT_BATCH_BYTES : BATCH_BYTES;
+    while (output->end < session->batch_bytes) {
         const uint8_t *data;
         ssize_t n = nghttp2_session_mem_send(session->ng, &data);
         if (n == 0)

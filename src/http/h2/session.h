@@ -95,7 +95,8 @@ struct h2_session {
     bool dirty;
     struct http_io reading;
     struct http_buffer output;
-    int failure; /* -SKEIN_ECLOSED after an orderly end */
+    size_t batch_bytes; /* no frame is added to an `output` of this size */
+    int failure;        /* -SKEIN_ECLOSED after an orderly end */
     enum h2_drain drain;
     uint64_t check_ns;  /* when the timeouts are looked at next */
     uint64_t active_ns; /* when a stream last began or ended */

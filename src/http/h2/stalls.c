@@ -13,9 +13,12 @@ h2_relieve(void *arg, uint64_t stall_ns)
     uint64_t now_ns = skein_coarse_now_ns();
     if (session->failure != 0)
         return;
-    if (session->output.end == 0) {
+    /* A small buffer stays, because a connection ends if it cannot get one. */
+    bool holds_much = session->output.capacity >= HELD_BYTES_MIN;
+    if (holds_much && session->output.end == 0) {
         http_buffer_deinit(&session->output, session->budget);
-    } else if (session->keepalive.writing && now_ns - session->write_began_ns >= stall_ns) {
+    } else if (holds_much && session->keepalive.writing &&
+               now_ns - session->write_began_ns >= stall_ns) {
         h2_note_refusal(session, "it has stopped reading its connection while memory is short");
         session->failure = -SKEIN_ETIMEDOUT;
         return;
