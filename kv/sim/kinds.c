@@ -38,6 +38,16 @@ static const char *const distant_calm[] = {"transactions=on|partitions=on", "--q
                                            "witness=on|discovery=on", NULL};
 static const char *const copies[] = {"routers=on", "leases=on", "leaks=on|lmdb=50%", NULL};
 static const char *const gentle[] = {"leases=on", "leaks=on|--shuffle|--quiesce|lmdb=50%", NULL};
+/* Features that a seed seldom draws by itself. Half of five knobs are set, so most runs have a pair
+ * or a triple of them. */
+#define RARE                                                                                     \
+    "history=on|commands=on|transactions=on|witness=on|discovery=on|lmdb=on|keys=on|upgrade=on|" \
+    "upkeep=on|members=on|partitions=on|leases=on|torn=on|--quiesce|buggify=on|loaded=on|" \
+ "lost-pops=on"
+static const char *const mixed[] = {RARE, RARE, RARE, RARE, RARE, NULL};
+static const char *const held[] = {"--groups 3|partitions=on", "lmdb=50%", "stop=40", NULL};
+/* Few other faults occur here, because a pop with an unknown outcome excuses a lost element. */
+static const char *const pops[] = {"--groups 1", "transactions=on", "leaks=on|--shuffle", NULL};
 
 const struct sim_kind sim_kinds[] = {
     {"dense", 130, 150, "dense=on", one_group},
@@ -73,6 +83,9 @@ const struct sim_kind sim_kinds[] = {
     {"everything", 70, 1800, "--everything", general},
     {"api", 15, 2500, "--everything api=on", general},
     {"history", 25, 1800, "--everything history=on", general},
+    {"held-history", 20, 400, "--clients 2 --seconds 10 hold=on", held},
+    {"lost-pops", 20, 200, "--clients 3 --seconds 10 --faults transfer lost-pops=on", pops},
+    {"mixed", 80, 600, "--seconds 12", mixed},
     {"lmdb", 15, 2000, "--everything lmdb=on", general},
     {"discovery", 10, 2000, "--everything discovery=on", general},
     {"witness", 10, 1500, "--everything witness=on members=off", general},

@@ -93,6 +93,8 @@ fill_partitions(const struct sim_node *node, struct node_partition_options *part
     if (plan->history) {
         static const uint64_t windows_ms[] = {3600000, 20000, 4000};
         partitions->history.window_ms = windows_ms[plan->seed % 3] / (plan->dense ? 4 : 1);
+        if (plan->hold)
+            partitions->history.window_ms = 1000;
         partitions->history.budget_bytes = sim_plan_has_tight_history(plan) ? 1u << 20 : 256u << 20;
     }
     if (plan->partitions && plan->partitions_by_flag)

@@ -112,6 +112,10 @@ static const struct row rows[] = {
     {"history", KIND_SWITCH, IN_PLAN(history), 0, 1, 1,
      "the nodes keep history, and the operator restores earlier moments; upkeep and tcp go with "
      "it"},
+    {"hold", KIND_SWITCH, IN_PLAN(hold), 0, 1, 1,
+     "the operator holds the history beyond its window, and no fault destroys data; history goes "
+     "with it"},
+    {"lost-pops", KIND_SWITCH, IN_PLAN(lost_pops), 0, 1, 1, "replies of applied blocking pops are lost, and their repetitions refused"},
     {"members", KIND_SWITCH, IN_PLAN(members), 0, 1, 1, "an operator changes the members"},
     {"careless", KIND_SWITCH, IN_PLAN(careless), 0, 1, 1,
      "two more operators make mistakes and stop nodes; members goes with it; ends upkeep, "
@@ -318,6 +322,19 @@ make_calm(struct sim_plan *plan)
     plan->latency_ns_max = 150000;
 }
 
+/* Leaves only the faults after which a held moment must still be restorable. */
+static void
+make_held(struct sim_plan *plan)
+{
+    static const enum sim_fault harmless[] = {SIM_FAULT_STOP, SIM_FAULT_PAUSE, SIM_FAULT_SPLIT,
+                                              SIM_FAULT_ISOLATE_LEADER, SIM_FAULT_TRANSFER};
+    const struct sim_plan drawn = *plan;
+    make_calm(plan);
+    for (size_t i = 0; i < BASE_COUNT_OF(harmless); i++)
+        plan->weights[harmless[i]] = drawn.weights[harmless[i]];
+    plan->history = true;
+}
+
 void
 sim_settings_apply(const struct sim_settings *settings, struct sim_plan *plan)
 {
@@ -338,6 +355,8 @@ sim_settings_apply(const struct sim_settings *settings, struct sim_plan *plan)
     }
     if (plan->calm || plan->large)
         make_calm(plan);
+    if (plan->hold)
+        make_held(plan);
     if (plan->gentle)
         sim_spells_make_gentle(plan);
     if (plan->large) {

@@ -20,7 +20,7 @@
  * twice, the later setting counts.
  */
 
-#define SIM_SETTINGS_MAX 96
+#define SIM_SETTINGS_MAX 128
 #define SIM_SETTINGS_WHY_BYTES SETTING_WHY_BYTES
 
 struct sim_setting {

@@ -95,7 +95,7 @@ fires(const struct sometimes_site *site)
      * longer than a run may take to heal. */
     if (plan->discovery && strcmp(site->name, "members.short_patience") == 0)
         return false;
-    return plan->buggify_per_mille > 0 &&
+    return (plan->buggify_per_mille > 0 || plan->lost_pops) &&
            sim_point_fires(&run.points, &run.cluster->world, site->number, site->name);
 }
 
@@ -149,6 +149,7 @@ sim_sites_start(struct sim_cluster *cluster, struct sim_mark_set *reached,
     run.points.seed = plan->seed;
     run.points.armed_per_mille = plan->buggify_per_mille;
     run.points.loaded_per_mille = plan->loaded_per_mille;
+    run.points.loses_pops = plan->lost_pops;
     run.points.strike_per_mille = plan->strike_per_mille;
     run.points.pause_divisor = plan->dense ? SIM_DENSE_DIVISOR : 1;
     sometimes_hook = on_visit;

@@ -82,17 +82,14 @@ static uint32_t
 choose_kind(struct sim_guide *guide)
 {
     uint32_t best = choose_by_share(guide);
-    for (uint32_t i = 0; i < guide->kind_count && guide->first_seeds_lead_ns <= 0; i++) {
+    for (uint32_t i = 0; i < guide->kind_count; i++) {
         if (guide->kinds[i].share == 0 || guide->states[i].begun_count > 0)
             continue;
         if (guide->states[best].begun_count > 0 ||
             guide->kinds[i].cost_ms < guide->kinds[best].cost_ms)
             best = i;
     }
-    if (guide->states[best].begun_count++ == 0)
-        guide->first_seeds_lead_ns += expected_ns(guide, best);
-    else
-        guide->first_seeds_lead_ns -= expected_ns(guide, best);
+    guide->states[best].begun_count++;
     return best;
 }
 

@@ -11,12 +11,12 @@
  * - The kinds of runs share the processor time, not the seeds. A kind that reaches more new pairs
  *   per second than the others gets up to twice its share, and one that reaches fewer at least
  * half. That begins after a few seeds of its own.
- * - Until every kind has had a seed, half of the time goes to those that have not, cheapest first.
+ * - Every kind has one seed before any has a second, and the cheapest go first.
  * - Within a kind, each trial draws a value for some knobs. A trial that reaches more new pairs
  * than is usual for its kind becomes a favourite, whose settings get further seeds.
  */
 
-#define SIM_KINDS_MAX 48u
+#define SIM_KINDS_MAX 64u
 #define SIM_BATCH_COUNT_MAX 256u
 #define SIM_KNOBS_MAX 24u
 #define SIM_FAVOURITES_MAX 16u
@@ -58,7 +58,6 @@ struct sim_guide {
     uint32_t kind_count;
     struct prng random;
     struct sim_kind_state states[SIM_KINDS_MAX];
-    double first_seeds_lead_ns; /* expected time of the kinds' first seeds, less that of others */
     uint64_t pair_count;
     uint64_t pairs[SIM_PAIR_COUNT / 64];
 };

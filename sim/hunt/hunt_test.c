@@ -65,7 +65,8 @@ kinds_share_time_and_not_seeds(void **state)
     assert_int_equal(guide.states[2].seed_count, 0);
 }
 
-/* Two minutes on one processor. Only the cheapest kind finds anything new. */
+/* Two minutes on one processor, and every kind begins in the first. Only the cheapest kind finds
+ * anything new. */
 static void
 a_short_hunt_is_fair_to_every_kind(void **state)
 {
@@ -75,6 +76,7 @@ a_short_hunt_is_fair_to_every_kind(void **state)
     for (uint64_t ns = 0, i = 0; ns < hunt_ns; i++) {
         struct sim_trial trial = sim_guide_next(&guide);
         uint64_t cost_ns = sim_kinds[trial.kind].cost_ms * MS_NS;
+        assert_true(guide.states[trial.kind].seed_count > 0 || ns < 60 * SECOND_NS);
         coverage.pairs[i] = trial.kind == 0;
         (void)sim_guide_on_result(&guide, &trial, &coverage, true, cost_ns);
         ns += cost_ns;

@@ -13,6 +13,7 @@
 #define STRIKE_PERIOD_NS (2 * SECOND_NS)
 #define STRIKE_REST_NS_MAX (300 * MS_NS)
 #define LOAD_AREA "load."
+#define POP_AREA "pop."
 
 uint32_t
 sim_mark_find(const struct sim_mark_table *table, const char *name)
@@ -129,6 +130,8 @@ draw_point(const struct sim_points *points, struct sim_point *point, const char 
     point->is_loaded = prng_chance(&own, points->loaded_per_mille, 1000) && stands_for_load(name);
     point->is_target = prng_chance(&own, points->strike_per_mille, 1000);
     point->is_armed &= strncmp(name, LOAD_AREA, strlen(LOAD_AREA)) != 0;
+    if (strncmp(name, POP_AREA, strlen(POP_AREA)) == 0)
+        point->is_armed = points->loses_pops;
     if (points->pause_divisor > 1)
         point->pause_ns_max /= points->pause_divisor;
 }

@@ -39,6 +39,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/sometimes.h"
 #include "base/spare.h"
 #include "base/units.h"
 #include "cluster/partition/node.h"
@@ -300,7 +301,8 @@ ask_again(struct kv_block *block, struct replica_call *call, uint64_t deadline_n
         bool goes_on = is_wide(block) && !has_stopped_waiting(block);
         return rc == -SKEIN_ECANCELED && goes_on ? -SKEIN_EMOVED : rc;
     }
-    int rc = submit_retractably(block, call, deadline_ns);
+    int rc = buggify("pop.repetition_refused") ? -SKEIN_EBUSY
+                                                 : submit_retractably(block, call, deadline_ns);
     if (rc == -SKEIN_ESESSION) /* the session and its record of the outcome are gone */
         return -SKEIN_EREPEATED;
     return rc == 0 || rc == -SKEIN_EREPEATED || rc == -SKEIN_ECANCELED ? rc : -SKEIN_EUNKNOWN;
@@ -331,6 +333,11 @@ submit_once(struct kv_block *block, struct bytes *out_reply)
                                 .command = block->batch};
     server->clients.waiting_count++;
     rc = submit_retractably(block, &call, deadline_ns);
+    if (rc == 0 && call.reply.count > 0 && call.reply.data[0] != KV_BLOCKED &&
+        buggify("pop.reply_lost")) {
+        bytes_unref(&call.reply);
+        rc = -SKEIN_EUNKNOWN;
+    }
     if (rc == -SKEIN_EUNKNOWN && is_wide(block) && skein_now_ns() < deadline_ns)
         rc = ask_again(block, &call, deadline_ns);
     while (rc == -SKEIN_EUNKNOWN && kv_block_may_learn_outcome(server, block->slots.first, now_ns))

@@ -180,6 +180,8 @@ operator_backup_main(void *arg)
     const struct sim_cluster *cluster = admin->cluster;
     uint32_t one_in = skein_random() % 3 == 0 ? 2 : 20;
     struct shipping *shipping = NULL;
+    if (cluster->plan.hold)
+        operator_hold(admin);
     if (cluster->plan.history && cluster->plan.seed % 2 == 1)
         shipping = operator_shipping_open(admin);
     while (cluster->plan.upkeep && !cluster->plan.large && cluster->faults_on) {

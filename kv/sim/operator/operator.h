@@ -108,6 +108,9 @@ void operator_undo(struct sim_operator *admin);
 /* operator_undo_after_faults - check that, once the faults have ended, the history soon reaches the
  * present. */
 void operator_undo_after_faults(struct sim_operator *admin);
+/* operator_hold - hold the history, and check after the faults that an early moment is still there.
+ */
+void operator_hold(struct sim_operator *admin);
 /* operator_undo_from - restore the state of @time_ms from a folder of pieces. */
 void operator_undo_from(struct sim_operator *admin, const char *pieces, uint64_t time_ms);
 /* operator_export_history - run history_export against any node. */

@@ -9,10 +9,12 @@
 #include <string.h>
 
 #include "cluster/history/fetch.h"
+#include "cluster/history/keeper_internal.h"
 #include "kv/backup/past.h"
 #include "kv/sim/faults/cold.h"
 #include "kv/sim/operator/operator.h"
 #include "kv/sim/transactions/transactions.h"
+#include "node/replicas.h"
 #include "skein/file.h"
 #include "skein/memory.h"
 
@@ -284,4 +286,50 @@ operator_undo_after_faults(struct sim_operator *admin)
     }
     operator_undo(admin);
     operator_undo(admin);
+}
+
+/* **Returns** a bit for each running node whose history is held, or is not. */
+static uint64_t
+find_nodes(const struct sim_cluster *cluster, bool is_held)
+{
+    uint64_t nodes = 0;
+    for (uint32_t i = 0; i < cluster->plan.node_count; i++) {
+        const struct sim_node *node = &cluster->nodes[i];
+        const struct history_keeper *keeper =
+            sim_node_up(node) && node->kv ? kv_node_replicas(node->kv)->history : NULL;
+        if (keeper && keeper->host && (keeper->held_until_ms != 0) == is_held)
+            nodes |= (uint64_t)1 << i;
+    }
+    return nodes;
+}
+
+/* Once a moment has been restored under a hold of all nodes, only lack of space may take it away.
+ */
+void
+operator_hold(struct sim_operator *admin)
+{
+    struct sim_cluster *cluster = admin->cluster;
+    char why[512], reply[OPERATOR_REPLY_BYTES];
+    struct moment moment = {MOMENT_TIME};
+    uint64_t holders = 0;
+    for (; cluster->faults_on; operator_nap(400 * MS_NS)) {
+        if (holders)
+            continue;
+        operator_ask(admin, reply, "SKEIN API hold-history");
+        moment.time_ms = skein_wall_ns() / MS_NS - 100;
+        uint64_t held = find_nodes(cluster, true);
+        if (undo(admin, NULL, moment, why) && !find_nodes(cluster, false))
+            holders = held;
+    }
+    uint64_t deadline_ns = skein_deadline_in(sim_stretch_ns(&cluster->plan, HEALED_NS / 2));
+    while (holders && has_right_clocks(cluster) && !undo(admin, NULL, moment, why)) {
+        if (skein_now_ns() > deadline_ns) {
+            sim_violation(cluster, SIM_SAFETY, "a moment of the held history is gone: %s", why);
+            return;
+        }
+        operator_nap(SECOND_NS);
+    }
+    /* A restarted node deletes nothing for a while, so the restore alone would not show this. */
+    if (holders & find_nodes(cluster, false))
+        sim_violation(cluster, SIM_SAFETY, "a node has forgotten the hold on its history");
 }
