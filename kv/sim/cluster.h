@@ -110,7 +110,7 @@ struct sim_plan {
     bool upkeep;             /* the operator also backs up, empties disks and recovers */
     bool history;            /* the nodes keep a history, from which the operator restores */
     bool hold;               /* the operator holds the history for many times its window */
-    bool lost_pops; /* replies of applied pops are lost, and their repetitions refused */
+    bool lost_pops;          /* replies of applied pops are lost, and their repetitions refused */
     bool careless;           /* further operators make mistakes (operator/careless.h) */
     bool witness;            /* the last founder is a witness */
     bool discovery;          /* the founders find each other by gossip (node_discovery.c) */

@@ -42,8 +42,8 @@ static const char *const gentle[] = {"leases=on", "leaks=on|--shuffle|--quiesce|
  * or a triple of them. */
 #define RARE                                                                                     \
     "history=on|commands=on|transactions=on|witness=on|discovery=on|lmdb=on|keys=on|upgrade=on|" \
-    "upkeep=on|members=on|partitions=on|leases=on|torn=on|--quiesce|buggify=on|loaded=on|" \
- "lost-pops=on"
+    "upkeep=on|members=on|partitions=on|leases=on|torn=on|--quiesce|buggify=on|loaded=on|"       \
+    "lost-pops=on"
 static const char *const mixed[] = {RARE, RARE, RARE, RARE, RARE, NULL};
 static const char *const held[] = {"--groups 3|partitions=on", "lmdb=50%", "stop=40", NULL};
 /* Few other faults occur here, because a pop with an unknown outcome excuses a lost element. */

@@ -115,7 +115,8 @@ static const struct row rows[] = {
     {"hold", KIND_SWITCH, IN_PLAN(hold), 0, 1, 1,
      "the operator holds the history beyond its window, and no fault destroys data; history goes "
      "with it"},
-    {"lost-pops", KIND_SWITCH, IN_PLAN(lost_pops), 0, 1, 1, "replies of applied blocking pops are lost, and their repetitions refused"},
+    {"lost-pops", KIND_SWITCH, IN_PLAN(lost_pops), 0, 1, 1,
+     "replies of applied blocking pops are lost, and their repetitions refused"},
     {"members", KIND_SWITCH, IN_PLAN(members), 0, 1, 1, "an operator changes the members"},
     {"careless", KIND_SWITCH, IN_PLAN(careless), 0, 1, 1,
      "two more operators make mistakes and stop nodes; members goes with it; ends upkeep, "

@@ -203,6 +203,7 @@ is_repeated(struct pool *pool, const struct child *child)
         return false;
     if (child->job.status != 0)
         return true;
+    skein_assert(checks->repeat_every > 0); /* or the job would have no recording */
     pool->passed_count++;
     if (pool->passed_count == 1 && child->job.cpu_ns < checks->first_cpu_ns_max)
         return true;

@@ -320,13 +320,13 @@ sim_file_cut(struct sim_op *sop)
             block_per_mille = 1000;
             durable = false;
         }
-        sim_story_cut(sop, block_per_mille < 1000 ? "some or all blocks of" : "only the result of");
+        sim_story_cut(sop, block_per_mille < 1000 ? "some or all blocks of" : NULL);
         if (file)
             perform_write(sop, file, block_per_mille, durable);
         return;
     }
     bool is_done = sim_chance(world, 500);
-    sim_story_cut(sop, is_done ? "only the result of" : "the effect of");
+    sim_story_cut(sop, is_done ? NULL : "the effect of");
     if (is_done)
         sim_file_perform(sop);
 }

@@ -89,6 +89,9 @@ static void
 undo(struct sim_disk *disk, const struct sim_change *first, const struct sim_change *last)
 {
     const char *what = last->is_removal ? "removal" : "creation";
+    const struct sim_inode *named = entry_get(last->directory, last->name);
+    if (named && named->entry_count > 0)
+        what = "whole content and the creation";
     sim_story_loss(disk->world,
                    "the %s of %s%s%s at " SIM_TIME ", which no sync of the folder %s had covered",
                    last->joined ? "rename" : what, sim_story_path(first->path),

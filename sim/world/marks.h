@@ -53,7 +53,7 @@ struct sim_points {
     uint32_t loaded_per_mille; /* of the points that stand for load */
     uint32_t strike_per_mille; /* of the marks and points are targets of faults */
     uint32_t pause_divisor;    /* shortens pauses; 0 means 1 */
-    bool loses_pops; /* arms the area "pop", whose points matter only together */
+    bool loses_pops;           /* arms the area "pop", whose points matter only together */
     uint64_t strikes_rest_until_ns;
     struct sim_point {
         bool is_drawn, is_armed, is_loaded, is_target;

@@ -38,7 +38,8 @@ const char *sim_story_path(const char *path);
 void sim_story_begin(struct sim_op *sop);
 /* sim_story_op - record a call whose result is set. @event is the word for the trace's hash. */
 void sim_story_op(const struct sim_op *sop, const char *event);
-/* sim_story_cut - tell of a call that was changing the disk when its process ended. */
-void sim_story_cut(const struct sim_op *sop, const char *fate);
+/* sim_story_cut - tell of a call that was changing the disk when its process ended. @loss is
+ * such as "the effect of", or NULL if the call was carried out. */
+void sim_story_cut(const struct sim_op *sop, const char *loss);
 
 #endif

@@ -188,10 +188,14 @@ sim_story_op(const struct sim_op *sop, const char *event)
 }
 
 void
-sim_story_cut(const struct sim_op *sop, const char *fate)
+sim_story_cut(const struct sim_op *sop, const char *loss)
 {
     struct words words = {""};
     say_arguments(&words, sop);
-    sim_story_loss(sop->host->world, "%s the unfinished call %s %s", fate, name_of(sop->op),
-                   words.text);
+    if (!loss)
+        sim_trace_tell(&sop->host->world->trace, sop->host->number, name_of(sop->op),
+                       "%s: done, but it never returns", words.text);
+    else
+        sim_story_loss(sop->host->world, "%s the unfinished call %s %s", loss, name_of(sop->op),
+                       words.text);
 }

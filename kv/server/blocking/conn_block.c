@@ -302,7 +302,7 @@ ask_again(struct kv_block *block, struct replica_call *call, uint64_t deadline_n
         return rc == -SKEIN_ECANCELED && goes_on ? -SKEIN_EMOVED : rc;
     }
     int rc = buggify("pop.repetition_refused") ? -SKEIN_EBUSY
-                                                 : submit_retractably(block, call, deadline_ns);
+                                               : submit_retractably(block, call, deadline_ns);
     if (rc == -SKEIN_ESESSION) /* the session and its record of the outcome are gone */
         return -SKEIN_EREPEATED;
     return rc == 0 || rc == -SKEIN_EREPEATED || rc == -SKEIN_ECANCELED ? rc : -SKEIN_EUNKNOWN;
