@@ -89,7 +89,6 @@ choose_kind(struct sim_guide *guide)
             guide->kinds[i].cost_ms < guide->kinds[best].cost_ms)
             best = i;
     }
-    guide->states[best].begun_count++;
     return best;
 }
 
@@ -121,6 +120,7 @@ sim_guide_next(struct sim_guide *guide)
     const struct sim_kind *kind = &guide->kinds[trial.kind];
     struct sim_kind_state *state = &guide->states[trial.kind];
     uint32_t count = knob_count(kind);
+    trial.is_first = state->begun_count++ == 0;
     trial.charge = expected_charge(guide, trial.kind);
     state->pass += trial.charge;
     for (uint32_t i = 0; i < count; i++)
@@ -189,12 +189,27 @@ append(char *text, size_t capacity, const char *separator, const char *word, siz
     snprintf(text + at, capacity - at, "%s%.*s", separator, (int)word_bytes, word);
 }
 
+/* Removes an earlier use of the flag @name, with its value, because none may be given twice. */
+static void
+drop_flag(char *flags, const char *name, size_t name_bytes)
+{
+    for (char *at = strstr(flags, " --"); at; at = strstr(at + 1, " --")) {
+        if (strcspn(at + 1, " ") != name_bytes || memcmp(at + 1, name, name_bytes) != 0)
+            continue;
+        const char *rest = strstr(at + 1, " --");
+        rest = rest ? rest : "";
+        memmove(at, rest, strlen(rest) + 1);
+        return;
+    }
+}
+
 /* Up to the end of @words, or of its first alternative. */
 static void
 add_words(struct line *line, const char *words)
 {
     for (words += strspn(words, " "); *words && *words != '|'; words += strspn(words, " ")) {
         size_t bytes = strcspn(words, " |");
+        drop_flag(line->flags, words, bytes);
         if (memchr(words, '=', bytes))
             append(line->settings, sizeof(line->settings), line->settings[0] ? "," : " --set ",
                    words, bytes);
@@ -218,6 +233,8 @@ sim_guide_flags(const struct sim_guide *guide, const struct sim_trial *trial, ui
             add_words(&line, words);
     }
     add_words(&line, kind->words);
+    if (trial->is_first && kind->first_words)
+        add_words(&line, kind->first_words);
     add_words(&line, last_words);
     snprintf(out_text, SIM_TRIAL_TEXT_BYTES, "--seed %" PRIu64 "%s%s", seed, line.flags,
              line.settings);

@@ -34,12 +34,15 @@ struct sim_kind {
     /* If it is not 0, a trial runs this many seeds in one process, and cost_ms is for all of them.
      * Such a kind has too few marks to compete for new pairs, so its share is fixed. */
     uint32_t batch_count;
+    /* More words for its first seed, to keep that from delaying other kinds. May be NULL. */
+    const char *first_words;
 };
 
 struct sim_trial {
     uint32_t kind;
     uint8_t choices[SIM_KNOBS_MAX]; /* from 1; 0 leaves it to the seed */
     double charge;                  /* what its kind's pass was advanced by */
+    bool is_first;                  /* of its kind */
 };
 
 struct sim_kind_state {

@@ -95,12 +95,15 @@ fruitful_settings_get_more_seeds(void **state)
 {
     static const char *const knobs[] = {"a=1|a=2|a=3|a=4|a=5|a=6|a=7|a=8", "--x", "b=1", "c=1",
                                         NULL};
-    static const struct sim_kind kind = {"all", 1, 10, "--nodes 3 d=1", knobs};
+    static const struct sim_kind kind = {"all",           1,     10,
+                                         "--nodes 3 d=1", knobs, .first_words = "--y --nodes 1"};
     char text[SIM_TRIAL_TEXT_BYTES];
     uint32_t count = 0;
     sim_guide_init(&guide, &kind, 1, 1);
     sim_guide_flags(&guide, &(struct sim_trial){0, {7, 1, 0, 1}}, 9, "e=1", text);
     assert_string_equal(text, "--seed 9 --x --nodes 3 --set a=7,c=1,d=1,e=1");
+    sim_guide_flags(&guide, &(struct sim_trial){.is_first = true}, 9, "", text);
+    assert_string_equal(text, "--seed 9 --y --nodes 1 --set d=1");
     for (uint32_t i = 0; i < 800; i++) {
         struct sim_trial trial = sim_guide_next(&guide);
         count += trial.choices[0] == 7;
