@@ -140,7 +140,8 @@ int skein_spawn_at(enum skein_priority priority, struct skein_scope *scope, cons
 
 /*
  * skein_should_yield - check whether the running fiber has used its quota and should call
- * skein_yield. The check reads the monotonic clock. It is always false in the simulator.
+ * skein_yield. The check reads the monotonic clock. In the simulator it is false, unless the run
+ * has SKEIN_SIM_YIELD or --aim.
  */
 bool skein_should_yield(void);
 
