@@ -41,7 +41,7 @@ extern "C" {
  *
  * **Scheduling groups.** A call runs in the scheduling group with the same name as the caller's. A
  * missing preset is created, and any other unknown name maps to "normal". Posts and messages run
- * outside all groups.
+ * outside all groups. With skein_group_separate_credits, each group has its own credits and order.
  *
  * Unless noted otherwise, call these functions on a shard of a runtime, with a shard number below
  * skein_shard_count.

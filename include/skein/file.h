@@ -155,10 +155,10 @@ int skein_file_alignment(int handle, struct skein_file_alignment *out_alignment)
 /* skein_file_rename - rename a file, without syncing. */
 int skein_file_rename(const char *from, const char *to) SKEIN_MUST_CHECK;
 
-/*
- * skein_file_rename_durable - rename a file and sync the directories, so that the new name survives
- * a crash. If a sync fails, the new name is in place but may not be durable.
- */
+/* skein_file_rename_durable - rename a file and sync the directories, so that the new name survives
+ * a crash. If a sync fails, the new name is in place but may not be durable. Once the rename has
+ * begun, the syncs follow even in a cancelled fiber, so -SKEIN_ECANCELED means that nothing has
+ * changed. */
 int skein_file_rename_durable(const char *from, const char *to) SKEIN_MUST_CHECK;
 
 /* skein_file_unlink - remove a file, or with SKEIN_FILE_DIRECTORY an empty directory. */
@@ -197,26 +197,26 @@ int skein_file_sync_directory(const char *path) SKEIN_MUST_CHECK;
 int skein_file_load(const char *path, size_t bytes_max, void **out_data,
                     size_t *out_bytes) SKEIN_MUST_CHECK;
 
-/*
- * skein_file_store - create or replace a file atomically, even across a crash. It uses the
+/* skein_file_store - create or replace a file atomically, even across a crash. It uses the
  * temporary name PATH.new. Fibers of one shard that store the same @path take turns, but other
  * shards and processes must not store that file at the same time.
- */
+ * **Returns** 0 once the new file is durable; -SKEIN_ECANCELED, with the old file in place; or
+ * another error, after which the file is either the old or the new one. */
 int skein_file_store(const char *path, const void *data, size_t bytes,
                      uint32_t mode) SKEIN_MUST_CHECK;
 
-/*
- * skein_file_make_path - create a directory and its missing parents.
- * **Returns** 0, even if it exists; -ENOTDIR if a file is in the way; or an error of
- * skein_file_mkdir.
- */
+/* skein_file_make_path - create a directory and its missing parents, and sync each name in @path,
+ * new or not, so that it survives a power loss. The sync is skipped where a parent cannot be read
+ * or its file system cannot sync directories. A failure may leave some of the directories.
+ * **Returns** 0, even if it exists; -ENOTDIR if a file or a dangling link is in the way; or an
+ * error of skein_file_mkdir or skein_file_sync_directory. */
 int skein_file_make_path(const char *path, uint32_t mode) SKEIN_MUST_CHECK;
 
-/*
- * skein_file_remove_tree - remove a file, or a directory and its contents. Symbolic links are
- * removed, not followed. A failure may leave part of the tree.
- * **Returns** 0; -ENOENT; or an error of skein_file_unlink.
- */
+/* skein_file_remove_tree - remove a file, or a directory and its contents. Symbolic links are
+ * removed, not followed. A failure or a cancellation may leave part of the tree, and so may a power
+ * loss until the parent directory is synced.
+ * **Returns** 0; -ENOENT; -SKEIN_ETOOBIG if a directory has more than 2^20 entries; or an error of
+ * skein_file_unlink. */
 int skein_file_remove_tree(const char *path) SKEIN_MUST_CHECK;
 
 /*

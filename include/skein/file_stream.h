@@ -18,7 +18,8 @@ extern "C" {
  * Each reader or writer has block_count blocks, and keeps up to that many operations in flight. A
  * writer that outruns the disk waits for a free block (backpressure), and a reader stops reading
  * ahead when its blocks are full. Blocks are aligned to 4096 in memory and in the file, so both
- * work with SKEIN_FILE_DIRECT.
+ * work with SKEIN_FILE_DIRECT. Blocks reach the disk in any order, so an error or a crash can leave
+ * gaps in the data that was written after the last successful flush.
  *
  * On a pipe, socket or terminal, and for a writer on an O_APPEND descriptor, one operation is in
  * flight at a time, and `offset` and SKEIN_FILE_DIRECT are ignored. A reader of a pipe, socket or
@@ -100,7 +101,8 @@ int skein_file_writer_write(struct skein_file_writer *writer, const void *data, 
 int skein_file_writer_flush(struct skein_file_writer *writer) SKEIN_MUST_CHECK;
 
 /*
- * skein_file_writer_close - flush and free the writer, also in a cancelled fiber.
+ * skein_file_writer_close - flush and free the writer, also in a cancelled fiber. With
+ * SKEIN_FILE_DSYNC, the file's final size is then durable too.
  * **Returns** 0 if every byte was written, or else the first error.
  */
 int skein_file_writer_close(struct skein_file_writer *writer) SKEIN_MUST_CHECK;

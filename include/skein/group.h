@@ -81,6 +81,14 @@ int skein_group_open(struct skein_group **out_group,
 int skein_group_open_all(const char *name, uint32_t shares, char out_why[256]) SKEIN_MUST_CHECK;
 
 /*
+ * skein_group_separate_credits - give each group its own call_count_max credits for calls between
+ * shards (skein/call.h), so that no call waits for the calls of another group to finish. Calls then
+ * start in order only within their group. This holds for all shards until the runtime ends. Call it
+ * at the start of the runtime's main function. It does not suspend.
+ */
+void skein_group_separate_credits(void);
+
+/*
  * skein_group_close - free a group that has no fibers or nested groups and is not a preset.
  * Remaining groups are freed with their shard.
  */
@@ -122,7 +130,8 @@ void skein_group_set_shares(struct skein_group *group, uint32_t shares);
 
 /*
  * skein_group_switch - move the running fiber to @group, without suspending. The time that it has
- * run so far is charged to its old group.
+ * run so far is charged to its old group, and the time from now on to @group. The fiber keeps the
+ * processor until it next suspends, so to isolate the work that follows, call skein_yield after it.
  * **Returns** the old group.
  */
 struct skein_group *skein_group_switch(struct skein_group *group);

@@ -21,8 +21,13 @@ extern "C" {
  *
  * `skein iotune` measures the capacity. An operation costs 1/IOPS plus bytes/bandwidth seconds of
  * disk time. A token bucket gains one second of disk time per second, and holds 2 ms. An idle group
- * earns no credit. Read-ahead, write-behind and skein_file_send count like other I/O. Without a
- * limit, nothing is queued.
+ * earns no credit, and nested groups divide their parent's part. Only the bytes that really moved
+ * count, including cached ones. Read-ahead, write-behind, skein_file_send and skein_map_load count
+ * like other I/O, and a sync counts as one write of no bytes. Without a limit, nothing is queued.
+ *
+ * A large transfer pays 1/IOPS once, and goes in pieces of 0.5 ms or 64 KiB, whichever is more, so
+ * that other groups get their turns in between. A write to an O_APPEND descriptor stays whole, and
+ * one with SKEIN_FILE_DSYNC joins 16 pieces. Both first wait for a turn for each of their pieces.
  */
 
 struct skein_io_properties {

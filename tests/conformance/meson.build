@@ -26,6 +26,8 @@ test('conformance/backend_sim', executable('conformance_backend_sim_test', 'back
     include_directories: conformance_inc, link_with: backend_suite,
     dependencies: [sim_world, net, core, cmocka]),
   suite: 'conformance', protocol: 'exitcode', timeout: 120)
+test('conformance/file_promises', executable('conformance_file_promises_test', 'file_promises_test.c',
+    dependencies: [sim_world, core]), suite: 'conformance', timeout: 300)
 agreement_test = executable('conformance_agreement_test', 'agreement/agreement_test.c',
   'agreement/files.c', 'agreement/sockets.c',
   include_directories: conformance_inc, dependencies: [sim_world, net, core])

@@ -8,6 +8,7 @@
 #include "cluster/partition/internal.h"
 #include "cluster/partition/replica/owner.h"
 #include "cluster/partition/timeouts.h"
+#include "core/io/path.h"
 #include "disk/explain.h"
 #include "disk/wal/wal_shared.h"
 #include "obs/log.h"
@@ -211,9 +212,11 @@ partition_lock_directory(const struct replica_options *options, char out_why[512
 {
     const char *dir = options->data_dir;
     char path[4096];
-    int rc = skein_file_make_path(dir, 0700);
+    int rc = file_make_path_unsynced(dir, 0700);
+    if (rc > 1) /* its parents are new too */
+        rc = skein_file_make_path(dir, 0700);
     snprintf(path, sizeof path, "%.4000s/..", dir);
-    if (rc == 0 && (rc = skein_file_sync_directory(path)) == -EACCES)
+    if (rc >= 0 && (rc = skein_file_sync_directory(path)) == -EACCES)
         rc = 0; /* if the parent is unreadable, this process did not create the directory */
     snprintf(path, sizeof path, "%.4000s/LOCK", dir);
     if (rc == 0)

@@ -25,32 +25,58 @@ lane_of(struct helper_pool *pool, const struct backend_op *op)
     return &pool->lanes[id];
 }
 
+/* Releases the lock, and then wakes a thread if an op could start and none is on its way. */
+static void
+unlock_and_wake(struct helper_lane *lane)
+{
+    bool wakes = lane->idle_count > 0 && !lane->is_waking && helper_queue_is_ready(&lane->queue);
+    if (wakes)
+        lane->is_waking = true;
+    pthread_mutex_unlock(&lane->pool->lock);
+    if (wakes)
+        pthread_cond_signal(&lane->some);
+}
+
+/* Is called with the lock, and releases it while the op runs. */
+static void
+run_op(struct helper_lane *lane, struct helper_run *run)
+{
+    struct helper_pool *pool = lane->pool;
+    struct backend_op *op = run->op;
+    if (op->kind == BACKEND_WORK)
+        op->flags &= ~HELPER_WITHDRAWABLE;
+    unlock_and_wake(lane);
+    uint64_t begun_ns = plain_monotonic_ns();
+    op->result = plain_run(op);
+    uint64_t now_ns = plain_monotonic_ns();
+    pthread_mutex_lock(&pool->lock);
+    helper_queue_end(&lane->queue, run, begun_ns, now_ns);
+    bool is_announced = !list_is_empty(&pool->finished);
+    list_push_back(&pool->finished, &op->link);
+    if (is_announced)
+        return;
+    /* The shard needs the lock as soon as it wakes. The descriptor outlives the threads. */
+    pthread_mutex_unlock(&pool->lock);
+    helper_announce(pool->event_fd);
+    pthread_mutex_lock(&pool->lock);
+}
+
 static void *
 helper_main(void *arg)
 {
     struct helper_lane *lane = arg;
     struct helper_pool *pool = lane->pool;
+    struct helper_run run;
     pthread_mutex_lock(&pool->lock);
     for (;;) {
-        struct skein_list *link = list_pop_front(&lane->queue);
-        if (!link && pool->stop)
+        while (helper_queue_start(&lane->queue, &run))
+            run_op(lane, &run);
+        if (pool->stop)
             break;
-        if (!link) {
-            lane->idle_count++;
-            pthread_cond_wait(&lane->some, &pool->lock);
-            lane->idle_count--;
-            continue;
-        }
-        struct backend_op *op = LIST_ENTRY(link, struct backend_op, link);
-        lane->queued_count--;
-        if (op->kind == BACKEND_WORK)
-            op->flags &= ~HELPER_WITHDRAWABLE;
-        pthread_mutex_unlock(&pool->lock);
-        op->result = plain_run(op);
-        pthread_mutex_lock(&pool->lock);
-        list_push_back(&pool->finished, &op->link);
-        /* Signal under the lock, which guarantees that the descriptor is still open. */
-        helper_announce(pool->event_fd);
+        lane->idle_count++;
+        pthread_cond_wait(&lane->some, &pool->lock);
+        lane->idle_count--;
+        lane->is_waking = false;
     }
     pthread_mutex_unlock(&pool->lock);
     return NULL;
@@ -61,16 +87,19 @@ helper_init(struct helper_pool *pool, unsigned helper_count, int event_fd)
 {
     skein_assert(helper_count >= 1);
     skein_assert(helper_count <= HELPER_COUNT_MAX);
-    *pool = (struct helper_pool){.helper_count = helper_count, .event_fd = event_fd};
+    *pool = (struct helper_pool){.event_fd = event_fd};
     int rc = pthread_mutex_init(&pool->lock, NULL);
     skein_assert(rc == 0);
     list_init(&pool->finished);
     for (struct helper_lane *lane = pool->lanes; lane < pool->lanes + HELPER_LANE_COUNT; lane++) {
         lane->pool = pool;
-        list_init(&lane->queue);
+        lane->thread_count_max = helper_count;
+        helper_queue_init(&lane->queue, helper_count);
         rc = pthread_cond_init(&lane->some, NULL);
         skein_assert(rc == 0);
     }
+    /* The other lanes run the program's code, which may rely on the limit that it has set. */
+    pool->lanes[HELPER_LANE_OWN].thread_count_max *= HELPER_OWN_FACTOR;
 }
 
 void
@@ -84,6 +113,7 @@ helper_deinit(struct helper_pool *pool)
     for (struct helper_lane *lane = pool->lanes; lane < pool->lanes + HELPER_LANE_COUNT; lane++) {
         for (unsigned i = 0; i < lane->started_count; i++)
             pthread_join(lane->threads[i], NULL);
+        helper_queue_deinit(&lane->queue);
         pthread_cond_destroy(&lane->some);
     }
     pthread_mutex_destroy(&pool->lock);
@@ -110,14 +140,17 @@ any_lane_with_threads(struct helper_pool *pool)
     return NULL;
 }
 
+static bool
+is_brief(const struct backend_op *op)
+{
+    return op->kind == BACKEND_STAT || op->kind == BACKEND_OPEN || op->kind == BACKEND_CLOSE;
+}
+
 int
 helper_submit(struct helper_pool *pool, struct backend_op *op)
 {
     struct helper_lane *lane = lane_of(pool, op);
-    pthread_mutex_lock(&pool->lock);
-    bool busy = lane->idle_count <= lane->queued_count;
-    pthread_mutex_unlock(&pool->lock);
-    if (busy && lane->started_count < pool->helper_count) {
+    if (lane->started_count == 0) {
         int rc = start_thread(lane);
         if (lane->started_count == 0 && !(lane = any_lane_with_threads(pool)))
             return rc;
@@ -128,11 +161,28 @@ helper_submit(struct helper_pool *pool, struct backend_op *op)
     if (op->kind == BACKEND_WORK)
         op->flags = (op->flags & ~HELPER_LANE_MASK) | (unsigned)(lane - pool->lanes);
     pthread_mutex_lock(&pool->lock);
-    list_push_back(&lane->queue, &op->link);
-    lane->queued_count++;
-    pthread_cond_signal(&lane->some);
-    pthread_mutex_unlock(&pool->lock);
+    helper_queue_push(&lane->queue, op);
+    unsigned wanted_count = helper_queue_thread_count(&lane->queue, op);
+    if (is_brief(op) && lane == &pool->lanes[HELPER_LANE_OWN]) {
+        pool->unflushed = lane;
+        pthread_mutex_unlock(&pool->lock);
+    } else {
+        unlock_and_wake(lane);
+    }
+    /* If this fails, the op waits for one of the threads that the lane has. */
+    if (lane->started_count < wanted_count && lane->started_count < lane->thread_count_max)
+        (void)start_thread(lane);
     return 0;
+}
+
+void
+helper_flush(struct helper_pool *pool)
+{
+    if (!pool->unflushed)
+        return;
+    pthread_mutex_lock(&pool->lock);
+    unlock_and_wake(pool->unflushed);
+    pool->unflushed = NULL;
 }
 
 bool
@@ -144,8 +194,7 @@ helper_withdraw(struct helper_pool *pool, struct backend_op *op)
     bool queued = op->flags & HELPER_WITHDRAWABLE;
     if (queued) {
         op->flags &= ~HELPER_WITHDRAWABLE;
-        list_remove(&op->link);
-        lane_of(pool, op)->queued_count--;
+        helper_queue_remove(&lane_of(pool, op)->queue, op);
     }
     pthread_mutex_unlock(&pool->lock);
     return queued;

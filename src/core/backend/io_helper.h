@@ -6,6 +6,7 @@
 #include <signal.h>
 
 #include "core/backend.h"
+#include "core/backend/helper_queue.h"
 
 /*
  * The helper threads of a backend, which run the ops that would block the shard.
@@ -15,10 +16,12 @@
  *
  * A lane is a class of work with its own queue and its own threads, so ops never wait behind the
  * ops of another lane. A lane starts a thread when it has more work than idle threads, up to
- * helper_count. The threads block signals.
+ * helper_count. Skein's own lane may have four times as many, which only serve to overtake the ops
+ * of scheduling groups with fewer shares (helper_queue.h). The threads block signals.
  */
 
 #define HELPER_COUNT_MAX 64
+#define HELPER_OWN_FACTOR 4
 
 /*
  * A BACKEND_WORK op selects its lane with the low bits of its flags. All other ops use
@@ -40,11 +43,12 @@ enum helper_lane_id {
 struct helper_lane {
     struct helper_pool *pool;
     pthread_cond_t some;
-    struct skein_list queue; /* ops to run */
-    unsigned queued_count;
-    unsigned idle_count;    /* includes threads that were signalled but have not woken yet */
+    struct helper_queue queue;
+    unsigned idle_count; /* includes threads that were signalled but have not woken yet */
+    bool is_waking;      /* a thread was signalled, and will wake the next if there is more to do */
+    unsigned thread_count_max;
     unsigned started_count; /* this and `threads` belong to the shard's thread */
-    pthread_t threads[HELPER_COUNT_MAX];
+    pthread_t threads[HELPER_OWN_FACTOR * HELPER_COUNT_MAX];
 };
 
 struct helper_pool {
@@ -52,7 +56,7 @@ struct helper_pool {
     struct helper_lane lanes[HELPER_LANE_COUNT];
     struct skein_list finished; /* completed ops that the shard's thread has not collected yet */
     bool stop;
-    unsigned helper_count; /* the most threads that each lane may start */
+    struct helper_lane *unflushed; /* the lane that helper_flush must wake, or NULL */
     int event_fd;
 };
 
@@ -65,6 +69,11 @@ void helper_init(struct helper_pool *pool, unsigned helper_count, int event_fd);
 void helper_deinit(struct helper_pool *pool);
 /* helper_submit - **Returns** 0; -EAGAIN: no thread could be started. */
 int helper_submit(struct helper_pool *pool, struct backend_op *op) SKEIN_MUST_CHECK;
+/*
+ * helper_flush - call this before the shard waits. Ops that usually take less time than waking a
+ * thread may not start until then, so that those of one turn share a wake-up.
+ */
+void helper_flush(struct helper_pool *pool);
 /*
  * helper_withdraw - remove a HELPER_WITHDRAWABLE op from its queue.
  * **Returns** false if that is not possible, in which case the caller must wait for its completion.

@@ -11,6 +11,7 @@
 #include "base/mem.h"
 #include "core/backend/io_plain.h"
 #include "core/backend/io_ready_try.h"
+#include "core/backend/io_storage.h"
 #include "core/fiber/fiber.h"
 #include "skein/error.h"
 #include "skein/shard.h"
@@ -29,6 +30,8 @@
 /* The most ops and bytes that try_now handles between two waits. Further ops must be submitted. */
 #define INLINE_COUNT_MAX 1024u
 #define INLINE_BYTES_MAX ((size_t)1 << 20)
+/* Copying more than this from the page cache is left to a helper thread. */
+#define CACHED_READ_BYTES_MAX ((size_t)128 << 10)
 
 struct ready *
 ready_of(struct backend *backend)
@@ -310,6 +313,24 @@ splice_streams(struct ready *ready, const struct backend_op *op)
     return result;
 }
 
+/* Executes a read or a stat whose answer the kernel has in memory, or returns false. */
+static bool
+answer_from_cache(struct ready *ready, struct backend_op *op)
+{
+    if (op->kind == BACKEND_STAT)
+        return storage_stat_cached(op);
+    if (op->kind != BACKEND_READ || ready->inline_bytes >= INLINE_BYTES_MAX ||
+        backend_op_bytes(op) > CACHED_READ_BYTES_MAX)
+        return false;
+    if (op->handle != ready->buffered_handle && !storage_is_buffered(op->handle))
+        return false;
+    ready->buffered_handle = op->handle;
+    if (!storage_read_cached(op))
+        return false;
+    ready->inline_bytes += (size_t)op->result;
+    return true;
+}
+
 static void
 on_submit(struct backend *backend, struct backend_op *op)
 {
@@ -319,7 +340,8 @@ on_submit(struct backend *backend, struct backend_op *op)
     ready_op_of(op)->fd = -1;
     op->link = (struct skein_list){0};
     ready->op_count++;
-    if (plain_at_once(op) || (op->kind == BACKEND_CLOSE && close_socket(ready, op)))
+    if (plain_at_once(op) || answer_from_cache(ready, op) ||
+        (op->kind == BACKEND_CLOSE && close_socket(ready, op)))
         finish(ready, op, op->result);
     else if (op->kind == BACKEND_SPLICE)
         finish(ready, op, splice_streams(ready, op));
@@ -403,8 +425,10 @@ static void
 on_wait(struct backend *backend, uint64_t deadline_ns)
 {
     struct ready *ready = ready_of(backend);
+    helper_flush(&ready->helpers);
     ready->inline_count = 0;
     ready->inline_bytes = 0;
+    ready->buffered_handle = -1;
     uint64_t timeout_ns = 0;
     if (list_is_empty(&ready->done) && deadline_ns == SKEIN_NEVER) {
         timeout_ns = SKEIN_NEVER;
@@ -469,6 +493,7 @@ ready_init(struct ready *ready, const struct ready_poller *poller, unsigned help
     ready->base.ops = &ready->ops;
     ready->magic = READY_MAGIC;
     ready->poller = poller;
+    ready->buffered_handle = -1;
     list_init(&ready->done);
     helper_init(&ready->helpers, helper_count, ready->wakeup.write_fd);
     struct ready_slot *slot = find_or_open(ready, ready->wakeup.read_fd);

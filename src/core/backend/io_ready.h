@@ -68,6 +68,7 @@ struct ready {
     struct wakeup wakeup; /* readable after `wake`, or when a helper has finished an op */
     unsigned inline_count;
     size_t inline_bytes;
+    int buffered_handle; /* the last that was found to use the page cache in this turn, or -1 */
     struct helper_pool helpers;
     struct splice_pipes pipes;
     void *signal_stack;

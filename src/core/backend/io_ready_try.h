@@ -14,8 +14,7 @@ struct ready_op {
     int fd; /* connect: the socket being connected; -1: none */
 };
 
-_Static_assert(sizeof(struct ready_op) <= sizeof(((struct backend_op *)0)->scratch),
-               "fits scratch");
+_Static_assert(sizeof(struct ready_op) <= HELPER_SCRATCH_WORD * sizeof(uint64_t), "fits scratch");
 
 static inline struct ready_op *
 ready_op_of(struct backend_op *op)

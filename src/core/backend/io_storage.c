@@ -36,23 +36,24 @@ storage_sync(int fd, bool data_only)
 #ifdef HAVE_DSYNC_FLAG
 
 /*
- * The last device that was found to honour RWF_DSYNC, and the last that was not. They are cached
+ * The last device that was found to have ext4 or XFS, and the last that was not. They are cached
  * because fstatfs can be slow. No block device has the number 0.
  */
 static _Atomic uint64_t trusted_device, distrusted_device;
 
-bool
-storage_honours_dsync(int fd)
+/* Unlike fstat, this never waits for a FUSE daemon or a server. */
+static bool
+stat_without_waiting(int fd, unsigned mask, struct statx *out_file)
 {
-    struct statx file;
+    return fd >= 0 && statx(fd, "", AT_EMPTY_PATH | AT_STATX_DONT_SYNC, mask, out_file) == 0;
+}
+
+static bool
+is_on_ext4_or_xfs(int fd, const struct statx *file)
+{
     struct statfs system;
-    /* Unlike fstat, this never waits for a FUSE daemon or a server. */
-    if (statx(fd, "", AT_EMPTY_PATH | AT_STATX_DONT_SYNC, STATX_TYPE, &file) < 0)
-        return false;
-    if (!S_ISREG(file.stx_mode)) /* a pipe cannot be synced, and a block device honours the flag */
-        return true;
-    uint64_t device = (uint64_t)file.stx_dev_major << 32 | file.stx_dev_minor;
-    if (file.stx_dev_major == 0 || device == distrusted_device)
+    uint64_t device = (uint64_t)file->stx_dev_major << 32 | file->stx_dev_minor;
+    if (file->stx_dev_major == 0 || device == distrusted_device)
         return false;
     if (device == trusted_device)
         return true;
@@ -60,6 +61,57 @@ storage_honours_dsync(int fd)
                       (system.f_type == EXT4_SUPER_MAGIC || system.f_type == XFS_SUPER_MAGIC);
     atomic_store(is_trusted ? &trusted_device : &distrusted_device, device);
     return is_trusted;
+}
+
+bool
+storage_honours_dsync(int fd)
+{
+    struct statx file;
+    if (!stat_without_waiting(fd, STATX_TYPE, &file))
+        return false;
+    /* A pipe cannot be synced, and a block device honours the flag. */
+    return !S_ISREG(file.stx_mode) || is_on_ext4_or_xfs(fd, &file);
+}
+
+/* On other file systems, the attributes in memory may be stale. */
+static bool
+stat_local_file(int fd, struct statx *out_file)
+{
+    return stat_without_waiting(fd, STATX_TYPE | STATX_SIZE | STATX_MTIME, out_file) &&
+           is_on_ext4_or_xfs(fd, out_file);
+}
+
+bool
+storage_stat_cached(struct backend_op *op)
+{
+    struct statx file;
+    if (op->path || !stat_local_file(op->handle, &file))
+        return false;
+    op->stat->size_bytes = file.stx_size;
+    op->stat->is_directory = S_ISDIR(file.stx_mode);
+    op->stat->modified_ns = (uint64_t)file.stx_mtime.tv_sec * 1000000000u + file.stx_mtime.tv_nsec;
+    op->result = 0;
+    return true;
+}
+
+bool
+storage_is_buffered(int fd)
+{
+    int flags = fcntl(fd, F_GETFL);
+    return flags >= 0 && !(flags & O_DIRECT);
+}
+
+bool
+storage_read_cached(struct backend_op *op)
+{
+    struct statx file;
+    if (!backend_op_in_range(op))
+        return false;
+    op->result = preadv2(op->handle, op->iov, op->iov_count, (off_t)op->offset, RWF_NOWAIT);
+    /* With that flag, Linux 5.9 and 5.10 can return 0 before the end of the file. */
+    if (op->result == 0)
+        return stat_local_file(op->handle, &file) && op->offset >= file.stx_size;
+    return op->result > 0;
 }
 
 static int64_t
@@ -70,6 +122,24 @@ write_with_dsync(const struct backend_op *op)
 }
 
 #else
+
+bool
+storage_is_buffered(int fd)
+{
+    return false;
+}
+
+bool
+storage_stat_cached(struct backend_op *op)
+{
+    return false;
+}
+
+bool
+storage_read_cached(struct backend_op *op)
+{
+    return false;
+}
 
 bool
 storage_honours_dsync(int fd)

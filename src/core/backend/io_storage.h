@@ -13,6 +13,15 @@ int64_t storage_transfer(const struct backend_op *op);
 /* storage_allocate - a BACKEND_ALLOCATE. */
 int storage_allocate(const struct backend_op *op);
 
+/*
+ * storage_read_cached, storage_stat_cached - if a BACKEND_READ or a BACKEND_STAT can be answered
+ * from the kernel's caches without waiting, set op->result and return true. A read may be short.
+ */
+bool storage_read_cached(struct backend_op *op);
+bool storage_stat_cached(struct backend_op *op);
+/* storage_is_buffered - whether @fd suits storage_read_cached, which a direct read would block. */
+bool storage_is_buffered(int fd);
+
 /* ---- flags that a file system may ignore or refuse (these calls do not wait for the disk) ---- */
 
 /* storage_honours_dsync - whether a write with RWF_DSYNC is known to be durable, as on ext4 and

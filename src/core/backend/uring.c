@@ -9,7 +9,9 @@
 
 #include "base/mem.h"
 #include "core/fiber/fiber.h"
+#include "core/backend/io_storage.h"
 #include "core/backend/uring_internal.h"
+#include "core/sched/internal.h"
 #include "skein/error.h"
 #include "skein/file.h"
 #include "skein/shard.h"
@@ -26,6 +28,8 @@
  * size. The disk would be idle if they all waited for the end of the turn.
  */
 #define DISK_BATCH_COUNT 4u
+/* The kernel runs flushes in FIFO order on its own threads, of which a ring may have only four. */
+#define BACKGROUND_FLUSH_COUNT_MAX 3u
 
 static struct uring *
 uring_of(struct backend *backend)
@@ -91,6 +95,13 @@ is_for_disk(enum backend_op_kind kind)
 }
 
 static bool
+is_flush(const struct backend_op *op)
+{
+    return op->kind == BACKEND_SYNC ||
+           (op->kind == BACKEND_WRITE && (op->flags & SKEIN_FILE_DSYNC));
+}
+
+static bool
 waits_for_others(enum backend_op_kind kind)
 {
     return kind == BACKEND_RECV || kind == BACKEND_SEND || kind == BACKEND_ACCEPT ||
@@ -109,6 +120,7 @@ fill_entry(struct uring *uring, struct io_uring_sqe *sqe, struct backend_op *op)
     uring_op_of(op)->place = URING_RING;
     int rc = uring_prepare(sqe, op);
     if (rc < 0) {
+        uring->flush_count -= is_flush(op);
         op->result = rc;
         uring_set_done(uring, op);
     } else if (waits_for_others(op->kind)) {
@@ -163,6 +175,19 @@ is_for_helpers(enum backend_op_kind kind)
            kind == BACKEND_WATCH_ADD;
 }
 
+/*
+ * Returns whether @op is a flush of a group with fewer shares than "normal" that might take the
+ * kernel's last thread. It then goes to the helper threads, which respect the shares.
+ */
+static bool
+would_crowd_ring(const struct uring *uring, const struct backend_op *op)
+{
+    if (uring->flush_count < BACKGROUND_FLUSH_COUNT_MAX || !is_flush(op))
+        return false;
+    const struct skein_group *group = group_submitting();
+    return group && share_outranks(&group->shard->sched.normal->io.share, &group->io.share);
+}
+
 static int64_t
 splice_streams(struct uring *uring, const struct backend_op *op)
 {
@@ -183,7 +208,7 @@ on_submit(struct backend *backend, struct backend_op *op)
     mine->fd = -1;
     op->link = (struct skein_list){0};
     uring->op_count++;
-    if (plain_at_once(op)) {
+    if (plain_at_once(op) || (op->kind == BACKEND_STAT && storage_stat_cached(op))) {
         uring_set_done(uring, op);
         return;
     }
@@ -202,7 +227,8 @@ on_submit(struct backend *backend, struct backend_op *op)
         return;
     if (op->kind == BACKEND_CLOSE)
         submit_close(uring, op);
-    if (!is_for_helpers(op->kind)) {
+    if (!is_for_helpers(op->kind) && !would_crowd_ring(uring, op)) {
+        uring->flush_count += is_flush(op);
         uring_submit_to_ring(uring, op);
         return;
     }
@@ -225,6 +251,7 @@ on_result(struct uring *uring, struct backend_op *op, int result)
         uring_submit_to_ring(uring, op);
         return;
     }
+    uring->flush_count -= is_flush(op);
     if (direct)
         stream_on_direct(uring, mine->stream, op);
     if (closes)
@@ -444,6 +471,7 @@ static void
 on_wait(struct backend *backend, uint64_t deadline_ns)
 {
     struct uring *uring = uring_of(backend);
+    helper_flush(&uring->helpers);
     flush_waiting(uring);
     uring->inline_count = 0;
     uring->inline_bytes = 0;

@@ -73,8 +73,7 @@ struct uring_op {
     union plain_sockaddr peer;
 };
 
-_Static_assert(sizeof(struct uring_op) <= sizeof(((struct backend_op *)0)->scratch),
-               "fits scratch");
+_Static_assert(sizeof(struct uring_op) <= HELPER_SCRATCH_WORD * sizeof(uint64_t), "fits scratch");
 
 #define URING_BUFFER_BYTES 4096u
 /*
@@ -206,7 +205,8 @@ struct uring {
      * returns. The other messages are submitted together at the end of the turn.
      */
     bool has_sent;
-    unsigned disk_count; /* disk ops prepared since the last wait */
+    unsigned disk_count;  /* disk ops prepared since the last wait */
+    unsigned flush_count; /* syncs and durable writes that were given to the ring */
     struct helper_pool helpers;
     struct splice_pipes pipes;
     void *signal_stack;

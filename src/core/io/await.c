@@ -44,8 +44,6 @@ submit_and_park(struct await *wait, uint64_t deadline_ns, bool to_end)
     struct skein_shard *shard = fiber->shard;
     struct backend *backend = shard->backend;
     shard->stats.ops[op->kind]++;
-    if (__builtin_expect(shard->io != NULL, 0))
-        io_admit(shard, op);
     if (backend->ops->try_now && backend->ops->try_now(backend, op)) {
         shard_count_result(shard, op);
         return op->result;

@@ -5,13 +5,15 @@
 #include "base/mem.h"
 #include "base/usage.h"
 #include "core/io/await.h"
+#include "core/io/path.h"
+#include "core/io/piece.h"
 #include "core/io/space.h"
 #include "skein/fiber.h"
 #include "skein/file.h"
 #include "skein/error.h"
 
 /* The most bytes in one transfer. The kernel's own limit is a little under 2 GiB. */
-#define TRANSFER_BYTES_MAX ((size_t)1 << 30)
+#define TRANSFER_BYTES_MAX ((size_t)0x7fff0000)
 
 /* The most I/O vector elements in one transfer, which is the kernel's limit (UIO_MAXIOV). */
 #define IOV_COUNT_MAX 1024
@@ -53,40 +55,47 @@ skein_wait_readable(int handle, uint64_t deadline_ns)
     return (int)await_op(&op, deadline_ns);
 }
 
-static size_t
-min_bytes(size_t a, size_t b)
+/*
+ * Reads or writes all of @iov, which it consumes. A cancellation that comes after the start is
+ * ignored. Returns the bytes that moved, which are fewer only if a read meets the end of the file.
+ */
+static ssize_t
+transfer(enum backend_op_kind kind, int handle, struct iovec *iov, int iov_count, uint64_t offset,
+         uint32_t flags)
 {
-    return a < b ? a : b;
+    if (skein_cancelled())
+        return -SKEIN_ECANCELED;
+    size_t done = 0;
+    bool is_short = false;
+    for (int first = iov_advance(iov, iov_count, 0, 0); first < iov_count;) {
+        struct iovec most = {iov[first].iov_base, TRANSFER_BYTES_MAX};
+        struct backend_op op = {.kind = kind,
+                                .handle = handle,
+                                .flags = flags,
+                                .iov = iov + first,
+                                .iov_count = iov_count - first,
+                                .offset = offset + done};
+        if (op.iov_count > IOV_COUNT_MAX)
+            op.iov_count = IOV_COUNT_MAX;
+        if (op.iov_count == 1 && op.iov->iov_len > most.iov_len)
+            op.iov = &most;
+        bool was_short = is_short;
+        int64_t rc = piece_await(&op, done > 0, &is_short);
+        /* With O_DIRECT, a read that continues at the unaligned end of a file fails with EINVAL. */
+        if (kind == BACKEND_READ && (rc == 0 || (rc == -EINVAL && was_short)))
+            break;
+        if (rc <= 0)
+            return rc < 0 ? (ssize_t)rc : -EIO;
+        done += (size_t)rc;
+        first = iov_advance(iov, iov_count, first, (size_t)rc);
+    }
+    return (ssize_t)done;
 }
 
 ssize_t
 skein_file_pread(int handle, void *data, size_t count, uint64_t offset)
 {
-    if (skein_cancelled())
-        return -SKEIN_ECANCELED;
-    size_t done = 0;
-    while (done < count) {
-        struct iovec iov = {.iov_base = (char *)data + done,
-                            .iov_len = min_bytes(count - done, TRANSFER_BYTES_MAX)};
-        struct backend_op op = {.kind = BACKEND_READ,
-                                .handle = handle,
-                                .iov = &iov,
-                                .iov_count = 1,
-                                .offset = offset + done};
-        int64_t rc = await_op_to_end(&op);
-        /* With O_DIRECT, a read that continues at the unaligned end of a file fails with EINVAL.
-         * Treat that as the end of the file.
-         */
-        if (rc == -EINVAL && done > 0)
-            break;
-        if (rc < 0)
-            return rc;
-        if (rc == 0)
-            break;
-        done += (size_t)rc;
-    }
-    skein_assert(done <= count);
-    return (ssize_t)done;
+    return transfer(BACKEND_READ, handle, &(struct iovec){data, count}, 1, offset, 0);
 }
 
 int
@@ -94,64 +103,16 @@ skein_file_pwrite(int handle, const void *data, size_t count, uint64_t offset, u
 {
     USAGE_REQUIRE((flags & ~SKEIN_FILE_DSYNC) == 0,
                   "a flag is unknown; pass 0 or SKEIN_FILE_DSYNC");
-    if (skein_cancelled())
-        return -SKEIN_ECANCELED;
-    size_t done = 0;
-    while (done < count) {
-        struct iovec iov = {.iov_base = (char *)(uintptr_t)data + done,
-                            .iov_len = min_bytes(count - done, TRANSFER_BYTES_MAX)};
-        struct backend_op op = {.kind = BACKEND_WRITE,
-                                .handle = handle,
-                                .flags = flags,
-                                .iov = &iov,
-                                .iov_count = 1,
-                                .offset = offset + done};
-        int64_t rc = await_op_to_end(&op);
-        if (rc < 0)
-            return (int)rc;
-        if (rc == 0)
-            return -EIO;
-        done += (size_t)rc;
-    }
-    skein_assert(done == count);
-    return 0;
-}
-
-/* Runs one op, with as many elements of @iov as the kernel accepts. */
-static int64_t
-transfer_some(enum backend_op_kind kind, int handle, struct iovec *iov, int iov_count,
-              uint64_t offset, uint32_t flags)
-{
-    struct backend_op op = {.kind = kind,
-                            .handle = handle,
-                            .flags = flags,
-                            .iov = iov,
-                            .iov_count = iov_count > IOV_COUNT_MAX ? IOV_COUNT_MAX : iov_count,
-                            .offset = offset};
-    return await_op_to_end(&op);
+    struct iovec iov = {(void *)(uintptr_t)data, count};
+    ssize_t n = transfer(BACKEND_WRITE, handle, &iov, 1, offset, flags);
+    return n < 0 ? (int)n : 0;
 }
 
 ssize_t
 skein_file_preadv(int handle, struct iovec *iov, int iov_count, uint64_t offset)
 {
     USAGE_REQUIRE(iov_count >= 0, "`iov_count` is negative; pass the number of buffers");
-    if (skein_cancelled())
-        return -SKEIN_ECANCELED;
-    size_t done = 0;
-    int first = iov_advance(iov, iov_count, 0, 0);
-    while (first < iov_count) {
-        int64_t rc =
-            transfer_some(BACKEND_READ, handle, iov + first, iov_count - first, offset + done, 0);
-        if (rc == -EINVAL && done > 0)
-            break;
-        if (rc < 0)
-            return (ssize_t)rc;
-        if (rc == 0)
-            break;
-        done += (size_t)rc;
-        first = iov_advance(iov, iov_count, first, (size_t)rc);
-    }
-    return (ssize_t)done;
+    return transfer(BACKEND_READ, handle, iov, iov_count, offset, 0);
 }
 
 int
@@ -160,20 +121,8 @@ skein_file_pwritev(int handle, struct iovec *iov, int iov_count, uint64_t offset
     USAGE_REQUIRE(iov_count >= 0, "`iov_count` is negative; pass the number of buffers");
     USAGE_REQUIRE((flags & ~SKEIN_FILE_DSYNC) == 0,
                   "a flag is unknown; pass 0 or SKEIN_FILE_DSYNC");
-    if (skein_cancelled())
-        return -SKEIN_ECANCELED;
-    int first = iov_advance(iov, iov_count, 0, 0);
-    while (first < iov_count) {
-        int64_t rc =
-            transfer_some(BACKEND_WRITE, handle, iov + first, iov_count - first, offset, flags);
-        if (rc < 0)
-            return (int)rc;
-        if (rc == 0)
-            return -EIO;
-        offset += (uint64_t)rc;
-        first = iov_advance(iov, iov_count, first, (size_t)rc);
-    }
-    return 0;
+    ssize_t n = transfer(BACKEND_WRITE, handle, iov, iov_count, offset, flags);
+    return n < 0 ? (int)n : 0;
 }
 
 int
@@ -182,7 +131,10 @@ skein_file_sync(int handle, uint32_t flags)
     USAGE_REQUIRE((flags & ~SKEIN_FILE_DATA_ONLY) == 0,
                   "a flag is unknown; pass 0 or SKEIN_FILE_DATA_ONLY");
     struct backend_op op = {.kind = BACKEND_SYNC, .handle = handle, .flags = flags};
-    return (int)file_op(&op);
+    if (skein_cancelled())
+        return -SKEIN_ECANCELED;
+    piece_admit_sync();
+    return (int)await_op_to_end(&op);
 }
 
 static int
@@ -225,7 +177,12 @@ skein_file_zero(int handle, uint64_t offset, uint64_t bytes)
      * tmpfs, such as Debian 13's /tmp.
      */
     rc = skein_file_punch(handle, offset, bytes);
-    return rc < 0 ? rc : skein_file_allocate(handle, offset, bytes);
+    if (rc < 0)
+        return rc;
+    skein_shield(true); /* the data is gone, so it is too late to cancel */
+    rc = skein_file_allocate(handle, offset, bytes);
+    skein_shield(false);
+    return rc;
 }
 
 int
@@ -268,14 +225,18 @@ skein_file_alignment(int handle, struct skein_file_alignment *out_alignment)
     return rc;
 }
 
-/* Returns the directory part of @path, which the caller frees with mem_free. */
-static char *
-directory_of(const char *path)
+char *
+file_directory_of(const char *path)
 {
-    const char *slash = strrchr(path, '/');
-    if (!slash)
+    size_t bytes = strlen(path);
+    while (bytes > 1 && path[bytes - 1] == '/') /* "a/b/" is an entry of "a" too */
+        bytes--;
+    while (bytes > 0 && path[bytes - 1] != '/')
+        bytes--;
+    if (bytes == 0)
         return mem_strdup(".");
-    size_t bytes = slash == path ? 1 : (size_t)(slash - path);
+    if (bytes > 1)
+        bytes--;
     char *directory = mem_alloc(bytes + 1);
     memcpy(directory, path, bytes);
     directory[bytes] = '\0';
@@ -288,10 +249,12 @@ skein_file_rename_durable(const char *from, const char *to)
     int rc = skein_file_rename(from, to);
     if (rc < 0)
         return rc;
-    char *source = directory_of(from), *target = directory_of(to);
+    char *source = file_directory_of(from), *target = file_directory_of(to);
+    skein_shield(true); /* the name has changed, so it is too late to cancel */
     rc = skein_file_sync_directory(target);
     if (rc == 0 && strcmp(source, target) != 0)
         rc = skein_file_sync_directory(source);
+    skein_shield(false);
     mem_free(source);
     mem_free(target);
     return rc;

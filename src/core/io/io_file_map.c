@@ -9,7 +9,9 @@
 #include "base/have.h"
 #include "base/mem.h"
 #include "core/io/await.h"
+#include "core/io/piece.h"
 #include "core/io/work.h"
+#include "core/sched/internal.h"
 #include "skein/fiber.h"
 #include "skein/file.h"
 #include "base/page.h"
@@ -167,6 +169,23 @@ skein_map_data(const struct skein_map *map)
     return map->data;
 }
 
+static int
+load_pages(const struct skein_map *map, uint64_t offset, uint64_t bytes)
+{
+    struct range_call call = pages_of(map, offset, bytes, MADV_POPULATE_READ);
+    int rc = HAVE_LINUX_MADVISE ? (int)work_own(run_advise, &call) : -EINVAL;
+    if (rc == -EINVAL) { /* without MADV_POPULATE_READ, only hint at read-ahead */
+        call.advice = MADV_WILLNEED;
+        rc = (int)work_own(run_advise, &call);
+    }
+#ifdef EHWPOISON
+    if (rc == -EHWPOISON)
+        return -EIO;
+#endif
+    /* EFAULT means that the file was truncated after the size check. */
+    return rc == -EFAULT ? -ENODATA : rc;
+}
+
 int
 skein_map_load(struct skein_map *map, uint64_t offset, uint64_t bytes)
 {
@@ -181,18 +200,19 @@ skein_map_load(struct skein_map *map, uint64_t offset, uint64_t bytes)
         return -ENODATA;
     if (map->is_copy || bytes == 0)
         return 0;
-    struct range_call call = pages_of(map, offset, bytes, MADV_POPULATE_READ);
-    rc = HAVE_LINUX_MADVISE ? (int)work_own(run_advise, &call) : -EINVAL;
-    if (rc == -EINVAL) { /* without MADV_POPULATE_READ, only hint at read-ahead */
-        call.advice = MADV_WILLNEED;
-        rc = (int)work_own(run_advise, &call);
+    const struct skein_fiber *fiber = fiber_self();
+    for (uint64_t done = 0; done < bytes && rc == 0;) {
+        if (!fiber->shard->io)
+            return load_pages(map, offset + done, bytes - done);
+        struct io_claim claim = {io_piece_bytes(fiber->shard->io, false), .continues = done > 0};
+        if (claim.bytes > bytes - done)
+            claim.bytes = bytes - done;
+        io_admit(claim);
+        rc = load_pages(map, offset + done, claim.bytes);
+        io_settle(fiber->group, claim, rc < 0 ? rc : (int64_t)claim.bytes);
+        done += claim.bytes;
     }
-#ifdef EHWPOISON
-    if (rc == -EHWPOISON)
-        return -EIO;
-#endif
-    /* EFAULT means that the file was truncated after the size check. */
-    return rc == -EFAULT ? -ENODATA : rc;
+    return rc;
 }
 
 ssize_t
@@ -232,9 +252,13 @@ flush_copy(struct skein_map *map, uint64_t offset, uint64_t bytes)
     uint64_t left = map->copy_bytes > offset ? map->copy_bytes - offset : 0;
     size_t n = (size_t)(bytes < left ? bytes : left);
     int rc = 0;
+    skein_shield(true); /* the flush of a real map ignores cancellation too */
     if (map->flags == SKEIN_FILE_RDWR)
         rc = skein_file_pwrite(map->handle, map->data + offset, n, map->offset + offset, 0);
-    return rc < 0 ? rc : skein_file_sync(map->handle, SKEIN_FILE_DATA_ONLY);
+    if (rc == 0)
+        rc = skein_file_sync(map->handle, SKEIN_FILE_DATA_ONLY);
+    skein_shield(false);
+    return rc;
 }
 
 int
@@ -245,6 +269,7 @@ skein_map_flush(struct skein_map *map, uint64_t offset, uint64_t bytes)
         return -SKEIN_EINVALID;
     if (map->is_copy)
         return flush_copy(map, offset, bytes);
+    piece_admit_sync();
     if (is_simulated() && bytes > 0) {
         struct backend_op op = {.kind = BACKEND_SYNC,
                                 .handle = map->handle,

@@ -3,6 +3,7 @@
 
 #include "base/mem.h"
 #include "core/io/await.h"
+#include "core/io/piece.h"
 #include "skein/fiber.h"
 #include "skein/file.h"
 #include "skein/net.h"
@@ -44,7 +45,7 @@ wait_writable(int socket, uint64_t deadline_ns)
 int
 skein_file_send(int socket, int handle, uint64_t offset, uint64_t bytes, uint64_t deadline_ns)
 {
-    while (bytes > 0) {
+    for (bool continues = false, is_short; bytes > 0; continues = true) {
         int rc = wait_writable(socket, deadline_ns);
         if (rc < 0)
             return rc;
@@ -53,7 +54,7 @@ skein_file_send(int socket, int handle, uint64_t offset, uint64_t bytes, uint64_
                                 .source = handle,
                                 .offset = offset,
                                 .bytes = bytes < PIECE_BYTES ? bytes : PIECE_BYTES};
-        int64_t n = await_op_to_end(&op);
+        int64_t n = piece_await(&op, continues, &is_short);
         if (n == -EOPNOTSUPP)
             return copy(socket, handle, offset, bytes, deadline_ns);
         if (n == -EAGAIN)

@@ -5,6 +5,7 @@
 
 #include "base/mem.h"
 #include "core/backend/descriptor.h"
+#include "core/io/piece.h"
 #include "core/sched/internal.h"
 #include "skein/file.h"
 #include "skein/shard.h"
@@ -109,13 +110,32 @@ submit(struct stream_block *block)
 {
     struct skein_shard *shard = block->blocks->shard;
     shard->stats.ops[block->op.kind]++;
+    shard->sched.submit_in = group_of_id(shard, block->group_id);
     shard->backend->ops->submit(shard->backend, &block->op);
+    shard->sched.submit_in = NULL;
 }
 
 static void
 admitted(struct io_waiter *waiter)
 {
     submit(BASE_CONTAINER_OF(waiter, struct stream_block, waiter));
+}
+
+/* Submits the prepared op, or under a limit its first piece, once the block's group has its turn.
+ */
+static void
+submit_in_turn(struct stream_block *block)
+{
+    const struct skein_shard *shard = block->blocks->shard;
+    /* A pipe bypasses the disk's I/O scheduler, since it uses none of the disk's capacity. */
+    block->is_claimed = shard->io && !block->blocks->lacks_offsets;
+    if (block->is_claimed) {
+        block->waiter.claim = piece_claim(shard, &block->op, block->done > 0);
+        block->iov.iov_len = (size_t)block->waiter.claim.bytes;
+        if (!io_enter(group_of_id(shard, block->group_id), &block->waiter))
+            return;
+    }
+    submit(block);
 }
 
 /*
@@ -126,7 +146,8 @@ static bool
 prepare_next(struct stream_block *block, int64_t result)
 {
     bool lacks_offsets = block->blocks->lacks_offsets, more;
-    if (lacks_offsets && block->blocks->closing)
+    /* Closing does not wait for a pipe, nor for further turns to read what nobody wants. */
+    if (block->blocks->closing && (lacks_offsets || block->is_claimed))
         return false;
     if (lacks_offsets && result == -EAGAIN) {
         prepare_poll(block);
@@ -144,12 +165,14 @@ prepare_next(struct stream_block *block, int64_t result)
 }
 
 static void
-completed(struct backend_op *op)
+advance(struct stream_block *block)
 {
-    struct stream_block *block = op->waiter;
+    const struct backend_op *op = &block->op;
     int64_t result = op->result;
     bool reads = block->kind == BACKEND_READ;
     shard_count_result(block->blocks->shard, op);
+    if (block->is_claimed)
+        io_settle(group_of_id(block->blocks->shard, block->group_id), block->waiter.claim, result);
     if (result > 0)
         block->done += (uint32_t)result;
     skein_assert(block->done <= block->wanted);
@@ -158,7 +181,7 @@ completed(struct backend_op *op)
      */
     bool odd_end = reads && result == -EINVAL && block->done > 0;
     if (prepare_next(block, result)) {
-        submit(block);
+        submit_in_turn(block);
         return;
     }
     if (result < 0 && !odd_end)
@@ -168,6 +191,16 @@ completed(struct backend_op *op)
     block->busy = false;
     block->blocks->busy_count--;
     skein_wake_all(&block->blocks->changed);
+}
+
+/* The limiter's timer needs the shard to be current, which it is not when the simulator calls. */
+static void
+completed(struct backend_op *op)
+{
+    struct stream_block *block = op->waiter;
+    struct skein_shard *previous = shard_set_current(block->blocks->shard);
+    advance(block);
+    shard_set_current(previous);
 }
 
 void
@@ -182,6 +215,7 @@ stream_block_begin(struct stream_block *block, enum backend_op_kind kind, uint32
     block->busy = true;
     block->blocks->busy_count++;
     block->kind = kind;
+    block->group_id = group_submitting()->id;
     block->waiter.admitted = admitted;
     const struct stream_blocks *blocks = block->blocks;
     /*
@@ -192,8 +226,5 @@ stream_block_begin(struct stream_block *block, enum backend_op_kind kind, uint32
         prepare_poll(block);
     else
         prepare_transfer(block);
-    /* A pipe bypasses the disk's I/O scheduler, since it uses none of the disk's capacity. */
-    if (!blocks->shard->io || blocks->lacks_offsets ||
-        io_enter(blocks->shard, &block->op, &block->waiter))
-        submit(block);
+    submit_in_turn(block);
 }

@@ -24,7 +24,9 @@ struct stream_block {
     uint32_t done;             /* bytes transferred so far */
     enum backend_op_kind kind; /* read or write; the op may be a poll that precedes it */
     int result;                /* 0, or the op's error */
-    bool busy;                 /* an op is in flight */
+    uint32_t group_id; /* the scheduling group that began the block, which may close meanwhile */
+    bool is_claimed;   /* the op has passed the disk's limit, and its claim must be settled */
+    bool busy;         /* an op is in flight */
 };
 
 struct stream_blocks {

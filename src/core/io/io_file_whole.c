@@ -15,8 +15,6 @@
 /* The suffix of the temporary file that is written and then renamed. */
 #define NEW_SUFFIX ".new"
 
-/* ---- files ---- */
-
 static int
 read_whole(int handle, size_t bytes_max, void **out_data, size_t *out_bytes)
 {
@@ -70,6 +68,20 @@ skein_file_load(const char *path, size_t bytes_max, void **out_data, size_t *out
     return failure_of_path(rc, path);
 }
 
+/* A file that a crash has left at @path is not reused, because it would keep its old mode. */
+static int
+create_anew(const char *path, uint32_t mode)
+{
+    uint32_t flags = SKEIN_FILE_RDWR | SKEIN_FILE_CREATE;
+    int rc = skein_file_open(path, flags | SKEIN_FILE_EXCLUSIVE, mode);
+    if (rc != -EEXIST)
+        return rc;
+    rc = skein_file_unlink(path, 0);
+    if (rc < 0 && rc != -ENOENT)
+        return rc;
+    return skein_file_open(path, flags | SKEIN_FILE_TRUNC, mode);
+}
+
 static int
 replace_file(const char *path, const void *data, size_t bytes, uint32_t mode)
 {
@@ -77,8 +89,7 @@ replace_file(const char *path, const void *data, size_t bytes, uint32_t mode)
     int length = snprintf(beside, sizeof(beside), "%s" NEW_SUFFIX, path);
     if (length < 0 || (size_t)length >= sizeof(beside))
         return -ENAMETOOLONG;
-    int handle =
-        skein_file_open(beside, SKEIN_FILE_RDWR | SKEIN_FILE_CREATE | SKEIN_FILE_TRUNC, mode);
+    int handle = create_anew(beside, mode);
     if (handle < 0)
         return handle;
     int rc = bytes > 0 ? skein_file_pwrite(handle, data, bytes, 0, 0) : 0;
@@ -145,82 +156,4 @@ skein_file_store(const char *path, const void *data, size_t bytes, uint32_t mode
     owner_hold_release(&call.hold);
     skein_wake_all(&call.ended);
     return rc;
-}
-
-/* ---- directories ---- */
-
-int
-skein_file_make_path(const char *path, uint32_t mode)
-{
-    char part[PATH_BYTES];
-    size_t bytes = strlen(path);
-    if (bytes >= sizeof(part))
-        return -ENAMETOOLONG;
-    int rc = bytes > 0 ? 0 : -ENOENT;
-    for (size_t at = 0; at < bytes && rc == 0;) {
-        at += strspn(path + at, "/");
-        at += strcspn(path + at, "/");
-        memcpy(part, path, at);
-        part[at] = '\0';
-        rc = skein_file_mkdir(part, mode);
-        struct skein_stat stat;
-        if (rc == -EEXIST)
-            rc = skein_file_stat(part, &stat) == 0 && !stat.is_directory ? -ENOTDIR : 0;
-    }
-    return rc;
-}
-
-/*
- * Removes the files in the directory @path, but not its subdirectories. Stores "/" and the name of
- * one subdirectory in @out_below, or "" if there is none.
- */
-static int
-empty_directory(char path[PATH_BYTES], char out_below[PATH_BYTES])
-{
-    struct skein_names names = {0};
-    size_t bytes = strlen(path);
-    int rc = skein_file_list(path, &names);
-    out_below[0] = '\0';
-    for (size_t i = 0; rc == 0 && i < names.count; i++) {
-        int length = snprintf(path + bytes, PATH_BYTES - bytes, "/%s", names.names[i]);
-        rc = (size_t)length < PATH_BYTES - bytes ? skein_file_unlink(path, 0) : -ENAMETOOLONG;
-        if (rc == -EISDIR) {
-            snprintf(out_below, PATH_BYTES, "/%s", names.names[i]);
-            rc = 0;
-        }
-        rc = rc == -ENOENT ? 0 : rc; /* something else has removed it first */
-        path[bytes] = '\0';
-    }
-    skein_names_deinit(&names);
-    return rc;
-}
-
-/*
- * Works without recursion: it descends to a directory that has no subdirectories, removes it, and
- * continues from its parent. Symbolic links are removed, not followed.
- */
-int
-skein_file_remove_tree(const char *path)
-{
-    char at[PATH_BYTES], below[PATH_BYTES];
-    size_t top_bytes = strlen(path);
-    if (top_bytes >= sizeof(at))
-        return -ENAMETOOLONG;
-    memcpy(at, path, top_bytes + 1);
-    int rc = skein_file_unlink(at, 0);
-    if (rc != -EISDIR)
-        return rc;
-    for (;;) {
-        rc = empty_directory(at, below);
-        if (rc < 0)
-            return rc;
-        if (below[0]) {
-            strcat(at, below);
-            continue;
-        }
-        rc = skein_file_unlink(at, SKEIN_FILE_DIRECTORY);
-        if (rc < 0 || strlen(at) == top_bytes)
-            return rc;
-        *strrchr(at, '/') = '\0';
-    }
 }

@@ -184,6 +184,9 @@ skein_file_writer_close(struct skein_file_writer *writer)
     if (rc == 0 && writer->padded_from > 0) {
         skein_shield(true);
         rc = skein_file_truncate(writer->blocks.handle, writer->padded_from);
+        /* Without this sync, a power loss could bring the padding back. */
+        if (rc == 0 && (writer->blocks.flags & SKEIN_FILE_DSYNC))
+            rc = skein_file_sync(writer->blocks.handle, SKEIN_FILE_DATA_ONLY);
         skein_shield(false);
     }
     stream_blocks_close(&writer->blocks);

@@ -76,7 +76,7 @@ make(struct skein_shard *shard, const char *name, uint32_t shares, struct skein_
     group->tag = shard->sched.normal ? tag_of(group->name) : 0;
     list_init(&group->ready);
     list_init(&group->children.active);
-    io_class_init(&group->io);
+    io_class_init(group);
     list_push_back(&shard->sched.groups, &group->link);
     shard->sched.group_count++;
     if (parent)
@@ -166,6 +166,7 @@ end_single(struct skein_shard *shard)
     first->stats.run_ns = stats.run_ns;
     first->single = false;
     shard->sched.single = NULL;
+    shard->sched.charged_until_ns = shard->backend->ops->now_ns(shard->backend);
     if (!list_is_empty(&first->ready))
         group_activate(first);
 }
@@ -287,6 +288,28 @@ group_of_tag(struct skein_shard *shard, uint32_t tag)
 }
 
 struct skein_group *
+group_of_id(const struct skein_shard *shard, uint32_t id)
+{
+    list_for_each (link, &shard->sched.groups) {
+        struct skein_group *group = LIST_ENTRY(link, struct skein_group, link);
+        if (group->id == id)
+            return group;
+    }
+    return shard->sched.normal;
+}
+
+const struct skein_group *
+group_submitting(void)
+{
+    const struct skein_shard *shard = shard_current;
+    if (!shard)
+        return NULL;
+    if (shard->sched.submit_in)
+        return shard->sched.submit_in;
+    return shard->running ? shard->running->group : shard->sched.normal;
+}
+
+struct skein_group *
 skein_group_find(const char *name)
 {
     return find(current(), name);
@@ -327,7 +350,7 @@ skein_group_set_shares(struct skein_group *group, uint32_t shares)
     OWNER_CHECK(group->shard);
     USAGE_REQUIRE(shares > 0 && shares <= SKEIN_GROUP_SHARES_MAX,
                   "`shares` is out of range; pass 1 to SKEIN_GROUP_SHARES_MAX");
-    group->stats.shares = shares;
+    group->stats.shares = group->io.share.shares = shares;
 }
 
 struct skein_group *
@@ -339,6 +362,8 @@ skein_group_switch(struct skein_group *group)
     OWNER_CHECK(group->shard);
     USAGE_REQUIRE(group->child_count == 0,
                   "the group has nested groups; run fibers in one of those");
+    if (group != before)
+        sched_switch(before, group);
     before->stats.fibers--;
     group->stats.fibers++;
     fiber->group = group;

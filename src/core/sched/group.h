@@ -72,6 +72,10 @@ uint32_t group_tag(const struct skein_shard *shard);
  * group is created if necessary. If no group matches, it returns the first group.
  */
 struct skein_group *group_of_tag(struct skein_shard *shard, uint32_t tag);
+/* group_of_id - return the group with @id, or the shard's first group if that has been closed. */
+struct skein_group *group_of_id(const struct skein_shard *shard, uint32_t id);
+/* group_submitting - return the group whose op is being submitted, or NULL outside a shard. */
+const struct skein_group *group_submitting(void);
 /*
  * group_activate - add @group to its level's active list, because a fiber in it has become ready.
  */

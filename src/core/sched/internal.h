@@ -129,8 +129,12 @@ struct shard_stats {
 struct shard_sched {
     struct skein_group *single; /* the only scheduling group, or NULL if there are several */
     struct skein_group *normal;
-    struct skein_group *spawn_in; /* the next spawned fiber's group; NULL: the spawner's */
-    struct group_level level;     /* the top-level groups; unused while `single` is set */
+    struct skein_group *spawn_in;  /* the next spawned fiber's group; NULL: the spawner's */
+    struct skein_group *submit_in; /* the group of the op being submitted; NULL: the fiber's */
+    /* The group to which the running fiber has switched in this run, or NULL. */
+    struct skein_group *switched_to;
+    uint64_t charged_until_ns; /* groups have been charged for the processor up to this time */
+    struct group_level level;  /* the top-level groups; unused while `single` is set */
     struct skein_list groups;
     uint32_t group_count, group_count_max, id_next;
 };

@@ -5,10 +5,17 @@
 #include "base/units.h"
 #include "core/sched/internal.h"
 
+/* A piece takes as long as a time slice of the processor, and is aligned for any direct I/O. */
+#define PIECE_NS SKEIN_GROUP_QUOTA_NS
+#define PIECE_BYTES_MIN ((uint64_t)64 << 10)
+
 void
-io_class_init(struct io_class *io)
+io_class_init(struct skein_group *group)
 {
-    list_init(&io->queue);
+    list_init(&group->io.queue);
+    group->io.share = (struct share){.parent = group->parent ? &group->parent->io.share : NULL,
+                                     .shares = group->stats.shares,
+                                     .id = group->id};
 }
 
 void
@@ -18,23 +25,32 @@ io_class_close(struct skein_shard *shard, struct io_class *io, struct skein_grou
     if (list_is_empty(&io->queue))
         return;
     list_remove(&io->link);
+    share_enter(&heir->io.share, shard->io->floor);
     if (list_is_empty(&heir->io.queue))
         list_push_back(&shard->io->waiting, &heir->io.link);
     while ((link = list_pop_front(&io->queue)))
         list_push_back(&heir->io.queue, link);
 }
 
-/* Returns the disk time that the operation takes. A sync counts as a write of no bytes. */
 static uint64_t
-cost_ns(const struct skein_io_properties *disk, const struct backend_op *op, uint64_t bytes)
+bytes_per_second(const struct io_limiter *limiter, bool writes)
 {
-    bool read = op->kind != BACKEND_WRITE && op->kind != BACKEND_SYNC;
-    uint64_t iops = read ? disk->read_iops : disk->write_iops;
-    uint64_t rate = read ? disk->read_bytes_per_second : disk->write_bytes_per_second;
-    double cost = (double)SECOND_NS / (double)iops;
-    if (op->kind != BACKEND_SYNC)
-        cost += (double)bytes * (double)SECOND_NS / (double)rate;
-    return cost < 1 ? 1 : (uint64_t)cost;
+    const struct skein_io_properties *disk = &limiter->properties;
+    return writes ? disk->write_bytes_per_second : disk->read_bytes_per_second;
+}
+
+static uint64_t
+transfer_ns(const struct io_limiter *limiter, bool writes, uint64_t bytes)
+{
+    return (uint64_t)((double)bytes * (double)SECOND_NS /
+                      (double)bytes_per_second(limiter, writes));
+}
+
+uint64_t
+io_piece_bytes(const struct io_limiter *limiter, bool writes)
+{
+    uint64_t bytes = bytes_per_second(limiter, writes) / (SECOND_NS / PIECE_NS);
+    return bytes < PIECE_BYTES_MIN ? PIECE_BYTES_MIN : bytes - bytes % PIECE_BYTES_MIN;
 }
 
 static uint64_t
@@ -55,12 +71,23 @@ fill(struct io_limiter *limiter, uint64_t now_ns)
         limiter->tokens_ns = IO_BURST_NS;
 }
 
-static void
-charge(struct io_limiter *limiter, struct skein_group *group, uint64_t spent_ns)
+/* Charges @group for the next piece of the waiter's claim. Returns whether that was the last. */
+static bool
+pay_piece(struct io_limiter *limiter, struct skein_group *group, struct io_waiter *waiter)
 {
-    limiter->tokens_ns -= (int64_t)spent_ns;
-    limiter->floor = group->io.vtime;
-    group->io.vtime += (spent_ns << 10) / group->stats.shares + 1;
+    const struct skein_io_properties *disk = &limiter->properties;
+    const struct io_claim *claim = &waiter->claim;
+    uint64_t bytes = io_piece_bytes(limiter, claim->writes);
+    if (bytes > waiter->unpaid_bytes)
+        bytes = waiter->unpaid_bytes;
+    uint64_t cost_ns = transfer_ns(limiter, claim->writes, bytes);
+    if (!claim->continues && waiter->unpaid_bytes == claim->bytes)
+        cost_ns += SECOND_NS / (claim->writes ? disk->write_iops : disk->read_iops);
+    waiter->unpaid_bytes -= bytes;
+    limiter->tokens_ns -= (int64_t)cost_ns;
+    limiter->floor = share_serve(&group->io.share);
+    share_charge(&group->io.share, cost_ns);
+    return waiter->unpaid_bytes == 0;
 }
 
 static struct skein_group *
@@ -69,22 +96,31 @@ pick(const struct io_limiter *limiter)
     struct skein_group *best = NULL;
     list_for_each (link, &limiter->waiting) {
         struct skein_group *group = LIST_ENTRY(link, struct skein_group, io.link);
-        if (!best || group->io.vtime < best->io.vtime ||
-            (group->io.vtime == best->io.vtime && group->id < best->id))
+        if (!best || share_goes_before(&group->io.share, &best->io.share))
             best = group;
     }
     return best;
 }
 
 static void
-admit_first(struct io_limiter *limiter, struct skein_group *group)
+give_turn(struct io_limiter *limiter, struct skein_group *group)
 {
-    struct io_waiter *waiter = LIST_ENTRY(list_pop_front(&group->io.queue), struct io_waiter, link);
-    charge(limiter, group, waiter->cost_ns);
+    struct io_waiter *waiter = LIST_ENTRY(group->io.queue.next, struct io_waiter, link);
+    if (!pay_piece(limiter, group, waiter))
+        return;
+    list_remove(&waiter->link);
     if (list_is_empty(&group->io.queue))
         list_remove(&group->io.link);
     group->io.wait_ns += limiter->filled_ns - waiter->begun_ns;
     waiter->admitted(waiter);
+}
+
+static void
+arm_timer(struct io_limiter *limiter)
+{
+    uint64_t debt_ns = limiter->tokens_ns < 0 ? (uint64_t)-limiter->tokens_ns : 0;
+    if (!list_is_empty(&limiter->waiting))
+        skein_timer_arm(&limiter->timer, limiter->filled_ns + 1 + debt_ns);
 }
 
 /* Admits the waiting ops for which there are tokens, and arms the timer for the next refill. */
@@ -96,48 +132,46 @@ dispatch(void *arg)
     struct skein_group *group;
     fill(limiter, now(shard));
     while (limiter->tokens_ns > 0 && (group = pick(limiter)) != NULL)
-        admit_first(limiter, group);
-    if (!list_is_empty(&limiter->waiting))
-        skein_timer_arm(&limiter->timer, limiter->filled_ns + 1 + (uint64_t)-limiter->tokens_ns);
-}
-
-static void
-wait_in_line(struct skein_shard *shard, struct skein_group *group, struct io_waiter *waiter)
-{
-    struct io_limiter *limiter = shard->io;
-    waiter->begun_ns = limiter->filled_ns;
-    if (list_is_empty(&group->io.queue)) {
-        if (group->io.vtime < limiter->floor)
-            group->io.vtime = limiter->floor;
-        list_push_back(&limiter->waiting, &group->io.link);
-    }
-    list_push_back(&group->io.queue, &waiter->link);
-    group->io.waited++;
-    if (!skein_timer_is_armed(&limiter->timer))
-        skein_timer_arm(&limiter->timer, limiter->filled_ns + 1 + (uint64_t)-limiter->tokens_ns);
+        give_turn(limiter, group);
+    arm_timer(limiter);
 }
 
 bool
-io_enter(struct skein_shard *shard, const struct backend_op *op, struct io_waiter *waiter)
+io_enter(struct skein_group *group, struct io_waiter *waiter)
 {
-    struct io_limiter *limiter = shard->io;
-    struct skein_group *group = fiber_self()->group;
-    if (op->kind != BACKEND_READ && op->kind != BACKEND_WRITE && op->kind != BACKEND_SYNC &&
-        op->kind != BACKEND_SEND_FILE)
-        return true;
-    uint64_t bytes = op->kind == BACKEND_SEND_FILE ? op->bytes : backend_op_bytes(op);
-    waiter->cost_ns = cost_ns(&limiter->properties, op, bytes);
+    struct io_limiter *limiter = group->shard->io;
+    waiter->unpaid_bytes = waiter->claim.bytes;
     group->io.ops++;
-    group->io.bytes += bytes;
-    fill(limiter, now(shard));
-    if (limiter->tokens_ns <= 0 || !list_is_empty(&limiter->waiting)) {
-        wait_in_line(shard, group, waiter);
-        return false;
-    }
-    if (group->io.vtime < limiter->floor)
-        group->io.vtime = limiter->floor;
-    charge(limiter, group, waiter->cost_ns);
-    return true;
+    fill(limiter, now(group->shard));
+    if (list_is_empty(&group->io.queue))
+        share_enter(&group->io.share, limiter->floor);
+    while (limiter->tokens_ns > 0 && list_is_empty(&limiter->waiting))
+        if (pay_piece(limiter, group, waiter))
+            return true;
+    waiter->begun_ns = limiter->filled_ns;
+    if (list_is_empty(&group->io.queue))
+        list_push_back(&limiter->waiting, &group->io.link);
+    list_push_back(&group->io.queue, &waiter->link);
+    group->io.waited++;
+    if (!skein_timer_is_armed(&limiter->timer))
+        arm_timer(limiter);
+    return false;
+}
+
+void
+io_settle(struct skein_group *group, struct io_claim claim, int64_t result)
+{
+    struct io_limiter *limiter = group->shard->io;
+    uint64_t moved_bytes = result > 0 ? (uint64_t)result : 0;
+    skein_assert(moved_bytes <= claim.bytes);
+    group->io.bytes += moved_bytes;
+    if (!limiter || moved_bytes == claim.bytes)
+        return;
+    uint64_t unused_ns = transfer_ns(limiter, claim.writes, claim.bytes - moved_bytes);
+    share_refund(&group->io.share, unused_ns);
+    limiter->tokens_ns += (int64_t)unused_ns;
+    fill(limiter, now(group->shard));
+    arm_timer(limiter);
 }
 
 struct fiber_waiter {
@@ -152,10 +186,10 @@ wake_fiber(struct io_waiter *waiter)
 }
 
 void
-io_admit(struct skein_shard *shard, const struct backend_op *op)
+io_admit(struct io_claim claim)
 {
-    struct fiber_waiter waiter = {.base.admitted = wake_fiber, .fiber = fiber_self()};
-    if (io_enter(shard, op, &waiter.base))
+    struct fiber_waiter waiter = {{.claim = claim, .admitted = wake_fiber}, fiber_self()};
+    if (io_enter(waiter.fiber->group, &waiter.base))
         return;
     int rc = fiber_park_alone(SKEIN_NEVER, fiber_not_interruptible, NULL);
     skein_assert(rc == 0);
@@ -168,7 +202,7 @@ release(struct skein_shard *shard)
     struct skein_group *group;
     fill(shard->io, now(shard));
     while ((group = pick(shard->io)) != NULL)
-        admit_first(shard->io, group);
+        give_turn(shard->io, group);
 }
 
 void
@@ -190,7 +224,7 @@ open_limiter(struct skein_shard *shard)
      * them.
      */
     list_for_each (link, &shard->sched.groups)
-        LIST_ENTRY(link, struct skein_group, link)->io.vtime = 0;
+        io_class_init(LIST_ENTRY(link, struct skein_group, link));
 }
 
 int

@@ -3,6 +3,7 @@
  * Goal: a disk is given what it can do and no more, groups get their part of it by shares, and
  * without a limit nothing waits. The disk here is done at once: all waiting is the limiter's.
  */
+#include <errno.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -21,6 +22,9 @@
 #include "skein/io.h"
 
 #define BLOCK 4096
+/* The handles of a file of 100 bytes, and of one that is open for direct I/O. */
+#define SHORT_FILE 4
+#define DIRECT_FILE 5
 
 struct fixture {
     struct clock_world world;
@@ -43,6 +47,12 @@ done_now(struct backend *backend, struct backend_op *op)
     op->result = 0;
     for (int i = 0; i < op->iov_count; i++)
         op->result += (int64_t)op->iov[i].iov_len;
+    if (op->kind == BACKEND_SEND_FILE)
+        op->result = (int64_t)op->bytes;
+    if (op->handle == SHORT_FILE)
+        op->result = op->offset == 0 ? 100 : 0;
+    if (op->handle == DIRECT_FILE && op->result % BLOCK != 0)
+        op->result = -EINVAL;
     return true;
 }
 
@@ -290,6 +300,82 @@ outlive(struct fixture *f)
     skein_file_reader_close(stream);
 }
 
+static const struct skein_io_properties slow_disk = {10000, 10000, 16000000, 16000000};
+static char large[4 << 20];
+
+static void
+move_much(void *arg)
+{
+    struct fixture *f = arg;
+    struct iovec iov[] = {{large, 5}, {large, sizeof large - 5}};
+    struct skein_file_stream_options options = {.block_bytes = sizeof large, .block_count = 2};
+    assert_int_equal(skein_file_pwrite(3, large, sizeof large, 0, SKEIN_FILE_DSYNC), 0);
+    assert_int_equal(skein_file_preadv(3, iov, 2, 0), sizeof large);
+    assert_int_equal(skein_file_send(6, 3, 0, sizeof large, SKEIN_NEVER), 0);
+    struct skein_file_writer *writer = skein_file_writer_open(3, &options);
+    assert_int_equal(skein_file_writer_write(writer, large, sizeof large, NULL, SKEIN_NEVER), 0);
+    assert_int_equal(skein_file_writer_close(writer), 0);
+    assert_int_equal(skein_group_self()->io.bytes, 4 * sizeof large);
+    struct skein_file_reader *reader = skein_file_reader_open(3, &options);
+    assert_int_equal(skein_file_reader_read(reader, large, sizeof large, SKEIN_NEVER),
+                     sizeof large);
+    skein_file_reader_close(reader);
+    /* A refused last piece is not the end of the file. */
+    assert_int_equal(skein_file_pread(DIRECT_FILE, large, sizeof large - 1, 0), -EINVAL);
+    f->done[0] = 1;
+}
+
+static void
+read_beside_large_transfers(struct fixture *f)
+{
+    assert_int_equal(skein_io_limit(&slow_disk), 0);
+    assert_int_equal(
+        skein_spawn_at(SKEIN_PRIORITY_IDLE, &f->scope, "much", move_much, f, SKEIN_STACK_SMALL), 0);
+    while (!f->done[0]) {
+        assert_int_equal(skein_sleep(skein_deadline_in(5 * MS_NS)), 0);
+        uint64_t begun_ns = skein_now_ns();
+        assert_int_equal(skein_file_pread(3, large, BLOCK, 0), BLOCK);
+        assert_in_range(skein_now_ns() - begun_ns, 0, 5 * MS_NS);
+    }
+}
+
+static void
+read_short_file(struct fixture *f)
+{
+    uint64_t begun_ns = skein_now_ns();
+    assert_int_equal(skein_io_limit(&slow_disk), 0);
+    for (int i = 0; i < 1000; i++)
+        assert_int_equal(skein_file_pread(SHORT_FILE, large, sizeof large, 0), 100);
+    assert_int_equal(skein_group_self()->io.bytes, 1000 * 100);
+    assert_near(skein_now_ns() - begun_ns, 106 * MS_NS, 0.05);
+}
+
+static void
+share_nested(struct fixture *f)
+{
+    struct skein_group *parent = group_of("parent", 100), *a, *b;
+    struct reader readers[] = {{f, 0}, {f, 1}, {f, 2}};
+    assert_int_equal(skein_group_open(&a, &(struct skein_group_options){"a", 1000, parent}), 0);
+    assert_int_equal(skein_group_open(&b, &(struct skein_group_options){"b", 3000, parent}), 0);
+    assert_int_equal(skein_io_limit(&disk), 0);
+    skein_group_set_shares(parent, 250);
+    f->end_ns = skein_now_ns() + 20 * SECOND_NS;
+    spawn(f, skein_group_self(), &readers[0], 4);
+    spawn(f, a, &readers[1], 4);
+    spawn(f, b, &readers[2], 4);
+    skein_scope_join(&f->scope);
+    assert_near(f->done[0], 4 * (f->done[1] + f->done[2]), 0.02);
+    assert_near(f->done[2], 3 * f->done[1], 0.02);
+}
+
+static void
+shares_hold_for_every_size_and_shape(void **state)
+{
+    run(read_beside_large_transfers);
+    run(read_short_file);
+    run(share_nested);
+}
+
 static void
 streams_share_the_disk(void **state)
 {
@@ -365,6 +451,7 @@ main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(groups_share_the_disk),
         cmocka_unit_test(streams_share_the_disk),
+        cmocka_unit_test(shares_hold_for_every_size_and_shape),
         cmocka_unit_test(bytes_cost_what_they_take),
         cmocka_unit_test(a_little_is_let_through),
         cmocka_unit_test(without_a_limit_nothing_waits),

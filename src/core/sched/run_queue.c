@@ -19,10 +19,54 @@ sched_deinit(struct skein_shard *shard)
 }
 
 static void
+charge(struct skein_group *group, uint64_t run_ns)
+{
+    uint64_t scaled = (run_ns << 10) / group->stats.shares;
+    group->vruntime += scaled > 0 ? scaled : 1;
+}
+
+/* Charges the time since the last charge to @group, which need not be the one whose slice it is. */
+static void
+charge_until_now(struct skein_group *group)
+{
+    struct skein_shard *shard = group->shard;
+    uint64_t run_ns = shard->backend->ops->now_ns(shard->backend) - shard->sched.charged_until_ns;
+    shard->sched.charged_until_ns += run_ns;
+    group->stats.run_ns += run_ns;
+    for (; group; group = group->parent) {
+        /* An inactive group may lie below the floor, where the charge would be forgotten. */
+        uint64_t floor = group->parent ? group->parent->children.floor : shard->sched.level.floor;
+        if (group->vruntime < floor)
+            group->vruntime = floor;
+        charge(group, run_ns);
+    }
+}
+
+void
+sched_switch(struct skein_group *from, struct skein_group *to)
+{
+    if (from->shard->backend->ops->virtual_time)
+        return;
+    charge_until_now(from);
+    from->shard->sched.switched_to = to;
+}
+
+/* Charges the end of a run to the group to which the fiber has switched, if it has. */
+static void
+settle_switch(struct skein_shard *shard)
+{
+    if (!shard->sched.switched_to)
+        return;
+    charge_until_now(shard->sched.switched_to);
+    shard->sched.switched_to = NULL;
+}
+
+static void
 run_one(struct skein_shard *shard, struct skein_group *group)
 {
     struct skein_list *link = list_pop_front(&group->ready);
     fiber_run(shard, LIST_ENTRY(link, struct skein_fiber, link));
+    settle_switch(shard);
 }
 
 static void
@@ -40,6 +84,7 @@ run_round_single(struct skein_shard *shard)
         fiber_run(shard, LIST_ENTRY(link, struct skein_fiber, link));
         count++;
     } while (link != last && group->single);
+    settle_switch(shard); /* the last fiber may have opened a second group */
     shard->running = NULL;
     shard->stats.switches += count;
     group->stats.switches += count;
@@ -75,13 +120,6 @@ pick(struct group_level *level)
 }
 
 static void
-charge(struct skein_group *group, uint64_t run_ns)
-{
-    uint64_t scaled = (run_ns << 10) / group->stats.shares;
-    group->vruntime += scaled > 0 ? scaled : 1;
-}
-
-static void
 slice_begins(struct skein_shard *shard, struct skein_group *group, uint64_t now_ns)
 {
     if (group->ready_since_ns)
@@ -91,6 +129,7 @@ slice_begins(struct skein_shard *shard, struct skein_group *group, uint64_t now_
     group->ready_since_ns = group->starved_since_ns = 0;
     group->stats.slices++;
     group->running = true;
+    shard->sched.charged_until_ns = now_ns;
     watch_slice(&shard->watch, now_ns + SKEIN_GROUP_QUOTA_NS);
 }
 
@@ -153,7 +192,7 @@ run_round_shared(struct skein_shard *shard)
         } while (!ops->virtual_time && !list_is_empty(&group->ready) &&
                  now_ns - slice_ns < SKEIN_GROUP_QUOTA_NS);
         shard->running = NULL;
-        slice_ends(group, now_ns - slice_ns, runs, now_ns);
+        slice_ends(group, now_ns - shard->sched.charged_until_ns, runs, now_ns);
         shard->stats.switches += runs;
         left -= runs;
     }

@@ -54,4 +54,8 @@ sched_is_idle(const struct skein_shard *shard)
  */
 void sched_run_round(struct skein_shard *shard);
 
+/* sched_switch - charge the running fiber's time so far to @from, and the rest of its run to @to.
+ */
+void sched_switch(struct skein_group *from, struct skein_group *to);
+
 #endif

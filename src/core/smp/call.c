@@ -7,23 +7,80 @@
 #include "core/rejection.h"
 #include "core/sched/internal.h"
 
+void
+skein_group_separate_credits(void)
+{
+    struct shard_port *port = port_current();
+    if (!port)
+        owner_needs_runtime();
+    __atomic_store_n(&port->group->separates_credits, true, __ATOMIC_RELAXED);
+}
+
+/* Returns a group's credits. Unused sets are reassigned, so closed groups leave nothing behind. */
+static struct call_credits *
+credits_of(const struct shard_port *port, struct port_peer *peer, uint32_t tag)
+{
+    struct call_credits *unused = NULL;
+    if (tag == 0 || !__atomic_load_n(&port->group->separates_credits, __ATOMIC_RELAXED))
+        return &peer->credits;
+    for (struct call_credits *credits = peer->credits.next; credits; credits = credits->next) {
+        if (credits->group_tag == tag)
+            return credits;
+        if (credits->taken_count == 0)
+            unused = credits;
+    }
+    if (!unused) {
+        unused = mem_zalloc(sizeof(*unused));
+        list_init(&unused->waiting);
+        unused->next = peer->credits.next;
+        peer->credits.next = unused;
+    }
+    unused->group_tag = tag;
+    return unused;
+}
+
+/* Passes a credit on to the call that has waited longest for it. */
+static void
+release_credit(struct port_peer *peer, struct call_credits *credits)
+{
+    struct skein_list *link = list_pop_front(&credits->waiting);
+    skein_assert(credits->taken_count > 0);
+    if (!link) {
+        credits->taken_count--;
+        return;
+    }
+    LIST_ENTRY(link, struct call, link)->state = CALL_QUEUED;
+    list_push_back(&peer->calls, link);
+}
+
 static void
 finish(struct call *call, int64_t result)
 {
+    if (call->state != CALL_WAITING)
+        release_credit(&call->port->peers[call->shard], call->credits);
     call->state = CALL_DONE;
     call->result = result;
     call->done(call);
 }
 
-static bool
-can_send(struct port_peer *peer)
+/* Doubles the number of ids, which run out only if groups have separate credits. */
+static void
+add_ids(struct port_peer *peer)
 {
-    return peer->free_id_count > 0 && mailbox_has_room(&peer->out);
+    uint32_t count = 2 * peer->id_count;
+    peer->calls_there = mem_realloc(peer->calls_there, count * sizeof(peer->calls_there[0]));
+    peer->free_ids = mem_realloc(peer->free_ids, count * sizeof(peer->free_ids[0]));
+    for (; peer->id_count < count; peer->id_count++) {
+        peer->calls_there[peer->id_count] = NULL;
+        peer->free_ids[peer->free_id_count++] = peer->id_count;
+    }
 }
 
 static void
 send(struct port_peer *peer, struct call *call)
 {
+    if (peer->free_id_count == 0)
+        add_ids(peer);
     call->id = peer->free_ids[--peer->free_id_count];
     call->state = CALL_THERE;
     peer->calls_there[call->id] = call;
@@ -39,9 +96,16 @@ call_start(struct shard_port *port, struct call *call)
                    call->shard);
     struct port_peer *peer = &port->peers[call->shard];
     call->port = port;
-    call->state = CALL_QUEUED;
     call->group_tag = group_tag(port->shard);
-    if (list_is_empty(&peer->calls) && can_send(peer))
+    call->credits = credits_of(port, peer, call->group_tag);
+    if (call->credits->taken_count == port->group->call_count_max) {
+        call->state = CALL_WAITING;
+        list_push_back(&call->credits->waiting, &call->link);
+        return;
+    }
+    call->credits->taken_count++;
+    call->state = CALL_QUEUED;
+    if (list_is_empty(&peer->calls) && mailbox_has_room(&peer->out))
         send(peer, call);
     else
         list_push_back(&peer->calls, &call->link);
@@ -54,7 +118,7 @@ call_cancel(struct call *call)
     if (call->cancel_asked || call->state == CALL_DONE)
         return;
     call->cancel_asked = true;
-    if (call->state == CALL_QUEUED) {
+    if (call->state != CALL_THERE) {
         list_remove(&call->link);
         finish(call, -SKEIN_ECANCELED);
     } else {
@@ -70,7 +134,7 @@ call_flush(struct shard_port *port, unsigned to)
         struct call *call = LIST_ENTRY(list_pop_front(&peer->cancels), struct call, link);
         mailbox_push(&peer->out, MAILBOX_CANCEL, 0, NULL, call->id);
     }
-    while (!list_is_empty(&peer->calls) && can_send(peer))
+    while (!list_is_empty(&peer->calls) && mailbox_has_room(&peer->out))
         send(peer, LIST_ENTRY(list_pop_front(&peer->calls), struct call, link));
 }
 
@@ -78,7 +142,7 @@ void
 call_reply(struct shard_port *port, unsigned from, uint32_t id, int64_t result)
 {
     struct port_peer *peer = &port->peers[from];
-    skein_assert(id < port->group->call_count_max);
+    skein_assert(id < peer->id_count);
     struct call *call = peer->calls_there[id];
     skein_assert(call != NULL);
     peer->calls_there[id] = NULL;

@@ -23,7 +23,7 @@ struct port_served {
 
 /*
  * Records are reused and not freed. Their number is bounded, because each shard may have only
- * call_count_max calls outstanding here.
+ * call_count_max calls outstanding here for each set of credits.
  */
 static struct port_served *
 acquire(struct shard_port *port)
@@ -92,6 +92,17 @@ begin(struct shard_port *port, struct port_served *served)
                        SKEIN_STACK_SMALL);
 }
 
+/* The caller adds ids when its groups have separate credits. */
+static void
+make_room_for_id(struct port_peer *peer, uint32_t id)
+{
+    if (id < peer->served_capacity)
+        return;
+    peer->served = mem_realloc(peer->served, ((size_t)id + 1) * sizeof(peer->served[0]));
+    while (peer->served_capacity <= id)
+        peer->served[peer->served_capacity++] = NULL;
+}
+
 void
 serve_call(struct shard_port *port, unsigned from, const struct mailbox_item *item)
 {
@@ -100,7 +111,7 @@ serve_call(struct shard_port *port, unsigned from, const struct mailbox_item *it
     served->id = (uint32_t)item->tag;
     served->fn = (int64_t(*)(void *))(uintptr_t)item->word;
     served->arg = item->arg;
-    skein_assert(served->id < port->group->call_count_max);
+    make_room_for_id(&port->peers[from], served->id);
     skein_assert(port->peers[from].served[served->id] == NULL);
     port->peers[from].served[served->id] = served;
     /* Run the call in the scheduling group that has the same name as the caller's. */
@@ -114,7 +125,7 @@ serve_call(struct shard_port *port, unsigned from, const struct mailbox_item *it
 void
 serve_cancel(struct shard_port *port, unsigned from, uint32_t id)
 {
-    skein_assert(id < port->group->call_count_max);
+    skein_assert(id < port->peers[from].served_capacity);
     struct port_served *served = port->peers[from].served[id];
     if (!served)
         return; /* the call has finished, and its reply is on the way */

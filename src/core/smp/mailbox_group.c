@@ -72,7 +72,8 @@ peer_open(const struct skein_runtime *group, struct port_peer *peer)
     peer->calls_there = mem_zalloc(count * sizeof(peer->calls_there[0]));
     peer->served = mem_zalloc(count * sizeof(peer->served[0]));
     peer->free_ids = mem_alloc(count * sizeof(peer->free_ids[0]));
-    peer->free_id_count = count;
+    list_init(&peer->credits.waiting);
+    peer->free_id_count = peer->id_count = peer->served_capacity = count;
     for (uint32_t i = 0; i < count; i++)
         peer->free_ids[i] = count - 1 - i;
 }
@@ -136,6 +137,11 @@ port_close(struct shard_port *port)
         mem_free(peer->calls_there);
         mem_free(peer->served);
         mem_free(peer->free_ids);
+        while (peer->credits.next) {
+            struct call_credits *credits = peer->credits.next;
+            peer->credits.next = credits->next;
+            mem_free(credits);
+        }
     }
     serve_close(port);
     inbox_deinit(&port->inbox);

@@ -48,20 +48,32 @@ struct port_return {
 struct port_served;
 struct call;
 
+/* A set of call_count_max credits with one peer. A call holds a credit until it is done. */
+struct call_credits {
+    struct call_credits *next;
+    struct skein_list waiting; /* struct call, FIFO; empty unless all credits are taken */
+    uint32_t taken_count;
+    uint32_t group_tag;
+};
+
 /* A shard's state for one peer shard, which may be the shard itself. */
 struct port_peer {
     struct mailbox_out out;
     struct mailbox_in in;
-    struct skein_list calls;   /* struct call: waiting for a free id and mailbox space, FIFO */
+    struct skein_list calls;   /* struct call: has a credit, and waits for mailbox space, FIFO */
     struct skein_list cancels; /* struct call: sent, and its cancellation is still to be sent */
     struct skein_list replies; /* struct port_served: finished, with the reply still unsent */
     struct skein_waitq room;   /* fibers that wait for mailbox space in order to post */
     /* The outstanding calls to the peer, indexed by id, and the ids that are free. */
     struct call **calls_there;
     uint32_t *free_ids;
-    uint32_t free_id_count;
+    uint32_t free_id_count, id_count;
+    /* The first set is that of the group "normal", which all groups use unless they have their own.
+     */
+    struct call_credits credits;
     /* The peer's calls that run on this shard, indexed by the peer's id for them. */
     struct port_served **served;
+    uint32_t served_capacity;
 };
 
 struct shard_port {
@@ -93,6 +105,7 @@ struct skein_runtime {
     uint64_t magic; /* detects misuse; see base/usage.h */
     unsigned count;
     uint32_t call_count_max;
+    bool separates_credits; /* atomic; set by skein_group_separate_credits */
     enum port_fence fence;
     struct shard_port *ports[SHARD_COUNT_MAX];
 };

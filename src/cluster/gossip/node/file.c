@@ -5,6 +5,7 @@
 
 #include "base/crc32c.h"
 #include "cluster/gossip/node/node.h"
+#include "core/io/path.h"
 #include "skein/file.h"
 #include "skein/memory.h"
 
@@ -16,8 +17,8 @@ cluster_make_directory(const char *path)
 {
     char part[CLUSTER_PATH_BYTES];
     snprintf(part, sizeof part, "%s", path);
-    int rc = skein_file_make_path(path, 0700);
-    if (rc == 0)
+    int rc = file_make_path_unsynced(path, 0700);
+    if (rc >= 0)
         rc = skein_file_sync_directory(path);
     /* The caller may have passed a path of which several levels were missing. */
     for (int level = 0; rc == 0 && level < 2; level++) {
