@@ -91,6 +91,15 @@ if jansson.found()
     dependencies: [telemetry, config, db])
 endif
 
+install_subdir('blobs', install_dir: get_option('datadir') / 'doc/skein/examples')
+executable('blob_store', 'blobs/main.c', 'blobs/blobs.c', kwargs: example, dependencies: core)
+example_blobs_sim = executable('blobs_simulate', 'blobs/simulate.c', 'blobs/blobs.c',
+  kwargs: example, dependencies: [sim_user, core])
+if build_tests
+  test('examples/blobs', example_blobs_sim, args: ['--seeds', '20'], suite: ['unit', 'unsanitized'],
+    timeout: 300)
+endif
+
 install_subdir('job_queue', install_dir: get_option('datadir') / 'doc/skein/examples')
 job_queue_sources = files('job_queue/queue.c', 'job_queue/service.c')
 example_job_queue = executable('jobs', 'job_queue/main.c', job_queue_sources,
