@@ -18,6 +18,8 @@ libuv = dependency('libuv', required: false)
 if libuv.found()
   executable('echo', 'echo.c', 'echo_bare.c', 'echo_ours.c', 'echo_uv.c',
     include_directories: inc, dependencies: [core, liburing, libuv], build_by_default: false)
+  executable('bench_shares', 'shares.c', include_directories: inc, dependencies: [core, libuv],
+    build_by_default: false)
 endif
 executable('bench_splice', 'splice.c', include_directories: inc, dependencies: core,
   build_by_default: false)

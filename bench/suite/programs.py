@@ -5,6 +5,7 @@ import json
 import math
 import os
 import re
+import statistics
 from typing import Any
 
 from .session import ROOT, Failed, Session, Skipped, number, output
@@ -62,6 +63,27 @@ def runtime(session: Session) -> None:
     files = report(session, "bench_file", "--dir", session.folder, "--seconds", form.seconds / 3,
                    "--repeats", form.long_repeats, "--file-mib", math.ceil(512 * form.scale))[0]
     rows.append(["random reads of 4 KiB, to fio's rate", number(files["cases"][0]["ratio"])])
+    rows.extend(file_calls(session))
+
+
+def file_calls(session: Session) -> list[list[str]]:
+    rounds = [report(session, "bench_shares", session.folder, session.form.scale)
+              for _ in range(session.form.long_repeats)]
+    what = "the slowest `critical` read beside stores of 32 MiB in `idle`, to that beside small ones"
+    ratios = [lines[-1]["large_ms"] / lines[-1]["small_ms"] for lines in rounds]
+    session.target(what, ratios, 2, 1.2)
+    rows = [[what, number(statistics.median(ratios))]]
+    goals = {"io_uring": (0.35, 0.4, 0.7), "epoll": (0.5, 0.8, 0.8)}
+    for index, line in enumerate(rounds[0][:-1]):
+        what = f"CPU for {line['call']}, to libuv's"
+        medians = []
+        for way in "io_uring", "epoll", "bare":
+            ratios = [lines[index][way] / lines[index]["libuv"] for lines in rounds]
+            medians.append(number(statistics.median(ratios)))
+            if way in goals:
+                session.target(f"{what}, on {way}", ratios, None, goals[way][index], at_most=True)
+        rows.append([f"{what}: io_uring, epoll and a bare loop", ", ".join(medians)])
+    return rows
 
 
 def overload(session: Session) -> None:
