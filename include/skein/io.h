@@ -25,7 +25,7 @@ extern "C" {
  * count, including cached ones. Read-ahead, write-behind, skein_file_send and skein_map_load count
  * like other I/O, and a sync counts as one write of no bytes. Without a limit, nothing is queued.
  *
- * A large transfer pays 1/IOPS once, and goes in pieces of 0.5 ms or 64 KiB, whichever is more, so
+ * A large transfer pays 1/IOPS once, and goes in pieces of 0.5 ms or 16 KiB, whichever is more, so
  * that other groups get their turns in between. A write to an O_APPEND descriptor stays whole, and
  * one with SKEIN_FILE_DSYNC joins 16 pieces. Both first wait for a turn for each of their pieces.
  */

@@ -10,7 +10,7 @@
 #include "sim/world/disk.h"
 #include "skein/core.h"
 
-#define BYTES 140001 /* three pieces, the last of which is not aligned */
+#define BYTES 270001 /* several pieces even if they are durable, and not aligned */
 #define SEED_COUNT 4
 #define UNFINISHED 1
 #define REQUIRE(holds) ((holds) ? (void)0 : fail(__LINE__, #holds))

@@ -5,9 +5,9 @@
 #include "base/units.h"
 #include "core/sched/internal.h"
 
-/* A piece takes as long as a time slice of the processor, and is aligned for any direct I/O. */
+/* A piece takes as long as a time slice of the processor, and is aligned for direct I/O. */
 #define PIECE_NS SKEIN_GROUP_QUOTA_NS
-#define PIECE_BYTES_MIN ((uint64_t)64 << 10)
+#define PIECE_BYTES_MIN ((uint64_t)16 << 10)
 
 void
 io_class_init(struct skein_group *group)

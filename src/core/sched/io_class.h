@@ -55,7 +55,7 @@ void io_class_init(struct skein_group *group);
  * is closing. Ops can remain because file streams outlive the fibers that started them.
  */
 void io_class_close(struct skein_shard *shard, struct io_class *io, struct skein_group *heir);
-/* io_piece_bytes - return how much a group may move in one turn, which is a multiple of 64 KiB. */
+/* io_piece_bytes - return how much a group may move in one turn, which is a multiple of 16 KiB. */
 uint64_t io_piece_bytes(const struct io_limiter *limiter, bool writes);
 /*
  * io_enter - charge @group for the claim of @waiter, and return whether its op may be submitted to

@@ -335,7 +335,7 @@ read_beside_large_transfers(struct fixture *f)
         assert_int_equal(skein_sleep(skein_deadline_in(5 * MS_NS)), 0);
         uint64_t begun_ns = skein_now_ns();
         assert_int_equal(skein_file_pread(3, large, BLOCK, 0), BLOCK);
-        assert_in_range(skein_now_ns() - begun_ns, 0, 5 * MS_NS);
+        assert_in_range(skein_now_ns() - begun_ns, 0, 2 * MS_NS);
     }
 }
 
