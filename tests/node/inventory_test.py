@@ -220,9 +220,10 @@ def upgrade():
 
 
 def large():
-    limit_bytes, entry_bytes = 192 << 20, 16 << 10
+    limit_bytes, entry_bytes = 256 << 20, 16 << 10
     count = 2 * limit_bytes // entry_bytes
-    with Inventory(7) as cluster:
+    # A node also keeps its recent log in memory, which at this small size would equal its data.
+    with Inventory(7, "--checkpoint-log-bytes", "4M", "--keep-log-bytes", "1M") as cluster:
         cluster.start_all(memory_bytes=limit_bytes)
         cluster.manage("cluster", "rebalance", "--partitions", 7, "--replicas", 1)
         for first in range(0, count, 256):
