@@ -480,12 +480,33 @@ begins_run(const struct burst *tick)
     return tick->label || pause_before(tick) >= (repeats ? SHORT_PAUSE_MS : LONG_PAUSE_MS);
 }
 
+/* Whether the writes pass once over keys that were there before them, and still do so at about the
+ * rate of a mass. An application returns to its keys, or works on keys that are new. */
+static bool
+is_sweep(const struct pool *pool, const struct usual *usual)
+{
+    const struct burst *first = pool->ticks, *last = first + pool->count - 1;
+    uint64_t return_count = 0, new_tick_count = 0, last_count = 0;
+    for (const struct burst *tick = first; tick <= last; tick++) {
+        return_count += tick->repeat_count - tick->quick_count;
+        new_tick_count += tick->first.created_ms > first->first.time_ms;
+        if (tick->last_ms + 1000 >= last->last_ms)
+            last_count += distinct_count(tick);
+    }
+    return return_count < BULK_KEYS && 4 * new_tick_count < pool->count &&
+           2 * amount_min(last_count, usual->per_second) >= MANY_KEYS;
+}
+
 static void
 judge_pool(struct pool *pool)
 {
     struct burst *ticks = pool->ticks;
     if (!ticks[0].first.flushes) {
         const struct usual usual = find_usual(pool);
+        /* A faulty loop does not become routine because nobody has stopped it yet. */
+        if (is_sweep(pool, &usual))
+            for (size_t i = 0; i < pool->count; i++)
+                ticks[i].is_routine = false;
         if (usual.second_count >= STEADY_SECONDS)
             take_spikes(pool, &usual);
         if (take_routine(pool, &usual))

@@ -43,6 +43,7 @@ struct row {
     uint32_t new_count;    /* keys that a similar write has just created */
     uint32_t fresh_count;  /* keys that this command, of any size, has not just changed */
     uint32_t touched_count, db_mask;
+    uint64_t created_ms; /* when one of the harmed keys was created; 0 if that is unknown */
 
     uint8_t key_bytes, prefix_bytes; /* all keys of the write share the prefix with `key` */
     bool is_key_cut;

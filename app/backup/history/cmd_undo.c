@@ -37,7 +37,7 @@ struct undo {
     struct mistake mistake;
     struct damage damage;
     uint64_t reach_ms;   /* where the nodes' history begins */
-    bool has_exceptions; /* the report has named keys */
+    bool has_exceptions; /* the report has named keys or writes that remain */
     bool is_by_key;      /* the backup has only the keys that the mistake changed */
 };
 
@@ -266,14 +266,15 @@ advise_earlier(const struct undo *undo)
            narrow_db(undo, db, &earlier->first, earlier->db_mask), NULL);
 }
 
-/* Prints the command that takes all writes to the selected keys, in the mistake's span and in that
- * of @more. */
+/* Prints the command that takes all writes to the prefix and the databases of @keys, in the
+ * mistake's span and in that of @more. */
 static void
-advise_span(const struct undo *undo, const char *text, const struct burst *more)
+advise_span(const struct undo *undo, const char *text, const struct burst *keys,
+            const struct burst *more)
 {
     const struct mistake *mistake = &undo->mistake;
-    const struct row *first = &mistake->span.first;
-    uint32_t dbs = mistake->span.db_mask;
+    const struct row *first = &keys->first;
+    uint32_t dbs = keys->db_mask;
     advise(undo, stdout, text,
            time_text(amount_min(mistake->from_ms, more->first.time_ms) - 1).text,
            time_text(amount_max(mistake->until_ms, more->last_ms)).text,
@@ -284,21 +285,28 @@ advise_span(const struct undo *undo, const char *text, const struct burst *more)
 static void
 print_selection(const struct undo *undo)
 {
-    static const char *const places[] = {"shortly before", "within", "shortly after"};
-    static const size_t order[] = {1, 0, 2};
+    static const char *const places[] = {[OMITTED_WITHIN] = "such keys within",
+                                         [OMITTED_BEFORE] = "such keys shortly before",
+                                         [OMITTED_AFTER] = "such keys shortly after",
+                                         [OMITTED_BESIDE] = "OTHER keys in or near"};
+    const struct burst *span = &undo->mistake.span;
     if (!undo->mistake.has_all_writes)
-        advise_span(undo, "The proposed selection, as flags", &undo->mistake.span);
-    for (size_t i = 0; i < BASE_COUNT_OF(order); i++) {
-        const struct burst *omitted = &undo->damage.omitted[order[i]];
+        advise_span(undo, "The proposed selection, as flags", span, span);
+    for (size_t i = 0; i < OMITTED_COUNT; i++) {
+        const struct burst *omitted = &undo->damage.omitted[i];
         if (omitted->key_count == 0)
             continue;
-        printf("Changes of such keys %s that span, which may be the application's and are NOT "
+        printf("Changes of %s that span, which may be the application's and are NOT "
                "included: %" PRIu64 ", beginning with\n",
-               places[order[i]], omitted->key_count);
+               places[i], omitted->key_count);
         struct row first = omitted->first;
         first.key_count = first.touched_count;
         row_print(&first, NULL);
-        advise_span(undo, "To take those back too, run", omitted);
+        if (i == OMITTED_BESIDE)
+            advise_span(undo, "To take those back, with all other writes that match, run", omitted,
+                        omitted);
+        else
+            advise_span(undo, "To take those back too, run", span, omitted);
     }
     printf("A later deletion that found nothing to delete may be missing from the history, and its "
            "key then returns.\n");
@@ -512,7 +520,7 @@ run_load(struct undo *undo, bool is_preview, struct left_out *left_out)
 static bool
 takes_nothing(const struct undo *undo)
 {
-    return undo->damage.write_count == 0 && undo->damage.omitted[1].key_count > 0;
+    return undo->damage.write_count == 0 && undo->damage.omitted[OMITTED_WITHIN].key_count > 0;
 }
 
 static int
@@ -530,9 +538,13 @@ load(struct undo *undo, bool is_preview)
     if (undo->exact && !is_preview && undo->damage.unsure_dbs != UINT32_MAX)
         damage_follow(&undo->damage, undo->reach_ms);
     damage_report(&undo->damage, &left_out);
-    undo->has_exceptions = left_out_print_totals(&left_out) && undo->exact;
+    undo->has_exceptions =
+        left_out_print_totals(&left_out) || undo->mistake.has_earlier || undo->mistake.is_running;
     if (undo->exact)
         print_selection(undo);
+    if (undo->mistake.is_running)
+        printf("Such writes were STILL GOING ON when undo began, and later ones may remain. If "
+               "they are wrong, stop their client and run undo again.\n");
     if (undo->listing.key && left_out.counts[LEFT_OUT_REMOVED] > 0 && !is_preview)
         return tool_error(1, "the key had a later value, which is gone but not by that write; "
                              "--replace puts back the older value anyway");
@@ -596,7 +608,7 @@ put_back(struct undo *undo)
     if (status == 0)
         printf("done%s. The history stays held, in case more keys are missing, and then expires by "
                "itself.\n",
-               undo->has_exceptions ? ", except as reported above" : "");
+               undo->exact && undo->has_exceptions ? ", except as reported above" : "");
     return status;
 }
 
@@ -612,6 +624,7 @@ undo_main(void *arg)
     damage_deinit(&undo->damage);
     mem_free(undo->mistake.identities.list);
     mem_free(undo->mistake.families.list);
+    mem_free(undo->mistake.nearby.list);
     mem_free(undo->mistake.ongoing.list);
     mem_free(undo->mistake.companions);
     return status < 0 ? 1 : status;

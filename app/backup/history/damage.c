@@ -325,13 +325,18 @@ on_omitted_change(void *arg, const struct kv_write *write, const struct kv_chang
     struct damage *damage = arg;
     const struct mistake *mistake = damage->mistake;
     if (change->before.type == KV_NONE || snapshot_is_staging(change->key) ||
-        !selection_covers(&mistake->span, change->db, change->key) ||
         !mistake_selects(damage->search, change->db, change->key))
         return;
-    const struct burst one = {damage->row, write->time_ms, 1};
-    struct burst *all =
-        &damage
-             ->omitted[(write->time_ms >= mistake->from_ms) + (write->time_ms > mistake->until_ms)];
+    enum omitted_place place = write->time_ms < mistake->from_ms ? OMITTED_BEFORE : OMITTED_WITHIN;
+    if (write->time_ms > mistake->until_ms)
+        place = OMITTED_AFTER;
+    if (!selection_covers(&mistake->span, change->db, change->key)) {
+        if (!numbers_has(&mistake->nearby, row_family(&damage->row) & mistake->family_mask))
+            return;
+        place = OMITTED_BESIDE;
+    }
+    const struct burst one = {damage->row, write->time_ms, 1, .db_mask = 1u << change->db};
+    struct burst *all = &damage->omitted[place];
     if (all->key_count == 0)
         all->first = one.first;
     burst_join(all, &one);
@@ -594,6 +599,20 @@ damage_deinit(struct damage *damage)
 
 /* ---- the writes since the replay ---- */
 
+/* Notes a key that the mistake's command has reached only after the end of the replay. */
+static void
+note_continuation(struct damage *damage, const struct write *write, struct kv_arg key)
+{
+    const struct mistake *mistake = damage->mistake;
+    if (mistake->families.count > 0 && write->time_ms <= mistake->near_until_ms &&
+        strcmp(write->name, mistake->span.first.name) == 0 &&
+        !kv_command_is_signed(write->argv[0]) && !snapshot_is_staging(key) &&
+        selection_covers(&mistake->span, write->db, key) &&
+        mistake_selects(damage->search, write->db, key) &&
+        !get_record(damage, (uint8_t)(write->db + KV_DB_COUNT), key, &(struct record){0}))
+        put_record(damage, &(struct record){.omitted_count = 1});
+}
+
 static void
 on_unseen_write(void *arg, const struct write *write)
 {
@@ -603,9 +622,13 @@ on_unseen_write(void *arg, const struct write *write)
     if (write->affects_all_keys && is_later)
         damage->unsure_dbs |= strcmp(write->name, "flushdb") == 0 ? 1u << write->db : UINT32_MAX;
     for (uint32_t i = 0; i < kv_key_count(write->keys) && strcmp(write->name, "evict") != 0; i++) {
+        struct kv_arg key = write->argv[kv_key_at(write->keys, i)];
+        bool is_known = get_record(damage, write->db, key, &record);
+        if (!is_known && (is_later || (damage->mistake->is_running &&
+                                       write->time_ms >= damage->mistake->until_ms)))
+            note_continuation(damage, write, key);
         /* A write that was in flight during the fetch has an earlier time, but a later index. */
-        if (!get_record(damage, write->db, write->argv[kv_key_at(write->keys, i)], &record) ||
-            (!is_later && write->id.index <= record.seen_index))
+        if (!is_known || (!is_later && write->id.index <= record.seen_index))
             continue;
         if (!kv_command_is_signed(write->argv[0])) {
             if (record.has_unseen_write && !write->deletes_keys)

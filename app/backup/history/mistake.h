@@ -40,6 +40,8 @@ struct mistake {
     /* If set, every write in the span is wrong. Otherwise the next fields say which are. */
     bool has_all_writes;
     struct numbers identities, families;
+    struct numbers nearby; /* the families that are reported even outside the selection */
+    bool is_running;       /* its writes went on while undo waited */
     uint32_t family_mask;
     /* By row_size: whether the application makes such writes too, and how many keys a write must
      * have to be told from those. */
@@ -93,6 +95,9 @@ bool companions_adopt(struct companions *companions);
 
 /* ---- damage.c: which keys the wrong writes have changed ---- */
 
+/* Where a change that is not undone lies: on selected keys, by its time, or on other keys. */
+enum omitted_place { OMITTED_WITHIN, OMITTED_BEFORE, OMITTED_AFTER, OMITTED_BESIDE, OMITTED_COUNT };
+
 /* To initialize this struct, set the first three fields and zero the rest. */
 struct damage {
     const struct mistake_search *search;
@@ -116,8 +121,7 @@ struct damage {
     struct numbers last_writes; /* the last writes to large keys that then expired */
     struct row row;             /* the write that is being replayed */
     uint64_t other_keys[FOLLOW_WRITES], other_ms[FOLLOW_WRITES], step; /* of the last writes */
-    /* The changes of selected keys that are not undone: before, within and after the span. */
-    struct burst omitted[3];
+    struct burst omitted[OMITTED_COUNT];
     bool omits_transaction, has_widened; /* reasons for another replay */
     bool is_loaded;      /* the caller sets this once it has written the old values */
     uint32_t unsure_dbs; /* the databases in which any key may have a later write that is unknown */

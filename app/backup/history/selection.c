@@ -75,6 +75,35 @@ selection_span(const struct bursts *bursts, const struct burst *burst, uint64_t 
     return span;
 }
 
+static uint64_t
+distance_from(const struct mistake *mistake, const struct burst *tick)
+{
+    return amount_max(amount_less(mistake->from_ms, tick->last_ms),
+                      amount_less(tick->first.time_ms, mistake->until_ms));
+}
+
+/* A script may go through several prefixes or databases, or update an index as it goes. So its
+ * command near the span, and any command within it, is reported on all keys, unless it is routine
+ * at other times too. */
+static void
+find_nearby(const struct burst_list *ticks, struct mistake *mistake)
+{
+    struct numbers routine = {0};
+    for (size_t i = 0; i < ticks->count; i++)
+        if (ticks->list[i].is_routine && distance_from(mistake, &ticks->list[i]) > FOLLOW_MS)
+            numbers_add(&routine, ticks->list[i].family);
+    (void)numbers_sort(&routine);
+    for (size_t i = 0; i < ticks->count; i++) {
+        const struct burst *tick = &ticks->list[i];
+        bool has_command = strcmp(tick->first.name, mistake->span.first.name) == 0;
+        if (distance_from(mistake, tick) <= (has_command ? NEAR_MS : 0) &&
+            !numbers_has(&routine, tick->family))
+            numbers_add(&mistake->nearby, tick->family);
+    }
+    (void)numbers_sort(&mistake->nearby);
+    mem_free(routine.list);
+}
+
 void
 selection_propose(const struct bursts *bursts, const struct burst *burst, bool is_named,
                   struct mistake *mistake)
@@ -85,13 +114,13 @@ selection_propose(const struct bursts *bursts, const struct burst *burst, bool i
     uint32_t counts[ROW_SIZE_COUNT] = {0}, fresh_counts[ROW_SIZE_COUNT] = {0};
     uint32_t largest[ROW_SIZE_COUNT] = {0};
     mistake->near_from_ms = amount_less(near.first.time_ms, NEAR_MS);
-    mistake->near_until_ms = near.last_ms + NEAR_MS;
+    mistake->is_running = mistake->until_ms >= mistake->ongoing_ms;
+    mistake->near_until_ms = mistake->is_running ? UINT64_MAX : near.last_ms + NEAR_MS;
     mistake->family_mask = bursts_family_mask(bursts);
     mistake->span.key_count = 0;
     for (size_t i = 0; i < bursts->ticks.count; i++) {
         const struct burst *tick = &bursts->ticks.list[i];
-        uint64_t distance_ms = amount_max(amount_less(mistake->from_ms, tick->last_ms),
-                                          amount_less(tick->first.time_ms, mistake->until_ms));
+        uint64_t distance_ms = distance_from(mistake, tick);
         unsigned size = row_size(&tick->first);
         if (!is_alike(burst, tick) || distance_ms > margin_ms)
             continue;
@@ -101,7 +130,8 @@ selection_propose(const struct bursts *bursts, const struct burst *burst, bool i
         }
         if ((distance_ms == 0 || tick->is_large) && tick->last_ms < mistake->ongoing_ms)
             continue;
-        fresh_counts[size] += tick->fresh_count > 0;
+        /* A loop that is still running casts doubt on its keys, but is taken. */
+        fresh_counts[size] += tick->fresh_count > 0 && (tick->is_routine || !tick->is_large);
         largest[size] = (uint32_t)amount_max(largest[size], tick->touched_max);
         mistake->is_shared[size] |= ++counts[size] >= HABIT_COUNT || tick->fresh_count > 0;
         /* An operator who names the first write of a burst selects the writes of that size. */
@@ -109,6 +139,7 @@ selection_propose(const struct bursts *bursts, const struct burst *burst, bool i
             mistake->touched_min[size] = 2 * largest[size];
     }
     (void)numbers_sort(&mistake->families);
+    find_nearby(&bursts->ticks, mistake);
 }
 
 bool

@@ -23,6 +23,7 @@ struct recent {
     bool is_new;       /* the key is being created, in several steps */
     uint64_t since_ms; /* when `family` began to write the key; 0 once the key counts as hot */
     const char *name;  /* the command of `family` */
+    uint64_t created_ms;
 };
 
 struct survey {
@@ -146,8 +147,10 @@ rate_change(void *arg, const struct kv_write *write, const struct kv_change *cha
     if (write->is_signed && recent->key_hash == hash &&
         (tick = bursts_tick(bursts, recent->family, recent->time_ms)))
         tick->undone_count++;
+    uint64_t created_ms = recent->key_hash == hash ? recent->created_ms : 0;
     row->creates |= change->before.type == KV_NONE;
     if (harm != HARM_NONE) {
+        row->created_ms = created_ms;
         row->key_count++;
         row->repeat_count += repeats;
         row->quick_count += repeats && age_ms < SHORT_PAUSE_MS;
@@ -174,7 +177,8 @@ rate_change(void *arg, const struct kv_write *write, const struct kv_change *cha
         change->after.expiry_ms != change->before.expiry_ms,
         is_new || (is_small && change->before.type == KV_NONE && age_ms > FOLLOW_MS),
         since_ms,
-        harm != HARM_NONE ? write->name : recent->name};
+        harm != HARM_NONE ? write->name : recent->name,
+        change->before.type == KV_NONE ? write->time_ms : created_ms};
 }
 
 static bool
@@ -294,7 +298,7 @@ choose_burst(const struct survey *survey, size_t at, struct mistake *mistake)
         /* Only some of the keys of a very large burst are remembered until their undo. */
         bool was_undone =
             2 * other->undone_count > amount_min(other->fresh_count, RECENT_COUNT / 16);
-        if (is_part || was_undone || other->last_ms >= mistake->ongoing_ms ||
+        if (is_part || was_undone || (other->is_routine && other->last_ms >= mistake->ongoing_ms) ||
             (wants_deletion && !is_plain_deletion(&other->first)))
             continue;
         mistake->has_earlier = true;

@@ -31,7 +31,8 @@ if jansson.found() and have_quic
     suite: ['program', 'long'], timeout: 600)
   test('history/exact_full', find_program('undo_exact_test.py'),
     args: [skein_exe, 'twice', 'whole', 'killed', 'routine', 'split', 'loops', 'partitioned_loops', 'large', 'cache',
-      'hot', 'paced', 'stated', 'unseen', 'shipped', 'newcomer', 'unsplit', 'memory'], suite: ['program', 'full'], timeout: 900)
+      'hot', 'paced', 'stated', 'unseen', 'shipped', 'newcomer', 'running', 'beside', 'unsplit', 'memory'],
+    suite: ['program', 'full'], timeout: 900)
   test('history/seeds', find_program('undo_seeds_test.py'), args: [skein_exe, '0', '10'],
     suite: ['program', 'long'], timeout: 600)
   test('history/seeds_full', find_program('undo_seeds_test.py'), args: [skein_exe, '0', '500'],

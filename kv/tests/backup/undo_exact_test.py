@@ -486,6 +486,46 @@ def case_newcomer():
         worker.join()
 
 
+def case_running():
+    """A loop that nobody has stopped is the suspect, as in release 0.8.0, and not the rightful deletion before it."""
+    for flag, text in (("--keep", "DEL K"), ("--exact", "DEL K"), ("--exact", "SET K wrong")):
+        with started() as (store, client), store.client(1) as own:
+            keys, ending = named("user", 20000), threading.Event()
+            client.pipeline([["MSET", *(word for key in keys + named("tmp") for word in (key, "right"))],
+                             ["DEL", *named("tmp")]])
+
+            def work(commands, ending=ending, own=own):
+                for at in range(0, len(commands), 50):
+                    if not ending.wait(0.1):
+                        own.pipeline(commands[at:at + 50])
+            time.sleep(8)  # what goes on for most of the history is routine
+            worker = threading.Thread(target=work, args=[each(keys, text)], daemon=True)
+            worker.start()
+            time.sleep(4)
+            output = undo(store, flag, "--list-kept", says="STILL GOING ON")
+            ending.set()
+            worker.join()
+            assert client("MGET user:0 tmp:0") == ["right", None], output
+            if flag == "--exact":
+                assert "done, except" in output, output
+                undo(store, flag)
+                assert set(client("MGET", *keys)) == {"right"}
+
+
+def case_beside():
+    """A script also deletes a few keys of another prefix and of another database, and updates an index."""
+    with started() as (store, client):
+        carts = named("cart", 5)
+        client.pipeline([*each(USERS + carts, "SET K right"), ["SADD", "index", *USERS], "SELECT 1", "SET user:0 right"])
+        time.sleep(0.2)
+        client.pipeline(["DEL user:0", "SELECT 0", *each(USERS, "DEL K", "SREM index K"), *each(carts, "DEL K")])
+        output = undo(store, "--exact", "--list-kept", says="done, except")
+        assert set(re.findall(r'NOT included: "(.*)" in db (\d)', output)) == {
+            ("user:0", "1"), *((key, "0") for key in [*carts, "index"])}, output
+        undo(store, *advice(output, "To take those back"))
+        assert client.pipeline(["DBSIZE", "SCARD index", "SELECT 1", "DBSIZE"]) == [306, 300, "OK", 1]
+
+
 def case_unsplit():
     """The parts of each wrong write differ in their sizes, commands and prefixes."""
     with started("--partitions", 3, "--replicas", 1) as (store, client):
