@@ -314,13 +314,17 @@ print_selection(const struct undo *undo)
 
 /* ---- finding the mistake ---- */
 
+static const char *
+shipped_hint(const struct undo *undo)
+{
+    return undo->shipped ? "" : "; if the history is shipped, --shipped reaches further back";
+}
+
 static int
 history_failed(const struct undo *undo, int rc, const char *why)
 {
-    return tool_error(
-        rc == -SKEIN_ECORRUPT ? 2 : 1, "%s; nothing was changed%s",
-        why[0] ? why : skein_error_text(rc),
-        undo->shipped ? "" : "; if the history is shipped, --shipped reaches further back");
+    return tool_error(rc == -SKEIN_ECORRUPT ? 2 : 1, "%s; nothing was changed%s",
+                      why[0] ? why : skein_error_text(rc), shipped_hint(undo));
 }
 
 static int
@@ -451,9 +455,7 @@ save(struct undo *undo)
     int status = tool_run(&tool);
     if (status == 0)
         return 0;
-    return tool_error(
-        status, "nothing was changed%s",
-        undo->shipped ? "" : "; if the history is shipped, --shipped reaches further back");
+    return tool_error(status, "nothing was changed%s", shipped_hint(undo));
 }
 
 static void

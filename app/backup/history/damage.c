@@ -291,6 +291,15 @@ on_other_change(void *arg, const struct kv_write *write, const struct kv_change 
     put_record(damage, &record);
 }
 
+/* Whether @change brings back the value and the expiry that @record has noted. */
+static bool
+returns_to(const struct record *record, const struct kv_change *change)
+{
+    return record->wrong.expiry_ms == change->after.expiry_ms &&
+           kv_change_keeps_row(
+               &(struct kv_change){.before = record->wrong, .after = change->after});
+}
+
 /* Handles a write that an earlier skein undo made, which does not count as a client's write. If it
  * brings back the value that this mistake had left, the key is wrong again. */
 static void
@@ -300,9 +309,7 @@ on_undone_change(void *arg, const struct kv_write *write, const struct kv_change
     struct record record;
     if (!get_record(damage, change->db, change->key, &record))
         return;
-    const struct kv_change since = {.before = record.wrong, .after = change->after};
-    if (kv_change_keeps_row(&since) && since.after.is_summed_whole &&
-        since.before.expiry_ms == since.after.expiry_ms)
+    if (returns_to(&record, change) && change->after.is_summed_whole)
         record.guard.is_superseded = false;
     put_record(damage, &record);
 }
@@ -357,8 +364,7 @@ on_restored_change(void *arg, const struct kv_write *write, const struct kv_chan
 {
     struct record record;
     if (!get_record(arg, (uint8_t)(change->db + KV_DB_COUNT), change->key, &record) ||
-        !record.omitted_in || record.wrong.expiry_ms != change->after.expiry_ms ||
-        !kv_change_keeps_row(&(struct kv_change){.before = record.wrong, .after = change->after}))
+        !record.omitted_in || !returns_to(&record, change))
         return;
     record.omitted_in->key_count--;
     put_record(arg, &(struct record){.omitted_count = record.omitted_count - 1});
