@@ -97,6 +97,22 @@ class PoolTest(Fixture):
             dealer.send_json(number)
         asyncio.run(work())
 
+    def test_a_worker_may_keep_the_requests_that_it_ignores(self):
+        for how in "recv", "poll", "select":
+            with self.subTest(how):
+                dealer = self.open("dealer", peer_outstanding_max=1, timeout=0.02)
+                worker, poller, ignored = self.open("rep"), skein.Poller(), []
+                worker.connect(dealer.listen(ANY))
+                poller.register(worker)
+                for number in range(4):
+                    dealer.send_json(number)
+                    if how == "poll":
+                        self.assertTrue(poller.poll(WAIT))
+                    elif how == "select":
+                        self.assertTrue(select.select([worker], [], [], WAIT)[0])
+                    ignored.append(worker.recv(timeout=WAIT))
+                self.assertEqual([request.json() for request in ignored], [0, 1, 2, 3])
+
     def test_a_worker_leaves_without_loss(self):
         async def work_in_a_loop():
             async with skein.asyncio.Socket("pull") as worker:

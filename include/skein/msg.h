@@ -225,8 +225,8 @@ enum skein_msg_event_kind {
     /* This socket or its peer refused a subscription, a message or a routing id, and the connection
      * stays open. Each reason is reported at most once a second for each peer. A message that could
      * not be sent has no peer and no identity, and the endpoint -1. With the error -ENOBUFS, a
-     * ROUTER or DEALER also reports a peer that has accepted nothing for a second and holds it up.
-     * The text then says who waits for whom. */
+     * ROUTER or DEALER also reports a peer that has accepted nothing for a second, if it has
+     * stopped reading from that peer too. The text then says who waits for whom. */
     SKEIN_MSG_REFUSED,
 };
 
@@ -429,13 +429,19 @@ enum skein_msg_option_name {
      * is SKEIN_NEVER, or 1 ms with the profile SKEIN_MSG_THROUGHPUT.
      */
     SKEIN_MSG_GATHER_NS,
-    /*
-     * REP and ROUTER, for threads: an unanswered request keeps its place in a pool until it is
-     * released. A program that releases requests late, as a garbage collector does, sets how many
-     * of them do not count once it asks for more. Any value also excuses one request for each
-     * thread that is receiving, and with SKEIN_NEVER no request counts. It may be set at any time.
-     */
-    SKEIN_MSG_UNRELEASED_COUNT_MAX
+    /* REP and ROUTER: a value of enum skein_msg_hold. It may be set at any time. */
+    SKEIN_MSG_HOLD
+};
+
+/* How long an unanswered request stays outstanding at a worker of a pool, beyond its deadline. */
+enum skein_msg_hold {
+    /* Until the worker receives or polls again. The socket cannot see a poll of skein_msgt_fd, so
+     * once that has been called, taking the request is enough. */
+    SKEIN_MSG_HOLD_DEFAULT,
+    /* The same without the exception, for a worker that tries to receive before each such poll. */
+    SKEIN_MSG_HOLD_UNTIL_RECEIVE,
+    /* Until it is also released, for a worker that goes on receiving while its requests run. */
+    SKEIN_MSG_HOLD_UNTIL_RELEASE
 };
 
 /*

@@ -159,6 +159,8 @@ work(struct watched *worker, const struct actor *actor, bool is_concurrent)
 {
     struct skein_msg running[8];
     size_t count = 0, count_max = is_concurrent ? BASE_COUNT_OF(running) : 1;
+    if (is_concurrent)
+        set(worker, SKEIN_MSG_HOLD, SKEIN_MSG_HOLD_UNTIL_RELEASE);
     while (!skein_cancelled()) {
         uint64_t due_ns = count > 0 ? running[0].tag : SKEIN_NEVER;
         if (count < count_max && skein_msg_recv(worker->socket, &running[count], due_ns) == 0) {

@@ -292,7 +292,7 @@ void msg_held_on_reply(struct msg_peer *peer, const struct skein_msg *request);
 void msg_held_on_release(struct msg_peer *peer, const struct skein_msg *request);
 
 /* msg_held_count - how many requests to report to @peer as held. */
-uint64_t msg_held_count(const struct msg_peer *peer);
+uint64_t msg_held_count(struct msg_peer *peer);
 
 /* msg_held_share - let a thread's copy hold @request instead of the message itself. **Returns** a
  * reference for msg_held_unref, which any thread may call; NULL if the request is not tracked. */

@@ -80,7 +80,7 @@ struct msg_pool {
     bool is_worker; /* each received message passes through worker.c */
     bool is_leaving;
     bool is_pumped;      /* the socket serves threads, so its receive pump reports finished work */
-    size_t asking_count; /* threads that have asked for another message, and not got one yet */
+    uint64_t ask_serial; /* advances whenever a thread may be asking for another message */
     bool owes_message;   /* a descriptor has promised a message, so the last one is not skipped */
     size_t awaited_count;
     struct skein_list holders;

@@ -187,7 +187,8 @@ struct msg_recent_refusals {
 struct msg_settings {
     uint32_t subscription_count_max, ipc_mode;
     size_t subscription_bytes_max;
-    uint64_t outstanding_max, gather_ns, unreleased_count_max;
+    uint64_t outstanding_max, gather_ns;
+    enum skein_msg_hold hold;
     bool send_deadlines;
 };
 

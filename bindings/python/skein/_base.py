@@ -367,8 +367,8 @@ class BaseSocket:
                 raise error_of(rc, why.value)
         self.pattern: Pattern = pattern
         self._resources, self._handle, self._raw = resources, resources.handle, raw
-        self._has_fileno, self._unreleased_count = False, 0
-        self._allow_unreleased(1)
+        self._has_fileno = False
+        self._hold(_abi.MSG_HOLD_UNTIL_RECEIVE)  # asyncio tries to receive before it polls
         self._has_events = on_event is not None
         self._asked = threading.local()  # .request is the one that send() answers
         self._answers = pattern in ANSWERING
@@ -540,19 +540,17 @@ class BaseSocket:
         handler may call this."""
         self._check(retried(lib.skein_msgt_leave, self._handle))
 
-    def _allow_unreleased(self, count: int) -> None:
-        """A variable still refers to the last request while its loop waits for the next one, so tell
-        a pool how many such requests are not being worked on."""
-        if count > self._unreleased_count and self.pattern in ("rep", "router"):
-            option = _abi.MSG_UNRELEASED_COUNT_MAX
-            self._check(retried(lib.skein_msgt_set, self._handle, option, count, None))
-            self._unreleased_count = count
+    def _hold(self, how: int) -> None:
+        """Choose how long an unanswered request keeps its place in a pool."""
+        if self.pattern in ("rep", "router"):
+            self._check(retried(lib.skein_msgt_set, self._handle, _abi.MSG_HOLD, how, None))
 
     def fileno(self) -> int:
         """A descriptor that is readable for as long as recv would not wait. Only poll it."""
         own = self._check(lib.skein_msgt_fd(self._handle, POLLIN))
+        if not self._has_fileno:
+            self._hold(_abi.MSG_HOLD_DEFAULT)  # the socket cannot see when the program polls
         self._has_fileno = True
-        self._allow_unreleased(_abi.NEVER)  # the socket cannot see when the program asks for more
         given = self._resources.descriptors
         # A duplicate outlives close(). epoll forgets a closed descriptor without waking anybody.
         if not given:

@@ -113,8 +113,6 @@ class _Watch:
             _settle(waiter)
 
     async def wait(self, socket: Socket, end: float) -> None:
-        if self._waiters and self._event == POLLIN:
-            socket._allow_unreleased(len(self._waiters) + 1)
         waiter = self.start(socket).create_future()
         self._waiters[waiter] = None
         try:

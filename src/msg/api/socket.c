@@ -317,11 +317,13 @@ skein_msg_set(struct skein_msg_socket *socket, enum skein_msg_option_name name, 
 {
     OBJECT_CHECK(socket);
     OWNER_CHECK(socket->shard);
-    if (name == SKEIN_MSG_UNRELEASED_COUNT_MAX) {
+    if (name == SKEIN_MSG_HOLD) {
         if (value != 0 && socket->pattern != SKEIN_MSG_REP && socket->pattern != SKEIN_MSG_ROUTER)
-            return msg_explain(-SKEIN_EINVALID, out_why,
-                               "unreleased_count_max is only for rep and router sockets");
-        socket->given.unreleased_count_max = socket->settings.unreleased_count_max = value;
+            return msg_explain(-SKEIN_EINVALID, out_why, "hold is only for rep and router sockets");
+        if (value > SKEIN_MSG_HOLD_UNTIL_RELEASE)
+            return msg_explain(-SKEIN_EINVALID, out_why, "hold must be an enum skein_msg_hold");
+        socket->given.hold = socket->settings.hold = (enum skein_msg_hold)value;
+        socket->pool.ask_serial++; /* the program may be about to poll unnoticed */
         return 0;
     }
     if (!list_is_empty(&socket->endpoints))

@@ -117,6 +117,8 @@ only_a_released_request_is_written_off(void)
 {
     start_proxy(2, 0);
     struct skein_msg_socket *rep = dial(SKEIN_MSG_REP, BACK, 0);
+    MUST_BE(skein_msg_set(rep, SKEIN_MSG_HOLD, 3, NULL), -SKEIN_EINVALID);
+    MUST_BE(skein_msg_set(rep, SKEIN_MSG_HOLD, SKEIN_MSG_HOLD_UNTIL_RELEASE, NULL), 0);
     send_many(dial(SKEIN_MSG_DEALER, FRONT, 0), "long", 9);
     struct skein_msg held[] = {msg_test_recv(rep), msg_test_recv(rep)}, none;
     MUST_BE(skein_msg_recv(rep, &none, msg_test_soon()), -SKEIN_ETIMEDOUT);
@@ -124,6 +126,17 @@ only_a_released_request_is_written_off(void)
     held[1] = msg_test_recv(rep);
     MUST_BE(skein_msg_recv(rep, &none, msg_test_soon()), -SKEIN_ETIMEDOUT);
     skein_msg_release(held, 2);
+}
+
+static void
+a_worker_may_keep_an_ignored_request(void)
+{
+    start_proxy(1, 0);
+    struct skein_msg_socket *rep = dial(SKEIN_MSG_REP, BACK, 0);
+    send_many(dial(SKEIN_MSG_DEALER, FRONT, 0), "note", 2);
+    struct skein_msg ignored = msg_test_recv(rep);
+    msg_test_expect_text(rep, "note");
+    skein_msg_release(&ignored, 1);
 }
 
 static void
@@ -191,6 +204,7 @@ main(void)
                               an_unmeasured_worker_gets_its_share_of_long_jobs,
                               a_hung_worker_does_not_stall_an_unmeasured_one,
                               only_a_released_request_is_written_off,
+                              a_worker_may_keep_an_ignored_request,
                               unanswered_requests_delay_nobody,
                               queued_requests_are_not_forgotten,
                               a_deadline_counts_the_wait_behind_a_proxy};

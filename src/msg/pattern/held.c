@@ -4,6 +4,10 @@
  * worker that polls, or that runs several requests at once, asks for more while it still has them.
  * It reports their number, so that the sender does not write them off (balance.c).
  *
+ * A program may also keep a request that it will never answer, as a garbage collector does, and
+ * that must not block the pool. So a request stops counting at the next receive or poll, unless the
+ * program has chosen SKEIN_MSG_HOLD_UNTIL_RELEASE.
+ *
  * Each has an entry in its peer's store, keyed by the request's id. A thread may release its copy
  * at any time, even after the socket has closed, so it only drops a reference to the entry, which a
  * timer notices. An entry's `id` says whether it was shared with a thread.
@@ -33,15 +37,17 @@ forget(struct msg_peer *peer, struct msg_entry *entry)
 }
 
 uint64_t
-msg_held_count(const struct msg_peer *peer)
+msg_held_count(struct msg_peer *peer)
 {
     const struct skein_msg_socket *socket = peer->socket;
-    uint64_t count = peer->sender.requests.count, count_max = socket->settings.unreleased_count_max;
-    if (count_max == SKEIN_NEVER)
-        return 0;
-    if (count_max == 0 || socket->pool.asking_count == 0)
-        return count;
-    return count - msg_min(count, msg_max(count_max, socket->pool.asking_count));
+    list_for_each_safe (link, &peer->sender.requests.entries) {
+        struct msg_entry *entry = LIST_ENTRY(link, struct msg_entry, link);
+        if (socket->settings.hold == SKEIN_MSG_HOLD_UNTIL_RELEASE ||
+            (entry->id && entry->serial == socket->pool.ask_serial))
+            break;
+        forget(peer, entry);
+    }
+    return peer->sender.requests.count;
 }
 
 static void
@@ -83,6 +89,10 @@ void
 msg_held_add(struct msg_peer *peer, const struct skein_msg *request)
 {
     struct msg_sender *sender = &peer->sender;
+    /* A fiber does not poll, so the count of finished messages shows when it receives again. */
+    if (!peer->socket->pool.is_pumped &&
+        peer->socket->settings.hold != SKEIN_MSG_HOLD_UNTIL_RELEASE)
+        return;
     /* A raw ROUTER passes the request's id on as a part, so its message holds nothing. */
     if (peer->state != PEER_READY || peer->role != ROLE_ANSWER || !sender->wants_reports ||
         peer->socket->options.raw || msg_store_find(&sender->requests, key_of(request)))
@@ -91,6 +101,7 @@ msg_held_add(struct msg_peer *peer, const struct skein_msg *request)
     if (!entry) /* at worst, the sender exceeds its limit after the request's deadline */
         return;
     entry->ref_count = 1;
+    entry->serial = peer->socket->pool.ask_serial;
     msg_store_push(&sender->requests, entry);
     if (!sender->is_sweeping)
         skein_timer_arm(&sender->timer, skein_deadline_in(SWEEP_NS));

@@ -9,7 +9,7 @@
  * - A DEALER whose ROUTERs are all stuck queues into the shared half, as a ROUTER always does.
  *
  * The first two leave an eighth of the socket's budget to the other peers, and to the replies that
- * are still due. A wait that remains is reported in an event.
+ * are still due. An event reports a connection that remains blocked in both directions.
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -88,7 +88,8 @@ watch(struct msg_peer *peer, uint64_t now_ns)
     if (!peer->stall.blocks_sender)
         msg_wake_all(&peer->resumed);
     peer->stall.blocks_sender = true;
-    return msg_stall_report(peer);
+    /* Waiting for a slow peer is ordinary back-pressure, and programs take the event for a loss. */
+    return msg_peer_may_read(peer) ? now_ns + REPORT_NS : msg_stall_report(peer);
 }
 
 int

@@ -202,6 +202,24 @@ a_client_that_never_reads_is_named_and_starves_nobody(void)
 }
 
 static void
+only_a_wait_in_both_directions_is_an_event(void)
+{
+    struct skein_msg_options dealer = small;
+    dealer.on_event = on_event;
+    pair_open_with(defaults, dealer, 0);
+    spawn(flood_main);
+    sleep_ms(3000);
+    EXPECT(!event_text[0]);
+    struct skein_msg request = msg_test_recv(pair.server);
+    struct skein_msg reply = skein_msg_of(padding, sizeof(padding));
+    for (int i = 0; i < 128; i++)
+        MUST_BE(skein_msg_reply(pair.server, &request, &reply, SKEIN_NEVER), 0);
+    skein_msg_release(&request, 1);
+    sleep_ms(3000);
+    EXPECT(strstr(event_text, "this dealer waits for the peer") != NULL);
+}
+
+static void
 around(clock_case_fn *body)
 {
     skein_scope_init(&pair.scope);
@@ -219,6 +237,7 @@ main(void)
                               a_router_keeps_a_stuck_client_within_a_few_budgets,
                               a_worker_with_a_growing_backlog_is_read_regularly,
                               a_router_reads_on,
+                              only_a_wait_in_both_directions_is_an_event,
                               a_dealer_reads_ahead,
                               a_dealer_with_a_limit_reads_ahead,
                               a_dealer_queues_for_a_router_that_receives_later,

@@ -97,8 +97,9 @@ hand_over(struct skein_msgt *socket, bool *out_sleep)
         window->is_asking = window->owes_message = false;
     handoff_move(&pump->queue, &pump->in_hand);
     socket->core->pool.owes_message = window->owes_message;
-    socket->core->pool.asking_count = msg_max(
-        window->is_asking, window->waiter_count - msg_min(pump->queue.count, window->waiter_count));
+    if (window->is_asking || window->waiter_count > pump->queue.count ||
+        (window->is_exported && socket->core->settings.hold == SKEIN_MSG_HOLD_DEFAULT))
+        socket->core->pool.ask_serial++;
     window_adapt(window, has_starved, skein_coarse_now_ns());
     window->is_worker = socket->core->pool.is_worker;
     window->open &= !window->is_worker;
