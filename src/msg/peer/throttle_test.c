@@ -185,6 +185,13 @@ a_dealer_queues_for_a_router_that_receives_later(void)
 }
 
 static void
+find_idle_peer(void *out_peer, const struct skein_msg_peer_info *info)
+{
+    if (info->traffic.send_queue_bytes < BUDGET_BYTES)
+        *(uint64_t *)out_peer = info->peer;
+}
+
+static void
 a_client_that_never_reads_is_named_and_starves_nobody(void)
 {
     pair_open_with((struct skein_msg_options){.send_bytes_max = 32 << 20}, small, 0);
@@ -198,6 +205,11 @@ a_client_that_never_reads_is_named_and_starves_nobody(void)
     msg_test_send(other, "hello");
     msg_test_expect_text(other, "hello");
     EXPECT(lap_ms() == 0);
+
+    struct skein_msg job = skein_msg_of(padding, sizeof(padding));
+    skein_msg_peers_visit(pair.server, find_idle_peer, &job.peer);
+    for (int i = 0; i < 480; i++) /* more than the budgets of one peer, while it is not receiving */
+        MUST_BE(skein_msg_send_batch(pair.server, &job, 1, msg_test_soon()), 1);
     msg_test_abort(other);
 }
 
