@@ -246,7 +246,10 @@ company_judge(void)
     if (run.has_faults || company.has_notes)
         return;
     uint32_t live_count = company.worker_count - company.has_hung_worker;
-    for (uint32_t i = 0; i < run.actor_count && !company.has_replies; i++) {
+    /* If no worker reports, nothing sets the pace, and the space in the queues decides the shares.
+     */
+    bool is_paced = !company.has_replies && company.reporting_count > 0;
+    for (uint32_t i = 0; i < run.actor_count && is_paced; i++) {
         const struct actor *actor = &run.actors[i];
         if (actor->main == worker_main && actor->dialect != SKEIN_MSG_DIALECT_MSG)
             JUDGE(company.shares[actor->number] <= company.count / live_count + 10,
