@@ -7,6 +7,7 @@
 #include "base/usage.h"
 #include "core/backoff.h"
 #include "core/io/await.h"
+#include "core/io/claim.h"
 #include "skein/net.h"
 
 #define PAUSE_NS_MIN UINT64_C(1000000)
@@ -76,6 +77,8 @@ skein_net_connect(const struct skein_endpoint *endpoint, const struct skein_net_
     struct skein_unix_addr unix_addr;
     struct backend_op op =
         op_for(BACKEND_CONNECT, endpoint, options ? options : &no_options, &unix_addr);
+    if (descriptors_are_claimed())
+        return -EMFILE;
     return endpoint->is_unix ? connect_patiently(&op, deadline_ns)
                              : (int)await_op(&op, deadline_ns);
 }

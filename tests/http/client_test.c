@@ -243,6 +243,27 @@ responses(void)
 }
 
 static void
+many_interim_responses(void)
+{
+    static const int counts[] = {100, 1000}, results[] = {200, -SKEIN_EPROTO};
+    static const char interim[] = "HTTP/1.1 102 Processing\r\n\r\n", head[] = OK "\r\n";
+    struct skein_stream *far;
+    rig.client_options.connect = connect_canned;
+    rig.client_options.arg = (void *)&far;
+    rig.client_options.head_bytes_max = 1024;
+    rig_start();
+    for (size_t i = 0; i < BASE_COUNT_OF(counts); i++) {
+        struct skein_http_exchange *x = rig_begin("GET", "/");
+        for (int sent = 0; sent < counts[i]; sent++)
+            EXPECT(skein_stream_write(far, interim, strlen(interim), soon()) == 0);
+        EXPECT(skein_stream_write(far, head, strlen(head), soon()) == 0);
+        EXPECT(skein_http_await(x, soon()) == results[i]);
+        skein_http_close(x);
+        skein_stream_close(far);
+    }
+}
+
+static void
 long_and_folded_heads(void)
 {
     const struct skein_http_field *fields;
@@ -396,6 +417,7 @@ main(int argc, char **argv)
         {"retries", retries, 0},
         {"balancing", balancing, IN_SIMULATOR},
         {"responses", responses, ONLY_H1},
+        {"many_interim_responses", many_interim_responses, ONLY_H1},
         {"long_and_folded_heads", long_and_folded_heads, ONLY_H1},
         {"user_agents", user_agents, 0},
         {"proxy_exceptions", proxy_exceptions, ON_KERNEL | ONLY_H1},

@@ -6,9 +6,11 @@
 
 #include "base/assert.h"
 #include "base/units.h"
+#include "skein/file.h"
 #include "skein/http_form.h"
 #include "skein/http_main.h"
 #include "skein/http_middleware.h"
+#include "skein/net.h"
 #include "skein/rpc.h"
 
 enum fault { NONE, EXPLAINED, SILENT, HANG, DUPLICATE, PREFIX };
@@ -161,6 +163,26 @@ gather(struct skein_http_exchange *x, void *arg)
     return 0;
 }
 
+/* It takes every descriptor that becomes free, as a busy proxy does, until its client leaves. */
+static int
+hoard(struct skein_http_exchange *x, void *arg)
+{
+    struct skein_endpoint backend;
+    int handles[64];
+    size_t count = 0;
+    skein_assert(skein_net_parse(skein_http_query(x, "to"), &backend, NULL) == 0);
+    while (skein_http_wait_gone(x, skein_deadline_in(MS_NS)) == -SKEIN_ETIMEDOUT) {
+        for (int i = 0; i < 1000 && count < BASE_COUNT_OF(handles); i++) {
+            if ((handles[count] = skein_net_connect(&backend, NULL, SKEIN_NEVER)) >= 0)
+                count++;
+            skein_yield();
+        }
+    }
+    while (count > 0)
+        skein_close(handles[--count]);
+    return 0;
+}
+
 int
 main(int argc, char **argv)
 {
@@ -186,6 +208,7 @@ main(int argc, char **argv)
         {"GET", settings.fault == DUPLICATE ? "/healthz" : "/readyz", skein_http_serve_readyz},
         {NULL, "/set/:word", set},
         {"PUT", "/save", save},
+        {"GET", "/hoard", hoard},
         {NULL},
     };
     struct skein_log_sink sink = skein_log_stderr_as(SKEIN_LOG_INFO, SKEIN_LOG_JSON);

@@ -213,13 +213,21 @@ def the_second_port_outlasts_a_full_first_one(box):
 def the_second_port_answers_without_descriptors(box):
     box.spawn("app", ["prlimit", "--nofile=64", *command(box, "--admin-listen", f"127.0.0.1:{box.base + 1}", "--shards=2")])
     box.logged("app", "main listening")
+    backend = socket.create_server(("127.0.0.1", box.base + 2))
+    hoarders = [socket.create_connection(("127.0.0.1", box.base)) for _ in range(8)]
+    for connection in hoarders:
+        connection.sendall(b"GET /hoard?to=127.0.0.1:%d HTTP/1.1\r\nHost: a\r\n\r\n" % (box.base + 2))
+    assert select.select([backend], [], [], PATIENCE)[0]
     crowd = [socket.create_connection(("127.0.0.1", box.base)) for _ in range(100)]
     for connection in crowd:  # without a request, they would soon time out
         connection.sendall(b"GET /healthz HTTP/1.1\r\nHost: a\r\n\r\n")
     box.logged("app", "cannot accept")
-    for path in ("/healthz", "/readyz", "/metrics") * 10:
+    for path in ("/healthz", "/readyz", "/metrics") * 40:
         assert ask_port(box, 1, path).status == 200
     assert len(select.select(crowd, [], [], 0)[0]) < 64, "the probes have waited for connections to end"
+    for connection in hoarders + crowd:
+        connection.close()
+    assert ask(box, "/healthz").status == 200
 
 
 def the_access_log_has_the_client_and_the_trace(box):

@@ -1,14 +1,38 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include <errno.h>
+#include <stdatomic.h>
 
 #include "base/usage.h"
 #include "core/io/await.h"
+#include "core/io/claim.h"
 #include "skein/fiber.h"
 #include "skein/socket.h"
 #include "skein/error.h"
 
 /* The most I/O vector elements in one call, which is the kernel's limit (UIO_MAXIOV). */
 #define IOV_COUNT_MAX 1024
+
+/* The listener that claims free descriptors, or -1. It is global because descriptors are. */
+static atomic_int claimant = -1;
+
+void
+descriptors_claim(int listener)
+{
+    skein_assert(listener >= 0);
+    claimant = listener;
+}
+
+void
+descriptors_end_claim(void)
+{
+    claimant = -1;
+}
+
+bool
+descriptors_are_claimed(void)
+{
+    return claimant >= 0;
+}
 
 int
 skein_socket_listen(const struct skein_addr *addr, int backlog)
@@ -31,6 +55,9 @@ skein_socket_local_addr(int handle, struct skein_addr *out_addr)
 int
 skein_socket_accept(int handle, struct skein_addr *out_peer, uint64_t deadline_ns)
 {
+    int favoured = claimant;
+    if (favoured >= 0 && favoured != handle)
+        return -EMFILE;
     struct backend_op op = {.kind = BACKEND_ACCEPT, .handle = handle};
     int rc = (int)await_op(&op, deadline_ns);
     if (rc >= 0 && out_peer)
@@ -41,6 +68,8 @@ skein_socket_accept(int handle, struct skein_addr *out_peer, uint64_t deadline_n
 int
 skein_socket_connect(const struct skein_addr *addr, uint64_t deadline_ns)
 {
+    if (descriptors_are_claimed())
+        return -EMFILE;
     struct backend_op op = {.kind = BACKEND_CONNECT, .addr = *addr};
     return (int)await_op(&op, deadline_ns);
 }

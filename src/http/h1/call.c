@@ -5,7 +5,10 @@
 #include "base/mem.h"
 #include "http/h1/h1.h"
 
-#define INTERIM_COUNT_MAX 16
+/* Interim responses may together be as large as this many of the largest heads. Their number has no
+ * limit, because a server may send "102 Processing" for as long as it works. */
+#define INTERIM_HEAD_COUNT 16
+#define EMPTY_LINE_BYTES_MAX 16
 
 /*
  * A server may refuse a request after its head and stop reading. So while a large body is sent and
@@ -23,7 +26,8 @@ struct call {
     struct h1_conn conn;
     struct lookout lookout;
     bool reused, heard;
-    uint32_t interim_count;
+    uint32_t empty_line_bytes;
+    uint64_t interim_bytes;
     char small[8192];
 };
 
@@ -86,7 +90,10 @@ take_head(struct call *call, size_t bytes)
     if (rc < 0 || (head.status < 200 && head.status != 101)) {
         x->in.headers.count = 0;
         h1_conn_unpin(&call->conn);
-        return rc == 0 && ++call->interim_count > INTERIM_COUNT_MAX ? -SKEIN_EPROTO : rc;
+        call->interim_bytes += bytes;
+        if (rc == 0 && call->interim_bytes / INTERIM_HEAD_COUNT > call->conn.head_bytes_max)
+            return -SKEIN_EPROTO;
+        return rc;
     }
     x->status = head.status;
     x->version = is_tunnel(x) ? 11 : head.version; /* proxies often answer CONNECT as HTTP/1.0 */
@@ -117,7 +124,7 @@ skip_empty_lines(struct call *call)
             call->heard = true;
             break;
         }
-        if (++call->interim_count > INTERIM_COUNT_MAX)
+        if (++call->empty_line_bytes > EMPTY_LINE_BYTES_MAX)
             return -SKEIN_EPROTO;
     }
     return 0;
@@ -261,6 +268,7 @@ h1_call_open(struct skein_stream *stream, bool reused, struct skein_budget *budg
     call->lookout = (struct lookout){0};
     call->reused = reused;
     call->heard = false;
-    call->interim_count = 0;
+    call->empty_line_bytes = 0;
+    call->interim_bytes = 0;
     return &call->h1.x;
 }

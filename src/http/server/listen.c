@@ -5,12 +5,14 @@
 
 #include "base/mem.h"
 #include "core/fiber/fiber.h"
+#include "core/io/claim.h"
 #include "http/server/server.h"
 #include "net/listen.h"
 #include "net/listener.h"
 #include "skein/file.h"
 
 #define BACKLOG 4096
+#define REFILL_GAP_NS (10 * MS_NS)
 
 static void
 serve_listened(void *arg, struct skein_stream *stream, const struct skein_addr *peer)
@@ -19,33 +21,50 @@ serve_listened(void *arg, struct skein_stream *stream, const struct skein_addr *
     http_front_serve(http_front_of(server), stream, server->tls != NULL);
 }
 
-static bool
-is_short(const struct http_reserve *reserve)
+static int
+refill(struct http_reserve *reserve)
 {
-    return reserve->is_wanted && reserve->count < BASE_COUNT_OF(reserve->handles);
+    while (reserve->count < BASE_COUNT_OF(reserve->handles)) {
+        int handle = skein_file_open("/dev/null", SKEIN_FILE_RDONLY, 0);
+        if (handle < 0)
+            return handle;
+        skein_assert(reserve->count < BASE_COUNT_OF(reserve->handles)); /* only one fiber refills */
+        reserve->handles[reserve->count++] = handle;
+    }
+    return 0;
 }
 
 static void
-refill(struct http_reserve *reserve)
+refill_main(void *arg)
 {
-    while (is_short(reserve)) {
-        int handle = skein_file_open("/dev/null", SKEIN_FILE_RDONLY, 0);
-        if (handle < 0)
-            return;
-        /* Opening suspends, so another fiber may have filled the reserve or given it up. */
-        if (is_short(reserve))
-            reserve->handles[reserve->count++] = handle;
-        else
-            skein_close(handle);
+    struct http_reserve *reserve = arg;
+    while (skein_sleep(skein_deadline_in(REFILL_GAP_NS)) == 0 && refill(reserve) == -EMFILE)
+        continue;
+    reserve->is_refilling = false;
+    descriptors_end_claim();
+}
+
+/* Frees one descriptor. Without the claim, a busy service would take it before the accept does, or
+ * after the connection ends, and the reserve would soon be gone. */
+static void
+spend_reserve(struct skein_http_server *server)
+{
+    struct http_reserve *reserve = &server->reserve;
+    if (!reserve->is_refilling && skein_spawn(&server->accepting, "http-reserve", refill_main,
+                                              reserve, SKEIN_STACK_SMALL) == 0) {
+        reserve->is_refilling = true;
+        descriptors_claim(server->acceptor.listener);
     }
+    skein_close(reserve->handles[--reserve->count]);
 }
 
 void
 http_reserve_descriptors(struct skein_http_server *server)
 {
     skein_assert(server->local); /* only one shard may touch the reserve */
-    server->reserve.is_wanted = true;
+    server->reserve.is_wanted = server->reserve.is_refilling = true;
     refill(&server->reserve);
+    server->reserve.is_refilling = false;
 }
 
 struct accepted {
@@ -61,7 +80,6 @@ serve_accepted(void *arg)
     mem_free(arg);
     http_front_serve(front, skein_stream_from_socket(accepted.handle),
                      accepted.server->tls != NULL);
-    refill(&accepted.server->reserve);
     front->accepted_count--;
 }
 
@@ -107,7 +125,7 @@ accept_next(struct skein_http_server *server)
         if (rc >= 0 || rc == -SKEIN_ECANCELED)
             return rc;
         if (rc == -EMFILE && reserve->count > 0) {
-            skein_close(reserve->handles[--reserve->count]);
+            spend_reserve(server);
             continue;
         }
         /* The acceptor logs the error and retries. A reserve may be refilled in the meantime. */
@@ -188,8 +206,6 @@ http_stop_accepting(struct skein_http_server *server)
         return;
     skein_scope_cancel(&server->accepting);
     skein_scope_join(&server->accepting);
-    if (server->local)
-        server->reserve.is_wanted = false;
     while (server->reserve.count > 0)
         skein_close(server->reserve.handles[--server->reserve.count]);
     const char *path = server->endpoint.unix_addr.path;

@@ -18,6 +18,7 @@ struct http_reloader {
 /* Open files that a server closes to accept connections when the process is out of descriptors. */
 struct http_reserve {
     bool is_wanted;
+    bool is_refilling;
     uint32_t count;
     int handles[8];
 };
