@@ -15,6 +15,8 @@
 #define AAAA 28
 #define SRV 33
 
+#define PORT_TRY_COUNT_MAX 100
+
 struct message {
     uint8_t data[8192];
     size_t count;
@@ -371,18 +373,32 @@ serve_tcp(void *arg)
     }
 }
 
+/* The kernel picks a port that is free for TCP, but another program may hold it for UDP. */
+static int
+open_sockets(struct dns_fake *fake)
+{
+    struct skein_endpoint at = {.addr = {.ip = {[10] = 0xff, [11] = 0xff, [12] = 127, [15] = 1}}};
+    fake->tcp = skein_net_listen(&at, NULL);
+    if (fake->tcp < 0)
+        return fake->tcp;
+    int rc = skein_net_local(fake->tcp, &at);
+    if (rc == 0)
+        rc = fake->udp = skein_datagram_open(&at, NULL, NULL);
+    if (rc < 0)
+        skein_close(fake->tcp);
+    fake->addr = at.addr;
+    return rc;
+}
+
 bool
 dns_fake_open(struct dns_fake *fake, struct check *check)
 {
-    struct skein_endpoint at = {.addr = {.ip = {[10] = 0xff, [11] = 0xff, [12] = 127, [15] = 1}}};
+    int rc = -EADDRINUSE;
     *fake = (struct dns_fake){.check = check};
-    fake->tcp = skein_net_listen(&at, NULL);
-    if (!CHECK(check, fake->tcp >= 0 && skein_net_local(fake->tcp, &at) == 0))
-        return false;
-    fake->udp = skein_datagram_open(&at, NULL, NULL);
-    fake->addr = at.addr;
+    for (int i = 0; i < PORT_TRY_COUNT_MAX && rc == -EADDRINUSE; i++)
+        rc = open_sockets(fake);
     skein_scope_init(&fake->scope);
-    return CHECK(check, fake->udp >= 0) &&
+    return CHECK(check, rc >= 0) &&
            CHECK(check,
                  skein_spawn(&fake->scope, "dns-udp", serve_udp, fake, SKEIN_STACK_SMALL) == 0) &&
            CHECK(check,
