@@ -11,6 +11,7 @@ import socketserver
 import struct
 import sys
 import threading
+import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
 from harness import Sandbox, enter_namespaces, run
@@ -19,7 +20,10 @@ ZONE = {"db.test": 1, "db.one.test": 2, "db.two.test": 3, "db": 4, "db.test.one.
 EDNS_CODES = {"formerr": 1, "servfail": 2, "notimp": 4, "refused": 5}
 ODD = [*EDNS_CODES, "bare", "badvers", "drops_edns", "appends", "drops_aaaa", "denies_aaaa", "truncates", "shouts",
        "odd_alias"]
-SERVERS = {kind: f"127.0.0.{n}" for n, kind in enumerate(["good", "lame", "dead", "only_tcp", *ODD], 1)}
+# These have an answer that needs EDNS, and no working TCP. They lose the first query, or are slow with EDNS.
+LARGE = ["large_lossy", "large_slow"]
+LOST = set()
+SERVERS = {kind: f"127.0.0.{n}" for n, kind in enumerate(["good", "lame", "dead", "only_tcp", *ODD, *LARGE], 1)}
 # Each row has the servers, the rest of resolv.conf, a name, and the last byte of its address.
 ROWS = [(kind, f"options attempts:{count}", "db.test", 1) for kind in ODD for count in (1, 2)] + [
     ("lame good", "", "db.test", 1),
@@ -36,6 +40,7 @@ ROWS = [(kind, f"options attempts:{count}", "db.test", 1) for kind in ODD for co
     ("good", "search\tone.test\noptions edns0 trust-ad ndots:2, single-request", "db.test", 5),
     ("good", "search .", "db", 4),
     ("drops_aaaa", "search none.test two.test", "db", 3),
+    *((kind, "options edns0 attempts:2 timeout:3", "db.test", 1) for kind in LARGE),
 ]
 
 
@@ -57,6 +62,14 @@ def answer(kind, query, by_tcp):
     silences = {"dead": True, "only_tcp": not by_tcp, "drops_edns": has_edns, "drops_aaaa": not is_a}
     if silences.get(kind) or name.endswith("silent.test"):
         return None
+    if kind in LARGE and is_a:
+        if not has_edns or by_tcp:
+            return None if by_tcp else reply(0x8380)
+        # The two resolvers announce different sizes, so each loses its own first query.
+        if kind == "large_lossy" and query[12:] not in LOST:
+            LOST.add(query[12:])
+            return None
+        time.sleep(1.2 if kind == "large_slow" else 0)
     if has_edns and kind in EDNS_CODES:
         return reply(0x8180 | EDNS_CODES[kind])
     if has_edns and kind == "bare":
@@ -87,7 +100,7 @@ def serve(kind, address, family=socket.AF_INET):
             if data := answer(kind, link.recv(int.from_bytes(head, "big"), socket.MSG_WAITALL), True):
                 link.sendall(struct.pack(">H", len(data)) + data)
 
-    for base, handler in (socketserver.UDPServer, by_udp), (socketserver.ThreadingTCPServer, by_tcp):
+    for base, handler in (socketserver.ThreadingUDPServer, by_udp), (socketserver.ThreadingTCPServer, by_tcp):
         server = type("Server", (base,), {"address_family": family, "daemon_threads": True})(address, handler)
         threading.Thread(target=server.serve_forever, daemon=True).start()
 

@@ -166,6 +166,21 @@ exchange_with_fallback(struct question *q, int handle, struct dns_answer *out_an
     return exchange(q, handle, out_answer, q->deadline_ns);
 }
 
+/* One lost or late packet may be why EDNS was left out, and many networks block DNS over TCP. So
+ * EDNS gets another chance when an answer is too long without it. */
+static int
+retry_with_edns(struct question *q, int handle, struct dns_answer *out_answer)
+{
+    uint64_t left_ns = amount_less(q->deadline_ns, skein_now_ns());
+    q->form = FORM_EDNS;
+    int rc = exchange(q, handle, out_answer,
+                      skein_deadline_in(amount_min(EDNS_PATIENCE_NS, left_ns / 2)));
+    if (rc == 0 || rc == -SKEIN_ECANCELED)
+        return rc;
+    q->form = FORM_PLAIN;
+    return -SKEIN_ETOOBIG;
+}
+
 /* A socket of its own for each try: its port is one more thing a liar has to guess. */
 static int
 ask_by_udp(struct question *q, struct dns_answer *out_answer)
@@ -179,6 +194,8 @@ ask_by_udp(struct question *q, struct dns_answer *out_answer)
         return handle;
     int rc = q->form == FORM_EDNS ? exchange_with_fallback(q, handle, out_answer)
                                   : exchange(q, handle, out_answer, q->deadline_ns);
+    if (rc == -SKEIN_ETOOBIG && q->form == FORM_PLAIN)
+        rc = retry_with_edns(q, handle, out_answer);
     skein_close(handle);
     return rc;
 }
