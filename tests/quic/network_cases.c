@@ -279,6 +279,45 @@ long_datagrams_vanish(struct check *check)
     quic_pair_close(&pair);
 }
 
+/* A program may ask for the limit once, and a lossy path that carries its datagrams keeps it. */
+static void
+random_loss_refuses_no_datagram(struct check *check)
+{
+    static char data[1400];
+    struct quic_pair pair;
+    struct quic_wire wire;
+    int rc = 0;
+    open_wired(&pair, &wire, 1452);
+    wire.loss_percent = 20;
+    for (int i = 0; i < 1000 && rc == 0; i++) {
+        rc = skein_quic_datagram_send(pair.conns[1], data, sizeof(data));
+        skein_sleep(skein_deadline_in(SECOND_NS));
+    }
+    CHECK(check, rc == 0);
+    quic_wire_close(&wire);
+    quic_pair_close(&pair);
+}
+
+static void
+long_packets_vanish_on_a_lossy_path(struct check *check)
+{
+    struct quic_pair pair;
+    struct quic_wire wire;
+    open_wired(&pair, &wire, 1452);
+    wire.loss_percent = wire.reorder_percent = 3;
+    for (int i = 0; i < 60; i++) {
+        struct skein_stream *ends[2];
+        wire.reply_bytes_max = 1200 + skein_random() % 400;
+        skein_assert(quic_pair_streams(&pair, ends) == 0);
+        CHECK(check, quic_test_transfer(ends[1], ends[0], 1 + skein_random() % (KIB << i % 8)));
+        skein_stream_close(ends[0]);
+        skein_stream_close(ends[1]);
+        skein_sleep(skein_deadline_in(skein_random() % SECOND_NS));
+    }
+    quic_wire_close(&wire);
+    quic_pair_close(&pair);
+}
+
 const struct quic_case network_cases[] = {
     QUIC_CASE(loss_and_reordering, ANYWHERE),
     QUIC_CASE(loss_and_reordering_of_large_packets, IN_SIMULATOR),
@@ -288,6 +327,8 @@ const struct quic_case network_cases[] = {
     QUIC_CASE(a_whole_window_of_datagrams_is_lost, IN_SIMULATOR),
     QUIC_CASE(long_packets_vanish_and_return, IN_SIMULATOR),
     QUIC_CASE(long_datagrams_vanish, IN_SIMULATOR),
+    QUIC_CASE(random_loss_refuses_no_datagram, IN_SIMULATOR),
+    QUIC_CASE(long_packets_vanish_on_a_lossy_path, IN_SIMULATOR),
     QUIC_CASE(wildcard_replies_from_the_dialed_address, ON_KERNEL),
     {0},
 };

@@ -18,6 +18,9 @@
 /* These are the RFC's MAX_PROBES and PMTU_RAISE_TIMER. */
 #define LOSS_COUNT_MAX 3
 #define RAISE_NS (600 * SECOND_NS)
+/* Three losses in a row are common on a lossy path. Streams soon recover from such a mistake, but a
+ * lower limit for datagrams makes the program's sends fail, so it needs more evidence. */
+#define DATAGRAM_LOSS_COUNT_MAX 10
 
 /* The size that every path must carry. */
 static size_t
@@ -184,9 +187,9 @@ quic_mtu_on_datagram_lost(ngtcp2_conn *ng, uint64_t id, void *arg)
         return 0;
     mtu->datagram_loss_ns = conn->quic->now_ns;
     mtu->lost_packet_bytes = mtu->datagram_loss_count ? MIN(mtu->lost_packet_bytes, id) : id;
-    if (++mtu->datagram_loss_count >= LOSS_COUNT_MAX) {
+    if (++mtu->datagram_loss_count >= LOSS_COUNT_MAX)
         mtu->stream_packet_bytes = base_bytes(conn);
+    if (mtu->datagram_loss_count >= DATAGRAM_LOSS_COUNT_MAX)
         mtu->short_datagrams_until_ns = conn->quic->now_ns + RAISE_NS;
-    }
     return 0;
 }
