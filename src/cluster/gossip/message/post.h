@@ -152,7 +152,8 @@ struct addressees {
 /* post_list_tagged - replace the list by the live members with @tag. The caller frees it. */
 void post_list_tagged(struct post *post, const char *tag, struct addressees *to);
 /* post_await_room - wait until a message of @cost fits, and choose among candidates.
- * **Returns** 0; -SKEIN_EAGAIN to a handler whose reserve cannot drain; as skein_wait. */
+ * **Returns** 0; -SKEIN_EAGAIN to a handler whose reserve cannot drain; -SKEIN_ENOTFOUND if no
+ * candidate is left; as skein_wait. */
 int post_await_room(struct post *post, struct addressees *to, size_t cost, bool *out_is_reserved,
                     uint64_t deadline_ns) SKEIN_MUST_CHECK;
 

@@ -175,12 +175,29 @@ is_in_handler(const struct post *post)
     return false;
 }
 
+/* If no candidate is left, the former ones stay listed. Their queues then limit the wait for a new
+ * candidate, because their messages time out. **Returns** whether the listed ones are current. */
+static bool
+renew_candidates(struct post *post, struct addressees *to)
+{
+    struct addressees current = {.any_tag = to->any_tag};
+    post_list_tagged(post, to->any_tag, &current);
+    if (current.count == 0) {
+        mem_free(current.list);
+        return false;
+    }
+    mem_free(to->list);
+    *to = current;
+    return true;
+}
+
 int
 post_await_room(struct post *post, struct addressees *to, size_t cost, bool *out_is_reserved,
                 uint64_t deadline_ns)
 {
     struct waiter waiter = {post, cost, post->last_id};
     const bool is_handler = is_in_handler(post);
+    bool has_addressee = true;
     int rc = 0;
     *out_is_reserved = false;
     while (rc == 0 && !find_room(&waiter, to, is_handler ? ACCOUNT_REGULAR : ACCOUNT_BOTH)) {
@@ -194,11 +211,11 @@ post_await_room(struct post *post, struct addressees *to, size_t cost, bool *out
         }
         rc = skein_wait(&post->cluster->senders, deadline_ns);
         if (to->any_tag)
-            post_list_tagged(post, to->any_tag, to);
+            has_addressee = renew_candidates(post, to);
     }
     if (waiter.depth > 0) {
         announce_depth(post, 0);
         skein_wake_all(&post->cluster->senders); /* another fiber of the handler may still wait */
     }
-    return rc;
+    return rc == 0 && !has_addressee ? -SKEIN_ENOTFOUND : rc;
 }

@@ -295,6 +295,23 @@ HOST_SCENARIO(any_one_chooses_again)
     close_sender();
 }
 
+HOST_SCENARIO(any_one_loses_its_last_candidate)
+{
+    struct skein_scope scope;
+    int rc = 0;
+    open_sender(NULL, 4 * mailbox_msg_cost(1));
+    open_receiver();
+    b.handling_ns = 50 * SECOND_NS;
+    SEND("x", SKEIN_CLUSTER_ORDERED, .timeout_ns = 5 * SECOND_NS);
+    skein_scope_init(&scope);
+    EXPECT_IS(skein_spawn(&scope, "any", send_to_any, &rc, SKEIN_STACK_LARGE), 0);
+    sleep_ns(SECOND_NS);
+    close_receiver();
+    AWAIT(rc == -SKEIN_ENOTFOUND, 5 * SECOND_NS);
+    skein_scope_join(&scope);
+    close_sender();
+}
+
 HOST_SCENARIO(limits)
 {
     const size_t quarter = 2 * mailbox_msg_cost(1);
