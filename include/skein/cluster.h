@@ -306,9 +306,9 @@ struct skein_cluster_send_options {
  * this node. It waits for room until @deadline_ns. @options and @out_id may be NULL.
  *
  * A send from on_message, or from a fiber in a scope on its stack, uses the reserve when the queue
- * is full, and keeps its place in the order. If the reserve is full too, it waits for a slow
- * addressee. It fails before its deadline only if the reserve cannot drain, because the addressee
- * has failed or left, or because handlers wait for each other in a cycle.
+ * is full, and keeps its place in the order. If the reserve is full too, it waits for an addressee
+ * that is slow or down, and the node handles no messages meanwhile. It fails before its deadline
+ * only if the reserve cannot drain, because handlers wait for each other in a cycle.
  * **Returns** 0; -SKEIN_EAGAIN in that case; -SKEIN_ENOTFOUND if @to is not listed; -SKEIN_ETOOBIG;
  * -SKEIN_EINVALID for bad options; an error of skein_spawn; an error of the outbox, after which the
  * message may still be sent at the next start.

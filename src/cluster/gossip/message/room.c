@@ -6,7 +6,8 @@
  * deadlock. Their reserve makes that rare, and the wait depth detects the rest. A node's depth is 0
  * unless its handler waits for room, and otherwise one more than the depth of the node that it
  * waits for. Each node reports its depth to its senders. Along a chain the depths settle below the
- * number of nodes, and in a cycle they rise without end.
+ * number of nodes, and in a cycle they rise without end. A node that is down counts as slow,
+ * because it may be restarting.
  */
 #include "base/amount.h"
 #include "cluster/gossip/message/post.h"
@@ -110,13 +111,6 @@ find_room(const struct waiter *waiter, struct addressees *to, enum account accou
     return false;
 }
 
-static uint64_t
-depth_of(const struct channel *channel)
-{
-    const struct gossip_node *member = gossip_find(channel->post->cluster->gossip, &channel->to);
-    return member && gossip_is_live(member) ? channel->wait_depth : POST_DEPTH_STUCK;
-}
-
 /* The depth of what must drain before @account has room: every full queue of the addressees, or
  * one of the candidates', and at the total limit also any queue at all. */
 static uint64_t
@@ -125,7 +119,7 @@ depth_for(const struct waiter *waiter, const struct addressees *to, enum account
     uint64_t depth = to->any_tag ? POST_DEPTH_STUCK : 0, least = POST_DEPTH_STUCK;
     for (size_t i = 0; i < to->count; i++) {
         const struct channel *channel = channel_find(waiter->post, &to->list[i].id);
-        uint64_t own = fits_channel(waiter, channel, account) ? 0 : depth_of(channel);
+        uint64_t own = fits_channel(waiter, channel, account) ? 0 : channel->wait_depth;
         depth = to->any_tag ? amount_min(depth, own) : amount_max(depth, own);
     }
     if (fits_total(waiter, to->any_tag ? 1 : to->count, account))
@@ -133,7 +127,7 @@ depth_for(const struct waiter *waiter, const struct addressees *to, enum account
     list_for_each (link, &waiter->post->channels) {
         const struct channel *channel = LIST_ENTRY(link, struct channel, link);
         if (charged(account, channel->bytes, channel->reserved_bytes) > 0)
-            least = amount_min(least, depth_of(channel));
+            least = amount_min(least, channel->wait_depth);
     }
     return amount_max(depth, least);
 }

@@ -261,7 +261,15 @@ HOST_SCENARIO(reserve)
     EXPECT_IS(b.received_count, 10);
     expect_flood(&a, -SKEIN_EAGAIN, 3, 100 * MS_NS);
     close_receiver();
-    expect_flood(&b, -SKEIN_EAGAIN, 4, 100 * MS_NS);
+
+    /* The handler waits for an addressee that restarts, and loses nothing. */
+    flood = (struct flood){&b, .rc = 1};
+    EXPECT_IS(skein_cluster_send(a.cluster, &a.self.id, "f", 1, NULL, NULL, SKEIN_NEVER), 0);
+    sleep_ns(20 * SECOND_NS);
+    EXPECT(flood.rc == 1 && flood.queued_count == 4);
+    open_receiver();
+    AWAIT(flood.rc == 0 && b.received_count == 10, 5 * SECOND_NS);
+    close_receiver();
     skein_cluster_close(a.cluster);
 }
 
