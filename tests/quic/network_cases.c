@@ -265,7 +265,7 @@ long_datagrams_vanish(struct check *check)
     CHECK(check, skein_quic_datagram_send(pair.conns[1], data, 1400) == 0);
     CHECK(check, skein_quic_datagram_recv(pair.conns[0], data, sizeof(data), PATIENT) == 1400);
     wire.reply_bytes_max = 1300;
-    for (int i = 0; i < 10 && skein_quic_datagram_send(pair.conns[1], data, 1400) == 0; i++) {
+    for (int i = 0; i < 11 && skein_quic_datagram_send(pair.conns[1], data, 1400) == 0; i++) {
         skein_sleep(skein_deadline_in(SECOND_NS));
         CHECK(check, quic_test_transfer(ends[1], ends[0], 10));
     }
@@ -286,14 +286,21 @@ random_loss_refuses_no_datagram(struct check *check)
     static char data[1400];
     struct quic_pair pair;
     struct quic_wire wire;
+    struct skein_stream *ends[2];
     int rc = 0;
     open_wired(&pair, &wire, 1452);
+    skein_assert(quic_pair_streams(&pair, ends) == 0);
     wire.loss_percent = 20;
     for (int i = 0; i < 1000 && rc == 0; i++) {
         rc = skein_quic_datagram_send(pair.conns[1], data, sizeof(data));
         skein_sleep(skein_deadline_in(SECOND_NS));
+        /* Some versions of ngtcp2 notice a lost datagram only through later stream data. */
+        CHECK(check, quic_test_transfer(ends[1], ends[0], 10));
     }
+    CHECK(check, rc != -SKEIN_ETOOBIG);
     CHECK(check, rc == 0);
+    skein_stream_close(ends[0]);
+    skein_stream_close(ends[1]);
     quic_wire_close(&wire);
     quic_pair_close(&pair);
 }
