@@ -212,7 +212,7 @@ static int
 remove_tree(void)
 {
     int rc = skein_file_remove_tree("a");
-    REQUIRE(trial.op_count <= 3 * 3 + 2); /* three ops for a folder, and one for a file */
+    REQUIRE(trial.op_count <= 3 + 2 * 4 + 2); /* four ops for a subfolder, and one for a file */
     return rc;
 }
 

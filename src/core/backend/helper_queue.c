@@ -2,11 +2,8 @@
 #include "core/backend/helper_queue.h"
 
 #include "base/mem.h"
-#include "base/units.h"
+#include "core/backend/io_plain.h"
 #include "core/sched/group.h"
-
-/* A class that has had no work for this long is freed, because its group may have been closed. */
-#define CLASS_IDLE_NS_MAX (10 * SECOND_NS)
 
 /* A group's account. It is a copy, because only the shard's thread may touch the group itself. */
 struct helper_class {
@@ -15,7 +12,7 @@ struct helper_class {
     struct skein_list ops; /* queued, FIFO */
     unsigned op_count;     /* queued or running */
     unsigned child_count;
-    uint64_t last_run_ns, last_end_ns;
+    uint64_t last_run_ns;
 };
 
 static struct helper_class *
@@ -42,13 +39,14 @@ helper_queue_deinit(struct helper_queue *queue)
 }
 
 static void
-free_idle_classes(struct helper_queue *queue)
+free_closed_classes(struct helper_queue *queue, const struct skein_shard *shard)
 {
     list_for_each_safe (link, &queue->classes) {
         struct helper_class *account = LIST_ENTRY(link, struct helper_class, link);
         if (account->op_count > 0 || account->child_count > 0 ||
-            account->last_end_ns + CLASS_IDLE_NS_MAX > queue->clock_ns)
+            group_of_id(shard, account->share.id)->id == account->share.id)
             continue;
+        share_close(&account->share, &queue->debt);
         if (account->share.parent)
             BASE_CONTAINER_OF(account->share.parent, struct helper_class, share)->child_count--;
         list_remove(link);
@@ -56,9 +54,12 @@ free_idle_classes(struct helper_queue *queue)
     }
 }
 
+/* @group is NULL outside a shard. */
 static struct helper_class *
-find_or_add(struct helper_queue *queue, uint32_t id, uint32_t shares, struct helper_class *parent)
+find_or_add(struct helper_queue *queue, const struct skein_group *group,
+            struct helper_class *parent)
 {
+    uint32_t id = group ? group->id : 0, shares = group ? group->stats.shares : 1;
     struct share *above = parent ? &parent->share : NULL;
     list_for_each (link, &queue->classes) {
         struct helper_class *account = LIST_ENTRY(link, struct helper_class, link);
@@ -67,8 +68,11 @@ find_or_add(struct helper_queue *queue, uint32_t id, uint32_t shares, struct hel
             return account;
         }
     }
+    if (group)
+        free_closed_classes(queue, group->shard);
     struct helper_class *account = mem_zalloc(sizeof(*account));
     account->share = (struct share){.parent = above, .shares = shares, .id = id};
+    share_open(&account->share, &queue->debt, queue->floor);
     list_init(&account->ops);
     list_push_back(&queue->classes, &account->link);
     if (parent)
@@ -81,24 +85,22 @@ class_of_submitter(struct helper_queue *queue)
 {
     const struct skein_group *group = group_submitting();
     struct helper_class *parent = NULL;
-    if (!group)
-        return find_or_add(queue, 0, 1, NULL);
-    if (group->parent)
-        parent = find_or_add(queue, group->parent->id, group->parent->stats.shares, NULL);
-    return find_or_add(queue, group->id, group->stats.shares, parent);
+    if (group && group->parent)
+        parent = find_or_add(queue, group->parent, NULL);
+    return find_or_add(queue, group, parent);
 }
 
 void
 helper_queue_push(struct helper_queue *queue, struct backend_op *op)
 {
-    free_idle_classes(queue);
     struct helper_class *account = class_of_submitter(queue);
     if (list_is_empty(&account->ops))
         share_enter(&account->share, queue->floor);
     op->scratch[HELPER_SCRATCH_WORD] = (uintptr_t)account;
     list_push_back(&account->ops, &op->link);
     account->op_count++;
-    queue->queued_count++;
+    if (queue->queued_count++ == 0)
+        queue->contended_since_ns = plain_monotonic_ns();
 }
 
 void
@@ -179,8 +181,9 @@ helper_queue_end(struct helper_queue *queue, struct helper_run *run, uint64_t be
     skein_assert(account->op_count > 0);
     list_remove(&run->link);
     account->op_count--;
-    account->last_run_ns = now_ns - begun_ns;
-    account->last_end_ns = queue->clock_ns = now_ns;
+    if (begun_ns < queue->contended_since_ns)
+        begun_ns = queue->contended_since_ns;
+    account->last_run_ns = queue->queued_count > 0 ? amount_less(now_ns, begun_ns) : 0;
     share_charge(&account->share, account->last_run_ns);
     /* A high estimate may have raised the floor, so a refund must not take the account below it.
      * The group would otherwise go before every newcomer until it had caught up. */

@@ -3,6 +3,7 @@
 #define CORE_HELPER_QUEUE_H
 
 #include "core/backend.h"
+#include "core/sched/share.h"
 
 /*
  * Decides which op a lane's helper threads run next. The pool's lock protects everything here.
@@ -17,10 +18,11 @@
 #define HELPER_SCRATCH_WORD 31
 
 struct helper_queue {
-    struct skein_list classes; /* one for each group that has had work lately */
+    struct skein_list classes; /* one for each group that has had work */
     struct skein_list running; /* struct helper_run */
     uint64_t floor;
-    uint64_t clock_ns; /* when the last op ended */
+    struct share_debt debt;
+    uint64_t contended_since_ns; /* when queued_count last rose from 0 */
     unsigned width;
     unsigned queued_count;
 };
@@ -44,7 +46,11 @@ unsigned helper_queue_thread_count(const struct helper_queue *queue, const struc
 bool helper_queue_is_ready(const struct helper_queue *queue);
 /* helper_queue_start - take the next op. **Returns** false if none may start. */
 bool helper_queue_start(struct helper_queue *queue, struct helper_run *out_run);
-/* helper_queue_end - charge the op's group for the time from @begun_ns to @now_ns. */
+/*
+ * helper_queue_end - charge the op's group for the time from @begun_ns to @now_ns, but only since
+ * the queue was last empty. Otherwise a group would wait later for having used threads that were
+ * free.
+ */
 void helper_queue_end(struct helper_queue *queue, struct helper_run *run, uint64_t begun_ns,
                       uint64_t now_ns);
 

@@ -170,8 +170,14 @@ remove_step(struct level **deepest, char path[PATH_BYTES])
         char *name = level->below.names[--level->below.count];
         int rc = name_entry(level, name, path);
         mem_free(name);
+        /* The listing may be old, and a link that has replaced the directory must not be followed.
+         */
+        if (rc == 0)
+            rc = skein_file_unlink(path, 0);
+        if (rc != -EISDIR)
+            return rc;
         *deepest = push_level(level, path);
-        return rc;
+        return 0;
     }
     int rc = skein_file_unlink(path, SKEIN_FILE_DIRECTORY);
     /* Entries that came meanwhile get one more pass. A busy writer must not hold us for ever. */

@@ -63,6 +63,12 @@ tag_of(const char *name)
     return sum ? sum : 1;
 }
 
+static struct group_level *
+level_of(struct skein_group *group)
+{
+    return group->parent ? &group->parent->children : &group->shard->sched.level;
+}
+
 static struct skein_group *
 make(struct skein_shard *shard, const char *name, uint32_t shares, struct skein_group *parent)
 {
@@ -72,6 +78,8 @@ make(struct skein_shard *shard, const char *name, uint32_t shares, struct skein_
     group->parent = parent;
     group->id = shard->sched.id_next++;
     group->stats.shares = shares;
+    const struct group_level *level = level_of(group);
+    group->vruntime = share_debt_inherit(&level->debt, level->floor, shares);
     memcpy(group->name, name, strlen(name));
     group->tag = shard->sched.normal ? tag_of(group->name) : 0;
     list_init(&group->ready);
@@ -112,12 +120,6 @@ group_close_all(struct skein_shard *shard)
         group->magic = 0;
         mem_free(group);
     }
-}
-
-static struct group_level *
-level_of(struct skein_group *group)
-{
-    return group->parent ? &group->parent->children : &group->shard->sched.level;
 }
 
 static void
@@ -245,6 +247,7 @@ skein_group_close(struct skein_group *group)
         group != group->shard->sched.normal,
         "the group is the initial one of its shard; close only groups from skein_group_open");
     struct skein_shard *shard = group->shard;
+    share_debt_leave(&level_of(group)->debt, group->vruntime, group->stats.shares);
     if (group->parent)
         group->parent->child_count--;
     group->parent = NULL;

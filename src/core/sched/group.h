@@ -30,6 +30,7 @@
 struct group_level {
     struct skein_list active; /* the active groups, linked by skein_group.active_link */
     uint64_t floor;
+    struct share_debt debt;
 };
 
 struct skein_group {

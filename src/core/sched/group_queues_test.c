@@ -5,12 +5,14 @@
  */
 #include <fcntl.h>
 #include <stdatomic.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 #include "base/units.h"
+#include "core/backend/helper_queue.h"
 #include "core/io/work.h"
 #include "core/sched/group.h"
 #include "skein/core.h"
@@ -201,6 +203,146 @@ a_leftover_does_not_decide_the_mode(void)
     EXPECT(unlink("secret") == 0);
 }
 
+/* ---- no group starves ---- */
+
+#define RIVAL_COUNT 16
+
+static struct {
+    void (*use)(void); /* takes one turn of the resource */
+    struct skein_group *parent;
+    int handle;
+} contest;
+
+static int64_t
+nap(void *us)
+{
+    return usleep((unsigned)(uintptr_t)us);
+}
+
+static void
+use_thread(void)
+{
+    EXPECT(skein_work(nap, (void *)2000) == 0);
+}
+
+static void
+use_disk(void)
+{
+    char byte;
+    EXPECT(skein_file_pread(contest.handle, &byte, 1, 0) == 1);
+}
+
+static void
+use_processor(void)
+{
+    skein_yield();
+    compute(MS_NS / 10);
+}
+
+static struct skein_group *
+open_group(void)
+{
+    struct skein_group *group = NULL;
+    static unsigned number;
+    char name[16];
+    snprintf(name, sizeof(name), "job%u", number++);
+    struct skein_group_options options = {name, 1000, contest.parent};
+    EXPECT(skein_group_open_why(&group, &options, NULL) == 0);
+    return group;
+}
+
+static void
+use_in_new_group(int count)
+{
+    struct skein_group *group = open_group(), *own = skein_group_switch(group);
+    for (int i = 0; i < count; i++)
+        contest.use();
+    skein_group_switch(own);
+    skein_group_close(group);
+}
+
+static void
+run_brief_groups(void *arg)
+{
+    uint64_t patience_ns = skein_deadline_in(15 * SECOND_NS);
+    while (!is_released && EXPECT(skein_now_ns() < patience_ns))
+        use_in_new_group(1);
+}
+
+static void
+brief_groups_starve_nobody(void)
+{
+    void (*uses[])(void) = {use_thread, use_disk, use_processor};
+    contest.handle = open("/dev/zero", O_RDONLY | O_CLOEXEC);
+    EXPECT(skein_io_limit(&(struct skein_io_properties){500, 500, 1 << 26, 1 << 26}) == 0);
+    for (int i = 0; i < 6; i++) {
+        if (i == 3)
+            contest.parent = open_group();
+        contest.use = uses[i % 3];
+        spawn(SKEIN_PRIORITY_NORMAL, RIVAL_COUNT, run_brief_groups, NULL);
+        use_in_new_group(4);
+        release_all();
+    }
+    skein_group_close(contest.parent);
+    contest.parent = NULL;
+    EXPECT(skein_io_limit(NULL) == 0 && skein_close(contest.handle) == 0);
+}
+
+/* Passes an op of the running group through @queue, and lets it take @run_ns. */
+static void
+pass_through(struct helper_queue *queue, uint64_t run_ns)
+{
+    struct backend_op op = {0};
+    struct helper_run run;
+    helper_queue_push(queue, &op);
+    if (EXPECT(helper_queue_start(queue, &run)))
+        helper_queue_end(queue, &run, skein_now_ns(), skein_deadline_in(run_ns));
+}
+
+static void
+free_threads_and_closed_groups_cost_nothing(void)
+{
+    struct helper_queue queue;
+    unsigned class_count = 0;
+    helper_queue_init(&queue, 1);
+    pass_through(&queue, 3600 * SECOND_NS);
+    pass_through(&queue, 0);
+    EXPECT(queue.floor < MS_NS); /* the virtual time at which the second op had its turn */
+    for (int i = 0; i < 100; i++) {
+        struct skein_group *group = open_group(), *own = skein_group_switch(group);
+        pass_through(&queue, 0);
+        skein_group_switch(own);
+        skein_group_close(group);
+    }
+    list_for_each (link, &queue.classes)
+        class_count++;
+    EXPECT(class_count <= 2); /* each op visits all of them */
+    helper_queue_deinit(&queue);
+}
+
+/* ---- removing a tree ---- */
+
+/* The subfolders are removed from the last to the first, so "a" is still waiting for its turn. */
+static void
+replace_folder_by_link(void *arg)
+{
+    while (access("tree/c", F_OK) == 0)
+        skein_yield();
+    EXPECT(rename("tree/a", "moved") == 0 && symlink("../moved", "tree/a") == 0);
+}
+
+static void
+a_new_link_is_not_followed(void)
+{
+    const char *paths[] = {"tree", "tree/a", "tree/a/kept", "tree/b", "tree/b/x", "tree/c"};
+    for (size_t i = 0; i < BASE_COUNT_OF(paths); i++)
+        EXPECT(mkdir(paths[i], 0700) == 0);
+    spawn(SKEIN_PRIORITY_NORMAL, 1, replace_folder_by_link, NULL);
+    EXPECT(skein_file_remove_tree("tree") == 0);
+    release_all();
+    EXPECT(rmdir("moved/kept") == 0 && rmdir("moved") == 0);
+}
+
 static int
 run(void *arg)
 {
@@ -211,6 +353,9 @@ run(void *arg)
     calls_overtake_only_on_request();
     appends_stay_whole();
     a_leftover_does_not_decide_the_mode();
+    a_new_link_is_not_followed();
+    free_threads_and_closed_groups_cost_nothing();
+    brief_groups_starve_nobody();
     return 0;
 }
 

@@ -12,16 +12,21 @@
 void
 io_class_init(struct skein_group *group)
 {
+    const struct io_limiter *limiter = group->shard->io;
     list_init(&group->io.queue);
     group->io.share = (struct share){.parent = group->parent ? &group->parent->io.share : NULL,
                                      .shares = group->stats.shares,
                                      .id = group->id};
+    if (limiter)
+        share_open(&group->io.share, &limiter->debt, limiter->floor);
 }
 
 void
 io_class_close(struct skein_shard *shard, struct io_class *io, struct skein_group *heir)
 {
     struct skein_list *link;
+    if (shard->io)
+        share_close(&io->share, &shard->io->debt);
     if (list_is_empty(&io->queue))
         return;
     list_remove(&io->link);

@@ -23,6 +23,7 @@ struct io_limiter {
     uint64_t filled_ns;
     uint64_t floor;            /* the virtual time of the class that was served last */
     struct skein_list waiting; /* the groups that have waiting ops */
+    struct share_debt debt;
     struct skein_timer timer;
 };
 

@@ -8,6 +8,32 @@
 #include "base/amount.h"
 
 /*
+ * The greatest virtual time that a closed group of a level has reached, and that group's shares.
+ * New groups start with its debt. If they started at the floor, a stream of short-lived groups
+ * would keep the floor from rising, and the older groups would never get another turn.
+ */
+struct share_debt {
+    uint64_t vtime;
+    uint32_t shares;
+};
+
+static inline void
+share_debt_leave(struct share_debt *debt, uint64_t vtime, uint32_t shares)
+{
+    if (vtime > debt->vtime)
+        *debt = (struct share_debt){vtime, shares};
+}
+
+/* share_debt_inherit - return a new group's virtual time. More shares pay the debt off sooner. */
+static inline uint64_t
+share_debt_inherit(const struct share_debt *debt, uint64_t floor, uint32_t shares)
+{
+    if (debt->vtime <= floor || shares <= debt->shares)
+        return debt->vtime;
+    return floor + (debt->vtime - floor) * debt->shares / shares;
+}
+
+/*
  * Start-time fair queueing, by which scheduling groups divide the disk and the helper threads.
  *
  * Each group has an account with the resource, and the waiting account with the least virtual time
@@ -19,9 +45,29 @@ struct share {
     struct share *parent; /* NULL at the top level */
     uint64_t vtime;       /* nanoseconds used * 1024 / shares */
     uint64_t children_floor;
+    struct share_debt children_debt;
     uint32_t shares;
     uint32_t id; /* the group's */
 };
+
+/* share_open - give a new account the debt that closed accounts have left at its level. */
+static inline void
+share_open(struct share *share, const struct share_debt *top_debt, uint64_t top_floor)
+{
+    const struct share *parent = share->parent;
+    if (parent)
+        share->vtime =
+            share_debt_inherit(&parent->children_debt, parent->children_floor, share->shares);
+    else
+        share->vtime = share_debt_inherit(top_debt, top_floor, share->shares);
+}
+
+static inline void
+share_close(const struct share *share, struct share_debt *top_debt)
+{
+    share_debt_leave(share->parent ? &share->parent->children_debt : top_debt, share->vtime,
+                     share->shares);
+}
 
 /* share_enter - raise an account that has new work to its floor, so that idling earns no credit. */
 static inline void
