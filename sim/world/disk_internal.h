@@ -52,6 +52,7 @@ struct sim_inode {
     char *path;               /* the last one that it was known by */
     struct sim_inode *parent; /* of a directory that has a name; the root has none */
     uint64_t settling_stamp;  /* for names_sync */
+    uint64_t revived_ns;      /* when a power loss last undid the removal of one of its names */
     struct sim_block *blocks; /* by index; only large files have gaps */
     size_t block_count, block_capacity;
     struct sim_entry *entries; /* of a directory, in byte order */

@@ -90,13 +90,21 @@ undo(struct sim_disk *disk, const struct sim_change *first, const struct sim_cha
 {
     const char *what = last->is_removal ? "removal" : "creation";
     const struct sim_inode *named = entry_get(last->directory, last->name);
+    char text[SIM_LOSS_BYTES];
     if (named && named->entry_count > 0)
         what = "whole content and the creation";
-    sim_story_loss(disk->world,
-                   "the %s of %s%s%s at " SIM_TIME ", which no sync of the folder %s had covered",
-                   last->joined ? "rename" : what, sim_story_path(first->path),
-                   last->joined ? " to " : "", last->joined ? sim_story_path(last->path) : "",
-                   SIM_TIME_OF(last->at_ns), sim_story_path(last->directory->path));
+    snprintf(text, sizeof(text),
+             "the %s of %s%s%s at " SIM_TIME ", which no sync of the folder %s had covered",
+             last->joined ? "rename" : what, sim_story_path(first->path),
+             last->joined ? " to " : "", last->joined ? sim_story_path(last->path) : "",
+             SIM_TIME_OF(last->at_ns), sim_story_path(last->directory->path));
+    if (last->is_removal)
+        last->before->revived_ns = disk->world->now_ns;
+    /* Nobody misses a name that the program itself had removed again. */
+    if (!named || named->revived_ns == disk->world->now_ns)
+        sim_story_minor_loss(disk->world, text);
+    else
+        sim_story_loss(disk->world, "%s", text);
     entry_set(disk, last->directory, last->name, last->before);
     if (last->joined)
         entry_set(disk, first->directory, first->name, first->before);

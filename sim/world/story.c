@@ -22,17 +22,12 @@ sim_story_crash(struct sim_host *host, const char *how)
     host->world->ending = (struct sim_ending){host->number, how};
 }
 
-void
-sim_story_loss(struct sim_world *world, const char *format, ...)
+static void
+add_loss(struct sim_world *world, const char *text, bool is_major)
 {
     struct sim_ending *ending = &world->ending;
-    char text[SIM_LOSS_BYTES];
-    va_list args;
     if (!ending->how || world->is_closing)
         return;
-    va_start(args, format);
-    vsnprintf(text, sizeof(text), format, args);
-    va_end(args);
     sim_trace_tell(&world->trace, ending->node, "lost", "%s", text);
     if (!sim_crashes)
         return;
@@ -40,9 +35,32 @@ sim_story_loss(struct sim_world *world, const char *format, ...)
     struct sim_crash *crash = &sim_crashes->ring[(sim_crashes->count - 1) % SIM_CRASHES_KEPT];
     snprintf(crash->title, sizeof(crash->title), "at " SIM_TIME ", machine %.32s %s",
              SIM_TIME_OF(world->now_ns), sim_trace_name(&world->trace, ending->node), ending->how);
-    if (ending->loss_count < SIM_LOSSES_KEPT)
-        strcpy(crash->losses[ending->loss_count], text);
+    if (ending->loss_count == 0)
+        crash->major_count = 0;
+    uint64_t at = is_major ? crash->major_count++ : ending->loss_count;
+    if (at < SIM_LOSSES_KEPT) {
+        memmove(crash->losses + at + 1, crash->losses + at,
+                (SIM_LOSSES_KEPT - at - 1) * SIM_LOSS_BYTES);
+        snprintf(crash->losses[at], SIM_LOSS_BYTES, "%s", text);
+    }
     crash->loss_count = ++ending->loss_count;
+}
+
+void
+sim_story_loss(struct sim_world *world, const char *format, ...)
+{
+    char text[SIM_LOSS_BYTES];
+    va_list args;
+    va_start(args, format);
+    vsnprintf(text, sizeof(text), format, args);
+    va_end(args);
+    add_loss(world, text, true);
+}
+
+void
+sim_story_minor_loss(struct sim_world *world, const char *text)
+{
+    add_loss(world, text, false);
 }
 
 void

@@ -16,6 +16,7 @@ struct sim_crashes {
     struct sim_crash {
         char title[96];
         uint64_t loss_count;
+        uint64_t major_count; /* these come first */
         char losses[SIM_LOSSES_KEPT][SIM_LOSS_BYTES];
     } ring[SIM_CRASHES_KEPT];
 };
@@ -31,6 +32,9 @@ void sim_story_crash(struct sim_host *host, const char *how);
 /* sim_story_loss - the format continues the words "it lost". */
 void sim_story_loss(struct sim_world *world, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
+/* sim_story_minor_loss - the same for a loss that destroys no data, such as that of a removal.
+ * Correct programs have many of these, so the report lists them last. */
+void sim_story_minor_loss(struct sim_world *world, const char *text);
 /* sim_story_path - @path, or its end if it would crowd out the rest of a line. */
 const char *sim_story_path(const char *path);
 

@@ -47,6 +47,15 @@ use_map(int file)
     MUST(skein_map_flush(map, 0, 1));
 }
 
+static void
+use_temporary_files(void)
+{
+    for (int i = 0; i < 50; i++) {
+        MUST(skein_close(skein_file_open("scratch", SKEIN_FILE_RDWR | SKEIN_FILE_CREATE, 0600)));
+        MUST(skein_file_unlink("scratch", 0));
+    }
+}
+
 static int
 run(void *what)
 {
@@ -63,6 +72,11 @@ run(void *what)
         MUST(skein_file_pwrite(file, "12345678", 8, 100, 0));
         MUST(skein_file_rename("orders.log", "done.log"));
         (void)!skein_file_unlink("missing", 0);
+    } else if (strcmp(what, "litter") == 0) {
+        MUST(skein_file_pwrite(file, "12345678", 8, 100, 0));
+        use_temporary_files();
+        MUST(skein_file_mkdir("invoices", 0700));
+        use_temporary_files();
     } else if (strcmp(what, "fstat") == 0) {
         fstat(file, &status);
     } else if (strcmp(what, "flock") == 0) {

@@ -102,6 +102,15 @@ losses_are_told(void **state)
 }
 
 static void
+temporary_files_do_not_hide_lost_data(void **state)
+{
+    simulate("litter", "--seeds=30", NULL);
+    expect("took away:\n    the creation of invoices");
+    expect("took away:\n    the writes since");
+    expect("the removal of scratch");
+}
+
+static void
 a_map_keeps_what_was_flushed(void **state)
 {
     simulate("map", "--seeds=12", NULL);
@@ -115,6 +124,7 @@ main(void)
     const struct CMUnitTest tests[] = {cmocka_unit_test(options_hold_or_are_named),
                                        cmocka_unit_test(the_c_library_is_refused_on_handles),
                                        cmocka_unit_test(losses_are_told),
+                                       cmocka_unit_test(temporary_files_do_not_hide_lost_data),
                                        cmocka_unit_test(a_map_keeps_what_was_flushed)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
