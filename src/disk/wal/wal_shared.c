@@ -80,6 +80,20 @@ on_rot(void *owner, uint32_t group)
         member->on_rot(member->owner, 0);
 }
 
+static void
+delete_files(const struct wal_shared *shared)
+{
+    char gone[WAL_LONG_PATH_BYTES];
+    /* Renamed first, because half a log would look corrupt. */
+    wal_shared_path(shared->folder, shared->options.number, ".gone", gone);
+    (void)!skein_file_remove_tree(gone);
+    if (skein_file_rename(shared->dir, gone) == 0 &&
+        skein_file_sync_directory(shared->folder) == 0) {
+        (void)!skein_file_remove_tree(gone);
+        (void)!wal_reached_remove(shared->dir);
+    }
+}
+
 static int
 open_log(struct wal_shared *shared, char out_why[512])
 {
@@ -95,13 +109,17 @@ open_log(struct wal_shared *shared, char out_why[512])
                                   .owner = shared};
     struct wal_recovery recovery;
     struct skein_stat stat;
+    bool is_new = skein_file_stat(shared->dir, &stat) == -ENOENT;
     /* A new log begins at segment 1 again. */
-    int rc = skein_file_stat(shared->dir, &stat) == -ENOENT ? wal_reached_remove(shared->dir) : 0;
+    int rc = is_new ? wal_reached_remove(shared->dir) : 0;
     if (rc < 0)
         return disk_explain(rc, "cannot begin the log", shared->dir, out_why);
     while (wal_groups_max(options.segment_bytes) < 2 * (uint64_t)shared->options.member_count_max)
         options.segment_bytes *= 2;
     rc = wal_open(&shared->wal, &options, &shared->scope, &recovery, out_why);
+    /* The node's next start would have to open the unfinished log, and would lack the space too. */
+    if (is_new && disk_is_full(rc))
+        delete_files(shared);
     if (rc < 0)
         return rc;
     for (size_t i = 0; i < recovery.group_count; i++) {
@@ -140,6 +158,15 @@ bool
 wal_shared_is_damaged(const struct wal_shared *shared)
 {
     return shared->damage != NULL;
+}
+
+bool
+wal_shared_has_failed(const struct wal_shared *shared)
+{
+    struct wal_stats stats = {0};
+    if (shared->wal)
+        wal_stats(shared->wal, &stats);
+    return stats.latched != 0;
 }
 
 bool
@@ -211,21 +238,13 @@ close_log(struct wal_shared *shared)
 static void
 delete_if_unused(struct wal_shared *shared)
 {
-    char gone[WAL_LONG_PATH_BYTES];
     lock(shared);
     bool is_unused = shared->wal != NULL;
     for (size_t i = 0; i < shared->count; i++)
         is_unused &= shared->members[i].status == MEMBER_FREE;
     if (is_unused) {
         close_log(shared);
-        /* Renamed first, because half a log would look corrupt. */
-        wal_shared_path(shared->folder, shared->options.number, ".gone", gone);
-        (void)!skein_file_remove_tree(gone);
-        if (skein_file_rename(shared->dir, gone) == 0 &&
-            skein_file_sync_directory(shared->folder) == 0) {
-            (void)!skein_file_remove_tree(gone);
-            (void)!wal_reached_remove(shared->dir);
-        }
+        delete_files(shared);
     }
     skein_mutex_unlock(&shared->existence);
 }

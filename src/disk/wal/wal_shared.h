@@ -43,6 +43,8 @@ int wal_shared_open(struct wal_shared **out_shared, const struct wal_shared_opti
 /* wal_shared_is_damaged - whether the log is corrupt, so that no replica may join. It does not
  * suspend. */
 bool wal_shared_is_damaged(const struct wal_shared *shared);
+/* wal_shared_has_failed - whether an error has made the log refuse all further writes. */
+bool wal_shared_has_failed(const struct wal_shared *shared);
 /* wal_shared_may_hold - whether the reference in @dir names this log, or is unreadable. */
 bool wal_shared_may_hold(const struct wal_shared *shared, const char *dir);
 /* wal_shared_quarantine - rename the corrupt log to log.<number>.damaged. Its members then find

@@ -288,6 +288,21 @@ await_room(struct part_replica *part_replica, const char *why)
     return skein_sleep(skein_deadline_in(ROOM_RETRY_NS)) == 0;
 }
 
+/* Whether a replica that has met a full disk can be opened again later, instead of failing the
+ * node. That holds until its log has begun, which a new replica attempts only after it has opened
+ * and heard from its peers. A failed shard log needs a restart, so waiting would never end. */
+static bool
+may_await_room(const struct part_replica *part_replica)
+{
+    struct identity identity;
+    if (wal_shared_has_failed(part_replica->shard->part_replica_options.log))
+        return false;
+    if (!part_replica->replica)
+        return true;
+    int rc = identity_read(part_replica->dir, &identity, (char[512]){0});
+    return rc == -ENOENT || (rc == 0 && !identity.log_begun);
+}
+
 static void
 remove_dir(void *part_replica)
 {
@@ -438,14 +453,7 @@ run(struct part_replica *part_replica, char out_why[512])
         int rc = part_replica->replica ? 0 : try_to_open(part_replica, out_why);
         if (rc == 0 && part_replica->replica && !part_replica->is_home)
             rc = replica_failure(part_replica->replica, out_why);
-        /*
-         * If the disk is full and the replica has not opened or has not joined yet, wait for space
-         * and try again instead of failing the node.
-         */
-        if (disk_is_full(rc) &&
-            (!part_replica->replica ||
-             part_replica_dir_content(shard->host, part_replica->dir, &(uint64_t){0}) ==
-                 PART_REPLICA_NOTHING)) {
+        if (disk_is_full(rc) && may_await_room(part_replica)) {
             stop_replica(part_replica);
             (void)await_room(part_replica, out_why);
             continue;
@@ -489,17 +497,30 @@ run(struct part_replica *part_replica, char out_why[512])
     return 0;
 }
 
+/* Makes the folder of all replicas. On a full disk, it waits while the map lists this replica. */
+static int
+make_folder(struct part_replica *part_replica, char out_why[512])
+{
+    struct partition_shard *shard = part_replica->shard;
+    int rc;
+    while ((rc = partition_make_dir(shard->host)) < 0) {
+        snprintf(out_why, 512, "cannot create %.300s: %s", shard->host->data_dir,
+                 skein_error_text(rc));
+        if (!disk_is_full(rc) || !await_room(part_replica, out_why) ||
+            !part_replica_partition(part_replica, shard->map))
+            break;
+    }
+    return rc;
+}
+
 static void
 part_replica_main(void *arg)
 {
     struct part_replica *part_replica = arg;
     struct partition_shard *shard = part_replica->shard;
     char why[512] = "";
-    int rc = part_replica->is_home ? 0 : partition_make_dir(shard->host);
-    if (rc < 0)
-        snprintf(why, sizeof why, "cannot create %.300s: %s", shard->host->data_dir,
-                 skein_error_text(rc));
-    else
+    int rc = part_replica->is_home ? 0 : make_folder(part_replica, why);
+    if (rc == 0)
         rc = run(part_replica, why);
     if (rc < 0 && part_replica_partition(part_replica, shard->map) && !skein_cancelled()) {
         stop_replica(part_replica);
