@@ -162,14 +162,15 @@ generalize(const struct folder *folder, uint32_t node, struct lines *env)
     struct folder_text own = folder_credential(folder, node, "");
     struct lines general = {0};
     struct lines_variable variable;
+    lines_unfold(env);
     for (size_t i = 0; i < env->count; i++) {
         if (!lines_parse(env->list[i], &variable))
             continue;
-        bool is_secret = strncmp(variable.value, own.text, strlen(own.text)) == 0;
-        lines_set(&general, variable.name,
-                  is_secret
-                      ? folder_format(SETUP_SECRET "%s", variable.value + strlen(own.text)).text
-                      : variable.value);
+        if (strncmp(variable.value, own.text, strlen(own.text)) == 0)
+            lines_set(&general, variable.name,
+                      folder_format(SETUP_SECRET "%s", variable.value + strlen(own.text)).text);
+        else
+            lines_copy(&general, env->list[i]);
     }
     lines_set(&general, folder_variable(folder, "files-revision").text, NULL);
     lines_deinit(env);
@@ -399,10 +400,15 @@ static void
 put_shared(struct env *env, const struct lines *shared, bool is_of_one)
 {
     struct lines_variable variable, own;
-    for (size_t i = 0; i < shared->count; i++)
-        if (lines_parse(shared->list[i], &variable) &&
-            !(is_of_one && lines_get(&env->lines, variable.name, &own)))
+    for (size_t i = 0; i < shared->count; i++) {
+        if (!lines_parse(shared->list[i], &variable) ||
+            (is_of_one && lines_get(&env->lines, variable.name, &own)))
+            continue;
+        if (strncmp(variable.value, SETUP_SECRET, strlen(SETUP_SECRET)) == 0)
             put_variable(env, variable.name, variable.value);
+        else
+            lines_copy(&env->lines, shared->list[i]);
+    }
     lines_set(&env->lines, folder_variable(env->folder, "previous-key").text, NULL);
 }
 
@@ -437,6 +443,7 @@ name_unshared(const struct env *env, const struct folder_machines *models)
         struct folder_text name = folder_file(folder, model->node, "env");
         if (!folder_has(folder, name.text) || !folder_load(folder, name.text, &theirs))
             continue;
+        lines_unfold(&theirs);
         for (size_t i = 0; i < theirs.count; i++) {
             if (!lines_parse(theirs.list[i], &variable) || lines_contain(&named, variable.name) ||
                 lines_get(&env->lines, variable.name, &own))
@@ -459,6 +466,29 @@ put_transport(struct env *env)
     if (!lines_get(&env->lines, folder_variable(env->folder, "peer-transport").text, &given) &&
         !lines_get(&env->lines, folder_variable(env->folder, "relay").text, &given))
         put(env, "peer-transport", "tls");
+}
+
+/* A comment after a value is neither copied nor dropped. The other machines run with it in their
+ * value, so dropping it would make the new machine differ from them. */
+static bool
+check_models(const struct folder *folder, const struct folder_machines *models)
+{
+    struct lines shared, theirs;
+    if (!find_shared(folder, models, "env", &shared, &(uint32_t){0})) {
+        lines_deinit(&shared);
+        return false;
+    }
+    bool ok = true;
+    folder_for_each (model, *models) {
+        struct folder_text name = folder_file(folder, model->node, "env");
+        if (!folder_has(folder, name.text) || !folder_load(folder, name.text, &theirs))
+            continue;
+        lines_unfold(&theirs);
+        ok &= check_values(folder, name.text, &theirs, &shared);
+        lines_deinit(&theirs);
+    }
+    lines_deinit(&shared);
+    return ok;
 }
 
 static bool
@@ -553,6 +583,7 @@ machine_make(const struct setup *setup, const struct folder_machines *models,
              struct folder_machine *machine)
 {
     const struct folder *folder = &setup->folder;
-    return write_secrets(setup, models, machine) && write_env(setup, models, machine) &&
+    return check_models(folder, models) && write_secrets(setup, models, machine) &&
+           write_env(setup, models, machine) &&
            (folder->kind != FOLDER_SERVICE || write_unit(folder, machine->node));
 }

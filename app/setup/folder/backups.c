@@ -366,6 +366,7 @@ backups_check(const struct folder *folder)
     if (!folder_load(folder, FOLDER_BACKUP_ENV, &env))
         return false;
     lines_unfold(&env);
+    (void)check_values(folder, FOLDER_BACKUP_ENV, &env, NULL);
     backups_find_ignored(folder_path(folder, FOLDER_BACKUP_ENV).text, &ignored);
     for (size_t i = 0; i < ignored.count; i++)
         folder_say(folder, "warning: %s; no old backup is removed until you correct this problem",

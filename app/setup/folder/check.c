@@ -17,6 +17,24 @@
 
 /* ---- variables ---- */
 
+bool
+check_values(const struct folder *folder, const char *file, const struct lines *env,
+             const struct lines *copied)
+{
+    struct lines_variable variable, copy;
+    bool ok = true;
+    for (size_t i = 0; i < env->count; i++) {
+        const char *why = lines_ambiguity(env->list[i]);
+        if (!why || !lines_parse(env->list[i], &variable))
+            continue;
+        bool is_copied = copied && lines_get(copied, variable.name, &copy);
+        folder_say(folder, "%s:%zu: %s%s: %s", file, i + 1,
+                   is_copied ? "" : "warning: ", variable.name, why);
+        ok &= !is_copied;
+    }
+    return ok;
+}
+
 /* What the node's unit would give it, with the folder's paths for its secrets. */
 static bool
 make_environment(const struct folder *folder, uint32_t node, struct lines *out_variables)
@@ -26,6 +44,7 @@ make_environment(const struct folder *folder, uint32_t node, struct lines *out_v
     struct lines_variable variable;
     bool ok = folder_load(folder, file.text, &env);
     lines_unfold(&env);
+    (void)check_values(folder, file.text, &env, NULL);
     *out_variables = (struct lines){0};
     lines_add(out_variables, "%s=%u", folder_variable(folder, "node").text, node);
     lines_add(out_variables, "%s=%s", folder_variable(folder, "data").text,

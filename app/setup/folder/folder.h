@@ -194,6 +194,10 @@ bool folder_sync(const char *command, const char *dir);
 /* check_files - print what would stop the node or its clients, and warn of unknown variables.
  * **Returns** false if there is more than a warning. */
 bool check_files(const struct folder *folder, const struct folder_machine *machine);
+/* check_values - warn of each ambiguous value in @env, the unfolded lines of @file. **Returns**
+ * false if such a variable is also in @copied, which may be NULL. */
+bool check_values(const struct folder *folder, const char *file, const struct lines *env,
+                  const struct lines *copied);
 
 /* check_login - log in to the node as an application does, with the folder's credentials for one.
  * @has_new_files: while passwords change, it must accept the new one too.

@@ -215,3 +215,53 @@ lines_set(struct lines *lines, const char *name, const char *value)
     mem_free(lines->list[at]);
     lines->list[at] = lines->list[--lines->count];
 }
+
+void
+lines_copy(struct lines *lines, const char *line)
+{
+    struct lines_variable variable;
+    if (!lines_parse(line, &variable))
+        return;
+    if (!strpbrk(variable.value, "\\\"'")) {
+        lines_set(lines, variable.name, variable.value);
+        return;
+    }
+    const char *value = strchr(line, '=') + 1;
+    lines_set(lines, variable.name, NULL);
+    lines_add(lines, "%s=%s", variable.name, value + strspn(value, " \t"));
+}
+
+/* systemd has comments only on lines of their own, while a shell also has them after a value. For
+ * systemd, a quote is an ordinary character once unquoted text has begun. */
+const char *
+lines_ambiguity(const char *line)
+{
+    struct lines_variable variable;
+    char quote = '\0';
+    bool has_bare_text = false, is_after_word = false;
+    if (!lines_parse(line, &variable))
+        return NULL;
+    for (const char *at = strchr(line, '=') + 1; *at; at++) {
+        if (*at == '\\' && quote != '\'') {
+            if (!*++at)
+                return "the last line ends in a backslash; remove it";
+            has_bare_text |= !quote;
+            is_after_word = false;
+        } else if (quote) {
+            is_after_word = *at == quote;
+            if (is_after_word)
+                quote = '\0';
+        } else if (!has_bare_text && strchr("'\"", *at)) {
+            quote = *at;
+        } else if (is_after_word && strchr("#;", *at)) {
+            return "systemd reads a comment after a value as part of that value; move the comment "
+                   "to a line of its own, or put the whole value in quotes";
+        } else {
+            is_after_word = *at == ' ' || *at == '\t';
+            has_bare_text |= !is_after_word;
+        }
+    }
+    return quote ? "systemd reads the following lines as part of this value; close its quote on "
+                   "the same line"
+                 : NULL;
+}

@@ -51,5 +51,11 @@ bool lines_parse(const char *line, struct lines_variable *out_variable);
 bool lines_get(const struct lines *lines, const char *name, struct lines_variable *out_variable);
 /* lines_set - set a variable in its place, or at the end. A @value of NULL removes it. */
 void lines_set(struct lines *lines, const char *name, const char *value);
+/* lines_copy - set the variable that @line sets. Its escapes and inner quotes keep their spelling,
+ * and so their meaning. */
+void lines_copy(struct lines *lines, const char *line);
+/* lines_ambiguity - **Returns** why the value on @line may not end where its author thinks, with
+ * the fix, or NULL. */
+const char *lines_ambiguity(const char *line);
 
 #endif

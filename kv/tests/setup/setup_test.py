@@ -111,6 +111,32 @@ def own_authority():
     assert "5.*" in skein("setup", "add", "db4", "--offline", cwd="own")
 
 
+def edited_values():
+    """systemd has no comments after a value, so they are reported, and never reach a new machine."""
+    skein("setup", "new", "db1", "db2", "--context", "edited")
+    files = {path: path.read_text() for path in pathlib.Path("edited").glob("*.env")}
+    place = f"1.env:{len(read('edited/1.env').splitlines()) + 1}: "
+
+    def append(lines):
+        for path, text in files.items():
+            path.write_text(text + lines.replace("NODE", path.stem) + "\n")
+
+    for value, cause in (("a # why", "comment"), ('"a"\t#why', "comment"), ("'a'# 'why'", "comment"),
+                         ("a ; why", "comment"), (" # why", "comment"), ("it's\\\n # why", "comment"),
+                         ('"a\nb"', "close its quote"), ("a\\", "backslash")):
+        append("NOTE=" + value)
+        issued = read("edited/issued")
+        output = skein("setup", "add", "db3", "--offline", cwd="edited", status=1)
+        assert place + "NOTE: " in output and cause in output, (value, output)
+        assert read("edited/issued") == issued and not list(pathlib.Path("edited").glob("3.*"))
+    kept = ["A='a # b'", r"B=a\ \#b", r'C="a\" # b"', "D='a' 'b'"]
+    append("\n".join(["NOTE=NODE # why", *kept, "E=a#b", "F=1\\\nG=2"]))
+    assert place + "warning: NOTE: " in skein("setup", "show", "--offline", cwd="edited")
+    assert place + "warning: NOTE: " in skein("setup", "add", "db3", "--offline", cwd="edited")
+    copied = [line for line in read("edited/3.env").splitlines() if not line.startswith(("#", "SKEIN_"))]
+    assert copied == [*kept, "E='a#b'", "F=1G=2"], copied
+
+
 def other_authority():
     openssl(f"req -x509 {NEW_KEY} -subj /CN=root -keyout root.key -out root.pem -addext keyUsage=keyCertSign")
     for name, more in (("issuer", "-newkey rsa:2048 -nodes -addext nameConstraints=permitted;DNS:example.org"),
@@ -204,6 +230,7 @@ def transports():
 def test_files():
     bad_input()
     own_authority()
+    edited_values()
     other_authority()
     printed_commands()
     service()
