@@ -7,9 +7,9 @@
  * that renewal, which is the margin in a lease's deadline. So a tick counts only the time just
  * before it is submitted, and time that was left out is never made up for.
  *
- * A former leader's chain could break the invariant, because it may be forwarded and so arrive
- * after newer renewals. A new leader therefore begins with a fence: a tick of one millisecond,
- * after which no older chain fits. It then leaves out as much time as others have added meanwhile.
+ * That needs ticks to enter the log ahead of every renewal that is sent later. So a tick is bound
+ * to its leader's term, and never passed on to the next leader. A new leader has thus applied all
+ * earlier ticks, and counts from when it saw the last of them, so no time is counted twice.
  */
 #include <assert.h>
 
@@ -26,13 +26,11 @@
 
 struct lease_clock {
     struct etcd_server *server;
-    bool is_fenced;
+    bool has_chain; /* this node leads in `term`, and none of its ticks in flight has failed */
     uint64_t term;
-    int64_t seen_ms;  /* the last reading before a fence became necessary */
-    bool has_seen;    /* `seen_ms` was read after the node had become ready */
-    int64_t chain_ms; /* the reading after all ticks in flight */
-    uint64_t
-        counted_ns; /* the local time up to which ticks have counted; it may be in the future */
+    int64_t seen_ms;     /* the reading at the previous beat */
+    int64_t chain_ms;    /* the reading after all ticks in flight */
+    uint64_t counted_ns; /* the local time up to which ticks have counted */
     struct skein_scope flying;
     uint32_t flying_count;
     uint64_t progress_ns; /* when a tick last committed, or began with none in flight */
@@ -54,7 +52,17 @@ write_tick(struct lease_clock *clock, int64_t from_ms, uint32_t elapsed_ms)
     tick.quota_bytes = (int64_t)clock->server->limits->quota_bytes;
     /* The estimate rises in steps, so that one outage is not taken for the usual speed. */
     uint64_t began_ns = skein_now_ns(), sample_ns_max = larger(SECOND_NS, 3 * clock->commit_ns);
-    if (etcd_server_write_own(clock->server, ETCD_COMMAND_TICK, &tick.base))
+    struct etcd_buffer command = {0};
+    struct skein_bytes reply = {0};
+    etcd_command_begin(&command, ETCD_COMMAND_TICK, (struct etcd_user){0});
+    etcd_encode(&command, &tick.base);
+    int rc = -SKEIN_ENOMEM;
+    if (!command.failed)
+        rc = skein_node_write_as_leader(clock->server->node, clock->term, command.data,
+                                        command.count, &reply, SKEIN_NEVER);
+    skein_bytes_unref(&reply);
+    etcd_buffer_deinit(&command);
+    if (rc < 0)
         return false;
     clock->progress_ns = skein_now_ns();
     uint64_t sample_ns = clock->progress_ns - began_ns;
@@ -64,20 +72,14 @@ write_tick(struct lease_clock *clock, int64_t from_ms, uint32_t elapsed_ms)
     return true;
 }
 
-static void
-skip_old_time(struct lease_clock *clock, uint64_t now_ns)
-{
-    if (now_ns > clock->counted_ns + STEP_NS_MAX)
-        clock->counted_ns = now_ns - STEP_NS_MAX;
-}
-
 /* The time is taken in this fiber, so that nothing suspends between that and the submission. */
 static void
 tick_main(void *arg)
 {
     struct lease_clock *clock = arg;
     uint64_t now_ns = skein_now_ns();
-    skip_old_time(clock, now_ns);
+    if (now_ns > clock->counted_ns + STEP_NS_MAX)
+        clock->counted_ns = now_ns - STEP_NS_MAX;
     uint32_t elapsed_ms = (uint32_t)((now_ns - clock->counted_ns) / MS_NS);
     int64_t from_ms = clock->chain_ms;
     assert(elapsed_ms <= ETCD_CLOCK_STEP_MS_MAX); /* `apply` would ignore it */
@@ -87,14 +89,14 @@ tick_main(void *arg)
         clock->server->meta->clock_ms >= from_ms + elapsed_ms)
         SKEIN_SOMETIMES("lease.clock_advanced");
     else
-        clock->is_fenced = false;
+        clock->has_chain = false;
     clock->flying_count--;
 }
 
 static void
 abandon_chain(struct lease_clock *clock)
 {
-    clock->is_fenced = false;
+    clock->has_chain = false;
     skein_scope_cancel(&clock->flying);
     skein_scope_join(&clock->flying);
     skein_scope_init(&clock->flying);
@@ -102,25 +104,9 @@ abandon_chain(struct lease_clock *clock)
 }
 
 static void
-fence(struct lease_clock *clock)
-{
-    int64_t from_ms = clock->server->meta->clock_ms;
-    if (!write_tick(clock, from_ms, 1) || clock->server->meta->clock_ms != from_ms + 1)
-        return;
-    clock->is_fenced = true;
-    clock->chain_ms = from_ms + 1;
-    skip_old_time(clock, skein_now_ns());
-    /* A larger jump is no chain in flight: this node has caught up with an old log. */
-    uint64_t foreign_ns = (uint64_t)(clock->chain_ms - clock->seen_ms) * MS_NS;
-    if (foreign_ns <= FLYING_COUNT_MAX * STEP_NS_MAX)
-        clock->counted_ns += foreign_ns;
-}
-
-static void
 extend_chain(struct lease_clock *clock)
 {
     uint64_t now_ns = skein_now_ns();
-    clock->seen_ms = clock->server->meta->clock_ms;
     if (clock->flying_count == 0)
         clock->progress_ns = now_ns;
     if (now_ns < clock->counted_ns + STEP_NS_MIN || clock->flying_count == FLYING_COUNT_MAX ||
@@ -138,25 +124,19 @@ step(struct lease_clock *clock)
     const struct etcd_meta *meta = clock->server->meta;
     struct skein_node_status status;
     skein_node_status(clock->server->node, &status);
-    if (!status.leads || status.term != clock->term || !clock->is_fenced)
+    if (!status.leads || status.term != clock->term || !clock->has_chain)
         abandon_chain(clock);
     clock->term = status.term;
     bool is_needed = clock->server->is_ready && meta->lease_count > 0 && !meta->is_importing;
-    if (!status.leads || !is_needed) {
-        if (meta->clock_ms != clock->seen_ms || !is_needed)
-            clock->counted_ns = skein_now_ns();
-        clock->seen_ms = meta->clock_ms;
-        clock->has_seen = clock->server->is_ready;
+    if (!is_needed || (!clock->has_chain && meta->clock_ms != clock->seen_ms))
+        clock->counted_ns = skein_now_ns();
+    clock->seen_ms = meta->clock_ms;
+    if (!status.leads || !is_needed)
         return;
-    }
-    /* What a node replays at its start is no chain in flight. */
-    if (!clock->has_seen)
-        clock->seen_ms = meta->clock_ms;
-    clock->has_seen = true;
-    if (!clock->is_fenced)
-        fence(clock);
-    if (clock->is_fenced)
-        extend_chain(clock);
+    if (!clock->has_chain)
+        clock->chain_ms = meta->clock_ms;
+    clock->has_chain = true;
+    extend_chain(clock);
 }
 
 void

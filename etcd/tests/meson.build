@@ -12,6 +12,8 @@ test('etcd/sim', skein_etcd_exe, args: ['sim', '--seeds', '7'], suite: 'unit', t
 # The run ends with its nodes still up, and a sanitizer would report what jansson holds for them.
 test('etcd/hung_disk', executable('etcd_hung_disk_test', '../../tests/operations/etcd_hung_disk_test.c',
   dependencies: [etcd_sim, sim_user]), suite: ['unit', 'unsanitized'], timeout: 120)
+test('etcd/lease_clock', executable('etcd_lease_clock_test', 'lease_clock_test.c',
+  dependencies: etcd_sim), suite: ['unit', 'unsanitized'], timeout: 120)
 test('etcd/nodes', find_program('nodes_test.py'), args: [skein_etcd_exe, skein_exe],
   suite: 'program', timeout: 180)
 test('etcd/operations', find_program('operations_test.py'), args: [skein_etcd_exe, skein_exe],

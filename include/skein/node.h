@@ -203,6 +203,20 @@ struct skein_node_status {
 void skein_node_status(struct skein_node *node, struct skein_node_status *out_status);
 
 /*
+ * skein_node_write_as_leader - submit a write that enters the log in @term, which this node leads
+ * according to skein_node_status, or never. An ordinary write is passed on to the next leader, by
+ * when a measurement or a decision in it may be out of date. It waits until @deadline_ns, and at
+ * most --command-timeout-ms. **Runs on** shard 0, in a fiber.
+ * @out_reply: on success, release it with skein_bytes_unref.
+ * **Returns** 0; -SKEIN_ENOTLEADER if this node does not lead in @term; -SKEIN_ESTALE if the write
+ * was overtaken and is not applied; -SKEIN_EMOVED in a partitioned cluster; -EOPNOTSUPP on a
+ * witness; an error of skein_replica_write.
+ */
+int skein_node_write_as_leader(struct skein_node *node, uint64_t term, const void *command,
+                               size_t count, struct skein_bytes *out_reply,
+                               uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/*
  * skein_node_exchange_room - tell the other members how much more memory this node's machine may
  * take, and learn how much theirs may take. Every member applies every write, so a service that has
  * a limit should refuse a write, before submitting it, if the member with the least available

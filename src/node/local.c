@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Implements the calls of skein/node.h that inspect the local node without submitting a command. */
+/* Implements the calls of skein/node.h that concern this node's own replica. */
 #include <errno.h>
 #include <stdio.h>
 
@@ -10,9 +10,11 @@
 #include "net/addr.h"
 #include "node/service.h"
 #include "replica/control.h"
+#include "replica/fence.h"
 #include "replica/inspect.h"
 #include "replica/membership/member_change.h"
 #include "replica/membership/witness.h"
+#include "replica/order.h"
 #include "replica/replica.h"
 #include "replica/snapshot/backup.h"
 #include "skein/shard.h"
@@ -109,6 +111,33 @@ skein_node_status(struct skein_node *node, struct skein_node_status *out_status)
     out_status->applied_index = replica_applied_index(root);
     out_status->now_ms = replica_now_ms(root);
     out_status->leads = replica_leads(root);
+}
+
+int
+skein_node_write_as_leader(struct skein_node *node, uint64_t term, const void *command,
+                           size_t count, struct skein_bytes *out_reply, uint64_t deadline_ns)
+{
+    OBJECT_CHECK(node);
+    OWNER_CHECK(node->shard);
+    struct replica *root = node->replicas.root;
+    *out_reply = (struct skein_bytes){0};
+    int rc = check_has_state(node);
+    if (rc < 0)
+        return rc;
+    if (!replica_leads(root) || replica_applied_term(root) != term)
+        return -SKEIN_ENOTLEADER;
+    /* A leader appends a write only in its stamp's term, and nobody renews a caller's stamp. */
+    const struct order_stamp stamp = order_stamp_of(order_origin_of(root), term);
+    struct replica_call call = {root, REPLICA_WRITE, .command = partition_api_wrap(command, count),
+                                .generation = fence_generation(root), .stamp = &stamp};
+    uint64_t began_ns = skein_coarse_now_ns();
+    replica_submit_any(&call, 1, node_command_deadline(node, deadline_ns));
+    if (call.status == -SKEIN_EUNKNOWN || call.status == -SKEIN_ECANCELED)
+        order_abandon(order_origin_of(root), stamp);
+    node_record_request(node, true, began_ns, call.status);
+    bytes_unref(&call.command);
+    *out_reply = bytes_to_public(call.reply);
+    return call.status;
 }
 
 /* Returns the available disk space, rounded down to 256 KiB, or UINT64_MAX if there is plenty. It
