@@ -51,6 +51,25 @@ admit(struct etcd_call *call)
     return call->method->is_local ? ETCD_OK : etcd_server_ready(server);
 }
 
+static bool
+fits(struct etcd_call *call, enum skein_http_tier tier, uint32_t fiber_count)
+{
+    if (skein_http_admit(call->x, tier, fiber_count) == 0)
+        return true;
+    if (tier == SKEIN_HTTP_TIER_ORDINARY)
+        call->server->crowded_ns = skein_now_ns();
+    return false;
+}
+
+/* A stream of renewals lasts as a watch does, so it only borrows the reserves (lease.c). */
+static bool
+borrow_reserve(struct etcd_call *call, uint32_t fiber_count)
+{
+    call->borrowed_ns = skein_now_ns();
+    return fits(call, SKEIN_HTTP_TIER_ORDINARY, fiber_count) ||
+           fits(call, SKEIN_HTTP_TIER_VITAL, fiber_count);
+}
+
 enum etcd_error
 etcd_call_admit(struct etcd_call *call, size_t request_bytes, uint32_t fiber_count)
 {
@@ -59,7 +78,7 @@ etcd_call_admit(struct etcd_call *call, size_t request_bytes, uint32_t fiber_cou
     if (method->is_local) /* clients probe a node with these */
         return ETCD_OK;
     if (method->command == ETCD_COMMAND_RENEW) {
-        tier = SKEIN_HTTP_TIER_VITAL;
+        tier = SKEIN_HTTP_TIER_LASTING;
         fiber_count++; /* for the renewal in flight */
     } else if (method->may_last || method->handle == etcd_handle_watch ||
                method->handle == etcd_handle_observe) {
@@ -67,7 +86,8 @@ etcd_call_admit(struct etcd_call *call, size_t request_bytes, uint32_t fiber_cou
     }
     if (method->client_streams && !call->transport->wait_input)
         fiber_count++; /* for the inbox */
-    if (skein_http_admit(call->x, tier, fiber_count) == 0) {
+    if (fits(call, tier, fiber_count) ||
+        (method->command == ETCD_COMMAND_RENEW && borrow_reserve(call, fiber_count))) {
         if (method->command && method->command != ETCD_COMMAND_RENEW)
             etcd_stalls_await_relief(call->server, request_bytes);
         return ETCD_OK;

@@ -65,6 +65,7 @@ struct etcd_call {
     struct etcd_holdings holdings;
     const void *message;    /* the decoded request, unless the client streams */
     struct etcd_buffer out; /* the response that is being made */
+    uint64_t borrowed_ns;   /* when a stream of renewals was admitted from a reserve, or 0 */
 };
 
 /* etcd_call_admit - check that the node can afford the call, for which the transport will start

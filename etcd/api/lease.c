@@ -138,20 +138,36 @@ renew_all(struct etcd_call *call, struct etcd_span requests)
     return error;
 }
 
+/* A stream that has borrowed a reserve ends between two renewals once other calls need that
+ * memory. Its client opens a new stream for the next renewal. */
+static enum etcd_error
+await_renewal(struct etcd_call *call, struct etcd_inbox *inbox, uint64_t active_ns)
+{
+    const uint64_t idle_ns_max = 200 * MS_NS;
+    if (call->borrowed_ns == 0)
+        return etcd_inbox_wait(inbox, SKEIN_NEVER);
+    if (call->server->crowded_ns >= call->borrowed_ns && skein_now_ns() - active_ns >= idle_ns_max)
+        return ETCD_MEMORY_IN_USE;
+    return etcd_inbox_wait(inbox, skein_deadline_in(idle_ns_max));
+}
+
 enum etcd_error
 etcd_handle_keep_alive(struct etcd_call *call, void *message)
 {
     struct etcd_inbox inbox;
     struct etcd_span requests;
     enum etcd_error error = ETCD_OK;
+    uint64_t active_ns = skein_now_ns();
     etcd_inbox_open(&inbox, call);
     while (!error && !(error = etcd_inbox_take(&inbox, &requests))) {
-        if (requests.count > 0)
+        if (requests.count > 0) {
             error = renew_all(call, requests);
-        else if (inbox.has_ended)
+            active_ns = skein_now_ns();
+        } else if (inbox.has_ended) {
             break;
-        else
-            error = etcd_inbox_wait(&inbox, SKEIN_NEVER);
+        } else {
+            error = await_renewal(call, &inbox, active_ns);
+        }
     }
     etcd_inbox_close(&inbox);
     return error;

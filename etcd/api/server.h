@@ -45,6 +45,7 @@ struct etcd_server {
     struct etcd_waits waits;
     struct etcd_senders senders;
     uint32_t needy_count; /* writes that wait for what the senders hold */
+    uint64_t crowded_ns;  /* when the clients last left no memory for an ordinary call */
     struct etcd_interests interests;
     struct etcd_slices slices;
     struct etcd_pages pages;

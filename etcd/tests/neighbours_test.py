@@ -3,6 +3,7 @@
 """Goal: clients that are idle, have stopped reading, cancel many calls or nest their requests deeply do not
 harm the node or its other clients.   neighbours_test.py SKEIN-ETCD"""
 import base64
+import contextlib
 import http.client
 import json
 import socket
@@ -48,6 +49,17 @@ class Neighbours(Case):
             for n in range(400):
                 node.Put(key=b"large/%d" % n, value=bytes(500_000))
         self.assertIn("database space exceeded", caught.exception.details())
+
+    def test_idle_streams_of_renewals_give_the_reserve_back(self):
+        node = self.start()
+        lease, streams = node.LeaseGrant(TTL=600).ID, []
+        for _ in range(330):  # the clients' share holds about 300
+            streams.append(node.LeaseKeepAlive().send(ID=lease))
+            with contextlib.suppress(grpc.RpcError):
+                streams[-1].read()
+        until(lambda: node.Put(key=b"k"))
+        self.assertEqual(streams[0].send(ID=lease).read().TTL, 600)
+        self.assertEqual(until(lambda: node.LeaseKeepAlive().send(ID=lease).read()).TTL, 600)
 
     def test_stalled_watchers_get_no_write_refused(self):
         node = self.start()
