@@ -475,6 +475,26 @@ drain(void *arg, bool is_leaving)
     return 0;
 }
 
+/* Only node 1 leads, and only in its present term. */
+static void
+write_as_leader(struct site *site)
+{
+    struct skein_node_status status;
+    struct skein_bytes reply;
+    do {
+        pause_ms(10);
+        skein_node_status(site->node, &status);
+    } while (site->number == 1 && !status.leads);
+    int rc = skein_node_write_as_leader(site->node, status.term - 1, "+", 1, &reply, SKEIN_NEVER);
+    CHECK(&check, rc == -SKEIN_ENOTLEADER);
+    rc = skein_node_write_as_leader(site->node, status.term, "+", 1, &reply, SKEIN_NEVER);
+    if (site->number == 1)
+        CHECK(&check, rc == 0 && reply.count == sizeof(struct state));
+    else
+        CHECK(&check, rc == -SKEIN_ENOTLEADER);
+    skein_bytes_unref(&reply);
+}
+
 /* Each node learns the least room of the others. Then node 1 removes node 3, which drains first. */
 static void
 share_room_and_leave(struct site *site)
@@ -496,6 +516,7 @@ share_room_and_leave(struct site *site)
     }
     skein_node_refresh_metrics(site->node);
     CHECK(&check, !skein_node_is_witness(site->node, 2));
+    write_as_leader(site);
     if (site->number != 1)
         finish();
     while (done_count < 2 ||
