@@ -18,6 +18,7 @@
 /* The limit on timer commands in one round, for all Raft groups together. */
 #define ROUND_COMMANDS_MAX 256u
 #define DORMANT_CHECK_MS 5000u
+#define LOCKED_TIMEOUT_FACTOR 12u
 /* The time limit on a round's work, because clients wait until that work is done. On a cold table
  * the work takes far longer than the commit. */
 #define ROUND_WORK_NS (25 * MS_NS)
@@ -48,7 +49,8 @@ release_reads(struct replica *replica, int status, uint64_t begun_ns, uint64_t d
 
 /* Submits @each commands to every one of @groups, and returns the first failure. */
 static int
-submit(struct log_timer *timer, struct replica **groups, uint32_t group_count, uint32_t each)
+submit(struct log_timer *timer, struct replica **groups, uint32_t group_count, uint32_t each,
+       uint64_t timeout_ns)
 {
     struct wire_writer out = {0};
     timer->ops->put_command(timer, &out);
@@ -62,7 +64,7 @@ submit(struct log_timer *timer, struct replica **groups, uint32_t group_count, u
                                          .kind = REPLICA_WRITE,
                                          .generation = fence_generation(groups[i / each]),
                                          .command = command};
-    uint64_t begun_ns = skein_now_ns(), deadline_ns = skein_deadline_in(timer->command_timeout_ns);
+    uint64_t begun_ns = skein_now_ns(), deadline_ns = skein_deadline_in(timeout_ns);
     replica_submit_all(calls, count, deadline_ns);
     timer->commit_ns = skein_now_ns() - begun_ns;
     for (uint32_t i = 0; i < count; i++) {
@@ -89,6 +91,16 @@ is_behind(const struct log_timer *timer, struct replica *replica)
 {
     return replica_leads(replica) && !txn_held_locks(replica) &&
            next_ms_of(timer, replica) <= replica_log_time_ms(replica);
+}
+
+/* The timer of a service waits until its partition has no lock. The store's timer skips locked keys
+ * instead. */
+static bool
+waits_for_locks(const struct log_timer *timer)
+{
+    struct replica *replica = timer->replica;
+    return replica->host->options.machine_ops->is_keyless && replica_leads(replica) &&
+           txn_held_locks(replica);
 }
 
 static struct replica *
@@ -138,7 +150,11 @@ fire_due(struct log_timer *timer, uint64_t *least_ns)
         return wait_ns;
     while (due << timer->effort > ROUND_COMMANDS_MAX)
         timer->effort--;
-    int rc = submit(timer, groups, due, 1u << timer->effort);
+    int rc = submit(timer, groups, due, 1u << timer->effort, timer->command_timeout_ns);
+    /* A command that times out loses its place in the queue for locks, so slow transactions could
+     * keep it out forever. */
+    if (rc < 0 && waits_for_locks(timer))
+        rc = submit(timer, groups, due, 1, LOCKED_TIMEOUT_FACTOR * timer->command_timeout_ns);
     if (rc < 0) {
         obs_log(OBS_DEBUG, "replica", "cannot advance the log time", "error=%s",
                 skein_error_name(rc));

@@ -1,7 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Parks the requests that wait for a transaction's lock (replica/txn/participant.h). They keep the
  * state REQUEST_QUEUED, so a request that reaches its deadline here is reported as not applied. */
+#include "base/amount.h"
 #include "base/sometimes.h"
+#include "replica/locks/locks.h"
 #include "replica/request/answer.h"
 #include "replica/request/parking.h"
 #include "replica/request/reads.h"
@@ -12,12 +14,21 @@
 #include "replica/txn/participant.h"
 #include "skein/shard.h"
 
+/* A request starves once its blocker has changed this often. Beyond that, wait.overtaken_count
+ * counts how often the time for which new transactions are held back has doubled. */
 #define OVERTAKEN_MAX 4u
+#define HOLD_DOUBLINGS_MAX 5u
 
 static struct request *
 request_at(struct skein_list *link)
 {
     return LIST_ENTRY(link, struct request, link);
+}
+
+static bool
+is_nearly_starving(const struct request *request)
+{
+    return request->wait.overtaken_count >= OVERTAKEN_MAX - 1;
 }
 
 void
@@ -34,6 +45,8 @@ txn_park(struct replica *replica, struct request *request, uint64_t blocker)
         uint64_t tick_ns = replica->host->options.tick_ns;
         uint64_t early_ns = left_ns / 8 + (tick_ns < left_ns / 2 ? tick_ns : left_ns / 2);
         request->wait.until_ns = request->deadline_ns - early_ns;
+    } else if (blocker && blocker != request->wait.blocker && !is_nearly_starving(request)) {
+        request->wait.overtaken_count++; /* it followed one release, and met another lock */
     }
     sometimes_if(request->kind == REPLICA_READ, "txn.read_parked");
     sometimes_if(request->kind == REPLICA_WRITE, "txn.write_parked");
@@ -93,15 +106,19 @@ note_oldest(struct replica *replica, struct request *request, uint64_t blocker)
 {
     struct txn_parking *parking = &replica->parking;
     bool is_overtaken = blocker != request->wait.blocker;
-    request->wait.overtaken_count += is_overtaken;
-    if (request->wait.overtaken_count < OVERTAKEN_MAX && !buggify("load.parked_request_starves"))
+    uint32_t *count = &request->wait.overtaken_count;
+    if (is_overtaken && (*count < OVERTAKEN_MAX || skein_now_ns() >= parking->starved_until_ns))
+        ++*count;
+    if (*count < OVERTAKEN_MAX && !buggify("load.parked_request_starves"))
         return;
     parking->starved_order = request->wait.order;
     /* Hold new transactions back for a limited time, which restarts whenever the blocking
      * transaction changes. If it does not change for that long, it is stuck, and holding others
-     * back would not help. */
+     * back would not help. If it ends after all, it was only slow, so the time doubles. */
+    uint64_t doublings = amount_min(amount_less(*count, OVERTAKEN_MAX), HOLD_DOUBLINGS_MAX);
     if (is_overtaken)
-        parking->starved_until_ns = timeouts_deadline(replica_timeouts(replica), TIMEOUT_LOCKS);
+        parking->starved_until_ns =
+            skein_deadline_in(timeouts_ns(replica_timeouts(replica), TIMEOUT_LOCKS) << doublings);
 }
 
 void
@@ -135,6 +152,13 @@ txn_unpark(struct replica *replica)
     }
 }
 
+static bool
+has_several_holders(const struct replica *replica)
+{
+    const struct txn_locks *locks = txn_held_locks(replica);
+    return locks && locks->holding.next != locks->holding.prev;
+}
+
 /*
  * Moves the parked writes that wait for @holder into the queue, right after its @release. It stops
  * after a transaction's first LOCK, because later writes would most likely hit the new locks.
@@ -147,6 +171,10 @@ move_behind(struct replica *replica, struct skein_list *release, uint64_t holder
         struct request *request = request_at(link);
         if (request->kind != REPLICA_WRITE || request->wait.blocker != holder ||
             is_held_back(replica, request))
+            continue;
+        /* It would probably meet another lock again, and only a parked request holds others back.
+         */
+        if (is_nearly_starving(request) && has_several_holders(replica))
             continue;
         list_remove(link);
         list_insert_between(link, release, release->next);

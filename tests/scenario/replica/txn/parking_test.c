@@ -293,6 +293,35 @@ REPLICA_SCENARIO(starvation, 1)
     EXPECT(parking->starved_order == 0);
 }
 
+/* A write to the whole partition, such as a timer's, gets its turn although each transaction begins
+ * @gap_ms before the previous one ends. */
+static void
+overlap_transactions(struct test_cluster *cluster, uint32_t gap_ms)
+{
+    start(cluster);
+    lock('A', 'A', 0);
+    use_key('a', REPLICA_WRITE, TXN_ALL);
+    expect_parked("a");
+    for (uint8_t name = 'B'; calls['a'].request; name++) {
+        EXPECT(name < 'M');
+        lock(name, name, TXN_WAIT);
+        sleep_ms(gap_ms);
+        release(name - 1);
+        sleep_ms(5);
+    }
+    expect_parked("");
+}
+
+REPLICA_SCENARIO(steady_transactions, 1)
+{
+    overlap_transactions(cluster, 5);
+}
+
+REPLICA_SCENARIO(steady_slow_transactions, 1)
+{
+    overlap_transactions(cluster, 3 * STARVED_MS);
+}
+
 static void
 start_without_ticks(struct test_cluster *cluster)
 {
