@@ -222,7 +222,9 @@ kv_attempt_commit(struct kv_attempt *attempt)
     for (uint32_t i = 0; i < attempt->request_count; i++)
         if (is_of_blocked_client(attempt->requests[i]))
             txn->deadline_ns = amount_max(deadline_ns, skein_deadline_in(POP_COMMIT_NS));
+    skein_shield(true); /* other clients' writes may share this commit, and need its replies */
     int rc = txn_commit(txn);
+    skein_shield(false);
     txn->deadline_ns = deadline_ns;
     return rc;
 }

@@ -77,14 +77,9 @@ sets_same_option(const char *flag, const char *other)
  * saves and loads states.
  * **Returns** the number of flags. The caller frees @out_argv. */
 static int
-make_flags(const struct fleet *fleet, char *node, char *peers, bool has_transactions,
-           char ***out_argv)
+make_flags(const struct fleet *fleet, char *node, char *peers, char ***out_argv)
 {
-    /* A commit cannot be cancelled, so a stop must be able to outlast a command's timeout. */
-    const char *stop_flag =
-        has_transactions ? "--shutdown-timeout-ms=10000" : "--shutdown-timeout-ms=1000";
     const char *const defaults[] = {node,
-                                    stop_flag,
                                     peers,
                                     "--data=data",
                                     "--listen=0.0.0.0:7001",
@@ -184,7 +179,7 @@ fleet_run_node(struct fleet *fleet, uint32_t number, const struct skein_node_opt
     for (uint32_t i = 1; i <= fleet->node_count; i++)
         snprintf(peers + strlen(peers), sizeof peers - strlen(peers), "%s%u=10.0.0.%u:7101",
                  i > 1 ? "," : "", i, i);
-    int argc = make_flags(fleet, node_flag, peers, options->transaction_edition != 0, &argv);
+    int argc = make_flags(fleet, node_flag, peers, &argv);
     int rc = skein_node_open_with(&agent.node, options, extras, argc, argv, why);
     /* Report only configuration errors. An injected fault may have caused any other error, and the
      * node is then restarted. */

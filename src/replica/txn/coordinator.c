@@ -16,6 +16,7 @@
  */
 #include "replica/txn/coordinator.h"
 
+#include "base/amount.h"
 #include "base/audit.h"
 #include "base/audit_act.h"
 #include "base/mem.h"
@@ -35,6 +36,9 @@
 /* A large request exists in three copies: encoded, wrapped for its session, and in a log entry. */
 #define REQUEST_COPY_COUNT 3u
 #define PAUSE_NS (5 * MS_NS)
+/* How long a COMMIT or an ABORT continues in a cancelled fiber. Both together must fit in the one
+ * second that a shutdown grants to a step that it has cancelled. */
+#define CANCEL_GRACE_NS (400 * MS_NS)
 /* Limits, for each partition, the list of committed transactions that it will be told to forget.
  * The records of transactions that do not fit in the list are removed by recovery instead. */
 #define FINISHED_BYTES_MAX (4096u * TXN_ID_BYTES)
@@ -508,6 +512,75 @@ txn_prepare(struct txn *txn)
 
 /* ---- the end of an attempt ---- */
 
+/* The rounds of a COMMIT or an ABORT. Both requests are safe to repeat. */
+struct ending {
+    struct txn *txn;
+    /* Calls the chosen parts, and leaves those chosen that need another round. */
+    void (*run_round)(struct txn *txn, struct round *round, uint64_t deadline_ns);
+    struct round round;
+    uint64_t deadline_ns;
+};
+
+static bool
+has_chosen(const struct txn *txn)
+{
+    for_each_part (part, txn)
+        if (part->is_chosen)
+            return true;
+    return false;
+}
+
+static bool
+was_interrupted(const struct txn_part *part)
+{
+    return part->status < 0 && skein_cancelled();
+}
+
+static void
+run_rounds(void *arg)
+{
+    struct ending *ending = arg;
+    while (!skein_cancelled()) {
+        ending->run_round(ending->txn, &ending->round, ending->deadline_ns);
+        if (!has_chosen(ending->txn) || skein_now_ns() >= ending->deadline_ns)
+            return;
+        if (skein_sleep(skein_deadline_in(PAUSE_NS)) < 0)
+            return;
+    }
+}
+
+/* Ends the attempt at the chosen parts. A cancelled caller goes on briefly, so that healthy
+ * participants release their locks at once, and then leaves the others to recovery. */
+static void
+end_chosen(struct ending *ending)
+{
+    if (!has_chosen(ending->txn))
+        return;
+    /* The calling fiber's own deadline must not cut the rounds short. A new fiber has none, and the
+     * join still passes a cancellation on. */
+    struct skein_scope scope;
+    skein_scope_init(&scope);
+    if (skein_deadline_ns() < ending->deadline_ns &&
+        skein_spawn(&scope, "txn-end", run_rounds, ending, SKEIN_STACK_LARGE) == 0)
+        skein_scope_join(&scope);
+    else
+        run_rounds(ending);
+    if (!skein_cancelled() || !has_chosen(ending->txn))
+        return;
+    ending->deadline_ns = amount_min(ending->deadline_ns, skein_deadline_in(CANCEL_GRACE_NS));
+    skein_shield(true);
+    run_rounds(ending);
+    skein_shield(false);
+}
+
+static void
+abort_chosen(struct txn *txn, struct round *round, uint64_t deadline_ns)
+{
+    call_chosen(txn, round, 0, txn->part_count, deadline_ns);
+    for_each_part (part, txn)
+        part->is_chosen &= was_interrupted(part);
+}
+
 /* Aborts at all participants, and returns whether all locks were still held. Recovery releases the
  * locks of participants that cannot be reached. */
 static bool
@@ -517,10 +590,8 @@ abort_all(struct txn *txn)
     txn_stop_renewal(txn);
     for_each_part (part, txn)
         part->is_chosen = part->may_hold;
-    skein_shield(true);
-    call_chosen(txn, &(struct round){{TXN_ABORT}}, 0, txn->part_count,
-                skein_deadline_in(txn_first_round_ms(txn) * MS_NS));
-    skein_shield(false);
+    uint64_t deadline_ns = skein_deadline_in(txn_first_round_ms(txn) * MS_NS);
+    end_chosen(&(struct ending){txn, abort_chosen, {{TXN_ABORT}}, deadline_ns});
     for_each_part (part, txn) {
         were_held &= !part->may_hold || (part->status == 0 && part->reply.verdict == TXN_HELD);
         part->may_hold = false;
@@ -542,13 +613,12 @@ txn_release(struct txn *txn)
     return 0;
 }
 
-/* Runs one round of COMMIT, and returns whether a part needs another round. A participant refuses
+/* Runs one round of COMMIT, and chooses the parts that need another round. A participant refuses
  * COMMIT if recovery has frozen the transaction there. Once any other participant has committed,
  * the next round forces it to commit, as recovery would. */
-static bool
+static void
 commit_chosen(struct txn *txn, struct round *round, uint64_t deadline_ns)
 {
-    bool again = false;
     call_chosen(txn, round, 0, txn->part_count, deadline_ns);
     for_each_part (part, txn) {
         if (!part->is_chosen)
@@ -561,12 +631,10 @@ commit_chosen(struct txn *txn, struct round *round, uint64_t deadline_ns)
     for_each_part (part, txn) {
         bool is_frozen = part->status == 0 && part->reply.verdict == TXN_FROZEN;
         part->is_chosen = part->status == -SKEIN_EBUSY || part->status == -SKEIN_EMOVED ||
-                          (is_frozen && txn->phase == TXN_PHASE_SUCCEEDED);
+                          was_interrupted(part) || (is_frozen && txn->phase == TXN_PHASE_SUCCEEDED);
         sometimes_if(is_frozen && part->is_chosen, "txn.coordinator_forces_commit");
-        again |= part->is_chosen;
     }
     round->request.flags = txn->phase == TXN_PHASE_SUCCEEDED ? TXN_FORCED : 0;
-    return again;
 }
 
 int
@@ -585,10 +653,7 @@ txn_commit(struct txn *txn)
     choose_all(txn, true, &participants);
     struct round round = {{TXN_COMMIT, .participants = txn_view(&participants)}};
     round.request.time_ms = txn->time_ms ? txn->time_ms : txn->locked_ms;
-    skein_shield(true);
-    while (commit_chosen(txn, &round, deadline_ns) && skein_now_ns() < deadline_ns)
-        (void)skein_sleep(skein_deadline_in(PAUSE_NS));
-    skein_shield(false);
+    end_chosen(&(struct ending){txn, commit_chosen, round, deadline_ns});
     wire_writer_deinit(&participants);
     for_each_part (part, txn) {
         are_frozen &= part->status == 0 && part->reply.verdict == TXN_FROZEN;

@@ -116,3 +116,80 @@ REPLICA_SCENARIO(lock_is_upgraded, 1)
 {
     expect_run(read_then_write, "L1S3S5 L1X5X7 C1");
 }
+
+static struct slow_end {
+    uint64_t answer_ms;         /* for a COMMIT or an ABORT */
+    uint64_t fiber_deadline_ms; /* 0: none */
+    bool aborts;
+    int result;
+} slow;
+
+static void
+call_slowly(struct txn_coordinator *self, struct txn_call *calls, uint32_t count,
+            uint64_t deadline_ns)
+{
+    struct txn_request request;
+    EXPECT(txn_request_decode(calls->call.command, &request));
+    uint64_t due_ns = skein_deadline_in(request.op == TXN_LOCK ? 0 : slow.answer_ms * MS_NS);
+    int rc = skein_sleep(due_ns < deadline_ns ? due_ns : deadline_ns);
+    if (rc == 0 && due_ns < deadline_ns) {
+        call_all(self, calls, count, deadline_ns);
+        return;
+    }
+    for (uint32_t i = 0; i < count; i++)
+        calls[i].call.status = rc == -SKEIN_ECANCELED ? rc : -SKEIN_EUNKNOWN;
+}
+
+static int
+lock_and_refuse(struct txn *txn, void *arg)
+{
+    txn_want(txn_part(txn, 1, 0), 5, true);
+    EXPECT(txn_lock(txn) == 0);
+    return -SKEIN_EREFUSED;
+}
+
+static void
+run_slowly(void *arg)
+{
+    struct txn txn = {&coordinator, skein_deadline_in(20 * SECOND_NS)};
+    slow.result = txn_run(&txn, slow.aborts ? lock_and_refuse : write_two, NULL);
+}
+
+/* Cancels a transaction after @cancel_ms, and returns its result. */
+static int
+cancel_after(uint32_t cancel_ms, struct slow_end end)
+{
+    struct skein_scope scope;
+    slow = end;
+    coordinator = (struct txn_coordinator){call_slowly};
+    requests[0] = '\0';
+    skein_scope_init(&scope);
+    if (end.fiber_deadline_ms)
+        skein_scope_set_deadline(&scope, skein_deadline_in(end.fiber_deadline_ms * MS_NS));
+    EXPECT(skein_spawn(&scope, "transaction", run_slowly, NULL, SKEIN_STACK_LARGE) == 0);
+    sleep_ms(cancel_ms);
+    uint64_t cancelled_ns = skein_now_ns();
+    skein_scope_cancel(&scope);
+    skein_scope_join(&scope);
+    EXPECT_IN(ms_since(cancelled_ns), 0, 450);
+    txn_coordinator_deinit(&coordinator);
+    return slow.result;
+}
+
+/* Silent participants do not hold up a node that stops. */
+REPLICA_SCENARIO(cancellation_ends_the_wait, 1)
+{
+    EXPECT(cancel_after(50, (struct slow_end){60000}) == -SKEIN_EUNKNOWN);
+    EXPECT(cancel_after(50, (struct slow_end){60000, .fiber_deadline_ms = 20}) == -SKEIN_EUNKNOWN);
+    EXPECT(cancel_after(50, (struct slow_end){60000, .aborts = true}) == -SKEIN_EREFUSED);
+}
+
+REPLICA_SCENARIO(interruption_leaves_no_locks, 1)
+{
+    EXPECT(cancel_after(50, (struct slow_end){100}) == 0);
+    EXPECT_HAS(requests, "C1 C2 C2!");
+    EXPECT(cancel_after(3000, (struct slow_end){1000, .fiber_deadline_ms = 20}) == 0);
+    EXPECT_HAS(requests, "C1 C2 C2!");
+    EXPECT(cancel_after(50, (struct slow_end){100, .aborts = true}) == -SKEIN_EREFUSED);
+    EXPECT_HAS(requests, "A1");
+}
