@@ -628,7 +628,7 @@ undo_main(void *arg)
     mem_free(undo->mistake.families.list);
     mem_free(undo->mistake.nearby.list);
     mem_free(undo->mistake.ongoing.list);
-    mem_free(undo->mistake.companions);
+    mem_free(undo->mistake.companions.list);
     return status < 0 ? 1 : status;
 }
 

@@ -4,7 +4,8 @@
  * but a burst contains only one of those commands. Another family of writes is a "companion" of the
  * burst if, for most of the keys, it comes just before or after the wrong write. Distance is
  * counted in wrong writes, so other clients' traffic does not matter, and a mass change that
- * follows the whole mistake is not a companion.
+ * follows the whole mistake is not a companion. A companion's writes are taken throughout the
+ * stated span, which grows to include them.
  */
 #include <stdio.h>
 
@@ -16,24 +17,18 @@
 
 /* The last write of a key. Keys share these slots, so another key may have replaced the entry. */
 struct neighbour {
-    uint64_t key_hash, wrong_count;
+    uint64_t key_hash, write_count, wrong_count;
     bool is_wrong;
     struct row row;
     bool has_wrong; /* this write or an earlier write of the key is wrong */
 };
 
-struct candidate {
-    struct companion span;
-    uint64_t key_count;
-    struct row first;
-};
-
 struct companions {
     struct mistake *mistake;
     const struct mistake_search *search;
-    uint64_t wrong_count, key_count;
+    uint64_t write_count, wrong_count, key_count;
     struct neighbour present, neighbours[NEIGHBOUR_COUNT];
-    struct candidate candidates[CANDIDATE_COUNT_MAX];
+    struct burst candidates[CANDIDATE_COUNT_MAX];
 };
 
 struct companions *
@@ -51,15 +46,13 @@ static void
 count_row(struct companions *companions, const struct row *row)
 {
     uint32_t family = row_family(row);
-    struct candidate *all = companions->candidates, *own = all;
-    for (size_t i = 1; i < CANDIDATE_COUNT_MAX && own->span.family != family; i++)
-        if (all[i].span.family == family || all[i].key_count < own->key_count)
+    struct burst *all = companions->candidates, *own = all;
+    for (size_t i = 1; i < CANDIDATE_COUNT_MAX && own->family != family; i++)
+        if (all[i].family == family || all[i].key_count < own->key_count)
             own = &all[i];
-    if (own->span.family != family || own->key_count == 0)
-        *own = (struct candidate){{family, row->time_ms, row->time_ms}, 0, *row};
-    own->span.from_ms = amount_min(own->span.from_ms, row->time_ms);
-    own->span.until_ms = amount_max(own->span.until_ms, row->time_ms);
-    own->key_count++;
+    if (own->family != family || own->key_count == 0)
+        *own = (struct burst){*row, .family = family};
+    burst_join(own, &(struct burst){*row, row->time_ms, .key_count = 1});
 }
 
 /* Whether the write can be one step of a loop. A large write does not count, because whatever
@@ -68,6 +61,17 @@ static bool
 is_step(const struct row *row)
 {
     return row->touched_count < BULK_KEYS;
+}
+
+/* Whether the present write sets the expiry of a key that a client has only just written. The
+ * search has taken that for one operation of the application (harm_of in suspect.c). */
+static bool
+completes(const struct companions *companions, const struct neighbour *last)
+{
+    const struct row *row = &companions->present.row;
+    return companions->mistake->span.first.harm == HARM_EXPIRES && row->touched_count == 1 &&
+           !row->is_transaction && !last->is_wrong && is_step(&last->row) &&
+           last->write_count + FOLLOW_WRITES >= companions->write_count;
 }
 
 static void
@@ -79,11 +83,14 @@ on_change(void *arg, const struct kv_write *write, const struct kv_change *chang
         return;
     present->key_hash = kv_keyspace_mix(kv_keyspace_hash(change->key) + change->db);
     struct neighbour *last = &companions->neighbours[present->key_hash % NEIGHBOUR_COUNT];
+    bool follows =
+        last->key_hash == present->key_hash && last->row.time_ms + FOLLOW_MS >= write->time_ms;
+    if (follows && completes(companions, last))
+        present->is_wrong = false;
+    present->wrong_count = companions->wrong_count + present->is_wrong;
     const struct row *wrong = present->is_wrong ? &present->row : &last->row;
-    if (is_step(wrong) && last->key_hash == present->key_hash &&
-        last->is_wrong != present->is_wrong &&
-        last->wrong_count + FOLLOW_WRITES >= present->wrong_count &&
-        last->row.time_ms + FOLLOW_MS >= write->time_ms)
+    if (follows && is_step(wrong) && last->is_wrong != present->is_wrong &&
+        last->wrong_count + FOLLOW_WRITES >= present->wrong_count)
         count_row(companions, present->is_wrong ? &last->row : &present->row);
     bool follows_step = last->key_hash == present->key_hash && last->has_wrong;
     companions->key_count += present->is_wrong && is_step(&present->row) && !follows_step;
@@ -91,7 +98,7 @@ on_change(void *arg, const struct kv_write *write, const struct kv_change *chang
     last->has_wrong = follows_step || present->is_wrong;
 }
 
-void
+bool
 companions_see(struct companions *companions, const struct kv_write *write, const struct row *row,
                bool is_wrong)
 {
@@ -99,10 +106,11 @@ companions_see(struct companions *companions, const struct kv_write *write, cons
     if (mistake->families.count == 0 || write->is_signed || write->replaced_dbs ||
         write->time_ms + FOLLOW_MS < mistake->from_ms ||
         write->time_ms > mistake->until_ms + FOLLOW_MS)
-        return;
-    companions->wrong_count += is_wrong;
-    companions->present = (struct neighbour){0, companions->wrong_count, is_wrong, *row};
+        return is_wrong;
+    companions->present = (struct neighbour){0, ++companions->write_count, 0, is_wrong, *row};
     kv_write_each_change(write, on_change, companions);
+    companions->wrong_count += companions->present.is_wrong;
+    return companions->present.is_wrong;
 }
 
 bool
@@ -111,18 +119,17 @@ companions_adopt(struct companions *companions)
     struct mistake *mistake = companions->mistake;
     bool has_any = false;
     for (size_t i = 0; i < CANDIDATE_COUNT_MAX; i++) {
-        const struct candidate *candidate = &companions->candidates[i];
+        const struct burst *candidate = &companions->candidates[i];
         if (2 * candidate->key_count <=
             amount_max(companions->key_count, 2 * (uint64_t)FOLLOW_WRITES))
             continue;
-        mem_grow(&mistake->companions, &mistake->companion_capacity, mistake->companion_count,
-                 sizeof candidate->span);
-        mistake->companions[mistake->companion_count++] = candidate->span;
-        mistake->from_ms = amount_min(mistake->from_ms, candidate->span.from_ms);
-        mistake->until_ms = amount_max(mistake->until_ms, candidate->span.until_ms);
+        numbers_add(&mistake->companions, candidate->family);
+        mistake->from_ms = amount_min(mistake->from_ms, candidate->first.time_ms);
+        mistake->until_ms = amount_max(mistake->until_ms, candidate->last_ms);
         printf("Most of these keys got another write at the same moment, which is included:\n");
         row_print(&candidate->first, NULL);
         has_any = true;
     }
+    (void)numbers_sort(&mistake->companions);
     return has_any;
 }

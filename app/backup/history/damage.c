@@ -245,7 +245,7 @@ on_wrong_change(void *arg, const struct kv_write *write, const struct kv_change 
     unsigned size = row_size(&damage->row);
     bool is_shared =
         mistake->is_shared[size] ||
-        (mistake->companion_count > 0 && numbers_has(&mistake->ongoing, row_family(&damage->row)));
+        (mistake->companions.count > 0 && numbers_has(&mistake->ongoing, row_family(&damage->row)));
     record.is_unsure |= is_shared && mistake->touched_min[size] == 0;
     /* A write is never split, so the stated selection grows to cover all of its keys. */
     struct burst *span = &mistake->span;
@@ -391,22 +391,6 @@ on_absent(struct kv_write_visitor *visitor, const struct kv_write *write, uint8_
     put_record(damage, &record);
 }
 
-/* Whether the write sets the expiry of a key that a client has only just written. The search has
- * taken that for one operation of the application (harm_of in suspect.c), so it is not undone. */
-static bool
-completes_other(struct damage *damage, bool is_wrong)
-{
-    const struct row *row = &damage->row;
-    uint64_t hash = kv_keyspace_hash((struct kv_arg){row->key, row->key_bytes}) + row->db;
-    bool follows = false;
-    for (size_t i = 0; i < FOLLOW_WRITES; i++)
-        follows |= damage->other_keys[i] == hash && row->time_ms - damage->other_ms[i] <= FOLLOW_MS;
-    damage->other_keys[++damage->step % FOLLOW_WRITES] = is_wrong ? 0 : hash;
-    damage->other_ms[damage->step % FOLLOW_WRITES] = row->time_ms;
-    return follows && row->touched_count == 1 && !row->is_transaction &&
-           damage->mistake->families.count > 0 && damage->mistake->span.first.harm == HARM_EXPIRES;
-}
-
 static void
 on_write(struct kv_write_visitor *visitor, const struct kv_write *write)
 {
@@ -419,8 +403,7 @@ on_write(struct kv_write_visitor *visitor, const struct kv_write *write)
     damage->row =
         write->before || is_near ? mistake_row_of(damage->search, write) : (struct row){0};
     bool is_wrong = write->before && mistake_has(mistake, write, &damage->row, 0);
-    is_wrong &= !completes_other(damage, is_wrong);
-    companions_see(damage->companions, write, &damage->row, is_wrong);
+    is_wrong = companions_see(damage->companions, write, &damage->row, is_wrong);
     damage->omits_transaction |= is_near && !is_wrong && write->is_transaction;
     if (is_near && !is_wrong && !write->is_signed && damage->search->is_exact)
         kv_write_each_change(write, on_omitted_change, damage);
@@ -446,7 +429,6 @@ on_begin(struct kv_write_visitor *visitor)
     damage->index->ops->clear(damage->index);
     mem_free(damage->companions);
     damage->companions = companions_open(damage->mistake, damage->search);
-    memset(damage->other_keys, 0, sizeof damage->other_keys);
     memset(damage->omitted, 0, sizeof damage->omitted);
     damage->omits_transaction = damage->has_widened = false;
     damage->unsure_dbs = 0;

@@ -47,12 +47,8 @@ struct mistake {
      * have to be told from those. */
     bool is_shared[ROW_SIZE_COUNT];
     uint32_t touched_min[ROW_SIZE_COUNT];
-    struct companion {
-        uint32_t family;
-        uint64_t from_ms, until_ms;
-    } * companions;
-    size_t companion_count, companion_capacity;
-    struct numbers ongoing; /* the families that were written from ongoing_ms on */
+    struct numbers companions; /* the families that go with those of `families` on most keys */
+    struct numbers ongoing;    /* the families that were written from ongoing_ms on */
     uint64_t ongoing_ms;
     uint64_t searched_ms; /* where the search ended */
     bool has_earlier;
@@ -87,7 +83,9 @@ bool mistake_has(const struct mistake *mistake, const struct kv_write *write, co
 struct companions;
 /* companions_open - call this at the start of each replay. **Ownership**: mem_free. */
 struct companions *companions_open(struct mistake *mistake, const struct mistake_search *search);
-void companions_see(struct companions *companions, const struct kv_write *write,
+/* companions_see - note a write. **Returns** @is_wrong, or false if the write only completes
+ * another client's operation. */
+bool companions_see(struct companions *companions, const struct kv_write *write,
                     const struct row *row, bool is_wrong);
 /* companions_adopt - find the families of writes that accompany the mistake on most of its keys,
  * add them to the mistake, and print them. **Returns** whether there were any. */
@@ -120,7 +118,6 @@ struct damage {
     struct companions *companions;
     struct numbers last_writes; /* the last writes to large keys that then expired */
     struct row row;             /* the write that is being replayed */
-    uint64_t other_keys[FOLLOW_WRITES], other_ms[FOLLOW_WRITES], step; /* of the last writes */
     struct burst omitted[OMITTED_COUNT];
     bool omits_transaction, has_widened; /* reasons for another replay */
     bool is_loaded;      /* the caller sets this once it has written the old values */

@@ -151,15 +151,13 @@ mistake_has(const struct mistake *mistake, const struct kv_write *write, const s
         return true;
     if (write->is_signed || row->touched_count == 0)
         return false;
+    if (time_ms < mistake->from_ms || time_ms > mistake->until_ms + slack_ms)
+        return false;
     if (mistake->has_all_writes)
-        return time_ms >= mistake->from_ms && time_ms <= mistake->until_ms;
+        return time_ms <= mistake->until_ms;
     uint32_t family = row_family(row);
-    for (size_t i = 0; i < mistake->companion_count; i++) {
-        const struct companion *other = &mistake->companions[i];
-        if (other->family == family && time_ms >= other->from_ms &&
-            time_ms <= other->until_ms + slack_ms)
-            return true;
-    }
+    if (numbers_has(&mistake->companions, family))
+        return true;
     return time_ms >= mistake->span.first.time_ms && time_ms <= mistake->span.last_ms + slack_ms &&
            numbers_has(&mistake->families, family & mistake->family_mask) &&
            row->touched_count >= mistake->touched_min[row_size(row)];
