@@ -32,19 +32,19 @@
 
 #define ORDER_OF(a, b) (((a) > (b)) - ((a) < (b)))
 
-static int
-compare_beginnings(const void *left, const void *right)
+int
+row_compare(const void *left, const void *right)
 {
-    const struct burst *a = left, *b = right;
-    int order = ORDER_OF(a->first.time_ms, b->first.time_ms);
-    return order ? order : ORDER_OF(a->first.order, b->first.order);
+    const struct row *a = left, *b = right;
+    int order = ORDER_OF(a->time_ms, b->time_ms);
+    return order ? order : ORDER_OF(a->order, b->order);
 }
 
 static int
 compare_pools(const void *left, const void *right)
 {
     const struct burst *a = left, *b = right;
-    return a->pool != b->pool ? ORDER_OF(a->pool, b->pool) : compare_beginnings(a, b);
+    return a->pool != b->pool ? ORDER_OF(a->pool, b->pool) : row_compare(a, b);
 }
 
 static void
@@ -64,10 +64,14 @@ append(struct burst_list *bursts, const struct burst *burst)
 void
 burst_join(struct burst *burst, const struct burst *other)
 {
+    if (burst->key_count == 0 && !burst->first.flushes) {
+        *burst = *other;
+        return;
+    }
     enum harm harm = other->first.harm > burst->first.harm ? other->first.harm : burst->first.harm;
     uint8_t shared_bytes =
         row_shared_bytes(&burst->first, other->first.key, other->first.key_bytes);
-    if (compare_beginnings(other, burst) < 0)
+    if (row_compare(other, burst) < 0)
         burst->first = other->first;
     burst->first.harm = harm;
     burst->first.prefix_bytes = (uint8_t)amount_min(shared_bytes, other->first.prefix_bytes);
@@ -277,13 +281,12 @@ is_large(const struct burst *ticks, size_t count)
 static struct burst
 label_ticks(struct bursts *bursts, struct burst *ticks, size_t count)
 {
-    struct burst all = ticks[0];
-    all.label = ++bursts->label_count;
+    struct burst all = {0};
+    bursts->label_count++;
     for (size_t i = 0; i < count; i++) {
         skein_assert(ticks[i].label == 0);
-        ticks[i].label = all.label;
-        if (i > 0)
-            burst_join(&all, &ticks[i]);
+        ticks[i].label = bursts->label_count;
+        burst_join(&all, &ticks[i]);
     }
     return all;
 }
@@ -412,12 +415,9 @@ static struct burst
 sum_unlabelled(const struct pool *pool)
 {
     struct burst all = {0};
-    for (const struct burst *tick = pool->ticks; tick < pool->ticks + pool->count; tick++) {
-        if (!tick->label && all.key_count == 0)
-            all = *tick;
-        else if (!tick->label)
-            burst_join(&all, tick);
-    }
+    for (size_t i = 0; i < pool->count; i++)
+        if (!pool->ticks[i].label)
+            burst_join(&all, &pool->ticks[i]);
     return all;
 }
 
@@ -603,7 +603,7 @@ bursts_judge(struct bursts *bursts)
 
     uint32_t *labels = mem_zalloc((bursts->label_count + 1) * sizeof *labels);
     size_t count = 0;
-    sort(large, compare_beginnings);
+    sort(large, row_compare);
     for (size_t i = 0; i < large->count; i++)
         if (!absorb(large, count, &large->list[i], labels))
             large->list[count++] = large->list[i];
@@ -616,9 +616,9 @@ bursts_judge(struct bursts *bursts)
         ticks[i].label = labels[ticks[i].label];
         ticks[i].is_large = ticks[i].label != 0;
     }
-    sort(&bursts->ticks, compare_beginnings);
-    sort(large, compare_beginnings);
-    sort(&bursts->routine, compare_beginnings);
+    sort(&bursts->ticks, row_compare);
+    sort(large, row_compare);
+    sort(&bursts->routine, row_compare);
     mem_free(labels);
 }
 

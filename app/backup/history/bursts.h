@@ -27,9 +27,13 @@ enum harm { HARM_NONE, HARM_CHANGES, HARM_EXPIRES, HARM_DELETES };
 
 /* One write of a listing. */
 struct row {
+    /* The identity is equal for the copies that a split makes, and for a FLUSHALL in each
+     * partition. */
     uint64_t time_ms, identity;
     uint64_t order; /* the order in which the write was found */
     struct history_write_id id;
+    /* `name` is NULL for a command of a service, of which only the size is known. `within` is
+     * "MULTI", "script", "transaction", or NULL. */
     const char *name, *within;
     size_t bytes;
     uint32_t key_count;
@@ -62,6 +66,8 @@ row_is_large(const struct row *row)
     return row->flushes || (row->harm != HARM_NONE && row->key_count >= MANY_KEYS);
 }
 
+/* row_compare - order rows, or bursts by their first rows, by time. It is meant for qsort. */
+int row_compare(const void *left, const void *right);
 /* key_stem - a hash that is equal for keys of one database with the same kind of prefix. */
 uint32_t key_stem(uint8_t db, const uint8_t *key, size_t bytes);
 uint32_t row_stem(const struct row *row);
@@ -75,7 +81,7 @@ uint32_t row_family(const struct row *row);
 
 /* Writes that belong together. */
 struct burst {
-    struct row first;
+    struct row first; /* row_compare needs this to be the first field */
     uint64_t last_ms, key_count, repeat_count, quick_count, fresh_count;
     uint32_t db_mask, touched_max;
     bool creates;
@@ -87,6 +93,7 @@ struct burst {
     uint64_t hot_count;
     uint64_t undone_count; /* keys that an earlier undo has put back */
 };
+/* burst_join - add the writes of @other to @burst, which may be zeroed. */
 void burst_join(struct burst *burst, const struct burst *other);
 
 struct burst_list {

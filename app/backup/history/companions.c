@@ -50,9 +50,9 @@ count_row(struct companions *companions, const struct row *row)
     for (size_t i = 1; i < CANDIDATE_COUNT_MAX && own->family != family; i++)
         if (all[i].family == family || all[i].key_count < own->key_count)
             own = &all[i];
-    if (own->family != family || own->key_count == 0)
-        *own = (struct burst){*row, .family = family};
-    burst_join(own, &(struct burst){*row, row->time_ms, .key_count = 1});
+    if (own->family != family)
+        *own = (struct burst){0};
+    burst_join(own, &(struct burst){*row, row->time_ms, .key_count = 1, .family = family});
 }
 
 /* Whether the write can be one step of a loop. A large write does not count, because whatever

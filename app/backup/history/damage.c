@@ -301,17 +301,22 @@ returns_to(const struct record *record, const struct kv_change *change)
 }
 
 /* Handles a write that an earlier skein undo made, which does not count as a client's write. If it
- * brings back the value that this mistake had left, the key is wrong again. */
+ * brings back the value that this mistake had left, the key is wrong again. If it takes back an
+ * omitted change, that change does not remain, and so is not reported. */
 static void
-on_undone_change(void *arg, const struct kv_write *write, const struct kv_change *change)
+on_undone_change(void *damage, const struct kv_write *write, const struct kv_change *change)
 {
-    struct damage *damage = arg;
     struct record record;
-    if (!get_record(damage, change->db, change->key, &record))
-        return;
-    if (returns_to(&record, change) && change->after.is_summed_whole)
+    if (get_record(damage, change->db, change->key, &record) && returns_to(&record, change) &&
+        change->after.is_summed_whole) {
         record.guard.is_superseded = false;
-    put_record(damage, &record);
+        put_record(damage, &record);
+    }
+    if (get_record(damage, (uint8_t)(change->db + KV_DB_COUNT), change->key, &record) &&
+        record.omitted_in && returns_to(&record, change)) {
+        record.omitted_in->key_count--;
+        put_record(damage, &(struct record){.omitted_count = record.omitted_count - 1});
+    }
 }
 
 static void
@@ -343,10 +348,7 @@ on_omitted_change(void *arg, const struct kv_write *write, const struct kv_chang
         place = OMITTED_BESIDE;
     }
     const struct burst one = {damage->row, write->time_ms, 1, .db_mask = 1u << change->db};
-    struct burst *all = &damage->omitted[place];
-    if (all->key_count == 0)
-        all->first = one.first;
-    burst_join(all, &one);
+    burst_join(&damage->omitted[place], &one);
     /* A later write to a key of the mistake is reported with that key, if it affects the undo. */
     if (write->time_ms > mistake->until_ms &&
         get_record(damage, change->db, change->key, &(struct record){0}))
@@ -355,19 +357,7 @@ on_omitted_change(void *arg, const struct kv_write *write, const struct kv_chang
     (void)get_record(damage, (uint8_t)(change->db + KV_DB_COUNT), change->key, &record);
     put_record(damage, &(struct record){.wrong = change->before,
                                         .omitted_count = record.omitted_count + 1,
-                                        .omitted_in = all});
-}
-
-/* An omitted change that an earlier undo has taken back does not remain, so it is not reported. */
-static void
-on_restored_change(void *arg, const struct kv_write *write, const struct kv_change *change)
-{
-    struct record record;
-    if (!get_record(arg, (uint8_t)(change->db + KV_DB_COUNT), change->key, &record) ||
-        !record.omitted_in || !returns_to(&record, change))
-        return;
-    record.omitted_in->key_count--;
-    put_record(arg, &(struct record){.omitted_count = record.omitted_count - 1});
+                                        .omitted_in = &damage->omitted[place]});
 }
 
 /* A client that deletes an absent key wants it gone. Within the span, the mistake itself may have
@@ -408,7 +398,7 @@ on_write(struct kv_write_visitor *visitor, const struct kv_write *write)
     if (is_near && !is_wrong && !write->is_signed && damage->search->is_exact)
         kv_write_each_change(write, on_omitted_change, damage);
     if (write->is_signed)
-        kv_write_each_change(write, on_restored_change, damage);
+        kv_write_each_change(write, on_undone_change, damage);
     if (is_wrong) {
         damage->write_count++;
         mistake->has_earlier &= !damage->path || write->identity != mistake->earlier.first.identity;
@@ -417,8 +407,8 @@ on_write(struct kv_write_visitor *visitor, const struct kv_write *write)
         kv_write_each_change(write, on_wrong_change, damage);
     } else if (write->before && mistake_has(mistake, write, &damage->row, CREATION_SLACK_MS)) {
         kv_write_each_change(write, on_late_change, damage);
-    } else if (damage->write_count > 0) {
-        kv_write_each_change(write, write->is_signed ? on_undone_change : on_other_change, damage);
+    } else if (damage->write_count > 0 && !write->is_signed) {
+        kv_write_each_change(write, on_other_change, damage);
     }
 }
 
@@ -592,12 +582,12 @@ static void
 note_continuation(struct damage *damage, const struct write *write, struct kv_arg key)
 {
     const struct mistake *mistake = damage->mistake;
-    if (mistake->families.count > 0 && write->time_ms <= mistake->near_until_ms &&
-        strcmp(write->name, mistake->span.first.name) == 0 &&
+    if (mistake->families.count > 0 && write->row.time_ms <= mistake->near_until_ms &&
+        strcmp(write->row.name, mistake->span.first.name) == 0 &&
         !kv_command_is_signed(write->argv[0]) && !snapshot_is_staging(key) &&
-        selection_covers(&mistake->span, write->db, key) &&
-        mistake_selects(damage->search, write->db, key) &&
-        !get_record(damage, (uint8_t)(write->db + KV_DB_COUNT), key, &(struct record){0}))
+        selection_covers(&mistake->span, write->row.db, key) &&
+        mistake_selects(damage->search, write->row.db, key) &&
+        !get_record(damage, (uint8_t)(write->row.db + KV_DB_COUNT), key, &(struct record){0}))
         put_record(damage, &(struct record){.omitted_count = 1});
 }
 
@@ -606,17 +596,19 @@ on_unseen_write(void *arg, const struct write *write)
 {
     struct damage *damage = arg;
     struct record record;
-    bool is_later = write->time_ms > damage->visitor.seen_until_ms;
+    bool is_later = write->row.time_ms > damage->visitor.seen_until_ms;
     if (write->affects_all_keys && is_later)
-        damage->unsure_dbs |= strcmp(write->name, "flushdb") == 0 ? 1u << write->db : UINT32_MAX;
-    for (uint32_t i = 0; i < kv_key_count(write->keys) && strcmp(write->name, "evict") != 0; i++) {
+        damage->unsure_dbs |=
+            strcmp(write->row.name, "flushdb") == 0 ? 1u << write->row.db : UINT32_MAX;
+    for (uint32_t i = 0; i < kv_key_count(write->keys) && strcmp(write->row.name, "evict") != 0;
+         i++) {
         struct kv_arg key = write->argv[kv_key_at(write->keys, i)];
-        bool is_known = get_record(damage, write->db, key, &record);
+        bool is_known = get_record(damage, write->row.db, key, &record);
         if (!is_known && (is_later || (damage->mistake->is_running &&
-                                       write->time_ms >= damage->mistake->until_ms)))
+                                       write->row.time_ms >= damage->mistake->until_ms)))
             note_continuation(damage, write, key);
         /* A write that was in flight during the fetch has an earlier time, but a later index. */
-        if (!is_known || (!is_later && write->id.index <= record.seen_index))
+        if (!is_known || (!is_later && write->row.id.index <= record.seen_index))
             continue;
         if (!kv_command_is_signed(write->argv[0])) {
             if (record.has_unseen_write && !write->deletes_keys)
@@ -624,8 +616,8 @@ on_unseen_write(void *arg, const struct write *write)
             record.has_unseen_write = true;
             record.guard.is_superseded |=
                 is_later && write->deletes_keys && !record.exists && !damage->is_loaded;
-        } else if (is_later && strcmp(write->name, "persist") != 0 &&
-                   strcmp(write->name, "pexpireat") != 0) {
+        } else if (is_later && strcmp(write->row.name, "persist") != 0 &&
+                   strcmp(write->row.name, "pexpireat") != 0) {
             record.is_unsure |= record.has_unseen_write;
         }
         put_record(damage, &record);

@@ -23,15 +23,6 @@
 
 /* ---- collecting ---- */
 
-static int
-compare_rows(const void *left, const void *right)
-{
-    const struct row *a = left, *b = right;
-    if (a->time_ms != b->time_ms)
-        return a->time_ms < b->time_ms ? -1 : 1;
-    return (a->order > b->order) - (a->order < b->order);
-}
-
 /* Sorts the rows, drops duplicates, and keeps the first or the last @count_max. If a write is in
  * both halves of a split, the parent's copy stays, because it is found first. */
 static void
@@ -40,7 +31,7 @@ trim(struct rows *rows, size_t count_max, bool keeps_last)
     size_t count = 0;
     if (rows->count == 0)
         return;
-    qsort(rows->list, rows->count, sizeof *rows->list, compare_rows);
+    qsort(rows->list, rows->count, sizeof *rows->list, row_compare);
     for (size_t i = 0; i < rows->count; i++) {
         const struct row *row = &rows->list[i];
         uint64_t span_ms = row->key_count ? 0 : HISTORY_SKEW_MS;
@@ -127,10 +118,10 @@ visit_write(void *arg, const struct write *write)
 {
     struct lister *lister = arg;
     const struct history_listing *listing = lister->listing;
-    bool deletes = write->deletes_keys || write->flushes;
-    if (write->time_ms < listing->from_ms || write->time_ms > listing->until_ms)
+    bool deletes = write->deletes_keys || write->row.flushes;
+    if (write->row.time_ms < listing->from_ms || write->row.time_ms > listing->until_ms)
         return;
-    bursts_see(&lister->bursts, write->time_ms);
+    bursts_see(&lister->bursts, write->row.time_ms);
     if (listing->only_deletions && !deletes)
         return;
     uint32_t key_count = kv_key_count(write->keys), at = 0;
@@ -138,18 +129,9 @@ visit_write(void *arg, const struct write *write)
         at++;
     if (at == key_count && (listing->key || listing->pattern) && !write->affects_all_keys)
         return;
-    struct row row = {write->time_ms,
-                      write->identity,
-                      0,
-                      write->id,
-                      write->name,
-                      write->within,
-                      write->bytes,
-                      key_count,
-                      write->db,
-                      deletes ? HARM_DELETES : HARM_NONE,
-                      write->flushes,
-                      .touched_count = key_count};
+    struct row row = write->row;
+    row.key_count = row.touched_count = key_count;
+    row.harm = deletes ? HARM_DELETES : HARM_NONE;
     if (at < key_count)
         row_set_key(&row, write->argv[kv_key_at(write->keys, at)]);
     lister_add(lister, &row);

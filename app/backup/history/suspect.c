@@ -33,8 +33,9 @@ struct survey {
     struct recent *recent;
     uint64_t now_ms, write_number;
     struct mistake *mistake;
-    bool has_given;
-    struct row given;
+    struct row row;   /* the write that is being replayed */
+    uint32_t family;  /* that write's family */
+    struct row given; /* the write that the operator has named; its identity is 0 until then */
 };
 
 bool
@@ -48,8 +49,7 @@ mistake_selects(const struct mistake_search *search, uint8_t db, struct kv_arg k
 struct describing {
     const struct mistake_search *search;
     struct row row;
-    struct survey *survey; /* used to rate the write's harm */
-    uint32_t family, stem;
+    uint32_t stem;
     int64_t vote_count;
 };
 
@@ -77,8 +77,8 @@ note_touched(void *arg, const struct kv_write *write, const struct kv_change *ch
 }
 
 /* Describes @write with the fields on which its family depends. They are equal in both replays. */
-static struct describing
-describe(const struct mistake_search *search, const struct kv_write *write)
+struct row
+mistake_row_of(const struct mistake_search *search, const struct kv_write *write)
 {
     struct describing describing = {search,
                                     {write->time_ms, write->identity, 0, write->id, write->name,
@@ -86,14 +86,7 @@ describe(const struct mistake_search *search, const struct kv_write *write)
                                      .is_transaction = write->is_transaction,
                                      .prefix_bytes = write->replaced_dbs ? 0 : KEY_SHOWN_BYTES}};
     kv_write_each_change(write, note_touched, &describing);
-    describing.family = row_family(&describing.row);
-    return describing;
-}
-
-struct row
-mistake_row_of(const struct mistake_search *search, const struct kv_write *write)
-{
-    return describe(search, write).row;
+    return describing.row;
 }
 
 static bool
@@ -126,9 +119,8 @@ harm_of(const struct survey *survey, const struct kv_change *change, bool follow
 static void
 rate_change(void *arg, const struct kv_write *write, const struct kv_change *change)
 {
-    struct describing *describing = arg;
-    struct survey *survey = describing->survey;
-    struct row *row = &describing->row;
+    struct survey *survey = arg;
+    struct row *row = &survey->row;
     if (!mistake_selects(survey->search, change->db, change->key))
         return;
     uint64_t hash = kv_keyspace_mix(kv_keyspace_hash(change->key) + change->db);
@@ -138,7 +130,7 @@ rate_change(void *arg, const struct kv_write *write, const struct kv_change *cha
     bool follows =
         age_ms <= FOLLOW_MS && recent->write_number + FOLLOW_WRITES >= survey->write_number;
     enum harm harm = harm_of(survey, change, follows && !recent->sets_expiry);
-    bool repeats = age_ms <= REPEAT_MS && recent->family == describing->family;
+    bool repeats = age_ms <= REPEAT_MS && recent->family == survey->family;
     bool is_small = row->touched_count < BULK_KEYS;
     bool is_new = is_small && follows && recent->is_new && harm != HARM_DELETES;
     uint64_t since_ms = recent->since_ms;
@@ -158,7 +150,7 @@ rate_change(void *arg, const struct kv_write *write, const struct kv_change *cha
         row->new_count += is_new;
         since_ms = repeats ? since_ms : write->time_ms;
         if (since_ms != 0 && write->time_ms >= since_ms + (STEADY_SECONDS - 1) * UINT64_C(1000)) {
-            if ((tick = bursts_tick(bursts, describing->family, since_ms)))
+            if ((tick = bursts_tick(bursts, survey->family, since_ms)))
                 tick->hot_count++;
             since_ms = 0;
         }
@@ -168,7 +160,7 @@ rate_change(void *arg, const struct kv_write *write, const struct kv_change *cha
     /* A harmless write does not clear the key's recent family. So the deletions of a lock that is
      * deleted and recreated all the time still count as repeats. */
     if (harm != HARM_NONE || age_ms > REPEAT_MS)
-        recent->family = harm != HARM_NONE && !is_new ? describing->family : 0;
+        recent->family = harm != HARM_NONE && !is_new ? survey->family : 0;
     *recent = (struct recent){
         hash,
         write->time_ms,
@@ -194,24 +186,22 @@ static void
 on_write(struct kv_write_visitor *visitor, const struct kv_write *write)
 {
     struct survey *survey = BASE_CONTAINER_OF(visitor, struct survey, visitor);
-    struct describing describing = describe(survey->search, write);
-    describing.survey = survey;
+    survey->row = mistake_row_of(survey->search, write);
+    survey->family = row_family(&survey->row);
     survey->write_number++;
     bursts_see(&survey->lister.bursts,
                amount_min(write->time_ms, survey->search->listing->until_ms));
-    if (describing.row.touched_count > 0)
-        kv_write_each_change(write, rate_change, &describing);
-    bool is_harmful = describing.row.harm != HARM_NONE && !write->is_signed;
+    if (survey->row.touched_count > 0)
+        kv_write_each_change(write, rate_change, survey);
+    bool is_harmful = survey->row.harm != HARM_NONE && !write->is_signed;
     if (write->time_ms >= survey->mistake->ongoing_ms && !write->is_signed)
-        numbers_add(&survey->mistake->ongoing, describing.family);
+        numbers_add(&survey->mistake->ongoing, survey->family);
     if (write->time_ms >= survey->mistake->ongoing_ms && is_harmful)
-        numbers_add(&survey->lister.bursts.ongoing, describing.family);
+        numbers_add(&survey->lister.bursts.ongoing, survey->family);
     if (is_harmful && write->time_ms <= survey->search->listing->until_ms)
-        lister_add(&survey->lister, &describing.row);
-    if (is_given(survey->search->given, write)) {
-        survey->given = describing.row;
-        survey->has_given = true;
-    }
+        lister_add(&survey->lister, &survey->row);
+    if (is_given(survey->search->given, write))
+        survey->given = survey->row;
 }
 
 static void
@@ -220,7 +210,7 @@ on_begin(struct kv_write_visitor *visitor)
     struct survey *survey = BASE_CONTAINER_OF(visitor, struct survey, visitor);
     lister_deinit(&survey->lister);
     memset(survey->recent, 0, RECENT_COUNT * sizeof *survey->recent);
-    survey->has_given = false;
+    survey->given.identity = 0;
 }
 
 /* ---- choosing ---- */
@@ -327,7 +317,7 @@ choose(const struct survey *survey, struct mistake *mistake)
     const struct burst_list *large = &survey->lister.bursts.large;
     const struct rows *last = &survey->lister.before;
     if (survey->search->given) {
-        for (size_t i = 0; survey->has_given && !mistake->is_found && i < large->count; i++) {
+        for (size_t i = 0; survey->given.identity && !mistake->is_found && i < large->count; i++) {
             const struct row *first = &large->list[i].first, *given = &survey->given;
             bool is_soon =
                 first->time_ms > given->time_ms && first->time_ms < given->time_ms + NEAR_MS;
@@ -335,7 +325,7 @@ choose(const struct survey *survey, struct mistake *mistake)
                 (is_soon && chain(survey, i).first.identity == given->identity))
                 choose_burst(survey, i, mistake);
         }
-        if (survey->has_given && !mistake->is_found)
+        if (survey->given.identity && !mistake->is_found)
             choose_write(&survey->given, mistake);
     } else if (find_last(survey) != SIZE_MAX && !listing->key) {
         choose_burst(survey, find_last(survey), mistake);

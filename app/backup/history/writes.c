@@ -30,7 +30,7 @@ describe_internal(const struct kv_arg *argv, uint32_t argc, struct write *write)
 {
     uint8_t kind = argv[0].data[0], op = argc > 2 && argv[1].count ? argv[1].data[0] : UINT8_MAX;
     if (kind == KV_INTERNAL_EVICT && argc > 2) {
-        write->name = "evict";
+        write->row.name = "evict";
         write->keys = (struct kv_key_range){2, argc, 1};
         write->deletes_keys = true;
         return true;
@@ -40,7 +40,7 @@ describe_internal(const struct kv_arg *argv, uint32_t argc, struct write *write)
     /* The transaction's coordinator ran the original commands, and the log has only their results,
      * so the write gets a generic name. */
     write->deletes_keys = op == KV_INSTALL_DELETE;
-    write->name = write->deletes_keys ? "del" : "write";
+    write->row.name = write->deletes_keys ? "del" : "write";
     write->keys = (struct kv_key_range){2, 3, 1};
     return true;
 }
@@ -55,11 +55,11 @@ describe(const struct kv_arg *argv, uint32_t argc, struct write *write)
     write->argv = argv;
     if (command->internal)
         return describe_internal(argv, argc, write);
-    write->name = command->name;
+    write->row.name = command->name;
     write->keys = kv_command_has_keys(command) ? kv_command_keys(command, argv, argc)
                                                : (struct kv_key_range){0, 0, 1};
-    write->flushes = is_named(command, "flushall") || is_named(command, "flushdb");
-    write->affects_all_keys = write->flushes || is_named(command, "swapdb");
+    write->row.flushes = is_named(command, "flushall") || is_named(command, "flushdb");
+    write->affects_all_keys = write->row.flushes || is_named(command, "swapdb");
     /* A command that deletes from a string deletes the whole key. For the other types, only a
      * replay shows whether the key is gone. */
     write->deletes_keys = command->uses[0] & KV_KEY_RM ||
@@ -83,22 +83,22 @@ scan_batch(struct write_scan *scan, const struct origin *origin, /* NOLINT(misc-
         struct kv_batch_reader next = reader;
         struct kv_arg name;
         if (!origin->is_whole)
-            own.write.id.position = position;
-        if (!own.write.within &&
+            own.write.row.id.position = position;
+        if (!own.write.row.within &&
             (reader.context.is_joined ||
              (kv_batch_skim(&next, &name, 1, &(uint32_t){0}) == 0 && next.context.is_joined)))
-            own.write.within = "MULTI";
+            own.write.row.within = "MULTI";
         own.salt += position;
         if (scan->argv[0].count == 1 && scan->argv[0].data[0] == KV_INTERNAL_EFFECTS) {
             own.is_whole = true;
-            own.write.within = "script";
+            own.write.row.within = "script";
             own.salt <<= 16;
             if (argc == EFFECTS_ARGC && !is_nested)
                 scan_batch(scan, &own, bytes_borrow(scan->argv[3].data, scan->argv[3].count), true);
             continue;
         }
-        own.write.db = reader.context.db;
-        own.write.identity =
+        own.write.row.db = reader.context.db;
+        own.write.row.identity =
             own.salt << 32 ^ own.salt ^ crc32c(0, begin, (size_t)(reader.in.at - begin));
         if (describe(scan->argv, argc, &own.write))
             scan->visit(scan->arg, &own.write);
@@ -116,9 +116,9 @@ scan_command(struct write_scan *scan, struct origin *origin, struct bytes comman
      * (cluster/partition/api/api.c). */
     if (command.count == 0 || command.data[0] != 0)
         return;
-    origin->write.bytes = command.count - 1;
+    origin->write.row.bytes = command.count - 1;
     origin->write.keys.step = 1;
-    origin->write.identity = origin->salt << 32 ^ crc32c(0, command.data, command.count);
+    origin->write.row.identity = origin->salt << 32 ^ crc32c(0, command.data, command.count);
     scan->visit(scan->arg, &origin->write);
 }
 
@@ -158,9 +158,9 @@ scan_request(struct write_scan *scan, struct origin *origin, const struct txn_re
         struct wire_reader in = wire_reader_of(pending->commands.data, pending->commands.count);
         origin->is_whole = true;
         origin->salt = request->id.random;
-        origin->write.within = "transaction";
-        if (request->time_ms > origin->write.time_ms)
-            origin->write.time_ms = request->time_ms;
+        origin->write.row.within = "transaction";
+        if (request->time_ms > origin->write.row.time_ms)
+            origin->write.row.time_ms = request->time_ms;
         while (wire_left(&in) > 0 && !in.failed)
             scan_command(scan, origin, txn_get_list(&in));
     }
@@ -177,8 +177,9 @@ scan_entry(struct write_scan *scan, uint64_t index, struct bytes entry)
     if (entry_open(&reader, entry) < 0)
         return;
     for (uint32_t ordinal = 0; reader.left > 0; ordinal++) {
-        struct origin origin = {{reader.time_ms, {scan->chain.partition, index, ordinal}},
-                                .salt = reader.time_ms + ((uint64_t)ordinal << 12)};
+        struct origin origin = {
+            .write.row = {reader.time_ms, .id = {scan->chain.partition, index, ordinal}},
+            .salt = reader.time_ms + ((uint64_t)ordinal << 12)};
         struct txn_request request;
         bool in_session;
         struct bytes command = entry_next(&reader, &in_session);

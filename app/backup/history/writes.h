@@ -2,6 +2,7 @@
 #ifndef APP_HISTORY_WRITES_H
 #define APP_HISTORY_WRITES_H
 
+#include "app/backup/history/bursts.h"
 #include "cluster/history/fetch.h"
 #include "kv/command/command.h"
 #include "replica/locks/protocol.h"
@@ -12,17 +13,10 @@
  */
 
 struct write {
-    uint64_t time_ms;
-    struct history_write_id id;
-    /* It is equal for the copies that a split makes, and for a FLUSHALL in each partition. */
-    uint64_t identity;
-    const char *name; /* NULL for a command of a service, of which only the size is known */
-    size_t bytes;
-    const char *within; /* "MULTI", "script", "transaction", or NULL */
-    uint8_t db;
+    struct row row; /* without its key, its counts and its harm */
     const struct kv_arg *argv;
     struct kv_key_range keys;
-    bool deletes_keys, affects_all_keys, flushes;
+    bool deletes_keys, affects_all_keys;
 };
 
 struct pending_commands {
