@@ -26,7 +26,7 @@ bucket_check_recipients(struct bucket *bucket)
     struct wire_writer errors = {0};
     if (bucket->recipients.count == 0)
         return 0;
-    if (!tool_is_installed("age"))
+    if (!tool_find("age", &(struct bucket_text){""}))
         return tool_error(FLAGS_EXIT_USAGE, "BACKUP_RECIPIENTS needs the program age; install it");
     int rc = run_with_recipients(
         bucket, (struct tool){{"age", "--recipients-file", "-", "/dev/null"}, .errors = &errors});
@@ -89,7 +89,7 @@ bucket_need_identity(struct bucket *bucket, const char *name)
     struct place *place = &bucket->place;
     if (bucket->identity.count > 0)
         return 0;
-    if (!tool_is_installed("age")) {
+    if (!tool_find("age", &(struct bucket_text){""})) {
         place_say(place, PLACE_ERROR, "%s needs the program age; install it", name);
         return FLAGS_EXIT_USAGE;
     }

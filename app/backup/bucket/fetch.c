@@ -261,8 +261,7 @@ replay(struct bucket *bucket, const struct bucket_restore *restore, size_t piece
     /* Pass an absolute time, because a relative time such as "10 minutes ago" would mean a later
      * moment now than before the download. */
     if (restore->moment.kind == MOMENT_TIME)
-        at = bucket_text("@%" PRIu64 ".%03" PRIu64, restore->time_ms / 1000,
-                         restore->time_ms % 1000);
+        at = tool_time(restore->time_ms);
     place_say(&bucket->place, PLACE_INFO, "replaying %s up to %s; pieces: %zu", restore->source,
               ship_time(restore->time_ms).text, piece_count);
     const struct tool tool = {{"skein", "snapshot", "save", restore->to ? restore->to : "-", "--at",

@@ -116,7 +116,7 @@ prepare_rclone(void)
         "ERROR_ON_NO_TRANSFER INTERACTIVE RC METRICS_ADDR PROGRESS* FORMAT SEPARATOR CSV ABSOLUTE "
         "RECURSIVE DIRS_ONLY DIR_SLASH HEAD TAIL OFFSET COUNT DISCARD RMDIRS";
     const char *dry_run = variable("RCLONE_DRY_RUN");
-    if (!tool_is_installed("rclone"))
+    if (!tool_find("rclone", &(struct bucket_text){""}))
         return tool_error(FLAGS_EXIT_USAGE,
                           "a remote BACKUP_TO needs the program rclone; install it");
     if (dry_run[0] && !matches(dry_run, "[0fF] [fF]alse FALSE"))

@@ -44,6 +44,12 @@ bucket_text(const char *format, ...)
     return out;
 }
 
+struct bucket_text
+tool_time(uint64_t time_ms)
+{
+    return bucket_text("@%" PRIu64 ".%03" PRIu64, time_ms / 1000, time_ms % 1000);
+}
+
 int
 tool_parse_nodes(const struct flags_row *row, const char *text, void *field, char out_why[256])
 {
@@ -145,12 +151,13 @@ tool_ask(const char *question)
 }
 
 bool
-tool_is_installed(const char *program)
+tool_find(const char *program, struct bucket_text *out_path)
 {
     const char *at = getenv("PATH");
     for (at = at ? at : "/bin:/usr/bin"; *at;) {
         size_t count = strcspn(at, ":");
-        if (access(bucket_text("%.*s/%s", (int)count, at, program).text, X_OK) == 0)
+        *out_path = bucket_text("%.*s/%s", (int)count, at, program);
+        if (access(out_path->text, X_OK) == 0)
             return true;
         at += count + (at[count] == ':');
     }

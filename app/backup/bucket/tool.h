@@ -25,8 +25,10 @@ void tool_say(struct place *place, enum place_priority priority, const char *tex
 int tool_error(int status, const char *format, ...) __attribute__((format(printf, 2, 3)));
 /* tool_ask - the operator's answer in lower case; empty at the end of the input. */
 struct bucket_text tool_ask(const char *question);
-/* tool_is_installed - whether PATH has @program. */
-bool tool_is_installed(const char *program);
+/* tool_find - whether PATH has @program. If it does, @out_path says where. */
+bool tool_find(const char *program, struct bucket_text *out_path);
+/* tool_time - @time_ms as the value of a flag such as --at. */
+struct bucket_text tool_time(uint64_t time_ms);
 
 struct tool {
     const char *argv[24]; /* "skein" is this very program */

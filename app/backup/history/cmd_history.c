@@ -22,10 +22,10 @@
 
 struct history_options {
     struct nodes nodes;
-    uint64_t timeout_ns, hold_ms, bytes_max;
+    uint64_t hold_ms, bytes_max;
     const char *around, *since, *until, *after, *cursor;
-    struct history_listing listing;
-    bool json, base, yes;
+    struct history_listing listing; /* its `timeout_ns` and `json` apply to all actions */
+    bool base, yes;
     const char *argument;
 };
 
@@ -37,7 +37,7 @@ static const struct flags_row rows[] = {
      "of the management API. Any one of them reaches the others.",
      nodes_parse, FIELD(nodes)},
     {"timeout-ms", "MS", "60000", "Give up after this long without progress.", flags_parse_number,
-     FIELD(timeout_ns), 1, 86400000, 1000000},
+     FIELD(listing.timeout_ns), 1, 86400000, 1000000},
     {"key", "KEY", NULL, "list: only the writes on this key.", flags_parse_text, FIELD(listing.key),
      .env = "history-key"},
     {"match", "PATTERN", NULL, "list: only the writes on keys that match, as for SCAN.",
@@ -71,7 +71,7 @@ static const struct flags_row rows[] = {
     {"bytes-max", "BYTES", "256M",
      "export: limit a piece to about this size, unless it includes checkpoints.", flags_parse_bytes,
      FIELD(bytes_max), 1, UINT64_C(1) << 40},
-    {"json", NULL, NULL, "Print JSON.", flags_parse_switch, FIELD(json)},
+    {"json", NULL, NULL, "Print JSON.", flags_parse_switch, FIELD(listing.json)},
     NODES_API_ROWS(struct history_options),
     NODES_ACCESS_ROWS(struct history_options),
 };
@@ -96,29 +96,24 @@ static const struct flags_command history_command = {
 
 /* ---- show, hold, release and erase ---- */
 
-/* **Returns** how many nodes have not answered. */
-static size_t
+static void
 print_nodes(const json_t *described, bool json, bool is_erased)
 {
     const json_t *nodes = json_object_get(described, "nodes");
-    size_t failed_count = 0;
     if (json) {
         json_dumpf(described, stdout, JSON_INDENT(1));
         putchar('\n');
-    } else {
-        /* The nodes have had no time yet to store their next bases. */
-        if (is_erased)
-            printf("history: erased on the nodes that have answered; it begins again now\n");
-        else
-            history_print_reach(described);
-        history_print_places(described);
-        printf("\n%-5s %10s %12s %12s  %s\n", "NODE", "WINDOW", "SIZE", "BUDGET", "HELD");
+        return;
     }
+    /* The nodes have had no time yet to store their next bases. */
+    if (is_erased)
+        printf("history: erased on the nodes that have answered; it begins again now\n");
+    else
+        history_print_reach(described);
+    history_print_places(described);
+    printf("\n%-5s %10s %12s %12s  %s\n", "NODE", "WINDOW", "SIZE", "BUDGET", "HELD");
     for (size_t i = 0; i < json_array_size(nodes); i++) {
         const json_t *node = json_array_get(nodes, i);
-        failed_count += admin_text(node, "error")[0] != '\0';
-        if (json)
-            continue;
         printf("%-5" PRId64 " ", admin_integer(node, "node"));
         manage_print_text(admin_text(node, "error"), 0);
         if (!admin_text(node, "error")[0])
@@ -129,7 +124,6 @@ print_nodes(const json_t *described, bool json, bool is_erased)
                    admin_integer(node, "held_until_ms") ? "yes" : "no");
         putchar('\n');
     }
-    return failed_count;
 }
 
 /* @unreached: what it means that a node has not answered; NULL if nothing. */
@@ -139,17 +133,20 @@ call_all(const struct history_options *options, const char *operation, json_t *a
 {
     struct manage_result result;
     json_t *described =
-        manage_get(operation, args, &result, skein_deadline_in(options->timeout_ns));
+        manage_get(operation, args, &result, skein_deadline_in(options->listing.timeout_ns));
     if (!described)
         return manage_complain(&result);
-    bool is_erased = strcmp(operation, "erase-history") == 0;
-    bool is_partial = print_nodes(described, options->json, is_erased) > 0 && unreached;
+    print_nodes(described, options->listing.json, strcmp(operation, "erase-history") == 0);
     const json_t *nodes = json_object_get(described, "nodes");
+    bool is_partial = false;
     fflush(stdout);
-    for (size_t i = 0; is_partial && i < json_array_size(nodes); i++)
-        if (admin_text(json_array_get(nodes, i), "error")[0])
-            fprintf(stderr, "skein history: node %" PRId64 " was not reached, %s\n",
-                    admin_integer(json_array_get(nodes, i), "node"), unreached);
+    for (size_t i = 0; unreached && i < json_array_size(nodes); i++) {
+        if (!admin_text(json_array_get(nodes, i), "error")[0])
+            continue;
+        fprintf(stderr, "skein history: node %" PRId64 " was not reached, %s\n",
+                admin_integer(json_array_get(nodes, i), "node"), unreached);
+        is_partial = true;
+    }
     json_decref(described);
     return is_partial;
 }
@@ -282,7 +279,7 @@ static int
 export_piece(void *arg)
 {
     const struct history_options *options = arg;
-    struct api_source source = api_source_of(options->timeout_ns);
+    struct api_source source = api_source_of(options->listing.timeout_ns);
     struct history_cursor after = {0};
     char part[4096], why[512] = "";
     struct progress_wait wait;
@@ -308,8 +305,8 @@ export_piece(void *arg)
     if (rc == 0 && options->cursor)
         rc = write_cursor(options->cursor, &export.cursor, why);
     if (rc == 0)
-        print_export(&export, options->json);
-    else if (options->json && export.is_gap_unproven)
+        print_export(&export, options->listing.json);
+    else if (options->listing.json && export.is_gap_unproven)
         puts("{\"unproven_gap\":true}");
     history_cursor_deinit(&export.cursor);
     history_cursor_deinit(&after);
@@ -340,8 +337,6 @@ static bool
 prepare_listing(struct history_options *options)
 {
     struct history_listing *listing = &options->listing;
-    listing->timeout_ns = options->timeout_ns;
-    listing->json = options->json;
     listing->until_ms = INT64_MAX;
     if (!take_time(options->around, &listing->around_ms))
         return false;

@@ -11,7 +11,6 @@
 #include "app/manage/call.h"
 #include "app/progress.h"
 #include "base/amount.h"
-#include "base/escape.h"
 #include "base/units.h"
 #include "core/process/limits.h"
 #include "kv/machine/machine.h"
@@ -142,12 +141,6 @@ hold(struct undo *undo)
 }
 
 static struct bucket_text
-time_text(uint64_t time_ms)
-{
-    return bucket_text("@%" PRIu64 ".%03" PRIu64, time_ms / 1000, time_ms % 1000);
-}
-
-static struct bucket_text
 before_text(const struct row *row)
 {
     char id[MOMENT_TEXT_BYTES];
@@ -172,19 +165,19 @@ pattern_of(const char *key, size_t bytes, bool is_prefix)
 
 /* ---- advice ---- */
 
+/* Prints the option as a shell reads it, unless @value is NULL. */
 static void
-add_flag(struct wire_writer *out, const char *flag, const char *value)
+print_option(FILE *to, const char *flag, const char *value)
 {
-    wire_put_u8(out, ' ');
-    wire_put_raw(out, flag, strlen(flag));
     if (!value)
         return;
-    bool is_plain = value[0] && !value[strspn(value, "0123456789")];
-    char quote = strpbrk(value, "\"$`\\!") ? '\'' : '"';
-    wire_put_raw(out, (char[]){' ', quote}, is_plain ? 1 : 2);
+    const char *quote = strpbrk(value, "\"$`\\!") ? "'" : "\"";
+    if (value[0] && !value[strspn(value, "0123456789")])
+        quote = "";
+    fprintf(to, " %s %s", flag, quote);
     for (const char *at = value; *at; at++)
-        wire_put_raw(out, *at == quote ? "'\\''" : at, *at == quote ? 4 : 1);
-    wire_put_raw(out, &quote, !is_plain);
+        fputs(*at == *quote ? "'\\''" : (char[]){*at, '\0'}, to);
+    fputs(quote, to);
 }
 
 /* Prints a command for the operator to run, with all flags that limit its scope. @db may be
@@ -193,34 +186,24 @@ static void
 advise(const struct undo *undo, FILE *to, const char *text, const char *at, const char *until,
        uint32_t db, const char *pattern)
 {
-    char db_text[16], target_db_text[16];
-    snprintf(db_text, sizeof db_text, "%" PRIu32, db);
-    snprintf(target_db_text, sizeof target_db_text, "%" PRIu32, undo->target_db);
-    const char *const switches[] = {undo->exact ? "--exact" : NULL, undo->keep ? "--keep" : NULL,
-                                    undo->replace ? "--replace" : NULL,
-                                    undo->shipped ? "--shipped" : NULL,
-                                    undo->dry_run ? "--dry-run" : NULL};
-    const char *const options[][2] = {
-        {"--at", at},
-        {"--until", until},
-        {"--key", undo->listing.key},
-        {"--match", undo->listing.pattern || undo->listing.key ? undo->listing.pattern : pattern},
-        {"--db", db < KV_DB_COUNT ? db_text : NULL},
-        {"--prefix", undo->prefix},
-        {"--to-db", undo->target_db < KV_DB_COUNT ? target_db_text : NULL},
-        {"--timeline", undo->timeline},
-        {"--context", undo->nodes.access.context},
-        {"--connect", flags_was_given("connect") ? getenv("SKEIN_CONNECT") : NULL}};
-    struct wire_writer line = {0};
-    for (size_t i = 0; i < BASE_COUNT_OF(switches); i++)
-        if (switches[i])
-            add_flag(&line, switches[i], NULL);
-    for (size_t i = 0; i < BASE_COUNT_OF(options); i++)
-        if (options[i][1])
-            add_flag(&line, options[i][0], options[i][1]);
+    const struct history_listing *listing = &undo->listing;
     fflush(stdout);
-    fprintf(to, "%s: skein undo%s\n", text, tool_text(&line));
-    wire_writer_deinit(&line);
+    fprintf(to, "%s: skein undo%s%s%s%s%s", text, undo->exact ? " --exact" : "",
+            undo->keep ? " --keep" : "", undo->replace ? " --replace" : "",
+            undo->shipped ? " --shipped" : "", undo->dry_run ? " --dry-run" : "");
+    print_option(to, "--at", at);
+    print_option(to, "--until", until);
+    print_option(to, "--key", listing->key);
+    print_option(to, "--match", listing->pattern || listing->key ? listing->pattern : pattern);
+    if (db < KV_DB_COUNT)
+        fprintf(to, " --db %" PRIu32, db);
+    print_option(to, "--prefix", undo->prefix);
+    if (undo->target_db < KV_DB_COUNT)
+        fprintf(to, " --to-db %" PRIu32, undo->target_db);
+    print_option(to, "--timeline", undo->timeline);
+    print_option(to, "--context", undo->nodes.access.context);
+    print_option(to, "--connect", flags_was_given("connect") ? getenv("SKEIN_CONNECT") : NULL);
+    fputc('\n', to);
 }
 
 /* Prints the command for a retry. It includes the end of this search, so that the retry finds the
@@ -228,7 +211,7 @@ advise(const struct undo *undo, FILE *to, const char *text, const char *at, cons
 static void
 advise_retry(const struct undo *undo)
 {
-    const struct bucket_text until = time_text(undo->mistake.searched_ms);
+    const struct bucket_text until = tool_time(undo->mistake.searched_ms);
     /* Advise repeating the search by --key only without `replace`, and otherwise advise --at. An
      * answer at the prompt may have set `replace`, and with it the search would find another
      * write. --exact repeats its search, because an ID would also select the writes in doubt. */
@@ -238,24 +221,23 @@ advise_retry(const struct undo *undo)
            undo->db, NULL);
 }
 
-/* Restricts the undo to the mistake's database, because going back in the other databases would
- * undo valid changes there. **Returns** @db unchanged if only the mistake's own keys are restored,
- * if the mistake deleted individual keys, or if it touched several databases. */
+/* Restricts the undo to the database of @burst, because going back in the other databases would
+ * undo valid changes there. **Returns** the operator's --db if only the mistake's own keys are
+ * restored, if the mistake deleted individual keys, or if it touched several databases. */
 static uint32_t
-narrow_db(const struct undo *undo, uint32_t db, const struct row *first, uint32_t db_mask)
+narrow_db(const struct undo *undo, const struct burst *burst)
 {
-    bool narrows = first->flushes || first->harm != HARM_DELETES;
-    if (undo->exact || undo->is_by_key || !narrows || __builtin_popcount(db_mask) != 1)
-        return db;
-    return (uint32_t)__builtin_ctz(db_mask);
+    bool narrows = burst->first.flushes || burst->first.harm != HARM_DELETES;
+    if (undo->is_by_key || !narrows || __builtin_popcount(burst->db_mask) != 1)
+        return undo->search.db;
+    return (uint32_t)__builtin_ctz(burst->db_mask);
 }
 
 static void
 advise_earlier(const struct undo *undo)
 {
     const struct burst *earlier = &undo->mistake.earlier;
-    const struct bucket_text until = time_text(undo->mistake.searched_ms);
-    uint32_t db = undo->search.db < 0 ? KV_DB_COUNT : (uint32_t)undo->search.db;
+    const struct bucket_text until = tool_time(undo->mistake.searched_ms);
     if (!undo->mistake.has_earlier)
         return;
     advise(undo, stdout,
@@ -263,7 +245,7 @@ advise_earlier(const struct undo *undo)
                ? "An EARLIER large deletion is not undone; for that, run"
                : "An EARLIER large change is not undone; for that, run",
            before_text(&earlier->first).text, undo->exact ? until.text : NULL,
-           narrow_db(undo, db, &earlier->first, earlier->db_mask), NULL);
+           narrow_db(undo, earlier), NULL);
 }
 
 /* Prints the command that takes all writes to the prefix and the databases of @keys, in the
@@ -276,8 +258,8 @@ advise_span(const struct undo *undo, const char *text, const struct burst *keys,
     const struct row *first = &keys->first;
     uint32_t dbs = keys->db_mask;
     advise(undo, stdout, text,
-           time_text(amount_min(mistake->from_ms, more->first.time_ms) - 1).text,
-           time_text(amount_max(mistake->until_ms, more->last_ms)).text,
+           tool_time(amount_min(mistake->from_ms, more->first.time_ms) - 1).text,
+           tool_time(amount_max(mistake->until_ms, more->last_ms)).text,
            __builtin_popcount(dbs) == 1 ? (uint32_t)__builtin_ctz(dbs) : undo->db,
            pattern_of((const char *)first->key, first->prefix_bytes, true).text);
 }
@@ -416,7 +398,7 @@ find_write(struct undo *undo)
         return refuse_unfound(undo);
     if (!undo->at) {
         undo->moment = before_text(&mistake->span.first);
-        undo->db = narrow_db(undo, undo->db, &mistake->span.first, mistake->span.db_mask);
+        undo->db = narrow_db(undo, &mistake->span);
     }
     return 0;
 }
@@ -458,15 +440,6 @@ save(struct undo *undo)
     return tool_error(status, "nothing was changed%s", shipped_hint(undo));
 }
 
-static void
-print_kept(uint8_t db, struct kv_arg key)
-{
-    size_t bytes = 4 * key.count + 16;
-    char *name = mem_alloc(bytes);
-    printf("kept in db %u: \"%s\"\n", db, escape_name(key.data, key.count, name, bytes));
-    mem_free(name);
-}
-
 static enum snapshot_existing
 existing_of(const struct undo *undo)
 {
@@ -498,7 +471,7 @@ run_load(struct undo *undo, bool is_preview, struct left_out *left_out)
         .has_target_db = undo->target_db < KV_DB_COUNT,
         .target_db = (uint8_t)undo->target_db,
         .is_dry_run = is_preview,
-        .on_kept = is_preview && undo->lists_kept && undo->keep ? print_kept : NULL,
+        .on_kept = is_preview && undo->lists_kept && undo->keep ? snapshot_print_kept : NULL,
         .signs = true,
         .guard = undo->is_by_key ? damage_guard : NULL,
         .guard_arg = &undo->damage,
@@ -645,7 +618,7 @@ run_in(void *arg, const char *work)
     undo->search = (struct mistake_search){
         .listing = &undo->listing,
         .dir = undo->replay.text,
-        .db = undo->db < KV_DB_COUNT ? (int)undo->db : -1,
+        .db = undo->db,
         .wants_vanished = undo->keep || ((undo->listing.key || undo->listing.pattern) &&
                                          !undo->replace && !undo->exact),
         .goes_back = !undo->is_by_key,
@@ -671,7 +644,7 @@ read_times(struct undo *undo)
         return false;
     undo->moment = bucket_text("%s", undo->at);
     if (moment.kind == MOMENT_TIME)
-        undo->moment = time_text(moment.time_ms);
+        undo->moment = tool_time(moment.time_ms);
     undo->given = moment;
     /* To report the writes near a given write, only the history around that write is needed. */
     if (!undo->exact || moment.kind == MOMENT_TIME)

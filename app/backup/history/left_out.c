@@ -41,10 +41,7 @@ left_out_add(struct left_out *left_out, enum left_out_kind kind, uint8_t db, str
 void
 left_out_add_kept(void *left_out, enum snapshot_kept why, uint8_t db, struct kv_arg key)
 {
-    static const enum left_out_kind kind_of[] = {[SNAPSHOT_DIFFERENT] = LEFT_OUT_DIFFERENT,
-                                                 [SNAPSHOT_UNCOMPARED] = LEFT_OUT_UNCOMPARED,
-                                                 [SNAPSHOT_REMOVED] = LEFT_OUT_REMOVED};
-    left_out_add(left_out, kind_of[why], db, key);
+    left_out_add(left_out, (enum left_out_kind)why, db, key);
 }
 
 bool

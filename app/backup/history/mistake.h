@@ -23,7 +23,7 @@
 struct mistake_search {
     const struct history_listing *listing; /* the pieces, the keys and the end of the search */
     const char *dir;     /* a work directory for the replays, which is created and removed */
-    int db;              /* the only database to search, or -1 for all */
+    uint32_t db;         /* the only database to search, or KV_DB_COUNT for all */
     bool wants_vanished; /* search only for writes that removed keys */
     bool goes_back;      /* restore the whole state before the mistake, and not only its keys */
     bool takes_any_loss; /* with `goes_back`: accept any mass change if there is no deletion */

@@ -3,9 +3,8 @@
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
-#include <stdlib.h>
-#include <unistd.h>
 
+#include "app/backup/bucket/tool.h"
 #include "app/backup/history/history.h"
 #include "app/manage/call.h"
 #include "app/backup/snapshot/pipe.h"
@@ -20,20 +19,6 @@
 
 #define PATH_BYTES 4096
 #define COPY_BYTES ((size_t)256 << 10)
-
-/* skein_child_open does not search PATH. */
-static const char *
-find_program(const char *name, char out[PATH_BYTES])
-{
-    for (const char *at = getenv("PATH"); at && *at && !strchr(name, '/');) {
-        size_t count = strcspn(at, ":");
-        snprintf(out, PATH_BYTES, "%.*s/%s", (int)count, at, name);
-        if (access(out, X_OK) == 0)
-            return out;
-        at += count + (at[count] == ':');
-    }
-    return name;
-}
 
 /* The target may be a file without a name, to which nothing can be renamed. */
 static int
@@ -61,18 +46,19 @@ run_program(const struct history_save *save, const char *history, const char *di
             char out_why[512])
 {
     const struct moment *moment = &save->moment;
-    char found[PATH_BYTES], at[MOMENT_TEXT_BYTES] = "latest";
+    struct bucket_text found, at = {"latest"};
+    /* skein_child_open does not search PATH. */
+    bool is_on_path = !strchr(save->program, '/') && tool_find(save->program, &found);
     if (moment->kind == MOMENT_BEFORE)
-        moment_format_write(moment->time_ms, &moment->write, at);
+        moment_format_write(moment->time_ms, &moment->write, at.text);
     else if (moment->kind == MOMENT_TIME)
-        snprintf(at, sizeof at, "@%" PRIu64 ".%03" PRIu64, moment->time_ms / 1000,
-                 moment->time_ms % 1000);
+        at = tool_time(moment->time_ms);
     char *result = history_path(dir, "backup");
     const char *const argv[] = {
         save->program, "replay", history, save->is_temporary ? result : save->path,
-        "--at",        at,       NULL};
+        "--at",        at.text,  NULL};
     const struct skein_child_options options = {
-        find_program(save->program, found), argv,
+        is_on_path ? found.text : save->program, argv,
         .streams = {SKEIN_CHILD_NULL, SKEIN_CHILD_INHERIT, SKEIN_CHILD_INHERIT}};
     struct skein_child_status status = {0};
     struct skein_child *child;

@@ -41,7 +41,7 @@ struct survey {
 bool
 mistake_selects(const struct mistake_search *search, uint8_t db, struct kv_arg key)
 {
-    return (search->db < 0 || db == search->db) && listing_selects(search->listing, key);
+    return (search->db == KV_DB_COUNT || db == search->db) && listing_selects(search->listing, key);
 }
 
 /* ---- describing a write ---- */

@@ -553,8 +553,8 @@ escape_key(struct kv_arg key)
     return name;
 }
 
-static void
-print_kept(uint8_t db, struct kv_arg key)
+void
+snapshot_print_kept(uint8_t db, struct kv_arg key)
 {
     char *name = escape_key(key);
     printf("kept in db %u: \"%s\"\n", db, name);
@@ -610,7 +610,7 @@ load(const struct snapshot_options *options)
                                 .target_db = (uint8_t)options->target_db,
                                 .is_dry_run = options->dry_run};
     if (options->lists_kept)
-        job.on_kept = options->json ? print_kept_json : print_kept;
+        job.on_kept = options->json ? print_kept_json : snapshot_print_kept;
     if (options->replace)
         job.existing = SNAPSHOT_REPLACE;
     struct snapshot_changes changes;

@@ -143,6 +143,8 @@ int snapshot_check_fit(struct snapshot_load *load, char out_why[512]) SKEIN_MUST
  * Runs under nodes_run. Close @import in either case. */
 int snapshot_load(const struct snapshot_load *load, struct kv_import *import,
                   struct snapshot_changes *out_changes, char out_why[512]) SKEIN_MUST_CHECK;
+/* snapshot_print_kept - the function for snapshot_load.on_kept that prints a line of text. */
+void snapshot_print_kept(uint8_t db, struct kv_arg key);
 void snapshot_print_changes(const struct snapshot_load *load, const struct kv_import *import,
                             const struct snapshot_changes *changes, bool json);
 
