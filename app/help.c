@@ -79,7 +79,7 @@ static const struct page pages[] = {
      "  $ skein backup restore --at '10 minutes ago'\n",
      {COMMON({"at", "use the state as of this moment"},
              {"lost", "restore: the machines that are permanently lost"}, CONNECT),
-      SECTIONS({"Choosing a state", "timeline program into stale history"},
+      SECTIONS({"Choosing a state", "timeline program into with-later stale history"},
                {"Loading", "keep replace match db dry-run"},
                {"Restoring", "attempt remove-replaced force yes"})}},
     {"undo",
