@@ -157,14 +157,21 @@ take_log_levels(const struct node_settings *settings)
         (void)!skein_log_set_levels(&settings->log_levels);
 }
 
+/* No cancellation ends a file operation, so a stalled disk can hold up any step of the shutdown. A
+ * node that owns its process then exits, but this one must not take the caller's program with it.
+ * It waits for twice the 30 s after which Linux by default times out a disk's command. */
+#define DISK_STALL_NS (60 * SKEIN_SECOND)
+
 static void
 stop(struct skein_node *user)
 {
+    user->node.extra_grace_ns = DISK_STALL_NS;
     skein_shield(true);
     if (node_stop(&user->node, NULL, NULL) < 0)
         usage_fail("skein_node_close",
                    "the node did not stop; make the `stop` of skein_node_options return by its "
-                   "deadline, and end every call on the node before skein_node_close");
+                   "deadline, and end every call on the node before skein_node_close; if both "
+                   "hold, check whether the disk has stopped responding");
     skein_shield(false);
 }
 

@@ -9,6 +9,7 @@
 #include "cluster/admin/settings.h"
 #include "config/program.h"
 #include "core/backend.h"
+#include "core/process/shutdown.h"
 #include "disk/progress.h"
 #include "net/addr.h"
 #include "net/local_addr.h"
@@ -493,6 +494,7 @@ stop_service(struct node *node, const struct node_stop *extra, void *extra_arg)
     add_step(shutdown, &metrics, timeout_of(node, metrics.phase), node);
     if (extra)
         add_step(shutdown, extra, NODE_STOP_NS, extra_arg);
+    shutdown_extend_grace(shutdown, node->extra_grace_ns);
     int rc = skein_shutdown_run(shutdown);
     log_shutdown(shutdown);
     if (rc == -SKEIN_EBUSY)

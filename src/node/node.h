@@ -60,6 +60,9 @@ struct node {
     struct skein_addr addr, tls_addr; /* of its client ports; all zeros if there is no such port */
     struct skein_admin *admin;
 
+    /* How much longer than usual node_stop waits for a cancelled step before it gives up. */
+    uint64_t extra_grace_ns;
+
     struct node_scrape *scrape; /* NULL without a port for metrics alone */
     void (*on_standby)(void);   /* of node_find_place; a damaged node may wait as long */
     struct node_loading loading;

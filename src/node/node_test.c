@@ -16,6 +16,7 @@
 struct fixture {
     struct node node; /* first */
     bool is_drain_stuck, is_extra_stuck;
+    uint64_t extra_grace_ns;
     unsigned freed_count;
     unsigned late_turn_count; /* if not 0, the drain returns so many turns after the flush */
     struct skein_waitq flushed;
@@ -75,6 +76,7 @@ stop_main(void *arg)
     fixture->node = (struct node){.service = &service, .settings = &settings, .is_open = true};
     skein_waitq_init(&fixture->flushed);
     node_init(&fixture->node);
+    fixture->node.extra_grace_ns = fixture->extra_grace_ns;
     return node_stop(&fixture->node, &extra, fixture);
 }
 
@@ -98,6 +100,17 @@ only_a_stuck_service_holds_the_rest_back(void **state)
 }
 
 static void
+a_stall_within_the_extra_grace_is_waited_out(void **state)
+{
+    struct fixture fixture = {.is_drain_stuck = true, .is_extra_stuck = true};
+    fixture.extra_grace_ns = 59 * SECOND_NS;
+    expect_stop(fixture, 0, 2);
+    fixture.is_extra_stuck = false;
+    fixture.extra_grace_ns = 30 * SECOND_NS;
+    expect_stop(fixture, -SKEIN_EBUSY, 0);
+}
+
+static void
 a_step_that_returns_late_frees_all_or_nothing(void **state)
 {
     for (unsigned turns = 1; turns < 10; turns++) {
@@ -115,6 +128,7 @@ main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(only_a_stuck_service_holds_the_rest_back),
+        cmocka_unit_test(a_stall_within_the_extra_grace_is_waited_out),
         cmocka_unit_test(a_step_that_returns_late_frees_all_or_nothing)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

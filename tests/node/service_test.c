@@ -738,6 +738,33 @@ a_witness_votes_and_a_survivor_recovers(void **state)
     simulate(witness_body, 3, 1);
 }
 
+/* Like a file operation on a stalled disk, this ignores both its deadline and cancellation. */
+static void
+stop_after_stall(void *arg, uint64_t deadline_ns)
+{
+    skein_shield(true);
+    skein_sleep(deadline_ns + 30 * SECOND_NS);
+    skein_shield(false);
+    stop(arg, deadline_ns);
+}
+
+static void
+stall_body(struct site *site, uint32_t number)
+{
+    site->options.stop = stop_after_stall;
+    /* The second round shows that the first one has released the directory and the port. */
+    for (int round = 1; round <= 2 && opened(site, open_site(site, ALONE "a")); round++) {
+        skein_node_close(site->node);
+        CHECK(&check, site->stop_count == round);
+    }
+}
+
+static void
+a_close_outlasts_a_stall(void **state)
+{
+    simulate(stall_body, 1, 1);
+}
+
 int
 main(void)
 {
@@ -753,6 +780,7 @@ main(void)
         cmocka_unit_test(with_transactions_a_backup_is_one_instant),
         cmocka_unit_test(a_large_partition_splits),
         cmocka_unit_test(a_witness_votes_and_a_survivor_recovers),
+        cmocka_unit_test(a_close_outlasts_a_stall),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

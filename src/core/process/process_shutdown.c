@@ -1,15 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "base/mem.h"
+#include "core/process/shutdown.h"
 #include "core/sched/internal.h"
 #include "skein/process.h"
 
 /* How long a resource's stop function may take to return after it has been cancelled. */
 #define GRACE_NS UINT64_C(1000000000)
 /*
- * The grace period is waited out in this many short steps. If the whole process is paused, for
+ * The grace period is waited out in steps of this length. If the whole process is paused, for
  * example by SIGSTOP, the pause then uses up one step instead of the whole period.
  */
-#define GRACE_STEP_COUNT 10u
+#define GRACE_STEP_NS (GRACE_NS / 10)
 
 struct resource {
     struct skein_shutdown *shutdown;
@@ -28,6 +29,7 @@ struct skein_shutdown {
     uint64_t magic; /* detects misuse; see base/usage.h */
     struct resource resources[SKEIN_SHUTDOWN_RESOURCES_MAX];
     size_t count;
+    uint64_t grace_ns;
     struct skein_waitq changed;
     bool run;
 };
@@ -38,7 +40,15 @@ skein_shutdown_open(void)
     struct skein_shutdown *shutdown = mem_zalloc(sizeof(*shutdown));
     OBJECT_OPEN(shutdown);
     skein_waitq_init(&shutdown->changed);
+    shutdown->grace_ns = GRACE_NS;
     return shutdown;
+}
+
+void
+shutdown_extend_grace(struct skein_shutdown *shutdown, uint64_t extra_ns)
+{
+    skein_assert(!shutdown->run);
+    shutdown->grace_ns += extra_ns;
 }
 
 int
@@ -130,11 +140,11 @@ tend(struct skein_shutdown *shutdown, enum skein_shutdown_phase phase, uint64_t 
             skein_scope_cancel(&resource->scope);
         }
         if (resource->cancelled && now_ns >= resource->grace_step_end_ns) {
-            if (resource->grace_step_count++ == GRACE_STEP_COUNT) {
+            if (resource->grace_step_count++ == shutdown->grace_ns / GRACE_STEP_NS) {
                 resource->entry.outcome = SKEIN_SHUTDOWN_STUCK;
                 continue;
             }
-            resource->grace_step_end_ns = now_ns + GRACE_NS / GRACE_STEP_COUNT;
+            resource->grace_step_end_ns = now_ns + GRACE_STEP_NS;
         }
         uint64_t until_ns =
             resource->cancelled ? resource->grace_step_end_ns : resource->deadline_ns;
