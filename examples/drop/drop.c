@@ -44,15 +44,6 @@ struct shard {
 };
 
 static int
-make_folder(const char *folder)
-{
-    char parent[512];
-    snprintf(parent, sizeof(parent), "%s/..", folder);
-    int rc = skein_file_make_path(folder, 0700);
-    return rc < 0 ? rc : skein_file_sync_directory(parent);
-}
-
-static int
 start(void *state, struct skein_scope *scope, void *arg, char why[SKEIN_WHY_BYTES_MAX])
 {
     struct shard *shard = state;
@@ -63,7 +54,7 @@ start(void *state, struct skein_scope *scope, void *arg, char why[SKEIN_WHY_BYTE
     if (rc >= 0)
         rc = skein_health_watch(skein_http_main_health(), scope, "database", skein_db_pool_check,
                                 shard->db, 0);
-    if (rc >= 0 && (rc = make_folder(settings.folder)) < 0)
+    if (rc >= 0 && (rc = skein_file_make_path(settings.folder, 0700)) < 0)
         snprintf(why, SKEIN_WHY_BYTES_MAX, "--folder %s: %s", settings.folder,
                  skein_error_text(rc));
     if (rc >= 0)
