@@ -191,7 +191,10 @@ msg_backlog_drop_values(struct msg_peer *peer)
     struct msg_values *values = &peer->feed.values;
     size_t kept_count = 0;
     sometimes("msg.last_values_dropped");
-    if (peer->socket->options.overflow == SKEIN_MSG_OVERFLOW_DISCONNECT) {
+    /* A proxy gets last values at the publisher's pace, so they can exceed its budget on every
+     * attempt. If it disconnected the peer, that peer would fetch them again without end. */
+    if (peer->socket->options.overflow == SKEIN_MSG_OVERFLOW_DISCONNECT &&
+        !peer->socket->proxy_state.upstream) {
         msg_peer_fail(peer, -ENOBUFS,
                       "the peer is too slow for its last values; see send_bytes_max");
         return;

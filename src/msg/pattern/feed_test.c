@@ -184,12 +184,12 @@ many_values_come_at_the_readers_pace(unsigned count, enum skein_msg_overflow ove
 /* The proxy cannot keep all last values for a subscriber that does not read, and reports the
  * dropped ones as a gap. */
 static void
-values_beyond_the_budget_are_a_gap(void)
+values_beyond_the_budget_are_a_gap(enum skein_msg_overflow overflow)
 {
     enum { COUNT = 12000 };
     struct chain chain;
     chain_open(&chain, 1, &(struct skein_msg_options){.last_value_bytes_max = CACHE_BYTES},
-               &(struct skein_msg_options){.send_bytes_max = 1 << 20});
+               &(struct skein_msg_options){.overflow = overflow, .send_bytes_max = 1 << 20});
     publish_numbers(&chain, 1, COUNT);
     struct skein_msg_socket *sub = subscriber(&chain, "p.*"), *xpub = chain.proxies[0].xpub;
     EVENTUALLY(msg_test_stats(xpub).traffic.sent_count == COUNT);
@@ -375,7 +375,8 @@ all_cases(void *arg)
         each_filter_gets_the_last_value(count, 0, CACHE_BYTES);
         a_proxy_serves_no_outdated_value(count);
     }
-    values_beyond_the_budget_are_a_gap();
+    values_beyond_the_budget_are_a_gap(SKEIN_MSG_OVERFLOW_DROP_OLDEST);
+    values_beyond_the_budget_are_a_gap(SKEIN_MSG_OVERFLOW_DISCONNECT);
     a_publisher_that_dials_again_keeps_its_order();
     for (enum stop stop = STOP_CANCEL; stop <= STOP_CLOSE_XPUB; stop++)
         a_stopped_proxy_forwards_what_has_gathered(stop);
