@@ -45,6 +45,9 @@ watch(struct ready *ready, struct ready_slot *slot)
         return 0;
     struct epoll_event event = {.events = EPOLLIN | EPOLLOUT | EPOLLRDHUP | EPOLLET,
                                 .data.fd = slot->fd};
+    /* Each read of the wake-up descriptor would report it as writable, and end the next sleep. */
+    if (slot->fd == ready->wakeup.read_fd)
+        event.events = EPOLLIN | EPOLLET;
     if (epoll_ctl(epoll_of(ready)->epoll_fd, EPOLL_CTL_ADD, slot->fd, &event) < 0)
         return -errno;
     slot->watched = true;
