@@ -32,6 +32,20 @@ holds(struct check *check, const char *path, size_t bytes_max, const char *data,
     skein_free(loaded);
 }
 
+/* Files of /proc report a size of 0, and those of /sys a page. Not every world has them. */
+static void
+loads_despite_wrong_size(struct check *check, const char *path)
+{
+    char data[1024];
+    int handle = skein_file_open(path, SKEIN_FILE_RDONLY, 0);
+    if (handle < 0)
+        return;
+    ssize_t n = skein_file_pread(handle, data, sizeof(data), 0);
+    CHECK(check, skein_close(handle) == 0);
+    if (CHECK(check, n > 0))
+        holds(check, path, 1 << 20, data, (size_t)n);
+}
+
 struct saves {
     const char *path, *data;
     size_t begun_count;
@@ -71,6 +85,8 @@ backend_suite_whole_files(struct backend_suite_run *run)
     holds(check, path, sizeof(data), data + 4, LONG_BYTES >> 4);
     CHECK(check, skein_file_store(path, NULL, 0, 0600) == 0);
     holds(check, path, 0, "", 0);
+    loads_despite_wrong_size(check, "/proc/version");
+    loads_despite_wrong_size(check, "/sys/devices/system/cpu/possible");
     path_in(run, "directory", below);
     CHECK(check, skein_file_mkdir(below, 0700) == 0);
     CHECK(check, skein_file_store(below, "x", 1, 0600) == -EISDIR);

@@ -6,14 +6,33 @@
 #include "base/assert.h"
 #include "base/usage.h"
 #include "core/failure.h"
+#include "core/io/piece.h"
 #include "core/sched/internal.h"
 #include "skein/fiber.h"
 #include "skein/file.h"
 #include "skein/memory.h"
 
 #define PATH_BYTES 4096u
+/* Beyond this size, saving a read matters little beside the copying. */
+#define ONE_READ_BYTES_MAX ((size_t)128 << 10)
 /* The suffix of the temporary file that is written and then renamed. */
 #define NEW_SUFFIX ".new"
+
+/*
+ * Reads the start of a file into @iov. A short read that ends at the reported @size_bytes has met
+ * the end of the file, so no further read must confirm it.
+ */
+static ssize_t
+read_start(int handle, struct iovec iov, uint64_t size_bytes, bool *out_is_whole)
+{
+    struct backend_op op = {.kind = BACKEND_READ, .handle = handle, .iov = &iov, .iov_count = 1};
+    bool is_short;
+    if (skein_cancelled())
+        return -SKEIN_ECANCELED;
+    int64_t n = piece_await(&op, false, &is_short);
+    *out_is_whole = is_short && n == (int64_t)size_bytes;
+    return (ssize_t)n;
+}
 
 static int
 read_whole(int handle, size_t bytes_max, void **out_data, size_t *out_bytes)
@@ -29,8 +48,14 @@ read_whole(int handle, size_t bytes_max, void **out_data, size_t *out_bytes)
     size_t count = 0;
     char *data = skein_alloc(room);
     ssize_t n = data ? 1 : -SKEIN_ENOMEM;
-    while (n > 0) {
-        n = skein_file_pread(handle, data + count, room - count, count);
+    /* A simulation keeps the confirming reads, because recorded seeds depend on every op. */
+    bool tries_one_read = room <= ONE_READ_BYTES_MAX && !shard_self()->backend->ops->virtual_time;
+    bool is_whole = false;
+    while (n > 0 && !is_whole) {
+        if (count == 0 && tries_one_read)
+            n = read_start(handle, (struct iovec){data, room}, size_bytes, &is_whole);
+        else
+            n = skein_file_pread(handle, data + count, room - count, count);
         count += n > 0 ? (size_t)n : 0;
         if (n <= 0 || count < room)
             continue;
