@@ -48,11 +48,9 @@ read_whole(int handle, size_t bytes_max, void **out_data, size_t *out_bytes)
     size_t count = 0;
     char *data = skein_alloc(room);
     ssize_t n = data ? 1 : -SKEIN_ENOMEM;
-    /* A simulation keeps the confirming reads, because recorded seeds depend on every op. */
-    bool tries_one_read = room <= ONE_READ_BYTES_MAX && !shard_self()->backend->ops->virtual_time;
     bool is_whole = false;
     while (n > 0 && !is_whole) {
-        if (count == 0 && tries_one_read)
+        if (count == 0 && room <= ONE_READ_BYTES_MAX)
             n = read_start(handle, (struct iovec){data, room}, size_bytes, &is_whole);
         else
             n = skein_file_pread(handle, data + count, room - count, count);
