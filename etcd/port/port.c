@@ -114,11 +114,16 @@ serve_grpc(struct skein_rpc_call *rpc, void *request, void *arg)
                                       .method = route->method,
                                       .request = span_of(request)},
                              .rpc = rpc};
-    struct skein_identity identity;
-    etcd_port_read_metadata(&grpc.call, skein_rpc_exchange(rpc), &identity);
-    enum etcd_error error = etcd_call_admit(&grpc.call, grpc.call.request.count, 0);
+    /* This is on the heap, so that the stack of an idle stream fits into one page. */
+    struct skein_identity *identity = NULL;
+    enum etcd_error error = route->method->server_streams ? ETCD_MEMORY_IN_USE : ETCD_NO_MEMORY;
+    if (!route->server->has_tls || (identity = skein_alloc(sizeof(*identity)))) {
+        etcd_port_read_metadata(&grpc.call, skein_rpc_exchange(rpc), identity);
+        error = etcd_call_admit(&grpc.call, grpc.call.request.count, 0);
+    }
     if (!error)
         error = etcd_call_run(&grpc.call);
+    skein_free(identity);
     return error ? skein_rpc_fail(rpc, etcd_error_code(error), "%s", etcd_error_text(error))
                  : SKEIN_RPC_OK;
 }

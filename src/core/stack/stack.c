@@ -20,7 +20,7 @@
  * stack_trim does not release this many bytes below its frame address, because its own frame and
  * its call of madvise still use them.
  */
-#define TRIM_MARGIN_BYTES ((size_t)1024)
+#define TRIM_MARGIN_BYTES ((size_t)512)
 #define SCAN_PAGE_COUNT 256 /* the pages that one call of mincore covers */
 /*
  * A free stack of the huge class keeps no more pages than a stack of the large class. Otherwise a
