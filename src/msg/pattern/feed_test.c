@@ -236,6 +236,34 @@ a_proxy_serves_no_outdated_value(unsigned count)
     chain_close(&chain);
 }
 
+/* The only subscriber leaves while the proxy waits for room in its queue. The proxy would not hear
+ * of that topic's next publication, so it must not cache the one that was waiting. */
+static void
+a_blocked_proxy_keeps_no_value_of_a_cancelled_topic(void)
+{
+    static const char body[16384];
+    struct chain chain;
+    chain_open(&chain, 1, &(struct skein_msg_options){.overflow = SKEIN_MSG_OVERFLOW_BLOCK},
+               &(struct skein_msg_options){.overflow = SKEIN_MSG_OVERFLOW_BLOCK,
+                                           .last_value_bytes_max = CACHE_BYTES});
+    struct skein_msg_socket *sub = settled_subscriber(&chain, "p.*");
+    int rc = 0;
+    for (unsigned i = 0; rc == 0; i++) {
+        char topic[16];
+        snprintf(topic, sizeof(topic), "p.%u", i);
+        rc =
+            skein_msg_publish(chain.pub, topic, body, sizeof(body), skein_deadline_in(200 * MS_NS));
+    }
+    MUST_BE(rc, -SKEIN_ETIMEDOUT);
+    msg_test_abort(sub);
+    EVENTUALLY(skein_msg_wait_subscribers(chain.pub, "p.tea", 5, 1, SKEIN_MSG_NOW) < 0);
+    sub = settled_subscriber(&chain, "p.*");
+    publish(&chain, "p.tea", "1");
+    expect(sub, "1", 0);
+    msg_test_abort(sub);
+    chain_close(&chain);
+}
+
 /* A publisher that has closed cannot answer a fetch, so the proxy serves its values from its own
  * cache. */
 static void
@@ -377,6 +405,7 @@ all_cases(void *arg)
     }
     values_beyond_the_budget_are_a_gap(SKEIN_MSG_OVERFLOW_DROP_OLDEST);
     values_beyond_the_budget_are_a_gap(SKEIN_MSG_OVERFLOW_DISCONNECT);
+    a_blocked_proxy_keeps_no_value_of_a_cancelled_topic();
     a_publisher_that_dials_again_keeps_its_order();
     for (enum stop stop = STOP_CANCEL; stop <= STOP_CLOSE_XPUB; stop++)
         a_stopped_proxy_forwards_what_has_gathered(stop);

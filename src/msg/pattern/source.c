@@ -341,6 +341,10 @@ msg_source_forward(struct skein_msg_socket *socket, struct skein_msg *message)
     int rc = pub->closing ? -SKEIN_ECLOSED : msg_outgoing_init(&out, pub, message);
     if (rc == 0) {
         rc = msg_publish_for(pub, &out, &audience, SKEIN_NEVER);
+        /* The topic may have lost its last subscriber while the message waited for room. */
+        if (rc == 0 && pub->cache.count > 0 && !audience.is_unreliable &&
+            msg_match(&socket->topics, message, 0, audience.until) == 0)
+            msg_last_values_forget_uncovered(pub, socket, message->topic);
         msg_outgoing_deinit(&out);
     }
     if (MSG_UNLIKELY(rc < 0)) {
