@@ -36,7 +36,7 @@ app_sources += files('backup/snapshot/cmd_snapshot.c', 'backup/snapshot/download
   'backup/snapshot/rdb.c', 'backup/snapshot/service.c', 'backup/snapshot/staging.c')
 app_version = vcs_tag(command: ['git', 'rev-parse', '--short=12', 'HEAD'],
   input: 'version.h.in', output: 'version.h', fallback: 'unknown revision')
-app_args = ['-DSKEIN_VERSION="@0@"'.format(meson.project_version())]
+app_args = program_args + ['-DSKEIN_VERSION="@0@"'.format(meson.project_version())]
 app_dependencies = [kv, replica, shipping, sim, linear]
 app_dependencies += quic
 app_dependencies += telemetry

@@ -26,7 +26,8 @@ etcd_sources = files(
   'port/gateway.c', 'port/port.c', 'port/probes.c',
   'service/service.c',
 )
-etcd_lib = static_library('skein_etcd', etcd_sources, etcd_proto_sources, dependencies: etcd_headers)
+etcd_lib = static_library('skein_etcd', etcd_sources, etcd_proto_sources, c_args: program_args,
+  dependencies: etcd_headers)
 etcd = declare_dependency(link_with: etcd_lib, dependencies: [etcd_headers,
   declare_dependency(dependencies: [node, rpc, table_lmdb]).partial_dependency(links: true, link_args: true)])
 subdir('sim')

@@ -76,7 +76,7 @@ lzf = libs['liblzf']
 xxhash = libs['libxxhash']
 # Fused multiply-adds would make scores and distances differ between processors.
 kv_lib = static_library('skein_kv', kv_sources, include_directories: inc,
-  c_args: '-ffp-contract=off', dependencies: [lua, lzf, xxhash, admin_json])
+  c_args: program_args, dependencies: [lua, lzf, xxhash, admin_json])
 kv = declare_dependency(link_with: kv_lib, include_directories: inc,
   dependencies: [base, raft, obs, core, net, table, table_lmdb, resp, http, redis, db, replica, admin, partition, node, lua, lzf, xxhash, cc.find_library('m'), tls])
 

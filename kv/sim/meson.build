@@ -33,7 +33,7 @@ sim_lib = static_library('skein_sim', commands_sources, transcript_sources,
   'workload/workload_bank.c', 'workload/workload_call.c', 'workload/workload_consumers.c', 'faults/spells.c', 'oracle/oracle_excuses.c',
   'workload/workload_fields.c', 'workload/workload_pubsub.c', 'workload/workload_queue.c', 'workload/workload_expiry.c', 'workload/workload_insist.c', 'workload/workload_probe.c', 'workload/workload_workers.c',
   'workload/workload_tracking.c', 'workload/workload_users.c',
-  include_directories: inc, c_args: have_cluster ? ['-DSKEIN_HAVE_CLUSTER'] : [])
+  include_directories: inc, c_args: program_args + (have_cluster ? ['-DSKEIN_HAVE_CLUSTER'] : []))
 sim = declare_dependency(link_with: sim_lib, include_directories: inc,
   dependencies: [sim_counters, sim_small, sim_world, sim_user, linear, shipping, partition, kv, db, replica, base, have_cluster ? recovery : []])
 
