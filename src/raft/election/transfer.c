@@ -63,7 +63,9 @@ raft_transfer(struct raft *raft, uint64_t target)
 int
 raft_on_transfer_leader(struct raft *raft, const struct raft_message *m)
 {
-    return raft_transfer(raft, m->context) == -SKEIN_EINVALID ? -SKEIN_EPROTO : 0;
+    /* A target that may not lead is no fault of the sender, which may know other members. */
+    (void)!raft_transfer(raft, m->context);
+    return 0;
 }
 
 void

@@ -33,7 +33,10 @@ test_follower_asks_its_leader(void **state)
     struct raft_message m = testnet_message(RAFT_TRANSFER_LEADER, 3, testnet_leader(&net),
                                             raft_term(net.nodes[1].raft));
     m.context = 77;
-    assert_int_equal(step(&net, testnet_leader(&net), m), -SKEIN_EPROTO);
+    uint64_t leader = testnet_leader(&net);
+    assert_int_equal(step(&net, leader, m), 0);
+    testnet_run(&net);
+    assert_int_equal(testnet_leader(&net), leader);
     testnet_deinit(&net);
 }
 

@@ -103,11 +103,10 @@ raft_reads_start(struct raft *raft)
     if (!raft->read_count || !may_start(raft))
         return;
     size_t end = raft->read_head + raft->read_count;
-    for (size_t i = raft->read_head; i < end; i++) {
+    /* All waiting reads start together, so those that have not started are at the end. */
+    for (size_t i = end; i-- > raft->read_head && !raft->reads[i].index;) {
         /* The rounds are numbered without gaps, so an answer confirms a prefix of the queue. */
         skein_assert(raft->reads[i].seq + (end - i) == raft->read_seq_last + 1);
-        if (raft->reads[i].index)
-            continue;
         raft->reads[i].index = read_index_now(raft);
         raft->read_round_wanted = true;
     }
@@ -183,16 +182,20 @@ raft_read_index(struct raft *raft, uint64_t context)
 int
 raft_on_read_index(struct raft *raft, const struct raft_message *m)
 {
-    if (raft->role != RAFT_LEADER)
-        return 0;
-    return lead_read(raft, m->context, m->from) ? -SKEIN_EPROTO : 0;
+    /* A read beyond the limit is lost like a message, and its sender repeats it. */
+    if (raft->role == RAFT_LEADER)
+        (void)lead_read(raft, m->context, m->from);
+    return 0;
 }
 
 int
 raft_on_read_index_response(struct raft *raft, const struct raft_message *m)
 {
-    if (raft->role != RAFT_FOLLOWER || m->from != raft->leader || !m->index)
+    if (!m->index || (raft->leader != RAFT_NONE && m->from != raft->leader))
         return -SKEIN_EPROTO;
+    /* This node has given up on the leader since it asked, or has restarted. */
+    if (raft->leader == RAFT_NONE)
+        return 0;
     give_state(raft, m->context, m->index);
     return raft_follow_commit(raft, m);
 }
