@@ -163,7 +163,9 @@ apply(struct group *group, struct node *node, const struct skein_raft_entry *ent
         "two nodes apply different entries at one index");
     require(group, has_data || node->id == WITNESS, "a full member got an entry without its data");
     group->commit = entry->index > group->commit ? entry->index : group->commit;
-    skein_raft_applied(node->raft, entry);
+    /* The other nodes report only the last entry of each Ready. */
+    if (node->id % 2 == 1)
+        skein_raft_applied(node->raft, entry);
 }
 
 static void
@@ -172,8 +174,10 @@ deliver(struct group *group, size_t at, bool is_lost, bool is_kept)
     struct packet packet = group->packets[at];
     struct node *from = &group->nodes[packet.from - 1], *to = &group->nodes[packet.to - 1];
     is_lost |= packet.from == group->isolated || packet.to == group->isolated;
-    if (!is_lost)
-        (void)!skein_raft_receive(to->raft, packet.from, packet.data, packet.bytes);
+    if (!is_lost) {
+        int rc = skein_raft_receive(to->raft, packet.from, packet.data, packet.bytes);
+        require(group, rc != -SKEIN_EPROTO, "a member's message is refused as malformed");
+    }
     if (is_kept)
         return;
     if (from->life == packet.life && packet.snapshot_index)
@@ -223,6 +227,8 @@ take(struct group *group, struct node *node)
     }
     for (size_t i = 0; i < ready.apply_count; i++)
         apply(group, node, &ready.apply[i]);
+    if (node->id % 2 == 0 && ready.apply_count > 0)
+        skein_raft_applied(node->raft, &ready.apply[ready.apply_count - 1]);
     /* The upper half of a read's context is what had been applied anywhere when it began. */
     for (size_t i = 0; i < ready.read_count; i++)
         require(group, ready.reads[i].index >= ready.reads[i].context >> 32, "a read is stale");

@@ -100,7 +100,7 @@ struct skein_raft_entry {
 
 struct skein_raft_options {
     uint64_t id;
-    uint64_t seed;                  /* for election timeouts; different on each member */
+    uint64_t seed;                  /* random; different on each member and at each start */
     uint32_t election_ticks;        /* a timeout is random in [n, 2n); 0 means 10 */
     uint32_t heartbeat_ticks;       /* 0 means 1 */
     uint32_t election_rank;         /* lower ranks campaign first; at most 64 */
@@ -112,7 +112,7 @@ struct skein_raft_options {
     uint64_t inflight_bytes_max;    /* their total size; 0 means 16 MiB */
     uint64_t uncommitted_bytes_max; /* proposals beyond it are refused; 0 means 64 MiB */
     uint64_t apply_bytes_max;       /* handed out but not yet applied; 0 means 4 MiB */
-    bool forward_proposals;         /* followers forward proposals, with no report of the outcome */
+    bool forward_proposals;         /* to the leader, with no report; the same on every member */
 
     /* The stored state. It is all zero for a new member that waits to be added. The founding
      * members of a Raft group each start with a snapshot of index 0 that lists them all. */
@@ -199,7 +199,7 @@ struct skein_raft_change {
 /*
  * skein_raft_change - propose all @changes as one membership change. If more than one voter
  * changes, it passes through a joint configuration automatically. A change takes effect when it is
- * applied.
+ * applied. Keep a removed member running until the others have applied its removal.
  * **Returns** the same as skein_raft_propose; -SKEIN_EBUSY also if another change is in progress or
  * nothing of this term is committed yet; -SKEIN_EINVALID if the change is impossible or has no
  * effect.
@@ -224,8 +224,9 @@ int skein_raft_leave_joint(struct skein_raft *raft, uint64_t *out_index,
 
 /*
  * skein_raft_read - start a linearizable read (ReadIndex). @context is any number that you choose.
- * Once a quorum has confirmed the leader, a Ready returns @context with an index; answer the read
- * when that index is applied.
+ * Once a quorum has confirmed the leader, a Ready returns @context with an index, at most once for
+ * each call; answer the read when that index is applied. Reads that are in progress together need
+ * different contexts. A context may be used again after a restart only with a new `seed`.
  * **Returns** 0; -SKEIN_ENOTLEADER if no leader is known; -SKEIN_EAGAIN if 65,536 reads are
  * waiting.
  */
@@ -248,9 +249,9 @@ void skein_raft_clock(struct skein_raft *raft, uint64_t now_ns);
 
 /*
  * skein_raft_transfer - transfer leadership to @member. SKEIN_RAFT_NONE chooses the most up-to-date
- * voter. A follower forwards the request to its leader.
- * **Returns** 0; -SKEIN_ENOTLEADER if no leader is known; -SKEIN_EINVALID unless @member is another
- * voter that may lead.
+ * voter. A follower forwards the request to its leader, and gets no report of the outcome.
+ * **Returns** 0; -SKEIN_ENOTLEADER if no leader is known; on the leader, -SKEIN_EINVALID unless
+ * @member is another voter that may lead.
  */
 int skein_raft_transfer(struct skein_raft *raft, uint64_t member) SKEIN_MUST_CHECK;
 
@@ -300,7 +301,8 @@ struct skein_raft_ready {
     uint64_t write;
     bool hard_state_changed;
     struct skein_raft_hard_state hard_state;
-    /* If its index is not 0, restart the log after it and load the state machine from it. */
+    /* If its index is not 0, restart the log after it and load the state machine from it. Do both
+     * before skein_raft_written. */
     struct skein_raft_snapshot snapshot;
     const struct skein_raft_entry *entries; /* replace everything from the first one's index on */
     size_t entry_count;
@@ -334,7 +336,7 @@ void skein_raft_written(struct skein_raft *raft, uint64_t write);
 
 /*
  * skein_raft_applied - report that @entry, as given by a Ready, and all earlier entries are
- * applied.
+ * applied. Only its index is read, so a copy serves after the Ready is released.
  */
 void skein_raft_applied(struct skein_raft *raft, const struct skein_raft_entry *entry);
 
@@ -371,7 +373,7 @@ struct skein_raft_status {
     uint64_t first_index; /* of the entries in memory */
     uint64_t last_index;
     uint64_t log_bytes;
-    uint64_t dropped;    /* malformed messages */
+    uint64_t dropped;    /* messages that skein_raft_receive has refused */
     bool wants_snapshot; /* a member needs a snapshot: take one, then skein_raft_compact */
     struct skein_raft_members members;
 };

@@ -8,6 +8,7 @@
 #include "base/mem.h"
 #include "base/usage.h"
 #include "raft/codec.h"
+#include "raft/internal.h"
 
 _Static_assert(SKEIN_RAFT_MEMBERS_MAX == RAFT_MEMBERS_MAX, "members");
 _Static_assert(SKEIN_RAFT_VOTERS_MAX == RAFT_VOTERS_MAX, "voters");
@@ -121,6 +122,7 @@ skein_raft_open_why(struct skein_raft **out_raft, const struct skein_raft_option
         return explain(out_why, rc, fault);
     struct skein_raft *raft = mem_zalloc(sizeof *raft);
     *raft = (struct skein_raft){.magic = PUBLIC_MAGIC, .core = core, .id = options->id};
+    raft->forwarded.seed = options->seed;
     *out_raft = raft;
     return explain(out_why, 0, "");
 }
@@ -145,10 +147,11 @@ skein_raft_close(struct skein_raft *raft)
     OBJECT_CHECK_OR_NULL(raft);
     if (!raft)
         return;
-    for (size_t i = 0; i < raft->pending_count; i++)
+    for (size_t i = raft->pending_head; i < raft->pending_count; i++)
         public_drop_messages(raft->pending[i].responses, raft->pending[i].count);
     mem_free(raft->pending);
     public_drop_messages(raft->held, raft->held_count);
+    forwarded_reads_deinit(&raft->forwarded);
     raft_close(raft->core);
     raft->magic = 0;
     mem_free(raft);
@@ -163,10 +166,10 @@ skein_raft_tick(struct skein_raft *raft)
     raft_tick(raft->core);
 }
 
-int
-skein_raft_receive(struct skein_raft *raft, uint64_t from, const void *data, size_t bytes)
+static int
+decode(const struct skein_raft *raft, uint64_t from, const void *data, size_t bytes,
+       struct raft_message *out_message)
 {
-    OBJECT_CHECK(raft);
     if (bytes == 0)
         return -SKEIN_EPROTO;
     struct bytes_buf *buffer = bytes_try_new(bytes);
@@ -174,16 +177,34 @@ skein_raft_receive(struct skein_raft *raft, uint64_t from, const void *data, siz
         return -SKEIN_ENOMEM;
     memcpy(buffer->data, data, bytes);
     struct bytes frame = bytes_of(buffer, bytes);
-    struct raft_message message;
-    int rc = raft_decode_message(frame, &message);
+    int rc = raft_decode_message(frame, out_message);
     bytes_unref(&frame);
     if (rc)
         return rc;
-    bool genuine = message.from == from && from != raft->id;
-    if (genuine && message.type != RAFT_STORAGE_APPENDED)
-        return raft_step(raft->core, &message);
-    raft_message_deinit(&message);
+    if (out_message->from == from && from != raft->id && out_message->type != RAFT_STORAGE_APPENDED)
+        return 0;
+    raft_message_deinit(out_message);
     return -SKEIN_EPROTO;
+}
+
+int
+skein_raft_receive(struct skein_raft *raft, uint64_t from, const void *data, size_t bytes)
+{
+    OBJECT_CHECK(raft);
+    struct raft_message message;
+    int rc = decode(raft, from, data, bytes, &message);
+    if (rc) {
+        raft->core->dropped++;
+        return rc;
+    }
+    /* The core takes no read from a reply of a later term, because its sender is not the leader
+     * that was asked. It still checks that term, and adopts it. */
+    if (message.type == RAFT_READ_INDEX_RESPONSE && message.term <= raft->core->term &&
+        !forwarded_reads_answer(&raft->forwarded, message.context, &message.context)) {
+        raft_message_deinit(&message);
+        return 0;
+    }
+    return raft_step(raft->core, &message);
 }
 
 void
@@ -315,13 +336,17 @@ void
 skein_raft_applied(struct skein_raft *raft, const struct skein_raft_entry *entry)
 {
     OBJECT_CHECK(raft);
-    struct raft_entry inner = {.term = entry->term,
-                               .index = entry->index,
-                               .type = (enum raft_entry_type)entry->type,
-                               .data = bytes_borrow(entry->data, entry->bytes)};
-    /* Ignore the error for an invalid configuration change. Every member skips that change, so the
-     * members still agree. */
-    if (raft_entry_is_config(inner.type))
-        (void)!raft_apply_config(raft->core, &inner);
+    const struct raft_log *log = &raft->core->log;
+    USAGE_REQUIRE(entry->index <= log->applying,
+                  "no Ready has handed out this entry; pass one from its `apply` array");
+    /* One call may stand for many entries, so take the configuration changes from the log. */
+    for (uint64_t index = log->applied + 1; index <= entry->index; index++) {
+        /* This is a copy, because a change may move the log's array by appending to it. */
+        const struct raft_entry applied = *raft_log_at(log, index);
+        /* Ignore the error for an invalid change. Every member skips that change, so the members
+         * still agree. */
+        if (raft_entry_is_config(applied.type))
+            (void)!raft_apply_config(raft->core, &applied);
+    }
     raft_applied(raft->core, entry->index);
 }

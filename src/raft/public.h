@@ -6,6 +6,7 @@
 
 #include "base/usage.h"
 #include "raft/raft.h"
+#include "raft/reads/forwarded.h"
 
 /* The inside of skein/raft.h: the core with plain data at its edges. public.c: what happens to it
  * and is asked of it; public_ready.c: what it wants done. */
@@ -24,8 +25,9 @@ struct skein_raft {
     struct raft *core;
     uint64_t id;
     uint64_t write_last;
-    struct pending *pending; /* the oldest first */
-    size_t pending_count, pending_capacity;
+    struct pending *pending; /* the oldest first; those before pending_head have ended */
+    size_t pending_head, pending_count, pending_capacity;
+    struct forwarded_reads forwarded;
     struct raft_message *held; /* may leave now */
     size_t held_count, held_capacity;
 };

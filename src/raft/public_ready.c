@@ -40,8 +40,11 @@ skein_raft_has_ready(const struct skein_raft *raft)
 }
 
 static void
-encode(struct inside *inside, struct skein_raft_send *send, const struct raft_message *message)
+encode(struct skein_raft *raft, struct inside *inside, struct skein_raft_send *send,
+       struct raft_message *message)
 {
+    if (message->type == RAFT_READ_INDEX)
+        message->context = forwarded_reads_add(&raft->forwarded, message->context);
     size_t before = inside->bytes.count;
     raft_encode_message(&inside->bytes, message);
     *send = (struct skein_raft_send){
@@ -56,9 +59,9 @@ encode_all(struct skein_raft *raft, struct inside *inside)
     size_t count = raft->held_count + inside->ready.message_count, at = 0;
     inside->sends = count ? mem_alloc(count * sizeof *inside->sends) : NULL;
     for (size_t i = 0; i < raft->held_count; i++)
-        encode(inside, &inside->sends[at++], &raft->held[i]);
+        encode(raft, inside, &inside->sends[at++], &raft->held[i]);
     for (size_t i = 0; i < inside->ready.message_count; i++)
-        encode(inside, &inside->sends[at++], &inside->ready.messages[i]);
+        encode(raft, inside, &inside->sends[at++], &inside->ready.messages[i]);
     public_drop_messages(raft->held, raft->held_count);
     raft->held = NULL;
     raft->held_count = raft->held_capacity = 0;
@@ -91,6 +94,8 @@ skein_raft_take(struct skein_raft *raft, struct skein_raft_ready *out_ready)
     struct inside *inside = mem_zalloc(sizeof *inside);
     struct raft_ready *ready = &inside->ready;
     raft_take_ready(raft->core, ready);
+    if (ready->reads_dropped)
+        forwarded_reads_drop(&raft->forwarded);
     *out_ready = (struct skein_raft_ready){
         .leader_changed = ready->leader_changed,
         .send_count = encode_all(raft, inside),
@@ -156,10 +161,15 @@ skein_raft_written(struct skein_raft *raft, uint64_t write)
     OBJECT_CHECK(raft);
     if (write > raft->write_last)
         return;
-    size_t count = 0;
-    while (count < raft->pending_count && raft->pending[count].write <= write)
-        end_write(raft, &raft->pending[count++]);
-    raft->pending_count -= count;
-    if (count)
-        memmove(raft->pending, raft->pending + count, raft->pending_count * sizeof *raft->pending);
+    while (raft->pending_head < raft->pending_count &&
+           raft->pending[raft->pending_head].write <= write)
+        end_write(raft, &raft->pending[raft->pending_head++]);
+    /* Move the remaining writes only once as many have ended, or a long queue that is reported one
+     * write at a time would take quadratic time. */
+    size_t left_count = raft->pending_count - raft->pending_head;
+    if (raft->pending_head == 0 || raft->pending_head < left_count)
+        return;
+    memmove(raft->pending, raft->pending + raft->pending_head, left_count * sizeof *raft->pending);
+    raft->pending_head = 0;
+    raft->pending_count = left_count;
 }

@@ -7,6 +7,7 @@
 #include <stdint.h>
 #include <stdlib.h>
 #include <string.h>
+#include <time.h>
 
 #include <cmocka.h>
 
@@ -28,7 +29,9 @@ struct node {
     struct disk disk;
     uint64_t sum; /* the state machine: of all bytes applied */
     uint64_t snapshot_sum;
-    uint64_t read_index;
+    uint64_t read_index, read_context, read_count;
+    uint64_t restart_count;
+    bool reports_batches; /* it passes only a Ready's last entry to skein_raft_applied */
 };
 
 struct packet {
@@ -48,7 +51,7 @@ start(struct group *group, uint64_t id)
 {
     struct node *node = &group->nodes[id];
     struct skein_raft_options options = {.id = id,
-                                         .seed = id,
+                                         .seed = id + NODES * node->restart_count,
                                          .hard_state = node->disk.hard_state,
                                          .snapshot = node->disk.snapshot,
                                          .applied = node->disk.snapshot.index,
@@ -117,7 +120,8 @@ apply(struct node *node, const struct skein_raft_entry *entry)
     const uint8_t *data = entry->data;
     for (size_t i = 0; entry->type == SKEIN_RAFT_ENTRY_NORMAL && i < entry->bytes; i++)
         node->sum += data[i];
-    skein_raft_applied(node->raft, entry);
+    if (!node->reports_batches)
+        skein_raft_applied(node->raft, entry);
 }
 
 static void
@@ -139,8 +143,13 @@ take(struct group *group, uint64_t id)
         node->sum = node->snapshot_sum;
     for (size_t i = 0; i < ready.apply_count; i++)
         apply(node, &ready.apply[i]);
-    for (size_t i = 0; i < ready.read_count; i++)
+    if (node->reports_batches && ready.apply_count > 0)
+        skein_raft_applied(node->raft, &ready.apply[ready.apply_count - 1]);
+    for (size_t i = 0; i < ready.read_count; i++) {
         node->read_index = ready.reads[i].index;
+        node->read_context = ready.reads[i].context;
+    }
+    node->read_count += ready.read_count;
     skein_raft_written(node->raft, ready.write);
     skein_raft_release(&ready);
     skein_raft_release(&ready);
@@ -418,6 +427,7 @@ test_bytes_are_not_believed(void **state)
     assert_int_equal(skein_raft_receive(one, 3, packet->data, packet->bytes), -SKEIN_EPROTO);
     for (size_t count = 0; count < packet->bytes; count++)
         assert_int_equal(skein_raft_receive(one, 2, packet->data, count), -SKEIN_EPROTO);
+    assert_int_equal(status(&group, 1).dropped, 1 + packet->bytes);
     for (size_t at = 0; at < packet->bytes * 8; at++) {
         packet->data[at / 8] ^= (uint8_t)(1 << at % 8);
         (void)!skein_raft_receive(one, 2, packet->data, packet->bytes);
@@ -458,6 +468,195 @@ test_a_term_from_nowhere(void **state)
     ticks(&group, 60);
     propose(&group, status(&group, 3).leader, 5);
     assert_true(status(&group, 1).hard_state.term < 10);
+    end(&group);
+}
+
+static void
+elect_first(struct group *group)
+{
+    begin(group);
+    skein_raft_campaign(group->nodes[1].raft);
+    run(group);
+}
+
+static void
+test_one_report_covers_earlier_changes(void **state)
+{
+    static struct group group;
+    elect_first(&group);
+    group.nodes[1].reports_batches = group.nodes[2].reports_batches = true;
+    uint64_t index, term;
+    const struct skein_raft_change change = {SKEIN_RAFT_ADD_LEARNER, 3};
+    assert_int_equal(skein_raft_change(group.nodes[1].raft, &change, 1, &index, &term), 0);
+    propose(&group, 1, 1);
+    ticks(&group, 2);
+    for (uint64_t id = 1; id <= 3; id++) {
+        assert_int_equal(status(&group, id).applied, index + 1);
+        assert_int_equal(status(&group, id).members.roles[2], SKEIN_RAFT_LEARNER);
+    }
+    end(&group);
+}
+
+/* Starts a read on node 2, and returns the leader's reply instead of delivering it. */
+static struct packet
+hold_reply(struct group *group, uint64_t context)
+{
+    struct skein_raft *two = group->nodes[2].raft;
+    assert_int_equal(skein_raft_read(two, context), 0);
+    take(group, 2);
+    group->nodes[2].raft = NULL;
+    for (;;) {
+        for (uint64_t id = 1; id <= 3; id += 2)
+            take(group, id);
+        assert_true(group->bus_count > 0);
+        struct packet packet = group->bus[0];
+        memmove(group->bus, group->bus + 1, --group->bus_count * sizeof packet);
+        if (packet.to == 2 && group->bus_count == 0) {
+            group->nodes[2].raft = two;
+            return packet;
+        }
+        deliver(group, &packet);
+    }
+}
+
+static void
+receive_reply(struct group *group, const struct packet *reply)
+{
+    assert_int_equal(skein_raft_receive(group->nodes[2].raft, 1, reply->data, reply->bytes), 0);
+    take(group, 2);
+}
+
+static void
+test_old_reply_confirms_no_later_read(void **state)
+{
+    static struct group group;
+    struct node *two = &group.nodes[2];
+    for (int restarts = 0; restarts <= 1; restarts++) {
+        elect_first(&group);
+        struct packet old = hold_reply(&group, 7);
+        receive_reply(&group, &old);
+        assert_int_equal(two->read_count, 1);
+        if (restarts) {
+            skein_raft_close(two->raft);
+            two->restart_count++;
+            start(&group, 2);
+            ticks(&group, 2);
+        }
+        propose(&group, 1, 1);
+        struct packet fresh = hold_reply(&group, 7);
+        receive_reply(&group, &old);
+        assert_int_equal(two->read_count, 1);
+        receive_reply(&group, &fresh);
+        assert_int_equal(two->read_count, 2);
+        assert_int_equal(two->read_context, 7);
+        assert_int_equal(two->read_index, status(&group, 1).last_index);
+        free(old.data);
+        free(fresh.data);
+        end(&group);
+    }
+}
+
+static void
+test_replies_in_any_order(void **state)
+{
+    static struct group group;
+    struct packet replies[40];
+    elect_first(&group);
+    for (uint64_t i = 0; i < 40; i++) {
+        replies[i] = hold_reply(&group, i);
+        if (i % 3 == 0)
+            receive_reply(&group, &replies[i]);
+    }
+    for (uint64_t i = 40; i-- > 0;) {
+        receive_reply(&group, &replies[i]);
+        if (i % 3 != 0)
+            assert_int_equal(group.nodes[2].read_context, i);
+        free(replies[i].data);
+    }
+    assert_int_equal(group.nodes[2].read_count, 40);
+    end(&group);
+}
+
+static void
+test_late_reply_is_not_malformed(void **state)
+{
+    static struct group group;
+    elect_first(&group);
+    struct packet reply = hold_reply(&group, 7);
+    skein_raft_forget_leader(group.nodes[2].raft);
+    receive_reply(&group, &reply);
+    assert_int_equal(status(&group, 2).dropped, 0);
+    free(reply.data);
+    end(&group);
+}
+
+/* The next two tests compare processor time with that of the same work in short queues. Quadratic
+ * growth makes the long queue take many times as long. */
+#define QUEUE_COUNT 65536u
+#define SHORT_QUEUE_COUNT 64u
+#define SLOWDOWN_MAX 20
+
+static clock_t
+time_reads(struct group *group, uint32_t count)
+{
+    clock_t begun = clock();
+    for (uint32_t i = 0; i < count; i++)
+        assert_int_equal(skein_raft_read(group->nodes[1].raft, i), 0);
+    return clock() - begun;
+}
+
+static void
+test_long_queue_of_reads(void **state)
+{
+    static struct group group;
+    elect_first(&group);
+    clock_t short_time = 0;
+    for (uint32_t i = 0; i < QUEUE_COUNT / SHORT_QUEUE_COUNT; i++) {
+        short_time += time_reads(&group, SHORT_QUEUE_COUNT);
+        run(&group);
+    }
+    assert_in_range(time_reads(&group, QUEUE_COUNT), 0, SLOWDOWN_MAX * short_time);
+
+    /* The queue is full, which is no fault of a follower that asks. */
+    assert_int_equal(skein_raft_read(group.nodes[2].raft, 1), 0);
+    take(&group, 2);
+    run(&group);
+    assert_int_equal(group.nodes[2].read_count, 0);
+    assert_int_equal(status(&group, 1).dropped, 0);
+    assert_int_equal(group.nodes[1].read_count, 2 * QUEUE_COUNT);
+    end(&group);
+}
+
+static clock_t
+time_writes(struct skein_raft *raft, uint32_t count)
+{
+    clock_t begun = clock();
+    uint64_t index, term, last_write = 0;
+    for (uint32_t i = 0; i < count; i++) {
+        struct skein_raft_ready ready;
+        assert_int_equal(skein_raft_propose(raft, "x", 1, &index, &term), 0);
+        skein_raft_take(raft, &ready);
+        last_write = ready.write;
+        skein_raft_release(&ready);
+    }
+    for (uint64_t write = last_write + 1 - count; write <= last_write; write++)
+        skein_raft_written(raft, write);
+    return clock() - begun;
+}
+
+static void
+test_long_queue_of_writes(void **state)
+{
+    static struct group group;
+    elect_first(&group);
+    struct skein_raft *one = group.nodes[1].raft;
+    clock_t short_time = 0;
+    for (uint32_t i = 0; i < QUEUE_COUNT / SHORT_QUEUE_COUNT; i++)
+        short_time += time_writes(one, SHORT_QUEUE_COUNT);
+    assert_in_range(time_writes(one, QUEUE_COUNT), 0, SLOWDOWN_MAX * short_time);
+    struct skein_raft_progress own;
+    assert_int_equal(skein_raft_progress(one, 1, &own), 0);
+    assert_int_equal(own.match, status(&group, 1).last_index);
     end(&group);
 }
 
@@ -515,6 +714,12 @@ main(void)
         cmocka_unit_test(test_no_point_before_a_snapshot_is_installed),
         cmocka_unit_test(test_bytes_are_not_believed),
         cmocka_unit_test(test_a_term_from_nowhere),
+        cmocka_unit_test(test_one_report_covers_earlier_changes),
+        cmocka_unit_test(test_old_reply_confirms_no_later_read),
+        cmocka_unit_test(test_replies_in_any_order),
+        cmocka_unit_test(test_late_reply_is_not_malformed),
+        cmocka_unit_test(test_long_queue_of_reads),
+        cmocka_unit_test(test_long_queue_of_writes),
         cmocka_unit_test(test_damaged_disk),
         cmocka_unit_test(test_open_says_why),
     };
