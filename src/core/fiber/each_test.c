@@ -24,13 +24,15 @@ struct fixture {
     bool fails;
     int cancelled_count;
     int rc;
+    struct clock_world *world;
+    struct skein_task caller;
 };
 
 static void
 run(int (*main_fn)(void *arg), uint32_t fiber_count_max)
 {
     struct clock_world world;
-    struct fixture f = {0};
+    struct fixture f = {.world = &world};
     clock_world_open(&world);
     struct skein_shard_options options = {.fiber_count_max = fiber_count_max};
     assert_int_equal(clock_world_run(&world, options, main_fn, &f), 42);
@@ -123,6 +125,60 @@ its_caller_takes_all_along(void **state)
     run(interrupted_main, 0);
 }
 
+/* Never suspends. The fourth call takes until the deadline. */
+static int
+computes(void *arg, size_t index)
+{
+    struct fixture *f = arg;
+    f->all_count++;
+    if (index == 3)
+        f->world->now_ns += 50;
+    return 0;
+}
+
+static int
+cancels_the_caller(void *arg, size_t index)
+{
+    struct fixture *f = arg;
+    f->all_count++;
+    if (index == 3)
+        skein_task_cancel(&f->caller);
+    return 0;
+}
+
+static int
+each_until_cancelled(void *arg)
+{
+    return skein_for_each(ITEMS, 2, cancels_the_caller, arg);
+}
+
+static int
+never_waiting_main(void *arg)
+{
+    struct fixture *f = arg;
+    struct skein_deadline deadline;
+    skein_deadline_push(&deadline, skein_deadline_in(50));
+    CHECK(&f->check, skein_for_each(ITEMS, 2, computes, f) == -SKEIN_ETIMEDOUT);
+    CHECK(&f->check, f->all_count == 4);
+    skein_shield(true);
+    CHECK(&f->check, skein_for_each(ITEMS, 2, computes, f) == 0);
+    skein_shield(false);
+    skein_deadline_pop(&deadline);
+
+    f->all_count = 0;
+    CHECK(&f->check, skein_task_spawn(&f->caller, skein_shard_scope(), "caller",
+                                      each_until_cancelled, f, SKEIN_STACK_SMALL) == 0);
+    CHECK(&f->check, skein_task_join(&f->caller, SKEIN_NEVER, &f->rc) == 0);
+    CHECK(&f->check, f->rc == -SKEIN_ECANCELED && f->all_count == 4);
+    return 42;
+}
+
+static void
+calls_that_never_wait_are_stopped_too(void **state)
+{
+    run(never_waiting_main, 0);
+}
+
 /* Three fibers at most, the main one among them. */
 static int
 no_room_main(void *arg)
@@ -156,6 +212,7 @@ main(void)
         cmocka_unit_test(every_index_once),
         cmocka_unit_test(a_failure_ends_the_rest),
         cmocka_unit_test(its_caller_takes_all_along),
+        cmocka_unit_test(calls_that_never_wait_are_stopped_too),
         cmocka_unit_test(fewer_fibers_do_it_too),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
