@@ -143,7 +143,7 @@ struct skein_shard {
     uint64_t magic;
     struct backend *backend;
     struct skein_stack_pool *stacks;
-    uint32_t fiber_count_max;
+    uint32_t fiber_count_max; /* 0 once the shard of a runtime has finished */
     uint32_t fiber_count;
     struct shard_sched sched;
     struct shard_watch watch;
@@ -174,6 +174,7 @@ struct skein_shard {
     struct chaos_state *chaos;     /* NULL without chaos scheduling (core/sched/chaos.h) */
     struct skein_list future_work; /* futures to deliver or to free: core/sync/future.h */
     bool future_working;
+    uint8_t future_depth; /* how many callbacks of complete futures are nested */
     uint64_t stall_ns;
     struct shard_stats stats;
     struct skein_metrics *metrics;

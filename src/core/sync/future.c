@@ -7,6 +7,8 @@
 #include "base/mem.h"
 
 #define FUTURE_MAGIC OBJECT_MAGIC(OBJECT_future)
+/* How many callbacks of complete futures may nest on the stack. */
+#define NESTED_COUNT_MAX 16
 
 struct skein_future *
 future_new(size_t hook_count, void (*drop)(void *value))
@@ -111,10 +113,22 @@ void
 future_hook_on(struct future_hook *hook, struct skein_future *source, struct skein_future *target)
 {
     *hook = (struct future_hook){.source = skein_future_ref(source), .target = target};
-    if (source->delivered)
+    struct skein_shard *shard = source->shard;
+    if (source->delivered && shard->future_depth < NESTED_COUNT_MAX) {
+        shard->future_depth++;
         target->on_source(target, hook);
-    else
-        list_push_back(&source->hooks, &hook->link);
+        shard->future_depth--;
+        return;
+    }
+    list_push_back(&source->hooks, &hook->link);
+    if (!source->delivered)
+        return;
+    /*
+     * A callback that derives its next step from a complete future would recurse without limit.
+     * Deliver the source again instead, which goes through the work list.
+     */
+    source->delivered = false;
+    queue_work(skein_future_ref(source));
 }
 
 struct skein_future *
@@ -166,7 +180,8 @@ skein_future_wait(struct skein_future *future, uint64_t deadline_ns, void **out_
     OWNER_CHECK(future->shard);
     if (!future->complete) {
         int rc = wait_counted(&future->waiters, WAIT_FUTURE, deadline_ns);
-        if (rc < 0)
+        /* The result may have arrived between the end of the wait and this fiber's turn. */
+        if (rc < 0 && !future->complete)
             return rc;
     }
     return skein_future_result(future, out_value);

@@ -22,6 +22,7 @@ struct fixture {
     struct skein_scope scope;
     struct skein_promise promise;
     struct skein_promise other;
+    struct skein_future *ready;
     int called_count;
     int rc;
 };
@@ -428,6 +429,76 @@ a_hundred_thousand_do_not_recurse(void **state)
     run(many_main);
 }
 
+/* One step of a loop, as in paging through a cache. Every other step reuses a complete future. */
+static struct skein_future *
+next_step(void *arg, void *value)
+{
+    struct fixture *f = arg;
+    if (++f->called_count == MANY)
+        return skein_future_ref(f->ready);
+    if (f->called_count % 2 == 0)
+        return skein_future_then(f->ready, next_step, f);
+    skein_promise_open(&f->promise, drop_value);
+    struct skein_future *fresh = skein_promise_future(&f->promise);
+    skein_promise_complete(&f->promise, 0, make_value(1));
+    struct skein_future *next = skein_future_then(fresh, next_step, f);
+    skein_future_unref(fresh);
+    return next;
+}
+
+static int
+loop_main(void *arg)
+{
+    struct fixture *f = arg;
+    void *value = NULL;
+    skein_promise_open(&f->other, drop_value);
+    f->ready = skein_promise_future(&f->other);
+    skein_promise_complete(&f->other, 0, make_value(7));
+    struct skein_future *loop = skein_future_then(f->ready, next_step, f);
+    CHECK(&f->check, skein_future_is_complete(loop) && f->called_count == MANY);
+    CHECK(&f->check, skein_future_result(loop, &value) == 0 && *(int *)value == 7);
+    skein_future_unref(loop);
+    skein_future_unref(f->ready);
+    return 42;
+}
+
+static void
+a_loop_over_complete_futures_does_not_recurse(void **state)
+{
+    run(loop_main);
+}
+
+static void
+waits_until_cancelled(void *arg)
+{
+    struct fixture *f = arg;
+    f->rc = skein_future_wait(f->ready, SKEIN_NEVER, NULL);
+}
+
+static int
+overtaken_main(void *arg)
+{
+    struct fixture *f = arg;
+    skein_promise_open(&f->promise, drop_value);
+    f->ready = skein_promise_future(&f->promise);
+    skein_scope_init(&f->scope);
+    CHECK(&f->check,
+          skein_spawn(&f->scope, "waiter", waits_until_cancelled, f, SKEIN_STACK_SMALL) == 0);
+    skein_yield();
+    skein_scope_cancel(&f->scope);
+    skein_promise_complete(&f->promise, 0, make_value(1));
+    skein_scope_join(&f->scope);
+    CHECK(&f->check, f->rc == 0);
+    skein_future_unref(f->ready);
+    return 42;
+}
+
+static void
+a_complete_future_gives_its_own_code(void **state)
+{
+    run(overtaken_main);
+}
+
 int
 main(void)
 {
@@ -439,6 +510,8 @@ main(void)
         cmocka_unit_test(all_and_any),
         cmocka_unit_test(a_fibers_result_is_a_future),
         cmocka_unit_test(a_hundred_thousand_do_not_recurse),
+        cmocka_unit_test(a_loop_over_complete_futures_does_not_recurse),
+        cmocka_unit_test(a_complete_future_gives_its_own_code),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
