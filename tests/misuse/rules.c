@@ -404,6 +404,29 @@ turn_after_fork(void *arg)
     return 0;
 }
 
+static int64_t
+release_one(void *semaphore)
+{
+    skein_semaphore_release(semaphore, 1);
+    return 0;
+}
+
+static void
+release_on_helper(void *semaphore)
+{
+    (void)skein_work(release_one, semaphore);
+}
+
+static int
+wake_from_thread(void *arg)
+{
+    struct skein_semaphore semaphore;
+    skein_semaphore_init(&semaphore, 0);
+    skein_assert(skein_spawn(skein_shard_scope(), "release", release_on_helper, &semaphore,
+                             SKEIN_STACK_SMALL) == 0);
+    return skein_semaphore_acquire(&semaphore, 1, SKEIN_NEVER);
+}
+
 #define WAIT (void)skein_sleep(skein_deadline_in(50000000))
 
 /* Rows of a name, the expected message, and the statements that commit the mistake. */
@@ -514,6 +537,7 @@ RULES(RULE_DEFINE)
 const struct misuse misuses[] = {
     {sleep_now, ON_THREAD, "outside a fiber; call it from the main function"},
     {turn_after_fork, ON_THREAD, "fork before the shard runs"},
+    {wake_from_thread, ON_SHARDS, "from another thread through skein_thread_call"},
     {suspend_in_timer, ON_SHARDS, "start a fiber there with skein_spawn"},
     {foreign_timer, ON_SHARDS, "a timer function was called on an object that belongs to another"},
     {foreign_channel, ON_SHARDS, "channel, lock, scope or wait queue) was called on an object"},

@@ -55,7 +55,7 @@ fiber_spawn(struct skein_shard *shard, struct skein_scope *scope, const char *na
     if (!fn || !name)
         usage_fail("skein_spawn", "the function or the name is NULL; pass both");
     if (shard->fiber_count >= shard->fiber_count_max)
-        return -SKEIN_EAGAIN;
+        return shard->fiber_count_max > 0 ? -SKEIN_EAGAIN : -SKEIN_ECLOSED;
     struct core_stack *stack = stack_acquire(shard->stacks, stack_class);
     if (!stack)
         return -ENOMEM;
@@ -196,6 +196,22 @@ fiber_run_newest_next(void)
     list_push_front(ready, newest);
 }
 
+/* Handles the wake-up of a fiber whose shard is not the current one. */
+static __attribute__((noinline, cold)) void
+wake_from_outside(struct skein_shard *shard)
+{
+    if (shard_current)
+        owner_violated("a function that wakes a fiber (of a channel, lock, scope or wait queue)");
+    /* The simulator completes operations outside any shard, and schedules the next turn itself. */
+    if (!shard->backend->ops->may_rest)
+        return;
+    /* Each thread has its own errno, so this address identifies the shard's thread. */
+    if (shard->errno_at != &errno)
+        owner_needs_fiber();
+    /* The caller is the event loop that hosts the shard, which must learn that a turn is due. */
+    shard->backend->ops->wake(shard->backend);
+}
+
 void
 fiber_ready(struct skein_fiber *fiber, int result)
 {
@@ -203,11 +219,10 @@ fiber_ready(struct skein_fiber *fiber, int result)
     /*
      * A fiber may be woken only from its own shard. Checking that here catches a wait queue, lock,
      * channel or scope that is used from another shard, since those objects do not record their
-     * shard. A NULL shard_current is allowed, because the simulator completes operations outside
-     * any shard.
+     * shard.
      */
-    if (fiber->shard != shard_current && shard_current)
-        owner_violated("a function that wakes a fiber (of a channel, lock, scope or wait queue)");
+    if (fiber->shard != shard_current)
+        wake_from_outside(fiber->shard);
     skein_assert(fiber->state == FIBER_PARKED);
     list_remove(&fiber->link);
     timer_disarm(&fiber->shard->timers, &fiber->timer);

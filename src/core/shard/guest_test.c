@@ -177,6 +177,25 @@ dial_from_host(const struct hosted *h)
     close(fd);
 }
 
+/* The shard's main function waits here, and the host wakes it between two turns. */
+static struct skein_waitq host_has_spoken;
+
+static int
+serve_when_told(void *arg)
+{
+    skein_assert(skein_wait(&host_has_spoken, SKEIN_NEVER) == 0);
+    return serve_one(arg);
+}
+
+static void
+wake_from_host(struct skein_shard *shard, struct pollfd *entry)
+{
+    while (skein_shard_turn(shard) != SKEIN_NEVER || poll(entry, 1, 0) != 0)
+        continue;
+    skein_wake_all(&host_has_spoken);
+    assert_int_equal(poll(entry, 1, 20000), 1);
+}
+
 static void
 host_a_shard(enum skein_backend_kind kind)
 {
@@ -191,7 +210,9 @@ host_a_shard(enum skein_backend_kind kind)
     assert_int_equal(skein_shard_open(&shard, &options), 0);
     struct pollfd entry = {.fd = skein_shard_descriptor(shard), .events = POLLIN};
     assert_true(entry.fd >= 0);
-    skein_shard_start(shard, serve_one, &h);
+    skein_waitq_init(&host_has_spoken);
+    skein_shard_start(shard, serve_when_told, &h);
+    wake_from_host(shard, &entry);
     int result = -1, dialled = 0, turns = 0;
     for (;; turns++) {
         uint64_t next_ns = skein_shard_turn(shard), now_ns = monotonic_ns(NULL);

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "core/smp/call.h"
 
+#include <limits.h>
+
 #include "base/callback.h"
 #include "base/mem.h"
 #include "core/failure.h"
@@ -269,44 +271,44 @@ skein_call(unsigned shard, int64_t (*fn)(void *arg), void *arg, uint64_t deadlin
     return call.result;
 }
 
-int
-skein_call_all(int64_t (*fn)(void *arg), void *arg, int64_t *out_results, uint64_t deadline_ns)
+/* Calls @fn on every shard, or with @skips_self on every other shard. */
+static int
+call_each(bool skips_self, int64_t (*fn)(void *arg), void *arg, int64_t *out_results,
+          uint64_t deadline_ns)
 {
     struct shard_port *port = port_current();
     if (!port)
         owner_needs_runtime();
-    unsigned count = port->group->count;
-    if (skein_cancelled())
-        return -SKEIN_ECANCELED;
-    struct call *calls = mem_zalloc(count * sizeof(calls[0]));
-    for (unsigned i = 0; i < count; i++) {
-        calls[i].fn = fn;
-        calls[i].arg = arg;
-        calls[i].shard = i;
-    }
-    run_calls(port, calls, count, deadline_ns);
+    struct call *calls = mem_alloc(port->group->count * sizeof(calls[0]));
+    unsigned count = 0;
+    for (unsigned i = 0; i < port->group->count; i++)
+        if (!skips_self || i != port->index)
+            calls[count++] =
+                (struct call){.fn = fn, .arg = arg, .shard = i, .result = -SKEIN_ECANCELED};
     int64_t rc = 0;
+    if (skein_cancelled())
+        rc = -SKEIN_ECANCELED;
+    else if (count > 0)
+        run_calls(port, calls, count, deadline_ns);
+    else
+        skein_yield(); /* a loop of such calls must not hold up the only shard */
+    if (out_results)
+        out_results[port->index] = 0;
     for (unsigned i = count; i-- > 0;) {
         if (out_results)
-            out_results[i] = calls[i].result;
+            out_results[calls[i].shard] = calls[i].result;
         if (calls[i].result < 0)
             rc = calls[i].result;
     }
     mem_free(calls);
-    return (int)rc;
+    /* Truncating could turn a failure into a success. */
+    return rc < INT_MIN ? INT_MIN : (int)rc;
 }
 
-struct others {
-    unsigned caller;
-    int64_t (*fn)(void *arg);
-    void *arg;
-};
-
-static int64_t
-unless_caller(void *arg)
+int
+skein_call_all(int64_t (*fn)(void *arg), void *arg, int64_t *out_results, uint64_t deadline_ns)
 {
-    const struct others *others = arg;
-    return skein_shard_index() == others->caller ? 0 : others->fn(others->arg);
+    return call_each(false, fn, arg, out_results, deadline_ns);
 }
 
 int
@@ -329,6 +331,5 @@ skein_map_reduce(int64_t (*map)(void *arg), void *arg,
 int
 skein_call_others(int64_t (*fn)(void *arg), void *arg, int64_t *out_results, uint64_t deadline_ns)
 {
-    struct others others = {skein_shard_index(), fn, arg};
-    return skein_call_all(unless_caller, &others, out_results, deadline_ns);
+    return call_each(true, fn, arg, out_results, deadline_ns);
 }

@@ -8,9 +8,12 @@
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
+#include <string.h>
 #include <cmocka.h>
 
 #include "tests/support/check.h"
+#include "base/assert.h"
+#include "base/mem.h"
 #include "skein/call.h"
 #include "skein/fiber.h"
 #include "skein/runtime.h"
@@ -64,6 +67,10 @@ crowded_main(void *arg)
     CHECK(arg, skein_call(1, count_up, &count, SKEIN_NEVER) == -SKEIN_EAGAIN);
     CHECK(arg, count == 0);
     CHECK(arg, skein_call(2, count_up, &count, SKEIN_NEVER) == 1);
+    int64_t results[SHARDS];
+    int other_count = 0;
+    CHECK(arg, skein_call_others(count_up, &other_count, results, SKEIN_NEVER) == -SKEIN_EAGAIN);
+    CHECK(arg, results[0] == 0 && results[1] == -SKEIN_EAGAIN && results[2] == 1);
     skein_scope_cancel(&scope);
     skein_scope_join(&scope);
     CHECK(arg, skein_call(1, count_up, &count, SKEIN_NEVER) == 2);
@@ -94,7 +101,11 @@ call_cancelled(void *arg)
     int64_t results[SHARDS] = {7, 7, 7};
     CHECK(arg, skein_call(1, count_up, &count, SKEIN_NEVER) == -SKEIN_ECANCELED);
     CHECK(arg, skein_call_all(count_up, &count, results, SKEIN_NEVER) == -SKEIN_ECANCELED);
-    CHECK(arg, count == 0 && results[0] == 7);
+    CHECK(arg, count == 0);
+    for (unsigned i = 0; i < SHARDS; i++)
+        CHECK(arg, results[i] == -SKEIN_ECANCELED);
+    CHECK(arg, skein_call_others(count_up, &count, results, SKEIN_NEVER) == -SKEIN_ECANCELED);
+    CHECK(arg, results[0] == 0 && results[1] == -SKEIN_ECANCELED);
 }
 
 static int
@@ -139,6 +150,12 @@ as_digits(int64_t so_far, int64_t result)
     return so_far * 10 + result;
 }
 
+static int64_t
+beyond_an_int(void *arg)
+{
+    return -(INT64_C(1) << 32);
+}
+
 static int
 results_main(void *arg)
 {
@@ -147,6 +164,7 @@ results_main(void *arg)
     CHECK(arg, results[0] == 5 && results[1] == -100 && results[2] == -200);
     CHECK(arg, skein_call_all(fails_but_on_0, NULL, NULL, SKEIN_NEVER) == -100);
     CHECK(arg, skein_map_reduce(fails_but_on_0, NULL, as_digits, 0, &value, SKEIN_NEVER) == -100);
+    CHECK(arg, skein_map_reduce(beyond_an_int, NULL, as_digits, 0, &value, SKEIN_NEVER) < 0);
     CHECK(arg, value == 77);
     CHECK(arg, skein_map_reduce(own_number, NULL, as_digits, 9, &value, SKEIN_NEVER) == 0);
     CHECK(arg, value == 9012);
@@ -221,6 +239,123 @@ a_service_stops_on_full_shards(void **state)
     run(full_service_main, 20);
 }
 
+/* ---- invocations that outlast their service ---- */
+
+#define CREDITS 256 /* the default of call_count_max */
+
+struct latecomer {
+    struct check *check;
+    struct skein_service *service;
+};
+
+static int64_t
+never_invoked(void *local, void *arg)
+{
+    return 1;
+}
+
+static void
+invoke_late(void *arg)
+{
+    const struct latecomer *late = arg;
+    CHECK(late->check, skein_service_invoke_on(late->service, 1, never_invoked, NULL,
+                                               SKEIN_NEVER) == -SKEIN_ECLOSED);
+}
+
+static void
+invoke_others_late(void *arg)
+{
+    const struct latecomer *late = arg;
+    CHECK(late->check, skein_service_invoke_others(late->service, never_invoked, NULL, NULL,
+                                                   SKEIN_NEVER) == -SKEIN_ECLOSED);
+}
+
+static int
+outlasting_main(void *arg)
+{
+    static const struct skein_service_ops ops = {.bytes = sizeof(struct tenant),
+                                                 .start = tenant_start};
+    struct latecomer late = {.check = arg};
+    struct skein_scope occupants, invokers;
+    skein_scope_init(&occupants);
+    skein_scope_init(&invokers);
+    CHECK(arg, skein_service_start(&late.service, &ops, NULL) == 0);
+    for (int i = 0; i < CREDITS; i++)
+        CHECK(arg, skein_spawn(&occupants, "occupy", occupy, arg, SKEIN_STACK_SMALL) == 0);
+    CHECK(arg, skein_spawn(&invokers, "one", invoke_late, &late, SKEIN_STACK_SMALL) == 0);
+    CHECK(arg, skein_spawn(&invokers, "others", invoke_others_late, &late, SKEIN_STACK_SMALL) == 0);
+    skein_yield();
+    skein_service_stop(late.service);
+    /* Overwrite whatever the stop has freed, so that a use of it fails without a sanitizer too. */
+    void *blocks[256];
+    for (size_t bytes = BASE_COUNT_OF(blocks); bytes > 0; bytes--)
+        blocks[bytes - 1] = memset(mem_alloc(bytes), 0x5a, bytes);
+    skein_scope_cancel(&occupants);
+    skein_scope_join(&invokers);
+    skein_scope_join(&occupants);
+    for (size_t i = 0; i < BASE_COUNT_OF(blocks); i++)
+        mem_free(blocks[i]);
+    return 42;
+}
+
+static void
+an_invocation_that_arrives_after_the_stop_is_refused(void **state)
+{
+    run(outlasting_main, 0);
+}
+
+/* ---- many fibers that wait for room ---- */
+
+#define SENDERS 4000u
+
+struct senders {
+    int arrived_count;
+    unsigned wait_count;
+};
+
+static void
+arrive(void *arg)
+{
+    count_up(arg);
+}
+
+static void
+send_one(void *arg)
+{
+    struct senders *senders = arg;
+    while (skein_post(0, arrive, &senders->arrived_count) < 0 &&
+           skein_wait_room(0, SKEIN_NEVER) == 0)
+        senders->wait_count++;
+}
+
+/* Takes no room when it is offered, which must not keep the waiters after it asleep. */
+static void
+wait_only(void *arg)
+{
+    (void)!skein_wait_room(0, SKEIN_NEVER);
+}
+
+static int
+senders_main(void *arg)
+{
+    struct senders senders = {0};
+    struct skein_scope scope;
+    skein_scope_init(&scope);
+    for (unsigned i = 0; i < SENDERS; i++)
+        CHECK(arg, skein_spawn(&scope, "sender", i / 500 == 1 ? wait_only : send_one, &senders,
+                               SKEIN_STACK_SMALL) == 0);
+    skein_scope_join(&scope);
+    CHECK(arg, skein_call(0, count_up, &senders.arrived_count, SKEIN_NEVER) == SENDERS - 500 + 1);
+    CHECK(arg, senders.wait_count <= 2 * SENDERS);
+    return 42;
+}
+
+static void
+waiting_for_room_takes_linear_time(void **state)
+{
+    run(senders_main, 0);
+}
+
 /* ---- the end ---- */
 
 static struct {
@@ -267,6 +402,59 @@ a_shard_that_stops_refuses_calls(void **state)
     assert_true(last_words.also_posts);
 }
 
+static struct {
+    int accepted_count, finished_count, late_rc;
+} last_posts;
+
+static void
+finish_job(void *arg)
+{
+    last_posts.finished_count++;
+}
+
+static void
+start_job(void *arg)
+{
+    (void)!skein_spawn(skein_shard_scope(), "job", finish_job, NULL, SKEIN_STACK_SMALL);
+}
+
+/* Keeps coming back, so that it also runs after the shard's last fiber has ended. */
+static void
+spawn_and_post_again(void *arg)
+{
+    last_posts.late_rc = skein_spawn(skein_shard_scope(), "late", nothing, NULL, SKEIN_STACK_SMALL);
+    (void)!skein_post(0, spawn_and_post_again, NULL);
+}
+
+static int
+endless_posts_main(void *arg)
+{
+    return skein_post(0, spawn_and_post_again, NULL);
+}
+
+static int
+posting_main(void *arg)
+{
+    while (skein_post(0, start_job, NULL) == 0)
+        last_posts.accepted_count++;
+    while (skein_thread_post(skein_runtime_self(), 0, start_job, NULL) == 0)
+        last_posts.accepted_count++;
+    return 42;
+}
+
+static void
+the_last_posts_run_and_may_spawn(void **state)
+{
+    struct skein_runtime_options options = {.shard_count = 1};
+    char why[SKEIN_WHY_BYTES];
+    int result = 0;
+    assert_int_equal(skein_runtime_run(&options, posting_main, NULL, &result, why), 0);
+    assert_true(last_posts.accepted_count > 1000);
+    assert_int_equal(last_posts.finished_count, last_posts.accepted_count);
+    assert_int_equal(skein_runtime_run(&options, endless_posts_main, NULL, &result, why), 0);
+    assert_int_equal(last_posts.late_rc, -SKEIN_ECLOSED);
+}
+
 int
 main(void)
 {
@@ -275,7 +463,10 @@ main(void)
         cmocka_unit_test(what_runs_there_is_waited_for),
         cmocka_unit_test(the_lowest_failure_counts),
         cmocka_unit_test(a_service_stops_on_full_shards),
+        cmocka_unit_test(an_invocation_that_arrives_after_the_stop_is_refused),
+        cmocka_unit_test(waiting_for_room_takes_linear_time),
         cmocka_unit_test(a_shard_that_stops_refuses_calls),
+        cmocka_unit_test(the_last_posts_run_and_may_spawn),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -101,6 +101,14 @@ mailbox_has_room(struct mailbox_out *out)
     return out->batch_count < MAILBOX_BATCH_COUNT;
 }
 
+/* mailbox_room - how many more items can be pushed, by the slots that have been reclaimed. */
+static inline uint32_t
+mailbox_room(const struct mailbox_out *out)
+{
+    uint32_t slot_count = MAILBOX_SLOT_COUNT - (uint32_t)(out->tail - out->reclaimed);
+    return slot_count + MAILBOX_BATCH_COUNT - out->batch_count;
+}
+
 /* mailbox_push - add an item to the batch. mailbox_has_room must have returned true. */
 static inline void
 mailbox_push(struct mailbox_out *out, enum mailbox_kind kind, uint64_t word, void *arg,

@@ -117,11 +117,8 @@ port_drain(struct shard_port *port)
     struct inbox_cell cell;
     while (inbox_take(&port->inbox, &cell))
         cell.fn(cell.arg);
-    struct port_return *node;
-    while ((node = port->returned)) {
-        port->returned = node->next;
-        node->fn(node);
-    }
+    while (port_take_returned(port) > 0)
+        continue;
 }
 
 void

@@ -99,6 +99,18 @@ port_post_foreign(struct shard_port *port, void (*fn)(void *arg), void *arg)
     return rc;
 }
 
+/*
+ * Wakes one waiter for each item that fits, since waking all of them takes quadratic time. Room
+ * that they leave unused is offered to the next waiters in the next turn.
+ */
+static void
+offer_room(struct port_peer *peer)
+{
+    uint32_t count = mailbox_room(&peer->out);
+    for (; count > 0 && !list_is_empty(&peer->room.waiters); count--)
+        skein_wake_one(&peer->room);
+}
+
 static uint32_t
 flush_peer(struct shard_port *port, unsigned to)
 {
@@ -119,7 +131,7 @@ flush_peer(struct shard_port *port, unsigned to)
             port_wake(port, port->group->ports[to]);
     }
     if (!list_is_empty(&peer->room.waiters) && mailbox_has_room(&peer->out))
-        skein_wake_all(&peer->room);
+        offer_room(peer);
     return moved_count;
 }
 
@@ -171,9 +183,8 @@ receive(struct shard_port *port, unsigned from)
     return count;
 }
 
-/* Runs the callbacks of the nodes that port_give_back has queued, oldest first. */
-static uint32_t
-take_returned(struct shard_port *port)
+uint32_t
+port_take_returned(struct shard_port *port)
 {
     if (!__atomic_load_n(&port->returned, __ATOMIC_RELAXED))
         return 0;
@@ -214,7 +225,7 @@ port_turn(struct shard_port *port)
     for (unsigned i = 0; i < port->group->count; i++)
         moved_count += receive(port, i);
     moved_count += take_inbox(port);
-    moved_count += take_returned(port);
+    moved_count += port_take_returned(port);
     if (port->shard->pool && pool_has_remote(port->shard->pool))
         pool_take_remote(port->shard->pool);
     return moved_count > 0;

@@ -26,7 +26,7 @@
  * it when it returns slots.
  *
  * Memory ordering: `sleeping` pairs port_rest with port_wake, `wanted` pairs port_rest with
- * receive, and `returned` pairs port_give_back with take_returned.
+ * receive, and `returned` pairs port_give_back with port_take_returned.
  */
 
 #define SHARD_COUNT_MAX 256u
@@ -161,6 +161,11 @@ void port_slept(struct shard_port *port, uint64_t slept_ns);
 void port_wake(struct shard_port *from, struct shard_port *to);
 /* port_give_back - hand @node to @home from any thread. */
 void port_give_back(struct shard_port *home, struct port_return *node);
+/*
+ * port_take_returned - run the callbacks of the nodes that port_give_back has queued, oldest first,
+ * and return their number.
+ */
+uint32_t port_take_returned(struct shard_port *port);
 /*
  * port_post_foreign - post from a thread that is not a shard.
  * **Returns** the same as skein_thread_post.

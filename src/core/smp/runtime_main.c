@@ -39,19 +39,31 @@ wait_until(struct launch_shard *mine, const bool *flag)
     }
 }
 
+static int64_t
+do_nothing(void *arg)
+{
+    return 0;
+}
+
 /*
- * Stops the shard's work: it refuses new calls, and ends the running calls and the detached fibers
- * that could make new ones.
+ * Stops the shard's work: it runs the posts that it has accepted, refuses new calls, and ends the
+ * running calls and the detached fibers that could make new ones.
  */
 static void
 quieten(struct launch_shard *mine)
 {
     inbox_close(&mine->port->inbox);
-    while (!inbox_is_quiet(&mine->port->inbox))
+    while (!inbox_is_quiet(&mine->port->inbox) || !inbox_is_empty(&mine->port->inbox))
         skein_yield();
     skein_scope_cancel(skein_shard_scope());
     skein_scope_join(skein_shard_scope());
     serve_stop(mine->port);
+    /*
+     * This call is refused, but only after the shard has run what it has posted to itself. Those
+     * posts and the cancelled calls may have spawned further fibers.
+     */
+    (void)skein_call(mine->index, do_nothing, NULL, SKEIN_NEVER);
+    skein_scope_join(skein_shard_scope());
 }
 
 int
@@ -90,10 +102,21 @@ launch_main_first(void *arg)
     return result;
 }
 
+/*
+ * Makes a finished shard current for its last callbacks, and returns the previous shard. The
+ * callbacks may not spawn fibers, because nothing would run them.
+ */
+static struct skein_shard *
+enter_finished(struct launch_shard *mine)
+{
+    mine->shard->fiber_count_max = 0;
+    return shard_set_current(mine->shard);
+}
+
 void
 launch_send_rest(struct launch_shard *mine)
 {
-    struct skein_shard *previous = shard_set_current(mine->shard);
+    struct skein_shard *previous = enter_finished(mine);
     port_turn(mine->port);
     /*
      * Shard 0 keeps sending until its mailbox batches are empty, because the other shards run until
@@ -109,7 +132,7 @@ launch_send_rest(struct launch_shard *mine)
 void
 launch_drain(struct launch_shard *mine)
 {
-    struct skein_shard *previous = shard_set_current(mine->shard);
+    struct skein_shard *previous = enter_finished(mine);
     port_drain(mine->port);
     shard_set_current(previous);
 }

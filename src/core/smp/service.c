@@ -1,10 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "skein/service.h"
 
+#include <string.h>
+
 #include "base/assert.h"
 #include "base/mem.h"
 #include "core/smp/call.h"
 #include "core/owner.h"
+#include "core/sched/sanitizer.h"
 #include "skein/group.h"
 
 /*
@@ -24,6 +27,16 @@ struct instance {
     struct owner_hold hold; /* registered if the shard ends before the service was stopped */
 };
 
+/*
+ * An invocation may still be on its way when skein_service_stop returns, for example because it
+ * waits for a credit. It needs the service's record to be refused, so the last user frees that
+ * record. Each shard counts its own users in a cache line of its own: its instance, and the
+ * invocations that its fibers have made.
+ */
+struct users {
+    _Alignas(128) uint64_t count;
+};
+
 struct skein_service {
     uint64_t magic; /* detects misuse; see base/usage.h */
     const struct skein_service_ops *ops;
@@ -37,7 +50,39 @@ struct skein_service {
     unsigned unanswered_count;
     struct skein_waitq answers;  /* woken when a keeper answers */
     struct instance **instances; /* one per shard, used only on that shard; NULL if not started */
+    struct users *users;         /* one per shard, used only on that shard */
+    /* Atomic. One for each shard that has users, and one until the service has stopped. */
+    unsigned ref_count;
 };
+
+static void
+unref(struct skein_service *service)
+{
+    sanitizer_release(&service->ref_count);
+    if (__atomic_sub_fetch(&service->ref_count, 1, __ATOMIC_ACQ_REL) > 0)
+        return;
+    sanitizer_acquire(&service->ref_count);
+    mem_free(service->users);
+    mem_free(service->instances);
+    OBJECT_CLOSE(service);
+    mem_free(service);
+}
+
+static void
+begin_use(struct skein_service *service)
+{
+    if (service->users[skein_shard_index()].count++ == 0)
+        __atomic_add_fetch(&service->ref_count, 1, __ATOMIC_RELAXED);
+}
+
+static void
+end_use(struct skein_service *service)
+{
+    struct users *users = &service->users[skein_shard_index()];
+    skein_assert(users->count > 0);
+    if (--users->count == 0)
+        unref(service);
+}
 
 static struct instance *
 here(const struct skein_service *service)
@@ -104,6 +149,7 @@ keep(void *arg)
         service->ops->stop(instance->local);
     service->instances[skein_shard_index()] = NULL;
     free_instance(instance);
+    end_use(service);
     call_post_surely(service->home, note_answer, service);
     skein_shield(false);
 }
@@ -148,8 +194,10 @@ start_here(void *arg)
     rc = service->ops->start(instance->local, &instance->scope, service->start_arg);
     if (rc > 0)
         usage_fail("skein_service_start", "`start` returned %d; return 0 or a negative code", rc);
-    if (rc == 0)
+    if (rc == 0) {
+        begin_use(service);
         return 0;
+    }
     skein_scope_cancel(&instance->scope);
     skein_scope_join(&instance->scope);
     service->instances[skein_shard_index()] = NULL;
@@ -166,7 +214,7 @@ wait_for_answers(struct skein_service *service)
     }
 }
 
-/* Stops the first @count instances, which must have started, and frees the service. */
+/* Stops the first @count instances, which must have started, and releases the service. */
 static void
 stop_first(struct skein_service *service, unsigned count)
 {
@@ -181,9 +229,7 @@ stop_first(struct skein_service *service, unsigned count)
         wait_for_answers(service);
     }
     skein_shield(false);
-    mem_free(service->instances);
-    OBJECT_CLOSE(service);
-    mem_free(service);
+    unref(service);
 }
 
 int
@@ -199,6 +245,9 @@ skein_service_start(struct skein_service **out_service, const struct skein_servi
     service->home = skein_shard_index();
     skein_waitq_init(&service->answers);
     service->instances = mem_zalloc(service->count * sizeof(service->instances[0]));
+    size_t users_bytes = service->count * sizeof(service->users[0]);
+    service->users = memset(mem_alloc_aligned(_Alignof(struct users), users_bytes), 0, users_bytes);
+    service->ref_count = 1;
     for (unsigned i = 0; i < service->count; i++) {
         int64_t rc = skein_call(i, start_here, service, SKEIN_NEVER);
         if (rc < 0) {
@@ -250,7 +299,10 @@ skein_service_invoke_on(struct skein_service *service, unsigned shard,
 {
     OBJECT_CHECK(service);
     struct invocation invocation = {.service = service, .fn = fn, .arg = arg};
-    return skein_call(shard, invoke_here, &invocation, deadline_ns);
+    begin_use(service);
+    int64_t result = skein_call(shard, invoke_here, &invocation, deadline_ns);
+    end_use(service);
+    return result;
 }
 
 int
@@ -259,7 +311,10 @@ skein_service_invoke_all(struct skein_service *service, int64_t (*fn)(void *loca
 {
     OBJECT_CHECK(service);
     struct invocation invocation = {.service = service, .fn = fn, .arg = arg};
-    return skein_call_all(invoke_here, &invocation, out_results, deadline_ns);
+    begin_use(service);
+    int rc = skein_call_all(invoke_here, &invocation, out_results, deadline_ns);
+    end_use(service);
+    return rc;
 }
 
 int
@@ -268,7 +323,10 @@ skein_service_invoke_others(struct skein_service *service, int64_t (*fn)(void *l
 {
     OBJECT_CHECK(service);
     struct invocation invocation = {.service = service, .fn = fn, .arg = arg};
-    return skein_call_others(invoke_here, &invocation, out_results, deadline_ns);
+    begin_use(service);
+    int rc = skein_call_others(invoke_here, &invocation, out_results, deadline_ns);
+    end_use(service);
+    return rc;
 }
 
 int
@@ -278,7 +336,10 @@ skein_service_map_reduce(struct skein_service *service, int64_t (*map)(void *loc
 {
     OBJECT_CHECK(service);
     struct invocation invocation = {.service = service, .fn = map, .arg = arg};
-    return skein_map_reduce(invoke_here, &invocation, reduce, initial, out_value, deadline_ns);
+    begin_use(service);
+    int rc = skein_map_reduce(invoke_here, &invocation, reduce, initial, out_value, deadline_ns);
+    end_use(service);
+    return rc;
 }
 
 void
