@@ -32,8 +32,9 @@ extern "C" {
  * -SKEIN_EAGAIN, and skein_wait_room waits for a slot. A call waits in FIFO order for a slot and
  * for one of the call_count_max credits that its shard has with the target shard. A shard always
  * drains its incoming rings, so two shards that fill each other's rings do not deadlock. However, a
- * chain of calls that leads back to its origin holds one credit per step, so give such calls a
- * deadline.
+ * call holds its credit until it returns, even a call to the own shard. Calls that wait for further
+ * calls can therefore use up the credits which those need. Give them a deadline, or make the inner
+ * calls in another scheduling group with skein_group_separate_credits (docs/library/shards.md).
  *
  * **Memory.** Ownership never moves. The sender frees a message in its home function, and foreign
  * pointers do the same for other objects. The data behind @arg must stay valid until the call
@@ -60,7 +61,8 @@ unsigned skein_shard_count(void);
  * skein_call - run @fn(@arg) in a fiber on shard @shard, and suspend until it returns. On a timeout
  * or cancellation, a call that has not left yet is withdrawn. Otherwise the remote fiber is
  * cancelled and still waited for, because it may be using @arg; any result of it other than
- * -SKEIN_ECANCELED is then returned. A call costs a fiber and one cache line transfer each way.
+ * -SKEIN_ECANCELED is then returned. A call costs a fiber with a small stack, and one cache line
+ * transfer each way.
  * **Returns** the result of @fn; -SKEIN_ETIMEDOUT; -SKEIN_ECANCELED; or, if the other shard could
  * not start the call, -SKEIN_EAGAIN (fiber limit), -ENOMEM (no stack) or -SKEIN_ECLOSED (stopping).
  */
@@ -92,7 +94,8 @@ int skein_call_others(int64_t (*fn)(void *arg), void *arg, int64_t *out_results,
 
 /*
  * skein_post - queue @fn(@arg) to run between fibers on shard @shard. It does not suspend, and also
- * works outside a fiber.
+ * works outside a fiber. A post that is made after the runtime's main function has returned may be
+ * lost.
  * **Returns** 0 if the function will run; -SKEIN_EAGAIN if the ring is full.
  */
 int skein_post(unsigned shard, void (*fn)(void *arg), void *arg) SKEIN_MUST_CHECK;

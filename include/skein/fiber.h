@@ -55,7 +55,8 @@ void skein_scope_set_deadline(struct skein_scope *scope, uint64_t deadline_ns);
 /*
  * skein_spawn - start @fn(@arg) in a new fiber. It runs after the fibers that are ready now. @name
  * must outlive the fiber, so it is usually a literal.
- * **Returns** 0; -SKEIN_EAGAIN at the shard's fiber limit; -ENOMEM if no stack is available.
+ * **Returns** 0; -SKEIN_EAGAIN at the shard's fiber limit; -ENOMEM if no stack is available;
+ * -SKEIN_ECLOSED in a callback that runs after the runtime has stopped the shard.
  * Without MADV_GUARD_INSTALL (Linux 6.13), a process is limited to about 30,000 stacks, because
  * each takes two of the mappings that the sysctl vm.max_map_count allows.
  */
@@ -105,7 +106,8 @@ struct skein_deadline {
  * skein_deadline_push - limit all waits of the running fiber to @deadline_ns, until the matching
  * pop. A call that is still waiting then returns -SKEIN_ETIMEDOUT, whatever its own deadline. The
  * nearest of several deadlines applies. skein_scope_join and file operations ignore these
- * deadlines, and skein_shield suspends them.
+ * deadlines, and a spawned fiber does not inherit them. A shielded fiber ignores them too, even
+ * those that it pushes while shielded, so pass a deadline to each call of a cleanup.
  */
 void skein_deadline_push(struct skein_deadline *deadline, uint64_t deadline_ns);
 
@@ -200,7 +202,7 @@ int skein_wait(struct skein_waitq *q, uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
 /*
  * skein_wake_one, skein_wake_all - wake the first waiter, or all waiters in order. Both also work
- * outside a fiber, on the queue's shard.
+ * outside a fiber, on the thread of the queue's shard.
  */
 void skein_wake_one(struct skein_waitq *q);
 void skein_wake_all(struct skein_waitq *q);
@@ -246,7 +248,8 @@ void skein_task_cancel(struct skein_task *task);
  * skein_for_each - call @fn(@arg, i) for each i below @count, with bounded concurrency. The calls
  * start in order, in up to @at_once (at least 1) fibers, or fewer if the shard has no room. After
  * the first failure, a cancellation or the caller's deadline, no new call starts and the running
- * ones are cancelled. The function always waits for them.
+ * ones are cancelled. The function always waits for them. The fibers have small stacks, and do not
+ * yield between calls, so a @fn that only computes should check skein_should_yield.
  * **Returns** 0 if no call returned a negative code; the first failure; -SKEIN_ECANCELED;
  * -SKEIN_ETIMEDOUT; or an error of skein_spawn if nothing could start.
  */

@@ -31,7 +31,9 @@ extern "C" {
  * its continuations.
  *
  * Futures belong to one shard. Their callbacks must not suspend, and run at completion in the order
- * they were attached. Chains of any length complete without recursion.
+ * they were attached. A callback on a complete future runs at once, unless 16 such callbacks are
+ * nested already; it then runs after its caller has returned. So a chain or a loop of any length
+ * needs little stack.
  */
 
 struct skein_future;
@@ -68,7 +70,8 @@ void skein_promise_close(struct skein_promise *promise);
 
 /*
  * skein_future_spawn - run @fn in a new fiber, and deliver its result as a future. @fn returns the
- * code and may set the value, which starts as NULL. Cancelling the future cancels the fiber.
+ * code and may set the value, which starts as NULL. With a negative code the value is ignored, and
+ * not dropped. Cancelling the future cancels the fiber.
  * **Returns** 0, or an error of skein_spawn.
  */
 int skein_future_spawn(struct skein_future **out_future, struct skein_scope *scope,
@@ -131,7 +134,7 @@ int skein_future_wait(struct skein_future *future, uint64_t deadline_ns,
 
 /*
  * skein_future_cancel - complete a pending future with -SKEIN_ECANCELED. The sources of a derived
- * future are cancelled too, and their producers are notified.
+ * future are cancelled too, even if other futures share them, and their producers are notified.
  */
 void skein_future_cancel(struct skein_future *future);
 

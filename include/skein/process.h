@@ -152,7 +152,8 @@ void skein_child_close(struct skein_child *child);
  *
  * Each stop function runs in its own fiber, under its own deadline (skein_deadline_push), and is
  * cancelled at that deadline. If it has not returned a second later, it is stuck: the next phase
- * starts without it, and the process should exit without waiting.
+ * starts without it, and the process should exit without waiting. A function that notices its
+ * deadline before it is cancelled, and returns -SKEIN_ETIMEDOUT, has failed and is not cut short.
  *
  * If the shard has no room for more fibers, the stop functions run one by one in the calling fiber,
  * each under its deadline. A stuck function cannot be detected then.

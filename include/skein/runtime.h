@@ -32,9 +32,10 @@ extern "C" {
  * are used before second hardware threads. NUMA nodes are filled one by one, or in rotation with
  * `spread`.
  *
- * **Stopping.** After the main function returns, each shard, from the highest down, refuses new
- * calls with -SKEIN_ECLOSED, then cancels and joins the calls that it is running. The main function
- * must itself stop any services that it started on other shards.
+ * **Stopping.** After the main function returns, the shards stop from the highest down. Each
+ * cancels and joins the fibers of skein_shard_scope. It then refuses new calls with -SKEIN_ECLOSED,
+ * and cancels and joins the calls that it is running. The main function must itself stop any
+ * services that it started on other shards.
  *
  * **Logging.** Each shard gets a copy of the starting thread's log sink (skein/log.h), with its own
  * levels and rate limits, so the sink's write function is called from all threads. Without a sink

@@ -68,7 +68,8 @@ void *skein_service_local(const struct skein_service *service);
 
 /*
  * skein_service_invoke_on - run @fn(instance, @arg) in a fiber on shard @shard. Suspends.
- * **Returns** the same as skein_call; -SKEIN_ECLOSED if the service is stopping.
+ * **Returns** the same as skein_call; -SKEIN_ECLOSED if the service is stopping, or has stopped
+ * while the invocation was on its way.
  */
 int64_t skein_service_invoke_on(struct skein_service *service, unsigned shard,
                                 int64_t (*fn)(void *local, void *arg), void *arg,

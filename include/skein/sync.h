@@ -26,6 +26,8 @@ extern "C" {
  * - A call that need not wait succeeds at once, even in a cancelled fiber. Under struct skein_chaos
  *   it may yield first.
  * - A shard has one thread, so nothing changes between two calls that suspend.
+ * - A call that "works outside a fiber" still needs the shard's thread, as in a timer's function.
+ *   Other threads use skein_thread_post.
  *
  * Each object is set up with its init function, needs no cleanup, and must not move while a fiber
  * waits on it. A function that takes a deadline returns 0, -SKEIN_ETIMEDOUT or -SKEIN_ECANCELED,

@@ -57,8 +57,8 @@ void skein_timer_arm(struct skein_timer *timer, uint64_t deadline_ns);
 
 /*
  * skein_timer_arm_periodic - fire at @first_ns and then every @period_ns (at least 1), without
- * drift. If several periods are due at once, the function is called once and timer->missed_count
- * counts the others.
+ * drift. If several periods are due at once, the function is called once and the others are added
+ * to timer->missed_count, which starts at 0.
  */
 void skein_timer_arm_periodic(struct skein_timer *timer, uint64_t first_ns, uint64_t period_ns);
 
