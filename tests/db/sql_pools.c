@@ -194,6 +194,36 @@ table_locks_are_released(void)
     disconnect_db(other);
 }
 
+/* MariaDB's error replies do not say whether a transaction is open. */
+static void
+failed_procedure_leaves_no_transaction(void)
+{
+    static const char *const bodies[] = {"START TRANSACTION", "SET autocommit = 0",
+                                         "SELECT 1; START TRANSACTION"};
+    if (kind != SKEIN_DB_MYSQL)
+        return;
+    struct skein_db *other = fresh_table();
+    struct skein_db_pool *pool = open_pool(1);
+    for (size_t i = 0; i < 2 * BASE_COUNT_OF(bodies); i++) {
+        run_sql(other, text("CREATE OR REPLACE PROCEDURE halfway() BEGIN %s; INSERT INTO t VALUES "
+                            "(100, 0); SIGNAL SQLSTATE '45000'; END",
+                            bodies[i / 2]));
+        struct skein_db *db = acquire(pool);
+        EQUAL(i % 2 ? skein_db_script(db, "CALL halfway()", patient())
+                    : skein_db_exec(db, "CALL halfway()", NULL, 0, patient()),
+              -SKEIN_EREFUSED);
+        EQUAL(skein_db_last_error(db)->server_code, 1644);
+        skein_db_release(db);
+        db = acquire(pool);
+        EQUAL(insert(db, (int64_t)i), 1);
+        skein_db_release(db);
+        EQUAL(number(other, "SELECT count(*) FROM t"), (long long)i + 1);
+    }
+    run_sql(other, "DROP PROCEDURE halfway");
+    skein_db_pool_close(pool);
+    disconnect_db(other);
+}
+
 static void
 add_id(void *sum, size_t step, const struct skein_db_row *row)
 {
@@ -303,6 +333,7 @@ test_pools(void)
                                              CASE(health_checks),
                                              CASE(conflicts_are_retried),
                                              CASE(single_calls_return_their_connection),
+                                             CASE(failed_procedure_leaves_no_transaction),
                                              CASE(single_calls_follow_the_schema),
                                              CASE(a_read_only_server_is_a_passing_failure)};
     run_cases(cases, BASE_COUNT_OF(cases));

@@ -70,11 +70,12 @@ db_mysql_fail(struct mariadb *my, unsigned number, const char *state, const char
         code = -SKEIN_EREFUSED;
     }
     /*
-     * These two errors mean that the statement must be prepared again and retried. Allow that only
-     * if nothing can have been committed, since a stored procedure may commit first and then raise
-     * them.
+     * After these errors, the statement may succeed once the cache has been emptied, which also
+     * frees its share of the server's max_prepared_stmt_count. Allow that only if nothing can have
+     * been committed, since a stored procedure may commit first and then raise them.
      */
-    db->stale = !db->partial && (number == ER_NEED_REPREPARE || number == ER_UNKNOWN_STMT_HANDLER);
+    db->stale = !db->partial && (number == ER_NEED_REPREPARE || number == ER_UNKNOWN_STMT_HANDLER ||
+                                 number == ER_MAX_PREPARED_STMT_COUNT_REACHED);
     db->misplaced = number == ER_READ_ONLY_MODE ||
                     (number == ER_OPTION_PREVENTS_STATEMENT && strstr(text, "read-only"));
     db_fail_server(db, code, state, (int)number, text);

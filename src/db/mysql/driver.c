@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Statements on MySQL and MariaDB, through libmariadb's non-blocking calls. */
-#include <errmsg.h>
 #include <mysqld_error.h>
 #include <stdio.h>
 #include <unistd.h>
@@ -290,22 +289,18 @@ start(struct skein_db *db, struct db_statement *base, const struct skein_db_valu
         return rc;
     note_session_change(db, base->sql);
     MYSQL_BIND *binds = db_mysql_bind_params(statement_of(base), params);
-    bool is_select = db_text_begins(db, base->sql, "SELECT WITH");
-    my->write = is_select ? NULL : base;
+    my->write = db_text_begins(db, base->sql, "SELECT WITH") ? NULL : base;
     int failed = mysql_stmt_bind_param(stmt, binds) != 0;
+    /*
+     * After a schema change, the server describes the result's columns anew. libmariadb takes that
+     * description only for a statement without columns. Otherwise it keeps the old names, and fails
+     * if their number has changed. It has no function for this, but resets the count in the same
+     * way between the results of a procedure.
+     */
+    stmt->field_count = 0;
     if (!failed)
         CALL(my, mysql_stmt_execute, &failed, stmt);
     mem_free(binds);
-    /*
-     * libmariadb fails if the result's number of columns has changed since the statement was
-     * prepared. Request a new prepare and a retry only for a SELECT, because the statement has
-     * already run.
-     */
-    if (failed && mysql_stmt_errno(stmt) == CR_NEW_STMT_METADATA && is_select) {
-        db->stale = true;
-        return db_fail_server(db, -SKEIN_EREFUSED, NULL, CR_NEW_STMT_METADATA,
-                              "the columns of the result have changed");
-    }
     if (failed || !db_mysql_bind_columns(my, stmt))
         return fail_statement(my, stmt);
     db->changed_count = my->column_count ? 0 : (int64_t)mysql_stmt_affected_rows(stmt);
@@ -375,6 +370,7 @@ const struct db_driver db_mysql_driver = {
     .escapes = escapes,
     .commits_wait = db_mysql_commits_wait,
     .keeps_changes = db_mysql_keeps_changes,
+    .refresh_status = db_mysql_refresh_status,
     .begin_sql = {"START TRANSACTION", "START TRANSACTION READ ONLY",
                   "SET TRANSACTION ISOLATION LEVEL SERIALIZABLE; START TRANSACTION",
                   "SET TRANSACTION ISOLATION LEVEL SERIALIZABLE; START TRANSACTION READ ONLY"},

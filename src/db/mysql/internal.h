@@ -96,6 +96,7 @@ int db_mysql_identify(struct mariadb *my, bool *out_read_only) SKEIN_MUST_CHECK;
 int db_mysql_cancel(struct skein_db *db);
 bool db_mysql_commits_wait(struct skein_db *db);
 bool db_mysql_keeps_changes(struct skein_db *db);
+bool db_mysql_refresh_status(struct skein_db *db);
 
 /* delimiter.c */
 struct mariadb_parts {

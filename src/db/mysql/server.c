@@ -96,6 +96,13 @@ db_mysql_commits_wait(struct skein_db *db)
            found;
 }
 
+/* Only a successful reply carries the session's status. This statement keeps the warnings. */
+bool
+db_mysql_refresh_status(struct skein_db *db)
+{
+    return ask(mariadb_of(db), "DO 0", NULL, NULL) == 0;
+}
+
 /* ---- tables without transactions, such as MyISAM's and Aria's ---- */
 
 static void

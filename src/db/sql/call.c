@@ -295,11 +295,26 @@ classify(struct skein_db *db, int rc)
     return rc;
 }
 
+/* A procedure or a script may begin a transaction and then fail, and a deadlock may end a
+ * transaction of plain SQL. If that went unnoticed, a pool would hand the open transaction to its
+ * next user. Within skein_db_begin, any other failure is followed by a rollback anyway. */
+static void
+refresh_status(struct skein_db *db)
+{
+    if (!db->driver->refresh_status || db->broken)
+        return;
+    bool may_have_changed =
+        db->partial || db->exposed || (db->depth == 0 && db->driver->in_transaction(db));
+    if (may_have_changed && !ask_aside(db, db->driver->refresh_status))
+        db_break(db);
+}
+
 int
 db_leave(struct skein_db *db, int rc)
 {
     if (rc < 0) {
         rc = classify(db, rc);
+        refresh_status(db);
         record_failure(db);
         db->running = NULL;
         db->counts->error_count++;

@@ -87,6 +87,9 @@ struct db_driver {
     /* Asks whether the failed statement or its transaction has made changes that no rollback
      * undoes. True if that cannot be learned. */
     bool (*keeps_changes)(struct skein_db *db);
+    /* Brings `in_transaction` up to date after a failure, if the server's error replies do not.
+     * **Returns** success. */
+    bool (*refresh_status)(struct skein_db *db);
     /* Runs a COPY to its end, and sets db->changed_count. */
     int (*copy)(struct skein_db *db, const struct db_copy *copy);
     /* Waits for input on an idle connection, and passes what came to db->on_notification. */
