@@ -260,6 +260,73 @@ transactions(void)
     disconnect_db(db);
 }
 
+/* Checks that @sql has one row, whose names and values spell @wanted. */
+static void
+expect_columns(struct skein_db *db, const char *sql, const char *wanted)
+{
+    struct skein_db_row row;
+    const char *seen = "";
+    EQUAL(skein_db_get(db, sql, NULL, 0, &row, patient()), 1);
+    for (size_t i = 0; i < row.count; i++)
+        seen = text("%s%s=%d ", seen, row.names[i], (int)row.values[i].integer);
+    failure_context = seen;
+    MUST(strcmp(seen, wanted) == 0);
+    failure_context = skein_db_last_error(db)->text;
+}
+
+static void
+columns_follow_the_schema(void)
+{
+    static const char *const changes[][2] = {
+        {"CREATE TABLE sums (debit INT DEFAULT 1, credit INT DEFAULT 2)", "debit=1 credit=2 "},
+        {"ALTER TABLE sums RENAME COLUMN debit TO owed", "owed=1 credit=2 "},
+        {"DROP TABLE sums; CREATE TABLE sums (credit INT DEFAULT 2, owed INT DEFAULT 1)",
+         "credit=2 owed=1 "},
+        {"ALTER TABLE sums ADD fee INT DEFAULT 3", "credit=2 owed=1 fee=3 "},
+        {"ALTER TABLE sums DROP COLUMN owed", "credit=2 fee=3 "}};
+    struct skein_db *other = connect_db(), *db = connect_db();
+    for (size_t i = 0; i < BASE_COUNT_OF(changes); i++) {
+        run_sql(other, changes[i][0]);
+        /* MariaDB describes the columns only in the first result after a change. */
+        for (int round = 0; round < 2; round++) {
+            expect_columns(db, "INSERT INTO sums (credit) VALUES (2) RETURNING *", changes[i][1]);
+            expect_columns(db, "SELECT * FROM sums", changes[i][1]);
+            expect_columns(db, "DELETE FROM sums RETURNING *", changes[i][1]);
+        }
+    }
+    run_sql(db, "DROP TABLE sums");
+    disconnect_db(other);
+    disconnect_db(db);
+}
+
+static void
+server_limits_statements(void)
+{
+    if (kind != SKEIN_DB_MYSQL)
+        return;
+    struct skein_db *admin = connect_admin(setting.port), *db = connect_db();
+    run_sql(admin, "SET GLOBAL max_prepared_stmt_count = 4");
+    for (int i = 0; i < 10; i++)
+        EQUAL(number(db, text("SELECT %d", i)), i);
+    run_sql(admin, "SET GLOBAL max_prepared_stmt_count = DEFAULT");
+    disconnect_db(admin);
+    disconnect_db(db);
+}
+
+static void
+casts_keep_their_parameters(void)
+{
+    if (kind == SKEIN_DB_MYSQL)
+        return;
+    struct skein_db *db = connect_db();
+    struct skein_db_row row;
+    EQUAL(skein_db_get(db, "SELECT $2::bigint - $1::bigint",
+                       PARAMS(skein_db_int(1), skein_db_int(5)), &row, patient()),
+          1);
+    EQUAL(row.values[0].integer, 4);
+    disconnect_db(db);
+}
+
 static void
 session_changes(void)
 {
@@ -451,6 +518,9 @@ test_statements(void)
         CASE(transactions),
         CASE(batches),
         CASE(session_changes),
+        CASE(columns_follow_the_schema),
+        CASE(server_limits_statements),
+        CASE(casts_keep_their_parameters),
         CASE(bit_columns),
         CASE(oversized_packets),
         CASE(upsert_counts),

@@ -299,13 +299,55 @@ blame_and_spans(void)
     disconnect_db(db);
 }
 
+static void
+end_reading(void *reader)
+{
+    pause_ms(50);
+    run_sql(reader, "COMMIT");
+}
+
+/* An attached file has no write-ahead log, so its readers block a commit, which follows the rows of
+ * RETURNING. */
+static void
+blocked_commit_repeats_no_rows(void)
+{
+    if (kind != SKEIN_DB_SQLITE)
+        return;
+    struct skein_db *reader = connect_db(), *db = connect_db();
+    struct skein_scope scope;
+    run_sql(db, text("ATTACH '%s/plain.db' AS plain; CREATE TABLE plain.ids (id)", setting.folder));
+    run_sql(reader,
+            text("ATTACH '%s/plain.db' AS plain; BEGIN; SELECT * FROM ids", setting.folder));
+    /* So many rows reach the caller before the commit, which therefore cannot be tried again. */
+    EQUAL(skein_db_exec(db,
+                        "WITH RECURSIVE r(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM r LIMIT "
+                        "10000) INSERT INTO ids SELECT i FROM r RETURNING id",
+                        NULL, 0, patient()),
+          -SKEIN_EBUSY);
+    MUST(skein_db_last_error(db)->retry_safe);
+    skein_scope_init(&scope);
+    OK(skein_spawn(&scope, "reader", end_reading, reader, SKEIN_STACK_SMALL));
+    EQUAL(skein_db_exec(db, "INSERT INTO ids VALUES (1) RETURNING id", NULL, 0, patient()), 1);
+    skein_scope_join(&scope);
+    EQUAL(number(db, "SELECT count(*) FROM ids"), 1);
+    disconnect_db(reader);
+    disconnect_db(db);
+}
+
 void
 test_verdicts(void)
 {
     static const struct test_case cases[] = {
-        CASE(statements_stay_apart),    CASE(commit_within_a_transaction),  CASE(procedure_commits),
-        CASE(mysql_commits_implicitly), CASE(script_stops_at_its_deadline), CASE(column_is_widened),
-        CASE(replica_is_absent),        CASE(rows_of_a_write_are_dropped),  CASE(blame_and_spans),
+        CASE(statements_stay_apart),
+        CASE(commit_within_a_transaction),
+        CASE(procedure_commits),
+        CASE(mysql_commits_implicitly),
+        CASE(script_stops_at_its_deadline),
+        CASE(column_is_widened),
+        CASE(replica_is_absent),
+        CASE(rows_of_a_write_are_dropped),
+        CASE(blame_and_spans),
+        CASE(blocked_commit_repeats_no_rows),
     };
     run_cases(cases, BASE_COUNT_OF(cases));
 }

@@ -96,8 +96,10 @@ run(struct sqlite *lite, int64_t (*work)(void *arg))
         lite->may_wait = false;
         int status = (int)work_statement(work, ask_to_stop, lite, &reason, db->deadline_ns);
         atomic_store_explicit(&lite->stop, false, memory_order_relaxed);
-        bool blocked =
-            status > 0 && (status & 0xff) == SQLITE_BUSY && (lite->may_wait || !in_transaction(db));
+        /* A statement starts over after it was blocked, so it would repeat the delivered rows. */
+        bool may_repeat = !db->running || db->row_count == 0;
+        bool blocked = status > 0 && (status & 0xff) == SQLITE_BUSY && may_repeat &&
+                       (lite->may_wait || !in_transaction(db));
         if (blocked && !reason)
             reason = backoff_sleep(&backoff, SKEIN_NEVER);
         if (blocked && !reason)
@@ -201,13 +203,15 @@ compile(void *arg)
 }
 
 /* **Returns** the caller's number for the parameter at SQLite's @index. They can differ, because
- * SQLite numbers names such as $2 in the order of their first appearance. */
+ * SQLite numbers names such as $2 in the order of their first appearance. It takes PostgreSQL's
+ * cast in $2::text for a part of the name. */
 static size_t
 param_number(sqlite3_stmt *stmt, int index)
 {
     const char *name = sqlite3_bind_parameter_name(stmt, index);
     int64_t number;
-    if (name && name[0] == '$' && db_parse_int(name + 1, strlen(name + 1), &number) && number > 0)
+    if (name && name[0] == '$' && db_parse_int(name + 1, strcspn(name + 1, ":"), &number) &&
+        number > 0)
         return (size_t)number;
     return (size_t)index;
 }
@@ -319,6 +323,10 @@ fill_chunk(void *arg)
                 return SQLITE_NOMEM;
             }
     }
+    /* Without a write-ahead log, a reader can block the commit that follows the rows of RETURNING.
+     * SQLite has then rolled the statement back. */
+    if ((status & 0xff) == SQLITE_BUSY)
+        lite->chunk.count = 0;
     if (lite->rounding.param_number) {
         lite->chunk.count = 0;
         while (status == SQLITE_ROW)
