@@ -7,6 +7,9 @@
  * It prints one round as lines of JSON: the process's CPU time for three calls with 32 in flight,
  * beside libuv and a bare loop, and the slowest critical read beside idle stores of two sizes.
  * SCALE is 1 for the full amount of work.
+ *
+ * The cost of waking a thread depends on the cores that the kernel picks, and that choice lasts for
+ * many calls. So the contenders take short turns, and each figure is the median of its turns.
  */
 #include <fcntl.h>
 #include <sys/stat.h>
@@ -19,6 +22,8 @@
 #include "skein/core.h"
 
 #define DEPTH 32
+#define TURN_COUNT 15
+#define CONTENDER_COUNT 4
 #define READ_BYTES 4096
 #define LOAD_BYTES 1000
 #define SMALL_STORE_BYTES ((size_t)64 << 10)
@@ -29,6 +34,7 @@ enum kind { KIND_READ, KIND_LOAD, KIND_STAT, KIND_COUNT };
 
 static enum kind kind;
 static long left_count;
+static double turn_us; /* the CPU time per call of the last turn */
 static int handle;
 static double scale;
 static char payload[LARGE_STORE_BYTES];
@@ -53,6 +59,19 @@ run_on(enum skein_backend_kind backend, int (*fn)(void *arg), void *arg)
 
 /* ---- the cost of a call ---- */
 
+/* Runs @calls once to start its threads and warm the caches, and then again to measure it. */
+static void
+measure_turn(void (*calls)(void))
+{
+    long count = DEPTH + (long)(20000 * scale);
+    left_count = count / 10;
+    calls();
+    left_count = count;
+    clock_t begun = clock();
+    calls();
+    turn_us = (double)(clock() - begun) * 1e6 / CLOCKS_PER_SEC / (double)count;
+}
+
 static int
 call_ours(void *arg, size_t index)
 {
@@ -72,10 +91,17 @@ call_ours(void *arg, size_t index)
     return 0;
 }
 
+static void
+call_in_fibers(void)
+{
+    MUST(skein_for_each(DEPTH, DEPTH, call_ours, NULL));
+}
+
 static int
 run_fibers(void *arg)
 {
-    return skein_for_each(DEPTH, DEPTH, call_ours, NULL);
+    measure_turn(call_in_fibers);
+    return 0;
 }
 
 static void
@@ -125,7 +151,7 @@ step_libuv(uv_fs_t *fs)
 }
 
 static void
-with_libuv(void)
+call_libuv(void)
 {
     static struct request requests[DEPTH];
     memset(requests, 0, sizeof requests);
@@ -135,7 +161,13 @@ with_libuv(void)
 }
 
 static void
-with_bare_loop(void)
+with_libuv(void)
+{
+    measure_turn(call_libuv);
+}
+
+static void
+call_directly(void)
 {
     char block[READ_BYTES];
     struct stat info;
@@ -154,13 +186,33 @@ with_bare_loop(void)
 }
 
 static void
-print_cpu_us(const char *name, void (*run)(void))
+with_bare_loop(void)
 {
-    long count = DEPTH + (long)(200000 * scale);
-    clock_t begun = clock();
-    left_count = count;
-    run();
-    printf(",\"%s\":%.3f", name, (double)(clock() - begun) * 1e6 / CLOCKS_PER_SEC / (double)count);
+    measure_turn(call_directly);
+}
+
+static int
+compare(const void *a, const void *b)
+{
+    double x = *(const double *)a, y = *(const double *)b;
+    return (x > y) - (x < y);
+}
+
+static void
+print_cpu_us(void)
+{
+    static const char *const names[CONTENDER_COUNT] = {"libuv", "io_uring", "epoll", "bare"};
+    void (*runs[CONTENDER_COUNT])(void) = {with_libuv, with_io_uring, with_epoll, with_bare_loop};
+    double us[CONTENDER_COUNT][TURN_COUNT];
+    for (int turn = 0; turn < TURN_COUNT; turn++)
+        for (int i = 0; i < CONTENDER_COUNT; i++) {
+            runs[i]();
+            us[i][turn] = turn_us;
+        }
+    for (int i = 0; i < CONTENDER_COUNT; i++) {
+        qsort(us[i], TURN_COUNT, sizeof(us[i][0]), compare);
+        printf(",\"%s\":%.3f", names[i], us[i][TURN_COUNT / 2]);
+    }
 }
 
 /* ---- a read beside stores ---- */
@@ -235,10 +287,7 @@ main(int argc, char **argv)
     run_on(SKEIN_BACKEND_AUTO, make_files, NULL);
     for (kind = KIND_READ; kind < KIND_COUNT; kind++) {
         printf("{\"call\":\"%s\"", names[kind]);
-        print_cpu_us("libuv", with_libuv);
-        print_cpu_us("io_uring", with_io_uring);
-        print_cpu_us("epoll", with_epoll);
-        print_cpu_us("bare", with_bare_loop);
+        print_cpu_us();
         printf("}\n");
     }
     run_on(SKEIN_BACKEND_AUTO, read_beside_stores, NULL);
