@@ -158,6 +158,17 @@ helper_queue_is_ready(const struct helper_queue *queue)
 }
 
 bool
+helper_queue_is_alone(const struct helper_queue *queue, const struct backend_op *op)
+{
+    list_for_each (link, &queue->classes) {
+        const struct helper_class *account = LIST_ENTRY(link, struct helper_class, link);
+        if (account->op_count > 0 && account != class_of(op))
+            return false;
+    }
+    return true;
+}
+
+bool
 helper_queue_start(struct helper_queue *queue, struct helper_run *out_run)
 {
     struct helper_class *account = pick(queue);

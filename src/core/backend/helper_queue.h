@@ -44,6 +44,8 @@ void helper_queue_remove(struct helper_queue *queue, struct backend_op *op);
 unsigned helper_queue_thread_count(const struct helper_queue *queue, const struct backend_op *op);
 /* helper_queue_is_ready - whether an op may start. */
 bool helper_queue_is_ready(const struct helper_queue *queue);
+/* helper_queue_is_alone - whether all queued and running ops are of the running @op's group. */
+bool helper_queue_is_alone(const struct helper_queue *queue, const struct backend_op *op);
 /* helper_queue_start - take the next op. **Returns** false if none may start. */
 bool helper_queue_start(struct helper_queue *queue, struct helper_run *out_run);
 /*

@@ -4,8 +4,14 @@
 #include <errno.h>
 #include <unistd.h>
 
+#include "base/units.h"
 #include "core/backend/io_plain.h"
 #include "core/backend/thread.h"
+
+/* The longest that an op which blocks can hold up the others of its batch. */
+#define BATCH_NS (250 * US_NS)
+/* A brief op that takes longer than this has probably waited for a disk or a server. */
+#define BRIEF_NS_MAX (30 * US_NS)
 
 void
 helper_announce(int event_fd)
@@ -25,14 +31,39 @@ lane_of(struct helper_pool *pool, const struct backend_op *op)
     return &pool->lanes[id];
 }
 
-/* Releases the lock, and then wakes a thread if an op could start and none is on its way. */
+static bool
+is_brief(const struct backend_op *op)
+{
+    return op->kind == BACKEND_STAT || op->kind == BACKEND_OPEN || op->kind == BACKEND_CLOSE;
+}
+
+/* Ops of several scheduling groups form no batch, so that no group delays another's results. */
+static bool
+is_in_batch(const struct helper_lane *lane, const struct backend_op *op)
+{
+    return lane->has_batch && !lane->was_slow && is_brief(op) &&
+           helper_queue_is_alone(&lane->queue, op);
+}
+
+/* Releases the lock first, because the shard needs it as soon as it wakes. */
+static void
+unlock_and_announce(struct helper_pool *pool)
+{
+    bool announces = pool->owes_announcement;
+    pool->owes_announcement = false;
+    pthread_mutex_unlock(&pool->lock);
+    if (announces)
+        helper_announce(pool->event_fd); /* the descriptor outlives the threads */
+}
+
+/* Like unlock_and_announce, and then wakes a thread if an op could start and none is on its way. */
 static void
 unlock_and_wake(struct helper_lane *lane)
 {
     bool wakes = lane->idle_count > 0 && !lane->is_waking && helper_queue_is_ready(&lane->queue);
     if (wakes)
         lane->is_waking = true;
-    pthread_mutex_unlock(&lane->pool->lock);
+    unlock_and_announce(lane->pool);
     if (wakes)
         pthread_cond_signal(&lane->some);
 }
@@ -45,19 +76,24 @@ run_op(struct helper_lane *lane, struct helper_run *run)
     struct backend_op *op = run->op;
     if (op->kind == BACKEND_WORK)
         op->flags &= ~HELPER_WITHDRAWABLE;
-    unlock_and_wake(lane);
+    if (is_in_batch(lane, op))
+        pthread_mutex_unlock(&pool->lock);
+    else
+        unlock_and_wake(lane);
     uint64_t begun_ns = plain_monotonic_ns();
     op->result = plain_run(op);
     uint64_t now_ns = plain_monotonic_ns();
     pthread_mutex_lock(&pool->lock);
+    if (is_brief(op))
+        lane->was_slow = now_ns - begun_ns > BRIEF_NS_MAX;
+    bool batch_continues = lane->queue.queued_count > 0 && is_in_batch(lane, op);
     helper_queue_end(&lane->queue, run, begun_ns, now_ns);
-    bool is_announced = !list_is_empty(&pool->finished);
+    if (list_is_empty(&pool->finished))
+        pool->owes_announcement = true;
     list_push_back(&pool->finished, &op->link);
-    if (is_announced)
+    if (batch_continues || !pool->owes_announcement)
         return;
-    /* The shard needs the lock as soon as it wakes. The descriptor outlives the threads. */
-    pthread_mutex_unlock(&pool->lock);
-    helper_announce(pool->event_fd);
+    unlock_and_announce(pool);
     pthread_mutex_lock(&pool->lock);
 }
 
@@ -140,12 +176,6 @@ any_lane_with_threads(struct helper_pool *pool)
     return NULL;
 }
 
-static bool
-is_brief(const struct backend_op *op)
-{
-    return op->kind == BACKEND_STAT || op->kind == BACKEND_OPEN || op->kind == BACKEND_CLOSE;
-}
-
 int
 helper_submit(struct helper_pool *pool, struct backend_op *op)
 {
@@ -164,7 +194,7 @@ helper_submit(struct helper_pool *pool, struct backend_op *op)
     helper_queue_push(&lane->queue, op);
     unsigned wanted_count = helper_queue_thread_count(&lane->queue, op);
     if (is_brief(op) && lane == &pool->lanes[HELPER_LANE_OWN]) {
-        pool->unflushed = lane;
+        pool->needs_flush = true;
         pthread_mutex_unlock(&pool->lock);
     } else {
         unlock_and_wake(lane);
@@ -175,14 +205,20 @@ helper_submit(struct helper_pool *pool, struct backend_op *op)
     return 0;
 }
 
-void
-helper_flush(struct helper_pool *pool)
+uint64_t
+helper_flush(struct helper_pool *pool, uint64_t deadline_ns)
 {
-    if (!pool->unflushed)
-        return;
+    struct helper_lane *lane = &pool->lanes[HELPER_LANE_OWN];
+    /* Only this thread writes has_batch, so it needs no lock to read it. */
+    if (!pool->needs_flush && !lane->has_batch)
+        return deadline_ns;
     pthread_mutex_lock(&pool->lock);
-    unlock_and_wake(pool->unflushed);
-    pool->unflushed = NULL;
+    /* A shard that does not sleep here may sleep in the program's own loop, with no deadline. */
+    lane->has_batch =
+        pool->needs_flush && deadline_ns != 0 && lane->queue.queued_count > 1 && !lane->was_slow;
+    pool->needs_flush = false;
+    unlock_and_wake(lane);
+    return lane->has_batch ? amount_min(deadline_ns, plain_monotonic_ns() + BATCH_NS) : deadline_ns;
 }
 
 bool
@@ -207,5 +243,6 @@ helper_collect(struct helper_pool *pool, struct skein_list *done)
     pthread_mutex_lock(&pool->lock);
     while ((link = list_pop_front(&pool->finished)))
         list_push_back(done, link);
+    pool->owes_announcement = false;
     pthread_mutex_unlock(&pool->lock);
 }

@@ -18,6 +18,11 @@
  * ops of another lane. A lane starts a thread when it has more work than idle threads, up to
  * helper_count. Skein's own lane may have four times as many, which only serve to overtake the ops
  * of scheduling groups with fewer shares (helper_queue.h). The threads block signals.
+ *
+ * Stats, opens and closes usually take less time than waking a thread. Those of one turn therefore
+ * form a batch, which one thread runs without waking another, and announces only at its end. Any of
+ * them may block after all, so a batch lasts for one short sleep of the shard. The next
+ * helper_flush then announces what has finished, and wakes a thread for the rest.
  */
 
 #define HELPER_COUNT_MAX 64
@@ -46,6 +51,8 @@ struct helper_lane {
     struct helper_queue queue;
     unsigned idle_count; /* includes threads that were signalled but have not woken yet */
     bool is_waking;      /* a thread was signalled, and will wake the next if there is more to do */
+    bool has_batch;
+    bool was_slow; /* the last brief op was not, so threads are worth waking */
     unsigned thread_count_max;
     unsigned started_count; /* this and `threads` belong to the shard's thread */
     pthread_t threads[HELPER_OWN_FACTOR * HELPER_COUNT_MAX];
@@ -55,8 +62,9 @@ struct helper_pool {
     pthread_mutex_t lock; /* protects the fields up to `stop`, and the flags of queued work */
     struct helper_lane lanes[HELPER_LANE_COUNT];
     struct skein_list finished; /* completed ops that the shard's thread has not collected yet */
+    bool owes_announcement;     /* the shard has not been told of them */
     bool stop;
-    struct helper_lane *unflushed; /* the lane that helper_flush must wake, or NULL */
+    bool needs_flush; /* brief ops were submitted, and no thread was woken for them */
     int event_fd;
 };
 
@@ -70,10 +78,10 @@ void helper_deinit(struct helper_pool *pool);
 /* helper_submit - **Returns** 0; -EAGAIN: no thread could be started. */
 int helper_submit(struct helper_pool *pool, struct backend_op *op) SKEIN_MUST_CHECK;
 /*
- * helper_flush - call this before the shard waits. Ops that usually take less time than waking a
- * thread may not start until then, so that those of one turn share a wake-up.
+ * helper_flush - call this before the shard waits until @deadline_ns. Brief ops may not start until
+ * then. **Returns** the deadline to use instead, which is earlier during a batch.
  */
-void helper_flush(struct helper_pool *pool);
+uint64_t helper_flush(struct helper_pool *pool, uint64_t deadline_ns) SKEIN_MUST_CHECK;
 /*
  * helper_withdraw - remove a HELPER_WITHDRAWABLE op from its queue.
  * **Returns** false if that is not possible, in which case the caller must wait for its completion.

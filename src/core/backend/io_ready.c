@@ -425,7 +425,7 @@ static void
 on_wait(struct backend *backend, uint64_t deadline_ns)
 {
     struct ready *ready = ready_of(backend);
-    helper_flush(&ready->helpers);
+    deadline_ns = helper_flush(&ready->helpers, deadline_ns);
     ready->inline_count = 0;
     ready->inline_bytes = 0;
     ready->buffered_handle = -1;

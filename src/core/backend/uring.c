@@ -471,7 +471,7 @@ static void
 on_wait(struct backend *backend, uint64_t deadline_ns)
 {
     struct uring *uring = uring_of(backend);
-    helper_flush(&uring->helpers);
+    deadline_ns = helper_flush(&uring->helpers, deadline_ns);
     flush_waiting(uring);
     uring->inline_count = 0;
     uring->inline_bytes = 0;
