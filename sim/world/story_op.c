@@ -111,7 +111,7 @@ say_file_arguments(struct words *words, const struct backend_op *op)
         say(words, " to %s", sim_story_path(op->path2));
     if (op->kind == BACKEND_TRUNCATE)
         say(words, " to %" PRIu64 " bytes", op->bytes);
-    else if (transfers || op->bytes)
+    else if (transfers || (op->bytes && !op->path))
         say(words, ", %" PRIu64 " bytes at %" PRIu64, transfers ? backend_op_bytes(op) : op->bytes,
             op->offset);
     for (size_t i = 0; i < BASE_COUNT_OF(flags) && op->kind != BACKEND_WATCH_ADD; i++)

@@ -9,10 +9,17 @@
 #include <sys/statvfs.h>
 #include <unistd.h>
 
+#include "base/have.h"
 #include "base/mem.h"
 #include "core/backend/io_plain.h"
 #include "core/backend/io_storage.h"
+#include "core/backend/under_valgrind.h"
 #include "skein/error.h"
+
+#if HAVE_EPOLL && __has_include(<linux/openat2.h>)
+#include <linux/openat2.h>
+#include <sys/syscall.h>
+#endif
 
 #ifdef __APPLE__
 #define st_mtim st_mtimespec
@@ -20,6 +27,57 @@
 
 /* Listing a directory with more entries than this fails with -SKEIN_ETOOBIG. */
 #define LIST_NAME_COUNT_MAX ((size_t)1 << 20)
+
+#define PATH_BYTES 4096u
+#define DIRECTORY_FLAGS (O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC)
+
+/* Returns -ENOTDIR for a link, which systems report in various ways. */
+static int
+open_directory(int parent, const char *name)
+{
+    int fd = openat(parent, name, DIRECTORY_FLAGS);
+    if (fd >= 0)
+        return fd;
+    return errno == ELOOP || errno == EMLINK ? -ENOTDIR : -errno;
+}
+
+/* Opens the directory @names below @top without following a link. Closes @top, and cuts @names. */
+static int
+descend(int top, char *names)
+{
+    int fd = top;
+    char *rest;
+#if defined(RESOLVE_NO_SYMLINKS) && defined(SYS_openat2)
+    /* One call does for any depth. Valgrind would warn that it is unknown. */
+    struct open_how how = {.flags = DIRECTORY_FLAGS, .resolve = RESOLVE_NO_SYMLINKS};
+    int found = RUNNING_ON_VALGRIND ? -1 : (int)syscall(SYS_openat2, top, names, &how, sizeof(how));
+    if (found >= 0) {
+        close(top);
+        return found;
+    }
+#endif
+    for (char *name = strtok_r(names, "/", &rest); name && fd >= 0;
+         name = strtok_r(NULL, "/", &rest)) {
+        int parent = fd;
+        fd = open_directory(parent, name);
+        close(parent);
+    }
+    return fd;
+}
+
+/* Opens the directory that the first @bytes of the op's path name, in the tree of op->bytes. */
+static int
+open_in_tree(const struct backend_op *op, size_t bytes)
+{
+    char names[PATH_BYTES];
+    skein_assert(op->bytes <= bytes && bytes < sizeof(names));
+    snprintf(names, sizeof(names), "%.*s", (int)op->bytes, op->path);
+    int top = open_directory(AT_FDCWD, names);
+    if (top < 0 || bytes == op->bytes)
+        return top;
+    snprintf(names, sizeof(names), "%.*s", (int)(bytes - op->bytes - 1), op->path + op->bytes + 1);
+    return descend(top, names);
+}
 
 static int
 compare_names(const void *a, const void *b)
@@ -67,11 +125,24 @@ read_names(DIR *dir, struct skein_names *names)
 }
 
 static int
-list_directory(const char *path, struct skein_names *names)
+open_to_list(const char *path)
 {
-    DIR *dir = opendir(path);
-    if (!dir)
-        return -errno;
+    int fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    return fd < 0 ? -errno : fd;
+}
+
+static int
+list_directory(const struct backend_op *op, struct skein_names *names)
+{
+    int fd = op->bytes > 0 ? open_in_tree(op, strlen(op->path)) : open_to_list(op->path);
+    if (fd < 0)
+        return fd;
+    DIR *dir = fdopendir(fd);
+    if (!dir) {
+        int rc = -errno;
+        close(fd);
+        return rc;
+    }
     int rc = read_names(dir, names);
     closedir(dir);
     if (rc < 0) {
@@ -130,16 +201,34 @@ zero_or_errno(int rc)
 }
 
 /*
- * Unlinks a file, and returns -EISDIR for a directory on every system. Linux reports that itself,
- * but macOS and the BSDs report EPERM, as POSIX prescribes.
+ * Without SKEIN_FILE_DIRECTORY, this returns -EISDIR for a directory on every system. Linux reports
+ * that itself, but macOS and the BSDs report EPERM, as POSIX prescribes.
  */
 static int
-unlink_file(const char *path)
+unlink_name(int parent, const char *name, uint32_t flags)
 {
     struct stat info;
-    int rc = zero_or_errno(unlink(path));
-    if (rc == -EPERM && lstat(path, &info) == 0 && S_ISDIR(info.st_mode))
+    if (flags & SKEIN_FILE_DIRECTORY)
+        return zero_or_errno(unlinkat(parent, name, AT_REMOVEDIR));
+    int rc = zero_or_errno(unlinkat(parent, name, 0));
+    if (rc == -EPERM && fstatat(parent, name, &info, AT_SYMLINK_NOFOLLOW) == 0 &&
+        S_ISDIR(info.st_mode))
         return -EISDIR;
+    return rc;
+}
+
+static int
+unlink_path(const struct backend_op *op)
+{
+    if (op->bytes == 0)
+        return unlink_name(AT_FDCWD, op->path, op->flags);
+    const char *slash = strrchr(op->path, '/');
+    skein_assert(slash != NULL);
+    int parent = open_in_tree(op, (size_t)(slash - op->path));
+    if (parent < 0)
+        return parent;
+    int rc = unlink_name(parent, slash + 1, op->flags);
+    close(parent);
     return rc;
 }
 
@@ -165,12 +254,11 @@ run_once(struct backend_op *op)
     case BACKEND_RENAME:
         return zero_or_errno(rename(op->path, op->path2));
     case BACKEND_UNLINK:
-        return op->flags & SKEIN_FILE_DIRECTORY ? zero_or_errno(rmdir(op->path))
-                                                : unlink_file(op->path);
+        return unlink_path(op);
     case BACKEND_MKDIR:
         return zero_or_errno(mkdir(op->path, op->mode));
     case BACKEND_LIST:
-        return list_directory(op->path, op->names);
+        return list_directory(op, op->names);
     case BACKEND_ALIGNMENT:
         return plain_file_alignment(op->handle, op->alignment);
     case BACKEND_SEND_FILE:

@@ -163,12 +163,13 @@ submit_close(struct uring *uring, struct backend_op *op)
     end_those_of(uring, &uring->waiting, op->handle);
 }
 
-/*
- * Returns whether ops of @kind go to helper threads, because io_uring lacks them or is no faster.
- */
+/* Returns whether @op goes to helper threads, because io_uring lacks it or is no faster. */
 static bool
-is_for_helpers(enum backend_op_kind kind)
+is_for_helpers(const struct backend_op *op)
 {
+    enum backend_op_kind kind = op->kind;
+    if (kind == BACKEND_UNLINK)
+        return op->bytes > 0; /* the ring would follow links */
     return kind == BACKEND_LIST || kind == BACKEND_STAT || kind == BACKEND_TRUNCATE ||
            kind == BACKEND_WORK || kind == BACKEND_ALIGNMENT || kind == BACKEND_SEND_FILE ||
            kind == BACKEND_MAP || kind == BACKEND_SPACE || kind == BACKEND_LINK ||
@@ -227,7 +228,7 @@ on_submit(struct backend *backend, struct backend_op *op)
         return;
     if (op->kind == BACKEND_CLOSE)
         submit_close(uring, op);
-    if (!is_for_helpers(op->kind) && !would_crowd_ring(uring, op)) {
+    if (!is_for_helpers(op) && !would_crowd_ring(uring, op)) {
         uring->flush_count += is_flush(op);
         uring_submit_to_ring(uring, op);
         return;

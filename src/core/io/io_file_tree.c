@@ -5,7 +5,9 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "core/io/await.h"
 #include "core/io/path.h"
+#include "skein/fiber.h"
 #include "skein/file.h"
 
 #define PATH_BYTES 4096u
@@ -105,6 +107,7 @@ struct level {
     struct level *above;
     struct skein_names below; /* the subdirectories that remain */
     size_t path_bytes;
+    size_t top_bytes; /* the length of the path of the whole tree */
     unsigned list_count;
 };
 
@@ -113,6 +116,7 @@ push_level(struct level *above, const char *path)
 {
     struct level *level = mem_alloc(sizeof(*level));
     *level = (struct level){.above = above, .path_bytes = strlen(path)};
+    level->top_bytes = above ? above->top_bytes : level->path_bytes;
     return level;
 }
 
@@ -133,6 +137,25 @@ name_entry(const struct level *level, const char *name, char path[PATH_BYTES])
     return (size_t)snprintf(path + level->path_bytes, left, "/%s", name) < left ? 0 : -ENAMETOOLONG;
 }
 
+/*
+ * Lists the directory of @level, or unlinks one of its entries. A link may replace any directory of
+ * the tree at any time, so the backend must follow none. @level is NULL to unlink the tree's top.
+ */
+static int
+run_in(struct level *level, enum backend_op_kind kind, const char *path, uint32_t flags)
+{
+    struct backend_op op = {.kind = kind, .path = path, .flags = flags};
+    if (skein_cancelled())
+        return -SKEIN_ECANCELED;
+    if (level) {
+        op.bytes = level->top_bytes;
+        op.names = &level->below;
+    }
+    int rc = (int)await_op_to_end(&op);
+    /* If a directory on the way was replaced, what it held is no longer in the tree. */
+    return rc == -ENOTDIR && !(flags & SKEIN_FILE_DIRECTORY) ? -ENOENT : rc;
+}
+
 /* Removes the files and links of a directory, and keeps the names of its subdirectories. */
 static int
 remove_files(struct level *level, char path[PATH_BYTES])
@@ -141,12 +164,12 @@ remove_files(struct level *level, char path[PATH_BYTES])
     size_t kept_count = 0;
     skein_names_deinit(names);
     level->list_count++;
-    int rc = skein_file_list(path, names);
+    int rc = run_in(level, BACKEND_LIST, path, 0);
     for (size_t i = 0; i < names->count; i++) {
         if (rc == 0)
             rc = name_entry(level, names->names[i], path);
         if (rc == 0)
-            rc = skein_file_unlink(path, 0);
+            rc = run_in(level, BACKEND_UNLINK, path, 0);
         if (rc == -EISDIR)
             names->names[kept_count++] = names->names[i];
         else
@@ -170,16 +193,17 @@ remove_step(struct level **deepest, char path[PATH_BYTES])
         char *name = level->below.names[--level->below.count];
         int rc = name_entry(level, name, path);
         mem_free(name);
-        /* The listing may be old, and a link that has replaced the directory must not be followed.
-         */
+        /* The listing may be old, and the name may belong to a file or a link by now. */
         if (rc == 0)
-            rc = skein_file_unlink(path, 0);
+            rc = run_in(level, BACKEND_UNLINK, path, 0);
         if (rc != -EISDIR)
             return rc;
         *deepest = push_level(level, path);
         return 0;
     }
-    int rc = skein_file_unlink(path, SKEIN_FILE_DIRECTORY);
+    int rc = run_in(level->above, BACKEND_UNLINK, path, SKEIN_FILE_DIRECTORY);
+    if (rc == -ENOTDIR)
+        rc = run_in(level->above, BACKEND_UNLINK, path, 0);
     /* Entries that came meanwhile get one more pass. A busy writer must not hold us for ever. */
     if (rc == -ENOTEMPTY && level->list_count == 1)
         return remove_files(level, path);
@@ -198,6 +222,8 @@ skein_file_remove_tree(const char *path)
     int rc = skein_file_unlink(at, 0);
     if (rc != -EISDIR)
         return rc;
+    while (bytes > 1 && at[bytes - 1] == '/') /* a final slash makes the kernel follow a link */
+        at[--bytes] = '\0';
     struct level *level = push_level(NULL, at);
     do {
         rc = remove_step(&level, at);

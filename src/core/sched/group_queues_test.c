@@ -343,6 +343,57 @@ a_new_link_is_not_followed(void)
     EXPECT(rmdir("moved/kept") == 0 && rmdir("moved") == 0);
 }
 
+static const char *const deep_paths[] = {"", "/a", "/a/b", "/a/b/c"};
+
+/* Calls @fn for each of the files in @top/a/b/c, and returns how often it has returned 0. */
+static int
+count_files(const char *top, int (*fn)(const char *path, int mode))
+{
+    char path[64];
+    int count = 0;
+    for (int i = 0; i < 9; i++) {
+        snprintf(path, sizeof(path), "%s/a/b/c/%d", top, i);
+        count += fn(path, F_OK) == 0;
+    }
+    return count;
+}
+
+static int
+create_file(const char *path, int mode)
+{
+    return close(open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0600));
+}
+
+static void
+replace_busy_folder_by_link(void *below)
+{
+    char from[64], here[64], to[128];
+    snprintf(from, sizeof(from), "tree%s", (const char *)below);
+    snprintf(to, sizeof(to), "%s/kept%s", getcwd(here, sizeof(here)), (const char *)below);
+    while (!is_released && access("tree/a/b/c/0", F_OK) == 0)
+        skein_yield();
+    EXPECT(rename(from, "moved") == 0 && symlink(to, from) == 0);
+}
+
+/* The link replaces the folder that is being emptied, or one of those above it. */
+static void
+a_link_in_place_of_a_busy_folder_is_not_followed(void)
+{
+    EXPECT(skein_file_make_path("kept/a/b/c", 0700) == 0 && count_files("kept", create_file) == 9);
+    EXPECT(symlink(".", "here") == 0); /* a link on the way to the tree is still followed */
+    for (size_t i = 0; i < BASE_COUNT_OF(deep_paths); i++) {
+        EXPECT(skein_file_make_path("tree/a/b/c", 0700) == 0);
+        EXPECT(count_files("tree", create_file) == 9);
+        spawn(SKEIN_PRIORITY_NORMAL, 1, replace_busy_folder_by_link,
+              (void *)(uintptr_t)deep_paths[i]);
+        EXPECT(skein_file_remove_tree("here/tree/") == 0);
+        release_all();
+        EXPECT(count_files("kept", access) == 9 && access("tree", F_OK) < 0);
+        EXPECT(skein_file_remove_tree("moved") == 0);
+    }
+    EXPECT(skein_file_remove_tree("kept") == 0 && unlink("here") == 0);
+}
+
 static int
 run(void *arg)
 {
@@ -354,6 +405,7 @@ run(void *arg)
     appends_stay_whole();
     a_leftover_does_not_decide_the_mode();
     a_new_link_is_not_followed();
+    a_link_in_place_of_a_busy_folder_is_not_followed();
     free_threads_and_closed_groups_cost_nothing();
     brief_groups_starve_nobody();
     return 0;
