@@ -9,6 +9,7 @@
 
 #include "base/mem.h"
 #include "core/fiber/fiber.h"
+#include "core/backend/descriptor.h"
 #include "core/backend/io_storage.h"
 #include "core/backend/uring_internal.h"
 #include "core/sched/internal.h"
@@ -28,8 +29,8 @@
  * size. The disk would be idle if they all waited for the end of the turn.
  */
 #define DISK_BATCH_COUNT 4u
-/* The kernel runs flushes in FIFO order on its own threads, of which a ring may have only four. */
-#define BACKGROUND_FLUSH_COUNT_MAX 3u
+/* The kernel runs ops that block in FIFO order on threads, of which a ring may have only four. */
+#define BACKGROUND_BLOCKING_COUNT_MAX 3u
 
 static struct uring *
 uring_of(struct backend *backend)
@@ -94,11 +95,15 @@ is_for_disk(enum backend_op_kind kind)
     return kind == BACKEND_READ || kind == BACKEND_WRITE || kind == BACKEND_SYNC;
 }
 
+/* Returns whether @op changes a file system, for which the kernel may need one of its threads. */
 static bool
-is_flush(const struct backend_op *op)
+may_block(const struct backend_op *op)
 {
-    return op->kind == BACKEND_SYNC ||
-           (op->kind == BACKEND_WRITE && (op->flags & SKEIN_FILE_DSYNC));
+    enum backend_op_kind kind = op->kind;
+    if (kind == BACKEND_OPEN)
+        return op->flags & (SKEIN_FILE_CREATE | SKEIN_FILE_TRUNC);
+    return kind == BACKEND_WRITE || kind == BACKEND_SYNC || kind == BACKEND_ALLOCATE ||
+           kind == BACKEND_RENAME || kind == BACKEND_UNLINK || kind == BACKEND_MKDIR;
 }
 
 static bool
@@ -120,7 +125,7 @@ fill_entry(struct uring *uring, struct io_uring_sqe *sqe, struct backend_op *op)
     uring_op_of(op)->place = URING_RING;
     int rc = uring_prepare(sqe, op);
     if (rc < 0) {
-        uring->flush_count -= is_flush(op);
+        uring->blocking_count -= may_block(op);
         op->result = rc;
         uring_set_done(uring, op);
     } else if (waits_for_others(op->kind)) {
@@ -177,16 +182,21 @@ is_for_helpers(const struct backend_op *op)
 }
 
 /*
- * Returns whether @op is a flush of a group with fewer shares than "normal" that might take the
+ * Returns whether @op belongs to a group with fewer shares than "normal", and might take the
  * kernel's last thread. It then goes to the helper threads, which respect the shares.
  */
 static bool
 would_crowd_ring(const struct uring *uring, const struct backend_op *op)
 {
-    if (uring->flush_count < BACKGROUND_FLUSH_COUNT_MAX || !is_flush(op))
+    if (uring->blocking_count < BACKGROUND_BLOCKING_COUNT_MAX || !may_block(op))
         return false;
     const struct skein_group *group = group_submitting();
-    return group && share_outranks(&group->shard->sched.normal->io.share, &group->io.share);
+    if (!group || !share_outranks(&group->shard->sched.normal->io.share, &group->io.share))
+        return false;
+    if (op->kind != BACKEND_WRITE || (op->flags & SKEIN_FILE_DSYNC))
+        return true;
+    /* A direct write needs no thread, and a write to a pipe must stay cancellable. */
+    return storage_is_buffered(op->handle) && !descriptor_lacks_offsets(op->handle);
 }
 
 static int64_t
@@ -229,7 +239,7 @@ on_submit(struct backend *backend, struct backend_op *op)
     if (op->kind == BACKEND_CLOSE)
         submit_close(uring, op);
     if (!is_for_helpers(op) && !would_crowd_ring(uring, op)) {
-        uring->flush_count += is_flush(op);
+        uring->blocking_count += may_block(op);
         uring_submit_to_ring(uring, op);
         return;
     }
@@ -252,7 +262,7 @@ on_result(struct uring *uring, struct backend_op *op, int result)
         uring_submit_to_ring(uring, op);
         return;
     }
-    uring->flush_count -= is_flush(op);
+    uring->blocking_count -= may_block(op);
     if (direct)
         stream_on_direct(uring, mine->stream, op);
     if (closes)

@@ -205,8 +205,8 @@ struct uring {
      * returns. The other messages are submitted together at the end of the turn.
      */
     bool has_sent;
-    unsigned disk_count;  /* disk ops prepared since the last wait */
-    unsigned flush_count; /* syncs and durable writes that were given to the ring */
+    unsigned disk_count;     /* disk ops prepared since the last wait */
+    unsigned blocking_count; /* ops in the ring that may need a thread of the kernel */
     struct helper_pool helpers;
     struct splice_pipes pipes;
     void *signal_stack;

@@ -83,6 +83,28 @@ files_overtake_blocked_helpers(void)
     release_all();
 }
 
+/* This open waits for a writer. Because it might create the file, io_uring runs it on a thread. */
+static void
+block_kernel_thread(void *arg)
+{
+    started_count++;
+    int handle = skein_file_open("fifo", SKEIN_FILE_RDONLY | SKEIN_FILE_CREATE, 0600);
+    EXPECT(handle >= 0 && skein_close(handle) == 0);
+}
+
+static void
+files_overtake_blocked_kernel_threads(void)
+{
+    int count = 4 * (int)sysconf(_SC_NPROCESSORS_ONLN); /* the most threads that a ring gets */
+    EXPECT(mkfifo("fifo", 0600) == 0);
+    spawn(SKEIN_PRIORITY_IDLE, count, block_kernel_thread, NULL);
+    await_started(count);
+    EXPECT(skein_file_mkdir("made", 0700) == 0);
+    int writer = open("fifo", O_RDWR | O_CLOEXEC);
+    release_all();
+    EXPECT(close(writer) == 0 && unlink("fifo") == 0 && rmdir("made") == 0);
+}
+
 static void
 block_user_thread(void *arg)
 {
@@ -400,6 +422,7 @@ run(void *arg)
     skein_scope_init(&scope);
     time_counts_for_the_new_group();
     files_overtake_blocked_helpers();
+    files_overtake_blocked_kernel_threads();
     work_goes_by_shares();
     calls_overtake_only_on_request();
     appends_stay_whole();
