@@ -33,7 +33,7 @@ static struct trial {
     enum fault fault;
     unsigned step, seed, op_count;
     int handle, result;
-    bool has_rebooted, has_ended;
+    bool has_rebooted, has_ended, has_flushed;
     struct skein_scope scope;
     struct sim_world world;
     struct sim_host *host;
@@ -112,6 +112,7 @@ write_behind(void)
     struct skein_file_writer *writer = skein_file_writer_open(trial.handle, &options);
     REQUIRE(skein_file_writer_write(writer, data, 5000, NULL, SKEIN_NEVER) == 0);
     int rc = skein_file_writer_flush(writer);
+    trial.has_flushed = rc == 0;
     REQUIRE(skein_file_writer_write(writer, data + 5000, BYTES - 5000, NULL, SKEIN_NEVER) == rc);
     return skein_file_writer_close(writer);
 }
@@ -120,8 +121,17 @@ static void
 check_writer(void)
 {
     REQUIRE(trial.result != -SKEIN_ECANCELED);
-    if (!trial.has_rebooted || (trial.promise->flags & SKEIN_FILE_DSYNC))
-        check_written();
+    if (trial.has_rebooted && !(trial.promise->flags & SKEIN_FILE_DSYNC))
+        return;
+    check_written();
+    if (!trial.has_flushed)
+        return;
+    /* No later fault may take what was flushed, although direct I/O writes its end again. */
+    void *found;
+    size_t bytes;
+    REQUIRE(skein_file_load("a/b/file", 2 * sizeof data, &found, &bytes) == 0);
+    REQUIRE(bytes >= 5000 && memcmp(found, data, 5000) == 0);
+    skein_free(found);
 }
 
 static int
@@ -145,6 +155,30 @@ load(void)
     REQUIRE(rc < 0 ? !found : bytes == 3 && strcmp(found, "old") == 0);
     skein_free(found);
     return rc;
+}
+
+static int
+load_in_pieces(const char *path, size_t wanted_bytes)
+{
+    void *found = NULL;
+    size_t bytes = 0;
+    int rc = skein_file_load(path, BYTES, &found, &bytes);
+    REQUIRE(rc != -SKEIN_ECANCELED || trial.op_count <= 2); /* only before the first read */
+    REQUIRE(rc < 0 || (bytes == wanted_bytes && memcmp(found, data, bytes) == 0));
+    skein_free(found);
+    return rc;
+}
+
+static int
+load_medium(void)
+{
+    return load_in_pieces("medium", BYTES / 4);
+}
+
+static int
+load_large(void)
+{
+    return load_in_pieces("large", BYTES);
 }
 
 static void
@@ -231,6 +265,8 @@ static const struct promise promises[] = {
     {"writer", write_behind, check_writer, SKEIN_FILE_DIRECT | SKEIN_FILE_DSYNC},
     {"map", write_through_map, check_written},
     {"load", load, check_unchanged},
+    {"load of a medium file", load_medium, check_unchanged},
+    {"load of a large file", load_large, check_unchanged},
     {"zero on tmpfs", zero, check_zeroed, 0, BACKEND_ALLOCATE, SKEIN_FILE_ZERO, -EOPNOTSUPP},
     {"rename of a file", move_file, check_moved},
     {"rename of a folder", move_folder, check_moved},
@@ -288,6 +324,10 @@ boot(void *arg)
     REQUIRE(skein_file_make_path("a/b", 0700) == 0 && skein_file_make_path("a/c", 0700) == 0);
     REQUIRE(skein_file_store("a/b/file", "old", 3, 0600) == 0);
     REQUIRE(skein_file_store("a/b/file.new", "old", 3, 0600) == 0);
+    if (trial.promise->call == load_medium)
+        REQUIRE(skein_file_store("medium", data, BYTES / 4, 0600) == 0);
+    if (trial.promise->call == load_large)
+        REQUIRE(skein_file_store("large", data, BYTES, 0600) == 0);
     trial.handle = skein_file_open("a/b/file",
                                    SKEIN_FILE_RDWR | (trial.promise->flags & SKEIN_FILE_DIRECT), 0);
     if (trial.seed % 2)

@@ -27,8 +27,6 @@ read_start(int handle, struct iovec iov, uint64_t size_bytes, bool *out_is_whole
 {
     struct backend_op op = {.kind = BACKEND_READ, .handle = handle, .iov = &iov, .iov_count = 1};
     bool is_short;
-    if (skein_cancelled())
-        return -SKEIN_ECANCELED;
     int64_t n = piece_await(&op, false, &is_short);
     *out_is_whole = is_short && n == (int64_t)size_bytes;
     return (ssize_t)n;
@@ -41,6 +39,8 @@ read_whole(int handle, size_t bytes_max, void **out_data, size_t *out_bytes)
     int rc = skein_file_size(handle, &size_bytes);
     if (rc < 0)
         return rc;
+    if (skein_cancelled())
+        return -SKEIN_ECANCELED;
     /* Allocate one byte more than the reported size, to detect a longer file: files in /proc report
      * 0, and others may grow.
      */
@@ -50,13 +50,21 @@ read_whole(int handle, size_t bytes_max, void **out_data, size_t *out_bytes)
     ssize_t n = data ? 1 : -SKEIN_ENOMEM;
     bool is_whole = false;
     while (n > 0 && !is_whole) {
-        if (count == 0 && room <= ONE_READ_BYTES_MAX)
+        if (count == 0 && room <= ONE_READ_BYTES_MAX) {
             n = read_start(handle, (struct iovec){data, room}, size_bytes, &is_whole);
-        else
+        } else {
+            skein_shield(true); /* the transfer has begun */
             n = skein_file_pread(handle, data + count, room - count, count);
+            skein_shield(false);
+        }
         count += n > 0 ? (size_t)n : 0;
         if (n <= 0 || count < room)
             continue;
+        /* A file that is longer than it said may never end, so a cancellation counts again. */
+        if (skein_cancelled() && room <= bytes_max) {
+            n = -SKEIN_ECANCELED;
+            break;
+        }
         size_t more = room * 2 + 4096 < bytes_max ? room * 2 + 4096 : bytes_max + 1;
         char *larger = room <= bytes_max ? skein_alloc(more) : NULL;
         if (!larger) {
