@@ -4,7 +4,6 @@
 #include <errno.h>
 #include <poll.h>
 #include <string.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
 #include "base/have.h"
@@ -248,13 +247,6 @@ submit_to_helpers(struct ready *ready, struct backend_op *op)
         finish(ready, op, rc);
 }
 
-static bool
-is_on_a_disk(int fd)
-{
-    struct stat st;
-    return fstat(fd, &st) == 0 && (S_ISREG(st.st_mode) || S_ISDIR(st.st_mode));
-}
-
 /*
  * Closes a socket on the shard's thread, or returns false for a file, which a helper thread must
  * close. Closing a socket never waits for a disk. If a helper thread closed it, the socket would
@@ -264,7 +256,7 @@ static bool
 close_socket(struct ready *ready, struct backend_op *op)
 {
     struct ready_slot *slot = find(ready, op->handle);
-    if (!slot && is_on_a_disk(op->handle))
+    if (!slot && storage_is_on_a_disk(op->handle))
         return false;
     if (slot) {
         end_all(ready, &slot->readers);

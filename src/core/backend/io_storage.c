@@ -156,6 +156,18 @@ write_with_dsync(const struct backend_op *op)
 #endif
 
 bool
+storage_is_on_a_disk(int fd)
+{
+    struct stat st;
+#ifdef HAVE_DSYNC_FLAG
+    struct statx file;
+    if (stat_without_waiting(fd, STATX_TYPE, &file))
+        return S_ISREG(file.stx_mode) || S_ISDIR(file.stx_mode);
+#endif
+    return fstat(fd, &st) == 0 && (S_ISREG(st.st_mode) || S_ISDIR(st.st_mode));
+}
+
+bool
 storage_is_refusal(int64_t result)
 {
     return result == -EOPNOTSUPP || result == -ENOSYS || result == -EINVAL || result == -EPERM;

@@ -21,6 +21,8 @@ bool storage_read_cached(struct backend_op *op);
 bool storage_stat_cached(struct backend_op *op);
 /* storage_is_buffered - whether @fd suits storage_read_cached, which a direct read would block. */
 bool storage_is_buffered(int fd);
+/* storage_is_on_a_disk - whether @fd is a file or a directory. On Linux it asks no file system. */
+bool storage_is_on_a_disk(int fd);
 
 /* ---- flags that a file system may ignore or refuse (these calls do not wait for the disk) ---- */
 
