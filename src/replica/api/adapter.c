@@ -198,7 +198,7 @@ update_mask(struct adapted *adapted)
 
 /* ---- timers ---- */
 
-/* An interrupted load of a backup holds the timers for good, so the operator must learn of it. */
+/* An interrupted load of a backup stops the timers permanently, so the operator must be told. */
 static void
 note_loading(struct adapted *adapted, bool is_loading)
 {
