@@ -246,7 +246,7 @@ static int
 remove_tree(void)
 {
     int rc = skein_file_remove_tree("a");
-    REQUIRE(trial.op_count <= 3 + 2 * 4 + 2); /* four ops for a subfolder, and one for a file */
+    REQUIRE(trial.op_count <= 3 + 2 * 3 + 2); /* three ops for a subfolder, and one for a file */
     return rc;
 }
 

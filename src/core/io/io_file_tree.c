@@ -193,16 +193,12 @@ remove_step(struct level **deepest, char path[PATH_BYTES])
         char *name = level->below.names[--level->below.count];
         int rc = name_entry(level, name, path);
         mem_free(name);
-        /* The listing may be old, and the name may belong to a file or a link by now. */
         if (rc == 0)
-            rc = run_in(level, BACKEND_UNLINK, path, 0);
-        if (rc != -EISDIR)
-            return rc;
-        *deepest = push_level(level, path);
-        return 0;
+            *deepest = push_level(level, path);
+        return rc;
     }
     int rc = run_in(level->above, BACKEND_UNLINK, path, SKEIN_FILE_DIRECTORY);
-    if (rc == -ENOTDIR)
+    if (rc == -ENOTDIR) /* a file or a link has replaced the directory */
         rc = run_in(level->above, BACKEND_UNLINK, path, 0);
     /* Entries that came meanwhile get one more pass. A busy writer must not hold us for ever. */
     if (rc == -ENOTEMPTY && level->list_count == 1)
