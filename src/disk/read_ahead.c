@@ -92,6 +92,29 @@ read_ahead_next(struct read_ahead *ahead, void *data, size_t count)
     return (ssize_t)done + got;
 }
 
+ssize_t
+read_ahead_view(struct read_ahead *ahead, void *buffer, size_t count, const uint8_t **out_data)
+{
+    /* A slot that the previous view has finished could not be read into until now. */
+    if (ahead->count > 0 && ahead->offset == ahead->slots[ahead->first].offset + SLOT_BYTES) {
+        ahead->first = (ahead->first + 1) % SLOT_COUNT;
+        ahead->count--;
+    }
+    begin_reads(ahead);
+    if (ahead->count > 0) {
+        struct slot *slot = &ahead->slots[ahead->first];
+        size_t at = (size_t)(ahead->offset - slot->offset);
+        skein_scope_join(&slot->scope);
+        if (slot->result >= 0 && at + count <= (size_t)slot->result && !skein_cancelled()) {
+            ahead->offset += count;
+            *out_data = slot->data + at;
+            return (ssize_t)count;
+        }
+    }
+    *out_data = buffer;
+    return read_ahead_next(ahead, buffer, count);
+}
+
 void
 read_ahead_close(struct read_ahead *ahead)
 {

@@ -17,6 +17,10 @@ struct read_ahead;
 struct read_ahead *read_ahead_open(int handle, uint64_t offset);
 /* read_ahead_next - as skein_file_pread, at the position after the previous call. */
 ssize_t read_ahead_next(struct read_ahead *ahead, void *data, size_t count);
+/* read_ahead_view - the same without a copy. *@out_data points either to @buffer or to bytes that
+ * are valid until the next call. */
+ssize_t read_ahead_view(struct read_ahead *ahead, void *buffer, size_t count,
+                        const uint8_t **out_data);
 /* read_ahead_close - wait for the reads in flight. @ahead may be NULL. */
 void read_ahead_close(struct read_ahead *ahead);
 

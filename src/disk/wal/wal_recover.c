@@ -197,15 +197,16 @@ segment_scan(struct wal *wal, struct wal_scan *scan, uint32_t number, struct rea
 {
     uint32_t version = 0;
     for (uint64_t offset = 0; offset < file_bytes || offset == 0;) {
-        ssize_t got = read_ahead_next(ahead, chunk, READ_BYTES);
+        const uint8_t *data;
+        ssize_t got = read_ahead_view(ahead, chunk, READ_BYTES, &data);
         if (got < 0)
             return explain_segment(wal, number, (int)got, 0, out_why);
         size_t count = (size_t)got - (size_t)got % WAL_BLOCK_BYTES;
         size_t skip = 0;
         if (offset == 0) {
             if (count == 0)
-                memset(chunk, 0, WAL_BLOCK_BYTES);
-            int rc = wal_scan_segment(scan, number, file_bytes, chunk, &version);
+                data = memset(chunk, 0, WAL_BLOCK_BYTES);
+            int rc = wal_scan_segment(scan, number, file_bytes, data, &version);
             if (rc == -SKEIN_ECORRUPT)
                 return explain_suspect(wal, scan, out_why);
             if (rc < 0)
@@ -214,7 +215,7 @@ segment_scan(struct wal *wal, struct wal_scan *scan, uint32_t number, struct rea
         }
         if (count == 0)
             return 0;
-        int rc = chunk_scan(wal, scan, number, chunk + skip, count - skip, out_why);
+        int rc = chunk_scan(wal, scan, number, data + skip, count - skip, out_why);
         if (rc < 0)
             return rc;
         offset += count;
