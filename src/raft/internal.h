@@ -53,7 +53,8 @@ struct raft_log {
     uint64_t commit;   /* the last index known to be committed */
     uint64_t applying; /* the last index handed out to be applied */
     uint64_t applied;
-    uint64_t bytes;     /* total payload of all entries */
+    uint64_t unloaded;  /* the first entry whose data is only on disk (unloaded.h), or 0 */
+    uint64_t bytes;     /* total payload of all entries that are loaded */
     uint64_t witnessed; /* the number of RAFT_ENTRY_WITNESSED entries */
     /* The size of the entries that were handed out but are not applied yet, and whether that size
      * has reached its limit. */
@@ -98,7 +99,8 @@ void raft_log_reset(struct raft_log *log, uint64_t index, uint64_t term);
 uint64_t raft_log_hint(const struct raft_log *log, uint64_t index, uint64_t term,
                        uint64_t *out_term);
 /* raft_log_copy - copy the entries from @from up to @to, each with a new reference. It copies as
- * many as fit into @bytes_max, but at least one. Returns NULL if the range is empty. */
+ * many as fit into @bytes_max, but at least one. The range ends before an unloaded entry.
+ * Returns NULL if it is empty. */
 struct raft_entry *raft_log_copy(const struct raft_log *log, uint64_t from, uint64_t to,
                                  uint64_t bytes_max, size_t *out_count);
 void raft_log_deinit(struct raft_log *log);

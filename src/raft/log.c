@@ -2,6 +2,7 @@
 #include "base/mem.h"
 #include "raft/codec.h"
 #include "raft/internal.h"
+#include "raft/unloaded.h"
 
 #include <string.h>
 
@@ -61,7 +62,10 @@ raft_log_push(struct raft_log *log, struct raft_entry entry)
     }
     mem_grow(&log->entries, &log->capacity, log->head + log->count, sizeof(*log->entries));
     log->entries[log->head + log->count++] = entry;
-    log->bytes += entry.data.count;
+    if (!raft_entry_is_unloaded(&entry))
+        log->bytes += entry.data.count;
+    else if (!log->unloaded)
+        log->unloaded = entry.index;
     log->witnessed += entry.type == RAFT_ENTRY_WITNESSED;
 }
 
@@ -69,10 +73,43 @@ static void
 drop_slots(struct raft_log *log, size_t from, size_t count)
 {
     for (size_t i = from; i < from + count; i++) {
-        log->bytes -= log->entries[i].data.count;
+        if (!raft_entry_is_unloaded(&log->entries[i]))
+            log->bytes -= log->entries[i].data.count;
         log->witnessed -= log->entries[i].type == RAFT_ENTRY_WITNESSED;
         bytes_unref(&log->entries[i].data);
     }
+}
+
+static uint64_t
+find_unloaded(const struct raft_log *log, uint64_t from)
+{
+    for (uint64_t index = from; index <= raft_log_last(log); index++)
+        if (raft_entry_is_unloaded(raft_log_at(log, index)))
+            return index;
+    return 0;
+}
+
+uint64_t
+raft_first_unloaded(const struct raft *raft)
+{
+    return raft->log.unloaded;
+}
+
+/* Two entries with the same index and term are equal (Raft section 5.3). */
+void
+raft_load_entry(struct raft *raft, const struct raft_entry *entry)
+{
+    struct raft_log *log = &raft->log;
+    if (!log->unloaded || entry->index != log->unloaded)
+        return;
+    struct raft_entry *slot = &log->entries[log->head + (entry->index - log->base_index - 1)];
+    skein_assert(raft_entry_is_unloaded(slot) && !raft_entry_is_unloaded(entry));
+    if (slot->term != entry->term || slot->type != entry->type ||
+        slot->data.count != entry->data.count)
+        return;
+    slot->data = bytes_ref(entry->data);
+    log->bytes += entry->data.count;
+    log->unloaded = find_unloaded(log, entry->index + 1);
 }
 
 void
@@ -85,6 +122,8 @@ raft_log_truncate(struct raft_log *log, uint64_t from)
     size_t keep = (size_t)(from - log->base_index - 1);
     drop_slots(log, log->head + keep, log->count - keep);
     log->count = keep;
+    if (log->unloaded >= from)
+        log->unloaded = 0;
     if (log->taken >= from)
         log->taken = from - 1;
     if (log->stable >= from)
@@ -104,6 +143,8 @@ raft_log_compact(struct raft_log *log, uint64_t keep_from)
     log->count -= gone;
     log->base_index = keep_from - 1;
     log->base_term = term;
+    if (log->unloaded && log->unloaded < keep_from)
+        log->unloaded = find_unloaded(log, keep_from);
 }
 
 void
@@ -114,7 +155,7 @@ raft_log_reset(struct raft_log *log, uint64_t index, uint64_t term)
     log->base_index = index;
     log->base_term = term;
     log->stable = log->taken = log->commit = log->applying = log->applied = index;
-    log->applying_bytes = 0;
+    log->unloaded = log->applying_bytes = 0;
     log->applying_paused = false;
 }
 
@@ -179,16 +220,17 @@ raft_log_copy(const struct raft_log *log, uint64_t from, uint64_t to, uint64_t b
               size_t *out_count)
 {
     *out_count = 0;
-    if (from > to)
-        return NULL;
     size_t count = 0;
     uint64_t bytes = 0;
     for (uint64_t i = from; i <= to; i++) {
-        bytes += raft_entry_size(log->etcd_sizes, raft_log_at(log, i));
-        if (count && bytes > bytes_max)
+        const struct raft_entry *entry = raft_log_at(log, i);
+        bytes += raft_entry_size(log->etcd_sizes, entry);
+        if ((count && bytes > bytes_max) || raft_entry_is_unloaded(entry))
             break;
         count++;
     }
+    if (count == 0)
+        return NULL;
     struct raft_entry *copy = mem_alloc(count * sizeof(*copy));
     memcpy(copy, raft_log_at(log, from), count * sizeof(*copy));
     for (size_t i = 0; i < count; i++)

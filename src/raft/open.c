@@ -5,6 +5,7 @@
 #include "base/mutation.h"
 #include "raft/codec.h"
 #include "raft/internal.h"
+#include "raft/unloaded.h"
 
 static void
 default_u32(uint32_t *value, uint32_t standard)
@@ -153,6 +154,17 @@ replay_config(struct raft *raft, const struct raft_options *o)
     raft_config_set(raft, &next, o->applied);
 }
 
+/* Nobody supplies the data of an entry that is applied, so a follower could never get it from
+ * memory. */
+static void
+drop_applied_unloaded(struct raft_log *log)
+{
+    uint64_t index = log->applied;
+    while (index > log->base_index && !raft_entry_is_unloaded(raft_log_at(log, index)))
+        index--;
+    raft_log_compact(log, index + 1);
+}
+
 int
 raft_open(struct raft **out_raft, const struct raft_options *options)
 {
@@ -181,6 +193,7 @@ raft_open_why(struct raft **out_raft, const struct raft_options *options, const 
     raft->term = options->hard_state.term;
     raft->vote = options->hard_state.vote;
     replay_config(raft, options);
+    drop_applied_unloaded(&raft->log);
     raft_become_follower(raft, raft->term, RAFT_NONE);
     if (!mutation_on(MUTATION_RESTART_BREAKS_PROMISE))
         raft_promise(raft, RAFT_NONE);

@@ -19,6 +19,9 @@ apply_end(const struct raft *raft)
     const struct raft_log *log = &raft->log;
     if (raft_snapshot_pending(raft) || log->applying_paused)
         return log->applying;
+    /* Unloaded entries come from the disk, so all entries before them are durable. */
+    if (log->unloaded && log->unloaded <= log->commit)
+        return log->unloaded - 1;
     if (raft->options.apply_with_write || log->commit < log->stable)
         return log->commit;
     return log->stable > log->applying ? log->stable : log->applying;
@@ -164,6 +167,7 @@ static void
 assert_positions(const struct raft_log *log)
 {
     skein_assert(log->applied <= log->applying && log->applying <= log->commit);
+    skein_assert(!log->unloaded || (log->applying < log->unloaded && log->unloaded <= log->stable));
     skein_assert(log->stable <= log->taken && log->taken <= raft_log_last(log));
     skein_assert((log->applying_bytes == 0) == (log->applied == log->applying));
     skein_assert(!log->applying_paused || log->applying_bytes > 0);

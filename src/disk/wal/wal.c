@@ -19,6 +19,7 @@
 #include "skein/fiber.h"
 #include "skein/file.h"
 #include "disk/explain.h"
+#include "disk/wal/wal_reload.h"
 #include "disk/wal/wal_salvage.h"
 #include "obs/log.h"
 #include "skein/error.h"
@@ -85,6 +86,14 @@ int
 wal_open(struct wal **out_wal, const struct wal_options *options, struct skein_scope *scope,
          struct wal_recovery *out_recovery, char out_why[512])
 {
+    return wal_open_unloaded(out_wal, options, 0, scope, out_recovery, out_why);
+}
+
+int
+wal_open_unloaded(struct wal **out_wal, const struct wal_options *options,
+                  uint64_t loaded_bytes_max, struct skein_scope *scope,
+                  struct wal_recovery *out_recovery, char out_why[512])
+{
     struct wal_scan scan;
     struct wal_found found;
     skein_assert(options->segment_bytes >= WAL_SEGMENT_BYTES_MIN);
@@ -93,6 +102,7 @@ wal_open(struct wal **out_wal, const struct wal_options *options, struct skein_s
     struct wal *wal = wal_new(options);
     wal_scan_init(&scan, &options->identity);
     scan.frames.covered_bytes_max = COVERED_BYTES_MAX;
+    scan.frames.loaded_bytes_max = loaded_bytes_max;
     int rc = directory_make(wal, out_why);
     if (rc == 0)
         rc = wal_recover(wal, &scan, &found, out_why);

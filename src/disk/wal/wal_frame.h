@@ -48,6 +48,10 @@ struct wal_frames {
     /* The most memory, over all groups, for entries that checkpoints already cover. 0 is no
      * limit. */
     uint64_t covered_bytes_max;
+    /* Only about this many bytes of the newest entries keep their data (wal_reload.h). 0 is no
+     * limit. */
+    uint64_t loaded_bytes_max;
+    uint64_t fresh_bytes; /* of the frames that were read since entries were last unloaded */
 
     /* The carry of the segment that is read. */
     bool carried;        /* some carry was complete, so the groups' state is known */

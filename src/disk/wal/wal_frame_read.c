@@ -14,6 +14,7 @@
 #include "base/sometimes.h"
 #include "base/wire.h"
 #include "disk/wal/wal_frame.h"
+#include "raft/unloaded.h"
 #include "skein/error.h"
 
 static int head_parsed(struct wal_frames *frames);
@@ -454,6 +455,29 @@ note_doubt(struct wal_group *group)
         group->doubtful_index = state->start_index;
 }
 
+/* Frees the data of all but the newest entries. Changes of the configuration stay, because Raft
+ * reads them before they are applied. */
+static void
+unload_older(struct wal_frames *frames, struct wal_group *group)
+{
+    frames->fresh_bytes += frames->frame_bytes;
+    if (frames->fresh_bytes < frames->loaded_bytes_max / 8)
+        return;
+    frames->fresh_bytes = 0;
+    uint64_t bytes = 0;
+    for (size_t i = group->entry_count; i > 0; i--) {
+        struct raft_entry *entry = &group->entries[i - 1];
+        size_t count = entry->data.count;
+        if (raft_entry_is_unloaded(entry))
+            break;
+        bytes += count;
+        if (bytes > frames->loaded_bytes_max && entry->type == RAFT_ENTRY_NORMAL) {
+            bytes_unref(&entry->data);
+            entry->data.count = count;
+        }
+    }
+}
+
 static int
 frame_commit(struct wal_frames *frames)
 {
@@ -485,6 +509,8 @@ frame_commit(struct wal_frames *frames)
     frames->pending_count = 0;
     wal_group_pin(group, frames->segments, frames->home, frames->first_index, frames->last_index,
                   frames->frame_bytes);
+    if (frames->loaded_bytes_max > 0)
+        unload_older(frames, group);
     return 0;
 }
 

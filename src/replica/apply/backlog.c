@@ -5,7 +5,7 @@
 #include "base/mem.h"
 #include "base/spare.h"
 #include "base/units.h"
-#include "raft/raft.h"
+#include "raft/unloaded.h"
 #include "replica/apply/apply.h"
 #include "replica/apply/internal.h"
 #include "replica/request/group_commit.h"
@@ -88,7 +88,8 @@ backlog_turn(struct replica *replica)
 {
     struct backlog taken = replica->backlog;
     if (taken.count == 0) {
-        if (taken.logged_bytes && !raft_has_ready(replica->raft))
+        if (taken.logged_bytes && !raft_has_ready(replica->raft) &&
+            !raft_first_unloaded(replica->raft))
             replica->backlog.logged_bytes = 0;
         return;
     }
@@ -107,6 +108,9 @@ backlog_turn(struct replica *replica)
 void
 backlog_note_logged(struct replica *replica, const struct raft_entry *entries, size_t count)
 {
-    for (size_t i = 0; i < count && replica->backlog.count > 0; i++)
+    /* Entries that are still to be read from the disk wait too. */
+    if (count == 0 || (replica->backlog.count == 0 && !raft_first_unloaded(replica->raft)))
+        return;
+    for (size_t i = 0; i < count; i++)
         replica->backlog.logged_bytes += entries[i].data.count;
 }

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "raft/inspect.h"
+#include "raft/unloaded.h"
 
 #include "replica/control.h"
 #include "replica/link/link_relay.h"
@@ -28,7 +29,8 @@ control_figures(const struct replica *replica)
 const struct raft_entry *
 control_entry(const struct replica *replica, uint64_t index)
 {
-    return replica->raft ? raft_entry_at(replica->raft, index) : NULL;
+    const struct raft_entry *entry = replica->raft ? raft_entry_at(replica->raft, index) : NULL;
+    return entry && !raft_entry_is_unloaded(entry) ? entry : NULL;
 }
 
 const char *

@@ -2,6 +2,7 @@
 #include "replica/peer/loading.h"
 
 #include "base/units.h"
+#include "raft/unloaded.h"
 #include "replica/replica.h"
 #include "replica/state/replica.h"
 #include "skein/shard.h"
@@ -49,6 +50,16 @@ loading_notice_end(struct loading_notice *notice)
     skein_scope_join(&notice->scope);
 }
 
+static uint64_t
+average_entry_bytes(const struct replica *replica, const struct raft_status *status)
+{
+    uint64_t applied = replica->applied_index;
+    if (!raft_first_unloaded(replica->raft))
+        return status->log_bytes / (status->last_index - status->first_index + 1);
+    return wal_extent(replica->host->wal, replica->log_group, applied, applied).after_bytes /
+           (status->last_index - applied);
+}
+
 /* Entries count with their average size, so that applying them needs no bookkeeping. */
 void
 loading_tick(struct replica *replica)
@@ -63,7 +74,7 @@ loading_tick(struct replica *replica)
     }
     progress_end(&replay->task);
     replay->last_index = 0;
-    if (replica->backlog.count == 0 || !applies)
+    if (!applies || (replica->backlog.count == 0 && !raft_first_unloaded(replica->raft)))
         return;
     struct raft_status status;
     raft_status(replica->raft, &status);
@@ -72,7 +83,7 @@ loading_tick(struct replica *replica)
         return;
     replay->first_index = replica->applied_index;
     replay->last_index = status.hard_state.commit;
-    replay->entry_bytes = status.log_bytes / (status.last_index - status.first_index + 1) + 1;
+    replay->entry_bytes = average_entry_bytes(replica, &status) + 1;
     replica_progress_begin(replica, &replay->task, PROGRESS_LOAD, 0);
     progress_phase(&replay->task, "applying the log",
                    (replay->last_index - replay->first_index) * replay->entry_bytes);

@@ -9,7 +9,9 @@
 #include "core/io/space.h"
 #include "replica/apply/fatal.h"
 #include "replica/apply/load.h"
+#include "replica/history/recorder.h"
 #include "replica/reconfig/members.h"
+#include "replica/recovery/log_reload.h"
 #include "replica/recovery/put_back.h"
 #include "replica/recovery/recovery.h"
 #include "replica/recovery/startup.h"
@@ -22,6 +24,7 @@
 #include "skein/file.h"
 #include "skein/shard.h"
 #include "disk/explain.h"
+#include "disk/wal/wal_reload.h"
 #include "disk/wal/wal_shared.h"
 #include "raft/inspect.h"
 #include "skein/error.h"
@@ -219,7 +222,8 @@ open_log(struct host *host, struct wal_recovery *out_recovery, char out_why[512]
         rc = wal_shared_join(host->options.log, &options, &host->wal, &host->groups[0]->log_group,
                              out_recovery, out_why);
     else
-        rc = wal_open(&host->wal, &options, &host->wal_scope, out_recovery, out_why);
+        rc = wal_open_unloaded(&host->wal, &options, log_reload_loaded_bytes_max(host),
+                               &host->wal_scope, out_recovery, out_why);
     return rc < 0 || host->identity.log_begun ? rc : record_log(host, out_why);
 }
 
@@ -388,6 +392,8 @@ start_replica(struct replica *replica, struct wal_group_recovery *recovery,
      * replica as soon as it has a core. */
     fatal_load(replica, count > 0 ? recovery->entries[count - 1].index : 0);
     int rc = open_raft(replica, recovery, snapshot, out_why);
+    if (rc == 0)
+        rc = log_reload_begin(replica, out_why);
     if (rc < 0)
         return rc;
     replica_log(replica, OBS_INFO, "directory read",
@@ -447,6 +453,10 @@ recover_start(struct host *host, char out_why[512])
     struct raft_snapshot *snapshots = mem_zalloc(host->group_count * sizeof *snapshots);
     host->raft_id = bootstrap_raft_id(host->options.node, host->identity.incarnation);
     int rc = check_room_for_tables(host, out_why);
+    /* Let the history find its end while the directory is read. Until it has, it keeps every entry
+     * that is applied in memory. */
+    if (rc == 0 && host->identity.log_begun && !host->options.log && host->group_count == 1)
+        recorder_sync(host->groups[0]);
     for (uint32_t i = 0; i < host->group_count && rc == 0; i++)
         rc = recover_checkpoint(host->groups[i], &snapshots[i], out_why);
     if (rc == 0)

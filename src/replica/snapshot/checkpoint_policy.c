@@ -113,8 +113,8 @@ can_wait(const struct replica *replica, uint64_t log_bytes)
             share_of(replica->host, options->keep_log_bytes) + growth_wanted(replica) ||
         options->log)
         return false;
-    /* Do not wait if the log is too long for a restart, which holds the whole log in memory in
-     * addition to the state. */
+    /* Do not wait if the log is too long for a restart, which takes time for it. With several Raft
+     * groups it also holds the whole log in memory, in addition to the state. */
     if (log_bytes >= amount_max(REPLAY_FACTOR * least, file_bytes) ||
         log_bytes >= room_share_of(replica, account_memory_room(options->account)) / 2)
         return false;
@@ -242,7 +242,7 @@ checkpoint_pace_init(struct checkpoint_pace *pace, const struct replica *replica
 
 /* How much the log may grow while a file is written. The default is half the growth that triggers a
  * checkpoint. If the entries are not kept in memory (drop_replicated), it may be 3/8 of the file's
- * size. This bounds the log that a restart must read into memory. */
+ * size. This bounds the log that a restart must replay. */
 static uint64_t
 growth_allowed(const struct replica *replica, uint64_t file_bytes)
 {
