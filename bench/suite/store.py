@@ -117,11 +117,29 @@ def types(session: Session) -> None:
                 session.target(f"one node to {peer.name}, CPU per {what}", costs, 1.2, 0.8)
 
 
+def restart_peak(session: Session, key_count: int, has_checkpoint: bool) -> tuple[float, float]:
+    """Returns the peak of a node's resident memory after a crash, and what it had while serving."""
+    words = b"SET", b"key:%012d", b"v" * 300
+    with servers.skein(session, 1) as server:
+        server.fill(key_count, *words)
+        if has_checkpoint:
+            server.call("SAVE")
+            server.fill(key_count * 2 // 5, *words)
+        server.settle()
+        serving = status_bytes(server.pids()[0], "VmRSS")
+        server.group.kill(1)
+        server.group.start(1)
+        servers.peers.until(lambda: server.group.ask(1, "DBSIZE") == key_count, "the log is replayed")
+        server.settle()
+        return status_bytes(server.pids()[0], "VmHWM"), serving
+
+
 def memory(session: Session) -> None:
     """A new node and a new {peer} get {keys:,} keys of 16 bytes with values of 20 bytes, in random order.
     The peak is the most that the process had resident, without the child that Valkey forks. The
     other figures are the growth of `used_memory`, and each collection has {elements:,} elements of
-    20 bytes. The last column is the size of the data alone."""
+    20 bytes. The last column is the size of the data alone. The restarts follow a crash of a node with
+    values of 300 bytes, whose log holds either all of them, or two fifths after a checkpoint."""
     keys, elements = (2_000_000, 200_000) if session.form.is_real else (20_000, 5000)
     session.result.values.update(keys=keys, elements=elements)
     element = b"element:%012d"
@@ -162,6 +180,15 @@ def memory(session: Session) -> None:
         rows.append([f"{what}, bytes", number(size), number(other), number(size / other), str(payload)])
     session.target(f"memory per key, to {peer.name}", [sizes[0] / peer_sizes[0]], 1.2, 0.9)
     session.target(f"peak resident memory, to {peer.name}", [peak / peer_peak], 1.6, 1.1)
+
+    megabytes = 300 if session.form.is_real else 10
+    rows, factors = session.table("restart", "peak, MB", "while serving, MB", "ratio"), []
+    for what, has_checkpoint in ("from the log", False), ("from a checkpoint and the log", True):
+        highest, serving = restart_peak(session, megabytes * 1_000_000 // 316, has_checkpoint)
+        factors.append(highest / serving)
+        rows.append([f"{megabytes} MB {what}", number(highest / 1e6), number(serving / 1e6), number(factors[-1])])
+    session.target(f"resident memory at a restart, to that while serving, with {megabytes} MB of data",
+                   [max(factors)], 1.3, 1.1)
 
 
 def await_calm_disk(session: Session) -> None:
