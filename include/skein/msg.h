@@ -253,7 +253,7 @@ struct skein_msg_options {
      * exceeded by one message for each peer. Replies are limited by the socket's budgets only, and
      * a peer whose replies exceed its own send budget is not read from, except that a ROUTER reads
      * from a DEALER at intervals. Between a ROUTER and a DEALER, a peer's budget that is left at
-     * zero gives way to the socket's budget wherever the two could wait for each other.
+     * zero gives way to the socket's budget where each would wait for the other to receive.
      *
      * A message above 64 KiB counts against recv_bytes_max from its
      * first byte. A peer that stops in the middle of one for heartbeat_timeout_ns is disconnected
@@ -541,8 +541,6 @@ int skein_msg_close(struct skein_msg_socket *socket, uint64_t deadline_ns,
  * full, it waits only while the peer keeps reading, and refuses messages for a peer that has been
  * stuck for a second. SKEIN_MSG_NOW stays within peer_send_bytes_max, and so do three overflow
  * policies: BLOCK waits, DROP_NEWEST drops and counts the message, and DISCONNECT ends the peer.
- * A DEALER's queue grows likewise once its ROUTERs have read nothing for 100 ms, unless it has set
- * peer_send_bytes_max, peer_outstanding_max or an overflow policy.
  *
  * **Returns** how many were queued, which is less than @count only if the next one failed. If the
  * first one fails: -SKEIN_ETOOBIG if it exceeds message_bytes_max or a limit above;

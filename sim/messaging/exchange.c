@@ -13,10 +13,12 @@
 #define PAUSE_NS_MAX (600 * MS_NS)
 
 enum order {
-    ORDER_CRAWL,        /* the ROUTER sends several jobs for each result */
-    ORDER_PIPELINE,     /* the DEALER sends everything, and the ROUTER answers each message */
-    ORDER_BOTH_FIRST,   /* both send everything before they receive */
-    ORDER_DEALER_FIRST, /* the ROUTER receives only when the DEALER has sent everything */
+    ORDER_CRAWL,      /* the ROUTER sends several jobs for each result */
+    ORDER_PIPELINE,   /* the DEALER sends everything, and the ROUTER answers each message */
+    ORDER_BOTH_FIRST, /* both send everything before they receive */
+    /* The ROUTER receives only when the DEALER has sent everything. That is no cycle, so the DEALER
+     * needs a budget that holds it all. */
+    ORDER_DEALER_FIRST,
     ORDER_COUNT
 };
 
@@ -145,7 +147,9 @@ exchange_build(void)
     if (exchange.order != ORDER_DEALER_FIRST && draw(4) == 0)
         next = add_with_default_budgets(proxy_main, router);
     struct actor *dealer = add_with_default_budgets(dealer_main, next);
-    if (exchange.order != ORDER_DEALER_FIRST && draw(2) == 0) { /* ZeroMQ's queues never grow */
+    if (exchange.order == ORDER_DEALER_FIRST) {
+        dealer->options.peer_send_bytes_max = (size_t)(exchange.count + 1) * MESSAGE_BYTES;
+    } else if (draw(2) == 0) { /* ZeroMQ's queues never grow */
         dealer->dialect = SKEIN_MSG_DIALECT_ZMTP;
         dealer->options.peer_send_bytes_max = dealer->options.peer_recv_bytes_max = 256 << 10;
     }

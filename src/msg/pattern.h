@@ -377,11 +377,6 @@ msg_next_peer(struct skein_msg_socket *socket, size_t bytes)
     return NULL;
 }
 
-/* msg_await_peer - wait for a peer of a PUSH, PAIR or DEALER, after msg_next_peer has found none.
- * **Returns** as msg_socket_wait. */
-int msg_await_peer(struct skein_msg_socket *socket, size_t bytes, struct msg_peer **out_peer,
-                   uint64_t deadline_ns) SKEIN_MUST_CHECK;
-
 /* msg_peer_send_work - send to the peer that msg_next_peer chose. @deadline_ns may be 0. */
 static inline int
 msg_peer_send_work(struct msg_peer *peer, struct msg_outgoing *out, uint64_t deadline_ns)

@@ -173,7 +173,6 @@ struct msg_peer {
     /* The peer is not read from until the same sender's earlier connection has ended. */
     bool is_held;
     bool sp_ipc, sp_hops, sp_websocket;
-    bool is_router;
     bool has_metrics;
     bool keeps_envelopes; /* a raw DEALER has sent requests to this peer */
     /* The number of the next publication in either direction, or a DEALER's last id. */
@@ -324,10 +323,6 @@ void msg_input_drop_runs(struct msg_input *input);
  * no peer could take the message. **Returns** as msg_socket_wait. */
 int msg_stall_wait(struct skein_msg_socket *socket, struct msg_peer *peer,
                    uint64_t deadline_ns) SKEIN_MUST_CHECK;
-
-/* msg_stall_overflow_peer - the peer to which a DEALER may queue @bytes beyond its budget, or NULL.
- */
-struct msg_peer *msg_stall_overflow_peer(struct skein_msg_socket *socket, size_t bytes);
 
 /* msg_stall_relieve - raise the budget that keeps @peer from being read, if that is allowed.
  * **Returns** 0 if it was raised, or else when to try again. */

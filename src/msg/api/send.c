@@ -8,19 +8,6 @@
 #include "msg/pattern.h"
 #include "msg/codec/trace.h"
 
-int
-msg_await_peer(struct skein_msg_socket *socket, size_t bytes, struct msg_peer **out_peer,
-               uint64_t deadline_ns)
-{
-    for (;;) {
-        if (deadline_ns != SKEIN_MSG_NOW && (*out_peer = msg_stall_overflow_peer(socket, bytes)))
-            return 0;
-        int rc = msg_stall_wait(socket, NULL, deadline_ns);
-        if (rc < 0 || (*out_peer = msg_next_peer(socket, bytes)))
-            return rc;
-    }
-}
-
 /* This is always inlined, because the compiler would otherwise emit a call, which costs a tenth of
  * a small send. */
 static inline __attribute__((always_inline)) int
@@ -29,12 +16,10 @@ send_in_turn(struct skein_msg_socket *socket, struct msg_outgoing *out, uint64_t
     struct msg_peer *peer;
     if (MSG_UNLIKELY(socket->options.raw))
         return msg_raw_deal(socket, out, deadline_ns);
-    if (MSG_UNLIKELY(!(peer = msg_next_peer(socket, out->queued_bytes)))) {
-        struct msg_peer *awaited = NULL; /* a second variable lets `peer` stay in a register */
-        int rc = msg_await_peer(socket, out->queued_bytes, &awaited, deadline_ns);
+    while (MSG_UNLIKELY(!(peer = msg_next_peer(socket, out->queued_bytes)))) {
+        int rc = msg_stall_wait(socket, NULL, deadline_ns);
         if (rc < 0)
             return rc;
-        peer = awaited;
     }
     /* A peer that replies expects a request id, so make one up. A DEALER ignores the id in the
      * reply. */

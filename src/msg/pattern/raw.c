@@ -285,8 +285,10 @@ int
 msg_raw_deal(struct skein_msg_socket *socket, struct msg_outgoing *out, uint64_t deadline_ns)
 {
     for (;;) {
-        struct msg_peer *peer = msg_next_peer(socket, out->queued_bytes);
-        int rc = peer ? 0 : msg_await_peer(socket, out->queued_bytes, &peer, deadline_ns);
+        struct msg_peer *peer = NULL;
+        int rc = 0;
+        while (rc == 0 && !(peer = msg_next_peer(socket, out->queued_bytes)))
+            rc = msg_stall_wait(socket, NULL, deadline_ns);
         if (rc < 0)
             return rc;
         if (peer->role != ROLE_ASK)

@@ -164,7 +164,6 @@ msg_peer_meet(struct msg_peer *peer, enum skein_msg_pattern remote)
         peer->role = ROLE_ANSWER;
     else
         peer->role = ROLE_PLAIN;
-    peer->is_router = remote == SKEIN_MSG_ROUTER;
     /* Two routers that throttled each other would deadlock. */
     peer->throttled =
         peer->role == ROLE_ANSWER || (pattern == SKEIN_MSG_ROUTER && remote != SKEIN_MSG_ROUTER);

@@ -1,15 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Keeps a ROUTER and a DEALER from waiting for each other while their sockets have memory to spare.
- * A peer's budget gives way to the socket's in three cases, unless the application has set it:
+ * A peer's budget gives way to the socket's in two cases, unless the application has set it:
  *
  * - A ROUTER goes on reading from a DEALER whose send queue is full, because that may be a worker
  *   which must send a result before it takes the next job.
  * - A socket that waits in a send reads ahead from the stuck peer, which may wait in a send too.
- * - A DEALER whose ROUTERs are all stuck queues into the shared half, as a ROUTER always does.
  *
- * The first two leave an eighth of the socket's budget to the other peers, and to the replies that
- * are still due. An event reports a connection that remains blocked in both directions.
+ * Both leave an eighth of the socket's budget to the other peers, and to the replies that are still
+ * due. An event reports a connection that remains blocked in both directions.
+ *
+ * A DEALER's send queue never gives way. If its ROUTER's program does not receive, that is ordinary
+ * back-pressure, by which programs pace themselves and notice a server that hangs.
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -107,28 +109,6 @@ msg_stall_wait(struct skein_msg_socket *socket, struct msg_peer *peer, uint64_t 
     }
     int rc = msg_socket_wait(socket, &socket->room, msg_min(until_ns, deadline_ns));
     return rc == -SKEIN_ETIMEDOUT && until_ns < skein_deadline_nearest(deadline_ns) ? 0 : rc;
-}
-
-struct msg_peer *
-msg_stall_overflow_peer(struct skein_msg_socket *socket, size_t bytes)
-{
-    const struct skein_msg_options *options = &socket->options;
-    /* A proxy receives all the time, so it is never part of a cycle. */
-    if (socket->peer_send_chosen || options->overflow != SKEIN_MSG_OVERFLOW_DROP_OLDEST ||
-        socket->settings.outstanding_max > 0 || socket->is_proxied || socket->leftovers.go_first ||
-        socket->stats.traffic.send_queue_bytes + bytes > options->send_bytes_max / 2)
-        return NULL;
-    struct msg_peer *best = NULL;
-    for (size_t i = 0; i < socket->peers.count; i++) {
-        struct msg_peer *peer = socket->peers.ready[i];
-        if (peer->worker.is_leaving)
-            continue;
-        if (!peer->is_router || skein_coarse_now_ns() < peer->wrote_ns + STUCK_NS)
-            return NULL;
-        if (!best || peer->traffic.send_queue_bytes < best->traffic.send_queue_bytes)
-            best = peer;
-    }
-    return best;
 }
 
 /* ---- reading ---- */

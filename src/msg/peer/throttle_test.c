@@ -178,10 +178,22 @@ a_dealer_with_a_limit_reads_ahead(void)
 }
 
 static void
-a_dealer_queues_for_a_router_that_receives_later(void)
+a_dealer_with_a_large_budget_queues_for_a_router_that_receives_later(void)
+{
+    pair_open_with(defaults, (struct skein_msg_options){.peer_send_bytes_max = 16 << 20}, 0);
+    expect_pipeline(false);
+}
+
+static void
+a_dealer_times_out_at_its_budget_if_the_router_does_not_receive(void)
 {
     pair_open_with(defaults, defaults, 0);
-    expect_pipeline(false);
+    int rc;
+    do
+        rc = skein_msg_send(pair.dealer, padding, sizeof(padding), msg_test_soon());
+    while (rc == 0);
+    EXPECT(rc == -SKEIN_ETIMEDOUT);
+    EXPECT(msg_test_stats(pair.dealer).traffic.send_queue_bytes <= 4 << 20);
 }
 
 static void
@@ -252,7 +264,8 @@ main(void)
                               only_a_wait_in_both_directions_is_an_event,
                               a_dealer_reads_ahead,
                               a_dealer_with_a_limit_reads_ahead,
-                              a_dealer_queues_for_a_router_that_receives_later,
+                              a_dealer_with_a_large_budget_queues_for_a_router_that_receives_later,
+                              a_dealer_times_out_at_its_budget_if_the_router_does_not_receive,
                               a_client_that_never_reads_is_named_and_starves_nobody};
     return CLOCK_CASES_RUN(cases, around);
 }
