@@ -137,6 +137,7 @@ struct msg_asked {
  * whenever the queue is within the budget again. */
 struct msg_throttle {
     uint64_t extra_bytes;
+    size_t lent_bytes; /* this peer's part of the socket's lent_bytes */
     uint64_t raised_ns;
     unsigned raise_count;
 };
@@ -270,6 +271,9 @@ uint64_t msg_peer_origin(const struct msg_peer *peer);
 /* msg_peer_own_routing_id - what this side calls itself on the connection; it may be empty. */
 struct skein_bytes msg_peer_own_routing_id(const struct msg_peer *peer);
 
+/* msg_peer_set_loan - set the peer's lent_bytes, and divide the socket's send budget again. */
+void msg_peer_set_loan(struct msg_peer *peer, size_t bytes);
+
 void msg_peer_free(struct msg_peer *peer);
 
 static inline void
@@ -380,6 +384,16 @@ msg_peer_has_backlog(const struct msg_peer *peer)
     return (peer->backlog.count | peer->feed.values.count) != 0;
 }
 
+/* msg_peer_shared_bytes - the total of the socket's send queues up to which @peer may use the
+ * shared budget. What the socket has lent to other peers comes on top of the shared half. */
+static inline size_t
+msg_peer_shared_bytes(const struct msg_peer *peer)
+{
+    const struct skein_msg_socket *socket = peer->socket;
+    return socket->options.send_bytes_max / 2 + socket->peers.lent_bytes -
+           peer->throttle.lent_bytes;
+}
+
 /* msg_peer_has_room - whether the budgets allow @bytes more in the peer's send queue. */
 static inline bool
 msg_peer_has_room(const struct msg_peer *peer, size_t bytes)
@@ -388,7 +402,7 @@ msg_peer_has_room(const struct msg_peer *peer, size_t bytes)
     uint64_t after = peer->traffic.send_queue_bytes + bytes;
     if (after <= socket->options.peer_send_bytes_max &&
         (after <= socket->peers.share_bytes ||
-         socket->stats.traffic.send_queue_bytes + bytes <= socket->options.send_bytes_max / 2))
+         socket->stats.traffic.send_queue_bytes + bytes <= msg_peer_shared_bytes(peer)))
         return true;
     return peer->traffic.send_queue_bytes == 0;
 }
@@ -428,7 +442,7 @@ msg_peer_spare_bytes(const struct msg_peer *peer)
     uint64_t queued_bytes = peer->traffic.send_queue_bytes;
     uint64_t bytes = msg_max(
         msg_bytes_left(queued_bytes, socket->peers.share_bytes),
-        msg_bytes_left(socket->stats.traffic.send_queue_bytes, socket->options.send_bytes_max / 2));
+        msg_bytes_left(socket->stats.traffic.send_queue_bytes, msg_peer_shared_bytes(peer)));
     bytes = msg_min(bytes, msg_bytes_left(queued_bytes, socket->options.peer_send_bytes_max));
     bytes = msg_min(bytes, msg_bytes_left(peer->burst_bytes, socket->batch_bytes));
     bytes = msg_min(bytes, msg_bytes_left(socket->burst_bytes, MSG_BURST_BYTES_MAX));

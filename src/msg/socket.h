@@ -89,6 +89,7 @@ struct msg_peers {
     size_t slot_count, slot_next; /* at least half of the slots are free */
     uint32_t serial;              /* the high half of the last id */
     size_t share_bytes; /* the part of the socket's send budget that is reserved for each peer */
+    size_t lent_bytes;  /* how far the shared part exceeds half of that budget (peer/stall.c) */
     struct skein_list handshaking; /* connections that are not peers yet, oldest first */
     /* How many handshaking connections have sent nothing yet, and are awaited by a PUB without a
      * deadline. */

@@ -101,28 +101,14 @@ msg_replies_on_bad_request(struct msg_peer *peer, uint32_t id, int error)
 
 /* ---- replying ---- */
 
-/* A ROUTER reads on from a DEALER that takes no replies (stall.c), so one such peer can fill the
- * shared half. The others may then use the part of the second half that no peer's budget claims. */
-static bool
-has_unclaimed_room(const struct msg_peer *peer, size_t bytes)
-{
-    const struct skein_msg_socket *socket = peer->socket;
-    const struct skein_msg_options *options = &socket->options;
-    uint64_t claimed_bytes = (uint64_t)socket->peers.count * options->peer_send_bytes_max;
-    return socket->pattern == SKEIN_MSG_ROUTER && !socket->peer_send_chosen &&
-           peer->traffic.send_queue_bytes + bytes <= options->send_bytes_max / 2 &&
-           socket->stats.traffic.send_queue_bytes + bytes + claimed_bytes <=
-               options->send_bytes_max;
-}
-
 /* One client that does not read must not hold up the replies to the others, so its queue may grow
  * beyond its own budget while the shared half of the socket's has room. */
 static inline bool
 has_room(const struct msg_peer *peer, size_t bytes)
 {
     const struct skein_msg_socket *socket = peer->socket;
-    return socket->stats.traffic.send_queue_bytes + bytes <= socket->options.send_bytes_max / 2 ||
-           msg_peer_has_room(peer, bytes) || has_unclaimed_room(peer, bytes);
+    return socket->stats.traffic.send_queue_bytes + bytes <= msg_peer_shared_bytes(peer) ||
+           msg_peer_has_room(peer, bytes);
 }
 
 int

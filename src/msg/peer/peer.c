@@ -25,10 +25,27 @@
 /* ---- the table ---- */
 
 static void
-update_share(struct skein_msg_socket *socket)
+divide_budget(struct skein_msg_socket *socket)
 {
     size_t count = socket->peers.count > 0 ? socket->peers.count : 1;
-    socket->peers.share_bytes = socket->options.send_bytes_max / 2 / count;
+    size_t half_bytes = socket->options.send_bytes_max / 2;
+    skein_assert(socket->peers.lent_bytes <= half_bytes);
+    socket->peers.share_bytes = (half_bytes - socket->peers.lent_bytes) / count;
+}
+
+void
+msg_peer_set_loan(struct msg_peer *peer, size_t bytes)
+{
+    struct msg_peers *peers = &peer->socket->peers;
+    peers->lent_bytes = peers->lent_bytes - peer->throttle.lent_bytes + bytes;
+    peer->throttle.lent_bytes = bytes;
+    divide_budget(peer->socket);
+}
+
+static void
+update_share(struct skein_msg_socket *socket)
+{
+    divide_budget(socket);
     socket->stats.peer_count = socket->peers.count;
     skein_wake_all(&socket->room);
     skein_wake_all(&socket->changed);
@@ -65,6 +82,7 @@ table_remove(struct msg_peer *peer)
     peers->slots[(uint32_t)peer->id] = NULL;
     msg_router_remove(peer);
     msg_balance_remove(peer);
+    msg_peer_set_loan(peer, 0);
     update_share(peer->socket);
 }
 

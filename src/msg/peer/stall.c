@@ -62,7 +62,11 @@ msg_stall_report(struct msg_peer *peer)
 void
 msg_stall_on_write(struct msg_peer *peer)
 {
-    if (peer->traffic.send_queue_bytes < peer->socket->options.peer_send_bytes_max)
+    size_t budget = peer->socket->options.peer_send_bytes_max;
+    uint64_t excess_bytes = msg_bytes_left(budget, peer->traffic.send_queue_bytes);
+    if (peer->throttle.lent_bytes > excess_bytes)
+        msg_peer_set_loan(peer, excess_bytes);
+    if (peer->traffic.send_queue_bytes < budget)
         peer->throttle = (struct msg_throttle){0};
     peer->stall.is_reported = false;
     /* The stall lasts until both sides have caught up, or else each write would cost another wait.
@@ -116,6 +120,8 @@ msg_stall_wait(struct skein_msg_socket *socket, struct msg_peer *peer, uint64_t 
 /*
  * Lets a ROUTER read on from a DEALER until that peer's send queue has grown by another quarter of
  * its budget. This happens at once if the budget is the default and the socket has memory to spare.
+ * The peer's excess is then a loan from the reserved half of the socket's budget, so that a client
+ * which never reads does not use up the shared half that the other peers need for their bursts.
  *
  * Otherwise the queue of a client that never reads has to stay near the limit, and a worker that
  * waits in a send looks just like such a client. So each step follows a wait that doubles, up to
@@ -142,11 +148,13 @@ relieve_throttle(struct msg_peer *peer)
         step_bytes += excess_bytes - throttle->extra_bytes;
         throttle->raised_ns = skein_coarse_now_ns();
         throttle->raise_count += throttle->raise_count < RAISE_COUNT_MAX;
+    } else if (peer->state == PEER_READY) {
+        msg_peer_set_loan(peer, excess_bytes);
     }
     /* The steps shrink as the shared half fills, because replies beyond it would be dropped. A send
      * that already waits for the peer needs the whole step. */
     uint64_t left_bytes =
-        msg_bytes_left(socket->stats.traffic.send_queue_bytes, socket->options.send_bytes_max / 2);
+        msg_bytes_left(socket->stats.traffic.send_queue_bytes, msg_peer_shared_bytes(peer));
     if (!socket->peer_send_chosen && !peer->stall.blocks_sender)
         step_bytes = msg_min(step_bytes, left_bytes / 8);
     throttle->extra_bytes = excess_bytes + step_bytes + 1;

@@ -218,10 +218,23 @@ a_client_that_never_reads_is_named_and_starves_nobody(void)
     msg_test_expect_text(other, "hello");
     EXPECT(lap_ms() == 0);
 
+    /* However many peers there are, one that is not receiving gets its own budget without a wait,
+     * and then most of the shared half. The total stays within the socket's budget. */
     struct skein_msg job = skein_msg_of(padding, sizeof(padding));
+    struct skein_msg_socket *crowd[40];
     skein_msg_peers_visit(pair.server, find_idle_peer, &job.peer);
-    for (int i = 0; i < 480; i++) /* more than the budgets of one peer, while it is not receiving */
+    for (size_t i = 0; i < BASE_COUNT_OF(crowd); i++)
+        crowd[i] = msg_test_dial(SKEIN_MSG_DEALER, NULL, "inproc://throttle", 0);
+    MUST_BE(skein_msg_wait_peers(pair.server, 2 + BASE_COUNT_OF(crowd), msg_test_soon()), 0);
+    for (int i = 0; i < 200; i++)
+        MUST_BE(skein_msg_send_batch(pair.server, &job, 1, SKEIN_MSG_NOW), 1);
+    for (int i = 0; i < 480; i++)
         MUST_BE(skein_msg_send_batch(pair.server, &job, 1, msg_test_soon()), 1);
+    while (skein_msg_send_batch(pair.server, &job, 1, msg_test_soon()) == 1)
+        continue;
+    EXPECT(msg_test_stats(pair.server).traffic.send_queue_bytes <= 32 << 20);
+    for (size_t i = 0; i < BASE_COUNT_OF(crowd); i++)
+        msg_test_abort(crowd[i]);
     msg_test_abort(other);
 }
 
