@@ -642,7 +642,7 @@ int skein_msg_wait_subscribers(struct skein_msg_socket *socket, const void *topi
  * `raw`. @capture, which may be NULL, gets a copy of each message. Nothing else may receive from
  * the two sockets meanwhile. A message that cannot be forwarded is counted as a drop by the socket
  * that should have sent it. Runs in a fiber, until @deadline_ns, cancellation, or the closing of
- * one of the sockets.
+ * one of the sockets. After the deadline, a call with the same sockets continues without loss.
  * **Returns** -SKEIN_ETIMEDOUT, -SKEIN_ECANCELED or -SKEIN_ECLOSED accordingly; -SKEIN_EEOF once a
  * PULL has left its pool (skein_msg_leave) and everything is forwarded; -SKEIN_EINVALID if
  * a socket is a REQ, REP, SURVEYOR or RESPONDENT, if nothing could flow, or if @capture cannot send

@@ -233,7 +233,8 @@ int skein_msgt_wait_routing_id(struct skein_msgt *socket, const void *routing_id
 
 /*
  * skein_msgt_proxy - run skein_msg_proxy on the background thread, without copying messages, and
- * wait for its end. Meanwhile skein_msgt_recv gets nothing from @front and @back.
+ * wait for its end. Meanwhile skein_msgt_recv gets nothing from @front and @back. After the timeout
+ * or -EINTR, a call with the same sockets continues without loss.
  * **Returns** -SKEIN_ECLOSED when a socket is shut down; -SKEIN_EBUSY if a socket is in another
  * proxy, or still has messages that skein_msgt_recv has read ahead; as skein_msg_proxy.
  */

@@ -106,9 +106,7 @@ proxy_main(struct actor *actor)
     else
         attach(&front, actor, 0, true, 0);
     attach(&back, actor, 1, true, 0);
-    int rc =
-        skein_msg_proxy(front.socket, back.socket, below(2) ? capture.socket : NULL, SKEIN_NEVER);
-    JUDGE(rc == -SKEIN_ECANCELED, "the proxy ended with %s", skein_error_name(rc));
+    proxy_run(&front, &back, below(2) ? capture.socket : NULL);
     watched_close(&front);
     watched_close(&back);
     watched_close(&capture);

@@ -117,8 +117,7 @@ proxy_main(struct actor *actor)
     watched_open(&back, SKEIN_MSG_DEALER, actor, &actor->options);
     attach(&front, actor, 0, true, 0);
     attach(&back, actor->partner, 0, false, 0);
-    int rc = skein_msg_proxy(front.socket, back.socket, NULL, SKEIN_NEVER);
-    JUDGE(rc == -SKEIN_ECANCELED, "the proxy ended with %s", skein_error_name(rc));
+    proxy_run(&front, &back, NULL);
     watched_close(&front);
     watched_close(&back);
 }

@@ -139,7 +139,6 @@ proxy_main(struct actor *actor)
         options.on_event = on_link_event;
         watched_open(&xsub, SKEIN_MSG_XSUB, actor, &options);
         watched_open(&xpub, SKEIN_MSG_XPUB, actor, &actor->options);
-        feed.xpubs[actor->number] = xpub.socket;
         /* Either gather no messages or gather them for a long time, because messages are so rare
          * here that a short window would never collect several. */
         uint64_t gather_ns = below(2) * 90 * MS_NS;

@@ -23,8 +23,6 @@ extern struct feed {
      * one batch can overflow a small queue downstream. */
     bool may_overflow_at_end;
     struct actor *publishers[PUBLISHER_COUNT_MAX], *proxies[PROXY_COUNT_MAX];
-    /* The proxies' publishing sockets. A fault or a disturbance may free them. */
-    const struct skein_msg_socket *xpubs[PROXY_COUNT_MAX];
     bool caches_all[PUBLISHER_COUNT_MAX];
     /* How many sockets each publisher that dials has opened so far. It opens another only after a
      * crash. */
@@ -52,7 +50,6 @@ struct reception {
     bool is_exact;
     uint32_t filter_count;
     uint32_t flag_count; /* messages that were flagged with a gap or a reconnect */
-    uint64_t gap_count;  /* the sum of their gaps */
     uint32_t flagged_at; /* the number of publications when the last flagged message came */
     struct {
         bool is_wanted, is_acknowledged;

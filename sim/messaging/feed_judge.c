@@ -5,8 +5,6 @@
  */
 #include <string.h>
 
-#include "base/assert.h"
-#include "msg/peer.h"
 #include "sim/messaging/feed.h"
 
 struct skein_bytes
@@ -26,19 +24,6 @@ static bool
 is_undisturbed(void)
 {
     return !run.has_faults && !feed.is_disturbed;
-}
-
-/* Even a lossless feed loses publications when a proxy is stopped while it waits for a full queue.
- * This reads the sockets directly, because the gap may arrive before skein_msg_proxy returns. */
-static uint64_t
-dropped_at_stop_count(void)
-{
-    skein_assert(is_undisturbed());
-    uint64_t count = 0;
-    for (uint32_t i = 0; feed.has_churn && i < feed.proxy_count; i++)
-        if (feed.xpubs[i])
-            count += feed.xpubs[i]->stats.traffic.drop_counts[SKEIN_MSG_DROP_CLOSED];
-    return count;
 }
 
 void
@@ -97,8 +82,7 @@ judge_next(struct reception *reception, uint32_t id, uint32_t topic)
     bool is_flagged = reception->flag_count > reception->topics[topic].flag_count;
     if (!reception->has_flags) {
         JUDGE(!is_undisturbed() || !feed.is_lossless || feed.log[id].previous == last ||
-                  (id == last && reception->filter_count > 1) ||
-                  (id > last && dropped_at_stop_count() > 0),
+                  (id == last && reception->filter_count > 1),
               "a ZeroMQ subscriber of topic %u got %u after %u", topic, id, last);
         return;
     }
@@ -125,11 +109,8 @@ reception_judge(struct reception *reception, const struct skein_msg *message)
     JUDGE(skein_bytes_equal(message->topic, topic_name(topic, text)) &&
               reception->topics[topic].is_wanted,
           "publication %u has a topic that is wrong or not subscribed to", id);
-    reception->gap_count += message->gap_count;
-    if (is_flagged && is_undisturbed() && feed.is_lossless)
-        JUDGE(!(message->flags & SKEIN_MSG_RECONNECTED) &&
-                  reception->gap_count <= dropped_at_stop_count(),
-              "publication %u is flagged for more than was missed", id);
+    JUDGE(!is_flagged || !is_undisturbed() || !feed.is_lossless,
+          "publication %u is flagged, although nothing was missed", id);
     reception->flag_count += is_flagged;
     if (is_flagged)
         reception->flagged_at = feed.count;

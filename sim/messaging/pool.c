@@ -127,8 +127,7 @@ proxy_main(struct actor *actor)
     set_options(&back, actor);
     attach(&front, actor, 0, true, 0);
     attach_workers(&back, actor);
-    int rc = skein_msg_proxy(front.socket, back.socket, NULL, SKEIN_NEVER);
-    JUDGE(rc == -SKEIN_ECANCELED, "the proxy ended with %s", skein_error_name(rc));
+    proxy_run(&front, &back, NULL);
     watched_close(&front);
     watched_close(&back);
 }

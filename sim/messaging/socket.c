@@ -181,3 +181,15 @@ attach(struct watched *watched, const struct actor *owner, unsigned offset, bool
     JUDGE(rc >= 0 || skein_cancelled(), "%s", why);
     return rc;
 }
+
+void
+proxy_run(struct watched *front, struct watched *back, struct skein_msg_socket *capture)
+{
+    bool stops = below(3) == 0;
+    int rc;
+    do
+        rc = skein_msg_proxy(front->socket, back->socket, capture,
+                             stops ? skein_deadline_in(1 + below(SECOND_NS)) : SKEIN_NEVER);
+    while (rc == -SKEIN_ETIMEDOUT);
+    JUDGE(rc == -SKEIN_ECANCELED, "the proxy ended with %s", skein_error_name(rc));
+}

@@ -98,6 +98,10 @@ int watched_close(struct watched *watched);
 int attach(struct watched *watched, const struct actor *owner, unsigned offset, bool listens,
            enum skein_msg_dialect dialect);
 
+/* proxy_run - run a proxy until its fiber is cancelled. In a third of the calls it stops at random
+ * deadlines and starts again, as in a program that has other work to do in between. */
+void proxy_run(struct watched *front, struct watched *back, struct skein_msg_socket *capture);
+
 /* body_make - a message whose size and bytes follow from @id, so that any mix-up shows. */
 struct skein_msg body_make(uint32_t id, uint8_t buffer[BODY_BYTES_MAX]);
 /* batch_make - @count such messages from @first_id on, each with its id as its tag. They last until

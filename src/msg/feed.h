@@ -34,6 +34,7 @@
 #define MSG_SERIAL_UNASKED UINT64_MAX
 
 struct msg_peer;
+struct msg_remainder;
 
 /* What a subscriber has missed at one point of its stream. */
 struct msg_missed {
@@ -115,7 +116,7 @@ struct msg_laggards {
     uint64_t serial; /* a publisher lags if it has not got as far as this subscription */
 };
 
-/* The state of the two sockets of a proxy for publications. */
+/* The state of the two sockets of a proxy. Most of it is for publications. */
 struct msg_proxy_state {
     /* The fields of the SUB or XSUB. */
     struct skein_msg_socket *downstream; /* the proxy's publishing socket, while the proxy runs */
@@ -147,6 +148,10 @@ struct msg_proxy_state {
     size_t gathering_count; /* proxies that hold publications back to gather them */
     /* The socket is about to close, so no proxy may pause again to gather publications. */
     bool is_about_to_close;
+    /* What stopped proxies have taken from this socket, and what they have yet to send on it
+     * (api/proxy.c). */
+    struct msg_remainder *remainder;
+    struct skein_list remainders;
 };
 
 #endif

@@ -210,8 +210,11 @@ void msg_sources_catch_up(struct skein_msg_socket *socket);
 uint64_t msg_sources_watch(struct skein_msg_socket *socket);
 /* msg_laggards_limit - the latest subscription that may have the cached value @entry. */
 uint64_t msg_laggards_limit(const struct msg_laggards *laggards, const struct msg_entry *entry);
-/* msg_source_forward - publish a received message. **Returns** 0, or as msg_publish. */
+/* msg_source_forward - publish a received message. After an error, try again or call
+ * msg_source_on_loss. **Returns** 0, or as msg_publish. */
 int msg_source_forward(struct skein_msg_socket *socket, struct skein_msg *message) SKEIN_MUST_CHECK;
+/* msg_source_on_loss - tell the subscribers of @pub that the proxy has dropped @message. */
+void msg_source_on_loss(struct skein_msg_socket *pub, const struct skein_msg *message);
 /* msg_source_stamp - note in an arriving publication which subscriptions it is for. */
 void msg_source_stamp(const struct msg_peer *peer, struct skein_msg *message);
 /* msg_source_forget - delete this publisher's values from the proxy's cache, because they may be

@@ -314,6 +314,14 @@ bool msg_endpoint_is_connected(const struct skein_msg_socket *socket, int number
 /* msg_endpoint_close_by - skein_msg_endpoint_close, lingering until @deadline_ns. */
 int msg_endpoint_close_by(struct skein_msg_socket *socket, int number, uint64_t deadline_ns);
 
+/* msg_proxy_run - skein_msg_proxy. With @may_resume a cancellation counts as the deadline does, so
+ * the messages that wait in a send are kept for the next call. */
+int msg_proxy_run(struct skein_msg_socket *front, struct skein_msg_socket *back,
+                  struct skein_msg_socket *capture, bool may_resume, uint64_t deadline_ns);
+
+/* msg_proxy_on_close - drop and count what stopped proxies have kept from or for @socket. */
+void msg_proxy_on_close(struct skein_msg_socket *socket);
+
 /* msg_proxy_before_close - have the proxies of @socket forward what they have gathered. This may
  * suspend, even if @deadline_ns has passed. */
 void msg_proxy_before_close(struct skein_msg_socket *socket, uint64_t deadline_ns);

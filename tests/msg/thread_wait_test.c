@@ -210,6 +210,29 @@ a_signal_interrupts_every_wait(void **state)
 }
 
 static void
+an_interrupted_proxy_keeps_its_job(void **state)
+{
+    struct skein_msgt *front = open_socket(SKEIN_MSG_PULL), *back = open_socket(SKEIN_MSG_PUSH);
+    struct skein_msgt *client = open_socket(SKEIN_MSG_PUSH), *worker = open_socket(SKEIN_MSG_PULL);
+    link_sockets(front, client);
+    send_text(client, "job");
+    await_received(front, 1);
+    while (stats_of(front).traffic.recv_queue_bytes > 0) {
+        signal_every(2000, 0);
+        assert_int_equal(skein_msgt_proxy(front, back, NULL, -1), -EINTR);
+        signal_every(0, SA_RESTART);
+    }
+    link_sockets(back, worker);
+    while (stats_of(back).traffic.sent_count == 0)
+        assert_int_equal(skein_msgt_proxy(front, back, NULL, 1), -SKEIN_ETIMEDOUT);
+    expect_text(worker, "job", WAIT_MS);
+    discard(client);
+    discard(front);
+    discard(back);
+    discard(worker);
+}
+
+static void
 an_interrupted_shutdown_goes_on_sending(void **state)
 {
     struct skein_msgt *pull = open_socket(SKEIN_MSG_PULL), *push = open_socket(SKEIN_MSG_PUSH);
@@ -432,6 +455,7 @@ main(void)
         cmocka_unit_test(descriptors_follow_the_queues),
         cmocka_unit_test(one_call_waits_for_sockets_and_descriptors),
         cmocka_unit_test(a_signal_interrupts_every_wait),
+        cmocka_unit_test(an_interrupted_proxy_keeps_its_job),
         cmocka_unit_test(an_interrupted_shutdown_goes_on_sending),
         cmocka_unit_test(a_request_outlasts_its_waits),
         cmocka_unit_test(a_cancelled_request_is_not_sent),

@@ -1,5 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Forwarding between two sockets, with one fiber for each direction. */
+/*
+ * Forwarding between two sockets, with one fiber for each direction.
+ *
+ * A program may call a proxy again after its deadline, and must lose nothing that way. A fiber that
+ * is stopped while it waits in a send therefore leaves the remainder of its batch to the next call.
+ */
+#include "base/mem.h"
+#include "base/sometimes.h"
 #include "base/usage.h"
 #include "msg/pattern.h"
 #include "msg/pattern/gather.h"
@@ -15,11 +22,21 @@ struct proxy {
     struct skein_msg_socket *capture;
     struct skein_waitq ended;
     int result;
+    bool may_resume; /* the program may call the proxy again after its fibers are cancelled */
 };
 
 struct direction {
     struct proxy *proxy;
     struct skein_msg_socket *from, *to;
+};
+
+/* The messages that a stopped proxy has taken from one socket and not yet sent on the other. */
+struct msg_remainder {
+    struct skein_list link; /* in the `remainders` of the socket `to` */
+    struct skein_msg_socket *from, *to;
+    bool is_first_sent; /* the first message is only missing at the capture socket */
+    int count;
+    struct skein_msg messages[];
 };
 
 static bool
@@ -78,13 +95,13 @@ forward_expiring(struct skein_msg_socket *to, const struct skein_msg *message)
     if (message->deadline_ns > skein_now_ns())
         rc = skein_msg_send_batch(to, message, 1, message->deadline_ns);
     if (rc != -SKEIN_ETIMEDOUT || message->deadline_ns > skein_now_ns())
-        return count_failure(to, rc);
+        return rc;
     to->stats.traffic.sent_count++;
     to->stats.traffic.drop_counts[SKEIN_MSG_DROP_LATE]++;
     return 0;
 }
 
-/* Forwards one message to the socket @to. **Returns** 0, or the error that ends the proxy. */
+/* Forwards one message to the socket @to. **Returns** the error of sending, if any. */
 static int
 forward(struct skein_msg_socket *to, const struct skein_msg *message, bool has_topic)
 {
@@ -94,8 +111,8 @@ forward(struct skein_msg_socket *to, const struct skein_msg *message, bool has_t
         return forward_expiring(to, message);
     }
     if (has_topic && to->pattern != SKEIN_MSG_PUB && msg_topic_is_separate(message))
-        return count_failure(to, send_with_topic(to, message));
-    return count_failure(to, skein_msg_send_batch(to, message, 1, SKEIN_NEVER));
+        return send_with_topic(to, message);
+    return skein_msg_send_batch(to, message, 1, SKEIN_NEVER);
 }
 
 static bool
@@ -104,23 +121,110 @@ carries_feed(const struct direction *direction)
     return direction->from->pattern == SKEIN_MSG_SUB && direction->to->pattern == SKEIN_MSG_PUB;
 }
 
-/* Forwards @batch, and copies it to the capture socket, if any. It continues after an error, so
- * that every message is either sent or counted as dropped. **Returns** 0, or the error that ends
- * the proxy. */
+/* Counts @message as dropped, and tells the subscribers of a feed. **Returns** as count_failure. */
 static int
-forward_batch(const struct direction *direction, struct skein_msg *batch, int count)
+count_loss(const struct direction *direction, const struct skein_msg *message, int error)
 {
-    struct skein_msg_socket *from = direction->from, *capture = direction->proxy->capture;
+    if (carries_feed(direction))
+        msg_source_on_loss(direction->to, message);
+    return count_failure(direction->to, error);
+}
+
+/* ---- remainders ---- */
+
+/* Moves @count messages out of a batch, for the next call of the proxy. `is_forwarding` stays set
+ * meanwhile, because no fetch may complete before the publications that preceded its answer. */
+static void
+remainder_keep(const struct direction *direction, struct skein_msg *messages, int count,
+               bool is_first_sent)
+{
+    size_t bytes = (size_t)count * sizeof(messages[0]);
+    struct msg_remainder *remainder = mem_zalloc(sizeof(*remainder) + bytes);
+    sometimes("msg.proxy_keeps_remainder");
+    skein_assert(!direction->from->proxy_state.remainder);
+    remainder->from = direction->from;
+    remainder->to = direction->to;
+    remainder->is_first_sent = is_first_sent;
+    remainder->count = count;
+    memcpy(remainder->messages, messages, bytes);
+    memset(messages, 0, bytes);
+    direction->from->proxy_state.remainder = remainder;
+    list_push_back(&direction->to->proxy_state.remainders, &remainder->link);
+}
+
+/* Moves the remainder of @from into @out_batch. **Returns** the number of its messages. */
+static int
+remainder_take(struct skein_msg_socket *from, struct skein_msg *out_batch, bool *out_is_first_sent)
+{
+    struct msg_remainder *remainder = from->proxy_state.remainder;
+    int count = remainder->count;
+    memcpy(out_batch, remainder->messages, (size_t)count * sizeof(out_batch[0]));
+    *out_is_first_sent = remainder->is_first_sent;
+    from->proxy_state.remainder = NULL;
+    list_remove(&remainder->link);
+    mem_free(remainder);
+    return count;
+}
+
+static void
+remainder_drop(struct msg_remainder *remainder)
+{
+    struct direction direction = {.from = remainder->from, .to = remainder->to};
+    for (int i = remainder->is_first_sent; i < remainder->count; i++)
+        count_loss(&direction, &remainder->messages[i], -SKEIN_ECLOSED);
+    skein_msg_release(remainder->messages, (size_t)remainder->count);
+    remainder->from->proxy_state.is_forwarding = false;
+    remainder->from->proxy_state.remainder = NULL;
+    list_remove(&remainder->link);
+    mem_free(remainder);
+}
+
+void
+msg_proxy_on_close(struct skein_msg_socket *socket)
+{
+    if (socket->proxy_state.remainder)
+        remainder_drop(socket->proxy_state.remainder);
+    list_for_each_safe (link, &socket->proxy_state.remainders)
+        remainder_drop(LIST_ENTRY(link, struct msg_remainder, link));
+}
+
+/* ---- the fibers ---- */
+
+/* Forwards @batch, and copies it to the capture socket, if any. It continues after an error, so
+ * that every message is sent, counted as dropped or kept as a remainder. **Returns** 0, or the
+ * error that ends the proxy. */
+static int
+forward_batch(const struct direction *direction, struct skein_msg *batch, int count,
+              bool is_first_sent)
+{
+    const struct proxy *proxy = direction->proxy;
+    struct skein_msg_socket *from = direction->from, *capture = proxy->capture;
     bool has_topic = from->pattern == SKEIN_MSG_SUB, is_feed = carries_feed(direction);
     int result = 0;
     from->proxy_state.is_forwarding = true;
     for (int i = 0; i < count; i++) {
-        int rc = is_feed ? count_failure(direction->to, msg_source_forward(from, &batch[i]))
+        int rc = 0;
+        if (i > 0 || !is_first_sent)
+            rc = is_feed ? msg_source_forward(from, &batch[i])
                          : forward(direction->to, &batch[i], has_topic);
-        result = rc < 0 ? rc : result;
-        batch[i].flags &= ~MSG_APPLIED;
+        if (MSG_UNLIKELY(rc < 0)) {
+            if (rc == -SKEIN_ECANCELED && proxy->may_resume) {
+                remainder_keep(direction, batch + i, count - i, false);
+                return rc;
+            }
+            if (count_loss(direction, &batch[i], rc) < 0)
+                result = rc;
+        }
+        if (!capture)
+            continue;
+        batch[i].flags &= ~(MSG_APPLIED | MSG_PROXY_FLAGS);
         batch[i].deadline_ns = 0;
-        if (capture && (rc = forward(capture, &batch[i], has_topic)) < 0)
+        rc = forward(capture, &batch[i], has_topic);
+        if (rc == -SKEIN_ECANCELED && proxy->may_resume) {
+            remainder_keep(direction, batch + i, count - i, true);
+            return rc;
+        }
+        if (count_failure(capture, rc) < 0)
             result = rc;
     }
     from->proxy_state.is_forwarding = false;
@@ -199,7 +303,10 @@ direction_main(void *arg)
     /* Messages for a pool wait in the inbox, where the clients take turns, and not in a batch. */
     size_t count_max = direction->to->settings.outstanding_max > 0 ? 1 : BATCH_COUNT;
     while (result == 0 && (!skein_cancelled() || gathered_count > 0)) {
-        int count = skein_msg_recv_batch(direction->from, batch, count_max, SKEIN_NEVER);
+        bool is_first_sent = false;
+        int count = direction->from->proxy_state.remainder
+                        ? remainder_take(direction->from, batch, &is_first_sent)
+                        : skein_msg_recv_batch(direction->from, batch, count_max, SKEIN_NEVER);
         /* End only this direction, because a socket that has left its pool of workers may still
          * have replies to send. */
         if (count == -SKEIN_EEOF && sends(direction->from))
@@ -208,7 +315,7 @@ direction_main(void *arg)
             result = count;
             break;
         }
-        result = forward_batch(direction, batch, count);
+        result = forward_batch(direction, batch, count, is_first_sent);
         uint64_t until_ns = count_for_gathering(direction, &gather, batch, count);
         skein_msg_release(batch, (size_t)count);
         if (gathered_count > 0 && gathered_count <= (size_t)count)
@@ -258,19 +365,18 @@ run(struct proxy *proxy, struct direction directions[3], uint64_t deadline_ns)
     }
     while (rc == 0 && (rc = proxy->result) == 0)
         rc = skein_wait(&proxy->ended, deadline_ns);
+    if (rc != -SKEIN_ECANCELED)
+        proxy->may_resume = rc == -SKEIN_ETIMEDOUT;
     skein_scope_cancel(&scope);
     skein_scope_join(&scope);
     return rc;
 }
 
 int
-skein_msg_proxy(struct skein_msg_socket *front, struct skein_msg_socket *back,
-                struct skein_msg_socket *capture, uint64_t deadline_ns)
+msg_proxy_run(struct skein_msg_socket *front, struct skein_msg_socket *back,
+              struct skein_msg_socket *capture, bool may_resume, uint64_t deadline_ns)
 {
-    OBJECT_CHECK(front);
-    OBJECT_CHECK(back);
-    OBJECT_CHECK_OR_NULL(capture);
-    struct proxy proxy = {.capture = capture};
+    struct proxy proxy = {.capture = capture, .may_resume = may_resume};
     struct skein_msg_socket *sockets[] = {front, back, capture};
     struct direction directions[] = {
         {&proxy, front, back}, {&proxy, back, front}, {&proxy, NULL, capture}};
@@ -290,9 +396,13 @@ skein_msg_proxy(struct skein_msg_socket *front, struct skein_msg_socket *back,
             sockets[i]->pattern == SKEIN_MSG_ROUTER || sockets[i]->pattern == SKEIN_MSG_DEALER;
     for (size_t i = 0; i < count; i++)
         msg_socket_enter(sockets[i]);
-    for (size_t i = 0; i < 2; i++)
+    for (size_t i = 0; i < 2; i++) {
+        struct msg_remainder *remainder = directions[i].from->proxy_state.remainder;
+        if (remainder && remainder->to != directions[i].to)
+            remainder_drop(remainder);
         if (carries_feed(&directions[i]))
             msg_sources_link(directions[i].from, directions[i].to);
+    }
     for (size_t i = 0; i < 2; i++) {
         sockets[i]->is_proxied = true;
         for (size_t j = sockets[i]->peers.count; j-- > 0;)
@@ -310,4 +420,14 @@ skein_msg_proxy(struct skein_msg_socket *front, struct skein_msg_socket *back,
     for (size_t i = 0; i < count; i++)
         msg_socket_leave(sockets[i]);
     return rc;
+}
+
+int
+skein_msg_proxy(struct skein_msg_socket *front, struct skein_msg_socket *back,
+                struct skein_msg_socket *capture, uint64_t deadline_ns)
+{
+    OBJECT_CHECK(front);
+    OBJECT_CHECK(back);
+    OBJECT_CHECK_OR_NULL(capture);
+    return msg_proxy_run(front, back, capture, false, deadline_ns);
 }

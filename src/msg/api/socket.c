@@ -258,6 +258,7 @@ init_containers(struct skein_msg_socket *socket)
     list_init(&socket->peers.draining);
     list_init(&socket->proxy_state.unsettled);
     list_init(&socket->proxy_state.news);
+    list_init(&socket->proxy_state.remainders);
     list_init(&socket->pool.holders);
     list_init(&socket->pool.open);
     list_init(&socket->pool.full);
@@ -511,6 +512,7 @@ skein_msg_close(struct skein_msg_socket *socket, uint64_t deadline_ns,
     msg_proxy_before_close(socket, deadline_ns);
     socket->closing = true;
     dismiss_callers(socket);
+    msg_proxy_on_close(socket);
     msg_worker_on_close(socket);
     linger(socket, deadline_ns);
     msg_endpoints_close(socket);

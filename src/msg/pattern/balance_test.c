@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Goal: a pool keeps its limit and its fairness through a proxy and in mixed company, and a proxy
- * forgets only requests that will not be answered. Time is virtual. */
+/* Goal: a pool keeps its limit and its fairness through a proxy and in mixed company. A proxy
+ * forgets only requests that will not be answered, and loses nothing if it is stopped at a deadline
+ * and started again. Time is virtual. */
 #include "tests/support/clock_cases.h"
 #include "tests/support/msg_fixture.h"
 
@@ -185,6 +186,80 @@ a_deadline_counts_the_wait_behind_a_proxy(void)
 }
 
 static void
+restarting_proxy_main(void *capture)
+{
+    while (skein_msg_proxy(test.sockets[0], test.sockets[1], capture,
+                           skein_deadline_in(30 * MS_NS)) == -SKEIN_ETIMEDOUT)
+        continue;
+}
+
+/* The proxy reaches its deadline while it waits first for a worker, and then for the capture. */
+static void
+a_restarted_proxy_loses_no_job(void)
+{
+    static const char *const jobs[] = {"one", "two", "three"};
+    listen_at(SKEIN_MSG_PULL, FRONT, 0, 0);
+    listen_at(SKEIN_MSG_PUSH, BACK, 0, 0);
+    spawn(restarting_proxy_main, listen_at(SKEIN_MSG_PUSH, "inproc://capture", 0, 0));
+    struct skein_msg_socket *client = dial(SKEIN_MSG_PUSH, FRONT, 0);
+    for (size_t i = 0; i < BASE_COUNT_OF(jobs); i++)
+        msg_test_send(client, jobs[i]);
+    sleep_ms(100);
+    struct skein_msg_socket *worker = dial(SKEIN_MSG_PULL, BACK, 0);
+    sleep_ms(100);
+    struct skein_msg_socket *tap = dial(SKEIN_MSG_PULL, "inproc://capture", 0);
+    for (size_t i = 0; i < BASE_COUNT_OF(jobs); i++) {
+        msg_test_expect_text(worker, jobs[i]);
+        msg_test_expect_text(tap, jobs[i]);
+    }
+}
+
+static void
+a_restarted_proxy_that_blocks_loses_no_publication(void)
+{
+    enum { COUNT = 500 };
+    const struct skein_msg_options options = {.overflow = SKEIN_MSG_OVERFLOW_BLOCK,
+                                              .peer_send_bytes_max = 65536};
+    listen_at(SKEIN_MSG_XSUB, FRONT, 0, 0);
+    msg_test_listen(test.sockets[test.count++] = msg_test_open(SKEIN_MSG_XPUB, &options), BACK,
+                    NULL);
+    spawn(restarting_proxy_main, NULL);
+    struct skein_msg_socket *pub = dial(SKEIN_MSG_PUB, FRONT, 0);
+    struct skein_msg_socket *sub = dial(SKEIN_MSG_SUB, BACK, 0);
+    MUST_BE(skein_msg_subscribe(sub, "", 0), 0);
+    MUST_BE(skein_msg_wait_subscribed(sub, msg_test_soon()), 0);
+    for (uint32_t body[2048] = {0}; body[0] < COUNT; body[0]++)
+        MUST_BE(skein_msg_publish(pub, "t", body, sizeof(body), msg_test_soon()), 0);
+    sleep_ms(100);
+    for (uint32_t i = 0; i < COUNT; i++) {
+        struct skein_msg message = msg_test_recv(sub);
+        MUST(message.gap_count == 0 && memcmp(message.body.data, &i, sizeof(i)) == 0);
+        skein_msg_release(&message, 1);
+    }
+}
+
+/* The job counts as dropped as soon as no proxy can send it any more. */
+static void
+a_stopped_proxys_job_is_counted_when_a_socket_closes(void)
+{
+    for (int closes_front = 0; closes_front < 2; closes_front++) {
+        struct skein_msg_socket *front = msg_test_open(SKEIN_MSG_PULL, NULL);
+        struct skein_msg_socket *back = msg_test_open(SKEIN_MSG_PUSH, NULL);
+        struct skein_msg_close_report report;
+        const char *url = msg_test_listen(front, closes_front ? FRONT : BACK, NULL);
+        msg_test_send(dial(SKEIN_MSG_PUSH, url, 0), "job");
+        MUST_BE(skein_msg_proxy(front, back, NULL, skein_deadline_in(SECOND_NS)), -SKEIN_ETIMEDOUT);
+        if (closes_front)
+            msg_test_abort(front);
+        MUST_BE(skein_msg_close(back, SKEIN_NEVER, &report), -SKEIN_ETIMEDOUT);
+        EXPECT(report.unsent_count == 1);
+        EXPECT(report.stats.traffic.drop_counts[SKEIN_MSG_DROP_CLOSED] == 1);
+        if (!closes_front)
+            msg_test_abort(front);
+    }
+}
+
+static void
 around(clock_case_fn *body)
 {
     test.done_count = 0;
@@ -207,6 +282,9 @@ main(void)
                               a_worker_may_keep_an_ignored_request,
                               unanswered_requests_delay_nobody,
                               queued_requests_are_not_forgotten,
-                              a_deadline_counts_the_wait_behind_a_proxy};
+                              a_deadline_counts_the_wait_behind_a_proxy,
+                              a_restarted_proxy_loses_no_job,
+                              a_restarted_proxy_that_blocks_loses_no_publication,
+                              a_stopped_proxys_job_is_counted_when_a_socket_closes};
     return CLOCK_CASES_RUN(cases, around);
 }

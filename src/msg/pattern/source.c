@@ -33,16 +33,20 @@ msg_sources_answer(const struct skein_msg_socket *socket)
 
 /* Deletes the cached values of the publisher @key, or of all publishers if @key is 0. */
 static void
-forget(struct skein_msg_socket *socket, uint64_t key)
+forget_at(struct skein_msg_socket *pub, uint64_t key)
 {
-    struct skein_msg_socket *pub = socket->proxy_state.downstream;
-    if (!pub) {
-        socket->proxy_state.has_forgotten = true;
-        return;
-    }
     for (size_t i = 0; i < pub->peers.count; i++)
         pub->peers.ready[i]->feed.is_stale = true;
     msg_last_values_forget_source(pub, key);
+}
+
+static void
+forget(struct skein_msg_socket *socket, uint64_t key)
+{
+    if (socket->proxy_state.downstream)
+        forget_at(socket->proxy_state.downstream, key);
+    else
+        socket->proxy_state.has_forgotten = true;
 }
 
 void
@@ -63,11 +67,11 @@ note_interruption(const struct skein_msg_socket *socket, uint64_t age_ns)
 /* Tells every subscriber of the gap or reconnect, because the topics of the missed publications are
  * unknown. */
 static void
-pass_on_missed(struct msg_peer *peer, const struct skein_msg *message)
+pass_on_missed(struct skein_msg_socket *pub, const struct skein_msg *message)
 {
-    const struct skein_msg_socket *pub = peer->socket->proxy_state.downstream;
+    const struct msg_peer *peer = msg_peer_of(message);
     sometimes_if(message->gap_count > 0, "msg.proxy_passes_gap_on");
-    msg_source_forget(peer);
+    forget_at(pub, peer->source.key);
     /* Iterate backwards, because a peer that fails is replaced by the array's last peer. */
     for (size_t i = pub->peers.count; i-- > 0;) {
         struct msg_peer *subscriber = pub->peers.ready[i];
@@ -81,6 +85,14 @@ pass_on_missed(struct msg_peer *peer, const struct skein_msg *message)
             msg_peer_wake_writer(subscriber);
         }
     }
+}
+
+void
+msg_source_on_loss(struct skein_msg_socket *pub, const struct skein_msg *message)
+{
+    struct skein_msg lost = *message;
+    lost.gap_count += lost.gap_count < UINT32_MAX;
+    pass_on_missed(pub, &lost);
 }
 
 /* ---- fetching ---- */
@@ -330,10 +342,15 @@ msg_source_forward(struct skein_msg_socket *socket, struct skein_msg *message)
 {
     struct skein_msg_socket *pub = socket->proxy_state.downstream;
     struct msg_peer *peer = msg_peer_of(message);
-    if (MSG_UNLIKELY(message->gap_count > 0 || (message->flags & SKEIN_MSG_RECONNECTED)))
-        pass_on_missed(peer, message);
+    if (MSG_UNLIKELY(message->gap_count > 0 || (message->flags & SKEIN_MSG_RECONNECTED))) {
+        pass_on_missed(pub, message);
+        /* A proxy that is stopped in the wait below tries this message again. */
+        message->gap_count = 0;
+        message->flags &= ~SKEIN_MSG_RECONNECTED;
+    }
     struct msg_audience audience = audience_of(peer, message);
     note_news(peer);
+    uint32_t flags = message->flags;
     message->flags &= ~MSG_PROXY_FLAGS;
     if (pub->options.last_value_bytes_max > 0)
         audience.is_unreliable = msg_match(&socket->topics, message, 0, audience.until) == 0;
@@ -348,7 +365,7 @@ msg_source_forward(struct skein_msg_socket *socket, struct skein_msg *message)
         msg_outgoing_deinit(&out);
     }
     if (MSG_UNLIKELY(rc < 0)) {
-        pass_on_missed(peer, &(struct skein_msg){.gap_count = 1});
+        message->flags = flags;
         return rc;
     }
     if (MSG_UNLIKELY(peer->state != PEER_READY))

@@ -41,8 +41,9 @@ do_proxy(struct skein_msgt *front, void *arg)
         return -SKEIN_EBUSY;
     int rc = -SKEIN_EBUSY;
     if (back == front || set_proxied(back, true)) {
-        rc = skein_msg_proxy(front->core, back->core, capture ? capture->core : NULL,
-                             a->deadline_ns);
+        /* A signal cancels this fiber, and the program usually calls again after -EINTR. */
+        rc = msg_proxy_run(front->core, back->core, capture ? capture->core : NULL, true,
+                           a->deadline_ns);
         set_proxied(back, false);
     }
     set_proxied(front, false);
