@@ -76,9 +76,30 @@ class PoolTest(Fixture):
                 push.send("reported", deadline=time.monotonic() + 0.3)
         time.sleep(0.4)
         self.assertEqual(pull.recv(timeout=0).body, b"reported")
-        push.send("promised", deadline=time.monotonic() - 1)
+
+    def test_a_descriptor_stops_reporting_a_job_that_expires(self):
+        push, pull = self.open("push", send_deadlines=True), self.open("pull")
+        pull.connect(push.listen(ANY))
+        pull.fileno()
+        push.send("expires", deadline=time.monotonic() + 0.2)
+        until = time.monotonic() + WAIT
+        while not pull.stats().drops:
+            self.assertLess(time.monotonic(), until)
+            time.sleep(0.01)
+        self.assertFalse(select.select([pull], [], [], 0)[0])
+        push.send("in time")
         self.assertTrue(select.select([pull], [], [], WAIT)[0])
-        self.assertEqual(pull.recv(timeout=WAIT).body, b"promised")
+        self.assertEqual(pull.recv(timeout=WAIT).body, b"in time")
+
+    def test_a_worker_with_a_descriptor_and_a_limit_gets_no_expired_job(self):
+        push = self.open("push", send_deadlines=True, peer_outstanding_max=1)
+        pull = self.open("pull")
+        pull.connect(push.listen(ANY))
+        push.send("expired", deadline=time.monotonic() - 10 * WAIT)
+        push.send("in time")
+        self.assertTrue(select.select([pull], [], [], WAIT)[0])
+        self.assertEqual(pull.stats().received, 1)  # the worker might hang, so it gets no more
+        self.assertEqual(pull.recv(timeout=WAIT).body, b"in time")
 
     def test_a_held_request_keeps_its_place_and_an_ignored_one_does_not(self):
         async def work():

@@ -249,8 +249,8 @@ int skein_msgt_flush(struct skein_msgt *socket, int timeout_ms) SKEIN_MUST_CHECK
  * long as skein_msgt_recv would not wait, and with POLLOUT it is *readable* for as long as sending
  * would not wait (except for one addressee of a ROUTER). Both are readable after a shutdown. Only
  * poll the descriptor: the socket reads it, and closing or retiring the socket closes it.
- * If all messages have expired since it became readable, a receive with a timeout other than 0
- * returns the last of them instead of waiting.
+ * With SKEIN_MSG_SEND_DEADLINES the reported messages may expire, so receive with a timeout of 0,
+ * or use skein_msgt_poll.
  * **Returns** the descriptor; -SKEIN_EINVALID for another @event; -EMFILE.
  */
 int skein_msgt_fd(struct skein_msgt *socket, short event) SKEIN_MUST_CHECK;

@@ -17,6 +17,13 @@ void msg_inbox_deinit(struct skein_msg_socket *socket);
 /* msg_inbox_discard - release every message, and count it as unread. */
 void msg_inbox_discard(struct skein_msg_socket *socket);
 
+/*
+ * msg_inbox_discard_expired - skip a worker's expired messages before it asks for them.
+ * **Returns** the deadline of the next message, or SKEIN_NEVER if that will not be discarded. A
+ * deadline in the past belongs to the last message, which stays for MSG_POLL_GRACE_NS more.
+ */
+uint64_t msg_inbox_discard_expired(struct skein_msg_socket *socket);
+
 /* msg_lane_join - give a peer that has become ready its lane. */
 void msg_lane_join(struct msg_peer *peer);
 /* msg_lane_leave - the peer adds no more messages. */

@@ -275,6 +275,8 @@ void msg_worker_on_return(struct skein_msg_socket *socket);
 /* msg_worker_on_taken - record that the application takes @message. **Returns** false if the
  * message has expired, in which case it has been released. */
 bool msg_worker_on_taken(struct skein_msg_socket *socket, struct skein_msg *message);
+/* msg_worker_skip - count and release a message that has expired. */
+void msg_worker_skip(struct skein_msg *message);
 /* msg_worker_set_awaited - set whether the socket must wait for this peer's last message before it
  * leaves the pool. */
 void msg_worker_set_awaited(struct msg_peer *peer, bool is_awaited);

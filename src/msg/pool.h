@@ -3,6 +3,7 @@
 #define MSG_POOL_H
 
 #include "base/list.h"
+#include "base/units.h"
 #include "msg/queue/store.h"
 #include "skein/timer.h"
 
@@ -16,6 +17,10 @@
 #define WORK_REPORT_BYTES 16
 #define WORK_HELD_BYTES 8 /* since 0.9.0 a report ends with the count of held requests */
 #define DEADLINE_BYTES 16
+
+/* A receive that follows a poll of the descriptor gets the last message for this long after it has
+ * expired, because the poll may have reported it just before (thread/inbox.c). */
+#define MSG_POLL_GRACE_NS (20 * MS_NS)
 
 /* What a sender knows of one worker. */
 struct msg_worker {
@@ -50,6 +55,7 @@ struct msg_sender {
     bool report_due;
     uint64_t taken_count; /* messages that the application has taken since it last asked for more */
     uint64_t skipped_count;
+    size_t discarded_bytes; /* by msg_inbox_discard_expired, since the application last received */
     struct skein_list link; /* in the socket's `holders` list */
     uint64_t deadline_ns;   /* the deadline of the next message, or 0 */
     struct msg_clock_offset offset;
@@ -81,7 +87,7 @@ struct msg_pool {
     bool is_leaving;
     bool is_pumped;      /* the socket serves threads, so its receive pump reports finished work */
     uint64_t ask_serial; /* advances whenever a thread may be asking for another message */
-    bool owes_message;   /* a descriptor has promised a message, so the last one is not skipped */
+    bool owes_message;   /* a descriptor may have promised a message; see MSG_POLL_GRACE_NS */
     size_t awaited_count;
     struct skein_list holders;
 };

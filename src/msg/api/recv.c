@@ -224,6 +224,29 @@ msg_inbox_discard(struct skein_msg_socket *socket)
     }
 }
 
+uint64_t
+msg_inbox_discard_expired(struct skein_msg_socket *socket)
+{
+    while (socket->inbox.count > 0) {
+        struct skein_msg message =
+            *msg_lane_at(LIST_ENTRY(socket->inbox.turns.next, struct msg_lane, link), 0);
+        if (!message.identity || message.deadline_ns == 0)
+            break;
+        /* The application may hang. Its sender then passes it over only because these messages
+         * count against the sender's limit, or else because they fill the queues. */
+        struct msg_sender *sender = &msg_peer_of(&message)->sender;
+        if (sender->wants_reports || sender->discarded_bytes >= socket->options.peer_recv_bytes_max)
+            break;
+        uint64_t grace_ns = socket->inbox.count == 1 ? MSG_POLL_GRACE_NS : 0;
+        if (skein_now_ns() < message.deadline_ns + grace_ns)
+            return message.deadline_ns;
+        sender->discarded_bytes += message.internal.queued_bytes;
+        take(socket, &message, 1);
+        msg_worker_skip(&message);
+    }
+    return SKEIN_NEVER;
+}
+
 static int
 wait_for_message(struct skein_msg_socket *socket, uint64_t deadline_ns)
 {

@@ -65,19 +65,28 @@ msg_worker_on_return(struct skein_msg_socket *socket)
     }
 }
 
+void
+msg_worker_skip(struct skein_msg *message)
+{
+    struct msg_peer *peer = msg_peer_of(message);
+    sometimes("msg.expired_message_skipped");
+    peer->sender.skipped_count++;
+    report(peer);
+    msg_peer_count_drop(peer, SKEIN_MSG_DROP_LATE, 1);
+    skein_msg_release(message, 1); /* this may free the peer */
+}
+
 bool
 msg_worker_on_taken(struct skein_msg_socket *socket, struct skein_msg *message)
 {
     if (!message->identity)
         return true;
     struct msg_peer *peer = msg_peer_of(message);
-    bool is_owed = socket->pool.owes_message && socket->inbox.count == 0;
-    if (message->deadline_ns != 0 && message->deadline_ns <= skein_now_ns() && !is_owed) {
-        sometimes("msg.expired_message_skipped");
-        peer->sender.skipped_count++;
-        report(peer);
-        msg_peer_count_drop(peer, SKEIN_MSG_DROP_LATE, 1);
-        skein_msg_release(message, 1); /* this may free the peer */
+    uint64_t grace_ns =
+        socket->pool.owes_message && socket->inbox.count == 0 ? MSG_POLL_GRACE_NS : 0;
+    peer->sender.discarded_bytes = 0;
+    if (message->deadline_ns != 0 && message->deadline_ns + grace_ns <= skein_now_ns()) {
+        msg_worker_skip(message);
         return false;
     }
     socket->pool.owes_message = false;

@@ -86,7 +86,7 @@ window_adapt(struct msgt_window *window, bool has_starved, uint64_t now_ns)
 /* Moves the messages that the pump has copied into the threads' inbox, and decides whether the pump
  * goes to sleep. **Returns** how many more messages fit in the inbox. */
 static size_t
-hand_over(struct skein_msgt *socket, bool *out_sleep)
+hand_over(struct skein_msgt *socket, bool has_expired, bool *out_sleep)
 {
     struct msgt_pump *pump = &socket->in;
     struct msgt_window *window = &socket->window;
@@ -114,6 +114,7 @@ hand_over(struct skein_msgt *socket, bool *out_sleep)
     bool full = pump->queue.bytes >= MSGT_QUEUE_BYTES || pump->queue.count >= count_max;
     size_t room = full || window->proxied ? 0 : count_max - pump->queue.count;
     window->has_waiting = !window->proxied && socket->core->inbox.count > 0;
+    window->has_expired = has_expired;
     bool has_news =
         pump->queue.first || window->has_left || (!window->has_waiting && !window->caught_up);
     socket->core->target.is_overtaken |= pump->queue.first != NULL;
@@ -153,16 +154,32 @@ take(struct skein_msgt *socket, size_t count)
              socket->core->inbox.count > 0);
 }
 
+/* The application's descriptor must not stay readable for messages that a receive would skip,
+ * because that receive would then wait. **Returns** as msg_inbox_discard_expired. */
+static uint64_t
+discard_expired(struct skein_msgt *socket)
+{
+    if (!socket->core->pool.is_worker)
+        return SKEIN_NEVER;
+    pthread_mutex_lock(&socket->lock);
+    bool is_shown = socket->window.is_exported && !socket->window.proxied;
+    pthread_mutex_unlock(&socket->lock);
+    return is_shown ? msg_inbox_discard_expired(socket->core) : SKEIN_NEVER;
+}
+
 void
 msgt_receive_pump(void *arg)
 {
     struct skein_msgt *socket = arg;
     struct skein_msg_socket *core = socket->core;
-    for (int rc = 0; rc == 0 && !skein_cancelled();) {
-        bool sleep;
-        size_t room = hand_over(socket, &sleep);
-        if (sleep)
-            rc = skein_wait(&socket->in.wake, SKEIN_NEVER);
+    for (int rc = 0; (rc == 0 || rc == -SKEIN_ETIMEDOUT) && !skein_cancelled();) {
+        uint64_t expiry_ns = discard_expired(socket);
+        bool has_expired = expiry_ns != SKEIN_NEVER && expiry_ns <= skein_now_ns(), sleep;
+        size_t room = hand_over(socket, has_expired, &sleep);
+        if (sleep && has_expired) /* a new message must make the descriptor readable again */
+            rc = msg_socket_wait(core, &core->inbox.readable, expiry_ns + MSG_POLL_GRACE_NS);
+        else if (sleep)
+            rc = skein_wait(&socket->in.wake, expiry_ns);
         else if (core->inbox.count == 0)
             rc = msg_socket_wait(core, &core->inbox.readable, SKEIN_NEVER);
         else
@@ -208,6 +225,16 @@ await_message(struct skein_msgt *socket, int timeout_ms)
     window->waiter_count--;
     window->owes_message &= window->waiter_count > 0;
     return rc;
+}
+
+void
+msgt_inbox_on_export(struct skein_msgt *socket)
+{
+    struct msgt_window *window = &socket->window;
+    bool was_exported = window->is_exported;
+    window->is_exported = true;
+    if (!was_exported && window->is_worker)
+        msgt_post(socket, wake_for_return, socket);
 }
 
 void

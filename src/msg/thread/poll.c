@@ -42,7 +42,8 @@ skein_msgt_fd(struct skein_msgt *socket, short event)
         return -SKEIN_EINVALID;
     if (!msgt_enter(socket))
         return -SKEIN_ECLOSED;
-    socket->window.is_exported |= event == POLLIN;
+    if (event == POLLIN)
+        msgt_inbox_on_export(socket);
     int fd = lamp_fd(socket, event == POLLIN ? &socket->in.lamp : &socket->out.lamp);
     msgt_leave(socket);
     return fd;

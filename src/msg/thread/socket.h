@@ -65,11 +65,12 @@ struct msgt_window {
     bool has_returned; /* a thread has asked for more since the pump last looked */
     bool is_asking; /* a thread has received or polled since the pump last handed a message over */
     bool is_exported;    /* the application has the descriptor, and may poll it unnoticed */
-    bool owes_message;   /* a thread is waiting although that descriptor was readable */
+    bool owes_message;   /* a thread is waiting, and that descriptor may have been readable */
     bool has_left;       /* the socket has left its pool, and nothing more will come */
     bool proxied;        /* a proxy receives from the socket, so the pump does not */
     size_t waiter_count; /* threads in skein_msgt_recv */
     bool has_waiting;    /* the socket had more messages when the pump last looked */
+    bool has_expired;    /* the only such message has expired, so the descriptor does not show it */
     bool caught_up; /* the socket had no more messages, and its next message will wake the pump */
 };
 
@@ -157,6 +158,9 @@ size_t msgt_outbox_discard(struct skein_msgt *socket);
 /* msgt_inbox_discard - the same for the inbox. */
 size_t msgt_inbox_discard(struct skein_msgt *socket);
 
+/* msgt_inbox_on_export - note that the application gets the descriptor. Call it with the lock. */
+void msgt_inbox_on_export(struct skein_msgt *socket);
+
 /* msgt_inbox_on_poll - note that a thread polls for a message. Call it with the lock. */
 void msgt_inbox_on_poll(struct skein_msgt *socket);
 
@@ -178,8 +182,10 @@ static inline void
 msgt_lamps_update(struct skein_msgt *socket)
 {
     struct msgt_pump *in = &socket->in, *out = &socket->out;
-    if (in->lamp.exists && in->lamp.lit != (socket->closing || in->queue.first ||
-                                            socket->window.has_waiting || socket->window.has_left))
+    const struct msgt_window *window = &socket->window;
+    if (in->lamp.exists &&
+        in->lamp.lit != (socket->closing || in->queue.first || window->has_left ||
+                         (window->has_waiting && !window->has_expired)))
         msgt_lamp_flip(&in->lamp);
     if (out->lamp.exists &&
         out->lamp.lit != (socket->closing || (out->queue.bytes < MSGT_QUEUE_BYTES &&
