@@ -197,6 +197,7 @@ struct msg_peer {
     struct msg_peer *next_route;   /* the next peer in the same bucket of the ROUTER's hash table */
 
     struct msg_endpoint *endpoint;
+    struct skein_list endpoint_link; /* in the endpoint's `peers` */
     struct skein_stream *stream;
     struct skein_fiber *reader;
     struct skein_scope writer;

@@ -36,8 +36,8 @@ struct msg_shard {
     uint64_t opened_count;
     uint64_t serial; /* the serial of the latest subscription at a proxy (pattern/fetch.c) */
     struct msg_buffers *buffers;
-    struct skein_list inproc_listeners;
-    struct skein_waitq gathering; /* the proxies that pause to let publications gather */
+    struct msg_index inproc_listeners; /* by the hashes of their names (transport/inproc.c) */
+    struct skein_waitq gathering;      /* the proxies that pause to let publications gather */
 };
 
 /* A lane is a ring buffer of one sender's unread messages. The inbox serves its lanes in turn. */
@@ -236,6 +236,9 @@ struct skein_msg_socket {
     size_t caller_count;        /* fibers that are suspended in a call */
 
     struct skein_list endpoints;
+    /* The endpoints by their numbers, and the dialers of a PUB or SUB by the hashes of their URLs.
+     */
+    struct msg_index endpoints_by_number, dialers_by_url;
     int endpoint_count;
     struct msg_ledger *ledgers;
     size_t ledger_count;
@@ -268,6 +271,9 @@ struct msg_endpoint {
     struct skein_list link;
     struct skein_msg_socket *socket;
     int number;
+    struct skein_list number_link, url_link; /* in the socket's two indexes of endpoints */
+    uint64_t number_key, url_key;
+    struct skein_list peers; /* the connections whose fibers have not ended, in any state */
     struct skein_msg_endpoint_options options; /* the strings in these options are copies */
     struct skein_msg_place place;
     void *listener;

@@ -176,6 +176,29 @@ fan_in(enum skein_msg_pattern receives, enum skein_msg_pattern sends)
     step_ends("close");
 }
 
+/* One socket dials each of its peers, and closes those endpoints one by one. */
+static void
+many_endpoints(enum skein_msg_pattern dials, enum skein_msg_pattern listens)
+{
+    snprintf(subject, sizeof(subject), "%s with many endpoints", skein_msg_pattern_name(dials));
+    struct skein_msg_socket *hub = open_socket(dials);
+    peers_open(listens);
+    for (size_t i = 0; i < count; i++) {
+        char url[64];
+        snprintf(url, sizeof(url), "inproc://%s", topic_of(i));
+        msg_test_listen(peers[i], url, NULL);
+    }
+    step_ends("listen");
+    for (size_t i = 0; i < count; i++, settle())
+        MUST_BE(skein_msg_connect(hub, skein_msg_endpoint_url(peers[i], 0), NULL, NULL), i);
+    step_ends("connect");
+    for (size_t i = count; i-- > 0; settle())
+        MUST_BE(skein_msg_endpoint_close(hub, (int)i), 0);
+    step_ends("close endpoints");
+    msg_test_abort(hub);
+    peers_leave();
+}
+
 static void
 many_messages(enum skein_msg_pattern sends, enum skein_msg_pattern receives)
 {
@@ -279,6 +302,8 @@ all_steps(void *arg)
     fan_in(SKEIN_MSG_PULL, SKEIN_MSG_PUSH);
     fan_in(SKEIN_MSG_REP, SKEIN_MSG_REQ);
     fan_in(SKEIN_MSG_ROUTER, SKEIN_MSG_DEALER);
+    many_endpoints(SKEIN_MSG_SUB, SKEIN_MSG_PUB);
+    many_endpoints(SKEIN_MSG_DEALER, SKEIN_MSG_ROUTER);
     many_messages(SKEIN_MSG_REQ, SKEIN_MSG_REP);
     many_messages(SKEIN_MSG_PAIR, SKEIN_MSG_PAIR);
     many_workers();

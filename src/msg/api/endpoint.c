@@ -256,6 +256,7 @@ endpoint_new(struct skein_msg_socket *socket, const struct skein_msg_endpoint_op
                                  .listens = listens,
                                  .sp_protocol = msg_sp_protocol(socket->pattern, listens),
                                  .socket = socket};
+    list_init(&endpoint->peers);
     skein_scope_init(&endpoint->scope);
     skein_waitq_init(&endpoint->ended);
     return endpoint;
@@ -314,16 +315,33 @@ same_options(struct skein_msg_endpoint_options *a, struct skein_msg_endpoint_opt
 static struct msg_endpoint *
 find_twin(struct msg_endpoint *dialer)
 {
-    struct skein_msg_socket *socket = dialer->socket;
-    if (socket->pattern != SKEIN_MSG_PUB && socket->pattern != SKEIN_MSG_SUB)
-        return NULL;
-    list_for_each (link, &socket->endpoints) {
-        struct msg_endpoint *other = LIST_ENTRY(link, struct msg_endpoint, link);
-        if (!other->place.listens && strcmp(other->url, dialer->url) == 0 &&
-            same_options(&other->options, &dialer->options))
-            return other;
-    }
-    return NULL;
+    const struct msg_index *dialers = &dialer->socket->dialers_by_url;
+    struct msg_endpoint *other = NULL;
+    while ((other = msg_index_find(dialers, dialer->url_key, other)))
+        if (strcmp(other->url, dialer->url) == 0 && same_options(&other->options, &dialer->options))
+            break;
+    return other;
+}
+
+static void
+add_to_socket(struct msg_endpoint *endpoint)
+{
+    struct skein_msg_socket *socket = endpoint->socket;
+    endpoint->number = socket->endpoint_count++;
+    endpoint->number_key = (uint64_t)endpoint->number;
+    list_push_back(&socket->endpoints, &endpoint->link);
+    msg_index_add(&socket->endpoints_by_number, endpoint);
+    if (!endpoint->place.listens &&
+        (socket->pattern == SKEIN_MSG_PUB || socket->pattern == SKEIN_MSG_SUB))
+        msg_index_add(&socket->dialers_by_url, endpoint);
+}
+
+static void
+remove_from_socket(struct msg_endpoint *endpoint)
+{
+    list_remove(&endpoint->link);
+    msg_index_remove(&endpoint->socket->endpoints_by_number, endpoint);
+    msg_index_remove(&endpoint->socket->dialers_by_url, endpoint);
 }
 
 static int
@@ -343,6 +361,7 @@ endpoint_open(struct skein_msg_socket *socket, const char *url,
         rc = choose_dialects(endpoint, why);
     if (rc == 0 && endpoint->options.transport->check)
         rc = endpoint->options.transport->check(&endpoint->place, why);
+    endpoint->url_key = msg_store_hash(&socket->cache, skein_bytes_static(url, strlen(url)));
     struct msg_endpoint *twin = rc == 0 && !listens ? find_twin(endpoint) : NULL;
     if (twin) {
         endpoint_free(endpoint);
@@ -357,8 +376,7 @@ endpoint_open(struct skein_msg_socket *socket, const char *url,
         endpoint_free(endpoint);
         return msg_explain(rc, out_why, "%.100s: %s", url, why[0] ? why : skein_error_text(rc));
     }
-    endpoint->number = socket->endpoint_count++;
-    list_push_back(&socket->endpoints, &endpoint->link);
+    add_to_socket(endpoint);
     return endpoint->number;
 }
 
@@ -387,10 +405,7 @@ skein_msg_connect(struct skein_msg_socket *socket, const char *url,
 static struct msg_endpoint *
 find(const struct skein_msg_socket *socket, int number)
 {
-    list_for_each (link, &socket->endpoints)
-        if (LIST_ENTRY(link, struct msg_endpoint, link)->number == number)
-            return LIST_ENTRY(link, struct msg_endpoint, link);
-    return NULL;
+    return msg_index_find(&socket->endpoints_by_number, (uint64_t)number, NULL);
 }
 
 const char *
@@ -402,23 +417,22 @@ skein_msg_endpoint_url(struct skein_msg_socket *socket, int endpoint)
     return found ? found->url : NULL;
 }
 
+static struct msg_peer *
+peer_of(struct skein_list *link)
+{
+    return LIST_ENTRY(link, struct msg_peer, endpoint_link);
+}
+
 /* Fails the peers explicitly, because cancellation alone would not stop a reader whose stream
  * always has more input. */
 static void
-fail_peers(struct skein_msg_socket *socket, const struct msg_endpoint *only)
+fail_peers(struct msg_endpoint *endpoint)
 {
-    for (size_t i = socket->peers.count; i-- > 0;)
-        if (!only || socket->peers.ready[i]->endpoint == only)
-            msg_peer_fail(socket->peers.ready[i], -SKEIN_ECLOSED, "the endpoint was closed");
-    list_for_each_safe (link, &socket->peers.handshaking) {
-        struct msg_peer *peer = LIST_ENTRY(link, struct msg_peer, link);
-        if (!only || peer->endpoint == only)
-            msg_peer_fail(peer, -SKEIN_ECLOSED, NULL);
-    }
-    list_for_each_safe (link, &socket->peers.draining) {
-        struct msg_peer *peer = LIST_ENTRY(link, struct msg_peer, link);
-        if (!only || peer->endpoint == only)
-            msg_peer_fail(peer, -SKEIN_ECLOSED, NULL);
+    list_for_each (link, &endpoint->peers) {
+        if (peer_of(link)->state == PEER_READY)
+            msg_peer_fail(peer_of(link), -SKEIN_ECLOSED, "the endpoint was closed");
+        else
+            msg_peer_fail(peer_of(link), -SKEIN_ECLOSED, NULL);
     }
 }
 
@@ -435,8 +449,11 @@ endpoint_close(struct msg_endpoint *endpoint)
 bool
 msg_endpoint_is_connected(const struct skein_msg_socket *socket, int number)
 {
-    for (size_t i = 0; i < socket->peers.count; i++)
-        if (socket->peers.ready[i]->endpoint->number == number)
+    struct msg_endpoint *endpoint = find(socket, number);
+    if (!endpoint)
+        return false;
+    list_for_each (link, &endpoint->peers)
+        if (peer_of(link)->state == PEER_READY)
             return true;
     return false;
 }
@@ -444,10 +461,16 @@ msg_endpoint_is_connected(const struct skein_msg_socket *socket, int number)
 static bool
 is_writing(const struct skein_msg_socket *socket, int number)
 {
-    for (size_t i = 0; i < socket->peers.count; i++) {
-        const struct msg_peer *peer = socket->peers.ready[i];
-        if (peer->endpoint->number == number && peer->traffic.send_queue_bytes > 0)
+    struct msg_endpoint *endpoint = find(socket, number);
+    if (!endpoint)
+        return false;
+    list_for_each (link, &endpoint->peers) {
+        if (peer_of(link)->state == PEER_READY && peer_of(link)->traffic.send_queue_bytes > 0) {
+            /* Rotate the list, so that the next search starts at this peer. */
+            list_remove(&endpoint->peers);
+            list_push_back(link, &endpoint->peers);
             return true;
+        }
     }
     return false;
 }
@@ -464,8 +487,8 @@ msg_endpoint_close_by(struct skein_msg_socket *socket, int number, uint64_t dead
         found->repeat_count--;
         return 0;
     }
-    list_remove(&found->link);
-    fail_peers(socket, found);
+    remove_from_socket(found);
+    fail_peers(found);
     msg_socket_enter(socket);
     endpoint_close(found);
     msg_socket_leave(socket);
@@ -483,10 +506,14 @@ skein_msg_endpoint_close(struct skein_msg_socket *socket, int endpoint)
 void
 msg_endpoints_close(struct skein_msg_socket *socket)
 {
-    fail_peers(socket, NULL);
-    list_for_each (link, &socket->endpoints)
-        skein_scope_cancel(&LIST_ENTRY(link, struct msg_endpoint, link)->scope);
-    list_for_each_safe (link, &socket->endpoints)
-        endpoint_close(LIST_ENTRY(link, struct msg_endpoint, link));
-    list_init(&socket->endpoints);
+    list_for_each (link, &socket->endpoints) {
+        struct msg_endpoint *endpoint = LIST_ENTRY(link, struct msg_endpoint, link);
+        fail_peers(endpoint);
+        skein_scope_cancel(&endpoint->scope);
+    }
+    list_for_each_safe (link, &socket->endpoints) {
+        struct msg_endpoint *endpoint = LIST_ENTRY(link, struct msg_endpoint, link);
+        remove_from_socket(endpoint);
+        endpoint_close(endpoint);
+    }
 }

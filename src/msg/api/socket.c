@@ -10,6 +10,7 @@
 #include "core/sched/internal.h"
 #include "msg/pattern.h"
 #include "msg/stats.h"
+#include "msg/transport/inproc.h"
 #include "skein/dns.h"
 
 #define KIB ((size_t)1 << 10)
@@ -93,7 +94,7 @@ shared_acquire(struct skein_shard *shard)
     if (!shard->msg) {
         shard->msg = mem_zalloc(sizeof(*shard->msg));
         shard->msg->buffers = msg_buffers_open();
-        list_init(&shard->msg->inproc_listeners);
+        shard->msg->inproc_listeners = msg_inproc_listeners();
         skein_waitq_init(&shard->msg->gathering);
     }
     shard->msg->socket_count++;
@@ -107,6 +108,7 @@ shared_release(struct skein_shard *shard)
     if (--shard->msg->socket_count > 0)
         return;
     msg_buffers_close(shard->msg->buffers);
+    msg_index_deinit(&shard->msg->inproc_listeners);
     mem_free(shard->msg);
     shard->msg = NULL;
 }
@@ -252,6 +254,8 @@ init_containers(struct skein_msg_socket *socket)
     socket->peers.by_previous =
         MSG_INDEX_OF(struct msg_peer, control.previous_link, control.previous_id, seed);
     socket->proxy_state.sources = MSG_INDEX_OF(struct msg_peer, source.key_link, source.key, seed);
+    socket->endpoints_by_number = MSG_INDEX_OF(struct msg_endpoint, number_link, number_key, seed);
+    socket->dialers_by_url = MSG_INDEX_OF(struct msg_endpoint, url_link, url_key, seed);
     list_init(&socket->endpoints);
     list_init(&socket->leftovers.queues);
     list_init(&socket->peers.handshaking);
@@ -534,6 +538,8 @@ skein_msg_close(struct skein_msg_socket *socket, uint64_t deadline_ns,
     skein_dns_close(socket->own_dns);
     msg_store_clear(&socket->prefixes);
     msg_inbox_deinit(socket);
+    msg_index_deinit(&socket->endpoints_by_number);
+    msg_index_deinit(&socket->dialers_by_url);
     msg_index_deinit(&socket->cache_by_peer);
     msg_index_deinit(&socket->peers.by_connection);
     msg_index_deinit(&socket->peers.by_previous);

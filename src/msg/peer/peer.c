@@ -377,6 +377,7 @@ finish(struct msg_peer *peer)
     struct msg_endpoint *endpoint = peer->endpoint;
     skein_assert(peer->state == PEER_FAILED);
     peer->reader = NULL;
+    list_remove(&peer->endpoint_link);
     msg_publisher_on_peer_end(peer);
     msg_sources_catch_up(socket);
     msg_worker_on_peer_end(peer);
@@ -467,6 +468,7 @@ msg_peer_start(struct msg_endpoint *endpoint, struct skein_stream *stream)
     peer->socket = socket;
     peer->socket_id = socket->id;
     peer->endpoint = endpoint;
+    list_push_back(&endpoint->peers, &peer->endpoint_link);
     peer->stream = stream;
     peer->refs = 1;
     peer->recv_bytes_max = recv_bytes_max_of(socket);

@@ -12,6 +12,7 @@
 
 struct listener {
     struct skein_list link;
+    uint64_t hash;
     const char *name;
     struct skein_list pending; /* bounded by the number of dialers in this process */
     struct skein_waitq arrived;
@@ -27,6 +28,19 @@ struct query {
     struct msg_inproc_link *link; /* NULL: only look */
 };
 
+/* The program chooses the names itself, so the hashes need no secret seed. */
+struct msg_index
+msg_inproc_listeners(void)
+{
+    return MSG_INDEX_OF(struct listener, link, hash, 0);
+}
+
+static uint64_t
+hash_of(const char *name)
+{
+    return msg_store_hash(&(struct msg_store){0}, skein_bytes_static(name, strlen(name)));
+}
+
 /* Runs on the shard that is asked. */
 static int64_t
 answer(void *arg)
@@ -35,8 +49,9 @@ answer(void *arg)
     struct msg_shard *shared = msg_shard_current();
     if (!shared)
         return -ECONNREFUSED;
-    list_for_each (link, &shared->inproc_listeners) {
-        struct listener *listener = LIST_ENTRY(link, struct listener, link);
+    uint64_t hash = hash_of(query->name);
+    struct listener *listener = NULL;
+    while ((listener = msg_index_find(&shared->inproc_listeners, hash, listener))) {
         if (strcmp(listener->name, query->name) != 0)
             continue;
         if (query->link) {
@@ -98,7 +113,7 @@ static void
 inproc_close(void *arg)
 {
     struct listener *listener = arg;
-    list_remove(&listener->link);
+    msg_index_remove(&msg_shard_current()->inproc_listeners, listener);
     list_for_each_safe (link, &listener->pending) {
         struct pending *pending = LIST_ENTRY(link, struct pending, link);
         skein_stream_close(pending->stream);
@@ -119,7 +134,8 @@ inproc_listen(const struct skein_msg_place *place, void **out_listener,
     listener->name = place->address;
     list_init(&listener->pending);
     skein_waitq_init(&listener->arrived);
-    list_push_back(&msg_shard_current()->inproc_listeners, &listener->link);
+    listener->hash = hash_of(listener->name);
+    msg_index_add(&msg_shard_current()->inproc_listeners, listener);
     for (unsigned shard = 0; shard < skein_shard_count(); shard++) {
         if (shard != skein_shard_index() && ask(shard, &query, SKEIN_NEVER) == 0) {
             inproc_close(listener);

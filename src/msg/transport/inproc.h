@@ -2,6 +2,7 @@
 #ifndef MSG_TRANSPORT_INPROC_H
 #define MSG_TRANSPORT_INPROC_H
 
+#include "msg/queue/index.h"
 #include "msg/queue/send_queue.h"
 #include "skein/stream.h"
 
@@ -32,5 +33,8 @@ int msg_inproc_give(struct skein_stream *stream, const struct msg_piece *pieces,
 /* msg_inproc_take - read the next buffer, with a reference. **Returns** as skein_stream_read. */
 ssize_t msg_inproc_take(struct skein_stream *stream,
                         struct skein_bytes *out_bytes) SKEIN_MUST_CHECK;
+
+/* msg_inproc_listeners - an empty index for a shard's listeners. */
+struct msg_index msg_inproc_listeners(void);
 
 #endif
