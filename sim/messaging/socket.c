@@ -8,9 +8,8 @@
 #include "sim/messaging/topology.h"
 
 #define LOOK_NS (250 * MS_NS)
-/* A margin, because a peer's data may arrive late under a fault, and the two fibers check only
- * periodically. */
-#define SLACK_NS (1500 * MS_NS)
+/* A margin, because the judge and the machines' fibers look only periodically. */
+#define SLACK_NS (2 * LOOK_NS)
 #define DEFAULT_HEARTBEAT_NS (5 * SECOND_NS)
 
 /* ---- bodies ---- */
@@ -94,6 +93,10 @@ judge_peer(void *arg, const struct skein_msg_peer_info *info)
         watched->peers[slot].peer = info->peer;
         watched->peers[slot].seen_ns = now_ns;
     }
+    if (watched->peers[slot].received_bytes != info->traffic.received_bytes) {
+        watched->peers[slot].received_bytes = info->traffic.received_bytes;
+        watched->peers[slot].heard_ns = now_ns;
+    }
     if (!info->extended || machine == 0 || is_stopped_by_full_queue(watched, info))
         return;
     bool is_gone = run.boot_ns[machine] > watched->peers[slot].seen_ns;
@@ -103,6 +106,9 @@ judge_peer(void *arg, const struct skein_msg_peer_info *info)
     if (silent_since_ns < watched->peers[slot].seen_ns)
         silent_since_ns = watched->peers[slot].seen_ns;
     bool was_behind = watched->behind_ns + LOOK_NS >= silent_since_ns;
+    /* A partition can hold back a peer's last bytes for any time after its process has stopped. */
+    if (silent_since_ns < watched->peers[slot].heard_ns)
+        silent_since_ns = watched->peers[slot].heard_ns;
     uint64_t period_ns = run.heartbeat_ns && !was_behind ? run.heartbeat_ns : DEFAULT_HEARTBEAT_NS;
     JUDGE(now_ns - silent_since_ns <= 4 * period_ns + SLACK_NS,
           "machine %u still has its peer on machine %u, which has been silent for %" PRIu64 " ms",

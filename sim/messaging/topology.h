@@ -76,6 +76,7 @@ struct watched {
     uint64_t behind_ns;        /* when it last had unread messages */
     struct {
         uint64_t peer, seen_ns;
+        uint64_t received_bytes, heard_ns; /* and when that count was last seen to change */
     } peers[64];
 };
 
