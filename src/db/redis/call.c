@@ -296,7 +296,8 @@ int
 redis_call_run(struct skein_redis *redis, struct redis_call *call, uint64_t deadline_ns)
 {
     redis->user_count++;
-    call->request.patient = call->traits & REDIS_BLOCKS;
+    if (call->traits & REDIS_BLOCKS)
+        call->request.block_ns = redis_block_ns(call->request.steps);
     struct failures *paused = failure_pause();
     int rc = keep_attempting(redis, call, skein_deadline_nearest(deadline_ns));
     failure_resume(paused);

@@ -29,10 +29,6 @@ struct redis_node {
     char host[REDIS_HOST_BYTES]; /* or the path of a Unix socket */
     uint16_t port;               /* 0: a Unix socket */
     const char *tls_name;        /* that its certificate must have; NULL: `host` */
-    struct skein_mutex dialing;  /* of `shared` */
-    uint64_t dial_count;         /* finished attempts to open `shared` */
-    struct skein_redis_reply dial_error;
-    int dial_rc;
     struct redis_link *shared;
     struct skein_list idle; /* private links */
     uint32_t idle_count;
@@ -137,7 +133,7 @@ struct redis_request {
     struct skein_redis_step prefix; /* more words before the only step */
     bool asking;                    /* ASKING goes first */
     bool transaction;               /* MULTI and EXEC go around the steps */
-    bool patient;                   /* the server may rightly be silent */
+    uint64_t block_ns; /* how long the server may rightly be silent; may be SKEIN_NEVER */
 
     struct skein_redis_reply reply; /* the last one */
     bool sent;                      /* the server may have received it */
@@ -152,10 +148,14 @@ struct redis_request {
     int rc;
 };
 
-/* redis_link_open - a link with one reference. */
-int redis_link_open(struct redis_link **out_link, struct skein_redis *redis,
-                    struct redis_node *node, struct skein_redis_reply *reply,
-                    uint64_t deadline_ns) SKEIN_MUST_CHECK;
+/* redis_link_open - a link with one reference, which connects in the background. Only a client with
+ * its own `connect` function suspends here, until @deadline_ns at most. */
+struct redis_link *redis_link_open(struct skein_redis *redis, struct redis_node *node,
+                                   uint64_t deadline_ns);
+/* redis_link_await - wait until the link has connected, which must precede any request.
+ * **Returns** 0; an error of redis_wire_open. */
+int redis_link_await(struct redis_link *link, struct skein_redis_reply *reply,
+                     uint64_t deadline_ns) SKEIN_MUST_CHECK;
 struct redis_node *redis_link_node(const struct redis_link *link);
 struct redis_link *redis_link_retain(struct redis_link *link);
 /* redis_link_release - drop a reference; the last one closes the connection and suspends. */
@@ -202,6 +202,9 @@ int redis_node_link_any(struct skein_redis *redis, int slot, struct redis_node *
  * elsewhere, or over a new connection, since the name may lead to the new primary by now. */
 bool redis_node_demoted(struct skein_redis *redis, struct redis_node *node,
                         const struct skein_redis_reply *reply);
+/* redis_node_learn_map - take the owners of slots from the @reply of @from to CLUSTER SLOTS. */
+void redis_node_learn_map(struct skein_redis *redis, const struct redis_node *from,
+                          const struct skein_redis_reply *reply);
 /* redis_node_redirect - the node that a MOVED or ASK from @from names; NULL for other replies. */
 struct redis_node *redis_node_redirect(struct skein_redis *redis, const struct redis_node *from,
                                        const struct skein_redis_reply *reply, uint64_t deadline_ns);
@@ -223,6 +226,9 @@ int redis_slot(const struct skein_redis_step *step);
 int redis_key_slot(struct skein_redis_arg key);
 /* redis_check - refuse an empty or stateful command. **Returns** its traits; -SKEIN_EINVALID. */
 int redis_check(const struct skein_redis_step *step, struct skein_redis_reply *reply);
+
+/* redis_block_ns - how long a blocking command or a WAIT lets the server wait, or SKEIN_NEVER. */
+uint64_t redis_block_ns(const struct skein_redis_step *step);
 
 /* redis_has_word - whether the argument at @index is @word, in any case. */
 bool redis_has_word(const struct skein_redis_step *step, size_t index, const char *word);

@@ -3,13 +3,25 @@
  * A connection that fibers share. A caller appends its command to `out`, joins the queue and wakes
  * the writer. The writer runs after every fiber that was ready, so one write takes all their
  * commands. The reader hands the replies out in order.
+ *
+ * The reader also connects. An attempt therefore outlasts the caller that began it, and callers
+ * whose deadlines are shorter than a handshake still get a connection in the end.
  */
+#include "base/units.h"
 #include "core/fiber/fiber.h"
 #include "db/redis/internal.h"
+#include "skein/net.h"
 #include "skein/timer.h"
 
 #define OUT_BYTES_KEPT ((size_t)256 << 10)
 #define IDLE_COUNT_MAX REDIS_WINDOW
+/* A server checks the timeouts of blocked clients at least this often. */
+#define SERVER_TICK_NS SECOND_NS
+#define KEEPALIVE_IDLE_S 30
+#define KEEPALIVE_INTERVAL_S 10
+#define KEEPALIVE_COUNT 6
+
+enum { DIALING = 1 };
 
 struct redis_link {
     struct skein_redis *redis;
@@ -24,7 +36,10 @@ struct redis_link {
     size_t queued_bytes;
     uint64_t submitted_count, sent_count;
     uint64_t busy_since_ns; /* when the queue was last empty */
-    bool patient;
+    uint64_t block_ns;      /* of the request that began the queue */
+    bool keeps_alive;
+    int dial_rc; /* DIALING, 0 or an error */
+    struct skein_redis_reply dial_error;
     int failure;
     const char *why; /* static */
 };
@@ -130,9 +145,28 @@ take_reply(struct redis_link *link, struct skein_redis_reply *reply)
 }
 
 static void
+end_dialing(struct redis_link *link, int rc)
+{
+    link->dial_rc = rc;
+    if (rc < 0)
+        fail(link, rc, "it could not connect");
+    skein_wake_all(&link->room);
+}
+
+static void
+dial(struct redis_link *link, uint64_t deadline_ns)
+{
+    int rc = redis_wire_open(&link->wire, link->redis, link->node, &link->dial_error, deadline_ns);
+    redis_node_dialed(link->node, rc, link->wire.replica);
+    end_dialing(link, rc);
+}
+
+static void
 read_replies(void *arg)
 {
     struct redis_link *link = arg;
+    if (link->dial_rc == DIALING && !link->failure)
+        dial(link, SKEIN_NEVER);
     while (!link->failure) {
         struct skein_redis_reply reply;
         int rc = redis_wire_read(&link->wire, &reply, SKEIN_NEVER);
@@ -146,35 +180,48 @@ read_replies(void *arg)
     }
 }
 
-int
-redis_link_open(struct redis_link **out_link, struct skein_redis *redis, struct redis_node *node,
-                struct skein_redis_reply *reply, uint64_t deadline_ns)
+struct redis_link *
+redis_link_open(struct skein_redis *redis, struct redis_node *node, uint64_t deadline_ns)
 {
     struct redis_link *link = mem_zalloc(sizeof(*link));
     link->redis = redis;
     link->node = node;
     link->reference_count = 1;
+    link->dial_rc = DIALING;
     list_init(&link->queue);
     skein_scope_init(&link->fibers);
     skein_waitq_init(&link->writer);
     skein_waitq_init(&link->room);
-    int rc = redis_wire_open(&link->wire, redis, node, reply, deadline_ns);
-    redis_node_dialed(node, rc, link->wire.replica);
-    if (rc == 0) {
-        struct skein_group *group = fiber_home_group(redis->group);
-        rc = skein_spawn_in(group, &link->fibers, "redis-read", read_replies, link,
+    /* Such a function has its own limits, which depend on the call. */
+    if (redis->connect)
+        dial(link, deadline_ns);
+    if (link->failure)
+        return link;
+    struct skein_group *group = fiber_home_group(redis->group);
+    int rc =
+        skein_spawn_in(group, &link->fibers, "redis-read", read_replies, link, SKEIN_STACK_SMALL);
+    if (rc == 0)
+        rc = skein_spawn_in(group, &link->fibers, "redis-write", write_commands, link,
                             SKEIN_STACK_SMALL);
-        if (rc == 0)
-            rc = skein_spawn_in(group, &link->fibers, "redis-write", write_commands, link,
-                                SKEIN_STACK_SMALL);
-        if (rc < 0)
-            redis_fail(reply, rc, "cannot start a fiber: %s", skein_error_text(rc));
-    }
     if (rc < 0)
-        redis_link_release(link);
-    else
-        *out_link = link;
-    return rc;
+        end_dialing(link, redis_fail(&link->dial_error, rc, "cannot start a fiber: %s",
+                                     skein_error_text(rc)));
+    return link;
+}
+
+int
+redis_link_await(struct redis_link *link, struct skein_redis_reply *reply, uint64_t deadline_ns)
+{
+    int rc = 0;
+    while (rc == 0 && link->dial_rc == DIALING)
+        rc = skein_wait(&link->room, deadline_ns);
+    if (link->dial_rc != DIALING)
+        return link->dial_rc < 0 ? redis_fail(reply, link->dial_rc, "%s", link->dial_error.data)
+                                 : 0;
+    /* Until the attempt ends, the node counts as unreachable, so that a replica can serve. */
+    redis_node_dialed(link->node, rc, false);
+    return redis_fail(reply, rc, "%s:%u: %s", link->node->host, link->node->port,
+                      skein_error_text(rc));
 }
 
 struct redis_node *
@@ -198,6 +245,7 @@ redis_link_release(struct redis_link *link)
     fail(link, -SKEIN_ECLOSED, "closed");
     skein_scope_join(&link->fibers);
     redis_wire_close(&link->wire);
+    skein_redis_reply_deinit(&link->dial_error);
     wire_writer_deinit(&link->out);
     wire_writer_deinit(&link->writing);
     mem_free(link);
@@ -210,7 +258,9 @@ silence_deadline(const struct redis_link *link)
     uint64_t since_ns =
         link->busy_since_ns > link->wire.received_ns ? link->busy_since_ns : link->wire.received_ns;
     uint64_t at_ns;
-    if (link->patient || __builtin_add_overflow(since_ns, link->redis->options.silence_ns, &at_ns))
+    if (__builtin_add_overflow(since_ns, link->redis->options.silence_ns, &at_ns) ||
+        __builtin_add_overflow(at_ns, link->block_ns, &at_ns) ||
+        __builtin_add_overflow(at_ns, link->block_ns ? SERVER_TICK_NS : 0, &at_ns))
         return SKEIN_NEVER;
     return at_ns;
 }
@@ -260,10 +310,25 @@ encode(struct wire_writer *out, const struct redis_request *request)
         wire_put_raw(out, "*1\r\n$4\r\nEXEC\r\n", 14);
 }
 
+/* Nothing else shows that the peer of a command that blocks for long has vanished. */
+static void
+keep_alive(struct redis_link *link)
+{
+    int handle = skein_stream_socket(link->wire.stream);
+    link->keeps_alive = true;
+    if (handle < 0 || link->node->port == 0)
+        return;
+    (void)!skein_net_set(handle, SKEIN_SOCKET_KEEPALIVE_IDLE_S, KEEPALIVE_IDLE_S);
+    (void)!skein_net_set(handle, SKEIN_SOCKET_KEEPALIVE_INTERVAL_S, KEEPALIVE_INTERVAL_S);
+    (void)!skein_net_set(handle, SKEIN_SOCKET_KEEPALIVE_COUNT, KEEPALIVE_COUNT);
+    (void)!skein_net_set(handle, SKEIN_SOCKET_KEEPALIVE, 1);
+}
+
 int
 redis_link_submit(struct redis_link *link, struct redis_request *request, uint64_t deadline_ns)
 {
     size_t bytes_max = link->redis->options.queue_bytes_max;
+    skein_assert(link->dial_rc == 0);
     skein_redis_reply_deinit(&request->reply);
     request->sent = false;
     request->bytes = estimate_bytes(request);
@@ -279,8 +344,10 @@ redis_link_submit(struct redis_link *link, struct redis_request *request, uint64
         return explain(link, request, link->failure, link->why);
     if (list_is_empty(&link->queue)) {
         link->busy_since_ns = skein_now_ns();
-        link->patient = request->patient;
+        link->block_ns = request->block_ns;
     }
+    if (request->block_ns && !link->keeps_alive)
+        keep_alive(link);
     if (link->out.count == 0)
         skein_wake_one(&link->writer);
     encode(&link->out, request);

@@ -44,7 +44,6 @@ find_or_add(struct skein_redis *redis, const char *host, size_t host_bytes, uint
     struct redis_node *node = mem_zalloc(sizeof(*node));
     memcpy(node->host, host, host_bytes);
     node->port = port;
-    skein_mutex_init(&node->dialing);
     list_init(&node->idle);
     node->is_learned = is_learned;
     if (is_learned)
@@ -83,7 +82,6 @@ redis_node_close(struct redis_node *node)
     while (node) {
         struct redis_node *former = node->former;
         drop_links(node);
-        skein_redis_reply_deinit(&node->dial_error);
         mem_free(node);
         node = former;
     }
@@ -146,51 +144,44 @@ redis_node_demoted(struct skein_redis *redis, struct redis_node *node,
 
 /* ---- links ---- */
 
-/* Fibers that waited for an attempt share its failure, instead of dialing one after another. A
- * failure that was only the dialer's own deadline or cancellation is not shared. */
-static int
-reconnect(struct skein_redis *redis, struct redis_node *node, uint64_t dial_count,
-          struct skein_redis_reply *reply, uint64_t deadline_ns)
+static struct redis_link *
+take_private(struct skein_redis *redis, struct redis_node *node, uint64_t deadline_ns)
+{
+    struct redis_link *link;
+    while ((link = redis_link_take_idle(node))) {
+        if (redis_link_usable(link))
+            return link;
+        redis_link_release(link);
+    }
+    return redis_link_open(redis, node, deadline_ns);
+}
+
+/* Fibers that wait for an attempt share its failure, instead of dialing one after another. */
+static struct redis_link *
+retain_shared(struct skein_redis *redis, struct redis_node *node, uint64_t deadline_ns)
 {
     if (node->shared && redis_link_usable(node->shared))
-        return 0;
-    if (node->dial_count != dial_count && node->dial_rc < 0)
-        return redis_fail(reply, node->dial_rc, "%s", node->dial_error.data);
-    struct redis_link *old = node->shared;
-    node->shared = NULL;
+        return redis_link_retain(node->shared);
+    struct redis_link *link = redis_link_open(redis, node, deadline_ns), *old = node->shared;
+    node->shared = redis_link_retain(link);
     redis_link_release(old);
-    int rc = redis_link_open(&node->shared, redis, node, reply, deadline_ns);
-    if (rc != -SKEIN_ECANCELED && skein_now_ns() < deadline_ns) {
-        node->dial_count++;
-        node->dial_rc = rc < 0 ? redis_fail(&node->dial_error, rc, "%s", reply->data) : 0;
-    }
-    return rc;
+    return link;
 }
 
 static int
 get_link(struct skein_redis *redis, struct redis_node *node, bool private_link,
          struct redis_link **out_link, struct skein_redis_reply *reply, uint64_t deadline_ns)
 {
-    if (private_link) {
-        while ((*out_link = redis_link_take_idle(node))) {
-            if (redis_link_usable(*out_link))
-                return 0;
-            redis_link_release(*out_link);
-        }
-        return redis_link_open(out_link, redis, node, reply, deadline_ns);
-    }
-    if (!node->shared || !redis_link_usable(node->shared)) {
-        uint64_t dial_count = node->dial_count;
-        int rc = skein_mutex_lock(&node->dialing, deadline_ns);
-        if (rc < 0)
-            return redis_fail(reply, rc, "%s:%u: %s", node->host, node->port, skein_error_text(rc));
-        rc = reconnect(redis, node, dial_count, reply, deadline_ns);
-        skein_mutex_unlock(&node->dialing);
-        if (rc < 0)
-            return rc;
-    }
-    *out_link = redis_link_retain(node->shared);
-    return 0;
+    struct redis_link *link = private_link ? take_private(redis, node, deadline_ns)
+                                           : retain_shared(redis, node, deadline_ns);
+    int rc = redis_link_await(link, reply, deadline_ns);
+    if (rc == 0)
+        *out_link = link;
+    else if (private_link) /* it may still connect, for a later call */
+        redis_link_put_idle(link);
+    else
+        redis_link_release(link);
+    return rc;
 }
 
 int
@@ -273,6 +264,14 @@ learn_range(struct skein_redis *redis, const struct redis_node *from,
         redis->owners[slot] = (uint16_t)(index + 1);
 }
 
+void
+redis_node_learn_map(struct skein_redis *redis, const struct redis_node *from,
+                     const struct skein_redis_reply *reply)
+{
+    for (size_t i = 0; i < reply->count; i++)
+        learn_range(redis, from, &reply->elements[i]);
+}
+
 /* The whole map saves a redirect for each slot. Without it, redirects alone still work. */
 static void
 fetch_map(struct skein_redis *redis, struct redis_node *node, uint64_t deadline_ns)
@@ -284,8 +283,7 @@ fetch_map(struct skein_redis *redis, struct redis_node *node, uint64_t deadline_
     deadline_ns = redis_soon(deadline_ns, redis->options.connect_ns);
     if (redis_node_link(redis, node, false, &link, &request.reply, deadline_ns) == 0) {
         if (redis_link_run(link, &request, deadline_ns) == 0)
-            for (size_t i = 0; i < request.reply.count; i++)
-                learn_range(redis, node, &request.reply.elements[i]);
+            redis_node_learn_map(redis, node, &request.reply);
         redis_link_release(link);
     }
     skein_redis_reply_deinit(&request.reply);

@@ -47,6 +47,11 @@ open_session(struct skein_redis *redis, struct redis_link *link, struct skein_re
     int rc = redis_link_run(link, &request, deadline_ns);
     skein_redis_reply_deinit(reply);
     *reply = request.reply;
+    if (rc == -SKEIN_ECLOSED && request.sent)
+        return redis_fail(reply, rc,
+                          "%s, at the request for a session; behind a proxy that refuses unknown "
+                          "commands, set the option `sessions` to false",
+                          reply->data);
     if (rc < 0)
         return rc;
     if (redis_is_transient(reply) || redis_is_error(reply, "UNKNOWN"))
@@ -87,8 +92,9 @@ redis_session_close(struct skein_redis *redis)
     const struct skein_redis_arg argv[] = {
         {"SKEIN", 5}, {"SESSION", 7}, {"CLOSE", 5}, skein_redis_text(redis->session.id)};
     struct redis_request request = {.steps = &(struct skein_redis_step){argv, 4}, .step_count = 1};
-    if (link)
-        (void)!redis_link_run(link, &request, skein_deadline_in(CLOSE_NS));
+    uint64_t deadline_ns = skein_deadline_in(CLOSE_NS);
+    if (link && redis_link_await(link, &request.reply, deadline_ns) == 0)
+        (void)!redis_link_run(link, &request, deadline_ns);
     skein_redis_reply_deinit(&request.reply);
     redis_link_release(link);
 }

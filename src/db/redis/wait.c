@@ -20,13 +20,46 @@ struct waiter {
     uint64_t begun_ns, deadline_ns;
 };
 
+/* Whether the client knows of a slot that @node owns, or, for NULL, of one whose owner it lacks. */
+static bool
+has_slot(const struct skein_redis *redis, const struct redis_node *node)
+{
+    for (int slot = 0; slot < REDIS_SLOT_COUNT; slot++)
+        if ((redis->owners[slot] ? redis->nodes[redis->owners[slot] - 1] : NULL) == node)
+            return true;
+    return false;
+}
+
+/* After a failure, the client forgets a node's slots, but the node may still be their primary and
+ * must then count. A user who may not ask for the map has to do with what redirects have taught. */
+static int
+recall_slots(const struct waiter *wait, const struct redis_node *node,
+             struct skein_redis_reply *reply)
+{
+    if (has_slot(wait->redis, node) || !has_slot(wait->redis, NULL))
+        return 0;
+    const struct skein_redis_arg argv[] = {{"CLUSTER", 7}, {"SLOTS", 5}};
+    struct redis_call call = {
+        .request = {.steps = &(struct skein_redis_step){argv, 2}, .step_count = 1},
+        .traits = REDIS_READS,
+        .slot = REDIS_NO_SLOT,
+        .keep_link = true};
+    int rc = redis_call_run(wait->redis, &call, wait->deadline_ns);
+    if (rc == 0) {
+        struct redis_node *from = redis_link_node(call.link);
+        redis_link_put_idle(call.link);
+        redis_node_learn_map(wait->redis, from, &call.request.reply);
+    }
+    skein_redis_reply_deinit(reply);
+    *reply = call.request.reply;
+    return rc == -SKEIN_EREFUSED ? 0 : rc;
+}
+
 /* **Returns** the slot of a key that @node owns, or any key if it is NULL; else REDIS_NO_SLOT. */
 static int
 make_key(struct skein_redis *redis, const struct redis_node *node, char out_key[KEY_BYTES])
 {
-    bool owns = !node;
-    for (int slot = 0; !owns && slot < REDIS_SLOT_COUNT; slot++)
-        owns = redis->owners[slot] && redis_node_for(redis, slot) == node;
+    bool owns = !node || has_slot(redis, node);
     for (uint64_t number = skein_random(); owns; number++) {
         snprintf(out_key, KEY_BYTES, "skein:wait:%" PRIx64, number);
         int slot = redis_key_slot(skein_redis_text(out_key));
@@ -73,7 +106,8 @@ wait_on_link(const struct waiter *wait, struct redis_link *link, struct skein_re
         timeout_ms = timeout_ms > spent_ms ? timeout_ms - spent_ms : 1;
         argv[step.argc - 1] = (struct skein_redis_arg){text, db_format_int(text, timeout_ms)};
     }
-    struct redis_request request = {.steps = &step, .step_count = 1, .patient = true};
+    struct redis_request request = {
+        .steps = &step, .step_count = 1, .block_ns = redis_block_ns(&step)};
     int rc = redis_link_run(link, &request, wait->deadline_ns);
     skein_redis_reply_deinit(reply);
     *reply = request.reply;
@@ -90,10 +124,13 @@ wait_on_node(const struct waiter *wait, const struct redis_node *node,
     struct redis_link *link = NULL;
     char key[KEY_BYTES];
     bool knew_cluster = wait->redis->owners != NULL;
+    int rc = node ? recall_slots(wait, node, reply) : 0;
+    if (rc < 0)
+        return rc;
     int slot = make_key(wait->redis, node, key);
     if (slot == REDIS_NO_SLOT)
         return 1;
-    int rc = link_after_writes(wait, key, slot, &link, reply);
+    rc = link_after_writes(wait, key, slot, &link, reply);
     if (rc < 0)
         return rc;
     rc = !knew_cluster && wait->redis->owners ? 1 : wait_on_link(wait, link, reply);
