@@ -7,6 +7,7 @@
 #include <sys/stat.h>
 
 #include "core/failure.h"
+#include "db/redis/internal.h"
 
 struct skein_redis_reply last;
 static struct skein_child *server;
@@ -366,6 +367,103 @@ silent_host_is_left(void)
 }
 
 static void
+pause_server(void)
+{
+    OK(skein_child_kill(server, SIGSTOP));
+    EVENTUALLY(is_stopped(skein_child_pid(server)));
+}
+
+/* If each call began a new attempt, a handshake that is slower than the calls would never end. */
+static void
+connecting_outlasts_its_callers(void)
+{
+    struct skein_redis *admin = connect_redis(url, NULL), *redis = connect_redis(url, NULL);
+    struct skein_redis_subscriber *subscriber = skein_redis_subscriber_open(redis);
+    struct skein_redis_message message;
+    OK(skein_redis_subscribe(subscriber, SKEIN_REDIS_CHANNEL, "news", patient()));
+    OK(DO(admin, "CLIENT", "KILL", "USER", "default"));
+    pause_server();
+    uint64_t before = redis_stats(redis).connect_count;
+    for (int round = 0; round < 5 || redis_stats(redis).connect_count < before + 3; round++) {
+        EQUAL(skein_redis_command(redis, NULL, skein_deadline_in(10 * MS_NS), "GET", "k", NULL),
+              -SKEIN_ETIMEDOUT);
+        EQUAL(skein_redis_command(redis, NULL, skein_deadline_in(10 * MS_NS), "BLPOP", "none",
+                                  "0.01", NULL),
+              -SKEIN_ETIMEDOUT);
+        EQUAL(skein_redis_receive(subscriber, &message, skein_deadline_in(10 * MS_NS)),
+              -SKEIN_ETIMEDOUT);
+    }
+    OK(skein_child_kill(server, SIGCONT));
+    OK(DO(redis, "GET", "k"));
+    OK(DO(redis, "BLPOP", "none", "0.01"));
+    MUST(skein_redis_receive(subscriber, &message, patient()) == 0 && message.gap);
+    EQUAL(redis_stats(redis).connect_count - before, 3);
+
+    /* An attempt that is under way holds up neither unsubscribing nor closing. */
+    OK(DO(admin, "CLIENT", "KILL", "USER", "default"));
+    pause_server();
+    EVENTUALLY(skein_redis_receive(subscriber, &message, skein_deadline_in(MS_NS)) < 0 &&
+               redis_stats(redis).connect_count == before + 4);
+    OK(skein_redis_unsubscribe(subscriber, SKEIN_REDIS_CHANNEL, "news", patient()));
+    EQUAL(skein_redis_receive(subscriber, &message, skein_deadline_in(MS_NS)), -SKEIN_ETIMEDOUT);
+    EQUAL(skein_redis_command(redis, NULL, skein_deadline_in(10 * MS_NS), "GET", "k", NULL),
+          -SKEIN_ETIMEDOUT);
+    skein_redis_subscriber_close(subscriber);
+    skein_redis_close(redis);
+    OK(skein_child_kill(server, SIGCONT));
+    skein_redis_close(admin);
+}
+
+static void
+many_subscriptions_are_renewed(void)
+{
+    struct skein_redis *redis = connect_redis(url, NULL);
+    struct skein_redis_subscriber *subscriber = skein_redis_subscriber_open(redis);
+    struct skein_redis_message message;
+    for (int i = 0; i < 400; i++)
+        OK(skein_redis_subscribe(subscriber, SKEIN_REDIS_CHANNEL, text("c%d", i % 300), patient()));
+    for (int i = 0; i < 300; i += 3)
+        OK(skein_redis_unsubscribe(subscriber, SKEIN_REDIS_CHANNEL, text("c%d", i), patient()));
+    OK(skein_redis_subscribe(subscriber, SKEIN_REDIS_PATTERN, "c3", patient()));
+    OK(DO(redis, "CLIENT", "KILL", "TYPE", "pubsub"));
+    MUST(skein_redis_receive(subscriber, &message, patient()) == 0 && message.gap);
+    MUST(DO(redis, "PUBSUB", "CHANNELS") == 0 && last.count == 200);
+    OK(DO(redis, "PUBLISH", "c3", "hi"));
+    expect_message(subscriber, "c3", "c3");
+    skein_redis_subscriber_close(subscriber);
+    skein_redis_close(redis);
+}
+
+static void
+blocking_ends_on_a_silent_server(void)
+{
+    const struct {
+        struct skein_redis_step step;
+        uint64_t block_ms;
+    } samples[] = {{STEP(WORD("BLPOP"), WORD("7"), WORD("1.5")), 1500},
+                   {STEP(WORD("BZMPOP"), WORD("30"), WORD("1"), WORD("7"), WORD("MIN")), 30000},
+                   {STEP(WORD("XREADGROUP"), WORD("GROUP"), WORD("block"), WORD("7"), WORD("BLOCK"),
+                         WORD("30"), WORD("STREAMS"), WORD("block"), WORD("7")),
+                    30},
+                   {STEP(WORD("WAIT"), WORD("1"), WORD("30")), 30},
+                   {STEP(WORD("BLPOP"), WORD("7"), WORD("0"))},
+                   {STEP(WORD("BLPOP"), WORD("7"), WORD("1e300"))},
+                   {STEP(WORD("BLMPOP"))}};
+    for (size_t i = 0; i < BASE_COUNT_OF(samples); i++)
+        MUST(redis_block_ns(&samples[i].step) ==
+             (samples[i].block_ms ? samples[i].block_ms * MS_NS : SKEIN_NEVER));
+
+    struct skein_redis_options options = patient_options();
+    options.silence_ns = 50 * MS_NS;
+    struct skein_redis *redis = connect_redis(url, &options);
+    EVENTUALLY(DO(redis, "BLPOP", "none", "0.2") == 0);
+    pause_server();
+    MUST(DO(redis, "BLPOP", "none", "0.01") == -SKEIN_EUNKNOWN && strstr(last.data, "silent"));
+    OK(skein_child_kill(server, SIGCONT));
+    skein_redis_close(redis);
+}
+
+static void
 wait_for_link(struct skein_redis *replica)
 {
     EVENTUALLY(DO(replica, "INFO", "replication") == 0 && strstr(last.data, "link_status:up"));
@@ -537,6 +635,9 @@ test_redis(void)
         CASE(publish_and_subscribe),
         CASE(restart),
         CASE(silent_host_is_left),
+        CASE(connecting_outlasts_its_callers),
+        CASE(many_subscriptions_are_renewed),
+        CASE(blocking_ends_on_a_silent_server),
         CASE(failover),
         CASE(wait_holds_up_nobody),
         CASE(server_cannot_save),

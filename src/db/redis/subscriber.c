@@ -1,15 +1,22 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Publish and subscribe. The caller's fiber reads the connection itself, so a slow consumer pushes
- * back on the server instead of filling a queue here. */
+ * back on the server instead of filling a queue here. Only connecting and renewing the
+ * subscriptions run in another fiber, because they may take longer than any one call waits. */
+#include "base/crc32c.h"
 #include "base/usage.h"
 #include "core/backoff.h"
+#include "core/fiber/fiber.h"
 #include "db/redis/internal.h"
 
 #define PAUSE_NS_MIN UINT64_C(10000000)
 #define PAUSE_NS_MAX UINT64_C(1000000000)
+/* How many subscriptions are renewed in one round trip. They must fit in the socket's buffers. */
+#define RENEWAL_COUNT_MAX 64
+#define BUCKET_COUNT_MIN 8
 
 struct subscription {
     struct skein_list link;
+    struct subscription *next; /* in its bucket */
     enum skein_redis_subscription kind;
     char *name;
 };
@@ -21,6 +28,15 @@ struct held {
     size_t bytes;
 };
 
+/* An attempt to connect. While it runs, it owns the wire, and the subscriptions must not change. */
+struct renewal {
+    enum { RENEWAL_NONE, RENEWAL_RUNNING, RENEWAL_ENDED } state;
+    struct skein_scope fiber;
+    struct skein_waitq ended;
+    int rc;
+    struct skein_redis_reply failure;
+};
+
 struct skein_redis_subscriber {
     uint64_t magic; /* base/usage.h */
     struct skein_redis *redis;
@@ -28,6 +44,9 @@ struct skein_redis_subscriber {
     struct redis_wire wire; /* no stream: not connected */
     struct skein_list subscriptions, held;
     size_t held_bytes;
+    struct subscription **buckets; /* the subscriptions by the hash of their names */
+    size_t bucket_count, subscription_count;
+    struct renewal renewal;
     uint64_t pinged_ns;
     struct skein_redis_reply current, failure;
 };
@@ -70,64 +89,140 @@ hold(struct skein_redis_subscriber *subscriber, struct skein_redis_reply *reply)
 }
 
 static int
-disconnect(struct skein_redis_subscriber *subscriber, int rc)
+disconnect(struct skein_redis_subscriber *subscriber, int rc, struct skein_redis_reply *failure)
 {
     redis_wire_close(&subscriber->wire);
     if (!list_is_empty(&subscriber->subscriptions))
         hold(subscriber, NULL);
-    return redis_fail(&subscriber->failure, rc, "%s:%u: %s", subscriber->node->host,
-                      subscriber->node->port, skein_error_text(rc));
+    return redis_fail(failure, rc, "%s:%u: %s", subscriber->node->host, subscriber->node->port,
+                      skein_error_text(rc));
 }
 
-/* Sends one change and reads up to its confirmation. */
 static int
-change(struct skein_redis_subscriber *subscriber, const char *verb, const char *name,
-       uint64_t deadline_ns)
+send_change(struct skein_redis_subscriber *subscriber, const char *verb, const char *name,
+            struct skein_redis_reply *failure, uint64_t deadline_ns)
 {
-    deadline_ns = redis_soon(deadline_ns, subscriber->redis->options.silence_ns);
     int rc = redis_wire_send(&subscriber->wire, (const char *[]){verb, name, NULL}, deadline_ns);
+    return rc < 0 ? disconnect(subscriber, rc, failure) : 0;
+}
+
+/* Reads up to the confirmation of a change. */
+static int
+confirm_change(struct skein_redis_subscriber *subscriber, const char *verb,
+               struct skein_redis_reply *failure, uint64_t deadline_ns)
+{
     struct skein_redis_reply reply;
-    while (rc == 0 && (rc = redis_wire_read(&subscriber->wire, &reply, deadline_ns)) == 0) {
+    int rc;
+    while ((rc = redis_wire_read(&subscriber->wire, &reply, deadline_ns)) == 0) {
         if (is_message(&reply)) {
             hold(subscriber, &reply);
             continue;
         }
         bool confirmed = is_kind(&reply, verb, 3);
         if (reply.type == SKEIN_REDIS_ERROR)
-            rc = redis_fail(&subscriber->failure,
-                            redis_is_transient(&reply) ? -SKEIN_EBUSY : -SKEIN_EREFUSED, "%s",
-                            reply.data);
+            rc = redis_fail(failure, redis_is_transient(&reply) ? -SKEIN_EBUSY : -SKEIN_EREFUSED,
+                            "%s", reply.data);
         skein_redis_reply_deinit(&reply);
         if (confirmed || rc < 0)
             return rc;
     }
-    return disconnect(subscriber, rc);
+    return disconnect(subscriber, rc, failure);
 }
 
 static int
-connect_once(struct skein_redis_subscriber *subscriber, uint64_t deadline_ns)
+change(struct skein_redis_subscriber *subscriber, const char *verb, const char *name,
+       uint64_t deadline_ns)
 {
+    deadline_ns = redis_soon(deadline_ns, subscriber->redis->options.silence_ns);
+    int rc = send_change(subscriber, verb, name, &subscriber->failure, deadline_ns);
+    return rc < 0 ? rc : confirm_change(subscriber, verb, &subscriber->failure, deadline_ns);
+}
+
+/* ---- connecting ---- */
+
+static int
+renew_subscriptions(struct skein_redis_subscriber *subscriber, struct skein_redis_reply *failure)
+{
+    struct skein_list *end = &subscriber->subscriptions, *unsent = end->next;
+    size_t unconfirmed_count = 0;
+    int rc = 0;
+    for (struct skein_list *oldest = unsent; rc == 0 && oldest != end;) {
+        uint64_t deadline_ns = skein_deadline_in(subscriber->redis->options.silence_ns);
+        if (unsent != end && unconfirmed_count < RENEWAL_COUNT_MAX) {
+            const struct subscription *one = LIST_ENTRY(unsent, struct subscription, link);
+            rc = send_change(subscriber, verbs[one->kind][true], one->name, failure, deadline_ns);
+            unsent = unsent->next;
+            unconfirmed_count++;
+        } else {
+            const struct subscription *one = LIST_ENTRY(oldest, struct subscription, link);
+            rc = confirm_change(subscriber, verbs[one->kind][true], failure, deadline_ns);
+            oldest = oldest->next;
+            unconfirmed_count--;
+        }
+    }
+    return rc;
+}
+
+static void
+renew(void *arg)
+{
+    struct skein_redis_subscriber *subscriber = arg;
+    struct renewal *renewal = &subscriber->renewal;
     subscriber->node = redis_node_for(subscriber->redis, REDIS_NO_SLOT);
     subscriber->pinged_ns = 0;
-    int rc = redis_wire_open(&subscriber->wire, subscriber->redis, subscriber->node,
-                             &subscriber->failure, deadline_ns);
-    list_for_each (link, &subscriber->subscriptions) {
-        const struct subscription *one = LIST_ENTRY(link, struct subscription, link);
-        if (rc == 0)
-            rc = change(subscriber, verbs[one->kind][true], one->name, deadline_ns);
-    }
-    if (rc < 0)
+    renewal->rc = redis_wire_open(&subscriber->wire, subscriber->redis, subscriber->node,
+                                  &renewal->failure, SKEIN_NEVER);
+    if (renewal->rc == 0)
+        renewal->rc = renew_subscriptions(subscriber, &renewal->failure);
+    if (renewal->rc < 0)
         redis_wire_close(&subscriber->wire);
-    return rc;
+    renewal->state = RENEWAL_ENDED;
+    skein_wake_all(&renewal->ended);
+}
+
+/* Afterwards, the subscriber either has every subscription or is not connected. */
+static void
+stop_renewal(struct skein_redis_subscriber *subscriber)
+{
+    if (subscriber->renewal.state == RENEWAL_NONE)
+        return;
+    skein_scope_cancel(&subscriber->renewal.fiber);
+    skein_scope_join(&subscriber->renewal.fiber);
+    subscriber->renewal.state = RENEWAL_NONE;
+}
+
+/* Waits for the end of an attempt, which an earlier call may have begun. */
+static int
+await_renewal(struct skein_redis_subscriber *subscriber, uint64_t deadline_ns)
+{
+    struct renewal *renewal = &subscriber->renewal;
+    int rc = 0;
+    if (renewal->state == RENEWAL_NONE) {
+        skein_scope_init(&renewal->fiber);
+        rc = skein_spawn_in(fiber_home_group(subscriber->redis->group), &renewal->fiber,
+                            "redis-renew", renew, subscriber, SKEIN_STACK_SMALL);
+        renewal->state = rc == 0 ? RENEWAL_RUNNING : RENEWAL_NONE;
+    }
+    while (rc == 0 && renewal->state == RENEWAL_RUNNING)
+        rc = skein_wait(&renewal->ended, deadline_ns);
+    if (rc < 0)
+        return redis_fail(&subscriber->failure, rc, "while connecting: %s", skein_error_text(rc));
+    stop_renewal(subscriber);
+    if (renewal->rc < 0)
+        redis_fail(&subscriber->failure, renewal->rc, "%s", renewal->failure.data);
+    return 0;
 }
 
 static int
 ensure_connected(struct skein_redis_subscriber *subscriber, uint64_t deadline_ns)
 {
     struct backoff backoff = backoff_of(PAUSE_NS_MIN, PAUSE_NS_MAX);
-    while (!subscriber->wire.stream) {
-        int rc = connect_once(subscriber, deadline_ns);
-        if (rc == 0 || rc == -SKEIN_ECANCELED || rc == -SKEIN_EIDENTITY || rc == -SKEIN_EREFUSED)
+    while (subscriber->renewal.state != RENEWAL_NONE || !subscriber->wire.stream) {
+        int rc = await_renewal(subscriber, deadline_ns);
+        if (rc < 0)
+            return rc;
+        rc = subscriber->renewal.rc;
+        if (rc == 0 || rc == -SKEIN_EIDENTITY || rc == -SKEIN_EREFUSED)
             return rc;
         redis_node_failed(subscriber->redis, subscriber->node);
         rc = backoff_sleep(&backoff, deadline_ns);
@@ -135,6 +230,33 @@ ensure_connected(struct skein_redis_subscriber *subscriber, uint64_t deadline_ns
             return rc < 0 ? rc : -SKEIN_ETIMEDOUT;
     }
     return 0;
+}
+
+/* ---- subscriptions ---- */
+
+/* **Returns** the pointer to the subscription, or else the NULL pointer that ends its bucket. */
+static struct subscription **
+find(struct skein_redis_subscriber *subscriber, enum skein_redis_subscription kind,
+     const char *name)
+{
+    struct subscription **at =
+        &subscriber->buckets[crc32c(0, name, strlen(name)) % subscriber->bucket_count];
+    while (*at && ((*at)->kind != kind || strcmp((*at)->name, name) != 0))
+        at = &(*at)->next;
+    return at;
+}
+
+static void
+rehash(struct skein_redis_subscriber *subscriber, size_t bucket_count)
+{
+    mem_free(subscriber->buckets);
+    subscriber->buckets = mem_zalloc(bucket_count * sizeof(struct subscription *));
+    subscriber->bucket_count = bucket_count;
+    list_for_each (link, &subscriber->subscriptions) {
+        struct subscription *one = LIST_ENTRY(link, struct subscription, link);
+        one->next = NULL;
+        *find(subscriber, one->kind, one->name) = one;
+    }
 }
 
 struct skein_redis_subscriber *
@@ -148,20 +270,10 @@ skein_redis_subscriber_open(struct skein_redis *redis)
     subscriber->failure.data = "";
     list_init(&subscriber->subscriptions);
     list_init(&subscriber->held);
+    skein_waitq_init(&subscriber->renewal.ended);
+    rehash(subscriber, BUCKET_COUNT_MIN);
     redis->user_count++;
     return subscriber;
-}
-
-static struct subscription *
-find(struct skein_redis_subscriber *subscriber, enum skein_redis_subscription kind,
-     const char *name)
-{
-    list_for_each (link, &subscriber->subscriptions) {
-        struct subscription *one = LIST_ENTRY(link, struct subscription, link);
-        if (one->kind == kind && strcmp(one->name, name) == 0)
-            return one;
-    }
-    return NULL;
 }
 
 static void
@@ -189,12 +301,15 @@ skein_redis_subscribe(struct skein_redis_subscriber *subscriber, enum skein_redi
             return rc;
         rc = change(subscriber, verbs[kind][true], name, deadline_ns);
     }
-    if (rc < 0 || find(subscriber, kind, name))
+    if (rc < 0 || *find(subscriber, kind, name))
         return rc;
     struct subscription *one = mem_zalloc(sizeof(*one));
     one->kind = kind;
     one->name = mem_strdup(name);
     list_push_back(&subscriber->subscriptions, &one->link);
+    *find(subscriber, kind, name) = one;
+    if (++subscriber->subscription_count > subscriber->bucket_count)
+        rehash(subscriber, 2 * subscriber->bucket_count);
     return 0;
 }
 
@@ -204,14 +319,17 @@ skein_redis_unsubscribe(struct skein_redis_subscriber *subscriber,
 {
     OBJECT_CHECK(subscriber);
     OWNER_CHECK(subscriber->redis->shard);
-    struct subscription *one = find(subscriber, kind, name);
+    struct subscription **at = find(subscriber, kind, name), *one = *at;
     if (!one)
         return 0;
+    stop_renewal(subscriber);
     int rc =
         subscriber->wire.stream ? change(subscriber, verbs[kind][false], name, deadline_ns) : 0;
     /* A subscription ends with its connection, too. */
     if (rc < 0 && subscriber->wire.stream)
         return rc;
+    *at = one->next;
+    subscriber->subscription_count--;
     forget(one);
     return 0;
 }
@@ -236,7 +354,7 @@ read_one(struct skein_redis_subscriber *subscriber, uint64_t deadline_ns)
         rc = redis_wire_send(wire, (const char *[]){"PING", NULL}, skein_deadline_in(silence_ns));
     }
     if (rc < 0)
-        disconnect(subscriber, rc);
+        disconnect(subscriber, rc, &subscriber->failure);
     return 0;
 }
 
@@ -296,6 +414,7 @@ skein_redis_subscriber_close(struct skein_redis_subscriber *subscriber)
     if (!subscriber)
         return;
     OWNER_CHECK(subscriber->redis->shard);
+    stop_renewal(subscriber);
     redis_wire_close(&subscriber->wire);
     while (!list_is_empty(&subscriber->held))
         take_held(subscriber);
@@ -303,6 +422,8 @@ skein_redis_subscriber_close(struct skein_redis_subscriber *subscriber)
         forget(LIST_ENTRY(link, struct subscription, link));
     skein_redis_reply_deinit(&subscriber->current);
     skein_redis_reply_deinit(&subscriber->failure);
+    skein_redis_reply_deinit(&subscriber->renewal.failure);
+    mem_free(subscriber->buckets);
     subscriber->redis->user_count--;
     OBJECT_CLOSE(subscriber);
     mem_free(subscriber);
