@@ -87,6 +87,49 @@ scripts_reach_every_node(struct skein_redis *redis)
     MUST(DO(redis, "GET", "{b}n") == 0 && strcmp(last.data, "3") == 0);
 }
 
+/* A new client knows no slots, so it sends everything to the wrong node. */
+static void
+redirects_stay_pipelined(void)
+{
+    enum { COUNT = 100 };
+    static struct skein_redis_step steps[COUNT];
+    static struct skein_redis_reply replies[COUNT];
+    const struct skein_redis_step both[] = {STEP(WORD("INCR"), WORD("{a}piped")),
+                                            STEP(WORD("INCR"), WORD("{b}piped"))};
+    struct skein_redis *redis = connect_redis(text("redis://127.0.0.1:%u", setting.port), NULL);
+    for (size_t i = 0; i < COUNT; i++)
+        steps[i] = both[i % 2];
+    OK(skein_redis_pipeline(redis, steps, COUNT, replies, patient()));
+    for (size_t i = 0; i < COUNT; i++) {
+        EQUAL(replies[i].integer, (long long)i / 2 + 1);
+        skein_redis_reply_deinit(&replies[i]);
+    }
+    MUST(redis_stats(redis).write_count < 10);
+    skein_redis_close(redis);
+}
+
+static void
+watch_needs_the_commands_slot(struct skein_redis *redis)
+{
+    const struct skein_redis_step step = STEP(WORD("INCR"), WORD("{b}n"));
+    struct skein_redis_watch *watch;
+    OK(skein_redis_watch_open(redis, &(struct skein_redis_arg)WORD("a"), 1, &watch, NULL,
+                              patient()));
+    EQUAL(note_reply(skein_redis_exec(redis, watch, &step, 1, fresh_reply(), patient())),
+          -SKEIN_EREFUSED);
+    MUST(strstr(last.data, "CROSSSLOT"));
+}
+
+/* WAIT must ask a primary again whose slots the client has dropped after a failure. */
+static void
+wait_recalls_a_failed_node(struct skein_redis *redis)
+{
+    redis_node_failed(redis, redis_node_for(redis, redis_key_slot(skein_redis_text("a"))));
+    OK(DO(redis, "WAIT", "1", "10"));
+    for (size_t i = 0; i < 2; i++)
+        MUST(DO(admins[i], "INFO", "commandstats") == 0 && strstr(last.data, "_wait:calls=2,"));
+}
+
 void
 test_redis_cluster(void)
 {
@@ -102,6 +145,9 @@ test_redis_cluster(void)
     MUST(DO(redis, "WAIT", "1", "10") == 0 && last.type == SKEIN_REDIS_INTEGER && !last.integer);
     for (size_t i = 0; i < 2; i++)
         MUST(DO(admins[i], "INFO", "commandstats") == 0 && strstr(last.data, "_wait:calls=1,"));
+    wait_recalls_a_failed_node(redis);
+    redirects_stay_pipelined();
+    watch_needs_the_commands_slot(redis);
     scripts_reach_every_node(redis);
     OK(DO(admins[0], "FLUSHALL"));
     move_a_slot(redis);

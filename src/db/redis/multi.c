@@ -1,5 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Several commands at once: pipelines and transactions. */
+#include <stdio.h>
+
 #include "base/usage.h"
 #include "core/failure.h"
 #include "db/redis/internal.h"
@@ -8,6 +10,7 @@ struct skein_redis_watch {
     uint64_t magic; /* base/usage.h */
     struct skein_redis *redis;
     struct redis_link *link;
+    int slot; /* of the first key */
 };
 
 /* ---- pipelines ---- */
@@ -16,6 +19,7 @@ struct item {
     struct redis_call call;
     struct redis_node *node;
     int rc;
+    bool is_done;
 };
 
 /* Once a connection has failed, nothing more is sent, so no command overtakes an earlier one. */
@@ -24,15 +28,21 @@ submit_item(struct skein_redis *redis, struct item *item, const struct item *pre
             const struct item *failed, uint64_t deadline_ns)
 {
     struct redis_call *call = &item->call;
+    struct redis_node *redirect = call->redirect;
+    call->redirect = NULL;
+    call->request.sent = false;
     if (failed) {
         item->rc = redis_fail(&call->request.reply, failed->rc, "not sent: %s",
                               failed->call.request.reply.data);
         return;
     }
-    item->node = redis_node_for(redis, call->slot);
-    if (previous && (!redis->owners || previous->node == item->node)) {
+    item->node = redirect ? redirect : redis_node_for(redis, call->slot);
+    if (previous && ((!redis->owners && !redirect) || previous->node == item->node)) {
         item->node = previous->node;
         call->link = redis_link_retain(previous->call.link);
+    } else if (redirect) {
+        item->rc =
+            redis_node_link(redis, redirect, false, &call->link, &call->request.reply, deadline_ns);
     } else {
         item->rc = redis_node_link_any(redis, call->slot, &item->node, &call->link,
                                        &call->request.reply, deadline_ns);
@@ -42,6 +52,7 @@ submit_item(struct skein_redis *redis, struct item *item, const struct item *pre
         item->rc = redis_link_submit(call->link, &call->request, deadline_ns);
 }
 
+/* **Returns** the item's result, or 0 with call.redirect set. */
 static int
 finish_item(struct skein_redis *redis, struct item *item, uint64_t deadline_ns)
 {
@@ -61,7 +72,7 @@ finish_item(struct skein_redis *redis, struct item *item, uint64_t deadline_ns)
     if (!redis_may_come_from_script(call))
         call->redirect = redis_node_redirect(redis, item->node, reply, deadline_ns);
     call->request.asking = redis_is_error(reply, "ASK");
-    return call->redirect ? redis_call_run(redis, call, deadline_ns) : -SKEIN_EREFUSED;
+    return call->redirect ? 0 : -SKEIN_EREFUSED;
 }
 
 static int
@@ -82,6 +93,34 @@ plan(struct skein_redis *redis, const struct skein_redis_step *steps, size_t cou
     return 0;
 }
 
+static bool
+has_failed(const struct item *item)
+{
+    return item->rc < 0 && item->rc != -SKEIN_EREFUSED;
+}
+
+/* Sends the items that are not done, unless one has @failed, and reads their replies. */
+static void
+run_round(struct skein_redis *redis, struct item *items, size_t count, const struct item *failed,
+          uint64_t deadline_ns)
+{
+    const struct item *previous = NULL;
+    for (struct item *item = items; item < items + count; item++) {
+        if (item->is_done)
+            continue;
+        submit_item(redis, item, previous, failed, deadline_ns);
+        previous = item;
+        if (!failed && item->rc < 0)
+            failed = item;
+    }
+    for (struct item *item = items; item < items + count; item++) {
+        if (item->is_done)
+            continue;
+        item->rc = finish_item(redis, item, deadline_ns);
+        item->is_done = !item->call.redirect;
+    }
+}
+
 /* Runs the items up to the next WAIT, or that WAIT, which must hold back the later ones.
  * **Returns** how many items have their result. */
 static size_t
@@ -91,20 +130,24 @@ run_segment(struct skein_redis *redis, struct item *items, size_t count, const s
     if (items->call.traits == REDIS_WAITS && !*failed) {
         items->rc =
             redis_wait(redis, items->call.request.steps, &items->call.request.reply, deadline_ns);
-        if (items->rc < 0 && items->rc != -SKEIN_EREFUSED)
+        if (has_failed(items))
             *failed = items;
         return 1;
     }
     size_t end = 0;
-    for (; end < count && (*failed || items[end].call.traits != REDIS_WAITS); end++) {
-        submit_item(redis, &items[end], end ? &items[end - 1] : NULL, *failed, deadline_ns);
-        if (!*failed && items[end].rc < 0)
-            *failed = &items[end];
-    }
+    while (end < count && (*failed || items[end].call.traits != REDIS_WAITS))
+        end++;
+    run_round(redis, items, end, *failed, deadline_ns);
+    /* The first redirected command goes alone, and waits until the cluster has settled. The others
+     * then follow together, because one round trip for each would defeat the pipeline. */
     for (size_t i = 0; i < end; i++) {
-        items[i].rc = finish_item(redis, &items[i], deadline_ns);
-        if (!*failed && items[i].rc < 0 && items[i].rc != -SKEIN_EREFUSED)
-            *failed = &items[i];
+        struct item *item = &items[i];
+        if (!item->is_done) {
+            item->rc = redis_call_run(redis, &item->call, deadline_ns);
+            run_round(redis, item + 1, end - i - 1, has_failed(item) ? item : NULL, deadline_ns);
+        }
+        if (!*failed && has_failed(item))
+            *failed = item;
     }
     return end;
 }
@@ -179,7 +222,8 @@ skein_redis_watch_open(struct skein_redis *redis, const struct skein_redis_arg *
     int rc = redis_call_run(redis, &call, deadline_ns);
     if (rc == 0) {
         *out_watch = mem_alloc(sizeof(**out_watch));
-        **out_watch = (struct skein_redis_watch){.redis = redis, .link = call.link};
+        **out_watch =
+            (struct skein_redis_watch){.redis = redis, .link = call.link, .slot = call.slot};
         OBJECT_OPEN(*out_watch);
         redis->user_count++;
     }
@@ -214,6 +258,17 @@ skein_redis_watch_close(struct skein_redis_watch *watch)
     skein_redis_reply_deinit(&request.reply);
 }
 
+/* Whether @reply redirects the slot of the watch. A redirect of another slot would come again after
+ * every new watch. */
+static bool
+redirects_watch(const struct skein_redis_watch *watch, const struct skein_redis_reply *reply)
+{
+    char moved[32], ask[32];
+    snprintf(moved, sizeof(moved), "MOVED %d", watch->slot);
+    snprintf(ask, sizeof(ask), "ASK %d", watch->slot);
+    return redis_is_error(reply, moved) || redis_is_error(reply, ask);
+}
+
 /* A watch lives in its connection, so there is only one attempt. */
 static int
 exec_watched(struct skein_redis_watch *watch, struct redis_request *request, uint64_t deadline_ns)
@@ -224,14 +279,18 @@ exec_watched(struct skein_redis_watch *watch, struct redis_request *request, uin
     int rc = redis_link_run(watch->link, request, skein_deadline_nearest(deadline_ns));
     /* With a single host, starting over might never end. */
     bool moves = redis_node_demoted(watch->redis, node, reply) && watch->redis->node_count > 1;
+    moves |= reply->type == SKEIN_REDIS_ERROR && redirects_watch(watch, reply);
     free_watch(watch, rc == 0 && reply->type != SKEIN_REDIS_ERROR);
     if (rc == -SKEIN_ECANCELED)
         return rc;
     if (rc < 0 ? request->sent : redis_is_error(reply, "UNKNOWN"))
         return redis_unknown(reply);
-    if (rc == -SKEIN_ECLOSED || moves || redis_is_transient(reply) ||
-        redis_is_error(reply, "MOVED") || redis_is_error(reply, "ASK"))
+    if (rc == -SKEIN_ECLOSED || moves || redis_is_transient(reply))
         return redis_fail(reply, -SKEIN_EBUSY, "the watch was lost: %s", reply->data);
+    if (redis_is_error(reply, "MOVED") || redis_is_error(reply, "ASK"))
+        return redis_fail(reply, -SKEIN_EREFUSED,
+                          "CROSSSLOT the commands use another slot than the watched keys; give all "
+                          "keys the same {tag}");
     if (rc == 0 && reply->type == SKEIN_REDIS_NULL)
         return redis_fail(reply, -SKEIN_EBUSY, "a watched key has changed");
     return rc == 0 && reply->type == SKEIN_REDIS_ERROR ? -SKEIN_EREFUSED : rc;
