@@ -5,12 +5,12 @@ subdir('linear')
 draw_page = custom_target('draw_page', input: 'draw/draw_page.html', output: 'draw_page.c',
   command: [find_program('../tools/text-to-c'), 'sim_draw_page', '@INPUT@'], capture: true)
 sim_world_lib = static_library('skein_sim_world', draw_page, 'draw/draw.c',
-  'world/backend.c', 'world/backend_file.c', 'world/disk.c', 'world/disk_audit.c', 'world/disk_crash.c', 'world/disk_names.c', 'world/disk_watch.c', 'world/net.c',
+  'world/backend.c', 'world/backend_file.c', 'world/disk.c', 'world/disk_audit.c', 'world/disk_crash.c', 'world/disk_names.c', 'world/disk_watch.c', 'world/net/net.c',
   'world/disk_damage.c', 'world/disk_data.c', 'world/disk_journal.c', 'world/disk_map.c', 'world/extents.c',
   'world/story.c', 'world/story_op.c',
-  'world/nat.c', 'world/net_datagram.c', 'world/net_line.c', 'world/net_options.c', 'world/marks.c', 'hunt/coverage.c', 'hunt/guide.c', 'hunt/hunt.c',
+  'world/net/nat.c', 'world/net/net_datagram.c', 'world/net/net_line.c', 'world/net/net_options.c', 'world/marks.c', 'hunt/coverage.c', 'hunt/guide.c', 'hunt/hunt.c',
   'runner/runner.c', 'runner/loop.c', 'runner/repeat.c', 'runner/shrinker.c',
-  'world/judge.c', 'world/raft_judge.c', 'world/heap.c', 'world/net_stream.c', 'world/queue.c', 'world/setting_text.c', 'world/trace.c', 'world/world.c',
+  'world/judge.c', 'world/raft_judge.c', 'world/heap.c', 'world/net/net_stream.c', 'world/queue.c', 'world/setting_text.c', 'world/trace.c', 'world/world.c',
   include_directories: inc, dependencies: [core, obs])
 sim_world = declare_dependency(link_with: sim_world_lib, include_directories: inc,
   dependencies: [base, obs, core])
@@ -43,10 +43,12 @@ sim_counters = declare_dependency(dependencies: [sim_user, partition],
   link_with: static_library('skein_sim_counters', 'partitions/partitions_machine.c', include_directories: inc))
 
 if build_tests
-  foreach t : ['disk', 'disk_model', 'judge', 'net', 'raft_judge']
+  foreach t : ['disk', 'disk_model', 'judge', 'raft_judge']
     test('sim/' + t, executable('sim_' + t + '_test', 'world' / t + '_test.c',
         dependencies: [sim_world, cmocka]), suite: 'unit', protocol: 'exitcode')
   endforeach
+  test('sim/net', executable('sim_net_test', 'world/net/net_test.c', dependencies: [sim_world, cmocka]),
+    suite: 'unit', protocol: 'exitcode')
   test('sim/user_log', executable('sim_user_log_test', 'user/user_log_test.c',
     c_args: (have_tls ? ['-DHAVE_TLS'] : []) + (have_msg ? ['-DHAVE_MSG'] : []),
     dependencies: [sim_user, testkit, db, gnutls, cmocka]),

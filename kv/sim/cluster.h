@@ -12,7 +12,7 @@
 #include "kv/sim/link.h"
 #include "kv/sim/faults/spells.h"
 #include "skein/linear.h"
-#include "sim/world/net.h"
+#include "sim/world/net/net.h"
 #include "sim/world/world.h"
 
 /*

@@ -11,7 +11,7 @@
 #include "kv/sim/routers.h"
 #include "replica/replica.h"
 #include "replica/white_box.h"
-#include "sim/world/net_line.h"
+#include "sim/world/net/net_line.h"
 
 #define LINES_SEED UINT64_C(0x6c696e6573)
 #define LINES_ONE_IN 8

@@ -5,7 +5,7 @@
 #include <stdbool.h>
 
 /*
- * Slow lines (sim/world/net_line.h), whose draws have a random stream of their own.
+ * Slow lines (sim/world/net/net_line.h), whose draws have a random stream of their own.
  *
  * With `lines`, some nodes have a slow line for as long as the faults last. It may be too slow for
  * the clients' load, so it counts as a fault.

@@ -6,7 +6,7 @@
 #include "base/crc32c.h"
 #include "skein/fiber.h"
 #include "replica/wire/envelope.h"
-#include "sim/world/net_line.h"
+#include "sim/world/net/net_line.h"
 #include "skein/error.h"
 
 /* A message in flight. It lives in the world's memory. */

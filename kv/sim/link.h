@@ -9,7 +9,7 @@
 
 /*
  * replica/link.h between simulated hosts: whole messages that are delayed, lost, repeated,
- * overtaken, cut off by partitions (sim/world/net.h), and now and then forged:
+ * overtaken, cut off by partitions (sim/world/net/net.h), and now and then forged:
  *
  *   node 1 -- message that claims to be from 1 --> node 3
  *                         |

@@ -3,7 +3,7 @@
 
 #include "net/quic/relay.h"
 #include "replica/transport/link_tcp.h"
-#include "sim/world/nat.h"
+#include "sim/world/net/nat.h"
 #include "skein/quic.h"
 
 #define RELAY_PORT 7400

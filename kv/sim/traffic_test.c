@@ -16,7 +16,7 @@
 #include "kv/daemon/daemon.h"
 #include "kv/sim/transcript/transcript.h"
 #include "sim/world/disk.h"
-#include "sim/world/net_internal.h"
+#include "sim/world/net/net_internal.h"
 
 #define MEMBER_COUNT 3u
 #define CLUSTER_COUNT_MAX 4

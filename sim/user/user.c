@@ -7,7 +7,7 @@
 
 #include "base/usage.h"
 #include "sim/world/disk.h"
-#include "sim/world/net.h"
+#include "sim/world/net/net.h"
 #include "sim/world/raft_judge.h"
 
 #define EVENTS_PER_SECOND_MAX 200000

@@ -6,7 +6,7 @@
 #include "core/sched/internal.h"
 #include "sim/user/user.h"
 #include "sim/world/disk.h"
-#include "sim/world/net.h"
+#include "sim/world/net/net.h"
 #include "sim/world/story.h"
 
 #define POLL_NS MS_NS

@@ -3,7 +3,7 @@
 #include "sim/hunt/coverage.h"
 #include "sim/world/disk.h"
 #include "sim/world/marks.h"
-#include "sim/world/net.h"
+#include "sim/world/net/net.h"
 #include "sim/world/story.h"
 #include "sim/user/user.h"
 #include "skein/shard.h"

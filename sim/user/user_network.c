@@ -6,8 +6,8 @@
 #include "base/amount.h"
 #include "core/sched/internal.h"
 #include "sim/user/user.h"
-#include "sim/world/nat.h"
-#include "sim/world/net_line.h"
+#include "sim/world/net/nat.h"
+#include "sim/world/net/net_line.h"
 
 #define BITS_PER_SECOND_MIN 1000u
 #define QUEUE_NS (2 * SECOND_NS)

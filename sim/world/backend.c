@@ -5,7 +5,7 @@
 
 #include "base/arena.h"
 #include "sim/world/disk.h"
-#include "sim/world/net.h"
+#include "sim/world/net/net.h"
 #include "sim/world/story.h"
 #include "skein/error.h"
 

@@ -4,7 +4,7 @@
 #include <stdarg.h>
 
 #include "core/sched/internal.h"
-#include "sim/world/net_internal.h"
+#include "sim/world/net/net_internal.h"
 #include "sim/world/story.h"
 
 static const char *const names[] = {[BACKEND_OPEN] = "open",

@@ -14,7 +14,7 @@
 #include "sim/world/backend.h"
 #include "sim/world/disk.h"
 #include "sim/world/heap.h"
-#include "sim/world/net.h"
+#include "sim/world/net/net.h"
 #include "sim/world/story.h"
 
 #define EVENT_COUNT_MAX 5000000ull

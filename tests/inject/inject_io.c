@@ -9,7 +9,7 @@
 
 #include "base/assert.h"
 #include "inject/inject.h"
-#include "sim/world/net.h"
+#include "sim/world/net/net.h"
 #include "skein/core.h"
 
 #define CLIENTS 3

@@ -14,7 +14,7 @@
 #include "kv/node.h"
 #include "net/addr.h"
 #include "replica/transport/link_tcp.h"
-#include "sim/world/net.h"
+#include "sim/world/net/net.h"
 
 #define LARGE_BYTES 40000
 

@@ -9,7 +9,7 @@
 
 #include "base/wire.h"
 #include "replica/transport/link_tcp.h"
-#include "sim/world/net.h"
+#include "sim/world/net/net.h"
 #include "sim/world/world.h"
 #include "skein/fiber.h"
 #include "skein/file.h"

@@ -13,7 +13,7 @@
 #include "tests/support/pool_cases.h"
 #include "tests/support/socket_stream_cases.h"
 #include "tests/conformance/stream_suite.h"
-#include "sim/world/net.h"
+#include "sim/world/net/net.h"
 #include "sim/world/world.h"
 
 #define SEED_COUNT 5

@@ -7,7 +7,7 @@
  */
 #include <stdlib.h>
 
-#include "sim/world/net.h"
+#include "sim/world/net/net.h"
 #include "sim/world/world.h"
 #include "tests/quic/cases.h"
 #include "tests/support/net_fixture.h"

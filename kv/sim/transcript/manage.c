@@ -13,7 +13,7 @@
 #include "db/redis/client.h"
 #include "replica/membership/relays.h"
 #include "kv/sim/transcript/transcript.h"
-#include "sim/world/net.h"
+#include "sim/world/net/net.h"
 #include "skein/fiber.h"
 #include "skein/quic.h"
 #include "skein/tls.h"

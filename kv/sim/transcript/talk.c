@@ -11,7 +11,7 @@
 #include "kv/command/batch.h"
 #include "replica/link_frame.h"
 #include "kv/sim/transcript/transcript.h"
-#include "sim/world/net.h"
+#include "sim/world/net/net.h"
 #include "skein/fiber.h"
 #include "skein/socket.h"
 #include "skein/tls.h"

@@ -10,8 +10,8 @@
 #include "kv/sim/transcript/transcript.h"
 #include "sim/world/disk.h"
 #include "sim/world/disk_audit.h"
-#include "sim/world/nat.h"
-#include "sim/world/net_line.h"
+#include "sim/world/net/nat.h"
+#include "sim/world/net/net_line.h"
 #include "skein/file.h"
 
 #define PATH_BYTES 256

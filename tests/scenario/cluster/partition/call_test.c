@@ -6,7 +6,7 @@
 #include "base/audit.h"
 #include "core/sched/internal.h"
 #include "replica/link_frame.h"
-#include "sim/world/net.h"
+#include "sim/world/net/net.h"
 #include "skein/dial.h"
 #include "skein/stream.h"
 

@@ -8,7 +8,7 @@
 #include "tests/scenario/fixture/partitions.h"
 #include "replica/white_box.h"
 #include "core/sched/internal.h"
-#include "sim/world/net.h"
+#include "sim/world/net/net.h"
 
 #define MIB ((size_t)1 << 20)
 

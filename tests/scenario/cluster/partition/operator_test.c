@@ -4,7 +4,7 @@
 #include "replica/replica.h"
 #include "replica/status.h"
 #include "tests/scenario/fixture/partitions.h"
-#include "sim/world/net.h"
+#include "sim/world/net/net.h"
 
 static uint64_t
 grow(void)

@@ -3,7 +3,7 @@
  * beyond with the documented code and a reason, and describe the map as it is. */
 #include "cluster/partition/backup/transfer.h"
 #include "replica/reconfig/steer.h"
-#include "sim/world/net.h"
+#include "sim/world/net/net.h"
 #include "tests/scenario/fixture/partitions.h"
 
 /* ---- opening ---- */

@@ -2,7 +2,7 @@
 #ifndef SIM_NAT_H
 #define SIM_NAT_H
 
-#include "sim/world/net.h"
+#include "sim/world/net/net.h"
 
 /*
  * Routers that translate addresses, as in homes and offices (RFC 4787).

@@ -3,7 +3,7 @@
 #define SIM_NET_INTERNAL_H
 
 #include "sim/world/backend.h"
-#include "sim/world/net.h"
+#include "sim/world/net/net.h"
 
 /* Shared by net.c (hosts, listeners, ops), net_stream.c (connections) and net_datagram.c. */
 

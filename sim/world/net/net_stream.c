@@ -3,8 +3,8 @@
 #include <string.h>
 
 #include "base/amount.h"
-#include "sim/world/net_internal.h"
-#include "sim/world/net_line.h"
+#include "sim/world/net/net_internal.h"
+#include "sim/world/net/net_line.h"
 
 static void on_arrival(struct sim_event *event);
 static void on_keepalive(struct sim_event *event);

@@ -2,9 +2,9 @@
 #include <errno.h>
 #include <string.h>
 
-#include "sim/world/nat.h"
-#include "sim/world/net_internal.h"
-#include "sim/world/net_line.h"
+#include "sim/world/net/nat.h"
+#include "sim/world/net/net_internal.h"
+#include "sim/world/net/net_line.h"
 #include "skein/error.h"
 
 #define IPV4_BYTES_MAX 65507u

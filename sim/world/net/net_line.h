@@ -2,7 +2,7 @@
 #ifndef SIM_NET_LINE_H
 #define SIM_NET_LINE_H
 
-#include "sim/world/net.h"
+#include "sim/world/net/net.h"
 
 /*
  * A host's line to the network, as a modem gives it. Each direction has a rate and one queue, which

@@ -3,7 +3,7 @@
 
 #include "core/backend/socket_call.h"
 #include "core/backend/socket_unacked.h"
-#include "sim/world/net_internal.h"
+#include "sim/world/net/net_internal.h"
 
 /* Whether the option belongs to a protocol of this socket. */
 static bool

@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "sim/world/net.h"
+#include "sim/world/net/net.h"
 
 #include <errno.h>
 #include <string.h>
 
 #include "sim/world/disk.h"
-#include "sim/world/nat.h"
-#include "sim/world/net_internal.h"
+#include "sim/world/net/nat.h"
+#include "sim/world/net/net_internal.h"
 #include "skein/error.h"
 
 #define PORT_FIRST_FREE 32768

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "sim/world/net_line.h"
+#include "sim/world/net/net_line.h"
 
 #include "base/amount.h"
-#include "sim/world/net_internal.h"
+#include "sim/world/net/net_internal.h"
 
 #define SEGMENT_BYTES 1448u
 #define TCP_HEADER_BYTES 52u

@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "sim/world/nat.h"
+#include "sim/world/net/nat.h"
 
 #include <string.h>
 
-#include "sim/world/net_internal.h"
+#include "sim/world/net/net_internal.h"
 
 /* The most flows that a router tracks. When its table is full, it drops the longest idle flow. */
 #define FLOW_COUNT_MAX 64

@@ -13,8 +13,8 @@
 
 #include "skein/fiber.h"
 #include "skein/socket.h"
-#include "sim/world/nat.h"
-#include "sim/world/net_line.h"
+#include "sim/world/net/nat.h"
+#include "sim/world/net/net_line.h"
 #include "sim/world/world.h"
 #include "skein/error.h"
 
