@@ -265,14 +265,16 @@ int skein_config_get(const struct skein_config *config, const char *name,
 /*
  * skein_config_on_change - have @apply called after each change, with complete, checked settings in
  * which only `live` options differ. They are valid until the next change. @apply must not suspend.
+ * It may read the configuration, and may call skein_config_set; it is then called again after it
+ * has returned.
  */
 void skein_config_on_change(struct skein_config *config,
                             void (*apply)(void *owner, const void *settings), void *owner);
 
 /*
  * skein_config_set - change `live` options, either all of them or none, and log each change. A
- * value lasts until the process ends or a reload finds a new one in the file; a NULL value removes
- * the override at once. The strings are copied. It does not suspend.
+ * value lasts until the process ends or a reload finds the option changed in the file or removed
+ * from it; a NULL value removes the override at once. The strings are copied. It does not suspend.
  * **Returns** 0, or one of these with a line in @out_why: -SKEIN_ENOTFOUND for an unknown option;
  * -SKEIN_EREFUSED for an option that is not `live`; -SKEIN_EINVALID for a bad value or relation.
  */
@@ -281,7 +283,8 @@ int skein_config_set(struct skein_config *config, const struct skein_setting *ch
 
 /*
  * skein_config_reload - read the file again, and apply the `live` options that have changed in it.
- * It logs each change, and each option that needs a restart. In a fiber it suspends, and needs a
+ * It logs each change, and each option that needs a restart, but not the problems. The file must be
+ * valid both with and without the values of skein_config_set. In a fiber it suspends, and needs a
  * stack of 256 KiB.
  * **Returns** the number of options changed; -SKEIN_ENOTFOUND if no file was given;
  * -SKEIN_EINVALID if there are problems (skein_config_problem), in which case nothing changes.

@@ -39,26 +39,42 @@ log_change(const struct skein_option *option, struct choice choice)
               skein_config_source_name(choice.source));
 }
 
+/* The settings that a change has produced, with the memory that holds them and their texts. */
+struct outcome {
+    const void *settings; /* NULL if no option has changed */
+    struct text_pool pool;
+};
+
+static bool
+is_change(const struct skein_option *option, const struct slot *slot, struct choice choice)
+{
+    const struct choice before = config_choice(slot);
+    /* If the program has derived its own value in place of the default (in_force), setting the
+     * option explicitly is a change, even if the new text equals the default. */
+    if (slot->in_force[0] && before.source == SKEIN_CONFIG_DEFAULT &&
+        choice.source != SKEIN_CONFIG_DEFAULT)
+        return true;
+    /* The text of a repeated flag is only its last value, so equal texts prove nothing. */
+    if (option->repeats &&
+        (before.source == SKEIN_CONFIG_FLAG) != (choice.source == SKEIN_CONFIG_FLAG))
+        return true;
+    return differs(choice.text, before.text);
+}
+
 /*
- * Builds settings from @choices, and applies them if they are valid.
- * **Returns** how many options changed, or -SKEIN_EINVALID. The caller must update the slots.
+ * Builds settings from @choices. If they are valid, the caller must update the slots, and then pass
+ * @out_outcome to apply_outcome.
+ * **Returns** how many options changed, or -SKEIN_EINVALID.
  */
 static int
-try_choices(struct skein_config *config, const struct choice *choices)
+try_choices(struct skein_config *config, const struct choice *choices, struct outcome *out_outcome)
 {
     struct text_pool pool = {0};
     void *settings = config_scratch(config, &pool);
     int changed = 0;
     config_fill(config, choices, &pool, settings);
     for (size_t i = 0; i < config->schema.option_count && config->problem_count == 0; i++) {
-        const struct choice before = config_choice(&config->slots[i]);
-        /*
-         * If the program has derived its own value in place of the default (in_force), setting the
-         * option explicitly is a change, even if the new text equals the default.
-         */
-        bool ends_default = config->slots[i].in_force[0] && before.source == SKEIN_CONFIG_DEFAULT &&
-                            choices[i].source != SKEIN_CONFIG_DEFAULT;
-        if (differs(choices[i].text, before.text) || ends_default) {
+        if (is_change(&config->schema.options[i], &config->slots[i], choices[i])) {
             log_change(&config->schema.options[i], choices[i]);
             changed++;
         }
@@ -67,13 +83,35 @@ try_choices(struct skein_config *config, const struct choice *choices)
         text_pool_deinit(&pool);
         return config->problem_count > 0 ? -SKEIN_EINVALID : 0;
     }
-    config->applying = choices;
-    if (config->apply)
-        CALLBACK(config->apply(config->owner, settings));
-    config->applying = NULL;
-    text_pool_deinit(&config->applied);
-    config->applied = pool;
+    *out_outcome = (struct outcome){settings, pool};
     return changed;
+}
+
+/*
+ * Gives the new settings to the program. If its callback makes a further change, that one is
+ * applied after the callback has returned. So the callback's argument stays valid, and the program
+ * always sees the newest settings last.
+ */
+static void
+apply_outcome(struct skein_config *config, struct outcome outcome)
+{
+    if (!outcome.settings)
+        return;
+    if (config->next_outcome) {
+        text_pool_deinit(&config->next_outcome->pool);
+        *config->next_outcome = outcome;
+        return;
+    }
+    while (outcome.settings) {
+        struct outcome next = {0};
+        config->next_outcome = &next;
+        if (config->apply)
+            CALLBACK(config->apply(config->owner, outcome.settings));
+        config->next_outcome = NULL;
+        text_pool_deinit(&config->applied);
+        config->applied = outcome.pool;
+        outcome = next;
+    }
 }
 
 static int
@@ -103,12 +141,13 @@ skein_config_set(struct skein_config *config, const struct skein_setting *change
     OBJECT_CHECK(config);
     struct text_pool pool = {0};
     struct choice *choices = choices_in_effect(config, &pool);
+    struct outcome outcome = {0};
     int rc = 0;
     config_clear_problems(config);
     for (size_t i = 0; i < count && rc == 0; i++)
         rc = take_change(config, changes[i], choices);
     if (rc == 0)
-        rc = try_choices(config, choices);
+        rc = try_choices(config, choices, &outcome);
     if (rc < 0)
         snprintf(out_why, 512, "%s", config->problems[0]);
     /* A new value may be another option's old one, so copy them all before freeing any. */
@@ -121,6 +160,7 @@ skein_config_set(struct skein_config *config, const struct skein_setting *change
     }
     config_clear_problems(config);
     text_pool_deinit(&pool);
+    apply_outcome(config, outcome);
     return rc < 0 ? rc : 0;
 }
 
@@ -157,7 +197,8 @@ config_set_cluster(struct skein_config *config, struct skein_setting change, uin
     choices[index] =
         change.value ? (struct choice){change.value, SKEIN_CONFIG_CLUSTER} : slot->base;
     config_clear_problems(config);
-    int rc = try_choices(config, choices);
+    struct outcome outcome = {0};
+    int rc = try_choices(config, choices, &outcome);
     if (rc < 0) {
         snprintf(out_why, 512, "%s", config->problems[0]);
     } else {
@@ -169,6 +210,7 @@ config_set_cluster(struct skein_config *config, struct skein_setting change, uin
     }
     config_clear_problems(config);
     text_pool_deinit(&pool);
+    apply_outcome(config, outcome);
     return rc < 0 ? rc : 0;
 }
 
@@ -205,6 +247,7 @@ skein_config_reload(struct skein_config *config)
 {
     OBJECT_CHECK(config);
     struct text_pool pool = {0};
+    struct outcome outcome = {0};
     int rc = -SKEIN_EINVALID;
     if (!config->path)
         return -SKEIN_ENOTFOUND;
@@ -223,11 +266,12 @@ skein_config_reload(struct skein_config *config)
             if (config->schema.options[i].live && !config->slots[i].cluster &&
                 differs(fresh[i].text, config->slots[i].base.text))
                 choices[i] = fresh[i];
-        rc = try_choices(config, choices);
+        rc = try_choices(config, choices, &outcome);
     }
     if (rc >= 0)
         adopt(config, fresh, &pool);
     else
         text_pool_deinit(&pool);
+    apply_outcome(config, outcome);
     return rc;
 }

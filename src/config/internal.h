@@ -52,13 +52,13 @@ struct skein_config {
     struct slot *slots;        /* one for each option */
     struct flag *flags;        /* in the order of the command line */
     size_t flag_count, flag_capacity;
-    bool has_bad_flags;            /* so it is unknown which options were meant to be set */
-    const char *path;              /* of the file, or NULL */
-    struct text_pool loaded;       /* what the first settings point to */
-    struct text_pool reloaded;     /* the texts of `slots` after a reload */
-    struct text_pool applied;      /* the settings of the last change, and their texts */
-    const struct choice *checked;  /* what the schema's check is looking at */
-    const struct choice *applying; /* while `apply` runs: what the slots are about to hold */
+    bool has_bad_flags;           /* so it is unknown which options were meant to be set */
+    const char *path;             /* of the file, or NULL */
+    struct text_pool loaded;      /* what the first settings point to */
+    struct text_pool reloaded;    /* the texts of `slots` after a reload */
+    struct text_pool applied;     /* the settings of the last change, and their texts */
+    const struct choice *checked; /* what the schema's check is looking at */
+    struct outcome *next_outcome; /* while `apply` runs: receives a change that it makes */
     void (*apply)(void *owner, const void *settings);
     void *owner;
     char *problems[CONFIG_PROBLEMS_MAX + 1];

@@ -36,8 +36,7 @@ config_number(const struct skein_config *config, const char *name)
     if (index == SIZE_MAX || config->schema.settings_bytes == 0)
         return 0;
     struct text_pool pool = {0};
-    struct choice choice =
-        config->applying ? config->applying[index] : config_choice(&config->slots[index]);
+    struct choice choice = config_choice(&config->slots[index]);
     const void *field = field_of(config, index, choice.text, &pool);
     uint64_t number = 0;
     if (config->schema.options[index].field_bytes == sizeof(uint64_t))
@@ -68,9 +67,6 @@ config_is_default(const struct skein_config *config, const char *name)
     size_t index = config_find(config, name);
     if (index == SIZE_MAX)
         return false;
-    /* While a change is applied, the slots still have the values from before it. */
-    if (config->applying)
-        return config->applying[index].source == SKEIN_CONFIG_DEFAULT;
     return config_choice(&config->slots[index]).source == SKEIN_CONFIG_DEFAULT;
 }
 

@@ -28,15 +28,22 @@ digits(const char *text, uint64_t *out_value)
     return at == text ? NULL : at;
 }
 
+/* The row's `max`, unless the field cannot hold that much. */
+static uint64_t
+largest(const struct skein_option *option)
+{
+    uint64_t field_max = option->field_bytes == sizeof(uint32_t) ? UINT32_MAX : UINT64_MAX;
+    uint64_t fitting = field_max / (option->scale ? option->scale : 1);
+    return option->max < fitting ? option->max : fitting;
+}
+
 static int
 store(const struct skein_option *option, uint64_t value, void *field)
 {
-    uint64_t scaled;
-    if (value < option->min || value > option->max)
+    if (value < option->min || value > largest(option))
         return -SKEIN_EINVALID;
-    skein_assert(!__builtin_mul_overflow(value, option->scale ? option->scale : 1, &scaled));
+    uint64_t scaled = value * (option->scale ? option->scale : 1);
     if (option->field_bytes == sizeof(uint32_t)) {
-        skein_assert(scaled <= UINT32_MAX);
         *(uint32_t *)field = (uint32_t)scaled;
         return 0;
     }
@@ -102,7 +109,8 @@ skein_option_number(const struct skein_option *option, const char *text, void *f
     if (valid && value % divisor == 0 && store(option, value / divisor, field) == 0)
         return 0;
     snprintf(out_why, 256, "a whole number from %" PRIu64 " to %" PRIu64 "%s", option->min,
-             option->max, own_us ? " (or a duration like 250ms, 5s, 2m or 1h in that range)" : "");
+             largest(option),
+             own_us ? " (or a duration like 250ms, 5s, 2m or 1h in that range)" : "");
     return -SKEIN_EINVALID;
 }
 
@@ -130,7 +138,7 @@ skein_option_bytes(const struct skein_option *option, const char *text, void *fi
         store(option, value / divisor, field) == 0)
         return 0;
     snprintf(out_why, 256, "a number of bytes from %" PRIu64 " to %" PRIu64 " (4096, 64K, 16M, 1G)",
-             option->min, option->max);
+             option->min, largest(option));
     return -SKEIN_EINVALID;
 }
 

@@ -49,7 +49,7 @@ static const struct skein_option options[] = {
     {"tag", "TEXT", NULL, "", count_tag, FIELD(tag_count), .repeats = true},
     {"verbose", NULL, NULL, "", skein_option_switch, FIELD(verbose)},
     {"hosts", "LIST", "x,y", "", skein_option_list, FIELD(hosts), 0, 3},
-    {"more", "LIST", NULL, "", skein_option_list, FIELD(more), .repeats = true},
+    {"more", "LIST", NULL, "", skein_option_list, FIELD(more), .repeats = true, .live = true},
     {"levels", "LEVELS", "http=warn", "", skein_option_log_levels, FIELD(levels)},
     {"mode", "fast|safe|1.0", "safe", "", skein_option_choice, FIELD(mode)},
     {"share", "SHARE", "0.5", "", skein_option_fraction, FIELD(share)},
@@ -259,6 +259,62 @@ changes_are_all_or_nothing(void **state)
     assert_int_equal(settings.high, 30);
 }
 
+/* Keeps `high` at twice `low`, and only then takes the settings that it was given. */
+static void
+derive_high(void *owner, const void *changed)
+{
+    char text[16];
+    uint32_t low = ((const struct settings *)changed)->low;
+    assert_int_equal(strtoul(entry_of("low").value, NULL, 10), low);
+    snprintf(text, sizeof(text), "%u", 2 * low);
+    assert_int_equal(set("high", text, NULL, NULL), 0);
+    copy_settings(owner, changed);
+}
+
+static void
+the_callback_can_read_and_change_the_configuration(void **state)
+{
+    assert_int_equal(load("a.toml", "", NULL), 0);
+    skein_config_on_change(config, derive_high, &settings);
+    assert_int_equal(set("low", "3", "high", "50"), 0);
+    assert_int_equal(settings.low, 3);
+    assert_int_equal(settings.high, 6);
+    write_file("low = 4");
+    assert_int_equal(skein_config_reload(config), 1);
+    assert_int_equal(settings.low, 4);
+    assert_int_equal(settings.high, 8);
+    assert_string_equal(entry_of("high").value, "8");
+}
+
+static void
+a_change_replaces_all_values_of_a_repeated_flag(void **state)
+{
+    char words[][16] = {"--more=a", "--more=b"};
+    skein_config_close(config);
+    config = skein_config_open(&schema);
+    settings = (struct settings){0};
+    assert_int_equal(skein_config_load(config, 2, (char *[]){words[0], words[1]}, &settings, NULL),
+                     0);
+    skein_config_on_change(config, copy_settings, &settings);
+    assert_int_equal(set("more", "b", NULL, NULL), 0);
+    assert_int_equal(settings.more.count, 1);
+    assert_int_equal(set("more", NULL, NULL, NULL), 0);
+    assert_int_equal(settings.more.count, 2);
+}
+
+static void
+a_number_must_fit_its_field(void **state)
+{
+    const struct skein_option narrow = {"n", .field_bytes = 4, .max = UINT64_MAX};
+    const struct skein_option scaled = {"n", .field_bytes = 8, .max = UINT64_MAX, .scale = 1000000};
+    uint64_t field;
+    char why[256];
+    assert_int_equal(skein_option_bytes(&narrow, "4G", &field, why), -SKEIN_EINVALID);
+    assert_non_null(strstr(why, "to 4294967295 "));
+    assert_int_equal(skein_option_number(&scaled, "18446744073710", &field, why), -SKEIN_EINVALID);
+    assert_int_equal(skein_option_number(&scaled, "18446744073709", &field, why), 0);
+}
+
 static void
 a_reload_applies_only_live_options(void **state)
 {
@@ -441,6 +497,9 @@ main(void)
         cmocka_unit_test(lists_choices_and_fractions_have_many_spellings),
         cmocka_unit_test(stronger_sources_win),
         cmocka_unit_test(changes_are_all_or_nothing),
+        cmocka_unit_test(the_callback_can_read_and_change_the_configuration),
+        cmocka_unit_test(a_change_replaces_all_values_of_a_repeated_flag),
+        cmocka_unit_test(a_number_must_fit_its_field),
         cmocka_unit_test(a_reload_applies_only_live_options),
         cmocka_unit_test(a_replica_takes_its_options_from_the_table),
         cmocka_unit_test(a_replicas_rows_take_tickets_and_yield_to_a_programs_own),
