@@ -1,7 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* What the kernel knows of this process and its host. A source that cannot be read, as in some
- * containers, leaves its values at 0. */
+/* What the kernel knows of this process and its host. A source that cannot be read keeps its last
+ * values, which are 0 at first. That happens in some containers, and while the process has no free
+ * descriptors. */
 #include <dirent.h>
+#include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -32,6 +34,7 @@ struct sample {
     uint64_t descriptor_count, descriptor_count_max, read_bytes, written_bytes;
     uint64_t cpu_count, load_hundredths, memory_bytes, available_bytes;
     uint64_t received_bytes, sent_bytes;
+    uint64_t interfaces_received_bytes, interfaces_sent_bytes; /* the kernel's sums */
     uint64_t disk_bytes, disk_free_bytes, disk_read_bytes, disk_written_bytes, disk_busy_ms;
     uint64_t mode_ms[BASE_COUNT_OF(cpu_modes)];
 };
@@ -99,29 +102,29 @@ parse_numbers(char *at, uint64_t *out_numbers, size_t count)
         out_numbers[i] = strtoull(at, &at, 10);
 }
 
-/* Read the numbers after @key, on the first line of @path that begins with it. */
-static void
+/* Reads the numbers after @key, on the first line of @path that begins with it. Returns false, and
+ * writes nothing, if it finds no such line. */
+static bool
 read_numbers(const char *path, const char *key, uint64_t *out_numbers, size_t count)
 {
     char line[512];
     FILE *file = fopen(path, "re");
     if (!file)
-        return;
-    while (fgets(line, sizeof(line), file)) {
-        if (strncmp(line, key, strlen(key)) == 0) {
-            parse_numbers(line + strlen(key), out_numbers, count);
-            break;
-        }
-    }
+        return false;
+    bool found = false;
+    while (!found && fgets(line, sizeof(line), file))
+        found = strncmp(line, key, strlen(key)) == 0;
+    if (found)
+        parse_numbers(line + strlen(key), out_numbers, count);
     fclose(file);
+    return found;
 }
 
-static uint64_t
-read_number(const char *path, const char *key)
+static void
+read_kibibytes(const char *path, const char *key, uint64_t *out_bytes)
 {
-    uint64_t number = 0;
-    read_numbers(path, key, &number, 1);
-    return number;
+    if (read_numbers(path, key, out_bytes, 1))
+        *out_bytes <<= 10;
 }
 
 /* Reads the process's start time from field 22 of /proc/self/stat, which is in ticks since boot.
@@ -139,13 +142,14 @@ read_start_s(void)
     const char *at = strrchr(line, ')');
     for (int field = 2; at && field < 22; field++)
         at = strchr(at + 1, ' ');
-    return at ? read_number("/proc/stat", "btime ") +
-                    strtoull(at, NULL, 10) / (uint64_t)sysconf(_SC_CLK_TCK)
-              : 0;
+    uint64_t boot_s;
+    if (!at || !read_numbers("/proc/stat", "btime ", &boot_s, 1))
+        return 0;
+    return boot_s + strtoull(at, NULL, 10) / (uint64_t)sysconf(_SC_CLK_TCK);
 }
 
 static uint64_t
-count_descriptors(void)
+count_descriptors(const struct sample *sample)
 {
     struct stat status;
     uint64_t count = 0;
@@ -154,7 +158,7 @@ count_descriptors(void)
         return (uint64_t)status.st_size;
     DIR *directory = opendir("/proc/self/fd");
     if (!directory)
-        return 0;
+        return errno == EMFILE ? sample->descriptor_count_max : sample->descriptor_count;
     while (readdir(directory))
         count++;
     closedir(directory);
@@ -176,10 +180,20 @@ read_process(struct sample *sample)
         sample->descriptor_count_max = limit.rlim_cur;
     if (sample->start_s == 0)
         sample->start_s = read_start_s();
-    sample->resident_bytes = read_number("/proc/self/status", "VmRSS:") << 10;
-    sample->virtual_bytes = read_number("/proc/self/status", "VmSize:") << 10;
-    sample->thread_count = read_number("/proc/self/status", "Threads:");
-    sample->descriptor_count = count_descriptors();
+    read_kibibytes("/proc/self/status", "VmRSS:", &sample->resident_bytes);
+    read_kibibytes("/proc/self/status", "VmSize:", &sample->virtual_bytes);
+    read_numbers("/proc/self/status", "Threads:", &sample->thread_count, 1);
+    sample->descriptor_count = count_descriptors(sample);
+}
+
+/* The kernel's sum falls when an interface is removed, but a counter must not. Otherwise a scraper
+ * would see a restart, and count all remaining bytes as new. */
+static void
+add_growth(uint64_t *counter, uint64_t *last_sum, uint64_t sum)
+{
+    if (sum > *last_sum)
+        *counter += sum - *last_sum;
+    *last_sum = sum;
 }
 
 static void
@@ -189,17 +203,19 @@ read_network(struct sample *sample)
     FILE *file = fopen("/proc/net/dev", "re");
     if (!file)
         return;
-    sample->received_bytes = sample->sent_bytes = 0;
+    uint64_t received_bytes = 0, sent_bytes = 0;
     while (fgets(line, sizeof(line), file)) {
         uint64_t numbers[9];
         char *colon = strrchr(line, ':');
         if (!colon || strncmp(line + strspn(line, " "), "lo:", 3) == 0)
             continue;
         parse_numbers(colon + 1, numbers, BASE_COUNT_OF(numbers));
-        sample->received_bytes += numbers[0];
-        sample->sent_bytes += numbers[8];
+        received_bytes += numbers[0];
+        sent_bytes += numbers[8];
     }
     fclose(file);
+    add_growth(&sample->received_bytes, &sample->interfaces_received_bytes, received_bytes);
+    add_growth(&sample->sent_bytes, &sample->interfaces_sent_bytes, sent_bytes);
 }
 
 static void
@@ -216,8 +232,8 @@ read_host(struct sample *sample)
     if (getloadavg(&load, 1) == 1)
         sample->load_hundredths = (uint64_t)(load * 100);
     sample->cpu_count = (uint64_t)sysconf(_SC_NPROCESSORS_ONLN);
-    sample->memory_bytes = read_number("/proc/meminfo", "MemTotal:") << 10;
-    sample->available_bytes = read_number("/proc/meminfo", "MemAvailable:") << 10;
+    read_kibibytes("/proc/meminfo", "MemTotal:", &sample->memory_bytes);
+    read_kibibytes("/proc/meminfo", "MemAvailable:", &sample->available_bytes);
     read_network(sample);
 }
 
@@ -234,7 +250,8 @@ read_disk(struct sample *sample, const char *directory)
     sample->disk_free_bytes = (uint64_t)space.f_bavail * space.f_frsize;
     snprintf(path, sizeof(path), "/sys/dev/block/%u:%u/stat", major(status.st_dev),
              minor(status.st_dev));
-    read_numbers(path, "", numbers, BASE_COUNT_OF(numbers));
+    if (!read_numbers(path, "", numbers, BASE_COUNT_OF(numbers)))
+        return;
     sample->disk_read_bytes = numbers[2] * SECTOR_BYTES;
     sample->disk_written_bytes = numbers[6] * SECTOR_BYTES;
     sample->disk_busy_ms = numbers[9];
