@@ -35,8 +35,10 @@ extern "C" {
  * formats the snapshot. Series with the same name and labels are summed, across shards too.
  *
  * Names follow Prometheus: they match [a-zA-Z_:][a-zA-Z0-9_:]*, end with a base unit such as
- * seconds or bytes, and counters add `_total`. Store an integer in any convenient unit, and set
- * `decimals` to shift the decimal point exactly; 9 prints nanoseconds as seconds.
+ * seconds or bytes, and only counters add `_total`. A name has at most 128 bytes, and must not end
+ * in `_bucket`, `_count`, `_sum` or `_created`, which the formats append themselves. Store an
+ * integer in any convenient unit, and set `decimals` to shift the decimal point exactly; 9 prints
+ * nanoseconds as seconds.
  */
 
 enum skein_metric_kind { SKEIN_COUNTER, SKEIN_GAUGE, SKEIN_HISTOGRAM, SKEIN_SUMMARY };
@@ -97,7 +99,7 @@ void skein_metrics_close(struct skein_metrics *metrics);
 
 /*
  * skein_metrics_add - register one series per row, all with the same labels. @object is borrowed
- * until skein_metrics_remove, and @labels are copied.
+ * until skein_metrics_remove, and @labels are copied. One call takes at most 64 rows.
  * **Returns** 0; -SKEIN_EINVALID if a name is malformed, or is registered with another kind or
  * decimals (a counter also claims its name without _total); -SKEIN_EAGAIN at a limit of series, in
  * which case no row is added and skein_metrics_refused_total is incremented.
@@ -130,7 +132,8 @@ struct skein_counter_set;
 
 /*
  * skein_counter_set_open - register a counter set. @row is a SKEIN_COUNTER whose field is ignored.
- * The first @values_max label values each get a series, and the rest share the value "other".
+ * The first @values_max label values each get a series, and the rest share the value "other". So
+ * do new values once the registry has reached a limit. Each shard's set has its own first values.
  * **Returns** 0, or an error of skein_metrics_add.
  */
 int skein_counter_set_open(struct skein_counter_set **out_set, struct skein_metrics *metrics,

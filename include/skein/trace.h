@@ -89,9 +89,9 @@ void skein_span_begin(struct skein_span *span, const char *name, enum skein_span
 bool skein_span_is_recording(const struct skein_span *span);
 
 /*
- * skein_span_set_text, skein_span_set_number - add an attribute. The strings are copied. A span
- * keeps 16 attributes and 768 bytes of text, and counts those that do not fit. A value is cut at
- * 256 bytes, and bytes that are not UTF-8 are replaced.
+ * skein_span_set_text, skein_span_set_number - add an attribute, or replace the one with the same
+ * @key. The strings are copied. A span keeps 16 attributes and 768 bytes of text, and counts those
+ * that do not fit. A value is cut at 256 bytes, and bytes that are not UTF-8 are replaced.
  */
 void skein_span_set_text(struct skein_span *span, const char *key, const char *value);
 void skein_span_set_number(struct skein_span *span, const char *key, int64_t value);

@@ -33,17 +33,31 @@ bool metric_labels_next(const struct metric_labels *labels, const char **at,
 bool metric_name_ok(const char *name);
 bool metric_label_name_ok(const char *name);
 
+/* metric_scatter - hash a number, with the finalizer of SplitMix64. */
+static inline uint64_t
+metric_scatter(uint64_t number)
+{
+    number = (number ^ number >> 30) * UINT64_C(0xbf58476d1ce4e5b9);
+    number = (number ^ number >> 27) * UINT64_C(0x94d049bb133111eb);
+    return number ^ number >> 31;
+}
+
+#define SNAPSHOT_LEVELS 10
+
 struct snapshot_series {
     struct metric_labels *labels;
     uint64_t value;                    /* counter; a gauge's as int64_t */
     struct skein_histogram *histogram; /* histogram; a summary's window */
     uint64_t count, sum;               /* of a summary, all time */
+    struct snapshot_series *next[];    /* one link for each level that the series is on */
 };
 
 struct snapshot_family {
-    struct skein_metric row;        /* one of those that have this name */
-    struct snapshot_series *series; /* ordered by labels */
-    size_t count, capacity;
+    struct skein_metric row; /* one of those that have this name */
+    /* A skip list (Pugh, 1990), ordered by labels. Level 0 links all series, and each further level
+     * about a quarter of those on the level below. */
+    struct snapshot_series *first[SNAPSHOT_LEVELS];
+    size_t count;
 };
 
 struct skein_snapshot {
@@ -62,13 +76,16 @@ struct metric_quantile {
 #define METRIC_QUANTILES 4
 extern const struct metric_quantile metric_quantiles[METRIC_QUANTILES];
 
-/* What the options were: the powers of two that a histogram is printed with lie between them. */
-uint64_t histogram_lowest(const struct skein_histogram *histogram);
-uint64_t histogram_highest(const struct skein_histogram *histogram);
 /* histogram_add_below - add skein_histogram_below of each of @count rising limits to @sums, in one
  * pass over the slots. */
 void histogram_add_below(const struct skein_histogram *histogram, const uint64_t *limits,
                          size_t count, uint64_t *sums);
+#define HISTOGRAM_BUCKETS_MAX 64
+/* histogram_buckets - get the buckets that are exported: each power of two in the histogram's
+ * range, and the number of values below it. **Returns** the number of buckets. */
+size_t histogram_buckets(const struct skein_histogram *histogram,
+                         uint64_t out_limits[HISTOGRAM_BUCKETS_MAX],
+                         uint64_t out_counts[HISTOGRAM_BUCKETS_MAX]);
 /* histogram_copy - an own copy of the same options and values. */
 struct skein_histogram *histogram_copy(const struct skein_histogram *histogram);
 /* summary_window - add the values that count at @now_ns to *@histogram, which is made when NULL. */

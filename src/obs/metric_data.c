@@ -111,9 +111,10 @@ metric_write_json(struct metric_text *text, const struct skein_snapshot *snapsho
         metric_put(text, ",\"help\":");
         put_json_string(text, family->row.help);
         metric_put(text, ",\"series\":[");
-        for (size_t k = 0; k < family->count && text->rc >= 0; k++) {
-            metric_put(text, k ? "," : "");
-            put_json_series(text, &family->row, &family->series[k]);
+        for (const struct snapshot_series *at = family->first[0]; at && text->rc >= 0;
+             at = at->next[0]) {
+            metric_put(text, at == family->first[0] ? "" : ",");
+            put_json_series(text, &family->row, at);
             metric_flush(text, false);
         }
         metric_put(text, "]}");
@@ -201,8 +202,9 @@ metric_write_csv(struct metric_text *text, const struct skein_snapshot *snapshot
     metric_put(text, "name,kind,labels,field,value\r\n");
     for (size_t i = 0; i < snapshot->count; i++) {
         const struct snapshot_family *family = &snapshot->families[i];
-        for (size_t k = 0; k < family->count && text->rc >= 0; k++) {
-            put_csv_series(text, &family->row, &family->series[k]);
+        for (const struct snapshot_series *at = family->first[0]; at && text->rc >= 0;
+             at = at->next[0]) {
+            put_csv_series(text, &family->row, at);
             metric_flush(text, false);
         }
     }
@@ -277,8 +279,9 @@ metric_write_influx(struct metric_text *text, const struct skein_snapshot *snaps
 {
     for (size_t i = 0; i < snapshot->count; i++) {
         const struct snapshot_family *family = &snapshot->families[i];
-        for (size_t k = 0; k < family->count && text->rc >= 0; k++) {
-            put_influx_series(text, &family->row, &family->series[k]);
+        for (const struct snapshot_series *at = family->first[0]; at && text->rc >= 0;
+             at = at->next[0]) {
+            put_influx_series(text, &family->row, at);
             if (wall_ns) {
                 metric_put(text, " ");
                 metric_put_u64(text, wall_ns);

@@ -242,6 +242,19 @@ histogram_add_below(const struct skein_histogram *h, const uint64_t *limits, siz
     }
 }
 
+size_t
+histogram_buckets(const struct skein_histogram *h, uint64_t out_limits[HISTOGRAM_BUCKETS_MAX],
+                  uint64_t out_counts[HISTOGRAM_BUCKETS_MAX])
+{
+    size_t count = 0;
+    for (uint64_t limit = UINT64_C(2) << h->unit_bits; limit <= h->options.highest; limit *= 2) {
+        out_limits[count] = limit;
+        out_counts[count++] = 0;
+    }
+    histogram_add_below(h, out_limits, count, out_counts);
+    return count;
+}
+
 uint64_t
 skein_histogram_below(const struct skein_histogram *h, uint64_t limit)
 {
@@ -291,18 +304,6 @@ skein_histogram_bytes(const struct skein_histogram *h)
 {
     OBJECT_CHECK(h);
     return sizeof(*h) + h->slot_count * sizeof(uint64_t);
-}
-
-uint64_t
-histogram_lowest(const struct skein_histogram *h)
-{
-    return h->options.lowest;
-}
-
-uint64_t
-histogram_highest(const struct skein_histogram *h)
-{
-    return h->options.highest;
 }
 
 struct skein_histogram *

@@ -210,6 +210,12 @@ a_summary_forgets_after_two_windows(void **state)
     assert_int_equal(skein_summary_quantile(summary, 1, 1800), 0);
     assert_int_equal(skein_summary_count(summary), 6);
     assert_int_equal(skein_summary_sum(summary), 1410);
+    /* A value late in the second window does not prolong those of the first. */
+    skein_summary_record(summary, 800, 2000);
+    skein_summary_record(summary, 5, 2199);
+    assert_int_equal(skein_summary_quantile(summary, 1, 2199), 800);
+    assert_int_equal(skein_summary_quantile(summary, 1, 2200), 5);
+    assert_int_equal(skein_summary_quantile(summary, 1, 2299), 5);
     skein_summary_close(summary);
     skein_summary_close(NULL);
 }

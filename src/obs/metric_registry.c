@@ -10,14 +10,16 @@
 #define METRICS_MAGIC OBJECT_MAGIC(OBJECT_metrics)
 #define SERIES_MAX_DEFAULT 10000
 #define FAMILY_SERIES_MAX_DEFAULT 1000
+#define CAPACITY_MIN 16
 #define ROWS_MAX 64
 #define NAME_BYTES_MAX 128
 
 struct series {
-    uint64_t sequence; /* ascending in the array: a cursor stays valid over removals */
-    const struct skein_metric *row;
+    uint64_t sequence;              /* ascending in the array: a cursor stays valid over removals */
+    const struct skein_metric *row; /* NULL once the series is removed */
     const void *object;
     struct metric_labels *labels;
+    size_t next; /* in the chain of its object's bucket: an index plus 1, or 0 at the end */
 };
 
 struct family {
@@ -32,8 +34,10 @@ struct alias {
 struct skein_metrics {
     uint64_t magic;
     struct skein_metrics_options options;
+    /* A removed series leaves a gap, until the array is full and is rebuilt. */
     struct series *series;
-    size_t count, capacity;
+    size_t count, gap_count, capacity;
+    size_t *buckets;         /* `capacity` chains, which find the series of an object */
     struct family *families; /* ordered by name */
     size_t family_count, family_capacity;
     struct alias *aliases;
@@ -50,6 +54,47 @@ static const struct skein_metric own_rows[] = {
      SKEIN_FIELD(struct skein_metrics, refused)},
 };
 
+static size_t
+series_end(const struct skein_metrics *metrics)
+{
+    return metrics->count + metrics->gap_count;
+}
+
+static size_t *
+bucket_of(const struct skein_metrics *metrics, const void *object)
+{
+    return &metrics->buckets[metric_scatter((uintptr_t)object) % metrics->capacity];
+}
+
+/* Stores @series after the others, and chains it. The array must have space for it. */
+static void
+series_append(struct skein_metrics *metrics, struct series series)
+{
+    size_t *bucket = bucket_of(metrics, series.object), at = series_end(metrics);
+    skein_assert(at < metrics->capacity);
+    series.next = *bucket;
+    *bucket = at + 1;
+    metrics->series[at] = series;
+    metrics->count++;
+}
+
+/* Moves the series, in their order and without gaps, to a new array. */
+static void
+series_rebuild(struct skein_metrics *metrics, size_t capacity)
+{
+    struct series *old = metrics->series;
+    size_t old_end = series_end(metrics);
+    metrics->capacity = capacity;
+    metrics->series = mem_alloc(metrics->capacity * sizeof(metrics->series[0]));
+    mem_free(metrics->buckets);
+    metrics->buckets = mem_zalloc(metrics->capacity * sizeof(metrics->buckets[0]));
+    metrics->count = metrics->gap_count = 0;
+    for (size_t i = 0; i < old_end; i++)
+        if (old[i].row)
+            series_append(metrics, old[i]);
+    mem_free(old);
+}
+
 struct skein_metrics *
 skein_metrics_open(const struct skein_metrics_options *options)
 {
@@ -61,6 +106,7 @@ skein_metrics_open(const struct skein_metrics_options *options)
         metrics->options.series_max = SERIES_MAX_DEFAULT;
     if (!metrics->options.family_series_max)
         metrics->options.family_series_max = FAMILY_SERIES_MAX_DEFAULT;
+    series_rebuild(metrics, CAPACITY_MIN);
     int rc = skein_metrics_add(metrics, metrics, own_rows, BASE_COUNT_OF(own_rows), NULL, 0);
     skein_assert(rc == 0 || metrics->options.series_max < BASE_COUNT_OF(own_rows));
     return metrics;
@@ -82,8 +128,9 @@ skein_metrics_close(struct skein_metrics *metrics)
     OBJECT_CHECK_OR_NULL(metrics);
     if (!metrics)
         return;
-    for (size_t i = 0; i < metrics->count; i++)
+    for (size_t i = 0; i < series_end(metrics); i++)
         mem_free(metrics->series[i].labels);
+    mem_free(metrics->buckets);
     mem_free(metrics->series);
     mem_free(metrics->families);
     mem_free(metrics->aliases);
@@ -162,11 +209,11 @@ field_ok(const struct skein_metric *row)
     return row->read || row->field_bytes == 1 || row->field_bytes == 4 || row->field_bytes == 8;
 }
 
-/* What samples of other kinds are called must not be a name of its own. */
+/* The reserved endings are those of the samples of histograms, summaries and counters. */
 static bool
 row_ok(const struct skein_metric *row)
 {
-    static const char *const reserved[] = {"_bucket", "_count", "_sum", "_created", "_info"};
+    static const char *const reserved[] = {"_bucket", "_count", "_sum", "_created"};
     if (!row->name || !row->help || !metric_name_ok(row->name) || row->decimals > 18)
         return false;
     for (size_t i = 0; i < BASE_COUNT_OF(reserved); i++)
@@ -236,13 +283,15 @@ skein_metrics_add(struct skein_metrics *metrics, const void *object,
         return rc;
     }
     for (size_t i = 0; i < row_count; i++) {
-        mem_grow(&metrics->series, &metrics->capacity, metrics->count, sizeof(metrics->series[0]));
-        metrics->series[metrics->count++] = (struct series){
-            .sequence = ++metrics->sequence_next,
-            .row = &rows[i],
-            .object = object,
-            .labels = metric_labels_copy(packed),
-        };
+        /* A quarter of the array stays free for gaps, so that rebuilding is rare. */
+        if (metrics->count >= metrics->capacity / 4 * 3)
+            series_rebuild(metrics, 2 * metrics->capacity);
+        else if (series_end(metrics) == metrics->capacity)
+            series_rebuild(metrics, metrics->capacity);
+        series_append(metrics, (struct series){.sequence = ++metrics->sequence_next,
+                                               .row = &rows[i],
+                                               .object = object,
+                                               .labels = metric_labels_copy(packed)});
         family_join(metrics, &rows[i]);
     }
     mem_free(packed);
@@ -253,19 +302,19 @@ void
 skein_metrics_remove(struct skein_metrics *metrics, const void *object)
 {
     OBJECT_CHECK(metrics);
-    size_t kept = 0;
-    for (size_t i = 0; i < metrics->count; i++) {
-        struct series *series = &metrics->series[i];
+    for (size_t *link = bucket_of(metrics, object); *link != 0;) {
+        struct series *series = &metrics->series[*link - 1];
         if (series->object != object) {
-            if (kept < i)
-                metrics->series[kept] = *series;
-            kept++;
+            link = &series->next;
             continue;
         }
+        *link = series->next;
         family_leave(metrics, series->row);
         mem_free(series->labels);
+        *series = (struct series){.sequence = series->sequence};
+        metrics->count--;
+        metrics->gap_count++;
     }
-    metrics->count = kept;
 }
 
 int
@@ -274,6 +323,8 @@ skein_metrics_alias(struct skein_metrics *metrics, const char *name, const char 
     OBJECT_CHECK(metrics);
     if (!metric_name_ok(alias) || ends_with(name, "_total") != ends_with(alias, "_total"))
         return -SKEIN_EINVALID;
+    if (strcmp(name, alias) == 0)
+        return 0; /* a second export under the same name would double the values */
     for (size_t i = 0; i < metrics->alias_count; i++)
         if (strcmp(metrics->aliases[i].name, name) == 0 &&
             strcmp(metrics->aliases[i].alias, alias) == 0)
@@ -295,7 +346,7 @@ skein_metrics_series(const struct skein_metrics *metrics)
 static size_t
 series_behind(const struct skein_metrics *metrics, uint64_t sequence)
 {
-    size_t low = 0, high = metrics->count;
+    size_t low = 0, high = series_end(metrics);
     while (low < high) {
         size_t middle = (low + high) / 2;
         if (metrics->series[middle].sequence <= sequence)
@@ -314,8 +365,11 @@ skein_metrics_snapshot(struct skein_metrics *metrics, struct skein_snapshot *sna
     OBJECT_CHECK(snapshot);
     USAGE_REQUIRE(series_max > 0, "`series_max` is 0; pass at least 1");
     size_t at = series_behind(metrics, *cursor);
-    for (uint32_t i = 0; i < series_max && at < metrics->count; i++, at++) {
+    for (uint32_t i = 0; i < series_max && at < series_end(metrics); i++, at++) {
         const struct series *series = &metrics->series[at];
+        *cursor = series->sequence;
+        if (!series->row)
+            continue;
         snapshot_add(snapshot, series->row, series->labels, series->object, now_ns);
         for (size_t k = 0; k < metrics->alias_count; k++) {
             struct skein_metric row = *series->row;
@@ -324,7 +378,6 @@ skein_metrics_snapshot(struct skein_metrics *metrics, struct skein_snapshot *sna
             row.name = metrics->aliases[k].alias;
             snapshot_add(snapshot, &row, series->labels, series->object, now_ns);
         }
-        *cursor = series->sequence;
     }
-    return at < metrics->count;
+    return at < series_end(metrics);
 }

@@ -10,6 +10,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <time.h>
 
 #include <cmocka.h>
 
@@ -128,11 +129,13 @@ series_are_limited(void **state)
 static const struct snapshot_series *
 find(const struct skein_snapshot *snapshot, const char *name, size_t index)
 {
+    const struct snapshot_series *series = NULL;
     for (size_t i = 0; i < snapshot->count; i++)
         if (strcmp(snapshot->families[i].row.name, name) == 0)
-            return index < snapshot->families[i].count ? &snapshot->families[i].series[index]
-                                                       : NULL;
-    return NULL;
+            series = snapshot->families[i].first[0];
+    for (; series && index > 0; index--)
+        series = series->next[0];
+    return series;
 }
 
 static void
@@ -198,6 +201,66 @@ a_snapshot_in_pieces_survives_removals(void **state)
     assert_in_range(seen, 25, 39);
     skein_snapshot_close(snapshot);
     skein_metrics_close(metrics);
+}
+
+static void
+usual_names_are_exported_once(void **state)
+{
+    struct thing thing = {.level = 1};
+    struct skein_metric info = level;
+    struct skein_metrics *metrics = skein_metrics_open(NULL);
+    struct skein_snapshot *snapshot = skein_snapshot_open();
+    info.name = "t_build_info";
+    assert_int_equal(skein_metrics_add(metrics, &thing, &info, 1, NULL, 0), 0);
+    assert_int_equal(skein_metrics_alias(metrics, info.name, info.name), 0);
+    assert_false(skein_metrics_snapshot(metrics, snapshot, &(uint64_t){0}, 100, 0));
+    assert_int_equal(find(snapshot, info.name, 0)->value, 1);
+    skein_snapshot_close(snapshot);
+    skein_metrics_close(metrics);
+}
+
+/* Adds @count series in no order, removes every other one, checks a snapshot, and removes the rest.
+ * Returns the processor time of that. */
+static clock_t
+churn(uint32_t count)
+{
+    struct skein_metrics *metrics = skein_metrics_open(&(struct skein_metrics_options){~0u, ~0u});
+    struct skein_snapshot *snapshot = skein_snapshot_open();
+    struct thing *things = mem_zalloc(count * sizeof(*things));
+    uint32_t own = skein_metrics_series(metrics), seen = 0;
+    clock_t begun = clock();
+    for (uint32_t i = 0; i < count; i++) {
+        char value[16];
+        things[i].done = i * 7919 % count;
+        snprintf(value, sizeof(value), "%08u", (unsigned)things[i].done);
+        struct skein_label label = {"n", value};
+        assert_int_equal(skein_metrics_add(metrics, &things[i], &done, 1, &label, 1), 0);
+        if (i % 2 == 1)
+            skein_metrics_remove(metrics, &things[i]);
+    }
+    for (uint64_t cursor = 0; skein_metrics_snapshot(metrics, snapshot, &cursor, 16, 0);)
+        continue;
+    for (const struct snapshot_series *at = find(snapshot, done.name, 0); at; at = at->next[0])
+        assert_int_equal(at->value, 2 * seen++);
+    assert_int_equal(seen, count / 2);
+    for (uint32_t i = 0; i < count; i++)
+        skein_metrics_remove(metrics, &things[i]);
+    assert_int_equal(skein_metrics_series(metrics), own);
+    clock_t used = clock() - begun;
+    mem_free(things);
+    skein_snapshot_close(snapshot);
+    skein_metrics_close(metrics);
+    return used;
+}
+
+static void
+the_cost_of_a_series_does_not_grow_with_their_number(void **state)
+{
+    clock_t in_small_registries = 0;
+    for (int i = 0; i < 128; i++)
+        in_small_registries += churn(1024);
+    /* Quadratic cost would make this factor about 100. */
+    assert_true(churn(128 * 1024) < 15 * in_small_registries);
 }
 
 static void
@@ -278,6 +341,8 @@ main(void)
         cmocka_unit_test(series_are_limited),
         cmocka_unit_test(shards_add_up),
         cmocka_unit_test(a_snapshot_in_pieces_survives_removals),
+        cmocka_unit_test(usual_names_are_exported_once),
+        cmocka_unit_test(the_cost_of_a_series_does_not_grow_with_their_number),
         cmocka_unit_test(label_values_are_cut_and_made_utf8),
         cmocka_unit_test(a_set_counts_strangers_together),
     };

@@ -21,6 +21,14 @@ skein_metrics_snapshot_open(void)
     return skein_snapshot_open();
 }
 
+static void
+series_free(struct snapshot_series *series)
+{
+    mem_free(series->labels);
+    skein_histogram_close(series->histogram);
+    mem_free(series);
+}
+
 void
 skein_snapshot_close(struct skein_snapshot *snapshot)
 {
@@ -28,12 +36,11 @@ skein_snapshot_close(struct skein_snapshot *snapshot)
     if (!snapshot)
         return;
     for (size_t i = 0; i < snapshot->count; i++) {
-        struct snapshot_family *family = &snapshot->families[i];
-        for (size_t k = 0; k < family->count; k++) {
-            mem_free(family->series[k].labels);
-            skein_histogram_close(family->series[k].histogram);
+        for (struct snapshot_series *series = snapshot->families[i].first[0], *next; series;
+             series = next) {
+            next = series->next[0];
+            series_free(series);
         }
-        mem_free(family->series);
     }
     mem_free(snapshot->families);
     OBJECT_CLOSE(snapshot);
@@ -75,22 +82,27 @@ family_of(struct skein_snapshot *snapshot, const struct skein_metric *row)
 static struct snapshot_series *
 series_of(struct snapshot_family *family, const struct metric_labels *labels, bool *out_new)
 {
-    size_t low = 0, high = family->count;
-    *out_new = false;
-    while (low < high) {
-        size_t middle = (low + high) / 2;
-        int compared = metric_labels_compare(family->series[middle].labels, labels);
-        if (compared == 0)
-            return &family->series[middle];
-        if (compared < 0)
-            low = middle + 1;
-        else
-            high = middle;
+    struct snapshot_series **links = family->first, **before[SNAPSHOT_LEVELS];
+    for (size_t level = SNAPSHOT_LEVELS; level-- > 0;) {
+        while (links[level] && metric_labels_compare(links[level]->labels, labels) < 0)
+            links = links[level]->next;
+        before[level] = &links[level];
     }
-    insert(&family->series, &family->capacity, &family->count, low, sizeof(family->series[0]));
-    family->series[low].labels = metric_labels_copy(labels);
-    *out_new = true;
-    return &family->series[low];
+    *out_new = !links[0] || metric_labels_compare(links[0]->labels, labels) != 0;
+    if (!*out_new)
+        return links[0];
+
+    size_t height = 1;
+    for (uint64_t bits = metric_scatter(++family->count); bits % 4 == 0 && height < SNAPSHOT_LEVELS;
+         bits /= 4)
+        height++;
+    struct snapshot_series *series = mem_zalloc(sizeof(*series) + height * sizeof(void *));
+    series->labels = metric_labels_copy(labels);
+    for (size_t level = 0; level < height; level++) {
+        series->next[level] = *before[level];
+        *before[level] = series;
+    }
+    return series;
 }
 
 static uint64_t
@@ -194,7 +206,7 @@ skein_snapshot_merge(struct skein_snapshot *to, const struct skein_snapshot *fro
         struct snapshot_family *mine = family_of(to, &family->row);
         if (mine->row.kind != family->row.kind || mine->row.decimals != family->row.decimals)
             continue;
-        for (size_t k = 0; k < family->count; k++)
-            merge_series(mine, &family->series[k]);
+        for (const struct snapshot_series *at = family->first[0]; at; at = at->next[0])
+            merge_series(mine, at);
     }
 }

@@ -74,7 +74,9 @@ turn(struct skein_summary *summary, uint64_t now_ns)
         skein_histogram_reset(summary->newer);
     summary->older = summary->newer;
     summary->newer = oldest;
-    summary->begun_ns = now_ns;
+    /* The next window begins where the last one ended. If it began now, the older values would
+     * count for up to three windows. */
+    summary->begun_ns = ended == 1 ? summary->begun_ns + summary->window_ns : now_ns;
 }
 
 void

@@ -253,14 +253,13 @@ put_histogram(struct metric_text *text, const struct skein_metric *row,
               const struct snapshot_series *series)
 {
     const struct skein_histogram *histogram = series->histogram;
-    uint64_t edge = 1;
-    while (edge <= histogram_lowest(histogram))
-        edge *= 2;
-    for (; edge <= histogram_highest(histogram); edge *= 2) {
+    uint64_t limits[HISTOGRAM_BUCKETS_MAX], counts[HISTOGRAM_BUCKETS_MAX];
+    size_t bucket_count = histogram_buckets(histogram, limits, counts);
+    for (size_t i = 0; i < bucket_count; i++) {
         put_sample_open(text, row, "_bucket", series->labels, "le");
-        metric_put_decimal(text, edge - 1, false, row->decimals, true);
+        metric_put_decimal(text, limits[i] - 1, false, row->decimals, true);
         metric_put(text, "\"} ");
-        metric_put_u64(text, skein_histogram_below(histogram, edge));
+        metric_put_u64(text, counts[i]);
         metric_put(text, "\n");
     }
     uint64_t count = skein_histogram_count(histogram);
@@ -317,8 +316,9 @@ metric_write_prometheus(struct metric_text *text, const struct skein_snapshot *s
     for (size_t i = 0; i < snapshot->count; i++) {
         const struct snapshot_family *family = &snapshot->families[i];
         put_head(text, &family->row, openmetrics);
-        for (size_t k = 0; k < family->count && text->rc >= 0; k++) {
-            put_series(text, &family->row, &family->series[k]);
+        for (const struct snapshot_series *at = family->first[0]; at && text->rc >= 0;
+             at = at->next[0]) {
+            put_series(text, &family->row, at);
             metric_flush(text, false);
         }
     }

@@ -12,8 +12,7 @@ skein_snapshot_visit(const struct skein_snapshot *snapshot,
     OBJECT_CHECK(snapshot);
     for (size_t f = 0; f < snapshot->count; f++) {
         const struct snapshot_family *family = &snapshot->families[f];
-        for (size_t i = 0; i < family->count; i++) {
-            const struct snapshot_series *kept = &family->series[i];
+        for (const struct snapshot_series *kept = family->first[0]; kept; kept = kept->next[0]) {
             struct skein_series series = {.metric = &family->row,
                                           .value = kept->value,
                                           .histogram = kept->histogram,

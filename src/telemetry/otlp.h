@@ -51,8 +51,14 @@ int otlp_send(struct otlp_target *target, const struct wire_writer *message,
 /* otlp_encode_spans - append an ExportTraceServiceRequest. It yields now and then. */
 void otlp_encode_spans(struct wire_writer *out, const struct otlp_pairs *resource,
                        const struct skein_span_data *const *spans, size_t count);
-/* otlp_encode_metrics - append an ExportMetricsServiceRequest. It yields now and then. */
-void otlp_encode_metrics(struct wire_writer *out, const struct otlp_pairs *resource,
-                         const struct skein_snapshot *snapshot, uint64_t start_wall_ns);
+
+typedef int otlp_send_fn(void *owner, const struct wire_writer *message);
+/*
+ * otlp_encode_metrics - pass @snapshot to @send, as ExportMetricsServiceRequests of less than 1
+ * MiB. It yields now and then, and stops at the first error other than -SKEIN_EREFUSED.
+ * **Returns** 0, or the last error of @send.
+ */
+int otlp_encode_metrics(const struct otlp_pairs *resource, const struct skein_snapshot *snapshot,
+                        uint64_t start_wall_ns, otlp_send_fn *send, void *owner) SKEIN_MUST_CHECK;
 
 #endif

@@ -7,6 +7,9 @@
 #include "telemetry/otlp.h"
 
 #define ITEMS_PER_TURN 64
+/* A request for metrics ends with the series that passes this size. By default, nginx refuses a
+ * body above 1 MiB, and a gRPC server a message above 4 MiB. */
+#define REQUEST_BYTES 1000000
 
 enum wire_type { VARINT = 0, FIXED64 = 1, DELIMITED = 2 };
 
@@ -195,6 +198,11 @@ otlp_encode_spans(struct wire_writer *out, const struct otlp_pairs *resource,
 struct metrics_encoder {
     struct wire_writer *out;
     uint64_t start_wall_ns, wall_ns;
+    const struct otlp_pairs *resource;
+    otlp_send_fn *send;
+    void *owner;
+    int failure; /* of the latest request that failed, or 0 */
+    struct frame frame;
     const struct skein_metric *metric; /* whose points are being written */
     size_t item, data;                 /* its two open messages */
     double divisor;
@@ -208,6 +216,7 @@ end_metric(struct metrics_encoder *encoder)
         return;
     end(encoder->out, encoder->data);
     end(encoder->out, encoder->item);
+    encoder->metric = NULL;
 }
 
 /* Names stay as Prometheus has them, so that one dashboard serves both paths. */
@@ -246,15 +255,13 @@ static void
 put_buckets(struct metrics_encoder *encoder, const struct skein_series *series)
 {
     struct wire_writer *out = encoder->out;
-    double bounds[64];
-    uint64_t counts[65], below = 0;
-    size_t count = 0;
-    for (uint64_t edge = 2; edge && edge <= histogram_highest(series->histogram); edge *= 2) {
-        if (edge <= histogram_lowest(series->histogram))
-            continue;
-        bounds[count] = (double)(edge - 1) / encoder->divisor;
-        counts[count] = skein_histogram_below(series->histogram, edge) - below;
-        below += counts[count++];
+    double bounds[HISTOGRAM_BUCKETS_MAX];
+    uint64_t limits[HISTOGRAM_BUCKETS_MAX], counts[HISTOGRAM_BUCKETS_MAX + 1], below = 0;
+    size_t count = histogram_buckets(series->histogram, limits, counts);
+    for (size_t i = 0; i < count; i++) {
+        bounds[i] = (double)(limits[i] - 1) / encoder->divisor;
+        counts[i] -= below;
+        below += counts[i];
     }
     counts[count] = series->count - below;
     put_bytes(out, HISTOGRAM_COUNTS, counts, (count + 1) * sizeof(counts[0]));
@@ -274,12 +281,31 @@ put_quantiles(struct metrics_encoder *encoder, const struct skein_histogram *rec
     }
 }
 
+/* Sends the series that are encoded so far. */
+static void
+send_request(struct metrics_encoder *encoder)
+{
+    end_metric(encoder);
+    end_request(encoder->out, encoder->frame);
+    int rc = encoder->send(encoder->owner, encoder->out);
+    if (rc < 0)
+        encoder->failure = rc;
+    encoder->out->count = 0;
+}
+
 static int
 put_series(void *owner, const struct skein_series *series)
 {
     struct metrics_encoder *encoder = owner;
     struct wire_writer *out = encoder->out;
     enum skein_metric_kind kind = series->metric->kind;
+    if (out->count >= REQUEST_BYTES) {
+        send_request(encoder);
+        /* A refusal may concern only that request, but other failures would happen again. */
+        if (encoder->failure < 0 && encoder->failure != -SKEIN_EREFUSED)
+            return encoder->failure;
+        encoder->frame = begin_request(out, encoder->resource);
+    }
     if (series->metric != encoder->metric) {
         end_metric(encoder);
         begin_metric(encoder, series->metric);
@@ -309,13 +335,15 @@ put_series(void *owner, const struct skein_series *series)
     return 0;
 }
 
-void
-otlp_encode_metrics(struct wire_writer *out, const struct otlp_pairs *resource,
-                    const struct skein_snapshot *snapshot, uint64_t start_wall_ns)
+int
+otlp_encode_metrics(const struct otlp_pairs *resource, const struct skein_snapshot *snapshot,
+                    uint64_t start_wall_ns, otlp_send_fn *send, void *owner)
 {
-    struct metrics_encoder encoder = {out, start_wall_ns, skein_wall_ns()};
-    struct frame frame = begin_request(out, resource);
-    (void)!skein_snapshot_visit(snapshot, put_series, &encoder);
-    end_metric(&encoder);
-    end_request(out, frame);
+    struct wire_writer out = {0};
+    struct metrics_encoder encoder = {&out, start_wall_ns, skein_wall_ns(), resource, send, owner};
+    encoder.frame = begin_request(&out, resource);
+    if (skein_snapshot_visit(snapshot, put_series, &encoder) == 0)
+        send_request(&encoder);
+    wire_writer_deinit(&out);
+    return encoder.failure;
 }

@@ -330,15 +330,24 @@ export_spans(void *arg, const struct skein_span_data *const *spans, size_t count
     return rc;
 }
 
+struct delivery {
+    struct otlp_target *target;
+    uint64_t deadline_ns;
+};
+
+static int
+deliver(void *owner, const struct wire_writer *message)
+{
+    const struct delivery *delivery = owner;
+    return otlp_send(delivery->target, message, delivery->deadline_ns);
+}
+
 static int
 export_metrics(void *arg, const struct skein_snapshot *snapshot, uint64_t deadline_ns)
 {
     struct otlp *otlp = arg;
-    struct wire_writer message = {0};
-    otlp_encode_metrics(&message, &otlp->resource, snapshot, otlp->start_wall_ns);
-    int rc = otlp_send(&otlp->metrics, &message, deadline_ns);
-    wire_writer_deinit(&message);
-    return rc;
+    struct delivery delivery = {&otlp->metrics, deadline_ns};
+    return otlp_encode_metrics(&otlp->resource, snapshot, otlp->start_wall_ns, deliver, &delivery);
 }
 
 static void

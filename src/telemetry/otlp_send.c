@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* One OTLP request over HTTP or gRPC, with the retries that the specification asks for. */
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "base/units.h"
@@ -72,6 +73,15 @@ put_body(const struct otlp_target *target, const struct wire_writer *message,
     return compressed;
 }
 
+/* Gives the collector's status to the log line about a failed export. Returns @rc. */
+static int
+explain(int rc, const char *kind, int status)
+{
+    char why[64];
+    snprintf(why, sizeof(why), "the collector answered with %s %d", kind, status);
+    return why_report(rc, why);
+}
+
 static int
 refuse(struct otlp_target *target, const char *kind, int status)
 {
@@ -80,7 +90,7 @@ refuse(struct otlp_target *target, const char *kind, int status)
                   "%s=%d fix=\"check the endpoint, protocol and headers in OTEL_EXPORTER_OTLP_*\"",
                   kind, status);
     target->logged_status = status;
-    return -SKEIN_EREFUSED;
+    return explain(-SKEIN_EREFUSED, kind, status);
 }
 
 /* Returns 0, -SKEIN_EREFUSED, or -SKEIN_EBUSY if a retry may succeed. */
@@ -93,7 +103,7 @@ judge(struct otlp_target *target, struct skein_http_exchange *x, bool names_paus
     retryable_codes |= names_pause ? 1 << 8 : 0;
     int status = skein_http_status(x);
     if (status == 429 || (status >= 502 && status <= 504))
-        return -SKEIN_EBUSY;
+        return explain(-SKEIN_EBUSY, "http_status", status);
     if (status / 100 != 2)
         return refuse(target, "http_status", status);
     if (!target->is_grpc)
@@ -102,7 +112,7 @@ judge(struct otlp_target *target, struct skein_http_exchange *x, bool names_paus
     text = text ? text : skein_http_header(x, "grpc-status");
     long code = text ? strtol(text, NULL, 10) : 2;
     if (code > 0 && code < 16 && (retryable_codes >> code & 1))
-        return -SKEIN_EBUSY;
+        return explain(-SKEIN_EBUSY, "grpc_status", (int)code);
     return code == 0 ? 0 : refuse(target, "grpc_status", (int)code);
 }
 

@@ -2,9 +2,11 @@
 /* Goal: spans are sampled and bounded as configured, reach a custom exporter, and keep their trace
  * across HTTP, RPC and messaging. All in memory, in virtual time. */
 #include "base/units.h"
+#include "core/trace/trace.h"
 #include "skein/http_client.h"
 #include "skein/rpc.h"
 #include "skein/telemetry.h"
+#include "telemetry/otlp.h"
 #include "tests/support/clock_world.h"
 #include "tests/support/msg_fixture.h"
 
@@ -146,7 +148,7 @@ stay_bounded(void)
     skein_span_begin(&span, "many", SKEIN_SPAN_INTERNAL, NULL);
     skein_span_set_text(&span, "text", "\xc3\xa9\xff\xe2\x82");
     for (int i = 0; i < 20; i++)
-        skein_span_set_number(&span, "number", i);
+        skein_span_set_number(&span, (char[]){(char)('a' + i), '\0'}, i);
     skein_span_end(&span, -SKEIN_EBUSY);
     skein_sleep(skein_deadline_in(10 * SECOND_NS));
     MUST(s.kept[0].failed && s.kept[0].data.dropped_attribute_count == 5);
@@ -163,6 +165,75 @@ stay_bounded(void)
     MUST(skein_now_ns() < begun_ns + 2 * SECOND_NS);
     MUST(s.gauge_seen == 7 && s.overflow_seen == 92);
     skein_metrics_remove(skein_shard_metrics(), &level);
+}
+
+static void
+replace_attributes(void)
+{
+    struct skein_span span;
+    char text[201] = "";
+    start(1, 8);
+    skein_span_begin(&span, "first name", SKEIN_SPAN_INTERNAL, NULL);
+    skein_span_set_number(&span, "state", 0);
+    skein_span_set_text(&span, "tenant", "acme");
+    trace_rename(&span, "second name");
+    trace_fail(&span, "broken");
+    for (int i = 0; i < 200; i++) {
+        text[i] = 'x';
+        skein_span_set_text(&span, "state", text);
+        skein_span_set_number(&span, "attempt", i);
+    }
+    const struct skein_span_data *data = &span.record->data;
+    MUST(data->attribute_count == 3 && data->dropped_attribute_count == 0);
+    MUST(strcmp(data->name, "second name") == 0 && strcmp(data->error, "broken") == 0);
+    MUST(strcmp(data->attributes[0].key, "tenant") == 0);
+    MUST(strcmp(data->attributes[0].text, "acme") == 0);
+    MUST(strcmp(data->attributes[1].text, text) == 0 && data->attributes[2].number == 199);
+    skein_span_end(&span, 0);
+    finish();
+}
+
+struct requests {
+    int first_result;
+    size_t count, series_count;
+};
+
+static int
+count_series(void *owner, const struct wire_writer *message)
+{
+    struct requests *requests = owner;
+    const uint8_t *at = message->data, *end = at + message->count;
+    MUST(message->count < 1 << 20 && memmem(at, message->count, "test_wide", 9));
+    for (; (at = memmem(at, (size_t)(end - at), "tenant", 6)); at++)
+        requests->series_count++;
+    return requests->count++ == 0 ? requests->first_result : 0;
+}
+
+static void
+split_large_exports(void)
+{
+    enum { COUNT = 20000 };
+    static const struct skein_metric row = {"test_wide", "Wide.", SKEIN_GAUGE, 0, 8};
+    static const uint64_t level = 1;
+    const struct otlp_pairs resource = {0};
+    struct skein_metrics *metrics = skein_metrics_open(&(struct skein_metrics_options){~0u, ~0u});
+    struct skein_snapshot *snapshot = skein_metrics_snapshot_open();
+    for (int i = 0; i < COUNT; i++) {
+        char value[101];
+        snprintf(value, sizeof(value), "%0100d", i);
+        MUST_BE(
+            skein_metrics_add(metrics, &level, &row, 1, &(struct skein_label){"tenant", value}, 1),
+            0);
+    }
+    MUST(!skein_metrics_snapshot(metrics, snapshot, &(uint64_t){0}, 2 * COUNT, 0));
+    static const int results[] = {0, -SKEIN_EREFUSED, -SKEIN_ETIMEDOUT};
+    for (size_t i = 0; i < BASE_COUNT_OF(results); i++) {
+        struct requests requests = {results[i]};
+        MUST_BE(otlp_encode_metrics(&resource, snapshot, 0, count_series, &requests), results[i]);
+        MUST(results[i] == -SKEIN_ETIMEDOUT ? requests.count == 1 : requests.series_count == COUNT);
+    }
+    skein_snapshot_close(snapshot);
+    skein_metrics_close(metrics);
 }
 
 #ifdef HAVE_RPC
@@ -342,6 +413,8 @@ run(void *arg)
     make_spans(1, NULL); /* without an exporter */
     sample();
     stay_bounded();
+    replace_attributes();
+    split_large_exports();
 #ifdef HAVE_RPC
     cross_http_and_rpc();
 #endif

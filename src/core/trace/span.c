@@ -168,9 +168,44 @@ skein_span_is_recording(const struct skein_span *span)
 }
 
 static void
-add_attribute(struct skein_span_record *record, const char *key, const char *text, int64_t number)
+move_down(const char **text, const char *gap, size_t gap_bytes, const char *end)
+{
+    if ((uintptr_t)*text > (uintptr_t)gap && (uintptr_t)*text < (uintptr_t)end)
+        *text -= gap_bytes;
+}
+
+/* Removes the attribute @key, if there is one, and makes its share of the text available again. */
+static void
+remove_attribute(struct skein_span_record *record, const char *key)
 {
     struct skein_span_data *data = &record->data;
+    struct skein_attribute *old = record->attributes, *end = old + data->attribute_count;
+    while (old < end && strncmp(old->key, key, NAME_BYTES_MAX) != 0)
+        old++;
+    if (old == end)
+        return;
+    /* The text of a value directly follows its key. */
+    char *gap = record->text + (old->key - record->text);
+    const char *text_end = record->text + record->text_bytes;
+    size_t gap_bytes = strlen(old->key) + 1 + (old->text ? strlen(old->text) + 1 : 0);
+    memmove(gap, gap + gap_bytes, (size_t)(text_end - gap) - gap_bytes);
+    record->text_bytes -= gap_bytes;
+    for (; old + 1 < end; old++) {
+        *old = old[1];
+        move_down(&old->key, gap, gap_bytes, text_end);
+        move_down(&old->text, gap, gap_bytes, text_end);
+    }
+    data->attribute_count--;
+    move_down(&data->name, gap, gap_bytes, text_end);
+    move_down(&data->error, gap, gap_bytes, text_end);
+}
+
+/* OTLP requires unique keys, so a later value replaces an earlier one. */
+static void
+set_attribute(struct skein_span_record *record, const char *key, const char *text, int64_t number)
+{
+    struct skein_span_data *data = &record->data;
+    remove_attribute(record, key);
     size_t text_bytes = record->text_bytes;
     struct skein_attribute attribute = {keep_text(record, key, NAME_BYTES_MAX),
                                         text ? keep_text(record, text, VALUE_BYTES_MAX) : NULL,
@@ -189,7 +224,7 @@ skein_span_set_text(struct skein_span *span, const char *key, const char *value)
 {
     USAGE_NOT_NULL(span);
     if (span->record && value)
-        add_attribute(span->record, key, value, 0);
+        set_attribute(span->record, key, value, 0);
 }
 
 void
@@ -197,7 +232,7 @@ skein_span_set_number(struct skein_span *span, const char *key, int64_t value)
 {
     USAGE_NOT_NULL(span);
     if (span->record)
-        add_attribute(span->record, key, NULL, value);
+        set_attribute(span->record, key, NULL, value);
 }
 
 void
