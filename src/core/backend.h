@@ -114,6 +114,12 @@ enum backend_op_kind {
  * and on some file systems. The caller then falls back to copying.
  */
 
+/*
+ * For UNLINK and LIST, `bytes` may be the length of a prefix of `path` that names a directory. The
+ * op then fails with -ENOTDIR rather than follow a symbolic link in that directory's place or below
+ * it. The simulator has no such links.
+ */
+
 /* Flag of LISTEN: replace the file of a Unix socket if no process listens on it. */
 #define BACKEND_REPLACE_STALE 1u
 
