@@ -12,7 +12,8 @@ add_project_arguments(cc.get_supported_arguments([
   '-Wshadow', '-Wpointer-arith', '-Wwrite-strings', '-Wno-unused-parameter',
   '-Wno-missing-field-initializers', '-Wimplicit-fallthrough', '-Wunused-result',
   '-Wno-gnu-variable-sized-type-not-at-end', # struct bytes_owned begins with a buffer's header
-  '-fno-omit-frame-pointer', '-ffp-contract=off',
+  '-fno-omit-frame-pointer',
+  '-ffp-contract=off', # fused multiply-adds would make scores and distances differ between processors
   # The static libraries are position independent. Nobody replaces their functions one by one, so these may be
   # inlined, and their thread's variables (64 bytes) need no call to be found, also after dlopen.
   '-fno-semantic-interposition', '-ftls-model=initial-exec',

@@ -74,7 +74,6 @@ endforeach
 lua = libs['lua']
 lzf = libs['liblzf']
 xxhash = libs['libxxhash']
-# Fused multiply-adds would make scores and distances differ between processors.
 kv_lib = static_library('skein_kv', kv_sources, include_directories: inc,
   c_args: program_args, dependencies: [lua, lzf, xxhash, admin_json])
 kv = declare_dependency(link_with: kv_lib, include_directories: inc,
