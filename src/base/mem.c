@@ -206,12 +206,14 @@ resize_in_own_heap(void *p, size_t bytes)
 static void *
 retake(void *p, size_t bytes)
 {
-    struct mem_arena *owner = p ? arena_owner(p) : current_arena;
+    if (!p)
+        return take(bytes);
+    struct mem_arena *owner = arena_owner(p);
     if (!owner)
         return resize_in_own_heap(p, bytes ? bytes : 1);
     void *grown = arena_alloc(owner, 16, bytes);
-    if (!grown || !p)
-        return grown;
+    if (!grown)
+        return NULL;
     size_t had = arena_block_bytes(p);
     memcpy(grown, p, had < bytes ? had : bytes);
     arena_free(owner, p);

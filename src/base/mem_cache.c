@@ -48,7 +48,7 @@ static atomic_size_t large_bytes;
 static pthread_key_t key; /* only used to run on_thread_end when a thread exits */
 static __thread struct cache *own;
 
-static void
+static __attribute__((noinline)) void
 empty(struct cache *cache)
 {
     for (size_t i = 0; i < CLASS_COUNT; i++) {
@@ -152,12 +152,22 @@ open_own(void)
     return own = cache;
 }
 
+/* Returns this thread's cache, which it first creates or empties, or NULL. */
+static __attribute__((noinline, cold)) struct cache *
+renew_own(void)
+{
+    struct cache *cache = own ? own : open_own();
+    if (cache)
+        empty(cache);
+    return cache;
+}
+
 void
 mem_cache_put(void *block)
 {
-    struct cache *cache = !is_enabled ? NULL : own ? own : open_own();
-    if (cache && cache->generation != atomic_load_explicit(&generation, memory_order_relaxed))
-        empty(cache);
+    struct cache *cache = own;
+    if (!cache || cache->generation != atomic_load_explicit(&generation, memory_order_relaxed))
+        cache = is_enabled ? renew_own() : NULL;
     size_t number = cache ? class_of(block) : CLASS_COUNT;
     if (number == 0 || number >= CLASS_COUNT ||
         cache->classes[number].count == MEM_CACHE_BLOCKS_MAX) {

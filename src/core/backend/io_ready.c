@@ -219,7 +219,10 @@ enqueue(struct ready *ready, struct ready_slot *slot, struct backend_op *op)
 static void
 submit_to_socket(struct ready *ready, struct backend_op *op)
 {
-    int fd = ready_begin(op);
+    /* A socket that this backend keeps is known to be open, which saves asking the kernel. */
+    const struct ready_slot *known = find(ready, op->handle);
+    bool is_transfer = op->kind == BACKEND_RECV || op->kind == BACKEND_SEND;
+    int fd = is_transfer && known && known->kept ? op->handle : ready_begin(op);
     if (fd < 0) {
         finish(ready, op, fd);
         return;
@@ -409,6 +412,10 @@ deliver(struct ready *ready)
 static void
 take_event(struct ready *ready)
 {
+    struct ready_slot *slot = find(ready, ready->wakeup.read_fd);
+    if (slot->dry)
+        return;
+    slot->dry = true; /* until ready_on_event reports it again */
     if (wakeup_take(&ready->wakeup))
         helper_collect(&ready->helpers, &ready->done);
 }

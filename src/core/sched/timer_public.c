@@ -80,13 +80,21 @@ skein_timer_deadline_ns(const struct skein_timer *timer)
     return timer_deadline_ns(&timer->node);
 }
 
+/* Not inlined, so that the other calls of a turn, about ten for each request, need no frame. */
+static __attribute__((noinline)) uint64_t
+read_coarse_clock(void)
+{
+    struct skein_shard *shard = shard_self();
+    shard->coarse_now_ns = shard->backend->ops->now_ns(shard->backend);
+    return shard->coarse_now_ns;
+}
+
 uint64_t
 skein_coarse_now_ns(void)
 {
-    struct skein_shard *shard = shard_self();
-    if (shard->coarse_now_ns == 0)
-        shard->coarse_now_ns = shard->backend->ops->now_ns(shard->backend);
-    return shard->coarse_now_ns;
+    if (shard_current && shard_current->coarse_now_ns != 0)
+        return shard_current->coarse_now_ns;
+    return read_coarse_clock();
 }
 
 /*

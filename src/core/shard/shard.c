@@ -200,11 +200,14 @@ static void
 wait_for_something(struct skein_shard *shard)
 {
     const struct backend_ops *ops = shard->backend->ops;
-    if (shard->port && !port_idle(shard->port, timer_next_ns(&shard->timers)))
+    if (shard->port && !port_idle(shard->port, timer_next_ns(&shard->timers))) {
+        shard->coarse_now_ns = 0;
         return;
+    }
     uint64_t begun_ns = ops->now_ns(shard->backend);
     ops->wait(shard->backend, timer_next_ns(&shard->timers));
-    uint64_t slept_ns = ops->now_ns(shard->backend) - begun_ns;
+    shard->coarse_now_ns = ops->now_ns(shard->backend);
+    uint64_t slept_ns = shard->coarse_now_ns - begun_ns;
     shard->stats.sleep_ns += slept_ns;
     if (shard->port)
         port_slept(shard->port, slept_ns);
@@ -228,11 +231,12 @@ skein_shard_run(struct skein_shard *shard, int (*main_fn)(void *arg), void *arg)
             break;
         shard->stats.turns++;
         bool moved = shard->port && port_turn(shard->port);
-        if (sched_is_idle(shard) && !moved)
+        if (sched_is_idle(shard) && !moved) {
             wait_for_something(shard);
-        else
+        } else {
             ops->wait(shard->backend, 0);
-        shard->coarse_now_ns = 0;
+            shard->coarse_now_ns = 0;
+        }
         watch_begin(shard);
         if (shard->timers.count > 0)
             timer_fire_due(&shard->timers, skein_coarse_now_ns());

@@ -223,7 +223,8 @@ port_turn(struct shard_port *port)
     for (unsigned i = 0; i < port->group->count; i++)
         moved_count += flush_peer(port, i);
     for (unsigned i = 0; i < port->group->count; i++)
-        moved_count += receive(port, i);
+        if (!mailbox_is_empty(&port->peers[i].in))
+            moved_count += receive(port, i);
     moved_count += take_inbox(port);
     moved_count += port_take_returned(port);
     if (port->shard->pool && pool_has_remote(port->shard->pool))
