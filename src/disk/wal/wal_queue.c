@@ -21,11 +21,24 @@
 
 #define ROOM_RETRY_NS UINT64_C(1000000)
 
+/* Only an idle writer's time counts. On a slow disk, lazy writes would otherwise get a sync of
+ * their own just before the next urgent write arrives. */
+static void
+on_lazy_timer(void *queue)
+{
+    struct wal *wal = BASE_CONTAINER_OF(queue, struct wal, queue);
+    if (list_is_empty(&wal->writer.wake.waiters))
+        return;
+    wal->queue.lazy_due = true;
+    skein_wake_one(&wal->writer.wake);
+}
+
 void
 wal_queue_init(struct wal_queue *queue, uint64_t segment_bytes)
 {
     *queue = (struct wal_queue){.group_count_max = wal_groups_max(segment_bytes)};
     list_init(&queue->waiting);
+    skein_timer_init(&queue->lazy_timer, on_lazy_timer, queue);
     list_init(&queue->encoded);
     list_init(&queue->compacts);
 }
@@ -62,14 +75,15 @@ wal_submit(struct wal *wal, struct wal_write *write)
     list_push_back(&wal->queue.waiting, &write->link);
     if (write->sync)
         wal->queue.urgent_count++;
-    else
-        wal->queue.lazy_count++;
+    else if (wal->queue.lazy_count++ == 0)
+        skein_timer_arm(&wal->queue.lazy_timer, skein_coarse_now_ns() + WAL_LAZY_NS_MAX);
     if (write->linger_ns) {
         uint64_t end_ns = skein_deadline_in(write->linger_ns);
         if (wal->queue.lingering_count++ == 0 || end_ns < wal->queue.linger_end_ns)
             wal->queue.linger_end_ns = end_ns;
     }
-    skein_wake_one(&wal->writer.wake);
+    if (write->sync || write->linger_ns || wal->queue.lazy_count > WAL_LAZY_COUNT_MAX)
+        skein_wake_one(&wal->writer.wake);
     return 0;
 }
 
@@ -168,6 +182,7 @@ latch(struct wal *wal, int code)
     wal->queue.urgent_count = wal->queue.lingering_count = 0;
     wal->queue.lazy_count = 0;
     wal->queue.lazy_due = false;
+    skein_timer_cancel(&wal->queue.lazy_timer);
     while (list_pop_front(&wal->queue.compacts))
         ;
 }
@@ -195,6 +210,7 @@ round_write(struct wal *wal)
         wal->queue.lingering_count -= write->linger_ns > 0;
     }
     wal->queue.lazy_due = false;
+    skein_timer_cancel(&wal->queue.lazy_timer);
     return rc < 0 ? rc : wal_batch_flush(wal);
 }
 
@@ -229,11 +245,10 @@ wal_writer(void *arg)
         skein_assert(wal->queue.lingering_count <= wal->queue.urgent_count + wal->queue.lazy_count);
         if (wal->closing)
             break;
-        uint64_t until = wal->queue.lazy_count ? skein_deadline_in(WAL_LAZY_NS_MAX) : SKEIN_NEVER;
-        if (wal->queue.lingering_count > 0)
-            (void)!skein_wait(&wal->writer.wake, wal->queue.linger_end_ns);
-        else if (skein_wait(&wal->writer.wake, until) == -SKEIN_ETIMEDOUT)
-            wal->queue.lazy_due = true;
+        if (wal->queue.lazy_count > 0)
+            skein_timer_arm(&wal->queue.lazy_timer, skein_deadline_in(WAL_LAZY_NS_MAX));
+        bool lingers = wal->queue.lingering_count > 0;
+        (void)!skein_wait(&wal->writer.wake, lingers ? wal->queue.linger_end_ns : SKEIN_NEVER);
     }
     while (!wal->closing) {
         int rc = skein_wait(&wal->writer.wake, SKEIN_NEVER);
