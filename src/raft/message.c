@@ -5,6 +5,8 @@
 void
 raft_message_deinit(struct raft_message *message)
 {
+    if (!message->entries && !message->snapshot)
+        return;
     for (size_t i = 0; i < message->entry_count; i++)
         bytes_unref(&message->entries[i].data);
     mem_free(message->entries);

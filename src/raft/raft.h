@@ -524,6 +524,9 @@ bool raft_has_ready(const struct raft *raft);
 /* raft_take_ready - move everything pending into @out_ready. */
 void raft_take_ready(struct raft *raft, struct raft_ready *out_ready);
 void raft_ready_deinit(struct raft_ready *ready);
+/* raft_ready_move_append - move the entries and responses of @ready's log write into the new Ready
+ * @out_ready. Both keep the other fields, and both need raft_ready_deinit. */
+void raft_ready_move_append(struct raft_ready *ready, struct raft_ready *out_ready);
 /*
  * raft_take_messages - a fast path for when a Ready would hold only a few messages without entries
  * or snapshots, such as heartbeats. The messages count as taken. *@out_messages points into the

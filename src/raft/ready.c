@@ -235,15 +235,46 @@ drop_entries(struct raft_entry *entries, size_t count)
     mem_free(entries);
 }
 
+static void
+forget_append(struct raft_ready *ready)
+{
+    ready->entries = NULL;
+    ready->responses = NULL;
+    ready->entry_count = ready->response_count = 0;
+}
+
+static void
+forget_rest(struct raft_ready *ready)
+{
+    ready->messages = NULL;
+    ready->apply = NULL;
+    ready->read_states = NULL;
+    ready->message_count = ready->apply_count = ready->read_state_count = 0;
+}
+
+void
+raft_ready_move_append(struct raft_ready *ready, struct raft_ready *out)
+{
+    skein_assert(ready->has_append);
+    *out = *ready;
+    forget_append(ready);
+    forget_rest(out);
+}
+
 void
 raft_ready_deinit(struct raft_ready *ready)
 {
-    drop_messages(ready->messages, ready->message_count);
-    drop_messages(ready->responses, ready->response_count);
-    drop_entries(ready->entries, ready->entry_count);
-    drop_entries(ready->apply, ready->apply_count);
+    if (ready->messages)
+        drop_messages(ready->messages, ready->message_count);
+    if (ready->responses)
+        drop_messages(ready->responses, ready->response_count);
+    if (ready->entries)
+        drop_entries(ready->entries, ready->entry_count);
+    if (ready->apply)
+        drop_entries(ready->apply, ready->apply_count);
     mem_free(ready->read_states);
-    *ready = (struct raft_ready){0};
+    forget_append(ready);
+    forget_rest(ready);
 }
 
 void

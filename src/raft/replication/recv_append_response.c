@@ -60,7 +60,7 @@ on_accepted(struct raft *raft, struct raft_progress *p, const struct raft_messag
             link_flow_ack(p->catch_up, m->index, raft->answer_ns);
         break;
     }
-    if (raft_maybe_commit(raft)) {
+    if (p->match > raft->log.commit && raft_maybe_commit(raft)) {
         raft_reads_start(raft);
         raft_send_appends(raft);
     } else if (raft->leaving_index || (raft->options.witnesses_trail && !p->witness &&

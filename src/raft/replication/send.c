@@ -245,6 +245,8 @@ send_append(struct raft *raft, struct raft_progress *p, bool even_empty)
     uint64_t previous = p->next - 1;
     if (previous < raft->log.base_index || p->needs_snapshot)
         return send_snapshot(raft, p);
+    if (!even_empty && previous >= raft_log_last(&raft->log))
+        return false;
 
     size_t count = 0;
     struct raft_entry *entries = NULL;
