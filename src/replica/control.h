@@ -83,6 +83,8 @@ bool control_tag(struct wire_writer *out, const struct skein_proposal_metadata *
 /* control_registry - return this node's copy of the registry, or NULL on a witness and while a
  * snapshot is replacing it. Do not keep the pointer across a suspension. */
 struct table *control_registry(const struct replica *replica);
+/* control_registry_last - `last` of registry_positions for that copy, without searching it. */
+uint64_t control_registry_last(const struct replica *replica);
 
 /* The next two functions are defined in request/request.c. */
 /* control_submit - submit a control command of @kind. **Returns** as replica_submit. */

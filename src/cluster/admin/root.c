@@ -52,7 +52,7 @@ root_access_version(const struct root_access *root)
     if (!registry)
         return 0;
     return registry == root->copy.registry ? 2 * root->copy_count + 1
-                                           : 2 * registry_positions(registry).last + 2;
+                                           : 2 * control_registry_last(root->replica) + 2;
 }
 
 static struct table *

@@ -305,7 +305,7 @@ prepare_entry(struct replica *replica, const struct raft_entry *entry)
 void
 apply_entries(struct replica *replica, const struct raft_entry *entries, size_t count)
 {
-    uint64_t turn_end_ns = backlog_turn_end_ns(replica);
+    uint64_t turn_end_ns = count > 0 ? backlog_turn_end_ns(replica) : 0;
     for (size_t i = 0; i < count && replica->phase != REPLICA_FAILED; i++) {
         const struct raft_entry *entry = &entries[i];
         if (fatal_watches(replica, entry))

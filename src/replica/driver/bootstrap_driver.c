@@ -103,6 +103,13 @@ waits_for_a_group(const struct host *host)
     return false;
 }
 
+bool
+membership_is_settled(const struct host *host)
+{
+    bool is_admitted = host->identity.state == BOOTSTRAP_MEMBER || host->identity.let_in_index;
+    return is_admitted && host->next_gossip_ns == SKEIN_NEVER && !host->foreign_cluster.yield_ns;
+}
+
 void
 membership_turn(struct host *host, uint64_t now_ns)
 {

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "replica/driver/driver.h"
 
+#include "base/audit.h"
 #include "base/mem.h"
 #include "replica/apply/fatal.h"
 #include "replica/liveness/peer_table.h"
@@ -70,12 +71,13 @@ serve(struct driver *driver, struct host *host)
         skein_timer_cancel(&schedule->timer);
     else if (due_ns != skein_timer_deadline_ns(&schedule->timer))
         skein_timer_arm(&schedule->timer, due_ns);
-    /* If a Raft group still has work, yield before this host's next round. The host needs no signal
-     * here, because the group signalled it during the round. */
-    if (host->failure == 0 && !list_is_empty(&schedule->ready)) {
-        skein_assert(schedule->is_signalled || host->ending);
+    /* If a Raft group still has work, yield before this host's next round. */
+    if (host->failure == 0 && !host->ending && !list_is_empty(&schedule->ready)) {
+        schedule->is_signalled = true;
         schedule->yield_count = driver->yield_count + 1;
     }
+    if (audit_is_on())
+        round_audit(host);
     if (schedule->is_signalled)
         list_push_back(&driver->due, &schedule->due_link);
 }

@@ -36,6 +36,10 @@ void driver_detach(struct host *host);
 /* round_run - everything that is due for @host. It may suspend. **Returns** when it is next due. */
 uint64_t round_run(struct host *host);
 
+/* ---- round_audit.c ---- */
+/* round_audit - assert, after a round in the simulator, that all of @host's work has a wake-up. */
+void round_audit(struct host *host);
+
 /* ---- inbox.c ---- */
 
 #define REPLICA_INBOX_BYTES_MAX ((uint64_t)128 << 20)
@@ -52,6 +56,8 @@ void inbox_process(struct host *host);
 /* membership_turn - gossip when it is time, decide when everybody was heard. Suspends when it
  * writes. */
 void membership_turn(struct host *host, uint64_t now_ns);
+/* membership_is_settled - whether it is enough to call membership_turn once in each tick. */
+bool membership_is_settled(const struct host *host);
 void membership_on_message(struct host *host, uint32_t from, struct bytes message);
 /* stall_tick - a leader whose disk does not answer hands leadership over. */
 void stall_tick(struct replica *replica, uint64_t now_ns);

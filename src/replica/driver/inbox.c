@@ -101,7 +101,7 @@ inbox_on_lost(void *owner, uint32_t node)
     struct peer *peer = host_peer(host, node);
     if (!peer)
         return;
-    peer->has_dropped_messages = true;
+    host_note_dropped(host, peer);
     peer->busy_until_ns = 0;
     peer->pauses = false;
     peer->shares_timing = false;

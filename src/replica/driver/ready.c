@@ -163,13 +163,17 @@ note_stamps(struct replica *replica, const struct raft_ready *ready)
             log_clock_see(&replica->clock, entry_time_ms(ready->entries[i].data), now_ns);
 }
 
+/* Takes over from @ready what the write needs until it is durable. The rest is freed sooner, while
+ * it is still in the processor's cache, and the next group's turn reuses that memory. */
 static void
-begin_write(struct replica *replica, const struct raft_ready *ready, uint32_t linger_ns)
+begin_write(struct replica *replica, struct raft_ready *ready, uint32_t linger_ns)
 {
-    struct durable_write *write = mem_zalloc(sizeof *write);
-    write->replica = replica;
-    write->ready = *ready;
+    struct durable_write *write = mem_alloc(sizeof *write);
     struct raft_ready *own = &write->ready;
+    write->replica = replica;
+    write->link = (struct skein_list){0};
+    write->status = 0;
+    raft_ready_move_append(ready, own);
     /* Responses promise durability. */
     skein_assert(own->must_sync || (own->entry_count == 0 && own->response_count == 0));
     write->write =
@@ -241,36 +245,27 @@ take_one(struct replica *replica)
         commit_notice_on_entries(replica);
     note_stamps(replica, &ready);
     backlog_note_logged(replica, ready.entries, ready.entry_count);
-    /* The write keeps only what it needs until it is durable. The rest is freed while it is still
-     * in the processor's cache, and the next group's turn reuses the memory. */
-    struct raft_ready rest = ready;
-    ready.messages = NULL;
-    ready.apply = NULL;
-    ready.read_states = NULL;
-    ready.message_count = ready.apply_count = ready.read_state_count = 0;
     if (ready.has_append) {
-        rest.entries = NULL;
-        rest.responses = NULL;
-        rest.entry_count = rest.response_count = 0;
         uint32_t linger_ns = ready.entry_count > 0 ? wave_on_entries(replica) : 0;
         begin_write(replica, &ready, partner && !linger_ns ? PARTNER_LINGER_NS : linger_ns);
     }
     if (replica->phase == REPLICA_FAILED) {
-        raft_ready_deinit(&rest);
+        raft_ready_deinit(&ready);
         return false;
     }
-    if (rest.apply_count > 0) {
-        uint64_t last_index = rest.apply[rest.apply_count - 1].index;
-        skein_assert(last_index + 1 == rest.apply->index + rest.apply_count);
+    if (ready.apply_count > 0) {
+        uint64_t last_index = ready.apply[ready.apply_count - 1].index;
+        skein_assert(last_index + 1 == ready.apply->index + ready.apply_count);
         timing_committed(replica, last_index);
     }
-    if (!load_holds(replica, rest.apply, rest.apply_count))
-        apply_entries(replica, rest.apply, rest.apply_count);
-    settle_reads(replica, &rest);
-    raft_ready_deinit(&rest);
-    if (ready.leader_changed)
+    if (!load_holds(replica, ready.apply, ready.apply_count))
+        apply_entries(replica, ready.apply, ready.apply_count);
+    settle_reads(replica, &ready);
+    bool has_new_leader = ready.leader_changed, is_apply_deferred = ready.apply_deferred;
+    raft_ready_deinit(&ready);
+    if (has_new_leader)
         announce(replica);
-    return ready.apply_deferred;
+    return is_apply_deferred;
 }
 
 bool

@@ -149,8 +149,6 @@ watch_clock(struct host *host, uint64_t now_ns)
 static void
 tick(struct host *host, uint64_t now_ns)
 {
-    if (now_ns < host->schedule.next_tick_ns)
-        return;
     /* After a stall, run one tick instead of all the missed ticks, so that a paused process does
      * not depose a leader. */
     host->schedule.next_tick_ns = housekeeping_deadline(host->options.tick_ns);
@@ -188,6 +186,7 @@ report_lost_to(struct replica *replica, const struct peer *peer)
 static void
 report_lost(struct host *host)
 {
+    host->schedule.has_dropped_messages = false;
     for (uint32_t i = 0; i < host->peer_count; i++) {
         struct peer *peer = peer_at(host, i);
         if (!peer->has_dropped_messages)
@@ -217,8 +216,10 @@ turn(struct replica *replica)
     replica->is_batching = false;
     if (!replica->raft)
         return;
-    ready_complete(replica);
-    load_complete(replica);
+    if (replica->writes.held || !list_is_empty(&replica->writes.durable))
+        ready_complete(replica);
+    if (replica->load)
+        load_complete(replica);
     backlog_turn(replica);
     if (replica->quarantine.cause != QUARANTINE_NONE)
         state_copy_turn(replica);
@@ -234,7 +235,8 @@ turn(struct replica *replica)
     }
     ready_take(replica);
     tell_commit(replica);
-    follower_reads_review(replica);
+    if (!list_is_empty(&replica->reads.batches))
+        follower_reads_review(replica);
     replica->reads.beat_for_all = false;
     repair_turn(replica);
     members_hasten(replica);
@@ -287,7 +289,7 @@ static uint64_t
 next_deadline_ns(struct host *host)
 {
     const struct host_schedule *schedule = &host->schedule;
-    uint64_t due_ns = schedule->next_tick_ns, appends_ns = outbox_due_ns(host);
+    uint64_t due_ns = schedule->next_tick_ns, appends_ns = schedule->outbox_due_ns;
     if (schedule->is_dormant)
         due_ns = dormant_deadline_ns();
     else if (list_is_empty(&schedule->awake) && host->options.quiesce_ticks)
@@ -322,19 +324,37 @@ note_dormancy(struct host *host)
 }
 
 static void
-step(struct host *host, uint64_t now_ns)
+flush_forwards(struct host *host)
 {
-    tick(host, now_ns);
-    end_batching(host, now_ns);
-    membership_turn(host, now_ns);
-    inbox_process(host);
-    report_lost(host);
-    silence_turn(host, now_ns);
-    wave_turn(&host->driver->wave, now_ns);
-    take_turns(host);
-    outbox_flush(host);
+    host->schedule.has_forwards = false;
     forward_flush(host);
     forward_flush_replies(host);
+}
+
+/* A lone request needs two or three rounds, so each part is entered only if it has work. */
+static void
+step(struct host *host, uint64_t now_ns)
+{
+    const struct host_schedule *schedule = &host->schedule;
+    bool is_tick = now_ns >= schedule->next_tick_ns;
+    if (is_tick)
+        tick(host, now_ns);
+    end_batching(host, now_ns);
+    if (is_tick || !membership_is_settled(host))
+        membership_turn(host, now_ns);
+    if (host->inbox.count > 0)
+        inbox_process(host);
+    if (schedule->has_dropped_messages)
+        report_lost(host);
+    if (is_tick || silence_has_work(host, now_ns))
+        silence_turn(host, now_ns);
+    if (host->driver->wave.commit.held_count > 0)
+        wave_turn(&host->driver->wave, now_ns);
+    take_turns(host);
+    if (now_ns >= schedule->outbox_due_ns)
+        outbox_flush(host);
+    if (schedule->has_forwards)
+        flush_forwards(host);
     busy_end_round(host);
 }
 

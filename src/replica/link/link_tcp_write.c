@@ -84,7 +84,9 @@ send_batch(struct link_tcp_conn *conn, struct link_tcp_message *batch, size_t co
                 return rc;
             continue;
         }
-        struct sending sending = {.iov_count = 0};
+        struct sending sending; /* an initializer would clear 4 KiB of vectors for each message */
+        sending.iov_count = 0;
+        sending.bytes = 0;
         size_t first = at;
         while (at < count && (sent > 0 || !is_paced(conn, &batch[at])) &&
                sending.iov_count < 2 * BATCH_MAX - 1 && sending.bytes < SEND_BYTES)

@@ -22,6 +22,11 @@ void peer_table_on_round_trip(struct peer_table *table, uint32_t node, uint64_t 
 uint64_t peer_table_heard_ns(const struct peer_table *table, uint32_t node);
 /* peer_table_ping - ping @node until it answers. Frequent calls share their pings. */
 void peer_table_ping(struct peer_table *table, uint32_t node);
+/* peer_table_is_pinging - whether a ping of @node is wanted or unanswered. */
+bool peer_table_is_pinging(const struct peer_table *table, uint32_t node);
+/* peer_table_ping_count - a number that changes whenever peer_table_is_pinging has become true for
+ * some node. */
+uint32_t peer_table_ping_count(const struct peer_table *table);
 /* peer_table_verdict_ns - when to check peer_table_is_silent again, because unanswered pings may
  * have made @node silent by then; SKEIN_NEVER if no such decision is pending. */
 uint64_t peer_table_verdict_ns(const struct peer_table *table, uint32_t node);

@@ -68,6 +68,7 @@ struct peer_table {
     bool has_pings;
     struct peer_entry *_Atomic buckets[PEER_TABLE_BUCKETS];
     _Atomic uint64_t round_trip_max_ns;
+    atomic_uint ping_count; /* rises after any entry's is_asked has been set */
     _Atomic uint64_t declined_ns, declines_until_ns;
     /* The link and each cross-shard message in flight hold one reference. */
     atomic_uint reference_count;
@@ -91,6 +92,8 @@ void peer_table_close(struct peer_table *table);
 /* peer_table_find - look up @node, on any shard. **Returns** NULL if @table is NULL or @node was
  * never connected. */
 struct peer_entry *peer_table_find(const struct peer_table *table, uint32_t node);
+/* peer_entry_ask - set @peer's is_asked, on any shard. **Returns** false if it was already set. */
+bool peer_entry_ask(struct peer_entry *peer);
 /* peer_entry_is_revoked - whether @peer has a key that the cluster no longer lists. */
 bool peer_entry_is_revoked(const struct peer_entry *peer);
 

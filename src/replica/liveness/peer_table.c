@@ -85,6 +85,15 @@ peer_table_close(struct peer_table *table)
     unref(table);
 }
 
+bool
+peer_entry_ask(struct peer_entry *peer)
+{
+    if (atomic_load(&peer->is_asked) || atomic_exchange(&peer->is_asked, true))
+        return false;
+    atomic_fetch_add(&peer->table->ping_count, 1);
+    return true;
+}
+
 /* ---- requests, which the table's shard carries out ---- */
 
 struct errand {
@@ -171,7 +180,7 @@ note_connection(struct peer_entry *peer, const struct errand *errand)
     }
     /* Request a ping. If the peer has restarted, the ping reveals that the old connection is
      * closed. */
-    atomic_store(&peer->is_asked, true);
+    (void)peer_entry_ask(peer);
 }
 
 static void
@@ -331,10 +340,23 @@ void
 peer_table_ping(struct peer_table *table, uint32_t node)
 {
     struct peer_entry *peer = table && table->has_pings ? peer_table_find(table, node) : NULL;
-    if (!peer || atomic_load(&peer->is_asked) || atomic_exchange(&peer->is_asked, true))
+    if (!peer || !peer_entry_ask(peer))
         return;
     if (!submit((struct errand){.table = table, .node = node}))
         atomic_store(&peer->is_asked, false);
+}
+
+bool
+peer_table_is_pinging(const struct peer_table *table, uint32_t node)
+{
+    const struct peer_entry *peer = peer_table_find(table, node);
+    return peer && atomic_load(&peer->is_asked);
+}
+
+uint32_t
+peer_table_ping_count(const struct peer_table *table)
+{
+    return table ? atomic_load(&table->ping_count) : 0;
 }
 
 /* **Returns** the entry of @node if a pending ping could still get it declared silent, or NULL. */

@@ -247,7 +247,7 @@ await_next_ping(struct peer_entry *peer, uint64_t pinged_ns)
     atomic_store(&peer->is_asked, false);
     if (skein_wait(&peer->wake, skein_deadline_in(pause_ns)) == -SKEIN_ECANCELED)
         return -SKEIN_ECANCELED;
-    atomic_store(&peer->is_asked, true);
+    (void)peer_entry_ask(peer);
     uint64_t earliest_ns = pinged_ns + table->period_ns;
     return skein_now_ns() < earliest_ns ? skein_sleep(earliest_ns) : 0;
 }
@@ -388,7 +388,7 @@ ping_main(void *arg)
         peer->must_redial = false;
         /* Set is_asked so that requests for a ping do not wake this fiber. Only a new connection to
          * the peer should end the pause below. */
-        atomic_store(&peer->is_asked, true);
+        (void)peer_entry_ask(peer);
         int rc = connect_once(peer, &was_accepted);
         if (was_accepted)
             since_ns = skein_now_ns();

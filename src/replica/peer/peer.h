@@ -53,8 +53,10 @@ void silence_on_leader(struct replica *replica, struct peer *peer);
 void silence_on_pre_vote(struct replica *replica);
 /* silence_tick_group - check for overdue messages. Call it at each tick of an awake Raft group. */
 void silence_tick_group(struct replica *replica, uint64_t now_ns);
-/* silence_turn - ping overdue peers, and act on those that have become silent. Call it in each
- * round, after the round's messages. */
+/* silence_has_work - whether silence_turn must run in this round, although no tick is due. */
+bool silence_has_work(const struct host *host, uint64_t now_ns);
+/* silence_turn - ping overdue peers, and act on those that have become silent. Call it after the
+ * round's messages. */
 void silence_turn(struct host *host, uint64_t now_ns);
 /* silence_due_ns - when silence_turn must next run, or SKEIN_NEVER. */
 uint64_t silence_due_ns(struct host *host);

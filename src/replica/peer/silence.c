@@ -165,10 +165,26 @@ checks_pings(const struct host *host, const struct peer *peer)
            host->link->ops->connected(host->link, peer->node);
 }
 
+/* A peer becomes silent only after a ping, so calm lasts until the next ping is requested. */
+static bool
+is_calm(const struct host *host)
+{
+    return host->silence.is_calm &&
+           host->silence.ping_count == peer_table_ping_count(host->driver->peer_table);
+}
+
+bool
+silence_has_work(const struct host *host, uint64_t now_ns)
+{
+    return now_ns >= host->silence.due_ns || !is_calm(host);
+}
+
 void
 silence_turn(struct host *host, uint64_t now_ns)
 {
     struct peer_table *table = host->driver->peer_table;
+    host->silence.ping_count = peer_table_ping_count(table);
+    host->silence.is_calm = true;
     for (uint32_t i = 0; table && i < host->peer_count; i++) {
         struct peer *peer = peer_at(host, i);
         if (peer->is_removed)
@@ -183,20 +199,21 @@ silence_turn(struct host *host, uint64_t now_ns)
             const struct peer_path path = forward_path(host, peer);
             peer_path_check(&path, now_ns);
         }
+        if (peer->silence.is_noticed || peer_table_is_pinging(table, peer->node))
+            host->silence.is_calm = false;
     }
 }
 
-uint64_t
-silence_due_ns(struct host *host)
+/* Returns when the pings in progress call for a probe or may have made a peer silent. */
+static __attribute__((noinline)) uint64_t
+next_verdict_ns(struct host *host)
 {
     const struct peer_table *table = host->driver->peer_table;
     uint64_t due_ns = SKEIN_NEVER;
-    for (uint32_t i = 0; table && !host->schedule.is_dormant && i < host->peer_count; i++) {
+    for (uint32_t i = 0; i < host->peer_count; i++) {
         struct peer *peer = peer_at(host, i);
         if (peer->is_removed)
             continue;
-        if (peer->silence.overdue_ns != 0)
-            due_ns = amount_min(due_ns, peer->silence.overdue_ns);
         uint64_t verdict_ns = peer_table_verdict_ns(table, peer->node);
         due_ns = amount_min(due_ns, verdict_ns);
         if (verdict_ns != SKEIN_NEVER && checks_pings(host, peer)) {
@@ -205,5 +222,20 @@ silence_due_ns(struct host *host)
                 amount_min(due_ns, amount_max(peer_path_check_ns(&path), skein_deadline_in(MS_NS)));
         }
     }
+    return due_ns;
+}
+
+uint64_t
+silence_due_ns(struct host *host)
+{
+    uint64_t due_ns = SKEIN_NEVER;
+    if (host->driver->peer_table && !host->schedule.is_dormant) {
+        if (!is_calm(host))
+            due_ns = next_verdict_ns(host);
+        for (const struct peer *peer = host->peers; peer < host->peers + host->peer_count; peer++)
+            if (peer->silence.overdue_ns != 0 && !peer->is_removed)
+                due_ns = amount_min(due_ns, peer->silence.overdue_ns);
+    }
+    host->silence.due_ns = due_ns;
     return due_ns;
 }

@@ -348,6 +348,8 @@ propose_queue(struct replica *replica)
     if (replica->quarantine.cause != QUARANTINE_NONE && replica_is_leader(replica))
         return;
     reads_take(replica, now_ns);
+    if (list_is_empty(&replica->queue))
+        return;
     if (!replica_is_leader(replica)) {
         bool has_stepped_down = raft_leader(replica->raft) == replica->host->raft_id;
         hand_on(replica, has_stepped_down ? 0 : beat_leader(replica), now_ns);
@@ -373,6 +375,8 @@ propose_queue(struct replica *replica)
             request_admit_writes(replica);
         sequence_writes(replica, now_ns);
         rc = propose_entry(replica, now_ns);
+        if (list_is_empty(&replica->queue))
+            return;
     }
     if (rc == 1 && replica->writes.ahead < REPLICA_WRITES_AHEAD)
         replica_signal(replica);

@@ -120,7 +120,7 @@ answer_batch(struct replica *replica, struct read_batch *batch, struct read_turn
     if (batch->begun_boot_ns > replica->reads.fresh_ns)
         replica->reads.fresh_ns = batch->begun_boot_ns;
     struct wire_writer *out = &replica->host->reply;
-    uint64_t now_ns = skein_now_ns(), now_ms = replica_now_ms(replica);
+    uint64_t now_ns = turn->begun_ns, now_ms = replica_now_ms(replica);
     uint32_t count = 0, generation = fence_generation(replica);
     hold_for_log_time(replica, batch, now_ms);
     while (!list_is_empty(&batch->requests)) {

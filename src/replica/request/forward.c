@@ -34,7 +34,7 @@ flush_peer(struct host *host, struct peer *peer)
         return;
     /* A message that the link refuses is treated like one that was lost with its connection. */
     if (outbox_send_writer(host, peer->node, &peer->forwards) < 0)
-        peer->has_dropped_messages = true;
+        host_note_dropped(host, peer);
 }
 
 static enum envelope_request
@@ -62,6 +62,7 @@ add_item(struct peer *peer, const struct request *request, struct envelope_forwa
     if (item->is_packed)
         item->command = bytes_borrow(packed.data, packed.count);
     envelope_add_forward(&peer->forwards, item);
+    host->schedule.has_forwards = true;
     if (item->is_packed)
         wire_writer_deinit(&packed);
 }

@@ -38,6 +38,7 @@ put_reply(struct host *host, struct peer *peer, uint64_t session, uint64_t token
         envelope_begin_items(&peer->replies, ENVELOPE_FORWARD_REPLY, session, token);
     peer->replies_session = session;
     envelope_add_reply(&peer->replies, reply);
+    host->schedule.has_forwards = true;
 }
 
 const int forward_statuses[ENVELOPE_OUTCOME_END] = {

@@ -383,26 +383,27 @@ await(struct request *request, int rc, struct bytes *out_reply)
     return request->status;
 }
 
-static struct request
-request_of(const struct replica_call *call, uint64_t deadline_ns)
+static void
+request_init(struct request *request, const struct replica_call *call, uint64_t deadline_ns)
 {
     bool is_control = call->kind == REPLICA_WRITE && call->session == 0 &&
                       (call->sequence == CONTROL_TAGGED || call->sequence == CONTROL_INQUIRY);
     bool in_session = call->session != 0 || is_control;
-    return (struct request){.kind = call->kind,
-                            .level = call->level,
-                            .stale_ns = call->stale_ns,
-                            .is_unconfirmed = call->is_unconfirmed,
-                            .prefers_local = call->prefers_local,
-                            .generation = call->generation,
-                            .in_session = in_session,
-                            .keeps_stamp = call->stamp != NULL,
-                            .stamp = call->stamp ? *call->stamp : (struct order_stamp){0},
-                            .command = !in_session ? bytes_ref(call->command)
-                                                   : sessions_encode(call->session, call->sequence,
-                                                                     call->command.data,
-                                                                     call->command.count),
-                            .deadline_ns = deadline_ns};
+    *request = (struct request){.deadline_ns = deadline_ns, .in_session = in_session};
+    request->kind = call->kind;
+    request->level = call->level;
+    request->stale_ns = call->stale_ns;
+    request->is_unconfirmed = call->is_unconfirmed;
+    request->prefers_local = call->prefers_local;
+    request->generation = call->generation;
+    request->keeps_stamp = call->stamp != NULL;
+    if (call->stamp)
+        request->stamp = *call->stamp;
+    if (in_session)
+        request->command =
+            sessions_encode(call->session, call->sequence, call->command.data, call->command.count);
+    else
+        request->command = bytes_ref(call->command);
 }
 
 static int
@@ -419,7 +420,8 @@ replica_submit(struct replica *replica, enum replica_kind kind, struct bytes com
                uint64_t deadline_ns, struct bytes *out_reply)
 {
     const struct replica_call call = {replica, kind, .command = command};
-    struct request request = request_of(&call, deadline_ns);
+    struct request request;
+    request_init(&request, &call, deadline_ns);
     return execute(replica, &request, out_reply);
 }
 
@@ -428,7 +430,8 @@ replica_read(struct replica *replica, enum replica_level level, uint64_t stale_n
              struct bytes command, uint64_t deadline_ns, struct bytes *out_reply)
 {
     const struct replica_call call = {replica, REPLICA_READ, level, stale_ns, .command = command};
-    struct request request = request_of(&call, deadline_ns);
+    struct request request;
+    request_init(&request, &call, deadline_ns);
     return execute(replica, &request, out_reply);
 }
 
@@ -440,7 +443,8 @@ replica_submit_once(struct replica *replica, uint64_t session, uint64_t sequence
         return -SKEIN_EINVALID;
     const struct replica_call call = {replica, REPLICA_WRITE, .session = session,
                                       .sequence = sequence, .command = command};
-    struct request request = request_of(&call, deadline_ns);
+    struct request request;
+    request_init(&request, &call, deadline_ns);
     return execute(replica, &request, out_reply);
 }
 
@@ -474,7 +478,7 @@ replica_submit_any(struct replica_call *calls, uint32_t count, uint64_t deadline
     struct request one, *requests = count == 1 ? &one : mem_alloc(count * sizeof(*requests));
     int rc = 0;
     for (uint32_t i = 0; i < count; i++) {
-        requests[i] = request_of(&calls[i], deadline_ns);
+        request_init(&requests[i], &calls[i], deadline_ns);
         requests[i].wave.is_companion = i > 0;
         calls[i].status = begin(calls[i].replica, &requests[i]);
     }
@@ -497,7 +501,7 @@ replica_start(const struct replica_call *call, uint64_t deadline_ns, replica_don
               void *arg)
 {
     struct request *request = mem_alloc(sizeof *request);
-    *request = request_of(call, deadline_ns);
+    request_init(request, call, deadline_ns);
     request->on_done = done;
     request->done_arg = arg;
     int rc = begin(call->replica, request);

@@ -50,7 +50,7 @@ flush_peer(struct host *host, struct peer *peer)
     if (peer->signs.count > 0)
         (void)!outbox_send_ahead(host, peer->node, &peer->signs);
     if (peer->appends.count > 0 && outbox_send_writer(host, peer->node, &peer->appends) < 0)
-        peer->has_dropped_messages = true;
+        host_note_dropped(host, peer);
 }
 
 void
@@ -66,6 +66,7 @@ outbox_flush(struct host *host)
         }
         flush_peer(host, peer);
     }
+    host->schedule.outbox_due_ns = outbox_due_ns(host);
 }
 
 uint64_t
@@ -96,7 +97,7 @@ outbox_send_raft(struct replica *replica, const struct raft_message *message)
     struct peer *peer = host_peer(host, replica_raft_node(message->to));
     if (!peer)
         return;
-    if (message->type == RAFT_HEARTBEAT &&
+    if (message->type == RAFT_HEARTBEAT && message->context == 0 &&
         deferred_append_replaces(replica, peer, message, skein_now_ns()))
         return;
     struct wire_writer *out = message->type == RAFT_APPEND ? &peer->appends : &peer->signs;
@@ -109,7 +110,7 @@ outbox_send_raft(struct replica *replica, const struct raft_message *message)
     /* If memory is short, drop the message. Raft sends the entries again, as it does after a full
      * queue. */
     if (!spare_reserve(out, entry_bytes)) {
-        peer->has_dropped_messages = true;
+        host_note_dropped(host, peer);
         return;
     }
     /* Do not defer entries for a follower that is catching up. The congestion control of the
@@ -121,8 +122,9 @@ outbox_send_raft(struct replica *replica, const struct raft_message *message)
     if (out->count == 0)
         envelope_begin_raft(out, host->identity.map.cluster);
     envelope_add_raft(out, replica->group, message);
+    host->schedule.outbox_due_ns = 0;
     if (yields && send_message(host, peer->node, out, link_send_bulk) < 0)
-        peer->has_dropped_messages = true;
+        host_note_dropped(host, peer);
     if (is_catch_up(message) && out->count >= CATCH_UP_MESSAGE_BYTES)
         flush_peer(host, peer);
 }

@@ -7,6 +7,8 @@
 #include "base/crc32c.h"
 #include "base/mem.h"
 #include "base/sometimes.h"
+#include "replica/registry.h"
+#include "replica/session/fence_record.h"
 #include "replica/session/sessions_internal.h"
 #include "skein/error.h"
 
@@ -60,6 +62,20 @@ sessions_encode(uint64_t id, uint64_t sequence, const void *command, size_t coun
     if (count)
         memcpy(buf->data + SESSIONS_HEAD_BYTES, command, count);
     return bytes_of(buf, SESSIONS_HEAD_BYTES + count);
+}
+
+const struct sessions_summary *
+sessions_summary(struct sessions *sessions)
+{
+    struct table *table = sessions->table;
+    struct table_stats stats;
+    table->ops->stats(table, &stats);
+    if (sessions->summary.change_count != stats.change_count)
+        sessions->summary = (struct sessions_summary){
+            .change_count = stats.change_count,
+            .generation = fence_record_get(table, FENCE_GENERATION_KEY, NULL),
+            .registry_last = registry_positions(table).last};
+    return &sessions->summary;
 }
 
 int

@@ -27,8 +27,16 @@ struct sessions_record {
     struct sessions_kept kept[SESSIONS_WINDOW + 1];
 };
 
+/* The values of the table that each request consults. */
+struct sessions_summary {
+    uint64_t change_count;  /* of the table, when these values were read */
+    uint32_t generation;    /* FENCE_GENERATION_KEY */
+    uint64_t registry_last; /* `last` of registry_positions */
+};
+
 struct sessions {
     struct table *table;
+    struct sessions_summary summary;
     struct sessions_stats stats;
     uint64_t dropped_data_count; /* how many dropped replies may have contained data */
     uint64_t soonest_ms;         /* no session expires before this time */
@@ -45,6 +53,9 @@ struct sessions {
     /* Transaction locks are kept here, because they are saved and loaded with the sessions. */
     struct txn_locks locks;
 };
+
+/* sessions_summary - the current summary. It is read again after any change of the table. */
+const struct sessions_summary *sessions_summary(struct sessions *sessions);
 
 /* sessions_save_alone, sessions_load_alone - sessions_save and sessions_load, in memory and without
  * a machine. They do not suspend. */

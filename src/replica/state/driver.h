@@ -60,6 +60,12 @@ struct host_schedule {
     uint64_t batch_end_ns;
     /* When a Raft group that this node leads last had its whole log committed. */
     uint64_t all_committed_ns;
+
+    /* A round visits the following parts only if they have work. Whoever gives them work notes it
+     * here, and the simulator checks that in driver/round_audit.c. */
+    bool has_dropped_messages; /* the flag of that name is set for some peer */
+    bool has_forwards;         /* some peer has unsent requests or replies */
+    uint64_t outbox_due_ns; /* when Raft's messages must be sent; SKEIN_NEVER if there are none */
 };
 
 /* ---- send/commit_notice.c ---- */

@@ -11,15 +11,6 @@
 #include "replica/state/log.h"
 #include "replica/state/replica.h"
 
-struct peer *
-host_peer(struct host *host, uint32_t node)
-{
-    for (uint32_t i = 0; i < host->peer_count; i++)
-        if (peer_at(host, i)->node == node && !peer_at(host, i)->is_removed)
-            return peer_at(host, i);
-    return NULL;
-}
-
 struct replica *
 host_group(struct host *host, uint32_t group)
 {

@@ -158,6 +158,7 @@ struct host {
     struct host_status_msg status_msg;
     struct host_balance balance;
     struct host_sickness sickness;
+    struct host_silence silence;
     struct busy busy;
     struct pause pause;
     struct foreign_cluster_watch foreign_cluster;
@@ -203,7 +204,23 @@ void host_fail(struct host *host, int code, const char *format, ...)
  * or is too old.
  */
 int host_refusal(const struct host *host);
-struct peer *host_peer(struct host *host, uint32_t node);
+/* host_peer - the peer with the number @node, or NULL. */
+static inline struct peer *
+host_peer(struct host *host, uint32_t node)
+{
+    for (struct peer *peer = host->peers; peer < host->peers + host->peer_count; peer++)
+        if (peer->node == node && !peer->is_removed)
+            return peer;
+    return NULL;
+}
+
+/* host_note_dropped - record that a message to @peer may be lost. The next round reacts to that. */
+static inline void
+host_note_dropped(struct host *host, struct peer *peer)
+{
+    peer->has_dropped_messages = host->schedule.has_dropped_messages = true;
+}
+
 /* host_group - the replica of Raft group @group, or NULL if there is no such group. */
 struct replica *host_group(struct host *host, uint32_t group);
 /* host_peer_deinit - free what a slot holds. */

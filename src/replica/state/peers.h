@@ -108,6 +108,12 @@ struct peer_silence {
     bool is_noticed;     /* it is silent, and this host has acted on that */
 };
 
+struct host_silence {
+    uint32_t ping_count; /* peer_table_ping_count, as the last look at the peers found it */
+    bool is_calm;        /* that look found no peer that was being pinged or was silent */
+    uint64_t due_ns;     /* the last result of silence_due_ns */
+};
+
 /* ---- peer/former.c ---- */
 
 struct host_former {

@@ -127,11 +127,18 @@ control_registry(const struct replica *replica)
                : NULL;
 }
 
+uint64_t
+control_registry_last(const struct replica *replica)
+{
+    return sessions_summary(replica->sessions)->registry_last;
+}
+
 uint32_t
 fence_generation(const struct replica *replica)
 {
-    bool possible = replica->edition.log >= REPLICA_EDITION_CONTROL;
-    return possible ? fence_record_get(control_registry(replica), FENCE_GENERATION_KEY, NULL) : 0;
+    if (replica->edition.log < REPLICA_EDITION_CONTROL || !control_registry(replica))
+        return 0;
+    return sessions_summary(replica->sessions)->generation;
 }
 
 uint32_t

@@ -47,7 +47,9 @@ replica_signal(struct replica *replica)
     if (!replica->awake)
         list_push_back(&host->schedule.awake, &replica->awake_link);
     replica->ready = replica->awake = true;
-    driver_signal(host);
+    /* A running round either gives the group its turn, or finds it ready when it ends. */
+    if (!host->schedule.is_in_round)
+        driver_signal(host);
 }
 
 void
