@@ -726,39 +726,73 @@ end_call(const struct partition_shard *shard, struct attempt *attempt, int rc)
                  AUDIT_ACT_DOUBTS, NULL, &attempt->stamp, origin_of(shard)->serial);
 }
 
-void
-partition_call_all(struct partition_shard *shard, struct partition_call *calls, uint32_t count,
-                   uint64_t deadline_ns)
+static void
+attempt_init(struct attempt *attempt, struct partition_call *call, struct skein_waitq *wake)
+{
+    bool inquires = call_is_inquiry(call);
+    struct delivery delivery = {DELIVERY_HARMLESS, .status = -SKEIN_ENOLEADER};
+    if (call->call.kind != REPLICA_READ && !inquires)
+        delivery.kind = call->call.session ? DELIVERY_IN_SESSION : DELIVERY_ONCE;
+    *attempt = (struct attempt){
+        .call = call,
+        .delivery = delivery,
+        .next = DELIVERY_SEND,
+        .wake = wake,
+        .backoff = backoff_of(PAUSE_NS_MIN, inquires ? INQUIRY_PAUSE_NS_MAX : PAUSE_NS_MAX)};
+    call->call.reply = (struct bytes){0};
+}
+
+/* Makes a lone call to a `home` replica, as nearly all calls are in a cluster without partitions.
+ * Such a call has one attempt, so it needs a delivery only to interpret an error. */
+static void
+call_home(const struct partition_shard *shard, struct partition_call *call, uint64_t deadline_ns)
+{
+    struct attempt attempt;
+    struct skein_waitq wake;
+    call->call.replica = call->home;
+    call->call.reply = (struct bytes){0};
+    replica_submit_any(&call->call, 1, deadline_ns);
+    if (call->call.status == 0)
+        return;
+    skein_waitq_init(&wake);
+    attempt_init(&attempt, call, &wake);
+    note_sent(&attempt, 0, DELIVERY_BLIND);
+    take_status(shard, &attempt, 0, call->call.status, (struct bytes){0});
+    end_call(shard, &attempt, 0);
+}
+
+static void
+call_any(struct partition_shard *shard, struct partition_call *calls, uint32_t count,
+         uint64_t deadline_ns)
 {
     struct attempt on_stack[STACK_CALL_COUNT];
     struct attempt *attempts =
         count <= STACK_CALL_COUNT ? on_stack : mem_alloc(count * sizeof *attempts);
     struct skein_waitq wake;
     skein_waitq_init(&wake);
-    for (uint32_t i = 0; i < count; i++) {
-        bool inquires = call_is_inquiry(&calls[i]);
-        struct delivery delivery = {DELIVERY_HARMLESS, .status = -SKEIN_ENOLEADER};
-        if (calls[i].call.kind != REPLICA_READ && !inquires)
-            delivery.kind = calls[i].call.session ? DELIVERY_IN_SESSION : DELIVERY_ONCE;
-        attempts[i] = (struct attempt){
-            .call = &calls[i],
-            .delivery = delivery,
-            .next = DELIVERY_SEND,
-            .wake = &wake,
-            .backoff = backoff_of(PAUSE_NS_MIN, inquires ? INQUIRY_PAUSE_NS_MAX : PAUSE_NS_MAX)};
-        calls[i].call.reply = (struct bytes){0};
-    }
-    if (audit_is_on())
-        audit_calls(calls, count, false);
+    for (uint32_t i = 0; i < count; i++)
+        attempt_init(&attempts[i], &calls[i], &wake);
     int rc = count > 0 ? run(shard, attempts, count, deadline_ns) : 0;
     for (uint32_t i = 0; i < count; i++)
         end_call(shard, &attempts[i], rc);
+    if (attempts != on_stack)
+        mem_free(attempts);
+}
+
+void
+partition_call_all(struct partition_shard *shard, struct partition_call *calls, uint32_t count,
+                   uint64_t deadline_ns)
+{
+    if (audit_is_on())
+        audit_calls(calls, count, false);
+    if (count == 1 && calls->home && deadline_ns > 0)
+        call_home(shard, calls, deadline_ns);
+    else
+        call_any(shard, calls, count, deadline_ns);
     if (audit_is_on())
         audit_calls(calls, count, true);
     if (count > 1 && buggify("routing.reply_lost"))
         simulate_lost_reply(calls, count);
-    if (attempts != on_stack)
-        mem_free(attempts);
 }
 
 int
