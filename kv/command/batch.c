@@ -307,15 +307,20 @@ kv_batch_next(struct kv_batch_reader *reader, struct kv_arg **argv, size_t *argv
     return 0;
 }
 
+/* Of the names with three letters, only LCS can be costly. */
+static bool
+has_cheap_name(const uint8_t *command)
+{
+    return wire_load(command + 4, 4) == 3 && (command[8] | 0x20) != 'l';
+}
+
 int
 kv_batch_next_costly(struct kv_batch_reader *reader, struct kv_arg **argv, size_t *argv_capacity,
                      uint32_t *out_argc)
 {
     const uint8_t *data = reader->in.at;
     size_t begin = 0, end = wire_left(&reader->in);
-    /* Of the names with three letters, only LCS can be costly. */
-    while (reader->left > 0 && begin + 11 <= end && wire_load(data + begin + 4, 4) == 3 &&
-           (data[begin + 8] | 0x20) != 'l') {
+    while (reader->left > 0 && begin + 11 <= end && has_cheap_name(data + begin)) {
         uint64_t left = (wire_load(data + begin, 4) & ARGC_MASK) - 1, at = begin + 11;
         if (left >= SHORT_ARGC_MAX)
             break;
@@ -385,6 +390,14 @@ kv_batch_visit_texts(struct bytes batch, void (*visit)(void *arg, struct bytes t
         }
     }
     mem_free(argv);
+}
+
+bool
+kv_batch_is_one_cheap(struct bytes batch)
+{
+    const uint8_t *command = batch.data + HEADER_BYTES;
+    return batch.count >= HEADER_BYTES + 11 && kv_batch_count_of(batch) == 1 &&
+           has_cheap_name(command) && (wire_load(command, 4) & ARGC_MASK) <= SHORT_ARGC_MAX;
 }
 
 bool

@@ -118,6 +118,9 @@ int kv_batch_next(struct kv_batch_reader *reader, struct kv_arg **argv, size_t *
  * follows from its size. It may fail to notice that one of those is malformed. */
 int kv_batch_next_costly(struct kv_batch_reader *reader, struct kv_arg **argv,
                          size_t *argv_capacity, uint32_t *out_argc) SKEIN_MUST_CHECK;
+/* kv_batch_is_one_cheap - whether @batch is a single such command, as from a client without a
+ * pipeline. */
+bool kv_batch_is_one_cheap(struct bytes batch);
 /* kv_batch_skim - as kv_batch_next, without allocating: only the first @head_count arguments are
  * set. */
 int kv_batch_skim(struct kv_batch_reader *reader, struct kv_arg *out_head, uint32_t head_count,

@@ -130,6 +130,9 @@ kv_machine_prepare(void *opaque, const struct bytes *commands, size_t count)
     struct machine *machine = kv_machine_of(opaque);
     struct kv_batch_reader reader;
     struct prefetching prefetching;
+    /* Prefetching overlaps the cache misses of several keys, so a lone command gains nothing. */
+    if (count == 1 && kv_batch_is_one_cheap(commands[0]))
+        return false;
     prefetching.table = machine->keys.table;
     prefetching.count = 0;
     for (size_t i = 0; i < count; i++)

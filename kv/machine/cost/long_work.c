@@ -629,7 +629,7 @@ batch_us(struct machine *machine, struct bytes batch, bool for_snapshot)
     struct kv_batch_reader reader;
     uint64_t us = 0;
     uint32_t argc;
-    if (kv_batch_open(&reader, batch) < 0)
+    if (kv_batch_is_one_cheap(batch) || kv_batch_open(&reader, batch) < 0)
         return 0;
     if (reader.left > MANY_ARGUMENTS) /* only a transaction has so many commands */
         us = (uint64_t)reader.left * WRITE_US;

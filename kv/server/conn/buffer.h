@@ -135,6 +135,8 @@ void conn_buffer_deinit(struct kv_conn *conn);
 /* conn_output_send - hand the pending replies to the sender. It waits only while the client is
  * catching up, or while the server's budget for replies is used up. */
 int conn_output_send(struct kv_conn *conn) SKEIN_MUST_CHECK;
+/* conn_output_send_last - the same, when no command is left to execute. */
+int conn_output_send_last(struct kv_conn *conn) SKEIN_MUST_CHECK;
 /* conn_output_drain - wait until the fiber that sends replies has ended. It has ended even if the
  * result is an error. conn_output_flush - call conn_output_send, and then wait in the same way. */
 int conn_output_drain(struct kv_conn *conn) SKEIN_MUST_CHECK;

@@ -595,7 +595,7 @@ execute_input(struct kv_conn *conn)
     skein_assert(conn->executing && !conn->receiving && !conn->block);
     conn->executing = false;
     kv_conn_push_flush(conn);
-    return rc < 0 ? rc : conn_output_send(conn);
+    return rc < 0 ? rc : conn_output_send_last(conn);
 }
 
 /* Not inlined, so that an idle connection's stack does not hold a turn. */

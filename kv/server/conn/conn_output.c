@@ -9,6 +9,9 @@
  * - while the unsent replies of all clients exceed the budget;
  * - before something else uses the stream: a backup, another shard, or closing.
  *
+ * Short replies nearly always fit into the socket's buffer, so the connection offers them to the
+ * socket itself, and starts the sender only for what the socket does not take at once.
+ *
  * Invariants:
  * 1. The sender runs exactly while there are unsent replies, and counts in conn->sending, so no
  *    push passes a reply.
@@ -16,9 +19,11 @@
  * 3. A client is closed only if its connection waits, and it neither reads nor writes.
  */
 #include <inttypes.h>
+#include <string.h>
 
 #include "base/sometimes.h"
 #include "base/units.h"
+#include "core/io/await.h"
 #include "kv/server/conn.h"
 #include "net/addr.h"
 #include "obs/log.h"
@@ -26,6 +31,7 @@
 #include "skein/timer.h"
 
 #define PIECE_BYTES ((size_t)256 << 10)
+#define SHORT_BYTES_MAX ((size_t)16 << 10)
 #define FAR_BEHIND_BYTES ((size_t)4 << 20)
 /* A client that has taken nothing for so long is not reading now. */
 #define PAUSE_NS (10 * MS_NS)
@@ -48,15 +54,20 @@ is_at_budget(const struct kv_server *server)
 }
 
 static void
-count_unsent(struct kv_conn *conn, uint64_t more, uint64_t less)
+charge_server(struct kv_server *server, uint64_t more, uint64_t less)
 {
-    struct kv_server *server = conn->server;
-    conn->sender.unsent_bytes += more - less;
     server->buffers.reply_bytes += more - less;
     if (server->options.replica)
         replica_refuse_long_replies(server->options.replica,
                                     server->buffers.reply_bytes >
                                         kv_server_reply_bytes_max(server) / 2);
+}
+
+static void
+count_unsent(struct kv_conn *conn, uint64_t more, uint64_t less)
+{
+    conn->sender.unsent_bytes += more - less;
+    charge_server(conn->server, more, less);
 }
 
 /* ---- the sender ---- */
@@ -138,7 +149,6 @@ enqueue(struct kv_conn *conn)
 {
     struct kv_conn_sender *sender = &conn->sender;
     struct kv_conn_output *output = &conn->output;
-    conn_buffer_finish(conn);
     size_t bytes = conn_buffer_pending(conn);
     bool is_running = sender->unsent_bytes > 0;
     if (bytes == 0) {
@@ -220,14 +230,71 @@ await_client(struct kv_conn *conn, bool drains)
     return rc < 0 ? rc : sender->failure;
 }
 
-int
-conn_output_send(struct kv_conn *conn)
+/* Writes as much of short pending replies as the socket takes without waiting. The sender gets the
+ * rest, and also finds any error again. A subscriber is excepted, because a push may be half
+ * written. */
+static void
+offer_to_socket(struct kv_conn *conn)
 {
+    struct kv_conn_output *output = &conn->output;
+    size_t bytes = conn_buffer_pending(conn);
+    int handle = conn->tls ? -1 : skein_stream_socket(conn->stream);
+    if (bytes == 0 || bytes > SHORT_BYTES_MAX || conn->sender.unsent_bytes > 0 ||
+        conn->subscriber || handle < 0)
+        return;
+    const uint8_t *data = output->single.count ? output->single.data : output->joined.data;
+    struct iovec iov = {(void *)(uintptr_t)data, bytes};
+    if (buggify("output.socket_takes_a_part"))
+        iov.iov_len = (bytes + 1) / 2;
+    struct backend_op op;
+    backend_op_init(&op, BACKEND_SEND, handle);
+    op.iov = &iov;
+    op.iov_count = 1;
+    charge_server(conn->server, bytes, 0);
+    int64_t sent = await_op(&op, 0);
+    charge_server(conn->server, 0, bytes);
+    skein_assert(conn_buffer_pending(conn) == bytes && sent <= (int64_t)bytes);
+    if (sent <= 0)
+        return;
+    conn->server->stats.output_bytes += (uint64_t)sent;
+    conn->sender.progress_ns = skein_coarse_now_ns();
+    if ((size_t)sent == bytes) {
+        bytes_unref(&output->single);
+        wire_writer_deinit(&output->joined);
+    } else if (output->single.count) {
+        output->single.data += sent;
+        output->single.count -= (size_t)sent;
+    } else {
+        output->joined.count -= (size_t)sent;
+        memmove(output->joined.data, data + sent, output->joined.count);
+    }
+}
+
+static int
+send_pending(struct kv_conn *conn, bool is_last)
+{
+    if (conn->sender.failure == 0 && !conn->killed) {
+        conn_buffer_finish(conn);
+        if (is_last)
+            offer_to_socket(conn);
+    }
     if (conn->sender.failure == 0 && !conn->killed)
         enqueue(conn);
     if (conn->sender.unsent_bytes > 0 && !may_run_ahead(conn))
         return await_client(conn, false);
     return conn->killed ? -SKEIN_ECANCELED : conn->sender.failure;
+}
+
+int
+conn_output_send(struct kv_conn *conn)
+{
+    return send_pending(conn, false);
+}
+
+int
+conn_output_send_last(struct kv_conn *conn)
+{
+    return send_pending(conn, true);
 }
 
 int
