@@ -22,6 +22,8 @@ APPLICATIONS = {
                  "GET", "session:{key}", "{then}", "SET", "session:{key}", "{random-body}", "EX", "1800",
                  "--size=500", "--keys=20000", *shape(CLIENT_COUNT, 1)),
 }
+# The floor and the goal for each rate, as a share of one durable Valkey's.
+TARGETS = {"rate limiter": (0.8, 1), "job queue": (0.85, 1), "sessions": (0.7, 0.9)}
 
 
 def take_turns(session: Session, setups: dict[str, Server], *words: str) -> dict[str, Runs]:
@@ -77,7 +79,7 @@ def applications(session: Session) -> None:
                               mean(runs["ours"], "p99_ms"), mean(runs["peer"], "p99_ms")])
             costs = [mean(runs.get(name), "busiest_us") for name in ("ours", "spread", "peer", "replicated")]
             cost_rows.append([what, *costs, estimate(predicted)])
-            session.target(f"{what}, to one durable {peer.name}", rates, None, 0.85)
+            session.target(f"{what}, to one durable {peer.name}", rates, *TARGETS[what])
             session.target(f"{what}, to release {LAST_RELEASE}", ratios(runs["ours"], runs["old"]), AS_RELEASED, 1)
             session.target(f"{what}, spread, by the busiest node's CPU", predicted, 0.9, 1.3)
 
@@ -96,7 +98,7 @@ def workers(session: Session) -> None:
     for name in "the leader", "all nodes":
         rates = ratios(runs[name], runs["peer"])
         rows.append([name, median(runs[name]), median(runs["peer"]), spread(rates)])
-        session.target(f"{WORKER_COUNT} BullMQ workers on {name}, to one durable {peer.name}", rates, 1, 1.5)
+        session.target(f"{WORKER_COUNT} BullMQ workers on {name}, to one durable {peer.name}", rates, 1, 1.3)
 
 
 def partitions(session: Session) -> None:

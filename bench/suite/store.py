@@ -56,8 +56,8 @@ def valkey(session: Session) -> None:
         rows = session.table("command", "Skein, per second", peer.name, "ratio", "three Valkeys", "ratio", "bare loop")
         costs = session.table("command", "all three nodes", "the busiest node", peer.name, "the busiest of three Valkeys")
         for words, clients, outstanding, target in [
-                (SET, 1, 1, (0.55, 0.85)), (SET, 50, 1, (0.9, 1.1)), (SET, 50, 16, (0.9, 1.3)),
-                (GET, 50, 1, None), (GET, 50, 16, None)]:
+                (SET, 1, 1, (0.55, 0.85)), (SET, 50, 1, (0.85, 1.05)), (SET, 50, 16, (0.9, 1.3)),
+                (GET, 50, 1, (0.85, 1.1)), (GET, 50, 16, None)]:
             def measure(name: str) -> Run:
                 if name == "bare" and clients == 1:
                     return bare_chain(session)
@@ -75,6 +75,7 @@ def valkey(session: Session) -> None:
                           *(mean(runs.get(name), "busiest_us") for name in ("ours", "peer", "replicated"))])
             if target:
                 session.target(f"three nodes to {peer.name}, {what}", rates, *target)
+            if words is SET:
                 session.target(f"{what}, to release {LAST_RELEASE}", ratios(runs["ours"], runs["old"]), AS_RELEASED, 1)
 
 

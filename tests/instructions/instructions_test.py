@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Goal: no operation needs a tenth more instructions than tests/instructions/instructions.json records.
+"""Goal: no operation needs a tenth more instructions, system calls or wake-ups than instructions.json records.
 
     tests/instructions/instructions_test.py BUILD [--record] [--profile FOLDER] [OPERATION...]
 
@@ -9,6 +9,9 @@ long run. The difference leaves out starting and stopping. The two runs are inte
 first server is suspended while the second starts. So they last equally long, which also leaves out
 timers. The one client writes a batch at once and waits for all its answers, so the server does the
 same work however the machine schedules it.
+
+Clients without a pipeline are counted on the leader and on a follower of three nodes, together with
+the system calls and wake-ups that they cause. harness/lockstep.py makes those counts repeat.
 
 Counts depend on the compiler and the C library, so each toolchain has its own. --record (`make
 instructions`) replaces those of this toolchain, and scales the others by the same factors.
@@ -30,6 +33,7 @@ from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 from harness import ENVIRONMENT, Client, reserve_ports, until
+from harness.lockstep import Lockstep
 from harness.resp import encode
 
 RECORD = Path(__file__).with_name("instructions.json")
@@ -159,6 +163,9 @@ OPERATIONS = {
     "HTTP/1.1": (HTTP, send_http1, BATCH_COUNT),
     "HTTP/2": (HTTP, send_http2, BATCH_COUNT),
 }
+# The command, the number of clients, and the node that they use.
+ON_THREE_NODES = {f"{command}-{count}x1-{role}": (command, count, role)
+                  for role in ("leader", "follower") for command in ("SET", "GET") for count in (1, 50)}
 
 
 class Run:
@@ -229,17 +236,33 @@ def count_one(options, folder, name, port):
     return round(difference / ((LONG_BATCHES - SHORT_BATCHES) * OPERATIONS[name][2]))
 
 
-def count_all(options):
+def count_alone(options, names):
     base, lock = reserve_ports()
     with tempfile.TemporaryDirectory() as folder:
         # valgrind reads debug information slowly, and rejects that of a newer compiler.
-        for program in {OPERATIONS[name][0][0] for name in options.operations}:
+        for program in {OPERATIONS[name][0][0] for name in names}:
             subprocess.run(["objcopy", "--strip-debug", options.build / program,
                             Path(folder) / Path(program).name], check=True)
-        counts = {name: count_one(options, Path(folder), name, base + 4 * i)
-                  for i, name in enumerate(options.operations)}
+        counts = {name: count_one(options, Path(folder), name, base + 4 * i) for i, name in enumerate(names)}
     os.close(lock)
     return counts
+
+
+def count_on_three_nodes(options, names):
+    if not names:
+        return {}
+    counts = {}
+    with Lockstep(options.build / "skein", options.profile) as cluster:
+        for name in names:
+            measured = cluster.measure(*ON_THREE_NODES[name])
+            counts[name] = round(measured.pop("instructions"))
+            counts |= {f"{name}, {what}": round(count, 3) for what, count in measured.items()}
+    return counts
+
+
+def count_all(options):
+    return (count_alone(options, [name for name in options.operations if name in OPERATIONS]) |
+            count_on_three_nodes(options, [name for name in options.operations if name in ON_THREE_NODES]))
 
 
 def toolchain_of(build):
@@ -266,9 +289,9 @@ def reason_to_skip(build):
 def record(records, toolchain, counts):
     own = records.setdefault(toolchain, {})
     for name, count in counts.items():
-        if before := own.get(name):
-            for other in records.values():
-                other[name] = round(other.get(name, before) * count / before)
+        before = own.get(name, count)
+        for other in records.values():
+            other[name] = round(other.get(name, before) * count / before, None if isinstance(count, int) else 3)
         own[name] = count
     RECORD.write_text(json.dumps(records, indent=2) + "\n")
     print(f"recorded for {toolchain}: {counts}")
@@ -286,7 +309,7 @@ def check(records, toolchain, counts):
         ratio = count / recorded[name]
         verdict = "ok" if least <= ratio <= most else "FAULT"
         passed &= verdict == "ok"
-        print(f"{verdict:6}{name:9}{count:7,} instructions, {ratio:.3f} of {recorded[name]:,}")
+        print(f"{verdict:6}{name:32}{count:7,}, which is {ratio:.3f} of {recorded[name]:,}")
     if not passed:
         print("--profile FOLDER writes files for callgrind_annotate. "
               "If the change is intended, run `make instructions`.")
@@ -296,14 +319,14 @@ def check(records, toolchain, counts):
 def main():
     parser = argparse.ArgumentParser(description=__doc__,
                                      formatter_class=argparse.RawDescriptionHelpFormatter)
+    names = [*OPERATIONS, *ON_THREE_NODES]
     parser.add_argument("build", type=Path)
     parser.add_argument("--record", action="store_true")
     parser.add_argument("--profile", type=Path, metavar="FOLDER", help="keep callgrind's files here")
-    parser.add_argument("operations", nargs="*", default=list(OPERATIONS), metavar="OPERATION",
-                        help=", ".join(OPERATIONS))
+    parser.add_argument("operations", nargs="*", default=names, metavar="OPERATION", help=", ".join(names))
     options = parser.parse_intermixed_args()
-    if set(options.operations) - set(OPERATIONS):
-        parser.error("the operations are " + ", ".join(OPERATIONS))
+    if set(options.operations) - set(names):
+        parser.error("the operations are " + ", ".join(names))
     if reason := reason_to_skip(options.build):
         print(f"skipped: {reason}")
         return 77
