@@ -30,8 +30,8 @@ def library(name):
     if not built.exists():
         CACHE.mkdir(parents=True, exist_ok=True)
         draft = built.with_suffix(f".{os.urandom(8).hex()}")
-        subprocess.run(["cc", "-D_GNU_SOURCE", "-O1", "-shared", "-fPIC", "-pipe", "-o", draft, source], check=True,
-                       env=os.environ | {"TMPDIR": str(CACHE)})
+        subprocess.run(["cc", "-D_GNU_SOURCE", "-O1", "-shared", "-fPIC", "-pipe", "-I", HERE.parents[1] / "src",
+                        "-o", draft, source], check=True, env=os.environ | {"TMPDIR": str(CACHE)})
         draft.rename(built)
     return str(built)
 

@@ -13,7 +13,7 @@
 #include <unistd.h>
 #include <valgrind/callgrind.h>
 
-#include "../../src/base/units.h"
+#include "base/units.h"
 
 #define WALL_SECONDS 1800000000
 
