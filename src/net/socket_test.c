@@ -359,6 +359,37 @@ unix_paths(void *arg)
     return 0;
 }
 
+/* The peer reads only after the close, and on the same thread, so a close that waited would hang.
+ */
+static int
+lingering_does_not_block(void *check)
+{
+    static const struct skein_socket_option linger = {SKEIN_SOCKET_LINGER_S, 32767};
+    static char data[1 << 20];
+    struct link link;
+    int64_t value = 0;
+    ssize_t n;
+    if (!open_link(check, &link, &(struct skein_net_options){&linger, 1}))
+        return 0;
+    CHECK(check, skein_net_get(link.server, linger.name, &value) == 0 && value == linger.value);
+    while (skein_socket_send(link.server, data, sizeof(data), skein_deadline_in(20 * MS_NS)) == 0)
+        continue;
+    alarm(60);
+    CHECK(check, skein_close(link.server) == 0);
+    alarm(0);
+    while ((n = skein_socket_recv(link.client, data, sizeof(data), net_test_soon())) > 0)
+        continue;
+    CHECK(check, n == 0);
+    CHECK(check, skein_close(link.client) == 0 && skein_close(link.listener) == 0);
+    return 0;
+}
+
+static void
+run_lingering_does_not_block(void **state)
+{
+    net_test_run(lingering_does_not_block);
+}
+
 static void
 run_stream_options(void **state)
 {
@@ -411,10 +442,15 @@ int
 main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(run_stream_options), cmocka_unit_test(run_fast_open),
-        cmocka_unit_test(run_v6_only),        cmocka_unit_test(run_gso_and_gro),
-        cmocka_unit_test(run_bursts),         cmocka_unit_test(run_packet_info),
-        cmocka_unit_test(run_multicast),      cmocka_unit_test(run_unix_paths),
+        cmocka_unit_test(run_stream_options),
+        cmocka_unit_test(run_fast_open),
+        cmocka_unit_test(run_v6_only),
+        cmocka_unit_test(run_gso_and_gro),
+        cmocka_unit_test(run_bursts),
+        cmocka_unit_test(run_packet_info),
+        cmocka_unit_test(run_multicast),
+        cmocka_unit_test(run_unix_paths),
+        cmocka_unit_test(run_lingering_does_not_block),
     };
     return cmocka_run_group_tests_name("socket", tests, NULL, NULL);
 }

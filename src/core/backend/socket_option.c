@@ -97,6 +97,24 @@ find(int fd, enum skein_socket_option_name which, int *out_level, int *out_name)
     return 0;
 }
 
+/*
+ * A lingering close would block the shard's thread until the peer has taken the data, on io_uring
+ * too. So lingering stays on only for 0 s, which means a reset. Without it the kernel sends the
+ * data after the close all the same. It keeps the time when lingering is turned off, for reading
+ * back.
+ */
+static int
+set_linger(int fd, int64_t seconds)
+{
+    struct linger linger = {.l_onoff = 1, .l_linger = seconds > 0 ? (int)seconds : 0};
+    if (setsockopt(fd, SOL_SOCKET, SO_LINGER, &linger, sizeof(linger)) < 0)
+        return -errno;
+    if (seconds == 0)
+        return 0;
+    linger.l_onoff = 0;
+    return setsockopt(fd, SOL_SOCKET, SO_LINGER, &linger, sizeof(linger)) < 0 ? -errno : 0;
+}
+
 static int
 set_one(int fd, const struct skein_socket_option *option)
 {
@@ -106,11 +124,8 @@ set_one(int fd, const struct skein_socket_option *option)
     int rc = find(fd, option->name, &level, &name);
     if (rc < 0)
         return rc;
-    if (option->name == SKEIN_SOCKET_LINGER_S) {
-        struct linger linger = {.l_onoff = option->value >= 0,
-                                .l_linger = option->value >= 0 ? (int)option->value : 0};
-        return setsockopt(fd, level, name, &linger, sizeof(linger)) < 0 ? -errno : 0;
-    }
+    if (option->name == SKEIN_SOCKET_LINGER_S)
+        return set_linger(fd, option->value);
     uint32_t value = (uint32_t)option->value;
     return setsockopt(fd, level, name, &value, sizeof(value)) < 0 ? -errno : 0;
 }
@@ -226,7 +241,7 @@ socket_option_get(int fd, struct skein_socket_option *option)
         socklen_t linger_bytes = sizeof(linger);
         if (getsockopt(fd, level, name, &linger, &linger_bytes) < 0)
             return -errno;
-        option->value = linger.l_onoff ? linger.l_linger : -1;
+        option->value = linger.l_onoff || linger.l_linger > 0 ? linger.l_linger : -1;
         return 0;
     }
 #ifdef __linux__
