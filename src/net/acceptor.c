@@ -4,6 +4,7 @@
 #include "base/assert.h"
 #include "base/usage.h"
 #include "core/backoff.h"
+#include "core/io/accept.h"
 #include "net/listen.h"
 #include "obs/log.h"
 #include "skein/file.h"
@@ -75,7 +76,8 @@ accept_one(struct skein_acceptor *acceptor, struct skein_addr *out_peer, uint64_
                 return rc;
             continue;
         }
-        rc = skein_socket_accept(acceptor->listener, out_peer, deadline_ns);
+        uint32_t wanted_count = acceptor->live_count_max - acceptor->live_count;
+        rc = socket_accept_within(acceptor->listener, wanted_count, out_peer, deadline_ns);
         if (rc >= 0) {
             acceptor->live_count++;
             return rc;

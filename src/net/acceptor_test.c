@@ -327,6 +327,70 @@ connects_to_the_dead(void *arg)
     return 0;
 }
 
+/* Connections beyond the limit take no descriptors, even if the backend had begun to accept ahead
+ * while the limit was far away. */
+static int
+the_rest_stays_in_the_backlog(void *arg)
+{
+    enum { LIMIT = 200, BACKLOG = 40, COUNT = LIMIT + BACKLOG / 2 };
+    struct skein_endpoint at;
+    struct skein_acceptor acceptor;
+    int clients[COUNT], servers[LIMIT];
+    int listener =
+        skein_net_listen(&net_test_loopback, &(struct skein_net_options){.backlog = BACKLOG});
+    CHECK(arg, skein_net_local(listener, &at) == 0);
+    skein_acceptor_init(&acceptor, listener, LIMIT);
+    unsigned before_count = net_test_descriptor_count();
+    for (int i = 0; i < COUNT; i++) {
+        clients[i] = skein_net_connect(&at, NULL, net_test_soon());
+        if (i < LIMIT)
+            servers[i] = skein_acceptor_accept(&acceptor, NULL, net_test_soon());
+    }
+    uint64_t deadline_ns = skein_deadline_in(10 * MS_NS);
+    CHECK(arg, skein_acceptor_accept(&acceptor, NULL, deadline_ns) == -SKEIN_ETIMEDOUT);
+    CHECK(arg, net_test_descriptor_count() <= before_count + COUNT + LIMIT);
+    for (int i = 0; i < COUNT; i++) {
+        CHECK(arg, skein_close(servers[i % LIMIT]) == 0);
+        skein_acceptor_release(&acceptor);
+        if (i < COUNT - LIMIT)
+            servers[i] = skein_acceptor_accept(&acceptor, NULL, net_test_soon());
+        CHECK(arg, skein_close(clients[i]) == 0);
+    }
+    return skein_close(listener);
+}
+
+/* A backlog that fits under the limit is accepted, and one that does not stays where it is. */
+static int
+bursts_keep_to_the_limit(void *arg)
+{
+    enum { LIMIT = 12, BURST = 8 };
+    struct skein_endpoint at;
+    struct skein_acceptor acceptor;
+    int clients[2 * BURST], servers[LIMIT];
+    int listener = skein_net_listen(&net_test_loopback, NULL);
+    CHECK(arg, skein_net_local(listener, &at) == 0);
+    skein_acceptor_init(&acceptor, listener, LIMIT);
+    unsigned before_count = net_test_descriptor_count();
+    for (int i = 0; i < LIMIT; i++) {
+        for (int j = i; i % BURST == 0 && j < i + BURST; j++)
+            clients[j] = skein_net_connect(&at, NULL, net_test_soon());
+        servers[i] = skein_acceptor_accept(&acceptor, NULL, net_test_soon());
+    }
+    CHECK(arg, net_test_descriptor_count() <= before_count + 2 * BURST + LIMIT);
+    for (int i = 0; i < LIMIT; i++)
+        CHECK(arg, skein_close(servers[i]) == 0);
+    for (int i = 0; i < 2 * BURST; i++)
+        CHECK(arg, skein_close(clients[i]) == 0);
+    return skein_close(listener);
+}
+
+static void
+run_the_rest_stays_in_the_backlog(void **state)
+{
+    net_test_run(bursts_keep_to_the_limit);
+    net_test_run(the_rest_stays_in_the_backlog);
+}
+
 static void
 run_keeps_to_its_limit(void **state)
 {
@@ -364,6 +428,7 @@ main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(run_keeps_to_its_limit),
+        cmocka_unit_test(run_the_rest_stays_in_the_backlog),
         cmocka_unit_test(run_room_is_handed_on),
         cmocka_unit_test(run_serves_on_after_a_shortage),
         cmocka_unit_test(run_goes_on_after_any_error),

@@ -32,7 +32,8 @@
  * from then on the stream is received directly.
  *
  * A listener works in the same way, with one multishot accept and a queue of the connections that
- * no accept op has taken yet.
+ * no accept op has taken yet. A multishot accept empties the whole backlog before it can be
+ * stopped, so it is not left armed while that could exceed the caller's limit.
  *
  * Memory is bounded: a stream holds only what the kernel delivers before the stop takes effect, and
  * all streams together hold at most the ring of buffers. If no buffer is free, a receive goes
@@ -154,13 +155,15 @@ struct uring_stream {
     uint8_t bulk; /* above 0 during a bulk transfer, which bypasses the buffers */
     bool ended;
     bool close_done;
-    bool filled; /* linked in filled_streams */
+    bool filled;        /* linked in filled_streams */
+    bool is_near_limit; /* a listener's caller cannot take all that might be accepted ahead */
     struct skein_list due_link;
     struct backend_op *release; /* the pending BACKEND_RELEASE, or NULL */
     struct backend_op *direct;  /* the op that was submitted directly, bypassing the buffers */
     int *accepted;              /* a queue of connections that no accept op has taken yet */
     size_t accepted_first, accepted_count, accepted_capacity;
-    int end_result; /* 0 if the peer ended the stream, or else -errno */
+    uint32_t backlog_count; /* a listener's */
+    int end_result;         /* 0 if the peer ended the stream, or else -errno */
     enum hangup_poll hangup;
 };
 

@@ -1,5 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include <errno.h>
+#include <netinet/in.h>
+#include <netinet/tcp.h>
 #include <poll.h>
 #include <stdatomic.h>
 #include <string.h>
@@ -135,7 +137,7 @@ wants_direct(const struct uring *uring, const struct uring_stream *stream,
              const struct backend_op *op)
 {
     if (stream->single || stream->listens)
-        return stream->single;
+        return stream->single || stream->is_near_limit;
     if (uring->buffers.held_count == uring->buffers.count)
         return true;
     /*
@@ -156,8 +158,31 @@ has_some(const struct uring_stream *stream)
 static bool
 is_full(const struct uring_stream *stream)
 {
-    return stream->queue.bytes >= QUEUE_BYTES_MAX ||
-           (stream->listens && stream->accepted_count >= ACCEPTED_COUNT_MAX);
+    if (stream->listens)
+        return stream->accepted_count >= ACCEPTED_COUNT_MAX || stream->is_near_limit;
+    return stream->queue.bytes >= QUEUE_BYTES_MAX;
+}
+
+/* One backlog may be accepted before a full queue is noticed, and another until the stop. */
+static void
+note_limit(struct uring_stream *stream, const struct backend_op *op)
+{
+    if (op->kind == BACKEND_ACCEPT)
+        stream->is_near_limit =
+            op->bytes > 0 && op->bytes <= ACCEPTED_COUNT_MAX + 2ull * stream->backlog_count;
+}
+
+/*
+ * Returns whether several connections wait, and @op's caller can take them all. Accepting only one
+ * in each turn would be slow on a busy shard. Linux reports their number in tcpi_unacked.
+ */
+static bool
+backlog_fits(const struct uring_stream *stream, const struct backend_op *op)
+{
+    struct tcp_info info = {0};
+    socklen_t bytes = sizeof(info);
+    return getsockopt(stream->fd, IPPROTO_TCP, TCP_INFO, &info, &bytes) == 0 &&
+           info.tcpi_unacked > 1 && info.tcpi_unacked <= op->bytes;
 }
 
 /* Completes waiting ops from the queued data, and asks the kernel for more if ops still wait. */
@@ -181,6 +206,13 @@ pump(struct uring *uring, struct uring_stream *stream)
         arm(uring, stream);
         return;
     }
+    if (stream->is_near_limit && !stream->single && backlog_fits(stream, op)) {
+        /* Both requests are submitted together, so only those that wait now are accepted. */
+        arm(uring, stream);
+        if (stream->state == STREAM_ARMED)
+            stop(uring, stream);
+        return;
+    }
     list_remove(&op->link);
     stream->state = STREAM_DIRECT;
     stream->direct = op;
@@ -195,6 +227,15 @@ option_of(int fd, int name)
     int value;
     socklen_t bytes = sizeof(value);
     return getsockopt(fd, SOL_SOCKET, name, &value, &bytes) == 0 ? value : -1;
+}
+
+/* Linux reports a TCP listener's backlog in tcpi_sacked. A Unix listener may have the largest. */
+static uint32_t
+backlog_of(int fd)
+{
+    struct tcp_info info = {0};
+    socklen_t bytes = sizeof(info);
+    return getsockopt(fd, IPPROTO_TCP, TCP_INFO, &info, &bytes) == 0 ? info.tcpi_sacked : SOMAXCONN;
 }
 
 /*
@@ -274,7 +315,9 @@ find_or_open(struct uring *uring, const struct backend_op *op)
     list_init(&stream->waiters);
     make_room(uring, fd);
     uring->streams[fd] = stream;
-    if (!stream->listens) {
+    if (stream->listens) {
+        stream->backlog_count = backlog_of(fd);
+    } else {
         check_no_reader(fd);
         set_reader(fd, uring);
     }
@@ -320,6 +363,7 @@ stream_submit(struct uring *uring, struct backend_op *op)
     struct uring_op *mine = uring_op_of(op);
     mine->place = URING_STREAM;
     mine->stream = stream;
+    note_limit(stream, op);
     list_push_back(&stream->waiters, &op->link);
     pump(uring, stream);
     return true;
@@ -339,6 +383,7 @@ take_accepted(struct uring_stream *stream, struct backend_op *op)
     int fd = stream->accepted[stream->accepted_first++];
     if (--stream->accepted_count == 0)
         stream->accepted_first = 0;
+    note_limit(stream, op);
     plain_peer(fd, op);
     return fd;
 }

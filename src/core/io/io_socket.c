@@ -3,6 +3,7 @@
 #include <stdatomic.h>
 
 #include "base/usage.h"
+#include "core/io/accept.h"
 #include "core/io/await.h"
 #include "core/io/claim.h"
 #include "skein/fiber.h"
@@ -55,10 +56,17 @@ skein_socket_local_addr(int handle, struct skein_addr *out_addr)
 int
 skein_socket_accept(int handle, struct skein_addr *out_peer, uint64_t deadline_ns)
 {
+    return socket_accept_within(handle, 0, out_peer, deadline_ns);
+}
+
+int
+socket_accept_within(int handle, uint32_t wanted_count, struct skein_addr *out_peer,
+                     uint64_t deadline_ns)
+{
     int favoured = claimant;
     if (favoured >= 0 && favoured != handle)
         return -EMFILE;
-    struct backend_op op = {.kind = BACKEND_ACCEPT, .handle = handle};
+    struct backend_op op = {.kind = BACKEND_ACCEPT, .handle = handle, .bytes = wanted_count};
     int rc = (int)await_op(&op, deadline_ns);
     if (rc >= 0 && out_peer)
         *out_peer = op.addr;
