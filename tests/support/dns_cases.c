@@ -194,6 +194,13 @@ services_and_reverse(struct fixture *fixture)
         first_counts[services.list[0].port & 3]++;
     }
     CHECK(check, first_counts[2] > 40); /* weight 100 against 0 */
+    unsigned second_count = 0;
+    for (int i = 0; i < 2000; i++) {
+        CHECK(check,
+              skein_dns_service(fixture->dns, "_even._tcp.test", &services, deadline_ns) == 0);
+        second_count += services.list[0].port;
+    }
+    CHECK(check, second_count > 850 && second_count < 1150); /* over 6 standard deviations */
     CHECK(check, skein_dns_service(fixture->dns, "_none._tcp.test", &services, deadline_ns) ==
                      -SKEIN_ENOTFOUND);
     struct skein_addr addr = {.ip = {[10] = 0xff, [11] = 0xff, 192, 0, 2, 1}};

@@ -151,6 +151,9 @@ answer_service(struct message *m, const struct query *q)
         begin_rr(m, 1, q->name, SRV, 60);
         put_u16(m, 7);
         put(m, "\0\0\0\0\0\0", 7);
+    } else if (first_label_is(q, "_even")) {
+        for (unsigned i = 0; i < 2; i++)
+            put_service(m, q, &(struct service){0, 1, i, "even.test"});
     } else if (first_label_is(q, "_large")) {
         for (unsigned i = 30; i > 0; i--)
             put_service(m, q, &(struct service){i, 0, i, "many.test"});

@@ -23,6 +23,7 @@
  *   short, zero   time to live 1 s, 0 s (all others 60 s)
  *   hangup        UDP: cut short; TCP: closes after 5 bytes
  *   _svc          three services       _none          the service is not here
+ *   _even         two services of weight 1, with the ports 0 and 1
  *   _large        UDP: cut short; TCP: 30 services, the ports and priorities 30 to 1
  *   77            (PTR) alias to 77.sub, which has the name, in one message (RFC 2317)
  *   88            (PTR) NXDOMAIN       99             (PTR) the root

@@ -432,7 +432,10 @@ order_services(struct skein_dns_services *services)
         uint64_t total = 0;
         for (uint32_t i = at; i < services->count; i++)
             total += services->list[i].priority == priority ? services->list[i].weight : 0;
-        uint64_t drawn = total ? skein_random() % (total + 1) : 0;
+        /* The RFC draws from 0 to the total, which favours the first service. That is meant for
+         * one of weight 0, so otherwise 0 is left out. */
+        uint64_t least = services->list[best].weight > 0;
+        uint64_t drawn = total ? least + skein_random() % (total + 1 - least) : 0;
         for (uint32_t i = at; i < services->count; i++) {
             const struct skein_dns_service *service = &services->list[i];
             if (service->priority != priority)

@@ -1,14 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include <string.h>
 
+#include "base/crc32c.h"
 #include "base/mem.h"
 #include "base/units.h"
 #include "net/dns/dns_internal.h"
 
 #define ALIASES_MAX 8
+#define BUCKET_COUNT_MIN 8
 
 struct dns_cached {
-    struct skein_list link;
+    struct skein_list link, bucket_link;
     enum dns_type type;
     char *name;
     bool pending; /* somebody asks; the others wait */
@@ -26,6 +28,7 @@ drop(struct skein_dns *dns, struct dns_cached *cached)
 {
     skein_assert(cached->waiting_count == 0);
     list_remove(&cached->link);
+    list_remove(&cached->bucket_link);
     dns->cached_count--;
     mem_free(cached->name);
     mem_free(cached->alias);
@@ -41,6 +44,7 @@ dns_cache_deinit(struct skein_dns *dns)
         skein_assert(!cached->pending);
         drop(dns, cached);
     }
+    mem_free(dns->buckets);
 }
 
 void
@@ -53,11 +57,35 @@ dns_cache_forget(struct skein_dns *dns)
     }
 }
 
+static struct skein_list *
+bucket_of(const struct skein_dns *dns, const char *name)
+{
+    return &dns->buckets[crc32c(0, name, strlen(name)) & (dns->bucket_count - 1)];
+}
+
+static void
+double_buckets(struct skein_dns *dns)
+{
+    mem_free(dns->buckets);
+    dns->bucket_count = dns->bucket_count ? 2 * dns->bucket_count : BUCKET_COUNT_MIN;
+    dns->buckets = mem_alloc(dns->bucket_count * sizeof(dns->buckets[0]));
+    for (size_t i = 0; i < dns->bucket_count; i++)
+        list_init(&dns->buckets[i]);
+    list_for_each (link, &dns->cached) {
+        struct dns_cached *cached = LIST_ENTRY(link, struct dns_cached, link);
+        cached->bucket_link = (struct skein_list){0};
+        list_push_back(bucket_of(dns, cached->name), &cached->bucket_link);
+    }
+}
+
 static struct dns_cached *
 find(struct skein_dns *dns, const char *name, enum dns_type type)
 {
-    list_for_each (link, &dns->cached) {
-        struct dns_cached *cached = LIST_ENTRY(link, struct dns_cached, link);
+    if (dns->bucket_count == 0)
+        return NULL;
+    struct skein_list *bucket = bucket_of(dns, name);
+    list_for_each (link, bucket) {
+        struct dns_cached *cached = LIST_ENTRY(link, struct dns_cached, bucket_link);
         if (cached->type == type && strcmp(cached->name, name) == 0)
             return cached;
     }
@@ -83,12 +111,15 @@ static struct dns_cached *
 begin(struct skein_dns *dns, const char *name, enum dns_type type)
 {
     make_room(dns);
+    if (dns->cached_count == dns->bucket_count)
+        double_buckets(dns);
     struct dns_cached *cached = mem_zalloc(sizeof(*cached));
     cached->type = type;
     cached->name = mem_strdup(name);
     cached->pending = true;
     skein_waitq_init(&cached->answered);
     list_push_back(&dns->cached, &cached->link);
+    list_push_back(bucket_of(dns, name), &cached->bucket_link);
     dns->cached_count++;
     return cached;
 }

@@ -28,8 +28,10 @@ struct skein_dns {
     struct dns_config config;
     size_t entry_count; /* hosts of the options: the first ones */
     struct dns_stamp stamps[2];
-    uint64_t followed_ns;     /* when the files were looked at last */
-    struct skein_list cached; /* struct dns_cached, the one used last at the end */
+    uint64_t followed_ns;       /* when the files were looked at last */
+    struct skein_list cached;   /* struct dns_cached, the one used last at the end */
+    struct skein_list *buckets; /* the same entries, by the hash of their names */
+    size_t bucket_count;        /* 0 or a power of two, and at least cached_count */
     uint32_t cached_count, pending_count;
     struct skein_dns_stats stats;
 };

@@ -8,6 +8,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <time.h>
 #include <unistd.h>
 
 #include "base/prng.h"
@@ -203,6 +204,52 @@ failures_are_passed_over(void *arg)
     return 0;
 }
 
+/* The processor time of 20,000 hits in a cache of @count names. */
+static clock_t
+time_of_hits(struct check *check, struct dns_fake *fake, uint32_t count)
+{
+    struct skein_dns_options options = SKEIN_DNS_OPTIONS_INIT;
+    struct skein_dns_addresses found;
+    struct skein_dns_stats stats;
+    struct skein_dns *dns;
+    char name[32];
+    options.resolv_conf_path = options.hosts_path = NULL;
+    options.servers = &fake->addr;
+    options.server_count = 1;
+    options.cache_count_max = count;
+    skein_assert(skein_dns_open(&dns, &options) == 0);
+    for (uint32_t i = 0; i < count; i++) {
+        snprintf(name, sizeof(name), "n%u.test", (unsigned)i);
+        CHECK(check, skein_dns_lookup(dns, name, SKEIN_DNS_V4, &found, SKEIN_NEVER) == 0);
+    }
+    clock_t begun = clock();
+    for (int i = 0; i < 20000; i++)
+        CHECK(check, skein_dns_lookup(dns, name, SKEIN_DNS_V4, &found, SKEIN_NEVER) == 0);
+    clock_t taken = clock() - begun;
+    skein_dns_stats_read(dns, &stats);
+    CHECK(check, stats.cached_count == count && stats.hit_count == 20000);
+    skein_dns_close(dns);
+    return taken;
+}
+
+static int
+hits_take_constant_time(void *check)
+{
+    struct dns_fake fake;
+    if (!dns_fake_open(&fake, check))
+        return 0;
+    clock_t few = time_of_hits(check, &fake, 2), many = time_of_hits(check, &fake, 2000);
+    CHECK(check, many < 5 * few + CLOCKS_PER_SEC / 50);
+    dns_fake_close(&fake);
+    return 0;
+}
+
+static void
+run_hits_take_constant_time(void **state)
+{
+    net_test_run(hits_take_constant_time);
+}
+
 static void
 run_failures_are_passed_over(void **state)
 {
@@ -300,9 +347,13 @@ int
 main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(config_is_read),         cmocka_unit_test(any_bytes_are_survived),
-        cmocka_unit_test(any_names_are_survived), cmocka_unit_test(run_cases),
-        cmocka_unit_test(run_files_are_used),     cmocka_unit_test(run_failures_are_passed_over),
+        cmocka_unit_test(config_is_read),
+        cmocka_unit_test(any_bytes_are_survived),
+        cmocka_unit_test(any_names_are_survived),
+        cmocka_unit_test(run_cases),
+        cmocka_unit_test(run_files_are_used),
+        cmocka_unit_test(run_failures_are_passed_over),
+        cmocka_unit_test(run_hits_take_constant_time),
     };
     return cmocka_run_group_tests_name("dns", tests, NULL, NULL);
 }
