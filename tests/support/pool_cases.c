@@ -471,6 +471,62 @@ hurried_callers_blame_nobody(struct check *check)
     tear_down(&fixture);
 }
 
+/* Each shard has its own pool, and a key must reach the same target through all of them. */
+static void
+pools_agree_on_keys(struct check *check)
+{
+    struct skein_pool_options options = usual();
+    struct fixture fixtures[2];
+    options.balancer = SKEIN_BALANCER_IP_HASH;
+    for (int i = 0; i < 2; i++)
+        set_up(&fixtures[i], check, &options);
+    for (uint64_t key = 0; key < 20; key++) {
+        uint32_t targets[2] = {0};
+        for (int i = 0; i < 2; i++) {
+            struct skein_pool_conn conn;
+            struct skein_ask ask = {.key = key};
+            if (!CHECK(check, skein_pool_acquire(fixtures[i].pool, &ask, &conn, soon()) == 0))
+                continue;
+            targets[i] = conn.target.value;
+            skein_pool_release(fixtures[i].pool, &conn, SKEIN_OUTCOME_OK);
+        }
+        CHECK(check, targets[0] == targets[1]);
+    }
+    for (int i = 0; i < 2; i++)
+        tear_down(&fixtures[i]);
+}
+
+/* The broken targets have no requests, so the balancer prefers all of them to the busy ones. */
+static void
+open_breakers_hide_no_target(struct check *check)
+{
+    enum { BROKEN_COUNT = 50 };
+    struct skein_pool_options options = usual();
+    struct skein_pool_conn conns[2 * SERVERS];
+    struct fixture fixture;
+    options.balancer = SKEIN_BALANCER_LEAST_CONNECTIONS;
+    options.breaker.call_count_min = 1;
+    options.breaker.open_ns = options.breaker.open_ns_max = 3600 * SECOND_NS;
+    set_up(&fixture, check, &options);
+    for (int i = 0; i < SERVERS; i++)
+        CHECK(check, skein_pool_acquire(fixture.pool, NULL, &conns[i], soon()) == 0);
+    for (uint32_t i = 0; i < BROKEN_COUNT; i++) {
+        struct skein_target_id id = {SERVERS + i};
+        struct skein_pool_conn conn;
+        CHECK(check, skein_pool_add(fixture.pool, id, &fixture.servers[i % SERVERS].at, 1) == 0);
+        if (CHECK(check, skein_pool_acquire(fixture.pool, NULL, &conn, soon()) == 0))
+            skein_pool_release(fixture.pool, &conn, SKEIN_OUTCOME_FAILED);
+    }
+    int count = SERVERS;
+    while (count < 2 * SERVERS &&
+           CHECK(check, skein_pool_acquire(fixture.pool, NULL, &conns[count], soon()) == 0))
+        CHECK(check, conns[count++].target.value < SERVERS);
+    for (int i = 0; i < count; i++)
+        skein_pool_release(fixture.pool, &conns[i], SKEIN_OUTCOME_FAILED);
+    CHECK(check, request(&fixture, soon()) == -SKEIN_EBUSY);
+    tear_down(&fixture);
+}
+
 int
 pool_cases(void *arg)
 {
@@ -484,6 +540,8 @@ pool_cases(void *arg)
     targets_come_and_go(arg);
     drained_pools_give_nothing(arg);
     hurried_callers_blame_nobody(arg);
+    pools_agree_on_keys(arg);
+    open_breakers_hide_no_target(arg);
     return 0;
 }
 
@@ -638,9 +696,106 @@ dead_servers_are_found_out(struct check *check, uint32_t conn_count_max)
     tear_down(&fixture);
 }
 
+static void
+pass_ms(struct check *check, uint64_t ms)
+{
+    CHECK(check, skein_sleep(skein_deadline_in(ms * MS_NS)) == 0);
+}
+
+/* Many servers close a connection that has been idle for some time. */
+static void
+closing_idle_connections_is_healthy(struct check *check)
+{
+    struct skein_pool_options options = usual();
+    struct fixture fixture;
+    set_up(&fixture, check, &options);
+    for (int i = 0; i < SERVERS; i++)
+        CHECK(check, request(&fixture, soon()) == i);
+    stop(&fixture.servers[1]);
+    start(&fixture.servers[1], check, 1);
+    pass_ms(check, 12000);
+    CHECK(check, stats_of(&fixture).dead_count == 1);
+    for (int i = 0; i < SERVERS; i++)
+        CHECK(check, request(&fixture, soon()) == i);
+    tear_down(&fixture);
+}
+
+static int
+greet_with(void *arg, int handle, uint64_t deadline_ns)
+{
+    return *(const int *)arg;
+}
+
+/* The connections that exist still work when no further one can be opened. */
+static void
+full_servers_stay_up(struct check *check)
+{
+    struct skein_pool_options options = usual();
+    struct skein_pool_conn conn;
+    struct fixture fixture;
+    int greeting = 0;
+    options.conn_count_min = 2 * SERVERS;
+    options.greet = greet_with;
+    options.arg = &greeting;
+    set_up(&fixture, check, &options);
+    pass_ms(check, 2000);
+    greeting = -SKEIN_EREFUSED;
+    CHECK(check, skein_pool_acquire(fixture.pool, NULL, &conn, soon()) == 0);
+    skein_pool_release(fixture.pool, &conn, SKEIN_OUTCOME_NONE);
+    pass_ms(check, 30000);
+    for (int i = 1; i <= SERVERS; i++)
+        CHECK(check, request(&fixture, soon()) == i % SERVERS);
+    CHECK(check, stats_of(&fixture).connect_failed_count <= 4 * SERVERS);
+    greeting = 0;
+    pass_ms(check, 12000);
+    CHECK(check, stats_of(&fixture).open_count == 2 * SERVERS);
+    tear_down(&fixture);
+}
+
+/* The pool fails to open its first connections, with @failure, and then the cause goes away. */
+static void
+outages_end_soon(struct check *check, int failure, uint64_t recovery_ms)
+{
+    struct skein_pool_options options = usual();
+    struct fixture fixture;
+    options.conn_count_min = 1;
+    options.greet = greet_with;
+    options.arg = &failure;
+    set_up(&fixture, check, &options);
+    pass_ms(check, 4500);
+    failure = 0;
+    pass_ms(check, recovery_ms);
+    CHECK(check, request(&fixture, soon()) >= 0);
+    tear_down(&fixture);
+}
+
+/* One server hangs with many idle connections, and another one recovers meanwhile. */
+static void
+hung_servers_delay_no_recovery(struct check *check)
+{
+    struct skein_pool_options options = usual();
+    struct fixture fixture;
+    options.conn_count_min = options.conn_count_max = 40;
+    set_up(&fixture, check, &options);
+    fixture.servers[1].sick = fixture.servers[2].sick = true;
+    pass_ms(check, 5000);
+    CHECK(check, stats_of(&fixture).idle_count == 40);
+    fixture.servers[0].mute = true;
+    pass_ms(check, 15000);
+    fixture.servers[1].sick = false;
+    pass_ms(check, 20000);
+    CHECK(check, request(&fixture, soon()) == 1);
+    tear_down(&fixture);
+}
+
 int
 pool_slow_cases(void *arg)
 {
+    closing_idle_connections_is_healthy(arg);
+    full_servers_stay_up(arg);
+    outages_end_soon(arg, -EMFILE, 0);
+    outages_end_soon(arg, -ECONNREFUSED, 2000);
+    hung_servers_delay_no_recovery(arg);
     dead_servers_are_found_out(arg, 8);
     dead_servers_are_found_out(arg, 1);
     mute_servers_keep_nobody_waiting(arg);

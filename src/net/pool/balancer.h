@@ -15,6 +15,7 @@ struct balancer_target {
     uint32_t weight;
     uint32_t outstanding_count;
     bool up;
+    bool is_barred;       /* set by a pool during one pick, which then leaves this target out */
     int64_t credit;       /* WEIGHTED */
     uint64_t response_ns; /* RESPONSE_TIME: as it was at stamp_ns */
     uint64_t stamp_ns;

@@ -6,7 +6,7 @@
 static bool
 may_take(const struct balancer_target *target, const struct skein_ask *ask)
 {
-    if (!target->up)
+    if (!target->up || target->is_barred)
         return false;
     for (uint32_t i = 0; i < ask->avoid_count; i++)
         if (ask->avoid[i].value == target->id.value)

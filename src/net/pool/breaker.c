@@ -68,6 +68,15 @@ open_for_a_while(struct skein_breaker *breaker, uint64_t now_ns)
     breaker->next_open_ns = backoff_doubled(open_ns, 1, breaker->options.open_ns_max);
 }
 
+bool
+breaker_refuses(const struct skein_breaker *breaker, uint64_t now_ns)
+{
+    if (breaker->state == SKEIN_BREAKER_OPEN)
+        return now_ns < breaker->until_ns;
+    return breaker->state == SKEIN_BREAKER_HALF_OPEN &&
+           breaker->probing_count + breaker->probe_ok_count >= breaker->options.probe_count;
+}
+
 int
 skein_breaker_allow(struct skein_breaker *breaker, struct skein_breaker_pass *out_pass,
                     uint64_t now_ns)
@@ -75,14 +84,12 @@ skein_breaker_allow(struct skein_breaker *breaker, struct skein_breaker_pass *ou
     USAGE_INITIALIZED(breaker, options.window_ns, "skein_breaker_init");
     if (breaker->state == SKEIN_BREAKER_OPEN && now_ns >= breaker->until_ns)
         enter(breaker, SKEIN_BREAKER_HALF_OPEN, now_ns);
-    bool half_open = breaker->state == SKEIN_BREAKER_HALF_OPEN;
-    bool probed = breaker->probing_count + breaker->probe_ok_count >= breaker->options.probe_count;
-    if (breaker->state == SKEIN_BREAKER_OPEN || (half_open && probed)) {
+    if (breaker_refuses(breaker, now_ns)) {
         breaker->refused_count++;
         return -SKEIN_EBUSY;
     }
     breaker->allowed_count++;
-    breaker->probing_count += half_open;
+    breaker->probing_count += breaker->state == SKEIN_BREAKER_HALF_OPEN;
     *out_pass = (struct skein_breaker_pass){.generation = breaker->generation};
     return 0;
 }

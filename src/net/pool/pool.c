@@ -7,6 +7,7 @@
 #include "core/failure.h"
 #include "core/why.h"
 #include "net/metrics.h"
+#include "net/pool/balancer.h"
 #include "net/pool/breaker.h"
 #include "net/pool/options.h"
 #include "net/pool/pool_internal.h"
@@ -24,7 +25,9 @@ skein_pool_open(struct skein_pool **out_pool, const struct skein_pool_options *o
     struct skein_retry_budget retry;
     balancing.kind = options->balancer;
     balancing.target_count_max = options->target_count_max;
-    balancing.seed = skein_random();
+    /* The pools of all shards and processes must map a key to the same target. */
+    if (options->balancer != SKEIN_BALANCER_IP_HASH)
+        balancing.seed = skein_random();
     const char *fault = pool_options_fault(options);
     if (fault)
         return why_fail(-SKEIN_EINVALID, "%s", fault);
@@ -98,13 +101,9 @@ skein_pool_add(struct skein_pool *pool, struct skein_target_id id,
 static void
 drop_target(struct skein_pool *pool, struct pool_target *target)
 {
-    struct skein_list *link;
     target->removed = true;
     skein_breaker_metrics_remove(&target->breaker);
-    target->conn_count++; /* keeps the target alive during the loop */
-    while ((link = list_pop_front(&target->idle)))
-        pool_conn_close(pool, LIST_ENTRY(link, struct pool_conn, link));
-    pool_target_let_go(target);
+    pool_target_close_idle(pool, target);
 }
 
 int
@@ -225,14 +224,10 @@ connect_to(struct search *search, struct pool_target *target, struct pool_conn *
 
 static int
 try_target(struct search *search, struct pool_target *target, const struct skein_pick *pick,
-           struct pool_conn **out_conn)
+           struct skein_breaker_pass pass, struct pool_conn **out_conn)
 {
-    struct skein_breaker_pass pass;
-    int rc = skein_breaker_allow(&target->breaker, &pass, skein_now_ns());
-    if (rc < 0)
-        return rc;
     target->conn_count++;
-    rc = connect_to(search, target, out_conn);
+    int rc = connect_to(search, target, out_conn);
     uint64_t now_ns = skein_now_ns();
     if (rc == 0) {
         (*out_conn)->pick = *pick;
@@ -240,7 +235,7 @@ try_target(struct search *search, struct pool_target *target, const struct skein
         (*out_conn)->is_reported = false;
     } else {
         bool late = now_ns >= search->deadline_ns;
-        bool ours = rc == -SKEIN_ECANCELED || rc == -EMFILE || rc == -ENFILE || late;
+        bool ours = pool_is_own_failure(rc) || late;
         target->suspect = target->suspect || late || rc == -SKEIN_ETIMEDOUT;
         skein_breaker_report(&target->breaker, &pass,
                              ours ? SKEIN_OUTCOME_NONE : SKEIN_OUTCOME_FAILED, now_ns);
@@ -249,22 +244,52 @@ try_target(struct search *search, struct pool_target *target, const struct skein
     return rc;
 }
 
-/* Tries each target once, until one gives a connection. */
+/* Picks among the targets whose breakers allow a call. The pool and its balancer both keep their
+ * targets in the order of adding. */
+static int
+pick_allowed(struct skein_pool *pool, const struct skein_ask *ask, struct skein_pick *out_pick,
+             uint64_t now_ns)
+{
+    struct balancer_target *entries = pool->balancer->targets;
+    uint32_t count = 0;
+    list_for_each (link, &pool->targets) {
+        const struct pool_target *target = LIST_ENTRY(link, struct pool_target, link);
+        if (target->removed)
+            continue;
+        skein_assert(entries[count].id.value == target->id.value);
+        entries[count++].is_barred = breaker_refuses(&target->breaker, now_ns);
+    }
+    int rc = skein_balancer_pick(pool->balancer, ask, out_pick, now_ns);
+    for (uint32_t i = 0; i < count; i++)
+        entries[i].is_barred = false;
+    return rc;
+}
+
+/* Tries each target once, until one gives a connection. After one breaker has refused, all that
+ * would refuse are left out, because any number of them may come before a target that works. */
 static int
 search_once(struct search *search, struct pool_conn **out_conn)
 {
     struct skein_pool *pool = search->pool;
+    bool was_refused = false;
     for (;;) {
         struct skein_ask ask = {.key = search->ask ? search->ask->key : 0,
                                 .avoid = search->avoid,
                                 .avoid_count = search->avoid_count};
         struct skein_pick pick;
-        int rc = skein_balancer_pick(pool->balancer, &ask, &pick, skein_now_ns());
+        struct skein_breaker_pass pass;
+        uint64_t now_ns = skein_now_ns();
+        int rc = was_refused ? pick_allowed(pool, &ask, &pick, now_ns)
+                             : skein_balancer_pick(pool->balancer, &ask, &pick, now_ns);
         if (rc < 0)
             return search->failure ? search->failure : rc;
         struct pool_target *target = find(pool, pick.target);
         skein_assert(target != NULL);
-        rc = try_target(search, target, &pick, out_conn);
+        rc = skein_breaker_allow(&target->breaker, &pass, now_ns);
+        bool is_refused = rc < 0;
+        skein_assert(!is_refused || !was_refused);
+        if (!is_refused)
+            rc = try_target(search, target, &pick, pass, out_conn);
         if (rc == 0)
             return 0;
         skein_balancer_done(pool->balancer, &pick, false, skein_now_ns());
@@ -274,9 +299,12 @@ search_once(struct search *search, struct pool_conn **out_conn)
          * not replace a more informative error from an earlier target. */
         if (rc != -SKEIN_EBUSY || search->failure == 0)
             search->failure = rc;
-        if (search->avoid_count == TRIED_MAX)
+        if (is_refused)
+            was_refused = true;
+        else if (search->avoid_count < TRIED_MAX)
+            search->avoid[search->avoid_count++] = pick.target;
+        else
             return search->failure;
-        search->avoid[search->avoid_count++] = pick.target;
     }
 }
 

@@ -2,6 +2,7 @@
 #include "base/callback.h"
 #include "base/mem.h"
 #include "net/pool/pool_internal.h"
+#include "net/stream/socket.h"
 
 static uint64_t
 attempt_deadline(const struct skein_pool *pool, uint64_t deadline_ns)
@@ -80,36 +81,50 @@ pool_conn_close(struct skein_pool *pool, struct pool_conn *conn)
 {
     skein_assert(!list_is_linked(&conn->link));
     struct skein_stream *stream = conn->stream;
+    list_remove(&conn->due_link);
     forget(pool, conn->target);
     mem_free(conn);
     skein_stream_close(stream);
 }
 
-/* Returns whether an idle connection is still open and has received nothing. A readable socket
- * means that the peer has closed it or sent unrequested bytes. A stream that wraps the socket may
- * consume such bytes itself, as TLS does with session tickets. */
-static bool
-is_silent(const struct skein_pool *pool, struct pool_conn *conn)
+void
+pool_target_close_idle(struct skein_pool *pool, struct pool_target *target)
 {
-    if (skein_net_wait(conn->handle, SKEIN_READABLE, skein_now_ns()) == -SKEIN_ETIMEDOUT)
-        return true;
-    char byte;
-    return pool->options.prepare &&
-           skein_stream_read(conn->stream, &byte, 1, skein_now_ns()) == -SKEIN_ETIMEDOUT;
+    struct skein_list *link;
+    target->conn_count++; /* keeps the target alive during the loop */
+    while ((link = list_pop_front(&target->idle)))
+        pool_conn_close(pool, LIST_ENTRY(link, struct pool_conn, link));
+    pool_target_let_go(target);
 }
 
-bool
-pool_conn_lives(struct skein_pool *pool, struct pool_conn *conn, bool check)
+/* Returns whether an idle connection is still open and has received nothing. A readable socket
+ * means that the peer has closed it or sent unrequested bytes. If a stream wraps the socket, only
+ * that stream can tell: it may have buffered such bytes, or consume them itself, as TLS does with
+ * session tickets. */
+static bool
+is_silent(struct pool_conn *conn)
 {
-    if (pool->connector)
-        return pool->connector->lives(pool->options.arg, conn->stream, check,
-                                      attempt_deadline(pool, SKEIN_NEVER));
-    if (!is_silent(pool, conn))
-        return false;
+    if (socket_stream_plain_handle(conn->stream) >= 0)
+        return skein_net_wait(conn->handle, SKEIN_READABLE, skein_now_ns()) == -SKEIN_ETIMEDOUT;
+    char byte;
+    return skein_stream_read(conn->stream, &byte, 1, skein_now_ns()) == -SKEIN_ETIMEDOUT;
+}
+
+enum pool_health
+pool_conn_health(struct skein_pool *pool, struct pool_conn *conn, bool check)
+{
+    if (pool->connector) {
+        bool lives = pool->connector->lives(pool->options.arg, conn->stream, check,
+                                            attempt_deadline(pool, SKEIN_NEVER));
+        return lives ? POOL_CONN_USABLE : POOL_CONN_ENDED;
+    }
+    if (!is_silent(conn))
+        return POOL_CONN_ENDED;
     if (!check || !pool->options.check)
-        return true;
+        return POOL_CONN_USABLE;
     uint64_t deadline_ns = attempt_deadline(pool, SKEIN_NEVER);
-    return CALLBACK(pool->options.check(pool->options.arg, conn->handle, deadline_ns)) == 0;
+    int rc = CALLBACK(pool->options.check(pool->options.arg, conn->handle, deadline_ns));
+    return rc == 0 ? POOL_CONN_USABLE : POOL_CONN_FAILED_CHECK;
 }
 
 void

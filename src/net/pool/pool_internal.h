@@ -2,6 +2,8 @@
 #ifndef NET_POOL_INTERNAL_H
 #define NET_POOL_INTERNAL_H
 
+#include <errno.h>
+
 #include "base/list.h"
 #include "skein/fiber.h"
 #include "skein/pool.h"
@@ -29,11 +31,13 @@ struct pool_target {
     bool down;              /* the maintenance fiber found it down, and keeps probing it */
     bool suspect;           /* an acquire timed out; the maintenance fiber will check it */
     uint64_t checked_ns;    /* while it is down, the time of the last probe */
+    uint64_t full_until_ns; /* it refused a further connection, so none is opened in advance */
     uint64_t answered_ns;   /* when skein_pool_answered was last called */
 };
 
 struct pool_conn {
-    struct skein_list link; /* in the target's `idle` list, while it is idle */
+    struct skein_list link;     /* in the target's `idle` list, while it is idle */
+    struct skein_list due_link; /* in the list that the maintenance fiber is working through */
     struct pool_target *target;
     int handle; /* owned by the stream */
     struct skein_stream *stream;
@@ -86,9 +90,25 @@ int pool_conn_open(struct skein_pool *pool, struct pool_target *target, struct p
 /* pool_conn_close - close @conn, which must not be in an idle list. This may free a removed
  * target. */
 void pool_conn_close(struct skein_pool *pool, struct pool_conn *conn);
-/* pool_conn_lives - whether an idle connection is open and has received nothing. With @check, it
+/* pool_target_close_idle - close the target's idle connections. This may free a removed target. */
+void pool_target_close_idle(struct skein_pool *pool, struct pool_target *target);
+
+enum pool_health {
+    POOL_CONN_USABLE,
+    POOL_CONN_ENDED, /* closed by the peer, or out of step, which says nothing about the target */
+    POOL_CONN_FAILED_CHECK,
+};
+
+/* pool_conn_health - test that an idle connection is open and has received nothing. With @check, it
  * must also pass the pool's health check. */
-bool pool_conn_lives(struct skein_pool *pool, struct pool_conn *conn, bool check);
+enum pool_health pool_conn_health(struct skein_pool *pool, struct pool_conn *conn, bool check);
+
+static inline bool
+pool_conn_lives(struct skein_pool *pool, struct pool_conn *conn, bool check)
+{
+    return pool_conn_health(pool, conn, check) == POOL_CONN_USABLE;
+}
+
 /* pool_conn_rest - add @conn to its target's idle list, or close it if it may not be reused. */
 void pool_conn_rest(struct skein_pool *pool, struct pool_conn *conn);
 uint32_t pool_idle_count(const struct skein_pool *pool);
@@ -97,6 +117,14 @@ void pool_make_room(struct skein_pool *pool);
 
 /* pool_keeper - the main function of the pool's maintenance fiber. @arg is the pool. */
 void pool_keeper(void *arg);
+
+/* pool_is_own_failure - whether a connection failed for a cause in this process, so that its target
+ * is not to blame. */
+static inline bool
+pool_is_own_failure(int rc)
+{
+    return rc == -SKEIN_ECANCELED || rc == -EMFILE || rc == -ENFILE;
+}
 
 /* pool_was_idle - whether an acquired connection came from the idle list. If so, its peer may have
  * closed it meanwhile. */

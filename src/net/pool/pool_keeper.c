@@ -19,20 +19,36 @@ turn_ns(const struct skein_pool_options *options)
     return least_ns < TURN_NS_MAX ? least_ns : TURN_NS_MAX;
 }
 
-/* A connection that has been idle for longest comes first. */
-static struct pool_conn *
-find_idle(struct skein_pool *pool, uint64_t now_ns,
-          bool (*is_due)(const struct skein_pool *pool, const struct pool_conn *conn,
-                         uint64_t now_ns))
+/* Lists the idle connections that are due, for each target the longest idle first. Closing or
+ * checking one suspends, so the idle lists themselves cannot be walked meanwhile. */
+static void
+list_due(struct skein_pool *pool,
+         bool (*is_due)(const struct skein_pool *pool, const struct pool_conn *conn,
+                        uint64_t now_ns),
+         struct skein_list *out_due)
 {
+    uint64_t now_ns = skein_now_ns();
+    list_init(out_due);
     list_for_each (target_link, &pool->targets) {
         struct pool_target *target = LIST_ENTRY(target_link, struct pool_target, link);
         for (struct skein_list *link = target->idle.prev; link != &target->idle;
              link = link->prev) {
             struct pool_conn *conn = LIST_ENTRY(link, struct pool_conn, link);
             if (is_due(pool, conn, now_ns))
-                return conn;
+                list_push_back(out_due, &conn->due_link);
         }
+    }
+}
+
+/* Takes the next connection of @due that is still idle. Call it until it returns NULL. */
+static struct pool_conn *
+next_due(struct skein_list *due)
+{
+    struct skein_list *link;
+    while ((link = list_pop_front(due))) {
+        struct pool_conn *conn = LIST_ENTRY(link, struct pool_conn, due_link);
+        if (list_is_linked(&conn->link))
+            return conn;
     }
     return NULL;
 }
@@ -58,20 +74,27 @@ is_due_for_check(const struct skein_pool *pool, const struct pool_conn *conn, ui
 static void
 close_old_ones(struct skein_pool *pool)
 {
+    struct skein_list due;
     struct pool_conn *conn;
-    while ((conn = find_idle(pool, skein_now_ns(), is_aged))) {
+    list_due(pool, is_aged, &due);
+    while ((conn = next_due(&due))) {
         pool->stats.aged_count++;
         list_remove(&conn->link);
         pool_conn_close(pool, conn);
     }
-    while (pool->open_count > pool->options.conn_count_min &&
-           (conn = find_idle(pool, skein_now_ns(), is_idle_too_long))) {
+    list_due(pool, is_idle_too_long, &due);
+    while ((conn = next_due(&due))) {
+        /* The connection may have been used since it was listed. */
+        if (pool->open_count <= pool->options.conn_count_min ||
+            !is_idle_too_long(pool, conn, skein_now_ns()))
+            continue;
         pool->stats.idle_closed_count++;
         list_remove(&conn->link);
         pool_conn_close(pool, conn);
     }
 }
 
+/* The caller holds a reference to @target. */
 static void
 set_down(struct skein_pool *pool, struct pool_target *target, bool down)
 {
@@ -83,15 +106,21 @@ set_down(struct skein_pool *pool, struct pool_target *target, bool down)
         return;
     int rc = skein_balancer_set_up(pool->balancer, target->id, !down);
     skein_assert(rc == 0);
+    /* Nobody can use its idle connections now. If the target hangs, checking each of them would
+     * take connect_ns_max, and no other target could recover meanwhile. */
+    if (down)
+        pool_target_close_idle(pool, target);
 }
 
-/* One that fails its check says so of its target. */
+/* A failed health check marks the target down. A connection that the peer has closed does not,
+ * because healthy servers close idle connections too. */
 static void
 check_one(struct skein_pool *pool, struct pool_conn *conn)
 {
     list_remove(&conn->link);
     conn->checked_ns = skein_now_ns();
-    if (pool_conn_lives(pool, conn, true)) {
+    enum pool_health health = pool_conn_health(pool, conn, true);
+    if (health == POOL_CONN_USABLE) {
         if (pool->closed || conn->target->removed)
             pool_conn_close(pool, conn);
         else
@@ -99,38 +128,43 @@ check_one(struct skein_pool *pool, struct pool_conn *conn)
         return;
     }
     pool->stats.dead_count++;
-    if (pool->options.check && !skein_cancelled())
+    if (health == POOL_CONN_FAILED_CHECK && !skein_cancelled())
         set_down(pool, conn->target, true);
     pool_conn_close(pool, conn);
 }
 
-/* Each at most once: checks that take long would else be due again for ever. */
 static void
 check_idle_ones(struct skein_pool *pool)
 {
-    uint64_t begun_ns = skein_now_ns();
+    struct skein_list due;
     struct pool_conn *conn;
-    while (!skein_cancelled() && (conn = find_idle(pool, begun_ns, is_due_for_check)) &&
-           skein_semaphore_try_acquire(&pool->places, 1)) {
+    list_due(pool, is_due_for_check, &due);
+    while ((conn = next_due(&due))) {
+        if (skein_cancelled() || !skein_semaphore_try_acquire(&pool->places, 1))
+            continue;
         check_one(pool, conn);
         skein_semaphore_release(&pool->places, 1);
     }
 }
 
-/* Of the targets that are down and due the one that was tried least lately. */
+/* Of the targets that are down and due, returns the one that was probed least recently. While no
+ * target is up, every acquire fails, so the targets are then due in every turn. */
 static struct pool_target *
 next_down(struct skein_pool *pool)
 {
-    uint64_t now_ns = skein_now_ns();
     struct pool_target *next = NULL;
+    bool is_any_up = false;
     list_for_each (link, &pool->targets) {
         struct pool_target *target = LIST_ENTRY(link, struct pool_target, link);
-        if (target->down && !target->removed &&
-            now_ns - target->checked_ns >= pool->options.check_ns &&
-            (!next || target->checked_ns < next->checked_ns))
+        if (target->removed)
+            continue;
+        if (!target->down)
+            is_any_up = true;
+        else if (!next || target->checked_ns < next->checked_ns)
             next = target;
     }
-    return next;
+    uint64_t interval_ns = is_any_up ? pool->options.check_ns : turn_ns(&pool->options);
+    return next && skein_now_ns() - next->checked_ns >= interval_ns ? next : NULL;
 }
 
 /* A connection to @target, checked, goes to the idle ones. **Returns** 0; else why not. */
@@ -211,7 +245,7 @@ look_at_a_suspect(struct skein_pool *pool)
     target->conn_count++;
     int rc = open_held(pool, target, SKEIN_NEVER);
     target->suspect = false;
-    if (rc < 0 && rc != -SKEIN_ECANCELED)
+    if (rc < 0 && !pool_is_own_failure(rc))
         set_down(pool, target, true);
     pool_target_let_go(target);
 }
@@ -219,17 +253,29 @@ look_at_a_suspect(struct skein_pool *pool)
 static struct pool_target *
 with_fewest(struct skein_pool *pool)
 {
+    uint64_t now_ns = skein_now_ns();
     struct pool_target *fewest = NULL;
     list_for_each (link, &pool->targets) {
         struct pool_target *target = LIST_ENTRY(link, struct pool_target, link);
-        bool may = !target->down && !target->removed;
+        bool may = !target->down && !target->removed && target->full_until_ns <= now_ns;
         if (may && (!fewest || target->conn_count < fewest->conn_count))
             fewest = target;
     }
     return fewest;
 }
 
-/* As many as are to be kept; what fails is tried again in the next turn. */
+/* A target that has connections may only be at its limit, and those connections still work. So it
+ * stays up, and the other targets are asked instead. The caller's reference is in conn_count. */
+static void
+note_refusal(struct skein_pool *pool, struct pool_target *target)
+{
+    if (target->conn_count > 1 && !pool->connector)
+        target->full_until_ns = skein_deadline_in(pool->options.check_ns);
+    else
+        set_down(pool, target, true);
+}
+
+/* Opens connections up to conn_count_min. After a failure, it continues in the next turn. */
 static void
 open_the_least(struct skein_pool *pool)
 {
@@ -237,8 +283,8 @@ open_the_least(struct skein_pool *pool)
     while (pool->open_count < pool->options.conn_count_min && (target = with_fewest(pool))) {
         target->conn_count++;
         int rc = open_held(pool, target, skein_now_ns());
-        if (rc < 0 && rc != -SKEIN_ECANCELED)
-            set_down(pool, target, true);
+        if (rc < 0 && !pool_is_own_failure(rc))
+            note_refusal(pool, target);
         pool_target_let_go(target);
         if (rc < 0)
             return;
