@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "skein/pool.h"
 #include "tests/conformance/stream_suite.h"
 #include "tests/support/net_fixture.h"
 #include "tests/support/tls_fixture.h"
@@ -236,8 +237,142 @@ handshakes_take_turns(void *check)
     return 0;
 }
 
-static int (*cases[])(void *) = {contract,    vectors,         tampering,
-                                 bad_clients, stalled_clients, handshakes_take_turns};
+struct prompt_client {
+    struct tls_pair *pair;
+    struct lone_server server;
+    int result;
+};
+
+static void
+connect_promptly(void *arg)
+{
+    struct prompt_client *c = arg;
+    c->result = skein_tls_connect(c->pair->contexts[0], &c->server.ends[0], &c->pair->peer, NULL,
+                                  SKEIN_NEVER);
+}
+
+static const struct skein_stream_ops *pipe_ops;
+
+/* On io_uring, even bytes that have arrived take a turn to be received. */
+static ssize_t
+read_in_next_turn(struct skein_stream *stream, void *data, size_t count, uint64_t deadline_ns)
+{
+    skein_yield();
+    return pipe_ops->read(stream, data, count, deadline_ns);
+}
+
+/* Many more clients than the limit have sent their hello, and only the server keeps them waiting.
+ */
+static int
+prompt_clients_are_not_dropped(void *check)
+{
+    enum { LIMIT = 8, COUNT = 40 };
+    struct skein_tls_options client = tls_fixture_client_options(&fixture, false);
+    struct skein_tls_options server = tls_fixture_server_options(&fixture, false);
+    struct prompt_client *clients = mem_zalloc(COUNT * sizeof(*clients));
+    struct skein_scope scope;
+    struct tls_pair pair;
+    server.handshake_count_max = LIMIT;
+    tls_pair_open(&pair, &client, &server);
+    skein_scope_init(&scope);
+    for (size_t i = 0; i < COUNT; i++) {
+        struct prompt_client *c = &clients[i];
+        c->pair = &pair;
+        c->server.tls = pair.contexts[1];
+        skein_assert(skein_stream_pipe(c->server.ends, 0) == 0);
+        CHECK(check, skein_spawn(&scope, "client", connect_promptly, c, SKEIN_STACK_SMALL) == 0);
+    }
+    /* One handshake takes a step in each round. */
+    for (int round = 0; round < 10 * COUNT; round++)
+        skein_yield();
+    pipe_ops = clients[0].server.ends[1]->ops;
+    struct skein_stream_ops late_ops = *pipe_ops;
+    late_ops.read = read_in_next_turn;
+    for (size_t i = 0; i < COUNT; i++) {
+        struct lone_server *s = &clients[i].server;
+        s->ends[1]->ops = &late_ops;
+        CHECK(check,
+              skein_task_spawn(&s->task, &scope, "accept", accept_one, s, SKEIN_STACK_SMALL) == 0);
+    }
+    skein_scope_join(&scope);
+    for (size_t i = 0; i < COUNT; i++)
+        CHECK(check, lone_result(&clients[i].server) == 0 && clients[i].result == 0);
+    mem_free(clients);
+    tls_pair_close(&pair);
+    return 0;
+}
+
+struct pooled {
+    struct tls_pair pair;
+    int listener;
+};
+
+static int
+shake_one_hand(void *arg, size_t i)
+{
+    struct tls_pair *p = arg;
+    return i == 0 ? skein_tls_connect(p->contexts[0], &p->ends[0], &p->peer, NULL, SKEIN_NEVER)
+                  : skein_tls_accept(p->contexts[1], &p->ends[1], NULL, SKEIN_NEVER);
+}
+
+static int
+prepare_both_ends(void *arg, struct skein_stream **stream, struct skein_target_id target,
+                  uint64_t deadline_ns)
+{
+    struct pooled *pooled = arg;
+    struct skein_stream **ends = pooled->pair.ends;
+    skein_stream_close(ends[1]);
+    ends[0] = *stream;
+    ends[1] = skein_stream_from_socket(skein_socket_accept(pooled->listener, NULL, deadline_ns));
+    int rc = skein_for_each(2, 2, shake_one_hand, &pooled->pair);
+    *stream = ends[0];
+    ends[0] = NULL;
+    return rc;
+}
+
+/* Bytes that TLS has taken from the socket must not reach the connection's next user. */
+static int
+pools_see_buffered_bytes(void *check)
+{
+    static const char *const replies[] = {"a", "b!", "c"};
+    struct skein_pool_options options = SKEIN_POOL_OPTIONS_INIT;
+    struct pooled pooled = {.listener = skein_net_listen(&net_test_loopback, NULL)};
+    struct skein_endpoint at;
+    struct skein_pool *pool;
+    struct skein_pool_stats stats;
+    open_pair(&pooled.pair, false);
+    options.prepare = prepare_both_ends;
+    options.arg = &pooled;
+    options.trust_ns = 0;
+    skein_assert(skein_net_local(pooled.listener, &at) == 0);
+    skein_assert(skein_pool_open(&pool, &options) == 0);
+    CHECK(check, skein_pool_add(pool, (struct skein_target_id){0}, &at, 1) == 0);
+    for (size_t i = 0; i < BASE_COUNT_OF(replies); i++) {
+        struct skein_pool_conn conn;
+        char byte = 0;
+        if (!CHECK(check, skein_pool_acquire(pool, NULL, &conn, SKEIN_NEVER) == 0))
+            break;
+        CHECK(check, skein_stream_write(pooled.pair.ends[1], replies[i], strlen(replies[i]),
+                                        SKEIN_NEVER) == 0);
+        CHECK(check, skein_stream_read(conn.stream, &byte, 1, net_test_soon()) == 1);
+        CHECK(check, byte == replies[i][0]);
+        skein_pool_release(pool, &conn, SKEIN_OUTCOME_OK);
+    }
+    skein_pool_stats_read(pool, &stats);
+    CHECK(check, stats.reused_count == 1 && stats.dead_count == 1);
+    skein_pool_close(pool);
+    tls_pair_close(&pooled.pair);
+    return skein_close(pooled.listener);
+}
+
+static int (*cases[])(void *) = {contract,
+                                 vectors,
+                                 tampering,
+                                 bad_clients,
+                                 stalled_clients,
+                                 handshakes_take_turns,
+                                 prompt_clients_are_not_dropped,
+                                 pools_see_buffered_bytes};
 
 static void
 every_case(void **state)

@@ -6,8 +6,10 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/amount.h"
 #include "base/list.h"
 #include "base/mem.h"
+#include "base/units.h"
 #include "core/failure.h"
 #include "core/owner.h"
 #include "net/tls/stream.h"
@@ -15,6 +17,8 @@
 
 #define RECORD_ALERT 21
 #define RECORD_HANDSHAKE 22
+/* A client sends its hello right after connecting, so this need not cover a round trip. */
+#define HELLO_PATIENCE_NS (100 * MS_NS)
 
 /* The handshakes of one context on one shard. It exists only while there are some. */
 struct queue {
@@ -22,6 +26,7 @@ struct queue {
     struct skein_shard *shard;
     unsigned user_count;
     struct skein_mutex turn;
+    struct skein_semaphore starts; /* for the first step of a server; see await_start */
     struct skein_list pending; /* of servers; the one whose peer has been silent longest is first */
     uint32_t pending_count;
 };
@@ -49,6 +54,7 @@ queue_acquire(struct skein_tls *tls)
         queue = mem_zalloc(sizeof(*queue));
         queue->shard = skein_shard_current();
         skein_mutex_init(&queue->turn);
+        skein_semaphore_init(&queue->starts, tls->handshake_count_max / 4 + 1);
         list_init(&queue->pending);
         list_push_back(&tls->queues, &queue->link);
     }
@@ -211,15 +217,50 @@ step_in_turn(struct handshake *h)
     return rc;
 }
 
+/* While the list is full, a new client is listed only if it stays silent. Otherwise a burst of
+ * accepted connections would push each other out before the server has read from any of them. */
+static int
+receive_hello(struct handshake *h)
+{
+    if (h->queue->pending_count == h->tls->handshake_count_max) {
+        uint64_t until_ns = amount_min(h->deadline_ns, skein_deadline_in(HELLO_PATIENCE_NS));
+        int rc = tls_stream_fill(h->stream, until_ns);
+        if (rc != -SKEIN_ETIMEDOUT || until_ns == h->deadline_ns)
+            return rc;
+    }
+    enlist(h);
+    int rc = tls_stream_fill(h->stream, h->deadline_ns);
+    unlist(h);
+    return h->dropped ? -SKEIN_ECANCELED : rc;
+}
+
+/*
+ * Waits for a client's first bytes, and then for a permit of `starts`. Until then the server has no
+ * session for the client. A client that waits for the permit is not slow, so it is not listed and
+ * cannot be dropped. There are so few permits that a handshake which has begun gets its next turn
+ * before newer ones push it out of the list.
+ */
+static int
+await_start(struct handshake *h)
+{
+    int rc = receive_hello(h);
+    if (rc == 0)
+        rc = skein_semaphore_acquire(&h->queue->starts, 1, h->deadline_ns);
+    if (rc == 0)
+        enlist(h);
+    return rc;
+}
+
 static int
 exchange(void *arg)
 {
     struct handshake *h = arg;
     struct tls_stream *s = h->stream;
-    /* A server allocates no session for a client that has sent nothing. */
-    int rc = h->server ? receive(h) : 0;
-    while (rc == 0) {
+    int rc = h->server ? await_start(h) : 0;
+    for (bool has_permit = h->server; rc == 0; has_permit = false) {
         int state = step_in_turn(h);
+        if (has_permit)
+            skein_semaphore_release(&h->queue->starts, 1);
         if (state < 0) {
             tls_stream_flush_briefly(s);
             return state;
@@ -248,8 +289,6 @@ exchange_in_fiber(struct handshake *h)
     if (rc < 0)
         return rc;
     h->queue = queue_acquire(h->tls);
-    if (h->server)
-        enlist(h);
     int result = 0;
     rc = skein_task_join(&h->task, h->deadline_ns, &result);
     skein_scope_cancel(&scope);
