@@ -71,8 +71,9 @@ uint64_t skein_addr_hash(const struct skein_addr *addr);
 /*
  * ---- options ----
  *
- * Each option takes one system call and can be read back. A value out of range fails with
- * -SKEIN_EINVALID, and one that the kernel refuses fails with its -errno.
+ * Each option can be read back. A value out of range fails with -SKEIN_EINVALID, and one that the
+ * kernel refuses fails with its -errno. Closing never waits for the peer, whatever LINGER_S says,
+ * and the kernel sends the remaining data afterwards.
  */
 
 enum skein_socket_option_name {
@@ -83,7 +84,7 @@ enum skein_socket_option_name {
     SKEIN_SOCKET_KEEPALIVE_COUNT,      /* 1 to 127 */
     SKEIN_SOCKET_RECV_BUFFER_BYTES,    /* 1152 to 2^30; capped by the kernel */
     SKEIN_SOCKET_SEND_BUFFER_BYTES,    /* 2304 to 2^30; capped by the kernel */
-    SKEIN_SOCKET_LINGER_S,             /* -1: off; 0: close resets; to 32767 */
+    SKEIN_SOCKET_LINGER_S,             /* 0: close resets; -1, or up to 32767: it does not */
     SKEIN_SOCKET_REUSEADDR,            /* 0, 1; on by default for listeners */
     SKEIN_SOCKET_REUSEPORT,            /* 0, 1; pass it to listen or open */
     SKEIN_SOCKET_FASTOPEN,             /* listeners: queue, 0 to 65535 */
@@ -224,7 +225,7 @@ void skein_acceptor_release(struct skein_acceptor *acceptor);
 
 /* ---- datagrams, UDP and Unix ---- */
 
-/* One datagram, sent or received. */
+/* One datagram, sent or received. To reply to a received datagram, set its `iov` and send it. */
 struct skein_datagram {
     struct iovec *iov;
     int iov_count;
@@ -260,7 +261,8 @@ int skein_datagram_open(const struct skein_endpoint *local, const struct skein_e
 
 /*
  * skein_datagram_send - send 1 to SKEIN_MESSAGES_MAX datagrams. If only some are sent, the next one
- * failed; send it again to get its error.
+ * failed; send it again to get its error. The kernel reports -ECONNREFUSED only once, and drops it
+ * in the middle of a batch, so send single datagrams to find out whether a peer listens.
  * **Returns** the number sent (at least 1); -EMSGSIZE; -ECONNREFUSED if the connected peer is not
  * listening.
  */

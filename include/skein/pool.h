@@ -29,9 +29,13 @@ extern "C" {
  * it tries the next target, and after the last target it backs off and starts another round.
  *
  * A maintenance fiber closes old connections, keeps conn_count_min open, and checks idle ones every
- * check_ns. It also probes targets that are down, even when the pool is full (with conn_count_max
- * 1, only when it is empty). If acquires time out at a target, the fiber probes it for
- * connect_ns_max and marks it down on failure, unless it is the only target that is up.
+ * check_ns. It marks a target down if `check` fails, or if the target has no connection and one for
+ * conn_count_min cannot be opened. If acquires time out at a target, the fiber probes it for
+ * connect_ns_max and marks it down on failure, unless it is the only target that is up. Targets
+ * that are down are probed every check_ns, and about every second while none is up, even when the
+ * pool is full (with conn_count_max 1, only when it is empty). The callbacks run in that fiber too.
+ *
+ * With SKEIN_BALANCER_IP_HASH, all pools that have the same targets map a key to the same one.
  *
  * A pool belongs to one shard and is used from fibers. Functions that take a deadline suspend.
  */
@@ -51,12 +55,12 @@ struct skein_pool_options {
     enum skein_balancer_kind balancer;
     struct skein_breaker_options breaker; /* for each target */
     struct skein_retry_options retry;     /* for the rounds of one acquire */
-    struct skein_net_options net;         /* socket options */
-    /* Performs a new connection's handshake, such as a login. After a result other than 0, the
+    struct skein_net_options net;         /* socket options; their array is borrowed */
+    /* Performs a new connection's handshake, such as a login. After a negative result, the
      * connection is closed and counts as failed. May be NULL. */
     int (*greet)(void *arg, int handle, uint64_t deadline_ns);
-    /* Checks an idle connection, which is closed unless the result is 0. If this is NULL, the
-     * connection must be open and have nothing to read. */
+    /* Checks an idle connection that is open and has nothing to read, and closes it unless the
+     * result is 0. It gets the bare socket, so it cannot talk through TLS. May be NULL. */
     int (*check)(void *arg, int handle, uint64_t deadline_ns);
     void *arg;
     const char *name; /* in the metrics: pool="NAME", breaker="NAME/TARGET"; borrowed */
@@ -111,7 +115,7 @@ int skein_pool_remove(struct skein_pool *pool, struct skein_target_id target) SK
 
 /*
  * skein_pool_acquire - get a connection to a target that @ask allows. @ask may be NULL. One round
- * tries at most 32 targets, including those that @ask avoids.
+ * tries at most 32 targets. Those that @ask avoids count, and those with open breakers do not.
  * **Returns** 0, or:
  * - -SKEIN_EAGAIN: waiter_count_max fibers are already waiting.
  * - -SKEIN_ENOTFOUND: no target is up.

@@ -121,8 +121,8 @@ int skein_socket_writer_write(struct skein_socket_writer *writer, const void *da
 
 /*
  * skein_socket_writer_printf - append formatted text.
- * **Returns** 0; the socket's error; -SKEIN_ETOOBIG if the text exceeds the buffer, in which case
- * nothing is written and the stream stays usable.
+ * **Returns** 0; the socket's error; -SKEIN_ETOOBIG if the text and a NUL exceed the buffer, in
+ * which case nothing is written and the stream stays usable.
  */
 int skein_socket_writer_printf(struct skein_socket_writer *writer, uint64_t deadline_ns,
                                const char *format, ...) SKEIN_MUST_CHECK

@@ -257,8 +257,8 @@ void skein_stream_writer_init(struct skein_stream_writer *writer, struct skein_s
 int skein_stream_writer_write(struct skein_stream_writer *writer, const void *data, size_t count,
                               uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
-/* skein_stream_writer_printf - append formatted text. **Returns** 0; -SKEIN_ETOOBIG if the text is
- * larger than the buffer, in which case nothing is written and the writer stays usable. */
+/* skein_stream_writer_printf - append formatted text. **Returns** 0; -SKEIN_ETOOBIG if the text and
+ * a NUL exceed the buffer, in which case nothing is written and the writer stays usable. */
 int skein_stream_writer_printf(struct skein_stream_writer *writer, uint64_t deadline_ns,
                                const char *format, ...) SKEIN_MUST_CHECK
     __attribute__((format(printf, 3, 4)));

@@ -129,7 +129,8 @@ struct skein_tls_options {
 
     uint64_t handshake_timeout_ns; /* 0 means 10 s; a caller's earlier deadline also applies */
     /* Unfinished server handshakes on each shard; 0 means 1,024. A further handshake drops the
-     * slowest one, so stalled clients cannot lock others out. */
+     * slowest one, so stalled clients cannot lock others out. Clients that have sent their first
+     * message and wait for the server to begin do not count. */
     uint32_t handshake_count_max;
 };
 
