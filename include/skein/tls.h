@@ -129,8 +129,8 @@ struct skein_tls_options {
 
     uint64_t handshake_timeout_ns; /* 0 means 10 s; a caller's earlier deadline also applies */
     /* Unfinished server handshakes on each shard; 0 means 1,024. A further handshake drops the
-     * slowest one, so stalled clients cannot lock others out. Clients that have sent their first
-     * message and wait for the server to begin do not count. */
+     * slowest one, so stalled clients cannot lock others out. Up to three times as many more
+     * clients may wait for the server to begin their handshakes. */
     uint32_t handshake_count_max;
 };
 

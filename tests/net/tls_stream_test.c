@@ -266,7 +266,7 @@ read_in_next_turn(struct skein_stream *stream, void *data, size_t count, uint64_
 static int
 prompt_clients_are_not_dropped(void *check)
 {
-    enum { LIMIT = 8, COUNT = 40 };
+    enum { LIMIT = 8, COUNT = 3 * LIMIT };
     struct skein_tls_options client = tls_fixture_client_options(&fixture, false);
     struct skein_tls_options server = tls_fixture_server_options(&fixture, false);
     struct prompt_client *clients = mem_zalloc(COUNT * sizeof(*clients));

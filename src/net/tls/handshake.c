@@ -19,6 +19,8 @@
 #define RECORD_HANDSHAKE 22
 /* A client sends its hello right after connecting, so this need not cover a round trip. */
 #define HELLO_PATIENCE_NS (100 * MS_NS)
+/* For each handshake that the list may hold, this many clients may wait outside it. */
+#define WAITING_FACTOR UINT64_C(3)
 
 /* The handshakes of one context on one shard. It exists only while there are some. */
 struct queue {
@@ -29,6 +31,7 @@ struct queue {
     struct skein_semaphore starts; /* for the first step of a server; see await_start */
     struct skein_list pending; /* of servers; the one whose peer has been silent longest is first */
     uint32_t pending_count;
+    uint32_t waiting_count; /* servers that have no session yet, and are not in `pending` */
 };
 
 struct handshake {
@@ -217,14 +220,23 @@ step_in_turn(struct handshake *h)
     return rc;
 }
 
+static bool
+may_wait_unlisted(const struct handshake *h)
+{
+    return h->queue->waiting_count < WAITING_FACTOR * h->tls->handshake_count_max;
+}
+
 /* While the list is full, a new client is listed only if it stays silent. Otherwise a burst of
  * accepted connections would push each other out before the server has read from any of them. */
 static int
 receive_hello(struct handshake *h)
 {
-    if (h->queue->pending_count == h->tls->handshake_count_max) {
+    struct queue *queue = h->queue;
+    if (queue->pending_count == h->tls->handshake_count_max && may_wait_unlisted(h)) {
         uint64_t until_ns = amount_min(h->deadline_ns, skein_deadline_in(HELLO_PATIENCE_NS));
+        queue->waiting_count++;
         int rc = tls_stream_fill(h->stream, until_ns);
+        queue->waiting_count--;
         if (rc != -SKEIN_ETIMEDOUT || until_ns == h->deadline_ns)
             return rc;
     }
@@ -238,14 +250,19 @@ receive_hello(struct handshake *h)
  * Waits for a client's first bytes, and then for a permit of `starts`. Until then the server has no
  * session for the client. A client that waits for the permit is not slow, so it is not listed and
  * cannot be dropped. There are so few permits that a handshake which has begun gets its next turn
- * before newer ones push it out of the list.
+ * before newer ones push it out of the list. If too many clients wait, this one starts without a
+ * permit, so that the list bounds the memory of a flood.
  */
 static int
-await_start(struct handshake *h)
+await_start(struct handshake *h, bool *out_has_permit)
 {
     int rc = receive_hello(h);
-    if (rc == 0)
+    if (rc == 0 && may_wait_unlisted(h)) {
+        h->queue->waiting_count++;
         rc = skein_semaphore_acquire(&h->queue->starts, 1, h->deadline_ns);
+        h->queue->waiting_count--;
+        *out_has_permit = rc == 0;
+    }
     if (rc == 0)
         enlist(h);
     return rc;
@@ -256,11 +273,13 @@ exchange(void *arg)
 {
     struct handshake *h = arg;
     struct tls_stream *s = h->stream;
-    int rc = h->server ? await_start(h) : 0;
-    for (bool has_permit = h->server; rc == 0; has_permit = false) {
+    bool has_permit = false;
+    int rc = h->server ? await_start(h, &has_permit) : 0;
+    while (rc == 0) {
         int state = step_in_turn(h);
         if (has_permit)
             skein_semaphore_release(&h->queue->starts, 1);
+        has_permit = false;
         if (state < 0) {
             tls_stream_flush_briefly(s);
             return state;
