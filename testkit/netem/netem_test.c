@@ -2,6 +2,7 @@
 /* Goal: a link does what its rule says, in virtual time, and real sockets work through hosts and
  * the proxy. bench/kit measures the accuracy with ping and iperf3. */
 #include <arpa/inet.h>
+#include <errno.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -220,11 +221,42 @@ test_tcp_proxy(void **state)
     skein_netem_close(netem);
 }
 
+/* The proxy learns of the reset from a read, or with @client_writes from a write. */
+static void
+check_reply_precedes_reset(bool client_writes)
+{
+    char reply[8];
+    int fds[2];
+    struct skein_netem *netem = open_proxy(SOCK_STREAM, fds);
+    int server = accept(fds[0], NULL, NULL);
+    apply(netem, "server:client one-way delay=100ms");
+    assert_int_equal(send(server, "bye", 3, 0), 3);
+    setsockopt(server, SOL_SOCKET, SO_LINGER, &(struct linger){!client_writes, 0},
+               sizeof(struct linger));
+    close(server);
+    while (client_writes && send(fds[1], "x", 1, MSG_NOSIGNAL) == 1)
+        system_sleep(MS_NS);
+    assert_int_equal(recv(fds[1], reply, sizeof(reply), 0), 3);
+    if (!client_writes)
+        assert_true(recv(fds[1], reply, sizeof(reply), 0) < 0 && errno == ECONNRESET);
+    close(fds[0]);
+    close(fds[1]);
+    skein_netem_close(netem);
+}
+
+static void
+test_reply_precedes_reset(void **state)
+{
+    check_reply_precedes_reset(false);
+    check_reply_precedes_reset(true);
+}
+
 int
 netem_tests(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_rules), cmocka_unit_test(test_link), cmocka_unit_test(test_udp_proxy),
-        cmocka_unit_test(test_hosts), cmocka_unit_test(test_tcp_proxy)};
+        cmocka_unit_test(test_rules),     cmocka_unit_test(test_link),
+        cmocka_unit_test(test_udp_proxy), cmocka_unit_test(test_hosts),
+        cmocka_unit_test(test_tcp_proxy), cmocka_unit_test(test_reply_precedes_reset)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

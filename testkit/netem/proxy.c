@@ -21,6 +21,7 @@ struct flow {
     size_t sent_bytes; /* of the first packet */
     size_t queued_bytes;
     bool ended, blocked;
+    bool broken; /* the sender's connection has failed, so the end is delivered as a reset */
 };
 
 struct session {
@@ -47,15 +48,22 @@ link_from(struct skein_netem *netem, int side)
     return &netem->links[side][!side];
 }
 
+static void
+flow_discard(struct flow *flow)
+{
+    for (struct netem_packet *packet; (packet = flow->first);) {
+        flow->first = packet->next;
+        netem_packet_free(packet, false);
+    }
+    *flow = (struct flow){.ended = true, .broken = flow->broken};
+}
+
 /* The last session takes its place. With @reset the peers see an error instead of an end. */
 static void
 session_close(struct netem_proxy *proxy, struct session *session, bool reset)
 {
     for (int side = 0; side < 2; side++) {
-        for (struct netem_packet *packet; (packet = session->flows[side].first);) {
-            session->flows[side].first = packet->next;
-            netem_packet_free(packet, false);
-        }
+        flow_discard(&session->flows[side]);
         if (reset)
             setsockopt(session->fds[side], SOL_SOCKET, SO_LINGER, &(struct linger){1, 0},
                        sizeof(struct linger));
@@ -82,8 +90,8 @@ session_open(struct netem_proxy *proxy, int client_fd)
     return session;
 }
 
-/* Each returns false if the connection is broken. */
-static bool
+/* A failure travels behind the bytes that were sent before it, as a reset does on a real link. */
+static void
 flow_read(struct skein_netem *netem, struct session *session, int side)
 {
     struct netem_link *link = link_from(netem, side);
@@ -93,18 +101,19 @@ flow_read(struct skein_netem *netem, struct session *session, int side)
     if (link->settings.bits_per_s == 0 || count > NETEM_PACKET_BYTES_MAX)
         count = NETEM_PACKET_BYTES_MAX;
     ssize_t n = recv(session->fds[side], netem->buffer, (size_t)count, 0);
-    if (n < 0)
-        return errno == EAGAIN;
+    if (n < 0 && errno == EAGAIN)
+        return;
+    flow->broken |= n < 0;
+    n = n < 0 ? 0 : n;
     struct netem_packet *packet =
         netem_send_segment(link, netem->buffer, (size_t)n, system_now_ns());
     *(flow->first ? &flow->last->next : &flow->first) = packet;
     flow->last = packet;
     flow->queued_bytes += (size_t)n;
     flow->ended = n == 0;
-    return true;
 }
 
-static bool
+static void
 flow_write(struct session *session, int side, uint64_t now_ns)
 {
     struct flow *flow = &session->flows[side];
@@ -114,10 +123,14 @@ flow_write(struct session *session, int side, uint64_t now_ns)
         /* Sending nothing tells whether the connection is made; shutdown would abort it. */
         ssize_t n = send(fd, packet->data + flow->sent_bytes, packet->count - flow->sent_bytes,
                          MSG_NOSIGNAL);
-        flow->blocked = n < 0;
+        flow->blocked = n < 0 && errno == EAGAIN;
+        if (n < 0 && !flow->blocked) {
+            session->flows[!side].broken = true;
+            flow_discard(flow);
+        }
         if (n < 0)
-            return errno == EAGAIN;
-        if (packet->count == 0)
+            return;
+        if (packet->count == 0 && !flow->broken)
             shutdown(fd, SHUT_WR);
         if ((flow->sent_bytes += (size_t)n) < packet->count)
             continue;
@@ -126,7 +139,12 @@ flow_write(struct session *session, int side, uint64_t now_ns)
         flow->sent_bytes = 0;
         netem_packet_free(packet, true);
     }
-    return true;
+}
+
+static bool
+flow_is_over(const struct flow *flow)
+{
+    return flow->ended && !flow->first;
 }
 
 /* Sets what @session waits for, and returns until when. */
@@ -159,15 +177,17 @@ session_watch(struct skein_netem *netem, const struct session *session, struct p
 static void
 session_serve(struct skein_netem *netem, struct session *session, const struct pollfd fds[2])
 {
-    bool ok = true, done = true;
-    for (int side = 0; ok && side < 2; side++) {
+    for (int side = 0; side < 2; side++) {
         if ((fds[side].events & POLLIN) && fds[side].revents)
-            ok = flow_read(netem, session, side);
-        ok = ok && flow_write(session, side, system_now_ns());
-        done = done && session->flows[side].ended && !session->flows[side].first;
+            flow_read(netem, session, side);
+        flow_write(session, side, system_now_ns());
     }
-    if (!ok || done)
-        session_close(netem->proxy, session, !ok);
+    /* A reset does not wait for a receiver whose buffer is full, which may be blocked in a send. */
+    bool reset = false;
+    for (const struct flow *flow = session->flows; flow < session->flows + 2; flow++)
+        reset = reset || (flow->broken && (flow_is_over(flow) || flow->blocked));
+    if (reset || (flow_is_over(&session->flows[0]) && flow_is_over(&session->flows[1])))
+        session_close(netem->proxy, session, reset);
 }
 
 static void

@@ -83,7 +83,8 @@ struct skein_netem_proxy_options {
  * hosts "client" and "server". It needs no privilege. UDP gets every fault. TCP gets delay, jitter
  * and rate; a partition stalls it, and a loss stalls it for 200 ms like a retransmission. The proxy
  * serves 1,024 clients at once. Further TCP clients wait, and a further UDP client replaces the one
- * that was silent longest.
+ * that was silent longest. A TCP connection has at most 4 MiB in flight each way, and a reset
+ * arrives after the bytes that were sent before it.
  * @out_addr: the address that clients connect to.
  * **Returns** 0; -EADDRINUSE or another -errno, which @out_why explains.
  */
