@@ -2,6 +2,7 @@
 /* Running cases, in this process or in a child, and reporting a failure. */
 #include <errno.h>
 #include <inttypes.h>
+#include <poll.h>
 #include <signal.h>
 #include <stdarg.h>
 #include <stdlib.h>
@@ -10,12 +11,15 @@
 #include <sys/prctl.h>
 #include <sys/random.h>
 #include <sys/resource.h>
+#include <sys/syscall.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
 #include "base/mem.h"
+#include "base/units.h"
 #include "base/usage.h"
 #include "testkit/prop/prop.h"
+#include "testkit/system.h"
 
 struct prop_deferred {
     struct prop_deferred *next;
@@ -95,6 +99,26 @@ run_here(struct skein_prop *t)
     t->record->finished = true;
 }
 
+/* Returns whether the child ended in time. The parent keeps the time, because the code under test
+ * may use alarms or block signals. */
+static bool
+await_child(pid_t pid, uint32_t timeout_s, int *out_status)
+{
+    uint64_t deadline_ns = system_now_ns() + timeout_s * SECOND_NS;
+    /* Without a pidfd, poll only sleeps. */
+    struct pollfd ended = {(int)syscall(SYS_pidfd_open, pid, 0), POLLIN};
+    bool running;
+    while ((running = waitpid(pid, out_status, WNOHANG) == 0) && system_now_ns() < deadline_ns)
+        poll(&ended, 1, ended.fd < 0 ? 1 : 100);
+    system_close(&ended.fd);
+    if (!running)
+        return true;
+    kill(pid, SIGKILL);
+    while (waitpid(pid, out_status, 0) < 0 && errno == EINTR)
+        ;
+    return false;
+}
+
 static void
 run_in_child(struct skein_prop *t)
 {
@@ -108,23 +132,26 @@ run_in_child(struct skein_prop *t)
             signal(signals[i], SIG_DFL);
         setrlimit(RLIMIT_CORE, &(struct rlimit){0, 0});
         prctl(PR_SET_PDEATHSIG, SIGKILL);
-        alarm(t->options.timeout_s);
         run_here(t);
         _exit(0);
     }
-    int status = 0;
-    while (pid > 0 && waitpid(pid, &status, 0) < 0 && errno == EINTR)
-        ;
     if (pid < 0) {
         t->error = -errno;
-    } else if (!record->finished) {
-        record->outcome = PROP_FAILED;
+        return;
+    }
+    int status = 0;
+    bool in_time = await_child(pid, t->options.timeout_s, &status);
+    if (record->finished)
+        return;
+    record->outcome = PROP_FAILED;
+    if (!in_time) {
+        snprintf(record->site, sizeof(record->site), "signal %d", SIGALRM);
+        snprintf(record->message, sizeof(record->message), "the case did not end in time");
+    } else {
         snprintf(record->site, sizeof(record->site), WIFEXITED(status) ? "exit %d" : "signal %d",
                  WIFEXITED(status) ? WEXITSTATUS(status) : WTERMSIG(status));
         snprintf(record->message, sizeof(record->message), "%s",
-                 WIFEXITED(status)             ? "the case ended its process"
-                 : WTERMSIG(status) == SIGALRM ? "the case did not end in time"
-                                               : strsignal(WTERMSIG(status)));
+                 WIFEXITED(status) ? "the case ended its process" : strsignal(WTERMSIG(status)));
     }
 }
 

@@ -4,6 +4,7 @@
 #include <signal.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "base/utf8.h"
 #include "skein/test/property.h"
@@ -165,6 +166,57 @@ test_composed_generators(void **state)
 }
 
 static void
+numbers_are_not_adjacent(struct skein_prop *t, void *arg)
+{
+    int64_t a = skein_prop_int(t, "a", 1, INT32_MAX), b = skein_prop_int(t, "b", 1, INT32_MAX);
+    SKEIN_PROP_ASSERT(t, a < 10 || (a != b + 1 && b != a + 1));
+}
+
+static void
+cells_are_small(struct skein_prop *t, void *arg)
+{
+    size_t row_count = (size_t)skein_prop_int(t, "rows", 1, 10);
+    size_t count = row_count * (size_t)skein_prop_int(t, "columns", 1, 10);
+    const struct skein_value *cells =
+        skein_prop_draw(t, "cells", skein_gen_list(t, skein_gen_int(t, 0, 1000), count, count));
+    for (size_t i = 0; i < count; i++)
+        SKEIN_PROP_ASSERT(t, cells->items[i].integer < 900);
+}
+
+static void
+test_dependent_values(void **state)
+{
+    assert_shrinks_to(numbers_are_not_adjacent, false, "  a = 10\n  b = 9\n");
+    assert_shrinks_to(cells_are_small, false, "  rows = 1\n  columns = 1\n  cells = [900]\n");
+}
+
+/* It hangs only once, so that the test waits for one timeout. */
+static void
+hangs_without_signals(struct skein_prop *t, void *file)
+{
+    sigset_t all;
+    sigfillset(&all);
+    sigprocmask(SIG_SETMASK, &all, NULL);
+    if (write(fileno(file), "x", 1) == 1 && lseek(fileno(file), 0, SEEK_CUR) == 1)
+        sleep(60);
+}
+
+static void
+test_hang_is_ended(void **state)
+{
+    char text[512] = "";
+    FILE *runs = tmpfile();
+    struct skein_prop_options options = {1, 1, .isolate = true, .timeout_s = 1,
+                                         .output = tmpfile()};
+    assert_int_equal(skein_prop_check("hang", hangs_without_signals, runs, &options), 1);
+    rewind(options.output);
+    assert_true(fread(text, 1, sizeof(text) - 1, options.output) > 0);
+    assert_non_null(strstr(text, "did not end in time"));
+    fclose(options.output);
+    fclose(runs);
+}
+
+static void
 crashes_from_77(struct skein_prop *t, void *arg)
 {
     if (skein_prop_int(t, "n", 0, 1000) >= 77)
@@ -223,6 +275,7 @@ prop_tests(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_sorted_list),         cmocka_unit_test(test_queue_model),
         cmocka_unit_test(test_composed_generators), cmocka_unit_test(test_crash_is_shrunk),
-        cmocka_unit_test(test_seed_replays),        cmocka_unit_test(test_bounds_and_discards)};
+        cmocka_unit_test(test_seed_replays),        cmocka_unit_test(test_bounds_and_discards),
+        cmocka_unit_test(test_dependent_values),    cmocka_unit_test(test_hang_is_ended)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -168,6 +168,11 @@ lower_choices(struct shrinker *s)
         if (s->best.choices[i] > 1)
             lower(s, i, EQUALS, i);
         lower(s, i, ALONE, i);
+        /* Two numbers that must stay close would otherwise take turns at falling by a little. Each
+         * turn is a gain, so the search would never reach lower_pairs. */
+        for (uint32_t j = i + 1; j < s->best.choice_count && j <= i + PAIR_DISTANCE_MAX; j++)
+            if (s->best.choices[i] > 1 && s->best.choices[j] > 1)
+                lower(s, i, LOWERED, j);
     }
 }
 
@@ -233,6 +238,38 @@ remove_and_lower(struct shrinker *s)
     }
 }
 
+/* Lowers choice @k by one. If the case then makes fewer choices, it has lost its last elements, so
+ * this tries to remove as many choices from the first elements instead. */
+static bool
+try_shorter(struct shrinker *s, uint32_t k)
+{
+    uint32_t count = s->best.choice_count, run_count = s->run_count, try_count = 0;
+    if (try_lower(s, k, ALONE, k, 1))
+        return true;
+    if (s->run_count == run_count || s->t->record->choice_count >= count)
+        return false;
+    uint32_t lost_count = count - s->t->record->choice_count;
+    for (uint32_t i = 0; i < s->best.span_count && try_count < PAIR_DISTANCE_MAX; i++) {
+        uint32_t begin = s->best.spans[i].begin;
+        if (begin <= k || begin + lost_count >= count)
+            continue;
+        try_count++;
+        begin_trial(s)[k]--;
+        if (try_without(s, begin, begin + lost_count))
+            return true;
+    }
+    return false;
+}
+
+/* One step of a dimension, such as the rows of a matrix, stands for several elements. */
+static void
+lower_dimensions(struct shrinker *s)
+{
+    for (uint32_t k = 0; k < s->best.choice_count && has_budget(s); k++)
+        while (try_shorter(s, k))
+            ;
+}
+
 /* Replaces a span by one inside it, which turns a tree into a subtree. */
 static void
 hoist_spans(struct shrinker *s)
@@ -257,8 +294,8 @@ prop_shrink(struct skein_prop *t, uint64_t *out_choices, uint32_t *out_count)
 {
     /* Cheap passes first; any gain starts over. */
     static void (*const passes[])(struct shrinker * s) = {
-        remove_spans, zero_spans,  lower_choices,    remove_span_pairs,
-        swap_spans,   hoist_spans, remove_and_lower, lower_pairs};
+        remove_spans, zero_spans,       lower_choices,    remove_span_pairs, swap_spans,
+        hoist_spans,  lower_dimensions, remove_and_lower, lower_pairs};
     struct shrinker *s = mem_zalloc(sizeof(*s));
     s->t = t;
     keep_record(s);

@@ -120,7 +120,9 @@ int64_t skein_prop_int(struct skein_prop *t, const char *name, int64_t min, int6
  * ---- generators ----
  *
  * Bounds are inclusive. A case that needs more than 65,536 choices, which is two for each byte or
- * list element, is discarded.
+ * list element, is discarded. Lists, strings and command sequences tend to be short: most exceed
+ * their minimum by a few dozen elements at most, and hardly any by 1,000. To test long lists and
+ * strings, draw a length with skein_prop_int and pass it as both bounds.
  */
 
 /* skein_gen_int - generate integers, with a bias toward small ones, the bounds, and values near
