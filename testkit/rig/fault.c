@@ -32,7 +32,16 @@ resume_service(struct skein_rig *rig, struct service *service)
     skein_rig_signal(rig, service->options.name, SIGCONT);
 }
 
-/* A link stays cut while the service at either end is partitioned. */
+static bool
+is_cut_off(const struct skein_rig *rig, const char *host)
+{
+    for (const struct service *s = rig->services; s < rig->services + rig->service_count; s++)
+        if ((s->faults >> SKEIN_FAULT_PARTITION & 1) && strcmp(s->options.host, host) == 0)
+            return true;
+    return false;
+}
+
+/* A link stays cut while any service at either end is partitioned. */
 static void
 update_links(struct skein_rig *rig, struct service *service)
 {
@@ -40,8 +49,9 @@ update_links(struct skein_rig *rig, struct service *service)
         char rule[128], why[WHY_BYTES];
         if (!s->options.host || strcmp(s->options.host, service->options.host) == 0)
             continue;
+        bool cut = is_cut_off(rig, service->options.host) || is_cut_off(rig, s->options.host);
         snprintf(rule, sizeof(rule), "%s:%s partition=%s", service->options.host, s->options.host,
-                 (service->faults | s->faults) >> SKEIN_FAULT_PARTITION & 1 ? "on" : "off");
+                 cut ? "on" : "off");
         int rc = skein_netem_apply(rig->options.netem, rule, why);
         skein_assert(rc == 0);
     }

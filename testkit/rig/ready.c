@@ -13,6 +13,7 @@
 #include "testkit/system.h"
 
 #define PROBE_NS (1000 * MS_NS)
+#define READ_BYTES 65536
 
 char *
 rig_read_log(const struct service *service, off_t offset, size_t bytes_max, size_t *out_count)
@@ -65,21 +66,40 @@ await_event(int fd, short event, uint64_t deadline_ns)
 static bool
 answers(int fd, const struct skein_rig_service *options, uint64_t deadline_ns)
 {
-    char reply[4096];
     if (options->probe && send(fd, options->probe, strlen(options->probe), MSG_NOSIGNAL) < 0)
         return false;
     const char *expect = options->expect ? options->expect : "";
     if (!options->probe && !*expect)
         return true;
-    for (size_t count = 0; await_event(fd, POLLIN, deadline_ns);) {
-        ssize_t n = recv(fd, reply + count, sizeof(reply) - count, 0);
+    /* The end of each read is kept, because the text may continue in the next one. */
+    size_t expect_bytes = strlen(expect), count = 0;
+    char *reply = mem_alloc(expect_bytes + READ_BYTES);
+    bool found = false;
+    while (!found && await_event(fd, POLLIN, deadline_ns)) {
+        ssize_t n = recv(fd, reply + count, READ_BYTES, 0);
         if (n <= 0)
-            return false;
+            break;
         count += (size_t)n;
-        if (memmem(reply, count, expect, strlen(expect)))
-            return true;
+        found = memmem(reply, count, expect, expect_bytes) != NULL;
+        if (count > expect_bytes) {
+            memmove(reply, reply + count - expect_bytes, expect_bytes);
+            count = expect_bytes;
+        }
+        if (system_now_ns() > deadline_ns) /* a reply may be endless */
+            break;
     }
-    return false;
+    mem_free(reply);
+    return found;
+}
+
+/* The first attempts are short, because a starting service may never answer one. Later attempts
+ * last longer, so that a slow answer is seen too, but not long beyond the rig's timeout. */
+static uint64_t
+probe_deadline_ns(const struct skein_rig *rig, const struct service *service)
+{
+    uint64_t now_ns = system_now_ns(), age_ns = now_ns - service->started_ns;
+    uint64_t left_ns = rig->options.timeout_ns > age_ns ? rig->options.timeout_ns - age_ns : 0;
+    return now_ns + PROBE_NS + (age_ns < left_ns ? age_ns : left_ns);
 }
 
 /* From inside the service's own host, so that neither delays nor partitions matter. */
@@ -92,7 +112,7 @@ port_is_ready(struct skein_rig *rig, const struct service *service)
     struct skein_addr addr = skein_rig_addr(rig, service->options.name);
     struct sockaddr_storage to;
     socklen_t bytes = system_sockaddr(&addr, &to);
-    uint64_t deadline_ns = system_now_ns() + PROBE_NS;
+    uint64_t deadline_ns = probe_deadline_ns(rig, service);
     bool ready =
         fd >= 0 && (connect(fd, (struct sockaddr *)&to, bytes) == 0 || errno == EINPROGRESS) &&
         await_event(fd, POLLOUT, deadline_ns) && answers(fd, &service->options, deadline_ns);

@@ -109,7 +109,7 @@ char *rig_expand(struct skein_rig *rig, const struct service *service, const cha
 int rig_start_some(struct skein_rig *rig, uint64_t chosen);
 /* rig_is_running - whether it runs; if it has ended, this notes the status. */
 bool rig_is_running(struct service *service);
-/* rig_is_ready - one look, which takes a second at most. */
+/* rig_is_ready - one look, which ends at most a second after the rig's timeout. */
 bool rig_is_ready(struct skein_rig *rig, const struct service *service);
 /* rig_read_log - the last @bytes_max bytes from @offset on, followed by a NUL. The caller frees
  * them. */

@@ -3,6 +3,7 @@
  * leaves nothing behind while nobody else's process is touched. */
 #include <errno.h>
 #include <fcntl.h>
+#include <netinet/in.h>
 #include <poll.h>
 #include <signal.h>
 #include <stdlib.h>
@@ -11,6 +12,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "testkit/netem/netem.h"
 #include "testkit/rig/rig.h"
 #include "testkit/system.h"
 #include "testkit/tests.h"
@@ -275,15 +277,78 @@ test_killed_runner(void **state)
     assert_int_equal(access(alien, F_OK), 0);
 }
 
+/* Answers each connection after more than a second, with the expected text across two reads. */
+static void *
+answer_slowly(void *listener)
+{
+    static const char padding[65534];
+    for (int fd; (fd = accept4(*(int *)listener, NULL, NULL, SOCK_CLOEXEC)) >= 0; close(fd)) {
+        if (poll(&(struct pollfd){fd, POLLIN}, 1, 1100) != 0)
+            continue;
+        send(fd, padding, sizeof(padding), MSG_NOSIGNAL | MSG_MORE);
+        send(fd, "ready", 5, MSG_NOSIGNAL);
+    }
+    return NULL;
+}
+
+static void
+test_slow_and_long_answer(void **state)
+{
+    struct skein_rig *rig = *state;
+    struct skein_rig_service slow = {"slow", (const char *[]){"sleep", "300", NULL},
+                                     .expect = "ready"};
+    assert_int_equal(skein_rig_add(rig, &slow), 0);
+    struct skein_addr addr = skein_rig_addr(rig, "slow");
+    struct sockaddr_storage local;
+    socklen_t bytes = system_sockaddr(&addr, &local);
+    int listener = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
+    setsockopt(listener, SOL_SOCKET, SO_REUSEADDR, &(int){1}, sizeof(int));
+    assert_int_equal(bind(listener, (struct sockaddr *)&local, bytes), 0);
+    assert_int_equal(listen(listener, 8), 0);
+    pthread_t thread;
+    assert_int_equal(system_thread_start(&thread, answer_slowly, &listener), 0);
+    int rc = skein_rig_start(rig, "slow");
+    shutdown(listener, SHUT_RDWR);
+    pthread_join(thread, NULL);
+    close(listener);
+    assert_int_equal(rc, 0);
+}
+
+static void
+test_partition_of_a_shared_host(void **state)
+{
+    struct skein_rig *rig = *state;
+    struct skein_netem_options options = {(const char *[]){"x", "y"}, 2};
+    struct skein_netem *netem;
+    if (skein_netem_open(&netem, &options, why) < 0)
+        skip();
+    rig->options.netem = netem;
+    ADD(rig, IDLE, "a", .host = "x");
+    ADD(rig, IDLE, "b", .host = "x");
+    ADD(rig, IDLE, "c", .host = "y");
+    assert_int_equal(skein_rig_start(rig, NULL), 0);
+    assert_int_equal(skein_fault_inject(rig, "a", SKEIN_FAULT_PARTITION), 0);
+    assert_int_equal(skein_fault_inject(rig, "c", SKEIN_FAULT_PARTITION), 0);
+    assert_int_equal(skein_fault_heal(rig, "c"), 0);
+    assert_true(netem->links[0][1].settings.partition > 0);
+    assert_int_equal(skein_fault_heal(rig, "a"), 0);
+    assert_true(netem->links[0][1].settings.partition == 0);
+    skein_netem_close(netem);
+}
+
 #define TEST(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
 
 int
 rig_tests(void)
 {
-    const struct CMUnitTest tests[] = {
-        TEST(test_mistakes),     TEST(test_order_and_placeholders),
-        TEST(test_schedule),     TEST(test_memory_and_cpu),
-        TEST(test_full_disk),    TEST(test_pause_reaches_other_sessions),
-        TEST(test_killed_runner)};
+    const struct CMUnitTest tests[] = {TEST(test_mistakes),
+                                       TEST(test_order_and_placeholders),
+                                       TEST(test_schedule),
+                                       TEST(test_memory_and_cpu),
+                                       TEST(test_full_disk),
+                                       TEST(test_pause_reaches_other_sessions),
+                                       TEST(test_slow_and_long_answer),
+                                       TEST(test_partition_of_a_shared_host),
+                                       TEST(test_killed_runner)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
