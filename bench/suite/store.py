@@ -139,8 +139,10 @@ def memory(session: Session) -> None:
     """A new node and a new {peer} get {keys:,} keys of 16 bytes with values of 20 bytes, in random order.
     The peak is the most that the process had resident, without the child that Valkey forks. The
     other figures are the growth of `used_memory`, and each collection has {elements:,} elements of
-    20 bytes. The last column is the size of the data alone. The restarts follow a crash of a node with
-    values of 300 bytes, whose log holds either all of them, or two fifths after a checkpoint."""
+    20 bytes. The last column is the size of the data alone.
+
+    The restarts follow a crash of a node with values of 300 bytes, whose log holds either all of
+    them, or two fifths after a checkpoint."""
     keys, elements = (2_000_000, 200_000) if session.form.is_real else (20_000, 5000)
     session.result.values.update(keys=keys, elements=elements)
     element = b"element:%012d"
