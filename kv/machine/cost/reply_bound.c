@@ -5,6 +5,7 @@
 #include "base/mem.h"
 #include "kv/command/command.h"
 #include "kv/machine/exec.h"
+#include "kv/machine/types/stream.h"
 
 /* Any command may reply with an error, and some with a few numbers for each argument. */
 #define ERROR_BYTES 192u
@@ -12,6 +13,9 @@
 /* What a reply adds to an element, with its score. An element with a score is two arguments. */
 #define ELEMENT_FRAME_BYTES 64u
 #define ARGUMENT_FRAME_BYTES (ELEMENT_FRAME_BYTES / 2)
+/* An empty name or value of a stream's entry takes one byte in a page, and six in a reply. Longer
+ * ones grow less. */
+#define ENTRY_FACTOR 6u
 /* More than a HyperLogLog takes in either encoding. */
 #define SKETCH_BYTES (UINT64_C(17) << 10)
 /* All pages of so small a collection are looked at. */
@@ -50,12 +54,18 @@ is_for_strings(const struct kv_command *command)
            command->group == KV_GROUP_HYPERLOGLOG;
 }
 
-/* A stream's entries share their field names, so they are longer in a reply than in a page. */
 static bool
 is_for_elements(const struct kv_command *command)
 {
     return command->group == KV_GROUP_LIST || command->group == KV_GROUP_SET ||
            command->group == KV_GROUP_SORTED_SET || command->group == KV_GROUP_HASH;
+}
+
+static bool
+is_for_entries(const struct kv_command *command)
+{
+    return command->group == KV_GROUP_STREAM &&
+           (command->reach == KV_REACH_RANGE || command->reach == KV_REACH_UNREAD);
 }
 
 /* ---- by the arguments ---- */
@@ -73,13 +83,48 @@ ranked_count(const struct kv_arg *argv, uint32_t argc)
     return to < from ? 1 : capped((uint64_t)(to - from) + 1);
 }
 
-/* At most how many strings or elements a command returns. */
+static uint64_t
+counted(struct kv_arg arg)
+{
+    int64_t count;
+    return kv_exec_parse_integer(arg, &count) && count > 0 ? capped((uint64_t)count) : ALL_VALUES;
+}
+
+/* For XREAD and XREADGROUP, whose last COUNT holds for each stream. */
+static uint64_t
+unread_count(const struct kv_arg *argv, uint32_t argc)
+{
+    uint64_t count = ALL_VALUES;
+    uint32_t at = 1;
+    while (at + 1 < argc && !kv_exec_is(argv[at], "streams")) {
+        if (kv_exec_is(argv[at], "count"))
+            count = counted(argv[at + 1]);
+        if (kv_exec_is(argv[at], "group"))
+            at += 3;
+        else
+            at += kv_exec_is(argv[at], "noack") ? 1 : 2;
+    }
+    return at < argc ? product(count, (argc - at) / 2) : 0;
+}
+
+static uint64_t
+entry_count(const struct kv_command *command, const struct kv_arg *argv, uint32_t argc)
+{
+    if (command->reach == KV_REACH_UNREAD)
+        return unread_count(argv, argc);
+    return argc == 6 ? counted(argv[5]) : ALL_VALUES; /* key start end COUNT count */
+}
+
+/* At most how many strings, elements or entries a command returns. */
 static inline uint64_t
 value_count(const struct kv_command *command, const struct kv_arg *argv, uint32_t argc)
 {
     if (command->brief && (argc <= 3 || kv_command_replies_briefly(command, argv, argc)))
         return 0;
     if (command->internal)
+        return 0;
+    /* These return only numbers, however large the values are. */
+    if (command->group == KV_GROUP_BITMAP || command->replies == KV_REPLIES_NUMBER)
         return 0;
     if (!kv_command_has_keys(command) || command->subcommands ||
         command->growth == KV_GROWS_UNKNOWN)
@@ -88,13 +133,15 @@ value_count(const struct kv_command *command, const struct kv_arg *argv, uint32_
         return command->last_key == 1 ? 1 : argc - 1;
     if (command->reach == KV_REACH_FEW)
         return command->group == KV_GROUP_LIST ? 1 : argc - 1;
+    if (is_for_entries(command))
+        return entry_count(command, argv, argc);
     if (!is_for_elements(command))
         return UNKNOWN_VALUES;
     if (command->reach == KV_REACH_NUMBER || command->reach == KV_REACH_DRAWS)
         return argc > 2 ? capped(magnitude(argv[2])) : 1;
     if (command->reach == KV_REACH_RANKS)
         return ranked_count(argv, argc);
-    return command->replies == KV_REPLIES_NUMBER ? 0 : ALL_VALUES;
+    return ALL_VALUES;
 }
 
 /* An error may quote an argument, and a pop may name its key. */
@@ -149,8 +196,14 @@ kv_bound_add(struct kv_pending_writes *writes, struct kv_returns *returns,
         add_write(writes, command, argv, argc, bytes);
     returns->fixed_bytes += fixed_bytes(argc, bytes);
     uint64_t count = value_count(command, argv, argc);
-    if (count > 0)
-        *(is_for_strings(command) ? &returns->string_count : &returns->element_count) += count;
+    if (count == 0)
+        return;
+    if (is_for_strings(command))
+        returns->string_count += count;
+    else if (is_for_entries(command))
+        returns->entry_count += count;
+    else
+        returns->element_count += count;
 }
 
 bool
@@ -180,6 +233,13 @@ longest_element(const struct keyspace *keys, const struct kv_pending_writes *wri
     return amount_max(keys->page_bytes_max, writes->longest_bytes) + ELEMENT_FRAME_BYTES;
 }
 
+/* A stream's entry may omit its field names, if the stream has them. */
+static uint64_t
+longest_entry(const struct keyspace *keys, const struct kv_pending_writes *writes)
+{
+    return ENTRY_FACTOR * (longest_element(keys, writes) + STREAM_NAMES_BYTES_MAX);
+}
+
 uint64_t
 kv_bound_by_longest(const struct keyspace *keys, const struct kv_pending_writes *writes,
                     const struct kv_returns *returns)
@@ -187,7 +247,8 @@ kv_bound_by_longest(const struct keyspace *keys, const struct kv_pending_writes 
     if (writes->is_unknown)
         return KV_UNBOUNDED_BYTES;
     return returns->fixed_bytes + product(returns->string_count, longest_string(keys, writes)) +
-           product(returns->element_count, longest_element(keys, writes));
+           product(returns->element_count, longest_element(keys, writes)) +
+           product(returns->entry_count, longest_entry(keys, writes));
 }
 
 /* ---- by the keys ---- */
@@ -211,6 +272,8 @@ stored_bytes(struct keyspace *keys, struct kv_arg key)
     else
         bytes = product(leaf_count, keys->page_bytes_max);
     bytes += product(object.count, ELEMENT_FRAME_BYTES);
+    if (type == KV_STREAM)
+        bytes = product(ENTRY_FACTOR, bytes + product(object.count, STREAM_NAMES_BYTES_MAX));
     kv_object_close(&object);
     return bytes;
 }
@@ -222,7 +285,9 @@ returned_bytes(struct keyspace *keys, const struct kv_pending_writes *writes,
 {
     uint64_t count = value_count(command, argv, argc), gained_bytes = writes->added_bytes;
     uint64_t longest_bytes = longest_string(keys, writes);
-    if (!is_for_strings(command)) {
+    if (is_for_entries(command)) {
+        longest_bytes = longest_entry(keys, writes);
+    } else if (!is_for_strings(command)) {
         longest_bytes = longest_element(keys, writes);
         gained_bytes += product(writes->moved_count, longest_bytes);
     }
@@ -236,6 +301,9 @@ returned_bytes(struct keyspace *keys, const struct kv_pending_writes *writes,
     if (command->reach == KV_REACH_DRAWS ||
         (command->group == KV_GROUP_HASH && command->reach == KV_REACH_FEW))
         bytes = product(count, bytes);
+    /* With CLAIM, an entry may be both idle and unread. */
+    if (command->blocks == KV_BLOCKS_GROUP)
+        bytes *= 2;
     return amount_min(bytes, bytes_max);
 }
 

@@ -33,8 +33,8 @@ struct kv_pending_writes {
 /* An upper bound on what commands return, judged by their arguments. If it is zeroed, they return
  * nothing. */
 struct kv_returns {
-    uint64_t fixed_bytes; /* framing, numbers and errors */
-    uint64_t string_count, element_count;
+    uint64_t fixed_bytes;                              /* framing, numbers and errors */
+    uint64_t string_count, element_count, entry_count; /* the entries are those of streams */
 };
 
 /* kv_bound_add - add one command's share to @writes and @returns. Its arity must be valid, and

@@ -280,6 +280,11 @@ STORE_SCENARIO(a_mass_expiry_stalls_no_read)
 #define LARGE "$[100000]"
 #define THRICE(commands) commands ";" commands ";" commands
 #define JOB "LPUSH waiting $[200];LMOVE waiting active RIGHT LEFT;RPOP active;INCR done"
+/* Its entries share their names, and have short values. So they take 100,000 bytes in a reply, and
+ * far fewer in its pages. */
+#define NINE(text) text text text text text text text text text
+#define ENTRY "XADD x *" NINE(NINE(" a 1") " a 1")
+#define STREAM THRICE(THRICE(THRICE(THRICE(ENTRY)))) ";XGROUP CREATE x g 0;XGROUP CREATE x count 0"
 
 /* Commands are separated by semicolons. Two large values fit the replies, but three do not. */
 static const struct bounded {
@@ -293,6 +298,10 @@ static const struct bounded {
     {false, "HSET h a 1 b 2;RPUSH other " LARGE, THRICE("HINCRBY h a 1;HGETALL h;HGET h b")},
     {false, "ZADD z 1 a", THRICE("ZINCRBY z 1 a;ZREVRANGE z 0 9 WITHSCORES")},
     {false, "SET k " LARGE, "GET k;GET k;DEL k"},
+    {false, "SET k " LARGE, THRICE("SETBIT k 9 1;BITCOUNT k")},
+    {false, STREAM, THRICE("XADD x * f v;XREADGROUP GROUP g c COUNT 3 NOACK STREAMS x >")},
+    {false, STREAM, THRICE("XREVRANGE x + - COUNT 2;XREAD COUNT 1 STREAMS x x 0 0")},
+    {false, "RPUSH other " LARGE ";XADD x * f v", THRICE("XRANGE x - +")},
     {true, "SET k " LARGE, THRICE("GET k")},
     {true, "SET k " LARGE, "MGET k k k"},
     {true, "SET k $[2000];SETRANGE k 100000 x", THRICE("GET k")},
@@ -301,6 +310,9 @@ static const struct bounded {
     {true, "RPUSH l $[100:aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa ]" LARGE, THRICE("LINDEX l -1")},
     {true, "ZADD z 1 " LARGE, THRICE("ZRANGE z 0 0")},
     {true, "XADD x * " LARGE " v", THRICE("XRANGE x - +")},
+    {true, "XADD x * f " LARGE, "XREAD COUNT 1 STREAMS x x x 0 0 0"},
+    {true, STREAM, "XREAD COUNT 1 COUNT 0 STREAMS x x x 0 0 0"},
+    {true, STREAM, "XREADGROUP GROUP count 1 STREAMS x >;XRANGE x - + COUNT 999;XRANGE x - +"},
     {true, "SET k " LARGE ";RPUSH l k k k", "SORT l BY nosort GET *"},
     /* The batch itself makes the value, or moves it. */
     {true, "", "SET k " LARGE ";" THRICE("GET k")},
@@ -311,6 +323,7 @@ static const struct bounded {
     {true, "SET a " LARGE, "RENAME a k;" THRICE("GET k")},
     {true, "SET a " LARGE, "COPY a k;" THRICE("GET k")},
     {true, "SET k " LARGE ";MOVE k 1", "SWAPDB 0 1;" THRICE("GET k")},
+    {true, "", "XADD x * f " LARGE ";" THRICE("XRANGE x - + COUNT 1")},
     {true, "RPUSH a " LARGE, "RPOPLPUSH a b;LMOVE b c LEFT LEFT;LPOP c"},
     {true, "SADD a " LARGE, "SUNIONSTORE s a;" THRICE("SMEMBERS s")},
     /* Another client does. */
