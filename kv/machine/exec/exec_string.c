@@ -82,7 +82,7 @@ add(struct kv_exec *exec, struct kv_arg key, int64_t by)
     if (!kv_exec_get_string(exec, key, &old))
         return;
     bool found = old.type != KV_NONE;
-    uint64_t expiry_ms = old.expiry_ms;
+    const struct keyspace_entry was = {.type = old.type, .expiry_ms = old.expiry_ms};
     bool valid =
         !found || kv_exec_integer_arg(exec, (struct kv_arg){old.value, old.value_bytes}, &value);
     kv_keyspace_entry_deinit(&old);
@@ -97,7 +97,7 @@ add(struct kv_exec *exec, struct kv_arg key, int64_t by)
     struct kv_arg digits = {(const uint8_t *)text, count};
     if (!kv_exec_sizes_ok(exec, key, digits.count))
         return;
-    kv_keyspace_put(exec->keys, key, digits, (struct kv_arg){0}, expiry_ms);
+    kv_keyspace_update(exec->keys, key, &was, KV_STRING, digits, (struct kv_arg){0}, was.expiry_ms);
     kv_keyspace_event(exec->keys, '$', "incrby", key);
     kv_exec_integer(exec, value);
 }

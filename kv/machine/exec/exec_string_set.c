@@ -174,7 +174,9 @@ set_with_options(struct kv_exec *exec, struct kv_arg key, struct kv_arg value,
     int64_t expiry_ms = 0;
     if (options->expiry.given && !kv_exec_expiry(exec, &options->expiry, &expiry_ms))
         return;
-    bool found = kv_keyspace_get(exec->keys, key, &old);
+    /* An expiry alone, which is the usual option, does not depend on the old value. */
+    bool reads = options->get || options->keep_ttl || options->condition != ALWAYS;
+    bool found = reads && kv_keyspace_get(exec->keys, key, &old);
     if (found && old.type != KV_STRING && (options->get || options->condition >= IFEQ)) {
         kv_keyspace_entry_deinit(&old);
         kv_exec_wrong_type(exec);
