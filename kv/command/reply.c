@@ -147,10 +147,12 @@ kv_reply_wrong_arity(struct wire_writer *out, const struct kv_command *command)
     kv_reply_errorf(out, "ERR wrong number of arguments for '%s' command", command->name);
 }
 
+#define TOO_LARGE_TEXT "ERR reply is larger than "
+
 void
 kv_reply_too_large(struct wire_writer *out, const struct kv_limits *limits)
 {
-    kv_reply_errorf(out, "ERR reply is larger than %" PRIu64 " bytes (--reply-bytes-max)",
+    kv_reply_errorf(out, TOO_LARGE_TEXT "%" PRIu64 " bytes (--reply-bytes-max)",
                     limits->reply_bytes_max);
 }
 
@@ -158,9 +160,11 @@ bool
 kv_reply_has_too_large(struct bytes replies, const struct kv_limits *limits)
 {
     struct wire_writer error = {0};
+    /* Formatting the error costs more than searching short replies. */
+    if (replies.count < sizeof TOO_LARGE_TEXT || !memchr(replies.data, '-', replies.count))
+        return false;
     kv_reply_too_large(&error, limits);
-    bool is_there =
-        replies.count > 0 && memmem(replies.data, replies.count, error.data, error.count);
+    bool is_there = memmem(replies.data, replies.count, error.data, error.count);
     wire_writer_deinit(&error);
     return is_there;
 }

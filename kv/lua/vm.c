@@ -151,6 +151,19 @@ on_error(lua_State *state)
     return 1;
 }
 
+/* Lua 5.1 allocates a closure for each push of a C function, so the closure is kept. */
+static void
+push_on_error(lua_State *state)
+{
+    lua_rawgeti(state, LUA_REGISTRYINDEX, VM_ON_ERROR);
+    if (!lua_isnil(state, -1))
+        return;
+    lua_pop(state, 1);
+    lua_pushcfunction(state, on_error);
+    lua_pushvalue(state, -1);
+    lua_rawseti(state, LUA_REGISTRYINDEX, VM_ON_ERROR);
+}
+
 static void
 put_error(lua_State *state, struct kv_arg text)
 {
@@ -181,7 +194,7 @@ vm_call(lua_State *state, int arg_count, struct kv_arg text)
 {
     int handler = lua_gettop(state) - arg_count;
     vm_of(state)->error_line = 0;
-    lua_pushcfunction(state, on_error);
+    push_on_error(state);
     lua_insert(state, handler);
     int rc = lua_pcall(state, arg_count, 1, handler);
     vm_charge(state, 0);

@@ -27,6 +27,7 @@ enum vm_slot {
     VM_READ_ONLY,     /* maps each read-only proxy to the table behind it */
     VM_CACHE,         /* maps script text or library code to its compiled functions */
     VM_DRY_RUN_CACHE, /* maps library code to separate copies of its functions, for dry runs */
+    VM_ON_ERROR,      /* the handler of vm_call, or nil before the first call */
     VM_LOADING        /* the functions of the library being loaded, or nil */
 };
 

@@ -17,28 +17,28 @@
 /* A batch gets at least this much time, however long it has already waited. */
 #define TIME_NS_MIN UINT64_C(1000000000)
 
-static bool
-is_multi(struct kv_batch_reader reader)
-{
-    struct kv_arg *argv = NULL;
-    size_t capacity = 0;
-    uint32_t argc;
-    while (!reader.context.in_multi && kv_batch_next(&reader, &argv, &capacity, &argc) == 0)
-        continue;
-    mem_free(argv);
-    return reader.context.in_multi;
-}
+/* What a trial must know about its batch. */
+struct outline {
+    struct kv_shared markers;
+    /* Internal commands, whose names have one byte, are not counted, because even a single client
+     * command may come with some. */
+    uint32_t command_count;
+    bool in_multi;
+};
 
-/* Whether the batch has more than one client command. Internal commands, whose names have one byte,
- * are not counted, because even a single client command may come with some. */
-static bool
-has_several_commands(struct kv_batch_reader reader)
+static struct outline
+outline_of(struct kv_batch_reader reader)
 {
-    struct kv_arg name;
-    uint32_t argc, count = 0;
-    while (count < 2 && kv_batch_skim(&reader, &name, 1, &argc) == 0)
-        count += name.count > 1;
-    return count == 2;
+    struct outline outline = {0};
+    struct kv_arg head[2];
+    uint32_t argc;
+    while (kv_batch_skim(&reader, head, 2, &argc) == 0) {
+        outline.in_multi |= reader.context.in_multi;
+        outline.command_count += head[0].count > 1;
+        if (head[0].count == 1 && reader.edition >= KV_EDITION_SHARED)
+            kv_shared_note(&outline.markers, head, argc, reader.left == 0);
+    }
+    return outline;
 }
 
 void
@@ -50,10 +50,11 @@ kv_trial_begin(struct kv_trial *trial, struct keyspace *keys, struct bytes batch
     *trial = (struct kv_trial){.is_first = is_first};
     if (!kv_room_is_limited(keys->room) || kv_batch_open(&reader, batch) < 0)
         return;
-    trial->in_multi = is_multi(reader);
-    uint64_t growth_bytes = kv_shared_markers_of(batch).growth_bytes_max;
+    const struct outline outline = outline_of(reader);
+    uint64_t growth_bytes = outline.markers.growth_bytes_max;
+    trial->in_multi = outline.in_multi;
     trial->is_divisible =
-        growth_bytes > 0 || (edition >= KV_EDITION_DIVIDED && has_several_commands(reader));
+        growth_bytes > 0 || (edition >= KV_EDITION_DIVIDED && outline.command_count > 1);
     if (growth_bytes > 0 && growth_bytes < KV_ROOM_UNLIMITED)
         trial->growth_bytes_max = table_overlay_growth(keys->table) + growth_bytes;
     trial->bytes_max =
