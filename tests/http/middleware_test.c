@@ -583,6 +583,36 @@ check_forever(void *arg, char out_detail[256])
     return rig.count > 0 ? skein_sleep(SKEIN_NEVER) : 0;
 }
 
+/* From its second run on, it ignores its deadline, as a file operation does. */
+static int
+check_stuck(void *run_count, char out_detail[256])
+{
+    skein_shield(true);
+    if (++*(int *)run_count > 1)
+        (void)skein_sleep(skein_deadline_in(9 * SECOND_NS));
+    skein_shield(false);
+    return 0;
+}
+
+static void
+a_stuck_check_fails(void)
+{
+    struct skein_health *health = skein_health_open();
+    struct skein_scope scope;
+    int run_count = 0;
+    skein_scope_init(&scope);
+    REQUIRE(skein_health_watch(health, &scope, "disk", check_stuck, &run_count, 0) == 0);
+    (void)skein_sleep(skein_deadline_in(6 * SECOND_NS));
+    EXPECT(skein_health_run(health, SKEIN_HEALTH_READY, NULL, NULL));
+    (void)skein_sleep(skein_deadline_in(2 * SECOND_NS));
+    EXPECT(!skein_health_run(health, SKEIN_HEALTH_READY, NULL, NULL));
+    (void)skein_sleep(skein_deadline_in(4 * SECOND_NS));
+    EXPECT(skein_health_run(health, SKEIN_HEALTH_READY, NULL, NULL));
+    skein_scope_cancel(&scope);
+    skein_scope_join(&scope);
+    skein_health_close(health);
+}
+
 static void
 probes_under_an_own_runtime(void)
 {
@@ -619,6 +649,7 @@ main(int argc, char **argv)
 #endif
         {"authentication", authentication, 0},
         {"probes_under_an_own_runtime", probes_under_an_own_runtime, IN_SIMULATOR},
+        {"stuck_check", a_stuck_check_fails, IN_SIMULATOR},
         {"cors", cors, 0},
         {"rate_limit", rate_limit, IN_SIMULATOR},
 #ifdef HAVE_ZLIB

@@ -21,30 +21,17 @@ struct watch {
     skein_health_check_fn *check;
     void *arg;
     uint64_t interval_ns;
+    uint64_t overdue_ns; /* the deadline of the run in progress, or SKEIN_NEVER */
     int status;
     bool has_warned;
     char detail[256];
     char name[64];
 };
 
-static int
-report_latest(void *arg, char out_detail[256])
-{
-    const struct watch *watch = arg;
-    memcpy(out_detail, watch->detail, sizeof(watch->detail));
-    return watch->status;
-}
-
 static void
-run_check(struct watch *watch)
+note_result(struct watch *watch, int status, const char *detail)
 {
-    char detail[256] = "", quoted[512];
-    struct skein_deadline limit;
-    skein_deadline_push(&limit, skein_deadline_in(TIMEOUT_NS));
-    int status = watch->check(watch->arg, detail);
-    skein_deadline_pop(&limit);
-    if (skein_cancelled())
-        return;
+    char quoted[512];
     watch->status = status;
     snprintf(watch->detail, sizeof(watch->detail), "%.255s",
              status < 0 && !detail[0] ? skein_error_text(status) : detail);
@@ -54,6 +41,32 @@ run_check(struct watch *watch)
     if (status >= 0 && watch->has_warned)
         skein_log(SKEIN_LOG_INFO, "health", "check passes again", "name=%s", watch->name);
     watch->has_warned = status < 0;
+}
+
+static int
+report_latest(void *arg, char out_detail[256])
+{
+    struct watch *watch = arg;
+    /* A deadline does not interrupt a file operation or a helper thread. A run that is stuck there
+     * must not leave its last success standing. */
+    if (watch->status >= 0 && skein_now_ns() > watch->overdue_ns)
+        note_result(watch, -SKEIN_ETIMEDOUT, "the check has not returned within 5 s");
+    memcpy(out_detail, watch->detail, sizeof(watch->detail));
+    return watch->status;
+}
+
+static void
+run_check(struct watch *watch)
+{
+    char detail[256] = "";
+    struct skein_deadline limit;
+    watch->overdue_ns = skein_deadline_in(TIMEOUT_NS);
+    skein_deadline_push(&limit, watch->overdue_ns);
+    int status = watch->check(watch->arg, detail);
+    skein_deadline_pop(&limit);
+    watch->overdue_ns = SKEIN_NEVER;
+    if (!skein_cancelled())
+        note_result(watch, status, detail);
 }
 
 static void
@@ -79,6 +92,7 @@ skein_health_watch(struct skein_health *health, struct skein_scope *scope, const
                             .check = check,
                             .arg = arg,
                             .interval_ns = interval_ns ? interval_ns : INTERVAL_NS,
+                            .overdue_ns = SKEIN_NEVER,
                             .status = -SKEIN_EAGAIN,
                             .detail = "the first check has not ended yet"};
     snprintf(watch->name, sizeof(watch->name), "%s", name);
