@@ -96,6 +96,10 @@ void summary_window(const struct skein_summary *summary, struct skein_histogram 
 void snapshot_add(struct skein_snapshot *snapshot, const struct skein_metric *row,
                   const struct metric_labels *labels, const void *object, uint64_t now_ns);
 
+/* snapshot_move - merge up to @series_max series of @from into @to, and free them. After that,
+ * @from can only be moved further or closed. **Returns** true if series may remain. */
+bool snapshot_move(struct skein_snapshot *to, struct skein_snapshot *from, uint32_t series_max);
+
 /* Text under construction: handed to `put` whenever it is long enough. */
 struct metric_text {
     char *data;

@@ -210,3 +210,21 @@ skein_snapshot_merge(struct skein_snapshot *to, const struct skein_snapshot *fro
             merge_series(mine, at);
     }
 }
+
+bool
+snapshot_move(struct skein_snapshot *to, struct skein_snapshot *from, uint32_t series_max)
+{
+    for (uint32_t i = 0; i < series_max && from->count > 0; i++) {
+        struct snapshot_family *family = &from->families[from->count - 1];
+        struct snapshot_family *mine = family_of(to, &family->row);
+        struct snapshot_series *series = family->first[0];
+        skein_assert(series != NULL);
+        if (mine->row.kind == family->row.kind && mine->row.decimals == family->row.decimals)
+            merge_series(mine, series);
+        family->first[0] = series->next[0];
+        series_free(series);
+        if (!family->first[0])
+            from->count--;
+    }
+    return from->count > 0;
+}

@@ -1,10 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "base/mem.h"
 #include "core/sched/internal.h"
+#include "obs/metric.h"
 #include "skein/call.h"
 #include "skein/metrics.h"
 
-/* A shard yields to its other fibers after copying this many series. */
+/* A shard yields to its other fibers after copying or merging this many series. */
 #define SERIES_AT_ONCE 16
 
 /*
@@ -46,10 +47,8 @@ skein_metrics_gather(struct skein_snapshot *snapshot, uint64_t deadline_ns)
     struct gather gather = {.snapshots = mem_zalloc(count * sizeof(struct skein_snapshot *))};
     int rc = skein_call_all(take_there, &gather, NULL, deadline_ns);
     for (unsigned i = 0; i < count; i++) {
-        if (rc == 0) {
-            skein_snapshot_merge(snapshot, gather.snapshots[i]);
-            skein_yield();
-        }
+        for (bool has_more = rc == 0; has_more; skein_yield())
+            has_more = snapshot_move(snapshot, gather.snapshots[i], SERIES_AT_ONCE);
         skein_snapshot_close(gather.snapshots[i]);
     }
     mem_free(gather.snapshots);

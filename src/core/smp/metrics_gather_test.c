@@ -6,6 +6,7 @@
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <stdio.h>
 #include <string.h>
 
 #include <cmocka.h>
@@ -15,6 +16,7 @@
 #include "skein/fiber.h"
 #include "skein/metrics.h"
 #include "skein/runtime.h"
+#include "skein/telemetry.h"
 
 #define SHARDS 3
 
@@ -55,6 +57,55 @@ put(void *owner, const char *text, size_t bytes)
     return 0;
 }
 
+struct progress {
+    struct skein_snapshot *snapshot;
+    size_t series_count, step_max;
+};
+
+static int
+count_series(void *count, const struct skein_series *series)
+{
+    ++*(size_t *)count;
+    return 0;
+}
+
+/* Notes the most series that the snapshot has gained between two turns of this fiber. */
+static void
+watch_progress(void *arg)
+{
+    struct progress *progress = arg;
+    for (bool is_last = false; !is_last; skein_yield()) {
+        size_t count = 0;
+        is_last = skein_cancelled();
+        (void)!skein_snapshot_visit(progress->snapshot, count_series, &count);
+        if (count - progress->series_count > progress->step_max)
+            progress->step_max = count - progress->series_count;
+        progress->series_count = count;
+    }
+}
+
+static void
+other_fibers_run_meanwhile(struct fixture *f)
+{
+    struct progress progress = {skein_snapshot_open()};
+    struct skein_scope scope;
+    for (int i = 0; i < 900; i++) {
+        char value[16];
+        snprintf(value, sizeof(value), "%d", i);
+        struct skein_label label = {"n", value};
+        CHECK(&f->check,
+              skein_metrics_add(skein_shard_metrics(), f->counts, &row, 1, &label, 1) == 0);
+    }
+    skein_scope_init(&scope);
+    CHECK(&f->check,
+          skein_spawn(&scope, "watch", watch_progress, &progress, SKEIN_STACK_SMALL) == 0);
+    CHECK(&f->check, skein_metrics_gather(progress.snapshot, SKEIN_NEVER) == 0);
+    skein_scope_cancel(&scope);
+    skein_scope_join(&scope);
+    CHECK(&f->check, progress.series_count > 900 && progress.step_max < 100);
+    skein_snapshot_close(progress.snapshot);
+}
+
 static int
 gather_main(void *arg)
 {
@@ -76,6 +127,7 @@ gather_main(void *arg)
     CHECK(&f->check, skein_snapshot_write(snapshot, SKEIN_FORMAT_PROMETHEUS, 0, put, f) == 0);
     CHECK(&f->check, strstr(f->text, "\nt_calls_total 66\n") != NULL);
     skein_snapshot_close(snapshot);
+    other_fibers_run_meanwhile(f);
     CHECK(&f->check, skein_call_all(forget_here, f, NULL, SKEIN_NEVER) == 0);
     return 7;
 }
