@@ -4,7 +4,7 @@
 
 #include "base/units.h"
 #include "http/server/main.h"
-#include "skein/telemetry.h"
+#include "telemetry/telemetry.h"
 
 /* How long a dead collector can delay the end of the program. */
 #define LAST_EXPORT_NS SECOND_NS
@@ -36,11 +36,26 @@ open_exporters(void *local, struct skein_scope *scope, void *name)
     return 0;
 }
 
+static int64_t
+flush_metrics(void *local, void *unused)
+{
+    const struct exporters *exporters = local;
+    telemetry_flush_metrics(exporters->otlp, skein_deadline_in(LAST_EXPORT_NS));
+    return 0;
+}
+
+static void
+finish_exports(void *local)
+{
+    const struct exporters *exporters = local;
+    telemetry_finish(exporters->otlp, skein_deadline_in(LAST_EXPORT_NS));
+}
+
 static void
 close_exporters(void *local)
 {
     struct exporters *exporters = local;
-    skein_telemetry_close(exporters->otlp, skein_deadline_in(LAST_EXPORT_NS));
+    skein_telemetry_close(exporters->otlp, 0);
     skein_host_metrics_close(exporters->host);
 }
 
@@ -49,9 +64,12 @@ skein_http_main_with_extras(const struct skein_http_main_options *options,
                             const struct skein_http_main_extras *extras)
 {
     /* `close` runs on all shards at once, so their waits for the collector do not add up. */
-    static const struct skein_service_ops ops = {
-        .bytes = sizeof(struct exporters), .start = open_exporters, .close = close_exporters};
-    return http_main_service(options, extras, &ops);
+    static const struct http_telemetry telemetry = {.ops = {.bytes = sizeof(struct exporters),
+                                                            .start = open_exporters,
+                                                            .close = finish_exports,
+                                                            .stop = close_exporters},
+                                                    .on_drained = flush_metrics};
+    return http_main_service(options, extras, &telemetry);
 }
 
 int

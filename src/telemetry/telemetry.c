@@ -1,5 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The fibers that hand spans and metrics to an exporter. */
+#include "telemetry/telemetry.h"
+
 #include <string.h>
 
 #include "base/callback.h"
@@ -30,7 +32,8 @@ struct skein_telemetry {
     struct signal traces, metrics;
     uint64_t exported_count, failed_count; /* spans */
     struct skein_scope scope;
-    struct skein_waitq changed; /* woken when `closing` is set, or a fiber has ended */
+    struct skein_waitq changed; /* woken when `closing` or `flushed` is set, or a fiber has ended */
+    struct skein_snapshot *flushed; /* metrics that wait for their export, or NULL */
     unsigned fiber_count;
     bool closing;
 };
@@ -148,14 +151,19 @@ run_metrics(void *arg)
     const struct skein_telemetry_options *options = &telemetry->options;
     uint64_t due_ns = skein_deadline_in(options->metric_interval_ns);
     for (bool is_last = false; !is_last && !skein_cancelled();) {
-        if (!telemetry->closing)
+        if (!telemetry->closing && !telemetry->flushed)
             (void)!skein_wait(&telemetry->changed, due_ns);
-        is_last = telemetry->closing;
+        struct skein_snapshot *snapshot = telemetry->flushed;
+        telemetry->flushed = NULL;
+        is_last = telemetry->closing && !snapshot;
         due_ns = skein_deadline_in(options->metric_interval_ns);
         uint64_t deadline_ns = skein_deadline_in(options->metric_timeout_ns);
-        struct skein_snapshot *snapshot = skein_snapshot_open();
         why_collect(&telemetry->metrics.why);
-        int rc = skein_metrics_gather(snapshot, deadline_ns);
+        int rc = 0;
+        if (!snapshot) {
+            snapshot = skein_snapshot_open();
+            rc = skein_metrics_gather(snapshot, deadline_ns);
+        }
         if (rc == 0)
             rc = options->exporter.export_metrics(options->exporter.arg, snapshot, deadline_ns);
         skein_snapshot_close(snapshot);
@@ -258,12 +266,25 @@ skein_telemetry_open_why(struct skein_telemetry **out_telemetry,
 }
 
 void
-skein_telemetry_close(struct skein_telemetry *telemetry, uint64_t deadline_ns)
+telemetry_flush_metrics(struct skein_telemetry *telemetry, uint64_t deadline_ns)
 {
-    OBJECT_CHECK_OR_NULL(telemetry);
-    if (!telemetry)
+    if (!telemetry || !telemetry->options.exporter.export_metrics)
         return;
-    OWNER_CHECK(telemetry->shard);
+    skein_assert(!telemetry->flushed);
+    struct skein_snapshot *snapshot = skein_snapshot_open();
+    if (skein_metrics_gather(snapshot, deadline_ns) < 0) {
+        skein_snapshot_close(snapshot);
+        return;
+    }
+    telemetry->flushed = snapshot;
+    skein_wake_all(&telemetry->changed);
+}
+
+void
+telemetry_finish(struct skein_telemetry *telemetry, uint64_t deadline_ns)
+{
+    if (!telemetry || telemetry->closing)
+        return;
     if (telemetry->tracer.count_max > 0)
         trace_install(NULL);
     telemetry->closing = true;
@@ -277,6 +298,17 @@ skein_telemetry_close(struct skein_telemetry *telemetry, uint64_t deadline_ns)
     if (telemetry->options.exporter.close)
         CALLBACK(telemetry->options.exporter.close(telemetry->options.exporter.arg));
     skein_shield(false);
+}
+
+void
+skein_telemetry_close(struct skein_telemetry *telemetry, uint64_t deadline_ns)
+{
+    OBJECT_CHECK_OR_NULL(telemetry);
+    if (!telemetry)
+        return;
+    OWNER_CHECK(telemetry->shard);
+    telemetry_finish(telemetry, deadline_ns);
+    skein_snapshot_close(telemetry->flushed);
     drop_oldest(&telemetry->tracer, telemetry->tracer.count);
     close_metrics(telemetry);
     owner_hold_release(&telemetry->hold);

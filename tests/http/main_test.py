@@ -6,6 +6,7 @@ shards, and stops without losing a request.
     main_test.py HOOKS [CASE...]
 """
 import http.client
+import http.server
 import json
 import os
 import pathlib
@@ -13,7 +14,9 @@ import re
 import select
 import signal
 import socket
+import subprocess
 import sys
+import threading
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
 from harness import PATIENCE, Sandbox, basic, run, run_cases, until
@@ -241,8 +244,39 @@ def the_access_log_has_the_client_and_the_trace(box):
         ("/logged/a", "192.0.2.1", trace), ("/logged/b", "unknown", None)], lines
 
 
+def it_outlives_the_reader_of_its_log(box):
+    reader, writer = os.pipe()
+    os.close(reader)
+    with subprocess.Popen(command(box), stdout=subprocess.DEVNULL, stderr=writer) as process:
+        os.close(writer)
+        try:
+            until(lambda: process.poll() is not None or ask(box, "/logged/a").status, "it answers or has ended")
+        finally:
+            process.terminate()
+    assert process.returncode == 0, process.returncode
+
+
+def the_metrics_of_the_last_requests_are_exported(box):
+    bodies = []
+
+    class Collector(http.server.BaseHTTPRequestHandler):
+        def do_POST(self):
+            bodies.append(self.rfile.read(int(self.headers["Content-Length"])))
+            self.send_response_only(200)
+            self.end_headers()
+
+    with http.server.HTTPServer(("127.0.0.1", 0), Collector) as collector:
+        threading.Thread(target=collector.serve_forever, daemon=True).start()
+        start(box, env={"OTEL_EXPORTER_OTLP_METRICS_ENDPOINT": f"http://127.0.0.1:{collector.server_port}/",
+                        "OTEL_METRIC_EXPORT_INTERVAL": "3600000"})
+        box.stop("app")
+        until(lambda: any(b"skein_http_responses_total" in body for body in bodies), "the server's metrics arrive")
+        collector.shutdown()
+
+
 run_cases([help_and_bad_options, failed_starts, a_signal_ends_a_start_that_hangs, probes_cover_all_shards,
            uploads_are_whole_or_absent, a_request_in_flight_ends_before_the_hooks, the_drain_has_a_limit,
            it_serves_but_is_not_ready_during_the_delay, all_ports_agree_on_readiness, grpc_health_follows_readiness,
            the_second_port_outlasts_a_full_first_one, the_second_port_answers_without_descriptors,
+           it_outlives_the_reader_of_its_log, the_metrics_of_the_last_requests_are_exported,
            the_access_log_has_the_client_and_the_trace], sys.argv[2:], Sandbox)

@@ -9,6 +9,7 @@
 
 #include "base/assert.h"
 #include "core/backend/io_plain.h"
+#include "core/backend/quiet.h"
 #include "obs/log_json.h"
 #include "obs/log_thread.h"
 #include "skein/log.h"
@@ -27,18 +28,22 @@ wall_ns(void *owner)
     return plain_wall_ns();
 }
 
+/* A service must outlive the reader of its log, so SIGPIPE is suppressed. */
 static void
 write_line(void *owner, const char *line, uint64_t line_bytes)
 {
+    struct quiet quiet;
+    quiet_begin(&quiet);
     while (line_bytes > 0) {
         ssize_t count = write(STDERR_FILENO, line, line_bytes);
         if (count < 0 && errno == EINTR)
             continue;
         if (count <= 0)
-            return; /* there is nowhere to report the error */
+            break; /* there is nowhere to report the error */
         line += count;
         line_bytes -= (uint64_t)count;
     }
+    quiet_end(&quiet, line_bytes > 0);
 }
 
 struct skein_log_sink

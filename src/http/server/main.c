@@ -28,7 +28,7 @@ struct program {
     struct http_readiness readiness;
     /* False under the plain skein_http_main, which prints its address and reports nothing else. */
     bool is_service;
-    const struct skein_service_ops *telemetry_ops;
+    const struct http_telemetry *telemetry_ops;
     struct skein_signals *signals;
     struct skein_http_router *router; /* NULL if the program has its own, or none */
     struct skein_service *telemetry, *hooks;
@@ -109,7 +109,7 @@ start_and_serve(void *arg)
     const struct skein_http_main_options *options = &program->options;
     int rc = 0;
     if (program->telemetry_ops)
-        rc = skein_service_start(&program->telemetry, program->telemetry_ops,
+        rc = skein_service_start(&program->telemetry, &program->telemetry_ops->ops,
                                  (void *)name_of(program));
     if (rc == 0)
         rc = http_hooks_start(&program->hooks, options, &program->readiness, program->why);
@@ -142,7 +142,13 @@ stop_all(struct program *program)
         if (program->stop_signal == SIGTERM)
             (void)skein_sleep(skein_deadline_in(program->options.stop_delay_ns));
     }
-    skein_http_server_stop(program->server, skein_deadline_in(program->options.drain_ns));
+    if (program->server) {
+        http_server_drain(program->server, skein_deadline_in(program->options.drain_ns));
+        if (program->telemetry)
+            (void)skein_service_invoke_on(program->telemetry, 0, program->telemetry_ops->on_drained,
+                                          NULL, SKEIN_NEVER);
+        http_server_free(program->server);
+    }
     skein_http_server_stop(program->admin, skein_deadline_in(ADMIN_DRAIN_NS));
     skein_service_stop(program->hooks);
     skein_service_stop(program->telemetry);
@@ -319,7 +325,7 @@ skein_http_main(const struct skein_http_server_options *options)
 int
 http_main_service(const struct skein_http_main_options *options,
                   const struct skein_http_main_extras *extras,
-                  const struct skein_service_ops *telemetry)
+                  const struct http_telemetry *telemetry)
 {
     struct program program = {.options = *options, .is_service = true, .telemetry_ops = telemetry};
     program.readiness.governs_grpc = extras != NULL;

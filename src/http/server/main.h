@@ -16,14 +16,28 @@ struct http_readiness {
     bool governs_grpc; /* gRPC's health service follows /readyz */
 };
 
+/* Telemetry is a higher layer that this code cannot call, so it is passed as a sharded service. */
+struct http_telemetry {
+    /* The service gets the server's name, and stops after the program's stop hooks. */
+    struct skein_service_ops ops;
+    /* Runs on shard 0 after the last request, while the server and the hooks still have their
+     * metrics. */
+    int64_t (*on_drained)(void *local, void *unused);
+};
+
+/* ---- server.c ---- */
+
+/* http_server_drain, http_server_free - the two halves of skein_http_server_stop. Between them, all
+ * requests have ended. */
+void http_server_drain(struct skein_http_server *server, uint64_t deadline_ns);
+void http_server_free(struct skein_http_server *server);
+
 /* ---- main.c ---- */
 
-/* http_main_service - the implementation of skein_http_main_with_extras. Telemetry is a higher
- * layer that this code cannot call, so the caller passes it as a sharded service. That service gets
- * the server's name, and stops after the program's stop hooks. @telemetry may be NULL. */
+/* http_main_service - the implementation of skein_http_main_with_extras. @telemetry may be NULL. */
 int http_main_service(const struct skein_http_main_options *options,
                       const struct skein_http_main_extras *extras,
-                      const struct skein_service_ops *telemetry);
+                      const struct http_telemetry *telemetry);
 
 /* ---- hooks.c ---- */
 

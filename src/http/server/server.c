@@ -10,6 +10,7 @@
 #include "core/owner.h"
 #include "http/h1/h1.h"
 #include "http/h2/h2.h"
+#include "http/server/main.h"
 #include "skein/http_client.h"
 #include "skein/log.h"
 #include "skein/timer.h"
@@ -286,17 +287,20 @@ skein_http_server_tls(const struct skein_http_server *server)
 }
 
 void
-skein_http_server_stop(struct skein_http_server *server, uint64_t deadline_ns)
+http_server_drain(struct skein_http_server *server, uint64_t deadline_ns)
 {
-    OBJECT_CHECK_OR_NULL(server);
-    if (!server)
-        return;
-    OWNER_CHECK(server->shard);
     deadline_ns = skein_cancelled() ? 0 : skein_deadline_nearest(deadline_ns);
     skein_shield(true);
     http_stop_accepting(server);
     if (on_shards(server, front_drain, deadline_ns) < 0)
         on_every_shard(server, front_drain);
+    skein_shield(false);
+}
+
+void
+http_server_free(struct skein_http_server *server)
+{
+    skein_shield(true);
     skein_listener_stop(server->listener);
     on_every_shard(server, front_close);
     skein_scope_cancel(&server->reloader.fiber);
@@ -308,4 +312,15 @@ skein_http_server_stop(struct skein_http_server *server, uint64_t deadline_ns)
     mem_free((void *)server->fronts);
     OBJECT_CLOSE(server);
     mem_free(server);
+}
+
+void
+skein_http_server_stop(struct skein_http_server *server, uint64_t deadline_ns)
+{
+    OBJECT_CHECK_OR_NULL(server);
+    if (!server)
+        return;
+    OWNER_CHECK(server->shard);
+    http_server_drain(server, deadline_ns);
+    http_server_free(server);
 }
