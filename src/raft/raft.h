@@ -33,7 +33,8 @@
  * term causes a new write with its own notice.
  *
  * Everything in the log since the last compaction is kept in memory; the driver bounds that memory
- * by compacting past complete checkpoints (raft_compact) and by the limits in raft_options.
+ * by compacting past complete checkpoints (raft_compact) and by the limits in raft_options. Only
+ * after a start may the data of some entries still be on disk (raft/unloaded.h).
  *
  * Bytes from a peer never fail an assertion here: a message that makes no sense is dropped, counted
  * and answered as Raft says.
