@@ -97,8 +97,7 @@ take_peer(struct host *host, const struct replica_peer *wanted)
         for (uint32_t i = 0; i < host->group_count; i++)
             read_round_on_lost(host->groups[i], (uint32_t)(peer - host->peers));
     }
-    if (peer->is_removed)
-        host->silence.is_calm = false; /* the node may already be pinging the new peer */
+    host->silence.is_calm = false; /* the node may already be pinging the new peer */
     peer->is_removed = false;
     peer->leaving_ns = 0;
     int rc = host->link->ops->set_peer ? host->link->ops->set_peer(host->link, wanted) : 0;
