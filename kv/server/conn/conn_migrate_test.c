@@ -32,7 +32,7 @@ refused_migration(struct fake *fake)
     kv_server_recall(server);
     conn->migration.plain_count = 100;
     conn->migration.was_busy = true;
-    shard_self()->fiber_count_max = 0;
+    shard_self()->fiber_count_max = 1;
     EXPECT(fake_answers(handle, "get a\r\n", "$1\r\na"));
     EXPECT(fake_answers(handle, "get b\r\n", "$1\r\nb"));
     EXPECT(server->stats.migrations == 1 && conn->migration.plain_count < 16);

@@ -169,7 +169,7 @@ limits_body(struct fake *fake)
     /* Without fibers for its batches, a wave is refused. */
     start(fake, clients, 1, SKEIN_NEVER);
     uint32_t fiber_count_max = shard_self()->fiber_count_max;
-    shard_self()->fiber_count_max = 0;
+    shard_self()->fiber_count_max = 1;
     for (uint32_t i = 0; i < CLIENTS; i++)
         expect(&clients[i], (int[GROUPS]){-SKEIN_EBUSY, -SKEIN_EBUSY, -SKEIN_EBUSY, -SKEIN_EBUSY});
     shard_self()->fiber_count_max = fiber_count_max;

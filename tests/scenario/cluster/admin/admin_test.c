@@ -238,7 +238,7 @@ static int64_t
 hold_shard(void *arg)
 {
     const uint32_t plenty = shard_self()->fiber_count_max;
-    shard_self()->fiber_count_max = 0;
+    shard_self()->fiber_count_max = 1;
     sleep_ns(SECOND_NS);
     shard_self()->fiber_count_max = plenty;
     return 0;
@@ -313,7 +313,7 @@ HOST_SCENARIO(without_fibers)
     char text[256];
     start(NULL);
     (void)dial(1);
-    shard_self()->fiber_count_max = 0;
+    shard_self()->fiber_count_max = 1;
     SAYS(admin, "check-live", "BUSY 503 busy");
     EXPECT(skein_quic_conn_wait(dial(1), skein_deadline_in(SECOND_NS)) != -SKEIN_ETIMEDOUT);
     EXPECT(exchange("{}\n", 0, text) <= 0 && !text[0]);

@@ -209,7 +209,7 @@ bad_requests(void)
     EXPECT_IS(forward("{\"operation\":\"list-members\",\"command\":true}"), 200);
     EXPECT_IS(forward("{\"operation\":\"can-stop\",\"command\":true}"), 400);
     EXPECT_IS(forward("[]"), -SKEIN_EPROTO);
-    shard_self()->fiber_count_max = 0;
+    shard_self()->fiber_count_max = 1;
     EXPECT_IS(forward(good), -SKEIN_EBUSY);
     shard_self()->fiber_count_max = plenty;
 }

@@ -20,7 +20,7 @@ leave_fibers(uint32_t count)
 static void
 refuse_fibers(void)
 {
-    shard_self()->fiber_count_max = 0;
+    shard_self()->fiber_count_max = 1;
 }
 
 static void
