@@ -69,11 +69,14 @@ build_tests = build_tests and cmocka.found()
 # Each of 400 test programs would copy the libraries' debug information, which is most of its size and
 # of the time to link it. For a debugger, there is "make test PROFILE=dev".
 without_debug_info = declare_dependency()
+quick_link_args = []
 # Nobody links against the code of the programs, so it needs only the names and lines that a backtrace
 # or a profile shows. It then compiles a sixth faster.
 program_args = []
 if get_option('debug') and get_option('optimization') != '0'
-  without_debug_info = declare_dependency(compile_args: '-g0', link_args: '-Wl,-S')
+  # Several links run at once, so a linker's own threads would only compete with each other.
+  quick_link_args = ['-Wl,-S'] + cc.get_supported_link_arguments('-Wl,--build-id=none', '-Wl,--no-threads')
+  without_debug_info = declare_dependency(compile_args: '-g0', link_args: quick_link_args)
   program_args = ['-g1']
 endif
 cmocka = declare_dependency(dependencies: [cmocka, without_debug_info])

@@ -58,16 +58,20 @@ if build_tests
   test('sim/user', executable('sim_user_test', 'user/user_test.c', dependencies: [sim_user, net, cmocka]),
     suite: 'unit', protocol: 'exitcode')
   foreach name : have_cluster ? ['gossip', 'members'] : []
-    test('sim/' + name, executable('sim_' + name + '_test', name + '_test.c', dependencies: [sim_user, replica, cluster]),
+    test('sim/' + name, executable('sim_' + name + '_test', name + '_test.c',
+      dependencies: [without_debug_info, sim_user, replica, cluster]),
       suite: ['unit', 'unsanitized'], timeout: 180)
   endforeach
-  errors_test = executable('sim_disk_errors_test', 'disk_errors_test.c', dependencies: [sim_user, replica])
+  errors_test = executable('sim_disk_errors_test', 'disk_errors_test.c',
+    dependencies: [without_debug_info, sim_user, replica])
   test('sim/disk_errors', errors_test, args: ['1'], suite: ['unit', 'long', 'unsanitized'], timeout: 600)
   test('sim/disk_errors_soak', errors_test, args: ['2', '60'], suite: 'soak', timeout: 1800)
   test('sim/raft', executable('sim_raft_test', 'raft_test.c', 'small/raft_recount.c',
-    dependencies: [raft, base]), suite: 'unit')
-  test('sim/replica', executable('sim_replica_test', 'replica_test.c', dependencies: [sim_user, replica]),
+    dependencies: [without_debug_info, raft, base]), suite: 'unit')
+  test('sim/replica', executable('sim_replica_test', 'replica_test.c',
+    dependencies: [without_debug_info, sim_user, replica]),
     suite: ['unit', 'unsanitized'])
-  test('sim/library', executable('sim_library_test', 'partitions/library_test.c', dependencies: sim_counters),
+  test('sim/library', executable('sim_library_test', 'partitions/library_test.c',
+    dependencies: [without_debug_info, sim_counters]),
     suite: ['unit', 'long', 'unsanitized'], timeout: 600)
 endif

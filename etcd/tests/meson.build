@@ -11,9 +11,9 @@ test('etcd/gateway', find_program('gateway_test.py'), args: skein_etcd_exe, suit
 test('etcd/sim', skein_etcd_exe, args: ['sim', '--seeds', '7'], suite: 'unit', timeout: 300)
 # The run ends with its nodes still up, and a sanitizer would report what jansson holds for them.
 test('etcd/hung_disk', executable('etcd_hung_disk_test', '../../tests/operations/etcd_hung_disk_test.c',
-  dependencies: [etcd_sim, sim_user]), suite: ['unit', 'unsanitized'], timeout: 120)
+  dependencies: [without_debug_info, etcd_sim, sim_user]), suite: ['unit', 'unsanitized'], timeout: 120)
 test('etcd/lease_clock', executable('etcd_lease_clock_test', 'lease_clock_test.c',
-  dependencies: etcd_sim), suite: ['unit', 'unsanitized'], timeout: 120)
+  dependencies: [without_debug_info, etcd_sim]), suite: ['unit', 'unsanitized'], timeout: 120)
 test('etcd/nodes', find_program('nodes_test.py'), args: [skein_etcd_exe, skein_exe],
   suite: 'program', timeout: 180)
 test('etcd/operations', find_program('operations_test.py'), args: [skein_etcd_exe, skein_exe],
@@ -26,7 +26,7 @@ test('etcd/cut', find_program('cut_test.py'), args: skein_etcd_exe,
   suite: ['program', 'full', 'unsanitized'], timeout: 300)
 test('etcd/memory', find_program('memory_test.py'), args: skein_etcd_exe,
   suite: ['program', 'full', 'unsanitized'], timeout: 300)
-test('etcd/state', executable('etcd_state_test', 'state_test.c', dependencies: etcd),
+test('etcd/state', executable('etcd_state_test', 'state_test.c', dependencies: [without_debug_info, etcd]),
   args: files('commands-1.txt', 'commands-2.txt'), suite: 'unit')
 foreach scenario : ['api', 'pods']
   test('etcd/own_store_' + scenario, find_program('../../tests/deploy/kubernetes_test.py'),

@@ -45,13 +45,13 @@ if build_tests
   test('sim/serial', executable('sim_serial_test', 'transactions/serial_test.c',
     dependencies: [sim, cmocka]), suite: 'unit', protocol: 'exitcode')
   replies_test = executable('sim_replies_test', 'commands/replies_test.c',
-    c_args: '-DSOURCE_DIR="@0@"'.format(meson.project_source_root()), dependencies: sim)
+    c_args: '-DSOURCE_DIR="@0@"'.format(meson.project_source_root()), dependencies: [without_debug_info, sim])
   test('sim/replies', replies_test, args: 'usual', suite: 'unit', timeout: 180)
   foreach part : ['edges', 'scripts']
     test('sim/replies_' + part, replies_test, args: part, suite: ['unit', 'long', 'unsanitized'], timeout: 600)
   endforeach
   if have_cluster
-    traffic_test = executable('sim_traffic_test', 'traffic_test.c', dependencies: sim)
+    traffic_test = executable('sim_traffic_test', 'traffic_test.c', dependencies: [without_debug_info, sim])
     test('sim/traffic', traffic_test, args: ['6', '32', '6', '256', '12', '64', '24', '256'],
       suite: ['unit', 'full', 'unsanitized'], timeout: 1800)
     test('sim/traffic_soak', traffic_test, args: ['6', '32', '100', '512'], suite: 'soak', timeout: 3600)

@@ -38,7 +38,7 @@ foreach t : [
   test(t[0], find_program(t[1]), args: [skein_exe] + t[2], suite: ['program'] + t[3], timeout: 600)
 endforeach
 if have_redis
-  redis_workload = executable('redis_workload', 'redis_workload.c', dependencies: sim)
+  redis_workload = executable('redis_workload', 'redis_workload.c', dependencies: [without_debug_info, sim])
   moves = 'master,replica,refusals,lacking,cluster_queue,cluster_changes,cluster_commands'
   moves += ',large_keys,large_rename,lost_connection,certificates'
   recent_moves = 'differences,cluster_atomic_migration,' + moves

@@ -7,8 +7,9 @@ sim_small_lib = static_library('skein_sim_small',
 sim_small = declare_dependency(link_with: sim_small_lib, dependencies: [sim_world, shipping, replica])
 
 if build_tests
-  test('sim/small', executable('sim_small_test', 'small_test.c', dependencies: sim_small),
+  test('sim/small', executable('sim_small_test', 'small_test.c', dependencies: [without_debug_info, sim_small]),
     suite: 'unit', timeout: 300)
-  test('sim/replay', executable('sim_replay_test', 'replay_test.c', dependencies: sim_small),
+  test('sim/replay', executable('sim_replay_test', 'replay_test.c',
+    dependencies: [without_debug_info, sim_small]),
     suite: 'unit')
 endif

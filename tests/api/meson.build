@@ -8,7 +8,7 @@ test('api/old_forms', find_program('old_forms_test.py'), args: cc.cmd_array(), s
 if have_cluster and have_redis and have_quic and have_http2
   api_test = executable('api_test', 'api_test.c', 'conventions.c', 'functions.c', 'seastar_io.c',
     'seastar_runtime.c',
-    dependencies: [sim_user, admin, cluster, config, db, msg, partition, redis, replica, rpc,
+    dependencies: [without_debug_info, sim_user, admin, cluster, config, db, msg, partition, redis, replica, rpc,
       telemetry, testkit])
   foreach name : ['conventions', 'functions', 'seastar']
     test('api/' + name, api_test, args: name, suite: 'unit', timeout: 120)

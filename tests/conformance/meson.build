@@ -9,7 +9,7 @@ backend_suite = static_library('backend_suite', 'backend_suite.c', 'backend_suit
 backend_kernel_test = executable('conformance_backend_kernel_test', 'backend_kernel_test.c',
   include_directories: conformance_inc, link_with: backend_suite, dependencies: [net, core, cmocka])
 # A million connections: the short form here, the long one by `make soak`.
-backend_soak = executable('backend_soak', 'backend_soak.c', dependencies: core)
+backend_soak = executable('backend_soak', 'backend_soak.c', dependencies: [without_debug_info, core])
 foreach kind : ['io_uring', 'epoll', 'kqueue', 'poll']
   if features.get('HAVE_' + kind.to_upper(), 1) == 0
     continue
@@ -27,21 +27,21 @@ test('conformance/backend_sim', executable('conformance_backend_sim_test', 'back
     dependencies: [sim_world, net, core, cmocka]),
   suite: 'conformance', protocol: 'exitcode', timeout: 120)
 test('conformance/file_promises', executable('conformance_file_promises_test', 'file_promises_test.c',
-    dependencies: [sim_world, core]), suite: 'conformance', timeout: 300)
+    dependencies: [without_debug_info, sim_world, core]), suite: 'conformance', timeout: 300)
 agreement_test = executable('conformance_agreement_test', 'agreement/agreement_test.c',
   'agreement/files.c', 'agreement/sockets.c',
-  include_directories: conformance_inc, dependencies: [sim_world, net, core])
+  include_directories: conformance_inc, dependencies: [without_debug_info, sim_world, net, core])
 # It changes its root, which hides /proc from the sanitizers.
 test('conformance/agreement', agreement_test, args: '1000', suite: ['conformance', 'unsanitized'], timeout: 300)
 test('conformance/agreement_soak', agreement_test, args: '100000', suite: 'soak', timeout: 3600)
 
 table_test = executable('conformance_table_test', 'table_test.c', 'table_array.c',
-  dependencies: testkit)
+  dependencies: [without_debug_info, testkit])
 foreach t : ['memory', 'lmdb', 'wrapped']
   test('conformance/table_' + t, table_test, args: t, suite: 'conformance', timeout: 120)
 endforeach
 test('conformance/table_sim', executable('conformance_table_sim_test', 'table_sim_test.c',
-    dependencies: [sim_user, replica]), suite: 'conformance', timeout: 120)
+    dependencies: [without_debug_info, sim_user, replica]), suite: 'conformance', timeout: 120)
 
 # etcd-raft DIR: etcd's data-driven files against the core.
 etcd_raft_files = static_library('etcd_raft_files', 'etcd_raft/datadriven.c',
@@ -51,7 +51,7 @@ etcd_raft = executable('etcd-raft', 'etcd_raft/main.c', 'etcd_raft/quorum.c', 'e
   'etcd_raft/interaction_change.c', 'etcd_raft/interaction_node.c',
   'etcd_raft/interaction_options.c', 'etcd_raft/interaction_storage.c',
   include_directories: [inc, conformance_inc, '.'], link_with: etcd_raft_files,
-  dependencies: [raft, base])
+  dependencies: [without_debug_info, raft, base])
 test('conformance/datadriven', executable('conformance_datadriven_test',
     'etcd_raft/datadriven_test.c', include_directories: [inc, '.'], link_with: etcd_raft_files,
     dependencies: [base, cmocka]),

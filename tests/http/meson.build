@@ -3,16 +3,17 @@ http_fixture = static_library('http_fixture', 'fixture.c',
   c_args: have_tls ? ['-DHAVE_TLS'] : [], dependencies: [have_tls ? tls_fixture : [], http, sim])
 foreach t : ['exchange', 'wire', 'middleware', 'form', 'client', 'failover', 'keepalive']
   test('http/' + t, executable('http_' + t + '_test', t + '_test.c', c_args: http_args,
-    link_with: http_fixture, dependencies: [http, sim]), suite: 'unit', timeout: 300)
+    link_with: http_fixture, dependencies: [without_debug_info, http, sim]), suite: 'unit', timeout: 300)
 endforeach
 test('http/reverse_proxy', executable('http_reverse_proxy_test', 'reverse_proxy_test.c',
-  link_with: http_fixture, dependencies: [http, sim]), suite: 'unit', timeout: 300)
+  link_with: http_fixture, dependencies: [without_debug_info, http, sim]), suite: 'unit', timeout: 300)
 foreach t : ['sharing', 'forwarding']
   test('http/' + t, executable('http_' + t + '_test', t + '_test.c', link_with: http_fixture,
-    dependencies: [http, sim]), suite: 'unit', timeout: 300)
+    dependencies: [without_debug_info, http, sim]), suite: 'unit', timeout: 300)
 endforeach
 test('http/beside_nginx', find_program('beside_nginx_test.py'),
-  args: executable('http_gateway', 'gateway.c', dependencies: http), suite: ['program', 'long'],
+  args: executable('http_gateway', 'gateway.c',
+    dependencies: [without_debug_info, http]), suite: ['program', 'long'],
   timeout: 300)
 
 if have_http2
@@ -22,7 +23,7 @@ endif
 
 test('http/main', find_program('main_test.py'),
   args: executable('http_hooks', 'hooks.c', c_args: have_http2 ? ['-DHAVE_RPC'] : [],
-    dependencies: [telemetry, config, have_http2 ? rpc : []]),
+    dependencies: [without_debug_info, telemetry, config, have_http2 ? rpc : []]),
   suite: 'program', timeout: 300)
 foreach kind, row : {'sqlite': ['sqlite', []], 'postgres': ['postgres', ['long']],
     'browser': ['sqlite', ['soak']]}
@@ -33,7 +34,7 @@ foreach kind, row : {'sqlite': ['sqlite', []], 'postgres': ['postgres', ['long']
 endforeach
 
 if have_http2 and have_tls
-  http_fetch = executable('http_fetch', 'fetch.c', dependencies: http)
+  http_fetch = executable('http_fetch', 'fetch.c', dependencies: [without_debug_info, http])
   foreach part, suites : {'curl': [], 'nginx': [], 'proxy': [], 'renewal': [],
       'idle': ['unsanitized']}
     test('http/' + part, find_program('peers_test.py'),
@@ -42,11 +43,12 @@ if have_http2 and have_tls
       suite: ['program'] + suites, timeout: 300)
   endforeach
   test('http/nginx_reload', find_program('reload_test.py'),
-    args: [executable('http_traffic', 'traffic.c', dependencies: rpc), make_certificates, skein_exe],
+    args: [executable('http_traffic', 'traffic.c',
+      dependencies: [without_debug_info, rpc]), make_certificates, skein_exe],
     suite: ['program', 'full', 'sanitized'], timeout: 900)
 endif
 
 test('http/request', executable('http_request_test', 'request_test.c',
     c_args: http_args + db_args + (have_http2 ? ['-DHAVE_RPC'] : []) + (have_redis ? ['-DHAVE_REDIS'] : []),
-    link_with: http_fixture, dependencies: [have_http2 ? rpc : http, db, sim]),
+    link_with: http_fixture, dependencies: [without_debug_info, have_http2 ? rpc : http, db, sim]),
   suite: 'unit', timeout: 300)

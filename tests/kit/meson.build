@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 test('properties', executable('properties_test', 'properties_test.c', c_args: testkit_args,
-  dependencies: [testkit, kv, table]), suite: 'unit', timeout: 120)
+  dependencies: [without_debug_info, testkit, kv, table]), suite: 'unit', timeout: 120)
 test('examples/testing', example_testing, args: http_examples['http_hello'], suite: 'program',
   timeout: 120)
 

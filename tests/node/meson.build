@@ -9,7 +9,8 @@ test('node/transactions', executable('node_transactions_test', 'transactions_tes
 # (docs/library/embedding.md).
 test('node/job_queue_sim', example_job_queue_sim, args: ['1', '2'], suite: ['unit', 'unsanitized'],
   timeout: 180)
-inventory_sim = executable('inventory_sim', 'inventory_sim.c', dependencies: [node, sim_user])
+inventory_sim = executable('inventory_sim', 'inventory_sim.c',
+  dependencies: [without_debug_info, node, sim_user])
 test('node/inventory_sim', inventory_sim, args: ['--seeds', '6', '--jobs', '1'],
   suite: ['unit', 'unsanitized'], timeout: 180)
 test('node/inventory_hunt', inventory_sim, args: ['--hunt', '1200'], suite: 'soak', timeout: 3600)
@@ -39,9 +40,10 @@ if jansson.found()
     dependencies: [node, sim_user, cmocka]), suite: 'unit', timeout: 180,
     env: {'LSAN_OPTIONS': 'detect_leaks=0'})
   test('node/migration', find_program('migration_test.py'),
-    args: [skein_exe, executable('node_migrating', 'migrating.c', dependencies: node)],
+    args: [skein_exe, executable('node_migrating', 'migrating.c', dependencies: [without_debug_info, node])],
     suite: ['program', 'long'], timeout: 300)
-  fatal_jobs = executable('node_fatal_jobs', 'fatal_jobs.c', job_queue_sources, dependencies: node)
+  fatal_jobs = executable('node_fatal_jobs', 'fatal_jobs.c', job_queue_sources,
+    dependencies: [without_debug_info, node])
   foreach scenario : ['service', 'partitions', 'killed', 'store', 'resent']
     test('node/fatal_' + scenario, find_program('fatal_test.py'),
       args: [skein_exe, fatal_jobs, scenario],

@@ -15,7 +15,7 @@ mdns_link = declare_dependency(link_args: '-Wl,--wrap=ioctl,--wrap=if_nametoinde
   link_whole: static_library('mdns_link', 'fixture/mdns_link.c', include_directories: inc))
 transcript_test = executable('transcript_test', 'fixture/serve.c', 'fixture/serve_equipment.c',
   'fixture/serve_main.c', 'fixture/serve_multicast.c', 'fixture/serve_offline.c',
-  c_args: scenario_args, dependencies: [sim, gnutls, mdns_link])
+  c_args: scenario_args, dependencies: [without_debug_info, sim, gnutls, mdns_link])
 
 # A test builds no more layers than its fixtures need.
 scenario_layers = {
