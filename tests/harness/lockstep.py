@@ -50,11 +50,12 @@ class Lockstep(Cluster):
         super().__init__(skein, 3, "--shards", 1, "--segment-bytes", "16M", http=False, graceful=False)
         self.profile, self.now_ns, self.dump_count = profile, 1000 * 10**9, 0
         self.numbers = itertools.count()
+        self.orders = {node: [*self.founders()] for node in self.founders()}
 
     def set_up(self):
         with open(self.dir / "clock", "w+b") as file:
             file.truncate(mmap.PAGESIZE)
-            self.orders = mmap.mmap(file.fileno(), 0)
+            self.shared = mmap.mmap(file.fileno(), 0)
         self.advance(0)
         # valgrind reads debug information slowly, and rejects that of a newer compiler.
         run("objcopy", "--strip-debug", self.skein, self.dir / "skein")
@@ -71,8 +72,15 @@ class Lockstep(Cluster):
             self.step(node, 0)
         for _, node in zip(range(SETUP_NS // SETUP_STEP_NS), itertools.cycle(self.founders())):
             self.step(node, SETUP_STEP_NS)
-        self.roles = {self.role_of(node): node for node in self.founders()}
-        assert set(self.roles) == {"leader", "follower"}, self.roles
+        roles = {node: self.role_of(node) for node in self.founders()}
+        assert sorted(roles.values()) == ["follower", "follower", "leader"], roles
+        # The leader asks only its quickest follower to confirm a read, and defers the other's entries.
+        # So the counted follower must always be the slower one, whoever has won the election.
+        leader, quick, slow = sorted(roles, key=lambda node: roles[node] != "leader")
+        self.roles = {"leader": leader, "follower": slow}
+        self.orders = {leader: [quick, slow, leader], slow: [leader, quick, leader, quick, slow]}
+        for node in [leader, quick, slow] * 10:
+            self.step(node, SETUP_STEP_NS)
         with self.client(self.roles["leader"]) as client:
             for first in range(0, KEY_COUNT, 50):
                 words = [word for n in range(first, first + 50) for word in (f"key:{n:012}", VALUE)]
@@ -84,7 +92,7 @@ class Lockstep(Cluster):
 
     def advance(self, elapsed_ns):
         self.now_ns += elapsed_ns
-        struct.pack_into("2Q", self.orders, 0, self.now_ns, self.dump_count)
+        struct.pack_into("2Q", self.shared, 0, self.now_ns, self.dump_count)
 
     def step(self, node, elapsed_ns=STEP_NS):
         process = self.processes[node]
@@ -102,7 +110,7 @@ class Lockstep(Cluster):
         self.step(node)
         while len(select.select(sockets, [], [], 0)[0]) < len(sockets):
             assert time.monotonic() < deadline, f"node {node} does not answer"
-            for other in *(other for other in self.founders() if other != node), node:
+            for other in self.orders[node]:
                 self.step(other)
         return [client.read() for client in commands]
 
@@ -115,7 +123,7 @@ class Lockstep(Cluster):
     def dump(self, node):
         """Returns callgrind's file with what the node has done since the last call."""
         self.dump_count += 1
-        for other in self.founders():
+        for other in self.orders[node]:
             self.step(other, 0)
         return self.dir / f"counts-{node}.{self.dump_count}"
 

@@ -60,18 +60,18 @@ dump_counts(void)
     wake_count = own_call_count = 0;
 }
 
-/* Each step begins with SIGCONT, which interrupts the wait, so that it sees the new time. */
+/* Each step begins with SIGCONT, which interrupts the wait, so that it sees the new time. A wait
+ * counts as a wake-up even if a helper thread was so quick that the shard did not fall asleep. */
 int
 epoll_wait(int fd, struct epoll_event *events, int capacity, int timeout_ms)
 {
     uint64_t deadline_ns = orders->now_ns + (uint64_t)timeout_ms * MS_NS;
-    int n = epoll_pwait(fd, events, capacity, 0, NULL);
-    if (n != 0 || timeout_ms == 0)
-        return n;
-    for (;;) {
+    int n;
+    if (timeout_ms == 0)
+        return epoll_pwait(fd, events, capacity, 0, NULL);
+    for (;; own_call_count++) {
         if (dump_count != orders->dump_count)
             dump_counts();
-        own_call_count++;
         n = epoll_pwait(fd, events, capacity, -1, NULL);
         if (n >= 0 || errno != EINTR)
             break;
