@@ -74,8 +74,9 @@ PARTITION_SCENARIO(hand_back_slowly, {3, .manual = true}, SKEIN_PARTITION_RANGES
     set_running(leader, false);
     EXPECT(leader_of(id) != 0);
     set_running(leader, true);
-    for (; leader_of(id) != leader; sleep_ms(10))
-        EXPECT(ms_since(begun_ns) < 3000);
+    /* The simulator restarts a node after a random delay, which may be several seconds. */
+    for (uint64_t restarted_ns = skein_now_ns(); leader_of(id) != leader; sleep_ms(10))
+        EXPECT(ms_since(restarted_ns) < 2500);
     EXPECT(ms_since(begun_ns) > 700);
 }
 
