@@ -279,16 +279,15 @@ call_each(bool skips_self, int64_t (*fn)(void *arg), void *arg, int64_t *out_res
     struct shard_port *port = port_current();
     if (!port)
         owner_needs_runtime();
+    if (skein_cancelled())
+        return -SKEIN_ECANCELED;
     struct call *calls = mem_alloc(port->group->count * sizeof(calls[0]));
     unsigned count = 0;
     for (unsigned i = 0; i < port->group->count; i++)
         if (!skips_self || i != port->index)
-            calls[count++] =
-                (struct call){.fn = fn, .arg = arg, .shard = i, .result = -SKEIN_ECANCELED};
+            calls[count++] = (struct call){.fn = fn, .arg = arg, .shard = i};
     int64_t rc = 0;
-    if (skein_cancelled())
-        rc = -SKEIN_ECANCELED;
-    else if (count > 0)
+    if (count > 0)
         run_calls(port, calls, count, deadline_ns);
     else
         skein_yield(); /* a loop of such calls must not hold up the only shard */
