@@ -69,7 +69,6 @@ build_tests = build_tests and cmocka.found()
 # Each of 400 test programs would copy the libraries' debug information, which is most of its size and
 # of the time to link it. For a debugger, there is "make test PROFILE=dev".
 without_debug_info = declare_dependency()
-quick_link_args = []
 # Nobody links against the code of the programs, so it needs only the names and lines that a backtrace
 # or a profile shows. It then compiles a sixth faster.
 program_args = []

@@ -42,8 +42,8 @@ if jansson.found()
   test('node/migration', find_program('migration_test.py'),
     args: [skein_exe, executable('node_migrating', 'migrating.c', dependencies: [without_debug_info, node])],
     suite: ['program', 'long'], timeout: 300)
-  fatal_jobs = executable('node_fatal_jobs', 'fatal_jobs.c', job_queue_sources,
-    dependencies: [without_debug_info, node])
+  # The test reads the names in a crash's backtrace, so this program keeps its debug information.
+  fatal_jobs = executable('node_fatal_jobs', 'fatal_jobs.c', job_queue_sources, dependencies: node)
   foreach scenario : ['service', 'partitions', 'killed', 'store', 'resent']
     test('node/fatal_' + scenario, find_program('fatal_test.py'),
       args: [skein_exe, fatal_jobs, scenario],
