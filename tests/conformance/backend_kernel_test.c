@@ -23,6 +23,7 @@
 #include <unistd.h>
 #include <cmocka.h>
 
+#include "base/have.h"
 #include "core/backend/descriptor.h"
 #include "conformance/backend_suite.h"
 #include "skein/fiber.h"
@@ -298,7 +299,8 @@ full_disks_are_told(void **state)
     assert_int_equal(check.failed_count, 0);
 }
 
-#ifdef __linux__
+/* These cases need the calls of Linux, which -Dportable=true does without. */
+#if HAVE_PWRITEV2 && HAVE_LINUX_MADVISE
 
 #define STALLED_COUNT 10
 #define LARGE_BYTES ((size_t)3 << 20)
@@ -498,7 +500,7 @@ main(int argc, char **argv)
         cmocka_unit_test(foreign_descriptors_are_waited_for),
         cmocka_unit_test(accepts_again_when_descriptors_come_back),
         cmocka_unit_test(full_disks_are_told),
-#ifdef __linux__
+#if HAVE_PWRITEV2 && HAVE_LINUX_MADVISE
         LINUX_CASE("a_generated_file_is_read_in_order", generated_main),
         LINUX_CASE("an_unreadable_page_is_not_the_end", unreadable_main),
         LINUX_CASE("a_large_deleted_file_is_read_and_closed", large_main),
