@@ -125,14 +125,16 @@ start_other_server(unsigned port)
     return start_server_in(folder, port);
 }
 
-/* PgBouncer pauses its logins after a failed one, so it starts after the server. */
+/* PgBouncer pauses its logins after a failed one, so it starts after the server. The old one ends
+ * first, or a client could reconnect through it and lose its connection a second time. */
 static void
 start_server(void)
 {
+    if (pooled)
+        stop_process(&pooler, SIGKILL);
     server = start_server_in(setting.folder, setting.port);
     if (!pooled)
         return;
-    stop_process(&pooler, SIGKILL);
     pooler = start_process((const char *[]){getenv("DB_SERVER"), "pgbouncer", setting.folder,
                                             text("%u", setting.port + POOLER_OFFSET),
                                             text("%u", setting.port), NULL});
