@@ -5,6 +5,7 @@
 
 #include "base/amount.h"
 #include "cluster/admin/health/health.h"
+#include "kv/sim/distances.h"
 #include "kv/sim/operator/operator.h"
 #include "kv/sim/oracle/oracle.h"
 #include "replica/liveness/peer_table.h"
@@ -144,6 +145,13 @@ is_due_to_layout(struct sim_node *node, const char *code)
            (has_zone_with_only_reader(map) || are_zones_crowded_by_hand(node->cluster->admin, map));
 }
 
+/* A crash in the last step of a split leaves a quarantined copy, until an operator deletes it. */
+static bool
+is_due_to_outage(const struct sim_node *node, const char *code)
+{
+    return strcmp(code, "quarantined") == 0 && sim_outage_has_begun(node->cluster);
+}
+
 static void
 expect_ok(struct sim_node *node, const struct health *health)
 {
@@ -151,7 +159,8 @@ expect_ok(struct sim_node *node, const struct health *health)
         const json_t *problem = json_array_get(health->problems, i);
         const char *severity = json_string_value(json_object_get(problem, "severity"));
         const char *code = json_string_value(json_object_get(problem, "code"));
-        if (strcmp(severity, "notice") == 0 || is_due_to_layout(node, code))
+        if (strcmp(severity, "notice") == 0 || is_due_to_layout(node, code) ||
+            is_due_to_outage(node, code))
             continue;
         sim_violation(node->cluster, SIM_LIVENESS,
                       "without any fault, node %u calls the cluster %s: %s", node->host->number,
