@@ -215,6 +215,7 @@ sim_plan_member_count(const struct sim_plan *plan)
 struct partition;
 struct partition_map;
 struct reconciler;
+struct roster;
 struct sim_cluster;
 struct sim_groups;
 
@@ -509,6 +510,9 @@ void sim_keys_on_link(const struct sim_node *node, struct link_tcp_options *link
 /* sim_keys_rotating - whether a node is about to change its key, or has a new key that not all
  * nodes know yet. */
 bool sim_keys_rotating(const struct sim_cluster *cluster);
+/* sim_keys_are_outdated - whether @node runs outside @members, and has missed the rotations of all
+ * their keys. It then trusts none of them. */
+bool sim_keys_are_outdated(const struct sim_node *node, const struct roster *members);
 /* sim_keys_format_peer - format the node as an operator names it, such as "4=KEY@10.0.0.4:7100". */
 #define SIM_PEER_TEXT_BYTES 160
 void sim_keys_format_peer(const struct sim_node *node, char out[SIM_PEER_TEXT_BYTES]);

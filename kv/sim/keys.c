@@ -221,6 +221,21 @@ sim_keys_rotating(const struct sim_cluster *cluster)
     return false;
 }
 
+bool
+sim_keys_are_outdated(const struct sim_node *node, const struct roster *members)
+{
+    const struct replica *replica = sim_node_group(node, 0);
+    if (node->cluster->keys.rotations == 0 || !replica || roster_find(members, node->host->number))
+        return false;
+    for (uint32_t i = 0; i < members->count; i++) {
+        uint32_t number = members->peers[i].node;
+        const struct replica_peer *listed = roster_find(members_roster(replica), number);
+        if (listed && skein_public_key_equal(&listed->key, &node->cluster->nodes[number - 1].key))
+            return false;
+    }
+    return true;
+}
+
 void
 sim_keys_format_peer(const struct sim_node *node, char out[SIM_PEER_TEXT_BYTES])
 {

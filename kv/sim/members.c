@@ -128,6 +128,11 @@ draw_change(struct sim_cluster *cluster, const struct replica *replica)
         name_node(cluster, change, adds && absent ? absent : present);
     }
     members->active = change->peer_count > 0;
+    /* The manual says to empty such a node first, which this operator does only once it stops. */
+    for (uint32_t i = 0; i < change->peer_count; i++)
+        if (sim_keys_are_outdated(&cluster->nodes[change->peers[i].node - 1],
+                                  members_roster(replica)))
+            members->active = false;
     if (by_ticket && sim_keys_invite(leader_of(cluster), &cluster->nodes[absent - 1],
                                      change->kind == REPLICA_ADD_LEARNER)) {
         members->active = false;
