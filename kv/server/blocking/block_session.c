@@ -111,10 +111,9 @@ kv_block_session_settle(struct kv_server *server, struct kv_slots slots,
 
 /* Asks every replica in turn, because a follower may still hold a reply that the leader lacks. A
  * follower forwards the repeated attempt to the leader, and then supplies the reply itself. */
-int
-kv_block_session_recover(struct kv_server *server, uint16_t slot, struct replica_call *attempt)
+static int
+ask_replicas(struct kv_server *server, const struct kv_part *part, struct replica_call *attempt)
 {
-    const struct kv_part *part = kv_layout_owner(server->layout, slot);
     const struct partition *found =
         server->layout->epoch
             ? partition_map_find(partition_shard_map(server->partitions), part->id)
@@ -127,14 +126,31 @@ kv_block_session_recover(struct kv_server *server, uint16_t slot, struct replica
     skein_assert(attempt->session != 0 && attempt->reply.count == 0);
     copy.generation = part->generation;
     skein_shield(true);
-    for (uint32_t i = 0; i < partition.holder_count && rc < 0 && !server->stopping; i++) {
-        struct partition_call call = {PARTITION_SUBMIT, partition.id, partition.holders[i].node,
-                                      copy};
+    /* The map lists no holders for the root, so the library chooses a node then. */
+    for (uint32_t i = 0; (i == 0 || i < partition.holder_count) && rc < 0 && !server->stopping;
+         i++) {
+        uint32_t node = partition.holder_count > 0 ? partition.holders[i].node : 0;
+        struct partition_call call = {PARTITION_SUBMIT, partition.id, node, copy};
         partition_call_all(server->partitions, &call, 1,
                            skein_deadline_in(server->options.command_timeout_ns));
         attempt->reply = call.call.reply;
-        rc = call.call.status == 0 ? 0 : -SKEIN_EREPEATED;
+        if (call.call.status == 0 || call.call.status == -SKEIN_EUNKNOWN)
+            rc = call.call.status;
     }
     skein_shield(false);
     return rc;
+}
+
+/* A long reply from before a split stays with the partition that was split. It answers a repetition
+ * from its state, and its fence keeps an attempt of the old generation from being applied now. */
+int
+kv_block_session_recover(struct kv_server *server, uint16_t slot, const struct kv_part *first,
+                         struct replica_call *attempt)
+{
+    const struct kv_part owner = *kv_layout_owner(server->layout, slot);
+    int rc = ask_replicas(server, &owner, attempt);
+    if (rc == 0 || owner.id == first->id)
+        return rc;
+    int first_rc = ask_replicas(server, first, attempt);
+    return first_rc == -SKEIN_EREPEATED ? rc : first_rc;
 }

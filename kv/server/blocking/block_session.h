@@ -28,9 +28,11 @@ int kv_block_session_settle(struct kv_server *server, struct kv_slots slots,
                             uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
 /* kv_block_session_recover - @attempt has ended with -SKEIN_EREPEATED, so repeat it through each
- * replica of the partition of @slot, until one still holds its reply. Suspends, even if cancelled.
- * **Returns** 0: @attempt has its reply; -SKEIN_EREPEATED. */
-int kv_block_session_recover(struct kv_server *server, uint16_t slot,
+ * replica of the partition of @slot, until one still holds its reply. @first is the partition that
+ * had the slot when the attempt began. Suspends, even if cancelled.
+ * **Returns** 0: @attempt has its reply; -SKEIN_EREPEATED: the reply is lost; -SKEIN_EUNKNOWN: a
+ * replica was too slow to tell. */
+int kv_block_session_recover(struct kv_server *server, uint16_t slot, const struct kv_part *first,
                              struct replica_call *attempt) SKEIN_MUST_CHECK;
 
 #endif

@@ -308,6 +308,19 @@ ask_again(struct kv_block *block, struct replica_call *call, uint64_t deadline_n
     return rc == 0 || rc == -SKEIN_EREPEATED || rc == -SKEIN_ECANCELED ? rc : -SKEIN_EUNKNOWN;
 }
 
+/* The end of the client's input can cancel the fiber, but the reply is still owed (invariant 6). */
+static bool
+may_learn_outcome(struct kv_block *block, uint64_t begun_ns)
+{
+    bool is_owed = block->has_input_ended;
+    if (is_owed)
+        skein_shield(true);
+    bool may = kv_block_may_learn_outcome(block->conn->server, block->slots.first, begun_ns);
+    if (is_owed)
+        skein_shield(false);
+    return may;
+}
+
 /* Submits the attempt in a session, so that it can be repeated at the next leader and get its reply
  * from there. Without a session, the popped element would be lost if the leader died after the
  * commit. */
@@ -315,7 +328,8 @@ static int
 submit_once(struct kv_block *block, struct bytes *out_reply)
 {
     struct kv_server *server = block->conn->server;
-    struct kv_block_session session = {kv_layout_owner(server->layout, block->slots.first)->id};
+    const struct kv_part first = *kv_layout_owner(server->layout, block->slots.first);
+    struct kv_block_session session = {first.id};
     uint64_t now_ns = skein_coarse_now_ns(),
              deadline_ns = now_ns + server->options.command_timeout_ns;
     int rc =
@@ -340,10 +354,13 @@ submit_once(struct kv_block *block, struct bytes *out_reply)
     }
     if (rc == -SKEIN_EUNKNOWN && is_wide(block) && skein_now_ns() < deadline_ns)
         rc = ask_again(block, &call, deadline_ns);
-    while (rc == -SKEIN_EUNKNOWN && kv_block_may_learn_outcome(server, block->slots.first, now_ns))
+    for (;;) {
+        if (rc == -SKEIN_EREPEATED)
+            rc = kv_block_session_recover(server, block->slots.first, &first, &call);
+        if (rc != -SKEIN_EUNKNOWN || !may_learn_outcome(block, now_ns))
+            break;
         rc = ask_again(block, &call, skein_deadline_in(server->options.command_timeout_ns));
-    if (rc == -SKEIN_EREPEATED)
-        rc = kv_block_session_recover(server, block->slots.first, &call);
+    }
     server->clients.waiting_count--;
     *out_reply = call.reply;
     kv_server_metrics_batch(server, true, skein_coarse_now_ns() - now_ns);
