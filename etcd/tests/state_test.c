@@ -433,7 +433,7 @@ static void *
 copy_into(struct etcd_arena *arena, const void *object, size_t bytes)
 {
     void *copy = etcd_arena_alloc(arena, bytes);
-    REQUIRE(copy != NULL);
+    skein_assert(copy != NULL);
     return memcpy(copy, object, bytes);
 }
 

@@ -36,7 +36,8 @@ static bool
 is_cut_off(const struct skein_rig *rig, const char *host)
 {
     for (const struct service *s = rig->services; s < rig->services + rig->service_count; s++)
-        if ((s->faults >> SKEIN_FAULT_PARTITION & 1) && strcmp(s->options.host, host) == 0)
+        if ((s->faults >> SKEIN_FAULT_PARTITION & 1) && s->options.host &&
+            strcmp(s->options.host, host) == 0)
             return true;
     return false;
 }

@@ -25,6 +25,7 @@ struct membership {
 static struct skein_list *
 bucket_of(const struct ws_memberships *table, const struct skein_ws_group *group)
 {
+    skein_assert(table->bucket_count > 0);
     uint64_t hash = (uint64_t)(uintptr_t)group * UINT64_C(0x9e3779b97f4a7c15);
     return &table->buckets[(hash >> 32) % table->bucket_count];
 }
