@@ -20,7 +20,7 @@ send_packet(void *owner, const struct skein_addr *to, struct bytes packet)
 }
 
 static void
-on_member(void *owner, const struct gossip_node *member)
+on_event(void *owner, enum gossip_event event, const struct gossip_node *member)
 {
     struct cluster_meta meta;
     cluster_describe(member, &meta);
@@ -28,9 +28,8 @@ on_member(void *owner, const struct gossip_node *member)
 }
 
 static void
-on_event(void *owner, enum gossip_event event, const struct gossip_node *member)
+on_diverged(void *owner, const struct skein_addr *addr)
 {
-    on_member(owner, member);
 }
 
 static void
@@ -53,7 +52,7 @@ fuzz_gossip(struct wire_reader in)
         .probe_ns = STEP_NS,
         .forget_ns = 20 * STEP_NS,
         .member_count_max = 5,
-        .handler = {NULL, send_packet, on_event, on_member, on_data, on_data}};
+        .handler = {NULL, send_packet, on_event, on_diverged, on_data, on_data}};
     struct gossip *gossip = gossip_open(&options, 1);
     struct wire_writer state = {0};
     struct bytes packet;

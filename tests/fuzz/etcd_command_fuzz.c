@@ -20,7 +20,8 @@ apply(struct etcd_store *const stores[2], enum etcd_command kind, struct etcd_sp
     skein_assert(etcd_command_apply(stores[1], etcd_buffer_span(&command), 1, NULL) == error);
     skein_assert(!stores[0]->failure && !stores[1]->failure);
     skein_assert(memcmp(&stores[0]->meta, &stores[1]->meta, sizeof(struct etcd_meta)) == 0);
-    for (size_t i = 0; i < etcd_method_count && !error; i++)
+    /* A renewal's reply is no message, but the times of a batch of leases. */
+    for (size_t i = 0; i < etcd_method_count && !error && kind != ETCD_COMMAND_RENEW; i++)
         if (etcd_methods[i].command == kind)
             skein_assert(etcd_decode(&arena, etcd_methods[i].response_type,
                                      etcd_buffer_span(&response), &decoded) != ETCD_MALFORMED);
