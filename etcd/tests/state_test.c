@@ -433,8 +433,8 @@ static void *
 copy_into(struct etcd_arena *arena, const void *object, size_t bytes)
 {
     void *copy = etcd_arena_alloc(arena, bytes);
-    skein_assert(copy != NULL);
-    return memcpy(copy, object, bytes);
+    REQUIRE(copy != NULL);
+    return copy ? memcpy(copy, object, bytes) : NULL;
 }
 
 static Etcdserverpb__RequestOp *

@@ -444,12 +444,12 @@ backup_restore(const struct backup_restore *restore, struct checkpoint_info *out
 {
     struct walk walk = {.path = restore->path, .what = "restored", .progress = restore->progress};
     struct identity identity;
-    uint32_t fingerprints[CHECKPOINT_SET_MAX];
+    uint32_t fingerprints[CHECKPOINT_SET_MAX] = {0};
     int rc =
         verify(restore->path, restore->progress, out_info, out_group_count, fingerprints, out_why);
     if (rc == 0)
         rc = backup_make_target(restore->data_dir, out_why);
-    if (rc != 0)
+    if (rc < 0)
         return rc;
     struct checkpoint_set *set = mem_alloc(sizeof *set);
     draw_identity(restore, *out_group_count, &identity);
