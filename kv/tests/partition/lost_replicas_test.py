@@ -413,8 +413,7 @@ def case_same_results():
     """A read that outlasts the command timeout, WATCH across a split, and a load's check."""
     with Store(SKEIN, 1, "--replicas", "1", *SMALL) as store:
         store.settled()
-        assert set(store.pipeline(1, [f"SADD set {' '.join(map(str, range(i, i + 500)))}"
-                                      for i in range(0, 5000, 500)])) == {":500"}
+        assert call(store, 1, "SET", "text", "x" * 3000) == "+OK"
         with store.resp(1) as changed, store.resp(1) as unchanged:
             assert store.pipeline(1, ["SET a 1", "SET b 1"]) == ["+OK"] * 2
             assert changed("WATCH", "a") == unchanged("WATCH", "b") == "+OK"
@@ -430,7 +429,8 @@ def case_same_results():
         copies, seconds = 10, 0
         while seconds < 2.5:
             begun = time.monotonic()
-            assert len(call(store, 1, "SUNION", *["set"] * copies).split()) == 5000
+            replies = store.pipeline(1, ["MULTI", *["LCS text text LEN"] * copies, "EXEC"])
+            assert replies[-1].split() == [":3000"] * copies, replies[-1][:200]
             seconds = time.monotonic() - begun
             copies = int(copies * min(10, 3.5 / seconds)) + 1
         store.run("snapshot", "save", store.dir / "backup", "--connect", store.address())
