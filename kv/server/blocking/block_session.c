@@ -100,8 +100,9 @@ kv_block_session_settle(struct kv_server *server, struct kv_slots slots,
                        skein_deadline_in(server->options.command_timeout_ns));
     skein_shield(false);
     bytes_unref(&rival.reply);
+    /* Without the session, its record of the outcome is gone, so asking again would not help. */
     if (rc < 0)
-        return rc == -SKEIN_EREPEATED ? rc : -SKEIN_EUNKNOWN;
+        return rc == -SKEIN_EREPEATED || rc == -SKEIN_ESESSION ? -SKEIN_EREPEATED : -SKEIN_EUNKNOWN;
     if (was_applied && mutation_on(MUTATION_APPLIED_POP_WITHDRAWN)) {
         bytes_unref(&attempt->reply);
         return -SKEIN_ECANCELED;
