@@ -203,7 +203,9 @@ def downgrade():
         store.await_copies([1], 100)
         store.stop(1)
         store.skein = released
-        assert "has format version 2" in refused_start(store, 1)
+        # If the root's edition has risen by now, the old version stops at that first.
+        refusal = refused_start(store, 1)
+        assert "has format version 2" in refusal or "start this node with the newer version" in refusal, refusal
         assert not list(folder(store).rglob("*.damaged"))
         store.skein = SKEIN
         store.start(1)
