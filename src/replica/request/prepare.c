@@ -132,8 +132,18 @@ may_answer_parked(const struct replica *replica, struct bytes command)
            request.op != TXN_LOCK;
 }
 
-/* Adds the entry's commands to the list for reading ahead. **Returns** the entry's log time, or
- * 0. */
+/* A commit can advance the log time, and so expire keys that the entry's own time would not. */
+static uint64_t
+commit_time_ms(const struct replica *replica, struct bytes command)
+{
+    struct txn_request request;
+    return replica->host->options.machine_ops->persist && txn_decode(replica, command, &request)
+               ? request.time_ms
+               : 0;
+}
+
+/* Adds the entry's commands to the list for reading ahead. **Returns** the log time after the
+ * entry, or 0. */
 static uint64_t
 add_entry(struct replica *replica, const struct raft_entry *entry)
 {
@@ -143,6 +153,7 @@ add_entry(struct replica *replica, const struct raft_entry *entry)
     if (entry->type != RAFT_ENTRY_NORMAL || entry->data.count == 0 ||
         entry_open(&reader, entry->data) < 0)
         return 0;
+    uint64_t time_ms = reader.time_ms;
     while (reader.left > 0) {
         bool in_session;
         struct bytes command = entry_next(&reader, &in_session);
@@ -156,7 +167,9 @@ add_entry(struct replica *replica, const struct raft_entry *entry)
         if (in_session && txn_is_request(command)) {
             answers_parked |= may_answer_parked(replica, command);
             struct bytes stored = txn_stored_commands(replica, command);
-            if (stored.count == 0 && !list_is_empty(&replica->proposals))
+            if (stored.count > 0)
+                time_ms = amount_max(time_ms, commit_time_ms(replica, command));
+            else if (!list_is_empty(&replica->proposals))
                 stored = txn_lock_queries(replica, command);
             struct wire_reader in = wire_reader_of(stored.data, stored.count);
             while (wire_left(&in) > 0 && !in.failed)
@@ -170,7 +183,7 @@ add_entry(struct replica *replica, const struct raft_entry *entry)
     }
     if (answers_parked)
         add_parked_reads(replica);
-    return reader.time_ms;
+    return time_ms;
 }
 
 void
