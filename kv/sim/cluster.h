@@ -237,8 +237,8 @@ struct sim_node {
     bool replaced;    /* its disk was wiped, and the cluster has not admitted the new disk yet */
     bool lone;        /* the node was emptied, and by mistake is given no peers */
     bool is_misnamed; /* a careless operator has given it a wrong key */
-    /* Its process is of a build that cannot load checkpoints at its start. */
-    bool is_wrong_build;
+    /* Its process is of a build that cannot load checkpoints at its start, and has met one. */
+    bool has_refused_state;
     uint64_t last_boot;
     uint64_t exits, crashes, refusals;
     char data_dir[16];

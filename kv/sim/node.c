@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "cluster/partition/report/replica_reports.h"
+#include "core/sched/internal.h"
 #include "kv/machine/evict.h"
 #include "replica/replica.h"
 #include "replica/transport/link_tcp.h"
@@ -372,23 +373,27 @@ run_tool(struct sim_node *node)
 static int
 refuse_state(void *machine, struct replica_source *source)
 {
+    const struct sim_backend *backend = (const void *)skein_shard_current()->backend;
+    struct sim_cluster *cluster = backend->host->world->owner;
+    cluster->nodes[backend->host->number - 1].has_refused_state = true;
     return -SKEIN_ECORRUPT;
 }
 
-/* In some runs, an operator now and then starts a build whose state has another type. The node must
- * keep its directory for the next start. */
+/* In some runs, an operator now and then starts a build whose state has another type. It refuses
+ * its own checkpoint, or a snapshot that the leader sends while the node opens. In both cases the
+ * node must keep its directory for the next start. */
 static void
-choose_build(struct sim_node *node, struct kv_node_options *options,
+choose_build(const struct sim_node *node, struct kv_node_options *options,
              struct replica_machine_ops *out_machine)
 {
     const struct sim_cluster *cluster = node->cluster;
-    node->is_wrong_build = cluster->plan.seed % 8 == 5 && !cluster->plan.large &&
-                           cluster->faults_on && node->crashes > 0 &&
-                           (node->crashes + node->exits) % 3 == 1 &&
-                           options->store == KV_STORE_MEMORY;
+    bool is_wrong_build = cluster->plan.seed % 8 == 5 && !cluster->plan.large &&
+                          cluster->faults_on && node->crashes > 0 &&
+                          (node->crashes + node->exits) % 3 == 1 &&
+                          options->store == KV_STORE_MEMORY;
     *out_machine = kv_machine_ops;
     out_machine->snapshot_load = refuse_state;
-    if (node->is_wrong_build)
+    if (is_wrong_build)
         options->replica.machine_ops = out_machine;
 }
 
@@ -504,8 +509,8 @@ process_ended(struct sim_node *node, int code)
         return;
     }
     /* The node starts once the operator has corrected its key or its build. */
-    bool is_corrected = (node->is_misnamed && strstr(node->why, "key for node")) ||
-                        (node->is_wrong_build && code == -SKEIN_EFORMAT);
+    bool is_corrected =
+        (node->is_misnamed && strstr(node->why, "key for node")) || node->has_refused_state;
     if (is_refusal(code) && !is_corrected) {
         node->refusals++;
         /* A disk that is lost during the bootstrap can leave a node in a cluster without a quorum.
@@ -577,7 +582,7 @@ void
 sim_node_start(struct sim_node *node)
 {
     sim_event_cancel(&node->cluster->world, &node->restart_event);
-    node->stop_asked = node->exited = false;
+    node->stop_asked = node->exited = node->has_refused_state = false;
     node->kv = NULL;
     node->why[0] = '\0';
     skein_waitq_init(&node->stopping);
