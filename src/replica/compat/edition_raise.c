@@ -12,6 +12,7 @@
 #include <stdio.h>
 
 #include "base/mutation.h"
+#include "raft/inspect.h"
 #include "replica/control.h"
 #include "replica/fence.h"
 #include "replica/link/link_relay.h"
@@ -162,25 +163,55 @@ lacks_needed_relay(const struct replica *replica, uint32_t node)
     return path.kind != LINK_PATH_NONE && !path.peer_has_relays;
 }
 
+/* Returns the entry that is @offset entries after the next one to be applied, or NULL. */
+static const struct raft_entry *
+unapplied_entry(const struct replica *replica, uint64_t offset)
+{
+    return replica->raft ? raft_entry_at(replica->raft, replica->applied_index + 1 + offset) : NULL;
+}
+
+struct replica_edition
+edition_of_log(const struct replica *replica)
+{
+    struct replica_edition newest = replica->edition, next;
+    const struct raft_entry *entry;
+    for (uint64_t i = 0; (entry = unapplied_entry(replica, i)); i++)
+        if (entry->type == RAFT_ENTRY_NORMAL && entry_edition(entry->data, &next) == 0 &&
+            edition_covers(next, newest))
+            newest = next;
+    return newest;
+}
+
+/* Returns whether a change of members is in the log, but not yet in the roster. */
+static bool
+has_unapplied_config(const struct replica *replica)
+{
+    const struct raft_entry *entry;
+    for (uint64_t i = 0; (entry = unapplied_entry(replica, i)); i++)
+        if (entry->type == RAFT_ENTRY_CONFIG || entry->type == RAFT_ENTRY_CONFIG_V2)
+            return true;
+    return false;
+}
+
 bool
 edition_admits(const struct replica *replica, uint32_t node)
 {
     const struct peer *peer = host_peer(replica->host, node);
+    const struct replica_edition edition = edition_of_log(replica);
     if (lacks_needed_relay(replica, node)) {
         replica_log(replica, OBS_ERROR, "a node without a relay is not admitted",
                     "from=%u remedy=\"start it with this version and --relay\"", node);
         return false;
     }
-    if (edition_covers(REPLICA_EDITION_FIRST, replica->edition))
+    if (edition_covers(REPLICA_EDITION_FIRST, edition))
         return true;
     if (!peer || peer->edition.log == 0)
         return false;
-    if (edition_covers(peer->edition, replica->edition))
+    if (edition_covers(peer->edition, edition))
         return true;
     replica_log(replica, OBS_ERROR, "a node of an older version is not admitted",
                 "from=%u reads=%u.%u edition=%u.%u remedy=\"start it with the newer version\"",
-                node, peer->edition.log, peer->edition.machine, replica->edition.log,
-                replica->edition.machine);
+                node, peer->edition.log, peer->edition.machine, edition.log, edition.machine);
     return false;
 }
 
@@ -257,10 +288,14 @@ edition_tick(struct replica *replica, uint64_t now_ns)
     replica->edition_drain_until_ns = 0;
     if (migration_is_pending(replica) && migration_is_paused())
         return;
-    if (migration_is_pending(replica))
+    if (migration_is_pending(replica)) {
         next = replica->edition; /* repeating the entry runs the migration's next step */
-    else if (!edition_covers(next, replica->edition) || edition_covers(replica->edition, next))
+    } else if (!edition_covers(next, replica->edition) || edition_covers(replica->edition, next)) {
         return;
+    } else if (has_unapplied_config(replica)) {
+        replica->next_edition_ns = 0; /* that entry may add a node that does not read @next */
+        return;
+    }
     skein_assert(edition_covers(next, replica->edition));
     skein_assert(next.machine == replica->edition.machine || !migration_is_pending(replica));
     skein_assert(!would_divide_transaction(replica, next));

@@ -15,6 +15,8 @@ int edition_explain(const struct host *host, struct replica_edition edition, cha
 /* edition_bars_names - the log cannot hold host names, and a member that is down or old keeps it
  * so. */
 bool edition_bars_names(const struct replica *replica);
+/* edition_of_log - the edition that is in force once the whole log is applied. */
+struct replica_edition edition_of_log(const struct replica *replica);
 /* edition_admits - may a disk of @node be admitted: has it said that it reads what is in the log?
  * One from before editions would not notice that it does not. */
 bool edition_admits(const struct replica *replica, uint32_t node);

@@ -11,6 +11,7 @@
 #include "replica/control.h"
 #include "replica/compat/edition_raise.h"
 #include "replica/control/internal.h"
+#include "replica/reconfig/members.h"
 #include "replica/replica.h"
 #include "replica/request/request.h"
 #include "replica/state/replica.h"
@@ -94,6 +95,82 @@ REPLICA_SCENARIO(silent_founder_holds_an_upgrade_back, 3)
     test_write_ids(cluster, test_leader(cluster), 1, 5);
     EXPECT(skein_sleep(skein_deadline_in(3 * SECOND_NS)) == 0);
     EXPECT(is_edition(cluster, 2));
+}
+
+static bool
+is_heard(struct test_cluster *cluster, uint64_t node)
+{
+    const struct peer *peer = host_peer(cluster->nodes[0].replica->host, (uint32_t)node);
+    return peer && peer->edition.log;
+}
+
+static bool
+is_settled(struct test_cluster *cluster, uint64_t machine)
+{
+    const struct replica_status status = test_status(cluster, 1);
+    return status.edition.machine == machine &&
+           cluster->nodes[0].replica->applied_index == status.raft.last_index;
+}
+
+/* Node 1 is alone at edition 3, and is told to add node 2, which reads only edition 2. */
+static struct replica *
+invite_older_node(struct test_cluster *cluster)
+{
+    char why[512];
+    cluster->founder_count = 1;
+    cluster->editions[0] = 3;
+    cluster->editions[1] = 2;
+    EXPECT(test_start(cluster, 1, why) == 0);
+    test_wait(cluster, is_settled, 3);
+    const struct replica_change add = test_change_of(cluster, REPLICA_ADD, TEST_NODES(2));
+    test_begin(cluster, 1, &add);
+    EXPECT(test_start(cluster, 2, why) == 0);
+    test_wait(cluster, is_heard, 2);
+    test_wait(cluster, is_settled, 3);
+    return cluster->nodes[0].replica;
+}
+
+/* Has the leader take node 2's request to join. Returns whether it proposed an entry. */
+static bool
+proposes_admission(struct test_cluster *cluster, struct replica *leader)
+{
+    uint64_t last_index = test_status(cluster, 1).raft.last_index;
+    EXPECT(members_on_applicant(leader, cluster->nodes[1].replica->host->raft_id));
+    members_turn(leader, skein_now_ns());
+    return test_status(cluster, 1).raft.last_index > last_index;
+}
+
+/* Has the leader look whether it can raise the edition. Returns whether it proposed an entry. */
+static bool
+proposes_rise(struct test_cluster *cluster, struct replica *leader)
+{
+    uint64_t last_index = test_status(cluster, 1).raft.last_index;
+    leader->next_edition_ns = 0;
+    edition_tick(leader, skein_now_ns());
+    return test_status(cluster, 1).raft.last_index > last_index;
+}
+
+REPLICA_SCENARIO(a_rise_after_its_request_keeps_an_older_node_out, 2)
+{
+    EXPECT(!proposes_admission(cluster, invite_older_node(cluster)));
+}
+
+REPLICA_SCENARIO(an_unapplied_rise_keeps_an_older_node_out, 2)
+{
+    struct replica *leader = invite_older_node(cluster);
+    leader->edition.machine = 2;
+    EXPECT(edition_admits(leader, 2));
+    EXPECT(proposes_rise(cluster, leader));
+    EXPECT(!edition_admits(leader, 2));
+    EXPECT(!proposes_admission(cluster, leader));
+}
+
+REPLICA_SCENARIO(an_unapplied_admission_holds_the_rise_back, 2)
+{
+    struct replica *leader = invite_older_node(cluster);
+    leader->edition.machine = 2;
+    EXPECT(proposes_admission(cluster, leader));
+    EXPECT(!proposes_rise(cluster, leader));
 }
 
 REPLICA_SCENARIO(stops_at_the_entry, 1)

@@ -201,10 +201,13 @@ find_candidate(const struct replica *replica, uint32_t place)
     const struct replica *first = replica->host->groups[0];
     uint32_t node = replica->change.target.peers[place].node;
     int at = members_find(first, node);
-    if (replica->change.candidates[place] || replica->group == 0 || at < 0 ||
-        roster_find(members_roster(replica), node))
-        return replica->change.candidates[place];
-    bool reads = edition_covers(first->edition, replica->edition) || edition_admits(replica, node);
+    /* Check again, because the edition may have risen since the node asked. */
+    if (replica->change.candidates[place])
+        return edition_admits(replica, node) ? replica->change.candidates[place] : 0;
+    if (replica->group == 0 || at < 0 || roster_find(members_roster(replica), node))
+        return 0;
+    bool reads =
+        edition_covers(first->edition, edition_of_log(replica)) || edition_admits(replica, node);
     return reads ? first->config.ids[at] : 0;
 }
 
