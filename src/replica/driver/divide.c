@@ -570,13 +570,20 @@ follow_owner(struct divide *divide, const struct place *place)
     return rc == 0 || rc == -SKEIN_ENOTFOUND ? divide->watch.failure : rc;
 }
 
+/* Reads from @snapshot, or from the current version of @table if @snapshot is NULL. */
+static int
+get_row(struct table *table, struct table_snapshot *snapshot, struct bytes key,
+        struct bytes *out_value)
+{
+    return snapshot ? table->ops->snapshot_get(snapshot, key.data, key.count, out_value)
+                    : table->ops->get(table, key.data, key.count, out_value);
+}
+
 static int
 collect_row(struct divide *divide, struct bytes key)
 {
     struct bytes value = {0};
-    const struct table_ops *ops = divide->table->ops;
-    int rc = divide->fenced ? ops->snapshot_get(divide->fenced, key.data, key.count, &value)
-                            : ops->get(divide->table, key.data, key.count, &value);
+    int rc = get_row(divide->table, divide->fenced, key, &value);
     if (rc < 0 && rc != -SKEIN_ENOTFOUND)
         return rc;
     bool exists = rc == 0;
@@ -662,22 +669,24 @@ sweep(struct divide *divide)
 
 /* Reads ahead the same owned rows that follow_owner will read. */
 static void
-read_owned_rows(const struct divide *divide, struct table *view, const struct place *place)
+read_owned_rows(const struct divide *divide, struct table *table, struct table_snapshot *snapshot,
+                const struct place *place)
 {
     struct bytes key, value, prefix = bytes_borrow(place->prefix, place->prefix_bytes);
     if (prefix.count == 0 || place->part == DIVIDE_STAYS || owner_of(divide, prefix) == place->part)
         return;
-    struct table_cursor *cursor = view->ops->cursor_open(view, NULL, prefix.data, prefix.count);
-    while (view->ops->cursor_next(cursor, &key, &value) == 0 && key.count >= prefix.count &&
+    struct table_cursor *cursor =
+        table->ops->cursor_open(table, snapshot, prefix.data, prefix.count);
+    while (table->ops->cursor_next(cursor, &key, &value) == 0 && key.count >= prefix.count &&
            memcmp(key.data, prefix.data, prefix.count) == 0)
         continue;
-    view->ops->cursor_close(cursor);
+    table->ops->cursor_close(cursor);
 }
 
+/* Reads the rows that the next step of the sweep will read. */
 static void
-dry_run_sweep(void *arg, struct table *view)
+read_next_rows(const struct divide *divide, struct table *table, struct table_snapshot *snapshot)
 {
-    const struct divide *divide = arg;
     struct table *changed = divide->watch.changed;
     struct table_snapshot *keys = divide->sweep_keys;
     struct bytes key = divide->swept_key, value;
@@ -689,23 +698,38 @@ dry_run_sweep(void *arg, struct table *view)
     for (uint64_t count = 0, bytes = 0; count < DISK_ROWS_MAX && bytes < COLLECT_BYTES &&
                                         changed->ops->cursor_next(cursor, &key, &value) == 0;
          count++) {
-        if (view->ops->get(view, key.data, key.count, &value) < 0)
+        if (get_row(table, snapshot, key, &value) < 0)
             continue;
         const struct place place = place_of(divide, part_of(divide, key), key, &value);
         bytes += place.part == DIVIDE_STAYS ? 0 : value.count;
         bytes_unref(&value);
-        read_owned_rows(divide, view, &place);
+        read_owned_rows(divide, table, snapshot, &place);
     }
     changed->ops->cursor_close(cursor);
     if (keys != divide->sweep_keys)
         changed->ops->snapshot_release(keys);
 }
 
+static void
+dry_run_sweep(void *arg, struct table *view)
+{
+    read_next_rows(arg, view, NULL);
+}
+
 void
 divide_read_ahead(struct divide *divide)
 {
-    if (divide->watch.table && !divide->has_ended && table_is_cold(divide->table))
-        table_dry_run(divide->table, dry_run_sweep, divide, true);
+    struct table *table = divide->table;
+    if (!divide->watch.table || divide->has_ended || !table_is_cold(table))
+        return;
+    table_dry_run(table, dry_run_sweep, divide, true);
+    if (!divide->fenced)
+        return;
+    /* The dry run has fetched many pages at once, but those of the current version. The rows at the
+     * fence are on other pages if the table has been written to disk since. */
+    table_snapshot_may_wait(table, divide->fenced);
+    read_next_rows(divide, table, divide->fenced);
+    table_cold_ops_of(table)->on_miss(table, divide->fenced, TABLE_MISS_BLOCKS);
 }
 
 bool

@@ -10,6 +10,8 @@
 #include "replica/driver/offline.h"
 #include "replica/white_box.h"
 #include "replica/wire/entry.h"
+#include "skein/file.h"
+#include "table/cold.h"
 #include "tests/scenario/fixture/host.h"
 #include "tests/scenario/fixture/store.h"
 
@@ -41,16 +43,23 @@ route(void *arg, struct bytes key)
 }
 
 static struct replica *
-open_replica(struct rig *rig)
+open_with(struct rig *rig, const struct replica_machine_ops *ops, struct kv_machine_config *config)
 {
     struct replica *replica;
-    EXPECT(offline_open(&replica, &kv_machine_ops, NULL, &(struct history_chain){0}, "", why) == 0);
+    EXPECT(offline_open(&replica, ops, config, &(struct history_chain){0},
+                        config ? config->data_dir : "", why) == 0);
     replica->edition = (struct replica_edition){REPLICA_EDITION_LOG, KV_EDITION};
     rig_open(rig);
     kv_machine_ops.close(rig->machine);
     rig->machine = replica->machine;
     rig->keys = kv_machine_keys(rig->machine);
     return replica;
+}
+
+static struct replica *
+open_replica(struct rig *rig)
+{
+    return open_with(rig, &kv_machine_ops, NULL);
 }
 
 static void
@@ -267,4 +276,56 @@ HOST_SCENARIO(divide_under_writes)
 HOST_SCENARIO(divide_ends_behind_a_growing_list)
 {
     split_once(true);
+}
+
+static unsigned blocked_count;
+
+static void
+count_read(struct table_cold_judge *judge)
+{
+    blocked_count++;
+}
+
+/* Gives each of many keys a page of its own on the parent's disk. */
+static void
+persist_values(char letter)
+{
+    for (unsigned i = 0; i < 100; i++)
+        rig_write(&f.rig, "SET k%u %c$[3000]", i, letter);
+    (void)rig_apply(&f.rig);
+    EXPECT(kv_machine_disk_ops.persist(f.parent->machine, bytes_borrow("n", 1)) == 0);
+}
+
+HOST_SCENARIO(divide_reads_the_rows_at_the_fence_ahead)
+{
+    static struct table_cold_judge judge = {count_read};
+    const struct divide_options options = {TAG, CHILD_COUNT, route, .is_source = true};
+    struct kv_machine_config config = {KV_STORE_LMDB, "/parent", .out_why = why};
+    struct progress_task task = {0};
+    f = (struct fixture){.part_count = CHILD_COUNT};
+    table_cold_judge_set(&judge);
+    EXPECT(skein_file_mkdir(config.data_dir, 0700) == 0);
+    f.parent = open_with(&f.rig, &kv_machine_disk_ops, &config);
+    for (uint32_t i = 0; i < CHILD_COUNT; i++)
+        f.children[i] = open_replica(&f.rigs[i]);
+    EXPECT(divide_open(&f.divide, f.parent, &options) == 0);
+    apply_control(CONTROL_PROBE, TAG);
+    while (divide_scan(f.divide, f.children, &task, why) > 0)
+        continue;
+    persist_values('a');
+    apply_control(CONTROL_FENCE, 1);
+    persist_values('b');
+    struct table *table = kv_machine_disk_ops.divide->table(f.parent->machine);
+    for (unsigned i = 0; i < 100; i++) /* now and then, this evicts all pages */
+        EXPECT(table->ops->disk->slow_down(table) == 0);
+    blocked_count = 0;
+    do
+        divide_read_ahead(f.divide);
+    while (!feed());
+    EXPECT_IS(blocked_count, 0);
+    divide_close(f.divide);
+    for (uint32_t i = 0; i < CHILD_COUNT; i++)
+        close_replica(f.children[i], &f.rigs[i]);
+    close_replica(f.parent, &f.rig);
+    table_cold_judge_set(NULL);
 }
