@@ -75,6 +75,9 @@ struct replica_link_handler {
     void (*on_message)(void *owner, uint32_t from, struct bytes message);
     /* What was sent to @node lately may be lost (a connection broke, a queue was full). */
     void (*on_lost)(void *owner, uint32_t node);
+    /* @node has hung up one connection, and the one that this node dialled may be dead too. That
+     * shows only when something is sent. May be NULL. */
+    void (*on_doubt)(void *owner, uint32_t node);
     /* The process of @node seems to have ended: its side has closed the last connection, or refuses
      * a new one. Silence is no such evidence. May be NULL. */
     void (*on_down)(void *owner, uint32_t node);

@@ -46,6 +46,7 @@ void round_audit(struct host *host);
 
 void inbox_on_message(void *owner, uint32_t from, struct bytes message);
 void inbox_on_lost(void *owner, uint32_t node);
+void inbox_on_doubt(void *owner, uint32_t node);
 void inbox_on_down(void *owner, uint32_t node);
 void inbox_process(struct host *host);
 

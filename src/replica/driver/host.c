@@ -93,6 +93,7 @@ host_create(const struct replica_options *options)
     host->handler = (struct replica_link_handler){.owner = host,
                                                   .on_message = inbox_on_message,
                                                   .on_lost = inbox_on_lost,
+                                                  .on_doubt = inbox_on_doubt,
                                                   .on_down = inbox_on_down,
                                                   .on_loading = loading_on_answer,
                                                   .on_refused = members_on_refused,

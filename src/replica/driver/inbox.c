@@ -113,6 +113,15 @@ inbox_on_lost(void *owner, uint32_t node)
 }
 
 void
+inbox_on_doubt(void *owner, uint32_t node)
+{
+    struct host *host = owner;
+    const struct peer *peer = host_peer(host, node);
+    if (peer)
+        host->status_msg.doubted_mask |= 1u << (peer - host->peers);
+}
+
+void
 inbox_on_down(void *owner, uint32_t node)
 {
     struct peer *peer = host_peer(owner, node);

@@ -174,6 +174,9 @@ link_tcp_conn_close(struct link_tcp_conn *conn)
     forget(conn);
     if (carried && conn->hung_up)
         link_tcp_on_hang_up(conn->tcp, conn->node);
+    if (carried && conn->hung_up && conn->channel == LINK_PLAIN && out->dialled &&
+        !conn->tcp->stopping && conn->tcp->handler->on_doubt)
+        conn->tcp->handler->on_doubt(conn->tcp->handler->owner, conn->node);
     if (writer_on(conn))
         (void)!skein_stream_shutdown(conn->stream, skein_deadline_in(LINK_TCP_SEND_NS));
     while ((out = writer_on(conn)))

@@ -115,12 +115,36 @@ tell(struct host *host, struct peer *peer, bool only_news)
     wire_writer_deinit(&out);
 }
 
+static bool
+can_tell(struct host *host, const struct peer *peer)
+{
+    return !peer->is_removed && roster_find(&host->known, peer->node) &&
+           host->link->ops->connected(host->link, peer->node);
+}
+
+/*
+ * Sends the status to the peers that have lost one of their two connections. If a peer's machine
+ * has restarted, the other connection is dead too, which shows only when something is sent. An
+ * emptied peer must be dialled again before it founds a cluster of its own (link_tcp.c,
+ * await_members_ns).
+ */
+static void
+probe_doubted_peers(struct host *host)
+{
+    for (uint32_t i = 0; i < host->peer_count; i++)
+        if (host->status_msg.doubted_mask >> i & 1 && can_tell(host, peer_at(host, i)))
+            tell(host, peer_at(host, i), false);
+    host->status_msg.doubted_mask = 0;
+}
+
 void
 status_msg_tick(struct host *host, uint64_t now_ns)
 {
     bool is_due = now_ns >= host->status_msg.next_ns;
     if (host->bootstrap.state == BOOTSTRAP_UNINITIALIZED)
         return;
+    if (host->status_msg.doubted_mask)
+        probe_doubted_peers(host);
     /*
      * Send the status at once when the links change. Otherwise a restored link would block an
      * operator's change for up to a second, and a new peer's unknown clock would delay a new
@@ -139,12 +163,9 @@ status_msg_tick(struct host *host, uint64_t now_ns)
         balance_turn(host, now_ns);
         sickness_turn(host, now_ns);
     }
-    for (uint32_t i = 0; i < host->peer_count; i++) {
-        uint32_t node = peer_at(host, i)->node;
-        if (!peer_at(host, i)->is_removed && roster_find(&host->known, node) &&
-            host->link->ops->connected(host->link, node))
+    for (uint32_t i = 0; i < host->peer_count; i++)
+        if (can_tell(host, peer_at(host, i)))
             tell(host, peer_at(host, i), has_same_links);
-    }
 }
 
 /* Warns if this node's election timeout differs much from the leader's. A follower with a much
