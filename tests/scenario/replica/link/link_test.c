@@ -120,10 +120,11 @@ static void
 start(struct link_tcp_options options)
 {
     struct end *end = &ends[options.node];
-    *end = (struct end){.verdict = LINK_WRONG_KEY,
-                        .handler = {end, on_message, on_lost, NULL, on_refused, on_key_refused,
-                                    NULL, on_claim, on_other_cluster, is_leaderless, NULL,
-                                    put_credential, admit, .on_ticket_refused = on_ticket_refused}};
+    *end =
+        (struct end){.verdict = LINK_WRONG_KEY,
+                     .handler = {end, on_message, on_lost, NULL, NULL, on_refused, on_key_refused,
+                                 NULL, on_claim, on_other_cluster, is_leaderless, NULL,
+                                 put_credential, admit, .on_ticket_refused = on_ticket_refused}};
     EXPECT_IS(link_tcp_open(&end->link, &options), 0);
     EXPECT_IS(end->link->ops->start(end->link, &end->handler), 0);
 }
