@@ -294,6 +294,7 @@ REPLICA_SCENARIO(steps_follow_events, 3)
     }
     BEGIN(ADD, 9);
     (void)fixture_take_signal(leader);
+    host_peer(leader->host, 9)->edition = leader->edition; /* as its status would report */
     EXPECT(members_on_applicant(leader, bootstrap_raft_id(9, 2)) && leader->ready);
     EXPECT(step(cluster, "adds node 9 as a learner"));
 }
