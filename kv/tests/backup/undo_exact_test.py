@@ -28,8 +28,8 @@ ITEMS = [f"{n:06}" + random.Random(n).randbytes(250).hex() for n in range(2000)]
 
 
 @contextlib.contextmanager
-def started(*flags):
-    with Store(SKEIN, 1, "--shards", 1, *flags) as store, store.client(1) as client:
+def started(*flags, node_count=1):
+    with Store(SKEIN, node_count, "--shards", 1, *flags) as store, store.client(1) as client:
         if "--partitions" in flags:
             store.settled(condition=lambda map_: len(map_["partitions"]) > 1)
         until(lambda: store.api(1, "GET", "history")["from_ms"], "the history begins")
@@ -558,7 +558,8 @@ def case_spelling():
 
 def case_boundary():
     """A transaction's parts have different times, and a span that ends between them takes them all."""
-    with started("--partitions", 3, "--replicas", 1) as (store, client):
+    # On a single node, the parts nearly always commit within the same millisecond.
+    with started("--partitions", 3, "--replicas", 1, node_count=3) as (store, client):
         def write_apart():
             client("MSET", *(word for key in USERS for word in (key, "right")))
             before = moment()
