@@ -114,9 +114,10 @@ class Server:
         client.close()
 
     def warm(self) -> "Server":
-        """Writes every key, and then enough for the log in memory to reach its usual size."""
+        """Writes every key, and then enough for the log in memory to reach its usual size. Deeper pipelines
+        would sometimes count as a bulk load, which slows the first turns of only some clusters (design note 0002)."""
         self.fill(KEYS, b"SET", b"key:%012d", b"v" * 256)
-        self.load(*SET, *shape(50, 64), seconds=2 * self.session.form.seconds)
+        self.load(*SET, *shape(50, 8), seconds=3 * self.session.form.seconds)
         return self
 
     def generators(self, words: Sequence[str]) -> list[list[str]]:
