@@ -87,7 +87,8 @@ struct follower_log {
     /* The last entry that was sent, while the follower is being asked whether it has it; or 0. */
     uint64_t asked_index;
     bool lacks_asked;
-    bool takes_no_log; /* the follower needs a snapshot first */
+    uint64_t rejected_index; /* the entry that the last rejected append followed; or 0 */
+    bool takes_no_log;       /* the follower needs a snapshot first */
 };
 
 /* snapshot_tail_ask - find out how much of the log the follower has.

@@ -60,6 +60,8 @@ snapshot_send_on_response(struct replica *replica, uint32_t from,
         if (message->context == 0 && follower->asked_index != 0 &&
             message->index == follower->asked_index)
             follower->lacks_asked = true;
+        if (message->context == 0)
+            follower->rejected_index = message->index;
         return;
     }
     if (!follower->has_answered || (!message->reject && follower->index < message->index))
@@ -267,6 +269,17 @@ is_overdue(const struct tail *tail, uint64_t now_ns)
            snapshot_send_timeout_ns(tail->send, TIMEOUT_ANSWER);
 }
 
+/* Whether the follower has rejected an append in flight, because an earlier one was lost or is
+ * late. Raft's own probes do not count, since they follow entries that the tail has not sent. */
+static bool
+has_gap(const struct tail *tail)
+{
+    const struct follower_log *follower = &tail->send->follower;
+    return follower->asked_index == 0 && tail->sent > tail->accepted &&
+           follower->rejected_index > tail->match &&
+           follower->rejected_index < tail->run.entries[tail->sent - 1].index;
+}
+
 static void
 ask_for(struct tail *tail, uint64_t index)
 {
@@ -296,6 +309,7 @@ send_some(struct tail *tail, const struct raft_status *status, uint64_t now_ns)
         sometimes("snapshot.tail_resent");
         follower->asked_index = 0;
         follower->lacks_asked = false;
+        follower->rejected_index = 0;
         tail->is_resending = true;
         tail->sent = tail->accepted;
         link_flow_restart(&tail->flow);
@@ -311,18 +325,19 @@ send_some(struct tail *tail, const struct raft_status *status, uint64_t now_ns)
 }
 
 /*
- * Probes an overdue follower, and returns whether to keep waiting for it. A follower drops entries
- * while it is loading or far behind in applying, which can take minutes. The wait continues while
- * it answers empty appends, because releasing the held log would cost it another snapshot. A
- * quarantined follower is not waited for: it applies nothing until it gets a copy, and that copy
- * has to wait for this transfer.
+ * Probes a follower that is overdue or has a gap, and returns whether to keep waiting for it. A
+ * follower drops entries while it is loading or far behind in applying, which can take minutes. The
+ * wait continues while it answers empty appends, because releasing the held log would cost it
+ * another snapshot. A quarantined follower is not waited for: it applies nothing until it gets a
+ * copy, and that copy has to wait for this transfer.
  */
 static bool
 keeps_waiting(struct tail *tail, uint64_t now_ns)
 {
     struct snapshot_send *send = tail->send;
-    if (is_overdue(tail, now_ns)) {
+    if (is_overdue(tail, now_ns) || has_gap(tail)) {
         tail->asked_ns = now_ns;
+        send->follower.rejected_index = 0;
         ask_for(tail, tail->match);
         if (tail->sent > tail->accepted) {
             send->follower.asked_index = tail->run.entries[tail->sent - 1].index;
@@ -384,7 +399,7 @@ snapshot_tail_send(struct snapshot_send *send)
                         .moved_ns = begun_ns,
                         .asked_ns = has_snapshot ? begun_ns : 0};
     send->follower.lacks_position = send->follower.lacks_asked = false;
-    send->follower.asked_index = 0;
+    send->follower.asked_index = send->follower.rejected_index = 0;
     progress_phase(&send->task, "sending the log",
                    log_hold_bytes_after(replica, snapshot_send_position(send)));
     int rc = follow(&tail);

@@ -28,6 +28,7 @@ static struct run {
     uint64_t silent_from;               /* no chunk arrives after so many bytes */
     bool awaits_status;                 /* of the follower, which decides what it is sent */
     bool drops_entries;                 /* as the follower does with a long backlog */
+    uint32_t append_count, lost_append; /* the append with that number, from 1 on, is lost */
 } t;
 
 static bool
@@ -40,7 +41,7 @@ passes(uint32_t from, uint32_t to, struct bytes message)
         return false;
     if (to == t.follower && message.data[0] == ENVELOPE_RAFT && message.count >= ENTRY_BYTES) {
         t.append_bytes += message.count;
-        return !t.drops_entries;
+        return ++t.append_count != t.lost_append && !t.drops_entries;
     }
     if (message.data[0] != ENVELOPE_SNAP_CHUNK || envelope_get_chunk(message, &chunk) < 0)
         return true;
@@ -136,6 +137,27 @@ REPLICA_SCENARIO(short_absence, 3)
     begin(cluster);
     miss(20);
     expect_only_the_log(20);
+}
+
+static bool
+has_lost_an_append(struct test_cluster *cluster, uint64_t unused)
+{
+    return t.append_count >= t.lost_append;
+}
+
+/* The follower rejects the appends behind the lost one, so the leader need not wait for its timeout
+ * of a second. */
+REPLICA_SCENARIO(gap_in_the_tail_is_filled_at_once, 3)
+{
+    begin(cluster);
+    miss(20);
+    t.lost_append = t.append_count + 8;
+    fixture_start(cluster, t.follower);
+    fixture_await(cluster, has_lost_an_append, 0);
+    uint64_t lost_ns = skein_now_ns();
+    fixture_await(cluster, has_all, t.follower);
+    EXPECT_IN((skein_now_ns() - lost_ns) / MS_NS, 0, 700);
+    EXPECT(t.chunk_bytes == 0);
 }
 
 REPLICA_SCENARIO(short_absence_across_restarts, 3)
