@@ -79,6 +79,10 @@ weigh(const struct request *request, uint32_t route, uint64_t now_ns)
     if (has_successor &&
         (is_mute || (led_ns >= options->tick_ns && now_ns >= sent_ns + options->tick_ns))) {
         bool is_overdue = is_down || led_ns >= options->election_ticks * options->tick_ns;
+        /* A suspicion would end a write that this node only passes on, and so discard the reply.
+         * The origin's inquiry is no substitute if the leader has just come from a snapshot. */
+        if (!is_mute && !is_overdue && request->delivery.form == DELIVERY_DETOURED)
+            return DELIVERY_ON_TICK;
         sometimes("forward.target_deposed");
         /* Do not give up on a former leader that is still heard from, because it replies once it
          * has applied the entries that it proposed. That can take long if its disk is slow, which

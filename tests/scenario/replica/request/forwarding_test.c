@@ -513,6 +513,52 @@ HOST_SCENARIO(new_leader)
     stop();
 }
 
+/* Node 2 passes on a write that another process has numbered, as for a call to a partition. */
+static void
+run_foreign_write(void *arg)
+{
+    struct call *call = arg;
+    struct replica *replica = replicas[2]->replica;
+    const uint32_t reply_bytes = 8;
+    const struct order_stamp stamp = {
+        .origin = 7, .term = order_term(replica), .number = call->sequence};
+    struct replica_call write = {.replica = replica,
+                                 .kind = REPLICA_WRITE,
+                                 .command = bytes_copy(&reply_bytes, sizeof reply_bytes),
+                                 .stamp = &stamp};
+    replica_submit_any(&write, 1, skein_deadline_in(20 * SECOND_NS));
+    bytes_unref(&write.command);
+    bytes_unref(&write.reply);
+    call->result = write.status;
+    call->is_done = true;
+}
+
+/* Such a write waits for a former leader that still answers, but only for an election timeout. */
+HOST_SCENARIO(foreign_write_outlasts_a_handover)
+{
+    start(OPTIONS(.election_ticks = 40));
+    uint64_t tick_ns = host_of(2)->options.tick_ns;
+    for (uint32_t is_lost = 0; is_lost < 2; is_lost++) {
+        struct call *call = &calls[WRITE];
+        EXPECT(replicas_write(2, SECOND_NS) > 0);
+        paths[1][2].dropped_kinds = 1u << ENVELOPE_FORWARD_REPLY;
+        *call = (struct call){.sequence = 1 + is_lost};
+        skein_scope_init(&call->scope);
+        EXPECT_IS(skein_spawn(&call->scope, "call", run_foreign_write, call, SKEIN_STACK_LARGE), 0);
+        sleep_ns(SOON);
+        paths[1][2].dropped_kinds = 0;
+        replicas_lead(3);
+        sleep_ns(10 * tick_ns);
+        EXPECT(!call->is_done);
+        if (!is_lost)
+            repeat_last(1, 2, ENVELOPE_FORWARD_REPLY);
+        EXPECT_IS(end_call(WRITE, 35 * tick_ns), is_lost ? -SKEIN_EUNKNOWN : 0);
+        replicas_lead(1);
+        sleep_ns(5 * SECOND_NS);
+    }
+    stop();
+}
+
 static void
 break_connection(uint32_t a, uint32_t b)
 {
