@@ -10,6 +10,7 @@
 #include "base/spare.h"
 #include "replica/request/forward.h"
 #include "replica/membership/indexes.h"
+#include "replica/replica.h"
 #include "replica/request/internal.h"
 #include "replica/request/request.h"
 #include "replica/request/timing.h"
@@ -89,6 +90,19 @@ note_attempt(struct request *request, const struct peer *peer, uint64_t id)
     (void)delivery_step(&request->delivery, sent);
 }
 
+/* Forgets a new leader's token before the first request goes to it. A partition's replica can be
+ * reopened while its connection stays up, and would then refuse the old token. It can lead only
+ * after an election, so once in each term is enough. */
+static void
+renew_leaders_token(struct replica *replica, struct peer *peer)
+{
+    if (replica->host->group_count > 1 || replica->token_term == raft_term(replica->raft) ||
+        peer->node != replica_raft_node(raft_leader(replica->raft)))
+        return;
+    replica->token_term = raft_term(replica->raft);
+    forward_forget_token(replica->host, peer);
+}
+
 bool
 forward_request(struct replica *replica, struct request *request, uint32_t leader)
 {
@@ -97,6 +111,7 @@ forward_request(struct replica *replica, struct request *request, uint32_t leade
     if (!peer || !host->link->ops->connected(host->link, leader))
         return false;
     skein_assert(request->state == REQUEST_QUEUED && request->replica == replica);
+    renew_leaders_token(replica, peer);
     uint64_t now_ns = skein_coarse_now_ns();
     struct envelope_forward item = {.group = replica->group,
                                     .id = ++host->forwarding.next_attempt,
@@ -337,14 +352,6 @@ forward_on_reply(struct host *host, uint32_t from, struct bytes message)
 void
 forward_retry_reads(struct replica *replica, uint32_t leader)
 {
-    /*
-     * Forget the new leader's token. A partition's replica can be reopened while its connection
-     * stays up, and would then refuse the old token. It can lead only after an election, so this is
-     * early enough.
-     */
-    struct peer *peer = replica->host->group_count == 1 ? host_peer(replica->host, leader) : NULL;
-    if (peer)
-        forward_forget_token(replica->host, peer);
     list_for_each_safe (link, &replica->forwarded) {
         struct request *request = LIST_ENTRY(link, struct request, link);
         if (request->attempt.target != leader && delivery_is_repeatable(&request->delivery))

@@ -104,6 +104,7 @@ struct replica {
     struct replica_writes writes;
     struct commit_notice commit_notice;
     uint64_t leader_since_ns; /* when this replica last saw the leader change */
+    uint64_t token_term;      /* the last term whose leader it has asked for its token */
     /* When the last message from this Raft group's leader arrived. Other messages from its node do
      * not count, because that node may no longer lead. */
     uint64_t leader_heard_ns;

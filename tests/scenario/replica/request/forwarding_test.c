@@ -559,6 +559,27 @@ HOST_SCENARIO(foreign_write_outlasts_a_handover)
     stop();
 }
 
+/* A write that has waited for a leader leaves in the very turn in which the leader becomes known.
+ * With the token of that node's former replica, its outcome would be in doubt. */
+HOST_SCENARIO(new_leader_gets_no_old_token)
+{
+    start(OPTIONS(.election_ticks = 40));
+    paths[2][1].is_down = paths[2][3].is_down = true;
+    paths[1][2].dropped_kinds = paths[3][2].dropped_kinds = UINT32_MAX;
+    begin_call(WRITE, 0);
+    replicas_lead(3);
+    host_peer(host_of(2), 3)->token = 12345;
+    paths[2][3].is_down = false;
+    repeat_last(3, 2, ENVELOPE_RAFT);
+    EXPECT_IS(paths[2][3].counts[ENVELOPE_FORWARD], 1);
+    EXPECT_IS(wire_load(paths[2][3].last[ENVELOPE_FORWARD].data + 9, 8), 0);
+    paths[2][1].is_down = false;
+    cut_off(2, 0);
+    repeat_last(3, 2, ENVELOPE_FORWARD_REPLY);
+    EXPECT_IS(end_call(WRITE, SECOND_NS), 1);
+    stop();
+}
+
 static void
 break_connection(uint32_t a, uint32_t b)
 {
