@@ -456,6 +456,8 @@ partition_is_ready(struct partition_shard *shard, char out_why[256])
     else if (admission == PARTITION_UNCONFIRMED ||
              (!shard->map && (!root || fence_map(root, NULL))))
         snprintf(out_why, 256, "it waits for the partition map");
+    else if (atomic_load(&host->failing)) /* a replica may have failed since it was counted */
+        snprintf(out_why, 256, "one of its replicas has failed");
     else if (current_count < count)
         snprintf(out_why, 256, "only %u of its %u replicas have caught up", current_count, count);
     host->was_ready |= shard->map && out_why[0] == '\0';

@@ -137,6 +137,17 @@ try_ages(struct skein_partitions *node)
     }
 }
 
+/* The replicas still count as current, as they do if one fails while the probe waits for another.
+ */
+static void
+fail_while_ready(struct skein_partitions *node)
+{
+    struct partition_shard *shard = partition_api_shard(node);
+    atomic_store(&shard->host->failing, true);
+    EXPECT(!partition_is_ready(shard, t.why) && strstr(t.why, "has failed"));
+    atomic_store(&shard->host->failing, false);
+}
+
 static void
 time_readiness(struct skein_partitions *node)
 {
@@ -148,6 +159,8 @@ PARTITION_SCENARIO(judge_readiness, {3, .manual = true}, SKEIN_PARTITION_RANGES)
 {
     (void)move_to_data_nodes(NODE_COUNT);
     uint32_t follower = t.all[0].nodes[1];
+    await_ready(follower);
+    (void)run_on(follower, fail_while_ready);
     (void)run_on(follower, try_ages);
 
     /* A replica without a leader has no barrier that is worth waiting for. */
