@@ -219,7 +219,8 @@ look_at_change(struct sim_cluster *cluster)
     if (status.id == members->id && status.state == REPLICA_CHANGE_RUNNING)
         return;
     if (status.id == members->id && status.state == REPLICA_CHANGE_DONE) {
-        cluster->member_changes++;
+        /* A change that had nothing to do records no members, so --peers still applies. */
+        cluster->member_changes += kv_node_replica(at->kv)->roster.count > 0;
         end_change(cluster, "done");
     } else if (status.id == members->id && status.failure != -SKEIN_ENOTLEADER) {
         end_change(cluster, "failed");
