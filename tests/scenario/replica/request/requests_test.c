@@ -576,9 +576,9 @@ REPLICA_SCENARIO(tokens_end_messages, 2)
     EXPECT(*reply_count == before + 2);
 
     struct call call;
-    const struct peer *peer = host_peer(follower->host, 1);
+    struct peer *peer = host_peer(follower->host, 1);
     EXPECT(forward_request(follower, enqueue(follower, REPLICA_READ, 8, &call), 1));
-    forward_retry_reads(follower, 1);
+    forward_forget_token(follower->host, peer);
     EXPECT(peer->token == 0 && peer->forwards.count == 0);
     sleep_ms(5);
     EXPECT(has_replied(&call, 8, 0));
