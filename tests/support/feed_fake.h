@@ -40,7 +40,7 @@ struct feed {
 static struct {
     struct kv_server server;
     struct partition_map *map;
-    struct feed feeds[2];
+    struct feed feeds[4];
     char heard[256];
     bool is_removed;
     uint8_t dead_mask; /* by the failure detector */

@@ -285,6 +285,29 @@ backlog_before_missed_abort(void)
     EXPECT(hears(30, "GAP"));
 }
 
+/* One fence makes three children, and the first two are then recovered. They look like a chain of
+ * three splits, whose last fence would lie beyond the generation of the third child. */
+static void
+missed_recoveries_of_siblings(void)
+{
+    begin();
+    for (uint64_t slot = 4000; slot <= 12000; slot += 4000)
+        partition_map_add_child(fake.map, &fake.map->partitions[0],
+                                &(struct partition){.start = partition_bound_of_slot(slot)});
+    partition_map_commit_split(fake.map);
+    fake.map->partitions[1].generation += PARTITION_GENERATION_SKIP;
+    fake.map->partitions[2].generation += PARTITION_GENERATION_SKIP;
+    for (uint32_t id = 0; id < 4; id++)
+        fake.feeds[id].end.generation = fake.map->partitions[id].generation;
+    learn_map();
+    EXPECT(hears(30, "GAP"));
+    subscribe();
+    for (uint32_t id = 0; id < 4; id++) {
+        publish(&fake.feeds[id], "new");
+        EXPECT(hears(30, "new"));
+    }
+}
+
 /* The nodes 1 to 3 have replicas, and node 4 has none. */
 static void
 gaps(void)
@@ -603,6 +626,7 @@ main(void)
                                      split_without_position,
                                      missed_abort,
                                      backlog_before_missed_abort,
+                                     missed_recoveries_of_siblings,
                                      gaps,
                                      removed_node,
                                      first_map,

@@ -87,6 +87,21 @@ is_sibling(struct partition_map *map, const struct feed_stream *previous,
             partition_map_find(map, previous->id)->generation == previous->birth);
 }
 
+/* Whether the replayed splits give each new partition the generation that it has in @map. If not,
+ * this node has also missed an aborted split or a recovery. It then cannot tell where any new
+ * stream begins, because each step of the replay builds on the one before. */
+static bool
+replay_matches(const struct kv_follower *follower, const struct partition_map *map,
+               uint32_t known_count)
+{
+    for (const struct partition *one = map->partitions; one < map->partitions + map->count; one++) {
+        skein_assert(one->id < follower->stream_count && follower->streams[one->id]);
+        if (one->id >= known_count && follower->streams[one->id]->generation != one->generation)
+            return false;
+    }
+    return true;
+}
+
 /* Replays the splits that have led to the map, in their order, to find where each child begins. */
 void
 feed_adopt_map(struct kv_follower *follower)
@@ -122,24 +137,23 @@ feed_adopt_map(struct kv_follower *follower)
         stream->generation = stream->last_split = stream->birth;
         stream->position = (struct kv_feed_position){stream->birth, 0};
     }
-    bool has_orphans = known_count == 0;
+    bool has_orphans = known_count == 0 || !replay_matches(follower, map, known_count);
+    if (has_orphans && known_count)
+        feed_lose_all(server);
     for (const struct partition *one = map->partitions; one < map->partitions + map->count; one++) {
-        skein_assert(one->id < follower->stream_count && follower->streams[one->id]);
         struct feed_stream *stream = follower->streams[one->id];
-        /* If a new partition's generation differs from the one derived above, this node has also
-         * missed an aborted split or a recovery. It cannot tell where the stream begins, so it
-         * reports a gap. */
-        if (known_count && one->id >= known_count && stream->generation != one->generation) {
+        if (has_orphans && one->id >= known_count) {
             stream->parent = NULL;
+            stream->birth = stream->last_split = 0;
             stream->position.generation = FEED_UNKNOWN;
-            has_orphans = true;
-            feed_lose_all(server);
         }
+        if (has_orphans)
+            stream->traced_since = one->generation;
         stream->generation = one->generation;
         stream->slots = partition_is_empty(map, one) ? KV_SLOTS_NONE : kv_layout_slots(map, one);
+        /* A stream that began at a fence in the future would skip all records in silence. */
+        skein_assert(stream->last_split <= stream->generation);
     }
-    for (uint32_t i = 0; has_orphans && i < map->count; i++)
-        follower->streams[map->partitions[i].id]->traced_since = map->partitions[i].generation;
 }
 
 /* Whether @stream must wait, so that a key's records from before a split are delivered first. */
