@@ -16,6 +16,7 @@
 #include "kv/machine/exec.h"
 #include "kv/machine/machine.h"
 #include "replica/replica.h"
+#include "replica/session/sessions.h"
 #include "replica/status.h"
 #include "resp/resp.h"
 #include "replica/control.h"
@@ -482,7 +483,6 @@ replica_submit_any(struct replica_call *calls, uint32_t count, uint64_t deadline
     replica_submit_all(calls, count, deadline_ns);
 }
 
-/* A partition answers as the group of its number does, if the call has its generation. */
 /* The server asks for the partitions' editions on a timer, which must not count as a batch. */
 static bool
 asks_for_edition(struct bytes command)
@@ -514,6 +514,15 @@ submit_home(struct replica_call *call, uint64_t deadline_ns)
     replica_submit_all(call, 1, deadline_ns);
 }
 
+/* No fence refuses this. */
+static void
+open_session(struct partition_call *one)
+{
+    the_fake->opened_mask |= 1u << one->partition;
+    one->call.status = 0;
+}
+
+/* A partition answers as the group of its number does, if the call has its generation. */
 void
 partition_call_all(struct partition_shard *shard, struct partition_call *calls, uint32_t count,
                    uint64_t deadline_ns)
@@ -525,6 +534,8 @@ partition_call_all(struct partition_shard *shard, struct partition_call *calls, 
             submit_home(&one->call, deadline_ns);
         else if (asks_for_edition(one->call.command))
             tell_edition(&one->call);
+        else if (one->call.session && one->call.sequence == SESSIONS_OPEN)
+            open_session(one);
         else if (one->call.generation ==
                  partition_map_find(the_fake->map, one->partition)->generation)
             replica_submit_all(&one->call, 1, deadline_ns);

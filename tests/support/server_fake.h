@@ -46,6 +46,7 @@ struct fake {
     int rc_of[KV_GROUPS_MAX];            /* of replica_submit_all: an error of this group */
     const char *reply_of[KV_GROUPS_MAX]; /* replaces every reply of this group */
     uint64_t session, sequence, ttl_ms;  /* of the last write in a session, or opening */
+    uint32_t opened_mask;                /* the partitions in which a session was opened */
     enum replica_level level;            /* of the last read */
     uint64_t stale_ns;
     struct replica_edition edition;

@@ -328,8 +328,7 @@ static int
 submit_once(struct kv_block *block, struct bytes *out_reply)
 {
     struct kv_server *server = block->conn->server;
-    const struct kv_part first = *kv_layout_owner(server->layout, block->slots.first);
-    struct kv_block_session session = {first.id};
+    struct kv_block_session session = {kv_layout_owner(server->layout, block->slots.first)->id};
     uint64_t now_ns = skein_coarse_now_ns(),
              deadline_ns = now_ns + server->options.command_timeout_ns;
     int rc =
@@ -341,6 +340,9 @@ submit_once(struct kv_block *block, struct bytes *out_reply)
     if (rc < 0)
         return rc == -SKEIN_EUNKNOWN ? -SKEIN_ENOLEADER : rc;
     skein_assert(session.id != 0);
+    /* A split may have given the keys a new owner while the session was opened. */
+    const struct kv_part first = *kv_layout_owner(server->layout, block->slots.first);
+    session.partition = first.id;
     struct replica_call call = {.kind = REPLICA_WRITE,
                                 .session = session.id,
                                 .sequence = ++session.sequence,
@@ -424,8 +426,8 @@ attempt(struct kv_block *block)
     block->is_attempting = false;
     server->stats.batches++;
     server->stats.failed_batches += rc < 0;
-    /* Retry after these errors (invariant 5). The session can be missing because, if it was opened
-     * just as its partition split, it exists in only one half. */
+    /* Retry after these errors (invariant 5). The session can be missing because it has expired, or
+     * because a recovery by force has lost it. */
     if (rc == -SKEIN_ESESSION ||
         (block->has_waited && (rc == -SKEIN_ENOLEADER || rc == -SKEIN_EBUSY || rc == -ENOLCK))) {
         block->retry_ns = 0;

@@ -131,10 +131,13 @@ static int
 status_of(struct fake *fake, uint64_t session, bool awaits_pruning)
 {
     static struct fence fence;
-    const struct kv_call junk = {
-        {0, 0},
-        {.kind = REPLICA_WRITE, .session = session, .reply.count = 1, .is_doubtful = true},
-        awaits_pruning};
+    const struct kv_call junk = {{0, 0},
+                                 {.kind = REPLICA_WRITE,
+                                  .session = session,
+                                  .sequence = 1,
+                                  .reply.count = 1,
+                                  .is_doubtful = true},
+                                 awaits_pruning};
     struct kv_call *call = fence_copy(&fence, &junk, sizeof(junk));
     kv_submit_all(fake->server, call, 1, fake_soon());
     CHECK(&fake->check, call->call.reply.count == 0);
@@ -189,12 +192,26 @@ watch(struct fake *fake)
     kv_client_close(client);
 }
 
+/* The partition that was split accepts the session, although it no longer has the key. */
+static void
+session(struct fake *fake)
+{
+    const struct kv_slots foo = {12182, 12182}, both = {866, 5061};
+    uint64_t id;
+    split_at(fake, 8000);
+    CHECK(&fake->check, kv_submit_session(fake->server, foo, 1000, fake_soon(), &id) == 0);
+    CHECK(&fake->check, fake->opened_mask == (1u << 0 | 1u << 2));
+    split_at(fake, 4000);
+    CHECK(&fake->check,
+          kv_submit_session(fake->server, both, 1000, fake_soon(), &id) == -SKEIN_EMOVED);
+}
+
 static void
 body(struct fake *fake)
 {
-    static void (*const cases[])(struct fake * fake) = {pipeline,     error_counts_once, scatter,
-                                                        transactions, listings,          old_cursor,
-                                                        no_newer_map, first_map,         watch};
+    static void (*const cases[])(struct fake * fake) = {
+        pipeline,   error_counts_once, scatter,   transactions, listings,
+        old_cursor, no_newer_map,      first_map, watch,        session};
     for (size_t i = 0; i < BASE_COUNT_OF(cases); i++) {
         fake->batch_count = 0;
         memset(fake->rc_of, 0, sizeof(fake->rc_of));

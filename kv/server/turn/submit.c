@@ -173,6 +173,25 @@ kv_submit(struct kv_server *server, struct kv_slots slots, struct replica_call *
     return call->status = outer.call.status;
 }
 
+/* A fence does not refuse the opening of a session, so a partition that has just split would have
+ * the session while the child with @slots lacks it. A read is refused in that case, and routed
+ * again. **Returns** 0 if @opened_in still has @slots, -SKEIN_EMOVED, or why the read failed. */
+static int
+confirm_owner(struct kv_server *server, struct kv_slots slots, const struct kv_part *opened_in,
+              uint64_t deadline_ns)
+{
+    struct wire_writer batch = {0};
+    kv_batch_begin(&batch, &server->options.limits);
+    struct kv_call read = {
+        slots, {.kind = REPLICA_READ, .command = bytes_borrow(batch.data, batch.count)}};
+    kv_submit_all(server, &read, 1, deadline_ns);
+    bytes_unref(&read.call.reply);
+    wire_writer_deinit(&batch);
+    if (read.call.status < 0)
+        return read.call.status;
+    return read.part.id == opened_in->id ? 0 : -SKEIN_EMOVED;
+}
+
 int
 kv_submit_session(struct kv_server *server, struct kv_slots slots, uint64_t ttl_ms,
                   uint64_t deadline_ns, uint64_t *out_session)
@@ -185,7 +204,14 @@ kv_submit_session(struct kv_server *server, struct kv_slots slots, uint64_t ttl_
     while (call.session == 0)
         skein_entropy(&call.session, sizeof(call.session));
     *out_session = call.session;
-    int rc = kv_submit(server, slots, &call, deadline_ns);
-    bytes_unref(&call.reply);
-    return rc;
+    for (;;) {
+        struct kv_call opening = {slots, call};
+        kv_submit_all(server, &opening, 1, deadline_ns);
+        bytes_unref(&opening.call.reply);
+        if (opening.call.status < 0 || !server->partitions)
+            return opening.call.status;
+        int rc = confirm_owner(server, slots, &opening.part, deadline_ns);
+        if (rc != -SKEIN_EMOVED || !kv_layout_find(server->layout, slots))
+            return rc;
+    }
 }

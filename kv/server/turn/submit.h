@@ -31,7 +31,8 @@ void kv_submit_all(struct kv_server *server, struct kv_call *calls, uint32_t cou
 int kv_submit(struct kv_server *server, struct kv_slots slots, struct replica_call *call,
               uint64_t deadline_ns);
 
-/* kv_submit_session - open a session in the partition of @slots. **Returns** as kv_submit. */
+/* kv_submit_session - open a session in the partition of @slots. Every later owner of @slots
+ * inherits it, even if that partition is splitting meanwhile. **Returns** as kv_submit. */
 int kv_submit_session(struct kv_server *server, struct kv_slots slots, uint64_t ttl_ms,
                       uint64_t deadline_ns, uint64_t *out_session) SKEIN_MUST_CHECK;
 
