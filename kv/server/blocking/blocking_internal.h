@@ -23,6 +23,7 @@ struct kv_queue {
     uint64_t changed_ns; /* when its key or its waiters last changed */
     /* Only a leader keeps these up to date. */
     struct kv_supply supply;
+    bool is_unread;         /* the supply counts as empty, because reading it could block */
     uint64_t last_due;      /* no waiter with a higher number is due here */
     uint64_t checked_round; /* in which its overdue waiters were last looked for */
     uint8_t db;

@@ -9,6 +9,8 @@
  *    missing a grace period later, its node is presumed dead. The other nodes count from the same
  *    entry, so their wait and the leader's do not add up.
  * 3. No attempt is held for longer than a grace period.
+ * 4. A failed node or a new leader changes many queues at once, and reading their keys from a cold
+ *    table would block the shard. There, a key is read only if it decides about an attempt.
  */
 #include <stdlib.h>
 
@@ -17,6 +19,7 @@
 #include "base/sometimes.h"
 #include "kv/machine/exec.h"
 #include "kv/server/blocking/blocking_internal.h"
+#include "table/cold.h"
 
 /* An attempt is a batch of two commands, of which the first names the waiter. */
 static uint64_t
@@ -39,11 +42,13 @@ place_at(struct skein_list *link)
     return LIST_ENTRY(link, struct kv_place, link);
 }
 
-/* Works out which waiters of @queue are due (rule 2). */
+/* Works out which waiters of @queue are due (rule 2). Unless it @reads the key, none is. */
 static void
-find_due(struct kv_blocking *blocking, struct kv_queue *queue)
+find_due(struct kv_blocking *blocking, struct kv_queue *queue, bool reads)
 {
-    struct kv_supply left = queue->supply = kv_blocking_supply(blocking, queue);
+    queue->supply = reads ? kv_blocking_supply(blocking, queue) : (struct kv_supply){0};
+    queue->is_unread = !reads;
+    struct kv_supply left = queue->supply;
     uint64_t last_due = queue->last_due;
     list_remove(&queue->changed_link);
     queue->last_due = 0;
@@ -144,7 +149,7 @@ drop_overdue(struct kv_blocking *blocking, struct kv_queue *queue,
         else
             give_up_on_node_of(overdue);
         queue->changed_ns = amount_max(changed_ns, end_ns); /* the next waiter's turn began then */
-        find_due(blocking, queue);
+        find_due(blocking, queue, true);
     }
 }
 
@@ -204,15 +209,36 @@ compare_writes(const void *left, const void *right)
     return (a->position > b->position) - (a->position < b->position);
 }
 
+/* Brings up to date the queues in which @waiter could overtake another (rule 4). */
+static void
+read_contested(struct kv_waiter *waiter)
+{
+    for (uint32_t i = 0; i < waiter->place_count; i++) {
+        struct kv_queue *queue = waiter->places[i].queue;
+        bool is_first = queue->places.next == &waiter->places[i].link;
+        if (!is_first && (queue->is_unread || list_is_linked(&queue->changed_link)))
+            find_due(waiter->blocking, queue, true);
+    }
+}
+
+static void
+note_changes(struct kv_blocking *blocking)
+{
+    bool reads = !list_is_empty(&blocking->changed) && !table_is_cold(blocking->keys->table);
+    while (!list_is_empty(&blocking->changed))
+        find_due(blocking, LIST_ENTRY(blocking->changed.next, struct kv_queue, changed_link),
+                 reads);
+}
+
 static uint64_t
 arrange(struct replica_sequencer *sequencer, const struct sequencer_round *round)
 {
     struct kv_blocking *blocking = BASE_CONTAINER_OF(sequencer, struct kv_blocking, sequencer);
     uint64_t again_ns = SKEIN_NEVER;
-    while (!list_is_empty(&blocking->changed))
-        find_due(blocking, LIST_ENTRY(blocking->changed.next, struct kv_queue, changed_link));
-    if (round->count == 0)
+    if (round->count == 0) {
+        note_changes(blocking);
         return again_ns;
+    }
     struct sequenced_write *end = round->writes + round->count;
     blocking->round_count++;
     for (struct sequenced_write *write = round->writes; write < end; write++) {
@@ -220,7 +246,10 @@ arrange(struct replica_sequencer *sequencer, const struct sequencer_round *round
         write->rank = waiter ? waiter->number : UINT64_MAX; /* a first attempt is in no queue yet */
         if (waiter)
             waiter->arrived_round = blocking->round_count;
+        if (waiter && !write->is_released)
+            read_contested(waiter);
     }
+    note_changes(blocking);
     qsort(round->writes, round->count, sizeof(*round->writes), compare_writes);
     for (struct sequenced_write *write = round->writes; write < end; write++) {
         struct kv_waiter *waiter = kv_blocking_find(blocking, write->waiter);

@@ -12,6 +12,7 @@
 
 #include "kv/server/blocking/blocking.h"
 #include "skein/shard.h"
+#include "table/cold.h"
 #include "tests/support/check.h"
 #include "tests/support/clock_world.h"
 #include "tests/support/kv_machine_fixture.h"
@@ -308,6 +309,65 @@ many_timeouts(void)
     EXPECT(write.is_released && clock() - begun < CLOCKS_PER_SEC);
 }
 
+static struct {
+    const struct table_ops *real;
+    uint32_t read_count;
+} cold;
+
+static bool
+is_always_cold(const struct table *table)
+{
+    return true;
+}
+
+static void
+warm_nothing(struct table *table, struct bytes key, uint64_t count)
+{
+}
+
+static int
+get_counted(struct table *table, const void *key, size_t key_bytes, struct bytes *out_value)
+{
+    cold.read_count++;
+    return cold.real->get(table, key, key_bytes, out_value);
+}
+
+/* Lets the leader arrange the attempt @id on a cold table, and returns whether it is released. */
+static bool
+is_released_when_cold(uint64_t id, uint64_t now_ns)
+{
+    static const struct table_cold_ops disk = {
+        {.is_cold = is_always_cold, .warm_from = warm_nothing}};
+    struct replica_sequencer *sequencer = kv_blocking_sequencer(fixture.blocking);
+    struct table *table = fixture.keys->table;
+    struct table_ops ops = *(cold.real = table->ops);
+    struct sequenced_write write = {id, now_ns};
+    ops.disk = &disk.disk;
+    ops.get = get_counted;
+    ops.peek = NULL;
+    table->ops = &ops;
+    cold.read_count = 0;
+    (void)sequencer->arrange(sequencer, &(struct sequencer_round){&write, 1, true, now_ns});
+    table->ops = cold.real;
+    return write.is_released;
+}
+
+static void
+cold_table(void)
+{
+    apply_attempt(wanting(ID(2, 1), KV_LIST, 2, 0));
+    apply_attempt(wanting(ID(3, 1), KV_LIST, 1, 0));
+    call("rpush q 1");
+    uint64_t now_ns = skein_now_ns();
+    EXPECT(is_released_when_cold(ID(2, 1), now_ns) && cold.read_count == 0);
+    EXPECT(!is_released_when_cold(ID(3, 1), now_ns) && cold.read_count > 0);
+    /* The grace period has begun with the push, and a further push does not renew it. */
+    EXPECT(skein_sleep(now_ns + GRACE_NS / 2) == 0);
+    call("rpush q 2");
+    EXPECT(!is_released_when_cold(ID(3, 1), skein_now_ns()));
+    EXPECT(is_released_when_cold(ID(3, 1), now_ns + GRACE_NS));
+}
+
 static int
 fixture_main(void *arg)
 {
@@ -333,7 +393,8 @@ turns(void **state)
                                            adopted_clients,
                                            overlapping_requests,
                                            many_clients,
-                                           many_timeouts};
+                                           many_timeouts,
+                                           cold_table};
     struct clock_world world;
     clock_world_open(&world);
     for (size_t i = 0; i < BASE_COUNT_OF(bodies); i++) {
