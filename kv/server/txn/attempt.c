@@ -497,20 +497,21 @@ static int
 prepare(struct kv_attempt *attempt)
 {
     uint64_t begun_ns = skein_now_ns();
-    bool has_trial = false, is_trial_late = false;
+    bool has_trial = false, is_trial_late = false, may_trial_be_long = false;
     int rc = txn_prepare(attempt->txn);
     for (uint32_t i = 0; i < attempt->used_count; i++) {
         const struct kv_sub_batch *sub = attempt->used[i];
         has_trial |= is_weighed(sub);
         is_trial_late |= is_weighed(sub) && txn_part_is_late(sub->txn);
+        may_trial_be_long |= sub->weighs_all && txn_part_is_late(sub->txn);
     }
     if (rc == 0 && has_trial)
         txn_allow(attempt->txn, 2 * (skein_now_ns() - begun_ns));
     if (rc != -SKEIN_EAGAIN || !is_trial_late)
         return rc;
-    /* The partition has answered between the attempts, so the delay must come from the trial
-     * itself. */
-    if (attempt->has_time_to_weigh && attempt->txn->timeout_count > 0 &&
+    /* The partition has answered between the attempts, so the delay probably comes from the trial
+     * itself. But if that only copies the strings that it changes, a second outage is likelier. */
+    if (may_trial_be_long && attempt->has_time_to_weigh && attempt->txn->timeout_count > 0 &&
         skein_now_ns() >= attempt->txn->deadline_ns)
         return KV_TXN_TOO_SLOW;
     if (!attempt->has_time_to_weigh)

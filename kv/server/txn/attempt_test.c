@@ -54,7 +54,8 @@ static struct bytes
 execute(struct bench *bench, struct bytes batch, bool is_query)
 {
     struct wire_writer copy = {0};
-    EXPECT(batch.count > 0 && batch.data[0] == KV_EDITION_TXN && kv_batch_count_of(batch) > 0);
+    EXPECT(batch.count > 0 && kv_batch_count_of(batch) > 0);
+    EXPECT(batch.data[0] == KV_EDITION_TXN || server->options.room); /* trials need a later one */
     wire_put_raw(&copy, batch.data, batch.count);
     bench_run(bench, &copy, is_query);
     wire_writer_deinit(&copy);
@@ -590,6 +591,31 @@ table_limits(void)
 }
 
 static void
+miss_each_trial(struct txn_call *last)
+{
+    struct txn_request request;
+    if (last->call.kind != REPLICA_WRITE || !txn_request_decode(last->call.command, &request) ||
+        request.op != TXN_LOCK || request.commands.count == 0 || last->partition != 3)
+        return;
+    bytes_unref(&last->call.reply);
+    last->call.status = -SKEIN_EUNKNOWN;
+    sleep_ms(3 * fake.timeout_ms / 2);
+}
+
+/* Under a memory limit both transactions need a trial, but only a union can make that slow. */
+static void
+late_trials(void)
+{
+    struct kv_room room = {.is_limited = true};
+    server->options.room = &room;
+    server->options.command_timeout_ns = fake.timeout_ms * MS_NS;
+    fake.after_round = miss_each_trial;
+    EXPECT(submit("set|b|1;sunionstore|x|x") == KV_TXN_TOO_SLOW);
+    EXPECT(submit("set|b|1;append|x|1") == -SKEIN_ENOLEADER);
+    server->options.room = NULL;
+}
+
+static void
 with_partitions(clock_case_fn *body)
 {
     memset(&fake, 0, sizeof(fake));
@@ -617,6 +643,7 @@ main(void)
                                      random_choices,   clocks_differ,      malformed_replies,
                                      pruning,          undone_script,      long_scripts,
                                      distant_scripts,  table_limits,       fetching_ahead,
-                                     time_under_locks, guard_without_room, unconfirmed_messages};
+                                     time_under_locks, guard_without_room, unconfirmed_messages,
+                                     late_trials};
     return CLOCK_CASES_RUN(cases, with_partitions);
 }
