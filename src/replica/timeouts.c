@@ -17,6 +17,9 @@
 /* A unit of time lasts at least this many round trips, so that it covers opening a connection with
  * TLS (three round trips) and a read barrier at a follower (up to four more). */
 #define ROUND_TRIPS_PER_UNIT 8u
+/* A follower's read barrier takes two round trips, and may wait as long for the one before it. The
+ * fifth is for the work at both ends, and for a round trip that is longer than its estimate. */
+#define ROUND_TRIPS_PER_BARRIER 5u
 /* The keepalive interval of a quiet cluster. Home routers forget an idle UDP mapping after 30 s,
  * and half of that leaves time to repeat a lost packet. */
 #define QUIET_KEEP_ALIVE_NS (15 * SECOND_NS)
@@ -50,9 +53,9 @@ uint64_t
 timeout_for(enum timeout kind, uint64_t election_ns, uint64_t round_trip_ns)
 {
     static const uint8_t quarters[] = {
-        [TIMEOUT_EXCHANGE] = 1,   [TIMEOUT_BARRIER] = 2, [TIMEOUT_ROUND] = 3,
-        [TIMEOUT_ANSWER] = 4,     [TIMEOUT_COMMIT] = 8,  [TIMEOUT_FAILOVER] = 12,
-        [TIMEOUT_OPERATION] = 20, [TIMEOUT_ABANDON] = 40};
+        [TIMEOUT_EXCHANGE] = 1, [TIMEOUT_ROUND] = 3,     [TIMEOUT_ANSWER] = 4,
+        [TIMEOUT_COMMIT] = 8,   [TIMEOUT_FAILOVER] = 12, [TIMEOUT_OPERATION] = 20,
+        [TIMEOUT_ABANDON] = 40};
     uint64_t outage_ns = amount_max(election_ns, OUTAGE_NS_MIN);
     /* Cap the sample. No leader could be elected over a longer round trip, so a longer sample must
      * include a stall. */
@@ -65,6 +68,9 @@ timeout_for(enum timeout kind, uint64_t election_ns, uint64_t round_trip_ns)
         return amount_max(outage_ns / 5, 4 * round_trip_ns);
     case TIMEOUT_OUTAGE:
         return outage_ns;
+    case TIMEOUT_BARRIER:
+        return amount_max(unit_ns(election_ns, round_trip_ns) / 2,
+                          ROUND_TRIPS_PER_BARRIER * round_trip_ns);
     case TIMEOUT_LOCKS:
         return UNIT_NS_MIN / 4 + 2 * ROUND_TRIPS_PER_UNIT * round_trip_ns;
     case TIMEOUT_COMMAND:

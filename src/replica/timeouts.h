@@ -30,7 +30,7 @@ enum timeout {
     TIMEOUT_OUTAGE,  /* a longer delay is an outage, even on a busy machine */
 
     TIMEOUT_EXCHANGE, /* 1/4: a request and its reply, on a connection that is open */
-    TIMEOUT_BARRIER,  /* 1/2: an exchange plus the peer's quorum round, as for a read barrier */
+    TIMEOUT_BARRIER,  /* 1/2, or five round trips if that is longer: a follower's read barrier */
     TIMEOUT_ROUND,    /* 3/4: quorum rounds at several leaders, some of which may have moved */
     TIMEOUT_ANSWER,   /* 1: any one question, for which a connection may have to be opened */
     TIMEOUT_COMMIT,   /* 2: finding the leader, connecting to it, and committing an entry */

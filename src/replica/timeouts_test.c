@@ -36,6 +36,7 @@ kinds_keep_their_order_and_follow_the_link(void **state)
         /* The link is measured, or the operator has followed the manual, or both. */
         const struct timeouts nodes[] = {
             {500 * MS_NS, trip_ns}, {5 * trip_ns, 0}, {5 * trip_ns, trip_ns}};
+        assert_true(timeouts_ns(nodes[0], TIMEOUT_BARRIER) >= 5 * trip_ns);
         for (size_t i = 0; i < 3; i++) {
             assert_true(timeouts_ns(nodes[i], TIMEOUT_EXCHANGE) >= 2 * trip_ns);
             assert_true(timeouts_ns(nodes[i], TIMEOUT_FAILOVER) > 2 * nodes[i].election_ns);
