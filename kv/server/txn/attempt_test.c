@@ -11,6 +11,7 @@
 #include "kv/command/edition.h"
 #include "kv/machine/keyspace/rows.h"
 #include "kv/server/txn/remote.h"
+#include "replica/timeouts.h"
 #include "tests/support/clock_cases.h"
 #include "tests/support/kv_machine_fixture.h"
 
@@ -26,6 +27,7 @@ static struct {
      * (lock) and its partition. A lock adds a ? if it has queries, and a + for each command. */
     char rounds[256];
     uint32_t round_count, patience_ms;
+    uint32_t late_count; /* the rounds that have ended after their deadline */
     uint64_t read_bytes, written_bytes, round_ms, timeout_ms;
     void (*after_round)(struct txn_call *last);
     bool watches_x, is_bulk;
@@ -116,6 +118,7 @@ call_all(struct txn_coordinator *coordinator, struct txn_call *calls, uint32_t c
         fake.after_round(&calls[count - 1]);
     if (fake.round_ms)
         sleep_ms(fake.round_ms);
+    fake.late_count += skein_now_ns() > deadline_ns;
 }
 
 static int
@@ -590,6 +593,22 @@ table_limits(void)
     skein_scope_join(&scope);
 }
 
+static struct timeouts
+distant_timeouts(struct txn_coordinator *coordinator)
+{
+    return (struct timeouts){1250 * MS_NS, 250 * MS_NS};
+}
+
+/* Each lock takes two round trips and a little more, although no other transaction holds one. */
+static void
+distant_locks(void)
+{
+    server->txn.coordinator.timeouts = distant_timeouts;
+    fake.round_ms = 550;
+    EXPECT(takes("sort_ro|c|by|{c}w*;get|b;get|y;get|x", "L0 L1 L2 L3 r0r1r2r3 "));
+    EXPECT(fake.late_count == 0);
+}
+
 static void
 miss_each_trial(struct txn_call *last)
 {
@@ -644,6 +663,6 @@ main(void)
                                      pruning,          undone_script,      long_scripts,
                                      distant_scripts,  table_limits,       fetching_ahead,
                                      time_under_locks, guard_without_room, unconfirmed_messages,
-                                     late_trials};
+                                     late_trials,      distant_locks};
     return CLOCK_CASES_RUN(cases, with_partitions);
 }

@@ -352,7 +352,8 @@ lock_in_parallel(struct txn *txn, struct bytes participants)
 
 /* Locks the chosen parts one after another in the order of their ids, which avoids deadlock
  * (invariant 4). The first wait may last until the deadline, because no lock is held yet. Later
- * waits block other transactions, so together they may take only the time of one round. */
+ * waits block other transactions, so together they may take only the time of one round. Time on the
+ * network does not count, or many distant partitions could not be locked even without a rival. */
 static int
 lock_in_order(struct txn *txn, struct bytes participants)
 {
@@ -370,8 +371,8 @@ lock_in_order(struct txn *txn, struct bytes participants)
             return -SKEIN_ENOMEM;
         call_chosen(txn, &round, i, 1, deadline_ns);
         rc = judge_lock(txn, txn->parts[i]);
-        if (txn->phase == TXN_PHASE_READING)
-            deadline_ns = txn_round_deadline_ns(txn);
+        deadline_ns = txn->phase == TXN_PHASE_READING ? txn_round_deadline_ns(txn)
+                                                      : txn_add_lock_transit(txn, deadline_ns);
         txn->phase = TXN_PHASE_LOCKING;
         txn_start_renewal(txn);
     }

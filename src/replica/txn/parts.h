@@ -45,6 +45,9 @@ uint32_t txn_asked_patience_ms(const struct txn *txn);
 
 /* txn_round_deadline_ns - the end of a round that begins now. */
 uint64_t txn_round_deadline_ns(const struct txn *txn);
+/* txn_add_lock_transit - move @deadline_ns back by the time that a LOCK spends on the network, but
+ * not beyond the transaction's deadline. */
+uint64_t txn_add_lock_transit(const struct txn *txn, uint64_t deadline_ns);
 
 /* txn_commands_ms - the extra time that a round gets in proportion to the size of the transaction's
  * commands. It applies on any network, including a LAN. */

@@ -60,6 +60,16 @@ txn_round_deadline_ns(const struct txn *txn)
     return deadline_ns < txn->deadline_ns ? deadline_ns : txn->deadline_ns;
 }
 
+/* One round trip leads to the partition's leader, and one from there to its majority. */
+uint64_t
+txn_add_lock_transit(const struct txn *txn, uint64_t deadline_ns)
+{
+    struct txn_coordinator *coordinator = txn->coordinator;
+    uint64_t transit_ns =
+        coordinator->timeouts ? 2 * coordinator->timeouts(coordinator).round_trip_ns : 0;
+    return deadline_ns + amount_min(transit_ns, amount_less(txn->deadline_ns, deadline_ns));
+}
+
 void
 txn_allow(struct txn *txn, uint64_t took_ns)
 {
