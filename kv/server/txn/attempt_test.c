@@ -610,6 +610,36 @@ distant_locks(void)
 }
 
 static void
+delay_commit(struct txn_call *last)
+{
+    struct txn_request request;
+    if (last->call.kind == REPLICA_WRITE && txn_request_decode(last->call.command, &request) &&
+        request.op == TXN_COMMIT)
+        sleep_ms(fake.timeout_ms * 3 / 4);
+}
+
+/* The coordinator of a forwarded request awaits the commit for as long as the sender waits. */
+static void
+slow_forwarded_commit(void)
+{
+    struct wire_writer batch = {0}, request = {0}, reply = {0};
+    kv_batch_begin(&batch, &bench_limits);
+    bench_add_line(&batch, "mset b 1 x 2");
+    wire_put_u8(&request, KV_EDITION);
+    txn_put_list(&request, "x", 1);
+    wire_put_raw(&request, batch.data, batch.count);
+    struct wire_reader in = wire_reader_of(request.data, request.count);
+    server->layout->epoch = 1;
+    fake.after_round = delay_commit;
+    EXPECT(kv_txn_serve(server, &in, &reply, skein_deadline_in(fake.timeout_ms * MS_NS)) == 0);
+    EXPECT(reply.count > 5 && memcmp(reply.data + reply.count - 5, "+OK\r\n", 5) == 0);
+    EXPECT(lap_ms() >= fake.timeout_ms * 3 / 4 && fake.late_count == 0);
+    wire_writer_deinit(&batch);
+    wire_writer_deinit(&request);
+    wire_writer_deinit(&reply);
+}
+
+static void
 miss_each_trial(struct txn_call *last)
 {
     struct txn_request request;
@@ -663,6 +693,6 @@ main(void)
                                      pruning,          undone_script,      long_scripts,
                                      distant_scripts,  table_limits,       fetching_ahead,
                                      time_under_locks, guard_without_room, unconfirmed_messages,
-                                     late_trials,      distant_locks};
+                                     late_trials,      distant_locks,      slow_forwarded_commit};
     return CLOCK_CASES_RUN(cases, with_partitions);
 }

@@ -18,6 +18,7 @@
  *
  * If the edition has the bit HAS_VIEW, a u64 view follows it, and another precedes the reply.
  */
+#include "base/amount.h"
 #include "base/audit_act.h"
 #include "base/mem.h"
 #include "base/mutation.h"
@@ -208,7 +209,11 @@ serve(struct kv_server *server, struct kv_arg key, struct bytes batch, const uin
     /* The batch has the client's database, protocol and rights. */
     struct kv_conn conn = {.server = server};
     const struct replica_call call = {.kind = REPLICA_WRITE, .command = batch};
-    struct kv_txn_request request = {&conn, &call, deadline_ns, .is_served = true};
+    /* Until its commit, the request gets only half of the remaining time, because the rest may be
+     * needed to abort it and to tell the sender. */
+    uint64_t spare_ns = amount_less(deadline_ns, skein_now_ns()) / 2;
+    struct kv_txn_request request = {&conn, &call, deadline_ns - spare_ns, spare_ns,
+                                     .is_served = true};
     skein_waitq_init(&request.freed);
     request.may_group = kv_txn_list_keys(batch, &request.keys);
     request.named_bytes = request.keys.count;
@@ -246,9 +251,8 @@ kv_txn_serve(struct kv_server *server, struct wire_reader *in, struct wire_write
     struct bytes batch = bytes_borrow(in->at, wire_left(in));
     if (!has_only_plain_commands(batch))
         return -SKEIN_EPROTO;
-    uint64_t now_ns = skein_now_ns();
     if (!server || server->txn.serving.is_stopped || !server->layout->epoch ||
-        now_ns >= deadline_ns)
+        skein_now_ns() >= deadline_ns)
         return 0;
     /* A worker otherwise learns the edition only when it gets a connection. */
     if (server->worker.main && server->edition.known < edition)
@@ -257,10 +261,7 @@ kv_txn_serve(struct kv_server *server, struct wire_reader *in, struct wire_write
         return 0;
     struct skein_group *urgent = skein_group_switch(skein_group_preset(SKEIN_PRIORITY_NORMAL));
     server->txn.serving.count++;
-    /* Give the request only half of the remaining time, because the rest may be needed to abort it
-     * and to tell the sender. */
-    int rc = serve(server, key, batch, has_view ? &view : NULL, reply,
-                   now_ns + (deadline_ns - now_ns) / 2);
+    int rc = serve(server, key, batch, has_view ? &view : NULL, reply, deadline_ns);
     if (--server->txn.serving.count == 0)
         skein_wake_all(&server->txn.serving.ended);
     skein_group_switch(urgent);

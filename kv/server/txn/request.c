@@ -212,16 +212,20 @@ is_of_blocked_client(const struct kv_txn_request *request)
            name.data[0] == KV_INTERNAL_WAITER;
 }
 
-/* A blocking command gets extra time for its commit. Slow locks may have left little time, and a
- * pop whose commit is not awaited would lose its element. */
+/* A commit that is not awaited has an unknown outcome, so it gets all the time that every request
+ * can spare. A blocking command gets even more, because its pop would lose the element. */
 int
 kv_attempt_commit(struct kv_attempt *attempt)
 {
     struct txn *txn = attempt->txn;
-    uint64_t deadline_ns = txn->deadline_ns;
-    for (uint32_t i = 0; i < attempt->request_count; i++)
-        if (is_of_blocked_client(attempt->requests[i]))
+    uint64_t deadline_ns = txn->deadline_ns, spared_until_ns = SKEIN_NEVER;
+    for (uint32_t i = 0; i < attempt->request_count; i++) {
+        const struct kv_txn_request *request = attempt->requests[i];
+        spared_until_ns = amount_min(spared_until_ns, request->deadline_ns + request->spare_ns);
+        if (is_of_blocked_client(request))
             txn->deadline_ns = amount_max(deadline_ns, skein_deadline_in(POP_COMMIT_NS));
+    }
+    txn->deadline_ns = amount_max(txn->deadline_ns, spared_until_ns);
     skein_shield(true); /* other clients' writes may share this commit, and need its replies */
     int rc = txn_commit(txn);
     skein_shield(false);
@@ -629,7 +633,7 @@ submit(struct kv_conn *conn, struct replica_call *call, bool may_group,
 {
     kv_tracking_note_spanning(conn);
     struct txn_stats *stats = &conn->server->txn.coordinator.stats;
-    struct kv_txn_request request = {conn, call, deadline_ns, bulk};
+    struct kv_txn_request request = {conn, call, deadline_ns, .bulk = bulk};
     skein_assert(!call->reply.buf && call->reply.count == 0);
     if (!kv_server_transacts(conn->server))
         return call->status = -SKEIN_EMOVED;

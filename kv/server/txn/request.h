@@ -17,6 +17,7 @@ struct kv_txn_request {
     struct kv_conn *conn;
     const struct replica_call *call;
     uint64_t deadline_ns;
+    uint64_t spare_ns;              /* the time beyond the deadline that only its commit may use */
     const struct kv_txn_bulk *bulk; /* may be NULL */
     bool may_group;
     bool was_forwarded; /* and has come back undone */
