@@ -8,6 +8,7 @@
 #define TCP "tcp://127.0.0.1:0"
 #define PROXY_COUNT_MAX 2
 #define CACHE_BYTES ((size_t)16 << 20)
+#define LATE_NS (50 * MS_NS) /* how long after an interruption a late subscriber connects */
 
 struct proxy {
     struct skein_msg_socket *xsub, *xpub;
@@ -225,12 +226,22 @@ a_proxy_serves_no_outdated_value(unsigned count)
     MUST_BE(skein_msg_endpoint_close(chain.pub, 0), 0);
     publish(&chain, "p.tea", "4");
     EVENTUALLY(msg_test_stats(chain.proxies[0].xsub).peer_count == 0);
+    MUST_BE(skein_sleep(skein_deadline_in(LATE_NS)), 0);
     struct skein_msg_socket *second = settled_subscriber(&chain, "p.tea");
     msg_test_listen(chain.pub, chain.pub_url, NULL);
     MUST_BE(skein_msg_wait_subscribers(chain.pub, "p.tea", 5, 1, msg_test_soon()), 0);
+    uint64_t published_ns = skein_now_ns();
     publish(&chain, "p.tea", "5");
     expect(first, "5", SKEIN_MSG_RECONNECTED);
-    expect(second, "5", 0);
+    /* The next proxy of a chain learns only the age of the interruption, so it dates it later by
+     * the time that the news took. If that was long, it cannot tell that this subscriber came
+     * later. */
+    bool can_tell = count == 1 || skein_now_ns() - published_ns < LATE_NS;
+    struct skein_msg message = msg_test_recv(second);
+    MUST(msg_test_is(message.body, "5"));
+    MUST_BE(message.gap_count, 0);
+    MUST(message.flags == 0 || (!can_tell && message.flags == SKEIN_MSG_RECONNECTED));
+    skein_msg_release(&message, 1);
     msg_test_abort(first);
     msg_test_abort(second);
     chain_close(&chain);
