@@ -33,6 +33,9 @@
 #define WHOLE_AFTER_CONFLICTS 6u
 #define STACK_CALL_COUNT 4u
 #define MANY_ROUNDS 32u
+/* The rounds of one sweep. They and the ABORT end before a rival's wait of TIMEOUT_ROUND does. */
+#define SWEEP_ROUND_COUNT 3u
+#define SWEEP_COUNT_MAX 4u
 /* A large request exists in three copies: encoded, wrapped for its session, and in a log entry. */
 #define REQUEST_COPY_COUNT 3u
 #define PAUSE_NS (5 * MS_NS)
@@ -136,6 +139,12 @@ call_of(struct txn *txn, const struct round *round, struct txn_part *part)
     return call;
 }
 
+static bool
+has_refused(const struct txn_part *part)
+{
+    return part->status == 0 && part->reply.verdict == TXN_CONFLICT;
+}
+
 static void
 take_answer(const struct round *round, struct txn_part *part, const struct replica_call *call)
 {
@@ -144,13 +153,14 @@ take_answer(const struct round *round, struct txn_part *part, const struct repli
     part->status = call->status;
     part->reply = (struct txn_reply){TXN_HELD, .list = part->answer};
     part->replies = (struct wire_reader){0};
-    part->queries.count = 0;
     if (part->status == 0 && !round->is_read) {
         if (!txn_reply_decode(part->answer, &part->reply))
             part->status = -SKEIN_EUNKNOWN;
         part->replies = wire_reader_of(part->reply.list.data, part->reply.list.count);
         part->reply.list = (struct bytes){0};
     }
+    if (!has_refused(part)) /* a sweep sends a refused LOCK again */
+        part->queries.count = 0;
 }
 
 /* Returns whether this node has the memory for a round of reads or LOCKs at the chosen parts. */
@@ -379,6 +389,64 @@ lock_in_order(struct txn *txn, struct bytes participants)
     return rc;
 }
 
+/* Leaves only the parts chosen that have refused their first LOCK. **Returns** false if a part has
+ * failed in another way, which asking again would not mend. */
+static bool
+choose_refused(struct txn *txn)
+{
+    if (txn_has_silent_part(txn))
+        return false;
+    for_each_part (part, txn)
+        if (part->is_chosen && !part->may_hold && !has_refused(part))
+            return false;
+    for_each_part (part, txn) {
+        part->is_chosen &= !part->may_hold;
+        skein_assert(!part->is_chosen || (part->step == 1 && part->held_count == 0));
+        if (part->is_chosen)
+            part->step = 0; /* the participant takes the next LOCK for a copy of the first */
+    }
+    return true;
+}
+
+/* A sweep locks all chosen parts at once, keeps what it gets, and asks the others again. New rivals
+ * meanwhile stop at the locks that it has. It never waits, so a rival that holds one lock and waits
+ * for another only makes it fail (invariant 4). */
+static int
+sweep(struct txn *txn, struct bytes participants)
+{
+    txn->sweep_count++;
+    int rc = lock_in_parallel(txn, participants);
+    for (uint32_t i = 1; i < SWEEP_ROUND_COUNT && rc == -SKEIN_EAGAIN && choose_refused(txn); i++) {
+        sometimes("txn.refused_locks_asked_again");
+        txn_start_renewal(txn);
+        rc = lock_in_parallel(txn, participants);
+    }
+    return rc;
+}
+
+/* Locking in order takes a round trip for each part, and stalls the users of the first parts for
+ * that long. With many distant parts a sweep is therefore tried first, and repeated if the order
+ * seems to outlast the deadline. Only the order is sure to win against many rivals, and the longest
+ * round trip may overstate its time, so it remains the last resort. */
+static bool
+should_sweep(const struct txn *txn)
+{
+    struct txn_coordinator *coordinator = txn->coordinator;
+    size_t count = 0;
+    for_each_part (part, txn)
+        count += part->is_chosen;
+    if (count > 1 && txn->sweep_count == 0 && buggify("load.locks_are_distant"))
+        return true;
+    if (count <= SWEEP_ROUND_COUNT + 1 || !coordinator->timeouts)
+        return false;
+    struct timeouts timeouts = coordinator->timeouts(coordinator);
+    uint64_t order_ns = count * timeouts.round_trip_ns;
+    if (order_ns <= timeouts_ns(timeouts, TIMEOUT_EXCHANGE))
+        return false;
+    bool is_order_in_time = skein_deadline_in(order_ns) < txn->deadline_ns;
+    return txn->sweep_count < (is_order_in_time ? 1 : SWEEP_COUNT_MAX);
+}
+
 /* Sends LOCK to the chosen parts. @participants is empty except in the final LOCK. */
 static int
 lock_chosen(struct txn *txn, struct bytes participants)
@@ -389,7 +457,7 @@ lock_chosen(struct txn *txn, struct bytes participants)
     if (!waits)
         return lock_in_parallel(txn, participants);
     txn->has_met_lock |= !txn->locks_first;
-    return lock_in_order(txn, participants);
+    return should_sweep(txn) ? sweep(txn, participants) : lock_in_order(txn, participants);
 }
 
 int

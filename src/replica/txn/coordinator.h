@@ -146,6 +146,7 @@ struct txn {
     size_t part_capacity;
     struct txn_id id;
     uint32_t round_count; /* of this attempt */
+    uint32_t sweep_count; /* of all attempts */
     uint64_t round_begun_ns, command_bytes;
     bool has_met_lock;
     bool has_lost_locks; /* recovery has aborted an earlier attempt */

@@ -3,6 +3,7 @@
  * Goal: a transaction's coordinator sends just the requests that its participants' answers call for
  * (docs/design/0049-transactions.md). The scenarios play the participants.
  */
+#include "replica/timeouts.h"
 #include "tests/scenario/fixture/replicas.h"
 
 static struct txn_coordinator coordinator;
@@ -192,4 +193,89 @@ REPLICA_SCENARIO(interruption_leaves_no_locks, 1)
     EXPECT_HAS(requests, "C1 C2 C2!");
     EXPECT(cancel_after(50, (struct slow_end){100, .aborts = true}) == -SKEIN_EREFUSED);
     EXPECT_HAS(requests, "A1");
+}
+
+#define FAR_PART_COUNT 32u
+#define FAR_PARTITION 7u /* the one in which rivals hold a lock */
+
+static struct far {
+    uint64_t round_trip_ms;
+    uint32_t refusal_count; /* the LOCKs without TXN_WAIT that the rivals make fail */
+    uint32_t round_count, wait_count, abort_count;
+} far;
+
+static struct timeouts
+far_timeouts(struct txn_coordinator *self)
+{
+    return (struct timeouts){SECOND_NS, far.round_trip_ms * MS_NS};
+}
+
+/* Each participant answers the queries with themselves. */
+static void
+call_far(struct txn_coordinator *self, struct txn_call *calls, uint32_t count, uint64_t deadline_ns)
+{
+    struct txn_request request;
+    for (struct txn_call *at = calls; at < calls + count; at++) {
+        struct wire_writer out = {0};
+        EXPECT(txn_request_decode(at->call.command, &request));
+        struct txn_reply reply = {TXN_HELD, request.queries, .record_number = 1};
+        bool waits = request.flags & TXN_WAIT;
+        EXPECT(request.op != TXN_LOCK || (request.step == 1 && (!waits || count == 1)));
+        if (request.op == TXN_LOCK && !waits && at->partition == FAR_PARTITION &&
+            far.refusal_count > 0) {
+            far.refusal_count--;
+            reply = (struct txn_reply){TXN_CONFLICT};
+        }
+        far.wait_count += waits;
+        txn_reply_encode(&out, &reply);
+        at->call.reply = bytes_copy(out.data, out.count);
+        wire_writer_deinit(&out);
+    }
+    far.round_count++;
+    far.abort_count += request.op == TXN_ABORT;
+    sleep_ms(far.round_trip_ms);
+}
+
+static int
+read_under_locks(struct txn *txn, void *arg)
+{
+    for (uint8_t id = 0; id < FAR_PART_COUNT; id++) {
+        txn_want(txn_part(txn, id, 0), TXN_ALL, true);
+        txn_ask(txn_part(txn, id, 0), bytes_borrow(&id, 1));
+    }
+    int rc = txn_read(txn);
+    for (uint8_t id = 0; rc == 0 && id < FAR_PART_COUNT; id++) {
+        struct bytes reply = txn_take_reply(txn_part(txn, id, 0));
+        EXPECT(reply.count == 1 && reply.data[0] == id);
+    }
+    return rc < 0 ? rc : txn_release(txn);
+}
+
+static int
+run_far(uint64_t round_trip_ms, uint32_t refusals)
+{
+    struct txn txn = {&coordinator, skein_deadline_in(5 * SECOND_NS), .locks_first = true};
+    coordinator = (struct txn_coordinator){call_far, .timeouts = far_timeouts};
+    far = (struct far){round_trip_ms, refusals};
+    int rc = txn_run(&txn, read_under_locks, NULL);
+    txn_coordinator_deinit(&coordinator);
+    return rc;
+}
+
+/* One after another, these locks would take longer than the deadline, and stall the first
+ * partitions all that time. */
+REPLICA_SCENARIO(many_distant_locks_are_taken_at_once, 1)
+{
+    EXPECT(run_far(190, 0) == 0 && far.round_count == 2);
+    EXPECT(run_far(190, 2) == 0 && far.round_count == 4 && far.abort_count == 1);
+    /* A rival that keeps its lock may be waiting for ours, so we release them and try again. */
+    EXPECT(run_far(190, 7) == 0 && far.abort_count == 3 && far.wait_count == 0);
+}
+
+REPLICA_SCENARIO(the_order_wins_against_lasting_rivals, 1)
+{
+    EXPECT(run_far(50, UINT32_MAX) == 0 && far.wait_count == FAR_PART_COUNT);
+    EXPECT(far.abort_count == 2);
+    EXPECT(run_far(1, UINT32_MAX) == 0 && far.wait_count == FAR_PART_COUNT);
+    EXPECT(far.abort_count == 1);
 }
