@@ -156,10 +156,31 @@ move(struct edit *edit, struct partition_map *map, struct partition *partition)
     return objection || !lack.bytes ? objection : partition_lack_format(&lack, edit->text);
 }
 
+struct survey {
+    struct partition_shard *shard; /* shard 0 */
+    const struct partition_map *map;
+    uint8_t *health;
+};
+
+/* Marks the nodes that are down, because the planner aborts a split that uses such a node. A
+ * connection counts too, since the root's verdict on a node that has just returned is outdated. */
+static int64_t
+mark_silent_nodes(void *arg)
+{
+    struct survey *survey = arg;
+    for (uint32_t i = 0; i < survey->map->node_count; i++) {
+        uint32_t node = partition_node_at(survey->map, i)->peer.node;
+        if (!partition_node_is_up(survey->shard, node) && !mesh_connected(survey->shard, node))
+            survey->health[i] = PARTITION_SILENT;
+    }
+    return 0;
+}
+
 static const char *
 split(struct edit *edit, struct partition_map *map, struct partition *partition)
 {
     uint8_t health[SKEIN_PARTITION_NODES_MAX] = {PARTITION_UP};
+    partition_on_shard(0, mark_silent_nodes, &(struct survey){edit->host->shards[0], map, health});
     reserve_bar_nodes(&edit->reservations, map, health);
     struct partition_load load = measure_ask(edit->host, map);
     const char *objection =

@@ -310,6 +310,21 @@ PARTITION_SCENARIO(race_for_the_map, {1, .manual = true}, SKEIN_PARTITION_RANGES
     }
 }
 
+/* The new partition gets another node in place of the holder that is down, if there is one. */
+PARTITION_SCENARIO(split_while_a_holder_is_down, {3, .manual = true}, SKEIN_PARTITION_RANGES)
+{
+    uint32_t id = move_to_data_nodes(6);
+    set_running(6, false);
+    sleep_ms(6000);
+    EXPECT_REFUSED(skein_partitions_split(t.node, id, "\377", 1, soon(), t.why), "too few nodes");
+    EXPECT(skein_partitions_set_use(t.node, 1, SKEIN_PARTITION_USE, soon(), t.why) == 0);
+    sleep_ms(3000);
+    EXPECT(skein_partitions_split(t.node, id, "\377", 1, soon(), t.why) == 0);
+    for (uint64_t begun_ns = skein_now_ns(); list(), t.status.partition_count < 2; sleep_ms(100))
+        EXPECT(ms_since(begun_ns) < 10000);
+    increment_all();
+}
+
 PARTITION_SCENARIO(grow_replicated, {.replica_count = 3})
 {
     grow_and_shrink();
