@@ -414,7 +414,6 @@ choose_refused(struct txn *txn)
 static int
 sweep(struct txn *txn, struct bytes participants)
 {
-    txn->sweep_count++;
     int rc = lock_in_parallel(txn, participants);
     for (uint32_t i = 1; i < SWEEP_ROUND_COUNT && rc == -SKEIN_EAGAIN && choose_refused(txn); i++) {
         sometimes("txn.refused_locks_asked_again");
@@ -424,27 +423,36 @@ sweep(struct txn *txn, struct bytes participants)
     return rc;
 }
 
-/* Locking in order takes a round trip for each part, and stalls the users of the first parts for
- * that long. With many distant parts a sweep is therefore tried first, and repeated if the order
- * seems to outlast the deadline. Only the order is sure to win against many rivals, and the longest
- * round trip may overstate its time, so it remains the last resort. */
-static bool
-should_sweep(const struct txn *txn)
+/* Takes the first locks of an attempt that expects rivals. The order takes a round trip for each
+ * part, and stalls the users of the first parts for that long, so with many distant parts a sweep
+ * comes first. Only the order is sure to win against many rivals, so a sweep must not cost it its
+ * time. Sweeps are repeated only if the order seems to outlast the deadline anyway. */
+static int
+lock_contended(struct txn *txn, struct bytes participants)
 {
-    struct txn_coordinator *coordinator = txn->coordinator;
+    struct timeouts timeouts = txn_timeouts(txn->coordinator);
     size_t count = 0;
     for_each_part (part, txn)
         count += part->is_chosen;
-    if (count > 1 && txn->sweep_count == 0 && buggify("load.locks_are_distant"))
-        return true;
-    if (count <= SWEEP_ROUND_COUNT + 1 || !coordinator->timeouts)
-        return false;
-    struct timeouts timeouts = coordinator->timeouts(coordinator);
-    uint64_t order_ns = count * timeouts.round_trip_ns;
-    if (order_ns <= timeouts_ns(timeouts, TIMEOUT_EXCHANGE))
-        return false;
-    bool is_order_in_time = skein_deadline_in(order_ns) < txn->deadline_ns;
-    return txn->sweep_count < (is_order_in_time ? 1 : SWEEP_COUNT_MAX);
+    uint64_t begun_ns = skein_now_ns(), order_ns = count * timeouts.round_trip_ns;
+    bool is_order_slow =
+        (count > SWEEP_ROUND_COUNT + 1 && order_ns > timeouts_ns(timeouts, TIMEOUT_EXCHANGE)) ||
+        (count > 1 && buggify("load.locks_are_distant"));
+    if (!is_order_slow || txn->failed_sweep_count == SWEEP_COUNT_MAX)
+        return lock_in_order(txn, participants);
+    int rc = sweep(txn, participants);
+    if (rc != -SKEIN_EAGAIN)
+        return rc;
+    txn->failed_sweep_count++;
+    if (begun_ns + order_ns < txn->deadline_ns) {
+        txn->failed_sweep_count = SWEEP_COUNT_MAX;
+        /* Give back the time of the sweep, and of the ABORT that follows. */
+        uint64_t round_ns =
+            amount_min((skein_now_ns() - begun_ns) / SWEEP_ROUND_COUNT, timeouts.round_trip_ns);
+        txn->deadline_ns +=
+            amount_min((SWEEP_ROUND_COUNT + 1) * round_ns, SKEIN_NEVER - txn->deadline_ns);
+    }
+    return rc;
 }
 
 /* Sends LOCK to the chosen parts. @participants is empty except in the final LOCK. */
@@ -457,7 +465,7 @@ lock_chosen(struct txn *txn, struct bytes participants)
     if (!waits)
         return lock_in_parallel(txn, participants);
     txn->has_met_lock |= !txn->locks_first;
-    return should_sweep(txn) ? sweep(txn, participants) : lock_in_order(txn, participants);
+    return lock_contended(txn, participants);
 }
 
 int

@@ -146,8 +146,8 @@ struct txn {
     size_t part_capacity;
     struct txn_id id;
     uint32_t round_count; /* of this attempt */
-    uint32_t sweep_count; /* of all attempts */
     uint64_t round_begun_ns, command_bytes;
+    uint32_t failed_sweep_count; /* of all attempts */
     bool has_met_lock;
     bool has_lost_locks; /* recovery has aborted an earlier attempt */
     bool is_renewing;

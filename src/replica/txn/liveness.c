@@ -62,13 +62,16 @@ txn_part_is_late(const struct txn_part *part)
     return part->is_silent && part->may_hold;
 }
 
+struct timeouts
+txn_timeouts(struct txn_coordinator *coordinator)
+{
+    return coordinator->timeouts ? coordinator->timeouts(coordinator) : (struct timeouts){0};
+}
+
 uint32_t
 txn_timeout_ms(struct txn_coordinator *coordinator, enum timeout kind)
 {
-    struct timeouts timeouts = {0};
-    if (coordinator->timeouts)
-        timeouts = coordinator->timeouts(coordinator);
-    return (uint32_t)(timeouts_ns(timeouts, kind) / MS_NS);
+    return (uint32_t)(timeouts_ns(txn_timeouts(coordinator), kind) / MS_NS);
 }
 
 /* Returns the deadline for the pause between two lock renewals, and also for a renewal itself. A

@@ -2,6 +2,7 @@
 #ifndef TXN_PARTS_H
 #define TXN_PARTS_H
 
+#include "replica/timeouts.h"
 #include "replica/txn/coordinator.h"
 
 /* What the coordinator's files share about the participants of a transaction. */
@@ -20,6 +21,8 @@ void txn_note_granted(struct txn_part *part);
 
 /* ---- liveness.c ---- */
 
+/* txn_timeouts - the current inputs of the coordinator's timeouts. */
+struct timeouts txn_timeouts(struct txn_coordinator *coordinator);
 void txn_set_silent(struct txn_coordinator *coordinator, uint32_t partition, bool is_silent);
 /* txn_start_renewal - renew the attempt's locks periodically until txn_stop_renewal, so that
  * recovery does not abort it. Both functions are idempotent, and txn_stop_renewal suspends. */

@@ -64,9 +64,7 @@ txn_round_deadline_ns(const struct txn *txn)
 uint64_t
 txn_add_lock_transit(const struct txn *txn, uint64_t deadline_ns)
 {
-    struct txn_coordinator *coordinator = txn->coordinator;
-    uint64_t transit_ns =
-        coordinator->timeouts ? 2 * coordinator->timeouts(coordinator).round_trip_ns : 0;
+    uint64_t transit_ns = 2 * txn_timeouts(txn->coordinator).round_trip_ns;
     return deadline_ns + amount_min(transit_ns, amount_less(txn->deadline_ns, deadline_ns));
 }
 

@@ -202,6 +202,7 @@ static struct far {
     uint64_t round_trip_ms;
     uint32_t refusal_count; /* the LOCKs without TXN_WAIT that the rivals make fail */
     uint32_t round_count, wait_count, abort_count;
+    bool is_late; /* a round has ended after its deadline */
 } far;
 
 static struct timeouts
@@ -234,6 +235,7 @@ call_far(struct txn_coordinator *self, struct txn_call *calls, uint32_t count, u
     far.round_count++;
     far.abort_count += request.op == TXN_ABORT;
     sleep_ms(far.round_trip_ms);
+    far.is_late |= skein_now_ns() > deadline_ns;
 }
 
 static int
@@ -276,6 +278,8 @@ REPLICA_SCENARIO(the_order_wins_against_lasting_rivals, 1)
 {
     EXPECT(run_far(50, UINT32_MAX) == 0 && far.wait_count == FAR_PART_COUNT);
     EXPECT(far.abort_count == 2);
+    /* These locks take 4.8 of the 5 s, so the sweep before them must not count. */
+    EXPECT(run_far(150, UINT32_MAX) == 0 && far.abort_count == 2 && !far.is_late);
     EXPECT(run_far(1, UINT32_MAX) == 0 && far.wait_count == FAR_PART_COUNT);
     EXPECT(far.abort_count == 1);
 }
