@@ -162,15 +162,21 @@ struct survey {
     uint8_t *health;
 };
 
-/* Marks the nodes that are down, because the planner aborts a split that uses such a node. A
- * connection counts too, since the root's verdict on a node that has just returned is outdated. */
+/* Marks the nodes that are down, because the planner aborts a split that uses such a node. A node
+ * that answers here is up, since the root's verdict on a node that has just returned is outdated.
+ */
 static int64_t
 mark_silent_nodes(void *arg)
 {
     struct survey *survey = arg;
+    uint64_t until_ns = timeouts_deadline(partition_timeouts(survey->shard), TIMEOUT_EXCHANGE);
     for (uint32_t i = 0; i < survey->map->node_count; i++) {
         uint32_t node = partition_node_at(survey->map, i)->peer.node;
-        if (!partition_node_is_up(survey->shard, node) && !mesh_connected(survey->shard, node))
+        if (partition_node_is_up(survey->shard, node))
+            continue;
+        if (mesh_await_answer(survey->shard, node, until_ns) < 0 ||
+            !mesh_connected(survey->shard, node) ||
+            mesh_reach(survey->shard, node, skein_now_ns()) != PEER_ANSWERS)
             survey->health[i] = PARTITION_SILENT;
     }
     return 0;

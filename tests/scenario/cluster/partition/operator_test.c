@@ -310,11 +310,15 @@ PARTITION_SCENARIO(race_for_the_map, {1, .manual = true}, SKEIN_PARTITION_RANGES
     }
 }
 
-/* The new partition gets another node in place of the holder that is down, if there is one. */
-PARTITION_SCENARIO(split_while_a_holder_is_down, {3, .manual = true}, SKEIN_PARTITION_RANGES)
+/* The new partition gets another node in place of a holder that is down, if there is one. */
+static void
+split_without_a_holder(bool is_cut_off)
 {
     uint32_t id = move_to_data_nodes(6);
-    set_running(6, false);
+    if (is_cut_off)
+        isolate(6);
+    else
+        set_running(6, false);
     sleep_ms(6000);
     EXPECT_REFUSED(skein_partitions_split(t.node, id, "\377", 1, soon(), t.why), "too few nodes");
     EXPECT(skein_partitions_set_use(t.node, 1, SKEIN_PARTITION_USE, soon(), t.why) == 0);
@@ -323,6 +327,17 @@ PARTITION_SCENARIO(split_while_a_holder_is_down, {3, .manual = true}, SKEIN_PART
     for (uint64_t begun_ns = skein_now_ns(); list(), t.status.partition_count < 2; sleep_ms(100))
         EXPECT(ms_since(begun_ns) < 10000);
     increment_all();
+}
+
+PARTITION_SCENARIO(split_while_a_holder_is_down, {3, .manual = true}, SKEIN_PARTITION_RANGES)
+{
+    split_without_a_holder(false);
+}
+
+PARTITION_SCENARIO(split_while_a_holder_is_cut_off, {3, .manual = true}, SKEIN_PARTITION_RANGES)
+{
+    split_without_a_holder(true);
+    heal();
 }
 
 PARTITION_SCENARIO(grow_replicated, {.replica_count = 3})
