@@ -140,7 +140,7 @@ is_due_to_layout(struct sim_node *node, const char *code)
     if (strcmp(code, "missing_copies") == 0)
         return count_possible_voters(map) < map->policy.replica_count;
     if (strcmp(code, "no_redundancy") == 0)
-        return count_possible_voters(map) < 3;
+        return count_possible_voters(map) < 3 || map->policy.replica_count < 3;
     return strcmp(code, "zone_majority") == 0 &&
            (has_zone_with_only_reader(map) || are_zones_crowded_by_hand(node->cluster->admin, map));
 }
