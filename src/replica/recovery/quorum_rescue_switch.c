@@ -85,7 +85,10 @@ rescue_progress(struct rescue *rescue, enum rescue_progress *out_progress)
     for (size_t i = 0; i < names.count; i++)
         moved |= strcmp(names.names[i], "moved") == 0;
     skein_names_deinit(&names);
-    bool in_place = identity_read(data_dir, &identity, why) == 0 && identity.recovered;
+    /* An empty folder is a run's first trace or its last. A node that has run since it was
+     * recovered owes its state to an earlier recovery, so this one has only begun. */
+    bool in_place =
+        identity_read(data_dir, &identity, why) == 0 && identity.recovered && !identity.log_begun;
     if (moved || (empty && in_place))
         *out_progress = RESCUE_DONE;
     return 0;

@@ -15,6 +15,7 @@
 #include "tests/support/replica_cluster.h"
 #include "replica/recovery/quorum_rescue.h"
 #include "skein/error.h"
+#include "skein/file.h"
 #include "skein/group.h"
 #include "skein/log.h"
 #include "skein/shard.h"
@@ -124,8 +125,11 @@ REPLICA_SCENARIO(cut_off_anywhere, 3)
         test_stop(cluster, 3);
     }
     EXPECT(cuts >= 6);
-    /* A second disaster. */
-    EXPECT(rescue(cluster, 3, true, 0, &report, why) == 0);
+    /* A second disaster, whose first recovery ends right after it has created its folder. */
+    char folder[300];
+    snprintf(folder, sizeof folder, "%s/recovery", cluster->nodes[2].dir);
+    EXPECT(skein_file_mkdir(folder, 0700) == 0);
+    EXPECT(rescue(cluster, 3, true, 0, &report, why) == 0 && !report.finished);
     EXPECT(raft_config_count(&report.config, RAFT_VOTER) == 1);
     rescue_report_deinit(&report);
     EXPECT(test_start(cluster, 3, why) == 0);
