@@ -18,7 +18,5 @@ endforeach
 cluster_peer = executable('cluster_peer', 'peer.c', dependencies: [cluster, without_debug_info])
 test('cluster/addresses', find_program('addresses_test.py'), args: cluster_peer,
   suite: ['program', 'long'], timeout: 300)
-foreach release : ['0.7.0', '0.8.0']
-  test('cluster/beside_' + release, find_program('releases_test.py'), args: [cluster_peer, release],
-    suite: ['program', 'full', 'unsanitized'], timeout: 3600)
-endforeach
+test('cluster/beside_release', find_program('releases_test.py'), args: [cluster_peer, '0.9.0'],
+  suite: ['program', 'full', 'unsanitized'], timeout: 3600)

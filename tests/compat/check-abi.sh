@@ -37,7 +37,7 @@ same_prototypes() {
 faults=0 compared=0
 fault() { echo "FAULT: $*"; faults=$((faults + 1)); }
 
-for commit in "$here"/${1:-*}/commit; do
+for commit in $(printf "%s\n" "$here"/${1:-*}/commit | sort -V | tail -n 1); do
     release=$(basename "${commit%/*}")
     released=$("$here/../../tools/build-release" "$release") || exit
     if same_prototypes "$released" 2>"$dir/report"; then

@@ -21,7 +21,7 @@ etcd = importlib.import_module("etcd")
 IS_ETCD = "--etcd" in sys.argv
 OLD, NEW = (sys.argv[1] + "-etcd", etcd.PROGRAM) if IS_ETCD else (sys.argv[1], SKEIN)
 FLAGS = [flag for flag in sys.argv[2:] if flag not in ("--etcd", "--keys")]
-REMEDY = "install release 0.7.0 on all nodes first"
+REMEDY = "upgrade all nodes to 0.9.0 first"
 written = []
 
 

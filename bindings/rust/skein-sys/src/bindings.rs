@@ -6,7 +6,7 @@ pub const SKEIN_WHY_BYTES_MAX: u32 = 512;
 pub const SKEIN_SIM_WHY_BYTES: u32 = 256;
 pub const SKEIN_TABLE_KEY_BYTES_MAX: u32 = 65600;
 pub const SKEIN_VERSION_MAJOR: u32 = 0;
-pub const SKEIN_VERSION_MINOR: u32 = 9;
+pub const SKEIN_VERSION_MINOR: u32 = 10;
 #[repr(C)]
 #[derive(Debug, Copy, Clone)]
 pub struct skein_list {
