@@ -56,7 +56,7 @@ void link_frame_header(uint8_t out_header[LINK_FRAME_HEADER_BYTES], const void *
  *
  * Every later hello begins like that of version 4, and from version 5 on it ends with a claim.
  * Releases 0.1.0 and 0.2.0 speak version 4. They are accepted so that they send their status, by
- * which the replica then refuses them (replica/compat/compat.h).
+ * which the replica then refuses them (replica/upgrade/upgrade.h).
  */
 #define LINK_VERSION_MIN 4u
 #define LINK_VERSION_MAX 5u

@@ -27,10 +27,10 @@ replica_lib = static_library('skein_replica',
   'request/follower_reads.c', 'request/read_report.c',
   'request/parking.c', 'request/prepare.c', 'request/read_round.c', 'request/read_time.c', 'request/reads.c',
   'request/detour.c', 'request/request.c', 'request/timing.c', 'request/wave.c', 'request/window.c',
-  'compat/migration.c', 'compat/refusal.c', 'api/adapter_upgrade.c',
+  'upgrade/migration.c', 'upgrade/refusal.c', 'api/adapter_upgrade.c',
   'digest/digest.c', 'recovery/state_copy.c',
   'control/delta.c', 'driver/divide.c',
-  'control/control.c', 'compat/edition_raise.c', 'control/fence.c', 'control/inspect.c',
+  'control/control.c', 'upgrade/edition_raise.c', 'control/fence.c', 'control/inspect.c',
   'control/side.c', 'control/txn_recovery.c',
   'reconfig/admission.c', 'reconfig/hint.c', 'reconfig/keys.c', 'reconfig/member_change.c',
   'reconfig/join_wait.c', 'reconfig/promotion.c', 'driver/view.c',
@@ -67,7 +67,7 @@ if build_tests
       suite: 'unit', protocol: 'exitcode')
   endforeach
   replica_cluster_tests = {} # tests/scenario links the same objects with the simulator
-  foreach t : ['api/api', 'api/api_members', 'apply/backlog', 'peer/status_msg', 'snapshot/checkpoint', 'compat/edition', 'groups', 'reconfig/member_change', 'reconfig/member_change_groups', 'recovery/log_repair', 'replica', 'request/replica_reads', 'session/replica_session', 'recovery/quorum_rescue', 'recovery/scrub', 'snapshot/snapshot']
+  foreach t : ['api/api', 'api/api_members', 'apply/backlog', 'peer/status_msg', 'snapshot/checkpoint', 'upgrade/edition', 'groups', 'reconfig/member_change', 'reconfig/member_change_groups', 'recovery/log_repair', 'replica', 'request/replica_reads', 'session/replica_session', 'recovery/quorum_rescue', 'recovery/scrub', 'snapshot/snapshot']
     objects = static_library(fs.name(t) + '_test', t + '_test.c', dependencies: replica)
     replica_cluster_tests += {'src/replica' / t + '_test.c': objects}
     test('replica/' + fs.name(t), executable('replica_' + fs.name(t) + '_test',

@@ -5,7 +5,7 @@
 /* The inside of a replica. Only the simulator and the fuzz targets may include this header
  * (src/replica/INTERFACE): oracles must see what no caller can, and faults aim at single steps. */
 #include "replica/apply/apply.h"
-#include "replica/compat/edition_raise.h"
+#include "replica/upgrade/edition_raise.h"
 #include "replica/driver/partner.h"
 #include "replica/fence.h"
 #include "replica/link/link_tcp_internal.h"

@@ -7,7 +7,8 @@
 /*
  * Release 0.2.0 gave each partition's replica a log of its own. Opening the replica moves that log
  * into the shard's, and release 0.2.0 cannot start after that. Replicas refuse old peers only once
- * they are open (replica/compat/compat.h), so a node with such replicas asks its peers beforehand.
+ * they are open (replica/upgrade/upgrade.h), so a node with such replicas asks its peers
+ * beforehand.
  */
 
 struct partition_call;

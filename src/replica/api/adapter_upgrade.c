@@ -5,8 +5,8 @@
 
 #include "replica/state/log.h"
 #include "replica/api/adapter.h"
-#include "replica/compat/edition_raise.h"
-#include "replica/compat/compat.h"
+#include "replica/upgrade/edition_raise.h"
+#include "replica/upgrade/upgrade.h"
 #include "replica/fence.h"
 #include "replica/state/replica.h"
 #include "skein/shard.h"

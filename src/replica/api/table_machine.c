@@ -5,7 +5,7 @@
 
 #include "base/callback.h"
 #include "replica/api/adapter.h"
-#include "replica/compat/compat.h"
+#include "replica/upgrade/upgrade.h"
 #include "skein/group.h"
 #include "table/api.h"
 #include "table/table_stream.h"

@@ -26,7 +26,7 @@ int table_machine_save_visible(void *table, struct skein_sink *sink) SKEIN_MUST_
 int table_machine_merge(void *table, struct skein_source *source) SKEIN_MUST_CHECK;
 uint64_t table_machine_count_bytes(void *table);
 
-/* table_machine_prolong_migration - call migration_prolong (replica/compat/compat.h), which
+/* table_machine_prolong_migration - call migration_prolong (replica/upgrade/upgrade.h), which
  * makes migrations last longer when a service is simulated. */
 void table_machine_prolong_migration(const bool *is_paused);
 

@@ -17,7 +17,7 @@
 #include "replica/apply/apply.h"
 #include "replica/apply/internal.h"
 #include "replica/apply/load.h"
-#include "replica/compat/edition_raise.h"
+#include "replica/upgrade/edition_raise.h"
 #include "replica/digest/internal.h"
 #include "replica/inspect.h"
 #include "replica/link/link_relay.h"

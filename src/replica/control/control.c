@@ -3,7 +3,7 @@
 
 #include <string.h>
 
-#include "replica/compat/edition_raise.h"
+#include "replica/upgrade/edition_raise.h"
 #include "replica/control/delta.h"
 #include "replica/control/internal.h"
 #include "replica/digest/internal.h"

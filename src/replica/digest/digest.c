@@ -16,7 +16,7 @@
 #include "base/mem.h"
 #include "base/hash/sha1.h"
 #include "disk/progress.h"
-#include "replica/compat/edition_raise.h"
+#include "replica/upgrade/edition_raise.h"
 #include "replica/control.h"
 #include "replica/digest/internal.h"
 #include "replica/replica.h"

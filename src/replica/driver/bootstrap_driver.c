@@ -2,7 +2,7 @@
 /* bootstrap.h driven: gossip, the durable steps of the bootstrap, and letting new disks in. */
 #include "base/units.h"
 #include "core/backoff.h"
-#include "replica/compat/edition_raise.h"
+#include "replica/upgrade/edition_raise.h"
 #include "replica/driver/driver.h"
 #include "replica/membership/indexes.h"
 #include "replica/peer/status_msg.h"

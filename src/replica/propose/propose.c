@@ -6,7 +6,7 @@
 #include "base/mem.h"
 #include "base/sometimes.h"
 #include "base/units.h"
-#include "replica/compat/edition_raise.h"
+#include "replica/upgrade/edition_raise.h"
 #include "replica/control/internal.h"
 #include "replica/peer/foreign_cluster.h"
 #include "replica/propose/propose.h"

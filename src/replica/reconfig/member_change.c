@@ -17,7 +17,7 @@
  * - Each entry carries the roster: the addresses and keys of all nodes in its configuration.
  */
 #include "base/sometimes.h"
-#include "replica/compat/edition_raise.h"
+#include "replica/upgrade/edition_raise.h"
 #include "replica/fence.h"
 #include "replica/membership/indexes.h"
 #include "replica/membership/member_change.h"

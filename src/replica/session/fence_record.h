@@ -9,7 +9,7 @@
 
 #define FENCE_GENERATION_KEY "pg"
 #define FENCE_MAP_KEY "pm"
-#define FENCE_MIGRATION_KEY "pe" /* replica/compat/compat.h */
+#define FENCE_MIGRATION_KEY "pe" /* replica/upgrade/upgrade.h */
 #define FENCE_PRUNING_KEY "ps"   /* replica/pruning.h has this record and the next */
 #define FENCE_LOADING_KEY "pl"
 /* The record with this key holds an enum fence_child. It exists in the child of a split until that

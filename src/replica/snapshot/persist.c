@@ -9,7 +9,7 @@
 #include "disk/checkpoint/checkpoint_block.h"
 #include "disk/explain.h"
 #include "replica/control.h"
-#include "replica/compat/edition_raise.h"
+#include "replica/upgrade/edition_raise.h"
 #include "replica/session/sessions_internal.h"
 #include "replica/snapshot/persist.h"
 #include "replica/wire/entry.h"

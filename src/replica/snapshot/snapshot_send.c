@@ -108,7 +108,7 @@ hold_log(struct snapshot_send *send, uint64_t index)
 /* ---- choosing between the log, a file and a stream ---- */
 
 /* Returns whether the peer has reported its edition. Until then it may still turn out to be too old
- * (replica/compat/compat.h). */
+ * (replica/upgrade/upgrade.h). */
 static bool
 has_reported(const struct snapshot_send *send)
 {

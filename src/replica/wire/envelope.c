@@ -19,7 +19,7 @@
 #define STATUS_MSG_VERSION 14
 #define STATUS_MSG_VERSION_RELEASE 14
 #define STATUS_MSG_VERSION_QUIET 13
-#define STATUS_MSG_VERSION_OLDEST 12 /* the version of the release in replica/compat/oldest.h */
+#define STATUS_MSG_VERSION_OLDEST 12 /* the version of the release in replica/upgrade/oldest.h */
 #define STATUS_MSG_VERSION_EDITION 3
 #define PENDING_CHANGE_VERSION 1
 

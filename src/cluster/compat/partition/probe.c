@@ -6,7 +6,7 @@
 #include "cluster/partition/replica/owner.h"
 #include "cluster/partition/timeouts.h"
 #include "cluster/partition/transport/ask.h"
-#include "replica/compat/oldest.h"
+#include "replica/upgrade/oldest.h"
 #include "replica/membership/identity.h"
 
 /* Recognizes a peer of release 0.2.0 by its "not leader" reply to a request that is addressed to

@@ -9,7 +9,7 @@
 #include "base/units.h"
 #include "replica/apply/apply.h"
 #include "replica/control.h"
-#include "replica/compat/edition_raise.h"
+#include "replica/upgrade/edition_raise.h"
 #include "replica/control/internal.h"
 #include "replica/reconfig/members.h"
 #include "replica/replica.h"

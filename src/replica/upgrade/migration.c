@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "replica/compat/compat.h"
+#include "replica/upgrade/upgrade.h"
 
 #include <inttypes.h>
 

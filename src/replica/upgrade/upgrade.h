@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#ifndef REPLICA_COMPAT_COMPAT_H
-#define REPLICA_COMPAT_COMPAT_H
+#ifndef REPLICA_UPGRADE_UPGRADE_H
+#define REPLICA_UPGRADE_UPGRADE_H
 
 #include <stdbool.h>
 #include <stdint.h>

@@ -4,8 +4,8 @@
  * log edition 2, so it knows no keys, host names or control commands. Each release has its own
  * edition of the store.
  */
-#include "replica/compat/edition_raise.h"
-#include "replica/compat/compat.h"
+#include "replica/upgrade/edition_raise.h"
+#include "replica/upgrade/upgrade.h"
 #include "replica/edition.h"
 
 #include <inttypes.h>
