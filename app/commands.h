@@ -26,7 +26,6 @@ int cmd_snapshot(int argc, char **argv);
 int cmd_history(int argc, char **argv);
 int cmd_backup(int argc, char **argv);
 int cmd_undo(int argc, char **argv);
-int cmd_bucket(int argc, char **argv);
 int cmd_follow(int argc, char **argv);
 int cmd_api(int argc, char **argv);
 int cmd_events(int argc, char **argv);

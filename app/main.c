@@ -119,10 +119,6 @@ main(int argc, char **argv)
     }
     if (strcmp(name, "--version") == 0)
         name = "version";
-    /* The command "bucket" is not listed in the help, because people run it only through
-     * skein-backup. */
-    if (strcmp(name, "bucket") == 0)
-        return finish(name, cmd_bucket(argc - 1, argv + 1));
     for (size_t i = 0; i < BASE_COUNT_OF(commands); i++)
         if (strcmp(name, commands[i].name) == 0)
             return finish(name, commands[i].run(argc - 1, argv + 1));

@@ -40,7 +40,6 @@ foreach unit : units + (have_etcd ? ['skein-etcd@.service'] : [])
       'LIBEXECDIR': prefix / get_option('libexecdir')}, install_dir: systemd_dir)
 endforeach
 install_data('skein-snapshot.timer', install_dir: systemd_dir)
-install_data('skein-backup', install_dir: get_option('bindir'), install_mode: 'rwxr-xr-x')
 install_data('skein-prepare', install_dir: get_option('libexecdir'), install_mode: 'rwxr-xr-x')
 
 # gdb looks for a library's script beside it, and in its own folder, which alone it trusts.

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from . import servers
 from .servers import SET, Server, peers, shape
-from .session import ROOT, Failed, Run, Session, Skipped, cpu_seconds, median, output, ratios, spread
+from .session import Failed, Run, Session, Skipped, cpu_seconds, median, output, ratios, spread
 
 LOSS_SECONDS = 5
 # In the form's seconds. A turn has to span several uploads.
@@ -28,7 +28,7 @@ def shipper(server: Server, folder: Path) -> Iterator[subprocess.Popen[bytes]]:
         "BACKUP_TO": f":local:{folder}/place", "BACKUP_MAX_LOSS_SECONDS": str(LOSS_SECONDS),
         "BACKUP_RECIPIENTS": output("age-keygen", "-y", folder / "key"), "RCLONE_CONFIG": ""}
     with (folder / "log").open("w") as log, subprocess.Popen(
-            [ROOT / "packaging/skein-backup", "ship"], env=variables, stderr=log) as process:
+            [server.session.program("skein"), "backup", "ship"], env=variables, stderr=log) as process:
         try:
             yield process
         finally:
@@ -74,7 +74,7 @@ def shipped_turn(server: Server, seconds: float, script_pid: int, folder: Path) 
 
 def shipping(session: Session) -> None:
     """50 clients send pipelines of 16 SETs of 256 bytes to three nodes, which keep no history or have it
-    shipped. `skein-backup ship` runs on the same cores with its shortest interval. It encrypts with `age`,
+    shipped. `skein backup ship` runs on the same cores with its shortest interval. It encrypts with `age`,
     and `rclone` copies to the nodes' disk. CPU is for each SET, and the bare loop is those two programs
     alone, on as many bytes. The delay is the time from the last write until that is stored."""
     if not shutil.which("age") or not shutil.which("rclone"):

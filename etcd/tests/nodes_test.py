@@ -394,7 +394,7 @@ class Operations(Case):
 
         def script(*words):
             folders = [os.path.dirname(os.path.abspath(program)) for program in (SKEIN, PROGRAM)]
-            return subprocess.check_output([ROOT / "packaging/skein-backup", *words], timeout=120, env={
+            return subprocess.check_output([SKEIN, "backup", *words], timeout=120, env={
                 "PATH": ":".join([*folders, os.environ["PATH"]]), "SKEIN_CONNECT": f"http://127.0.0.1:{port}",
                 "BACKUP_TO": cluster.dir, "TMPDIR": cluster.dir})
         a.Put(key=b"first", value=b"1")

@@ -88,7 +88,7 @@ class Release:
     def __init__(self, **values):
         self.values, self.pods, self.machines, self.terminating = values, {}, {}, set()
         self.dns = name_server(f"--addn-hosts={os.getcwd()}/hosts")
-        self.path = f"{os.path.dirname(skein)}:{TOP}/packaging:{os.environ['PATH']}"
+        self.path = f"{os.path.dirname(skein)}:{os.environ['PATH']}"
         until(lambda: ":0035 " in pathlib.Path("/proc/net/udp").read_text(), "DNS")
         SECRETS.mkdir(parents=True)
         (SECRETS / "cluster").write_text(serve_test.SECRET)
@@ -302,7 +302,7 @@ def test_history():
     until(lambda: time.time() > float(moment[1:]) + 0.01, "the moment has passed")
     release.skein("del", "key3")
     [container] = pod_of(release.objects["Deployment/skein-ship"])["containers"]
-    until(lambda: subprocess.run([*release.env(container), "skein-backup", "fetch", "--at", moment],
+    until(lambda: subprocess.run([*release.env(container), "skein", "backup", "fetch", "--at", moment],
                                                   capture_output=True, check=False).returncode == 0, "it is shipped")
     shipper.terminate()
     assert shipper.wait(120) == 143

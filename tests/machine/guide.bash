@@ -50,7 +50,7 @@ guide_set_up() {
     step Back 2 && printed 'which restored timeline'
     # The guide of earlier releases also had the nightly job.
     must "ssh root@db3 'systemctl enable --now skein-snapshot.timer && systemctl start skein-snapshot'"
-    must 'skein-backup fetch | skein snapshot verify -'
+    must 'skein backup fetch | skein snapshot verify -'
     session 'redis-cli -h db1 -p 7001 PING'
     printed 'requires TLS'
     must 'redis-cli -h db1 -p 7001 --tls --cacert ca.pem GET greeting' && printed NOAUTH

@@ -45,7 +45,7 @@ within 120 "$skein" set --connect "$address" k v || fail "no write: $(tail -n 3 
 
 run_service() {
     PATH=${skein%/*}:$PATH STATE_DIRECTORY=$dir/state KEEP_COUNT=1 SKEIN_CONNECT=$1 \
-        "$(sed -n 's/^ExecStart=//p' "$dir/units/skein-snapshot.service")" >>"$dir/out" 2>&1
+        sh -c "$(sed -n 's/^ExecStart=//p' "$dir/units/skein-snapshot.service")" >>"$dir/out" 2>&1
 }
 
 old=$dir/state/2020-01-01T000000Z.snap

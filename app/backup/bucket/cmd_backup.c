@@ -182,35 +182,9 @@ list(struct job *job)
 }
 
 static int
-list_names(struct job *job)
-{
-    struct place_files backups;
-    bool is_listed = bucket_list_backups(&job->bucket, &backups);
-    for (size_t i = 0; i < backups.count; i++)
-        puts(backups.list[i].name);
-    place_files_deinit(&backups);
-    return !is_listed;
-}
-
-static int
-list_times(struct job *job)
-{
-    return bucket_times(&job->bucket);
-}
-
-static int
 fetch(struct job *job)
 {
     return bucket_fetch(&job->bucket, &job->restore);
-}
-
-static int
-fetch_nightly(struct job *job)
-{
-    const struct bucket_restore *restore = &job->restore;
-    if (!restore->at && (restore->timeline[0] || restore->into))
-        return tool_error(FLAGS_EXIT_USAGE, "--timeline and --into need --at");
-    return restore->at ? fetch(job) : bucket_fetch_nightly(&job->bucket, &job->restore);
 }
 
 static int
@@ -301,8 +275,6 @@ enum {
     FETCHES = 2,
     PRINTS_BACKUP = 4,
     LISTS = 8,
-    /* The action is available only when the command runs as the script skein-backup. */
-    ONLY_SCRIPT = 16,
 };
 
 static const struct action {
@@ -311,9 +283,6 @@ static const struct action {
     unsigned traits;
     int (*run_on_file)(struct job *job);
 } actions[] = {
-    {"list", list_names, LISTS | ONLY_SCRIPT},
-    {"fetch", fetch_nightly, FETCHES | PRINTS_BACKUP | ONLY_SCRIPT},
-    {"times", list_times, LISTS},
     {"save", save, STORES, save_file},
     {"ship", ship, STORES},
     {"list", list, LISTS},
@@ -452,8 +421,8 @@ run_on_bucket(struct job *job)
     return status;
 }
 
-static int
-run(int argc, char **argv, bool is_script)
+int
+cmd_backup(int argc, char **argv)
 {
     static struct job job;
     char **arguments;
@@ -462,11 +431,9 @@ run(int argc, char **argv, bool is_script)
         flags_parse(&backup_command, argc - 1, argv + 1, &job, &arguments, &count);
     if (outcome != FLAGS_RUN)
         return flags_exit(outcome);
-    tool_begin(is_script ? "skein-backup" : "skein backup", &job.nodes,
-               job.cluster.options.timeout_ns);
+    tool_begin("skein backup", &job.nodes, job.cluster.options.timeout_ns);
     for (size_t i = 0; !job.action && i < BASE_COUNT_OF(actions); i++)
-        if (strcmp(arguments[0], actions[i].name) == 0 &&
-            (is_script || !(actions[i].traits & ONLY_SCRIPT)))
+        if (strcmp(arguments[0], actions[i].name) == 0)
             job.action = &actions[i];
     job.restore.name = job.argument = count > 1 ? arguments[1] : NULL;
     job.restore.moment.kind = MOMENT_LATEST;
@@ -483,16 +450,4 @@ run(int argc, char **argv, bool is_script)
     if (status != 0)
         return status;
     return names_file(&job) ? job.action->run_on_file(&job) : run_on_bucket(&job);
-}
-
-int
-cmd_backup(int argc, char **argv)
-{
-    return run(argc, argv, false);
-}
-
-int
-cmd_bucket(int argc, char **argv)
-{
-    return run(argc, argv, true);
 }

@@ -295,18 +295,10 @@ static int
 fetch_newest(struct bucket *bucket, const struct place_files *backups,
              struct bucket_restore *restore)
 {
-    bool has_history = bucket_has_history(bucket);
-    if (backups->count == 0 && has_history) {
-        restore->at = "latest";
-        return bucket_fetch_history(bucket, restore);
-    }
     if (backups->count == 0) {
         place_say(&bucket->place, PLACE_ERROR, "there is no backup in BACKUP_TO");
         return 1;
     }
-    if (has_history)
-        place_say(&bucket->place, PLACE_WARNING,
-                  "the shipped history may be newer than this backup; see fetch --at latest");
     const struct place_file *newest = bucket_newest_backup(bucket, backups);
     if (!newest)
         return 1;

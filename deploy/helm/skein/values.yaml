@@ -82,8 +82,8 @@ backup:
   maxLossSeconds: 60
 
 restore:
-  # "history", "latest" for the newest backup, or a backup or RDB file in the place given above.
-  # A new cluster starts from it.
+  # "latest" for the newest state, whether that is a backup or shipped history; "history"; or a
+  # backup or RDB file in the place given above. A new cluster starts from it.
   from: ""
   # With "history": a time, and a timeline if several were shipped at that time.
   at: latest

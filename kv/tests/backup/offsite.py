@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""skein-backup with a key and a place of its own, which is a folder or a bucket on loopback."""
+"""skein backup with a key and a place of its own, which is a folder or a bucket on loopback."""
 import contextlib
 import datetime
 import os
@@ -11,7 +11,6 @@ import sys
 from harness import ENVIRONMENT, PATIENCE, until
 
 TOP = pathlib.Path(__file__).resolve().parents[3]
-SCRIPT = TOP / "packaging/skein-backup"
 
 
 @contextlib.contextmanager
@@ -45,6 +44,7 @@ def object_store(store):
 class Place:
     def __init__(self, store, **variables):
         self.store, self.folder, self.temporary = store, store.dir / "place", store.dir / "tmp"
+        self.command = [os.path.abspath(store.skein), "backup"]
         self.folder.mkdir(exist_ok=True)
         self.temporary.mkdir(exist_ok=True)
         key = store.dir / "backup.key"
@@ -55,7 +55,7 @@ class Place:
             "BACKUP_IDENTITY": key, "BACKUP_RECIPIENTS": subprocess.check_output(["age-keygen", "-y", key]), **variables}
 
     def run(self, *words, status=0, says="", **variables):
-        done = subprocess.run([SCRIPT, *words], env=self.variables | variables, capture_output=True, check=False,
+        done = subprocess.run([*self.command, *words], env=self.variables | variables, capture_output=True, check=False,
                               timeout=200)
         assert done.returncode == status and says in done.stderr.decode(), (words, done.returncode, done.stderr.decode())
         return done.stdout
@@ -75,7 +75,7 @@ class Place:
     @contextlib.contextmanager
     def shipping(self):
         with open(self.store.dir / "ship.log", "ab") as log, subprocess.Popen(
-                [SCRIPT, "ship"], env=self.variables, stderr=log) as shipper:
+                [*self.command, "ship"], env=self.variables, stderr=log) as shipper:
             try:
                 until(lambda: "timeline" in self.store.log("ship"), "shipping has begun")
                 yield

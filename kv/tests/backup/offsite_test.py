@@ -16,7 +16,7 @@ import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[3] / "tests"))
 from harness import ENVIRONMENT, until
-from offsite import TOP, serve_s3
+from offsite import serve_s3
 from harness.store import Store, slot, strings_in
 
 SKEIN, KEYS = os.path.abspath(sys.argv[1]), 100
@@ -26,7 +26,7 @@ SMALL = ["--shards", "1"]
 def shell(store, command, status=0, says="", stdin=b"", **variables):
     """Runs a command line in the store's folder, with no variable of the caller's but PATH."""
     (store.dir / "tmp").mkdir(exist_ok=True)
-    path = f"{os.path.dirname(SKEIN)}:{TOP / 'packaging'}:{ENVIRONMENT['PATH']}"
+    path = f"{os.path.dirname(SKEIN)}:{ENVIRONMENT['PATH']}"
     done = subprocess.run(
         ["bash", "-o", "pipefail", "-c", command], cwd=store.dir, input=stdin, capture_output=True,
         check=False, timeout=200, env={"PATH": path, "HOME": store.dir, "TMPDIR": store.dir / "tmp",
@@ -103,7 +103,7 @@ def case_recipe():
                     "RCLONE_LOW_LEVEL_RETRIES": "1"}
 
         def fails(status, says, **changes):
-            shell(store, "skein-backup", status, says, **settings | changes)
+            shell(store, "skein backup save", status, says, **settings | changes)
             assert sorted(os.listdir(folder)) == [*old, "by-hand.snap"]
             assert "record-backup" not in store.log(1)
 
@@ -123,19 +123,18 @@ def case_recipe():
             store.refused("NAME SECONDS", "record-backup", "earlier", "1h")
             store.ctl("record-backup", "earlier", 1)
             assert "earlier" in until(overdue, "the backup is overdue")[0]["message"]
-            shell(store, "skein-backup", **settings)
+            shell(store, "skein backup save", **settings)
             assert not overdue()
             until(lambda: b"backup_max_age_seconds 93600" in store.http(1, "GET", "/metrics").body, "it is counted")
-            *kept, new = shell(store, "skein-backup list", **settings).decode().split()
+            *kept, new = shell(store, "skein backup list", **settings).decode().split()[2::2]
             assert kept == old[2:] and b"filler" not in (folder / new).read_bytes()
-            # As from cron: PATH lacks the unpacked archive, and only the script has a link.
-            shell(store, f"mkdir -p bin; cp '{TOP}/packaging/skein-backup' bin; ln -sf '{SKEIN}' bin; "
-                  "ln -sf bin/skein-backup linked; PATH=${PATH#*:} KEEP_COUNT=1 ./linked", **settings)
+            # As from cron, where PATH lacks the program.
+            shell(store, f"PATH=${{PATH#*:}} KEEP_COUNT=1 '{SKEIN}' backup save", **settings)
             assert [(folder / name).exists() for name in (*kept, "by-hand.snap")] == [False, True, True]
             shell(store, f"skein snapshot verify '{folder / new}'", 1, "age -d")
-            shell(store, f"skein-backup fetch {old[0]}", 1, "there is no backup", **settings)
-            shell(store, "BACKUP_IDENTITY=other.key skein-backup fetch", 1, "cannot fetch", **settings)
-            restore(store, "skein-backup fetch", **settings)
+            shell(store, f"skein backup fetch {old[0]}", 1, "there is no backup", **settings)
+            shell(store, "BACKUP_IDENTITY=other.key skein backup fetch", 1, "cannot fetch", **settings)
+            restore(store, "skein backup fetch", **settings)
 
 
 def case_cut_upload():
@@ -145,17 +144,17 @@ def case_cut_upload():
     with Store(SKEIN, 1, *SMALL) as store:
         store.fill(5000)
         remote = {"BACKUP_TO": ":local:far"}
-        shell(store, """mkdir far; set -m; TMPDIR=. RCLONE_BWLIMIT=1k skein-backup &
+        shell(store, """mkdir far; set -m; TMPDIR=. RCLONE_BWLIMIT=1k skein backup save &
                         until [ -n "$(ls -A far)" ]; do sleep 0.1; done; kill -KILL -$!""", **remote)
-        assert not shell(store, "skein-backup list", **remote)
+        assert b"neither a backup nor history" in shell(store, "skein backup list", **remote)
         [half] = (store.dir / "far").iterdir()
         assert ".snap" not in half.name, "two runs in one second would write to the same file"
         other = store.dir / "far/by-hand"
         other.write_text("mine")
         for file in (half, other):
             os.utime(file, (1e9, 1e9))
-        shell(store, "skein-backup && skein-backup fetch | skein snapshot verify -", **remote)
-        assert not half.exists() and shell(store, "skein-backup fetch by-hand", **remote) == b"mine"
+        shell(store, "skein backup save && skein backup fetch | skein snapshot verify -", **remote)
+        assert not half.exists() and shell(store, "skein backup fetch by-hand", **remote) == b"mine"
 
 
 def case_stale():

@@ -19,7 +19,7 @@ import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[3] / "tests"))
 from harness import Disk, until
-from offsite import SCRIPT, Place, object_store
+from offsite import Place, object_store
 from harness.store import Store
 
 SKEIN = os.path.abspath(sys.argv[1])
@@ -68,7 +68,7 @@ def case_pieces():
         store.settled()
         place = Place(store)
         place.run("ship", status=64, says="at least 5", BACKUP_MAX_LOSS_SECONDS="4")
-        place.run("times", status=1, says="no history")
+        assert b"neither a backup nor history" in place.run("list")
         too_early = f"@{int(time.time()) - 3600}"
         place.run("ship", "once", says="encrypted for 1")
         until(lambda: b"skein_cluster_shipping_max_lag_seconds 120" in store.http(1, "GET", "/metrics").body,
@@ -92,7 +92,7 @@ def case_pieces():
         def without(piece, moment, says):
             piece.rename(place.folder / "away")
             place.refuses(moment, 2, says)
-            assert says.encode() in place.run("times", status=2)
+            assert says.encode() in place.run("list", status=2)
             if piece != start:
                 assert state_at(place, moments["value-one"]) == "value-one"
             (place.folder / "away").rename(piece)
@@ -108,7 +108,7 @@ def case_pieces():
         place.refuses("latest", 2, "missing")
         two.write_bytes(whole)
         (two.parent / "notes").touch()
-        place.run("times", says="notes' is foreign")
+        place.run("list", says="notes' is foreign")
 
 
 def case_timelines():
@@ -213,7 +213,7 @@ def case_stall():
             server.send_signal(signal.SIGCONT)
             until(lambda: "shipping_gap" in problems() and "shipping_lag" not in problems(), "the gap is reported")
             place.await_time(mark(store, "value-end"))
-        assert "gap:" in store.log("ship") and b"gap" in place.run("times")
+        assert "gap:" in store.log("ship") and b"gap" in place.run("list")
         place.refuses(lost, 1, "lies in a gap")
         assert [state_at(place, one) for one in (shipped, "latest")] == ["value-one", "value-end"]
 
@@ -232,7 +232,7 @@ def case_two():
             until(is_noticed, "the second shipper is noticed")
             moments["value-end"] = mark(store, "value-end")
             place.await_time(moments["value-end"])
-        assert b"gap" not in place.run("times")
+        assert b"gap" not in place.run("list")
         assert {value: state_at(place, moment) for value, moment in moments.items()} == {one: one for one in moments}
 
 
@@ -241,13 +241,13 @@ def case_rclone_variables():
         place = Place(store, BACKUP_TO=f":local:{store.dir}/place", RCLONE_PROGRESS="true", RCLONE_EXCLUDE="*",
                       RCLONE_IGNORE_EXISTING="true", RCLONE_MAX_SIZE="1B", RCLONE_CSV="true", RCLONE_HEAD="1",
                       RCLONE_LOG_FILE="/dev/stdout")
-        place.run(status=64, says="RCLONE_DRY_RUN", RCLONE_DRY_RUN="true")
+        place.run("save", status=64, says="RCLONE_DRY_RUN", RCLONE_DRY_RUN="true")
         for value, noise in (("value-one", {"RCLONE_LOG_LEVEL": "INFO"}), ("value-two", {"RCLONE_VERBOSE": "2"})):
             mark(store, value)
             place.run("ship", "once", **noise)
             assert value.encode() in place.run("fetch", "--at", "latest", **noise)
-        place.run(says="encrypted for 1", **noise)
-        (store.dir / "backup").write_bytes(place.run("fetch", says="may be newer", **noise))
+        place.run("save", says="encrypted for 1", **noise)
+        (store.dir / "backup").write_bytes(place.run("fetch", **noise))
         store.run("snapshot", "verify", store.dir / "backup")
 
 
@@ -258,7 +258,7 @@ def case_successor():
         store.fill(2000)
         mark(store, "value-old")
         place.run("ship", "once")
-        place.run()
+        place.run("save")
         [nightly] = place.folder.glob("*.age")
         nightly.rename(place.folder / "2020-01-01T000000Z.snap.age")
         lost = place.pieces()[0].parent.name[:8]
@@ -276,12 +276,12 @@ def case_successor():
         too_late = mark(store, "value-new")
         place.run("ship", "once")
         place.run("fetch", "--at", too_late, says=f"not known to continue timeline {lost}")
-        place.run()
-        place.run("fetch", says="2020-01-01T000000Z.snap.age has")
+        place.run("save")
+        place.run("fetch", status=1, says="--timeline")
 
         # Nothing of the lost cluster expires, until the operator removes it.
         place.run("ship", "once", KEEP_DAYS="0", KEEP_COUNT="0")
-        place.run(says="2020-01-01T000000Z.snap.age is kept", KEEP_COUNT="1")
+        place.run("save", says="2020-01-01T000000Z.snap.age is kept", KEEP_COUNT="1")
         assert state_at(place, "latest", "--timeline", lost) == "value-old"
         assert re.search(f"timeline {lost}\n.*skein backup remove", skein(place, "status"))
         skein(place, "backup", "remove", "--timeline", own, "--yes", status=1, says="uses another timeline")
@@ -327,10 +327,10 @@ def case_keys():
         assert sum(".base" in piece.name for piece in place.pieces()) == 1
         assert b"value-old" in place.run("fetch", "--at", early, BACKUP_IDENTITY=former_file)
         place.run("fetch", "--at", "latest", status=2, says=new[:12].decode(), BACKUP_IDENTITY=former_file)
-        for text in (place.run("times").splitlines()[-1], store.run("status", "--connect", store.address()).stdout.encode()):
+        for text in (place.run("list").splitlines()[-1], store.run("status", "--connect", store.address()).stdout.encode()):
             assert new[:12] in text and former[:12] not in text, text
         assert b"value-new" in subprocess.check_output(
-            [SCRIPT, "fetch", "--at", "latest"], input=(store.dir / "backup.key").read_bytes(),
+            [*place.command, "fetch", "--at", "latest"], input=(store.dir / "backup.key").read_bytes(),
             env=place.variables | {"BACKUP_IDENTITY": "/dev/stdin"})
 
 
@@ -368,7 +368,7 @@ def case_damage():
     with Store(SKEIN, 1, *SMALL) as store:
         place = Place(store, BACKUP_RECIPIENTS="")
         mark(store, "value-one")
-        place.run()
+        place.run("save")
         [nightly] = place.folder.glob("*.snap")
         whole = place.run("fetch")
         for content in (whole[:-4096], whole[:5], bytes(len(whole)), whole.replace(b"value-one", b"value-two")):
@@ -377,7 +377,7 @@ def case_damage():
         place.run("ship", "once")
         [start] = place.pieces()
         start.write_bytes(b"")
-        assert b"can be restored" not in place.run("times", status=2, says="is empty")
+        assert b"can be restored" not in place.run("list", status=2, says="is empty")
         place.run("ship", "once", says="a new backup follows")
         assert problems_of(store) == {"shipping_damaged": "notice"}
         assert state_at(place, "latest") == "value-one"
@@ -415,7 +415,7 @@ def case_split():
             store.fill(100)
             for _ in range(2):
                 place.run("ship", "once")
-            times = place.run("times").decode()
+            times = place.run("list").decode()
             assert ("gap" in times) == ("shipping_gap" in problems_of(store)) == has_gap, times
             for line in times.splitlines():
                 for end in line.split()[1:3] if "can be restored" in line else ():
@@ -441,7 +441,7 @@ def case_full_hold():
         moment = mark(store, "value-new")
         assert store.pipeline(1, ["DEL state"]) == [":1"]
         place.run("ship", "once")
-        assert "gap" not in place.run("times").decode() and state_at(place, moment) == "value-new"
+        assert "gap" not in place.run("list").decode() and state_at(place, moment) == "value-new"
         skein(place, "snapshot", "save", str(store.dir / "past"), "--at", moment)
         assert b"value-new" in (store.dir / "past").read_bytes()
 
@@ -456,17 +456,18 @@ def case_downloads():
     """rclone succeeds without having fetched anything, as it does without the permission to read."""
     with Store(SKEIN, 1, *SMALL) as store:
         place = Place(store, BACKUP_TO=f":local,nounc=true:{store.dir}/place")
-        for words in (["ship", "once"], ["ship", "once"], []):
+        for words in (["ship", "once"], ["ship", "once"], ["save"]):
             place.run(*words)
         assert [one["place"] for one in store.api(1, "GET", "history")["places"]] == [f":local:{place.folder}"]
         (store.dir / "rclone").write_text(f'#!/bin/sh\n[ "$1" = "$SKIPPED" ] || exec {shutil.which("rclone")} "$@"\n')
         (store.dir / "rclone").chmod(0o755)
         path, stored = f"{store.dir}:{place.variables['PATH']}", place.pieces()
-        for skipped, *words in (("copy", "fetch"), ("copy", "fetch", "--at=latest"), ("cat", "times"), ("cat", "ship", "once")):
+        for skipped, *words in (("copy", "fetch"), ("copy", "fetch", "--at=latest"), ("cat", "ship", "once")):
             assert not place.run(*words, status=1, says="permission to read", PATH=path, SKIPPED=skipped)
+        place.run("list", status=1, says="permission to read", PATH=path, SKIPPED="cat")
         assert place.pieces() == stored
         on_terminal("age -p -o ~/locked ~/backup.key", place.variables)
-        assert on_terminal(f"BACKUP_IDENTITY=~/locked {SCRIPT} fetch --at latest >~/backup", place.variables) == 1
+        assert on_terminal(f"BACKUP_IDENTITY=~/locked skein backup fetch --at latest >~/backup", place.variables) == 1
         store.run("snapshot", "verify", store.dir / "backup")
 
 
@@ -509,13 +510,13 @@ def case_promise():
         # The same holds for nightly backups, but not for those of another destination.
         place.variables["BACKUP_TO"] = nightly = store.dir / "nightly"
         nightly.mkdir()
-        place.run()
+        place.run("save")
         place.run("rehearse")
         [newest] = nightly.glob("*.snap")
         older = newest.rename(nightly / "2020-01-01T000000Z.snap")
         place.run("rehearse", status=2, says=f"recorded the backup {newest.name}")
         place.run("rehearse", older.name)
-        place.run(BACKUP_TO=place.folder)
+        place.run("save", BACKUP_TO=place.folder)
         place.run("rehearse")
         for words in (["save", "--lost=db1"], ["rehearse", "--remove-replaced"], ["list", "--attempt=2"]):
             skein(place, "backup", *words, status=64, says="only restore takes")
@@ -551,7 +552,7 @@ def case_renumbered():
             place.run("ship", "once")
         for piece in hidden.glob("0*"):
             piece.rename(place.pieces()[0].parent / piece.name)
-        place.run("times", says="began again")
+        place.run("list", says="began again")
         assert [state_at(place, one) for one in (early, "latest")] == ["value-old", "value-new"]
         mark(store, "value-end")
         place.run("ship", "once", says="a new backup follows")
@@ -572,18 +573,18 @@ def case_slips():
                      "\ufeffKEEP_DAYS=90", "KEEP_DAYS=90\nKEEP_DAYS=9", "NOTE='open\nKEEP_DAYS=90",
                      "TZ=UTC KEEP_DAYS=90", "TZ=UTC \\\nKEEP_COUNT=90"):
             settings.write_text(text)
-            place.run(status=3, says="snapshot.env:1:")
+            place.run("save", status=3, says="snapshot.env:1:")
         settings.write_text("export BACKUP_RECIPIENTS=age1key")
-        place.run(status=64, says="nothing is stored")
+        place.run("save", status=64, says="nothing is stored")
         settings.write_text('# A comment.\r\n\r\nHTTPS_PROXY=\r\nKEEP_DAYS=7\r\n KEEP_DAYS = "14"\r\n')
-        place.run(status=3, says="KEEP_DAY is ignored", KEEP_DAY="90")
+        place.run("save", status=3, says="KEEP_DAY is ignored", KEEP_DAY="90")
         for library in pathlib.Path("/usr/lib").glob("*/faketime/libfaketime.so.1"):
             mark(store, "value-old")
-            place.run(status=3, says="clock differs", LD_PRELOAD=library, FAKETIME="+365d",
+            place.run("save", status=3, says="clock differs", LD_PRELOAD=library, FAKETIME="+365d",
                       FAKETIME_DONT_FAKE_MONOTONIC="1", ASAN_OPTIONS="verify_asan_link_order=0")
         assert old.exists()
         mark(store, "value-new")
-        place.run(says=f"removed {old.name}")
+        place.run("save", says=f"removed {old.name}")
         assert b"value-new" in place.run("fetch", says=f"{future.name} is dated in the future")
 
         # Without the cluster, this machine's clock may as well be slow.
@@ -600,7 +601,7 @@ def case_leap():
     with Store(SKEIN, 1, *SMALL) as store:
         place = Place(store, BACKUP_RECIPIENTS="", KEEP_COUNT="1")
         place.run("ship", "once")
-        place.run()
+        place.run("save")
         stored = [*place.pieces(), *place.folder.glob("*.snap")]
 
         def restart(days):

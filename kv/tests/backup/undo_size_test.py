@@ -18,7 +18,7 @@ import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[3] / "tests"))
 from harness import PATIENCE, Cluster, Disk, run, until
-from offsite import SCRIPT, Place
+from offsite import Place
 
 parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
 parser.add_argument("skein")
@@ -133,8 +133,8 @@ def drill_bucket():
         place = Place(cluster)
 
         def backup(*words, **options):
-            with step(f"skein-backup {words[0]}"):
-                subprocess.run([*LIMIT * (words[0] == "fetch"), SCRIPT, *words], env=place.variables, check=True,
+            with step(f"skein backup {words[0]}"):
+                subprocess.run([*LIMIT * (words[0] == "fetch"), *place.command, *words], env=place.variables, check=True,
                                timeout=SECONDS, **options)
         cluster.start(1, disk=Disk(size_bytes=3 * SIZE), memory_bytes=MEMORY)
         cluster.await_serving(1)

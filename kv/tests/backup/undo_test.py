@@ -104,7 +104,7 @@ def case_bank():
             with place.shipping():
                 moment, balances = run_bank(store)
                 place.await_time(now())
-            assert b"gap" not in place.run("times")
+            assert b"gap" not in place.run("list")
             for node in NODES:
                 if node in store.processes:
                     store.kill(node)

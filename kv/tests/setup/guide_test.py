@@ -72,7 +72,6 @@ def install(flags=SMALL, **scripts):
     folder = pathlib.Path("bin").absolute()
     folder.mkdir()
     (folder / "skein").symlink_to(skein)
-    (folder / "skein-backup").symlink_to(TOP / "packaging/skein-backup")
     for name, text in scripts.items():
         (folder / name).write_text(f"#!/bin/sh -e\nTOP='{TOP}' SCRATCH='{os.getcwd()}' "
                                    f"SMALL='{' '.join(flags)}'\n{text}")

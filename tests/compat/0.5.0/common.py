@@ -32,11 +32,10 @@ def moment():
 
 
 def backup_script(root, *words, to=os.devnull, connect=NODES):
-    """Runs the skein-backup of an installation or a source tree. The remote is ROOT/bucket, without encryption."""
-    script = next(filter(os.path.exists, [f"{BIN}/skein-backup", f"{BIN}/../packaging/skein-backup"]), "skein-backup")
+    """Runs `skein backup`. The remote is ROOT/bucket, without encryption."""
     env = {k: v for k, v in ENV.items() if not k.startswith(("RCLONE_", "BACKUP_", "KEEP_"))}
     env |= {"PATH": f"{BIN}:{ENV['PATH']}", "SKEIN_CONNECT": connect, "BACKUP_TO": f"kept:{root}/bucket", "KEEP_DAYS": "9999",
             "RCLONE_CONFIG": os.devnull, "RCLONE_CONFIG_KEPT_TYPE": "local", "TMPDIR": root}
     os.makedirs(f"{root}/bucket", exist_ok=True)
     with open(to, "wb") as out:
-        run(script, *words, env=env, stdout=out)
+        run(SKEIN, "backup", *words, env=env, stdout=out)

@@ -22,15 +22,14 @@ PLACE = "kept:bucket"
 
 
 def backup_script(root, *words, to=None, **variables):
-    """Runs the skein-backup of an installation or a source tree. The cluster records the place, so its name is always the same."""
-    script = next(filter(os.path.exists, [f"{common.BIN}/skein-backup", f"{common.BIN}/../packaging/skein-backup"]), "skein-backup")
+    """Runs `skein backup`. The cluster records the place, so its name is always the same."""
     env = {k: v for k, v in ENV.items() if not k.startswith(("RCLONE_", "BACKUP_", "KEEP_"))}
     env |= {"PATH": f"{common.BIN}:{ENV['PATH']}", "SKEIN_CONNECT": NODES, "BACKUP_TO": PLACE, "KEEP_DAYS": "9999", "TMPDIR": root,
             "RCLONE_CONFIG": os.devnull, "RCLONE_CONFIG_KEPT_TYPE": "alias", "RCLONE_CONFIG_KEPT_REMOTE": root, **variables}
     if not to:
-        return run(script, *words, env=env)
+        return run(SKEIN, "backup", *words, env=env)
     with open(to, "wb") as out:
-        run(script, *words, env=env, stdout=out)
+        run(SKEIN, "backup", *words, env=env, stdout=out)
 
 
 def partitions():
@@ -172,7 +171,7 @@ def check_bucket(name, root):
     for at, time_of in (("old", moments.times["old"]), ("split", moments.times["split"]), ("anew", "latest")):
         save_backup(f"the bucket at {at}", root, moments.lines[at], lambda file: backup_script(root, "fetch", "--at", time_of, to=file))()
     (recipient,) = moments.lines["sealed"]
-    assert recipient[:10] in backup_script(root, "times", BACKUP_TO="kept:sealed"), "the key of the sealed bucket is not named"
+    assert recipient[:10] in backup_script(root, "list", BACKUP_TO="kept:sealed"), "the key of the sealed bucket is not named"
     with Cluster(root, SETS[name]) as cluster:
         for n in cluster.nodes:
             cluster.client(n)

@@ -58,7 +58,7 @@ history) name=(--at "$RESTORE_AT" ${RESTORE_TIMELINE:+--timeline "$RESTORE_TIMEL
 *) name=("$RESTORE_FROM") ;;
 esac
 rm -rf restoring
-skein-backup fetch "${name[@]}" >"$work/backup"
+skein backup fetch "${name[@]}" >"$work/backup"
 skein snapshot restore "$work/backup" --data restoring --cluster "$CLUSTER"
 mv restoring skein-node
 sync .

@@ -21,7 +21,7 @@ spec:
           containers:
             - name: backup
               {{- include "skein.container" . | nindent 14 }}
-              command: [skein-backup]
+              command: [skein, backup, save]
               {{- include "skein.backupEnv" . | nindent 14 }}
                 - {name: SKEIN_CONNECT, value: {{ include "skein.connect" . | quote }}}
                 - {name: BACKUP_RECIPIENTS, value: {{ join " " $backup.recipients | quote }}}

@@ -23,7 +23,7 @@ spec:
       containers:
         - name: ship
           {{- include "skein.container" . | nindent 10 }}
-          command: [skein-backup, ship]
+          command: [skein, backup, ship]
           {{- include "skein.backupEnv" . | nindent 10 }}
             - {name: SKEIN_CONNECT, value: {{ include "skein.connect" . | quote }}}
             - {name: BACKUP_RECIPIENTS, value: {{ join " " $backup.recipients | quote }}}
