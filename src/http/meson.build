@@ -29,9 +29,6 @@ http_args = libraries_only ? ['-DWITHOUT_TELEMETRY'] : []
 if have_http2
   http_sources += files('h2/events.c', 'h2/keepalive.c', 'h2/ping.c', 'h2/session.c', 'h2/stream.c',
                         'h2/window.c', 'h2/flood.c', 'h2/stalls.c')
-  if cc.has_function('nghttp2_option_set_stream_reset_rate_limit', dependencies: nghttp2)
-    http_args += '-DHAVE_NGHTTP2_RESET_RATE_LIMIT'
-  endif
 else
   http_sources += files('h2/off.c')
 endif

@@ -21,6 +21,38 @@
 
 const bool h2_available = true;
 
+/* The loaded nghttp2 may be newer than its headers, so these are weak references where the linker
+ * allows that. */
+#ifdef __ELF__
+void set_reset_limit(nghttp2_option *option, uint64_t burst,
+                     uint64_t rate) __asm__("nghttp2_option_set_stream_reset_rate_limit")
+    __attribute__((weak));
+void set_glitch_limit(nghttp2_option *option, uint64_t burst,
+                      uint64_t rate) __asm__("nghttp2_option_set_glitch_rate_limit")
+    __attribute__((weak));
+#endif
+
+/* nghttp2's limits on resets and on ignored frames read the real clock and punish busy peers.
+ * Versions 1.67 and 1.68 even count the data of a download that we have cancelled. flood.c has its
+ * own limits. */
+static void
+disable_rate_limits(nghttp2_option *option)
+{
+#ifdef __ELF__
+    if (set_reset_limit)
+        set_reset_limit(option, UINT64_MAX / 2, 0);
+    if (set_glitch_limit)
+        set_glitch_limit(option, UINT64_MAX / 2, 0);
+#else
+#if NGHTTP2_VERSION_NUM >= 0x013900
+    nghttp2_option_set_stream_reset_rate_limit(option, UINT64_MAX / 2, 0);
+#endif
+#if NGHTTP2_VERSION_NUM >= 0x014300
+    nghttp2_option_set_glitch_rate_limit(option, UINT64_MAX / 2, 0);
+#endif
+#endif
+}
+
 static void
 open_nghttp2(struct h2_session *session)
 {
@@ -37,11 +69,7 @@ open_nghttp2(struct h2_session *session)
     nghttp2_option_set_peer_max_concurrent_streams(option, ASSUMED_STREAM_COUNT);
     if (!session->front)
         nghttp2_option_set_no_rfc9113_leading_and_trailing_ws_validation(option, 1);
-#ifdef HAVE_NGHTTP2_RESET_RATE_LIMIT
-    /* Disable nghttp2's limit on resets, which reads the real clock and punishes busy clients.
-     * flood.c has its own limit. */
-    nghttp2_option_set_stream_reset_rate_limit(option, UINT64_MAX / 2, 0);
-#endif
+    disable_rate_limits(option);
     int rc = session->front
                  ? nghttp2_session_server_new3(&session->ng, callbacks, session, option, &mem)
                  : nghttp2_session_client_new3(&session->ng, callbacks, session, option, &mem);
