@@ -145,6 +145,47 @@ quick_migrations_lose_nothing(struct check *check)
     quic_pair_close(&pair);
 }
 
+/* Moves without a spare ID alternate with moves that have one, so the acceptor's paths share IDs.
+ */
+static void
+moves_between_requests_lose_nothing(struct check *check)
+{
+    struct quic_pair pair;
+    struct skein_stream *ends[2];
+    quic_pair_open(&pair, DEFAULTS);
+    CHECK(check, quic_pair_streams(&pair, ends) == 0);
+    for (unsigned round = 0; round < 60 && check->failed_count == 0; round++) {
+        CHECK(check, quic_test_transfer(ends[0], ends[1], 1));
+        CHECK(check, quic_test_transfer(ends[1], ends[0], 1));
+        for (unsigned i = 0; i < 2 + round % 2; i++) {
+            CHECK(check, skein_quic_rebind(pair.nodes[0].quic, &quic_test_loopback) == 0);
+            skein_sleep(skein_deadline_in(skein_random() % (MS_NS / 2)));
+        }
+    }
+    skein_stream_close(ends[0]);
+    skein_stream_close(ends[1]);
+    quic_pair_close(&pair);
+}
+
+static void
+offers_of_retired_ids_are_blanked(struct check *check)
+{
+#define OFFER(sequence, prior_to)     \
+    "\x18" sequence prior_to "\4idid" \
+    "sixteen byte key"
+#define OTHERS                 \
+    "\2\5\0\1\0\x18\x18"       \
+    "\x0e\0\x40\x18\2\x18\x18" \
+    "\x1a"                     \
+    "\x18\0\0\0\0\0\0\0"
+#define BLANK "\1\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0"
+    uint8_t frames[] =
+        OFFER("\1", "\0") OTHERS OFFER("\5", "\5") OFFER("\4", "\0") "\x08\0" OFFER("\0", "\0");
+    static const uint8_t wanted[] = BLANK OTHERS OFFER("\5", "\5") BLANK "\x08\0" OFFER("\0", "\0");
+    quic_blank_retired_ids(frames, sizeof(frames) - 1, 2);
+    CHECK(check, sizeof(frames) == sizeof(wanted) && memcmp(frames, wanted, sizeof(frames)) == 0);
+}
+
 /* The packet that opens the stream is lost, and so is a later one that ends it. */
 static void
 an_empty_stream_is_lost(struct check *check)
@@ -511,6 +552,8 @@ const struct quic_case network_cases[] = {
     QUIC_CASE(a_thousand_streams_under_loss, IN_SIMULATOR),
     QUIC_CASE(migration_loses_nothing, ANYWHERE),
     QUIC_CASE(quick_migrations_lose_nothing, IN_SIMULATOR),
+    QUIC_CASE(moves_between_requests_lose_nothing, ANYWHERE),
+    QUIC_CASE(offers_of_retired_ids_are_blanked, ON_KERNEL),
     QUIC_CASE(an_empty_stream_is_lost, IN_SIMULATOR),
     QUIC_CASE(every_stream_is_freed_under_loss, IN_SIMULATOR),
     QUIC_CASE(a_nat_changes_the_port, IN_SIMULATOR),

@@ -11,8 +11,26 @@
 
 /* The layer is written for ngtcp2 1.x. This is everything that differs in Debian 12's 0.12.1. */
 
+/* A part of the private state of a connection of 0.12.1. retire.c says why it is needed. */
+struct compat_retirements {
+    const ngtcp2_mem *allocator; /* the last field of the member before it */
+    uint64_t retire_prior_to;
+    uint64_t unacked[16];
+    size_t unacked_count;
+};
+
+/* Before 1.4, a peer can make ngtcp2 abort, and retire.c prevents that only in 0.12.1. The loaded
+ * library decides, because it may differ from its headers. */
+static inline int
+compat_is_safe(void)
+{
+    int version = ngtcp2_version(0)->version_num;
+    return NGTCP2_VERSION_NUM >= 0x010000 ? version >= 0x010400 : version == 0x000c01;
+}
+
 #if NGTCP2_VERSION_NUM >= 0x010000
 
+#define COMPAT_RETIRES_TWICE 0
 #define COMPAT_TOKEN(header) ((header)->token)
 #define COMPAT_TOKEN_BYTES(header) ((header)->tokenlen)
 #define COMPAT_MARK_PRESENT(params, field) ((params)->field##_present = 1)
@@ -44,8 +62,15 @@ compat_expire_probe_timer(ngtcp2_conn *conn, ngtcp2_tstamp now)
 {
 }
 
+static inline struct compat_retirements *
+compat_find_retirements(ngtcp2_conn *conn, const ngtcp2_mem *allocator)
+{
+    return NULL;
+}
+
 #else
 
+#define COMPAT_RETIRES_TWICE 1
 #define COMPAT_TOKEN(header) ((header)->token.base)
 #define COMPAT_TOKEN_BYTES(header) ((header)->token.len)
 #define COMPAT_MARK_PRESENT(params, field) ((void)0)
@@ -106,6 +131,18 @@ compat_expire_probe_timer(ngtcp2_conn *conn, ngtcp2_tstamp now)
     memcpy(at + offsetof(ngtcp2_conn_stat, loss_detection_timer), &now, sizeof(now));
 }
 
+/* Searches a new connection from its current ID on. No earlier pointer to the allocator is followed
+ * by that many zeros. */
+static inline struct compat_retirements *
+compat_find_retirements(ngtcp2_conn *conn, const ngtcp2_mem *allocator)
+{
+    const struct compat_retirements fresh = {.allocator = allocator};
+    char *at = (char *)(uintptr_t)ngtcp2_conn_get_dcid(conn);
+    while (memcmp(at, &fresh, sizeof(fresh)) != 0)
+        at += _Alignof(struct compat_retirements);
+    return (void *)at;
+}
+
 #endif
 
 /*
@@ -124,17 +161,10 @@ compat_reset_stream(ngtcp2_conn *conn, int64_t id)
  * When a peer migrates while its NAT's new port is being validated, ngtcp2 goes on counting a
  * connection ID that it has retired, and closes the connection when the replacement arrives. So
  * after the handshake it is made to accept more IDs than it has announced. It has room for 8.
- *
- * That changes the library's private state, so it is done only up to the last version in which it
- * is known to work. The loaded library decides, because it may be newer than its headers.
  */
-#define COMPAT_RETIRED_IDS_UNTIL 0x010c00 /* 0.12.1 and 1.11 need it; in 1.24 it is not enough */
-
 static inline void
 compat_tolerate_retired_ids(ngtcp2_conn *conn)
 {
-    if (ngtcp2_version(0)->version_num >= COMPAT_RETIRED_IDS_UNTIL)
-        return;
     const ngtcp2_transport_params *announced = ngtcp2_conn_get_local_transport_params(conn);
     ((ngtcp2_transport_params *)(uintptr_t)announced)->active_connection_id_limit = 6;
 }

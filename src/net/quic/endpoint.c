@@ -11,7 +11,6 @@
 
 #define SOCKET_BUFFER_BYTES (4 << 20)
 #define WINDOW_BYTES_MAX ((size_t)1 << 30)
-#define ANNOUNCE_NS (500 * MS_NS)
 #define TIMEOUT_NS_MAX (UINT64_C(365) * 86400 * SECOND_NS)
 
 #define DEFAULT(option, value) ((option) = (option) ? (option) : (value))
@@ -159,6 +158,12 @@ skein_quic_open(struct skein_quic **out_quic, const struct skein_addr *local,
     struct skein_addr bound;
     if (!options.tls)
         return why_fail(-SKEIN_EINVALID, "set the option `tls`, from skein_tls_open_why");
+    if (!compat_is_safe())
+        return why_fail(
+            -EOPNOTSUPP,
+            "a peer could end the process through ngtcp2 %s; use version 0.12.1, or 1.4 "
+            "or later",
+            ngtcp2_version(0)->version_str);
     if (!complete_options(&options))
         return why_fail(-SKEIN_EINVALID,
                         "a size is out of range: stream_window_bytes is at least 1024, "
@@ -267,29 +272,6 @@ skein_quic_close(struct skein_quic *quic, uint64_t deadline_ns)
     quic_unref(quic);
 }
 
-static void
-migrate(struct skein_quic_conn *conn)
-{
-    struct quic_route route = conn->route;
-    ngtcp2_path_storage path;
-    route.local = conn->quic->local;
-    quic_route_to_path(&route, &path);
-    int rc = NGTCP2_ERR_INVALID_STATE;
-    if (conn->established)
-        rc = ngtcp2_conn_initiate_immediate_migration(conn->ng, &path.path, conn->quic->now_ns);
-    if (rc == NGTCP2_ERR_CONN_ID_BLOCKED) {
-        /* Earlier moves have used up the spare IDs. Keep the current one, which looks to the peer
-         * like a NAT's new mapping. ngtcp2 sends nothing for that, so pings must tell the peer. */
-        ngtcp2_conn_set_local_addr(conn->ng, &path.path.local);
-        quic_conn_set_keep_alive(conn, MIN(conn->keep_alive_ns, ANNOUNCE_NS));
-        conn->announces_address = true;
-    } else if (rc < 0) {
-        skein_quic_conn_abort(conn, 0); /* it is being dialed, or the peer forbids migration */
-        return;
-    }
-    quic_conn_schedule(conn);
-}
-
 int
 skein_quic_rebind(struct skein_quic *quic, const struct skein_addr *local)
 {
@@ -309,7 +291,7 @@ skein_quic_rebind(struct skein_quic *quic, const struct skein_addr *local)
         list_for_each_safe (link, &quic->conns) {
             struct skein_quic_conn *conn = LIST_ENTRY(link, struct skein_quic_conn, link);
             if (conn->dialed && !conn->route.relayed)
-                migrate(conn);
+                quic_conn_follow_endpoint(conn);
         }
         rc = start_io(quic);
     }

@@ -70,7 +70,7 @@ quic_send_retry(struct skein_quic *quic, const struct quic_route *route, const u
     ngtcp2_cid id;
     if (ngtcp2_accept(&header, data, count) != 0 || header.version != NGTCP2_PROTO_VER_V1)
         return;
-    quic_route_to_path(route, &path);
+    quic_route_to_path(route, false, 0, &path);
     quic_id_generate(quic, &id);
     ngtcp2_ssize token_bytes = ngtcp2_crypto_generate_retry_token(
         token, quic->retry_secret, sizeof(quic->retry_secret), header.version,
@@ -134,7 +134,7 @@ check_retry_token(struct skein_quic *quic, const struct quic_route *route,
                   const ngtcp2_pkt_hd *header, ngtcp2_cid *out_original_id)
 {
     ngtcp2_path_storage path;
-    quic_route_to_path(route, &path);
+    quic_route_to_path(route, false, 0, &path);
     return ngtcp2_crypto_verify_retry_token(out_original_id, COMPAT_TOKEN(header),
                                             COMPAT_TOKEN_BYTES(header), quic->retry_secret,
                                             sizeof(quic->retry_secret), header->version,

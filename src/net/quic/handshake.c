@@ -220,7 +220,11 @@ static const ngtcp2_callbacks callbacks = {
     .recv_client_initial = ngtcp2_crypto_recv_client_initial_cb,
     .recv_retry = ngtcp2_crypto_recv_retry_cb,
     .encrypt = ngtcp2_crypto_encrypt_cb,
+#if COMPAT_RETIRES_TWICE
+    .decrypt = quic_retire_decrypt,
+#else
     .decrypt = ngtcp2_crypto_decrypt_cb,
+#endif
     .hp_mask = ngtcp2_crypto_hp_mask_cb,
     .update_key = ngtcp2_crypto_update_key_cb,
     .delete_crypto_aead_ctx = ngtcp2_crypto_delete_crypto_aead_ctx_cb,
@@ -252,7 +256,7 @@ prepare(struct skein_quic_conn *conn, uint32_t packet_bytes_min, struct setup *s
 
     setup->callbacks = callbacks;
     quic_stream_set_callbacks(&setup->callbacks);
-    quic_route_to_path(&conn->route, &setup->path);
+    quic_route_to_path(&conn->route, conn->dialed, 0, &setup->path);
     quic_id_generate(conn->quic, &setup->id);
     quic_ids_add(conn, QUIC_ID_CONNECTION, setup->id.data, setup->id.datalen);
 
@@ -326,6 +330,7 @@ quic_conn_start_client(struct skein_quic_conn *conn, const struct quic_dial *dia
                                conn) != 0)
         return -SKEIN_ENOMEM;
     conn->ng = ng;
+    conn->retirements = compat_find_retirements(ng, &conn->allocator);
     gnutls_datum_t protocols[2] = {datum_of(dial->protocol)};
     size_t count = 1;
     if (dial->older_protocol)
@@ -360,6 +365,7 @@ quic_conn_start_server(struct skein_quic_conn *conn, const ngtcp2_pkt_hd *header
                                conn) != 0)
         return -SKEIN_ENOMEM;
     conn->ng = ng;
+    conn->retirements = compat_find_retirements(ng, &conn->allocator);
     gnutls_datum_t protocols[SKEIN_TLS_PROTOCOL_COUNT_MAX];
     size_t count = 0;
     for (size_t i = 0; i < BASE_COUNT_OF(quic->listeners); i++)

@@ -17,6 +17,7 @@
 #include "net/quic/compat.h"
 #include "net/quic/relay.h"
 #include "net/quic/relay_wire.h"
+#include "net/quic/retire.h"
 #include "net/tls/session.h"
 #include "skein/quic.h"
 #include "skein/timer.h"
@@ -208,7 +209,9 @@ struct skein_quic_conn {
     bool released;  /* the program has closed its handle */
     bool finishing; /* the connection closes once all its data is acknowledged */
     struct quic_route route;
-    uint32_t fixed_packet_bytes; /* 0 if ngtcp2 discovers the size */
+    uint16_t probed_number;                 /* of the dialer's latest new path (path.c) */
+    struct compat_retirements *retirements; /* inside `ng`; NULL if retire.c does not need it */
+    uint32_t fixed_packet_bytes;            /* 0 if ngtcp2 discovers the size */
     struct quic_mtu mtu;
     struct skein_list link;      /* in conns, and then in farewells */
     struct skein_list wait_link; /* in handshakes, and then in a listener's conns */
@@ -227,7 +230,9 @@ struct skein_quic_conn {
     uint64_t deadline_ns; /* the deadline of the handshake, or of a graceful close */
     uint64_t idle_timeout_ns;
     uint64_t keep_alive_ns; /* as configured; once established, the interval that applies */
-    bool announces_address; /* it pings until the peer answers at our new address (endpoint.c) */
+    /* After a move, the connection pings until the peer answers at our new address (path.c). */
+    enum { QUIC_ANNOUNCEMENT_NONE, QUIC_ANNOUNCEMENT_DUE, QUIC_ANNOUNCEMENT_SENT } announcement;
+    uint64_t settled_ns; /* until then, the peer may be validating that address */
     /* The bytes and packets received since the sender fiber last processed this connection. Their
      * acknowledgement is being delayed (receive.c). */
     size_t held_bytes, held_count;
@@ -330,9 +335,25 @@ void quic_queue_clear(struct quic_queue *queue);
 bool quic_addr_equal(const struct skein_addr *a, const struct skein_addr *b);
 /* Returns whether two routes have the same addresses. Their keys and relay numbers are ignored. */
 bool quic_route_equal(const struct quic_route *a, const struct quic_route *b);
-void quic_route_to_path(const struct quic_route *route, ngtcp2_path_storage *out_path);
+
+/* ---- path.c ---- */
+/* A connection's first path has the @number 0. */
+void quic_route_to_path(const struct quic_route *route, bool is_dialer, uint16_t number,
+                        ngtcp2_path_storage *out_path);
 /* Sets the addresses of @route from @path, and leaves the route's key unchanged. */
-void quic_route_from_path(struct quic_route *route, const ngtcp2_path *path);
+void quic_route_from_path(struct quic_route *route, const struct skein_quic_conn *conn,
+                          const ngtcp2_path *path);
+/* Gives the path under which ngtcp2 gets a packet that has arrived on @route. */
+void quic_path_of_packet(const struct skein_quic_conn *conn, const struct quic_route *route,
+                         ngtcp2_path_storage *out_path);
+/* Moves a dialed connection to @route, at once or when the peer has answered there. Returns 0, or
+ * an error of ngtcp2. */
+int quic_conn_migrate(struct skein_quic_conn *conn, const struct quic_route *route,
+                      bool is_immediate);
+/* Moves a dialed connection to its endpoint's new address, or ends it if it cannot move. */
+void quic_conn_follow_endpoint(struct skein_quic_conn *conn);
+/* Call it when packets have left while an announcement was due. */
+void quic_conn_note_announcement(struct skein_quic_conn *conn);
 
 /* ---- ids.c ---- */
 enum quic_id_kind { QUIC_ID_CONNECTION, QUIC_ID_RESET_TOKEN, QUIC_ID_CHANNEL };

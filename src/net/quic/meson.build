@@ -9,7 +9,8 @@ endforeach
 if have_quic
   quic_deps += gnutls
   quic_sources = files('budget.c', 'buffer.c', 'conn.c', 'datagram.c', 'dial.c', 'endpoint.c',
-    'fill.c', 'greet.c', 'handshake.c', 'ids.c', 'mtu.c', 'packet.c', 'pool.c', 'receive.c', 'refusal.c',
+    'fill.c', 'greet.c', 'handshake.c', 'ids.c', 'mtu.c', 'packet.c', 'path.c', 'pool.c',
+    'receive.c', 'refusal.c', 'retire.c',
     'address_book.c', 'tunnel.c', 'punch.c', 'relay_admission.c', 'relay_channel.c',
     'relay_client.c', 'relay_server.c', 'send.c', 'shards.c', 'stream.c', 'stream_events.c')
 else

@@ -1,9 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Queued packets, and routes in the form that ngtcp2 uses. */
+/* Queued packets and their routes. */
 #include "net/quic/internal.h"
-
-/* A relayed path has this address at both ends. It is from the discard prefix (RFC 6666). */
-static const struct skein_addr relayed_addr = {.ip = {1, 0, [15] = 1}, .port = 1};
 
 struct quic_packet *
 quic_packet_new(const struct quic_route *route, const void *data, size_t count)
@@ -70,43 +67,4 @@ quic_route_equal(const struct quic_route *a, const struct quic_route *b)
 {
     return a->relayed == b->relayed && quic_addr_equal(&a->remote, &b->remote) &&
            quic_addr_equal(&a->local, &b->local);
-}
-
-/* ngtcp2 only compares and copies addresses, so IPv4 stays in its mapped form. */
-static void
-to_sockaddr(const struct skein_addr *addr, ngtcp2_sockaddr_union *storage, ngtcp2_addr *out)
-{
-    storage->in6 = (struct sockaddr_in6){
-        .sin6_family = AF_INET6, .sin6_port = htons(addr->port), .sin6_scope_id = addr->scope};
-    memcpy(&storage->in6.sin6_addr, addr->ip, sizeof(addr->ip));
-    *out = (ngtcp2_addr){&storage->sa, sizeof(storage->in6)};
-}
-
-static struct skein_addr
-from_sockaddr(const ngtcp2_addr *from)
-{
-    const struct sockaddr_in6 *in6 = (const void *)from->addr;
-    struct skein_addr addr = {.port = ntohs(in6->sin6_port), .scope = in6->sin6_scope_id};
-    memcpy(addr.ip, &in6->sin6_addr, sizeof(addr.ip));
-    return addr;
-}
-
-void
-quic_route_to_path(const struct quic_route *route, ngtcp2_path_storage *out)
-{
-    to_sockaddr(route->relayed ? &relayed_addr : &route->local, &out->local_addrbuf,
-                &out->path.local);
-    to_sockaddr(route->relayed ? &relayed_addr : &route->remote, &out->remote_addrbuf,
-                &out->path.remote);
-    out->path.user_data = NULL;
-}
-
-void
-quic_route_from_path(struct quic_route *route, const ngtcp2_path *path)
-{
-    route->local = from_sockaddr(&path->local);
-    route->remote = from_sockaddr(&path->remote);
-    route->relayed = quic_addr_equal(&route->local, &relayed_addr);
-    if (route->relayed)
-        route->local = route->remote = (struct skein_addr){0};
 }

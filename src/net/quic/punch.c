@@ -152,15 +152,12 @@ static void
 return_to_relay(struct skein_quic_conn *conn, uint8_t relay)
 {
     uint64_t now_ns = conn->quic->now_ns;
-    ngtcp2_path_storage path;
-    quic_route_to_path(&(struct quic_route){.relayed = true}, &path);
-    if (ngtcp2_conn_initiate_immediate_migration(conn->ng, &path.path, now_ns) < 0)
+    if (quic_conn_migrate(conn, &(struct quic_route){.relayed = true}, true) < 0)
         return;
     conn->route.relay = relay;
     conn->punch->attempt_count = conn->punch->unanswered_count = 0;
     conn->punch->is_suspect = conn->punch->awaits_answer = false;
     conn->punch->next_ns = now_ns + PUNCH_INTERVAL_NS;
-    quic_conn_schedule(conn);
 }
 
 void
@@ -220,11 +217,7 @@ try_direct_path(struct skein_quic_conn *conn, const struct skein_addr *observed)
     if (candidates.count == 0)
         return;
     size_t turn = (punch->attempt_count - 1) % candidates.count;
-    struct quic_route route = {.local = conn->quic->local, .remote = candidates.list[turn]};
-    ngtcp2_path_storage path;
-    quic_route_to_path(&route, &path);
-    if (ngtcp2_conn_initiate_migration(conn->ng, &path.path, conn->quic->now_ns) == 0)
-        quic_conn_schedule(conn);
+    quic_conn_migrate(conn, &(struct quic_route){.remote = candidates.list[turn]}, false);
 }
 
 static void

@@ -69,7 +69,8 @@ quic_conn_receive(struct skein_quic_conn *conn, const struct quic_route *from, c
     if (conn->dialed && !route.relayed)
         route.local = quic_route_to(quic, &route.remote).local;
     ngtcp2_path_storage path;
-    quic_route_to_path(&route, &path);
+    quic_path_of_packet(conn, &route, &path);
+    quic_retire_guard(conn);
     conn->delivered = false;
     int rc = conn->has_short_challenge
                  ? compat_read_without_discovery(conn->ng, &path.path, data, count, quic->now_ns)
@@ -95,8 +96,8 @@ quic_conn_receive(struct skein_quic_conn *conn, const struct quic_route *from, c
     bool same_route = quic_route_equal(&route, &conn->route);
     conn->answered = true;
     conn->asked_ns = 0;
-    if (conn->announces_address && same_route) {
-        conn->announces_address = false;
+    if (conn->announcement != QUIC_ANNOUNCEMENT_NONE && same_route) {
+        conn->announcement = QUIC_ANNOUNCEMENT_NONE;
         quic_conn_set_keep_alive(conn, conn->keep_alive_ns);
     }
     if (conn->punch && same_route) {

@@ -187,11 +187,8 @@ probe_udp(struct quic_relay_client *relay)
     struct fallback *fallback = &relay->fallback;
     const struct skein_addr *addr = &relay->addrs[fallback->probe_count++ % relay->addr_count];
     const struct quic_route route = quic_route_to(quic, addr);
-    ngtcp2_path_storage path;
-    quic_route_to_path(&route, &path);
     quic->now_ns = skein_now_ns();
-    if (ngtcp2_conn_initiate_migration(relay->conn->ng, &path.path, quic->now_ns) == 0)
-        quic_conn_schedule(relay->conn);
+    quic_conn_migrate(relay->conn, &route, false);
 }
 
 /* Checks whether the connection can leave its TCP tunnel for UDP. **Returns** when to call it

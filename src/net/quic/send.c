@@ -15,6 +15,7 @@
 #define VISIT_BYTES_MAX 64000
 /* This many relayed packets, with their headers, still fit into one GSO message. */
 #define VISIT_RELAYED_COUNT_MAX (GSO_BYTES_MAX / (QUIC_CHANNEL_HEADER_BYTES + RELAY_BODY_BYTES_MAX))
+#define SETTLING_PACKET_BYTES 2048 /* fits the longest datagram */
 #define LOOSE_BYTES_MAX ((size_t)1 << 20)
 #define STUCK_PROBE_NS_MAX (2 * SECOND_NS)
 #define SOCKET_FULL_WAIT_NS (100 * MS_NS)
@@ -186,7 +187,7 @@ static void
 note_path(struct skein_quic_conn *conn)
 {
     struct quic_route route = conn->route;
-    quic_route_from_path(&route, ngtcp2_conn_get_path(conn->ng));
+    quic_route_from_path(&route, conn, ngtcp2_conn_get_path(conn->ng));
     if (quic_route_equal(&route, &conn->route))
         return;
     conn->route = route;
@@ -207,6 +208,10 @@ write_packets(struct batch *batch, struct skein_quic_conn *conn)
     bool probes = conn->established && !conn->fixed_packet_bytes && !conn->route.relayed &&
                   !conn->mtu.is_exceeded;
     size_t room = probes ? QUIC_PACKET_BYTES_DISCOVERED : path_bytes;
+    /* ngtcp2 pads its answers to path challenges to the whole buffer, and sets no probe timer for
+     * them. Two large ones that were lost in a further move would block the window for good. */
+    if (conn->quic->now_ns < conn->settled_ns)
+        room = MIN(room, SETTLING_PACKET_BYTES);
     /* The congestion controller may allow a smaller burst, but never less than a packet. */
     size_t burst_bytes = MIN(VISIT_BYTES_MAX, MAX(room, ngtcp2_conn_get_send_quantum(conn->ng)));
     if (conn->route.relayed)
@@ -219,6 +224,7 @@ write_packets(struct batch *batch, struct skein_quic_conn *conn)
             quic_conn_schedule(conn);
             break;
         }
+        quic_retire_guard(conn);
         ngtcp2_ssize bytes = quic_mtu_fill(conn, &path.path, batch->data + batch->bytes, room);
         conn->has_short_challenge |= conn->writes_challenge && bytes < QUIC_PACKET_BYTES_MIN;
         conn->writes_challenge = false;
@@ -226,10 +232,12 @@ write_packets(struct batch *batch, struct skein_quic_conn *conn)
             return bytes;
         if (bytes == 0)
             break;
-        quic_route_from_path(&route, &path.path);
+        quic_route_from_path(&route, conn, &path.path);
         batch_add(batch, &route, (size_t)bytes, (size_t)bytes > path_bytes);
         total += (size_t)bytes;
     }
+    if (conn->announcement == QUIC_ANNOUNCEMENT_DUE && total > 0)
+        quic_conn_note_announcement(conn);
     /* Before the round trip is measured, pacing would only delay the handshake. */
     if (conn->established)
         ngtcp2_conn_update_pkt_tx_time(conn->ng, conn->quic->now_ns);
@@ -289,6 +297,7 @@ visit(struct batch *batch, struct skein_quic_conn *conn)
     uint64_t now_ns = conn->quic->now_ns;
     ngtcp2_ssize rc = 0;
     check_stuck_probe(conn);
+    quic_retire_guard(conn);
     if (conn->deadline_ns <= now_ns && !conn->established)
         rc = NGTCP2_ERR_HANDSHAKE_TIMEOUT;
     else if (conn->expiry_ns <= now_ns)
