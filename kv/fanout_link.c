@@ -49,7 +49,7 @@ send_frame(struct kv_server *server, uint32_t node, struct bytes frame)
     struct replica *root = server->options.replica;
     if (!server->layout->epoch)
         return root && control_side_send(root, node, frame.data, frame.count);
-    partition_note(server->partitions, node, false, frame, (struct bytes){0});
+    partition_note(server->partitions, node, frame, (struct bytes){0});
     return true;
 }
 

@@ -26,12 +26,12 @@ cluster_miss_leader(struct cluster *cluster, uint32_t at)
         cluster->route = CLUSTER_ROUTE_FORWARDED;
 }
 
-/* Whether the node has refused to forward the request. Older releases cannot forward, and a user's
+/* Whether the node has refused to forward the request. A user's
  * access rules may allow a subcommand but not SKEIN API, the command that is forwarded. */
 static bool
 refuses_to_forward(const struct manage_result *result)
 {
-    return result->status == 401 || result->status == 403 || manage_lacks_operation(result);
+    return result->status == 401 || result->status == 403;
 }
 
 json_t *

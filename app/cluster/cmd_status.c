@@ -462,7 +462,7 @@ look(struct status *status, json_t *nodes, int results[NODES_MAX])
     for (uint32_t i = 0; informant == NODES_MAX && i < json_array_size(nodes); i++)
         if (results[i] == 0)
             informant = i;
-    /* The verdict stays NULL if the node runs an older version, or if the user may only run
+    /* The verdict stays NULL if the user may only run
      * INFO. */
     if (informant < NODES_MAX && !status->split)
         status->verdict = ask_informant(status, informant, "get-cluster", VERDICT_NS);

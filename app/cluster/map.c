@@ -26,11 +26,8 @@ cluster_fetch_map(struct cluster *cluster, json_t **out_map)
             *out_map = map;
             cluster->leader_at = tour.at;
         } else if (result.status > 0 && result.status < 500 && !*out_map) {
-            cluster->is_map_denied = !manage_lacks_operation(&result);
-            snprintf(cluster->note, sizeof(cluster->note), "%.383s",
-                     manage_lacks_operation(&result)
-                         ? "a node runs a version without partitions; upgrade all nodes first"
-                         : result.why);
+            cluster->is_map_denied = true;
+            snprintf(cluster->note, sizeof(cluster->note), "%.383s", result.why);
             return -SKEIN_EREFUSED;
         } else {
             /* Without a code, the answer is not a node's, but perhaps a proxy's. */

@@ -81,7 +81,7 @@ cluster_show_partition(struct cluster *cluster)
     do {
         struct manage_result result;
         map = cluster_ask(cluster, tour.at, "list-partitions", args, &result, ASK_NS);
-        exists = result.status != 404 || manage_lacks_operation(&result);
+        exists = result.status != 404;
         if (!exists)
             snprintf(cluster->note, sizeof(cluster->note), "%.383s", result.why);
     } while (!map && exists && !nodes_denied() && !tour_ends_round(&tour) && tour_next(&tour));
@@ -111,7 +111,6 @@ ask_plainly(struct cluster *cluster, uint32_t at, struct manage_result *out_resu
     return answer;
 }
 
-/* A node that cannot reserve is asked the plain question, as it would itself do for its peers. */
 static json_t *
 ask_node(struct cluster *cluster, uint32_t at, struct manage_result *out_result)
 {
@@ -122,12 +121,6 @@ ask_node(struct cluster *cluster, uint32_t at, struct manage_result *out_result)
                              json_object_get(cluster->args, "exclusive"));
     json_t *answer = cluster_ask(cluster, at, "reserve-stop", args, out_result, CLUSTER_ORDER_NS);
     json_decref(args);
-    if (answer || !manage_lacks_operation(out_result))
-        return answer;
-    answer = ask_plainly(cluster, at, out_result);
-    if (admin_is_true(answer, "can_stop"))
-        json_object_set_new(answer, "reason",
-                            json_string("the node that was asked runs an older version"));
     return answer;
 }
 
@@ -162,15 +155,12 @@ cluster_ask_can_stop(struct cluster *cluster)
         }
         if (has_no)
             continue;
-        bool is_older = manage_lacks_operation(&result);
         if (result.status > 0)
-            snprintf(note, sizeof(cluster->note), "%.383s",
-                     is_older ? "the node runs an older version; name an upgraded node in --connect"
-                              : result.why);
+            snprintf(note, sizeof(cluster->note), "%.383s", result.why);
         else if (!note[0])
             snprintf(note, sizeof(cluster->note), "no node answers at --connect (%s)",
                      skein_error_text(result.status));
-        if (result.status > 0 && result.status < 500 && !is_older)
+        if (result.status > 0 && result.status < 500)
             return -SKEIN_EREFUSED;
     }
     return nodes_denied() && !has_no ? -SKEIN_EREFUSED : -SKEIN_EAGAIN;

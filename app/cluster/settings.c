@@ -27,9 +27,6 @@ list_nodes(const json_t *setting, const char *field, char out[LIST_BYTES])
 static int
 complain(const struct cluster *cluster, struct manage_result *result)
 {
-    if (manage_lacks_operation(result))
-        snprintf(result->why, sizeof(result->why),
-                 "the node runs an older version; name an upgraded node in --connect");
     cluster_print_result(
         cluster, result->status >= 400 && result->status < 500 ? "refused" : "failed", result->why);
     return manage_complain(result);

@@ -159,7 +159,7 @@ look_at_map(const json_t *map, const struct goal *goal)
 
 /* Asks the cluster to move the partitions' leaders. It uses the management API, because the plain
  * subcommand cannot name a node that does not lead the root Raft group. **Returns** 0; with
- * cluster->note, -SKEIN_EREFUSED, -SKEIN_EFORMAT for a node of an older version, or -SKEIN_EAGAIN
+ * cluster->note, -SKEIN_EREFUSED, or -SKEIN_EAGAIN
  * if no node has confirmed the request. */
 static int
 steer_partitions(struct cluster *cluster, const struct goal *goal)
@@ -170,15 +170,7 @@ steer_partitions(struct cluster *cluster, const struct goal *goal)
     json_t *answer =
         manage_get(cluster->operation->name, json_pack("{s:I}", "node", (json_int_t)goal->node),
                    &result, until_ns < cluster->deadline_ns ? until_ns : cluster->deadline_ns);
-    bool is_older =
-        answer ? !json_object_get(answer, "partitions") : manage_lacks_operation(&result);
     json_decref(answer);
-    if (is_older) {
-        snprintf(cluster->note, sizeof(cluster->note),
-                 "only in the root Raft group: the node runs an older version, which leaves the "
-                 "partitions' leaders as they are");
-        return -SKEIN_EFORMAT;
-    }
     snprintf(cluster->note, sizeof(cluster->note), "%.383s", result.why);
     if (result.status < 0 || result.status >= 500)
         return -SKEIN_EAGAIN;
@@ -224,11 +216,6 @@ finish_partitions(struct cluster *cluster, const struct goal *goal)
             continue;
         if (rc == -SKEIN_EREFUSED)
             return cluster_failed(cluster);
-        /* Report success on an older version, so that a rolling upgrade script continues. */
-        if (rc == -SKEIN_EFORMAT) {
-            cluster_print_result(cluster, "done", cluster->note);
-            return 0;
-        }
         if (!cluster->options.wait) {
             cluster_print_result(cluster, "begun", "leadership is being handed over");
             return 0;

@@ -110,7 +110,7 @@ report_strays(const struct cluster *cluster, json_t *state)
 {
     struct manage_result result;
     json_t *strays = visit_strays(cluster, "list-strays", &result);
-    if (!strays && !manage_lacks_operation(&result))
+    if (!strays)
         fprintf(stderr, "skein cluster: warning: cannot look for stray entries: %s\n", result.why);
     if (admin_integer(strays, "count") > 0) {
         fprintf(stderr,

@@ -305,7 +305,6 @@ manage_knows_timeline(const json_t *history)
     return timeline[strspn(timeline, "0")] != '\0';
 }
 
-/* Nodes of release 0.8.0 and earlier do not say whether they are current. */
 static bool
 is_current(const json_t *history)
 {

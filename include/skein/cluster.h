@@ -336,8 +336,7 @@ int skein_cluster_send_tag(struct skein_cluster *cluster, const char *tag, const
 /*
  * skein_cluster_refuse - reject the @message that on_message is handling, whatever that handler
  * then returns. Later messages follow, and the sender's outcome is -SKEIN_EREFUSED. After a lost
- * connection or a crash, a refused message may be repeated like an accepted one. A sender of 0.8.0
- * or earlier takes the refusal for an error of the handler.
+ * connection or a crash, a refused message may be repeated like an accepted one.
  * **Returns** -SKEIN_EREFUSED, for the handler to return.
  */
 int skein_cluster_refuse(struct skein_cluster *cluster,

@@ -4,11 +4,6 @@
  * is short of memory or disk space, or has a memory limit, tells all others:
  *
  *   u8 KV_NOTE_SHORTAGE | u8 KV_SHORT_OF_ bits | u64 available bytes, or 0
- *
- * Leaders of releases up to 0.7.0 also repeat each published message as a note with the flag
- * is_flagged, until the node answers that it follows their feeds:
- *
- *   u8 KV_NOTE_FOLLOWS
  */
 #include "base/amount.h"
 #include "base/units.h"
@@ -75,7 +70,7 @@ kv_notes_room(struct kv_shards *shards, uint64_t own_bytes)
 }
 
 void
-kv_notes_receive(void *owner, uint32_t from, bool is_flagged, struct bytes note)
+kv_notes_receive(void *owner, uint32_t from, struct bytes note)
 {
     struct kv_shards *shards = owner;
     if (note.count > 0 && note.data[0] == KV_FANOUT_TAG) {
@@ -83,11 +78,8 @@ kv_notes_receive(void *owner, uint32_t from, bool is_flagged, struct bytes note)
             kv_fanout_on_frame(shards->of[0]->server, from, note);
         return;
     }
-    if (is_flagged && shards->of[0]->partitions) {
-        partition_note(shards->of[0]->partitions, from, false,
-                       bytes_borrow(&(uint8_t){KV_NOTE_FOLLOWS}, 1), (struct bytes){0});
-    } else if (note.count >= NOTE_BYTES && note.data[0] == KV_NOTE_SHORTAGE &&
-               from != shards->options.replica.node) {
+    if (note.count >= NOTE_BYTES && note.data[0] == KV_NOTE_SHORTAGE &&
+        from != shards->options.replica.node) {
         struct kv_node_report *report = place_report(&shards->reports, from);
         report->shortage =
             note.data[1] & (KV_SHORT_OF_MEMORY | KV_SHORT_OF_DISK | KV_SHORT_RECLAIMS);
@@ -132,8 +124,8 @@ kv_notes_shortage(struct kv_shards *shards, uint8_t own, uint32_t *out_node)
         struct node_list nodes = {0};
         node_list_add_cluster(&nodes, NULL, map, PARTITION_NODE_NO_DATA);
         for (uint32_t i = 0; i < nodes.count; i++)
-            partition_note(partitions, node_list_at(&nodes, i), false,
-                           bytes_borrow(note, sizeof note), (struct bytes){0});
+            partition_note(partitions, node_list_at(&nodes, i), bytes_borrow(note, sizeof note),
+                           (struct bytes){0});
         shards->reported_shortage = own;
         shards->reported_ns = now_ns;
     }

@@ -163,9 +163,9 @@ struct kv_slots kv_part_replica_slots(const struct kv_part_replica *part_replica
 
 /* ---- notes.c ---- */
 
-enum { KV_NOTE_SHORTAGE = 2, KV_NOTE_FOLLOWS };
+enum { KV_NOTE_SHORTAGE = 2 };
 
-void kv_notes_receive(void *shards, uint32_t from, bool is_flagged, struct bytes note);
+void kv_notes_receive(void *shards, uint32_t from, struct bytes note);
 /* kv_notes_shortage - report this node's shortage to all nodes, if a report is due. Runs on
  * shard 0.
  * **Returns** the worst shortage of another node, or 0. @out_node gets that node's number. */

@@ -10,8 +10,6 @@
 #include "skein/memory.h"
 #include "skein/net.h"
 
-#pragma weak skein_cluster_refuse /* 0.8.0 lacks it */
-
 #define BUSY_NS (15 * SECOND_NS)
 #define PORT_COUNT 2u
 /* Later messages are short, because encryption takes most of a run's time. */
@@ -59,7 +57,7 @@ send_one(struct node *node, uint32_t to, bool is_reply)
         sent->handling_ns = draw(draw(40) ? 20 * MS_NS : 3 * SECOND_NS);
     if (world.has_failing_handlers) {
         sent->failure_count = draw(20) ? 0 : 1 + (uint32_t)draw(3);
-        sent->is_refused = draw(10) == 0 && skein_cluster_refuse;
+        sent->is_refused = draw(10) == 0;
     }
     sent->wants_reply = draw(is_reply ? 8 : 2) == 0;
     world.sent_bytes += sent->bytes;

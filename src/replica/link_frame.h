@@ -51,16 +51,13 @@ void link_frame_header(uint8_t out_header[LINK_FRAME_HEADER_BYTES], const void *
  * The protocol has versions, so that a cluster can be upgraded node by node. Each side announces
  * the range that it speaks, and the two use the highest version that is in both:
  *
- *   dialler [4, 5] -- hello 5, from 4 ---> [4, 4]   welcome: 4
- *   dialler [4, 5] -- hello 5, from 4 ---> [6, 7]   another version: 6 to 7
+ *   dialler [5, 6] -- hello 6, from 5 ---> [5, 5]   welcome: 5
+ *   dialler [5, 6] -- hello 6, from 5 ---> [7, 8]   another version: 7 to 8
  *
- * Every later hello begins like that of version 4, and from version 5 on it ends with a claim.
- * Releases 0.1.0 and 0.2.0 speak version 4. They are accepted so that they send their status, by
- * which the replica then refuses them (replica/upgrade/upgrade.h).
+ * Every later hello begins like that of version 5.
  */
-#define LINK_VERSION_MIN 4u
+#define LINK_VERSION_MIN 5u
 #define LINK_VERSION_MAX 5u
-#define LINK_VERSION_CLAIMS 5u
 
 struct link_versions {
     uint16_t min, max; /* versions start at 1; both are 0 if none were announced */
@@ -86,7 +83,7 @@ void link_claim_decode(struct wire_reader *in, struct link_claim *out_claim);
 /*
  * The hello is the first frame that a dialler sends:
  *   u64 magic | u16 highest version | u32 from | u32 to | u8 name bytes | name |
- *   u16 lowest version | a claim (from version 5 on) | any fields of later versions
+ *   u16 lowest version | a claim | any fields of later versions
  */
 #define LINK_HELLO_BYTES_MAX 128u
 struct link_hello {

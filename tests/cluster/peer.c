@@ -13,8 +13,6 @@
 #include "skein/fiber.h"
 #include "skein/runtime.h"
 
-#pragma weak skein_cluster_refuse /* 0.8.0 lacks it */
-
 static struct skein_cluster *cluster;
 static char why[SKEIN_WHY_BYTES_MAX];
 
@@ -24,7 +22,7 @@ on_message(void *arg, const struct skein_cluster_message *message)
     char letter = *(const char *)message->data;
     skein_sleep(skein_deadline_in(30 * MS_NS));
     printf("received %c\n", letter);
-    if (letter == '?' && skein_cluster_refuse)
+    if (letter == '?')
         return skein_cluster_refuse(cluster, message);
     return isalnum(letter) ? 0 : -SKEIN_EINVALID;
 }

@@ -20,8 +20,8 @@ def build_old_peer(path):
         skip("this tree lacks the release's history")
     assert built.returncode == 0, built.output
     folder = next(pathlib.Path(built.stdout.strip()).rglob("skein.pc")).parent
-    libraries = run("pkg-config", "--libs", "skein", env={"PKG_CONFIG_PATH": str(folder)}).stdout.split()
-    run("cc", "-o", path, ROOT / "tests/cluster/peer.c", f"-I{ROOT}/include", f"-I{ROOT}/src", *libraries,
+    libraries = run("pkg-config", "--cflags", "--libs", "skein", env={"PKG_CONFIG_PATH": str(folder)}).stdout.split()
+    run("cc", "-o", path, ROOT / "tests/cluster/peer.c", *libraries, f"-I{ROOT}/src",
         f"-Wl,--disable-new-dtags,-rpath,{folder.parent}")
     return path
 
@@ -43,9 +43,9 @@ def main():
         start("new", new, 0, "12a!b?c")
         start("old", old, 1, "12a?b")
         expect("old", "received", "12a!b?c")
-        expect("new", "outcome", ["accepted"] * 3 + ["failed", "accepted"] * 2)
-        expect("old", "outcome", ["accepted"] * 3 + ["failed"] * 2)
-        expect("new", "received", "12a?")
+        expect("new", "outcome", ["accepted"] * 3 + ["failed", "accepted", "refused", "accepted"])
+        expect("old", "outcome", ["accepted"] * 3 + ["refused", "accepted"])
+        expect("new", "received", "12a?b")
 
         start("receiver", new, 2, "")
         start("sender", old, 3, "1" * 60 + "2")

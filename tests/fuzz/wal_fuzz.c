@@ -12,9 +12,7 @@
 #include <stdint.h>
 #include <string.h>
 
-#include "base/hash/crc32c.h"
 #include "base/wire.h"
-#include "disk/compat/wal_unsectored.h"
 #include "disk/wal/wal_scan.h"
 #include "skein/error.h"
 
@@ -51,13 +49,10 @@ sealed_make(struct maker *maker, bool wild)
         maker->batch++;
     }
     uint8_t shape = wire_get_u8(&maker->in);
-    enum wal_block_layout layout = shape % 4;
-    bool carry = maker->at.block == 1 || (layout >= WAL_LAYOUT_GROUPS && shape & 128);
+    bool carry = maker->at.block == 1 || shape & 128;
     size_t payload = (size_t)wire_get_u8(&maker->in) * 16;
     payload = take(maker, maker->raw + WAL_BLOCK_HEAD_BYTES,
                    payload < WAL_PAYLOAD_BYTES ? payload : WAL_PAYLOAD_BYTES);
-    if (carry && layout < WAL_LAYOUT_GROUPS)
-        payload = WAL_CARRY_OLD_BYTES;
     struct wal_block block = {.kind = carry ? WAL_BLOCK_CARRY : WAL_BLOCK_DATA,
                               .payload_bytes = (uint16_t)payload,
                               .generation = maker->at.segment,
@@ -65,8 +60,7 @@ sealed_make(struct maker *maker, bool wild)
                               .synced = maker->end,
                               .batch = maker->batch,
                               .number = maker->number++,
-                              .count = maker->count,
-                              .layout = layout};
+                              .count = maker->count};
     if (wild) {
         block.batch = wire_get_u8(&maker->in);
         block.count = (uint16_t)(1 + wire_get_u8(&maker->in));
@@ -91,10 +85,6 @@ segment_make(struct maker *maker, struct wal_scan *scan)
                                 .segment_bytes = WAL_SEGMENT_BYTES_MIN};
     wal_header_encode(maker->raw, &header);
     uint8_t damage = wire_get_u8(&maker->in);
-    if (damage & 1) { /* a segment of an older version */
-        wire_store(maker->raw + 12, 3, 4);
-        wire_store(maker->raw, crc32c(0, maker->raw + 4, WAL_BLOCK_BYTES - 4), 4);
-    }
     if (damage > 250)
         maker->raw[damage % 64] ^= 1;
     maker->number = maker->count;

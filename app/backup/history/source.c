@@ -71,10 +71,6 @@ send_survey(const struct api_source *source, const struct admin_request *call,
 static int
 explain(const struct manage_result *result, char out_why[512])
 {
-    if (manage_lacks_operation(result)) {
-        snprintf(out_why, 512, "the node runs a version that keeps no history; ask another node");
-        return -SKEIN_EREFUSED;
-    }
     bool is_denied = result->status == 401 || result->status == 403;
     snprintf(out_why, 512, "%s%.400s",
              is_denied ? "the history has every key, so only an admin who may take a backup can "
@@ -136,8 +132,7 @@ history_print_reach(const json_t *described)
 {
     const json_t *nodes = json_object_get(described, "nodes");
     int64_t from_ms = admin_integer(described, "from_ms"), held_ms = 0;
-    int64_t now_ms = admin_integer(described, "now_ms"); /* an older release omits it */
-    int64_t age_s = ((now_ms > 0 ? now_ms : (int64_t)(skein_wall_ns() / 1000000)) - from_ms) / 1000;
+    int64_t age_s = (admin_integer(described, "now_ms") - from_ms) / 1000;
     char text[MOMENT_TEXT_BYTES];
     bool is_kept = false, is_known = false;
     for (size_t i = 0; i < json_array_size(nodes); i++) {

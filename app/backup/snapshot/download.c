@@ -92,26 +92,30 @@ copy(struct download *download, uint64_t left)
     return rc;
 }
 
-/* The current line is "$123", or what the node says instead. */
+/* The current line is what the node says instead of sending more. */
 static int
-receive_string(struct download *download)
+fail_with_line(struct download *download)
 {
-    if (download->line[0] == '$')
-        return copy(download, strtoull(download->line + 1, NULL, 10));
     snprintf(download->why, 512, "the node answers: %.490s", download->line);
     return begins(download->line, "-" BACKUP_AGAIN) ? -SKEIN_EAGAIN : -SKEIN_EPROTO;
 }
 
-/* After the first line: one string, or pieces that end with OK. */
+static int
+receive_string(struct download *download)
+{
+    if (download->line[0] != '$')
+        return fail_with_line(download);
+    return copy(download, strtoull(download->line + 1, NULL, 10));
+}
+
+/* The first line announces pieces, which end with OK. */
 static int
 receive(struct download *download)
 {
     static const char announcement[] = "+" BACKUP_ANNOUNCEMENT;
-    bool has_pieces = begins(download->line, announcement);
-    download->expected_bytes =
-        strtoull(download->line + (has_pieces ? strlen(announcement) : 1), NULL, 10);
-    if (!has_pieces)
-        return receive_string(download);
+    if (!begins(download->line, announcement))
+        return fail_with_line(download);
+    download->expected_bytes = strtoull(download->line + strlen(announcement), NULL, 10);
     int rc;
     while ((rc = read_line(download)) == 0 && strcmp(download->line, "+OK") != 0) {
         if ((rc = receive_string(download)) < 0 || (rc = read_line(download)) < 0)
@@ -125,13 +129,12 @@ receive(struct download *download)
 /* ---- the client port ---- */
 
 static int
-ask(struct download *download, bool wants_pieces)
+ask(struct download *download)
 {
     char command[80];
     bool is_stale = download->job->is_stale;
-    snprintf(command, sizeof command, "*%d\r\n$5\r\nSKEIN\r\n$8\r\nSNAPSHOT\r\n%s%s",
-             2 + is_stale + wants_pieces, is_stale ? "$5\r\nSTALE\r\n" : "",
-             wants_pieces ? "$6\r\nPIECES\r\n" : "");
+    snprintf(command, sizeof command, "*%d\r\n$5\r\nSKEIN\r\n$8\r\nSNAPSHOT\r\n%s$6\r\nPIECES\r\n",
+             3 + is_stale, is_stale ? "$5\r\nSTALE\r\n" : "");
     int rc = skein_stream_write(download->stream, command, strlen(command), deadline_ns(download));
     return rc < 0 ? rc : read_line(download);
 }
@@ -142,12 +145,7 @@ fetch_by_resp(struct download *download)
     int rc = nodes_open_stream(&download->stream, download->job->addr, deadline_ns(download));
     if (rc < 0)
         return rc;
-    rc = ask(download, true);
-    /* Releases up to 0.5.0 refuse PIECES, in various words. */
-    if (rc == 0 && download->line[0] == '-' &&
-        !begins(download->line, "-ERR no majority confirms that this node has") &&
-        !begins(download->line, "-NOPERM"))
-        rc = ask(download, false);
+    rc = ask(download);
     if (rc == 0)
         rc = receive(download);
     skein_stream_close(download->stream);
@@ -155,38 +153,6 @@ fetch_by_resp(struct download *download)
 }
 
 /* ---- the management API ---- */
-
-static int
-refused(struct download *download, const struct manage_result *result)
-{
-    snprintf(download->why, 512, "%.500s", result->why);
-    return -SKEIN_EREFUSED;
-}
-
-/* Releases up to 0.5.0 must write the backup to their own disk first. */
-static int
-fetch_stored(struct download *download)
-{
-    struct manage_result result, deleted;
-    json_t *backup = manage_get("create-backup", NULL, &result, deadline_ns(download));
-    if (!backup)
-        return refused(download, &result);
-    struct admin_request request = {admin_operation_find("download-backup"),
-                                    json_pack("{s:s}", "name", admin_text(backup, "name"))};
-    bool has_begun = manage_send_to(result.node, &request, &result, deadline_ns(download));
-    download->response = result.response;
-    int rc = has_begun ? copy(download, UINT64_MAX) : refused(download, &result);
-    manage_result_deinit(&result);
-    request.operation = admin_operation_find("delete-backup");
-    if (manage_send_to(result.node, &request, &deleted, deadline_ns(download)))
-        manage_result_deinit(&deleted);
-    else
-        fprintf(stderr, "skein snapshot: the node keeps its copy, %s: %s\n",
-                admin_text(backup, "name"), deleted.why);
-    json_decref(request.args);
-    json_decref(backup);
-    return rc == -SKEIN_EEOF ? 0 : rc;
-}
 
 static int
 fetch_by_api(struct download *download)
@@ -201,7 +167,8 @@ fetch_by_api(struct download *download)
         if ((rc = read_line(download)) == 0)
             rc = receive(download);
     } else {
-        rc = manage_lacks_operation(&result) ? fetch_stored(download) : refused(download, &result);
+        snprintf(download->why, 512, "%.500s", result.why);
+        rc = -SKEIN_EREFUSED;
     }
     manage_result_deinit(&result);
     json_decref(request.args);

@@ -277,7 +277,7 @@ backups_record(const struct folder *folder)
         return;
     json_t *answer = manage_get("record-backup-files", backups_arguments(&backups), &result,
                                 skein_deadline_in(RECORD_NS));
-    if (!answer && !manage_lacks_operation(&result))
+    if (!answer)
         folder_say(folder, "other copies of the folder will not notice changes of %s yet: %s",
                    FOLDER_BACKUP_ENV, result.why);
     json_decref(answer);

@@ -363,7 +363,7 @@ admin_rehearsals(const struct skein_admin *admin)
 }
 
 static json_t *
-describe_place(const struct skein_admin *admin, const json_t *progress, json_int_t until_ms)
+describe_place(const struct skein_admin *admin, const json_t *progress)
 {
     json_t *stored = read_record(admin, INVENTORY, admin_text(progress, "place"));
     const json_t *inventory = is_same(stored, progress, "timeline") ? stored : NULL;
@@ -375,8 +375,8 @@ describe_place(const struct skein_admin *admin, const json_t *progress, json_int
     json_t *place = json_pack(
         "{s:s,s:s,s:I,s:I,s:s,s:s,s:I,s:I,s:I,s:I}", "place", admin_text(progress, "place"),
         "timeline", admin_text(progress, "timeline"), "from_ms", count_of(inventory, "from_ms"),
-        "until_ms", until_ms, "keys", admin_text(inventory, "keys"), "missing", missing,
-        "listed_ms", count_of(inventory, "time_ms"), "max_lag_seconds",
+        "until_ms", count_of(progress, "until_ms"), "keys", admin_text(inventory, "keys"),
+        "missing", missing, "listed_ms", count_of(inventory, "time_ms"), "max_lag_seconds",
         count_of(progress, "max_lag_seconds"), "gap_from_ms", count_of(progress, "gap_from_ms"),
         "gap_until_ms", count_of(progress, "gap_until_ms"));
     json_object_set_new(place, "orphans", json_string(admin_text(progress, "orphans")));
@@ -388,16 +388,7 @@ json_t *
 admin_places(const struct skein_admin *admin)
 {
     json_t *list = read_records(admin, SHIPPING);
-    /* The shipper of release 0.5.0, which still works with this node, does not name its
-     * destination. If that record shows more progress, it counts for every destination. */
-    json_t *unnamed = read_record(admin, SHIPPING, "");
-    for (size_t i = 0; i < json_array_size(list); i++) {
-        const json_t *progress = admin_json_at(list, i);
-        json_int_t until_ms = count_of(progress, "until_ms");
-        if (count_of(unnamed, "until_ms") > until_ms)
-            until_ms = count_of(unnamed, "until_ms");
-        json_array_set_new(list, i, describe_place(admin, progress, until_ms));
-    }
-    json_decref(unnamed);
+    for (size_t i = 0; i < json_array_size(list); i++)
+        json_array_set_new(list, i, describe_place(admin, admin_json_at(list, i)));
     return list;
 }

@@ -4,7 +4,6 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "cluster/compat/peers.h"
 #include "cluster/partition/internal.h"
 #include "cluster/partition/replica/owner.h"
 #include "cluster/partition/timeouts.h"
@@ -344,8 +343,6 @@ start(struct partition_host *host, char out_why[512])
                  skein_error_text(rc));
         return rc;
     }
-    if ((rc = compat_check_peers(host, out_why)) < 0)
-        return rc;
     if ((rc = agent_start(host)) < 0)
         snprintf(out_why, 512, "cannot start another fiber: %s", skein_error_text(rc));
     return rc;

@@ -188,7 +188,6 @@ struct partition_host {
     struct fence_guard guard;
     struct bytes pending_map; /* borrowed while the leader stores it (map/drain.h) */
     bool owner_recorded; /* the owner record has been written (cluster/partition/replica/owner.h) */
-    bool lacks_owner_file; /* the node had replicas but no owner record when it started */
     struct node_admission admission;
     struct stop_watch stops;
     struct key_history key_history;
@@ -541,15 +540,15 @@ void serve_on_call(struct partition_shard *shard, const struct mesh_head *head, 
  * This bit of the op says that a stamp (replica/order.h) precedes the trace context and the
  * command.
  *
- * A write without a stamp may set its stale_ns to CALL_OFFERS_STAMP, as releases up to 0.7.0 do
- * before they send their first stamp. Such a write is refused with -SKEIN_ESTALE. A reply with that
+ * A write without a stamp may set its stale_ns to CALL_ASKS_FOR_HINT, to learn what its
+ * stamp needs. Such a write is refused with -SKEIN_ESTALE. A reply with that
  * error holds a u64 term and a u64 outcome_index (replica/outcome.h).
  */
 #define CALL_STAMPED 0x40u
 /* This bit of the op says that a u64 number follows the stamp, and that a successful reply has an
  * outcome_index after its head. */
 #define CALL_NUMBERED 0x20u
-#define CALL_OFFERS_STAMP UINT64_C(0x706d617473)
+#define CALL_ASKS_FOR_HINT UINT64_C(0x706d617473)
 /* The status of a MESH_PACKED_CALL that could not be unpacked, and so has had no effect. */
 #define CALL_NO_TEXT (-0xffff)
 #define CALL_UNCONFIRMED 0x80u /* sent in place of the level for replica_call.is_unconfirmed */

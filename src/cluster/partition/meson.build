@@ -17,7 +17,6 @@ partition_lib = static_library('skein_partition',
   'backup/transfer_stale.c',
   'report/outlook.c', 'replica/part_replica_room.c', 'planner/measure.c', 'planner/plan_room.c', 'planner/room.c',
   'planner/plan_moves.c', 'planner/plan_relief.c',
-  '../compat/partition/probe.c',
   include_directories: inc)
 partition = declare_dependency(link_with: partition_lib, dependencies: [replica, failure])
 libskein_parts += partition_lib

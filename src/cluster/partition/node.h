@@ -92,7 +92,7 @@ struct partition_hooks {
      * Called on shard 0 when a message from partition_note arrives. It must not suspend, and may be
      * NULL.
      */
-    void (*on_note)(void *owner, uint32_t from, bool is_flagged, struct bytes note);
+    void (*on_note)(void *owner, uint32_t from, struct bytes note);
     /*
      * If is_long_read returns true for a read, read_long answers that read, in a fiber that is
      * cancelled if the replica closes. Both may be NULL.
@@ -228,8 +228,8 @@ uint64_t partition_sent_bytes(const struct partition_shard *shard);
 
 /* partition_note - send @first + @rest to shard 0 of @node, which may be this one. Notes of one
  * shard arrive in order, or not at all. It does not suspend. */
-void partition_note(struct partition_shard *shard, uint32_t node, bool is_flagged,
-                    struct bytes first, struct bytes rest);
+void partition_note(struct partition_shard *shard, uint32_t node, struct bytes first,
+                    struct bytes rest);
 
 /* ---- calls (call.c) ---- */
 

@@ -5,8 +5,12 @@
 
 #include "base/hash/crc32c.h"
 #include "base/wire.h"
-#include "disk/compat/wal_unsectored.h"
 #include "skein/error.h"
+
+#define LAYOUT 3 /* byte 5 of every block */
+/* The offset of wal_summary.alone, which is stored in the block's head, apart from the rest of the
+ * summary. */
+#define ALONE_AT 44
 
 static const char header_magic[8] = {'S', 'K', 'E', 'I', 'N', 'W', 'A', 'L'};
 
@@ -36,8 +40,8 @@ wal_state_decode(const uint8_t from[WAL_STATE_BYTES])
     };
 }
 
-void
-wal_summary_encode(uint8_t to[WAL_SUMMARY_BYTES], const struct wal_summary *summary)
+static void
+summary_encode(uint8_t to[WAL_SUMMARY_BYTES], const struct wal_summary *summary)
 {
     wal_state_encode(to, &summary->state);
     wire_store(to + 40, summary->last_index, 8);
@@ -48,8 +52,8 @@ wal_summary_encode(uint8_t to[WAL_SUMMARY_BYTES], const struct wal_summary *summ
     wire_store(to + 76, summary->group_count, 4);
 }
 
-struct wal_summary
-wal_summary_decode(const uint8_t from[WAL_SUMMARY_BYTES])
+static struct wal_summary
+summary_decode(const uint8_t from[WAL_SUMMARY_BYTES])
 {
     struct wal_summary summary = {.state = wal_state_decode(from),
                                   .last_index = wire_load(from + 40, 8),
@@ -90,12 +94,12 @@ sectors_seal(uint8_t *raw, const struct wal_block *block)
         wire_store(raw + (size_t)i * WAL_SECTOR_BYTES, sector_sum(raw, block->at.block, i), 4);
 }
 
-void
-wal_head_encode(uint8_t raw[WAL_BLOCK_BYTES], const struct wal_block *block)
+static void
+head_encode(uint8_t raw[WAL_BLOCK_BYTES], const struct wal_block *block)
 {
     skein_assert(block->number < block->count);
     raw[4] = (uint8_t)block->kind;
-    raw[5] = (uint8_t)block->layout;
+    raw[5] = LAYOUT;
     wire_store(raw + 6, block->payload_bytes, 2);
     wire_store(raw + 8, block->generation, 8);
     wire_store(raw + 16, block->at.segment, 4);
@@ -113,19 +117,15 @@ wal_head_encode(uint8_t raw[WAL_BLOCK_BYTES], const struct wal_block *block)
 void
 wal_block_seal(uint8_t raw[WAL_BLOCK_BYTES], const struct wal_block *block)
 {
-    if (block->layout != WAL_LAYOUT_SECTORS) {
-        wal_unsectored_seal(raw, block);
-        return;
-    }
     skein_assert(block->payload_bytes <= WAL_PAYLOAD_BYTES);
-    wal_head_encode(raw, block);
-    wal_summary_encode(raw + WAL_BLOCK_BYTES - WAL_SUMMARY_BYTES, &block->summary);
-    raw[WAL_ALONE_AT] = block->summary.alone;
+    head_encode(raw, block);
+    summary_encode(raw + WAL_BLOCK_BYTES - WAL_SUMMARY_BYTES, &block->summary);
+    raw[ALONE_AT] = block->summary.alone;
     sectors_seal(raw, block);
 }
 
-void
-wal_head_decode(const uint8_t *raw, struct wal_block *block)
+static void
+head_decode(const uint8_t *raw, struct wal_block *block)
 {
     *block = (struct wal_block){
         .kind = raw[4],
@@ -136,18 +136,17 @@ wal_head_decode(const uint8_t *raw, struct wal_block *block)
         .synced = {(uint32_t)wire_load(raw + 32, 4), (uint32_t)wire_load(raw + 36, 4)},
         .number = (uint16_t)wire_load(raw + 40, 2),
         .count = (uint16_t)wire_load(raw + 42, 2),
-        .layout = raw[5],
     };
 }
 
 /* Checks the fields of one block against each other. **Returns** the fault, or NULL. */
 static const char *
-field_fault(const uint8_t *raw, const struct wal_block *block, size_t payload_bytes_max)
+field_fault(const uint8_t *raw, const struct wal_block *block)
 {
     if (raw[4] != WAL_BLOCK_CARRY && raw[4] != WAL_BLOCK_DATA)
         return "a block has an unknown type";
-    if (raw[5] > WAL_LAYOUT_SECTORS || raw[WAL_ALONE_AT] > 1 || !is_zero(raw + 45, 3) ||
-        block->payload_bytes > payload_bytes_max)
+    if (raw[5] != LAYOUT || raw[ALONE_AT] > 1 || !is_zero(raw + 45, 3) ||
+        block->payload_bytes > WAL_PAYLOAD_BYTES)
         return "invalid block head";
     if (block->summary.group >= WAL_GROUPS_MAX || block->summary.group_count > WAL_GROUPS_MAX)
         return "a block names an invalid Raft group";
@@ -160,15 +159,16 @@ field_fault(const uint8_t *raw, const struct wal_block *block, size_t payload_by
     return NULL;
 }
 
-const char *
-wal_block_fault(const uint8_t *raw, const struct wal_block *block, struct wal_position at,
-                uint64_t generation, size_t payload_bytes_max)
+/* **Returns** why the block makes no sense at @at in this generation, or NULL. */
+static const char *
+block_fault(const uint8_t *raw, const struct wal_block *block, struct wal_position at,
+            uint64_t generation)
 {
     if (block->generation > generation)
         return "a block has a later generation number than its segment's header";
     if (block->at.segment != at.segment || block->at.block != at.block)
         return "a block's header names a different position in the log";
-    return field_fault(raw, block, payload_bytes_max);
+    return field_fault(raw, block);
 }
 
 enum sector_verdict { SECTOR_FRESH, SECTOR_BLANK, SECTOR_BAD };
@@ -201,15 +201,12 @@ judge_sectors(struct wal_judged *judged, const uint8_t *raw, struct wal_position
             judged->head = true;
     }
     if (judged->head) {
-        wal_head_decode(raw, &judged->block);
+        head_decode(raw, &judged->block);
         if (blank + bad == 0) {
-            judged->block.summary = wal_summary_decode(raw + WAL_BLOCK_BYTES - WAL_SUMMARY_BYTES);
-            judged->block.summary.alone = raw[WAL_ALONE_AT];
+            judged->block.summary = summary_decode(raw + WAL_BLOCK_BYTES - WAL_SUMMARY_BYTES);
+            judged->block.summary.alone = raw[ALONE_AT];
         }
-        judged->reason =
-            judged->block.layout == WAL_LAYOUT_SECTORS
-                ? wal_block_fault(raw, &judged->block, at, generation, WAL_PAYLOAD_BYTES)
-                : "a block has an older format than its segment";
+        judged->reason = block_fault(raw, &judged->block, at, generation);
         judged->head = judged->reason == NULL;
     }
     if (!judged->reason && bad > 0)
@@ -223,17 +220,18 @@ judge_sectors(struct wal_judged *judged, const uint8_t *raw, struct wal_position
 }
 
 struct wal_judged
-wal_block_judge(const uint8_t raw[WAL_BLOCK_BYTES], struct wal_position at, uint64_t generation,
-                bool sectored)
+wal_block_judge(const uint8_t raw[WAL_BLOCK_BYTES], struct wal_position at, uint64_t generation)
 {
     struct wal_judged judged = {.verdict = WAL_VERDICT_BLANK};
-    if (is_zero(raw, WAL_BLOCK_BYTES))
-        return judged;
-    if (sectored)
+    if (!is_zero(raw, WAL_BLOCK_BYTES))
         judge_sectors(&judged, raw, at, generation);
-    else
-        judged = wal_unsectored_judge(raw, at, generation);
     return judged;
+}
+
+uint64_t
+wal_block_generation(const uint8_t raw[WAL_BLOCK_BYTES], uint32_t number)
+{
+    return wire_load(raw, 4) == sector_sum(raw, number, 0) ? wire_load(raw + 8, 8) : 0;
 }
 
 size_t
@@ -241,8 +239,6 @@ wal_block_payload(const uint8_t raw[WAL_BLOCK_BYTES], const struct wal_block *bl
                   uint8_t to[WAL_BLOCK_BYTES])
 {
     size_t count = block->payload_bytes;
-    if (block->layout != WAL_LAYOUT_SECTORS)
-        return wal_unsectored_payload(raw, block, to);
     memcpy(to, raw + WAL_BLOCK_HEAD_BYTES, count);
     const uint8_t *saved = raw + WAL_BLOCK_BYTES - WAL_SUMMARY_BYTES - WAL_SAVED_BYTES;
     for (size_t i = 1; i < WAL_SECTORS; i++, saved += WAL_TAG_BYTES) {
@@ -276,14 +272,13 @@ wal_header_decode(const uint8_t raw[WAL_BLOCK_BYTES], struct wal_header *out_hea
         memcmp(raw + 4, header_magic, 8) != 0)
         return -SKEIN_ECORRUPT;
     *out_version = (uint32_t)wire_load(raw + 12, 4);
-    if (*out_version < WAL_FORMAT_VERSION_MIN || *out_version > WAL_FORMAT_VERSION)
+    if (*out_version != WAL_FORMAT_VERSION)
         return -SKEIN_EFORMAT;
     struct wal_header header = {
         .identity.node = wire_load(raw + 32, 8),
         .segment = (uint32_t)wire_load(raw + 40, 4),
         .generation = wire_load(raw + 48, 8),
         .segment_bytes = wire_load(raw + 56, 8),
-        .sectored = *out_version >= WAL_FORMAT_VERSION_SECTORS,
     };
     memcpy(header.identity.cluster, raw + 16, 16);
     if (header.segment_bytes < WAL_SEGMENT_BYTES_MIN ||

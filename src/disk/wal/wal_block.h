@@ -32,8 +32,6 @@
     (WAL_BLOCK_BYTES - WAL_BLOCK_HEAD_BYTES - WAL_SAVED_BYTES - WAL_SUMMARY_BYTES)
 #define WAL_BATCH_BLOCKS_MAX 256u
 #define WAL_FORMAT_VERSION 4u
-#define WAL_FORMAT_VERSION_MIN 1u
-#define WAL_FORMAT_VERSION_SECTORS 4u
 #define WAL_SEGMENT_BYTES_MIN (64u << 10)
 #define WAL_SEGMENT_BYTES_MAX (1u << 30)
 
@@ -55,23 +53,13 @@ struct wal_state {
  * batch's last frame, and upper bounds for all other groups. */
 struct wal_summary {
     uint32_t group;
-    uint32_t group_count; /* groups in the log; 0 in formats 1 and 2, which have only group 0 */
+    uint32_t group_count; /* groups in the log */
     bool alone;           /* no other group wrote since this segment's carry */
     struct wal_state state;
     uint64_t last_index; /* 0 if the group has neither an entry nor a log start */
     uint64_t last_term;
     uint64_t term_max;  /* no group has a higher term */
     uint64_t index_max; /* no group has a higher index */
-};
-
-/* How a block is laid out in the formats 1 to 4. Format 1 has no summary. Format 2 has a summary of
- * 56 bytes, and format 3 extends it for several groups. Format 4 has a checksum for each sector,
- * while the others have one for the whole block. */
-enum wal_block_layout {
-    WAL_LAYOUT_BARE = 0,
-    WAL_LAYOUT_SUMMARY = 1,
-    WAL_LAYOUT_GROUPS = 2,
-    WAL_LAYOUT_SECTORS = 3
 };
 
 enum wal_block_kind { WAL_BLOCK_CARRY = 2, WAL_BLOCK_DATA = 3 };
@@ -85,7 +73,6 @@ struct wal_block {
     uint64_t batch;             /* 1, 2, 3 ... over all segments */
     uint16_t number;            /* this block's position in the batch, from 0 */
     uint16_t count;             /* blocks in the batch */
-    enum wal_block_layout layout;
     struct wal_summary summary;
 };
 
@@ -109,11 +96,14 @@ struct wal_judged {
     const char *reason;     /* a static explanation of the verdict BAD */
 };
 
-/* wal_block_judge - check the block @raw, read from @at in a segment of @generation. @sectored says
- * that each sector has a checksum (format 4). Older formats cannot detect a torn block, and report
- * it as BAD. A corrupt sector never counts as blank. */
+/* wal_block_judge - check the block @raw, read from @at in a segment of @generation. A corrupt
+ * sector never counts as blank. */
 struct wal_judged wal_block_judge(const uint8_t raw[WAL_BLOCK_BYTES], struct wal_position at,
-                                  uint64_t generation, bool sectored);
+                                  uint64_t generation);
+
+/* wal_block_generation - the generation that @raw, block @number of its file, names itself. It is 0
+ * unless the first sector is intact. */
+uint64_t wal_block_generation(const uint8_t raw[WAL_BLOCK_BYTES], uint32_t number);
 
 /* wal_block_payload - copy the payload of a GOOD block to @to. **Returns** its length. */
 size_t wal_block_payload(const uint8_t raw[WAL_BLOCK_BYTES], const struct wal_block *block,
@@ -125,7 +115,6 @@ struct wal_header {
     uint32_t segment;
     uint64_t generation; /* larger than that of any file written before */
     uint64_t segment_bytes;
-    bool sectored; /* its blocks have a checksum for each sector; set by decoding */
 };
 
 void wal_header_encode(uint8_t raw[WAL_BLOCK_BYTES], const struct wal_header *header);

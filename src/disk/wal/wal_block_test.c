@@ -20,7 +20,7 @@
 static const struct wal_position place = {3, 5};
 
 static struct wal_block
-block_of(uint64_t generation, enum wal_block_layout layout, uint16_t payload_bytes)
+block_of(uint64_t generation, uint16_t payload_bytes)
 {
     return (struct wal_block){.kind = WAL_BLOCK_DATA,
                               .payload_bytes = payload_bytes,
@@ -29,7 +29,6 @@ block_of(uint64_t generation, enum wal_block_layout layout, uint16_t payload_byt
                               .batch = 40 + generation,
                               .number = 1,
                               .count = 3,
-                              .layout = layout,
                               .summary = {.last_index = 11 + generation}};
 }
 
@@ -58,11 +57,11 @@ static void
 torn_over(const uint8_t *before)
 {
     uint8_t after[WAL_BLOCK_BYTES], raw[WAL_BLOCK_BYTES], payload[WAL_BLOCK_BYTES];
-    struct wal_block block = block_of(NOW, WAL_LAYOUT_SECTORS, WAL_PAYLOAD_BYTES);
+    struct wal_block block = block_of(NOW, WAL_PAYLOAD_BYTES);
     block_make(after, payload, 1, &block);
     for (unsigned written = 0; written < 1u << WAL_SECTORS; written++) {
         tear(raw, before, after, written);
-        struct wal_judged judged = wal_block_judge(raw, place, NOW, true);
+        struct wal_judged judged = wal_block_judge(raw, place, NOW);
         enum wal_block_verdict expected = WAL_VERDICT_TORN;
         if (written == 0)
             expected = WAL_VERDICT_BLANK;
@@ -82,7 +81,7 @@ static void
 test_torn(void **state)
 {
     uint8_t zeros[WAL_BLOCK_BYTES] = {0}, old[WAL_BLOCK_BYTES], payload[WAL_BLOCK_BYTES];
-    struct wal_block block = block_of(OLD, WAL_LAYOUT_SECTORS, 100);
+    struct wal_block block = block_of(OLD, 100);
     (void)state;
     torn_over(zeros);
     block_make(old, payload, 2, &block);
@@ -95,21 +94,21 @@ test_flips(void **state)
 {
     uint8_t old[WAL_BLOCK_BYTES], now[WAL_BLOCK_BYTES], raw[WAL_BLOCK_BYTES];
     uint8_t payload[WAL_BLOCK_BYTES];
-    struct wal_block before = block_of(OLD, WAL_LAYOUT_SECTORS, WAL_PAYLOAD_BYTES);
-    struct wal_block block = block_of(NOW, WAL_LAYOUT_SECTORS, WAL_PAYLOAD_BYTES);
+    struct wal_block before = block_of(OLD, WAL_PAYLOAD_BYTES);
+    struct wal_block block = block_of(NOW, WAL_PAYLOAD_BYTES);
     (void)state;
     block_make(old, payload, 2, &before);
     block_make(now, payload, 1, &block);
     for (size_t bit = 0; bit < WAL_BLOCK_BYTES * 8; bit++) {
         now[bit / 8] ^= (uint8_t)(1u << bit % 8);
-        assert_int_equal(wal_block_judge(now, place, NOW, true).verdict, WAL_VERDICT_BAD);
+        assert_int_equal(wal_block_judge(now, place, NOW).verdict, WAL_VERDICT_BAD);
         tear(raw, old, now, 0x5a);
         now[bit / 8] ^= (uint8_t)(1u << bit % 8);
-        assert_int_equal(wal_block_judge(raw, place, NOW, true).verdict, WAL_VERDICT_TORN);
+        assert_int_equal(wal_block_judge(raw, place, NOW).verdict, WAL_VERDICT_TORN);
     }
     /* All of it is something else. */
     memset(raw, 0xa5, sizeof raw);
-    struct wal_judged judged = wal_block_judge(raw, place, NOW, true);
+    struct wal_judged judged = wal_block_judge(raw, place, NOW);
     assert_int_equal(judged.verdict, WAL_VERDICT_BAD);
     assert_false(judged.fresh);
     assert_non_null(judged.reason);
@@ -121,7 +120,7 @@ test_astray(void **state)
 {
     uint8_t now[WAL_BLOCK_BYTES], other[WAL_BLOCK_BYTES], raw[WAL_BLOCK_BYTES];
     uint8_t payload[WAL_BLOCK_BYTES];
-    struct wal_block block = block_of(NOW, WAL_LAYOUT_SECTORS, 700);
+    struct wal_block block = block_of(NOW, 700);
     (void)state;
     block_make(now, payload, 1, &block);
     block.generation = OLD;
@@ -129,11 +128,11 @@ test_astray(void **state)
     block_make(other, payload, 2, &block);
     for (unsigned sector = 0; sector < WAL_SECTORS; sector++) {
         tear(raw, now, other, 1u << sector);
-        assert_int_equal(wal_block_judge(raw, place, NOW, true).verdict, WAL_VERDICT_BAD);
+        assert_int_equal(wal_block_judge(raw, place, NOW).verdict, WAL_VERDICT_BAD);
     }
-    assert_int_equal(wal_block_judge(other, place, NOW, true).verdict, WAL_VERDICT_BAD);
-    assert_int_equal(wal_block_judge(now, place, OLD, true).verdict, WAL_VERDICT_BAD);
-    assert_int_equal(wal_block_judge(now, place, NOW + 1, true).verdict, WAL_VERDICT_BLANK);
+    assert_int_equal(wal_block_judge(other, place, NOW).verdict, WAL_VERDICT_BAD);
+    assert_int_equal(wal_block_judge(now, place, OLD).verdict, WAL_VERDICT_BAD);
+    assert_int_equal(wal_block_judge(now, place, NOW + 1).verdict, WAL_VERDICT_BLANK);
 }
 
 /* Nor is any part of a header. */
@@ -142,13 +141,13 @@ test_header_astray(void **state)
 {
     uint8_t now[WAL_BLOCK_BYTES], header[WAL_BLOCK_BYTES], raw[WAL_BLOCK_BYTES];
     uint8_t payload[WAL_BLOCK_BYTES];
-    struct wal_block block = block_of(NOW, WAL_LAYOUT_SECTORS, 700);
+    struct wal_block block = block_of(NOW, 700);
     (void)state;
     block_make(now, payload, 1, &block);
     wal_header_encode(header, &(struct wal_header){.segment = 1, .generation = NOW});
     for (unsigned set = 1; set < 1u << WAL_SECTORS; set++) {
         tear(raw, now, header, set);
-        assert_int_equal(wal_block_judge(raw, place, NOW, true).verdict, WAL_VERDICT_BAD);
+        assert_int_equal(wal_block_judge(raw, place, NOW).verdict, WAL_VERDICT_BAD);
     }
 }
 
@@ -158,37 +157,14 @@ test_payload(void **state)
     uint8_t raw[WAL_BLOCK_BYTES], payload[WAL_BLOCK_BYTES], got[WAL_BLOCK_BYTES];
     (void)state;
     for (unsigned count = 0; count <= WAL_PAYLOAD_BYTES; count++) {
-        struct wal_block block = block_of(NOW, WAL_LAYOUT_SECTORS, (uint16_t)count);
+        struct wal_block block = block_of(NOW, (uint16_t)count);
         block_make(raw, payload, count, &block);
-        struct wal_judged judged = wal_block_judge(raw, place, NOW, true);
+        struct wal_judged judged = wal_block_judge(raw, place, NOW);
         assert_int_equal(judged.verdict, WAL_VERDICT_GOOD);
         assert_int_equal(judged.block.summary.last_index, 11 + NOW);
         assert_int_equal(wal_block_payload(raw, &judged.block, got), count);
         assert_memory_equal(got, payload, count);
     }
-}
-
-/* One checksum for all: whole, blank or damaged. And a segment has blocks of its version only. */
-static void
-test_older(void **state)
-{
-    uint8_t raw[WAL_BLOCK_BYTES], payload[WAL_BLOCK_BYTES], got[WAL_BLOCK_BYTES];
-    (void)state;
-    for (unsigned layout = WAL_LAYOUT_BARE; layout <= WAL_LAYOUT_GROUPS; layout++) {
-        struct wal_block block = block_of(NOW, layout, 3900);
-        block_make(raw, payload, 3, &block);
-        struct wal_judged judged = wal_block_judge(raw, place, NOW, false);
-        assert_int_equal(judged.verdict, WAL_VERDICT_GOOD);
-        assert_int_equal(wal_block_payload(raw, &judged.block, got), 3900);
-        assert_memory_equal(got, payload, 3900);
-        assert_int_equal(wal_block_judge(raw, place, NOW + 1, false).verdict, WAL_VERDICT_BLANK);
-        assert_int_equal(wal_block_judge(raw, place, NOW, true).verdict, WAL_VERDICT_BAD);
-        memset(raw + WAL_SECTOR_BYTES, 0, WAL_SECTOR_BYTES);
-        assert_int_equal(wal_block_judge(raw, place, NOW, false).verdict, WAL_VERDICT_BAD);
-    }
-    struct wal_block block = block_of(NOW, WAL_LAYOUT_SECTORS, 10);
-    block_make(raw, payload, 3, &block);
-    assert_int_equal(wal_block_judge(raw, place, NOW, false).verdict, WAL_VERDICT_BAD);
 }
 
 /* "" for a block that counts. */
@@ -197,17 +173,17 @@ reason_of(const struct wal_block *block, struct wal_position at)
 {
     uint8_t raw[WAL_BLOCK_BYTES], payload[WAL_BLOCK_BYTES];
     block_make(raw, payload, 4, block);
-    struct wal_judged judged = wal_block_judge(raw, at, NOW, block->layout == WAL_LAYOUT_SECTORS);
+    struct wal_judged judged = wal_block_judge(raw, at, NOW);
     assert_int_equal(judged.verdict, judged.reason ? WAL_VERDICT_BAD : WAL_VERDICT_GOOD);
     assert_int_equal(judged.head, !judged.reason);
     assert_true(judged.reason || (judged.fresh && judged.block.batch == block->batch));
     return judged.reason ? judged.reason : "";
 }
 
-/* The edit changes `b`, a block of the layout `layout`. */
+/* The edit changes `b`, a valid block. */
 #define EXPECT_REASON(edit, reason)                       \
     do {                                                  \
-        struct wal_block b = block_of(NOW, layout, 10);   \
+        struct wal_block b = block_of(NOW, 10);           \
         edit;                                             \
         assert_string_equal(reason_of(&b, b.at), reason); \
     } while (0)
@@ -217,40 +193,33 @@ static void
 test_heads(void **state)
 {
     (void)state;
-    for (unsigned layout = WAL_LAYOUT_GROUPS; layout <= WAL_LAYOUT_SECTORS; layout++) {
-        EXPECT_REASON(b.kind = (enum wal_block_kind)1, "a block has an unknown type");
-        EXPECT_REASON(b.summary.group = WAL_GROUPS_MAX - 1, "");
-        EXPECT_REASON(b.summary.group = WAL_GROUPS_MAX, "a block names an invalid Raft group");
-        EXPECT_REASON(b.summary.group_count = WAL_GROUPS_MAX, "");
-        EXPECT_REASON(b.summary.group_count = WAL_GROUPS_MAX + 1,
-                      "a block names an invalid Raft group");
-        EXPECT_REASON(b.count = WAL_BATCH_BLOCKS_MAX, "");
-        EXPECT_REASON(b.count = WAL_BATCH_BLOCKS_MAX + 1, "invalid batch length");
-        EXPECT_REASON(b.batch = 0, "invalid batch number");
-        EXPECT_REASON(b.at.block = 2, "");
-        EXPECT_REASON(b.at.block = 1, "invalid batch number");
-        EXPECT_REASON((b.at.block = 1, b.number = 0),
-                      "the segment does not begin with its opening state");
-        EXPECT_REASON(b.kind = WAL_BLOCK_CARRY, "");
-    }
-    unsigned layout = WAL_LAYOUT_SUMMARY;
-    EXPECT_REASON(b.kind = WAL_BLOCK_CARRY,
-                  "the segment's opening state is not in its first block");
-    EXPECT_REASON((b.kind = WAL_BLOCK_CARRY, b.at.block = 1, b.number = 0),
-                  "the segment's opening state has the wrong length");
+    EXPECT_REASON(b.kind = (enum wal_block_kind)1, "a block has an unknown type");
+    EXPECT_REASON(b.summary.group = WAL_GROUPS_MAX - 1, "");
+    EXPECT_REASON(b.summary.group = WAL_GROUPS_MAX, "a block names an invalid Raft group");
+    EXPECT_REASON(b.summary.group_count = WAL_GROUPS_MAX, "");
+    EXPECT_REASON(b.summary.group_count = WAL_GROUPS_MAX + 1,
+                  "a block names an invalid Raft group");
+    EXPECT_REASON(b.count = WAL_BATCH_BLOCKS_MAX, "");
+    EXPECT_REASON(b.count = WAL_BATCH_BLOCKS_MAX + 1, "invalid batch length");
+    EXPECT_REASON(b.batch = 0, "invalid batch number");
+    EXPECT_REASON(b.at.block = 2, "");
+    EXPECT_REASON(b.at.block = 1, "invalid batch number");
+    EXPECT_REASON((b.at.block = 1, b.number = 0),
+                  "the segment does not begin with its opening state");
+    EXPECT_REASON(b.kind = WAL_BLOCK_CARRY, "");
     EXPECT_REASON(b.generation++,
                   "a block has a later generation number than its segment's header");
-    struct wal_block block = block_of(NOW, layout, 10);
+    struct wal_block block = block_of(NOW, 10);
     assert_string_equal(reason_of(&block, (struct wal_position){4, 5}),
                         "a block's header names a different position in the log");
 
-    /* Sealing refuses a block behind the end of its batch. */
+    /* Sealing refuses a block behind the end of its batch, so the head is changed afterward. */
     uint8_t raw[WAL_BLOCK_BYTES], payload[WAL_BLOCK_BYTES];
     block_make(raw, payload, 4, &block);
     wire_store(raw + 40, block.count, 2);
-    assert_string_equal(wal_block_judge(raw, place, NOW, false).reason, "checksum does not match");
-    wire_store(raw, crc32c(0, raw + 4, sizeof raw - 4), 4);
-    assert_string_equal(wal_block_judge(raw, place, NOW, false).reason, "invalid batch length");
+    assert_string_equal(wal_block_judge(raw, place, NOW).reason, "checksum does not match");
+    wire_store(raw, crc32c(place.block * WAL_SECTORS, raw + 4, WAL_SECTOR_BYTES - 4), 4);
+    assert_string_equal(wal_block_judge(raw, place, NOW).reason, "invalid batch length");
 }
 
 static void
@@ -278,10 +247,10 @@ int
 main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_torn),    cmocka_unit_test(test_flips),
-        cmocka_unit_test(test_astray),  cmocka_unit_test(test_header_astray),
-        cmocka_unit_test(test_payload), cmocka_unit_test(test_older),
-        cmocka_unit_test(test_heads),   cmocka_unit_test(test_segment_sizes),
+        cmocka_unit_test(test_torn),          cmocka_unit_test(test_flips),
+        cmocka_unit_test(test_astray),        cmocka_unit_test(test_header_astray),
+        cmocka_unit_test(test_payload),       cmocka_unit_test(test_heads),
+        cmocka_unit_test(test_segment_sizes),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

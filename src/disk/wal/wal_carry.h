@@ -20,7 +20,7 @@ struct wal_carry {
     uint64_t continuing_bytes; /* 0: no frame continues, and any incomplete frame is dropped */
     struct wal_summary after;  /* the state of the continuing frame's group after that frame */
     uint32_t row_count;
-    bool lasts; /* whether the rows have each group's last index and term (since format 3) */
+    bool lasts; /* whether the rows have each group's last index and term */
 };
 
 /* wal_carry_bytes - the encoded size of the carry of @groups. O(groups). */

@@ -513,10 +513,10 @@ is_live(const struct model_file *file, uint64_t at)
     struct wal_header header;
     uint32_t version, block = (uint32_t)(at / WAL_BLOCK_BYTES);
     assert_int_equal(wal_header_decode(file->now, &header, &version), 0);
-    return block == 0 || wal_block_judge(file->now + (size_t)block * WAL_BLOCK_BYTES,
-                                         (struct wal_position){header.segment, block},
-                                         header.generation, header.sectored)
-                                 .verdict == WAL_VERDICT_GOOD;
+    return block == 0 ||
+           wal_block_judge(file->now + (size_t)block * WAL_BLOCK_BYTES,
+                           (struct wal_position){header.segment, block}, header.generation)
+                   .verdict == WAL_VERDICT_GOOD;
 }
 
 /* A byte near the end of what was written. */

@@ -13,7 +13,6 @@
 #include "base/mem.h"
 #include "base/prng.h"
 #include "base/wire.h"
-#include "disk/compat/wal_unsectored.h"
 #include "disk/wal/wal_frame.h"
 #include "tests/support/wal_fixture.h"
 #include "skein/error.h"
@@ -535,68 +534,6 @@ many_main(void *arg)
     return 0;
 }
 
-/* ---- a log of version 2 ---- */
-
-static void
-old_block(uint8_t *raw, uint32_t number, enum wal_block_kind kind, size_t payload)
-{
-    struct wal_block block = {.kind = kind,
-                              .payload_bytes = (uint16_t)payload,
-                              .generation = 9,
-                              .at = {1, number},
-                              .batch = 1,
-                              .number = (uint16_t)(number - 1),
-                              .count = 2,
-                              .layout = WAL_LAYOUT_SUMMARY};
-    block.summary.state.hard_state.term = 4;
-    block.summary.last_index = 1;
-    block.summary.last_term = 4;
-    wal_block_seal(raw, &block);
-}
-
-static int
-old_main(void *arg)
-{
-    struct world *world = world_new(1, 1 << 16);
-    uint8_t *file = mem_zalloc(1 << 16);
-    uint8_t *payload = file + 2 * WAL_BLOCK_BYTES + WAL_BLOCK_HEAD_BYTES;
-    struct wal_header header = {.identity = {.cluster = "groups", .node = 1},
-                                .segment = 1,
-                                .generation = 9,
-                                .segment_bytes = 1 << 16};
-    struct member *member = &world->members[0];
-    char path[512];
-    (void)arg;
-    wal_header_encode(file, &header);
-    test_block_patch(file, 12, 2);
-    old_block(file + WAL_BLOCK_BYTES, 1, WAL_BLOCK_CARRY, WAL_CARRY_OLD_BYTES);
-    member->hard_state = (struct raft_hard_state){.term = 4, .vote = 5};
-    struct raft_entry entry = {.index = 1, .term = 4, .data.count = 100};
-    struct wal_write write = {
-        .hard_state = &member->hard_state, .entries = &entry, .entry_count = 1};
-    wal_frame_head(payload, &write);
-    wal_entry_head(payload + WAL_FRAME_HEAD_BYTES, &entry);
-    test_log_data(payload + WAL_FRAME_HEAD_BYTES + WAL_ENTRY_HEAD_BYTES, 1, 4, 100);
-    old_block(file + 2 * WAL_BLOCK_BYTES, 2, WAL_BLOCK_DATA, wal_frame_bytes(&write));
-    snprintf(path, sizeof path, "%s/00000001.wal", dir);
-    disk_test_write(path, file, 1 << 16);
-    mem_free(file);
-    member->last = 1;
-    member->terms[1] = 4;
-    world_open(world);
-    append(world, 0, 2, 50);
-    world_close(world);
-    world_open(world); /* both versions, one log */
-    wal_compact(world->wal, 0, 2, 4);
-    member->start = 2;
-    append(world, 0, 3, 50);
-    world_close(world);
-    world_open(world);
-    world_close(world);
-    mem_free(world);
-    return 0;
-}
-
 #define CASE(name)                        \
     static void test_##name(void **state) \
     {                                     \
@@ -611,7 +548,6 @@ CASE(idle)
 CASE(late)
 CASE(limit)
 CASE(many)
-CASE(old)
 CASE(stopped)
 CASE(thousand)
 
@@ -619,11 +555,11 @@ int
 main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_idle),     cmocka_unit_test(test_late),
-        cmocka_unit_test(test_limit),    cmocka_unit_test(test_many),
-        cmocka_unit_test(test_old),      cmocka_unit_test(test_random),
-        cmocka_unit_test(test_thousand), cmocka_unit_test(test_held),
-        cmocka_unit_test(test_stopped),  cmocka_unit_test(test_busy),
+        cmocka_unit_test(test_idle),   cmocka_unit_test(test_late),
+        cmocka_unit_test(test_limit),  cmocka_unit_test(test_many),
+        cmocka_unit_test(test_random), cmocka_unit_test(test_thousand),
+        cmocka_unit_test(test_held),   cmocka_unit_test(test_stopped),
+        cmocka_unit_test(test_busy),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -53,7 +53,7 @@ wal_recover(struct wal *wal, struct wal_scan *scan, struct wal_found *out_found,
          number++) {
         rc = segment_read(wal, scan, number, chunk, out_why);
         if (rc == 0 && scan->last_blank && number == scan->end.segment + 1) {
-            out_found->spare_usable = scan->short_block == 0 && scan->header.sectored;
+            out_found->spare_usable = scan->short_block == 0;
             out_found->spare_generation = scan->header.generation;
             out_found->spare_bytes = scan->header.segment_bytes;
         }
@@ -152,10 +152,9 @@ explain_segment(const struct wal *wal, uint32_t number, int code, uint32_t versi
     wal_path(wal, number, "", path);
     if (code == -SKEIN_EFORMAT)
         snprintf(out_why, 512,
-                 "the log segment %.300s has format version %u, this program reads versions %u to "
-                 "%u: use "
-                 "the program that wrote it",
-                 path, version, WAL_FORMAT_VERSION_MIN, WAL_FORMAT_VERSION);
+                 "the log segment %.300s has format version %u, this program reads version %u: "
+                 "use the program that wrote it",
+                 path, version, WAL_FORMAT_VERSION);
     else if (code == -SKEIN_EIDENTITY)
         snprintf(
             out_why, 512,

@@ -31,21 +31,22 @@ wal_survey_block(struct wal_survey *survey, const uint8_t raw[WAL_BLOCK_BYTES],
                  struct wal_position at, const struct wal_header *header)
 {
     uint64_t generation = header->generation;
-    bool sectored = header->sectored;
     if (generation == 0) {
         /* The header is unreadable, so use the block's own generation. A block left over in a
          * recycled file has a lower segment number, and is skipped. */
         struct wal_position own = {(uint32_t)wire_load(raw + 16, 4),
                                    (uint32_t)wire_load(raw + 20, 4)};
-        generation = wire_load(raw + 8, 8);
-        sectored = raw[5] == WAL_LAYOUT_SECTORS;
+        generation = wal_block_generation(raw, at.block);
         if (own.segment < at.segment &&
-            wal_block_judge(raw, own, generation, sectored).verdict == WAL_VERDICT_GOOD)
+            wal_block_judge(raw, own, generation).verdict == WAL_VERDICT_GOOD)
             return;
     } else if (survey->generation_max < generation) {
         survey->generation_max = generation;
     }
-    struct wal_judged judged = wal_block_judge(raw, at, generation, sectored);
+    struct wal_judged judged = wal_block_judge(raw, at, generation);
+    /* Without any generation, nothing shows that the block was torn rather than damaged. */
+    if (generation == 0 && judged.verdict == WAL_VERDICT_TORN)
+        judged.verdict = WAL_VERDICT_BAD;
     switch (judged.verdict) {
     case WAL_VERDICT_BLANK:
     case WAL_VERDICT_TORN: /* a torn block belongs to a batch that was never durable */
@@ -61,7 +62,6 @@ wal_survey_block(struct wal_survey *survey, const uint8_t raw[WAL_BLOCK_BYTES],
             survey->generation_max = generation;
         survey->good_blocks++;
         survey->bad_after = survey->ended = false;
-        survey->lacks_summary = judged.block.layout == WAL_LAYOUT_BARE;
         survey->summary = judged.block.summary;
         survey->at = at;
         return;
@@ -71,8 +71,7 @@ wal_survey_block(struct wal_survey *survey, const uint8_t raw[WAL_BLOCK_BYTES],
 bool
 wal_survey_certain(const struct wal_survey *survey)
 {
-    return survey->seen && !survey->bad_after && !survey->lacks_summary &&
-           survey->summary.group_count <= 1;
+    return survey->seen && !survey->bad_after && survey->summary.group_count <= 1;
 }
 
 static int

@@ -17,8 +17,7 @@ struct wal_survey {
     /* A corrupt block follows the last intact one, with no blank block in between. Corruption after
      * a blank block is harmless, because batches are written without gaps. */
     bool bad_after;
-    bool ended;         /* a blank block follows the last intact one */
-    bool lacks_summary; /* the last intact block has format 1, which has no summary */
+    bool ended; /* a blank block follows the last intact one */
     struct wal_summary summary;
     struct wal_position at; /* of the block with the summary */
     uint64_t generation_max;

@@ -69,7 +69,7 @@ wal_scan_settle(struct wal_scan *scan)
     if (!scan->in_tail || scan->tail_bad == 0)
         return;
     uint32_t batch_end = scan->tail_block + (scan->tail_count ? scan->tail_count : 1);
-    bool torn = scan->header.sectored && scan->tail_blank > 0 && scan->tail_blank < batch_end;
+    bool torn = scan->tail_blank > 0 && scan->tail_blank < batch_end;
     sometimes_if(torn && !scan->tail_certain, "wal.bad_block_in_torn_tail");
     if (!torn || scan->tail_certain)
         suspect(scan, WAL_SUSPECT_BLOCK, (struct wal_position){scan->at.segment, scan->tail_bad},
@@ -117,8 +117,7 @@ int
 wal_scan_block(struct wal_scan *scan, const uint8_t raw[WAL_BLOCK_BYTES])
 {
     int rc = 0;
-    struct wal_judged judged =
-        wal_block_judge(raw, scan->at, scan->header.generation, scan->header.sectored);
+    struct wal_judged judged = wal_block_judge(raw, scan->at, scan->header.generation);
     if (judged.verdict != WAL_VERDICT_BLANK)
         scan->last_blank = false;
     if (!scan->in_tail && judged.verdict == WAL_VERDICT_GOOD && continues(scan, &judged.block)) {

@@ -13,8 +13,7 @@
  * corruption:
  * - A block of a later batch proves that the missing batch was durable, and so was lost.
  * - A bad block means corruption, unless a sector of the missing batch is blank. Then that batch
- *   was torn, and the bad block is left over in a recycled file. Formats before 4 lack this
- *   exception.
+ *   was torn, and the bad block is left over in a recycled file.
  *
  * If the next segment continues exactly where the tail began, an earlier recovery has already
  * dropped that tail, and its findings are discarded.

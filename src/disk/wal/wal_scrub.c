@@ -18,8 +18,7 @@ struct pass {
     uint8_t *chunk;
     uint32_t number;     /* the segment being read */
     uint64_t generation; /* 0: its header was not read yet */
-    bool sectored;
-    uint64_t pause_ns; /* between two reads */
+    uint64_t pause_ns;   /* between two reads */
 };
 
 static int segment_scrub(struct pass *pass);
@@ -112,16 +111,14 @@ chunk_check(struct pass *pass, uint64_t offset, size_t count, uint64_t durable)
         if (number == 0) {
             if (wal_header_decode(pass->chunk, &header, &version) == 0) {
                 pass->generation = header.generation;
-                pass->sectored = header.sectored;
             } else {
                 found(pass->wal, pass->number, 0, "the header is damaged");
             }
             continue;
         }
-        struct wal_judged judged = wal_block_judge(
-            pass->chunk + at, (struct wal_position){pass->number, (uint32_t)number},
-            pass->generation ? pass->generation : UINT64_MAX,
-            pass->generation ? pass->sectored : pass->chunk[at + 5] == WAL_LAYOUT_SECTORS);
+        struct wal_judged judged =
+            wal_block_judge(pass->chunk + at, (struct wal_position){pass->number, (uint32_t)number},
+                            pass->generation ? pass->generation : UINT64_MAX);
         /* A blank block is an error only in segments that this process wrote. Older segments may
          * end in an unused tail. */
         bool must_exist = pass->number >= pass->wal->active.first_number && pass->generation;

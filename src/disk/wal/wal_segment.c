@@ -135,9 +135,8 @@ header_make(const struct wal *wal, uint8_t block[WAL_BLOCK_BYTES], uint32_t numb
     wal_header_encode(block, &header);
 }
 
-/* **Returns** 1 if every sector of the file has a generation (format 4), 0 if not, or an error. */
 static int
-segment_sectored(int handle, uint8_t *block)
+segment_check_header(int handle, uint8_t *block)
 {
     struct wal_header header;
     uint32_t version;
@@ -146,26 +145,24 @@ segment_sectored(int handle, uint8_t *block)
         return (int)got;
     if (got < WAL_BLOCK_BYTES || wal_header_decode(block, &header, &version) < 0)
         return -SKEIN_ECORRUPT;
-    return header.sectored;
+    return 0;
 }
 
-/* Recycles a file by rewriting only its header. The file is zeroed instead if its format is too old
- * to tell stale sectors from new ones, or if its header is unreadable. */
+/* Recycles a file by rewriting only its header. The file is zeroed instead if its header is
+ * unreadable. */
 static int
 segment_renew(struct wal *wal, int handle, uint32_t number)
 {
     uint8_t *block = mem_alloc_aligned(WAL_BLOCK_BYTES, WAL_BLOCK_BYTES);
-    int rc = segment_sectored(handle, block);
-    if (rc > 0) {
+    int rc = segment_check_header(handle, block);
+    if (rc == 0) {
         sometimes("wal.segment_recycled");
         header_make(wal, block, number);
         rc = skein_file_pwrite(handle, block, WAL_BLOCK_BYTES, 0, 0);
         wal->stats.fill_bytes += WAL_BLOCK_BYTES;
     } else {
-        if (rc < 0)
-            obs_log(OBS_WARN, "wal",
-                    "an old segment is damaged, so it is zeroed before it is reused", "cause=%s",
-                    skein_error_name(rc));
+        obs_log(OBS_WARN, "wal", "an old segment is damaged, so it is zeroed before it is reused",
+                "cause=%s", skein_error_name(rc));
         rc = segment_fill(wal, handle, number, false);
     }
     mem_free(block);

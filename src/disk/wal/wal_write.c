@@ -396,7 +396,6 @@ batch_seal(struct wal *wal)
             .batch = wal->batch.number,
             .number = (uint16_t)i,
             .count = (uint16_t)wal->batch.block_count,
-            .layout = WAL_LAYOUT_SECTORS,
             .summary = summary,
         };
         wal_block_seal(block_at(wal, i), &block);

@@ -47,8 +47,7 @@ struct quic_relay_client {
     struct skein_quic_conn *conn; /* NULL unless it is registered */
     struct skein_quic_relay *own; /* replaces `conn` if the relay runs on this endpoint */
     /* This host's own IPv4 and IPv6 addresses, which are sent to peers in this order. A port of 0
-     * means unknown. The address in the relay's family comes second, because a peer of release
-     * 0.7.0 keeps only the last address that it receives. */
+     * means unknown. The address in the relay's family comes second. */
     struct skein_addr inside[2];
     struct fallback fallback;
     struct quic_channel channel;

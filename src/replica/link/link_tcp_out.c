@@ -14,6 +14,7 @@
 #include "skein/fiber.h"
 #include "obs/log.h"
 #include "replica/liveness/peer_table.h"
+#include "replica/oldest.h"
 #include "replica/outage.h"
 #include "skein/error.h"
 
@@ -81,10 +82,11 @@ report_refusal(struct link_tcp_outbound *out, const struct link_answer *answer)
                 out->tcp->node, out->peer.node);
         return;
     }
+    bool is_too_old = answer->verdict == LINK_WRONG_VERSION && theirs->max < ours->min;
     obs_log(OBS_ERROR, "link", "peer refuses this node",
-            "node=%u to=%u why=\"%s\" versions=%u-%u its_versions=%u-%u", out->tcp->node,
+            "node=%u to=%u why=\"%s\" versions=%u-%u its_versions=%u-%u%s", out->tcp->node,
             out->peer.node, link_verdict_text(answer->verdict), ours->min, ours->max, theirs->min,
-            theirs->max);
+            theirs->max, is_too_old ? " remedy=\"" OLDEST_PEER_REMEDY "\"" : "");
 }
 
 /* **Returns** the length of the frame that follows LINK_NOT_YET, or 0 if there is none. */

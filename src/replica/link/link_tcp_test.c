@@ -38,7 +38,6 @@ struct end {
 };
 
 struct fixture {
-    struct link_versions versions[2]; /* {0, 0}: all */
     struct replica_peer peers[2];
     struct end ends[2];
 };
@@ -76,8 +75,7 @@ start(struct fixture *f, uint32_t node)
                                        .node = node,
                                        .peers = f->peers,
                                        .peer_count = 2,
-                                       .queue_bytes_max = QUEUE_BYTES,
-                                       .versions = f->versions[node - 1]};
+                                       .queue_bytes_max = QUEUE_BYTES};
     *end = (struct end){0};
     end->handler =
         (struct replica_link_handler){end, on_message, on_lost, .on_refused = on_refused};
@@ -339,37 +337,11 @@ versions_of_a_connection(struct fixture *f)
 {
     struct link_versions v;
     skein_assert(start(f, 1) == 0);
-    skein_assert(ask(f, 3, 4, 5, &v) == LINK_WELCOME && v.min == 4 && v.max == 4);
-    skein_assert(ask(f, 4, 9, 5, &v) == LINK_WELCOME && v.min == 5 && v.max == 5);
-    skein_assert(ask(f, 6, 9, 5, &v) == LINK_WRONG_VERSION && v.min == 4 && v.max == 5);
-    skein_assert(ask(f, 3, 3, 1, &v) == LINK_WRONG_VERSION && v.max == 0);
-    skein_assert(stats(f, 1).welcomed_older == 1 && stats(f, 1).refused == 2);
-}
-
-/* Node by node to the newer build and back, messages both ways at each step. */
-static void
-rolling_upgrade(struct fixture *f)
-{
-    static const struct link_versions older = {4, 4}, all = {0, 0};
-    const struct link_versions steps[][2] = {
-        {older, older}, {all, older}, {all, all}, {older, all}, {older, older}};
-    for (size_t i = 0; i < BASE_COUNT_OF(steps); i++) {
-        for (uint32_t node = 1; node <= 2; node++) {
-            f->versions[node - 1] = steps[i][node - 1];
-            skein_assert(start(f, node) == 0);
-        }
-        WAIT(f->ends[0].link->ops->connected(f->ends[0].link, 2) && joined(f));
-        skein_assert(send_bytes(f, 1, 10) == 0 && send_bytes(f, 2, 20) == 0);
-        WAIT(f->ends[0].bytes == 20 && f->ends[1].bytes == 10);
-        stop(f, 1);
-        stop(f, 2);
-    }
-    /* Nothing in common: they stay apart. */
-    f->versions[0] = (struct link_versions){5, 5};
-    f->versions[1] = older;
-    skein_assert(start(f, 1) == 0 && start(f, 2) == 0);
-    WAIT(stats(f, 1).refused > 0 && stats(f, 2).refused > 0);
-    skein_assert(!f->ends[0].link->ops->connected(f->ends[0].link, 2));
+    skein_assert(ask(f, 4, 5, 5, &v) == LINK_WELCOME && v.min == 5 && v.max == 5);
+    skein_assert(ask(f, 5, 9, 5, &v) == LINK_WELCOME && v.min == 5 && v.max == 5);
+    skein_assert(ask(f, 6, 9, 5, &v) == LINK_WRONG_VERSION && v.min == 5 && v.max == 5);
+    skein_assert(ask(f, 4, 4, 1, &v) == LINK_WRONG_VERSION && v.max == 0);
+    skein_assert(stats(f, 1).refused == 2);
 }
 
 struct run {
@@ -419,7 +391,6 @@ run_case(void (*fn)(struct fixture *f))
         run_case(name);                   \
     }
 CASE(versions_of_a_connection)
-CASE(rolling_upgrade)
 CASE(replaced_carrier_is_lost)
 CASE(goes_past_long_ones)
 CASE(goes_by_the_carrier)
@@ -429,9 +400,11 @@ int
 main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_versions_of_a_connection), cmocka_unit_test(test_rolling_upgrade),
-        cmocka_unit_test(test_replaced_carrier_is_lost), cmocka_unit_test(test_goes_past_long_ones),
-        cmocka_unit_test(test_goes_by_the_carrier),      cmocka_unit_test(test_peers_change),
+        cmocka_unit_test(test_versions_of_a_connection),
+        cmocka_unit_test(test_replaced_carrier_is_lost),
+        cmocka_unit_test(test_goes_past_long_ones),
+        cmocka_unit_test(test_goes_by_the_carrier),
+        cmocka_unit_test(test_peers_change),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -46,7 +46,6 @@ struct peer_entry {
     atomic_bool has_key;
     /* The peer has proved its key on a ping connection that it dialled. */
     atomic_bool has_proved_key;
-    atomic_bool lacks_keyed_pings; /* the peer accepted only PING_PLAINTEXT at the last attempt */
     atomic_int handle; /* the ping socket; -1 if there is none, or while an alarm is being sent */
     struct echo_record alarm; /* the crash notice to send; constant while `handle` is not -1 */
 

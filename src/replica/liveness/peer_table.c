@@ -538,7 +538,7 @@ peer_table_could_miss_crash(const struct peer_table *table, uint32_t node)
 {
     const struct peer_entry *peer = peer_table_find(table, node);
     return peer && table->has_pings && atomic_load(&peer->has_key) &&
-           (!atomic_load(&peer->has_proved_key) || atomic_load(&peer->lacks_keyed_pings));
+           !atomic_load(&peer->has_proved_key);
 }
 
 bool

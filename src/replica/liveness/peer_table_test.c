@@ -242,7 +242,7 @@ static struct fake_peer {
     struct skein_scope scope;
     struct peer_table *table;
     void (*serve)(int handle, enum ping_protocol protocol);
-    uint32_t keyed_count, plaintext_count, ping_count;
+    uint32_t keyed_count, plaintext_count;
     uint64_t answered_ns;
 } fake;
 
@@ -326,17 +326,10 @@ stall_while_pinging(void *arg)
 }
 
 static void
-refuse_keys_like_0_7_0(int handle, enum ping_protocol protocol)
+refuse_keys(int handle, enum ping_protocol protocol)
 {
-    uint8_t byte;
-    if (protocol == PING_KEYED) {
-        fake.keyed_count++;
-        return;
-    }
-    fake.plaintext_count++;
-    (void)!skein_socket_send(handle, "", 1, SKEIN_NEVER);
-    while (skein_socket_recv(handle, &byte, 1, SKEIN_NEVER) > 0)
-        fake.ping_count++;
+    fake.keyed_count += protocol == PING_KEYED;
+    fake.plaintext_count += protocol == PING_PLAINTEXT;
 }
 
 /* ---- with keys: node 2 dials node 1 ---- */
@@ -443,21 +436,14 @@ try_removed_node(void)
     is_removed = false; /* it is added again */
 }
 
-/* Node 2 has proved its key to node 1, and is then rolled back to release 0.7.0. */
+/* Anybody can hang up on a keyed ping, so that is no reason to try plaintext. */
 static void
-try_rolled_back_peer(void)
+try_peer_that_refuses_keys(void)
 {
-    fake_open(refuse_keys_like_0_7_0, nodes[1].secure, &nodes[2].key.public_key);
-    atomic_store(&peer_table_find(fake.table, 2)->has_proved_key, true);
-    skein_assert(!peer_table_could_miss_crash(fake.table, 2));
-    while (!peer_table_could_miss_crash(fake.table, 2))
+    fake_open(refuse_keys, nodes[1].secure, &nodes[2].key.public_key);
+    while (fake.keyed_count < 2)
         fake_pause();
-    /* A new connection on another path may mean an upgrade, so keys are offered again. */
-    uint32_t keyed_count = fake.keyed_count;
-    peer_table_on_connected(fake.table, 2, &fake.addr, NULL);
-    while (fake.keyed_count == keyed_count)
-        fake_pause();
-    skein_assert(fake.plaintext_count > 0 && fake.ping_count == 0);
+    skein_assert(fake.plaintext_count == 0 && peer_table_could_miss_crash(fake.table, 2));
     fake_close();
 }
 
@@ -493,7 +479,7 @@ try_strangers_and_forgeries(void *arg)
     expect_closed(handle);
 
     try_removed_node();
-    try_rolled_back_peer();
+    try_peer_that_refuses_keys();
 
     /* A key that was replaced loses its connection. */
     handle = dial_as(&nodes[2], PING_KEYED, &seal);

@@ -268,36 +268,15 @@ keep_pinging(struct line *line)
     return rc;
 }
 
-/*
- * Keeps a connection open only for crash notices. This is for a peer that has a key but speaks only
- * PING_PLAINTEXT, as release 0.7.0 does. Such a peer is not pinged, because anybody could forge its
- * answers.
- */
 static int
-keep_for_alarm(struct line *line)
-{
-    struct peer_entry *peer = line->peer;
-    /* Redial periodically to offer keys again, because the peer's refusal of keys was not
-     * authenticated either. */
-    uint64_t until_ns = skein_deadline_in(IDLE_NS);
-    uint8_t byte;
-    ssize_t n;
-    atomic_store(&peer->silent_since_ns, 0);
-    do
-        n = skein_socket_recv(line->handle, &byte, 1, skein_deadline_in(peer->table->timeout_ns));
-    while (n == -SKEIN_ETIMEDOUT && !peer->must_redial && skein_now_ns() < until_ns);
-    return n < 0 ? (int)n : -SKEIN_EEOF;
-}
-
-static int
-use_connection(struct line *line, bool is_trusted)
+use_connection(struct line *line)
 {
     struct peer_entry *peer = line->peer;
     skein_assert(atomic_load(&peer->handle) == -1 && !atomic_load(&peer->is_connected));
     link_watch(line->handle);
     peer->alarm = echo_record(&line->seal, ECHO_ALARM, 0);
     atomic_store(&peer->handle, line->handle);
-    int rc = is_trusted ? keep_pinging(line) : keep_for_alarm(line);
+    int rc = keep_pinging(line);
     /* Do not close the socket if a crashing thread has taken it, because its alarm must not go to a
      * reused descriptor. */
     if (atomic_exchange(&peer->handle, -1) == line->handle)
@@ -333,27 +312,20 @@ connect_once(struct peer_entry *peer, bool *out_was_accepted)
     const struct skein_addr addr = peer->addr;
     const struct skein_public_key key = peer->key;
     struct line line = {.peer = peer};
-    bool has_key = replica_key_is_set(&key), is_trusted = true;
+    bool has_key = replica_key_is_set(&key);
     uint64_t round_trip_ns = 0;
     *out_was_accepted = false;
     if (peer_entry_is_revoked(peer))
         return -SKEIN_EIDENTITY;
     int rc = dial(&line, has_key ? PING_KEYED : PING_PLAINTEXT, &round_trip_ns);
-    /* Retry in plaintext if the peer hung up before TLS began, because it may run release 0.7.0,
-     * which has no keyed pings. */
-    if (rc == -SKEIN_EEOF && has_key && !line.seal.mac) {
-        is_trusted = false;
-        rc = dial(&line, PING_PLAINTEXT, &round_trip_ns);
-    }
     *out_was_accepted = rc == 0;
     if (rc < 0)
         return rc;
-    atomic_store(&peer->lacks_keyed_pings, !is_trusted);
-    skein_assert((line.seal.mac != NULL) == (has_key && is_trusted));
+    skein_assert((line.seal.mac != NULL) == has_key);
     /* The handshake has suspended, so the key may have been revoked or replaced meanwhile. */
     if (peer_entry_is_revoked(peer)) {
         peer->must_redial = true;
-    } else if (is_trusted && skein_public_key_equal(&key, &peer->key)) {
+    } else if (skein_public_key_equal(&key, &peer->key)) {
         /* Use the time to connect as both samples of the round trip. That time may include this
          * shard's own work, but the first answer to a ping corrects it, because the lower sample
          * counts. */
@@ -362,7 +334,7 @@ connect_once(struct peer_entry *peer, bool *out_was_accepted)
         if (memcmp(addr.ip, peer->addr.ip, sizeof addr.ip) == 0 && addr.port == peer->addr.port)
             peer->must_redial = false;
     }
-    return use_connection(&line, is_trusted);
+    return use_connection(&line);
 }
 
 /* Forgets the measurements of a peer whose process has ended. The link reports that event

@@ -125,9 +125,6 @@ forward_request(struct replica *replica, struct request *request, uint32_t leade
     else
         return true;
     item.trace = timing_forward(request, now_ns);
-    /* Ask for the leader's timing of each stage, which releases up to 0.7.0 send only on
-     * request. */
-    item.wants_stages = true;
     if (request->kind == REPLICA_WRITE && !request->keeps_stamp)
         request->stamp = order_stamp_of(order_origin_of(replica), order_term(replica));
     if (peer->forwards.count > 0 &&
@@ -169,7 +166,7 @@ forward_flush(struct host *host)
 
 /*
  * Looks for the reply in this replica's own sessions (session/last_replies.h). The leader may lack
- * it because it has restarted, is short of memory or runs an older release.
+ * it because it has restarted or is short of memory.
  * **Ownership**: bytes_unref @out_reply.
  */
 static bool

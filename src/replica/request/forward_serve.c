@@ -126,7 +126,7 @@ session_of(struct peer *peer, uint64_t id)
 static void
 say_token(struct host *host, struct peer *peer, uint64_t session, uint64_t rejected, uint64_t token)
 {
-    static const uint8_t features = ENVELOPE_TAKES_STAMPS | ENVELOPE_TAKES_TEXTS;
+    static const uint8_t features = ENVELOPE_TAKES_TEXTS;
     struct envelope_reply item = {rejected, ENVELOPE_SESSION, bytes_borrow(&features, 1)};
     flush_peer(host, peer);
     put_reply(host, peer, session, token, &item);

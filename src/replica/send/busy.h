@@ -13,7 +13,7 @@
  * Hosts that share a shard are silent together, so they send their notices together.
  *
  * Both rules only postpone a change of leader, as a slow clock would, so they cannot break safety.
- * The notice is an ENVELOPE_BEAT followed by a u16 of milliseconds, which older nodes ignore.
+ * The notice is an ENVELOPE_BEAT followed by a u16 of milliseconds.
  */
 
 #define BUSY_MS_MAX 30000u

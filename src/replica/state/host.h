@@ -78,7 +78,7 @@ struct peer {
     uint64_t applicant, applied_ns;
     /* The newest edition that it reads; 0.0 if it has not reported one since it connected. */
     struct replica_edition edition;
-    bool is_refused; /* its release is too old (compat/compat.h) */
+    bool is_refused; /* its release is too old (upgrade/upgrade.h) */
     uint8_t rank;
     struct skein_addr client_addr;
     char client_host[REPLICA_HOST_BYTES];

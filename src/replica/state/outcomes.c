@@ -247,7 +247,7 @@ outcome_inquire(struct order_origin *origin, struct order_stamp stamp, uint64_t 
         order_abandon(origin, stamp);
     audit_act(AUDIT_ACT_DOUBTS, NULL, &stamp, origin->serial);
     wire_store(out_body, stamp.origin, 8);
-    wire_store(out_body + 8, stamp.serial, 8); /* only a leader of release 0.7.0 reads this */
+    wire_store(out_body + 8, 0, 8); /* unused */
     wire_store(out_body + 16, stamp.number, 8);
     wire_store(out_body + 24, index, 8);
 }

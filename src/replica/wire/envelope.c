@@ -13,13 +13,11 @@
 #define FORWARD_PACKED 7u /* an extra byte before the kind byte, which has no free bit */
 #define FORWARD_HAS_STAMP 0x10u
 #define FORWARD_HAS_GENERATION 0x20u
-#define FORWARD_WANTS_STAGES 0x40u
+#define FORWARD_IGNORED 0x40u /* release 0.9.0 sets this bit, and nothing reads it */
 #define FORWARD_HAS_TRACE 0x80u
 #define REPLY_HAS_STAGES 0x80u
 #define STATUS_MSG_VERSION 14
-#define STATUS_MSG_VERSION_RELEASE 14
-#define STATUS_MSG_VERSION_QUIET 13
-#define STATUS_MSG_VERSION_OLDEST 12 /* the version of the release in replica/upgrade/oldest.h */
+#define STATUS_MSG_VERSION_OLDEST 14 /* the version of the release in replica/oldest.h */
 #define STATUS_MSG_VERSION_EDITION 3
 #define PENDING_CHANGE_VERSION 1
 
@@ -91,8 +89,7 @@ envelope_add_forward(struct wire_writer *out, const struct envelope_forward *ite
     wire_put_u64(out, item->id);
     if (item->is_packed)
         wire_put_u8(out, FORWARD_PACKED);
-    wire_put_u8(out, (uint8_t)(item->kind | (item->wants_stages ? FORWARD_WANTS_STAGES : 0) |
-                               (item->trace ? FORWARD_HAS_TRACE : 0) |
+    wire_put_u8(out, (uint8_t)(item->kind | (item->trace ? FORWARD_HAS_TRACE : 0) |
                                (item->stamp.origin ? FORWARD_HAS_STAMP : 0) |
                                (item->stamp.number ? FORWARD_HAS_NUMBER : 0) |
                                (item->generation ? FORWARD_HAS_GENERATION : 0)));
@@ -170,9 +167,8 @@ envelope_next_forward(struct envelope_items *items, struct envelope_forward *out
         kind &= (uint8_t)~FORWARD_HAS_NUMBER;
     }
     item.left_ns = wire_get_u64(&items->in);
-    item.wants_stages = kind & FORWARD_WANTS_STAGES;
-    item.kind = kind & ~(FORWARD_HAS_STAMP | FORWARD_HAS_GENERATION | FORWARD_WANTS_STAGES |
-                         FORWARD_HAS_TRACE);
+    item.kind =
+        kind & ~(FORWARD_HAS_STAMP | FORWARD_HAS_GENERATION | FORWARD_IGNORED | FORWARD_HAS_TRACE);
     if (get_view(items, &item.command) == 0 && (kind & FORWARD_HAS_TRACE))
         item.trace = (const void *)wire_get_raw(&items->in, sizeof(*item.trace));
     if (items->in.failed || item.id == 0 || item.kind >= ENVELOPE_REQUEST_END)
@@ -437,12 +433,8 @@ get_status_details(struct wire_reader *in, uint8_t version, struct envelope_stat
     status_msg->complains = wire_get_u8(in) != 0;
     status_msg->tick_ns = wire_get_u64(in);
     status_msg->election_ticks = wire_get_u32(in);
-    if (version >= STATUS_MSG_VERSION_QUIET)
-        status_msg->is_quiet = wire_get_u8(in) != 0;
-    if (version >= STATUS_MSG_VERSION_RELEASE)
-        status_msg->release = wire_get_u32(in);
-    else
-        status_msg->release = version == STATUS_MSG_VERSION_QUIET ? 800 : 700;
+    status_msg->is_quiet = wire_get_u8(in) != 0;
+    status_msg->release = wire_get_u32(in);
     return version > STATUS_MSG_VERSION || wire_done(in);
 }
 

@@ -91,8 +91,7 @@ struct envelope_forward {
     uint32_t generation;
     uint64_t left_ns;
     struct bytes command;
-    /* If wants_stages is true, the kind has bit 6 set. If there is a trace, it has bit 7 set. */
-    bool wants_stages;
+    /* If there is a trace, the kind has bit 7 set. */
     const struct skein_trace_context *trace; /* 25 bytes after the command; a view, or NULL */
     /* The stamp is encoded only if its origin is not 0. It then precedes left_ns, and the kind has
      * bit 4 set. The stamp's u64 number follows if bit 3 is set. */
@@ -123,9 +122,7 @@ enum envelope_outcome {
     ENVELOPE_OUTCOME_END
 };
 
-/* Feature bits in the first byte of an ENVELOPE_SESSION reply. Only older releases read
- * ENVELOPE_TAKES_STAMPS. */
-#define ENVELOPE_TAKES_STAMPS 1u
+/* A feature bit in the first byte of an ENVELOPE_SESSION reply. */
 #define ENVELOPE_TAKES_TEXTS 2u
 
 #define ENVELOPE_STAGE_COUNT 4
@@ -216,8 +213,8 @@ struct envelope_reach {
     char host[REPLICA_HOST_BYTES];
 };
 
-/* A node's status message, whose layout is in docs/design/0024-leaders.md. For a release before
- * 0.7.0, only the rank, the client address, the load and the edition are decoded. */
+/* A node's status message, whose layout is in docs/design/0024-leaders.md. For a release that
+ * is refused, only the rank, the client address, the load and the edition are decoded. */
 struct envelope_status_msg {
     uint8_t rank; /* up to RAFT_RANK_MAX */
     struct skein_addr client;
@@ -244,10 +241,8 @@ struct envelope_status_msg {
     /* The sender's timing options, on which leases depend. */
     uint64_t tick_ns;
     uint32_t election_ticks;
-    bool is_quiet; /* from version 13 on: an unchanged status may be repeated rarely */
-    /* The sender's SKEIN_VERSION_NUMBER. For 0.7.0 and 0.8.0, which do not send it, it follows from
-     * the message's version. It is 0 for earlier releases. */
-    uint32_t release;
+    bool is_quiet;    /* an unchanged status may be repeated rarely */
+    uint32_t release; /* the sender's SKEIN_VERSION_NUMBER, or 0 before release 0.9.0 */
 };
 void envelope_put_status_msg(struct wire_writer *out, const struct envelope_status_msg *status_msg);
 int envelope_get_status_msg(struct bytes frame,

@@ -115,7 +115,7 @@ test_timing_samples(void **state)
         assert_true(envelope_check(bytes_borrow(reply, count)) < 0);
     assert_int_equal(envelope_open_items(&items, bytes_borrow(request, sizeof request - 1)), 0);
     assert_int_equal(envelope_next_forward(&items, &item), 0);
-    assert_true(item.kind == ENVELOPE_SESSION_WRITE && item.wants_stages);
+    assert_true(item.kind == ENVELOPE_SESSION_WRITE);
     assert_memory_equal(item.trace->span_id, "span-id!", 8);
     assert_int_equal(envelope_open_items(&items, bytes_borrow(reply, sizeof reply - 1)), 0);
     assert_int_equal(envelope_next_reply(&items, &answer), 0);
@@ -202,11 +202,11 @@ test_status_msg(void **state)
     wire_writer_deinit(&out);
 }
 
-/* Version 12, of release 0.7.0, as it is on the wire. */
+/* Version 14, of release 0.9.0, as it is on the wire. */
 static void
 test_status_msg_sample(void **state)
 {
-    static const char head[] = "\x09\x0c\x03"
+    static const char head[] = "\x09\x0e\x03"
                                "\0\0\0\0\0\0\0\0\0\0\xff\xff\x0a\0\0\x01\x59\x1b"
                                "\x09\0\0\0\0\0\0\0\x07\0\x08\0"
                                "\x01\0\0\0\0\0\0\0\x02\0\0\0\0\0\0\0"
@@ -218,7 +218,8 @@ test_status_msg_sample(void **state)
                                "\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\xbd\x1b\x02"
                                "db"
                                "\x01\x02\0\0\0\0\0\0\x02\x02\0\0\0\0\0\0\x03\x02\0\0\x01"
-                               "\x01\x04\x02\0\0\0\0\0\0\x0a\0\0\0";
+                               "\x01\x04\x02\0\0\0\0\0\0\x0a\0\0\0"
+                               "\x01\x84\x03\0\0";
     const size_t head_bytes = sizeof head - 1, heard_count_at = head_bytes + 18;
     struct wire_writer out = {0};
     struct envelope_status_msg status_msg;
@@ -245,21 +246,13 @@ test_status_msg_sample(void **state)
     assert_int_equal(envelope_check(bytes_borrow(out.data, out.count)), -SKEIN_EPROTO);
     out.data[head_bytes - 1] = '1';
     assert_true(status_msg.tick_ns == 516 && status_msg.election_ticks == 10);
-    assert_true(!status_msg.is_quiet && status_msg.release == 700);
-    out.data[1] = 11;
+    assert_true(status_msg.is_quiet && status_msg.release == 900);
+    out.data[1] = 13; /* of release 0.8.0, whose edition is read so that it can be refused */
     assert_int_equal(envelope_get_status_msg(bytes_borrow(out.data, out.count), &status_msg), 0);
-    assert_int_equal(status_msg.release, 0);
-    out.data[1] = 13;
-    wire_put_u8(&out, 1);
-    assert_int_equal(envelope_get_status_msg(bytes_borrow(out.data, out.count), &status_msg), 0);
-    assert_true(status_msg.is_quiet && status_msg.release == 800);
+    assert_true(status_msg.release == 0 && status_msg.edition.log == 7);
     out.data[1] = 14;
-    wire_put_u32(&out, 10203);
-    assert_int_equal(envelope_get_status_msg(bytes_borrow(out.data, out.count), &status_msg), 0);
-    assert_int_equal(status_msg.release, 10203);
     out.data[heard_count_at] = REPLICA_NODES_MAX + 1;
     assert_int_equal(envelope_check(bytes_borrow(out.data, out.count)), -SKEIN_EPROTO);
-    out.data[1] = 12;
     for (size_t bytes = REPLICA_HOST_BYTES - 1; bytes <= REPLICA_HOST_BYTES; bytes++) {
         out.count = sizeof head - sizeof "db-1" - 1;
         wire_put_u8(&out, (uint8_t)bytes);

@@ -148,8 +148,7 @@ link_hello_encode(struct wire_writer *out, const struct link_hello *hello)
     wire_put_u8(out, (uint8_t)name_bytes);
     wire_put_raw(out, hello->name, name_bytes);
     wire_put_u16(out, hello->versions.min);
-    if (hello->versions.max >= LINK_VERSION_CLAIMS)
-        link_claim_encode(out, &hello->claim);
+    link_claim_encode(out, &hello->claim);
 }
 
 int
@@ -168,8 +167,7 @@ link_hello_decode(struct bytes payload, struct link_hello *out_hello)
     uint8_t name_bytes = wire_get_u8(&in);
     const uint8_t *name = wire_get_raw(&in, name_bytes);
     hello.versions.min = wire_get_u16(&in);
-    if (hello.versions.max >= LINK_VERSION_CLAIMS)
-        link_claim_decode(&in, &hello.claim);
+    link_claim_decode(&in, &hello.claim);
     bool whole = hello.versions.max > LINK_VERSION_MAX ? !in.failed : wire_done(&in);
     if (!whole || name_bytes == 0 || name_bytes >= sizeof hello.name || hello.versions.min == 0 ||
         hello.versions.min > hello.versions.max)

@@ -415,7 +415,7 @@ PARTITION_SCENARIO(open_without_a_leader, {0})
 static uint32_t note_count;
 
 static void
-count_note(void *owner, uint32_t from, bool is_flagged, struct bytes note)
+count_note(void *owner, uint32_t from, struct bytes note)
 {
     note_count++;
 }
@@ -423,8 +423,7 @@ count_note(void *owner, uint32_t from, bool is_flagged, struct bytes note)
 static void
 hear(uint32_t from, uint8_t shortage)
 {
-    kv_notes_receive(s.shards, from, false,
-                     bytes_borrow((uint8_t[10]){KV_NOTE_SHORTAGE, shortage}, 10));
+    kv_notes_receive(s.shards, from, bytes_borrow((uint8_t[10]){KV_NOTE_SHORTAGE, shortage}, 10));
     sleep_ms(1);
 }
 
@@ -480,20 +479,5 @@ PARTITION_SCENARIO(relay_shortages, {0})
     EXPECT(short_node(0) == 11);
     hear(11, 0);
     EXPECT(short_node(0) == 0);
-    close_shards();
-}
-
-/* Otherwise a leader of release 0.7.0 would send every message twice. */
-PARTITION_SCENARIO(marked_note_is_answered, {0})
-{
-    open_store();
-    own_hooks(2)->on_note = count_note;
-    for (uint32_t is_flagged = 0; is_flagged <= 1; is_flagged++) {
-        note_count = 0;
-        kv_notes_receive(s.shards, 2, is_flagged, bytes_borrow("", 1));
-        sleep_ms(100);
-        EXPECT_IS(note_count, is_flagged);
-    }
-    close_part_replica();
     close_shards();
 }

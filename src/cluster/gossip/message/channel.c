@@ -133,14 +133,6 @@ take_reply(struct channel *channel, struct flight *flight, const struct skein_ms
     bool is_first = flight->state == FLIGHT_SENT;
     if (reply->status != 0)
         return is_first && reply->status == -EREMOTEIO ? FLIGHT_NO_HANDLER : FLIGHT_LOST;
-    /* A receiver of 0.8.0 or earlier stops at the first error, and counts the messages before it.
-     */
-    if (is_first && reply->body.count == POST_COUNT_BYTES) {
-        uint32_t count = wire_get_u32(&in);
-        for (uint32_t i = 0; i <= count && i < POST_BATCH_COUNT_MAX; i++)
-            take_verdict(channel, flight, i < count ? POST_ACCEPTED : POST_FAILED);
-        return FLIGHT_ENDED;
-    }
     bool has_ended = wire_get_u8(&in);
     uint32_t depth = wire_get_u32(&in);
     if (in.failed)

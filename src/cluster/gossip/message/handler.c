@@ -44,32 +44,30 @@ forget_refusals(struct mark *mark, uint64_t first_id)
 }
 
 static enum post_verdict
-call_handler(struct post *post, struct post_batch *batch,
-             const struct skein_cluster_message *message)
+call_handler(struct post *post, const struct skein_cluster_message *message)
 {
     post->call = (struct post_call){skein_fiber_self(), message->stream, message->id};
     channel_expect_reply(post, &message->from);
     int rc = post->on_message(post->arg, message);
     post->call.fiber = NULL;
     if (post->call.is_refused)
-        return batch->takes_reports ? POST_REFUSED : POST_FAILED;
+        return POST_REFUSED;
     post->received_count += rc == 0;
     return rc == 0 ? POST_ACCEPTED : POST_FAILED;
 }
 
 /* A repeated message gets the verdict that it got the first time. */
 static enum post_verdict
-handle_ordered(struct post *post, struct post_batch *batch, struct mark *mark,
-               const struct skein_cluster_message *message)
+handle_ordered(struct post *post, struct mark *mark, const struct skein_cluster_message *message)
 {
     if (message->id <= mark->id) {
         post->repeated_count++;
         for (size_t i = 0; i < mark->refused_count; i++)
             if (mark->refused_ids[i] == message->id)
-                return batch->takes_reports ? POST_REFUSED : POST_FAILED;
+                return POST_REFUSED;
         return POST_ACCEPTED;
     }
-    enum post_verdict verdict = call_handler(post, batch, message);
+    enum post_verdict verdict = call_handler(post, message);
     if (verdict != POST_FAILED)
         mark->id = message->id;
     /* Only a sender that breaks the protocol has more unsettled messages than one batch holds. */
@@ -102,11 +100,8 @@ handle_batch(struct post *post, struct post_batch *batch)
             mark->used_ns = skein_now_ns();
             forget_refusals(mark, message.id);
         }
-        enum post_verdict verdict = ordered ? handle_ordered(post, batch, mark, &message)
-                                            : call_handler(post, batch, &message);
-        /* The count that an older sender gets cannot describe a gap. */
-        if (verdict == POST_FAILED && !batch->takes_reports)
-            return;
+        enum post_verdict verdict =
+            ordered ? handle_ordered(post, mark, &message) : call_handler(post, &message);
         post_inbox_note(post, batch, verdict);
         /* Programs skip repeats by their ids, so nothing may overtake a message that comes again.
          */

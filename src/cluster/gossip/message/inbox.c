@@ -69,17 +69,13 @@ report(struct post *post, struct post_batch *batch)
         depth = POST_DEPTH_STUCK;
     else if (count > 0 || has_ended)
         depth = 0; /* the sender's queue has just moved */
-    bool has_news = batch->takes_reports && (count > 0 || depth != batch->reported_depth);
+    bool has_news = count > 0 || depth != batch->reported_depth;
     if (!batch->unanswered || !(has_ended || has_news))
         return;
     struct wire_writer out = {0};
-    if (batch->takes_reports) {
-        wire_put_u8(&out, has_ended);
-        wire_put_u32(&out, depth);
-        wire_put_raw(&out, batch->verdicts + batch->reported_count, count);
-    } else {
-        wire_put_u32(&out, count);
-    }
+    wire_put_u8(&out, has_ended);
+    wire_put_u32(&out, depth);
+    wire_put_raw(&out, batch->verdicts + batch->reported_count, count);
     answer(post, batch->unanswered, skein_msg_of(out.data, out.count));
     wire_writer_deinit(&out);
     skein_msg_release(&batch->poll, 1);
@@ -150,25 +146,31 @@ supersede(struct post *post, const struct post_batch *newer)
     }
 }
 
-static void
-take_batch(struct post *post, const struct skein_msg *request)
+/* Reads the sender's process from the trailer. **Returns** false if @request is not a batch. */
+static bool
+read_trailer(const struct skein_msg *request, uint64_t *out_process)
 {
     struct wire_reader in = wire_reader_of(request->body.data, request->body.count);
     struct skein_cluster_message message;
+    while (wire_left(&in) > 0 && *in.at != POST_TRAILER)
+        if (!mailbox_msg_decode(&in, &message))
+            return false;
+    (void)wire_get_u8(&in);
+    *out_process = wire_get_u64(&in);
+    return !in.failed;
+}
+
+static void
+take_batch(struct post *post, const struct skein_msg *request, uint64_t process)
+{
     struct post_batch *batch = mem_alloc(sizeof *batch);
     *batch = (struct post_batch){.peer = request->peer,
+                                 .process = process,
                                  .request = *request,
                                  .unanswered = &batch->request,
                                  .ended_ns = SKEIN_NEVER};
     memcpy(&batch->from, request->identity->key, sizeof batch->from);
-    bool is_valid = true;
-    while (is_valid && wire_left(&in) > 0 && *in.at != POST_TRAILER)
-        is_valid = mailbox_msg_decode(&in, &message);
-    if (is_valid && wire_get_u8(&in) == POST_TRAILER) {
-        batch->takes_reports = true;
-        batch->process = wire_get_u64(&in);
-        supersede(post, batch);
-    }
+    supersede(post, batch);
     post->inbox.bytes += sizeof *batch + request->body.count;
     list_push_back(&post->inbox.batches, &batch->link);
     list_push_back(&post->inbox.queue, &batch->queue_link);
@@ -192,19 +194,28 @@ take_poll(struct post *post, struct skein_msg *poll)
     skein_msg_release(poll, 1);
 }
 
+/* The sender gives up the messages of such a request, which no handler has seen. */
+static void
+refuse(struct post *post, struct skein_msg *request, const char *reason)
+{
+    struct skein_msg reply = skein_msg_of(reason, strlen(reason));
+    reply.status = -SKEIN_EREFUSED;
+    answer(post, request, reply);
+    skein_msg_release(request, 1);
+}
+
 static void
 take_request(struct post *post, struct skein_msg *request)
 {
-    if (!post->on_message) {
-        struct skein_msg reply = skein_msg_of("no handler", 10);
-        reply.status = -SKEIN_EREFUSED;
-        answer(post, request, reply);
-        skein_msg_release(request, 1);
-    } else if (request->body.count == 1 && wire_load(request->body.data, 1) == POST_POLL) {
+    uint64_t process;
+    if (!post->on_message)
+        refuse(post, request, "no handler");
+    else if (request->body.count == 1 && wire_load(request->body.data, 1) == POST_POLL)
         take_poll(post, request);
-    } else {
-        take_batch(post, request);
-    }
+    else if (read_trailer(request, &process))
+        take_batch(post, request, process);
+    else
+        refuse(post, request, "not a batch");
 }
 
 void

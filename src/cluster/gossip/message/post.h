@@ -18,11 +18,9 @@
 #define POST_ARRIVALS_MAX 1024u
 #define POST_BUCKET_COUNT 2048u /* so that the largest cluster has 8 channels in each */
 
-/* These stand where a message's guarantee would, so a receiver of 0.8.0 stops reading there. */
+/* These stand where a message's guarantee would. */
 #define POST_POLL 0xfe
 #define POST_TRAILER 0xff
-/* The reply of 0.8.0 and earlier is a count of accepted messages. Every report is longer. */
-#define POST_COUNT_BYTES 4u
 
 enum post_verdict { POST_ACCEPTED, POST_FAILED, POST_REFUSED };
 
@@ -71,7 +69,6 @@ struct post_batch {
     struct skein_list link, queue_link;
     struct skein_public_key from;
     uint64_t peer, process; /* the sender's connection, and its stream from the trailer */
-    bool takes_reports;     /* false for a sender of 0.8.0 or earlier */
     bool is_superseded;     /* the same process has sent another batch */
     struct skein_msg request, poll;
     struct skein_msg *unanswered; /* one of those two, or NULL */

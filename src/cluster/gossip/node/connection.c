@@ -166,7 +166,6 @@ receive_state(struct skein_cluster *cluster, struct skein_stream *stream, uint64
 /*
  * A peer with this node's key is usually this node, which discovery finds too. Both ends send
  * u32 0 | u64 random number of the process, to tell that from a second process with the same key.
- * A node of 0.8.0 or earlier reads an empty member list there, and hangs up.
  */
 static void
 check_for_twin(struct skein_cluster *cluster, struct skein_stream *stream,

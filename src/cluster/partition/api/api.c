@@ -139,7 +139,7 @@ machine_blocker(void *machine, const struct txn_locks *locks, struct bytes comma
         partition_api_options_of(machine)->key_of(command.data + 1, command.count - 1, &key);
     if (!key || (has_scopes && writes && is_timer(adapted, body_of(command))))
         return txn_locks_blocker(locks, TXN_ALL, writes);
-    /* A coordinator of release 0.8.0 locks only the key, and so does any with key ranges. */
+    /* With key ranges, and in the logs of release 0.8.0, a lock covers only its key. */
     uint64_t blocker = txn_locks_blocker(locks, txn_key_hash(key, key_bytes), writes);
     if (blocker || !has_scopes || mutation_on(MUTATION_LOCK_COVERS_ONLY_KEY))
         return blocker;

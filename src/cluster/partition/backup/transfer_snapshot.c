@@ -282,8 +282,8 @@ transfer_fetch_snapshot(struct transfer_fetch *fetch, uint8_t parts, uint8_t fir
             failed = snapshot->sources[(size_t)snapshot->failed * COPY_COUNT];
             transfer_snapshot_close(fetch);
         }
-        /* A node of an older version cannot prepare a source, so continue without a snapshot. */
-        if (rc == -SKEIN_EPROTO || rc == -SKEIN_EFORMAT)
+        /* An edition without transactions cannot hold the partitions, so take them one by one. */
+        if (rc == -SKEIN_EFORMAT)
             return 0;
         if (fetch->why[0] || skein_cancelled())
             return rc;

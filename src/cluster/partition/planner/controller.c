@@ -13,7 +13,7 @@
 #include "cluster/partition/planner/plan.h"
 #include "cluster/partition/timeouts.h"
 #include "obs/log.h"
-#include "replica/upgrade/oldest.h"
+#include "replica/oldest.h"
 #include "replica/control.h"
 #include "replica/membership/member_change.h"
 #include "replica/reconfig/steer.h"

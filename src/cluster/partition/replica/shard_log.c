@@ -113,9 +113,6 @@ shard_logs_open(struct partition_host *host, struct partition_map *map, char out
     if (rc == 0)
         rc = skein_file_list(host->data_dir, &opening.names);
     part_replica_dirs_of(host, &opening.names, &opening.dirs);
-    host->lacks_owner_file = opening.dirs.count > 0;
-    for (size_t i = 0; i < opening.names.count; i++)
-        host->lacks_owner_file &= strcmp(opening.names.names[i], PARTITION_OWNER_FILE) != 0;
     skein_shield(true);
     if (rc == 0 || rc == -ENOENT)
         rc = host->shard_count > 1 ? skein_call_all(open_here, &opening, NULL, SKEIN_NEVER)

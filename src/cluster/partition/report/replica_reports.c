@@ -3,6 +3,7 @@
  * Collects the nodes' reports on their replicas, and combines them with the replicas that the map
  * and the root expect.
  */
+#include <errno.h>
 #include <stdlib.h>
 
 #include "cluster/failure/detector.h"
@@ -163,8 +164,7 @@ ask(struct inquiry *inquiry, bool asks_all)
         if (reply->status == 0 &&
             !local_report_decode(reply->body, reply->node, &inquiry->reported))
             reply->status = -SKEIN_EPROTO;
-        if (reply->status < 0 && reply->status != -SKEIN_ENOLEADER &&
-            reply->status != -SKEIN_EFORMAT)
+        if (reply->status < 0 && reply->status != -SKEIN_ENOLEADER && reply->status != -ESHUTDOWN)
             inquiry->reported.failed_node = reply->node;
     }
     wire_writer_deinit(&out);

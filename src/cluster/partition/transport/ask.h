@@ -37,7 +37,7 @@ enum ask_service {
 struct ask_reply {
     uint32_t node;
     /* 0; the service's error; -SKEIN_ENOLEADER if the node has not answered; -SKEIN_EPROTO if it
-     * lacks the service; -SKEIN_EFORMAT if it is stopping or runs release 0.2.0; -SKEIN_EBUSY;
+     * lacks the service; -ESHUTDOWN if it is stopping; -SKEIN_EBUSY;
      * -SKEIN_ECANCELED. */
     int status;
     struct bytes body; /* empty after an error */

@@ -1,10 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The calling side of the mesh. It drives a delivery (replica/delivery.h) for each call: it encodes
  * attempts, turns replies into events, and carries out the actions in the caller's fiber. */
+#include <errno.h>
+
 #include "base/amount.h"
 #include "base/audit_act.h"
 #include "base/sometimes.h"
-#include "cluster/compat/peers.h"
 #include "cluster/partition/timeouts.h"
 #include "cluster/partition/transport/attempt.h"
 #include "replica/audit.h"
@@ -194,8 +195,7 @@ needs_stamp(const struct partition_call *call)
 }
 
 /* Whether the message to @node carries a write number (CALL_NUMBERED). An inquiry to another node
- * always does, with the number 0. A forgotten data node of 0.6.0, which the mesh cannot recognize,
- * would pass an unnumbered inquiry to its state machine. */
+ * always does, with the number 0. */
 static bool
 is_numbered(const struct partition_shard *shard, const struct attempt *attempt, uint32_t node)
 {
@@ -221,7 +221,7 @@ put_stamp(struct partition_shard *shard, struct attempt *attempt, uint8_t *head,
         needs_index && (!hint->learned_ns || now_ns >= hint->learned_ns + valid_ns);
     attempt->index = needs_index && !attempt->is_question ? hint->index : 0;
     if (attempt->is_question) {
-        wire_store(head + 17, CALL_OFFERS_STAMP, 8);
+        wire_store(head + 17, CALL_ASKS_FOR_HINT, 8);
         return 0;
     }
     head[10] |= CALL_STAMPED;
@@ -493,8 +493,10 @@ call_on_reply(struct partition_shard *shard, const struct mesh_head *head, struc
         shard->detour_node = head->from;
     if (attempt->stages)
         note_stages(attempt, body.data + REPLY_STAGES_AT);
-    take_status(shard, attempt, id, compat_reply_status(attempt->call, status),
-                bytes_slice(body, head_bytes, body.count - head_bytes));
+    /* A question is for one node, so a node that is stopping ends it at once. */
+    if (attempt->call->partition == PARTITION_ASK && status == -SKEIN_ENOTLEADER)
+        status = -ESHUTDOWN;
+    take_status(shard, attempt, id, status, bytes_slice(body, head_bytes, body.count - head_bytes));
 }
 
 void
@@ -529,6 +531,9 @@ call_on_piece(struct partition_shard *shard, const struct mesh_head *head, struc
         attempt->pieces.total_bytes = total;
         if (!attempt->pieces.buf) {
             int status = attempt->call->call.kind == REPLICA_WRITE ? -SKEIN_EUNKNOWN : -SKEIN_EBUSY;
+            /* A question is for one node, so a node that is stopping ends it at once. */
+            if (attempt->call->partition == PARTITION_ASK && status == -SKEIN_ENOTLEADER)
+                status = -ESHUTDOWN;
             take_status(shard, attempt, id, status, (struct bytes){0});
             return;
         }

@@ -303,10 +303,9 @@ mesh_send(struct partition_shard *shard, uint32_t node, const struct mesh_head *
 }
 
 void
-partition_note(struct partition_shard *shard, uint32_t node, bool is_flagged, struct bytes first,
-               struct bytes rest)
+partition_note(struct partition_shard *shard, uint32_t node, struct bytes first, struct bytes rest)
 {
-    struct mesh_head head = {MESH_NOTE, shard->node, 0, is_flagged ? 0 : PARTITION_DIRECTORY};
+    struct mesh_head head = {MESH_NOTE, shard->node, 0, PARTITION_DIRECTORY};
     (void)mesh_send(shard, node, &head, first, rest, false);
 }
 
@@ -427,8 +426,7 @@ deliver(struct partition_shard *shard, uint32_t node, struct bytes message)
     } else if (head.type == MESH_NOTE) {
         const struct partition_options *options = &shard->host->options;
         if (options->hooks->on_note && shard->index == 0)
-            options->hooks->on_note(options->owner, head.from,
-                                    head.partition != PARTITION_DIRECTORY, message);
+            options->hooks->on_note(options->owner, head.from, message);
     } else if (head.type == MESH_YIELD) {
         admission_on_yield(shard, head.from);
     } else if (head.type == MESH_RAFT) {

@@ -320,7 +320,7 @@ serve_on_call(struct partition_shard *shard, const struct mesh_head *head, struc
     /* Refuse a write that has no ordering stamp. Either the sender is asking for the current term,
      * which the refusal carries, or it runs a release that is too old. */
     if (rc == 0 && call->kind == REPLICA_WRITE && !served->stamp.origin &&
-        (served->call.op == PARTITION_SUBMIT || call->stale_ns == CALL_OFFERS_STAMP))
+        (served->call.op == PARTITION_SUBMIT || call->stale_ns == CALL_ASKS_FOR_HINT))
         rc = -SKEIN_ESTALE;
     if (rc == 0 && served->call.op == PARTITION_SUBMIT && head->partition < PARTITION_ASK &&
         !served->is_traced && !call_is_long(shard, call))

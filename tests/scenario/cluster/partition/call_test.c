@@ -769,7 +769,7 @@ PARTITION_SCENARIO(end_outbound_connections, {1, .manual = true}, SKEIN_PARTITIO
     begin_call(&caller, call, 5000);
     EXPECT(queue->up && !queue->has_failed);
     partition_map_node(shard->map, holder)->flags = PARTITION_NODE_GONE;
-    partition_note(shard, holder, false, bytes_borrow("note", 4), (struct bytes){0});
+    partition_note(shard, holder, bytes_borrow("note", 4), (struct bytes){0});
     sleep_ms(5);
     EXPECT(caller.is_done && end_call(&caller, NULL) == -SKEIN_EUNKNOWN && !queue->stream);
     partition_map_node(shard->map, holder)->flags = 0;

@@ -25,7 +25,7 @@ static struct trial {
     uint32_t silent_count;  /* so many READs get no reply */
     int capture_status, tick_status;
     bool spares_first_half; /* from capture_status */
-    bool is_older;          /* PREPARE is unknown */
+    bool cannot_prepare;
     uint32_t capture_count, locked_count, write_count, release_count, tick_count;
 } now;
 
@@ -79,7 +79,7 @@ serve(void *owner, uint32_t id, struct replica *replica, struct bytes request,
 {
     struct partition_shard *shard = partition_api_shard(owner);
     EXPECT(request.count >= 2 && request.data[0] == SERVICE);
-    if (now.is_older && request.data[1] == TRANSFER_PREPARE)
+    if (now.cannot_prepare && request.data[1] == TRANSFER_PREPARE)
         return -SKEIN_EPROTO;
     if (now.silent_count > 0 && request.data[1] == TRANSFER_READ) {
         now.silent_count--;
@@ -229,8 +229,8 @@ PARTITION_SCENARIO(transfer_contents, {.partition_count = 2})
     EXPECT(fetch_snapshot() == 0 && ms_since(begun_ns) < 300);
     end();
 
-    begin((struct trial){10, .is_older = true}, true);
-    EXPECT(fetch_snapshot() == 0 && !fetch.snapshot && fetch_both() < 100);
+    begin((struct trial){10, .cannot_prepare = true}, true);
+    EXPECT(fetch_snapshot() < 0 && !fetch.snapshot);
     end();
 }
 

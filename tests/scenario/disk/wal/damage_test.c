@@ -429,12 +429,8 @@ REPLICA_SCENARIO(lost_header, 1)
 REPLICA_SCENARIO(reused_without_header, 1)
 {
     const struct wal_header lost = {0};
-    const struct wal_block block = {.kind = WAL_BLOCK_DATA,
-                                    .generation = 5,
-                                    .at = {3, 2},
-                                    .batch = 9,
-                                    .count = 1,
-                                    .layout = WAL_LAYOUT_SECTORS};
+    const struct wal_block block = {
+        .kind = WAL_BLOCK_DATA, .generation = 5, .at = {3, 2}, .batch = 9, .count = 1};
     uint8_t raw[WAL_BLOCK_BYTES];
     wal_block_seal(raw, &block);
     for (uint32_t segment = 2; segment <= 4; segment++) {
@@ -442,6 +438,11 @@ REPLICA_SCENARIO(reused_without_header, 1)
         wal_survey_block(&survey, raw, (struct wal_position){segment, 2}, &lost);
         EXPECT(survey.good_blocks == (segment == 3) && survey.bad_blocks == (segment == 2));
     }
+    /* A damaged generation must not make the other sectors look unwritten. */
+    struct wal_survey survey = {0};
+    raw[9] ^= 1;
+    wal_survey_block(&survey, raw, block.at, &lost);
+    EXPECT(survey.bad_blocks == 1 && !survey.ended);
 }
 
 /* Entries before a gap are dropped if the start covers the gap. */
@@ -454,27 +455,20 @@ REPLICA_SCENARIO(covered_gap, 1)
     EXPECT(wal_frames_contiguous(&group) && group.entry_count == 2 && entries->index == 5);
 }
 
-/* What was promised is certain if the last intact block has a summary, and a blank one follows it.
- */
+/* What was promised is certain if a blank block follows the last intact one. */
 REPLICA_SCENARIO(surveys, 1)
 {
-    /* A letter for each block: g good, u good without a summary, b blank, x damaged. */
-    static const char *const logs[] = {"+gb", "+gbx", "+xg", "-gx", "-gxb", "-ub", "-b"};
+    /* A letter for each block: g good, b blank, x damaged. */
+    static const char *const logs[] = {"+gb", "+gbx", "+xg", "-gx", "-gxb", "-b"};
     uint8_t raw[WAL_BLOCK_BYTES];
     for (size_t i = 0; i < BASE_COUNT_OF(logs); i++) {
         struct wal_survey survey = {0};
         for (uint32_t at = 1; logs[i][at]; at++) {
             const char kind = logs[i][at];
-            const struct wal_block block = {WAL_BLOCK_DATA,
-                                            0,
-                                            5,
-                                            {1, at + 1},
-                                            .batch = at,
-                                            .count = 1,
-                                            .layout =
-                                                kind == 'u' ? WAL_LAYOUT_BARE : WAL_LAYOUT_SUMMARY};
+            const struct wal_block block = {WAL_BLOCK_DATA, 0,           5,
+                                            {1, at + 1},    .batch = at, .count = 1};
             memset(raw, kind == 'x', sizeof raw);
-            if (kind == 'g' || kind == 'u')
+            if (kind == 'g')
                 wal_block_seal(raw, &block);
             wal_survey_block(&survey, raw, block.at, &(struct wal_header){.generation = 5});
         }
@@ -493,7 +487,7 @@ REPLICA_SCENARIO(unused_bytes, 1)
     for (int i = 0; i < 2; i++) {
         memset(&raw[i], i, sizeof raw[i]);
         wal_header_encode(raw[i].header, &(struct wal_header){0});
-        wal_block_seal(raw[i].block, &(struct wal_block){.count = 1, .layout = WAL_LAYOUT_SECTORS});
+        wal_block_seal(raw[i].block, &(struct wal_block){.count = 1});
         wal_carry_encode(raw[i].carry, &(struct wal_carry){0}, &(struct wal_groups){0});
         wal_frame_head(raw[i].frame, &(struct wal_write){0});
     }
@@ -581,18 +575,16 @@ REPLICA_SCENARIO(lost_header_in_a_frame, 1)
 /* A torn block promises nothing, and one of an older generation is blank without a complaint. */
 REPLICA_SCENARIO(partial_verdicts, 1)
 {
-    struct wal_block block = {
-        WAL_BLOCK_DATA,         0, 5, {1, 2}, .batch = 2, .count = 1, .layout = WAL_LAYOUT_SECTORS,
-        .summary.last_index = 7};
+    struct wal_block block = {WAL_BLOCK_DATA,         0, 5, {1, 2}, .batch = 2, .count = 1,
+                              .summary.last_index = 7};
     uint8_t raw[WAL_BLOCK_BYTES];
     wal_block_seal(raw, &block);
     memset(raw + WAL_SECTOR_BYTES, 0, WAL_SECTOR_BYTES);
-    struct wal_judged judged = wal_block_judge(raw, block.at, 5, true);
+    struct wal_judged judged = wal_block_judge(raw, block.at, 5);
     EXPECT(judged.verdict == WAL_VERDICT_TORN && judged.head);
     EXPECT(judged.block.summary.last_index == 0);
-    block.layout = WAL_LAYOUT_SUMMARY;
     wal_block_seal(raw, &block);
-    judged = wal_block_judge(raw, block.at, 6, false);
+    judged = wal_block_judge(raw, block.at, 6);
     EXPECT(judged.verdict == WAL_VERDICT_BLANK && !judged.reason);
 }
 

@@ -6,7 +6,6 @@
 #include "tests/scenario/fixture/log.h"
 
 #include "base/hash/crc32c.h"
-#include "disk/compat/wal_unsectored.h"
 #include "disk/wal/wal_inspect.h"
 #include "disk/wal/wal_reference.h"
 
@@ -61,14 +60,12 @@ expect_corrupt(const char *text)
 /* ---- limits ---- */
 
 static void
-write_header(uint32_t number, uint32_t version)
+write_header(uint32_t number)
 {
     uint8_t raw[WAL_BLOCK_BYTES] = {0};
     log_write_block((struct wal_position){number, BLOCK_COUNT - 1}, raw);
     wal_header_encode(
         raw, &(struct wal_header){log_fixture.options.identity, number, 1, LOG_SEGMENT_BYTES});
-    wire_store(raw + 12, version, 4);
-    wire_store(raw, crc32c(0, raw + 4, sizeof raw - 4), 4);
     log_write_block((struct wal_position){number, 0}, raw);
 }
 
@@ -82,7 +79,7 @@ begin_at(uint32_t number)
     struct wal_block carry = log_unseal((struct wal_position){1, 1}, raw);
     test_remove(LOG_DIR);
     EXPECT(skein_file_mkdir(LOG_DIR, 0700) == 0);
-    write_header(carry.at.segment = number, WAL_FORMAT_VERSION);
+    write_header(carry.at.segment = number);
     log_seal(&carry, raw);
 }
 
@@ -304,35 +301,6 @@ REPLICA_SCENARIO(missing_parts, 1)
     expect_corrupt("3.wal is damaged at byte 4096: the oldest segment lacks its opening state");
 }
 
-/* Versions 1 and 2 carry one group in 88 bytes, and version 3 has today's carry. */
-REPLICA_SCENARIO(older_formats, 1)
-{
-    const struct wal_state state = {{3, 2, 7}, 7, 1};
-    struct wal_group group = {.known = true, .state = state}, *item = &group;
-    uint8_t raw[WAL_BLOCK_BYTES];
-    for (uint32_t version = 1; version <= 3; version++) {
-        struct wal_block block = {WAL_BLOCK_CARRY, WAL_CARRY_OLD_BYTES,  1, {5, 1}, .batch = 9,
-                                  .count = 1,      .layout = version - 1};
-        log_begin(100);
-        log_fixture.groups[0] = (struct log_model){true, state.hard_state, 7, 7, .terms[7] = 1};
-        EXPECT(skein_file_mkdir(LOG_DIR, 0700) == 0);
-        write_header(5, version);
-        write_header(6, version);
-        memset(raw, 0, sizeof raw);
-        wal_state_encode(raw + WAL_BLOCK_HEAD_BYTES, &state);
-        if (version == 3) {
-            block.payload_bytes = WAL_CARRY_HEAD_BYTES + WAL_CARRY_ROW_BYTES;
-            wal_carry_encode(raw + WAL_BLOCK_HEAD_BYTES, &(struct wal_carry){0},
-                             &(struct wal_groups){&item, 1});
-        }
-        log_seal(&block, raw);
-        log_open();
-        log_append(0, 35);
-        log_close_and_verify();
-        test_remove(LOG_DIR);
-    }
-}
-
 /* ---- work on the disk ---- */
 
 /* A start reuses the prepared segment, drops any behind it, and frees the rest of the last one. */
@@ -342,8 +310,8 @@ REPLICA_SCENARIO(restarts, 1)
     log_append(0, 3);
     sleep_ms(10);
     log_close();
-    write_header(3, WAL_FORMAT_VERSION);
-    write_header(4, WAL_FORMAT_VERSION);
+    write_header(3);
+    write_header(4);
     log_open();
     EXPECT(log_stats().fill_bytes == 0 && !test_exists(log_path(4)));
     EXPECT(file_bytes(log_path(1)) == 5 * WAL_BLOCK_BYTES);

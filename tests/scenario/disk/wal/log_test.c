@@ -26,7 +26,7 @@ expect_summary(uint32_t group)
     struct wal_position at = {log_fixture.wal->end.segment, log_fixture.wal->end.block - 1};
     uint64_t generation = log_fixture.wal->active.generation;
     log_read_block(at, raw);
-    struct wal_judged judged = wal_block_judge(raw, at, generation, true);
+    struct wal_judged judged = wal_block_judge(raw, at, generation);
     const struct wal_summary *summary = &judged.block.summary;
     const struct log_model *model = &log_fixture.groups[summary->group];
     EXPECT(judged.verdict == WAL_VERDICT_GOOD && summary->group_count == log_known_count());

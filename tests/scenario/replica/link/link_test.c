@@ -364,27 +364,23 @@ dial_as_peer(void)
 HOST_SCENARIO(hellos)
 {
     static const struct {
-        struct link_versions own;
         struct link_hello hello;
         struct link_answer answer;
-    } rows[] = {{{4, 5}, {2, 1, "c", {3, 5}}, {LINK_WELCOME, {5, 5}}},
-                {{4, 5}, {2, 1, "c", {5, 9}}, {LINK_WELCOME, {5, 5}}},
-                {{4, 5}, {2, 1, "c", {3, 4}}, {LINK_WELCOME, {4, 4}}},
-                {{4, 4}, {2, 1, "c", {4, 5}}, {LINK_WELCOME, {4, 4}}},
-                {{4, 5}, {2, 1, "c", {3, 3}}, {LINK_WRONG_VERSION}},
-                {{4, 5}, {2, 1, "c", {6, 7}}, {LINK_WRONG_VERSION, {4, 5}}},
-                {{4, 5}, {2, 1, "d", {4, 5}, {{[15] = 7}, true}}, {LINK_WRONG_CLUSTER, {4, 5}}},
-                {{4, 5}, {2, 3, "c", {4, 5}}, {LINK_WRONG_NODE, {4, 5}}},
-                {{4, 5}, {1, 1, "c", {4, 5}}, {LINK_WRONG_NODE, {4, 5}}},
-                {{4, 5}, {3, 1, "c", {4, 5}, {{[15] = 7}, true, true}}, {LINK_WRONG_NODE, {4, 5}}},
-                {{4, 5}, {3, 1, "c", {4, 5}, {{[15] = 7}, true}}, {LINK_OTHER_CLUSTER, {4, 5}}},
-                {{4, 5}, {2, 1, "c", {4, 5}, {{[15] = 7}, true}}, {LINK_WELCOME, {5, 5}}}};
+    } rows[] = {{{2, 1, "c", {4, 5}}, {LINK_WELCOME, {5, 5}}},
+                {{2, 1, "c", {5, 9}}, {LINK_WELCOME, {5, 5}}},
+                {{2, 1, "c", {4, 4}}, {LINK_WRONG_VERSION}},
+                {{2, 1, "c", {6, 7}}, {LINK_WRONG_VERSION, {5, 5}}},
+                {{2, 1, "d", {4, 5}, {{[15] = 7}, true}}, {LINK_WRONG_CLUSTER, {5, 5}}},
+                {{2, 3, "c", {4, 5}}, {LINK_WRONG_NODE, {5, 5}}},
+                {{1, 1, "c", {4, 5}}, {LINK_WRONG_NODE, {5, 5}}},
+                {{3, 1, "c", {4, 5}, {{[15] = 7}, true, true}}, {LINK_WRONG_NODE, {5, 5}}},
+                {{3, 1, "c", {4, 5}, {{[15] = 7}, true}}, {LINK_OTHER_CLUSTER, {5, 5}}},
+                {{2, 1, "c", {4, 5}, {{[15] = 7}, true}}, {LINK_WELCOME, {5, 5}}}};
     for (size_t i = 0; i < BASE_COUNT_OF(rows); i++) {
         struct link_tcp_options options = options_of(1, PLAIN);
         struct link_answer answer;
         bool is_welcome = rows[i].answer.verdict == LINK_WELCOME;
         set_stage(PLAIN);
-        options.versions = rows[i].own;
         start(options);
         int handle = greet(rows[i].hello, &answer);
         EXPECT_IS(answer.verdict, rows[i].answer.verdict);
@@ -394,8 +390,6 @@ HOST_SCENARIO(hellos)
         EXPECT(ends[1].received_count == is_welcome && stats(1).verdicts[answer.verdict] == 1);
         EXPECT(stats(1).refused == !is_welcome &&
                logged_count(link_verdict_text(answer.verdict)) == !is_welcome);
-        EXPECT_IS(stats(1).welcomed_older,
-                  is_welcome && rows[i].hello.versions.max < rows[i].own.max);
         stop(1);
         expect_end(handle, SOON);
     }
@@ -503,7 +497,7 @@ HOST_SCENARIO(answers)
             put_frame(handle, (const uint8_t[]){(uint8_t)verdict, 6, 0, 7, 0}, 5);
             expect_end(handle, SOON);
         }
-        EXPECT_IS(logged_count("versions=4-5 its_versions=6-7"), verdict != LINK_NOT_YET);
+        EXPECT_IS(logged_count("versions=5-5 its_versions=6-7"), verdict != LINK_NOT_YET);
         EXPECT_IS(logged_count(" link "), verdict != LINK_NOT_YET);
         EXPECT(ends[1].refused == (verdict == LINK_WRONG_NODE ? 2 : 0) &&
                ends[1].ticket_refused == 0);
