@@ -10,7 +10,6 @@ from . import servers
 from .servers import Server
 from .session import Failed, Run, Session, median, ratios, spread, status_bytes
 
-RELEASE = "0.6.0"
 MB = 1_000_000
 KEY_COUNT, CACHE_BYTES = 2_000_000, 500 * MB  # times the form's scale
 SIZES = 1000, 20_000, 400_000
@@ -56,12 +55,11 @@ def while_drifting(server: Server) -> Run:
     return {"mb": status_bytes(server.pids()[0], "VmHWM") / MB, "used_mb": server.used_memory() / MB}
 
 
-def memory(session: Session, release: str) -> None:
+def memory(session: Session) -> None:
     setups: dict[str, Callable[[], AbstractContextManager[Server]]] = {
-        "ours": lambda: servers.skein(session, 1), "peer": lambda: servers.valkey(session, *DEFRAG),
-        "release": lambda: servers.skein(session, 1, program=release)}
+        "ours": lambda: servers.skein(session, 1), "peer": lambda: servers.valkey(session, *DEFRAG)}
     peer = servers.valkey_program(session)[1]
-    rows = session.table("resident memory, MB", "Skein", peer, "ratio", f"Skein {RELEASE}", "the keys in Skein")
+    rows = session.table("resident memory, MB", "Skein", peer, "ratio", "the keys in Skein")
     for what, measure, floor in [("after nine keys in ten were deleted", after_deletes, 1.2),
                                  ("at its peak while value sizes drift", while_drifting, 1.1)]:
         def turn(name: str) -> Run:
@@ -71,7 +69,7 @@ def memory(session: Session, release: str) -> None:
         runs = session.turns(list(setups), turn, lambda _: True)
         shares = ratios(runs["ours"], runs["peer"], "mb")
         rows.append([what, median(runs["ours"], "mb"), median(runs["peer"], "mb"), spread(shares),
-                     median(runs["release"], "mb"), median(runs["ours"], "used_mb")])
+                     median(runs["ours"], "used_mb")])
         session.target(f"memory {what}, to {peer}", shares, floor, 0.8)
 
 
@@ -80,7 +78,6 @@ def ageing(session: Session) -> None:
     First they get {keys:,} values of 300 bytes, lose nine in ten at random, and rest until their memory is
     level. Then each is a cache of {cache_mb} MB whose values grow from about 1 KB to 20 KB and to 400 KB, while one
     key in twenty stays in use. The child that Valkey forks is not counted."""
-    release = session.release(RELEASE)
     session.result.values |= {"keys": int(KEY_COUNT * session.form.scale),
                               "cache_mb": int(CACHE_BYTES * session.form.scale) // MB}
-    memory(session, release)
+    memory(session)

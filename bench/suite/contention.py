@@ -8,10 +8,9 @@ from contextlib import contextmanager
 from dataclasses import replace
 
 from . import servers
-from .servers import GET, SET, Server, peers, shape
+from .servers import AS_RELEASED, GET, LAST_RELEASE, SET, Server, peers, shape
 from .session import CACHE, ROOT, Run, Session, Skipped, estimate, mean, output, ratios
 
-RELEASE = "0.3.0"
 PACKAGES = ("bullmq@6.9.0", "ioredis@6.2.0")
 SCRIPT = "redis.call('incr', KEYS[1]) return redis.call('incr', KEYS[2])"
 MANY_KEYS = ("--keys", "1000000")
@@ -57,13 +56,13 @@ def contention(session: Session) -> None:
     keys. SADD, without partitions, adds one of 1,000 members that the set already has, which neither
     Skein nor {peer} logs."""
     need_npm()
-    release = session.release(RELEASE)
+    release = session.release(LAST_RELEASE)
     rows = session.table("load", "per second", "compared with", "per second", "ratio")
 
     def compare(what: str, other: str, measure: Callable[[bool], Run], floor: float, goal: float) -> None:
         runs = session.precise_turns(["own", "other"], lambda name: measure(name == "other"))
         rates = ratios(runs["own"], runs["other"])
-        compared = ["", "", ""] if RELEASE in other else [other, mean(runs["other"]), estimate(rates)]
+        compared = ["", "", ""] if LAST_RELEASE in other else [other, mean(runs["other"]), estimate(rates)]
         rows.append([what, mean(runs["own"]), *compared])
         session.target(f"{what}, to {other}", rates, floor, goal)
 
@@ -79,7 +78,8 @@ def contention(session: Session) -> None:
                 "MSET without conflicts": ("MSET", "a:{key}", "1", "b:{key}", "1", *MANY_KEYS, *shape(60, 1)),
                 "scripts without conflicts": ("EVAL", SCRIPT, "2", "a:{key}", "b:{key}", *MANY_KEYS, *shape(60, 1)),
         }.items():
-            compare(what, f"release {RELEASE}", lambda is_old: load_all_nodes(old if is_old else ours, *words), 0.9, 1)
+            compare(what, f"release {LAST_RELEASE}", lambda is_old: load_all_nodes(old if is_old else ours, *words),
+                    AS_RELEASED, 1)
     read_paths(session)
 
 

@@ -5,10 +5,9 @@ import statistics
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 
-from .servers import SET, Server, peers, shape
+from .servers import AS_RELEASED, LAST_RELEASE, SET, Server, peers, shape
 from .session import Session, median, ratios, spread
 
-RELEASE = "0.6.0"
 MEMBERS = 3
 LOAD = (*SET, *shape(20, 16))
 
@@ -35,8 +34,7 @@ def fleet(session: Session) -> None:
     """All nodes share one machine, and have one shard each. Every partition has three replicas, in
     three zones. 20 clients of one node each send 16 SETs of 256 bytes at a time. The CPU time is that
     of all nodes for one write."""
-    programs = {"own": session.program("skein"),
-                "old": session.release(RELEASE)}
+    programs = {"own": session.program("skein"), "old": session.release(LAST_RELEASE)}
     sizes = small, large = (3, 16), (12, 64) if session.form.is_real else (4, 16)
     with ExitStack() as stack:
         setups = {(name, size): stack.enter_context(cluster(session, program, *size))
@@ -45,8 +43,8 @@ def fleet(session: Session) -> None:
     growth = {name: ratios(runs[name, large], runs[name, small], "cpu_us") for name in programs}
     rows = session.table("nodes", "partitions", "writes per second", "CPU, µs")
     rows.extend([*map(str, size), median(runs["own", size]), median(runs["own", size], "cpu_us")] for size in sizes)
-    print(f"{RELEASE}: {median(runs['old', small], 'cpu_us')} and {median(runs['old', large], 'cpu_us')} µs, "
+    print(f"{LAST_RELEASE}: {median(runs['old', small], 'cpu_us')} and {median(runs['old', large], 'cpu_us')} µs, "
           f"which is {spread(growth['old'])} times as much")
-    floor = round(statistics.median(growth["old"]) * 2 / 3, 2)
+    floor = round(statistics.median(growth["old"]) / AS_RELEASED, 2)
     session.target(f"CPU of a SET with {large[0]} nodes, to {small[0]} nodes", growth["own"], floor, 2)
     session.result.targets[-1]["at_most"] = True  # also if the measured floor lies below the goal

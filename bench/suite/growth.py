@@ -9,7 +9,6 @@ from .on_disk import dirtied_bytes
 from .servers import peers
 from .session import Failed, Run, Runs, Session, median, ratios, status_bytes
 
-RELEASE = "0.5.0"
 # The text, the floor and the goal.
 FIGURES: dict[str, tuple[str, float | None, float]] = {
     "sent": ("bytes sent, for each byte of data", 0.2, 0),
@@ -27,8 +26,8 @@ def applied(group: Any, node: int) -> int:
     return int(group.info(node, "skein").get("applied", 0))
 
 
-def measure_start(program: str, key_count: int) -> Run:
-    with peers.Measured(program, 3, "--shards", 1) as group:
+def measure_start(session: Session, key_count: int) -> Run:
+    with peers.Measured(session.program("skein"), 3, "--shards", 1) as group:
         leader = group.leading()
         follower = leader % 3 + 1
         Data(group, key_count).fill(leader, key_count)
@@ -71,17 +70,16 @@ def growth(session: Session) -> None:
     keys and values. The bytes written include the client's."""
     megabytes = session.data_mb or (1600 if session.form.is_real else 10)
     key_count = megabytes * 1_000_000 // ROW_BYTES
-    release = session.release(RELEASE)
     turns = 3 if session.form.scale > 1 else 1  # a turn takes minutes
     runs: dict[str, Runs] = session.turns(
         ["split", "start"],
-        lambda name: measure_split(session, key_count) if name == "split" else measure_start(release, key_count),
+        lambda name: measure_split(session, key_count) if name == "split" else measure_start(session, key_count),
         lambda runs: len(runs["split"]) >= turns)
     session.result.values["megabytes"] = megabytes
-    text, times = f"time, to that of a start after a crash in {RELEASE}", ratios(runs["split"], runs["start"], "seconds")
+    text, times = "time, to that of a start after a crash", ratios(runs["split"], runs["start"], "seconds")
     table = session.table("from one partition to eight", "Skein")
     table.append(["time, s", median(runs["split"], "seconds")])
-    session.target(text, times, 12, 2, at_most=True)
+    session.target(text, times, None, 2, at_most=True)
     for figure, (text, floor, goal) in FIGURES.items():
         table.append([text, median(runs["split"], figure)])
         session.target(text, [run[figure] for run in runs["split"]], floor, goal, at_most=True)

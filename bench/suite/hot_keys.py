@@ -8,10 +8,9 @@ from collections.abc import Callable
 from contextlib import ExitStack
 
 from .contention import partitioned
-from .servers import Server, peers
+from .servers import LAST_RELEASE, Server, peers
 from .session import Failed, Run, Session, mean, ratios
 
-RELEASE = "0.4.0"
 CLIENTS, KEYS = 36, 10
 LIMITER = "local n = redis.call('incr', KEYS[1]) if n == 1 then redis.call('expire', KEYS[1], 600) end return n"
 Unit = Callable[[int], list[list[object]]]
@@ -49,14 +48,14 @@ def load(server: Server, unit: Unit, depth: int) -> Run:
 def hot_keys(session: Session) -> None:
     """Three nodes with one shard each have 8 partitions. 36 clients use all three, and pipeline
     units of work that each choose among ten keys. The CPU time is that of all nodes for one unit."""
-    release = session.release(RELEASE)
+    release = session.release(LAST_RELEASE)
     rows = session.table("unit", "pipelined", "per second", "CPU, µs")
 
     def compare(what: str, depth: int) -> None:
         runs = session.turns(list(setups), lambda name: load(setups[name], UNITS[what], depth))
         costs = ratios(runs["own"], runs["old"], "cpu_us")
         rows.append([what, str(depth), mean(runs["own"]), mean(runs["own"], "cpu_us")])
-        session.target(f"CPU of {what} on hot keys, {depth} at a time, to {RELEASE}", costs, 1.2, 0.7, at_most=True)
+        session.target(f"CPU of {what} on hot keys, {depth} at a time, to {LAST_RELEASE}", costs, 1.2, 1, at_most=True)
 
     with partitioned(session, session.program("skein")) as ours, partitioned(session, release) as old:
         setups = {"own": ours, "old": old}

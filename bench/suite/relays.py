@@ -19,9 +19,7 @@ nats: Any = importlib.import_module("harness.nats")
 
 CLONE_NEWNS = 0x20000
 PLAIN, PUNCHED, RELAYED = "forwarded ports", "punched", "relayed"
-RELEASE = "0.6.0"
-RELEASED = f"{PLAIN}, Skein {RELEASE}"
-PATHS = {PLAIN: [], PUNCHED: ["direct"] * 3, RELAYED: ["relayed"] * 3, RELEASED: []}
+PATHS = {PLAIN: [], PUNCHED: ["direct"] * 3, RELAYED: ["relayed"] * 3}
 WORDS = ("SET", "key:{key}", "{body}", "--size=256", "--keys=10000", *shape(50, 16))
 
 
@@ -43,8 +41,6 @@ class BehindNats(Server):
 @contextmanager
 def cluster(session: Session, name: str, hosts: dict[int, Any]) -> Iterator[BehindNats]:
     skein = str(session.program("skein"))
-    if name == RELEASED:
-        skein = session.release(RELEASE)
     with peers.Measured(skein, 0, "--shards=1", "--allow-unauthenticated") as group:
         group.host = nats.PUBLIC
         ports = {node: group.base + 100 + node for node in NODES}

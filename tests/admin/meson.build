@@ -30,12 +30,6 @@ test('admin/actions', admin_paths_test, args: [skein_exe, 'replies', 'actions'],
   suite: ['program', 'full'], timeout: 600)
 test('admin/service', admin_paths_test, args: [skein_exe, 'service'], depends: example_job_queue,
   env: {'SERVICE': example_job_queue.full_path()}, suite: ['program', 'long'], timeout: 600)
-foreach release : ['0.1.0', '0.2.0']
-  test('admin/release_' + release, find_program('../compat/run.sh'), depends: skein_exe,
-    args: [meson.project_build_root(), 'with', release, admin_paths_test.full_path(),
-      skein_exe.full_path(), 'release'],
-    suite: ['program', 'full', 'unsanitized'], timeout: 1800)
-endforeach
 test('admin/schemathesis', find_program('schema_test.py'), args: skein_exe, suite: 'soak',
   timeout: 1800)
 test('admin/browser', find_program('browser_test.py'), args: skein_exe, depends: example_job_queue,

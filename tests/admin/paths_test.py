@@ -1,10 +1,9 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """Goal: every row of the table of operations is reachable on every path, and answers alike. The
-SKEIN commands keep their released replies, and the command lines and nodes of all releases
-understand each other.
+SKEIN commands keep their released replies.
 
-    paths_test.py SKEIN CASE...        `release` needs $RELEASED_SKEIN, and `service` $SERVICE
+    paths_test.py SKEIN CASE...        `service` needs $SERVICE
 """
 import json
 import os
@@ -231,44 +230,9 @@ def manage(run):
     until(lambda: refusal()["result"] == "refused", "a stranger is not demoted")
 
 
-class FirstRelease(Cluster):
-    """The first release has neither --http nor keys."""
-
-    def __init__(self, skein, count):
-        super().__init__(skein, count, http=False)
-
-    def is_ready(self, node):
-        return re.search("leader:[1-9]", ask(self, node, "MEMBERS"))
-
-
-def release():
-    old = os.environ["RELEASED_SKEIN"]
-    is_first = "rebalance" not in runner(old)("cluster", "--help").stdout
-    for served in (old, SKEIN):
-        kind = FirstRelease if is_first and served == old else Cluster
-        with kind(served, 3) as cluster:
-            connect = ",".join(f"127.0.0.1:{cluster.base + node}" for node in (1, 2, 3))
-            runs = [runner(program, "--connect", connect) for program in (old, SKEIN)]
-            manage(runs[served == old])
-            for flags in ([], ["--json"]):
-                until(lambda flags=flags, runs=runs:
-                      len({steady(succeed(run, "cluster", "members", *flags)) for run in runs}) == 1,
-                      "both programs print the same members")
-            if kind is FirstRelease:
-                assert "upgrade all" in runs[1]("cluster", "partitions", check=False).stderr
-            if served == old:
-                done = runner(SKEIN, "--connect", f"redis://{connect}")("api", "get-log", check=False)
-                assert done.returncode == 1 and "older version" in done.stderr, done
-            if not is_first:
-                by_http = runner(SKEIN if served == old else old, "--connect", cluster.url(1))
-                manage(by_http)
-                partitions(runs)
-                assert "no replicas" in succeed(by_http, "cluster", "drain", 3)
-
-
 def partitions(runs):
     def shown(run):
-        """Up to the outlook and the list of replicas, which the old release lacks."""
+        """Up to the outlook and the list of replicas, which change with time."""
         return re.split(r'\n](, "outlook"|}$)',
                         succeed(run, "cluster", "partitions", "--json"))[0]
 
@@ -320,5 +284,4 @@ def service():
 
 
 for case in sys.argv[2:]:
-    {"rows": rows, "replies": replies, "release": release, "actions": actions,
-     "service": service}[case]()
+    {"rows": rows, "replies": replies, "actions": actions, "service": service}[case]()

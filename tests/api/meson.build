@@ -13,4 +13,7 @@ if have_cluster and have_redis and have_quic and have_http2
   foreach name : ['conventions', 'functions', 'seastar']
     test('api/' + name, api_test, args: name, suite: 'unit', timeout: 120)
   endforeach
+  test('api/back_ends', find_program('../sandboxed.py'), suite: ['program', 'long', 'unsanitized'],
+    args: executable('api_back_ends_test', 'back_ends_test.c',
+      dependencies: [without_debug_info, db, redis, replica, rpc]), timeout: 120)
 endif

@@ -2,10 +2,8 @@
 # SPDX-License-Identifier: Apache-2.0
 """Goal: a node refuses the running peers of a release that is too old, names the release to install first, and leaves its
 directory usable for the old program. Stopping all nodes and starting them with the new program keeps every key.
-    SKEIN=NEW-PROGRAM check-refusal.py RELEASED-PROGRAM [--etcd | --keys] [SERVE-FLAG...]
+    SKEIN=NEW-PROGRAM check-refusal.py RELEASED-PROGRAM [--keys] [SERVE-FLAG...]
 Exit status: 0 when all holds. The last line is the result."""
-import http.client
-import importlib
 import os
 import pathlib
 import signal
@@ -15,19 +13,13 @@ import tempfile
 
 from nodes import SKEIN, Client, Cluster, Refused, harness
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "0.4.0"))
-etcd = importlib.import_module("etcd")
-
-IS_ETCD = "--etcd" in sys.argv
-OLD, NEW = (sys.argv[1] + "-etcd", etcd.PROGRAM) if IS_ETCD else (sys.argv[1], SKEIN)
-FLAGS = [flag for flag in sys.argv[2:] if flag not in ("--etcd", "--keys")]
+OLD, NEW = sys.argv[1], SKEIN
+FLAGS = [flag for flag in sys.argv[2:] if flag != "--keys"]
 REMEDY = "upgrade all nodes to 0.9.0 first"
 written = []
 
 
 def released_cluster(root):
-    if IS_ETCD:
-        return etcd.Nodes(root, FLAGS, OLD)
     if "--keys" not in sys.argv:
         return Cluster(root, FLAGS, program=OLD)
     for n in (1, 2, 3):
@@ -38,14 +30,9 @@ def released_cluster(root):
 def ask(node, *command):
     def attempt():
         assert cluster.procs[node - 1].poll() is None, f"node {node} has ended: {log_of(node)[-500:]}"
-        if not IS_ETCD:
-            with Client(node) as client:
-                return [client(*command)]
-        address, key = cluster.addresses[node - 1], etcd.b64(command[1])
-        if command[0] == "SET":
-            return [etcd.call(address, "kv/put", key=key, value=key)]
-        return [command[1].encode() if etcd.call(address, "kv/range", key=key).get("kvs") else None]
-    return harness.until(attempt, f"node {node} serves {command[0]}", ignoring=(Refused, http.client.HTTPException))[0]
+        with Client(node) as client:
+            return [client(*command)]
+    return harness.until(attempt, f"node {node} serves {command[0]}", ignoring=(Refused,))[0]
 
 
 def write(node, stage):

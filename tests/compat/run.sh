@@ -1,12 +1,12 @@
 #!/bin/bash
 # SPDX-License-Identifier: Apache-2.0
 # Runs a compatibility check of a build, on free ports. Each release has a folder beside this file.
-#   tests/compat/run.sh BUILD api|data|abi [RELEASE]
-#   tests/compat/run.sh BUILD behaviour RELEASE [--suite long] [TEST...]
+#   tests/compat/run.sh BUILD data|services
+#   tests/compat/run.sh BUILD abi RELEASE
 #   tests/compat/run.sh BUILD stopped whole|one-lost [RELEASE/SAMPLE...]
 #   tests/compat/run.sh BUILD upgrade RELEASE [--keys] [SERVE-FLAG...]
 #   tests/compat/run.sh BUILD upgrade-etcd RELEASE [FLAG...]
-#   tests/compat/run.sh BUILD refusal RELEASE [--etcd | --keys] [SERVE-FLAG...]
+#   tests/compat/run.sh BUILD refusal RELEASE [--keys] [SERVE-FLAG...]
 #   tests/compat/run.sh BUILD with RELEASE COMMAND...      the release's program is $RELEASED_SKEIN
 set -uo pipefail
 here=${BASH_SOURCE%/*}
@@ -14,13 +14,11 @@ here=${BASH_SOURCE%/*}
 . "$here/../packaging/consumer.bash"
 export COMPAT_PORT=$base SKEIN=$1/skein
 case $2 in
-api | abi)
+services) install_from "$1" && bash "$here/check-services.sh" ;;
+abi)
+    released=$("$here/../../tools/build-release" "$3") || exit
     install_from "$1"
-    PREFIX=$prefix bash "$here/check-$2.sh" "${@:3}"
-    ;;
-behaviour)
-    install_from "$1"
-    PREFIX=$prefix python3 -B "$here/check-behaviour.py" "${@:3}"
+    PREFIX=$prefix bash "$here/check-abi.sh" "$released"
     ;;
 data) bash "$here/check-data.sh" ;;
 stopped) python3 -B "$here/check-stopped.py" "${@:3}" ;;
@@ -32,5 +30,5 @@ upgrade | upgrade-etcd | refusal | with)
         RELEASED_SKEIN=$released "${@:4}"
     fi
     ;;
-*) echo "run.sh: '$2' is not api, data, stopped, abi, behaviour, upgrade, upgrade-etcd, refusal or with" >&2 && exit 64 ;;
+*) echo "run.sh: '$2' is not data, services, stopped, abi, upgrade, upgrade-etcd, refusal or with" >&2 && exit 64 ;;
 esac

@@ -10,8 +10,8 @@ cpp_test = {'dependencies': [rpc, telemetry, protobuf_cpp, without_debug_info],
 test('cpp/header', executable('cpp_header_test', 'header_test.cc', cpp_args: ['-Wshadow', '-Wpedantic'],
   kwargs: cpp_test), suite: 'unit', timeout: 120)
 
-test('compat_gateway', find_program('../compat/behaviour/gateway_test.py'), suite: ['program', 'long'], timeout: 120,
-  args: executable('compat_gateway', '../compat/behaviour/gateway.cc', kwargs: cpp_test))
+test('cpp/gateway', find_program('gateway_test.py'), suite: ['program', 'long'], timeout: 120,
+  args: executable('cpp_gateway', 'gateway.cc', kwargs: cpp_test))
 
 shop_messages = custom_target('shop_messages', input: '../../examples/cpp/shop.proto',
   output: ['shop.pb.cc', 'shop.pb.h'],

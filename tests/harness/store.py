@@ -4,7 +4,6 @@ import binascii
 import contextlib
 import itertools
 import json
-import os
 import random
 import threading
 import time
@@ -58,10 +57,6 @@ class Store(Cluster):
 
     def info(self, node, section="skein"):
         return super().info(node, section)
-
-    def defaults(self, node):
-        is_released = self.skein == os.environ.get("RELEASED_SKEIN")
-        return super().defaults(node) | ({"--http": None} if is_released else {})
 
     def is_ready(self, node):
         """It knows the leader. Its replicas may still be catching up."""

@@ -73,7 +73,7 @@ upgrade() {
     systemctl start skein-snapshot || fail "the backup fails after the upgrade"
     [ "$(find /var/lib/skein-snapshots -name '*.snap' | wc -l)" = 2 ] || fail "not two backups"
     systemctl stop skein@8 skein@9
-    say "ok 0.3.0 was upgraded to $(skein version | head -n 1) on Linux $(uname -r), with its data and backups"
+    say "ok the last release was upgraded to $(skein version | head -n 1) on Linux $(uname -r), with its data and backups"
 }
 
 make_machines() {

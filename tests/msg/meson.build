@@ -14,6 +14,11 @@ msg_sim = executable('msg_sim_test', 'sim_test.c', dependencies: [msg, sim_user]
 test('msg/sim', msg_sim, args: '8', suite: 'unit', timeout: 120)
 test('msg/sim_200', msg_sim, args: '200', suite: ['unit', 'long'], timeout: 600)
 test('msg/sim_5000', msg_sim, args: ['5000', '201'], suite: ['unit', 'soak'], timeout: 3600)
+test('msg/prompt_feed', executable('msg_prompt_feed_test', 'prompt_feed_test.c',
+  dependencies: [msg, sim_user]), suite: 'unit', timeout: 120)
+test('msg/frozen_publisher', find_program('../sandboxed.py'), suite: ['program', 'unsanitized'],
+  args: executable('msg_frozen_publisher_test', 'frozen_publisher_test.c', dependencies: msg),
+  timeout: 120)
 
 msg_python = find_program('python3')
 if cc.has_header('valgrind/callgrind.h')
@@ -26,7 +31,7 @@ foreach t : ['tool', 'nng', 'zmq', 'msgrs']
 endforeach
 foreach name, speedups : {'python': 'yes', 'python_ctypes': 'no'}
   foreach suffix, script : {'': 'skein_test.py', '_native': 'native_test.py',
-      '_pool': 'pool_test.py', '_pickle': '../../tests/compat/behaviour/pickle_test.py'}
+      '_pool': 'pool_test.py', '_pickle': 'pickle_test.py'}
     test('msg/' + name + suffix, msg_python, args: ['-B', files('../../bindings/python' / script)],
       env: {'SKEIN_LIBRARY': libskein.full_path(), 'SKEIN_PYTHON_SPEEDUPS': speedups},
       depends: [libskein_files, python_speedups],

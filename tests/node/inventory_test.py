@@ -7,7 +7,7 @@
 rescue        a stale backup is loaded into a new cluster, whose timers wait until that has ended
 sample        a directory of log edition 8, which was stored in the middle of pruning, opens whole
 write_sample  stores that directory; never do so again once it is released
-upgrade       five nodes equal a model through an upgrade from 0.8.0, splits, moves, kills and a restore
+upgrade       five nodes equal a model through an upgrade from 0.9.0, splits, moves, kills and a restore
 large         data of twice a node's memory limit is restored
 """
 import collections
@@ -156,12 +156,15 @@ def sample():
 
 
 def build_with_old_library(path):
-    release = run(TOP / "tools/build-release", "0.8.0", "optimized", status=None)
+    release = run(TOP / "tools/build-release", "0.9.0", status=None)
     if release.returncode:
         sys.exit(release.returncode)
     lib = release.stdout.strip() + "/lib"
     flags = run("pkg-config", f"--with-path={lib}/pkgconfig", "--cflags", "--libs", "skein").stdout.split()
-    run("cc", "-o", path, TOP / "examples/11_transactions.c", *flags, f"-Wl,--disable-new-dtags,-rpath,{lib}")
+    commit = (TOP / "tests/compat/0.9.0/commit").read_text().strip()
+    source = path.with_suffix(".c")
+    source.write_text(run("git", "-C", TOP, "show", f"{commit}:examples/11_transactions.c").stdout)
+    run("cc", "-o", path, source, *flags, f"-Wl,--disable-new-dtags,-rpath,{lib}")
 
 
 def trade(cluster, items, stop):
@@ -172,8 +175,7 @@ def trade(cluster, items, stop):
         action, count = random.choice(["reserve", "relabel", "transfer"]), random.randint(1, 8)
         item, to = random.sample(items, 2)
         if action == "relabel":
-            # Under the old edition, a command must not take from an item that it does not name as its key.
-            to = item.split("/")[0] + "/tea" if cluster.is_upgraded else item
+            to = item.split("/")[0] + "/tea"
         answer = cluster.insist(action, item=item, to=to, count=count, ms=random.randrange(3000), session=session,
                                 sequence=sequence)
         if answer.status == 200 and action != "reserve":
@@ -188,7 +190,6 @@ def upgrade():
     with Inventory(5) as cluster, concurrent.futures.ThreadPoolExecutor() as pool:
         build_with_old_library(cluster.dir / "old")
         cluster.start_all(program=[cluster.dir / "old"])
-        cluster.is_upgraded = False
         cluster.manage("cluster", "rebalance", "--partitions", 2, "--replicas", 3)
         for item, count in model.items():
             cluster.insist("add", item=item, count=count, session=int(cluster.insist("session").body), sequence=1)
@@ -199,8 +200,6 @@ def upgrade():
                 cluster.kill(node)
                 cluster.start(node)
                 cluster.await_ready(node)
-            cluster.api(1, "PUT", "backup/check")  # waits until every partition has the new edition
-            cluster.is_upgraded = True
             for node, change in enumerate([("rebalance", "--partitions", 10), ("drain", 5), ("undrain", 5)], 1):
                 cluster.manage("cluster", *change, "--no-wait")
                 cluster.kill(node)

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Goal: on a starved machine, failure detection causes no more elections than release 0.6.0 has without it.
+"""Goal: on a starved machine, failure detection causes no more elections than in the last release.
 
 A cluster of each program runs under full load.
   busy    Two busy loops run beside them. The clusters run together, so both meet the same disturbances.
@@ -98,13 +98,13 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("skein")
     parser.add_argument("mode", choices=["busy", "quota"])
-    parser.add_argument("--release", help="the program of release 0.6.0; by default it is built")
+    parser.add_argument("--release", help="the program of release 0.9.0; by default it is built")
     parser.add_argument("--seconds", type=int, default=600)
     options = parser.parse_args()
     if not shutil.which("redis-benchmark"):
         sys.exit(SKIP)
     if not options.release:
-        built = run(ROOT / "tools/build-release", "0.6.0", "optimized", status=None, seconds=3600)
+        built = run(ROOT / "tools/build-release", "0.9.0", "optimized", status=None, seconds=3600)
         if built.returncode != 0:
             print(built.output)
             sys.exit(built.returncode)

@@ -27,7 +27,7 @@ test('wrap', bash, args: files('wrap_test.sh'),
   suite: ['program', 'soak', 'unsanitized'], timeout: 1200)
 # What every release stored, and the running clusters of the last one.
 foreach name, arguments : {
-    'data': ['data'], 'abi': ['abi'],
+    'data': ['data'], 'services': ['services'], 'abi': ['abi', '0.9.0'],
     'stopped': ['stopped', 'whole'], 'stopped_one_lost': ['stopped', 'one-lost'],
     'upgrade': ['upgrade', '0.9.0'],
     'upgrade_lmdb': ['upgrade', '0.9.0', '--store', 'lmdb'],
@@ -35,7 +35,7 @@ foreach name, arguments : {
     'upgrade_etcd': ['upgrade-etcd', '0.9.0'],
     'refusal': ['refusal', '0.8.0', '--keys', '--partitions', '4']}
   # The gate builds only the last release.
-  tier = name in ['data', 'abi'] or '0.9.0' in arguments ? 'long' : 'full'
+  tier = name in ['data', 'services'] or '0.9.0' in arguments ? 'long' : 'full'
   test('compat_' + name, bash, args: [files('../compat/run.sh'), build_root, arguments],
     depends: installable, suite: ['program', tier, 'unsanitized'], timeout: 600,
     priority: name == 'data' ? 2 : 0)

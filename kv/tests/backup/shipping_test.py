@@ -467,7 +467,7 @@ def case_downloads():
         place.run("list", status=1, says="permission to read", PATH=path, SKIPPED="cat")
         assert place.pieces() == stored
         on_terminal("age -p -o ~/locked ~/backup.key", place.variables)
-        assert on_terminal(f"BACKUP_IDENTITY=~/locked skein backup fetch --at latest >~/backup", place.variables) == 1
+        assert on_terminal("BACKUP_IDENTITY=~/locked skein backup fetch --at latest >~/backup", place.variables) == 1
         store.run("snapshot", "verify", store.dir / "backup")
 
 

@@ -3,11 +3,10 @@
 """Goal: the logs that partitions share lose no acknowledged write, whatever an operator does to a
 node, and a node that cannot use them says what to do.
 
-    shard_log_test.py SKEIN CASE      `downgrade` needs $RELEASED_SKEIN, of version 0.2.0
+    shard_log_test.py SKEIN CASE
 """
 import contextlib
 import itertools
-import os
 import pathlib
 import shutil
 import signal
@@ -188,32 +187,6 @@ def identity_sample():
         store.run("log", "verify", store.dir / "1")
 
 
-def downgrade():
-    """Version 0.2.0 does not take the logs for lost."""
-    released = os.environ["RELEASED_SKEIN"]
-    with Store(released, 3, "--shards", "1", "--partitions", "2", "--replicas", "3") as store:
-        await_partitions(store, 2)
-        store.fill(100)
-        store.await_copies([1], 100)
-        store.stop_all()
-        store.skein = SKEIN
-        for node in (1, 2, 3):
-            store.start(node)
-        until(lambda: len(references(store)) == 2, "the logs have moved")
-        store.await_copies([1], 100)
-        store.stop(1)
-        store.skein = released
-        # If the root's edition has risen by now, the old version stops at that first.
-        refusal = refused_start(store, 1)
-        assert "has format version 2" in refusal or "start this node with the newer version" in refusal, refusal
-        assert not list(folder(store).rglob("*.damaged"))
-        store.skein = SKEIN
-        store.start(1)
-        store.await_copies([1], 100)
-        store.check_filler(1, 100)
-        store.stop_all()
-
-
-{case.__name__: case for case in (shard_count, only_replica, returned_replica, identity_sample, downgrade)}[
+{case.__name__: case for case in (shard_count, only_replica, returned_replica, identity_sample)}[
     sys.argv[2]]()
 print("ok")
