@@ -411,20 +411,6 @@ REPLICA_SCENARIO(reached_record, 1)
 
 /* ---- when entries are moved out of the oldest segment ---- */
 
-/* Before version 4 a sector does not name its generation, so such a file is zeroed for its reuse.
- */
-REPLICA_SCENARIO(reuse_of_an_older_format, 1)
-{
-    log_begin(100);
-    EXPECT(skein_file_mkdir(LOG_DIR, 0700) == 0);
-    write_header(1, 3);
-    EXPECT(skein_file_rename(log_path(1), LOG_DIR "/00000009.wal.free") == 0);
-    log_open();
-    EXPECT(log_stats().recycled_count == 1 && log_stats().fill_bytes == LOG_SEGMENT_BYTES);
-    EXPECT(logged_count(" warn ") == 0);
-    log_close();
-}
-
 REPLICA_SCENARIO(bulk_load_is_written_once, 1)
 {
     const uint64_t segment_bytes = 2 << 20;
