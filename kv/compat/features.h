@@ -6,9 +6,8 @@
 
 /*
  * The features that a server cannot use while the edition in force is old. No running peer is that
- * old (replica/oldest.h), but stored data can be, and so is a new log. The edition rises
- * once every member has reported, and until then nothing may be logged that would keep an old
- * program from starting again.
+ * old (replica/oldest.h), but stored data can be, and so is a new log. The edition rises once
+ * every member has reported, and until then an entry of a later edition must not be logged.
  */
 
 struct kv_conn;
