@@ -159,13 +159,10 @@ field_fault(const uint8_t *raw, const struct wal_block *block)
     return NULL;
 }
 
-/* **Returns** why the block makes no sense at @at in this generation, or NULL. */
+/* **Returns** why the block makes no sense at @at, or NULL. */
 static const char *
-block_fault(const uint8_t *raw, const struct wal_block *block, struct wal_position at,
-            uint64_t generation)
+block_fault(const uint8_t *raw, const struct wal_block *block, struct wal_position at)
 {
-    if (block->generation > generation)
-        return "a block has a later generation number than its segment's header";
     if (block->at.segment != at.segment || block->at.block != at.block)
         return "a block's header names a different position in the log";
     return field_fault(raw, block);
@@ -206,7 +203,7 @@ judge_sectors(struct wal_judged *judged, const uint8_t *raw, struct wal_position
             judged->block.summary = summary_decode(raw + WAL_BLOCK_BYTES - WAL_SUMMARY_BYTES);
             judged->block.summary.alone = raw[ALONE_AT];
         }
-        judged->reason = block_fault(raw, &judged->block, at, generation);
+        judged->reason = block_fault(raw, &judged->block, at);
         judged->head = judged->reason == NULL;
     }
     if (!judged->reason && bad > 0)

@@ -207,8 +207,7 @@ test_heads(void **state)
     EXPECT_REASON((b.at.block = 1, b.number = 0),
                   "the segment does not begin with its opening state");
     EXPECT_REASON(b.kind = WAL_BLOCK_CARRY, "");
-    EXPECT_REASON(b.generation++,
-                  "a block has a later generation number than its segment's header");
+    EXPECT_REASON(b.generation++, "checksum does not match");
     struct wal_block block = block_of(NOW, 10);
     assert_string_equal(reason_of(&block, (struct wal_position){4, 5}),
                         "a block's header names a different position in the log");

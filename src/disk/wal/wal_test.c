@@ -69,7 +69,7 @@ format_main(void *arg)
     disk_test_write(path, data, bytes);
     mem_free(data);
     assert_int_equal(test_log_try_open(&log, dir, 1 << 16), -SKEIN_EFORMAT);
-    assert_non_null(strstr(log.why, "has format version 5, this program reads versions 1 to 4"));
+    assert_non_null(strstr(log.why, "has format version 5, this program reads version 4"));
     return 0;
 }
 

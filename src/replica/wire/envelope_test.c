@@ -191,7 +191,7 @@ test_status_msg(void **state)
     out.data[1] = 99; /* a later one has something behind it, which is skipped */
     assert_int_equal(envelope_check(bytes_borrow(out.data, out.count)), 0);
     out.count -= 100; /* of a release that is too old, nothing after the edition is read */
-    for (out.data[1] = 3; out.data[1] < 12; out.data[1]++) {
+    for (out.data[1] = 3; out.data[1] < 14; out.data[1]++) {
         assert_int_equal(envelope_get_status_msg(bytes_borrow(out.data, out.count), &back), 0);
         assert_true(back.edition.machine == 5 && back.process == 0);
     }
