@@ -40,7 +40,9 @@ static const struct {
      "standbys:Standby[] is_store:boolean data_nodes:DataNode[] links:Link[] "
      "nodes_without_udp:integer[] "
      "failures_tolerated:integer missing_copies:integer unavailable_groups:integer[] "
-     "clock_skew_ms:integer work:Task[]"},
+     "clock_skew_ms:integer work:Task[] partition_count:integer short_groups:ShortGroup[]"},
+    {"ShortGroup", "A Raft group or a partition that has fewer current voters than it should.",
+     "group:integer current:integer wanted:integer"},
     {"Task",
      "A long-running task on a node. `kind` is load, receive, send, backup, split, verify, "
      "checkpoint or history. The bytes and `seconds_left` are those of the present `phase`, and "
@@ -52,14 +54,15 @@ static const struct {
      "kind for programs, and `fix` says what to do.",
      "severity:string node:integer? message:string code:string fix:string?"},
     {"Node",
-     "A member. Its figures are null unless it has reported them in the last seconds. "
+     "A member. Its `state` is unknown if it has just stopped answering. Its figures are null "
+     "unless it has reported them in the last seconds. "
      "`transactions` are those across partitions that it has begun, and `conflicts` counts the "
      "attempts that it had to repeat. Its replicas without a vote are at most `copy_lag_seconds` "
      "behind.",
      MEMBER "state:string lag_entries:integer? applied_index:integer? " REPORTED},
     {"DataNode",
      "A node that holds partitions and is not a member. Its figures are the same as for a member.",
-     "node:integer " REPORTED},
+     "node:integer state:string " REPORTED},
     {"Link", "Two nodes of a cluster with relays. `path` is direct, relayed or down.",
      "from:integer to:integer path:string"},
     {"Certificate",

@@ -68,12 +68,21 @@ add_reported(const struct skein_admin *admin, json_t *described, uint32_t node,
                             admin_json_count(admin_integer_or(report, figures[i], -1)));
 }
 
+/* The state of a node that does not answer, or NULL. */
+static const char *
+absence_of(const struct health_node *node)
+{
+    if (!node->is_reachable)
+        return node->is_loading ? "loading" : "unreachable";
+    return node->is_unanswering ? "unknown" : NULL;
+}
+
 static const char *
 state_of(const struct health_node *node, const struct replica_member *member, bool leads)
 {
     const char *phase = admin_text(node->report, "phase");
-    if (!node->is_reachable)
-        return node->is_loading ? "loading" : "unreachable";
+    if (absence_of(node))
+        return absence_of(node);
     if (leads)
         return "leader";
     if (phase[0] && strcmp(phase, "running") != 0)
@@ -114,6 +123,8 @@ describe_data_nodes(const struct health *health)
         json_t *described =
             json_pack("{s:i,s:b}", "node", (int)node->number, "reachable", node->is_reachable);
         add_reported(health->admin, described, node->number, node->report);
+        json_object_set_new(described, "state",
+                            json_string(absence_of(node) ? absence_of(node) : "data"));
         json_array_append_new(list, described);
     }
     return list;
@@ -198,6 +209,8 @@ admin_get_cluster(struct admin_call *call)
     json_object_set_new(cluster, "work", admin_describe_work(health));
     json_object_set_new(cluster, "nodes_without_udp", admin_describe_nodes_without_udp(health));
     json_object_set_new(cluster, "asked_node", json_integer(admin->node));
+    json_object_set_new(cluster, "partition_count", json_integer(health->map.count));
+    json_object_set(cluster, "short_groups", health->short_groups);
     health_close(health);
     admin_reply(call, cluster);
 }

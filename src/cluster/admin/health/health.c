@@ -158,6 +158,7 @@ open_with_nodes(struct skein_admin *admin, unsigned map_flags)
     health->admin = admin;
     health->problems = json_array();
     health->unavailable = json_array();
+    health->short_groups = json_array();
     partition_map_status(admin->partitions, map_flags, &health->map);
     list_nodes(health);
     health_judge_nodes(health);
@@ -195,6 +196,7 @@ health_close(struct health *health)
     partition_map_status_deinit(&health->map);
     json_decref(health->problems);
     json_decref(health->unavailable);
+    json_decref(health->short_groups);
     mem_free(health);
 }
 

@@ -40,6 +40,7 @@ struct health_node {
     bool is_member, is_reachable;
     bool is_loading;      /* and so not reachable */
     bool is_undialable;   /* it runs, but another node cannot connect to it */
+    bool is_unanswering;  /* it was heard from lately, but has not answered for any replica now */
     bool has_warning;     /* a problem says what is wrong with it */
     const json_t *report; /* borrowed; NULL unless it is recent */
 };
@@ -56,6 +57,7 @@ struct health {
     json_t *problems;      /* the worst first */
     uint32_t notice_count; /* at the end of `problems` */
     json_t *unavailable;   /* the numbers of those groups */
+    json_t *short_groups;  /* the groups that lack current voters, each with its counts */
 };
 
 /* health_open - gather the evidence, which suspends for about two seconds at most, and judge it.

@@ -7,6 +7,10 @@
 #include "replica/status.h"
 
 #define RESTART_FIX "bring the missing nodes back; if they are lost, run skein cluster "
+#define MINORITY_FIX                                                                           \
+    "check whether the other nodes run, because this node may only be cut off from them; if "  \
+    "they are down, bring the missing nodes back; if they are lost, follow \"A lost majority " \
+    "or cluster\" in the manual"
 
 /* Counts the Raft groups that have the same problem, so that it is listed only once. */
 struct tally {
@@ -140,8 +144,13 @@ judge_group(struct health *health, const struct replica_reports *replicas, struc
     uint32_t wanted_count = quorum.voter_count;
     if (!any->is_root && health->map.policy.replica_count)
         wanted_count = health->map.policy.replica_count;
-    if (quorum.current_count < wanted_count)
+    if (quorum.current_count < wanted_count) {
         health->figures.missing_count += wanted_count - quorum.current_count;
+        json_array_append_new(health->short_groups,
+                              json_pack("{s:I,s:i,s:i}", "group", (json_int_t)any->partition,
+                                        "current", (int)quorum.current_count, "wanted",
+                                        (int)wanted_count));
+    }
     if (quorum.voter_count < wanted_count)
         count(&found->short_of_voters, any->partition);
     else if (quorum.current_count < wanted_count && !any->is_root)
@@ -176,15 +185,16 @@ judge_split(struct health *health, struct findings *found)
 /* ---- one node's replicas ---- */
 
 static void
-judge_replicas_of(struct health *health, const struct health_node *node)
+judge_replicas_of(struct health *health, struct health_node *node)
 {
     const struct replica_reports *all = &health->map.replica_reports;
     const struct replica_member *member = member_list_find(&health->members, node->number);
-    uint32_t lagging = 0, unknown = 0, quarantined = 0, votes = 0;
+    uint32_t lagging = 0, unknown = 0, answered = 0, quarantined = 0, votes = 0;
     for (size_t i = 0; i < all->count; i++) {
         const struct replica_report *replica = replica_reports_at(all, i);
         if (replica->node != node->number)
             continue;
+        answered += replica->state != REPLICA_REPORT_UNKNOWN;
         quarantined += replica->state == REPLICA_REPORT_QUARANTINED;
         votes += !replica->is_root && replica_report_votes(replica);
         /* Do not count a moving replica as lagging, because it may be new or about to leave. If the
@@ -200,6 +210,9 @@ judge_replicas_of(struct health *health, const struct health_node *node)
     if (lagging && !node->has_warning)
         health_add(health, behind, "node %u: %u of its replicas have not caught up", node->number,
                    lagging);
+    /* A node that has just died still counts as reachable, until the failure detector decides. */
+    node->is_unanswering = unknown > 0 && answered == 0 && !node->is_undialable;
+    behind.fix = "check that the node runs and that the other nodes can reach it";
     if (unknown && !node->has_warning)
         health_add(health, behind, "node %u has not reported on its replicas", node->number);
     if (quarantined)
@@ -266,8 +279,18 @@ list_outages(struct health *health, const struct findings *found)
     struct health_problem of_map = {PROBLEM_UNAVAILABLE, 0, RESTART_FIX "recover-partition"};
     const struct skein_admin *admin = health->admin;
     struct replica_status status;
-    uint32_t voters = 0, up = 0;
+    uint32_t voters = 0, up = 0, answering = 0;
     replica_status(admin->replica, &status);
+    for (uint32_t i = 0; i < health->members.count; i++) {
+        bool votes = !(member_list_at(&health->members, i)->roles & RAFT_LEARNER);
+        voters += votes;
+        up += votes && health->nodes[i].is_reachable;
+        answering += votes && health->nodes[i].is_reachable && !health->nodes[i].is_unanswering;
+    }
+    /* A node in a minority cannot tell whether the others are lost or serve without it. In the
+     * second case, a recovery would fork the data. */
+    if (answering <= voters / 2)
+        of_root.fix = of_map.fix = MINORITY_FIX;
     if (status.phase != REPLICA_RUNNING)
         of_root.fix = "start the other nodes, or admit this one with skein cluster add";
     /*
@@ -297,11 +320,6 @@ list_outages(struct health *health, const struct findings *found)
                    (struct health_problem){PROBLEM_WAITING, admin->node,
                                            .is_mild = status.leader_node != 0},
                    "node %u waits for %s", admin->node, status.waiting_for);
-    for (uint32_t i = 0; i < health->members.count; i++) {
-        bool votes = !(member_list_at(&health->members, i)->roles & RAFT_LEARNER);
-        voters += votes;
-        up += votes && health->nodes[i].is_reachable;
-    }
     if (up <= voters / 2)
         health_add(health, of_root, "node %u reaches only %u of %u voters, and %u are needed",
                    admin->node, up, voters, voters / 2 + 1);
