@@ -34,6 +34,10 @@ test('admin/schemathesis', find_program('schema_test.py'), args: skein_exe, suit
   timeout: 1800)
 test('admin/browser', find_program('browser_test.py'), args: skein_exe, depends: example_job_queue,
   env: {'SERVICE': example_job_queue.full_path()}, suite: 'soak', timeout: 600)
+foreach browser : ['chromium', 'firefox']
+  test('admin/browser_troubles_' + browser, find_program('browser_troubles_test.py'),
+    args: [skein_exe, browser], suite: 'soak', timeout: 900)
+endforeach
 foreach case : ['certificates', 'http_servers', 'users', 'logins', 'audits']
   test('admin/credentials_' + case, find_program('credentials_test.py'),
     args: [skein_exe, http_examples['http_server'], case], suite: ['program', case in ['certificates', 'users'] ? 'long' : 'full'], timeout: 600)

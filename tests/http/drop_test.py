@@ -233,6 +233,11 @@ def the_pages_work(site, browser):
     page.get_by_label("Filter").fill("db")
     shoot(page, "dashboard")
     assert not errors, errors
+    site.processes["drop"].send_signal(signal.SIGSTOP)
+    expect(page.locator("#verdict")).to_have_text("No recent answer")
+    expect(page.locator("#problems")).to_contain_text("what is shown is from")
+    site.processes["drop"].send_signal(signal.SIGCONT)
+    expect(page.locator("#verdict")).to_have_text("Ready")
     site.stop("drop")
     expect(page.locator("#verdict")).to_have_text("The service does not answer")
     site.start_drop()

@@ -19,7 +19,8 @@ admin_sources = admin_role_sources + files(
   'verify/verify_record.c', 'verify/verify_report.c')
 admin_sources += files('health/health_joining.c', 'health/health_zones.c', 'transport/library.c')
 admin_sources += custom_target('admin-assets', output: 'assets.h', capture: true,
-  input: ['dashboard/index.html', 'dashboard/dashboard.js', 'dashboard/keys.js'],
+  input: ['dashboard/index.html', 'dashboard/dashboard.js', 'dashboard/api.js', 'dashboard/keys.js',
+    'dashboard/login.js', 'dashboard/overview.js'],
   command: [find_program('../../../tools/embed'), '@INPUT@'])
 if not jansson.found()
   admin_sources += http_json_dump

@@ -5,12 +5,11 @@
 // A relative URL would inherit a user and password from the address bar, which fetch refuses.
 const part = (name) => `${location.origin}${location.pathname}?part=${name}`;
 const {
-  DASH, HISTORY_MS, age, badge, byId, bytes, count, element, fill, micros, setText, short, showChart,
-  showTable,
+  DASH, HISTORY_MS, age, badge, byId, bytes, count, element, fill, micros, poll, request, setText, short,
+  showChart, showTable,
 } = await import(part("view.js"));
 
 const POLL_MS = 2000;
-const TIMEOUT_MS = 10000;
 const ROW_COUNT_MAX = 300;
 const RESPONSES = "skein_http_route_responses_total";
 const DURATIONS = "skein_http_route_duration_seconds_bucket";
@@ -77,7 +76,7 @@ function quantileMicros(buckets, field, quantile) {
 
 function showBanner(tone, verdict, problems, badges) {
   byId("banner").className = tone;
-  if (byId("verdict").textContent !== verdict) setText("verdict", verdict);
+  setText("verdict", verdict);
   fill(byId("problems"), [...new Set(problems)].map((problem) => element("li", "", problem)));
   fill(byId("checks"), badges);
 }
@@ -166,30 +165,31 @@ function showMetrics() {
 // ---- polling ----
 
 async function read(name) {
-  const response = await fetch(part(name), { signal: AbortSignal.timeout(TIMEOUT_MS) });
+  const response = await request(part(name));
   if (!response.ok) throw new Error(`the answer has the status ${response.status}`);
-  return response.text();
+  return response.content;
 }
 
-async function poll() {
-  try {
-    const health = JSON.parse(await read("health"));
-    takeReading(parseMetrics(await read("metrics")));
-    state.ownRoute = health.route;
-    Object.assign(byId("content"), { hidden: false, className: "" });
-    showHealth(health);
-    showTraffic();
-    showProcess();
-    showRoutes();
-    showMetrics();
-  } catch (error) {
-    showBanner("critical", "The service does not answer", [error.message], []);
-    document.title = "No answer";
-    byId("content").className = "stale";
-  }
-  setTimeout(poll, POLL_MS);
+async function load() {
+  const [health, metrics] = await Promise.all([read("health").then(JSON.parse), read("metrics")]);
+  takeReading(parseMetrics(metrics));
+  state.ownRoute = health.route;
+  Object.assign(byId("content"), { hidden: false, className: "" });
+  showHealth(health);
+  showTraffic();
+  showProcess();
+  showRoutes();
+  showMetrics();
+}
+
+function markPage(trouble) {
+  if (!trouble) return;
+  const [tone, verdict] = trouble.slow ? ["warning", "No recent answer"] : ["critical", "The service does not answer"];
+  showBanner(tone, verdict, [trouble.message, trouble.since].filter(Boolean), []);
+  document.title = verdict;
+  byId("content").className = "stale";
 }
 
 byId("filter").addEventListener("input", showMetrics);
 addEventListener("resize", showCharts);
-poll();
+poll(POLL_MS, load, markPage);

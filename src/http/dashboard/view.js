@@ -19,11 +19,12 @@ export function svgElement(tag, attributes, ...children) {
   return made;
 }
 
+// This and fill leave unchanged content alone, so that text can be selected and is not announced again.
 export function setText(id, text, className = "") {
-  Object.assign(byId(id), { textContent: text, className });
+  if (byId(id).textContent !== text) byId(id).textContent = text;
+  byId(id).className = className;
 }
 
-// Leaves unchanged content alone, so that text can be selected and is not announced again.
 export function fill(parent, children) {
   const same = parent.children.length === children.length &&
     children.every((child, i) => child.isEqualNode(parent.children[i]));
@@ -96,12 +97,12 @@ export function showChart(id, samples, fields, format) {
   chart.replaceChildren(...parts);
 }
 
-// ---- tables and requests ----
+// ---- tables ----
 
-export function showTable(id, columns, rows, isWell = () => true) {
+export function showTable(id, columns, rows, toneOf = () => "") {
   const table = byId(id);
   fill(table.tHead.rows[0], Object.keys(columns).map((label) => element("th", "", label)));
-  fill(table.tBodies[0], rows.map((row) => element("tr", isWell(row) ? "" : "critical",
+  fill(table.tBodies[0], rows.map((row) => element("tr", toneOf(row),
     ...Object.entries(columns).map(([label, content]) => {
       const cell = element("td", "", ...content(row));
       cell.dataset.label = label;
@@ -109,13 +110,42 @@ export function showTable(id, columns, rows, isWell = () => true) {
     }))));
 }
 
-export async function ask(base, path, timeoutMs = 3000) {
-  const token = sessionStorage.getItem("token");
-  const response = await fetch(`${base}api/v1/${path}`, {
-    headers: token ? { Authorization: `Bearer ${token}` } : {},
-    signal: AbortSignal.timeout(timeoutMs),
-  });
-  const result = await response.json();
-  if (response.ok) return result;
-  throw Object.assign(new Error(result.message), { denied: [401, 403].includes(response.status) });
+// ---- requests ----
+
+// A node judges its cluster within about two seconds, even while other nodes hang.
+export const SLOW_MS = 3000;
+const TIMEOUT_MS = 10000;
+
+export const sleep = (ms) => new Promise((resolve) => { setTimeout(resolve, ms); });
+
+// Returns the response with its whole body as `content`. Without a response, the error names the
+// server, because browsers say only "Failed to fetch".
+export async function request(url, { timeoutMs = TIMEOUT_MS, ...options } = {}) {
+  try {
+    const response = await fetch(url, { ...options, signal: AbortSignal.timeout(timeoutMs) });
+    return Object.assign(response, { content: await response.text() });
+  } catch (error) {
+    const unreachable = error.name === "TypeError";
+    const what = unreachable ? "cannot be reached" : `has not answered within ${timeoutMs / 1000} s`;
+    throw Object.assign(new Error(`the server at ${new URL(url, location.href).host} ${what}`), { unreachable });
+  }
+}
+
+// Keeps a panel up to date. `load` fetches and draws it. `mark` is called with null when the panel is
+// current, and otherwise with the error, or with `{ slow: true }` while the answer is overdue. Either
+// has a `message`, and `since` says how old the panel's content is. Each round waits for `ready`.
+export async function poll(intervalMs, load, mark, ready = () => {}) {
+  let [since, hasFailed] = [null, false];
+  for (;;) {
+    await ready();
+    const interval = sleep(intervalMs);
+    // A known reason says more than that the next attempt is slow too.
+    const overdue = !hasFailed && setTimeout(() => mark({ slow: true, message: "waiting for an answer", since }), SLOW_MS);
+    const error = await load().then(() => null, (thrown) => thrown);
+    clearTimeout(overdue);
+    hasFailed = error !== null;
+    if (!error) since = `what is shown is from ${clock(Date.now())}`;
+    mark(error && Object.assign(error, { since }));
+    await interval;
+  }
 }

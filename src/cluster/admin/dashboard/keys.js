@@ -2,9 +2,12 @@
 // The key browser. It asks only the node that served the page, because other members let a page do
 // no more than an observer. Keys and values reach the page only as text nodes.
 
-import { DASH, age, ask, badge, byId, bytes, count, element } from "./view.js";
+import { ask, otherBases, runs } from "./api.js";
+import { offerLogin } from "./login.js";
+import { DASH, SLOW_MS, age, badge, byId, bytes, count, element, sleep } from "./view.js";
 
 const TIMEOUT_MS = 30000;
+const RETRY_MS = 2000;
 const BINARY_BYTES_SHOWN = 128; // of an element, since each may take four characters
 const TONES = { string: "plain", hash: "leader", list: "ok", set: "warning", zset: "forward", stream: "critical" };
 const HEADINGS = {
@@ -44,33 +47,65 @@ const lifetime = (key) => (key.ttl_ms === null ? DASH : age(key.ttl_ms / 1000));
 
 // ---- paging ----
 
+// A search can take long, so only a node that does not even serve its files is given up early.
+async function browse(path) {
+  const answer = ask("", `browse/${path}`, { timeoutMs: TIMEOUT_MS }).catch((error) => ({ error }));
+  for (;;) {
+    const page = await Promise.race([answer, sleep(SLOW_MS)]);
+    if (page) return page;
+    if (!await runs("")) return { error: new Error(`the server at ${location.host} does not answer`) };
+  }
+}
+
+function explain(error) {
+  if (error.status < 500) return [error.message];
+  const links = otherBases().flatMap((base) => [" ", Object.assign(element("a", "", base), { href: `${base}#keys` })]);
+  return [`${error.message}. Trying again.`,
+    ...links.length ? [" Keys come only from the node that served the page, so you can also open another node's page:", ...links] : []];
+}
+
 // Cursors lead only forwards, so a pager remembers those of the pages before.
 function pager(id, operation, show) {
   const [previous, next] = byId(`${id}-pager`).querySelectorAll("button");
-  const note = byId(`${id}-note`);
   let [query, cursors, following, turn] = [{}, [], null, 0];
-  async function load(wanted) {
+  function say(tone, ...words) {
+    byId(`${id}-note`).className = `note ${tone}`;
+    byId(`${id}-note`).replaceChildren(...words);
+  }
+  // A button that is really disabled would lose the keyboard's focus.
+  function offer(goesBack, goesOn) {
+    previous.ariaDisabled = String(!goesBack);
+    next.ariaDisabled = String(!goesOn);
+  }
+  async function load(wanted, isRetry) {
     const mine = ++turn;
-    previous.disabled = next.disabled = true;
-    const args = new URLSearchParams({ ...query, ...(wanted.length && { cursor: wanted.at(-1) }) });
-    const page = await ask("", `browse/${operation}?${args}`, TIMEOUT_MS).catch((error) => ({ error }));
+    if (!isRetry) {
+      offer(false, false);
+      say("", "Loading…");
+      byId(id).classList.add("stale");
+    }
+    const page = await browse(`${operation}?${new URLSearchParams({ ...query, ...(wanted.length && { cursor: wanted.at(-1) }) })}`);
     if (mine !== turn) return;
     [cursors, following] = [wanted, page.cursor];
-    previous.disabled = !cursors.length;
-    next.disabled = !following;
-    byId(`${id}-pager`).hidden = previous.disabled && next.disabled;
+    offer(cursors.length, following);
+    if (cursors.length || following) byId(`${id}-pager`).hidden = false;
     byId(`${id}-page`).textContent = `page ${cursors.length + 1}`;
-    byId(id).hidden = Boolean(page.error);
-    note.className = page.error ? "note critical" : "note";
-    note.textContent = page.error ? page.error.message : show(page, query);
-    byId(id).scrollTop = 0;
-    if (page.error?.denied && operation === "keys") byId("login").hidden = false;
+    Object.assign(byId(id), { hidden: Boolean(page.error), className: "sheet", scrollTop: 0 });
+    if (!page.error) return say("", show(page, query));
+    say("critical", ...explain(page.error));
+    if (page.error.denied && operation === "keys") offerLogin();
+    if (page.error.status < 500) return;
+    sleep(RETRY_MS).then(() => mine === turn && !byId("keys-view").hidden && load(wanted, true));
   }
-  previous.addEventListener("click", () => load(cursors.slice(0, -1)));
-  next.addEventListener("click", () => load([...cursors, following]));
-  return (newQuery) => {
-    query = newQuery;
-    return load([]);
+  previous.addEventListener("click", () => previous.ariaDisabled === "false" && load(cursors.slice(0, -1)));
+  next.addEventListener("click", () => next.ariaDisabled === "false" && load([...cursors, following]));
+  // The answer to the last query goes at once, so that it never stands under the new query's name.
+  // Without a query, the pager shows only `hint`.
+  return (newQuery, hint) => {
+    [query, turn] = [newQuery, turn + 1];
+    byId(id).replaceChildren();
+    byId(id).hidden = byId(`${id}-pager`).hidden = true;
+    return query ? load([]) : say("", hint);
   };
 }
 
@@ -112,11 +147,11 @@ function keyRow(key, db) {
     .map((content) => element("td", "", content)));
   open.disabled = key.id === null;
   if (key.id === null) open.title = "A key of over 2,048 bytes cannot be opened here.";
-  open.addEventListener("click", async () => {
+  open.addEventListener("click", () => {
     for (const other of row.parentNode.children) other.ariaCurrent = other === row ? "true" : null;
     byId("value-name").replaceChildren(inline(key.name));
-    await showValue({ db, id: key.id });
-    byId("value-name").scrollIntoView({ block: "nearest" });
+    showValue({ db, id: key.id });
+    byId("value-note").scrollIntoView({ block: "nearest" });
   });
   return row;
 }
@@ -131,8 +166,7 @@ const showKeys = pager("key-list", "keys", ({ keys, cursor }, { db }) => {
 
 export function openKeys() {
   byId("value-name").textContent = "Value";
-  Object.assign(byId("value-note"), { textContent: "Choose a key.", className: "note" });
-  byId("value").hidden = byId("value-pager").hidden = true;
+  showValue(null, "Choose a key.");
   return showKeys(Object.fromEntries([...new FormData(byId("search"))].filter(([, value]) => value)));
 }
 

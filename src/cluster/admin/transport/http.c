@@ -35,7 +35,10 @@ find_asset(const char *path)
     static const struct http_asset own[] = {
         {"", "text/html; charset=utf-8", index_html, sizeof(index_html)},
         {"dashboard.js", "text/javascript; charset=utf-8", dashboard_js, sizeof(dashboard_js)},
+        {"api.js", "text/javascript; charset=utf-8", api_js, sizeof(api_js)},
         {"keys.js", "text/javascript; charset=utf-8", keys_js, sizeof(keys_js)},
+        {"login.js", "text/javascript; charset=utf-8", login_js, sizeof(login_js)},
+        {"overview.js", "text/javascript; charset=utf-8", overview_js, sizeof(overview_js)},
     };
     if (path[0] != '/')
         return NULL;

@@ -1,0 +1,77 @@
+// SPDX-License-Identifier: Apache-2.0
+// Signing in with a token or a password. Credentials are kept only once a node has accepted them, and
+// only for the life of the tab.
+
+import { ask, shownBase } from "./api.js";
+import { byId, setText } from "./view.js";
+
+const form = byId("login");
+
+// While the page may see nothing, it asks for nothing, because each refusal is counted.
+export const login = { isRequired: false, onChange: () => {} };
+
+function show(isOpen, reason = "") {
+  const who = sessionStorage.getItem("who");
+  setText("who", who ? `Signed in as ${who}` : "");
+  setText("login-note", reason, "note critical");
+  form.hidden = !isOpen;
+  byId("cancel").hidden = login.isRequired;
+  byId("sign-in").hidden = isOpen || Boolean(who);
+  byId("sign-out").hidden = !who;
+}
+
+function change(reason) {
+  login.isRequired = false;
+  show(Boolean(reason), reason);
+  login.onChange();
+}
+
+function signOut(reason) {
+  sessionStorage.clear();
+  change(reason);
+}
+
+export const offerLogin = () => form.hidden && show(true);
+
+// Credentials that have stopped working are dropped, so that the page shows what anybody may see.
+export function onDenied(error) {
+  if (sessionStorage.getItem("who")) return signOut(`You were signed out, because ${error.message}.`);
+  login.isRequired = true;
+  return show(true, byId("login-note").textContent);
+}
+
+function authorizationOf(user, secret) {
+  if (!user && secret.trim().startsWith("skein1.")) return `Bearer ${secret.replace(/[^\x21-\x7e]/g, "")}`;
+  return `Basic ${btoa(String.fromCharCode(...new TextEncoder().encode(`${user || "default"}:${secret}`)))}`;
+}
+
+form.addEventListener("submit", async (event) => {
+  event.preventDefault();
+  const authorization = authorizationOf(byId("user").value.trim(), byId("token").value);
+  setText("login-note", "Signing in…", "note");
+  try {
+    const { name, role } = await ask(shownBase(), "access/self", { authorization });
+    // The API says "user:NAME" or "token:NAME:ID".
+    const who = name.replace(/^user:/, "").replace(/^token:(.*):\w+$/, "the token $1");
+    if (role === "none") throw new Error(`${who} has no role for managing the cluster`);
+    sessionStorage.setItem("authorization", authorization);
+    sessionStorage.setItem("who", `${who} (${role})`);
+    form.reset();
+    change();
+    byId("sign-out").focus();
+  } catch (error) {
+    if (!form.hidden) show(true, `Signing in failed, because ${error.message}.`);
+    byId("token").select();
+  }
+});
+byId("sign-in").addEventListener("click", () => {
+  show(true);
+  byId("user").focus();
+});
+byId("cancel").addEventListener("click", () => {
+  form.reset();
+  show(false);
+  byId("sign-in").focus();
+});
+byId("sign-out").addEventListener("click", () => signOut());
+show(false);
