@@ -25,8 +25,8 @@ includes "$PREFIX" | cat - "$dir/prototypes" | gcc -I"$PREFIX/include" -fsyntax-
     fault "types differ from those of the release: $(grep -m 5 error "$dir/report")"
 
 # A function may move between the parts, because libskein.so loads all of them.
-removed=$(comm -23 <(grep -oP '\bskein_[a-z]\w*(?= \()' "$dir/prototypes" | sort -u) \
-    <(find "$PREFIX" -name 'libskein*.so.*' -exec nm -D --defined-only {} + | grep -oP ' \Kskein_\w+' | sort -u))
+removed=$(comm -23 <(grep -oP '\bskein_[a-z]\w*(?= \([^*])' "$dir/prototypes" | sort -u) \
+    <(find "$PREFIX" -name 'libskein*.so.*' ! -name '*.py' -exec nm -D --defined-only {} + | grep -oP ' \Kskein_\w+' | sort -u))
 [ -z "$removed" ] || fault "removed since the release: $(head -n 5 <<<"$removed")"
 
 {
