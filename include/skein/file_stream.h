@@ -95,15 +95,13 @@ int skein_file_writer_write(struct skein_file_writer *writer, const void *data, 
 
 /*
  * skein_file_writer_flush - wait until all buffered data is written. It is durable only with
- * SKEIN_FILE_DSYNC or after skein_file_sync. With SKEIN_FILE_DIRECT, the end of the file is padded
- * with zeros to a multiple of 4096 until the writer is closed.
+ * SKEIN_FILE_DSYNC or after skein_file_sync. With SKEIN_FILE_DIRECT, a last block whose size is
+ * no multiple of 4096 goes through the page cache.
  */
 int skein_file_writer_flush(struct skein_file_writer *writer) SKEIN_MUST_CHECK;
 
 /*
- * skein_file_writer_close - flush and free the writer, also in a cancelled fiber. With
- * SKEIN_FILE_DSYNC, the file's final size is then durable too. A direct writer truncates its
- * padding, so docs/library/files.md has rules for files that others extend.
+ * skein_file_writer_close - flush and free the writer, also in a cancelled fiber.
  * **Returns** 0 if every byte was written, or else the first error.
  */
 int skein_file_writer_close(struct skein_file_writer *writer) SKEIN_MUST_CHECK;

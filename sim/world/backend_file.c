@@ -3,6 +3,7 @@
 #include <string.h>
 #include <sys/inotify.h>
 
+#include "core/backend/io_storage.h"
 #include "base/amount.h"
 #include "sim/world/backend.h"
 #include "sim/world/disk.h"
@@ -113,14 +114,30 @@ perform_write(struct sim_op *sop, struct sim_handle *file, uint32_t block_per_mi
 {
     struct backend_op *op = sop->op;
     struct sim_disk *disk = sop->host->disk;
-    uint32_t flags =
-        (durable ? op->flags & SKEIN_FILE_DSYNC : 0) | (file->flags & SKEIN_FILE_DIRECT);
+    uint32_t direct = op->flags & STORAGE_UNALIGNED ? 0 : file->flags & SKEIN_FILE_DIRECT;
+    uint32_t flags = (durable ? op->flags & SKEIN_FILE_DSYNC : 0) | direct;
     if (!(file->flags & SKEIN_FILE_RDWR))
         return -EBADF;
-    if (!is_in_range(op) || ((file->flags & SKEIN_FILE_DIRECT) && !is_aligned(op)))
+    if (!is_in_range(op) || (direct && !is_aligned(op)))
         return -EINVAL;
     return sim_disk_write(disk, file->inode, op->iov, op->iov_count, op->offset, flags,
                           block_per_mille);
+}
+
+static int
+perform_lock(struct sim_op *sop, struct sim_handle *file)
+{
+    struct sim_inode *named;
+    int rc = file->locked ? 0 : sim_disk_lock(file->inode);
+    file->locked = rc == 0;
+    if (rc < 0 || !sop->op->path)
+        return rc;
+    rc = sim_disk_lookup(sop->host->disk, sop->op->path, SKEIN_FILE_RDONLY, &named);
+    if (rc < 0)
+        return rc;
+    rc = named == file->inode ? 0 : -ENOENT;
+    sim_disk_release(sop->host->disk, named, false);
+    return rc;
 }
 
 static int
@@ -199,11 +216,8 @@ perform_on_handle(struct sim_op *sop)
         sim_disk_sync_end(disk, file->inode, sop->sync);
         return 0;
     }
-    if (op->kind == BACKEND_LOCK) {
-        int rc = file->locked ? 0 : sim_disk_lock(file->inode);
-        file->locked = rc == 0;
-        return rc;
-    }
+    if (op->kind == BACKEND_LOCK)
+        return perform_lock(sop, file);
     if (op->kind == BACKEND_ALLOCATE)
         return perform_allocate(sop, file);
     if (op->kind == BACKEND_STAT) {

@@ -37,6 +37,7 @@ with Cluster(SKEIN, 1, "--backend", "io_uring", started=False) as refused:
     assert "io_uring: the kernel refuses" in refused.last_words(1)
 if "backend io_uring: available" in run(SKEIN, "version").stdout:
     serves("info.*backend name=io_uring", "--backend", "auto")
+    serves('warn.*backend name=epoll why="io_uring: .*seccomp', wrap=[REFUSE, "enter"])
 serves('info.*backend name=epoll why="asked for"', "--backend", "epoll")
 serves('warn.*backend name=epoll why="io_uring: .*(seccomp|disabled)', wrap=[REFUSE, "EPERM"])
 serves('warn.*backend name=epoll why="io_uring: .*kernel has no usable io_uring', wrap=[REFUSE, "ENOSYS"])

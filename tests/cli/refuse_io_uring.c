@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * refuse_io_uring EPERM|ENOSYS COMMAND [ARGUMENT...]: run a command as a container would that keeps
- * io_uring from it: a seccomp filter answers io_uring_setup with that error.
+ * refuse_io_uring EPERM|ENOSYS|enter COMMAND [ARGUMENT...]: run a command as a container would that
+ * keeps io_uring from it: a seccomp filter answers io_uring_setup with that error, or only
+ * io_uring_enter with EPERM.
  */
 #include <errno.h>
 #include <linux/filter.h>
@@ -17,13 +18,16 @@ int
 main(int argc, char **argv)
 {
     unsigned error = argc > 1 && strcmp(argv[1], "ENOSYS") == 0 ? ENOSYS : EPERM;
-    if (argc < 3 || (error == EPERM && strcmp(argv[1], "EPERM") != 0)) {
-        fprintf(stderr, "usage: refuse_io_uring EPERM|ENOSYS COMMAND [ARGUMENT...]\n");
+    unsigned call =
+        argc > 1 && strcmp(argv[1], "enter") == 0 ? SYS_io_uring_enter : SYS_io_uring_setup;
+    if (argc < 3 ||
+        (error == EPERM && call == SYS_io_uring_setup && strcmp(argv[1], "EPERM") != 0)) {
+        fprintf(stderr, "usage: refuse_io_uring EPERM|ENOSYS|enter COMMAND [ARGUMENT...]\n");
         return 2;
     }
     struct sock_filter filter[] = {
         BPF_STMT(BPF_LD | BPF_W | BPF_ABS, offsetof(struct seccomp_data, nr)),
-        BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, SYS_io_uring_setup, 0, 1),
+        BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, call, 0, 1),
         BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ERRNO | error),
         BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ALLOW),
     };

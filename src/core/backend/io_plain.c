@@ -7,6 +7,7 @@
 #include <poll.h>
 #include <string.h>
 #include <sys/file.h>
+#include <sys/stat.h>
 #include <sys/random.h>
 #include <time.h>
 #include <unistd.h>
@@ -119,11 +120,24 @@ plain_open_flags(uint32_t flags)
     return out;
 }
 
+static int
+lock(const struct backend_op *op)
+{
+    struct stat held, named;
+    if (flock(op->handle, LOCK_EX | LOCK_NB) < 0)
+        return -errno;
+    if (!op->path)
+        return 0;
+    if (fstat(op->handle, &held) < 0 || stat(op->path, &named) < 0)
+        return -errno;
+    return held.st_dev == named.st_dev && held.st_ino == named.st_ino ? 0 : -ENOENT;
+}
+
 bool
 plain_at_once(struct backend_op *op)
 {
     if (op->kind == BACKEND_LOCK)
-        op->result = flock(op->handle, LOCK_EX | LOCK_NB) < 0 ? -errno : 0;
+        op->result = lock(op);
     else if (op->kind == BACKEND_SHUTDOWN)
         op->result = shutdown(op->handle, SHUT_WR) < 0 ? -errno : 0;
     else

@@ -3,6 +3,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <pthread.h>
 #include <stdatomic.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -274,8 +275,8 @@ transfer_in_order(const struct backend_op *op)
     return n < 0 ? -errno : n;
 }
 
-int64_t
-storage_transfer(const struct backend_op *op)
+static int64_t
+transfer(const struct backend_op *op)
 {
     bool is_durable = op->kind == BACKEND_WRITE && (op->flags & SKEIN_FILE_DSYNC);
     int64_t n;
@@ -292,6 +293,27 @@ storage_transfer(const struct backend_op *op)
     if (storage_leave_direct(op, n))
         n = transfer_at_offset(op);
     int rc = is_durable && n > 0 ? storage_sync(op->handle, true) : 0;
+    return rc < 0 ? rc : n;
+}
+
+/* For an unaligned write, the descriptor leaves direct I/O. Its other transfers go through the page
+ * cache meanwhile, which the kernel keeps coherent. */
+int64_t
+storage_transfer(const struct backend_op *op)
+{
+    /* Without a lock, another such write could restore the flag too early. */
+    static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
+    if (op->kind != BACKEND_WRITE || !(op->flags & STORAGE_UNALIGNED))
+        return transfer(op);
+    struct backend_op unsynced = *op;
+    unsynced.flags = 0;
+    pthread_mutex_lock(&lock);
+    bool was_direct = set_direct(op->handle, false);
+    int64_t n = transfer(&unsynced);
+    if (was_direct)
+        (void)set_direct(op->handle, true);
+    pthread_mutex_unlock(&lock);
+    int rc = n > 0 && (op->flags & SKEIN_FILE_DSYNC) ? storage_sync(op->handle, true) : 0;
     return rc < 0 ? rc : n;
 }
 

@@ -11,6 +11,8 @@
  * helper thread then does not wait for the reader, even on a blocking descriptor, if Linux allows.
  */
 #define STORAGE_CALLER_POLLS (1u << 31)
+/* A flag of a BACKEND_WRITE that need not be aligned, even on a descriptor for direct I/O. */
+#define STORAGE_UNALIGNED (1u << 30)
 
 /* storage_sync - return once the data is on the medium, not merely in the drive's cache. */
 int storage_sync(int fd, bool data_only);

@@ -5,6 +5,7 @@
 #include <poll.h>
 #include <string.h>
 #include <sys/eventfd.h>
+#include <sys/syscall.h>
 #include <unistd.h>
 
 #include "base/mem.h"
@@ -175,6 +176,8 @@ is_for_helpers(const struct backend_op *op)
     enum backend_op_kind kind = op->kind;
     if (kind == BACKEND_UNLINK)
         return op->bytes > 0; /* the ring would follow links */
+    if (kind == BACKEND_WRITE)
+        return op->flags & STORAGE_UNALIGNED;
     return kind == BACKEND_LIST || kind == BACKEND_STAT || kind == BACKEND_TRUNCATE ||
            kind == BACKEND_WORK || kind == BACKEND_ALIGNMENT || kind == BACKEND_SEND_FILE ||
            kind == BACKEND_MAP || kind == BACKEND_SPACE || kind == BACKEND_LINK ||
@@ -630,6 +633,12 @@ open_ring(struct io_uring *ring)
     if ((ring->features & needed) != needed) {
         io_uring_queue_exit(ring);
         return -ENOSYS;
+    }
+    /* A seccomp filter may allow the set-up and refuse this call. */
+    if (syscall(SYS_io_uring_enter, ring->ring_fd, 0, 0, 0, NULL, 0) < 0) {
+        rc = -errno;
+        io_uring_queue_exit(ring);
+        return rc;
     }
     rc = io_uring_register_ring_fd(ring);
     (void)rc; /* old kernels lack this call, which only saves a look-up in each io_uring_enter */

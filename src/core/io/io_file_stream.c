@@ -39,9 +39,7 @@ stream_blocks_open(struct stream_blocks *blocks, int handle,
         blocks->appends = descriptor_appends(handle);
         blocks->lacks_size = storage_lacks_size(handle);
     }
-    /* Direct I/O pads the last block and later rewrites or truncates it, which is impossible
-     * without offsets.
-     */
+    /* A direct writer writes a partial block again, which is impossible without offsets. */
     if (blocks->lacks_offsets || blocks->appends)
         blocks->flags &= ~SKEIN_FILE_DIRECT;
     if (blocks->lacks_offsets)
@@ -95,6 +93,9 @@ prepare_transfer(struct stream_block *block)
         .waiter = block};
     if (blocks->lacks_offsets && block->kind == BACKEND_WRITE)
         block->op.flags |= STORAGE_CALLER_POLLS;
+    if ((blocks->flags & SKEIN_FILE_DIRECT) && block->kind == BACKEND_WRITE &&
+        block->wanted % STREAM_ALIGN_BYTES != 0)
+        block->op.flags |= STORAGE_UNALIGNED;
 }
 
 /* Prepares a poll that waits until the transfer can make progress. */

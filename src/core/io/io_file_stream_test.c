@@ -11,6 +11,7 @@
 #include <string.h>
 #include <cmocka.h>
 
+#include "core/backend/io_storage.h"
 #include "tests/support/check.h"
 #include "tests/support/clock_world.h"
 #include "skein/file.h"
@@ -52,7 +53,8 @@ transfer(struct disk *disk, struct backend_op *op)
     CHECK(&disk->check, count > 0 && op->iov_count == 1);
     if (op->offset >= disk->failing_offset)
         return -EIO;
-    if (disk->direct && (op->offset % BLOCK_BYTES != 0 || count % BLOCK_BYTES != 0))
+    if (disk->direct && !(op->flags & STORAGE_UNALIGNED) &&
+        (op->offset % BLOCK_BYTES != 0 || count % BLOCK_BYTES != 0))
         return -EINVAL;
     if (!disk->direct)
         count = 1 + prng_below(&disk->world.random, count);
@@ -86,16 +88,9 @@ wait_for_disk(struct backend *backend, uint64_t deadline_ns)
     struct backend_op *op = LIST_ENTRY(link, struct backend_op, link);
     list_remove(link);
     disk->op_count--;
-    if (op->kind == BACKEND_TRUNCATE) {
-        memset(disk->data + op->bytes, 0, DISK_BYTES - op->bytes);
-        disk->size_bytes = op->bytes;
-        op->result = 0;
-    } else if (op->kind == BACKEND_STAT) {
-        op->stat->size_bytes = disk->size_bytes;
-        op->result = 0;
-    } else {
-        op->result = transfer(disk, op);
-    }
+    /* A truncation could cut off what somebody else has written. */
+    CHECK(&disk->check, op->kind == BACKEND_READ || op->kind == BACKEND_WRITE);
+    op->result = transfer(disk, op);
     op->complete(op);
 }
 

@@ -7,6 +7,7 @@
 #include "base/mem.h"
 #include "base/usage.h"
 #include "core/failure.h"
+#include "core/io/await.h"
 #include "core/io/piece.h"
 #include "core/sched/internal.h"
 #include "skein/fiber.h"
@@ -18,8 +19,10 @@
 #define ONE_READ_BYTES_MAX ((size_t)128 << 10)
 /* The first read of a file that reports no size. */
 #define UNSIZED_READ_BYTES ((size_t)64 << 10)
-/* The suffix of the temporary file that is written and then renamed. */
+/* The suffix of the temporary file that is written and then renamed. While another store has that
+ * name, a number follows it. */
 #define NEW_SUFFIX ".new"
+#define DRAFT_COUNT_MAX 10000
 
 /*
  * Reads the start of a file into @iov. A short read that ends at the reported @size_bytes has met
@@ -135,46 +138,99 @@ skein_file_load(const char *path, size_t bytes_max, void **out_data, size_t *out
     return failure_of_path(rc, path);
 }
 
-/* A file that a crash has left at @path is not reused, because it would keep its old mode. */
+/*
+ * A temporary name belongs to whoever holds the lock of the file that it names, and only that
+ * owner renames or removes it. So stores of any shard or process never share a file, and the file
+ * of a store that has crashed is recognized by its free lock.
+ *
+ * Returns 0, also on a file system without locks; -EEXIST if the name is another's; another error.
+ */
 static int
-create_anew(const char *path, uint32_t mode)
+own_draft(int handle, const char *draft)
 {
-    uint32_t flags = SKEIN_FILE_RDWR | SKEIN_FILE_CREATE;
-    int rc = skein_file_open(path, flags | SKEIN_FILE_EXCLUSIVE, mode);
-    if (rc != -EEXIST)
-        return rc;
-    rc = skein_file_unlink(path, 0);
-    if (rc < 0 && rc != -ENOENT)
-        return rc;
-    return skein_file_open(path, flags | SKEIN_FILE_TRUNC, mode);
+    struct backend_op op = {.kind = BACKEND_LOCK, .handle = handle, .path = draft};
+    int rc = (int)await_op_to_end(&op);
+    if (rc == -EWOULDBLOCK || rc == -ENOENT)
+        return -EEXIST;
+    return rc == -ENOLCK || rc == -EOPNOTSUPP || rc == -ENOSYS ? 0 : rc;
+}
+
+/* Removes a file that a crash has left, which is not reused because it would keep its old mode.
+ * Returns 0 if the name is free now; -EEXIST if it is not; another error. */
+static int
+remove_abandoned(const char *draft)
+{
+    int handle = skein_file_open(draft, SKEIN_FILE_RDWR, 0);
+    if (handle == -EACCES)
+        handle = skein_file_open(draft, SKEIN_FILE_RDONLY, 0);
+    if (handle == -EACCES)
+        return -EEXIST; /* it is another user's */
+    if (handle < 0)
+        return handle == -ENOENT ? 0 : handle;
+    int rc = own_draft(handle, draft);
+    if (rc == 0)
+        rc = skein_file_unlink(draft, 0);
+    skein_close(handle);
+    return rc;
+}
+
+/* After a failure, the name may be another store's, as when only the directory's sync has failed.
+ */
+static void
+discard_draft(int handle, const char *draft)
+{
+    skein_shield(true);
+    if (own_draft(handle, draft) == 0)
+        (void)!skein_file_unlink(draft, 0); /* the earlier error is the one to return */
+    skein_shield(false);
+    skein_close(handle);
+}
+
+/* Returns the locked handle of a new temporary file beside @path, or an error. */
+static int
+create_draft(const char *path, uint32_t mode, char out_draft[PATH_BYTES])
+{
+    const uint32_t flags = SKEIN_FILE_RDWR | SKEIN_FILE_CREATE | SKEIN_FILE_EXCLUSIVE;
+    for (unsigned number = 0; number < DRAFT_COUNT_MAX; number++) {
+        /* The precision prints nothing for the number 0. */
+        int length = snprintf(out_draft, PATH_BYTES, "%s" NEW_SUFFIX "%.0u", path, number);
+        if (length < 0 || (size_t)length >= PATH_BYTES)
+            return -ENAMETOOLONG;
+        int handle = skein_file_open(out_draft, flags, mode);
+        if (handle == -EEXIST && (handle = remove_abandoned(out_draft)) == 0)
+            handle = skein_file_open(out_draft, flags, mode);
+        if (handle == -EEXIST)
+            continue;
+        int rc = handle < 0 ? 0 : own_draft(handle, out_draft);
+        if (rc == 0)
+            return handle;
+        if (rc != -EEXIST) {
+            discard_draft(handle, out_draft);
+            return rc;
+        }
+        skein_close(handle); /* another store has taken it for abandoned, and removes it */
+    }
+    return -EEXIST;
 }
 
 static int
 replace_file(const char *path, const void *data, size_t bytes, uint32_t mode)
 {
-    char beside[PATH_BYTES];
-    int length = snprintf(beside, sizeof(beside), "%s" NEW_SUFFIX, path);
-    if (length < 0 || (size_t)length >= sizeof(beside))
-        return -ENAMETOOLONG;
+    char draft[PATH_BYTES];
     /* After a slash, the temporary name would be that of another file, inside the directory. */
     if (path[0] && path[strlen(path) - 1] == '/')
         return -ENOTDIR;
-    int handle = create_anew(beside, mode);
+    int handle = create_draft(path, mode, draft);
     if (handle < 0)
         return handle;
     int rc = bytes > 0 ? skein_file_pwrite(handle, data, bytes, 0, 0) : 0;
     if (rc == 0)
         rc = skein_file_sync(handle, 0);
-    int close_rc = skein_close(handle);
     if (rc == 0)
-        rc = close_rc;
+        rc = skein_file_rename_durable(draft, path);
     if (rc == 0)
-        rc = skein_file_rename_durable(beside, path);
-    if (rc < 0) {
-        skein_shield(true);
-        (void)!skein_file_unlink(beside, 0); /* the earlier error is the one to return */
-        skein_shield(false);
-    }
+        return skein_close(handle);
+    discard_draft(handle, draft);
     return rc;
 }
 
@@ -207,10 +263,7 @@ store_before(const struct store_call *call)
     return NULL;
 }
 
-/*
- * Calls for the same path run one after another, because they would otherwise mix their data in the
- * temporary file.
- */
+/* A shard's calls for the same path run one after another, so that the last call's data stays. */
 int
 skein_file_store(const char *path, const void *data, size_t bytes, uint32_t mode)
 {

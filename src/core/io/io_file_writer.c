@@ -16,19 +16,15 @@ struct skein_file_writer {
     uint64_t offset; /* the file offset of the block being filled */
     uint32_t current, fill;
     int failure;
-    uint64_t padded_from;  /* the file's true size if its last block was padded, or else 0 */
-    uint64_t completed_to; /* the end offset of the last 4096-byte piece that was padded */
+    uint32_t flushed_bytes; /* how much of the current block a flush has written */
 };
-
-/* The address of this string distinguishes the holds of writers from other holds. */
-static const char close_function[] = "skein_file_writer_close";
 
 struct skein_file_writer *
 skein_file_writer_open(int handle, const struct skein_file_stream_options *options)
 {
     struct skein_file_writer *writer = mem_zalloc(sizeof(*writer));
     OBJECT_OPEN(writer);
-    owner_hold_acquire(&writer->hold, close_function);
+    owner_hold_acquire(&writer->hold, "skein_file_writer_close");
     writer->hold.buffers = true;
     writer->shard = skein_shard_current();
     stream_blocks_open(&writer->blocks, handle, options);
@@ -73,7 +69,7 @@ static void
 advance(struct skein_file_writer *writer)
 {
     writer->offset += writer->fill;
-    writer->fill = 0;
+    writer->fill = writer->flushed_bytes = 0;
     writer->current = (writer->current + 1) % writer->blocks.block_count;
 }
 
@@ -98,7 +94,6 @@ skein_file_writer_write(struct skein_file_writer *writer, const void *data, size
         writer->fill += (uint32_t)n;
         taken += n;
         if (writer->fill == writer->blocks.block_bytes) {
-            writer->padded_from = 0;
             begin_current(writer, writer->blocks.block_bytes);
             advance(writer);
         }
@@ -123,30 +118,6 @@ wait_all(struct skein_file_writer *writer)
     skein_shield(false);
 }
 
-/*
- * Pads the last, partial piece of the current block, since direct I/O writes whole pieces of 4096
- * bytes. The padding is the file's existing data there, and zeros beyond the end of the file.
- */
-static int
-complete_piece(struct skein_file_writer *writer, uint32_t piece)
-{
-    struct stream_blocks *blocks = &writer->blocks;
-    struct stream_block *there = &blocks->blocks[(writer->current + 1) % blocks->block_count];
-    char *at = blocks->blocks[writer->current].data + piece;
-    uint32_t filled = writer->fill - piece;
-    there->offset = writer->offset + piece;
-    stream_block_begin(there, BACKEND_READ, STREAM_ALIGN_BYTES);
-    wait_all(writer);
-    if (there->result < 0)
-        return failure_of(writer);
-    uint32_t end = there->done > filled ? there->done : filled;
-    memcpy(at + filled, there->data + filled, end - filled);
-    memset(at + end, 0, STREAM_ALIGN_BYTES - end);
-    writer->padded_from = end < STREAM_ALIGN_BYTES ? there->offset + end : 0;
-    writer->completed_to = there->offset + STREAM_ALIGN_BYTES;
-    return 0;
-}
-
 int
 skein_file_writer_flush(struct skein_file_writer *writer)
 {
@@ -154,72 +125,16 @@ skein_file_writer_flush(struct skein_file_writer *writer)
     OWNER_CHECK(writer->shard);
     wait_all(writer);
     int rc = failure_of(writer);
-    if (rc < 0 || writer->fill == 0)
+    if (rc < 0 || writer->fill == writer->flushed_bytes)
         return rc;
-    uint32_t odd = writer->fill % STREAM_ALIGN_BYTES;
-    bool whole = odd == 0 || !(writer->blocks.flags & SKEIN_FILE_DIRECT);
-    uint32_t bytes = whole ? writer->fill : writer->fill - odd + STREAM_ALIGN_BYTES;
-    uint64_t end = writer->offset + writer->fill;
-    if (whole)
-        writer->padded_from = 0;
-    else if (writer->completed_to != writer->offset + bytes)
-        rc = complete_piece(writer, writer->fill - odd);
-    else if (writer->padded_from > 0 && writer->padded_from < end)
-        writer->padded_from = end;
-    if (rc < 0)
-        return rc;
-    begin_current(writer, bytes);
+    begin_current(writer, writer->fill);
     wait_all(writer);
-    /* A padded block stays the current one, and is written again once it has more data. */
-    if (whole)
+    /* Direct writes begin at aligned offsets. So a block that ends elsewhere stays the current one,
+     * and is written again once it has more data. */
+    writer->flushed_bytes = writer->fill;
+    if (writer->fill % STREAM_ALIGN_BYTES == 0 || !(writer->blocks.flags & SKEIN_FILE_DIRECT))
         advance(writer);
     return failure_of(writer);
-}
-
-/* Returns an open writer of this shard that has the same handle, and writes from @offset on. */
-static struct skein_file_writer *
-writer_beyond(const struct skein_file_writer *writer, uint64_t offset)
-{
-    list_for_each (link, &writer->shard->holds) {
-        struct owner_hold *hold = LIST_ENTRY(link, struct owner_hold, link);
-        if (hold->close_function != close_function)
-            continue;
-        struct skein_file_writer *other = BASE_CONTAINER_OF(hold, struct skein_file_writer, hold);
-        if (other != writer && other->blocks.handle == writer->blocks.handle &&
-            other->offset >= offset)
-            return other;
-    }
-    return NULL;
-}
-
-/*
- * Removes the padding if it is still the end of the file. If something has extended the file since,
- * the padding reads like the hole that would be there without it, and truncating would lose data.
- */
-static int
-remove_padding(struct skein_file_writer *writer)
-{
-    int handle = writer->blocks.handle;
-    uint64_t padded_to = (writer->padded_from | (STREAM_ALIGN_BYTES - 1)) + 1;
-    uint64_t size_bytes;
-    int rc = skein_file_size(handle, &size_bytes);
-    if (rc < 0 || size_bytes != padded_to)
-        return rc;
-    /*
-     * The writer of a later section could extend the file before the truncation runs, so it
-     * inherits the task. If it has completed a piece itself, it has extended the file already.
-     */
-    struct skein_file_writer *heir = writer_beyond(writer, padded_to);
-    if (heir) {
-        if (heir->completed_to == 0 && heir->padded_from < writer->padded_from)
-            heir->padded_from = writer->padded_from;
-        return 0;
-    }
-    rc = skein_file_truncate(handle, writer->padded_from);
-    /* Without this sync, a power loss could bring the padding back. */
-    if (rc == 0 && (writer->blocks.flags & SKEIN_FILE_DSYNC))
-        rc = skein_file_sync(handle, SKEIN_FILE_DATA_ONLY);
-    return rc;
 }
 
 int
@@ -230,11 +145,6 @@ skein_file_writer_close(struct skein_file_writer *writer)
         return 0;
     OWNER_CHECK(writer->shard);
     int rc = skein_file_writer_flush(writer);
-    if (rc == 0 && writer->padded_from > 0) {
-        skein_shield(true);
-        rc = remove_padding(writer);
-        skein_shield(false);
-    }
     stream_blocks_close(&writer->blocks);
     owner_hold_release(&writer->hold);
     OBJECT_CLOSE(writer);

@@ -227,6 +227,21 @@ a_leftover_does_not_decide_the_mode(void)
     EXPECT(unlink("secret") == 0);
 }
 
+/* The test plays a store of another shard or process, which holds the lock of its file. */
+static void
+a_store_leaves_anothers_file_alone(void)
+{
+    struct stat info;
+    int other = skein_file_open("shared.new", SKEIN_FILE_RDWR | SKEIN_FILE_CREATE, 0600);
+    EXPECT(skein_file_lock(other) == 0 && skein_file_pwrite(other, "half", 4, 0, 0) == 0);
+    EXPECT(skein_file_store("shared", "x", 1, 0600) == 0);
+    EXPECT(stat("shared", &info) == 0 && info.st_size == 1);
+    EXPECT(stat("shared.new", &info) == 0 && info.st_size == 4);
+    EXPECT(skein_close(other) == 0 && skein_file_store("shared", "y", 1, 0600) == 0);
+    EXPECT(stat("shared.new", &info) < 0 && stat("shared.new1", &info) < 0);
+    EXPECT(unlink("shared") == 0);
+}
+
 /* ---- no group starves ---- */
 
 #define RIVAL_COUNT 16
@@ -461,6 +476,7 @@ run(void *arg)
     calls_overtake_only_on_request();
     appends_stay_whole();
     a_leftover_does_not_decide_the_mode();
+    a_store_leaves_anothers_file_alone();
     a_new_link_is_not_followed();
     a_link_in_place_of_a_busy_folder_is_not_followed();
     free_threads_and_closed_groups_cost_nothing();
