@@ -112,7 +112,7 @@ int skein_pool_add(struct skein_pool *pool, struct skein_target_id target,
 
 /*
  * skein_pool_remove - remove a target. Its idle connections are closed now, and the others on
- * release.
+ * release. It suspends while it closes them.
  * **Returns** 0; -SKEIN_ENOTFOUND for an unknown target.
  */
 int skein_pool_remove(struct skein_pool *pool, struct skein_target_id target) SKEIN_MUST_CHECK;

@@ -2,6 +2,8 @@
 /* Goal: TLS keeps the contract of a stream, notices tampering and truncation, and bounds what
  * unfinished handshakes cost. */
 #include <string.h>
+#include <sys/ioctl.h>
+#include <sys/socket.h>
 
 #include "base/mem.h"
 #include "skein/pool.h"
@@ -315,6 +317,33 @@ shake_one_hand(void *arg, size_t i)
                   : skein_tls_accept(p->contexts[1], &p->ends[1], NULL, SKEIN_NEVER);
 }
 
+/* The reader takes nothing until the writer has filled the socket and closed it. */
+static int
+full_unix_socket_ends_cleanly(void *check)
+{
+    static char piece[1000];
+    struct tls_pair pair;
+    int handles[2];
+    ssize_t n;
+    open_pair(&pair, false);
+    skein_assert(socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK, 0, handles) == 0);
+    for (size_t i = 0; i < 2; i++)
+        pair.ends[i] = skein_stream_from_socket(handles[i]);
+    CHECK(check, skein_for_each(2, 2, shake_one_hand, &pair) == 0);
+    int queued = 0, limit;
+    skein_assert(!getsockopt(handles[1], SOL_SOCKET, SO_SNDBUF, &limit, &(socklen_t){sizeof(int)}));
+    while (queued < limit &&
+           CHECK(check, skein_stream_write(pair.ends[1], piece, sizeof(piece), SKEIN_NEVER) == 0))
+        skein_assert(ioctl(handles[1], TIOCOUTQ, &queued) == 0);
+    skein_stream_close(pair.ends[1]);
+    pair.ends[1] = NULL;
+    while ((n = skein_stream_read(pair.ends[0], piece, sizeof(piece), net_test_soon())) > 0)
+        continue;
+    CHECK(check, n == 0);
+    tls_pair_close(&pair);
+    return 0;
+}
+
 static int
 prepare_both_ends(void *arg, struct skein_stream **stream, struct skein_target_id target,
                   uint64_t deadline_ns)
@@ -372,6 +401,7 @@ static int (*cases[])(void *) = {contract,
                                  stalled_clients,
                                  handshakes_take_turns,
                                  prompt_clients_are_not_dropped,
+                                 full_unix_socket_ends_cleanly,
                                  pools_see_buffered_bytes};
 
 static void

@@ -185,6 +185,32 @@ answered_trials_close_the_breaker(struct check *check)
     tear_down(&fixture);
 }
 
+static void
+request_when_cancelled(void *fixture)
+{
+    (void)skein_sleep(SKEIN_NEVER);
+    (void)request(fixture, soon());
+}
+
+static void
+cancelled_callers_close_nothing(struct check *check)
+{
+    struct skein_pool_options options = usual();
+    struct fixture fixture;
+    struct skein_scope scope;
+    options.trust_ns = 0;
+    set_up(&fixture, check, &options);
+    for (int i = 0; i < SERVERS; i++)
+        CHECK(check, request(&fixture, soon()) == i);
+    skein_scope_init(&scope);
+    CHECK(check, !skein_spawn(&scope, "late", request_when_cancelled, &fixture, SKEIN_STACK_SMALL));
+    skein_yield();
+    skein_scope_cancel(&scope);
+    skein_scope_join(&scope);
+    CHECK(check, stats_of(&fixture).dead_count == 0);
+    tear_down(&fixture);
+}
+
 /* What the server closed while it was idle is not handed out. */
 static void
 closed_ones_are_not_handed_out(struct check *check)
@@ -358,6 +384,7 @@ pool_cases(void *arg)
     dead_servers_are_failed_over(arg);
     one_open_breaker_is_not_all(arg);
     answered_trials_close_the_breaker(arg);
+    cancelled_callers_close_nothing(arg);
     closed_ones_are_not_handed_out(arg);
     targets_come_and_go(arg);
     drained_pools_give_nothing(arg);

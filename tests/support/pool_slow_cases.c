@@ -225,6 +225,28 @@ outages_end_soon(struct check *check, int failure, uint64_t recovery_ms)
     tear_down(&fixture);
 }
 
+/* Each failed probe doubles a breaker's pause, which must not outlast a long outage by much. */
+static void
+long_outages_end_soon(struct check *check)
+{
+    struct skein_pool_options options = usual();
+    struct fixture fixture;
+    int failure = -ECONNREFUSED;
+    options.check = NULL;
+    options.greet = greet_with;
+    options.arg = &failure;
+    set_up(&fixture, check, &options);
+    for (int i = 0; i < 350; i++) {
+        CHECK(check, request(&fixture, soon()) < 0);
+        pass_ms(check, 100);
+    }
+    failure = 0;
+    uint64_t until_ns = skein_deadline_in(2 * options.breaker.open_ns);
+    while (request(&fixture, soon()) < 0 && CHECK(check, skein_now_ns() < until_ns))
+        pass_ms(check, 100);
+    tear_down(&fixture);
+}
+
 /* One server hangs with many idle connections, and another one recovers meanwhile. */
 static void
 hung_servers_delay_no_recovery(struct check *check)
@@ -342,6 +364,7 @@ pool_slow_cases(void *arg)
     full_servers_stay_up(arg);
     outages_end_soon(arg, -EMFILE, 0);
     outages_end_soon(arg, -ECONNREFUSED, 2000);
+    long_outages_end_soon(arg);
     hung_servers_delay_no_recovery(arg);
     dead_servers_are_found_out(arg, 8);
     dead_servers_are_found_out(arg, 1);

@@ -98,9 +98,6 @@ struct http_origin {
     bool speaks_h1;
     struct http_sessions sessions;
     struct http_failure failure;
-    /* The time when all circuit breakers opened, or of the last probe since then. It is 0 while any
-     * breaker is closed. */
-    uint64_t shut_since_ns;
     struct http_answer answers[HTTP_ANSWER_COUNT];
 };
 

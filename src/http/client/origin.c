@@ -132,34 +132,14 @@ acquire(struct http_origin *origin, const struct skein_ask *ask, struct skein_po
     return pool_acquire(origin->pool, ask, out_conn, deadline_ns);
 }
 
-/* Called when the circuit breakers of all targets are open. Lets probes through once every
- * `open_ns`, and **returns** whether it has done so now. A breaker normally stays open longer after
- * each failure, which suits a target with working alternatives. Without any, that would only
- * prolong the outage after the servers are back. */
-static bool
-probes_early(struct http_origin *origin)
-{
-    uint64_t now_ns = skein_now_ns(), open_ns = origin->client->options.pool.breaker.open_ns;
-    if (origin->shut_since_ns == 0)
-        origin->shut_since_ns = now_ns;
-    if (now_ns - origin->shut_since_ns < open_ns)
-        return false;
-    origin->shut_since_ns = now_ns;
-    pool_probe_open_targets(origin->pool);
-    return true;
-}
-
 static int
 dial_pool(struct http_origin *origin, const struct skein_ask *ask, bool verify,
           struct http_lease *lease, uint64_t deadline_ns)
 {
     for (;;) {
         int rc = acquire(origin, ask, &lease->conn, deadline_ns);
-        if (rc == -SKEIN_EBUSY && (!ask || ask->avoid_count == 0) && probes_early(origin))
-            rc = acquire(origin, ask, &lease->conn, deadline_ns);
         if (rc < 0)
             return rc;
-        origin->shut_since_ns = 0;
         lease->reused = pool_was_idle(&lease->conn);
         if (!verify || !lease->reused || skein_cancelled() ||
             pool_conn_lives(origin->pool, lease->conn.owned, false))

@@ -120,14 +120,25 @@ skein_pool_remove(struct skein_pool *pool, struct skein_target_id id)
     return 0;
 }
 
-void
-pool_probe_open_targets(struct skein_pool *pool)
+/* Called when the circuit breakers of all targets are open. Lets probes through once every
+ * `open_ns`, and returns whether it has done so now. A breaker normally stays open longer after
+ * each failure, which suits a target with working alternatives. Without any, that would only
+ * prolong the outage after the servers are back. */
+static bool
+probes_early(struct skein_pool *pool)
 {
+    uint64_t now_ns = skein_now_ns();
+    if (pool->shut_since_ns == 0)
+        pool->shut_since_ns = now_ns;
+    if (now_ns - pool->shut_since_ns < pool->options.breaker.open_ns)
+        return false;
+    pool->shut_since_ns = now_ns;
     list_for_each (link, &pool->targets) {
         struct skein_breaker *breaker = &LIST_ENTRY(link, struct pool_target, link)->breaker;
         if (breaker->state == SKEIN_BREAKER_OPEN)
             breaker->until_ns = 0;
     }
+    return true;
 }
 
 /* Closes every target's circuit breaker, and clears its `down` flag. Returns whether any target
@@ -200,7 +211,9 @@ take_idle(struct skein_pool *pool, struct pool_target *target)
             pool_conn_close(pool, conn);
             continue;
         }
-        if (idle_ns < pool->options.trust_ns || pool_conn_lives(pool, conn, false))
+        /* In a cancelled fiber the check would fail for every connection. */
+        if (idle_ns < pool->options.trust_ns || skein_cancelled() ||
+            pool_conn_lives(pool, conn, false))
             return conn;
         pool->stats.dead_count++;
         pool_conn_close(pool, conn);
@@ -321,7 +334,14 @@ search_with_last_resort(struct search *search, struct pool_conn **out_conn)
 {
     start_over(search);
     bool may_readmit = search->pool->never_refuses && search->avoid_count == 0;
+    bool avoids_none = search->avoid_count == 0;
     int rc = search_once(search, out_conn);
+    if (rc == -SKEIN_EBUSY && avoids_none && !may_readmit && probes_early(search->pool)) {
+        start_over(search);
+        rc = search_once(search, out_conn);
+    }
+    if (rc == 0)
+        search->pool->shut_since_ns = 0;
     if (rc == 0 || !may_readmit || rc == -SKEIN_ECANCELED ||
         skein_now_ns() >= search->deadline_ns || !readmit_targets(search->pool))
         return rc;

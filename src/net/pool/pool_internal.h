@@ -77,6 +77,8 @@ struct skein_pool {
      * including the targets that are down or whose circuit breakers are open. The breakers then
      * only steer calls toward healthy targets. Set it before the first acquire. */
     bool never_refuses;
+    /* When all circuit breakers were first found open, or were last probed since; otherwise 0. */
+    uint64_t shut_since_ns;
     uint32_t open_count, waiting_count;
     uint32_t probe_count; /* probes that run in fibers of their own, in keeper_scope */
     struct skein_scope keeper_scope;
@@ -150,9 +152,6 @@ pool_answered_ns(const struct skein_pool_conn *handed)
 {
     return ((const struct pool_conn *)handed->owned)->target->answered_ns;
 }
-
-/* pool_probe_open_targets - make every open circuit breaker half open now. */
-void pool_probe_open_targets(struct skein_pool *pool);
 
 /* pool_acquire - like skein_pool_acquire, but @ask may avoid any number of targets. */
 int pool_acquire(struct skein_pool *pool, const struct skein_ask *ask,

@@ -306,6 +306,19 @@ resets_at_close(struct skein_stream *transport)
            linger_s == 0;
 }
 
+/* A close does not wait for a slow reader. Unlike TCP, a full Unix socket would not take the last
+ * alert, so its buffer is enlarged. */
+static void
+make_room_for_alert(struct skein_stream *transport)
+{
+    struct skein_endpoint peer;
+    int handle = skein_stream_socket(transport);
+    int64_t bytes;
+    if (handle >= 0 && skein_stream_peer(transport, &peer) == 0 && peer.is_unix &&
+        skein_net_get(handle, SKEIN_SOCKET_SEND_BUFFER_BYTES, &bytes) == 0)
+        (void)!skein_net_set(handle, SKEIN_SOCKET_SEND_BUFFER_BYTES, 2 * bytes);
+}
+
 static void
 tls_close(struct skein_stream *stream)
 {
@@ -317,8 +330,10 @@ tls_close(struct skein_stream *stream)
             resets_at_close(s->transport)
                 ? gnutls_alert_send(s->session.gnutls, GNUTLS_AL_FATAL, GNUTLS_A_INTERNAL_ERROR)
                 : gnutls_bye(s->session.gnutls, GNUTLS_SHUT_WR);
-        if (rc == 0)
+        if (rc == 0) {
+            make_room_for_alert(s->transport);
             tls_stream_flush_briefly(s);
+        }
     }
     skein_stream_close(s->transport);
     tls_stream_free(s);

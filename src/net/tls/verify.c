@@ -172,9 +172,10 @@ append_common_name(struct skein_identity *identity, gnutls_datum_t subject)
 
 /* Fills in the identity from a certificate. A subject that is too long is replaced by the key's
  * hash, because a truncated subject could pass for another subject. The common name is appended to
- * the hash, because servers look up the user by that name. */
+ * the hash, because servers look up the user by that name. Unless an authority vouches for the
+ * subject, the peer may have chosen it, and the hash alone is the name. */
 static bool
-identify(gnutls_x509_crt_t leaf, struct skein_identity *out_identity)
+identify(gnutls_x509_crt_t leaf, bool is_vouched, struct skein_identity *out_identity)
 {
     gnutls_pubkey_t key = NULL;
     gnutls_datum_t spki = {0}, subject = {0};
@@ -187,7 +188,7 @@ identify(gnutls_x509_crt_t leaf, struct skein_identity *out_identity)
         memcpy(out_identity->key, hash.bytes, sizeof(hash.bytes));
         out_identity->kind = SKEIN_IDENTITY_CERTIFICATE;
         out_identity->name[0] = '\0';
-        if (gnutls_x509_crt_get_dn3(leaf, &subject, 0) < 0 ||
+        if (!is_vouched || gnutls_x509_crt_get_dn3(leaf, &subject, 0) < 0 ||
             !append_name(out_identity, "", subject.data, subject.size)) {
             snprintf(out_identity->name, sizeof(out_identity->name), "sha256:%s",
                      skein_public_key_format(&hash, text));
@@ -209,13 +210,14 @@ check_certificates(struct tls_session *session, const gnutls_datum_t *der, unsig
                                 "the peer sent %u certificates; the limit is %d", count,
                                 TLS_CHAIN_COUNT_MAX);
     gnutls_x509_crt_t chain[TLS_CHAIN_COUNT_MAX] = {0};
+    bool has_authority = session->credentials->authorities || session->tls->pin_count == 0;
     int rc = 0;
     for (unsigned i = 0; i < count && rc == 0; i++) {
         unsigned bits = 0;
         if (gnutls_x509_crt_init(&chain[i]) < 0 ||
             gnutls_x509_crt_import(chain[i], &der[i], GNUTLS_X509_FMT_DER) < 0 ||
             gnutls_x509_crt_get_pk_algorithm(chain[i], &bits) < 0 ||
-            (i == 0 && !identify(chain[0], out_identity)))
+            (i == 0 && !identify(chain[0], has_authority, out_identity)))
             rc = tls_session_fail(session, SKEIN_TLS_UNTRUSTED,
                                   "the peer sent a malformed certificate");
         else if (bits > KEY_BITS_MAX)
@@ -223,7 +225,7 @@ check_certificates(struct tls_session *session, const gnutls_datum_t *der, unsig
                                   "the peer's chain has a key of %u bits; the limit is %d", bits,
                                   KEY_BITS_MAX);
     }
-    if (rc == 0 && (session->credentials->authorities || session->tls->pin_count == 0))
+    if (rc == 0 && has_authority)
         rc = check_chain(session, chain, count, out_identity->name);
     for (unsigned i = 0; i < count; i++)
         gnutls_x509_crt_deinit(chain[i]);

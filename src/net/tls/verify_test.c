@@ -146,7 +146,14 @@ chains_and_pins(void *check)
     client.pin_count = 1;
     CHECK(check, outcome(&client, &server, CLIENT, SKEIN_TLS_PIN, "not pinned"));
     client = (struct skein_tls_options){.pins = &leaf.pin, .pin_count = 1};
-    CHECK(check, outcome(&client, &server, CLIENT, SKEIN_TLS_OK, ""));
+    struct tls_pair pinned;
+    struct skein_identity identity;
+    tls_pair_open(&pinned, &client, &server);
+    CHECK(check, fails(&pinned, CLIENT, SKEIN_TLS_OK, ""));
+    /* Nobody has vouched for the subject, so it is no part of the name. */
+    skein_stream_identity(pinned.ends[CLIENT], &identity);
+    CHECK(check, strncmp(identity.name, "sha256:", 7) == 0 && !strstr(identity.name, "CN="));
+    tls_pair_close(&pinned);
 
     server = (struct skein_tls_options){.self_signed_name = "localhost"};
     CHECK(check, outcome(&client, &server, CLIENT, SKEIN_TLS_PIN, "not pinned"));
