@@ -171,6 +171,7 @@ void skein_ws_info(const struct skein_ws *ws, struct skein_ws_info *out_info);
 /*
  * skein_ws_stream - turn the connection into a byte stream (skein/stream.h) that is carried in
  * binary messages. Its protocol is the subprotocol, and its peer and identity are the transport's.
+ * A read returns 0 after a normal close, and -ECONNRESET after any other.
  * **Ownership**: the stream owns @ws. Does not suspend and does not fail.
  */
 struct skein_stream *skein_ws_stream(struct skein_ws *ws);
@@ -188,8 +189,8 @@ void skein_ws_group_leave(struct skein_ws_group *group, struct skein_ws *ws);
 
 /*
  * skein_ws_broadcast - queue one message for every member; it is encoded and compressed once. A
- * member whose queue is full fails with -ENOBUFS, so a slow peer holds up nobody and no peer misses
- * a message unnoticed. Yield between large bursts, so that the queues can drain.
+ * member that stalls with a full queue fails with -ENOBUFS, so no peer misses a message unnoticed.
+ * If members are far behind, a fiber suspends after queueing, until they catch up or stall.
  * **Returns** the number of members that got it; -SKEIN_EINVALID for text that is not UTF-8.
  */
 ssize_t skein_ws_broadcast(struct skein_ws_group *group, enum skein_ws_type type, const void *data,

@@ -191,25 +191,86 @@ broadcast_drops_the_slow_peer(void)
     skein_scope_init(&scope);
     CHECK(&check, skein_task_spawn(&task, &scope, "handler", receive_all, slow.server,
                                    SKEIN_STACK_SMALL) == 0);
+    ws_read_ahead_pause(slow.client);
     skein_ws_group_join(group, slow.server);
     skein_ws_group_join(group, fast.server);
     skein_ws_group_join(group, fast.server);
-    uint64_t begun_ns = skein_now_ns();
+    uint64_t slept_ns = 0, begun_ns = skein_now_ns();
     ssize_t reached = 0;
     for (int i = 0; i < 1000; i++) {
         char text[300];
         int length = snprintf(text, sizeof(text), "%299d", i);
         reached = skein_ws_broadcast(group, SKEIN_WS_TEXT, text, (size_t)length);
         CHECK(&check, (i > 0 || reached == 2) && receives(fast.client, text));
+        skein_sleep(skein_deadline_in(20 * MS_NS));
+        slept_ns += 20 * MS_NS;
     }
     skein_scope_join(&scope);
-    CHECK(&check, task.result == -ENOBUFS && skein_now_ns() - begun_ns < SECOND_NS);
+    CHECK(&check, task.result == -ENOBUFS && skein_now_ns() - begun_ns < slept_ns + SECOND_NS);
     CHECK(&check, reached == 1 && skein_ws_group_dropped_count(group) == 1);
     close_pair(slow);
     skein_ws_group_leave(group, fast.server);
     CHECK(&check, skein_ws_broadcast(group, SKEIN_WS_BINARY, "", 0) == 0);
     skein_ws_group_close(group);
     close_pair(fast);
+}
+
+static int
+receive_slowly(void *ws)
+{
+    struct skein_ws_message m;
+    for (int i = 0; i < 400; i++) {
+        if (skein_ws_recv(ws, &m, SKEIN_NEVER) < 0 || m.count != 5000)
+            return -1;
+        skein_sleep(skein_deadline_in(20 * MS_NS));
+    }
+    return 0;
+}
+
+static int
+post(void *group, size_t index)
+{
+    static const char picture[5000];
+    for (int i = 0; i < 10; i++)
+        CHECK(&check, skein_ws_broadcast(group, SKEIN_WS_BINARY, picture, sizeof(picture)) == 1);
+    return 0;
+}
+
+/* Forty senders post far more than the queue holds, and never yield by themselves. */
+static void
+broadcast_slows_the_senders(void)
+{
+    struct pair p = open_pair();
+    struct skein_ws_group *group = skein_ws_group_open();
+    struct skein_scope scope;
+    struct skein_task task;
+    p.server->window_bits = 0;
+    skein_scope_init(&scope);
+    skein_ws_group_join(group, p.server);
+    CHECK(&check, skein_task_spawn(&task, &scope, "member", receive_slowly, p.client,
+                                   SKEIN_STACK_SMALL) == 0);
+    CHECK(&check, skein_for_each(40, 40, post, group) == 0);
+    skein_scope_join(&scope);
+    CHECK(&check, task.result == 0 && skein_ws_group_dropped_count(group) == 0);
+    skein_ws_group_close(group);
+    close_pair(p);
+}
+
+/* Neither the side that goes away nor its peer may take that for the end of the data. */
+static void
+going_away_cuts_a_stream(void)
+{
+    struct pair p = open_pair();
+    struct skein_stream *client = skein_ws_stream(p.client), *server = skein_ws_stream(p.server);
+    char got[8];
+    CHECK(&check, skein_stream_write(server, "part", 4, SKEIN_NEVER) == 0);
+    CHECK(&check, skein_ws_shutdown(p.server, SKEIN_WS_GOING_AWAY, NULL) == 0);
+    CHECK(&check, skein_stream_shutdown(server, SKEIN_NEVER) == -EPIPE);
+    CHECK(&check, skein_stream_read(client, got, sizeof(got), SKEIN_NEVER) == 4);
+    CHECK(&check, skein_stream_read(client, got, sizeof(got), SKEIN_NEVER) == -ECONNRESET);
+    skein_stream_close(client);
+    CHECK(&check, skein_stream_read(server, got, sizeof(got), SKEIN_NEVER) == -ECONNRESET);
+    skein_stream_close(server);
 }
 
 /* A client may subscribe to every topic. If each call searched all of its groups, this case would
@@ -321,6 +382,8 @@ all_cases(void *arg)
     slow_reader_is_alive();
     ping_flood_stays_bounded();
     broadcast_drops_the_slow_peer();
+    broadcast_slows_the_senders();
+    going_away_cuts_a_stream();
     compressed_frame_is_small();
     records_keep_boundaries();
     half_closed_stream_waits(false);

@@ -147,6 +147,10 @@ ws_on_control(struct skein_ws *ws, const struct ws_event *event)
         ws->close_code = event->count ? event->data[0] << 8 | event->data[1] : SKEIN_WS_NO_CODE;
         if (event->count > 2)
             memcpy(ws->close_reason, event->data + 2, event->count - 2);
+        /* A peer that we have told to go away may answer with any code. */
+        ws->is_cut = (ws->close_code != SKEIN_WS_NORMAL && ws->close_code != SKEIN_WS_NO_CODE) ||
+                     (ws->close_queued && ws->own_close_code != SKEIN_WS_NORMAL) ||
+                     ws->decoder.message_opcode != 0;
         if (!ws->half_close)
             ws_queue_close(ws, event->count ? ws->close_code : SKEIN_WS_NORMAL, NULL);
     } else if (event->count == sizeof(sent_ns)) {

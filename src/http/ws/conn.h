@@ -83,7 +83,8 @@ struct skein_ws {
     bool probed;              /* such a ping is unanswered */
     struct http_backlog backlog;
     uint64_t round_trip_ns;
-    int close_code;
+    int close_code, own_close_code;
+    bool is_cut; /* the peer's close frame does not mean that it has sent everything */
     char close_reason[WS_CONTROL_BYTES_MAX];
 
     int window_bits; /* for compressing; 0: send uncompressed */
@@ -92,6 +93,8 @@ struct skein_ws {
     uint8_t fragment_opcode; /* of that message; 0: there is none */
     struct utf8_state fragment_utf8;
     bool close_queued, writing, write_failed;
+    /* When a broadcast first found the queue full, unless a write has ended since; or 0. */
+    uint64_t stalled_since_ns;
     struct skein_scope writer;
     struct skein_waitq drained;
 
@@ -125,6 +128,8 @@ struct bytes ws_encode(const struct skein_ws *ws, uint8_t first, const void *dat
                        int window_bits);
 /* ws_has_room - whether a message of @count bytes may be queued now. */
 bool ws_has_room(const struct skein_ws *ws, size_t count);
+/* ws_bytes_behind_first - the size of the queue without the frame that is being written. */
+size_t ws_bytes_behind_first(const struct skein_ws *ws);
 /* ws_queue_message - queue a complete message, taking the reference. Returns 0 or the failure. */
 int ws_queue_message(struct skein_ws *ws, struct bytes frame);
 /* ws_queue_control - queue a ping or a pong, unless the peer has stopped reading. */

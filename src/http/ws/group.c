@@ -1,16 +1,34 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Broadcast to a group of connections. */
+/*
+ * Broadcast to a group of connections.
+ *
+ * A burst may fill a member's queue beyond its limit, which costs little because members share the
+ * frames. Such a member is dropped once it has stalled. Senders wait only when a queue is far
+ * beyond its limit, so at ordinary rates a stalled member is dropped before it holds anybody up.
+ */
 #include <errno.h>
 
 #include "base/mem.h"
 #include "base/usage.h"
+#include "base/units.h"
+#include "core/sched/internal.h"
 #include "http/ws/conn.h"
+
+/* A member with a full queue has stalled if no write ends for this long. */
+#define STALL_NS (3 * SECOND_NS)
+/* At this multiple of its limit, a queue makes senders wait. */
+#define WAIT_FACTOR 4
+/* This bounds a queue against senders that cannot wait, and against very many senders. */
+#define DROP_FACTOR 64
 
 struct skein_ws_group {
     uint64_t magic; /* base/usage.h */
     struct skein_shard *shard;
     struct skein_list members;
     uint64_t dropped_count;
+    /* Broadcasts that wait keep a closed group's memory. They are woken when a member leaves. */
+    unsigned waiting_count;
+    bool is_closed;
 };
 
 struct membership {
@@ -48,6 +66,8 @@ grow(struct ws_memberships *table)
 static void
 end_membership(struct membership *membership)
 {
+    if (membership->group->waiting_count > 0)
+        skein_wake_all(&membership->ws->drained);
     membership->ws->memberships.count--;
     list_remove(&membership->group_link);
     list_remove(&membership->ws_link);
@@ -86,7 +106,9 @@ skein_ws_group_close(struct skein_ws_group *group)
     list_for_each_safe (link, &group->members)
         end_membership(LIST_ENTRY(link, struct membership, group_link));
     OBJECT_CLOSE(group);
-    mem_free(group);
+    group->is_closed = true;
+    if (group->waiting_count == 0)
+        mem_free(group);
 }
 
 void
@@ -131,6 +153,56 @@ ws_leave_groups(struct skein_ws *ws)
     *table = (struct ws_memberships){0};
 }
 
+/* The first message does not count, because an empty queue takes one of any size. */
+static bool
+exceeds(const struct skein_ws *ws, size_t factor)
+{
+    return (ws_bytes_behind_first(ws) + ws->held.bytes) / factor > ws->options.queue_bytes_max;
+}
+
+/* Call it for a member whose queue is full. Returns whether the member has been dropped. */
+static bool
+drop_if_stalled(struct skein_ws_group *group, struct skein_ws *ws)
+{
+    uint64_t now_ns = skein_now_ns();
+    if (ws->stalled_since_ns == 0)
+        ws->stalled_since_ns = now_ns;
+    if (now_ns - ws->stalled_since_ns < STALL_NS && !exceeds(ws, DROP_FACTOR))
+        return false;
+    group->dropped_count++;
+    ws_fail(ws, -ENOBUFS);
+    skein_scope_cancel(&ws->writer);
+    return true;
+}
+
+static struct skein_ws *
+find_congested(struct skein_ws_group *group)
+{
+    list_for_each (link, &group->members) {
+        struct skein_ws *ws = LIST_ENTRY(link, struct membership, group_link)->ws;
+        if (ws->failure == 0 && !ws->close_queued && exceeds(ws, WAIT_FACTOR) &&
+            !drop_if_stalled(group, ws))
+            return ws;
+    }
+    return NULL;
+}
+
+/* Waits until each member has caught up or been dropped, or until the fiber may wait no longer. */
+static void
+await_members(struct skein_ws_group *group)
+{
+    if (!group->shard->running || group->shard->suspend_forbidden)
+        return;
+    group->waiting_count++;
+    for (struct skein_ws *ws; (ws = find_congested(group));) {
+        uint64_t until_ns = ws->stalled_since_ns + STALL_NS;
+        if (skein_wait(&ws->drained, until_ns) < 0 && skein_now_ns() < until_ns)
+            break;
+    }
+    if (--group->waiting_count == 0 && group->is_closed)
+        mem_free(group);
+}
+
 ssize_t
 skein_ws_broadcast(struct skein_ws_group *group, enum skein_ws_type type, const void *data,
                    size_t count)
@@ -141,16 +213,14 @@ skein_ws_broadcast(struct skein_ws_group *group, enum skein_ws_type type, const 
         return -SKEIN_EINVALID;
     struct bytes shared[16] = {0}; /* by the window that a member allows */
     ssize_t reached_count = 0;
+    bool is_congested = false;
     list_for_each (link, &group->members) {
         struct skein_ws *ws = LIST_ENTRY(link, struct membership, group_link)->ws;
         if (ws->failure < 0 || ws->close_queued)
             continue;
-        if (!ws_has_room(ws, count)) {
-            group->dropped_count++;
-            ws_fail(ws, -ENOBUFS);
-            skein_scope_cancel(&ws->writer);
+        bool is_full = !ws_has_room(ws, count);
+        if (is_full && drop_if_stalled(group, ws))
             continue;
-        }
         /* A client masks each frame with a key of its own. */
         struct bytes *cached = ws->is_client ? NULL : &shared[ws->window_bits];
         struct bytes frame = cached && cached->buf
@@ -159,9 +229,12 @@ skein_ws_broadcast(struct skein_ws_group *group, enum skein_ws_type type, const 
         if (cached && !cached->buf)
             *cached = bytes_ref(frame);
         reached_count += ws_queue_message(ws, frame) == 0;
+        is_congested |= is_full && exceeds(ws, WAIT_FACTOR);
     }
     for (size_t i = 0; i < BASE_COUNT_OF(shared); i++)
         bytes_unref(&shared[i]);
+    if (is_congested)
+        await_members(group);
     return reached_count;
 }
 

@@ -88,6 +88,7 @@ write_some(struct skein_ws *ws)
     int rc = skein_stream_writev(ws->stream, iov, count, skein_deadline_in(ws->options.write_ns));
     mem_free(joined);
     ws->backlog.behind_bytes += bytes;
+    ws->stalled_since_ns = 0;
     consume(&ws->queue, bytes);
     return rc;
 }
@@ -144,6 +145,14 @@ ws_encode(const struct skein_ws *ws, uint8_t first, const void *data, size_t cou
     return ws_frame_encode(first, data, count, ws->is_client ? mask : NULL, window_bits);
 }
 
+size_t
+ws_bytes_behind_first(const struct skein_ws *ws)
+{
+    if (list_is_empty(&ws->queue.frames))
+        return 0;
+    return ws->queue.bytes - LIST_ENTRY(ws->queue.frames.next, struct ws_queued, link)->frame.count;
+}
+
 void
 ws_queue_control(struct skein_ws *ws, enum ws_opcode opcode, const void *data, size_t count)
 {
@@ -152,9 +161,7 @@ ws_queue_control(struct skein_ws *ws, enum ws_opcode opcode, const void *data, s
     if (ws->close_queued && !(ws->half_close && opcode == WS_PING))
         return;
     /* One large message may exceed the limit by itself, and must not silence our pongs. */
-    size_t behind = ws->queue.bytes;
-    if (!list_is_empty(&ws->queue.frames))
-        behind -= LIST_ENTRY(ws->queue.frames.next, struct ws_queued, link)->frame.count;
+    size_t behind = ws_bytes_behind_first(ws);
     if (behind < CONTROL_SLACK_BYTES || behind - CONTROL_SLACK_BYTES < ws->options.queue_bytes_max)
         push(ws, &ws->queue, ws_encode(ws, WS_FINAL | opcode, data, count, 0));
 }
@@ -171,6 +178,7 @@ ws_queue_close(struct skein_ws *ws, int code, const char *reason)
         memcpy(body + 2, reason, length + 1);
     push(ws, &ws->queue, ws_encode(ws, WS_FINAL | WS_CLOSE, body, 2 + length, 0));
     ws->close_queued = true;
+    ws->own_close_code = code;
     skein_wake_all(&ws->drained);
 }
 

@@ -3,6 +3,7 @@
 #include "http/ws/stream.h"
 #include "core/owner.h"
 
+#include <errno.h>
 #include <string.h>
 
 #include "base/mem.h"
@@ -35,8 +36,10 @@ ws_read(struct skein_stream *stream, void *data, size_t count, uint64_t deadline
     struct ws_stream *s = of(stream);
     while (s->unread.count == 0 && s->unread_length_count == 0) {
         int rc = skein_ws_recv(s->ws, &s->unread, deadline_ns);
+        if (rc == -SKEIN_ECLOSED)
+            return s->ws->is_cut ? -ECONNRESET : 0;
         if (rc < 0)
-            return rc == -SKEIN_ECLOSED ? 0 : rc;
+            return rc;
         s->unread_length_count = s->records ? LENGTH_BYTES : 0;
         for (size_t i = 0; i < s->unread_length_count; i++)
             s->unread_length[i] = (uint8_t)((uint64_t)s->unread.count >> (56 - 8 * i));
@@ -100,6 +103,9 @@ ws_writev(struct skein_stream *stream, struct iovec *iov, int iov_count, uint64_
 static int
 ws_shutdown(struct skein_stream *stream, uint64_t deadline_ns)
 {
+    const struct skein_ws *ws = of(stream)->ws;
+    if (ws->close_queued && ws->own_close_code != SKEIN_WS_NORMAL)
+        return -EPIPE; /* the peer will read an error, and not the end */
     int rc = skein_ws_shutdown(of(stream)->ws, SKEIN_WS_NORMAL, NULL);
     return rc < 0 ? rc : skein_ws_flush(of(stream)->ws, deadline_ns);
 }
