@@ -72,8 +72,8 @@ struct document {
     struct text_pool pool;
     struct value **buckets; /* the members of all tables, by table and key */
     size_t bucket_count, value_count, text_bytes;
-    size_t file_bytes; /* what document_load has read */
-    bool is_piped; /* those bytes came from a pipe or standard input, and cannot be read again */
+    bool has_text; /* the input has more than white space */
+    bool is_piped; /* the input came from a pipe or standard input, and cannot be read again */
     uint32_t error_line; /* 0 if the error concerns the whole file */
     char error[256];
 };

@@ -108,6 +108,8 @@ document_parse(struct document *document, const char *data, size_t count,
     size_t mark_bytes = utf8_mark_bytes(data, count);
     data += mark_bytes;
     count -= mark_bytes;
+    for (size_t i = 0; i < count && !document->has_text; i++)
+        document->has_text = (uint8_t)data[i] > ' ';
     if (format == DOCUMENT_UNKNOWN)
         format = guess_format(data, data + count);
     bool parsed = format == DOCUMENT_TOML   ? toml_read(document, data, count)
@@ -129,7 +131,6 @@ load_blocking(struct document *document, const char *path, enum document_format 
     char *data = mem_alloc(DOCUMENT_FILE_BYTES_MAX + 1);
     size_t count = fread(data, 1, DOCUMENT_FILE_BYTES_MAX + 1, file);
     int rc = ferror(file) ? -errno : document_parse(document, data, count, format);
-    document->file_bytes = count;
     document->is_piped = count > 0 && (file == stdin || ftell(file) < 0);
     if (file != stdin)
         fclose(file);
@@ -147,7 +148,6 @@ load_in_fiber(struct document *document, const char *path, enum document_format 
         return rc == -SKEIN_ETOOBIG ? refuse_size(document) : rc;
     /* A pipe has no size. */
     struct skein_stat status;
-    document->file_bytes = count;
     document->is_piped = count > 0 && skein_file_stat(path, &status) == 0 && status.size_bytes == 0;
     rc = document_parse(document, data, count, format);
     skein_free(data);

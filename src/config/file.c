@@ -171,8 +171,14 @@ config_read_file(struct skein_config *config, struct text_pool *pool, struct cho
     else
         config->is_piped = document.is_piped;
     if (rc == 0) {
-        /* Taking a drained pipe for an empty file would reset every live option. */
-        if (config->is_piped && document.file_bytes == 0)
+        /* A drained pipe, or a file that is just being rewritten, would reset every live option. */
+        bool is_emptied = is_reload && config->had_text && !document.has_text;
+        config->had_text |= document.has_text;
+        if (is_emptied && !config->is_piped)
+            document_fail(&document, 0,
+                          "the file has become empty; to return all options to their defaults, "
+                          "leave a comment in it");
+        else if (is_emptied)
             document_fail(&document, 0,
                           "this pipe was read at the start and is empty now; use a regular file, "
                           "or restart");

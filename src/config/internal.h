@@ -55,6 +55,7 @@ struct skein_config {
     size_t flag_count, flag_capacity;
     bool has_bad_flags;           /* so it is unknown which options were meant to be set */
     const char *path;             /* of the file, or NULL */
+    bool had_text;                /* the file has not always been blank */
     bool is_piped;                /* the first load took the file's text from a pipe */
     struct skein_mutex reloading; /* held by the fiber that reloads */
     struct text_pool loaded;      /* what the first settings point to */

@@ -343,7 +343,7 @@ a_reload_applies_only_live_options(void **state)
 static void
 a_key_with_the_default_value_ends_an_override(void **state)
 {
-    static const char *const files[] = {"low = 1", ""};
+    static const char *const files[] = {"low = 1", "# nothing"};
     assert_int_equal(load("a.toml", "", NULL), 0);
     skein_config_on_change(config, copy_settings, &settings);
     for (size_t i = 0; i < BASE_COUNT_OF(files); i++) {
@@ -395,6 +395,18 @@ a_drained_pipe_is_not_an_empty_file(void **state)
 {
     reload_a_pipe(NULL);
     run_in_fiber(reload_a_pipe, NULL);
+}
+
+static void
+an_emptied_file_resets_nothing(void **state)
+{
+    assert_int_equal(load("a.toml", "low = 3", NULL), 0);
+    write_file("\n");
+    assert_int_equal(skein_config_reload(config), -SKEIN_EINVALID);
+    assert_string_equal(entry_of("low").value, "3");
+    write_file("# all options have their defaults\n");
+    assert_true(skein_config_reload(config) >= 0);
+    assert_int_not_equal(entry_of("low").source, SKEIN_CONFIG_FILE);
 }
 
 static void
@@ -603,6 +615,7 @@ main(void)
         cmocka_unit_test(a_reload_applies_only_live_options),
         cmocka_unit_test(a_key_with_the_default_value_ends_an_override),
         cmocka_unit_test(a_drained_pipe_is_not_an_empty_file),
+        cmocka_unit_test(an_emptied_file_resets_nothing),
         cmocka_unit_test(overlapping_reloads_end_with_the_newest_file),
         cmocka_unit_test(a_replica_takes_its_options_from_the_table),
         cmocka_unit_test(a_replicas_rows_take_tickets_and_yield_to_a_programs_own),
