@@ -72,10 +72,10 @@ echo(struct skein_rpc_call *call, void *request, void *arg)
     }
     if (is(request, "metadata only"))
         return skein_rpc_add_metadata(call, "early", "1", 1) < 0 ? 0 : SKEIN_RPC_NOT_FOUND;
-    if (is(request, "push back") || is(request, "head, and push back")) {
-        if (!is(request, "push back"))
+    if (is(request, "trailers") || is(request, "head, and trailers")) {
+        if (!is(request, "trailers"))
             CHECK(&check, skein_rpc_add_metadata(call, "early", "1", 1) == 0);
-        CHECK(&check, skein_rpc_add_trailer(call, "grpc-retry-pushback-ms", "5", 1) == 0);
+        CHECK(&check, skein_rpc_add_trailer(call, "request-id", "5", 1) == 0);
         CHECK(&check, skein_rpc_add_trailer(call, "cost", "7", 1) == 0);
         return skein_rpc_fail(call, SKEIN_RPC_ABORTED, "busy");
     }
@@ -400,12 +400,12 @@ pushing_back(void)
     for (int has_head = 0; has_head < 2; has_head++) {
         void *message;
         struct skein_rpc_call *call = skein_rpc_open(s.channel, &echo_method, SKEIN_NEVER);
-        const void *request = has_head ? BYTES("head, and push back") : BYTES("push back");
+        const void *request = has_head ? BYTES("head, and trailers") : BYTES("trailers");
         CHECK(&check, skein_rpc_unary(call, request, &message) == SKEIN_RPC_ABORTED);
         CHECK(&check, strcmp(skein_rpc_status_message(call), "busy") == 0);
         const struct skein_http_field *fields;
         CHECK(&check, skein_http_trailers(skein_rpc_exchange(call), &fields) == (has_head ? 4 : 0));
-        CHECK(&check, skein_rpc_metadata(call, "grpc-retry-pushback-ms", NULL) &&
+        CHECK(&check, skein_rpc_metadata(call, "request-id", NULL) &&
                           skein_rpc_metadata(call, "cost", NULL));
         skein_rpc_close(call);
     }

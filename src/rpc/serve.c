@@ -174,9 +174,8 @@ run(struct skein_rpc_call *call)
  * Returns whether the status goes into the response's head, which gRPC calls trailers-only. Clients
  * treat every field of such a response as a trailer, so metadata for the head rules it out.
  *
- * Clients apply their retry policies only to such a response (gRFC A6). So if the handler has told
- * them when to retry, its trailers move into the head. Other trailers keep a block of their own,
- * because released programs may look for them there with skein_http_trailer.
+ * Clients apply their retry policies only to such a response (gRFC A6). So the trailers of a
+ * failure move into the head.
  */
 static bool
 prepare_trailers_only(struct skein_rpc_call *call, int code)
@@ -186,7 +185,7 @@ prepare_trailers_only(struct skein_rpc_call *call, int code)
         return false;
     if (!call->has_trailers)
         return true;
-    if (code == SKEIN_RPC_OK || !http_fields_find(&out->trailers, "grpc-retry-pushback-ms"))
+    if (code == SKEIN_RPC_OK)
         return false;
     uint32_t own_count = out->headers.count;
     int rc = 0;
