@@ -106,8 +106,9 @@ size_t skein_http_trailers(const struct skein_http_exchange *x,
 /*
  * skein_http_read - read 1 to @count bytes of the body. The peer is held back while nobody reads.
  * On a server the first read answers `Expect: 100-continue`; on a client it waits for the head. The
- * call can be repeated after its own deadline has passed.
- * **Returns** the number of bytes, or 0 at the end; -SKEIN_ETOOBIG if the body exceeds the limit.
+ * call can be repeated after its own deadline has passed. It also returns what skein_http_body has.
+ * **Returns** the number of bytes, or 0 at the end; -SKEIN_ETOOBIG if the body exceeds the limit;
+ * -SKEIN_EINVALID if middleware has used this call, and not skein_http_body, to read the body.
  */
 ssize_t skein_http_read(struct skein_http_exchange *x, void *data, size_t count,
                         uint64_t deadline_ns) SKEIN_MUST_CHECK;

@@ -113,8 +113,8 @@ struct skein_http_limiter_options {
 
 /*
  * skein_http_limiter_open_why - the state of a rate limit, shared by all shards. It has a fixed
- * size of 512 KiB: clients are hashed to 65,536 buckets and share the limit if they collide. Needs
- * no shard.
+ * size of about 1 MiB. Beyond some 40,000 clients at once, it forgets those that have used least of
+ * their burst. Needs no shard.
  * @out_why: NULL, or receives the cause of an error and its fix.
  * **Returns** 0; -SKEIN_EINVALID if an option is out of range.
  */

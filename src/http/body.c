@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Reading and writing bodies within their limits. */
 #include <errno.h>
+#include <string.h>
 
 #include "base/assert.h"
 #include "core/owner.h"
@@ -41,6 +42,12 @@ ssize_t
 http_read_raw(struct skein_http_exchange *x, void *data, size_t count, uint64_t deadline_ns)
 {
     struct http_incoming *in = &x->in;
+    if (http_buffer_count(&in->encoded) > 0) {
+        count = http_min(count, http_buffer_count(&in->encoded));
+        memcpy(data, in->encoded.data + in->encoded.begin, count);
+        in->encoded.begin += count;
+        return (ssize_t)count;
+    }
     if (in->bytes > in->bytes_max ||
         (in->length != HTTP_LENGTH_UNKNOWN && in->length > in->bytes_max))
         return -SKEIN_ETOOBIG;
@@ -98,20 +105,42 @@ skein_http_await(struct skein_http_exchange *x, uint64_t deadline_ns)
     return rc < 0 ? rc : x->status;
 }
 
+static ssize_t
+read_decoded(struct skein_http_exchange *x, void *data, size_t count, uint64_t deadline_ns)
+{
+    if (x->in.is_lost)
+        return failure_record(
+            -SKEIN_EINVALID, 0,
+            "middleware has consumed the body; read it there with skein_http_body");
+    if (x->upgraded)
+        return 0;
+    ssize_t n = x->in.coding ? x->in.coding->read(x, data, count, deadline_ns)
+                             : http_read_raw(x, data, count, deadline_ns);
+    return n < 0 ? http_blame_peer(x, (int)n, NULL) : n;
+}
+
 ssize_t
 skein_http_read(struct skein_http_exchange *x, void *data, size_t count, uint64_t deadline_ns)
 {
     OBJECT_CHECK(x);
     OWNER_CHECK(x->shard);
     USAGE_REQUIRE(count > 0, "`count` is 0; pass at least 1");
+    struct http_incoming *in = &x->in;
     int rc = await_head(x, deadline_ns);
     if (rc < 0)
         return rc;
-    if (x->upgraded)
-        return 0;
-    ssize_t n = x->in.coding ? x->in.coding->read(x, data, count, deadline_ns)
-                             : http_read_raw(x, data, count, deadline_ns);
-    return n < 0 ? http_blame_peer(x, (int)n, NULL) : n;
+    if (in->replayed_bytes < in->body.end && !in->is_lost) {
+        count = http_min(count, in->body.end - in->replayed_bytes);
+        memcpy(data, in->body.data + in->replayed_bytes, count);
+        in->replayed_bytes += count;
+        return (ssize_t)count;
+    }
+    ssize_t n = read_decoded(x, data, count, deadline_ns);
+    if (n > 0) {
+        in->is_streamed = true;
+        in->body.end = in->replayed_bytes = 0; /* skein_http_body must not join across the gap */
+    }
+    return n;
 }
 
 int
@@ -124,12 +153,12 @@ skein_http_body(struct skein_http_exchange *x, const char **out_data, size_t *ou
     int rc = await_head(x, deadline_ns);
     if (rc == 0 && !body->data && x->in.length != HTTP_LENGTH_UNKNOWN)
         rc = http_buffer_reserve(body, x->budget, http_min(x->in.length, RESERVE_BYTES_MAX) + 1);
-    while (rc == 0 && !x->in.body_complete) {
+    while (rc == 0 && (!x->in.body_complete || x->in.is_lost)) {
         rc = http_buffer_reserve(body, x->budget, 1);
         if (rc < 0)
             break;
         ssize_t n =
-            skein_http_read(x, body->data + body->end, body->capacity - body->end, deadline_ns);
+            read_decoded(x, body->data + body->end, body->capacity - body->end, deadline_ns);
         if (n < 0)
             return (int)n;
         body->end += (size_t)n;

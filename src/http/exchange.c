@@ -50,6 +50,8 @@ http_exchange_deinit(struct skein_http_exchange *x)
     if (x->out.coding)
         x->out.coding->close(x);
     http_buffer_deinit(&x->in.body, x->budget);
+    if (x->in.encoded.data)
+        http_buffer_deinit(&x->in.encoded, x->budget);
     while (x->blocks) {
         struct http_block *block = x->blocks;
         x->blocks = block->next;

@@ -57,8 +57,14 @@ struct http_incoming {
      * the time up, and each byte that arrives adds to it (body.c). */
     uint64_t credit_ns, credit_ns_max;
     struct http_buffer body; /* the buffer of skein_http_body */
+    size_t replayed_bytes;   /* how much of that buffer skein_http_read has returned */
+    /* An earlier `body`, from before a decoder was added. It is that decoder's first input. */
+    struct http_buffer encoded;
     struct http_coding *coding;
     int failure; /* the last error of a read */
+    /* is_streamed: skein_http_read has returned bytes that no buffer holds. is_lost: middleware did
+     * that, so the next handler cannot have the whole body. */
+    bool is_streamed, is_lost;
     bool body_complete, timed_out, wants_continue;
 };
 
@@ -75,6 +81,8 @@ struct http_outgoing {
     bool head_sent, ended, close, has_date;
     bool refused;         /* a field was invalid, so sending fails instead of omitting the field */
     bool has_cors_policy; /* middleware has decided on CORS, even if it added no header */
+    /* Middleware has added these to Vary, and a handler that sets that header keeps them. */
+    bool varies_by_encoding, varies_by_origin;
 };
 
 /* What a client knows about a request that has failed without a response. */
@@ -194,7 +202,8 @@ http_sends_body(const struct skein_http_exchange *x)
 extern const bool http_has_gzip;
 /* http_gzip_decode - decode the incoming body if it is declared as gzip. */
 int http_gzip_decode(struct skein_http_exchange *x) SKEIN_MUST_CHECK;
-/* http_gzip_encode - compress the response if its head and size suggest a gain. */
+/* http_gzip_encode - compress the response if the client accepts that, and if its head and size
+ * suggest a gain. */
 int http_gzip_encode(struct skein_http_exchange *x) SKEIN_MUST_CHECK;
 
 #endif

@@ -178,6 +178,18 @@ skein_http_add_header(struct skein_http_exchange *x, const char *name, const cha
     return x->out.head_sent ? -SKEIN_ECLOSED : add(x, &x->out.headers, name, value);
 }
 
+/* Without middleware's entries, a cache would give one client's variant to another. */
+static int
+set_vary(struct skein_http_exchange *x, const char *value)
+{
+    int rc = value ? add(x, &x->out.headers, "Vary", value) : 0;
+    if (rc == 0 && x->out.varies_by_encoding && !http_list_find(value, "accept-encoding"))
+        rc = add(x, &x->out.headers, "Vary", "Accept-Encoding");
+    if (rc == 0 && x->out.varies_by_origin && !http_list_find(value, "origin"))
+        rc = add(x, &x->out.headers, "Vary", "Origin");
+    return rc;
+}
+
 int
 skein_http_set_header(struct skein_http_exchange *x, const char *name, const char *value)
 {
@@ -186,6 +198,8 @@ skein_http_set_header(struct skein_http_exchange *x, const char *name, const cha
     if (x->out.head_sent)
         return -SKEIN_ECLOSED;
     http_fields_remove(&x->out.headers, name);
+    if (http_same(name, "vary"))
+        return set_vary(x, value);
     if (value)
         return add(x, &x->out.headers, name, value);
     if (http_same(name, "content-length"))

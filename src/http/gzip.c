@@ -153,6 +153,12 @@ http_gzip_decode(struct skein_http_exchange *x)
             return -SKEIN_ENOMEM;
         }
     }
+    if (x->in.body.data && !x->in.encoded.data) { /* earlier middleware has read the body */
+        x->in.encoded = x->in.body;
+        x->in.body = (struct http_buffer){0};
+        x->in.replayed_bytes = 0;
+        x->in.body_complete = false;
+    }
     http_fields_remove(&x->in.headers, "content-encoding");
     http_fields_remove(&x->in.headers, "content-length");
     return 0;
@@ -201,7 +207,7 @@ encoder_close(struct skein_http_exchange *x)
 static bool
 is_compressible(const char *type)
 {
-    static const char *const words[] = {"json", "xml", "javascript", "wasm"};
+    static const char *const words[] = {"json", "xml", "javascript", "wasm", "openmetrics"};
     if (!type || http_skip_prefix(type, "application/grpc"))
         return false;
     for (size_t i = 0; i < sizeof(words) / sizeof(words[0]); i++)
@@ -273,8 +279,11 @@ undecided_close(struct skein_http_exchange *x)
 int
 http_gzip_encode(struct skein_http_exchange *x)
 {
-    if (!http_has_gzip || x->out.coding || x->out.head_sent)
-        return 0;
+    int rc = x->out.varies_by_encoding ? 0 : skein_http_add_header(x, "Vary", "Accept-Encoding");
+    x->out.varies_by_encoding = true;
+    if (rc < 0 || !http_has_gzip || x->out.coding ||
+        http_list_weight(skein_http_header(x, "accept-encoding"), "gzip") == 0)
+        return rc;
     if (!(x->out.coding = skein_http_alloc(x, sizeof(*x->out.coding))))
         return -SKEIN_ENOMEM;
     *x->out.coding = (struct http_coding){.send = undecided_send, .close = undecided_close};

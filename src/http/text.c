@@ -89,13 +89,15 @@ http_list_find(const char *list, const char *token)
     return NULL;
 }
 
-unsigned
-http_list_weight(const char *list, const char *token)
+/* @rest is what follows a token in its list. The weight may come after other parameters. */
+static unsigned
+weight_at(const char *rest)
 {
-    const char *rest = http_list_find(list, token);
-    if (!rest && !(rest = http_list_find(list, "*")))
-        return 0;
-    const char *at = *rest == ';' ? http_skip_prefix(rest + strspn(rest, "; \t"), "q=") : NULL;
+    const char *at = NULL;
+    for (; !at && *rest == ';'; rest += strcspn(rest, ";,")) {
+        rest += strspn(rest, "; \t");
+        at = http_skip_prefix(rest, "q=");
+    }
     if (!at || (*at >= '1' && *at <= '9'))
         return 1000;
     at += strspn(at, "0");
@@ -104,6 +106,19 @@ http_list_weight(const char *list, const char *token)
     unsigned weight = 0;
     for (unsigned unit = 100; unit > 0 && *at >= '0' && *at <= '9'; unit /= 10)
         weight += unit * (unsigned)(*at++ - '0');
+    return weight;
+}
+
+unsigned
+http_list_weight(const char *list, const char *token)
+{
+    const char *rest = http_list_find(list, token);
+    unsigned weight = 0;
+    if (!rest && (rest = http_list_find(list, "*")))
+        return weight_at(rest);
+    for (; rest; rest = http_list_find(strchr(rest, ','), token))
+        if (weight_at(rest) > weight)
+            weight = weight_at(rest);
     return weight;
 }
 
@@ -162,6 +177,30 @@ http_format_date(char out[HTTP_DATE_BYTES + 1], uint64_t wall_ns)
              days + 3 * (size_t)tm.tm_wday, (unsigned)tm.tm_mday % 100,
              months + 3 * (size_t)tm.tm_mon, (unsigned)(tm.tm_year + 1900) % 10000,
              (unsigned)tm.tm_hour % 100, (unsigned)tm.tm_min % 100, (unsigned)tm.tm_sec % 100);
+}
+
+bool
+http_parse_date(const char *text, uint64_t *out_seconds)
+{
+    static const char months[] = "JanFebMarAprMayJunJulAugSepOctNovDec";
+    static const size_t offsets[] = {5, 12, 17, 20, 23};
+    uint64_t numbers[5];
+    if (strlen(text) != HTTP_DATE_BYTES)
+        return false;
+    for (size_t i = 0; i < 5; i++)
+        if (!http_parse_digits(text + offsets[i], &numbers[i]) || numbers[i] > 9999)
+            return false;
+    const char *month = memmem(months, sizeof(months) - 1, text + 8, 3);
+    if (!month || numbers[1] < 1971)
+        return false;
+    struct tm date = {.tm_mday = (int)numbers[0],
+                      .tm_mon = (int)(month - months) / 3,
+                      .tm_year = (int)numbers[1] - 1900,
+                      .tm_hour = (int)numbers[2],
+                      .tm_min = (int)numbers[3],
+                      .tm_sec = (int)numbers[4]};
+    *out_seconds = (uint64_t)timegm(&date);
+    return true;
 }
 
 bool

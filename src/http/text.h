@@ -39,6 +39,8 @@ bool http_parse_length(const char *text, uint64_t *out_value);
 size_t http_format_number(char *out, uint64_t value);
 /* http_format_date - "Sun, 06 Nov 1994 08:49:37 GMT". */
 void http_format_date(char out[HTTP_DATE_BYTES + 1], uint64_t wall_ns);
+/* http_parse_date - read that format, as seconds since 1970. */
+bool http_parse_date(const char *text, uint64_t *out_seconds);
 /* http_is_authority - whether @text has only characters of a host and a port. */
 bool http_is_authority(const char *text);
 

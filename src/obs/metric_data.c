@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+#include <stdio.h>
 #include <string.h>
 
 #include "base/assert.h"
@@ -213,11 +214,17 @@ metric_write_csv(struct metric_text *text, const struct skein_snapshot *snapshot
 /* ---- Influx line protocol ---- */
 
 /* A comma, a space and an equals sign have a backslash in front; a backslash itself has none, so a
- * value cannot end in one: it gets a `_` behind it. A newline becomes the letters \n. */
+ * value cannot end in one: it gets a `_` behind it. A newline becomes the letters \n, and
+ * another control byte its code, such as \x09, because parsers reject those bytes. */
 static void
 put_influx_tag(struct metric_text *text, const char *value)
 {
-    metric_put_escaped(text, value, ",= ");
+    for (const char *at = value; *at; at++) {
+        char one[5] = {*at};
+        if (*at != '\n' && ((uint8_t)*at < ' ' || *at == 0x7f))
+            snprintf(one, sizeof(one), "\\x%02x", (uint8_t)*at);
+        metric_put_escaped(text, one, ",= ");
+    }
     metric_put(text, value[strlen(value) - 1] == '\\' ? "_" : "");
 }
 

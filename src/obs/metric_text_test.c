@@ -355,12 +355,12 @@ values_come_back_as_they_were(void **state)
                                             SKEIN_FIELD(struct pump, strokes)};
     for (size_t i = 0; i < sizeof(values) / sizeof(values[0]); i++) {
         struct pump pump = {.strokes = values[i]};
-        struct skein_label label = {"v", "a\tb"};
+        struct skein_label label = {"v", "a b"};
         char line[128];
         struct skein_metrics *metrics = skein_metrics_open(NULL);
         skein_metrics_remove(metrics, metrics);
         assert_int_equal(skein_metrics_add(metrics, &pump, &row, 1, &label, 1), 0);
-        snprintf(line, sizeof(line), "pump_strokes_total{v=a\tb;} %.17g", (double)values[i]);
+        snprintf(line, sizeof(line), "pump_strokes_total{v=a b;} %.17g", (double)values[i]);
         for (int format = 0; format < SKEIN_FORMAT_COUNT; format++) {
             struct metric_check check = {0};
             check_format(metrics, (enum skein_metric_format)format, false, &check);
@@ -376,8 +376,11 @@ values_come_back_as_they_were(void **state)
 static void
 influx_tags_come_back(void **state)
 {
-    static const char *const values[][2] = {
-        {"a,b=c d", "a,b=c d"}, {"a\\b", "a\\b"}, {"a\\,b", "a\\,b"}, {"C:\\", "C:\\_"}};
+    static const char *const values[][2] = {{"a,b=c d", "a,b=c d"},
+                                            {"a\\b", "a\\b"},
+                                            {"a\\,b", "a\\,b"},
+                                            {"C:\\", "C:\\_"},
+                                            {"a\tb\r", "a\\x09b\\x0d"}};
     for (size_t i = 0; i < sizeof(values) / sizeof(values[0]); i++) {
         struct pump pump = {.strokes = 7};
         struct skein_label labels[] = {{"site", values[i][0]}, {"zone", "z"}};

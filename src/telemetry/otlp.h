@@ -34,6 +34,7 @@ struct otlp_target {
     uint64_t retry_ns;          /* the end of our own backoff after a failure */
     struct skein_waitq hurried; /* woken when that backoff is cut short */
     int logged_status;          /* the last refusal that was logged */
+    bool is_rejecting;          /* the last accepted export was accepted only in part */
 };
 
 /* otlp_target_connect - prepare the client, once the other members are set. @tls is for https. */
@@ -47,6 +48,9 @@ void otlp_target_hurry(struct otlp_target *target);
 /* otlp_asked_pause - whether the response says when to try again: with Retry-After, or with gRPC's
  * RetryInfo. The pause is at most an hour. */
 bool otlp_asked_pause(const struct skein_http_exchange *x, uint64_t *out_pause_ns);
+
+/* otlp_rejected_count - how many items a successful @response rejects, and the reason. */
+uint64_t otlp_rejected_count(const void *response, size_t bytes, char *out_why, size_t why_bytes);
 
 /*
  * otlp_send - send one request, and retry it while the collector is unreachable or overloaded.

@@ -11,7 +11,7 @@
  * body above 1 MiB, and a gRPC server a message above 4 MiB. */
 #define REQUEST_BYTES 1000000
 
-enum wire_type { VARINT = 0, FIXED64 = 1, DELIMITED = 2 };
+enum wire_type { VARINT = 0, FIXED64 = 1, DELIMITED = 2, FIXED32 = 5 };
 
 /* The frame around the items is the same for both signals. */
 enum { REQUEST_GROUPS = 1, GROUP_RESOURCE = 1, GROUP_SCOPED = 2, RESOURCE_ATTRIBUTES = 1 };
@@ -27,7 +27,8 @@ enum {
     SPAN_END = 8,
     SPAN_ATTRIBUTES = 9,
     SPAN_DROPPED_ATTRIBUTES = 10,
-    SPAN_STATUS = 15
+    SPAN_STATUS = 15,
+    SPAN_FLAGS = 16
 };
 enum { STATUS_MESSAGE = 2, STATUS_CODE = 3, STATUS_CODE_ERROR = 2 };
 enum {
@@ -184,6 +185,9 @@ put_span(struct wire_writer *out, const struct skein_span_data *span)
         put_head(out, STATUS_CODE, VARINT, STATUS_CODE_ERROR);
         end(out, status);
     }
+    uint8_t tag[10];
+    wire_put_raw(out, tag, store_varint(tag, SPAN_FLAGS << 3 | FIXED32));
+    wire_put_u32(out, span->context.flags);
     end(out, item);
 }
 

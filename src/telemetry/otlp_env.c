@@ -1,5 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The OTLP exporter, configured by the variables of the OpenTelemetry specification. */
+#include <inttypes.h>
+#include <stdatomic.h>
 #include <ctype.h>
 #include <langinfo.h>
 #include <stdio.h>
@@ -203,6 +205,21 @@ pairs_read(struct otlp_pairs *pairs, const struct variable *variable, bool folds
     return valid;
 }
 
+/* All shards must report the same instance, and a forked process another. A host's name and a
+ * process id alone would repeat between containers. */
+static void
+put_instance(struct otlp_pairs *resource)
+{
+    static _Atomic uint64_t of_process;
+    uint64_t unset = 0, drawn;
+    char text[32];
+    skein_entropy(&drawn, sizeof(drawn));
+    atomic_compare_exchange_strong(&of_process, &unset, drawn | 1);
+    snprintf(text, sizeof(text), "%016" PRIx64 "-%08x", atomic_load(&of_process),
+             (unsigned)getpid());
+    pairs_put(resource, "service.instance.id", text);
+}
+
 static void
 describe_process(struct otlp_pairs *resource, const char *service_name,
                  const struct skein_label *labels, size_t count)
@@ -210,6 +227,7 @@ describe_process(struct otlp_pairs *resource, const char *service_name,
     struct variable variable;
     char host[256] = "";
     pairs_put(resource, "service.name", service_name);
+    put_instance(resource);
     pairs_put(resource, "telemetry.sdk.name", "skein");
     pairs_put(resource, "telemetry.sdk.language", "c");
     pairs_put(resource, "telemetry.sdk.version", SKEIN_VERSION_STRING);

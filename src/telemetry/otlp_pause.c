@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* How long an overloaded collector wants to be left alone ("Throttling" in OTLP). */
-#include <time.h>
+/* What a collector's answer says: how long it wants to be left alone ("Throttling" in OTLP), and
+ * what it has rejected ("Partial Success"). */
+#include <stdio.h>
 
 #include "base/text/base64.h"
 #include "base/units.h"
@@ -9,40 +10,15 @@
 
 #define PAUSE_S_MAX 3600
 
-/* "Sun, 06 Nov 1994 08:49:37 GMT" */
-static bool
-parse_date(const char *text, uint64_t *out_seconds)
-{
-    static const char months[] = "JanFebMarAprMayJunJulAugSepOctNovDec";
-    static const size_t offsets[] = {5, 12, 17, 20, 23};
-    uint64_t numbers[BASE_COUNT_OF(offsets)];
-    if (strlen(text) != HTTP_DATE_BYTES)
-        return false;
-    for (size_t i = 0; i < BASE_COUNT_OF(offsets); i++)
-        if (!http_parse_digits(text + offsets[i], &numbers[i]) || numbers[i] > 9999)
-            return false;
-    const char *month = memmem(months, sizeof(months) - 1, text + 8, 3);
-    if (!month || numbers[1] < 1971)
-        return false;
-    struct tm date = {.tm_mday = (int)numbers[0],
-                      .tm_mon = (int)(month - months) / 3,
-                      .tm_year = (int)numbers[1] - 1900,
-                      .tm_hour = (int)numbers[2],
-                      .tm_min = (int)numbers[3],
-                      .tm_sec = (int)numbers[4]};
-    *out_seconds = (uint64_t)timegm(&date);
-    return true;
-}
-
 /* A date is compared with the collector's own clock, where the response shows it. */
 static bool
 read_retry_after(const struct skein_http_exchange *x, uint64_t *out_seconds)
 {
     const char *after = skein_http_header(x, "retry-after"), *date = skein_http_header(x, "date");
     uint64_t then_s, now_s;
-    if (!after || !parse_date(after, &then_s))
+    if (!after || !http_parse_date(after, &then_s))
         return after && http_parse_length(after, out_seconds);
-    if (!date || !parse_date(date, &now_s))
+    if (!date || !http_parse_date(date, &now_s))
         now_s = skein_wall_ns() / SECOND_NS;
     *out_seconds = then_s > now_s ? then_s - now_s : 0;
     return true;
@@ -125,4 +101,16 @@ otlp_asked_pause(const struct skein_http_exchange *x, uint64_t *out_pause_ns)
     bool asked = read_retry_after(x, &seconds) || read_retry_info(x, &seconds, &nanos);
     *out_pause_ns = (seconds < PAUSE_S_MAX ? seconds : PAUSE_S_MAX) * SECOND_NS + nanos;
     return asked;
+}
+
+/* Response {1: PartialSuccess {1: the rejected spans or data points, 2: message}} */
+uint64_t
+otlp_rejected_count(const void *response, size_t bytes, char *out_why, size_t why_bytes)
+{
+    struct wire_reader partial = field_of(wire_reader_of(response, bytes), 1).content;
+    struct wire_reader why = field_of(partial, 2).content;
+    size_t count = wire_left(&why);
+    snprintf(out_why, why_bytes, "%.*s", (int)count,
+             count ? (const char *)wire_get_raw(&why, count) : "");
+    return field_of(partial, 1).integer;
 }

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* One OTLP request over HTTP or gRPC, with the retries that the specification asks for. */
+#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -125,6 +126,29 @@ judge(struct otlp_target *target, struct skein_http_exchange *x, bool names_paus
     return code == 0 ? 0 : refuse(target, "grpc_status", (int)code);
 }
 
+/* Logs the first of a series of exports that are rejected in part, which must not be retried. */
+static void
+note_rejections(struct otlp_target *target, const char *response, size_t bytes)
+{
+    char why[256];
+    size_t prefix_bytes = target->is_grpc ? http_min(bytes, GRPC_PREFIX_BYTES) : 0;
+    uint64_t count =
+        otlp_rejected_count(response + prefix_bytes, bytes - prefix_bytes, why, sizeof(why));
+    if (count > 0 && !target->is_rejecting)
+        skein_log(SKEIN_LOG_WARN, "telemetry", "the collector rejects a part of an export",
+                  "count=%" PRIu64 " why=\"%s\"", count, why);
+    target->is_rejecting = count > 0;
+}
+
+/* gRPC allows eight digits, which in milliseconds are more than a day. */
+static void
+format_timeout(char out[16], uint64_t deadline_ns)
+{
+    uint64_t now_ns = skein_now_ns();
+    uint64_t left_ms = deadline_ns > now_ns ? (deadline_ns - now_ns) / MS_NS : 0;
+    snprintf(out, 16, "%um", (unsigned)http_min(left_ms + 1, 99999999));
+}
+
 /* A pause that the collector asks for also holds for later batches. */
 static int
 attempt(struct otlp_target *target, const struct skein_http_request *request, uint64_t deadline_ns)
@@ -140,10 +164,13 @@ attempt(struct otlp_target *target, const struct skein_http_request *request, ui
         return why[0] ? why_report(rc, why) : rc;
     /* Over HTTP the status decides, and the body is read only to keep the connection. */
     rc = skein_http_body(x, &response, &bytes, deadline_ns);
+    bool has_body = rc == 0;
     uint64_t pause_ns;
     bool names_pause = otlp_asked_pause(x, &pause_ns);
     if (rc == 0 || !target->is_grpc)
         rc = judge(target, x, names_pause);
+    if (rc == 0 && has_body)
+        note_rejections(target, response, bytes);
     if (rc == -SKEIN_EBUSY && names_pause)
         target->resume_ns = skein_deadline_in(pause_ns);
     skein_http_close(x);
@@ -168,14 +195,17 @@ await_turn(struct otlp_target *target, uint64_t deadline_ns)
 int
 otlp_send(struct otlp_target *target, const struct wire_writer *message, uint64_t deadline_ns)
 {
-    struct skein_http_field headers[OTLP_PAIRS_MAX + 3];
+    struct skein_http_field headers[OTLP_PAIRS_MAX + 4];
+    char timeout[16];
     struct wire_writer body = {0};
     size_t count = target->headers.count;
     memcpy(headers, target->headers.list, count * sizeof(headers[0]));
     headers[count++] = (struct skein_http_field){
         "content-type", target->is_grpc ? "application/grpc" : "application/x-protobuf"};
-    if (target->is_grpc)
+    if (target->is_grpc) {
         headers[count++] = (struct skein_http_field){"te", "trailers"};
+        headers[count++] = (struct skein_http_field){"grpc-timeout", timeout};
+    }
     if (put_body(target, message, &body))
         headers[count++] = (struct skein_http_field){
             target->is_grpc ? "grpc-encoding" : "content-encoding", "gzip"};
@@ -190,6 +220,7 @@ otlp_send(struct otlp_target *target, const struct wire_writer *message, uint64_
     int rc = -SKEIN_EBUSY;
     struct backoff backoff = backoff_of(BACKOFF_NS_MIN, BACKOFF_NS_MAX);
     while (await_turn(target, deadline_ns)) {
+        format_timeout(timeout, deadline_ns);
         rc = attempt(target, &request, deadline_ns);
         if (rc == 0 || rc == -SKEIN_EREFUSED || rc == -SKEIN_EINVALID || rc == -SKEIN_ECANCELED)
             break;

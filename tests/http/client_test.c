@@ -44,6 +44,8 @@ static int
 show_credentials(struct skein_http_exchange *x, void *arg)
 {
     const char *value = skein_http_header(x, "authorization");
+    value = value ? value : skein_http_header(x, "x-api-key");
+    value = value ? value : skein_http_header(x, "accept");
     return skein_http_reply_text(x, 200, value ? value : "none");
 }
 
@@ -72,6 +74,7 @@ redirects(void)
     FINISH(rig_fetch("GET", "/r/302?to=/who", HEADERS("Authorization", "a"), NULL), 200, "a");
     snprintf(target, sizeof(target), "/r/302?to=//other.test:%u/who", rig.endpoint.addr.port);
     FINISH(rig_fetch("GET", target, HEADERS("Authorization", "a"), NULL), 200, "none");
+    FINISH(rig_fetch("GET", target, HEADERS("X-Api-Key", "a", "Accept", "b/c"), NULL), 200, "b/c");
     FINISH(rig_fetch("GET", "/", NULL, NULL), 200, "hello");
     skein_http_client_close(rig.client);
     rig.client = NULL;

@@ -271,6 +271,7 @@ def the_metrics_of_the_last_requests_are_exported(box):
                         "OTEL_METRIC_EXPORT_INTERVAL": "3600000"})
         box.stop("app")
         until(lambda: any(b"skein_http_responses_total" in body for body in bodies), "the server's metrics arrive")
+        assert all(b"service.instance.id" in body for body in bodies)
         collector.shutdown()
 
 

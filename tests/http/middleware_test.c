@@ -216,7 +216,82 @@ rate_limit(void)
     EXPECT(skein_sleep(skein_deadline_in(10 * SECOND_NS)) == 0);
     FINISH(GET("/", NULL), 200, NULL);
     FINISH(GET("/", NULL), 429, NULL);
+    /* Among this many clients, dozens would share a bucket if only their hashes counted. */
+    for (int i = 0; i < 3 * 2000; i++) {
+        char client[16];
+        snprintf(client, sizeof(client), "%d", i / 3);
+        FINISH(GET("/", HEADERS("X-Client", client)), i % 3 < 2 ? 200 : 429, NULL);
+    }
     skein_http_limiter_close(limiter);
+}
+
+static int
+buffer_body(struct skein_http_exchange *x, void *arg)
+{
+    const char *body;
+    int rc = skein_http_body(x, &body, NULL, soon());
+    return rc < 0 ? rc : skein_http_next(x);
+}
+
+static int
+consume_body(struct skein_http_exchange *x, void *arg)
+{
+    while (skein_http_read(x, (char[4]){0}, 4, soon()) > 0)
+        continue;
+    return skein_http_next(x);
+}
+
+static int
+echo_in_pieces(struct skein_http_exchange *x, void *arg)
+{
+    char text[64] = "";
+    ssize_t n;
+    while ((n = skein_http_read(x, text + strlen(text), 3, soon())) > 0)
+        continue;
+    return n < 0 ? (int)n : skein_http_reply_text(x, 200, text);
+}
+
+static void
+body_after_middleware(void)
+{
+    use("/", buffer_body, NULL);
+    use("/twice", consume_body, NULL);
+    rig_route("PUT", "/:name", echo_in_pieces);
+    rig_start();
+    FINISH(rig_fetch("PUT", "/once", NULL, "the report"), 200, "the report");
+    FINISH(rig_fetch("PUT", "/twice", NULL, "the report"), 200, "the report");
+}
+
+static void
+consumed_body_is_an_error(void)
+{
+    use("/", consume_body, NULL);
+    rig_route("PUT", "/:name", echo_in_pieces);
+    rig_start();
+    FINISH(rig_fetch("PUT", "/a", NULL, "the report"), 500, NULL);
+    FINISH(rig_fetch("PUT", "/a", NULL, ""), 200, "");
+}
+
+static int
+vary_by_cookie(struct skein_http_exchange *x, void *arg)
+{
+    skein_http_set_header(x, "Vary", "Cookie");
+    return skein_http_reply_text(x, 200, "hello");
+}
+
+static void
+handler_adds_to_vary(void)
+{
+    static struct skein_http_cors_options options = {.origins = "https://a.test"};
+    use("/", skein_http_gzip, NULL);
+    use("/", skein_http_cors, &options);
+    rig_route("GET", "/page", vary_by_cookie);
+    rig_start();
+    struct skein_http_exchange *x = GET("/page", NULL);
+    EXPECT(skein_http_header_has(x, "vary", "cookie") &&
+           skein_http_header_has(x, "vary", "origin"));
+    EXPECT(skein_http_header_has(x, "vary", "accept-encoding"));
+    FINISH(x, 200, "hello");
 }
 
 #ifdef HAVE_ZLIB
@@ -270,6 +345,8 @@ coding_lists(void)
                  {"gzip", "br", 1, false},
                  {"identity", "gzipped", 1, false}};
     static const char *lines[3];
+    if (rig.version == 20) /* the decoder must also work on a body that is buffered already */
+        use("/echo", buffer_body, NULL);
     use("/echo", skein_http_gzip, NULL);
     REQUIRE(skein_http_route(rig.router, "GET", "/layers", send_layers, lines) == 0);
     rig.client_options.decompress = true;
@@ -407,6 +484,18 @@ log_and_metrics(void)
     EXPECT(strstr(page, "route=\"/users/:id\"") && strstr(page, "skein_http_route_duration"));
     EXPECT(strstr(page, "skein_http_responses_total{server=\"http\",status=\"2xx\"} 1\n"));
     skein_http_close(x);
+    static const char *const accepts[][2] = {
+        {"application/openmetrics-text;version=1.0.0;q=0", "text/plain"},
+        {"application/openmetrics-text;q=0.3, text/plain;version=0.0.4;q=0.4", "text/plain"},
+        {"application/openmetrics-text;version=1.0.0;q=0.5, */*;q=0.1", "application/open"}};
+    for (size_t i = 0; i < BASE_COUNT_OF(accepts); i++) {
+        x = GET("/metrics", HEADERS("Accept", accepts[i][0], "Accept-Encoding", "gzip"));
+        EXPECT(strstr(skein_http_header(x, "content-type"), accepts[i][1]));
+#ifdef HAVE_ZLIB
+        EXPECT_TEXT(skein_http_header(x, "content-encoding"), "gzip");
+#endif
+        FINISH(x, 200, NULL);
+    }
     skein_log_set_sink(before);
 }
 
@@ -434,6 +523,10 @@ ranges_and_conditions(void)
     FINISH(GET("/s/a.txt", HEADERS("If-None-Match", "\"x\"", "If-Modified-Since", date)), 200,
            NULL);
     FINISH(GET("/s/a.txt", HEADERS("If-Match", "\"x\"")), 412, NULL);
+    FINISH(GET("/s/a.txt", HEADERS("If-Unmodified-Since", "Fri, 01 Jan 2100 00:00:00 GMT")), 200,
+           NULL);
+    FINISH(GET("/s/a.txt", HEADERS("If-Unmodified-Since", "Sun, 06 Nov 1994 08:49:37 GMT")), 412,
+           NULL);
     x = GET("/s/a.txt", HEADERS("Range", "bytes=2-4", "If-Range", tag));
     EXPECT_TEXT(skein_http_header(x, "content-range"), "bytes 2-4/10");
     FINISH(x, 206, "234");
@@ -502,6 +595,11 @@ precompressed_files(const char *root)
     expect_script("identity", NULL, "a.js");
     FINISH(GET("/s/a.js", HEADERS("Accept-Encoding", "gzip, br")), 200, "a.js");
     FINISH(GET("/p/a.js", HEADERS("Accept-Encoding", "br", "Range", "bytes=1-")), 206, ".js");
+    FINISH(GET("/p/a.js", HEADERS("Accept-Encoding", "br", "Range", "bytes=1-", "If-Range",
+                                  "Thu, 01 Jan 1970 00:16:40 GMT")),
+           200, "a.js.br");
+    store(root, "empty", "");
+    FINISH(GET("/s/empty", HEADERS("Range", "bytes=0-")), 200, "");
     store_with_time(root, "a.js", (struct timespec){1001, 0});
     expect_script("br, gzip", "gzip", "a.js.gz");
     store_with_time(root, "a.js", (struct timespec){1003, 0});
@@ -734,6 +832,9 @@ main(int argc, char **argv)
         {"probes_under_an_own_runtime", probes_under_an_own_runtime, IN_SIMULATOR},
         {"stuck_check", a_stuck_check_fails, IN_SIMULATOR},
         {"cors", cors, 0},
+        {"body_after_middleware", body_after_middleware, 0},
+        {"consumed_body_is_an_error", consumed_body_is_an_error, 0},
+        {"handler_adds_to_vary", handler_adds_to_vary, 0},
         {"rate_limit", rate_limit, IN_SIMULATOR},
 #ifdef HAVE_ZLIB
         {"gzip", gzip, 0},

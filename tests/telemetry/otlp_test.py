@@ -43,6 +43,7 @@ class Receiver:
     def __init__(self):
         self.spans, self.metrics, self.resources, self.keys = [], {}, {}, set()
         self.statuses = []  # to answer with before accepting
+        self.rejects = False  # whether a gRPC answer rejects some data points
         self.pause = None  # if set, it makes the Retry-After or RetryInfo of every answer
         self.requests = []  # (time, path, headers)
 
@@ -57,6 +58,11 @@ class Receiver:
                 self.spans += [(node, span) for span in group.scope_spans[0].spans]
             else:
                 self.metrics[node] = {m.name: m for m in group.scope_metrics[0].metrics}
+
+    def rejection(self, request):
+        if self.rejects and isinstance(request, metrics_pb.ExportMetricsServiceRequest):
+            return {"rejected_data_points": 7, "error_message": "too old"}
+        return None
 
     def children(self, parent):
         return {span.name: (node, span) for node, span in list(self.spans)
@@ -112,7 +118,8 @@ def over_grpc(receiver):
                 context.set_trailing_metadata([("grpc-status-details-bin", receiver.pause())])
                 context.abort(receiver.statuses.pop(), "slow down")
             receiver.take(request, dict(context.invocation_metadata()).get("x-key"))
-            return self.response()
+            assert context.time_remaining() < 3600, "the export has no grpc-timeout"
+            return self.response(partial_success=receiver.rejection(request))
 
     server = grpc.server(concurrent.futures.ThreadPoolExecutor(2))
     trace_grpc.add_TraceServiceServicer_to_server(Service(trace_pb.ExportTraceServiceResponse), server)
@@ -134,7 +141,7 @@ def forwarded_write(receiver):
         for name in ("replica.write", "forward", "replica.write"):
             node, span = receiver.children(span).get(name, (None, None)) if span else (None, None)
         if node == "skein-1" and len(receiver.children(span)) == 4:
-            assert root.parent_span_id == b"" and root.kind == root.SPAN_KIND_SERVER
+            assert root.parent_span_id == b"" and root.kind == root.SPAN_KIND_SERVER and root.flags == 1
             assert attributes(root.attributes)["db.operation.name"] == "INCR"
             return span, receiver.children(span)
     return None
@@ -188,6 +195,13 @@ def test_http():
 
 def test_grpc_with_gzip():
     check_export(over_grpc, "gzip")
+
+
+def test_partial_rejection_is_logged():
+    receiver = Receiver()
+    receiver.rejects = True
+    with over_grpc(receiver) as variables, cluster(1, [], {**variables, **QUICKLY}) as nodes:
+        nodes.logged(1, 'rejects a part of an export" count=7 why="too old"')
 
 
 def test_every_shard_exports():

@@ -137,6 +137,11 @@ sample(void)
     make_spans(10, &parent);
     parent.flags = 0;
     make_spans(1000, &parent);
+    struct skein_span span;
+    parent.flags = 0x82; /* the flag for a random id stays, and an unknown one goes */
+    skein_span_begin(&span, "random", SKEIN_SPAN_INTERNAL, &parent);
+    MUST_BE(skein_trace_current()->flags, 2);
+    skein_span_end(&span, 0);
     finish();
     MUST_BE(s.span_count, 10);
 }
@@ -312,7 +317,8 @@ static const struct skein_rpc_method method = {"/t.T/Fail", &skein_rpc_bytes_cod
 static int
 on_call(struct skein_rpc_call *call, void *request, void *arg)
 {
-    snprintf(s.state, sizeof(s.state), "%s", skein_rpc_metadata(call, "tracestate", NULL));
+    const char *state = skein_rpc_metadata(call, "tracestate", NULL);
+    snprintf(s.state, sizeof(s.state), "%s", state ? state : "");
     return SKEIN_RPC_NOT_FOUND;
 }
 
@@ -363,13 +369,10 @@ expect_child(const struct skein_trace_context *parent, const char *name, enum sk
 
 /* A request from outside reaches a handler, which makes a call. */
 static void
-cross_http_and_rpc(void)
+cross_http_and_rpc(const char *more_state, const char *passed_state)
 {
-    char long_state[600];
-    snprintf(long_state, sizeof(long_state), "b=2 ,c=%0505d,d=4",
-             3); /* only its first entry fits */
     const struct skein_http_field headers[] = {
-        {"Traceparent", PARENT}, {"tracestate", "a=1"}, {"tracestate", long_state}};
+        {"Traceparent", PARENT}, {"tracestate", "a=1"}, {"tracestate", more_state}};
     const struct skein_http_request request = {
         .url = "http://test/items/7", .headers = headers, .header_count = 3};
     struct skein_http_server_options options = SKEIN_HTTP_SERVER_OPTIONS_INIT;
@@ -401,12 +404,21 @@ cross_http_and_rpc(void)
     skein_rpc_server_close(rpc);
     finish();
     MUST_BE(skein_trace_parse(PARENT, &parent), 0);
-    MUST(s.span_count == 3 && strcmp(s.state, "a=1,b=2") == 0);
+    MUST(s.span_count == 3 && strcmp(s.state, passed_state) == 0);
     const struct skein_span_data *span =
         expect_child(&parent, "GET /items/:id", SKEIN_SPAN_SERVER, false);
     span = expect_child(&span->context, "t.T/Fail", SKEIN_SPAN_CLIENT, true);
     /* NOT_FOUND is no fault of the server, just as 404 is none. */
     expect_child(&span->context, "t.T/Fail", SKEIN_SPAN_SERVER, false);
+}
+
+static void
+state_crosses_http_and_rpc(void)
+{
+    char long_state[600];
+    snprintf(long_state, sizeof(long_state), "b=2 ,c%0250d=%0255d,d=4", 3, 3);
+    cross_http_and_rpc(long_state, "a=1,b=2"); /* only its first entry fits */
+    cross_http_and_rpc("b=2,Not an entry", "");
 }
 #endif
 
@@ -492,7 +504,7 @@ run(void *arg)
     keep_counters_positive();
     read_the_ratio_in_any_locale();
 #ifdef HAVE_RPC
-    cross_http_and_rpc();
+    state_crosses_http_and_rpc();
 #endif
 #ifdef HAVE_MSG
     start(1, 2048);

@@ -5,6 +5,8 @@
 #include "core/sched/internal.h"
 #include "core/trace/trace.h"
 
+/* Says that the trace id is random, and stays as it came (W3C Trace Context, level 2). */
+#define FLAG_RANDOM 2u
 #define NAME_BYTES_MAX 128
 #define VALUE_BYTES_MAX 256
 
@@ -124,9 +126,12 @@ trace_begin_detached(struct skein_span *span, const char *name, enum skein_span_
         wire_store(span->context.trace_id + 8, prng_next(&tracer->ids), 8);
     }
     wire_store(span->context.span_id, prng_next(&tracer->ids) | 1, 8);
-    span->context.flags = is_sampled(tracer, &span->context, parent) ? SKEIN_TRACE_SAMPLED : 0;
-    if (span->context.flags)
+    bool is_recorded = is_sampled(tracer, &span->context, parent);
+    span->context.flags &= FLAG_RANDOM;
+    if (is_recorded) {
+        span->context.flags |= SKEIN_TRACE_SAMPLED;
         begin_record(span, name, kind, parent);
+    }
     return true;
 }
 

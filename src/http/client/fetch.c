@@ -29,6 +29,20 @@ is_any(const char *name, const char *list)
     return http_list_find(list, name) != NULL;
 }
 
+/* Returns whether a header may follow a redirect to another origin. A secret can have any name, so
+ * these are only the standard headers that describe the body or the wanted response. */
+static bool
+is_harmless(const char *name)
+{
+    return is_any(name,
+                  "accept,accept-charset,accept-encoding,accept-language,cache-control,"
+                  "connection,content-disposition,content-encoding,content-language,"
+                  "content-length,content-range,content-type,expect,idempotency-key,if-match,"
+                  "if-modified-since,if-none-match,if-range,if-unmodified-since,origin,pragma,"
+                  "range,sec-websocket-extensions,sec-websocket-key,sec-websocket-protocol,"
+                  "sec-websocket-version,te,traceparent,upgrade,user-agent");
+}
+
 /* Records @text as the reason for the failure, and returns @rc. */
 static int
 explain(const struct hop *hop, int rc, const char *text)
@@ -128,8 +142,7 @@ describe(struct http_origin *origin, struct skein_http_exchange *x, const struct
     int rc = 0;
     for (size_t i = 0; i < request->header_count && rc == 0; i++) {
         const struct skein_http_field *field = &request->headers[i];
-        if (!(hop->foreign &&
-              is_any(field->name, "authorization,cookie,proxy-authorization,host")) &&
+        if ((!hop->foreign || is_harmless(field->name)) &&
             !(hop->bodiless && http_skip_prefix(field->name, "content-")))
             rc = skein_http_add_header(x, field->name, field->value);
     }

@@ -29,8 +29,8 @@ lists_tag(const char *list, const char *tag, bool weak)
     return strcmp(list, "*") == 0 || (found && (weak || found == list || found[-1] != '/'));
 }
 
-/* Evaluates the request's If-* headers, and returns the status 200, 304 or 412. Dates are compared
- * as text, since clients send back the Last-Modified that they got. */
+/* Evaluates the request's If-* headers, and returns the status 200, 304 or 412. If-Modified-Since
+ * is compared as text, so that a file is also sent if an older one has replaced it. */
 static int
 check_conditions(struct skein_http_exchange *x, const struct file *file)
 {
@@ -38,8 +38,10 @@ check_conditions(struct skein_http_exchange *x, const struct file *file)
     const char *none_match = skein_http_header(x, "if-none-match");
     const char *modified = skein_http_header(x, "if-modified-since");
     const char *unmodified = skein_http_header(x, "if-unmodified-since");
+    uint64_t since_s;
     if (match ? !lists_tag(match, file->tag, false)
-              : unmodified && strcmp(unmodified, file->date) != 0)
+              : unmodified && http_parse_date(unmodified, &since_s) &&
+                    since_s < file->stat.modified_ns / SECOND_NS)
         return 412;
     if (none_match ? lists_tag(none_match, file->tag, true)
                    : modified && strcmp(modified, file->date) == 0)
@@ -66,7 +68,7 @@ choose_range(struct skein_http_exchange *x, const struct file *file, uint64_t *b
         return 200;
     }
     if (first >= size)
-        return 416;
+        return first == 0 ? 200 : 416; /* an empty file has no range that could be named */
     *begin = first;
     *end = http_min(last + 1, size);
     return 206;
@@ -151,7 +153,7 @@ answer(struct skein_http_exchange *x, const struct skein_http_send_file_options 
     /* Conditions apply only to the resource, and not to an error page or the result of a POST. */
     bool is_resource = x->status == 200 && (x->is_head || strcmp(x->method, "GET") == 0);
     int status = is_resource ? check_conditions(x, file) : x->status;
-    if (is_resource && status == 200 && !x->is_head)
+    if (is_resource && status == 200 && !x->is_head && !file->encoding)
         status = choose_range(x, file, &begin, &end);
     if (is_resource && status == 416) {
         snprintf(text, sizeof(text), "bytes */%" PRIu64, size);
@@ -163,7 +165,7 @@ answer(struct skein_http_exchange *x, const struct skein_http_send_file_options 
     if (is_resource) {
         skein_http_set_header(x, "ETag", file->tag);
         skein_http_set_header(x, "Last-Modified", file->date);
-        skein_http_set_header(x, "Accept-Ranges", "bytes");
+        skein_http_set_header(x, "Accept-Ranges", file->encoding ? NULL : "bytes");
     }
     if (options->cache_control)
         skein_http_set_header(x, "Cache-Control", options->cache_control);
@@ -226,8 +228,10 @@ open_precompressed(struct skein_http_exchange *x, struct file *file, enum http_c
     } kinds[] = {{"br", ".br"}, {"gzip", ".gz"}};
     const char *accepted = skein_http_header(x, "accept-encoding");
     /* Do not use a compressed copy for a range request, because a part of a compressed file is
-     * useless to a client that seeks. */
-    if (!accepted || skein_http_header(x, "range"))
+     * useless to a client that seeks. But a client that resumes by date may hold the start of
+     * either file, so it gets the whole copy. */
+    const char *unless = skein_http_header(x, "if-range");
+    if (!accepted || (skein_http_header(x, "range") && (!unless || strchr(unless, '"'))))
         return -ENOENT;
     size_t first = http_list_weight(accepted, "gzip") > http_list_weight(accepted, "br");
     for (size_t i = 0; i < BASE_COUNT_OF(kinds); i++) {

@@ -36,6 +36,7 @@ skein_http_cors(struct skein_http_exchange *x, void *cors_options)
     bool listed =
         origin && origin[0] && !strchr(origin, ',') && http_list_find(options->origins, origin);
     x->out.has_cors_policy = true;
+    x->out.varies_by_origin |= !any;
     if (!any)
         skein_http_add_header(x, "Vary", "Origin");
     if (!any && !listed)
@@ -69,8 +70,6 @@ skein_http_gzip(struct skein_http_exchange *x, void *unused)
         return skein_http_reply_error(x, 415);
     }
     if (rc == 0)
-        rc = skein_http_add_header(x, "Vary", "Accept-Encoding");
-    if (rc == 0 && http_list_weight(skein_http_header(x, "accept-encoding"), "gzip") > 0)
         rc = http_gzip_encode(x);
     return rc < 0 ? rc : skein_http_next(x);
 }

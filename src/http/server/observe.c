@@ -258,6 +258,17 @@ put(void *arg, const char *text, size_t bytes)
     return http_buffer_append(&page->text, page->budget, text, bytes);
 }
 
+static bool
+prefers_openmetrics(const char *accept)
+{
+    static const char type[] = "application/openmetrics-text";
+    const char *plain = "text/plain";
+    if (!http_list_find(accept, plain))
+        plain = http_list_find(accept, "text/*") ? "text/*" : "*/*";
+    unsigned weight = http_list_find(accept, type) ? http_list_weight(accept, type) : 0;
+    return weight > 0 && weight >= http_list_weight(accept, plain);
+}
+
 int
 skein_http_serve_metrics(struct skein_http_exchange *x, void *unused)
 {
@@ -266,7 +277,7 @@ skein_http_serve_metrics(struct skein_http_exchange *x, void *unused)
     int format = SKEIN_FORMAT_PROMETHEUS;
     if (name)
         format = skein_format_find(name);
-    else if (skein_http_header_has(x, "accept", "application/openmetrics-text"))
+    else if (prefers_openmetrics(skein_http_header(x, "accept")))
         format = SKEIN_FORMAT_OPENMETRICS;
     if (format < 0)
         return skein_http_reply_error(x, 400);
@@ -281,6 +292,8 @@ skein_http_serve_metrics(struct skein_http_exchange *x, void *unused)
     skein_snapshot_close(snapshot);
     if (rc == 0)
         rc = skein_http_set_header(x, "Cache-Control", "no-store");
+    if (rc == 0)
+        rc = http_gzip_encode(x);
     if (rc == 0)
         rc = skein_http_reply(x, 200, skein_format_content_type((enum skein_metric_format)format),
                               page.text.data, page.text.end);

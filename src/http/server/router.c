@@ -237,6 +237,9 @@ skein_http_next(struct skein_http_exchange *x)
 {
     OBJECT_CHECK(x);
     struct http_routing *routing = &x->routing;
+    /* Each handler reads the body from its start, or fails to. */
+    x->in.replayed_bytes = 0;
+    x->in.is_lost = x->in.is_streamed;
     while (routing->router && routing->next < routing->router->chain_count) {
         const struct middleware *step = &routing->router->chain[routing->next++];
         size_t bytes = step->prefix_bytes;
