@@ -384,8 +384,8 @@ warn_about_sites(struct rebuild *rebuild)
             printf("warning: %s has a DAMAGED %s%s; skein log verify there names the file\n",
                    site->machine.host, site->has_damaged_state ? "checkpoint or table" : "log",
                    site == founder ? "" : ", so writes that only it holds are lost too");
-        /* The founder is the only member at first, so it raises the edition to its own. Release
-         * 0.8.0 reports no edition. For a service, it is not skein's version that counts. */
+        /* The founder is the only member at first, so it raises the edition to its own. For a
+         * service, it is not skein's version that counts. */
         if (rebuild->folder.kind == FOLDER_STORE &&
             admin_integer(site->facts, "log_edition") <
                 admin_integer(founder->facts, "log_edition"))

@@ -259,7 +259,7 @@ admin_may_omit_address(struct admin_call *call)
     }
     if (lacking)
         admin_fail(call, 409, "refused",
-                   "a node needs an address until every node is up and runs version 0.7.0 or later "
+                   "a node needs an address until every node is up and runs "
                    "with --relay, but node %u does not",
                    lacking);
     return lacking == 0;

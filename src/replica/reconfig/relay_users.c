@@ -24,7 +24,7 @@ relay_users_are_barred(const struct host *host, const struct roster *target, cha
         if (has_relays || (!is_self && !roster_find(target, member->node)))
             continue;
         snprintf(out_why, 512,
-                 "a node needs an address until every node runs version 0.7.0 or later with "
+                 "a node needs an address until every node runs with "
                  "--relay, and node %u %s",
                  member->node,
                  is_self || path.kind != LINK_PATH_NONE ? "does not" : "is not connected by QUIC");

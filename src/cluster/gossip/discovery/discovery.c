@@ -12,7 +12,6 @@
 #define FIND_NS (3 * SECOND_NS)
 #define RECHECK_NS_MAX (60 * SECOND_NS)
 #define HINTS_MAX 32u
-/* Release 0.8.0 has room for 16 hints, one of which is the issuer of its ticket. */
 #define STORED_MAX 15u
 #define CONTACTS_MAX (3 * SKEIN_CLUSTER_FOUND_MAX + HINTS_MAX)
 #define PEERS_FILE "peers"
