@@ -94,8 +94,9 @@ struct skein_cluster_options {
      * "mdns". Give it at every start; it is not redeemed again once data_dir holds its result. */
     const char *ticket;
 
-    /* For the key, known peers, the founders and the outbox. Created if absent. Never start a
-     * second node on a copy of it, because both would have one id. Default: none. */
+    /* For the key, known peers, the founders and the outbox. Created if absent. A second node
+     * on a copy of it stops, and its sends and waits for events give -SKEIN_EBUSY. Default: none.
+     */
     const char *data_dir;
     const struct skein_key *key; /* default: kept in data_dir, or else new at every start */
     const char *listen;          /* "0.0.0.0:7301"; port 0 picks a free one */
@@ -298,7 +299,7 @@ struct skein_cluster_send_options {
      * costs several disk syncs. Not for AT_MOST_ONCE. */
     bool durable;
     bool any_one;        /* skein_cluster_send_tag: one random member with the tag instead of all */
-    uint64_t timeout_ns; /* when to give up; 0 means 60 s; or SKEIN_NEVER */
+    uint64_t timeout_ns; /* when to give up; 0 means 60 s, or never if it is durable */
 };
 
 #define SKEIN_CLUSTER_SEND_OPTIONS_INIT SKEIN_ZEROED

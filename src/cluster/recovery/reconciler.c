@@ -317,6 +317,8 @@ reconciler_open(struct reconciler **out_reconciler, const struct reconciler_opti
     cluster.probe_ns =
         amount_min(timeout_for(TIMEOUT_BARRIER, options->election_ns, 0), PROBE_NS_MAX);
     int rc = skein_cluster_open(&reconciler->cluster, &cluster, out_why);
+    if (rc == 0)
+        reconciler->cluster->twin.only_warns = true;
     if (rc == 0 && is_first)
         begin_as_first(reconciler, &identity);
     else if (rc == 0)

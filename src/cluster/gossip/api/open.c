@@ -410,6 +410,7 @@ skein_cluster_open(struct skein_cluster **out_cluster, const struct skein_cluste
     skein_waitq_init(&cluster->pump_wake);
     skein_waitq_init(&cluster->event_wake);
     skein_waitq_init(&cluster->senders);
+    cluster->twin.opened_ns = skein_now_ns();
     skein_entropy(&cluster->twin.process, sizeof cluster->twin.process);
     skein_scope_init(&cluster->scope);
     owner_hold_acquire(&cluster->hold, "skein_cluster_close");

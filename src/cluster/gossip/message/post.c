@@ -32,6 +32,7 @@ post_open(struct skein_cluster *cluster, const struct skein_cluster_options *opt
 {
     struct post *post = cluster->post = mem_zalloc(sizeof *post);
     cluster->take_message_stream = post_take_stream;
+    cluster->close_message_streams = post_close_streams;
     post->cluster = cluster;
     post->on_message = options->on_message;
     post->on_outcome = options->on_outcome;
@@ -95,6 +96,8 @@ send_to(struct post *post, struct addressees *addressees, struct bytes body,
     if ((unsigned)options->guarantee > SKEIN_CLUSTER_ORDERED ||
         (options->durable && (!post->outbox || options->guarantee == SKEIN_CLUSTER_AT_MOST_ONCE)))
         return -SKEIN_EINVALID;
+    if (post->cluster->twin.has_yielded)
+        return -SKEIN_EBUSY;
     if (body.count > SKEIN_CLUSTER_MESSAGE_BYTES_MAX || count * cost > post->bytes_max)
         return -SKEIN_ETOOBIG;
     if (count == 0)
@@ -106,11 +109,12 @@ send_to(struct post *post, struct addressees *addressees, struct bytes body,
         rc = channel_open(post, &to[i].id, &to[i].channel);
     if (rc < 0)
         return rc;
+    uint64_t usual_ns = options->durable ? SKEIN_NEVER : TIMEOUT_NS;
     struct mailbox_msg model = {
         .guarantee = options->guarantee,
         .stream = post->stream,
         .id = ++post->last_id,
-        .expiry_ns = skein_deadline_in(options->timeout_ns ? options->timeout_ns : TIMEOUT_NS),
+        .expiry_ns = skein_deadline_in(options->timeout_ns ? options->timeout_ns : usual_ns),
         .body = bytes_copy(body.data, body.count),
         .durable = options->durable,
         .is_reserved = is_reserved,

@@ -110,6 +110,7 @@ struct post {
     uint64_t delivered_count, undelivered_count, received_count, repeated_count;
 
     struct skein_msg_socket *receiver;
+    int endpoint; /* its listener */
     struct skein_stream *arrivals[POST_ARRIVALS_MAX];
     uint32_t arrival_count;
     struct skein_waitq arrived;
@@ -184,6 +185,8 @@ void post_handler_run(void *arg);
 extern const struct skein_msg_transport post_transport;
 /* post_take_stream - take over an admitted incoming connection. */
 void post_take_stream(struct post *post, struct skein_stream *stream);
+/* post_close_streams - end all incoming connections, and take no more. */
+void post_close_streams(struct post *post);
 int post_listen(struct post *post, char out_why[SKEIN_CLUSTER_WHY_BYTES]) SKEIN_MUST_CHECK;
 /* A request is any number of: u8 guarantee | u64 stream | u64 id | u32 bytes | body */
 void mailbox_msg_encode(struct wire_writer *out, const struct mailbox_msg *mailbox_msg);

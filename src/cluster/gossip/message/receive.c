@@ -88,6 +88,12 @@ post_take_stream(struct post *post, struct skein_stream *stream)
     skein_wake_one(&post->arrived);
 }
 
+void
+post_close_streams(struct post *post)
+{
+    (void)!skein_msg_endpoint_close(post->receiver, post->endpoint);
+}
+
 /* ---- requests ---- */
 
 void
@@ -125,7 +131,8 @@ post_listen(struct post *post, char out_why[SKEIN_CLUSTER_WHY_BYTES])
                                                   .dialect_mask = 1u << SKEIN_MSG_DIALECT_MSG};
     int rc = skein_msg_open(&post->receiver, SKEIN_MSG_REP, &options, out_why);
     if (rc == 0)
-        rc = skein_msg_listen(post->receiver, "cluster://node", &endpoint, out_why);
+        rc = post->endpoint =
+            skein_msg_listen(post->receiver, "cluster://node", &endpoint, out_why);
     if (rc < 0)
         return rc;
     rc = skein_spawn(&post->scope, "cluster-intake", post_intake_run, post, SKEIN_STACK_LARGE);

@@ -220,6 +220,8 @@ post_await_room(struct post *post, struct addressees *to, size_t cost, bool *out
         else
             rc = skein_wait(&post->cluster->senders, deadline_ns);
         has_yielded = true;
+        if (post->cluster->twin.has_yielded)
+            rc = -SKEIN_EBUSY;
         if (to->any_tag)
             has_addressee = renew_candidates(post, to);
     }

@@ -17,6 +17,7 @@
 #define SHOWS_SECRET 1
 #define SHOWS_TICKET 2
 #define TWIN_WARNING_NS (60 * SECOND_NS)
+#define TWIN_SAME_AGE_NS (200 * MS_NS)
 #define STATE_BYTES_MAX (16384u * GOSSIP_RECORD_BYTES_MAX)
 
 struct visitor {
@@ -163,6 +164,40 @@ receive_state(struct skein_cluster *cluster, struct skein_stream *stream, uint64
     return rc;
 }
 
+/* Both twins send their ages as u64 nanoseconds, and so compare the same two numbers. A node of
+ * 0.9.0 hangs up instead. */
+static bool
+is_younger_twin(struct skein_cluster *cluster, struct skein_stream *stream, uint64_t other_process,
+                uint64_t deadline_ns)
+{
+    uint8_t own[8], other[8];
+    uint64_t age_ns = skein_now_ns() - cluster->twin.opened_ns;
+    wire_store(own, age_ns, sizeof own);
+    if (skein_stream_write(stream, own, sizeof own, deadline_ns) < 0 ||
+        skein_stream_read_all(stream, other, sizeof other, deadline_ns) < 0)
+        return false;
+    uint64_t other_ns = wire_load(other, sizeof other);
+    /* The ages are taken at different moments. Close ones must not decide, or two connections could
+     * give opposite verdicts. */
+    if (amount_max(age_ns, other_ns) - amount_min(age_ns, other_ns) < TWIN_SAME_AGE_NS)
+        return cluster->twin.process < other_process;
+    return age_ns < other_ns;
+}
+
+/* Stops the node without announcing that it leaves, which would remove the other twin too. */
+static void
+yield_to_twin(struct skein_cluster *cluster, const char *addr)
+{
+    obs_log(OBS_ERROR, "cluster", "stopping, because an older node has this node's key",
+            "addr=%s fix=\"start this node with an empty data directory and a key of its own\"",
+            addr);
+    cluster->twin.has_yielded = true;
+    skein_scope_cancel(&cluster->scope);
+    skein_wake_all(&cluster->event_wake);
+    skein_wake_all(&cluster->senders);
+    cluster->close_message_streams(cluster->post);
+}
+
 /*
  * A peer with this node's key is usually this node, which discovery finds too. Both ends send
  * u32 0 | u64 random number of the process, to tell that from a second process with the same key.
@@ -176,7 +211,12 @@ check_for_twin(struct skein_cluster *cluster, struct skein_stream *stream,
     wire_store(own + 4, cluster->twin.process, 8);
     if (skein_stream_write(stream, own, sizeof own, deadline_ns) < 0 ||
         skein_stream_read_all(stream, other, sizeof other, deadline_ns) < 0 ||
-        memcmp(own, other, sizeof own) == 0 || skein_now_ns() < cluster->twin.next_warning_ns)
+        memcmp(own, other, sizeof own) == 0)
+        return;
+    bool is_younger = is_younger_twin(cluster, stream, wire_load(other + 4, 8), deadline_ns);
+    if (is_younger && !cluster->twin.only_warns && !cluster->twin.has_yielded)
+        yield_to_twin(cluster, net_addr_format(addr, text));
+    if (cluster->twin.has_yielded || skein_now_ns() < cluster->twin.next_warning_ns)
         return;
     cluster->twin.next_warning_ns = skein_deadline_in(TWIN_WARNING_NS);
     obs_log(
@@ -228,7 +268,8 @@ skein_cluster_join(struct skein_cluster *cluster, const struct skein_addr *addr,
     OBJECT_CHECK(cluster);
     struct skein_public_key id;
     OWNER_CHECK(cluster->shard);
-    return cluster_exchange(cluster, addr, &id, deadline_ns);
+    int rc = cluster->twin.has_yielded ? 0 : cluster_exchange(cluster, addr, &id, deadline_ns);
+    return cluster->twin.has_yielded ? -SKEIN_EBUSY : rc;
 }
 
 static void

@@ -181,7 +181,8 @@ skein_cluster_event_next(struct skein_cluster *cluster, struct skein_cluster_eve
     OBJECT_CHECK(cluster);
     OWNER_CHECK(cluster->shard);
     while (cluster->event_count == 0) {
-        int rc = skein_wait(&cluster->event_wake, deadline_ns);
+        int rc = cluster->twin.has_yielded ? -SKEIN_EBUSY
+                                           : skein_wait(&cluster->event_wake, deadline_ns);
         if (rc < 0)
             return rc;
     }
@@ -208,6 +209,8 @@ skein_cluster_broadcast(struct skein_cluster *cluster, const void *data, size_t 
 {
     OBJECT_CHECK(cluster);
     OWNER_CHECK(cluster->shard);
+    if (cluster->twin.has_yielded)
+        return -SKEIN_EBUSY;
     if (count > SKEIN_CLUSTER_BROADCAST_BYTES_MAX)
         return -SKEIN_ETOOBIG;
     cluster_wake(cluster);

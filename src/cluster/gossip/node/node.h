@@ -74,7 +74,9 @@ enum cluster_reach {
 /* The search for a second process with this node's key. */
 struct cluster_twin {
     uint64_t process; /* a random number that tells this process from it */
-    uint64_t next_dial_ns, next_warning_ns;
+    uint64_t opened_ns, next_dial_ns, next_warning_ns;
+    bool only_warns;  /* the layer above decides which of two processes may go on */
+    bool has_yielded; /* this process is the younger one, and has stopped */
 };
 
 struct skein_cluster {
@@ -124,6 +126,7 @@ struct skein_cluster {
     struct skein_waitq senders; /* woken when a queue of messages or a member changes */
     /* Takes over an admitted incoming connection for messages. It is set with `post`. */
     void (*take_message_stream)(struct post *post, struct skein_stream *stream);
+    void (*close_message_streams)(struct post *post);
 };
 
 /* cluster_explain - write a message into @out_why. **Returns** @code. */

@@ -178,6 +178,21 @@ HOST_SCENARIO(wide_fan_out)
     EXPECT_IS(a.outcome_count, 4 * (32 + 1024));
 }
 
+HOST_SCENARIO(a_durable_message_outlasts_a_long_absence)
+{
+    open_sender("/a", 0);
+    open_receiver();
+    close_receiver();
+    SEND("1", SKEIN_CLUSTER_ORDERED, .durable = true);
+    sleep_ns(200 * SECOND_NS);
+    EXPECT_IS(a.outcome_count, 0);
+    open_receiver();
+    FLUSH(20 * SECOND_NS);
+    EXPECT(strcmp(b.received, "1") == 0 && a.outcome == 0);
+    close_receiver();
+    close_sender();
+}
+
 HOST_SCENARIO(refusals)
 {
     open_sender("/a", 0);

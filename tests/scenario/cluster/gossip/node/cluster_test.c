@@ -459,12 +459,13 @@ HOST_SCENARIO(former_peers)
     close_all(peers, 2);
 }
 
-/* Two nodes with one key both warn, whether they meet directly or through a third. */
+/* Of two nodes with one key the later stops, whether they meet directly or through a third. */
 HOST_SCENARIO(twins)
 {
     static const char warning[] = "warn cluster \"another node has this node's key\"";
     const struct skein_key key = fixture_key(1);
     struct peer peers[3];
+    struct skein_cluster_member member;
     for (int met = 0; met < 2; met++) {
         forget_log();
         OPEN(&peers[0], 1, 0);
@@ -477,9 +478,16 @@ HOST_SCENARIO(twins)
         sleep_ns(20 * SECOND_NS);
         EXPECT_IS(logged_count(warning), 0);
         OPEN(&peers[2], 3, .key = &key);
-        peer_join(&peers[2], &peers[met]);
+        EXPECT_IS(skein_cluster_join(peers[2].cluster, &peers[met].self.addr, SKEIN_NEVER),
+                  met ? -SKEIN_EBUSY : 0);
         sleep_ns(30 * SECOND_NS);
-        EXPECT_IS(logged_count(warning), 2);
+        EXPECT_IS(logged_count(warning), 1);
+        EXPECT_IS(logged_count("error cluster \"stopping, because an older node"), 1);
+        EXPECT_IS(skein_cluster_send(peers[2].cluster, &key.public_key, "x", 1, NULL, NULL, 0),
+                  -SKEIN_EBUSY);
+        EXPECT_IS(skein_cluster_broadcast(peers[1].cluster, "x", 1), 0);
+        EXPECT_IS(skein_cluster_find(peers[0].cluster, &key.public_key, &member), 0);
+        EXPECT(member.state == SKEIN_CLUSTER_ALIVE && member.addr.port == 7302);
         close_all(peers, 3);
     }
 }
