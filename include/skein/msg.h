@@ -278,7 +278,7 @@ struct skein_msg_options {
      * after about 40 s, through QUIC's idle timeout. */
     uint64_t heartbeat_ns;         /* 5 s; SKEIN_NEVER: no heartbeats and no timeout */
     uint64_t heartbeat_timeout_ns; /* of a silent peer; 3 heartbeats */
-    uint64_t linger_ns;            /* of closing; 5 s, which start over with each write */
+    uint64_t linger_ns;            /* of closing; by default, see skein_msg_close */
 
     /* In the msg dialect. Every algorithm is always accepted from peers. */
     enum skein_msg_compression compression;
@@ -440,13 +440,15 @@ enum skein_msg_option_name {
 
 /* How long an unanswered request stays outstanding at a worker of a pool, beyond its deadline. */
 enum skein_msg_hold {
-    /* Until the worker receives or polls again. The socket cannot see a poll of skein_msgt_fd, so
-     * once that has been called, taking the request is enough. */
+    /* Until the worker releases it. */
     SKEIN_MSG_HOLD_DEFAULT,
-    /* The same without the exception, for a worker that tries to receive before each such poll. */
+    /* Until the worker receives or polls again, for a worker that keeps requests which it will not
+     * answer. It must try to receive before each poll of skein_msgt_fd. */
     SKEIN_MSG_HOLD_UNTIL_RECEIVE,
-    /* Until it is also released, for a worker that goes on receiving while its requests run. */
-    SKEIN_MSG_HOLD_UNTIL_RELEASE
+    /* The same as the default. */
+    SKEIN_MSG_HOLD_UNTIL_RELEASE,
+    /* Like UNTIL_RECEIVE, but once skein_msgt_fd has been called, taking the request is enough. */
+    SKEIN_MSG_HOLD_UNTIL_TAKE
 };
 
 /*
@@ -524,7 +526,9 @@ struct skein_msg_close_report;
  * ZeroMQ and nng confirm by closing their side once they have read everything. The sp dialect over
  * WebSocket has no confirmation, so there every written message counts as delivered.
  * It gives up at @deadline_ns, after linger_ns or on cancellation, and frees the socket in every
- * case. quic:// may then wait for its drain_ns too (skein/msg_quic.h).
+ * case. Without linger_ns, a PUSH, PAIR or DEALER, or a socket whose overflow is BLOCK, waits for
+ * as long as its peers are connected; otherwise the limit is 5 s without a write.
+ * quic:// may then wait for its drain_ns too (skein/msg_quic.h).
  * @socket and @out_report may be NULL. It must run in a fiber, whatever the deadline.
  * **Returns** 0; -SKEIN_ETIMEDOUT if closing left messages unsent or unconfirmed.
  */
@@ -628,7 +632,7 @@ int skein_msg_unsubscribe(struct skein_msg_socket *socket, const void *filter, s
  * skein_msg_wait_subscribed - wait until a SUB has a peer and its subscriptions are in effect at
  * every connected Skein publisher, also behind proxies, so that nothing published afterwards is
  * missed. Other publishers do not acknowledge; for them it waits until the subscriptions were sent.
- * A publisher that has not answered within a tenth of handshake_ns is taken for one of those.
+ * A publisher of msg-rs is known only by its first message, or by the option no_extensions.
  * **Returns** 0. If a publisher has refused a subscription since the last call: -EACCES from its
  * function authorize, or -SKEIN_ETOOBIG at one of its limits, which skein_msg_last_error names.
  */

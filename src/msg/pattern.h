@@ -245,6 +245,9 @@ size_t msg_backlog_clear_values(struct msg_peer *peer);
 
 /* ---- balance.c: giving work to a pool ---- */
 
+/* msg_balance_update - begin to choose the peers if the socket has more than one for its requests.
+ */
+void msg_balance_update(struct skein_msg_socket *socket);
 /* msg_balance_next_peer - like msg_next_peer, but it chooses the least busy worker instead of using
  * round robin. */
 struct msg_peer *msg_balance_next_peer(struct skein_msg_socket *socket, size_t bytes);

@@ -33,6 +33,11 @@ enum msg_role {
 #define MSG_BULK_BYTES ((size_t)32 << 10)
 
 /* The receive buffer. at..end has not been consumed, and end..limit is free. */
+/* A WebSocket joins a message before it hands it on. Its read returns -SKEIN_EAGAIN when that
+ * message exceeds this size and whenever it has doubled, so that the reader can reserve the memory.
+ */
+#define MSG_LAYER_BYTES_FIRST ((size_t)128 << 10)
+
 struct msg_input {
     struct skein_bytes buffer;
     uint8_t *at, *end, *limit;
@@ -40,6 +45,7 @@ struct msg_input {
     size_t message_bytes;  /* the size of the last message, with its framing */
     size_t buffer_bytes;   /* the size of the next buffer */
     size_t reserved_bytes; /* the share of the socket's budget for the large message at `at` */
+    size_t layer_bytes;    /* how far a message may grow in the stream (MSG_LAYER_BYTES_FIRST) */
     uint64_t read_ns;      /* when the messages that are being parsed arrived */
     /* The offset from `at` of the incomplete message's body, if that body can be read straight into
      * the application's buffer: nothing follows it, and it needs no decoding. Otherwise 0. */

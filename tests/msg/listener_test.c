@@ -14,9 +14,11 @@
 #include "base/assert.h"
 #include "base/have.h"
 #include "core/process/limits.h"
+#include "msg/socket.h"
 #include "skein/msg_quic.h"
 #include "skein/msg_tls.h"
 #include "skein/runtime.h"
+#include "skein/websocket.h"
 #include "tests/support/msg_fixture.h"
 
 #define SKIP 77
@@ -240,6 +242,39 @@ with_a_huge_message_over_websocket(void)
     msg_test_abort(pull);
 }
 
+static void
+with_unfinished_messages_over_websocket(void)
+{
+    static const char piece[600 << 10];
+    static const char *const protocols[] = {"pull.sp.nanomsg.org", NULL};
+    struct skein_msg_options options = {.recv_bytes_max = 4 << 20};
+    struct skein_msg_socket *pull = msg_test_open(SKEIN_MSG_PULL, &options);
+    struct skein_http_request request = {.url = msg_test_listen(pull, "ws://127.0.0.1:0/", NULL)};
+    struct skein_ws_options sp = SKEIN_WS_OPTIONS_INIT;
+    struct skein_http_client *client;
+    struct skein_ws *senders[10];
+    sp.protocols = protocols;
+    MUST_BE(skein_http_client_open_why(&client, NULL, NULL), 0);
+    for (size_t i = 0; i < BASE_COUNT_OF(senders); i++) {
+        MUST_BE(skein_ws_connect(client, &request, &sp, &senders[i], NULL, msg_test_soon()), 0);
+        MUST_BE(skein_ws_send_fragment(senders[i], SKEIN_WS_BINARY, piece, sizeof(piece), false, 0),
+                0);
+    }
+    EVENTUALLY(!list_is_empty(&pull->partials.released.waiters));
+    MUST(pull->partials.bytes > 0 && pull->partials.bytes <= options.recv_bytes_max);
+    for (size_t i = 0; i < BASE_COUNT_OF(senders); i++)
+        MUST_BE(skein_ws_send_fragment(senders[i], SKEIN_WS_BINARY, "", 1, true, SKEIN_NEVER), 0);
+    for (size_t i = 0; i < BASE_COUNT_OF(senders); i++) {
+        struct skein_msg message = msg_test_recv(pull);
+        MUST_BE(message.body.count, sizeof(piece) + 1);
+        skein_msg_release(&message, 1);
+    }
+    for (size_t i = 0; i < BASE_COUNT_OF(senders); i++)
+        skein_ws_close(senders[i], 0);
+    skein_http_client_close(client);
+    msg_test_abort(pull);
+}
+
 static int
 resources(void *unused)
 {
@@ -254,6 +289,7 @@ resources(void *unused)
     with_a_stranger("tls://127.0.0.1:0");
     with_a_stranger("quic://127.0.0.1:0");
     with_a_huge_message_over_websocket();
+    with_unfinished_messages_over_websocket();
     return 0;
 }
 

@@ -549,7 +549,7 @@ class BaseSocket:
         """A descriptor that is readable for as long as recv would not wait. Only poll it."""
         own = self._check(lib.skein_msgt_fd(self._handle, POLLIN))
         if not self._has_fileno:
-            self._hold(_abi.MSG_HOLD_DEFAULT)  # the socket cannot see when the program polls
+            self._hold(_abi.MSG_HOLD_UNTIL_TAKE)  # the socket cannot see when the program polls
         self._has_fileno = True
         given = self._resources.descriptors
         # A duplicate outlives close(). epoll forgets a closed descriptor without waking anybody.

@@ -172,6 +172,9 @@ next_message(struct skein_ws *ws, struct skein_ws_message *out_message, uint64_t
             if (ws->decoder.close_code != 0)
                 ws_queue_close(ws, ws->decoder.close_code, NULL);
             ws_fail(ws, rc);
+        } else if (rc == 0 && ws_is_over_allowance(ws)) {
+            ws->allowed_bytes *= 2;
+            return -SKEIN_EAGAIN;
         } else if (rc == 0) {
             ws_leave_if_due(ws);
             if (ws->failure == 0 && (rc = receive(ws, deadline_ns)) < 0)
@@ -180,6 +183,7 @@ next_message(struct skein_ws *ws, struct skein_ws_message *out_message, uint64_t
             ws_on_control(ws, &event);
         } else {
             ws->leaving.has_received = true;
+            ws->allowed_bytes = ws->first_allowed_bytes;
             ws->burst_bytes += MESSAGE_COST_BYTES + event.count;
             *out_message = (struct skein_ws_message){(enum skein_ws_type)event.opcode,
                                                      (const char *)event.data, event.count};

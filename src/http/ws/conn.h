@@ -74,6 +74,7 @@ struct skein_ws {
     struct ws_leaving leaving;
 
     struct ws_decoder decoder;
+    size_t allowed_bytes, first_allowed_bytes; /* of an unfinished message (stream.h), or 0 */
     struct ws_read_ahead ahead;
     struct skein_fiber *reader; /* while it waits for the stream */
     uint8_t *input_at;
@@ -108,6 +109,13 @@ struct skein_ws *ws_open(struct skein_stream *stream, const struct skein_ws_opti
 void ws_fail(struct skein_ws *ws, int rc);
 /* ws_on_input - @count bytes have been read into `input`. */
 void ws_on_input(struct skein_ws *ws, size_t count);
+/* ws_is_over_allowance - whether an unfinished message has outgrown `allowed_bytes`. */
+static inline bool
+ws_is_over_allowance(const struct skein_ws *ws)
+{
+    return ws->allowed_bytes > 0 && ws->decoder.message_opcode != 0 &&
+           ws->decoder.message_count > ws->allowed_bytes;
+}
 /* ws_on_control - act on a ping, a pong or a close frame. */
 void ws_on_control(struct skein_ws *ws, const struct ws_event *event);
 

@@ -54,7 +54,8 @@ may_read(const struct skein_ws *ws)
     bool has_close = ws->close_code != 0 || ws->ahead.has_close;
     if (has_close && (!ws->half_close || ws->close_queued))
         return false;
-    return ws->failure == 0 && ws->ahead.failure == 0 && ws->ahead.bytes < QUEUE_BYTES_MAX;
+    return ws->failure == 0 && ws->ahead.failure == 0 && !ws_is_over_allowance(ws) &&
+           ws->ahead.bytes < QUEUE_BYTES_MAX;
 }
 
 static void

@@ -164,3 +164,9 @@ ws_stream_of_records(struct skein_ws *ws)
     of(stream)->records = true;
     return stream;
 }
+
+void
+ws_meter(struct skein_ws *ws, size_t bytes)
+{
+    ws->allowed_bytes = ws->first_allowed_bytes = bytes;
+}

@@ -8,4 +8,8 @@
  * message follows its length, as a big-endian 64-bit number. */
 struct skein_stream *ws_stream_of_records(struct skein_ws *ws);
 
+/* ws_meter - make a read return -SKEIN_EAGAIN when an unfinished message exceeds @bytes, and again
+ * each time that it has doubled, so that the reader can account for that memory. */
+void ws_meter(struct skein_ws *ws, size_t bytes);
+
 #endif

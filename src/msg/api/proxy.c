@@ -405,6 +405,7 @@ msg_proxy_run(struct skein_msg_socket *front, struct skein_msg_socket *back,
     }
     for (size_t i = 0; i < 2; i++) {
         sockets[i]->is_proxied = true;
+        msg_balance_update(sockets[i]);
         for (size_t j = sockets[i]->peers.count; j-- > 0;)
             msg_balance_send_clock(sockets[i]->peers.ready[j]);
     }

@@ -325,7 +325,7 @@ skein_msg_set(struct skein_msg_socket *socket, enum skein_msg_option_name name, 
     if (name == SKEIN_MSG_HOLD) {
         if (value != 0 && socket->pattern != SKEIN_MSG_REP && socket->pattern != SKEIN_MSG_ROUTER)
             return msg_explain(-SKEIN_EINVALID, out_why, "hold is only for rep and router sockets");
-        if (value > SKEIN_MSG_HOLD_UNTIL_RELEASE)
+        if (value > SKEIN_MSG_HOLD_UNTIL_TAKE)
             return msg_explain(-SKEIN_EINVALID, out_why, "hold must be an enum skein_msg_hold");
         socket->given.hold = socket->settings.hold = (enum skein_msg_hold)value;
         socket->pool.ask_serial++; /* the program may be about to poll unnoticed */
@@ -465,12 +465,37 @@ dismiss_callers(struct skein_msg_socket *socket)
     skein_shield(false);
 }
 
+/* Whether a peer is still connected that lacks messages which the socket would never drop. A peer
+ * whose machine has vanished is disconnected by the heartbeats, or by TCP. */
+static bool
+owes_live_peer(const struct skein_msg_socket *socket)
+{
+    enum skein_msg_pattern pattern = socket->pattern;
+    bool blocks = socket->options.overflow == SKEIN_MSG_OVERFLOW_BLOCK &&
+                  (pattern == SKEIN_MSG_PUB || pattern == SKEIN_MSG_BUS);
+    if (!blocks && pattern != SKEIN_MSG_PUSH && pattern != SKEIN_MSG_PAIR &&
+        pattern != SKEIN_MSG_DEALER)
+        return false;
+    for (size_t i = 0; i < socket->peers.count; i++) {
+        const struct msg_peer *peer = socket->peers.ready[i];
+        /* A worker at its limit has confirmed everything, while further jobs wait for it. */
+        if (peer->traffic.send_queue_bytes > 0 ||
+            (!peer->control.farewell_sent && !peer->worker.is_leaving) ||
+            peer->control.confirmed_count < peer->control.written_count)
+            return true;
+    }
+    return false;
+}
+
 uint64_t
 msg_linger_next(const struct skein_msg_socket *socket, struct msg_linger *linger,
                 uint64_t deadline_ns)
 {
     uint64_t now_ns = skein_now_ns(), count = socket->written_count;
-    if (linger->until_ns == 0 || (!socket->linger_chosen && count != linger->written_count))
+    bool starts_over =
+        !socket->linger_chosen &&
+        (count != linger->written_count || (linger->until_ns <= now_ns && owes_live_peer(socket)));
+    if (linger->until_ns == 0 || starts_over)
         *linger = (struct msg_linger){msg_after(now_ns, socket->options.linger_ns), count};
     deadline_ns = msg_min(skein_deadline_nearest(deadline_ns), linger->until_ns);
     return deadline_ns <= now_ns || skein_cancelled()

@@ -19,6 +19,8 @@
  * unmeasured workers then get this many extra turns at intervals, and after that all the work. */
 #define EXTRA_TURN_COUNT 3
 #define EXTRA_TURN_DEFAULT_NS (2500 * MS_NS)
+/* Without a limit, a request compares only this many peers, which bounds its cost. */
+#define COMPARED_COUNT_MAX 32
 
 /* **Returns** the time from which the unanswered requests of @peer no longer count as
  * outstanding. */
@@ -28,7 +30,7 @@ write_off_ns(const struct msg_peer *peer)
     const struct msg_worker *worker = &peer->worker;
     /* If the worker sends no reports, wait an extra heartbeat timeout, because a hung worker then
      * looks like a worker that chose not to reply. */
-    if (!peer->control.reports_work)
+    if (!peer->control.reports_work || peer->socket->settings.outstanding_max == 0)
         return msg_after(worker->due_ns, peer->socket->options.heartbeat_timeout_ns);
     return worker->finished_count == peer->traffic.sent_count ? worker->due_ns : SKEIN_NEVER;
 }
@@ -49,6 +51,21 @@ outstanding_count(struct msg_peer *peer, uint64_t now_ns)
     return unanswered_count - worker->written_off_count;
 }
 
+static bool
+is_unknown(const struct msg_peer *peer)
+{
+    return peer->control.offered && !peer->extended && !peer->control.offer_declined;
+}
+
+/* A DEALER's own messages need not be requests, so their replies say nothing about a peer's load.
+ */
+static bool
+sends_requests(const struct skein_msg_socket *socket)
+{
+    return socket->pattern == SKEIN_MSG_REQ ||
+           (socket->pattern == SKEIN_MSG_DEALER && socket->is_proxied);
+}
+
 /* Whether @peer can take a message now. If any option for worker pools is set, a replier gets no
  * work before it has answered the offer of Skein's extensions. Until then it cannot be sent
  * deadlines, and it may be a hung process whose kernel has accepted the connection. */
@@ -56,8 +73,7 @@ static bool
 is_available(const struct msg_peer *peer, size_t bytes)
 {
     const struct msg_settings *settings = &peer->socket->settings;
-    bool is_unknown = peer->control.offered && !peer->extended && !peer->control.offer_declined;
-    if (is_unknown && (settings->outstanding_max > 0 || settings->send_deadlines))
+    if (is_unknown(peer) && (settings->outstanding_max > 0 || settings->send_deadlines))
         return false;
     return !peer->worker.is_leaving && msg_peer_has_room(peer, bytes);
 }
@@ -77,10 +93,17 @@ move_to_back(struct msg_peer *peer, struct skein_list *list)
 }
 
 void
+msg_balance_update(struct skein_msg_socket *socket)
+{
+    socket->pool.chooses |= socket->peers.count > 1 && sends_requests(socket);
+}
+
+void
 msg_balance_add(struct msg_peer *peer)
 {
     struct msg_pool *pool = &peer->socket->pool;
     struct msg_worker *worker = &peer->worker;
+    msg_balance_update(peer->socket);
     if (peer->socket->settings.outstanding_max == 0 || worker->is_leaving)
         return;
     worker->is_measured = peer->role == ROLE_ASK || peer->control.reports_work;
@@ -168,17 +191,31 @@ extra_turn_ns(const struct skein_msg_socket *socket)
     return due_ns;
 }
 
+/* Without a limit, the peers take turns, but a request goes to the one with the fewest outstanding.
+ * A peer that has not answered the offer may be a paused process, and counts as having one more. */
 static struct msg_peer *
-next_in_turn(struct msg_peers *peers, size_t bytes)
+next_in_turn(struct skein_msg_socket *socket, size_t bytes)
 {
-    for (size_t i = 0; i < peers->count; i++) {
+    struct msg_peers *peers = &socket->peers;
+    struct msg_peer *best = NULL;
+    uint64_t best_count = UINT64_MAX, now_ns = skein_coarse_now_ns();
+    bool compares = sends_requests(socket);
+    for (size_t i = 0; i < peers->count && best_count > 0 && !(best && i >= COMPARED_COUNT_MAX);
+         i++) {
         struct msg_peer *peer = peers->ready[(peers->next + i) % peers->count];
-        if (is_available(peer, bytes)) {
-            peers->next = peer->ready_index + 1;
-            return peer;
+        if (!is_available(peer, bytes))
+            continue;
+        uint64_t count = 0;
+        if (compares && peer->role == ROLE_ASK)
+            count = outstanding_count(peer, now_ns) + is_unknown(peer);
+        if (count < best_count) {
+            best = peer;
+            best_count = count;
         }
     }
-    return NULL;
+    if (best)
+        peers->next = best->ready_index + 1;
+    return best;
 }
 
 struct msg_peer *
@@ -186,7 +223,7 @@ msg_balance_next_peer(struct skein_msg_socket *socket, size_t bytes)
 {
     struct msg_pool *pool = &socket->pool;
     if (socket->settings.outstanding_max == 0)
-        return next_in_turn(&socket->peers, bytes);
+        return next_in_turn(socket, bytes);
     uint64_t now_ns = skein_now_ns();
     struct msg_peer *peer = next_unmeasured(pool, bytes);
     if (peer || (peer = next_measured(socket, bytes, now_ns)))

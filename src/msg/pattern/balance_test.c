@@ -118,8 +118,7 @@ only_a_released_request_is_written_off(void)
 {
     start_proxy(2, 0);
     struct skein_msg_socket *rep = dial(SKEIN_MSG_REP, BACK, 0);
-    MUST_BE(skein_msg_set(rep, SKEIN_MSG_HOLD, 3, NULL), -SKEIN_EINVALID);
-    MUST_BE(skein_msg_set(rep, SKEIN_MSG_HOLD, SKEIN_MSG_HOLD_UNTIL_RELEASE, NULL), 0);
+    MUST_BE(skein_msg_set(rep, SKEIN_MSG_HOLD, 4, NULL), -SKEIN_EINVALID);
     send_many(dial(SKEIN_MSG_DEALER, FRONT, 0), "long", 9);
     struct skein_msg held[] = {msg_test_recv(rep), msg_test_recv(rep)}, none;
     MUST_BE(skein_msg_recv(rep, &none, msg_test_soon()), -SKEIN_ETIMEDOUT);
@@ -134,10 +133,52 @@ a_worker_may_keep_an_ignored_request(void)
 {
     start_proxy(1, 0);
     struct skein_msg_socket *rep = dial(SKEIN_MSG_REP, BACK, 0);
+    MUST_BE(skein_msg_set(rep, SKEIN_MSG_HOLD, SKEIN_MSG_HOLD_UNTIL_RECEIVE, NULL), 0);
     send_many(dial(SKEIN_MSG_DEALER, FRONT, 0), "note", 2);
     struct skein_msg ignored = msg_test_recv(rep);
     msg_test_expect_text(rep, "note");
     skein_msg_release(&ignored, 1);
+}
+
+/* The paused server holds one request, and so is never again the least busy while others answer. */
+static void
+requests_avoid_a_paused_server(void)
+{
+    struct skein_msg_socket *req = listen_at(SKEIN_MSG_REQ, BACK, 0, 0);
+    struct skein_msg_socket *paused = dial(SKEIN_MSG_REP, BACK, 0);
+    for (int i = 0; i < 2; i++)
+        spawn(worker_main, dial(SKEIN_MSG_REP, BACK, 0));
+    unsigned failed_count = 0;
+    for (int i = 0; i < 60; i++) {
+        struct skein_msg request = msg_test_text("job"), reply;
+        failed_count += skein_msg_request(req, &request, &reply, SKEIN_NEVER) < 0;
+        skein_msg_release(&reply, 1);
+    }
+    EXPECT(failed_count == 1 && received_count(paused) == 1);
+    EXPECT(received_count(test.sockets[2]) >= 29 && received_count(test.sockets[3]) >= 29);
+}
+
+static void
+late_worker_main(void *socket)
+{
+    sleep_ms(60000);
+    worker_main(socket);
+}
+
+static void
+closing_waits_for_a_busy_worker(void)
+{
+    static const char job[10000];
+    struct skein_msg_socket *pull = listen_at(SKEIN_MSG_PULL, BACK, 0, 0);
+    struct skein_msg_socket *push;
+    MUST_BE(skein_msg_open(&push, SKEIN_MSG_PUSH, NULL, NULL), 0);
+    MUST(skein_msg_connect(push, BACK, NULL, NULL) >= 0);
+    spawn(late_worker_main, pull);
+    for (int i = 0; i < 300; i++)
+        MUST_BE(skein_msg_send(push, job, sizeof(job), SKEIN_NEVER), 0);
+    MUST_BE(skein_msg_close(push, SKEIN_NEVER, NULL), 0);
+    sleep_ms(300 * test.job_ms);
+    EXPECT(test.done_count == 300);
 }
 
 static void
@@ -280,6 +321,8 @@ main(void)
                               a_hung_worker_does_not_stall_an_unmeasured_one,
                               only_a_released_request_is_written_off,
                               a_worker_may_keep_an_ignored_request,
+                              requests_avoid_a_paused_server,
+                              closing_waits_for_a_busy_worker,
                               unanswered_requests_delay_nobody,
                               queued_requests_are_not_forgotten,
                               a_deadline_counts_the_wait_behind_a_proxy,

@@ -4,9 +4,8 @@
  * worker that polls, or that runs several requests at once, asks for more while it still has them.
  * It reports their number, so that the sender does not write them off (balance.c).
  *
- * A program may also keep a request that it will never answer, as a garbage collector does, and
- * that must not block the pool. So a request stops counting at the next receive or poll, unless the
- * program has chosen SKEIN_MSG_HOLD_UNTIL_RELEASE.
+ * A program with a garbage collector may also keep a request that it will never answer, and that
+ * must not block the pool. It can choose that a request stops counting at the next receive or poll.
  *
  * Each has an entry in its peer's store, keyed by the request's id. A thread may release its copy
  * at any time, even after the socket has closed, so it only drops a reference to the entry, which a
@@ -36,14 +35,20 @@ forget(struct msg_peer *peer, struct msg_entry *entry)
     msg_held_unref(entry);
 }
 
+static bool
+holds_until_release(const struct skein_msg_socket *socket)
+{
+    return socket->settings.hold == SKEIN_MSG_HOLD_DEFAULT ||
+           socket->settings.hold == SKEIN_MSG_HOLD_UNTIL_RELEASE;
+}
+
 uint64_t
 msg_held_count(struct msg_peer *peer)
 {
     const struct skein_msg_socket *socket = peer->socket;
     list_for_each_safe (link, &peer->sender.requests.entries) {
         struct msg_entry *entry = LIST_ENTRY(link, struct msg_entry, link);
-        if (socket->settings.hold == SKEIN_MSG_HOLD_UNTIL_RELEASE ||
-            (entry->id && entry->serial == socket->pool.ask_serial))
+        if (holds_until_release(socket) || (entry->id && entry->serial == socket->pool.ask_serial))
             break;
         forget(peer, entry);
     }
@@ -90,8 +95,7 @@ msg_held_add(struct msg_peer *peer, const struct skein_msg *request)
 {
     struct msg_sender *sender = &peer->sender;
     /* A fiber does not poll, so the count of finished messages shows when it receives again. */
-    if (!peer->socket->pool.is_pumped &&
-        peer->socket->settings.hold != SKEIN_MSG_HOLD_UNTIL_RELEASE)
+    if (!peer->socket->pool.is_pumped && !holds_until_release(peer->socket))
         return;
     /* A raw ROUTER passes the request's id on as a part, so its message holds nothing. */
     if (peer->state != PEER_READY || peer->role != ROLE_ANSWER || !sender->wants_reports ||

@@ -143,11 +143,11 @@ only_the_default_linger_starts_over(bool chosen)
     struct skein_msg_options options = {.linger_ns = chosen ? 5 * SECOND_NS : 0};
     struct skein_msg_socket *push = NULL;
     MUST_BE(skein_msg_open(&push, SKEIN_MSG_PUSH, &options, NULL), 0);
+    struct msg_linger expired = {.until_ns = 1};
+    MUST_BE(msg_linger_next(push, &expired, SKEIN_NEVER), 0);
     struct skein_msg_socket *pull = msg_test_dial(
         SKEIN_MSG_PULL, NULL, msg_test_listen(push, TCP, NULL), SKEIN_MSG_DIALECT_MSG);
-    struct msg_linger expired = {.until_ns = 1};
     MUST_BE(skein_msg_wait_peers(push, 1, msg_test_soon()), 0);
-    MUST_BE(msg_linger_next(push, &expired, SKEIN_NEVER), 0);
     msg_test_send(push, "job");
     MUST_BE(skein_msg_flush(push, msg_test_soon()), 0);
     MUST_BE(msg_linger_next(push, &expired, SKEIN_NEVER) == 0, chosen);

@@ -5,6 +5,7 @@
 
 #include <errno.h>
 
+#include "skein/file.h"
 #include "tests/support/msg_fixture.h"
 
 #define URL "inproc://publish"
@@ -207,12 +208,38 @@ authorization(void *arg)
     return 0;
 }
 
+/* The kernel completes the connection, but nobody answers, as with a stalled publisher. */
+static int
+silent_publisher(void *arg)
+{
+    char url[64];
+    struct skein_endpoint at;
+    int listener = skein_net_listen(&net_test_loopback, NULL);
+    MUST(listener >= 0 && skein_net_local(listener, &at) == 0);
+    snprintf(url, sizeof(url), "tcp://127.0.0.1:%u", at.addr.port);
+    for (int is_msg_rs = 0; is_msg_rs < 2; is_msg_rs++) {
+        struct skein_msg_socket *sub =
+            msg_test_open(SKEIN_MSG_SUB, &(struct skein_msg_options){.handshake_ns = SECOND_NS});
+        struct skein_msg_endpoint_options endpoint = {.no_extensions = is_msg_rs};
+        MUST(skein_msg_connect(sub, url, &endpoint, NULL) >= 0);
+        MUST_BE(skein_msg_subscribe(sub, "a", 1), 0);
+        MUST_BE(skein_msg_wait_peers(sub, 1, msg_test_soon()), 0);
+        uint64_t deadline_ns = is_msg_rs ? msg_test_soon() : skein_deadline_in(300 * MS_NS);
+        MUST_BE(skein_msg_wait_subscribed(sub, deadline_ns), is_msg_rs ? 0 : -SKEIN_ETIMEDOUT);
+        MUST(is_msg_rs || strstr(skein_msg_last_error(sub), "no_extensions"));
+        msg_test_abort(sub);
+    }
+    skein_close(listener);
+    return 0;
+}
+
 static void
 run_cases(void **state)
 {
     net_test_run(policies);
     net_test_run(last_values);
     net_test_run(authorization);
+    net_test_run(silent_publisher);
 }
 
 int

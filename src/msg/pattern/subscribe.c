@@ -6,9 +6,8 @@
 #include "base/usage.h"
 #include "msg/pattern.h"
 
-/* msg-rs never answers the offer of extensions. A publisher that is silent for this fraction of
- * handshake_ns is assumed to be msg-rs. */
-#define OFFER_WAIT_DIVISOR 10
+/* How often a subscriber looks whether a silent publisher has turned out to be msg-rs. */
+#define LOOK_NS (20 * MS_NS)
 
 struct filter {
     const void *text;
@@ -148,9 +147,8 @@ pending_until_ns(const struct msg_peer *peer, uint64_t now_ns)
         return control->filter_ack_count == control->filter_count ? 0 : SKEIN_NEVER;
     if (peer->traffic.send_queue_bytes > 0)
         return now_ns + MS_NS;
-    uint64_t until_ns =
-        msg_after(peer->ready_ns, peer->socket->options.handshake_ns / OFFER_WAIT_DIVISOR);
-    return control->offered && control->read_count == 0 && until_ns > now_ns ? until_ns : 0;
+    /* msg-rs never answers the offer of extensions, but a stalled Skein publisher is as silent. */
+    return control->offered && control->read_count == 0 ? now_ns + LOOK_NS : 0;
 }
 
 int
@@ -170,8 +168,15 @@ skein_msg_wait_subscribed(struct skein_msg_socket *socket, uint64_t deadline_ns)
         if (until_ns == 0)
             break;
         int rc = msg_socket_wait(socket, &socket->changed, msg_min(until_ns, deadline_ns));
-        if (rc < 0 && (rc != -SKEIN_ETIMEDOUT || until_ns >= skein_deadline_nearest(deadline_ns)))
-            return rc;
+        if (rc == 0 || (rc == -SKEIN_ETIMEDOUT && until_ns < skein_deadline_nearest(deadline_ns)))
+            continue;
+        struct msg_peers *peers = &socket->peers;
+        if (rc == -SKEIN_ETIMEDOUT && peers->count > 0 &&
+            !peers->ready[at % peers->count]->extended)
+            msg_peer_note_error(peers->ready[at % peers->count],
+                                "the publisher has not answered; if it is msg-rs, connect with "
+                                "no_extensions");
+        return rc;
     }
     int error = socket->filters.error;
     socket->filters.error = 0;

@@ -570,6 +570,8 @@ msg_control_on_drained(struct msg_peer *peer)
     uint64_t deadline_ns = skein_deadline_in(FAREWELL_NS);
     peer->shut_down = true;
     skein_timer_cancel(&peer->timer);
+    if (awaited)
+        msg_watch_by_keepalive(peer);
     if (skein_stream_shutdown(peer->stream, awaited ? SKEIN_NEVER : deadline_ns) < 0 || done)
         msg_peer_fail(peer, -SKEIN_ECLOSED, "the socket was closed");
     else if (peer->state == PEER_READY && !awaited)

@@ -259,7 +259,7 @@ reserve(struct msg_peer *peer)
 {
     struct skein_msg_socket *socket = peer->socket;
     struct msg_partials *partials = &socket->partials;
-    size_t bytes = peer->input.run_bytes + peer->input.need_bytes;
+    size_t bytes = peer->input.run_bytes + msg_max(peer->input.need_bytes, peer->input.layer_bytes);
     size_t bytes_max = socket->options.recv_bytes_max;
     if (bytes <= UNRESERVED_BYTES_MAX || bytes <= peer->input.reserved_bytes)
         return true;
@@ -317,10 +317,14 @@ read_stream(struct msg_peer *peer)
         on_idle(peer);
     else if (n == -SKEIN_ETIMEDOUT && deadline_ns <= skein_now_ns())
         on_stalled(peer);
+    else if (n == -SKEIN_EAGAIN)
+        input->layer_bytes = msg_min(2 * msg_max(input->layer_bytes, MSG_LAYER_BYTES_FIRST),
+                                     peer->socket->options.message_bytes_max);
     else if (n <= 0)
         on_end(peer, n);
     if (n <= 0)
         return 0;
+    input->layer_bytes = 0;
     input->end += n;
     if (bulk)
         input->buffer_bytes = BUFFER_BYTES_MIN;

@@ -137,3 +137,13 @@ msg_watch_start(struct msg_peer *peer)
     watch->is_running =
         skein_spawn(&peer->writer, "msg-watch", watch_main, peer, SKEIN_STACK_LARGE) == 0;
 }
+
+void
+msg_watch_by_keepalive(struct msg_peer *peer)
+{
+    static const int64_t values[BASE_COUNT_OF(keepalive_names)] = {3, 5, 5, 1};
+    int handle = skein_stream_socket(peer->stream);
+    for (size_t i = 0; handle >= 0 && i < BASE_COUNT_OF(keepalive_names); i++)
+        if (skein_net_set(handle, keepalive_names[i], values[i]) < 0)
+            return; /* it is no TCP connection */
+}

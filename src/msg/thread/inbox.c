@@ -98,7 +98,7 @@ hand_over(struct skein_msgt *socket, bool has_expired, bool *out_sleep)
     handoff_move(&pump->queue, &pump->in_hand);
     socket->core->pool.owes_message = window->owes_message;
     if (window->is_asking || window->waiter_count > pump->queue.count ||
-        (window->is_exported && socket->core->settings.hold == SKEIN_MSG_HOLD_DEFAULT))
+        (window->is_exported && socket->core->settings.hold == SKEIN_MSG_HOLD_UNTIL_TAKE))
         socket->core->pool.ask_serial++;
     window_adapt(window, has_starved, skein_coarse_now_ns());
     window->is_worker = socket->core->pool.is_worker;

@@ -9,6 +9,7 @@
 
 #include "base/mem.h"
 #include "http/ws/stream.h"
+#include "msg/peer.h"
 #include "msg/socket.h"
 #include "msg/transport/builtin.h"
 #include "skein/fiber.h"
@@ -87,6 +88,13 @@ speaks_sp(const struct skein_ws *ws)
     return info.protocol != NULL;
 }
 
+static struct skein_stream *
+stream_of(struct skein_ws *ws)
+{
+    ws_meter(ws, MSG_LAYER_BYTES_FIRST);
+    return speaks_sp(ws) ? ws_stream_of_records(ws) : skein_ws_stream(ws);
+}
+
 static int
 connect_lower(void *arg, struct skein_stream **out_stream, uint64_t deadline_ns)
 {
@@ -122,7 +130,7 @@ dial(const char *scheme, const struct skein_msg_place *place, struct skein_strea
         rc = -SKEIN_EPROTO;
     }
     if (rc == 0)
-        *out_stream = sp ? ws_stream_of_records(ws) : skein_ws_stream(ws);
+        *out_stream = stream_of(ws);
     else if (status != 0)
         snprintf(out_why, SKEIN_MSG_WHY_BYTES,
                  "the WebSocket handshake failed (HTTP status %d); check the path, the pattern and "
@@ -201,7 +209,7 @@ prepare(void *arg, struct skein_stream **stream, char out_why[SKEIN_MSG_WHY_BYTE
     skein_http_server_serve(listener->server, *stream);
     skein_deadline_pop(&deadline);
     skein_local_set(&accepted, NULL);
-    *stream = !ws ? NULL : speaks_sp(ws) ? ws_stream_of_records(ws) : skein_ws_stream(ws);
+    *stream = ws ? stream_of(ws) : NULL;
     if (ws)
         return 0;
     snprintf(out_why, SKEIN_MSG_WHY_BYTES,
