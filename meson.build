@@ -106,8 +106,8 @@ subdir('sim')
 subdir('kv')
 
 # The installed libraries export only skein_*; tools/pack-libraries explains how.
-# The soversion stays, because no release changes the layout of a public struct.
-soversion = '1'
+# The soversion stays while public structs grow only into their reserved words.
+soversion = '2'
 subdir('packaging/parts')
 # Plain ar offers each object to every installed linker plug-in, which doubles its time if LLVM's is
 # among them.
@@ -161,7 +161,7 @@ foreach name, part : parts
 endforeach
 
 # -lskein finds a linker script, which takes the parts that a program calls. dlopen finds
-# libskein.so.1, which has no code and loads them all.
+# libskein.so.2, which has no code and loads them all.
 libskein_script = configure_file(input: 'packaging/libskein.so.in', output: 'libskein.so',
   configuration: {'PARTS': ' '.join(linked_sonames)}, install: true, install_dir: get_option('libdir'))
 libskein = shared_library('skein', 'packaging/all_parts.c', name_suffix: 'so.' + soversion,

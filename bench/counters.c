@@ -35,14 +35,26 @@ apply(void *table, const struct skein_command *name, struct skein_reply *reply)
     skein_reply_put(reply, &count, sizeof count);
 }
 
+static int
+increment(const char *name, size_t bytes, uint64_t *out_count)
+{
+    const struct skein_partition_request request = {
+        .key = "", .command = name, .command_bytes = bytes, .write = true};
+    struct skein_bytes reply;
+    int rc = skein_node_request(node, &request, &reply, SKEIN_NEVER);
+    if (rc == 0 && reply.count == sizeof *out_count)
+        memcpy(out_count, reply.data, sizeof *out_count);
+    skein_bytes_unref(&reply);
+    return rc;
+}
+
 static void
 write_until_over(void *number)
 {
     char name[32];
     size_t bytes = (size_t)snprintf(name, sizeof name, "counter-%08u", (unsigned)(uintptr_t)number);
     for (uint64_t last = 0, count = 0; !is_over; last = count, write_count++)
-        if (skein_node_write(node, "", 0, name, bytes, &count, sizeof count) < 0 ||
-            (last != 0 && count != last + 1))
+        if (increment(name, bytes, &count) < 0 || (last != 0 && count != last + 1))
             is_over = has_failed = true;
 }
 
@@ -86,7 +98,7 @@ static int
 start(void *arg, struct skein_node *started, const char *listen, char out_why[512])
 {
     struct skein_addr addr;
-    char why[256];
+    char why[SKEIN_WHY_BYTES_MAX];
     int rc = skein_option_address(NULL, listen, &addr, why);
     if (rc < 0 || (rc = listener = skein_socket_listen(&addr, 16)) < 0)
         return rc;

@@ -82,17 +82,17 @@ static int
 run(void *subject)
 {
     bool sql = strcmp(subject, "postgres") == 0;
-    struct skein_db_error error;
+    char why[SKEIN_WHY_BYTES_MAX];
     struct prng prng;
     int rc = 0;
     prng_init(&prng, 1);
     for (size_t i = 0; i < connection_count && rc == 0; i++)
-        rc = sql ? skein_db_open(&dbs[i], url, NULL, &error, SKEIN_NEVER)
-                 : skein_redis_open(&clients[i], url, NULL, error.text, SKEIN_NEVER);
+        rc = sql ? skein_db_open_why(&dbs[i], url, NULL, why, SKEIN_NEVER)
+                 : skein_redis_open(&clients[i], url, NULL, why, SKEIN_NEVER);
     size_t fiber_count = connection_count * (sql ? 1 : width);
     uint64_t begun_ns = skein_now_ns();
     end_ns = begun_ns + duration_ns;
-    rc = rc < 0 ? fail(rc, error.text)
+    rc = rc < 0 ? fail(rc, why)
                 : skein_for_each(fiber_count, fiber_count, sql ? select_points : get_values, &prng);
     if (rc == 0)
         printf("%.0f %llu\n", (double)done_count * 1e9 / (double)(skein_now_ns() - begun_ns),
@@ -109,7 +109,7 @@ main(int argc, char **argv)
 {
     /* Neither pinned nor polling, like the programs that it is compared with. */
     const struct skein_runtime_options options = {.shard_count = 1};
-    char why[SKEIN_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     int result;
     if (argc == 6) {
         url = argv[2];

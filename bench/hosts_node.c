@@ -206,7 +206,7 @@ node_main(void *arg)
     struct hosts_options *options = arg;
     struct node node = {.options = options};
     struct skein_addr addr;
-    char peers[128], why[SKEIN_REPLICA_WHY_BYTES] = "";
+    char peers[128], why[SKEIN_WHY_BYTES_MAX] = "";
     snprintf(peers, sizeof(peers), "1=127.0.0.1:%u,2=127.0.0.1:%u,3=127.0.0.1:%u",
              options->peer_ports[0], options->peer_ports[1], options->peer_ports[2]);
     const struct skein_replica_options replica = {.cluster_name = "hosts",
@@ -232,7 +232,7 @@ node_main(void *arg)
         fprintf(stderr, "hosts: node %u: %s %s\n", options->node, skein_error_text(rc), why);
     if (listener >= 0)
         skein_close(listener);
-    skein_replica_stop(node.replica, skein_deadline_in(5 * SECOND_NS));
+    skein_replica_close(node.replica, skein_deadline_in(5 * SECOND_NS));
     return rc < 0;
 }
 
@@ -240,7 +240,7 @@ int
 hosts_node_run(struct hosts_options *options)
 {
     struct skein_runtime_options runtime = {.shard_count = 1};
-    char why[SKEIN_WHY_BYTES] = "";
+    char why[SKEIN_WHY_BYTES_MAX] = "";
     int result = 1;
     if (skein_runtime_run(&runtime, node_main, options, &result, why) < 0)
         fprintf(stderr, "hosts: %s\n", why);

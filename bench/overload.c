@@ -66,7 +66,7 @@ overload_shard(int cpu, int (*main_fn)(void *arg), void *arg)
 {
     struct skein_backend_options options = {.kind = SKEIN_BACKEND_AUTO};
     struct skein_backend_choice choice;
-    struct backend *backend;
+    struct skein_backend *backend;
     struct skein_shard *shard;
     cpu_set_t set;
     CPU_ZERO(&set);

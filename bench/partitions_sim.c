@@ -27,7 +27,7 @@ node_main(void *arg)
     uint32_t number = ((struct sim_host *)arg)->number;
     struct skein_partitions_options options = {.policy = {.replica_count = 3, .move_count_max = 8}};
     struct skein_partitions *node;
-    char why[SKEIN_REPLICA_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     skein_assert(sim_partitions_open(&node, number, root_count, options) == 0);
     shards[number] = partition_api_shard(node);
     while (skein_sleep(skein_deadline_in(SECOND_NS)) == 0) {

@@ -299,7 +299,7 @@ measure_ours(int (*main_fn)(void *arg), uint64_t count, uint64_t idle_poll_ns)
 {
     struct skein_runtime_options options = SKEIN_RUNTIME_OPTIONS_INIT;
     struct ours ours = {.count = count};
-    char why[SKEIN_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     int result;
     options.shard_count = 2;
     options.cpus = "0-1";

@@ -228,7 +228,7 @@ main(int argc, char **argv)
         return 64;
     }
     struct skein_runtime_options options = SKEIN_RUNTIME_OPTIONS_INIT;
-    char why[SKEIN_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     int result = 1;
     options.shard_count = 1;
     options.pin = false;

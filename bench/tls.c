@@ -49,7 +49,7 @@ ours_main(void *arg)
     struct skein_stream *stream = skein_stream_from_socket(end->socket);
     struct skein_tls_info info;
     struct skein_tls *tls;
-    must(skein_tls_open(&tls, &options, NULL) == 0, "open a context");
+    must(skein_tls_open_why(&tls, &options, NULL) == 0, "open a context");
     int rc = end->sends ? skein_tls_connect(tls, &stream, NULL, NULL, SKEIN_NEVER)
                         : skein_tls_accept(tls, &stream, NULL, SKEIN_NEVER);
     must(rc == 0 && skein_tls_info(stream, &info) == 0, "shake hands");
@@ -72,7 +72,7 @@ static void
 ours(struct end *end)
 {
     struct skein_runtime_options options = SKEIN_RUNTIME_OPTIONS_INIT;
-    char why[SKEIN_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     int result;
     options.shard_count = 1;
     options.stall_ns = SKEIN_NEVER;

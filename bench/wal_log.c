@@ -73,7 +73,7 @@ append_until(struct run *run, uint32_t blocks, uint64_t end_ns, uint64_t recycle
     struct wal *wal = run->wal;
     struct wal_stats stats = {0};
     size_t bytes = (size_t)blocks * WAL_PAYLOAD_BYTES - WAL_FRAME_HEAD_BYTES - WAL_ENTRY_HEAD_BYTES;
-    struct bytes_buf *data = bytes_new(bytes);
+    struct skein_bytes_buf *data = bytes_new(bytes);
     memset(data->data, 'w', bytes);
     uint64_t first = run->index;
     struct raft_entry entry = {.term = 1, .data = bytes_of(data, bytes)};

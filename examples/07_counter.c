@@ -10,7 +10,6 @@
 #include <string.h>
 
 #include "skein/core.h"
-#include "skein/machine.h"
 #include "skein/replica.h"
 #include "skein/runtime.h"
 #include "skein/table.h"
@@ -82,9 +81,7 @@ node_main(void *arg)
     struct skein_addr addr = {.ip = {[10] = 255, 255, 127, 0, 0, 1},
                               .port = (uint16_t)atoi(argv[4])};
     struct skein_scope clients;
-    struct skein_machine_extras extras = SKEIN_MACHINE_EXTRAS_INIT;
-    extras.replies_on_all_nodes = true;
-    if (skein_replica_open_with(&replica, &options, &extras, why) < 0)
+    if (skein_replica_open(&replica, &options, why) < 0)
         return fprintf(stderr, "07_counter: %s\n", why), 1;
     int listener = skein_socket_listen(&addr, 64), handle = listener;
     skein_scope_init(&clients);

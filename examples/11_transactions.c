@@ -368,7 +368,6 @@ describe(struct skein_node_options *options, struct skein_machine_extras *extras
     extras->next_timer_ms = next_timer_ms;
     extras->timer_command = &timer_command;
     extras->timer_command_bytes = sizeof timer_command;
-    extras->replies_on_all_nodes = true;
 }
 
 int

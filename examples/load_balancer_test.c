@@ -111,7 +111,7 @@ balances(void *arg)
         .argv = argv,
         .streams = {SKEIN_CHILD_NULL, SKEIN_CHILD_PIPE, SKEIN_CHILD_INHERIT},
         .parent_death_signal = SIGKILL};
-    if (!CHECK(check, skein_child_open(&child, &options) == 0))
+    if (!CHECK(check, skein_child_open_why(&child, &options, NULL) == 0))
         return 0;
     if (!read_address(check, child, &front))
         return 0;

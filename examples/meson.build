@@ -1,8 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 # Short programs that use nothing but include/skein; each is run by a test, and
 # installed as source. tests/packaging/install_test.sh compiles them from what is installed.
-no_old_forms = '-DSKEIN_NO_OLD_FORMS'
-example = {'include_directories': include_directories('../include'), 'c_args': no_old_forms}
+example = {'include_directories': include_directories('../include')}
 example_load_balancer = executable('04_load_balancer', '04_load_balancer.c',
   kwargs: example, dependencies: [net, core])
 

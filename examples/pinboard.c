@@ -194,7 +194,5 @@ main(int argc, char **argv)
     options.start = start;
     options.stop = stop;
     setvbuf(stdout, NULL, _IOLBF, 0);
-    struct skein_machine_extras extras = SKEIN_MACHINE_EXTRAS_INIT;
-    extras.replies_on_all_nodes = true;
-    return skein_node_main_with(&options, &extras, argc, argv);
+    return skein_node_main(&options, argc, argv);
 }

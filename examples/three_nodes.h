@@ -8,7 +8,6 @@
 #include <sys/stat.h>
 
 #include "skein/core.h"
-#include "skein/machine.h"
 #include "skein/replica.h"
 #include "skein/runtime.h"
 
@@ -37,9 +36,7 @@ three_nodes_start(struct three_nodes *nodes, unsigned i)
     options.machine = nodes->machine;
     options.tick_ns = SKEIN_SECOND / 50;
     options.segment_bytes = 1 << 20;
-    struct skein_machine_extras extras = SKEIN_MACHINE_EXTRAS_INIT;
-    extras.replies_on_all_nodes = true;
-    int rc = skein_replica_open_with(&nodes->node[i], &options, &extras, why);
+    int rc = skein_replica_open(&nodes->node[i], &options, why);
     if (rc < 0)
         fprintf(stderr, "node %u: %s\n", i + 1, why);
     return rc;

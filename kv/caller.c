@@ -28,7 +28,7 @@ struct kv_caller {
     uint32_t connect_count; /* the connections opened during this call */
     uint32_t refused_count; /* how many connections in a row were refused */
     int refusal; /* the last node's error, if all nodes refused before any command was sent */
-    char why[256];
+    char why[SKEIN_WHY_BYTES_MAX];
 };
 
 /* A node that is silent for this long may be frozen, so the caller tries another node. */

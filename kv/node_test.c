@@ -36,7 +36,7 @@ metrics_body(struct fixture *f)
         return;
     expect(f, "SET k v", "+OK");
     expect(f, "GET k", "$v");
-    struct skein_snapshot *snapshot = skein_snapshot_open();
+    struct skein_snapshot *snapshot = skein_metrics_snapshot_open();
     CHECK(&f->check, skein_metrics_gather(snapshot, soon()) == 0);
     for (int format = SKEIN_FORMAT_PROMETHEUS; format <= SKEIN_FORMAT_OPENMETRICS; format++) {
         struct wire_writer text = {0};

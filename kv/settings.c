@@ -25,7 +25,8 @@
 #define FIELD(member) SKEIN_OPTION_FIELD(struct kv_settings, member)
 
 static int
-parse_slowlog(const struct skein_option *row, const char *text, void *field, char out_why[256])
+parse_slowlog(const struct skein_option *row, const char *text, void *field,
+              char out_why[SKEIN_WHY_BYTES_MAX])
 {
     if (strcmp(text, "-1") != 0)
         return skein_option_number(row, text, field, out_why);
@@ -34,7 +35,8 @@ parse_slowlog(const struct skein_option *row, const char *text, void *field, cha
 }
 
 static int
-parse_policy(const struct skein_option *row, const char *text, void *field, char out_why[256])
+parse_policy(const struct skein_option *row, const char *text, void *field,
+             char out_why[SKEIN_WHY_BYTES_MAX])
 {
     for (enum kv_evict_policy policy = 0; policy < KV_EVICT_POLICY_COUNT; policy++) {
         if (strcasecmp(text, kv_evict_policy_name(policy)) == 0) {
@@ -42,7 +44,7 @@ parse_policy(const struct skein_option *row, const char *text, void *field, char
             return 0;
         }
     }
-    snprintf(out_why, 256,
+    snprintf(out_why, SKEIN_WHY_BYTES_MAX,
              "one of noeviction, allkeys-lru, allkeys-lfu, allkeys-random, volatile-lru, "
              "volatile-lfu, volatile-random, volatile-ttl");
     return -SKEIN_EINVALID;
@@ -50,7 +52,7 @@ parse_policy(const struct skein_option *row, const char *text, void *field, char
 
 int
 kv_parse_redis_mode(const struct skein_option *row, const char *text, void *field,
-                    char out_why[256])
+                    char out_why[SKEIN_WHY_BYTES_MAX])
 {
     static const char *const names[] = {[KV_REDIS_BOTH] = "both",
                                         [KV_REDIS_STANDALONE] = "standalone",
@@ -61,12 +63,13 @@ kv_parse_redis_mode(const struct skein_option *row, const char *text, void *fiel
             return 0;
         }
     }
-    snprintf(out_why, 256, "standalone, cluster or both");
+    snprintf(out_why, SKEIN_WHY_BYTES_MAX, "standalone, cluster or both");
     return -SKEIN_EINVALID;
 }
 
 static int
-parse_read_level(const struct skein_option *row, const char *text, void *field, char out_why[256])
+parse_read_level(const struct skein_option *row, const char *text, void *field,
+                 char out_why[SKEIN_WHY_BYTES_MAX])
 {
     for (enum replica_level level = REPLICA_LINEARIZABLE; level <= REPLICA_LEASE; level++) {
         if (strcasecmp(text, replica_level_name(level)) == 0) {
@@ -74,13 +77,13 @@ parse_read_level(const struct skein_option *row, const char *text, void *field, 
             return 0;
         }
     }
-    snprintf(out_why, 256, "linearizable or lease");
+    snprintf(out_why, SKEIN_WHY_BYTES_MAX, "linearizable or lease");
     return -SKEIN_EINVALID;
 }
 
 static int
 parse_redis_version(const struct skein_option *row, const char *text, void *field,
-                    char out_why[256])
+                    char out_why[SKEIN_WHY_BYTES_MAX])
 {
     uint32_t parts[3] = {0};
     size_t count = 0;
@@ -97,22 +100,24 @@ parse_redis_version(const struct skein_option *row, const char *text, void *fiel
         *(uint32_t *)field = parts[0] << 16 | parts[1] << 8 | parts[2];
         return 0;
     }
-    snprintf(out_why, 256, "a version such as 8.8.0");
+    snprintf(out_why, SKEIN_WHY_BYTES_MAX, "a version such as 8.8.0");
     return -SKEIN_EINVALID;
 }
 
 static int
-parse_events(const struct skein_option *row, const char *text, void *field, char out_why[256])
+parse_events(const struct skein_option *row, const char *text, void *field,
+             char out_why[SKEIN_WHY_BYTES_MAX])
 {
     if (kv_events_parse((struct kv_arg){(const uint8_t *)text, strlen(text)}, field))
         return 0;
-    snprintf(out_why, 256, "some of the letters %s", KV_EVENTS_LETTERS);
+    snprintf(out_why, SKEIN_WHY_BYTES_MAX, "some of the letters %s", KV_EVENTS_LETTERS);
     return -SKEIN_EINVALID;
 }
 
 /* The value "auto" leaves the field at 0, which derive() replaces. */
 static int
-parse_room(const struct skein_option *row, const char *text, void *field, char out_why[256])
+parse_room(const struct skein_option *row, const char *text, void *field,
+           char out_why[SKEIN_WHY_BYTES_MAX])
 {
     if (strcmp(text, "auto") != 0)
         return skein_option_bytes(row, text, field, out_why);
@@ -121,7 +126,8 @@ parse_room(const struct skein_option *row, const char *text, void *field, char o
 }
 
 static int
-parse_limit(const struct skein_option *row, const char *text, void *field, char out_why[256])
+parse_limit(const struct skein_option *row, const char *text, void *field,
+            char out_why[SKEIN_WHY_BYTES_MAX])
 {
     if (strcmp(text, "auto") != 0)
         return skein_option_bytes(row, text, field, out_why);
@@ -130,7 +136,8 @@ parse_limit(const struct skein_option *row, const char *text, void *field, char 
 }
 
 static int
-parse_tls_listen(const struct skein_option *row, const char *text, void *field, char out_why[256])
+parse_tls_listen(const struct skein_option *row, const char *text, void *field,
+                 char out_why[SKEIN_WHY_BYTES_MAX])
 {
     BASE_CONTAINER_OF(field, struct kv_settings, store.server.access.tls_listen)->has_tls_port =
         true;
@@ -138,11 +145,12 @@ parse_tls_listen(const struct skein_option *row, const char *text, void *field, 
 }
 
 int
-kv_parse_store(const struct skein_option *row, const char *text, void *field, char out_why[256])
+kv_parse_store(const struct skein_option *row, const char *text, void *field,
+               char out_why[SKEIN_WHY_BYTES_MAX])
 {
     int rc = kv_store_parse(text, field);
     if (rc < 0)
-        snprintf(out_why, 256, "one of memory, lmdb");
+        snprintf(out_why, SKEIN_WHY_BYTES_MAX, "one of memory, lmdb");
     return rc;
 }
 
@@ -308,11 +316,12 @@ largest_set_bytes(const struct kv_server_options *server)
 }
 
 static int
-check_room(const struct kv_settings *settings, const char *flag, uint64_t bytes, char out_why[256])
+check_room(const struct kv_settings *settings, const char *flag, uint64_t bytes,
+           char out_why[SKEIN_WHY_BYTES_MAX])
 {
     if (bytes >= largest_set_bytes(&settings->store.server))
         return 0;
-    snprintf(out_why, 256,
+    snprintf(out_why, SKEIN_WHY_BYTES_MAX,
              "%s: %" PRIu64
              " is too small for a key and a value of the permitted sizes; give at least %" PRIu64
              ", or lower --value-bytes-max",
@@ -321,14 +330,14 @@ check_room(const struct kv_settings *settings, const char *flag, uint64_t bytes,
 }
 
 static int
-check_command_room(const struct kv_settings *settings, char out_why[256])
+check_command_room(const struct kv_settings *settings, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     return check_room(settings, "--command-bytes-max", settings->node.replica.command_bytes_max,
                       out_why);
 }
 
 static int
-check_query_room(const struct kv_settings *settings, char out_why[256])
+check_query_room(const struct kv_settings *settings, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     return check_room(settings, "--query-bytes-max", settings->store.server.query_bytes_max,
                       out_why);
@@ -352,12 +361,12 @@ contradiction(const struct kv_settings *settings)
 }
 
 static int
-check_access(const struct kv_settings *settings, char out_why[256])
+check_access(const struct kv_settings *settings, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     const struct kv_access_options *a = &settings->store.server.access;
     const char *why = contradiction(settings);
     if (why) {
-        snprintf(out_why, 256, "%s", why);
+        snprintf(out_why, SKEIN_WHY_BYTES_MAX, "%s", why);
         return -SKEIN_EINVALID;
     }
     if (node_trusts_network(&settings->node))
@@ -374,23 +383,23 @@ check_access(const struct kv_settings *settings, char out_why[256])
 }
 
 static int
-check_redirects(const struct kv_settings *settings, char out_why[256])
+check_redirects(const struct kv_settings *settings, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     const struct kv_server_options *server = &settings->store.server;
     if (!server->redirects || server->redis_mode != KV_REDIS_STANDALONE)
         return 0;
-    snprintf(out_why, 256,
+    snprintf(out_why, SKEIN_WHY_BYTES_MAX,
              "--redirect: a standalone server sends no redirections; give --redis-mode cluster");
     return -SKEIN_EINVALID;
 }
 
 static int
-check_read_level(const struct kv_settings *settings, char out_why[256])
+check_read_level(const struct kv_settings *settings, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     if (settings->store.server.read_level != REPLICA_LEASE ||
         settings->node.replica.lease_drift_ppm)
         return 0;
-    snprintf(out_why, 256,
+    snprintf(out_why, SKEIN_WHY_BYTES_MAX,
              "--read-level: leases need a bound on the drift of clocks; start every node with "
              "--lease-drift-ppm");
     return -SKEIN_EINVALID;
@@ -441,13 +450,6 @@ derive(const struct skein_config *config, struct kv_settings *settings)
         if (has_query_limit)
             fit_value_limit(server, server->query_bytes_max);
     }
-    /* Earlier releases accepted a command limit of 16M and a query limit of 32M regardless of
-     * --value-bytes-max. So these two values are not reported as too small, and the value limit is
-     * lowered to fit them. */
-    if (has_command_limit && *command_bytes == 16 * MIB)
-        fit_value_limit(server, *command_bytes);
-    if (has_query_limit && server->query_bytes_max == 32 * MIB)
-        fit_value_limit(server, server->query_bytes_max);
     if (!config_is_given(config, "reply-bytes-max"))
         fit_reply_limit(&server->limits);
     uint64_t largest = largest_set_bytes(server);
@@ -460,9 +462,10 @@ derive(const struct skein_config *config, struct kv_settings *settings)
 static void
 complain(struct skein_config *config, void *settings)
 {
-    static int (*const checks[])(const struct kv_settings *settings, char out_why[256]) = {
+    static int (*const checks[])(const struct kv_settings *settings,
+                                 char out_why[SKEIN_WHY_BYTES_MAX]) = {
         check_command_room, check_query_room, check_access, check_redirects, check_read_level};
-    char why[256];
+    char why[SKEIN_WHY_BYTES_MAX];
     derive(config, settings);
     node_settings_complain(config, settings);
     for (size_t i = 0; i < BASE_COUNT_OF(checks); i++)

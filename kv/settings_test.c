@@ -115,7 +115,7 @@ static void
 valid_store_has_no_complaint(void **state)
 {
     enum kv_store store;
-    char why[256] = "";
+    char why[SKEIN_WHY_BYTES_MAX] = "";
     assert_int_equal(kv_parse_store(NULL, "lmdb", &store, why), 0);
     assert_true(store == KV_STORE_LMDB && !why[0]);
 }

@@ -39,7 +39,7 @@ pause_ms(uint64_t ms)
 }
 
 static bool
-answer_space(struct backend *backend, struct backend_op *op)
+answer_space(struct skein_backend *backend, struct backend_op *op)
 {
     machine.look_count += strcmp(op->path, "data") == 0;
     *op->space = (struct backend_space){machine.free_bytes, UINT64_C(1) << 41};

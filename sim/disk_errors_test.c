@@ -56,7 +56,7 @@ struct trial {
     uint64_t begun[GROUP_COUNT_MAX], acknowledged[GROUP_COUNT_MAX];
     uint64_t backed_up[GROUP_COUNT_MAX];
     bool wants_writes; /* of node 2, which node 1 will miss */
-    char why[SKEIN_REPLICA_WHY_BYTES], failure[2 * SKEIN_REPLICA_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX], failure[2 * SKEIN_WHY_BYTES_MAX];
 };
 
 static void __attribute__((format(printf, 2, 3))) fail(struct trial *trial, const char *format, ...)
@@ -164,7 +164,7 @@ end_node(struct trial *trial, struct skein_replica *replica, int rc)
     int failure = trial->why[0] ? 0 : skein_replica_failure(replica, trial->why);
     if (rc < 0 && !trial->why[0] && trial->is_armed && trial->fault != ERROR_ONCE)
         snprintf(trial->why, sizeof trial->why, "it waits for " DATA " to work again");
-    skein_replica_stop(replica, skein_deadline_in(CALL_NS));
+    skein_replica_close(replica, skein_deadline_in(CALL_NS));
     return failure < 0 ? failure : rc;
 }
 
@@ -299,7 +299,7 @@ peer_main(void *arg)
 {
     struct sim_host *host = arg;
     struct trial *trial = host->world->owner;
-    char why[SKEIN_REPLICA_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     struct skein_replica *replica;
     int rc = open_node(trial, host->number, &replica, why);
     while (rc == 0 && (rc = skein_sleep(skein_deadline_in(20 * MS_NS))) == 0) {

@@ -224,7 +224,7 @@ fall_behind(struct node *node, uint32_t lost_count)
 static int
 open_node(struct node *node)
 {
-    char listen[32], ticket[SKEIN_CLUSTER_TICKET_BYTES], why[SKEIN_CLUSTER_WHY_BYTES];
+    char listen[32], ticket[SKEIN_CLUSTER_TICKET_BYTES], why[SKEIN_WHY_BYTES_MAX];
     struct skein_cluster_options options = {.key = &node->key,
                                             .listen = listen,
                                             .forget_ns = FORGET_NS,
@@ -240,7 +240,7 @@ open_node(struct node *node)
         options.secret = "sixteen bytes or more";
         options.discover = "seeds:10.0.0.1,10.0.0.2";
     }
-    return skein_cluster_open(&node->cluster, &options, why);
+    return skein_gossip_cluster_open(&node->cluster, &options, why);
 }
 
 static int

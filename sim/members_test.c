@@ -77,7 +77,7 @@ static bool
 change(const struct process *process, enum skein_members_kind kind, const char *nodes)
 {
     struct skein_members_status status = {.state = SKEIN_MEMBERS_RUNNING};
-    char why[SKEIN_REPLICA_WHY_BYTES] = "";
+    char why[SKEIN_WHY_BYTES_MAX] = "";
     uint64_t id = 0, deadline_ns = skein_deadline_in(CALL_NS);
     int rc = skein_members_change(process->replica, kind, nodes, false, &id, why);
     EXPECT(process->story, rc == 0 ? id != 0 : why[0] != '\0');
@@ -94,7 +94,7 @@ invite(const struct process *process)
 {
     struct story *story = process->story;
     struct skein_public_key key;
-    char why[SKEIN_REPLICA_WHY_BYTES], ticket[SKEIN_TICKET_TEXT_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX], ticket[SKEIN_TICKET_TEXT_BYTES];
     EXPECT(story, skein_members_key(process->replica, 9, &key) == -SKEIN_ENOTFOUND);
     EXPECT(story, skein_members_invite(process->replica, "2", false, 3600, ticket, why) < 0);
     int rc = skein_members_invite(process->replica, NULL, false, 3600, ticket, why);
@@ -107,7 +107,7 @@ invite(const struct process *process)
 static bool
 take_step(const struct process *process, enum step step)
 {
-    char why[SKEIN_REPLICA_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     uint32_t voters, all = list(process, &voters);
     switch (step) {
     case INVITE:
@@ -167,7 +167,7 @@ node_main(struct skein_sim *sim, uint32_t node, void *arg)
 {
     struct story *story = arg;
     struct process process = {story, NULL, node};
-    char why[SKEIN_REPLICA_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     story->sim = sim;
     while (node == 4 && story->step == INVITE)
         (void)!skein_sleep(skein_deadline_in(100 * MS_NS));
@@ -188,7 +188,7 @@ node_main(struct skein_sim *sim, uint32_t node, void *arg)
         (void)!skein_call((unsigned)(skein_random() % SHARD_COUNT), take_turn_with_large_stack,
                           &process, SKEIN_NEVER);
     if (process.replica)
-        skein_replica_stop(process.replica, skein_deadline_in(CALL_NS));
+        skein_replica_close(process.replica, skein_deadline_in(CALL_NS));
     if (rc == -SKEIN_EINVALID || rc == -SKEIN_EIDENTITY || rc == -SKEIN_EREFUSED ||
         (rc == -SKEIN_EREMOVED && (node != 3 || story->step < REMOVE)))
         skein_sim_fail(sim, "node %u ends: %s", node, why);

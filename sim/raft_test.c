@@ -123,7 +123,8 @@ start(struct group *group, struct node *node)
     for (uint64_t index = node->snapshot.index + 1; index <= node->last_index; index++)
         entries[options.entry_count++] = node->log[index].entry;
     node->life++;
-    require(group, skein_raft_open(&node->raft, &options) == 0, "a node refuses its own disk");
+    require(group, skein_raft_open_why(&node->raft, &options, NULL) == 0,
+            "a node refuses its own disk");
     mem_free(entries);
 }
 

@@ -150,7 +150,7 @@ open_with_bad_options(struct skein_sim *sim, const struct skein_replica_options 
     bad[count++].peer_listen = "no port";
     bad[count++].ticket = "not a ticket";
     for (size_t i = 0; i < count; i++) {
-        char why[SKEIN_REPLICA_WHY_BYTES] = "";
+        char why[SKEIN_WHY_BYTES_MAX] = "";
         struct skein_replica *replica;
         if (skein_replica_open(&replica, &bad[i], why) != -SKEIN_EINVALID || !why[0])
             skein_sim_fail(sim, "bad option %zu is not refused with a message: %s", i, why);
@@ -161,7 +161,7 @@ static void
 look_after(struct skein_sim *sim, struct skein_replica *replica)
 {
     struct skein_replica_status status;
-    char why[SKEIN_REPLICA_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     skein_replica_status(replica, &status);
     if (status.applied_index > status.commit_index || (status.leads && status.leader_node == 0))
         skein_sim_fail(sim, "a status contradicts itself");
@@ -200,7 +200,7 @@ static int
 node_main(struct skein_sim *sim, uint32_t node, void *ledger)
 {
     char peers[NODE_COUNT * (NET_ADDR_TEXT_BYTES + 4)], text[NET_ADDR_TEXT_BYTES];
-    char why[SKEIN_REPLICA_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     struct skein_replica *replica;
     size_t at = 0;
     for (uint32_t i = 1; i <= NODE_COUNT; i++) {
@@ -227,7 +227,7 @@ node_main(struct skein_sim *sim, uint32_t node, void *ledger)
            skein_sleep(skein_deadline_in(skein_random() % (100 * MS_NS))) == 0)
         (void)!skein_call((unsigned)(skein_random() % SHARD_COUNT), run_turn_with_large_stack,
                           &turn, SKEIN_NEVER);
-    skein_replica_stop(replica, skein_deadline_in(CALL_NS));
+    skein_replica_close(replica, skein_deadline_in(CALL_NS));
     return 1; /* it is started again */
 }
 

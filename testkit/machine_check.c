@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "base/options.h"
 #include "base/prng.h"
 #include "replica/api/adapter.h"
 #include "skein/file.h"
@@ -329,6 +330,7 @@ int
 skein_machine_check(const struct skein_machine_check_options *options,
                     char out_why[SKEIN_WHY_BYTES_MAX])
 {
+    OPTIONS_CHECK(machine_check_options, options, out_why);
     struct check *check = mem_zalloc(sizeof *check);
     check->options = *options;
     if (options->command_count == 0)

@@ -152,7 +152,7 @@ draw_value(struct prng *prng)
     size_t count = kind == 0   ? prng_below(prng, 5000)
                    : kind == 1 ? 0
                                : prng_below(prng, kind < 5 ? 300 : 40);
-    struct bytes_buf *buf = bytes_new(kind == 2 ? 10 * count + 100 : count);
+    struct skein_bytes_buf *buf = bytes_new(kind == 2 ? 10 * count + 100 : count);
     prng_fill(prng, buf->data, count);
     /* A table may leave leading zeros out. */
     size_t zero_count = prng_chance(prng, 1, 2) ? prng_below(prng, 12) : 0;

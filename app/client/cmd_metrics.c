@@ -22,11 +22,12 @@ struct metrics_options {
 };
 
 static int
-parse_format(const struct flags_row *row, const char *text, void *field, char out_why[256])
+parse_format(const struct flags_row *row, const char *text, void *field,
+             char out_why[SKEIN_WHY_BYTES_MAX])
 {
     int format = skein_format_find(text);
     if (format < 0) {
-        snprintf(out_why, 256, "one of prometheus, openmetrics, json, csv, influx");
+        snprintf(out_why, SKEIN_WHY_BYTES_MAX, "one of prometheus, openmetrics, json, csv, influx");
         return -SKEIN_EINVALID;
     }
     *(enum skein_metric_format *)field = (enum skein_metric_format)format;
@@ -34,7 +35,8 @@ parse_format(const struct flags_row *row, const char *text, void *field, char ou
 }
 
 static int
-parse_connect(const struct flags_row *row, const char *text, void *field, char out_why[256])
+parse_connect(const struct flags_row *row, const char *text, void *field,
+              char out_why[SKEIN_WHY_BYTES_MAX])
 {
     struct nodes *nodes = &BASE_CONTAINER_OF(field, struct metrics_options, addr)->nodes;
     nodes->path = NODES_RESP;
@@ -106,7 +108,7 @@ metrics_main(void *arg)
     once.pool.retry.attempt_count_max = 1;
     snprintf(url, sizeof(url), "http://skein/metrics?format=%s",
              skein_format_name(options->format));
-    int rc = skein_http_client_open(&client, &once);
+    int rc = skein_http_client_open_why(&client, &once, NULL);
     if (rc == 0)
         rc = print_metrics(client, url, skein_deadline_in(options->timeout_ns));
     if (rc == -SKEIN_EREFUSED)

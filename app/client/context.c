@@ -122,7 +122,7 @@ int
 nodes_use_context(const char *command, struct nodes *nodes)
 {
     const char *dir = nodes->access.context;
-    char why[256];
+    char why[SKEIN_WHY_BYTES_MAX];
     if (nodes->has_sought_context)
         return 0;
     nodes->has_sought_context = true;

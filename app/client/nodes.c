@@ -117,7 +117,8 @@ add_node(struct nodes *nodes, const char *entry)
 }
 
 int
-nodes_parse(const struct flags_row *row, const char *text, void *field, char out_why[256])
+nodes_parse(const struct flags_row *row, const char *text, void *field,
+            char out_why[SKEIN_WHY_BYTES_MAX])
 {
     struct nodes nodes = {.access = ((struct nodes *)field)->access,
                           .is_default = row && text == row->fallback};
@@ -125,12 +126,12 @@ nodes_parse(const struct flags_row *row, const char *text, void *field, char out
         char entry[2048];
         size_t bytes = strcspn(text, ",");
         if (nodes.count == NODES_MAX) {
-            snprintf(out_why, 256, "a list of at most %d addresses", NODES_MAX);
+            snprintf(out_why, SKEIN_WHY_BYTES_MAX, "a list of at most %d addresses", NODES_MAX);
             return -SKEIN_EINVALID;
         }
         snprintf(entry, sizeof(entry), "%.*s", (int)(bytes < sizeof(entry) ? bytes : 0), text);
         if (!add_node(&nodes, strip_url(&nodes, entry))) {
-            snprintf(out_why, 256,
+            snprintf(out_why, SKEIN_WHY_BYTES_MAX,
                      "a list of addresses like 127.0.0.1:7001,127.0.0.1:7002 or "
                      "rediss://db-1:7443,db-2:7443 (or http://db-1:7201, or quic://KEY@db-1:7101)");
             return -SKEIN_EINVALID;
@@ -144,7 +145,8 @@ nodes_parse(const struct flags_row *row, const char *text, void *field, char out
 }
 
 int
-nodes_parse_relay(const struct flags_row *row, const char *text, void *field, char out_why[256])
+nodes_parse_relay(const struct flags_row *row, const char *text, void *field,
+                  char out_why[SKEIN_WHY_BYTES_MAX])
 {
     return replica_relays_parse(text, field, out_why);
 }

@@ -238,7 +238,7 @@ read_password(const char *path)
 {
     void *data;
     struct kv_arg text, password;
-    char why[256];
+    char why[SKEIN_WHY_BYTES_MAX];
     int rc = skein_file_load(path, PASSWORD_FILE_BYTES_MAX, &data, &text.count);
     if (rc < 0)
         return fail(path, skein_error_text(rc));
@@ -253,14 +253,14 @@ read_password(const char *path)
 static int
 open_tls(const struct nodes_access *access)
 {
-    struct skein_tls_error error;
+    char error[SKEIN_WHY_BYTES_MAX];
     struct skein_tls_options options = {
         .certificate = {.chain_file = access->tls_certificate_file,
                         .key_file = access->tls_key_file},
         .ca_file = access->tls_ca_file,
         .allow_tls12 = true, /* a proxy in front of the nodes may have nothing newer */
     };
-    return skein_tls_open(&run.tls, &options, &error) < 0 ? fail("TLS", error.text) : 0;
+    return skein_tls_open_why(&run.tls, &options, error) < 0 ? fail("TLS", error) : 0;
 }
 
 /* IPv4 if there is one, as for the names of peers. */
@@ -283,7 +283,7 @@ resolve(struct nodes *nodes)
     uint32_t kept = 0;
     for (uint32_t i = 0; i < nodes->count; i++) {
         struct skein_dns_addresses found = {0};
-        int rc = nodes->unresolved[i] && !dns ? skein_dns_open(&dns, &options) : 0;
+        int rc = nodes->unresolved[i] && !dns ? skein_dns_open_why(&dns, &options, NULL) : 0;
         if (rc == 0 && nodes->unresolved[i])
             rc = skein_dns_lookup(dns, nodes->hosts[i], SKEIN_DNS_ANY, &found,
                                   skein_deadline_in(LOOKUP_NS));
@@ -308,7 +308,7 @@ void
 nodes_extend(struct nodes *nodes, const char *list)
 {
     struct nodes more = {.count = 0};
-    char why[256];
+    char why[SKEIN_WHY_BYTES_MAX];
     if (nodes_parse(NULL, list, &more, why) < 0 || resolve(&more) < 0)
         return;
     for (uint32_t i = 0; i < more.count && nodes->count < NODES_MAX; i++) {

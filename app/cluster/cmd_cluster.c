@@ -19,7 +19,8 @@
 
 /* 0 is a valid value, so a flag that was given is stored plus one. */
 static int
-parse_policy(const struct flags_row *row, const char *text, void *field, char out_why[256])
+parse_policy(const struct flags_row *row, const char *text, void *field,
+             char out_why[SKEIN_WHY_BYTES_MAX])
 {
     bool is_size = strcmp(row->name, "bytes-per-second") == 0;
     int rc = (is_size ? flags_parse_bytes : flags_parse_number)(row, text, field, out_why);

@@ -13,7 +13,7 @@ print_ticket(const struct cluster *cluster, const char *answer)
 {
     struct ticket ticket;
     struct bytes data;
-    char why[256], text[TICKET_TEXT_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX], text[TICKET_TEXT_BYTES];
     if (ticket_parse(answer, strlen(answer), &ticket, &data, why) < 0) {
         fprintf(stderr, "skein cluster: the leader's answer: %s\n", why);
         return 1;

@@ -24,7 +24,7 @@ static bool
 has_removed(const struct cluster *cluster, const json_t *view)
 {
     struct replica_peers peers;
-    char why[256];
+    char why[SKEIN_WHY_BYTES_MAX];
     if (strcmp(cluster->action, "remove") != 0 ||
         replica_peers_parse_some(admin_text(cluster->args, "nodes"), &peers, why) < 0)
         return false;
@@ -113,7 +113,7 @@ static unsigned
 count_votes(const struct cluster *cluster, const json_t *map)
 {
     struct replica_peers peers;
-    char why[256];
+    char why[SKEIN_WHY_BYTES_MAX];
     unsigned count = 0;
     if (replica_peers_parse_some(admin_text(cluster->args, "nodes"), &peers, why) < 0)
         return 0;
@@ -147,7 +147,7 @@ static unsigned
 count_awaited_copies(const struct cluster *cluster, const json_t *map)
 {
     struct replica_peers peers;
-    char why[256];
+    char why[SKEIN_WHY_BYTES_MAX];
     unsigned count = 0;
     if (admin_is_true(map, "settled") ||
         replica_peers_parse_some(admin_text(cluster->args, "nodes"), &peers, why) < 0)

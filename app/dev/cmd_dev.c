@@ -12,6 +12,7 @@
 #include "app/serve/serve.h"
 #include "app/flags.h"
 #include "app/client/nodes.h"
+#include "net/identity/key_error.h"
 #include "skein/fiber.h"
 #include "skein/file.h"
 #include "skein/partition.h"
@@ -23,7 +24,8 @@
 
 /* A node would refuse another word only in its log. */
 static int
-parse_redis_mode(const struct flags_row *row, const char *text, void *field, char out_why[256])
+parse_redis_mode(const struct flags_row *row, const char *text, void *field,
+                 char out_why[SKEIN_WHY_BYTES_MAX])
 {
     enum kv_redis_mode mode;
     int rc = kv_parse_redis_mode(row, text, &mode, out_why);
@@ -101,7 +103,7 @@ static int
 prepare_key(struct dev_node *node)
 {
     struct skein_key key;
-    int rc = skein_key_load(&key, node->key_path);
+    int rc = skein_key_load_why(&key, node->key_path, NULL);
     if (rc == -ENOENT) {
         rc = skein_key_generate(&key);
         if (rc == 0)
@@ -112,7 +114,7 @@ prepare_key(struct dev_node *node)
         return 0;
     }
     if (rc < 0) {
-        fprintf(stderr, "skein dev: %s: %s\n", node->key_path, skein_key_error_text(rc));
+        fprintf(stderr, "skein dev: %s: %s\n", node->key_path, key_error_text(rc));
         return rc;
     }
     skein_public_key_format(&key.public_key, node->key);

@@ -116,7 +116,7 @@ start(struct dev_node *node)
         .group = true,
         .parent_death_signal = SIGKILL,
     };
-    int rc = skein_child_open(&node->child, &options);
+    int rc = skein_child_open_why(&node->child, &options, NULL);
     close(log_fd);
     if (rc < 0)
         return rc;

@@ -131,7 +131,7 @@ int
 follow_source_dial(struct follow *follow, const struct follow_source *source,
                    struct skein_stream **out_stream)
 {
-    char why[256];
+    char why[SKEIN_WHY_BYTES_MAX];
     int rc = redis_dial(out_stream, follow->options->source_url, source->address.host,
                         source->address.port, source->address.name, why,
                         skein_deadline_in(follow->options->timeout_ns));

@@ -25,7 +25,8 @@ struct bench {
 };
 
 static int
-parse_shape(const struct flags_row *row, const char *text, void *field, char out_why[256])
+parse_shape(const struct flags_row *row, const char *text, void *field,
+            char out_why[SKEIN_WHY_BYTES_MAX])
 {
     static const char *const names[] = {"constant", "ramp", "spike"};
     for (size_t i = 0; i < BASE_COUNT_OF(names); i++)
@@ -33,13 +34,14 @@ parse_shape(const struct flags_row *row, const char *text, void *field, char out
             *(enum skein_load_shape *)field = (enum skein_load_shape)i;
             return 0;
         }
-    snprintf(out_why, 256, "constant, ramp or spike");
+    snprintf(out_why, SKEIN_WHY_BYTES_MAX, "constant, ramp or spike");
     return -SKEIN_EINVALID;
 }
 
 /* Also takes a list, as pidof and pgrep print it. */
 static int
-parse_pids(const struct flags_row *row, const char *text, void *field, char out_why[256])
+parse_pids(const struct flags_row *row, const char *text, void *field,
+           char out_why[SKEIN_WHY_BYTES_MAX])
 {
     struct bench *bench = BASE_CONTAINER_OF(field, struct bench, pids);
     size_t *count = &bench->options.pid_count;
@@ -50,7 +52,7 @@ parse_pids(const struct flags_row *row, const char *text, void *field, char out_
         if (!*(text += strspn(text, ", \r\n")))
             return 0;
     }
-    snprintf(out_why, 256, "a list of at most %d process ids", KIT_LIST_COUNT_MAX);
+    snprintf(out_why, SKEIN_WHY_BYTES_MAX, "a list of at most %d process ids", KIT_LIST_COUNT_MAX);
     return -SKEIN_EINVALID;
 }
 
@@ -168,7 +170,7 @@ run(void *arg)
     struct bench *bench = arg;
     struct skein_load_target *target;
     struct skein_load_result result;
-    char why[SKEIN_LOAD_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     int rc = skein_load_target_open(&target, &bench->request, why);
     rc = rc < 0 ? rc : skein_load_run(target, &bench->options, &result, why);
     skein_load_target_close(target);

@@ -18,10 +18,12 @@
     (1u << SKEIN_FAULT_KILL_ALL | 1u << SKEIN_FAULT_DISK_FULL | 1u << SKEIN_FAULT_MEMORY)
 
 static int
-parse_faults(const struct flags_row *row, const char *text, void *field, char out_why[256])
+parse_faults(const struct flags_row *row, const char *text, void *field,
+             char out_why[SKEIN_WHY_BYTES_MAX])
 {
     uint32_t *faults = field;
-    snprintf(out_why, 256, "a list of kill, kill-all, pause, partition, disk-full, cpu and memory");
+    snprintf(out_why, SKEIN_WHY_BYTES_MAX,
+             "a list of kill, kill-all, pause, partition, disk-full, cpu and memory");
     for (size_t count; *(text += strspn(text, ", \r\n")); text += count) {
         enum skein_fault fault = 0;
         count = strcspn(text, ", \r\n");
@@ -241,7 +243,7 @@ static int
 prepare(struct chaos *chaos)
 {
     struct chaos_options *o = &chaos->options;
-    char why[CHAOS_MESSAGE_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     bool chosen = o->faults != 0, needed = o->links.count || o->faults >> SKEIN_FAULT_PARTITION & 1;
     o->faults = chosen ? o->faults : ALL_FAULTS;
     if ((needed || !chosen) && chaos_open_network(chaos, why) < 0) {

@@ -13,11 +13,13 @@
 #include "skein/process.h"
 
 int
-kit_parse_list(const struct flags_row *row, const char *text, void *field, char out_why[256])
+kit_parse_list(const struct flags_row *row, const char *text, void *field,
+               char out_why[SKEIN_WHY_BYTES_MAX])
 {
     struct kit_list *list = field;
     if (!*text || list->count == KIT_LIST_COUNT_MAX) {
-        snprintf(out_why, 256, "one of at most %d non-empty values", KIT_LIST_COUNT_MAX);
+        snprintf(out_why, SKEIN_WHY_BYTES_MAX, "one of at most %d non-empty values",
+                 KIT_LIST_COUNT_MAX);
         return -SKEIN_EINVALID;
     }
     list->items[list->count++] = text;
@@ -98,7 +100,7 @@ kit_can_write(const char *command, const char *path)
 int
 kit_apply_links(const char *command, struct skein_netem *netem, const struct kit_list *links)
 {
-    char why[SKEIN_NETEM_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     for (size_t i = 0; i < links->count; i++)
         if (skein_netem_apply(netem, links->items[i], why) < 0)
             return kit_fail(command, FLAGS_EXIT_USAGE, "--link: %s", why);

@@ -156,7 +156,7 @@ run_hosts(struct emulator *e)
 {
     const char *names[SKEIN_NETEM_HOST_COUNT_MAX + 1];
     struct skein_netem_options options = {names, 0, e->preset, e->seed};
-    char why[SKEIN_NETEM_WHY_BYTES], *list = mem_strdup(e->hosts ? e->hosts : ""), *rest = list;
+    char why[SKEIN_WHY_BYTES_MAX], *list = mem_strdup(e->hosts ? e->hosts : ""), *rest = list;
     while (
         options.host_count < BASE_COUNT_OF(names) &&
         (names[options.host_count] = strtok_r(options.host_count ? NULL : list, ", \r\n", &rest)))
@@ -175,7 +175,7 @@ run_proxy(struct emulator *e)
 {
     struct skein_netem_proxy_options options = {e->listen, e->to, e->udp, e->seed};
     struct skein_addr addr;
-    char why[SKEIN_NETEM_WHY_BYTES], text[NET_ADDR_TEXT_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX], text[NET_ADDR_TEXT_BYTES];
     if (e->to.port == 0 || e->hosts || e->preset)
         return kit_fail("netem", FLAGS_EXIT_USAGE,
                         "proxy needs --to ADDR:PORT, and has no --hosts or --preset");
@@ -232,7 +232,7 @@ dispatch(struct emulator *e, const char *name, int count)
                    {"set", " HOST:HOST SETTING...", 1, INT_MAX},
                    {"show", "", 0, 0},
                    {"address", " HOST", 1, 1}};
-    char why[SKEIN_RIG_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     for (size_t i = 0; i < BASE_COUNT_OF(actions); i++) {
         if (strcmp(name, actions[i].name) != 0)
             continue;

@@ -61,7 +61,7 @@ control_listen(const char *path)
 static void
 answer(struct skein_netem *netem, const char *verb, const char *argument, FILE *out)
 {
-    char why[SKEIN_NETEM_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     if (strcmp(verb, "show") == 0) {
         fputc('+', out);
         skein_netem_print(netem, out);

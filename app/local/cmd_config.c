@@ -17,12 +17,13 @@ struct convert_options {
 };
 
 static int
-parse_format(const struct flags_row *row, const char *text, void *field, char out_why[256])
+parse_format(const struct flags_row *row, const char *text, void *field,
+             char out_why[SKEIN_WHY_BYTES_MAX])
 {
     *(enum document_format *)field = document_format_named(text);
     if (document_format_named(text) != DOCUMENT_UNKNOWN)
         return 0;
-    snprintf(out_why, 256, "one of json, yaml, toml");
+    snprintf(out_why, SKEIN_WHY_BYTES_MAX, "one of json, yaml, toml");
     return -SKEIN_EINVALID;
 }
 

@@ -6,6 +6,7 @@
 #include "app/commands.h"
 #include "app/flags.h"
 #include "app/world.h"
+#include "net/identity/key_error.h"
 #include "skein/key.h"
 
 static const struct flags_command key_command = {
@@ -26,7 +27,7 @@ key_main(void *arg)
     const char *path = arguments[1];
     struct skein_key key;
     bool create = strcmp(arguments[0], "new") == 0;
-    int rc = create ? skein_key_generate(&key) : skein_key_load(&key, path);
+    int rc = create ? skein_key_generate(&key) : skein_key_load_why(&key, path, NULL);
     if (rc == 0 && create)
         rc = skein_key_store(&key, path);
     if (rc == 0)
@@ -35,7 +36,7 @@ key_main(void *arg)
         fprintf(stderr, "skein key: %s: %s\n", path,
                 rc == -EEXIST
                     ? "the file exists, and a key is never overwritten; choose another name"
-                    : skein_key_error_text(rc));
+                    : key_error_text(rc));
     skein_key_wipe(&key);
     return rc < 0;
 }

@@ -17,7 +17,7 @@ static const struct flags_command version_command = {
 static void
 print_backend(enum skein_backend_kind kind)
 {
-    struct backend *backend;
+    struct skein_backend *backend;
     struct skein_backend_options options = {.kind = kind};
     struct skein_backend_choice choice;
     int rc = skein_backend_open(&backend, &options, &choice);

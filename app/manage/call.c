@@ -10,6 +10,7 @@
 
 #include "base/amount.h"
 #include "cluster/admin/access.h"
+#include "net/identity/key_error.h"
 #include "skein/fiber.h"
 #include "skein/shard.h"
 
@@ -29,7 +30,8 @@ static struct {
 } run;
 
 int
-manage_parse_nodes(const struct flags_row *row, const char *text, void *field, char out_why[256])
+manage_parse_nodes(const struct flags_row *row, const char *text, void *field,
+                   char out_why[SKEIN_WHY_BYTES_MAX])
 {
     struct nodes *nodes = field;
     int rc = nodes_parse(row, text, field, out_why);
@@ -43,18 +45,18 @@ manage_parse_nodes(const struct flags_row *row, const char *text, void *field, c
 static int
 open_quic_tls(const char *path)
 {
-    struct skein_tls_error error;
+    char why[SKEIN_WHY_BYTES_MAX];
     struct skein_key key;
-    int rc = path ? skein_key_load(&key, path) : skein_key_generate(&key);
+    int rc = path ? skein_key_load_why(&key, path, NULL) : skein_key_generate(&key);
     if (rc < 0) {
         fprintf(stderr, "skein %s: %s: %s\n", run.command, path ? path : "QUIC",
-                skein_key_error_text(rc));
+                key_error_text(rc));
         return rc;
     }
-    rc = skein_tls_open(&run.quic_tls, &(struct skein_tls_options){.key = &key}, &error);
+    rc = skein_tls_open_why(&run.quic_tls, &(struct skein_tls_options){.key = &key}, why);
     skein_key_wipe(&key);
     if (rc < 0)
-        fprintf(stderr, "skein %s: QUIC: %s\n", run.command, error.text);
+        fprintf(stderr, "skein %s: QUIC: %s\n", run.command, why);
     return rc;
 }
 

@@ -147,7 +147,7 @@ run(struct session *session)
 {
     struct skein_runtime_options options = {
         .shard_count = 1, .idle_poll_ns = session->tool.options.poll ? SKEIN_IDLE_POLL_ALWAYS : 0};
-    char why[SKEIN_WHY_BYTES] = "cannot watch for signals";
+    char why[SKEIN_WHY_BYTES_MAX] = "cannot watch for signals";
     int status = 1;
     /* Each peer takes a descriptor, and the usual soft limit is 1,024. */
     limits_raise_descriptors();

@@ -105,14 +105,14 @@ endpoint_options(struct tool *tool)
 }
 
 static int
-subscribe(struct tool *tool, char out_why[SKEIN_MSG_WHY_BYTES])
+subscribe(struct tool *tool, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     const struct tool_list *topics = &tool->options.topics;
     for (size_t i = 0; i == 0 || i < topics->count; i++) {
         const char *filter = topics->count ? topics->items[i] : (const char *)tool_topic(tool).data;
         int rc = skein_msg_subscribe(tool->socket, filter, strlen(filter));
         if (rc < 0) {
-            snprintf(out_why, SKEIN_MSG_WHY_BYTES,
+            snprintf(out_why, SKEIN_WHY_BYTES_MAX,
                      "--topic \"%.64s\": \">\" must be the last token, and a filter has at most "
                      "65000 bytes and 32 wildcards",
                      filter);
@@ -124,7 +124,7 @@ subscribe(struct tool *tool, char out_why[SKEIN_MSG_WHY_BYTES])
 
 static int
 open_endpoints(struct tool *tool, struct skein_msg_socket *socket, const struct tool_list *listen,
-               const struct tool_list *connect, char out_why[SKEIN_MSG_WHY_BYTES])
+               const struct tool_list *connect, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     struct skein_msg_endpoint_options endpoint = endpoint_options(tool);
     const struct tool_options *o = &tool->options;
@@ -183,7 +183,7 @@ tool_open(struct tool *tool)
         .routing_id = o->routing_id,
         .routing_id_bytes = o->routing_id ? strlen(o->routing_id) : 0,
     };
-    char why[SKEIN_MSG_WHY_BYTES] = "";
+    char why[SKEIN_WHY_BYTES_MAX] = "";
     int status = tool_secure(tool);
     if (status != 0)
         return status;

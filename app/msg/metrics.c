@@ -27,7 +27,7 @@ tool_serve_metrics(struct tool *tool)
     options.handler = answer;
     options.all_shards = options.http2 = false;
     options.connection_count_max = CONNECTION_COUNT_MAX;
-    char why[SKEIN_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     int rc = skein_http_server_start(&tool->metrics, &options, why);
     if (rc < 0) {
         fprintf(stderr, "skein msg: --metrics: %s\n", why);

@@ -5,11 +5,12 @@
 #include "app/msg/tool.h"
 
 static int
-parse_list(const struct flags_row *row, const char *text, void *field, char out_why[256])
+parse_list(const struct flags_row *row, const char *text, void *field,
+           char out_why[SKEIN_WHY_BYTES_MAX])
 {
     struct tool_list *list = field;
     if (list->count == TOOL_LIST_COUNT_MAX) {
-        snprintf(out_why, 256, "at most %d values", TOOL_LIST_COUNT_MAX);
+        snprintf(out_why, SKEIN_WHY_BYTES_MAX, "at most %d values", TOOL_LIST_COUNT_MAX);
         return -SKEIN_EINVALID;
     }
     list->items[list->count++] = text;
@@ -18,7 +19,8 @@ parse_list(const struct flags_row *row, const char *text, void *field, char out_
 
 /* Parses --data, which unlike other text flags may be empty. */
 static int
-parse_body(const struct flags_row *row, const char *text, void *field, char out_why[256])
+parse_body(const struct flags_row *row, const char *text, void *field,
+           char out_why[SKEIN_WHY_BYTES_MAX])
 {
     *(const char **)field = text;
     return text[0] ? flags_parse_text(row, text, field, out_why) : 0;
@@ -27,7 +29,8 @@ parse_body(const struct flags_row *row, const char *text, void *field, char out_
 /* Parses one of the choices that row->value lists as "a|b|c", in the order of their enum. It stores
  * the enum's value plus 1. */
 static int
-parse_choice(const struct flags_row *row, const char *text, void *field, char out_why[256])
+parse_choice(const struct flags_row *row, const char *text, void *field,
+             char out_why[SKEIN_WHY_BYTES_MAX])
 {
     unsigned number = 1;
     for (const char *choice = row->value; *choice; number++) {
@@ -38,16 +41,17 @@ parse_choice(const struct flags_row *row, const char *text, void *field, char ou
         }
         choice += count + (choice[count] == '|');
     }
-    snprintf(out_why, 256, "one of %s", row->value);
+    snprintf(out_why, SKEIN_WHY_BYTES_MAX, "one of %s", row->value);
     return -SKEIN_EINVALID;
 }
 
 static int
-parse_mode(const struct flags_row *row, const char *text, void *field, char out_why[256])
+parse_mode(const struct flags_row *row, const char *text, void *field,
+           char out_why[SKEIN_WHY_BYTES_MAX])
 {
     unsigned long mode = strtoul(text, NULL, 8);
     if (text[strspn(text, "01234567")] || mode == 0 || mode > 0777) {
-        snprintf(out_why, 256, "octal permissions, such as 660");
+        snprintf(out_why, SKEIN_WHY_BYTES_MAX, "octal permissions, such as 660");
         return -SKEIN_EINVALID;
     }
     *(uint32_t *)field = (uint32_t)mode;
@@ -57,7 +61,8 @@ parse_mode(const struct flags_row *row, const char *text, void *field, char out_
 /* The flag's value 0 means "never", and must be translated, because 0 selects the default in the
  * library. */
 static int
-parse_heartbeat(const struct flags_row *row, const char *text, void *field, char out_why[256])
+parse_heartbeat(const struct flags_row *row, const char *text, void *field,
+                char out_why[SKEIN_WHY_BYTES_MAX])
 {
     int rc = flags_parse_number(row, text, field, out_why);
     if (rc == 0 && *(uint64_t *)field == 0)

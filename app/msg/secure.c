@@ -4,6 +4,7 @@
 
 #include "app/msg/tool.h"
 #include "base/units.h"
+#include "net/identity/key_error.h"
 #include "net/tls/watch.h"
 
 #define RELOAD_NS SECOND_NS
@@ -74,7 +75,7 @@ open_context(struct tool *tool, struct skein_tls_options *options)
 {
     const struct tool_tls_options *o = &tool->options.tls;
     struct skein_tls_pin pins[TOOL_LIST_COUNT_MAX];
-    struct skein_tls_error error;
+    char why[SKEIN_WHY_BYTES_MAX];
     struct skein_key key;
     for (size_t i = 0; i < o->pins.count; i++) {
         struct skein_public_key pin;
@@ -82,17 +83,17 @@ open_context(struct tool *tool, struct skein_tls_options *options)
             return refuse(FLAGS_EXIT_USAGE, "--pin takes 64 hexadecimal digits", "");
         memcpy(pins[i].bytes, pin.bytes, sizeof(pin.bytes));
     }
-    int rc = o->raw_key_file ? skein_key_load(&key, o->raw_key_file) : 0;
+    int rc = o->raw_key_file ? skein_key_load_why(&key, o->raw_key_file, NULL) : 0;
     if (rc < 0)
-        return refuse(1, o->raw_key_file, skein_key_error_text(rc));
+        return refuse(1, o->raw_key_file, key_error_text(rc));
     struct skein_tls_options complete = *options;
     complete.key = o->raw_key_file ? &key : NULL;
     complete.pins = pins;
     complete.pin_count = o->pins.count;
-    rc = skein_tls_open(&tool->secure.tls, &complete, &error);
+    rc = skein_tls_open_why(&tool->secure.tls, &complete, why);
     skein_key_wipe(&key);
     if (rc < 0)
-        return refuse(1, error.text, "");
+        return refuse(1, why, "");
     if (o->certificate_file || o->ca_file)
         rc = skein_spawn(&tool->scope, "tls-reload", reload_main, tool, SKEIN_STACK_LARGE);
     return rc < 0 ? refuse(1, "cannot watch the TLS files", skein_error_text(rc)) : 0;

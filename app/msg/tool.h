@@ -74,7 +74,7 @@ struct tool {
     struct skein_task task;   /* runs the mode */
     struct skein_scope scope; /* holds that task and the fibers that accompany it */
     bool had_peer, refused, interrupted;
-    char last_failure[SKEIN_MSG_WHY_BYTES]; /* the last failure that was reported */
+    char last_failure[SKEIN_WHY_BYTES_MAX]; /* the last failure that was reported */
     int last_error;
     uint64_t quiet_until_ns;
 

@@ -13,6 +13,7 @@
 #include "base/mem.h"
 #include "core/process/limits.h"
 #include "net/addr.h"
+#include "net/identity/key_error.h"
 #include "net/quic/relay.h"
 #include "skein/file.h"
 #include "skein/memory.h"
@@ -185,9 +186,9 @@ open_endpoint(struct relay_command *relay, const struct skein_key *key,
         .budget_bytes = relay->options.client_count_max * BUDGET_BYTES_PER_CLIENT,
         .connection_count_max = relay->options.client_count_max,
     };
-    int rc = skein_tls_open(&options.tls, &(struct skein_tls_options){.key = key}, NULL);
+    int rc = skein_tls_open_why(&options.tls, &(struct skein_tls_options){.key = key}, NULL);
     if (rc == 0)
-        rc = skein_quic_open(out_quic, &relay->options.listen, &options);
+        rc = skein_quic_open_why(out_quic, &relay->options.listen, &options, NULL);
     skein_tls_close(options.tls);
     return rc;
 }
@@ -246,7 +247,7 @@ serve(struct relay_command *state, const struct skein_key *key)
     char addr[NET_ADDR_TEXT_BYTES], id[SKEIN_PUBLIC_KEY_TEXT_BYTES];
     int rc = open_endpoint(state, key, &quic);
     if (rc == 0)
-        rc = skein_quic_relay_open(&relay, quic, &options);
+        rc = skein_quic_relay_open_why(&relay, quic, &options, NULL);
     if (rc == 0)
         rc = quic_relay_take_hellos(relay);
     if (rc < 0) {
@@ -273,10 +274,9 @@ run(void *arg)
         fprintf(stderr, "skein relay: %s\n", why);
         return 1;
     }
-    int rc = skein_key_load(&key, relay->options.key_file);
+    int rc = skein_key_load_why(&key, relay->options.key_file, NULL);
     if (rc < 0) {
-        fprintf(stderr, "skein relay: --key %s: %s\n", relay->options.key_file,
-                skein_key_error_text(rc));
+        fprintf(stderr, "skein relay: --key %s: %s\n", relay->options.key_file, key_error_text(rc));
         return 1;
     }
     int status = serve(relay, &key);

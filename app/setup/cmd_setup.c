@@ -17,11 +17,12 @@
 #define FIELD(member) FLAGS_FIELD(struct setup_options, member)
 
 static int
-parse_setting(const struct flags_row *row, const char *text, void *field, char out_why[256])
+parse_setting(const struct flags_row *row, const char *text, void *field,
+              char out_why[SKEIN_WHY_BYTES_MAX])
 {
     struct setup_settings *settings = field;
     if (settings->count == SETUP_SETTINGS_MAX) {
-        snprintf(out_why, 256, "one of at most %d settings", SETUP_SETTINGS_MAX);
+        snprintf(out_why, SKEIN_WHY_BYTES_MAX, "one of at most %d settings", SETUP_SETTINGS_MAX);
         return -SKEIN_EINVALID;
     }
     settings->list[settings->count++] = text;

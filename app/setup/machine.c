@@ -33,7 +33,7 @@ static bool
 says_data_node(const struct folder *folder, const struct lines *env)
 {
     struct lines_variable variable;
-    char why[256];
+    char why[SKEIN_WHY_BYTES_MAX];
     bool is_on = false;
     return lines_get(env, folder_variable(folder, "data-node").text, &variable) &&
            skein_option_switch(NULL, variable.value, &is_on, why) == 0 && is_on;
@@ -100,7 +100,7 @@ add_password(const struct folder *folder, const char *name, const char *prefix, 
 {
     struct folder_text path = folder_path(folder, name);
     struct kv_arg password;
-    char *text = NULL, why[256];
+    char *text = NULL, why[SKEIN_WHY_BYTES_MAX];
     size_t bytes = 0;
     if (!folder_has(folder, name))
         return true;
@@ -301,7 +301,7 @@ check_store_setting(const struct folder *folder, const char *name, const char *v
     for (const struct flags_row *row = serve->rows; row < serve->rows + serve->row_count; row++) {
         if (strcmp(folder_variable(folder, row->name).text, variable.text) != 0)
             continue;
-        char *scratch = mem_zalloc(sizeof(struct kv_settings)), why[256];
+        char *scratch = mem_zalloc(sizeof(struct kv_settings)), why[SKEIN_WHY_BYTES_MAX];
         int rc = row->parse(row, value, scratch + row->field_offset, why);
         mem_free(scratch);
         return rc == 0 || folder_say(folder, "--set %s: the value must be %s", name, why);

@@ -136,7 +136,7 @@ no_history(const struct check_flags *flags, const char *path, int rc, const char
 
 static int
 load(const char *path, const struct check_flags *flags, const struct skein_linear_model **model,
-     struct skein_linear_history **out_history, char out_why[256])
+     struct skein_linear_history **out_history, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     FILE *file = strcmp(path, "-") == 0 ? stdin : fopen(path, "r");
     size_t count = 0;
@@ -145,10 +145,11 @@ load(const char *path, const struct check_flags *flags, const struct skein_linea
     if (file && file != stdin)
         fclose(file);
     if (rc == -SKEIN_ENOMEM)
-        snprintf(out_why, 256, "undecided: larger than --memory allows (%" PRIu64 " bytes)",
+        snprintf(out_why, SKEIN_WHY_BYTES_MAX,
+                 "undecided: larger than --memory allows (%" PRIu64 " bytes)",
                  flags->memory_bytes / 2);
     else if (rc < 0)
-        snprintf(out_why, 256, "%s", strerror(-rc));
+        snprintf(out_why, SKEIN_WHY_BYTES_MAX, "%s", strerror(-rc));
     if (rc < 0)
         return rc;
     struct skein_linear_history *history = skein_linear_open(flags->memory_bytes / 2);
@@ -193,7 +194,7 @@ cmd_check_history(int argc, char **argv)
     struct check_flags flags = {0};
     struct skein_linear_options options = {.explain = true, .stop = time_is_up};
     struct skein_linear_history *history = NULL;
-    char **arguments, why[256] = "";
+    char **arguments, why[SKEIN_WHY_BYTES_MAX] = "";
     int count;
     enum flags_outcome outcome =
         flags_parse(&check_command, argc - 1, argv + 1, &flags, &arguments, &count);

@@ -111,7 +111,7 @@ static void
 run_shards(const struct peer *peer, unsigned count, int (*main_fn)(void *arg))
 {
     struct skein_runtime_options options = {.shard_count = count, .pin = true};
-    char why[SKEIN_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     int result;
     if (skein_runtime_run(&options, main_fn, (void *)peer, &result, why) < 0)
         peer_fail(why);
@@ -164,14 +164,14 @@ receive_one(const struct peer *peer, void *socket)
 {
     struct skein_msg *message;
     peer_require(skein_msgt_recv(socket, &message, -1) == 0 && message->body.count == peer->size);
-    skein_msgt_free(message);
+    skein_msgt_release(message);
 }
 
 static void
 rep(const struct peer *peer)
 {
     struct skein_msgt *socket = open_threaded(peer, SKEIN_MSG_REP, true);
-    for (struct skein_msg *request;; skein_msgt_free(request))
+    for (struct skein_msg *request;; skein_msgt_release(request))
         peer_require(skein_msgt_recv(socket, &request, -1) == 0 &&
                      skein_msgt_reply(socket, request, request, -1) == 0);
 }
@@ -223,7 +223,7 @@ run_publisher(const struct peer *peer, uint64_t gather_ns)
 {
     struct skein_msgt *socket = open_xpub(peer, gather_ns);
     struct skein_msg *subscription;
-    for (int count = 0; count < PEER_FEED_SUBSCRIBERS; skein_msgt_free(subscription)) {
+    for (int count = 0; count < PEER_FEED_SUBSCRIBERS; skein_msgt_release(subscription)) {
         peer_require(skein_msgt_recv(socket, &subscription, -1) == 0);
         count += subscription->body.data[1] == 'u';
     }
@@ -281,7 +281,7 @@ feed_sub(const struct peer *peer)
         struct skein_msg *message;
         peer_require(skein_msgt_recv(socket, &message, -1) == 0 && message->gap_count == 0);
         peer_feed_note(peer, i, message->body.data);
-        skein_msgt_free(message);
+        skein_msgt_release(message);
     }
 }
 

@@ -272,7 +272,7 @@ def python(session: Session) -> None:
     takes one call of `send` and one of `recv`. The last column is the same loop in C, on
     `skein/msg_thread.h`, which is the most that a binding could reach."""
     session.program("_speedups.abi3.so")
-    session.program("libskein.so.1")
+    session.program("libskein.so.2")
     rows = session.table("per second", "Skein", "pyzmq", "ratio", "to the loop in C")
     for case in Case("round trips", RR, 64, 20_000), Case("push/pull", PP, 64, 2_000_000):
         runs = compare(session, case, "python", "pyzmq", "threads")
@@ -299,7 +299,7 @@ def python_paths(session: Session) -> None:
     """The CPU time of both processes for one message or one echo, with the libraries' threads. The
     body has 200 bytes, and a dealer keeps 100 messages outstanding."""
     session.program("_speedups.abi3.so")
-    session.program("libskein.so.1")
+    session.program("libskein.so.2")
     rows = session.table("CPU, us", "Skein", "pyzmq", "ratio")
     for case, floor, goal in [
         (Case("publishing with a topic", PS, 200, 500_000), 0.9, 0.5),

@@ -15,6 +15,7 @@
 #include <errno.h>
 
 #include "skein/msg_thread.h"
+#include "skein/unstable/msg_thread.h"
 
 /* A wait is split into calls of this length, because Python's signal handlers run only between
  * calls (_convert.py). */
@@ -43,7 +44,7 @@ static struct {
     __typeof__(skein_msgt_send_lent) *send_lent;
     __typeof__(skein_msgt_reply_lent) *reply_lent;
     __typeof__(skein_msgt_recv) *recv;
-    __typeof__(skein_msgt_free) *free;
+    __typeof__(skein_msgt_release) *free;
     __typeof__(skein_msgt_request_start) *request_start;
     __typeof__(skein_msgt_request_wait) *request_wait;
     __typeof__(skein_msgt_request_end) *request_end;

@@ -156,7 +156,7 @@ etcd_handle_move_leader(struct etcd_call *call, void *message)
     struct skein_replica *replica = skein_node_replica(call->server->node);
     struct etcd_store *store;
     struct skein_node_status status;
-    char why[SKEIN_REPLICA_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     enum etcd_error error = etcd_call_as_admin(call, ETCD_LINEARIZABLE, &store);
     if (error)
         return error;

@@ -4,6 +4,7 @@
 
 #include "etcd/api/server.h"
 #include "skein/metrics.h"
+#include "skein/unstable/metrics.h"
 
 #define KV_SERVICE "/etcdserverpb.KV/"
 

@@ -18,7 +18,7 @@ enum response_field { REMAINING_BYTES = 2, BLOB, VERSION };
 static int
 open_backup(struct etcd_server *server)
 {
-    char path[PATH_MAX], why[SKEIN_REPLICA_WHY_BYTES], quoted[SKEIN_REPLICA_WHY_BYTES];
+    char path[PATH_MAX], why[SKEIN_WHY_BYTES_MAX], quoted[SKEIN_WHY_BYTES_MAX];
     snprintf(path, sizeof(path), "%s/outgoing-backup", skein_node_data_dir(server->node));
     int rc = skein_mutex_lock(&server->saving, SKEIN_NEVER);
     if (rc < 0)

@@ -10,6 +10,7 @@
 #include "etcd/port/port.h"
 #include "etcd/wire/json.h"
 #include "skein/fiber.h"
+#include "skein/unstable/rpc.h"
 
 #define READ_BYTES 4096
 

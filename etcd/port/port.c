@@ -8,6 +8,7 @@
 #include "etcd/wire/units.h"
 #include "skein/log.h"
 #include "skein/memory.h"
+#include "skein/unstable/rpc.h"
 
 #define GRPC_TYPE "application/grpc"
 #define CLIENTS_DIVISOR 4u
@@ -193,7 +194,7 @@ fit_connections(uint32_t wanted_count)
 
 int
 etcd_port_open(struct etcd_port **out_port, struct etcd_server *server, const char *listen,
-               const struct skein_tls_options *tls, char out_why[SKEIN_WHY_BYTES])
+               const struct skein_tls_options *tls, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     struct etcd_port *port = skein_zalloc(sizeof(*port) + etcd_method_count * sizeof(struct route));
     if (!port)

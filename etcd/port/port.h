@@ -12,7 +12,7 @@ struct etcd_port;
 
 /* etcd_port_open - @tls is NULL for plaintext. Returns the port's number or a negative code. */
 int etcd_port_open(struct etcd_port **out_port, struct etcd_server *server, const char *listen,
-                   const struct skein_tls_options *tls, char out_why[SKEIN_WHY_BYTES]);
+                   const struct skein_tls_options *tls, char out_why[SKEIN_WHY_BYTES_MAX]);
 /* etcd_port_close - let calls finish until @deadline_ns, and cancel the others. @port may be NULL.
  */
 void etcd_port_close(struct etcd_port *port, uint64_t deadline_ns);

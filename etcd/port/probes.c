@@ -6,6 +6,7 @@
 
 #include "etcd/api/server.h"
 #include "skein/http_middleware.h"
+#include "skein/unstable/node.h"
 
 /* Whether the query has this parameter, which may be among others of its name. */
 static bool

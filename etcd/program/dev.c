@@ -47,7 +47,7 @@ static const struct skein_config_schema schema = {.options = rows,
 static int
 start_node(struct dev *dev, unsigned index)
 {
-    char node[32], listen[48], peers[128], data[PATH_MAX], why[SKEIN_WHY_BYTES];
+    char node[32], listen[48], peers[128], data[PATH_MAX], why[SKEIN_WHY_BYTES_MAX];
     unsigned port = dev->settings.port;
     snprintf(node, sizeof(node), "--node=%u", index + 1);
     snprintf(listen, sizeof(listen), "--listen=127.0.0.1:%u", port + index);
@@ -179,7 +179,7 @@ etcd_dev_main(int argc, char **argv)
 {
     struct dev dev = {.extras = argv};
     const struct skein_runtime_options runtime = {.shard_count = 1};
-    char why[SKEIN_WHY_BYTES] = "cannot find this program through /proc/self/exe";
+    char why[SKEIN_WHY_BYTES_MAX] = "cannot find this program through /proc/self/exe";
     if (argc > 0 && (strcmp(argv[0], "--help") == 0 || strcmp(argv[0], "-h") == 0)) {
         printf("usage: skein-etcd dev [OPTION...] [-- NODE-OPTION...]\n"
                "Runs three nodes on this machine until Ctrl-C.\n");

@@ -449,7 +449,7 @@ etcd_import_main(int argc, char **argv)
 {
     struct import import = {0};
     const struct skein_runtime_options runtime = {.shard_count = 1};
-    char why[SKEIN_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     if (argc > 0 && (strcmp(argv[0], "--help") == 0 || strcmp(argv[0], "-h") == 0)) {
         printf(
             "usage: skein-etcd import --from ADDRESS --to ADDRESS [OPTION...]\n"

@@ -127,7 +127,7 @@ etcd_remote_call(struct etcd_remote *remote, const char *path, const ProtobufCMe
 static bool
 fail_stream(struct etcd_remote *remote)
 {
-    skein_rpc_finish(remote->call);
+    (void)!skein_rpc_wait(remote->call);
     return etcd_remote_fail_call(remote);
 }
 
@@ -183,7 +183,7 @@ bool
 etcd_remote_init(struct etcd_remote *remote, const struct etcd_remote_options *options)
 {
     struct skein_rpc_channel_options channel = SKEIN_RPC_CHANNEL_OPTIONS_INIT;
-    char why[SKEIN_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     const char *target = remote->address = options->address;
     bool has_tls = skip_prefix(&target, "https://") || options->ca_file || options->cert_file;
     if (skip_prefix(&target, "http://") && has_tls)

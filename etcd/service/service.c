@@ -32,18 +32,20 @@ struct etcd_service {
 };
 
 static int
-parse_store(const struct skein_option *option, const char *text, void *field, char out_why[256])
+parse_store(const struct skein_option *option, const char *text, void *field,
+            char out_why[SKEIN_WHY_BYTES_MAX])
 {
     bool *is_on_disk = field;
     *is_on_disk = strcmp(text, "lmdb") == 0;
     if (*is_on_disk || strcmp(text, "memory") == 0)
         return 0;
-    snprintf(out_why, 256, "memory or lmdb");
+    snprintf(out_why, SKEIN_WHY_BYTES_MAX, "memory or lmdb");
     return -SKEIN_EINVALID;
 }
 
 static int
-parse_lifetime(const struct skein_option *option, const char *text, void *field, char out_why[256])
+parse_lifetime(const struct skein_option *option, const char *text, void *field,
+               char out_why[SKEIN_WHY_BYTES_MAX])
 {
     if (strcmp(text, "never") == 0) {
         *(uint64_t *)field = SKEIN_NEVER;
@@ -51,7 +53,7 @@ parse_lifetime(const struct skein_option *option, const char *text, void *field,
     }
     int rc = skein_option_number(option, text, field, out_why);
     if (rc < 0)
-        snprintf(out_why, 256, "a time from 1s to 366 days, such as 24h, or never");
+        snprintf(out_why, SKEIN_WHY_BYTES_MAX, "a time from 1s to 366 days, such as 24h, or never");
     return rc;
 }
 
@@ -105,7 +107,7 @@ static const struct skein_option rows[] = {
 
 static int
 check_access(const struct settings *settings, struct skein_node *node,
-             char out_why[SKEIN_REPLICA_WHY_BYTES])
+             char out_why[SKEIN_WHY_BYTES_MAX])
 {
     const char *problem = NULL;
     if (!settings->cert_file != !settings->key_file)
@@ -115,7 +117,7 @@ check_access(const struct settings *settings, struct skein_node *node,
     else if (settings->crl_file && !settings->client_ca_file)
         problem = "--tls-crl needs --tls-client-ca";
     if (problem) {
-        snprintf(out_why, SKEIN_REPLICA_WHY_BYTES, "%s", problem);
+        snprintf(out_why, SKEIN_WHY_BYTES_MAX, "%s", problem);
         return -SKEIN_EINVALID;
     }
     return settings->client_ca_file
@@ -126,7 +128,7 @@ check_access(const struct settings *settings, struct skein_node *node,
 
 /* Returns the port's number. */
 static int
-open_port(struct etcd_service *service, const char *listen, char out_why[SKEIN_REPLICA_WHY_BYTES])
+open_port(struct etcd_service *service, const char *listen, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     const struct settings *settings = &service->settings;
     const struct skein_tls_options tls = {
@@ -151,7 +153,7 @@ static int
 on_leave(void *arg, bool is_leaving)
 {
     struct etcd_service *service = arg;
-    char why[SKEIN_REPLICA_WHY_BYTES] = "", quoted[SKEIN_REPLICA_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX] = "", quoted[SKEIN_WHY_BYTES_MAX];
     if (is_leaving) {
         service->server.is_leaving = true;
         if (skein_sleep(skein_deadline_in(LEAVE_NOTICE_NS)) == 0)
@@ -168,7 +170,7 @@ on_leave(void *arg, bool is_leaving)
 }
 
 static int
-start(void *arg, struct skein_node *node, const char *listen, char out_why[SKEIN_REPLICA_WHY_BYTES])
+start(void *arg, struct skein_node *node, const char *listen, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     struct etcd_service *service = arg;
     const struct settings *settings = &service->settings;
@@ -296,11 +298,11 @@ etcd_service_main(int argc, char **argv)
 
 int
 etcd_service_open(struct etcd_service **out_service, int argc, char **argv,
-                  char out_why[SKEIN_REPLICA_WHY_BYTES])
+                  char out_why[SKEIN_WHY_BYTES_MAX])
 {
     struct etcd_service *service = skein_zalloc(sizeof(*service));
     if (!service) {
-        snprintf(out_why, SKEIN_REPLICA_WHY_BYTES, "out of memory");
+        snprintf(out_why, SKEIN_WHY_BYTES_MAX, "out of memory");
         return -SKEIN_ENOMEM;
     }
     service->memory_bytes_max = skein_memory_current_limit_bytes();

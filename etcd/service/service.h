@@ -14,7 +14,7 @@ int etcd_service_main(int argc, char **argv);
 
 /* etcd_service_open, etcd_service_close - like skein_node_open and skein_node_close. */
 int etcd_service_open(struct etcd_service **out_service, int argc, char **argv,
-                      char out_why[SKEIN_REPLICA_WHY_BYTES]) SKEIN_MUST_CHECK;
+                      char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 void etcd_service_close(struct etcd_service *service);
 
 struct skein_node *etcd_service_node(struct etcd_service *service);

@@ -19,7 +19,7 @@ check(struct record *record, struct skein_sim_result *result)
     size_t done_count = 0;
     if (!record_check(record, &why)) {
         result->verdict = SKEIN_SIM_SAFETY;
-        snprintf(result->why, sizeof(result->why), "%.*s", SKEIN_SIM_WHY_BYTES - 1, why.text);
+        snprintf(result->why, sizeof(result->why), "%.*s", SKEIN_WHY_BYTES_MAX - 1, why.text);
         if (strlen(why.text) >= sizeof(result->why))
             printf("%s\n", why.text);
         return;

@@ -110,7 +110,7 @@ node_main(struct skein_sim *sim, uint32_t number, void *arg)
     const struct run *run = arg;
     struct model_text flags = {0};
     struct etcd_service *service;
-    char *argv[40], *rest, why[SKEIN_REPLICA_WHY_BYTES];
+    char *argv[40], *rest, why[SKEIN_WHY_BYTES_MAX];
     int argc = 0;
     write_flags(&run->options, number, &flags);
     for (char *word = strtok_r(flags.text, " ", &rest); word; word = strtok_r(NULL, " ", &rest))

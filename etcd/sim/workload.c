@@ -273,7 +273,7 @@ workload_run(struct skein_sim *sim, const struct conditions *conditions, struct 
     struct skein_scope writers, watchers;
     record->last_revision = 1;
     for (uint32_t i = 0; i < node_count; i++) {
-        char target[32], why[SKEIN_WHY_BYTES];
+        char target[32], why[SKEIN_WHY_BYTES_MAX];
         snprintf(target, sizeof(target), "10.0.0.%u:%d", i + 1, CLIENT_PORT);
         int rc = skein_rpc_channel_open_why(&clients.channels[i], target, NULL, why);
         if (rc < 0)

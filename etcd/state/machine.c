@@ -300,14 +300,14 @@ is_durable(void *config)
 }
 
 static int
-get_failure(void *machine, char out_why[SKEIN_REPLICA_WHY_BYTES])
+get_failure(void *machine, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     int rc = ((struct etcd_store *)machine)->failure;
     if (rc == -SKEIN_ENOMEM)
-        snprintf(out_why, SKEIN_REPLICA_WHY_BYTES,
+        snprintf(out_why, SKEIN_WHY_BYTES_MAX,
                  "out of memory; lower --history-bytes, or use --store lmdb");
     else if (rc < 0)
-        snprintf(out_why, SKEIN_REPLICA_WHY_BYTES,
+        snprintf(out_why, SKEIN_WHY_BYTES_MAX,
                  "the table of keys has failed: %s; if the other nodes are healthy, restart this "
                  "one with an empty --data",
                  skein_error_text(rc));
@@ -326,7 +326,6 @@ const struct skein_machine_ops etcd_machine_ops = {
 };
 
 const struct skein_machine_extras etcd_machine_extras = {
-    .struct_bytes = sizeof(struct skein_machine_extras),
     .open_durable = open_store,
     .persist = persist,
     .position = get_position,

@@ -74,7 +74,7 @@ lease_main(void *arg)
 static int
 node_main(struct skein_sim *sim, uint32_t number, void *arg)
 {
-    char flags[300], *argv[12], *rest, why[SKEIN_REPLICA_WHY_BYTES];
+    char flags[300], *argv[12], *rest, why[SKEIN_WHY_BYTES_MAX];
     int argc = 0;
     snprintf(flags, sizeof(flags),
              "--allow-plaintext --data=etcd --segment-bytes=256K --tick-ms=1000 --node=%u "

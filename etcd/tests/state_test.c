@@ -610,7 +610,7 @@ int
 main(int argc, char **argv)
 {
     const struct skein_runtime_options options = {.shard_count = 1};
-    char why[SKEIN_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     int result = 1;
     REQUIRE(argc > 1 && skein_runtime_run(&options, test_all, argv + 1, &result, why) == 0);
     return result;

@@ -91,6 +91,5 @@ main(int argc, char **argv)
     options.key_of = name_of;
     struct skein_machine_extras extras = SKEIN_MACHINE_EXTRAS_INIT;
     extras.routing_key = name_of;
-    extras.replies_on_all_nodes = true;
     return skein_node_main_with(&options, &extras, argc, argv);
 }

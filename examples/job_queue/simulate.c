@@ -34,9 +34,7 @@ run_node(struct skein_sim *sim, uint32_t number, void *arg)
     struct skein_node *node;
     options.env_prefix = NULL; /* the real environment is no part of a simulation */
     snprintf(flags[0], sizeof flags[0], "--node=%u", number);
-    struct skein_machine_extras extras = SKEIN_MACHINE_EXTRAS_INIT;
-    extras.replies_on_all_nodes = true;
-    int rc = skein_node_open_with(&node, &options, &extras, 7, argv, why);
+    int rc = skein_node_open(&node, &options, 7, argv, why);
     if (rc == -SKEIN_EINVALID)
         skein_sim_fail(sim, "%s", why);
     if (rc < 0)

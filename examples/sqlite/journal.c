@@ -173,8 +173,7 @@ const struct skein_machine_ops journal_machine = {.name = "journal",
                                                   .snapshot_load = journal_load,
                                                   .close = journal_close};
 
-const struct skein_machine_extras journal_extras = {.struct_bytes = sizeof journal_extras,
-                                                    .open_durable = journal_open,
+const struct skein_machine_extras journal_extras = {.open_durable = journal_open,
                                                     .persist = journal_persist,
                                                     .position = journal_position,
                                                     .failure = journal_failure,

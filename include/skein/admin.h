@@ -57,6 +57,7 @@ struct skein_admin_key_call {
     void *found;
     size_t found_bytes;
     char why[SKEIN_WHY_BYTES_MAX]; /* may explain an error */
+    uint64_t reserved[8];
 };
 
 #define SKEIN_ADMIN_LATENCY_COUNT 2
@@ -68,6 +69,7 @@ struct skein_admin_usage {
     const char *warning;    /* a problem to show without failing a probe; preset to NULL */
     /* Durations of all requests since the start, in nanoseconds. Borrowed; preset to NULL. */
     const struct skein_histogram *latencies[SKEIN_ADMIN_LATENCY_COUNT];
+    uint64_t reserved[4];
 };
 
 /* Texts and `http_tls` are copied. `config`, `health` and `arg` are borrowed until the close. */
@@ -95,12 +97,13 @@ struct skein_admin_options {
     void (*usage)(void *arg, struct skein_admin_usage *usage);
     /* Checks HTTP basic authentication. **Returns** SKEIN_ROLE_NONE to refuse it. */
     enum skein_role (*check_password)(void *arg, const char *user, const char *password);
+    uint64_t reserved[8];
 };
 
 #define SKEIN_ADMIN_OPTIONS_INIT                                                              \
     {                                                                                         \
         NULL, NULL, SKEIN_ROLE_ADMIN, false, false, NULL, 5000000000ull, 1048576, NULL, NULL, \
-            NULL, NULL, NULL, NULL,                                                           \
+            NULL, NULL, NULL, NULL, SKEIN_ZEROED,                                             \
     }
 
 /*

@@ -21,7 +21,7 @@ extern "C" {
  * - poll works everywhere, but scans every waiting descriptor in each turn.
  */
 
-struct backend;
+struct skein_backend;
 
 enum skein_backend_kind {
     SKEIN_BACKEND_AUTO, /* the first of io_uring, epoll, kqueue and poll that is available */
@@ -40,19 +40,21 @@ struct skein_backend_options {
     /* Completion batching for io_uring. While at least eight connections have received data within
      * a millisecond, a sleeping shard waits up to this long for a quarter as many completions (half
      * as many from 48 connections, and at most 32). This saves wake-ups, each of which costs about
-     * as much as a request, and adds at most this much latency. skein_hurry suspends it. 0 means
+     * as much as a request, and adds at most this much latency. 0 means
      * SKEIN_GATHER_NS_DEFAULT, and SKEIN_GATHER_NEVER disables it. */
     uint64_t gather_ns;
     unsigned helper_count; /* threads per kind of work, started on demand; 1 to 64, 0 means 2 */
+    uint64_t reserved[4];
 };
 
 #define SKEIN_BACKEND_OPTIONS_INIT SKEIN_ZEROED
 
 /* The backend that was chosen, and why. */
 struct skein_backend_choice {
-    enum skein_backend_kind kind; /* never AUTO */
-    int refusal;                  /* with AUTO, the -errno that ruled out io_uring, or 0 */
-    char why[192];                /* a message; after a failure, the cause and the fix */
+    enum skein_backend_kind kind;  /* never AUTO */
+    int refusal;                   /* with AUTO, the -errno that ruled out io_uring, or 0 */
+    char why[SKEIN_WHY_BYTES_MAX]; /* a message; after a failure, the cause and the fix */
+    uint64_t reserved[4];
 };
 
 /*
@@ -61,11 +63,12 @@ struct skein_backend_choice {
  * **Returns** 0; -ENOSYS or -EPERM if io_uring was requested by name and the kernel refuses it;
  * -EOPNOTSUPP if this build lacks the requested kind; -EMFILE or -ENOMEM at the process's limits.
  */
-int skein_backend_open(struct backend **out_backend, const struct skein_backend_options *options,
+int skein_backend_open(struct skein_backend **out_backend,
+                       const struct skein_backend_options *options,
                        struct skein_backend_choice *out_choice) SKEIN_MUST_CHECK;
 
 /* skein_backend_close - close a backend after its shard, and join its helper threads. */
-void skein_backend_close(struct backend *backend);
+void skein_backend_close(struct skein_backend *backend);
 
 /* skein_backend_kind_name - get the name of @kind: "auto", "io_uring", "epoll" and so on. */
 const char *skein_backend_kind_name(enum skein_backend_kind kind);

@@ -54,11 +54,12 @@ struct skein_balancer_options {
     uint64_t seed;             /* for RANDOM_TWO's choices and IP_HASH's mapping */
     uint64_t half_life_ns;     /* for RESPONSE_TIME */
     uint64_t failure_ns;       /* for RESPONSE_TIME: the response time charged for a failure */
+    uint64_t reserved[4];
 };
 
-#define SKEIN_BALANCER_OPTIONS_INIT                                      \
-    {                                                                    \
-        SKEIN_BALANCER_ROUND_ROBIN, 64, 0, 5000000000ull, 1000000000ull, \
+#define SKEIN_BALANCER_OPTIONS_INIT                                                    \
+    {                                                                                  \
+        SKEIN_BALANCER_ROUND_ROBIN, 64, 0, 5000000000ull, 1000000000ull, SKEIN_ZEROED, \
     }
 
 struct skein_target_id {
@@ -88,15 +89,7 @@ struct skein_balancer;
  */
 int skein_balancer_open_why(struct skein_balancer **out_balancer,
                             const struct skein_balancer_options *options,
-                            char out_why[256]) SKEIN_MUST_CHECK;
-
-/*
- * skein_balancer_open - the same as skein_balancer_open_why, without the text of an error.
- * **Old form.** Use skein_balancer_open_why.
- */
-int skein_balancer_open(struct skein_balancer **out_balancer,
-                        const struct skein_balancer_options *options) SKEIN_MUST_CHECK
-    SKEIN_OLD_FORM(skein_balancer_open_why);
+                            char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 
 /* skein_balancer_close - free a balancer. @balancer may be NULL. */
 void skein_balancer_close(struct skein_balancer *balancer);
@@ -142,6 +135,7 @@ struct skein_target_status {
     uint32_t weight;
     uint32_t outstanding_count;
     uint64_t response_ns; /* the smoothed response time at its last update; 0 if unknown */
+    uint64_t reserved[4];
 };
 
 /*

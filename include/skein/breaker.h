@@ -41,11 +41,12 @@ struct skein_breaker_options {
     uint64_t open_ns_max; /* >= open_ns */
     uint32_t probe_count;
     uint32_t failure_run; /* consecutive failures that open it; 0 disables this */
+    uint64_t reserved[4];
 };
 
-#define SKEIN_BREAKER_OPTIONS_INIT                                     \
-    {                                                                  \
-        10000000000ull, 20, 500, 1000000000ull, 30000000000ull, 3, 20, \
+#define SKEIN_BREAKER_OPTIONS_INIT                                                   \
+    {                                                                                \
+        10000000000ull, 20, 500, 1000000000ull, 30000000000ull, 3, 20, SKEIN_ZEROED, \
     }
 
 #define SKEIN_BREAKER_BUCKET_COUNT 10
@@ -125,11 +126,12 @@ struct skein_adaptive_options {
     uint64_t timeout_ns_min;
     uint64_t timeout_ns_max; /* >= timeout_ns_min; used until 16 calls are observed */
     uint32_t sample_count;   /* 32 to 1000000 */
+    uint64_t reserved[4];
 };
 
-#define SKEIN_ADAPTIVE_OPTIONS_INIT                \
-    {                                              \
-        990, 200, 1000000ull, 5000000000ull, 1024, \
+#define SKEIN_ADAPTIVE_OPTIONS_INIT                              \
+    {                                                            \
+        990, 200, 1000000ull, 5000000000ull, 1024, SKEIN_ZEROED, \
     }
 
 #define SKEIN_ADAPTIVE_BUCKET_COUNT 496
@@ -168,11 +170,12 @@ struct skein_retry_options {
     uint64_t delay_ns_max;    /* >= delay_ns */
     uint32_t ratio_per_mille; /* retries per thousand calls, 0 to 1000 */
     uint32_t saved_count_max; /* the largest and the initial balance, in retries */
+    uint64_t reserved[4];
 };
 
-#define SKEIN_RETRY_OPTIONS_INIT                \
-    {                                           \
-        3, 10000000ull, 1000000000ull, 100, 10, \
+#define SKEIN_RETRY_OPTIONS_INIT                              \
+    {                                                         \
+        3, 10000000ull, 1000000000ull, 100, 10, SKEIN_ZEROED, \
     }
 
 struct skein_retry_budget {

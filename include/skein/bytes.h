@@ -30,10 +30,10 @@ extern "C" {
  * original when the last of them is dropped.
  */
 
-struct bytes_buf;
+struct skein_bytes_buf;
 
 struct skein_bytes {
-    struct bytes_buf *buf; /* NULL: borrowed or empty */
+    struct skein_bytes_buf *buf; /* NULL: borrowed or empty */
     const uint8_t *data;
     size_t count;
 };

@@ -173,6 +173,7 @@ struct skein_mailbox_stats {
     uint64_t wake_count;     /* times this shard woke another */
     uint64_t sleep_count;    /* times this shard went to sleep */
     uint64_t poll_count;     /* times an item arrived while this shard was polling */
+    uint64_t reserved[8];
 };
 
 /* skein_mailbox_stats_read - get the current shard's mailbox totals since it started. */

@@ -82,6 +82,7 @@ struct skein_cluster_message {
     uint64_t stream, id;
     const void *data;
     size_t count;
+    uint64_t reserved[4];
 };
 
 /* Zero selects the default of every field. Texts are copied; `dns` and `arg` are borrowed. */
@@ -151,6 +152,7 @@ struct skein_cluster_options {
      */
     void (*on_outcome)(void *arg, uint64_t id, const struct skein_public_key *to, int status);
     void *arg;
+    uint64_t reserved[16];
 };
 
 #define SKEIN_CLUSTER_OPTIONS_INIT SKEIN_ZEROED
@@ -171,15 +173,6 @@ struct skein_cluster_options {
 int skein_gossip_cluster_open(struct skein_cluster **out_cluster,
                               const struct skein_cluster_options *options,
                               char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
-
-/*
- * skein_cluster_open - the same as skein_gossip_cluster_open.
- * **Old form.** Use skein_gossip_cluster_open.
- */
-int skein_cluster_open(struct skein_cluster **out_cluster,
-                       const struct skein_cluster_options *options,
-                       char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK
-    SKEIN_OLD_FORM(skein_gossip_cluster_open);
 
 /*
  * skein_cluster_close - announce that this node leaves, and free it. Queued messages are reported
@@ -221,6 +214,7 @@ struct skein_cluster_member {
     char name[SKEIN_CLUSTER_NAME_BYTES];
     char zone[SKEIN_CLUSTER_NAME_BYTES];
     char tags[SKEIN_CLUSTER_TAGS_BYTES];
+    uint64_t reserved[2];
 };
 
 /* skein_cluster_members - store up to @count_max members of any state, this node first.
@@ -257,6 +251,7 @@ struct skein_cluster_event {
     uint64_t missed_count; /* events dropped before this one, because 1,024 were waiting */
     size_t count;
     uint8_t data[SKEIN_CLUSTER_BROADCAST_BYTES_MAX];
+    uint64_t reserved[4];
 };
 
 /* skein_cluster_event_next - wait for the next event about another node. **Returns** 0. */
@@ -300,6 +295,7 @@ struct skein_cluster_send_options {
     bool durable;
     bool any_one;        /* skein_cluster_send_tag: one random member with the tag instead of all */
     uint64_t timeout_ns; /* when to give up; 0 means 60 s, or never if it is durable */
+    uint64_t reserved[4];
 };
 
 #define SKEIN_CLUSTER_SEND_OPTIONS_INIT SKEIN_ZEROED
@@ -346,11 +342,6 @@ int skein_cluster_refuse(struct skein_cluster *cluster,
 /* skein_cluster_flush - wait until every queued message has its outcome. In on_message, that can
  * last until the messages time out, because the node handles no others meanwhile. **Returns** 0. */
 int skein_cluster_flush(struct skein_cluster *cluster, uint64_t deadline_ns) SKEIN_MUST_CHECK;
-
-#ifndef SKEIN_NO_OLD_FORMS
-/* **Old form.** Use SKEIN_WHY_BYTES_MAX. */
-#define SKEIN_CLUSTER_WHY_BYTES 512
-#endif
 
 #ifdef __cplusplus
 }

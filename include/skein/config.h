@@ -47,7 +47,7 @@ struct skein_config;
  * **Returns** 0, or -SKEIN_EINVALID with what it accepts in @out_why ("a number from 1 to 9").
  */
 typedef int skein_option_parse_fn(const struct skein_option *option, const char *text, void *field,
-                                  char out_why[256]);
+                                  char out_why[SKEIN_WHY_BYTES_MAX]);
 
 struct skein_option {
     const char *name;     /* "tick-ms" */
@@ -67,6 +67,7 @@ struct skein_option {
     bool live;         /* may change at run time (skein_config_set, skein_config_reload) */
     const char *notes; /* further sentences for the manual, or NULL */
     bool yields;       /* the row is ignored if another row has its name */
+    uint64_t reserved[2];
 };
 
 /* Expands to the field_offset and field_bytes of a positional row initializer. */
@@ -77,33 +78,33 @@ struct skein_option {
  * option whose name ends in a unit of time, as tick-ms does, also accepts durations such as 5s.
  */
 int skein_option_number(const struct skein_option *option, const char *text, void *field,
-                        char out_why[256]);
+                        char out_why[SKEIN_WHY_BYTES_MAX]);
 
 /* skein_option_bytes - parse a size such as 4096, 64M, 64MB or 1.5GiB. Units are powers of 1024. */
 int skein_option_bytes(const struct skein_option *option, const char *text, void *field,
-                       char out_why[256]);
+                       char out_why[SKEIN_WHY_BYTES_MAX]);
 
 /* skein_option_text - store a `const char *` of 1 to `max` bytes; a `max` of 0 means 4096. */
 int skein_option_text(const struct skein_option *option, const char *text, void *field,
-                      char out_why[256]);
+                      char out_why[SKEIN_WHY_BYTES_MAX]);
 
 /* skein_option_switch - parse 1, 0, true, false, yes, no, on or off into a bool. */
 int skein_option_switch(const struct skein_option *option, const char *text, void *field,
-                        char out_why[256]);
+                        char out_why[SKEIN_WHY_BYTES_MAX]);
 
 /*
  * skein_option_choice - parse one of the words that the row's `value` lists, as in "fast|safe", in
  * any case. It stores the word's position, from 0, in an enum or another integer.
  */
 int skein_option_choice(const struct skein_option *option, const char *text, void *field,
-                        char out_why[256]);
+                        char out_why[SKEIN_WHY_BYTES_MAX]);
 
 /*
  * skein_option_fraction - parse a number such as 0.25, 25%, 1/4 or 1e-3 into a double or a float.
  * It must lie from `min` to `max`, and a `max` of 0 means 1. The locale does not matter.
  */
 int skein_option_fraction(const struct skein_option *option, const char *text, void *field,
-                          char out_why[256]);
+                          char out_why[SKEIN_WHY_BYTES_MAX]);
 
 #define SKEIN_TEXT_LIST_COUNT_MAX 256
 #define SKEIN_TEXT_LIST_BYTES_MAX 8192
@@ -125,24 +126,24 @@ struct skein_text_list {
  * value is appended to the list, and `min` does not apply.
  */
 int skein_option_list(const struct skein_option *option, const char *text, void *field,
-                      char out_why[256]);
+                      char out_why[SKEIN_WHY_BYTES_MAX]);
 
 /* skein_option_log_levels - parse levels such as "warn,http=debug" into a struct skein_log_levels.
  * Without a level for all modules, that is info. */
 int skein_option_log_levels(const struct skein_option *option, const char *text, void *field,
-                            char out_why[256]);
+                            char out_why[SKEIN_WHY_BYTES_MAX]);
 
 /* skein_option_address - parse an address and port into a struct skein_addr. */
 int skein_option_address(const struct skein_option *option, const char *text, void *field,
-                         char out_why[256]);
+                         char out_why[SKEIN_WHY_BYTES_MAX]);
 
 /* skein_option_file - like skein_option_text, and marks the option that names the file to load. */
 int skein_option_file(const struct skein_option *option, const char *text, void *field,
-                      char out_why[256]);
+                      char out_why[SKEIN_WHY_BYTES_MAX]);
 
 /* skein_option_preset - like skein_option_text, and marks the option that names the preset. */
 int skein_option_preset(const struct skein_option *option, const char *text, void *field,
-                        char out_why[256]);
+                        char out_why[SKEIN_WHY_BYTES_MAX]);
 
 /* An option's name and a value for it, as it would be typed. */
 struct skein_setting {
@@ -170,6 +171,7 @@ struct skein_config_schema {
     /* Checks relations between options, and calls skein_config_complain for each problem. It may
      * also derive fields from others. It may be NULL. */
     void (*check)(struct skein_config *config, void *settings);
+    uint64_t reserved[8];
 };
 
 /* skein_config_open - create a configuration. @schema is copied, and its tables are borrowed. */
@@ -247,6 +249,7 @@ struct skein_config_entry {
     const char *file; /* with `line`, where a value from the file stands; otherwise NULL */
     uint32_t line;
     bool needs_restart; /* the reloaded file has another value, which cannot be applied */
+    uint64_t reserved[2];
 };
 
 /* skein_config_at - get the option at @index in the table. **Returns** false past the last one. */

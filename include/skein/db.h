@@ -68,31 +68,34 @@ struct skein_db_value {
     double real;      /* REAL */
     const char *data; /* TEXT and BLOB; in a row, a NUL follows the last byte */
     size_t bytes;
+    /* Skein sets the rest. */
+    uint32_t iso_bytes; /* in a row, of the ISO form with its NUL, after the text's NUL; or 0 */
+    bool is_large_uint; /* in a parameter, skein_db_uint has made the text */
 };
 
 /* These make parameters, which borrow their bytes. skein_db_text(NULL) is SQL's NULL. */
 static inline struct skein_db_value
 skein_db_null(void)
 {
-    struct skein_db_value value = {SKEIN_DB_NULL, 0, 0, NULL, 0};
+    struct skein_db_value value = {SKEIN_DB_NULL, 0, 0, NULL, 0, 0, false};
     return value;
 }
 static inline struct skein_db_value
 skein_db_int(int64_t integer)
 {
-    struct skein_db_value value = {SKEIN_DB_INT, integer, 0, NULL, 0};
+    struct skein_db_value value = {SKEIN_DB_INT, integer, 0, NULL, 0, 0, false};
     return value;
 }
 static inline struct skein_db_value
 skein_db_real(double real)
 {
-    struct skein_db_value value = {SKEIN_DB_REAL, 0, real, NULL, 0};
+    struct skein_db_value value = {SKEIN_DB_REAL, 0, real, NULL, 0, 0, false};
     return value;
 }
 static inline struct skein_db_value
 skein_db_text_bytes(const char *text, size_t bytes)
 {
-    struct skein_db_value value = {SKEIN_DB_TEXT, 0, 0, text, bytes};
+    struct skein_db_value value = {SKEIN_DB_TEXT, 0, 0, text, bytes, 0, false};
     return value;
 }
 static inline struct skein_db_value
@@ -103,7 +106,7 @@ skein_db_text(const char *text)
 static inline struct skein_db_value
 skein_db_blob(const void *data, size_t bytes)
 {
-    struct skein_db_value value = {SKEIN_DB_BLOB, 0, 0, (const char *)data, bytes};
+    struct skein_db_value value = {SKEIN_DB_BLOB, 0, 0, (const char *)data, bytes, 0, false};
     return value;
 }
 
@@ -129,6 +132,8 @@ struct skein_db_row {
     const char *const *names;
 };
 
+#define SKEIN_DB_NAME_BYTES 65 /* the longest identifier of PostgreSQL and MySQL, with a NUL */
+
 struct skein_db_error {
     int code;        /* what the call returned */
     char state[6];   /* the server's SQLSTATE, or "" */
@@ -137,6 +142,11 @@ struct skein_db_error {
      * transaction if there was one, on a new connection if this one is lost. */
     bool retry_safe;
     char text[512];
+    /* What the error concerns, or "" if the server does not say. */
+    char table[SKEIN_DB_NAME_BYTES];
+    char column[SKEIN_DB_NAME_BYTES];
+    char constraint[SKEIN_DB_NAME_BYTES];
+    uint64_t reserved[8];
 };
 
 /*
@@ -191,11 +201,12 @@ struct skein_db_options {
     uint32_t statement_count_max; /* cached prepared statements */
     /* The wait for a cancellation or a rollback, after which the connection is dropped. */
     uint64_t cleanup_ns;
+    uint64_t reserved[4];
 };
 
-#define SKEIN_DB_OPTIONS_INIT \
-    {                         \
-        128, 5000000000ull,   \
+#define SKEIN_DB_OPTIONS_INIT             \
+    {                                     \
+        128, 5000000000ull, SKEIN_ZEROED, \
     }
 
 /*
@@ -212,17 +223,8 @@ struct skein_db_options {
  * -SKEIN_ETIMEDOUT; -SKEIN_ECANCELED.
  */
 int skein_db_open_why(struct skein_db **out_db, const char *url,
-                      const struct skein_db_options *options, char out_why[256],
+                      const struct skein_db_options *options, char out_why[SKEIN_WHY_BYTES_MAX],
                       uint64_t deadline_ns) SKEIN_MUST_CHECK;
-
-/*
- * skein_db_open - the same as skein_db_open_why, but the text of an error goes to @out_error, which
- * may be NULL.
- * **Old form.** Use skein_db_open_why.
- */
-int skein_db_open(struct skein_db **out_db, const char *url, const struct skein_db_options *options,
-                  struct skein_db_error *out_error, uint64_t deadline_ns) SKEIN_MUST_CHECK
-    SKEIN_OLD_FORM(skein_db_open_why);
 
 /* skein_db_close - close a connection, which rolls back its transaction. @db may be NULL. */
 void skein_db_close(struct skein_db *db);
@@ -346,12 +348,13 @@ struct skein_db_pool_options {
     uint64_t check_ns;        /* the interval between pings of an idle connection */
     const char *setup_sql;    /* a script for each new connection, or NULL */
     struct skein_db_options db;
+    uint64_t reserved[8];
 };
 
 #define SKEIN_DB_POOL_OPTIONS_INIT                                                            \
     {                                                                                         \
         "db", 0, 10, 1024, 600000000000ull, 3600000000000ull, 10000000000ull, 10000000000ull, \
-            NULL, SKEIN_DB_OPTIONS_INIT,                                                      \
+            NULL, SKEIN_DB_OPTIONS_INIT, SKEIN_ZEROED,                                        \
     }
 
 /*
@@ -363,17 +366,7 @@ struct skein_db_pool_options {
  */
 int skein_db_pool_open_why(struct skein_db_pool **out_pool, const char *url,
                            const struct skein_db_pool_options *options,
-                           char out_why[256]) SKEIN_MUST_CHECK;
-
-/*
- * skein_db_pool_open - the same as skein_db_pool_open_why, but the text of an error goes to
- * @out_error, which may be NULL.
- * **Old form.** Use skein_db_pool_open_why.
- */
-int skein_db_pool_open(struct skein_db_pool **out_pool, const char *url,
-                       const struct skein_db_pool_options *options,
-                       struct skein_db_error *out_error) SKEIN_MUST_CHECK
-    SKEIN_OLD_FORM(skein_db_pool_open_why);
+                           char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 
 /* skein_db_pool_dialect - get the kind of the database. Does not suspend. */
 enum skein_db_kind skein_db_pool_dialect(const struct skein_db_pool *pool);
@@ -420,16 +413,16 @@ int64_t skein_db_pool_query(struct skein_db_pool *pool, const char *sql,
                             uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
 struct skein_db_share_options {
-    size_t struct_bytes;
     uint32_t conn_count_max; /* of shared connections, in addition to the pool's conn_count_max */
     /* New statements avoid a connection on which one has been in flight for this long, plus two
      * round trips. */
     uint64_t slow_ns;
+    uint64_t reserved[4];
 };
 
-#define SKEIN_DB_SHARE_OPTIONS_INIT                            \
-    {                                                          \
-        sizeof(struct skein_db_share_options), 4, 10000000ull, \
+#define SKEIN_DB_SHARE_OPTIONS_INIT   \
+    {                                 \
+        4, 10000000ull, SKEIN_ZEROED, \
     }
 
 /*
@@ -468,6 +461,7 @@ struct skein_db_pool_stats {
     uint64_t cancel_count;    /* statements that were interrupted on the server */
     uint64_t abandoned_count; /* connections released inside a transaction */
     uint64_t retry_count;     /* transactions that skein_db_transact started over */
+    uint64_t reserved[8];
 };
 
 /* skein_db_pool_stats_read - get the pool's statistics. Does not suspend. */
@@ -549,11 +543,12 @@ struct skein_db_listener_options {
     uint64_t ping_ns;       /* silence until the connection is checked */
     uint64_t timeout_ns;    /* for each answer of the server, and each attempt to reconnect */
     size_t queue_bytes_max; /* of notifications that wait; further ones become a gap */
+    uint64_t reserved[4];
 };
 
-#define SKEIN_DB_LISTENER_OPTIONS_INIT           \
-    {                                            \
-        10000000000ull, 5000000000ull, 16777216, \
+#define SKEIN_DB_LISTENER_OPTIONS_INIT                         \
+    {                                                          \
+        10000000000ull, 5000000000ull, 16777216, SKEIN_ZEROED, \
     }
 
 /* The strings are borrowed until the next skein_db_listener_recv. */
@@ -564,6 +559,7 @@ struct skein_db_notification {
     bool gap;
     const char *channel, *payload;
     int sender_pid; /* the pg_backend_pid() of the session that sent it */
+    uint64_t reserved[4];
 };
 
 /*
@@ -572,7 +568,8 @@ struct skein_db_notification {
  * -SKEIN_EREFUSED on a standby; an error of skein_db_open_why.
  */
 int skein_db_listener_open(struct skein_db_listener **out_listener, const char *url,
-                           const struct skein_db_listener_options *options, char out_why[256],
+                           const struct skein_db_listener_options *options,
+                           char out_why[SKEIN_WHY_BYTES_MAX],
                            uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
 /* skein_db_listener_close - free a listener on which no call is in progress, or NULL. */

@@ -102,7 +102,7 @@ public:
     {
         if (std::optional<Row> first = maybe<Row>(sql, args...))
             return std::move(*first);
-        throw db_error({-SKEIN_ENOTFOUND, "", 0, false, "the statement has no row"});
+        throw db_error({-SKEIN_ENOTFOUND, "", 0, false, "the statement has no row", "", "", "", {}});
     }
 
     // Streams the rows to fn, which takes a Row or one parameter for each column, and may wait. The

@@ -27,11 +27,12 @@ struct skein_dial_options {
     uint64_t stagger_ns;          /* between attempts; 10 ms to 2 s (RFC 8305 section 5) */
     uint64_t resolution_ns;       /* the wait for AAAA once A has arrived (section 3) */
     struct skein_net_options net; /* socket options */
+    uint64_t reserved[4];
 };
 
-#define SKEIN_DIAL_OPTIONS_INIT                            \
-    {                                                      \
-        250000000ull, 50000000ull, SKEIN_NET_OPTIONS_INIT, \
+#define SKEIN_DIAL_OPTIONS_INIT                                          \
+    {                                                                    \
+        250000000ull, 50000000ull, SKEIN_NET_OPTIONS_INIT, SKEIN_ZEROED, \
     }
 
 /* Details of one dial. */
@@ -40,6 +41,7 @@ struct skein_dial_info {
     uint32_t attempt_count;
     uint64_t resolved_ns;  /* from the call to the first address */
     uint64_t connected_ns; /* from the call to its end */
+    uint64_t reserved[4];
 };
 
 /*

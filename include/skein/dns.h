@@ -80,12 +80,13 @@ struct skein_dns_options {
     uint32_t query_count_max;
     uint64_t ttl_ns_max;      /* the longest that an answer is cached */
     uint64_t negative_ns_max; /* the same for a negative answer */
+    uint64_t reserved[8];
 };
 
 #define SKEIN_DNS_OPTIONS_INIT                                                   \
     {                                                                            \
         "/etc/resolv.conf", "/etc/hosts", NULL, 0, NULL, 0, 53, 0, 0, 1024, 256, \
-            86400000000000ull, 300000000000ull,                                  \
+            86400000000000ull, 300000000000ull, SKEIN_ZEROED,                    \
     }
 
 /*
@@ -95,15 +96,7 @@ struct skein_dns_options {
  * MiB; or an error of skein_file_pread.
  */
 int skein_dns_open_why(struct skein_dns **out_dns, const struct skein_dns_options *options,
-                       char out_why[256]) SKEIN_MUST_CHECK;
-
-/*
- * skein_dns_open - the same as skein_dns_open_why, without the text of an error.
- * **Old form.** Use skein_dns_open_why.
- */
-int skein_dns_open(struct skein_dns **out_dns,
-                   const struct skein_dns_options *options) SKEIN_MUST_CHECK
-    SKEIN_OLD_FORM(skein_dns_open_why);
+                       char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 
 /* skein_dns_close - free a resolver that has no call in progress. @dns may be NULL. */
 void skein_dns_close(struct skein_dns *dns);
@@ -169,6 +162,7 @@ struct skein_dns_stats {
     uint64_t timeout_count; /* a server did not answer in time */
     uint64_t evicted_count;
     uint32_t cached_count; /* the current size of the cache */
+    uint64_t reserved[8];
 };
 /* skein_dns_stats_read - get the resolver's statistics. */
 void skein_dns_stats_read(const struct skein_dns *dns, struct skein_dns_stats *out_stats);

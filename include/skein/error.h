@@ -23,22 +23,8 @@ extern "C" {
 #define SKEIN_MUST_CHECK __attribute__((warn_unused_result))
 
 /*
- * Marks an old form: a released function that keeps working, but that @current has replaced. If a
- * program defines SKEIN_NO_OLD_FORMS before it includes any header of Skein, each use of an old
- * form is an error that names the replacement. See docs/library/conventions.md.
- */
-#ifndef SKEIN_NO_OLD_FORMS
-#define SKEIN_OLD_FORM(current)
-#elif defined(__clang__) || __GNUC__ >= 12
-#define SKEIN_OLD_FORM(current) __attribute__((unavailable("it is an old form; use " #current)))
-#else
-#define SKEIN_OLD_FORM(current) __attribute__((error("it is an old form; use " #current)))
-#endif
-
-/*
  * The size of a buffer for the cause of an error and its fix. It suits the `out_why` of every call,
- * also where the declaration names a smaller size. A callback of yours may write only as much as
- * its declaration names.
+ * and every callback gets a buffer of this size in its `out_why`.
  */
 #define SKEIN_WHY_BYTES_MAX 512
 
@@ -90,11 +76,6 @@ const char *skein_error_name(int code);
  * **Returns** a static string, never NULL. For an errno value it is the C library's text.
  */
 const char *skein_error_text(int code);
-
-#ifndef SKEIN_NO_OLD_FORMS
-/* **Old form.** Use SKEIN_WHY_BYTES_MAX. */
-#define SKEIN_WHY_BYTES 256
-#endif
 
 #ifdef __cplusplus
 }

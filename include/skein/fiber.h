@@ -173,6 +173,7 @@ struct skein_fiber_info {
     size_t stack_bytes;   /* usable */
     /* The deepest use of the stack. It includes earlier fibers, unless the pool measures. */
     size_t stack_used_bytes;
+    uint64_t reserved[4];
 };
 
 /*

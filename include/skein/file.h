@@ -75,6 +75,7 @@ struct skein_stat {
     /* The last change of the content, the size or a directory's entries, in nanoseconds since
      * 1970. An earlier time is negative when cast to int64_t. */
     uint64_t modified_ns;
+    uint64_t reserved[2];
 };
 
 /* The names in a directory, without . and .., in byte order. */

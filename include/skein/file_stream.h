@@ -36,6 +36,7 @@ struct skein_file_stream_options {
     /* For writers: SKEIN_FILE_DSYNC makes each block durable as it is written, and
      * SKEIN_FILE_DIRECT says that the file was opened for direct I/O. */
     uint32_t flags;
+    uint64_t reserved[4];
 };
 
 #define SKEIN_FILE_STREAM_OPTIONS_INIT SKEIN_ZEROED

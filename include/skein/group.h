@@ -47,11 +47,12 @@ struct skein_group_options {
     const char *name; /* 1 to SKEIN_GROUP_NAME_BYTES_MAX bytes; copied; unique on the shard */
     uint32_t shares;  /* up to SKEIN_GROUP_SHARES_MAX; 0 means 1000 */
     struct skein_group *parent; /* or NULL; a parent must be top-level and have no fibers */
+    uint64_t reserved[4];
 };
 
-#define SKEIN_GROUP_OPTIONS_INIT \
-    {                            \
-        NULL, 1000, NULL         \
+#define SKEIN_GROUP_OPTIONS_INIT       \
+    {                                  \
+        NULL, 1000, NULL, SKEIN_ZEROED \
     }
 
 /*
@@ -61,15 +62,7 @@ struct skein_group_options {
  * -SKEIN_EAGAIN at the shard's group_count_max.
  */
 int skein_group_open_why(struct skein_group **out_group, const struct skein_group_options *options,
-                         char out_why[256]) SKEIN_MUST_CHECK;
-
-/*
- * skein_group_open - the same as skein_group_open_why, without the text of an error.
- * **Old form.** Use skein_group_open_why.
- */
-int skein_group_open(struct skein_group **out_group,
-                     const struct skein_group_options *options) SKEIN_MUST_CHECK
-    SKEIN_OLD_FORM(skein_group_open_why);
+                         char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 
 /*
  * skein_group_open_all - create a top-level group on every shard of the runtime, so that calls
@@ -78,7 +71,8 @@ int skein_group_open(struct skein_group **out_group,
  * **Returns** 0, or an error of skein_group_open_why or skein_call, in which case no shard has a
  * new group.
  */
-int skein_group_open_all(const char *name, uint32_t shares, char out_why[256]) SKEIN_MUST_CHECK;
+int skein_group_open_all(const char *name, uint32_t shares,
+                         char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 
 /*
  * skein_group_separate_credits - give each group its own call_count_max credits for calls between
@@ -162,6 +156,7 @@ struct skein_group_stats {
     uint64_t switches;  /* fibers run */
     uint32_t fibers;    /* live fibers */
     uint32_t shares;
+    uint64_t reserved[8];
 };
 /* skein_group_stats - get the statistics behind the skein_group_* metrics. */
 void skein_group_stats(const struct skein_group *group, struct skein_group_stats *out_stats);

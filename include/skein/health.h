@@ -45,6 +45,7 @@ struct skein_health_result {
     enum skein_health_probe probe;
     int status;         /* what the check returned */
     const char *detail; /* never NULL, and never empty for a failure */
+    uint64_t reserved[2];
 };
 
 #define SKEIN_HEALTH_CHECKS_MAX 64

@@ -395,13 +395,14 @@ struct skein_http_server_options {
     /* How often the files of `tls` are read again, as by skein_tls_reload. 0: never, except under
      * skein_http_main, which takes 1 s. */
     uint64_t tls_reload_ns;
+    uint64_t reserved[16];
 };
 
 #define SKEIN_HTTP_SERVER_OPTIONS_INIT                                                          \
     {                                                                                           \
         NULL, NULL, NULL, NULL, "http", NULL, true, true, false, SKEIN_STACK_SMALL, 10000, 128, \
             32768, 16777216, 268435456, 75000000000ull, 10000000000ull, 30000000000ull,         \
-            60000000000ull, 0, 0, 0, 0, 0,                                                      \
+            60000000000ull, 0, 0, 0, 0, 0, SKEIN_ZEROED,                                        \
     }
 
 /*
@@ -411,7 +412,7 @@ struct skein_http_server_options {
  */
 int skein_http_server_start(struct skein_http_server **out_server,
                             const struct skein_http_server_options *options,
-                            char out_why[256]) SKEIN_MUST_CHECK;
+                            char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 
 /*
  * skein_http_server_limit_clients - limit the memory of each shard's connections, requests and

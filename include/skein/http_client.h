@@ -69,12 +69,13 @@ struct skein_http_client_options {
     const char *no_proxy; /* hosts to reach directly: "example.org,10.0.0.0/8,db:81", or "*" */
     /* Where those two are NULL, read HTTP_PROXY, HTTPS_PROXY and NO_PROXY, in either case. */
     bool proxy_from_environment;
+    uint64_t reserved[16];
 };
 
 #define SKEIN_HTTP_CLIENT_OPTIONS_INIT                                                    \
     {                                                                                     \
         SKEIN_HTTP_AUTO, NULL, NULL, NULL, 0, NULL, NULL, 10, false, 64, 65536, 67108864, \
-            SKEIN_POOL_OPTIONS_INIT, false, NULL, 0, 0, NULL, NULL, false,                \
+            SKEIN_POOL_OPTIONS_INIT, false, NULL, 0, 0, NULL, NULL, false, SKEIN_ZEROED,  \
     }
 
 /*
@@ -87,15 +88,8 @@ struct skein_http_client_options {
  */
 int skein_http_client_open_why(struct skein_http_client **out_client,
                                const struct skein_http_client_options *options,
-                               char out_why[256]) SKEIN_MUST_CHECK;
+                               char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 
-/*
- * skein_http_client_open - the same as skein_http_client_open_why, without the text of an error.
- * **Old form.** Use skein_http_client_open_why.
- */
-int skein_http_client_open(struct skein_http_client **out_client,
-                           const struct skein_http_client_options *options) SKEIN_MUST_CHECK
-    SKEIN_OLD_FORM(skein_http_client_open_why);
 /* skein_http_client_close - close all connections, after all exchanges were closed. @client may be
  * NULL. Suspends, also in a cancelled fiber. */
 void skein_http_client_close(struct skein_http_client *client);
@@ -121,6 +115,7 @@ struct skein_http_request {
     /* NULL, or 256 bytes that receive the reason for a failure, such as what is wrong with
      * the server's certificate. */
     char *out_why;
+    uint64_t reserved[2];
 };
 
 /*

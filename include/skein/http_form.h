@@ -50,6 +50,7 @@ struct skein_http_part {
      * is the client's text, so do not store a file under it unchecked. */
     const char *filename;
     const char *content_type; /* NULL if there is none, which means text/plain */
+    uint64_t reserved[4];
 };
 
 /*
@@ -153,6 +154,7 @@ struct skein_http_cookie_options {
     bool secure;        /* only over https */
     bool http_only;     /* hidden from scripts */
     enum skein_http_same_site same_site;
+    uint64_t reserved[4];
 };
 
 #define SKEIN_HTTP_COOKIE_OPTIONS_INIT SKEIN_ZEROED
@@ -175,6 +177,7 @@ struct skein_http_proxies {
     /* The one header that those proxies append to or replace: "forwarded" (RFC 7239), or one with
      * a list of addresses, such as "x-real-ip". NULL: "x-forwarded-for". */
     const char *header;
+    uint64_t reserved[2];
 };
 
 /*

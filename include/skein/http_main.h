@@ -78,18 +78,33 @@ struct skein_http_main_options {
      * sink. */
     enum skein_log_format log_format;
     struct skein_log_levels log_levels;
+
+    /* The initializer turns idle polling off. A `shard_count` above replaces the one here, and the
+     * shards are then pinned only if `cpus` is set. */
+    struct skein_runtime_options runtime;
+    /* A second address, which serves /healthz, /readyz and /metrics without TLS or a login. It has
+     * limits of its own, and stays open until the requests have drained. NULL or "": none. */
+    const char *admin_listen;
+    const struct skein_http_route_row *admin_routes; /* further rows for it; may be NULL */
+    /* A failed readiness check also turns gRPC's health service to NOT_SERVING. Leave it off if a
+     * liveness probe asks that service. */
+    bool grpc_follows_readiness;
+    uint64_t reserved[8];
 };
 
+/* clang-format off */
 #define SKEIN_HTTP_MAIN_OPTIONS_INIT                                                              \
-    {                                                                                             \
-        SKEIN_HTTP_SERVER_OPTIONS_INIT, NULL, 0, NULL, NULL, NULL, NULL, 0, 0, 0, SKEIN_LOG_TEXT, \
-            {SKEIN_LOG_INFO, 0, {{"", SKEIN_LOG_INFO}}},                                          \
-    }
+    {SKEIN_HTTP_SERVER_OPTIONS_INIT, NULL, 0, NULL, NULL, NULL, NULL, 0, 0, 0, SKEIN_LOG_TEXT,    \
+     {SKEIN_LOG_INFO, 0, {{"", SKEIN_LOG_INFO}}},                                                 \
+     {0, NULL, true, false, 0, 0, 0, 0, 0, 0, 0, SKEIN_BACKEND_AUTO, 0, 0, false, NULL, {0}},     \
+     NULL, NULL, false, {0}}
+/* clang-format on */
 
 /*
  * Rows for a table of skein/config.h, which fill the struct skein_http_main_options @member of the
- * settings @type: --listen, --shards, --log-level, --log-format, --stop-delay-ms and --drain-ms.
- * Loading overwrites those fields, so to change a default, add a row with the same name.
+ * settings @type: --listen, --shards, --log-level, --log-format, --stop-delay-ms, --drain-ms,
+ * --admin-listen and --helper-threads. Loading overwrites those fields, so to change a default, add
+ * a row with the same name.
  */
 /* clang-format off */
 /* NOLINTBEGIN(bugprone-macro-parentheses): a member's name cannot stand in parentheses. */
@@ -107,10 +122,15 @@ struct skein_http_main_options {
         member.stop_delay_ns, 0, 3600000, 1000000,                                                \
         "How long to keep serving after SIGTERM, while the readiness probe fails."),              \
     SKEIN_HTTP_MAIN_ROW_("drain-ms", "MS", "10000", skein_option_number, type, member.drain_ns,   \
-        1, 3600000, 1000000, "How long the requests in flight may take at shutdown.")
+        1, 3600000, 1000000, "How long the requests in flight may take at shutdown."),            \
+    SKEIN_HTTP_MAIN_ROW_("admin-listen", "ADDRESS", NULL, skein_option_text, type,                \
+        member.admin_listen, 0, 0, 0, "A second address, for /healthz, /readyz and /metrics."),   \
+    SKEIN_HTTP_MAIN_ROW_("helper-threads", "N", "2", skein_option_number, type,                   \
+        member.runtime.helper_count, 1, 64, 0,                                                    \
+        "The number of threads that each shard may use for each kind of blocking work.")
 #define SKEIN_HTTP_MAIN_ROW_(name, value, fallback, parse, type, member, min, max, scale, help)   \
     {name, value, fallback, help, parse, SKEIN_OPTION_FIELD(type, member), min, max, scale,       \
-     false, NULL, false, false, false, NULL, true}
+     false, NULL, false, false, false, NULL, true, {0}}
 /* NOLINTEND(bugprone-macro-parentheses) */
 /* clang-format on */
 
@@ -122,39 +142,6 @@ struct skein_http_main_options {
  * **Runs on** the main thread, outside any runtime. **Returns** the exit status, 0 or 1.
  */
 int skein_http_main_with(const struct skein_http_main_options *options);
-
-struct skein_http_main_extras {
-    size_t struct_bytes; /* set by SKEIN_HTTP_MAIN_EXTRAS_INIT, so that the struct can grow */
-    /* The initializer turns idle polling off. A `shard_count` in the main options replaces the one
-     * here, and the shards are then pinned only if `cpus` is set. */
-    struct skein_runtime_options runtime;
-    /* A second address, which serves /healthz, /readyz and /metrics without TLS or a login. It has
-     * limits of its own, and stays open until the requests have drained. NULL or "": none. */
-    const char *admin_listen;
-    const struct skein_http_route_row *admin_routes; /* further rows for it; may be NULL */
-};
-
-/* clang-format off */
-#define SKEIN_HTTP_MAIN_EXTRAS_INIT                                                               \
-    {sizeof(struct skein_http_main_extras),                                                       \
-     {0, NULL, true, false, 0, 0, 0, 0, 0, 0, 0, SKEIN_BACKEND_AUTO, 0, 0, false, NULL},          \
-     NULL, NULL}
-
-/* Rows for the struct skein_http_main_extras @member: --admin-listen and --helper-threads. */
-/* NOLINTBEGIN(bugprone-macro-parentheses): a member's name cannot stand in parentheses. */
-#define SKEIN_HTTP_MAIN_EXTRAS_ROWS(type, member)                                                 \
-    SKEIN_HTTP_MAIN_ROW_("admin-listen", "ADDRESS", NULL, skein_option_text, type,                \
-        member.admin_listen, 0, 0, 0, "A second address, for /healthz, /readyz and /metrics."),   \
-    SKEIN_HTTP_MAIN_ROW_("helper-threads", "N", "2", skein_option_number, type,                   \
-        member.runtime.helper_count, 1, 64, 0,                                                    \
-        "The number of threads that each shard may use for each kind of blocking work.")
-/* NOLINTEND(bugprone-macro-parentheses) */
-/* clang-format on */
-
-/* skein_http_main_with_extras - skein_http_main_with, and @extras unless that is NULL. With extras,
- * a failed readiness check also turns gRPC's health service to NOT_SERVING. */
-int skein_http_main_with_extras(const struct skein_http_main_options *options,
-                                const struct skein_http_main_extras *extras);
 
 /* skein_http_main_state - the current shard's state, from its `start` hook to its `stop` hook. */
 void *skein_http_main_state(void);

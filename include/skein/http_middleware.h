@@ -29,17 +29,17 @@ extern "C" {
 int skein_http_access_log(struct skein_http_exchange *x, void *unused);
 
 struct skein_http_access_log_options {
-    size_t struct_bytes; /* set by the initializer, so that the struct can grow */
     /* If `trusted` is set, the field `client` has the address that skein_http_remote finds, or
      * "unknown". The field `peer` stays that of the connection. */
     struct skein_http_proxies proxies;
     /* The field `trace_id` has the request's trace, or else that of a valid traceparent header. */
     bool trace_id;
+    uint64_t reserved[4];
 };
 
-#define SKEIN_HTTP_ACCESS_LOG_OPTIONS_INIT                                \
-    {                                                                     \
-        sizeof(struct skein_http_access_log_options), {NULL, NULL}, false \
+#define SKEIN_HTTP_ACCESS_LOG_OPTIONS_INIT              \
+    {                                                   \
+        {NULL, NULL, SKEIN_ZEROED}, false, SKEIN_ZEROED \
     }
 
 /* skein_http_access_log_with - middleware: skein_http_access_log with further fields. */
@@ -64,6 +64,7 @@ struct skein_http_cors_options {
     const char *exposed_headers; /* of responses; NULL: only the standard ones */
     bool credentials;            /* allow cookies; has no effect with "*" */
     uint32_t max_age_s;          /* for which browsers keep a preflight; 0: their default */
+    uint64_t reserved[4];
 };
 
 #define SKEIN_HTTP_CORS_OPTIONS_INIT SKEIN_ZEROED
@@ -82,6 +83,7 @@ struct skein_http_auth_options {
      * answer is a 5xx instead of 401. A missing file and a refused credential are no outages. */
     bool (*check)(struct skein_http_exchange *x, const char *user, const char *secret, void *arg);
     void *arg;
+    uint64_t reserved[4];
 };
 
 #define SKEIN_HTTP_AUTH_OPTIONS_INIT SKEIN_ZEROED
@@ -107,6 +109,7 @@ struct skein_http_limiter_options {
     /* Clients are told apart by this header, for example one that a trusted proxy sets. NULL, or a
      * request without it: by their IPv4 address or IPv6 /64 network. Copied. */
     const char *key_header;
+    uint64_t reserved[4];
 };
 
 #define SKEIN_HTTP_LIMITER_OPTIONS_INIT SKEIN_ZEROED
@@ -120,15 +123,8 @@ struct skein_http_limiter_options {
  */
 int skein_http_limiter_open_why(struct skein_http_limiter **out_limiter,
                                 const struct skein_http_limiter_options *options,
-                                char out_why[256]) SKEIN_MUST_CHECK;
+                                char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 
-/*
- * skein_http_limiter_open - the same as skein_http_limiter_open_why, without the text of an error.
- * **Old form.** Use skein_http_limiter_open_why.
- */
-int skein_http_limiter_open(struct skein_http_limiter **out_limiter,
-                            const struct skein_http_limiter_options *options) SKEIN_MUST_CHECK
-    SKEIN_OLD_FORM(skein_http_limiter_open_why);
 /* skein_http_limiter_close - free the limiter, after its servers have stopped. @limiter may be
  * NULL. */
 void skein_http_limiter_close(struct skein_http_limiter *limiter);
@@ -143,6 +139,7 @@ struct skein_http_files_options {
     const char *root;          /* the directory; symbolic links in it are followed */
     const char *index;         /* the file that a directory stands for; NULL: "index.html" */
     const char *cache_control; /* NULL: no such header */
+    uint64_t reserved[4];
 };
 
 #define SKEIN_HTTP_FILES_OPTIONS_INIT SKEIN_ZEROED
@@ -170,6 +167,7 @@ struct skein_http_send_file_options {
     const char *download_name; /* any text; browsers save the file under it. NULL: they show it */
     const char *cache_control; /* NULL: no such header */
     bool precompressed;        /* as in skein_http_serve_precompressed */
+    uint64_t reserved[4];
 };
 
 #define SKEIN_HTTP_SEND_FILE_OPTIONS_INIT SKEIN_ZEROED

@@ -35,25 +35,12 @@ struct skein_http_proxy_options {
     struct skein_http_proxies proxies;
     uint64_t timeout_ns; /* for each wait for the backend; 0: 60 s */
     uint64_t idle_ns;    /* a WebSocket or an event stream may be silent this long; 0: 1 hour */
-    /* For TLS, HTTP/2, Unix sockets, several backends and the pool's limits. Redirects are never
-     * followed, and bodies never decoded. A `pool.conn_count_max` that is left at its default
-     * becomes 65,536, so that each request gets a connection. The initializer's 64 counts as that
-     * default, so set a limit of 64 in the extras. May be NULL. */
+    /* For TLS, HTTP/2, Unix sockets, several backends and the pool. Redirects are never
+     * followed, and bodies never decoded. May be NULL. */
     const struct skein_http_client_options *client;
     /* The backend serves gRPC, whose streams may be long and silent. This selects HTTP/2, lifts the
      * server's limits on the bodies of calls, and makes `idle_ns` the default of `timeout_ns`. */
     bool grpc;
-};
-
-#define SKEIN_HTTP_PROXY_OPTIONS_INIT SKEIN_ZEROED
-
-/*
- * Further options, whose strings are borrowed too. Passing extras has two effects of its own. If
- * `proxies.header` is "forwarded", X-Forwarded-Proto is ignored. And the proxy tests at once
- * whether a client has left, and not after 5 s.
- */
-struct skein_http_proxy_extras {
-    size_t struct_bytes; /* set by SKEIN_HTTP_PROXY_EXTRAS_INIT, so that the struct can grow */
     /* Headers that pass from a trusted proxy and from nobody else, such as "X-Forwarded-Host,
      * X-Forwarded-Port". List only those that it always replaces. NULL: none. */
     const char *trusted_headers;
@@ -61,7 +48,7 @@ struct skein_http_proxy_extras {
      * is then noticed only when the response is written. */
     bool serve_half_closed;
     /* Use the circuit breakers as a client does: every timeout counts, and requests are refused
-     * while all breakers are open. Changing `client->pool.breaker` has this effect too. */
+     * while all breakers are open. */
     bool fail_fast;
     /* Runs when @x has got the status and the headers of the @backend's response, and may change
      * them. It may also return an error as a handler does, which drops those headers. Or it may
@@ -73,32 +60,23 @@ struct skein_http_proxy_extras {
     /* Pass "103 Early Hints" to HTTP/1.1 clients too. Some of them, such as Python's, mistake the
      * hints for the response. */
     bool http1_early_hints;
-    uint32_t conn_count_max; /* replaces `client->pool.conn_count_max`, unless it is 0 */
+    /* The connections of each shard to the backend. It replaces `client->pool.conn_count_max`.
+     * 0: 65,536, so that each request gets a connection. */
+    uint32_t conn_count_max;
+    uint64_t reserved[8];
 };
 
-#define SKEIN_HTTP_PROXY_EXTRAS_INIT                                                     \
-    {                                                                                    \
-        sizeof(struct skein_http_proxy_extras), NULL, false, false, NULL, NULL, false, 0 \
-    }
+#define SKEIN_HTTP_PROXY_OPTIONS_INIT SKEIN_ZEROED
 
 /*
  * skein_http_proxy_open - check the options and create a proxy. It needs no shard. @out_why, which
  * may be NULL, explains a failure.
- * **Returns** 0; -SKEIN_EINVALID if the URL, a backend or the list of proxies is malformed.
+ * **Returns** 0; -SKEIN_EINVALID if the URL, a backend, the list of proxies or `trusted_headers` is
+ * malformed, or if the latter names a header that the proxy sets itself.
  */
 int skein_http_proxy_open(struct skein_http_proxy **out_proxy,
                           const struct skein_http_proxy_options *options,
-                          char out_why[256]) SKEIN_MUST_CHECK;
-
-/*
- * skein_http_proxy_open_with - the same with @extras, which may be NULL.
- * **Returns** also -SKEIN_EINVALID if `struct_bytes` is wrong, or if `trusted_headers` is malformed
- * or names a header that the proxy sets itself.
- */
-int skein_http_proxy_open_with(struct skein_http_proxy **out_proxy,
-                               const struct skein_http_proxy_options *options,
-                               const struct skein_http_proxy_extras *extras,
-                               char out_why[256]) SKEIN_MUST_CHECK;
+                          char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 
 /* skein_http_proxy_close - free @proxy, which may be NULL, after its servers have stopped. */
 void skein_http_proxy_close(struct skein_http_proxy *proxy);

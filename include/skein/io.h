@@ -35,6 +35,7 @@ struct skein_io_properties {
     uint64_t write_iops;            /* random, 4 KiB */
     uint64_t read_bytes_per_second; /* sequential */
     uint64_t write_bytes_per_second;
+    uint64_t reserved[4];
 };
 
 /*
@@ -54,7 +55,7 @@ int skein_io_limit(const struct skein_io_properties *properties) SKEIN_MUST_CHEC
  */
 int skein_io_properties_parse(const char *text, size_t bytes,
                               struct skein_io_properties *out_properties,
-                              char out_why[256]) SKEIN_MUST_CHECK;
+                              char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 
 /*
  * skein_io_properties_text - format properties as the text of such a file.

@@ -65,7 +65,7 @@ void skein_json_deinit(struct skein_json *json);
  * skein_json_raw was given something other than JSON.
  */
 int skein_json_finish(struct skein_json *json, const char **out_text, size_t *out_bytes,
-                      char out_why[256]) SKEIN_MUST_CHECK;
+                      char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 
 /* ---- values ---- */
 

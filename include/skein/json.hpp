@@ -12,8 +12,6 @@
 #include <stdexcept>
 #include <utility>
 
-#include <jansson.h> // programs written for 0.8.0 get it from here
-
 #include "skein/detail/values.hpp"
 #include "skein/json.h"
 

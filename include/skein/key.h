@@ -59,14 +59,7 @@ int skein_key_from_seed(struct skein_key *out_key,
  * the key is not Ed25519; an error of skein_file_load.
  */
 int skein_key_load_why(struct skein_key *out_key, const char *path,
-                       char out_why[256]) SKEIN_MUST_CHECK;
-
-/*
- * skein_key_load - the same as skein_key_load_why, without the text of an error.
- * **Old form.** Use skein_key_load_why.
- */
-int skein_key_load(struct skein_key *out_key, const char *path) SKEIN_MUST_CHECK
-    SKEIN_OLD_FORM(skein_key_load_why);
+                       char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 
 /*
  * skein_key_store - write @key durably to a new PEM file with mode 0600. After a crash the file is
@@ -74,12 +67,6 @@ int skein_key_load(struct skein_key *out_key, const char *path) SKEIN_MUST_CHECK
  * **Runs on** a fiber, suspends. **Returns** 0; -EEXIST if @path exists; an error of skein/file.h.
  */
 int skein_key_store(const struct skein_key *key, const char *path) SKEIN_MUST_CHECK;
-
-/*
- * skein_key_error_text - describe an error of skein_key_load for a person. A static string.
- * **Old form.** Use skein_key_load_why, which gives this text with the path.
- */
-const char *skein_key_error_text(int code) SKEIN_OLD_FORM(skein_key_load_why);
 
 /* skein_key_sign - sign @count bytes. */
 void skein_key_sign(const struct skein_key *key, const void *data, size_t count,

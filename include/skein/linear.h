@@ -92,6 +92,7 @@ struct skein_linear_model {
                  struct skein_linear_state *out_state);
     bool (*observes)(void *owner, const struct skein_linear_op *op);
     const char *(*kind_name)(void *owner, uint32_t kind);
+    uint64_t reserved[4];
 };
 
 /*
@@ -184,7 +185,7 @@ size_t skein_linear_checked_count(const struct skein_linear_history *history);
 int skein_linear_read(struct skein_linear_history *history, const void *data, size_t count,
                       const struct skein_linear_model *model,
                       const struct skein_linear_model **out_model,
-                      char out_why[256]) SKEIN_MUST_CHECK;
+                      char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 
 /*
  * skein_linear_write - write the history in Skein's format. Check ferror afterwards. Kinds of a
@@ -208,6 +209,7 @@ struct skein_linear_options {
     bool (*stop)(void *owner);
     void *owner;
     bool explain; /* search for the smallest part that is not linearizable */
+    uint64_t reserved[4];
 };
 
 #define SKEIN_LINEAR_OPTIONS_INIT SKEIN_ZEROED
@@ -225,6 +227,7 @@ struct skein_linear_result {
     size_t op_count;
     size_t other_count; /* the key's other operations */
     bool is_minimal;    /* relaxing any one of ops would make the rest linearizable */
+    uint64_t reserved[8];
 };
 
 /*

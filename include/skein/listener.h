@@ -43,6 +43,7 @@ struct skein_listener_options {
     /* Set this instead of `serve` to get each connection as a stream. The function owns the stream,
      * so it may wrap it (in TLS, say), and must close it. */
     void (*serve_stream)(void *arg, struct skein_stream *stream, const struct skein_addr *peer);
+    uint64_t reserved[8];
 };
 
 #define SKEIN_LISTENER_OPTIONS_INIT SKEIN_ZEROED
@@ -57,15 +58,7 @@ struct skein_listener_options {
  */
 int skein_listener_start_why(struct skein_listener **out_listener,
                              const struct skein_listener_options *options,
-                             char out_why[256]) SKEIN_MUST_CHECK;
-
-/*
- * skein_listener_start - the same as skein_listener_start_why, without the text of an error.
- * **Old form.** Use skein_listener_start_why.
- */
-int skein_listener_start(struct skein_listener **out_listener,
-                         const struct skein_listener_options *options) SKEIN_MUST_CHECK
-    SKEIN_OLD_FORM(skein_listener_start_why);
+                             char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 
 /* skein_listener_port - get the port that the listener is bound to. */
 uint16_t skein_listener_port(const struct skein_listener *listener);
@@ -77,6 +70,7 @@ struct skein_listener_stats {
     uint64_t live_count;     /* being served on this shard now */
     uint64_t refused_count;  /* closed unserved, for lack of a fiber or of memory */
     uint64_t pause_count;    /* see skein_acceptor */
+    uint64_t reserved[8];
 };
 
 /*

@@ -59,7 +59,7 @@ struct skein_log_levels {
  * **Returns** 0; -SKEIN_EINVALID, with the accepted syntax in @out_why and @levels unchanged.
  */
 int skein_log_levels_parse(struct skein_log_levels *levels, const char *text,
-                           char out_why[256]) SKEIN_MUST_CHECK;
+                           char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 
 /*
  * skein_log_levels_text - format levels in the syntax of skein_log_levels_parse.

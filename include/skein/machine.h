@@ -31,8 +31,6 @@ extern "C" {
 
 /* Every callback may be NULL. They run on the machine's shard, and suspend only if they say so. */
 struct skein_machine_extras {
-    size_t struct_bytes; /* set by SKEIN_MACHINE_EXTRAS_INIT, so that the struct can grow */
-
     /* A durable machine has the first three of these. */
 
     /* open_durable - in place of `open`, which may then be NULL: open the state of the last
@@ -106,16 +104,18 @@ struct skein_machine_extras {
      * read the snapshot into the table and return 1. Otherwise return 0, or a negative code. */
     int (*convert)(void *table, struct skein_source *source);
 
-    /* If this is set, `apply` gets a `reply` on every node for a write that was forwarded. The
-     * caller then gets that reply even if the leader fails before sending it. Otherwise such a
-     * write ends with -SKEIN_EUNKNOWN. It is applied at most once in both cases. */
+    /* `apply` gets a `reply` on every node for a write that was forwarded, so the caller gets that
+     * reply even if the leader fails before sending it. It is on in the initializer and without
+     * extras. Turn it off if replies are costly to build, and such a write then ends with
+     * -SKEIN_EUNKNOWN. It is applied at most once in both cases. */
     bool replies_on_all_nodes;
+    uint64_t reserved[8];
 };
 
-#define SKEIN_MACHINE_EXTRAS_INIT                                                                  \
-    {                                                                                              \
-        sizeof(struct skein_machine_extras), NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, \
-            0, NULL, NULL, NULL, NULL, NULL, false                                                 \
+#define SKEIN_MACHINE_EXTRAS_INIT                                                              \
+    {                                                                                          \
+        NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, 0, NULL, NULL, NULL, NULL, NULL, \
+            true, SKEIN_ZEROED                                                                 \
     }
 
 /* skein_replica_open_with, skein_replica_recover_with - like skein_replica_open and

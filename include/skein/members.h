@@ -29,9 +29,9 @@ extern "C" {
  * leader, which does only the steps that remain.
  *
  * With several Raft groups, the leader of the first group takes the change and the other groups
- * follow. These functions do not suspend on the replica's shard, but do in a fiber of another
- * shard. @replica is the handle from skein_replica_open, except that skein_members_transfer takes
- * any group's handle.
+ * follow. Only skein_members_invite suspends on the replica's shard, but all functions do in a
+ * fiber of another shard. @replica is the handle from skein_replica_open, except that
+ * skein_members_transfer takes any group's handle.
  */
 
 enum skein_members_kind {
@@ -75,6 +75,7 @@ struct skein_members_status {
     enum skein_members_state state;
     int failure;    /* if FAILED, the cause; resubmit after -SKEIN_ENOTLEADER */
     char note[256]; /* a message: what the change waits for, or why it failed */
+    uint64_t reserved[4];
 };
 
 /*
@@ -90,6 +91,7 @@ struct skein_member {
     bool votes;           /* false for a learner, or while a lost directory is replaced */
     bool answers;         /* responded within an election timeout; known on the leader */
     uint64_t match_index; /* its log reaches at least this index; known on the leader */
+    uint64_t reserved[2];
 };
 
 /*
@@ -116,28 +118,16 @@ int skein_members_transfer(struct skein_replica *replica, uint32_t node,
  * (at most 30 days). Whoever holds it can become a member, so treat it as a secret.
  * @node is NULL for the next free number, or "4", or "4=db-4:7101" to choose its address too.
  * The node becomes a voter once it has caught up, unless @learner is set.
- * This call does not suspend, so it returns before the log has recorded the number. If the leader
- * fails just then, a later ticket can get the same number, and only one of the two nodes can join.
- * Use skein_members_invite_durably to prevent that.
+ * It suspends for at most 30 s, until the log has recorded the node's number, so that no leader
+ * chooses it for another open ticket. A cluster's first record needs every member to answer, so
+ * until then name the number in @node while a member is down.
  * **Returns** 0; -SKEIN_ENOTLEADER; -SKEIN_EINVALID if the cluster has no keys or is full, or an
- * argument is wrong; each with a line in @out_why.
+ * argument is wrong; an error of skein_replica_write. Each has a line in @out_why, and no ticket is
+ * made then.
  */
 int skein_members_invite(struct skein_replica *replica, const char *node, bool learner,
                          uint64_t valid_s, char out_ticket[SKEIN_TICKET_TEXT_BYTES],
                          char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
-
-/*
- * skein_members_invite_durably - like skein_members_invite, but suspend until the log has recorded
- * the node's number, so that no leader chooses it for another open ticket. There is one exception.
- * A cluster's first record needs every member to answer, so until then a ticket is made without a
- * record and with a warning in the log. Name the number in @node while a member is down.
- * **Returns** as skein_members_invite; or an error of skein_replica_write, with a line in @out_why.
- * No ticket is made then, and you can retry.
- */
-int skein_members_invite_durably(struct skein_replica *replica, const char *node, bool learner,
-                                 uint64_t valid_s, char out_ticket[SKEIN_TICKET_TEXT_BYTES],
-                                 char out_why[SKEIN_WHY_BYTES_MAX],
-                                 uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
 /* skein_members_key - get the public key that the member list has for @node.
  * **Returns** 0; -SKEIN_ENOTFOUND if @node is not a member or has no key. */

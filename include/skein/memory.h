@@ -130,6 +130,7 @@ struct skein_memory_stats {
     uint64_t refused_count;     /* allocations that hit a limit */
     uint64_t injected_count;    /* injected failures */
     int node;                   /* the NUMA node chunks are bound to; -1: none */
+    uint64_t reserved[8];
 };
 
 /* skein_memory_stats_read - get the statistics of the current shard's heap. */

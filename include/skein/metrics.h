@@ -87,6 +87,7 @@ struct skein_label {
 struct skein_metrics_options {
     uint32_t series_max;        /* in the registry; 0 means 10000 */
     uint32_t family_series_max; /* with one name; 0 means 1000 */
+    uint64_t reserved[4];
 };
 
 #define SKEIN_METRICS_OPTIONS_INIT SKEIN_ZEROED
@@ -114,15 +115,6 @@ int skein_metrics_add(struct skein_metrics *metrics, const void *object,
  * their own labels.
  */
 void skein_metrics_remove(struct skein_metrics *metrics, const void *object);
-
-/*
- * skein_metrics_alias - export this registry's series named @name a second time, as @alias, such as
- * the name that another program's dashboards read. The alias has their kind, help and labels, and
- * lasts as long as the registry. Both strings are borrowed permanently, and a call may be repeated.
- * **Returns** 0; -SKEIN_EINVALID if @alias is malformed, or only one name ends in _total.
- */
-int skein_metrics_alias(struct skein_metrics *metrics, const char *name,
-                        const char *alias) SKEIN_MUST_CHECK;
 
 /* skein_metrics_series - get the number of registered series. */
 uint32_t skein_metrics_series(const struct skein_metrics *metrics);
@@ -162,11 +154,12 @@ struct skein_histogram_options {
     uint64_t lowest;  /* the finest resolution; at least 1 */
     uint64_t highest; /* at least 2 * lowest; larger values are clamped and counted */
     uint8_t digits;   /* 1 to 4 */
+    uint64_t reserved[4];
 };
 
-#define SKEIN_HISTOGRAM_OPTIONS_INIT \
-    {                                \
-        1, 3600000000000ull, 2       \
+#define SKEIN_HISTOGRAM_OPTIONS_INIT         \
+    {                                        \
+        1, 3600000000000ull, 2, SKEIN_ZEROED \
     }
 
 /*
@@ -261,12 +254,6 @@ struct skein_snapshot;
 
 /* skein_metrics_snapshot_open - create an empty metrics snapshot. */
 struct skein_snapshot *skein_metrics_snapshot_open(void);
-
-/*
- * skein_snapshot_open - the same as skein_metrics_snapshot_open.
- * **Old form.** Use skein_metrics_snapshot_open.
- */
-struct skein_snapshot *skein_snapshot_open(void) SKEIN_OLD_FORM(skein_metrics_snapshot_open);
 
 /* skein_snapshot_close - free a metrics snapshot. */
 void skein_snapshot_close(struct skein_snapshot *snapshot);

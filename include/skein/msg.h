@@ -199,7 +199,7 @@ enum skein_msg_overflow {
 /* How much a busy sender queues before it lets the socket write. */
 enum skein_msg_profile {
     SKEIN_MSG_BALANCED,
-    SKEIN_MSG_LATENCY,    /* small batches, and skein_hurry while it is open */
+    SKEIN_MSG_LATENCY,    /* small batches, and no completion batching while it is open */
     SKEIN_MSG_THROUGHPUT, /* large batches, and a dense feed gathers (SKEIN_MSG_GATHER_NS) */
 };
 
@@ -239,6 +239,7 @@ struct skein_msg_event {
     int error;                             /* 0 for CONNECTED; -SKEIN_EEOF for an orderly end */
     const char *text;                      /* the address and the cause, for a person */
     struct skein_bytes routing_id;         /* the peer's, if it is known by now */
+    uint64_t reserved[2];
 };
 
 /* Zero selects the default of every field. */
@@ -327,6 +328,7 @@ struct skein_msg_options {
     /* SUB, PULL and DEALER: keep only the latest unread message, whatever its topic, as with
      * ZMQ_CONFLATE. The others count as SKEIN_MSG_DROP_REPLACED. */
     bool latest_only;
+    uint64_t reserved[16];
 };
 
 #define SKEIN_MSG_OPTIONS_INIT SKEIN_ZEROED
@@ -339,6 +341,7 @@ struct skein_msg_handshake {
     bool accepted;                  /* this side listened */
     struct skein_identity identity; /* the transport's; a hook may replace it */
     const char *failure;            /* a hook that fails may name the cause, as a static text */
+    uint64_t reserved[4];
 };
 
 /*
@@ -370,6 +373,7 @@ struct skein_msg_zmtp_options {
     bool (*admit)(void *arg, const char *name, const char *password);
     void *arg;
     const char *routing_id; /* overrides the socket's routing_id on this endpoint */
+    uint64_t reserved[8];
 };
 
 #define SKEIN_MSG_ZMTP_OPTIONS_INIT SKEIN_ZEROED
@@ -389,6 +393,7 @@ struct skein_msg_endpoint_options {
     /* connect, at a ROUTER: the routing id of the peer, overriding the one that the peer announces;
      * copied. */
     const char *peer_routing_id;
+    uint64_t reserved[8];
 };
 
 #define SKEIN_MSG_ENDPOINT_OPTIONS_INIT SKEIN_ZEROED
@@ -400,7 +405,8 @@ struct skein_msg_endpoint_options {
  * suspend. **Returns** 0; -SKEIN_EINVALID if an option is out of range, which @out_why explains.
  */
 int skein_msg_open(struct skein_msg_socket **out_socket, enum skein_msg_pattern pattern,
-                   const struct skein_msg_options *options, char out_why[256]) SKEIN_MUST_CHECK;
+                   const struct skein_msg_options *options,
+                   char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 
 /* Further options of a socket. Messages and the manual write their names in lower case. */
 enum skein_msg_option_name {
@@ -457,7 +463,7 @@ enum skein_msg_hold {
  * **Returns** 0; -SKEIN_EINVALID if the name or value is out of range, or the socket has endpoints.
  */
 int skein_msg_set(struct skein_msg_socket *socket, enum skein_msg_option_name name, uint64_t value,
-                  char out_why[256]) SKEIN_MUST_CHECK;
+                  char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 
 /*
  * skein_msg_listen - accept peers at @url: tcp://HOST:PORT, ipc://PATH, ipc://@NAME or
@@ -471,7 +477,7 @@ int skein_msg_set(struct skein_msg_socket *socket, enum skein_msg_option_name na
  */
 int skein_msg_listen(struct skein_msg_socket *socket, const char *url,
                      const struct skein_msg_endpoint_options *options,
-                     char out_why[256]) SKEIN_MUST_CHECK;
+                     char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 
 /*
  * skein_msg_connect - keep a connection to @url. It connects in the background, also to a listener
@@ -482,7 +488,7 @@ int skein_msg_listen(struct skein_msg_socket *socket, const char *url,
  */
 int skein_msg_connect(struct skein_msg_socket *socket, const char *url,
                       const struct skein_msg_endpoint_options *options,
-                      char out_why[256]) SKEIN_MUST_CHECK;
+                      char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 
 /* skein_msg_endpoint_url - the URL of an endpoint, with the port that was picked, or NULL if there
  * is no such endpoint. The text lives as long as the endpoint. Does not suspend. */
@@ -684,6 +690,9 @@ enum skein_msg_drop {
     SKEIN_MSG_DROP_COUNT
 };
 
+/* The length of an array by reason, which leaves space for the reasons of later releases. */
+#define SKEIN_MSG_DROP_COUNT_MAX 24
+
 /*
  * Counters of one peer or of a whole socket. A message counts as sent once for each addressee, even
  * if it is dropped at once. When the queues are empty, the sent messages equal those received, plus
@@ -694,14 +703,16 @@ struct skein_msg_traffic {
     uint64_t sent_count, sent_bytes; /* bytes as written, with framing */
     uint64_t received_count, received_bytes;
     uint64_t send_queue_bytes, recv_queue_bytes;
-    uint64_t drop_counts[SKEIN_MSG_DROP_COUNT];
+    uint64_t drop_counts[SKEIN_MSG_DROP_COUNT_MAX]; /* by enum skein_msg_drop */
     uint64_t gap_count; /* SUB: messages that publishers reported as dropped */
+    uint64_t reserved[4];
 };
 
 /* REQ and SURVEYOR: from sending to the reply. SUB, in the msg dialect: from publishing to arrival,
  * which needs synchronized clocks. */
 struct skein_msg_latency {
     uint64_t count, p50_ns, p99_ns, p999_ns, max_ns;
+    uint64_t reserved[2];
 };
 
 struct skein_msg_stats {
@@ -723,6 +734,7 @@ struct skein_msg_stats {
     uint64_t protocol_error_count; /* connections ended by a malformed or oversized frame */
     uint64_t heartbeat_failure_count;
     uint64_t denied_count; /* PUB: subscriptions refused by authorize or at a limit */
+    uint64_t reserved[8];
 };
 
 struct skein_msg_peer_info {
@@ -736,6 +748,7 @@ struct skein_msg_peer_info {
     struct skein_msg_latency latency;
     uint64_t tcp_rtt_ns, tcp_retransmit_count; /* sampled once a second while there is traffic */
     struct skein_bytes routing_id;             /* empty if the peer has none */
+    uint64_t reserved[8];
 };
 
 struct skein_msg_close_report {
@@ -743,6 +756,7 @@ struct skein_msg_close_report {
     uint64_t unconfirmed_count;   /* written, but not confirmed in time */
     uint64_t unread_count;        /* received, but never taken by the application */
     struct skein_msg_stats stats; /* the final values */
+    uint64_t reserved[4];
 };
 
 /* skein_msg_stats_read - read a socket's statistics. The shard's metrics registry has the same
@@ -759,11 +773,6 @@ void skein_msg_peers_visit(struct skein_msg_socket *socket,
 const char *skein_msg_pattern_name(enum skein_msg_pattern pattern);
 const char *skein_msg_dialect_name(enum skein_msg_dialect dialect);
 const char *skein_msg_drop_name(enum skein_msg_drop reason);
-
-#ifndef SKEIN_NO_OLD_FORMS
-/* **Old form.** Use SKEIN_WHY_BYTES_MAX. */
-#define SKEIN_MSG_WHY_BYTES 256
-#endif
 
 #ifdef __cplusplus
 }

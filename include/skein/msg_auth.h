@@ -38,6 +38,7 @@ struct skein_msg_token {
     bool (*admit)(void *arg, const void *token, size_t token_bytes,
                   char out_name[SKEIN_IDENTITY_NAME_BYTES]);
     void *arg;
+    uint64_t reserved[4];
 };
 
 /*
@@ -58,6 +59,7 @@ struct skein_msg_challenge {
      * every client could claim every name.) May suspend. */
     ssize_t (*lookup)(void *arg, const char *name, char out_secret[SKEIN_MSG_SECRET_BYTES_MAX]);
     void *arg;
+    uint64_t reserved[4];
 };
 
 /*

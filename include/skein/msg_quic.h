@@ -32,6 +32,7 @@ struct skein_msg_quic_options {
     /* The kernel does not deliver QUIC data after a close, so closing waits up to this long for the
      * peer to acknowledge what was written. 0 means 5 s. */
     uint64_t drain_ns;
+    uint64_t reserved[4];
 };
 
 #define SKEIN_MSG_QUIC_OPTIONS_INIT SKEIN_ZEROED

@@ -48,8 +48,6 @@ extern "C" {
  */
 
 struct skein_msgt;
-struct skein_msgt_mailbox;
-struct skein_msgt_pending;
 struct skein_tls;
 struct skein_tls_error;
 struct skein_tls_options;
@@ -59,21 +57,22 @@ struct skein_tls_options;
  * **Returns** 0; an error of skein_msg_open or skein_runtime_run, which @out_why explains.
  */
 int skein_msgt_open(struct skein_msgt **out_socket, enum skein_msg_pattern pattern,
-                    const struct skein_msg_options *options, char out_why[256]) SKEIN_MUST_CHECK;
+                    const struct skein_msg_options *options,
+                    char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 
 /* skein_msgt_set - set an option before the first endpoint. **Returns** as skein_msg_set. */
 int skein_msgt_set(struct skein_msgt *socket, enum skein_msg_option_name name, uint64_t value,
-                   char out_why[256]) SKEIN_MUST_CHECK;
+                   char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 
 /* skein_msgt_listen - accept peers at @url. **Returns** the endpoint's number. */
 int skein_msgt_listen(struct skein_msgt *socket, const char *url,
                       const struct skein_msg_endpoint_options *options,
-                      char out_why[256]) SKEIN_MUST_CHECK;
+                      char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 
 /* skein_msgt_connect - keep a connection to @url. **Returns** the endpoint's number. */
 int skein_msgt_connect(struct skein_msgt *socket, const char *url,
                        const struct skein_msg_endpoint_options *options,
-                       char out_why[256]) SKEIN_MUST_CHECK;
+                       char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 
 /* skein_msgt_endpoint_url - copy the URL of an endpoint, with the port that was picked.
  * **Returns** 0; -SKEIN_ENOTFOUND if there is no such endpoint. */
@@ -166,32 +165,6 @@ int skein_msgt_leave(struct skein_msgt *socket);
 int skein_msgt_request(struct skein_msgt *socket, const struct skein_msg *request,
                        struct skein_msg **out_reply, int timeout_ms) SKEIN_MUST_CHECK;
 
-/*
- * skein_msgt_request_start - begin skein_msgt_request with a copy of @request, and do not wait.
- * This is for a thread that must go on waiting for the same reply after a signal. Pass
- * *@out_pending to skein_msgt_request_end before the socket is closed. **Returns** 0;
- * -SKEIN_ENOMEM.
- */
-int skein_msgt_request_start(struct skein_msgt *socket, const struct skein_msg *request,
-                             struct skein_msgt_pending **out_pending,
-                             int timeout_ms) SKEIN_MUST_CHECK;
-
-/* skein_msgt_request_start_lent - skein_msgt_request_start that lends the body and the parts, as
- * skein_msgt_send_lent does, at least until skein_msgt_request_end.
- * **Returns** 0; -SKEIN_ETOOBIG for too many parts; -SKEIN_ENOMEM. */
-int skein_msgt_request_start_lent(struct skein_msgt *socket, const struct skein_msg *request,
-                                  void (*release)(void *arg), void *arg,
-                                  struct skein_msgt_pending **out_pending,
-                                  int timeout_ms) SKEIN_MUST_CHECK;
-
-/* skein_msgt_request_wait - wait for the outcome of a request. **Returns** -SKEIN_EAGAIN after
- * @timeout_ms, or -EINTR, while it is still outstanding; then, once, as skein_msgt_request. */
-int skein_msgt_request_wait(struct skein_msgt_pending *pending, struct skein_msg **out_reply,
-                            int timeout_ms) SKEIN_MUST_CHECK;
-
-/* skein_msgt_request_end - give a request up if it is outstanding, and free @pending, or NULL. */
-void skein_msgt_request_end(struct skein_msgt_pending *pending);
-
 /* skein_msgt_request_cancel - give up a request that a REQ has queued with a send function and
  * this @tag. It has no outcome then, and is not sent if it is still waiting for a
  * peer. **Returns** 0; -SKEIN_ENOTFOUND if it has had its outcome; -EOPNOTSUPP. */
@@ -201,12 +174,6 @@ int skein_msgt_request_cancel(struct skein_msgt *socket, uint64_t tag);
  * Messages share buffers, so until then it keeps up to 64 KiB allocated, or 256 KiB if the message
  * has 32 KiB or more. @message may be NULL. */
 void skein_msgt_release(struct skein_msg *message);
-
-/*
- * skein_msgt_free - the same as skein_msgt_release.
- * **Old form.** Use skein_msgt_release.
- */
-void skein_msgt_free(struct skein_msg *message) SKEIN_OLD_FORM(skein_msgt_release);
 
 /* skein_msgt_subscribe - receive the topics that match @filter. **Returns** 0. */
 int skein_msgt_subscribe(struct skein_msgt *socket, const void *filter,
@@ -248,7 +215,7 @@ int skein_msgt_flush(struct skein_msgt *socket, int timeout_ms) SKEIN_MUST_CHECK
  * skein_msgt_fd - get a descriptor for another event loop. With @event POLLIN it is readable for as
  * long as skein_msgt_recv would not wait, and with POLLOUT it is *readable* for as long as sending
  * would not wait (except for one addressee of a ROUTER). Both are readable after a shutdown. Only
- * poll the descriptor: the socket reads it, and closing or retiring the socket closes it.
+ * poll the descriptor: the socket reads it, and closing the socket closes it.
  * With SKEIN_MSG_SEND_DEADLINES the reported messages may expire, so receive with a timeout of 0,
  * or use skein_msgt_poll.
  * **Returns** the descriptor; -SKEIN_EINVALID for another @event; -EMFILE.
@@ -301,71 +268,12 @@ int skein_msgt_shutdown(struct skein_msgt *socket, int timeout_ms,
                         struct skein_msg_close_report *out_report);
 
 /*
- * skein_msgt_retire - after skein_msgt_shutdown, wait for the calls in progress to end, and give up
- * the socket's descriptors and its share in the background thread. Other threads may go on calling
- * it, and get -SKEIN_ECLOSED. This is for a program that cannot tell when they have stopped, such
- * as one with a garbage collector; skein_msgt_close then frees the remaining kilobyte.
- * **Returns** 0, also the second time; -SKEIN_EINVALID before the shutdown; -SKEIN_ETIMEDOUT;
- * -EINTR; -EDEADLK in a callback.
- */
-int skein_msgt_retire(struct skein_msgt *socket, int timeout_ms);
-
-/*
  * skein_msgt_close - shut the socket down, unless that was done, and free it. Calls in progress end
- * first, except that of skein_msgt_retire, and no thread may begin another one. @socket may be
- * NULL.
+ * first, and no thread may begin another one. @socket may be NULL.
  * **Returns** 0; -SKEIN_ETIMEDOUT if this call left messages unsent or unconfirmed, or -EINTR if it
  * did so because of a signal. The socket is freed in every case.
  */
 int skein_msgt_close(struct skein_msgt *socket);
-
-/*
- * A mailbox takes the callbacks `on_event` and `release` off the background thread. It is for code
- * that may have to wait, as an interpreter does for its lock. Give one of the two functions below
- * as the callback and a ticket as its `arg`, and take the notices on a thread of your own:
- *
- *     void *ticket = skein_msgt_mailbox_ticket(mailbox, 7);
- *     if (skein_msgt_send_lent(socket, &message, skein_msgt_mailbox_release, ticket, -1) < 0)
- *         skein_msgt_mailbox_release(ticket);
- *
- *     while (skein_msgt_mailbox_wait(mailbox, -1) == 0)
- *         handle(skein_msgt_mailbox_take(mailbox));
- *
- * Any thread may call these functions, and only skein_msgt_mailbox_wait waits.
- */
-struct skein_msgt_notice {
-    uint64_t tag;                        /* of the ticket */
-    const struct skein_msg_event *event; /* a copy; NULL if the ticket was released */
-    /* The events, of any ticket, that were dropped just before this notice because 65,536 notices
-     * were waiting. A release is never dropped. */
-    uint64_t dropped_count;
-};
-
-/* skein_msgt_mailbox_open - make an empty mailbox. It does not fail. */
-struct skein_msgt_mailbox *skein_msgt_mailbox_open(void);
-
-/* skein_msgt_mailbox_close - free @mailbox, which may be NULL, with the notices in it. Every ticket
- * must have been released, and no thread may be waiting. */
-void skein_msgt_mailbox_close(struct skein_msgt_mailbox *mailbox);
-
-/* skein_msgt_mailbox_ticket - make the `arg` for the next two functions, whose notices will carry
- * @tag. It does not fail. */
-void *skein_msgt_mailbox_ticket(struct skein_msgt_mailbox *mailbox, uint64_t tag);
-
-/* skein_msgt_mailbox_on_event - post a copy of @event. Release the ticket once its socket has been
- * shut down. */
-void skein_msgt_mailbox_on_event(void *ticket, const struct skein_msg_event *event);
-
-/* skein_msgt_mailbox_release - post the last notice of @ticket, which must not be used again. */
-void skein_msgt_mailbox_release(void *ticket);
-
-/* skein_msgt_mailbox_wait - wait until there is a notice, and leave it there.
- * **Returns** 0; -SKEIN_ETIMEDOUT; -EINTR. */
-int skein_msgt_mailbox_wait(struct skein_msgt_mailbox *mailbox, int timeout_ms) SKEIN_MUST_CHECK;
-
-/* skein_msgt_mailbox_take - take the oldest notice, which stays valid until the next call of this
- * function or skein_msgt_mailbox_close. **Returns** NULL if there is none. */
-const struct skein_msgt_notice *skein_msgt_mailbox_take(struct skein_msgt_mailbox *mailbox);
 
 #ifdef __cplusplus
 }

@@ -29,6 +29,7 @@ struct skein_msg_tls_options {
     struct skein_tls *tls;
     struct skein_tls_peer server;        /* whom a dialer expects; a NULL name means HOST */
     const struct skein_net_options *net; /* may be NULL */
+    uint64_t reserved[4];
 };
 
 #define SKEIN_MSG_TLS_OPTIONS_INIT SKEIN_ZEROED

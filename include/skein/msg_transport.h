@@ -40,6 +40,7 @@ struct skein_msg_place {
     /* The listening side's SP subprotocol, such as "rep.sp.nanomsg.org", on both sides. */
     const char *sp_protocol;
     struct skein_msg_socket *socket; /* only for the helpers below */
+    uint64_t reserved[4];
 };
 
 /*
@@ -53,23 +54,24 @@ struct skein_msg_transport {
 
     /* Rejects a malformed address or options with -SKEIN_EINVALID, before listen or the first
      * connect. May be NULL. */
-    int (*check)(const struct skein_msg_place *place, char out_why[256]);
+    int (*check)(const struct skein_msg_place *place, char out_why[SKEIN_WHY_BYTES_MAX]);
     /* One attempt to connect, including the transport's own handshake. */
     int (*connect)(const struct skein_msg_place *place, struct skein_stream **out_stream,
-                   char out_why[256], uint64_t deadline_ns);
+                   char out_why[SKEIN_WHY_BYTES_MAX], uint64_t deadline_ns);
 
     /* @out_address arrives as a copy of the address; overwrite it if a port was picked. */
     int (*listen)(const struct skein_msg_place *place, void **out_listener,
-                  char out_address[SKEIN_MSG_URL_BYTES], char out_why[256]);
+                  char out_address[SKEIN_MSG_URL_BYTES], char out_why[SKEIN_WHY_BYTES_MAX]);
     /* Waits for the next connection. After an error the socket pauses and calls it again. */
     int (*accept)(void *listener, struct skein_stream **out_stream);
     /* The transport's handshake on an accepted stream, in the connection's own fiber, so that a
      * slow client delays nobody else. It may replace *@stream. After an error the socket closes
      * *@stream unless that is NULL. May be NULL. */
-    int (*prepare)(void *listener, struct skein_stream **stream, char out_why[256],
+    int (*prepare)(void *listener, struct skein_stream **stream, char out_why[SKEIN_WHY_BYTES_MAX],
                    uint64_t deadline_ns);
     /* Called shielded from cancellation, after every accepted stream has been closed. */
     void (*close)(void *listener);
+    uint64_t reserved[8];
 };
 
 /*
@@ -93,7 +95,7 @@ const struct skein_msg_transport *skein_msg_transport_find(const char *scheme);
  * **Returns** 0; -SKEIN_EINVALID, which @out_why explains.
  */
 int skein_msg_address_split(const char *address, char out_host[SKEIN_MSG_URL_BYTES],
-                            uint16_t *out_port, char out_why[256]) SKEIN_MUST_CHECK;
+                            uint16_t *out_port, char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 
 /*
  * skein_msg_address_resolve - resolve place->address, a HOST:PORT, to its first IP address with the
@@ -102,7 +104,8 @@ int skein_msg_address_split(const char *address, char out_host[SKEIN_MSG_URL_BYT
  * **Returns** 0; an error of skein_msg_address_split or skein_dns_lookup, which @out_why explains.
  */
 int skein_msg_address_resolve(const struct skein_msg_place *place, struct skein_addr *out_addr,
-                              char out_why[256], uint64_t deadline_ns) SKEIN_MUST_CHECK;
+                              char out_why[SKEIN_WHY_BYTES_MAX],
+                              uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
 #ifdef __cplusplus
 }

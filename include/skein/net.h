@@ -135,11 +135,12 @@ struct skein_net_options {
     /* When listening on a Unix path, replace a socket file that has no listener. Any other existing
      * file always causes -EADDRINUSE. */
     bool replace_stale;
+    uint64_t reserved[4];
 };
 
-#define SKEIN_NET_OPTIONS_INIT \
-    {                          \
-        NULL, 0, 128, false,   \
+#define SKEIN_NET_OPTIONS_INIT             \
+    {                                      \
+        NULL, 0, 128, false, SKEIN_ZEROED, \
     }
 
 /*

@@ -77,6 +77,7 @@ struct skein_node_options {
     /* For transactions on skein_node_partitions, as in skein/partition.h. */
     size_t (*key_of)(const void *command, size_t count, const void **out_key);
     uint16_t transaction_edition;
+    uint64_t reserved[8];
 };
 
 #define SKEIN_NODE_OPTIONS_INIT SKEIN_ZEROED
@@ -152,19 +153,6 @@ int skein_node_session_close(struct skein_node *node, uint64_t session,
                              uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
 /*
- * skein_node_write, skein_node_read - the same as skein_node_request, without a deadline or a
- * session of the caller's. They copy up to @capacity bytes of the reply to @reply.
- * **Returns** the reply's full length, or an error of skein_node_request.
- * **Old form.** Use skein_node_request.
- */
-ssize_t skein_node_write(struct skein_node *node, const void *key, size_t key_bytes,
-                         const void *command, size_t count, void *reply,
-                         size_t capacity) SKEIN_MUST_CHECK SKEIN_OLD_FORM(skein_node_request);
-ssize_t skein_node_read(struct skein_node *node, const void *key, size_t key_bytes,
-                        const void *command, size_t count, void *reply,
-                        size_t capacity) SKEIN_MUST_CHECK SKEIN_OLD_FORM(skein_node_request);
-
-/*
  * skein_node_local - get this node's own machine, to read it without a query. Read it only until
  * the fiber next suspends, or take a snapshot of your own first. Never change its replicated state.
  * @linearizable: first wait until it has every write acknowledged before the call. Otherwise the
@@ -196,6 +184,7 @@ struct skein_node_status {
     uint64_t now_ms;  /* about the log time that a write would get now */
     uint32_t edition; /* as skein_replica_edition, but the lowest of all partitions */
     bool leads;
+    uint64_t reserved[8];
 };
 
 /* skein_node_status - get this node's view of its cluster. It is cheap enough for every request.
@@ -282,10 +271,6 @@ int skein_node_on_leave(struct skein_node *node, int (*on_leave)(void *arg, bool
  * **Returns** 0; an error of skein_spawn.
  */
 int skein_node_watch_tls(struct skein_node *node, struct skein_tls *tls) SKEIN_MUST_CHECK;
-
-/* skein_node_refresh_metrics - bring the metrics of the cluster's health up to date, before you
- * serve metrics on a port of your own. **Runs on** shard 0, and may suspend for 250 ms. */
-void skein_node_refresh_metrics(struct skein_node *node);
 
 /*
  * skein_node_check_open_port - apply the store's rule for a port without authentication: --listen

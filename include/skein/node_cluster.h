@@ -30,6 +30,7 @@ struct skein_node_member {
     bool votes; /* false for a learner, and while a lost data directory is being replaced */
     bool is_witness;
     struct skein_public_key key; /* all zero in a cluster without keys */
+    uint64_t reserved[2];
 };
 
 /* With partitions, this describes the root. A data node knows the members, but not their leader. */
@@ -41,6 +42,7 @@ struct skein_node_view {
     bool leads;            /* this node leads, and has applied all writes of earlier leaders */
     uint32_t member_count; /* 0 until the node has joined */
     struct skein_node_member members[SKEIN_REPLICA_NODES_MAX]; /* in the order of their numbers */
+    uint64_t reserved[4];
 };
 
 /*
@@ -76,6 +78,7 @@ struct skein_node_event {
     const char *message; /* a line for a person */
     const char *data;    /* a JSON object */
     const char *cursor;  /* the position after this event */
+    uint64_t reserved[4];
 };
 
 typedef void skein_node_event_fn(void *arg, const struct skein_node_event *event);

@@ -71,6 +71,7 @@ struct skein_partition_policy {
     /* Replace a node's replicas once it has been silent for this long; default 5 minutes. */
     uint64_t down_ns;
     bool manual; /* do not rebalance when a node joins or returns */
+    uint64_t reserved[4];
 };
 
 struct skein_partitions_options {
@@ -101,6 +102,7 @@ struct skein_partitions_options {
     /* The machine's first edition that has transactions, which is 1 in a new program. A program
      * that adds them raises its edition, so that they begin only when all nodes know them. */
     uint16_t transaction_edition;
+    uint64_t reserved[8];
 };
 
 #define SKEIN_PARTITIONS_OPTIONS_INIT SKEIN_ZEROED
@@ -121,13 +123,6 @@ int skein_partitions_open(struct skein_partitions **out_node,
  * NULL. No other call on it may be in progress.
  */
 void skein_partitions_close(struct skein_partitions *node, uint64_t deadline_ns);
-
-/*
- * skein_partitions_stop - the same as skein_partitions_close.
- * **Old form.** Use skein_partitions_close.
- */
-void skein_partitions_stop(struct skein_partitions *node, uint64_t deadline_ns)
-    SKEIN_OLD_FORM(skein_partitions_close);
 
 /*
  * skein_partitions_failure - check whether a replica on this node has failed, such as by a disk
@@ -158,6 +153,7 @@ struct skein_partition_request {
     enum skein_read_level level; /* FOLLOWER and STALE prefer this node, then a read replica */
     uint64_t stale_ns;
     uint64_t session, sequence; /* make a write safe to retry, as in skein_session_write */
+    uint64_t reserved[2];
 };
 
 /*
@@ -254,6 +250,7 @@ struct skein_partition_info {
     uint32_t nodes[SKEIN_REPLICA_NODES_MAX];
     uint32_t voter_count, node_count;
     bool splitting, moving, dropping;
+    uint64_t reserved[2];
 };
 
 struct skein_partitions_status {
@@ -261,6 +258,7 @@ struct skein_partitions_status {
     uint32_t node_count, partition_count;
     bool settled;        /* nothing is being split, moved or dropped, and no rebalancing is due */
     uint64_t sent_bytes; /* to other nodes, by the calling shard, apart from the map's own Raft */
+    uint64_t reserved[4];
 };
 
 /*

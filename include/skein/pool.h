@@ -35,9 +35,7 @@ extern "C" {
  * that are down are probed every check_ns, and about every second while none is up, even when the
  * pool is full (with conn_count_max 1, only when it is empty). The callbacks run in that fiber too.
  *
- * Probes run concurrently, in further fibers, as long as half of the slots stay free. Calls of
- * `check` never overlap, so a pool with `check` probes one target at a time, and each silent target
- * delays the others by connect_ns_max.
+ * Probes run concurrently, in further fibers, so calls of the callbacks may overlap.
  *
  * With SKEIN_BALANCER_IP_HASH, all pools that have the same targets map a key to the same one.
  *
@@ -73,6 +71,7 @@ struct skein_pool_options {
      * was set to NULL. May be NULL. */
     int (*prepare)(void *arg, struct skein_stream **stream, struct skein_target_id target,
                    uint64_t deadline_ns);
+    uint64_t reserved[8];
 };
 
 #define SKEIN_POOL_OPTIONS_INIT                                                               \
@@ -80,6 +79,7 @@ struct skein_pool_options {
         0, 64, 1024, 64, 60000000000ull, 3600000000000ull, 5000000000ull, 10000000000ull,     \
             100000000ull, SKEIN_BALANCER_LEAST_CONNECTIONS, SKEIN_BREAKER_OPTIONS_INIT,       \
             SKEIN_RETRY_OPTIONS_INIT, SKEIN_NET_OPTIONS_INIT, NULL, NULL, NULL, "pool", NULL, \
+            SKEIN_ZEROED,                                                                     \
     }
 
 /* An acquired connection. Pass it to skein_pool_release exactly once. */
@@ -96,15 +96,7 @@ struct skein_pool_conn {
  * **Returns** 0; -SKEIN_EINVALID if an option is out of range; or an error of skein_spawn.
  */
 int skein_pool_open_why(struct skein_pool **out_pool, const struct skein_pool_options *options,
-                        char out_why[256]) SKEIN_MUST_CHECK;
-
-/*
- * skein_pool_open - the same as skein_pool_open_why, without the text of an error.
- * **Old form.** Use skein_pool_open_why.
- */
-int skein_pool_open(struct skein_pool **out_pool,
-                    const struct skein_pool_options *options) SKEIN_MUST_CHECK
-    SKEIN_OLD_FORM(skein_pool_open_why);
+                        char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 
 /* skein_pool_add - add a target. **Returns** 0, or an error of skein_balancer_add. */
 int skein_pool_add(struct skein_pool *pool, struct skein_target_id target,
@@ -165,6 +157,7 @@ struct skein_pool_stats {
     uint64_t dead_count;        /* found closed by the peer, or failing its check */
     uint64_t retry_count;       /* rounds after the first */
     uint64_t refused_count;     /* acquires refused at waiter_count_max */
+    uint64_t reserved[8];
 };
 /* skein_pool_stats_read - get the pool's statistics. */
 void skein_pool_stats_read(const struct skein_pool *pool, struct skein_pool_stats *out_stats);

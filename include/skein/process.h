@@ -72,6 +72,7 @@ struct skein_child_options {
     int handles[3];          /* for SKEIN_CHILD_HANDLE */
     bool group;              /* use a new process group, out of reach of the terminal's Ctrl-C */
     int parent_death_signal; /* sent when the starting thread exits; 0 means none */
+    uint64_t reserved[8];
 };
 
 #define SKEIN_CHILD_OPTIONS_INIT SKEIN_ZEROED
@@ -81,6 +82,7 @@ struct skein_child_status {
     bool exited; /* true: `code` is the exit status; false: it is the fatal signal */
     int code;
     bool core_dumped;
+    uint64_t reserved[4];
 };
 
 /*
@@ -92,15 +94,7 @@ struct skein_child_status {
  * -EMFILE or -ENOMEM at a limit; -ENOSYS in the simulator.
  */
 int skein_child_open_why(struct skein_child **out_child, const struct skein_child_options *options,
-                         char out_why[256]) SKEIN_MUST_CHECK;
-
-/*
- * skein_child_open - the same as skein_child_open_why, without the text of an error.
- * **Old form.** Use skein_child_open_why.
- */
-int skein_child_open(struct skein_child **out_child,
-                     const struct skein_child_options *options) SKEIN_MUST_CHECK
-    SKEIN_OLD_FORM(skein_child_open_why);
+                         char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 
 /* skein_child_pid - get the child's process id. */
 pid_t skein_child_pid(const struct skein_child *child);
@@ -184,6 +178,7 @@ struct skein_shutdown_entry {
     enum skein_shutdown_outcome outcome;
     int result;
     uint64_t took_ns;
+    uint64_t reserved[4];
 };
 
 struct skein_shutdown;

@@ -35,6 +35,7 @@ struct skein_proposal_metadata {
     const char *origin;
     const char *correlation_id;
     enum skein_proposal_priority priority;
+    uint64_t reserved[2];
 };
 
 /*

@@ -100,6 +100,7 @@ struct skein_quic_options {
      * discovered, up to 1452, and it is 32000 between loopback addresses. While long packets
      * vanish on a path, the size falls back to 1200. */
     uint32_t packet_bytes;
+    uint64_t reserved[8];
 };
 
 #define SKEIN_QUIC_OPTIONS_INIT SKEIN_ZEROED
@@ -112,15 +113,7 @@ struct skein_quic_options {
  */
 int skein_quic_open_why(struct skein_quic **out_quic, const struct skein_addr *local,
                         const struct skein_quic_options *options,
-                        char out_why[256]) SKEIN_MUST_CHECK;
-
-/*
- * skein_quic_open - the same as skein_quic_open_why, without the text of an error.
- * **Old form.** Use skein_quic_open_why.
- */
-int skein_quic_open(struct skein_quic **out_quic, const struct skein_addr *local,
-                    const struct skein_quic_options *options) SKEIN_MUST_CHECK
-    SKEIN_OLD_FORM(skein_quic_open_why);
+                        char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 
 /*
  * skein_quic_close - wait until the peers have acknowledged everything that was written, but not
@@ -157,8 +150,8 @@ struct skein_quic_stats {
     uint64_t promised_bytes;   /* the part of budget_bytes that connections may fill */
     uint64_t memory_bytes;     /* in use by connections, without their TLS sessions */
     uint64_t established_count;
-    uint64_t handshake_failure_counts[SKEIN_TLS_FAILURE_COUNT]; /* of incoming handshakes */
-    uint64_t retry_count;                                       /* clients asked for proof */
+    uint64_t handshake_failure_counts[SKEIN_TLS_FAILURE_COUNT_MAX]; /* of incoming handshakes */
+    uint64_t retry_count;                                           /* clients asked for proof */
     uint64_t refused_count;     /* connections refused at a limit or for a bad Retry token */
     uint64_t over_budget_count; /* connections ended because their peer inflated their state */
     uint64_t sent_packet_count, received_packet_count;
@@ -169,6 +162,7 @@ struct skein_quic_stats {
     uint64_t send_error_count;
     uint64_t dropped_datagram_count; /* application datagrams that found their queue full */
     uint64_t migration_count;        /* connections that moved to another path */
+    uint64_t reserved[8];
 };
 
 /* skein_quic_stats_read - get the endpoint's statistics. */
@@ -191,6 +185,7 @@ struct skein_quic_peer {
     /* Tried in order, 250 ms apart, and then the relays if the endpoint has any. */
     const struct skein_addr *addrs;
     size_t addr_count;
+    uint64_t reserved[4];
 };
 
 /*
@@ -243,6 +238,7 @@ struct skein_quic_conn_info {
     uint64_t close_code; /* what the peer gave to skein_quic_conn_abort */
     uint64_t rtt_ns;
     size_t datagram_bytes_max; /* 0 if the peer takes no datagrams */
+    uint64_t reserved[8];
 };
 
 /* skein_quic_conn_info - describe a connection, also after it has ended. */
@@ -302,6 +298,7 @@ struct skein_quic_pool_options {
      * shorter idle timeout shortens both. */
     uint64_t health_interval_ns;
     uint32_t connection_count_max; /* 1024 */
+    uint64_t reserved[4];
 };
 
 #define SKEIN_QUIC_POOL_OPTIONS_INIT SKEIN_ZEROED
@@ -343,6 +340,7 @@ int skein_quic_use_relay(struct skein_quic *quic, const struct skein_public_key 
 struct skein_quic_relay_options {
     uint64_t bytes_per_second; /* that one key may send; 8 MiB */
     uint64_t burst_bytes;      /* a quarter of a second's worth, and at least 16 KiB */
+    uint64_t reserved[4];
 };
 
 #define SKEIN_QUIC_RELAY_OPTIONS_INIT SKEIN_ZEROED
@@ -352,6 +350,7 @@ struct skein_quic_relay_stats {
     uint64_t forwarded_count, forwarded_bytes;
     /* Dropped: over the rate, for an unregistered key, malformed, or at a full queue. */
     uint64_t limited_count, unknown_count, malformed_count, overflow_count;
+    uint64_t reserved[8];
 };
 
 /*
@@ -364,15 +363,8 @@ struct skein_quic_relay_stats {
  */
 int skein_quic_relay_open_why(struct skein_quic_relay **out_relay, struct skein_quic *quic,
                               const struct skein_quic_relay_options *options,
-                              char out_why[256]) SKEIN_MUST_CHECK;
+                              char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 
-/*
- * skein_quic_relay_open - the same as skein_quic_relay_open_why, without the text of an error.
- * **Old form.** Use skein_quic_relay_open_why.
- */
-int skein_quic_relay_open(struct skein_quic_relay **out_relay, struct skein_quic *quic,
-                          const struct skein_quic_relay_options *options) SKEIN_MUST_CHECK
-    SKEIN_OLD_FORM(skein_quic_relay_open_why);
 /* skein_quic_relay_stats_read - get the relay's statistics. */
 void skein_quic_relay_stats_read(struct skein_quic_relay *relay,
                                  struct skein_quic_relay_stats *out_stats);

@@ -121,6 +121,7 @@ struct skein_raft_options {
     uint64_t applied;                       /* the state machine's index; >= snapshot.index */
     const struct skein_raft_entry *entries; /* from snapshot.index + 1 (or lower) on, contiguous */
     size_t entry_count;
+    uint64_t reserved[8];
 };
 
 #define SKEIN_RAFT_OPTIONS_INIT SKEIN_ZEROED
@@ -133,15 +134,7 @@ struct skein_raft_options {
  * terms).
  */
 int skein_raft_open_why(struct skein_raft **out_raft, const struct skein_raft_options *options,
-                        char out_why[256]) SKEIN_MUST_CHECK;
-
-/*
- * skein_raft_open - the same as skein_raft_open_why, without the text of an error.
- * **Old form.** Use skein_raft_open_why.
- */
-int skein_raft_open(struct skein_raft **out_raft,
-                    const struct skein_raft_options *options) SKEIN_MUST_CHECK
-    SKEIN_OLD_FORM(skein_raft_open_why);
+                        char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 
 /* skein_raft_close - free a core. */
 void skein_raft_close(struct skein_raft *raft);
@@ -316,6 +309,7 @@ struct skein_raft_ready {
     bool reads_dropped; /* earlier reads that are still unanswered will never be answered */
 
     void *inside; /* internal */
+    uint64_t reserved[8];
 };
 
 /* skein_raft_has_ready - check whether the core has work to hand out. */
@@ -377,6 +371,7 @@ struct skein_raft_status {
     uint64_t dropped;    /* messages that skein_raft_receive has refused */
     bool wants_snapshot; /* a member needs a snapshot: take one, then skein_raft_compact */
     struct skein_raft_members members;
+    uint64_t reserved[8];
 };
 /* skein_raft_status - get the core's role, log position and configuration. */
 void skein_raft_status(const struct skein_raft *raft, struct skein_raft_status *out_status);
@@ -389,6 +384,7 @@ struct skein_raft_progress {
     uint64_t match;        /* the member's log is durable at least up to this index */
     bool active;           /* it responded within the last one to two election timeouts */
     bool takes_a_snapshot; /* the core is waiting for skein_raft_snapshot_sent */
+    uint64_t reserved[4];
 };
 
 /*

@@ -95,11 +95,13 @@ struct skein_redis_options {
     uint64_t retry_ns;      /* start no new attempt after this long, whatever the deadline */
     size_t queue_bytes_max; /* of a connection's unanswered commands; further callers wait */
     size_t reply_bytes_max; /* of one reply in memory */
+    uint64_t reserved[8];
 };
 
 #define SKEIN_REDIS_OPTIONS_INIT                                                                 \
     {                                                                                            \
         2, true, NULL, NULL, 3000000000ull, 10000000000ull, 60000000000ull, 67108864, 536870912, \
+            SKEIN_ZEROED,                                                                        \
     }
 
 /*
@@ -114,7 +116,7 @@ struct skein_redis_options {
  * if the server lacks that protocol or database; or the last host's error, such as -ECONNREFUSED.
  */
 int skein_redis_open(struct skein_redis **out_redis, const char *url,
-                     const struct skein_redis_options *options, char out_why[256],
+                     const struct skein_redis_options *options, char out_why[SKEIN_WHY_BYTES_MAX],
                      uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
 /* skein_redis_close - free a client that has no call, watch or subscriber left, or NULL. */
@@ -126,6 +128,7 @@ struct skein_redis_stats {
     uint64_t connect_count;
     uint64_t retry_count;
     uint64_t redirect_count;
+    uint64_t reserved[8];
 };
 
 /* skein_redis_stats_read - get the client's totals. Does not suspend. */
@@ -214,6 +217,7 @@ struct skein_redis_message {
     const char *pattern; /* the pattern that matched, or NULL */
     const char *data;
     size_t bytes;
+    uint64_t reserved[4];
 };
 
 /* skein_redis_subscriber_open - create a subscriber without connecting. Does not suspend. */

@@ -44,6 +44,7 @@ struct skein_command {
     uint64_t time_ms; /* log time: milliseconds since 1970, never decreasing */
     const void *data; /* borrowed for the call */
     size_t count;
+    uint64_t reserved[2];
 };
 
 /* The buffer for a callback's reply. */
@@ -81,8 +82,8 @@ struct skein_machine_ops {
      * negative code. */
     int (*open)(void **out_machine, void *config);
     /* apply - apply one committed command. It cannot fail: report a rejected command in @reply,
-     * which is NULL where no caller waits. Every node builds the reply to a write in a session or
-     * a transaction, and with `replies_on_all_nodes` (skein/machine.h) to a forwarded write. */
+     * which is NULL where no caller can need it. Every node builds the reply to a write that was
+     * forwarded, or that belongs to a session or a transaction. */
     void (*apply)(void *machine, const struct skein_command *command, struct skein_reply *reply);
     /* query - answer a read without changing the state. */
     void (*query)(void *machine, const struct skein_command *command, struct skein_reply *reply);
@@ -96,6 +97,7 @@ struct skein_machine_ops {
     void (*close)(void *machine);
     /* The newest command version that apply understands; 0 means 1. See skein_replica_edition. */
     uint16_t edition;
+    uint64_t reserved[8];
 };
 
 /* The maximum number of nodes in a cluster. */
@@ -174,6 +176,7 @@ struct skein_replica_options {
     /* Refuse to start with corruption that peers cannot repair in place, instead of setting the
      * state aside and joining as a new replica. */
     bool refuse_damaged;
+    uint64_t reserved[16];
 };
 
 #define SKEIN_REPLICA_OPTIONS_INIT SKEIN_ZEROED
@@ -315,6 +318,7 @@ struct skein_replica_status {
     uint64_t commit_index, applied_index, last_index, checkpoint_index;
     uint64_t log_time_ms;
     bool repairing; /* the log was corrupt, and peers are repairing it */
+    uint64_t reserved[4];
 };
 /* skein_replica_status - get this node's phase, leader and log position. */
 void skein_replica_status(struct skein_replica *replica, struct skein_replica_status *out_status);
@@ -358,18 +362,6 @@ int skein_replica_recover(const char *data_dir, const struct skein_machine_ops *
  * that remains at @deadline_ns is aborted. @replica may be NULL. Suspends.
  */
 void skein_replica_close(struct skein_replica *replica, uint64_t deadline_ns);
-
-/*
- * skein_replica_stop - the same as skein_replica_close.
- * **Old form.** Use skein_replica_close.
- */
-void skein_replica_stop(struct skein_replica *replica, uint64_t deadline_ns)
-    SKEIN_OLD_FORM(skein_replica_close);
-
-#ifndef SKEIN_NO_OLD_FORMS
-/* **Old form.** Use SKEIN_WHY_BYTES_MAX. */
-#define SKEIN_REPLICA_WHY_BYTES 512
-#endif
 
 #ifdef __cplusplus
 }

@@ -8,6 +8,8 @@
 //
 // The functions that read a request throw an http_error with the status 400, which names the field.
 
+#include <jansson.h>
+
 #include "skein/db.hpp"
 #include "skein/json.hpp"
 #include "skein/skein.hpp"

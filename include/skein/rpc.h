@@ -97,6 +97,7 @@ struct skein_rpc_codec {
     /* Returns NULL if the bytes are malformed. They stay valid as long as the message. */
     void *(*decode)(const void *type, const void *data, size_t count);
     void (*release)(const void *type, void *message);
+    uint64_t reserved[4];
 };
 
 /* skein_rpc_buffer_append - room for @count more bytes of the encoding, to be filled by the codec.
@@ -142,6 +143,7 @@ struct skein_rpc_method {
     const void *request_type, *response_type;
     bool client_streams, server_streams;
     bool idempotent; /* a unary call may be repeated although the server may have executed it */
+    uint64_t reserved[2];
 };
 
 /* ---- calls, on both sides ---- */
@@ -150,21 +152,10 @@ struct skein_rpc_method {
  * skein_rpc_send - encode and send one message, waiting while the peer is slow. The response of a
  * method without `server_streams` leaves when the handler returns SKEIN_RPC_OK.
  * **Returns** 0; -SKEIN_EINVALID for a second message where only one is allowed; the codec's error;
- * else the call has ended, and a client gets the result from skein_rpc_wait. A client may still get
- * 0 after the server has ended the call, so only the status shows that the messages were taken.
+ * else the call has ended, and a client gets the result from skein_rpc_wait. It fails as soon as a
+ * failed status has arrived, but only the status OK shows that the messages were taken.
  */
 int skein_rpc_send(struct skein_rpc_call *call, const void *message) SKEIN_MUST_CHECK;
-
-/*
- * skein_rpc_send_piece - in a handler, send @count bytes of a message that is already encoded, so
- * that a large one is never in memory as a whole. Exactly @remaining_bytes more must follow in
- * further calls. It waits while the peer is slow, and does not compress. If the handler returns in
- * the middle of a message, the stream is reset.
- * **Returns** as skein_rpc_send; -SKEIN_EINVALID on a client, or if the lengths contradict the last
- * call; -SKEIN_ETOOBIG for a message of 4 GiB or more.
- */
-int skein_rpc_send_piece(struct skein_rpc_call *call, const void *data, size_t count,
-                         size_t remaining_bytes) SKEIN_MUST_CHECK;
 
 /*
  * skein_rpc_recv - receive the next message. It belongs to the call, until the next skein_rpc_recv.
@@ -259,11 +250,12 @@ struct skein_rpc_server_options {
     bool compress;            /* responses with gzip, for clients that accept it */
     bool health;              /* serve grpc.health.v1.Health */
     bool reflection;          /* serve grpc.reflection.v1 and v1alpha */
+    uint64_t reserved[4];
 };
 
-#define SKEIN_RPC_SERVER_OPTIONS_INIT \
-    {                                 \
-        4194304, false, true, true,   \
+#define SKEIN_RPC_SERVER_OPTIONS_INIT             \
+    {                                             \
+        4194304, false, true, true, SKEIN_ZEROED, \
     }
 
 /* skein_rpc_server_open - an empty table of services; @options may be NULL. It is filled before the
@@ -305,11 +297,6 @@ int skein_rpc_server_set_serving(struct skein_rpc_server *server, const char *se
  * route for POST of a router, beside other routes. */
 int skein_rpc_dispatch(struct skein_http_exchange *x, void *server);
 
-/* skein_rpc_measure - run @serve(@arg), and count it in the grpc_server_* metrics as a call of
- * @method. This is for a gateway that offers the method over another protocol; skein_rpc_dispatch
- * counts its calls itself. **Returns** the status code that @serve returns. */
-int skein_rpc_measure(const struct skein_rpc_method *method, int (*serve)(void *arg), void *arg);
-
 /* ---- the client ---- */
 
 /* Either function may be NULL. */
@@ -319,6 +306,7 @@ struct skein_rpc_interceptor {
     /* Runs in skein_rpc_close with the final status, in the opposite order. */
     void (*after)(struct skein_rpc_call *call, int code, void *arg);
     void *arg;
+    uint64_t reserved[4];
 };
 
 struct skein_rpc_channel_options {
@@ -330,11 +318,12 @@ struct skein_rpc_channel_options {
     const struct skein_rpc_interceptor *interceptors; /* borrowed */
     size_t interceptor_count;
     bool wait_for_ready; /* the default of skein_rpc_wait_for_ready */
+    uint64_t reserved[4];
 };
 
-#define SKEIN_RPC_CHANNEL_OPTIONS_INIT                                  \
-    {                                                                   \
-        SKEIN_HTTP_CLIENT_OPTIONS_INIT, 4194304, false, NULL, 0, false, \
+#define SKEIN_RPC_CHANNEL_OPTIONS_INIT                                                \
+    {                                                                                 \
+        SKEIN_HTTP_CLIENT_OPTIONS_INIT, 4194304, false, NULL, 0, false, SKEIN_ZEROED, \
     }
 
 /*
@@ -348,15 +337,8 @@ struct skein_rpc_channel_options {
  */
 int skein_rpc_channel_open_why(struct skein_rpc_channel **out_channel, const char *target,
                                const struct skein_rpc_channel_options *options,
-                               char out_why[256]) SKEIN_MUST_CHECK;
+                               char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 
-/*
- * skein_rpc_channel_open - the same as skein_rpc_channel_open_why, without the text of an error.
- * **Old form.** Use skein_rpc_channel_open_why.
- */
-int skein_rpc_channel_open(struct skein_rpc_channel **out_channel, const char *target,
-                           const struct skein_rpc_channel_options *options) SKEIN_MUST_CHECK
-    SKEIN_OLD_FORM(skein_rpc_channel_open_why);
 /* skein_rpc_channel_close - close the channel, after all its calls. @channel may be NULL. Suspends.
  */
 void skein_rpc_channel_close(struct skein_rpc_channel *channel);
@@ -381,14 +363,6 @@ void skein_rpc_wait_for_ready(struct skein_rpc_call *call, bool wait);
 int skein_rpc_request(struct skein_rpc_call *call, const void *request,
                       void **out_response) SKEIN_MUST_CHECK;
 
-/*
- * skein_rpc_unary - the same as skein_rpc_request, but it returns the status code. A failure is
- * therefore positive, and `rc < 0` misses it.
- * **Old form.** Use skein_rpc_request.
- */
-int skein_rpc_unary(struct skein_rpc_call *call, const void *request,
-                    void **out_response) SKEIN_MUST_CHECK SKEIN_OLD_FORM(skein_rpc_request);
-
 /* skein_rpc_end_sending - tell the server that the client's stream of requests has ended.
  * **Returns** as skein_rpc_send. */
 int skein_rpc_end_sending(struct skein_rpc_call *call) SKEIN_MUST_CHECK;
@@ -399,13 +373,6 @@ int skein_rpc_end_sending(struct skein_rpc_call *call) SKEIN_MUST_CHECK;
  * **Returns** 0, or the negative code that skein_rpc_code_error gives for the status.
  */
 int skein_rpc_wait(struct skein_rpc_call *call) SKEIN_MUST_CHECK;
-
-/*
- * skein_rpc_finish - the same as skein_rpc_wait, but it returns the status code. A failure is
- * therefore positive, and `rc < 0` misses it.
- * **Old form.** Use skein_rpc_wait.
- */
-int skein_rpc_finish(struct skein_rpc_call *call) SKEIN_OLD_FORM(skein_rpc_wait);
 
 /*
  * skein_rpc_status - get the status of a client's call.

@@ -73,12 +73,13 @@ struct skein_runtime_options {
     unsigned helper_count;           /* per shard and kind of work, 1 to 64; 0 means 2 */
     bool measure_stacks;             /* export skein_stacks_high_water_bytes */
     const char *root;                /* for tests: a prefix for /sys and /proc, or NULL */
+    uint64_t reserved[8];
 };
 
 #define SKEIN_RUNTIME_OPTIONS_INIT                                                              \
     {                                                                                           \
         0, NULL, true, false, SKEIN_IDLE_POLL_AUTO, 0, 0, 0, 0, 0, 0, SKEIN_BACKEND_AUTO, 0, 0, \
-            false, NULL                                                                         \
+            false, NULL, SKEIN_ZEROED                                                           \
     }
 
 /*
@@ -93,7 +94,8 @@ struct skein_runtime_options {
  * - -ENOSYS, -EPERM: no backend is available.
  */
 int skein_runtime_run(const struct skein_runtime_options *options, int (*main_fn)(void *arg),
-                      void *arg, int *out_result, char out_why[256]) SKEIN_MUST_CHECK;
+                      void *arg, int *out_result,
+                      char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 
 /*
  * skein_runtime_self - get the current shard's runtime, for skein_thread_post and

@@ -47,6 +47,7 @@ struct skein_service_ops {
     /* Runs on the instance's shard before any instance stops, to end its dealings with the others.
      * May be NULL. */
     void (*close)(void *local);
+    uint64_t reserved[4];
 };
 
 /*
@@ -56,13 +57,6 @@ struct skein_service_ops {
  */
 int skein_sharded_service_start(struct skein_service **out_service,
                                 const struct skein_service_ops *ops, void *arg) SKEIN_MUST_CHECK;
-
-/*
- * skein_service_start - the same as skein_sharded_service_start.
- * **Old form.** Use skein_sharded_service_start.
- */
-int skein_service_start(struct skein_service **out_service, const struct skein_service_ops *ops,
-                        void *arg) SKEIN_MUST_CHECK SKEIN_OLD_FORM(skein_sharded_service_start);
 
 /* skein_service_local - get the current shard's instance. Does not suspend. */
 void *skein_service_local(const struct skein_service *service);

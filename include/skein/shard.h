@@ -24,7 +24,7 @@ extern "C" {
  * Each thread has a current shard, on which the runtime's functions act.
  */
 
-struct backend;
+struct skein_backend;
 struct skein_metrics;
 struct skein_shard;
 struct skein_stack_pool;
@@ -41,12 +41,13 @@ struct skein_chaos {
 };
 
 struct skein_shard_options {
-    struct backend *backend;         /* borrowed; outlives the shard */
+    struct skein_backend *backend;   /* borrowed; outlives the shard */
     struct skein_stack_pool *stacks; /* borrowed; may serve several shards of one thread */
     uint32_t fiber_count_max;        /* 0: 65536; millions are fine, see skein_spawn */
     uint32_t group_count_max;        /* scheduling groups; 0: 256 */
     uint64_t stall_ns;               /* log longer turns; 0 means 25 ms, SKEIN_NEVER none */
     struct skein_chaos *chaos;       /* for tests; borrowed; NULL: none */
+    uint64_t reserved[4];
 };
 
 #define SKEIN_SHARD_OPTIONS_INIT SKEIN_ZEROED
@@ -101,18 +102,11 @@ bool skein_shard_finished(const struct skein_shard *shard, int *out_result);
 /* skein_shard_close - free a finished shard. */
 void skein_shard_close(struct skein_shard *shard);
 
-/*
- * skein_shard_abandon - stop a shard as if it had crashed. No fiber runs again or is unwound, and
- * the stacks return to their pool. The memory of the shard and its fibers is not freed; the
- * simulator discards it with the node's arena.
- */
-void skein_shard_abandon(struct skein_shard *shard);
-
 /* skein_shard_current - get the thread's current shard, or NULL. */
 struct skein_shard *skein_shard_current(void);
 
 /* skein_shard_backend - get the current shard's backend. */
-struct backend *skein_shard_backend(void);
+struct skein_backend *skein_shard_backend(void);
 
 /* skein_now_ns - get the backend's monotonic time, which deadlines are measured in. */
 uint64_t skein_now_ns(void);
@@ -131,14 +125,6 @@ void skein_entropy(void *data, size_t count);
 
 /* skein_random - get a random 64-bit number from the backend. */
 uint64_t skein_random(void);
-
-/*
- * skein_hurry - suspend completion batching (gather_ns in skein/backend.h) on the current shard.
- * While it is on, the shard wakes at the first completion. Use it while many clients wait for one
- * event, such as a sync or a peer's reply. Calls nest: match each true with a false. Does not
- * suspend.
- */
-void skein_hurry(bool on);
 
 /* skein_shard_metrics - get the current shard's metrics registry (skein/metrics.h). */
 struct skein_metrics *skein_shard_metrics(void);
@@ -166,10 +152,8 @@ enum skein_stack_class {
     SKEIN_STACK_SMALL, /* 64 KiB: ordinary code */
     SKEIN_STACK_LARGE, /* 256 KiB: third-party libraries */
     SKEIN_STACK_TINY,  /* 16 KiB: millions of fibers, when address space matters */
-    /* The number of the classes above. It keeps its value for the programs that were compiled with
-     * it, and so leaves out the next class. */
-    SKEIN_STACK_CLASS_COUNT,
-    SKEIN_STACK_HUGE = 3 /* 8 MiB, like a thread: deep recursion and large local variables */
+    SKEIN_STACK_HUGE,  /* 8 MiB, like a thread: deep recursion and large local variables */
+    SKEIN_STACK_CLASS_COUNT
 };
 
 /* How the guard page is installed. */
@@ -184,6 +168,7 @@ struct skein_stack_pool_options {
     /* Record the deepest use and its fiber, at the cost of a system call and a scan whenever a
      * fiber ends. */
     bool measure;
+    uint64_t reserved[4];
 };
 
 #define SKEIN_STACK_POOL_OPTIONS_INIT SKEIN_ZEROED
@@ -197,6 +182,7 @@ struct skein_stack_stats {
     size_t mapped_bytes;                          /* of address space, guards included */
     size_t high_water_bytes;                      /* the deepest use; 0: not measured */
     char high_water_name[SKEIN_STACK_NAME_BYTES]; /* that fiber's name, truncated */
+    uint64_t reserved[8];
 };
 
 /*

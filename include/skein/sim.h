@@ -122,27 +122,29 @@ struct skein_sim_options {
     int (*node_main)(struct skein_sim *sim, uint32_t node, void *arg); /* @node: from 1 */
     int (*workload_main)(struct skein_sim *sim, void *arg);            /* 0: it passed */
     void *arg;
-    uint32_t faults;                         /* of enum skein_sim_fault */
-    uint32_t weights[SKEIN_SIM_FAULT_KINDS]; /* by bit, up to SKEIN_SIM_WEIGHT_MAX; 0: 10 */
+    uint32_t faults;      /* of enum skein_sim_fault */
+    uint32_t weights[32]; /* by bit, up to SKEIN_SIM_WEIGHT_MAX; 0: 10 */
     struct skein_sim_rates always;
     uint64_t faults_ns;        /* how long faults are injected; 0 means 30 s */
     uint64_t fault_gap_ns_max; /* at least SKEIN_SIM_FAULT_GAP_NS_MIN; 0 means 1 s */
     uint64_t latency_ns_max;   /* of a message without faults; 0 means 2 ms */
     uint64_t time_ns_max;      /* of the whole run; 0 means faults_ns plus 10 minutes */
     FILE *trace;               /* every event as a line; NULL: none */
+    uint64_t reserved[8];
 };
 
 #define SKEIN_SIM_OPTIONS_INIT                                                                     \
     {                                                                                              \
         0, 3, 0, NULL, NULL, NULL, SKEIN_SIM_FAULTS_USUAL, SKEIN_ZEROED, SKEIN_ZEROED, 0, 0, 0, 0, \
-            NULL                                                                                   \
+            NULL, SKEIN_ZEROED                                                                     \
     }
 
 struct skein_sim_result {
     enum skein_sim_verdict verdict;
-    char why[256];
+    char why[SKEIN_WHY_BYTES_MAX];
     uint64_t simulated_ns, event_count, trace_hash;
     uint64_t crashes, exits, faults;
+    uint64_t reserved[4];
 };
 
 /*
@@ -161,14 +163,14 @@ int skein_sim_run(const struct skein_sim_options *options,
  * **Returns** 0; -SKEIN_EINVALID, with the cause in @out_why and @options unchanged.
  */
 int skein_sim_set(struct skein_sim_options *options, const char *list,
-                  char out_why[256]) SKEIN_MUST_CHECK;
+                  char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 
 /*
  * skein_sim_plan - like skein_sim_set, from a file of NAME = VALUE lines and # comments.
  * **Returns** the same as skein_sim_set; -EIO if the file cannot be read.
  */
 int skein_sim_plan(struct skein_sim_options *options, FILE *file,
-                   char out_why[256]) SKEIN_MUST_CHECK;
+                   char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 
 /* ---- whole programs ---- */
 
@@ -201,16 +203,16 @@ enum skein_sim_allowance {
  * names the exceptions.
  */
 struct skein_sim_setup {
-    size_t struct_bytes;
     const char *machines[SKEIN_SIM_NODES_MAX]; /* up to the first NULL; they set node_count */
     /* Real files and folders, separated by spaces, that each disk has under the same paths. */
     const char *files;
     uint32_t allowed; /* of enum skein_sim_allowance */
+    uint64_t reserved[4];
 };
 
-#define SKEIN_SIM_SETUP_INIT                                  \
-    {                                                         \
-        sizeof(struct skein_sim_setup), SKEIN_ZEROED, NULL, 0 \
+#define SKEIN_SIM_SETUP_INIT                \
+    {                                       \
+        SKEIN_ZEROED, NULL, 0, SKEIN_ZEROED \
     }
 
 /*
@@ -316,14 +318,14 @@ void skein_sim_shift_clock(struct skein_sim *sim, uint32_t node, int64_t offset_
  * a queue full is dropped, and a stream waits.
  */
 struct skein_sim_line {
-    size_t struct_bytes;
     uint64_t up_bits_per_second, down_bits_per_second; /* at least 1000; 0 means no limit */
     uint64_t queue_ns; /* the longest wait in either queue; 0 means 2 s */
+    uint64_t reserved[4];
 };
 
-#define SKEIN_SIM_LINE_INIT                    \
-    {                                          \
-        sizeof(struct skein_sim_line), 0, 0, 0 \
+#define SKEIN_SIM_LINE_INIT   \
+    {                         \
+        0, 0, 0, SKEIN_ZEROED \
     }
 
 /* skein_sim_set_line - connect the machine by @line from now on. NULL removes the limits. */
@@ -337,15 +339,15 @@ void skein_sim_set_line(struct skein_sim *sim, uint32_t node, const struct skein
  * destination at a time, and drops a datagram that would begin another.
  */
 struct skein_sim_router {
-    size_t struct_bytes;
     bool is_symmetric; /* each destination gets another public port, which defeats hole punching */
     uint16_t closed_tcp_port; /* connections from outside to this port get no answer; 0: none */
     uint64_t idle_ns; /* a mapping ends this long after its last outgoing datagram; 0 means 30 s */
+    uint64_t reserved[4];
 };
 
-#define SKEIN_SIM_ROUTER_INIT                        \
-    {                                                \
-        sizeof(struct skein_sim_router), false, 0, 0 \
+#define SKEIN_SIM_ROUTER_INIT     \
+    {                             \
+        false, 0, 0, SKEIN_ZEROED \
     }
 #define SKEIN_SIM_ROUTERS_MAX 255
 
@@ -432,12 +434,14 @@ struct skein_sim_program {
      * and its reason. NULL means skein_sim_run itself. */
     int (*run)(const struct skein_sim_options *options, struct skein_sim_result *out_result);
     const char *names, *names_end; /* as for skein_sim_report */
+    uint64_t reserved[4];
 };
 
 #ifdef __ELF__
-#define SKEIN_SIM_PROGRAM_INIT                                                         \
-    {                                                                                  \
-        NULL, SKEIN_SIM_OPTIONS_INIT, NULL, NULL, skein_sim_names, skein_sim_names_end \
+#define SKEIN_SIM_PROGRAM_INIT                                                          \
+    {                                                                                   \
+        NULL, SKEIN_SIM_OPTIONS_INIT, NULL, NULL, skein_sim_names, skein_sim_names_end, \
+            SKEIN_ZEROED                                                                \
     }
 #endif
 
@@ -465,11 +469,6 @@ int skein_sim_main(const struct skein_sim_program *program, int argc, char **arg
  */
 int skein_sim_main_with(const struct skein_sim_program *program,
                         const struct skein_sim_setup *setup, int argc, char **argv);
-
-#ifndef SKEIN_NO_OLD_FORMS
-/* **Old form.** Use SKEIN_WHY_BYTES_MAX. */
-#define SKEIN_SIM_WHY_BYTES 256
-#endif
 
 #ifdef __cplusplus
 }

@@ -493,7 +493,7 @@ release(const void *, void *message)
 // A method has one codec for two classes, so each of its types is the codec of that class.
 template <class Message>
 inline constexpr skein_rpc_codec type_of = {nullptr, encode<Message>, decode<Message>,
-                                            release<Message>};
+                                            release<Message>, {}};
 
 inline constexpr skein_rpc_codec protobuf_codec = {
     nullptr,
@@ -505,7 +505,8 @@ inline constexpr skein_rpc_codec protobuf_codec = {
     },
     [](const void *type, void *message) {
         static_cast<const skein_rpc_codec *>(type)->release(type, message);
-    }};
+    },
+    {}};
 
 // A call on either side.
 template <class Incoming, class Outgoing> class call
@@ -557,7 +558,8 @@ template <class Request, class Response> struct method : skein_rpc_method {
                            &detail::type_of<response>,
                            detail::side<Request>::streams,
                            detail::side<Response>::streams,
-                           is_idempotent}
+                           is_idempotent,
+                           {}}
     {
     }
 };
@@ -838,12 +840,15 @@ class router : detail::immovable
     handle<skein_http_router, skein_http_router_close> router_;
 };
 
-namespace detail
-{
-
+// skein_http_main_with, where each shard has a State(args...). That is constructed and destroyed in
+// a fiber of its shard, so it may wait and own handles. If a constructor throws, the program does
+// not start. It sets `state_bytes`, `start` and `stop` of the options.
+//
+// The constructor may take a skein_scope * before `args`. The fibers that it spawns there end
+// before the State of any shard is destroyed. Spawn them last, when nothing can wait or throw.
 template <class State, class... Args>
 int
-http_main(skein_http_main_options options, const skein_http_main_extras *extras, Args &...args)
+http_main(skein_http_main_options options, Args &&...args)
 {
     auto create = [&]([[maybe_unused]] skein_scope *background) {
         if constexpr (std::is_constructible_v<State, Args &...>)
@@ -872,30 +877,7 @@ http_main(skein_http_main_options options, const skein_http_main_extras *extras,
         return rc;
     };
     options.stop = [](void *slot, void *) { delete *static_cast<State **>(slot); };
-    return skein_http_main_with_extras(&options, extras);
-}
-
-} // namespace detail
-
-// skein_http_main_with, where each shard has a State(args...). That is constructed and destroyed in
-// a fiber of its shard, so it may wait and own handles. If a constructor throws, the program does
-// not start. It sets `state_bytes`, `start` and `stop` of the options.
-//
-// The constructor may take a skein_scope * before `args`. The fibers that it spawns there end
-// before the State of any shard is destroyed. Spawn them last, when nothing can wait or throw.
-template <class State, class... Args>
-int
-http_main(skein_http_main_options options, skein_http_main_extras extras, Args &&...args)
-{
-    return detail::http_main<State>(options, &extras, args...);
-}
-
-// The same without extras.
-template <class State, class... Args>
-int
-http_main(skein_http_main_options options, Args &&...args)
-{
-    return detail::http_main<State>(options, nullptr, args...);
+    return skein_http_main_with(&options);
 }
 
 // The current shard's State under http_main<State>, once its constructor has returned.

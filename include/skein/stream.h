@@ -160,6 +160,7 @@ struct skein_stream_ops {
     void (*identity)(struct skein_stream *stream, struct skein_identity *out_identity);
     const char *(*protocol)(struct skein_stream *stream);
     int (*socket)(struct skein_stream *stream);
+    uint64_t reserved[8];
 };
 
 /* An implementation embeds this as its first member. A stream that wraps another owns it. */

@@ -54,11 +54,12 @@ struct skein_table_options {
     const char *dir;
     /* On disk: with this much memory in changes, a persist is due; default 64 MiB. */
     uint64_t buffer_bytes;
+    uint64_t reserved[4];
 };
 
 #define SKEIN_TABLE_OPTIONS_INIT \
     {                            \
-        NULL, 0                  \
+        NULL, 0, SKEIN_ZEROED    \
     }
 
 /*
@@ -120,6 +121,7 @@ struct skein_table_stats {
     uint64_t memory_bytes; /* on the heap, including what only snapshots hold */
     uint64_t file_bytes;   /* on disk */
     uint64_t used_bytes;   /* of file_bytes; the rest will be reused */
+    uint64_t reserved[8];
 };
 
 /* skein_table_stats - get the sizes in constant time. A snapshot has those of its instant. */
@@ -259,6 +261,7 @@ struct skein_table_ops {
     /* A table in memory leaves both NULL. */
     int (*persist)(void *table, const void *note, size_t note_bytes);
     int (*note)(void *table, struct skein_bytes *out_note);
+    uint64_t reserved[8];
 };
 
 /*

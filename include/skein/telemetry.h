@@ -43,6 +43,7 @@ struct skein_span_data {
     const char *error; /* NULL unless the span failed */
     const struct skein_attribute *attributes;
     uint32_t attribute_count, dropped_attribute_count;
+    uint64_t reserved[2];
 };
 
 /* One series of a metrics snapshot. Divide its values by 10 to the power of metric->decimals. */
@@ -54,6 +55,7 @@ struct skein_series {
     /* All values of a histogram, or the recent ones of a summary; otherwise NULL. */
     const struct skein_histogram *histogram;
     uint64_t count, sum; /* of all values of a histogram or a summary */
+    uint64_t reserved[2];
 };
 
 /*
@@ -78,6 +80,7 @@ struct skein_exporter {
     int (*export_metrics)(void *arg, const struct skein_snapshot *snapshot, uint64_t deadline_ns);
     void (*close)(void *arg); /* called last; may be NULL */
     void *arg;
+    uint64_t reserved[4];
 };
 
 struct skein_telemetry;
@@ -92,13 +95,14 @@ struct skein_telemetry_options {
     uint64_t span_timeout_ns;
     uint64_t metric_interval_ns;
     uint64_t metric_timeout_ns;
+    uint64_t reserved[8];
 };
 
 /* The defaults of the OpenTelemetry specification. */
-#define SKEIN_TELEMETRY_OPTIONS_INIT                                                          \
-    {                                                                                         \
-        {NULL, NULL, NULL, NULL}, 1.0, true, 2048, 512, 5000000000, 30000000000, 60000000000, \
-            30000000000                                                                       \
+#define SKEIN_TELEMETRY_OPTIONS_INIT                                                           \
+    {                                                                                          \
+        {NULL, NULL, NULL, NULL, SKEIN_ZEROED}, 1.0, true, 2048, 512, 5000000000, 30000000000, \
+            60000000000, 30000000000, SKEIN_ZEROED                                             \
     }
 
 /*
@@ -110,15 +114,7 @@ struct skein_telemetry_options {
  */
 int skein_telemetry_open_why(struct skein_telemetry **out_telemetry,
                              const struct skein_telemetry_options *options,
-                             char out_why[256]) SKEIN_MUST_CHECK;
-
-/*
- * skein_telemetry_open - the same as skein_telemetry_open_why, without the text of an error.
- * **Old form.** Use skein_telemetry_open_why.
- */
-int skein_telemetry_open(struct skein_telemetry **out_telemetry,
-                         const struct skein_telemetry_options *options) SKEIN_MUST_CHECK
-    SKEIN_OLD_FORM(skein_telemetry_open_why);
+                             char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 
 /*
  * skein_telemetry_open_otlp - start exporting by OTLP, as the standard OTEL_* variables say. Unless

@@ -65,9 +65,13 @@ enum skein_tls_failure {
     SKEIN_TLS_FAILURE_COUNT,
 };
 
+/* The length of an array by failure, which leaves space for the failures of later releases. */
+#define SKEIN_TLS_FAILURE_COUNT_MAX 32
+
 struct skein_tls_error {
     enum skein_tls_failure failure;
     char text[512]; /* for a person: the check, the cause and, where there is one, the fix */
+    uint64_t reserved[4];
 };
 
 /* skein_tls_failure_name - a short static name for metrics, such as "untrusted". */
@@ -132,6 +136,7 @@ struct skein_tls_options {
      * slowest one, so stalled clients cannot lock others out. Up to three times as many more
      * clients may wait for the server to begin their handshakes. */
     uint32_t handshake_count_max;
+    uint64_t reserved[8];
 };
 
 #define SKEIN_TLS_OPTIONS_INIT SKEIN_ZEROED
@@ -143,16 +148,7 @@ struct skein_tls_options {
  * or a key does not match its certificate; an error of skein_file_load.
  */
 int skein_tls_open_why(struct skein_tls **out_tls, const struct skein_tls_options *options,
-                       char out_why[256]) SKEIN_MUST_CHECK;
-
-/*
- * skein_tls_open - the same as skein_tls_open_why, but the text of an error goes to @out_error,
- * which may be NULL.
- * **Old form.** Use skein_tls_open_why.
- */
-int skein_tls_open(struct skein_tls **out_tls, const struct skein_tls_options *options,
-                   struct skein_tls_error *out_error) SKEIN_MUST_CHECK
-    SKEIN_OLD_FORM(skein_tls_open_why);
+                       char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 
 /*
  * skein_tls_reload - read the context's files again. New handshakes use the new contents, and
@@ -206,6 +202,7 @@ struct skein_tls_info {
     const char *server_name; /* the name that the client asked for, or "" */
     bool resumed;
     const struct skein_tls_error *error; /* why a read or a write failed, or SKEIN_TLS_OK */
+    uint64_t reserved[4];
 };
 
 /* skein_tls_info - describe a connection. Does not suspend.
@@ -216,8 +213,9 @@ struct skein_tls_stats {
     uint64_t handshake_count; /* completed, resumed ones included */
     uint64_t resumed_count;
     uint64_t pending_count; /* server handshakes in progress */
-    uint64_t failure_counts[SKEIN_TLS_FAILURE_COUNT];
+    uint64_t failure_counts[SKEIN_TLS_FAILURE_COUNT_MAX];
     uint64_t expiry_wall_ns; /* when the first of our certificates expires; 0 if there is none */
+    uint64_t reserved[8];
 };
 
 /* skein_tls_stats_read - the totals of all shards. Runs anywhere, does not suspend. */

@@ -54,6 +54,7 @@ struct skein_upgrade_options {
     const char *const *flags; /* further flags for every node, such as "--store=lmdb" */
     size_t flag_count;
     bool migration_changes_answers; /* set this if the migration is meant to change answers */
+    uint64_t reserved[4];
 };
 
 #define SKEIN_UPGRADE_OPTIONS_INIT SKEIN_ZEROED

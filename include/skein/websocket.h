@@ -75,11 +75,13 @@ struct skein_ws_options {
      * is when its server stops. 0: no limit. */
     uint64_t age_ns_max;
     bool ignore_server_stop; /* leave the connection open when its server stops */
+    uint64_t reserved[8];
 };
 
 #define SKEIN_WS_OPTIONS_INIT                                                         \
     {                                                                                 \
         NULL, NULL, true, 1048576, 1048576, 30000000000ull, 30000000000ull, 0, false, \
+            SKEIN_ZEROED,                                                             \
     }
 
 /*
@@ -163,6 +165,7 @@ struct skein_ws_info {
     const char *close_reason;
     size_t queued_bytes;
     uint64_t round_trip_ns; /* of the last ping that was answered; 0 if none was */
+    uint64_t reserved[4];
 };
 
 /* skein_ws_info - describe the connection. The strings live as long as it. Does not suspend. */

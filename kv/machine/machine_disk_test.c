@@ -357,7 +357,7 @@ int
 main(void)
 {
     struct skein_runtime_options options = SKEIN_RUNTIME_OPTIONS_INIT;
-    char why[SKEIN_WHY_BYTES], command[300];
+    char why[SKEIN_WHY_BYTES_MAX], command[300];
     const char *parent = getenv("TMPDIR");
     int result = 1;
     options.shard_count = 1;

@@ -243,7 +243,7 @@ static void
 probe_readiness(void *arg)
 {
     struct process *process = arg;
-    char why[256];
+    char why[SKEIN_WHY_BYTES_MAX];
     bool ready;
     do {
         ready = partition_is_ready(kv_node_partitions(process->kv), why);

@@ -35,12 +35,12 @@ relay_main(void *arg)
     struct skein_quic_options options = {.reset_key = &routers->relay_key};
     struct skein_quic_relay *relay;
     struct skein_quic *quic;
-    int rc =
-        skein_tls_open(&options.tls, &(struct skein_tls_options){.key = &routers->relay_key}, NULL);
+    int rc = skein_tls_open_why(&options.tls,
+                                &(struct skein_tls_options){.key = &routers->relay_key}, NULL);
     if (rc == 0)
-        rc = skein_quic_open(&quic, &local, &options);
+        rc = skein_quic_open_why(&quic, &local, &options, NULL);
     if (rc == 0)
-        rc = skein_quic_relay_open(&relay, quic, NULL);
+        rc = skein_quic_relay_open_why(&relay, quic, NULL, NULL);
     if (rc == 0 && !routers->has_old_relay)
         rc = quic_relay_take_hellos(relay);
     if (rc == 0 && !routers->has_old_relay) {

@@ -46,7 +46,7 @@ is_drawn(struct sim_generator *generator, const struct kv_command *command)
 static int
 workload_main(void *arg)
 {
-    char **argv = arg, why[256];
+    char **argv = arg, why[SKEIN_WHY_BYTES_MAX];
     struct sim_generator generator;
     struct skein_redis *redis;
     if (skein_redis_open(&redis, argv[1], NULL, why, skein_deadline_in(CALL_NS)) < 0) {
@@ -82,7 +82,7 @@ main(int argc, char **argv)
         return 64;
     }
     struct skein_runtime_options options = SKEIN_RUNTIME_OPTIONS_INIT;
-    char why[SKEIN_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     int status = 1;
     options.shard_count = 1;
     if (skein_runtime_run(&options, workload_main, argv, &status, why) < 0)

@@ -163,7 +163,7 @@ is_file(word fd)
     X(dlopen, a != 0, "loads code that all machines would share", "link it to the program", \
       SKEIN_SIM_ALLOW_PROGRAMS) \
     X(skein_backend_open, true, "opens a real backend", "use skein_runtime_run", 0) \
-    X(skein_child_open, true, "starts a real process", "give it a machine", 0) \
+    X(skein_child_open_why, true, "starts a real process", "give it a machine", 0) \
     X(skein_msgt_open, true, "starts a real thread", "use skein_msg_open", 0)
 /* clang-format on */
 

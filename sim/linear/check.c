@@ -2,6 +2,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/options.h"
 #include "base/usage.h"
 #include "sim/linear/internal.h"
 
@@ -303,6 +304,7 @@ skein_linear_check(struct skein_linear_history *history, const struct skein_line
                    struct skein_linear_result *out_result)
 {
     OBJECT_CHECK(history);
+    OPTIONS_REQUIRE(linear_options, options);
     struct skein_linear_result result = {0};
     struct check check = {.history = history,
                           .model = options && options->model ? options->model

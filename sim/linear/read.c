@@ -21,7 +21,7 @@ int
 reader_fails(struct reader *reader, const char *format, ...)
 {
     va_list args;
-    int n = snprintf(reader->out_why, 256, "line %" PRIu32 ": ", reader->line);
+    int n = snprintf(reader->out_why, SKEIN_WHY_BYTES_MAX, "line %" PRIu32 ": ", reader->line);
     va_start(args, format);
     vsnprintf(reader->out_why + n, 256 - (size_t)n, format, args);
     va_end(args);
@@ -305,7 +305,7 @@ read_all(struct reader *reader, const char *text, size_t count)
 int
 skein_linear_read(struct skein_linear_history *history, const void *data, size_t count,
                   const struct skein_linear_model *model,
-                  const struct skein_linear_model **out_model, char out_why[256])
+                  const struct skein_linear_model **out_model, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     OBJECT_CHECK(history);
     struct reader reader = {.history = history, .model = model, .out_why = out_why};

@@ -432,7 +432,7 @@ read_map(struct edn *in, struct read_event *event, struct scalar *out_f, uint32_
 static bool
 is_of_nemesis(const struct reader *reader, const char *line, size_t count)
 {
-    char why[256]; /* what was wrong with the line has been said */
+    char why[SKEIN_WHY_BYTES_MAX]; /* what was wrong with the line has been said */
     struct reader quiet = {.line = reader->line, .out_why = why};
     struct edn in = {&quiet, line, line + count};
     struct scalar name;

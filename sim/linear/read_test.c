@@ -30,7 +30,7 @@ verdict_of(const char *text)
 {
     struct skein_linear_history *h = skein_linear_open(0);
     struct skein_linear_options options = {0};
-    char why[256] = "";
+    char why[SKEIN_WHY_BYTES_MAX] = "";
     int rc = skein_linear_read(h, text, strlen(text), NULL, &options.model, why);
     if (rc < 0)
         fail_msg("%s", why);
@@ -163,7 +163,7 @@ what_is_no_history_is_refused_with_its_line(void **state)
     };
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
         struct skein_linear_history *h = skein_linear_open(0);
-        char why[256] = "";
+        char why[SKEIN_WHY_BYTES_MAX] = "";
         int rc = skein_linear_read(h, rows[i].text, strlen(rows[i].text), NULL, NULL, why);
         if (rc != -SKEIN_EFORMAT || strncmp(why, rows[i].line, strlen(rows[i].line)) != 0)
             fail_msg("row %zu: %d %s", i, rc, why);
@@ -177,7 +177,7 @@ deep_maps_are_refused(void **state)
 {
     for (int depth = 200; depth <= 200000; depth *= 1000) {
         struct skein_linear_history *h = skein_linear_open(0);
-        char why[256] = "", *text = mem_alloc(2 * (size_t)depth + 100);
+        char why[SKEIN_WHY_BYTES_MAX] = "", *text = mem_alloc(2 * (size_t)depth + 100);
         int n = sprintf(text, "{:process 0, :type :invoke, :f :get, :odd ");
         memset(text + n, '[', (size_t)depth);
         memset(text + n + depth, ']', (size_t)depth);
@@ -194,7 +194,7 @@ static void
 larger_than_the_limit_is_refused(void **state)
 {
     struct skein_linear_history *h = skein_linear_open(1000);
-    char why[256], text[4096] = "";
+    char why[SKEIN_WHY_BYTES_MAX], text[4096] = "";
     for (int i = 0; i < 20; i++)
         snprintf(text + strlen(text), sizeof(text) - strlen(text), J "%d\t:invoke\t:write\t%d\n", i,
                  i);
@@ -206,7 +206,7 @@ static void
 another_model_than_the_file_is_refused(void **state)
 {
     struct skein_linear_history *h = skein_linear_open(0);
-    char why[256];
+    char why[SKEIN_WHY_BYTES_MAX];
     const char *text = KV("0", "invoke", "append", "\"a\"");
     assert_int_equal(
         skein_linear_read(h, text, strlen(text), skein_linear_model_find("register"), NULL, why),
@@ -248,7 +248,7 @@ what_is_written_is_read_back(void **state)
 {
     for (uint64_t seed = 1; seed < 200; seed++) {
         struct skein_linear_history *h = draw_history(seed), *again = skein_linear_open(0);
-        char *text = NULL, *text2 = NULL, why[256];
+        char *text = NULL, *text2 = NULL, why[SKEIN_WHY_BYTES_MAX];
         size_t count, count2;
         FILE *file = open_memstream(&text, &count);
         skein_linear_write(h, file);
@@ -299,7 +299,7 @@ static void
 expect_published(const char *path, enum skein_linear_verdict wanted)
 {
     size_t count;
-    char why[256], *text = read_whole(path, &count);
+    char why[SKEIN_WHY_BYTES_MAX], *text = read_whole(path, &count);
     struct timespec now;
     clock_gettime(CLOCK_PROCESS_CPUTIME_ID, &now);
     struct skein_linear_history *h = skein_linear_open(0);

@@ -193,7 +193,7 @@ verdicts_are_those_of_every_order(void **state)
     for (uint64_t seed = first_seed; seed < first_seed + seed_count; seed++) {
         struct skein_linear_history *history = skein_linear_open(0);
         struct skein_linear_options options = {0};
-        char why[256] = "";
+        char why[SKEIN_WHY_BYTES_MAX] = "";
         draw(trial, format, seed);
         bool wanted = true;
         for (int key = 0; key < trial->key_count; key++)

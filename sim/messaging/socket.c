@@ -179,7 +179,7 @@ int
 attach(struct watched *watched, const struct actor *owner, unsigned offset, bool listens,
        enum skein_msg_dialect dialect)
 {
-    char url[SKEIN_MSG_URL_BYTES] = "tcp://", why[SKEIN_MSG_WHY_BYTES] = "";
+    char url[SKEIN_MSG_URL_BYTES] = "tcp://", why[SKEIN_WHY_BYTES_MAX] = "";
     struct skein_msg_endpoint_options options = {.dialect = dialect,
                                                  .no_extensions = watched->lacks_extensions};
     format_address(owner->machine, (uint16_t)(owner->port + offset), url + strlen(url));

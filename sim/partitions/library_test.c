@@ -269,7 +269,7 @@ change_something(struct process *process)
     struct skein_partition_info all[PARTITIONS_MAX];
     struct skein_partitions_status status;
     uint64_t deadline_ns = skein_deadline_in(CALL_NS), dice = below(10);
-    char why[SKEIN_REPLICA_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     if (skein_partitions_list(process->node, &status, all, PARTITIONS_MAX, deadline_ns) < 0 ||
         status.partition_count > PARTITIONS_MAX)
         return;
@@ -327,7 +327,7 @@ node_main(struct skein_sim *sim, uint32_t number, void *arg)
 {
     struct process process = {arg, number, NULL};
     struct skein_scope scope;
-    char why[SKEIN_REPLICA_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     ledger_attach(process.ledger, sim);
     struct skein_partitions_options options = {.scheme = process.ledger->scheme,
                                                .policy = process.ledger->policy};
@@ -341,7 +341,7 @@ node_main(struct skein_sim *sim, uint32_t number, void *arg)
         rc = skein_partitions_failure(process.node, why);
     skein_scope_cancel(&scope);
     skein_scope_join(&scope);
-    skein_partitions_stop(process.node, skein_deadline_in(SECOND_NS));
+    skein_partitions_close(process.node, skein_deadline_in(SECOND_NS));
     return 1;
 }
 

@@ -23,7 +23,7 @@ int sim_partitions_open(struct skein_partitions **out_node, uint32_t number, uin
 int sim_partitions_open_with(struct skein_partitions **out_node, uint32_t number,
                              uint32_t root_count, struct skein_partitions_options options,
                              void (*adjust)(struct skein_partitions_options *options),
-                             char out_why[SKEIN_REPLICA_WHY_BYTES]) SKEIN_MUST_CHECK;
+                             char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 /* sim_partitions_corrupt - delete the identity of every partition replica on the disk of a machine
  * that is down.
  */

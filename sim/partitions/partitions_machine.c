@@ -100,7 +100,7 @@ int
 sim_partitions_open(struct skein_partitions **out_node, uint32_t number, uint32_t root_count,
                     struct skein_partitions_options options)
 {
-    char why[SKEIN_REPLICA_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     return sim_partitions_open_with(out_node, number, root_count, options, NULL, why);
 }
 
@@ -108,7 +108,7 @@ int
 sim_partitions_open_with(struct skein_partitions **out_node, uint32_t number, uint32_t root_count,
                          struct skein_partitions_options options,
                          void (*adjust)(struct skein_partitions_options *options),
-                         char out_why[SKEIN_REPLICA_WHY_BYTES])
+                         char out_why[SKEIN_WHY_BYTES_MAX])
 {
     char peers[SKEIN_REPLICA_NODES_MAX * (SKEIN_ENDPOINT_TEXT_BYTES + 4)];
     char address[SKEIN_ENDPOINT_TEXT_BYTES];

@@ -103,17 +103,17 @@ copy_tree(struct sim_disk *disk, const char *path, int depth)
 }
 
 bool
-sim_files_copy(struct sim_disk *disk, const char *list, char out_why[SKEIN_SIM_WHY_BYTES])
+sim_files_copy(struct sim_disk *disk, const char *list, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     struct sim_command command;
     bool is_copied = sim_command_init(&command, list ? list : "");
     if (!is_copied)
-        snprintf(out_why, SKEIN_SIM_WHY_BYTES, "files: a quote is not closed");
+        snprintf(out_why, SKEIN_WHY_BYTES_MAX, "files: a quote is not closed");
     for (char **path = command.words.items; is_copied && *path; path++) {
         int rc = copy_tree(disk, *path, 0);
         is_copied = rc == 0;
         if (!is_copied)
-            snprintf(out_why, SKEIN_SIM_WHY_BYTES, "files: cannot copy %.150s: %s", *path,
+            snprintf(out_why, SKEIN_WHY_BYTES_MAX, "files: cannot copy %.150s: %s", *path,
                      strerror(-rc));
     }
     sim_command_deinit(&command);

@@ -8,6 +8,6 @@
 /* sim_files_copy - put the real files and folders of @list on @disk, durably and under the same
  * paths. With a NULL disk it only checks that they can be read.
  * **Returns** false with the cause in @out_why. */
-bool sim_files_copy(struct sim_disk *disk, const char *list, char out_why[SKEIN_SIM_WHY_BYTES]);
+bool sim_files_copy(struct sim_disk *disk, const char *list, char out_why[SKEIN_WHY_BYTES_MAX]);
 
 #endif

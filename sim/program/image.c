@@ -62,10 +62,10 @@ refuse(struct sim_image *image, const char *path, const char *format, ...)
 {
     va_list arguments;
     size_t bytes = strlen(path);
-    int at = snprintf(image->why, SKEIN_SIM_WHY_BYTES,
+    int at = snprintf(image->why, SKEIN_WHY_BYTES_MAX,
                       "cannot load %s: ", path + amount_less(bytes, 100));
     va_start(arguments, format);
-    vsnprintf(image->why + at, SKEIN_SIM_WHY_BYTES - (size_t)at, format, arguments);
+    vsnprintf(image->why + at, SKEIN_WHY_BYTES_MAX - (size_t)at, format, arguments);
     va_end(arguments);
     return false;
 }
@@ -320,7 +320,7 @@ is_same_file(const struct stat *a, const struct stat *b)
 }
 
 struct sim_image *
-sim_image_get(const char *path, uint32_t number, char out_why[SKEIN_SIM_WHY_BYTES])
+sim_image_get(const char *path, uint32_t number, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     struct sim_image wanted = {.next = images, .number = number, .why = out_why};
     if (stat(path, &wanted.file) < 0) {

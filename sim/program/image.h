@@ -22,7 +22,7 @@ struct sim_tls_index {
 /* sim_image_get - the image of the shared object @path for machine @number. Call it with no arena
  * current. **Returns** NULL if it cannot be loaded, with the cause in @out_why. */
 struct sim_image *sim_image_get(const char *path, uint32_t number,
-                                char out_why[SKEIN_SIM_WHY_BYTES]);
+                                char out_why[SKEIN_WHY_BYTES_MAX]);
 
 /* sim_image_run - reset all variables, run the constructors, and return the result of main. */
 int sim_image_run(struct sim_image *image, int argc, char **argv, char **variables);

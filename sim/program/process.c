@@ -310,7 +310,7 @@ on_crash(void (*abandon)(void *user), void *user)
 static void
 forget_crash(const void *user)
 {
-    struct backend *backend = &sim_process_current()->host->backend.base;
+    struct skein_backend *backend = &sim_process_current()->host->backend.base;
     backend->ops->file_release(backend, user);
 }
 
@@ -353,7 +353,7 @@ sim_process_deinit(struct sim_process *process)
 
 bool
 sim_process_start_program(struct sim_process *process, const char *line,
-                          char out_why[SKEIN_SIM_WHY_BYTES])
+                          char out_why[SKEIN_WHY_BYTES_MAX])
 {
     struct sim_host *host = process->host;
     struct sim_life *life = &process->life;

@@ -91,7 +91,7 @@ void sim_process_deinit(struct sim_process *process);
 /* sim_process_start_program - start the host with a program's command line.
  * **Returns** false if the program cannot be loaded, with the cause in @out_why. */
 bool sim_process_start_program(struct sim_process *process, const char *line,
-                               char out_why[SKEIN_SIM_WHY_BYTES]);
+                               char out_why[SKEIN_WHY_BYTES_MAX]);
 
 static inline struct sim_process *
 sim_process_current(void)

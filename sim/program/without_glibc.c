@@ -15,9 +15,9 @@ sim_hooks_install(void)
 }
 
 struct sim_image *
-sim_image_get(const char *path, uint32_t number, char out_why[SKEIN_SIM_WHY_BYTES])
+sim_image_get(const char *path, uint32_t number, char out_why[SKEIN_WHY_BYTES_MAX])
 {
-    snprintf(out_why, SKEIN_SIM_WHY_BYTES,
+    snprintf(out_why, SKEIN_WHY_BYTES_MAX,
              "cannot load %.100s: simulating a whole program needs glibc; use node_main instead",
              path);
     return NULL;

@@ -203,7 +203,7 @@ submit(struct model *model, struct wal *wal, uint32_t number)
     }
     for (size_t i = 0; i < write->entry_count; i++) {
         size_t bytes = small_draw(1, number == 0 && small_one_in(30) ? 80000 : 600);
-        struct bytes_buf *buf = bytes_new(bytes);
+        struct skein_bytes_buf *buf = bytes_new(bytes);
         one->entries[i] =
             (struct raft_entry){one->hard_state.term, index + i, .data = bytes_of(buf, bytes)};
         memset(buf->data, filling_of(&one->entries[i]), bytes);

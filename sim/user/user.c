@@ -5,6 +5,7 @@
 #include <stdarg.h>
 #include <string.h>
 
+#include "base/options.h"
 #include "base/usage.h"
 #include "sim/world/disk.h"
 #include "sim/world/net/net.h"
@@ -48,7 +49,7 @@ restart_later(struct user_node *node)
 void
 user_node_start(struct user_node *node)
 {
-    char why[SKEIN_SIM_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     node->orders.restarts_at_once = false;
     if (!node->command)
         sim_host_start(node->host);
@@ -253,7 +254,7 @@ has_valid_weights(const struct skein_sim_options *options)
  * values. */
 static bool
 is_refused(const struct skein_sim_options *options, bool has_setup,
-           char out_why[SKEIN_SIM_WHY_BYTES])
+           char out_why[SKEIN_WHY_BYTES_MAX])
 {
     const struct {
         bool wrong;
@@ -281,7 +282,7 @@ is_refused(const struct skein_sim_options *options, bool has_setup,
     for (size_t i = 0; i < BASE_COUNT_OF(rows); i++) {
         if (!rows[i].wrong)
             continue;
-        snprintf(out_why, SKEIN_SIM_WHY_BYTES, "%s", rows[i].why);
+        snprintf(out_why, SKEIN_WHY_BYTES_MAX, "%s", rows[i].why);
         return true;
     }
     return false;
@@ -293,7 +294,7 @@ is_refused(const struct skein_sim_options *options, bool has_setup,
 static void
 explain_loopback(struct skein_sim *sim)
 {
-    char first[SKEIN_SIM_WHY_BYTES];
+    char first[SKEIN_WHY_BYTES_MAX];
     uint16_t port = sim_net_mistaken_port(sim->world.net);
     if (port == 0 || sim->result.verdict == SKEIN_SIM_PASSED)
         return;
@@ -362,6 +363,7 @@ int
 skein_sim_run_with(const struct skein_sim_options *options, const struct skein_sim_setup *setup,
                    struct skein_sim_result *out_result)
 {
+    OPTIONS_CHECK(sim_options, options, out_result->why);
     struct skein_sim sim = {.options = *options,
                             .setup = setup,
                             .yields = options->faults & SKEIN_SIM_YIELD,

@@ -74,7 +74,7 @@ extern struct user_session {
 /* user_setup_check - check @setup and load its programs. It sets options->node_count.
  * **Returns** false with the cause in @out_why. */
 bool user_setup_check(const struct skein_sim_setup *setup, struct skein_sim_options *options,
-                      char out_why[SKEIN_SIM_WHY_BYTES]);
+                      char out_why[SKEIN_WHY_BYTES_MAX]);
 /* user_setup_name - the name of a machine; the number after the last node's is the workload's.
  * **Returns** its command line, or NULL if it has none. */
 const char *user_setup_name(const struct skein_sim_setup *setup, uint32_t node_count,

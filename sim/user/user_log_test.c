@@ -51,15 +51,15 @@ noisy_node(struct skein_sim *sim, uint32_t number, void *arg)
     const char *argv[] = {"true", NULL};
     struct skein_child *child;
     struct skein_db *db;
-    struct skein_db_error error;
+    char why[SKEIN_WHY_BYTES_MAX];
     skein_fiber_set_name("noisy");
     skein_log(SKEIN_LOG_DEBUG, "app", "too_fine", "n=%u", number);
     skein_log(SKEIN_LOG_INFO, "app", "hello", "n=%u", number);
-    skein_assert(skein_child_open(&child, &(struct skein_child_options){"/bin/true", argv}) ==
-                 -ENOSYS);
-    skein_assert(skein_db_open(&db, "postgresql://host/name", NULL, &error, SKEIN_NEVER) ==
+    skein_assert(skein_child_open_why(&child, &(struct skein_child_options){"/bin/true", argv},
+                                      NULL) == -ENOSYS);
+    skein_assert(skein_db_open_why(&db, "postgresql://host/name", NULL, why, SKEIN_NEVER) ==
                  -EOPNOTSUPP);
-    skein_assert(strstr(error.text, "escape the simulation") != NULL);
+    skein_assert(strstr(why, "escape the simulation") != NULL);
     if (arg)
         usleep(150000);
     return skein_sleep(SKEIN_NEVER);
@@ -226,7 +226,8 @@ https_client(struct skein_sim *sim, void *arg)
     struct skein_http_client *client;
     struct skein_http_exchange *x;
     options.tls = &tls;
-    skein_assert(wait_a_second(sim, arg) == 0 && skein_http_client_open(&client, &options) == 0);
+    skein_assert(wait_a_second(sim, arg) == 0 &&
+                 skein_http_client_open_why(&client, &options, NULL) == 0);
     int rc = skein_http_fetch(client, &request, &x, SKEIN_NEVER);
     if (rc == 0)
         skein_http_close(x);
@@ -294,7 +295,7 @@ dated_client(struct skein_sim *sim, void *arg)
     struct skein_stream *stream;
     struct skein_tls *tls;
     skein_assert(skein_sleep(skein_deadline_in(2 * SECOND_NS)) == 0);
-    skein_assert(skein_tls_open(&tls, &options, NULL) == 0);
+    skein_assert(skein_tls_open_why(&tls, &options, NULL) == 0);
     skein_assert(skein_net_parse("10.0.0.1:443", &endpoint, error.text) == 0);
     skein_assert(skein_stream_connect(&stream, &endpoint, NULL, SKEIN_NEVER) == 0);
     dated->failure = skein_tls_connect(tls, &stream, &peer, &error, SKEIN_NEVER) < 0 ? error.failure

@@ -7,6 +7,7 @@
 #include <string.h>
 #include <sysexits.h>
 
+#include "base/options.h"
 #include "sim/hunt/hunt.h"
 #include "sim/runner/shrinker.h"
 #include "sim/user/user.h"
@@ -55,7 +56,7 @@ struct flag {
 };
 
 static bool
-take_value(const struct flag *flag, const char *value, char out_why[SKEIN_SIM_WHY_BYTES])
+take_value(const struct flag *flag, const char *value, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     char *end = NULL;
     if (flag->text) {
@@ -65,13 +66,13 @@ take_value(const struct flag *flag, const char *value, char out_why[SKEIN_SIM_WH
     errno = 0;
     if (*value >= '0' && *value <= '9')
         *flag->number = strtoull(value, &end, 10);
-    snprintf(out_why, SKEIN_SIM_WHY_BYTES, "%s %.64s: give a number from %" PRIu64 " to %" PRIu64,
+    snprintf(out_why, SKEIN_WHY_BYTES_MAX, "%s %.64s: give a number from %" PRIu64 " to %" PRIu64,
              flag->name, value, flag->min, flag->max);
     return end && !*end && errno == 0 && *flag->number >= flag->min && *flag->number <= flag->max;
 }
 
 static bool
-parse(int argc, char **argv, struct flags *out, char out_why[SKEIN_SIM_WHY_BYTES])
+parse(int argc, char **argv, struct flags *out, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     const struct flag rows[] = {{"--seed", &out->has_seed, &out->seed, 0, INT64_MAX},
                                 {"--seeds", NULL, &out->seed_count, 1, INT64_MAX},
@@ -95,7 +96,7 @@ parse(int argc, char **argv, struct flags *out, char out_why[SKEIN_SIM_WHY_BYTES
             flag++;
         bool has_value = flag < end && (flag->number || flag->text);
         if (flag == end || (argv[i][bytes] && !has_value)) {
-            snprintf(out_why, SKEIN_SIM_WHY_BYTES, "%.64s: no such option; see --help", argv[i]);
+            snprintf(out_why, SKEIN_WHY_BYTES_MAX, "%.64s: no such option; see --help", argv[i]);
             return false;
         }
         if (flag->is_given)
@@ -103,7 +104,7 @@ parse(int argc, char **argv, struct flags *out, char out_why[SKEIN_SIM_WHY_BYTES
         if (!has_value)
             continue;
         if (!argv[i][bytes] && i + 1 == argc) {
-            snprintf(out_why, SKEIN_SIM_WHY_BYTES, "%s needs a value", flag->name);
+            snprintf(out_why, SKEIN_WHY_BYTES_MAX, "%s needs a value", flag->name);
             return false;
         }
         const char *value = argv[i][bytes] ? argv[i] + bytes + 1 : argv[++i];
@@ -115,7 +116,7 @@ parse(int argc, char **argv, struct flags *out, char out_why[SKEIN_SIM_WHY_BYTES
 
 static bool
 are_usable(const struct skein_sim_program *program, const struct flags *flags,
-           char out_why[SKEIN_SIM_WHY_BYTES])
+           char out_why[SKEIN_WHY_BYTES_MAX])
 {
     struct skein_sim_options options = program->options;
     bool hunts = flags->seconds || flags->cpu_seconds;
@@ -134,7 +135,7 @@ are_usable(const struct skein_sim_program *program, const struct flags *flags,
     else if (!hunts && flags->job_count && (!flags->seed_count || flags->traces))
         why = "--jobs is for many seeds without --trace; add --seeds N or --hunt SECONDS";
     if (why)
-        snprintf(out_why, SKEIN_SIM_WHY_BYTES, "%s", why);
+        snprintf(out_why, SKEIN_WHY_BYTES_MAX, "%s", why);
     return !why;
 }
 
@@ -459,6 +460,7 @@ hunt(const struct skein_sim_program *program, const struct flags *flags)
 int
 skein_sim_main(const struct skein_sim_program *program, int argc, char **argv)
 {
+    OPTIONS_REQUIRE(sim_program, program);
     return skein_sim_main_with(program, NULL, argc, argv);
 }
 
@@ -466,8 +468,9 @@ int
 skein_sim_main_with(const struct skein_sim_program *program, const struct skein_sim_setup *setup,
                     int argc, char **argv)
 {
+    OPTIONS_REQUIRE(sim_program, program);
     struct skein_sim_program named = *program;
-    char why[SKEIN_SIM_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     struct flags flags;
     if (!named.command)
         named.command = argc > 0 ? argv[0] : "simulate";

@@ -4,6 +4,7 @@
 #include <inttypes.h>
 
 #include "base/amount.h"
+#include "base/options.h"
 #include "core/sched/internal.h"
 #include "sim/user/user.h"
 #include "sim/world/net/nat.h"
@@ -39,8 +40,7 @@ skein_sim_set_line(struct skein_sim *sim, uint32_t node, const struct skein_sim_
     OBJECT_CHECK_LENT(sim);
     CHECK_MACHINE(sim, node);
     if (line) {
-        USAGE_REQUIRE(line->struct_bytes >= sizeof *line,
-                      "`line` is not initialized; begin with SKEIN_SIM_LINE_INIT");
+        OPTIONS_REQUIRE(sim_line, line);
         USAGE_REQUIRE(is_rate(line->up_bits_per_second) && is_rate(line->down_bits_per_second),
                       "a rate is too low; give at least 1000 bits per second, or 0 for no limit");
         USAGE_REQUIRE(line->queue_ns <= SKEIN_SIM_TIME_NS_MAX,
@@ -63,8 +63,7 @@ skein_sim_add_router(struct skein_sim *sim, const struct skein_sim_router *route
 {
     OBJECT_CHECK_LENT(sim);
     USAGE_NOT_NULL(router);
-    USAGE_REQUIRE(router->struct_bytes >= sizeof *router,
-                  "`router` is not initialized; begin with SKEIN_SIM_ROUTER_INIT");
+    OPTIONS_REQUIRE(sim_router, router);
     USAGE_REQUIRE(sim_nat_router_count(sim->world.net) < SKEIN_SIM_ROUTERS_MAX,
                   "the run has too many routers; add at most SKEIN_SIM_ROUTERS_MAX");
     const struct sim_router_options options = {

@@ -9,7 +9,7 @@
 
 #define WEIGHT_ON 10
 
-_Static_assert(SKEIN_SIM_WHY_BYTES == SETTING_WHY_BYTES, "a reason is passed on as it is");
+_Static_assert(SKEIN_WHY_BYTES_MAX >= SETTING_WHY_BYTES, "a reason is passed on as it is");
 
 /* By bit of enum skein_sim_fault. */
 static const char *const kinds[SKEIN_SIM_FAULT_KINDS] = {
@@ -171,7 +171,7 @@ take(void *owner, const char *text, char out_why[SETTING_WHY_BYTES])
 
 int
 skein_sim_set(struct skein_sim_options *options, const char *list,
-              char out_why[SKEIN_SIM_WHY_BYTES])
+              char out_why[SKEIN_WHY_BYTES_MAX])
 {
     struct skein_sim_options changed = *options;
     int rc = setting_list(list, take, &changed, out_why);
@@ -181,7 +181,7 @@ skein_sim_set(struct skein_sim_options *options, const char *list,
 }
 
 int
-skein_sim_plan(struct skein_sim_options *options, FILE *file, char out_why[SKEIN_SIM_WHY_BYTES])
+skein_sim_plan(struct skein_sim_options *options, FILE *file, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     struct skein_sim_options changed = *options;
     int rc = setting_lines(file, take, &changed, out_why);

@@ -3,6 +3,7 @@
 #include <inttypes.h>
 #include <strings.h>
 
+#include "base/options.h"
 #include "sim/program/files.h"
 #include "sim/user/user.h"
 
@@ -51,7 +52,7 @@ user_command_problem(const char *line)
 }
 
 static bool
-load_program(const char *line, uint32_t number, char out_why[SKEIN_SIM_WHY_BYTES])
+load_program(const char *line, uint32_t number, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     struct sim_command command;
     bool is_loaded = sim_command_init(&command, line) &&
@@ -62,7 +63,7 @@ load_program(const char *line, uint32_t number, char out_why[SKEIN_SIM_WHY_BYTES
 
 static bool
 check_machine(const struct skein_sim_setup *setup, const struct skein_sim_options *options,
-              uint32_t number, char out_why[SKEIN_SIM_WHY_BYTES])
+              uint32_t number, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     char name[SIM_NAME_BYTES], other[SIM_NAME_BYTES];
     const char *line = user_setup_name(setup, options->node_count, number, name);
@@ -77,19 +78,19 @@ check_machine(const struct skein_sim_setup *setup, const struct skein_sim_option
             problem = "another machine has the same name";
     }
     if (problem)
-        snprintf(out_why, SKEIN_SIM_WHY_BYTES, "machines[%" PRIu32 "], %s: %s", number - 1, name,
+        snprintf(out_why, SKEIN_WHY_BYTES_MAX, "machines[%" PRIu32 "], %s: %s", number - 1, name,
                  problem);
     return !problem && (!line || load_program(line, number, out_why));
 }
 
 bool
 user_setup_check(const struct skein_sim_setup *setup, struct skein_sim_options *options,
-                 char out_why[SKEIN_SIM_WHY_BYTES])
+                 char out_why[SKEIN_WHY_BYTES_MAX])
 {
     const char *problem = NULL;
     uint32_t count = 0;
-    if (setup->struct_bytes != sizeof(*setup))
-        problem = "the setup's struct_bytes is wrong; begin with SKEIN_SIM_SETUP_INIT";
+    if (OPTIONS_FAULT(sim_setup, setup))
+        problem = OPTIONS_FAULT(sim_setup, setup);
     else if (!setup->machines[0])
         problem = "the setup has no machine; set machines[0] to a text such as \"web: ./web.so\"";
     else if (setup->allowed & ~(uint32_t)ALLOWANCES_ALL)
@@ -98,7 +99,7 @@ user_setup_check(const struct skein_sim_setup *setup, struct skein_sim_options *
         if (setup->machines[i] && count++ != i)
             problem = "the setup's machines have a gap; fill them from machines[0] on";
     if (problem) {
-        snprintf(out_why, SKEIN_SIM_WHY_BYTES, "%s", problem);
+        snprintf(out_why, SKEIN_WHY_BYTES_MAX, "%s", problem);
         return false;
     }
     options->node_count = count;
@@ -111,7 +112,7 @@ user_setup_check(const struct skein_sim_setup *setup, struct skein_sim_options *
 void
 user_setup_copy_files(struct skein_sim *sim, struct sim_disk *disk)
 {
-    char why[SKEIN_SIM_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     struct sim_disk_faults *faults = sim_disk_faults(disk);
     uint64_t capacity_bytes = faults->capacity_bytes;
     faults->capacity_bytes = 0;

@@ -234,7 +234,7 @@ sharded_node(struct skein_sim *sim, uint32_t node, void *arg)
     (void)sim;
     (void)arg;
     options.endpoint.addr = skein_sim_addr(node, 7);
-    int rc = skein_listener_start(&listener, &options);
+    int rc = skein_listener_start_why(&listener, &options, NULL);
     if (rc < 0)
         return rc;
     rc = skein_sleep(SKEIN_NEVER);
@@ -290,7 +290,7 @@ static void
 what_is_set_is_in_the_options(void **state)
 {
     struct skein_sim_options options = options_of(until_calm);
-    char why[SKEIN_SIM_WHY_BYTES] = "";
+    char why[SKEIN_WHY_BYTES_MAX] = "";
     assert_int_equal(skein_sim_set(&options, "crash=40,loss=5.5%,clock=off,rot=on", why), 0);
     assert_int_equal(options.weights[0], 40);
     assert_int_equal(options.always.loss, 55);
@@ -322,7 +322,7 @@ a_plan_is_read(void **state)
     static char text[] = "# a bad disk\n\n rot = 30 # often\nread-error = 2%\n";
     static char wrong[] = "rot = on\nsnow = on\n";
     struct skein_sim_options options = options_of(until_calm);
-    char why[SKEIN_SIM_WHY_BYTES] = "";
+    char why[SKEIN_WHY_BYTES_MAX] = "";
     FILE *file = fmemopen(text, sizeof(text) - 1, "r");
     assert_int_equal(skein_sim_plan(&options, file, why), 0);
     fclose(file);
@@ -423,7 +423,7 @@ disks_and_memory_fail(void **state)
         struct skein_sim_result result;
         struct seen seen = {false, false, false, false};
         struct skein_sim_options options = options_of(until_calm);
-        char why[SKEIN_SIM_WHY_BYTES];
+        char why[SKEIN_WHY_BYTES_MAX];
         options.seed = 3;
         options.faults = 0;
         options.node_main = looking_node;

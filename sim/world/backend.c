@@ -16,26 +16,26 @@
 #define HAS_WORKED(op) ((op)->scratch[1])
 
 static struct sim_backend *
-backend_of(struct backend *backend)
+backend_of(struct skein_backend *backend)
 {
     return (struct sim_backend *)backend;
 }
 
 static uint64_t
-now_ns(struct backend *backend)
+now_ns(struct skein_backend *backend)
 {
     struct sim_host *host = backend_of(backend)->host;
     return sim_host_mono_ns(host);
 }
 
 static uint64_t
-wall_ns(struct backend *backend)
+wall_ns(struct skein_backend *backend)
 {
     return sim_host_wall_ns(backend_of(backend)->host);
 }
 
 static void
-entropy(struct backend *backend, void *data, size_t count)
+entropy(struct skein_backend *backend, void *data, size_t count)
 {
     prng_fill(&backend_of(backend)->host->entropy, data, count);
 }
@@ -161,7 +161,7 @@ is_blocked(const struct sim_host *host)
 }
 
 static void
-submit(struct backend *backend, struct backend_op *op)
+submit(struct skein_backend *backend, struct backend_op *op)
 {
     struct sim_host *host = backend_of(backend)->host;
     if (host->dying)
@@ -247,7 +247,7 @@ is_quick(const struct backend_op *op)
 /* Tries to complete a quick op without suspending its fiber. It refuses at random, once in
  * WAITS_ONE_IN calls, so that other fibers sometimes run in between. */
 static bool
-try_now(struct backend *backend, struct backend_op *op)
+try_now(struct skein_backend *backend, struct backend_op *op)
 {
     struct sim_backend *sim = backend_of(backend);
     struct sim_host *host = sim->host;
@@ -270,7 +270,7 @@ try_now(struct backend *backend, struct backend_op *op)
 }
 
 static void
-cancel(struct backend *backend, struct backend_op *op)
+cancel(struct skein_backend *backend, struct backend_op *op)
 {
     if (backend_of(backend)->host->dying)
         return;
@@ -283,13 +283,13 @@ cancel(struct backend *backend, struct backend_op *op)
 }
 
 static void
-wait_never(struct backend *backend, uint64_t deadline_ns)
+wait_never(struct skein_backend *backend, uint64_t deadline_ns)
 {
     skein_unreachable();
 }
 
 static void
-wake(struct backend *backend)
+wake(struct skein_backend *backend)
 {
     struct sim_host *host = backend_of(backend)->host;
     if (host->state == SIM_HOST_UP)
@@ -317,7 +317,7 @@ sim_backend_add_user(struct sim_backend *backend, void (*abandon)(void *user), v
  * and belongs to the simulated inode, so it is renamed, deleted and wiped with the simulated file.
  * Disk faults do not affect it. */
 static int
-file_acquire(struct backend *base, const char *path, void (*abandon)(void *user), void *user)
+file_acquire(struct skein_backend *base, const char *path, void (*abandon)(void *user), void *user)
 {
     struct sim_backend *backend = &backend_of(base)->host->backend;
     struct sim_disk *disk = backend->host->disk;
@@ -338,7 +338,7 @@ file_acquire(struct backend *base, const char *path, void (*abandon)(void *user)
 }
 
 static void
-file_release(struct backend *base, const void *user)
+file_release(struct skein_backend *base, const void *user)
 {
     struct mem_arena *arena = mem_arena_set_current(NULL);
     list_for_each_safe (link, &backend_of(base)->host->backend.file_users) {
@@ -352,7 +352,7 @@ file_release(struct backend *base, const void *user)
 }
 
 static uint64_t
-memory(struct backend *base, uint64_t *out_limit_bytes)
+memory(struct skein_backend *base, uint64_t *out_limit_bytes)
 {
     const struct sim_host *host = backend_of(base)->host;
     *out_limit_bytes = host->memory_bytes_max;

@@ -16,6 +16,7 @@
 #include "sim/world/heap.h"
 #include "sim/world/net/net.h"
 #include "sim/world/story.h"
+#include "skein/unstable/shard.h"
 
 #define EVENT_COUNT_MAX 5000000ull
 #define BUSY_TURN_NS 50000
@@ -215,7 +216,7 @@ sim_host_leave(struct sim_context context)
 }
 
 static struct skein_shard *
-open_shard(struct sim_world *world, struct backend *backend)
+open_shard(struct sim_world *world, struct skein_backend *backend)
 {
     struct skein_shard *shard;
     struct sim_host *host = ((struct sim_backend *)(void *)backend)->host;

@@ -81,7 +81,7 @@ struct sim_queue {
 struct sim_handle; /* sim/world/backend.h */
 
 struct sim_backend {
-    struct backend base; /* must be the first field */
+    struct skein_backend base; /* must be the first field */
     struct sim_host *host;
     unsigned shard;
     struct skein_list ops; /* struct sim_op, in order of submission */

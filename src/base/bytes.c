@@ -5,28 +5,28 @@
 
 #include "base/mem.h"
 
-static struct bytes_buf *
-fill_in(struct bytes_buf *buf, size_t capacity_bytes)
+static struct skein_bytes_buf *
+fill_in(struct skein_bytes_buf *buf, size_t capacity_bytes)
 {
-    *buf = (struct bytes_buf){.refs = 1, .capacity_bytes = capacity_bytes};
+    *buf = (struct skein_bytes_buf){.refs = 1, .capacity_bytes = capacity_bytes};
     return buf;
 }
 
-struct bytes_buf *
+struct skein_bytes_buf *
 bytes_try_new(size_t capacity_bytes)
 {
-    struct bytes_buf *buf = mem_try_alloc(sizeof(*buf) + capacity_bytes);
+    struct skein_bytes_buf *buf = mem_try_alloc(sizeof(*buf) + capacity_bytes);
     return buf ? fill_in(buf, capacity_bytes) : NULL;
 }
 
-struct bytes_buf *
+struct skein_bytes_buf *
 bytes_new(size_t capacity_bytes)
 {
-    return fill_in(mem_alloc(sizeof(struct bytes_buf) + capacity_bytes), capacity_bytes);
+    return fill_in(mem_alloc(sizeof(struct skein_bytes_buf) + capacity_bytes), capacity_bytes);
 }
 
 struct bytes
-bytes_of(struct bytes_buf *buf, size_t count)
+bytes_of(struct skein_bytes_buf *buf, size_t count)
 {
     skein_assert(count <= buf->capacity_bytes);
     return (struct bytes){.buf = buf, .data = buf->data, .count = count};
@@ -35,7 +35,7 @@ bytes_of(struct bytes_buf *buf, size_t count)
 struct bytes
 bytes_copy(const void *data, size_t count)
 {
-    struct bytes_buf *buf = bytes_new(count);
+    struct skein_bytes_buf *buf = bytes_new(count);
     if (count)
         memcpy(buf->data, data, count);
     return bytes_of(buf, count);
@@ -53,7 +53,7 @@ bytes_slice(struct bytes view, size_t offset, size_t count)
 void
 bytes_unref(struct bytes *view)
 {
-    struct bytes_buf *buf = view->buf;
+    struct skein_bytes_buf *buf = view->buf;
     *view = (struct bytes){0};
     if (!buf)
         return;

@@ -27,7 +27,7 @@
  * bytes_owned: its views point wherever the bytes are.
  */
 
-struct bytes_buf {
+struct skein_bytes_buf {
     size_t refs;
     size_t capacity_bytes; /* BYTES_OWNED: see below */
     uint8_t data[];
@@ -36,25 +36,25 @@ struct bytes_buf {
 #define BYTES_OWNED SIZE_MAX
 
 struct bytes_owned {
-    struct bytes_buf buf;                    /* capacity_bytes is BYTES_OWNED */
+    struct skein_bytes_buf buf;              /* capacity_bytes is BYTES_OWNED */
     void (*drop)(struct bytes_owned *owned); /* with the last reference */
     void *context;                           /* drop's */
 };
 
 struct bytes {
-    struct bytes_buf *buf; /* NULL: borrowed or empty */
+    struct skein_bytes_buf *buf; /* NULL: borrowed or empty */
     const uint8_t *data;
     size_t count; /* bytes in view */
 };
 
 /* bytes_new - an uninitialised buffer with one reference, to fill before it is shared. Never NULL.
  */
-struct bytes_buf *bytes_new(size_t capacity_bytes);
+struct skein_bytes_buf *bytes_new(size_t capacity_bytes);
 /* bytes_try_new - the same, NULL when there is no memory; for sizes from outside. */
-struct bytes_buf *bytes_try_new(size_t capacity_bytes) SKEIN_MUST_CHECK;
+struct skein_bytes_buf *bytes_try_new(size_t capacity_bytes) SKEIN_MUST_CHECK;
 /* bytes_of - the view of the first @count bytes. **Ownership**: takes over the caller's reference.
  */
-struct bytes bytes_of(struct bytes_buf *buf, size_t count);
+struct bytes bytes_of(struct skein_bytes_buf *buf, size_t count);
 /* bytes_copy - a new buffer with a copy. Never fails. */
 struct bytes bytes_copy(const void *data, size_t count);
 /* bytes_borrow - a view of memory the caller keeps alive; ref and unref do nothing on it. */

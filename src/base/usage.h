@@ -53,32 +53,32 @@ __attribute__((cold)) _Noreturn void usage_not_initialized(const char *function,
  */
 #define OBJECT_KINDS(X)                                                                         \
     X(admin, "skein_admin_open", "skein_admin_close")                                           \
-    X(balancer, "skein_balancer_open", "skein_balancer_close")                                  \
-    X(child, "skein_child_open", "skein_child_close")                                           \
-    X(cluster, "skein_cluster_open", "skein_cluster_close")                                     \
+    X(balancer, "skein_balancer_open_why", "skein_balancer_close")                              \
+    X(child, "skein_child_open_why", "skein_child_close")                                       \
+    X(cluster, "skein_gossip_cluster_open", "skein_cluster_close")                              \
     X(config, "skein_config_open", "skein_config_close")                                        \
     X(counter_set, "skein_counter_set_open", "skein_counter_set_close")                         \
-    X(db, "skein_db_open or skein_db_acquire", "skein_db_close or skein_db_release")            \
+    X(db, "skein_db_open_why or skein_db_acquire", "skein_db_close or skein_db_release")        \
     X(db_listener, "skein_db_listener_open", "skein_db_listener_close")                         \
-    X(db_pool, "skein_db_pool_open", "skein_db_pool_close")                                     \
-    X(dns, "skein_dns_open", "skein_dns_close")                                                 \
+    X(db_pool, "skein_db_pool_open_why", "skein_db_pool_close")                                 \
+    X(dns, "skein_dns_open_why", "skein_dns_close")                                             \
     X(file_reader, "skein_file_reader_open", "skein_file_reader_close")                         \
     X(file_writer, "skein_file_writer_open", "skein_file_writer_close")                         \
     X(foreign, "skein_foreign_open", "skein_foreign_drop")                                      \
     X(future, "skein_promise_future or skein_future_spawn", "the last skein_future_unref")      \
-    X(group, "skein_group_open", "skein_group_close")                                           \
+    X(group, "skein_group_open_why", "skein_group_close")                                       \
     X(health, "skein_health_open", "skein_health_close")                                        \
     X(histogram, "skein_histogram_open", "skein_histogram_close")                               \
     X(host_metrics, "skein_host_metrics_open", "skein_host_metrics_close")                      \
-    X(http_client, "skein_http_client_open", "skein_http_client_close")                         \
+    X(http_client, "skein_http_client_open_why", "skein_http_client_close")                     \
     X(http_exchange, "skein_http_fetch or the server",                                          \
       "skein_http_close or the return of its handler")                                          \
-    X(http_limiter, "skein_http_limiter_open", "skein_http_limiter_close")                      \
+    X(http_limiter, "skein_http_limiter_open_why", "skein_http_limiter_close")                  \
     X(http_proxy, "skein_http_proxy_open", "skein_http_proxy_close")                            \
     X(http_router, "skein_http_router_open", "skein_http_router_close")                         \
     X(http_server, "skein_http_server_start", "skein_http_server_stop")                         \
     X(linear_history, "skein_linear_open", "skein_linear_close")                                \
-    X(listener, "skein_listener_start", "skein_listener_stop")                                  \
+    X(listener, "skein_listener_start_why", "skein_listener_stop")                              \
     X(map, "skein_map_open", "skein_map_close")                                                 \
     X(metrics, "skein_metrics_open or skein_shard_metrics", "skein_metrics_close")              \
     X(msg_socket, "skein_msg_open", "skein_msg_close")                                          \
@@ -88,36 +88,36 @@ __attribute__((cold)) _Noreturn void usage_not_initialized(const char *function,
     X(netem, "skein_netem_open", "skein_netem_close")                                           \
     X(node, "skein_node_open", "skein_node_close")                                              \
     X(parcel, "skein_bytes_pack", "skein_bytes_unpack or skein_parcel_drop")                    \
-    X(partitions, "skein_partitions_open", "skein_partitions_stop")                             \
-    X(pool, "skein_pool_open", "skein_pool_close")                                              \
-    X(quic, "skein_quic_open", "skein_quic_close")                                              \
+    X(partitions, "skein_partitions_open", "skein_partitions_close")                            \
+    X(pool, "skein_pool_open_why", "skein_pool_close")                                          \
+    X(quic, "skein_quic_open_why", "skein_quic_close")                                          \
     X(quic_conn, "skein_quic_connect or skein_quic_accept", "skein_quic_conn_close")            \
     X(quic_pool, "skein_quic_pool_open", "skein_quic_pool_close")                               \
-    X(quic_relay, "skein_quic_relay_open", "skein_quic_relay_close")                            \
+    X(quic_relay, "skein_quic_relay_open_why", "skein_quic_relay_close")                        \
     X(quic_shards, "skein_quic_shards_open", "skein_quic_shards_close")                         \
-    X(raft, "skein_raft_open", "skein_raft_close")                                              \
+    X(raft, "skein_raft_open_why", "skein_raft_close")                                          \
     X(redis, "skein_redis_open", "skein_redis_close")                                           \
     X(redis_subscriber, "skein_redis_subscriber_open", "skein_redis_subscriber_close")          \
     X(redis_watch, "skein_redis_watch_open", "skein_redis_watch_close or skein_redis_exec")     \
     X(remote_promise, "skein_promise_share", "skein_remote_promise_complete")                   \
-    X(replica, "skein_replica_open", "skein_replica_stop")                                      \
+    X(replica, "skein_replica_open", "skein_replica_close")                                     \
     X(report, "skein_report_open", "skein_report_close")                                        \
     X(rig, "skein_rig_open", "skein_rig_close")                                                 \
     X(rpc_call, "skein_rpc_open or the server", "skein_rpc_close or the return of its handler") \
-    X(rpc_channel, "skein_rpc_channel_open", "skein_rpc_channel_close")                         \
+    X(rpc_channel, "skein_rpc_channel_open_why", "skein_rpc_channel_close")                     \
     X(rpc_server, "skein_rpc_server_open", "skein_rpc_server_close")                            \
     X(runtime, "skein_runtime_self", "the return of skein_runtime_run")                         \
-    X(service, "skein_service_start", "skein_service_stop")                                     \
+    X(service, "skein_sharded_service_start", "skein_service_stop")                             \
     X(shard, "skein_shard_open", "skein_shard_close")                                           \
     X(shutdown, "skein_shutdown_open", "skein_shutdown_close")                                  \
     X(signals, "skein_signals_open", "skein_signals_close")                                     \
-    X(snapshot, "skein_snapshot_open", "skein_snapshot_close")                                  \
+    X(snapshot, "skein_metrics_snapshot_open", "skein_snapshot_close")                          \
     X(stack_pool, "skein_stack_pool_open", "skein_stack_pool_close")                            \
     X(summary, "skein_summary_open", "skein_summary_close")                                     \
     X(table, "skein_table_open or skein_table_snapshot", "skein_table_close")                   \
     X(table_cursor, "skein_table_cursor_open", "skein_table_cursor_close")                      \
-    X(telemetry, "skein_telemetry_open", "skein_telemetry_close")                               \
-    X(tls, "skein_tls_open", "skein_tls_close")                                                 \
+    X(telemetry, "skein_telemetry_open_why", "skein_telemetry_close")                           \
+    X(tls, "skein_tls_open_why", "skein_tls_close")                                             \
     X(watch, "skein_watch_open", "skein_watch_close")                                           \
     X(ws, "skein_ws_accept or skein_ws_connect", "skein_ws_close")                              \
     X(ws_group, "skein_ws_group_open", "skein_ws_group_close")

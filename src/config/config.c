@@ -139,7 +139,7 @@ move_items(struct skein_text_list *list, struct text_pool *pool)
  */
 bool
 config_parse_text(const struct skein_option *option, const char *text, void *field,
-                  struct text_pool *pool, char out_why[256])
+                  struct text_pool *pool, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     char ignored[256];
     if (CALLBACK(option->parse(option, text, field, out_why)) == 0) {
@@ -160,7 +160,7 @@ parse(struct skein_config *config, size_t index, struct choice choice, struct te
       void *settings)
 {
     const struct skein_option *option = &config->schema.options[index];
-    char why[256] = "";
+    char why[SKEIN_WHY_BYTES_MAX] = "";
     if (config_parse_text(option, choice.text, (char *)settings + option->field_offset, pool, why))
         return true;
     config_report_value(config, index, choice, why);

@@ -94,7 +94,7 @@ struct choice *config_choose(struct skein_config *config, struct text_pool *pool
 void *config_scratch(const struct skein_config *config, struct text_pool *pool);
 /* config_parse_text - fill @field. **Returns** false, with what the option accepts in @out_why. */
 bool config_parse_text(const struct skein_option *option, const char *text, void *field,
-                       struct text_pool *pool, char out_why[256]);
+                       struct text_pool *pool, char out_why[SKEIN_WHY_BYTES_MAX]);
 /* config_fill - parse @choices into @settings and check their relations. Texts go to @pool. */
 void config_fill(struct skein_config *config, const struct choice *choices, struct text_pool *pool,
                  void *settings);

@@ -23,7 +23,7 @@ field_of(const struct skein_config *config, size_t index, const char *text, stru
 {
     const struct skein_option *option = &config->schema.options[index];
     void *field = (char *)config_scratch(config, pool) + option->field_offset;
-    char why[256];
+    char why[SKEIN_WHY_BYTES_MAX];
     if (text)
         (void)config_parse_text(option, text, field, pool, why);
     return field;

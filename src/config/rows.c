@@ -15,7 +15,7 @@ void
 option_fill_defaults(const struct skein_option *rows, size_t count, void *settings)
 {
     for (const struct skein_option *row = rows; row < rows + count; row++) {
-        char *field = (char *)settings + row->field_offset, why[256];
+        char *field = (char *)settings + row->field_offset, why[SKEIN_WHY_BYTES_MAX];
         if (!row->fallback || !is_zero(field, row->field_bytes))
             continue;
         int rc = row->parse(row, row->fallback, field, why);

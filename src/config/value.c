@@ -96,7 +96,7 @@ unit_us(const char *name)
 
 int
 skein_option_number(const struct skein_option *option, const char *text, void *field,
-                    char out_why[256])
+                    char out_why[SKEIN_WHY_BYTES_MAX])
 {
     /* A flag whose name ends in a unit of time, as in --tick-ms, also takes the other units. */
     const char *last_word = strrchr(option->name, '-');
@@ -108,8 +108,8 @@ skein_option_number(const struct skein_option *option, const char *text, void *f
                 !__builtin_mul_overflow(divisor, own_us, &divisor);
     if (valid && value % divisor == 0 && store(option, value / divisor, field) == 0)
         return 0;
-    snprintf(out_why, 256, "a whole number from %" PRIu64 " to %" PRIu64 "%s", option->min,
-             largest(option),
+    snprintf(out_why, SKEIN_WHY_BYTES_MAX, "a whole number from %" PRIu64 " to %" PRIu64 "%s",
+             option->min, largest(option),
              own_us ? " (or a duration like 250ms, 5s, 2m or 1h in that range)" : "");
     return -SKEIN_EINVALID;
 }
@@ -129,7 +129,7 @@ unit_bytes(const char *unit)
 
 int
 skein_option_bytes(const struct skein_option *option, const char *text, void *field,
-                   char out_why[256])
+                   char out_why[SKEIN_WHY_BYTES_MAX])
 {
     uint64_t value, divisor;
     const char *unit = quantity(text, &value, &divisor);
@@ -137,8 +137,9 @@ skein_option_bytes(const struct skein_option *option, const char *text, void *fi
     if (divisor > 0 && factor >= divisor && !__builtin_mul_overflow(value, factor, &value) &&
         store(option, value / divisor, field) == 0)
         return 0;
-    snprintf(out_why, 256, "a number of bytes from %" PRIu64 " to %" PRIu64 " (4096, 64K, 16M, 1G)",
-             option->min, largest(option));
+    snprintf(out_why, SKEIN_WHY_BYTES_MAX,
+             "a number of bytes from %" PRIu64 " to %" PRIu64 " (4096, 64K, 16M, 1G)", option->min,
+             largest(option));
     return -SKEIN_EINVALID;
 }
 
@@ -183,7 +184,7 @@ decimal(const char *at, double *out_value)
 
 int
 skein_option_fraction(const struct skein_option *option, const char *text, void *field,
-                      char out_why[256])
+                      char out_why[SKEIN_WHY_BYTES_MAX])
 {
     USAGE_REQUIRE(option->field_bytes == sizeof(double) || option->field_bytes == sizeof(float),
                   "the option's field has another type; make it a double");
@@ -200,7 +201,7 @@ skein_option_fraction(const struct skein_option *option, const char *text, void 
             *(double *)field = value / divisor;
         return 0;
     }
-    snprintf(out_why, 256,
+    snprintf(out_why, SKEIN_WHY_BYTES_MAX,
              "a number from %" PRIu64 " to %" PRIu64 " (written like 0.25, 25%% or 1/4)",
              option->min, max);
     return -SKEIN_EINVALID;
@@ -208,12 +209,12 @@ skein_option_fraction(const struct skein_option *option, const char *text, void 
 
 int
 skein_option_text(const struct skein_option *option, const char *text, void *field,
-                  char out_why[256])
+                  char out_why[SKEIN_WHY_BYTES_MAX])
 {
     size_t bytes = strlen(text);
     uint64_t max = option->max ? option->max : 4096;
     if (bytes == 0 || bytes > max) {
-        snprintf(out_why, 256, "a text of 1 to %" PRIu64 " bytes", max);
+        snprintf(out_why, SKEIN_WHY_BYTES_MAX, "a text of 1 to %" PRIu64 " bytes", max);
         return -SKEIN_EINVALID;
     }
     *(const char **)field = text;
@@ -222,7 +223,7 @@ skein_option_text(const struct skein_option *option, const char *text, void *fie
 
 int
 skein_option_switch(const struct skein_option *option, const char *text, void *field,
-                    char out_why[256])
+                    char out_why[SKEIN_WHY_BYTES_MAX])
 {
     static const char *const words[] = {"0", "1", "no", "yes", "false", "true", "off", "on"};
     for (size_t i = 0; i < BASE_COUNT_OF(words); i++) {
@@ -231,31 +232,31 @@ skein_option_switch(const struct skein_option *option, const char *text, void *f
             return 0;
         }
     }
-    snprintf(out_why, 256, "1 or 0 (or yes, no, true, false, on, off)");
+    snprintf(out_why, SKEIN_WHY_BYTES_MAX, "1 or 0 (or yes, no, true, false, on, off)");
     return -SKEIN_EINVALID;
 }
 
 int
 skein_option_address(const struct skein_option *option, const char *text, void *field,
-                     char out_why[256])
+                     char out_why[SKEIN_WHY_BYTES_MAX])
 {
     char reason[128];
     if (net_addr_parse_name(text, field, reason) == 0)
         return 0;
-    snprintf(out_why, 256, "an address and port like 127.0.0.1:7001 (%s)", reason);
+    snprintf(out_why, SKEIN_WHY_BYTES_MAX, "an address and port like 127.0.0.1:7001 (%s)", reason);
     return -SKEIN_EINVALID;
 }
 
 int
 skein_option_file(const struct skein_option *option, const char *text, void *field,
-                  char out_why[256])
+                  char out_why[SKEIN_WHY_BYTES_MAX])
 {
     return skein_option_text(option, text, field, out_why);
 }
 
 int
 skein_option_preset(const struct skein_option *option, const char *text, void *field,
-                    char out_why[256])
+                    char out_why[SKEIN_WHY_BYTES_MAX])
 {
     /* A body of its own, so that no linker folds it into skein_option_file. */
     const struct skein_option name = {.max = option->max ? option->max : 64};

@@ -38,7 +38,7 @@ is_enclosed(const char *text)
 
 int
 skein_option_list(const struct skein_option *option, const char *text, void *field,
-                  char out_why[256])
+                  char out_why[SKEIN_WHY_BYTES_MAX])
 {
     struct skein_text_list *list = field;
     USAGE_REQUIRE(option->field_bytes == sizeof(*list),
@@ -54,7 +54,8 @@ skein_option_list(const struct skein_option *option, const char *text, void *fie
     }
     text += utf8_mark_bytes(text, strlen(text));
     if (is_enclosed(text)) {
-        snprintf(out_why, 256, "a list such as a,b,c, without brackets or quotes around it");
+        snprintf(out_why, SKEIN_WHY_BYTES_MAX,
+                 "a list such as a,b,c, without brackets or quotes around it");
         return -SKEIN_EINVALID;
     }
 
@@ -64,7 +65,7 @@ skein_option_list(const struct skein_option *option, const char *text, void *fie
         used_bytes += bytes + 1;
     }
     if (count < min || count > max || used_bytes > sizeof(list->storage)) {
-        snprintf(out_why, 256,
+        snprintf(out_why, SKEIN_WHY_BYTES_MAX,
                  "a list of %" PRIu64 " to %" PRIu64
                  " items, separated by commas, with fewer than %zu bytes in all",
                  min, max, sizeof(list->storage));
@@ -105,7 +106,7 @@ store_position(void *field, size_t field_bytes, uint32_t position)
 
 int
 skein_option_choice(const struct skein_option *option, const char *text, void *field,
-                    char out_why[256])
+                    char out_why[SKEIN_WHY_BYTES_MAX])
 {
     USAGE_REQUIRE(option->value && strchr(option->value, '|'),
                   "the row's `value` lists no words; write them as in \"fast|safe\"");
@@ -126,7 +127,7 @@ skein_option_choice(const struct skein_option *option, const char *text, void *f
 
 int
 skein_option_log_levels(const struct skein_option *option, const char *text, void *field,
-                        char out_why[256])
+                        char out_why[SKEIN_WHY_BYTES_MAX])
 {
     struct skein_log_levels levels = {.fallback = SKEIN_LOG_INFO};
     USAGE_REQUIRE(option->field_bytes == sizeof(levels),

@@ -241,67 +241,67 @@ backend_op_in_range(const struct backend_op *op)
     return op->offset <= INT64_MAX;
 }
 
-struct backend;
+struct skein_backend;
 
 struct backend_ops {
     const char *name; /* "io_uring", "epoll", "poll", "sim" */
     /* Set if the clock stands still while code runs, so that run times are not measured. */
     bool virtual_time;
     /* Monotonic nanoseconds; never goes back. */
-    uint64_t (*now_ns)(struct backend *backend);
+    uint64_t (*now_ns)(struct skein_backend *backend);
     /* Like now_ns, but includes the time during which the machine was suspended. */
-    uint64_t (*boot_ns)(struct backend *backend);
+    uint64_t (*boot_ns)(struct skein_backend *backend);
     /* The node's wall clock in nanoseconds since 1970. It may jump. */
-    uint64_t (*wall_ns)(struct backend *backend);
-    void (*entropy)(struct backend *backend, void *data, size_t count);
-    void (*submit)(struct backend *backend, struct backend_op *op);
+    uint64_t (*wall_ns)(struct skein_backend *backend);
+    void (*entropy)(struct skein_backend *backend, void *data, size_t count);
+    void (*submit)(struct skein_backend *backend, struct backend_op *op);
     /*
      * Executes @op at once if that needs no waiting. In that case it sets op->result and returns
      * true, and `complete` is not called. Otherwise the caller must submit the op. A backend
      * executes a limited amount this way between two waits, so that fibers whose I/O is always
      * ready do not starve the others. NULL if the backend needs every op to be submitted.
      */
-    bool (*try_now)(struct backend *backend, struct backend_op *op);
+    bool (*try_now)(struct skein_backend *backend, struct backend_op *op);
     /* Ask that a submitted op ends soon. Its completion still comes. */
-    void (*cancel)(struct backend *backend, struct backend_op *op);
+    void (*cancel)(struct skein_backend *backend, struct backend_op *op);
     /*
      * Passes submitted ops to the kernel and delivers completions. If there are none, it sleeps
      * until one arrives, `wake` is called or @deadline_ns passes. A deadline of 0 means not to
      * sleep. It is never called in the simulator.
      */
-    void (*wait)(struct backend *backend, uint64_t deadline_ns);
+    void (*wait)(struct skein_backend *backend, uint64_t deadline_ns);
     /* From any thread: make the current or next wait return. */
-    void (*wake)(struct backend *backend);
+    void (*wake)(struct skein_backend *backend);
     /* Closes the backend, whose ops must all be complete. NULL in the simulator, which closes its
      * backends itself.
      */
-    void (*close)(struct backend *backend);
+    void (*close)(struct skein_backend *backend);
     /* These serve a shard that runs inside another event loop, and are NULL in the simulator.
      * `descriptor` returns a descriptor that is readable when `wait` has something to deliver, or
      * -errno. `may_rest` is called after `wait`, and returns false if `wait` must be called again
      * before the loop sleeps on that descriptor.
      */
-    int (*descriptor)(struct backend *backend);
-    bool (*may_rest)(struct backend *backend);
+    int (*descriptor)(struct skein_backend *backend);
+    bool (*may_rest)(struct skein_backend *backend);
     /*
      * These two exist only in the simulator, and give a library that does its own I/O access to a
      * simulated file. `file_acquire` creates @path if need be, and returns a real descriptor for
      * its contents, which the caller must not close, or -errno. If the process crashes before
      * `file_release`, @abandon(@user) is called.
      */
-    int (*file_acquire)(struct backend *backend, const char *path, void (*abandon)(void *user),
-                        void *user);
-    void (*file_release)(struct backend *backend, const void *user);
+    int (*file_acquire)(struct skein_backend *backend, const char *path,
+                        void (*abandon)(void *user), void *user);
+    void (*file_release)(struct skein_backend *backend, const void *user);
     /*
      * Returns the process's memory usage, and stores its limit, or 0 if there is none. Only the
      * simulator has this function, as a substitute for the kernel's figures
      * (core/process/headroom.h).
      */
-    uint64_t (*memory)(struct backend *backend, uint64_t *out_limit_bytes);
+    uint64_t (*memory)(struct skein_backend *backend, uint64_t *out_limit_bytes);
 };
 
 /* The first member of every backend's own struct. */
-struct backend {
+struct skein_backend {
     const struct backend_ops *ops;
     /* The number of skein_hurry calls in force. While it is above 0, `wait` does not delay
      * completions in order to batch them.

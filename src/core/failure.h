@@ -32,7 +32,7 @@ enum failure_flags {
 struct failure {
     int code;
     unsigned flags;
-    char cause[SKEIN_WHY_BYTES]; /* for the log, and never for the client */
+    char cause[256]; /* for the log, and never for the client */
 };
 
 struct failures;

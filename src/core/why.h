@@ -5,27 +5,14 @@
 #include "skein/error.h"
 
 /*
- * Provides error text for public open functions that have no `out_why` parameter, and cannot get
- * one because they are already released. The `_why` variant of such a function stores a pointer to
- * its buffer in the running fiber, and then calls the plain function. A lower layer can then write
- * the cause of a failure into that buffer.
+ * why_fail - write the cause of the failure @rc to @out_why, which may be NULL. The cause is also
+ * recorded for the current request and given to the fiber's collector. Returns @rc.
  */
+__attribute__((format(printf, 3, 4))) int why_fail(char out_why[SKEIN_WHY_BYTES_MAX], int rc,
+                                                   const char *format, ...);
 
-/*
- * WHY_EXPLAIN - evaluate @call, and if it fails, explain why in @out_why, which may be NULL. If no
- * lower layer has called why_fail, the explanation is the formatted remaining arguments, followed
- * by the text of the error code.
- */
-#define WHY_EXPLAIN(out_why, call, ...) (why_begin(out_why), why_end((call), __VA_ARGS__))
-
-void why_begin(char out_why[SKEIN_WHY_BYTES]);
-__attribute__((format(printf, 2, 3))) int why_end(int rc, const char *format, ...);
-
-/*
- * why_fail - write the cause of a failure to the buffer of the enclosing WHY_EXPLAIN, if there is
- * one and it is still empty. Returns @rc.
- */
-__attribute__((format(printf, 2, 3))) int why_fail(int rc, const char *format, ...);
+/* why_fail_code - like why_fail, where the cause is @context and the text of the code @rc. */
+int why_fail_code(char out_why[SKEIN_WHY_BYTES_MAX], int rc, const char *context);
 
 /*
  * A user's callback can return only an error code. Its caller therefore collects the latest reason

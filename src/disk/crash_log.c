@@ -73,7 +73,7 @@ unmap_simulated(void *arg)
 /* The simulator cannot map its files. It lends a real file instead, which lives as long as the
  * simulated file. */
 static int
-map_simulated(struct crash_log *log, struct backend *backend, const char *path)
+map_simulated(struct crash_log *log, struct skein_backend *backend, const char *path)
 {
     int file = backend->ops->file_acquire(backend, path, unmap_simulated, log);
     if (file < 0)
@@ -241,7 +241,7 @@ take_record(struct crash_log *log)
 void
 crash_log_attach(struct crash_log *log, const char *dir, bool creates)
 {
-    struct backend *backend = skein_shard_backend();
+    struct skein_backend *backend = skein_shard_backend();
     struct crash_page *found = &log->found;
     bool is_simulated = backend->ops->file_acquire != NULL;
     char path[4200];

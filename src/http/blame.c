@@ -27,7 +27,7 @@ http_blame_peer(struct skein_http_exchange *x, int rc, const char *cause)
 void
 http_blame_server(struct skein_http_exchange *x, int rc)
 {
-    char path[128], quoted[2 * SKEIN_WHY_BYTES];
+    char path[128], quoted[SKEIN_WHY_BYTES_MAX];
     const struct failure *failure = failure_find(rc);
     const char *cause = failure ? failure->cause : skein_error_text(rc);
     if (x->out.refused)

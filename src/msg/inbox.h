@@ -112,7 +112,7 @@ msg_peer_refuse(struct msg_peer *peer, struct skein_msg *message, enum skein_msg
  * msg_parts_add. **Returns** false without memory. */
 bool msg_parts_open(struct skein_msg *message, size_t count);
 /* msg_parts_add - add a part that lies in @buf. */
-void msg_parts_add(struct skein_msg *message, struct bytes_buf *buf, const uint8_t *data,
+void msg_parts_add(struct skein_msg *message, struct skein_bytes_buf *buf, const uint8_t *data,
                    size_t count);
 
 #endif

@@ -24,7 +24,7 @@
  *   recv.c <-- inbox <-- pattern/ <-- wire/ parses in place <-- peer/reader.c <----- stream
  */
 
-#define MSG_ERROR_BYTES (2 * (size_t)SKEIN_MSG_WHY_BYTES)
+#define MSG_ERROR_BYTES ((size_t)SKEIN_WHY_BYTES_MAX)
 #define MSG_UNLIKELY(condition) __builtin_expect(!!(condition), 0)
 
 struct msg_peer;

@@ -161,7 +161,7 @@ static struct {
 static char logged[1024];
 
 static bool
-fail_accepts(struct backend *backend, struct backend_op *op)
+fail_accepts(struct skein_backend *backend, struct backend_op *op)
 {
     if (op->kind != BACKEND_ACCEPT || failing.count == 0)
         return failing.real->try_now(backend, op);
@@ -195,7 +195,7 @@ static int
 goes_on_after_any_error(void *arg)
 {
     static struct obs_sink sink = {.level = OBS_WARN, .wall_ns = log_now, .write = log_line};
-    struct backend *backend = skein_shard_current()->backend;
+    struct skein_backend *backend = skein_shard_current()->backend;
     struct skein_endpoint at;
     struct skein_acceptor acceptor;
     int listener = skein_net_listen(&net_test_loopback, NULL);

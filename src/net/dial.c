@@ -230,6 +230,7 @@ skein_dial_with(struct skein_dns *dns, const char *name, uint16_t port,
                 uint64_t deadline_ns)
 {
     OBJECT_CHECK_OR_NULL(dns);
+    OPTIONS_CHECK(dial_options, options, NULL);
     struct dial dial = {.dns = dns, .name = name, .port = port};
     dial.sides[0] = (struct side){.dial = &dial, .family = SKEIN_DNS_V6};
     dial.sides[1] = (struct side){.dial = &dial, .family = SKEIN_DNS_V4};
@@ -244,6 +245,7 @@ skein_dial_any(const struct skein_addr *addrs, uint32_t count,
                const struct skein_dial_options *options, struct skein_dial_info *out_info,
                uint64_t deadline_ns)
 {
+    OPTIONS_CHECK(dial_options, options, NULL);
     struct dial dial = {.name = NULL};
     if (count < 1 || count > SKEIN_DNS_ADDRESSES_MAX)
         return refuse(out_info);

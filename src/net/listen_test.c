@@ -94,7 +94,7 @@ ends_when_cancelled(void *arg)
 static void
 run(int (*main_fn)(void *arg))
 {
-    struct backend *backend;
+    struct skein_backend *backend;
     struct skein_shard *shard;
     struct check check = {0};
     assert_int_equal(kernel_backend_open(&backend, 1), 0);

@@ -5,6 +5,7 @@
 
 #include "base/list.h"
 #include "base/mem.h"
+#include "base/options.h"
 #include "base/usage.h"
 #include "core/fiber/fiber.h"
 #include "core/smp/mailbox_board.h"
@@ -370,19 +371,31 @@ open_board(unsigned count)
     return board;
 }
 
-int
-skein_listener_start(struct skein_listener **out_listener,
-                     const struct skein_listener_options *options)
+static int
+explain_failure(const struct skein_listener_options *options, int rc,
+                char out_why[SKEIN_WHY_BYTES_MAX])
 {
+    char text[SKEIN_ENDPOINT_TEXT_BYTES];
+    return why_fail(out_why, rc, "cannot listen on %s: %s",
+                    skein_net_format(&options->endpoint, text), skein_error_text(rc));
+}
+
+int
+skein_listener_start_why(struct skein_listener **out_listener,
+                         const struct skein_listener_options *options,
+                         char out_why[SKEIN_WHY_BYTES_MAX])
+{
+    OPTIONS_CHECK(listener_options, options, out_why);
     USAGE_REQUIRE((options->serve != NULL) != (options->serve_stream != NULL),
                   "the options need one handler; set either `serve` or `serve_stream`");
     USAGE_REQUIRE(options->option_count >= 0,
                   "`option_count` is negative; set it to the number of options");
     if (options->endpoint.is_unix)
-        return why_fail(-SKEIN_EINVALID,
+        return why_fail(out_why, -SKEIN_EINVALID,
                         "a listener takes a TCP address; for a Unix socket, use skein_net_listen");
     if (options->option_count > OPTION_COUNT_MAX)
-        return why_fail(-SKEIN_EINVALID, "option_count must be at most %d", (int)OPTION_COUNT_MAX);
+        return why_fail(out_why, -SKEIN_EINVALID, "option_count must be at most %d",
+                        (int)OPTION_COUNT_MAX);
     struct skein_listener *listener = mem_zalloc(sizeof(*listener));
     OBJECT_OPEN(listener);
     listener->count = skein_shard_count();
@@ -397,28 +410,18 @@ skein_listener_start(struct skein_listener **out_listener,
         (struct skein_socket_option){SKEIN_SOCKET_REUSEPORT, 1};
     listener->live = open_board(listener->count);
     listener->coming = open_board(listener->count);
-    int rc = skein_service_start(&listener->service, &front_ops, listener);
+    int rc = skein_sharded_service_start(&listener->service, &front_ops, listener);
     if (rc < 0) {
         listener_free(listener);
-        return rc;
+        return explain_failure(options, rc, out_why);
     }
     rc = skein_service_invoke_all(listener->service, front_open, NULL, NULL, SKEIN_NEVER);
     if (rc < 0) {
         skein_listener_stop(listener);
-        return rc;
+        return explain_failure(options, rc, out_why);
     }
     *out_listener = listener;
     return 0;
-}
-
-int
-skein_listener_start_why(struct skein_listener **out_listener,
-                         const struct skein_listener_options *options,
-                         char out_why[SKEIN_WHY_BYTES])
-{
-    char text[SKEIN_ENDPOINT_TEXT_BYTES];
-    return WHY_EXPLAIN(out_why, skein_listener_start(out_listener, options), "cannot listen on %s",
-                       skein_net_format(&options->endpoint, text));
 }
 
 uint16_t

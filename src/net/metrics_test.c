@@ -32,7 +32,7 @@ says(const char *line)
 {
     static struct text text;
     char wanted[256];
-    struct skein_snapshot *snapshot = skein_snapshot_open();
+    struct skein_snapshot *snapshot = skein_metrics_snapshot_open();
     memset(&text, 0, sizeof(text));
     int rc = skein_metrics_gather(snapshot, SKEIN_NEVER);
     if (rc == 0)
@@ -65,7 +65,7 @@ pools_are_counted(void *arg)
     options.breaker.open_ns = options.breaker.open_ns_max = 3600000 * MS_NS;
     options.retry.attempt_count_max = 1;
     CHECK(arg, !says("skein_pool_connections{"));
-    CHECK(arg, skein_pool_open(&pool, &options) == 0);
+    CHECK(arg, skein_pool_open_why(&pool, &options, NULL) == 0);
     CHECK(arg, says("skein_balancer_targets{balancer=\"shop\"} 0\n"));
     CHECK(arg, skein_pool_acquire(pool, NULL, &conn, net_test_soon()) == -SKEIN_ENOTFOUND);
     CHECK(arg, says("skein_balancer_picks_failed_total{balancer=\"shop\"} 1\n"));
@@ -101,7 +101,7 @@ resolvers_are_counted(void *arg)
     options.servers = &at.addr;
     options.server_count = 1;
     options.attempt_count = 1;
-    CHECK(arg, skein_dns_open(&dns, &options) == 0);
+    CHECK(arg, skein_dns_open_why(&dns, &options, NULL) == 0);
     CHECK(arg, says("skein_dns_queries_total 0\n"));
     CHECK(arg,
           skein_dns_lookup(dns, "example.org.", SKEIN_DNS_V4, &addresses, net_test_soon()) < 0);

@@ -4,6 +4,7 @@
 #include <errno.h>
 
 #include "base/assert.h"
+#include "base/options.h"
 #include "base/usage.h"
 #include "core/backoff.h"
 #include "core/io/await.h"
@@ -35,6 +36,7 @@ op_for(enum backend_op_kind kind, const struct skein_endpoint *endpoint,
 int
 skein_net_listen(const struct skein_endpoint *endpoint, const struct skein_net_options *options)
 {
+    OPTIONS_CHECK(net_options, options, NULL);
     return net_listen_with_mode(endpoint, options, 0);
 }
 
@@ -74,6 +76,7 @@ int
 skein_net_connect(const struct skein_endpoint *endpoint, const struct skein_net_options *options,
                   uint64_t deadline_ns)
 {
+    OPTIONS_CHECK(net_options, options, NULL);
     struct skein_unix_addr unix_addr;
     struct backend_op op =
         op_for(BACKEND_CONNECT, endpoint, options ? options : &no_options, &unix_addr);
@@ -87,6 +90,7 @@ int
 skein_datagram_open(const struct skein_endpoint *local, const struct skein_endpoint *peer,
                     const struct skein_net_options *options)
 {
+    OPTIONS_CHECK(net_options, options, NULL);
     struct skein_unix_addr unix_addr;
     struct backend_op op =
         op_for(BACKEND_DATAGRAM, local, options ? options : &no_options, &unix_addr);

@@ -7,6 +7,7 @@
 #include <time.h>
 
 #include "base/mem.h"
+#include "base/options.h"
 #include "cluster/partition/node.h"
 #include "config/program.h"
 #include "node/process.h"
@@ -177,16 +178,18 @@ stop(struct skein_node *user)
 
 int
 skein_node_open(struct skein_node **out_node, const struct skein_node_options *options, int argc,
-                char **argv, char out_why[SKEIN_REPLICA_WHY_BYTES])
+                char **argv, char out_why[SKEIN_WHY_BYTES_MAX])
 {
+    OPTIONS_CHECK(node_options, options, out_why);
     return skein_node_open_with(out_node, options, NULL, argc, argv, out_why);
 }
 
 int
 skein_node_open_with(struct skein_node **out_node, const struct skein_node_options *options,
                      const struct skein_machine_extras *extras, int argc, char **argv,
-                     char out_why[SKEIN_REPLICA_WHY_BYTES])
+                     char out_why[SKEIN_WHY_BYTES_MAX])
 {
+    OPTIONS_CHECK(node_options, options, out_why);
     struct skein_config_schema schema = {0};
     struct skein_node *user = NULL;
     out_why[0] = '\0';
@@ -219,7 +222,7 @@ skein_node_open_with(struct skein_node **out_node, const struct skein_node_optio
 }
 
 int
-skein_node_wait(struct skein_node *node, char out_why[SKEIN_REPLICA_WHY_BYTES])
+skein_node_wait(struct skein_node *node, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     OBJECT_CHECK(node);
     OWNER_CHECK(node->shard);
@@ -289,24 +292,6 @@ skein_node_session_close(struct skein_node *node, uint64_t session, uint64_t dea
                                           node_command_deadline(node, deadline_ns));
 }
 
-ssize_t
-skein_node_write(struct skein_node *node, const void *key, size_t key_bytes, const void *command,
-                 size_t count, void *reply, size_t capacity)
-{
-    OBJECT_CHECK(node);
-    return skein_partitions_write(skein_node_partitions(node), key, key_bytes, command, count,
-                                  reply, capacity, node_command_deadline(node, SKEIN_NEVER));
-}
-
-ssize_t
-skein_node_read(struct skein_node *node, const void *key, size_t key_bytes, const void *command,
-                size_t count, void *reply, size_t capacity)
-{
-    OBJECT_CHECK(node);
-    return skein_partitions_read(skein_node_partitions(node), key, key_bytes, command, count, reply,
-                                 capacity, node_command_deadline(node, SKEIN_NEVER));
-}
-
 struct skein_partitions *
 skein_node_partitions(struct skein_node *node)
 {
@@ -332,8 +317,9 @@ has_table_on_disk(const char *data_dir)
 
 int
 skein_node_recover(const struct skein_node_options *options, const char *data_dir,
-                   char out_why[SKEIN_REPLICA_WHY_BYTES])
+                   char out_why[SKEIN_WHY_BYTES_MAX])
 {
+    OPTIONS_CHECK(node_options, options, out_why);
     return skein_node_recover_with(options, NULL, data_dir, out_why);
 }
 
@@ -343,7 +329,7 @@ skein_node_recover(const struct skein_node_options *options, const char *data_di
 static int
 recover_directory(const struct skein_node_options *options,
                   const struct skein_machine_extras *extras, const char *data_dir,
-                  FILE *lost_writes, char out_why[SKEIN_REPLICA_WHY_BYTES])
+                  FILE *lost_writes, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     struct node_machine machine;
     struct rescue_report report;
@@ -374,8 +360,9 @@ recover_directory(const struct skein_node_options *options,
 int
 skein_node_recover_with(const struct skein_node_options *options,
                         const struct skein_machine_extras *extras, const char *data_dir,
-                        char out_why[SKEIN_REPLICA_WHY_BYTES])
+                        char out_why[SKEIN_WHY_BYTES_MAX])
 {
+    OPTIONS_CHECK(node_options, options, out_why);
     return recover_directory(options, extras, data_dir, NULL, out_why);
 }
 
@@ -545,6 +532,7 @@ print_help(const char *program, const struct skein_config_schema *schema, enum h
 int
 skein_node_main(const struct skein_node_options *options, int argc, char **argv)
 {
+    OPTIONS_REQUIRE(node_options, options);
     return skein_node_main_with(options, NULL, argc, argv);
 }
 
@@ -552,6 +540,7 @@ int
 skein_node_main_with(const struct skein_node_options *options,
                      const struct skein_machine_extras *extras, int argc, char **argv)
 {
+    OPTIONS_REQUIRE(node_options, options);
     const char *slash = strrchr(argv[0], '/'), *program = slash ? slash + 1 : argv[0];
     struct skein_config_schema schema = {0};
     struct skein_node *user = NULL;

@@ -47,20 +47,20 @@ object_to_discovery(const struct node_settings *settings)
 }
 
 static int
-check_discovery(const struct node_settings *settings, char out_why[256])
+check_discovery(const struct node_settings *settings, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     const char *objection = object_to_discovery(settings);
 #ifdef SKEIN_HAVE_CLUSTER
     struct sources sources;
-    char why[SKEIN_CLUSTER_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     if (!objection && settings->discovery.discover &&
         sources_parse(settings->discovery.discover, &sources, why) < 0) {
-        snprintf(out_why, 256, "--%.250s", why);
+        snprintf(out_why, SKEIN_WHY_BYTES_MAX, "--%.250s", why);
         return -SKEIN_EINVALID;
     }
 #endif
     if (objection)
-        snprintf(out_why, 256, "%s", objection);
+        snprintf(out_why, SKEIN_WHY_BYTES_MAX, "%s", objection);
     return objection ? -SKEIN_EINVALID : 0;
 }
 
@@ -87,21 +87,22 @@ object_to_keys(const struct node_settings *settings)
 }
 
 static int
-check_keys(const struct node_settings *settings, char out_why[256])
+check_keys(const struct node_settings *settings, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     const struct node_keys *keys = &settings->keys;
     struct replica_peers peers = settings->peers;
-    char why[256];
+    char why[SKEIN_WHY_BYTES_MAX];
     if (keys->ticket.count || settings->discovery.discover)
         return 0; /* The remaining settings come from the ticket or from the other nodes. */
     const char *objection = object_to_keys(settings);
     if (objection) {
-        snprintf(out_why, 256, "%s", objection);
+        snprintf(out_why, SKEIN_WHY_BYTES_MAX, "%s", objection);
         return -SKEIN_EINVALID;
     }
     for (uint32_t i = 0; keys->key_path && i < peers.count; i++) {
         if (strlen(settings->names.of[i]) >= REPLICA_HOST_BYTES) {
-            snprintf(out_why, 256, "--peers: with keys, a host name has at most %d bytes",
+            snprintf(out_why, SKEIN_WHY_BYTES_MAX,
+                     "--peers: with keys, a host name has at most %d bytes",
                      REPLICA_HOST_BYTES - 1);
             return -SKEIN_EINVALID;
         }
@@ -109,12 +110,13 @@ check_keys(const struct node_settings *settings, char out_why[256])
     int rc = replica_peers_check_keys(&peers, settings->replica.node, keys->key_path != NULL,
                                       keys->migrate, why);
     if (rc < 0)
-        snprintf(out_why, 256, "--peers: %.200s%s", why, keys->key_path ? "" : " (--key FILE)");
+        snprintf(out_why, SKEIN_WHY_BYTES_MAX, "--peers: %.200s%s", why,
+                 keys->key_path ? "" : " (--key FILE)");
     return rc;
 }
 
 static int
-check_relays(const struct node_settings *settings, char out_why[256])
+check_relays(const struct node_settings *settings, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     const struct node_keys *keys = &settings->keys;
     const struct replica_peer *user =
@@ -122,25 +124,25 @@ check_relays(const struct node_settings *settings, char out_why[256])
     if (keys->relays.count == 0 && !user)
         return 0;
     if (keys->relays.count == 0)
-        snprintf(out_why, 256, "node %u has no address, so this node needs --relay KEY@HOST:PORT",
-                 user->node);
+        snprintf(out_why, SKEIN_WHY_BYTES_MAX,
+                 "node %u has no address, so this node needs --relay KEY@HOST:PORT", user->node);
     else if (settings->discovery.discover)
-        snprintf(out_why, 256,
+        snprintf(out_why, SKEIN_WHY_BYTES_MAX,
                  "--relay cannot be combined with --discover, whose gossip needs addresses; use "
                  "--peers or a ticket");
     else if (keys->transport == SKEIN_PEER_TLS)
-        snprintf(out_why, 256,
+        snprintf(out_why, SKEIN_WHY_BYTES_MAX,
                  "--relay, or a ticket with relays, cannot be combined with --peer-transport tls, "
                  "because a relay carries only QUIC; change the transport to quic");
     else if (!keys->key_path && !node_keys_has_ticket(keys))
-        snprintf(out_why, 256, "--relay needs --key FILE or a ticket");
+        snprintf(out_why, SKEIN_WHY_BYTES_MAX, "--relay needs --key FILE or a ticket");
     else
         return 0;
     return -SKEIN_EINVALID;
 }
 
 static int
-check_self(const struct node_settings *settings, char out_why[256])
+check_self(const struct node_settings *settings, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     uint32_t node = settings->replica.node;
     bool listed = node == 0 || settings->peers.count == 0;
@@ -148,34 +150,36 @@ check_self(const struct node_settings *settings, char out_why[256])
         listed |= settings->peers.list[i].node == node;
     if (listed)
         return 0;
-    snprintf(out_why, 256, "--node %" PRIu32 " is not listed in --peers", node);
+    snprintf(out_why, SKEIN_WHY_BYTES_MAX, "--node %" PRIu32 " is not listed in --peers", node);
     return -SKEIN_EINVALID;
 }
 
 static int
-check_lease(const struct node_settings *settings, char out_why[256])
+check_lease(const struct node_settings *settings, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     if (!settings->replica.lease_drift_ppm || settings->replica.election_ticks >= 3)
         return 0;
-    snprintf(out_why, 256, "--lease-drift-ppm needs --election-ticks of at least 3");
+    snprintf(out_why, SKEIN_WHY_BYTES_MAX,
+             "--lease-drift-ppm needs --election-ticks of at least 3");
     return -SKEIN_EINVALID;
 }
 
 static int
-check_admin(const struct node_settings *settings, char out_why[256])
+check_admin(const struct node_settings *settings, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     const struct node_admin *admin = &settings->admin;
     if (!admin->tls_certificate_file != !admin->tls_key_file)
-        snprintf(out_why, 256, "give both --http-tls-cert and --http-tls-key, or neither");
+        snprintf(out_why, SKEIN_WHY_BYTES_MAX,
+                 "give both --http-tls-cert and --http-tls-key, or neither");
     else if (admin->tls_certificate_file && !admin->has_http)
-        snprintf(out_why, 256, "--http-tls-cert needs --http ADDR:PORT");
+        snprintf(out_why, SKEIN_WHY_BYTES_MAX, "--http-tls-cert needs --http ADDR:PORT");
     else
         return 0;
     return -SKEIN_EINVALID;
 }
 
 static int
-check_plaintext(const struct node_settings *settings, char out_why[256])
+check_plaintext(const struct node_settings *settings, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     char text[NET_ADDR_TEXT_BYTES];
     const struct skein_addr *open_addr = NULL;
@@ -196,7 +200,7 @@ check_plaintext(const struct node_settings *settings, char out_why[256])
         open_addr = &settings->peer_listen;
     if (!open_addr)
         return 0;
-    snprintf(out_why, 256,
+    snprintf(out_why, SKEIN_WHY_BYTES_MAX,
              "%s: %s is not loopback, and nothing is encrypted or authenticated; on a network that "
              "you trust give --allow-plaintext, or use keys (--key)",
              is_listen ? "--peer-listen" : "--peers", net_addr_format(open_addr, text));
@@ -204,7 +208,7 @@ check_plaintext(const struct node_settings *settings, char out_why[256])
 }
 
 static int
-check_partitions(const struct node_settings *settings, char out_why[256])
+check_partitions(const struct node_settings *settings, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     const char *why = NULL;
     if (settings->partitions.zone && strpbrk(settings->partitions.zone, " \t\r\n") &&
@@ -218,16 +222,16 @@ check_partitions(const struct node_settings *settings, char out_why[256])
     else if (settings->peers.count == 1)
         why = "--data-node: --peers needs this node and at least one member";
     if (why)
-        snprintf(out_why, 256, "%s", why);
+        snprintf(out_why, SKEIN_WHY_BYTES_MAX, "%s", why);
     return why ? -SKEIN_EINVALID : 0;
 }
 
 int
 node_refuse_open_port(const char *flag, const struct skein_addr *addr, const char *fix,
-                      char out_why[256])
+                      char out_why[SKEIN_WHY_BYTES_MAX])
 {
     char text[NET_ADDR_TEXT_BYTES];
-    snprintf(out_why, 256,
+    snprintf(out_why, SKEIN_WHY_BYTES_MAX,
              "%s: %s is not loopback and is open to anybody; %son a network that you trust give "
              "--allow-unauthenticated or --allow-plaintext",
              flag, net_addr_format(addr, text), fix);
@@ -235,7 +239,7 @@ node_refuse_open_port(const char *flag, const struct skein_addr *addr, const cha
 }
 
 static int
-check_metrics(const struct node_settings *settings, char out_why[256])
+check_metrics(const struct node_settings *settings, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     if (!settings->metrics.on || node_trusts_network(settings) ||
         net_addr_is_loopback(&settings->metrics.addr))
@@ -245,7 +249,8 @@ check_metrics(const struct node_settings *settings, char out_why[256])
 
 /* The checks are independent of each other, so that all their problems can be reported at once. A
  * node with a ticket has no peers yet, and is checked again when the ticket has been read. */
-static int (*const checks[])(const struct node_settings *settings, char out_why[256]) = {
+static int (*const checks[])(const struct node_settings *settings,
+                             char out_why[SKEIN_WHY_BYTES_MAX]) = {
     check_discovery, check_keys,      check_self,       check_lease,  check_metrics,
     check_admin,     check_plaintext, check_partitions, check_relays,
 };
@@ -258,7 +263,7 @@ derive(struct node_settings *settings)
 }
 
 int
-node_settings_check(struct node_settings *settings, char out_why[256])
+node_settings_check(struct node_settings *settings, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     int rc = 0;
     derive(settings);
@@ -270,7 +275,7 @@ node_settings_check(struct node_settings *settings, char out_why[256])
 void
 node_settings_complain(struct skein_config *config, void *settings)
 {
-    char why[256];
+    char why[SKEIN_WHY_BYTES_MAX];
     derive(settings);
     for (size_t i = 0; i < BASE_COUNT_OF(checks); i++)
         if (checks[i](settings, why) < 0)

@@ -7,6 +7,7 @@
 
 #include "base/units.h"
 #include "config/origin.h"
+#include "net/identity/key_error.h"
 #include "node/node.h"
 #include "obs/log.h"
 #include "replica/keys/join.h"
@@ -25,9 +26,9 @@ node_keys_has_ticket(const struct node_keys *keys)
 static int
 load_key(const char *flag, const char *path, struct skein_key *out_key, char out_why[512])
 {
-    int rc = skein_key_load(out_key, path);
+    int rc = skein_key_load_why(out_key, path, NULL);
     if (rc < 0)
-        snprintf(out_why, 512, "%s %.300s: %s%s", flag, path, skein_key_error_text(rc),
+        snprintf(out_why, 512, "%s %.300s: %s%s", flag, path, key_error_text(rc),
                  rc == -ENOENT ? "; skein key new makes one" : "");
     return rc;
 }
@@ -37,7 +38,7 @@ load_or_make_key(const char *dir, struct skein_key *out_key, char out_why[512])
 {
     char path[4200];
     snprintf(path, sizeof path, "%s/node.key", dir);
-    int rc = skein_key_load(out_key, path);
+    int rc = skein_key_load_why(out_key, path, NULL);
     if (rc == -ENOENT) {
         rc = skein_file_mkdir(dir, 0700);
         if (rc == 0 || rc == -EEXIST)
@@ -47,7 +48,7 @@ load_or_make_key(const char *dir, struct skein_key *out_key, char out_why[512])
     }
     if (rc < 0)
         snprintf(out_why, 512, "%.300s: %s; give another --data directory, or a --key", path,
-                 skein_key_error_text(rc));
+                 key_error_text(rc));
     return rc;
 }
 

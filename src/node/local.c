@@ -19,6 +19,7 @@
 #include "replica/snapshot/backup.h"
 #include "skein/shard.h"
 #include "skein/timer.h"
+#include "skein/unstable/node.h"
 
 /* The polling interval while the state machine is loading a snapshot. */
 #define LOAD_CHECK_NS UINT64_C(5000000)
@@ -255,7 +256,7 @@ skein_node_refresh_metrics(struct skein_node *node)
 
 int
 skein_node_check_open_port(struct skein_node *node, const char *fix,
-                           char out_why[SKEIN_REPLICA_WHY_BYTES])
+                           char out_why[SKEIN_WHY_BYTES_MAX])
 {
     OBJECT_CHECK(node);
     const struct node_settings *settings = node->node.settings;

@@ -49,7 +49,8 @@ take_name(const char *entry, char out_name[SKEIN_DNS_NAME_BYTES], const char **o
 }
 
 static int
-put_names(const struct node_names *names, struct replica_peers *peers, char out_why[256])
+put_names(const struct node_names *names, struct replica_peers *peers,
+          char out_why[SKEIN_WHY_BYTES_MAX])
 {
     for (uint32_t i = 0; i < peers->count; i++) {
         struct replica_peer *peer = &peers->list[i];
@@ -61,7 +62,8 @@ put_names(const struct node_names *names, struct replica_peers *peers, char out_
         for (uint32_t before = 0; before < i; before++) {
             if (!roster_same_place(&peers->list[before], peer))
                 continue;
-            snprintf(out_why, 256, "a list with each node and address once: at \"%s\"", peer->host);
+            snprintf(out_why, SKEIN_WHY_BYTES_MAX,
+                     "a list with each node and address once: at \"%s\"", peer->host);
             return -SKEIN_EINVALID;
         }
     }
@@ -71,7 +73,7 @@ put_names(const struct node_names *names, struct replica_peers *peers, char out_
 /* For parsing, each name is replaced by a loopback address of its own: 127.1.0.1 and up. */
 int
 node_names_parse(const char *text, struct replica_peers *out_peers, struct node_names *out_names,
-                 char out_why[256])
+                 char out_why[SKEIN_WHY_BYTES_MAX])
 {
     char list[REPLICA_NODES_MAX * ENTRY_BYTES_MAX] = "";
     struct node_names names = {.count = 0};
@@ -126,7 +128,7 @@ choose(const struct skein_dns_addresses *addresses)
 
 int
 node_names_lookup(struct skein_dns *dns, const struct node_names *names, uint32_t own_node,
-                  struct replica_peers *peers, char out_why[256])
+                  struct replica_peers *peers, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     struct replica_peers found = *peers;
     uint64_t optional_deadline_ns = skein_deadline_in(OPTIONAL_NS);
@@ -139,7 +141,8 @@ node_names_lookup(struct skein_dns *dns, const struct node_names *names, uint32_
         int rc = skein_dns_lookup(dns, names->of[i], SKEIN_DNS_ANY, &addresses,
                                   required ? skein_deadline_in(LOOKUP_NS) : optional_deadline_ns);
         if (rc < 0 && required) {
-            snprintf(out_why, 256, "%.150s: %s", names->of[i], skein_dns_error_text(rc));
+            snprintf(out_why, SKEIN_WHY_BYTES_MAX, "%.150s: %s", names->of[i],
+                     skein_dns_error_text(rc));
             return rc;
         }
         if (rc == 0)

@@ -18,7 +18,8 @@ struct node_names {
 
 /* node_names_parse - as replica_peers_parse, with names of any valid length. */
 int node_names_parse(const char *text, struct replica_peers *out_peers,
-                     struct node_names *out_names, char out_why[256]) SKEIN_MUST_CHECK;
+                     struct node_names *out_names,
+                     char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 
 /*
  * node_names_lookup - resolve each name once. Only the name of @own_node (0: none) and names that
@@ -26,7 +27,8 @@ int node_names_parse(const char *text, struct replica_peers *out_peers,
  * **Returns** 0, or as skein_dns_lookup. **Runs on** a fiber, suspends.
  */
 int node_names_lookup(struct skein_dns *dns, const struct node_names *names, uint32_t own_node,
-                      struct replica_peers *peers, char out_why[256]) SKEIN_MUST_CHECK;
+                      struct replica_peers *peers,
+                      char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 
 bool node_names_is_ipv4(const struct skein_addr *addr);
 /* node_names_need_ipv6 - after a lookup: whether the others reach this node only by IPv6. */

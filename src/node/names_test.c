@@ -21,7 +21,7 @@ test_parse(void **state)
     (void)state;
     struct replica_peers peers;
     struct node_names names;
-    char why[256];
+    char why[SKEIN_WHY_BYTES_MAX];
     assert_int_equal(node_names_parse("1=127.0.0.1:7101,2=localhost:7102", &peers, &names, why), 0);
     assert_int_equal(names.count, 0);
     assert_int_equal(node_names_parse("1=db-1:7101,2=10.0.0.2:7101,3=DB_3.example.org.:7101",
@@ -61,7 +61,7 @@ look_up(void *arg)
     struct replica_peers peers;
     struct node_names names;
     struct skein_dns *dns;
-    char why[256] = "", text[NET_ADDR_TEXT_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX] = "", text[NET_ADDR_TEXT_BYTES];
     const struct skein_dns_entry entries[] = {
         {"db-1", {.ip = {[10] = 0xff, [11] = 0xff, 10, 0, 0, 1}}},
         {"db-2", {.ip = {[10] = 0xff, [11] = 0xff, 10, 0, 0, 2}}},
@@ -70,7 +70,7 @@ look_up(void *arg)
     options.resolv_conf_path = options.hosts_path = NULL;
     options.entries = entries;
     options.entry_count = BASE_COUNT_OF(entries);
-    int rc = skein_dns_open(&dns, &options);
+    int rc = skein_dns_open_why(&dns, &options, NULL);
     skein_assert(rc == 0);
     rc = node_names_parse("1=db-1:7101,2=127.0.0.9:7101,3=db-2:7101", &peers, &names, why);
     skein_assert(rc == 0);
@@ -103,7 +103,7 @@ test_lookup(void **state)
 {
     (void)state;
     struct skein_runtime_options options = SKEIN_RUNTIME_OPTIONS_INIT;
-    char why[SKEIN_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     int result = 1;
     options.shard_count = 1;
     options.pin = false;

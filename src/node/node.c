@@ -69,7 +69,7 @@ listen_on_ipv6_too(struct node_settings *settings)
         return;
     for (size_t i = 0; i < BASE_COUNT_OF(listeners); i++) {
         struct skein_config_entry entry;
-        char text[32], why[256];
+        char text[32], why[SKEIN_WHY_BYTES_MAX];
         if (skein_config_get(settings->config, listeners[i], &entry) < 0 || !entry.value ||
             strncmp(entry.value, wildcard, strlen(wildcard)) != 0 ||
             entry.option->field_bytes < sizeof(struct skein_addr)) /* a service's text option */
@@ -89,10 +89,10 @@ await_names(struct node *node, char out_why[512])
     struct node_settings *settings = node->settings;
     struct skein_dns_options options = SKEIN_DNS_OPTIONS_INIT;
     struct skein_dns *dns;
-    char why[256] = "", before[256] = "", quoted[600];
+    char why[SKEIN_WHY_BYTES_MAX] = "", before[256] = "", quoted[600];
     uint32_t own_node = settings->peer_listen.port ? 0 : settings->replica.node;
     options.negative_ns_max = NAMES_NS;
-    int rc = skein_dns_open(&dns, &options);
+    int rc = skein_dns_open_why(&dns, &options, NULL);
     if (rc < 0)
         return rc;
     while (!node->is_interrupted &&

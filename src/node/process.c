@@ -170,7 +170,7 @@ static int
 limit_disk(struct process *process)
 {
     const char *path = process->node->settings->io_properties;
-    char text[SKEIN_IO_TEXT_BYTES_MAX + 1], why[256];
+    char text[SKEIN_IO_TEXT_BYTES_MAX + 1], why[SKEIN_WHY_BYTES_MAX];
     struct skein_io_properties properties;
     if (!path)
         return 0;
@@ -185,7 +185,7 @@ limit_disk(struct process *process)
     }
     int rc = skein_io_properties_parse(text, (size_t)n, &properties, why);
     if (rc < 0) {
-        snprintf(process->why, sizeof(process->why), "--io-properties %.200s: %s", path, why);
+        snprintf(process->why, sizeof(process->why), "--io-properties %.200s: %.280s", path, why);
         return rc;
     }
     obs_log(OBS_INFO, "serve", "disk limited",

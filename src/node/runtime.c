@@ -24,7 +24,7 @@ int
 node_run_one_shard(const char *program, struct skein_backend_options wanted,
                    struct skein_backend_choice *out_choice, int (*main_fn)(void *arg), void *arg)
 {
-    struct backend *backend;
+    struct skein_backend *backend;
     struct skein_shard *shard;
     wanted.helper_count = HELPER_COUNT;
     int rc = skein_backend_open(&backend, &wanted, out_choice);
@@ -50,7 +50,7 @@ node_run_one_shard(const char *program, struct skein_backend_options wanted,
 static bool
 spans_numa_nodes(void)
 {
-    char why[SKEIN_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     struct placement *placement = mem_alloc(sizeof *placement);
     bool spans = placement_read(placement, "", NULL, why) == 0 && placement->node_count > 1;
     mem_free(placement);
@@ -77,8 +77,8 @@ int
 node_run_shards(const char *program, unsigned shard_count, struct skein_backend_options wanted,
                 struct skein_backend_choice *out_choice, int (*main_fn)(void *arg), void *arg)
 {
-    struct backend *backend;
-    char why[SKEIN_WHY_BYTES];
+    struct skein_backend *backend;
+    char why[SKEIN_WHY_BYTES_MAX];
     int status;
     if (stand_in_has_main()) {
         const struct skein_runtime_options simulated = {.shard_count = shard_count};

@@ -240,7 +240,7 @@ save_partitions(void *arg, struct backup_sink *sink, char out_why[512])
 }
 
 int
-skein_node_backup(struct skein_node *node, const char *path, char out_why[SKEIN_REPLICA_WHY_BYTES])
+skein_node_backup(struct skein_node *node, const char *path, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     OBJECT_CHECK(node);
     OWNER_CHECK(node->shard);

@@ -12,7 +12,8 @@
 #define FIELD(member) SKEIN_OPTION_FIELD(struct node_settings, member)
 
 static int
-parse_metrics(const struct skein_option *row, const char *text, void *field, char out_why[256])
+parse_metrics(const struct skein_option *row, const char *text, void *field,
+              char out_why[SKEIN_WHY_BYTES_MAX])
 {
     struct node_metrics *metrics = field;
     metrics->on = true;
@@ -20,7 +21,8 @@ parse_metrics(const struct skein_option *row, const char *text, void *field, cha
 }
 
 static int
-parse_gather(const struct skein_option *row, const char *text, void *field, char out_why[256])
+parse_gather(const struct skein_option *row, const char *text, void *field,
+             char out_why[SKEIN_WHY_BYTES_MAX])
 {
     uint64_t *gather_ns = field;
     int rc = skein_option_number(row, text, field, out_why);
@@ -30,39 +32,44 @@ parse_gather(const struct skein_option *row, const char *text, void *field, char
 }
 
 static int
-parse_peer_listen(const struct skein_option *row, const char *text, void *field, char out_why[256])
+parse_peer_listen(const struct skein_option *row, const char *text, void *field,
+                  char out_why[SKEIN_WHY_BYTES_MAX])
 {
     int rc = skein_option_address(row, text, field, out_why);
     if (rc < 0 || ((const struct skein_addr *)field)->port != 0)
         return rc;
-    snprintf(out_why, 256, "an address with a port from 1 to 65535");
+    snprintf(out_why, SKEIN_WHY_BYTES_MAX, "an address with a port from 1 to 65535");
     return -SKEIN_EINVALID;
 }
 
 static int
-parse_backend(const struct skein_option *row, const char *text, void *field, char out_why[256])
+parse_backend(const struct skein_option *row, const char *text, void *field,
+              char out_why[SKEIN_WHY_BYTES_MAX])
 {
     int rc = skein_backend_kind_parse(text, field);
     if (rc < 0)
-        snprintf(out_why, 256, "one of auto, io_uring, epoll, poll");
+        snprintf(out_why, SKEIN_WHY_BYTES_MAX, "one of auto, io_uring, epoll, poll");
     return rc;
 }
 
 static int
-parse_peers(const struct skein_option *row, const char *text, void *field, char out_why[256])
+parse_peers(const struct skein_option *row, const char *text, void *field,
+            char out_why[SKEIN_WHY_BYTES_MAX])
 {
     struct node_settings *settings = BASE_CONTAINER_OF(field, struct node_settings, peers);
     return node_names_parse(text, &settings->peers, &settings->names, out_why);
 }
 
 static int
-parse_relay(const struct skein_option *row, const char *text, void *field, char out_why[256])
+parse_relay(const struct skein_option *row, const char *text, void *field,
+            char out_why[SKEIN_WHY_BYTES_MAX])
 {
     return replica_relays_parse(text, field, out_why);
 }
 
 static int
-parse_listen(const struct skein_option *row, const char *text, void *field, char out_why[256])
+parse_listen(const struct skein_option *row, const char *text, void *field,
+             char out_why[SKEIN_WHY_BYTES_MAX])
 {
     BASE_CONTAINER_OF(field, struct node_settings, listen)->keys.listen_given =
         text != row->fallback;
@@ -70,7 +77,8 @@ parse_listen(const struct skein_option *row, const char *text, void *field, char
 }
 
 static int
-parse_http(const struct skein_option *row, const char *text, void *field, char out_why[256])
+parse_http(const struct skein_option *row, const char *text, void *field,
+           char out_why[SKEIN_WHY_BYTES_MAX])
 {
     struct node_admin *admin = field;
     const char *port = text + (text[0] == ':');
@@ -83,13 +91,15 @@ parse_http(const struct skein_option *row, const char *text, void *field, char o
 }
 
 static int
-parse_advertise(const struct skein_option *row, const char *text, void *field, char out_why[256])
+parse_advertise(const struct skein_option *row, const char *text, void *field,
+                char out_why[SKEIN_WHY_BYTES_MAX])
 {
     struct replica_peer place = {0};
     char reason[128];
     if (replica_place_parse(text, &place, reason) < 0 ||
         (!place.host[0] && net_addr_is_unspecified(&place.addr))) {
-        snprintf(out_why, 256, "an address or host name and a port that clients can connect to");
+        snprintf(out_why, SKEIN_WHY_BYTES_MAX,
+                 "an address or host name and a port that clients can connect to");
         return -SKEIN_EINVALID;
     }
     *(struct replica_peer *)field = place;
@@ -308,13 +318,14 @@ static const struct skein_option common_rows[] = {
 };
 
 static int
-parse_store(const struct skein_option *option, const char *text, void *field, char out_why[256])
+parse_store(const struct skein_option *option, const char *text, void *field,
+            char out_why[SKEIN_WHY_BYTES_MAX])
 {
     bool *is_on_disk = field;
     *is_on_disk = strcmp(text, "lmdb") == 0;
     if (*is_on_disk || strcmp(text, "memory") == 0)
         return 0;
-    snprintf(out_why, 256, "memory or lmdb");
+    snprintf(out_why, SKEIN_WHY_BYTES_MAX, "memory or lmdb");
     return -SKEIN_EINVALID;
 }
 

@@ -84,7 +84,8 @@ void node_settings_complain(struct skein_config *config, void *settings);
  * settings.
  * **Returns** 0; -SKEIN_EINVALID with the first problem in @out_why.
  */
-int node_settings_check(struct node_settings *settings, char out_why[256]) SKEIN_MUST_CHECK;
+int node_settings_check(struct node_settings *settings,
+                        char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 
 /* node_command_timeout_ns - return --command-timeout-ms, whose default grows with the election
  * timeout. */
@@ -103,6 +104,6 @@ node_trusts_network(const struct node_settings *settings)
  * **Returns** -SKEIN_EINVALID.
  */
 int node_refuse_open_port(const char *flag, const struct skein_addr *addr, const char *fix,
-                          char out_why[256]);
+                          char out_why[SKEIN_WHY_BYTES_MAX]);
 
 #endif

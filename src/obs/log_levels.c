@@ -84,13 +84,14 @@ parse_item(struct skein_log_levels *levels, const char *item, size_t bytes)
 }
 
 int
-skein_log_levels_parse(struct skein_log_levels *levels, const char *text, char out_why[256])
+skein_log_levels_parse(struct skein_log_levels *levels, const char *text,
+                       char out_why[SKEIN_WHY_BYTES_MAX])
 {
     struct skein_log_levels parsed = *levels;
     for (;;) {
         size_t bytes = strcspn(text, ",");
         if (!parse_item(&parsed, text, bytes)) {
-            snprintf(out_why, 256,
+            snprintf(out_why, SKEIN_WHY_BYTES_MAX,
                      "debug, info, warn, error or off, and module=level for at most %d modules, "
                      "separated by commas",
                      SKEIN_LOG_MODULES_MAX);

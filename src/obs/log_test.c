@@ -169,7 +169,7 @@ levels_are_read_and_written(void **state)
         "",       ",",        "info,",       "verbose",
         "INFO",   "raft=",    "=debug",      "raft=loud",
         "R=info", "a b=info", "raft==debug", "abcdefghijklmnopqrstuvwx=info"};
-    char why[256], text[SKEIN_LOG_LEVELS_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX], text[SKEIN_LOG_LEVELS_BYTES];
     for (size_t i = 0; i < sizeof(good) / sizeof(good[0]); i++) {
         struct skein_log_levels levels = {0}, again = {0};
         assert_int_equal(skein_log_levels_parse(&levels, good[i].text, why), 0);
@@ -207,7 +207,7 @@ modules_have_levels_of_their_own(void **state)
     struct recorder r = {0};
     struct obs_sink sink = sink_of(&r);
     struct skein_log_levels levels = {0}, got;
-    char why[256], text[SKEIN_LOG_LEVELS_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX], text[SKEIN_LOG_LEVELS_BYTES];
     assert_int_equal(skein_log_set_levels(&levels), -SKEIN_ENOTFOUND);
     assert_false(skein_log_get_levels(&got));
     obs_set_sink(&sink);

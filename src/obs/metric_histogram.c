@@ -79,6 +79,7 @@ int
 skein_histogram_open(struct skein_histogram **out_histogram,
                      const struct skein_histogram_options *options)
 {
+    OPTIONS_CHECK(histogram_options, options, NULL);
     const struct skein_histogram_options own = histogram_options_complete(options);
     options = &own;
     static const uint64_t steps_wanted[] = {0, 20, 200, 2000, 20000};

@@ -4,8 +4,10 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
+#include "base/options.h"
 #include "base/usage.h"
 #include "obs/metric.h"
+#include "skein/unstable/metrics.h"
 
 #define METRICS_MAGIC OBJECT_MAGIC(OBJECT_metrics)
 #define SERIES_MAX_DEFAULT 10000
@@ -98,6 +100,7 @@ series_rebuild(struct skein_metrics *metrics, size_t capacity)
 struct skein_metrics *
 skein_metrics_open(const struct skein_metrics_options *options)
 {
+    OPTIONS_REQUIRE(metrics_options, options);
     struct skein_metrics *metrics = mem_zalloc(sizeof(*metrics));
     metrics->magic = METRICS_MAGIC;
     if (options)

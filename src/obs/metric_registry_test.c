@@ -16,6 +16,7 @@
 
 #include "base/mem.h"
 #include "obs/metric.h"
+#include "skein/unstable/metrics.h"
 
 struct thing {
     uint64_t done;
@@ -146,7 +147,7 @@ shards_add_up(void **state)
                                                   SKEIN_FIELD(struct thing, histogram)};
     struct thing things[3] = {{.done = 1, .level = -5}, {.done = 10, .level = -2}, {.done = 100}};
     struct skein_metrics *shards[2] = {skein_metrics_open(NULL), skein_metrics_open(NULL)};
-    struct skein_snapshot *snapshot = skein_snapshot_open();
+    struct skein_snapshot *snapshot = skein_metrics_snapshot_open();
     struct skein_metric rows[] = {done, level, highest, histogram};
     struct skein_label label = {"kind", "b"};
     for (int i = 0; i < 3; i++) {
@@ -178,7 +179,7 @@ a_snapshot_in_pieces_survives_removals(void **state)
 {
     struct thing things[40];
     struct skein_metrics *metrics = skein_metrics_open(NULL);
-    struct skein_snapshot *snapshot = skein_snapshot_open();
+    struct skein_snapshot *snapshot = skein_metrics_snapshot_open();
     uint64_t cursor = 0;
     for (int i = 0; i < 40; i++) {
         char name[8];
@@ -209,7 +210,7 @@ usual_names_are_exported_once(void **state)
     struct thing thing = {.level = 1};
     struct skein_metric info = level;
     struct skein_metrics *metrics = skein_metrics_open(NULL);
-    struct skein_snapshot *snapshot = skein_snapshot_open();
+    struct skein_snapshot *snapshot = skein_metrics_snapshot_open();
     info.name = "t_build_info";
     assert_int_equal(skein_metrics_add(metrics, &thing, &info, 1, NULL, 0), 0);
     assert_int_equal(skein_metrics_alias(metrics, info.name, info.name), 0);
@@ -225,7 +226,7 @@ static clock_t
 churn(uint32_t count)
 {
     struct skein_metrics *metrics = skein_metrics_open(&(struct skein_metrics_options){~0u, ~0u});
-    struct skein_snapshot *snapshot = skein_snapshot_open();
+    struct skein_snapshot *snapshot = skein_metrics_snapshot_open();
     struct thing *things = mem_zalloc(count * sizeof(*things));
     uint32_t own = skein_metrics_series(metrics), seen = 0;
     clock_t begun = clock();

@@ -8,17 +8,11 @@
 #include "obs/metric.h"
 
 struct skein_snapshot *
-skein_snapshot_open(void)
+skein_metrics_snapshot_open(void)
 {
     struct skein_snapshot *snapshot = mem_zalloc(sizeof(*snapshot));
     OBJECT_OPEN(snapshot);
     return snapshot;
-}
-
-struct skein_snapshot *
-skein_metrics_snapshot_open(void)
-{
-    return skein_snapshot_open();
 }
 
 static void

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "base/assert.h"
 #include "base/mem.h"
+#include "base/options.h"
 #include "base/usage.h"
 #include "obs/metric.h"
 
@@ -25,6 +26,7 @@ int
 skein_summary_open(struct skein_summary **out_summary,
                    const struct skein_histogram_options *options, uint64_t window_ns)
 {
+    OPTIONS_CHECK(histogram_options, options, NULL);
     struct skein_histogram *newer, *older;
     if (window_ns == 0)
         return -SKEIN_EINVALID;

@@ -15,6 +15,7 @@
 
 #include "base/mem.h"
 #include "base/prng.h"
+#include "skein/unstable/metrics.h"
 #include "tests/support/metric_check.h"
 #include "skein/metrics.h"
 
@@ -71,7 +72,7 @@ put(void *owner, const char *piece, size_t bytes)
 static struct skein_snapshot *
 snapshot_of(struct skein_metrics *metrics)
 {
-    struct skein_snapshot *snapshot = skein_snapshot_open();
+    struct skein_snapshot *snapshot = skein_metrics_snapshot_open();
     uint64_t cursor = 0;
     while (skein_metrics_snapshot(metrics, snapshot, &cursor, 3, 0))
         ;

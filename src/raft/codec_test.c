@@ -108,7 +108,7 @@ test_truncations(void **state)
 static void
 try_flipped(struct testnet *net, struct bytes frame, size_t at, uint8_t with)
 {
-    struct bytes_buf *buf = bytes_new(frame.count);
+    struct skein_bytes_buf *buf = bytes_new(frame.count);
     memcpy(buf->data, frame.data, frame.count);
     buf->data[at] ^= with;
     struct bytes copy = bytes_of(buf, frame.count);

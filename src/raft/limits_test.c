@@ -193,7 +193,7 @@ static int
 try_open(const struct skein_raft_options *options)
 {
     struct skein_raft *raft = NULL;
-    int rc = skein_raft_open(&raft, options);
+    int rc = skein_raft_open_why(&raft, options, NULL);
     skein_raft_close(raft);
     return rc;
 }
@@ -247,7 +247,7 @@ test_public_changes(void **state)
     struct skein_raft_change changes[RAFT_CHANGES_MAX + 1];
     struct skein_raft *raft;
     uint64_t index, term;
-    assert_int_equal(skein_raft_open(&raft, &options), 0);
+    assert_int_equal(skein_raft_open_why(&raft, &options, NULL), 0);
     for (size_t i = 0; i < BASE_COUNT_OF(changes); i++)
         changes[i] = (struct skein_raft_change){SKEIN_RAFT_ADD_WITNESS, 2};
     for (unsigned over = 0; over <= 1; over++) {
@@ -273,7 +273,7 @@ test_public_views(void **state)
     struct skein_raft_progress progress;
     struct skein_raft_ready ready;
     struct skein_raft *raft;
-    assert_int_equal(skein_raft_open(&raft, &options), 0);
+    assert_int_equal(skein_raft_open_why(&raft, &options, NULL), 0);
     skein_raft_compact(raft, &(struct skein_raft_snapshot){1, 1, options.snapshot.members}, 0);
     while (skein_raft_progress(raft, 1, &progress) == -SKEIN_ENOTLEADER) {
         skein_raft_tick(raft);

@@ -57,7 +57,7 @@ test_refused_and_held_messages(void **state)
         .id = 1, .snapshot.members = {{1, 2}, {SKEIN_RAFT_VOTER, SKEIN_RAFT_VOTER}, 2}};
     struct skein_raft_ready ready;
     struct skein_raft *raft;
-    assert_int_equal(skein_raft_open(&raft, &options), 0);
+    assert_int_equal(skein_raft_open_why(&raft, &options, NULL), 0);
     assert_int_equal(receive(raft, 3, append_of(2, 2), 0), -SKEIN_EPROTO);
     assert_int_equal(receive(raft, 2, append_of(2, 2), 1), -SKEIN_EPROTO);
     const struct raft_snapshot snapshot = {5, 1, solo_options("vv").snapshot.config};

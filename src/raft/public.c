@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "base/options.h"
 #include "base/usage.h"
 #include "raft/codec.h"
 #include "raft/internal.h"
@@ -91,20 +92,21 @@ options_of(const struct skein_raft_options *o)
 }
 
 static int
-explain(char out_why[SKEIN_WHY_BYTES], int rc, const char *fault)
+explain(char out_why[SKEIN_WHY_BYTES_MAX], int rc, const char *fault)
 {
     if (out_why && rc == -SKEIN_ECORRUPT)
-        snprintf(out_why, SKEIN_WHY_BYTES,
+        snprintf(out_why, SKEIN_WHY_BYTES_MAX,
                  "Raft's stored state is inconsistent: %s; pass exactly what was written", fault);
     else if (out_why)
-        snprintf(out_why, SKEIN_WHY_BYTES, "%s", fault);
+        snprintf(out_why, SKEIN_WHY_BYTES_MAX, "%s", fault);
     return rc;
 }
 
 int
 skein_raft_open_why(struct skein_raft **out_raft, const struct skein_raft_options *options,
-                    char out_why[SKEIN_WHY_BYTES])
+                    char out_why[SKEIN_WHY_BYTES_MAX])
 {
+    OPTIONS_CHECK(raft_options, options, out_why);
     struct raft_options inner = options_of(options);
     for (size_t i = 0; i < options->entry_count; i++)
         if (options->entries[i].type >= RAFT_ENTRY_TYPE_END)
@@ -125,12 +127,6 @@ skein_raft_open_why(struct skein_raft **out_raft, const struct skein_raft_option
     raft->forwarded.seed = options->seed;
     *out_raft = raft;
     return explain(out_why, 0, "");
-}
-
-int
-skein_raft_open(struct skein_raft **out_raft, const struct skein_raft_options *options)
-{
-    return skein_raft_open_why(out_raft, options, NULL);
 }
 
 void
@@ -172,7 +168,7 @@ decode(const struct skein_raft *raft, uint64_t from, const void *data, size_t by
 {
     if (bytes == 0)
         return -SKEIN_EPROTO;
-    struct bytes_buf *buffer = bytes_try_new(bytes);
+    struct skein_bytes_buf *buffer = bytes_try_new(bytes);
     if (!buffer)
         return -SKEIN_ENOMEM;
     memcpy(buffer->data, data, bytes);

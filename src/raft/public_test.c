@@ -58,7 +58,7 @@ start(struct group *group, uint64_t id)
                                          .entries = node->disk.entries,
                                          .entry_count = node->disk.entry_count};
     node->sum = node->snapshot_sum;
-    assert_int_equal(skein_raft_open(&node->raft, &options), 0);
+    assert_int_equal(skein_raft_open_why(&node->raft, &options, NULL), 0);
 }
 
 static void
@@ -666,11 +666,11 @@ test_damaged_disk(void **state)
     struct skein_raft *raft;
     struct skein_raft_entry entry = {.term = 1, .index = 5};
     struct skein_raft_options options = {.id = 1, .entries = &entry, .entry_count = 1};
-    assert_int_equal(skein_raft_open(&raft, &options), -SKEIN_ECORRUPT);
+    assert_int_equal(skein_raft_open_why(&raft, &options, NULL), -SKEIN_ECORRUPT);
     entry = (struct skein_raft_entry){.term = 1, .index = 1, .type = 200};
-    assert_int_equal(skein_raft_open(&raft, &options), -SKEIN_ECORRUPT);
+    assert_int_equal(skein_raft_open_why(&raft, &options, NULL), -SKEIN_ECORRUPT);
     options = (struct skein_raft_options){0};
-    assert_int_equal(skein_raft_open(&raft, &options), -SKEIN_EINVALID);
+    assert_int_equal(skein_raft_open_why(&raft, &options, NULL), -SKEIN_EINVALID);
     skein_raft_close(NULL);
 }
 

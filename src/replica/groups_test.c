@@ -332,7 +332,7 @@ REPLICA_SCENARIO(sent_together, 3)
     const struct raft_log *log = &quiet->raft->log;
     EXPECT(log->count >= 20);
     for (uint64_t index = log->base_index + 1; index <= log->base_index + log->count; index++) {
-        const struct bytes_buf *kept = raft_log_at(log, index)->data.buf;
+        const struct skein_bytes_buf *kept = raft_log_at(log, index)->data.buf;
         EXPECT(!kept || kept->capacity_bytes < LARGE_BYTES);
     }
     mem_free(large);

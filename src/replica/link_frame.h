@@ -27,7 +27,7 @@ struct link_frame_parser {
     bool trusted;
     uint8_t header[LINK_FRAME_HEADER_BYTES];
     uint32_t header_count;
-    struct bytes_buf *buf;
+    struct skein_bytes_buf *buf;
     size_t count;
 };
 

@@ -141,7 +141,7 @@ kv_reply_scan(struct kv_reply_scan *scan, const uint8_t *data, size_t count, siz
 static int
 build_text(struct kv_reply *reply, const char *data, size_t count)
 {
-    struct bytes_buf *buf = bytes_try_new(count);
+    struct skein_bytes_buf *buf = bytes_try_new(count);
     if (!buf)
         return -SKEIN_ENOMEM;
     if (count)

@@ -11,11 +11,12 @@
 #include "base/usage.h"
 #include "core/failure.h"
 #include "core/fiber/fiber.h"
-#include "core/why.h"
 #include "http/h2/h2.h"
 #include "http/trace.h"
+#include "rpc/decoder_why.h"
 #include "rpc/gzip.h"
 #include "skein/timer.h"
+#include "skein/unstable/rpc.h"
 
 #define TEXT_BYTES_MAX 1024
 #define IDLE_NS (2 * SECOND_NS)
@@ -340,11 +341,12 @@ rpc_release_message(struct skein_rpc_call *call)
 __attribute__((noinline)) static int
 decode(struct skein_rpc_call *call)
 {
-    char why[SKEIN_WHY_BYTES];
-    why_begin(why);
+    char why[SKEIN_WHY_BYTES_MAX];
+    why[0] = '\0';
+    rpc_decoder_why = why;
     call->message =
         CALLBACK(call->method->codec->decode(incoming_type(call), call->in.data, call->in.end));
-    why_begin(NULL);
+    rpc_decoder_why = NULL;
     if (call->message)
         return 1;
     return rpc_end(call, SKEIN_RPC_INTERNAL, "%s",

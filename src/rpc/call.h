@@ -80,7 +80,6 @@ struct skein_rpc_call {
     struct rpc_replay replay;
     struct rpc_method_metrics *metrics; /* NULL once the end of the call is counted */
     uint64_t begun_ns;
-    uint64_t sending_until_ns; /* 0 until a send finds that the server has failed the call */
     bool wait_for_ready;
     size_t intercepted_count;
     bool head_received;

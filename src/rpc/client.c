@@ -42,9 +42,11 @@ rpc_channel_options_complete(const struct skein_rpc_channel_options *options)
 }
 
 int
-skein_rpc_channel_open(struct skein_rpc_channel **out_channel, const char *target,
-                       const struct skein_rpc_channel_options *options)
+skein_rpc_channel_open_why(struct skein_rpc_channel **out_channel, const char *target,
+                           const struct skein_rpc_channel_options *options,
+                           char out_why[SKEIN_WHY_BYTES_MAX])
 {
+    OPTIONS_CHECK(rpc_channel_options, options, out_why);
     const struct skein_rpc_channel_options own = rpc_channel_options_complete(options);
     options = &own;
     char address[RPC_TARGET_BYTES_MAX + sizeof("unix:@")];
@@ -52,12 +54,12 @@ skein_rpc_channel_open(struct skein_rpc_channel **out_channel, const char *targe
     bool is_unix = unix_address_of(target, address, sizeof(address));
     host = is_unix ? "localhost" : host ? host : target;
     if (!host[0] || strlen(target) > RPC_TARGET_BYTES_MAX || strpbrk(host, "/?#@ \t\r\n"))
-        return why_fail(-SKEIN_EINVALID,
+        return why_fail(out_why, -SKEIN_EINVALID,
                         "the target must be HOST:PORT, dns:///HOST:PORT, unix:PATH or "
                         "unix-abstract:NAME, not \"%.100s\"",
                         target);
     if (is_unix && (options->http.backend_count > 0 || options->http.connect))
-        return why_fail(-SKEIN_EINVALID,
+        return why_fail(out_why, -SKEIN_EINVALID,
                         "a Unix target cannot be combined with http.backends and http.connect");
     struct skein_rpc_channel *channel = mem_zalloc(sizeof(*channel));
     OBJECT_OPEN(channel);
@@ -75,23 +77,14 @@ skein_rpc_channel_open(struct skein_rpc_channel **out_channel, const char *targe
     }
     snprintf(channel->origin, sizeof(channel->origin), "http%s://%s", http.tls ? "s" : "", host);
     skein_budget_init(&channel->memory, NULL, UINT64_MAX);
-    int rc = skein_http_client_open(&channel->http, &http);
-    /* skein_retry_init cannot fail, because skein_http_client_open has checked the same options. */
+    int rc = skein_http_client_open_why(&channel->http, &http, out_why);
+    /* skein_retry_init cannot fail, because the HTTP client has checked the same options. */
     skein_assert(rc < 0 || skein_retry_init(&channel->retry, &http.pool.retry) == 0);
     if (rc < 0)
         mem_free(channel);
     else
         *out_channel = channel;
     return rc;
-}
-
-int
-skein_rpc_channel_open_why(struct skein_rpc_channel **out_channel, const char *target,
-                           const struct skein_rpc_channel_options *options,
-                           char out_why[SKEIN_WHY_BYTES])
-{
-    return WHY_EXPLAIN(out_why, skein_rpc_channel_open(out_channel, target, options),
-                       "cannot open a channel to %s", target);
 }
 
 void
@@ -205,8 +198,7 @@ count_end(struct skein_rpc_call *call)
  * because a server may discard the rest of a request, and a write that need not wait has no use for
  * the deadline. The call stays undecided, so that its responses and its status can still be read.
  *
- * A brief sender may finish after a failure, and any sender after OK, because released programs may
- * treat an error of skein_rpc_send as the result of their call.
+ * A sender may go on after the status OK, because the handler then did not need the rest.
  */
 static int
 check_receiver(struct skein_rpc_call *call)
@@ -218,11 +210,7 @@ check_receiver(struct skein_rpc_call *call)
         return 0;
     if (call->deadline_ns != SKEIN_NEVER && skein_now_ns() >= call->deadline_ns)
         return -SKEIN_ETIMEDOUT;
-    if (!status)
-        return 0;
-    if (call->sending_until_ns == 0)
-        call->sending_until_ns = skein_deadline_in(SECOND_NS);
-    return skein_now_ns() < call->sending_until_ns ? 0 : -EPIPE;
+    return status ? skein_rpc_code_error(rpc_code_parse(status)) : 0;
 }
 
 int
@@ -353,12 +341,11 @@ static int
 report_status(struct skein_rpc_call *call)
 {
     count_end(call);
-    rpc_blame_back_end(call, skein_rpc_code_error(call->code));
-    return call->code;
+    return rpc_blame_back_end(call, skein_rpc_code_error(call->code));
 }
 
 int
-skein_rpc_finish(struct skein_rpc_call *call)
+skein_rpc_wait(struct skein_rpc_call *call)
 {
     OBJECT_CHECK(call);
     await_end(call);
@@ -404,7 +391,7 @@ back_off(struct skein_rpc_call *call, uint32_t attempt_index)
 }
 
 int
-skein_rpc_unary(struct skein_rpc_call *call, const void *request, void **out_response)
+skein_rpc_request(struct skein_rpc_call *call, const void *request, void **out_response)
 {
     OBJECT_CHECK(call);
     OWNER_CHECK(call->shard);
@@ -455,20 +442,6 @@ skein_rpc_code_error(int code)
         [SKEIN_RPC_UNAUTHENTICATED] = -SKEIN_EIDENTITY,
     };
     return (unsigned)code < BASE_COUNT_OF(errors) ? errors[code] : -SKEIN_EUNKNOWN;
-}
-
-int
-skein_rpc_request(struct skein_rpc_call *call, const void *request, void **out_response)
-{
-    OBJECT_CHECK(call);
-    return skein_rpc_code_error(skein_rpc_unary(call, request, out_response));
-}
-
-int
-skein_rpc_wait(struct skein_rpc_call *call)
-{
-    OBJECT_CHECK(call);
-    return skein_rpc_code_error(skein_rpc_finish(call));
 }
 
 int

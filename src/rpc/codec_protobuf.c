@@ -6,6 +6,7 @@
 #include "core/failure.h"
 #include "core/fiber/fiber.h"
 #include "core/why.h"
+#include "rpc/decoder_why.h"
 #include "rpc/protobuf.h"
 #include "skein/rpc.h"
 
@@ -13,6 +14,8 @@
 #define DEPTH_MAX 100
 /* protobuf-c takes about 1 KiB of stack for each level, and any fiber has room for this many. */
 #define SHALLOW_DEPTH_MAX 4
+
+__thread char *rpc_decoder_why;
 
 struct decoding {
     const void *type;
@@ -42,21 +45,22 @@ check(const void *type, struct pb_bytes rest,
             continue;
         }
         if (!pb_next(&rest, &field))
-            return why_fail(-SKEIN_EPROTO, "a message is malformed, or of another type");
+            return why_fail(rpc_decoder_why, -SKEIN_EPROTO,
+                            "a message is malformed, or of another type");
         if (!field.bytes.data) /* a number */
             continue;
         struct skein_rpc_field kind = field_of(type, field.number);
         if (kind.string_name && memchr(field.bytes.data, '\0', field.bytes.count))
             return why_fail(
-                -SKEIN_EPROTO,
+                rpc_decoder_why, -SKEIN_EPROTO,
                 "the string \"%.100s\" (field %u) contains a NUL byte, which a C string "
                 "cannot hold; send such data as bytes",
                 kind.string_name, field.number);
         if (!kind.message_type)
             continue;
         if (depth == DEPTH_MAX)
-            return why_fail(-SKEIN_EPROTO, "a message is nested too deeply; the limit is %d levels",
-                            DEPTH_MAX);
+            return why_fail(rpc_decoder_why, -SKEIN_EPROTO,
+                            "a message is nested too deeply; the limit is %d levels", DEPTH_MAX);
         outer[depth].type = type;
         outer[depth].rest_bytes = rest.count;
         if (++depth > deepest)

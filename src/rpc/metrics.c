@@ -9,6 +9,7 @@
 #include "base/units.h"
 #include "core/sched/internal.h"
 #include "skein/metrics.h"
+#include "skein/unstable/rpc.h"
 
 /* The most methods that get their own metrics, counted separately for clients and servers. All
  * further methods share one set of series, which also counts calls of methods that a server does

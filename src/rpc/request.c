@@ -74,7 +74,7 @@ find_connection(struct skein_rpc_call *call, const struct skein_http_request *re
 static void
 connect_call(struct skein_rpc_call *call, uint64_t delay_ns)
 {
-    char url[URL_BYTES], why[SKEIN_WHY_BYTES] = "";
+    char url[URL_BYTES], why[SKEIN_WHY_BYTES_MAX] = "";
     struct skein_http_exchange *x = NULL;
     const struct skein_http_request request = {.method = "POST", .url = url, .out_why = why};
     int rc =

@@ -9,6 +9,8 @@
 #include <cmocka.h>
 
 #include "base/units.h"
+#include "skein/unstable/rpc.h"
+#include "tests/support/rpc_calls.h"
 #ifdef HAVE_JANSSON
 #include <jansson.h>
 #endif
@@ -148,7 +150,7 @@ stream_with_one_fiber(void)
     s.has_news = false;
     CHECK(&check, skein_rpc_send(call, BYTES("bye")) == 0);
     CHECK(&check, skein_rpc_recv(call, &message) == 1 && is(message, "bye"));
-    CHECK(&check, skein_rpc_finish(call) == SKEIN_RPC_OK);
+    CHECK(&check, wait_status(call) == SKEIN_RPC_OK);
     skein_rpc_close(call);
 }
 
@@ -211,7 +213,7 @@ code_of(const struct skein_rpc_method *method, const struct skein_rpc_bytes *req
     void *response;
     s.run_count = 0;
     struct skein_rpc_call *call = skein_rpc_open(s.channel, method, skein_deadline_in(timeout_ns));
-    int code = skein_rpc_unary(call, request, &response);
+    int code = request_status(call, request, &response);
     const struct skein_rpc_bytes *got = response;
     CHECK(&check, code != SKEIN_RPC_OK ? !got
                                        : got->count == request->count &&
@@ -287,7 +289,7 @@ metadata(void)
     CHECK(&check, skein_rpc_add_metadata(call, "a", "b\r\nc: d", 7) == -SKEIN_EINVALID);
     CHECK(&check, skein_rpc_add_metadata(call, "grpc-status", "0", 1) == -SKEIN_EINVALID);
     CHECK(&check, skein_rpc_add_metadata(call, "token-bin", "\0\xff\n\1", 4) == 0);
-    CHECK(&check, skein_rpc_unary(call, BYTES("fail"), &response) == SKEIN_RPC_ABORTED);
+    CHECK(&check, request_status(call, BYTES("fail"), &response) == SKEIN_RPC_ABORTED);
     CHECK(&check, strcmp(skein_rpc_status_message(call), " 100%\r\nx: \xc3\xa9 ") == 0);
     const char *seen = skein_rpc_metadata(call, "seen-bin", &count);
     CHECK(&check, seen && count == 4 && memcmp(seen, "\0\xff\n\1", 4) == 0);
@@ -296,14 +298,14 @@ metadata(void)
     skein_rpc_close(call);
     call = skein_rpc_open(s.channel, &echo_method, SKEIN_NEVER);
     CHECK(&check, skein_rpc_add_metadata(call, "token-bin", "!", 1) == 0);
-    CHECK(&check, skein_rpc_unary(call, BYTES("x"), &response) == SKEIN_RPC_UNAUTHENTICATED);
+    CHECK(&check, request_status(call, BYTES("x"), &response) == SKEIN_RPC_UNAUTHENTICATED);
     skein_rpc_close(call);
     /* Too much metadata neither costs the status nor hides behind another error. */
     static const char large[30000];
     CHECK(&check, code_of(&echo_method, BYTES("details"), SECOND_NS) == SKEIN_RPC_ABORTED);
     call = skein_rpc_open(s.channel, &echo_method, SKEIN_NEVER);
     CHECK(&check, skein_rpc_add_metadata(call, "a-bin", large, sizeof(large)) == 0);
-    CHECK(&check, skein_rpc_unary(call, BYTES("x"), &response) == SKEIN_RPC_UNKNOWN);
+    CHECK(&check, request_status(call, BYTES("x"), &response) == SKEIN_RPC_UNKNOWN);
     CHECK(&check, strstr(skein_rpc_status_message(call), "metadata is too large"));
     skein_rpc_close(call);
 }
@@ -337,7 +339,7 @@ streams(void)
     while (skein_rpc_recv(call, &message) == 1)
         CHECK(&check, ((struct skein_rpc_bytes *)message)->count == 3 * count++);
     skein_scope_join(&scope);
-    CHECK(&check, count == 1000 && skein_rpc_finish(call) == SKEIN_RPC_OK);
+    CHECK(&check, count == 1000 && wait_status(call) == SKEIN_RPC_OK);
     skein_rpc_close(call);
 
     /* An idle stream stays open, and a cancellation reaches both ends. */
@@ -345,7 +347,7 @@ streams(void)
     CHECK(&check, skein_spawn(&scope, "canceller", cancel_later, call, SKEIN_STACK_SMALL) == 0);
     CHECK(&check, skein_rpc_recv(call, &message) == 1);
     CHECK(&check, skein_rpc_recv(call, &message) < 0);
-    CHECK(&check, scope.live_count == 0 && skein_rpc_finish(call) == SKEIN_RPC_CANCELLED);
+    CHECK(&check, scope.live_count == 0 && wait_status(call) == SKEIN_RPC_CANCELLED);
     skein_scope_join(&scope);
     skein_rpc_close(call);
     skein_sleep(skein_deadline_in(SECOND_NS));
@@ -383,11 +385,11 @@ heads(void)
     CHECK(&check, skein_rpc_send(call, BYTES("head")) == 0 && skein_rpc_await_head(call) == 0);
     CHECK(&check, skein_rpc_metadata(call, "early", NULL) && skein_now_ns() < begun_ns + SECOND_NS);
     CHECK(&check, skein_rpc_recv(call, &message) == 1 && is(message, "head"));
-    CHECK(&check, skein_rpc_finish(call) == SKEIN_RPC_OK);
+    CHECK(&check, wait_status(call) == SKEIN_RPC_OK);
     skein_rpc_close(call);
     /* A head with metadata is not trailers-only. */
     call = skein_rpc_open(s.channel, &echo_method, SKEIN_NEVER);
-    CHECK(&check, skein_rpc_unary(call, BYTES("metadata only"), &message) == SKEIN_RPC_NOT_FOUND);
+    CHECK(&check, request_status(call, BYTES("metadata only"), &message) == SKEIN_RPC_NOT_FOUND);
     struct skein_http_exchange *x = skein_rpc_exchange(call);
     CHECK(&check, skein_http_header(x, "early") && skein_http_trailer(x, "grpc-status"));
     skein_rpc_close(call);
@@ -401,7 +403,7 @@ pushing_back(void)
         void *message;
         struct skein_rpc_call *call = skein_rpc_open(s.channel, &echo_method, SKEIN_NEVER);
         const void *request = has_head ? BYTES("head, and trailers") : BYTES("trailers");
-        CHECK(&check, skein_rpc_unary(call, request, &message) == SKEIN_RPC_ABORTED);
+        CHECK(&check, request_status(call, request, &message) == SKEIN_RPC_ABORTED);
         CHECK(&check, strcmp(skein_rpc_status_message(call), "busy") == 0);
         const struct skein_http_field *fields;
         CHECK(&check, skein_http_trailers(skein_rpc_exchange(call), &fields) == (has_head ? 4 : 0));
@@ -459,12 +461,12 @@ unread_requests(void)
     struct skein_rpc_channel_options options = SKEIN_RPC_CHANNEL_OPTIONS_INIT;
     struct skein_rpc_channel *channel;
     options.http.connect = connect_curt;
-    skein_assert(skein_rpc_channel_open(&channel, "t:1", &options) == 0);
+    skein_assert(skein_rpc_channel_open_why(&channel, "t:1", &options, NULL) == 0);
     for (int i = 0; i < 3; i++) {
         struct skein_rpc_call *call = skein_rpc_open(channel, i < 2 ? &chat_method : &echo_method,
                                                      skein_deadline_in(10 * SECOND_NS));
         CHECK(&check, skein_rpc_send(call, &large) < 0);
-        CHECK(&check, skein_rpc_finish(call) == SKEIN_RPC_PERMISSION_DENIED);
+        CHECK(&check, wait_status(call) == SKEIN_RPC_PERMISSION_DENIED);
         skein_rpc_close(call);
     }
     skein_rpc_channel_close(channel);
@@ -488,14 +490,16 @@ slow_senders(void)
     void *message;
     struct skein_rpc_call *call = skein_rpc_open(s.channel, &chat_method, SKEIN_NEVER);
     CHECK(&check, skein_rpc_add_metadata(call, "token-bin", "x", 1) == 0);
-    CHECK(&check, send_slowly(call) < 15);
-    CHECK(&check, skein_rpc_finish(call) == SKEIN_RPC_UNAUTHENTICATED);
+    CHECK(&check, skein_rpc_send(call, BYTES("x")) == 0 &&
+                      skein_sleep(skein_deadline_in(100 * MS_NS)) == 0);
+    CHECK(&check, skein_rpc_send(call, BYTES("x")) == -SKEIN_EIDENTITY);
+    CHECK(&check, wait_status(call) == SKEIN_RPC_UNAUTHENTICATED);
     skein_rpc_close(call);
 
     call = skein_rpc_open(s.channel, &chat_method, skein_deadline_in(250 * MS_NS));
     CHECK(&check, send_slowly(call) == 3);
     CHECK(&check, skein_rpc_recv(call, &message) == 1 && is(message, "hello"));
-    CHECK(&check, skein_rpc_finish(call) == SKEIN_RPC_DEADLINE_EXCEEDED);
+    CHECK(&check, wait_status(call) == SKEIN_RPC_DEADLINE_EXCEEDED);
     skein_rpc_close(call);
 
     /* This handler returns OK after one message, and its client may still send the rest. */
@@ -503,7 +507,7 @@ slow_senders(void)
     skein_waitq_init(&s.news);
     call = skein_rpc_open(s.channel, &feed_method, SKEIN_NEVER);
     CHECK(&check, skein_rpc_recv(call, &message) == 1);
-    CHECK(&check, send_slowly(call) == 50 && skein_rpc_finish(call) == SKEIN_RPC_OK);
+    CHECK(&check, send_slowly(call) == 50 && wait_status(call) == SKEIN_RPC_OK);
     skein_rpc_close(call);
 }
 
@@ -523,12 +527,12 @@ cancelling_before_a_retry(void)
     void *response;
     options.http.connect = connect_pipe;
     options.http.pool.retry.delay_ns = options.http.pool.retry.delay_ns_max = 1000 * SECOND_NS;
-    skein_assert(skein_rpc_channel_open(&channel, "t:1", &options) == 0);
+    skein_assert(skein_rpc_channel_open_why(&channel, "t:1", &options, NULL) == 0);
     struct skein_rpc_call *call = skein_rpc_open(channel, &safe_method, SKEIN_NEVER);
     uint64_t late_ns = skein_deadline_in(2 * SECOND_NS);
     skein_scope_init(&scope);
     skein_assert(skein_spawn(&scope, "cancel", cancel_in_a_moment, call, SKEIN_STACK_SMALL) == 0);
-    CHECK(&check, skein_rpc_unary(call, BYTES("stale"), &response) == SKEIN_RPC_CANCELLED);
+    CHECK(&check, request_status(call, BYTES("stale"), &response) == SKEIN_RPC_CANCELLED);
     CHECK(&check, skein_now_ns() < late_ns);
     skein_scope_join(&scope);
     skein_rpc_close(call);
@@ -561,7 +565,7 @@ refused_calls(void)
         CHECK(&check, skein_rpc_recv(call, &message) == 1 && is(message, "hello"));
         CHECK(&check, skein_rpc_recv(call, &message) == 1 && is(message, "a"));
         CHECK(&check, skein_rpc_recv(call, &message) == 1 && is(message, "b"));
-        CHECK(&check, skein_rpc_recv(call, &message) == 0 && skein_rpc_finish(call) == 0);
+        CHECK(&check, skein_rpc_recv(call, &message) == 0 && wait_status(call) == 0);
         skein_scope_join(&scope);
         skein_rpc_close(call);
     }
@@ -589,9 +593,10 @@ waiting_for_ready(void)
     options.http.connect = connect_pipe;
     options.wait_for_ready = true;
     skein_scope_init(&scope);
-    CHECK(&check, skein_rpc_channel_open(&channel, "unix:/a", &options) == -SKEIN_EINVALID);
-    CHECK(&check, skein_rpc_channel_open(&channel, "unix:", NULL) == -SKEIN_EINVALID);
-    skein_assert(skein_rpc_channel_open(&channel, "unix:1", &options) == 0);
+    CHECK(&check,
+          skein_rpc_channel_open_why(&channel, "unix:/a", &options, NULL) == -SKEIN_EINVALID);
+    CHECK(&check, skein_rpc_channel_open_why(&channel, "unix:", NULL, NULL) == -SKEIN_EINVALID);
+    skein_assert(skein_rpc_channel_open_why(&channel, "unix:1", &options, NULL) == 0);
     for (size_t i = 0; i < BASE_COUNT_OF(rows); i++) {
         void *response;
         struct skein_rpc_call *call =
@@ -602,7 +607,7 @@ waiting_for_ready(void)
         if (rows[i].cancel)
             CHECK(&check,
                   skein_spawn(&scope, "cancel", cancel_later, call, SKEIN_STACK_SMALL) == 0);
-        CHECK(&check, skein_rpc_unary(call, BYTES("x"), &response) == rows[i].code);
+        CHECK(&check, request_status(call, BYTES("x"), &response) == rows[i].code);
         CHECK(&check,
               rows[i].code == SKEIN_RPC_OK || rows[i].cancel ||
                   strstr(skein_rpc_status_message(call), "unix port 1: Connection refused"));
@@ -613,11 +618,11 @@ waiting_for_ready(void)
     void *response;
     uint64_t deadline_ns = skein_deadline_in(10 * SECOND_NS);
     skein_rpc_channel_close(channel);
-    skein_assert(skein_rpc_channel_open(&channel, "unix:1", &options) == 0);
+    skein_assert(skein_rpc_channel_open_why(&channel, "unix:1", &options, NULL) == 0);
     s.refusal_count = 1000;
     skein_shield(true);
     struct skein_rpc_call *call = skein_rpc_open(channel, &echo_method, deadline_ns);
-    CHECK(&check, skein_rpc_unary(call, BYTES("x"), &response) == SKEIN_RPC_DEADLINE_EXCEEDED);
+    CHECK(&check, request_status(call, BYTES("x"), &response) == SKEIN_RPC_DEADLINE_EXCEEDED);
     CHECK(&check, skein_now_ns() == deadline_ns);
     skein_shield(false);
     s.refusal_count = 0;
@@ -650,7 +655,7 @@ malformed_requests(void)
     struct skein_http_client_options options = SKEIN_HTTP_CLIENT_OPTIONS_INIT;
     options.protocol = SKEIN_HTTP_2;
     options.connect = connect_pipe;
-    skein_assert(skein_http_client_open(&client, &options) == 0);
+    skein_assert(skein_http_client_open_why(&client, &options, NULL) == 0);
     for (size_t i = 0; i < BASE_COUNT_OF(rows); i++) {
         const struct skein_http_field headers[] = {{"content-type", "application/grpc"},
                                                    rows[i].extra};
@@ -704,7 +709,7 @@ json_codec(void)
     json_t *request = json_pack("{s:[i,s]}", "a", 1, "\"]");
     CHECK(&check, skein_rpc_server_add(s.server, &method, echo_json, NULL) == 0);
     struct skein_rpc_call *call = skein_rpc_open(s.channel, &method, SKEIN_NEVER);
-    CHECK(&check, skein_rpc_unary(call, request, &response) == 0 && json_equal(request, response));
+    CHECK(&check, request_status(call, request, &response) == 0 && json_equal(request, response));
     skein_rpc_close(call);
     json_decref(request);
     CHECK(&check, code_of(&raw, &(struct skein_rpc_bytes){deep, sizeof(deep)}, SECOND_NS) ==
@@ -735,7 +740,7 @@ all_cases(void *compress)
     channel.interceptors = &interceptor;
     channel.interceptor_count = 1;
     skein_assert(skein_http_server_start(&s.http, &http, NULL) == 0);
-    skein_assert(skein_rpc_channel_open(&s.channel, "t:1", &channel) == 0);
+    skein_assert(skein_rpc_channel_open_why(&s.channel, "t:1", &channel, NULL) == 0);
     statuses();
     metadata();
     streams();

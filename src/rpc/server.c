@@ -27,6 +27,7 @@ rpc_server_options_complete(const struct skein_rpc_server_options *options)
 struct skein_rpc_server *
 skein_rpc_server_open(const struct skein_rpc_server_options *options)
 {
+    OPTIONS_REQUIRE(rpc_server_options, options);
     const struct skein_rpc_server_options own = rpc_server_options_complete(options);
     options = &own;
     struct skein_rpc_server *server = mem_zalloc(sizeof(*server));

@@ -10,6 +10,7 @@
 #include "base/amount.h"
 #include "base/callback.h"
 #include "base/mem.h"
+#include "base/options.h"
 #include "core/fiber/fiber.h"
 #include "core/process/plugin.h"
 #include "core/why.h"
@@ -75,6 +76,7 @@ int
 skein_table_open(struct skein_table **out_table, const struct skein_table_options *options,
                  char out_why[SKEIN_WHY_BYTES_MAX])
 {
+    OPTIONS_CHECK(table_options, options, out_why);
     struct table *inner = NULL;
     char why[SKEIN_WHY_BYTES_MAX] = "out of memory";
     int rc =

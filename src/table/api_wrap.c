@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Adapts a program's own table (struct skein_table_ops) to the interface of table/table.h. */
 #include "base/mem.h"
+#include "base/options.h"
 #include "table/api.h"
 
 struct wrapped {
@@ -196,6 +197,7 @@ static const struct table_disk_ops disk_ops = {
 struct skein_table *
 skein_table_wrap(const struct skein_table_ops *ops, void *state)
 {
+    OPTIONS_REQUIRE(table_ops, ops);
     USAGE_NOT_NULL(ops);
     USAGE_REQUIRE(ops->close && ops->get && ops->put && ops->remove && ops->clear && ops->stats &&
                       ops->snapshot && ops->cursor_open && ops->cursor_next && ops->cursor_close &&

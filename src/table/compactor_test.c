@@ -290,7 +290,7 @@ main(void)
     for (size_t i = 0; i < sizeof(text); i++)
         text[i] = (uint8_t)(1 + draw(255));
     struct skein_runtime_options options = SKEIN_RUNTIME_OPTIONS_INIT;
-    char why[SKEIN_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     int result;
     options.shard_count = 1;
     options.pin = false;

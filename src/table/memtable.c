@@ -116,7 +116,7 @@ lend_copy(struct memtable *table, const struct record *record)
         bytes_unref(&(struct bytes){.buf = table->loan});
         table->loan = bytes_new(RECORD_UNPACKED_BYTES);
     }
-    struct bytes_buf *loan = table->loan;
+    struct skein_bytes_buf *loan = table->loan;
     loan->refs++;
     return (struct bytes){
         .buf = loan, .data = loan->data, .count = record_unpack(record, loan->data)};

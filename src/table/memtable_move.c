@@ -44,7 +44,7 @@ on_node_moved(struct memtable *table, const struct node *from, struct node *to)
 static struct record *
 record_in(void *block)
 {
-    return (struct record *)((struct bytes_buf *)block)->data;
+    return (struct record *)((struct skein_bytes_buf *)block)->data;
 }
 
 size_t

@@ -11,8 +11,9 @@
 static bool
 fits_heap(const struct slabs *slabs, size_t data_bytes)
 {
-    return slabs->heap && sizeof(struct bytes_buf) + sizeof(struct large_record) + data_bytes <=
-                              HEAP_BLOCK_BYTES_MAX;
+    return slabs->heap &&
+           sizeof(struct skein_bytes_buf) + sizeof(struct large_record) + data_bytes <=
+               HEAP_BLOCK_BYTES_MAX;
 }
 
 /* Returns whether a record may reference @value's buffer instead of copying it. The buffer may be
@@ -38,7 +39,7 @@ record_copies_for_heap(const struct slabs *slabs, size_t key_bytes, struct bytes
 }
 
 static bool
-is_in_heap(const struct bytes_buf *buf)
+is_in_heap(const struct skein_bytes_buf *buf)
 {
     return buf->capacity_bytes == BYTES_OWNED;
 }
@@ -46,7 +47,7 @@ is_in_heap(const struct bytes_buf *buf)
 static size_t
 capacity_bytes(const struct record *record)
 {
-    const struct bytes_buf *buf = record_buf(record);
+    const struct skein_bytes_buf *buf = record_buf(record);
     return is_in_heap(buf) ? heap_block_bytes(buf) - sizeof(*buf) : buf->capacity_bytes;
 }
 
@@ -72,7 +73,7 @@ set_packed_value(struct record *record, struct bytes value, size_t zero_bytes)
 
 /* Allocates a large record's buffer from the heap. It falls back to malloc, which may still have a
  * free block when the heap cannot grow. */
-static struct bytes_buf *
+static struct skein_bytes_buf *
 new_buffer(const struct slabs *slabs, size_t data_bytes)
 {
     size_t bytes = sizeof(struct large_record) + data_bytes;
@@ -80,17 +81,17 @@ new_buffer(const struct slabs *slabs, size_t data_bytes)
         return bytes_try_new(bytes);
     if (mem_try_fails())
         return NULL;
-    struct bytes_buf *buf = heap_acquire(slabs->heap, HEAP_RECORD, sizeof(*buf) + bytes);
+    struct skein_bytes_buf *buf = heap_acquire(slabs->heap, HEAP_RECORD, sizeof(*buf) + bytes);
     if (!buf)
         return bytes_try_new(bytes);
-    *buf = (struct bytes_buf){.refs = 1, .capacity_bytes = BYTES_OWNED};
+    *buf = (struct skein_bytes_buf){.refs = 1, .capacity_bytes = BYTES_OWNED};
     return buf;
 }
 
 static struct large_record *
 new_large(const struct slabs *slabs, const void *key, size_t key_bytes, size_t data_bytes)
 {
-    struct bytes_buf *buf = new_buffer(slabs, data_bytes);
+    struct skein_bytes_buf *buf = new_buffer(slabs, data_bytes);
     if (!buf)
         return NULL;
     struct large_record *large = (struct large_record *)(void *)buf->data;
@@ -248,8 +249,8 @@ record_memory_bytes(const struct record *record)
     if (record_is_packed(record))
         return slab_slot_bytes(record->key_bytes, record->stored_bytes);
     const struct bytes *external = record_external(record);
-    size_t own = sizeof(struct bytes_buf) + capacity_bytes(record);
-    return own + (external ? sizeof(struct bytes_buf) + external->buf->capacity_bytes : 0);
+    size_t own = sizeof(struct skein_bytes_buf) + capacity_bytes(record);
+    return own + (external ? sizeof(struct skein_bytes_buf) + external->buf->capacity_bytes : 0);
 }
 
 static void
@@ -261,7 +262,7 @@ drop_orphan(struct bytes_owned *owned)
 /* Hands a freed record's buffer to its remaining readers. They see only the value, so the record's
  * header can be overwritten with the data that bytes_unref needs. */
 static void
-leave_to_readers(struct bytes_buf *buf)
+leave_to_readers(struct skein_bytes_buf *buf)
 {
     _Static_assert(sizeof(struct bytes_owned) <= sizeof(*buf) + sizeof(struct large_record),
                    "it ends before the key");

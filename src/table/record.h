@@ -79,10 +79,10 @@ record_large(const struct record *record)
     return (struct large_record *)(uintptr_t)record;
 }
 
-static inline struct bytes_buf *
+static inline struct skein_bytes_buf *
 record_buf(const struct record *record)
 {
-    return BASE_CONTAINER_OF(record, struct bytes_buf, data);
+    return BASE_CONTAINER_OF(record, struct skein_bytes_buf, data);
 }
 
 static inline const uint8_t *

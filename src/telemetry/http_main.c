@@ -60,8 +60,7 @@ close_exporters(void *local)
 }
 
 int
-skein_http_main_with_extras(const struct skein_http_main_options *options,
-                            const struct skein_http_main_extras *extras)
+skein_http_main_with(const struct skein_http_main_options *options)
 {
     /* `close` runs on all shards at once, so their waits for the collector do not add up. */
     static const struct http_telemetry telemetry = {.ops = {.bytes = sizeof(struct exporters),
@@ -69,11 +68,5 @@ skein_http_main_with_extras(const struct skein_http_main_options *options,
                                                             .close = finish_exports,
                                                             .stop = close_exporters},
                                                     .on_drained = flush_metrics};
-    return http_main_service(options, extras, &telemetry);
-}
-
-int
-skein_http_main_with(const struct skein_http_main_options *options)
-{
-    return skein_http_main_with_extras(options, NULL);
+    return http_main_service(options, &telemetry);
 }

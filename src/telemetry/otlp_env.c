@@ -481,7 +481,7 @@ skein_telemetry_open_otlp(struct skein_telemetry **out_telemetry, const char *se
     read_schedule(&options);
     if (options.exporter.export_metrics)
         check_metric_forms();
-    rc = skein_telemetry_open(out_telemetry, &options);
+    rc = skein_telemetry_open_why(out_telemetry, &options, NULL);
     if (rc < 0)
         snprintf(out_why, 512, "cannot start exporting: %s", skein_error_text(rc));
     else

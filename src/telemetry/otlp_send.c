@@ -28,7 +28,7 @@ otlp_target_connect(struct otlp_target *target, const struct skein_tls_options *
     options.redirect_count_max = 0; /* the headers often hold an API key */
     options.body_bytes_max = RESPONSE_BYTES_MAX;
     skein_waitq_init(&target->hurried);
-    return skein_http_client_open(&target->client, &options);
+    return skein_http_client_open_why(&target->client, &options, NULL);
 }
 
 void
@@ -156,7 +156,7 @@ attempt(struct otlp_target *target, const struct skein_http_request *request, ui
     struct skein_http_exchange *x;
     const char *response;
     size_t bytes;
-    char why[SKEIN_WHY_BYTES] = "";
+    char why[SKEIN_WHY_BYTES_MAX] = "";
     struct skein_http_request explained = *request;
     explained.out_why = why;
     int rc = skein_http_fetch(target->client, &explained, &x, deadline_ns);

@@ -162,7 +162,7 @@ run_metrics(void *arg)
         why_collect(&telemetry->metrics.why);
         int rc = 0;
         if (!snapshot) {
-            snapshot = skein_snapshot_open();
+            snapshot = skein_metrics_snapshot_open();
             rc = skein_metrics_gather(snapshot, deadline_ns);
         }
         if (rc == 0)
@@ -200,12 +200,12 @@ start_tracing(struct skein_telemetry *telemetry)
 }
 
 static int
-check(const struct skein_telemetry_options *options)
+check(const struct skein_telemetry_options *options, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     if (!(options->sample_ratio >= 0 && options->sample_ratio <= 1))
-        return why_fail(-SKEIN_EINVALID, "sample_ratio is 0 to 1");
+        return why_fail(out_why, -SKEIN_EINVALID, "sample_ratio is 0 to 1");
     if (options->queue_spans_max > QUEUE_SPANS_MAX)
-        return why_fail(-SKEIN_EINVALID, "queue_spans_max must be at most 1048576");
+        return why_fail(out_why, -SKEIN_EINVALID, "queue_spans_max must be at most 1048576");
     return 0;
 }
 
@@ -229,11 +229,16 @@ telemetry_options_complete(const struct skein_telemetry_options *options)
 }
 
 int
-skein_telemetry_open(struct skein_telemetry **out_telemetry,
-                     const struct skein_telemetry_options *options)
+skein_telemetry_open_why(struct skein_telemetry **out_telemetry,
+                         const struct skein_telemetry_options *options,
+                         char out_why[SKEIN_WHY_BYTES_MAX])
 {
+    OPTIONS_CHECK(telemetry_options, options, out_why);
     const struct skein_telemetry_options own = telemetry_options_complete(options);
     options = &own;
+    int rc = check(options, out_why);
+    if (rc < 0)
+        return rc;
     struct skein_telemetry *telemetry = mem_alloc(sizeof(*telemetry));
     *telemetry = (struct skein_telemetry){.shard = skein_shard_current(),
                                           .options = *options,
@@ -245,25 +250,16 @@ skein_telemetry_open(struct skein_telemetry **out_telemetry,
     skein_waitq_init(&telemetry->changed);
     skein_waitq_init(&telemetry->tracer.filled);
     open_metrics(telemetry);
-    int rc = check(options);
-    if (rc == 0 && options->exporter.export_spans)
+    if (options->exporter.export_spans)
         rc = start_tracing(telemetry);
     if (rc == 0 && options->exporter.export_metrics && skein_shard_index() == 0)
         rc = start(telemetry, "telemetry-metrics", run_metrics);
-    if (rc < 0)
+    if (rc < 0) {
         skein_telemetry_close(telemetry, 0);
-    else
-        *out_telemetry = telemetry;
-    return rc;
-}
-
-int
-skein_telemetry_open_why(struct skein_telemetry **out_telemetry,
-                         const struct skein_telemetry_options *options,
-                         char out_why[SKEIN_WHY_BYTES])
-{
-    return WHY_EXPLAIN(out_why, skein_telemetry_open(out_telemetry, options),
-                       "cannot start telemetry");
+        return why_fail_code(out_why, rc, "cannot start telemetry");
+    }
+    *out_telemetry = telemetry;
+    return 0;
 }
 
 void
@@ -278,7 +274,7 @@ telemetry_flush_metrics(struct skein_telemetry *telemetry, uint64_t deadline_ns)
     if (!telemetry || !telemetry->options.exporter.export_metrics)
         return;
     skein_assert(!telemetry->flushed);
-    struct skein_snapshot *snapshot = skein_snapshot_open();
+    struct skein_snapshot *snapshot = skein_metrics_snapshot_open();
     if (skein_metrics_gather(snapshot, deadline_ns) < 0) {
         skein_snapshot_close(snapshot);
         return;

@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "base/mem.h"
+#include "base/options.h"
 #include "base/units.h"
 #include "skein/fiber.h"
 #include "testkit/load/load.h"
@@ -288,6 +289,7 @@ skein_load_run(struct skein_load_target *target, const struct skein_load_options
                struct skein_load_result *out_result, char out_why[WHY_BYTES])
 {
     *out_result = (struct skein_load_result){0};
+    OPTIONS_CHECK(load_options, options, out_why);
     if (options)
         out_result->options = *options;
     options = &out_result->options;

@@ -84,7 +84,7 @@ int
 load_open_dns(struct skein_dns **out_dns, char out_why[WHY_BYTES])
 {
     static const struct skein_dns_options options = SKEIN_DNS_OPTIONS_INIT;
-    int rc = skein_dns_open(out_dns, &options);
+    int rc = skein_dns_open_why(out_dns, &options, NULL);
     return rc < 0 ? FAIL_WITH(rc, out_why, "no resolver: %s", skein_error_text(rc)) : 0;
 }
 

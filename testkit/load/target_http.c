@@ -57,7 +57,7 @@ http_connect(struct skein_load_target *base, void **out_connection, uint64_t dea
     struct connection *c = mem_zalloc(sizeof(*c));
     struct skein_http_exchange *x = NULL;
     c->target = target;
-    int rc = skein_http_client_open(&c->client, &target->options);
+    int rc = skein_http_client_open_why(&c->client, &target->options, NULL);
     if (rc < 0 && target->tls.ca_file)
         snprintf(out_why, WHY_BYTES, "%.100s: %s", target->tls.ca_file, skein_error_text(rc));
     else if (rc == 0 && (rc = skein_http_begin(c->client, &target->request, &x, deadline_ns)) < 0)

@@ -299,10 +299,10 @@ load_open_resp(struct skein_load_target **out_target, const struct skein_load_re
     int rc = parse_url(target, request->url, out_why);
     if (rc == 0 && strncasecmp(request->url, "rediss", strlen("rediss")) == 0) {
         struct skein_tls_options options = SKEIN_TLS_OPTIONS_INIT;
-        struct skein_tls_error error;
+        char why[SKEIN_WHY_BYTES_MAX];
         options.ca_file = request->ca_file;
-        if ((rc = skein_tls_open(&target->tls, &options, &error)) < 0)
-            snprintf(out_why, WHY_BYTES, "%.*s", WHY_BYTES - 1, error.text);
+        if ((rc = skein_tls_open_why(&target->tls, &options, why)) < 0)
+            snprintf(out_why, WHY_BYTES, "%.*s", WHY_BYTES - 1, why);
     }
     rc = rc < 0 ? rc : encode_batch(target, request, out_why);
     rc = rc < 0 ? rc : load_open_dns(&target->dns, out_why);

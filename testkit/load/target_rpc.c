@@ -37,9 +37,11 @@ call_method(struct connection *c, const struct skein_rpc_method *method,
             0)
             snprintf(out_why, WHY_BYTES, "%.64s is not valid gRPC metadata", field->name);
     }
-    if (rc == 0 && (rc = skein_rpc_unary(call, message, &response)) != SKEIN_RPC_OK)
+    if (rc == 0 && skein_rpc_request(call, message, &response) < 0) {
+        rc = skein_rpc_status(call);
         snprintf(out_why, WHY_BYTES, "%s: %.200s", skein_rpc_code_name(rc),
                  skein_rpc_status_message(call));
+    }
     skein_rpc_close(call);
     return rc;
 }
@@ -76,7 +78,7 @@ rpc_connect(struct skein_load_target *base, void **out_connection, uint64_t dead
     options.message_bytes_max = LOAD_MESSAGE_BYTES_MAX;
     options.http = load_http_options(c->target->dns);
     options.http.tls = c->target->secure ? &c->target->tls : NULL;
-    int rc = skein_rpc_channel_open(&c->channel, c->target->address, &options);
+    int rc = skein_rpc_channel_open_why(&c->channel, c->target->address, &options, NULL);
     if (rc < 0 && c->target->tls.ca_file)
         snprintf(out_why, WHY_BYTES, "%.100s: %s", c->target->tls.ca_file, skein_error_text(rc));
     rc = rc < 0 ? rc

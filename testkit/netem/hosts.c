@@ -11,6 +11,7 @@
 #include <sys/ioctl.h>
 #include <unistd.h>
 
+#include "base/options.h"
 #include "testkit/netem/netem.h"
 #include "testkit/system.h"
 
@@ -105,6 +106,7 @@ int
 skein_netem_open(struct skein_netem **out_netem, const struct skein_netem_options *options,
                  char out_why[WHY_BYTES])
 {
+    OPTIONS_CHECK(netem_options, options, out_why);
     const struct netem_preset *preset = NULL;
     struct skein_netem *netem;
     *out_netem = NULL;

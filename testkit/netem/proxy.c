@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "base/mem.h"
+#include "base/options.h"
 #include "testkit/netem/netem.h"
 #include "testkit/system.h"
 
@@ -306,6 +307,7 @@ skein_netem_open_proxy(struct skein_netem **out_netem,
                        char out_why[WHY_BYTES])
 {
     static const char *const names[] = {"client", "server"};
+    OPTIONS_CHECK(netem_proxy_options, options, out_why);
     int rc = netem_new(out_netem, names, 2, options->seed, out_why);
     if (rc < 0)
         return rc;

@@ -16,6 +16,7 @@
 #include <unistd.h>
 
 #include "base/mem.h"
+#include "base/options.h"
 #include "base/units.h"
 #include "base/usage.h"
 #include "testkit/prop/prop.h"
@@ -251,6 +252,7 @@ int
 skein_prop_check(const char *name, void (*property)(struct skein_prop *t, void *arg), void *arg,
                  const struct skein_prop_options *options)
 {
+    OPTIONS_CHECK(prop_options, options, NULL);
     struct skein_prop t = {.property = property, .arg = arg};
     struct skein_prop_options *o = &t.options;
     if (options)

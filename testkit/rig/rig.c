@@ -7,6 +7,7 @@
 #include <string.h>
 #include <sys/stat.h>
 
+#include "base/options.h"
 #include "base/usage.h"
 #include "base/wire.h"
 #include "skein/net.h"
@@ -18,6 +19,7 @@ int
 skein_rig_open(struct skein_rig **out_rig, const struct skein_rig_options *options,
                char out_why[WHY_BYTES])
 {
+    OPTIONS_CHECK(rig_options, options, out_why);
     *out_rig = NULL;
     if (system_is_simulated())
         return FAIL_WITH(-ENOSYS, out_why,

@@ -2,6 +2,7 @@
 /* Rounds of faults from a seed. */
 #include <string.h>
 
+#include "base/options.h"
 #include "base/prng.h"
 #include "base/usage.h"
 #include "testkit/rig/rig.h"
@@ -90,6 +91,7 @@ skein_fault_run(struct skein_rig *rig, const struct skein_fault_options *options
 {
     OBJECT_CHECK(rig);
     OBJECT_CHECK_OR_NULL(report);
+    OPTIONS_CHECK(fault_options, options, NULL);
     struct schedule s = {rig, options};
     prng_init(&s.prng, options->seed);
     for (; s.victim_count < RIG_SERVICE_COUNT_MAX; s.victim_count++) {

@@ -38,7 +38,7 @@ workload_main(struct skein_sim *sim, void *arg)
 static void
 run_in_place(struct api_case one)
 {
-    char why[SKEIN_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     int result;
     struct skein_sim_result outcome;
     const struct skein_runtime_options real = {.shard_count = 1};

@@ -288,8 +288,8 @@ run(void *arg)
     options.handler = skein_http_dispatch;
     options.arg = router;
     CHECK(skein_http_server_start(&server, &options, why) == 0);
-    CHECK(skein_http_client_open(&client, NULL) == 0);
-    CHECK(skein_rpc_channel_open(&channel, address, NULL) == 0);
+    CHECK(skein_http_client_open_why(&client, NULL, NULL) == 0);
+    CHECK(skein_rpc_channel_open_why(&channel, address, NULL, NULL) == 0);
 
     check_files();
     check_authentication();

@@ -15,7 +15,7 @@
 #define SAYS(call, text) \
     (void)(EXPECT((call) < 0 && strstr(why, text)) || fprintf(stderr, "%s\n", why))
 
-static char why[SKEIN_WHY_BYTES];
+static char why[SKEIN_WHY_BYTES_MAX];
 
 static void
 serve(void *arg, int handle, const struct skein_addr *peer)
@@ -107,11 +107,11 @@ zero_is_default(void)
     EXPECT(skein_adaptive_init(&adaptive, NULL) == 0 &&
            skein_adaptive_timeout_ns(&adaptive) == 5000 * MS_NS);
     MUST(skein_histogram_open(&histogram, OPTIONS(histogram, .digits = 0)));
-    MUST(skein_balancer_open(&balancer, NULL));
-    MUST(skein_pool_open(&pool, OPTIONS(pool, .conn_count_max = 0)));
-    MUST(skein_dns_open(&dns, NULL));
-    int rc = skein_db_pool_open(&db_pool, "sqlite:/dev/null/db",
-                                OPTIONS(db_pool, .conn_count_max = 1), NULL);
+    MUST(skein_balancer_open_why(&balancer, NULL, NULL));
+    MUST(skein_pool_open_why(&pool, OPTIONS(pool, .conn_count_max = 0), NULL));
+    MUST(skein_dns_open_why(&dns, NULL, NULL));
+    int rc = skein_db_pool_open_why(&db_pool, "sqlite:/dev/null/db",
+                                    OPTIONS(db_pool, .conn_count_max = 1), NULL);
     EXPECT(rc == 0 || rc == -EOPNOTSUPP);
     skein_db_pool_close(db_pool);
     skein_dns_close(dns);
@@ -121,12 +121,40 @@ zero_is_default(void)
 }
 
 static void
-released_zeros_stay(void)
+zeros_with_a_meaning_stay(void)
 {
     struct skein_breaker_options options = SKEIN_BREAKER_OPTIONS_INIT;
     struct skein_breaker breaker;
     options.failure_run = 0;
     EXPECT(skein_breaker_init(&breaker, &options, 0) == 0 && breaker.options.failure_run == 0);
+}
+
+/* Sets the last reserved word of @member in options of the kind @name, and expects the refusal. */
+#define REFUSED(name, init, member, call)                                           \
+    do {                                                                            \
+        struct skein_##name##_options o = SKEIN_##init##_OPTIONS_INIT;              \
+        o.member[BASE_COUNT_OF(o.member) - 1] = 1;                                  \
+        why[0] = '\0';                                                              \
+        EXPECT((call) == -SKEIN_EINVALID && strstr(why, "`reserved` is not zero")); \
+    } while (0)
+
+static void
+reserved_words_are_refused(void)
+{
+    struct skein_pool *pool;
+    struct skein_http_client *client;
+    struct skein_http_server *server;
+    struct skein_rpc_channel *channel;
+    struct skein_replica *replica;
+    struct skein_partitions *node;
+    REFUSED(pool, POOL, reserved, skein_pool_open_why(&pool, &o, why));
+    REFUSED(pool, POOL, breaker.reserved, skein_pool_open_why(&pool, &o, why));
+    REFUSED(http_client, HTTP_CLIENT, pool.reserved, skein_http_client_open_why(&client, &o, why));
+    REFUSED(http_server, HTTP_SERVER, reserved, skein_http_server_start(&server, &o, why));
+    REFUSED(rpc_channel, RPC_CHANNEL, http.pool.net.reserved,
+            skein_rpc_channel_open_why(&channel, "a:1", &o, why));
+    REFUSED(replica, REPLICA, reserved, skein_replica_open(&replica, &o, why));
+    REFUSED(partitions, PARTITIONS, replica.reserved, skein_partitions_open(&node, &o, why));
 }
 
 static void
@@ -160,7 +188,7 @@ drop_nothing(void *machine, const struct skein_partition_range *keep)
 }
 
 static void
-aliases_open_and_close(void)
+objects_open_and_close(void)
 {
     static const struct skein_service_ops ops = {sizeof(unsigned), remember_shard};
     static uint64_t counter;
@@ -221,9 +249,10 @@ const struct api_case convention_cases[] = {
     {"the runtime's open functions say why they failed", runtime_says_why, ON_SHARD},
     {"so do those of the protocols", protocols_say_why},
     {"zero and NULL mean the default", zero_is_default, ON_SHARD},
-    {"a zero with a released meaning keeps it", released_zeros_stay},
+    {"a zero with a meaning of its own keeps it", zeros_with_a_meaning_stay},
+    {"options with reserved words are refused", reserved_words_are_refused},
     {"every failure of an RPC is negative", failures_are_negative},
     {"the units are those of the clock", units_measure_the_clock},
-    {"the aliases open and close as their old forms do", aliases_open_and_close},
+    {"what was closed can be opened again", objects_open_and_close},
     {"a thread releases a message", a_thread_releases_a_message, ON_THREAD},
     {NULL}};

@@ -21,6 +21,7 @@
 #include "skein/test/load.h"
 #include "skein/test/netem.h"
 #include "skein/test/property.h"
+#include "skein/unstable/shard.h"
 #include "skein/version.h"
 #include "skein/websocket.h"
 #include "tests/api/cases.h"
@@ -62,7 +63,6 @@ names(void)
     EXPECT(IS(skein_fault_name(0), "kill") && !skein_fault_name(SKEIN_FAULT_COUNT));
     EXPECT(IS(skein_tls_failure_name(SKEIN_TLS_UNTRUSTED), "untrusted"));
     EXPECT(!IS(skein_dns_error_text(-SKEIN_ENOTFOUND), skein_error_text(-SKEIN_ENOTFOUND)));
-    EXPECT(IS(skein_key_error_text(-ENOSPC), skein_error_text(-ENOSPC)));
     EXPECT(strstr(skein_quic_libraries(text), "ngtcp2"));
     EXPECT(IS(skein_version(), SKEIN_VERSION_STRING) &&
            skein_version_number() == SKEIN_VERSION_NUMBER);
@@ -124,7 +124,7 @@ metrics(void)
     struct skein_balancer *balancer;
     struct skein_breaker breaker;
     uint32_t count = skein_metrics_series(skein_shard_metrics()), gathered = 0, merged = 0;
-    MUST(skein_balancer_open(&balancer, NULL));
+    MUST(skein_balancer_open_why(&balancer, NULL, NULL));
     MUST(skein_breaker_init(&breaker, NULL, 0));
     EXPECT(skein_balancer_metrics_add(balancer, "a") == 0 &&
            skein_metrics_series(skein_shard_metrics()) > count);
@@ -134,7 +134,8 @@ metrics(void)
     skein_breaker_metrics_remove(&breaker);
     EXPECT(skein_metrics_series(skein_shard_metrics()) == count);
     skein_balancer_close(balancer);
-    struct skein_snapshot *from = skein_snapshot_open(), *to = skein_snapshot_open();
+    struct skein_snapshot *from = skein_metrics_snapshot_open(),
+                          *to = skein_metrics_snapshot_open();
     MUST(skein_metrics_gather(from, SKEIN_NEVER));
     skein_snapshot_merge(to, from);
     MUST(skein_snapshot_visit(from, count_series, &gathered));
@@ -263,14 +264,16 @@ web(void)
     struct skein_ws_message message;
     struct skein_http_router *router = skein_http_router_open();
     const struct skein_http_server_options options = {"10.0.0.1:80", skein_http_dispatch, router};
-    MUST(skein_http_limiter_open(&limiter, &(struct skein_http_limiter_options){0.001, 3}));
+    MUST(skein_http_limiter_open_why(&limiter, &(struct skein_http_limiter_options){0.001, 3},
+                                     NULL));
     MUST(skein_http_use(router, "/", see_status, &seen));
     MUST(skein_http_use(router, "/", skein_http_rate_limit, limiter));
     MUST(skein_http_route(router, "POST", "/", on_upload, NULL));
     MUST(skein_http_route(router, "GET", "/", on_websocket, NULL));
     MUST(skein_http_server_start(&server, &options, why));
     EXPECT(!skein_http_server_tls(server));
-    MUST(skein_http_client_open(&client, &(struct skein_http_client_options){.decompress = false}));
+    MUST(skein_http_client_open_why(
+        &client, &(struct skein_http_client_options){.decompress = false}, NULL));
     EXPECT(upload(client, "abc") == 404 && seen == 404);
     EXPECT(upload(client, "abcdef") == 413 && seen == 413);
     MUST(skein_ws_connect(client, &(struct skein_http_request){.url = "ws://10.0.0.1:80/"}, NULL,
@@ -300,7 +303,7 @@ codec(void)
     static const struct skein_rpc_method method = {"/a.B/C", &failing};
     struct skein_rpc_channel *channel;
     void *response;
-    MUST(skein_rpc_channel_open(&channel, "10.0.0.1:80", NULL));
+    MUST(skein_rpc_channel_open_why(&channel, "10.0.0.1:80", NULL, NULL));
     struct skein_rpc_call *call = skein_rpc_open(channel, &method, SKEIN_NEVER);
     EXPECT(skein_rpc_request(call, "", &response) == -SKEIN_EPROTO);
     skein_rpc_close(call);
@@ -312,7 +315,7 @@ database_and_telemetry(void)
 {
     struct skein_db *db;
     struct skein_telemetry *telemetry;
-    if (skein_db_open(&db, "sqlite::memory:", NULL, NULL, SKEIN_NEVER) == 0) {
+    if (skein_db_open_why(&db, "sqlite::memory:", NULL, NULL, SKEIN_NEVER) == 0) {
         EXPECT(skein_db_dialect(db) == SKEIN_DB_SQLITE);
         skein_db_close(db);
     }
@@ -330,7 +333,7 @@ membership(void)
     const struct skein_cluster_options options = {
         .secret = "sixteen bytes or more", .key = &key, .name = "me"};
     MUST(skein_key_generate(&key));
-    MUST(skein_cluster_open(&cluster, &options, why));
+    MUST(skein_gossip_cluster_open(&cluster, &options, why));
     EXPECT(skein_cluster_find(cluster, &key.public_key, &member) == 0 && IS(member.name, "me"));
     EXPECT(skein_cluster_find(cluster, &wiped.public_key, &member) == -SKEIN_ENOTFOUND);
     skein_cluster_close(cluster);
@@ -371,7 +374,7 @@ partitions(void)
     EXPECT(skein_partitions_rebalance(node, deadline_ns, why) == 0);
     EXPECT(skein_partitions_list(node, &status, NULL, 0, deadline_ns) >= 0 &&
            status.node_count == 1);
-    skein_partitions_stop(node, deadline_ns);
+    skein_partitions_close(node, deadline_ns);
 }
 
 static void
@@ -396,7 +399,7 @@ raft_sleeps(void)
         .id = 1,
         .quiesce_ticks = 20,
         .snapshot.members = {.ids = {1}, .roles = {SKEIN_RAFT_VOTER}, .count = 1}};
-    MUST(skein_raft_open(&raft, &options));
+    MUST(skein_raft_open_why(&raft, &options, NULL));
     for (uint64_t tick = 1; tick <= 100; tick++) {
         skein_raft_clock(raft, tick * MS_NS);
         skein_raft_tick(raft);
@@ -418,7 +421,7 @@ stale_reads(void)
     struct skein_linear_history *history = skein_linear_open(0);
     skein_linear_ok(history, skein_linear_call(history, 1, SKEIN_LINEAR_WRITE, key, one, none, 1),
                     false, none, 2);
-    EXPECT(skein_linear_event_count(history) == 2);
+    EXPECT(skein_linear_event_count(history) == 2 && skein_linear_checked_count(history) == 1);
     skein_linear_ok(history, skein_linear_call(history, 1, SKEIN_LINEAR_WRITE, key, two, none, 3),
                     false, none, 4);
     skein_linear_ok(history,
@@ -432,14 +435,14 @@ stale_reads(void)
 
 static int
 connect_nowhere(struct skein_load_target *target, void **out_connection, uint64_t deadline_ns,
-                char out_why[SKEIN_LOAD_WHY_BYTES])
+                char out_why[SKEIN_WHY_BYTES_MAX])
 {
     *out_connection = target;
     return 0;
 }
 
 static int
-take_a_millisecond(void *connection, uint64_t deadline_ns, char out_why[SKEIN_LOAD_WHY_BYTES])
+take_a_millisecond(void *connection, uint64_t deadline_ns, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     return skein_sleep(skein_deadline_in(MS_NS));
 }
@@ -462,6 +465,14 @@ load_reports(void)
     EXPECT(PRINTS(skein_load_write_json(&result, file), "\"sleeper\""));
     EXPECT(PRINTS(skein_load_write_html(&result, file), "<svg"));
     skein_load_result_deinit(&result);
+
+    struct skein_load_target *built_in;
+    EXPECT(skein_load_target_open(&built_in, &(struct skein_load_request){.url = "nothing://a"},
+                                  why) == -SKEIN_EINVALID);
+    MUST(skein_load_target_open(&built_in,
+                                &(struct skein_load_request){.url = "http://10.0.0.1:80/"}, why));
+    EXPECT(strstr(built_in->name, "http://10.0.0.1:80/"));
+    skein_load_target_close(built_in);
 }
 
 static void
@@ -504,6 +515,8 @@ test_kit(void)
     snprintf(folder, sizeof(folder), "%s", skein_rig_folder(rig));
     snprintf(path, sizeof(path), "%s/report.json", folder);
     struct skein_report *report = skein_report_open("report");
+    skein_rig_attach_logs(rig, report);
+    EXPECT(PRINTS(skein_report_write(report, SKEIN_REPORT_HTML, file), "sleeper"));
     EXPECT(skein_report_save(report, path) == 0 &&
            skein_report_save(report, "/dev/null/x") == -ENOTDIR);
     skein_report_close(report);

@@ -3,8 +3,6 @@
 foreach name, flags : {'api/dialect': [], 'api/dialect_self_test': ['--self-test']}
   test(name, find_program('../../tools/check-dialect'), args: flags, suite: 'unsanitized', timeout: 120)
 endforeach
-test('api/old_forms', find_program('old_forms_test.py'), args: cc.cmd_array(), suite: 'unsanitized',
-  timeout: 120)
 if have_cluster and have_redis and have_quic and have_http2
   api_test = executable('api_test', 'api_test.c', 'conventions.c', 'functions.c', 'seastar_io.c',
     'seastar_runtime.c',

@@ -213,8 +213,8 @@ begin_rpc(void)
     MUST(skein_rpc_server_add(rpc.server, &unary, on_unary, NULL));
     MUST(skein_rpc_server_add(rpc.server, &duplex, on_duplex, NULL));
     start_server();
-    MUST(skein_rpc_channel_open(&rpc.channel, "10.0.0.1:7000",
-                                &(struct skein_rpc_channel_options){.compress = true}));
+    MUST(skein_rpc_channel_open_why(&rpc.channel, "10.0.0.1:7000",
+                                    &(struct skein_rpc_channel_options){.compress = true}, NULL));
 }
 
 static void

@@ -297,7 +297,7 @@ service_has_instances(void)
     struct skein_service *service;
     int64_t results[SHARD_COUNT], value;
     begin();
-    MUST(skein_service_start(&service, &ops, &(unsigned){SHARD_COUNT}));
+    MUST(skein_sharded_service_start(&service, &ops, &(unsigned){SHARD_COUNT}));
     EXPECT(*(int64_t *)skein_service_local(service) == 10);
     EXPECT(skein_service_invoke_on(service, 2, get, NULL, SKEIN_NEVER) == 12);
     EXPECT(skein_service_invoke_all(service, get, NULL, results, SKEIN_NEVER) == 0);
@@ -316,7 +316,8 @@ service_unwinds(void)
 {
     struct skein_service *service;
     begin();
-    EXPECT(skein_service_start(&service, &ops, &(unsigned){2}) == -EIO && IS(story, "01ba"));
+    EXPECT(skein_sharded_service_start(&service, &ops, &(unsigned){2}) == -EIO &&
+           IS(story, "01ba"));
 }
 
 /* ---- calls between shards ---- */
@@ -410,8 +411,8 @@ groups_share_time(void)
     struct skein_group *small, *large;
     uint64_t small_count = 0, large_count = 0;
     begin();
-    MUST(skein_group_open(&small, &(struct skein_group_options){"small", 100}));
-    MUST(skein_group_open(&large, &(struct skein_group_options){"large", 100}));
+    MUST(skein_group_open_why(&small, &(struct skein_group_options){"small", 100}, NULL));
+    MUST(skein_group_open_why(&large, &(struct skein_group_options){"large", 100}, NULL));
     skein_group_set_shares(large, 400);
     skein_group_set_data(small, &small_count);
     skein_group_set_data(large, &large_count);
@@ -453,13 +454,13 @@ static int64_t
 open_taken(void *arg)
 {
     struct skein_group *group;
-    return skein_group_open(&group, &(struct skein_group_options){"taken"});
+    return skein_group_open_why(&group, &(struct skein_group_options){"taken"}, NULL);
 }
 
 static void
 groups_open_everywhere_or_nowhere(void)
 {
-    char why[SKEIN_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     MUST(skein_call(2, open_taken, NULL, SKEIN_NEVER));
     EXPECT(skein_group_open_all("taken", 1, why) == -SKEIN_EEXIST && strstr(why, "taken"));
     EXPECT(!skein_group_find("taken"));

@@ -21,7 +21,7 @@ struct peer {
 };
 
 static char dir[] = "/tmp/skein-cluster-XXXXXX";
-static char why[SKEIN_CLUSTER_WHY_BYTES];
+static char why[SKEIN_WHY_BYTES_MAX];
 
 static int
 on_message(void *arg, const struct skein_cluster_message *message)
@@ -45,7 +45,7 @@ try_open(struct peer *peer, struct skein_cluster_options options)
     options.listen = options.listen ? options.listen : "127.0.0.1:0";
     options.on_outcome = on_outcome;
     options.arg = peer;
-    int rc = skein_cluster_open(&peer->cluster, &options, why);
+    int rc = skein_gossip_cluster_open(&peer->cluster, &options, why);
     if (rc == 0)
         MUST(skein_cluster_members(peer->cluster, &peer->self, 1) >= 1);
     return rc;

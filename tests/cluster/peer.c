@@ -49,7 +49,7 @@ run(void *arg)
                                                   .discover = argv[3],
                                                   .on_message = on_message,
                                                   .on_outcome = on_outcome};
-    int rc = skein_cluster_open(&cluster, &options, why);
+    int rc = skein_gossip_cluster_open(&cluster, &options, why);
     while (rc == 0 && (rc = skein_cluster_event_next(cluster, &event, SKEIN_NEVER)) == 0) {
         for (const char *at = argv[4]; rc == 0 && event.kind == SKEIN_CLUSTER_ON_JOINED && *at;
              at++)

@@ -71,7 +71,7 @@ static struct skein_cluster *
 open_node(struct node *node, struct skein_cluster_options options)
 {
     struct skein_endpoint own = {.addr = skein_sim_addr(node->number, SKEIN_CLUSTER_PORT)};
-    char listen[SKEIN_ENDPOINT_TEXT_BYTES], why[SKEIN_CLUSTER_WHY_BYTES];
+    char listen[SKEIN_ENDPOINT_TEXT_BYTES], why[SKEIN_WHY_BYTES_MAX];
     struct skein_cluster *cluster;
     options.secret = "sixteen bytes or more";
     options.listen = skein_net_format(&own, listen);
@@ -79,7 +79,7 @@ open_node(struct node *node, struct skein_cluster_options options)
     options.key = &node->key;
     options.find = find;
     options.arg = node;
-    int rc = skein_cluster_open(&cluster, &options, why);
+    int rc = skein_gossip_cluster_open(&cluster, &options, why);
     if (rc == -SKEIN_ECORRUPT || rc == -SKEIN_EINVALID)
         skein_sim_fail(node->world->sim, "node %u: %s", node->number, why);
     return rc == 0 ? cluster : NULL;
@@ -251,7 +251,7 @@ run_seed(bool formation, uint64_t seed)
     static struct world world;
     struct skein_sim_options options = SKEIN_SIM_OPTIONS_INIT;
     struct skein_sim_result result;
-    char why[SKEIN_SIM_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     /* Without a list, 3 founders are safe among up to 5 nodes; with one, among any number. */
     memset(&world, 0, sizeof world);
     world.node_count = !formation ? 3 : seed % 2 ? 5 : 7;

@@ -16,7 +16,7 @@ test_bad_sources_name_the_cause(void **state)
         {"seeds:[x]:1", "IPv6"},       {"seeds:a,,b", "host name"}, {"dns:a b", "host name"},
         {"srv:_a._udp.b:1", "SRV"},
     };
-    char why[SKEIN_CLUSTER_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     for (size_t i = 0; i < BASE_COUNT_OF(cases); i++) {
         assert_int_equal(sources_parse(cases[i][0], &sources, why), -SKEIN_EINVALID);
         assert_non_null(strstr(why, cases[i][1]));
@@ -26,7 +26,7 @@ test_bad_sources_name_the_cause(void **state)
 static void
 test_sources_as_people_write_them(void **state)
 {
-    char why[SKEIN_CLUSTER_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     assert_int_equal(
         sources_parse(" seeds:a:1, [::1]:2 ,10.0.0.1,; mdns;dns:_s._udp.b.;dns:c:9\r\n", &sources,
                       why),

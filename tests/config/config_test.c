@@ -31,7 +31,8 @@ struct settings {
 };
 
 static int
-count_tag(const struct skein_option *option, const char *text, void *field, char out_why[256])
+count_tag(const struct skein_option *option, const char *text, void *field,
+          char out_why[SKEIN_WHY_BYTES_MAX])
 {
     ++*(uint32_t *)field;
     return 0;
@@ -310,7 +311,7 @@ a_number_must_fit_its_field(void **state)
     const struct skein_option narrow = {"n", .field_bytes = 4, .max = UINT64_MAX};
     const struct skein_option scaled = {"n", .field_bytes = 8, .max = UINT64_MAX, .scale = 1000000};
     uint64_t field;
-    char why[256];
+    char why[SKEIN_WHY_BYTES_MAX];
     assert_int_equal(skein_option_bytes(&narrow, "4G", &field, why), -SKEIN_EINVALID);
     assert_non_null(strstr(why, "to 4294967295 "));
     assert_int_equal(skein_option_number(&scaled, "18446744073710", &field, why), -SKEIN_EINVALID);
@@ -363,7 +364,7 @@ static void
 run_in_fiber(int (*body)(void *arg), void *arg)
 {
     struct skein_runtime_options runtime = SKEIN_RUNTIME_OPTIONS_INIT;
-    char why[256];
+    char why[SKEIN_WHY_BYTES_MAX];
     int result = -1;
     runtime.shard_count = 1;
     assert_int_equal(skein_runtime_run(&runtime, body, arg, &result, why), 0);

@@ -39,10 +39,10 @@
 
 static enum skein_backend_kind kind;
 
-static struct backend *
+static struct skein_backend *
 open_backend(void)
 {
-    struct backend *backend;
+    struct skein_backend *backend;
     struct skein_backend_options options = {.kind = kind};
     struct skein_backend_choice choice;
     assert_int_equal(skein_backend_open(&backend, &options, &choice), 0);
@@ -102,7 +102,7 @@ conforms(void **state)
 static void *
 wake_from_thread(void *arg)
 {
-    struct backend *backend = arg;
+    struct skein_backend *backend = arg;
     backend->ops->wake(backend);
     return NULL;
 }
@@ -110,7 +110,7 @@ wake_from_thread(void *arg)
 static void
 a_wake_from_another_thread_ends_the_wait(void **state)
 {
-    struct backend *backend = open_backend();
+    struct skein_backend *backend = open_backend();
     pthread_t thread;
     for (int i = 0; i < 20; i++) {
         assert_int_equal(pthread_create(&thread, NULL, wake_from_thread, backend), 0);
@@ -357,7 +357,7 @@ static uint64_t last_offset;
 static unsigned backward_count;
 
 static void
-submit_and_count(struct backend *backend, struct backend_op *op)
+submit_and_count(struct skein_backend *backend, struct backend_op *op)
 {
     if (op->kind == BACKEND_READ) {
         backward_count += op->offset < last_offset;
@@ -371,7 +371,7 @@ static int
 generated_main(void *arg)
 {
     struct check *check = arg;
-    struct backend *backend = skein_shard_backend();
+    struct skein_backend *backend = skein_shard_backend();
     struct backend_ops ops = *(real_ops = backend->ops);
     struct skein_file_stream_options options = {.block_bytes = 8192};
     int handle = skein_file_open("/proc/self/smaps", SKEIN_FILE_RDONLY, 0);

@@ -63,7 +63,7 @@ static void
 open_route(struct route *route, struct check *check, const char *address)
 {
     struct skein_endpoint at;
-    char why[256];
+    char why[SKEIN_WHY_BYTES_MAX];
     int ends[2];
     *route = (struct route){.check = check};
     CHECK(check, skein_net_parse(address, &at, why) == 0);
@@ -181,7 +181,7 @@ end_after_backlog(struct check *check, const char *address, size_t bytes, enum e
 {
     static char data[256 << 10];
     struct skein_endpoint at;
-    char why[256];
+    char why[SKEIN_WHY_BYTES_MAX];
     int ends[2];
     size_t count = 0;
     ssize_t n;

@@ -100,7 +100,7 @@ metrics_say(const char *line)
 {
     static char text[1 << 18]; /* some hundred series */
     char *end = text;
-    struct skein_snapshot *snapshot = skein_snapshot_open();
+    struct skein_snapshot *snapshot = skein_metrics_snapshot_open();
     memset(text, 0, sizeof(text));
     int rc = skein_metrics_gather(snapshot, SKEIN_NEVER);
     if (rc == 0)
@@ -117,7 +117,7 @@ connections_are_spread_evenly(struct check *check)
     struct skein_listener_options options = default_options();
     struct skein_listener *listener;
     options.name = "even";
-    CHECK(check, skein_listener_start(&listener, &options) == 0);
+    CHECK(check, skein_listener_start_why(&listener, &options, NULL) == 0);
     connect_all(check, listener, clients, CLIENT_COUNT);
     CHECK(check, skein_listener_stats_read(listener, stats) == 0);
     uint64_t accepted_count = 0;
@@ -146,7 +146,7 @@ a_rush_is_spread_evenly_too(struct check *check)
     struct skein_listener_stats stats[SHARDS_SUITE_COUNT];
     struct skein_listener_options options = default_options();
     struct skein_listener *listener;
-    CHECK(check, skein_listener_start(&listener, &options) == 0);
+    CHECK(check, skein_listener_start_why(&listener, &options, NULL) == 0);
     for (int i = 0; i < CLIENT_COUNT; i++)
         connect_one(check, listener, &clients[i]);
     for (int i = 0; i < CLIENT_COUNT; i++)
@@ -166,7 +166,7 @@ skewed_shards_hand_over(struct check *check)
     struct skein_listener_stats stats[SHARDS_SUITE_COUNT];
     struct skein_listener_options options = default_options();
     struct skein_listener *listener;
-    CHECK(check, skein_listener_start(&listener, &options) == 0);
+    CHECK(check, skein_listener_start_why(&listener, &options, NULL) == 0);
     connect_all(check, listener, clients, CLIENT_COUNT);
     for (int i = 1; i < SHARDS_SUITE_COUNT; i++)
         hang_up(check, clients, CLIENT_COUNT, i);
@@ -195,7 +195,7 @@ kept_connections_stay_where_they_came(struct check *check)
     struct skein_listener_options options = default_options();
     struct skein_listener *listener;
     options.keep = true;
-    CHECK(check, skein_listener_start(&listener, &options) == 0);
+    CHECK(check, skein_listener_start_why(&listener, &options, NULL) == 0);
     connect_all(check, listener, clients, CLIENT_COUNT);
     CHECK(check, skein_listener_stats_read(listener, stats) == 0);
     for (int i = 0; i < SHARDS_SUITE_COUNT; i++) {
@@ -213,10 +213,10 @@ bad_listeners_are_refused(struct check *check)
     struct skein_listener *second = NULL;
     struct skein_listener_options options = default_options();
     options.endpoint = (struct skein_endpoint){.is_unix = true, .unix_addr = {"@x"}};
-    CHECK(check, skein_listener_start(&listener, &options) == -SKEIN_EINVALID);
+    CHECK(check, skein_listener_start_why(&listener, &options, NULL) == -SKEIN_EINVALID);
     options = default_options();
     options.option_count = 16;
-    CHECK(check, skein_listener_start(&listener, &options) == -SKEIN_EINVALID);
+    CHECK(check, skein_listener_start_why(&listener, &options, NULL) == -SKEIN_EINVALID);
     /* Somebody else's port: nothing is left open, and it works once the port is free. */
     int other = skein_net_listen(&loopback, NULL);
     struct skein_endpoint taken;
@@ -224,15 +224,15 @@ bad_listeners_are_refused(struct check *check)
     CHECK(check, skein_net_local(other, &taken) == 0);
     options = default_options();
     options.endpoint = taken;
-    CHECK(check, skein_listener_start(&listener, &options) == -EADDRINUSE);
+    CHECK(check, skein_listener_start_why(&listener, &options, NULL) == -EADDRINUSE);
     CHECK(check, listener == NULL);
     CHECK(check, skein_close(other) == 0);
-    CHECK(check, skein_listener_start(&second, &options) == 0);
+    CHECK(check, skein_listener_start_why(&second, &options, NULL) == 0);
     CHECK(check, skein_listener_port(second) == taken.addr.port);
     /* A second one would share the port: only when asked for. */
-    CHECK(check, skein_listener_start(&listener, &options) == -EADDRINUSE);
+    CHECK(check, skein_listener_start_why(&listener, &options, NULL) == -EADDRINUSE);
     options.share = true;
-    CHECK(check, skein_listener_start(&listener, &options) == 0);
+    CHECK(check, skein_listener_start_why(&listener, &options, NULL) == 0);
     skein_listener_stop(listener);
     skein_listener_stop(second);
     skein_listener_stop(NULL);

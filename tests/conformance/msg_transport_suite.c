@@ -50,7 +50,7 @@ refuses_bad_addresses(const struct msg_transport_subject *subject)
 {
     struct skein_msg_socket *socket = msg_test_open(SKEIN_MSG_PULL, NULL);
     struct skein_msg_endpoint_options options = listening(subject);
-    char why[SKEIN_MSG_WHY_BYTES] = "";
+    char why[SKEIN_WHY_BYTES_MAX] = "";
     MUST_BE(skein_msg_listen(socket, subject->bad_url, &options, why), -SKEIN_EINVALID);
     MUST(strstr(why, subject->bad_url));
     options.transport_options = subject->connect_options;
@@ -225,7 +225,7 @@ uses_every_address_of_a_name(const struct msg_transport_subject *subject)
     options.resolv_conf_path = options.hosts_path = NULL; /* so there is no server to ask */
     options.entries = names;
     options.entry_count = BASE_COUNT_OF(names);
-    MUST_BE(skein_dns_open(&dns, &options), 0);
+    MUST_BE(skein_dns_open_why(&dns, &options, NULL), 0);
     reaches(subject, dns, "one.test", "all.test");
     reaches(subject, dns, "all.test", "one.test");
     reaches(subject, dns, "all.test", "two.test");
@@ -375,7 +375,7 @@ static void
 connect_stream(void *arg)
 {
     struct streams *streams = arg;
-    char why[SKEIN_MSG_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     MUST_BE(streams->transport->connect(&streams->dialing, &streams->dialed, why, msg_test_soon()),
             0);
 }
@@ -385,7 +385,7 @@ open_streams(void *arg, struct skein_stream *out_ends[2])
 {
     struct streams *streams = arg;
     const struct skein_msg_transport *transport = streams->transport;
-    char why[SKEIN_MSG_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     struct skein_scope scope;
     skein_scope_init(&scope);
     MUST_BE(skein_spawn(&scope, "connect", connect_stream, streams, SKEIN_STACK_LARGE), 0);
@@ -401,7 +401,7 @@ static void
 yields_proper_streams(struct check *check, const struct msg_transport_subject *subject)
 {
     const char *separator = strstr(subject->url, "://");
-    char scheme[16], address[SKEIN_MSG_URL_BYTES], why[SKEIN_MSG_WHY_BYTES];
+    char scheme[16], address[SKEIN_MSG_URL_BYTES], why[SKEIN_WHY_BYTES_MAX];
     snprintf(scheme, sizeof(scheme), "%.*s", (int)(separator - subject->url), subject->url);
     snprintf(address, sizeof(address), "%s", separator + 3);
     struct skein_msg_place place = {.address = separator + 3,

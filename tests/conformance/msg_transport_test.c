@@ -17,14 +17,14 @@ struct patch_panel {
 };
 
 static int
-panel_check(const struct skein_msg_place *place, char out_why[SKEIN_MSG_WHY_BYTES])
+panel_check(const struct skein_msg_place *place, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     return strcmp(place->address, "only") == 0 ? 0 : -SKEIN_EINVALID;
 }
 
 static int
 panel_connect(const struct skein_msg_place *place, struct skein_stream **out_stream,
-              char out_why[SKEIN_MSG_WHY_BYTES], uint64_t deadline_ns)
+              char out_why[SKEIN_WHY_BYTES_MAX], uint64_t deadline_ns)
 {
     struct patch_panel *panel = (struct patch_panel *)(uintptr_t)place->options;
     struct skein_stream *ends[2];
@@ -39,7 +39,7 @@ panel_connect(const struct skein_msg_place *place, struct skein_stream **out_str
 
 static int
 panel_listen(const struct skein_msg_place *place, void **out_listener,
-             char out_address[SKEIN_MSG_URL_BYTES], char out_why[SKEIN_MSG_WHY_BYTES])
+             char out_address[SKEIN_MSG_URL_BYTES], char out_why[SKEIN_WHY_BYTES_MAX])
 {
     struct patch_panel *panel = (struct patch_panel *)(uintptr_t)place->options;
     if (panel->listening)
@@ -148,7 +148,7 @@ bad_urls(void *arg)
                                            {"tcp://127.0.0.1:0", "needs a host and a port"},
                                            {"tcp://*:7000", "needs a host and a port"}};
     struct skein_msg_socket *socket = msg_test_open(SKEIN_MSG_BUS, NULL);
-    char why[SKEIN_MSG_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     for (size_t i = 0; i < BASE_COUNT_OF(cases); i++) {
         MUST_BE(skein_msg_connect(socket, cases[i][0], NULL, why), -SKEIN_EINVALID);
         MUST(strstr(why, cases[i][1]));

@@ -106,10 +106,10 @@ open_tenant(void *arg)
     struct skein_group *group;
     struct skein_group *child;
     struct skein_group_options tenant = {"tenant", 100, NULL};
-    int rc = skein_group_open(&group, &tenant);
+    int rc = skein_group_open_why(&group, &tenant, NULL);
     /* On shard 2 it only has children, and so no fibers. */
     struct skein_group_options nested = {"nested", 100, group};
-    return rc < 0 || skein_shard_index() != 2 ? rc : skein_group_open(&child, &nested);
+    return rc < 0 || skein_shard_index() != 2 ? rc : skein_group_open_why(&child, &nested, NULL);
 }
 
 static void
@@ -684,7 +684,7 @@ a_service_has_an_instance_everywhere(struct check *check)
     struct skein_service *service;
     int64_t results[SHARDS_SUITE_COUNT];
     counter_config = &config;
-    CHECK(check, skein_service_start(&service, &counter_ops, &config) == 0);
+    CHECK(check, skein_sharded_service_start(&service, &counter_ops, &config) == 0);
     CHECK(check, strcmp(config.starts, "012") == 0);
     CHECK(check, ((struct counter *)skein_service_local(service))->value == 10);
     CHECK(check, skein_service_invoke_on(service, 2, counter_bump, NULL, SKEIN_NEVER) == 13);
@@ -712,7 +712,7 @@ a_service_that_fails_to_start_leaves_nothing(struct check *check)
     struct counter_config config = {.fail_on = 2, .initial = 1};
     struct skein_service *service = NULL;
     counter_config = &config;
-    CHECK(check, skein_service_start(&service, &counter_ops, &config) == -SKEIN_EBUSY);
+    CHECK(check, skein_sharded_service_start(&service, &counter_ops, &config) == -SKEIN_EBUSY);
     CHECK(check, service == NULL);
     CHECK(check, strcmp(config.starts, "01") == 0);
     CHECK(check, strcmp(config.stops, "10") == 0);

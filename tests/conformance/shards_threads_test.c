@@ -28,7 +28,7 @@ run_suite(const struct skein_runtime_options *options, const struct shards_suite
     unsigned failed_count = 0;
     for (const struct shards_suite_case *c = cases; c->name; c++) {
         struct shards_suite_run run = {.suite_case = c};
-        char why[SKEIN_WHY_BYTES];
+        char why[SKEIN_WHY_BYTES_MAX];
         int result = 0;
         int rc = skein_runtime_run(options, shards_suite_main, &run, &result, why);
         if (rc < 0 || result != 42 || run.check.failed_count > 0) {
@@ -152,7 +152,7 @@ threads_that_are_no_shards_post_and_call(void **state)
 {
     struct skein_runtime_options options = SKEIN_RUNTIME_OPTIONS_INIT;
     struct check check = {0};
-    char why[SKEIN_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     int result = 1;
     options.shard_count = SHARDS_SUITE_COUNT;
     options.inbox_count_max = 8; /* so that it is full at times */
@@ -214,7 +214,7 @@ stopping_cancels_the_calls_that_run(void **state)
 {
     struct skein_runtime_options options = SKEIN_RUNTIME_OPTIONS_INIT;
     struct late late = {0};
-    char why[SKEIN_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     int result = 1;
     options.shard_count = 2;
     assert_int_equal(skein_runtime_run(&options, leave_a_call_behind, &late, &result, why), 0);
@@ -249,7 +249,7 @@ static void
 a_heap_has_the_runtimes_limit(void **state)
 {
     struct skein_runtime_options options = SKEIN_RUNTIME_OPTIONS_INIT;
-    char why[SKEIN_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     int result = 1;
     options.shard_count = 2;
     options.memory_bytes_max = 4u << 20;
@@ -278,7 +278,7 @@ static void
 an_idle_runtime_sleeps(void **state)
 {
     struct skein_runtime_options options = SKEIN_RUNTIME_OPTIONS_INIT;
-    char why[SKEIN_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     int64_t cpu_ns = 0;
     int result = 1;
     options.shard_count = 2;
@@ -313,7 +313,7 @@ polling_is_as_the_options_say(void **state)
     for (int i = 0; i < 2; i++) {
         struct skein_runtime_options options = SKEIN_RUNTIME_OPTIONS_INIT;
         struct skein_mailbox_stats stats;
-        char why[SKEIN_WHY_BYTES];
+        char why[SKEIN_WHY_BYTES_MAX];
         int result = 1;
         options.shard_count = 2;
         options.idle_poll_ns = windows_ns[i];
@@ -346,7 +346,7 @@ bad_options_are_refused(void **state)
         {.cpus = "1023"},
         {.root = "/nonexistent"},
     };
-    char why[SKEIN_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     int result = 1;
     for (size_t i = 0; i < sizeof(bad) / sizeof(bad[0]); i++) {
         int rc = skein_runtime_run(&bad[i], return_seven, NULL, &result, why);
@@ -361,7 +361,7 @@ too_few_descriptors_are_an_error_with_a_remedy(void **state)
 {
     struct rlimit before;
     struct skein_runtime_options options = SKEIN_RUNTIME_OPTIONS_INIT;
-    char why[SKEIN_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     int result = 1;
     options.shard_count = 20;
     assert_int_equal(getrlimit(RLIMIT_NOFILE, &before), 0);
@@ -383,7 +383,7 @@ the_callers_affinity_comes_back(void **state)
     cpu_set_t before;
     cpu_set_t after;
     struct skein_runtime_options options = SKEIN_RUNTIME_OPTIONS_INIT;
-    char why[SKEIN_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     int result;
     options.shard_count = 1;
     assert_int_equal(sched_getaffinity(0, sizeof(before), &before), 0);

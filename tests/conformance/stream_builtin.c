@@ -113,7 +113,7 @@ pool_hands_out_streams(struct check *check)
     struct skein_endpoint endpoint;
     int listener = skein_net_listen(&loopback, NULL), server = -1;
     if (!CHECK(check, listener >= 0 && skein_net_local(listener, &endpoint) == 0 &&
-                          skein_pool_open(&pool, &options) == 0))
+                          skein_pool_open_why(&pool, &options, NULL) == 0))
         return;
     CHECK(check, skein_pool_add(pool, (struct skein_target_id){1}, &endpoint, 1) == 0);
     for (int round = 0; round < 2; round++) {

@@ -170,7 +170,7 @@ loads_checkpoints(struct skein_sim *sim, uint32_t node, void *arg)
         CHECK(&check, count == 100 * life && load_count == life);
         for (int i = 0; i < 100; i++)
             CHECK(&check, skein_replica_write(replica, "+", 1, NULL, 0, deadline_ns) == 0);
-        skein_replica_stop(replica, deadline_ns);
+        skein_replica_close(replica, deadline_ns);
     }
     done = true;
     return skein_sleep(SKEIN_NEVER);

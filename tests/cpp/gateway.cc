@@ -26,7 +26,8 @@ try {
     skein_http_proxy *proxy = nullptr;
     backend.url = argc == 3 ? argv[2] : nullptr;
     backend.timeout_ns = UINT64_C(3600000000000);
-    backend.proxies = {"127.0.0.1", "forwarded"};
+    backend.proxies.trusted = "127.0.0.1";
+    backend.proxies.header = "forwarded";
     if (skein_http_proxy_open(&proxy, &backend, nullptr) < 0)
         return 64;
     skein::rpc_server services;

@@ -27,7 +27,7 @@ const skein::method<Value, Value> echo{"/test.Values/Echo"}, denied{"/test.Value
 const skein::method<ListValue, skein::streamed<Value>> split{"/test.Values/Split"};
 const skein::method<skein::streamed<Value>, ListValue> gather{"/test.Values/Gather"};
 const skein::method<Value, Value> typed_bytes{"/test.Values/Bytes"};
-const skein_rpc_method bytes{typed_bytes.path, &skein_rpc_bytes_codec, {}, {}, false, false, false};
+const skein_rpc_method bytes{typed_bytes.path, &skein_rpc_bytes_codec, {}, {}, {}, {}, {}, {}};
 const skein::method<Value, Value> fan_out{"/test.Values/FanOut"};
 const skein::method<Value, Value> rejected{"/test.Values/Rejected"};
 const skein::method<Value, Value> unguarded{"/test.Values/Unguarded"};
@@ -317,10 +317,9 @@ void a_failed_start_destroys_the_states()
     skein::router router;
     skein_http_main_options options = SKEIN_HTTP_MAIN_OPTIONS_INIT;
     options.server = router.options("127.0.0.1:0");
-    skein_http_main_extras extras = SKEIN_HTTP_MAIN_EXTRAS_INIT;
-    extras.runtime.shard_count = 2;
-    extras.runtime.pin = false;
-    EXPECT(skein::http_main<state>(options, extras, close_count) == 1 && close_count == 2);
+    options.runtime.shard_count = 2;
+    options.runtime.pin = false;
+    EXPECT(skein::http_main<state>(options, close_count) == 1 && close_count == 2);
     EXPECT(logged("start", "std::runtime_error", "no database"));
 }
 

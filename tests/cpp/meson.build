@@ -17,14 +17,13 @@ shop_messages = custom_target('shop_messages', input: '../../examples/cpp/shop.p
   output: ['shop.pb.cc', 'shop.pb.h'],
   command: [protoc, '--cpp_out=@OUTDIR@', '-I', meson.project_source_root() / 'examples/cpp', 'shop.proto'])
 test('cpp/example', find_program('example_test.py'), suite: 'program', timeout: 120,
-  args: executable('shop', '../../examples/cpp/shop.cc', shop_messages, cpp_args: no_old_forms,
-    kwargs: cpp_test))
+  args: executable('shop', '../../examples/cpp/shop.cc', shop_messages,    kwargs: cpp_test))
 
 if not jansson.found()
   subdir_done()
 endif
 rest_test = {'dependencies': [telemetry, db, without_debug_info],
-  'cpp_args': ['-Wshadow', '-Wpedantic', no_old_forms], 'override_options': cpp_test['override_options']}
+  'cpp_args': ['-Wshadow', '-Wpedantic'], 'override_options': cpp_test['override_options']}
 cpp_rest_test = executable('cpp_rest_test', 'rest_test.cc', kwargs: rest_test)
 cpp_values_test = executable('cpp_values_test', 'values_test.cc', kwargs: rest_test)
 foreach name : db_drivers

@@ -71,7 +71,7 @@ start_process(const char *const *argv)
         .handles = {-1, log, log},
         .parent_death_signal = SIGKILL};
     struct skein_child *child;
-    OK(skein_child_open(&child, &options));
+    OK(skein_child_open_why(&child, &options, NULL));
     close(log);
     return child;
 }
@@ -186,7 +186,7 @@ main(int argc, char **argv)
 {
     struct skein_runtime_options options = {.shard_count = 1, .stall_ns = SKEIN_NEVER};
     const char *backend = getenv("SKEIN_TEST_BACKEND");
-    char why[SKEIN_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     int result;
     if (argc < 4 || (backend && skein_backend_kind_parse(backend, &options.backend) < 0)) {
         fputs("usage: db_test SUBJECT FOLDER PORT [ARGUMENT...]\n", stderr);

@@ -40,7 +40,7 @@ patient_options(void)
 struct skein_redis *
 connect_redis(const char *address, const struct skein_redis_options *options)
 {
-    static char why[256];
+    static char why[SKEIN_WHY_BYTES_MAX];
     struct skein_redis_options defaults = patient_options();
     struct skein_redis *redis;
     failure_context = why;
@@ -102,7 +102,7 @@ start_server(void)
 static int
 try_url(const char *address, const char *wanted_text)
 {
-    static char why[256];
+    static char why[SKEIN_WHY_BYTES_MAX];
     struct skein_redis_options options = patient_options();
     struct skein_redis *redis;
     failure_context = why;

@@ -22,7 +22,7 @@ connect_db(void)
     options.cleanup_ns = 60000 * MS_NS;
     options.statement_count_max = 8;
     failure_context = error.text;
-    OK(skein_db_open(&db, url, &options, &error, patient()));
+    OK(skein_db_open_why(&db, url, &options, error.text, patient()));
     failure_context = skein_db_last_error(db)->text;
     return db;
 }
@@ -97,7 +97,7 @@ connect_to(const char *address)
     snprintf(copy, sizeof(copy), "%s", address);
     options.cleanup_ns = 60000 * MS_NS;
     failure_context = error.text;
-    EVENTUALLY(skein_db_open(&db, copy, &options, &error, patient()) == 0);
+    EVENTUALLY(skein_db_open_why(&db, copy, &options, error.text, patient()) == 0);
     failure_context = skein_db_last_error(db)->text;
     return db;
 }

@@ -40,10 +40,11 @@ silent_first_host(void)
     disconnect_db(db);
     /* Without connect_timeout, a host gets half the time. */
     failure_context = error.text;
-    EVENTUALLY(skein_db_open(&db, both, NULL, &error, skein_deadline_in(2000 * MS_NS)) == 0);
+    EVENTUALLY(skein_db_open_why(&db, both, NULL, error.text, skein_deadline_in(2000 * MS_NS)) ==
+               0);
     disconnect_db(db);
-    EQUAL(skein_db_open(&db, text("%s&connect_timeout=1", url_at(text("127.0.0.1:%u", silent))),
-                        NULL, &error, SKEIN_NEVER),
+    EQUAL(skein_db_open_why(&db, text("%s&connect_timeout=1", url_at(text("127.0.0.1:%u", silent))),
+                            NULL, error.text, SKEIN_NEVER),
           -SKEIN_ETIMEDOUT);
     OK(skein_close(listener));
 }
@@ -77,10 +78,11 @@ pool_follows_the_primary(void)
     disconnect_db(fresh_table());
     run_sql(second, "CREATE TABLE t (id BIGINT PRIMARY KEY, n BIGINT)");
     options.connect_ns_max = 120000 * MS_NS;
-    OK(skein_db_pool_open(&pool,
-                          text("%s&target_session_attrs=read-write",
-                               url_at(text("127.0.0.1:%u,127.0.0.1:%u", setting.port, OTHER_PORT))),
-                          &options, NULL));
+    OK(skein_db_pool_open_why(
+        &pool,
+        text("%s&target_session_attrs=read-write",
+             url_at(text("127.0.0.1:%u,127.0.0.1:%u", setting.port, OTHER_PORT))),
+        &options, NULL));
     for (size_t i = 0; i < BASE_COUNT_OF(lent); i++)
         OK(skein_db_acquire(pool, &lent[i], NULL, patient()));
     set_read_only(admin, true);

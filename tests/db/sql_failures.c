@@ -136,7 +136,7 @@ crash_server_under_clients(struct skein_db *db)
     struct skein_db_pool *pool;
     struct skein_db *lent;
     struct skein_scope scope;
-    OK(skein_db_pool_open(&pool, url, NULL, NULL));
+    OK(skein_db_pool_open_why(&pool, url, NULL, NULL));
     OK(skein_db_acquire(pool, &lent, NULL, patient()));
     skein_db_release(lent);
     skein_scope_init(&scope);
@@ -195,8 +195,8 @@ silent_server(void)
     struct skein_db *db;
     int listener = skein_socket_listen(&addr, 4);
     OK(skein_socket_local_addr(listener, &addr));
-    EQUAL(skein_db_open(&db, text("%s://app@127.0.0.1:%u/app", setting.subject, addr.port), NULL,
-                        NULL, skein_deadline_in(100 * MS_NS)),
+    EQUAL(skein_db_open_why(&db, text("%s://app@127.0.0.1:%u/app", setting.subject, addr.port),
+                            NULL, NULL, skein_deadline_in(100 * MS_NS)),
           -SKEIN_ETIMEDOUT);
     OK(skein_close(listener));
 }
@@ -210,7 +210,7 @@ frozen_server(void)
     struct skein_db_options options = SKEIN_DB_OPTIONS_INIT;
     struct skein_db *db;
     options.cleanup_ns = 200 * MS_NS;
-    OK(skein_db_open(&db, url, &options, NULL, patient()));
+    OK(skein_db_open_why(&db, url, &options, NULL, patient()));
     pid_t pid =
         kind == SKEIN_DB_POSTGRES ? (pid_t)number(db, "SELECT pg_backend_pid()") : server_pid();
     EQUAL(skein_db_prepare(db, "SELECT 1", patient()), 0);

@@ -16,7 +16,7 @@ open_pool(uint32_t conn_count_max)
     options.conn_count_max = conn_count_max;
     options.connect_ns_max = options.db.cleanup_ns = 60000 * MS_NS;
     options.setup_sql = pooled ? NULL : "CREATE TEMPORARY TABLE set_up (i INT)";
-    OK(skein_db_pool_open(&pool, url, &options, NULL));
+    OK(skein_db_pool_open_why(&pool, url, &options, NULL));
     if (is_shared)
         OK(skein_db_pool_share(pool, NULL));
     return pool;
@@ -98,22 +98,22 @@ health_checks(void)
     struct skein_db_error error;
     struct skein_db *db;
     options.conn_count_min = 11;
-    EQUAL(skein_db_pool_open(&pool, url, &options, &error), -SKEIN_EINVALID);
+    EQUAL(skein_db_pool_open_why(&pool, url, &options, error.text), -SKEIN_EINVALID);
     options.conn_count_min = 1;
     options.check_ns = 40 * MS_NS;
     options.setup_sql = "SELEKT";
-    OK(skein_db_pool_open(&pool, url, &options, NULL));
+    OK(skein_db_pool_open_why(&pool, url, &options, NULL));
     EQUAL(skein_db_acquire(pool, &db, &error, patient()), -SKEIN_EREFUSED);
     MUST(strstr(error.text, "setup_sql"));
     skein_db_pool_close(pool);
     options.setup_sql = NULL;
     if (kind == SKEIN_DB_SQLITE) {
-        EQUAL(skein_db_pool_open(&pool, "sqlite::memory:", NULL, &error), -SKEIN_EINVALID);
+        EQUAL(skein_db_pool_open_why(&pool, "sqlite::memory:", NULL, error.text), -SKEIN_EINVALID);
         return;
     }
     if (pooled)
         return;
-    OK(skein_db_pool_open(&pool, url, &options, NULL));
+    OK(skein_db_pool_open_why(&pool, url, &options, NULL));
     db = acquire(pool);
     bool postgres = kind == SKEIN_DB_POSTGRES;
     long long id = number(db, postgres ? "SELECT pg_backend_pid()" : "SELECT CONNECTION_ID()");

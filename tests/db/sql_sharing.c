@@ -17,7 +17,7 @@ open_shared(const char *address, const char *setup_sql, uint32_t conn_count_max,
     options.setup_sql = setup_sql;
     share.conn_count_max = conn_count_max;
     share.slow_ns = slow_ns;
-    OK(skein_db_pool_open(&pool, address, &options, NULL));
+    OK(skein_db_pool_open_why(&pool, address, &options, NULL));
     OK(skein_db_pool_share(pool, &share));
 }
 
@@ -82,7 +82,7 @@ result_of(struct call *call)
 static void
 share_options_are_checked(void)
 {
-    OK(skein_db_pool_open(&pool, url, NULL, NULL));
+    OK(skein_db_pool_open_why(&pool, url, NULL, NULL));
     EQUAL(skein_db_pool_share(pool, &(struct skein_db_share_options){0}), -SKEIN_EINVALID);
     OK(skein_db_pool_share(pool, NULL));
     EQUAL(skein_db_pool_share(pool, NULL), -SKEIN_EEXIST);
@@ -329,7 +329,7 @@ a_shared_connection_is_replaced(void)
 
     struct skein_db_pool_options options = SKEIN_DB_POOL_OPTIONS_INIT;
     options.check_ns = options.idle_ns_max = 20 * MS_NS;
-    OK(skein_db_pool_open(&pool, url, &options, NULL));
+    OK(skein_db_pool_open_why(&pool, url, &options, NULL));
     OK(skein_db_pool_share(pool, NULL));
     pid = ask("SELECT pg_backend_pid()");
     EVENTUALLY(number(db, text("SELECT count(*) FROM pg_stat_activity WHERE pid = %lld",

@@ -187,7 +187,7 @@ run_seed(uint64_t seed)
     options.connect_ns_max = options.db.cleanup_ns = 60000 * MS_NS;
     options.db.statement_count_max = 12;
     share.slow_ns = (seed % 2 ? 100 : 10) * MS_NS;
-    OK(skein_db_pool_open(&run.pool, url, &options, NULL));
+    OK(skein_db_pool_open_why(&run.pool, url, &options, NULL));
     OK(skein_db_pool_share(run.pool, &share));
     skein_scope_init(&killer);
     OK(skein_spawn(&killer, "killer", kill_at_random, admin, SKEIN_STACK_SMALL));

@@ -10,10 +10,10 @@
 static int
 try_url(const char *address, const char *wanted_text)
 {
-    static struct skein_db_error error;
+    static char why[SKEIN_WHY_BYTES_MAX];
     struct skein_db *db;
-    failure_context = error.text;
-    int rc = skein_db_open(&db, address, NULL, &error, patient());
+    failure_context = why;
+    int rc = skein_db_open_why(&db, address, NULL, why, patient());
     if (rc == 0) {
         struct skein_db_row row;
         static const char big[200000];
@@ -24,7 +24,7 @@ try_url(const char *address, const char *wanted_text)
         skein_db_close(db);
         return 0;
     }
-    MUST(error.code == rc && strstr(error.text, wanted_text) && !strstr(error.text, "secret"));
+    MUST(strstr(why, wanted_text) && !strstr(why, "secret"));
     return rc;
 }
 

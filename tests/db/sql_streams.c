@@ -222,7 +222,7 @@ listen_unsupported(void)
 {
     const struct skein_db_listener_options options = {.timeout_ns = 200 * MS_NS};
     struct skein_db_listener *listener;
-    char why[SKEIN_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     EQUAL(skein_db_listener_open(&listener, url, &options, why, patient()), -EOPNOTSUPP);
     MUST(strstr(why, pooled ? "session mode" : "only PostgreSQL"));
 }

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Goal: the manual's programs compile without old forms, and its transcripts are what a reader sees.
+"""Goal: the manual's programs compile, and its transcripts are what a reader sees.
 
     manual_test.py BUILD [PAGE...]
 
@@ -35,7 +35,7 @@ STEP = re.compile(r"^\$ ((?:.*\\\n)*.*)\n((?:(?!\$ ).*\n)*)", re.M)
 PRELUDE = """
 make() { command make --silent -f "$TOP/Makefile" --old-file build --old-file program "$@"; }
 redis-cli() { command redis-cli --no-raw "$@"; }
-cc() { command cc -Wall -Werror -DSKEIN_NO_OLD_FORMS "$@"; }
+cc() { command cc -Wall -Werror "$@"; }
 ip link set lo up
 """
 

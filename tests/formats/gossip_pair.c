@@ -18,7 +18,7 @@
 #include "skein/timer.h"
 
 static bool is_writing;
-static char why[SKEIN_CLUSTER_WHY_BYTES];
+static char why[SKEIN_WHY_BYTES_MAX];
 
 static void
 check(int rc)
@@ -63,12 +63,12 @@ run(void *arg)
                                                     .listen = "127.0.0.1:7302",
                                                     .tags = "receiver",
                                                     .on_message = on_message};
-    check(skein_cluster_open(&sender, &sending, why));
+    check(skein_gossip_cluster_open(&sender, &sending, why));
     if (is_writing) {
         check(skein_cluster_invite(sender, UINT64_C(600000000000), ticket));
         fputs(ticket, stdout);
     }
-    check(skein_cluster_open(&receiver, &receiving, why));
+    check(skein_gossip_cluster_open(&receiver, &receiving, why));
     if (is_writing)
         leave_message(sender);
     else

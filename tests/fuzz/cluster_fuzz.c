@@ -104,7 +104,7 @@ fuzz_texts(struct bytes data)
 {
     static struct sources sources;
     struct cluster_invitation invitation;
-    char why[SKEIN_CLUSTER_WHY_BYTES],
+    char why[SKEIN_WHY_BYTES_MAX],
         *text = memcpy(mem_zalloc(data.count + 1), data.data, data.count);
     (void)!sources_parse(text, &sources, why);
     (void)cluster_ticket_parse(text, &invitation);

@@ -15,7 +15,7 @@ static void
 write_and_read(const struct skein_linear_history *history)
 {
     struct skein_linear_history *again = skein_linear_open(0);
-    char *text = NULL, why[256];
+    char *text = NULL, why[SKEIN_WHY_BYTES_MAX];
     size_t count;
     FILE *file = open_memstream(&text, &count);
     if (!file)
@@ -36,7 +36,7 @@ LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct skein_linear_options options = {
         .step_count_max = 2000, .memory_bytes_max = 16 << 20, .explain = true};
     struct skein_linear_result result;
-    char why[256] = "";
+    char why[SKEIN_WHY_BYTES_MAX] = "";
     if (skein_linear_read(history, data, size, NULL, &options.model, why) < 0) {
         if (why[0] == '\0')
             __builtin_trap();

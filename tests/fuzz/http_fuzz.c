@@ -117,7 +117,7 @@ run_client(void)
     options.head_bytes_max = 1024;
     options.body_bytes_max = 65536;
     options.pool.retry.attempt_count_max = 1;
-    skein_assert(skein_http_client_open(&client, &options) == 0);
+    skein_assert(skein_http_client_open_why(&client, &options, NULL) == 0);
     if (skein_http_fetch(client, &request, &x, SKEIN_NEVER) == 0) {
         (void)!skein_http_body(x, &body, NULL, SKEIN_NEVER);
         skein_http_close(x);

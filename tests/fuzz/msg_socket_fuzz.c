@@ -66,14 +66,14 @@ accept_once(void *listener, struct skein_stream **out_stream)
 
 static int
 connect_once(const struct skein_msg_place *place, struct skein_stream **out_stream,
-             char out_why[SKEIN_MSG_WHY_BYTES], uint64_t deadline_ns)
+             char out_why[SKEIN_WHY_BYTES_MAX], uint64_t deadline_ns)
 {
     return accept_once(NULL, out_stream);
 }
 
 static int
 listen_nowhere(const struct skein_msg_place *place, void **out_listener,
-               char out_address[SKEIN_MSG_URL_BYTES], char out_why[SKEIN_MSG_WHY_BYTES])
+               char out_address[SKEIN_MSG_URL_BYTES], char out_why[SKEIN_WHY_BYTES_MAX])
 {
     *out_listener = &peer;
     return 0;

@@ -76,9 +76,9 @@ open_sides(struct side sides[2])
         struct skein_quic_options options = {
             .handshake_count_max = 8, .stream_count_max = 4, .stream_window_bytes = 1024};
         skein_assert(skein_key_generate(&sides[i].key) == 0);
-        skein_assert(
-            !skein_tls_open(&options.tls, &(struct skein_tls_options){.key = &sides[i].key}, NULL));
-        skein_assert(skein_quic_open(&sides[i].quic, &addr, &options) == 0);
+        skein_assert(!skein_tls_open_why(&options.tls,
+                                         &(struct skein_tls_options){.key = &sides[i].key}, NULL));
+        skein_assert(skein_quic_open_why(&sides[i].quic, &addr, &options, NULL) == 0);
         skein_tls_close(options.tls);
     }
     struct side *server = &sides[0], *client = &sides[1];

@@ -36,7 +36,7 @@ round_trip(struct keyspace *keys)
 {
     struct wire_writer first = write_file(keys);
     struct kv_import import;
-    char why[256];
+    char why[SKEIN_WHY_BYTES_MAX];
     int rc = kv_import_open(&import, first.data, first.count, 1, TIME_MS, why);
     skein_assert(rc == 0);
     struct wire_writer second = write_file(kv_machine_keys(import.machines[0]));
@@ -92,7 +92,7 @@ read_backup(const uint8_t *data, size_t size)
 {
     struct wire_writer file = {0};
     struct kv_import import;
-    char why[256];
+    char why[SKEIN_WHY_BYTES_MAX];
     wire_put_raw(&file, data, size - 8);
     wire_put_u64(&file, rdb_crc64(0, data, size - 8));
     int rc = kv_import_scan(&import, file.data, file.count, 1, TIME_MS,
@@ -108,7 +108,7 @@ LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     static const char empty[] = "REDIS0003\xff";
     bool is_file = rdb_is_file(data, size);
     struct kv_import import;
-    char why[256];
+    char why[SKEIN_WHY_BYTES_MAX];
     if (kv_import_is_backup(data, size))
         read_backup(data, size);
     int rc = is_file ? kv_import_open(&import, data, size, 1, TIME_MS, why)

@@ -16,7 +16,7 @@ static void
 run_properties(const char *text, size_t count)
 {
     struct skein_io_properties properties, again;
-    char why[256], written[SKEIN_IO_TEXT_BYTES_MAX];
+    char why[SKEIN_WHY_BYTES_MAX], written[SKEIN_IO_TEXT_BYTES_MAX];
     if (skein_io_properties_parse(text, count, &properties, why) < 0)
         return;
     size_t bytes = skein_io_properties_text(&properties, written);
@@ -29,7 +29,7 @@ static void
 run_levels(const char *text, size_t count)
 {
     struct skein_log_levels levels = {0}, again = {0};
-    char why[256], written[SKEIN_LOG_LEVELS_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX], written[SKEIN_LOG_LEVELS_BYTES];
     char *copy = mem_alloc(count + 1);
     memcpy(copy, text, count);
     copy[count] = '\0';

@@ -60,7 +60,7 @@ redirects(void)
     dns_options.resolv_conf_path = dns_options.hosts_path = NULL;
     dns_options.entries = &entry;
     dns_options.entry_count = 1;
-    REQUIRE(skein_dns_open(&dns, &dns_options) == 0);
+    REQUIRE(skein_dns_open_why(&dns, &dns_options, NULL) == 0);
     rig.client_options.dns = dns;
     rig.client_options.origin_count_max = 1;
     rig_route(NULL, "/r/:status", redirect);
@@ -311,9 +311,9 @@ user_agents(void)
     FINISH(x, 200, "late");
     skein_http_client_close(rig.client);
     rig.client_options.user_agent = "a\r\nb: c";
-    EXPECT(skein_http_client_open(&rig.client, &rig.client_options) == -SKEIN_EINVALID);
+    EXPECT(skein_http_client_open_why(&rig.client, &rig.client_options, NULL) == -SKEIN_EINVALID);
     rig.client_options.user_agent = "app/1";
-    REQUIRE(skein_http_client_open(&rig.client, &rig.client_options) == 0);
+    REQUIRE(skein_http_client_open_why(&rig.client, &rig.client_options, NULL) == 0);
     FINISH(rig_fetch("GET", "/agent", NULL, NULL), 200, "app/1");
 }
 
@@ -356,14 +356,14 @@ proxy_exceptions(void)
 static void
 websocket_needs_a_tunnel(void)
 {
-    char why[SKEIN_WHY_BYTES] = "";
+    char why[SKEIN_WHY_BYTES_MAX] = "";
     struct skein_http_request request = {.url = "http://far.test/", .out_why = why};
     struct skein_http_exchange *x = NULL;
     struct skein_ws *ws;
     rig_start();
     skein_http_client_close(rig.client);
     rig.client_options.proxy = rig_url("");
-    REQUIRE(skein_http_client_open(&rig.client, &rig.client_options) == 0);
+    REQUIRE(skein_http_client_open_why(&rig.client, &rig.client_options, NULL) == 0);
     rig.result = skein_http_fetch(rig.client, &request, &x, soon());
     FINISH(x, 200, "hello");
     request.url = "ws://far.test/";
@@ -374,7 +374,7 @@ websocket_needs_a_tunnel(void)
 static void
 failures_name_their_cause(void)
 {
-    char why[SKEIN_WHY_BYTES] = "";
+    char why[SKEIN_WHY_BYTES_MAX] = "";
     struct skein_http_request request = {.url = "http://u:p@far.test/", .out_why = why};
     struct skein_http_exchange *x = NULL;
     rig_route(NULL, "/r/:status", redirect);
@@ -388,7 +388,7 @@ failures_name_their_cause(void)
 
     skein_http_client_close(rig.client);
     rig.client_options.proxy = "10.0.0.1:9";
-    REQUIRE(skein_http_client_open(&rig.client, &rig.client_options) == 0);
+    REQUIRE(skein_http_client_open_why(&rig.client, &rig.client_options, NULL) == 0);
     request.url = "http://far.test/";
     EXPECT(skein_http_fetch(rig.client, &request, &x, soon()) == -ECONNREFUSED);
     EXPECT(strstr(why, "through the proxy 10.0.0.1:9: the proxy itself cannot be reached"));

@@ -265,7 +265,7 @@ addresses_of_a_name_share_the_load(void)
     dns_options.resolv_conf_path = dns_options.hosts_path = NULL;
     dns_options.entries = entries;
     dns_options.entry_count = 2;
-    REQUIRE(skein_dns_open(&rig.client_options.dns, &dns_options) == 0);
+    REQUIRE(skein_dns_open_why(&rig.client_options.dns, &dns_options, NULL) == 0);
     rig_route("POST", "/count", count_request);
     rig_start();
     snprintf(text, sizeof(text), "127.0.0.2:%u", rig.endpoint.addr.port);
@@ -337,7 +337,7 @@ name_moves_and_its_server_fails(void)
     dns_options.servers = &at.addr;
     dns_options.server_count = 1;
     dns_options.timeout_ns = 60 * SECOND_NS;
-    REQUIRE(skein_dns_open(&rig.client_options.dns, &dns_options) == 0);
+    REQUIRE(skein_dns_open_why(&rig.client_options.dns, &dns_options, NULL) == 0);
     rig_route("POST", "/count", count_request);
     rig_start();
     snprintf(text, sizeof(text), "127.0.0.2:%u", rig.endpoint.addr.port);
@@ -408,7 +408,7 @@ early_answer(void)
 static void
 expect_failure(const char *url, int rc, const char *words)
 {
-    char why[SKEIN_WHY_BYTES] = "";
+    char why[SKEIN_WHY_BYTES_MAX] = "";
     struct skein_http_exchange *x;
     struct skein_http_request request = {.url = url, .out_why = why};
     if (!EXPECT(skein_http_fetch(rig.client, &request, &x, soon()) == rc && strstr(why, words)))

@@ -17,7 +17,7 @@ static int
 fetch_main(void *arg)
 {
     static char input[1 << 20];
-    char **argv = arg, why[SKEIN_WHY_BYTES] = "";
+    char **argv = arg, why[SKEIN_WHY_BYTES_MAX] = "";
     struct skein_http_client_options options = SKEIN_HTTP_CLIENT_OPTIONS_INIT;
     struct skein_tls_options tls = {.ca_file = argv[4]};
     struct skein_http_request request = {.method = argv[2], .url = argv[3], .body = input};
@@ -31,7 +31,7 @@ fetch_main(void *arg)
         options.protocol = argv[1][0] == '1' ? SKEIN_HTTP_1 : SKEIN_HTTP_2;
     options.tls = argv[4] ? &tls : NULL;
     options.decompress = true;
-    int rc = skein_http_client_open(&client, &options);
+    int rc = skein_http_client_open_why(&client, &options, NULL);
     for (int i = 0; i < 3 && rc == 0; i++) {
         struct skein_http_exchange *x = NULL;
         const char *body;
@@ -54,7 +54,7 @@ main(int argc, char **argv)
 {
     struct skein_runtime_options options = {.shard_count = 1};
     struct skein_log_sink sink = skein_log_stderr(SKEIN_LOG_WARN);
-    char why[SKEIN_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     int result;
     skein_log_set_sink(&sink);
     return argc < 4 || skein_runtime_run(&options, fetch_main, (void *)argv, &result, why) < 0;

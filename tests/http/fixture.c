@@ -79,7 +79,7 @@ connect_pipe(void *arg, struct skein_stream **out_stream, uint64_t deadline_ns)
 void
 rig_start(void)
 {
-    char address[SKEIN_ENDPOINT_TEXT_BYTES], why[SKEIN_WHY_BYTES] = "";
+    char address[SKEIN_ENDPOINT_TEXT_BYTES], why[SKEIN_WHY_BYTES_MAX] = "";
     const char *backend = address;
     (void)!skein_http_route(rig.router, "GET", "/", hello, NULL);
     rig_route(NULL, "/echo", echo);
@@ -109,7 +109,7 @@ rig_start(void)
     } else if (rig.transport == PIPE) {
         rig.client_options.connect = connect_pipe;
     }
-    REQUIRE(skein_http_client_open(&rig.client, &rig.client_options) == 0);
+    REQUIRE(skein_http_client_open_why(&rig.client, &rig.client_options, NULL) == 0);
     rig.server_options.listen = NULL;
     rig.server_options.tls = rig.client_options.tls = NULL;
     rig.client_options.backends = NULL;
@@ -233,7 +233,7 @@ run_simulated(const struct rig_case *one, uint64_t seed)
 static void
 run_on_kernel(const struct rig_case *one)
 {
-    struct backend *backend;
+    struct skein_backend *backend;
     struct skein_backend_options backend_options = {0};
     struct skein_backend_choice choice;
     struct skein_shard *shard;

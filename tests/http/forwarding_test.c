@@ -100,7 +100,7 @@ own_address(void)
 }
 
 static void
-start(struct skein_http_proxies proxies, const struct skein_http_proxy_extras *extras)
+start(struct skein_http_proxies proxies, const struct skein_http_proxy_options *wanted)
 {
     static const struct skein_http_client_options http2 = {.protocol = SKEIN_HTTP_2};
     static char url[64];
@@ -112,9 +112,12 @@ start(struct skein_http_proxies proxies, const struct skein_http_proxy_extras *e
     server.handler = serve_backend;
     REQUIRE(skein_http_server_start(&backend, &server, NULL) == 0);
     snprintf(url, sizeof(url), "http://%s:%u", own_address(), skein_http_server_port(backend));
-    struct skein_http_proxy_options options = {
-        .url = url, .proxies = proxies, .client = rig.version == 20 ? &http2 : NULL};
-    REQUIRE(skein_http_proxy_open_with(&proxy, &options, extras, NULL) == 0);
+    struct skein_http_proxy_options options =
+        wanted ? *wanted : (struct skein_http_proxy_options){0};
+    options.url = url;
+    options.proxies = proxies;
+    options.client = rig.version == 20 ? &http2 : NULL;
+    REQUIRE(skein_http_proxy_open(&proxy, &options, NULL) == 0);
     REQUIRE(skein_http_route(rig.router, NULL, "/:any", skein_http_proxy_pass, proxy) == 0);
     rig_start();
 }
@@ -129,18 +132,16 @@ stop(void)
 }
 
 static void
-bad_extras(void)
+bad_lists_of_headers(void)
 {
     static const char *const lists[] = {"a b", "a:b", "X-Forwarded-Port, X-Forwarded-Proto",
                                         "forwarded", "Content_Length"};
     struct skein_http_proxy_options options = {"http://a"};
-    struct skein_http_proxy_extras extras = {0};
-    for (size_t i = 0; i <= BASE_COUNT_OF(lists); i++) {
-        char why[SKEIN_WHY_BYTES] = "";
-        EXPECT(skein_http_proxy_open_with(&proxy, &options, &extras, why) == -SKEIN_EINVALID &&
+    for (size_t i = 0; i < BASE_COUNT_OF(lists); i++) {
+        char why[SKEIN_WHY_BYTES_MAX] = "";
+        options.trusted_headers = lists[i];
+        EXPECT(skein_http_proxy_open(&proxy, &options, why) == -SKEIN_EINVALID &&
                strstr(why, "must"));
-        extras = (struct skein_http_proxy_extras)SKEIN_HTTP_PROXY_EXTRAS_INIT;
-        extras.trusted_headers = lists[i % BASE_COUNT_OF(lists)];
     }
 }
 
@@ -189,9 +190,8 @@ expect_scheme(const char *const *headers, const char *scheme)
 static void
 scheme_from_forwarded(void)
 {
-    struct skein_http_proxy_extras extras = SKEIN_HTTP_PROXY_EXTRAS_INIT;
-    extras.trusted_headers = "X-Forwarded-Host";
-    start((struct skein_http_proxies){"10.0.0.0/8, 127.0.0.1", "Forwarded"}, &extras);
+    const struct skein_http_proxy_options wanted = {.trusted_headers = "X-Forwarded-Host"};
+    start((struct skein_http_proxies){"10.0.0.0/8, 127.0.0.1", "Forwarded"}, &wanted);
     expect_scheme(
         HEADERS("Forwarded", "Proto=\"HTTPS\";for=192.0.2.1", "X-Forwarded-Proto", "http"),
         "https");
@@ -227,10 +227,10 @@ scheme_from_its_own_header(void)
 static void
 try_listed_headers(bool is_trusted)
 {
-    struct skein_http_proxy_extras extras = SKEIN_HTTP_PROXY_EXTRAS_INIT;
-    extras.trusted_headers = "X-Forwarded-Host, x-forwarded-port,X-Tenant";
+    struct skein_http_proxy_options wanted = SKEIN_HTTP_PROXY_OPTIONS_INIT;
+    wanted.trusted_headers = "X-Forwarded-Host, x-forwarded-port,X-Tenant";
     start((struct skein_http_proxies){is_trusted ? own_address() : "192.0.2.7", "X-Client"},
-          &extras);
+          &wanted);
     const char *const *headers =
         HEADERS("Host", "a", "X-Forwarded-Host", "shop", "X-Forwarded-Port", "443", "X-Tenant", "7",
                 "X_Tenant", "8", "X-Forwarded-Prefix", "/p", "X-Client", "192.0.2.1");
@@ -274,11 +274,11 @@ static void
 hook_changes_the_response(void)
 {
     static char location[] = "/x";
-    struct skein_http_proxy_extras extras = SKEIN_HTTP_PROXY_EXTRAS_INIT;
-    extras.on_response = rewrite;
-    extras.arg = location;
+    struct skein_http_proxy_options wanted = SKEIN_HTTP_PROXY_OPTIONS_INIT;
+    wanted.on_response = rewrite;
+    wanted.arg = location;
     REQUIRE(skein_http_use(rig.router, "/a", allow_by_hand, NULL) == 0);
-    start((struct skein_http_proxies){0}, &extras);
+    start((struct skein_http_proxies){0}, &wanted);
     struct skein_http_exchange *x = GET("/a", NULL);
     EXPECT_TEXT(skein_http_header(x, "location"), "/x");
     EXPECT_TEXT(skein_http_header(x, "set-cookie"), NULL);
@@ -302,9 +302,9 @@ see_hints(struct http_tap *tap, const struct http_fields *hints)
 static void
 early_hints(void)
 {
-    struct skein_http_proxy_extras extras = SKEIN_HTTP_PROXY_EXTRAS_INIT;
-    extras.http1_early_hints = true;
-    start((struct skein_http_proxies){0}, rig.version == 20 ? NULL : &extras);
+    struct skein_http_proxy_options wanted = SKEIN_HTTP_PROXY_OPTIONS_INIT;
+    wanted.http1_early_hints = true;
+    start((struct skein_http_proxies){0}, rig.version == 20 ? NULL : &wanted);
     struct skein_http_exchange *x = rig_begin("GET", "/a?hint");
     struct http_tap tap = {.attempt = x, .on_hints = see_hints};
     x->tap = &tap;
@@ -391,7 +391,7 @@ main(int argc, char **argv)
 #name, name, flags \
     }
     static const struct rig_case cases[] = {
-        CASE(bad_extras, ON_KERNEL | ONLY_H1),
+        CASE(bad_lists_of_headers, ON_KERNEL | ONLY_H1),
         CASE(one_cors_policy, 0),
         CASE(scheme_from_forwarded, 0),
         CASE(scheme_from_its_own_header, 0),

@@ -17,15 +17,13 @@ enum fault { NONE, EXPLAINED, SILENT, HANG, DUPLICATE, PREFIX };
 
 static struct settings {
     struct skein_http_main_options main;
-    struct skein_http_main_extras extras;
     const char *own_listen;
     enum fault fault;
     bool own_sink;
-} settings = {SKEIN_HTTP_MAIN_OPTIONS_INIT, SKEIN_HTTP_MAIN_EXTRAS_INIT};
+} settings = {SKEIN_HTTP_MAIN_OPTIONS_INIT};
 
 static const struct skein_option options[] = {
     SKEIN_HTTP_MAIN_ROWS(struct settings, main),
-    SKEIN_HTTP_MAIN_EXTRAS_ROWS(struct settings, extras),
     {"own-listen", "ADDRESS", NULL, "The start hook serves the readiness probe here.",
      skein_option_text, SKEIN_OPTION_FIELD(struct settings, own_listen)},
     {"connections", "N", "10000", "The limit of each shard.", skein_option_number,
@@ -219,8 +217,9 @@ main(int argc, char **argv)
     settings.main.stop = stop;
     settings.main.reload = reload;
     settings.main.arg = &settings;
-    settings.extras.admin_routes = admin_routes;
-    int status = skein_http_main_with_extras(&settings.main, &settings.extras);
+    settings.main.admin_routes = admin_routes;
+    settings.main.grpc_follows_readiness = true;
+    int status = skein_http_main_with(&settings.main);
 #ifdef HAVE_RPC
     skein_rpc_server_close(rpc);
 #endif

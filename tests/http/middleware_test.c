@@ -204,7 +204,7 @@ rate_limit(void)
 {
     struct skein_http_limiter_options options = {0.1, 2, "X-Client"};
     struct skein_http_limiter *limiter;
-    REQUIRE(skein_http_limiter_open(&limiter, &options) == 0);
+    REQUIRE(skein_http_limiter_open_why(&limiter, &options, NULL) == 0);
     use("/", skein_http_rate_limit, limiter);
     rig_start();
     FINISH(GET("/", NULL), 200, NULL);

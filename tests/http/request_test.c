@@ -10,8 +10,10 @@
 #include "skein/log.h"
 #include "skein/redis.h"
 #include "skein/rpc.h"
+#include "skein/unstable/rpc.h"
 #include "skein/websocket.h"
 #include "tests/http/fixture.h"
+#include "tests/support/rpc_calls.h"
 
 #define GET(target, headers) rig_fetch("GET", target, headers, NULL)
 
@@ -182,8 +184,8 @@ connections_leave_the_group(void)
 {
     struct skein_group *group;
     rig_start();
-    REQUIRE(skein_group_open(&group,
-                             &(struct skein_group_options){.name = "batch", .shares = 100}) == 0);
+    REQUIRE(skein_group_open_why(
+                &group, &(struct skein_group_options){.name = "batch", .shares = 100}, NULL) == 0);
     struct skein_group *own = skein_group_switch(group);
     FINISH(GET("/", NULL), 200, NULL);
     EXPECT(skein_group_switch(own) == group);
@@ -256,7 +258,7 @@ ask(const char *url, const char *answer)
     struct json_t *value;
     const char *body;
     skein_scope_init(&back_end.scope);
-    REQUIRE(skein_http_client_open(&client, &options) == 0);
+    REQUIRE(skein_http_client_open_why(&client, &options, NULL) == 0);
     int rc = url[0] == 'w' ? skein_ws_connect(client, &request, NULL, &ws, NULL, soon())
                            : skein_http_fetch(client, &request, &x, soon());
     if (rc == 0 && (rc = skein_http_body(x, &body, NULL, soon())) == 0)
@@ -311,7 +313,7 @@ static int
 run_sql(const char *sql)
 {
     struct skein_db *db;
-    REQUIRE(skein_db_open(&db, "sqlite::memory:", NULL, NULL, soon()) == 0);
+    REQUIRE(skein_db_open_why(&db, "sqlite::memory:", NULL, NULL, soon()) == 0);
     EXPECT(skein_db_script(db, "CREATE TABLE t (v UNIQUE NOT NULL); PRAGMA max_page_count = 4",
                            soon()) == 0);
     EXPECT(skein_db_begin(db, 0, soon()) == 0);
@@ -342,7 +344,7 @@ status_of_call(const struct skein_rpc_method *method, const char *text)
 {
     void *response;
     struct skein_rpc_call *call = skein_rpc_open(channel, method, soon());
-    int code = skein_rpc_unary(call, &(struct skein_rpc_bytes){text, strlen(text) + 1}, &response);
+    int code = request_status(call, &(struct skein_rpc_bytes){text, strlen(text) + 1}, &response);
     EXPECT(!strstr(skein_rpc_status_message(call), "stock"));
     skein_rpc_close(call);
     return code;
@@ -460,7 +462,7 @@ start_with_rpc(void)
     skein_rpc_server_intercept(server, identify, NULL);
     REQUIRE(skein_http_route(rig.router, "POST", "/t.T/:name", skein_rpc_dispatch, server) == 0);
     start_watched();
-    REQUIRE(skein_rpc_channel_open(&channel, rig_url("") + strlen("http://"), NULL) == 0);
+    REQUIRE(skein_rpc_channel_open_why(&channel, rig_url("") + strlen("http://"), NULL, NULL) == 0);
     return server;
 }
 
@@ -701,7 +703,7 @@ main(int argc, char **argv)
 #endif
     };
     struct skein_runtime_options runtime = SKEIN_RUNTIME_OPTIONS_INIT;
-    char why[SKEIN_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     int failed = 0;
     runtime.shard_count = 2;
     REQUIRE(skein_runtime_run(&runtime, across_shards, NULL, &failed, why) == 0);

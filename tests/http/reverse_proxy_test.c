@@ -154,7 +154,7 @@ bad_options(void)
                                                           {"http://a", .proxies = {"all"}},
                                                           {"http://a", .client = &client}};
     for (size_t i = 0; i < BASE_COUNT_OF(bad); i++) {
-        char why[SKEIN_WHY_BYTES] = "";
+        char why[SKEIN_WHY_BYTES_MAX] = "";
         EXPECT(skein_http_proxy_open(&proxy, &bad[i], why) == -SKEIN_EINVALID &&
                strstr(why, "must"));
     }

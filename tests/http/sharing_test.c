@@ -89,15 +89,18 @@ backend_options(uint32_t count)
 }
 
 static void
-start_proxy(struct skein_http_client_options client, const struct skein_http_proxy_extras *extras,
+start_proxy(struct skein_http_client_options client, const struct skein_http_proxy_options *wanted,
             uint64_t timeout_ns)
 {
-    struct skein_http_proxy_options options = {
-        .url = "http://backend", .timeout_ns = timeout_ns, .client = &client};
+    struct skein_http_proxy_options options =
+        wanted ? *wanted : (struct skein_http_proxy_options){0};
+    options.url = "http://backend";
+    options.timeout_ns = timeout_ns;
+    options.client = &client;
     memset(backends, 0, sizeof(backends));
     for (uint32_t i = 0; i < client.backend_count; i++)
         start_backend(i);
-    REQUIRE(skein_http_proxy_open_with(&proxy, &options, extras, NULL) == 0);
+    REQUIRE(skein_http_proxy_open(&proxy, &options, NULL) == 0);
     REQUIRE(skein_http_route(rig.router, NULL, "/*", skein_http_proxy_pass, proxy) == 0);
     rig.client_options.pool.conn_count_max = 4000;
     rig_start();
@@ -203,22 +206,26 @@ expect_failing_fast(void)
 static void
 proxy_fails_fast_if_asked(void)
 {
-    struct skein_http_proxy_extras extras = SKEIN_HTTP_PROXY_EXTRAS_INIT;
+    struct skein_http_proxy_options wanted = SKEIN_HTTP_PROXY_OPTIONS_INIT;
     struct skein_http_client_options client = backend_options(1);
-    extras.fail_fast = true;
+    wanted.fail_fast = true;
     client.pool.retry.attempt_count_max = 1;
-    start_proxy(client, &extras, 0);
+    start_proxy(client, &wanted, 0);
     expect_failing_fast();
 }
 
 static void
-proxy_obeys_its_own_breaker(void)
+changed_breaker_does_not_fail_fast(void)
 {
     struct skein_http_client_options client = backend_options(1);
     client.pool.breaker.open_ns = 2 * SECOND_NS;
     client.pool.retry.attempt_count_max = 1;
     start_proxy(client, NULL, 0);
-    expect_failing_fast();
+    stop_backend(0);
+    fail_many();
+    start_backend(0);
+    expect_quick(10);
+    stop();
 }
 
 static void
@@ -283,10 +290,10 @@ frozen_backend_is_left_out(void)
 /* ---- clients that leave ---- */
 
 static void
-expect_departures(const struct skein_http_proxy_extras *extras, uint64_t within_ns)
+backend_learns_that_the_client_left(void)
 {
     static const char *const targets[] = {"/slow", "/stream", "/stream?type=application/x-ndjson"};
-    start_proxy(backend_options(1), extras, 3600 * SECOND_NS);
+    start_proxy(backend_options(1), NULL, 3600 * SECOND_NS);
     for (size_t i = 0; i < 3 * BASE_COUNT_OF(targets); i++) {
         struct skein_http_exchange *x = rig_begin(i % 3 ? "POST" : "GET", targets[i / 3]);
         if (i % 3 == 2) { /* a streamed body */
@@ -297,22 +304,10 @@ expect_departures(const struct skein_http_proxy_extras *extras, uint64_t within_
         pause_for(SECOND_NS);
         EXPECT(backends[0].held_count == 1);
         skein_http_close(x);
-        pause_for(within_ns);
+        pause_for(3 * SECOND_NS);
         EXPECT(backends[0].held_count == 0);
     }
     stop();
-}
-
-static void
-backend_learns_that_the_client_left(void)
-{
-    expect_departures(NULL, (rig.version == 20 ? 3 : 8) * SECOND_NS);
-}
-
-static void
-backend_learns_it_sooner_with_extras(void)
-{
-    expect_departures(&(struct skein_http_proxy_extras)SKEIN_HTTP_PROXY_EXTRAS_INIT, 3 * SECOND_NS);
 }
 
 /* The writes wait for the only connection until long after their clients have left. */
@@ -321,8 +316,7 @@ write_of_a_departed_client_is_delivered(void)
 {
     static char large[100000];
     struct skein_http_client_options client = backend_options(1);
-    client.pool.conn_count_max = 1;
-    start_proxy(client, NULL, 0);
+    start_proxy(client, &(struct skein_http_proxy_options){.conn_count_max = 1}, 0);
     struct skein_http_exchange *holder = GET("/stream");
     skein_stream_close(rig_connect("GET /quick HTTP/1.1\r\nHost: a\r\n\r\n"));
     skein_stream_close(
@@ -353,8 +347,7 @@ writes_outlive_an_http2_connection(void)
         H2_PREFACE H2_POST("\1", "\1") H2_POST("\3", "\1") H2_POST("\5", "\1") H2_POST("\7", "\0");
     struct skein_http_client_options client = backend_options(1);
     client.protocol = SKEIN_HTTP_1;
-    client.pool.conn_count_max = 1;
-    start_proxy(client, NULL, 0);
+    start_proxy(client, &(struct skein_http_proxy_options){.conn_count_max = 1}, 0);
     for (unsigned i = 0; i < 2; i++) {
         struct skein_http_exchange *holder = GET("/stream");
         struct skein_stream *stream = rig_connect("");
@@ -392,8 +385,7 @@ ask_half_closed(void)
 static void
 half_closed_client_is_probed(void)
 {
-    start_proxy(backend_options(1), &(struct skein_http_proxy_extras)SKEIN_HTTP_PROXY_EXTRAS_INIT,
-                0);
+    start_proxy(backend_options(1), NULL, 0);
     const char *late = ask_half_closed();
     EXPECT(strncmp(late, "HTTP/1.1 200 OK\r\n", 17) == 0 && strstr(late, "\r\n\r\nlate"));
     /* This one waits until the probes have no bytes left. */
@@ -416,9 +408,9 @@ half_closed_client_is_probed(void)
 static void
 half_closed_client_is_served_if_asked(void)
 {
-    struct skein_http_proxy_extras extras = SKEIN_HTTP_PROXY_EXTRAS_INIT;
-    extras.serve_half_closed = true;
-    start_proxy(backend_options(1), &extras, 0);
+    struct skein_http_proxy_options wanted = SKEIN_HTTP_PROXY_OPTIONS_INIT;
+    wanted.serve_half_closed = true;
+    start_proxy(backend_options(1), &wanted, 0);
     EXPECT(strstr(ask_half_closed(), "\r\n\r\nlate"));
     stop();
 }
@@ -441,33 +433,16 @@ long_requests_leave_room_in_the_proxy(void)
 }
 
 static void
-expect_limit_of_64(struct skein_http_client_options client,
-                   const struct skein_http_proxy_extras *extras)
+proxy_obeys_its_limit(void)
 {
     struct skein_http_exchange *open[70];
-    start_proxy(client, extras, 0);
+    start_proxy(backend_options(1), &(struct skein_http_proxy_options){.conn_count_max = 64}, 0);
     for (size_t i = 0; i < BASE_COUNT_OF(open); i++)
         open[i] = send_only("/slow");
     pause_for(SECOND_NS);
     EXPECT(backends[0].held_count == 64);
     close_all(open, BASE_COUNT_OF(open));
     stop();
-}
-
-static void
-proxy_obeys_a_sparse_limit(void)
-{
-    struct skein_http_client_options client = backend_options(1);
-    client.pool = (struct skein_pool_options){.conn_count_max = 64};
-    expect_limit_of_64(client, NULL);
-}
-
-static void
-proxy_obeys_the_limit_of_its_extras(void)
-{
-    struct skein_http_proxy_extras extras = SKEIN_HTTP_PROXY_EXTRAS_INIT;
-    extras.conn_count_max = 64;
-    expect_limit_of_64(backend_options(1), &extras);
 }
 
 static int
@@ -633,19 +608,17 @@ main(int argc, char **argv)
         CASE(only_backend_is_never_refused, IN_SIMULATOR),
         CASE(last_backend_is_never_refused, IN_SIMULATOR),
         CASE(proxy_fails_fast_if_asked, IN_SIMULATOR),
-        CASE(proxy_obeys_its_own_breaker, IN_SIMULATOR),
+        CASE(changed_breaker_does_not_fail_fast, IN_SIMULATOR),
         CASE(trial_ends_with_the_head, IN_SIMULATOR),
         CASE(slow_route_opens_no_breaker, IN_SIMULATOR),
         CASE(frozen_backend_is_left_out, IN_SIMULATOR | ONLY_H1),
         CASE(backend_learns_that_the_client_left, IN_SIMULATOR),
-        CASE(backend_learns_it_sooner_with_extras, IN_SIMULATOR),
         CASE(write_of_a_departed_client_is_delivered, IN_SIMULATOR | ONLY_H1),
         CASE(writes_outlive_an_http2_connection, IN_SIMULATOR | ONLY_H2),
         CASE(half_closed_client_is_probed, IN_SIMULATOR | ONLY_H1),
         CASE(half_closed_client_is_served_if_asked, IN_SIMULATOR | ONLY_H1),
         CASE(long_requests_leave_room_in_the_proxy, IN_SIMULATOR),
-        CASE(proxy_obeys_a_sparse_limit, IN_SIMULATOR | ONLY_H1),
-        CASE(proxy_obeys_the_limit_of_its_extras, IN_SIMULATOR | ONLY_H1),
+        CASE(proxy_obeys_its_limit, IN_SIMULATOR | ONLY_H1),
         CASE(full_pool_of_a_client_is_a_limit, IN_SIMULATOR | ONLY_H1),
         CASE(connections_of_a_server_are_a_limit, IN_SIMULATOR | ONLY_H1),
         CASE(event_streams_fit_the_memory_of_a_server, IN_SIMULATOR),

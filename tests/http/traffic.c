@@ -16,6 +16,7 @@
 #include "skein/core.h"
 #include "skein/rpc.h"
 #include "skein/tls.h"
+#include "tests/support/rpc_calls.h"
 
 #define CALLER_COUNT 30
 #define ID_COUNT (1u << 22)
@@ -118,7 +119,7 @@ judge(uint32_t id, const void *data, size_t count)
 static bool
 fetch(void)
 {
-    char why[SKEIN_WHY_BYTES] = "";
+    char why[SKEIN_WHY_BYTES_MAX] = "";
     uint32_t id = run.next_id++;
     struct skein_http_request request = {strcmp(run.mode, "get") == 0 ? "GET" : "POST", run.where,
                                          .body = &id, .body_bytes = sizeof(id), .out_why = why};
@@ -151,7 +152,7 @@ call_method(const struct skein_rpc_method *method)
         const struct skein_rpc_bytes *answer = message;
         judge(first + received, answer->data, answer->count);
     }
-    int code = skein_rpc_finish(call);
+    int code = wait_status(call);
     if (code != SKEIN_RPC_OK)
         fprintf(stderr, "%s: %s %s\n", run.mode, skein_rpc_code_name(code),
                 skein_rpc_status_message(call));
@@ -188,8 +189,8 @@ client_main(void *arg)
     if (strcmp(run.mode, "get") != 0)
         options.http.pool.retry.attempt_count_max = 1;
     int rc = strncmp(run.where, "http", 4) == 0
-                 ? skein_http_client_open(&run.http, &options.http)
-                 : skein_rpc_channel_open(&run.channel, run.where, &options);
+                 ? skein_http_client_open_why(&run.http, &options.http, NULL)
+                 : skein_rpc_channel_open_why(&run.channel, run.where, &options, NULL);
     skein_scope_init(&callers);
     for (int i = 0; i < CALLER_COUNT && rc == 0; i++)
         rc = skein_spawn(&callers, "caller", caller_main, NULL, SKEIN_STACK_LARGE);
@@ -207,7 +208,7 @@ int
 main(int argc, char **argv)
 {
     struct skein_runtime_options options = {.shard_count = 1};
-    char why[SKEIN_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     int result;
     if (argc >= 3 && strcmp(argv[1], "serve") == 0)
         return serve(argv);

@@ -151,7 +151,7 @@ hosts(void)
     options.hosts_path = "/case/hosts";
     if (rc < 0)
         return rc;
-    rc = skein_dns_open(&dns, &options);
+    rc = skein_dns_open_why(&dns, &options, NULL);
     if (rc < 0)
         return rc;
     rc = skein_dns_lookup(dns, "there", SKEIN_DNS_V4, &addresses, soon());
@@ -317,7 +317,7 @@ listener_main(void *arg)
     struct skein_listener *listener;
     int handles[CLIENTS];
     int failure = 0;
-    int rc = skein_listener_start(&listener, &options);
+    int rc = skein_listener_start_why(&listener, &options, NULL);
     if (rc < 0)
         return rc;
     at.addr.port = skein_listener_port(listener);

@@ -72,7 +72,7 @@ names(struct net_case *net)
     options.server_count = 1;
     options.entries = &entry;
     options.entry_count = 1;
-    int rc = skein_dns_open(&dns, &options);
+    int rc = skein_dns_open_why(&dns, &options, NULL);
     if (rc < 0)
         return rc;
     for (size_t i = 0; rc == 0 && i < BASE_COUNT_OF(known); i++)
@@ -119,7 +119,7 @@ pools(struct net_case *net)
     options.conn_count_min = 1;
     options.conn_count_max = 2;
     dead.addr.port = 1;
-    int rc = skein_pool_open(&net->pool, &options);
+    int rc = skein_pool_open_why(&net->pool, &options, NULL);
     if (rc < 0)
         return rc;
     rc = skein_pool_add(net->pool, (struct skein_target_id){1}, &net->echo_at, 1);

@@ -164,7 +164,7 @@ shards_main(void *arg)
     (void)arg;
     stopping = &c;
     skein_scope_init(&c.scope);
-    int rc = skein_service_start(&c.service, &service_ops, &c);
+    int rc = skein_sharded_service_start(&c.service, &service_ops, &c);
     if (rc < 0)
         return rc;
     note(&c, skein_spawn(&c.scope, "calls", calls, &c, SKEIN_STACK_SMALL));

@@ -54,7 +54,7 @@ main()
 {
     struct skein_runtime_options options = {};
     options.shard_count = 1;
-    char why[SKEIN_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     int result = -1;
     try {
         try {

@@ -162,7 +162,7 @@ workload_main(struct skein_sim *sim, void *arg)
 static int
 commit(const struct misuse *misuse)
 {
-    char why[SKEIN_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     int result;
     struct skein_sim_result outcome;
     const struct skein_runtime_options shards = {.shard_count = 2, .stall_ns = SKEIN_NEVER};

@@ -39,7 +39,7 @@ patient(void)
 
 static int
 open_as(struct fixture *s, uint32_t node, const struct skein_machine_ops *ops,
-        struct skein_replica **out_replica, char out_why[SKEIN_REPLICA_WHY_BYTES])
+        struct skein_replica **out_replica, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     const struct skein_replica_options options = {.cluster_name = "test",
                                                   .node = node,
@@ -102,7 +102,7 @@ use_everything(void *arg)
     struct skein_replica_status status;
     struct skein_members_status change;
     struct skein_member members[SKEIN_REPLICA_NODES_MAX];
-    char why[SKEIN_REPLICA_WHY_BYTES], path[80];
+    char why[SKEIN_WHY_BYTES_MAX], path[80];
     uint64_t count = 0, session = 0, id;
     CHECK(&s->check, skein_for_each(WRITER_COUNT, WRITER_COUNT, write_one, s) == 0);
     CHECK(&s->check,
@@ -146,7 +146,7 @@ stop_under_writes(void *arg)
         CHECK(&s->check,
               skein_spawn(&scope, "writer", write_while_stopping, s, SKEIN_STACK_SMALL) == 0);
     skein_yield();
-    skein_replica_stop(s->replica, patient());
+    skein_replica_close(s->replica, patient());
     skein_scope_join(&scope);
     return 0;
 }
@@ -154,7 +154,7 @@ stop_under_writes(void *arg)
 static void
 from_another_shard(struct fixture *s, uint32_t node)
 {
-    char why[SKEIN_REPLICA_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     if (!CHECK(&s->check, open_as(s, node, &counter_ops, &s->replica, why) == 0))
         return;
     CHECK(&s->check, skein_call(1, use_everything, s, SKEIN_NEVER) == 0);
@@ -188,7 +188,7 @@ static void
 any_shard_on_threads(void **state)
 {
     struct fixture s = {.dir = "/tmp/skein-shards-XXXXXX"};
-    char why[SKEIN_WHY_BYTES], command[96];
+    char why[SKEIN_WHY_BYTES_MAX], command[96];
     int result = -1;
     assert_non_null(mkdtemp(s.dir));
     int rc = skein_runtime_run(&(struct skein_runtime_options){.shard_count = 2}, real_main, &s,
@@ -201,11 +201,11 @@ any_shard_on_threads(void **state)
 static void
 open_with_two_machines(struct fixture *s, uint32_t node)
 {
-    char why[SKEIN_REPLICA_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     struct skein_machine_ops bank_ops = counter_ops;
     bank_ops.name = "bank";
     CHECK(&s->check, open_as(s, node, &counter_ops, &s->replica, why) == 0 && write_one(s, 0) == 8);
-    skein_replica_stop(s->replica, patient());
+    skein_replica_close(s->replica, patient());
     CHECK(&s->check, open_as(s, node, &bank_ops, &s->replica, why) == -SKEIN_EIDENTITY);
     CHECK(&s->check,
           strstr(why, "\"counter\"") && strstr(why, "\"bank\"") && strstr(why, "another data"));
@@ -215,7 +215,7 @@ open_with_two_machines(struct fixture *s, uint32_t node)
     CHECK(&s->check, skein_file_unlink("/data/machine", 0) == 0);
     CHECK(&s->check, open_as(s, node, &bank_ops, &s->replica, why) == 0 && write_one(s, 0) == 8);
     CHECK(&s->check, s->counts[node] == 2);
-    skein_replica_stop(s->replica, patient());
+    skein_replica_close(s->replica, patient());
     CHECK(&s->check, open_as(s, node, &counter_ops, &s->replica, why) == -SKEIN_EIDENTITY);
 }
 
@@ -229,7 +229,7 @@ another_machine(void **state)
 static void
 reuse_a_sequence(struct fixture *s, uint32_t node)
 {
-    char why[SKEIN_REPLICA_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     struct skein_replica *r;
     uint64_t session;
     if (!CHECK(&s->check, open_as(s, node, &counter_ops, &r, why) == 0))

@@ -154,7 +154,7 @@ open_pool(void)
 {
     struct skein_pool *pool;
     const struct skein_pool_options options = SKEIN_POOL_OPTIONS_INIT;
-    skein_assert(skein_pool_open(&pool, &options) == 0);
+    skein_assert(skein_pool_open_why(&pool, &options, NULL) == 0);
     return pool;
 }
 
@@ -210,7 +210,7 @@ unstopped_listener(void *arg)
 {
     struct skein_listener *listener;
     struct skein_listener_options options = {.endpoint = loopback, .serve_stream = close_stream};
-    skein_assert(skein_listener_start(&listener, &options) == 0);
+    skein_assert(skein_listener_start_why(&listener, &options, NULL) == 0);
     return 0;
 }
 
@@ -236,7 +236,7 @@ released_connection(void *arg)
              getenv("TMPDIR") ? getenv("TMPDIR") : "/tmp");
     skein_assert(mkdtemp(folder));
     snprintf(url, sizeof(url), "sqlite:%s/db", folder);
-    int rc = skein_db_pool_open(&pool, url, NULL, NULL);
+    int rc = skein_db_pool_open_why(&pool, url, NULL, NULL);
     if (rc == 0 && (rc = skein_db_acquire(pool, &db, NULL, SKEIN_NEVER)) == 0)
         skein_db_release(db);
     skein_assert(skein_file_remove_tree(folder) == 0);
@@ -250,7 +250,7 @@ static struct skein_replica *
 open_replica(void)
 {
     static uint64_t count;
-    char why[SKEIN_REPLICA_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     struct skein_replica *replica;
     const struct skein_replica_options options = {.cluster_name = "misuse",
                                                   .node = 1,
@@ -363,7 +363,7 @@ static void
 open_group(void)
 {
     const struct skein_group_options options = {.name = "group", .shares = 1};
-    skein_assert(skein_group_open(&z.group, &options) == 0);
+    skein_assert(skein_group_open_why(&z.group, &options, NULL) == 0);
 }
 
 #define SCOPE (skein_scope_init(&z.scope), &z.scope)
@@ -521,7 +521,7 @@ wake_from_thread(void *arg)
     X(io_after_fork, "call only exec or _exit", \
       go_on_in_child(); USE(skein_file_open("/dev/null", SKEIN_FILE_RDONLY, 0))) \
     X(nested_runtime, "already a shard", \
-      char why[SKEIN_WHY_BYTES]; USE(skein_runtime_run(&(struct skein_runtime_options){0}, \
+      char why[SKEIN_WHY_BYTES_MAX]; USE(skein_runtime_run(&(struct skein_runtime_options){0}, \
       sleep_now, NULL, &(int){0}, why)))
 /* clang-format on */
 
@@ -550,7 +550,7 @@ const struct misuse misuses[] = {
     {unclosed_pool, ON_SHARDS, "call skein_pool_close before returning"},
     {unstopped_listener, ON_SHARDS, "skein_listener_stop before returning"},
     {pool_closed_first, IN_SIMULATOR, "call skein_pool_release or skein_db_release before"},
-    {unstopped_replica, IN_SIMULATOR, "call skein_replica_stop before returning"},
+    {unstopped_replica, IN_SIMULATOR, "call skein_replica_close before returning"},
     {suspend_in_apply, IN_SIMULATOR, "do not sleep, wait or do I/O in apply"},
     {suspend_in_query, IN_SIMULATOR, "do not sleep, wait or do I/O in query"},
     RULES(RULE_ROW)};

@@ -27,9 +27,11 @@
 #include "skein/telemetry.h"
 #include "skein/test/netem.h"
 #include "skein/test/report.h"
+#include "skein/unstable/msg_thread.h"
 #include "skein/websocket.h"
 #include "tests/misuse/machine.h"
 #include "tests/misuse/misuse.h"
+#include "tests/support/node_calls.h"
 
 #define SOON skein_deadline_in(1000000)
 
@@ -55,7 +57,7 @@ static struct {
     struct skein_redis *redis;
     struct skein_replica *replica;
     struct skein_msgt *msgt;
-    struct backend *backend;
+    struct skein_backend *backend;
     struct skein_stack_pool *stacks;
     struct skein_table *table;
 } the;
@@ -114,7 +116,7 @@ static struct skein_listener *
 open_listener(void)
 {
     const struct skein_listener_options options = {.endpoint.addr = loopback, .serve = serve_redis};
-    ok(skein_listener_start(&the.listener, &options));
+    ok(skein_listener_start_why(&the.listener, &options, NULL));
     return the.listener;
 }
 
@@ -149,7 +151,7 @@ open_web(const char *scheme)
 {
     static const struct skein_http_request request = {.url = url};
     snprintf(url, sizeof(url), "%s://127.0.0.1:%u/", scheme, skein_http_server_port(open_server()));
-    ok(skein_http_client_open(&the.client, NULL));
+    ok(skein_http_client_open_why(&the.client, NULL, NULL));
     return &request;
 }
 
@@ -165,7 +167,7 @@ static struct skein_tls *
 open_tls(void)
 {
     ok(skein_key_generate(&the.key));
-    ok(skein_tls_open(&the.tls, &(struct skein_tls_options){.key = &the.key}, NULL));
+    ok(skein_tls_open_why(&the.tls, &(struct skein_tls_options){.key = &the.key}, NULL));
     return the.tls;
 }
 
@@ -173,7 +175,7 @@ static struct skein_quic *
 open_quic(void)
 {
     const struct skein_quic_options options = {.tls = open_tls()};
-    ok(skein_quic_open(&the.quic, &loopback, &options));
+    ok(skein_quic_open_why(&the.quic, &loopback, &options, NULL));
     return the.quic;
 }
 
@@ -271,26 +273,27 @@ open_shard(void)
 #define SUBJECTS(X) \
     X(admin, IN_SIMULATOR, \
       ok(skein_admin_open(&o, open_replica(), DEFAULTS(admin, ADMIN), why)), \
-      skein_admin_url(o), skein_admin_close(o), skein_replica_stop(the.replica, SOON)) \
-    X(balancer, ON_SHARDS, ok(skein_balancer_open(&o, DEFAULTS(balancer, BALANCER))), \
+      skein_admin_url(o), skein_admin_close(o), skein_replica_close(the.replica, SOON)) \
+    X(balancer, ON_SHARDS, ok(skein_balancer_open_why(&o, DEFAULTS(balancer, BALANCER), NULL)), \
       USE(skein_balancer_add(o, (struct skein_target_id){1}, 1)), skein_balancer_close(o), ) \
     X(child, ON_SHARDS, \
-      ok(skein_child_open(&o, OPTIONS(child, "/bin/true", (const char *[]){"true", NULL}))), \
+      ok(skein_child_open_why(&o, \
+         OPTIONS(child, "/bin/true", (const char *[]){"true", NULL}), NULL)), \
       USE(skein_child_wait(o, NULL, SKEIN_NEVER)), skein_child_close(o), ) \
     X(cluster, IN_SIMULATOR, \
-      ok(skein_cluster_open(&o, OPTIONS(cluster, .secret = "sixteen bytes or more"), why)), \
+      ok(skein_gossip_cluster_open(&o, OPTIONS(cluster, .secret = "sixteen bytes or more"), why)), \
       USE(skein_cluster_set_tags(o, "a")), skein_cluster_close(o), ) \
     X(config, ON_SHARDS, o = skein_config_open(&(struct skein_config_schema){"X"}), \
       skein_config_problem(o, 0), skein_config_close(o), ) \
     X(counter_set, ON_SHARDS, the.metrics = skein_metrics_open(NULL); \
       ok(skein_counter_set_open(&o, the.metrics, &row, "kind", 4)), \
       skein_counter_set_at(o, "a"), skein_counter_set_close(o), skein_metrics_close(the.metrics)) \
-    X(db, ON_SHARDS, ok(skein_db_open(&o, "sqlite::memory:", NULL, NULL, SKEIN_NEVER)), \
+    X(db, ON_SHARDS, ok(skein_db_open_why(&o, "sqlite::memory:", NULL, NULL, SKEIN_NEVER)), \
       USE(skein_db_exec(o, "SELECT 1", NULL, 0, SKEIN_NEVER)), skein_db_close(o), ) \
-    X(db_pool, ON_SHARDS, ok(skein_db_pool_open(&o, "sqlite:/dev/null/db", NULL, NULL)), \
+    X(db_pool, ON_SHARDS, ok(skein_db_pool_open_why(&o, "sqlite:/dev/null/db", NULL, NULL)), \
       skein_db_pool_stats_read(o, OUT(db_pool_stats)), skein_db_pool_close(o), ) \
     X(dns, ON_SHARDS, \
-      ok(skein_dns_open(&o, OPTIONS(dns, .cache_count_max = 1, .query_count_max = 1))), \
+      ok(skein_dns_open_why(&o, OPTIONS(dns, .cache_count_max = 1, .query_count_max = 1), NULL)), \
       skein_dns_stats_read(o, OUT(dns_stats)), skein_dns_close(o), ) \
     X(file_reader, ON_SHARDS, o = skein_file_reader_open(open_file(), NULL), \
       USE(skein_file_reader_read(o, why, 1, SKEIN_NEVER)), skein_file_reader_close(o), \
@@ -302,7 +305,7 @@ open_shard(void)
       skein_foreign_drop(o), ) \
     X(future, ON_SHARDS, o = skein_future_when_all(NULL, 0), skein_future_is_complete(o), \
       skein_future_unref(o), ) \
-    X(group, ON_SHARDS, ok(skein_group_open(&o, OPTIONS(group, "group", 1))), \
+    X(group, ON_SHARDS, ok(skein_group_open_why(&o, OPTIONS(group, "group", 1), NULL)), \
       skein_group_set_shares(o, 2), skein_group_close(o), ) \
     X(health, ON_SHARDS, o = skein_health_open(), skein_health_remove(o, "a"), \
       skein_health_close(o), ) \
@@ -317,7 +320,8 @@ open_shard(void)
     X(http_exchange, ON_SHARDS, const struct skein_http_request *request = open_web("http"); \
       ok(skein_http_fetch(the.client, request, &o, SKEIN_NEVER)), \
       skein_http_header(o, "a"), skein_http_close(o), close_web()) \
-    X(http_limiter, ON_SHARDS, ok(skein_http_limiter_open(&o, OPTIONS(http_limiter, 1))), \
+    X(http_limiter, ON_SHARDS, \
+      ok(skein_http_limiter_open_why(&o, OPTIONS(http_limiter, 1), NULL)), \
       NO_USE, skein_http_limiter_close(o), ) \
     X(http_proxy, ON_SHARDS, ok(skein_http_proxy_open(&o, OPTIONS(http_proxy, "http://a"), why)), \
       NO_USE, skein_http_proxy_close(o), ) \
@@ -346,13 +350,13 @@ open_shard(void)
       ok(skein_netem_open_proxy(&o, OPTIONS(netem_proxy, loopback, addr), &addr, why)), \
       skein_netem_host(o, 0), skein_netem_close(o), ) \
     X(node, IN_SIMULATOR, o = open_node(), \
-      USE(skein_node_write(o, "k", 1, "x", 1, NULL, 0)), skein_node_close(o), ) \
+      USE(write_at_node(o, "k", 1, "x", 1, NULL, 0)), skein_node_close(o), ) \
     X(parcel, ON_SHARDS, o = skein_bytes_pack(OUT(bytes)), \
       if (MISTAKEN) USE(skein_bytes_unpack(o, OUT(bytes))), skein_parcel_drop(o), ) \
     X(partitions, IN_SIMULATOR, ok(skein_partitions_open( \
           &o, OPTIONS(partitions, replica_options(), .drop = drop_keys), why)), \
-      USE(skein_partitions_failure(o, why)), skein_partitions_stop(o, SOON), ) \
-    X(pool, ON_SHARDS, ok(skein_pool_open(&o, DEFAULTS(pool, POOL))), \
+      USE(skein_partitions_failure(o, why)), skein_partitions_close(o, SOON), ) \
+    X(pool, ON_SHARDS, ok(skein_pool_open_why(&o, DEFAULTS(pool, POOL), NULL)), \
       skein_pool_stats_read(o, OUT(pool_stats)), skein_pool_close(o), ) \
     X(quic, ON_SHARDS, o = open_quic(), USE(skein_quic_listen(o, "p")), skein_quic_close(o, 0), \
       skein_tls_close(the.tls)) \
@@ -362,12 +366,12 @@ open_shard(void)
     X(quic_pool, ON_SHARDS, o = skein_quic_pool_open(open_quic(), NULL), struct skein_stream *s; \
       USE(skein_quic_pool_stream(o, OUT(quic_peer), "p", &s, NULL, 0)), \
       skein_quic_pool_close(o), close_quic()) \
-    X(quic_relay, ON_SHARDS, ok(skein_quic_relay_open(&o, open_quic(), NULL)), \
+    X(quic_relay, ON_SHARDS, ok(skein_quic_relay_open_why(&o, open_quic(), NULL, NULL)), \
       skein_quic_relay_stats_read(o, OUT(quic_relay_stats)), skein_quic_relay_close(o), \
       close_quic()) \
     X(quic_shards, ON_SHARDS, open_tls(); o = skein_quic_shards_open(), \
       NO_USE, skein_quic_shards_close(o), ) \
-    X(raft, ON_SHARDS, ok(skein_raft_open(&o, OPTIONS(raft, 1))), skein_raft_tick(o), \
+    X(raft, ON_SHARDS, ok(skein_raft_open_why(&o, OPTIONS(raft, 1), NULL)), skein_raft_tick(o), \
       skein_raft_close(o), ) \
     X(redis, ON_SHARDS, o = open_redis(), skein_redis_stats_read(o, OUT(redis_stats)), \
       skein_redis_close(o), skein_listener_stop(the.listener)) \
@@ -381,25 +385,28 @@ open_shard(void)
       if (MISTAKEN) skein_remote_promise_complete(o, 0, NULL), \
       skein_remote_promise_complete(o, 0, NULL), ) \
     X(replica, IN_SIMULATOR, o = open_replica(), \
-      USE(skein_replica_write(o, "x", 1, NULL, 0, SKEIN_NEVER)), skein_replica_stop(o, SOON), ) \
+      USE(skein_replica_write(o, "x", 1, NULL, 0, SKEIN_NEVER)), skein_replica_close(o, SOON), ) \
     X(report, ON_SHARDS, o = skein_report_open("a"), skein_report_attach(o, "b", "x", 1), \
       skein_report_close(o), ) \
-    X(rpc_call, ON_SHARDS, ok(skein_rpc_channel_open(&the.channel, "127.0.0.1:1", NULL)); \
+    X(rpc_call, ON_SHARDS, \
+      ok(skein_rpc_channel_open_why(&the.channel, "127.0.0.1:1", NULL, NULL)); \
       o = skein_rpc_open(the.channel, &method, SKEIN_NEVER), skein_rpc_cancel(o), \
       skein_rpc_close(o), skein_rpc_channel_close(the.channel)) \
-    X(rpc_channel, ON_SHARDS, ok(skein_rpc_channel_open(&o, "127.0.0.1:1", NULL)), \
+    X(rpc_channel, ON_SHARDS, ok(skein_rpc_channel_open_why(&o, "127.0.0.1:1", NULL, NULL)), \
       skein_rpc_close(skein_rpc_open(o, &method, 0)), skein_rpc_channel_close(o), ) \
     X(rpc_server, ON_SHARDS, o = skein_rpc_server_open(NULL), \
       USE(skein_rpc_server_set_serving(o, "", true)), skein_rpc_server_close(o), ) \
     X(service, ON_SHARDS, static const struct skein_service_ops ops = {.start = start}; \
-      ok(skein_service_start(&o, &ops, NULL)), skein_service_local(o), skein_service_stop(o), ) \
+      ok(skein_sharded_service_start(&o, &ops, NULL)), skein_service_local(o), \
+      skein_service_stop(o), ) \
     X(shard, ON_SHARDS, o = open_shard(), skein_shard_finished(o, &(int){0}), \
       skein_shard_close(o), skein_stack_pool_close(the.stacks); skein_backend_close(the.backend)) \
     X(shutdown, ON_SHARDS, o = skein_shutdown_open(), USE(skein_shutdown_run(o)), \
       skein_shutdown_close(o), ) \
     X(signals, ON_SHARDS, ok(skein_signals_open(&o, &(int){SIGUSR1}, 1)), \
       USE(skein_signals_next(o, OUT(signal), SOON)), skein_signals_close(o), ) \
-    X(snapshot, ON_SHARDS, o = skein_snapshot_open(), USE(skein_metrics_gather(o, SKEIN_NEVER)), \
+    X(snapshot, ON_SHARDS, o = skein_metrics_snapshot_open(), \
+      USE(skein_metrics_gather(o, SKEIN_NEVER)), \
       skein_snapshot_close(o), ) \
     X(stack_pool, ON_SHARDS, o = skein_stack_pool_open(), \
       skein_stack_pool_stats(o, SKEIN_STACK_SMALL, OUT(stack_stats)), skein_stack_pool_close(o), ) \
@@ -417,7 +424,8 @@ open_shard(void)
       skein_table_cursor_close(o), skein_table_close(the.table)) \
     X(telemetry, ON_SHARDS, struct skein_telemetry_options *options = \
           DEFAULTS(telemetry, TELEMETRY); \
-      options->exporter.export_spans = export_spans; ok(skein_telemetry_open(&o, options)), \
+      options->exporter.export_spans = export_spans; \
+      ok(skein_telemetry_open_why(&o, options, NULL)), \
       NO_USE, skein_telemetry_close(o, 0), ) \
     X(tls, ON_SHARDS, o = open_tls(), skein_tls_stats_read(o, OUT(tls_stats)), \
       skein_tls_close(o), ) \

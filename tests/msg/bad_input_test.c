@@ -74,7 +74,7 @@ serve_one(struct fixture f, const char *expected)
     assert_int_equal(skein_msgt_recv(f.server, &request, WAIT_MS), 0);
     assert_true(skein_bytes_equal(request->body, skein_bytes_static(expected, strlen(expected))));
     assert_int_equal(skein_msgt_reply(f.server, request, &reply, WAIT_MS), 0);
-    skein_msgt_free(request);
+    skein_msgt_release(request);
 }
 
 static void
@@ -86,7 +86,7 @@ good_peer_is_served(struct fixture f)
     serve_one(f, "good");
     assert_int_equal(skein_msgt_recv(f.good, &reply, WAIT_MS), 0);
     assert_int_equal(reply->status, 0);
-    skein_msgt_free(reply);
+    skein_msgt_release(reply);
 }
 
 static int
@@ -176,7 +176,7 @@ huge_lengths_and_nonsense(void **state)
         raw_send(fd, samples[i].bytes, samples[i].count);
         raw_expect(fd, NULL);
         AWAIT(f, stats.protocol_error_count == i + 1);
-        char why[SKEIN_MSG_WHY_BYTES];
+        char why[SKEIN_WHY_BYTES_MAX];
         assert_non_null(strstr(skein_msgt_last_error(f.server, why), "127.0.0.1"));
         good_peer_is_served(f);
     }
@@ -273,7 +273,7 @@ subscriber_never_reads(uint32_t count)
         for (struct skein_msg *message; next < body[0]; next++) {
             assert_int_equal(skein_msgt_recv(f.good, &message, WAIT_MS), 0);
             assert_memory_equal(message->body.data, &next, sizeof(next));
-            skein_msgt_free(message);
+            skein_msgt_release(message);
         }
     }
     assert_true(allocated_bytes() <= before + (size_t)8 * BUDGET);

@@ -63,7 +63,7 @@ expect(struct skein_msgt *sub, const char *letters)
         char letter = (char)message->body.data[0];
         CHECK(strchr(letters, letter) && !strchr(seen, letter));
         seen[i] = letter;
-        skein_msgt_free(message);
+        skein_msgt_release(message);
     }
 }
 

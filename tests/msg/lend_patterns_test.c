@@ -85,7 +85,7 @@ expect_contents(struct skein_msgt *socket, bool has_parts)
     MUST(got->status == 0 && got->body.count == BYTES && got->part_count == has_parts);
     MUST(!memchr(got->body.data, 0, BYTES));
     MUST(!has_parts || !memchr(got->parts[0].data, 0, BYTES));
-    skein_msgt_free(got);
+    skein_msgt_release(got);
 }
 
 static struct skein_msgt *
@@ -127,7 +127,7 @@ try_shape(const struct shape *shape, const char *wanted, bool has_parts)
         MUST_BE(skein_msgt_send(receiver, &question, WAIT_MS), 0);
         MUST_BE(skein_msgt_recv(sender, &request, WAIT_MS), 0);
         MUST_BE(skein_msgt_reply_lent(sender, request, &lent, count_release, NULL, WAIT_MS), 0);
-        skein_msgt_free(request);
+        skein_msgt_release(request);
     } else {
         MUST_BE(skein_msgt_send_lent(sender, &lent, count_release, NULL, WAIT_MS), 0);
     }

@@ -4,6 +4,7 @@
 #include <stdatomic.h>
 
 #include "skein/msg_thread.h"
+#include "skein/unstable/msg_thread.h"
 #include "tests/support/msg_fixture.h"
 
 #define WAIT_MS 60000
@@ -41,13 +42,13 @@ exchange(struct skein_msgt *req, struct skein_msgt *rep, int round, bool has_par
     } else {
         MUST_BE(skein_msgt_reply(rep, request, request, WAIT_MS), 0);
     }
-    skein_msgt_free(request);
+    skein_msgt_release(request);
     memset(buffer, 0, sizeof(buffer));
     MUST_BE(skein_msgt_request_wait(pending, &reply, WAIT_MS), 0);
     MUST(skein_bytes_equal(reply->body, sent.body) && reply->part_count == sent.part_count);
     for (uint32_t i = 0; i < sent.part_count; i++)
         MUST(skein_bytes_equal(reply->parts[i], parts[i]));
-    skein_msgt_free(reply);
+    skein_msgt_release(reply);
     skein_msgt_request_end(pending);
 }
 

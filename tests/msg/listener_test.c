@@ -45,7 +45,7 @@ credentials_open(struct credentials *credentials, uint8_t seed)
                                         .pins = &pin,
                                         .pin_count = 1,
                                         .handshake_timeout_ns = 60 * SECOND_NS};
-    MUST_BE(skein_tls_open(&credentials->tls.tls, &options, NULL), 0);
+    MUST_BE(skein_tls_open_why(&credentials->tls.tls, &options, NULL), 0);
     credentials->quic.quic.tls = credentials->tls.tls;
     credentials->quic.drain_ns = MS_NS;
 }
@@ -363,7 +363,7 @@ run(int (*fn)(void *arg), void *arg, struct skein_runtime_options options)
 {
     options.shard_count = 1;
     options.stall_ns = SKEIN_NEVER;
-    char why[SKEIN_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     int result = 1;
     MUST_BE(skein_runtime_run(&options, fn, arg, &result, why), 0);
     return result;

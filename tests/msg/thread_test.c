@@ -7,6 +7,7 @@
 
 #include "skein/msg_auth.h"
 #include "skein/msg_thread.h"
+#include "skein/unstable/msg_thread.h"
 #include "tests/support/net_fixture.h"
 
 #define WAIT_MS 60000
@@ -79,7 +80,7 @@ senders_keep_their_order(void **state)
     start(workers, push, push_numbers);
     link_sockets(pull, (struct skein_msg_hook){0}, push, (struct skein_msg_endpoint_options){0});
     for (unsigned i = 0; i < THREAD_COUNT * MESSAGE_COUNT; i++) {
-        skein_msgt_free(message);
+        skein_msgt_release(message);
         assert_int_equal(skein_msgt_recv(pull, &message, WAIT_MS), 0);
         memcpy(body, message->body.data, sizeof(body));
         assert_int_equal(body[1], next[body[0]]++);
@@ -88,7 +89,7 @@ senders_keep_their_order(void **state)
     assert_int_equal(skein_msgt_close(push), 0);
     assert_int_equal(skein_msgt_close(pull), 0);
     assert_memory_equal(message->body.data, body, sizeof(body)); /* it outlives its socket */
-    skein_msgt_free(message);
+    skein_msgt_release(message);
 }
 
 static void *
@@ -98,7 +99,7 @@ echo(void *arg)
     struct skein_msg *request;
     while (worker->rc == 0 && (worker->rc = skein_msgt_recv(worker->socket, &request, -1)) == 0) {
         worker->rc = skein_msgt_reply(worker->socket, request, request, -1);
-        skein_msgt_free(request);
+        skein_msgt_release(request);
     }
     return NULL;
 }
@@ -113,7 +114,7 @@ ask(void *arg)
         worker->rc = skein_msgt_request(worker->socket, &request, &reply, WAIT_MS);
         if (worker->rc == 0 && !skein_bytes_equal(reply->body, request.body))
             worker->rc = -SKEIN_ECORRUPT;
-        skein_msgt_free(reply);
+        skein_msgt_release(reply);
     }
     return NULL;
 }
@@ -153,7 +154,7 @@ the_first_request_keeps_its_parts(void **state)
         assert_int_equal(skein_msgt_recv(rep, &request, WAIT_MS), 0);
         assert_int_equal(request->part_count, !plain);
         assert_int_equal(request->body.count, 1 + plain);
-        skein_msgt_free(request);
+        skein_msgt_release(request);
         skein_msgt_close(req);
         skein_msgt_close(rep);
     }
@@ -216,7 +217,7 @@ admitted(struct skein_msg_hook server_hook, struct skein_msg_hook client_hook)
         continue;
     if (received)
         assert_string_equal(received->identity->name, "ada");
-    skein_msgt_free(received);
+    skein_msgt_release(received);
     skein_msgt_shutdown(push, 0, NULL);
     skein_msgt_close(push);
     skein_msgt_close(pull);
@@ -280,7 +281,7 @@ lent_bodies_stay_unchanged(void **state)
         assert_int_equal(replies[i]->body.count, LARGE_BYTES - i * 1000);
         assert_memory_equal(replies[i]->body.data, memset(large_bodies[0], (int)i, LARGE_BYTES),
                             replies[i]->body.count);
-        skein_msgt_free(replies[i]);
+        skein_msgt_release(replies[i]);
     }
 }
 

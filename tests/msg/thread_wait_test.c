@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "skein/msg_thread.h"
+#include "skein/unstable/msg_thread.h"
 #include "tests/support/net_fixture.h"
 
 #define WAIT_MS 60000
@@ -67,7 +68,7 @@ expect_text(struct skein_msgt *socket, const char *text, int timeout_ms)
     assert_int_equal(message->body.count, strlen(text));
     assert_memory_equal(message->body.data, text, strlen(text));
     uint64_t peer = message->peer;
-    skein_msgt_free(message);
+    skein_msgt_release(message);
     return peer;
 }
 
@@ -113,7 +114,7 @@ descriptors_follow_the_queues(void **state)
     for (; count > 0; count--) {
         assert_true(readable(in, WAIT_MS));
         assert_int_equal(skein_msgt_recv(pull, &received, 0), 0);
-        skein_msgt_free(received);
+        skein_msgt_release(received);
     }
     assert_false(readable(in, 0));
     assert_int_equal(skein_msgt_shutdown(pull, 0, NULL), 0);
@@ -275,8 +276,8 @@ a_request_outlasts_its_waits(void **state)
     assert_int_equal(skein_msgt_disconnect(rep, request->peer), -SKEIN_ENOTFOUND);
     assert_int_equal(skein_msgt_endpoint_close(req, endpoint), 0);
     assert_int_equal(skein_msgt_endpoint_close(req, endpoint), -SKEIN_ENOTFOUND);
-    skein_msgt_free(request);
-    skein_msgt_free(reply);
+    skein_msgt_release(request);
+    skein_msgt_release(reply);
     discard(req);
     discard(rep);
 }
@@ -329,7 +330,7 @@ a_stuck_client_delays_no_other(void **state)
     for (unsigned i = 0; i < count; i++) {
         assert_int_equal(skein_msgt_recv(stuck, &received, WAIT_MS), 0);
         assert_memory_equal(received->body.data, &i, sizeof(i));
-        skein_msgt_free(received);
+        skein_msgt_release(received);
     }
     assert_int_equal(skein_msgt_flush(router, WAIT_MS), 0);
 
@@ -378,7 +379,7 @@ a_quiet_client_overtakes_a_backlog(void **state)
         assert_in_range(before, 0, 50);
         assert_int_equal(skein_msgt_recv(pull, &message, WAIT_MS), 0);
         bytes = (unsigned)message->body.count;
-        skein_msgt_free(message);
+        skein_msgt_release(message);
     }
     discard(busy);
     discard(quiet);
@@ -433,7 +434,7 @@ a_proxy_takes_over_and_hands_back(void **state)
     assert_int_equal(pthread_create(&thread, NULL, forward_until_closed, ends), 0);
     assert_int_equal(skein_msgt_recv(rep, &request, WAIT_MS), 0);
     assert_int_equal(skein_msgt_reply(rep, request, request, WAIT_MS), 0);
-    skein_msgt_free(request);
+    skein_msgt_release(request);
     expect_text(client, "before the proxy", WAIT_MS);
     assert_int_equal(skein_msgt_proxy(ends[0], ends[1], NULL, -1), -SKEIN_EBUSY);
     skein_msgt_shutdown(ends[1], 0, NULL);

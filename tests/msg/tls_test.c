@@ -15,7 +15,7 @@ secure(struct skein_tls_options options)
 {
     struct skein_msg_tls_options result = {0};
     options.handshake_timeout_ns = 60000 * MS_NS;
-    MUST_BE(skein_tls_open(&result.tls, &options, NULL), 0);
+    MUST_BE(skein_tls_open_why(&result.tls, &options, NULL), 0);
     return result;
 }
 
@@ -61,7 +61,7 @@ with_certificates(void *unused)
     struct skein_msg_tls_options known = secure(tls_fixture_client_options(&fixture, true));
     struct skein_msg_tls_options anonymous = secure(tls_fixture_client_options(&fixture, false));
     struct skein_msg_socket *server = msg_test_open(SKEIN_MSG_REP, NULL), *client;
-    char why[SKEIN_MSG_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     MUST_BE(skein_msg_listen(server, "tls://127.0.0.1:0", NULL, why), -SKEIN_EINVALID);
     MUST(strstr(why, "certificate"));
     const char *url = listen_at(server, "tls://127.0.0.1:0", &ours);

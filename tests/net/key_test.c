@@ -83,10 +83,10 @@ simulated_main(void *arg)
     struct outcome *o = arg;
     struct skein_key loaded, other;
     CHECK(&o->check, skein_key_generate(&o->key) == 0 && skein_key_generate(&other) == 0);
-    CHECK(&o->check, skein_key_load(&loaded, "/node.key") == -ENOENT);
+    CHECK(&o->check, skein_key_load_why(&loaded, "/node.key", NULL) == -ENOENT);
     CHECK(&o->check, skein_key_store(&o->key, "/node.key") == 0);
     CHECK(&o->check, skein_key_store(&other, "/node.key") == -EEXIST);
-    CHECK(&o->check, skein_key_load(&loaded, "/node.key") == 0);
+    CHECK(&o->check, skein_key_load_why(&loaded, "/node.key", NULL) == 0);
     CHECK(&o->check, memcmp(&loaded, &o->key, sizeof(loaded)) == 0);
     if (!o->with_tls)
         return 0;

@@ -139,7 +139,7 @@ bad_clients(void *check)
     struct skein_scope scope;
     struct lone_server s;
     skein_scope_init(&scope);
-    CHECK(check, skein_tls_open(&tls, &options, NULL) == 0);
+    CHECK(check, skein_tls_open_why(&tls, &options, NULL) == 0);
 
     lone_start(&s, &scope, tls);
     CHECK(check, skein_stream_write(s.ends[0], "PING\r\n", 6, SKEIN_NEVER) == 0);
@@ -163,7 +163,7 @@ bad_clients(void *check)
     skein_tls_close(tls);
 
     options.handshake_timeout_ns = MS_NS;
-    CHECK(check, skein_tls_open(&tls, &options, NULL) == 0);
+    CHECK(check, skein_tls_open_why(&tls, &options, NULL) == 0);
     lone_start(&s, &scope, tls);
     CHECK(check, lone_result(&s) == -SKEIN_ETIMEDOUT && s.error.failure == SKEIN_TLS_TIMEOUT);
     skein_tls_close(tls);
@@ -374,7 +374,7 @@ pools_see_buffered_bytes(void *check)
     options.arg = &pooled;
     options.trust_ns = 0;
     skein_assert(skein_net_local(pooled.listener, &at) == 0);
-    skein_assert(skein_pool_open(&pool, &options) == 0);
+    skein_assert(skein_pool_open_why(&pool, &options, NULL) == 0);
     CHECK(check, skein_pool_add(pool, (struct skein_target_id){0}, &at, 1) == 0);
     for (size_t i = 0; i < BASE_COUNT_OF(replies); i++) {
         struct skein_pool_conn conn;

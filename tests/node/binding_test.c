@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Goal: skein/binding.h works without Rust. Callbacks have a large stack, every call ends once, no
- * value outlives a simulated crash, replicas that differ fail the run, and another thread can use
- * and stop a real node. tools/check-rust tests the rest through the crate.
+ * Goal: skein/unstable/binding.h works without Rust. Callbacks have a large stack, every call ends
+ * once, no value outlives a simulated crash, replicas that differ fail the run, and another thread
+ * can use and stop a real node. tools/check-rust tests the rest through the crate.
  */
 #include <pthread.h>
 #include <semaphore.h>
@@ -16,8 +16,8 @@
 #include <unistd.h>
 #include <cmocka.h>
 
-#include "skein/binding.h"
 #include "skein/table.h"
+#include "skein/unstable/binding.h"
 #include "tests/support/ports.h"
 
 #define WRITE_COUNT 50
@@ -272,8 +272,7 @@ a_missing_callback_is_named(void **state)
         assert_non_null(strstr(why, names[i]));
     }
     /* A description is of no use without the callbacks that read one. */
-    const struct skein_binding_extras extras = {sizeof extras, .description = "u8",
-                                                .description_bytes = 2};
+    const struct skein_binding_extras extras = {.description = "u8", .description_bytes = 2};
     const struct skein_binding_simulation simulation = {&machine, &client.gateway, skein_sim_run,
                                                         NULL,     poll_client,     fail_run};
     const struct skein_sim_options options = SKEIN_SIM_OPTIONS_INIT;

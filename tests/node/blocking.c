@@ -52,7 +52,7 @@ handle(struct skein_http_exchange *x, void *unused)
 
 static int
 start_node(void *arg, struct skein_node *node, const char *listen,
-           char out_why[SKEIN_REPLICA_WHY_BYTES])
+           char out_why[SKEIN_WHY_BYTES_MAX])
 {
     return deadlock();
 }
@@ -114,7 +114,7 @@ run_own(void)
     struct skein_runtime_options options = {.shard_count = 1};
     struct skein_log_sink sink = skein_log_stderr(SKEIN_LOG_WARN);
     struct skein_signals *signals = NULL;
-    char why[SKEIN_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     int result = 1;
     sink.write = write_on_shard;
     skein_log_set_sink(&sink);
@@ -149,7 +149,7 @@ main(int argc, char **argv)
     }
     if (strcmp(argv[1], "bare") == 0) {
         const struct skein_runtime_options options = {.shard_count = 1};
-        char why[SKEIN_WHY_BYTES];
+        char why[SKEIN_WHY_BYTES_MAX];
         int result;
         return skein_runtime_run(&options, deadlock_and_wait, NULL, &result, why) < 0;
     }

@@ -12,6 +12,7 @@
 #include "skein/memory.h"
 #include "skein/node_cluster.h"
 #include "skein/sim.h"
+#include "tests/support/node_calls.h"
 #include "tests/support/scenario.h"
 
 #define ECHO "echo/1"
@@ -27,7 +28,7 @@ static struct site {
     uint32_t handler_count;
 } sites[5];
 static struct skein_key first_key, guest_key;
-static char why[SKEIN_REPLICA_WHY_BYTES], result[16384], first_peer[128];
+static char why[SKEIN_WHY_BYTES_MAX], result[16384], first_peer[128];
 
 /* ---- the service ---- */
 
@@ -280,7 +281,7 @@ NODE_SCENARIO(views_follow_the_leader_and_the_members)
     struct skein_node_view view = sites[3].view;
     EXPECT(view.node == 3 && view.leader_node == 1 && !view.leads);
     EXPECT(skein_public_key_equal(&view.members[0].key, &first_key.public_key));
-    EXPECT_IS(skein_node_write(sites[3].node, "k", 1, "k", 1, NULL, 0), 0);
+    EXPECT_IS(write_at_node(sites[3].node, "k", 1, "k", 1, NULL, 0), 0);
     EXPECT_IS(skein_node_wait_view(sites[3].node, &view, in_ms(2000)), -SKEIN_ETIMEDOUT);
 
     EXPECT_IS(skein_members_transfer(skein_node_replica(sites[1].node), 2, why), 0);

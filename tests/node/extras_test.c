@@ -21,7 +21,9 @@
 #include "skein/node.h"
 #include "skein/sim.h"
 #include "skein/test/machine.h"
+#include "skein/unstable/node.h"
 #include "tests/support/check.h"
+#include "tests/support/node_calls.h"
 
 #define LONG_REPLY_BYTES ((size_t)9 << 20)
 
@@ -78,7 +80,7 @@ static int
 counter_persist(void *machine, const void *position, size_t count)
 {
     struct counter *counter = machine;
-    struct bytes_buf *buf = bytes_new(sizeof counter->state + count);
+    struct skein_bytes_buf *buf = bytes_new(sizeof counter->state + count);
     memcpy(buf->data, &counter->state, sizeof counter->state);
     memcpy(buf->data + sizeof counter->state, position, count);
     bytes_unref(&counter->file);
@@ -214,8 +216,7 @@ counter_is_durable(void *in_memory)
 static const struct skein_machine_ops ops = {
     "counter",    counter_open, counter_apply, counter_query,
     counter_save, counter_load, counter_close, 3};
-static const struct skein_machine_extras extras = {sizeof extras,
-                                                   counter_open_durable,
+static const struct skein_machine_extras extras = {counter_open_durable,
                                                    counter_persist,
                                                    counter_position,
                                                    counter_throttle,
@@ -233,7 +234,7 @@ struct site {
     uint32_t number;
     struct skein_node_options options;
     struct skein_node *node;
-    char flags[512], *argv[20], why[SKEIN_REPLICA_WHY_BYTES];
+    char flags[512], *argv[20], why[SKEIN_WHY_BYTES_MAX];
 };
 
 #define ALONE "--peers 1=127.0.0.1:7101 --data "
@@ -281,7 +282,7 @@ write_to(struct site *site, const char *command)
 {
     struct state state = {0};
     CHECK(&check,
-          skein_node_write(site->node, "", 0, command, strlen(command), &state, sizeof state) > 0);
+          write_at_node(site->node, "", 0, command, strlen(command), &state, sizeof state) > 0);
     return state;
 }
 
@@ -418,7 +419,7 @@ live_alone(struct site *site)
     }
     must_open(site, ALONE "c");
     CHECK(&check, strcmp(skein_node_data_dir(site->node), "c") == 0);
-    CHECK(&check, skein_node_write(site->node, "", 0, "f", 1, NULL, 0) < 0);
+    CHECK(&check, write_at_node(site->node, "", 0, "f", 1, NULL, 0) < 0);
     CHECK(&check,
           skein_node_wait(site->node, site->why) == -EIO && strstr(site->why, "counter broke"));
     CHECK(&check,
@@ -442,7 +443,7 @@ live_as_replica(struct site *site)
         pause_ms(500);
         CHECK(&check, skein_replica_read(group, "", 0, &state, sizeof state, SKEIN_NEVER) > 0 &&
                           state.fired_count == round);
-        skein_replica_stop(replica, skein_deadline_in(1000 * MS_NS));
+        skein_replica_close(replica, skein_deadline_in(1000 * MS_NS));
         CHECK(&check, skein_replica_recover_with("d", &ops, NULL, &extras, site->why) == 0);
     }
     finish();
@@ -578,10 +579,10 @@ live_in_partitions(struct site *site)
         for (const char *key = "ab"; *key; key++) { /* one in each half of the slots */
             struct state state = {0};
             for (int i = 0; i < 10; i++)
-                CHECK(&check, skein_node_write(site->node, key, 1, "+", 1, NULL, 0) > 0);
-            CHECK(&check, skein_node_write(site->node, key, 1, "s\xfa", 2, NULL, 0) > 0);
+                CHECK(&check, write_at_node(site->node, key, 1, "+", 1, NULL, 0) > 0);
+            CHECK(&check, write_at_node(site->node, key, 1, "s\xfa", 2, NULL, 0) > 0);
             pause_ms(3000);
-            CHECK(&check, skein_node_read(site->node, key, 1, "", 0, &state, sizeof state) > 0);
+            CHECK(&check, read_at_node(site->node, key, 1, "", 0, &state, sizeof state) > 0);
             CHECK(&check, state.fired_count == round && state.count == 10 * round);
         }
         skein_node_close(site->node);

@@ -25,6 +25,7 @@
 #include "skein/node.h"
 #include "skein/process.h"
 #include "skein/sim.h"
+#include "tests/support/node_calls.h"
 
 #define NODE_COUNT 3u
 #define KEY_COUNT 8u
@@ -139,7 +140,7 @@ pause_briefly(void)
 
 /* The map counts a node as up once it has a client address. */
 static int
-start(void *arg, struct skein_node *node, const char *listen, char out_why[SKEIN_REPLICA_WHY_BYTES])
+start(void *arg, struct skein_node *node, const char *listen, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     return 7001;
 }
@@ -155,7 +156,7 @@ node_main(struct skein_sim *sim, uint32_t number, void *arg)
                                                .merge = counters_merge,
                                                .key_of = key_of,
                                                .transaction_edition = 1};
-    char flags[256], *argv[16], *rest, why[SKEIN_REPLICA_WHY_BYTES];
+    char flags[256], *argv[16], *rest, why[SKEIN_WHY_BYTES_MAX];
     int argc = 0, rc;
     site->number = number;
     site->start_count++;
@@ -188,14 +189,14 @@ static int
 add(struct site *site)
 {
     const uint8_t command[] = {world.key, false};
-    return (int)skein_node_write(site->node, command, 1, command, 2, NULL, 0);
+    return (int)write_at_node(site->node, command, 1, command, 2, NULL, 0);
 }
 
 static int
 add_fatally(struct site *site)
 {
     const uint8_t command[] = {world.key, true};
-    return (int)skein_node_write(site->node, command, 1, command, 2, NULL, 0);
+    return (int)write_at_node(site->node, command, 1, command, 2, NULL, 0);
 }
 
 static int
@@ -216,7 +217,7 @@ transact_fatally(struct site *site)
 static int
 get(struct site *site)
 {
-    ssize_t n = skein_node_read(site->node, &world.key, 1, &world.key, 1, &world.value, 8);
+    ssize_t n = read_at_node(site->node, &world.key, 1, &world.key, 1, &world.value, 8);
     return n < 0 ? (int)n : 0;
 }
 
@@ -229,7 +230,7 @@ fetch(struct site *site)
     const char *body = "";
     char url[128];
     snprintf(url, sizeof url, "http://127.0.0.1:7201/api/v1/%s", world.path);
-    int rc = skein_http_client_open(&client, NULL);
+    int rc = skein_http_client_open_why(&client, NULL, NULL);
     if (rc == 0)
         rc = skein_http_fetch(client, &(struct skein_http_request){world.method, url}, &x,
                               deadline_ns);

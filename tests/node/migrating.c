@@ -10,6 +10,7 @@
 #include "skein/node.h"
 #include "skein/shard.h"
 #include "skein/table.h"
+#include "tests/support/node_calls.h"
 
 struct state {
     uint32_t first_edition; /* of the first command */
@@ -74,7 +75,7 @@ report(void *node)
     struct state state;
     size_t count = getenv("FINISH") ? 2 : 1;
     while (skein_sleep(skein_deadline_in(50000000)) == 0)
-        if (skein_node_write(node, "k", 1, "k!", count, &state, sizeof state) == sizeof state)
+        if (write_at_node(node, "k", 1, "k!", count, &state, sizeof state) == sizeof state)
             fprintf(stderr, "first=%u begun=%d finished=%u\n", state.first_edition,
                     state.step_count > 0, state.finish_count);
 }

@@ -23,6 +23,7 @@
 #include "skein/node.h"
 #include "skein/sim.h"
 #include "tests/support/check.h"
+#include "tests/support/node_calls.h"
 
 #define KEY_COUNT 64u
 #define KEY_IN_SESSION 5
@@ -116,7 +117,7 @@ struct site {
     struct own_settings settings;
     struct skein_config *config;
     int start_result, start_count, stop_count, change_count;
-    char flags[512], *argv[16], why[SKEIN_REPLICA_WHY_BYTES];
+    char flags[512], *argv[16], why[SKEIN_WHY_BYTES_MAX];
 };
 
 static struct check check;
@@ -197,7 +198,7 @@ add_to_all(struct site *site)
 {
     for (uint8_t key = 0; key < KEY_COUNT; key++) {
         uint64_t value = 0;
-        CHECK(&check, skein_node_write(site->node, &key, 1, &key, 1, &value, 8) == 8);
+        CHECK(&check, write_at_node(site->node, &key, 1, &key, 1, &value, 8) == 8);
         CHECK(&check, value == ++acknowledged[key]);
     }
 }
@@ -207,7 +208,7 @@ expect_all(struct site *site, const uint64_t *least, const uint64_t *most)
 {
     for (uint8_t key = 0; key < KEY_COUNT; key++) {
         uint64_t value = 0;
-        CHECK(&check, skein_node_read(site->node, &key, 1, &key, 1, &value, 8) == 8);
+        CHECK(&check, read_at_node(site->node, &key, 1, &key, 1, &value, 8) == 8);
         CHECK(&check, value >= least[key] && value <= most[key]);
     }
 }
@@ -434,7 +435,7 @@ timeout_body(struct site *site, uint32_t number)
         return;
     CHECK(&check, skein_config_set(site->config, &shorter, 1, site->why) == 0);
     uint64_t limit_ns = skein_deadline_in(SECOND_NS);
-    CHECK(&check, skein_node_write(site->node, "", 1, "", 1, NULL, 0) == -SKEIN_ENOLEADER);
+    CHECK(&check, write_at_node(site->node, "", 1, "", 1, NULL, 0) == -SKEIN_ENOLEADER);
     CHECK(&check, skein_now_ns() < limit_ns);
     skein_node_close(site->node);
 }
@@ -494,7 +495,7 @@ key_files_body(struct site *site, uint32_t number)
     while (skein_members_key(replica, 1, &listed) < 0)
         skein_sleep(skein_deadline_in(SECOND_NS / 10));
     CHECK(&check, skein_public_key_equal(&listed, &key.public_key));
-    skein_replica_stop(replica, patient());
+    skein_replica_close(replica, patient());
 }
 
 static void
@@ -573,7 +574,7 @@ expect_one_instant(struct site *site)
 {
     uint64_t values[KEY_COUNT] = {0};
     for (uint8_t key = 0; key < KEY_COUNT; key++) {
-        CHECK(&check, skein_node_read(site->node, &key, 1, &key, 1, &values[key], 8) == 8);
+        CHECK(&check, read_at_node(site->node, &key, 1, &key, 1, &values[key], 8) == 8);
         values[key] -= key == KEY_IN_SESSION;
         CHECK(&check, key == 0 || (values[key] <= values[key - 1] && values[key] + 1 >= values[0]));
     }
@@ -743,7 +744,7 @@ witness_body(struct site *site, uint32_t number)
                                 number == 3 ? "--witness" : "")))
         return;
     if (number == 3) {
-        CHECK(&check, skein_node_write(site->node, &key, 1, &key, 1, NULL, 0) == -EOPNOTSUPP);
+        CHECK(&check, write_at_node(site->node, &key, 1, &key, 1, NULL, 0) == -EOPNOTSUPP);
         CHECK(&check, skein_node_backup(site->node, "backup", site->why) == -EOPNOTSUPP);
     }
     while (number != 1 && acknowledged[KEY_COUNT - 1] < number - 1)

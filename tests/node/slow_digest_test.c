@@ -72,7 +72,7 @@ node_main(struct skein_sim *sim, uint32_t number, void *arg)
     const struct skein_node_options options = {&ops, &number};
     struct skein_machine_extras extras = SKEIN_MACHINE_EXTRAS_INIT;
     struct skein_node *node;
-    char why[SKEIN_REPLICA_WHY_BYTES], own[16];
+    char why[SKEIN_WHY_BYTES_MAX], own[16];
     char *argv[] = {own,
                     (char[]){"--peers=1=10.0.0.1:7101,2=10.0.0.2:7101"},
                     (char[]){"--data=data"},

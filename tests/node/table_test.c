@@ -19,6 +19,7 @@
 #include "skein/sim.h"
 #include "skein/table.h"
 #include "tests/support/check.h"
+#include "tests/support/node_calls.h"
 
 #define KEY_COUNT 8
 #define ROW_COUNT 300 /* of each key, so that dropping takes several steps */
@@ -100,8 +101,7 @@ static int
 run(struct site *site, struct command command)
 {
     int rc = 1;
-    while (skein_node_write(site->node, &command.key, 1, &command, sizeof command, &rc, sizeof rc) <
-           0)
+    while (write_at_node(site->node, &command.key, 1, &command, sizeof command, &rc, sizeof rc) < 0)
         (void)!skein_sleep(skein_deadline_in(50 * MS_NS));
     return rc;
 }
@@ -128,7 +128,7 @@ await_all_rows(struct site *site, int partition_count)
     for (int i = 0; i < KEY_COUNT; i++) {
         const char key = (char)('a' + i);
         int last = 0;
-        CHECK(&check, skein_node_read(site->node, &key, 1, &key, 1, &last, sizeof last) > 0);
+        CHECK(&check, read_at_node(site->node, &key, 1, &key, 1, &last, sizeof last) > 0);
         CHECK(&check, last == ROW_COUNT - 1);
     }
 }
@@ -140,7 +140,7 @@ refuses_other_slots(struct site *site)
     CHECK(&check, run(site, (struct command){'a', 'b', 'r'}) == -SKEIN_EINVALID);
     CHECK(&check, run(site, (struct command){'a', 'a', 'c'}) == 0);
     const struct command misrouted = {'z', 'z', 'p'};
-    CHECK(&check, skein_node_write(site->node, "a", 1, &misrouted, sizeof misrouted, NULL, 0) ==
+    CHECK(&check, write_at_node(site->node, "a", 1, &misrouted, sizeof misrouted, NULL, 0) ==
                       -SKEIN_EINVALID);
 }
 
@@ -215,8 +215,7 @@ fail_to_open(struct site *site)
     site->options.machine = &failing;
     CHECK(&check,
           open_site(site, "", "--data c") == -SKEIN_EINVALID && strstr(site->why, "is a table"));
-    /* A program that was built for 0.4.0 has the shorter struct. */
-    site->extras.struct_bytes = offsetof(struct skein_machine_extras, routing_key);
+    site->extras.routing_key = NULL;
     CHECK(&check, open_site(site, "", "--data c") == -EACCES && strstr(site->why, "licence 7"));
     site->options.machine_config = site;
     CHECK(&check, open_site(site, "", "--data c") < 0 && strstr(site->why, "missing/parent/table"));

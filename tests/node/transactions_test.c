@@ -19,6 +19,7 @@
 #include "skein/node.h"
 #include "skein/sim.h"
 #include "tests/support/check.h"
+#include "tests/support/node_calls.h"
 
 #define NODE_COUNT 3u
 #define PAIR_COUNT 4u
@@ -149,7 +150,7 @@ split_meanwhile(struct skein_partitions *partitions)
 {
     const struct skein_partition_policy policy = {.partition_count = 4, .replica_count = 2};
     struct skein_partitions_status status = {0};
-    char why[SKEIN_REPLICA_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     uint64_t session = 0;
     uint8_t key = 0;
     CHECK(&check, skein_partitions_session_open(partitions, 600000, &session, patient()) == 0);
@@ -178,7 +179,7 @@ expect_acknowledged(struct skein_node *node)
         pause_briefly();
     for (uint8_t key = 0; key < KEY_COUNT; key++) {
         uint64_t value = 0;
-        CHECK(&check, skein_node_read(node, &key, 1, &key, 1, &value, 8) == 8);
+        CHECK(&check, read_at_node(node, &key, 1, &key, 1, &value, 8) == 8);
         CHECK(&check, value == acknowledged[key % PAIR_COUNT]);
     }
     may_close = true;
@@ -188,7 +189,7 @@ expect_acknowledged(struct skein_node *node)
 
 static int
 open_node(struct skein_node **out_node, const struct skein_node_options *options, uint32_t number,
-          char flags[static 160], char *argv[static 8], char why[SKEIN_REPLICA_WHY_BYTES])
+          char flags[static 160], char *argv[static 8], char why[SKEIN_WHY_BYTES_MAX])
 {
     int argc = 0;
     char *rest;
@@ -207,7 +208,7 @@ node_main(struct skein_sim *sim, uint32_t number, void *arg)
     struct skein_node_options options = {
         .machine = &counters_ops, .drop = counters_drop, .merge = counters_merge, .key_of = key_of};
     struct skein_node *node = NULL;
-    char flags[160], *argv[8], why[SKEIN_REPLICA_WHY_BYTES];
+    char flags[160], *argv[8], why[SKEIN_WHY_BYTES_MAX];
     CHECK(&check, open_node(&node, &options, number, flags, argv, why) == -SKEIN_EINVALID &&
                       strstr(why, "transaction_edition"));
     options.transaction_edition = 1;
@@ -298,7 +299,7 @@ upgrading_main(struct skein_sim *sim, uint32_t number, void *arg)
                                                .transaction_edition = 1};
     struct skein_node *node = NULL;
     struct skein_scope scope;
-    char flags[160], *argv[8], why[SKEIN_REPLICA_WHY_BYTES];
+    char flags[160], *argv[8], why[SKEIN_WHY_BYTES_MAX];
     ops.apply = edition_apply;
     ops.query = edition_query;
     if (number == NODE_COUNT &&

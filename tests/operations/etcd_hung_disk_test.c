@@ -20,7 +20,7 @@ static uint32_t victim; /* from 0 */
 static int
 node_main(struct skein_sim *sim, uint32_t number, void *arg)
 {
-    char flags[200], *argv[8], *rest, why[SKEIN_REPLICA_WHY_BYTES];
+    char flags[200], *argv[8], *rest, why[SKEIN_WHY_BYTES_MAX];
     int argc = 0;
     snprintf(flags, sizeof(flags),
              "--allow-plaintext --data=etcd --listen=0.0.0.0:%d --segment-bytes=256K --node=%u "
@@ -78,7 +78,7 @@ workload_main(struct skein_sim *sim, void *record)
     struct clients clients = {
         .sim = sim, .record = record, .node_count = NODE_COUNT, .seen = 1, .stretch = 1};
     for (uint32_t i = 0; i < NODE_COUNT; i++) {
-        char target[32], why[SKEIN_WHY_BYTES];
+        char target[32], why[SKEIN_WHY_BYTES_MAX];
         snprintf(target, sizeof(target), "10.0.0.%u:%d", i + 1, CLIENT_PORT);
         int rc = skein_rpc_channel_open_why(&clients.channels[i], target, NULL, why);
         if (rc < 0)

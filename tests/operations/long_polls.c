@@ -56,7 +56,7 @@ main(int argc, char **argv)
 {
     struct skein_runtime_options options = SKEIN_RUNTIME_OPTIONS_INIT;
     struct skein_log_sink sink = skein_log_stderr(SKEIN_LOG_WARN);
-    char why[SKEIN_WHY_BYTES] = "usage: long_polls ADDRESS";
+    char why[SKEIN_WHY_BYTES_MAX] = "usage: long_polls ADDRESS";
     int status = 0;
     options.shard_count = 4;
     options.pin = false;

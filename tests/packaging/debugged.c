@@ -51,7 +51,7 @@ int
 main(void)
 {
     struct skein_runtime_options options = SKEIN_RUNTIME_OPTIONS_INIT;
-    char why[SKEIN_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     int status = 1;
     options.shard_count = 2;
     options.pin = false;

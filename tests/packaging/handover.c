@@ -72,7 +72,7 @@ thread_receives(void *pull)
         struct skein_msg *message;
         CHECK(skein_msgt_recv(pull, &message, -1) == 0);
         open_letter(message);
-        skein_msgt_free(message);
+        skein_msgt_release(message);
     }
     return NULL;
 }
@@ -229,7 +229,7 @@ int
 main(int argc, char **argv)
 {
     struct skein_runtime_options options = {.shard_count = 2, .stall_ns = SKEIN_NEVER};
-    char why[SKEIN_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     int result;
     if (argc == 1) {
         between_threads("inproc://threads");

@@ -22,7 +22,7 @@ compile() {
 
 read -ra flags < <(pkg-config --cflags skein)
 [[ " ${flags[*]} " == *' -fstack-clash-protection '* ]] || fault "skein.pc does not protect stacks"
-for header in "$prefix"/include/skein/{,test/}*.h; do
+for header in "$prefix"/include/skein/{,test/,unstable/}*.h; do
     echo "#include <${header#"$prefix"/include/}>" >one.c
     grep -oP '#define \K\w+(?=_INIT )' "$header" |
         while read -r name; do echo "struct ${name,,} ${name,,}_value = ${name}_INIT;"; done >>one.c

@@ -4,6 +4,8 @@
 build_root = meson.project_build_root()
 test('symbols', bash, args: [files('symbols_test.sh'), build_root, meson.project_version()],
   depends: installable, suite: ['program', 'unsanitized'], timeout: 120)
+test('growth', find_program('growth_test.py'), args: build_root,
+  depends: shared_parts['core'], suite: ['program', 'unsanitized'], timeout: 120)
 test('install', bash, args: [files('install_test.sh'), build_root],
   depends: installable, suite: ['program', 'long', 'unsanitized'], timeout: 600)
 test('parts', bash, args: [files('parts_test.sh'), build_root],

@@ -16,9 +16,9 @@ run(void *arg)
         return 0;
     }
     struct skein_db *db;
-    struct skein_db_error error;
-    int rc = skein_db_open(&db, arg, NULL, &error, skein_deadline_in(30000000000u));
-    puts(rc == 0 ? "opened" : error.text);
+    char why[SKEIN_WHY_BYTES_MAX];
+    int rc = skein_db_open_why(&db, arg, NULL, why, skein_deadline_in(30000000000u));
+    puts(rc == 0 ? "opened" : why);
     if (rc == 0)
         skein_db_close(db);
     return 0;
@@ -44,7 +44,7 @@ main(int argc, char **argv)
 {
     struct skein_log_sink sink = skein_log_stderr(SKEIN_LOG_ERROR);
     struct skein_runtime_options options = {.shard_count = 1};
-    char why[SKEIN_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     int result;
     skein_log_set_sink(&sink);
     if (argc != 2 || skein_runtime_run(&options, run, argv[1], &result, why) < 0)

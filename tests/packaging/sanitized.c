@@ -76,7 +76,7 @@ main(int argc, char **argv)
                                     .faults = SKEIN_SIM_CRASH};
     struct skein_sim_result outcome;
     struct skein_runtime_options options = {.shard_count = 2};
-    char why[SKEIN_WHY_BYTES], wrong[] = "far too long";
+    char why[SKEIN_WHY_BYTES_MAX], wrong[] = "far too long";
     int result;
     if (skein_sim_run(&sim, &outcome) < 0 || outcome.crashes == 0)
         return 2;

@@ -19,8 +19,10 @@ static=$(defined "$build"/libskein*.a)
 shared=$(defined -D "$build"/libskein-*.so)
 expect_none "global in a static library" "$(grep -v '^skein_\|\.' <<<"$static")"
 expect_none "exported by a shared library" "$(grep -v '^skein_' <<<"$shared")"
+expect_none "exported without the symbol version of a release" "$(nm --quiet -P -D --defined-only \
+    "$build"/libskein-*.so | grep '^skein_[a-z]' | grep -vE '@@SKEIN_[0-9]+\.[0-9]+ ')"
 
-headers=$(cat "$include"/skein/{,test/}*.h | grep -v '#include' | cc -fpreprocessed -dD -E -P - 2>/dev/null)
+headers=$(cat "$include"/skein/{,test/,unstable/}*.h | grep -v '#include' | cc -fpreprocessed -dD -E -P - 2>/dev/null)
 declared=$(grep -oP '\bskein_\w+(?=\s*\((?!\*))' <<<"$headers" | sort -u)
 [ "$(wc -l <<<"$declared")" -ge 480 ] || expect_none "the headers were not read" "$declared."
 expect_none "exported but in no header" \
@@ -36,7 +38,7 @@ if ! meson introspect "$build" --buildoptions | grep '"value": "disabled"' >/dev
         "$(comm -23 <(echo "$declared") <(echo "$shared") | comm -23 - <(echo "$others"))"
 fi
 
-loaded=$(python3 - "$build/libskein.so.1" <<'PYTHON'
+loaded=$(python3 - "$build/libskein.so.2" <<'PYTHON'
 import ctypes, sys
 library = ctypes.CDLL(sys.argv[1])
 library.skein_version.restype = ctypes.c_char_p

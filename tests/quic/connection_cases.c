@@ -11,7 +11,8 @@ bad_options_are_refused(struct check *check)
     struct skein_quic_conn *conn;
     struct skein_tls *tls;
     quic_node_open(&node, DEFAULTS);
-    CHECK(check, skein_tls_open(&tls, &(struct skein_tls_options){.key = &node.key}, NULL) == 0);
+    CHECK(check,
+          skein_tls_open_why(&tls, &(struct skein_tls_options){.key = &node.key}, NULL) == 0);
     const struct skein_quic_options bad[] = {
         {.tls = NULL},
         {.tls = tls, .packet_bytes = 1199},
@@ -22,9 +23,10 @@ bad_options_are_refused(struct check *check)
         {.tls = tls, .budget_bytes = 1},
     };
     for (size_t i = 0; i < BASE_COUNT_OF(bad); i++)
-        CHECK(check, skein_quic_open(&quic, &quic_test_loopback, &bad[i]) == -SKEIN_EINVALID);
-    CHECK(check, skein_quic_open(&quic, &node.addr, &(struct skein_quic_options){.tls = tls}) ==
-                     -EADDRINUSE);
+        CHECK(check,
+              skein_quic_open_why(&quic, &quic_test_loopback, &bad[i], NULL) == -SKEIN_EINVALID);
+    CHECK(check, skein_quic_open_why(&quic, &node.addr, &(struct skein_quic_options){.tls = tls},
+                                     NULL) == -EADDRINUSE);
     CHECK(check, skein_quic_listen(node.quic, "") == -SKEIN_EINVALID);
     CHECK(check,
           skein_quic_listen(node.quic, "a name of exactly thirty-two b..") == -SKEIN_EINVALID);
@@ -88,8 +90,8 @@ open_with(struct skein_tls_options tls_options, struct skein_addr *out_addr)
 {
     struct skein_quic_options options = {0};
     struct skein_quic *quic;
-    skein_assert(skein_tls_open(&options.tls, &tls_options, NULL) == 0);
-    skein_assert(skein_quic_open(&quic, &quic_test_loopback, &options) == 0);
+    skein_assert(skein_tls_open_why(&options.tls, &tls_options, NULL) == 0);
+    skein_assert(skein_quic_open_why(&quic, &quic_test_loopback, &options, NULL) == 0);
     skein_assert(skein_quic_listen(quic, QUIC_TEST_PROTOCOL) == 0);
     skein_tls_close(options.tls);
     skein_quic_local(quic, out_addr);

@@ -17,8 +17,8 @@ side_open(struct side *side)
 {
     *side = (struct side){.endpoint.transport_options = &side->secure};
     MUST_BE(skein_key_generate(&side->key), 0);
-    MUST_BE(skein_tls_open(&side->secure.quic.tls, &(struct skein_tls_options){.key = &side->key},
-                           NULL),
+    MUST_BE(skein_tls_open_why(&side->secure.quic.tls,
+                               &(struct skein_tls_options){.key = &side->key}, NULL),
             0);
 }
 
@@ -85,8 +85,8 @@ throwaway_certificates(void *arg)
     static char large[900000];
     struct side trusting = {.endpoint = {.dialect = SKEIN_MSG_DIALECT_SP}};
     trusting.endpoint.transport_options = &trusting.secure;
-    MUST_BE(skein_tls_open(&trusting.secure.quic.tls,
-                           &(struct skein_tls_options){.insecure_skip_verify = true}, NULL),
+    MUST_BE(skein_tls_open_why(&trusting.secure.quic.tls,
+                               &(struct skein_tls_options){.insecure_skip_verify = true}, NULL),
             0);
     struct skein_msg_socket *pull = msg_test_open(SKEIN_MSG_PULL, NULL);
     const char *url = msg_test_listen(pull, "quic://127.0.0.1:0", NULL);

@@ -90,7 +90,7 @@ run(void *arg)
     struct quic_node node = {.addr.ip = {[10] = 0xff, [11] = 0xff}};
     struct skein_public_key relay_key;
     struct skein_endpoint relay;
-    must(skein_key_load(&node.key, argv[1]), argv[1]);
+    must(skein_key_load_why(&node.key, argv[1], NULL), argv[1]);
     must(skein_public_key_parse(&relay_key, argv[2], strlen(argv[2])), "the relay's key");
     must(skein_net_parse(argv[3], &relay, why), argv[3]);
     quic_node_reopen(&node, DEFAULTS);
@@ -108,7 +108,7 @@ int
 main(int argc, char **argv)
 {
     struct skein_runtime_options options = {.shard_count = 1};
-    char why[SKEIN_WHY_BYTES] = "wrong arguments";
+    char why[SKEIN_WHY_BYTES_MAX] = "wrong arguments";
     int result = 1;
     setvbuf(stdout, NULL, _IOLBF, 0);
     if ((argc != 4 && argc != 6) || skein_runtime_run(&options, run, argv, &result, why) < 0)

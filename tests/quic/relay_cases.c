@@ -28,7 +28,7 @@ relayed_open(struct relayed *r, bool behind_nat, const struct skein_quic_relay_o
 {
     *r = (struct relayed){0};
     quic_node_open(&r->node, DEFAULTS);
-    skein_assert(skein_quic_relay_open(&r->relay, r->node.quic, options) == 0);
+    skein_assert(skein_quic_relay_open_why(&r->relay, r->node.quic, options, NULL) == 0);
     quic_wire_open(&r->nat, &r->node.addr);
     for (size_t i = 0; i < 2; i++) {
         quic_node_open(&r->pair.nodes[i], DEFAULTS);
@@ -240,7 +240,7 @@ clients_survive_a_restart_of_the_relay(struct check *check)
     skein_quic_close(r.node.quic, 0);
     skein_sleep(skein_deadline_in(2 * SECOND_NS));
     quic_node_reopen(&r.node, DEFAULTS);
-    CHECK(check, skein_quic_relay_open(&r.relay, r.node.quic, NULL) == 0);
+    CHECK(check, skein_quic_relay_open_why(&r.relay, r.node.quic, NULL, NULL) == 0);
     CHECK(check, talks(&r, 100 * KIB) && is_relayed(&r));
     /* A close also finds its way through the relay. */
     skein_sleep(skein_deadline_in(SECOND_NS));
@@ -262,7 +262,7 @@ a_second_relay_takes_over(struct check *check)
     relayed_open(&r, true, NULL);
     quic_node_open(&second, DEFAULTS);
     quic_wire_open(&nat, &second.addr);
-    CHECK(check, skein_quic_relay_open(&relay, second.quic, NULL) == 0);
+    CHECK(check, skein_quic_relay_open_why(&relay, second.quic, NULL, NULL) == 0);
     const struct skein_public_key *key = &second.key.public_key;
     struct skein_quic *dialer = r.pair.nodes[0].quic;
     CHECK(check, skein_quic_use_relay(dialer, key, &second.addr, NULL, PATIENT) == 0);
@@ -291,7 +291,7 @@ a_return_takes_one_of_two_relays(struct check *check)
     quic_node_open(&second, DEFAULTS);
     quic_wire_open(&nat, &second.addr);
     quic_wire_open(&direct, &r.pair.nodes[1].addr);
-    CHECK(check, skein_quic_relay_open(&relay, second.quic, NULL) == 0);
+    CHECK(check, skein_quic_relay_open_why(&relay, second.quic, NULL, NULL) == 0);
     const struct skein_public_key *key = &second.key.public_key;
     quic_pair_connect(&r.pair, &direct.addr);
     CHECK(check, !skein_quic_use_relay(r.pair.nodes[0].quic, key, &second.addr, NULL, PATIENT));
@@ -369,7 +369,7 @@ the_relay_checks_keys_and_messages(struct check *check)
     CHECK(check, skein_quic_datagram_recv(conn, got, 64, skein_deadline_in(SECOND_NS)) < 0);
     skein_quic_conn_close(conn);
 
-    CHECK(check, skein_quic_relay_open(&closed_relay, closed.quic, NULL) == 0);
+    CHECK(check, skein_quic_relay_open_why(&closed_relay, closed.quic, NULL, NULL) == 0);
     CHECK(check, skein_quic_use_relay(stranger.quic, &closed.key.public_key, &closed.addr, NULL,
                                       PATIENT) == -SKEIN_EIDENTITY);
     skein_quic_close(closed.quic, 0);

@@ -99,7 +99,7 @@ int
 main(void)
 {
     struct skein_runtime_options options = {.shard_count = SHARD_COUNT};
-    char why[SKEIN_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     int result;
     if (skein_runtime_run(&options, run, NULL, &result, why) == 0)
         return result;

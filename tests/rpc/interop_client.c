@@ -6,6 +6,7 @@
 #include "base/assert.h"
 #include "base/units.h"
 #include "tests/rpc/interop.h"
+#include "tests/support/rpc_calls.h"
 
 #define METHOD(name) (&grpc_testing_test_service_##name##_call_method)
 #define LARGE_REQUEST_BYTES 271828
@@ -221,7 +222,7 @@ static void
 unimplemented(void)
 {
     void *response;
-    skein_assert(skein_rpc_unary(call, &nothing, &response) == SKEIN_RPC_UNIMPLEMENTED);
+    skein_assert(request_status(call, &nothing, &response) == SKEIN_RPC_UNIMPLEMENTED);
 }
 
 static const struct {
@@ -263,7 +264,7 @@ run_case(void *arg)
     for (size_t i = 0; i < BASE_COUNT_OF(cases); i++) {
         if (strcmp(cases[i].name, argv[2]) != 0)
             continue;
-        skein_assert(skein_rpc_channel_open(&channel, argv[1], NULL) == 0);
+        skein_assert(skein_rpc_channel_open_why(&channel, argv[1], NULL, NULL) == 0);
         check_channel();
         begin(cases[i].first_method);
         cases[i].run();
@@ -279,7 +280,7 @@ int
 main(int argc, char **argv)
 {
     struct skein_runtime_options options = {.shard_count = 1};
-    char why[SKEIN_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     int status;
     return argc == 3 && skein_runtime_run(&options, run_case, argv, &status, why) == 0 ? status
                                                                                        : 64;

@@ -22,7 +22,8 @@ echo 'syntax = "proto3"; message A { /* A note. */ map<int32, A> class = 1; oneo
     service S { rpc Get(A) returns (A); }' >plain.proto
 says 'group.proto: the field Old.part is a group' generate --skein_out=all group.proto
 says protobuf-c-compiler without_path generate --skein_out=all plain.proto
-says 'unknown option "mesages"' generate --skein_out=adjusted --skein_opt=mesages plain.proto
+says 'no option "mesages"' generate --skein_out=adjusted --skein_opt=mesages plain.proto
+generate --skein_out=adjusted plain.proto
 # Debian's protoc is older than editions, so this is the request that a newer one would send.
 printf '\n\7e.proto\22\10messages\172\23\n\7e.proto\142\10editions' |
     says "e.proto uses protobuf's editions" "$plugin"

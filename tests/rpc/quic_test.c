@@ -5,6 +5,7 @@
 #include "skein/rpc.h"
 #include "tests/support/net_fixture.h"
 #include "tests/support/quic_fixture.h"
+#include "tests/support/rpc_calls.h"
 
 static const struct skein_rpc_method who_method = {"/t.T/Who", &skein_rpc_bytes_codec};
 static struct quic_node nodes[2];
@@ -34,9 +35,9 @@ call_as(struct check *check, const struct skein_public_key *key)
     void *response;
     options.http.connect = skein_rpc_connect_quic;
     options.http.arg = &target;
-    skein_assert(skein_rpc_channel_open(&channel, "node", &options) == 0);
+    skein_assert(skein_rpc_channel_open_why(&channel, "node", &options, NULL) == 0);
     struct skein_rpc_call *call = skein_rpc_open(channel, &who_method, quic_test_patient());
-    int code = skein_rpc_unary(call, &(struct skein_rpc_bytes){"", 0}, &response);
+    int code = request_status(call, &(struct skein_rpc_bytes){"", 0}, &response);
     const struct skein_rpc_bytes *seen = response;
     if (code == SKEIN_RPC_OK)
         CHECK(check, seen->count == 32 && memcmp(seen->data, &nodes[0].key.public_key, 32) == 0);

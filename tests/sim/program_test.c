@@ -139,7 +139,7 @@ a_bad_setup_is_explained(void **state)
     assert_has(run(do_nothing), "cannot copy missing-folder");
     setup.machines[2] = WEB;
     assert_has(run(do_nothing), "gap");
-    setup.struct_bytes = 0;
+    setup.reserved[0] = 1;
     assert_has(run(do_nothing), "SKEIN_SIM_SETUP_INIT");
 }
 

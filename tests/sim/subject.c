@@ -403,7 +403,7 @@ static int
 run_plainly(void)
 {
     struct skein_runtime_options options = SKEIN_RUNTIME_OPTIONS_INIT;
-    char why[SKEIN_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     int first = 0, second = 0;
     options.shard_count = 3;
     if (skein_shard_current() || skein_runtime_run(&options, count_shards, NULL, &first, why) < 0 ||

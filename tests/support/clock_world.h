@@ -13,26 +13,26 @@
  */
 
 struct clock_world {
-    struct backend base; /* first */
+    struct skein_backend base; /* first */
     uint64_t now_ns;
     struct prng random;
     struct skein_stack_pool *stacks;
 };
 
 static inline uint64_t
-clock_world_now(struct backend *backend)
+clock_world_now(struct skein_backend *backend)
 {
     return ((struct clock_world *)(void *)backend)->now_ns;
 }
 
 static inline void
-clock_world_entropy(struct backend *backend, void *data, size_t count)
+clock_world_entropy(struct skein_backend *backend, void *data, size_t count)
 {
     prng_fill(&((struct clock_world *)(void *)backend)->random, data, count);
 }
 
 static inline void
-clock_world_wait(struct backend *backend, uint64_t deadline_ns)
+clock_world_wait(struct skein_backend *backend, uint64_t deadline_ns)
 {
     struct clock_world *world = (struct clock_world *)(void *)backend;
     skein_assert(deadline_ns != SKEIN_NEVER); /* nothing else would wake it: all wait for ever */

@@ -25,7 +25,7 @@ resolver(struct check *check, const struct skein_dns_entry *entries, uint32_t en
     options.entry_count = entry_count;
     options.servers = server;
     options.server_count = server ? 1 : 0;
-    CHECK(check, skein_dns_open(&dns, &options) == 0);
+    CHECK(check, skein_dns_open_why(&dns, &options, NULL) == 0);
     return dns;
 }
 

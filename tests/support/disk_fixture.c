@@ -26,14 +26,14 @@ static char dirs[DIR_COUNT_MAX][256]; /* made and not removed yet */
 static pid_t dirs_made_by;            /* a child of the test removes nothing */
 
 struct front {
-    struct backend base;
-    struct backend *real;
+    struct skein_backend base;
+    struct skein_backend *real;
 };
 
 /* A write that is in flight for as long as the test wants. */
 static struct {
     const char *name;
-    struct backend *real;
+    struct skein_backend *real;
     struct backend_op *op;
 } hold;
 
@@ -179,7 +179,7 @@ is_to_be_held(const struct backend_op *op)
 }
 
 static void
-front_submit(struct backend *backend, struct backend_op *op)
+front_submit(struct skein_backend *backend, struct backend_op *op)
 {
     struct front *front = (struct front *)backend;
     struct pending *pending = mem_zalloc(sizeof(*pending));
@@ -216,44 +216,44 @@ front_submit(struct backend *backend, struct backend_op *op)
 }
 
 static uint64_t
-front_now_ns(struct backend *backend)
+front_now_ns(struct skein_backend *backend)
 {
-    struct backend *real = ((struct front *)backend)->real;
+    struct skein_backend *real = ((struct front *)backend)->real;
     return real->ops->now_ns(real);
 }
 
 static uint64_t
-front_wall_ns(struct backend *backend)
+front_wall_ns(struct skein_backend *backend)
 {
-    struct backend *real = ((struct front *)backend)->real;
+    struct skein_backend *real = ((struct front *)backend)->real;
     return real->ops->wall_ns(real);
 }
 
 static void
-front_entropy(struct backend *backend, void *data, size_t count)
+front_entropy(struct skein_backend *backend, void *data, size_t count)
 {
-    struct backend *real = ((struct front *)backend)->real;
+    struct skein_backend *real = ((struct front *)backend)->real;
     real->ops->entropy(real, data, count);
 }
 
 static void
-front_cancel(struct backend *backend, struct backend_op *op)
+front_cancel(struct skein_backend *backend, struct backend_op *op)
 {
-    struct backend *real = ((struct front *)backend)->real;
+    struct skein_backend *real = ((struct front *)backend)->real;
     real->ops->cancel(real, op);
 }
 
 static void
-front_wait(struct backend *backend, uint64_t deadline_ns)
+front_wait(struct skein_backend *backend, uint64_t deadline_ns)
 {
-    struct backend *real = ((struct front *)backend)->real;
+    struct skein_backend *real = ((struct front *)backend)->real;
     real->ops->wait(real, deadline_ns);
 }
 
 static void
-front_wake(struct backend *backend)
+front_wake(struct skein_backend *backend)
 {
-    struct backend *real = ((struct front *)backend)->real;
+    struct skein_backend *real = ((struct front *)backend)->real;
     real->ops->wake(real);
 }
 

@@ -34,7 +34,7 @@ set_up(struct fixture *fixture, struct check *check, struct skein_dns_options *o
     options->entry_count = 1;
     if (options->timeout_ns == 0)
         options->timeout_ns = 1000 * MS_NS;
-    return CHECK(check, skein_dns_open(&fixture->dns, options) == 0);
+    return CHECK(check, skein_dns_open_why(&fixture->dns, options, NULL) == 0);
 }
 
 static void
@@ -390,7 +390,7 @@ bounds_hold(struct check *check)
     char name[64];
     struct skein_dns *dns;
     options.attempt_count = 101;
-    CHECK(check, skein_dns_open(&dns, &options) == -SKEIN_EINVALID);
+    CHECK(check, skein_dns_open_why(&dns, &options, NULL) == -SKEIN_EINVALID);
     options.attempt_count = 0;
     options.cache_count_max = 5;
     options.query_count_max = 1;
@@ -500,7 +500,7 @@ late_answers_count(struct check *check, const char *name, int expected)
     options.resolv_conf_path = options.hosts_path = NULL;
     options.servers = servers;
     options.server_count = BASE_COUNT_OF(servers);
-    skein_assert(skein_dns_open(&dns, &options) == 0);
+    skein_assert(skein_dns_open_why(&dns, &options, NULL) == 0);
     uint64_t begin_ns = skein_now_ns();
     int rc = skein_dns_lookup(dns, name, SKEIN_DNS_V4, &out, begin_ns + 2000 * MS_NS);
     CHECK(check, rc == expected);
@@ -541,7 +541,7 @@ a_lame_server_denies_nothing(struct check *check, const char *kinds, int expecte
     options.servers = servers;
     options.server_count = BASE_COUNT_OF(servers);
     options.timeout_ns = 1000 * MS_NS;
-    skein_assert(skein_dns_open(&dns, &options) == 0);
+    skein_assert(skein_dns_open_why(&dns, &options, NULL) == 0);
     CHECK(check, skein_dns_lookup(dns, "www.test", SKEIN_DNS_V4, &out, SKEIN_NEVER) == expected);
     skein_dns_close(dns);
     for (size_t i = 0; i < BASE_COUNT_OF(fakes); i++)

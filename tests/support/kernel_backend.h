@@ -6,7 +6,7 @@
 
 /* kernel_backend_open - open the best backend of this build; skein_backend_close closes it. */
 static inline int
-kernel_backend_open(struct backend **out_backend, unsigned helper_count)
+kernel_backend_open(struct skein_backend **out_backend, unsigned helper_count)
 {
     struct skein_backend_options options = {.helper_count = helper_count};
     struct skein_backend_choice choice;

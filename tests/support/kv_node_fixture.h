@@ -162,7 +162,7 @@ run(void (*body)(struct fixture *f))
     snprintf(f.dir, sizeof(f.dir), "/tmp/skein-node-test-XXXXXX");
     assert_non_null(mkdtemp(f.dir));
     snprintf(f.data, sizeof(f.data), "%s/data", f.dir);
-    struct backend *backend;
+    struct skein_backend *backend;
     struct skein_shard *shard;
     assert_int_equal(kernel_backend_open(&backend, 1), 0);
     struct skein_stack_pool *stacks = skein_stack_pool_open();

@@ -61,7 +61,7 @@ static inline const char *
 msg_test_listen(struct skein_msg_socket *socket, const char *url,
                 const struct skein_msg_endpoint_options *options)
 {
-    char why[SKEIN_MSG_WHY_BYTES] = "";
+    char why[SKEIN_WHY_BYTES_MAX] = "";
     int endpoint = skein_msg_listen(socket, url, options, why);
     if (endpoint < 0)
         fprintf(stderr, "%s\n", why);

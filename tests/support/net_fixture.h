@@ -50,9 +50,9 @@ net_test_descriptor_count(void)
 /* net_test_run - @main_fn(struct check *) as the first fiber of a shard; its checks must hold. The
  * backend is the best one, or what SKEIN_TEST_BACKEND names. */
 static inline void
-net_test_run_with(int (*main_fn)(void *arg), void (*prepare)(struct backend *backend))
+net_test_run_with(int (*main_fn)(void *arg), void (*prepare)(struct skein_backend *backend))
 {
-    struct backend *backend;
+    struct skein_backend *backend;
     struct skein_shard *shard;
     struct check check = {0};
     struct skein_backend_options backend_options = SKEIN_BACKEND_OPTIONS_INIT;

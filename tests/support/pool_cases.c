@@ -14,11 +14,11 @@ bad_options(struct check *check)
     rows[2].breaker.failure_per_mille = 1001;
     rows[3].retry.ratio_per_mille = 1001;
     for (size_t i = 0; i < BASE_COUNT_OF(rows); i++)
-        CHECK(check, skein_pool_open(&pool, &rows[i]) == -SKEIN_EINVALID);
+        CHECK(check, skein_pool_open_why(&pool, &rows[i], NULL) == -SKEIN_EINVALID);
     CHECK(check, pool == NULL);
     struct skein_pool_options options = usual();
     struct skein_pool_conn conn;
-    CHECK(check, skein_pool_open(&pool, &options) == 0);
+    CHECK(check, skein_pool_open_why(&pool, &options, NULL) == 0);
     CHECK(check, skein_pool_acquire(pool, NULL, &conn, soon()) == -SKEIN_ENOTFOUND);
     CHECK(check, skein_pool_remove(pool, (struct skein_target_id){1}) == -SKEIN_ENOTFOUND);
     skein_pool_close(pool);

@@ -135,7 +135,7 @@ static inline void
 set_up(struct fixture *fixture, struct check *check, const struct skein_pool_options *options)
 {
     *fixture = (struct fixture){.check = check};
-    CHECK(check, skein_pool_open(&fixture->pool, options) == 0);
+    CHECK(check, skein_pool_open_why(&fixture->pool, options, NULL) == 0);
     for (uint32_t i = 0; i < SERVERS; i++) {
         start(&fixture->servers[i], check, i);
         CHECK(check, skein_pool_add(fixture->pool, (struct skein_target_id){i},

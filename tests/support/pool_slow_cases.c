@@ -301,7 +301,6 @@ silent_targets_are_probed_together(struct check *check)
     struct skein_pool_options options = usual();
     struct fixture fixture;
     options.conn_count_max = 64;
-    options.check = NULL;
     options.greet = check_session;
     set_up(&fixture, check, &options);
     add_mute_targets(&fixture, 12);

@@ -23,9 +23,9 @@ void
 quic_node_reopen(struct quic_node *node, struct skein_quic_options options)
 {
     struct skein_tls_options tls_options = {.key = &node->key};
-    skein_assert(skein_tls_open(&options.tls, &tls_options, NULL) == 0);
+    skein_assert(skein_tls_open_why(&options.tls, &tls_options, NULL) == 0);
     options.reset_key = &node->key;
-    skein_assert(skein_quic_open(&node->quic, &node->addr, &options) == 0);
+    skein_assert(skein_quic_open_why(&node->quic, &node->addr, &options, NULL) == 0);
     skein_tls_close(options.tls);
     skein_quic_local(node->quic, &node->addr);
     skein_assert(skein_quic_listen(node->quic, QUIC_TEST_PROTOCOL) == 0);

@@ -52,7 +52,7 @@ main_fiber(void *arg)
 static void
 run_shard(int (*main)(void *arg), void *arg)
 {
-    struct backend *backend;
+    struct skein_backend *backend;
     struct skein_shard *shard;
     struct skein_stack_pool *stacks = skein_stack_pool_open();
     int rc = kernel_backend_open(&backend, 2);

@@ -664,7 +664,7 @@ run(void (*body)(struct fake *fake), void (*configure)(struct kv_server_options 
     if (configure)
         configure(&fake.options);
     the_fake = &fake;
-    struct backend *backend;
+    struct skein_backend *backend;
     struct skein_shard *shard;
     checked_heap_begin();
     int rc = kernel_backend_open(&backend, 1);

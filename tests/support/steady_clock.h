@@ -34,7 +34,7 @@ static struct {
 } steady;
 
 static inline uint64_t
-steady_now_ns(struct backend *backend)
+steady_now_ns(struct skein_backend *backend)
 {
     struct timespec used;
     clock_gettime(steady.processor, &used);
@@ -42,7 +42,7 @@ steady_now_ns(struct backend *backend)
 }
 
 static inline uint64_t
-steady_wall_ns(struct backend *backend)
+steady_wall_ns(struct skein_backend *backend)
 {
     return steady_now_ns(backend) + steady.wall_offset_ns;
 }
@@ -59,7 +59,7 @@ steady_complete(struct backend_op *op)
 }
 
 static inline void
-steady_submit(struct backend *backend, struct backend_op *op)
+steady_submit(struct skein_backend *backend, struct backend_op *op)
 {
     bool is_on_file = op->kind < BACKEND_LISTEN;
     if (is_on_file || op->kind == BACKEND_WORK) {
@@ -71,7 +71,7 @@ steady_submit(struct backend *backend, struct backend_op *op)
 }
 
 static inline void
-steady_wait(struct backend *backend, uint64_t deadline_ns)
+steady_wait(struct skein_backend *backend, uint64_t deadline_ns)
 {
     uint64_t now_ns = steady_now_ns(backend);
     if (deadline_ns <= now_ns) {
@@ -90,7 +90,7 @@ steady_wait(struct backend *backend, uint64_t deadline_ns)
 
 /* steady_clock_install - on the shard's thread, before the shard opens. One backend at a time. */
 static inline void
-steady_clock_install(struct backend *backend)
+steady_clock_install(struct skein_backend *backend)
 {
 #ifdef __APPLE__
     steady.processor = CLOCK_PROCESS_CPUTIME_ID; /* no clock names a particular thread */

@@ -19,7 +19,7 @@ tls_pair_open(struct tls_pair *pair, const struct skein_tls_options *client,
         struct skein_tls_options options = i == 0 ? *client : *server;
         if (options.handshake_timeout_ns == 0)
             options.handshake_timeout_ns = PATIENCE_NS;
-        int rc = skein_tls_open(&pair->contexts[i], &options, &pair->errors[i]);
+        int rc = skein_tls_open_why(&pair->contexts[i], &options, pair->errors[i].text);
         if (rc < 0)
             fprintf(stderr, "%s\n", pair->errors[i].text);
         skein_assert(rc == 0);

@@ -121,7 +121,7 @@ test_log_try_submit(struct test_log *log, uint64_t term, uint64_t index, uint64_
         submitted->hard_state.commit++;
     submitted->entries = mem_zalloc(count * sizeof(*submitted->entries));
     for (uint64_t i = 0; i < count; i++) {
-        struct bytes_buf *buf = bytes_new(bytes);
+        struct skein_bytes_buf *buf = bytes_new(bytes);
         test_log_data(buf->data, index + i, term, bytes);
         submitted->entries[i] = (struct raft_entry){.term = term,
                                                     .index = index + i,

@@ -12,6 +12,7 @@
 #include "telemetry/otlp.h"
 #include "tests/support/clock_world.h"
 #include "tests/support/msg_fixture.h"
+#include "tests/support/rpc_calls.h"
 
 #define PARENT "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01"
 #define KEPT_MAX 16
@@ -80,7 +81,7 @@ start(double ratio, uint32_t queue_spans_max)
     options.exporter = (struct skein_exporter){keep_spans, keep_metrics, note_closed};
     options.sample_ratio = ratio;
     options.queue_spans_max = queue_spans_max;
-    MUST_BE(skein_telemetry_open(&s.telemetry, &options), 0);
+    MUST_BE(skein_telemetry_open_why(&s.telemetry, &options, NULL), 0);
 }
 
 static void
@@ -327,8 +328,7 @@ on_request(struct skein_http_exchange *x, void *arg)
 {
     void *response;
     struct skein_rpc_call *call = skein_rpc_open(s.channel, &method, SKEIN_NEVER);
-    MUST_BE(skein_rpc_unary(call, &(struct skein_rpc_bytes){"", 0}, &response),
-            SKEIN_RPC_NOT_FOUND);
+    MUST_BE(request_status(call, &(struct skein_rpc_bytes){"", 0}, &response), SKEIN_RPC_NOT_FOUND);
     skein_rpc_close(call);
     return skein_http_reply_text(x, 200, "done");
 }
@@ -392,8 +392,8 @@ cross_http_and_rpc(const char *more_state, const char *passed_state)
     options.arg = router;
     calling.http.connect = connect_pipe;
     MUST_BE(skein_http_server_start(&server, &options, why), 0);
-    MUST_BE(skein_rpc_channel_open(&s.channel, "test", &calling), 0);
-    MUST_BE(skein_http_client_open(&client, &calling.http), 0);
+    MUST_BE(skein_rpc_channel_open_why(&s.channel, "test", &calling, NULL), 0);
+    MUST_BE(skein_http_client_open_why(&client, &calling.http, NULL), 0);
     MUST_BE(skein_http_fetch(client, &request, &x, SKEIN_NEVER), 0);
     skein_http_close(x);
     skein_http_client_close(client);

@@ -44,7 +44,7 @@ main_fiber(void *arg)
     options.protocols = protocols;
     tls.ca_file = argv[2];
     http.tls = argv[2] ? &tls : NULL;
-    int rc = skein_http_client_open(&client, &http);
+    int rc = skein_http_client_open_why(&client, &http, NULL);
     if (rc == 0)
         rc = skein_ws_connect(client, &(struct skein_http_request){.url = argv[1]}, &options, &ws,
                               NULL, deadline_ns);
@@ -60,7 +60,7 @@ main_fiber(void *arg)
 int
 main(int argc, char **argv)
 {
-    char why[SKEIN_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     int status = 1;
     return argc < 2 ||
            skein_runtime_run(&(struct skein_runtime_options){.shard_count = 1}, main_fiber, argv,

@@ -51,7 +51,8 @@ tool_time(uint64_t time_ms)
 }
 
 int
-tool_parse_nodes(const struct flags_row *row, const char *text, void *field, char out_why[256])
+tool_parse_nodes(const struct flags_row *row, const char *text, void *field,
+                 char out_why[SKEIN_WHY_BYTES_MAX])
 {
     own.connect = bucket_text("%s", text);
     return nodes_parse(row, text, field, out_why);
@@ -249,7 +250,7 @@ tool_run(const struct tool *tool)
     else if (tool->shares_output)
         options.streams[SKEIN_CHILD_STDOUT] = SKEIN_CHILD_INHERIT;
     options.streams[SKEIN_CHILD_STDERR] = tool->errors ? SKEIN_CHILD_PIPE : SKEIN_CHILD_INHERIT;
-    int rc = skein_child_open(&run.child, &options);
+    int rc = skein_child_open_why(&run.child, &options, NULL);
     if (rc == 0) {
         rc = skein_for_each(3, 3, serve_stream, &run);
         if (rc == 0)

@@ -47,7 +47,7 @@ run_program(const struct history_save *save, const char *history, const char *di
 {
     const struct moment *moment = &save->moment;
     struct bucket_text found, at = {"latest"};
-    /* skein_child_open does not search PATH. */
+    /* skein_child_open_why does not search PATH. */
     bool is_on_path = !strchr(save->program, '/') && tool_find(save->program, &found);
     if (moment->kind == MOMENT_BEFORE)
         moment_format_write(moment->time_ms, &moment->write, at.text);
@@ -62,7 +62,7 @@ run_program(const struct history_save *save, const char *history, const char *di
         .streams = {SKEIN_CHILD_NULL, SKEIN_CHILD_INHERIT, SKEIN_CHILD_INHERIT}};
     struct skein_child_status status = {0};
     struct skein_child *child;
-    int rc = skein_child_open(&child, &options);
+    int rc = skein_child_open_why(&child, &options, NULL);
     if (rc == 0) {
         rc = skein_child_wait(child, &status, SKEIN_NEVER);
         skein_child_close(child);

@@ -89,7 +89,7 @@ snapshot_read_rdb(const char *path, uint32_t group_count, struct kv_import_visit
                   struct kv_import *import, char out_why[512])
 {
     struct stat status = {0};
-    char why[256];
+    char why[SKEIN_WHY_BYTES_MAX];
     int file = open(path, O_RDONLY | O_CLOEXEC);
     void *data = file >= 0 && fstat(file, &status) == 0
                      ? mmap(NULL, (size_t)status.st_size, PROT_READ, MAP_PRIVATE, file, 0)
@@ -106,7 +106,7 @@ snapshot_read_rdb(const char *path, uint32_t group_count, struct kv_import_visit
                         visitor, why);
     munmap(data, (size_t)status.st_size);
     if (rc < 0)
-        snprintf(out_why, 512, "%.250s: %s", path, why);
+        snprintf(out_why, 512, "%.250s: %.250s", path, why);
     return rc;
 }
 

@@ -139,7 +139,7 @@ check_users(const struct folder *folder, uint32_t node)
     bool ok = true;
     for (size_t i = 0; ok && i < BASE_COUNT_OF(paths); i++) {
         struct kv_arg text, password;
-        char *data, why[256];
+        char *data, why[SKEIN_WHY_BYTES_MAX];
         if (lines_read_file(paths[i].text, &data, &text.count) < 0)
             continue;
         text.data = (const uint8_t *)data;
@@ -159,7 +159,7 @@ check_tls(const struct folder *folder, const struct folder_machine *machine, con
     enum { CERTIFICATE, KEY, AUTHORITY, REVOKED, COUNT };
     static const char *const endings[COUNT] = {"cert", "key", "client-ca", "crl"};
     struct folder_text paths[COUNT];
-    struct skein_tls_error error;
+    char error[SKEIN_WHY_BYTES_MAX];
     struct skein_tls *tls;
     for (size_t i = 0; i < COUNT; i++)
         paths[i] =
@@ -172,8 +172,8 @@ check_tls(const struct folder *folder, const struct folder_machine *machine, con
         options.ca_file = paths[AUTHORITY].text;
         options.crl_file = paths[REVOKED].text[0] ? paths[REVOKED].text : NULL;
     }
-    if (skein_tls_open(&tls, &options, &error) < 0)
-        return folder_say(folder, "%s", error.text);
+    if (skein_tls_open_why(&tls, &options, error) < 0)
+        return folder_say(folder, "%s", error);
     skein_tls_close(tls);
 #ifdef SKEIN_HAVE_SETUP
     /* The folder's clients use this port. Another may have the certificate of a public authority.

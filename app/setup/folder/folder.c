@@ -197,7 +197,7 @@ folder_setting(const struct folder *folder, uint32_t node, const char *flag)
 bool
 folder_is_on(const struct folder *folder, uint32_t node, const char *flag)
 {
-    char why[256];
+    char why[SKEIN_WHY_BYTES_MAX];
     bool is_on = false;
     return skein_option_switch(NULL, folder_setting(folder, node, flag).text, &is_on, why) == 0 &&
            is_on;

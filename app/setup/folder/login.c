@@ -33,7 +33,7 @@ dial(const struct login *login, const char *host)
     const struct folder *folder = login->folder;
     struct skein_dns_options options = SKEIN_DNS_OPTIONS_INIT;
     struct skein_dns *dns;
-    int rc = skein_dns_open(&dns, &options);
+    int rc = skein_dns_open_why(&dns, &options, NULL);
     if (rc < 0)
         return rc;
     rc = skein_dial(dns, host, (uint16_t)folder->client_port, login->deadline_ns);
@@ -55,7 +55,7 @@ open_stream(struct login *login, const char *client)
         options.certificate.chain_file = chain.text;
         options.certificate.key_file = key.text;
     }
-    if (skein_tls_open(&login->tls, &options, &error) < 0)
+    if (skein_tls_open_why(&login->tls, &options, error.text) < 0)
         return fail(login, error.text);
     int handle = dial(login, host.text);
     if (handle < 0)
@@ -72,7 +72,7 @@ try_password(struct login *login, struct kv_client *client, const char *file)
 {
     struct kv_arg text, argv[3] = {{(const uint8_t *)"AUTH", 4}, {(const uint8_t *)"app", 3}};
     struct kv_reply reply = {.type = KV_REPLY_NULL};
-    char *data = NULL, why[256];
+    char *data = NULL, why[SKEIN_WHY_BYTES_MAX];
     int rc = lines_read_file(folder_path(login->folder, file).text, &data, &text.count);
     text.data = (const uint8_t *)data;
     if (rc == 0 && (rc = kv_password_parse(text, &argv[2], why)) == 0) {

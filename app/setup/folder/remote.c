@@ -189,7 +189,7 @@ shell_run(struct shell *shell)
                     SKEIN_CHILD_INHERIT},
         .handles = {input, STDERR_FILENO}};
     struct skein_child *child;
-    char why[SKEIN_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     shell->status = -1;
     if (shell->input && input < 0) {
         shell->why = folder_format("cannot read %s: %s", shell->input, strerror(errno));

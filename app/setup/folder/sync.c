@@ -119,7 +119,7 @@ folder_public_key(const struct folder *folder, uint32_t node, const char *name,
 {
     struct folder_text file = folder_secret(folder, node, name);
     struct skein_key key;
-    char why[SKEIN_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     if (skein_key_load_why(&key, folder_path(folder, file.text).text, why) < 0)
         return folder_say(folder, "%s", why);
     skein_public_key_format(&key.public_key, out_key);

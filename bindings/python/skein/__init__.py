@@ -8,7 +8,7 @@
         print(client.request(b"hello").body)
 
 skein.asyncio has the same socket for coroutines. The module loads the file that the variable
-SKEIN_LIBRARY names, or else the library that pip built with it, or else libskein-msg.so.1.
+SKEIN_LIBRARY names, or else the library that pip built with it, or else libskein-msg.so.2.
 """
 
 from select import POLLHUP, POLLIN, POLLOUT

@@ -25,6 +25,7 @@ from pathlib import Path
 from typing import Any
 
 TEXT_BYTES = 256
+WHY_BYTES_MAX = 512
 ETIMEDOUT = 4098
 EAGAIN = 4099
 ECLOSED = 4101
@@ -33,6 +34,7 @@ ETOOBIG = 4106
 EINVALID = 4107
 NEVER = 2**64 - 1
 DROP_COUNT = 12
+DROP_COUNT_MAX = 24
 MSG_HOLD = 6
 MSG_HOLD_UNTIL_RECEIVE = 1
 MSG_HOLD_UNTIL_TAKE = 3
@@ -44,6 +46,10 @@ MSG_SECRET_BYTES_MAX = 256
 
 # Ends a struct of which only the start is declared here. Zeros select the defaults of the rest.
 _REST = ("_rest", c_uint64 * 64)
+
+
+def _reserved(word_count: int) -> tuple[str, Any]:
+    return ("reserved", c_uint64 * word_count)
 
 
 def _fields(*groups: tuple[str, Any]) -> list[tuple[str, Any]]:
@@ -91,6 +97,7 @@ class skein_msg_options(Structure):
         ("routing_id", c_char_p),
         ("routing_id_bytes", c_size_t),
         ("raw verbose_subscriptions latest_only", c_bool),
+        _reserved(16),
     )
 
 
@@ -102,6 +109,7 @@ class skein_msg_event(Structure):
         ("error", c_int),
         ("text", c_char_p),
         ("routing_id", skein_bytes),
+        _reserved(2),
     )
 
 
@@ -110,7 +118,12 @@ class skein_msg_hook(Structure):
 
 
 class skein_msg_token(Structure):
-    _fields_ = _fields(("token", c_char_p), ("token_bytes", c_size_t), ("admit arg", c_void_p))
+    _fields_ = _fields(
+        ("token", c_char_p),
+        ("token_bytes", c_size_t),
+        ("admit arg", c_void_p),
+        _reserved(4),
+    )
 
 
 class skein_msg_challenge(Structure):
@@ -119,6 +132,7 @@ class skein_msg_challenge(Structure):
         ("secret_bytes", c_size_t),
         ("name", c_char_p),
         ("lookup arg", c_void_p),
+        _reserved(4),
     )
 
 
@@ -129,6 +143,7 @@ class skein_msg_zmtp_options(Structure):
         ("username password secret_key server_key", c_char_p),
         ("admit arg", c_void_p),
         ("routing_id", c_char_p),
+        _reserved(8),
     )
 
 
@@ -141,6 +156,7 @@ class skein_msg_endpoint_options(Structure):
         ("zmtp", skein_msg_zmtp_options),
         ("transport transport_options", c_void_p),
         ("peer_routing_id", c_char_p),
+        _reserved(8),
     )
 
 
@@ -168,7 +184,11 @@ class tls_options(Structure):
 
 
 class tls_error(Structure):
-    _fields_ = _fields(("failure", c_int), ("text", c_char * 512))
+    _fields_ = _fields(
+        ("failure", c_int),
+        ("text", c_char * 512),
+        _reserved(4),
+    )
 
 
 class msg_tls_options(Structure):
@@ -183,6 +203,7 @@ class quic_options(Structure):
         ("stream_count_max connection_count_max handshake_count_max", c_uint32),
         ("always_retry", c_bool),
         ("packet_bytes", c_uint32),
+        _reserved(8),
     )
 
 
@@ -204,13 +225,17 @@ class skein_msg_traffic(Structure):
     _fields_ = _fields(
         ("sent_count sent_bytes received_count received_bytes", c_uint64),
         ("send_queue_bytes recv_queue_bytes", c_uint64),
-        ("drop_counts", c_uint64 * DROP_COUNT),
+        ("drop_counts", c_uint64 * DROP_COUNT_MAX),
         ("gap_count", c_uint64),
+        _reserved(4),
     )
 
 
 class skein_msg_latency(Structure):
-    _fields_ = _fields(("count p50_ns p99_ns p999_ns max_ns", c_uint64))
+    _fields_ = _fields(
+        ("count p50_ns p99_ns p999_ns max_ns", c_uint64),
+        _reserved(2),
+    )
 
 
 class skein_msg_stats(Structure):
@@ -221,12 +246,15 @@ class skein_msg_stats(Structure):
         ("peer_count handshake_count connect_count reconnect_count dial_failure_count", c_uint64),
         ("handshake_failure_count refused_count protocol_error_count", c_uint64),
         ("heartbeat_failure_count denied_count", c_uint64),
+        _reserved(8),
     )
 
 
 class skein_msg_close_report(Structure):
     _fields_ = _fields(
-        ("unsent_count unconfirmed_count unread_count", c_uint64), ("stats", skein_msg_stats)
+        ("unsent_count unconfirmed_count unread_count", c_uint64),
+        ("stats", skein_msg_stats),
+        _reserved(4),
     )
 
 
@@ -263,7 +291,7 @@ _PROTOTYPES: dict[str, list[Any]] = {  # the result, then the arguments
     "skein_msgt_request_wait": [c_int, c_void_p, c_void_p, c_int],
     "skein_msgt_request_end": [None, c_void_p],
     "skein_msgt_request_cancel": [c_int, c_void_p, c_uint64],
-    "skein_msgt_free": [None, c_void_p],
+    "skein_msgt_release": [None, c_void_p],
     "skein_msgt_subscribe": [c_int, c_void_p, c_char_p, c_size_t],
     "skein_msgt_unsubscribe": [c_int, c_void_p, c_char_p, c_size_t],
     "skein_msgt_wait_subscribed": [c_int, c_void_p, c_int],
@@ -288,11 +316,11 @@ _PROTOTYPES: dict[str, list[Any]] = {  # the result, then the arguments
 
 def _load() -> ctypes.CDLL:
     bundled = Path(__file__).with_name("libskein-msg.so")
-    default = str(bundled) if bundled.exists() else "libskein-msg.so.1"
+    default = str(bundled) if bundled.exists() else "libskein-msg.so.2"
     chosen = os.environ.get("SKEIN_LIBRARY", "")
     # libskein.so is a linker script, which cannot be loaded. The messaging part lies beside it.
     if os.path.basename(chosen) == "libskein.so":
-        chosen = os.path.join(os.path.dirname(chosen), "libskein-msg.so.1")
+        chosen = os.path.join(os.path.dirname(chosen), "libskein-msg.so.2")
     try:
         library = ctypes.CDLL(chosen or default)
         for name, (result, *arguments) in _PROTOTYPES.items():

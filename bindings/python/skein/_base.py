@@ -110,7 +110,7 @@ class CloseReport:
 
 
 def _stats(c: _abi.skein_msg_stats) -> Stats:
-    drops = enumerate(c.traffic.drop_counts)
+    drops = enumerate(c.traffic.drop_counts[: _abi.DROP_COUNT])
     return Stats(
         sent=c.traffic.sent_count,
         received=c.traffic.received_count,
@@ -357,7 +357,7 @@ class BaseSocket:
 
             resources.event_tickets.append(_mailbox.events.ticket(on_notice))
             options.on_event, options.arg = _mailbox.ON_EVENT, resources.event_tickets[0]
-        why = ctypes.create_string_buffer(_abi.TEXT_BYTES)
+        why = ctypes.create_string_buffer(_abi.WHY_BYTES_MAX)
         if (rc := lib.skein_msgt_open(byref(resources.handle), number, byref(options), why)) < 0:
             resources.end_events()
             raise error_of(rc, why.value)
@@ -433,7 +433,7 @@ class BaseSocket:
             security._apply(options, borrowed)
         if tls is not None:
             options.transport_options = tls._transport_options(self._handle, url, borrowed)
-        text = ctypes.create_string_buffer(_abi.TEXT_BYTES)
+        text = ctypes.create_string_buffer(_abi.WHY_BYTES_MAX)
         # It is listed first, because a signal handler can raise an exception right after the call.
         endpoint = _Endpoint(-1, url, url, borrowed)
         self._resources.endpoints.append(endpoint)

@@ -53,7 +53,7 @@ class Received:
     """Owns a received C message."""
 
     def __init__(self, pointer: ctypes.c_void_p) -> None:
-        weakref.finalize(self, lib.skein_msgt_free, pointer).atexit = False
+        weakref.finalize(self, lib.skein_msgt_release, pointer).atexit = False
 
     def view(self, part: _abi.skein_bytes) -> memoryview:
         """A read-only view that keeps the message alive."""

@@ -115,7 +115,7 @@ class Message:
         if answerable:
             self._pointer, self._owner = pointer.value, owner
         if not owner:
-            lib.skein_msgt_free(pointer)
+            lib.skein_msgt_release(pointer)
 
     @cached_property
     def parts(self) -> list[bytes]:

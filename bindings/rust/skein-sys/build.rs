@@ -7,7 +7,7 @@ use std::{env, fs};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// The number grows in a release that changes the layout of a struct.
-const SONAME: &str = "libskein-cluster.so.1";
+const SONAME: &str = "libskein-cluster.so.2";
 
 fn variable(name: &str) -> Option<String> {
     println!("cargo::rerun-if-env-changed={name}");

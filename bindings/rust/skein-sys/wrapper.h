@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* What bindgen reads. tools/check-rust names the functions that it takes from these headers. */
-#include "skein/binding.h"
 #include "skein/process.h"
 #include "skein/table.h"
+#include "skein/unstable/binding.h"
 #include "skein/version.h"
 
 /* bindgen cannot evaluate a macro that names an enum's constants. */

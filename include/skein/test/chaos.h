@@ -64,6 +64,7 @@ struct skein_fault_round {
     const char *victim;
     uint64_t random;   /* from the seed, for the callbacks' own choices */
     char message[256]; /* for the report; callbacks may write it */
+    uint64_t reserved[4];
 };
 
 /* Returns 0, or a negative code to fail the round. */
@@ -79,6 +80,7 @@ struct skein_fault_options {
      * which lasts at least until it returns. `after` runs when it is healed. */
     skein_fault_fn *before, *during, *after;
     void *arg;
+    uint64_t reserved[4];
 };
 
 #define SKEIN_FAULT_OPTIONS_INIT SKEIN_ZEROED

@@ -41,13 +41,14 @@ struct skein_load_target {
     const char *name; /* for reports */
     /* Returns 0 or a negative code. Like `call`, it may explain a failure in @out_why. */
     int (*connect)(struct skein_load_target *target, void **out_connection, uint64_t deadline_ns,
-                   char out_why[256]);
+                   char out_why[SKEIN_WHY_BYTES_MAX]);
     /* Sends batch_count requests and waits for their replies. Returns how many of those were
      * errors, or a negative code, after which the connection is replaced. */
-    int (*call)(void *connection, uint64_t deadline_ns, char out_why[256]);
+    int (*call)(void *connection, uint64_t deadline_ns, char out_why[SKEIN_WHY_BYTES_MAX]);
     void (*disconnect)(void *connection);
     void (*close)(struct skein_load_target *target); /* may be NULL */
     uint32_t batch_count;                            /* 0 means 1 */
+    uint64_t reserved[4];
 };
 
 /*
@@ -80,6 +81,7 @@ struct skein_load_request {
     bool http2;          /* HTTP: speak HTTP/2 */
     const char *ca_file; /* https, grpcs: trust these authorities instead of the system's */
     const char *dialect; /* messaging: "msg", "sp" (nng) or "zmtp" (ZeroMQ) */
+    uint64_t reserved[8];
 };
 
 /*
@@ -89,7 +91,7 @@ struct skein_load_request {
  */
 int skein_load_target_open(struct skein_load_target **out_target,
                            const struct skein_load_request *request,
-                           char out_why[256]) SKEIN_MUST_CHECK;
+                           char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 
 /* skein_load_target_close - call the target's `close`. @target may be NULL. */
 void skein_load_target_close(struct skein_load_target *target);
@@ -112,6 +114,7 @@ struct skein_load_stats {
     uint64_t own_cpu_ns;    /* of this process */
     uint64_t target_cpu_ns; /* of the processes in `pids` */
     uint64_t target_bytes;  /* their resident memory; for the run, its peak */
+    uint64_t reserved[8];
 };
 
 /* Zero selects the default of every field. */
@@ -129,11 +132,12 @@ struct skein_load_options {
     size_t pid_count;
     void (*on_interval)(void *arg, const struct skein_load_stats *interval);
     void *arg;
+    uint64_t reserved[8];
 };
 
-#define SKEIN_LOAD_OPTIONS_INIT                                     \
-    {                                                               \
-        0, 0, 0, SKEIN_LOAD_CONSTANT, 0, 0, 0, NULL, 0, NULL, NULL, \
+#define SKEIN_LOAD_OPTIONS_INIT                                                   \
+    {                                                                             \
+        0, 0, 0, SKEIN_LOAD_CONSTANT, 0, 0, 0, NULL, 0, NULL, NULL, SKEIN_ZEROED, \
     }
 
 struct skein_load_result {
@@ -144,6 +148,7 @@ struct skein_load_result {
     size_t interval_count;
     char first_error[256]; /* empty without errors */
     struct skein_load_histogram *histogram;
+    uint64_t reserved[4];
 };
 
 /*
@@ -153,7 +158,8 @@ struct skein_load_result {
  * an unknown pid; the error of a first connection. @out_why explains each.
  */
 int skein_load_run(struct skein_load_target *target, const struct skein_load_options *options,
-                   struct skein_load_result *out_result, char out_why[256]) SKEIN_MUST_CHECK;
+                   struct skein_load_result *out_result,
+                   char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 
 /* skein_load_result_deinit - free a result. */
 void skein_load_result_deinit(struct skein_load_result *result);
@@ -166,11 +172,6 @@ uint64_t skein_load_percentile_ns(const struct skein_load_result *result, double
 void skein_load_write_text(const struct skein_load_result *result, FILE *file);
 void skein_load_write_json(const struct skein_load_result *result, FILE *file);
 void skein_load_write_html(const struct skein_load_result *result, FILE *file);
-
-#ifndef SKEIN_NO_OLD_FORMS
-/* **Old form.** Use SKEIN_WHY_BYTES_MAX. */
-#define SKEIN_LOAD_WHY_BYTES 256
-#endif
 
 #ifdef __cplusplus
 }

@@ -39,6 +39,7 @@ struct skein_machine_check_options {
     void *arg;
     uint64_t seed;
     uint32_t command_count; /* in each step; 0 means 500 */
+    uint64_t reserved[8];
 };
 
 #define SKEIN_MACHINE_CHECK_OPTIONS_INIT SKEIN_ZEROED

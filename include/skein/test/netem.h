@@ -54,11 +54,12 @@ struct skein_netem_options {
      * us-east, us-west, europe, asia and australia, 60 to 280 ms apart. */
     const char *preset;
     uint64_t seed;
+    uint64_t reserved[4];
 };
 
-#define SKEIN_NETEM_OPTIONS_INIT \
-    {                            \
-        NULL, 0, NULL, 0,        \
+#define SKEIN_NETEM_OPTIONS_INIT        \
+    {                                   \
+        NULL, 0, NULL, 0, SKEIN_ZEROED, \
     }
 
 /*
@@ -67,13 +68,14 @@ struct skein_netem_options {
  * without the privilege or /dev/net/tun; another -errno. @out_why explains each.
  */
 int skein_netem_open(struct skein_netem **out_netem, const struct skein_netem_options *options,
-                     char out_why[256]) SKEIN_MUST_CHECK;
+                     char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 
 struct skein_netem_proxy_options {
     struct skein_addr listen; /* port 0 picks a free one */
     struct skein_addr server;
     bool udp;
     uint64_t seed;
+    uint64_t reserved[4];
 };
 
 #define SKEIN_NETEM_PROXY_OPTIONS_INIT SKEIN_ZEROED
@@ -90,7 +92,8 @@ struct skein_netem_proxy_options {
  */
 int skein_netem_open_proxy(struct skein_netem **out_netem,
                            const struct skein_netem_proxy_options *options,
-                           struct skein_addr *out_addr, char out_why[256]) SKEIN_MUST_CHECK;
+                           struct skein_addr *out_addr,
+                           char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 
 /* skein_netem_close - stop forwarding and release the hosts. @netem may be NULL. */
 void skein_netem_close(struct skein_netem *netem);
@@ -137,13 +140,14 @@ int skein_netem_enter(const struct skein_netem *netem, const char *host) SKEIN_M
  * **Returns** 0; -SKEIN_EINVALID, with the reason in @out_why and nothing changed.
  */
 int skein_netem_apply(struct skein_netem *netem, const char *rule,
-                      char out_why[256]) SKEIN_MUST_CHECK;
+                      char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 
 /* The counters of one direction. For a TCP proxy a packet is what one read returned. */
 struct skein_netem_stats {
     uint64_t delivered_count, delivered_bytes;
     uint64_t lost_count, partitioned_count, overflow_count; /* dropped, by reason */
     uint64_t duplicated_count, reordered_count;
+    uint64_t reserved[8];
 };
 
 /* skein_netem_stats_read - get the counters from host @from to host @to.
@@ -153,11 +157,6 @@ int skein_netem_stats_read(struct skein_netem *netem, const char *from, const ch
 
 /* skein_netem_print - write the hosts, and the settings and counters of each direction. */
 void skein_netem_print(struct skein_netem *netem, FILE *file);
-
-#ifndef SKEIN_NO_OLD_FORMS
-/* **Old form.** Use SKEIN_WHY_BYTES_MAX. */
-#define SKEIN_NETEM_WHY_BYTES 256
-#endif
 
 #ifdef __cplusplus
 }

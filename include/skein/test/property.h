@@ -50,11 +50,12 @@ struct skein_prop_options {
     bool isolate; /* run each case in a child process, so that crashes and hangs are shrunk too */
     uint32_t timeout_s; /* of an isolated case; 10 */
     FILE *output;       /* where a failure is explained; standard error */
+    uint64_t reserved[4];
 };
 
-#define SKEIN_PROP_OPTIONS_INIT  \
-    {                            \
-        0, 0, 0, false, 0, NULL, \
+#define SKEIN_PROP_OPTIONS_INIT                \
+    {                                          \
+        0, 0, 0, false, 0, NULL, SKEIN_ZEROED, \
     }
 
 /*

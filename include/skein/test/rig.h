@@ -46,11 +46,12 @@ struct skein_rig;
 struct skein_rig_options {
     struct skein_netem *netem; /* borrowed; the network of services that name a host */
     uint64_t timeout_ns;       /* for a service to become ready, or to stop; 30 s */
+    uint64_t reserved[4];
 };
 
 #define SKEIN_RIG_OPTIONS_INIT \
     {                          \
-        NULL, 0,               \
+        NULL, 0, SKEIN_ZEROED, \
     }
 
 /*
@@ -59,7 +60,7 @@ struct skein_rig_options {
  * **Returns** 0, or -errno with the reason in @out_why.
  */
 int skein_rig_open(struct skein_rig **out_rig, const struct skein_rig_options *options,
-                   char out_why[256]) SKEIN_MUST_CHECK;
+                   char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 
 /* skein_rig_close - kill what still runs, and remove the folder. @rig may be NULL. */
 void skein_rig_close(struct skein_rig *rig);
@@ -100,6 +101,7 @@ struct skein_rig_service {
     /* Run it as a user's command: with this process's standard streams, without ports or
      * placeholders, and ready at once. */
     bool foreground;
+    uint64_t reserved[8];
 };
 
 /*
@@ -162,11 +164,6 @@ int skein_rig_wipe(struct skein_rig *rig, const char *name) SKEIN_MUST_CHECK;
 
 /* skein_rig_attach_logs - add the last 64 KiB of each service's output to @report. */
 void skein_rig_attach_logs(struct skein_rig *rig, struct skein_report *report);
-
-#ifndef SKEIN_NO_OLD_FORMS
-/* **Old form.** Use SKEIN_WHY_BYTES_MAX. */
-#define SKEIN_RIG_WHY_BYTES 256
-#endif
 
 #ifdef __cplusplus
 }

@@ -276,7 +276,7 @@ write_row(struct keyspace *keys, struct kv_arg key, const struct value *value)
         to = row.buf->data + (row.data - row.buf->data);
         keys->spared_bytes += head.count;
     } else if (row.count > sizeof(small)) {
-        struct bytes_buf *buf = bytes_try_new(row.count);
+        struct skein_bytes_buf *buf = bytes_try_new(row.count);
         if (!buf) {
             kv_row_note(keys, -SKEIN_ENOMEM);
             return;
@@ -384,7 +384,7 @@ kv_keyspace_adopt(struct keyspace *keys, struct kv_arg key, const struct keyspac
 {
     /* Reuse the entry's buffer as the new row only if nothing else refers to it. A row that is
      * borrowed from LMDB (BYTES_OWNED) is read-only, and so cannot be reused. */
-    const struct bytes_buf *buf = entry->held.buf;
+    const struct skein_bytes_buf *buf = entry->held.buf;
     bool is_own = kv_row_is_reusable(keys, entry) && buf && buf->refs == 1 &&
                   buf->capacity_bytes != BYTES_OWNED;
     replace(keys, key,

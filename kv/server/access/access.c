@@ -257,7 +257,7 @@ reload_main(void *arg)
 static int
 open_tls(struct kv_access *access, const struct kv_access_options *options, char out_why[512])
 {
-    struct skein_tls_error error;
+    char why[SKEIN_WHY_BYTES_MAX];
     struct skein_tls_options tls = {
         .certificate = {.chain_file = options->tls_certificate_file,
                         .key_file = options->tls_key_file},
@@ -265,9 +265,9 @@ open_tls(struct kv_access *access, const struct kv_access_options *options, char
         .crl_file = options->tls_crl_file,
         .allow_tls12 = options->allow_tls12,
     };
-    int rc = skein_tls_open(&access->tls, &tls, &error);
+    int rc = skein_tls_open_why(&access->tls, &tls, why);
     if (rc < 0)
-        snprintf(out_why, 512, "TLS: %.500s", error.text);
+        snprintf(out_why, 512, "TLS: %.500s", why);
     else
         tls_watch_init(&access->tls_watch, access->tls, "kv", "client");
     return rc;

@@ -8,6 +8,7 @@
 #include <strings.h>
 
 #include "base/mem.h"
+#include "net/identity/key_error.h"
 #include "skein/key.h"
 
 #define HASH_PREFIX "sha256:"
@@ -115,7 +116,7 @@ static int
 hash_password(struct kv_arg password, struct kv_user *user, char out_why[256])
 {
     if (!digest_available())
-        return refuse(out_why, skein_key_error_text(-EOPNOTSUPP));
+        return refuse(out_why, key_error_text(-EOPNOTSUPP));
     digest_sha256(password.data, password.count, user->password_digest);
     return check_password(password, out_why);
 }
@@ -204,7 +205,7 @@ parse_digest(struct kv_arg text, struct kv_user *user, char out_why[256])
     struct kv_arg word = take_word(&text);
     struct skein_public_key digits;
     if (!digest_available())
-        return refuse(out_why, skein_key_error_text(-EOPNOTSUPP));
+        return refuse(out_why, key_error_text(-EOPNOTSUPP));
     if (equals(text, "-") || begins_with(text, "- "))
         take_word(&text);
     if ((text.count > 0 && comment_mark_bytes(text) == 0) ||

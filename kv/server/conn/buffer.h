@@ -24,7 +24,7 @@ struct kv_buffers {
     uint64_t reply_bytes; /* of all unsent replies */
     /* Small buffers for commands. It is a stack because the last one used is in the CPU's cache. */
     uint32_t spare_count;
-    struct bytes_buf *spares[1024];
+    struct skein_bytes_buf *spares[1024];
 };
 
 /* ---- input ---- */
@@ -124,7 +124,7 @@ void conn_buffer_finish(struct kv_conn *conn);
 /* conn_buffer_command - get a buffer of at least @bytes for commands on their way to the replica.
  * It reuses a buffer that conn_buffer_command_done has kept, if that is large enough. Returns the
  * buffer with one reference, or NULL if there is no memory. */
-struct bytes_buf *conn_buffer_command(struct kv_conn *conn, size_t bytes) SKEIN_MUST_CHECK;
+struct skein_bytes_buf *conn_buffer_command(struct kv_conn *conn, size_t bytes) SKEIN_MUST_CHECK;
 /* conn_buffer_command_done - release @command like bytes_unref, but keep its buffer for reuse if it
  * is small and has no other reference. */
 void conn_buffer_command_done(struct kv_conn *conn, struct bytes *command);

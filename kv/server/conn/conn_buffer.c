@@ -20,7 +20,7 @@ conn_buffer_deinit(struct kv_conn *conn)
     bytes_unref(&conn->script);
 }
 
-struct bytes_buf *
+struct skein_bytes_buf *
 conn_buffer_command(struct kv_conn *conn, size_t bytes)
 {
     struct kv_server *server = conn->server;
@@ -32,7 +32,7 @@ conn_buffer_command(struct kv_conn *conn, size_t bytes)
 void
 conn_buffer_command_done(struct kv_conn *conn, struct bytes *command)
 {
-    struct bytes_buf *buf = command->buf;
+    struct skein_bytes_buf *buf = command->buf;
     struct kv_server *server = conn->server;
     if (server->buffers.spare_count == BASE_COUNT_OF(server->buffers.spares) || !buf ||
         buf->refs > 1 || buf->capacity_bytes > COMMAND_BYTES) {

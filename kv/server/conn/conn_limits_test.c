@@ -355,7 +355,7 @@ lingering(void)
 }
 
 static uint64_t
-hasty_now(struct backend *backend)
+hasty_now(struct skein_backend *backend)
 {
     return clock_cases.world.now_ns += 300 * MS_NS;
 }

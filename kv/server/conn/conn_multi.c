@@ -435,7 +435,7 @@ submit(struct kv_conn *conn, const struct locals *locals)
     bool write = conn->multi.write;
     bool is_traced = conn->multi.is_traced;
     size_t bytes = conn->multi.batch.count;
-    struct bytes_buf *buf = spare_allows(bytes) ? bytes_try_new(bytes) : NULL;
+    struct skein_bytes_buf *buf = spare_allows(bytes) ? bytes_try_new(bytes) : NULL;
     struct bytes reply = {0}, batch = {0};
     if (buf) {
         memcpy(buf->data, conn->multi.batch.data, bytes);

@@ -74,7 +74,7 @@ set_levels(struct changes *changes, char value[VALUE_BYTES])
     static const char *const words[][2] = {
         {"verbose", "debug"}, {"notice", "info"}, {"warning", "warn"}, {"nothing", "off"}};
     const char *text = value;
-    char why[256];
+    char why[SKEIN_WHY_BYTES_MAX];
     for (size_t i = 0; i < BASE_COUNT_OF(words); i++)
         text = strcasecmp(value, words[i][0]) == 0 ? words[i][1] : text;
     (void)skein_log_get_levels(&changes->levels);
@@ -82,7 +82,7 @@ set_levels(struct changes *changes, char value[VALUE_BYTES])
     if (changes->sets_levels)
         skein_log_levels_text(&changes->levels, value);
     else
-        snprintf(changes->why, sizeof(changes->why), "argument must be %s", why);
+        snprintf(changes->why, sizeof(changes->why), "argument must be %.400s", why);
     return changes->sets_levels;
 }
 

@@ -98,7 +98,7 @@ mark_batch(const struct kv_turn_summary *turn, struct kv_open_batch *batch,
 
 /* Empties the server's batches, which other connections use once this one suspends. The calls
  * borrow their commands from the one buffer that is returned. It is NULL if there is no memory. */
-static struct bytes_buf *
+static struct skein_bytes_buf *
 take_batches(struct kv_turn_end *ending, const struct kv_turn_summary *summary)
 {
     struct kv_conn *conn = ending->conn;
@@ -120,7 +120,7 @@ take_batches(struct kv_turn_end *ending, const struct kv_turn_summary *summary)
     struct bytes whole = {0}; /* a lone large batch is not copied */
     if (count == 1 && bytes >= SPARE_LARGE_BYTES)
         whole = spare_take(&batches->data);
-    struct bytes_buf *buf = whole.buf ? whole.buf : conn_buffer_command(conn, bytes);
+    struct skein_bytes_buf *buf = whole.buf ? whole.buf : conn_buffer_command(conn, bytes);
     for (uint32_t i = 0; i < count; i++) {
         struct wire_writer *data = &batches[i].data;
         struct bytes command = whole;

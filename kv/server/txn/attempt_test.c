@@ -470,7 +470,7 @@ undone_script(void)
 }
 
 static uint64_t
-hasty_now(struct backend *backend)
+hasty_now(struct skein_backend *backend)
 {
     return clock_cases.world.now_ns += 11 * MS_NS;
 }

@@ -161,7 +161,7 @@ import_row(struct kv_remote *remote, const struct place *at, struct bytes row)
     }
     if (!kv_remote_spend(remote, row.count))
         return (struct bytes){0};
-    struct bytes_buf *buf = bytes_new(row.count);
+    struct skein_bytes_buf *buf = bytes_new(row.count);
     memcpy(buf->data, row.data, row.count);
     if (kv_tree_id(entry.type, (struct kv_arg){entry.value, entry.value_bytes}) == 0)
         return bytes_of(buf, row.count);

@@ -125,7 +125,7 @@ learn_meta(struct kv_remote *remote, struct wire_reader *in, struct bytes known)
         kv_remote_fail(remote, -SKEIN_EPROTO);
         return (struct bytes){0};
     }
-    struct bytes_buf *buf = bytes_new(1 + found.count);
+    struct skein_bytes_buf *buf = bytes_new(1 + found.count);
     buf->data[0] = ROW_META;
     memcpy(buf->data + 1, found.data, found.count);
     learn(remote, bytes_of(buf, 1 + found.count), value.count > 0 ? value : known);

@@ -24,7 +24,7 @@ struct drill {
     struct sim_cluster *cluster;
     struct sim_node *node; /* that the task is about */
     uint64_t deadline_ns;
-    char why[256];
+    char why[SKEIN_WHY_BYTES_MAX];
 };
 
 static bool

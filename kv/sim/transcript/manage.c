@@ -153,12 +153,12 @@ open_keys(struct transcript *transcript, struct admin_target *target)
 {
     const char *path = credential(transcript, "client_key");
     const char *node_key = credential(transcript, "node_key");
-    struct skein_tls_error error;
+    char why[SKEIN_WHY_BYTES_MAX];
     struct skein_tls *tls;
     struct skein_key key;
     if (path && node_key && skein_public_key_parse(&target->key, node_key, strlen(node_key)) == 0 &&
-        skein_key_load(&key, path) == 0 &&
-        skein_tls_open(&tls, &(struct skein_tls_options){.key = &key}, &error) == 0)
+        skein_key_load_why(&key, path, NULL) == 0 &&
+        skein_tls_open_why(&tls, &(struct skein_tls_options){.key = &key}, why) == 0)
         return tls;
     transcript_fail(transcript, "$client_key must be a key's file, and $node_key a public key");
     return NULL;
@@ -352,7 +352,7 @@ crowd_by_quic(struct transcript *transcript, const struct transcript_words *word
     struct sim_net_options *net = sim_net_options(transcript->world->net);
     uint32_t loss_per_mille = net->loss_per_mille;
     net->loss_per_mille = 0;
-    int rc = skein_quic_open(&quic, &local, &options);
+    int rc = skein_quic_open_why(&quic, &local, &options, NULL);
     skein_assert(rc == 0);
     for (size_t i = 0; i < count; i++) {
         rc = skein_quic_connect(quic, &peer, ADMIN_PROTOCOL, &conns[i], NULL,

@@ -48,12 +48,12 @@ transcript_open_tls(struct transcript *transcript)
 {
     struct skein_tls_options options = {.ca_file = transcript_get(transcript, "trust")};
     const char *own = transcript_get(transcript, "certificate");
-    struct skein_tls_error error;
+    char why[SKEIN_WHY_BYTES_MAX];
     struct skein_tls *tls = NULL;
     if (own && *own)
         options.certificate = (struct skein_tls_certificate){.chain_file = own, .key_file = own};
-    if (options.ca_file && *options.ca_file && skein_tls_open(&tls, &options, &error) < 0)
-        transcript_fail(transcript, "%s", error.text);
+    if (options.ca_file && *options.ca_file && skein_tls_open_why(&tls, &options, why) < 0)
+        transcript_fail(transcript, "%s", why);
     return tls;
 }
 

@@ -248,7 +248,7 @@ draw_job(struct consumer *self)
     if (self->spent_bytes + bytes > LARGEST_COUNT * bytes_max)
         bytes = 1 + bytes % (SESSIONS_REPLY_BYTES_MAX + MARGIN_BYTES) % bytes_max;
     self->spent_bytes += bytes;
-    struct bytes_buf *buf = bytes_new(bytes);
+    struct skein_bytes_buf *buf = bytes_new(bytes);
     for (size_t i = 0; i < bytes; i++)
         buf->data[i] = (uint8_t)('a' + (i / 251 + self->round) % 26);
     self->job = bytes_of(buf, bytes);

@@ -2,6 +2,7 @@
 /* Opening and closing. */
 #include <stdio.h>
 
+#include "base/options.h"
 #include "base/usage.h"
 #include "cluster/admin/internal.h"
 #include "cluster/admin/relays.h"
@@ -171,9 +172,10 @@ admin_open(struct skein_admin **out_admin, struct root_access *root,
 
 int
 skein_admin_open(struct skein_admin **out_admin, struct skein_replica *replica,
-                 const struct skein_admin_options *options, char out_why[SKEIN_REPLICA_WHY_BYTES])
+                 const struct skein_admin_options *options, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     OBJECT_CHECK(replica);
+    OPTIONS_CHECK(admin_options, options, out_why);
     struct root_access *root = mem_alloc(sizeof(*root));
     root_access_init(root, replica_group(api_replica(replica), 0));
     int rc = admin_open(out_admin, root, options, out_why);

@@ -193,7 +193,7 @@ service_open(struct service *service, const char *dir)
                                                  sum_save, sum_load, free};
     struct skein_admin_options options = SKEIN_ADMIN_OPTIONS_INIT;
     struct skein_admin *second;
-    char peers[NET_ADDR_TEXT_BYTES + 2] = "1=", why[SKEIN_REPLICA_WHY_BYTES];
+    char peers[NET_ADDR_TEXT_BYTES + 2] = "1=", why[SKEIN_WHY_BYTES_MAX];
     const struct skein_replica_options replica = {.cluster_name = "sum",
                                                   .node = 1,
                                                   .peers = peers,
@@ -225,7 +225,7 @@ service_close(struct service *service)
 {
     skein_admin_close(service->admin);
     skein_health_close(service->health);
-    skein_replica_stop(service->replica, skein_deadline_in(PATIENCE_NS));
+    skein_replica_close(service->replica, skein_deadline_in(PATIENCE_NS));
 }
 
 static json_t *
@@ -380,7 +380,7 @@ service_main(void *dir)
 static void
 a_service_gets_the_api(void **state)
 {
-    char dir[] = "/tmp/skein-admin-test-XXXXXX", why[SKEIN_WHY_BYTES];
+    char dir[] = "/tmp/skein-admin-test-XXXXXX", why[SKEIN_WHY_BYTES_MAX];
     int result = -1;
     assert_non_null(mkdtemp(dir));
     assert_int_equal(skein_runtime_run(&(struct skein_runtime_options){.shard_count = 1},

@@ -18,7 +18,7 @@ admin_open(struct skein_admin **out_admin, struct root_access *root,
 
 int
 skein_admin_open(struct skein_admin **out_admin, struct skein_replica *replica,
-                 const struct skein_admin_options *options, char out_why[SKEIN_REPLICA_WHY_BYTES])
+                 const struct skein_admin_options *options, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     return admin_open(out_admin, NULL, options, out_why);
 }

@@ -209,7 +209,7 @@ clear_removed(const char *removed)
 /* Moves a removed member's state to the folder `removed`, where it is kept for the operator.
  * Without partitions, only the state of the latest removal is kept. */
 static int
-vacate(struct reconciler *reconciler, char out_why[SKEIN_CLUSTER_WHY_BYTES])
+vacate(struct reconciler *reconciler, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     char removed[CLUSTER_PATH_BYTES - 300];
     struct assignment assignment = reconciler->assignment;
@@ -228,7 +228,7 @@ vacate(struct reconciler *reconciler, char out_why[SKEIN_CLUSTER_WHY_BYTES])
 }
 
 static int
-load_assignment(struct reconciler *reconciler, char out_why[SKEIN_CLUSTER_WHY_BYTES])
+load_assignment(struct reconciler *reconciler, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     struct bytes data = {0};
     int rc = cluster_file_load(reconciler->cluster->data_dir, ASSIGNMENT_FILE, &data, out_why);
@@ -291,7 +291,7 @@ begin_as_first(struct reconciler *reconciler, const struct identity *identity)
 
 int
 reconciler_open(struct reconciler **out_reconciler, const struct reconciler_options *options,
-                char out_why[SKEIN_CLUSTER_WHY_BYTES])
+                char out_why[SKEIN_WHY_BYTES_MAX])
 {
     char dir[CLUSTER_PATH_BYTES];
     struct skein_cluster_options cluster = options->cluster;
@@ -316,7 +316,7 @@ reconciler_open(struct reconciler **out_reconciler, const struct reconciler_opti
      */
     cluster.probe_ns =
         amount_min(timeout_for(TIMEOUT_BARRIER, options->election_ns, 0), PROBE_NS_MAX);
-    int rc = skein_cluster_open(&reconciler->cluster, &cluster, out_why);
+    int rc = skein_gossip_cluster_open(&reconciler->cluster, &cluster, out_why);
     if (rc == 0)
         reconciler->cluster->twin.only_warns = true;
     if (rc == 0 && is_first)
@@ -420,7 +420,7 @@ derive_assignment(struct reconciler *reconciler, struct assignment *out_assignme
 
 int
 reconciler_take_assignment(struct reconciler *reconciler, struct assignment *out_assignment,
-                           char out_why[SKEIN_CLUSTER_WHY_BYTES])
+                           char out_why[SKEIN_WHY_BYTES_MAX])
 {
     log_events(reconciler);
     if (!is_assigned(reconciler)) {

@@ -52,16 +52,16 @@ struct reconciler_options {
 
 struct reconciler;
 
-/* reconciler_open - start gossip. Suspends. **Returns** as skein_cluster_open. */
+/* reconciler_open - start gossip. Suspends. **Returns** as skein_gossip_cluster_open. */
 int reconciler_open(struct reconciler **out_reconciler, const struct reconciler_options *options,
-                    char out_why[SKEIN_CLUSTER_WHY_BYTES]) SKEIN_MUST_CHECK;
+                    char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 void reconciler_close(struct reconciler *reconciler);
 const struct skein_key *reconciler_key(const struct reconciler *reconciler);
 
 /* reconciler_take_assignment - check once for an assignment. Suspends. **Returns** 0; -SKEIN_EAGAIN
  * if there is no node assignment yet; an error of storing it, with a line in @out_why. */
 int reconciler_take_assignment(struct reconciler *reconciler, struct assignment *out_assignment,
-                               char out_why[SKEIN_CLUSTER_WHY_BYTES]) SKEIN_MUST_CHECK;
+                               char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 /*
  * reconciler_locate - set @addr to the peer address that gossip reports for @key, if there is one.
  * It is the callback link_tcp_options.locate, and @arg is the reconciler.

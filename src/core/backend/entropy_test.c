@@ -57,7 +57,7 @@ no_value_repeats(void **state)
     static uint64_t values[3 * DRAW_COUNT];
     const size_t count = sizeof(values) / sizeof(values[0]);
     struct skein_runtime_options options = {.shard_count = 1};
-    char why[SKEIN_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     int result = -1;
     assert_int_equal(skein_runtime_run(&options, draw_in_both_processes, values, &result, why), 0);
     assert_int_equal(result, 0);

@@ -95,7 +95,7 @@ sleep_for(struct ready *ready, uint64_t timeout_ns)
 }
 
 static void
-close_epoll(struct backend *backend)
+close_epoll(struct skein_backend *backend)
 {
     struct epoll *epoll = epoll_of(ready_of(backend));
     ready_deinit(&epoll->ready);
@@ -117,7 +117,7 @@ static const struct ready_poller poller = {.name = "epoll",
                                            .descriptor = descriptor};
 
 int
-epoll_open(struct backend **out_backend, unsigned helper_count)
+epoll_open(struct skein_backend **out_backend, unsigned helper_count)
 {
     int epoll_fd = epoll_create1(EPOLL_CLOEXEC);
     if (epoll_fd < 0)

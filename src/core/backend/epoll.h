@@ -15,6 +15,6 @@
  * @helper_count (1 to 64) helper threads are started on demand.
  * **Returns** 0, or -EMFILE or -ENOMEM if the process has reached a limit.
  */
-int epoll_open(struct backend **out_backend, unsigned helper_count) SKEIN_MUST_CHECK;
+int epoll_open(struct skein_backend **out_backend, unsigned helper_count) SKEIN_MUST_CHECK;
 
 #endif

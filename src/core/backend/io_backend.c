@@ -7,6 +7,7 @@
 
 #include "base/assert.h"
 #include "base/have.h"
+#include "base/options.h"
 #include "base/usage.h"
 #include "core/backend/descriptor.h"
 #include "core/backend/epoll.h"
@@ -69,7 +70,7 @@ remedy(int rc)
 }
 
 static int
-open_kind(struct backend **out_backend, enum skein_backend_kind kind, unsigned helper_count)
+open_kind(struct skein_backend **out_backend, enum skein_backend_kind kind, unsigned helper_count)
 {
 #if HAVE_IO_URING
     if (kind == SKEIN_BACKEND_IO_URING)
@@ -87,7 +88,8 @@ open_kind(struct backend **out_backend, enum skein_backend_kind kind, unsigned h
 }
 
 static int
-open_best(struct backend **out_backend, unsigned helper_count, struct skein_backend_choice *choice)
+open_best(struct skein_backend **out_backend, unsigned helper_count,
+          struct skein_backend_choice *choice)
 {
     /* valgrind stops all threads while one waits in io_uring, and misses what the kernel writes. */
     if (HAVE_EPOLL && RUNNING_ON_VALGRIND) {
@@ -110,13 +112,14 @@ open_best(struct backend **out_backend, unsigned helper_count, struct skein_back
 }
 
 int
-skein_backend_open(struct backend **out_backend, const struct skein_backend_options *options,
+skein_backend_open(struct skein_backend **out_backend, const struct skein_backend_options *options,
                    struct skein_backend_choice *out_choice)
 {
     static const struct skein_backend_options usual = SKEIN_BACKEND_OPTIONS_INIT;
     options = options ? options : &usual;
     unsigned helper_count = options->helper_count ? options->helper_count : HELPER_COUNT_DEFAULT;
     *out_choice = (struct skein_backend_choice){.kind = options->kind};
+    OPTIONS_CHECK(backend_options, options, out_choice->why);
     descriptor_hold_standard();
     int rc;
     if (options->kind == SKEIN_BACKEND_AUTO) {
@@ -137,7 +140,7 @@ skein_backend_open(struct backend **out_backend, const struct skein_backend_opti
 }
 
 void
-skein_backend_close(struct backend *backend)
+skein_backend_close(struct skein_backend *backend)
 {
     if (!backend)
         return;

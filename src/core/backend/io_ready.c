@@ -33,7 +33,7 @@
 #define CACHED_READ_BYTES_MAX ((size_t)128 << 10)
 
 struct ready *
-ready_of(struct backend *backend)
+ready_of(struct skein_backend *backend)
 {
     struct ready *ready = (struct ready *)(void *)backend;
     skein_assert(ready->magic == READY_MAGIC);
@@ -41,25 +41,25 @@ ready_of(struct backend *backend)
 }
 
 static uint64_t
-on_now_ns(struct backend *backend)
+on_now_ns(struct skein_backend *backend)
 {
     return plain_monotonic_ns();
 }
 
 static uint64_t
-on_boot_ns(struct backend *backend)
+on_boot_ns(struct skein_backend *backend)
 {
     return plain_boot_ns();
 }
 
 static uint64_t
-on_wall_ns(struct backend *backend)
+on_wall_ns(struct skein_backend *backend)
 {
     return plain_wall_ns();
 }
 
 static void
-on_entropy(struct backend *backend, void *data, size_t count)
+on_entropy(struct skein_backend *backend, void *data, size_t count)
 {
     entropy_draw(&ready_of(backend)->entropy, data, count);
 }
@@ -327,7 +327,7 @@ answer_from_cache(struct ready *ready, struct backend_op *op)
 }
 
 static void
-on_submit(struct backend *backend, struct backend_op *op)
+on_submit(struct skein_backend *backend, struct backend_op *op)
 {
     struct ready *ready = ready_of(backend);
     skein_assert(op->complete != NULL);
@@ -349,7 +349,7 @@ on_submit(struct backend *backend, struct backend_op *op)
 }
 
 static bool
-on_try_now(struct backend *backend, struct backend_op *op)
+on_try_now(struct skein_backend *backend, struct backend_op *op)
 {
     struct ready *ready = ready_of(backend);
     if (ready->inline_count >= INLINE_COUNT_MAX || ready->inline_bytes >= INLINE_BYTES_MAX)
@@ -372,7 +372,7 @@ on_try_now(struct backend *backend, struct backend_op *op)
 }
 
 static void
-on_cancel(struct backend *backend, struct backend_op *op)
+on_cancel(struct skein_backend *backend, struct backend_op *op)
 {
     struct ready *ready = ready_of(backend);
     if (ready_op_of(op)->place == READY_HELPER && helper_withdraw(&ready->helpers, op))
@@ -421,7 +421,7 @@ take_event(struct ready *ready)
 }
 
 static void
-on_wait(struct backend *backend, uint64_t deadline_ns)
+on_wait(struct skein_backend *backend, uint64_t deadline_ns)
 {
     struct ready *ready = ready_of(backend);
     deadline_ns = helper_flush(&ready->helpers, deadline_ns);
@@ -441,7 +441,7 @@ on_wait(struct backend *backend, uint64_t deadline_ns)
 }
 
 static void
-on_wake(struct backend *backend)
+on_wake(struct skein_backend *backend)
 {
     helper_announce(((struct ready *)(void *)backend)->wakeup.write_fd);
 }
@@ -449,14 +449,14 @@ on_wake(struct backend *backend)
 /* ---- embedding, setup and teardown ---- */
 
 static int
-on_descriptor(struct backend *backend)
+on_descriptor(struct skein_backend *backend)
 {
     struct ready *ready = ready_of(backend);
     return ready->poller->descriptor(ready);
 }
 
 static bool
-on_may_rest(struct backend *backend)
+on_may_rest(struct skein_backend *backend)
 {
     struct ready *ready = ready_of(backend);
     if (!list_is_empty(&ready->done))

@@ -38,7 +38,7 @@ struct ready;
 /* What differs between epoll, kqueue and poll. */
 struct ready_poller {
     const char *name;
-    void (*close)(struct backend *backend);
+    void (*close)(struct skein_backend *backend);
     /* Called when an op begins to wait.
      * **Returns** 0, or -errno if the descriptor cannot be watched.
      */
@@ -56,7 +56,7 @@ struct ready_poller {
 };
 
 struct ready {
-    struct backend base;
+    struct skein_backend base;
     /* A copy of the common ops, with the poller's name and close function. */
     struct backend_ops ops;
     uint64_t magic;
@@ -90,6 +90,6 @@ void ready_deinit(struct ready *ready);
 void ready_on_event(struct ready *ready, int fd, uint32_t what);
 /* ready_wanted - return the poll(2) events that the waiters of @slot need. */
 short ready_wanted(const struct ready *ready, const struct ready_slot *slot);
-struct ready *ready_of(struct backend *backend);
+struct ready *ready_of(struct skein_backend *backend);
 
 #endif

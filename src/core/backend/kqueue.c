@@ -99,7 +99,7 @@ sleep_for(struct ready *ready, uint64_t timeout_ns)
 }
 
 static void
-close_kqueue(struct backend *backend)
+close_kqueue(struct skein_backend *backend)
 {
     struct kqueue_backend *queue = kqueue_of(ready_of(backend));
     ready_deinit(&queue->ready);
@@ -121,7 +121,7 @@ static const struct ready_poller poller = {.name = "kqueue",
                                            .descriptor = descriptor};
 
 int
-kqueue_open(struct backend **out_backend, unsigned helper_count)
+kqueue_open(struct skein_backend **out_backend, unsigned helper_count)
 {
     int fd = kqueue();
     if (fd < 0)

@@ -10,6 +10,6 @@
  */
 
 /* kqueue_open - like epoll_open. */
-int kqueue_open(struct backend **out_backend, unsigned helper_count) SKEIN_MUST_CHECK;
+int kqueue_open(struct skein_backend **out_backend, unsigned helper_count) SKEIN_MUST_CHECK;
 
 #endif

@@ -152,7 +152,7 @@ sleep_for(struct ready *ready, uint64_t timeout_ns)
 }
 
 static void
-close_poll(struct backend *backend)
+close_poll(struct skein_backend *backend)
 {
     struct poll_backend *own = poll_of(ready_of(backend));
     ready_deinit(&own->ready);
@@ -172,7 +172,7 @@ static const struct ready_poller poller = {.name = "poll",
                                            .rest = on_rest};
 
 int
-poll_open(struct backend **out_backend, unsigned helper_count)
+poll_open(struct skein_backend **out_backend, unsigned helper_count)
 {
     struct poll_backend *own = mem_zalloc(sizeof(*own));
     own->mirror_fd = -1;

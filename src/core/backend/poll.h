@@ -11,6 +11,6 @@
  */
 
 /* poll_open - as epoll_open. */
-int poll_open(struct backend **out_backend, unsigned helper_count) SKEIN_MUST_CHECK;
+int poll_open(struct skein_backend **out_backend, unsigned helper_count) SKEIN_MUST_CHECK;
 
 #endif

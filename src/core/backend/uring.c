@@ -34,7 +34,7 @@
 #define BACKGROUND_BLOCKING_COUNT_MAX 3u
 
 static struct uring *
-uring_of(struct backend *backend)
+uring_of(struct skein_backend *backend)
 {
     struct uring *uring = (struct uring *)(void *)backend;
     skein_assert(uring->magic == URING_MAGIC);
@@ -42,25 +42,25 @@ uring_of(struct backend *backend)
 }
 
 static uint64_t
-on_now_ns(struct backend *backend)
+on_now_ns(struct skein_backend *backend)
 {
     return plain_monotonic_ns();
 }
 
 static uint64_t
-on_boot_ns(struct backend *backend)
+on_boot_ns(struct skein_backend *backend)
 {
     return plain_boot_ns();
 }
 
 static uint64_t
-on_wall_ns(struct backend *backend)
+on_wall_ns(struct skein_backend *backend)
 {
     return plain_wall_ns();
 }
 
 static void
-on_entropy(struct backend *backend, void *data, size_t count)
+on_entropy(struct skein_backend *backend, void *data, size_t count)
 {
     entropy_draw(&uring_of(backend)->entropy, data, count);
 }
@@ -227,7 +227,7 @@ splice_streams(struct uring *uring, const struct backend_op *op)
 }
 
 static void
-on_submit(struct backend *backend, struct backend_op *op)
+on_submit(struct skein_backend *backend, struct backend_op *op)
 {
     struct uring *uring = uring_of(backend);
     struct uring_op *mine = uring_op_of(op);
@@ -323,7 +323,7 @@ uring_cancel(struct uring *uring, struct backend_op *op)
 }
 
 static void
-on_cancel(struct backend *backend, struct backend_op *op)
+on_cancel(struct skein_backend *backend, struct backend_op *op)
 {
     uring_cancel(uring_of(backend), op);
 }
@@ -499,7 +499,7 @@ enter_asleep(struct uring *uring, uint64_t deadline_ns)
 }
 
 static void
-on_wait(struct backend *backend, uint64_t deadline_ns)
+on_wait(struct skein_backend *backend, uint64_t deadline_ns)
 {
     struct uring *uring = uring_of(backend);
     deadline_ns = helper_flush(&uring->helpers, deadline_ns);
@@ -519,7 +519,7 @@ on_wait(struct backend *backend, uint64_t deadline_ns)
 }
 
 static bool
-on_try_now(struct backend *backend, struct backend_op *op)
+on_try_now(struct skein_backend *backend, struct backend_op *op)
 {
     struct uring *uring = uring_of(backend);
     if (uring->inline_count >= INLINE_COUNT_MAX || uring->inline_bytes >= INLINE_BYTES_MAX)
@@ -546,7 +546,7 @@ on_try_now(struct backend *backend, struct backend_op *op)
 }
 
 static void
-on_wake(struct backend *backend)
+on_wake(struct skein_backend *backend)
 {
     const struct uring *uring = (struct uring *)(void *)backend;
     helper_announce(uring->event_fd);
@@ -557,7 +557,7 @@ on_wake(struct backend *backend)
  * deferred task work does not make it readable.
  */
 static int
-on_descriptor(struct backend *backend)
+on_descriptor(struct skein_backend *backend)
 {
     struct uring *uring = uring_of(backend);
     if (uring->host_fd >= 0)
@@ -572,7 +572,7 @@ on_descriptor(struct backend *backend)
 }
 
 static bool
-on_may_rest(struct backend *backend)
+on_may_rest(struct skein_backend *backend)
 {
     struct uring *uring = uring_of(backend);
     eventfd_t count;
@@ -646,7 +646,7 @@ open_ring(struct io_uring *ring)
 }
 
 int
-uring_open(struct backend **out_backend, unsigned helper_count)
+uring_open(struct skein_backend **out_backend, unsigned helper_count)
 {
     struct io_uring ring;
     int rc = open_ring(&ring);
@@ -682,7 +682,7 @@ uring_open(struct backend **out_backend, unsigned helper_count)
 }
 
 void
-uring_set_gather(struct backend *backend, uint64_t gather_ns)
+uring_set_gather(struct skein_backend *backend, uint64_t gather_ns)
 {
     uring_of(backend)->gather.gather_ns = gather_ns;
 }
@@ -705,7 +705,7 @@ drain(struct uring *uring)
 }
 
 void
-uring_close(struct backend *backend)
+uring_close(struct skein_backend *backend)
 {
     if (!backend)
         return;

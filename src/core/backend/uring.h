@@ -6,7 +6,7 @@
 
 #include "base/assert.h"
 
-struct backend;
+struct skein_backend;
 
 /*
  * The io_uring backend. It has one ring, with SINGLE_ISSUER and DEFER_TASKRUN where the kernel
@@ -20,13 +20,13 @@ struct backend;
  * **Returns** 0; -ENOSYS or -EPERM: the kernel refuses io_uring (io_uring_disabled, seccomp);
  * -ENOMEM, -EMFILE: limits of this process.
  */
-int uring_open(struct backend **out_backend, unsigned helper_count) SKEIN_MUST_CHECK;
+int uring_open(struct skein_backend **out_backend, unsigned helper_count) SKEIN_MUST_CHECK;
 /*
  * uring_set_gather - set how long a sleep may wait to batch completions (see
  * skein_backend_options). The default is 40 us.
  */
-void uring_set_gather(struct backend *backend, uint64_t gather_ns);
+void uring_set_gather(struct skein_backend *backend, uint64_t gather_ns);
 /* uring_close - every op must be complete. Joins the helpers. */
-void uring_close(struct backend *backend);
+void uring_close(struct skein_backend *backend);
 
 #endif

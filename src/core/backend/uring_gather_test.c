@@ -83,7 +83,7 @@ test_never_is_never(void **state)
 static void
 test_timers_are_not_late(void **state)
 {
-    struct backend *backend;
+    struct skein_backend *backend;
     if (uring_open(&backend, 1) < 0)
         skip();
     struct uring_gather *gather = &((struct uring *)(void *)backend)->gather;
@@ -101,7 +101,7 @@ test_timers_are_not_late(void **state)
 static void
 test_a_hurry_ends_with_the_first_completion(void **state)
 {
-    struct backend *backend;
+    struct skein_backend *backend;
     if (uring_open(&backend, 1) < 0)
         skip();
     struct uring_gather *gather = &((struct uring *)(void *)backend)->gather;

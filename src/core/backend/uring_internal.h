@@ -177,7 +177,7 @@ _Static_assert(offsetof(struct uring_stream, due_link) == URING_LINE_BYTES, "fil
 #define URING_HANDLE_LISTS 64u
 
 struct uring {
-    struct backend base;
+    struct skein_backend base;
     uint64_t magic;
     struct io_uring ring;
     struct skein_list waiting; /* ops for which no submission entry was free */

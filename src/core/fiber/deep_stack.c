@@ -182,6 +182,7 @@ deep_stack_call(void (*fn)(void *arg), void *arg)
     struct deep_stack *deep = of_thread ? of_thread : open_stack();
     if (!deep->is_watched)
         watch_for_overflow(deep);
-    deep_stack_visit(fn, arg,
-                     "a callback of skein/binding.h suspended; do not sleep, wait or do I/O in it");
+    deep_stack_visit(
+        fn, arg,
+        "a callback of skein/unstable/binding.h suspended; do not sleep, wait or do I/O in it");
 }

@@ -179,9 +179,8 @@ fiber_is_reusable(const struct skein_scope *scope, const struct skein_group *gro
     const struct skein_fiber *fiber = fiber_self();
     return fiber->scope == scope && fiber->group == group && fiber->name == name &&
            !fiber->cancelled && fiber->shield_depth == 0 && !fiber->deadlines && !fiber->span &&
-           !fiber->stages && fiber->locals == fiber->outer_locals && !fiber->why &&
-           fiber->hosted_count == 0 && fiber->mutex_count == 0 &&
-           (sched_is_plain(fiber->shard) || !skein_should_yield());
+           !fiber->stages && fiber->locals == fiber->outer_locals && fiber->hosted_count == 0 &&
+           fiber->mutex_count == 0 && (sched_is_plain(fiber->shard) || !skein_should_yield());
 }
 
 void

@@ -10,6 +10,7 @@
 #include <string.h>
 #include <cmocka.h>
 
+#include "skein/unstable/shard.h"
 #include "tests/support/check.h"
 #include "tests/support/clock_world.h"
 #include "skein/sync.h"

@@ -72,7 +72,7 @@ static void
 child_of_two_shards(int output_fd)
 {
     struct skein_runtime_options options = {.shard_count = 2};
-    char why[SKEIN_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     int value = 0, result;
     dup2(output_fd, STDERR_FILENO);
     signal(SIGSEGV, SIG_DFL);

@@ -42,7 +42,7 @@ put(void *owner, const char *text, size_t bytes)
 static bool
 says(struct fixture *f, const char *line)
 {
-    struct skein_snapshot *snapshot = skein_snapshot_open();
+    struct skein_snapshot *snapshot = skein_metrics_snapshot_open();
     char wanted[160] = "\n";
     uint64_t cursor = 0;
     f->bytes = 0;

@@ -30,7 +30,7 @@ interrupted(struct skein_fiber *fiber, int reason)
     if (wait->reason != 0)
         return;
     wait->reason = reason;
-    struct backend *backend = fiber->shard->backend;
+    struct skein_backend *backend = fiber->shard->backend;
     backend->ops->cancel(backend, wait->op);
     if (wait->stop)
         wait->stop(wait->op->work_arg);
@@ -42,7 +42,7 @@ submit_and_park(struct await *wait, uint64_t deadline_ns, bool to_end)
     struct backend_op *op = wait->op;
     struct skein_fiber *fiber = fiber_self();
     struct skein_shard *shard = fiber->shard;
-    struct backend *backend = shard->backend;
+    struct skein_backend *backend = shard->backend;
     shard->stats.ops[op->kind]++;
     if (backend->ops->try_now && backend->ops->try_now(backend, op)) {
         shard_count_result(shard, op);

@@ -2,6 +2,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "base/options.h"
 #include "core/sched/internal.h"
 #include "core/owner.h"
 #include "core/io/io_file_stream.h"
@@ -43,6 +44,7 @@ read_ahead(struct skein_file_reader *reader)
 struct skein_file_reader *
 skein_file_reader_open(int handle, const struct skein_file_stream_options *options)
 {
+    OPTIONS_REQUIRE(file_stream_options, options);
     struct skein_file_reader *reader = mem_zalloc(sizeof(*reader));
     OBJECT_OPEN(reader);
     reader->shard = skein_shard_current();

@@ -54,7 +54,7 @@ stream_blocks_open(struct stream_blocks *blocks, int handle,
 void
 stream_blocks_close(struct stream_blocks *blocks)
 {
-    struct backend *backend = blocks->shard->backend;
+    struct skein_backend *backend = blocks->shard->backend;
     blocks->closing = true;
     for (uint32_t i = 0; i < blocks->block_count && blocks->lacks_offsets; i++)
         if (blocks->blocks[i].busy)

@@ -36,7 +36,7 @@ struct disk {
 };
 
 static void
-submit(struct backend *backend, struct backend_op *op)
+submit(struct skein_backend *backend, struct backend_op *op)
 {
     struct disk *disk = (struct disk *)(void *)backend;
     list_push_back(&disk->ops, &op->link);
@@ -73,7 +73,7 @@ transfer(struct disk *disk, struct backend_op *op)
 
 /* One answer at a time, each after a while. */
 static void
-wait_for_disk(struct backend *backend, uint64_t deadline_ns)
+wait_for_disk(struct skein_backend *backend, uint64_t deadline_ns)
 {
     struct disk *disk = (struct disk *)(void *)backend;
     if (disk->op_count == 0 || deadline_ns < disk->answer_ns) {

@@ -2,6 +2,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "base/options.h"
 #include "core/sched/internal.h"
 #include "core/io/io_file_stream.h"
 #include "skein/file.h"
@@ -22,6 +23,7 @@ struct skein_file_writer {
 struct skein_file_writer *
 skein_file_writer_open(int handle, const struct skein_file_stream_options *options)
 {
+    OPTIONS_REQUIRE(file_stream_options, options);
     struct skein_file_writer *writer = mem_zalloc(sizeof(*writer));
     OBJECT_OPEN(writer);
     owner_hold_acquire(&writer->hold, "skein_file_writer_close");

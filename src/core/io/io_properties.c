@@ -80,17 +80,18 @@ parse_line(const char *line, size_t bytes, struct skein_io_properties *propertie
 
 int
 skein_io_properties_parse(const char *text, size_t bytes,
-                          struct skein_io_properties *out_properties, char out_why[256])
+                          struct skein_io_properties *out_properties,
+                          char out_why[SKEIN_WHY_BYTES_MAX])
 {
     struct skein_io_properties properties = {0};
     bool seen[BASE_COUNT_OF(fields)] = {false};
     const char *end = text + bytes;
     if (bytes > SKEIN_IO_TEXT_BYTES_MAX) {
-        snprintf(out_why, 256, "longer than %d bytes", SKEIN_IO_TEXT_BYTES_MAX);
+        snprintf(out_why, SKEIN_WHY_BYTES_MAX, "longer than %d bytes", SKEIN_IO_TEXT_BYTES_MAX);
         return -SKEIN_EFORMAT;
     }
     if (utf16_marked(text, bytes)) {
-        snprintf(out_why, 256, UTF16_ADVICE);
+        snprintf(out_why, SKEIN_WHY_BYTES_MAX, UTF16_ADVICE);
         return -SKEIN_EFORMAT;
     }
     text += utf8_mark_bytes(text, bytes);
@@ -101,15 +102,15 @@ skein_io_properties_parse(const char *text, size_t bytes,
         const char *why =
             parse_line(text, (size_t)((comment ? comment : stop) - text), &properties, seen);
         if (why) {
-            snprintf(out_why, 256, "line %d: %s", line, why);
+            snprintf(out_why, SKEIN_WHY_BYTES_MAX, "line %d: %s", line, why);
             return -SKEIN_EFORMAT;
         }
         text = stop + 1;
     }
     for (size_t i = 0; i < BASE_COUNT_OF(fields); i++) {
         if (!seen[i]) {
-            snprintf(out_why, 256, "%s is missing; skein iotune writes the whole file",
-                     fields[i].name);
+            snprintf(out_why, SKEIN_WHY_BYTES_MAX,
+                     "%s is missing; skein iotune writes the whole file", fields[i].name);
             return -SKEIN_EFORMAT;
         }
     }

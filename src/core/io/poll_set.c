@@ -54,7 +54,7 @@ poll_set_add(struct poll_set *set, int handle, void *owner)
 void
 poll_set_cancel(struct poll_entry *entry)
 {
-    struct backend *backend = shard_self()->backend;
+    struct skein_backend *backend = shard_self()->backend;
     if (entry->state != ENTRY_WAITING)
         return;
     entry->state = ENTRY_CANCELLED;

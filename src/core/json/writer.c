@@ -408,7 +408,7 @@ skein_json_deinit(struct skein_json *json)
 
 int
 skein_json_finish(struct skein_json *json, const char **out_text, size_t *out_bytes,
-                  char out_why[SKEIN_WHY_BYTES])
+                  char out_why[SKEIN_WHY_BYTES_MAX])
 {
     USAGE_NOT_NULL(json);
     if (json->depth > 0)
@@ -417,7 +417,7 @@ skein_json_finish(struct skein_json *json, const char **out_text, size_t *out_by
         fail(json, -SKEIN_EINVALID, "no value was written");
     if (json->error) {
         if (out_why)
-            snprintf(out_why, SKEIN_WHY_BYTES, "cannot write the JSON: %s", json->problem);
+            snprintf(out_why, SKEIN_WHY_BYTES_MAX, "cannot write the JSON: %s", json->problem);
         return json->error;
     }
     skein_assert(json->bytes < json->capacity);

@@ -36,7 +36,7 @@ static void
 expect_error(int code, const char *part)
 {
     const char *text = NULL;
-    char why[SKEIN_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     assert_int_equal(skein_json_finish(&json, &text, NULL, why), code);
     assert_null(text);
     assert_non_null(strstr(why, part));

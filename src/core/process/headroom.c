@@ -215,7 +215,7 @@ follow_limits(void)
 static bool
 ask_simulator(uint64_t *out_limit_bytes, uint64_t *out_used_bytes)
 {
-    struct backend *backend = skein_shard_current() ? skein_shard_backend() : NULL;
+    struct skein_backend *backend = skein_shard_current() ? skein_shard_backend() : NULL;
     *out_limit_bytes = *out_used_bytes = 0;
     if (backend && backend->ops->memory)
         *out_used_bytes = backend->ops->memory(backend, out_limit_bytes);

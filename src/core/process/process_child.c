@@ -11,6 +11,7 @@
 
 #include "base/have.h"
 #include "base/mem.h"
+#include "base/options.h"
 #include "core/backend/descriptor.h"
 #include "core/io/await.h"
 #include "core/backend/quiet.h"
@@ -245,25 +246,28 @@ start(struct skein_child *child, struct launch *launch)
  * message names the other possible causes.
  */
 static int
-explain_failure(const struct skein_child_options *options, int rc)
+explain_failure(const struct skein_child_options *options, int rc,
+                char out_why[SKEIN_WHY_BYTES_MAX])
 {
     const char *directory = options->directory;
     struct stat status;
-    if (rc != -ENOENT && rc != -ENOTDIR && rc != -EACCES)
-        return rc;
-    if (directory &&
+    bool is_about_path = rc == -ENOENT || rc == -ENOTDIR || rc == -EACCES;
+    if (is_about_path && directory &&
         (stat(directory, &status) < 0 || !S_ISDIR(status.st_mode) || access(directory, X_OK) < 0))
-        return why_fail(rc, "cannot enter the working directory %s to run %s: %s", directory,
-                        options->path, skein_error_text(rc));
+        return why_fail(out_why, rc, "cannot enter the working directory %s to run %s: %s",
+                        directory, options->path, skein_error_text(rc));
     if (rc == -ENOENT && !strchr(options->path, '/'))
-        return why_fail(rc, "cannot run %s: %s; PATH is not searched, so give the whole path",
+        return why_fail(out_why, rc,
+                        "cannot run %s: %s; PATH is not searched, so give the whole path",
                         options->path, skein_error_text(rc));
-    return rc;
+    return why_fail(out_why, rc, "cannot run %s: %s", options->path, skein_error_text(rc));
 }
 
 int
-skein_child_open(struct skein_child **out_child, const struct skein_child_options *options)
+skein_child_open_why(struct skein_child **out_child, const struct skein_child_options *options,
+                     char out_why[SKEIN_WHY_BYTES_MAX])
 {
+    OPTIONS_CHECK(child_options, options, out_why);
     struct launch launch = {.options = options, .fds = {-1, -1, -1}, .parent = getpid()};
     USAGE_REQUIRE(options->path != NULL, "`options->path` is NULL; it is required, so set it");
     USAGE_REQUIRE(options->argv != NULL && options->argv[0] != NULL,
@@ -271,7 +275,7 @@ skein_child_open(struct skein_child **out_child, const struct skein_child_option
     if (skein_shard_backend()->ops->virtual_time) {
         obs_log(OBS_ERROR, "sim", "a child process cannot be simulated",
                 "fix=\"run that code in node_main\"");
-        return -ENOSYS;
+        return explain_failure(options, -ENOSYS, out_why);
     }
     /* execve does not change its arguments, although they are not declared const. */
     launch.argv = (char *const *)(uintptr_t)options->argv;
@@ -287,20 +291,12 @@ skein_child_open(struct skein_child **out_child, const struct skein_child_option
         for (int i = 0; i < 3; i++)
             close_if(&child->pipes[i]);
         mem_free(child);
-        return explain_failure(options, rc);
+        return explain_failure(options, rc, out_why);
     }
     stats->children_started++;
     stats->children_live++;
     *out_child = child;
     return 0;
-}
-
-int
-skein_child_open_why(struct skein_child **out_child, const struct skein_child_options *options,
-                     char out_why[SKEIN_WHY_BYTES])
-{
-    return WHY_EXPLAIN(out_why, skein_child_open(out_child, options), "cannot run %s",
-                       options->path);
 }
 
 pid_t
@@ -413,7 +409,7 @@ void
 skein_child_end_input(struct skein_child *child)
 {
     OBJECT_CHECK(child);
-    struct backend *backend = skein_shard_backend();
+    struct skein_backend *backend = skein_shard_backend();
     /* Cancel the writers' polls first, because a backend must not wait for a descriptor that is
      * closed without its knowledge.
      */

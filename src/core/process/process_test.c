@@ -187,7 +187,7 @@ talk(struct fixture *f)
     char text[256];
     for (int i = 0; i < 3; i++)
         options.streams[i] = SKEIN_CHILD_PIPE;
-    CHECK(&f->check, skein_child_open(&child, &options) == 0);
+    CHECK(&f->check, skein_child_open_why(&child, &options, NULL) == 0);
     CHECK(&f->check, skein_child_pid(child) > 0);
     CHECK(&f->check,
           skein_child_wait(child, &status, skein_deadline_in(SECOND_NS / 100)) == -SKEIN_ETIMEDOUT);
@@ -238,7 +238,7 @@ pump_through(struct fixture *f)
     size_t total = 0;
     ssize_t n;
     options.streams[SKEIN_CHILD_STDIN] = options.streams[SKEIN_CHILD_STDOUT] = SKEIN_CHILD_PIPE;
-    CHECK(&f->check, skein_child_open(&pump.child, &options) == 0);
+    CHECK(&f->check, skein_child_open_why(&pump.child, &options, NULL) == 0);
     skein_scope_init(&scope);
     CHECK(&f->check, skein_spawn(&scope, "pump", pump_in, &pump, SKEIN_STACK_SMALL) == 0);
     while ((n = skein_child_read(pump.child, SKEIN_CHILD_STDOUT, piece, sizeof(piece), soon())) > 0)
@@ -275,7 +275,7 @@ read_without_end(struct fixture *f)
     struct endless endless = {.f = f};
     struct skein_scope scope;
     options.streams[SKEIN_CHILD_STDOUT] = SKEIN_CHILD_PIPE;
-    CHECK(&f->check, skein_child_open(&endless.child, &options) == 0);
+    CHECK(&f->check, skein_child_open_why(&endless.child, &options, NULL) == 0);
     skein_scope_init(&scope);
     CHECK(&f->check,
           skein_spawn(&scope, "reader", read_on_and_on, &endless, SKEIN_STACK_SMALL) == 0);
@@ -313,7 +313,7 @@ take_over_a_socket(struct fixture *f)
     options.handles[SKEIN_CHILD_STDIN] = server;
     options.streams[SKEIN_CHILD_STDOUT] = SKEIN_CHILD_PIPE;
     CHECK(&f->check, skein_sleep(skein_deadline_in(SECOND_NS / 100)) == 0);
-    CHECK(&f->check, skein_child_open(&child, &options) == 0);
+    CHECK(&f->check, skein_child_open_why(&child, &options, NULL) == 0);
     read_all(f, child, SKEIN_CHILD_STDOUT, text);
     CHECK(&f->check, strcmp(text, "meow") == 0);
     skein_child_close(child);
@@ -341,7 +341,7 @@ end_input_under_a_writer(struct fixture *f)
     struct pump pump = {.f = f};
     struct skein_scope scope;
     options.streams[SKEIN_CHILD_STDIN] = SKEIN_CHILD_PIPE;
-    CHECK(&f->check, skein_child_open(&pump.child, &options) == 0);
+    CHECK(&f->check, skein_child_open_why(&pump.child, &options, NULL) == 0);
     skein_scope_init(&scope);
     CHECK(&f->check, skein_spawn(&scope, "writer", write_in_vain, &pump, SKEIN_STACK_SMALL) == 0);
     CHECK(&f->check, skein_sleep(skein_deadline_in(SECOND_NS / 100)) == 0);
@@ -363,19 +363,19 @@ fail_to_start(struct fixture *f)
     static const char *const argv[] = {"x", NULL};
     struct skein_child *child = NULL;
     struct skein_child_options options = {.path = "/no/such/program", .argv = argv};
-    CHECK(&f->check, skein_child_open(&child, &options) == -ENOENT);
+    CHECK(&f->check, skein_child_open_why(&child, &options, NULL) == -ENOENT);
     options.path = "/dev/null";
-    CHECK(&f->check, skein_child_open(&child, &options) == -EACCES);
+    CHECK(&f->check, skein_child_open_why(&child, &options, NULL) == -EACCES);
     options.path = SH;
     options.directory = "/no/such/directory";
-    CHECK(&f->check, skein_child_open(&child, &options) == -ENOENT);
+    CHECK(&f->check, skein_child_open_why(&child, &options, NULL) == -ENOENT);
     options.directory = NULL;
     options.streams[1] = SKEIN_CHILD_HANDLE;
     options.handles[1] = 9999;
-    CHECK(&f->check, skein_child_open(&child, &options) == -EBADF);
+    CHECK(&f->check, skein_child_open_why(&child, &options, NULL) == -EBADF);
     CHECK(&f->check, child == NULL);
     CHECK(&f->check, skein_shard_current()->stats.children_failed == 4);
-    char why[SKEIN_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     options = (struct skein_child_options){.path = SH, .argv = argv, .directory = "/no/such"};
     CHECK(&f->check, skein_child_open_why(&child, &options, why) == -ENOENT);
     CHECK(&f->check, strstr(why, "working directory /no/such"));
@@ -396,7 +396,7 @@ be_killed(struct fixture *f)
     options.directory = "/";
     options.group = true;
     options.parent_death_signal = SIGKILL;
-    CHECK(&f->check, skein_child_open(&child, &options) == 0);
+    CHECK(&f->check, skein_child_open_why(&child, &options, NULL) == 0);
     CHECK(&f->check, getpgid(skein_child_pid(child)) == skein_child_pid(child));
     CHECK(&f->check, skein_child_read(child, SKEIN_CHILD_STDOUT, text, 255, soon()) == 2);
     CHECK(&f->check, strcmp(text, "/\n") == 0);
@@ -407,7 +407,7 @@ be_killed(struct fixture *f)
     kill(-skein_child_pid(child), SIGKILL); /* the sleep */
     skein_child_close(child);
     /* One that runs is killed by the closing. */
-    CHECK(&f->check, skein_child_open(&child, &options) == 0);
+    CHECK(&f->check, skein_child_open_why(&child, &options, NULL) == 0);
     pid_t group = skein_child_pid(child);
     skein_child_close(child);
     kill(-group, SIGKILL);
@@ -423,7 +423,7 @@ keep_no_signals(struct fixture *f)
     struct skein_child_status status;
     struct skein_child *child;
     signal(SIGUSR1, SIG_IGN);
-    CHECK(&f->check, skein_child_open(&child, &options) == 0);
+    CHECK(&f->check, skein_child_open_why(&child, &options, NULL) == 0);
     CHECK(&f->check, skein_child_wait(child, &status, soon()) == 0);
     CHECK(&f->check, !status.exited && status.code == SIGUSR1);
     skein_child_close(child);
@@ -454,11 +454,11 @@ lose_the_status(struct fixture *f)
     struct skein_child_status status;
     struct skein_child *child;
     /* This one may be gone before the open returns. */
-    CHECK(&f->check, skein_child_open(&child, &options) == 0);
+    CHECK(&f->check, skein_child_open_why(&child, &options, NULL) == 0);
     CHECK(&f->check, skein_child_wait(child, &status, soon()) == -ECHILD);
     skein_child_close(child);
     options.streams[SKEIN_CHILD_STDIN] = SKEIN_CHILD_PIPE;
-    CHECK(&f->check, skein_child_open(&child, &options) == 0);
+    CHECK(&f->check, skein_child_open_why(&child, &options, NULL) == 0);
     CHECK(&f->check,
           skein_child_wait(child, &status, skein_deadline_in(SECOND_NS / 100)) == -SKEIN_ETIMEDOUT);
     skein_child_close(child);
@@ -476,7 +476,7 @@ static void
 closed_standard_streams_are_not_reused(void **state)
 {
     struct skein_backend_choice choice;
-    struct backend *backend = NULL;
+    struct skein_backend *backend = NULL;
     int saved[3];
     for (int i = 0; i < 3; i++)
         saved[i] = fcntl(i, F_DUPFD_CLOEXEC, 3);
@@ -514,7 +514,7 @@ in_the_simulator(void *arg)
     struct skein_signals *signals;
     struct skein_child *child;
     assert_int_equal(skein_signals_open(&signals, &number, 1), -ENOSYS);
-    return skein_child_open(&child, &options);
+    return skein_child_open_why(&child, &options, NULL);
 }
 
 static void

@@ -9,7 +9,7 @@
 #define FORK_TEXT                                                                             \
     "a forked child went on using its parent's shard; call only exec or _exit in the child, " \
     "start "                                                                                  \
-    "programs with skein_child_open, or fork before the shard runs"
+    "programs with skein_child_open_why, or fork before the shard runs"
 
 /*
  * `entered` is the shard that this thread ran last. In a forked child, `inherited` is the shard
@@ -19,13 +19,13 @@
 static __thread const struct skein_shard *entered, *inherited;
 
 static void
-refuse_op(struct backend *backend, struct backend_op *op)
+refuse_op(struct skein_backend *backend, struct backend_op *op)
 {
     usage_fail("fork", FORK_TEXT);
 }
 
 static void
-refuse_wait(struct backend *backend, uint64_t deadline_ns)
+refuse_wait(struct skein_backend *backend, uint64_t deadline_ns)
 {
     usage_fail("fork", FORK_TEXT);
 }

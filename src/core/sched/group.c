@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "base/options.h"
 #include "core/sched/run_queue.h"
 #include "core/sched/internal.h"
 #include "core/stand_in.h"
@@ -198,35 +199,33 @@ current(void)
 }
 
 int
-skein_group_open(struct skein_group **out_group, const struct skein_group_options *options)
+skein_group_open_why(struct skein_group **out_group, const struct skein_group_options *options,
+                     char out_why[SKEIN_WHY_BYTES_MAX])
 {
+    OPTIONS_CHECK(group_options, options, out_why);
     struct skein_shard *shard = current();
     size_t bytes = options->name ? strlen(options->name) : 0;
     OBJECT_CHECK_OR_NULL(options->parent);
     if (bytes == 0 || bytes > SKEIN_GROUP_NAME_BYTES_MAX)
-        return why_fail(-SKEIN_EINVALID, "set the name of the group, with 1 to %d bytes",
+        return why_fail(out_why, -SKEIN_EINVALID, "set the name of the group, with 1 to %d bytes",
                         SKEIN_GROUP_NAME_BYTES_MAX);
     if (options->shares > SKEIN_GROUP_SHARES_MAX)
-        return why_fail(-SKEIN_EINVALID, "shares must be at most %u", SKEIN_GROUP_SHARES_MAX);
+        return why_fail(out_why, -SKEIN_EINVALID, "shares must be at most %u",
+                        SKEIN_GROUP_SHARES_MAX);
     if (!parent_ok(options->parent))
-        return why_fail(-SKEIN_EINVALID, "the parent must be a top-level group without fibers");
+        return why_fail(out_why, -SKEIN_EINVALID,
+                        "the parent must be a top-level group without fibers");
     if (find(shard, options->name))
-        return -SKEIN_EEXIST;
+        return why_fail(out_why, -SKEIN_EEXIST, "cannot open the scheduling group %s: %s",
+                        options->name, skein_error_text(-SKEIN_EEXIST));
     if (shard->sched.group_count >= shard->sched.group_count_max)
-        return why_fail(-SKEIN_EAGAIN, "the shard has too many groups; raise group_count_max");
+        return why_fail(out_why, -SKEIN_EAGAIN,
+                        "the shard has too many groups; raise group_count_max");
     end_single(shard);
     *out_group = make(shard, options->name,
                       options->shares ? options->shares : presets[SKEIN_PRIORITY_NORMAL].shares,
                       options->parent);
     return 0;
-}
-
-int
-skein_group_open_why(struct skein_group **out_group, const struct skein_group_options *options,
-                     char out_why[SKEIN_WHY_BYTES])
-{
-    return WHY_EXPLAIN(out_why, skein_group_open(out_group, options),
-                       "cannot open the scheduling group %s", options->name ? options->name : "");
 }
 
 void
@@ -245,7 +244,7 @@ skein_group_close(struct skein_group *group)
     skein_assert(!list_is_linked(&group->active_link));
     USAGE_REQUIRE(
         group != group->shard->sched.normal,
-        "the group is the initial one of its shard; close only groups from skein_group_open");
+        "the group is the initial one of its shard; close only groups from skein_group_open_why");
     struct skein_shard *shard = group->shard;
     share_debt_leave(&level_of(group)->debt, group->vruntime, group->stats.shares);
     if (group->parent)
@@ -269,7 +268,7 @@ skein_group_preset(enum skein_priority priority)
     struct skein_group *group = find(current(), presets[priority].name);
     const struct skein_group_options options = {.name = presets[priority].name,
                                                 .shares = presets[priority].shares};
-    return group || skein_group_open(&group, &options) == 0 ? group : NULL;
+    return group || skein_group_open_why(&group, &options, NULL) == 0 ? group : NULL;
 }
 
 struct skein_group *

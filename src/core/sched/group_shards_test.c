@@ -35,7 +35,7 @@ open_groups(void *arg)
     static const char *const names[][2] = {{"scans", "repairs"}, {"repairs", "scans"}};
     for (int i = 0; i < 2; i++) {
         struct skein_group_options options = {names[skein_shard_index() % 2][i], 50, NULL};
-        int rc = skein_group_open(&group, &options);
+        int rc = skein_group_open_why(&group, &options, NULL);
         if (rc < 0)
             return rc;
     }
@@ -66,7 +66,7 @@ groups_main(void *arg)
     struct skein_group_options options = {"only here", 50, NULL};
     skein_scope_init(&scope);
     CHECK(&f->check, skein_call_all(open_groups, NULL, NULL, SKEIN_NEVER) == 0);
-    CHECK(&f->check, skein_group_open(&stranger, &options) == 0);
+    CHECK(&f->check, skein_group_open_why(&stranger, &options, NULL) == 0);
     CHECK(&f->check, skein_spawn_in(skein_group_find("scans"), &scope, "caller", call_from_group, f,
                                     SKEIN_STACK_SMALL) == 0);
     CHECK(&f->check, skein_spawn_in(stranger, &scope, "caller", call_from_stranger, f,
@@ -81,7 +81,7 @@ calls_carry_the_group(void **state)
 {
     struct skein_runtime_options options = SKEIN_RUNTIME_OPTIONS_INIT;
     struct fixture f = {.check = {0}};
-    char why[SKEIN_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     int result = 0;
     options.shard_count = 2;
     options.pin = false;

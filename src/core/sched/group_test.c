@@ -61,7 +61,7 @@ group_of(const char *name, uint32_t shares, struct skein_group *parent)
 {
     struct skein_group *group = NULL;
     struct skein_group_options options = {name, shares, parent};
-    assert_int_equal(skein_group_open(&group, &options), 0);
+    assert_int_equal(skein_group_open_why(&group, &options, NULL), 0);
     assert_ptr_equal(skein_group_find(name), group);
     return group;
 }
@@ -117,9 +117,10 @@ refuse(struct fixture *f)
     f->end_ns = 0;
     spawn_hogs(f, busy, 1);
     for (size_t i = 0; i < BASE_COUNT_OF(bad); i++)
-        assert_int_equal(skein_group_open(&group, &bad[i]), -SKEIN_EINVALID);
-    assert_int_equal(skein_group_open(&group, &(struct skein_group_options){"child", 1, NULL}),
-                     -SKEIN_EEXIST);
+        assert_int_equal(skein_group_open_why(&group, &bad[i], NULL), -SKEIN_EINVALID);
+    assert_int_equal(
+        skein_group_open_why(&group, &(struct skein_group_options){"child", 1, NULL}, NULL),
+        -SKEIN_EEXIST);
     assert_null(group);
     skein_group_close(child);
     assert_null(skein_group_find("child"));
@@ -134,11 +135,11 @@ reach_the_limit(struct fixture *f)
     struct skein_group_options options = {"three", 1, NULL};
     group_of("two", 1, NULL);
     assert_non_null(skein_group_preset(SKEIN_PRIORITY_LOW));
-    assert_int_equal(skein_group_open(&group, &options), -SKEIN_EAGAIN);
+    assert_int_equal(skein_group_open_why(&group, &options, NULL), -SKEIN_EAGAIN);
     assert_null(skein_group_preset(SKEIN_PRIORITY_CRITICAL));
     assert_non_null(skein_group_preset(SKEIN_PRIORITY_NORMAL));
     skein_group_close(skein_group_find("two"));
-    assert_int_equal(skein_group_open(&group, &options), 0);
+    assert_int_equal(skein_group_open_why(&group, &options, NULL), 0);
 }
 
 static void

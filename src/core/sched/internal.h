@@ -69,7 +69,6 @@ struct skein_fiber {
     uint32_t hosted_count;           /* how many fibers have this fiber as their host */
     uint32_t mutex_count;            /* how many struct skein_mutex it holds */
     struct failures *failures;       /* NULL outside a request (core/failure.h) */
-    char *why;                       /* the caller's buffer for error text (core/why.h) */
     struct crash_activity *activity; /* for crash reports (core/fiber/crash.h) */
     struct fiber_sanitizer sanitizer;
 };
@@ -141,7 +140,7 @@ struct shard_sched {
 
 struct skein_shard {
     uint64_t magic;
-    struct backend *backend;
+    struct skein_backend *backend;
     struct skein_stack_pool *stacks;
     uint32_t fiber_count_max; /* 0 once the shard of a runtime has finished */
     uint32_t fiber_count;

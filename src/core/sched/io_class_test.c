@@ -44,7 +44,7 @@ struct reader {
 };
 
 static bool
-done_now(struct backend *backend, struct backend_op *op)
+done_now(struct skein_backend *backend, struct backend_op *op)
 {
     op->result = 0;
     for (int i = 0; i < op->iov_count; i++)
@@ -59,7 +59,7 @@ done_now(struct backend *backend, struct backend_op *op)
 }
 
 static void
-done_soon(struct backend *backend, struct backend_op *op)
+done_soon(struct skein_backend *backend, struct backend_op *op)
 {
     assert_true(done_now(backend, op));
     op->complete(op);
@@ -130,7 +130,7 @@ group_of(const char *name, uint32_t shares)
 {
     struct skein_group *group = NULL;
     struct skein_group_options options = {name, shares, NULL};
-    assert_int_equal(skein_group_open(&group, &options), 0);
+    assert_int_equal(skein_group_open_why(&group, &options, NULL), 0);
     return group;
 }
 
@@ -357,8 +357,10 @@ share_nested(struct fixture *f)
 {
     struct skein_group *parent = group_of("parent", 100), *a, *b;
     struct reader readers[] = {{f, 0}, {f, 1}, {f, 2}};
-    assert_int_equal(skein_group_open(&a, &(struct skein_group_options){"a", 1000, parent}), 0);
-    assert_int_equal(skein_group_open(&b, &(struct skein_group_options){"b", 3000, parent}), 0);
+    assert_int_equal(
+        skein_group_open_why(&a, &(struct skein_group_options){"a", 1000, parent}, NULL), 0);
+    assert_int_equal(
+        skein_group_open_why(&b, &(struct skein_group_options){"b", 3000, parent}, NULL), 0);
     assert_int_equal(skein_io_limit(&disk), 0);
     skein_group_set_shares(parent, 250);
     f->end_ns = skein_now_ns() + 20 * SECOND_NS;
@@ -456,7 +458,8 @@ properties_are_read_strictly(void **state)
         "read_iops = 1\nread_iops = 1\n",
     };
     struct skein_io_properties properties = {0}, again;
-    char why[256] = "", text[SKEIN_IO_TEXT_BYTES_MAX], big[SKEIN_IO_TEXT_BYTES_MAX + 1];
+    char why[SKEIN_WHY_BYTES_MAX] = "", text[SKEIN_IO_TEXT_BYTES_MAX],
+         big[SKEIN_IO_TEXT_BYTES_MAX + 1];
     assert_int_equal(skein_io_properties_parse(good, strlen(good), &properties, why), 0);
     assert_int_equal(properties.read_iops, 1);
     assert_int_equal(properties.write_bytes_per_second, 999999999999999999);

@@ -136,8 +136,8 @@ two_groups(struct fixture *f)
     struct skein_group *a, *b;
     struct skein_group_options options_a = {"a", 100, NULL}, options_b = {"b", 300, NULL};
     struct skein_group_stats stats_a, stats_b;
-    CHECK(&f->check, skein_group_open(&a, &options_a) == 0);
-    CHECK(&f->check, skein_group_open(&b, &options_b) == 0);
+    CHECK(&f->check, skein_group_open_why(&a, &options_a, NULL) == 0);
+    CHECK(&f->check, skein_group_open_why(&b, &options_b, NULL) == 0);
     uint64_t end_ns = skein_now_ns() + 20000 * MS_NS;
     for (int i = 0; i < 2; i++) {
         CHECK(&f->check,

@@ -8,61 +8,26 @@
 #include "core/failure.h"
 #include "core/sched/internal.h"
 
-/*
- * Returns where the pointer to the caller's error buffer is stored: in the running fiber, or else
- * in a thread-local variable. Some objects can be opened outside a fiber. Nothing suspends there,
- * so one pointer per thread is enough.
- */
-static char **
-lent_buffer(void)
-{
-    static __thread char *of_thread;
-    return shard_current && shard_current->running ? &shard_current->running->why : &of_thread;
-}
-
-void
-why_begin(char out_why[SKEIN_WHY_BYTES])
-{
-    *lent_buffer() = out_why;
-    if (out_why)
-        out_why[0] = '\0';
-}
-
 int
-why_fail(int rc, const char *format, ...)
+why_fail(char out_why[SKEIN_WHY_BYTES_MAX], int rc, const char *format, ...)
 {
-    char unwanted[SKEIN_WHY_BYTES] = "";
-    char *why = *lent_buffer() ? *lent_buffer() : unwanted;
-    if (why[0])
-        return rc;
+    char unwanted[SKEIN_WHY_BYTES_MAX];
+    char *why = out_why ? out_why : unwanted;
     va_list arguments;
     va_start(arguments, format);
-    vsnprintf(why, SKEIN_WHY_BYTES, format, arguments);
+    vsnprintf(why, SKEIN_WHY_BYTES_MAX, format, arguments);
     va_end(arguments);
-    /*
-     * Also record the error as a failure of the current request, if any (core/failure.h). EEXIST is
-     * left out, because it only says that the object to be created exists already.
-     */
+    /* EEXIST is no failure of a request, because it only says that the object to be created exists
+     * already. */
     if (rc != -SKEIN_EEXIST)
         failure_record(rc, rc == -ENOENT ? FAILURE_ANSWER : 0, "%s", why);
-    return rc;
+    return why_report(rc, why);
 }
 
 int
-why_end(int rc, const char *format, ...)
+why_fail_code(char out_why[SKEIN_WHY_BYTES_MAX], int rc, const char *context)
 {
-    char context[SKEIN_WHY_BYTES - 64];
-    if (rc < 0) {
-        va_list arguments;
-        va_start(arguments, format);
-        vsnprintf(context, sizeof(context), format, arguments);
-        va_end(arguments);
-        why_fail(rc, "%s: %s", context, skein_error_text(rc));
-        if (*lent_buffer())
-            why_report(rc, *lent_buffer());
-    }
-    *lent_buffer() = NULL;
-    return rc;
+    return why_fail(out_why, rc, "%s: %s", context, skein_error_text(rc));
 }
 
 static const struct skein_local collector_key;

@@ -45,7 +45,7 @@ static void
 run(int (*main_fn)(void *arg), void *arg, bool pin)
 {
     struct skein_runtime_options options = {.shard_count = 1, .pin = pin};
-    char why[SKEIN_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     int result = -1;
     assert_int_equal(skein_runtime_run(&options, main_fn, arg, &result, why), 0);
     assert_int_equal(result, 0);
@@ -111,7 +111,8 @@ start_others(void *arg)
     sigemptyset(&set);
     sigaddset(&set, SIGUSR1);
     pthread_sigmask(SIG_BLOCK, &set, &before);
-    skein_assert(skein_child_open(&child, &(struct skein_child_options){"/bin/sh", argv}) == 0);
+    skein_assert(
+        skein_child_open_why(&child, &(struct skein_child_options){"/bin/sh", argv}, NULL) == 0);
     pthread_sigmask(SIG_SETMASK, &before, NULL);
     skein_assert(skein_child_wait(child, &status, SKEIN_NEVER) == 0);
     skein_child_close(child);

@@ -4,6 +4,7 @@
 #include <errno.h>
 
 #include "base/mem.h"
+#include "base/options.h"
 #include "core/sched/chaos.h"
 #include "core/sched/fork.h"
 #include "core/sched/internal.h"
@@ -11,6 +12,7 @@
 #include "core/mem/heap.h"
 #include "core/sched/run_queue.h"
 #include "skein/metrics.h"
+#include "skein/unstable/shard.h"
 
 #define FIBER_COUNT_MAX_DEFAULT 65536
 #define STALL_NS_DEFAULT UINT64_C(25000000)
@@ -58,6 +60,7 @@ shard_set_current(struct skein_shard *shard)
 int
 skein_shard_open(struct skein_shard **out_shard, const struct skein_shard_options *options)
 {
+    OPTIONS_CHECK(shard_options, options, NULL);
     USAGE_REQUIRE(options->backend != NULL,
                   "the option `backend` is NULL; get one from skein_backend_open");
     USAGE_REQUIRE(options->stacks != NULL,
@@ -301,7 +304,7 @@ skein_shard_scope(void)
     return &shard_self()->root_scope;
 }
 
-struct backend *
+struct skein_backend *
 skein_shard_backend(void)
 {
     return shard_self()->backend;
@@ -310,7 +313,7 @@ skein_shard_backend(void)
 void
 skein_hurry(bool on)
 {
-    struct backend *backend = skein_shard_backend();
+    struct skein_backend *backend = skein_shard_backend();
     USAGE_REQUIRE(on || backend->hurry_count > 0,
                   "the setting is not enabled; match each false with an earlier true");
     backend->hurry_count = on ? backend->hurry_count + 1 : backend->hurry_count - 1;
@@ -319,28 +322,28 @@ skein_hurry(bool on)
 uint64_t
 skein_now_ns(void)
 {
-    struct backend *backend = skein_shard_backend();
+    struct skein_backend *backend = skein_shard_backend();
     return backend->ops->now_ns(backend);
 }
 
 uint64_t
 skein_boot_ns(void)
 {
-    struct backend *backend = skein_shard_backend();
+    struct skein_backend *backend = skein_shard_backend();
     return backend->ops->boot_ns(backend);
 }
 
 uint64_t
 skein_wall_ns(void)
 {
-    struct backend *backend = skein_shard_backend();
+    struct skein_backend *backend = skein_shard_backend();
     return backend->ops->wall_ns(backend);
 }
 
 void
 skein_entropy(void *data, size_t count)
 {
-    struct backend *backend = skein_shard_backend();
+    struct skein_backend *backend = skein_shard_backend();
     backend->ops->entropy(backend, data, count);
 }
 

@@ -27,7 +27,7 @@ run(int (*main_fn)(void *arg), uint32_t fiber_count_max)
     struct skein_runtime_options options = {.shard_count = SHARDS,
                                             .fiber_count_max = fiber_count_max};
     struct check check = {0};
-    char why[SKEIN_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     int result = 0;
     assert_int_equal(skein_runtime_run(&options, main_fn, &check, &result, why), 0);
     assert_int_equal(result, 42);
@@ -219,7 +219,7 @@ full_service_main(void *arg)
     struct skein_service *service;
     unsigned stopped_count = 0;
     int count = 0;
-    CHECK(arg, skein_service_start(&service, &ops, &stopped_count) == 0);
+    CHECK(arg, skein_sharded_service_start(&service, &ops, &stopped_count) == 0);
     for (unsigned i = 0; i < SHARDS; i++)
         CHECK(arg, skein_post(i, fill_shard, service) == 0);
     while (skein_call(SHARDS - 1, count_up, &count, SKEIN_NEVER) != -SKEIN_EAGAIN)
@@ -262,7 +262,7 @@ start_owner(void *arg)
 {
     static const struct skein_service_ops ops = {
         .bytes = sizeof(struct tenant), .start = tenant_start, .stop = owned_stop};
-    CHECK(arg, skein_service_start(&owned.service, &ops, NULL) == 0);
+    CHECK(arg, skein_sharded_service_start(&owned.service, &ops, NULL) == 0);
     return skein_spawn(skein_shard_scope(), "owner", own_service, NULL, SKEIN_STACK_SMALL);
 }
 
@@ -323,7 +323,7 @@ outlasting_main(void *arg)
     struct skein_scope occupants, invokers;
     skein_scope_init(&occupants);
     skein_scope_init(&invokers);
-    CHECK(arg, skein_service_start(&late.service, &ops, NULL) == 0);
+    CHECK(arg, skein_sharded_service_start(&late.service, &ops, NULL) == 0);
     for (int i = 0; i < CREDITS; i++)
         CHECK(arg, skein_spawn(&occupants, "occupy", occupy, arg, SKEIN_STACK_SMALL) == 0);
     CHECK(arg, skein_spawn(&invokers, "one", invoke_late, &late, SKEIN_STACK_SMALL) == 0);
@@ -490,7 +490,7 @@ static void
 the_last_posts_run_and_may_spawn(void **state)
 {
     struct skein_runtime_options options = {.shard_count = 1};
-    char why[SKEIN_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     int result = 0;
     assert_int_equal(skein_runtime_run(&options, posting_main, NULL, &result, why), 0);
     assert_true(last_posts.accepted_count > 1000);

@@ -27,7 +27,7 @@ close_here(void *arg)
 }
 
 int
-skein_group_open_all(const char *name, uint32_t shares, char out_why[SKEIN_WHY_BYTES])
+skein_group_open_all(const char *name, uint32_t shares, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     struct opening opening = {{.name = name, .shares = shares}, out_why};
     unsigned opened_count = 0;
@@ -41,7 +41,8 @@ skein_group_open_all(const char *name, uint32_t shares, char out_why[SKEIN_WHY_B
         opened_count += rc == 0;
     }
     if (rc < 0 && out_why && !out_why[0])
-        snprintf(out_why, SKEIN_WHY_BYTES, "shard %u: %s", opened_count, skein_error_text((int)rc));
+        snprintf(out_why, SKEIN_WHY_BYTES_MAX, "shard %u: %s", opened_count,
+                 skein_error_text((int)rc));
     while (rc < 0 && opened_count > 0)
         skein_call(--opened_count, close_here, &opening, SKEIN_NEVER);
     skein_shield(false);

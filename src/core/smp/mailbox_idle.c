@@ -33,7 +33,7 @@ relax(void)
 static bool
 poll_once(struct shard_port *port)
 {
-    struct backend *backend = port->shard->backend;
+    struct skein_backend *backend = port->shard->backend;
     if (port_turn(port))
         return true;
     backend->ops->wait(backend, 0);
@@ -44,7 +44,7 @@ poll_once(struct shard_port *port)
 static bool
 poll_for_a_while(struct shard_port *port, uint64_t window_ns, uint64_t deadline_ns)
 {
-    struct backend *backend = port->shard->backend;
+    struct skein_backend *backend = port->shard->backend;
     uint64_t begin_ns = 0;
     for (;;) {
         for (int i = 0; i < SPIN_COUNT; i++) {
@@ -80,7 +80,7 @@ was_preempted(struct shard_port *port)
 static bool
 poll_within_budget(struct shard_port *port, uint64_t deadline_ns)
 {
-    struct backend *backend = port->shard->backend;
+    struct skein_backend *backend = port->shard->backend;
     uint64_t window_ns = poll_budget_begin_wait(&port->budget, port->stats.received_count,
                                                 backend->ops->now_ns(backend));
     if (window_ns == 0)
@@ -103,7 +103,7 @@ port_idle(struct shard_port *port, uint64_t deadline_ns)
 void
 port_slept(struct shard_port *port, uint64_t slept_ns)
 {
-    struct backend *backend = port->shard->backend;
+    struct skein_backend *backend = port->shard->backend;
     port_awake(port);
     if (port->yield)
         poll_budget_charge(&port->budget, backend->ops->now_ns(backend));

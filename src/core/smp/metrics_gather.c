@@ -29,7 +29,7 @@ static int64_t
 take_there(void *arg)
 {
     const struct gather *gather = arg;
-    struct skein_snapshot *snapshot = skein_snapshot_open();
+    struct skein_snapshot *snapshot = skein_metrics_snapshot_open();
     take_here(snapshot);
     gather->snapshots[skein_shard_index()] = snapshot;
     return 0;

@@ -87,7 +87,7 @@ watch_progress(void *arg)
 static void
 other_fibers_run_meanwhile(struct fixture *f)
 {
-    struct progress progress = {skein_snapshot_open()};
+    struct progress progress = {skein_metrics_snapshot_open()};
     struct skein_scope scope;
     for (int i = 0; i < 900; i++) {
         char value[16];
@@ -110,7 +110,7 @@ static int
 gather_main(void *arg)
 {
     struct fixture *f = arg;
-    struct skein_snapshot *snapshot = skein_snapshot_open();
+    struct skein_snapshot *snapshot = skein_metrics_snapshot_open();
     CHECK(&f->check, skein_shard_count() == SHARDS);
     CHECK(&f->check, skein_call_all(count_here, f, NULL, SKEIN_NEVER) == 0);
     CHECK(&f->check, skein_metrics_gather(snapshot, SKEIN_NEVER) == 0);
@@ -120,7 +120,7 @@ gather_main(void *arg)
     CHECK(&f->check, strstr(f->text, "\nskein_group_shares{group=\"normal\"} 1000\n") != NULL);
     skein_snapshot_close(snapshot);
     /* Once more into the same: it adds up, as another process's would. */
-    snapshot = skein_snapshot_open();
+    snapshot = skein_metrics_snapshot_open();
     CHECK(&f->check, skein_metrics_gather(snapshot, SKEIN_NEVER) == 0);
     CHECK(&f->check, skein_metrics_gather(snapshot, SKEIN_NEVER) == 0);
     f->bytes = 0;
@@ -137,7 +137,7 @@ shards_come_together(void **state)
 {
     struct skein_runtime_options options = SKEIN_RUNTIME_OPTIONS_INIT;
     struct fixture *f = mem_zalloc(sizeof(*f));
-    char why[SKEIN_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     int result = 0;
     options.shard_count = SHARDS;
     options.pin = false;

@@ -122,17 +122,17 @@ read_allowed(const char *root, bool *allowed, char *text)
 }
 
 static int
-narrow(bool *allowed, const char *cpus, char why[SKEIN_WHY_BYTES])
+narrow(bool *allowed, const char *cpus, char why[SKEIN_WHY_BYTES_MAX])
 {
     bool wanted[PLACEMENT_CPU_MAX];
     if (placement_list_parse(cpus, wanted, PLACEMENT_CPU_MAX) < 0) {
-        snprintf(why, SKEIN_WHY_BYTES, "cpus: \"%.100s\" is not a list of processors like 0-3,8",
-                 cpus);
+        snprintf(why, SKEIN_WHY_BYTES_MAX,
+                 "cpus: \"%.100s\" is not a list of processors like 0-3,8", cpus);
         return -SKEIN_EINVALID;
     }
     for (unsigned i = 0; i < PLACEMENT_CPU_MAX; i++) {
         if (wanted[i] && !allowed[i]) {
-            snprintf(why, SKEIN_WHY_BYTES,
+            snprintf(why, SKEIN_WHY_BYTES_MAX,
                      "cpus: the process may not use processor %u (see taskset -p, cpuset)", i);
             return -SKEIN_EINVALID;
         }
@@ -179,7 +179,7 @@ read_thread(const char *root, unsigned number, char *text)
 
 int
 placement_read(struct placement *out_placement, const char *root, const char *cpus,
-               char out_why[SKEIN_WHY_BYTES])
+               char out_why[SKEIN_WHY_BYTES_MAX])
 {
     char text[TEXT_BYTES];
     bool allowed[PLACEMENT_CPU_MAX];
@@ -187,7 +187,7 @@ placement_read(struct placement *out_placement, const char *root, const char *cp
     bool used[PLACEMENT_NODE_MAX] = {false};
     struct placement_cpu *cpu = out_placement->cpus;
     if (root[0] && access(root, F_OK) < 0) {
-        snprintf(out_why, SKEIN_WHY_BYTES, "%s: %s", root, strerror(errno));
+        snprintf(out_why, SKEIN_WHY_BYTES_MAX, "%s: %s", root, strerror(errno));
         return -SKEIN_EINVALID;
     }
     if (!read_allowed(root, allowed, text))

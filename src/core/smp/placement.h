@@ -49,7 +49,7 @@ int placement_list_parse(const char *text, bool *out_set, unsigned count_max) SK
  * malformed or names a processor that the process may not use.
  */
 int placement_read(struct placement *out_placement, const char *root, const char *cpus,
-                   char out_why[SKEIN_WHY_BYTES]) SKEIN_MUST_CHECK;
+                   char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 
 /* placement_quota - how many processors' worth of time the process's cgroup allows, rounded up;
  * UINT_MAX if there is no quota or it cannot be read. */

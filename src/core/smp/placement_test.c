@@ -107,7 +107,7 @@ whole_cores_come_first(void **state)
 {
     struct fake fake;
     static struct placement placement;
-    char why[SKEIN_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     two_nodes(&fake, "0-7");
     assert_int_equal(placement_read(&placement, fake.root, NULL, why), 0);
     assert_int_equal(placement.cpu_count, 8);
@@ -129,7 +129,7 @@ only_the_cpuset_is_used(void **state)
 {
     struct fake fake;
     static struct placement placement;
-    char why[SKEIN_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     two_nodes(&fake, "1,3-7");
     assert_int_equal(placement_read(&placement, fake.root, NULL, why), 0);
     placement_order(&placement, false);
@@ -150,7 +150,7 @@ a_machine_without_the_files_has_one_node(void **state)
 {
     struct fake fake;
     static struct placement placement;
-    char why[SKEIN_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     strcpy(fake.root, "/tmp/skein-placement-XXXXXX");
     assert_non_null(mkdtemp(fake.root));
     assert_int_equal(placement_read(&placement, fake.root, NULL, why), 0);
@@ -179,7 +179,7 @@ nonsense_counts_as_absent(void **state)
         {"/sys/devices/system/cpu/cpu3/topology/thread_siblings_list", "\n"},
     };
     static struct placement placement;
-    char why[SKEIN_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     for (size_t i = 0; i < sizeof(bad) / sizeof(bad[0]); i++) {
         struct fake fake;
         two_nodes(&fake, "0-7");
@@ -195,7 +195,7 @@ a_node_without_processors_is_memory_only(void **state)
 {
     struct fake fake;
     static struct placement placement;
-    char why[SKEIN_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     two_nodes(&fake, "0-1");
     put(&fake, "/sys/devices/system/node/node1/cpulist", "\n");
     assert_int_equal(placement_read(&placement, fake.root, NULL, why), 0);

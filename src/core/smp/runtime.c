@@ -8,6 +8,7 @@
 
 #include "base/amount.h"
 #include "base/mem.h"
+#include "base/options.h"
 #include "core/sched/internal.h"
 #include "core/mem/heap.h"
 #include "core/process/limits.h"
@@ -25,7 +26,7 @@ say(struct launch *launch, unsigned index, const char *what, int code, const cha
     pthread_mutex_lock(&launch->lock);
     if (launch->rc == 0) {
         launch->rc = code;
-        snprintf(launch->why, SKEIN_WHY_BYTES, "shard %u: %s: %s%s%s", index, what,
+        snprintf(launch->why, SKEIN_WHY_BYTES_MAX, "shard %u: %s: %s%s%s", index, what,
                  skein_error_text(code), remedy[0] ? "; " : "", remedy);
     }
     pthread_mutex_unlock(&launch->lock);
@@ -139,7 +140,7 @@ shard_thread(void *arg)
 /* ---- starting all shards ---- */
 
 static int
-check_options(const struct skein_runtime_options *options, char why[SKEIN_WHY_BYTES])
+check_options(const struct skein_runtime_options *options, char why[SKEIN_WHY_BYTES_MAX])
 {
     const struct {
         const char *name;
@@ -153,7 +154,7 @@ check_options(const struct skein_runtime_options *options, char why[SKEIN_WHY_BY
     };
     for (size_t i = 0; i < BASE_COUNT_OF(limits); i++)
         if (limits[i].value > limits[i].max) {
-            snprintf(why, SKEIN_WHY_BYTES, "%s: at most %llu", limits[i].name,
+            snprintf(why, SKEIN_WHY_BYTES_MAX, "%s: at most %llu", limits[i].name,
                      (unsigned long long)limits[i].max);
             return -SKEIN_EINVALID;
         }
@@ -174,7 +175,7 @@ default_shard_count(const char *root, unsigned cpu_count)
 }
 
 static int
-place(struct launch *launch, char why[SKEIN_WHY_BYTES])
+place(struct launch *launch, char why[SKEIN_WHY_BYTES_MAX])
 {
     const struct skein_runtime_options *options = launch->options;
     struct placement *placement = mem_alloc(sizeof(*placement));
@@ -260,10 +261,11 @@ start_threads(struct launch *launch)
 
 int
 skein_runtime_run(const struct skein_runtime_options *options, int (*main_fn)(void *arg), void *arg,
-                  int *out_result, char out_why[SKEIN_WHY_BYTES])
+                  int *out_result, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     static const struct skein_runtime_options usual = SKEIN_RUNTIME_OPTIONS_INIT;
-    char unused_why[SKEIN_WHY_BYTES];
+    OPTIONS_CHECK(runtime_options, options, out_why);
+    char unused_why[SKEIN_WHY_BYTES_MAX];
     int unused_result;
     options = options ? options : &usual;
     if (!out_why)

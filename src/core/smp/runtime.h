@@ -31,7 +31,7 @@ struct launch_shard {
     pthread_t thread; /* unused for shard 0, which runs on the calling thread */
     bool has_thread;
     struct skein_stack_pool *stacks;
-    struct backend *backend;
+    struct skein_backend *backend;
     struct skein_shard *shard;
     struct shard_port *port;
     struct skein_log_sink log; /* unused for shard 0; `write` is NULL if there is no sink */

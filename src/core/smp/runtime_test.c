@@ -72,7 +72,7 @@ static void
 run(bool measured)
 {
     struct skein_runtime_options options = {.shard_count = SHARDS, .measure_stacks = measured};
-    char why[SKEIN_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     int failed_count = -1;
     assert_int_equal(skein_runtime_run(&options, main_fiber, &measured, &failed_count, why), 0);
     assert_int_equal(failed_count, 0);

@@ -5,6 +5,7 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
+#include "base/options.h"
 #include "core/fiber/fiber.h"
 #include "core/smp/call.h"
 #include "core/owner.h"
@@ -207,7 +208,8 @@ start_here(void *arg)
     service->instances[skein_shard_index()] = instance;
     rc = service->ops->start(instance->local, &instance->scope, service->start_arg);
     if (rc > 0)
-        usage_fail("skein_service_start", "`start` returned %d; return 0 or a negative code", rc);
+        usage_fail("skein_sharded_service_start",
+                   "`start` returned %d; return 0 or a negative code", rc);
     if (rc == 0) {
         begin_use(service);
         return 0;
@@ -247,9 +249,10 @@ stop_first(struct skein_service *service, unsigned count)
 }
 
 int
-skein_service_start(struct skein_service **out_service, const struct skein_service_ops *ops,
-                    void *arg)
+skein_sharded_service_start(struct skein_service **out_service, const struct skein_service_ops *ops,
+                            void *arg)
 {
+    OPTIONS_CHECK(service_ops, ops, NULL);
     USAGE_REQUIRE(ops->start != NULL, "`ops->start` is NULL; it is required, so set it");
     struct skein_service *service = mem_zalloc(sizeof(*service));
     OBJECT_OPEN(service);
@@ -271,13 +274,6 @@ skein_service_start(struct skein_service **out_service, const struct skein_servi
     }
     *out_service = service;
     return 0;
-}
-
-int
-skein_sharded_service_start(struct skein_service **out_service, const struct skein_service_ops *ops,
-                            void *arg)
-{
-    return skein_service_start(out_service, ops, arg);
 }
 
 void *

@@ -5,6 +5,7 @@
 #include <sys/mman.h>
 
 #include "base/mem.h"
+#include "base/options.h"
 #include "base/usage.h"
 #include "core/stack/context.h"
 #include "core/stack/stack_slab.h"
@@ -37,6 +38,7 @@ skein_stack_pool_open(void)
 struct skein_stack_pool *
 skein_stack_pool_open_with(const struct skein_stack_pool_options *options)
 {
+    OPTIONS_REQUIRE(stack_pool_options, options);
     struct mem_arena *arena = mem_arena_set_current(NULL);
     struct skein_stack_pool *pool = mem_zalloc(sizeof(*pool));
     mem_arena_set_current(arena);
@@ -45,7 +47,7 @@ skein_stack_pool_open_with(const struct skein_stack_pool_options *options)
     if (pool->options.free_count_max == 0)
         pool->options.free_count_max = FREE_COUNT_MAX_DEFAULT;
     stack_budget_init(&pool->budget, pool->options.free_count_max);
-    for (int i = 0; i < STACK_CLASS_COUNT; i++) {
+    for (int i = 0; i < SKEIN_STACK_CLASS_COUNT; i++) {
         pool->classes[i].class = (enum skein_stack_class)i;
         list_init(&pool->classes[i].free);
         list_init(&pool->classes[i].slabs);
@@ -59,7 +61,7 @@ skein_stack_pool_close(struct skein_stack_pool *pool)
     OBJECT_CHECK_OR_NULL(pool);
     if (!pool)
         return;
-    for (int i = 0; i < STACK_CLASS_COUNT; i++) {
+    for (int i = 0; i < SKEIN_STACK_CLASS_COUNT; i++) {
         struct skein_list *link;
         USAGE_REQUIRE(
             pool->classes[i].used_count == 0,
@@ -89,7 +91,7 @@ struct core_stack *
 stack_acquire(struct skein_stack_pool *pool, enum skein_stack_class stack_class)
 {
     skein_assert(pool->magic == STACK_POOL_MAGIC);
-    skein_assert(stack_class < STACK_CLASS_COUNT);
+    skein_assert(stack_class < SKEIN_STACK_CLASS_COUNT);
     struct stack_class_state *state = &pool->classes[stack_class];
     struct skein_list *link = list_pop_front(&state->free);
     struct core_stack *stack;
@@ -118,7 +120,7 @@ stack_pool_admits(struct skein_stack_pool *pool)
         if (link) {
             state->free_count--;
             slab_give(LIST_ENTRY(link, struct core_stack, link));
-        } else if (++state == pool->classes + STACK_CLASS_COUNT) {
+        } else if (++state == pool->classes + SKEIN_STACK_CLASS_COUNT) {
             stack_budget_note_refusal(&pool->budget);
             return false;
         }
@@ -235,7 +237,7 @@ skein_stack_pool_stats(const struct skein_stack_pool *pool, enum skein_stack_cla
                        struct skein_stack_stats *out_stats)
 {
     OBJECT_CHECK(pool);
-    USAGE_REQUIRE(stack_class < STACK_CLASS_COUNT,
+    USAGE_REQUIRE(stack_class < SKEIN_STACK_CLASS_COUNT,
                   "`stack_class` is out of range; pass a value of its enum");
     const struct stack_class_state *state = &pool->classes[stack_class];
     *out_stats = (struct skein_stack_stats){

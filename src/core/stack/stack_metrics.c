@@ -23,12 +23,12 @@ static const struct skein_metric rows[] = {
 int
 stack_metrics_add(struct skein_stack_pool *pool, struct skein_metrics *metrics)
 {
-    static const char *const names[STACK_CLASS_COUNT] = {[SKEIN_STACK_SMALL] = "small",
-                                                         [SKEIN_STACK_LARGE] = "large",
-                                                         [SKEIN_STACK_TINY] = "tiny",
-                                                         [SKEIN_STACK_HUGE] = "huge"};
+    static const char *const names[SKEIN_STACK_CLASS_COUNT] = {[SKEIN_STACK_SMALL] = "small",
+                                                               [SKEIN_STACK_LARGE] = "large",
+                                                               [SKEIN_STACK_TINY] = "tiny",
+                                                               [SKEIN_STACK_HUGE] = "huge"};
     int rc = 0;
-    for (int i = 0; i < STACK_CLASS_COUNT && rc == 0; i++) {
+    for (int i = 0; i < SKEIN_STACK_CLASS_COUNT && rc == 0; i++) {
         struct skein_label label = {"class", names[i]};
         rc = skein_metrics_add(metrics, &pool->classes[i], rows, BASE_COUNT_OF(rows), &label, 1);
     }

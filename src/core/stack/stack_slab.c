@@ -34,7 +34,7 @@
 static const struct {
     size_t bytes;
     uint32_t slab_count;
-} classes[STACK_CLASS_COUNT] = {
+} classes[SKEIN_STACK_CLASS_COUNT] = {
     [SKEIN_STACK_TINY] = {(size_t)CLASS_SCALE * 16 * 1024, 64},
     [SKEIN_STACK_SMALL] = {(size_t)CLASS_SCALE * 64 * 1024, 32},
     [SKEIN_STACK_LARGE] = {(size_t)CLASS_SCALE * 256 * 1024, 8},

@@ -10,8 +10,6 @@
  * stacks out.
  */
 
-#define STACK_CLASS_COUNT (SKEIN_STACK_HUGE + 1)
-
 struct stack_slab {
     struct skein_list link; /* in the pool's list for the class, while some stack is cold */
     struct skein_stack_pool *pool;
@@ -39,7 +37,7 @@ struct stack_class_state {
 struct skein_stack_pool {
     uint64_t magic;
     struct skein_stack_pool_options options;
-    struct stack_class_state classes[STACK_CLASS_COUNT];
+    struct stack_class_state classes[SKEIN_STACK_CLASS_COUNT];
     size_t slab_count;
     struct stack_budget budget;
 };

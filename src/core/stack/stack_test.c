@@ -175,7 +175,7 @@ put(void *owner, const char *bytes, size_t count)
 static const char *
 metrics_text(struct text *text)
 {
-    struct skein_snapshot *snapshot = skein_snapshot_open();
+    struct skein_snapshot *snapshot = skein_metrics_snapshot_open();
     uint64_t cursor = 0;
     while (skein_metrics_snapshot(skein_shard_metrics(), snapshot, &cursor, 100, 0))
         ;

@@ -121,7 +121,7 @@ results_come_from_another_shard(void **state)
 {
     struct skein_runtime_options options = SKEIN_RUNTIME_OPTIONS_INIT;
     struct fixture f = {0};
-    char why[SKEIN_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     int result = 0;
     options.shard_count = 2;
     options.pin = false;

@@ -184,8 +184,7 @@ value_of_bits(struct mariadb_column *column)
         column->buffer[bytes] = 0;
         return skein_db_text_bytes(column->buffer, bytes);
     }
-    /* Keep the raw bytes beside the integer, because programs written for 0.2.0 read them. */
-    return (struct skein_db_value){SKEIN_DB_INT, (int64_t)bits, 0, column->buffer, column->bytes};
+    return skein_db_int((int64_t)bits);
 }
 
 static struct skein_db_value

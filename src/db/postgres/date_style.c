@@ -128,7 +128,7 @@ postgres_add_iso(struct postgres *session, PGresult *result, bool has_zone,
     char *kept = PQresultAlloc(result, both.count);
     if (kept) {
         value->data = memcpy(kept, both.data, both.count);
-        value->integer = (int64_t)(both.count - value->bytes - 1);
+        value->iso_bytes = (uint32_t)(both.count - value->bytes - 1);
     }
     wire_writer_deinit(&both);
     return kept ? 0 : -SKEIN_ENOMEM;

@@ -41,7 +41,7 @@ static int
 set_tls(struct skein_redis *redis, bool secure, struct skein_redis_reply *reply)
 {
     struct skein_tls_options options = SKEIN_TLS_OPTIONS_INIT;
-    struct skein_tls_error error;
+    char why[SKEIN_WHY_BYTES_MAX];
     options.ca_file = db_url_param(&redis->url, "cacert");
     options.certificate.chain_file = db_url_param(&redis->url, "cert");
     options.certificate.key_file = db_url_param(&redis->url, "key");
@@ -56,8 +56,8 @@ set_tls(struct skein_redis *redis, bool secure, struct skein_redis_reply *reply)
         redis->tls = skein_tls_retain(redis->options.tls);
         return 0;
     }
-    int rc = skein_tls_open(&redis->tls, &options, &error);
-    return rc < 0 ? redis_fail(reply, rc, "%s", error.text) : 0;
+    int rc = skein_tls_open_why(&redis->tls, &options, why);
+    return rc < 0 ? redis_fail(reply, rc, "%s", why) : 0;
 }
 
 int
@@ -138,8 +138,10 @@ redis_new(const struct skein_redis_options *options)
 
 int
 skein_redis_open(struct skein_redis **out_redis, const char *url,
-                 const struct skein_redis_options *options, char out_why[256], uint64_t deadline_ns)
+                 const struct skein_redis_options *options, char out_why[SKEIN_WHY_BYTES_MAX],
+                 uint64_t deadline_ns)
 {
+    OPTIONS_CHECK(redis_options, options, out_why);
     struct skein_redis_reply reply = {0};
     struct skein_redis *redis = redis_new(options);
     struct failures *paused = failure_pause();

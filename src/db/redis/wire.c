@@ -115,7 +115,7 @@ open_dns(void *arg)
 {
     struct skein_redis *redis = arg;
     const struct skein_dns_options options = SKEIN_DNS_OPTIONS_INIT;
-    int rc = redis->dns ? 0 : skein_dns_open(&redis->own_dns, &options);
+    int rc = redis->dns ? 0 : skein_dns_open_why(&redis->own_dns, &options, NULL);
     if (redis->own_dns)
         redis->dns = redis->own_dns;
     return rc;

@@ -262,7 +262,7 @@ static void
 add_to_error(struct skein_db *db, const char *text)
 {
     size_t end = strlen(db->error.text);
-    snprintf(db->error.text + end, db_error_text_bytes(&db->error) - end, "; %s", text);
+    snprintf(db->error.text + end, sizeof(db->error.text) - end, "; %s", text);
 }
 
 static int

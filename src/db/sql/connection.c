@@ -147,8 +147,8 @@ db_host_deadline(const struct skein_db *db, int64_t timeout_s, size_t left_count
 }
 
 int
-skein_db_open(struct skein_db **out_db, const char *url, const struct skein_db_options *options,
-              struct skein_db_error *out_error, uint64_t deadline_ns)
+db_open(struct skein_db **out_db, const char *url, const struct skein_db_options *options,
+        struct skein_db_error *out_error, uint64_t deadline_ns)
 {
     const struct skein_db_options own = db_options_complete(options);
     options = &own;
@@ -168,14 +168,16 @@ skein_db_open(struct skein_db **out_db, const char *url, const struct skein_db_o
 
 int
 skein_db_open_why(struct skein_db **out_db, const char *url, const struct skein_db_options *options,
-                  char out_why[SKEIN_WHY_BYTES], uint64_t deadline_ns)
+                  char out_why[SKEIN_WHY_BYTES_MAX], uint64_t deadline_ns)
 {
+    OPTIONS_CHECK(db_options, options, out_why);
     struct skein_db_error error;
-    int rc = skein_db_open(out_db, url, options, &error, deadline_ns);
+    int rc = db_open(out_db, url, options, &error, deadline_ns);
     /* Pause the recording of failures, so that why_fail does not replace the record of
-     * skein_db_open, which distinguishes a refusal from an outage. */
+     * db_open, which distinguishes a refusal from an outage. */
     struct failures *paused = failure_pause();
-    rc = WHY_EXPLAIN(out_why, rc < 0 ? why_fail(rc, "%s", error.text) : rc, "database");
+    if (rc < 0)
+        why_fail(out_why, rc, "%s", error.text);
     failure_resume(paused);
     return rc;
 }

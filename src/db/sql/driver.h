@@ -199,7 +199,10 @@ void db_interrupt(struct skein_db *db, int reason);
 /* db_create - a connection that is not connected yet. It takes over @url, from mem_alloc. */
 struct skein_db *db_create(const struct db_driver *driver, char *url,
                            const struct skein_db_options *options);
-/* db_connect - connect @db, or free it. **Returns** like skein_db_open. */
+/* db_open - skein_db_open_why, with the whole error in @out_error, which may be NULL. */
+int db_open(struct skein_db **out_db, const char *url, const struct skein_db_options *options,
+            struct skein_db_error *out_error, uint64_t deadline_ns) SKEIN_MUST_CHECK;
+/* db_connect - connect @db, or free it. **Returns** like db_open. */
 int db_connect(struct skein_db *db, struct skein_db_error *out_error,
                uint64_t deadline_ns) SKEIN_MUST_CHECK;
 /* db_host_deadline - when to give up on one host and try the next. If @left_count shows that
@@ -251,8 +254,6 @@ size_t db_value_bytes(const struct skein_db_value *value);
 /* db_error_set - fill in @error, which may be NULL. **Returns** @code. */
 int db_error_set(struct skein_db_error *error, int code, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
-/* db_error_text_bytes - how much of error->text the message may use, with its NUL. */
-size_t db_error_text_bytes(const struct skein_db_error *error);
 /* db_error_note_rejection - have @error logged, without its message, if the request fails. */
 void db_error_note_rejection(const struct skein_db_error *error);
 /* db_check_target - find the driver for a trimmed @url, and check @options. */

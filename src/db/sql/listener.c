@@ -126,7 +126,7 @@ open_connection(struct skein_db_listener *listener, struct skein_db **out_db, ui
 {
     /* A connection is closed after any failure, so a cancellation is not worth waiting for. */
     const struct skein_db_options options = {.cleanup_ns = 1};
-    return skein_db_open(out_db, listener->url, &options, &listener->error, deadline_ns);
+    return db_open(out_db, listener->url, &options, &listener->error, deadline_ns);
 }
 
 static int
@@ -262,7 +262,7 @@ probe_pooler(struct skein_db_listener *listener, uint64_t id, uint64_t deadline_
 }
 
 static int
-start(struct skein_db_listener *listener, uint64_t deadline_ns)
+start(struct skein_db_listener *listener, char out_why[SKEIN_WHY_BYTES_MAX], uint64_t deadline_ns)
 {
     uint64_t id = skein_random();
     int rc = connect_listener(listener, deadline_ns);
@@ -275,16 +275,18 @@ start(struct skein_db_listener *listener, uint64_t deadline_ns)
     if (rc == 0)
         rc = run_probe(listener, listener->db, "UNLISTEN", id, deadline_ns);
     if (rc < 0)
-        return why_fail(rc, "%s", listener->error.text);
-    return skein_spawn(&listener->scope, "db-listener", listener_main, listener, SKEIN_STACK_LARGE);
+        return why_fail(out_why, rc, "%s", listener->error.text);
+    rc = skein_spawn(&listener->scope, "db-listener", listener_main, listener, SKEIN_STACK_LARGE);
+    return rc < 0 ? why_fail_code(out_why, rc, "database listener") : 0;
 }
 
 int
 skein_db_listener_open(struct skein_db_listener **out_listener, const char *url,
                        const struct skein_db_listener_options *options,
-                       char out_why[SKEIN_WHY_BYTES], uint64_t deadline_ns)
+                       char out_why[SKEIN_WHY_BYTES_MAX], uint64_t deadline_ns)
 {
     static const struct skein_db_listener_options usual = SKEIN_DB_LISTENER_OPTIONS_INIT;
+    OPTIONS_CHECK(db_listener_options, options, out_why);
     struct skein_db_listener_options own = options ? *options : usual;
     OPTION_DEFAULT(ping_ns);
     OPTION_DEFAULT(timeout_ns);
@@ -300,7 +302,7 @@ skein_db_listener_open(struct skein_db_listener **out_listener, const char *url,
     skein_waitq_init(&listener->changed);
     list_init(&listener->channels);
     list_init(&listener->queue);
-    int rc = WHY_EXPLAIN(out_why, start(listener, deadline_ns), "database listener");
+    int rc = start(listener, out_why, deadline_ns);
     if (rc < 0)
         skein_db_listener_close(listener);
     else

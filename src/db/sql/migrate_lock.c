@@ -96,7 +96,7 @@ static int
 open_guard(struct migrate_lock *lock, const char *url)
 {
     struct skein_db_error error;
-    int rc = skein_db_open(&lock->guard, url, &lock->db->options, &error, lock->deadline_ns);
+    int rc = db_open(&lock->guard, url, &lock->db->options, &error, lock->deadline_ns);
     if (rc < 0)
         return db_fail(lock->db, rc, "cannot open the migration lock: %s", error.text);
     rc = lock_transaction(lock->guard, lock->deadline_ns);

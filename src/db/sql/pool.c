@@ -44,7 +44,7 @@ db_pool_connect(struct skein_db_pool *pool, struct skein_db **out_db,
                 struct skein_db_error *out_error, uint64_t deadline_ns)
 {
     struct skein_db *db;
-    int rc = skein_db_open(&db, pool->url, &pool->options.db, out_error, deadline_ns);
+    int rc = db_open(&db, pool->url, &pool->options.db, out_error, deadline_ns);
     if (rc < 0)
         return rc;
     *out_db = db;
@@ -126,7 +126,7 @@ start(struct skein_db_pool *pool, const struct skein_db_pool_options *options,
         return db_error_set(out_error, -SKEIN_EINVALID,
                             "each connection would have its own in-memory database; use a file");
     struct skein_pool_options translated = translate(pool, options);
-    rc = skein_pool_open(&pool->pool, &translated);
+    rc = skein_pool_open_why(&pool->pool, &translated, NULL);
     if (rc == -SKEIN_EINVALID)
         return db_error_set(out_error, rc, "conn_count_min exceeds conn_count_max");
     if (rc == 0) {
@@ -156,9 +156,12 @@ db_pool_options_complete(const struct skein_db_pool_options *options)
 }
 
 int
-skein_db_pool_open(struct skein_db_pool **out_pool, const char *url,
-                   const struct skein_db_pool_options *options, struct skein_db_error *out_error)
+skein_db_pool_open_why(struct skein_db_pool **out_pool, const char *url,
+                       const struct skein_db_pool_options *options,
+                       char out_why[SKEIN_WHY_BYTES_MAX])
 {
+    OPTIONS_CHECK(db_pool_options, options, out_why);
+    OPTIONS_CHECK(db_options, options ? &options->db : NULL, out_why);
     const struct skein_db_pool_options own = db_pool_options_complete(options);
     options = &own;
     struct skein_db_pool *pool = mem_zalloc(sizeof(*pool));
@@ -169,25 +172,17 @@ skein_db_pool_open(struct skein_db_pool **out_pool, const char *url,
     pool->options = *options;
     pool->options.name = pool->name;
     pool->options.setup_sql = pool->setup_sql;
-    int rc = start(pool, options, out_error);
+    struct skein_db_error error;
+    int rc = start(pool, options, &error);
     if (rc < 0) {
         skein_db_pool_close(pool);
-        return failure_of(rc, 0, "opening a pool of database connections");
+        return why_fail(out_why, rc, "%s", error.text);
     }
     struct skein_label label = {"pool", pool->name};
     (void)!skein_metrics_add(skein_shard_metrics(), pool, metric_rows, BASE_COUNT_OF(metric_rows),
                              &label, 1);
     *out_pool = pool;
     return 0;
-}
-
-int
-skein_db_pool_open_why(struct skein_db_pool **out_pool, const char *url,
-                       const struct skein_db_pool_options *options, char out_why[SKEIN_WHY_BYTES])
-{
-    struct skein_db_error error;
-    int rc = skein_db_pool_open(out_pool, url, options, &error);
-    return WHY_EXPLAIN(out_why, rc < 0 ? why_fail(rc, "%s", error.text) : rc, "database");
 }
 
 enum skein_db_kind
@@ -223,8 +218,7 @@ skein_db_pool_share(struct skein_db_pool *pool, const struct skein_db_share_opti
     static const struct skein_db_share_options usual = SKEIN_DB_SHARE_OPTIONS_INIT;
     OBJECT_CHECK(pool);
     OWNER_CHECK(pool->pool->shard);
-    if (options && options->struct_bytes < sizeof(usual))
-        return -SKEIN_EINVALID;
+    OPTIONS_CHECK(db_share_options, options, NULL);
     if (pool->sharing)
         return -SKEIN_EEXIST;
     struct skein_db_share_options own = options ? *options : usual;
@@ -271,7 +265,7 @@ skein_db_release(struct skein_db *db)
     if (!db->pool || !db->lease.owned)
         base_die(__FILE__, __LINE__,
                  "skein_db_release: the connection was not acquired, or is released twice; a "
-                 "connection from skein_db_open needs skein_db_close");
+                 "connection from skein_db_open_why needs skein_db_close");
     db->pool->generation += db->demoted && db->pool_generation == db->pool->generation;
     bool clean = db_reset(db) && db->pool_generation == db->pool->generation;
     struct skein_pool_conn lease = db->lease;

@@ -1,10 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * Text values that carry a second form. The released struct cannot grow, so they use the fields
- * that a text leaves free:
- * - In a parameter, `real` is the approximate value of digits that must not be rounded.
- * - In a row, `integer` is the size of the ISO form, with its NUL, that follows the text's NUL.
- */
+/* Text values that carry a second form: a large unsigned integer, or a time in the ISO style. */
 #include "base/text/decimal.h"
 #include "base/usage.h"
 #include "db/sql/driver.h"
@@ -15,14 +10,14 @@ skein_db_uint(uint64_t integer, char digits[20])
     if (integer <= INT64_MAX)
         return skein_db_int((int64_t)integer);
     struct skein_db_value value = skein_db_text_bytes(digits, decimal_put(digits, integer));
-    value.real = (double)integer;
+    value.is_large_uint = true;
     return value;
 }
 
 uint64_t
 db_value_large_uint(const struct skein_db_value *param)
 {
-    if (param->type != SKEIN_DB_TEXT || param->bytes > DECIMAL_BYTES_MAX)
+    if (param->type != SKEIN_DB_TEXT || !param->is_large_uint || param->bytes > DECIMAL_BYTES_MAX)
         return 0;
     uint64_t integer = 0;
     for (size_t i = 0; i < param->bytes; i++) {
@@ -31,20 +26,20 @@ db_value_large_uint(const struct skein_db_value *param)
             __builtin_add_overflow(integer, digit, &integer))
             return 0;
     }
-    return integer > INT64_MAX && (double)integer == param->real ? integer : 0;
+    return integer > INT64_MAX ? integer : 0;
 }
 
 struct skein_db_value
 skein_db_as_iso(const struct skein_db_value *value)
 {
     USAGE_NOT_NULL(value);
-    if (value->type != SKEIN_DB_TEXT || value->integer == 0)
+    if (value->type != SKEIN_DB_TEXT || value->iso_bytes == 0)
         return *value;
-    return skein_db_text_bytes(value->data + value->bytes + 1, (size_t)value->integer - 1);
+    return skein_db_text_bytes(value->data + value->bytes + 1, value->iso_bytes - 1);
 }
 
 size_t
 db_value_bytes(const struct skein_db_value *value)
 {
-    return value->bytes + 1 + (value->type == SKEIN_DB_TEXT ? (size_t)value->integer : 0);
+    return value->bytes + 1 + value->iso_bytes;
 }

@@ -150,7 +150,7 @@ op_submit(struct world *world, const struct op *op)
     world->ops[world->op_count] = *op;
     flight->entries = mem_zalloc(op->count * sizeof(*flight->entries));
     for (uint64_t i = 0; i < op->count; i++) {
-        struct bytes_buf *buf = bytes_new(op->bytes);
+        struct skein_bytes_buf *buf = bytes_new(op->bytes);
         test_log_data(buf->data, op->index + i, op->term, op->bytes);
         flight->entries[i] = (struct raft_entry){
             .term = op->term, .index = op->index + i, .data = bytes_of(buf, op->bytes)};

@@ -294,7 +294,7 @@ entry_begin(struct wal_frames *frames, struct raft_entry *entry, uint64_t bytes)
     frames->data_left = bytes;
     if (frames->keep && !frames->keep(frames->keep_owner, frames->group, entry->index))
         return 0;
-    struct bytes_buf *buf = bytes_try_new(bytes);
+    struct skein_bytes_buf *buf = bytes_try_new(bytes);
     if (!buf)
         return -SKEIN_ENOMEM;
     entry->data = bytes_of(buf, bytes);

@@ -143,7 +143,7 @@ append(struct world *world, uint32_t group, uint64_t index, uint64_t bytes)
     if (index <= member->last || member->hard_state.term == 0)
         member->hard_state.term++;
     member->hard_state.vote = group + 5;
-    struct bytes_buf *buf = bytes_new(bytes);
+    struct skein_bytes_buf *buf = bytes_new(bytes);
     test_log_data(buf->data, index + group, member->hard_state.term, bytes);
     member->entry = (struct raft_entry){
         .term = member->hard_state.term, .index = index, .data = bytes_of(buf, bytes)};

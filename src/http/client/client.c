@@ -20,40 +20,53 @@
 
 static int
 open_context(struct skein_tls **out_tls, struct skein_tls_options options,
-             enum skein_http_protocol protocol)
+             enum skein_http_protocol protocol, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     static const char *const protocols[] = {"h2", "http/1.1"};
-    struct skein_tls_error error = {0};
+    char why[SKEIN_WHY_BYTES_MAX] = "";
     char quoted[600];
     options.protocols = protocol == SKEIN_HTTP_1 ? protocols + 1 : protocols;
     options.protocol_count = protocol == SKEIN_HTTP_AUTO ? 2 : 1;
-    int rc = *out_tls ? 0 : skein_tls_open(out_tls, &options, &error);
+    int rc = *out_tls ? 0 : skein_tls_open_why(out_tls, &options, why);
     if (rc < 0)
         skein_log(SKEIN_LOG_ERROR, "http", "cannot set up TLS", "error=%s",
-                  skein_log_quote(quoted, sizeof(quoted), error.text, strlen(error.text)));
-    return rc < 0 ? why_fail(rc, "%s", error.text) : 0;
+                  skein_log_quote(quoted, sizeof(quoted), why, strlen(why)));
+    return rc < 0 ? why_fail(out_why, rc, "%s", why) : 0;
 }
+
+struct tls_opening {
+    struct skein_http_client *client;
+    char *out_why;
+};
 
 static int
 open_tls(void *arg)
 {
-    struct skein_http_client *client = arg;
+    const struct tls_opening *opening = arg;
+    struct skein_http_client *client = opening->client;
     struct skein_tls_options options = SKEIN_TLS_OPTIONS_INIT;
     if (client->options.tls)
         options = *client->options.tls;
     /* Much of the public web has nothing newer than TLS 1.2. Raw keys exist only in TLS 1.3. */
     options.allow_tls12 = !client->options.require_tls13 && !options.key;
-    int rc = open_context(&client->tls_h1, options, SKEIN_HTTP_1);
+    int rc = open_context(&client->tls_h1, options, SKEIN_HTTP_1, opening->out_why);
     if (rc == 0 && client->options.protocol != SKEIN_HTTP_1)
-        rc = open_context(&client->tls, options, client->options.protocol);
+        rc = open_context(&client->tls, options, client->options.protocol, opening->out_why);
     return rc;
+}
+
+static int
+open_tls_once(struct skein_http_client *client, char out_why[SKEIN_WHY_BYTES_MAX])
+{
+    struct tls_opening opening = {client, out_why};
+    return skein_once_run(&client->tls_opened, open_tls, &opening, SKEIN_NEVER);
 }
 
 int
 http_client_tls(struct http_origin *origin, struct skein_tls **out_tls)
 {
     struct skein_http_client *client = origin->client;
-    int rc = skein_once_run(&client->tls_opened, open_tls, client, SKEIN_NEVER);
+    int rc = open_tls_once(client, NULL);
     *out_tls = origin->h1_only ? client->tls_h1 : client->tls;
     return rc;
 }
@@ -89,17 +102,19 @@ http_client_options_complete(const struct skein_http_client_options *options)
 }
 
 int
-skein_http_client_open(struct skein_http_client **out_client,
-                       const struct skein_http_client_options *options)
+skein_http_client_open_why(struct skein_http_client **out_client,
+                           const struct skein_http_client_options *options,
+                           char out_why[SKEIN_WHY_BYTES_MAX])
 {
+    OPTIONS_CHECK(http_client_options, options, out_why);
     const struct skein_http_client_options own = http_client_options_complete(options);
     options = &own;
     OBJECT_CHECK_OR_NULL(options->dns);
     const char *fault = fault_of(options);
     if (fault)
-        return why_fail(-SKEIN_EINVALID, "%s", fault);
+        return why_fail(out_why, -SKEIN_EINVALID, "%s", fault);
     if (options->protocol == SKEIN_HTTP_2 && !h2_available)
-        return -EOPNOTSUPP;
+        return why_fail_code(out_why, -EOPNOTSUPP, "cannot open the HTTP client");
     struct skein_http_client *client = mem_zalloc(sizeof(*client));
     OBJECT_OPEN(client);
     client->options = *options;
@@ -119,31 +134,23 @@ skein_http_client_open(struct skein_http_client **out_client,
     bool direct = options->backend_count > 0 || options->connect;
     int rc = direct ? 0 : http_proxies_init(&client->proxies, options);
     if (rc < 0)
-        why_fail(rc, "a proxy, in the options or the environment, must be "
-                     "http://[USER:PASSWORD@]HOST[:PORT]");
+        why_fail(out_why, rc,
+                 "a proxy, in the options or the environment, must be "
+                 "http://[USER:PASSWORD@]HOST[:PORT]");
     for (uint32_t i = 0; i < options->backend_count; i++)
         if (!http_backend_parse(options->backends[i], &client->backends[i]))
-            rc = why_fail(-SKEIN_EINVALID,
+            rc = why_fail(out_why, -SKEIN_EINVALID,
                           "a backend must be HOST:PORT or unix:PATH, not \"%.100s\"",
                           options->backends[i]);
     /* The caller's TLS options are only borrowed for this call. */
     if (rc == 0 && options->tls)
-        rc = skein_once_run(&client->tls_opened, open_tls, client, SKEIN_NEVER);
+        rc = open_tls_once(client, out_why);
     if (rc < 0) {
         skein_http_client_close(client);
         return rc;
     }
     *out_client = client;
     return 0;
-}
-
-int
-skein_http_client_open_why(struct skein_http_client **out_client,
-                           const struct skein_http_client_options *options,
-                           char out_why[SKEIN_WHY_BYTES])
-{
-    return WHY_EXPLAIN(out_why, skein_http_client_open(out_client, options),
-                       "cannot open the HTTP client");
 }
 
 static void

@@ -9,6 +9,9 @@
 #include "skein/http_client.h"
 #include "skein/sync.h"
 
+/* The size of `out_why` in struct skein_http_request. */
+#define HTTP_REQUEST_WHY_BYTES 256
+
 /* A "HOST:PORT" or "unix:PATH" to connect to. */
 struct http_backend {
     struct skein_endpoint endpoint;
@@ -63,7 +66,7 @@ struct http_sessions {
 /* Why the last attempt to connect has failed. */
 struct http_failure {
     int rc; /* 0 after a success */
-    char text[SKEIN_WHY_BYTES];
+    char text[HTTP_REQUEST_WHY_BYTES];
 };
 
 /* The time at which any server of an origin last answered a request for a route (a method and a
@@ -174,7 +177,8 @@ int http_origin_begin(struct http_origin *origin, bool verify,
 int http_origin_fail(struct http_origin *origin, int rc, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
 /* http_origin_explain - put an error of http_origin_begin into words. */
-void http_origin_explain(const struct http_origin *origin, int rc, char out_why[SKEIN_WHY_BYTES]);
+void http_origin_explain(const struct http_origin *origin, int rc,
+                         char out_why[HTTP_REQUEST_WHY_BYTES]);
 /* http_stream_error_text - the TLS error of @stream if there is one, or else the text of @rc.
  * @stream may be NULL. */
 const char *http_stream_error_text(struct skein_stream *stream, int rc);

@@ -20,7 +20,7 @@ struct hop {
     bool may_have_acted;  /* a server may have processed this request or an earlier one */
     struct failures *paused;
     /* The reason for a failure, if the caller passed no `out_why`. It goes to the server's log. */
-    char why[SKEIN_WHY_BYTES];
+    char why[HTTP_REQUEST_WHY_BYTES];
 };
 
 static bool
@@ -48,7 +48,7 @@ static int
 explain(const struct hop *hop, int rc, const char *text)
 {
     if (hop->request.out_why)
-        snprintf(hop->request.out_why, SKEIN_WHY_BYTES, "%.255s", text);
+        snprintf(hop->request.out_why, HTTP_REQUEST_WHY_BYTES, "%.255s", text);
     return rc;
 }
 
@@ -192,7 +192,7 @@ origin_of(struct skein_http_client *client, const struct hop *hop, struct http_o
 {
     const struct http_proxy *proxy = http_proxies_unusable(&client->proxies, &hop->url);
     if (proxy) {
-        char text[SKEIN_WHY_BYTES];
+        char text[HTTP_REQUEST_WHY_BYTES];
         snprintf(text, sizeof(text),
                  "%s must be http://[USER:PASSWORD@]HOST[:PORT]; SOCKS and TLS proxies are not "
                  "supported",

@@ -42,7 +42,7 @@ http_stream_error_text(struct skein_stream *stream, int rc)
 }
 
 void
-http_origin_explain(const struct http_origin *origin, int rc, char out_why[SKEIN_WHY_BYTES])
+http_origin_explain(const struct http_origin *origin, int rc, char out_why[HTTP_REQUEST_WHY_BYTES])
 {
     const struct http_failure *last = &origin->failure;
     const char *cause = rc == last->rc ? last->text : skein_error_text(rc), *lead = "";
@@ -56,8 +56,8 @@ http_origin_explain(const struct http_origin *origin, int rc, char out_why[SKEIN
     if (origin->proxy)
         snprintf(via, sizeof(via), " through the proxy %.64s", origin->proxy->url.authority);
     /* A cause that does not fit into the buffer is truncated. */
-    if (snprintf(out_why, SKEIN_WHY_BYTES, "cannot connect to %.64s port %u%s: %s%s", origin->host,
-                 (unsigned)origin->port, via, lead, cause) < 0)
+    if (snprintf(out_why, HTTP_REQUEST_WHY_BYTES, "cannot connect to %.64s port %u%s: %s%s",
+                 origin->host, (unsigned)origin->port, via, lead, cause) < 0)
         out_why[0] = '\0';
 }
 
@@ -106,7 +106,7 @@ http_origin_open_pool(struct http_origin *origin)
      * is in the pool, so the server's SETTINGS would go unanswered. */
     if (!origin->h1_only)
         options.conn_count_min = 0;
-    int rc = skein_pool_open(&origin->pool, &options);
+    int rc = skein_pool_open_why(&origin->pool, &options, NULL);
     if (rc == 0)
         origin->pool->never_refuses = origin->client->is_patient;
     return rc;

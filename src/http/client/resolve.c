@@ -44,7 +44,7 @@ open_dns(void *arg)
 {
     static const struct skein_dns_options options = SKEIN_DNS_OPTIONS_INIT;
     struct skein_http_client *client = arg;
-    return client->dns ? 0 : skein_dns_open(&client->dns, &options);
+    return client->dns ? 0 : skein_dns_open_why(&client->dns, &options, NULL);
 }
 
 struct found {

@@ -3,6 +3,7 @@
 #include <errno.h>
 #include <stdio.h>
 
+#include "base/options.h"
 #include "core/failure.h"
 #include "core/owner.h"
 #include "http/exchange.h"
@@ -110,6 +111,7 @@ int
 skein_http_serve_files(struct skein_http_exchange *x, void *files_options)
 {
     OBJECT_CHECK(x);
+    OPTIONS_REQUIRE(http_files_options, files_options);
     return serve(x, files_options, HTTP_COPIES_VERIFIED);
 }
 
@@ -127,6 +129,7 @@ skein_http_send_file(struct skein_http_exchange *x, const char *path,
     OBJECT_CHECK(x);
     OWNER_CHECK(x->shard);
     static const struct skein_http_send_file_options defaults = SKEIN_HTTP_SEND_FILE_OPTIONS_INIT;
+    OPTIONS_CHECK(http_send_file_options, options, NULL);
     if (!options)
         options = &defaults;
     if (x->out.head_sent)

@@ -3,6 +3,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/options.h"
 #include "base/usage.h"
 #include "core/failure.h"
 #include "http/exchange.h"
@@ -81,6 +82,7 @@ skein_http_set_cookie(struct skein_http_exchange *x, const char *name, const cha
 {
     OBJECT_CHECK(x);
     static const struct skein_http_cookie_options defaults = {0};
+    OPTIONS_CHECK(http_cookie_options, options, NULL);
     static const char *const same_sites[] = {"", "; SameSite=Lax", "; SameSite=Strict",
                                              "; SameSite=None"};
     char age[32] = "", text[COOKIE_BYTES_MAX + 2 * ATTRIBUTE_BYTES_MAX + 128];

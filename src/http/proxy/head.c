@@ -158,7 +158,7 @@ is_forwarding(const char *name)
 static bool
 may_pass(const struct skein_http_proxy *proxy, bool is_behind_proxy, const char *name)
 {
-    const char *listed = proxy->extras.trusted_headers, *own = proxy->options.proxies.header;
+    const char *listed = proxy->options.trusted_headers, *own = proxy->options.proxies.header;
     char spelling[NAME_BYTES];
     if (proxy_sets_itself(name))
         return false;
@@ -217,12 +217,9 @@ find_origin(struct skein_http_exchange *x, const struct skein_http_proxy *proxy,
     origin->is_behind_proxy = remote.is_behind_proxy;
     struct http_text scheme =
         http_remote_report(x, proxies, &remote, "proto=", "x-forwarded-proto");
-    /* Some balancers name only the client in Forwarded, and the scheme in its own header. */
-    if (scheme.begin == scheme.end && remote.is_behind_proxy && !proxy->has_extras)
-        scheme = http_last_value(x, "x-forwarded-proto");
     if (scheme.begin != scheme.end)
         origin->is_secure = is_word(scheme, "https") || is_word(scheme, "wss");
-    if (!http_list_find(proxy->extras.trusted_headers, "x-forwarded-host"))
+    if (!http_list_find(proxy->options.trusted_headers, "x-forwarded-host"))
         return 0;
     struct http_text host = http_remote_report(x, proxies, &remote, "host=", "x-forwarded-host");
     if (host.begin != host.end)

@@ -39,7 +39,7 @@ struct pass {
     bool is_uploading, is_body_read;
     uint64_t uploaded_ns;
     int client_failure; /* the error from reading the client's body, or 0 */
-    char why[SKEIN_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
 };
 
 static uint64_t
@@ -142,7 +142,7 @@ fail(struct pass *pass, int rc)
 static void
 watch_client(struct pass *pass)
 {
-    if (!pass->proxy->extras.serve_half_closed)
+    if (!pass->proxy->options.serve_half_closed)
         proxy_watch_start(&pass->watch);
 }
 
@@ -260,7 +260,7 @@ pass_hints_on(struct http_tap *tap, const struct http_fields *hints)
 {
     const struct pass *pass = BASE_CONTAINER_OF(tap, struct pass, tap);
     struct skein_http_exchange *x = pass->x;
-    bool is_welcome = x->version == 20 || pass->proxy->extras.http1_early_hints;
+    bool is_welcome = x->version == 20 || pass->proxy->options.http1_early_hints;
     if (is_welcome && !x->out.head_sent && !x->aborted)
         (void)x->ops->send_hints(x, hints);
 }
@@ -299,10 +299,10 @@ static int
 adopt_head(struct pass *pass)
 {
     struct skein_http_exchange *x = pass->x, *upstream = pass->upstream;
-    const struct skein_http_proxy_extras *extras = &pass->proxy->extras;
+    const struct skein_http_proxy_options *options = &pass->proxy->options;
     struct http_fields own = x->out.headers;
     bool had_date = x->out.has_date;
-    if (extras->on_response && own.count > 0) {
+    if (options->on_response && own.count > 0) {
         if (!(own.at = skein_http_alloc(x, own.count * sizeof(own.at[0]))))
             return -SKEIN_ENOMEM;
         memcpy(own.at, x->out.headers.at, own.count * sizeof(own.at[0]));
@@ -311,7 +311,7 @@ adopt_head(struct pass *pass)
     if (upstream->status != 101)
         skein_http_set_status(x, upstream->status);
     proxy_copy_response_headers(x, upstream);
-    int rc = extras->on_response ? extras->on_response(x, upstream, extras->arg) : 0;
+    int rc = options->on_response ? options->on_response(x, upstream, options->arg) : 0;
     if (x->out.head_sent)
         return rc;
     if (rc < 0) { /* the error must not carry the backend's cookies, for example */
@@ -462,7 +462,7 @@ skein_http_proxy_pass_with(struct skein_http_exchange *x, struct skein_http_prox
     if (rc < 0 || !pass.request.url)
         return -SKEIN_ENOMEM;
     skein_scope_init(&pass.fibers);
-    proxy_watch_init(&pass.watch, x, proxy, &pass.tap);
+    proxy_watch_init(&pass.watch, x, &pass.tap);
     rc = forward(&pass, proxy);
     skein_scope_cancel(&pass.fibers);
     skein_scope_join(&pass.fibers);

@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "base/mem.h"
+#include "base/options.h"
 #include "base/usage.h"
 #include "http/client/client.h"
 #include "http/form/remote.h"
@@ -13,11 +14,9 @@
 
 #define TIMEOUT_NS (60 * SECOND_NS)
 #define IDLE_NS (3600 * SECOND_NS)
-/* The connection limit equals a shard's default fiber limit. It can be this high because the server
- * already limits the number of requests. */
+/* Each download, long poll and event stream holds a connection, so the limit equals a shard's
+ * default fiber limit. It can be this high because the server already limits the requests. */
 #define CONNECTION_COUNT_MAX 65536
-/* The size that the extras had in release 0.8.0. */
-#define EXTRAS_BYTES_MIN offsetof(struct skein_http_proxy_extras, http1_early_hints)
 
 static const char *
 fault_of(const struct skein_http_proxy_options *options, struct http_url *out_url)
@@ -35,11 +34,8 @@ fault_of(const struct skein_http_proxy_options *options, struct http_url *out_ur
 }
 
 static const char *
-fault_of_extras(const struct skein_http_proxy_extras *extras)
+fault_of_headers(const char *list)
 {
-    if (extras->struct_bytes != sizeof(*extras) && extras->struct_bytes != EXTRAS_BYTES_MIN)
-        return "the proxy's extras must begin as SKEIN_HTTP_PROXY_EXTRAS_INIT";
-    const char *list = extras->trusted_headers;
     while (list && *(list += strspn(list, ", \t"))) {
         char name[64] = "";
         size_t bytes = strcspn(list, ", \t");
@@ -55,72 +51,32 @@ fault_of_extras(const struct skein_http_proxy_extras *extras)
     return NULL;
 }
 
-static bool
-is_usual_breaker(const struct skein_breaker_options *own)
-{
-    static const struct skein_breaker_options usual = SKEIN_BREAKER_OPTIONS_INIT;
-    return own->window_ns == usual.window_ns && own->call_count_min == usual.call_count_min &&
-           own->failure_per_mille == usual.failure_per_mille && own->open_ns == usual.open_ns &&
-           own->open_ns_max == usual.open_ns_max && own->probe_count == usual.probe_count &&
-           own->failure_run == usual.failure_run;
-}
-
-/* The default limit is higher than a client's, because each download, long poll and event stream
- * holds a connection and would keep other requests waiting. */
-static uint32_t
-conn_count_max_of(const struct skein_http_client_options *client,
-                  const struct skein_http_proxy_extras *extras)
-{
-    static const struct skein_pool_options usual = SKEIN_POOL_OPTIONS_INIT;
-    if (extras->conn_count_max > 0)
-        return extras->conn_count_max;
-    if (!client || client->pool.conn_count_max == 0)
-        return CONNECTION_COUNT_MAX;
-    /* In a sparse struct (base/options.h), only the program can have put the usual number. */
-    bool is_sparse = !client->pool.name || client->pool.target_count_max == 0;
-    if (!is_sparse && client->pool.conn_count_max == usual.conn_count_max)
-        return CONNECTION_COUNT_MAX;
-    return client->pool.conn_count_max;
-}
-
 int
 skein_http_proxy_open(struct skein_http_proxy **out_proxy,
-                      const struct skein_http_proxy_options *options, char out_why[SKEIN_WHY_BYTES])
+                      const struct skein_http_proxy_options *options,
+                      char out_why[SKEIN_WHY_BYTES_MAX])
 {
-    return skein_http_proxy_open_with(out_proxy, options, NULL, out_why);
-}
-
-int
-skein_http_proxy_open_with(struct skein_http_proxy **out_proxy,
-                           const struct skein_http_proxy_options *options,
-                           const struct skein_http_proxy_extras *extras,
-                           char out_why[SKEIN_WHY_BYTES])
-{
-    static const struct skein_http_proxy_extras no_extras = SKEIN_HTTP_PROXY_EXTRAS_INIT;
+    OPTIONS_CHECK(http_proxy_options, options, out_why);
     struct http_url url;
-    if (!extras)
-        extras = &no_extras;
     const char *fault = fault_of(options, &url);
     if (!fault)
-        fault = fault_of_extras(extras);
+        fault = fault_of_headers(options->trusted_headers);
     if (fault) {
         if (out_why)
-            snprintf(out_why, SKEIN_WHY_BYTES, "%s", fault);
+            snprintf(out_why, SKEIN_WHY_BYTES_MAX, "%s", fault);
         return -SKEIN_EINVALID;
     }
     struct skein_http_proxy *proxy = mem_zalloc(sizeof(*proxy));
     OBJECT_OPEN(proxy);
     proxy->options = *options;
-    memcpy(&proxy->extras, extras, extras->struct_bytes);
-    proxy->has_extras = extras != &no_extras;
     proxy->has_path = url.target_bytes > 0;
     if (options->idle_ns == 0)
         proxy->options.idle_ns = IDLE_NS;
     if (options->timeout_ns == 0)
         proxy->options.timeout_ns = options->grpc ? proxy->options.idle_ns : TIMEOUT_NS;
     proxy->client = http_client_options_complete(options->client);
-    proxy->extras.fail_fast |= !is_usual_breaker(&proxy->client.pool.breaker);
-    proxy->client.pool.conn_count_max = conn_count_max_of(options->client, &proxy->extras);
+    proxy->client.pool.conn_count_max =
+        options->conn_count_max ? options->conn_count_max : CONNECTION_COUNT_MAX;
     if (!options->client)
         proxy->client.pool.name = "proxy";
     if (options->grpc)
@@ -154,7 +110,7 @@ find_client(const struct http_front *front, const struct skein_http_proxy *proxy
 
 int
 proxy_client(struct skein_http_exchange *x, const struct skein_http_proxy *proxy,
-             struct skein_http_client **out_client, char out_why[SKEIN_WHY_BYTES])
+             struct skein_http_client **out_client, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     struct http_front *front = x->front;
     struct skein_http_client *opened;
@@ -171,7 +127,7 @@ proxy_client(struct skein_http_exchange *x, const struct skein_http_proxy *proxy
     /* The client serves all requests, so it must not inherit the first request's scheduling
      * group. */
     opened->group = skein_group_preset(SKEIN_PRIORITY_NORMAL);
-    opened->is_patient = !proxy->extras.fail_fast;
+    opened->is_patient = !proxy->options.fail_fast;
     struct http_proxy_client *entry = mem_alloc(sizeof(*entry));
     *entry = (struct http_proxy_client){front->proxy_clients, proxy, opened};
     front->proxy_clients = entry;

@@ -16,19 +16,17 @@
 struct skein_http_proxy {
     uint64_t magic; /* base/usage.h */
     struct skein_http_proxy_options options;
-    struct skein_http_proxy_extras extras;
     struct skein_http_client_options client;
-    bool has_extras; /* the program has passed them */
-    bool has_path;   /* `options.url` has a path */
+    bool has_path; /* `options.url` has a path */
 };
 
 /* ---- proxy.c ---- */
 
 /* proxy_client - get the proxy's HTTP client for the current shard of @x's server. Returns as
- * skein_http_client_open. */
+ * skein_http_client_open_why. */
 int proxy_client(struct skein_http_exchange *x, const struct skein_http_proxy *proxy,
                  struct skein_http_client **out_client,
-                 char out_why[SKEIN_WHY_BYTES]) SKEIN_MUST_CHECK;
+                 char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 
 /* ---- head.c: all results lie in the memory of @x ---- */
 
@@ -58,13 +56,12 @@ struct proxy_watch {
     struct http_tap *tap;
     struct skein_timer timer;
     struct skein_scope fiber;
-    uint64_t patience_ns; /* how long the status line is kept in one piece */
-    bool has_events;      /* the response is an event stream */
+    bool has_events; /* the response is an event stream */
     bool has_left;
 };
 
 void proxy_watch_init(struct proxy_watch *watch, struct skein_http_exchange *x,
-                      const struct skein_http_proxy *proxy, struct http_tap *tap);
+                      struct http_tap *tap);
 /* proxy_watch_start - start watching for the client to leave. Call it once the request's body has
  * been read, because from then on only the watch may read from the connection. */
 void proxy_watch_start(struct proxy_watch *watch);

@@ -16,9 +16,6 @@
  * after it was sent. Many servers drop a request whose connection closes before its handler has
  * begun. */
 #define DELIVERY_NS (2 * SECOND_NS)
-/* Simple clients expect the whole status line from one read, so only a response that takes longer
- * than this gets its first bytes early. */
-#define PATIENCE_NS (5 * SECOND_NS)
 #define PROBE_GAP_NS (5 * SECOND_NS)
 #define POLL_NS (250 * MS_NS)
 
@@ -53,14 +50,14 @@ await_reset(const struct proxy_watch *watch)
 {
     struct skein_http_exchange *x = watch->x;
     struct h1_exchange *h1 = h1_of(x);
-    uint64_t patient_until_ns = skein_deadline_in(watch->patience_ns), probe_ns = 0;
+    uint64_t probe_ns = 0;
     h1_probe_by_keepalive(h1);
     while (!h1_is_reset(h1)) {
         /* Such a stream cannot be probed, and might hold its backend for an hour. */
         if (watch->has_events && h1->sends_until_close)
             return true;
         uint64_t now_ns = skein_now_ns();
-        if (now_ns >= probe_ns && (x->out.head_sent || now_ns >= patient_until_ns)) {
+        if (now_ns >= probe_ns) {
             h1_probe(h1);
             probe_ns = now_ns + PROBE_GAP_NS;
         }
@@ -99,12 +96,10 @@ on_timer(void *arg)
 }
 
 void
-proxy_watch_init(struct proxy_watch *watch, struct skein_http_exchange *x,
-                 const struct skein_http_proxy *proxy, struct http_tap *tap)
+proxy_watch_init(struct proxy_watch *watch, struct skein_http_exchange *x, struct http_tap *tap)
 {
     watch->x = x;
     watch->tap = tap;
-    watch->patience_ns = proxy->has_extras ? 0 : PATIENCE_NS;
     watch->has_events = watch->has_left = false;
     skein_timer_init(&watch->timer, on_timer, watch);
     skein_scope_init(&watch->fiber);

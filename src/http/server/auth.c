@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Bearer (RFC 6750) and basic (RFC 7617) authentication. */
 #include "base/list.h"
+#include "base/options.h"
 #include "base/usage.h"
 #include "core/failure.h"
 #include "http/server/server.h"
@@ -75,6 +76,7 @@ skein_http_bearer_auth(struct skein_http_exchange *x, void *auth_options)
 {
     OBJECT_CHECK(x);
     const struct skein_http_auth_options *options = auth_options;
+    OPTIONS_REQUIRE(http_auth_options, options);
     uint64_t position = failure_position();
     const char *token = credentials_of(x, "Bearer");
     if (token && (options->check ? options->check(x, NULL, token, options->arg)
@@ -110,6 +112,7 @@ skein_http_basic_auth(struct skein_http_exchange *x, void *auth_options)
 {
     OBJECT_CHECK(x);
     const struct skein_http_auth_options *options = auth_options;
+    OPTIONS_REQUIRE(http_auth_options, options);
     uint64_t position = failure_position();
     const char *encoded = credentials_of(x, "Basic");
     char *user = encoded ? decode_base64(x, encoded) : NULL;

@@ -141,7 +141,8 @@ http_hooks_start(struct skein_service **out_service, const struct skein_http_mai
     static const struct skein_service_ops ops = {sizeof(struct part), open_part, close_part,
                                                  end_fibers};
     struct skein_service *service = NULL;
-    int rc = skein_service_start(&service, &ops, &(struct launch){options, out_why, readiness});
+    int rc =
+        skein_sharded_service_start(&service, &ops, &(struct launch){options, out_why, readiness});
     for (unsigned i = 0; rc >= 0 && i < skein_shard_count(); i++) {
         out_why[0] = '\0';
         rc = (int)skein_service_invoke_on(service, i, start_on_large_stack, NULL, SKEIN_NEVER);

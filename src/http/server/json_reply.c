@@ -23,7 +23,7 @@ int
 skein_http_end_json(struct skein_http_exchange *x, int status, struct skein_json *json)
 {
     OBJECT_CHECK(x);
-    char why[SKEIN_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     const char *text;
     size_t bytes;
     int rc = skein_json_finish(json, &text, &bytes, why);

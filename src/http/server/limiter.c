@@ -9,6 +9,7 @@
 #include <stdatomic.h>
 
 #include "base/mem.h"
+#include "base/options.h"
 #include "base/usage.h"
 #include "core/why.h"
 #include "http/exchange.h"
@@ -37,14 +38,17 @@ struct skein_http_limiter {
 };
 
 int
-skein_http_limiter_open(struct skein_http_limiter **out_limiter,
-                        const struct skein_http_limiter_options *options)
+skein_http_limiter_open_why(struct skein_http_limiter **out_limiter,
+                            const struct skein_http_limiter_options *options,
+                            char out_why[SKEIN_WHY_BYTES_MAX])
 {
+    OPTIONS_CHECK(http_limiter_options, options, out_why);
     double burst = options->burst_count ? options->burst_count : 1;
     if (!(options->per_second >= 0.0001 && options->per_second <= 1e9))
-        return why_fail(-SKEIN_EINVALID, "set per_second to a rate from 0.0001 to 1e9");
+        return why_fail(out_why, -SKEIN_EINVALID, "set per_second to a rate from 0.0001 to 1e9");
     if (burst / options->per_second > 1e9)
-        return why_fail(-SKEIN_EINVALID, "burst_count must be at most 1e9 times per_second");
+        return why_fail(out_why, -SKEIN_EINVALID,
+                        "burst_count must be at most 1e9 times per_second");
     struct skein_http_limiter *limiter = mem_zalloc(sizeof(*limiter));
     OBJECT_OPEN(limiter);
     limiter->sets = mem_zalloc(SET_COUNT * sizeof(*limiter->sets));
@@ -55,15 +59,6 @@ skein_http_limiter_open(struct skein_http_limiter **out_limiter,
     limiter->key_header = options->key_header ? mem_strdup(options->key_header) : NULL;
     *out_limiter = limiter;
     return 0;
-}
-
-int
-skein_http_limiter_open_why(struct skein_http_limiter **out_limiter,
-                            const struct skein_http_limiter_options *options,
-                            char out_why[SKEIN_WHY_BYTES])
-{
-    return WHY_EXPLAIN(out_why, skein_http_limiter_open(out_limiter, options),
-                       "cannot open the limiter");
 }
 
 void

@@ -184,28 +184,29 @@ listen_everywhere(struct skein_http_server *server)
         .arg = server,
         .stack = server->options.stack,
     };
-    int rc = skein_listener_start(&server->listener, &options);
+    int rc = skein_listener_start_why(&server->listener, &options, NULL);
     if (rc == 0)
         server->endpoint.addr.port = skein_listener_port(server->listener);
     return rc;
 }
 
 int
-http_listen(struct skein_http_server *server, char out_why[SKEIN_WHY_BYTES])
+http_listen(struct skein_http_server *server, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     const char *text = server->options.listen;
     char why[128];
     int rc = skein_net_parse(text, &server->endpoint, why);
     if (rc < 0) {
-        snprintf(out_why, SKEIN_WHY_BYTES, "cannot listen on \"%.80s\": %s", text, why);
+        snprintf(out_why, SKEIN_WHY_BYTES_MAX, "cannot listen on \"%.80s\": %s", text, why);
         return rc;
     }
     rc =
         server->local || server->endpoint.is_unix ? listen_here(server) : listen_everywhere(server);
     if (rc < 0)
-        snprintf(
-            out_why, SKEIN_WHY_BYTES, "cannot listen on %.110s: %s%s", text, skein_error_text(rc),
-            rc == -EADDRINUSE ? "; stop the program that uses it, or choose another address" : "");
+        snprintf(out_why, SKEIN_WHY_BYTES_MAX, "cannot listen on %.110s: %s%s", text,
+                 skein_error_text(rc),
+                 rc == -EADDRINUSE ? "; stop the program that uses it, or choose another address"
+                                   : "");
     return rc;
 }
 

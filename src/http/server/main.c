@@ -10,6 +10,7 @@
 #include <signal.h>
 #include <stdio.h>
 
+#include "base/options.h"
 #include "core/process/limits.h"
 #include "core/sched/watchdog.h"
 #include "http/server/server.h"
@@ -24,7 +25,6 @@
 
 struct program {
     struct skein_http_main_options options;
-    struct skein_http_main_extras extras;
     struct http_readiness readiness;
     /* False under the plain skein_http_main, which prints its address and reports nothing else. */
     bool is_service;
@@ -90,7 +90,7 @@ static int
 start_admin(struct program *program)
 {
     struct skein_http_server_options options = SKEIN_HTTP_SERVER_OPTIONS_INIT;
-    options.listen = program->extras.admin_listen;
+    options.listen = program->options.admin_listen;
     options.name = "admin";
     options.handler = skein_http_dispatch;
     options.arg = program->admin_router;
@@ -109,8 +109,8 @@ start_and_serve(void *arg)
     const struct skein_http_main_options *options = &program->options;
     int rc = 0;
     if (program->telemetry_ops)
-        rc = skein_service_start(&program->telemetry, &program->telemetry_ops->ops,
-                                 (void *)name_of(program));
+        rc = skein_sharded_service_start(&program->telemetry, &program->telemetry_ops->ops,
+                                         (void *)name_of(program));
     if (rc == 0)
         rc = http_hooks_start(&program->hooks, options, &program->readiness, program->why);
     if (rc == 0 && program->admin_router)
@@ -211,26 +211,21 @@ add_routes(struct program *program)
 }
 
 static int
-adopt_extras(struct program *program, const struct skein_http_main_extras *extras)
+add_admin_routes(struct program *program)
 {
+    const struct skein_http_main_options *options = &program->options;
     static const struct skein_http_route_row usual[] = {
         {"GET", "/healthz", skein_http_serve_healthz},
         {"GET", "/readyz", skein_http_serve_readyz},
         {"GET", "/metrics", skein_http_serve_metrics},
         {NULL},
     };
-    if (extras->struct_bytes != sizeof(*extras)) {
-        snprintf(program->why, sizeof(program->why),
-                 "the extras must begin as SKEIN_HTTP_MAIN_EXTRAS_INIT");
-        return -SKEIN_EINVALID;
-    }
-    program->extras = *extras;
-    if (!extras->admin_listen || !extras->admin_listen[0])
+    if (!options->admin_listen || !options->admin_listen[0])
         return 0;
     program->admin_router = skein_http_router_open();
     int rc = add_rows(program, program->admin_router, usual);
-    if (rc == 0 && extras->admin_routes)
-        rc = add_rows(program, program->admin_router, extras->admin_routes);
+    if (rc == 0 && options->admin_routes)
+        rc = add_rows(program, program->admin_router, options->admin_routes);
     return rc;
 }
 
@@ -251,7 +246,7 @@ run_shards(struct program *program)
                  skein_error_text(rc));
         return rc;
     }
-    struct skein_runtime_options runtime = program->extras.runtime;
+    struct skein_runtime_options runtime = options->runtime;
     if (options->shard_count > 0) {
         runtime.shard_count = options->shard_count;
         /* Pin threads only if CPUs were given. Otherwise all services on a machine would be pinned
@@ -278,11 +273,8 @@ report_failure(const struct program *program, int rc)
 }
 
 static int
-run_program(struct program *program, const struct skein_http_main_extras *extras)
+run_program(struct program *program)
 {
-    /* These defaults turn busy polling off. It speeds up calls between shards, but HTTP requests
-     * make few such calls. */
-    static const struct skein_http_main_extras no_extras = SKEIN_HTTP_MAIN_EXTRAS_INIT;
     struct skein_http_main_options *options = &program->options;
     if (options->server.tls_reload_ns == 0)
         options->server.tls_reload_ns = RELOAD_NS;
@@ -291,8 +283,8 @@ run_program(struct program *program, const struct skein_http_main_extras *extras
     struct skein_log_sink sink = skein_log_stderr(SKEIN_LOG_INFO);
     if (program->is_service)
         sink = skein_log_stderr_as(SKEIN_LOG_INFO, options->log_format);
-    /* The plain skein_http_main has no rate limit on its log, because released programs write their
-     * own access logs there. */
+    /* The plain skein_http_main has no rate limit on its log, because its programs write their own
+     * access logs there. */
     else
         sink.lines_per_second = 0;
     sink.levels = options->log_levels;
@@ -300,9 +292,11 @@ run_program(struct program *program, const struct skein_http_main_extras *extras
     if (before)
         skein_log_set_sink(before);
 
-    int rc = options->routes ? add_routes(program) : 0;
+    int rc = options_refuse(OPTIONS_FAULT(http_main_options, options), program->why);
+    if (rc == 0 && options->routes)
+        rc = add_routes(program);
     if (rc == 0)
-        rc = adopt_extras(program, extras ? extras : &no_extras);
+        rc = add_admin_routes(program);
     if (rc == 0)
         rc = run_shards(program);
     if (rc < 0)
@@ -319,32 +313,25 @@ skein_http_main(const struct skein_http_server_options *options)
 {
     struct program program = {.options = SKEIN_HTTP_MAIN_OPTIONS_INIT};
     program.options.server = *options;
-    return run_program(&program, NULL);
+    return run_program(&program);
 }
 
 int
 http_main_service(const struct skein_http_main_options *options,
-                  const struct skein_http_main_extras *extras,
                   const struct http_telemetry *telemetry)
 {
     struct program program = {.options = *options, .is_service = true, .telemetry_ops = telemetry};
-    program.readiness.governs_grpc = extras != NULL;
+    program.readiness.governs_grpc = options->grpc_follows_readiness;
     limits_raise_descriptors();
-    return run_program(&program, extras);
+    return run_program(&program);
 }
 
-/* If the telemetry layer is built, it defines these functions instead. */
+/* If the telemetry layer is built, it defines this function instead. */
 #ifdef WITHOUT_TELEMETRY
-int
-skein_http_main_with_extras(const struct skein_http_main_options *options,
-                            const struct skein_http_main_extras *extras)
-{
-    return http_main_service(options, extras, NULL);
-}
 
 int
 skein_http_main_with(const struct skein_http_main_options *options)
 {
-    return skein_http_main_with_extras(options, NULL);
+    return http_main_service(options, NULL);
 }
 #endif

@@ -34,9 +34,8 @@ void http_server_free(struct skein_http_server *server);
 
 /* ---- main.c ---- */
 
-/* http_main_service - the implementation of skein_http_main_with_extras. @telemetry may be NULL. */
+/* http_main_service - the implementation of skein_http_main_with. @telemetry may be NULL. */
 int http_main_service(const struct skein_http_main_options *options,
-                      const struct skein_http_main_extras *extras,
                       const struct http_telemetry *telemetry);
 
 /* ---- hooks.c ---- */

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Middleware that adapts a response to the request's headers: CORS and compression. */
+#include "base/options.h"
 #include "base/usage.h"
 #include "http/exchange.h"
 #include "skein/http_middleware.h"
@@ -29,6 +30,7 @@ skein_http_cors(struct skein_http_exchange *x, void *cors_options)
 {
     OBJECT_CHECK(x);
     const struct skein_http_cors_options *options = cors_options;
+    OPTIONS_REQUIRE(http_cors_options, options);
     const char *origin = skein_http_header(x, "origin");
     const char *method = skein_http_header(x, "access-control-request-method");
     bool preflight = origin && method && strcmp(x->method, "OPTIONS") == 0;

@@ -5,6 +5,7 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
+#include "base/options.h"
 #include "base/usage.h"
 #include "http/form/remote.h"
 #include "http/server/server.h"
@@ -239,9 +240,8 @@ skein_http_access_log_with(struct skein_http_exchange *x, void *access_log_optio
 {
     const struct skein_http_access_log_options *options = access_log_options;
     OBJECT_CHECK(x);
-    USAGE_REQUIRE(
-        options && options->struct_bytes == sizeof(*options),
-        "the options are missing or zeroed; begin with SKEIN_HTTP_ACCESS_LOG_OPTIONS_INIT");
+    USAGE_NOT_NULL(options);
+    OPTIONS_REQUIRE(http_access_log_options, options);
     return serve_logged(x, options);
 }
 
@@ -284,7 +284,7 @@ skein_http_serve_metrics(struct skein_http_exchange *x, void *unused)
     /* Build the whole page before sending it, because a truncated page would look like missing
      * series. */
     struct page page = {x->budget};
-    struct skein_snapshot *snapshot = skein_snapshot_open();
+    struct skein_snapshot *snapshot = skein_metrics_snapshot_open();
     int rc = skein_metrics_gather(snapshot, skein_deadline_in(GATHER_NS));
     if (rc == 0)
         rc = skein_snapshot_write(snapshot, (enum skein_metric_format)format, skein_wall_ns(), put,

@@ -187,16 +187,16 @@ fault_of(const struct skein_http_server_options *options)
 }
 
 static int
-open_tls(struct skein_http_server *server, char out_why[SKEIN_WHY_BYTES])
+open_tls(struct skein_http_server *server, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     static const char *const protocols[] = {"h2", "http/1.1", "http/1.0"};
     struct skein_tls_options options = *server->options.tls;
-    struct skein_tls_error error = {0};
+    char why[SKEIN_WHY_BYTES_MAX] = "";
     options.protocols = server->options.http2 ? protocols : protocols + 1;
     options.protocol_count = server->options.http2 ? 3 : 2;
-    int rc = skein_tls_open(&server->tls, &options, &error);
+    int rc = skein_tls_open_why(&server->tls, &options, why);
     if (rc < 0)
-        snprintf(out_why, SKEIN_WHY_BYTES, "%.255s", error.text);
+        snprintf(out_why, SKEIN_WHY_BYTES_MAX, "%.255s", why);
     return rc;
 }
 
@@ -223,15 +223,16 @@ http_server_options_complete(const struct skein_http_server_options *options)
 int
 skein_http_server_start(struct skein_http_server **out_server,
                         const struct skein_http_server_options *options,
-                        char out_why[SKEIN_WHY_BYTES])
+                        char out_why[SKEIN_WHY_BYTES_MAX])
 {
+    OPTIONS_CHECK(http_server_options, options, out_why);
     const struct skein_http_server_options own = http_server_options_complete(options);
     options = &own;
-    char unwanted[SKEIN_WHY_BYTES];
+    char unwanted[SKEIN_WHY_BYTES_MAX];
     char *why = out_why ? out_why : unwanted;
     const char *fault = fault_of(options);
     if (fault) {
-        snprintf(why, SKEIN_WHY_BYTES, "%s", fault);
+        snprintf(why, SKEIN_WHY_BYTES_MAX, "%s", fault);
         return -SKEIN_EINVALID;
     }
     struct skein_http_server *server = mem_zalloc(sizeof(*server));
@@ -248,9 +249,9 @@ skein_http_server_start(struct skein_http_server **out_server,
     skein_waitq_init(&server->reloader.wake);
     int rc = options->tls ? open_tls(server, why) : 0;
     if (rc == 0 && (rc = on_shards(server, front_open, 0)) < 0)
-        snprintf(why, SKEIN_WHY_BYTES, "cannot start on all shards: %s", skein_error_text(rc));
+        snprintf(why, SKEIN_WHY_BYTES_MAX, "cannot start on all shards: %s", skein_error_text(rc));
     if (rc == 0 && (rc = http_start_reloading(server)) < 0)
-        snprintf(why, SKEIN_WHY_BYTES, "cannot start a fiber: %s", skein_error_text(rc));
+        snprintf(why, SKEIN_WHY_BYTES_MAX, "cannot start a fiber: %s", skein_error_text(rc));
     if (rc == 0 && options->listen)
         rc = http_listen(server, why);
     if (rc < 0) {

@@ -56,7 +56,8 @@ void http_count_failed_login(struct skein_http_exchange *x, uint32_t count_max);
 
 /* ---- listen.c ---- */
 
-int http_listen(struct skein_http_server *server, char out_why[SKEIN_WHY_BYTES]) SKEIN_MUST_CHECK;
+int http_listen(struct skein_http_server *server,
+                char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 /* http_reserve_descriptors - give a server on one shard its reserve, until it stops accepting. */
 void http_reserve_descriptors(struct skein_http_server *server);
 void http_stop_accepting(struct skein_http_server *server);

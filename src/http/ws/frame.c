@@ -27,7 +27,7 @@ ws_mask(uint8_t *to, const uint8_t *from, size_t count, const uint8_t mask[4], u
 static struct bytes
 make_frame(uint8_t first, const void *data, size_t count, const uint8_t *mask)
 {
-    struct bytes_buf *buf = bytes_try_new(WS_HEADER_BYTES_MAX + count);
+    struct skein_bytes_buf *buf = bytes_try_new(WS_HEADER_BYTES_MAX + count);
     if (!buf)
         return (struct bytes){0};
     uint8_t *payload = buf->data + WS_HEADER_BYTES_MAX;

@@ -11,6 +11,7 @@
 #include "base/usage.h"
 #include "base/wire.h"
 #include "core/failure.h"
+#include "http/client/client.h"
 #include "http/server/server.h"
 #include "http/ws/conn.h"
 #include "http/ws/deflate.h"
@@ -135,6 +136,7 @@ skein_ws_accept(struct skein_http_exchange *x, const struct skein_ws_options *op
                 struct skein_ws **out_ws)
 {
     OBJECT_CHECK(x);
+    OPTIONS_CHECK(ws_options, options, NULL);
     const struct skein_ws_options own = ws_options_complete(options);
     options = &own;
     struct ws_agreement agreement = {.is_client = false};
@@ -232,6 +234,7 @@ skein_ws_connect(struct skein_http_client *client, const struct skein_http_reque
                  uint64_t deadline_ns)
 {
     OBJECT_CHECK(client);
+    OPTIONS_CHECK(ws_options, options, NULL);
     const struct skein_ws_options own = ws_options_complete(options);
     options = &own;
     struct ws_agreement agreement = {.is_client = true};
@@ -243,7 +246,8 @@ skein_ws_connect(struct skein_http_client *client, const struct skein_http_reque
         *out_status = 0;
     if (strncasecmp(request->url, "ws://", 5) != 0 && strncasecmp(request->url, "wss://", 6) != 0) {
         if (request->out_why)
-            snprintf(request->out_why, SKEIN_WHY_BYTES, "the URL must begin with ws:// or wss://");
+            snprintf(request->out_why, HTTP_REQUEST_WHY_BYTES,
+                     "the URL must begin with ws:// or wss://");
         return failure_of(-SKEIN_EINVALID, 0, "the URL of a WebSocket");
     }
     skein_entropy(nonce, sizeof(nonce));
@@ -260,7 +264,7 @@ skein_ws_connect(struct skein_http_client *client, const struct skein_http_reque
     else if ((rc = skein_http_upgrade(x, &stream, deadline_ns)) == 0)
         *out_ws = ws_open(stream, options, &agreement);
     if (rc < 0 && request->out_why)
-        snprintf(request->out_why, SKEIN_WHY_BYTES,
+        snprintf(request->out_why, HTTP_REQUEST_WHY_BYTES,
                  "the answer, with status %d, is not the WebSocket handshake that was asked for",
                  skein_http_status(x));
     int status = skein_http_status(x);

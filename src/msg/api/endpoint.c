@@ -5,6 +5,7 @@
 
 #include "base/callback.h"
 #include "base/mem.h"
+#include "base/options.h"
 #include "base/usage.h"
 #include "core/backoff.h"
 #include "msg/dialect.h"
@@ -66,7 +67,7 @@ shortage_text(int error)
 static void
 report_shortage(struct msg_endpoint *endpoint, const char *action, int error)
 {
-    char why[SKEIN_MSG_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     snprintf(why, sizeof(why), "cannot %s: %s", action, shortage_text(error));
     report_failure(endpoint, "", error, why);
 }
@@ -168,6 +169,7 @@ choose_dialects(struct msg_endpoint *endpoint, char *out_why)
     unsigned mask = options->dialect_mask ? options->dialect_mask : ALL_DIALECTS;
     if (!listens)
         mask = 1u << options->dialect;
+    OPTIONS_CHECK(msg_zmtp_options, &options->zmtp, out_why);
     if (options->zmtp.mechanism != SKEIN_MSG_ZMTP_NULL && !(mask &= 1u << SKEIN_MSG_DIALECT_ZMTP))
         return msg_explain(-SKEIN_EINVALID, out_why, "PLAIN and CURVE need the zmtp dialect");
     if (!msg_zmtp_supports(pattern) && !(mask &= ~(1u << SKEIN_MSG_DIALECT_ZMTP)))
@@ -349,7 +351,7 @@ endpoint_open(struct skein_msg_socket *socket, const char *url,
               const struct skein_msg_endpoint_options *options, bool listens, char *out_why)
 {
     struct msg_endpoint *endpoint = endpoint_new(socket, options, listens);
-    char why[SKEIN_MSG_WHY_BYTES] = "";
+    char why[SKEIN_WHY_BYTES_MAX] = "";
     int rc = socket->closing ? -SKEIN_ECLOSED : choose_transport(endpoint, url, why);
     if (rc == 0)
         rc = msg_zmtp_check(&endpoint->options.zmtp, listens, why);
@@ -383,20 +385,22 @@ endpoint_open(struct skein_msg_socket *socket, const char *url,
 int
 skein_msg_listen(struct skein_msg_socket *socket, const char *url,
                  const struct skein_msg_endpoint_options *options,
-                 char out_why[SKEIN_MSG_WHY_BYTES])
+                 char out_why[SKEIN_WHY_BYTES_MAX])
 {
     OBJECT_CHECK(socket);
     OWNER_CHECK(socket->shard);
+    OPTIONS_CHECK(msg_endpoint_options, options, out_why);
     return endpoint_open(socket, url, options, true, out_why);
 }
 
 int
 skein_msg_connect(struct skein_msg_socket *socket, const char *url,
                   const struct skein_msg_endpoint_options *options,
-                  char out_why[SKEIN_MSG_WHY_BYTES])
+                  char out_why[SKEIN_WHY_BYTES_MAX])
 {
     OBJECT_CHECK(socket);
     OWNER_CHECK(socket->shard);
+    OPTIONS_CHECK(msg_endpoint_options, options, out_why);
     return endpoint_open(socket, url, options, false, out_why);
 }
 

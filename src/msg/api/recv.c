@@ -118,7 +118,8 @@ msg_parts_open(struct skein_msg *message, size_t count)
 }
 
 void
-msg_parts_add(struct skein_msg *message, struct bytes_buf *buf, const uint8_t *data, size_t count)
+msg_parts_add(struct skein_msg *message, struct skein_bytes_buf *buf, const uint8_t *data,
+              size_t count)
 {
     struct skein_bytes *parts = (struct skein_bytes *)(uintptr_t)message->parts;
     parts[message->part_count++] = msg_view(buf, data, count);

@@ -7,11 +7,13 @@
 #include <stdio.h>
 
 #include "base/mem.h"
+#include "base/options.h"
 #include "core/sched/internal.h"
 #include "msg/pattern.h"
 #include "msg/stats.h"
 #include "msg/transport/inproc.h"
 #include "skein/dns.h"
+#include "skein/unstable/shard.h"
 
 #define KIB ((size_t)1 << 10)
 #define MIB ((size_t)1 << 20)
@@ -75,7 +77,7 @@ msg_explain(int error, char *out_why, const char *format, ...)
         return error;
     va_list arguments;
     va_start(arguments, format);
-    vsnprintf(out_why, SKEIN_MSG_WHY_BYTES, format, arguments);
+    vsnprintf(out_why, SKEIN_WHY_BYTES_MAX, format, arguments);
     va_end(arguments);
     return error;
 }
@@ -271,8 +273,9 @@ init_containers(struct skein_msg_socket *socket)
 
 int
 skein_msg_open(struct skein_msg_socket **out_socket, enum skein_msg_pattern pattern,
-               const struct skein_msg_options *options, char out_why[SKEIN_MSG_WHY_BYTES])
+               const struct skein_msg_options *options, char out_why[SKEIN_WHY_BYTES_MAX])
 {
+    OPTIONS_CHECK(msg_options, options, out_why);
     struct skein_shard *shard = skein_shard_current();
     if (!shard)
         return msg_explain(-SKEIN_EINVALID, out_why,
@@ -318,7 +321,7 @@ skein_msg_open(struct skein_msg_socket **out_socket, enum skein_msg_pattern patt
 
 int
 skein_msg_set(struct skein_msg_socket *socket, enum skein_msg_option_name name, uint64_t value,
-              char out_why[SKEIN_MSG_WHY_BYTES])
+              char out_why[SKEIN_WHY_BYTES_MAX])
 {
     OBJECT_CHECK(socket);
     OWNER_CHECK(socket->shard);

@@ -40,7 +40,7 @@ bad_options(void *arg)
         {.request_count_max = UINT32_MAX}};
     struct skein_msg_socket *socket = NULL;
     for (size_t i = 0; i < BASE_COUNT_OF(cases); i++) {
-        char why[SKEIN_MSG_WHY_BYTES] = "";
+        char why[SKEIN_WHY_BYTES_MAX] = "";
         MUST_BE(skein_msg_open(&socket, SKEIN_MSG_REQ, &cases[i], why), -SKEIN_EINVALID);
         MUST(why[0]);
     }
@@ -278,7 +278,7 @@ static bool
 metrics_contain(const char *line)
 {
     static struct text text;
-    struct skein_snapshot *snapshot = skein_snapshot_open();
+    struct skein_snapshot *snapshot = skein_metrics_snapshot_open();
     text.count = 0;
     MUST_BE(skein_metrics_gather(snapshot, msg_test_soon()), 0);
     MUST_BE(skein_snapshot_write(snapshot, SKEIN_FORMAT_PROMETHEUS, 0, collect, &text), 0);

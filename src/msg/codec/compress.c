@@ -128,7 +128,7 @@ first_room(unsigned kind, const uint8_t *data, size_t count, size_t bytes_max)
 
 /* Budgets count a message by its size, so the unused end of the buffer is given back. */
 static int
-finish(struct bytes_buf *buf, ssize_t result, struct skein_bytes *out_bytes)
+finish(struct skein_bytes_buf *buf, ssize_t result, struct skein_bytes *out_bytes)
 {
     if (result < 0) {
         mem_free(buf);
@@ -151,7 +151,7 @@ compress_encode(unsigned kind, int level, const void *data, size_t count,
     if (count <= LZ4_HEADER_BYTES || count > PAYLOAD_BYTES_MAX)
         return -SKEIN_ETOOBIG;
     size_t room = kind == COMPRESS_SNAPPY ? snappy_max_compressed_length(count) : count;
-    struct bytes_buf *buf = bytes_try_new(room);
+    struct skein_bytes_buf *buf = bytes_try_new(room);
     if (!buf)
         return -SKEIN_ENOMEM;
     ssize_t n = encode(kind, level, data, count, buf->data, room);
@@ -175,7 +175,7 @@ compress_decode(unsigned kind, const void *data, size_t count, size_t bytes_max,
         return (int)first;
     /* Each retry has four times the room, so all of them cost less than twice the last. */
     for (size_t room = (size_t)first;; room = room < bytes_max / 4 ? room * 4 : bytes_max) {
-        struct bytes_buf *buf = bytes_try_new(room);
+        struct skein_bytes_buf *buf = bytes_try_new(room);
         if (!buf)
             return -SKEIN_ENOMEM;
         ssize_t n = decode(kind, data, count, buf->data, room);

@@ -32,7 +32,7 @@ static void
 refuse_filter(struct msg_peer *peer, int error, struct skein_bytes filter)
 {
     const struct msg_settings *settings = &peer->socket->settings;
-    char why[SKEIN_MSG_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     if (error == -EACCES) {
         msg_refuse_subscription(peer, REFUSAL_DENIED, filter, "authorize denied it");
         return;

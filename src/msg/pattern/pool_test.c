@@ -62,7 +62,7 @@ worker_main(void *arg)
 static void
 refuses_wrong_patterns(void)
 {
-    char why[SKEIN_MSG_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     struct skein_msg_socket *pull = msg_test_open(SKEIN_MSG_PULL, NULL);
     struct skein_msg_socket *push = msg_test_open(SKEIN_MSG_PUSH, NULL);
     MUST_BE(skein_msg_set(pull, SKEIN_MSG_PEER_OUTSTANDING_MAX, 1, why), -SKEIN_EINVALID);
@@ -284,7 +284,7 @@ thread_main(void *arg)
         if (rc == -SKEIN_EEOF)
             return NULL;
         MUST_BE(rc, 0);
-        skein_msgt_free(job);
+        skein_msgt_release(job);
         worker->count++;
     }
 }
@@ -318,7 +318,7 @@ in_threads(void **state)
         MUST_BE(skein_msgt_close(workers[i].socket), 0);
     }
     MUST_BE(workers[0].count + workers[1].count, COUNT);
-    skein_msgt_free(held);
+    skein_msgt_release(held);
     MUST_BE(skein_msgt_close(hung), 0);
     MUST_BE(skein_msgt_close(push), 0);
 }

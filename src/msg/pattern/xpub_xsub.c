@@ -138,7 +138,7 @@ msg_xpub_on_peer_end(struct msg_peer *peer)
 struct upstream_refusal {
     enum msg_refusal reason;
     size_t prefix_bytes;
-    char why[SKEIN_MSG_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
 };
 
 static void

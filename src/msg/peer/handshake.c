@@ -13,7 +13,7 @@ open_stream(struct msg_peer *peer, uint64_t deadline_ns)
 {
     struct msg_endpoint *endpoint = peer->endpoint;
     const struct skein_msg_transport *transport = endpoint->options.transport;
-    char why[SKEIN_MSG_WHY_BYTES] = "";
+    char why[SKEIN_WHY_BYTES_MAX] = "";
     struct skein_endpoint remote;
     int rc = 0;
     if (!endpoint->place.listens) {

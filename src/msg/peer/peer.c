@@ -300,7 +300,7 @@ msg_peer_fail(struct msg_peer *peer, int error, const char *format, ...)
     /* A connection's fiber is cancelled from outside only when its endpoint closes. */
     peer->error = error == -SKEIN_ECANCELED ? -SKEIN_ECLOSED : error;
     if (format) {
-        char why[SKEIN_MSG_WHY_BYTES];
+        char why[SKEIN_WHY_BYTES_MAX];
         va_list arguments;
         va_start(arguments, format);
         vsnprintf(why, sizeof(why), format, arguments);

@@ -56,7 +56,7 @@ static bool
 report(struct msg_peer *peer, const char *verb, enum msg_refusal reason,
        const struct skein_bytes *filter, const char *why)
 {
-    char text[2 * SKEIN_MSG_WHY_BYTES], quoted[QUOTED_FILTER_BYTES];
+    char text[MSG_ERROR_BYTES], quoted[QUOTED_FILTER_BYTES];
     if (filter)
         snprintf(text, sizeof(text), "%s the subscription \"%s\": %s", verb,
                  printable(*filter, quoted, sizeof(quoted)), why);

@@ -48,7 +48,7 @@ msg_stall_report(struct msg_peer *peer)
         other = ", and the peer's sends wait for this program to receive";
     bool is_shared_full =
         !has_spare(socket->stats.traffic.send_queue_bytes, socket->options.send_bytes_max / 2);
-    char why[SKEIN_MSG_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     snprintf(why, sizeof(why),
              "this %s waits for the peer to receive %" PRIu64
              " queued bytes%s; receive between sends, or raise %s",

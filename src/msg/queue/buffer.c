@@ -122,7 +122,7 @@ msg_buffer_alloc(struct msg_buffers *buffers, size_t bytes)
 
 /* **Returns** NULL if @buf belongs to someone else. */
 static struct buffer *
-buffer_of(struct bytes_buf *buf)
+buffer_of(struct skein_bytes_buf *buf)
 {
     if (!buf || buf->capacity_bytes != BYTES_OWNED)
         return NULL;
@@ -131,14 +131,14 @@ buffer_of(struct bytes_buf *buf)
 }
 
 bool
-msg_buffer_is_shared(struct bytes_buf *buf)
+msg_buffer_is_shared(struct skein_bytes_buf *buf)
 {
     struct buffer *buffer = buffer_of(buf);
     return buf->refs > 1 || (buffer && is_lent(buffer));
 }
 
 bool
-msg_buffer_is_borrowed(struct bytes_buf *buf)
+msg_buffer_is_borrowed(struct skein_bytes_buf *buf)
 {
     return buf->capacity_bytes == BYTES_OWNED && !buffer_of(buf);
 }
@@ -153,7 +153,7 @@ msg_may_share(const struct skein_msg *message, struct skein_bytes part)
 }
 
 struct msg_loan *
-msg_loan_open(struct bytes_buf *buf, size_t used_bytes)
+msg_loan_open(struct skein_bytes_buf *buf, size_t used_bytes)
 {
     struct buffer *buffer = buffer_of(buf);
     if (!buffer || (buffer->bytes > LOAN_WASTE_BYTES_MAX && buffer->bytes / 4 > used_bytes))

@@ -31,19 +31,19 @@ struct msg_loan;
 
 /* msg_loan_open - lend @buf, on its shard. **Returns** NULL if that is not one
  * of these buffers, or if it is much larger than @used_bytes. */
-struct msg_loan *msg_loan_open(struct bytes_buf *buf, size_t used_bytes);
+struct msg_loan *msg_loan_open(struct skein_bytes_buf *buf, size_t used_bytes);
 /* msg_loan_release - on any thread. */
 void msg_loan_release(void *loan);
 
 /* msg_buffer_is_shared - whether anyone but the caller may still read @buf. */
-bool msg_buffer_is_shared(struct bytes_buf *buf);
+bool msg_buffer_is_shared(struct skein_bytes_buf *buf);
 
 /* msg_buffer_is_borrowed - whether @buf has an owner who waits to get it back. */
-bool msg_buffer_is_borrowed(struct bytes_buf *buf);
+bool msg_buffer_is_borrowed(struct skein_bytes_buf *buf);
 
 /* msg_view - a new reference to @count bytes at @data, which lie in @buf. */
 static inline struct skein_bytes
-msg_view(struct bytes_buf *buf, const uint8_t *data, size_t count)
+msg_view(struct skein_bytes_buf *buf, const uint8_t *data, size_t count)
 {
     buf->refs++;
     return (struct skein_bytes){.buf = buf, .data = data, .count = count};
@@ -53,7 +53,7 @@ msg_view(struct bytes_buf *buf, const uint8_t *data, size_t count)
 static inline void
 msg_unref(struct skein_bytes *bytes)
 {
-    struct bytes_buf *buf = bytes->buf;
+    struct skein_bytes_buf *buf = bytes->buf;
     if (!buf)
         return;
     if (buf->refs == 1) {

@@ -27,7 +27,7 @@ struct background {
     bool started; /* `runtime`, or `failure` and `why`, are set */
     struct skein_runtime *runtime;
     int failure;
-    char why[SKEIN_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     struct skein_waitq stop;
     atomic_bool has_callbacks;
     /* The time of the unanswered probe; 0 once the thread has answered. */
@@ -111,11 +111,11 @@ thread_main(void *arg)
 }
 
 static int
-start(struct background *background, char out_why[SKEIN_WHY_BYTES])
+start(struct background *background, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     int rc = thread_start(&background->thread, thread_main, background);
     if (rc < 0) {
-        snprintf(out_why, SKEIN_WHY_BYTES, "cannot start a thread: %s", skein_error_text(rc));
+        snprintf(out_why, SKEIN_WHY_BYTES_MAX, "cannot start a thread: %s", skein_error_text(rc));
         return rc;
     }
     pthread_mutex_lock(&background->start_lock);
@@ -124,7 +124,7 @@ start(struct background *background, char out_why[SKEIN_WHY_BYTES])
     pthread_mutex_unlock(&background->start_lock);
     if (background->failure < 0) {
         pthread_join(background->thread, NULL);
-        memcpy(out_why, background->why, SKEIN_WHY_BYTES);
+        memcpy(out_why, background->why, SKEIN_WHY_BYTES_MAX);
     }
     return background->failure;
 }
@@ -141,7 +141,7 @@ discard(void)
 }
 
 int
-background_acquire(struct background **out_background, char out_why[SKEIN_WHY_BYTES])
+background_acquire(struct background **out_background, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     static pthread_once_t once = PTHREAD_ONCE_INIT;
     pthread_once(&once, watch_forks);

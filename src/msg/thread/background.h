@@ -12,7 +12,7 @@ struct background;
 
 /* background_acquire - take a reference. The first reference starts the thread. */
 int background_acquire(struct background **out_background,
-                       char out_why[SKEIN_WHY_BYTES]) SKEIN_MUST_CHECK;
+                       char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 
 /* background_leave - stop using the thread. The last user stops and joins it. Afterwards only
  * background_inherited, background_note_callback and background_release may be called. */

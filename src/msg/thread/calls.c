@@ -4,9 +4,11 @@
 #include <errno.h>
 #include <stdio.h>
 
+#include "base/options.h"
 #include "base/usage.h"
 #include "msg/socket.h"
 #include "msg/thread/socket.h"
+#include "net/tls/open.h"
 #include "skein/tls.h"
 
 struct call {
@@ -56,32 +58,34 @@ static int
 add_endpoint(struct skein_msgt *socket, int (*fn)(struct skein_msg_socket *, void *),
              const char *url, const struct skein_msg_endpoint_options *options, char *out_why)
 {
-    char why[SKEIN_MSG_WHY_BYTES] = "";
+    char why[SKEIN_WHY_BYTES_MAX] = "";
     /* Transport options count too, because the TLS options may have a callback. */
     if (options && (options->hook.run || options->zmtp.admit || options->transport_options))
         background_note_callback(socket->background);
     int rc = skein_msgt_call(socket, fn,
                              &(struct arguments){.data = url, .options = options, .out = why});
     if (rc < 0 && out_why)
-        snprintf(out_why, SKEIN_MSG_WHY_BYTES, "%s", why[0] ? why : skein_error_text(rc));
+        snprintf(out_why, SKEIN_WHY_BYTES_MAX, "%s", why[0] ? why : skein_error_text(rc));
     return rc;
 }
 
 int
 skein_msgt_listen(struct skein_msgt *socket, const char *url,
                   const struct skein_msg_endpoint_options *options,
-                  char out_why[SKEIN_MSG_WHY_BYTES])
+                  char out_why[SKEIN_WHY_BYTES_MAX])
 {
     OBJECT_CHECK(socket);
+    OPTIONS_CHECK(msg_endpoint_options, options, out_why);
     return add_endpoint(socket, do_listen, url, options, out_why);
 }
 
 int
 skein_msgt_connect(struct skein_msgt *socket, const char *url,
                    const struct skein_msg_endpoint_options *options,
-                   char out_why[SKEIN_MSG_WHY_BYTES])
+                   char out_why[SKEIN_WHY_BYTES_MAX])
 {
     OBJECT_CHECK(socket);
+    OPTIONS_CHECK(msg_endpoint_options, options, out_why);
     return add_endpoint(socket, do_connect, url, options, out_why);
 }
 
@@ -144,7 +148,7 @@ static int
 do_tls_open(struct skein_msg_socket *core, void *arg)
 {
     struct tls_arguments *a = arg;
-    return skein_tls_open(a->out_tls, a->options, a->out_error);
+    return tls_open(a->out_tls, a->options, a->out_error);
 }
 
 int
@@ -310,7 +314,7 @@ do_set(struct skein_msg_socket *core, void *arg)
 
 int
 skein_msgt_set(struct skein_msgt *socket, enum skein_msg_option_name name, uint64_t value,
-               char out_why[SKEIN_MSG_WHY_BYTES])
+               char out_why[SKEIN_WHY_BYTES_MAX])
 {
     OBJECT_CHECK(socket);
     return skein_msgt_call(socket, do_set, &(struct setting){name, value, out_why});
@@ -331,12 +335,12 @@ skein_msgt_stats_read(struct skein_msgt *socket, struct skein_msg_stats *out_sta
 }
 
 const char *
-skein_msgt_last_error(struct skein_msgt *socket, char out_text[SKEIN_MSG_WHY_BYTES])
+skein_msgt_last_error(struct skein_msgt *socket, char out_text[256])
 {
     OBJECT_CHECK(socket);
     out_text[0] = '\0';
     if (msgt_enter_anyway(socket)) {
-        memcpy(out_text, socket->last_error, SKEIN_MSG_WHY_BYTES);
+        memcpy(out_text, socket->last_error, sizeof(socket->last_error));
         msgt_leave(socket);
     }
     return out_text;

@@ -224,7 +224,7 @@ push_with_loans(struct handoff *queue, const struct skein_msg *message)
         mem_zalloc(sizeof(*loans) + count * (sizeof(struct msg_loan *) + sizeof(bool)));
     bool *lent = (bool *)(loans->items + count);
     for (size_t first = 0, end = 0; first < count; first = end) {
-        struct bytes_buf *buf = msg_part_at(message, first).buf;
+        struct skein_bytes_buf *buf = msg_part_at(message, first).buf;
         size_t bytes = 0;
         for (; end < count && msg_part_at(message, end).buf == buf; end++)
             bytes += msg_part_at(message, end).count;
@@ -250,7 +250,7 @@ handoff_push_received(struct handoff *queue, const struct skein_msg *message)
 }
 
 static void
-set_buf(struct skein_msg *message, struct bytes_buf *buf)
+set_buf(struct skein_msg *message, struct skein_bytes_buf *buf)
 {
     struct skein_bytes *parts = (struct skein_bytes *)(uintptr_t)message->parts;
     message->body.buf = buf;

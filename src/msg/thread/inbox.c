@@ -24,7 +24,7 @@ msgt_copy_out(const struct skein_msg *message)
 }
 
 void
-skein_msgt_free(struct skein_msg *message)
+skein_msgt_release(struct skein_msg *message)
 {
     if (!message)
         return;
@@ -32,12 +32,6 @@ skein_msgt_free(struct skein_msg *message)
     if (record->held)
         msg_held_unref(record->held);
     handoff_release(record);
-}
-
-void
-skein_msgt_release(struct skein_msg *message)
-{
-    skein_msgt_free(message);
 }
 
 size_t

@@ -9,6 +9,7 @@
 #include "msg/codec/frame.h"
 #include "msg/thread/condition.h"
 #include "skein/msg_thread.h"
+#include "skein/unstable/msg_thread.h"
 
 #define EVENT_BACKLOG_MAX 65536
 

@@ -6,6 +6,7 @@
 #include "base/usage.h"
 #include "msg/pattern.h"
 #include "msg/thread/socket.h"
+#include "skein/unstable/msg_thread.h"
 
 struct exchange {
     const struct skein_msg *request;
@@ -132,7 +133,7 @@ skein_msgt_request_end(struct skein_msgt_pending *pending)
         return;
     msgt_job_end(&pending->job);
     msgt_leave(pending->job.socket);
-    skein_msgt_free(pending->exchange.reply);
+    skein_msgt_release(pending->exchange.reply);
     handoff_release(pending->exchange.record);
     OBJECT_CLOSE(pending);
     mem_free(pending);

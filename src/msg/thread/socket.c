@@ -6,10 +6,12 @@
 #include <stdio.h>
 
 #include "base/mem.h"
+#include "base/options.h"
 #include "obs/log.h"
 #include "core/backend.h"
 #include "base/usage.h"
 #include "msg/socket.h"
+#include "skein/unstable/msg_thread.h"
 
 static bool
 is_simulated(void)
@@ -196,9 +198,10 @@ socket_free(struct skein_msgt *socket)
 
 int
 skein_msgt_open(struct skein_msgt **out_socket, enum skein_msg_pattern pattern,
-                const struct skein_msg_options *options, char out_why[SKEIN_MSG_WHY_BYTES])
+                const struct skein_msg_options *options, char out_why[SKEIN_WHY_BYTES_MAX])
 {
-    char why[SKEIN_MSG_WHY_BYTES] = "";
+    OPTIONS_CHECK(msg_options, options, out_why);
+    char why[SKEIN_WHY_BYTES_MAX] = "";
     struct skein_msgt *socket = NULL;
     int rc = -SKEIN_EINVALID;
     if (is_simulated()) {
@@ -217,7 +220,7 @@ skein_msgt_open(struct skein_msgt **out_socket, enum skein_msg_pattern pattern,
             socket_free(socket);
     }
     if (rc < 0 && out_why)
-        snprintf(out_why, SKEIN_MSG_WHY_BYTES, "%s", why[0] ? why : skein_error_text(rc));
+        snprintf(out_why, SKEIN_WHY_BYTES_MAX, "%s", why[0] ? why : skein_error_text(rc));
     *out_socket = rc < 0 ? NULL : socket;
     return rc;
 }

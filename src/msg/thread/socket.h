@@ -97,7 +97,7 @@ struct skein_msgt {
     bool closing;
     /* The socket has closed its poll descriptors, and may have outlived the background thread. */
     bool retired;
-    char last_error[SKEIN_MSG_WHY_BYTES]; /* a copy, which can be read while a callback runs */
+    char last_error[256]; /* a copy, which can be read while a callback runs */
     struct msgt_closing close;
 
     /* Only the shard uses the remaining fields. */
@@ -168,7 +168,7 @@ void msgt_inbox_on_poll(struct skein_msgt *socket);
  * with the lock. **Returns** false if all messages have expired. */
 bool msgt_inbox_claim(struct skein_msgt *socket);
 
-/* msgt_copy_out - copy a received message into the form that skein_msgt_free frees. **Returns**
+/* msgt_copy_out - copy a received message into the form that skein_msgt_release frees. **Returns**
  * NULL without memory. */
 struct skein_msg *msgt_copy_out(const struct skein_msg *message);
 

@@ -16,7 +16,7 @@ static const uint8_t ipv4_prefix[12] = {[10] = 0xff, 0xff};
 
 int
 skein_msg_address_split(const char *address, char out_host[SKEIN_MSG_URL_BYTES], uint16_t *out_port,
-                        char out_why[SKEIN_MSG_WHY_BYTES])
+                        char out_why[SKEIN_WHY_BYTES_MAX])
 {
     const char *colon = strrchr(address, ':');
     if (!colon || strchr(colon, ']'))
@@ -82,7 +82,7 @@ msg_address_resolver(struct skein_msg_socket *socket, struct skein_dns **out_dns
     if (!socket->options.dns && !socket->own_dns) {
         const struct skein_dns_options options = SKEIN_DNS_OPTIONS_INIT;
         struct skein_dns *dns;
-        int rc = skein_dns_open(&dns, &options);
+        int rc = skein_dns_open_why(&dns, &options, NULL);
         if (rc < 0)
             return rc;
         if (socket->own_dns) /* another endpoint was faster */
@@ -176,7 +176,7 @@ msg_address_resolve_in(const struct skein_msg_place *place, enum skein_dns_famil
 
 int
 skein_msg_address_resolve(const struct skein_msg_place *place, struct skein_addr *out_addr,
-                          char out_why[SKEIN_MSG_WHY_BYTES], uint64_t deadline_ns)
+                          char out_why[SKEIN_WHY_BYTES_MAX], uint64_t deadline_ns)
 {
     struct skein_dns_addresses found = {0};
     int rc = msg_address_resolve_in(place, SKEIN_DNS_ANY, &found, out_why, deadline_ns);

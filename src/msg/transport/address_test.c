@@ -34,7 +34,7 @@ all_cases(void *arg)
     for (size_t i = 0; i < BASE_COUNT_OF(bad); i++)
         MUST_BE(skein_msg_connect(socket, bad[i], NULL, NULL), -SKEIN_EINVALID);
     bool has_ipv6 = skein_msg_listen(socket, "tcp://[::1]:0", NULL, NULL) >= 0;
-    char why[SKEIN_MSG_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     MUST_BE(skein_msg_listen(socket, "tcp://[fe80::1]:0", NULL, why), -SKEIN_EINVALID);
     MUST(strstr(why, "needs its interface"));
     MUST_BE(skein_msg_listen(socket, "tcp://[fe80::1%no-such]:0", NULL, why), -SKEIN_EINVALID);

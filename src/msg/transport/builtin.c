@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "base/options.h"
 #include "core/process/plugin.h"
 #include "obs/log.h"
 
@@ -26,7 +27,7 @@ static const struct skein_msg_transport *
 find_websocket(bool secure)
 {
     static struct plugin plugin = PLUGIN("msg-ws", msg_websocket_transports);
-    char why[256];
+    char why[SKEIN_WHY_BYTES_MAX];
     const struct skein_msg_transport *const *table = plugin_load(&plugin, why, sizeof(why));
     if (!table)
         obs_log(OBS_ERROR, "msg", "WebSocket is not available", "fix=\"%s\"", why);
@@ -70,6 +71,7 @@ is_scheme(const char *text)
 int
 skein_msg_transport_register(const struct skein_msg_transport *transport)
 {
+    OPTIONS_CHECK(msg_transport, transport, NULL);
     if (!transport || !is_scheme(transport->scheme) ||
         (!transport->connect && !transport->listen) ||
         (transport->listen && (!transport->accept || !transport->close)))

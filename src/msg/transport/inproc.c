@@ -73,14 +73,14 @@ ask(unsigned shard, struct query *query, uint64_t deadline_ns)
 }
 
 static int
-inproc_check(const struct skein_msg_place *place, char out_why[SKEIN_MSG_WHY_BYTES])
+inproc_check(const struct skein_msg_place *place, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     return place->address[0] ? 0 : msg_explain(-SKEIN_EINVALID, out_why, "the name is empty");
 }
 
 static int
 inproc_connect(const struct skein_msg_place *place, struct skein_stream **out_stream,
-               char out_why[SKEIN_MSG_WHY_BYTES], uint64_t deadline_ns)
+               char out_why[SKEIN_WHY_BYTES_MAX], uint64_t deadline_ns)
 {
     for (unsigned i = 0; i < skein_shard_count() && !skein_cancelled(); i++) {
         unsigned shard = (skein_shard_index() + i) % skein_shard_count();
@@ -125,7 +125,7 @@ inproc_close(void *arg)
 /* The name is taken here before the other shards are asked, so two shards never both get it. */
 static int
 inproc_listen(const struct skein_msg_place *place, void **out_listener,
-              char out_address[SKEIN_MSG_URL_BYTES], char out_why[SKEIN_MSG_WHY_BYTES])
+              char out_address[SKEIN_MSG_URL_BYTES], char out_why[SKEIN_WHY_BYTES_MAX])
 {
     struct query query = {.name = place->address};
     if (answer(&query) == 0)

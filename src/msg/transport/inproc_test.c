@@ -140,7 +140,7 @@ static void
 stalled_peers_hold_no_credits(void **state)
 {
     struct skein_runtime_options options = {.shard_count = 2, .call_count_max = CALL_COUNT_MAX};
-    char why[SKEIN_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     int result = -1;
     assert_int_equal(skein_runtime_run(&options, stall_subscribers, NULL, &result, why), 0);
     assert_int_equal(result, 0);
@@ -158,7 +158,7 @@ static void
 run_cases(void **state)
 {
     struct skein_runtime_options options = {.shard_count = 2};
-    char why[SKEIN_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     int result = -1;
     assert_int_equal(skein_runtime_run(&options, both_shards, NULL, &result, why), 0);
     assert_int_equal(result, 0);

@@ -19,7 +19,7 @@ struct dialer {
     struct skein_stream *stream;
     bool has_tried; /* an address, so the name has resolved */
     int error;
-    char why[SKEIN_MSG_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
 };
 
 /* An answer explains more than silence does, and silence more than an unusable address. */
@@ -47,7 +47,7 @@ attempt(void *arg, const struct skein_addr *addr, uint64_t deadline_ns)
 {
     struct dialer *dialer = arg;
     struct skein_stream *stream = NULL;
-    char why[SKEIN_MSG_WHY_BYTES] = "";
+    char why[SKEIN_WHY_BYTES_MAX] = "";
     dialer->has_tried = true;
     int rc = dialer->ops->connect(dialer->place, addr, &stream, why, deadline_ns);
     if (rc == 0 && dialer->stream) {

@@ -7,11 +7,13 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "base/options.h"
 #include "msg/socket.h"
 #include "msg/transport/ip.h"
 #include "net/addr.h"
 #include "net/quic/admission.h"
 #include "net/quic/unacked.h"
+#include "net/tls/open.h"
 #include "net/tls/secret.h"
 #include "skein/msg_quic.h"
 
@@ -167,12 +169,12 @@ options_of(const struct skein_msg_place *place)
 }
 
 static int
-explain(int rc, const struct skein_tls_error *error, char out_why[SKEIN_MSG_WHY_BYTES])
+explain(int rc, const struct skein_tls_error *error, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     const char *text = error->failure != SKEIN_TLS_OK ? error->text
                        : rc == -EOPNOTSUPP            ? "this build has no QUIC"
                                                       : skein_error_text(rc);
-    snprintf(out_why, SKEIN_MSG_WHY_BYTES, "%.*s", SKEIN_MSG_WHY_BYTES - 1, text);
+    snprintf(out_why, SKEIN_WHY_BYTES_MAX, "%.*s", SKEIN_WHY_BYTES_MAX - 1, text);
     return rc;
 }
 
@@ -197,7 +199,7 @@ endpoint_open(struct endpoint *endpoint, const struct skein_msg_place *place,
     struct skein_msg_quic_options options = options_of(place);
     struct skein_tls_options fallback = {.self_signed_name = place->listens ? "localhost" : NULL};
     struct skein_tls *own = NULL;
-    int rc = options.quic.tls ? 0 : skein_tls_open(&own, &fallback, out_error);
+    int rc = options.quic.tls ? 0 : tls_open(&own, &fallback, out_error);
     options.quic.tls = own ? own : options.quic.tls;
     options.quic.stream_count_max = 1;
     follow_socket(&options.quic, &place->socket->options);
@@ -217,15 +219,16 @@ endpoint_open(struct endpoint *endpoint, const struct skein_msg_place *place,
         (own || tls_lasting_secret(options.quic.tls, reset_key.seed)))
         options.quic.reset_key = &reset_key;
     if (rc == 0)
-        rc = skein_quic_open(&endpoint->quic, local, &options.quic);
+        rc = skein_quic_open_why(&endpoint->quic, local, &options.quic, NULL);
     explicit_bzero(&reset_key, sizeof(reset_key));
     skein_tls_close(own);
     return rc;
 }
 
 static int
-quic_check(const struct skein_msg_place *place, char out_why[SKEIN_MSG_WHY_BYTES])
+quic_check(const struct skein_msg_place *place, char out_why[SKEIN_WHY_BYTES_MAX])
 {
+    OPTIONS_CHECK(msg_quic_options, place->options, out_why);
     struct skein_msg_place tcp = *place;
     tcp.options = NULL;
     return msg_transport_tcp.check(&tcp, out_why);
@@ -317,14 +320,14 @@ static const struct msg_ip_ops quic_ops = {connect_one, listen_one, quic_accept,
 
 static int
 quic_connect(const struct skein_msg_place *place, struct skein_stream **out_stream,
-             char out_why[SKEIN_MSG_WHY_BYTES], uint64_t deadline_ns)
+             char out_why[SKEIN_WHY_BYTES_MAX], uint64_t deadline_ns)
 {
     return msg_ip_connect(&quic_ops, SKEIN_DNS_ANY, place, out_stream, out_why, deadline_ns);
 }
 
 static int
 quic_listen(const struct skein_msg_place *place, void **out_listener,
-            char out_address[SKEIN_MSG_URL_BYTES], char out_why[SKEIN_MSG_WHY_BYTES])
+            char out_address[SKEIN_MSG_URL_BYTES], char out_why[SKEIN_WHY_BYTES_MAX])
 {
     return msg_ip_listen(&quic_ops, SKEIN_DNS_ANY, place, out_listener, out_address, out_why);
 }

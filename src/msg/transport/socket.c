@@ -151,7 +151,7 @@ socket_close(void *arg)
 /* ---- tcp, tcp4 and tcp6 ---- */
 
 static int
-check_host_and_port(const struct skein_msg_place *place, char out_why[SKEIN_MSG_WHY_BYTES])
+check_host_and_port(const struct skein_msg_place *place, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     char host[SKEIN_MSG_URL_BYTES] = "";
     uint16_t port = 0;
@@ -222,17 +222,17 @@ check_in(enum skein_dns_family family, const struct skein_msg_place *place, char
 }
 
 #define TCP_IN_FAMILY(name, family)                                                             \
-    static int name##_check(const struct skein_msg_place *place, char why[SKEIN_MSG_WHY_BYTES]) \
+    static int name##_check(const struct skein_msg_place *place, char why[SKEIN_WHY_BYTES_MAX]) \
     {                                                                                           \
         return check_in(family, place, why);                                                    \
     }                                                                                           \
     static int name##_connect(const struct skein_msg_place *place, struct skein_stream **out,   \
-                              char why[SKEIN_MSG_WHY_BYTES], uint64_t deadline_ns)              \
+                              char why[SKEIN_WHY_BYTES_MAX], uint64_t deadline_ns)              \
     {                                                                                           \
         return msg_ip_connect(&tcp_ops, family, place, out, why, deadline_ns);                  \
     }                                                                                           \
     static int name##_listen(const struct skein_msg_place *place, void **out,                   \
-                             char address[SKEIN_MSG_URL_BYTES], char why[SKEIN_MSG_WHY_BYTES])  \
+                             char address[SKEIN_MSG_URL_BYTES], char why[SKEIN_WHY_BYTES_MAX])  \
     {                                                                                           \
         return msg_ip_listen(&tcp_ops, family, place, out, address, why);                       \
     }                                                                                           \
@@ -250,7 +250,7 @@ TCP_IN_FAMILY(tcp6, SKEIN_DNS_V6);
 /* ---- ipc ---- */
 
 static int
-ipc_check(const struct skein_msg_place *place, char out_why[SKEIN_MSG_WHY_BYTES])
+ipc_check(const struct skein_msg_place *place, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     size_t count = strlen(place->address);
     if (count == 0 || count >= SKEIN_UNIX_PATH_BYTES)
@@ -269,7 +269,7 @@ ipc_endpoint(const char *path)
 
 static int
 ipc_connect(const struct skein_msg_place *place, struct skein_stream **out_stream,
-            char out_why[SKEIN_MSG_WHY_BYTES], uint64_t deadline_ns)
+            char out_why[SKEIN_WHY_BYTES_MAX], uint64_t deadline_ns)
 {
     struct skein_endpoint remote = ipc_endpoint(place->address);
     struct skein_net_options options = net_options_of(place);
@@ -278,7 +278,7 @@ ipc_connect(const struct skein_msg_place *place, struct skein_stream **out_strea
 
 static int
 ipc_listen(const struct skein_msg_place *place, void **out_listener,
-           char out_address[SKEIN_MSG_URL_BYTES], char out_why[SKEIN_MSG_WHY_BYTES])
+           char out_address[SKEIN_MSG_URL_BYTES], char out_why[SKEIN_WHY_BYTES_MAX])
 {
     if (strcmp(place->address, "*") != 0)
         return open_listener(place, ipc_endpoint(place->address), out_listener);
@@ -319,7 +319,7 @@ abstract_endpoint(const char *name, struct skein_endpoint *out_endpoint, char *o
 }
 
 static int
-abstract_check(const struct skein_msg_place *place, char out_why[SKEIN_MSG_WHY_BYTES])
+abstract_check(const struct skein_msg_place *place, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     struct skein_endpoint endpoint;
     return abstract_endpoint(place->address, &endpoint, out_why);
@@ -327,7 +327,7 @@ abstract_check(const struct skein_msg_place *place, char out_why[SKEIN_MSG_WHY_B
 
 static int
 abstract_connect(const struct skein_msg_place *place, struct skein_stream **out_stream,
-                 char out_why[SKEIN_MSG_WHY_BYTES], uint64_t deadline_ns)
+                 char out_why[SKEIN_WHY_BYTES_MAX], uint64_t deadline_ns)
 {
     struct skein_endpoint remote;
     struct skein_net_options options = net_options_of(place);
@@ -337,7 +337,7 @@ abstract_connect(const struct skein_msg_place *place, struct skein_stream **out_
 
 static int
 abstract_listen(const struct skein_msg_place *place, void **out_listener,
-                char out_address[SKEIN_MSG_URL_BYTES], char out_why[SKEIN_MSG_WHY_BYTES])
+                char out_address[SKEIN_MSG_URL_BYTES], char out_why[SKEIN_WHY_BYTES_MAX])
 {
     struct skein_endpoint local;
     int rc = abstract_endpoint(place->address, &local, out_why);

@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "base/mem.h"
+#include "base/options.h"
 #include "msg/transport/builtin.h"
 #include "skein/msg_tls.h"
 
@@ -27,18 +28,19 @@ tcp_place(const struct skein_msg_place *place)
 }
 
 static int
-explain(int rc, const struct skein_tls_error *error, char out_why[SKEIN_MSG_WHY_BYTES])
+explain(int rc, const struct skein_tls_error *error, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     if (rc < 0)
-        snprintf(out_why, SKEIN_MSG_WHY_BYTES, "%.*s", SKEIN_MSG_WHY_BYTES - 1, error->text);
+        snprintf(out_why, SKEIN_WHY_BYTES_MAX, "%.*s", SKEIN_WHY_BYTES_MAX - 1, error->text);
     return rc;
 }
 
 static int
-tls_check(const struct skein_msg_place *place, char out_why[SKEIN_MSG_WHY_BYTES])
+tls_check(const struct skein_msg_place *place, char out_why[SKEIN_WHY_BYTES_MAX])
 {
+    OPTIONS_CHECK(msg_tls_options, place->options, out_why);
     if (place->listens && !options_of(place).tls) {
-        snprintf(out_why, SKEIN_MSG_WHY_BYTES,
+        snprintf(out_why, SKEIN_WHY_BYTES_MAX,
                  "listening needs a certificate or a key; see skein/msg_tls.h");
         return -SKEIN_EINVALID;
     }
@@ -48,7 +50,7 @@ tls_check(const struct skein_msg_place *place, char out_why[SKEIN_MSG_WHY_BYTES]
 
 static int
 tls_connect(const struct skein_msg_place *place, struct skein_stream **out_stream,
-            char out_why[SKEIN_MSG_WHY_BYTES], uint64_t deadline_ns)
+            char out_why[SKEIN_WHY_BYTES_MAX], uint64_t deadline_ns)
 {
     struct skein_msg_tls_options options = options_of(place);
     struct skein_msg_place tcp = tcp_place(place);
@@ -65,7 +67,8 @@ tls_connect(const struct skein_msg_place *place, struct skein_stream **out_strea
     if (!options.server.name)
         options.server.name = host;
     if (!options.tls)
-        rc = skein_tls_open(&own, &(struct skein_tls_options)SKEIN_TLS_OPTIONS_INIT, &error);
+        rc =
+            skein_tls_open_why(&own, &(struct skein_tls_options)SKEIN_TLS_OPTIONS_INIT, error.text);
     if (rc == 0)
         rc = skein_tls_connect(own ? own : options.tls, &stream, &options.server, &error,
                                deadline_ns);
@@ -79,7 +82,7 @@ tls_connect(const struct skein_msg_place *place, struct skein_stream **out_strea
 
 static int
 tls_listen(const struct skein_msg_place *place, void **out_listener,
-           char out_address[SKEIN_MSG_URL_BYTES], char out_why[SKEIN_MSG_WHY_BYTES])
+           char out_address[SKEIN_MSG_URL_BYTES], char out_why[SKEIN_WHY_BYTES_MAX])
 {
     struct skein_msg_place tcp = tcp_place(place);
     void *inner;
@@ -100,7 +103,7 @@ tls_accept(void *arg, struct skein_stream **out_stream)
 }
 
 static int
-tls_prepare(void *arg, struct skein_stream **stream, char out_why[SKEIN_MSG_WHY_BYTES],
+tls_prepare(void *arg, struct skein_stream **stream, char out_why[SKEIN_WHY_BYTES_MAX],
             uint64_t deadline_ns)
 {
     const struct listener *listener = arg;

@@ -41,7 +41,7 @@ static const struct skein_local accepted = {NULL};
 
 static int
 lower_init(struct lower *lower, const char *scheme, const struct skein_msg_place *place,
-           char out_why[SKEIN_MSG_WHY_BYTES])
+           char out_why[SKEIN_WHY_BYTES_MAX])
 {
     size_t length = strcspn(place->address, "/");
     *lower = (struct lower){
@@ -51,12 +51,12 @@ lower_init(struct lower *lower, const char *scheme, const struct skein_msg_place
     lower->path = place->address[length] ? place->address + length : "/";
     if (lower->transport)
         return 0;
-    snprintf(out_why, SKEIN_MSG_WHY_BYTES, "this build has no TLS; use ws://");
+    snprintf(out_why, SKEIN_WHY_BYTES_MAX, "this build has no TLS; use ws://");
     return -SKEIN_EINVALID;
 }
 
 static int
-check(const char *scheme, const struct skein_msg_place *place, char out_why[SKEIN_MSG_WHY_BYTES])
+check(const char *scheme, const struct skein_msg_place *place, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     struct lower lower;
     int rc = lower_init(&lower, scheme, place, out_why);
@@ -104,7 +104,7 @@ connect_lower(void *arg, struct skein_stream **out_stream, uint64_t deadline_ns)
 
 static int
 dial(const char *scheme, const struct skein_msg_place *place, struct skein_stream **out_stream,
-     char out_why[SKEIN_MSG_WHY_BYTES], uint64_t deadline_ns)
+     char out_why[SKEIN_WHY_BYTES_MAX], uint64_t deadline_ns)
 {
     struct lower lower;
     struct skein_http_client *client;
@@ -114,7 +114,7 @@ dial(const char *scheme, const struct skein_msg_place *place, struct skein_strea
     http.arg = &lower;
     http.redirect_count_max = 0;
     int rc = lower_init(&lower, scheme, place, out_why), status = 0;
-    if (rc < 0 || (rc = skein_http_client_open(&client, &http)) < 0)
+    if (rc < 0 || (rc = skein_http_client_open_why(&client, &http, NULL)) < 0)
         return rc;
     char url[SKEIN_MSG_URL_BYTES + 8];
     snprintf(url, sizeof(url), "ws://%s", place->address);
@@ -132,7 +132,7 @@ dial(const char *scheme, const struct skein_msg_place *place, struct skein_strea
     if (rc == 0)
         *out_stream = stream_of(ws);
     else if (status != 0)
-        snprintf(out_why, SKEIN_MSG_WHY_BYTES,
+        snprintf(out_why, SKEIN_WHY_BYTES_MAX,
                  "the WebSocket handshake failed (HTTP status %d); check the path, the pattern and "
                  "the dialect",
                  status);
@@ -158,7 +158,7 @@ upgrade(struct skein_http_exchange *x, void *arg)
 
 static int
 listen_on(const char *scheme, const struct skein_msg_place *place, void **out_listener,
-          char out_address[SKEIN_MSG_URL_BYTES], char out_why[SKEIN_MSG_WHY_BYTES])
+          char out_address[SKEIN_MSG_URL_BYTES], char out_why[SKEIN_WHY_BYTES_MAX])
 {
     struct ws_listener *listener = mem_zalloc(sizeof(*listener));
     struct lower *lower = &listener->lower;
@@ -194,7 +194,7 @@ accept_one(void *arg, struct skein_stream **out_stream)
 }
 
 static int
-prepare(void *arg, struct skein_stream **stream, char out_why[SKEIN_MSG_WHY_BYTES],
+prepare(void *arg, struct skein_stream **stream, char out_why[SKEIN_WHY_BYTES_MAX],
         uint64_t deadline_ns)
 {
     struct ws_listener *listener = arg;
@@ -212,7 +212,7 @@ prepare(void *arg, struct skein_stream **stream, char out_why[SKEIN_MSG_WHY_BYTE
     *stream = ws ? stream_of(ws) : NULL;
     if (ws)
         return 0;
-    snprintf(out_why, SKEIN_MSG_WHY_BYTES,
+    snprintf(out_why, SKEIN_WHY_BYTES_MAX,
              "no WebSocket request for this path and pattern arrived");
     return skein_cancelled()               ? -SKEIN_ECANCELED
            : skein_now_ns() >= deadline_ns ? -SKEIN_ETIMEDOUT
@@ -230,17 +230,17 @@ close_listener(void *arg)
 
 /* The two schemes differ only in the transport underneath. */
 #define DEFINE_TRANSPORT(name, below)                                                           \
-    static int check_##name(const struct skein_msg_place *place, char why[SKEIN_MSG_WHY_BYTES]) \
+    static int check_##name(const struct skein_msg_place *place, char why[SKEIN_WHY_BYTES_MAX]) \
     {                                                                                           \
         return check(below, place, why);                                                        \
     }                                                                                           \
     static int dial_##name(const struct skein_msg_place *place, struct skein_stream **out,      \
-                           char why[SKEIN_MSG_WHY_BYTES], uint64_t deadline_ns)                 \
+                           char why[SKEIN_WHY_BYTES_MAX], uint64_t deadline_ns)                 \
     {                                                                                           \
         return dial(below, place, out, why, deadline_ns);                                       \
     }                                                                                           \
     static int listen_##name(const struct skein_msg_place *place, void **out,                   \
-                             char address[SKEIN_MSG_URL_BYTES], char why[SKEIN_MSG_WHY_BYTES])  \
+                             char address[SKEIN_MSG_URL_BYTES], char why[SKEIN_WHY_BYTES_MAX])  \
     {                                                                                           \
         return listen_on(below, place, out, address, why);                                      \
     }                                                                                           \

@@ -586,7 +586,7 @@ on_message(struct msg_peer *peer, const struct frame *frame, struct skein_bytes 
 }
 
 static inline __attribute__((always_inline)) void
-on_frame(struct msg_peer *peer, const struct frame *frame, struct bytes_buf *buf,
+on_frame(struct msg_peer *peer, const struct frame *frame, struct skein_bytes_buf *buf,
          const uint8_t *body, uint64_t now_us)
 {
     bool usual = peer->state == PEER_READY && frame->body_bytes != 4 &&
@@ -651,7 +651,7 @@ take_run_as(struct msg_peer *peer, enum msg_role role, uint64_t now_us)
             (role == ROLE_ANSWER && frame.body_bytes == 4) ||
             (role == ROLE_SUBSCRIBE && frame.id != peer->sequence))
             break;
-        struct bytes_buf *buf = input->buffer.buf;
+        struct skein_bytes_buf *buf = input->buffer.buf;
         struct skein_msg *message =
             msg_inbox_begin(lane, msg_view(buf, at + frame.header_bytes, frame.body_bytes));
         message->peer = peer->id;

@@ -34,14 +34,17 @@ dns_options_complete(const struct skein_dns_options *options)
 }
 
 int
-skein_dns_open(struct skein_dns **out_dns, const struct skein_dns_options *options)
+skein_dns_open_why(struct skein_dns **out_dns, const struct skein_dns_options *options,
+                   char out_why[SKEIN_WHY_BYTES_MAX])
 {
+    OPTIONS_CHECK(dns_options, options, out_why);
     const struct skein_dns_options own = dns_options_complete(options);
     options = &own;
     if (options->server_count > DNS_SERVERS_MAX)
-        return why_fail(-SKEIN_EINVALID, "server_count must be at most %d", (int)DNS_SERVERS_MAX);
+        return why_fail(out_why, -SKEIN_EINVALID, "server_count must be at most %d",
+                        (int)DNS_SERVERS_MAX);
     if (options->attempt_count > 100)
-        return why_fail(-SKEIN_EINVALID, "attempt_count must be at most 100");
+        return why_fail(out_why, -SKEIN_EINVALID, "attempt_count must be at most 100");
     struct skein_dns *dns = mem_zalloc(sizeof(*dns));
     OBJECT_OPEN(dns);
     dns->shard = skein_shard_current();
@@ -58,21 +61,14 @@ skein_dns_open(struct skein_dns **out_dns, const struct skein_dns_options *optio
     int rc = dns_files_read(dns);
     if (rc < 0) {
         skein_dns_close(dns);
-        return rc;
+        return why_fail_code(out_why, rc,
+                             "cannot read the resolver's resolv_conf_path or hosts_path");
     }
     dns->options.servers = NULL;
     dns->options.entries = NULL;
     dns_metrics_open(dns);
     *out_dns = dns;
     return 0;
-}
-
-int
-skein_dns_open_why(struct skein_dns **out_dns, const struct skein_dns_options *options,
-                   char out_why[SKEIN_WHY_BYTES])
-{
-    return WHY_EXPLAIN(out_why, skein_dns_open(out_dns, options),
-                       "cannot read the resolver's resolv_conf_path or hosts_path");
 }
 
 void

@@ -44,7 +44,7 @@ int dns_lookup_side(struct skein_dns *dns, const char *name, enum skein_dns_fami
                     uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
 /* dns_files_read - make @dns->config, from the options and the files. Unchanged on failure.
- * **Returns** as skein_dns_open. */
+ * **Returns** as skein_dns_open_why. */
 int dns_files_read(struct skein_dns *dns) SKEIN_MUST_CHECK;
 /* dns_files_follow - now and then: has one of them changed? Then they are read anew, and what the
  * servers have said is forgotten. What fails is tried again later. */

@@ -138,7 +138,7 @@ files_are_used(void *arg)
     options.hosts_path = hosts;
     options.resolv_conf_path = resolv;
     options.port = fake.addr.port;
-    if (!CHECK(check, skein_dns_open(&dns, &options) == 0))
+    if (!CHECK(check, skein_dns_open_why(&dns, &options, NULL) == 0))
         return 0;
     uint64_t soon_ns = net_test_soon();
     CHECK(check, skein_dns_lookup(dns, "filed", SKEIN_DNS_ANY, &out, soon_ns) == 0);
@@ -162,7 +162,7 @@ files_are_used(void *arg)
     skein_dns_close(dns);
     /* No files, no servers: known names only. */
     options.hosts_path = options.resolv_conf_path = "/nonexistent/file";
-    CHECK(check, skein_dns_open(&dns, &options) == 0);
+    CHECK(check, skein_dns_open_why(&dns, &options, NULL) == 0);
     CHECK(check, skein_dns_lookup(dns, "w", SKEIN_DNS_V4, &out, soon_ns) == -SKEIN_EAGAIN);
     skein_dns_close(dns);
     dns_fake_close(&fake);
@@ -190,7 +190,7 @@ failures_are_passed_over(void *arg)
     options.servers = (const struct skein_addr[]){silent.addr, fake.addr};
     options.server_count = 2;
     options.timeout_ns = 3600 * SECOND_NS;
-    if (!CHECK(check, skein_dns_open(&dns, &options) == 0))
+    if (!CHECK(check, skein_dns_open_why(&dns, &options, NULL) == 0))
         return 0;
     CHECK(check,
           skein_dns_lookup(dns, "w", SKEIN_DNS_V4, &out, skein_deadline_in(3000000000)) == 0);
@@ -217,7 +217,7 @@ time_of_hits(struct check *check, struct dns_fake *fake, uint32_t count)
     options.servers = &fake->addr;
     options.server_count = 1;
     options.cache_count_max = count;
-    skein_assert(skein_dns_open(&dns, &options) == 0);
+    skein_assert(skein_dns_open_why(&dns, &options, NULL) == 0);
     for (uint32_t i = 0; i < count; i++) {
         snprintf(name, sizeof(name), "n%u.test", (unsigned)i);
         CHECK(check, skein_dns_lookup(dns, name, SKEIN_DNS_V4, &found, SKEIN_NEVER) == 0);

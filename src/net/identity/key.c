@@ -13,6 +13,7 @@
 #include "core/why.h"
 #include "net/identity/digest.h"
 #include "net/identity/key_der.h"
+#include "net/identity/key_error.h"
 #include "skein/fiber.h"
 #include "skein/file.h"
 #include "skein/memory.h"
@@ -120,25 +121,19 @@ skein_key_generate(struct skein_key *out_key)
 }
 
 int
-skein_key_load(struct skein_key *out_key, const char *path)
+skein_key_load_why(struct skein_key *out_key, const char *path, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     void *data;
     size_t count;
+    if (out_why)
+        out_why[0] = '\0';
     int rc = skein_file_load(path, KEY_FILE_BYTES_MAX, &data, &count);
-    if (rc < 0)
-        return rc;
-    rc = parse_key(out_key, data, count);
-    explicit_bzero(data, count);
-    skein_free(data);
-    return rc;
-}
-
-int
-skein_key_load_why(struct skein_key *out_key, const char *path, char out_why[SKEIN_WHY_BYTES])
-{
-    int rc = skein_key_load(out_key, path);
-    return WHY_EXPLAIN(out_why,
-                       rc < 0 ? why_fail(rc, "%s: %s", path, skein_key_error_text(rc)) : rc, "key");
+    if (rc == 0) {
+        rc = parse_key(out_key, data, count);
+        explicit_bzero(data, count);
+        skein_free(data);
+    }
+    return rc < 0 ? why_fail(out_why, rc, "%s: %s", path, key_error_text(rc)) : 0;
 }
 
 static size_t

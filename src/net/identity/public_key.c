@@ -6,6 +6,7 @@
 #include "base/text/hex.h"
 #include "net/identity/digest.h"
 #include "net/identity/key_der.h"
+#include "net/identity/key_error.h"
 
 static const uint8_t pkcs8_prefix[KEY_PKCS8_BYTES - SKEIN_KEY_SEED_BYTES] = {
     0x30, 0x2e, 0x02, 0x01, 0x00, 0x30, 0x05, 0x06, 0x03, 0x2b, 0x65, 0x70, 0x04, 0x22, 0x04, 0x20};
@@ -52,7 +53,7 @@ skein_key_wipe(struct skein_key *key)
 }
 
 const char *
-skein_key_error_text(int code)
+key_error_text(int code)
 {
     switch (code) {
     case -SKEIN_EFORMAT:

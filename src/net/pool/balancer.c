@@ -22,16 +22,18 @@ balancer_options_complete(const struct skein_balancer_options *options)
 }
 
 int
-skein_balancer_open(struct skein_balancer **out_balancer,
-                    const struct skein_balancer_options *options)
+skein_balancer_open_why(struct skein_balancer **out_balancer,
+                        const struct skein_balancer_options *options,
+                        char out_why[SKEIN_WHY_BYTES_MAX])
 {
+    OPTIONS_CHECK(balancer_options, options, out_why);
     const struct skein_balancer_options own = balancer_options_complete(options);
     options = &own;
     if (options->kind > SKEIN_BALANCER_RESPONSE_TIME)
-        return why_fail(-SKEIN_EINVALID,
+        return why_fail(out_why, -SKEIN_EINVALID,
                         "the balancer's kind is not a value of enum skein_balancer_kind");
     if (options->target_count_max > SKEIN_BALANCER_TARGETS_MAX)
-        return why_fail(-SKEIN_EINVALID, "target_count_max must be at most 1024");
+        return why_fail(out_why, -SKEIN_EINVALID, "target_count_max must be at most 1024");
     struct skein_balancer *balancer =
         mem_zalloc(sizeof(*balancer) + options->target_count_max * sizeof(struct balancer_target));
     OBJECT_OPEN(balancer);
@@ -39,14 +41,6 @@ skein_balancer_open(struct skein_balancer **out_balancer,
     prng_init(&balancer->prng, options->seed);
     *out_balancer = balancer;
     return 0;
-}
-
-int
-skein_balancer_open_why(struct skein_balancer **out_balancer,
-                        const struct skein_balancer_options *options, char out_why[SKEIN_WHY_BYTES])
-{
-    return WHY_EXPLAIN(out_why, skein_balancer_open(out_balancer, options),
-                       "cannot open the balancer");
 }
 
 void

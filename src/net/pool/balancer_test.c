@@ -22,7 +22,7 @@ open_kind(enum skein_balancer_kind kind, uint64_t seed)
     struct skein_balancer *balancer;
     options.kind = kind;
     options.seed = seed;
-    assert_int_equal(skein_balancer_open(&balancer, &options), 0);
+    assert_int_equal(skein_balancer_open_why(&balancer, &options, NULL), 0);
     return balancer;
 }
 
@@ -64,11 +64,11 @@ bad_input_is_refused(void **state)
     struct skein_target_status status;
     struct skein_pick pick = {.epoch = 77};
     options.target_count_max = SKEIN_BALANCER_TARGETS_MAX + 1;
-    assert_int_equal(skein_balancer_open(&balancer, &options), -SKEIN_EINVALID);
+    assert_int_equal(skein_balancer_open_why(&balancer, &options, NULL), -SKEIN_EINVALID);
     options.target_count_max = 2;
     assert_null(balancer);
     options.half_life_ns = 1;
-    assert_int_equal(skein_balancer_open(&balancer, &options), 0);
+    assert_int_equal(skein_balancer_open_why(&balancer, &options, NULL), 0);
     assert_int_equal(skein_balancer_pick(balancer, NULL, &pick, 0), -SKEIN_ENOTFOUND);
     assert_int_equal(pick.epoch, 77);
     assert_int_equal(skein_balancer_add(balancer, id_of(1), 0), -SKEIN_EINVALID);
@@ -339,7 +339,7 @@ two_choices_are_even(void **state)
         options.kind = SKEIN_BALANCER_RANDOM_TWO;
         options.seed = seed;
         options.target_count_max = 1000;
-        assert_int_equal(skein_balancer_open(&balancer, &options), 0);
+        assert_int_equal(skein_balancer_open_why(&balancer, &options, NULL), 0);
         for (uint32_t i = 0; i < 1000; i++)
             add(balancer, i, 1);
         for (int i = 0; i < 1000; i++) {

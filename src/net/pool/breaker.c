@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "base/options.h"
 #include "base/usage.h"
 #include "core/backoff.h"
 #include "net/pool/breaker.h"
@@ -31,6 +32,7 @@ int
 skein_breaker_init(struct skein_breaker *breaker, const struct skein_breaker_options *options,
                    uint64_t now_ns)
 {
+    OPTIONS_CHECK(breaker_options, options, NULL);
     USAGE_NOT_NULL(breaker);
     const struct skein_breaker_options own = breaker_options_complete(options);
     options = &own;

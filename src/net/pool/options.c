@@ -65,6 +65,12 @@ pool_options_fault(const struct skein_pool_options *options)
 {
     struct skein_breaker breaker;
     struct skein_retry_budget retry;
+    const char *const faults[] = {
+        OPTIONS_FAULT(pool_options, options), OPTIONS_FAULT(breaker_options, &options->breaker),
+        OPTIONS_FAULT(retry_options, &options->retry), OPTIONS_FAULT(net_options, &options->net)};
+    for (size_t i = 0; i < BASE_COUNT_OF(faults); i++)
+        if (faults[i])
+            return faults[i];
     if (options->conn_count_min > options->conn_count_max)
         return "conn_count_min exceeds conn_count_max";
     if (options->target_count_max > SKEIN_BALANCER_TARGETS_MAX)

@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "base/options.h"
 #include "base/usage.h"
 #include "core/failure.h"
 #include "core/why.h"
@@ -17,8 +18,10 @@
 #define CLOSE_PATIENCE_NS UINT64_C(3000000000)
 
 int
-skein_pool_open(struct skein_pool **out_pool, const struct skein_pool_options *options)
+skein_pool_open_why(struct skein_pool **out_pool, const struct skein_pool_options *options,
+                    char out_why[SKEIN_WHY_BYTES_MAX])
 {
+    OPTIONS_CHECK(pool_options, options, out_why);
     const struct skein_pool_options own = pool_options_complete(options);
     options = &own;
     struct skein_balancer_options balancing = SKEIN_BALANCER_OPTIONS_INIT;
@@ -30,10 +33,10 @@ skein_pool_open(struct skein_pool **out_pool, const struct skein_pool_options *o
         balancing.seed = skein_random();
     const char *fault = pool_options_fault(options);
     if (fault)
-        return why_fail(-SKEIN_EINVALID, "%s", fault);
+        return why_fail(out_why, -SKEIN_EINVALID, "%s", fault);
     skein_assert(skein_retry_init(&retry, &options->retry) == 0);
     struct skein_balancer *balancer;
-    int rc = skein_balancer_open(&balancer, &balancing);
+    int rc = skein_balancer_open_why(&balancer, &balancing, out_why);
     if (rc < 0)
         return rc;
     struct skein_pool *pool = mem_zalloc(sizeof(*pool));
@@ -50,19 +53,12 @@ skein_pool_open(struct skein_pool **out_pool, const struct skein_pool_options *o
     if (rc < 0) {
         skein_balancer_close(balancer);
         mem_free(pool);
-        return rc;
+        return why_fail_code(out_why, rc, "cannot open the pool");
     }
     pool_metrics_open(pool);
     owner_hold_acquire(&pool->hold, "skein_pool_close");
     *out_pool = pool;
     return 0;
-}
-
-int
-skein_pool_open_why(struct skein_pool **out_pool, const struct skein_pool_options *options,
-                    char out_why[SKEIN_WHY_BYTES])
-{
-    return WHY_EXPLAIN(out_why, skein_pool_open(out_pool, options), "cannot open the pool");
 }
 
 /* ---- targets ---- */

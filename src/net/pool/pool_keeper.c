@@ -252,12 +252,11 @@ run_probe(void *arg)
 }
 
 /* A silent target takes connect_ns_max, so probes run concurrently while that leaves half of the
- * places free. They never do in a pool with `check`, whose calls are promised not to overlap. */
+ * places free. */
 static bool
 spawn_probe(struct skein_pool *pool, struct pool_target *target)
 {
-    if (pool->options.check ||
-        2 * (skein_semaphore_available(&pool->places) - 1) < pool->options.conn_count_max ||
+    if (2 * (skein_semaphore_available(&pool->places) - 1) < pool->options.conn_count_max ||
         !skein_semaphore_try_acquire(&pool->places, 1))
         return false;
     struct probe *probe = mem_alloc(sizeof(*probe));

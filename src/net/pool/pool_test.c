@@ -55,7 +55,7 @@ time_of_checks(struct check *check, uint32_t count)
     options.conn_count_max = count;
     options.check_ns = 1;
     options.arg = &crowd;
-    skein_assert(skein_pool_open(&pool, &options) == 0);
+    skein_assert(skein_pool_open_why(&pool, &options, NULL) == 0);
     pool->connector = &connector;
     CHECK(check, skein_pool_add(pool, (struct skein_target_id){0}, &net_test_loopback, 1) == 0);
     for (uint32_t i = 0; i < count; i++)

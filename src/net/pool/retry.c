@@ -27,6 +27,7 @@ adaptive_options_complete(const struct skein_adaptive_options *options)
 int
 skein_adaptive_init(struct skein_adaptive *adaptive, const struct skein_adaptive_options *options)
 {
+    OPTIONS_CHECK(adaptive_options, options, NULL);
     USAGE_NOT_NULL(adaptive);
     const struct skein_adaptive_options own = adaptive_options_complete(options);
     options = &own;
@@ -110,6 +111,7 @@ skein_adaptive_timeout_ns(const struct skein_adaptive *adaptive)
 int
 skein_retry_init(struct skein_retry_budget *budget, const struct skein_retry_options *options)
 {
+    OPTIONS_CHECK(retry_options, options, NULL);
     USAGE_NOT_NULL(budget);
     const struct skein_retry_options own = retry_options_complete(options);
     options = &own;

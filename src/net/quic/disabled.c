@@ -13,18 +13,11 @@
 #include "skein/quic.h"
 
 int
-skein_quic_open(struct skein_quic **out_quic, const struct skein_addr *local,
-                const struct skein_quic_options *options)
-{
-    return -EOPNOTSUPP;
-}
-
-int
 skein_quic_open_why(struct skein_quic **out_quic, const struct skein_addr *local,
-                    const struct skein_quic_options *options, char out_why[SKEIN_WHY_BYTES])
+                    const struct skein_quic_options *options, char out_why[SKEIN_WHY_BYTES_MAX])
 {
-    return WHY_EXPLAIN(out_why, skein_quic_open(out_quic, local, options),
-                       "cannot open a QUIC endpoint on UDP port %u", local->port);
+    return why_fail(out_why, -EOPNOTSUPP, "cannot open a QUIC endpoint on UDP port %u: %s",
+                    local->port, skein_error_text(-EOPNOTSUPP));
 }
 
 void
@@ -178,20 +171,11 @@ skein_quic_use_relay(struct skein_quic *quic, const struct skein_public_key *key
 }
 
 int
-skein_quic_relay_open(struct skein_quic_relay **out_relay, struct skein_quic *quic,
-                      const struct skein_quic_relay_options *options)
-{
-    skein_unreachable();
-}
-
-int
 skein_quic_relay_open_why(struct skein_quic_relay **out_relay, struct skein_quic *quic,
                           const struct skein_quic_relay_options *options,
-                          char out_why[SKEIN_WHY_BYTES])
+                          char out_why[SKEIN_WHY_BYTES_MAX])
 {
-    OBJECT_CHECK(quic);
-    return WHY_EXPLAIN(out_why, skein_quic_relay_open(out_relay, quic, options),
-                       "cannot open the relay");
+    skein_unreachable();
 }
 
 void

@@ -2,6 +2,7 @@
 /* Opening, moving and closing an endpoint, and routing its connections by protocol. */
 #include <stdio.h>
 
+#include "base/options.h"
 #include "base/usage.h"
 #include "core/why.h"
 #include "net/addr.h"
@@ -149,23 +150,24 @@ endpoint_new(const struct skein_quic_options *options)
 }
 
 int
-skein_quic_open(struct skein_quic **out_quic, const struct skein_addr *local,
-                const struct skein_quic_options *given)
+skein_quic_open_why(struct skein_quic **out_quic, const struct skein_addr *local,
+                    const struct skein_quic_options *given, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     OBJECT_CHECK_OR_NULL(given->tls);
     OBJECT_CHECK_OR_NULL(given->shards);
+    OPTIONS_CHECK(quic_options, given, out_why);
     struct skein_quic_options options = *given;
     struct skein_addr bound;
     if (!options.tls)
-        return why_fail(-SKEIN_EINVALID, "set the option `tls`, from skein_tls_open_why");
+        return why_fail(out_why, -SKEIN_EINVALID, "set the option `tls`, from skein_tls_open_why");
     if (!compat_is_safe())
         return why_fail(
-            -EOPNOTSUPP,
+            out_why, -EOPNOTSUPP,
             "a peer could end the process through ngtcp2 %s; use version 0.12.1, or 1.4 "
             "or later",
             ngtcp2_version(0)->version_str);
     if (!complete_options(&options))
-        return why_fail(-SKEIN_EINVALID,
+        return why_fail(out_why, -SKEIN_EINVALID,
                         "a size is out of range: stream_window_bytes is at least 1024, "
                         "connection_window_bytes at least %zu, both at most %zu; budget_bytes is "
                         "at least %zu; packet_bytes is 1200 to 32000",
@@ -173,7 +175,8 @@ skein_quic_open(struct skein_quic **out_quic, const struct skein_addr *local,
                         (size_t)(4 * QUIC_WINDOW_BYTES_MIN));
     int socket = open_socket(local, options.shards != NULL, &bound);
     if (socket < 0)
-        return socket;
+        return why_fail(out_why, socket, "cannot open a QUIC endpoint on UDP port %u: %s",
+                        local->port, skein_error_text(socket));
     struct skein_quic *quic = endpoint_new(&options);
     quic->socket = socket;
     quic->local = bound;
@@ -184,18 +187,11 @@ skein_quic_open(struct skein_quic **out_quic, const struct skein_addr *local,
         rc = start_io(quic);
     if (rc < 0) {
         skein_quic_close(quic, 0);
-        return rc;
+        return why_fail(out_why, rc, "cannot open a QUIC endpoint on UDP port %u: %s", local->port,
+                        skein_error_text(rc));
     }
     *out_quic = quic;
     return 0;
-}
-
-int
-skein_quic_open_why(struct skein_quic **out_quic, const struct skein_addr *local,
-                    const struct skein_quic_options *options, char out_why[SKEIN_WHY_BYTES])
-{
-    return WHY_EXPLAIN(out_why, skein_quic_open(out_quic, local, options),
-                       "cannot open a QUIC endpoint on UDP port %u", local->port);
 }
 
 void

@@ -112,7 +112,7 @@ quic_note_rejection(struct skein_quic *quic, const struct quic_route *route, int
 static void
 note_full(struct skein_quic *quic, const struct quic_route *route)
 {
-    char why[SKEIN_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     if (quic_budget_has_room(quic))
         snprintf(why, sizeof(why), "too many connections; QUIC's connection_count_max is %u",
                  quic->options.connection_count_max);

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-# QUIC. Without the feature the functions still link, and skein_quic_open fails with -EOPNOTSUPP.
+# QUIC. Without the feature the functions still link, and skein_quic_open_why fails with -EOPNOTSUPP.
 quic_deps = []
 have_quic = have_tls
 foreach name : have_tls ? ['libngtcp2', 'libngtcp2_crypto_gnutls'] : []

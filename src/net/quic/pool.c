@@ -3,6 +3,7 @@
  * timeout are its health check, with shorter times than the endpoint's. */
 #include <stdio.h>
 
+#include "base/options.h"
 #include "base/usage.h"
 #include "core/failure.h"
 #include "net/quic/internal.h"
@@ -93,6 +94,7 @@ skein_quic_pool_open(struct skein_quic *quic, const struct skein_quic_pool_optio
 {
     OBJECT_CHECK(quic);
     OWNER_CHECK(quic->shard);
+    OPTIONS_REQUIRE(quic_pool_options, given);
     struct skein_quic_pool *pool = mem_zalloc(sizeof(*pool));
     OBJECT_OPEN(pool);
     struct skein_quic_pool_options *options = &pool->options;

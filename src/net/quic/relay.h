@@ -104,14 +104,14 @@ struct quic_relay_grant {
 typedef struct quic_relay_grant quic_relay_judge_fn(void *owner, const struct skein_public_key *key,
                                                     struct bytes credential);
 
-/* quic_relay_serve - as skein_quic_relay_open, for the keys that @judge admits. The endpoint, whose
- * key is @own_key, also uses this relay itself. */
+/* quic_relay_serve - as skein_quic_relay_open_why, for the keys that @judge admits. The endpoint,
+ * whose key is @own_key, also uses this relay itself. */
 int quic_relay_serve(struct skein_quic_relay **out_relay, struct skein_quic *quic,
                      const struct skein_public_key *own_key, quic_relay_judge_fn *judge,
                      void *owner) SKEIN_MUST_CHECK;
 
-/* quic_relay_take_hellos - let a relay of skein_quic_relay_open also serve protocol version 2, in
- * which several endpoints can share a key. **Returns** as skein_quic_listen. */
+/* quic_relay_take_hellos - let a relay of skein_quic_relay_open_why also serve protocol version 2,
+ * in which several endpoints can share a key. **Returns** as skein_quic_listen. */
 int quic_relay_take_hellos(struct skein_quic_relay *relay) SKEIN_MUST_CHECK;
 
 /* quic_relay_listen_tcp - also take clients over TCP at @addr, until the relay closes. Call it at

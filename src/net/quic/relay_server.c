@@ -2,6 +2,7 @@
 /* A relay: it forwards datagrams between the keys that are connected to it. */
 #include "net/quic/relay_server.h"
 
+#include "base/options.h"
 #include "base/usage.h"
 #include "core/why.h"
 #include "net/listen.h"
@@ -266,13 +267,13 @@ listen_for(struct skein_quic_relay *relay, const char *protocol, void (*accept_m
 
 static int
 open_relay(struct skein_quic_relay **out_relay, struct skein_quic *quic, const char *protocol,
-           void (*accept_main)(void *relay))
+           void (*accept_main)(void *relay), char out_why[SKEIN_WHY_BYTES_MAX])
 {
     if (quic->options.shards || !tls_uses_raw_keys(quic->options.tls))
-        return why_fail(-SKEIN_EINVALID,
+        return why_fail(out_why, -SKEIN_EINVALID,
                         "a relay needs an endpoint with a raw key and without `shards`");
     if (quic->serves_relay)
-        return -SKEIN_EEXIST;
+        return why_fail_code(out_why, -SKEIN_EEXIST, "cannot open the relay");
     struct skein_quic_relay *relay = mem_zalloc(sizeof(*relay));
     relay->quic = quic;
     relay->seed = skein_random() | 1;
@@ -283,7 +284,7 @@ open_relay(struct skein_quic_relay **out_relay, struct skein_quic *quic, const c
     int rc = listen_for(relay, protocol, accept_main);
     if (rc < 0) {
         mem_free(relay);
-        return rc;
+        return why_fail_code(out_why, rc, "cannot open the relay");
     }
     OBJECT_OPEN(relay);
     quic->serves_relay = true;
@@ -294,12 +295,14 @@ open_relay(struct skein_quic_relay **out_relay, struct skein_quic *quic, const c
 }
 
 int
-skein_quic_relay_open(struct skein_quic_relay **out_relay, struct skein_quic *quic,
-                      const struct skein_quic_relay_options *options)
+skein_quic_relay_open_why(struct skein_quic_relay **out_relay, struct skein_quic *quic,
+                          const struct skein_quic_relay_options *options,
+                          char out_why[SKEIN_WHY_BYTES_MAX])
 {
     OBJECT_CHECK(quic);
     OWNER_CHECK(quic->shard);
-    int rc = open_relay(out_relay, quic, RELAY_PROTOCOL, accept_without_hello);
+    OPTIONS_CHECK(quic_relay_options, options, out_why);
+    int rc = open_relay(out_relay, quic, RELAY_PROTOCOL, accept_without_hello, out_why);
     if (rc < 0)
         return rc;
     struct skein_quic_relay *relay = *out_relay;
@@ -357,7 +360,7 @@ int
 quic_relay_serve(struct skein_quic_relay **out_relay, struct skein_quic *quic,
                  const struct skein_public_key *own_key, quic_relay_judge_fn *judge, void *owner)
 {
-    int rc = open_relay(out_relay, quic, RELAY_PROTOCOL_HELLO, accept_with_hello);
+    int rc = open_relay(out_relay, quic, RELAY_PROTOCOL_HELLO, accept_with_hello, NULL);
     if (rc < 0)
         return rc;
     struct skein_quic_relay *relay = *out_relay;
@@ -371,16 +374,6 @@ quic_relay_serve(struct skein_quic_relay **out_relay, struct skein_quic *quic,
     (void)!skein_metrics_add(skein_shard_metrics(), relay, metrics, BASE_COUNT_OF(metrics), NULL,
                              0);
     return 0;
-}
-
-int
-skein_quic_relay_open_why(struct skein_quic_relay **out_relay, struct skein_quic *quic,
-                          const struct skein_quic_relay_options *options,
-                          char out_why[SKEIN_WHY_BYTES])
-{
-    OBJECT_CHECK(quic);
-    return WHY_EXPLAIN(out_why, skein_quic_relay_open(out_relay, quic, options),
-                       "cannot open the relay");
 }
 
 void

@@ -6,6 +6,7 @@
 #include <stdio.h>
 
 #include "base/mem.h"
+#include "base/options.h"
 #include "skein/file.h"
 
 static int
@@ -103,6 +104,7 @@ int
 skein_stream_connect(struct skein_stream **out_stream, const struct skein_endpoint *endpoint,
                      const struct skein_net_options *options, uint64_t deadline_ns)
 {
+    OPTIONS_CHECK(net_options, options, NULL);
     int handle = skein_net_connect(endpoint, options, deadline_ns);
     if (handle < 0)
         return handle;

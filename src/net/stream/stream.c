@@ -7,12 +7,14 @@
 #include "base/assert.h"
 #include "base/callback.h"
 #include "base/mem.h"
+#include "base/options.h"
 #include "core/failure.h"
 #include "core/owner.h"
 
 void
 skein_stream_init(struct skein_stream *stream, const struct skein_stream_ops *ops)
 {
+    OPTIONS_REQUIRE(stream_ops, ops);
     USAGE_REQUIRE(ops->read && ops->writev && ops->shutdown && ops->close,
                   "an operation is NULL; set read, writev, shutdown and close");
     *stream = (struct skein_stream){.ops = ops, .shard = skein_shard_current()};

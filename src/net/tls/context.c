@@ -6,10 +6,12 @@
 #include <sys/auxv.h>
 
 #include "base/list.h"
+#include "base/options.h"
 #include "core/sched/sanitizer.h"
 #include "base/mem.h"
 #include "base/usage.h"
 #include "core/why.h"
+#include "net/tls/open.h"
 
 #define HANDSHAKE_TIMEOUT_NS UINT64_C(10000000000)
 #define HANDSHAKE_COUNT 1024
@@ -134,11 +136,12 @@ make_priority(gnutls_priority_t *out, bool raw_keys, const char *extra,
 }
 
 int
-skein_tls_open(struct skein_tls **out_tls, const struct skein_tls_options *options,
-               struct skein_tls_error *out_error)
+tls_open(struct skein_tls **out_tls, const struct skein_tls_options *options,
+         struct skein_tls_error *out_error)
 {
     tls_error_set(out_error, SKEIN_TLS_OK, "%s", "");
-    int rc = check_options(options, out_error);
+    const char *fault = OPTIONS_FAULT(tls_options, options);
+    int rc = fault ? TLS_CONFIG_ERROR(out_error, "%s", fault) : check_options(options, out_error);
     if (rc < 0)
         return rc;
     struct skein_tls *tls = mem_zalloc(sizeof(*tls));
@@ -170,11 +173,13 @@ skein_tls_open(struct skein_tls **out_tls, const struct skein_tls_options *optio
 
 int
 skein_tls_open_why(struct skein_tls **out_tls, const struct skein_tls_options *options,
-                   char out_why[SKEIN_WHY_BYTES])
+                   char out_why[SKEIN_WHY_BYTES_MAX])
 {
     struct skein_tls_error error;
-    int rc = skein_tls_open(out_tls, options, &error);
-    return WHY_EXPLAIN(out_why, rc < 0 ? why_fail(rc, "%s", error.text) : rc, "TLS");
+    if (out_why)
+        out_why[0] = '\0';
+    int rc = tls_open(out_tls, options, &error);
+    return rc < 0 ? why_fail(out_why, rc, "%s", error.text) : 0;
 }
 
 struct tls_credentials *

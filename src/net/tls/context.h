@@ -12,7 +12,7 @@
 #include "net/tls/session.h"
 #include "skein/list.h"
 
-/* The state behind struct skein_tls. All shards share it: what changes after skein_tls_open is
+/* The state behind struct skein_tls. All shards share it: what changes after skein_tls_open_why is
  * atomic or guarded by `lock`, which is never held across a suspension or a signature. */
 
 #define TLS_CHAIN_COUNT_MAX 10

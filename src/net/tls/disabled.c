@@ -7,7 +7,9 @@
 #include "base/assert.h"
 #include "core/why.h"
 #include "net/identity/digest.h"
+#include "net/identity/key_error.h"
 #include "net/tls/expiry.h"
+#include "net/tls/open.h"
 #include "net/tls/secret.h"
 #include "net/tls/transport.h"
 #include "skein/tls.h"
@@ -44,17 +46,9 @@ skein_key_from_seed(struct skein_key *out_key, const uint8_t seed[SKEIN_KEY_SEED
 }
 
 int
-skein_key_load(struct skein_key *out_key, const char *path)
+skein_key_load_why(struct skein_key *out_key, const char *path, char out_why[SKEIN_WHY_BYTES_MAX])
 {
-    return -EOPNOTSUPP;
-}
-
-int
-skein_key_load_why(struct skein_key *out_key, const char *path, char out_why[SKEIN_WHY_BYTES])
-{
-    int rc = skein_key_load(out_key, path);
-    return WHY_EXPLAIN(out_why,
-                       rc < 0 ? why_fail(rc, "%s: %s", path, skein_key_error_text(rc)) : rc, "key");
+    return why_fail(out_why, -EOPNOTSUPP, "%s: %s", path, key_error_text(-EOPNOTSUPP));
 }
 
 int
@@ -78,23 +72,23 @@ skein_public_key_verify(const struct skein_public_key *key, const void *data, si
 }
 
 int
-skein_tls_open(struct skein_tls **out_tls, const struct skein_tls_options *options,
-               struct skein_tls_error *out_error)
+tls_open(struct skein_tls **out_tls, const struct skein_tls_options *options,
+         struct skein_tls_error *out_error)
 {
     if (out_error) {
         out_error->failure = SKEIN_TLS_CONFIG;
-        snprintf(out_error->text, sizeof(out_error->text), "%s", skein_key_error_text(-EOPNOTSUPP));
+        snprintf(out_error->text, sizeof(out_error->text), "%s", key_error_text(-EOPNOTSUPP));
     }
     return -EOPNOTSUPP;
 }
 
 int
 skein_tls_open_why(struct skein_tls **out_tls, const struct skein_tls_options *options,
-                   char out_why[SKEIN_WHY_BYTES])
+                   char out_why[SKEIN_WHY_BYTES_MAX])
 {
     struct skein_tls_error error;
-    int rc = skein_tls_open(out_tls, options, &error);
-    return WHY_EXPLAIN(out_why, rc < 0 ? why_fail(rc, "%s", error.text) : rc, "TLS");
+    int rc = tls_open(out_tls, options, &error);
+    return rc < 0 ? why_fail(out_why, rc, "%s", error.text) : 0;
 }
 
 int
@@ -126,14 +120,14 @@ skein_tls_connect(struct skein_tls *tls, struct skein_stream **stream,
                   const struct skein_tls_peer *peer, struct skein_tls_error *out_error,
                   uint64_t deadline_ns)
 {
-    return skein_tls_open(&tls, NULL, out_error);
+    return tls_open(&tls, NULL, out_error);
 }
 
 int
 skein_tls_accept(struct skein_tls *tls, struct skein_stream **stream,
                  struct skein_tls_error *out_error, uint64_t deadline_ns)
 {
-    return skein_tls_open(&tls, NULL, out_error);
+    return tls_open(&tls, NULL, out_error);
 }
 
 int

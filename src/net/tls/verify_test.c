@@ -325,7 +325,8 @@ reload(void *check)
     free(crls[0]);
     free(crls[1]);
     CHECK(check, skein_file_remove_tree(directory) == 0);
-    CHECK(check, skein_tls_open(&tls, &server, &error) == -ENOENT && strstr(error.text, "ca.pem"));
+    CHECK(check,
+          skein_tls_open_why(&tls, &server, error.text) == -ENOENT && strstr(error.text, "ca.pem"));
     return 0;
 }
 
@@ -350,12 +351,12 @@ configuration(void *check)
         {{.crl_file = "crl.pem"}, "authorities"},
         {{.protocols = empty, .protocol_count = 1}, "1 to 31"},
     };
-    struct skein_tls_error error;
+    char why[SKEIN_WHY_BYTES_MAX];
     struct skein_tls *tls = NULL;
     for (size_t i = 0; i < BASE_COUNT_OF(rows); i++)
-        if (!CHECK(check, skein_tls_open(&tls, &rows[i].options, &error) == -SKEIN_EINVALID &&
-                              strstr(error.text, rows[i].words)))
-            fprintf(stderr, "row %zu: %s\n", i, error.text);
+        if (!CHECK(check, skein_tls_open_why(&tls, &rows[i].options, why) == -SKEIN_EINVALID &&
+                              strstr(why, rows[i].words)))
+            fprintf(stderr, "row %zu: %s\n", i, why);
 
     /* One file for both, as an editor on Windows saves it. */
     char both[4096] = "\xef\xbb\xbf", *at = both + 3;

@@ -286,7 +286,7 @@ static int
 manage(struct skein_node *node, const struct skein_partition_request *request,
        struct wire_writer *scratch, struct bytes *out_reply)
 {
-    char *result = NULL, why[SKEIN_REPLICA_WHY_BYTES] = "the request contains a NUL byte";
+    char *result = NULL, why[SKEIN_WHY_BYTES_MAX] = "the request contains a NUL byte";
     int rc = -SKEIN_EINVALID;
     if (put_text(scratch, request->key, request->key_bytes) &&
         put_text(scratch, request->command, request->command_bytes)) {

@@ -4,8 +4,8 @@
 
 #include "base/bytes.h"
 #include "base/wire.h"
-#include "skein/binding.h"
 #include "skein/call.h"
+#include "skein/unstable/binding.h"
 
 /* The shard's side of a struct skein_gateway. All of this runs on one shard. */
 

@@ -15,8 +15,6 @@
 
 _Static_assert(SKEIN_BINDING_STACK_BYTES == DEEP_STACK_BYTES, "as the public header says");
 
-/* The size that struct skein_binding_extras had up to release 0.8.0. */
-#define EXTRAS_BYTES_0_8 offsetof(struct skein_binding_extras, transaction_edition)
 #define CHUNK_BYTES ((size_t)1 << 20)
 #define REPORT_GAP_NS UINT64_C(60000000000)
 
@@ -606,9 +604,7 @@ binding_objection(const struct skein_binding_machine *machine,
         return "a machine with on_timer needs the callback next_timer_ms";
     if (!extras)
         return NULL;
-    if (extras->struct_bytes != sizeof *extras && extras->struct_bytes != EXTRAS_BYTES_0_8)
-        return "the extras must begin as this library's SKEIN_BINDING_EXTRAS_INIT";
-    if (extras->struct_bytes > EXTRAS_BYTES_0_8 && extras->transaction_edition &&
+    if (extras->transaction_edition &&
         (!machine->routing_key || extras->transaction_edition > UINT16_MAX))
         return "transaction_edition needs a routing_key, and is at most the machine's edition";
     if ((extras->project || extras->description_bytes) &&
@@ -633,8 +629,7 @@ binding_init(struct binding *binding, const struct skein_binding_machine *machin
                                 .extras = SKEIN_MACHINE_EXTRAS_INIT,
                                 .checks = checks};
     if (extras)
-        memcpy(&binding->own, extras, extras->struct_bytes);
-    binding->extras.replies_on_all_nodes = true;
+        binding->own = *extras;
     if (machine->next_timer_ms) {
         binding->extras.next_timer_ms = next_timer_ms;
         binding->extras.timer_command = &timer_command;

@@ -152,7 +152,7 @@ static int
 run_node(struct skein_sim *sim, uint32_t number, void *arg)
 {
     struct run *run = arg;
-    char why[SKEIN_REPLICA_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     run->sim = sim;
     binding_close_values(&run->checks, number);
     struct binding *binding = fleet_begin_node(&run->fleet, number) ? &run->old : &run->binding;

@@ -69,7 +69,7 @@ struct manage_call {
     struct skein_node *node;
     const char *operation, *args;
     char **out_result;
-    char why[SKEIN_REPLICA_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
 };
 
 static int
@@ -85,7 +85,7 @@ manage_main(void *arg)
 
 int
 skein_node_manage(struct skein_node *node, const char *operation, const char *args,
-                  char **out_result, char out_why[SKEIN_REPLICA_WHY_BYTES])
+                  char **out_result, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     OBJECT_CHECK(node);
     USAGE_NOT_NULL(operation);
@@ -100,8 +100,7 @@ skein_node_manage(struct skein_node *node, const char *operation, const char *ar
     else
         rc = node_cluster_run(&node->cluster.calls, manage_main, &call);
     if (rc < 0 && out_why)
-        snprintf(out_why, SKEIN_REPLICA_WHY_BYTES, "%s",
-                 call.why[0] ? call.why : skein_error_text(rc));
+        snprintf(out_why, SKEIN_WHY_BYTES_MAX, "%s", call.why[0] ? call.why : skein_error_text(rc));
     return rc;
 }
 

@@ -205,7 +205,7 @@ listen_for(struct skein_node *node, const char *protocol)
 
 int
 skein_node_serve(struct skein_node *node, const char *protocol, enum skein_role role,
-                 skein_node_protocol_fn *handler, void *arg, char out_why[SKEIN_REPLICA_WHY_BYTES])
+                 skein_node_protocol_fn *handler, void *arg, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     OBJECT_CHECK(node);
     OWNER_CHECK(node->shard);
@@ -219,8 +219,8 @@ skein_node_serve(struct skein_node *node, const char *protocol, enum skein_role 
         rc = skein_spawn(&cluster->waits, "protocol-accept", accept_main, entry, SKEIN_STACK_LARGE);
     }
     if (rc < 0 && out_why)
-        snprintf(out_why, SKEIN_REPLICA_WHY_BYTES, "cannot serve the protocol \"%.64s\": %s",
-                 protocol, explain(rc));
+        snprintf(out_why, SKEIN_WHY_BYTES_MAX, "cannot serve the protocol \"%.64s\": %s", protocol,
+                 explain(rc));
     return rc;
 }
 

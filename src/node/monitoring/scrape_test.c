@@ -59,7 +59,7 @@ static void
 run(void (*body)(struct fixture *f))
 {
     struct fixture f = {.body = body};
-    struct backend *backend;
+    struct skein_backend *backend;
     struct skein_shard *shard;
     assert_int_equal(kernel_backend_open(&backend, 1), 0);
     struct skein_stack_pool *stacks = skein_stack_pool_open();

@@ -6,6 +6,7 @@
 #include <stdio.h>
 
 #include "base/hash/crc32c.h"
+#include "base/options.h"
 #include "base/prng.h"
 #include "base/usage.h"
 #include "cluster/admin/resources.h"
@@ -128,7 +129,14 @@ write_commands(void *node)
         size_t count = version->command(current->upgrade->arg, skein_random(),
                                         (uint16_t)status.edition, command);
         size_t key_bytes = version->node->key_of ? version->node->key_of(command, count, &key) : 0;
-        (void)!skein_node_write(node, key ? key : "", key_bytes, command, count, NULL, 0);
+        const struct skein_partition_request request = {.key = key ? key : "",
+                                                        .key_bytes = key_bytes,
+                                                        .command = command,
+                                                        .command_bytes = count,
+                                                        .write = true};
+        struct skein_bytes reply;
+        (void)!skein_node_request(node, &request, &reply, SKEIN_NEVER);
+        skein_bytes_unref(&reply);
     }
 }
 
@@ -205,6 +213,8 @@ int
 skein_upgrade_simulate(const struct skein_upgrade_options *upgrade,
                        const struct skein_sim_options *options, struct skein_sim_result *out_result)
 {
+    OPTIONS_CHECK(upgrade_options, upgrade, NULL);
+    OPTIONS_CHECK(sim_options, options, out_result->why);
     USAGE_NOT_NULL(upgrade);
     USAGE_NOT_NULL(options);
     USAGE_NOT_NULL(out_result);

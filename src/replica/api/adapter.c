@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "base/options.h"
 #include "base/usage.h"
 #include "core/owner.h"
 #include "core/why.h"
@@ -638,34 +639,20 @@ adapter_is_full(void *machine)
 
 /* ---- the table of functions ---- */
 
-/* The sizes that struct skein_machine_extras had in releases 0.4.0, 0.5 and 0.6. */
-#define EXTRAS_BYTES_MIN \
-    (offsetof(struct skein_machine_extras, timer_command_bytes) + sizeof(size_t))
-#define EXTRAS_BYTES_0_5 offsetof(struct skein_machine_extras, digest_value)
-#define EXTRAS_BYTES_0_6 offsetof(struct skein_machine_extras, replies_on_all_nodes)
-
-static bool
-has_known_size(const struct skein_machine_extras *extras)
-{
-    return extras->struct_bytes == EXTRAS_BYTES_MIN || extras->struct_bytes == EXTRAS_BYTES_0_5 ||
-           extras->struct_bytes == EXTRAS_BYTES_0_6 || extras->struct_bytes == sizeof *extras;
-}
-
 struct skein_machine_extras
 adapter_extras(const struct skein_machine_extras *extras)
 {
-    struct skein_machine_extras whole = SKEIN_MACHINE_EXTRAS_INIT;
-    if (extras && has_known_size(extras))
-        memcpy(&whole, extras, extras->struct_bytes);
-    whole.struct_bytes = sizeof whole;
-    return whole;
+    return extras ? *extras : (struct skein_machine_extras)SKEIN_MACHINE_EXTRAS_INIT;
 }
 
 const char *
 adapter_objection(const struct skein_machine_ops *ops, const struct skein_machine_extras *extras)
 {
-    if (extras && !has_known_size(extras))
-        return "the extras must begin as this library's SKEIN_MACHINE_EXTRAS_INIT";
+    const char *fault = OPTIONS_FAULT(machine_ops, ops);
+    if (!fault)
+        fault = OPTIONS_FAULT(machine_extras, extras);
+    if (fault)
+        return fault;
     const struct skein_machine_extras whole = adapter_extras(extras);
     extras = &whole;
     if (!extras->next_timer_ms != !extras->timer_command)

@@ -76,7 +76,7 @@ struct adapted {
     } drop;
 };
 
-/* adapter_extras - @extras of any release, or NULL, as this release's struct. */
+/* adapter_extras - a copy of @extras, or the defaults for NULL. */
 struct skein_machine_extras adapter_extras(const struct skein_machine_extras *extras);
 /* adapter_objection - why these, which may both be NULL, are no state machine; else NULL. */
 const char *adapter_objection(const struct skein_machine_ops *ops,

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "base/options.h"
 #include "base/units.h"
 #include "base/usage.h"
 #include "core/failure.h"
@@ -33,7 +34,7 @@
 
 static int
 check(const struct skein_replica_options *options, const struct replica_peers *peers,
-      char out_why[SKEIN_REPLICA_WHY_BYTES])
+      char out_why[SKEIN_WHY_BYTES_MAX])
 {
     size_t name_bytes = options->cluster_name ? strlen(options->cluster_name) : 0;
     const char *what = NULL;
@@ -69,14 +70,14 @@ check(const struct skein_replica_options *options, const struct replica_peers *p
                    ? 0
                    : replica_peers_check_keys(peers, options->node, options->key != NULL,
                                               options->migrate_to_keys, out_why);
-    snprintf(out_why, SKEIN_REPLICA_WHY_BYTES, "%s", what);
+    snprintf(out_why, SKEIN_WHY_BYTES_MAX, "%s", what);
     return -SKEIN_EINVALID;
 }
 
 static int
 prepare(struct skein_replica *replica, const struct skein_replica_options *options,
         const struct replica_peers *peers, const struct replica_relays *relays,
-        struct replica_options *out_options, char out_why[SKEIN_REPLICA_WHY_BYTES])
+        struct replica_options *out_options, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     int rc = check(options, peers, out_why);
     if (rc < 0)
@@ -107,7 +108,7 @@ prepare(struct skein_replica *replica, const struct skein_replica_options *optio
     struct replica_peer listen = {0};
     char reason[128];
     if (options->peer_listen && replica_place_parse(options->peer_listen, &listen, reason) < 0) {
-        snprintf(out_why, SKEIN_REPLICA_WHY_BYTES, "peer_listen: %s", reason);
+        snprintf(out_why, SKEIN_WHY_BYTES_MAX, "peer_listen: %s", reason);
         return -SKEIN_EINVALID;
     }
     link.listen = options->peer_listen ? &listen.addr : NULL;
@@ -117,12 +118,12 @@ prepare(struct skein_replica *replica, const struct skein_replica_options *optio
     link.tick_ns = inner.tick_ns;
     link.election_ns = inner.tick_ns * inner.election_ticks;
     if (relays && relays->count > 0 && link.over_tcp) {
-        snprintf(out_why, SKEIN_REPLICA_WHY_BYTES, "the ticket's relays need peer_transport QUIC");
+        snprintf(out_why, SKEIN_WHY_BYTES_MAX, "the ticket's relays need peer_transport QUIC");
         return -SKEIN_EINVALID;
     }
     rc = link_tcp_open(&inner.link, &link);
     if (rc < 0) {
-        snprintf(out_why, SKEIN_REPLICA_WHY_BYTES, "the list of peers cannot be used");
+        snprintf(out_why, SKEIN_WHY_BYTES_MAX, "the list of peers cannot be used");
         return rc;
     }
     *out_options = inner;
@@ -132,7 +133,7 @@ prepare(struct skein_replica *replica, const struct skein_replica_options *optio
 int
 api_prepare(struct skein_replica *replica, const struct skein_replica_options *options,
             const struct replica_peers *peers, struct replica_options *out_options,
-            char out_why[SKEIN_REPLICA_WHY_BYTES])
+            char out_why[SKEIN_WHY_BYTES_MAX])
 {
     return prepare(replica, options, peers, NULL, out_options, out_why);
 }
@@ -158,7 +159,7 @@ static int
 open_checked(struct skein_replica **out_replica, const struct adapter *adapter,
              const struct skein_replica_options *options, const struct replica_peers *peers,
              struct bytes ticket, const struct replica_relays *relays,
-             char out_why[SKEIN_REPLICA_WHY_BYTES])
+             char out_why[SKEIN_WHY_BYTES_MAX])
 {
     struct skein_replica *replica = mem_zalloc(sizeof *replica);
     struct replica_options inner;
@@ -172,7 +173,7 @@ open_checked(struct skein_replica **out_replica, const struct adapter *adapter,
         return rc;
     }
     api_attach(replica);
-    owner_hold_acquire(&replica->hold, "skein_replica_stop");
+    owner_hold_acquire(&replica->hold, "skein_replica_close");
     *out_replica = replica;
     return 0;
 }
@@ -180,7 +181,7 @@ open_checked(struct skein_replica **out_replica, const struct adapter *adapter,
 static int
 open_invited(struct skein_replica **out_replica, const struct adapter *adapter,
              const struct skein_replica_options *given, struct replica_peers *peers,
-             char out_why[SKEIN_REPLICA_WHY_BYTES])
+             char out_why[SKEIN_WHY_BYTES_MAX])
 {
     struct skein_replica_options options = *given;
     struct ticket *ticket = mem_alloc(sizeof *ticket);
@@ -208,20 +209,20 @@ open_invited(struct skein_replica **out_replica, const struct adapter *adapter,
 
 static int
 open_loaded(struct skein_replica **out_replica, const struct adapter *adapter,
-            const struct skein_replica_options *options, char out_why[SKEIN_REPLICA_WHY_BYTES])
+            const struct skein_replica_options *options, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     struct replica_peers peers = {.count = 0};
     char reason[256] = "";
     if (options->ticket)
         return open_invited(out_replica, adapter, options, &peers, out_why);
     if (!options->peers || !options->node) {
-        snprintf(out_why, SKEIN_REPLICA_WHY_BYTES,
+        snprintf(out_why, SKEIN_WHY_BYTES_MAX,
                  "give this node's number (--node) and the peers (--peers), or a ticket");
         return -SKEIN_EINVALID;
     }
     int rc = replica_peers_parse(options->peers, &peers, reason);
     if (rc < 0) {
-        snprintf(out_why, SKEIN_REPLICA_WHY_BYTES, "the peers are not %s", reason);
+        snprintf(out_why, SKEIN_WHY_BYTES_MAX, "the peers are not %s", reason);
         return rc;
     }
     return open_checked(out_replica, adapter, options, &peers, (struct bytes){0}, NULL, out_why);
@@ -229,12 +230,11 @@ open_loaded(struct skein_replica **out_replica, const struct adapter *adapter,
 
 static int
 adapt(struct adapter *adapter, const struct skein_machine_ops *ops,
-      const struct skein_machine_extras *extras, void *config,
-      char out_why[SKEIN_REPLICA_WHY_BYTES])
+      const struct skein_machine_extras *extras, void *config, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     const char *why = adapter_objection(ops, extras);
     if (why) {
-        snprintf(out_why, SKEIN_REPLICA_WHY_BYTES, "%s", why);
+        snprintf(out_why, SKEIN_WHY_BYTES_MAX, "%s", why);
         return -SKEIN_EINVALID;
     }
     adapter_init(adapter, ops, extras, config);
@@ -244,8 +244,9 @@ adapt(struct adapter *adapter, const struct skein_machine_ops *ops,
 
 int
 skein_replica_open(struct skein_replica **out_replica, const struct skein_replica_options *options,
-                   char out_why[SKEIN_REPLICA_WHY_BYTES])
+                   char out_why[SKEIN_WHY_BYTES_MAX])
 {
+    OPTIONS_CHECK(replica_options, options, out_why);
     return skein_replica_open_with(out_replica, options, NULL, out_why);
 }
 
@@ -253,8 +254,9 @@ int
 skein_replica_open_with(struct skein_replica **out_replica,
                         const struct skein_replica_options *options,
                         const struct skein_machine_extras *extras,
-                        char out_why[SKEIN_REPLICA_WHY_BYTES])
+                        char out_why[SKEIN_WHY_BYTES_MAX])
 {
+    OPTIONS_CHECK(replica_options, options, out_why);
     struct skein_replica_options loaded = *options;
     struct api_files files;
     struct adapter adapter;
@@ -492,7 +494,7 @@ skein_replica_edition(struct skein_replica *replica)
 }
 
 int
-skein_replica_failure(struct skein_replica *replica, char out_why[SKEIN_REPLICA_WHY_BYTES])
+skein_replica_failure(struct skein_replica *replica, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     OBJECT_CHECK(replica);
     if (api_is_remote(replica))
@@ -503,7 +505,7 @@ skein_replica_failure(struct skein_replica *replica, char out_why[SKEIN_REPLICA_
 
 int
 skein_replica_backup(struct skein_replica *replica, const char *path, uint64_t deadline_ns,
-                     char out_why[SKEIN_REPLICA_WHY_BYTES])
+                     char out_why[SKEIN_WHY_BYTES_MAX])
 {
     OBJECT_CHECK(replica);
     if (api_is_remote(replica))
@@ -517,7 +519,7 @@ skein_replica_backup(struct skein_replica *replica, const char *path, uint64_t d
 
 int
 skein_replica_recover(const char *data_dir, const struct skein_machine_ops *machine,
-                      void *machine_config, char out_why[SKEIN_REPLICA_WHY_BYTES])
+                      void *machine_config, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     return skein_replica_recover_with(data_dir, machine, machine_config, NULL, out_why);
 }
@@ -525,7 +527,7 @@ skein_replica_recover(const char *data_dir, const struct skein_machine_ops *mach
 int
 skein_replica_recover_with(const char *data_dir, const struct skein_machine_ops *machine,
                            void *machine_config, const struct skein_machine_extras *extras,
-                           char out_why[SKEIN_REPLICA_WHY_BYTES])
+                           char out_why[SKEIN_WHY_BYTES_MAX])
 {
     struct adapter adapter;
     if (adapt(&adapter, machine, extras, machine_config, out_why) < 0)
@@ -543,7 +545,7 @@ skein_replica_recover_with(const char *data_dir, const struct skein_machine_ops 
 }
 
 void
-skein_replica_stop(struct skein_replica *replica, uint64_t deadline_ns)
+skein_replica_close(struct skein_replica *replica, uint64_t deadline_ns)
 {
     OBJECT_CHECK_OR_NULL(replica);
     if (!replica)
@@ -566,11 +568,4 @@ skein_replica_stop(struct skein_replica *replica, uint64_t deadline_ns)
     mem_free(replica->groups);
     OBJECT_CLOSE(replica);
     mem_free(replica);
-}
-
-void
-skein_replica_close(struct skein_replica *replica, uint64_t deadline_ns)
-{
-    OBJECT_CHECK_OR_NULL(replica);
-    skein_replica_stop(replica, deadline_ns);
 }

@@ -35,7 +35,7 @@ struct replica_peers;
  */
 int api_prepare(struct skein_replica *replica, const struct skein_replica_options *options,
                 const struct replica_peers *peers, struct replica_options *out_options,
-                char out_why[SKEIN_REPLICA_WHY_BYTES]) SKEIN_MUST_CHECK;
+                char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 
 /* The contents of the files that struct skein_replica_options names (api_files.c). */
 struct api_files {
@@ -45,7 +45,7 @@ struct api_files {
 /* api_files_load - read the files that @options name, and point @options at the content. Suspends.
  * Call api_files_deinit even after a failure. */
 int api_files_load(struct api_files *files, struct skein_replica_options *options,
-                   char out_why[SKEIN_REPLICA_WHY_BYTES]) SKEIN_MUST_CHECK;
+                   char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 void api_files_deinit(struct api_files *files);
 
 /* api_attach - make @replica, whose `replica` was opened on this shard, usable as a handle. */
@@ -72,7 +72,6 @@ enum api_function {
     API_SESSION_CLOSE,
     API_SESSION_WRITE,
     API_BACKUP,
-    API_MEMBERS_INVITE_DURABLY,
     API_MEMBERS_CHANGE,
     API_MEMBERS_TRANSFER,
     API_MEMBERS_INVITE,

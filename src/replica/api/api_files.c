@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "net/identity/key_error.h"
 #include "replica/api/api.h"
 #include "replica/keys/ticket.h"
 #include "skein/file.h"
@@ -15,9 +16,9 @@ load_key(const char *path, struct skein_key *key, const struct skein_key **optio
 {
     if (!path || *option)
         return 0;
-    int rc = skein_key_load(key, path);
+    int rc = skein_key_load_why(key, path, NULL);
     if (rc < 0)
-        snprintf(out_why, 512, "the key file %.300s: %s", path, skein_key_error_text(rc));
+        snprintf(out_why, 512, "the key file %.300s: %s", path, key_error_text(rc));
     else
         *option = key;
     return rc;
@@ -43,7 +44,7 @@ load_ticket(struct api_files *files, struct skein_replica_options *options, char
 
 int
 api_files_load(struct api_files *files, struct skein_replica_options *options,
-               char out_why[SKEIN_REPLICA_WHY_BYTES])
+               char out_why[SKEIN_WHY_BYTES_MAX])
 {
     *files = (struct api_files){0};
     int rc = load_key(options->key_file, &files->key, &options->key, out_why);

@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/units.h"
 #include "base/usage.h"
 #include "net/addr.h"
 #include "replica/api/api.h"
@@ -26,7 +27,7 @@ _Static_assert(TICKET_TEXT_BYTES <= SKEIN_TICKET_TEXT_BYTES, "tickets");
 
 int
 skein_members_change(struct skein_replica *replica, enum skein_members_kind kind, const char *nodes,
-                     bool force, uint64_t *out_id, char out_why[SKEIN_REPLICA_WHY_BYTES])
+                     bool force, uint64_t *out_id, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     OBJECT_CHECK(replica);
     if (api_is_remote(replica))
@@ -41,12 +42,12 @@ skein_members_change(struct skein_replica *replica, enum skein_members_kind kind
     struct replica_peers peers = {.count = 0};
     char reason[256] = "";
     if ((unsigned)kind > SKEIN_MEMBERS_SET) {
-        snprintf(out_why, SKEIN_REPLICA_WHY_BYTES, "unknown kind of change: %d", (int)kind);
+        snprintf(out_why, SKEIN_WHY_BYTES_MAX, "unknown kind of change: %d", (int)kind);
         return -SKEIN_EINVALID;
     }
     int rc = replica_peers_parse_some(nodes ? nodes : "", &peers, reason);
     if (rc < 0) {
-        snprintf(out_why, SKEIN_REPLICA_WHY_BYTES, "the nodes are not %s", reason);
+        snprintf(out_why, SKEIN_WHY_BYTES_MAX, "the nodes are not %s", reason);
         return rc;
     }
     memcpy(change.peers, peers.list, sizeof change.peers);
@@ -98,7 +99,7 @@ skein_members_list(struct skein_replica *replica,
 
 int
 skein_members_transfer(struct skein_replica *replica, uint32_t node,
-                       char out_why[SKEIN_REPLICA_WHY_BYTES])
+                       char out_why[SKEIN_WHY_BYTES_MAX])
 {
     OBJECT_CHECK(replica);
     if (api_is_remote(replica))
@@ -109,21 +110,23 @@ skein_members_transfer(struct skein_replica *replica, uint32_t node,
     return replica_transfer(api_replica(replica), node, out_why);
 }
 
+/* How long skein_members_invite waits for the log. */
+#define INVITE_NS (30 * SECOND_NS)
+
 static int
-parse_invited(const char *node, struct replica_peer *out_peer,
-              char out_why[SKEIN_REPLICA_WHY_BYTES])
+parse_invited(const char *node, struct replica_peer *out_peer, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     char reason[256];
     if (!node || replica_peer_parse(node, strlen(node), true, out_peer, reason) >= 0)
         return 0;
-    snprintf(out_why, SKEIN_REPLICA_WHY_BYTES, "the node is not from %s", reason);
+    snprintf(out_why, SKEIN_WHY_BYTES_MAX, "the node is not from %s", reason);
     return -SKEIN_EINVALID;
 }
 
 int
 skein_members_invite(struct skein_replica *replica, const char *node, bool learner,
                      uint64_t valid_s, char out_ticket[SKEIN_TICKET_TEXT_BYTES],
-                     char out_why[SKEIN_REPLICA_WHY_BYTES])
+                     char out_why[SKEIN_WHY_BYTES_MAX])
 {
     OBJECT_CHECK(replica);
     if (api_is_remote(replica))
@@ -138,34 +141,8 @@ skein_members_invite(struct skein_replica *replica, const char *node, bool learn
     struct wire_writer ticket = {0};
     int rc = parse_invited(node, &invitation.invited, out_why);
     if (rc == 0)
-        rc = replica_invite_now(api_replica(replica), &invitation, &ticket, out_why);
-    if (rc == 0)
-        ticket_format(bytes_borrow(ticket.data, ticket.count), out_ticket);
-    wire_writer_deinit(&ticket);
-    return rc;
-}
-
-int
-skein_members_invite_durably(struct skein_replica *replica, const char *node, bool learner,
-                             uint64_t valid_s, char out_ticket[SKEIN_TICKET_TEXT_BYTES],
-                             char out_why[SKEIN_REPLICA_WHY_BYTES], uint64_t deadline_ns)
-{
-    OBJECT_CHECK(replica);
-    if (api_is_remote(replica))
-        return (int)api_remote(&(struct api_call){.function = API_MEMBERS_INVITE_DURABLY,
-                                                  .replica = replica,
-                                                  .data = node,
-                                                  .force = learner,
-                                                  .number = valid_s,
-                                                  .out = out_ticket,
-                                                  .out_why = out_why,
-                                                  .deadline_ns = deadline_ns});
-    struct replica_invitation invitation = {.learner = learner, .valid_s = valid_s};
-    struct wire_writer ticket = {0};
-    int rc = parse_invited(node, &invitation.invited, out_why);
-    if (rc == 0)
         rc = replica_invite_durably(api_replica(replica), &invitation, &ticket, out_why,
-                                    skein_deadline_nearest(deadline_ns));
+                                    skein_deadline_nearest(skein_deadline_in(INVITE_NS)));
     if (rc == 0)
         ticket_format(bytes_borrow(ticket.data, ticket.count), out_ticket);
     wire_writer_deinit(&ticket);

@@ -66,7 +66,7 @@ port_of(const struct test_cluster *cluster, uint32_t node)
 static void
 open_node(struct test_cluster *cluster, uint32_t node, bool join)
 {
-    char peers[128], why[SKEIN_REPLICA_WHY_BYTES];
+    char peers[128], why[SKEIN_WHY_BYTES_MAX];
     int length = snprintf(peers, sizeof peers, "1=127.0.0.1:%u,2=127.0.0.1:%u,3=127.0.0.1:%u",
                           port_of(cluster, 1), port_of(cluster, 2), port_of(cluster, 3));
     if (join)
@@ -116,7 +116,7 @@ static void
 change(enum skein_members_kind kind, const char *who)
 {
     struct skein_members_status status;
-    char why[SKEIN_REPLICA_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     uint64_t id, until = skein_deadline_in(30 * SECOND_NS);
     do {
         struct skein_replica *at = leader();
@@ -166,7 +166,7 @@ expect_refusals(void)
         {SKEIN_MEMBERS_PROMOTE, "2,2", -SKEIN_EINVALID, "once"},
         {(enum skein_members_kind)99, "2", -SKEIN_EINVALID, "99"},
     };
-    char why[SKEIN_REPLICA_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     uint64_t id;
     struct skein_replica *at = leader();
     for (size_t i = 0; i < sizeof rows / sizeof rows[0]; i++) {
@@ -186,7 +186,7 @@ static bool
 fourth_leads(struct test_cluster *cluster, uint64_t arg)
 {
     struct skein_replica_status status;
-    char why[SKEIN_REPLICA_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     skein_replica_status(nodes[4], &status);
     if (!status.leads)
         (void)!skein_members_transfer(leader(), 4, why);
@@ -196,7 +196,7 @@ fourth_leads(struct test_cluster *cluster, uint64_t arg)
 static bool
 fourth_is_removed(struct test_cluster *cluster, uint64_t arg)
 {
-    char why[SKEIN_REPLICA_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     return skein_replica_failure(nodes[4], why) == -SKEIN_EREMOVED;
 }
 
@@ -220,12 +220,12 @@ REPLICA_SCENARIO(members_by_the_api, 4)
         change(SKEIN_MEMBERS_REMOVE, "4");
         expect(4, -1);
         test_wait(cluster, fourth_is_removed, 0);
-        skein_replica_stop(nodes[4], skein_deadline_in(SECOND_NS));
+        skein_replica_close(nodes[4], skein_deadline_in(SECOND_NS));
         nodes[4] = NULL;
         test_empty(cluster, 4);
     }
     for (uint32_t node = 1; node <= 3; node++) {
-        skein_replica_stop(nodes[node], skein_deadline_in(SECOND_NS));
+        skein_replica_close(nodes[node], skein_deadline_in(SECOND_NS));
         nodes[node] = NULL;
     }
 }
@@ -233,7 +233,7 @@ REPLICA_SCENARIO(members_by_the_api, 4)
 /* Two of three are gone: the third one's state goes on, and new ones join it. */
 REPLICA_SCENARIO(lost_majority, 3)
 {
-    char why[SKEIN_REPLICA_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     written = 0;
     for (uint32_t node = 1; node <= 3; node++)
         open_node(cluster, node, false);
@@ -252,7 +252,7 @@ REPLICA_SCENARIO(lost_majority, 3)
     rc = skein_replica_recover(cluster->nodes[0].dir, &count_ops, NULL, why);
     EXPECT(rc == -SKEIN_EBUSY);
     for (uint32_t node = 1; node <= 3; node++) {
-        skein_replica_stop(nodes[node], skein_deadline_in(SECOND_NS));
+        skein_replica_close(nodes[node], skein_deadline_in(SECOND_NS));
         nodes[node] = NULL;
     }
     test_empty(cluster, 2);
@@ -263,14 +263,14 @@ REPLICA_SCENARIO(lost_majority, 3)
     EXPECT(rc == 0 && !why[0]);
     open_node(cluster, 1, false);
     write_one();
-    skein_replica_stop(nodes[1], skein_deadline_in(SECOND_NS));
+    skein_replica_close(nodes[1], skein_deadline_in(SECOND_NS));
     nodes[1] = NULL;
 }
 
 static void
 open_keyed(struct test_cluster *cluster, uint32_t node, struct skein_replica_options options)
 {
-    char why[SKEIN_REPLICA_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     options.data_dir = cluster->nodes[node - 1].dir;
     options.machine = &count_ops;
     options.tick_ns = SECOND_NS / 50;
@@ -281,7 +281,7 @@ open_keyed(struct test_cluster *cluster, uint32_t node, struct skein_replica_opt
 static void
 stop_node(uint32_t node)
 {
-    skein_replica_stop(nodes[node], skein_deadline_in(SECOND_NS));
+    skein_replica_close(nodes[node], skein_deadline_in(SECOND_NS));
     nodes[node] = NULL;
 }
 
@@ -303,7 +303,7 @@ await_voter(uint32_t node, const struct skein_key *key)
 REPLICA_SCENARIO(keys_by_the_api, 2)
 {
     struct skein_key keys[3];
-    char peers[64], second[64], why[SKEIN_REPLICA_WHY_BYTES], ticket[SKEIN_TICKET_TEXT_BYTES];
+    char peers[64], second[64], why[SKEIN_WHY_BYTES_MAX], ticket[SKEIN_TICKET_TEXT_BYTES];
     for (size_t i = 0; i < 3; i++)
         if (skein_key_generate(&keys[i]) == -EOPNOTSUPP)
             return;

@@ -45,9 +45,6 @@ dispatch(const struct api_call *c)
         return skein_members_transfer(r, (uint32_t)c->number, c->out_why);
     case API_MEMBERS_INVITE:
         return skein_members_invite(r, c->data, c->force, c->number, c->out, c->out_why);
-    case API_MEMBERS_INVITE_DURABLY:
-        return skein_members_invite_durably(r, c->data, c->force, c->number, c->out, c->out_why,
-                                            c->deadline_ns);
     case API_MEMBERS_KEY:
         return skein_members_key(r, (uint32_t)c->number, c->out);
     case API_STATUS:
@@ -63,7 +60,7 @@ dispatch(const struct api_call *c)
     case API_MEMBERS_LIST:
         return skein_members_list(r, c->out);
     case API_STOP:
-        skein_replica_stop(r, c->deadline_ns);
+        skein_replica_close(r, c->deadline_ns);
         return 0;
     }
     skein_unreachable();
@@ -149,7 +146,7 @@ api_remote(struct api_call *call)
     int64_t rc = call->function < API_STATUS ? call_once(call, shard) : call_surely(call, shard);
     atomic_fetch_sub(&node->remote_count, 1);
     if (rc < 0 && !call->started && call->out_why)
-        snprintf(call->out_why, SKEIN_REPLICA_WHY_BYTES,
+        snprintf(call->out_why, SKEIN_WHY_BYTES_MAX,
                  "the replica's shard did not accept the call: %s", skein_error_text((int)rc));
     return rc;
 }

@@ -79,7 +79,7 @@ static const struct skein_machine_ops sum_ops = {.name = "sum",
 static struct skein_replica *
 open_one(struct test_cluster *cluster)
 {
-    char peers[64], why[SKEIN_REPLICA_WHY_BYTES];
+    char peers[64], why[SKEIN_WHY_BYTES_MAX];
     struct skein_replica *replica;
     snprintf(peers, sizeof peers, "1=127.0.0.1:%u", cluster->peers[0].addr.port);
     struct skein_replica_options options = {.cluster_name = "sum",
@@ -135,12 +135,12 @@ REPLICA_SCENARIO(save_meanwhile, 1)
     while (status.checkpoint_index == 0 && skein_now_ns() < until_ns &&
            skein_sleep(skein_deadline_in(SECOND_NS / 100)) == 0);
     EXPECT(status.checkpoint_index > 0);
-    skein_replica_stop(replica, skein_deadline_in(SECOND_NS));
+    skein_replica_close(replica, skein_deadline_in(SECOND_NS));
     replica = open_one(cluster);
     ssize_t rc =
         skein_replica_read(replica, "", 0, &sum, sizeof sum, skein_deadline_in(20 * SECOND_NS));
     EXPECT(rc == sizeof sum && sum == WRITERS * WRITES);
-    skein_replica_stop(replica, skein_deadline_in(SECOND_NS));
+    skein_replica_close(replica, skein_deadline_in(SECOND_NS));
 }
 
 static bool
@@ -161,13 +161,13 @@ REPLICA_SCENARIO(fail_to_save, 1)
     test_wait(cluster, has_failed, 2); /* the first one is over */
     skein_replica_status(replica, &status);
     EXPECT(status.checkpoint_index == 0);
-    skein_replica_stop(replica, skein_deadline_in(SECOND_NS));
+    skein_replica_close(replica, skein_deadline_in(SECOND_NS));
     save_fails = false;
     replica = open_one(cluster);
     ssize_t rc =
         skein_replica_read(replica, "", 0, &sum, sizeof sum, skein_deadline_in(20 * SECOND_NS));
     EXPECT(rc == sizeof sum && sum == WRITES);
-    skein_replica_stop(replica, skein_deadline_in(SECOND_NS));
+    skein_replica_close(replica, skein_deadline_in(SECOND_NS));
 }
 
 static uint64_t
@@ -183,7 +183,7 @@ sum_of(struct skein_replica *replica)
 static struct skein_replica *
 open_groups(const char *peers, const char *dir, const char *name)
 {
-    char why[SKEIN_REPLICA_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     struct skein_replica *replica = NULL;
     struct skein_replica_options options = {.cluster_name = name,
                                             .node = 1,
@@ -206,7 +206,7 @@ static void
 save_one(void *arg)
 {
     struct saver *saver = arg;
-    char why[SKEIN_REPLICA_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     saver->rc = skein_replica_backup(saver->replica, saver->path, SKEIN_NEVER, why);
 }
 
@@ -232,7 +232,7 @@ cancel_a_backup(struct skein_replica *replica, const char *path)
 /* What a program saves, a new cluster of the same program begins with. */
 REPLICA_SCENARIO(back_up, 1)
 {
-    char peers[64], path[300], other[300], why[SKEIN_REPLICA_WHY_BYTES];
+    char peers[64], path[300], other[300], why[SKEIN_WHY_BYTES_MAX];
     uint64_t by_ns = skein_deadline_in(30 * SECOND_NS);
     struct checkpoint_info info;
     uint32_t groups = 0;
@@ -251,7 +251,7 @@ REPLICA_SCENARIO(back_up, 1)
     rc = skein_replica_backup(replica, path, by_ns, why);
     EXPECT(rc == 0);
     write_ones(replica); /* not in it */
-    skein_replica_stop(replica, skein_deadline_in(SECOND_NS));
+    skein_replica_close(replica, skein_deadline_in(SECOND_NS));
     rc = backup_verify(path, NULL, &info, &groups, why);
     EXPECT(rc == 0 && groups == 2);
     const struct backup_restore restore = {path, other, "another", 1, NULL};
@@ -260,7 +260,7 @@ REPLICA_SCENARIO(back_up, 1)
     replica = open_groups(peers, other, "another");
     EXPECT(sum_of(replica) == WRITES);
     EXPECT(sum_of(skein_replica_group(replica, 1)) == 2 * WRITES);
-    skein_replica_stop(replica, skein_deadline_in(SECOND_NS));
+    skein_replica_close(replica, skein_deadline_in(SECOND_NS));
 }
 
 static int
@@ -274,7 +274,7 @@ refuse_to_open(void **out_machine, void *config)
 /* What cannot work is refused with a word about it, and not found out by a crash or in silence. */
 REPLICA_SCENARIO(refuse_options, 1)
 {
-    char peers[64], why[SKEIN_REPLICA_WHY_BYTES];
+    char peers[64], why[SKEIN_WHY_BYTES_MAX];
     struct skein_replica *replica = NULL;
     struct skein_machine_ops partial = sum_ops, refusing = sum_ops;
     partial.snapshot_load = NULL;
@@ -317,13 +317,13 @@ REPLICA_SCENARIO(refuse_options, 1)
     EXPECT(strstr(why, "peer_listen") != NULL);
     behind.peer_listen = peers + strlen("1=");
     EXPECT(skein_replica_open(&replica, &behind, why) == 0);
-    skein_replica_stop(replica, skein_deadline_in(20 * SECOND_NS));
+    skein_replica_close(replica, skein_deadline_in(20 * SECOND_NS));
     replica = NULL;
     test_empty(cluster, 1);
     int rc = skein_replica_open(&replica, &good, why);
     EXPECT(rc == 0);
     EXPECT(why[0] == '\0'); /* nothing is wrong with a new directory */
-    skein_replica_stop(replica, skein_deadline_in(SECOND_NS));
+    skein_replica_close(replica, skein_deadline_in(SECOND_NS));
 }
 
 SCENARIO(name_is_kept)

@@ -638,23 +638,12 @@ save_at_stop(struct replica *replica, uint64_t deadline_ns)
     }
 }
 
-/* Waits until newly issued tickets are recorded in the log. Otherwise a ticket's node number could
- * be issued again. */
-static void
-await_ticket_records(struct host *host, uint64_t deadline_ns)
-{
-    uint64_t until_ns = election_deadline(host, deadline_ns);
-    while (host->keys.recordings && host->failure == 0 && skein_now_ns() < until_ns)
-        (void)!skein_sleep(skein_deadline_in(STOP_POLL_NS));
-}
-
 void
 replica_stop(struct replica *replica, uint64_t deadline_ns)
 {
     struct host *host = replica->host;
     skein_assert(host->magic == REPLICA_MAGIC);
     skein_shield(true);
-    await_ticket_records(host, deadline_ns);
     host->stopping = true;
     int rc = 0;
     while (host->requests.local_count > 0 && host->failure == 0 && rc == 0)

@@ -158,7 +158,7 @@ history_read_body(int handle, uint64_t offset, const struct history_block *block
                   struct bytes *out_body)
 {
     skein_assert(block->kind != HISTORY_BASE);
-    struct bytes_buf *buf = bytes_try_new(block->body_bytes + 1);
+    struct skein_bytes_buf *buf = bytes_try_new(block->body_bytes + 1);
     if (!buf)
         return -SKEIN_ENOMEM;
     struct bytes stored = bytes_of(buf, block->body_bytes);

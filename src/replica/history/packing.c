@@ -122,7 +122,7 @@ packing_unpack(struct bytes body, struct bytes *out_plain)
         *out_plain = bytes_slice(body, PREFIX_BYTES, plain_bytes);
         return 0;
     }
-    struct bytes_buf *buf = bytes_try_new(plain_bytes);
+    struct skein_bytes_buf *buf = bytes_try_new(plain_bytes);
     if (!buf)
         return -SKEIN_ENOMEM;
     *out_plain = bytes_of(buf, plain_bytes);

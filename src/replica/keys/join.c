@@ -20,7 +20,7 @@ resolve(const struct replica_peer *member, struct skein_addr *out_addr)
     *out_addr = member->addr;
     if (!member->host[0])
         return 0;
-    int rc = skein_dns_open(&dns, &options);
+    int rc = skein_dns_open_why(&dns, &options, NULL);
     if (rc < 0)
         return rc;
     rc = skein_dns_lookup(dns, member->host, SKEIN_DNS_V4, &found, skein_deadline_in(LOOKUP_NS));

@@ -133,10 +133,10 @@ dial_twin(void *arg)
     struct skein_tls *tls = NULL;
     struct skein_quic *quic = NULL;
     struct skein_quic_conn *conn = NULL;
-    int rc = skein_tls_open(&tls, &tls_options, NULL);
+    int rc = skein_tls_open_why(&tls, &tls_options, NULL);
     const struct skein_quic_options options = {.tls = tls};
-    if (rc == 0 && skein_quic_open(&quic, &any, &options) < 0) /* a host without IPv6 */
-        rc = skein_quic_open(&quic, &any_ipv4, &options);
+    if (rc == 0 && skein_quic_open_why(&quic, &any, &options, NULL) < 0) /* a host without IPv6 */
+        rc = skein_quic_open_why(&quic, &any_ipv4, &options, NULL);
     if (rc == 0)
         rc = link_relay_use_for_tool(quic, search->relays);
     if (rc == 0)

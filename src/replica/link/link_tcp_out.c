@@ -248,7 +248,7 @@ open_resolver(struct skein_dns **out_dns)
     /* Cache only briefly. A name is looked up only after a connection has failed, so the node may
      * well have moved. */
     options.ttl_ns_max = options.negative_ns_max = LINK_TCP_BACKOFF_MAX_NS;
-    int rc = skein_dns_open(&dns, &options);
+    int rc = skein_dns_open_why(&dns, &options, NULL);
     if (rc == 0 && *out_dns) /* another dialler was faster */
         skein_dns_close(dns);
     else if (rc == 0)

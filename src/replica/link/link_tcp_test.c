@@ -372,7 +372,7 @@ static void
 run_case(void (*fn)(struct fixture *f))
 {
     struct run run = {fn};
-    struct backend *backend;
+    struct skein_backend *backend;
     struct skein_shard *shard;
     struct skein_stack_pool *stacks = skein_stack_pool_open();
     skein_assert(kernel_backend_open(&backend, 1) == 0);

@@ -38,7 +38,7 @@ txn_request_encode(const struct txn_request *request)
     size_t bytes_max = REQUEST_FIXED_BYTES_MAX + request->forgotten.count + request->locks.count +
                        request->queries.count + request->commands.count +
                        request->participants.count + request->once.reply.count;
-    struct bytes_buf *buf = bytes_new(bytes_max);
+    struct skein_bytes_buf *buf = bytes_new(bytes_max);
     struct wire_writer out = {buf->data, .capacity = bytes_max}; /* it never grows */
     skein_assert(request->forgotten.count / TXN_ID_BYTES <= UINT16_MAX);
     wire_put_u8(&out, (uint8_t)request->op);

@@ -21,8 +21,6 @@
 #include "skein/error.h"
 #include "skein/shard.h"
 
-#define RECORD_NS (30 * SECOND_NS)
-
 #define CREDENTIAL_ENDORSEMENT 1
 #define CREDENTIAL_TICKET 2
 #define CREDENTIAL_USED_TICKET 3
@@ -209,22 +207,6 @@ replica_has_key(const struct replica *replica)
 
 /* ---- issuing ---- */
 
-/* A ticket that has been issued, and that a fiber is still recording in the log. */
-struct ticket_recording {
-    struct ticket_recording *next;
-    struct host *host;
-    struct open_ticket open;
-};
-
-static struct open_tickets
-open_tickets_of(const struct host *host)
-{
-    struct open_tickets open = open_tickets_read(host->groups[0]);
-    for (const struct ticket_recording *one = host->keys.recordings; one; one = one->next)
-        open_tickets_add(&open, &one->open);
-    return open;
-}
-
 static bool
 is_data_node(const struct host *host, uint32_t node)
 {
@@ -316,7 +298,7 @@ issue(struct replica *replica, const struct replica_invitation *invitation,
     if (relays && invitation->invited.addr.port == 0 &&
         relay_users_are_barred(host, roster, out_why))
         return -SKEIN_EINVALID;
-    const struct open_tickets open = open_tickets_of(host);
+    const struct open_tickets open = open_tickets_read(host->groups[0]);
     struct ticket ticket = {.group_count = host->group_count,
                             .id = next_id(host, roster, &open),
                             .expiry_s = skein_wall_ns() / SECOND_NS + invitation->valid_s,
@@ -406,47 +388,4 @@ replica_invite_durably(struct replica *replica, const struct replica_invitation 
              "no ticket was made, because its number could not be recorded (%s); try again",
              skein_error_text(rc));
     return rc;
-}
-
-static void
-record_main(void *arg)
-{
-    struct ticket_recording *recording = arg;
-    struct host *host = recording->host;
-    int rc = -SKEIN_ECLOSED;
-    if (!host->stopping)
-        rc = open_tickets_record(host->groups[0], &recording->open, skein_deadline_in(RECORD_NS));
-    if (rc < 0)
-        warn_unrecorded(host, &recording->open, rc);
-    struct ticket_recording **link = &host->keys.recordings;
-    while (*link != recording)
-        link = &(*link)->next;
-    *link = recording->next;
-    mem_free(recording);
-}
-
-int
-replica_invite_now(struct replica *replica, const struct replica_invitation *invitation,
-                   struct wire_writer *out_ticket, char out_why[512])
-{
-    struct host *host = replica->host;
-    struct open_ticket open;
-    size_t begin = out_ticket->count;
-    int rc = issue(replica, invitation, out_ticket, &open, out_why);
-    if (rc < 0 || host->stopping)
-        return rc;
-    if (!open.may_share && !open_tickets_have_space(host->groups[0])) {
-        out_ticket->count = begin;
-        return refuse_to_choose(out_why);
-    }
-    struct ticket_recording *recording = mem_alloc(sizeof *recording);
-    *recording = (struct ticket_recording){host->keys.recordings, host, open};
-    rc = skein_spawn(&host->scope, "ticket", record_main, recording, SKEIN_STACK_LARGE);
-    if (rc < 0) {
-        warn_unrecorded(host, &open, rc);
-        mem_free(recording);
-    } else {
-        host->keys.recordings = recording;
-    }
-    return 0;
 }

@@ -32,10 +32,6 @@ int replica_invite(struct replica *replica, const struct replica_invitation *inv
 int replica_invite_durably(struct replica *replica, const struct replica_invitation *invitation,
                            struct wire_writer *out_ticket, char out_why[512],
                            uint64_t deadline_ns) SKEIN_MUST_CHECK;
-/* replica_invite_now - like replica_invite_durably, but without suspending. The number is recorded
- * in the background. */
-int replica_invite_now(struct replica *replica, const struct replica_invitation *invitation,
-                       struct wire_writer *out_ticket, char out_why[512]) SKEIN_MUST_CHECK;
 
 /* replica_has_key - whether this node authenticates its peers. */
 bool replica_has_key(const struct replica *replica);

@@ -98,24 +98,6 @@ open_tickets_read(const struct replica *replica)
     return found;
 }
 
-static void
-count_record(void *count, struct bytes value)
-{
-    (*(uint32_t *)count)++;
-}
-
-bool
-open_tickets_have_space(const struct replica *replica)
-{
-    struct table *registry = control_registry(replica);
-    struct bytes record = read_record(replica);
-    uint32_t count = 0;
-    if (registry && record.count == 0)
-        registry_each(registry, "", count_record, &count);
-    bytes_unref(&record);
-    return count < REGISTRY_RECORD_COUNT_MAX;
-}
-
 static int
 try_swap(struct replica *replica, const struct open_ticket *ticket, uint64_t deadline_ns)
 {

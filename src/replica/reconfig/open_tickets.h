@@ -44,9 +44,6 @@ void open_tickets_add(struct open_tickets *tickets, const struct open_ticket *ti
 
 /* open_tickets_read - the open tickets as of the last applied entry. A witness knows none. */
 struct open_tickets open_tickets_read(const struct replica *replica);
-/* open_tickets_have_space - whether the record can be written. That is false if the registry became
- * full before the record was created. */
-bool open_tickets_have_space(const struct replica *replica);
 /* open_tickets_record - add @ticket to the record. Suspends.
  * **Returns** -SKEIN_EEXIST if another ticket has its number; else as control_update. */
 int open_tickets_record(struct replica *replica, const struct open_ticket *ticket,

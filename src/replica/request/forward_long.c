@@ -33,7 +33,7 @@ struct long_reply {
     struct skein_list link;
     uint32_t node;
     uint64_t session, id; /* the origin's process, and its attempt */
-    struct bytes_buf *buf;
+    struct skein_bytes_buf *buf;
     uint64_t done_bytes, total_bytes;
     uint64_t used_ns;
 };
@@ -56,7 +56,7 @@ add(struct host *host, uint32_t node, uint64_t session, uint64_t id, uint64_t to
     list_for_each (link, &host->forwarding.long_replies)
         kept_bytes += LIST_ENTRY(link, struct long_reply, link)->total_bytes;
     bool fits = total_bytes <= UINT32_MAX && kept_bytes <= KEPT_BYTES_MAX;
-    struct bytes_buf *buf = fits ? bytes_try_new(total_bytes) : NULL;
+    struct skein_bytes_buf *buf = fits ? bytes_try_new(total_bytes) : NULL;
     if (!buf)
         return NULL;
     struct long_reply *one = mem_alloc(sizeof *one);

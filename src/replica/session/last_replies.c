@@ -113,7 +113,7 @@ last_replies_add(struct last_replies *replies, const struct replica_machine_ops 
             break;
         last_replies_release(oldest->owner, oldest->session);
     }
-    struct bytes_buf *buf = bytes_try_new(reply.count);
+    struct skein_bytes_buf *buf = bytes_try_new(reply.count);
     if (!buf)
         return;
     if (reply.count > 0)

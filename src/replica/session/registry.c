@@ -100,7 +100,7 @@ put(struct table *table, const void *key, size_t key_bytes, struct bytes value)
 static struct bytes
 with_time(uint64_t time_ms, struct bytes text)
 {
-    struct bytes_buf *buf = bytes_new(TIME_BYTES + text.count);
+    struct skein_bytes_buf *buf = bytes_new(TIME_BYTES + text.count);
     wire_store(buf->data, time_ms, TIME_BYTES);
     if (text.count)
         memcpy(buf->data + TIME_BYTES, text.data, text.count);

@@ -56,7 +56,7 @@ take_out(struct sessions *sessions, const uint8_t *key, size_t key_bytes)
 struct bytes
 sessions_encode(uint64_t id, uint64_t sequence, const void *command, size_t count)
 {
-    struct bytes_buf *buf = bytes_new(SESSIONS_HEAD_BYTES + count);
+    struct skein_bytes_buf *buf = bytes_new(SESSIONS_HEAD_BYTES + count);
     wire_store(buf->data, id, 8);
     wire_store(buf->data + 8, sequence, 8);
     if (count)

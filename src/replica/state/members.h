@@ -25,7 +25,6 @@ struct host_keys {
      * issued. */
     uint64_t last_ticket;
     uint32_t last_invited;
-    struct ticket_recording *recordings; /* tickets that are still being recorded in the log */
 
     /* reconfig/join_wait.h */
     struct join_wait *waits; /* an array of REPLICA_NODES_MAX, or NULL until first needed */

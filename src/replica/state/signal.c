@@ -4,6 +4,7 @@
 #include "replica/replica.h"
 #include "replica/state/replica.h"
 #include "skein/shard.h"
+#include "skein/unstable/shard.h"
 
 void
 driver_wake(struct driver *driver)

@@ -175,10 +175,10 @@ open_endpoint(struct link_secure *secure, const struct skein_addr *local,
 {
     struct skein_group *critical = skein_group_preset(SKEIN_PRIORITY_CRITICAL);
     struct skein_group *own = skein_group_switch(critical ? critical : skein_group_self());
-    int rc = skein_quic_open(&secure->quic, local, options);
+    int rc = skein_quic_open_why(&secure->quic, local, options, NULL);
     if (rc < 0 && secure->has_relays && net_addr_is_unspecified(local)) { /* a host without IPv6 */
         const struct skein_addr ipv4 = {.ip = {[10] = 0xff, 0xff}, .port = local->port};
-        rc = skein_quic_open(&secure->quic, &ipv4, options);
+        rc = skein_quic_open_why(&secure->quic, &ipv4, options, NULL);
     }
     /* Make QUIC's stateless resets depend on the node's key and not on its address, so that peers
      * still accept them if the node restarts at another address. */
@@ -196,7 +196,7 @@ link_secure_start(struct link_secure *secure, const struct skein_addr *local, ui
     const struct skein_tls_options tls = {
         .key = &secure->key, .protocols = protocols, .protocol_count = 1};
     secure->handler = *handler;
-    int rc = skein_tls_open(&secure->tls, &tls, NULL);
+    int rc = skein_tls_open_why(&secure->tls, &tls, NULL);
     if (rc < 0)
         return rc;
     const uint64_t idle_ns = amount_max(IDLE_NS, 3 * secure->keep_alive_ns);

@@ -31,7 +31,7 @@ struct link_secure_handler {
 struct link_secure *link_secure_open(const struct link_tcp_options *options);
 const struct replica_keys *link_secure_keys(struct link_secure *secure);
 /* link_secure_start - accept QUIC at @local. If its port is 0, @last_port is tried first.
- * **Returns** 0, or as skein_quic_open. */
+ * **Returns** 0, or as skein_quic_open_why. */
 int link_secure_start(struct link_secure *secure, const struct skein_addr *local,
                       uint16_t last_port,
                       const struct link_secure_handler *handler) SKEIN_MUST_CHECK;

@@ -39,7 +39,7 @@
 
 /* An entry under construction: its size is known before, so that its buffer is allocated once. */
 struct entry_writer {
-    struct bytes_buf *buf;
+    struct skein_bytes_buf *buf;
     size_t count;
 };
 

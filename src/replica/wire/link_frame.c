@@ -35,7 +35,7 @@ make_room(struct link_frame_parser *parser, size_t want)
         return 0;
     size_t next = capacity ? capacity * 2 : GROW_FROM_BYTES;
     size_t bytes = parser->trusted ? want : min_size(next, want);
-    struct bytes_buf *buf = spare_allows(bytes) ? bytes_try_new(bytes) : NULL;
+    struct skein_bytes_buf *buf = spare_allows(bytes) ? bytes_try_new(bytes) : NULL;
     if (!buf)
         return -SKEIN_ENOMEM;
     if (parser->buf) {

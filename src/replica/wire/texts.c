@@ -238,7 +238,7 @@ texts_unpack(struct texts *texts, struct bytes packed, struct bytes *out_command
     size_t total = wire_get_u32(&in), at = 0;
     if (total == 0 || total > COMMAND_BYTES_MAX || !spare_allows(total))
         return false;
-    struct bytes_buf *buf = bytes_try_new(total);
+    struct skein_bytes_buf *buf = bytes_try_new(total);
     while (buf && !in.failed && wire_left(&in) > 0) {
         struct bytes piece = take_piece(texts, &in);
         in.failed |= piece.count > total - at;

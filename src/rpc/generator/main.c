@@ -7,20 +7,23 @@
 
 #include "rpc/generator/generator.h"
 
-static void
+static bool
 read_options(struct plugin_request *request, char *options)
 {
     for (const char *option; (option = strsep(&options, ","));) {
-        if (strcmp(option, "messages") == 0)
+        if (strcmp(option, "messages") == 0) {
             request->with_messages = true;
-        else if (strcmp(option, "no_imports") == 0)
+        } else if (strcmp(option, "no_imports") == 0) {
             request->without_imports = true;
-        else if (option[0]) /* not an error, because releases up to 0.6.0 accepted any option */
+        } else if (option[0]) {
             fprintf(stderr,
-                    "protoc-gen-skein: ignoring the unknown option \"%s\"; the options are "
-                    "\"messages\" and \"no_imports\"\n",
+                    "protoc-gen-skein: there is no option \"%s\"; the options are \"messages\" and "
+                    "\"no_imports\"\n",
                     option);
+            return false;
+        }
     }
+    return true;
 }
 
 static void
@@ -63,7 +66,8 @@ main(int argc, char **argv)
     signal(SIGPIPE, SIG_IGN); /* protoc-gen-c may end without reading its request */
     struct plugin_request request = {0};
     struct wire_writer response = {0};
-    read_options(&request, text_of_field(input, PLUGIN_REQUEST_OPTIONS));
+    if (!read_options(&request, text_of_field(input, PLUGIN_REQUEST_OPTIONS)))
+        return EX_USAGE;
     read_files(&request, input);
     if (request.with_messages)
         messages_generate(&request, &response);

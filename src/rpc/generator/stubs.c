@@ -54,22 +54,23 @@ read_method(const struct service *service, struct pb_bytes descriptor)
 
 /* A client's function for a unary method. Its declaration ends with @ending. */
 static void
-print_stub(struct output *out, const char *prefix, const struct method *m, const char *suffix,
-           const char *function, const char *comment, const char *ending)
+print_stub(struct output *out, const char *prefix, const struct method *m)
 {
-    print(&out->header, "/* %s */\n", comment);
+    print(
+        &out->header,
+        "/* Call it; close *out_call, which owns the response. Returns 0 or a negative code. */\n");
     for (int in_source = 0; in_source < 2; in_source++)
         print(in_source ? &out->source : &out->header,
-              "%s%s_%s_%s(struct skein_rpc_channel *channel, const %s *request,\n"
+              "%s%s_%s_request(struct skein_rpc_channel *channel, const %s *request,\n"
               "    %s **out_response, struct skein_rpc_call **out_call, uint64_t deadline_ns)%s\n",
-              in_source ? "\nint\n" : "int ", prefix, m->lower, suffix, m->request, m->response,
-              in_source ? "" : ending);
+              in_source ? "\nint\n" : "int ", prefix, m->lower, m->request, m->response,
+              in_source ? "" : ";");
     print(&out->source,
           "{\n    void *response;\n    *out_call = skein_rpc_open(channel, &%s_%s_method, "
           "deadline_ns);\n"
-          "    int rc = %s(*out_call, request, &response);\n"
+          "    int rc = skein_rpc_request(*out_call, request, &response);\n"
           "    *out_response = response;\n    return rc;\n}\n",
-          prefix, m->lower, function);
+          prefix, m->lower);
 }
 
 /* Prints a method's constant, its client stub, the adapter to its typed handler, and that
@@ -89,7 +90,7 @@ print_method(struct output *out, struct service *service, struct pb_bytes descri
           m.server_streams ? "stream " : "", m.response, prefix, m.lower);
     print(&out->source,
           "\nconst struct skein_rpc_method %s_%s_method = {\n    \"/%s/%s\", &codec,\n"
-          "    &%s__descriptor, &%s__descriptor, %d, %d, %d};\n",
+          "    &%s__descriptor, &%s__descriptor, %d, %d, %d, {0}};\n",
           prefix, m.lower, service->name, m.name, type_of(descriptor, PB_METHOD_INPUT, SPELL_LOWER),
           type_of(descriptor, PB_METHOD_OUTPUT, SPELL_LOWER), m.client_streams, m.server_streams,
           idempotent);
@@ -112,12 +113,7 @@ print_method(struct output *out, struct service *service, struct pb_bytes descri
           prefix, m.lower, prefix, m.lower);
     if (m.client_streams || m.server_streams)
         return;
-    print_stub(out, prefix, &m, "request", "skein_rpc_request",
-               "Call it; close *out_call, which owns the response. Returns 0 or a negative code.",
-               ";");
-    print_stub(out, prefix, &m, "call", "skein_rpc_unary",
-               "Old form: the same, but returns the status code, which is never negative.",
-               text_of("\n    SKEIN_OLD_FORM(%s_%s_request);", prefix, m.lower));
+    print_stub(out, prefix, &m);
 }
 
 static void
@@ -169,7 +165,7 @@ static const char codec_text[] =
     "\nstatic void\nrelease(const void *type, void *message)\n{\n"
     "    (void)type;\n    protobuf_c_message_free_unpacked(message, NULL);\n}\n"
     "\nstatic const struct skein_rpc_codec codec __attribute__((unused)) = {NULL, encode, decode, "
-    "release};\n";
+    "release, {0}};\n";
 
 /* The descriptors of the file and its imports, without their comments, for reflection. */
 static void
@@ -211,10 +207,7 @@ stubs_generate(const struct plugin_request *request, const struct proto_file *fi
           BANNER "#ifndef SKEIN_STUBS_%s_H\n#define SKEIN_STUBS_%s_H\n\n#include <skein/rpc.h>\n\n"
                  "#include \"%s.pb-c.h\"\n\n#ifdef __cplusplus\nextern \"C\" {\n#endif\n",
           file->name, guard, guard, stem);
-    print(&out.source,
-          BANNER "#undef SKEIN_NO_OLD_FORMS /* this file defines some */\n#include "
-                 "\"%s.skein.h\"\n\n#include <stdlib.h>\n",
-          file->name, stem);
+    print(&out.source, BANNER "#include \"%s.skein.h\"\n\n#include <stdlib.h>\n", file->name, stem);
     if (pb_get(file->descriptor, PB_FILE_SERVICE).number) {
         print(&out.source, "%s", codec_text);
         print_descriptors(&out.source, request, file);

@@ -101,7 +101,7 @@ lmdb_note_read(struct lmdb_table *table, struct bytes *out_note)
     int rc = lmdb_get(table->view->txn, table->dbi, SPACE_RECORD, note_name, &stored);
     if (rc < 0)
         return rc;
-    struct bytes_buf *copy = bytes_try_new(stored.count);
+    struct skein_bytes_buf *copy = bytes_try_new(stored.count);
     if (!copy)
         return -SKEIN_ENOMEM;
     if (stored.count)

@@ -330,7 +330,7 @@ static int
 run_round(uint32_t round)
 {
     struct skein_runtime_options options = SKEIN_RUNTIME_OPTIONS_INIT;
-    char why[SKEIN_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     int result = 1, status;
     fflush(NULL);
     pid_t child = fork();

@@ -196,7 +196,7 @@ struct lmdb_waste {
 struct lmdb_table {
     struct table base;
     char *dir;
-    struct backend *simulator; /* the simulator that owns the file, or NULL */
+    struct skein_backend *simulator; /* the simulator that owns the file, or NULL */
     bool locks, lends;
     struct table_lmdb_collections collections;
     int lock_file; /* -1 if the table is not locked */

@@ -137,7 +137,7 @@ read_change(struct reader *in)
     if (head[0] > KIND_REMOVAL || key_bytes > TABLE_KEY_BYTES_MAX ||
         value_bytes > TABLE_VALUE_BYTES_MAX)
         return -SKEIN_ECORRUPT;
-    struct bytes_buf *buf = bytes_try_new(key_bytes + value_bytes);
+    struct skein_bytes_buf *buf = bytes_try_new(key_bytes + value_bytes);
     if (!buf)
         return -SKEIN_ENOMEM;
     in->keys[in->count] = bytes_of(buf, key_bytes);

@@ -79,7 +79,7 @@ hand_out(struct lmdb_table *table, struct lmdb_view *view, struct bytes found,
     if (!found.buf && table->lends && found.count >= LMDB_LARGE_BYTES) {
         found = lmdb_large_lend(table, view, found);
     } else if (!found.buf) {
-        struct bytes_buf *copy = bytes_try_new(found.count);
+        struct skein_bytes_buf *copy = bytes_try_new(found.count);
         if (!copy)
             return -SKEIN_ENOMEM;
         if (found.count)

@@ -176,13 +176,13 @@ run_replica(void *table)
         "cold", 1, "1=127.0.0.1:7101", "/replica", &ops, table, .segment_bytes = 1 << 20};
     struct skein_replica *replica = NULL;
     struct skein_table_stats stats;
-    char why[SKEIN_REPLICA_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     EXPECT_THAT(skein_replica_open_with(&replica, &options, &extras, why) == 0, "%s", why);
     EXPECT_THAT(skein_replica_write(replica, "\3", 1, why, sizeof why, SKEIN_NEVER) == 0,
                 "no write");
     skein_table_stats(table, &stats);
     EXPECT_THAT(stats.key_count == ROW_COUNT - 20 && blocked_count == 0, "%u waits", blocked_count);
-    skein_replica_stop(replica, SKEIN_NEVER);
+    skein_replica_close(replica, SKEIN_NEVER);
 }
 
 HOST_SCENARIO(a_machine_reads_ahead_for_its_next_entry)

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! A [`Service`] as a `skein_binding_machine`.
 //!
-//! `skein/binding.h` promises what the callbacks' `unsafe` blocks rely on, here called *the
+//! `skein/unstable/binding.h` promises what the callbacks' `unsafe` blocks rely on, here called *the
 //! contract*: a callback runs to its end on its thread's own stack; `state` came from `load`, or is
 //! a table of this thread, and no other callback has it meanwhile; the other pointers are valid
 //! during the call. Only `routing_key` runs within another callback, and it gets no state.

@@ -44,7 +44,6 @@ pub(crate) fn describe<S: Service>() -> Vec<u8> {
 /// The result points to `description`.
 pub(crate) fn extras<S: Service>(description: &[u8]) -> sys::skein_binding_extras {
     sys::skein_binding_extras {
-        struct_bytes: size_of::<sys::skein_binding_extras>(),
         migrate: Some(migrate::<S>),
         convert: S::FROM_VALUE.is_some().then_some(convert::<S>),
         encode_again: Some(encode_again::<S>),

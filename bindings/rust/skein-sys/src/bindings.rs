@@ -3,25 +3,9 @@
 pub enum FILE {}
 
 pub const SKEIN_WHY_BYTES_MAX: u32 = 512;
-pub const SKEIN_SIM_WHY_BYTES: u32 = 256;
 pub const SKEIN_TABLE_KEY_BYTES_MAX: u32 = 65600;
 pub const SKEIN_VERSION_MAJOR: u32 = 0;
 pub const SKEIN_VERSION_MINOR: u32 = 10;
-#[repr(C)]
-#[derive(Debug, Copy, Clone)]
-pub struct skein_list {
-    pub next: *mut skein_list,
-    pub prev: *mut skein_list,
-}
-impl Default for skein_list {
-    fn default() -> Self {
-        let mut s = ::core::mem::MaybeUninit::<Self>::uninit();
-        unsafe {
-            ::core::ptr::write_bytes(s.as_mut_ptr(), 0, 1);
-            s.assume_init()
-        }
-    }
-}
 pub const SKEIN_ECANCELED: skein_error = 4097;
 pub const SKEIN_ETIMEDOUT: skein_error = 4098;
 pub const SKEIN_EAGAIN: skein_error = 4099;
@@ -51,6 +35,123 @@ pub type skein_error = ::core::ffi::c_uint;
 extern "C" {
     pub fn skein_error_text(code: ::core::ffi::c_int) -> *const ::core::ffi::c_char;
 }
+#[repr(C)]
+#[derive(Debug, Copy, Clone)]
+pub struct skein_list {
+    pub next: *mut skein_list,
+    pub prev: *mut skein_list,
+}
+impl Default for skein_list {
+    fn default() -> Self {
+        let mut s = ::core::mem::MaybeUninit::<Self>::uninit();
+        unsafe {
+            ::core::ptr::write_bytes(s.as_mut_ptr(), 0, 1);
+            s.assume_init()
+        }
+    }
+}
+extern "C" {
+    pub fn skein_wall_ns() -> u64;
+}
+extern "C" {
+    pub fn skein_crash(message: *const ::core::ffi::c_char);
+}
+#[repr(C)]
+#[derive(Debug, Copy, Clone)]
+pub struct skein_bytes_buf {
+    _unused: [u8; 0],
+}
+#[repr(C)]
+#[derive(Debug, Copy, Clone)]
+pub struct skein_bytes {
+    pub buf: *mut skein_bytes_buf,
+    pub data: *const u8,
+    pub count: usize,
+}
+impl Default for skein_bytes {
+    fn default() -> Self {
+        let mut s = ::core::mem::MaybeUninit::<Self>::uninit();
+        unsafe {
+            ::core::ptr::write_bytes(s.as_mut_ptr(), 0, 1);
+            s.assume_init()
+        }
+    }
+}
+extern "C" {
+    pub fn skein_bytes_unref(bytes: *mut skein_bytes);
+}
+#[repr(C)]
+#[derive(Debug, Copy, Clone)]
+pub struct skein_table {
+    _unused: [u8; 0],
+}
+#[repr(C)]
+#[derive(Debug, Copy, Clone)]
+pub struct skein_table_cursor {
+    _unused: [u8; 0],
+}
+extern "C" {
+    pub fn skein_table_get(
+        table: *mut skein_table,
+        key: *const ::core::ffi::c_void,
+        key_bytes: usize,
+        out_value: *mut skein_bytes,
+    ) -> ::core::ffi::c_int;
+}
+extern "C" {
+    pub fn skein_table_write(
+        table: *mut skein_table,
+        key: *const ::core::ffi::c_void,
+        key_bytes: usize,
+        data: *const ::core::ffi::c_void,
+        count: usize,
+    ) -> ::core::ffi::c_int;
+}
+extern "C" {
+    pub fn skein_table_remove(
+        table: *mut skein_table,
+        key: *const ::core::ffi::c_void,
+        key_bytes: usize,
+    ) -> ::core::ffi::c_int;
+}
+#[repr(C)]
+pub struct skein_table_stats {
+    pub key_count: u64,
+    pub data_bytes: u64,
+    pub memory_bytes: u64,
+    pub file_bytes: u64,
+    pub used_bytes: u64,
+    pub reserved: [u64; 8usize],
+}
+impl Default for skein_table_stats {
+    fn default() -> Self {
+        let mut s = ::core::mem::MaybeUninit::<Self>::uninit();
+        unsafe {
+            ::core::ptr::write_bytes(s.as_mut_ptr(), 0, 1);
+            s.assume_init()
+        }
+    }
+}
+extern "C" {
+    pub fn skein_table_stats(table: *mut skein_table, out_stats: *mut skein_table_stats);
+}
+extern "C" {
+    pub fn skein_table_cursor_open(
+        table: *mut skein_table,
+        key: *const ::core::ffi::c_void,
+        key_bytes: usize,
+    ) -> *mut skein_table_cursor;
+}
+extern "C" {
+    pub fn skein_table_cursor_next(
+        cursor: *mut skein_table_cursor,
+        out_key: *mut skein_bytes,
+        out_value: *mut skein_bytes,
+    ) -> ::core::ffi::c_int;
+}
+extern "C" {
+    pub fn skein_table_cursor_close(cursor: *mut skein_table_cursor);
+}
 pub const SKEIN_LOG_DEBUG: skein_log_level = 0;
 pub const SKEIN_LOG_INFO: skein_log_level = 1;
 pub const SKEIN_LOG_WARN: skein_log_level = 2;
@@ -70,15 +171,13 @@ impl Default for skein_public_key {
         }
     }
 }
-extern "C" {
-    pub fn skein_wall_ns() -> u64;
-}
 #[repr(C)]
 pub struct skein_command {
     pub index: u64,
     pub time_ms: u64,
     pub data: *const ::core::ffi::c_void,
     pub count: usize,
+    pub reserved: [u64; 2usize],
 }
 impl Default for skein_command {
     fn default() -> Self {
@@ -135,6 +234,7 @@ pub struct skein_option {
     pub live: bool,
     pub notes: *const ::core::ffi::c_char,
     pub yields: bool,
+    pub reserved: [u64; 2usize],
 }
 impl Default for skein_option {
     fn default() -> Self {
@@ -153,37 +253,8 @@ extern "C" {
         out_why: *mut ::core::ffi::c_char,
     ) -> ::core::ffi::c_int;
 }
-#[repr(C)]
-#[derive(Debug, Copy, Clone)]
-pub struct bytes_buf {
-    _unused: [u8; 0],
-}
-#[repr(C)]
-#[derive(Debug, Copy, Clone)]
-pub struct skein_bytes {
-    pub buf: *mut bytes_buf,
-    pub data: *const u8,
-    pub count: usize,
-}
-impl Default for skein_bytes {
-    fn default() -> Self {
-        let mut s = ::core::mem::MaybeUninit::<Self>::uninit();
-        unsafe {
-            ::core::ptr::write_bytes(s.as_mut_ptr(), 0, 1);
-            s.assume_init()
-        }
-    }
-}
-extern "C" {
-    pub fn skein_bytes_unref(bytes: *mut skein_bytes);
-}
 extern "C" {
     pub fn skein_command_edition() -> u16;
-}
-#[repr(C)]
-#[derive(Debug, Copy, Clone)]
-pub struct skein_table {
-    _unused: [u8; 0],
 }
 pub type skein_table_visit_fn = ::core::option::Option<
     unsafe extern "C" fn(arg: *mut ::core::ffi::c_void, key: skein_bytes, value: skein_bytes),
@@ -208,6 +279,7 @@ pub struct skein_partition_request {
     pub stale_ns: u64,
     pub session: u64,
     pub sequence: u64,
+    pub reserved: [u64; 2usize],
 }
 impl Default for skein_partition_request {
     fn default() -> Self {
@@ -228,6 +300,7 @@ pub struct skein_node_status {
     pub now_ms: u64,
     pub edition: u32,
     pub leads: bool,
+    pub reserved: [u64; 8usize],
 }
 impl Default for skein_node_status {
     fn default() -> Self {
@@ -244,6 +317,7 @@ pub struct skein_node_member {
     pub votes: bool,
     pub is_witness: bool,
     pub key: skein_public_key,
+    pub reserved: [u64; 2usize],
 }
 impl Default for skein_node_member {
     fn default() -> Self {
@@ -263,6 +337,7 @@ pub struct skein_node_view {
     pub leads: bool,
     pub member_count: u32,
     pub members: [skein_node_member; 15usize],
+    pub reserved: [u64; 4usize],
 }
 impl Default for skein_node_view {
     fn default() -> Self {
@@ -326,13 +401,14 @@ pub struct skein_sim_options {
     >,
     pub arg: *mut ::core::ffi::c_void,
     pub faults: u32,
-    pub weights: [u32; 17usize],
+    pub weights: [u32; 32usize],
     pub always: skein_sim_rates,
     pub faults_ns: u64,
     pub fault_gap_ns_max: u64,
     pub latency_ns_max: u64,
     pub time_ns_max: u64,
     pub trace: *mut FILE,
+    pub reserved: [u64; 8usize],
 }
 impl Default for skein_sim_options {
     fn default() -> Self {
@@ -346,13 +422,14 @@ impl Default for skein_sim_options {
 #[repr(C)]
 pub struct skein_sim_result {
     pub verdict: skein_sim_verdict,
-    pub why: [::core::ffi::c_char; 256usize],
+    pub why: [::core::ffi::c_char; 512usize],
     pub simulated_ns: u64,
     pub event_count: u64,
     pub trace_hash: u64,
     pub crashes: u64,
     pub exits: u64,
     pub faults: u64,
+    pub reserved: [u64; 4usize],
 }
 impl Default for skein_sim_result {
     fn default() -> Self {
@@ -480,7 +557,6 @@ pub const SKEIN_BINDING_UNSURE: skein_binding_fit = 2;
 pub type skein_binding_fit = ::core::ffi::c_uint;
 #[repr(C)]
 pub struct skein_binding_extras {
-    pub struct_bytes: usize,
     pub migrate: ::core::option::Option<
         unsafe extern "C" fn(
             state: *mut ::core::ffi::c_void,
@@ -736,75 +812,6 @@ extern "C" {
         options: *const skein_sim_options,
         out_result: *mut skein_sim_result,
     ) -> ::core::ffi::c_int;
-}
-extern "C" {
-    pub fn skein_crash(message: *const ::core::ffi::c_char);
-}
-#[repr(C)]
-#[derive(Debug, Copy, Clone)]
-pub struct skein_table_cursor {
-    _unused: [u8; 0],
-}
-extern "C" {
-    pub fn skein_table_get(
-        table: *mut skein_table,
-        key: *const ::core::ffi::c_void,
-        key_bytes: usize,
-        out_value: *mut skein_bytes,
-    ) -> ::core::ffi::c_int;
-}
-extern "C" {
-    pub fn skein_table_write(
-        table: *mut skein_table,
-        key: *const ::core::ffi::c_void,
-        key_bytes: usize,
-        data: *const ::core::ffi::c_void,
-        count: usize,
-    ) -> ::core::ffi::c_int;
-}
-extern "C" {
-    pub fn skein_table_remove(
-        table: *mut skein_table,
-        key: *const ::core::ffi::c_void,
-        key_bytes: usize,
-    ) -> ::core::ffi::c_int;
-}
-#[repr(C)]
-pub struct skein_table_stats {
-    pub key_count: u64,
-    pub data_bytes: u64,
-    pub memory_bytes: u64,
-    pub file_bytes: u64,
-    pub used_bytes: u64,
-}
-impl Default for skein_table_stats {
-    fn default() -> Self {
-        let mut s = ::core::mem::MaybeUninit::<Self>::uninit();
-        unsafe {
-            ::core::ptr::write_bytes(s.as_mut_ptr(), 0, 1);
-            s.assume_init()
-        }
-    }
-}
-extern "C" {
-    pub fn skein_table_stats(table: *mut skein_table, out_stats: *mut skein_table_stats);
-}
-extern "C" {
-    pub fn skein_table_cursor_open(
-        table: *mut skein_table,
-        key: *const ::core::ffi::c_void,
-        key_bytes: usize,
-    ) -> *mut skein_table_cursor;
-}
-extern "C" {
-    pub fn skein_table_cursor_next(
-        cursor: *mut skein_table_cursor,
-        out_key: *mut skein_bytes,
-        out_value: *mut skein_bytes,
-    ) -> ::core::ffi::c_int;
-}
-extern "C" {
-    pub fn skein_table_cursor_close(cursor: *mut skein_table_cursor);
 }
 extern "C" {
     pub fn skein_version_number() -> ::core::ffi::c_int;

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Raw bindings to the parts of the Skein library that the crate `skein-service` uses. The C
-//! headers `skein/binding.h`, `skein/table.h` and `skein/sim.h` document them.
+//! headers `skein/unstable/binding.h`, `skein/table.h` and `skein/sim.h` document them.
 //!
 //! The build finds the library with pkg-config. It links the shared library from `/usr`,
 //! `/usr/local` and the release's archive, and the static one from any other prefix.

@@ -172,7 +172,7 @@ admin_get_metrics(struct admin_call *call)
     else if (format < 0)
         format = call->wants_openmetrics ? SKEIN_FORMAT_OPENMETRICS : SKEIN_FORMAT_PROMETHEUS;
     admin_refresh_health(call->admin);
-    struct skein_snapshot *snapshot = skein_snapshot_open();
+    struct skein_snapshot *snapshot = skein_metrics_snapshot_open();
     int rc = skein_metrics_gather(snapshot, skein_deadline_in(call->admin->options.timeout_ns));
     if (rc == 0)
         rc = skein_snapshot_write(snapshot, format, skein_wall_ns(), put_metrics, &call->bytes);

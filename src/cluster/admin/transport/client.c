@@ -94,9 +94,9 @@ open_endpoint(struct admin_client *client)
     struct skein_addr any;
     char why[128];
     int rc = net_addr_parse("[::]:0", &any, why);
-    if (rc == 0 && skein_quic_open(&client->quic, &any, &options) < 0 &&
+    if (rc == 0 && skein_quic_open_why(&client->quic, &any, &options, NULL) < 0 &&
         (rc = net_addr_parse("0.0.0.0:0", &any, why)) == 0) /* a host without IPv6 */
-        rc = skein_quic_open(&client->quic, &any, &options);
+        rc = skein_quic_open_why(&client->quic, &any, &options, NULL);
     if (rc == 0)
         client->pool = skein_quic_pool_open(client->quic, NULL);
     if (rc == 0 && client->options.relays)
@@ -267,7 +267,7 @@ connect_http(struct admin_client *client, const struct admin_target *target,
     options.body_bytes_max = UINT64_MAX;
     options.pool.retry.attempt_count_max = 1;
     if (rc == 0)
-        rc = skein_http_client_open(&response->http, &options);
+        rc = skein_http_client_open_why(&response->http, &options, NULL);
     return rc < 0 ? explain(rc, &error, out_why) : 0;
 }
 

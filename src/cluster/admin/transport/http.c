@@ -362,7 +362,7 @@ admin_http_start(struct skein_admin *admin, char out_why[512])
 {
     struct skein_http_server_options options = SKEIN_HTTP_SERVER_OPTIONS_INIT;
     struct skein_endpoint endpoint;
-    char why[SKEIN_WHY_BYTES] = "it must be an address and a port";
+    char why[SKEIN_WHY_BYTES_MAX] = "it must be an address and a port";
     options.name = "admin";
     options.listen = admin->options.http_listen;
     options.tls = admin->options.http_tls;

@@ -6,12 +6,14 @@
 #include <stdio.h>
 
 #include "base/amount.h"
+#include "base/options.h"
 #include "base/units.h"
 #include "base/usage.h"
 #include "cluster/gossip/discovery/discovery.h"
 #include "cluster/gossip/message/post.h"
 #include "cluster/gossip/node/node.h"
 #include "net/addr.h"
+#include "net/identity/key_error.h"
 #include "skein/file.h"
 #include "skein/metrics.h"
 #include "skein/tls.h"
@@ -21,12 +23,12 @@
 #define HANDSHAKES_MAX 1024u
 
 int
-cluster_explain(char out_why[SKEIN_CLUSTER_WHY_BYTES], int code, const char *format, ...)
+cluster_explain(char out_why[SKEIN_WHY_BYTES_MAX], int code, const char *format, ...)
 {
     va_list args;
     skein_assert(code < 0);
     va_start(args, format);
-    vsnprintf(out_why, SKEIN_CLUSTER_WHY_BYTES, format, args);
+    vsnprintf(out_why, SKEIN_WHY_BYTES_MAX, format, args);
     va_end(args);
     return code;
 }
@@ -57,7 +59,7 @@ objection(const struct skein_cluster_options *options)
 
 static int
 take_texts(struct skein_cluster *cluster, const struct skein_cluster_options *options,
-           char out_why[SKEIN_CLUSTER_WHY_BYTES])
+           char out_why[SKEIN_WHY_BYTES_MAX])
 {
     struct skein_cluster_member *self = &cluster->self.member;
     const struct {
@@ -83,8 +85,7 @@ take_texts(struct skein_cluster *cluster, const struct skein_cluster_options *op
 }
 
 static int
-open_directory(struct skein_cluster *cluster, const char *dir,
-               char out_why[SKEIN_CLUSTER_WHY_BYTES])
+open_directory(struct skein_cluster *cluster, const char *dir, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     char path[CLUSTER_PATH_BYTES];
     cluster->data_dir = mem_strdup(dir);
@@ -102,7 +103,7 @@ open_directory(struct skein_cluster *cluster, const char *dir,
 
 static int
 open_key(struct skein_cluster *cluster, const struct skein_key *given,
-         char out_why[SKEIN_CLUSTER_WHY_BYTES])
+         char out_why[SKEIN_WHY_BYTES_MAX])
 {
     char path[CLUSTER_PATH_BYTES], id[SKEIN_PUBLIC_KEY_TEXT_BYTES];
     struct skein_cluster_member *self = &cluster->self.member;
@@ -111,11 +112,11 @@ open_key(struct skein_cluster *cluster, const struct skein_key *given,
     if (given)
         cluster->key = *given;
     else if (cluster->data_dir)
-        rc = skein_key_load(&cluster->key, path);
+        rc = skein_key_load_why(&cluster->key, path, NULL);
     if (rc == -ENOENT && (rc = skein_key_generate(&cluster->key)) == 0 && cluster->data_dir)
         rc = skein_key_store(&cluster->key, path);
     if (rc < 0)
-        return cluster_explain(out_why, rc, "%s: %s", path, skein_key_error_text(rc));
+        return cluster_explain(out_why, rc, "%s: %s", path, key_error_text(rc));
     self->id = cluster->key.public_key;
     if (!self->name[0])
         snprintf(self->name, sizeof self->name, "%.8s", skein_public_key_format(&self->id, id));
@@ -130,20 +131,20 @@ admit_any(void *arg, const struct skein_identity *peer)
 }
 
 static int
-open_tls(struct skein_cluster *cluster, char out_why[SKEIN_CLUSTER_WHY_BYTES])
+open_tls(struct skein_cluster *cluster, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     static const char *const protocols[] = {CLUSTER_ALPN_DISCOVERY, CLUSTER_ALPN_MESSAGE};
-    struct skein_tls_error error;
+    char why[SKEIN_WHY_BYTES_MAX];
     struct skein_tls_options options = {.key = &cluster->key,
                                         .admit = admit_any,
                                         .protocols = protocols,
                                         .protocol_count = 2,
                                         .handshake_count_max = HANDSHAKES_MAX / 4};
-    int rc = skein_tls_open(&cluster->tls, &options, &error);
+    int rc = skein_tls_open_why(&cluster->tls, &options, why);
     options.protocol_count = 1;
     for (int i = 0; rc == 0 && i < 2; i++, options.protocols++)
-        rc = skein_tls_open(&cluster->dial_tls[i], &options, &error);
-    return rc < 0 ? cluster_explain(out_why, rc, "TLS: %s", error.text) : 0;
+        rc = skein_tls_open_why(&cluster->dial_tls[i], &options, why);
+    return rc < 0 ? cluster_explain(out_why, rc, "TLS: %s", why) : 0;
 }
 
 static int
@@ -165,7 +166,7 @@ bind_ports(struct skein_cluster *cluster, const struct skein_addr *addr)
 
 static int
 open_ports(struct skein_cluster *cluster, const struct skein_cluster_options *options,
-           char out_why[SKEIN_CLUSTER_WHY_BYTES])
+           char out_why[SKEIN_WHY_BYTES_MAX])
 {
     const char *listen = options->listen ? options->listen : "0.0.0.0:7301";
     struct skein_addr addr, *own = &cluster->self.member.addr;
@@ -190,8 +191,7 @@ open_ports(struct skein_cluster *cluster, const struct skein_cluster_options *op
 }
 
 static int
-redeem_ticket(struct skein_cluster *cluster, const char *text,
-              char out_why[SKEIN_CLUSTER_WHY_BYTES])
+redeem_ticket(struct skein_cluster *cluster, const char *text, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     struct cluster_invitation invitation;
     struct skein_stream *stream;
@@ -228,7 +228,7 @@ redeem_ticket(struct skein_cluster *cluster, const char *text,
 
 static int
 derive_keys(struct skein_cluster *cluster, const struct skein_cluster_options *options,
-            char out_why[SKEIN_CLUSTER_WHY_BYTES])
+            char out_why[SKEIN_WHY_BYTES_MAX])
 {
     char context[32 + SKEIN_CLUSTER_NAME_BYTES];
     int rc = options->ticket ? redeem_ticket(cluster, options->ticket, out_why) : 0;
@@ -352,7 +352,7 @@ add_metrics(struct skein_cluster *cluster)
 }
 
 static int
-start_fibers(struct skein_cluster *cluster, char out_why[SKEIN_CLUSTER_WHY_BYTES])
+start_fibers(struct skein_cluster *cluster, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     static const struct {
         const char *name;
@@ -372,7 +372,7 @@ start_fibers(struct skein_cluster *cluster, char out_why[SKEIN_CLUSTER_WHY_BYTES
 
 static int
 start(struct skein_cluster *cluster, const struct skein_cluster_options *options,
-      char out_why[SKEIN_CLUSTER_WHY_BYTES])
+      char out_why[SKEIN_WHY_BYTES_MAX])
 {
     int rc;
     if ((rc = take_texts(cluster, options, out_why)) < 0 ||
@@ -391,9 +391,11 @@ start(struct skein_cluster *cluster, const struct skein_cluster_options *options
 }
 
 int
-skein_cluster_open(struct skein_cluster **out_cluster, const struct skein_cluster_options *options,
-                   char out_why[SKEIN_CLUSTER_WHY_BYTES])
+skein_gossip_cluster_open(struct skein_cluster **out_cluster,
+                          const struct skein_cluster_options *options,
+                          char out_why[SKEIN_WHY_BYTES_MAX])
 {
+    OPTIONS_CHECK(cluster_options, options, out_why);
     const char *wrong = objection(options);
     if (wrong)
         return cluster_explain(out_why, -SKEIN_EINVALID, "%s", wrong);
@@ -420,14 +422,6 @@ skein_cluster_open(struct skein_cluster **out_cluster, const struct skein_cluste
     else
         *out_cluster = cluster;
     return rc;
-}
-
-int
-skein_gossip_cluster_open(struct skein_cluster **out_cluster,
-                          const struct skein_cluster_options *options,
-                          char out_why[SKEIN_WHY_BYTES_MAX])
-{
-    return skein_cluster_open(out_cluster, options, out_why);
 }
 
 static void

@@ -85,7 +85,7 @@ discovery_add_hint(struct discovery *discovery, const struct skein_addr *addr)
 static void
 load_peers(struct discovery *discovery)
 {
-    char why[SKEIN_CLUSTER_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     struct bytes data;
     if (cluster_file_load(discovery->cluster->data_dir, PEERS_FILE, &data, why) < 0)
         return;
@@ -131,7 +131,7 @@ store_peers(struct discovery *discovery)
 
 int
 discovery_open(struct skein_cluster *cluster, const struct skein_cluster_options *options,
-               char out_why[SKEIN_CLUSTER_WHY_BYTES])
+               char out_why[SKEIN_WHY_BYTES_MAX])
 {
     struct discovery *discovery = cluster->discovery = mem_zalloc(sizeof *discovery);
     struct skein_dns_options dns = SKEIN_DNS_OPTIONS_INIT;
@@ -146,7 +146,7 @@ discovery_open(struct skein_cluster *cluster, const struct skein_cluster_options
     if (discovery->sources.count && !discovery->dns) {
         /* Cache answers only briefly, because DNS records appear while the nodes start. */
         dns.ttl_ns_max = dns.negative_ns_max = EAGER_NS;
-        if ((rc = skein_dns_open(&discovery->own_dns, &dns)) < 0)
+        if ((rc = skein_dns_open_why(&discovery->own_dns, &dns, NULL)) < 0)
             return cluster_explain(out_why, rc, "the resolver's configuration: %s",
                                    skein_error_text(rc));
         discovery->dns = discovery->own_dns;

@@ -13,7 +13,7 @@ struct discovery;
 
 /* discovery_open - set cluster->discovery, also on failure. Suspends. */
 int discovery_open(struct skein_cluster *cluster, const struct skein_cluster_options *options,
-                   char out_why[SKEIN_CLUSTER_WHY_BYTES]) SKEIN_MUST_CHECK;
+                   char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 /* discovery_run - the fiber; @arg is the cluster. */
 void discovery_run(void *arg);
 void discovery_close(struct discovery *discovery);
@@ -40,7 +40,7 @@ struct mdns;
 
 /* mdns_open - start answering, in the cluster's scope. Close *@out_mdns also after a failure. */
 int mdns_open(struct mdns **out_mdns, struct skein_cluster *cluster,
-              char out_why[SKEIN_CLUSTER_WHY_BYTES]) SKEIN_MUST_CHECK;
+              char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 /* mdns_find - ask, wait a moment, and report the nodes that were heard recently. */
 void mdns_find(struct mdns *mdns, struct skein_cluster_found *out_found);
 /* mdns_close - withdraw the records, after the cluster's scope was joined. @mdns may be NULL. */

@@ -287,8 +287,7 @@ respond(void *arg)
 }
 
 int
-mdns_open(struct mdns **out_mdns, struct skein_cluster *cluster,
-          char out_why[SKEIN_CLUSTER_WHY_BYTES])
+mdns_open(struct mdns **out_mdns, struct skein_cluster *cluster, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     /* The port is shared with the machine's other responders. */
     static const struct skein_socket_option wanted[] = {

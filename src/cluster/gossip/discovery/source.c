@@ -51,7 +51,7 @@ parse_place(char *text, struct source_item *item)
 
 static int
 add_item(struct sources *sources, enum source_kind kind, const char *text, size_t count,
-         char out_why[SKEIN_CLUSTER_WHY_BYTES])
+         char out_why[SKEIN_WHY_BYTES_MAX])
 {
     char place[SKEIN_DNS_NAME_BYTES + 16];
     count = trim(&text, count);
@@ -70,7 +70,7 @@ add_item(struct sources *sources, enum source_kind kind, const char *text, size_
 
 static int
 add_source(struct sources *sources, const char *text, size_t count,
-           char out_why[SKEIN_CLUSTER_WHY_BYTES])
+           char out_why[SKEIN_WHY_BYTES_MAX])
 {
     static const char *const prefixes[] = {
         [SOURCE_SEED] = "seeds:", [SOURCE_DNS] = "dns:", [SOURCE_SRV] = "srv:"};
@@ -97,7 +97,7 @@ add_source(struct sources *sources, const char *text, size_t count,
 }
 
 int
-sources_parse(const char *text, struct sources *out_sources, char out_why[SKEIN_CLUSTER_WHY_BYTES])
+sources_parse(const char *text, struct sources *out_sources, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     int rc = 0;
     out_sources->count = 0;

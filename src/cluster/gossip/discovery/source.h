@@ -25,7 +25,7 @@ struct sources {
 
 /* sources_parse - **Returns** 0; -SKEIN_EINVALID with a line in @out_why. */
 int sources_parse(const char *text, struct sources *out_sources,
-                  char out_why[SKEIN_CLUSTER_WHY_BYTES]) SKEIN_MUST_CHECK;
+                  char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 
 /* A lookup that has failed. */
 struct source_failure {

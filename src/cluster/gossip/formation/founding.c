@@ -38,7 +38,7 @@ struct founding {
 };
 
 int
-founding_open(struct skein_cluster *cluster, char out_why[SKEIN_CLUSTER_WHY_BYTES])
+founding_open(struct skein_cluster *cluster, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     struct founding *founding = cluster->founding = mem_zalloc(sizeof *founding);
     struct bytes data = {0};

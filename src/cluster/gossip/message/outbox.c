@@ -73,7 +73,7 @@ outbox_clean(struct channel *channel)
 }
 
 static int
-load_mailbox_msg(struct post *post, const char *name, char out_why[SKEIN_CLUSTER_WHY_BYTES])
+load_mailbox_msg(struct post *post, const char *name, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     struct skein_cluster_message message;
     struct skein_public_key to;
@@ -110,7 +110,7 @@ load_mailbox_msg(struct post *post, const char *name, char out_why[SKEIN_CLUSTER
 }
 
 int
-outbox_load(struct post *post, char out_why[SKEIN_CLUSTER_WHY_BYTES])
+outbox_load(struct post *post, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     struct skein_names names = {0};
     char path[CLUSTER_PATH_BYTES];

@@ -2,6 +2,7 @@
 /* Sending: the public calls, which put a message into its queues and the outbox. */
 #include "cluster/gossip/message/post.h"
 
+#include "base/options.h"
 #include "base/usage.h"
 #include "core/failure.h"
 #include "skein/metrics.h"
@@ -28,7 +29,7 @@ static const struct skein_metric metrics[] = {
 
 int
 post_open(struct skein_cluster *cluster, const struct skein_cluster_options *options,
-          char out_why[SKEIN_CLUSTER_WHY_BYTES])
+          char out_why[SKEIN_WHY_BYTES_MAX])
 {
     struct post *post = cluster->post = mem_zalloc(sizeof *post);
     cluster->take_message_stream = post_take_stream;
@@ -138,6 +139,7 @@ skein_cluster_send(struct skein_cluster *cluster, const struct skein_public_key 
 {
     OBJECT_CHECK(cluster);
     OWNER_CHECK(cluster->shard);
+    OPTIONS_CHECK(cluster_send_options, options, NULL);
     const struct channel *channel = channel_find(cluster->post, to);
     const bool is_known = gossip_find(cluster->gossip, to) || (channel && channel->is_newcomer);
     struct addressees one = {&(struct addressee){*to}, is_known};
@@ -153,6 +155,7 @@ skein_cluster_send_tag(struct skein_cluster *cluster, const char *tag, const voi
 {
     OBJECT_CHECK(cluster);
     OWNER_CHECK(cluster->shard);
+    OPTIONS_CHECK(cluster_send_options, options, NULL);
     struct addressees to = {.any_tag = options && options->any_one ? tag : NULL};
     post_list_tagged(cluster->post, tag, &to);
     int rc = send_to(cluster->post, &to, bytes_borrow(data, count), options ? options : &defaults,

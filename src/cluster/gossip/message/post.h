@@ -122,7 +122,7 @@ struct post {
 
 /* post_open - set cluster->post, also on failure. The handler runs in the cluster's scope. */
 int post_open(struct skein_cluster *cluster, const struct skein_cluster_options *options,
-              char out_why[SKEIN_CLUSTER_WHY_BYTES]) SKEIN_MUST_CHECK;
+              char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 void post_close(struct post *post);
 
 /* ---- channel.c ---- */
@@ -187,13 +187,13 @@ extern const struct skein_msg_transport post_transport;
 void post_take_stream(struct post *post, struct skein_stream *stream);
 /* post_close_streams - end all incoming connections, and take no more. */
 void post_close_streams(struct post *post);
-int post_listen(struct post *post, char out_why[SKEIN_CLUSTER_WHY_BYTES]) SKEIN_MUST_CHECK;
+int post_listen(struct post *post, char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 /* A request is any number of: u8 guarantee | u64 stream | u64 id | u32 bytes | body */
 void mailbox_msg_encode(struct wire_writer *out, const struct mailbox_msg *mailbox_msg);
 bool mailbox_msg_decode(struct wire_reader *in, struct skein_cluster_message *out_message);
 
 /* ---- outbox.c ---- */
-int outbox_load(struct post *post, char out_why[SKEIN_CLUSTER_WHY_BYTES]) SKEIN_MUST_CHECK;
+int outbox_load(struct post *post, char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 int outbox_store(const struct channel *channel,
                  const struct mailbox_msg *mailbox_msg) SKEIN_MUST_CHECK;
 /* outbox_clean - delete the files of the channel's spent mailbox messages, durably. */

@@ -21,7 +21,7 @@ local_addr(const struct skein_cluster *cluster)
 
 static int
 transport_connect(const struct skein_msg_place *place, struct skein_stream **out_stream,
-                  char out_why[SKEIN_MSG_WHY_BYTES], uint64_t deadline_ns)
+                  char out_why[SKEIN_WHY_BYTES_MAX], uint64_t deadline_ns)
 {
     const struct channel *channel = place->options;
     struct skein_cluster *cluster = channel->post->cluster;
@@ -44,7 +44,7 @@ transport_connect(const struct skein_msg_place *place, struct skein_stream **out
 
 static int
 transport_listen(const struct skein_msg_place *place, void **out_listener,
-                 char out_address[SKEIN_MSG_URL_BYTES], char out_why[SKEIN_MSG_WHY_BYTES])
+                 char out_address[SKEIN_MSG_URL_BYTES], char out_why[SKEIN_WHY_BYTES_MAX])
 {
     *out_listener = (void *)place->options;
     return 0;
@@ -119,7 +119,7 @@ mailbox_msg_decode(struct wire_reader *in, struct skein_cluster_message *out_mes
 }
 
 int
-post_listen(struct post *post, char out_why[SKEIN_CLUSTER_WHY_BYTES])
+post_listen(struct post *post, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     struct skein_msg_options options = {.name = "cluster-receive",
                                         .message_bytes_max = POST_FRAME_BYTES_MAX,

@@ -50,7 +50,7 @@ cluster_file_store(const char *dir, const char *name, struct bytes data)
 
 int
 cluster_file_load(const char *dir, const char *name, struct bytes *out_data,
-                  char out_why[SKEIN_CLUSTER_WHY_BYTES])
+                  char out_why[SKEIN_WHY_BYTES_MAX])
 {
     char path[CLUSTER_PATH_BYTES];
     void *loaded;

@@ -130,7 +130,7 @@ struct skein_cluster {
 };
 
 /* cluster_explain - write a message into @out_why. **Returns** @code. */
-int cluster_explain(char out_why[SKEIN_CLUSTER_WHY_BYTES], int code, const char *format, ...)
+int cluster_explain(char out_why[SKEIN_WHY_BYTES_MAX], int code, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
 
 static inline bool
@@ -208,10 +208,10 @@ int cluster_file_store(const char *dir, const char *name, struct bytes data) SKE
 /* cluster_file_load - **Ownership**: bytes_unref. **Returns** 0; -ENOENT; -SKEIN_ECORRUPT;
  * -SKEIN_EFORMAT; another error of the file; each with a line in @out_why. */
 int cluster_file_load(const char *dir, const char *name, struct bytes *out_data,
-                      char out_why[SKEIN_CLUSTER_WHY_BYTES]) SKEIN_MUST_CHECK;
+                      char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 
 /* ---- formation/founding.c ---- */
-int founding_open(struct skein_cluster *cluster, char out_why[SKEIN_CLUSTER_WHY_BYTES]);
+int founding_open(struct skein_cluster *cluster, char out_why[SKEIN_WHY_BYTES_MAX]);
 void founding_run(void *arg);
 void founding_on_message(struct skein_cluster *cluster, const struct skein_public_key *from,
                          struct bytes data);

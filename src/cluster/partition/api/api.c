@@ -9,6 +9,7 @@
 #include "base/callback.h"
 #include "base/mem.h"
 #include "base/mutation.h"
+#include "base/options.h"
 #include "base/usage.h"
 #include "cluster/failure/detector.h"
 #include "cluster/partition/api/api_table.h"
@@ -295,11 +296,13 @@ create(const struct skein_partitions_options *options, const struct skein_machin
 int
 skein_partitions_open(struct skein_partitions **out_node,
                       const struct skein_partitions_options *options,
-                      char out_why[SKEIN_REPLICA_WHY_BYTES])
+                      char out_why[SKEIN_WHY_BYTES_MAX])
 {
+    OPTIONS_CHECK(partitions_options, options, out_why);
+    OPTIONS_CHECK(replica_options, &options->replica, out_why);
     const char *why = objection(options);
     if (why) {
-        snprintf(out_why, SKEIN_REPLICA_WHY_BYTES, "%s", why);
+        snprintf(out_why, SKEIN_WHY_BYTES_MAX, "%s", why);
         return -SKEIN_EINVALID;
     }
     struct skein_partitions *node = create(options, NULL);
@@ -311,14 +314,14 @@ skein_partitions_open(struct skein_partitions **out_node,
     node->options.replica.key = node->options.replica.previous_key = NULL;
     api_files_deinit(&files);
     if (rc < 0)
-        skein_partitions_stop(node, 0);
+        skein_partitions_close(node, 0);
     else
         *out_node = node;
     return rc;
 }
 
 void
-skein_partitions_stop(struct skein_partitions *node, uint64_t deadline_ns)
+skein_partitions_close(struct skein_partitions *node, uint64_t deadline_ns)
 {
     OBJECT_CHECK_OR_NULL(node);
     if (!node)
@@ -335,13 +338,6 @@ skein_partitions_stop(struct skein_partitions *node, uint64_t deadline_ns)
     mem_free(node);
 }
 
-void
-skein_partitions_close(struct skein_partitions *node, uint64_t deadline_ns)
-{
-    OBJECT_CHECK_OR_NULL(node);
-    skein_partitions_stop(node, deadline_ns);
-}
-
 struct root_failure {
     struct replica *root;
     char *why;
@@ -355,7 +351,7 @@ read_root_failure(void *arg)
 }
 
 int
-skein_partitions_failure(struct skein_partitions *node, char out_why[SKEIN_REPLICA_WHY_BYTES])
+skein_partitions_failure(struct skein_partitions *node, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     OBJECT_CHECK(node);
     struct root_failure failure = {node->root, out_why};
@@ -427,7 +423,7 @@ partition_api_is_lent(const struct skein_partitions *node)
 struct bytes
 partition_api_wrap(const void *command, size_t count)
 {
-    struct bytes_buf *buf = bytes_new(1 + count);
+    struct skein_bytes_buf *buf = bytes_new(1 + count);
     buf->data[0] = COMMAND_USER;
     if (count)
         memcpy(buf->data + 1, command, count);

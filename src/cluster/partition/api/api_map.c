@@ -65,21 +65,20 @@ skein_partitions_list(struct skein_partitions *node, struct skein_partitions_sta
 
 static int
 change(struct skein_partitions *node, struct partition_order order, uint64_t deadline_ns,
-       char out_why[SKEIN_REPLICA_WHY_BYTES])
+       char out_why[SKEIN_WHY_BYTES_MAX])
 {
     return partition_change(partition_api_shard(node), &order, deadline_ns, out_why);
 }
 
 int
 skein_partitions_split(struct skein_partitions *node, uint32_t id, const void *key,
-                       size_t key_bytes, uint64_t deadline_ns,
-                       char out_why[SKEIN_REPLICA_WHY_BYTES])
+                       size_t key_bytes, uint64_t deadline_ns, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     OBJECT_CHECK(node);
     struct partition_map *map;
     int rc = read_map(node, deadline_ns, &map);
     if (rc < 0) {
-        snprintf(out_why, SKEIN_REPLICA_WHY_BYTES, "cannot read the map: %s",
+        snprintf(out_why, SKEIN_WHY_BYTES_MAX, "cannot read the map: %s",
                  rc == -SKEIN_ENOTFOUND
                      ? "the cluster is not partitioned; call skein_partitions_set_policy first"
                      : skein_error_text(rc));
@@ -90,7 +89,7 @@ skein_partitions_split(struct skein_partitions *node, uint32_t id, const void *k
         map->scheme == SKEIN_PARTITION_RANGES && key_bytes > SKEIN_PARTITION_BOUND_BYTES;
     partition_map_unref(map);
     if (key && too_long) {
-        snprintf(out_why, SKEIN_REPLICA_WHY_BYTES, "split at a key of at most %d bytes",
+        snprintf(out_why, SKEIN_WHY_BYTES_MAX, "split at a key of at most %d bytes",
                  SKEIN_PARTITION_BOUND_BYTES);
         return -SKEIN_EREFUSED;
     }
@@ -102,7 +101,7 @@ skein_partitions_split(struct skein_partitions *node, uint32_t id, const void *k
 
 int
 skein_partitions_move(struct skein_partitions *node, uint32_t id, uint32_t from, uint32_t to,
-                      uint64_t deadline_ns, char out_why[SKEIN_REPLICA_WHY_BYTES])
+                      uint64_t deadline_ns, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     OBJECT_CHECK(node);
     return change(node,
@@ -113,7 +112,7 @@ skein_partitions_move(struct skein_partitions *node, uint32_t id, uint32_t from,
 
 int
 skein_partitions_rebalance(struct skein_partitions *node, uint64_t deadline_ns,
-                           char out_why[SKEIN_REPLICA_WHY_BYTES])
+                           char out_why[SKEIN_WHY_BYTES_MAX])
 {
     OBJECT_CHECK(node);
     return change(node, (struct partition_order){.kind = PARTITION_ORDER_EVEN_OUT}, deadline_ns,
@@ -123,7 +122,7 @@ skein_partitions_rebalance(struct skein_partitions *node, uint64_t deadline_ns,
 int
 skein_partitions_set_use(struct skein_partitions *node, uint32_t number,
                          enum skein_partition_use use, uint64_t deadline_ns,
-                         char out_why[SKEIN_REPLICA_WHY_BYTES])
+                         char out_why[SKEIN_WHY_BYTES_MAX])
 {
     OBJECT_CHECK(node);
     enum partition_order_kind kind = use == SKEIN_PARTITION_DRAIN    ? PARTITION_ORDER_DRAIN
@@ -135,7 +134,7 @@ skein_partitions_set_use(struct skein_partitions *node, uint32_t number,
 int
 skein_partitions_set_policy(struct skein_partitions *node,
                             const struct skein_partition_policy *policy, uint64_t deadline_ns,
-                            char out_why[SKEIN_REPLICA_WHY_BYTES])
+                            char out_why[SKEIN_WHY_BYTES_MAX])
 {
     OBJECT_CHECK(node);
     return change(node, (struct partition_order){PARTITION_ORDER_POLICY, .policy = policy},
@@ -144,7 +143,7 @@ skein_partitions_set_policy(struct skein_partitions *node,
 
 int
 skein_partitions_recover(struct skein_partitions *node, uint32_t id, uint32_t from,
-                         uint64_t deadline_ns, char out_why[SKEIN_REPLICA_WHY_BYTES])
+                         uint64_t deadline_ns, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     OBJECT_CHECK(node);
     return change(

@@ -38,7 +38,7 @@ struct attempt {
     uint64_t trusted_until_ns;
     bool is_long; /* the other side has said that it is still working */
     struct {
-        struct bytes_buf *buf;
+        struct skein_bytes_buf *buf;
         uint64_t tag, received_bytes, total_bytes;
     } pieces; /* reassembles a reply that is too long for one message */
 };

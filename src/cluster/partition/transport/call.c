@@ -16,6 +16,7 @@
 #include "replica/slow_line.h"
 #include "replica/timeouts.h"
 #include "skein/timer.h"
+#include "skein/unstable/shard.h"
 
 #define PAUSE_NS_MIN (2 * MS_NS)
 #define PAUSE_NS_MAX (50 * MS_NS)

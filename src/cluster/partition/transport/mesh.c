@@ -52,9 +52,9 @@ mesh_init(struct partition_shard *shard)
         return 0;
     skein_assert(host->options.key == &host->key); /* the caller's key was only borrowed */
     struct skein_tls_options tls = {.key = host->options.key};
-    int rc = skein_tls_open(&mesh->tls, &tls, NULL);
+    int rc = skein_tls_open_why(&mesh->tls, &tls, NULL);
     tls.key = shard->index == 0 ? host->options.previous_key : NULL;
-    return rc < 0 || !tls.key ? rc : skein_tls_open(&mesh->previous_tls, &tls, NULL);
+    return rc < 0 || !tls.key ? rc : skein_tls_open_why(&mesh->previous_tls, &tls, NULL);
 }
 
 static int64_t
@@ -216,7 +216,7 @@ store_head(uint8_t out[MESH_HEAD_BYTES], const struct mesh_head *head)
 static void
 arrive_posted(void *arg)
 {
-    struct bytes_buf *buf = arg;
+    struct skein_bytes_buf *buf = arg;
     struct partition_shard *target;
     memcpy(&target, buf->data, sizeof target);
     struct bytes message = {buf, buf->data + sizeof target, buf->capacity_bytes - sizeof target};
@@ -241,7 +241,7 @@ post_hop(const struct mesh_queue *queue, const struct mesh_head *head, struct by
         queue->frames.count || queue->writing_bytes || queue->shard->mesh.closed ||
         queue->target == queue->shard->index)
         return false;
-    struct bytes_buf *buf = bytes_new(bytes);
+    struct skein_bytes_buf *buf = bytes_new(bytes);
     uint8_t *body = buf->data + sizeof target + MESH_HEAD_BYTES;
     memcpy(buf->data, &target, sizeof target);
     store_head(buf->data + sizeof target, head);

@@ -14,6 +14,7 @@
 #include "cluster/partition/transport/attempt.h"
 #include "replica/liveness/peer_table.h"
 #include "skein/timer.h"
+#include "skein/unstable/shard.h"
 
 /* A probe is a call for a partition that no node has, which every version answers at once. */
 #define NO_PARTITION (PARTITION_ASK - 1)

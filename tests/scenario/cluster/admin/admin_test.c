@@ -265,10 +265,11 @@ dial(uint32_t key_number)
     const struct skein_addr addr = skein_sim_addr(1, 7101), local = skein_sim_addr(1, 0);
     const struct skein_quic_peer peer = {.key = &key.public_key, .addrs = &addr, .addr_count = 1};
     if (client.count == 0) {
-        EXPECT_IS(skein_tls_open(&client.tls, &(struct skein_tls_options){.key = &own}, NULL), 0);
-        EXPECT_IS(
-            skein_quic_open(&client.quic, &local, &(struct skein_quic_options){.tls = client.tls}),
-            0);
+        EXPECT_IS(skein_tls_open_why(&client.tls, &(struct skein_tls_options){.key = &own}, NULL),
+                  0);
+        EXPECT_IS(skein_quic_open_why(&client.quic, &local,
+                                      &(struct skein_quic_options){.tls = client.tls}, NULL),
+                  0);
     }
     EXPECT_IS(skein_quic_connect(client.quic, &peer, ADMIN_PROTOCOL, &client.conns[client.count],
                                  NULL, skein_deadline_in(SECOND_NS)),

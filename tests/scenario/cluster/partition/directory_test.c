@@ -81,7 +81,7 @@ PARTITION_SCENARIO(recover_from_the_best, {3, .manual = true}, SKEIN_PARTITION_R
     uint32_t id = move_to_data_nodes(NODE_COUNT);
     uint32_t leader = t.all[0].nodes[0], good = t.all[0].nodes[1], stale = t.all[0].nodes[2];
     uint32_t stale_since = since_of(stale);
-    char why[256];
+    char why[SKEIN_WHY_BYTES_MAX];
     EXPECT(can_stop(stale));
     (void)read_counter(0); /* so that node 1 knows the leader */
     cut(leader, stale);

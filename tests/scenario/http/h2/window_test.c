@@ -88,7 +88,7 @@ start(uint64_t memory_bytes_max, size_t *pause_at)
 {
     struct skein_http_server_options options = SKEIN_HTTP_SERVER_OPTIONS_INIT;
     struct skein_http_client_options client_options = SKEIN_HTTP_CLIENT_OPTIONS_INIT;
-    char why[SKEIN_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     skein_scope_init(&relay);
     EXPECT_IS(skein_spawn(&relay, "relay", relay_main, NULL, SKEIN_STACK_SMALL), 0);
     options.listen = "10.0.0.1:8080";
@@ -98,7 +98,7 @@ start(uint64_t memory_bytes_max, size_t *pause_at)
     options.memory_bytes_max = memory_bytes_max;
     client_options.protocol = SKEIN_HTTP_2;
     EXPECT_IS(skein_http_server_start(&server, &options, why), 0);
-    EXPECT_IS(skein_http_client_open(&client, &client_options), 0);
+    EXPECT_IS(skein_http_client_open_why(&client, &client_options, NULL), 0);
 }
 
 /* Sends a body and receives one. **Returns** the round trips that it took. */

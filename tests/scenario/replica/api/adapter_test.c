@@ -104,7 +104,7 @@ put_text(void *out, const char *text, size_t bytes)
 static bool
 has_metric(const char *line)
 {
-    struct skein_snapshot *snapshot = skein_snapshot_open();
+    struct skein_snapshot *snapshot = skein_metrics_snapshot_open();
     struct wire_writer out = {0};
     EXPECT(skein_metrics_gather(snapshot, SKEIN_NEVER) == 0);
     EXPECT(skein_snapshot_write(snapshot, SKEIN_FORMAT_PROMETHEUS, 0, put_text, &out) == 0);

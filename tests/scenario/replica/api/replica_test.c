@@ -427,14 +427,8 @@ HOST_SCENARIO(ticket_numbers_outlast_the_leader)
     for (uint32_t round = 0; round < 3; round++) {
         OPEN(1, 1, .key = &key, .peer_transport = SKEIN_PEER_TLS);
         replicas_lead(1);
-        if (round == 0)
-            EXPECT_IS(invite(NULL, 60, text), 0);
-        else
-            EXPECT_IS(skein_members_invite_durably(replicas[1], NULL, false, 60, text, why,
-                                                   skein_deadline_in(SECOND_NS)),
-                      0);
-        /* Without time, a stop would not wait for a record that is still being written. */
-        skein_replica_stop(replicas[1], round == 0 ? skein_deadline_in(SECOND_NS) : 0);
+        EXPECT_IS(invite(NULL, 60, text), 0);
+        skein_replica_close(replicas[1], 0);
         replicas[1] = NULL;
     }
     EXPECT(logged_count("for=2 valid_s") == 1 && logged_count("for=3 valid_s") == 1 &&

@@ -158,7 +158,7 @@ static int
 send_by(int (*op)(struct replica_link *, uint32_t, struct bytes), uint32_t from, uint8_t type,
         size_t count)
 {
-    struct bytes_buf *buf = bytes_try_new(count);
+    struct skein_bytes_buf *buf = bytes_try_new(count);
     EXPECT(buf);
     for (size_t i = 0; i < count; i++)
         buf->data[i] = i ? (uint8_t)(i % 251) : type;
@@ -666,8 +666,10 @@ HOST_SCENARIO(unknown_keys)
     const struct skein_tls_options options = {
         .key = &keys[3], .protocols = protocols, .protocol_count = 1};
     const struct skein_quic_peer peer = {&keys[1].public_key, NULL, &peers[0].addr, 1};
-    EXPECT_IS(skein_tls_open(&tls, &options, NULL), 0);
-    EXPECT_IS(skein_quic_open(&quic, &peers[1].addr, &(struct skein_quic_options){.tls = tls}), 0);
+    EXPECT_IS(skein_tls_open_why(&tls, &options, NULL), 0);
+    EXPECT_IS(
+        skein_quic_open_why(&quic, &peers[1].addr, &(struct skein_quic_options){.tls = tls}, NULL),
+        0);
     for (size_t i = 0; i < BASE_COUNT_OF(conns); i++) {
         EXPECT_IS(skein_quic_connect(quic, &peer, protocols[0], &conns[i], NULL, SKEIN_NEVER), 0);
         EXPECT_IS(is_open(conns[0]), i < 32);

@@ -73,7 +73,7 @@ REPLICA_SCENARIO(full_inbox, 2)
     const size_t bytes = 1 << 20, room = 128;
     fixture_start_all(cluster);
     struct host *host = fixture_replica(cluster, 1)->host;
-    struct bytes_buf *buf = bytes_try_new(bytes);
+    struct skein_bytes_buf *buf = bytes_try_new(bytes);
     buf->data[0] = FIXTURE_KIND_COUNT;
     struct bytes message = bytes_of(buf, bytes);
     for (uint64_t time = 1; time <= 2; time++) {

@@ -113,7 +113,6 @@ REPLICA_SCENARIO(issuing_with_a_full_registry, 2)
         EXPECT_IS(control_update(leader, &update, skein_deadline_in(5 * SECOND_NS)), 0);
     }
     uint64_t deadline_ns = skein_deadline_in(SECOND_NS);
-    EXPECT_IS(replica_invite_now(leader, &invitation, &issued, fixture_why), -SKEIN_EINVALID);
     EXPECT_IS(replica_invite_durably(leader, &invitation, &issued, fixture_why, deadline_ns),
               -SKEIN_EINVALID);
     EXPECT(issued.count == 0 && strstr(fixture_why, "name the new node's number"));

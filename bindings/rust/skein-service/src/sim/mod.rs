@@ -317,7 +317,7 @@ impl<S: Service> Simulation<S> {
             ..Default::default()
         };
         for list in &self.faults {
-            let mut why = [0; sys::SKEIN_SIM_WHY_BYTES as usize];
+            let mut why = [0; sys::SKEIN_WHY_BYTES_MAX as usize];
             // SAFETY: `list` is a C string, and `why` has the room that the function needs.
             if unsafe { sys::skein_sim_set(&mut options, list.as_ptr(), why.as_mut_ptr()) } < 0 {
                 // SAFETY: after a failure, it holds a C string.

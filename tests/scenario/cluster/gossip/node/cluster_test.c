@@ -145,7 +145,7 @@ put_text(void *out, const char *text, size_t bytes)
 static void
 expect_metrics(const char *const *lines)
 {
-    struct skein_snapshot *snapshot = skein_snapshot_open();
+    struct skein_snapshot *snapshot = skein_metrics_snapshot_open();
     struct wire_writer out = {0};
     EXPECT_IS(skein_metrics_gather(snapshot, SKEIN_NEVER), 0);
     EXPECT_IS(skein_snapshot_write(snapshot, SKEIN_FORMAT_PROMETHEUS, 0, put_text, &out), 0);
@@ -228,7 +228,7 @@ claim_list(const struct peer *peer, const uint8_t *cluster_key, uint32_t bytes)
     struct skein_tls *tls;
     uint8_t frame[33] = {1}, proof[32];
     uint64_t begun_ns = skein_now_ns();
-    EXPECT_IS(skein_tls_open(&tls, &options, NULL), 0);
+    EXPECT_IS(skein_tls_open_why(&tls, &options, NULL), 0);
     EXPECT_IS(skein_stream_connect(&stream, &(struct skein_endpoint){.addr = peer->self.addr}, NULL,
                                    SKEIN_NEVER),
               0);
@@ -630,7 +630,7 @@ HOST_SCENARIO(source_texts)
         {"seeds:a,,b", "host name"}, {"dns:a b;mdns", "host name"},
         {"srv:_a._udp.b:1", "SRV"},  {"dns:_a._udp.b:1", "SRV"}};
     static struct sources sources;
-    char why[SKEIN_CLUSTER_WHY_BYTES], text[400] = "seeds:";
+    char why[SKEIN_WHY_BYTES_MAX], text[400] = "seeds:";
     for (size_t i = 0; i < BASE_COUNT_OF(bad); i++)
         EXPECT(sources_parse(bad[i][0], &sources, why) == -SKEIN_EINVALID &&
                strstr(why, bad[i][1]));

@@ -18,7 +18,7 @@ HOST_SCENARIO(long_lists)
 {
     static struct sources sources;
     struct skein_dns_options options = SKEIN_DNS_OPTIONS_INIT;
-    char text[2048] = "srv:_svc._tcp.test;seeds:", why[SKEIN_CLUSTER_WHY_BYTES];
+    char text[2048] = "srv:_svc._tcp.test;seeds:", why[SKEIN_WHY_BYTES_MAX];
     struct skein_cluster_found found = {0};
     struct check check = {0};
     struct dns_fake server;
@@ -27,7 +27,7 @@ HOST_SCENARIO(long_lists)
     EXPECT(dns_fake_open(&server, &check));
     options.servers = &server.addr;
     options.server_count = 1;
-    EXPECT_IS(skein_dns_open(&dns, &options), 0);
+    EXPECT_IS(skein_dns_open_why(&dns, &options, NULL), 0);
     for (int i = 1; i <= 62; i++)
         snprintf(text + strlen(text), sizeof text - strlen(text), "10.0.1.%d,", i);
     EXPECT_IS(sources_parse(text, &sources, why), 0);
@@ -63,7 +63,7 @@ HOST_SCENARIO(silent_name_servers)
     server.is_silent = true;
     options.servers = &server.addr;
     options.server_count = 1;
-    EXPECT_IS(skein_dns_open(&dns, &options), 0);
+    EXPECT_IS(skein_dns_open_why(&dns, &options, NULL), 0);
     OPEN(&b, 2, 0);
     OPEN(&a, 1, .discover = "seeds:a.test,b.test,c.test,d.test,10.0.0.1:7302", .dns = dns);
     AWAIT(skein_cluster_members(a.cluster, NULL, 0) == 2, 4 * SECOND_NS);
@@ -209,7 +209,7 @@ static bool
 has_metric(const char *line)
 {
     struct wire_writer out = {0};
-    struct skein_snapshot *snapshot = skein_snapshot_open();
+    struct skein_snapshot *snapshot = skein_metrics_snapshot_open();
     EXPECT_IS(skein_metrics_gather(snapshot, SKEIN_NEVER), 0);
     EXPECT_IS(skein_snapshot_write(snapshot, SKEIN_FORMAT_PROMETHEUS, 0, append, &out), 0);
     skein_snapshot_close(snapshot);

@@ -128,16 +128,16 @@ PARTITION_SCENARIO(open_with_mistakes, {0})
     EXPECT_ERROR(skein_partitions_rebalance(guest, in_ms(100), t.why), -SKEIN_ENOLEADER,
                  "may not have been updated");
     EXPECT(ms_since(begun_ns) >= 500 && ms_since(begun_ns) < 520);
-    char why[256];
+    char why[SKEIN_WHY_BYTES_MAX];
     EXPECT(!partition_is_ready(partition_api_shard(guest), why) && strstr(why, "waits for the"));
     struct transfer_fetch fetch = {partition_api_shard(guest), .timeout_ns = MS_NS, .why = t.why};
     uint32_t slot;
     EXPECT_ERROR(transfer_fetch_snapshot(&fetch, 1, 0), -SKEIN_ENOLEADER, "no partition map yet");
     EXPECT_ERROR(transfer_fetch_one(&fetch, 1, 0, &slot), -SKEIN_ENOLEADER, "no partition map yet");
-    skein_partitions_stop(guest, soon());
-    skein_partitions_stop(NULL, soon());
+    skein_partitions_close(guest, soon());
+    skein_partitions_close(NULL, soon());
     EXPECT(open_guest(&guest, NO_MISTAKE) == 0);
-    skein_partitions_stop(guest, soon());
+    skein_partitions_close(guest, soon());
 }
 
 /* ---- commands ---- */

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#ifndef SKEIN_BINDING_H
-#define SKEIN_BINDING_H
+#ifndef SKEIN_UNSTABLE_BINDING_H
+#define SKEIN_UNSTABLE_BINDING_H
 
 #include "skein/list.h"
 #include "skein/log.h"
@@ -76,7 +76,6 @@ enum skein_binding_fit { SKEIN_BINDING_UNFIT, SKEIN_BINDING_FIT, SKEIN_BINDING_U
 /* The callbacks that let a machine be upgraded to later versions
  * (docs/design/0093-service-upgrades.md). Every callback may be NULL. */
 struct skein_binding_extras {
-    size_t struct_bytes; /* set by SKEIN_BINDING_EXTRAS_INIT, so that the struct can grow */
     /* migrate - as in skein/machine.h. A failure is a fatal entry. */
     void (*migrate)(void *state, uint16_t edition, const struct skein_command *step,
                     struct skein_reply *next, char out_why[SKEIN_WHY_BYTES_MAX]);
@@ -101,9 +100,9 @@ struct skein_binding_extras {
     uint64_t transaction_edition;
 };
 
-#define SKEIN_BINDING_EXTRAS_INIT                                                  \
-    {                                                                              \
-        sizeof(struct skein_binding_extras), NULL, NULL, NULL, NULL, NULL, 0, 0, 0 \
+#define SKEIN_BINDING_EXTRAS_INIT             \
+    {                                         \
+        NULL, NULL, NULL, NULL, NULL, 0, 0, 0 \
     }
 
 /* skein_binding_report_unreadable - in a callback that has stored a value in its table, report that
