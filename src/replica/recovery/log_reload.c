@@ -17,6 +17,7 @@
 #include "disk/wal/wal_reload.h"
 #include "raft/inspect.h"
 #include "raft/unloaded.h"
+#include "replica/snapshot/checkpoint.h"
 #include "replica/snapshot/transfer.h"
 #include "skein/error.h"
 #include "skein/shard.h"
@@ -88,9 +89,11 @@ await_applied(struct replica *replica, uint64_t index)
 static void
 drop_applied(struct replica *replica)
 {
-    if (replica->host->options.catchup_log_bytes > 0)
-        raft_drop_applied(replica->raft,
-                          amount_min(replica->applied_index + 1, snapshot_send_keeps(replica)));
+    if (replica->host->options.catchup_log_bytes == 0)
+        return;
+    uint64_t from = amount_min(replica->applied_index + 1, snapshot_send_keeps(replica));
+    raft_drop_applied(replica->raft, from);
+    checkpoint_forget_samples(replica, from);
 }
 
 static void
