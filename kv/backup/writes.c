@@ -368,6 +368,19 @@ is_followed_in_multi(const struct kv_batch_reader *reader)
     return kv_batch_skim(&next, &name, 1, &(uint32_t){0}) == 0 && next.context.is_joined;
 }
 
+/* Whether the command deletes members of its first key, or that key on a condition. Pops do not
+ * count, because workers poll empty queues all the time. */
+static bool
+deletes_part(const char *name)
+{
+    static const char *const names[] = {"hdel", "hgetdel", "srem",  "zrem",
+                                        "lrem", "xdel",    "delex", "delifeq"};
+    for (size_t i = 0; i < BASE_COUNT_OF(names); i++)
+        if (strcmp(name, names[i]) == 0)
+            return true;
+    return false;
+}
+
 /* The keyspace reports no change for the deletion of an absent key, so this reads the command. */
 static void
 report_absent(struct watching *watching, uint8_t db, const struct kv_arg *argv, uint32_t argc)
@@ -380,14 +393,17 @@ report_absent(struct watching *watching, uint8_t db, const struct kv_arg *argv, 
     if (strncmp(name, "flush", 5) == 0)
         for (uint8_t other = 0; other < KV_DB_COUNT; other++)
             if (other == db || strcmp(name, "flushall") == 0)
-                visitor->on_absent(visitor, &watching->write, other, NULL);
-    if (strcmp(name, "del") != 0 && strcmp(name, "unlink") != 0 && strcmp(name, "getdel") != 0)
+                visitor->on_absent(visitor, &watching->write, other, NULL, true);
+    if (strcmp(name, "del") != 0 && strcmp(name, "unlink") != 0 && strcmp(name, "getdel") != 0) {
+        if (deletes_part(name) && state_of(watching->write.after, db, argv[1]).type == KV_NONE)
+            visitor->on_absent(visitor, &watching->write, db, &argv[1], false);
         return;
+    }
     /* A transaction's deletion has its only key after the operation. */
     size_t end = command->internal ? amount_min(argc, 3) : argc;
     for (size_t i = command->internal ? 2 : 1; i < end; i++)
         if (state_of(watching->write.after, db, argv[i]).type == KV_NONE)
-            visitor->on_absent(visitor, &watching->write, db, &argv[i]);
+            visitor->on_absent(visitor, &watching->write, db, &argv[i], true);
 }
 
 static void

@@ -75,9 +75,9 @@ struct kv_write_visitor {
     int (*on_end)(struct kv_write_visitor *visitor, struct keyspace *const *by_slot,
                   char out_why[512]);
     /* Optional. @write, which has not ended yet, deletes a @key that is already absent. For a flush
-     * of @db, @key is NULL. A node need not log a deletion that changes nothing. */
+     * of @db, @key is NULL. Without @is_whole, the write deletes only members of that key. */
     void (*on_absent)(struct kv_write_visitor *visitor, const struct kv_write *write, uint8_t db,
-                      const struct kv_arg *key);
+                      const struct kv_arg *key, bool is_whole);
     void (*on_short_memory)(void); /* as in struct replay_job */
     /* Set by the replay: the time span whose writes were all reported, and a gap within that span
      * whose writes may be missing (see struct replay). */

@@ -147,7 +147,7 @@ enum kv_replies_with {
 enum kv_noop {
     KV_NOOP_UNKNOWN,
     KV_NOOP_IF_PRESENT, /* all keys or members that it names exist */
-    KV_NOOP_IF_ABSENT,  /* none of them exists */
+    KV_NOOP_IF_ABSENT,  /* the key exists, but none of the members that it names */
 };
 
 /* The commands that need code of their own outside their function, and why. A new command that

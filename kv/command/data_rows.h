@@ -65,7 +65,7 @@ ROW("decr", decr, 2, WRITE, F_WRITE | F_DENYOOM | F_FAST, ONE, STRING, "key",
 ROW("decrby", decrby, 3, WRITE, F_WRITE | F_DENYOOM | F_FAST, ONE, STRING, "key decrement",
     "Subtract from an integer.", .brief = true)
 ROW("del", del, -2, WRITE, F_WRITE, ALL, GENERIC, "key+", "Delete keys.", .scatter = KV_SCATTER_SUM,
-    .uses = {RM | DELETE}, .brief = true, .noop = KV_NOOP_IF_ABSENT)
+    .uses = {RM | DELETE}, .brief = true)
 ROW("delex", delex, -2, WRITE, F_WRITE | F_FAST, ONE, STRING,
     "key [IFEQ old|IFNE old|IFDEQ digest|IFDNE digest]", "Delete a key, depending on its value.",
     .edition = 6, .uses = {RW | ACCESS | DELETE}, .reach = KV_REACH_STRING, .brief = true)
@@ -436,7 +436,7 @@ ROW("ttl", ttl, 2, READ, F_READONLY | F_FAST, ONE, GENERIC, "key",
 ROW("type", type, 2, READ, F_READONLY | F_FAST, ONE, GENERIC, "key", "Get a key's type.",
     .uses = {RO})
 ROW("unlink", del, -2, WRITE, F_WRITE | F_FAST, ALL, GENERIC, "key+", "Delete keys.",
-    .scatter = KV_SCATTER_SUM, .uses = {RM | DELETE}, .brief = true, .noop = KV_NOOP_IF_ABSENT)
+    .scatter = KV_SCATTER_SUM, .uses = {RM | DELETE}, .brief = true)
 ROW("xack", xack, -4, WRITE, F_WRITE | F_FAST, ONE, STREAM, "key group id+", "Acknowledge entries.",
     .edition = 3, .uses = {RW | UPDATE}, .brief = true, .keeps_elements = true)
 ROW("xackdel", xackdel, -6, WRITE, F_WRITE | F_FAST, ONE, STREAM,

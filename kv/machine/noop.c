@@ -38,12 +38,12 @@ would_expire(const struct keyspace *keys, const struct keyspace_entry *entry)
 }
 
 static bool
-holds_for_keys(struct keyspace *keys, bool adds, const struct kv_arg *argv, uint32_t end)
+keys_exist(struct keyspace *keys, const struct kv_arg *argv, uint32_t end)
 {
     bool holds = true;
     for (uint32_t i = 1; i < end && holds; i++) {
         struct keyspace_entry entry = {0};
-        holds = kv_keyspace_get(keys, argv[i], &entry) == adds && !would_expire(keys, &entry);
+        holds = kv_keyspace_get(keys, argv[i], &entry) && !would_expire(keys, &entry);
         kv_keyspace_entry_deinit(&entry);
     }
     return holds;
@@ -57,7 +57,7 @@ holds_for_members(struct keyspace *keys, enum kv_type type, bool adds, const str
     double score;
     if (!kv_object_open(&object, keys, argv[1], type))
         return false;
-    bool holds = !would_expire(keys, &object.stored);
+    bool holds = object.stored.type != KV_NONE && !would_expire(keys, &object.stored);
     for (uint32_t i = 2; i < end && holds; i++) {
         bool exists = type == KV_ZSET ? kv_zset_score(&object, argv[i], &score)
                                       : kv_map_has(&object, argv[i]);
@@ -81,7 +81,7 @@ kv_noop_holds(const struct kv_exec *exec, const struct kv_command *command,
     bool adds = command->noop == KV_NOOP_IF_PRESENT;
     bool ends_with_value = adds && type != KV_SET;
     if (type == KV_NONE)
-        return holds_for_keys(exec->keys, adds, argv, argc - ends_with_value);
+        return keys_exist(exec->keys, argv, argc - ends_with_value);
     return holds_for_members(exec->keys, type, adds, argv, argc - ends_with_value);
 }
 

@@ -8,6 +8,9 @@
  * A write that changes nothing, such as SADD of a present member, has only read. A linearizable
  * query can answer it without a log entry. A query that would change something gets an error, and
  * the server then submits it as a write.
+ *
+ * A deletion that finds no key is always logged. A mistake may have removed that key, and skein
+ * undo must learn from the history that the application no longer wants it.
  */
 
 /* kv_noop_is_known - whether a query may have this write. Its reply 0 means that nothing changed.

@@ -29,7 +29,7 @@ struct undo {
     struct history_listing listing;
     const char *at, *until, *prefix, *timeline;
     uint32_t db, target_db; /* KV_DB_COUNT means that the flag was not given */
-    bool exact, keep, replace, dry_run, lists_kept, shipped, yes;
+    bool exact, goes_back, keep, replace, dry_run, lists_kept, shipped, yes;
 
     struct moment given;       /* the parsed value of `at` */
     struct bucket_text moment; /* the moment to go back to, as --at takes it */
@@ -46,14 +46,19 @@ struct undo {
 
 static const struct flags_row rows[] = {
     {"exact", NULL, NULL,
-     "Put back only the keys that the mistake changed, and leave those that were written since.",
+     "Put back only the keys that the mistake changed, and leave those that were written since. "
+     "This is the default.",
      flags_parse_switch, FIELD(exact), .env = "undo-exact"},
+    {"go-back", NULL, NULL,
+     "Put back all selected keys as they were before the mistake, even those that were rightly "
+     "deleted since.",
+     flags_parse_switch, FIELD(goes_back), .env = "undo-go-back"},
     {"keep", NULL, NULL, "Add only the keys that the cluster lacks. Use it after a deletion.",
      flags_parse_switch, FIELD(keep)},
     {"replace", NULL, NULL,
      "Also overwrite the keys that the cluster has. Use it after wrong values were written.",
      flags_parse_switch, FIELD(replace)},
-    {"key", "KEY", NULL, "Undo the last deletion of this key, or with --replace its last write.",
+    {"key", "KEY", NULL, "Undo the last write of this key, or with --keep its last deletion.",
      flags_parse_text, FIELD(listing.key), .max = KEY_BYTES_MAX, .env = "undo-key"},
     {"match", "PATTERN", NULL, "Search and restore only the keys that match, as for SCAN.",
      flags_parse_text, FIELD(listing.pattern)},
@@ -94,15 +99,14 @@ static const struct flags_row rows[] = {
 
 static const struct flags_command undo_command = {
     .name = "undo",
-    .usage = "[ID] [--exact] [--keep|--replace] [OPTION...]",
+    .usage = "[ID] [--keep|--replace] [OPTION...]",
     .summary = "put back the keys that a wrong write has deleted or changed",
     .details =
         "It keeps the nodes' history from expiring for a day, replays it, and lists the suspect\n"
         "writes. The mistake is the write ID, or else the last mass deletion, overwrite or\n"
-        "EXPIRE; with --keep, only writes that made keys vanish are suspects. --exact puts back\n"
-        "the keys that the mistake changed, and with --at TIME those of all writes from then on,\n"
-        "or up to --until. Without --exact, a mass deletion is suspected first, and all\n"
-        "selected keys go back to that moment.\n"
+        "EXPIRE; with --keep, only writes that made keys vanish are suspects. It puts back the\n"
+        "keys that the mistake changed, and with --at TIME those of all writes from then on, or\n"
+        "up to --until. Keys that clients have written or deleted since stay as they are.\n"
         "\n"
         "It shows how many keys would change, asks before it writes any, and names those that it\n"
         "has not put back. It deletes no key. TMPDIR needs free space of four times the data,\n"
@@ -191,7 +195,7 @@ advise(const struct undo *undo, FILE *to, const char *text, const char *at, cons
 {
     const struct history_listing *listing = &undo->listing;
     fflush(stdout);
-    fprintf(to, "%s: skein undo%s%s%s%s%s", text, undo->exact ? " --exact" : "",
+    fprintf(to, "%s: skein undo%s%s%s%s%s", text, undo->goes_back ? " --go-back" : "",
             undo->keep ? " --keep" : "", undo->replace ? " --replace" : "",
             undo->shipped ? " --shipped" : "", undo->dry_run ? " --dry-run" : "");
     print_option(to, "--at", at);
@@ -217,7 +221,8 @@ advise_retry(const struct undo *undo)
     const struct bucket_text until = tool_time(undo->mistake.searched_ms);
     /* Advise repeating the search by --key only without `replace`, and otherwise advise --at. An
      * answer at the prompt may have set `replace`, and with it the search would find another
-     * write. --exact repeats its search, because an ID would also select the writes in doubt. */
+     * write. An exact undo repeats its search, because an ID would also select the writes in doubt.
+     */
     bool searches = undo->exact ? !undo->at : undo->is_by_key && !undo->replace;
     advise(undo, stderr, "skein undo: to try again with the same keys and values, run",
            searches ? NULL : undo->moment.text, searches || undo->exact ? until.text : NULL,
@@ -293,8 +298,15 @@ print_selection(const struct undo *undo)
         else
             advise_span(undo, "To take those back too, run", span, omitted);
     }
-    printf("A later deletion that found nothing to delete may be missing from the history, and its "
-           "key then returns.\n");
+    if (undo->damage.routine_count > 0) {
+        printf(
+            "Other changes within that span, which look like the application's and stay: %" PRIu64
+            "\n",
+            undo->damage.routine_count);
+        advise(undo, stdout, "To take back every write in that span, run",
+               tool_time(undo->mistake.from_ms - 1).text, tool_time(undo->mistake.until_ms).text,
+               undo->db, NULL);
+    }
 }
 
 /* ---- finding the mistake ---- */
@@ -341,7 +353,7 @@ fetch_recent(const struct undo *undo, char out_why[512])
     return rc;
 }
 
-/* With --exact, a time selects all writes from that time on. */
+/* In an exact undo, a time selects all writes from that time on. */
 static void
 take_span(struct undo *undo)
 {
@@ -372,8 +384,8 @@ refuse_unfound(const struct undo *undo)
         1,
         "no write stands out, so nothing was changed. Give the ID of the wrong write, its "
         "--key, or a time with --at%s%s",
-        undo->keep || !undo->exact
-            ? "; --exact without --keep also takes writes other than deletions"
+        undo->keep || undo->goes_back
+            ? "; without --keep and --go-back, writes other than deletions are suspects too"
             : "",
         undo->shipped ? "; --until looks at an earlier day" : "; --shipped looks further back");
 }
@@ -523,8 +535,9 @@ load(struct undo *undo, bool is_preview)
     if (undo->exact && !is_preview && undo->damage.unsure_dbs != UINT32_MAX)
         damage_follow(&undo->damage, undo->reach_ms);
     damage_report(&undo->damage, &left_out);
-    undo->has_exceptions =
-        left_out_print_totals(&left_out) || undo->mistake.has_earlier || undo->mistake.is_running;
+    undo->has_exceptions = left_out_print_totals(&left_out) || undo->mistake.has_earlier ||
+                           undo->mistake.is_running || undo->mistake.has_new_routine ||
+                           undo->damage.routine_count > 0;
     if (undo->exact)
         print_selection(undo);
     if (undo->mistake.is_running)
@@ -585,8 +598,7 @@ put_back(struct undo *undo)
     if (undo->dry_run)
         return 0;
     if (!is_confirmed(undo))
-        return tool_error(1, "not confirmed, so nothing was changed; in a script, give --yes, with "
-                             "--exact, --keep or --replace");
+        return tool_error(1, "not confirmed, so nothing was changed; in a script, give --yes");
     int status = catch_up(undo);
     if (status == 0)
         status = load(undo, false);
@@ -663,7 +675,7 @@ read_times(struct undo *undo)
         undo->listing.until_ms = moment.time_ms + AROUND_MS;
     if (!undo->exact || (moment.kind != MOMENT_LATEST && moment.time_ms <= undo->listing.until_ms))
         return true;
-    tool_error(0, "with --exact, --at takes an ID or a time, which must not be after --until");
+    tool_error(0, "--at takes an ID or a time, which must not be after --until");
     return false;
 }
 
@@ -672,7 +684,9 @@ find_wrong_usage(const struct undo *undo, int argument_count)
 {
     if (argument_count + (undo->at != NULL) + (undo->until && !undo->exact) > 1)
         return "give only one of ID, --at and --until, and put a TIME with spaces in quotes; "
-               "--exact also takes --until with either of the others";
+               "without --go-back, --until goes with either of the others";
+    if (undo->goes_back && undo->exact)
+        return "give either --exact or --go-back";
     if (undo->keep && undo->replace)
         return "give either --keep or --replace";
     if (undo->listing.key && undo->listing.pattern)
@@ -698,6 +712,7 @@ cmd_undo(int argc, char **argv)
     tool_begin("skein undo", &undo.nodes, undo.listing.timeout_ns);
     if (nodes_use_context("undo", &undo.nodes) != 0)
         return FLAGS_EXIT_USAGE;
+    undo.exact |= !undo.goes_back;
     if (find_wrong_usage(&undo, count))
         return tool_error(FLAGS_EXIT_USAGE, "%s", find_wrong_usage(&undo, count));
     if (count > 0)

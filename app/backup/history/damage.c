@@ -329,17 +329,23 @@ on_omitted_change(void *arg, const struct kv_write *write, const struct kv_chang
 {
     struct damage *damage = arg;
     const struct mistake *mistake = damage->mistake;
-    if (change->before.type == KV_NONE || snapshot_is_staging(change->key) ||
+    if (snapshot_is_staging(change->key) ||
         !mistake_selects(damage->search, change->db, change->key))
         return;
     enum omitted_place place = write->time_ms < mistake->from_ms ? OMITTED_BEFORE : OMITTED_WITHIN;
     if (write->time_ms > mistake->until_ms)
         place = OMITTED_AFTER;
-    if (!selection_covers(&mistake->span, change->db, change->key)) {
-        if (!numbers_has(&mistake->nearby, row_family(&damage->row) & mistake->family_mask))
-            return;
-        place = OMITTED_BESIDE;
+    bool is_covered = selection_covers(&mistake->span, change->db, change->key);
+    if (change->before.type == KV_NONE ||
+        (!is_covered &&
+         !numbers_has(&mistake->nearby, row_family(&damage->row) & mistake->family_mask))) {
+        /* The history does not say who wrote, so even a write that looks routine may be the
+         * mistake's. */
+        damage->routine_count += place == OMITTED_WITHIN;
+        return;
     }
+    if (!is_covered)
+        place = OMITTED_BESIDE;
     const struct burst one = {damage->row, write->time_ms, 1, .db_mask = 1u << change->db};
     burst_join(&damage->omitted[place], &one);
     /* A later write to a key of the mistake is reported with that key, if it affects the undo. */
@@ -354,10 +360,11 @@ on_omitted_change(void *arg, const struct kv_write *write, const struct kv_chang
 }
 
 /* A client that deletes an absent key wants it gone. Within the span, the mistake itself may have
- * named the key twice. A later flush may be a second mistake, so it only casts doubt. */
+ * named the key twice. A later flush may be a second mistake, so it only casts doubt. So does the
+ * deletion of a member, which would return with the key. */
 static void
 on_absent(struct kv_write_visitor *visitor, const struct kv_write *write, uint8_t db,
-          const struct kv_arg *key)
+          const struct kv_arg *key, bool is_whole)
 {
     struct damage *damage = BASE_CONTAINER_OF(visitor, struct damage, visitor);
     const struct mistake *mistake = damage->mistake;
@@ -366,10 +373,10 @@ on_absent(struct kv_write_visitor *visitor, const struct kv_write *write, uint8_
     struct record record;
     if (!key && is_later)
         damage->unsure_dbs |= 1u << db;
-    if (!key || !get_record(damage, db, *key, &record))
+    if (!key || (!is_whole && !is_later) || !get_record(damage, db, *key, &record))
         return;
-    record.guard.is_superseded |= is_later;
-    record.is_unsure |= !mistake->has_all_writes;
+    record.guard.is_superseded |= is_later && is_whole;
+    record.is_unsure |= !mistake->has_all_writes || !is_whole;
     record.seen_index = write->id.index;
     put_record(damage, &record);
 }
@@ -416,6 +423,7 @@ on_begin(struct kv_write_visitor *visitor)
     memset(damage->omitted, 0, sizeof damage->omitted);
     damage->omits_transaction = damage->has_widened = false;
     damage->unsure_dbs = 0;
+    damage->routine_count = 0;
     damage->write_count = damage->file_bytes = damage->writer.checksum = 0;
     damage->writer.out.count = 0;
     damage->file_db = -1;

@@ -41,6 +41,7 @@ struct mistake {
     bool has_all_writes;
     struct numbers identities, families;
     struct numbers nearby; /* the families that are reported even outside the selection */
+    bool has_new_routine;  /* many writes that count as routine began after it */
     bool is_running;       /* its writes went on while undo waited */
     uint32_t family_mask;
     /* By row_size: whether the application makes such writes too, and how many keys a write must
@@ -120,6 +121,7 @@ struct damage {
     struct numbers last_writes; /* the last valid writes to keys with a wrong expiry */
     struct row row;             /* the write that is being replayed */
     struct burst omitted[OMITTED_COUNT];
+    uint64_t routine_count;              /* the other changes within the mistake's span */
     bool omits_transaction, has_widened; /* reasons for another replay */
     bool is_loaded;      /* the caller sets this once it has written the old values */
     uint32_t unsure_dbs; /* the databases in which any key may have a later write that is unknown */

@@ -238,8 +238,7 @@ choose_write(const struct row *row, struct mistake *mistake)
     (void)numbers_sort(&mistake->identities);
 }
 
-/* Whether the write is an explicit deletion. Without --exact, undo suspects only such writes, as
- * release 0.7.0 did, because scripts and operators rely on that. */
+/* Whether the write is an explicit deletion. With --go-back, undo suspects such writes first. */
 static bool
 is_plain_deletion(const struct row *row)
 {
@@ -338,7 +337,7 @@ choose(const struct survey *survey, struct mistake *mistake)
 /* Prints the routine writes that began after the chosen mistake, because a mistake that lasts for
  * most of the history looks like the application's ordinary work. */
 static void
-print_new_routine(const struct survey *survey, const struct mistake *mistake)
+print_new_routine(const struct survey *survey, struct mistake *mistake)
 {
     const struct burst_list *routine = &survey->lister.bursts.routine;
     for (size_t i = 0; !survey->search->given && i < routine->count; i++) {
@@ -348,7 +347,8 @@ print_new_routine(const struct survey *survey, const struct mistake *mistake)
             continue;
         printf("These writes began later, count as routine and stay; --at and --until would select "
                "them:\n");
-        row_print(&other->first, NULL);
+        row_print(&other->first, other);
+        mistake->has_new_routine = true;
     }
 }
 
@@ -359,12 +359,13 @@ print_later(const struct survey *survey, const struct mistake *mistake)
     if (survey->search->given || large->count == 0 ||
         large->list[large->count - 1].first.time_ms <= mistake->until_ms)
         return;
-    printf("If the mistake was this LATER change instead, --exact takes back only that:\n");
+    printf("If the mistake was this LATER change instead, undo without --go-back takes back only "
+           "that:\n");
     row_print(&large->list[large->count - 1].first, &large->list[large->count - 1]);
 }
 
 static void
-print_choice(const struct survey *survey, const struct mistake *mistake)
+print_choice(const struct survey *survey, struct mistake *mistake)
 {
     const struct kv_write_visitor *visitor = &survey->visitor;
     const struct burst *burst = &mistake->span;

@@ -252,6 +252,28 @@ discount_waiting(struct execution *run, uint64_t waited_ns)
         kv_remote_fail(run->remote, -SKEIN_ETIMEDOUT);
 }
 
+/* Sends a deletion to its partition even if the key was absent, because skein undo must find it in
+ * the history (kv/machine/noop.h). */
+static void
+keep_empty_deletions(struct kv_remote *remote, const struct kv_command *command,
+                     const struct kv_arg *argv, uint32_t argc)
+{
+    if (strcmp(command->name, "del") != 0 && strcmp(command->name, "unlink") != 0 &&
+        strcmp(command->name, "getdel") != 0)
+        return;
+    for (uint32_t i = 1; i < argc && !kv_remote_is_stopped(remote); i++) {
+        struct keyspace_entry entry = {0};
+        bool exists = kv_keyspace_get(&remote->keys, argv[i], &entry);
+        kv_keyspace_entry_deinit(&entry);
+        if (exists || argv[i].count > KV_KEY_BYTES_MAX || kv_remote_is_stopped(remote))
+            continue;
+        remote->change_count++;
+        kv_remote_note(
+            remote, remote->dirty,
+            kv_remote_name_key(remote, remote->keys.dbs[remote->keys.db].space, argv[i]));
+    }
+}
+
 /* Every command passes through here, including those that a script calls. */
 static void
 run_command(void *owner, struct kv_exec *exec, const struct kv_command *command,
@@ -292,6 +314,8 @@ run_command(void *owner, struct kv_exec *exec, const struct kv_command *command,
         change_databases(run, exec, command, argv, argc);
     else
         read_databases(run, exec, command, argv, argc);
+    if (has_keys && command->kind == KV_WRITE)
+        keep_empty_deletions(run->remote, command, argv, argc);
     if (exec->keys->failure == -SKEIN_ENOMEM)
         kv_remote_fail(run->remote, KV_TXN_NO_ROOM);
     else

@@ -158,7 +158,8 @@ check_skipped_write(struct prober *self, uint32_t writer, uint32_t node)
     struct line *line = line_to(self, writer);
     char member[TEXT_BYTES];
     snprintf(member, sizeof(member), "%u", ++self->member_count);
-    if (!ASK("SADD", self->set, member))
+    /* One member stays, because a deletion from an absent key is never answered as a read. */
+    if (!ASK("SADD", self->set, member, "kept"))
         return;
     line->is_warm = false;
     line = line_to(self, node);

@@ -116,12 +116,12 @@ def case_expiry():
 
 
 def case_report():
-    """Going back without --exact names the keys too, and its advice keeps to the database."""
+    """Going back names the keys too, and its advice keeps to the database."""
     with started("--maxmemory", "64M") as (store, client):
         client.pipeline(["SET balance 100", "SELECT 1", "SET same 1"] + [["SET", key, "x" * 10000] for key in USERS])
         client.pipeline(["MULTI", "FLUSHDB", "SET stray 1", "EXEC", "SET user:0 new", "SET same 1", "SELECT 0",
                          "SET balance 0", ["SET", "report", "r" * 2_000_000], "CONFIG SET maxmemory 4000000"])
-        output = undo(store, "--keep", "--match", "[us]*", status=1, says="raise maxmemory")
+        output = undo(store, "--go-back", "--keep", "--match", "[us]*", status=1, says="raise maxmemory")
         assert client.pipeline(["SET app 1", "SELECT 1", "DBSIZE", "CONFIG SET maxmemory 64000000"]) == ["OK", "OK", 3, "OK"]
         words = advice(output, "to try again")
         assert words[words.index("--db") + 1] == "1" and "[us]*" in words, words
@@ -315,18 +315,18 @@ def case_later():
 
 
 def case_released():
-    """Without --exact, a deletion is the suspect, as it was in release 0.7.0."""
+    """With --go-back, a deletion is the suspect."""
     with started() as (store, client):
         client.pipeline(each(named("u") + named("cfg"), "SET K old"))
         client.pipeline(each(named("cfg"), "SET K new"))
-        assert "--exact" in undo(store, status=1, says="no write stands out")
-        undo(store, "--replace", "--dry-run", says="replace 150")
+        assert "--go-back" in undo(store, "--go-back", status=1, says="no write stands out")
+        undo(store, "--go-back", "--replace", "--dry-run", says="replace 150")
         client.pipeline(each(named("u"), "DEL K"))
         time.sleep(0.01)
         client.pipeline(each(named("cfg"), "APPEND K er") + each(named("tmp"), "SET K 1") + each(named("tmp"), "PEXPIREAT K 1"))
         for flags in ([], ["--replace"]):
-            assert "LATER change" in undo(store, *flags, "--dry-run", says="would add 150")
-        undo_asking(store, lambda: None, answer=b"keep")
+            assert "LATER change" in undo(store, "--go-back", *flags, "--dry-run", says="would add 150")
+        undo_asking(store, lambda: None, "--go-back", answer=b"keep")
         assert client("MGET u:0 cfg:0") == ["old", "newer"]
 
 
@@ -413,7 +413,7 @@ def case_stated():
         time.sleep(0.01)
         client.pipeline(["UNLINK user:1", ["EVAL", "redis.call('DEL', unpack(KEYS))", 2, "user:2", "job:0"]])
         output = undo(store, "--exact", says="added 297")
-        for text in ('--match "user:*" --db 2', 'NOT included: "user:0"', 'left absent: "user:1"', "may be missing"):
+        for text in ('--match "user:*" --db 2', 'NOT included: "user:0"', 'left absent: "user:1"'):
             assert text in output, output
         undo(store, *advice(output, "To take those back too"), says="added 1,")
         assert client("MGET user:0 user:1 user:2 job:0") == ["right", None, None, None]
@@ -524,6 +524,37 @@ def case_beside():
             ("user:0", "1"), *((key, "0") for key in [*carts, "index"])}, output
         undo(store, *advice(output, "To take those back"))
         assert client.pipeline(["DBSIZE", "SCARD index", "SELECT 1", "DBSIZE"]) == [306, 300, "OK", 1]
+
+
+def case_absent():
+    """Plain undo leaves what the application has deleted since, even if the deletion found nothing."""
+    for flags in ([], ["--partitions", 4, "--replicas", 1]):
+        with started(*flags) as (store, client):
+            client.pipeline([*each(USERS, "SET K right"), "SADD user:set a b", "SET job 1"])
+            time.sleep(0.2)
+            client("DEL", *USERS, "user:set")
+            time.sleep(0.3)
+            for key in USERS[:20]:
+                assert client("DEL", key) == 0
+                time.sleep(0.01)
+            for _ in range(20):
+                client("SREM user:set a")
+            client("EVAL", "for _, key in ipairs(KEYS) do redis.call('DEL', key) end", 10, *USERS[20:30])
+            client("DEL job")
+            output = undo(store, "--list-kept", says="added 271")
+            assert client("EXISTS", "job", *USERS[:30]) == 0, output
+            assert 'may not have its last value: "user:set"' in output, output
+
+
+def case_looks_routine():
+    """The mistake's writes that look like the application's stay, and are counted."""
+    with started() as (store, client):
+        client.pipeline(each(USERS, "SET K right"))
+        time.sleep(0.2)
+        client.pipeline([text for key in USERS[:150] for text in (f"DEL {key}", f"SET new:{key} 1")] +
+                        each(USERS[150:], "DEL K"))
+        output = undo(store, says="done, except")
+        assert "look like the application's and stay: 150" in output, output
 
 
 def case_unsplit():
