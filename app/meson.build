@@ -65,7 +65,7 @@ if have_redis
   app_sources += files('follow/apply.c', 'follow/cmd_follow.c', 'follow/compare.c',
     'follow/cut_over.c', 'follow/replication.c', 'follow/source.c', 'follow/sync.c', 'follow/target.c',
     'follow/copy.c', 'follow/functions.c', 'follow/keys.c', 'follow/marker.c', 'follow/modules.c', 'follow/topology.c',
-    'follow/value.c')
+    'follow/guard.c', 'follow/value.c')
   app_args += '-DSKEIN_HAVE_FOLLOW'
   app_dependencies += db
 endif

@@ -16,4 +16,8 @@ int kv_directory_check(const struct kv_node_options *options, char out_why[512])
  * it starts, so a newcomer would otherwise wonder at an empty store. Suspends. */
 void kv_directory_note_rdb(const char *dir);
 
+/* kv_directory_check_founding - refuse to found an empty cluster in @dir beside a file of Redis,
+ * whose data the operator expects to be served. **Returns** 0 or -SKEIN_EREFUSED. */
+int kv_directory_check_founding(const char *dir, uint32_t node, char out_why[512]) SKEIN_MUST_CHECK;
+
 #endif

@@ -44,7 +44,7 @@ kv_folders = {
   'server/blocking': ['block_session', 'blocking', 'blocking_order', 'conn_block', 'lag', 'moves',
     'wait', 'wait_serve'],
   'server/conn': ['conn', 'conn_buffer', 'conn_crash', 'conn_error', 'conn_evict', 'conn_input',
-    'conn_migrate', 'conn_migrate_push', 'conn_multi', 'conn_output', 'conn_pause', 'conn_redirect',
+    'conn_following', 'conn_migrate', 'conn_migrate_push', 'conn_multi', 'conn_output', 'conn_pause', 'conn_redirect',
     'conn_session', 'conn_shortage', 'conn_snapshot', 'conn_sync', 'conn_watch'],
   'server/local': ['command_local', 'local_acl', 'local_client', 'local_cluster', 'local_command',
     'local_config', 'local_dispatch', 'local_docs', 'local_fanout', 'local_info', 'local_latency',

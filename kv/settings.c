@@ -174,6 +174,10 @@ static const struct skein_option rows[] = {
      skein_option_switch, FIELD(store.server.redirects),
      .notes =
          "Without this flag, a single client can ask for redirections with CLIENT CAPA redirect."},
+    {"following", NULL, NULL,
+     "Refuse the writes of all clients except skein follow, which sets this option for the whole "
+     "cluster until its cut-over.",
+     skein_option_switch, FIELD(store.server.is_following), .live = true},
     {"ordered-pipelines", NULL, NULL,
      "Apply pipelined commands strictly in order, also across partitions.", skein_option_switch,
      FIELD(store.server.orders_pipelines),

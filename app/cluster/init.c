@@ -6,6 +6,7 @@
 #include <sys/stat.h>
 
 #include "app/cluster/cluster.h"
+#include "kv/directory.h"
 #include "replica/snapshot/backup.h"
 
 /* Before a unit's first start there is no /var/lib/skein, and its user must get through it. More
@@ -29,7 +30,8 @@ cluster_init(struct cluster *cluster)
                                           .node = options->node};
     char why[512] = "";
     cluster_make_parent(options->data_dir);
-    if (backup_found_empty(&target, options->group_count, why) < 0) {
+    if (kv_directory_check_founding(options->data_dir, options->node, why) < 0 ||
+        backup_found_empty(&target, options->group_count, why) < 0) {
         fprintf(stderr, "skein cluster: %s\n", why);
         return 1;
     }

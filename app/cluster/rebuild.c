@@ -107,6 +107,12 @@ restore_founder(const struct rebuild *rebuild)
         &command, "",
         folder_format(CLUSTER_REBUILD_VARIABLE "=%s", remote_quote(rebuild->marker.text).text)
             .text);
+    /* A variable, because an older release would refuse the flag. */
+    if (rebuild->replaces[0] || !rebuild->is_rdb)
+        folder_append(&command, " ",
+                      folder_format("SKEIN_RESTORE_REPLACES=%s",
+                                    rebuild->replaces[0] ? rebuild->replaces : "original")
+                          .text);
     /* Put temporary files in the data directory, because free space was checked on that disk. */
     folder_append(&command, " ",
                   folder_format("TMPDIR=%s skein snapshot restore - --data %s --node %u", dir.text,
@@ -274,7 +280,7 @@ has_own_backup(struct rebuild *rebuild)
     rebuild_for_each (site, rebuild) {
         struct folder_text dir = remote_quote(site->dir.text);
         struct folder_text command = folder_format("touch %s/" REBUILD_DONE, dir.text);
-        if (rebuild->source && admin_is_true(site->facts, "used") &&
+        if (admin_is_true(site->facts, "used") &&
             !json_object_get(site->facts, "restored_seconds_ago") &&
             !site_run(rebuild, site, (struct shell){command.text}))
             return false;

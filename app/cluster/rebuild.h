@@ -34,7 +34,7 @@ struct rebuild;
 struct rebuild_source {
     /* Writes the backup to the path rebuild->backup. If rebuild->backup_id is set, an earlier run
      * has chosen that backup. Otherwise the function may set an id that begins with `request`, so
-     * that a repeated run gets the same backup. */
+     * that a repeated run gets the same backup. It may also set rebuild->replaces. */
     bool (*provide)(struct rebuild_source *source, struct rebuild *rebuild);
     char request[9]; /* a checksum of the request, so a repeated command has the same value */
 };
@@ -69,6 +69,7 @@ struct rebuild {
     uint64_t backup_bytes;
     uint64_t backup_ms; /* the time of the backup's state; 0 if only the file can tell */
     char backup_id[33];
+    char replaces[33]; /* the id of the cluster whose place a restore takes; empty if unknown */
     bool is_rdb, was_partitioned;
     struct folder_text marker;
     /* Replies of a running cluster that has a majority. Either may be NULL. */

@@ -8,6 +8,7 @@
 #include "app/setup/folder/backups.h"
 #include "app/setup/folder/folder.h"
 #include "app/setup/folder/revision.h"
+#include "replica/membership/cluster_id.h"
 #include "skein/shard.h"
 
 #define ASK_NS (3000 * MS_NS)
@@ -180,14 +181,36 @@ refuse_two_clusters(const struct rebuild *rebuild, const struct site *site)
                       site->machine.host, rebuild->founder->machine.host);
 }
 
+/* A restore takes the place of the cluster on the folder's machines, and of the latest one if they
+ * differ. So a restore into a test cluster's folder replaces only that test cluster. */
+static void
+choose_replaced(struct rebuild *rebuild)
+{
+    uint8_t latest[CLUSTER_ID_BYTES] = {0}, id[CLUSTER_ID_BYTES], owner[CLUSTER_ID_BYTES];
+    rebuild_for_each (site, rebuild)
+        if (cluster_id_parse(cluster_of(site), id) &&
+            (!cluster_id_is_set(latest) || cluster_id_replaces(id, latest)))
+            memcpy(latest, id, sizeof id);
+    bool is_outdated =
+        cluster_id_parse(rebuild->replaces, owner) && cluster_id_replaces(owner, latest);
+    if (cluster_id_is_set(latest) && !is_outdated)
+        cluster_id_format(latest, rebuild->replaces);
+}
+
 static bool
 choose_for_restore(struct rebuild *rebuild)
 {
     const struct folder *folder = &rebuild->folder;
     rebuild->founder = rebuild_find_restored(rebuild);
     rebuild->is_founded = rebuild->founder != NULL;
+    if (rebuild->is_founded && json_object_get(rebuild->founder->facts, "restored_seconds_ago"))
+        return folder_say(folder,
+                          "this restore has finished before, and the cluster may have changed "
+                          "since; to replace all data again, give --attempt %lu",
+                          rebuild_attempt_of(rebuild, rebuild->founder) + 1);
     if (rebuild->is_founded)
         return true;
+    choose_replaced(rebuild);
     rebuild_for_each (site, rebuild) {
         if (site->is_data_node || folder_is_on(folder, site->machine.node, "witness"))
             continue;

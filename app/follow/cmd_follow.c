@@ -47,8 +47,9 @@ static const struct flags_command follow_command = {
     .name = "follow",
     .usage = "--source URL [OPTION...]",
     .summary = "copy a running Redis or Valkey, and keep up with its writes",
-    .details = "Stop it at any time; the same command continues where it left off. Keep\n"
-               "applications away from the cluster until a run with --cut-over has exited with 0.",
+    .details =
+        "Stop it at any time; the same command continues where it left off. The\n"
+        "cluster refuses other clients' writes until a run with --cut-over has exited with 0.",
     .rows = rows,
     .row_count = BASE_COUNT_OF(rows),
 };

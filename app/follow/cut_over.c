@@ -249,11 +249,19 @@ follow_cut_over(struct follow *follow)
     /* Remove the marker. If that reports a failure, the marker may be gone all the same, so the
      * source stays paused. */
     if ((rc = follow_target_commit(follow, "")) < 0)
-        return follow_fail(follow, rc,
-                           "both sides are equal, but the key " FOLLOW_MARKER
-                           " may be left (%s); delete it and switch the applications over, or "
-                           "resume the source with CLIENT UNPAUSE",
-                           follow->why);
+        return follow_fail(
+            follow, rc,
+            "both sides are equal, but the key " FOLLOW_MARKER
+            " may be left (%s); run skein cluster unset following, delete that key and "
+            "switch the applications over, or "
+            "resume the source with CLIENT UNPAUSE",
+            follow->why);
+    if ((rc = follow_guard_end(follow)) < 0)
+        return follow_fail(
+            follow, rc,
+            "both sides are equal, but the cluster may still refuse writes (%s); run "
+            "skein cluster unset following, and switch the applications over",
+            follow->why);
     printf("both sides are equal: %" PRIu64 " comparisons, %" PRIu64 " keys copied again\n",
            compared_count, follow->copied_count);
     if (follow_keys_count(follow->left_out) > 0)

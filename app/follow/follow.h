@@ -19,6 +19,7 @@
  *   replication.c a source's replication stream, buffered
  *   marker.c     the positions in those streams, as text
  *   target.c     transactions on the target, each with the positions that it reaches
+ *   guard.c      keeping other writers away from the target
  *   sync.c       PSYNC, and the first copy
  *   apply.c      the streams' commands
  *   keys.c       sets of keys, and listing the keys of either side
@@ -288,6 +289,15 @@ bool follow_target_is_full(const struct follow_target *target);
 int follow_target_commit(struct follow *follow, const char *marker) SKEIN_MUST_CHECK;
 /* follow_target_advance - commit the batch with the sources' positions as its marker. */
 int follow_target_advance(struct follow *follow) SKEIN_MUST_CHECK;
+
+/* ---- guard.c ---- */
+
+/* follow_guard_check - fail if the operator has let other clients write to the copy. */
+int follow_guard_check(struct follow *follow) SKEIN_MUST_CHECK;
+/* follow_guard_begin, follow_guard_end - make the target refuse the writes of other clients, or
+ * accept them again. Both wait until its nodes do. */
+int follow_guard_begin(struct follow *follow) SKEIN_MUST_CHECK;
+int follow_guard_end(struct follow *follow) SKEIN_MUST_CHECK;
 
 /* ---- sync.c ---- */
 

@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "app/follow/follow.h"
+#include "kv/server/conn/following.h"
 #include "app/backup/snapshot/rdb.h"
 #include "kv/machine/keyspace/keyspace.h"
 #include "skein/file.h"
@@ -108,6 +109,7 @@ read_snapshot(struct follow *follow, struct follow_source *source, int file, boo
                                       .timeout_ns = follow->options->timeout_ns,
                                       .existing = SNAPSHOT_REPLACE,
                                       .progress = &progress,
+                                      .client_name = KV_FOLLOWER_NAME,
                                       .skipper = follow->options->skip_modules ? &skipper : NULL};
     snprintf(path, sizeof path, "/proc/self/fd/%d", file);
     int rc =
@@ -257,7 +259,7 @@ handshake(struct follow *follow, struct follow_source *source, const struct foll
 /* Fetches one snapshot at a time, so that the masters do not all fork at once. @offering, unless
  * NULL, has announced its snapshot already, and goes first. */
 static int
-copy_all(struct follow *follow, struct follow_source *offering)
+copy_all(struct follow *follow, struct follow_source *offering, bool must_be_empty)
 {
     int files[FOLLOW_SOURCES_MAX];
     memset(files, -1, sizeof files);
@@ -267,6 +269,12 @@ copy_all(struct follow *follow, struct follow_source *offering)
         if (source != offering && (rc = handshake(follow, source, NULL)) == SNAPSHOT_FOLLOWS)
             rc = receive_snapshot(follow, source, &files[i]);
     }
+    /* Only now, so that a source that cannot be copied does not stop the cluster's writes. */
+    if (rc == 0)
+        rc = follow_guard_begin(follow);
+    /* A client may have written during the download. */
+    if (rc == 0 && must_be_empty && (rc = check_empty(follow)) == -SKEIN_EEXIST)
+        (void)!follow_guard_end(follow);
     if (rc == 0)
         rc = load(follow, files);
     for (uint32_t i = 0; i < follow->source_count; i++)
@@ -316,7 +324,7 @@ resume(struct follow *follow, struct follow_marker *marker)
     }
     if (same_layout && !offering) {
         follow->may_replace = false;
-        return 0;
+        return follow_guard_begin(follow);
     }
     int rc = check_histories(follow, marker);
     if (rc < 0)
@@ -328,7 +336,7 @@ resume(struct follow *follow, struct follow_marker *marker)
                    marker->positions[offering - follow->sources].offset);
     else
         follow_say(follow, "the source's slots have moved, so everything is copied again");
-    return copy_all(follow, offering);
+    return copy_all(follow, offering, false);
 }
 
 int
@@ -336,8 +344,12 @@ follow_sync(struct follow *follow)
 {
     struct follow_marker marker;
     follow_marker_parse(follow->target.marker, &marker);
-    if (marker.stage == FOLLOW_COMPLETE)
+    bool has_copy = marker.stage == FOLLOW_COMPLETE || marker.stage == FOLLOW_LOADING;
+    int rc = has_copy ? follow_guard_check(follow) : 0;
+    if (rc == 0 && marker.stage == FOLLOW_COMPLETE)
         return resume(follow, &marker);
-    int rc = marker.stage == FOLLOW_LOADING || follow->may_replace ? 0 : check_empty(follow);
-    return rc < 0 ? rc : copy_all(follow, NULL);
+    bool must_be_empty = !has_copy && !follow->may_replace;
+    if (must_be_empty)
+        rc = check_empty(follow);
+    return rc < 0 ? rc : copy_all(follow, NULL, must_be_empty);
 }

@@ -10,6 +10,7 @@
 
 #include "app/client/tour.h"
 #include "app/follow/follow.h"
+#include "kv/server/conn/following.h"
 #include "skein/shard.h"
 
 /* The commands around a batch, without the marker's text. */
@@ -54,6 +55,18 @@ receive_last(struct follow *follow, uint32_t count, struct kv_reply *out_reply)
     return rc;
 }
 
+/* Names the new connection, so that it may write while the cluster refuses other writers. */
+static int
+introduce(struct follow *follow, struct skein_stream *stream)
+{
+    struct kv_reply reply;
+    follow->target.client = kv_client_open(stream);
+    send_words(follow->target.client, "CLIENT", "SETNAME", KV_FOLLOWER_NAME);
+    int rc = receive_last(follow, 1, &reply);
+    kv_reply_deinit(&reply);
+    return rc;
+}
+
 int
 follow_target_retry(struct follow *follow, int (*attempt)(struct follow *follow, void *arg),
                     void *arg)
@@ -71,8 +84,9 @@ follow_target_retry(struct follow *follow, int (*attempt)(struct follow *follow,
             rc = follow_fail(follow, nodes_denied() ? rc : -SKEIN_EAGAIN,
                              "no node answers at --connect (%s)", skein_error_text(rc));
         } else {
-            target->client = target->client ? target->client : kv_client_open(stream);
-            rc = attempt(follow, arg);
+            rc = target->client ? 0 : introduce(follow, stream);
+            if (rc == 0)
+                rc = attempt(follow, arg);
         }
         if (rc == 0)
             return 0;

@@ -14,7 +14,12 @@ check_directory(struct node *node, char out_why[512])
 {
     struct kv_node_options options;
     kv_settings_options(&daemon_of(node)->settings, &options);
-    return kv_directory_check(&options, out_why);
+    int rc = kv_directory_check(&options, out_why);
+    bool may_found = !options.replica.join && !options.partitions.is_data_node &&
+                     !node_keys_has_ticket(&node->settings->keys);
+    if (rc == 0 && may_found)
+        rc = kv_directory_check_founding(options.replica.data_dir, options.replica.node, out_why);
+    return rc;
 }
 
 static int

@@ -74,7 +74,8 @@ struct kv_server_options {
     /* If set, a connection submits only one batch at a time, so a pipeline keeps its order across
      * partitions (kv/partition/turn_place.c). */
     bool orders_pipelines;
-    bool redirects; /* every client gets MOVED and ASK (conn_redirect.c) */
+    bool is_following; /* only skein follow may write (conn_following.c) */
+    bool redirects;    /* every client gets MOVED and ASK (conn_redirect.c) */
     enum kv_redis_mode redis_mode;
     /* The read level of clients that choose none: linearizable or lease. */
     enum replica_level read_level;

@@ -514,10 +514,10 @@ process_ended(struct sim_node *node, int code)
     if (is_refusal(code) && !is_corrected) {
         node->refusals++;
         /* A disk that is lost during the bootstrap can leave a node in a cluster without a quorum.
-         * That cluster then yields to the older cluster
+         * That cluster then yields to the other one
          * (docs/design/0005-membership-of-disks.md). */
         bool has_yielded = cluster->fault_counts[SIM_FAULT_WIPE] > 0 &&
-                           strstr(node->why, "has met an older cluster") != NULL;
+                           strstr(node->why, "has given way to another cluster") != NULL;
         if (!node->damaged && !has_yielded) {
             sim_violation(cluster, SIM_SAFETY, "node %u refuses a directory nobody damaged: %s",
                           node->host->number, node->why);

@@ -105,8 +105,15 @@ class Writer(threading.Thread):
         until(lambda: self.rounds >= goal, "the source takes writes")
 
 
+def intruder(servers, number=1):
+    """A connection that may write beside the follower, to make the two sides differ."""
+    node = servers.client(number)
+    assert node("CLIENT", "SETNAME", "skein-follow") == OK
+    return node
+
+
 def refusals(servers):
-    redis, node = servers.client(REDIS), servers.client(1)
+    redis, node = servers.client(REDIS), intruder(servers)
     run(servers, status=1, says="--source", source=f"redis://127.0.0.1:{servers.base + 201}")
     run(servers, status=1, says="malformed", source="db:6379")
     run(servers, status=1, says="is a Skein node", source=f"redis://127.0.0.1:{servers.base + 1}")
@@ -118,6 +125,17 @@ def refusals(servers):
     redis("SET", "theirs", 1)
     follow_and_stop(servers, "--replace")
     assert_equal(servers)
+
+    # Applications cannot write until the operator abandons the copy, which then does not resume.
+    application = servers.client(2)
+    assert "READONLY" in str(application("SET", "early", 1))
+    application("SKEIN", "API", "set-setting", "name=following", "value=no")
+    until(lambda: application("SET", "early", 1) == OK, "the cluster takes writes")
+    run(servers, status=1, says="was abandoned")
+    application("DEL", "early")
+    redis("SET", "later", 1)
+    follow_and_stop(servers, "--replace")
+    until(lambda: "READONLY" in str(application("DEL", "early")), "it refuses them again")
 
     redis("SET", "big\x1b", "x" * (3 << 20))
     run(servers, status=1, says='SET "big\\x1b" was not applied')
@@ -151,7 +169,7 @@ def exactly_once(servers):
     await_caught_up(servers)
     assert_equal(servers)
     assert field(redis, "sync_full") == copies, "it copied everything again"
-    assert servers.client(2)("FCALL", "one", 0) == 1
+    assert intruder(servers, 2)("FCALL", "one", 0) == 1
 
     # Of two followers, one stops.
     servers.spawn("second", command(servers))
@@ -164,7 +182,7 @@ def exactly_once(servers):
 
 def a_late_transaction(servers):
     """A killed follower's last transaction arrives after its successor has read the marker."""
-    redis, node = servers.client(REDIS), servers.client(1)
+    redis, node = servers.client(REDIS), intruder(servers)
     redis("CONFIG", "SET", "repl-ping-replica-period", 1000)  # which would move the marker
     follow_and_stop(servers)
     resumed = field(redis, "sync_partial_ok")
@@ -191,7 +209,7 @@ def lost_history(servers):
 
 
 def cut_over(servers):
-    redis, node = servers.client(REDIS), servers.client(1)
+    redis, node = servers.client(REDIS), intruder(servers)
     redis("PFADD", "visitors", *range(500)), redis("PFCOUNT", "visitors")
     for key in ("value", "expiry", "missing"):
         redis("RPUSH", key, "a", "b")
@@ -212,6 +230,7 @@ def cut_over(servers):
     assert 5 <= int(re.search(r"(\d+) keys copied again", said)[1]) <= 6 + 4 * 2, said
     assert_equal(servers)
     assert node("EXISTS", "skein:follow") == 0
+    assert all(servers.client(n)("DEL", "absent") == 0 for n in (1, 2, 3))
     writer.running = False
     assert redis("CLIENT", "UNPAUSE") == OK
     writer.join()

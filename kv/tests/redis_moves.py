@@ -96,6 +96,12 @@ class Move(Servers):
         until(lambda: len(self.client()("CLUSTER", "SLOTS")) == 8, "the cluster has 8 partitions")
         return nodes
 
+    def intruder(self):
+        """A connection that may write beside the follower, to make the two sides differ."""
+        node = self.client()
+        assert node("CLIENT", "SETNAME", "skein-follow") == OK
+        return node
+
     def source_url(self, number, user=""):
         return f"redis://{user}127.0.0.1:{self.base + number}"
 
@@ -194,7 +200,7 @@ def replica(move):
 
 def differences(move):
     """Each key differs in one detail, and thousands of others expire meanwhile."""
-    source, node = move.start_source(MASTER), move.client()
+    source, node = move.start_source(MASTER), move.intruder()
     changes = [("HPERSIST", "h0", "FIELDS", 1, "f2999"), ("HPEXPIREAT", "h1", LATER_MS + 1, "FIELDS", 1, "f2999"),
                ("HPEXPIREAT", "h2", LATER_MS, "FIELDS", 1, "f0"), ("PEXPIREAT", "h3", LATER_MS + 1),
                ("XGROUP", "CREATECONSUMER", "s0", "g", "idle"), ("XSETID", "s1", "5-0", "ENTRIESADDED", 9),
@@ -251,7 +257,7 @@ def refusals(move):
 def lacking(move):
     """A renamed command stands for any that Skein lacks."""
     source = move.start_source(MASTER, "--rename-command", "LPUSH", "PREPEND", "--rename-command", "SWAPDB", "EXCHANGE")
-    node = move.client()
+    node = move.intruder()
     source("SET", "count", 1)
     move.follow()
     for _ in range(250):
@@ -275,7 +281,7 @@ def lacking(move):
 
 def large_keys(move):
     """No key fits a reply of the cluster, nor any collection a command. Each comes to differ near its end."""
-    source, node, count = move.start_source(MASTER, "--rdbcompression", "no"), move.client(), 1100
+    source, node, count = move.start_source(MASTER, "--rdbcompression", "no"), move.intruder(), 1100
     source("SELECT", 2), node("SELECT", 2)
     assert source("EVAL", """for i = 1, ARGV[1] do
         local text = string.rep('x', 2000) .. i

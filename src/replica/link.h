@@ -89,11 +89,12 @@ struct replica_link_handler {
     /* A link may call these five unless they are NULL. None may suspend. */
     /* What this node says about its cluster in a hello. */
     void (*claim)(void *owner, struct link_claim *out_claim);
-    /* An unknown peer dials as @node. Returns whether it is of another cluster than this node. */
-    bool (*on_claim)(void *owner, uint32_t node, const struct link_claim *claim,
-                     struct bytes credential);
+    /* An unknown peer dials as @node. Returns the answer for a node of another cluster, or
+     * LINK_WELCOME to leave the refusal as it is. */
+    enum link_verdict (*on_claim)(void *owner, uint32_t node, const struct link_claim *claim,
+                                  struct bytes credential);
     /* The node at the address of @node answers that it is of another cluster. */
-    void (*on_other_cluster)(void *owner, uint32_t node);
+    void (*on_other_cluster)(void *owner, uint32_t node, bool is_successor);
     /* Whether this node has been without a leader for long, so the peers may have moved. */
     bool (*is_leaderless)(void *owner);
     /* Whether this node waits to be admitted, so that peers rightly do not know it yet. */
@@ -173,6 +174,7 @@ struct replica_link {
     /* A node that lists only itself listens this long for members of an earlier cluster before it
      * serves a new one (replica/peer/foreign_cluster.h). */
     uint64_t await_members_ns;
+    uint64_t founding_wait_ns; /* any other founder listens this long */
 };
 
 #endif

@@ -67,12 +67,15 @@ uint16_t link_versions_choose(struct link_versions ours, struct link_versions th
 
 /*
  * A *claim* is what a node reports about its cluster (replica/peer/foreign_cluster.h).
- * Format: 16 bytes id | u8 flags (1 serves, 2 yields)
+ * Format: 16 bytes id | u8 flags (1 serves, 2 yields, 4 has members, 8 is replaced)
  */
 struct link_claim {
     uint8_t cluster[16]; /* all zero if the node has no cluster yet, or does not report it */
     bool serves;         /* the cluster has a leader */
-    bool yields;         /* The cluster has met an older cluster, so all its nodes must stop. */
+    bool yields;         /* The cluster gives way to another, so all its nodes must stop. */
+    /* Releases up to 0.9.0 neither set nor read the next two. */
+    bool has_members; /* it has more than one node */
+    bool is_replaced; /* it yields to its successor */
 };
 struct wire_reader;
 struct wire_writer;
@@ -146,6 +149,7 @@ enum link_verdict {
     LINK_TICKET_USED,
     LINK_TICKET_CONFLICT,
     LINK_OTHER_CLUSTER, /* with or without keys, but only to a hello that has a claim */
+    LINK_REPLACED,      /* likewise; the answering node's cluster has replaced the dialler's */
     LINK_VERDICT_END
 };
 const char *link_verdict_text(enum link_verdict verdict);

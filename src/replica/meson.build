@@ -2,7 +2,7 @@
 lz4 = libs['liblz4']
 libskein_deps += lz4
 replica_lib = static_library('skein_replica',
-  'membership/cluster_id.c', 'membership/bootstrap.c', 'membership/bootstrap_codec.c',
+  'membership/cluster_id.c', 'membership/descent.c', 'membership/bootstrap.c', 'membership/bootstrap_codec.c',
   'membership/identity.c', 'membership/peers.c', 'membership/quorum.c', 'membership/roster.c', 'membership/witness.c',
   'membership/relays.c', 'link/link_relay.c', 'reconfig/relay_users.c',
   'link/addresses.c', 'reconfig/open_tickets.c', 'reconfig/refusals.c',
@@ -39,7 +39,7 @@ replica_lib = static_library('skein_replica',
   'reconfig/member_change_peers.c', 'reconfig/steer.c', 'reconfig/roles.c', 'reconfig/pending_change.c',
   'peer/loading.c', 'peer/sickness.c', 'peer/silence.c',
   'peer/balance.c', 'peer/status_msg.c', 'peer/former.c', 'peer/foreign_cluster.c', 'peer/twin.c',
-  'propose/propose.c', 'propose/resolve.c', 'propose/sequence.c', 'wire/texts.c',
+  'propose/lone_disk.c', 'propose/propose.c', 'propose/resolve.c', 'propose/sequence.c', 'wire/texts.c',
   'snapshot/backup_size.c', 'snapshot/waste.c',
   'snapshot/backup.c', 'snapshot/backup_groups.c', 'snapshot/backup_partition.c', 'snapshot/backup_restore.c', 'snapshot/backup_save.c',
   'snapshot/checkpoint.c', 'snapshot/checkpoint_policy.c', 'snapshot/persist.c',

@@ -86,6 +86,9 @@ struct replica_options {
     /* 0.0: all that this build and the machine read. Less makes a node of a former build, which
      * says that it reads no more, and stops when it meets more. */
     struct replica_edition edition_max;
+    /* A partition's edition does not rise above this one, which is the root's as edition_pack gives
+     * it, or 0 while that is unknown. It may be NULL, and outlives the replica. */
+    const _Atomic uint32_t *root_edition;
     uint32_t release; /* the release that such a node reports; 0 means SKEIN_VERSION_NUMBER */
     /* The ticket that this node joins with (replica/keys/ticket.h), decoded from its text; copied.
      * Empty: none. */

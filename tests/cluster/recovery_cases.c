@@ -3,7 +3,7 @@
 #include "cluster/gossip/formation/formation.h"
 #include "cluster/recovery/reconciler.h"
 #include "cluster/recovery/plan.h"
-#include "replica/membership/cluster_id.h"
+#include "replica/membership/descent.h"
 #include "tests/cluster/cases.h"
 
 /* A node is a letter and its zone. Members: V voter, W witness, L learner, in lower case if dead.
@@ -86,18 +86,64 @@ test_a_grown_list_founds_nothing_by_itself(void **state)
 
 /* The ids are samples of the stored format. */
 static void
-test_the_age_of_a_cluster(void **state)
+test_the_descent_of_a_cluster(void **state)
 {
-    const uint8_t *early = (const uint8_t *)"zzzzzzzzSk\xff\x10\xa5\xd4\xe8\0";
-    const uint8_t *late = (const uint8_t *)"aaaaaaaaSk\x00\x11\xa5\xd4\xe8\0";
-    const uint8_t *twin = (const uint8_t *)"bbbbbbbbSk\x00\x11\xa5\xd4\xe8\0";
+    const uint8_t *founded = (const uint8_t *)"rootzzzzSk\xff\x10\xa5\xd4\xe8\0";
+    const uint8_t *recovered = (const uint8_t *)"nextrootSk\x03ro\xfe\x7f\0";
+    const uint8_t *restored = (const uint8_t *)"lastrootSk\0ne\xfd\x7f\0";
+    const uint8_t *copy = (const uint8_t *)"copyrootSk\xfe\xff\xff\xff\xff\x07";
     const uint8_t *released = (const uint8_t *)"zzzzzzzzzzzzzzzz";
-    const uint8_t *marked_by_chance = (const uint8_t *)"yyyyyyyySkyyyyyy";
-    assert_true(cluster_id_is_older(early, late) && !cluster_id_is_older(late, early));
-    assert_true(cluster_id_is_older(late, twin) && !cluster_id_is_older(twin, late));
-    assert_true(cluster_id_is_older(released, early) && !cluster_id_is_older(early, released));
-    assert_false(cluster_id_is_older(released, marked_by_chance));
-    assert_false(cluster_id_is_older(marked_by_chance, released));
+    assert_int_equal(descent_relation(founded, recovered), DESCENT_SUCCESSOR);
+    assert_int_equal(descent_relation(restored, recovered), DESCENT_ANCESTOR);
+    assert_int_equal(descent_relation(restored, founded), DESCENT_ANCESTOR);
+    assert_int_equal(descent_relation(copy, restored), DESCENT_ORIGINAL);
+    assert_int_equal(descent_relation(founded, copy), DESCENT_COPY);
+    assert_int_equal(descent_relation(founded, released), DESCENT_UNRELATED);
+    assert_int_equal(cluster_id_origin(released), CLUSTER_FOUNDED);
+    assert_int_equal(cluster_id_origin(restored), CLUSTER_RESTORED);
+    assert_true(cluster_id_was_recovered_on(recovered, 3));
+}
+
+/* The facts are letters: we have Kept our majority, are Alone or Unused; the other Serves, has
+ * Members, Lists us; We list it, and have the Higher number. */
+static void
+test_two_clusters_meet(void **state)
+{
+    static const struct {
+        enum descent_relation relation;
+        const char *facts;
+        enum descent_verdict verdict;
+    } rows[] = {
+        {DESCENT_SUCCESSOR, "SLW", DESCENT_YIELD},       /* lost nodes return */
+        {DESCENT_SUCCESSOR, "", DESCENT_YIELD},          /* while the successor has no leader */
+        {DESCENT_SUCCESSOR, "KSLW", DESCENT_UNDECIDED},  /* a copied directory was recovered */
+        {DESCENT_ANCESTOR, "ASMLWH", DESCENT_STAY},      /* the recovered node meets them */
+        {DESCENT_ORIGINAL, "S", DESCENT_YIELD},          /* a restore beside the running cluster */
+        {DESCENT_ORIGINAL, "AMLW", DESCENT_STAY},        /* beside what is left of a lost one */
+        {DESCENT_COPY, "ASMLWH", DESCENT_STAY},          /* a single node meets its larger copy */
+        {DESCENT_UNRELATED, "ASML", DESCENT_YIELD},      /* an emptied founder */
+        {DESCENT_UNRELATED, "AML", DESCENT_STAY},        /* whose cluster has no leader */
+        {DESCENT_UNRELATED, "ASM", DESCENT_UNDECIDED},   /* gossip meets a stranger */
+        {DESCENT_UNRELATED, "SMLWH", DESCENT_UNDECIDED}, /* two clusters that were founded apart */
+        {DESCENT_UNRELATED, "ASLH", DESCENT_UNDECIDED},  /* a new single node dials an old one */
+        {DESCENT_UNRELATED, "ASLWH", DESCENT_YIELD},     /* recovered on two nodes */
+        {DESCENT_UNRELATED, "ASLW", DESCENT_UNDECIDED},
+        {DESCENT_UNRELATED, "USMLW", DESCENT_YIELD}, /* a bootstrap that never got a quorum */
+    };
+    for (size_t i = 0; i < BASE_COUNT_OF(rows); i++) {
+        const char *facts = rows[i].facts;
+        const struct descent_meeting meeting = {.relation = rows[i].relation,
+                                                .has_kept_majority = strchr(facts, 'K'),
+                                                .is_alone = strchr(facts, 'A'),
+                                                .is_unused = strchr(facts, 'U'),
+                                                .other_serves = strchr(facts, 'S'),
+                                                .other_has_members = strchr(facts, 'M'),
+                                                .other_lists_us = strchr(facts, 'L'),
+                                                .we_list_other = strchr(facts, 'W'),
+                                                .has_higher_number = strchr(facts, 'H')};
+        if (descent_judge(meeting) != rows[i].verdict)
+            fail_msg("row %zu has the verdict %d", i, descent_judge(meeting));
+    }
 }
 
 /* Times are in seconds. The leader has listened since second 1, and a poll at 0 is none. */
@@ -141,7 +187,8 @@ recovery_cases(void)
         cmocka_unit_test(test_plans),
         cmocka_unit_test(test_a_node_is_gone_when_every_sign_of_life_is_old),
         cmocka_unit_test(test_a_grown_list_founds_nothing_by_itself),
-        cmocka_unit_test(test_the_age_of_a_cluster),
+        cmocka_unit_test(test_the_descent_of_a_cluster),
+        cmocka_unit_test(test_two_clusters_meet),
         cmocka_unit_test(test_the_stored_assignment_keeps_its_format),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -3,6 +3,7 @@
 #include <inttypes.h>
 #include <signal.h>
 #include <stdio.h>
+#include <sys/stat.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sysexits.h>
@@ -52,7 +53,7 @@ struct snapshot_options {
     struct skein_signals *signals; /* save: NULL for the others */
     struct nodes nodes;
     uint64_t timeout_ns;
-    const char *data_dir, *cluster_name;
+    const char *data_dir, *cluster_name, *replaces;
     uint32_t node, group_count;
     bool json, reset_clock, without_keys, replace, stale, skip_modules;
     enum kv_store store;
@@ -93,6 +94,12 @@ static const struct flags_row rows[] = {
      FLAGS_FIELD(struct snapshot_options, node), 1, 65535},
     {"cluster", "NAME", "skein", "restore: the new cluster's name, as in skein serve --cluster.",
      flags_parse_text, FLAGS_FIELD(struct snapshot_options, cluster_name), 1, 64},
+    {"replaces", "ID", NULL,
+     "restore: take the place of the cluster with this id, or with \"original\" that of the "
+     "backup's "
+     "cluster. Its nodes then stop when they meet the new cluster, which inherits its destinations "
+     "of backups. Otherwise the new cluster is a copy.",
+     flags_parse_text, FLAGS_FIELD(struct snapshot_options, replaces), .env = "restore-replaces"},
     {"groups", "N", "1",
      "restore: the number of Raft groups for an RDB file. A backup keeps its own number of groups.",
      flags_parse_number, FLAGS_FIELD(struct snapshot_options, group_count), 1, KV_GROUPS_MAX},
@@ -436,7 +443,7 @@ skipper_of(const struct snapshot_options *options)
 }
 
 static int
-verify(const struct snapshot_options *options)
+verify_contents(const struct snapshot_options *options)
 {
     struct checkpoint_info info;
     uint32_t group_count = 0;
@@ -451,6 +458,24 @@ verify(const struct snapshot_options *options)
         return failed(rc, why, remedy_of_backup);
     print_info(options, &info, group_count);
     return 0;
+}
+
+/* The file is opened several times, so the verdict is about its name only if it stayed the same. */
+static int
+verify(const struct snapshot_options *options)
+{
+    struct stat before = {0}, after = {0};
+    (void)stat(options->path, &before);
+    int status = verify_contents(options);
+    (void)stat(options->path, &after);
+    if (status != 0 ||
+        (before.st_dev == after.st_dev && before.st_ino == after.st_ino &&
+         before.st_size == after.st_size && before.st_mtim.tv_sec == after.st_mtim.tv_sec &&
+         before.st_mtim.tv_nsec == after.st_mtim.tv_nsec))
+        return status;
+    fprintf(stderr, "skein snapshot: %s was replaced or changed meanwhile; verify it again\n",
+            options->path);
+    return 1;
 }
 
 /* @what needs an RDB file, and the file is none. */
@@ -502,6 +527,25 @@ restore_table(const struct backup_restore *target, struct checkpoint_info *out_i
     return rc;
 }
 
+/* Finds the id that --replaces names. **Returns** false, after saying why, if it cannot. */
+static bool
+find_replaced(const struct snapshot_options *options, uint8_t out_id[CLUSTER_ID_BYTES])
+{
+    if (cluster_id_parse(options->replaces, out_id))
+        return true;
+    if (strcmp(options->replaces, "original") != 0)
+        fprintf(stderr, "skein snapshot: --replaces takes \"original\", or a cluster's id of 32 "
+                        "hexadecimal digits\n");
+    else if (!snapshot_cluster_id(options->path, out_id))
+        fprintf(stderr,
+                "skein snapshot: %s does not name its cluster; give --replaces the id that "
+                "skein backup list shows as the owner\n",
+                options->path);
+    else
+        return true;
+    return false;
+}
+
 static int
 make_directory(const struct snapshot_options *options)
 {
@@ -512,6 +556,10 @@ make_directory(const struct snapshot_options *options)
     struct backup_progress report = {report_restored, &progress};
     struct backup_restore target = {options->path, options->data_dir, options->cluster_name,
                                     options->node, &report,           options->reset_clock};
+    uint8_t replaced[CLUSTER_ID_BYTES];
+    if (options->replaces && !find_replaced(options, replaced))
+        return FLAGS_EXIT_USAGE;
+    target.replaces = options->replaces ? replaced : NULL;
     struct replica_machine_ops table_ops = kv_machine_disk_ops;
     table_ops.open = kv_scratch_open_machine;
     if (options->store == KV_STORE_LMDB)

@@ -478,6 +478,7 @@ merge_init(struct merge *merge, const struct snapshot_load *load, bool writes, b
                             .reports = reports,
                             .sink = {hold_command, .keeps = true, .name = &merge->name}};
     pipeline_init(&merge->pipeline, load->nodes, load->timeout_ns);
+    merge->pipeline.client_name = load->client_name;
 }
 
 void

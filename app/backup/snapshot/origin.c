@@ -123,3 +123,17 @@ snapshot_skipping_machine(const char *name)
                                         .snapshot_load = skip_snapshot,
                                         .close = close_nothing};
 }
+
+static int
+take_cluster_id(void *id, const struct checkpoint_info *info, struct checkpoint_reader *reader)
+{
+    cluster_id_of_backup(id, info->cluster);
+    return 0;
+}
+
+bool
+snapshot_cluster_id(const char *path, uint8_t out_id[CLUSTER_ID_BYTES])
+{
+    char why[512];
+    return backup_read_state(path, take_cluster_id, out_id, why) == 0;
+}

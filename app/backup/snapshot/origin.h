@@ -3,6 +3,7 @@
 #define APP_SNAPSHOT_ORIGIN_H
 
 #include "node/machine.h"
+#include "replica/membership/cluster_id.h"
 #include "replica/snapshot/backup.h"
 
 /* Whose state machine a backup holds. Only the store's is part of this program. */
@@ -21,6 +22,10 @@ struct snapshot_origin {
 
 /* snapshot_origin - look at the start of the state in the checkpoint @path. Suspends. */
 struct snapshot_origin snapshot_origin(const char *path);
+
+/* snapshot_cluster_id - the cluster from which the backup @path was saved. **Returns** false if the
+ * file cannot be read, or is an RDB file, which does not say. Suspends. */
+bool snapshot_cluster_id(const char *path, uint8_t out_id[CLUSTER_ID_BYTES]);
 
 /* snapshot_print_start - say how to start the node that was restored to @target. */
 void snapshot_print_start(const struct snapshot_origin *origin, const struct backup_restore *target,

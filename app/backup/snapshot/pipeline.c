@@ -65,7 +65,13 @@ connect_if_needed(struct pipeline *pipeline)
     if (rc < 0)
         return lost(pipeline, rc);
     pipeline->client = kv_client_open(stream);
-    return 0;
+    if (!pipeline->client_name)
+        return 0;
+    struct kv_reply reply = {0};
+    rc = kv_client_call(pipeline->client, &reply, skein_deadline_in(pipeline->timeout_ns), 3,
+                        (const char *[]){"CLIENT", "SETNAME", pipeline->client_name});
+    kv_reply_deinit(&reply);
+    return rc < 0 ? lost(pipeline, rc) : 0;
 }
 
 static int

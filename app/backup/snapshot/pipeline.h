@@ -19,7 +19,8 @@ typedef bool pipeline_reply_fn(struct pipeline *pipeline, uint32_t index,
 struct pipeline {
     const struct nodes *nodes;
     uint64_t timeout_ns;
-    uint8_t db;      /* the database of all commands in the batch */
+    const char *client_name; /* for CLIENT SETNAME; may be NULL */
+    uint8_t db;              /* the database of all commands in the batch */
     bool repeatable; /* if false, the caller repeats a failed batch, after pipeline_tries_again */
     pipeline_reply_fn *on_reply; /* may be NULL */
     void *reply_arg;

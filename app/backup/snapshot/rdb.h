@@ -95,6 +95,7 @@ struct snapshot_load {
     /* Spell the command names so that the history recognizes them as an undo's writes
      * (kv_command_is_signed). The caller must then itself explain how to repeat a failed load. */
     bool signs;
+    const char *client_name; /* of the connections that write; may be NULL */
     /* Describes the key whose value ends at @offset in the file. If it returns false, that value is
      * skipped. */
     bool (*guard)(void *arg, uint8_t db, struct kv_arg key, size_t offset,

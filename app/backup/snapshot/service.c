@@ -171,7 +171,8 @@ found_cluster(void *arg, const struct checkpoint_info *info, struct table *regis
                                  .group_count = 1,
                                  .edition = edition_unpack(info->edition).machine,
                                  .time_ms = info->time_ms,
-                                 .registry = registry};
+                                 .registry = registry,
+                                 .original = info->cluster};
     uint64_t now_ms = skein_wall_ns() / 1000000;
     if (founding->target->resets_clock && state.time_ms > now_ms)
         state.time_ms = now_ms;

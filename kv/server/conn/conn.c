@@ -16,6 +16,7 @@
 #include "kv/command/command.h"
 #include "kv/command/edition.h"
 #include "kv/machine/txn_commands.h"
+#include "kv/server/conn/following.h"
 #include "kv/server/conn/migrate.h"
 #include "kv/server/turn/scatter.h"
 #include "kv/server/conn/session.h"
@@ -352,6 +353,14 @@ turn_away(struct kv_conn *conn, struct kv_turn *turn, const struct kv_command *c
     if (kv_conn_wants_redirects(conn) && kv_conn_is_misplaced(conn, command)) {
         if ((rc = kv_turn_end(conn, turn)) < 0 || kv_conn_redirect(conn, command))
             return rc < 0 ? rc : 1;
+    }
+    if (conn->server->options.is_following && kv_conn_is_read_only(conn, command)) {
+        if ((rc = kv_turn_end(conn, turn)) < 0)
+            return rc;
+        size_t reply_start = conn_buffer_pending(conn);
+        kv_conn_refuse_read_only(conn);
+        conn_buffer_count_reply(conn, command, reply_start, true);
+        return 1;
     }
     if (kv_conn_has_room(conn, turn, command, conn->parser.argv, conn->parser.argc))
         return 0;

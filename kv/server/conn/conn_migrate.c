@@ -114,8 +114,9 @@ is_busy_with_data(const struct kv_conn *conn)
     return (is_busy || (conn->migration.plain_count > 1 && buggify("load.clients_migrate"))) &&
            (!cache || cache->is_settled || conn->user.proof != KV_BY_DEFAULT) &&
            !conn->user.token_id && !conn->redirect.asking && !server->pubsub.monitors &&
-           !server->pause.until_ns && allowance_for(server) >= ALLOWANCE_BYTES_MIN &&
-           !kv_server_awaits_txn(server) && is_saturated(conn->server);
+           !server->pause.until_ns && !server->options.is_following &&
+           allowance_for(server) >= ALLOWANCE_BYTES_MIN && !kv_server_awaits_txn(server) &&
+           is_saturated(conn->server);
 }
 
 bool

@@ -9,6 +9,7 @@
 #include "kv/command/command.h"
 #include "kv/machine/txn_commands.h"
 #include "kv/server/conn.h"
+#include "kv/server/conn/following.h"
 #include "kv/server/conn/session.h"
 #include "kv/server/local.h"
 #include "kv/server/turn/submit.h"
@@ -235,6 +236,10 @@ once(struct kv_conn *conn, const struct kv_arg *argv, uint32_t argc)
     argv += 2;
     argc -= 2;
     const struct kv_command *command = find_write(conn, argv, argc);
+    if (command && conn->server->options.is_following && kv_conn_is_read_only(conn, command)) {
+        kv_conn_refuse_read_only(conn);
+        return;
+    }
     /* Unlike elsewhere, a script's batch does not record a shortage of memory or disk, because a
      * retry in a session must have the same bytes as the first attempt. */
     if (!command ||

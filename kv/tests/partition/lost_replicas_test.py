@@ -500,8 +500,8 @@ def case_data_node_yields():
         store.count = 3
         store.start(2)
         store.start(3)
-        await_failure(store, 1, "has met an older cluster")
-        await_failure(store, 5, "has met an older cluster")
+        await_failure(store, 1, "has given way to another cluster")
+        await_failure(store, 5, "has given way to another cluster")
         store.start(5, "--data-node")
         await_failure(store, 5, "delete the file yielded")
         assert directories(store, 5)

@@ -16,7 +16,7 @@ from harness import until
 from sites import Discovery, FixedPeers, Tickets
 
 MET = "met another cluster of the same name"
-YIELDED = "has met an older cluster"
+YIELDED = "has given way to another cluster"
 EMPTIED = "so no second cluster is founded"
 
 
@@ -28,7 +28,7 @@ def opened(kind):
 
 
 def await_report(site, nodes):
-    """The older cluster logs the meeting, and its verdict shows it."""
+    """The cluster that stays logs the meeting, and its verdict shows it."""
     until(lambda: any("another cluster" in problem["message"] for node in nodes
                       for problem in site.api(node, "GET", "cluster")["problems"]), "the verdict")
     assert any(MET in site.log(node) for node in nodes)
@@ -77,7 +77,7 @@ def emptied_plaintext_founder():
         site.grow(3)
         site.write(1, "lock", "first")
         meet_the_founder(site, lambda: start_alone(site), lambda: [site.start(node) for node in (2, 3)])
-        # The message's advice: without the file, and alone, the younger cluster has its data.
+        # The message's advice: without the file, and alone, the second cluster has its data.
         site.kill_all()
         os.remove(site.data(1) / "yielded")
         start_alone(site)
@@ -114,6 +114,9 @@ def restored_beside():
         site.run("snapshot", "restore", site.dir / "backup", "--data", site.data(1))
         for node in (1, 2):
             site.start(node)
+        # Two nodes are no majority of the five peers, so the restored cluster gives the others up.
+        until(lambda: site.run("cluster", "remove", "4,5", "--connect", site.address(1), "--wait",
+                               check=False).returncode == 0, "the lost nodes are removed")
         site.write(2, "key", "new")
         # One node of the old cluster has no leader, and stops nothing.
         site.start(3)
@@ -142,7 +145,7 @@ def scale_up():
 
 
 def gossip_meeting():
-    """Two clusters have formed apart, and one node of the younger gets the older as seeds."""
+    """Two clusters have formed apart, and a node of one gets the other as seeds. Neither stops."""
     with opened(Discovery) as site:
         site.found()
         site.write(1, "lock", "old")
@@ -152,26 +155,30 @@ def gossip_meeting():
         site.kill(6)
         site.start(6, seeds=range(1, 7))
         await_report(site, [1, 2, 3])
-        for node in (4, 5, 6):
-            site.await_failure(node, YIELDED)
+        until(lambda: "nothing shows which one is right" in site.log(4), "the advice")
+        site.expect(4, "lock", "new")
         site.expect(1, "lock", "old")
+        site.kill(5)
+        site.kill(6)
         site.empty(4)
         site.start(4, "--spare-learner")
         site.expect(4, "lock", "old")
 
 
 def discovery_restored_twice():
-    """The later restore waits, and joins once its directory is emptied."""
+    """One of two restored nodes waits, and joins once its directory is emptied."""
     with opened(Discovery) as site:
         for node in (1, 2):
             site.run("cluster", "init", "--data", site.data(node))
         site.found()
-        site.write(1, "key", "value")
-        until(lambda: "but another cluster is already running" in site.log(2), "node 2 says why it waits")
-        assert "listening" not in site.log(2)
-        site.replace(2)
+        waiting = until(lambda: next((node for node in (1, 2)
+                                      if "but another cluster is already running" in site.log(node)), None),
+                        "one of them says why it waits")
+        site.write(3 - waiting, "key", "value")
+        assert "listening" not in site.log(waiting)
+        site.replace(waiting)
         site.await_voters()
-        site.expect(2, "key", "value")
+        site.expect(waiting, "key", "value")
 
 
 def discovery_recovered():

@@ -130,7 +130,7 @@ def test_restore():
     assert "repeat the same command" in sh(f"touch ../fail-start-3; echo yes | {restore}", 1)
     until(lambda: sh("skein set later 1", None) == "OK\n", "the restored nodes serve")
     sh(f"rm ../fail-start-3; {restore} --yes", cwd="copy")
-    assert "--attempt 2" in sh(f"{restore} --yes")
+    assert "--attempt 2" in sh(f"{restore} --yes", 1)
     assert sh("skein get greeting; skein get later") == "hello\n1\n"
     assert len(list(pathlib.Path().glob("data?/replaced-*/identity"))) == 3
     until(lambda: "skein cluster remove-replaced" in sh("skein status", None), "status names the old files")
@@ -204,7 +204,8 @@ def test_overtaken():
 
     # The others know of the restore even when its founder has lost its disk.
     unit("stop", 1)
-    sh(f"rm -r data1; {restore} admin", cwd=".")
+    assert "has finished before" in sh(f"rm -r data1; {restore} admin", 1, ".")
+    unit("start", 1)
     await_value("later", 2)
 
     unit("stop", 1, 2, 3)
@@ -393,7 +394,7 @@ def test_bucket():
     assert "repeat the same" in sh(restore, 1, "bad")
     assert "an earlier run has chosen" in sh(f"rm -r ../bucket; mv ../later ../bucket; {restore}")
     assert sh("skein get greeting") == "hello\n"
-    assert "was already" in sh(f"skein set greeting shipped; skein backup ship once; skein set greeting kept; {restore}")
+    assert "--attempt 2" in sh(f"skein set greeting shipped; skein backup ship once; skein set greeting kept; {restore}", 1)
     assert sh("skein get greeting") == "kept\n"
 
     # On a later day, the same command is a new restore.
@@ -410,7 +411,7 @@ def test_race():
         sh(f"""skein setup commands start='{before_start}; sh ../unit.sh start || :' \\
                run='case $COMMAND in *"snapshot restore"*) {before_backup}; esac; sh ../unit.sh run'""")
         assert "ANOTHER RESTORE" in sh("skein backup restore ../a.snap --yes", 1)
-        sh(other)
+        sh(other, None)  # it fails if it has finished already
         await_value("who", "b")
 
 

@@ -178,7 +178,10 @@ admission_spread_yield(struct partition_host *host)
 {
     struct partition_shard *shard = host->shards[0];
     struct mesh_head head = {MESH_YIELD, shard->node, 0, PARTITION_DIRECTORY};
-    if (!shard->map || !replica_yields(host->options.root))
+    /* A successor may have inherited the data nodes. If it has not, they learn that from its leader
+     * (admission_on_foreign). */
+    if (!shard->map || !replica_yields(host->options.root) ||
+        replica_is_replaced(host->options.root))
         return;
     for (uint32_t i = 0; i < shard->map->node_count; i++)
         if (!(partition_node_at(shard->map, i)->flags &

@@ -174,6 +174,7 @@ struct partition_host {
     atomic_bool failing;
     atomic_int failure;
     char why[512];
+    _Atomic uint32_t root_edition;      /* for replica_options.root_edition */
     _Atomic uint64_t snapshot_clock_ns; /* for replica_pace */
     /* If the node has no root, options.replica.origin points here. */
     struct order_origin own_origin;

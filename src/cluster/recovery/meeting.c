@@ -23,17 +23,20 @@ is_foreign(const struct reconciler *reconciler, const struct profile *profile)
            memcmp(profile->cluster_id, reconciler->cluster_id, CLUSTER_ID_BYTES) != 0;
 }
 
-/* Of several nodes that were restored at once, the first one starts. */
+/* Of several nodes that were restored at once, the one with the lowest cluster id starts. */
 static bool
 find_earlier(const struct reconciler *reconciler, struct profile *out_profile)
 {
     const struct gossip *gossip = reconciler->cluster->gossip;
     for (uint32_t i = 1; i < gossip_count(gossip); i++) {
         profile_read(gossip_at(gossip, i), out_profile);
+        /* The nodes of a cluster that this one replaces yield as soon as it runs. */
+        if (cluster_id_replaces(reconciler->cluster_id, out_profile->cluster_id))
+            continue;
         if (out_profile->stage == STAGE_MEMBER && gossip_is_live(gossip_at(gossip, i)))
             return true;
         if (is_foreign(reconciler, out_profile) &&
-            cluster_id_is_older(out_profile->cluster_id, reconciler->cluster_id))
+            memcmp(out_profile->cluster_id, reconciler->cluster_id, CLUSTER_ID_BYTES) < 0)
             return true;
     }
     return false;
@@ -70,6 +73,24 @@ meeting_first_assignment(struct reconciler *reconciler, struct assignment *out_a
         &(struct replica_peer){.node = first->node, .addr = profile.peer_addr, .key = *key});
 }
 
+/*
+ * A member that has fallen silent may return with an empty directory, and must hear of this cluster
+ * before it founds another. Raft notices the silence seconds before gossip does.
+ */
+static void
+look_for_emptied_members(struct reconciler *reconciler)
+{
+    struct skein_public_key keys[REPLICA_NODES_MAX];
+    uint32_t count = replica_silent_members(reconciler->replica, keys, BASE_COUNT_OF(keys));
+    bool doubts_gossip = false;
+    for (uint32_t i = 0; i < count; i++) {
+        const struct gossip_node *member = gossip_find(reconciler->cluster->gossip, &keys[i]);
+        doubts_gossip |= member && member->state == GOSSIP_ALIVE;
+    }
+    if (count > 0)
+        discovery_hurry(reconciler->cluster->discovery, doubts_gossip);
+}
+
 void
 meeting_turn(struct reconciler *reconciler)
 {
@@ -79,6 +100,7 @@ meeting_turn(struct reconciler *reconciler)
     if (skein_now_ns() < reconciler->next_claim_ns || !cluster_id_is_set(reconciler->cluster_id))
         return;
     reconciler->next_claim_ns = skein_deadline_in(CLAIM_NS);
+    look_for_emptied_members(reconciler);
     replica_claim(reconciler->replica, &claim);
     wire_put_u16(&out, (uint16_t)reconciler->assignment.node);
     link_claim_encode(&out, &claim);

@@ -37,8 +37,10 @@ tell(struct host *host, uint32_t node, bool join)
 {
     struct bootstrap_message message;
     struct wire_writer out = {0};
-    bootstrap_compose(&host->bootstrap, node, join || foreign_cluster_is_unadmitted(host),
-                      &message);
+    /* A node that asks to join does not count as a founder. */
+    join = join || foreign_cluster_is_unadmitted(host) ||
+           foreign_cluster_bars_founding(host, skein_now_ns());
+    bootstrap_compose(&host->bootstrap, node, join, &message);
     wire_put_u8(&out, ENVELOPE_BOOTSTRAP);
     bootstrap_encode(&out, &message);
     outbox_send_writer(host, node, &out);
@@ -115,7 +117,7 @@ membership_turn(struct host *host, uint64_t now_ns)
 {
     struct replica *replica = host->groups[0];
     foreign_cluster_turn(host, now_ns);
-    if (bootstrap_may_decide(&host->bootstrap) && !foreign_cluster_awaits_members(host, now_ns) &&
+    if (bootstrap_may_decide(&host->bootstrap) && !foreign_cluster_bars_founding(host, now_ns) &&
         host->failure == 0) {
         uint8_t cluster[16];
         struct bootstrap_map map;

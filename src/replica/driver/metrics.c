@@ -277,6 +277,7 @@ VERDICT_READER(ticket_expired, LINK_TICKET_EXPIRED)
 VERDICT_READER(ticket_used, LINK_TICKET_USED)
 VERDICT_READER(ticket_conflict, LINK_TICKET_CONFLICT)
 VERDICT_READER(foreign, LINK_OTHER_CLUSTER)
+VERDICT_READER(replaced, LINK_REPLACED)
 
 static const struct {
     const char *reason;
@@ -290,8 +291,9 @@ static const struct {
                 SKEIN_COUNTER, .read = read_##NAME                                                \
         }                                                                                         \
     }
-    DENIAL(unknown_node),   DENIAL(wrong_key),   DENIAL(plaintext),       DENIAL(ticket_invalid),
-    DENIAL(ticket_expired), DENIAL(ticket_used), DENIAL(ticket_conflict), DENIAL(foreign),
+    DENIAL(unknown_node),    DENIAL(wrong_key),      DENIAL(plaintext),
+    DENIAL(ticket_invalid),  DENIAL(ticket_expired), DENIAL(ticket_used),
+    DENIAL(ticket_conflict), DENIAL(foreign),        DENIAL(replaced),
 #undef DENIAL
 };
 

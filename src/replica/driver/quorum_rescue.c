@@ -241,7 +241,7 @@ stage(struct rescue *rescue)
     next.group_count = host->group_count;
     next.recovered = true;
     memcpy(next.former, left_behind(host), sizeof next.former);
-    cluster_id_draw(next.map.cluster);
+    cluster_id_draw_successor(next.map.cluster, host->identity.map.cluster, next.node);
     next.map.ids[0] = bootstrap_raft_id(next.node, next.incarnation);
     next.map.count = 1;
     snprintf(groups, sizeof groups, "%s/groups", rescue->dir);

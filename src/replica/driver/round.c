@@ -11,6 +11,7 @@
 #include "replica/driver/view.h"
 #include "replica/membership/indexes.h"
 #include "replica/peer/loading.h"
+#include "replica/peer/foreign_cluster.h"
 #include "replica/peer/peer.h"
 #include "replica/propose/propose.h"
 #include "replica/reconfig/keys.h"
@@ -158,6 +159,7 @@ tick(struct host *host, uint64_t now_ns)
     outcomes_expire(host, now_ns);
     beat_tick(host, now_ns);
     former_tick(host, now_ns);
+    foreign_cluster_tick(host, now_ns);
     write_limit_tick(host, now_ns);
     status_msg_tick(host, now_ns);
     pending_change_tick(host, now_ns);

@@ -573,6 +573,10 @@ link_tcp_open(struct replica_link **out_link, const struct link_tcp_options *opt
      * That setup is for development, where a quick first start matters more. */
     if (options->awaits_members && (options->key || !net_addr_is_loopback(&tcp->self.addr)))
         tcp->base.await_members_ns = await_members_ns(options);
+    if (options->awaits_members)
+        tcp->base.founding_wait_ns = net_addr_is_loopback(&tcp->self.addr)
+                                         ? LINK_TCP_REDIAL_LOOPBACK_NS
+                                         : LINK_TCP_REDIAL_NS;
     skein_scope_init(&tcp->scope);
     list_init(&tcp->inbounds);
     list_init(&tcp->outbounds);

@@ -60,18 +60,21 @@ authorize(const struct link_tcp_conn *conn, uint32_t node, struct bytes credenti
     return handler->admit(handler->owner, node, &conn->key, credential);
 }
 
-/* Returns whether a refused peer belongs to another cluster, judging by the cluster id (the claim)
- * in its hello. Accepted peers are not checked here, because their status messages carry the same
- * claim. */
-static bool
-is_of_other_cluster(const struct link_tcp *tcp, enum link_verdict verdict,
-                    const struct link_hello *hello, struct bytes credential)
+/* Returns a more exact refusal if the peer belongs to another cluster, judging by the cluster id
+ * (the claim) in its hello. Accepted peers are not checked here, because their status messages
+ * carry the same claim. */
+static enum link_verdict
+refine_refusal(const struct link_tcp *tcp, enum link_verdict verdict,
+               const struct link_hello *hello, struct bytes credential)
 {
     const struct replica_link_handler *handler = tcp->handler;
     bool is_unknown =
         verdict == LINK_WRONG_NODE || verdict == LINK_WRONG_KEY || verdict == LINK_NEEDS_KEY;
-    return is_unknown && handler && handler->on_claim &&
-           handler->on_claim(handler->owner, hello->from, &hello->claim, credential);
+    if (!is_unknown || !handler || !handler->on_claim)
+        return verdict;
+    enum link_verdict refined =
+        handler->on_claim(handler->owner, hello->from, &hello->claim, credential);
+    return refined == LINK_WELCOME ? verdict : refined;
 }
 
 static void
@@ -99,8 +102,7 @@ judge(struct link_tcp_conn *conn, struct bytes payload, struct link_answer *out_
         out_answer->verdict = LINK_WRONG_NODE;
     else
         out_answer->verdict = authorize(conn, hello.from, credential);
-    if (is_of_other_cluster(tcp, out_answer->verdict, &hello, credential))
-        out_answer->verdict = LINK_OTHER_CLUSTER;
+    out_answer->verdict = refine_refusal(tcp, out_answer->verdict, &hello, credential);
     if (out_answer->verdict == LINK_WELCOME)
         out_answer->versions = (struct link_versions){*out_version, *out_version};
 }

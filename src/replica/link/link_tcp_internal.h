@@ -29,6 +29,8 @@
  * a new handshake only after 5 s and a backoff. */
 #define LINK_TCP_REDIAL_NS (LINK_TCP_BACKOFF_MAX_NS + 200 * MS_NS)
 #define LINK_TCP_REDIAL_KEYED_NS (LINK_TCP_REDIAL_NS + 2000 * MS_NS)
+/* On loopback, a closed port is dialled without a backoff, so that a first start can be quick. */
+#define LINK_TCP_REDIAL_LOOPBACK_NS (LINK_TCP_BACKOFF_MIN_NS + 200 * MS_NS)
 
 struct link_tcp_message {
     uint8_t header[LINK_FRAME_HEADER_BYTES];

@@ -152,8 +152,9 @@ read_verdict(struct link_tcp_outbound *out, struct skein_stream *stream, uint64_
     if ((answer.verdict == LINK_WRONG_KEY || answer.verdict == LINK_NEEDS_KEY) &&
         handler->on_key_refused)
         handler->on_key_refused(handler->owner, out->peer.node);
-    if (answer.verdict == LINK_OTHER_CLUSTER && handler->on_other_cluster)
-        handler->on_other_cluster(handler->owner, out->peer.node);
+    if ((answer.verdict == LINK_OTHER_CLUSTER || answer.verdict == LINK_REPLACED) &&
+        handler->on_other_cluster)
+        handler->on_other_cluster(handler->owner, out->peer.node, answer.verdict == LINK_REPLACED);
     return -SKEIN_EIDENTITY;
 }
 
@@ -413,7 +414,10 @@ dial_again_and_again(struct link_tcp_outbound *out)
         if (rc != -SKEIN_EAGAIN && out->channel <= LINK_CONTROL && link_outage_is_due(&outage))
             obs_log(OBS_WARN, "link", "still cannot connect", "node=%u to=%u error=%s",
                     out->tcp->node, peer.node, skein_error_name(rc));
-        if (skein_sleep(skein_deadline_in(backoff_jitter(backoff_next(&backoff)))) < 0)
+        uint64_t pause_ns = backoff_jitter(backoff_next(&backoff));
+        if (out->tcp->base.founding_wait_ns == LINK_TCP_REDIAL_LOOPBACK_NS && link_is_hang_up(rc))
+            pause_ns = LINK_TCP_BACKOFF_MIN_NS;
+        if (skein_sleep(skein_deadline_in(pause_ns)) < 0)
             return;
     }
 }

@@ -16,8 +16,14 @@ void replica_on_claim(struct replica *replica, uint32_t from, const struct link_
 /* replica_foreign_cluster_node - a node of another cluster of this name that was heard lately, or
  * 0. */
 uint32_t replica_foreign_cluster_node(const struct replica *replica);
-/* replica_yields - whether this node's cluster is the younger of two, and is stopping. */
+/* replica_yields - whether this node's cluster gives way to another, and is stopping. */
 bool replica_yields(const struct replica *replica);
+/* replica_is_replaced - whether that other cluster is its successor. */
+bool replica_is_replaced(const struct replica *replica);
+/* replica_silent_members - store the keys of the members that do not answer, and count them. */
+struct skein_public_key;
+uint32_t replica_silent_members(const struct replica *replica, struct skein_public_key *out_keys,
+                                uint32_t count_max);
 
 /* The file "yielded" in @dir, which data nodes have too. Storing and checking suspend.
  * foreign_cluster_check_yield returns 0; -SKEIN_EIDENTITY if the cluster @id has yielded; an error

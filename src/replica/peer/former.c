@@ -4,7 +4,6 @@
 #include <string.h>
 
 #include "base/units.h"
-#include "obs/log.h"
 #include "replica/membership/indexes.h"
 #include "replica/peer/foreign_cluster.h"
 #include "replica/send/outbox.h"
@@ -42,17 +41,6 @@ former_tick(struct host *host, uint64_t now_ns)
     }
 }
 
-static void
-say_two(struct host *host, uint32_t by, const char *what)
-{
-    if (!host->former.two_clusters_said)
-        obs_log(OBS_ERROR, "replica", what,
-                "node=%u by=%u remedy=\"stop one of the two clusters, because clients may reach "
-                "either\"",
-                host->options.node, by);
-    host->former.two_clusters_said = true;
-}
-
 void
 former_on_message(struct host *host, uint32_t from, struct bytes message)
 {
@@ -64,12 +52,9 @@ former_on_message(struct host *host, uint32_t from, struct bytes message)
     if (host->identity.state == BOOTSTRAP_UNINITIALIZED)
         return;
     if (host->identity.recovered && memcmp(former, host->identity.former, sizeof former) == 0 &&
-        memcmp(cluster, host->identity.map.cluster, sizeof cluster) != 0) {
-        struct link_claim claim = {.serves = !host->options.is_partition};
-        memcpy(claim.cluster, cluster, sizeof cluster);
-        say_two(host, from, "one cluster was recovered on two nodes, as two clusters");
-        foreign_cluster_on_claim(host, from, &claim);
-    }
+        memcmp(cluster, host->identity.map.cluster, sizeof cluster) != 0)
+        foreign_cluster_on_recovery(host, from, cluster,
+                                    descent_relation(host->identity.map.cluster, cluster));
     if (memcmp(former, host->identity.map.cluster, sizeof former) != 0)
         return;
     /* A cluster that has halted at a fatal entry has had leaders, but none that could serve. */
@@ -88,5 +73,5 @@ former_on_message(struct host *host, uint32_t from, struct bytes message)
                   host->options.node, from);
         return;
     }
-    say_two(host, from, "this cluster was recovered elsewhere, but is still serving here");
+    foreign_cluster_on_recovery(host, from, cluster, DESCENT_SUCCESSOR);
 }

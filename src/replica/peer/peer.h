@@ -19,11 +19,10 @@
  * (replica/recovery/quorum_rescue.h), and those that were left behind and come back all the same
  * (docs/design/0023-a-lost-quorum.md).
  *
- *   recovered ----- "your cluster goes on as this one", every 200 ms ----> left behind: ends
- * itself, unless it has had a leader
+ *   recovered --- "your cluster goes on as this one", every 200 ms ---> left behind
  *
- * Two that were both recovered out of one cluster hear it of each other, and the younger yields
- * (foreign_cluster.h).
+ * A node that has had no leader ends itself. For any other, and for two nodes that were both
+ * recovered from one cluster, foreign_cluster.h decides.
  *
  * Their messages carry another cluster's id and are dropped as any stranger's; this is so that they
  * do not find each other and serve beside us.

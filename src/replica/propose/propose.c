@@ -348,7 +348,7 @@ propose_queue(struct replica *replica)
     if (replica->quarantine.cause != QUARANTINE_NONE && replica_is_leader(replica))
         return;
     reads_take(replica, now_ns);
-    if (list_is_empty(&replica->queue))
+    if (lone_disk_holds_writes(replica, now_ns) || list_is_empty(&replica->queue))
         return;
     if (!replica_is_leader(replica)) {
         bool has_stepped_down = raft_leader(replica->raft) == replica->host->raft_id;

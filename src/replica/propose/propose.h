@@ -60,4 +60,10 @@ bool write_limit_admits(struct replica *replica, uint64_t now_ns);
 /* write_limit_spend - the leader proposes an entry that was admitted. */
 void write_limit_spend(struct replica *replica, uint64_t entry_bytes);
 
+/* ---- lone_disk.c ---- */
+
+/* lone_disk_holds_writes - whether the queue must wait for the peers of a restored node. If it
+ * should wait no longer, this ends the clients' writes with -SKEIN_EREFUSED, and returns false. */
+bool lone_disk_holds_writes(struct replica *replica, uint64_t now_ns);
+
 #endif

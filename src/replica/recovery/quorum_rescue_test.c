@@ -262,10 +262,10 @@ REPLICA_SCENARIO(left_behind, 3)
 static bool
 has_said(struct test_cluster *cluster, uint64_t count)
 {
-    return logged_count("one cluster was recovered on two nodes") >= count;
+    return logged_count("met another cluster of the same name") >= count;
 }
 
-/* Each of them serves, as a cluster of its own: somebody has to be told. */
+/* Each of them is a cluster of its own, and both tell the operator. */
 REPLICA_SCENARIO(recovered_on_two, 3)
 {
     struct rescue_report report;

@@ -148,6 +148,9 @@ struct backup_restore {
      * loaded directly into it. Restoring to a checkpoint instead would need space for both the
      * checkpoint and the table at the first start. */
     const struct replica_machine_ops *table_ops;
+    /* The id of the cluster that the new one replaces. If it is NULL, the new cluster is a copy,
+     * which stops no other cluster and inherits no destination of backups. */
+    const uint8_t *replaces;
 };
 #define BACKUP_HEAD_BYTES 9
 
@@ -183,6 +186,7 @@ struct backup_state {
     /* For backup_create with table_ops: the directory that has one subdirectory for each state
      * machine, named by its number. The tables are moved from there. */
     const char *tables_dir;
+    const uint8_t *original; /* for backup_create: the backup's cluster id; may be NULL */
 };
 /* backup_create - as backup_restore, from @state in place of restore->path. */
 int backup_create(const struct backup_restore *restore, const struct backup_state *state,

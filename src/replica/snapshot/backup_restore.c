@@ -426,14 +426,24 @@ write_all(const struct backup_restore *restore, const struct identity *identity,
     return rc;
 }
 
+/* @stored is the cluster id in the backup, which is all zero if the backup has none. It is NULL for
+ * a cluster that begins without any state. */
 static void
-draw_identity(const struct backup_restore *restore, uint32_t group_count,
+draw_identity(const struct backup_restore *restore, const uint8_t *stored, uint32_t group_count,
               struct identity *out_identity)
 {
     identity_draw(out_identity, restore->cluster_name, restore->node);
     out_identity->state = BOOTSTRAP_MEMBER;
     out_identity->group_count = group_count;
-    cluster_id_draw(out_identity->map.cluster);
+    if (!stored) {
+        cluster_id_draw(out_identity->map.cluster);
+    } else if (restore->replaces) {
+        cluster_id_draw_successor(out_identity->map.cluster, restore->replaces, 0);
+    } else {
+        uint8_t original[CLUSTER_ID_BYTES];
+        cluster_id_of_backup(original, stored);
+        cluster_id_draw_copy(out_identity->map.cluster, original);
+    }
     out_identity->map.ids[0] = bootstrap_raft_id(out_identity->node, out_identity->incarnation);
     out_identity->map.count = 1;
 }
@@ -452,7 +462,7 @@ backup_restore(const struct backup_restore *restore, struct checkpoint_info *out
     if (rc < 0)
         return rc;
     struct checkpoint_set *set = mem_alloc(sizeof *set);
-    draw_identity(restore, *out_group_count, &identity);
+    draw_identity(restore, out_info->cluster, *out_group_count, &identity);
     rc = walk_begin(&walk, set, out_why);
     if (rc == 0)
         rc = write_all(restore, &identity, set, fingerprints, &walk, out_why);
@@ -472,7 +482,7 @@ backup_found_empty(const struct backup_restore *restore, uint32_t group_count, c
     int rc = backup_make_target(restore->data_dir, out_why);
     if (rc < 0)
         return rc;
-    draw_identity(restore, group_count, &identity);
+    draw_identity(restore, NULL, group_count, &identity);
     rc = identity_write(restore->data_dir, &identity);
     return rc < 0 ? disk_explain(rc, "cannot write the identity in", restore->data_dir, out_why)
                   : 0;
@@ -573,7 +583,9 @@ backup_create(const struct backup_restore *restore, const struct backup_state *s
     int rc = backup_make_target(restore->data_dir, out_why);
     if (rc < 0)
         return rc;
-    draw_identity(restore, state->group_count, &identity);
+    static const uint8_t unknown[CLUSTER_ID_BYTES];
+    draw_identity(restore, state->original ? state->original : unknown, state->group_count,
+                  &identity);
     snprintf(groups, sizeof groups, "%.4000s/groups", restore->data_dir);
     if (state->group_count > 1)
         rc = skein_file_mkdir(groups, 0700);

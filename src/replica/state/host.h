@@ -56,6 +56,7 @@ struct peer {
     bool is_removed;         /* the node is no longer a peer, and the slot may be reused */
     uint64_t leaving_ns;     /* when a node that left the roster is dropped; 0 if it stays */
     uint64_t heard_ns;       /* when its last message arrived; 0 if none has */
+    uint64_t own_claim_ns;   /* when it last claimed to be of this node's cluster; 0 if never */
     uint64_t refused_ns;     /* when it last refused this node as unknown; 0 if never */
     uint64_t key_refused_ns; /* when it last refused this node's key; 0 if never */
     uint64_t busy_until_ns;  /* the end of the long work that it announced (replica/send/busy.h) */

@@ -120,8 +120,7 @@ struct host_silence {
 struct host_former {
     struct roster left_behind;
     uint64_t next_warning_ns;
-    bool had_leader;        /* a Raft group of this process has known a leader */
-    bool two_clusters_said; /* the warning about two clusters has been logged */
+    bool had_leader; /* a Raft group of this process has known a leader */
 };
 
 /* ---- peer/foreign_cluster.h ---- */
@@ -129,15 +128,20 @@ struct host_former {
 struct foreign_cluster_watch {
     /* A bit for each slot of host->peers whose node is new or belongs to this cluster. */
     uint32_t harmless_mask;
-    uint64_t heard_since_ns; /* Since when a foreign cluster has been heard without interruption. */
-    uint64_t heard_ns;
+    uint64_t dialled_ns; /* when a member of a cluster last dialled this empty node; 0: never */
     bool is_first_start; /* the directory had no log */
 
     uint32_t met_node;          /* the node of another cluster that was met */
     uint64_t met_ns, logged_ns; /* when that node was last heard and logged; 0: never */
     uint64_t yield_ns; /* When this node stops in favour of the other cluster; 0 if it does not. */
     bool yield_is_stored;
-    uint32_t successor_node; /* a peer that serves a younger cluster than the one being joined */
+    bool is_replaced;        /* it yields to its successor */
+    uint32_t successor_node; /* a peer that serves another cluster than the one being joined */
+
+    uint64_t served_ns; /* when this node's cluster was last seen to have a leader; 0: never */
+    /* The cluster has kept its majority ever since it heard from a member after this time. */
+    uint64_t unbroken_ns;
+    uint64_t own_serves_ns; /* when a peer last claimed that this node's cluster serves */
 };
 
 #endif

@@ -9,6 +9,7 @@
 #include "replica/edition.h"
 
 #include <inttypes.h>
+#include <stdatomic.h>
 #include <stdio.h>
 
 #include "base/mutation.h"
@@ -51,6 +52,12 @@ static uint16_t
 smaller(uint16_t a, uint16_t b)
 {
     return a < b ? a : b;
+}
+
+static uint16_t
+larger(uint16_t a, uint16_t b)
+{
+    return a > b ? a : b;
 }
 
 /*
@@ -118,12 +125,28 @@ read_by(const struct replica *replica, const struct replica_peer *member)
     return (struct replica_edition){0};
 }
 
+/* Keeps a partition's edition from passing the root's, which is the edition that operators see. A
+ * node of the previous release can then rejoin every partition, and not only those it was in. A
+ * service's machine has a rule of its own (edition_allowed). */
+static struct replica_edition
+cap_by_root(const struct replica *replica, struct replica_edition edition)
+{
+    const struct replica_options *options = &replica->host->options;
+    if (!options->root_edition)
+        return edition;
+    struct replica_edition root = edition_unpack(atomic_load(options->root_edition));
+    edition.log = smaller(edition.log, larger(root.log, replica->edition.log));
+    if (!options->machine_ops->upgrade)
+        edition.machine = smaller(edition.machine, larger(root.machine, replica->edition.machine));
+    return edition;
+}
+
 /* The highest edition that all members support, including any that await admission. It is 0.0 while
  * a member's edition is unknown. */
 static struct replica_edition
 common(const struct replica *replica)
 {
-    struct replica_edition all = wanted(replica);
+    struct replica_edition all = cap_by_root(replica, wanted(replica));
     const struct roster *roster = members_roster(replica);
     const struct replica_upgrade_ops *upgrade = replica->host->options.machine_ops->upgrade;
     if (upgrade && upgrade->edition_allowed(replica->machine) < all.machine) {

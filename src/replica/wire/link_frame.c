@@ -122,7 +122,8 @@ void
 link_claim_encode(struct wire_writer *out, const struct link_claim *claim)
 {
     wire_put_raw(out, claim->cluster, sizeof claim->cluster);
-    wire_put_u8(out, (uint8_t)(claim->serves | claim->yields << 1));
+    wire_put_u8(out, (uint8_t)(claim->serves | claim->yields << 1 | claim->has_members << 2 |
+                               claim->is_replaced << 3));
 }
 
 void
@@ -130,7 +131,10 @@ link_claim_decode(struct wire_reader *in, struct link_claim *out_claim)
 {
     const uint8_t *cluster = wire_get_raw(in, sizeof out_claim->cluster);
     uint8_t flags = wire_get_u8(in);
-    *out_claim = (struct link_claim){.serves = flags & 1, .yields = flags & 2};
+    *out_claim = (struct link_claim){.serves = flags & 1,
+                                     .yields = flags & 2,
+                                     .has_members = flags & 4,
+                                     .is_replaced = flags & 8};
     if (cluster)
         memcpy(out_claim->cluster, cluster, sizeof out_claim->cluster);
 }
@@ -263,6 +267,8 @@ link_verdict_text(enum link_verdict verdict)
         return "the ticket's node number or the node's address is taken, or the cluster is full";
     case LINK_OTHER_CLUSTER:
         return "the two nodes belong to different clusters of the same name";
+    case LINK_REPLACED:
+        return "the dialling node belongs to a cluster that a recovery or a restore has replaced";
     case LINK_VERDICT_END:
         break;
     }

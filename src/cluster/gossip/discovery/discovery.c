@@ -45,6 +45,7 @@ struct discovery {
     struct contacts contacts, next;
     bool is_complete; /* every source answered in the last round */
     bool has_looked;
+    bool is_hurried, greets_all; /* see discovery_hurry */
     struct source_failure failure;
     struct skein_addr hints[HINTS_MAX]; /* the latest first */
     uint32_t hint_count;
@@ -170,6 +171,14 @@ void
 discovery_exchange_soon(struct discovery *discovery, const struct skein_addr *addr)
 {
     discovery->wanted = *addr;
+    skein_wake_one(&discovery->wake);
+}
+
+void
+discovery_hurry(struct discovery *discovery, bool greets_all)
+{
+    discovery->is_hurried = true;
+    discovery->greets_all = greets_all;
     skein_wake_one(&discovery->wake);
 }
 
@@ -318,11 +327,13 @@ static void
 run_round(struct discovery *discovery)
 {
     struct skein_scope scope;
+    bool greets_all = discovery->greets_all;
+    discovery->is_hurried = discovery->greets_all = false;
     ask_sources(discovery);
     skein_scope_init(&scope);
     for (uint32_t i = 0; i < discovery->contacts.count; i++) {
         struct contact *contact = &discovery->contacts.list[i];
-        if (!is_member(contact) &&
+        if ((!is_member(contact) || greets_all) &&
             skein_spawn(&scope, "cluster-greet", greet, contact, SKEIN_STACK_LARGE) < 0)
             break; /* the next round tries the remaining contacts */
     }
@@ -344,13 +355,13 @@ discovery_run(void *arg)
         discovery->wanted.port = 0;
         if (wanted.addr.port)
             greet(&wanted);
-        if (skein_now_ns() >= round_ns) {
+        if (discovery->is_hurried || skein_now_ns() >= round_ns) {
             run_round(discovery);
             bool eager = is_alone(cluster) || (cluster->self.expect_count && !cluster->self.formed);
             pause_ns = eager ? EAGER_NS : backoff_doubled(pause_ns, 1, CALM_NS);
             round_ns = skein_deadline_in(backoff_jitter(pause_ns));
         }
-        if (!discovery->wanted.port)
+        if (!discovery->wanted.port && !discovery->is_hurried)
             (void)!skein_wait(&discovery->wake, round_ns);
     }
 }

@@ -22,6 +22,9 @@ void discovery_close(struct discovery *discovery);
 void discovery_add_hint(struct discovery *discovery, const struct skein_addr *addr);
 /* discovery_exchange_soon - exchange member lists with @addr once. */
 void discovery_exchange_soon(struct discovery *discovery, const struct skein_addr *addr);
+/* discovery_hurry - begin the next round now. With @greets_all, it also tries the addresses at
+ * which gossip believes a member to be alive. */
+void discovery_hurry(struct discovery *discovery, bool greets_all);
 
 /* discovery_listed_count - the length of the shared list. False until all sources have answered. */
 bool discovery_listed_count(const struct discovery *discovery, uint32_t *out_count);

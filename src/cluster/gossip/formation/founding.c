@@ -115,6 +115,9 @@ refresh_view(struct skein_cluster *cluster)
     founding->obstacle = discovery_listed_count(cluster->discovery, &view->listed_count)
                              ? NULL
                              : "discovery has not answered yet";
+    /* An address that was found, as by multicast, may lead to a member of an earlier cluster. */
+    if (!founding->obstacle && !discovery_has_looked(cluster->discovery))
+        founding->obstacle = "discovery has not tried every address yet";
     /* Without discovery's list, late votes would be counted against too small a quorum. */
     if (founding->obstacle)
         founding->machine.request.kind = 0;

@@ -5,9 +5,10 @@
  * also watch their own copy. The newest map is kept in a file, so that partitions start without the
  * root.
  *
- *   poll:  u32 epoch | the node's description | u8 takes a delta | its report (load.h) |
+ *   poll:  u32 epoch | the node's description | u8 POLL_ flags | its report (load.h) |
  *          u8 election rank | u8 no leader has answered this process yet | its room (room.h)
- *   reply: u8 is leader | u16 count x u16 silent node | a newer map, or a delta (delta.h)
+ *   reply: u8 REPLY_ flags | u16 count x u16 silent node | [u32 the root's edition] |
+ *          a newer map, or a delta (delta.h)
  *
  * The leader refuses a poll that ends before the field "room" (available space), because it comes
  * from a release that is too old. That node then counts as down, and gets no replicas.
@@ -23,6 +24,7 @@
 #include "core/housekeeping.h"
 #include "disk/smallfile.h"
 #include "obs/log.h"
+#include "replica/edition.h"
 #include "replica/inspect.h"
 #include "replica/membership/relays.h"
 #include "replica/membership/roster.h"
@@ -34,6 +36,12 @@
 #define HOLD_NS SECOND_NS
 #define RETRY_NS (50 * MS_NS)
 #define TURN_NS (100 * MS_NS)
+
+/* Release 0.9.0 reads each byte of flags as a boolean, which is the first flag. */
+enum { POLL_TAKES_DELTA = 1, POLL_TAKES_EDITION = 2 };
+enum { REPLY_FROM_LEADER = 1, REPLY_HAS_EDITION = 2 };
+/* A root whose leader does not tell its edition has at most that of release 0.9.0. */
+#define UNTOLD_EDITION ((struct replica_edition){REPLICA_EDITION_SERVICES, 8})
 
 static const char magic[8] = {'S', 'K', 'E', 'I', 'N', 'M', 'A', 'P'};
 
@@ -105,6 +113,30 @@ keep_main(void *arg)
     }
 }
 
+static int64_t
+wake_replicas_here(void *arg)
+{
+    const struct partition_host *host = arg;
+    list_for_each (link, &host->shards[skein_shard_index()]->part_replicas) {
+        struct replica *replica = LIST_ENTRY(link, struct part_replica, link)->replica;
+        if (replica)
+            replica_wake(replica);
+    }
+    return 0;
+}
+
+/* Lets the partitions raise their editions up to the root's. Quiescent ones are woken for that. */
+static void
+note_root_edition(struct partition_host *host, struct replica_edition edition)
+{
+    struct replica_edition known = edition_unpack(atomic_load(&host->root_edition));
+    if (edition_covers(known, edition) || !edition_covers(edition, known))
+        return;
+    atomic_store(&host->root_edition, edition_pack(edition));
+    if (host->shards[0]->map)
+        partition_on_all(wake_replicas_here, host);
+}
+
 static void
 watch_main(void *arg)
 {
@@ -113,6 +145,7 @@ watch_main(void *arg)
     struct partition_shard *shard = host->shards[0];
     while (!skein_cancelled()) {
         struct bytes stored = {0};
+        note_root_edition(host, replica_edition(root));
         uint32_t epoch = fence_map(root, NULL);
         if (epoch > (shard->map ? shard->map->epoch : 0) && fence_map(root, &stored))
             spread(host, stored);
@@ -169,11 +202,17 @@ static bool
 take_reply(struct partition_host *host, const struct partition_map *base, struct bytes reply)
 {
     struct wire_reader in = wire_reader_of(reply.data, reply.count);
-    bool leads = wire_get_u8(&in);
+    uint8_t flags = wire_get_u8(&in);
+    bool leads = flags & REPLY_FROM_LEADER;
     uint32_t count = wire_get_u16(&in);
     const uint8_t *silent = wire_get_raw(&in, 2 * (size_t)count);
+    uint32_t edition = flags & REPLY_HAS_EDITION ? wire_get_u32(&in) : 0;
     if (in.failed || count > SKEIN_PARTITION_NODES_MAX)
         return false;
+    if (flags & REPLY_HAS_EDITION)
+        note_root_edition(host, edition_unpack(edition));
+    else if (leads && !host->options.root && !host->wants_whole_map)
+        note_root_edition(host, UNTOLD_EDITION);
     if (leads) {
         host->silent_count = count;
         host->silent_until_ns =
@@ -216,7 +255,7 @@ poll_once(struct partition_host *host)
     struct partition_map *base = shard->map ? partition_map_ref(shard->map) : NULL;
     wire_put_u32(&out, base ? base->epoch : 0);
     partition_node_encode(&out, &host->options.self);
-    wire_put_u8(&out, !host->wants_whole_map);
+    wire_put_u8(&out, host->wants_whole_map ? 0 : POLL_TAKES_DELTA | POLL_TAKES_EDITION);
     const struct partition_room room = measure_put_report(host, true, &out);
     wire_put_u8(&out, (uint8_t)host->options.replica.election_rank);
     wire_put_u8(&out, host->silent_until_ns == 0);
@@ -396,7 +435,8 @@ agent_answer_poll(struct partition_host *host, uint32_t from, struct bytes reque
         return rc;
     bool leads = replica_leads(host->options.root);
     uint64_t until_ns = skein_deadline_in(HOLD_NS);
-    bool takes_delta = wire_get_u8(&in);
+    uint8_t flags = wire_get_u8(&in);
+    bool tells_edition = leads && (flags & POLL_TAKES_EDITION);
     if (leads && !controller_heard(host, from, &in)) {
         (void)!skein_sleep(until_ns < deadline_ns ? until_ns : deadline_ns); /* delay its retry */
         return -SKEIN_EFORMAT;
@@ -404,12 +444,14 @@ agent_answer_poll(struct partition_host *host, uint32_t from, struct bytes reque
     remember_map(host);
     while (leads && rc == 0 && shard->map->epoch <= epoch)
         rc = skein_wait(&shard->map_changed, until_ns < deadline_ns ? until_ns : deadline_ns);
-    wire_put_u8(reply, leads);
+    wire_put_u8(reply, (leads ? REPLY_FROM_LEADER : 0) | (tells_edition ? REPLY_HAS_EDITION : 0));
     wire_put_u16(reply, (uint16_t)host->silent_count);
     for (uint32_t i = 0; i < host->silent_count; i++)
         wire_put_u16(reply, host->silent[i]);
+    if (tells_edition)
+        wire_put_u32(reply, edition_pack(replica_edition(host->options.root)));
     if (shard->map->epoch > epoch)
-        put_map(host, takes_delta ? epoch : 0, reply);
+        put_map(host, flags & POLL_TAKES_DELTA ? epoch : 0, reply);
     return 0;
 }
 

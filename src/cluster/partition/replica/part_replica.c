@@ -147,6 +147,7 @@ open_replica(struct part_replica *part_replica, const struct partition *partitio
     options.refuse_damaged = !is_dispensable;
     options.no_metrics = true;
     options.is_partition = true;
+    options.root_edition = &part_replica->shard->host->root_edition;
     options.partition = part_replica->id;
     options.group_count = 1;
     options.election_rank = 0;

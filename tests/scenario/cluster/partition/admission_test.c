@@ -266,8 +266,8 @@ PARTITION_SCENARIO(yield_with_the_root, {1, .manual = true}, SKEIN_PARTITION_RAN
     (void)replica_report_of(id, holder, REPLICA_REPORT_EMPTY);
     t.nodes[holder].may_fail = true;
     EXPECT(!run_on(holder, hear_of_a_yield));
-    await_failure(holder, -SKEIN_EIDENTITY, "has met an older cluster");
-    restart_failing(holder, -SKEIN_EIDENTITY, "has met an older cluster");
+    await_failure(holder, -SKEIN_EIDENTITY, "has given way to another cluster");
+    restart_failing(holder, -SKEIN_EIDENTITY, "has given way to another cluster");
 
     /* The record is the id of the map and eight zeros, and holds for no other map. */
     const uint8_t stored[CLUSTER_ID_BYTES] = {1, 2, 3, 4, 5, 6, 7, 8};
@@ -275,7 +275,8 @@ PARTITION_SCENARIO(yield_with_the_root, {1, .manual = true}, SKEIN_PARTITION_RAN
     struct partition_map map = {.id = UINT64_C(0x0807060504030201)};
     EXPECT(skein_file_mkdir(host.root_dir, 0700) == 0);
     foreign_cluster_store_yield(host.root_dir, STRANGER, stored);
-    EXPECT_ERROR(admission_check(&host, &map, t.why), -SKEIN_EIDENTITY, "has met an older cluster");
+    EXPECT_ERROR(admission_check(&host, &map, t.why), -SKEIN_EIDENTITY,
+                 "has given way to another cluster");
     map.id++;
     EXPECT(admission_check(&host, &map, t.why) == 0);
 }

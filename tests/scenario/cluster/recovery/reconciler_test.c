@@ -266,30 +266,31 @@ tags_of(const char *stage, const uint8_t id[CLUSTER_ID_BYTES])
     return tags;
 }
 
-/* It lets gossip settle, and gives way to a cluster that runs or that was restored earlier. */
+/* It lets gossip settle, and gives way to a cluster that runs or that has a lower id. */
 HOST_SCENARIO(first_nodes)
 {
-    uint8_t older[CLUSTER_ID_BYTES], younger[CLUSTER_ID_BYTES];
+    uint8_t lower[CLUSTER_ID_BYTES], higher[CLUSTER_ID_BYTES];
     struct assignment assignment;
     EXPECT_IS(open_reconciler(0), 0);
-    cluster_id_draw(older);
-    sleep_ns(SOON);
+    cluster_id_draw(lower);
     cluster_id_draw(reconciler->cluster_id);
-    sleep_ns(SOON);
-    cluster_id_draw(younger);
+    cluster_id_draw(higher);
+    lower[0] = 1;
+    reconciler->cluster_id[0] = 2;
+    higher[0] = 3;
     reconciler->first = (struct first_node){.node = 5, .opened_ns = skein_now_ns()};
     founding_assume(reconciler->cluster);
-    meet(2, tags_of("seated", younger));
+    meet(2, tags_of("seated", higher));
     sleep_ns(FORMATION_SETTLE_NS - 100 * MS_NS);
     EXPECT(!meeting_first_assignment(reconciler, &assignment));
     sleep_ns(100 * MS_NS);
     EXPECT(meeting_first_assignment(reconciler, &assignment) &&
            assignment.kind == ASSIGNMENT_FOUNDER && assignment.node == 5);
-    meet(2, tags_of("member", younger));
+    meet(2, tags_of("member", higher));
     for (int second = 0; second < 15; second++, sleep_ns(SECOND_NS))
         EXPECT(!meeting_first_assignment(reconciler, &assignment));
     EXPECT_IS(logged_count(GIVES_WAY "\" addr=10.0.0.1:7302"), 2);
-    meet(2, tags_of("seated", older));
+    meet(2, tags_of("seated", lower));
     EXPECT(!meeting_first_assignment(reconciler, &assignment));
     suspect(2);
     EXPECT(!meeting_first_assignment(reconciler, &assignment));

@@ -59,7 +59,12 @@ on_message(void *owner, uint32_t from, struct bytes message)
 COUNTER(lost)
 COUNTER(refused)
 COUNTER(key_refused)
-COUNTER(other_cluster)
+
+static void
+on_other_cluster(void *end, uint32_t node, bool is_successor)
+{
+    ((struct end *)end)->other_cluster += is_successor ? 10 : 1;
+}
 
 static void
 on_ticket_refused(void *end, uint32_t node, enum link_verdict verdict)
@@ -67,10 +72,11 @@ on_ticket_refused(void *end, uint32_t node, enum link_verdict verdict)
     ((struct end *)end)->ticket_refused++;
 }
 
-static bool
+static enum link_verdict
 on_claim(void *end, uint32_t node, const struct link_claim *claim, struct bytes credential)
 {
-    return claim->cluster[15] == 7 && claim->serves && !claim->yields;
+    return claim->cluster[15] == 7 && claim->serves && !claim->yields ? LINK_OTHER_CLUSTER
+                                                                      : LINK_WELCOME;
 }
 
 static bool
@@ -503,7 +509,9 @@ HOST_SCENARIO(answers)
                ends[1].ticket_refused == 0);
         EXPECT_IS(ends[1].key_refused,
                   verdict == LINK_WRONG_KEY || verdict == LINK_NEEDS_KEY ? 2 : 0);
-        EXPECT_IS(ends[1].other_cluster, verdict == LINK_OTHER_CLUSTER ? 2 : 0);
+        EXPECT_IS(ends[1].other_cluster, verdict == LINK_OTHER_CLUSTER ? 2
+                                         : verdict == LINK_REPLACED    ? 20
+                                                                       : 0);
         stop(1);
     }
 

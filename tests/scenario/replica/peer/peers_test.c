@@ -309,40 +309,39 @@ REPLICA_SCENARIO(restored_twice, 2)
     EXPECT_IN(logged_count("a peer belongs to another cluster"), 1, 2);
 }
 
-/* A cluster yields only to an older one that serves, and then stays down. */
-REPLICA_SCENARIO(younger_yields, 2)
+/* A cluster yields to its successor but to no stranger, and then stays down. */
+REPLICA_SCENARIO(ancestor_yields, 2)
 {
     found_alone(2);
     fixture_start(cluster, 2);
     (void)time_write(cluster, 2);
-    struct replica *younger = fixture_replica(cluster, 2);
+    struct replica *replica = fixture_replica(cluster, 2);
     struct link_claim claim, own;
-    replica_claim(younger, &own);
-    EXPECT(own.serves && !own.yields && replica_foreign_cluster_node(younger) == 0);
+    replica_claim(replica, &own);
+    EXPECT(own.serves && !own.yields && replica_foreign_cluster_node(replica) == 0);
     claim = own;
     claim.cluster[0] ^= 1;
-    claim.cluster[12]--; /* a minute earlier */
-    claim.serves = false;
-    replica_on_claim(younger, 1, &own);
+    claim.cluster[12]--; /* founded a minute earlier */
+    replica_on_claim(replica, 1, &own);
     for (uint32_t second = 0; second < 12; second++, sleep_ms(1000))
-        replica_on_claim(younger, 1, &claim);
-    EXPECT(!replica_yields(younger) && replica_foreign_cluster_node(younger) == 1);
+        replica_on_claim(replica, 1, &claim);
+    EXPECT(!replica_yields(replica) && replica_foreign_cluster_node(replica) == 1);
     EXPECT(logged_count("met another cluster") == 2);
     sleep_ms(9100);
-    EXPECT(replica_foreign_cluster_node(younger) == 0);
+    EXPECT(replica_foreign_cluster_node(replica) == 0);
 
-    claim.serves = true;
-    replica_on_claim(younger, 1, &claim);
-    replica_on_claim(younger, 1, &claim);
-    replica_claim(younger, &own);
-    EXPECT(replica_yields(younger) && own.yields && !own.serves);
+    cluster_id_draw_successor(claim.cluster, own.cluster, 0);
+    replica_on_claim(replica, 1, &claim);
+    replica_on_claim(replica, 1, &claim);
+    replica_claim(replica, &own);
+    EXPECT(replica_yields(replica) && own.yields && own.is_replaced && !own.serves);
     sleep_ms(5);
-    EXPECT(test_exists(fixture_path(2, "yielded")) && logged_count("is the younger") == 1);
+    EXPECT(test_exists(fixture_path(2, "yielded")) && logged_count("gives way to another") == 1);
     EXPECT_IN(fixture_await(cluster, fixture_has_failed, 2), 1450, 1550);
     test_stop(cluster, 2);
     for (uint32_t time = 0; time < 2; time++) {
         EXPECT(fixture_try_start(cluster, 2) == -SKEIN_EIDENTITY);
-        EXPECT_HAS(fixture_why, "/test/2: its cluster has met an older cluster");
+        EXPECT_HAS(fixture_why, "/test/2: its cluster has given way to another cluster");
         test_flip(fixture_path(2, "yielded"), 21 + time); /* damage lifts nothing */
     }
     test_remove(fixture_path(2, "yielded"));
@@ -353,9 +352,9 @@ REPLICA_SCENARIO(younger_yields, 2)
 REPLICA_SCENARIO(all_members_yield, 3)
 {
     struct link_claim claim;
-    fixture_start_all(cluster);
+    fixture_start_led_by(cluster, 1);
     replica_claim(fixture_replica(cluster, 1), &claim);
-    claim.cluster[12]--;
+    cluster_id_draw_successor(claim.cluster, claim.cluster, 0);
     fixture_break(BACKEND_WRITE, "/3/yielded", -ENOSPC);
     replica_on_claim(fixture_replica(cluster, 1), 9, &claim);
     sleep_ms(1500 + 3 * FIXTURE_TICK_MS);
@@ -364,12 +363,13 @@ REPLICA_SCENARIO(all_members_yield, 3)
     EXPECT(logged_count("cannot write the file yielded") == 1);
 }
 
-/* Members that have a leader go on when a recovered node calls, and say so once. */
+/* Members that have kept their majority go on when a recovered node calls, and say so once. */
 REPLICA_SCENARIO(recovered_beside, 3)
 {
     const struct rescue_options options = {"/test/3", &test_machine_ops, cluster, true};
     struct rescue_report report;
-    fixture_start_all(cluster);
+    fixture_start_led_by(cluster, 1);
+    sleep_ms(5000);
     test_stop(cluster, 3);
     EXPECT(rescue_run(&options, &report, fixture_why) == 0);
     rescue_report_deinit(&report);
@@ -380,8 +380,8 @@ REPLICA_SCENARIO(recovered_beside, 3)
         fixture_inject(cluster, 3, 2, &out);
     }
     sleep_ms(1);
-    EXPECT(logged_count("was recovered elsewhere, but is still serving here") == 1);
-    EXPECT(!fixture_has_failed(cluster, 2));
+    EXPECT(logged_count("nothing shows which one is right") == 1);
+    EXPECT(!replica_yields(fixture_replica(cluster, 2)));
 }
 
 REPLICA_SCENARIO(majority_lost, 3)
@@ -460,29 +460,6 @@ REPLICA_SCENARIO(other_list, 3)
     EXPECT(fixture_open(cluster, &options) == 0);
     sleep_ms(1000);
     EXPECT(logged_count("configured differently") > 0 && !is_bootstrapped(cluster, 1));
-}
-
-/* Of two that serve and whose ids have no time, the higher node ends, after six seconds. */
-REPLICA_SCENARIO(foreign_clusters_without_age, 3)
-{
-    struct bootstrap_message message = {.state = BOOTSTRAP_MEMBER, .map.cluster = {1}};
-    struct identity identity;
-    found_alone(2);
-    EXPECT(identity_read(fixture_path(2, ""), &identity, fixture_why) == 0);
-    memset(identity.map.cluster, 2, sizeof identity.map.cluster);
-    EXPECT(identity_write(fixture_path(2, ""), &identity) == 0);
-    fixture_start(cluster, 2);
-    sleep_ms(10000);
-    struct host *host = fixture_replica(cluster, 2)->host;
-    for (uint32_t i = 0; i < 20; i++, sleep_ms(500))
-        foreign_cluster_on_message(host, 3, &message);
-    EXPECT(logged_count("a peer belongs to another cluster") == 1);
-    sleep_ms(3000);
-    uint64_t begun_ms = clock_ms();
-    for (; !fixture_has_failed(cluster, 2) && clock_ms() - begun_ms < 10000; sleep_ms(500))
-        foreign_cluster_on_message(host, 1, &message);
-    EXPECT_IN(clock_ms() - begun_ms, 6000, 7100);
-    EXPECT(logged_count("a peer belongs to another cluster") == 2);
 }
 
 /* The wait ends with the last peer that shows itself to be new. */

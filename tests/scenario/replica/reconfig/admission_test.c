@@ -7,6 +7,7 @@
 #include "tests/scenario/fixture/replicas.h"
 
 #include "base/hash/crc32c.h"
+#include "replica/membership/descent.h"
 #include "replica/control.h"
 #include "replica/keys/join.h"
 #include "replica/membership/cluster_id.h"
@@ -201,16 +202,15 @@ REPLICA_SCENARIO(endorsements, 2)
 }
 
 /* With keys, an unknown peer's claim stops this cluster only if a ticket shows that this node's key
- * has led the older cluster. */
+ * has led the other cluster. */
 REPLICA_SCENARIO(used_ticket_proves_cluster, 2)
 {
     struct wire_writer out = {0};
     struct link_claim claim;
     start(cluster);
-    host->identity.map.cluster[12]--; /* a minute earlier */
     replica_claim(leader, &claim);
     EXPECT(invite(3) == 0 && claim.serves);
-    host->identity.map.cluster[12]++;
+    cluster_id_draw_copy(host->identity.map.cluster, claim.cluster);
     host->keys.ticket = bytes_copy(issued.data, issued.count);
     const struct bytes shown = credential(&out);
     EXPECT(host->handler.on_claim(host, 7, &claim, (struct bytes){0}));
@@ -282,22 +282,34 @@ REPLICA_SCENARIO(invited_chooses_address, 1)
     }
 }
 
-/* An id without a time is the oldest, and one from a clock that was never set is the youngest. */
-REPLICA_SCENARIO(ages_of_clusters, 1)
+/* Ids keep their descent under any clock. Each row says what the others are to one cluster: its
+ * Successor, Ancestor, Original or copy. */
+REPLICA_SCENARIO(descent_of_clusters, 1)
 {
-    uint8_t ids[5][CLUSTER_ID_BYTES] = {{1}};
-    cluster_id_draw(ids[1]);
-    cluster_id_draw(ids[2]);
-    EXPECT(memcmp(ids[1], ids[2], 8) != 0);
-    ids[1][0] = 0;
-    ids[2][0] = 1;
-    sleep_ms(1);
-    cluster_id_draw(ids[3]);
+    enum { FOUNDED, RECOVERED, RESTORED, SIBLING, COPY, COPY_RECOVERED, STRANGER, COUNT };
+    static const char *const relations[COUNT] = {".SSSc..", "A.S.c..", "AA..c..", "A...c..",
+                                                 "OOOO.S.", "....A..", "......."};
+    uint8_t ids[COUNT][CLUSTER_ID_BYTES], inverted[CLUSTER_ID_BYTES], original[CLUSTER_ID_BYTES];
+    cluster_id_draw(ids[FOUNDED]);
     fixture_host()->wall_offset_ns -= (int64_t)skein_wall_ns() - (int64_t)SECOND_NS;
-    cluster_id_draw(ids[4]);
-    for (uint32_t a = 0; a < 5; a++)
-        for (uint32_t b = 0; b < 5; b++)
-            EXPECT(cluster_id_is_older(ids[a], ids[b]) == (a < b));
+    cluster_id_draw_successor(ids[RECOVERED], ids[FOUNDED], 256);
+    cluster_id_draw_successor(ids[RESTORED], ids[RECOVERED], 0);
+    cluster_id_draw_successor(ids[SIBLING], ids[FOUNDED], 2);
+    for (size_t i = 0; i < CLUSTER_ID_BYTES; i++)
+        inverted[i] = (uint8_t)~ids[RECOVERED][i];
+    cluster_id_of_backup(original, inverted);
+    cluster_id_draw_copy(ids[COPY], original);
+    cluster_id_draw_successor(ids[COPY_RECOVERED], ids[COPY], 1);
+    cluster_id_draw(ids[STRANGER]);
+    for (uint32_t row = 0; row < COUNT; row++)
+        for (uint32_t other = 0; other < COUNT; other++)
+            EXPECT_IS(".SAOc"[descent_relation(ids[row], ids[other])], relations[row][other]);
+    EXPECT(cluster_id_origin(ids[STRANGER]) == CLUSTER_FOUNDED &&
+           cluster_id_origin(ids[COPY]) == CLUSTER_COPIED);
+    EXPECT(cluster_id_origin(ids[RESTORED]) == CLUSTER_RESTORED &&
+           cluster_id_origin(ids[SIBLING]) == CLUSTER_RECOVERED);
+    EXPECT(cluster_id_was_recovered_on(ids[RECOVERED], 256) &&
+           !cluster_id_was_recovered_on(ids[RECOVERED], 2));
 }
 
 /* The link's key for node 3, which the options give as 3 and with a name. */
