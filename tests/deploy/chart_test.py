@@ -30,8 +30,8 @@ HELM = conda(HELM_4) / "helm"
 SECRETS = pathlib.Path("/run/secrets/skein")
 
 
-def render(values, release="skein"):
-    text = run(HELM, "template", release, CHART, "--values=-",
+def render(values, release="skein", verb="install"):
+    text = run(HELM, "template", release, CHART, "--values=-", *["--is-upgrade"] * (verb != "install"),
                input=json.dumps({"image": {"repository": "skein"}} | values))
     return {f"{one['kind']}/{one['metadata']['name']}": one for one in yaml.safe_load_all(text) if one}
 
@@ -68,6 +68,10 @@ def test_values():
     assert {"name": "TMPDIR", "value": "/tmp"} in pod["containers"][0]["env"], "/var/tmp is read-only"
     assert pod == pod_of(render({"replicas": 9, "partitions": {"count": 8}})["StatefulSet/skein"]), \
         "scaling restarts the pods"
+    assert "--join" in pod["containers"][0]["args"] and "Job/skein-bootstrap" in render({})
+    upgraded = render({}, verb="upgrade")
+    assert "Job/skein-bootstrap" not in upgraded and pod == pod_of(upgraded["StatefulSet/skein"])
+    assert "Job/skein-bootstrap" in render({"bootstrap": True}, verb="upgrade")
 
     config = {"maxmemory": 4000000000, "redirect": True, "join": False, "redis-mode": None,
               "sentinel-names": ["a", "b"], "scrub-hours": 0}
@@ -87,6 +91,7 @@ def test_values():
 class Release:
     def __init__(self, **values):
         self.values, self.pods, self.machines, self.terminating = values, {}, {}, set()
+        self.bootstraps = False
         self.dns = name_server(f"--addn-hosts={os.getcwd()}/hosts")
         self.path = f"{os.path.dirname(skein)}:{os.environ['PATH']}"
         until(lambda: ":0035 " in pathlib.Path("/proc/net/udp").read_text(), "DNS")
@@ -100,7 +105,7 @@ class Release:
         self.apply("install")
 
     def publish(self):
-        replace_file("hosts", "10.9.0.1 kubernetes.default.test\n" + "".join(
+        replace_file("hosts", "10.9.0.1 kubernetes.default.test\n" + "10.9.0.2 skein-bootstrap.test\n" * self.bootstraps + "".join(
             f"{pod.ip} skein-{i}.skein-peers.test skein-peers.test {'skein.test skein-management.test' * (i not in self.terminating)}\n"
             for i, pod in self.pods.items()))
         self.dns.send_signal(signal.SIGHUP)
@@ -175,7 +180,8 @@ class Release:
     def apply(self, verb="upgrade", **values):
         print(f"-- {verb} {values}", flush=True)
         self.values |= values
-        self.objects = render(self.values)
+        self.objects = render(self.values, verb=verb)
+        self.bootstraps = "Job/skein-bootstrap" in self.objects
         self.hooks(f"pre-{verb}")
         wanted = set(range(self.objects["StatefulSet/skein"]["spec"]["replicas"]))
         self.spec = pod_of(self.objects["StatefulSet/skein"])
@@ -185,6 +191,10 @@ class Release:
             self.lose(i)
         for i in sorted(wanted - self.pods.keys()):
             self.start(i)
+        if self.bootstraps:
+            assert self.job(self.objects["Job/skein-bootstrap"]).wait(120) == 0
+            self.bootstraps = False
+            self.publish()
         self.hooks(f"post-{verb}")
         self.await_ready()
 
@@ -275,6 +285,13 @@ def test_lost_volumes():
     lose_volume(1)
     run(*release.inside(2), "sh", "-ec", 'kubectl() { shift 3; "$@"; }\n' + commands("After the loss of most volumes"))
     lose_volume(2)
+    # New pods on new volumes wait, instead of founding an empty cluster.
+    for i in range(3):
+        release.start(i)
+    until(lambda: release.pods[0].log().count("no cluster runs and the job") > 3, "they wait")
+    for i in range(3):
+        assert not (release.machines[i].dir / "skein-node").exists()
+        release.lose(i)
     release.apply("install", restore={"from": "rescue.snap"})
     release.expect(3)
 

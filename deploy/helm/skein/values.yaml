@@ -67,6 +67,8 @@ backup:
   existingClaim: ""
   # A Secret with rclone's variables, such as RCLONE_CONFIG_STORE_TYPE.
   envSecret: ""
+  # The id of the cluster that owns that place, if this release has replaced it and takes it over.
+  adoptFrom: ""
   # Public keys of age. Without any, backups are not encrypted.
   recipients: []
   # Older backups are removed, but never the newest keepCount.
@@ -80,6 +82,10 @@ backup:
   ship: false
   # At most so much is then lost with the volumes; 5 or more.
   maxLossSeconds: 60
+
+# Whether pods with empty volumes may found an empty cluster, once. By default they may only when the
+# release is installed.
+bootstrap: null
 
 restore:
   # "latest" for the newest state, whether that is a backup or shipped history; "history"; or a

@@ -26,6 +26,9 @@ spec:
                 - {name: SKEIN_CONNECT, value: {{ include "skein.connect" . | quote }}}
                 - {name: BACKUP_RECIPIENTS, value: {{ join " " $backup.recipients | quote }}}
                 - {name: BACKUP_MAX_AGE_HOURS, value: {{ int $backup.maxAgeHours | quote }}}
+                {{- with $backup.adoptFrom }}
+                - {name: SKEIN_BACKUP_ADOPT_FROM, value: {{ quote . }}}
+                {{- end }}
                 - {name: KEEP_DAYS, value: {{ int $backup.keepDays | quote }}}
                 - {name: KEEP_COUNT, value: {{ int $backup.keepCount | quote }}}
               resources: {{ toJson .Values.jobs.resources }}

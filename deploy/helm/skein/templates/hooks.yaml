@@ -1,6 +1,6 @@
 {{- /* SPDX-License-Identifier: Apache-2.0 */}}
 {{- $hooks := dict "prepare" "pre-upgrade,pre-rollback" "finish" "post-upgrade,post-rollback" }}
-{{- /* A plain cluster forms by itself, so its installation need not wait. */}}
+{{- /* A plain cluster gathers its voters by itself, so its installation need not wait. */}}
 {{- if or .Values.partitions.count .Values.restore.from (gt (include "skein.voters" . | int) 3) }}
 {{- $_ := set $hooks "finish" (print "post-install," $hooks.finish) }}
 {{- end }}

@@ -5,6 +5,7 @@
 {{- $isEtcd := include "skein.isEtcd" . }}
 {{- $port := include "skein.clientPort" . }}
 {{- $config := ternary (omit .Values.config "redis-mode") .Values.config (not (empty $isEtcd)) }}
+{{- $config = omit $config "join" }}
 {{- $seeds := list }}
 {{- range until (include "skein.founders" . | int) }}
 {{- $seeds = append $seeds (printf "%s-%d.%s-peers" $name . $name) }}
@@ -62,33 +63,38 @@ spec:
           preferredDuringSchedulingIgnoredDuringExecution:
             - {weight: 100, podAffinityTerm: {{ toJson $term }}}
           {{- end }}
-      {{- if .Values.restore.from }}
       initContainers:
-        - name: restore
+        - name: first-start
           {{- include "skein.container" . | nindent 10 }}
-          {{- include "skein.script" (list . "restore.sh") | nindent 10 }}
+          {{- include "skein.script" (list . "first-start.sh") | nindent 10 }}
           workingDir: /data
+          {{- if .Values.restore.from }}
           {{- include "skein.backupEnv" . | nindent 10 }}
+          {{- else }}
+          env:
+            {{- include "skein.env" . | nindent 12 }}
+            - {name: HOME, value: /tmp}
+          {{- end }}
             - {name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
-            - {name: PODS, value: {{ quote .Values.replicas }}}
+            - {name: PODS, value: {{ ternary (len $seeds) .Values.replicas (empty .Values.restore.from) | quote }}}
+            - {name: GROUP_COUNT, value: {{ .Values.config.groups | default 1 | quote }}}
             - {name: RESTORE_FROM, value: {{ quote .Values.restore.from }}}
             - {name: RESTORE_AT, value: {{ .Values.restore.at | default "latest" | quote }}}
             - {name: RESTORE_TIMELINE, value: {{ .Values.restore.timeline | default "" | quote }}}
             - {name: CLUSTER, value: {{ .Values.config.cluster | default "skein" | quote }}}
-            {{- if .Values.restore.identitySecret }}
+            {{- if and .Values.restore.from .Values.restore.identitySecret }}
             - {name: BACKUP_IDENTITY, value: /run/secrets/age/identity}
             {{- end }}
           resources: {{ toJson .Values.resources }}
           volumeMounts:
             - {name: data, mountPath: /data}
             {{- include "skein.mounts" . | nindent 12 }}
-            {{- if .Values.restore.identitySecret }}
+            {{- if and .Values.restore.from .Values.restore.identitySecret }}
             - {name: identity, mountPath: /run/secrets/age, readOnly: true}
             {{- end }}
-            {{- if .Values.backup.existingClaim }}
+            {{- if and .Values.restore.from .Values.backup.existingClaim }}
             - {name: backups, mountPath: /backups, readOnly: true}
             {{- end }}
-      {{- end }}
       containers:
         - name: skein
           {{- include "skein.container" . | nindent 10 }}
@@ -100,12 +106,10 @@ spec:
             {{- if not $isEtcd }}
             - serve
             {{- end }}
-            # Founding needs a majority of these, however many pods are added later.
             - --discover=seeds:{{ join "," $seeds }}
             - --expect={{ len $seeds }}
-            {{- if and .Values.restore.from (not .Values.config.join) }}
+            # Only the init container founds a cluster.
             - --join
-            {{- end }}
             - --secret-file=/run/secrets/skein/cluster
             # A standby serves no HTTP, so its probes would fail.
             - --spare-learner
