@@ -45,7 +45,7 @@ static const struct page pages[] = {
       SECTIONS({"Passwords and TLS for clients", "requirepass users-file tls-*"},
                {"Memory and disk", "store maxmemory* disk-reserve-bytes"},
                {"Redis clients", "redis-* redirect sentinel-names notify-keyspace-events "
-                                 "ordered-pipelines read-level client* keepalive-ms"},
+                                 "following ordered-pipelines read-level client* keepalive-ms"},
                {"Size limits", "key-bytes-max value-bytes-max reply-bytes-max query-bytes-max"}),
       node_help_sections}},
     {"setup",
@@ -83,8 +83,8 @@ static const struct page pages[] = {
                {"Loading", "keep replace match db dry-run"},
                {"Restoring", "attempt remove-replaced force yes"})}},
     {"undo",
-     "  $ skein undo --exact\n"
-     "  $ skein undo --exact --key greeting\n"
+     "  $ skein undo\n"
+     "  $ skein undo --key greeting\n"
      "  $ skein undo --at '10 minutes ago' --match 'user:*' --dry-run\n",
      {COMMON({"exact", "put back only the keys that the mistake changed"},
              {"keep", "add only the keys that the cluster lacks"},

@@ -91,7 +91,7 @@ def write_yielded(cluster):
 
 def check_yielded(cluster):
     cluster.start(1, "--peers", cluster.peers(1))
-    assert "older cluster" in cluster.last_words(1)
+    assert "has given way" in cluster.last_words(1)
 
 
 def write_removed(cluster):

@@ -40,7 +40,7 @@ def a_second_restore_is_refused(nodes):
     nodes.start(2)
     nodes.await_exit(2, status=1)
     # Node 1's status or its claim may arrive first. Both refusals say to empty the directory.
-    assert re.search("on one node only.*on empty data directories|an older cluster.*empty this directory", nodes.log(2))
+    assert re.search("on one node only.*on empty data directories|has given way.*empty this directory", nodes.log(2))
     # The advice works.
     os.rename("data-2", "refused")
     for n in (2, 3):
@@ -57,6 +57,15 @@ def status_notices_two_clusters(nodes):
         nodes.start(n)
     nodes.await_serving(1, 2)
     assert "different clusters" in skein("status", "--connect", nodes.address(1, 2), status=1)
+
+
+def a_new_node_does_not_ignore_a_dump(nodes):
+    os.mkdir("data-1")
+    pathlib.Path("data-1/dump.rdb").touch()
+    nodes.start(1)
+    nodes.await_exit(1, status=1)
+    assert re.search(r"skein snapshot restore \S*data-1/dump.rdb --data", nodes.log(1))
+    assert "would not be loaded" in skein("cluster", "init", "--data", "data-1", status=1)
 
 
 def a_volume_may_have_other_files(nodes):
@@ -96,4 +105,4 @@ def an_interrupted_restore_starts_no_node(nodes):
 
 
 main(a_second_restore_is_refused, status_notices_two_clusters, a_volume_may_have_other_files,
-     an_interrupted_restore_starts_no_node)
+     a_new_node_does_not_ignore_a_dump, an_interrupted_restore_starts_no_node)

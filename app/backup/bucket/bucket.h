@@ -6,6 +6,7 @@
 #include "app/setup/folder/backups.h"
 #include "base/units.h"
 #include "cluster/history/moment.h"
+#include "cluster/shipping/owner.h"
 #include "cluster/shipping/shipper.h"
 
 /*
@@ -25,7 +26,9 @@ struct bucket {
     char root[sizeof(struct bucket_text)]; /* BACKUP_TO, to which a file's name is appended */
     const char *work;
     enum { BUCKET_MOVE_UNKNOWN, BUCKET_MOVES, BUCKET_CANNOT_MOVE } moving;
-    bool is_unheard; /* the cluster could not be told, and that has been said */
+    bool is_unheard;              /* the cluster could not be told, and that has been said */
+    const char *adopts_from;      /* --adopt-from; may be NULL */
+    bool is_shipping, is_refused; /* the last claim was refused, and that has been said */
 
     struct backups settings;
     struct backups in_file; /* without what a unit or a shell overrides; zero if it is unknown */
@@ -74,10 +77,14 @@ void bucket_say_stored(struct bucket *bucket, const char *what);
 
 void bucket_use_cluster(struct bucket *bucket);
 void bucket_tell_backup(struct bucket *bucket, const char *name);
+/* bucket_tell_refusal - record that the destination belongs to the cluster @owner. */
+void bucket_tell_refusal(struct bucket *bucket, const char *owner);
 void bucket_tell_settings(struct bucket *bucket);
 /* bucket_ask_cluster - a new result of describe-history, or NULL if the cluster does not give it.
  */
 json_t *bucket_ask_cluster(void);
+/* bucket_ask_cluster_id - a smaller question, which any user may ask. */
+bool bucket_ask_cluster_id(uint8_t out_id[CLUSTER_ID_BYTES]);
 /* bucket_recorded_backup_ms - the time in the name of the last backup that @cluster was told of, or
  * 0 unless that is a nightly backup of this destination. */
 uint64_t bucket_recorded_backup_ms(const struct bucket *bucket, const json_t *cluster);
@@ -102,6 +109,8 @@ void bucket_tell_rehearsal(struct bucket *bucket, const struct bucket_restore *r
 
 /* ---- guard.c; @cluster is from bucket_ask_cluster, and may be NULL ---- */
 
+/* bucket_claim - whether the cluster @id may store its backups here. If not, it says why. */
+bool bucket_claim(struct bucket *bucket, const uint8_t id[CLUSTER_ID_BYTES], const json_t *cluster);
 /* bucket_clock_error_ms - by how much the nodes are ahead of this machine; 0 if it is little. */
 int64_t bucket_clock_error_ms(const json_t *cluster);
 /* bucket_may_remove - whether old files may expire. If not, it says why. @gap_ms is the longest

@@ -77,6 +77,28 @@ run_export(struct bucket *bucket, const char *path, const char *cursor,
     return rc;
 }
 
+/* Every piece is checked, because the destination may be handed over while the shipper runs. */
+static bool
+may_store(struct bucket *bucket, const struct history_export *export)
+{
+    json_t *described = export->after ? NULL : bucket_ask_cluster();
+    bool may = bucket_claim(bucket, export->cursor.timeline, described);
+    json_decref(described);
+    return may;
+}
+
+/* Spares a refused cluster the export of all its data at every attempt. */
+static bool
+is_still_refused(struct bucket *bucket)
+{
+    uint8_t id[CLUSTER_ID_BYTES];
+    json_t *described = bucket->is_refused ? bucket_ask_cluster() : NULL;
+    bool is_refused = cluster_id_parse(admin_text(described, "timeline"), id) &&
+                      !bucket_claim(bucket, id, described);
+    json_decref(described);
+    return is_refused;
+}
+
 static int
 export_piece(struct ship_cluster *cluster, struct history_export *export)
 {
@@ -88,6 +110,8 @@ export_piece(struct ship_cluster *cluster, struct history_export *export)
     struct wire_writer after = {0};
     /* A local place may have a link to the last file, which therefore must not be overwritten. */
     discard(cluster, export->path);
+    if (is_still_refused(bucket))
+        return -SKEIN_EREFUSED;
     int rc = skein_file_make_path(folder.text, 0700);
     if (rc == 0 && export->after) {
         history_cursor_format(export->after, &after);
@@ -99,6 +123,8 @@ export_piece(struct ship_cluster *cluster, struct history_export *export)
                   skein_error_text(rc));
     else
         rc = run_export(bucket, plain.text, cursor.text, export);
+    if (rc == 0 && !may_store(bucket, export))
+        rc = -SKEIN_EREFUSED;
     if (rc == 0 && bucket->recipients.count > 0)
         rc = bucket_encrypt(bucket, plain.text, export->path);
     else if (rc == 0)
@@ -186,6 +212,21 @@ tell_contents(struct ship_cluster *cluster, const struct ship_contents *contents
 }
 
 void
+bucket_tell_refusal(struct bucket *bucket, const char *owner)
+{
+    struct wire_writer errors = {0};
+    json_t *args = json_pack("{s:s,s:s,s:s}", "place", bucket->settings.label, "missing", "none",
+                             "owner", owner);
+    json_t *answer = tell(bucket, "record-inventory", args, &errors);
+    if (!answer)
+        place_say(&bucket->place, PLACE_WARNING, "the cluster was not told about the refusal: %s",
+                  tool_text(&errors));
+    json_decref(answer);
+    json_decref(args);
+    wire_writer_deinit(&errors);
+}
+
+void
 bucket_tell_rehearsal(struct bucket *bucket, const struct bucket_restore *restore, bool is_ok,
                       uint64_t seconds)
 {
@@ -256,6 +297,24 @@ bucket_ask_cluster(void)
     return cluster;
 }
 
+bool
+bucket_ask_cluster_id(uint8_t out_id[CLUSTER_ID_BYTES])
+{
+    struct wire_writer output = {0}, errors = {0};
+    const struct tool tool = {{"skein", "status", "--json"}, .output = &output, .errors = &errors};
+    (void)tool_run(&tool); /* its status is the cluster's health */
+    json_t *status = json_loads(tool_text(&output), 0, NULL);
+    const json_t *nodes = json_object_get(status, "nodes");
+    bool is_known = false;
+    for (size_t i = 0; !is_known && i < json_array_size(nodes); i++)
+        is_known = cluster_id_parse(admin_text(json_array_get(nodes, i), "cluster_id"), out_id) &&
+                   cluster_id_is_set(out_id);
+    json_decref(status);
+    wire_writer_deinit(&output);
+    wire_writer_deinit(&errors);
+    return is_known;
+}
+
 uint64_t
 bucket_recorded_backup_ms(const struct bucket *bucket, const json_t *cluster)
 {
@@ -271,7 +330,10 @@ may_remove(struct ship_cluster *cluster)
     json_t *described = bucket_ask_cluster();
     if (!described)
         tool_error(0, "nothing old is removed while the cluster does not answer");
-    bool may = described && bucket_may_remove(owner_of(cluster), described, 0);
+    uint8_t id[CLUSTER_ID_BYTES];
+    bool may = cluster_id_parse(admin_text(described, "timeline"), id) &&
+               bucket_claim(owner_of(cluster), id, described) &&
+               bucket_may_remove(owner_of(cluster), described, 0);
     json_decref(described);
     return may;
 }

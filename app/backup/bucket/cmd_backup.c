@@ -21,7 +21,7 @@ struct job {
     struct cluster cluster; /* used only by a restore */
     struct bucket_restore restore;
     bool stale;
-    const char *history;
+    const char *history, *adopts_from;
     /* These are passed to skein snapshot load, which validates them. */
     const char *pattern, *db;
     bool keep, replace, dry_run;
@@ -68,6 +68,10 @@ static const struct flags_row rows[] = {
      .env = "backup-db"},
     {"dry-run", NULL, NULL, "load: count what would change, and write nothing.", flags_parse_switch,
      FIELD(dry_run), .env = "backup-dry-run"},
+    {"adopt-from", "ID", NULL,
+     "save and ship: take the bucket over if the cluster with this id owns it. That cluster's "
+     "backups are refused from then on.",
+     flags_parse_text, FIELD(adopts_from), .env = "backup-adopt-from"},
     {"lost", "LIST", NULL, "restore: the machines that are permanently lost, separated by commas.",
      flags_parse_text, FIELD(cluster.options.lost)},
     {"attempt", "N", "1",
@@ -177,6 +181,12 @@ list(struct job *job)
         printf("%s has neither a backup nor history\n", job->bucket.settings.label);
     for (size_t i = 0; i < backups.count; i++)
         printf("%-28s  %" PRId64 "\n", backups.list[i].name, backups.list[i].bytes);
+    uint8_t owner[CLUSTER_ID_BYTES];
+    char text[CLUSTER_ID_TEXT_BYTES];
+    /* Not on standard output, which scripts read as a table. */
+    if (ship_owner_read(&job->bucket.place, owner) == 0)
+        place_say(&job->bucket.place, PLACE_INFO, "the owner is the cluster %s",
+                  cluster_id_format(owner, text));
     place_files_deinit(&backups);
     return status;
 }
@@ -323,6 +333,8 @@ find_mistake(const struct job *job)
         return "the only argument that ship takes is \"once\"";
     if (job->stale && !saves_file)
         return "only save FILE takes --stale";
+    if (job->adopts_from && (saves_file || !(action->traits & STORES)))
+        return "only save to the bucket and ship take --adopt-from";
     if (job->history && !saves_file)
         return "only save FILE takes --history";
     if (action->run_on_file == load_file && !job->argument)
@@ -413,6 +425,8 @@ run_on_bucket(struct job *job)
     /* An unencrypted backup to a folder is written there directly, to save space and a copy. */
     bool works_in_place =
         job->action->run == save && bucket_is_folder(bucket) && bucket->recipients.count == 0;
+    bucket->adopts_from = job->adopts_from;
+    bucket->is_shipping = job->action->run == ship;
     if (status == 0 && (job->action->traits & (STORES | FETCHES)))
         status = work_run(works_in_place ? bucket->root : NULL, run_in, job);
     else if (status == 0)

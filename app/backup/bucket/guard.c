@@ -8,6 +8,28 @@
 
 #define CLOCK_ERROR_MS_MAX ((int64_t)(10 * MINUTE_MS))
 
+bool
+bucket_claim(struct bucket *bucket, const uint8_t id[CLUSTER_ID_BYTES], const json_t *cluster)
+{
+    char owner[CLUSTER_ID_TEXT_BYTES], own[CLUSTER_ID_TEXT_BYTES];
+    struct ship_claim claim = {.adopts_from = bucket->adopts_from,
+                               .has_never_stored = admin_is_true(cluster, "current") &&
+                                                   !admin_text(cluster, "backup_name")[0]};
+    memcpy(claim.cluster, id, sizeof claim.cluster);
+    int rc = ship_owner_claim(&bucket->place, &claim, owner);
+    if (rc == -SKEIN_EREFUSED && !bucket->is_refused) {
+        place_say(
+            &bucket->place, PLACE_ERROR,
+            "BACKUP_TO belongs to another cluster (%s), so this one (%s) stores and removes "
+            "nothing there. Give each cluster its own BACKUP_TO. If this cluster has taken the "
+            "other's place, run: skein backup %s --adopt-from %s",
+            owner, cluster_id_format(id, own), bucket->is_shipping ? "ship once" : "save", owner);
+        bucket_tell_refusal(bucket, owner);
+    }
+    bucket->is_refused = rc == -SKEIN_EREFUSED;
+    return rc == 0;
+}
+
 int64_t
 bucket_clock_error_ms(const json_t *cluster)
 {

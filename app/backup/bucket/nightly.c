@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "app/backup/bucket/bucket.h"
+#include "app/backup/snapshot/origin.h"
 #include "app/manage/call.h"
 #include "skein/file.h"
 #include "skein/shard.h"
@@ -148,6 +149,19 @@ choose_name(struct bucket *bucket, uint64_t begun_ms, int64_t clock_error_ms)
                        bucket->recipients.count > 0 ? ".age" : "");
 }
 
+/* The backup of a partitioned store does not name its cluster, and a user who may only save gets no
+ * description of the cluster. */
+static bool
+may_store(struct bucket *bucket, const char *plain, const json_t *cluster)
+{
+    uint8_t id[CLUSTER_ID_BYTES];
+    if (snapshot_cluster_id(plain, id) || cluster_id_parse(admin_text(cluster, "timeline"), id) ||
+        bucket_ask_cluster_id(id))
+        return bucket_claim(bucket, id, cluster);
+    tool_error(0, "the cluster does not tell its id, which must be that of BACKUP_TO's owner");
+    return false;
+}
+
 /* The whole file exists before the upload begins. At the end of a pipe, rclone could not tell a
  * failed save from a complete one, and could not retry. */
 int
@@ -164,7 +178,7 @@ bucket_save(struct bucket *bucket)
     const struct bucket_text name = choose_name(bucket, begun_ms, clock_error_ms);
     int status = 0;
     bucket_announce_settings(bucket, cluster);
-    if (upload(bucket, plain.text, name.text)) {
+    if (may_store(bucket, plain.text, cluster) && upload(bucket, plain.text, name.text)) {
         bucket_say_stored(bucket, name.text);
         bucket_tell_backup(bucket, name.text);
         place->tidy(place, "", place_long_deadline(place));

@@ -4,16 +4,19 @@
 #include <stdlib.h>
 
 #include "app/backup/bucket/bucket.h"
+#include "app/backup/snapshot/rdb.h"
 #include "app/cluster/rebuild.h"
 #include "base/hash/crc32c.h"
+#include "cluster/admin/fingerprints.h"
 #include "skein/shard.h"
 
 /* ---- the newest state ---- */
 
+/* --at latest asks for the same state as no argument does. */
 static bool
 names_nothing(const struct bucket_restore *restore)
 {
-    return !restore->at && !restore->name && !restore->timeline[0];
+    return restore->moment.kind == MOMENT_LATEST && !restore->name && !restore->timeline[0];
 }
 
 /* 0 without any history. UINT64_MAX if it is in doubt, so that fetching it says why. */
@@ -68,13 +71,13 @@ fetch_newest(struct bucket *bucket, struct bucket_restore *restore,
         return fetch_latest(bucket, restore);
     const struct place_file *newest = bucket_newest_backup(bucket, backups);
     if (!newest)
-        return history_ms > 0 ? tool_error(1, "--at latest uses the shipped history instead") : 1;
+        return history_ms > 0 ? tool_error(1, "--timeline ID uses the shipped history instead") : 1;
     if (!is_after(newest, history_ms))
         return fetch_latest(bucket, restore);
     if (history_ms > 0)
         place_say(&bucket->place, PLACE_WARNING,
                   "the shipped history ends at %s, before the newest backup; to restore the "
-                  "history instead, give --at latest",
+                  "history instead, give --timeline ID",
                   ship_time(history_ms).text);
     if (bucket_has_shrunk(bucket, backups, newest))
         return tool_error(1, "%s may come from a new, empty cluster; name the backup that you mean",
@@ -118,13 +121,6 @@ verify_file(const char *path)
     return tool_run(&(struct tool){{"skein", "snapshot", "verify", path}, .shares_output = true});
 }
 
-int
-bucket_verify(struct bucket *bucket, struct bucket_restore *restore)
-{
-    int status = bucket_fetch(bucket, restore);
-    return status == 0 ? verify_file(restore->to) : status;
-}
-
 /* What the cluster believes that this destination has, or NULL. */
 static const json_t *
 find_record(const struct bucket *bucket, const json_t *cluster)
@@ -135,14 +131,15 @@ find_record(const struct bucket *bucket, const json_t *cluster)
     return NULL;
 }
 
+/* Whether a restore would take a nightly backup, and not the shipped history. */
 static bool
-may_have_timeline(struct bucket *bucket, const char *id)
+has_newer_backup(struct bucket *bucket)
 {
-    struct place_files folders = {0};
-    bool may = ship_list_timelines(&bucket->place, &folders) < 0 ||
-               place_files_find(&folders, bucket_text("%s/", id).text);
-    place_files_deinit(&folders);
-    return may;
+    struct place_files backups = {0};
+    bool has = bucket_list_backups(bucket, &backups) && backups.count > 0 &&
+               is_after(&backups.list[backups.count - 1], find_history_end_ms(bucket));
+    place_files_deinit(&backups);
+    return has;
 }
 
 /* Another timeline would prove nothing about this cluster's data. */
@@ -150,16 +147,62 @@ static int
 fetch_own_state(struct bucket *bucket, struct bucket_restore *restore, const json_t *cluster)
 {
     const char *own = admin_text(cluster, "timeline");
-    struct place_files backups = {0};
-    bool is_nightly = names_nothing(restore) && !find_record(bucket, cluster) &&
-                      !(own[0] ? may_have_timeline(bucket, own) : bucket_has_history(bucket)) &&
-                      bucket_list_backups(bucket, &backups) && backups.count > 0;
-    place_files_deinit(&backups);
-    if (is_nightly || restore->name)
+    if (names_nothing(restore) && has_newer_backup(bucket))
+        return bucket_fetch(bucket, restore);
+    if (restore->name)
         return bucket_fetch_nightly(bucket, restore);
     if (!restore->timeline[0] && restore->moment.kind == MOMENT_LATEST)
         restore->timeline = own;
     return fetch_latest(bucket, restore);
+}
+
+static void
+take_record_ms(void *out_ms, const struct checkpoint_info *info, struct table *registry)
+{
+    *(int64_t *)out_ms = admin_backup_record_ms(registry);
+}
+
+/* When the last backup before the one at @path was recorded; 0 if none was, and -1 if the file
+ * cannot be read. */
+static int64_t
+read_record_ms(const char *path)
+{
+    struct kv_import import = {0};
+    struct kv_import_visitor visitor = {.yield = snapshot_yield};
+    int64_t record_ms = -1;
+    char why[512];
+    if (!snapshot_is_rdb(path))
+        (void)!backup_read_registry(path, take_record_ms, &record_ms, why);
+    else if (snapshot_read_rdb(path, 1, &visitor, &import, why) == 0 && import.registry)
+        record_ms = admin_backup_record_ms(import.registry);
+    kv_import_close(&import);
+    return record_ms;
+}
+
+/*
+ * Detects an older backup under a newer name. The time of its last write does not show that,
+ * because the cluster may have been idle. But each backup holds the cluster's records, so it must
+ * have every record of a backup that was made before its name's time.
+ */
+static int
+compare_with_name(struct bucket *bucket, const struct bucket_restore *restore,
+                  const json_t *cluster)
+{
+    uint64_t recorded_ms = bucket_recorded_backup_ms(bucket, cluster);
+    if (restore->chosen_timeline[0] || recorded_ms == 0 || restore->time_ms < recorded_ms)
+        return 0;
+    int64_t least_ms =
+        admin_integer(cluster, restore->time_ms > recorded_ms ? "backup_ms" : "earlier_backup_ms");
+    /* A name has whole seconds, and a record from later may have come while it was being saved. */
+    if (least_ms == 0 || least_ms >= (int64_t)restore->time_ms + 1000)
+        return 0;
+    int64_t record_ms = read_record_ms(restore->to);
+    if (record_ms < 0 || record_ms >= least_ms)
+        return 0;
+    return tool_error(BUCKET_EXIT_DAMAGED,
+                      "%s has a state from before %s, which is older than its name says; name "
+                      "another backup",
+                      restore->source, ship_time((uint64_t)least_ms).text);
 }
 
 /* A bucket that has lost its newest backups, or its newest pieces together with its cursor, looks
@@ -171,8 +214,9 @@ compare_with_record(struct bucket *bucket, const struct bucket_restore *restore,
     const json_t *record = find_record(bucket, cluster);
     uint64_t shipped_ms = (uint64_t)admin_integer(record, "until_ms");
     struct bucket_text recorded;
-    if (restore->name || restore->moment.kind != MOMENT_LATEST)
-        return 0;
+    int status = compare_with_name(bucket, restore, cluster);
+    if (status != 0 || restore->name || restore->moment.kind != MOMENT_LATEST)
+        return status;
     if (restore->timeline[0] && !cluster_field_is(record, "timeline", restore->chosen_timeline))
         return 0;
     if (restore->time_ms < shipped_ms)
@@ -187,6 +231,18 @@ compare_with_record(struct bucket *bucket, const struct bucket_restore *restore,
         "to take that state anyway, give %s",
         recorded.text, ship_time(restore->time_ms).text,
         restore->chosen_timeline[0] ? "that time with --at" : restore->source);
+}
+
+int
+bucket_verify(struct bucket *bucket, struct bucket_restore *restore)
+{
+    bool wants_backups = names_nothing(restore);
+    json_t *cluster = bucket_ask_cluster();
+    int status = bucket_fetch(bucket, restore);
+    if (status == 0)
+        status = compare_with_record(bucket, restore, cluster, wants_backups);
+    json_decref(cluster);
+    return status == 0 ? verify_file(restore->to) : status;
 }
 
 /* The steps of a real restore, up to the data directory from which a node would start. */
@@ -273,6 +329,9 @@ provide(struct rebuild_source *base, struct rebuild *rebuild)
     if (source->status != 0)
         return false;
     rebuild->backup_ms = restore->time_ms;
+    uint8_t owner[CLUSTER_ID_BYTES];
+    if (ship_owner_read(&source->bucket->place, owner) == 0)
+        cluster_id_format(owner, rebuild->replaces);
     if (!restore->name)
         snprintf(rebuild->backup_id, sizeof rebuild->backup_id, "%.8s%.12s%012" PRIx64,
                  base->request,

@@ -15,9 +15,9 @@ if jansson.found() and have_quic
   endforeach
   foreach case : ['pieces', 'timelines', 'retention', 'stall', 'two', 'rclone_variables', 'successor',
                   'keys', 'health', 'damage', 'split', 'full_hold', 'downloads', 'outage', 'promise',
-                  'not_found', 'renumbered', 'slips', 'leap', 'lost_base', 'undo', 'undo_choice']
+                  'not_found', 'renumbered', 'slips', 'leap', 'lost_base', 'owner', 'undo', 'undo_choice']
     test('cluster/shipping_' + case, find_program('shipping_test.py'), args: [skein_exe, case],
-      suite: ['program', case in ['pieces', 'keys', 'health', 'promise', 'undo'] ? 'long' : 'full'], timeout: 600)
+      suite: ['program', case in ['pieces', 'keys', 'health', 'promise', 'owner', 'undo'] ? 'long' : 'full'], timeout: 600)
   endforeach
   test('partition/bank', find_program('bank_test.py'), args: [skein_exe, '3', '2'],
     suite: ['program', 'long'], timeout: 600)
@@ -26,7 +26,7 @@ if jansson.found() and have_quic
   test('history/undo', find_program('undo_test.py'),
     args: [skein_exe, 'times', 'packed', 'sample', 'wrong_writes', 'limits', 'long_hold', 'stopped', 'repair'],
     suite: 'program', timeout: 600)
-  test('history/exact', find_program('undo_exact_test.py'), args: [skein_exe, 'choice', 'expiry', 'report',
+  test('history/exact', find_program('undo_exact_test.py'), args: [skein_exe, 'choice', 'expiry', 'report', 'absent', 'looks_routine',
       'later', 'released', 'backup', 'spelling', 'boundary'],
     suite: ['program', 'long'], timeout: 600)
   test('history/wrong_clocks', find_program('wrong_clocks_test.py'), args: [skein_exe],

@@ -122,7 +122,7 @@ def case_timelines():
         store.kill(1)
         (store.dir / "1").rename(store.dir / "original")
         (store.dir / "backup").write_bytes(place.run("fetch", "--at", before))
-        store.run("snapshot", "restore", store.dir / "backup", "--data", store.dir / "1")
+        store.run("snapshot", "restore", store.dir / "backup", "--data", store.dir / "1", "--replaces", "original")
         store.start(1)
         store.await_ready(1)
         place.run("ship", "once", says="shipping timeline")
@@ -137,7 +137,8 @@ def case_timelines():
         (store.dir / "original").rename(store.dir / "1")
         store.start(1)
         store.await_ready(1)
-        place.run("ship", "once", says="continuing")
+        place.run("ship", "once", status=1, says="belongs to another cluster")
+        place.run("ship", "once", "--adopt-from", second.parent.name, says="continuing")
         for moment in (both, "latest"):
             place.refuses(moment, 1, "--timeline")
         assert state_at(place, both, "--timeline", first[0].parent.name[:8]) == "value-bad"
@@ -154,7 +155,7 @@ def case_timelines():
         (store.dir / "backup").write_bytes(place.run("fetch", "--at=latest", "--timeline", first[0].parent.name))
         store.kill(1)
         shutil.rmtree(store.dir / "1")
-        store.run("snapshot", "restore", store.dir / "backup", "--data", store.dir / "1")
+        store.run("snapshot", "restore", store.dir / "backup", "--data", store.dir / "1", "--replaces", "original")
         store.start(1)
         store.await_ready(1)
         age(place, 15)
@@ -163,6 +164,40 @@ def case_timelines():
         assert first[0].parent.exists()
         place.run("ship", "once", KEEP_COUNT="1")
         assert not first[0].parent.exists() and second.parent.exists()
+
+
+def case_owner():
+    """A copy can read its original's destination, but writes there only after a hand-over."""
+    with Store(SKEIN, 1, *SMALL) as store, Store(SKEIN, 1, *SMALL) as copy:
+        place = Place(store, BACKUP_RECIPIENTS="")
+        mark(store, "value-old")
+        place.run("save")
+        [first] = place.folder.glob("*.snap")
+        copy.kill(1)
+        shutil.rmtree(copy.dir / "1")
+        copy.run("snapshot", "restore", first, "--data", copy.dir / "1")
+        copy.start(1)
+        copy.await_ready(1)
+        owner = store.api(1, "GET", "cluster")["id"]
+        for words in (["save"], ["ship", "once"]):
+            place.run(*words, status=1, says=f"--adopt-from {owner}", SKEIN_CONNECT=copy.address(1))
+        assert sorted(place.folder.iterdir()) == [place.folder / ".skein-owner", first]
+        until(lambda: "backup_refused" in problems_of(copy), "the refusal is a problem")
+
+        # An older backup does not pass under the newest name.
+        saved = time.time()
+        until(lambda: time.time() > saved + 2, "the next backup gets another name")
+        place.run("save", "--adopt-from", owner, SKEIN_CONNECT=copy.address(1))
+        assert "backup_refused" not in problems_of(copy)
+        place.run("save", status=1, says="belongs to another cluster")
+        saved = time.time()
+        until(lambda: time.time() > saved + 2, "the next backup gets another name")
+        place.run("save", SKEIN_CONNECT=copy.address(1))
+        place.run("verify", SKEIN_CONNECT=copy.address(1))
+        *_, earlier, newest = sorted(place.folder.glob("*.snap"))
+        shutil.copy(earlier, newest)
+        for action in ("verify", "rehearse"):
+            place.run(action, status=2, says="older than its name", SKEIN_CONNECT=copy.address(1))
 
 
 def case_retention():
@@ -625,17 +660,17 @@ def case_undo_choice():
     with Store(SKEIN, 1, *SMALL) as store:
         place = Place(store, BACKUP_RECIPIENTS="")
         store.pipeline(1, ["MSET a1 1 a2 2 b 3", "DEL a1", "DEL a2", "SELECT 1", "SET c 4"])
-        skein(place, "undo", "--match", "a*", "--keep", "--yes", status=1, says="no write stands out")
+        skein(place, "undo", "--go-back", "--match", "a*", "--keep", "--yes", status=1, says="no write stands out")
         store.pipeline(1, ["MULTI", "SELECT 0", "FLUSHDB", "SELECT 1", "FLUSHDB", "EXEC"])
         flushed = time.time()
-        skein(place, "undo", "--keep", "--dry-run", says="would add 2")
+        skein(place, "undo", "--go-back", "--keep", "--dry-run", says="would add 2")
         until(lambda: time.time() > flushed + 4, "another flush counts as a deletion of its own")
         store.pipeline(1, ["SELECT 2", "SET d 5", "FLUSHDB"])
-        skein(place, "undo", "--keep", "--dry-run", says="An EARLIER large deletion")
-        skein(place, "undo", "--keep", "--db", "1", "--yes", says="added 1")
+        skein(place, "undo", "--go-back", "--keep", "--dry-run", says="An EARLIER large deletion")
+        skein(place, "undo", "--go-back", "--keep", "--db", "1", "--yes", says="added 1")
         assert store.pipeline(1, ["SELECT 1", "GET c"]) == ["+OK", "4"]
         place.run("ship", "once")
-        skein(place, "undo", "--shipped", "--timeline", "0" * 32, status=1, says="there is no timeline")
+        skein(place, "undo", "--go-back", "--shipped", "--timeline", "0" * 32, status=1, says="there is no timeline")
 
 
 def case_undo():
@@ -646,21 +681,21 @@ def case_undo():
 
         def values():
             return store.pipeline(1, [f"GET {key}" for key in ("a*", "ab", "count", "gone")])
-        skein(place, "undo", "--keep", "--replace", status=64)
-        skein(place, "undo", "--keep", "--yes", status=1, says="no write stands out")
+        skein(place, "undo", "--go-back", "--keep", "--replace", status=64)
+        skein(place, "undo", "--go-back", "--keep", "--yes", status=1, says="no write stands out")
         assert store.api(1, "GET", "history")["nodes"][0]["held_until_ms"]
         store.pipeline(1, ["FLUSHALL", "SET count 0"])
-        assert "FLUSHALL" in skein(place, "undo", "--keep", "--dry-run", "--yes", says="would add 2")
-        skein(place, "undo", "--keep", answer="no", status=1, says="not confirmed")
-        skein(place, "undo", "--yes", status=1, says="give --replace")
+        assert "FLUSHALL" in skein(place, "undo", "--go-back", "--keep", "--dry-run", "--yes", says="would add 2")
+        skein(place, "undo", "--go-back", "--keep", answer="no", status=1, says="not confirmed")
+        skein(place, "undo", "--go-back", "--yes", status=1, says="give --replace")
         assert values() == ["$-1", "$-1", "0", "$-1"]
-        skein(place, "undo", answer="keep")
+        skein(place, "undo", "--go-back", answer="keep")
         assert values() == ["1", "2", "0", "$-1"]
         store.pipeline(1, ["MSET a* wrong ab right"])
-        skein(place, "undo", "--key", "a*", "--replace", "--yes")
+        skein(place, "undo", "--go-back", "--key", "a*", "--replace", "--yes")
         place.run("ship", "once")
         skein(place, "history", "erase", "--yes")
-        skein(place, "undo", "--shipped", "--match", "c*", "--replace", answer="yes")
+        skein(place, "undo", "--go-back", "--shipped", "--match", "c*", "--replace", answer="yes")
         assert values() == ["1", "right", "3", "$-1"]
 
 

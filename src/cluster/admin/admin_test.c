@@ -329,10 +329,12 @@ check_backup_records(struct service *service)
     json_t *fields = admin_last_backup(service->admin);
     json_object_update_new(fields,
                            admin_backup_files(service->admin, "0123456789abcdef0123456789abcdef"));
-    json_t *expected =
-        json_pack("{s:s,s:s,s:i,s:s,s:s,s:i,s:i,s:s}", "backup_name", "monday", "backup_place",
-                  "far:bucket", "backup_gap_ms", 864000000, "place", "far:bucket", "revision",
-                  "2-ab", "keep_days", 90, "keep_count", 5, "keys", "age1key");
+    skein_assert(admin_integer(fields, "backup_ms") > 0);
+    json_object_del(fields, "backup_ms");
+    json_t *expected = json_pack("{s:i,s:s,s:s,s:i,s:s,s:s,s:i,s:i,s:s}", "earlier_backup_ms", 0,
+                                 "backup_name", "monday", "backup_place", "far:bucket",
+                                 "backup_gap_ms", 864000000, "place", "far:bucket", "revision",
+                                 "2-ab", "keep_days", 90, "keep_count", 5, "keys", "age1key");
     skein_assert(json_equal(fields, expected));
     json_decref(expected);
     json_decref(fields);

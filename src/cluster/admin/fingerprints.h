@@ -13,4 +13,7 @@ struct table;
  */
 json_t *admin_fingerprints(struct table *registry);
 
+/* admin_backup_record_ms - when the last backup that @registry knows of was recorded, or 0. */
+int64_t admin_backup_record_ms(struct table *registry);
+
 #endif

@@ -204,11 +204,14 @@ static const struct {
      "shortest history. A restore or a recovery begins another `timeline`. `now_ms` is the median "
      "of the nodes' clocks. `backup_gap_ms` is the time since the last backup, but for three days "
      "after a gap of over two days it is that gap's length. `backup_name` and `backup_place` are "
-     "as last given to record-backup, or empty. If `current` is false, the node is cut off or is "
+     "as last given to record-backup, or empty. `backup_ms` is when that was, and "
+     "`earlier_backup_ms` when the backup before it was recorded, or 0. If `current` is false, the "
+     "node is cut off or is "
      "still copying the data, and may lack the timeline and the records; ask another node.",
      "timeline:string from_ms:integer? partition:integer nodes:NodeHistory[] places:Place[] "
      "rehearsals:Rehearsal[] now_ms:integer backup_gap_ms:integer backup_files:BackupFiles "
-     "backup_name:string backup_place:string current:boolean?"},
+     "backup_name:string backup_place:string backup_ms:integer earlier_backup_ms:integer "
+     "current:boolean?"},
     {"BackupFiles", "The newest settings of the backups. Unknown values are 0 or empty.",
      "place:string revision:string keep_days:integer keep_count:integer keys:string"},
     {"Place",

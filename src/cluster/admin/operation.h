@@ -18,7 +18,7 @@
 
 #define ADMIN_PROTOCOL "skein-mgmt/1"
 #define ADMIN_REQUEST_BYTES_MAX ((size_t)32 << 10) /* without the value of a key */
-#define ADMIN_PARAM_COUNT_MAX 6
+#define ADMIN_PARAM_COUNT_MAX 7
 #define ADMIN_MAP_COUNT_MAX 16
 #define ADMIN_MAP_TEXT_MAX 256
 #define ADMIN_NAME_MAX 64

@@ -18,6 +18,7 @@
 #define SHIPPING "shipping"
 #define INVENTORY "inventory"
 #define REHEARSAL "rehearsal"
+#define REFUSAL "refusal"
 #define BACKUP_FILES "backup-files" /* a single record for the whole cluster */
 #define PLACE_COUNT_MAX 16u
 
@@ -161,7 +162,7 @@ check_timeline(struct admin_call *call, char out_own[HISTORY_LINEAGE_TEXT_BYTES]
 static bool
 forget(struct admin_call *call, const char *place)
 {
-    static const char *const kinds[] = {SHIPPING, INVENTORY, REHEARSAL};
+    static const char *const kinds[] = {SHIPPING, INVENTORY, REHEARSAL, REFUSAL};
     bool is_done = true, is_first = true;
     for (size_t k = 0; k < BASE_COUNT_OF(kinds); k++) {
         json_t *all = read_records(call->admin, kinds[k]);
@@ -263,6 +264,15 @@ admin_record_shipping(struct admin_call *call)
         admin_audit_log(call);
 }
 
+bool
+admin_clear_refusal(struct admin_call *call, const char *place)
+{
+    json_t *record = read_record(call->admin, REFUSAL, place);
+    bool is_done = !record || write_record(call, name_of(REFUSAL, place), NULL, false);
+    json_decref(record);
+    return is_done;
+}
+
 void
 admin_record_inventory(struct admin_call *call)
 {
@@ -287,7 +297,18 @@ admin_record_inventory(struct admin_call *call)
                   timeline, "missing", admin_text(args, "missing"), "from_ms", from_ms, "keys",
                   admin_text(args, "keys"), "shrunk_ms", shrunk_ms, "time_ms", now_ms());
     bool is_audited = !is_same(old, record, "missing") || !is_same(old, record, "keys");
-    if (store_report(call, INVENTORY, record, is_audited))
+    bool is_done;
+    if (admin_text(args, "owner")[0]) {
+        json_t *refusal = json_pack("{s:s,s:s,s:s}", "place", admin_text(args, "place"), "timeline",
+                                    timeline, "owner", admin_text(args, "owner"));
+        is_audited = true;
+        is_done = store_report(call, REFUSAL, refusal, is_audited);
+        json_decref(refusal);
+    } else {
+        is_done = store_report(call, INVENTORY, record, is_audited) &&
+                  admin_clear_refusal(call, admin_text(args, "place"));
+    }
+    if (is_done)
         admin_reply(call, json_incref(record));
     json_decref(record);
     json_decref(old);
@@ -349,6 +370,20 @@ admin_backup_files(const struct skein_admin *admin, const char *timeline)
     json_t *files = describe_backup_files(is_own ? record : NULL);
     json_decref(record);
     return files;
+}
+
+/* A record of another timeline came with a restored backup, and is not about this cluster. */
+json_t *
+admin_refusals(const struct skein_admin *admin)
+{
+    char own[HISTORY_LINEAGE_TEXT_BYTES];
+    json_t *list = read_records(admin, REFUSAL);
+    for (size_t i = json_array_size(list); admin->replica && i-- > 0;) {
+        history_lineage_format(history_chain_of(admin->replica).lineage, own);
+        if (strcmp(admin_text(admin_json_at(list, i), "timeline"), own) != 0)
+            json_array_remove(list, i);
+    }
+    return list;
 }
 
 json_t *

@@ -19,6 +19,12 @@ json_t *admin_rehearsals(const struct skein_admin *admin);
 json_t *admin_backup_files(const struct skein_admin *admin, const char *timeline);
 /* admin_last_backup - a new object with the fields of KeptHistory that describe the last backup. */
 json_t *admin_last_backup(const struct skein_admin *admin);
+/* admin_refusals - a new array of the destinations that belong to other clusters, each with its
+ * "place" and its "owner". */
+json_t *admin_refusals(const struct skein_admin *admin);
+/* admin_clear_refusal - forget that @place has refused this cluster. **Returns** false after
+ * failing the call. */
+bool admin_clear_refusal(struct admin_call *call, const char *place);
 
 admin_handler admin_record_backup_files;
 admin_handler admin_list_fingerprints; /* fingerprints.c */

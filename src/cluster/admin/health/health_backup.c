@@ -7,6 +7,7 @@
 #include <inttypes.h>
 
 #include "base/units.h"
+#include "cluster/admin/fingerprints.h"
 #include "cluster/admin/places.h"
 #include "skein/metrics.h"
 
@@ -54,6 +55,19 @@ read_record(const struct skein_admin *admin, struct health_backup *out_backup)
     return record;
 }
 
+int64_t
+admin_backup_record_ms(struct table *registry)
+{
+    struct bytes value;
+    if (!registry || !registry_get(registry, RECORD_NAME, &value))
+        return 0;
+    json_t *record = admin_json_parse(value.data, value.count, NULL);
+    int64_t time_ms = admin_integer(record, "time_ms");
+    json_decref(record);
+    bytes_unref(&value);
+    return time_ms;
+}
+
 struct gap {
     json_int_t length_ms, end_ms;
 };
@@ -79,19 +93,24 @@ json_t *
 admin_last_backup(const struct skein_admin *admin)
 {
     json_t *record = read_record(admin, &(struct health_backup){0});
-    json_t *fields =
-        json_pack("{s:s,s:s,s:I}", "backup_name", admin_text(record, "name"), "backup_place",
-                  admin_text(record, "place"), "backup_gap_ms", find_gap(admin).length_ms);
+    json_t *fields = json_pack("{s:s,s:s,s:I,s:I,s:I}", "backup_name", admin_text(record, "name"),
+                               "backup_place", admin_text(record, "place"), "backup_gap_ms",
+                               find_gap(admin).length_ms, "backup_ms",
+                               (json_int_t)admin_integer(record, "time_ms"), "earlier_backup_ms",
+                               (json_int_t)admin_integer(record, "earlier_ms"));
     json_decref(record);
     return fields;
 }
 
 static void
-put_record(struct wire_writer *out, json_t *record, const char *place, struct gap gap)
+put_record(struct wire_writer *out, json_t *record, const char *place, struct gap gap,
+           int64_t earlier_ms)
 {
     json_t *stored = json_copy(record);
     if (place[0])
         json_object_set_new(stored, "place", json_string(place));
+    if (earlier_ms > 0)
+        json_object_set_new(stored, "earlier_ms", json_integer(earlier_ms));
     if (gap.length_ms > GAP_MS_MIN)
         json_object_update_new(
             stored, json_pack("{s:I,s:I}", "gap_ms", gap.length_ms, "gap_end_ms", gap.end_ms));
@@ -107,7 +126,8 @@ admin_record_backup(struct admin_call *call)
                                (json_int_t)now_ms(), "max_age_seconds", age_s_max);
     struct wire_writer value = {0};
     if (age_s_max > 0)
-        put_record(&value, record, admin_text(call->args, "place"), find_gap(call->admin));
+        put_record(&value, record, admin_text(call->args, "place"), find_gap(call->admin),
+                   admin_backup_record_ms(root_access_view(call->admin->root).registry));
     struct registry_update update = {.action = age_s_max > 0 ? REGISTRY_PUT : REGISTRY_DELETE,
                                      .name = bytes_borrow(RECORD_NAME, strlen(RECORD_NAME)),
                                      .value = bytes_borrow(value.data, value.count),
@@ -120,7 +140,7 @@ admin_record_backup(struct admin_call *call)
                    REGISTRY_RECORD_COUNT_MAX);
     else if (rc < 0 && rc != -SKEIN_ENOTFOUND) /* removing an absent record succeeds */
         admin_fail_with(call, rc, "");
-    else
+    else if (admin_clear_refusal(call, admin_text(call->args, "place")))
         admin_reply(call, json_incref(record));
     json_decref(record);
 }

@@ -113,6 +113,17 @@ health_judge_shipping(struct health *health)
                            "again; skein cluster record-shipping 0 clears the record"},
                        "the last rehearsal of a restore from %s has failed",
                        admin_text(admin_json_at(rehearsals, i), "place"));
+    json_t *refusals = admin_refusals(health->admin);
+    for (size_t i = 0; i < json_array_size(refusals); i++)
+        health_add(health,
+                   (struct health_problem){
+                       PROBLEM_BACKUP_REFUSED, 0,
+                       "run the backup job with --adopt-from and that id; or give it another "
+                       "BACKUP_TO, and run skein cluster record-shipping 0"},
+                   "no backups are stored in %s, because it belongs to the cluster %s",
+                   admin_text(admin_json_at(refusals, i), "place"),
+                   admin_text(admin_json_at(refusals, i), "owner"));
+    json_decref(refusals);
     json_decref(places);
     json_decref(rehearsals);
 }

@@ -86,6 +86,8 @@ ROW(MIXED_VERSIONS, "mixed_versions", NOTICE, "upgrades.md",
 /* ---- Backups and history ---- */
 ROW(BACKUP_OLD, "backup_old", WARNING, "backups.md#watch-them",
     "The last recorded backup is older than its limit.")
+ROW(BACKUP_REFUSED, "backup_refused", WARNING, "backups.md#one-cluster-for-each-destination",
+    "A bucket or folder belongs to another cluster, so this cluster's backups are not stored.")
 ROW(SHIPPING_LAG, "shipping_lag", WARNING, "backups.md#watch-them",
     "The shipped history lags by over twice `BACKUP_MAX_LOSS_SECONDS`.")
 ROW(SHIPPING_GAP, "shipping_gap", NOTICE, "history.md#when-shipping-is-disturbed",
