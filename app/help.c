@@ -81,18 +81,18 @@ static const struct page pages[] = {
              {"lost", "restore: the machines that are permanently lost"}, CONNECT),
       SECTIONS({"Choosing a state", "timeline program into with-later stale history"},
                {"Loading", "keep replace match db dry-run"},
-               {"Restoring", "attempt remove-replaced force yes"})}},
+               {"Restoring", "attempt remove-replaced adopt-from force yes"})}},
     {"undo",
      "  $ skein undo\n"
      "  $ skein undo --key greeting\n"
      "  $ skein undo --at '10 minutes ago' --match 'user:*' --dry-run\n",
-     {COMMON({"exact", "put back only the keys that the mistake changed"},
+     {COMMON({"go-back", "put back all keys as they were before the mistake"},
              {"keep", "add only the keys that the cluster lacks"},
              {"replace", "also overwrite the keys that the cluster has"},
              {"key", "undo only this key"}, {"match", "undo only the keys that match a pattern"},
              {"at", "go back to this moment"}, {"dry-run", "only show what would change"}, CONNECT),
       SECTIONS({"Finding the write", "until shipped timeline"},
-               {"Loading", "db prefix to-db list-kept yes"})}},
+               {"Loading", "exact db prefix to-db list-kept yes"})}},
     {"history",
      "  $ skein history list --key user:42\n"
      "  $ skein history list --around '10 minutes ago'\n"
@@ -156,7 +156,7 @@ static const struct page pages[] = {
      {COMMON(CONNECT, {"data", "restore: the new node's data directory"},
              {"replace", "load: accept a cluster that has keys"}),
       SECTIONS({"Saving", "stale at history program"}, {"Input and output", "skip-modules json"},
-               {"Restoring", "node cluster groups store reset-clock without-keys"},
+               {"Restoring", "node cluster replaces groups store reset-clock without-keys"},
                {"Loading", "match db prefix to-db keep list-kept replace dry-run"})}},
     {"follow",
      "  $ skein follow --source redis://old:6379 --connect db1:7001\n",

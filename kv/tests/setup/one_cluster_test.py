@@ -115,7 +115,7 @@ def restored_beside():
         for node in (1, 2):
             site.start(node)
         # Two nodes are no majority of the five peers, so the restored cluster gives the others up.
-        until(lambda: site.run("cluster", "remove", "4,5", "--connect", site.address(1), "--wait",
+        until(lambda: site.run("cluster", "remove", 3, 4, 5, "--connect", site.address(1), "--wait",
                                check=False).returncode == 0, "the lost nodes are removed")
         site.write(2, "key", "new")
         # One node of the old cluster has no leader, and stops nothing.

@@ -75,7 +75,7 @@ log_refusal(struct replica *replica, struct census census, uint64_t now_ns)
     replica_log(replica, OBS_WARN,
                 "a restored cluster takes no writes until most peers have joined",
                 "joined=%u peers=%u fix=\"start the other nodes on empty directories, or go on "
-                "without them: skein cluster remove NODE,NODE\"",
+                "without them: skein cluster remove NODE...\"",
                 census.joined_count, census.named_count);
 }
 
