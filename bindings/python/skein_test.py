@@ -73,7 +73,8 @@ class SkeinTest(Fixture):
             self.assertEqual(seen[0][0], b"a\0b")
 
     def test_the_structs_match_the_headers(self):
-        lines = [f"#include <skein/msg_{name}.h>" for name in ("auth", "quic", "thread", "tls")]
+        headers = ("msg_auth", "msg_quic", "unstable/msg_thread", "msg_tls")
+        lines = [f"#include <skein/{name}.h>" for name in headers]
         facts = [
             f"SKEIN_{name} == {value}u"
             for name, value in vars(_abi).items()

@@ -44,7 +44,7 @@ static struct {
     __typeof__(skein_msgt_send_lent) *send_lent;
     __typeof__(skein_msgt_reply_lent) *reply_lent;
     __typeof__(skein_msgt_recv) *recv;
-    __typeof__(skein_msgt_release) *free;
+    __typeof__(skein_msgt_release) *release;
     __typeof__(skein_msgt_request_start) *request_start;
     __typeof__(skein_msgt_request_wait) *request_wait;
     __typeof__(skein_msgt_request_end) *request_end;
@@ -323,7 +323,7 @@ fill(PyObject *object, const struct skein_msg *message, long form, PyObject *vie
 static void
 free_owned(PyObject *capsule)
 {
-    library.free(PyCapsule_GetPointer(capsule, NULL));
+    library.release(PyCapsule_GetPointer(capsule, NULL));
 }
 
 /* Converts @message to its Python @form. @owner frees the C message, and is NULL if the form does
@@ -358,7 +358,7 @@ adopt(struct skein_msg *message, long form)
     if (owner)
         Py_DECREF(owner);
     else
-        library.free(message);
+        library.release(message);
     return object;
 }
 

@@ -83,7 +83,8 @@ static void
 share_options_are_checked(void)
 {
     OK(skein_db_pool_open_why(&pool, url, NULL, NULL));
-    EQUAL(skein_db_pool_share(pool, &(struct skein_db_share_options){0}), -SKEIN_EINVALID);
+    EQUAL(skein_db_pool_share(pool, &(struct skein_db_share_options){.reserved = {1}}),
+          -SKEIN_EINVALID);
     OK(skein_db_pool_share(pool, NULL));
     EQUAL(skein_db_pool_share(pool, NULL), -SKEIN_EEXIST);
     struct skein_db_error error;

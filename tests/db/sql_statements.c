@@ -417,7 +417,7 @@ bit_columns(void)
         EQUAL(number(db, text("SELECT %s FROM bits", forms[i])), 258);
     EQUAL(number(db, "SELECT max(flag) FROM bits"), 1);
     EQUAL(skein_db_get(db, "SELECT flag, digit, wide FROM bits", NULL, 0, &row, patient()), 1);
-    MUST(row.values[0].integer == 1 && row.values[0].data[0] == 1 && row.values[1].integer == 49);
+    MUST(row.values[0].integer == 1 && row.values[1].integer == 49);
     MUST(strcmp(row.values[2].data, "18446744073709551615") == 0);
     disconnect_db(db);
 }

@@ -637,8 +637,8 @@ static void
 test_conformance_suite(void **state)
 {
     char name[] = "counter", *argv[] = {name};
-    const struct skein_machine_extras zeroed = {0};
-    assert_int_equal(skein_node_main_with(&(struct skein_node_options){&ops}, &zeroed, 1, argv), 1);
+    const struct skein_machine_extras newer = {.reserved = {1}};
+    assert_int_equal(skein_node_main_with(&(struct skein_node_options){&ops}, &newer, 1, argv), 1);
     simulate(plant_mistakes, 1, 1, 0);
 }
 

@@ -140,7 +140,7 @@ a_bad_setup_is_explained(void **state)
     setup.machines[2] = WEB;
     assert_has(run(do_nothing), "gap");
     setup.reserved[0] = 1;
-    assert_has(run(do_nothing), "SKEIN_SIM_SETUP_INIT");
+    assert_has(run(do_nothing), "`reserved` is not zero");
 }
 
 static void

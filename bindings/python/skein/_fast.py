@@ -16,7 +16,7 @@ from ._message import Message
 ANSWERABLE, ROUTED, FRAMES, VIEWS = 1, 2, 4, 8
 
 _FUNCTIONS = (
-    "send", "reply", "send_lent", "reply_lent", "recv", "free",
+    "send", "reply", "send_lent", "reply_lent", "recv", "release",
     "request_start", "request_wait", "request_end",
 )  # fmt: skip
 

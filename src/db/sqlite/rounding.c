@@ -88,9 +88,10 @@ db_sqlite_rounding_watch(struct sqlite_rounding *rounding, sqlite3 *conn,
                          const struct skein_db_value *params, size_t count)
 {
     for (size_t i = 0; i < count; i++) {
-        if (!db_value_large_uint(&params[i]))
+        uint64_t large = db_value_large_uint(&params[i]);
+        if (large == 0)
             continue;
-        struct watched param = {.rounded = params[i].real, .number = i + 1};
+        struct watched param = {.rounded = (double)large, .number = i + 1};
         memcpy(param.digits, params[i].data, params[i].bytes);
         wire_put_raw(&rounding->watched, &param, sizeof(param));
         set_hooks(conn, rounding);
