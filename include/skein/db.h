@@ -146,6 +146,8 @@ struct skein_db_error {
     char table[SKEIN_DB_NAME_BYTES];
     char column[SKEIN_DB_NAME_BYTES];
     char constraint[SKEIN_DB_NAME_BYTES];
+    /* The text may quote a parameter or a row, so Skein keeps it out of its logs. */
+    bool may_quote_values;
     uint64_t reserved[8];
 };
 
@@ -346,7 +348,7 @@ struct skein_db_pool_options {
     uint64_t lifetime_ns_max; /* close an older connection once it is idle */
     uint64_t connect_ns_max;  /* the timeout of one connection attempt or ping */
     uint64_t check_ns;        /* the interval between pings of an idle connection */
-    const char *setup_sql;    /* a script for each new connection, or NULL */
+    const char *setup_sql;    /* a script for each new or reset session, or NULL */
     struct skein_db_options db;
     uint64_t reserved[8];
 };
@@ -385,14 +387,16 @@ int skein_db_acquire(struct skein_db_pool *pool, struct skein_db **out_db,
 /*
  * skein_db_release - return a connection to its pool, also in a cancelled fiber. An unfinished
  * query is ended and an open transaction is rolled back, even one that was begun with plain SQL. If
- * that fails, the connection is closed. Session settings are not reset. @db may be NULL.
+ * a statement may have changed the session, such as its settings, locks or temporary tables, the
+ * session is reset and gets setup_sql again, or the connection is closed. @db may be NULL.
  */
 void skein_db_release(struct skein_db *db);
 
 /*
  * skein_db_transact - run @fn in a transaction on a pooled connection, and commit unless it returns
  * a negative code. If the failure is retry_safe, it backs off and starts over, up to 10 times, so
- * @fn must have no effects outside the database. @out_error may be NULL.
+ * @fn must have no effects outside the database. The deadline also limits the statements of @fn.
+ * @out_error may be NULL.
  * **Returns** the result of @fn, or an error of skein_db_acquire, skein_db_begin or
  * skein_db_commit.
  */
@@ -431,9 +435,10 @@ struct skein_db_share_options {
  * results, which are buffered. On other databases it changes nothing. @options may be NULL.
  *
  * Each statement is still a transaction of its own, but waits for those before it. Only queries,
- * INSERT, UPDATE, DELETE and MERGE are shared. Other statements, large ones, and those that find
- * every shared connection slow or full get a connection to themselves. Behind a pooler such as
- * PgBouncer, a shared connection carries one statement at a time.
+ * INSERT, UPDATE, DELETE and MERGE are shared. Other statements, large ones, those that may change
+ * the session, and those that find every shared connection slow or full get a connection to
+ * themselves. Behind a pooler such as PgBouncer, a shared connection carries one statement at a
+ * time.
  *
  * At its deadline or a cancellation the call returns at once, and a statement that was sent may
  * still run. The error is then not retry_safe, and for a write it is -SKEIN_EUNKNOWN.

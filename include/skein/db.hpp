@@ -10,58 +10,72 @@
 
 #include "skein/detail/sql_values.hpp"
 
-namespace skein {
+namespace skein
+{
 
-class db_error : public call_error {
-public:
+class db_error : public call_error
+{
+  public:
     explicit db_error(const skein_db_error &source)
         : call_error(source.code, source.text), details_(source)
     {
     }
     // These are "" if the server has not named them.
-    std::string_view sqlstate() const { return details_.state; }
-    std::string_view constraint() const { return skein_db_error_constraint(&details_); }
-    std::string_view table() const { return skein_db_error_table(&details_); }
-    std::string_view column() const { return skein_db_error_column(&details_); }
-    const skein_db_error &details() const { return details_; }
+    std::string_view sqlstate() const
+    {
+        return details_.state;
+    }
+    std::string_view constraint() const
+    {
+        return skein_db_error_constraint(&details_);
+    }
+    std::string_view table() const
+    {
+        return skein_db_error_table(&details_);
+    }
+    std::string_view column() const
+    {
+        return skein_db_error_column(&details_);
+    }
+    const skein_db_error &details() const
+    {
+        return details_;
+    }
 
-    // A server quotes the values that it rejects, or even their whole row. These classes of
-    // SQLSTATE are those of a bad value, a constraint, and the refusal of a trigger or a procedure.
     void write_for_log(char *out_text, size_t bytes) const noexcept override
     {
-        std::string_view kind = sqlstate().substr(0, 2);
-        if (kind != "22" && kind != "23" && kind != "P0" && kind != "45")
+        if (!details_.may_quote_values)
             return call_error::write_for_log(out_text, bytes);
         std::snprintf(out_text, bytes,
                       "rejected values: sqlstate=%s table=%s column=%s constraint=%s",
                       details_.state, table().data(), column().data(), constraint().data());
     }
 
-private:
+  private:
     skein_db_error details_;
 };
 
-// A time as a parameter in SQL's own form, "2026-11-20 21:00:00", in UTC and with microseconds if
-// it has any. That suits MariaDB's DATETIME, and SQLite's CURRENT_TIMESTAMP and datetime().
+// A time as the text "2026-11-20 21:00:00", in UTC and with microseconds if it has any. MariaDB,
+// MySQL and SQLite get a time_point in that form anyway.
 template <class Unit>
-std::string sql_time(std::chrono::time_point<std::chrono::system_clock, Unit> time)
+std::string
+sql_time(std::chrono::time_point<std::chrono::system_clock, Unit> time)
 {
-    if (!detail::has_near_limits<decltype(time)> && detail::is_infinite(time))
-        return detail::format_time(time);
-    std::string text = detail::format_date(time);
-    text[text.find('T')] = ' ';
-    return text.substr(0, std::min(text.find(".000000"), text.find('Z')));
+    return detail::format_sql_time(time);
 }
 
-template <class Time> std::optional<std::string> sql_time(const std::optional<Time> &time)
+template <class Time>
+std::optional<std::string>
+sql_time(const std::optional<Time> &time)
 {
     return time ? std::optional(sql_time(*time)) : std::nullopt;
 }
 
 // The calls that a database and a transaction have in common. Each runs one statement, with `args`
 // as $1, $2 and so on.
-class statements {
-public:
+class statements
+{
+  public:
     // Returns the number of rows that were changed or returned.
     template <class... Args> int64_t exec(const std::string &sql, const Args &...args) const
     {
@@ -102,7 +116,8 @@ public:
     {
         if (std::optional<Row> first = maybe<Row>(sql, args...))
             return std::move(*first);
-        throw db_error({-SKEIN_ENOTFOUND, "", 0, false, "the statement has no row", "", "", "", {}});
+        throw db_error(
+            {-SKEIN_ENOTFOUND, "", 0, false, "the statement has no row", "", "", "", false, {}});
     }
 
     // Streams the rows to fn, which takes a Row or one parameter for each column, and may wait. The
@@ -138,9 +153,14 @@ public:
         return as_json(skein_db_pool_json_row, skein_db_json_row, sql, args...);
     }
 
-protected:
-    statements(skein_db *conn, uint64_t timeout_ns) : conn_(conn), timeout_ns_(timeout_ns) {}
-    uint64_t limit_ns() const { return skein_deadline_in(timeout_ns_); }
+  protected:
+    statements(skein_db *conn, uint64_t timeout_ns) : conn_(conn), timeout_ns_(timeout_ns)
+    {
+    }
+    uint64_t limit_ns() const
+    {
+        return skein_deadline_in(timeout_ns_);
+    }
 
     // `error` is set only by a call on the pool.
     int64_t check(int64_t rc, const skein_db_error &error) const
@@ -154,7 +174,7 @@ protected:
     skein_db *conn_;
     uint64_t timeout_ns_;
 
-private:
+  private:
     skein_db_kind dialect() const
     {
         return pool_ ? skein_db_pool_dialect(pool_) : skein_db_dialect(conn_);
@@ -226,9 +246,13 @@ private:
 };
 
 // An open transaction, which exists while its lambda runs.
-class transaction : public statements, detail::immovable {
-public:
-    skein_db *get() const { return conn_; }
+class transaction : public statements, detail::immovable
+{
+  public:
+    skein_db *get() const
+    {
+        return conn_;
+    }
 
     // Runs fn(transaction &) in a savepoint, and returns its result. An exception undoes only the
     // savepoint, so the transaction can go on if it is caught.
@@ -254,14 +278,17 @@ public:
         }
     }
 
-private:
+  private:
     friend class database;
-    explicit transaction(skein_db *conn) : statements(conn, SKEIN_NEVER) {}
+    explicit transaction(skein_db *conn) : statements(conn, SKEIN_NEVER)
+    {
+    }
 };
 
 // A pool of connections. It belongs to one shard, so make it a member of the shard's state.
-class database : public statements {
-public:
+class database : public statements
+{
+  public:
     // It does not connect yet. A bad URL or option throws std::invalid_argument.
     explicit database(const std::string &url,
                       const skein_db_pool_options &options = SKEIN_DB_POOL_OPTIONS_INIT)
@@ -272,10 +299,16 @@ public:
             throw std::invalid_argument(why);
         pool_ = owned_.get();
     }
-    skein_db_pool *get() const { return pool_; }
+    skein_db_pool *get() const
+    {
+        return pool_;
+    }
 
     // Limits each statement, and each transaction with its retries. The default is 30 s.
-    void set_timeout(uint64_t timeout_ns) { timeout_ns_ = timeout_ns; }
+    void set_timeout(uint64_t timeout_ns)
+    {
+        timeout_ns_ = timeout_ns;
+    }
 
     // skein_db_pool_share, which applies to all calls except each() and transact().
     void share(const skein_db_share_options &options = SKEIN_DB_SHARE_OPTIONS_INIT)
@@ -309,7 +342,7 @@ public:
         }
     }
 
-private:
+  private:
     void run(const std::function<void(transaction &)> &body, uint32_t flags) const
     {
         struct job {

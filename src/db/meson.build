@@ -7,7 +7,8 @@ redis = declare_dependency(link_with: redis_lib, dependencies: [net, resp])
 db_sources = files('number.c', 'url.c', 'sql/call.c', 'sql/connection.c', 'sql/migrate.c',
   'sql/array.c', 'sql/error_names.c', 'sql/json.c', 'sql/pool_calls.c',
   'sql/migrate_lock.c', 'sql/migrate_session.c', 'sql/pool.c', 'sql/query.c', 'sql/text.c',
-  'sql/listener.c', 'sql/span.c', 'sql/transaction.c', 'sql/value.c')
+  'sql/listener.c', 'sql/span.c', 'sql/transaction.c', 'sql/value.c', 'sql/md5.c',
+  'sql/migrate_settings.c', 'sql/pool_login.c', 'sql/session.c')
 db_args = []
 db_deps = []
 db_drivers = []
@@ -19,7 +20,7 @@ foreach name, driver : {
         'shared_call.c', 'shared_conn.c', 'values.c', 'zone.c']],
     'mysql': ['libmariadb',
       ['connect.c', 'delimiter.c', 'driver.c', 'error_names.c', 'placeholders.c', 'server.c',
-        'tls.c', 'values.c']],
+        'shapes.c', 'tls.c', 'values.c']],
     'sqlite': ['sqlite3', ['driver.c', 'error_names.c', 'rounding.c', 'simulated.c']],
   }
   client = libs[driver[0]]

@@ -11,7 +11,8 @@
 #define EXPECT(...) expect((__VA_ARGS__) ? "" : #__VA_ARGS__, "", __LINE__)
 #define SAME(...) expect(__VA_ARGS__, __LINE__)
 
-namespace {
+namespace
+{
 
 using namespace std::chrono;
 using skein::to_json;
@@ -63,16 +64,22 @@ std::string site, settings;
 std::optional<skein::database> db;
 skein_db_kind kind;
 
-void expect(const std::string &got, const std::string &wanted, int line)
+void
+expect(const std::string &got, const std::string &wanted, int line)
 {
     if (got != wanted && ++failure_count < 10)
         std::printf("line %d: %s\n    got %s\n wanted %s\n", line, settings.c_str(), got.c_str(),
                     wanted.c_str());
 }
 
-bool has(const std::string &text, const char *part) { return text.find(part) != text.npos; }
+bool
+has(const std::string &text, const char *part)
+{
+    return text.find(part) != text.npos;
+}
 
-std::string outcome(const std::function<std::string()> &fn)
+std::string
+outcome(const std::function<std::string()> &fn)
 {
     try {
         return fn();
@@ -81,24 +88,32 @@ std::string outcome(const std::function<std::string()> &fn)
     }
 }
 
-template <class T> std::string reread(const char *text)
+template <class T>
+std::string
+reread(const char *text)
 {
     return outcome([&] { return to_json(skein::from_json<T>(text)); });
 }
 
-template <class T> std::string selected(const std::string &what)
+template <class T>
+std::string
+selected(const std::string &what)
 {
     return outcome([&] { return to_json(db->one<T>("SELECT " + what)); });
 }
 
 // ---- values ----
 
-template <class T> T pick(std::initializer_list<T> extremes, T ordinary)
+template <class T>
+T
+pick(std::initializer_list<T> extremes, T ordinary)
 {
     return generator() % 2 ? ordinary : extremes.begin()[generator() % extremes.size()];
 }
 
-template <class T> T any_real()
+template <class T>
+T
+any_real()
 {
     using limits = std::numeric_limits<T>;
     T value = NAN;
@@ -112,14 +127,20 @@ template <class T> T any_real()
                    value);
 }
 
-far_time at(const std::string &text) { return skein::from_json<far_time>('"' + text + '"'); }
+far_time
+at(const std::string &text)
+{
+    return skein::from_json<far_time>('"' + text + '"');
+}
 
-far_time ordinary_time()
+far_time
+ordinary_time()
 {
     return at("1850-01-01") + microseconds(generator() % 7'000'000'000'000'000);
 }
 
-far_time any_time()
+far_time
+any_time()
 {
     // Berlin's clocks show 02:30 at both of the times in October.
     return pick({far_time::max(), far_time::min(), at("9999-12-31T23:59:59.999999-05:00"),
@@ -129,7 +150,8 @@ far_time any_time()
                 ordinary_time());
 }
 
-blob any_blob()
+blob
+any_blob()
 {
     blob bytes(generator() % 9);
     for (std::byte &byte : bytes)
@@ -137,7 +159,8 @@ blob any_blob()
     return bytes;
 }
 
-record any_record()
+record
+any_record()
 {
     std::string words =
         pick<std::string>({"", "NULL", "007", "\"\\,{}'\n\x01", "Grüße 🧶"}, "tea");
@@ -163,26 +186,22 @@ record any_record()
 
 // ---- the service ----
 
-int store(skein_http_exchange *x)
+int
+store(skein_http_exchange *x)
 {
     auto in = skein::body<record>(x);
     db->exec("DELETE FROM records");
-    auto insert = [&](const auto &near) {
-        db->exec("INSERT INTO records VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, "
-                 "$13, $14, $15)",
-                 in.flag, in.whole, in.big, in.single, in.wide, in.words, in.money, near, in.far,
-                 in.bytes, in.singles, in.times, in.blobs, in.doc, in.raw);
-    };
-    if (kind == SKEIN_DB_MYSQL)
-        insert(skein::sql_time(in.near));
-    else
-        insert(in.near);
+    db->exec("INSERT INTO records VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, "
+             "$14, $15)",
+             in.flag, in.whole, in.big, in.single, in.wide, in.words, in.money, in.near, in.far,
+             in.bytes, in.singles, in.times, in.blobs, in.doc, in.raw);
     return skein::reply(x, 200,
                         db->one<record>("SELECT * FROM records WHERE single = $1", in.single));
 }
 
 // Returns the status and the body.
-std::string post(const char *path, const std::string &sent)
+std::string
+post(const char *path, const std::string &sent)
 {
     skein::http_client client;
     skein::http_exchange x;
@@ -202,7 +221,8 @@ std::string post(const char *path, const std::string &sent)
     return std::to_string(skein_http_status(x.get())) + " " + text;
 }
 
-void connect(const std::string &url, const std::string &setup)
+void
+connect(const std::string &url, const std::string &setup)
 {
     skein_db_pool_options options = SKEIN_DB_POOL_OPTIONS_INIT;
     settings = setup;
@@ -216,7 +236,8 @@ void connect(const std::string &url, const std::string &setup)
 
 // ---- cases ----
 
-void json_keeps_its_digits()
+void
+json_keeps_its_digits()
 {
     for (const char *bad : {R"({"a":1,"b":{},"\u0061":2})", R"([{"b":{"a":1,"a":1}}])",
                             R"("\u0000")", R"("\ud83e")", "01", ""})
@@ -250,7 +271,8 @@ void json_keeps_its_digits()
          R"({"a":1e+20})");
 }
 
-void columns_of_other_types()
+void
+columns_of_other_types()
 {
     SAME(selected<uint64_t>("100.00"), "100");
     EXPECT(has(selected<uint64_t>("100.01 AS price"), "\"price\" is not an integer"));
@@ -263,11 +285,20 @@ void columns_of_other_types()
         EXPECT(has(selected<std::string>("amount FROM prices WHERE amount = 19.99"), "\"19.99"));
     auto made = db->maybe<far_time>("SELECT made FROM prices");
     EXPECT(db->exec("SELECT 1 FROM prices WHERE made = $1", skein::sql_time(made)) == 1);
+    EXPECT(db->exec("SELECT 1 FROM prices WHERE made = $1", made) == 1);
+    EXPECT(db->exec("SELECT 1 FROM prices WHERE made < $1", *made - std::chrono::seconds(1)) == 0);
+    EXPECT(db->exec("SELECT 1 FROM prices WHERE made < $1", *made + std::chrono::microseconds(1)) ==
+           1);
+    if (kind == SKEIN_DB_SQLITE) { // as 0.9.0 wrote a time
+        SAME(selected<far_time>("'2026-11-20T21:00:00.000000Z'"),
+             selected<far_time>("'2026-11-20 21:00:00'"));
+    }
     if (kind == SKEIN_DB_POSTGRES)
         SAME(db->one<std::string>("SELECT $1::numeric", 98765432109876.53), "98765432109876.53");
 }
 
-void sqlite_rounds_no_integer()
+void
+sqlite_rounds_no_integer()
 {
     for (const char *sql :
          {"INSERT INTO prices (amount) VALUES ($1) RETURNING *", "UPDATE prices SET amount = $1"}) {
@@ -278,7 +309,8 @@ void sqlite_rounds_no_integer()
     SAME(selected<float>("max(amount) FROM prices"), "19.99");
 }
 
-void servers_compute_exactly()
+void
+servers_compute_exactly()
 {
     SAME(to_json(db->one<uint64_t>("SELECT 18446744073709551615 - $1", UINT64_MAX - 1)), "1");
     SAME(db->one<std::string>("SELECT 12345678901234567.01 + CAST($1 AS DECIMAL(19, 2))", "19.99"),
@@ -292,7 +324,8 @@ void servers_compute_exactly()
          R"("word":"9223372036854775808"})");
 }
 
-void servers_put_bytes_in_json()
+void
+servers_put_bytes_in_json()
 {
     const char *sql = kind == SKEIN_DB_MYSQL ? "SELECT JSON_ARRAY(TO_BASE64($1))"
                                              : "SELECT json_build_array(encode($1, 'base64'))";
@@ -303,7 +336,8 @@ void servers_put_bytes_in_json()
     EXPECT(has(selected<std::vector<blob>>("'[\"00\"]'"), "must be bytes in base64"));
 }
 
-void records_come_back(int count)
+void
+records_come_back(int count)
 {
     for (int i = 0; i < count; i++) {
         std::string sent = to_json(any_record());
@@ -318,7 +352,8 @@ void records_come_back(int count)
     }
 }
 
-void postgres_varies(const std::string &url)
+void
+postgres_varies(const std::string &url)
 {
     for (std::string style :
          {"ISO, DMY", "SQL, MDY", "SQL, DMY", "German, MDY", "Postgres, YMD", "Postgres, DMY"}) {
@@ -338,7 +373,8 @@ void postgres_varies(const std::string &url)
     SAME(post("/store", to_json(any_record())).substr(0, 3), "503");
 }
 
-void run_cases(const std::string &url)
+void
+run_cases(const std::string &url)
 {
     skein::router router;
     router.route("POST", "/store", store);
@@ -383,7 +419,8 @@ void run_cases(const std::string &url)
 
 } // namespace
 
-int main(int argc, char **argv)
+int
+main(int argc, char **argv)
 {
     const char *seed = std::getenv("SEED");
     generator.seed(seed ? std::strtoull(seed, nullptr, 10) : 1);

@@ -18,6 +18,8 @@ struct setting {
     unsigned port; /* the first of 250 free ones */
     char **args;   /* further arguments */
     bool has_certificates;
+    /* The variants that run.sh describes. */
+    bool uses_tls, is_foreign, is_quick;
 };
 extern struct setting setting;
 /* Printed with a failed check, if it is not NULL. */

@@ -196,6 +196,10 @@ main(int argc, char **argv)
     setting = (struct setting){argv[0],  argv[1],
                                argv[2],  (unsigned)strtoul(argv[3], NULL, 10),
                                argv + 4, access(text("%s/ca.pem", argv[2]), R_OK) == 0};
+    const char *variants = getenv("DB_VARIANTS");
+    setting.uses_tls = variants && strstr(variants, "tls");
+    setting.is_foreign = variants && strstr(variants, "foreign");
+    setting.is_quick = variants && strstr(variants, "quick");
     if (skein_runtime_run(&options, run, NULL, &result, why) == 0)
         return result;
     fprintf(stderr, "%s\n", why);

@@ -4,13 +4,14 @@
 
 #include <signal.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 #define POOLER_OFFSET 10
 
 enum skein_db_kind kind;
 char url[512];
 const char *endless_sql;
-bool pooled;
+bool pooled, is_oracle;
 static struct skein_child *server, *pooler;
 
 struct skein_db *
@@ -82,9 +83,16 @@ scheme(void)
 }
 
 const char *
+login_at(const char *login, const char *hosts)
+{
+    return text("%s://%s@%s/app", scheme(), login, hosts);
+}
+
+const char *
 url_at(const char *hosts)
 {
-    return text("%s://app:p%%40ss%%2Fword@%s/app?sslmode=disable", scheme(), hosts);
+    return text("%s?sslmode=%s", login_at("app:p%40ss%2Fword", hosts),
+                setting.uses_tls ? "require" : "disable");
 }
 
 struct skein_db *
@@ -121,7 +129,10 @@ struct skein_child *
 start_other_server(unsigned port)
 {
     const char *folder = text("%s/other", setting.folder);
+    static const char *const files[] = {"server.pem", "server.key"};
     OK(mkdir(folder, 0700));
+    for (size_t i = 0; setting.uses_tls && i < BASE_COUNT_OF(files); i++)
+        OK(link(text("%s/%s", setting.folder, files[i]), text("%s/%s", folder, files[i])));
     return start_server_in(folder, port);
 }
 
@@ -155,6 +166,21 @@ restart_server(void)
     start_server();
 }
 
+static void
+test_everything(void)
+{
+    test_statements();
+    test_streams();
+    test_failures();
+    test_pools();
+    test_json();
+    test_sharing();
+    test_sharing_random();
+    test_migrations();
+    test_verdicts();
+    test_failovers();
+}
+
 void
 test_sql(void)
 {
@@ -169,18 +195,16 @@ test_sql(void)
         snprintf(url, sizeof(url), "%s",
                  url_at(text("127.0.0.1:%u", setting.port + (pooled ? POOLER_OFFSET : 0))));
         endless_sql = kind == SKEIN_DB_POSTGRES ? "SELECT pg_sleep(3600)" : "SELECT SLEEP(3600)";
+        is_oracle = kind == SKEIN_DB_MYSQL && getenv("DB_BIN");
+        /* There, a query that only sleeps takes an interruption for a result. */
+        if (is_oracle)
+            endless_sql = "SELECT 1 FROM (SELECT 1 UNION SELECT 2) two WHERE SLEEP(3600) = 0";
         start_server();
     }
-    test_statements();
-    test_streams();
-    test_failures();
-    test_pools();
-    test_json();
-    test_sharing();
-    test_sharing_random();
-    test_migrations();
-    test_verdicts();
-    test_failovers();
+    if (!setting.is_quick)
+        test_everything();
+    test_sessions();
+    test_servers();
     stop_process(&pooler, SIGKILL);
     stop_server();
 }

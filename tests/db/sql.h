@@ -11,6 +11,8 @@ extern enum skein_db_kind kind;
 extern char url[512];
 /* Whether `url` leads through PgBouncer in transaction mode, where no session state lasts. */
 extern bool pooled;
+/* Whether the server of the kind SKEIN_DB_MYSQL is Oracle's, and not MariaDB. */
+extern bool is_oracle;
 /* A statement that runs until it is cancelled. */
 extern const char *endless_sql;
 
@@ -31,6 +33,8 @@ void restart_server(void);
 pid_t server_pid(void);
 /* url_at - the URL of the server at @hosts, such as "127.0.0.1:5432". */
 const char *url_at(const char *hosts);
+/* login_at - like url_at, with another @login of the form user:password, and no sslmode. */
+const char *login_at(const char *login, const char *hosts);
 /* connect_to - waits until the server is up. */
 struct skein_db *connect_to(const char *address);
 /* connect_admin - as a superuser, to the server on @port. */
@@ -51,5 +55,7 @@ void test_sharing_random(void);
 void test_migrations(void);
 void test_verdicts(void);
 void test_failovers(void);
+void test_sessions(void);
+void test_servers(void);
 
 #endif

@@ -217,7 +217,7 @@ errors_name_the_constraint(void)
     static const char value[] = "'a'' for key ''secret'";
     struct skein_db *db = fresh_table();
     run_sql(db,
-            text("DROP TABLE IF EXISTS named; CREATE TABLE named (word VARCHAR(900) NOT NULL, "
+            text("DROP TABLE IF EXISTS named; CREATE TABLE named (word VARCHAR(700) NOT NULL, "
                  "size INT, owner BIGINT, CONSTRAINT one_word UNIQUE (word), CONSTRAINT positive "
                  "CHECK (size > 0), CONSTRAINT owned FOREIGN KEY (owner) REFERENCES t (id)); "
                  "INSERT INTO named VALUES (%s, 1, NULL)",

@@ -222,7 +222,8 @@ failed_procedure_leaves_no_transaction(void)
     struct skein_db *other = fresh_table();
     struct skein_db_pool *pool = open_pool(1);
     for (size_t i = 0; i < 2 * BASE_COUNT_OF(bodies); i++) {
-        run_sql(other, text("CREATE OR REPLACE PROCEDURE halfway() BEGIN %s; INSERT INTO t VALUES "
+        run_sql(other, text("DROP PROCEDURE IF EXISTS halfway; CREATE PROCEDURE halfway() BEGIN "
+                            "%s; INSERT INTO t VALUES "
                             "(100, 0); SIGNAL SQLSTATE '45000'; END",
                             bodies[i / 2]));
         struct skein_db *db = acquire(pool);

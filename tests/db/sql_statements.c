@@ -198,13 +198,18 @@ peak_kib(void)
 static void
 million_rows(void)
 {
-    static const char *const queries[] = {
-        [SKEIN_DB_POSTGRES] = "SELECT generate_series(1, 1000000), " PADDING,
-        [SKEIN_DB_MYSQL] = "SELECT seq, " PADDING " FROM seq_1_to_1000000",
-        [SKEIN_DB_SQLITE] = "WITH RECURSIVE r(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM r "
-                            "LIMIT 1000000) SELECT i, " PADDING " FROM r"};
+    const char *queries[] = {[SKEIN_DB_POSTGRES] = "SELECT generate_series(1, 1000000), " PADDING,
+                             [SKEIN_DB_MYSQL] = "SELECT seq, " PADDING " FROM seq_1_to_1000000",
+                             [SKEIN_DB_SQLITE] =
+                                 "WITH RECURSIVE r(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM r "
+                                 "LIMIT 1000000) SELECT i, " PADDING " FROM r"};
     struct skein_db *db = connect_db();
     struct skein_db_row row;
+    if (is_oracle) {
+        run_sql(db, "SET cte_max_recursion_depth = 1000000");
+        queries[kind] = "WITH RECURSIVE r(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM r WHERE i < "
+                        "1000000) SELECT i, " PADDING " FROM r";
+    }
     long before_kib = peak_kib();
     int64_t count = 0;
     int rc = skein_db_query(db, queries[kind], NULL, 0, patient());
@@ -290,6 +295,11 @@ columns_follow_the_schema(void)
         run_sql(other, changes[i][0]);
         /* MariaDB describes the columns only in the first result after a change. */
         for (int round = 0; round < 2; round++) {
+            if (is_oracle) { /* it has no RETURNING */
+                run_sql(db, "DELETE FROM sums; INSERT INTO sums (credit) VALUES (2)");
+                expect_columns(db, "SELECT * FROM sums", changes[i][1]);
+                continue;
+            }
             expect_columns(db, "INSERT INTO sums (credit) VALUES (2) RETURNING *", changes[i][1]);
             expect_columns(db, "SELECT * FROM sums", changes[i][1]);
             expect_columns(db, "DELETE FROM sums RETURNING *", changes[i][1]);

@@ -49,7 +49,7 @@ copy_refusals(void)
     EQUAL(insert(db, 5), 1);
     EQUAL(skein_db_copy_in(db, IN, produce, &(struct rows){0, 200000}, patient()), -SKEIN_EEXIST);
     EQUAL(skein_db_copy_in(db, IN " (FORMAT csv)", produce, &rows, patient()), -SKEIN_EREFUSED);
-    MUST(strstr(skein_db_last_error(db)->text, "line 1"));
+    MUST(strstr(skein_db_last_error(db)->text, setting.is_foreign ? "(COPY t, " : "line 1"));
     EQUAL(skein_db_copy_in(db, IN, produce, &(struct rows){6, 20000, -EIO}, patient()), -EIO);
     EQUAL(number(db, "SELECT count(*) FROM t"), 1);
     disconnect_db(db);

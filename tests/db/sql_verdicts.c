@@ -226,7 +226,7 @@ require_replica(bool required)
 static void
 replica_is_absent(void)
 {
-    if (kind == SKEIN_DB_SQLITE)
+    if (kind == SKEIN_DB_SQLITE || is_oracle) /* which needs a plug-in for that */
         return;
     admin = connect_admin(setting.port);
     struct skein_db *db = fresh_table();
@@ -252,6 +252,8 @@ static void
 rows_of_a_write_are_dropped(void)
 {
     enum { ROW_COUNT = 600 };
+    if (is_oracle) /* it has no RETURNING */
+        return;
     struct skein_db *db = fresh_table();
     OK(skein_db_begin(db, 0, patient()));
     for (int i = 0; i < ROW_COUNT; i++)

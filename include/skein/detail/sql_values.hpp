@@ -12,7 +12,8 @@
 #include "skein/json.hpp"
 #include "skein/skein.hpp"
 
-namespace skein::detail {
+namespace skein::detail
+{
 
 template <class T>
 inline constexpr bool is_blob =
@@ -37,10 +38,27 @@ template <class T> struct item_of<std::vector<T>> {
 
 // ---- parameters ----
 
+// The form that MariaDB's DATETIME takes, and that sorts rightly among the texts of SQLite's
+// CURRENT_TIMESTAMP and datetime(). They have no infinity, so a limit is a date if they can hold
+// it.
+template <class Time>
+std::string
+format_sql_time(Time time)
+{
+    if (!has_near_limits<Time> && is_infinite(time))
+        return format_time(time);
+    std::string text = format_date(time);
+    text[text.find('T')] = ' ';
+    return text.substr(0, std::min(text.find(".000000"), text.find('Z')));
+}
+
 // Holds the text that parameters are converted to. All other bytes are borrowed.
-class sql_texts {
-public:
-    explicit sql_texts(skein_db_kind dialect) : dialect_(dialect) {}
+class sql_texts
+{
+  public:
+    explicit sql_texts(skein_db_kind dialect) : dialect_(dialect)
+    {
+    }
 
     template <class T> skein_db_value convert(const T &value)
     {
@@ -63,11 +81,8 @@ public:
         } else if constexpr (is_text<T>) {
             return is_null_text(value) ? skein_db_null() : borrow(value);
         } else if constexpr (is_time<T>) {
-            // Only PostgreSQL has an infinity, so the others get a limit's date if they can hold
-            // it.
-            if (dialect_ != SKEIN_DB_POSTGRES && has_near_limits<T>)
-                return keep(format_date(value));
-            return keep(format_time(value, dialect_ == SKEIN_DB_POSTGRES));
+            return keep(dialect_ == SKEIN_DB_POSTGRES ? format_time(value, true)
+                                                      : format_sql_time(value));
         } else if constexpr (is_blob<T>) {
             return skein_db_blob(value.data(), value.size());
         } else if constexpr (std::is_same_v<T, raw_json>) {
@@ -87,12 +102,15 @@ public:
         }
     }
 
-private:
+  private:
     static skein_db_value borrow(std::string_view text)
     {
         return skein_db_text_bytes(text.data(), text.size());
     }
-    skein_db_value keep(std::string text) { return borrow(kept_.emplace_front(std::move(text))); }
+    skein_db_value keep(std::string text)
+    {
+        return borrow(kept_.emplace_front(std::move(text)));
+    }
 
     skein_db_kind dialect_;
     std::forward_list<std::string> kept_;
@@ -111,14 +129,17 @@ template <class... Args> struct sql_params : immovable {
 // ---- columns ----
 
 // A row does not fit the program's type, which is the program's mistake. The text has no values.
-[[noreturn]] inline void refuse_column(const char *name, const std::string &problem)
+[[noreturn]] inline void
+refuse_column(const char *name, const std::string &problem)
 {
     throw std::logic_error(std::string("the column \"") + name + "\" " + problem);
 }
 
 template <class T> void read_column(const skein_db_value &in, const char *name, T &out_value);
 
-template <class T> bool read_array(std::string text, const char *name, T &out_items)
+template <class T>
+bool
+read_array(std::string text, const char *name, T &out_items)
 {
     skein_db_array array;
     skein_db_value in;
@@ -139,7 +160,9 @@ template <class T> bool read_array(std::string text, const char *name, T &out_it
 }
 
 // Returns false if the value is of the wrong kind or out of range.
-template <class T> bool read_bytes(std::string_view in, const char *name, T &out_value)
+template <class T>
+bool
+read_bytes(std::string_view in, const char *name, T &out_value)
 {
     (void)name;
     if constexpr (is_blob<T>) {
@@ -161,7 +184,9 @@ template <class T> bool read_bytes(std::string_view in, const char *name, T &out
     return true;
 }
 
-template <class T> bool read_number(const skein_db_value &in, T &out_value)
+template <class T>
+bool
+read_number(const skein_db_value &in, T &out_value)
 {
     if constexpr (std::is_floating_point_v<T>) {
         // A cast would round a second time, and turn what is too large into infinity.
@@ -180,7 +205,9 @@ template <class T> bool read_number(const skein_db_value &in, T &out_value)
     }
 }
 
-template <class T> void read_column(const skein_db_value &in, const char *name, T &out_value)
+template <class T>
+void
+read_column(const skein_db_value &in, const char *name, T &out_value)
 {
     if constexpr (is_optional<T>) {
         out_value = in.type == SKEIN_DB_NULL ? T() : T(std::in_place);
@@ -205,7 +232,8 @@ template <class T> void read_column(const skein_db_value &in, const char *name, 
 // ---- rows ----
 
 // Ignores case and underscores, so that created_at is createdAt.
-inline bool is_same_name(const char *a, const char *b)
+inline bool
+is_same_name(const char *a, const char *b)
 {
     auto lower = [](char c) { return c >= 'A' && c <= 'Z' ? c - 'A' + 'a' : c; };
     for (;; a++, b++) {
@@ -216,7 +244,8 @@ inline bool is_same_name(const char *a, const char *b)
     }
 }
 
-inline size_t find_column(const skein_db_row &row, const char *name)
+inline size_t
+find_column(const skein_db_row &row, const char *name)
 {
     size_t found = row.count;
     for (size_t i = 0; i < row.count; i++) {
@@ -231,7 +260,8 @@ inline size_t find_column(const skein_db_row &row, const char *name)
     return found;
 }
 
-inline void require_columns(const skein_db_row &row, size_t count)
+inline void
+require_columns(const skein_db_row &row, size_t count)
 {
     if (row.count != count)
         throw std::logic_error("the result has " + std::to_string(row.count) + " columns, but " +
@@ -239,9 +269,12 @@ inline void require_columns(const skein_db_row &row, size_t count)
 }
 
 // Reads the rows of one result: a struct by name, a tuple in order, or else a single column.
-template <class T> class row_reader {
-public:
-    explicit row_reader(skein_db_kind dialect) : dialect_(dialect) {}
+template <class T> class row_reader
+{
+  public:
+    explicit row_reader(skein_db_kind dialect) : dialect_(dialect)
+    {
+    }
 
     T operator()(const skein_db_row &row)
     {
@@ -264,7 +297,7 @@ public:
         return value;
     }
 
-private:
+  private:
     template <class Part>
     void read_value(const skein_db_value &in, const char *name, Part &out_part)
     {

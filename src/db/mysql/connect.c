@@ -5,6 +5,8 @@
 #include <fcntl.h>
 #include <mysqld_error.h>
 #include <pthread.h>
+#include <stdio.h>
+#include <stdlib.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
@@ -15,15 +17,54 @@
 /* The library runs its non-blocking calls on a stack of its own, including OpenSSL's handshake. */
 #define LIBRARY_STACK_BYTES ((size_t)256 << 10)
 
-static int
-code_of(const struct skein_db *db, unsigned number, const char *text)
+/* The numbers of Oracle's MySQL that Connector/C does not name. MariaDB has the first few too, but
+ * uses those from 4000 on for other errors. */
+enum {
+    MYSQL_QUERY_TIMEOUT = 3024,
+    MYSQL_OFFLINE_MODE = 3032,
+    MYSQL_USER_LOCK_DEADLOCK = 3058,
+    MYSQL_GROUP_CONFLICT = 3101,
+    MYSQL_ACCOUNT_LOCKED = 3118,
+    MYSQL_SESSION_KILLED = 3169,
+    MYSQL_LOCK_NOWAIT = 3572,
+    MYSQL_ACCOUNT_BLOCKED = 3955,
+    MYSQL_IDLE_TIMEOUT = 4031,
+    MARIADB_ACCOUNT_LOCKED = 4151,
+};
+
+/* Whether a TLS handshake has failed because the connection ended. The library has one number for
+ * all failures of TLS, and ends the text of a system's error with errno in parentheses. */
+static bool
+is_lost_in_handshake(const char *text)
 {
+    const char *number = strrchr(text, '(');
+    long cause = number ? strtol(number + 1, NULL, 10) : 0;
+    return strstr(text, "unexpected eof") || cause == ECONNRESET || cause == EPIPE ||
+           cause == ETIMEDOUT || cause == ENOTCONN || cause == EAGAIN || cause == EINPROGRESS;
+}
+
+static int
+code_of(const struct mariadb *my, unsigned number, const char *text)
+{
+    const struct skein_db *db = &my->base;
     switch (number) {
+    case MYSQL_IDLE_TIMEOUT:
+        return my->is_oracle ? -SKEIN_ECLOSED : -SKEIN_EREFUSED;
+    case ER_MUST_CHANGE_PASSWORD:
+    case ER_MUST_CHANGE_PASSWORD_LOGIN:
+    case MYSQL_ACCOUNT_LOCKED:
+    case MYSQL_ACCOUNT_BLOCKED:
+    case MARIADB_ACCOUNT_LOCKED:
+        return my->cancellable ? -SKEIN_EREFUSED : -SKEIN_EIDENTITY;
     case ER_DUP_ENTRY:
     case ER_DUP_ENTRY_WITH_KEY_NAME:
         return -SKEIN_EEXIST;
     case ER_LOCK_DEADLOCK:
     case ER_LOCK_WAIT_TIMEOUT:
+    case MYSQL_LOCK_NOWAIT:
+    case MYSQL_USER_LOCK_DEADLOCK:
+    case MYSQL_GROUP_CONFLICT:
+    case MYSQL_OFFLINE_MODE:
     case ER_CHECKREAD:
     case ER_CON_COUNT_ERROR:
     case ER_TOO_MANY_USER_CONNECTIONS:
@@ -34,16 +75,18 @@ code_of(const struct skein_db *db, unsigned number, const char *text)
     case ER_FILSORT_ABORT:
         return db->interruption ? db->interruption : -SKEIN_EREFUSED;
     case ER_STATEMENT_TIMEOUT:
+    case MYSQL_QUERY_TIMEOUT:
         return -SKEIN_ETIMEDOUT;
     case ER_ACCESS_DENIED_ERROR:
     case ER_ACCESS_DENIED_NO_PASSWORD_ERROR:
         return db->socket < 0 ? -SKEIN_EIDENTITY : -SKEIN_EREFUSED;
     case CR_SSL_CONNECTION_ERROR:
-        return db->socket < 0 ? -SKEIN_EIDENTITY : -SKEIN_ECLOSED;
+        return db->socket < 0 && !is_lost_in_handshake(text) ? -SKEIN_EIDENTITY : -SKEIN_ECLOSED;
     case CR_OUT_OF_MEMORY:
         return -SKEIN_ENOMEM;
     case ER_SERVER_SHUTDOWN:
     case ER_CONNECTION_KILLED:
+    case MYSQL_SESSION_KILLED:
     case ER_NET_PACKET_TOO_LARGE:
     case ER_ERROR_DURING_COMMIT: /* a storage engine may have committed despite the error */
         return -SKEIN_ECLOSED;
@@ -60,7 +103,7 @@ int
 db_mysql_fail(struct mariadb *my, unsigned number, const char *state, const char *text)
 {
     struct skein_db *db = &my->base;
-    int code = db->broken ? -SKEIN_ECLOSED : code_of(db, number, text);
+    int code = db->broken ? -SKEIN_ECLOSED : code_of(my, number, text);
     if (code == -SKEIN_ECLOSED || code == -SKEIN_ENOMEM)
         db_break(db);
     /*
@@ -71,6 +114,16 @@ db_mysql_fail(struct mariadb *my, unsigned number, const char *state, const char
         db->exposed = false;
         code = -SKEIN_EREFUSED;
     }
+    /* The library has given up in the middle of the result, and would do so again. */
+    if (strstr(text, "unsupported field type") && code == -SKEIN_ECLOSED) {
+        text = "Connector/C cannot read the type of a column, so the connection was closed; select "
+               "a VECTOR as VECTOR_TO_STRING(x)";
+        db->exposed = db->exposed && my->write;
+        code = -SKEIN_EREFUSED;
+    }
+    /* The server sent this before the statement arrived. */
+    if (number == MYSQL_IDLE_TIMEOUT && my->is_oracle)
+        db->exposed = false;
     /*
      * After these errors, the statement may succeed once the cache has been emptied, which also
      * frees its share of the server's max_prepared_stmt_count. Allow that only if nothing can have
@@ -83,7 +136,7 @@ db_mysql_fail(struct mariadb *my, unsigned number, const char *state, const char
                     (number == ER_UNKNOWN_COM_ERROR && strstr(text, "WSREP")) ||
                     (number == ER_OPTION_PREVENTS_STATEMENT && strstr(text, "read-only"));
     db_fail_server(db, code, state, (int)number, text);
-    db_mysql_set_names(&db->error, number, text);
+    db_mysql_set_names(&db->error, my->is_oracle, number, text);
     return code;
 }
 
@@ -162,6 +215,8 @@ connect_step(void *arg)
     const struct db_url *url = attempt->url;
     size_t index = attempt->my->host_index;
     MYSQL *conn = attempt->my->conn;
+    db_mysql_clear_tls_errors();
+    errno = 0; /* the library reports a stale value as the cause of a failed handshake */
     if (attempt->events)
         return mysql_real_connect_cont(&attempt->result, conn, attempt->events);
     const char *counted = db_url_param(url, "row_count");
@@ -200,6 +255,21 @@ abort_attempt(struct attempt *attempt)
     }
 }
 
+/* If the server refuses before TLS has begun, as when it has too many connections, the library
+ * reports an error of its own, and has the server's number only in the text. */
+static int
+fail_login(struct mariadb *my)
+{
+    static const char lead[] = "cannot be verified: ";
+    const char *text = mysql_error(my->conn), *inner = strstr(text, lead);
+    unsigned number = mysql_errno(my->conn);
+    if (inner && number >= CR_MIN_ERROR && number <= CR_MAX_ERROR) {
+        text = inner + strlen(lead);
+        number = (unsigned)strtoul(text, NULL, 10);
+    }
+    return db_mysql_fail(my, number, mysql_sqlstate(my->conn), text);
+}
+
 static int
 log_in(struct attempt *attempt)
 {
@@ -218,10 +288,19 @@ log_in(struct attempt *attempt)
     } while (rc == 0 && attempt->events);
     if (rc == 0 && !attempt->result && my->refusal)
         return db_fail(&my->base, -SKEIN_EIDENTITY, "%s", my->refusal);
-    if (rc == 0 && !attempt->result)
-        return db_mysql_fail(my, mysql_errno(my->conn), mysql_sqlstate(my->conn),
-                             mysql_error(my->conn));
-    return rc;
+    return rc == 0 && !attempt->result ? fail_login(my) : rc;
+}
+
+/* In UTC, a TIMESTAMP means the same as a time that Skein sends. The names of an error can be found
+ * only in its English message. Some servers fall back to their own character set at a reset. */
+int
+db_mysql_set_up(struct mariadb *my)
+{
+    char sql[128];
+    int bytes = snprintf(sql, sizeof(sql), "SET %stime_zone = '+00:00', autocommit = 1%s",
+                         my->cancellable ? "NAMES utf8mb4, " : "",
+                         my->is_translated ? ", lc_messages = 'en_US'" : "");
+    return db_mysql_run(my, sql, (size_t)bytes, NULL, NULL);
 }
 
 /* A Galera node that is cut off from its cluster accepts logins, and does not call itself
@@ -250,15 +329,21 @@ connect_host(struct mariadb *my, const struct db_url *url)
     db->socket = fcntl(mysql_get_socket(my->conn), F_DUPFD_CLOEXEC, 0);
     if (db->socket < 0)
         return -errno;
+    /* The library has made the socket blocking again. Its plain reads and writes pass MSG_DONTWAIT,
+     * but those of OpenSSL would block the shard. */
+    if (fcntl(db->socket, F_SETFL, fcntl(db->socket, F_GETFL) | O_NONBLOCK) < 0)
+        return -errno;
+    my->is_oracle = !mariadb_connection(my->conn);
+    my->tls = mysql_get_ssl_cipher(my->conn) != NULL;
     /* Check that TLS is in use, because without certificate verification the library silently falls
      * back to plain text. */
-    if (my->tls && !mysql_get_ssl_cipher(my->conn))
+    if (my->requires_tls && !my->tls)
         return db_fail(db, -SKEIN_EIDENTITY, "sslmode asks for TLS, but the server has none");
     const char *target = db_url_param(url, "target_session_attrs");
     bool read_only = false;
-    rc = db->driver->in_transaction(db) ? db->driver->script(db, "SET autocommit = 1") : 0;
-    if (rc == 0)
-        rc = db_mysql_identify(my, &read_only);
+    rc = db_mysql_identify(my, &read_only);
+    if (rc == 0 && !my->kills)
+        rc = db_mysql_set_up(my);
     if (rc < 0 || my->kills || !target || strcmp(target, "read-write") != 0)
         return rc;
     if (read_only)
@@ -271,7 +356,8 @@ connect_host(struct mariadb *my, const struct db_url *url)
  * caller should try the next host.
  */
 static int
-try_host(struct mariadb *my, const struct db_url *url, int64_t timeout_s)
+try_host(struct mariadb *my, const struct db_url *url, int64_t timeout_s,
+         struct skein_db_error *refusal)
 {
     struct skein_db *db = &my->base;
     uint64_t deadline_ns = db->deadline_ns;
@@ -280,7 +366,8 @@ try_host(struct mariadb *my, const struct db_url *url, int64_t timeout_s)
     int rc = connect_host(my, url);
     if (rc < 0 && db->interruption)
         rc = db->interruption;
-    if (left_count == 1 || (rc != -SKEIN_ECLOSED && rc != -SKEIN_EBUSY && rc != -SKEIN_ETIMEDOUT))
+    db_keep_refusal(db, rc, refusal);
+    if (left_count == 1 || !db_tries_next_host(rc))
         return rc;
     db_break(db);
     db_mysql_disconnect(my);
@@ -296,9 +383,14 @@ db_mysql_connect(struct skein_db *db)
     struct mariadb *my = mariadb_of(db);
     struct db_url url;
     int64_t timeout_s = 0;
+    struct skein_db_error refusal = {0};
     int rc = read_url(db, &url, &timeout_s);
-    while (rc >= 0 && (rc = try_host(my, &url, timeout_s)) > 0)
+    while (rc >= 0 && (rc = try_host(my, &url, timeout_s, &refusal)) > 0)
         my->host_index++;
+    if (db_tries_next_host(rc) && refusal.code && !db->interruption) {
+        db->error = refusal;
+        rc = refusal.code;
+    }
     db_url_deinit(&url);
     my->cancellable = rc == 0 && !my->kills;
     return rc;

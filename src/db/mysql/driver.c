@@ -25,8 +25,10 @@
 static void
 guard(const struct mariadb *my, struct quiet *quiet)
 {
-    if (my->tls)
-        quiet_begin(quiet);
+    if (!my->tls)
+        return;
+    db_mysql_clear_tls_errors();
+    quiet_begin(quiet);
 }
 
 /*
@@ -165,20 +167,75 @@ ends_at_semicolon(struct skein_db *db, const char *sql, const char *end)
 }
 
 /*
- * Returns whether @sql was interrupted but may still report success. That happens with a DO
- * statement, which ignores all errors in its expressions, including the interruption. It also
- * happens with a query that calls one of the functions below, which return early instead of
- * failing. A query with INTO is exempt, because its caller can read what the function returned.
+ * Returns whether @sql may report success although it was interrupted. A DO statement ignores all
+ * errors in its expressions, and the functions below return early instead of failing.
  */
 static bool
 hides_interruption(struct skein_db *db, const char *sql)
 {
-    if (!db->interruption)
-        return false;
     if (db_text_begins(db, sql, "DO"))
         return true;
-    return db_text_is_query(db, sql) && !db_text_has(db, sql, "INTO") &&
-           db_text_has(db, sql, "GET_LOCK MASTER_GTID_WAIT MASTER_POS_WAIT BENCHMARK");
+    if (!db_text_begins(db, sql, "SELECT WITH SET INSERT UPDATE DELETE REPLACE"))
+        return false;
+    /* This runs for each write, so it looks for a part of the names before it parses. */
+    if (!strcasestr(sql, "_LOCK") && !strcasestr(sql, "SLEEP") && !strcasestr(sql, "WAIT") &&
+        !strcasestr(sql, "BENCHMARK"))
+        return false;
+    return db_text_has(db, sql,
+                       "GET_LOCK SLEEP BENCHMARK MASTER_GTID_WAIT MASTER_POS_WAIT SOURCE_POS_WAIT "
+                       "WAIT_FOR_EXECUTED_GTID_SET");
+}
+
+static int
+run_own(struct mariadb *my, const char *sql)
+{
+    return db_mysql_run(my, sql, strlen(sql), NULL, NULL);
+}
+
+/* Does what must precede the statement @sql. Unless it fails, it is paired with end_statement. */
+static int
+begin_statement(struct mariadb *my, const char *sql)
+{
+    struct skein_db *db = &my->base;
+    if (in_transaction(db)) {
+        if (db->depth == 0 || !db_text_begins(db, sql, "START BEGIN") ||
+            db_text_has(db, sql, "ATOMIC"))
+            return 0;
+        return db_fail(db, -SKEIN_EINVALID,
+                       "the statement would commit the open transaction; nest transactions with "
+                       "skein_db_begin");
+    }
+    /* A write that hides its interruption would commit with the function's early result, so it gets
+     * a transaction that can still be rolled back. That would end a LOCK TABLES. */
+    if (my->in_script || my->locks_tables ||
+        !db_text_begins(db, sql, "INSERT UPDATE DELETE REPLACE") || !hides_interruption(db, sql))
+        return 0;
+    int rc = run_own(my, "START TRANSACTION");
+    my->is_wrapped = rc == 0;
+    return rc;
+}
+
+/* **Returns** the result of the statement @sql, for which the server has reported @rc. */
+static int
+end_statement(struct mariadb *my, const char *sql, int rc)
+{
+    struct skein_db *db = &my->base;
+    bool is_cut_short = rc == 0 && db->interruption && hides_interruption(db, sql);
+    if (!my->is_wrapped && is_cut_short && !in_transaction(db) &&
+        db_text_begins(db, sql, "INSERT UPDATE DELETE REPLACE"))
+        return db_fail(db, -SKEIN_EUNKNOWN, "the statement was interrupted, but has committed");
+    if (!my->is_wrapped)
+        return is_cut_short ? db->interruption : rc;
+    my->is_wrapped = false;
+    if (rc == 0 && !is_cut_short)
+        return run_own(my, "COMMIT AND NO CHAIN NO RELEASE");
+    if (is_cut_short)
+        rc = db_mysql_fail(my, ER_QUERY_INTERRUPTED, "70100", "the statement was interrupted");
+    struct skein_db_error cause = db->error;
+    if (!db->broken && run_own(my, "ROLLBACK AND NO CHAIN NO RELEASE") < 0)
+        db_break(db);
+    db->error = cause;
+    return rc;
 }
 
 /*
@@ -189,7 +246,9 @@ hides_interruption(struct skein_db *db, const char *sql)
 static void
 note_session_change(struct skein_db *db, const char *sql)
 {
-    db->locks_tables |= db_text_begins(db, sql, "LOCK FLUSH");
+    struct mariadb *my = mariadb_of(db);
+    if (db_text_begins(db, sql, "LOCK FLUSH UNLOCK"))
+        my->locks_tables = !db_text_begins(db, sql, "UNLOCK");
     if (db_text_begins(db, sql, "USE") ||
         (db_text_begins(db, sql, "SET") &&
          db_text_has(db, sql, "SQL_MODE NAMES CHARSET CHARACTER COLLATION_CONNECTION") &&
@@ -216,9 +275,11 @@ run_statements(struct skein_db *db, const char *sql)
             rest = end = sql + strlen(sql);
         for (const char *at = sql; at < end; at = db_text_end(db, at))
             note_session_change(db, at);
-        int rc = db_mysql_run(my, sql, (size_t)(end - sql), NULL, NULL);
+        int rc = begin_statement(my, sql);
+        if (rc == 0)
+            rc = end_statement(my, sql, db_mysql_run(my, sql, (size_t)(end - sql), NULL, NULL));
         my->in_script = false;
-        if (rc < 0 || (!*rest && !hides_interruption(db, sql)))
+        if (rc < 0 || !*rest)
             return rc;
         rc = db->interruption ? db->interruption : db_due(db);
         if (rc < 0)
@@ -264,8 +325,14 @@ prepare(struct skein_db *db, struct db_statement *base)
     mem_free(sql);
     if (rc < 0)
         return rc;
+    /* Oracle's MySQL cannot prepare these, none of which has rows. */
+    statement->is_text = failed && mysql_stmt_errno(statement->stmt) == ER_UNSUPPORTED_PS &&
+                         base->param_count == 0 &&
+                         db_text_begins(db, base->sql,
+                                        "LOCK UNLOCK START BEGIN SAVEPOINT RELEASE ROLLBACK USE "
+                                        "CREATE ALTER DROP SIGNAL PREPARE DEALLOCATE");
     if (failed)
-        return fail_statement(my, statement->stmt);
+        return statement->is_text ? 0 : fail_statement(my, statement->stmt);
     if (mysql_stmt_param_count(statement->stmt) != statement->placeholder_count)
         return db_fail(db, -SKEIN_EINVALID, "the server found %lu parameters instead of %zu",
                        mysql_stmt_param_count(statement->stmt), statement->placeholder_count);
@@ -284,17 +351,32 @@ unprepare(struct skein_db *db, struct db_statement *base)
     else if (statement->stmt)
         mysql_stmt_close(statement->stmt);
     mem_free(statement->numbers);
+    mem_free(statement->shapes);
+}
+
+/* Gives the statement's parameters the types that they would have on a new connection. */
+static int
+prepare_again(struct skein_db *db, struct mariadb_statement *statement)
+{
+    uint8_t *shapes = statement->shapes;
+    statement->shapes = NULL;
+    unprepare(db, &statement->base);
+    *statement = (struct mariadb_statement){.base = statement->base, .shapes = shapes};
+    statement->base.param_count = 0;
+    int rc = prepare(db, &statement->base);
+    statement->base.outdated |= rc < 0;
+    if (rc == 0)
+        rc = db->interruption;
+    if (rc < 0)
+        db->exposed = false;
+    return rc;
 }
 
 static int
-start(struct skein_db *db, struct db_statement *base, const struct skein_db_value *params)
+execute(struct mariadb *my, struct db_statement *base, const struct skein_db_value *params)
 {
-    struct mariadb *my = mariadb_of(db);
+    struct skein_db *db = &my->base;
     MYSQL_STMT *stmt = statement_of(base)->stmt;
-    int rc = check_packet(my, db_mysql_execute_bytes(statement_of(base), params));
-    if (rc < 0)
-        return rc;
-    note_session_change(db, base->sql);
     MYSQL_BIND *binds = db_mysql_bind_params(statement_of(base), params);
     my->write = db_text_begins(db, base->sql, "SELECT WITH") ? NULL : base;
     int failed = mysql_stmt_bind_param(stmt, binds) != 0;
@@ -314,12 +396,29 @@ start(struct skein_db *db, struct db_statement *base, const struct skein_db_valu
     return 0;
 }
 
-/* A stored procedure's results are read as one sequence of rows. */
 static int
-fetch(struct skein_db *db)
+start(struct skein_db *db, struct db_statement *base, const struct skein_db_value *params)
 {
     struct mariadb *my = mariadb_of(db);
-    MYSQL_STMT *stmt = statement_of(db->running)->stmt;
+    struct mariadb_statement *statement = statement_of(base);
+    int rc = check_packet(my, db_mysql_execute_bytes(statement, params));
+    if (rc == 0 && my->is_oracle && base->param_count && db_mysql_note_shapes(statement, params))
+        rc = prepare_again(db, statement);
+    if (rc == 0)
+        rc = begin_statement(my, base->sql);
+    if (rc < 0)
+        return rc;
+    note_session_change(db, base->sql);
+    my->write = NULL;
+    rc = statement->is_text ? run_own(my, base->sql) : execute(my, base, params);
+    return rc < 0 ? end_statement(my, base->sql, rc) : 0;
+}
+
+/* A stored procedure's results are read as one sequence of rows. */
+static int
+fetch_row(struct mariadb *my, MYSQL_STMT *stmt)
+{
+    struct skein_db *db = &my->base;
     for (;;) {
         int status = MYSQL_NO_DATA;
         if (my->column_count)
@@ -329,11 +428,33 @@ fetch(struct skein_db *db)
         if (status != MYSQL_NO_DATA)
             return fail_statement(my, stmt);
         if (!mysql_stmt_more_results(stmt))
-            return hides_interruption(db, db->running->sql) ? db->interruption : 0;
+            return 0;
         CALL(my, mysql_stmt_next_result, &status, stmt);
         if (status != 0 || !db_mysql_bind_columns(my, stmt))
             return fail_statement(my, stmt);
     }
+}
+
+static int
+fetch(struct skein_db *db)
+{
+    const struct mariadb_statement *statement = statement_of(db->running);
+    int rc = statement->is_text ? 0 : fetch_row(mariadb_of(db), statement->stmt);
+    return rc > 0 ? rc : end_statement(mariadb_of(db), statement->base.sql, rc);
+}
+
+/* The server drops the prepared statements too. */
+static int
+reset_session(struct skein_db *db)
+{
+    struct mariadb *my = mariadb_of(db);
+    int failed;
+    db_forget_statements(db);
+    CALL(my, mysql_reset_connection, &failed, my->conn);
+    if (failed)
+        return fail_connection(my);
+    my->locks_tables = false;
+    return my->has_init_connect ? -SKEIN_ECLOSED : db_mysql_set_up(my);
 }
 
 void
@@ -377,6 +498,7 @@ const struct db_driver db_mysql_driver = {
     .escapes = escapes,
     .commits_wait = db_mysql_commits_wait,
     .keeps_changes = db_mysql_keeps_changes,
+    .reset_session = reset_session,
     .refresh_status = db_mysql_refresh_status,
     .begin_sql = {"START TRANSACTION", "START TRANSACTION READ ONLY",
                   "SET TRANSACTION ISOLATION LEVEL SERIALIZABLE; START TRANSACTION",

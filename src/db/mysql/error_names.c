@@ -9,12 +9,19 @@
 enum { MYSQL_CHECK_VIOLATED = 3819 };
 
 void
-db_mysql_set_names(struct skein_db_error *error, unsigned number, const char *text)
+db_mysql_set_names(struct skein_db_error *error, bool is_oracle, unsigned number, const char *text)
 {
     struct db_name table = {0}, column = {0}, constraint = {0};
+    const char *dot;
     switch (number) {
     case ER_DUP_ENTRY:
         constraint = db_name_between(text, " for key '", "'");
+        /* Oracle's MySQL writes table.key. */
+        dot = is_oracle && constraint.data ? memchr(constraint.data, '.', constraint.bytes) : NULL;
+        if (dot) {
+            table = (struct db_name){constraint.data, (size_t)(dot - constraint.data)};
+            constraint = (struct db_name){dot + 1, constraint.bytes - table.bytes - 1};
+        }
         break;
     case ER_ROW_IS_REFERENCED_2:
     case ER_NO_REFERENCED_ROW_2:

@@ -22,6 +22,7 @@ struct mariadb_column {
      * of a table.
      */
     bool is_bits, is_computed;
+    unsigned long bit_count; /* on Oracle's MySQL, the width of a BIT; otherwise 0 */
 };
 
 #define MARIADB_IDENTITY_BYTES 400
@@ -29,7 +30,15 @@ struct mariadb_column {
 struct mariadb {
     struct skein_db base;
     MYSQL *conn;
-    bool tls;
+    bool tls;          /* in use; while connecting, it may come to be */
+    bool requires_tls; /* otherwise the server may decline it */
+    bool is_oracle;    /* the server is Oracle's MySQL */
+    /* The server runs init_connect for each login, and not for a reset. */
+    bool has_init_connect;
+    bool is_translated; /* its messages are not in English by default */
+    bool locks_tables;  /* a LOCK TABLES may be in force */
+    /* The driver has begun a transaction around the running statement. */
+    bool is_wrapped;
     /*
      * Whether the running statement can be cancelled. It is false while connecting or closing, and
      * on a connection that was opened to send a KILL.
@@ -55,6 +64,8 @@ struct mariadb {
 struct mariadb_statement {
     struct db_statement base;
     MYSQL_STMT *stmt;
+    bool is_text;      /* the server cannot prepare it, so each run sends the text */
+    uint8_t *shapes;   /* on Oracle's MySQL, those of the parameters so far (shapes.c); or NULL */
     uint32_t *numbers; /* for each ? that the server sees, the index of its parameter */
     size_t placeholder_count;
 };
@@ -70,10 +81,13 @@ mariadb_of(struct skein_db *db)
  * db_mysql_set_names - extract the table, column and constraint names from the server's message
  * @text, and store them in @error.
  */
-void db_mysql_set_names(struct skein_db_error *error, unsigned number, const char *text);
+void db_mysql_set_names(struct skein_db_error *error, bool is_oracle, unsigned number,
+                        const char *text);
 
 /* connect.c */
 int db_mysql_connect(struct skein_db *db);
+/* db_mysql_set_up - give a new or reset session the settings that the driver relies on. */
+int db_mysql_set_up(struct mariadb *my) SKEIN_MUST_CHECK;
 /* db_mysql_fail - record an error of the library or the server. */
 int db_mysql_fail(struct mariadb *my, unsigned number, const char *state, const char *text);
 
@@ -81,6 +95,13 @@ int db_mysql_fail(struct mariadb *my, unsigned number, const char *state, const 
 /* db_mysql_set_tls - apply the URL's TLS parameters to a connection to @host, which may be NULL. */
 int db_mysql_set_tls(struct mariadb *my, const struct db_url *url,
                      const char *host) SKEIN_MUST_CHECK;
+/* db_mysql_clear_tls_errors - call this before the library uses TLS on the current thread. */
+void db_mysql_clear_tls_errors(void);
+
+/* shapes.c */
+/* db_mysql_note_shapes - record the shapes of @params. **Returns** whether the server may have
+ * retyped a parameter for an earlier call, so that @statement must be prepared again. */
+bool db_mysql_note_shapes(struct mariadb_statement *statement, const struct skein_db_value *params);
 
 /* driver.c */
 typedef void db_mysql_row_fn(void *arg, MYSQL_ROW row, unsigned count);

@@ -4,6 +4,7 @@
 
 #include "db/mysql/internal.h"
 #include "db/number.h"
+#include "skein/sync.h"
 
 /* A balancer may lead the sender of a KILL to each of the other servers first. */
 #define KILL_ATTEMPT_COUNT 16
@@ -30,10 +31,12 @@ static void
 take_description(void *arg, MYSQL_ROW row, unsigned count)
 {
     const struct description *description = arg;
-    if (count < 3 || !row[0])
+    if (count < 5 || !row[0])
         return;
     snprintf(description->my->identity, MARIADB_IDENTITY_BYTES, "%s", row[0]);
     *description->read_only = is_on(row[1]);
+    description->my->has_init_connect = is_on(row[3]);
+    description->my->is_translated = is_on(row[4]);
     if (row[2])
         (void)db_parse_int(row[2], strlen(row[2]), &description->my->packet_bytes_max);
 }
@@ -47,36 +50,108 @@ db_mysql_identify(struct mariadb *my, bool *out_read_only)
     my->packet_bytes_max = 0;
     int rc = ask(my,
                  "SELECT CONCAT_WS(' ', SUBSTRING(UUID(), 20), @@server_id, @@port, @@hostname), "
-                 "@@read_only, GREATEST(@@max_allowed_packet, @@net_buffer_length)",
+                 "@@read_only, GREATEST(@@max_allowed_packet, @@net_buffer_length), "
+                 "LENGTH(@@init_connect), @@lc_messages NOT LIKE 'en%'",
                  take_description, &(struct description){my, out_read_only});
     return rc == -SKEIN_EREFUSED ? 0 : rc;
 }
 
-/* Connection ids are unique only within one run of one server, so KILL is sent to no other. A text
- * of several statements stops for certain only with its connection. */
+/* A connection for the KILLs of all fibers that cancel on one server at the same time. A stalled
+ * server makes many deadlines pass at once, and a login with TLS costs tens of milliseconds. */
+struct killer {
+    struct killer *next;
+    char *url;
+    char identity[MARIADB_IDENTITY_BYTES];
+    struct skein_mutex turn;
+    unsigned user_count;
+    struct skein_db *db; /* NULL: not connected */
+};
+
+static _Thread_local struct killer *killers;
+
+static struct killer *
+acquire_killer(const struct mariadb *my)
+{
+    struct killer *killer = killers;
+    while (killer &&
+           (strcmp(killer->url, my->base.url) != 0 || strcmp(killer->identity, my->identity) != 0))
+        killer = killer->next;
+    if (!killer) {
+        killer = mem_zalloc(sizeof(*killer));
+        killer->url = mem_strdup(my->base.url);
+        memcpy(killer->identity, my->identity, sizeof(killer->identity));
+        skein_mutex_init(&killer->turn);
+        killer->next = killers;
+        killers = killer;
+    }
+    killer->user_count++;
+    return killer;
+}
+
+static void
+release_killer(struct killer *killer)
+{
+    if (--killer->user_count > 0)
+        return;
+    struct killer **at = &killers;
+    while (*at != killer)
+        at = &(*at)->next;
+    *at = killer->next;
+    skein_db_close(killer->db);
+    mem_free(killer->url);
+    mem_free(killer);
+}
+
+/* Connection ids are unique only within one run of one server, so KILL is sent to no other. */
+static int
+connect_killer(struct killer *killer, const struct mariadb *my)
+{
+    const struct skein_db *db = &my->base;
+    for (int i = 0; i < KILL_ATTEMPT_COUNT; i++) {
+        struct skein_db *other = db_create(db->driver, mem_strdup(db->url), &db->options);
+        mariadb_of(other)->kills = true;
+        mariadb_of(other)->host_index = my->host_index;
+        int rc = db_connect(other, NULL, db->deadline_ns);
+        if (rc < 0)
+            return rc;
+        if (strcmp(mariadb_of(other)->identity, my->identity) == 0) {
+            killer->db = other;
+            return 0;
+        }
+        skein_db_close(other);
+    }
+    return -SKEIN_ENOTFOUND;
+}
+
+static int
+send_kill(struct killer *killer, const struct mariadb *my)
+{
+    char sql[48];
+    /* A text of several statements stops for certain only with its connection. */
+    snprintf(sql, sizeof(sql), "KILL %s %lu", my->in_script ? "CONNECTION" : "QUERY",
+             mysql_thread_id(my->conn));
+    if (killer->db && killer->db->broken) {
+        skein_db_close(killer->db);
+        killer->db = NULL;
+    }
+    int rc = killer->db ? 0 : connect_killer(killer, my);
+    return rc < 0 ? rc : skein_db_script(killer->db, sql, my->base.deadline_ns);
+}
+
 int
 db_mysql_cancel(struct skein_db *db)
 {
     const struct mariadb *my = mariadb_of(db);
-    char sql[48];
     if (!my->cancellable || !my->identity[0])
         return -SKEIN_ETIMEDOUT;
-    snprintf(sql, sizeof(sql), "KILL %s %lu", my->in_script ? "CONNECTION" : "QUERY",
-             mysql_thread_id(my->conn));
-    for (int i = 0; i < KILL_ATTEMPT_COUNT; i++) {
-        struct skein_db *killer = db_create(db->driver, mem_strdup(db->url), &db->options);
-        mariadb_of(killer)->kills = true;
-        mariadb_of(killer)->host_index = my->host_index;
-        int rc = db_connect(killer, NULL, db->deadline_ns);
-        if (rc < 0)
-            return rc;
-        bool same = strcmp(mariadb_of(killer)->identity, my->identity) == 0;
-        rc = same ? skein_db_script(killer, sql, db->deadline_ns) : 0;
-        skein_db_close(killer);
-        if (same)
-            return rc;
+    struct killer *killer = acquire_killer(my);
+    int rc = skein_mutex_lock(&killer->turn, db->deadline_ns);
+    if (rc == 0) {
+        rc = send_kill(killer, my);
+        skein_mutex_unlock(&killer->turn);
     }
-    return -SKEIN_ENOTFOUND;
+    release_killer(killer);
+    return rc;
 }
 
 static void

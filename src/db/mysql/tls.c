@@ -5,6 +5,7 @@
  * replaces the check. The check runs before the password is used.
  */
 #include <dlfcn.h>
+#include <pthread.h>
 #include <stdlib.h>
 
 #include "db/mysql/internal.h"
@@ -43,6 +44,25 @@ find_openssl(struct openssl *out)
     *(void **)&out->check_ip = dlsym(RTLD_DEFAULT, "X509_check_ip_asc");
     return library && strncmp(library, "OpenSSL", 7) == 0 && out->verify_result &&
            out->peer_certificate && out->check_host && out->check_ip;
+}
+
+static void (*clear_errors)(void);
+
+static void
+find_clear_errors(void)
+{
+    *(void **)&clear_errors = dlsym(RTLD_DEFAULT, "ERR_clear_error");
+}
+
+/* OpenSSL has one queue of errors for each thread, and the library never empties it. The error of a
+ * lost connection would make the thread's other connections take a wait for a failure. */
+void
+db_mysql_clear_tls_errors(void)
+{
+    static pthread_once_t once = PTHREAD_ONCE_INIT;
+    pthread_once(&once, find_clear_errors);
+    if (clear_errors)
+        clear_errors();
 }
 
 static const char *
@@ -106,12 +126,14 @@ db_mysql_set_tls(struct mariadb *my, const struct db_url *url, const char *host)
     const char *mode = db_url_param(url, "sslmode"), *ca = db_url_param(url, "sslrootcert");
     const char *cert = db_url_param(url, "sslcert"), *key = db_url_param(url, "sslkey");
     if (!mode)
-        mode = ca || cert || key ? "verify-full" : "disable";
+        mode = ca || cert || key ? "verify-full" : "prefer";
     const my_bool yes = 1, verifies = strcmp(mode, "verify-full") == 0 ? 1 : 0;
-    my->tls = verifies || strcmp(mode, "require") == 0;
-    if (!my->tls && strcmp(mode, "disable") != 0)
+    bool prefers = strcmp(mode, "prefer") == 0;
+    my->requires_tls = verifies || strcmp(mode, "require") == 0;
+    my->tls = my->requires_tls || (prefers && host); /* a Unix socket is private anyway */
+    if (!my->requires_tls && !prefers && strcmp(mode, "disable") != 0)
         return db_fail(&my->base, -SKEIN_EINVALID,
-                       "sslmode must be disable, require or verify-full");
+                       "sslmode must be disable, prefer, require or verify-full");
     if (ca && !verifies)
         return db_fail(&my->base, -SKEIN_EINVALID, "sslrootcert needs sslmode=verify-full");
     mysql_options(my->conn, MYSQL_OPT_SSL_VERIFY_SERVER_CERT, &verifies);

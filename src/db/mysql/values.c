@@ -132,7 +132,8 @@ db_mysql_bind_columns(struct mariadb *my, MYSQL_STMT *stmt)
         column->type = type_of(&fields[i]);
         column->is_unsigned = fields[i].flags & UNSIGNED_FLAG;
         column->is_bits = fields[i].type == MYSQL_TYPE_BIT;
-        column->is_computed = fields[i].flags & BINARY_FLAG;
+        column->is_computed = my->is_oracle ? !fields[i].table[0] : fields[i].flags & BINARY_FLAG;
+        column->bit_count = my->is_oracle ? fields[i].length : 0;
         column->capacity = BUFFER_BYTES_MIN;
         column->buffer = mem_alloc(BUFFER_BYTES_MIN + 1);
         *bind = (MYSQL_BIND){.buffer_type = MYSQL_TYPE_STRING,
@@ -167,13 +168,16 @@ fetch_truncated(struct mariadb *my, MYSQL_STMT *stmt, size_t index)
 /*
  * Converts a BIT value to a number. The server sends big-endian bytes for a table's column, and
  * decimal digits for an expression. A window function is flagged as an expression but sends bytes,
- * so the content is checked for digits too.
+ * so the content is checked for digits too. Oracle's MySQL sends bytes for most expressions, so
+ * there the digits must also be impossible as the column's bytes.
  */
 static struct skein_db_value
 value_of_bits(struct mariadb_column *column)
 {
     column->buffer[column->bytes] = 0;
     bool decimal = column->is_computed && strspn(column->buffer, "0123456789") == column->bytes;
+    if (decimal && column->bit_count && column->bytes == (column->bit_count + 7) / 8)
+        decimal = (uint8_t)column->buffer[0] >> ((column->bit_count - 1) % 8 + 1) != 0;
     uint64_t bits = 0;
     for (size_t i = 0; i < column->bytes; i++) {
         uint8_t byte = (uint8_t)column->buffer[i];

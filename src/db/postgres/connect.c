@@ -27,8 +27,9 @@ on_notice(void *arg, const PGresult *notice)
 struct attempt {
     struct postgres *pg;
     struct postgres_hosts hosts;
-    bool stalled;      /* the current host has used up its time */
-    char current[512]; /* its name, address and port */
+    struct skein_db_error refusal; /* see db_keep_refusal */
+    bool stalled;                  /* the current host has used up its time, or has failed */
+    char current[512];             /* its name, address and port */
     uint64_t host_deadline_ns;
 };
 
@@ -99,26 +100,45 @@ check_url(struct skein_db *db)
     return -SKEIN_EINVALID;
 }
 
+/* Finds the SQLSTATE of the last host that has sent an error, as in "FATAL:  28P01: ...". The
+ * severity before it is in the server's language. */
+static void
+find_state(const char *text, char out_state[6])
+{
+    out_state[0] = 0;
+    for (const char *at = text; (at = strstr(at, ":  ")); at++)
+        if (strspn(at + 3, "0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZ") == 5 && at[8] == ':')
+            snprintf(out_state, 6, "%.5s", at + 3);
+}
+
+static int
+code_of_failure(PGconn *conn, const char *state, const char *text)
+{
+    if (strncmp(state, "28", 2) == 0 || PQconnectionNeedsPassword(conn))
+        return -SKEIN_EIDENTITY;
+    if (strncmp(state, "53", 2) == 0 || strncmp(state, "57", 2) == 0)
+        return -SKEIN_EBUSY;
+    /* libpq's own errors have no state, and PgBouncer has one state for all of its errors. */
+    if (state[0] && strcmp(state, "08P01") != 0)
+        return -SKEIN_EREFUSED;
+    if (strstr(text, "certificate") || strstr(text, "SSL was required") ||
+        strstr(text, "authentication failed"))
+        return -SKEIN_EIDENTITY;
+    if (strstr(text, "no more connections allowed"))
+        return -SKEIN_EBUSY;
+    if (state[0])
+        return -SKEIN_EREFUSED;
+    return strncmp(text, "invalid ", 8) == 0 ? -SKEIN_EINVALID : -SKEIN_ECLOSED;
+}
+
 static int
 explain_failure(struct postgres *pg)
 {
     struct skein_db *db = &pg->base;
-    const char *text = PQerrorMessage(pg->conn), *fatal = strstr(text, "FATAL:  ");
-    char state[6] = "";
-    if (fatal && strlen(fatal) > 13 && fatal[13] == ':')
-        memcpy(state, fatal + 8, 5);
-    int code = -SKEIN_ECLOSED;
-    if (strncmp(state, "28", 2) == 0 || PQconnectionNeedsPassword(pg->conn) ||
-        strstr(text, "certificate") || strstr(text, "SSL was required") ||
-        strstr(text, "authentication failed"))
-        code = -SKEIN_EIDENTITY;
-    else if (strncmp(state, "53", 2) == 0 || strncmp(state, "57", 2) == 0 ||
-             strstr(text, "no more connections allowed")) /* PgBouncer has one state for all */
-        code = -SKEIN_EBUSY;
-    else if (state[0])
-        code = -SKEIN_EREFUSED;
-    else if (strncmp(text, "invalid ", 8) == 0)
-        code = -SKEIN_EINVALID;
+    const char *text = PQerrorMessage(pg->conn);
+    char state[6];
+    find_state(text, state);
+    int code = code_of_failure(pg->conn, state, text);
     db_fail_server(db, code, state, 0, text);
     char *source_location = strstr(db->error.text, " LOCATION:");
     if (source_location)
@@ -150,6 +170,21 @@ wait_for_host(struct attempt *attempt, uint32_t what)
     return attempt->stalled ? 0 : rc;
 }
 
+/* libpq gives up at a host that takes the connection and then closes or refuses it, as one does
+ * that has too many. **Returns** 0 if there is another host to try. */
+static int
+leave_failed_host(struct attempt *attempt)
+{
+    int64_t timeout_s;
+    int rc = explain_failure(attempt->pg);
+    if (!db_tries_next_host(rc) || postgres_hosts_read(attempt->pg->conn, &timeout_s) <= 1)
+        return rc;
+    db_keep_refusal(&attempt->pg->base, rc, &attempt->refusal);
+    attempt->stalled = true;
+    attempt->current[0] = 0;
+    return 0;
+}
+
 static int
 log_in(struct attempt *attempt)
 {
@@ -158,9 +193,9 @@ log_in(struct attempt *attempt)
             work_until(connect_step, NULL, attempt, &rc, attempt->pg->base.deadline_ns);
         if (status < 0 || status == PGRES_POLLING_OK)
             return status < 0 ? (int)status : 0;
-        if (status == PGRES_POLLING_FAILED)
-            return explain_failure(attempt->pg);
-        if (rc == 0)
+        if (rc == 0 && status == PGRES_POLLING_FAILED)
+            rc = leave_failed_host(attempt);
+        else if (rc == 0)
             rc = wait_for_host(attempt,
                                status == PGRES_POLLING_READING ? SKEIN_READABLE : SKEIN_WRITABLE);
         if (rc < 0)
@@ -177,9 +212,15 @@ postgres_connect(struct skein_db *db)
     if (rc == 0)
         rc = log_in(&attempt);
     postgres_hosts_deinit(&attempt.hosts);
+    if (db_tries_next_host(rc) && attempt.refusal.code) {
+        db->error = attempt.refusal;
+        return db->error.code;
+    }
     if (rc < 0)
         return rc;
     db->error.code = 0;
+    const char *encoding = PQparameterStatus(pg->conn, "client_encoding");
+    snprintf(pg->encoding, sizeof(pg->encoding), "%s", encoding ? encoding : "");
     db->socket = PQsocket(pg->conn);
     pg->name_prefix = skein_random();
     if (PQsslInUse(pg->conn))

@@ -65,7 +65,9 @@ note_outdated(struct skein_db *db, const PGresult *result, const char *state)
                      strcmp(field(result, PG_DIAG_SOURCE_FUNCTION), "RevalidateCachedQuery") == 0;
     db->stale = !field(result, PG_DIAG_CONTEXT)[0] &&
                 (strcmp(state, "26000") == 0 || replanned || (reused && mistyped));
-    if (reused && strncmp(state, "22", 2) == 0)
+    /* The last two are what a type says to binary input that was meant for a bytea. */
+    if (reused && (strncmp(state, "22", 2) == 0 || strcmp(state, "08P01") == 0 ||
+                   strcmp(state, "XX000") == 0))
         db->running->outdated = true;
 }
 
@@ -444,6 +446,19 @@ script(struct skein_db *db, const char *sql)
     return rc < 0 ? rc : run_script(postgres_of(db), sql);
 }
 
+/* This is DISCARD ALL, except that it keeps the prepared statements and their plans. */
+static int
+reset_session(struct skein_db *db)
+{
+    struct postgres *pg = postgres_of(db);
+    int rc = run_script(pg, "SET SESSION AUTHORIZATION DEFAULT; RESET ROLE; RESET ALL; CLOSE ALL; "
+                            "UNLISTEN *; SELECT pg_catalog.pg_advisory_unlock_all(); "
+                            "DISCARD TEMP; DISCARD SEQUENCES");
+    /* A pooler applies our login's settings with SET, so the reset has undone those too. */
+    const char *encoding = PQparameterStatus(pg->conn, "client_encoding");
+    return rc == 0 && strcmp(pg->encoding, encoding ? encoding : "") != 0 ? -SKEIN_ECLOSED : rc;
+}
+
 void
 postgres_describe(struct postgres_statement *statement, const PGresult *result)
 {
@@ -473,6 +488,9 @@ postgres_send_prepare(struct postgres *pg, struct postgres_statement *statement)
     if (!pg->base.shares_sessions)
         snprintf(statement->name, sizeof(statement->name), "skein_%" PRIx64 "_%" PRIu64,
                  pg->name_prefix, ++pg->prepared_count);
+    statement->is_query = db_text_is_query(&pg->base, statement->base.sql);
+    if (strchr(statement->base.sql, '\''))
+        statement->literal_settings = postgres_literal_settings(pg);
     return PQsendPrepare(pg->conn, statement->name, statement->base.sql, 0, NULL) &&
            PQsendDescribePrepared(pg->conn, statement->name);
 }
@@ -510,7 +528,12 @@ static int
 check_params(struct postgres *pg, struct db_statement *base, const struct skein_db_value *params)
 {
     int rc = postgres_resolve_domains(pg, postgres_statement_of(base), params);
-    return rc < 0 ? rc : postgres_check(pg, postgres_statement_of(base), params);
+    if (rc < 0)
+        return rc;
+    rc = postgres_check(pg, postgres_statement_of(base), params);
+    if (rc < 0)
+        pg->base.exposed = false;
+    return rc;
 }
 
 static int
@@ -607,6 +630,8 @@ pipeline(struct skein_db *db, struct db_statement **statements, struct skein_db_
         if (rc < 0)
             return rc;
     }
+    for (size_t i = 0; i < count; i++)
+        postgres_statement_of(statements[i])->run_count++;
     if (!PQenterPipelineMode(pg->conn))
         return postgres_lose(pg);
     ssize_t sent_count = send_steps(pg, statements, steps, count);
@@ -659,6 +684,7 @@ const struct db_driver db_postgres_driver = {
     .cancel = postgres_cancel,
     .escapes = escapes,
     .commits_wait = commits_wait,
+    .reset_session = reset_session,
     .copy = postgres_copy,
     .read_notifications = read_notifications,
     .share_open = postgres_share_open,

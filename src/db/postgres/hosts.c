@@ -59,9 +59,12 @@ postgres_hosts_read(PGconn *conn, int64_t *out_timeout_s)
     const char *timeout = value_of(walk.options, "connect_timeout");
     if (!timeout || !db_parse_int(timeout, strlen(timeout), out_timeout_s))
         *out_timeout_s = 0;
+    /* libpq does not tell in which order it has shuffled the hosts, so any may still be left. */
+    const char *order = value_of(walk.options, "load_balance_hosts");
+    bool is_shuffled = order && strcmp(order, "random") == 0;
     size_t count = 0;
     while (next_host(&walk))
-        count += count > 0 || is_current(&walk, conn);
+        count += count > 0 || is_shuffled || is_current(&walk, conn);
     PQconninfoFree(walk.options);
     return count;
 }

@@ -20,6 +20,7 @@ struct postgres {
     /* A prepared statement's name consists of this random prefix and this counter. */
     uint64_t name_prefix, prepared_count;
     bool probed;        /* the probe for a pooler has run, so base.shares_sessions is known */
+    char encoding[24];  /* client_encoding at the login */
     bool doomed_commit; /* the running statement is a COMMIT of a transaction that has failed */
     struct wire_writer deallocates; /* a script that drops evicted statements */
     struct wire_writer scratch;     /* the parameters of one statement, as libpq wants them */
@@ -30,6 +31,9 @@ struct postgres_statement {
     struct db_statement base;
     char name[48];
     bool exists; /* the statement is prepared on the server under that name */
+    bool is_query;
+    /* If the text has a string, postgres_literal_settings at the time of parsing; otherwise 0. */
+    uint32_t literal_settings;
     uint64_t run_count;
     Oid *param_types;
     /* For each parameter, the type beneath its domain, or 0 until a blob has needed it. */
@@ -56,8 +60,8 @@ struct postgres_hosts {
 
 /* hosts.c */
 /*
- * postgres_hosts_read - return the number of hosts that @conn was given, and store its
- * connect_timeout, or 0, in @out_timeout_s.
+ * postgres_hosts_read - return the most hosts that @conn has left to try, including the current
+ * one, and store its connect_timeout, or 0, in @out_timeout_s.
  */
 size_t postgres_hosts_read(PGconn *conn, int64_t *out_timeout_s);
 /* postgres_hosts_skip - set @hosts to the hosts of @conn, without the address that it is trying. It
@@ -124,7 +128,11 @@ void postgres_share_close(struct db_sharing *sharing);
 int postgres_copy(struct skein_db *db, const struct db_copy *copy);
 
 /* values.c */
-/* postgres_check - refuse parameters that PostgreSQL cannot take. */
+/* postgres_literal_settings - a checksum, never 0, of the settings by which the server reads a time
+ * in a statement's text. */
+uint32_t postgres_literal_settings(const struct postgres *pg);
+/* postgres_check - refuse parameters that PostgreSQL cannot take. It sets `stale` if the types that
+ * it has judged by may be outdated. */
 int postgres_check(struct postgres *pg, const struct postgres_statement *statement,
                    const struct skein_db_value *params) SKEIN_MUST_CHECK;
 /* postgres_send - queue a prepared statement with checked parameters. **Returns** success. */

@@ -105,19 +105,9 @@ choose(struct call *call, struct shared_conn **out_conn)
 static bool
 is_shareable(struct skein_db *db, const char *sql)
 {
-    static const char names[] =
-        "SET_CONFIG PG_SETTINGS PG_TEMP PG_ADVISORY_LOCK PG_ADVISORY_LOCK_SHARED "
-        "PG_TRY_ADVISORY_LOCK PG_TRY_ADVISORY_LOCK_SHARED PG_ADVISORY_UNLOCK "
-        "PG_ADVISORY_UNLOCK_SHARED PG_ADVISORY_UNLOCK_ALL";
-    if (!db_text_begins(db, sql, "SELECT INSERT UPDATE DELETE MERGE WITH VALUES TABLE") ||
-        db_text_has(db, sql, "TEMP TEMPORARY") || db_text_has(db, sql, names) ||
-        postgres_param_count(db, sql) > POSTGRES_DESCRIBED_COUNT_MAX)
-        return false;
-    /* Check quoted names too, because programs that generate SQL put every name in quotes. */
-    for (const char *at = db_text_skip(db, sql); *at; at = db_text_next(db, at))
-        if (*at == '"' && db_text_begins(db, at + 1, names))
-            return false;
-    return true;
+    return db_text_begins(db, sql, "SELECT INSERT UPDATE DELETE MERGE WITH VALUES TABLE") &&
+           db_session_change(db, sql) == DB_CHANGE_NONE &&
+           postgres_param_count(db, sql) <= POSTGRES_DESCRIBED_COUNT_MAX;
 }
 
 /* ---- preparing ---- */
@@ -265,11 +255,17 @@ execute(struct call *call, struct shared_conn *conn, struct postgres_statement *
         if (postgres_needs_base_type(statement, request->params, i))
             return DECLINED;
     rc = postgres_check(&call->own, statement, request->params);
+    if (rc < 0 && db->stale) {
+        statement->base.outdated = true;
+        db->stale = false;
+        return TRY_AGAIN;
+    }
     if (rc < 0)
         return rc;
     db->counts->statement_count++;
     db->counts->shared_count++;
     db->exposed = true;
+    db->has_values = request->param_count > 0;
     uint64_t run_count = ++statement->run_count;
     /* A second attempt sends the statement's text, which no further change can outdate. */
     struct postgres_statement unnamed;

@@ -446,7 +446,7 @@ run_keeper(void *arg)
     struct db_sharing *sharing = conn->sharing;
     struct skein_db *db = NULL;
     uint64_t deadline_ns = skein_deadline_in(sharing->pool->options.connect_ns_max);
-    int rc = db_pool_connect(sharing->pool, &db, NULL, deadline_ns);
+    int rc = db_pool_connect(sharing->pool, &db, NULL, 0, deadline_ns);
     if (rc == 0) {
         conn->pg = postgres_of(db);
         rc = enter_pipeline(conn, deadline_ns);

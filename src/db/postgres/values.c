@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Values to and from PostgreSQL's text format. Only bytea parameters travel in binary. */
+#include "base/hash/crc32c.h"
 #include "db/number.h"
 #include "db/postgres/internal.h"
 
@@ -26,6 +27,8 @@ enum {
     TYPE_JSONB = 3802,
 };
 
+/* PostgreSQL keeps this many digits when it converts a double precision to numeric. */
+#define FLOAT8_DIGITS 15
 #define SCRATCH_BYTES_KEPT ((size_t)64 << 10)
 
 static bool
@@ -53,11 +56,44 @@ postgres_check(struct postgres *pg, const struct postgres_statement *statement,
 {
     for (size_t i = 0; i < statement->base.param_count; i++)
         if (has_bytes(&params[i]) && !is_binary(statement, params, i) && params[i].bytes &&
-            memchr(params[i].data, 0, params[i].bytes))
+            memchr(params[i].data, 0, params[i].bytes)) {
+            pg->base.stale = statement->run_count > 0; /* the column may be a bytea by now */
             return db_fail(&pg->base, -SKEIN_EINVALID,
                            "parameter $%zu has a NUL byte, which PostgreSQL stores only in bytea",
                            i + 1);
+        }
     return 0;
+}
+
+uint32_t
+postgres_literal_settings(const struct postgres *pg)
+{
+    static const char *const names[] = {"TimeZone", "DateStyle", "IntervalStyle"};
+    uint32_t sum = 0;
+    for (size_t i = 0; i < BASE_COUNT_OF(names); i++) {
+        const char *value = PQparameterStatus(pg->conn, names[i]);
+        sum = value ? crc32c(sum, value, strlen(value)) : sum;
+    }
+    return sum ? sum : 1;
+}
+
+/* Whether @value means the same as the text form of a bytea and as its raw bytes. */
+static bool
+is_plain_ascii(const struct skein_db_value *value)
+{
+    for (size_t i = 0; i < value->bytes; i++)
+        if ((unsigned char)value->data[i] - 1u >= 127 || value->data[i] == '\\')
+            return false;
+    return true;
+}
+
+/* Like is_binary, but a plain value travels as text, which is right whatever type its column has by
+ * now. In binary, "1234" would be another number. */
+static bool
+is_sent_raw(const struct postgres_statement *statement, const struct skein_db_value *params,
+            size_t index)
+{
+    return is_binary(statement, params, index) && !is_plain_ascii(&params[index]);
 }
 
 static bool
@@ -88,7 +124,7 @@ parse_canonical_int(const struct skein_db_value *value, int64_t *out_integer)
  * matters because @type may be outdated: a prepared statement keeps its parameter types when a
  * column changes its type, or when search_path leads to another table. */
 static bool
-is_exact(Oid type, const struct skein_db_value *value)
+is_exact(Oid type, const struct skein_db_value *value, bool is_query)
 {
     int64_t integer = value->integer;
     if (value->type == SKEIN_DB_NULL)
@@ -100,10 +136,30 @@ is_exact(Oid type, const struct skein_db_value *value)
         return type == TYPE_INT8 ||
                integer == (type == TYPE_INT4 ? (int32_t)integer : (int16_t)integer);
     }
+    /* A write converts a parameter to its column's type without an error, which gives a bytea as
+     * hexadecimal text and 1 as "true". A comparison fails instead, and is then prepared again. */
+    if (type == TYPE_BYTEA || type == TYPE_BOOL)
+        return is_query && has_bytes(value) == (type == TYPE_BYTEA);
+    if (type == TYPE_FLOAT8 && !has_bytes(value) && !is_query) {
+        char text[DB_NUMBER_BYTES];
+        size_t bytes = value->type == SKEIN_DB_INT ? db_format_int(text, integer)
+                                                   : db_format_real(text, value->real);
+        return bytes <= FLOAT8_DIGITS;
+    }
     if (has_bytes(value))
-        return type == TYPE_TEXT || type == TYPE_VARCHAR || type == TYPE_BYTEA ||
+        return type == TYPE_TEXT || type == TYPE_VARCHAR ||
                (type == TYPE_UUID && is_canonical_uuid(value));
     return type != TYPE_FLOAT4 && type != TYPE_DATE && type != TYPE_TIME && type != TYPE_TIMESTAMP;
+}
+
+/* **Returns** the type with which to send a parameter of a statement that is parsed again, or 0 to
+ * let the server infer it. Binary input suits a bytea and a text alike, so it needs no type. But a
+ * bytea would read a text's backslashes as escapes, which the type turns into a mismatch. */
+static Oid
+type_to_send(Oid described, const struct skein_db_value *value)
+{
+    bool is_text = (described == TYPE_TEXT || described == TYPE_VARCHAR) && has_bytes(value);
+    return is_text && value->bytes && memchr(value->data, '\\', value->bytes) ? described : 0;
 }
 
 /* Executes the prepared statement by its name if it exists on the server, and its parameter types
@@ -117,21 +173,24 @@ postgres_send(struct postgres *pg, const struct postgres_statement *statement,
     size_t count = statement->base.param_count;
     size_t bytes = count * (sizeof(char *) + 2 * sizeof(int) + sizeof(Oid) + DB_NUMBER_BYTES) + 1;
     for (size_t i = 0; i < count; i++)
-        if (has_bytes(&params[i]) && !is_binary(statement, params, i))
+        if (has_bytes(&params[i]) && !is_sent_raw(statement, params, i))
             bytes += params[i].bytes;
     pg->scratch.count = 0;
     const char **texts = (void *)wire_put_space(&pg->scratch, bytes);
     int *lengths = (void *)(texts + count), *binary = lengths + count;
     Oid *types = (Oid *)(binary + count);
     char *at = (char *)(types + count);
-    bool by_name = statement->exists;
+    /* The server has read a time in the statement's text once, by the settings of that moment. */
+    bool by_name =
+        statement->exists && (!statement->literal_settings ||
+                              statement->literal_settings == postgres_literal_settings(pg));
     for (size_t i = 0; i < count; i++) {
         const struct skein_db_value *value = &params[i];
         texts[i] = value->type == SKEIN_DB_NULL ? NULL : at;
-        binary[i] = is_binary(statement, params, i);
+        binary[i] = is_sent_raw(statement, params, i);
         lengths[i] = binary[i] ? (int)value->bytes : 0;
-        types[i] = binary[i] ? TYPE_BYTEA : 0;
-        by_name = by_name && is_exact(statement->param_types[i], value);
+        types[i] = type_to_send(statement->param_types[i], value);
+        by_name = by_name && is_exact(statement->param_types[i], value, statement->is_query);
         if (binary[i]) {
             texts[i] = value->bytes ? value->data : "";
         } else if (value->type == SKEIN_DB_INT) {

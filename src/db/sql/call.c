@@ -7,6 +7,7 @@
 
 #include "core/failure.h"
 #include "core/owner.h"
+#include "core/rejection.h"
 #include "db/sql/driver.h"
 #include "skein/shard.h"
 
@@ -47,7 +48,12 @@ db_error_set(struct skein_db_error *error, int code, const char *format, ...)
 static bool
 rejects_values(const struct skein_db *db, const struct skein_db_error *error)
 {
-    enum { SQLITE_CONSTRAINT = 19, MYSQL_AMBIGUOUS_COLUMN = 1052, MYSQL_CHECK_VIOLATED = 3819 };
+    enum {
+        SQLITE_CONSTRAINT = 19,
+        MYSQL_AMBIGUOUS_COLUMN = 1052,
+        MYSQL_WRONG_VALUE = 1366,
+        MYSQL_CHECK_VIOLATED = 3819
+    };
     /* Prefixes of SQLSTATE: a constraint; a value that is too long, out of range or malformed; and
      * the refusal of a trigger or a procedure. */
     static const char *const states[] = {"23",    "22001", "22003", "22007", "22008",
@@ -57,7 +63,7 @@ rejects_values(const struct skein_db *db, const struct skein_db_error *error)
     for (size_t i = 0; i < BASE_COUNT_OF(states); i++)
         if (strncmp(error->state, states[i], strlen(states[i])) == 0)
             return error->server_code != MYSQL_AMBIGUOUS_COLUMN;
-    return error->server_code == MYSQL_CHECK_VIOLATED;
+    return error->server_code == MYSQL_CHECK_VIOLATED || error->server_code == MYSQL_WRONG_VALUE;
 }
 
 /* Whether @error is a normal answer and not an outage: the server has refused a login, or a
@@ -98,7 +104,13 @@ record_failure(const struct skein_db *db)
      * then wrong. */
     if (is_answer(&db->error))
         flags |= FAILURE_ANSWER;
-    failure_record(rc, flags, "database: %s", db->error.text);
+    char fields[REJECTION_BYTES];
+    if (db->error.may_quote_values) {
+        db_error_format_fields(cause, fields);
+        failure_record(rc, flags, "database: the statement was refused: %s", fields);
+    } else {
+        failure_record(rc, flags, "database: %s", db->error.text);
+    }
 }
 
 int
@@ -206,15 +218,19 @@ db_enter(struct skein_db *db, const char *operation, const char *sql, uint64_t d
         return db_fail(db, -SKEIN_EINVALID,
                        "the previous query has unread rows; call skein_db_finish first");
     if (db->failed) {
-        db_fail(db, db->failure.retry_safe ? db->failure.code : -SKEIN_EREFUSED,
-                "the transaction has failed and must be rolled back: %s", db->failure.text);
+        db_error_set(&db->error, db->failure.retry_safe ? db->failure.code : -SKEIN_EREFUSED,
+                     "the transaction has failed and must be rolled back: %s", db->failure.text);
         db->error.retry_safe = db->failure.retry_safe;
+        db->error.may_quote_values = db->failure.may_quote_values;
+        record_failure(db);
         return db->error.code;
     }
-    db_resume(db, deadline_ns);
+    db_resume(db, db_limit(db, deadline_ns));
     db_span_begin(db, operation, sql);
     db->exposed = db->unconfirmed = false;
     db->partial = db->partial && db->depth > 0;
+    if (db->has_values && db->depth == 0 && !db->broken)
+        db->has_values = db->driver->in_transaction(db);
     int rc = db->broken ? db_lose(db, "open a new one") : db_due(db);
     if (rc == 0 && db->depth == 0 && db_is_closed_by_server(db))
         rc = db_lose(db, "the server closed it while it was idle");
@@ -265,6 +281,23 @@ add_to_error(struct skein_db *db, const char *text)
     snprintf(db->error.text + end, sizeof(db->error.text) - end, "; %s", text);
 }
 
+/* Whether @error describes the state of the server or a missing right. Any other message may quote
+ * a value, which can be cut short or reformatted, so searching for the value would not be safe. */
+static bool
+has_fixed_message(const struct skein_db *db, const struct skein_db_error *error)
+{
+    enum { SQLITE_ERROR = 1, SQLITE_CONSTRAINT = 19 };
+    int primary = error->server_code & 0xff;
+    if (!error->state[0] && !error->server_code)
+        return true;
+    if (db->driver->kind == SKEIN_DB_SQLITE)
+        return primary != SQLITE_ERROR && primary != SQLITE_CONSTRAINT;
+    if (error->code != -SKEIN_EREFUSED && error->code != -SKEIN_EEXIST)
+        return true;
+    return db->misplaced || strncmp(error->state, "53", 2) == 0 ||
+           strcmp(error->state, "42501") == 0;
+}
+
 static int
 classify(struct skein_db *db, int rc)
 {
@@ -272,6 +305,8 @@ classify(struct skein_db *db, int rc)
     bool late = rc == -SKEIN_ETIMEDOUT || rc == -SKEIN_ECANCELED;
     if (error->code != rc)
         db_fail(db, rc, "%s", skein_error_text(rc));
+    error->may_quote_values =
+        (db->has_values && !has_fixed_message(db, error)) || rejects_values(db, error);
     /* The outcome is also unknown after -SKEIN_ENOMEM, because the memory for a row runs out after
      * the server has acted. */
     if ((db->broken || rc == -SKEIN_ENOMEM) && (db->exposed || db->partial)) {

@@ -138,12 +138,27 @@ uint64_t
 db_host_deadline(const struct skein_db *db, int64_t timeout_s, size_t left_count)
 {
     uint64_t now_ns = skein_now_ns(), until_ns = db->deadline_ns;
+    if (left_count > 1 && db->hurry_ns > now_ns && db->hurry_ns < until_ns)
+        until_ns = db->hurry_ns;
     if (until_ns != SKEIN_NEVER && until_ns > now_ns && left_count > 1)
         until_ns = now_ns + (until_ns - now_ns) / 2;
     if (timeout_s <= 0 || timeout_s > INT32_MAX)
         return until_ns;
     uint64_t timeout_ns = skein_deadline_in((uint64_t)timeout_s * 1000000000);
     return timeout_ns < until_ns ? timeout_ns : until_ns;
+}
+
+bool
+db_tries_next_host(int rc)
+{
+    return rc < 0 && rc != -SKEIN_EINVALID && rc != -SKEIN_ECANCELED && rc != -SKEIN_ENOMEM;
+}
+
+void
+db_keep_refusal(const struct skein_db *db, int rc, struct skein_db_error *kept)
+{
+    if (!kept->code && db->error.code == rc && (rc == -SKEIN_EIDENTITY || rc == -SKEIN_EREFUSED))
+        *kept = db->error;
 }
 
 int
@@ -292,6 +307,7 @@ db_statement_create(struct skein_db *db, const char *sql)
     statement->sql_bytes = strlen(sql);
     statement->may_commit[false] = db_text_may_commit(db, sql, false);
     statement->may_commit[true] = db_text_may_commit(db, sql, true);
+    statement->change = db_session_change(db, sql);
     return statement;
 }
 

@@ -4,6 +4,7 @@
 
 #include "base/list.h"
 #include "base/wire.h"
+#include "db/sql/session.h"
 #include "db/sql/text.h"
 #include "skein/db.h"
 #include "skein/trace.h"
@@ -41,8 +42,9 @@ struct db_statement {
     size_t sql_bytes;
     uint64_t batch_number; /* the number of the last batch that used the statement */
     size_t param_count;
-    bool may_commit[2]; /* db_text_may_commit, outside and inside a transaction */
-    bool outdated;      /* set by the driver: prepare it anew before its next use */
+    bool may_commit[2];    /* db_text_may_commit, outside and inside a transaction */
+    enum db_change change; /* what running it may do to the session */
+    bool outdated;         /* set by the driver: prepare it anew before its next use */
 };
 
 /* The arguments of a COPY. `source` is set for FROM STDIN, and `sink` for TO STDOUT. */
@@ -90,6 +92,9 @@ struct db_driver {
     /* Brings `in_transaction` up to date after a failure, if the server's error replies do not.
      * **Returns** success. */
     bool (*refresh_status)(struct skein_db *db);
+    /* Undoes a change of the kind DB_CHANGE_RESETTABLE, outside a transaction. If this is NULL or
+     * fails, the connection is replaced. */
+    int (*reset_session)(struct skein_db *db);
     /* Runs a COPY to its end, and sets db->changed_count. */
     int (*copy)(struct skein_db *db, const struct db_copy *copy);
     /* Waits for input on an idle connection, and passes what came to db->on_notification. */
@@ -123,7 +128,11 @@ struct skein_db {
     bool shares_sessions;
     /* The server has refused a write as read-only, as a former primary does after a failover. */
     bool demoted;
-    bool locks_tables; /* set by the driver: MySQL may hold table locks that no rollback frees */
+    enum db_change change; /* of the session, since a pool last set it up */
+    /* The deadline of skein_db_transact, which a shielded fiber would not inherit; or 0. */
+    uint64_t limit_ns;
+    /* While connecting: the deadline of a caller that waits for this attempt; or 0. */
+    uint64_t hurry_ns;
     struct skein_db_error error;
 
     /* The call in progress. */
@@ -141,6 +150,8 @@ struct skein_db {
     bool unconfirmed;     /* set by the driver: a commit has stopped waiting for its replicas */
     /* Part of the call, or of its transaction, may be committed even if the rest fails. */
     bool partial;
+    /* The server has got parameters or COPY data in this call or its transaction. */
+    bool has_values;
 
     /* The result that is being read. */
     struct db_statement *running;
@@ -209,6 +220,11 @@ int db_connect(struct skein_db *db, struct skein_db_error *out_error,
  * other hosts remain, a silent host gets only half the time. @timeout_s is the URL's
  * connect_timeout, or 0. */
 uint64_t db_host_deadline(const struct skein_db *db, int64_t timeout_s, size_t left_count);
+/* db_tries_next_host - whether the next host of a URL is worth trying after the failure @rc. */
+bool db_tries_next_host(int rc);
+/* db_keep_refusal - remember in @kept the first failure to connect that is no mere outage, because
+ * it says more than those of later hosts. @kept starts zeroed. */
+void db_keep_refusal(const struct skein_db *db, int rc, struct skein_db_error *kept);
 /* db_outdate_statements - have every cached statement prepared anew before its next use. */
 void db_outdate_statements(struct skein_db *db);
 /* db_set_columns - make room for a row of @count columns. */
@@ -254,6 +270,9 @@ size_t db_value_bytes(const struct skein_db_value *value);
 /* db_error_set - fill in @error, which may be NULL. **Returns** @code. */
 int db_error_set(struct skein_db_error *error, int code, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
+/* db_error_format_fields - write the codes and names of @error as the fields of a log line, in up
+ * to REJECTION_BYTES. */
+void db_error_format_fields(const struct skein_db_error *error, char *out_fields);
 /* db_error_note_rejection - have @error logged, without its message, if the request fails. */
 void db_error_note_rejection(const struct skein_db_error *error);
 /* db_check_target - find the driver for a trimmed @url, and check @options. */
@@ -269,11 +288,19 @@ struct skein_db_options db_options_complete(const struct skein_db_options *optio
 /* db_span_begin - begin the span of a call. Its name is @operation, or the first word of @sql if
  * @operation is NULL. @sql may be NULL if @operation is given. */
 void db_span_begin(struct skein_db *db, const char *operation, const char *sql);
+/* db_span_begin_for - begin a span that belongs to no connection. **Returns** if it is recorded. */
+bool db_span_begin_for(const struct db_driver *driver, struct skein_span *span, const char *name);
 /* db_span_end - end the call's span, if there is one. */
 void db_span_end(struct skein_db *db, int rc);
 /* db_enter - begin a call and its span. Unless it fails, it is paired with db_leave. */
 int db_enter(struct skein_db *db, const char *operation, const char *sql,
              uint64_t deadline_ns) SKEIN_MUST_CHECK;
+/* db_limit - the earlier of a caller's @deadline_ns and that of its skein_db_transact. */
+static inline uint64_t
+db_limit(const struct skein_db *db, uint64_t deadline_ns)
+{
+    return db->limit_ns && db->limit_ns < deadline_ns ? db->limit_ns : deadline_ns;
+}
 /* db_resume - like db_enter, for a call that continues the running statement. */
 void db_resume(struct skein_db *db, uint64_t deadline_ns);
 /* db_leave - end a call, and classify its failure. **Returns** the code for the caller. */
@@ -291,7 +318,7 @@ void db_forget_statements(struct skein_db *db);
 /* db_end_chain - call this after the library's own COMMIT or ROLLBACK. With MySQL's completion_type
  * CHAIN they begin a new transaction, which nobody would commit. */
 void db_end_chain(struct skein_db *db);
-/* db_reset - end the query and every transaction. **Returns** whether the connection is clean. */
+/* db_reset - end the query and every transaction. **Returns** whether the connection is usable. */
 bool db_reset(struct skein_db *db);
 
 #endif

@@ -57,17 +57,23 @@ skein_db_error_constraint(const struct skein_db_error *error)
 }
 
 void
-db_error_note_rejection(const struct skein_db_error *error)
+db_error_format_fields(const struct skein_db_error *error, char *out_fields)
 {
     const char *const names[] = {error->table, error->column, error->constraint};
-    char quoted[BASE_COUNT_OF(names)][SKEIN_DB_NAME_BYTES + 15], number[32] = "",
-                                                                 fields[REJECTION_BYTES];
+    char quoted[BASE_COUNT_OF(names)][SKEIN_DB_NAME_BYTES + 15], number[32] = "";
     for (unsigned i = 0; i < BASE_COUNT_OF(quoted); i++)
         skein_log_quote(quoted[i], sizeof(quoted[i]), names[i], strlen(names[i]));
     if (error->server_code)
         snprintf(number, sizeof(number), " server_code=%d", error->server_code);
     bool has_state = strspn(error->state, "0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZ") == 5;
-    snprintf(fields, sizeof(fields), "sqlstate=%s%s table=%s column=%s constraint=%s",
+    snprintf(out_fields, REJECTION_BYTES, "sqlstate=%s%s table=%s column=%s constraint=%s",
              has_state ? error->state : "\"\"", number, quoted[0], quoted[1], quoted[2]);
+}
+
+void
+db_error_note_rejection(const struct skein_db_error *error)
+{
+    char fields[REJECTION_BYTES];
+    db_error_format_fields(error, fields);
     rejection_note(fields);
 }

@@ -372,6 +372,8 @@ static int
 apply(struct run *run, const struct migration *file)
 {
     struct skein_db *db = run->db;
+    /* A file can leave more in its session than settings, so a pool replaces the connection. */
+    db_session_note(db, DB_CHANGE_LASTING);
     int rc = refuse_undo(db, file);
     if (rc == 0 && db->driver->kind == SKEIN_DB_POSTGRES)
         rc = adapt_dump(db, file->text);
@@ -391,8 +393,10 @@ apply(struct run *run, const struct migration *file)
         rc = finish_record(run, file);
     if (rc == 0)
         rc = end_transaction(run);
+    if (rc == 0 && run->session.defers_keys)
+        return migrate_session_restore(&run->session);
     if (rc == 0)
-        return run->session.defers_keys ? migrate_session_restore(&run->session) : 0;
+        return migrate_settings_restore(&run->session);
     struct skein_db_error cause = db->error;
     snprintf(db->error.text, sizeof(db->error.text), "%.100s: %.400s", file->name, cause.text);
     return rc;

@@ -3,6 +3,7 @@
 #define DB_SQL_MIGRATE_H
 
 #include "db/sql/driver.h"
+#include "db/sql/md5.h"
 
 /* The parts of skein_db_migrate, which is in migrate.c. */
 
@@ -17,7 +18,8 @@ struct migrate_lock {
     struct skein_db *db, *guard;
     uint64_t deadline_ns;
     bool in_session;
-    bool lasts; /* a COMMIT does not release it */
+    char digest[DB_MD5_TEXT_BYTES]; /* on MySQL, of the database's name */
+    bool lasts;                     /* a COMMIT does not release it */
 };
 
 /* migrate_lock_session - take the session's lock, if the connection can have one. */
@@ -31,12 +33,21 @@ int migrate_lock_release(struct migrate_lock *lock, uint64_t deadline_ns) SKEIN_
 
 /* ---- migrate_session.c: what a file may change, and the runner depends on ---- */
 
+/* A setting that a file mentions, with its value from before the files as a literal. */
+struct migrate_setting {
+    char *name, *literal;
+};
+
 struct migrate_session {
     struct skein_db *db;
     uint64_t deadline_ns;
     char *table;    /* the records, as SQL names them; NULL: not found yet */
     char *settings; /* a script that restores them */
-    char *schema;   /* PostgreSQL's current_schema() before the files; NULL: none */
+    /* The settings that this script cannot cover, because the server does not list them, or because
+     * restoring them needs a right that most users lack. */
+    struct migrate_setting *mentioned;
+    size_t mentioned_count, mentioned_capacity;
+    char *schema; /* PostgreSQL's current_schema() before the files; NULL: none */
     /* SQLite's foreign keys are checked after the file instead of during it. */
     bool defers_keys;
     int64_t orphan_count; /* before the file */
@@ -51,5 +62,13 @@ int migrate_session_settle(struct migrate_session *session) SKEIN_MUST_CHECK;
 /* migrate_session_restore - undo a file's settings. */
 int migrate_session_restore(struct migrate_session *session) SKEIN_MUST_CHECK;
 void migrate_session_deinit(struct migrate_session *session);
+
+/* ---- migrate_settings.c: the settings that a file mentions ---- */
+
+/* migrate_settings_save - note the value of each setting that @text may change. */
+int migrate_settings_save(struct migrate_session *session, const char *text) SKEIN_MUST_CHECK;
+/* migrate_settings_restore - put back those that have changed. Within a transaction, it leaves out
+ * those that the server lets change only outside one. */
+int migrate_settings_restore(struct migrate_session *session) SKEIN_MUST_CHECK;
 
 #endif

@@ -7,7 +7,8 @@
 #define POLL_NS UINT64_C(50000000)
 /* PostgreSQL's session and transaction locks of one key exclude each other. */
 #define POSTGRES_KEY "(495756011886)"
-#define MYSQL_KEY "CONCAT('skein_migrations.', MD5(DATABASE()))"
+#define MYSQL_KEY "'skein_migrations.%s'"
+#define SQL_BYTES 128
 
 /* The locks are polled: on PostgreSQL, a session that waits for one holds a snapshot, and CREATE
  * INDEX CONCURRENTLY in the holder would wait for that. Behind a pooler, a waiting transaction
@@ -25,7 +26,7 @@ poll_lock(struct skein_db *db, const char *sql, bool in_transaction, uint64_t de
         if (rc <= 0 || row.values[0].integer == 1)
             return rc < 0 ? rc : 0;
         if (row.values[0].type == SKEIN_DB_NULL)
-            return db_fail(db, -SKEIN_EINVALID, "the URL names no database");
+            return db_fail(db, -SKEIN_EREFUSED, "the server could not take the migration lock");
         if (in_transaction && (rc = skein_db_script(db, "ROLLBACK", deadline_ns)) < 0)
             return rc;
         rc = skein_sleep(skein_deadline_in(POLL_NS));
@@ -37,6 +38,22 @@ poll_lock(struct skein_db *db, const char *sql, bool in_transaction, uint64_t de
     }
 }
 
+/* MySQL's locks are those of a whole server, and their names are short. The client computes the
+ * digest, because MySQL 9.6 has no function MD5 by default. */
+static int
+name_mysql_lock(struct migrate_lock *lock)
+{
+    struct skein_db_row row;
+    int rc = skein_db_get(lock->db, "SELECT CAST(DATABASE() AS BINARY)", NULL, 0, &row,
+                          lock->deadline_ns);
+    if (rc < 0)
+        return rc;
+    if (rc == 0 || !row.values[0].data)
+        return db_fail(lock->db, -SKEIN_EINVALID, "the URL names no database");
+    db_md5(row.values[0].data, row.values[0].bytes, lock->digest);
+    return 0;
+}
+
 int
 migrate_lock_session(struct migrate_lock *lock)
 {
@@ -44,14 +61,16 @@ migrate_lock_session(struct migrate_lock *lock)
     enum skein_db_kind kind = db->driver->kind;
     /* The driver finds out about a pooler with its first statement. */
     int rc = kind == SKEIN_DB_POSTGRES ? skein_db_script(db, "", lock->deadline_ns) : 0;
+    if (kind == SKEIN_DB_MYSQL)
+        rc = name_mysql_lock(lock);
     if (rc < 0 || kind == SKEIN_DB_SQLITE || db->shares_sessions)
         return rc;
     /* Also if the attempt fails: the lock may be granted just as it is interrupted. */
     lock->in_session = lock->lasts = true;
-    return poll_lock(db,
-                     kind == SKEIN_DB_MYSQL ? "SELECT GET_LOCK(" MYSQL_KEY ", 0)"
-                                            : "SELECT pg_try_advisory_lock" POSTGRES_KEY,
-                     false, lock->deadline_ns);
+    char sql[SQL_BYTES] = "SELECT pg_try_advisory_lock" POSTGRES_KEY;
+    if (kind == SKEIN_DB_MYSQL)
+        snprintf(sql, sizeof(sql), "SELECT GET_LOCK(" MYSQL_KEY ", 0)", lock->digest);
+    return poll_lock(db, sql, false, lock->deadline_ns);
 }
 
 static int
@@ -134,9 +153,8 @@ migrate_lock_release(struct migrate_lock *lock, uint64_t deadline_ns)
     skein_db_close(lock->guard);
     if (!lock->in_session)
         return 0;
-    return skein_db_script(db,
-                           db->driver->kind == SKEIN_DB_MYSQL
-                               ? "SELECT RELEASE_LOCK(" MYSQL_KEY ")"
-                               : "SELECT pg_advisory_unlock" POSTGRES_KEY,
-                           deadline_ns);
+    char sql[SQL_BYTES] = "SELECT pg_advisory_unlock" POSTGRES_KEY;
+    if (db->driver->kind == SKEIN_DB_MYSQL)
+        snprintf(sql, sizeof(sql), "SELECT RELEASE_LOCK(" MYSQL_KEY ")", lock->digest);
+    return skein_db_script(db, sql, deadline_ns);
 }

@@ -26,7 +26,8 @@ static const char *const settings_sql[] = {
         "nullif(value, reset_val), false) FROM pg_catalog.pg_settings JOIN "
         "pg_catalog.json_each_text(%3$L) ON key = name WHERE setting <> value', session_user, "
         "current_setting('role'), json_object_agg(name, setting)) FROM pg_settings WHERE context "
-        "IN ('user', 'superuser') AND name NOT LIKE 'transaction%' AND name <> 'temp_buffers'",
+        "IN ('user', 'superuser') AND name NOT IN ('transaction_isolation', "
+        "'transaction_read_only', 'transaction_deferrable', 'temp_buffers')",
     [SKEIN_DB_MYSQL] =
         "SELECT CONCAT('SET character_set_client = ', @@character_set_client, "
         "', character_set_results = ', IFNULL(@@character_set_results, 'NULL'), "
@@ -105,8 +106,10 @@ migrate_session_open(struct migrate_session *session)
 int
 migrate_session_restore(struct migrate_session *session)
 {
-    return session->settings ? skein_db_script(session->db, session->settings, session->deadline_ns)
-                             : 0;
+    if (!session->settings)
+        return 0;
+    int rc = skein_db_script(session->db, session->settings, session->deadline_ns);
+    return rc < 0 ? rc : migrate_settings_restore(session);
 }
 
 /* ---- SQLite's foreign keys ---- */
@@ -139,10 +142,10 @@ migrate_session_prepare(struct migrate_session *session, const char *text)
     struct skein_db *db = session->db;
     struct skein_db_row row;
     session->defers_keys = false;
-    if (db->driver->kind != SKEIN_DB_SQLITE || !needs_keys_off(db, text))
-        return 0;
-    int rc =
-        skein_db_get(db, "SELECT * FROM pragma_foreign_keys", NULL, 0, &row, session->deadline_ns);
+    int rc = migrate_settings_save(session, text);
+    if (rc < 0 || db->driver->kind != SKEIN_DB_SQLITE || !needs_keys_off(db, text))
+        return rc;
+    rc = skein_db_get(db, "SELECT * FROM pragma_foreign_keys", NULL, 0, &row, session->deadline_ns);
     if (rc <= 0 || row.values[0].integer == 0)
         return rc < 0 ? rc : 0;
     session->defers_keys = true;
@@ -197,6 +200,11 @@ migrate_session_settle(struct migrate_session *session)
 void
 migrate_session_deinit(struct migrate_session *session)
 {
+    for (size_t i = 0; i < session->mentioned_count; i++) {
+        mem_free(session->mentioned[i].name);
+        mem_free(session->mentioned[i].literal);
+    }
+    mem_free(session->mentioned);
     mem_free(session->table);
     mem_free(session->settings);
     mem_free(session->schema);

@@ -9,6 +9,7 @@
 #include "base/usage.h"
 #include "core/backoff.h"
 #include "core/failure.h"
+#include "core/fiber/fiber.h"
 #include "core/why.h"
 #include "db/url.h"
 #include "net/pool/pool_internal.h"
@@ -39,18 +40,27 @@ db_of(struct skein_stream *stream)
     return BASE_CONTAINER_OF(stream, struct skein_db, stream);
 }
 
+static int
+set_up(struct skein_db_pool *pool, struct skein_db *db, uint64_t deadline_ns)
+{
+    int rc = pool->setup_sql ? skein_db_script(db, pool->setup_sql, deadline_ns) : 0;
+    if (rc == 0 && db->driver->in_transaction(db))
+        rc = db_fail(db, -SKEIN_EINVALID, "it leaves a transaction open, or autocommit off");
+    db->change = DB_CHANGE_NONE;
+    return rc;
+}
+
 int
 db_pool_connect(struct skein_db_pool *pool, struct skein_db **out_db,
-                struct skein_db_error *out_error, uint64_t deadline_ns)
+                struct skein_db_error *out_error, uint64_t hurry_ns, uint64_t deadline_ns)
 {
-    struct skein_db *db;
-    int rc = db_open(&db, pool->url, &pool->options.db, out_error, deadline_ns);
+    struct skein_db *db = db_create(pool->driver, mem_strdup(pool->url), &pool->options.db);
+    db->hurry_ns = hurry_ns;
+    int rc = db_connect(db, out_error, deadline_ns);
     if (rc < 0)
         return rc;
     *out_db = db;
-    rc = pool->setup_sql ? skein_db_script(db, pool->setup_sql, deadline_ns) : 0;
-    if (rc == 0 && db->driver->in_transaction(db))
-        rc = db_fail(db, -SKEIN_EINVALID, "it leaves a transaction open, or autocommit off");
+    rc = set_up(pool, db, deadline_ns);
     if (rc < 0)
         return db_error_set(out_error, rc, "setup_sql failed: %s", db->error.text);
     db->counts = &pool->counts;
@@ -62,9 +72,11 @@ db_pool_connect(struct skein_db_pool *pool, struct skein_db **out_db,
 static int
 open_connection(void *arg, struct skein_stream **out_stream, uint64_t deadline_ns)
 {
-    struct skein_db_pool *pool = arg;
     struct skein_db *db = NULL;
-    int rc = db_pool_connect(pool, &db, &pool->connect_error, deadline_ns);
+    struct skein_span span = {0};
+    db_span_begin_for(((struct skein_db_pool *)arg)->driver, &span, "CONNECT");
+    int rc = db_pool_login(arg, &db, deadline_ns);
+    skein_span_end(&span, rc);
     if (db)
         *out_stream = &db->stream;
     return rc;
@@ -166,6 +178,9 @@ skein_db_pool_open_why(struct skein_db_pool **out_pool, const char *url,
     options = &own;
     struct skein_db_pool *pool = mem_zalloc(sizeof(*pool));
     OBJECT_OPEN(pool);
+    pool->group = fiber_current_group();
+    skein_scope_init(&pool->logins);
+    list_init(&pool->unclaimed);
     pool->url = db_url_trim(url ? url : "");
     pool->name = mem_strdup(options->name);
     pool->setup_sql = options->setup_sql ? mem_strdup(options->setup_sql) : NULL;
@@ -204,6 +219,8 @@ skein_db_pool_close(struct skein_db_pool *pool)
         pool->sharing = NULL;
     }
     skein_pool_close(pool->pool);
+    skein_scope_cancel(&pool->logins);
+    skein_scope_join(&pool->logins);
     skein_metrics_remove(skein_shard_metrics(), pool);
     mem_free(pool->url);
     mem_free(pool->name);
@@ -255,6 +272,31 @@ skein_db_acquire(struct skein_db_pool *pool, struct skein_db **out_db,
     return rc;
 }
 
+/* Gives the next holder the session that a new connection would have. **Returns** success. */
+static bool
+renew_session(struct skein_db *db)
+{
+    if (db->change == DB_CHANGE_NONE)
+        return true;
+    if (!db->driver->reset_session)
+        return false;
+    /* A failure here is no fault of the holder's request. */
+    struct failures *paused = failure_pause();
+    skein_shield(true);
+    uint64_t deadline_ns = skein_deadline_in(db->options.cleanup_ns);
+    db_resume(db, deadline_ns);
+    /* A connection that has to be replaced is reset too, which frees its locks at once. */
+    int rc = db->driver->reset_session(db);
+    if (rc == 0)
+        rc = db->change == DB_CHANGE_LASTING ? -SKEIN_ECLOSED : db->interruption;
+    db_leave(db, 0);
+    if (rc == 0)
+        rc = set_up(db->pool, db, deadline_ns);
+    skein_shield(false);
+    failure_resume(paused);
+    return rc == 0 && !db->broken;
+}
+
 void
 skein_db_release(struct skein_db *db)
 {
@@ -267,7 +309,7 @@ skein_db_release(struct skein_db *db)
                  "skein_db_release: the connection was not acquired, or is released twice; a "
                  "connection from skein_db_open_why needs skein_db_close");
     db->pool->generation += db->demoted && db->pool_generation == db->pool->generation;
-    bool clean = db_reset(db) && db->pool_generation == db->pool->generation;
+    bool clean = db_reset(db) && db->pool_generation == db->pool->generation && renew_session(db);
     struct skein_pool_conn lease = db->lease;
     db->lease.owned = NULL;
     skein_pool_release(db->pool->pool, &lease, clean ? SKEIN_OUTCOME_OK : SKEIN_OUTCOME_NONE);
@@ -285,7 +327,9 @@ transact_once(struct skein_db_pool *pool, uint32_t flags, int (*fn)(struct skein
     if (rc == 0) {
         struct skein_deadline limit;
         skein_deadline_push(&limit, deadline_ns);
+        db->limit_ns = deadline_ns;
         rc = CALLBACK(fn(db, arg));
+        db->limit_ns = 0;
         skein_deadline_pop(&limit);
     }
     if (rc >= 0 && db->depth != 1)

@@ -33,6 +33,8 @@ expose(struct skein_db *db, const struct db_statement *statement)
 {
     bool inside = db->depth > 0 || db->driver->in_transaction(db);
     db->exposed = db->depth == 0;
+    db->has_values |= statement->param_count > 0;
+    db_session_note(db, statement->change);
     if (statement->may_commit[inside])
         db->partial = db->depth > 0 || !db_text_begins(db, statement->sql, "COMMIT END");
 }
@@ -253,7 +255,7 @@ skein_db_next(struct skein_db *db, struct skein_db_row *out_row, uint64_t deadli
     OWNER_CHECK(db->stream.shard);
     if (!db->running)
         return 0;
-    db_resume(db, deadline_ns);
+    db_resume(db, db_limit(db, deadline_ns));
     int rc = db->row_pending ? 1 : next_row(db);
     db->row_pending = false;
     if (rc > 0)
@@ -298,6 +300,7 @@ skein_db_script(struct skein_db *db, const char *sql, uint64_t deadline_ns)
     db->counts->statement_count++;
     db->exposed = db->depth == 0;
     db->partial = db->partial || (db->depth > 0 && db_text_may_commit(db, sql, true));
+    db_session_note(db, db_session_change(db, sql));
     rc = db->driver->script(db, sql);
     return db_leave(db, rc < 0 ? rc : check_success(db));
 }
@@ -328,6 +331,8 @@ run_copy(struct skein_db *db, const struct db_copy *copy, uint64_t deadline_ns)
     if (rc == 0) {
         db->counts->statement_count++;
         db->exposed = db->depth == 0;
+        db->has_values = true;
+        db_session_note(db, db_session_change(db, copy->sql));
         rc = note_verdict(db, db->driver->copy(db, copy));
     }
     if (rc < 0 && copy->sink && db->interruption && db->exposed && !db->broken)

@@ -39,19 +39,27 @@ redact(struct skein_db *db, const char *sql, char *out, size_t out_bytes)
     out[used] = '\0';
 }
 
-void
-db_span_begin(struct skein_db *db, const char *operation, const char *sql)
+bool
+db_span_begin_for(const struct db_driver *driver, struct skein_span *span, const char *name)
 {
     static const char *const systems[] = {[SKEIN_DB_POSTGRES] = "postgresql",
                                           [SKEIN_DB_MYSQL] = "mysql",
                                           [SKEIN_DB_SQLITE] = "sqlite"};
-    char keyword[16] = "";
-    skein_assert(!skein_span_is_recording(&db->span));
+    skein_assert(!skein_span_is_recording(span));
     /* The span is detached, because the fiber may begin and end others between a query's rows. */
-    if (!trace_current_span() || !trace_begin_detached(&db->span, "SQL", SKEIN_SPAN_CLIENT, NULL) ||
-        !skein_span_is_recording(&db->span))
+    if (!trace_current_span() || !trace_begin_detached(span, name, SKEIN_SPAN_CLIENT, NULL) ||
+        !skein_span_is_recording(span))
+        return false;
+    skein_span_set_text(span, "db.system.name", systems[driver->kind]);
+    return true;
+}
+
+void
+db_span_begin(struct skein_db *db, const char *operation, const char *sql)
+{
+    char keyword[16] = "";
+    if (!db_span_begin_for(db->driver, &db->span, "SQL"))
         return;
-    skein_span_set_text(&db->span, "db.system.name", systems[db->driver->kind]);
     if (sql) {
         char text[256] = "";
         redact(db, sql, text, sizeof(text));

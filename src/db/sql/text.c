@@ -111,8 +111,8 @@ db_text_next(struct skein_db *db, const char *text)
     return db_text_skip(db, text + db_text_token(db, text));
 }
 
-static bool
-is_among(const char *token, const char *words)
+bool
+db_text_is_among(const char *token, const char *words)
 {
     size_t bytes = word_bytes(token);
     while (bytes > 0 && *words) {
@@ -134,7 +134,7 @@ db_text_end(struct skein_db *db, const char *text)
 {
     enum skein_db_kind kind = db->driver->kind;
     const char *at = db_text_skip(db, text), *previous = "";
-    bool creates = is_among(at, "CREATE"), trigger = false, in_body = false;
+    bool creates = db_text_is_among(at, "CREATE"), trigger = false, in_body = false;
     for (size_t depth = 0; *at; previous = at, at = db_text_next(db, at)) {
         if (*at == ';' && depth == 0 && !in_body)
             return at + 1;
@@ -142,13 +142,14 @@ db_text_end(struct skein_db *db, const char *text)
         depth -= *at == ')' && depth > 0;
         if (!creates)
             continue;
-        trigger = trigger || (kind == SKEIN_DB_SQLITE && is_among(at, "TRIGGER"));
+        trigger = trigger || (kind == SKEIN_DB_SQLITE && db_text_is_among(at, "TRIGGER"));
         if (in_body)
-            in_body = !is_among(at, "END") || (*previous != ';' && !is_among(previous, "ATOMIC"));
+            in_body = !db_text_is_among(at, "END") ||
+                      (*previous != ';' && !db_text_is_among(previous, "ATOMIC"));
         else if (kind == SKEIN_DB_POSTGRES)
-            in_body = is_among(at, "ATOMIC") && is_among(previous, "BEGIN");
+            in_body = db_text_is_among(at, "ATOMIC") && db_text_is_among(previous, "BEGIN");
         else
-            in_body = trigger && is_among(at, "BEGIN");
+            in_body = trigger && db_text_is_among(at, "BEGIN");
     }
     return at;
 }
@@ -159,7 +160,7 @@ db_text_begins(struct skein_db *db, const char *text, const char *words)
     text = db_text_skip(db, text);
     while (*text == '(')
         text = db_text_next(db, text);
-    return is_among(text, words);
+    return db_text_is_among(text, words);
 }
 
 bool
@@ -167,7 +168,7 @@ db_text_has(struct skein_db *db, const char *text, const char *words)
 {
     const char *end = db_text_end(db, text);
     for (const char *at = db_text_skip(db, text); at < end; at = db_text_next(db, at))
-        if (is_among(at, words))
+        if (db_text_is_among(at, words))
             return true;
     return false;
 }
@@ -192,7 +193,8 @@ mysql_may_commit(struct skein_db *db, const char *text, bool inside)
         return db_text_has(db, text, "AUTOCOMMIT PASSWORD ROLE CALL EXECUTE") ||
                (db_text_has(db, text, "STATEMENT") &&
                 db_text_has(db, text, "ALTER CREATE DROP RENAME TRUNCATE LOCK"));
-    if (db_text_begins(db, text, "CREATE DROP") && is_among(db_text_next(db, text), "TEMPORARY"))
+    if (db_text_begins(db, text, "CREATE DROP") &&
+        db_text_is_among(db_text_next(db, text), "TEMPORARY"))
         return false;
     return inside || !db_text_begins(db, text, "ALTER CREATE RENAME TRUNCATE LOCK LOAD");
 }
@@ -205,7 +207,7 @@ statement_may_commit(struct skein_db *db, const char *text, bool inside)
     if (inside)
         return db_text_begins(db, text, "COMMIT END") ||
                (db_text_begins(db, text, "PREPARE") &&
-                is_among(db_text_next(db, text), "TRANSACTION"));
+                db_text_is_among(db_text_next(db, text), "TRANSACTION"));
     /* Outside a transaction block, PostgreSQL may commit in the middle of a procedure (CALL or DO),
      * and always does so in a statement with CONCURRENTLY. */
     return db_text_begins(db, text, "CALL DO") ||

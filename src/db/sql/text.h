@@ -24,6 +24,8 @@ const char *db_text_next(struct skein_db *db, const char *text);
  * are not recognized, so for them this returns the end of the first inner statement. */
 const char *db_text_end(struct skein_db *db, const char *text);
 
+/* db_text_is_among - whether the word that begins exactly at @token is among @words. */
+bool db_text_is_among(const char *token, const char *words);
 /* db_text_begins - whether the first word, after any opening parentheses, is among @words. */
 bool db_text_begins(struct skein_db *db, const char *text, const char *words);
 /* db_text_has - whether any word of the first statement is among @words. */

@@ -166,16 +166,6 @@ skein_db_depth(const struct skein_db *db)
     return db->depth;
 }
 
-/* UNLOCK TABLES commits, so it has to follow the rollback. */
-static void
-unlock_tables(struct skein_db *db)
-{
-    if (db->broken || !db->locks_tables)
-        return;
-    db->locks_tables = false;
-    clean_up_with(db, NULL, "UNLOCK TABLES");
-}
-
 bool
 db_reset(struct skein_db *db)
 {
@@ -185,6 +175,5 @@ db_reset(struct skein_db *db)
     db->depth = 0;
     db->failed = db->read_only = false;
     abort_on_server(db);
-    unlock_tables(db);
     return !db->broken;
 }

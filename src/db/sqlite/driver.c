@@ -385,7 +385,10 @@ refill(struct sqlite *lite)
     db_set_columns(&lite->base, (size_t)sqlite3_column_count(stmt));
     for (int i = 0; i < sqlite3_column_count(stmt); i++) {
         const char *name = sqlite3_column_name(stmt, i);
+        const char *type = sqlite3_column_decltype(stmt, i);
+        bool is_time = type && db_text_is_among(type, "TIMESTAMP TIMESTAMPTZ DATETIME");
         lite->base.names[i] = name ? name : "";
+        lite->base.forms[i] = is_time ? DB_FORM_TIME : DB_FORM_PLAIN;
     }
 }
 

@@ -1,0 +1,366 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Goal: calls behave alike whatever the server's maker, language and time zone, with or without
+ * TLS. No call blocks its shard, and no host hides the next. */
+#include <signal.h>
+
+#include "core/failure.h"
+#include "skein/file.h"
+#include "skein/shard.h"
+#include "skein/socket.h"
+#include "skein/stream.h"
+#include "tests/db/sql.h"
+
+static const struct skein_addr loopback = {.ip = {[10] = 0xff, [11] = 0xff, [12] = 127, [15] = 1}};
+
+static const char *
+own_host(void)
+{
+    return text("127.0.0.1:%u", setting.port);
+}
+
+/* ---- waiting ---- */
+
+enum { CALL_SCRIPT, CALL_PREPARE, CALL_GET, CALL_LARGE, CALL_BEGIN, CALL_BATCH, CALL_COUNT };
+
+struct frozen_call {
+    struct skein_db *db;
+    int which;
+    bool has_begun, has_ended;
+};
+
+static void
+make_call(void *arg)
+{
+    static const char large[12 << 20];
+    struct frozen_call *call = arg;
+    struct skein_db *db = call->db;
+    struct skein_db_row row;
+    const char *echo = kind == SKEIN_DB_POSTGRES ? "SELECT $1::bytea" : "SELECT $1";
+    const struct skein_db_value value =
+        skein_db_blob(large, call->which == CALL_LARGE ? sizeof(large) : 1);
+    call->has_begun = true;
+    if (call->which == CALL_SCRIPT)
+        run_sql(db, "SELECT 1");
+    else if (call->which == CALL_PREPARE)
+        EQUAL(skein_db_prepare(db, echo, patient()), 1);
+    else if (call->which == CALL_BEGIN)
+        OK(skein_db_begin(db, 0, patient()));
+    else if (call->which == CALL_BATCH)
+        OK(skein_db_batch(db, &(struct skein_db_step){echo, &value, 1}, 1, NULL, NULL, patient()));
+    else
+        MUST(skein_db_get(db, echo, &value, 1, &row, patient()) == 1 &&
+             row.values[0].bytes == value.bytes);
+    call->has_ended = true;
+}
+
+/* Only this fiber thaws the server, so a call that blocked the shard would never end. */
+static void
+no_call_blocks_its_shard(void)
+{
+    if (kind == SKEIN_DB_SQLITE || pooled)
+        return;
+    struct skein_db *db = connect_db();
+    pid_t pid =
+        kind == SKEIN_DB_POSTGRES ? (pid_t)number(db, "SELECT pg_backend_pid()") : server_pid();
+    for (int which = 0; which < CALL_COUNT; which++) {
+        struct frozen_call call = {db, which};
+        struct skein_scope scope;
+        skein_scope_init(&scope);
+        OK(kill(pid, SIGSTOP));
+        EVENTUALLY(is_stopped(pid));
+        OK(skein_spawn(&scope, "call", make_call, &call, SKEIN_STACK_LARGE));
+        pause_ms(20);
+        MUST(call.has_begun && !call.has_ended);
+        OK(kill(pid, SIGCONT));
+        skein_scope_join(&scope);
+    }
+    skein_db_rollback(db);
+    EQUAL(skein_db_exec(db, endless_sql, NULL, 0, skein_deadline_in(100 * MS_NS)),
+          -SKEIN_ETIMEDOUT);
+    disconnect_db(db);
+}
+
+static void
+lose_connection(void *db)
+{
+    EQUAL(skein_db_exec(db, endless_sql, NULL, 0, patient()), -SKEIN_EUNKNOWN);
+}
+
+/* OpenSSL keeps the error of the lost connection for the whole thread. */
+static void
+a_lost_connection_spares_the_others(void)
+{
+    if (kind != SKEIN_DB_MYSQL)
+        return;
+    struct skein_db *lost = connect_db(), *db = connect_db();
+    struct skein_scope scope;
+    long long id = number(lost, "SELECT CONNECTION_ID()");
+    skein_scope_init(&scope);
+    OK(skein_spawn(&scope, "lost", lose_connection, lost, SKEIN_STACK_LARGE));
+    EVENTUALLY(endless_count(db) == 1);
+    run_sql(db, text("KILL %lld", id));
+    skein_scope_join(&scope);
+    EQUAL(number(db, "SELECT SLEEP(0.02)"), 0);
+    disconnect_db(lost);
+    disconnect_db(db);
+}
+
+static void
+an_interrupted_wait_writes_nothing(void)
+{
+    static const char *const writes[] = {"INSERT INTO t VALUES (1, GET_LOCK('held', 3600))",
+                                         "INSERT INTO t SELECT 1, SLEEP(3600)"};
+    if (kind != SKEIN_DB_MYSQL)
+        return;
+    struct skein_db *holder = connect_db(), *db = fresh_table();
+    EQUAL(number(holder, "SELECT GET_LOCK('held', 3600)"), 1);
+    for (size_t i = 0; i < 2 * BASE_COUNT_OF(writes); i++) {
+        uint64_t deadline_ns = skein_deadline_in(150 * MS_NS);
+        EQUAL(i % 2 ? skein_db_script(db, writes[i / 2], deadline_ns)
+                    : skein_db_exec(db, writes[i / 2], NULL, 0, deadline_ns),
+              -SKEIN_ETIMEDOUT);
+    }
+    disconnect_db(holder);
+    EQUAL(skein_db_exec(db, writes[0], NULL, 0, patient()), 1);
+    disconnect_db(db);
+    db = connect_db();
+    EQUAL(number(db, "SELECT count(*) FROM t WHERE n = 1"), 1);
+    disconnect_db(db);
+}
+
+/* ---- connecting ---- */
+
+static int
+try_login(const char *address)
+{
+    static char why[SKEIN_WHY_BYTES_MAX];
+    struct skein_db *db;
+    failure_context = why;
+    int rc = skein_db_open_why(&db, address, NULL, why, patient());
+    if (rc == 0)
+        skein_db_close(db);
+    return rc;
+}
+
+static void
+tls_is_used_where_offered(void)
+{
+    if (kind == SKEIN_DB_SQLITE || !setting.has_certificates)
+        return;
+    struct skein_db *db = connect_to(login_at("app:p%40ss%2Fword", own_host()));
+    struct skein_db_row row;
+    if (kind == SKEIN_DB_POSTGRES)
+        EQUAL(number(db, "SELECT ssl FROM pg_stat_ssl WHERE pid = pg_backend_pid()"), 1);
+    else
+        MUST(skein_db_get(db, "SHOW STATUS LIKE 'Ssl_cipher'", NULL, 0, &row, patient()) == 1 &&
+             row.values[1].bytes > 0);
+    disconnect_db(db);
+}
+
+static void
+refused_logins_are_told_apart(void)
+{
+    if (kind == SKEIN_DB_SQLITE)
+        return;
+    EQUAL(try_login(login_at("app:wrong", own_host())), -SKEIN_EIDENTITY);
+    EQUAL(try_login(text("%s_certificate", login_at("admin:word", own_host()))), -SKEIN_EREFUSED);
+    /* The outage of the last host does not hide what the first has said. */
+    EQUAL(try_login(login_at("app:wrong", text("%s,127.0.0.1:%u", own_host(), setting.port + 1))),
+          -SKEIN_EIDENTITY);
+    if (kind != SKEIN_DB_MYSQL)
+        return;
+    struct skein_db *admin = connect_admin(setting.port);
+    run_sql(admin, "CREATE USER locked IDENTIFIED BY 'word' ACCOUNT LOCK;"
+                   "CREATE USER expired IDENTIFIED BY 'word' PASSWORD EXPIRE;"
+                   "GRANT SELECT ON app.* TO locked, expired");
+    EQUAL(try_login(login_at("locked:word", own_host())), -SKEIN_EIDENTITY);
+    EQUAL(try_login(login_at("expired:word", own_host())), -SKEIN_EIDENTITY);
+    disconnect_db(admin);
+}
+
+/* A host that takes connections, says its piece, and closes them after the client's next bytes. */
+struct bad_host {
+    const char *reply;
+    size_t bytes;
+    int listener;
+};
+
+static void
+serve_badly(void *arg)
+{
+    const struct bad_host *host = arg;
+    char buffer[4096];
+    for (int handle; (handle = skein_socket_accept(host->listener, NULL, SKEIN_NEVER)) >= 0;) {
+        struct skein_stream *stream = skein_stream_from_socket(handle);
+        if (kind == SKEIN_DB_POSTGRES)
+            (void)!skein_stream_read(stream, buffer, sizeof(buffer), SKEIN_NEVER);
+        if (host->bytes && skein_stream_write(stream, host->reply, host->bytes, SKEIN_NEVER) == 0)
+            (void)!skein_stream_read(stream, buffer, sizeof(buffer), SKEIN_NEVER);
+        skein_stream_close(stream);
+    }
+}
+
+static int
+try_bad_host(struct bad_host host)
+{
+    struct skein_addr addr = loopback;
+    struct skein_scope scope;
+    host.listener = skein_socket_listen(&addr, 16);
+    OK(skein_socket_local_addr(host.listener, &addr));
+    skein_scope_init(&scope);
+    OK(skein_spawn(&scope, "bad host", serve_badly, &host, SKEIN_STACK_SMALL));
+    OK(try_login(url_at(text("127.0.0.1:%u,%s", addr.port, own_host()))));
+    int rc = try_login(url_at(text("127.0.0.1:%u", addr.port)));
+    skein_scope_cancel(&scope);
+    skein_scope_join(&scope);
+    OK(skein_close(host.listener));
+    return rc;
+}
+
+#define BAD_HOST(reply) ((struct bad_host){reply, sizeof(reply) - 1})
+
+static void
+no_host_hides_the_next(void)
+{
+    if (kind == SKEIN_DB_SQLITE || pooled)
+        return;
+    EQUAL(try_bad_host(BAD_HOST("")), -SKEIN_ECLOSED);
+    if (kind == SKEIN_DB_POSTGRES && setting.uses_tls) {
+        EQUAL(try_bad_host(BAD_HOST("S")), -SKEIN_ECLOSED);
+    } else if (kind == SKEIN_DB_POSTGRES) {
+        EQUAL(try_bad_host(BAD_HOST("E\0\0\0\x1aSFATALE\0C53300\0Mfull\0\0")), -SKEIN_EBUSY);
+    } else {
+        /* The errors 3032 and 1129: the server is offline, or has blocked the client's host. */
+        EQUAL(try_bad_host(BAD_HOST("\x05\0\0\0\xff\xd8\x0bno")), -SKEIN_EBUSY);
+        EQUAL(try_bad_host(BAD_HOST("\x05\0\0\0\xff\x69\x04no")), -SKEIN_EREFUSED);
+        /* A greeting that offers TLS. */
+        EQUAL(try_bad_host(BAD_HOST("\x4a\0\0\0\x0a"
+                                    "8.0.40\0\1\0\0\0saltsalt\0\xff\xff\x2d\2\0\x0f\0\x15"
+                                    "\0\0\0\0\0\0\0\0\0\0saltsaltsalt\0mysql_native_password\0")),
+              -SKEIN_ECLOSED);
+    }
+}
+
+/* libpq has that parameter since version 16. */
+static void
+a_silent_host_is_left_in_any_order(void)
+{
+    if (kind != SKEIN_DB_POSTGRES || pooled ||
+        try_login(text("%s&load_balance_hosts=random", url)) == -SKEIN_EINVALID)
+        return;
+    struct skein_addr addr = loopback;
+    int listener = skein_socket_listen(&addr, 16);
+    OK(skein_socket_local_addr(listener, &addr));
+    for (int i = 0; i < 6; i++) {
+        struct skein_db *db;
+        const char *both = url_at(text("%s,127.0.0.1:%u", own_host(), addr.port));
+        OK(skein_db_open_why(&db, text("%s&load_balance_hosts=random", both), NULL, NULL,
+                             skein_deadline_in(4000 * MS_NS)));
+        skein_db_close(db);
+    }
+    OK(skein_close(listener));
+}
+
+/* ---- values and errors ---- */
+
+static void
+a_timestamp_is_in_utc(void)
+{
+    if (kind != SKEIN_DB_MYSQL)
+        return;
+    struct skein_db *db = connect_db();
+    run_sql(db, "CREATE TABLE stamps (made TIMESTAMP NULL)");
+    EQUAL(skein_db_exec(db, "INSERT INTO stamps VALUES ($1)",
+                        PARAMS(skein_db_text("1970-01-02 00:00:00")), patient()),
+          1);
+    EQUAL(number(db, "SELECT UNIX_TIMESTAMP(made) FROM stamps"), 86400);
+    disconnect_db(db);
+}
+
+/* Some versions of Connector/C do not know the type. */
+static void
+a_vector_is_read_or_explained(void)
+{
+    if (!is_oracle)
+        return;
+    struct skein_db *db = connect_db();
+    int64_t rc = skein_db_exec(db, "SELECT STRING_TO_VECTOR('[1, 2]')", NULL, 0, patient());
+    MUST(rc == 1 ||
+         (rc == -SKEIN_EREFUSED && strstr(skein_db_last_error(db)->text, "VECTOR_TO_STRING")));
+    disconnect_db(db);
+}
+
+static void
+expect_temporary(struct skein_db *db, const char *sql, int code)
+{
+    failure_context = skein_db_last_error(db)->text;
+    EQUAL(skein_db_exec(db, sql, NULL, 0, patient()), code);
+    MUST(skein_db_last_error(db)->retry_safe);
+}
+
+static void
+temporary_errors_are_retry_safe(void)
+{
+    if (kind == SKEIN_DB_SQLITE || pooled)
+        return;
+    struct skein_db *holder = fresh_table(), *db = connect_db();
+    EQUAL(insert(db, 1), 1);
+    run_sql(holder, "BEGIN; SELECT * FROM t FOR UPDATE");
+    expect_temporary(db, "SELECT * FROM t FOR UPDATE NOWAIT", -SKEIN_EBUSY);
+    if (kind == SKEIN_DB_POSTGRES)
+        run_sql(db, "SET statement_timeout = 300");
+    else
+        run_sql(db, is_oracle ? "SET max_execution_time = 300" : "SET max_statement_time = 0.3");
+    expect_temporary(db, endless_sql, -SKEIN_ETIMEDOUT);
+    disconnect_db(db);
+    if (kind == SKEIN_DB_MYSQL) {
+        long long id = number(holder, "SELECT CONNECTION_ID()");
+        run_sql(holder, "ROLLBACK");
+        OK(skein_db_begin(holder, 0, patient()));
+        run_sql(holder, "SET wait_timeout = 1");
+        db = connect_db();
+        EVENTUALLY(
+            number(db, text("SELECT count(*) FROM information_schema.processlist WHERE id = %lld",
+                            id)) == 0);
+        disconnect_db(db);
+        expect_temporary(holder, "DELETE FROM t", -SKEIN_ECLOSED);
+    }
+    disconnect_db(holder);
+}
+
+static void
+no_parameter_reaches_the_log(void)
+{
+    static const char *const quoting[] = {[SKEIN_DB_POSTGRES] = "SELECT $1::text::regclass",
+                                          [SKEIN_DB_MYSQL] = "SET time_zone = $1",
+                                          [SKEIN_DB_SQLITE] = "SELECT json_extract('{}', $1)"};
+    struct skein_db *db = connect_db();
+    OK(skein_db_begin(db, 0, patient()));
+    for (int i = 0; i < 2; i++) {
+        EQUAL(skein_db_exec(db, quoting[kind], PARAMS(skein_db_text("secret")), patient()),
+              -SKEIN_EREFUSED);
+        MUST(strstr(skein_db_last_error(db)->text, "secret") &&
+             skein_db_last_error(db)->may_quote_values);
+        const char *logged = failure_find(-SKEIN_EREFUSED)->cause;
+        MUST(!strstr(logged, "secret") && strstr(logged, "sqlstate="));
+    }
+    skein_db_rollback(db);
+    EQUAL(skein_db_exec(db, "SELECT $1 FROM absent", PARAMS(skein_db_text("secret")), patient()),
+          -SKEIN_EREFUSED);
+    MUST(strstr(failure_find(-SKEIN_EREFUSED)->cause, "absent"));
+    disconnect_db(db);
+}
+
+void
+test_servers(void)
+{
+    static const struct test_case cases[] = {
+        CASE(no_call_blocks_its_shard),           CASE(a_lost_connection_spares_the_others),
+        CASE(an_interrupted_wait_writes_nothing), CASE(tls_is_used_where_offered),
+        CASE(refused_logins_are_told_apart),      CASE(no_host_hides_the_next),
+        CASE(a_silent_host_is_left_in_any_order), CASE(a_timestamp_is_in_utc),
+        CASE(a_vector_is_read_or_explained),      CASE(temporary_errors_are_retry_safe),
+        CASE(no_parameter_reaches_the_log),
+    };
+    run_cases(cases, BASE_COUNT_OF(cases));
+}

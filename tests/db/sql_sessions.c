@@ -1,0 +1,365 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Goal: the holder of a pooled connection gets the session that a new connection would have, and a
+ * cached statement behaves as a new one would. */
+#include <sys/stat.h>
+
+#include "db/sql/md5.h"
+#include "tests/db/sql.h"
+
+static struct skein_db_pool *pool;
+
+static void
+open_pool_of_one(const char *setup_sql)
+{
+    struct skein_db_pool_options options = SKEIN_DB_POOL_OPTIONS_INIT;
+    options.conn_count_max = 1;
+    options.connect_ns_max = options.db.cleanup_ns = 60000 * MS_NS;
+    options.setup_sql = setup_sql;
+    OK(skein_db_pool_open_why(&pool, url, &options, NULL));
+}
+
+static struct skein_db *
+acquire(void)
+{
+    struct skein_db *db;
+    OK(skein_db_acquire(pool, &db, NULL, patient()));
+    failure_context = skein_db_last_error(db)->text;
+    return db;
+}
+
+static void
+release(struct skein_db *db)
+{
+    failure_context = NULL;
+    skein_db_release(db);
+}
+
+static struct skein_db_pool_stats
+stats(void)
+{
+    struct skein_db_pool_stats read;
+    skein_db_pool_stats_read(pool, &read);
+    return read;
+}
+
+static const char *
+first_text(struct skein_db *db, const char *sql)
+{
+    struct skein_db_row row;
+    EQUAL(skein_db_get(db, sql, NULL, 0, &row, patient()), 1);
+    return row.values[0].data;
+}
+
+#define NO_TENANT "SELECT coalesce(current_setting('app.tenant', true), '') = ''"
+#define NO_LOCK "SELECT count(*) = 0 FROM pg_locks WHERE locktype = 'advisory'"
+#define NO_TEMP "SELECT to_regclass('own') IS NULL"
+
+static void
+nothing_reaches_the_next_holder(void)
+{
+    static const struct {
+        enum skein_db_kind kind;
+        const char *change, *is_clean;
+    } rows[] = {
+        {SKEIN_DB_POSTGRES, "SET app.tenant = 'ann'", NO_TENANT},
+        {SKEIN_DB_POSTGRES, "SELECT set_config('app.tenant', 'ann', false)", NO_TENANT},
+        {SKEIN_DB_POSTGRES, "SELECT set_tenant(true)", NO_TENANT},
+        {SKEIN_DB_POSTGRES, "INSERT INTO t SELECT count(*), \"public\".set_tenant(true) FROM t",
+         NO_TENANT},
+        {SKEIN_DB_POSTGRES, "SELECT pg_advisory_lock(7)", NO_LOCK},
+        {SKEIN_DB_POSTGRES, "SELECT 1 INTO TEMP own", NO_TEMP},
+        {SKEIN_DB_POSTGRES, "DO 'BEGIN CREATE TEMP TABLE own (); END'", NO_TEMP},
+        {SKEIN_DB_POSTGRES, "SET ROLE app", "SELECT current_setting('role') = 'none'"},
+        {SKEIN_DB_POSTGRES, "SET work_mem = 99", "SELECT current_setting('work_mem') = '77kB'"},
+        {SKEIN_DB_POSTGRES, "DECLARE c CURSOR WITH HOLD FOR SELECT 1",
+         "SELECT count(*) = 0 FROM pg_cursors WHERE name = 'c'"},
+        {SKEIN_DB_POSTGRES, "PREPARE p AS SELECT 1",
+         "SELECT count(*) = 0 FROM pg_prepared_statements WHERE from_sql"},
+        {SKEIN_DB_MYSQL, "SET @tenant = 1", "SELECT @tenant IS NULL"},
+        {SKEIN_DB_MYSQL, "SELECT @tenant := 1", "SELECT @tenant IS NULL"},
+        {SKEIN_DB_MYSQL, "SELECT 1 INTO @tenant", "SELECT @tenant IS NULL"},
+        {SKEIN_DB_MYSQL, "CALL set_tenant()", "SELECT @tenant IS NULL"},
+        {SKEIN_DB_MYSQL, "SELECT GET_LOCK('own', 0)", "SELECT IS_FREE_LOCK('own')"},
+        {SKEIN_DB_MYSQL, "SET time_zone = '+03:00'", "SELECT NOW() = UTC_TIMESTAMP()"},
+        {SKEIN_DB_MYSQL, "SET NAMES latin1", "SELECT @@character_set_client = 'utf8mb4'"},
+        {SKEIN_DB_MYSQL, "SET @set_up = 0", "SELECT @set_up = 77"},
+        {SKEIN_DB_MYSQL, "CREATE TEMPORARY TABLE t AS SELECT 1 AS id",
+         "SELECT count(*) = 0 FROM t"},
+        {SKEIN_DB_MYSQL, "USE information_schema", "SELECT DATABASE() = 'app'"},
+        {SKEIN_DB_SQLITE, "PRAGMA foreign_keys = OFF", "PRAGMA foreign_keys"},
+        {SKEIN_DB_SQLITE, "PRAGMA cache_size(5)", "SELECT cache_size = 77 FROM pragma_cache_size"},
+        {SKEIN_DB_SQLITE, "CREATE TEMP TABLE t AS SELECT 1", "SELECT count(*) = 0 FROM t"},
+        {SKEIN_DB_SQLITE, "ATTACH ':memory:' AS own",
+         "SELECT count(*) = 0 FROM pragma_database_list WHERE name = 'own'"},
+    };
+    static const char *const setups[] = {[SKEIN_DB_POSTGRES] = "SET work_mem = 77",
+                                         [SKEIN_DB_MYSQL] = "SET @set_up = 77",
+                                         [SKEIN_DB_SQLITE] = "PRAGMA cache_size = 77"};
+    if (pooled)
+        return;
+    struct skein_db *db = fresh_table();
+    if (kind != SKEIN_DB_SQLITE)
+        run_sql(db, kind == SKEIN_DB_MYSQL ? "CREATE PROCEDURE set_tenant() SET @tenant = 1"
+                                           : "CREATE FUNCTION set_tenant(bool) RETURNS int RETURN "
+                                             "length(set_config('app.tenant', 'ann', false))");
+    disconnect_db(db);
+    open_pool_of_one(setups[kind]);
+    OK(skein_db_pool_share(pool, NULL));
+    for (size_t i = 0; i < 2 * BASE_COUNT_OF(rows); i++) {
+        const char *change = rows[i / 2].change, *is_clean = rows[i / 2].is_clean;
+        if (rows[i / 2].kind != kind)
+            continue;
+        if (i % 2) {
+            MUST(skein_db_pool_query(pool, change, NULL, 0, NULL, NULL, NULL, patient()) >= 0);
+        } else {
+            db = acquire();
+            run_sql(db, change);
+            MUST(number(db, is_clean) == 0);
+            release(db);
+        }
+        db = acquire();
+        failure_context = change;
+        EQUAL(number(db, is_clean), 1);
+        release(db);
+    }
+    MUST(kind == SKEIN_DB_SQLITE || stats().pool.connect_count == 3);
+    skein_db_pool_close(pool);
+}
+
+static int
+use_local_settings(struct skein_db *db, void *arg)
+{
+    if (kind == SKEIN_DB_POSTGRES)
+        run_sql(db, "SET LOCAL work_mem = 99; SELECT set_config('app.tenant', lower('A'), true), "
+                    "pg_advisory_xact_lock(7)");
+    run_sql(db, "UPDATE t SET n = coalesce(n, 0) + 1 WHERE id IN (SELECT abs(1) AS temp)");
+    return (int)skein_db_exec(db, "INSERT INTO t (id, n) SELECT count(*), 0 FROM t", NULL, 0,
+                              SKEIN_NEVER);
+}
+
+/* A reset would run the setup again, and so count as a statement. */
+static void
+an_unchanged_session_costs_nothing(void)
+{
+    disconnect_db(fresh_table());
+    open_pool_of_one("SELECT 1");
+    for (int i = 0; i < 3; i++)
+        EQUAL(skein_db_transact(pool, 0, use_local_settings, NULL, NULL, patient()), 1);
+    EQUAL(stats().statement_count, kind == SKEIN_DB_POSTGRES ? 9 : 6);
+    EQUAL(stats().pool.connect_count, 1);
+    skein_db_pool_close(pool);
+}
+
+static const char *
+write_migration(const char *name, const char *content)
+{
+    const char *directory = text("%s/settings", setting.folder);
+    (void)mkdir(directory, 0700);
+    FILE *file = fopen(text("%s/%s", directory, name), "w");
+    MUST(file && fputs(content, file) >= 0 && fclose(file) == 0);
+    return directory;
+}
+
+static void
+a_migration_leaves_nothing_behind(void)
+{
+    static const struct {
+        const char *change, *is_clean, *leftover, *is_gone;
+    } rows[] = {[SKEIN_DB_POSTGRES] =
+                    {"SET app.tenant = 'ann'; DO $$ BEGIN PERFORM set_config('app.own', "
+                     "'1', false); IF current_setting('transaction_timeout', true) IS NOT "
+                     "NULL THEN SET transaction_timeout = '1h'; END IF; END $$",
+                     "(" NO_TENANT " AND coalesce(current_setting('app.own', true), '') "
+                     "= '' AND coalesce(current_setting('transaction_timeout', true), "
+                     "'0') = '0')::int",
+                     "CREATE TEMP TABLE own ()", NO_TEMP},
+                [SKEIN_DB_MYSQL] =
+                    {"SET sql_log_bin = 0, @@SESSION.lock_wait_timeout := 7, sql_select_limit "
+                     "= 9; BEGIN; UPDATE t SET n = 1 -- port = 1",
+                     "@@sql_log_bin AND @@lock_wait_timeout <> 7 AND @@sql_select_limit > 9",
+                     "SET @own = 1", "SELECT @own IS NULL"},
+                [SKEIN_DB_SQLITE] = {
+                    "PRAGMA synchronous = OFF; BEGIN; PRAGMA recursive_triggers(1)",
+                    "(SELECT synchronous = 2 AND NOT recursive_triggers FROM "
+                    "pragma_synchronous, pragma_recursive_triggers)",
+                    "CREATE TEMP TABLE own (i)", "SELECT count(*) = 0 FROM sqlite_temp_master"}};
+    char why[SKEIN_WHY_BYTES_MAX];
+    if (pooled)
+        return;
+    struct skein_db *db = fresh_table();
+    run_sql(db, "DROP TABLE IF EXISTS skein_migrations");
+    write_migration("1_change.sql", text("-- no transaction\n%s", rows[kind].change));
+    const char *directory =
+        write_migration("2_look.sql", text("INSERT INTO t VALUES (1, %s); %s", rows[kind].is_clean,
+                                           rows[kind].leftover));
+    /* Only an administrator may set sql_log_bin. */
+    const char *address = url;
+    if (kind == SKEIN_DB_MYSQL)
+        address = login_at("admin:word", text("127.0.0.1:%u", setting.port));
+    OK(skein_db_pool_open_why(&pool, address, NULL, NULL));
+    failure_context = why;
+    EQUAL(skein_db_pool_migrate(pool, directory, why, patient()), 2);
+    EQUAL(number(db, "SELECT n FROM t"), 1);
+    disconnect_db(db);
+    db = acquire();
+    EQUAL(number(db, rows[kind].is_gone), 1);
+    release(db);
+    skein_db_pool_close(pool);
+}
+
+/* Programs of 0.9.0 let the server compute the name. The lengths lie around a block's end. */
+static void
+the_migration_lock_keeps_its_name(void)
+{
+    char name[131], digest[DB_MD5_TEXT_BYTES];
+    if (kind == SKEIN_DB_SQLITE)
+        return;
+    struct skein_db *db = connect_db(), *other = connect_db();
+    for (size_t bytes = 0; bytes < sizeof(name) && !is_oracle; bytes++) {
+        name[bytes] = 0;
+        db_md5(name, bytes, digest);
+        MUST(strcmp(first_text(db, text("SELECT md5('%s')", name)), digest) == 0);
+        name[bytes] = (char)('a' + bytes % 26);
+    }
+    if (kind == SKEIN_DB_MYSQL) {
+        EQUAL(number(other,
+                     "SELECT GET_LOCK('skein_migrations.d2a57dc1d883fd21fb9951699df71cc7', 0)"),
+              1);
+        EQUAL(skein_db_migrate(db, write_migration("README", ""), skein_deadline_in(300 * MS_NS)),
+              -SKEIN_ETIMEDOUT);
+    }
+    disconnect_db(other);
+    disconnect_db(db);
+}
+
+static void
+parameters_forget_earlier_types(void)
+{
+    const char *find = "SELECT 1 FROM words WHERE word = $1",
+               *add = "INSERT INTO words VALUES ($1)";
+    const char *sum = "SELECT 1 FROM t WHERE id + 0 = $1";
+    struct skein_db *db = fresh_table();
+    run_sql(db, "CREATE TABLE words (word VARCHAR(40)); INSERT INTO words VALUES ('abc'), ('12');"
+                "INSERT INTO t VALUES (9007199254740992, 0), (9007199254740993, 0)");
+    EQUAL(skein_db_exec(db, find, PARAMS(skein_db_int(12)), patient()), 1);
+    EQUAL(skein_db_exec(db, find, PARAMS(skein_db_null()), patient()), 0);
+    EQUAL(skein_db_exec(db, find, PARAMS(skein_db_text("unknown")), patient()), 0);
+    EQUAL(skein_db_exec(db, add, PARAMS(skein_db_int(8080)), patient()), 1);
+    EQUAL(skein_db_exec(db, add, PARAMS(skein_db_text("01234")), patient()), 1);
+    EQUAL(skein_db_exec(db, add, PARAMS(skein_db_real(0.5)), patient()), 1);
+    EQUAL(skein_db_exec(db, add, PARAMS(skein_db_text("1.10")), patient()), 1);
+    EQUAL(number(db, "SELECT count(*) FROM words WHERE word IN ('01234', '1.10')"), 2);
+    const struct skein_db_value id = skein_db_text("9007199254740993");
+    int64_t fresh_count = skein_db_exec(db, sum, &id, 1, patient());
+    MUST(skein_db_exec(db, sum, PARAMS(skein_db_text("1e300")), patient()) <= 0);
+    EQUAL(skein_db_exec(db, sum, &id, 1, patient()), fresh_count);
+    disconnect_db(db);
+}
+
+static void
+writes_follow_their_columns(void)
+{
+    const struct {
+        const char *before, *after;
+        struct skein_db_value value;
+        const char *stored;
+    } rows[] = {{"bytea", "text", skein_db_text("hello"), "hello"},
+                {"bytea", "text", skein_db_blob("a\\b \xc3\xa9", 6), "a\\b \xc3\xa9"},
+                {"bytea", "int", skein_db_text("1234"), "1234"},
+                {"text", "bytea", skein_db_blob("\\x41", 4), "\\x5c783431"},
+                {"text", "bytea", skein_db_blob("a\0", 2), "\\x6100"},
+                {"boolean", "text", skein_db_int(1), "1"},
+                {"float8", "numeric", skein_db_real(0.1 + 0.2), "0.30000000000000004"}};
+    if (kind != SKEIN_DB_POSTGRES)
+        return;
+    struct skein_db *db = connect_db();
+    for (size_t i = 0; i < BASE_COUNT_OF(rows); i++) {
+        char sql[64];
+        snprintf(sql, sizeof(sql), "INSERT INTO retyped VALUES ($1) -- %zu", i);
+        run_sql(db, text("CREATE TABLE retyped (x %s)", rows[i].before));
+        EQUAL(skein_db_exec(db, sql, PARAMS(skein_db_null()), patient()), 1);
+        run_sql(db, text("DELETE FROM retyped; ALTER TABLE retyped ALTER x TYPE %s USING NULL",
+                         rows[i].after));
+        EQUAL(skein_db_exec(db, sql, &rows[i].value, 1, patient()), 1);
+        failure_context = first_text(db, "SELECT x::text FROM retyped");
+        MUST(strcmp(failure_context, rows[i].stored) == 0);
+        run_sql(db, "DROP TABLE retyped");
+    }
+    for (int hour = 0; hour < 2; hour++) {
+        OK(skein_db_begin(db, 0, patient()));
+        run_sql(db, text("SET LOCAL TIME ZONE %d", -hour));
+        EQUAL(number(db, "SELECT extract(epoch FROM timestamptz '1970-01-01')::int"),
+              hour * 3600LL);
+        skein_db_rollback(db);
+    }
+    disconnect_db(db);
+}
+
+static void
+plain_sql_cannot_nest_a_transaction(void)
+{
+    if (kind != SKEIN_DB_MYSQL)
+        return;
+    struct skein_db *db = fresh_table();
+    for (int i = 0; i < 2; i++) {
+        OK(skein_db_begin(db, 0, patient()));
+        EQUAL(insert(db, 1), 1);
+        EQUAL(i ? skein_db_script(db, "DO 1; BEGIN", patient())
+                : skein_db_exec(db, "START TRANSACTION", NULL, 0, patient()),
+              -SKEIN_EINVALID);
+        skein_db_rollback(db);
+    }
+    EQUAL(number(db, "SELECT count(*) FROM t"), 0);
+    disconnect_db(db);
+}
+
+static int
+run_endlessly(struct skein_db *db, void *arg)
+{
+    return (int)skein_db_exec(db, endless_sql, NULL, 0, SKEIN_NEVER);
+}
+
+static void
+a_shielded_transaction_ends_at_its_deadline(void)
+{
+    open_pool_of_one(NULL);
+    release(acquire());
+    skein_shield(true);
+    EQUAL(skein_db_transact(pool, 0, run_endlessly, NULL, NULL, skein_deadline_in(200 * MS_NS)),
+          -SKEIN_ETIMEDOUT);
+    skein_shield(false);
+    skein_db_pool_close(pool);
+}
+
+/* No caller waits as long as a login takes, and no login is begun twice. */
+static void
+a_login_outlasts_its_callers(void)
+{
+    struct skein_db *db;
+    disconnect_db(fresh_table());
+    open_pool_of_one("INSERT INTO t SELECT count(*), 0 FROM t");
+    EVENTUALLY(skein_db_acquire(pool, &db, NULL, skein_now_ns() + 1) == 0);
+    EQUAL(number(db, "SELECT count(*) FROM t"), 1);
+    skein_db_close(db);
+    /* Closing the pool ends a login that nobody waits for. */
+    if (skein_db_acquire(pool, &db, NULL, skein_now_ns() + 1) == 0)
+        release(db);
+    skein_db_pool_close(pool);
+}
+
+void
+test_sessions(void)
+{
+    static const struct test_case cases[] = {
+        CASE(nothing_reaches_the_next_holder),
+        CASE(an_unchanged_session_costs_nothing),
+        CASE(a_migration_leaves_nothing_behind),
+        CASE(the_migration_lock_keeps_its_name),
+        CASE(parameters_forget_earlier_types),
+        CASE(writes_follow_their_columns),
+        CASE(plain_sql_cannot_nest_a_transaction),
+        CASE(a_shielded_transaction_ends_at_its_deadline),
+        CASE(a_login_outlasts_its_callers),
+    };
+    run_cases(cases, BASE_COUNT_OF(cases));
+}
