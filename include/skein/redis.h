@@ -36,12 +36,15 @@ extern "C" {
  * NULL. Otherwise it is always filled in and needs skein_redis_reply_deinit; after a failure it is
  * an error with a message. The codes are:
  * - -SKEIN_EREFUSED: the server replied with an error.
- * - -SKEIN_EUNKNOWN: a write was sent, and may or may not be applied.
+ * - -SKEIN_EUNKNOWN: a write was sent, and may or may not be applied; or WAIT has found that
+ * earlier writes may be lost.
+ * - -SKEIN_ECLOSED: a blocking XREAD from the ID $ was interrupted, and is not repeated.
  * - -SKEIN_EREPEATED: a write was applied once, but Skein no longer has its reply.
  * - -SKEIN_ETIMEDOUT: the deadline or retry_ns passed, and nothing was or will be written.
  * - -SKEIN_ECANCELED: the fiber was cancelled; a write may still be applied.
  * - -SKEIN_EIDENTITY: the password or a certificate was refused.
- * - -SKEIN_EINVALID: the command is empty, or would change a shared connection's state.
+ * - -SKEIN_EINVALID: the command is empty, would change a shared connection's state, or would cover
+ *   only one node of a cluster.
  * - -SKEIN_ETOOBIG: the command exceeds queue_bytes_max, or a read's reply exceeds reply_bytes_max.
  * - -SKEIN_EPROTO, -SKEIN_ENOMEM.
  */
@@ -105,8 +108,8 @@ struct skein_redis_options {
     }
 
 /*
- * skein_redis_open - connect to the first primary of @url that answers, or else to a replica.
- * @options and @out_why may be NULL.
+ * skein_redis_open - connect to the first primary of @url that answers. If only a replica does, the
+ * client opens too, and its calls wait for a primary. @options and @out_why may be NULL.
  *
  *     redis://user:password@host:6379,host:6380/0
  *     rediss://host?cacert=ca.pem&cert=client.pem&key=client.key

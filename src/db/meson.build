@@ -43,6 +43,7 @@ if have_redis
   db_libs += static_library('skein_db_redis', 'redis/call.c', 'redis/commands.c', 'redis/dial.c',
     'redis/link.c', 'redis/multi.c', 'redis/node.c', 'redis/open.c', 'redis/reply.c',
     'redis/scripts.c', 'redis/session.c', 'redis/subscriber.c', 'redis/wait.c', 'redis/wire.c',
+    'redis/fan_out.c', 'redis/role.c',
     include_directories: inc)
 endif
 db_libs += static_library('skein_db', db_sources, c_args: db_args, include_directories: inc)

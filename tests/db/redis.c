@@ -8,6 +8,8 @@
 
 #include "core/failure.h"
 #include "db/redis/internal.h"
+#include "skein/file.h"
+#include "skein/socket.h"
 
 struct skein_redis_reply last;
 static struct skein_child *server;
@@ -60,7 +62,7 @@ redis_stats(const struct skein_redis *redis)
 struct skein_child *
 start_redis(unsigned offset, const char *const *args)
 {
-    const char *argv[32] = {getenv("REDIS_SERVER"),
+    const char *argv[40] = {getenv("REDIS_SERVER"),
                             "--port",
                             text("%u", setting.port + offset),
                             "--bind",
@@ -214,9 +216,11 @@ automatic_pipelining(void)
         options.queue_bytes_max = narrow ? 4096 : options.queue_bytes_max;
         struct skein_redis *redis = connect_redis(url, &options);
         OK(DO(redis, "FLUSHALL"));
+        uint64_t connect_count = redis_stats(redis).connect_count;
         run_fibers(50, count_to_100, redis);
         struct skein_redis_stats stats = redis_stats(redis);
-        MUST(stats.connect_count == 1 && (narrow || stats.write_count < stats.command_count / 5));
+        MUST(stats.connect_count == connect_count &&
+             (narrow || stats.write_count < stats.command_count / 5));
         skein_redis_close(redis);
     }
 }
@@ -542,6 +546,8 @@ failover(void)
     for (unsigned round = 0; round < 3; round++) {
         unsigned next = round % 2;
         EVENTUALLY(DO(redis, "WAIT", "1", "0") == 0 && last.integer == 1);
+        /* Here it is the refusal of a write that tells the client. */
+        redis_link_wire(redis_node_for(redis, REDIS_NO_SLOT)->shared)->role_due_ns = SKEIN_NEVER;
         OK(DO(admins[next], "REPLICAOF", "NO", "ONE"));
         OK(DO(admins[!next], "REPLICAOF", "127.0.0.1", text("%u", setting.port + 4 + next)));
         if (round == 2)
@@ -565,13 +571,146 @@ failover(void)
     MUST(DO(redis, "DBSIZE") == 0 && last.integer == 1);
     OK(skein_child_kill(pair[1], SIGCONT));
 
-    /* Without any primary, reads go on. */
+    /* Without any primary, reads go on only if the URL allows that. */
     stop_process(&pair[0], SIGKILL);
+    EQUAL(skein_redis_command(redis, NULL, skein_deadline_in(200 * MS_NS), "GET", "k", NULL),
+          -SKEIN_ETIMEDOUT);
+    skein_redis_close(redis);
+    redis = connect_redis(text("redis://127.0.0.1:%u,127.0.0.1:%u?replica_reads=true",
+                               setting.port + 4, setting.port + 5),
+                          NULL);
     MUST(talks_to(redis, 5));
     skein_redis_close(redis);
     skein_redis_close(admins[0]);
     skein_redis_close(admins[1]);
     stop_process(&pair[1], SIGKILL);
+}
+
+static int
+write_and_wait(void *redis, size_t index)
+{
+    static unsigned written_count;
+    OK(skein_redis_command(redis, NULL, patient(), "INCR", "order", NULL));
+    if (++written_count == 2)
+        OK(skein_redis_command(redis, NULL, patient(), "CLIENT", "KILL", "TYPE", "normal", "SKIPME",
+                               "no", NULL));
+    EVENTUALLY(((struct skein_redis *)redis)->writes.loss_epoch != 0);
+    EQUAL(skein_redis_command(redis, NULL, patient(), "WAIT", "1", "0", NULL), -SKEIN_EUNKNOWN);
+    OK(skein_redis_command(redis, NULL, patient(), "INCR", "order", NULL));
+    return skein_redis_command(redis, NULL, patient(), "WAIT", "1", "0", NULL);
+}
+
+/* The user may not run ROLE. Neither client writes after the switchover, so nothing is refused. */
+static void
+demoted_primary_is_left(void)
+{
+    struct skein_redis *admins[2];
+    struct skein_child *pair[] = {start_pair_member(7, &admins[0]),
+                                  start_pair_member(8, &admins[1])};
+    char both[128];
+    snprintf(both, sizeof(both), "redis://narrow:word@127.0.0.1:%u,127.0.0.1:%u", setting.port + 7,
+             setting.port + 8);
+    for (size_t i = 0; i < 2; i++)
+        OK(DO(admins[i], "ACL", "SETUSER", "narrow", "on", ">word", "~*", "&*", "+@all", "-role"));
+    OK(DO(admins[1], "REPLICAOF", "127.0.0.1", text("%u", setting.port + 7)));
+    wait_for_link(admins[1]);
+    /* Each fiber learns that its write may be lost, although the other has been told before. */
+    struct skein_redis *writer = connect_redis(both, NULL), *reader = connect_redis(both, NULL);
+    run_fibers(2, write_and_wait, writer);
+
+    struct skein_redis *publisher = connect_redis(both, NULL);
+    struct skein_redis_subscriber *subscriber = skein_redis_subscriber_open(admins[1]);
+    OK(skein_redis_subscribe(subscriber, SKEIN_REDIS_CHANNEL, "news", patient()));
+    MUST(talks_to(reader, 7) && DO(writer, "INCR", "order") == 0);
+    OK(DO(admins[1], "REPLICAOF", "NO", "ONE"));
+    OK(DO(admins[0], "REPLICAOF", "127.0.0.1", text("%u", setting.port + 8)));
+    EQUAL(DO(writer, "WAIT", "1", "0"), -SKEIN_EUNKNOWN);
+    EVENTUALLY(DO(publisher, "PUBLISH", "news", "hi") == 0 && last.integer == 1);
+    expect_message(subscriber, "news", NULL);
+    EVENTUALLY(talks_to(reader, 8));
+    MUST(DO(admins[0], "PUBLISH", "news", "hi") == -SKEIN_EREFUSED && strstr(last.data, "replica"));
+    skein_redis_subscriber_close(subscriber);
+    skein_redis_close(publisher);
+    skein_redis_close(reader);
+    skein_redis_close(writer);
+    for (size_t i = 0; i < 2; i++) {
+        skein_redis_close(admins[i]);
+        stop_process(&pair[i], SIGKILL);
+    }
+}
+
+static void
+read_from_now(void *redis)
+{
+    EQUAL(skein_redis_command(redis, NULL, patient(), "XREAD", "BLOCK", "0", "STREAMS", "a", "b",
+                              "0", "$", NULL),
+          -SKEIN_ECLOSED);
+}
+
+static void
+stream_position_is_not_lost_silently(void)
+{
+    struct skein_redis *admin = connect_redis(url, NULL), *redis = connect_redis(url, NULL);
+    struct skein_scope scope;
+    skein_scope_init(&scope);
+    OK(skein_spawn(&scope, "read", read_from_now, redis, SKEIN_STACK_SMALL));
+    EVENTUALLY(DO(admin, "INFO", "clients") == 0 && strstr(last.data, "blocked_clients:1"));
+    OK(DO(admin, "CLIENT", "KILL", "TYPE", "normal"));
+    skein_scope_join(&scope);
+    skein_redis_close(redis);
+    skein_redis_close(admin);
+}
+
+static void
+blocking_ends_on_a_frozen_server(void)
+{
+    struct skein_redis *redis = connect_redis(url, NULL);
+    OK(DO(redis, "BLPOP", "none", "0.01"));
+    redis->options.silence_ns = 50 * MS_NS;
+    pause_server();
+    EQUAL(skein_redis_command(redis, NULL, SKEIN_NEVER, "BLPOP", "none", "0.01", NULL),
+          -SKEIN_EUNKNOWN);
+    OK(skein_child_kill(server, SIGCONT));
+    skein_redis_close(redis);
+}
+
+/* A proxy that knows two commands, and closes the connection at any other. */
+static void
+serve_strictly(void *stream)
+{
+    char in[256] = "";
+    while (skein_stream_read(stream, in, sizeof(in) - 1, SKEIN_NEVER) > 0 &&
+           (strstr(in, "\nPING\r") || strstr(in, "\nSET\r")) &&
+           skein_stream_write(stream, "+OK\r\n", 5, SKEIN_NEVER) == 0)
+        memset(in, 0, sizeof(in));
+    skein_stream_close(stream);
+}
+
+static void
+accept_strictly(void *listener)
+{
+    struct skein_scope scope;
+    skein_scope_init(&scope);
+    for (int handle; (handle = skein_socket_accept(*(int *)listener, NULL, SKEIN_NEVER)) >= 0;)
+        OK(skein_spawn(&scope, "proxy", serve_strictly, skein_stream_from_socket(handle),
+                       SKEIN_STACK_SMALL));
+    skein_scope_join(&scope);
+}
+
+static void
+writes_pass_a_strict_proxy(void)
+{
+    struct skein_addr addr = {.ip = {[10] = 0xff, [11] = 0xff, [12] = 127, [15] = 1}};
+    struct skein_scope scope;
+    int listener = skein_socket_listen(&addr, 16);
+    OK(skein_socket_local_addr(listener, &addr));
+    skein_scope_init(&scope);
+    OK(skein_spawn(&scope, "proxy", accept_strictly, &listener, SKEIN_STACK_SMALL));
+    OK(try_url(text("redis://127.0.0.1:%u", addr.port), ""));
+    OK(try_url(text("redis://127.0.0.1:%u,127.0.0.1:%u", addr.port, setting.port + 2), ""));
+    skein_scope_cancel(&scope);
+    skein_scope_join(&scope);
+    OK(skein_close(listener));
 }
 
 static void
@@ -624,6 +763,8 @@ blame_and_spans(void)
     EQUAL(DO(redis, "LPOP", "blamed"), -SKEIN_EREFUSED);
     const struct failure *failure = failure_find(-SKEIN_EREFUSED);
     MUST(failure && strstr(failure->cause, "WRONGTYPE"));
+    MUST(DO(redis, "NOSUCH", "secret") == -SKEIN_EREFUSED && strstr(last.data, "secret"));
+    MUST(!strstr(failure_find(-SKEIN_EREFUSED)->cause, "secret"));
     const struct skein_redis_step step = STEP(WORD("DEL"), WORD("blamed"));
     OK(skein_redis_pipeline(redis, &step, 1, NULL, patient()));
     OK(skein_redis_exec(redis, NULL, &step, 1, NULL, patient()));
@@ -650,7 +791,11 @@ test_redis(void)
         CASE(connecting_outlasts_its_callers),
         CASE(many_subscriptions_are_renewed),
         CASE(blocking_outlasts_silence),
+        CASE(blocking_ends_on_a_frozen_server),
+        CASE(stream_position_is_not_lost_silently),
+        CASE(writes_pass_a_strict_proxy),
         CASE(failover),
+        CASE(demoted_primary_is_left),
         CASE(wait_holds_up_nobody),
         CASE(server_cannot_save),
     };

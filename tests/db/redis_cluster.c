@@ -11,6 +11,23 @@
 static struct skein_redis *admins[2];
 static char ids[2][48];
 
+/* @login is empty or ends with @. */
+static const char *
+node_url(const char *login, unsigned index)
+{
+    if (setting.uses_tls)
+        return text("rediss://%slocalhost:%u?cacert=%s/ca.pem", login, setting.port + index,
+                    setting.folder);
+    return text("redis://%s127.0.0.1:%u", login, setting.port + index);
+}
+
+/* A script runs on the node that gets it, whereas the client would take @command to every node. */
+static int
+on_node(size_t index, const char *command)
+{
+    return DO(admins[index], "EVAL", "return redis.call(ARGV[1])", "0", command);
+}
+
 static bool
 cluster_is_up(struct skein_redis *admin)
 {
@@ -22,11 +39,19 @@ static void
 form_cluster(struct skein_child *servers[2])
 {
     for (unsigned i = 0; i < 2; i++) {
-        servers[i] =
-            start_redis(i, (const char *[]){"--cluster-enabled", "yes", "--cluster-config-file",
-                                            text("nodes-%u.conf", i), "--cluster-port",
-                                            text("%u", setting.port + 10 + i), NULL});
-        admins[i] = connect_redis(text("redis://127.0.0.1:%u", setting.port + i), NULL);
+        const char *folder = setting.folder;
+        const char *args[] = {
+            "--cluster-enabled", "yes", "--cluster-config-file", text("nodes-%u.conf", i),
+            "--cluster-port", text("%u", setting.port + 10 + i), "--port", "0", "--tls-port",
+            text("%u", setting.port + i), "--tls-cluster", "yes", "--tls-auth-clients", "no",
+            "--tls-cert-file", text("%s/server.pem", folder), "--tls-key-file",
+            text("%s/server.key", folder), "--tls-ca-cert-file", text("%s/ca.pem", folder),
+            /* The nodes announce an address that their certificate lacks. */
+            "--bind", "127.0.0.1", "127.0.0.2", "--cluster-announce-ip", "127.0.0.2", NULL};
+        if (!setting.uses_tls)
+            args[6] = NULL;
+        servers[i] = start_redis(i, args);
+        admins[i] = connect_redis(node_url("", i), NULL);
         OK(DO(admins[i], "CLUSTER", "ADDSLOTSRANGE", i ? "8192" : "0", i ? "16383" : "8191"));
         OK(DO(admins[i], "CLUSTER", "SET-CONFIG-EPOCH", i ? "2" : "1"));
         OK(DO(admins[i], "CLUSTER", "MYID"));
@@ -92,7 +117,6 @@ scripts_reach_every_node(struct skein_redis *redis)
         MUST(DO(redis, "EVALSHA", digest, "1", "{a}n") == 0 && last.integer == count);
         MUST(DO(redis, "EVALSHA", digest, "1", "{b}n") == 0 && last.integer == count);
         OK(DO(admins[0], "SCRIPT", "FLUSH"));
-        OK(DO(admins[1], "SCRIPT", "FLUSH"));
     }
     OK(DO(redis, "SCRIPT", "FLUSH"));
     EQUAL(DO(redis, "EVALSHA", digest, "1", "{a}n"), -SKEIN_EREFUSED);
@@ -113,7 +137,7 @@ redirects_stay_pipelined(void)
     static struct skein_redis_reply replies[COUNT];
     const struct skein_redis_step both[] = {STEP(WORD("INCR"), WORD("{a}piped")),
                                             STEP(WORD("INCR"), WORD("{b}piped"))};
-    struct skein_redis *redis = connect_redis(text("redis://127.0.0.1:%u", setting.port), NULL);
+    struct skein_redis *redis = connect_redis(node_url("", 0), NULL);
     for (size_t i = 0; i < COUNT; i++)
         steps[i] = both[i % 2];
     OK(skein_redis_pipeline(redis, steps, COUNT, replies, patient()));
@@ -137,14 +161,30 @@ watch_needs_the_commands_slot(struct skein_redis *redis)
     MUST(strstr(last.data, "CROSSSLOT"));
 }
 
+/* With TLS, the client has written to the first node under two names. */
+static long
+waits_for(size_t index)
+{
+    return index == 0 && setting.uses_tls ? 2 : 1;
+}
+
+static long
+wait_count(size_t index)
+{
+    OK(DO(admins[index], "INFO", "commandstats"));
+    const char *field = strstr(last.data, "_wait:calls=");
+    return field ? strtol(field + strlen("_wait:calls="), NULL, 10) : 0;
+}
+
 /* WAIT must ask a primary again whose slots the client has dropped after a failure. */
 static void
 wait_recalls_a_failed_node(struct skein_redis *redis)
 {
+    const long before[] = {wait_count(0), wait_count(1)};
     redis_node_failed(redis, redis_node_for(redis, redis_key_slot(skein_redis_text("a"))));
     OK(DO(redis, "WAIT", "1", "10"));
     for (size_t i = 0; i < 2; i++)
-        MUST(DO(admins[i], "INFO", "commandstats") == 0 && strstr(last.data, "_wait:calls=2,"));
+        EQUAL(wait_count(i), before[i] + waits_for(i));
 }
 
 static void
@@ -152,11 +192,11 @@ wait_needs_no_slot_map(void)
 {
     for (size_t i = 0; i < 2; i++)
         OK(DO(admins[i], "ACL", "SETUSER", "narrow", "on", ">word", "~*", "+@all", "-cluster"));
-    struct skein_redis *redis =
-        connect_redis(text("redis://narrow:word@127.0.0.1:%u", setting.port), NULL);
+    struct skein_redis *redis = connect_redis(node_url("narrow:word@", 0), NULL);
     OK(DO(redis, "SET", "a", "0"));
     MUST(DO(redis, "WAIT", "1", "10") == 0 && last.type == SKEIN_REDIS_INTEGER);
     OK(DO(redis, "DEL", "a"));
+    MUST(DO(redis, "DBSIZE") == -SKEIN_EREFUSED && strstr(last.data, "CLUSTER SLOTS"));
     skein_redis_close(redis);
 }
 
@@ -168,10 +208,10 @@ refusing_node_is_left(void)
     const struct skein_redis_step step = STEP(WORD("INCR"), WORD("{c}n"));
     struct skein_redis *clients[2];
     for (size_t i = 0; i < 2; i++) {
-        clients[i] = connect_redis(text("redis://127.0.0.1:%u", setting.port), NULL);
+        clients[i] = connect_redis(node_url("", 0), NULL);
         OK(DO(clients[i], "GET", "a"));
     }
-    OK(DO(admins[0], "FLUSHALL"));
+    OK(on_node(0, "FLUSHALL"));
     OK(DO(admins[1], "CLUSTER", "FORGET", ids[0]));
     OK(DO(admins[0], "CLUSTER", "RESET"));
     OK(DO(admins[1], "CLUSTER", "ADDSLOTSRANGE", "0", "3299", "3301", "8191"));
@@ -179,10 +219,42 @@ refusing_node_is_left(void)
     OK(DO(clients[0], "EVAL", "return redis.call('INCR', KEYS[1])", "1", "{c}n"));
     EQUAL(last.integer, 1);
     EQUAL(skein_redis_pipeline(clients[1], &step, 1, NULL, patient()), -SKEIN_EREFUSED);
-    OK(note_reply(skein_redis_pipeline(clients[1], &step, 1, fresh_reply(), patient())));
+    int rc = skein_redis_pipeline(clients[1], &step, 1, fresh_reply(), patient());
+    if (rc < 0 && setting.uses_tls) /* it has tried that node's other name */
+        rc = skein_redis_pipeline(clients[1], &step, 1, fresh_reply(), patient());
+    OK(note_reply(rc));
     EQUAL(last.integer, 2);
     for (size_t i = 0; i < 2; i++)
         skein_redis_close(clients[i]);
+}
+
+/* The client is new, so no redirect has told it of the cluster. */
+static void
+commands_cover_every_primary(void)
+{
+    const struct skein_redis_step steps[] = {STEP(WORD("SET"), WORD("a"), WORD("1")),
+                                             STEP(WORD("SET"), WORD("b"), WORD("1")),
+                                             STEP(WORD("DBSIZE"))};
+    struct skein_redis_reply replies[3];
+    struct skein_redis *redis = connect_redis(node_url("", 0), NULL);
+    EQUAL(DO(redis, "SCAN", "0"), -SKEIN_EINVALID);
+    EQUAL(skein_redis_exec(redis, NULL, &steps[2], 1, NULL, patient()), -SKEIN_EINVALID);
+    MUST(DO(redis, "KEYS", "key-*") == 0 && last.count == 200);
+    MUST(strncmp(last.elements[199].data, "key-", 4) == 0);
+    OK(DO(redis, "FLUSHALL"));
+    MUST(DO(redis, "RANDOMKEY") == 0 && last.type == SKEIN_REDIS_NULL);
+    OK(skein_redis_pipeline(redis, steps, 3, replies, patient()));
+    EQUAL(replies[2].integer, 2);
+    for (size_t i = 0; i < 3; i++)
+        skein_redis_reply_deinit(&replies[i]);
+    OK(DO(redis, "DEL", "b"));
+    for (int i = 0; i < 8; i++)
+        MUST(DO(redis, "RANDOMKEY") == 0 && strcmp(last.data, "a") == 0);
+    OK(DO(redis, "FUNCTION", "LOAD",
+          "#!lua name=own\nredis.register_function('one', function() return 1 end)"));
+    MUST(DO(redis, "FCALL", "one", "1", "a") == 0 && DO(redis, "FCALL", "one", "1", "b") == 0);
+    OK(DO(redis, "FLUSHDB"));
+    skein_redis_close(redis);
 }
 
 void
@@ -190,22 +262,22 @@ test_redis_cluster(void)
 {
     struct skein_child *servers[2];
     form_cluster(servers);
-    struct skein_redis *redis = connect_redis(text("redis://127.0.0.1:%u", setting.port), NULL);
+    struct skein_redis *redis = connect_redis(node_url("", 0), NULL);
     for (int i = 0; i < 200; i++)
         OK(DO(redis, "SET", text("key-%d", i), "v"));
     /* One redirect teaches the whole map. */
     EQUAL(redis_stats(redis).redirect_count, 1);
-    MUST(DO(admins[1], "DBSIZE") == 0 && last.integer > 50 && last.integer < 150);
+    MUST(on_node(1, "DBSIZE") == 0 && last.integer > 50 && last.integer < 150);
     /* WAIT visits every primary that was written to. */
     MUST(DO(redis, "WAIT", "1", "10") == 0 && last.type == SKEIN_REDIS_INTEGER && !last.integer);
     for (size_t i = 0; i < 2; i++)
-        MUST(DO(admins[i], "INFO", "commandstats") == 0 && strstr(last.data, "_wait:calls=1,"));
+        EQUAL(wait_count(i), waits_for(i));
     wait_recalls_a_failed_node(redis);
     wait_needs_no_slot_map();
     redirects_stay_pipelined();
     watch_needs_the_commands_slot(redis);
     scripts_reach_every_node(redis);
-    OK(DO(admins[0], "FLUSHALL"));
+    commands_cover_every_primary();
     move_a_slot(redis);
     refusing_node_is_left();
     skein_redis_close(redis);
@@ -270,6 +342,12 @@ survive_lost_session(struct skein_redis *redis)
     OK(DO(redis, "SKEIN", "SESSION", "CLOSE", text("%s", redis->session.id)));
     MUST(DO(redis, "INCR", "after") == 0 && last.integer == 1);
     EQUAL(DO(redis, "NOSUCHCOMMAND"), -SKEIN_EREFUSED);
+    /* Each node answers for all keys, also to a client that has not found out with a session. */
+    struct skein_redis *reader =
+        connect_redis(text("redis://127.0.0.1:%u", setting.port + 1), NULL);
+    MUST(DO(reader, "DBSIZE") == 0 && last.integer == COUNTER_COUNT + 2);
+    MUST(reader->deployment == REDIS_SKEIN && DO(reader, "SCAN", "0") == 0);
+    skein_redis_close(reader);
 }
 
 void

@@ -81,9 +81,13 @@ is_answer(int rc, const struct skein_redis_reply *reply)
 int
 redis_deliver(int rc, struct skein_redis_reply *reply, struct skein_redis_reply *out_reply)
 {
-    if (rc < 0)
-        failure_record(rc, is_answer(rc, reply) ? FAILURE_ANSWER : 0, "Redis: %s",
-                       reply->data ? reply->data : skein_error_text(rc));
+    if (rc < 0) {
+        /* The record may be logged, and a server puts a command's arguments in quotes. */
+        const char *text = reply->data ? reply->data : skein_error_text(rc);
+        bool is_normal = is_answer(rc, reply);
+        failure_record(rc, is_normal ? FAILURE_ANSWER : 0, "Redis: %.*s",
+                       (int)strcspn(text, is_normal ? "'`\"" : ""), text);
+    }
     if (out_reply)
         *out_reply = *reply;
     else
@@ -177,6 +181,15 @@ redis_may_come_from_script(const struct redis_call *call)
 }
 
 static int
+lose_position(struct skein_redis_reply *reply)
+{
+    return redis_fail(reply, -SKEIN_ECLOSED,
+                      "XREAD was interrupted, and repeating it would skip entries; pass the last "
+                      "ID that you have seen instead of $: %s",
+                      reply->data);
+}
+
+static int
 judge_error(struct skein_redis *redis, struct redis_call *call, struct redis_node *node,
             uint64_t deadline_ns)
 {
@@ -184,6 +197,8 @@ judge_error(struct skein_redis *redis, struct redis_call *call, struct redis_nod
     bool demoted = redis_node_demoted(redis, node, reply);
     if (redis_may_come_from_script(call))
         return -SKEIN_EREFUSED;
+    if (demoted && (call->traits & REDIS_FROM_NOW))
+        return lose_position(reply);
     /* The node has turned out to be a replica, so try again at once to reach the primary. If only
      * one host is known, do that only once, because the user may have chosen a replica on
      * purpose. */
@@ -204,7 +219,7 @@ judge_error(struct skein_redis *redis, struct redis_call *call, struct redis_nod
         return -SKEIN_EUNKNOWN;
     if (unknown || redis_is_transient(reply)) {
         redis_node_failed(redis, node);
-        return AGAIN_LATER;
+        return call->traits & REDIS_FROM_NOW ? lose_position(reply) : AGAIN_LATER;
     }
     return call->in_session ? judge_session_error(redis, call) : -SKEIN_EREFUSED;
 }
@@ -257,9 +272,13 @@ exchange(struct skein_redis *redis, struct redis_call *call, struct redis_node *
         call->in_session || call->keep_link || (call->traits & REDIS_BLOCKS) || redis->connect;
     if (rc == 0)
         rc = redis_node_link(redis, node, private_link, &link, &request->reply, deadline_ns);
+    if (rc == 0 && (call->traits & REDIS_PUBLISHES) &&
+        (rc = redis_role_check_publisher(redis, link, &request->reply, deadline_ns)) < 0)
+        redis_link_release(link);
     if (rc < 0)
         return rc;
-    node->written |= !(call->traits & (REDIS_READS | REDIS_LOCAL));
+    request->writes = redis_is_write(call->traits);
+    node->written |= request->writes;
     rc = call->in_session ? send_in_session(link, call, deadline_ns)
                           : redis_link_run(link, request, deadline_ns);
     /* A redirected WATCH watches nothing, so its connection can be used again. */
@@ -276,13 +295,19 @@ static int
 attempt(struct skein_redis *redis, struct redis_call *call, uint64_t deadline_ns)
 {
     struct redis_node *node = call->redirect ? call->redirect : redis_node_for(redis, call->slot);
-    call->request.asking = call->request.asking && call->redirect;
+    call->request.asking = (call->request.asking && call->redirect) || call->always_asks;
     call->redirect = NULL;
     int rc = exchange(redis, call, node, deadline_ns);
     if (rc == 0 && call->request.reply.type != SKEIN_REDIS_ERROR)
         return 0;
     if (rc == 0)
         return judge_error(redis, call, node, deadline_ns);
+    /* As after READONLY, the only host gets a second connection, and is then taken to be meant. */
+    if (rc == -SKEIN_EAGAIN && (call->traits & REDIS_PUBLISHES) && redis->node_count == 1) {
+        bool was_replica = call->met_replica;
+        call->met_replica = true;
+        return was_replica ? -SKEIN_EREFUSED : AGAIN_NOW;
+    }
     call->doubtful |= call->request.sent && !(call->traits & REDIS_READS);
     bool hopeless = rc == -SKEIN_ECANCELED || rc == -SKEIN_EIDENTITY || rc == -SKEIN_EREFUSED ||
                     rc == -SKEIN_ETOOBIG || rc == -SKEIN_EPROTO || rc == -SKEIN_ENOMEM ||
@@ -294,6 +319,8 @@ attempt(struct skein_redis *redis, struct redis_call *call, uint64_t deadline_ns
         redis_node_failed(redis, node);
     if (call->doubtful && rc != -SKEIN_ECANCELED && (hopeless || !call->in_session))
         return -SKEIN_EUNKNOWN;
+    if (!hopeless && call->request.sent && (call->traits & REDIS_FROM_NOW))
+        return lose_position(&call->request.reply);
     return hopeless ? rc : AGAIN_LATER;
 }
 
@@ -306,8 +333,8 @@ keep_attempting(struct skein_redis *redis, struct redis_call *call, uint64_t dea
         return redis_fail(&call->request.reply, -SKEIN_ETIMEDOUT, "the deadline had passed");
     for (unsigned hurried_count = 0;;) {
         int rc = attempt(redis, call, deadline_ns);
-        if (rc <= 0)
-            return rc;
+        if (rc <= 0 || call->is_single)
+            return rc <= 0 ? rc : -SKEIN_EAGAIN;
         if (rc == AGAIN_NOW && ++hurried_count <= HURRIED_COUNT_MAX)
             continue;
         if (!give_up_ns)
@@ -343,6 +370,8 @@ run_step(struct skein_redis *redis, const struct skein_redis_step *step,
     int rc = redis_check(step, &call.request.reply);
     if (rc == REDIS_WAITS) {
         rc = redis_wait(redis, step, &call.request.reply, deadline_ns);
+    } else if (rc > 0 && (rc & REDIS_ALL_KEYS)) {
+        rc = redis_fan_out(redis, step, (unsigned)rc, &call.request.reply, deadline_ns);
     } else if (rc >= 0) {
         call.traits = (unsigned)rc;
         call.slot = redis->owners ? redis_slot(step) : REDIS_NO_SLOT;

@@ -5,9 +5,12 @@
 #include <strings.h>
 
 #include "base/hash/hash_slot.h"
+#include "base/units.h"
+#include "db/number.h"
 #include "db/redis/internal.h"
 
 #define AFTER_STREAMS UINT8_MAX
+#define READS_ALL (REDIS_READS | REDIS_ALL_KEYS)
 
 struct row {
     char name[24];
@@ -25,12 +28,13 @@ static const struct row rows[] = {
     {"brpop", REDIS_BLOCKS, 1}, {"brpoplpush", REDIS_BLOCKS, 1}, {"bzmpop", REDIS_BLOCKS, 3},
     {"bzpopmax", REDIS_BLOCKS, 1}, {"bzpopmin", REDIS_BLOCKS, 1}, {"client", REDIS_LOCAL, 0},
     {"cluster", REDIS_LOCAL, 0}, {"command", REDIS_READS, 0}, {"config", REDIS_LOCAL, 0},
-    {"dbsize", REDIS_READS, 0}, {"debug", REDIS_LOCAL, 0}, {"digest", REDIS_READS, 1},
+    {"dbsize", READS_ALL, 0}, {"debug", REDIS_LOCAL, 0}, {"digest", REDIS_READS, 1},
     {"discard", REDIS_STATEFUL, 0},
     {"dump", REDIS_READS, 1}, {"echo", REDIS_READS, 0}, {"eval", REDIS_SCRIPT, 3},
     {"eval_ro", REDIS_READS, 3}, {"evalsha", REDIS_SCRIPT, 3}, {"evalsha_ro", REDIS_READS, 3},
     {"exec", REDIS_STATEFUL, 0}, {"exists", REDIS_READS, 1}, {"expiretime", REDIS_READS, 1},
-    {"fcall", REDIS_SCRIPT, 3}, {"fcall_ro", REDIS_READS, 3}, {"flushall", 0, 0}, {"flushdb", 0, 0},
+    {"fcall", REDIS_SCRIPT, 3}, {"fcall_ro", REDIS_READS, 3},
+    {"flushall", REDIS_ALL_KEYS, 0}, {"flushdb", REDIS_ALL_KEYS, 0},
     {"function", 0, 0}, {"geodist", REDIS_READS, 1}, {"geohash", REDIS_READS, 1},
     {"geopos", REDIS_READS, 1}, {"georadius_ro", REDIS_READS, 1},
     {"georadiusbymember_ro", REDIS_READS, 1}, {"geosearch", REDIS_READS, 1},
@@ -39,22 +43,24 @@ static const struct row rows[] = {
     {"hgetall", REDIS_READS, 1}, {"hkeys", REDIS_READS, 1}, {"hlen", REDIS_READS, 1},
     {"hmget", REDIS_READS, 1}, {"hrandfield", REDIS_READS, 1}, {"hscan", REDIS_READS, 1},
     {"hstrlen", REDIS_READS, 1}, {"hvals", REDIS_READS, 1}, {"info", REDIS_READS, 0},
-    {"keys", REDIS_READS, 0}, {"lastsave", REDIS_READS, 0}, {"latency", REDIS_LOCAL, 0},
+    {"keys", READS_ALL, 0}, {"lastsave", REDIS_READS, 0}, {"latency", REDIS_LOCAL, 0},
     {"lcs", REDIS_READS, 1}, {"lindex", REDIS_READS, 1}, {"llen", REDIS_READS, 1}, {"lmpop", 0, 2},
     {"lpos", REDIS_READS, 1}, {"lrange", REDIS_READS, 1}, {"memory", REDIS_LOCAL, 0},
     {"mget", REDIS_READS, 1}, {"monitor", REDIS_STATEFUL, 0}, {"msetex", 0, 2},
     {"multi", REDIS_STATEFUL, 0},
     {"object", REDIS_READS, 2}, {"pexpiretime", REDIS_READS, 1}, {"pfcount", REDIS_READS, 1},
     {"ping", REDIS_READS, 0}, {"psubscribe", REDIS_STATEFUL, 0}, {"psync", REDIS_STATEFUL, 0},
-    {"pttl", REDIS_READS, 1}, {"publish", REDIS_LOCAL, 0}, {"pubsub", REDIS_READS, 0},
-    {"punsubscribe", REDIS_STATEFUL, 0}, {"quit", REDIS_STATEFUL, 0}, {"randomkey", REDIS_READS, 0},
+    {"pttl", REDIS_READS, 1}, {"publish", REDIS_LOCAL | REDIS_PUBLISHES, 0},
+    {"pubsub", REDIS_READS, 0},
+    {"punsubscribe", REDIS_STATEFUL, 0}, {"quit", REDIS_STATEFUL, 0}, {"randomkey", READS_ALL, 0},
     {"readonly", REDIS_STATEFUL, 0}, {"readwrite", REDIS_STATEFUL, 0}, {"reset", REDIS_STATEFUL, 0},
-    {"role", REDIS_READS, 0}, {"save", REDIS_LOCAL, 0}, {"scan", REDIS_READS, 0},
+    {"role", REDIS_READS, 0}, {"save", REDIS_LOCAL, 0}, {"scan", READS_ALL, 0},
     {"scard", REDIS_READS, 1}, {"script", 0, 0}, {"sdiff", REDIS_READS, 1},
     {"select", REDIS_STATEFUL, 0}, {"shutdown", REDIS_LOCAL, 0}, {"sinter", REDIS_READS, 1},
     {"sintercard", REDIS_READS, 2}, {"sismember", REDIS_READS, 1}, {"skein", REDIS_LOCAL, 0},
     {"slowlog", REDIS_LOCAL, 0}, {"smembers", REDIS_READS, 1}, {"smismember", REDIS_READS, 1},
-    {"sort_ro", REDIS_READS, 1}, {"spublish", REDIS_LOCAL, 1}, {"srandmember", REDIS_READS, 1},
+    {"sort_ro", REDIS_READS, 1}, {"spublish", REDIS_LOCAL | REDIS_PUBLISHES, 1},
+    {"srandmember", REDIS_READS, 1},
     {"sscan", REDIS_READS, 1}, {"ssubscribe", REDIS_STATEFUL, 0}, {"strlen", REDIS_READS, 1},
     {"subscribe", REDIS_STATEFUL, 0}, {"substr", REDIS_READS, 1}, {"sunion", REDIS_READS, 1},
     {"sunsubscribe", REDIS_STATEFUL, 0}, {"sync", REDIS_STATEFUL, 0}, {"time", REDIS_READS, 0},
@@ -114,12 +120,36 @@ index_of(const struct skein_redis_step *step, const char *word)
     return index;
 }
 
+/* The second half of the arguments after STREAMS are the IDs. "+" is the newest entry. */
+static bool
+reads_from_now(const struct skein_redis_step *step)
+{
+    size_t first = index_of(step, "streams") + 1;
+    for (size_t i = first + (step->argc - first) / 2; first < step->argc && i < step->argc; i++)
+        if (redis_has_word(step, i, "$") || redis_has_word(step, i, "+"))
+            return true;
+    return false;
+}
+
+/* Each primary of a cluster has its own functions and scripts. SCRIPT LOAD is left to scripts.c. */
+static bool
+changes_code(const struct skein_redis_step *step)
+{
+    if (redis_has_word(step, 1, "flush"))
+        return true;
+    return redis_has_word(step, 0, "function") &&
+           (redis_has_word(step, 1, "load") || redis_has_word(step, 1, "delete") ||
+            redis_has_word(step, 1, "restore"));
+}
+
 static unsigned
 traits_of(const struct skein_redis_step *step)
 {
     const struct row *row = find(step->argv[0]);
     if (row->key_index == AFTER_STREAMS && index_of(step, "block") < index_of(step, "streams"))
-        return row->traits | REDIS_BLOCKS;
+        return row->traits | REDIS_BLOCKS | (reads_from_now(step) ? REDIS_FROM_NOW : 0);
+    if (row->traits == 0 && row->key_index == 0 && changes_code(step))
+        return REDIS_ALL_KEYS;
     if (row->traits == REDIS_LOCAL &&
         ((redis_has_word(step, 0, "client") && redis_has_word(step, 1, "reply")) ||
          (redis_has_word(step, 0, "skein") && redis_has_word(step, 1, "read"))))
@@ -139,6 +169,25 @@ redis_check(const struct skein_redis_step *step, struct skein_redis_reply *reply
                           "options, skein_redis_exec or a subscriber",
                           (int)step->argv[0].bytes, (const char *)step->argv[0].data);
     return (int)traits;
+}
+
+uint64_t
+redis_block_ns(const struct skein_redis_step *step)
+{
+    const struct row *row = find(step->argv[0]);
+    size_t index = step->argc - 1;
+    if (row->key_index == AFTER_STREAMS)
+        index = index_of(step, "block") + 1;
+    else if (redis_has_word(step, 0, "blmpop") || redis_has_word(step, 0, "bzmpop"))
+        index = 1;
+    char text[DB_NUMBER_BYTES] = "";
+    if (index < step->argc && step->argv[index].bytes > 0 && step->argv[index].bytes < sizeof(text))
+        memcpy(text, step->argv[index].data, step->argv[index].bytes);
+    double timeout;
+    if (!db_parse_real(text, &timeout))
+        return SKEIN_NEVER;
+    double block_ns = timeout * (double)(row->traits == REDIS_BLOCKS ? SECOND_NS : MS_NS);
+    return block_ns >= 1 && block_ns < (double)INT64_MAX ? (uint64_t)block_ns : SKEIN_NEVER;
 }
 
 int

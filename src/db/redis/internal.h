@@ -16,7 +16,8 @@
  * connection that fibers share. node.c: the servers and a cluster's slots. commands.c: what a
  * command needs. call.c: attempts and retries. session.c: Skein's sessions. multi.c: pipelines and
  * transactions. subscriber.c: publish and subscribe. wait.c: WAIT and WAITAOF.
- * scripts.c: the texts behind EVALSHA.
+ * scripts.c: the texts behind EVALSHA. role.c: whether a server is a primary. fan_out.c: commands
+ * on all keys of a cluster.
  *
  * Internal functions take a `reply` that is valid or zeroed, and put their failures into it.
  */
@@ -29,29 +30,51 @@ struct redis_node {
     char host[REDIS_HOST_BYTES]; /* or the path of a Unix socket */
     uint16_t port;               /* 0: a Unix socket */
     const char *tls_name;        /* that its certificate must have; NULL: `host` */
+    /* For an address that a cluster has announced: the name in the URL through which the client
+     * came to know it, and which its certificate may have instead; or NULL. */
+    const char *url_name;
     struct redis_link *shared;
     struct skein_list idle; /* private links */
     uint32_t idle_count;
-    bool replica;            /* as of its latest handshake; asked only if the URL has other hosts */
-    uint64_t avoid_until_ns; /* it was unreachable or a replica, so no primary is sought there */
-    bool written;            /* the client has sent it a write */
-    uint64_t announced_ns;   /* when a cluster last named it */
-    bool is_learned;         /* from a cluster, and not from the URL */
+    bool replica;              /* as of the latest question for its role */
+    bool tells_role;           /* it has answered that question before */
+    uint8_t role_close_count;  /* how often in a row that question has ended the connection */
+    uint64_t avoid_until_ns;   /* it was unreachable or a replica, so no primary is sought there */
+    bool written;              /* the client has sent it a write */
+    uint64_t last_write;       /* the number of the latest that it has acknowledged */
+    uint64_t announced_ns;     /* when a cluster last named it */
+    bool is_learned;           /* from a cluster, and not from the URL */
     struct redis_node *former; /* that had its place, and which a call may still be using */
 };
+
+/* A proxy may close the connection at a command that it does not know. A crash looks the same, so
+ * the client gives a command up only after this many connections in a row. */
+#define REDIS_CLOSE_COUNT_MAX 2
 
 /* The server remembers a session's newest 32 sequences, so no more may be unresolved. */
 #define REDIS_WINDOW 32
 
 struct redis_session {
-    bool absent;     /* the server is not Skein */
-    char id[17];     /* "": none is open */
-    uint64_t ttl_ms; /* 0: follows from retry_ns */
+    bool absent;         /* the server is not Skein */
+    bool was_open;       /* the server is Skein */
+    uint8_t close_count; /* see REDIS_CLOSE_COUNT_MAX */
+    char id[17];         /* "": none is open */
+    uint64_t ttl_ms;     /* 0: follows from retry_ns */
     struct skein_mutex opening;
     uint64_t oldest, next;  /* sequences; all below `oldest` are resolved */
     uint32_t resolved_mask; /* bit i: oldest + i */
     struct skein_waitq room;
 };
+
+/* What WAIT needs to know of the client's acknowledged writes, which are numbered from 1. */
+struct redis_writes {
+    uint64_t count;
+    uint64_t settled;     /* up to this number, they have reached a replica or count as lost */
+    uintptr_t loss_epoch; /* of the latest loss; see wait.c */
+    bool is_loss_untold;  /* no WAIT has reported it yet */
+};
+
+enum redis_deployment { REDIS_UNASKED, REDIS_ONE_PRIMARY, REDIS_CLUSTER, REDIS_SKEIN };
 
 struct redis_wire;
 
@@ -78,7 +101,10 @@ struct skein_redis {
     size_t current;        /* the node for commands whose slot has no known owner */
     uint16_t *owners;      /* by slot, an index into nodes + 1; NULL until the first redirect */
     uint64_t map_after_ns; /* when the slot map may be fetched again */
+    bool reads_replicas;   /* the URL's replica_reads */
+    enum redis_deployment deployment;
     struct redis_session session;
+    struct redis_writes writes;
     struct redis_script *scripts; /* newest first */
     struct skein_redis_stats stats;
     uint64_t user_count; /* calls, watches and subscribers */
@@ -106,16 +132,16 @@ struct redis_wire {
     size_t begin, end, capacity, reply_bytes_max;
     uint64_t received_ns; /* when bytes last arrived */
     struct kv_reply_scan scan;
-    bool replica; /* see redis_node */
+    bool replica;         /* see redis_node */
+    uint64_t role_due_ns; /* when to ask for the role again */
 };
 
 /* redis_encode - append one command, which is @prefix followed by @step. */
 void redis_encode(struct wire_writer *out, const struct skein_redis_step *prefix,
                   const struct skein_redis_step *step);
 /* redis_wire_open - connect and log in. After a failure, @wire is closed. */
-int redis_wire_open(struct redis_wire *wire, struct skein_redis *redis,
-                    const struct redis_node *node, struct skein_redis_reply *reply,
-                    uint64_t deadline_ns) SKEIN_MUST_CHECK;
+int redis_wire_open(struct redis_wire *wire, struct skein_redis *redis, struct redis_node *node,
+                    struct skein_redis_reply *reply, uint64_t deadline_ns) SKEIN_MUST_CHECK;
 void redis_wire_close(struct redis_wire *wire);
 /* redis_wire_send - write a command of NULL-terminated @words. */
 int redis_wire_send(struct redis_wire *wire, const char *const *words,
@@ -134,6 +160,7 @@ struct redis_request {
     bool asking;                    /* ASKING goes first */
     bool transaction;               /* MULTI and EXEC go around the steps */
     bool blocks;                    /* silence_ns does not apply */
+    bool writes;                    /* WAIT must cover it */
 
     struct skein_redis_reply reply; /* the last one */
     bool sent;                      /* the server may have received it */
@@ -144,6 +171,7 @@ struct redis_request {
     struct skein_redis_reply first_error;
     size_t bytes, left_count;
     uint64_t number;
+    uintptr_t write_epoch; /* when it was acknowledged, if it writes; see wait.c */
     bool abandoned;
     int rc;
 };
@@ -157,6 +185,7 @@ struct redis_link *redis_link_open(struct skein_redis *redis, struct redis_node 
 int redis_link_await(struct redis_link *link, struct skein_redis_reply *reply,
                      uint64_t deadline_ns) SKEIN_MUST_CHECK;
 struct redis_node *redis_link_node(const struct redis_link *link);
+struct redis_wire *redis_link_wire(struct redis_link *link);
 struct redis_link *redis_link_retain(struct redis_link *link);
 /* redis_link_release - drop a reference; the last one closes the connection and suspends. */
 void redis_link_release(struct redis_link *link);
@@ -189,8 +218,7 @@ void redis_node_failed(struct skein_redis *redis, const struct redis_node *node)
 /* redis_node_dialed - note the result of opening a connection to @node. */
 void redis_node_dialed(struct redis_node *node, int rc, bool replica);
 /* redis_node_link - a reference to the node's shared link, or to a private one.
- * **Returns** 0; -SKEIN_EAGAIN for a replica, while another host may be the primary; an error of
- * redis_wire_open. */
+ * **Returns** 0; -SKEIN_EAGAIN for a replica that may not serve; an error of redis_wire_open. */
 int redis_node_link(struct skein_redis *redis, struct redis_node *node, bool private_link,
                     struct redis_link **out_link, struct skein_redis_reply *reply,
                     uint64_t deadline_ns) SKEIN_MUST_CHECK;
@@ -202,6 +230,8 @@ int redis_node_link_any(struct skein_redis *redis, int slot, struct redis_node *
  * elsewhere, or over a new connection, since the name may lead to the new primary by now. */
 bool redis_node_demoted(struct skein_redis *redis, struct redis_node *node,
                         const struct skein_redis_reply *reply);
+/* redis_node_leave - close the links to @node, which is no primary any more. */
+void redis_node_leave(struct skein_redis *redis, struct redis_node *node);
 /* redis_node_learn_map - take the owners of slots from the @reply of @from to CLUSTER SLOTS. */
 void redis_node_learn_map(struct skein_redis *redis, const struct redis_node *from,
                           const struct skein_redis_reply *reply);
@@ -209,16 +239,56 @@ void redis_node_learn_map(struct skein_redis *redis, const struct redis_node *fr
 struct redis_node *redis_node_redirect(struct skein_redis *redis, const struct redis_node *from,
                                        const struct skein_redis_reply *reply, uint64_t deadline_ns);
 
+/* ---- role.c ---- */
+
+/* redis_role_greet - ask for the role on a @wire that has just logged in. */
+int redis_role_greet(struct skein_redis *redis, struct redis_node *node, struct redis_wire *wire,
+                     uint64_t deadline_ns) SKEIN_MUST_CHECK;
+/* redis_role_check - ask again if that is due, and update the link's wire and node.
+ * **Returns** 0; an error of redis_link_run. */
+int redis_role_check(struct skein_redis *redis, struct redis_link *link,
+                     struct skein_redis_reply *reply, uint64_t deadline_ns) SKEIN_MUST_CHECK;
+/* redis_role_check_publisher - refuse to publish through @link if it leads to a replica.
+ * **Returns** 0; -SKEIN_EAGAIN, after which a new connection may lead to a primary; an error of
+ * redis_link_run. */
+int redis_role_check_publisher(struct skein_redis *redis, struct redis_link *link,
+                               struct skein_redis_reply *reply,
+                               uint64_t deadline_ns) SKEIN_MUST_CHECK;
+/* redis_hello_says - whether a @reply to HELLO has @value for @field. */
+bool redis_hello_says(const struct skein_redis_reply *reply, const char *field, const char *value);
+
+/* ---- fan_out.c ---- */
+
+/* redis_fan_out - run a command with the trait REDIS_ALL_KEYS on the whole deployment. */
+int redis_fan_out(struct skein_redis *redis, const struct skein_redis_step *step, unsigned traits,
+                  struct skein_redis_reply *reply, uint64_t deadline_ns) SKEIN_MUST_CHECK;
+/* redis_refuse_fan_out - refuse such a command within a transaction, if there is a cluster. */
+int redis_refuse_fan_out(struct skein_redis *redis, const struct skein_redis_step *step,
+                         struct skein_redis_reply *reply, uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
 /* ---- commands.c ---- */
 
 enum redis_trait {
-    REDIS_READS = 1,    /* repeating it does no harm */
-    REDIS_LOCAL = 2,    /* it may have effects, but none on the data, so it takes no session */
-    REDIS_BLOCKS = 4,   /* it needs a connection of its own */
-    REDIS_STATEFUL = 8, /* it would change a connection that others use */
-    REDIS_SCRIPT = 16,  /* a write that makes up its own errors */
-    REDIS_WAITS = 32,   /* it waits for the replication of earlier writes */
+    REDIS_READS = 1,       /* repeating it does no harm */
+    REDIS_LOCAL = 2,       /* it may have effects, but none on the data, so it takes no session */
+    REDIS_BLOCKS = 4,      /* it needs a connection of its own */
+    REDIS_STATEFUL = 8,    /* it would change a connection that others use */
+    REDIS_SCRIPT = 16,     /* a write that makes up its own errors */
+    REDIS_WAITS = 32,      /* it waits for the replication of earlier writes */
+    REDIS_ALL_KEYS = 64,   /* each primary of a cluster answers only for itself */
+    REDIS_PUBLISHES = 128, /* a replica accepts it, but tells no other server */
+    REDIS_FROM_NOW =
+        256, /* it reads a stream from its current end, so a repetition skips entries */
 };
+
+static inline bool
+redis_is_write(unsigned traits)
+{
+    return !(traits & (REDIS_READS | REDIS_LOCAL | REDIS_WAITS));
+}
+
+/* redis_block_ns - the timeout of a blocking command or a WAIT; SKEIN_NEVER if it has none. */
+uint64_t redis_block_ns(const struct skein_redis_step *step);
 
 /* redis_slot - the slot of the command's first key, or REDIS_NO_SLOT. A wrong guess only costs a
  * redirect. */
@@ -256,6 +326,8 @@ struct redis_call {
     uint64_t sequence;           /* 0: none yet */
     bool doubtful;               /* an attempt may have been applied */
     bool met_replica;            /* an attempt was refused as READONLY */
+    bool always_asks;            /* ASKING precedes each attempt */
+    bool is_single;              /* in place of a second attempt, fail with -SKEIN_EAGAIN */
     struct redis_node *redirect; /* where the next attempt goes; NULL: by slot */
 };
 
@@ -281,6 +353,14 @@ int redis_unknown(struct skein_redis_reply *reply);
 /* redis_wait - run a WAIT or WAITAOF for all writes so far, without holding up other commands. */
 int redis_wait(struct skein_redis *redis, const struct skein_redis_step *step,
                struct skein_redis_reply *reply, uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/* redis_wait_note_write - note that @node has acknowledged a write, whose number is then
+ * writes.count. **Returns** the epoch for redis_wait_note_writer. */
+uintptr_t redis_wait_note_write(struct skein_redis *redis, struct redis_node *node);
+/* redis_wait_note_writer - note that the running fiber has made a write of that @epoch. */
+void redis_wait_note_writer(uintptr_t epoch);
+/* redis_wait_note_loss - note that the server of the write @number may have lost it. */
+void redis_wait_note_loss(struct skein_redis *redis, uint64_t number);
 
 /* ---- session.c ---- */
 

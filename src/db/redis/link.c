@@ -7,6 +7,8 @@
  * The reader also connects. An attempt therefore outlasts the caller that began it, and callers
  * whose deadlines are shorter than a handshake still get a connection in the end.
  */
+#include <errno.h>
+
 #include "core/fiber/fiber.h"
 #include "db/redis/internal.h"
 #include "skein/net.h"
@@ -35,7 +37,8 @@ struct redis_link {
     uint64_t busy_since_ns; /* when the queue was last empty */
     bool blocks;            /* of the request that began the queue */
     bool keeps_alive;
-    int dial_rc; /* DIALING, 0 or an error */
+    uint64_t last_write; /* as in redis_node */
+    int dial_rc;         /* DIALING, 0 or an error */
     struct skein_redis_reply dial_error;
     int failure;
     const char *why; /* static */
@@ -72,6 +75,7 @@ fail(struct redis_link *link, int rc, const char *why)
         return;
     link->failure = -SKEIN_ECLOSED;
     link->why = why;
+    redis_wait_note_loss(link->redis, link->last_write);
     skein_scope_cancel(&link->fibers);
     if (rc != -SKEIN_EPROTO && rc != -SKEIN_ETOOBIG && rc != -SKEIN_ENOMEM)
         rc = -SKEIN_ECLOSED;
@@ -133,6 +137,10 @@ take_reply(struct redis_link *link, struct skein_redis_reply *reply)
     struct redis_request *request = LIST_ENTRY(link->queue.next, struct redis_request, queue);
     if (--request->left_count == 0) {
         request->reply = *reply;
+        if (request->writes && reply->type != SKEIN_REDIS_ERROR) {
+            request->write_epoch = redis_wait_note_write(link->redis, link->node);
+            link->last_write = link->node->last_write;
+        }
         complete(link, request, request->transaction ? settle_transaction(request) : 0);
     } else if (reply->type == SKEIN_REDIS_ERROR && request->first_error.type != reply->type) {
         request->first_error = *reply;
@@ -227,6 +235,12 @@ redis_link_node(const struct redis_link *link)
     return link->node;
 }
 
+struct redis_wire *
+redis_link_wire(struct redis_link *link)
+{
+    return &link->wire;
+}
+
 struct redis_link *
 redis_link_retain(struct redis_link *link)
 {
@@ -248,9 +262,8 @@ redis_link_release(struct redis_link *link)
     mem_free(link);
 }
 
-/* When the server will have been silent for too long. A blocking command has no such limit, even if
- * it has a timeout of its own: a busy or paused server answers late, and an element that it pops
- * for a dropped connection is lost. */
+/* When the server will have been silent for too long. A blocking command has await_blocked
+ * instead. */
 static uint64_t
 silence_deadline(const struct redis_link *link)
 {
@@ -328,6 +341,7 @@ redis_link_submit(struct redis_link *link, struct redis_request *request, uint64
     skein_assert(link->dial_rc == 0);
     skein_redis_reply_deinit(&request->reply);
     request->sent = false;
+    request->write_epoch = 0;
     request->bytes = estimate_bytes(request);
     if (request->bytes > bytes_max)
         return redis_fail(&request->reply, -SKEIN_ETOOBIG,
@@ -371,12 +385,54 @@ abandon(struct redis_request *request)
     request->sent = true;
 }
 
+/* Whether the server shows any sign of life on a new connection within silence_ns. */
+static bool
+passes_probe(struct redis_link *link, const struct redis_request *request, uint64_t deadline_ns)
+{
+    uint64_t until_ns = redis_soon(deadline_ns, link->redis->options.silence_ns);
+    struct skein_redis_reply reply = {0};
+    struct redis_wire wire;
+    int rc;
+    do
+        rc = redis_wire_open(&wire, link->redis, link->node, &reply, until_ns);
+    while (rc == -SKEIN_ETIMEDOUT && skein_now_ns() < until_ns && list_is_linked(&request->queue));
+    redis_wire_close(&wire);
+    skein_redis_reply_deinit(&reply);
+    return rc != -SKEIN_ETIMEDOUT && rc != -EHOSTUNREACH && rc != -ENETUNREACH;
+}
+
+/* A busy or paused server answers a blocking command long after its timeout, and an element that it
+ * pops for a dropped connection is lost. So lateness only leads to a probe. */
+static int
+await_blocked(struct redis_link *link, struct redis_request *request, uint64_t deadline_ns)
+{
+    uint64_t silence_ns = link->redis->options.silence_ns, late_ns;
+    if (__builtin_add_overflow(redis_block_ns(request->steps), silence_ns, &late_ns))
+        return 0;
+    deadline_ns = skein_deadline_nearest(deadline_ns);
+    for (; list_is_linked(&request->queue); late_ns = silence_ns) {
+        uint64_t until_ns = redis_soon(deadline_ns, late_ns);
+        int rc = skein_wait(&request->waiter, until_ns);
+        if (rc != -SKEIN_ETIMEDOUT || until_ns == deadline_ns)
+            return rc;
+        if (!passes_probe(link, request, deadline_ns) && skein_now_ns() < deadline_ns &&
+            list_is_linked(&request->queue))
+            fail(link, -SKEIN_ECLOSED,
+                 "the reply is overdue, and the server answers no new connection");
+    }
+    return 0;
+}
+
 int
 redis_link_wait(struct redis_link *link, struct redis_request *request, uint64_t deadline_ns)
 {
-    int rc = 0;
+    /* A client with its own `connect` function counts each connection as an attempt. */
+    int rc =
+        request->blocks && !link->redis->connect ? await_blocked(link, request, deadline_ns) : 0;
     while (rc == 0 && list_is_linked(&request->queue))
         rc = wait_on(link, &request->waiter, deadline_ns);
+    if (request->write_epoch)
+        redis_wait_note_writer(request->write_epoch);
     if (!list_is_linked(&request->queue))
         return request->rc;
     abandon(request);

@@ -51,7 +51,10 @@ submit_item(struct skein_redis *redis, struct item *item, const struct item *pre
         item->rc = redis_node_link_any(redis, call->slot, &item->node, &call->link,
                                        &call->request.reply, deadline_ns);
     }
-    item->node->written |= !(call->traits & (REDIS_READS | REDIS_LOCAL));
+    if (item->rc == 0 && (call->traits & REDIS_PUBLISHES))
+        item->rc = redis_role_check_publisher(redis, call->link, &call->request.reply, deadline_ns);
+    call->request.writes = redis_is_write(call->traits);
+    item->node->written |= call->request.writes;
     if (item->rc == 0)
         item->rc = redis_link_submit(call->link, &call->request, deadline_ns);
 }
@@ -125,21 +128,33 @@ run_round(struct skein_redis *redis, struct item *items, size_t count, const str
     }
 }
 
-/* Runs the items up to the next WAIT, or that WAIT, which must hold back the later ones.
- * **Returns** how many items have their result. */
+static bool
+runs_alone(const struct item *item)
+{
+    return item->call.traits & (REDIS_WAITS | REDIS_ALL_KEYS);
+}
+
+/* Runs the items up to the next WAIT or command on all keys, or that command, which must hold back
+ * the later ones. **Returns** how many items have their result. */
 static size_t
 run_segment(struct skein_redis *redis, struct item *items, size_t count, const struct item **failed,
             uint64_t deadline_ns)
 {
-    if (items->call.traits == REDIS_WAITS && !*failed) {
-        items->rc =
-            redis_wait(redis, items->call.request.steps, &items->call.request.reply, deadline_ns);
+    if (runs_alone(items) && !*failed) {
+        struct redis_request *request = &items->call.request;
+        if (items->call.traits == REDIS_WAITS) {
+            items->rc = redis_wait(redis, request->steps, &request->reply, deadline_ns);
+        } else {
+            items->rc = redis_fan_out(redis, request->steps, items->call.traits, &request->reply,
+                                      deadline_ns);
+            request->sent = true;
+        }
         if (has_failed(items))
             *failed = items;
         return 1;
     }
     size_t end = 0;
-    while (end < count && (*failed || items[end].call.traits != REDIS_WAITS))
+    while (end < count && (*failed || !runs_alone(&items[end])))
         end++;
     run_round(redis, items, end, *failed, deadline_ns);
     /* The first redirected command goes alone, and waits until the cluster has settled. The others
@@ -306,7 +321,7 @@ exec_watched(struct skein_redis_watch *watch, struct redis_request *request, uin
 {
     struct skein_redis_reply *reply = &request->reply;
     struct redis_node *node = redis_link_node(watch->link);
-    node->written = true;
+    node->written = request->writes = true;
     int rc = redis_link_run(watch->link, request, skein_deadline_nearest(deadline_ns));
     /* With a single host, starting over might never end. */
     bool moves = redis_node_demoted(watch->redis, node, reply) && watch->redis->node_count > 1;
@@ -343,6 +358,10 @@ skein_redis_exec(struct skein_redis *redis, struct skein_redis_watch *watch,
     int rc = 0;
     for (size_t i = 0; i < count && rc >= 0; i++) {
         rc = redis_check(&steps[i], &call.request.reply);
+        call.traits |= rc > 0 ? (unsigned)rc & REDIS_PUBLISHES : 0;
+        if (rc > 0 && (rc & REDIS_ALL_KEYS))
+            rc = redis_refuse_fan_out(redis, &steps[i], &call.request.reply,
+                                      skein_deadline_nearest(deadline_ns));
         if (rc >= 0 && redis->owners && call.slot == REDIS_NO_SLOT)
             call.slot = redis_slot(&steps[i]);
     }

@@ -118,14 +118,27 @@ redis_node_dialed(struct redis_node *node, int rc, bool replica)
             (rc == 0 ? replica : rc != -SKEIN_EBUSY) ? skein_deadline_in(AVOID_NS) : 0;
 }
 
-/* A replica's data may be stale, so it serves only while no other host can be the primary. */
+/* A replica's data may be stale. It serves if it is the URL's only host, or if the URL allows that
+ * and no other host can be the primary. */
 static bool
 is_second_best(const struct skein_redis *redis, const struct redis_node *node)
 {
-    for (size_t i = 0; node->replica && !redis->owners && i < redis->node_count; i++)
+    if (!node->replica || redis->owners || redis->node_count == 1)
+        return false;
+    if (!redis->reads_replicas)
+        return true;
+    for (size_t i = 0; i < redis->node_count; i++)
         if (redis->nodes[i] != node && redis->nodes[i]->avoid_until_ns <= skein_now_ns())
             return true;
     return false;
+}
+
+void
+redis_node_leave(struct skein_redis *redis, struct redis_node *node)
+{
+    redis_wait_note_loss(redis, node->last_write);
+    redis_node_failed(redis, node);
+    drop_links(node);
 }
 
 bool
@@ -135,10 +148,8 @@ redis_node_demoted(struct skein_redis *redis, struct redis_node *node,
     bool demoted = redis_is_error(reply, "READONLY") ||
                    (redis_is_error(reply, "EXECABORT") && strstr(reply->data, ": READONLY ")) ||
                    (redis_is_error(reply, "UNBLOCKED") && strstr(reply->data, "state changed"));
-    if (demoted) {
-        redis_node_failed(redis, node);
-        drop_links(node);
-    }
+    if (demoted)
+        redis_node_leave(redis, node);
     return demoted;
 }
 
@@ -192,6 +203,11 @@ redis_node_link(struct skein_redis *redis, struct redis_node *node, bool private
     int rc = get_link(redis, node, private_link, &link, reply, deadline_ns);
     if (rc < 0)
         return rc;
+    rc = redis->node_count > 1 ? redis_role_check(redis, link, reply, deadline_ns) : 0;
+    if (rc < 0) {
+        redis_link_release(link);
+        return rc;
+    }
     if (!is_second_best(redis, node)) {
         *out_link = link;
         return 0;
@@ -243,8 +259,13 @@ add_announced(struct skein_redis *redis, const struct redis_node *from, const ch
         host_bytes = strlen(host);
     }
     int index = find_or_add(redis, host, host_bytes, (uint16_t)port, true);
-    if (index >= 0)
-        redis->nodes[index]->announced_ns = skein_now_ns();
+    if (index < 0)
+        return index;
+    struct redis_node *node = redis->nodes[index];
+    bool is_address = strchr(node->host, ':') || !node->host[strspn(node->host, "0123456789.")];
+    node->announced_ns = skein_now_ns();
+    if (node->is_learned && is_address && !node->url_name)
+        node->url_name = from->is_learned ? from->url_name : from->host;
     return index;
 }
 

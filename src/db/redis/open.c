@@ -63,7 +63,7 @@ set_tls(struct skein_redis *redis, bool secure, struct skein_redis_reply *reply)
 int
 redis_configure(struct skein_redis *redis, const char *text, struct skein_redis_reply *reply)
 {
-    static const char *const known[] = {"db", "cacert", "cert", "key", NULL};
+    static const char *const known[] = {"db", "cacert", "cert", "key", "replica_reads", NULL};
     const struct skein_redis_options *options = &redis->options;
     struct db_url *url = &redis->url;
     if (options->protocol != 2 && options->protocol != 3)
@@ -76,10 +76,14 @@ redis_configure(struct skein_redis *redis, const char *text, struct skein_redis_
     if (!secure && !is_unix && strcmp(url->scheme, "redis") != 0)
         return malformed(reply, "it must begin with redis://, rediss:// or redis+unix://");
     if (db_url_unknown_param(url, known))
-        return redis_fail(
-            reply, -SKEIN_EINVALID,
-            "unknown URL parameter \"%s\"; the parameters are db, cacert, cert and key",
-            db_url_unknown_param(url, known));
+        return redis_fail(reply, -SKEIN_EINVALID,
+                          "unknown URL parameter \"%s\"; the parameters are db, cacert, cert, key "
+                          "and replica_reads",
+                          db_url_unknown_param(url, known));
+    const char *replica_reads = db_url_param(url, "replica_reads");
+    redis->reads_replicas = replica_reads && strcmp(replica_reads, "true") == 0;
+    if (replica_reads && !redis->reads_replicas && strcmp(replica_reads, "false") != 0)
+        return malformed(reply, "replica_reads must be true or false");
     const char *database = !is_unix && *url->path ? url->path : db_url_param(url, "db");
     int64_t number = 0;
     if (database && (!db_parse_int(database, strlen(database), &number) || number < 0))
@@ -97,7 +101,7 @@ redis_connect_first(struct skein_redis *redis, struct skein_redis_reply *reply,
     struct redis_link *link = NULL;
     int rc = redis_node_link_any(redis, REDIS_NO_SLOT, &node, &link, reply, deadline_ns);
     redis_link_release(link);
-    /* -SKEIN_EAGAIN from a replica means that it is waiting for its busy primary. Count that as
+    /* -SKEIN_EAGAIN from a replica means that its primary is busy or down. Count that as
      * success, because reaching the replica proves that the URL is right. */
     return rc == -SKEIN_EAGAIN && node->replica ? 0 : rc;
 }

@@ -47,19 +47,18 @@ open_session(struct skein_redis *redis, struct redis_link *link, struct skein_re
     int rc = redis_link_run(link, &request, deadline_ns);
     skein_redis_reply_deinit(reply);
     *reply = request.reply;
-    if (rc == -SKEIN_ECLOSED && request.sent)
-        return redis_fail(reply, rc,
-                          "%s, at the request for a session; behind a proxy that refuses unknown "
-                          "commands, set the option `sessions` to false",
-                          reply->data);
+    if (rc == -SKEIN_ECLOSED && request.sent && !session->was_open && !redis->connect)
+        session->absent = ++session->close_count >= REDIS_CLOSE_COUNT_MAX;
     if (rc < 0)
         return rc;
+    session->close_count = 0;
     if (redis_is_transient(reply) || redis_is_error(reply, "UNKNOWN"))
         return -SKEIN_EAGAIN;
     if (reply->type == SKEIN_REDIS_STRING && reply->bytes == sizeof(session->id) - 1)
         memcpy(session->id, reply->data, sizeof(session->id));
     else
         session->absent = !redis_is_error(reply, "NOPERM");
+    session->was_open |= session->id[0] != 0;
     return 0;
 }
 

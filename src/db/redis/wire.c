@@ -162,26 +162,11 @@ ask(struct redis_wire *wire, const char *const *words, struct skein_redis_reply 
                                                                             : -SKEIN_EREFUSED;
 }
 
-/* A server that will not tell its role counts as a primary. */
-static int
-ask_role(struct redis_wire *wire, uint64_t deadline_ns)
-{
-    struct skein_redis_reply reply;
-    int rc = redis_wire_send(wire, (const char *const[]){"ROLE", NULL}, deadline_ns);
-    if (rc == 0)
-        rc = redis_wire_read(wire, &reply, deadline_ns);
-    if (rc != 0)
-        return rc;
-    wire->replica = reply.count > 0 && strcmp(reply.elements[0].data, "slave") == 0;
-    skein_redis_reply_deinit(&reply);
-    return 0;
-}
-
 /* There is always one round trip, so that a refused client certificate or a missing password shows
  * here, and not as the loss of somebody's write. */
 static int
-greet(struct redis_wire *wire, const struct skein_redis *redis, struct skein_redis_reply *reply,
-      uint64_t deadline_ns)
+greet(struct redis_wire *wire, struct skein_redis *redis, struct redis_node *node,
+      struct skein_redis_reply *reply, uint64_t deadline_ns)
 {
     const char *user = redis->url.user, *password = redis->url.password;
     const char *const with_user[] = {"AUTH", user, password, NULL};
@@ -195,12 +180,12 @@ greet(struct redis_wire *wire, const struct skein_redis *redis, struct skein_red
         rc = ask(wire, select, reply, deadline_ns);
     if (rc == 0)
         rc = ask(wire, redis->options.protocol == 3 ? hello : ping, reply, deadline_ns);
-    return rc == 0 && redis->node_count > 1 && !redis->owners ? ask_role(wire, deadline_ns) : rc;
+    return rc == 0 && redis->node_count > 1 ? redis_role_greet(redis, node, wire, deadline_ns) : rc;
 }
 
-int
-redis_wire_open(struct redis_wire *wire, struct skein_redis *redis, const struct redis_node *node,
-                struct skein_redis_reply *reply, uint64_t deadline_ns)
+static int
+open_once(struct redis_wire *wire, struct skein_redis *redis, struct redis_node *node,
+          const char *tls_name, struct skein_redis_reply *reply, uint64_t deadline_ns)
 {
     struct skein_tls_error tls_error = {0};
     struct skein_tls_info info;
@@ -213,13 +198,13 @@ redis_wire_open(struct redis_wire *wire, struct skein_redis *redis, const struct
     int rc = redis->connect ? redis->connect(redis->connect_arg, node, wire, reply, deadline_ns)
                             : dial(redis, node, deadline_ns);
     if (rc >= 0 && !redis->connect) {
-        const struct skein_tls_peer peer = {.name = node->tls_name ? node->tls_name : node->host};
+        const struct skein_tls_peer peer = {.name = tls_name};
         wire->stream = skein_stream_from_socket(rc);
         rc = redis->tls
                  ? skein_tls_connect(redis->tls, &wire->stream, &peer, &tls_error, deadline_ns)
                  : 0;
         if (rc == 0)
-            rc = greet(wire, redis, reply, deadline_ns);
+            rc = greet(wire, redis, node, reply, deadline_ns);
     }
     if (rc == 0)
         return 0;
@@ -242,4 +227,23 @@ redis_wire_open(struct redis_wire *wire, struct skein_redis *redis, const struct
         redis_fail(reply, rc, "%s: %s", node->host, why);
     redis_wire_close(wire);
     return rc;
+}
+
+int
+redis_wire_open(struct redis_wire *wire, struct skein_redis *redis, struct redis_node *node,
+                struct skein_redis_reply *reply, uint64_t deadline_ns)
+{
+    const char *tls_name = node->tls_name ? node->tls_name : node->host;
+    for (;;) {
+        uint8_t close_count = node->role_close_count;
+        int rc = open_once(wire, redis, node, tls_name, reply, deadline_ns);
+        if (rc == 0 && tls_name == node->url_name)
+            node->tls_name = tls_name;
+        /* Try again if the certificate may have another name, or if a proxy may have closed the
+         * connection at the question for the role. */
+        if (rc == -SKEIN_EIDENTITY && redis->tls && node->url_name && tls_name == node->host)
+            tls_name = node->url_name;
+        else if (rc == 0 || node->role_close_count <= close_count)
+            return rc;
+    }
 }
