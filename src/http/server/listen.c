@@ -117,12 +117,12 @@ place(struct accepted *accepted, unsigned *turn)
 }
 
 /* How many connections the backend may accept ahead. A full server takes one, which then waits for
- * a place. The count of a server on all shards is not known here. */
+ * a place. The count of a server on all shards is not known here, so it always takes one. */
 static uint32_t
 wanted_count_of(struct skein_http_server *server)
 {
     if (!server->local)
-        return 0;
+        return 1;
     uint32_t count = http_front_of(server)->accepted_count;
     uint32_t count_max = server->options.connection_count_max;
     return count < count_max ? count_max - count : 1;
