@@ -168,19 +168,28 @@ enter(struct etcd_call *call, struct contest *contest, ProtobufCBinaryData value
 
 /* ---- waiting for one's turn ---- */
 
+struct predecessor {
+    int64_t own_revision;
+    struct etcd_change found;
+};
+
+static void
+consider_predecessor(void *arg, const struct etcd_change *change)
+{
+    struct predecessor *search = arg;
+    if (change->create_revision < search->own_revision &&
+        change->create_revision > search->found.create_revision)
+        search->found = *change;
+}
+
 /* Returns the candidate just ahead of the caller in the queue, or a zeroed struct if none is. */
 static struct etcd_change
-find_predecessor(struct etcd_store *store, const struct contest *contest)
+find_predecessor(struct etcd_call *call, struct etcd_store *store, const struct contest *contest)
 {
-    struct etcd_change found = {0};
-    struct etcd_scan scan;
-    etcd_scan_open(&scan, store, contest->keys, store->meta.revision);
-    while (etcd_scan_next(&scan))
-        if (scan.change.create_revision < contest->create_revision &&
-            scan.change.create_revision > found.create_revision)
-            found = scan.change;
-    etcd_scan_close(&scan);
-    return found;
+    struct predecessor search = {contest->create_revision};
+    etcd_candidates_each(&call->server->candidates, store, contest->keys, consider_predecessor,
+                         &search);
+    return search.found;
 }
 
 static enum etcd_error
@@ -214,7 +223,7 @@ await_turn(struct etcd_call *call, struct contest *contest)
     call->awaits_changes = true;
     enum etcd_error error = etcd_call_check(call);
     while (!error && !(error = etcd_server_store(call->server, ETCD_LINEARIZABLE, &store))) {
-        struct etcd_change own, predecessor = find_predecessor(store, contest);
+        struct etcd_change own, predecessor = find_predecessor(call, store, contest);
         if (!etcd_key_get(store, contest->key, &own) ||
             own.create_revision != contest->create_revision)
             return etcd_store_error(store, ETCD_SESSION_EXPIRED);
@@ -322,15 +331,26 @@ etcd_handle_resign(struct etcd_call *call, void *message)
                                                       : etcd_call_respond(call, revision, NULL);
 }
 
+static void
+consider_oldest(void *oldest, const struct etcd_change *change)
+{
+    if (change->create_revision < ((struct etcd_change *)oldest)->create_revision)
+        *(struct etcd_change *)oldest = *change;
+}
+
 static struct etcd_change
-find_oldest(struct etcd_store *store, struct etcd_keys keys, int64_t revision)
+find_oldest(struct etcd_call *call, struct etcd_store *store, struct etcd_keys keys,
+            int64_t revision)
 {
     struct etcd_change oldest = {.create_revision = INT64_MAX};
     struct etcd_scan scan;
+    if (revision == store->meta.revision && !etcd_keys_is_single(keys)) {
+        etcd_candidates_each(&call->server->candidates, store, keys, consider_oldest, &oldest);
+        return oldest;
+    }
     etcd_scan_open(&scan, store, keys, revision);
     while (etcd_scan_next(&scan))
-        if (scan.change.create_revision < oldest.create_revision)
-            oldest = scan.change;
+        consider_oldest(&oldest, &scan.change);
     etcd_scan_close(&scan);
     return oldest;
 }
@@ -338,19 +358,19 @@ find_oldest(struct etcd_store *store, struct etcd_keys keys, int64_t revision)
 /* Moves @leader forward to @revision. No later key can be older than the leader's, so the other
  * candidates are read only when that key has gone. */
 static void
-update_leader(struct etcd_store *store, struct etcd_keys keys, int64_t revision,
-              struct leader *leader)
+update_leader(struct etcd_call *call, struct etcd_store *store, struct etcd_keys keys,
+              int64_t revision, struct leader *leader)
 {
     if (leader->key.count > 0) {
         struct etcd_keys own = {.key = etcd_buffer_span(&leader->key)};
-        struct etcd_change change = find_oldest(store, own, revision);
+        struct etcd_change change = find_oldest(call, store, own, revision);
         if (change.create_revision == leader->change.create_revision) {
             leader->change = change;
             return;
         }
     }
     etcd_buffer_deinit(&leader->key);
-    leader->change = find_oldest(store, keys, revision);
+    leader->change = find_oldest(call, store, keys, revision);
     if (etcd_is_put(&leader->change)) {
         struct etcd_record record = etcd_record_get(store, leader->change.at);
         struct etcd_span key = etcd_record_key(&record);
@@ -365,7 +385,7 @@ send_leader(struct etcd_call *call, struct etcd_store *store, struct etcd_keys k
             int64_t revision, struct leader *leader)
 {
     struct etcd_position sent = leader->change.at;
-    update_leader(store, keys, revision, leader);
+    update_leader(call, store, keys, revision, leader);
     struct etcd_position at = leader->change.at;
     if (!etcd_is_put(&leader->change) || (at.revision == sent.revision && at.step == sent.step))
         return etcd_store_error(store, ETCD_OK);

@@ -179,8 +179,7 @@ etcd_index_build(struct etcd_index *index, struct etcd_store *store, int64_t rev
         empty.last = index->blocks[at].first - 1;
     /* It begins earlier, or watches that each resume a little before the last would each leave a
      * tiny block. */
-    empty.first =
-        later(revision - index->block_revision_count / 2, later(meta->floor, meta->origin + 1));
+    empty.first = later(revision - index->block_revision_count / 2, later(meta->floor, 1));
     if (at > 0)
         empty.first = later(empty.first, index->blocks[at - 1].last + 1);
     assert(empty.first <= revision && revision <= empty.last);

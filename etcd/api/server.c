@@ -77,6 +77,7 @@ etcd_server_stop(struct etcd_server *server)
     etcd_metrics_close(server);
     etcd_slices_clear(&server->slices);
     etcd_index_clear(&server->slices.index);
+    etcd_candidates_deinit(&server->candidates);
     etcd_pages_deinit(&server->pages);
     skein_budget_deinit(&server->interests.budget);
 }

@@ -2,6 +2,7 @@
 #ifndef ETCD_API_SERVER_H
 #define ETCD_API_SERVER_H
 
+#include "etcd/api/candidates.h"
 #include "etcd/api/call.h"
 #include "etcd/api/memory.h"
 #include "etcd/api/metrics.h"
@@ -47,6 +48,7 @@ struct etcd_server {
     uint32_t needy_count; /* writes that wait for what the senders hold */
     uint64_t crowded_ns;  /* when the clients last left no memory for an ordinary call */
     struct etcd_interests interests;
+    struct etcd_candidates candidates;
     struct etcd_slices slices;
     struct etcd_pages pages;
     struct etcd_metrics metrics;

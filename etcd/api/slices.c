@@ -192,7 +192,6 @@ etcd_slice_read_ahead(struct etcd_slices *slices, struct etcd_store *store,
 {
     const struct etcd_slice *cached = slot_of(slices, interest, flags, first);
     if (first > last || last > store->meta.revision || first < store->meta.floor ||
-        first <= store->meta.origin ||
         (cached->interest_id == interest->id && cached->flags == flags && cached->first == first))
         return;
     struct dry_run dry_run = {

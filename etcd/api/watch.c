@@ -157,13 +157,6 @@ end_watch(struct stream *stream, struct watch *watch, int64_t compacted, const c
     return etcd_call_send(stream->call, 0);
 }
 
-/* The oldest revision from which a new watch gets all events. */
-static int64_t
-oldest_start(const struct etcd_meta *meta)
-{
-    return meta->compacted > meta->origin ? meta->compacted : meta->origin + 1;
-}
-
 static enum etcd_error
 send_fragments(struct stream *stream, int64_t id, int64_t revision, struct etcd_span events)
 {
@@ -287,9 +280,9 @@ serve(struct stream *stream, struct watch *watch, int64_t ceiling)
         ceiling = meta->revision;
     int64_t last = interest->last_revision < ceiling ? interest->last_revision : ceiling;
     if (watch->next <= last) {
-        if (watch->next < meta->floor || watch->next <= meta->origin) {
+        if (watch->next < meta->floor) {
             SKEIN_SOMETIMES("watch.overtaken_by_compaction");
-            return end_watch(stream, watch, oldest_start(meta), "");
+            return end_watch(stream, watch, meta->compacted, "");
         }
         if (watch->next < last)
             SKEIN_SOMETIMES("watch.catches_up");
@@ -459,10 +452,10 @@ create(struct stream *stream, const Etcdserverpb__WatchCreateRequest *request)
     watch->flags = flags_of(request);
     watch->fragments = request->fragment;
     watch->wants_progress = request->progress_notify;
-    bool is_compacted = watch->next < oldest_start(meta);
+    bool is_compacted = watch->next < meta->compacted;
     etcd_put_number(begin_response(stream, watch->id, meta->revision), CREATED, true);
     error = etcd_call_send(stream->call, 0);
-    return !error && is_compacted ? end_watch(stream, watch, oldest_start(meta), "") : error;
+    return !error && is_compacted ? end_watch(stream, watch, meta->compacted, "") : error;
 }
 
 static enum etcd_error

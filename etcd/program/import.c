@@ -43,6 +43,7 @@ struct import {
     struct settings settings;
     struct etcd_remote from, to;
     int64_t revision;
+    int64_t target_revision;       /* at which the target begins: `revision`, or the next */
     struct etcd_buffer lease_ids;  /* int64_t, sorted: the leases that the source has listed */
     struct etcd_buffer copied_ids; /* int64_t, with repeats: the leases sent to the target */
     int64_t key_count;
@@ -128,11 +129,37 @@ count_keys(struct import *import, int64_t revision, int64_t *out_count, int64_t 
     return true;
 }
 
+/* Whether the imported revision, at which the source has @key_count keys, is known to have deleted
+ * none. That cannot be known if the revision before it is compacted. */
+static bool
+has_only_puts(struct import *import, int64_t key_count)
+{
+    enum { PAIRS = 2, COUNT = 4 };
+    Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
+    struct etcd_field field;
+    if (import->revision <= 1)
+        return true;
+    request.key = request.range_end = zero_byte;
+    request.revision = import->revision - 1;
+    request.count_only = true;
+    if (etcd_remote_call(&import->from, RANGE_PATH, &request.base) != SKEIN_RPC_OK)
+        return false;
+    int64_t expected_count = number_in(import->from.response, COUNT);
+    request.revision = request.min_create_revision = import->revision;
+    request.count_only = false;
+    request.keys_only = true;
+    if (etcd_remote_call(&import->from, RANGE_PATH, &request.base) != SKEIN_RPC_OK)
+        return false;
+    for (struct etcd_span rest = import->from.response; etcd_take_field(&rest, &field);)
+        expected_count += field.number == PAIRS;
+    return key_count == expected_count;
+}
+
 static bool
 try_load(struct import *import, Skeinetcd__LoadRequest request)
 {
     request.base.descriptor = &skeinetcd__load_request__descriptor;
-    request.revision = import->revision;
+    request.revision = import->target_revision;
     return etcd_remote_call(&import->to, "/skeinetcd.Import/Load", &request.base) == SKEIN_RPC_OK;
 }
 
@@ -411,6 +438,10 @@ run(struct import *import)
         return false;
     if (settings->revision > 0)
         import->revision = (int64_t)settings->revision;
+    /* A watch may start at the target's first revision, and deletions are not copied. So after a
+     * deletion the target begins one revision later, and a watcher that has missed it lists again.
+     */
+    import->target_revision = import->revision + !has_only_puts(import, key_count);
     if (!load(import, (Skeinetcd__LoadRequest){0}))
         return false;
     size_t lease_count = id_count(&import->lease_ids);

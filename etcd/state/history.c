@@ -190,6 +190,7 @@ etcd_scan_next(struct etcd_scan *scan)
         rewind_to(rows->store, &scan->change, scan->revision);
         if (etcd_is_put(&scan->change))
             return true;
+        scan->absent_count++;
     }
     return false;
 }

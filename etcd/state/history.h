@@ -80,6 +80,7 @@ struct etcd_scan {
     struct etcd_keys keys;
     int64_t revision;
     bool is_done;
+    int64_t absent_count; /* the keys that it has passed, because they did not exist then */
     struct etcd_span key; /* the current key, and its change */
     struct etcd_change change;
 };

@@ -19,7 +19,7 @@ struct etcd_meta {
     int64_t compacted; /* new reads and watches may not begin below this */
     int64_t floor;     /* the history is complete from here on; at most `compacted` */
     int64_t sweep_revision, sweep_step; /* the next change for etcd_history_sweep */
-    int64_t origin; /* the revision of the last import or restore, which has no events */
+    int64_t origin;                     /* the revision of the last import or restore */
     int64_t is_importing;
     int64_t key_count, lease_count, change_count; /* change_count never decreases */
     int64_t live_bytes;                           /* the size of the current pairs and leases */

@@ -95,7 +95,7 @@ class Watches(Case):
         for start, stream in streams:
             response = stream.read()
             self.assertEqual((response.compact_revision, [event.kv.mod_revision for event in response.events]),
-                             (0, [101]) if start == 101 else (101, []))
+                             (0, [101]) if start >= 100 else (100, []))
 
 
 if __name__ == "__main__":

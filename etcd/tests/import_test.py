@@ -70,11 +70,22 @@ class Import(Case):
             ours, theirs = (client.LeaseTimeToLive(ID=lease, keys=True) for client in (new, old))
             self.assertEqual((ours.grantedTTL, sorted(ours.keys)), (theirs.grantedTTL, sorted(theirs.keys)))
             self.assertGreaterEqual(ours.TTL, left[lease] - (time.monotonic() - began) - 2)  # each side rounds
-        stream = new.watch(**ALL, start_revision=revision + 1)
+        self.assertEqual(new.watch(**ALL, start_revision=revision).read().compact_revision, revision + 1)
+        stream = new.watch(**ALL, start_revision=new.Range(key=b"k").header.revision)
         new.Put(key=b"k000")
         pair = stream.events(1)[0].kv
-        self.assertEqual((pair.create_revision, pair.mod_revision, pair.version), (2, revision + 1, 2))
+        self.assertEqual((pair.create_revision, pair.mod_revision, pair.version), (2, revision + 2, 2))
         self.imports(1, "needs a new cluster")
+
+    def test_a_watch_from_the_last_revision_gets_its_events(self):
+        old, new = self.pair()
+        old.Put(key=b"a")
+        revision = old.Txn(success=[{"request_put": {"key": key}} for key in (b"a", b"b")]).header.revision
+        self.imports(0, f"2 keys and 0 leases at revision {revision}")
+        for node in old, new:
+            self.assertEqual(node.Range(**ALL).header.revision, revision)
+            events = node.watch(**ALL, start_revision=revision).events(2)
+            self.assertEqual([(event.kv.key, event.kv.version) for event in events], [(b"a", 2), (b"b", 1)])
 
     def test_a_lease_may_end_meanwhile(self):
         old, new = self.pair()

@@ -440,7 +440,7 @@ class Operations(Case):
         self.refused("another revision", a.Load, revision=81)
         a.Load(revision=80, kvs=pairs, last=True)
         self.refused("needs a new cluster", a.Load, revision=90)
-        self.assertEqual(a.watch(**ALL, start_revision=80).read().compact_revision, 81)
+        self.assertEqual(a.watch(**ALL, start_revision=79).read().compact_revision, 80)
         self.assertEqual(a.Put(key=b"c").header.revision, 81)
         backup = b"".join(response.blob for response in a.Snapshot())
         self.assertEqual((len(backup) % 512, backup[-32:]), (32, hashlib.sha256(backup[:-32]).digest()))
@@ -453,6 +453,10 @@ class Operations(Case):
         revisions = [node.watch(**ALL, start_revision=90).read().compact_revision for node in restored]
         self.assertGreater(min(revisions), 10**9)
         self.assertGreater(revisions[1], revisions[0])
+        for node in restored:  # as Election.Observe of etcd's Go client does
+            stream = node.watch(key=b"new", start_revision=node.Range(key=b"new").header.revision)
+            node.Put(key=b"new")
+            self.assertEqual(stream.events(1)[0].kv.key, b"new")
 
     def test_certificates(self):
         folder = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory()))

@@ -11,6 +11,7 @@
 #include <stdlib.h>
 #include <time.h>
 
+#include "etcd/api/candidates.h"
 #include "etcd/api/slices.h"
 #include "etcd/api/validate.h"
 #include "etcd/proto/auth.pb-c.h"
@@ -591,6 +592,68 @@ test_cost_of_checks(void)
     etcd_machine_ops.close(store);
 }
 
+/* ---- candidates ---- */
+
+static void
+sum_revision(void *sum, const struct etcd_change *change)
+{
+    *(int64_t *)sum += change->at.revision * change->at.revision + change->create_revision;
+}
+
+static void
+change_candidate(struct etcd_store *store, const char *prefix, unsigned number, bool puts)
+{
+    char name[32];
+    struct etcd_change old;
+    snprintf(name, sizeof(name), "%s%u", prefix, number);
+    bool exists = etcd_key_get(store, etcd_text(name), &old);
+    if (puts)
+        etcd_key_put(store, etcd_text(name), &old, etcd_text(""), 0);
+    else if (exists)
+        etcd_key_delete(store, etcd_text(name), &old);
+    etcd_revision_end(store);
+}
+
+/* The cache finds what a scan finds, and a busy lock does not get slower. */
+static void
+test_candidates(void)
+{
+    const struct etcd_keys keys = {etcd_text("lock/"), etcd_text("lock0")};
+    struct etcd_candidates *cache = calloc(1, sizeof(*cache));
+    struct etcd_store *store = open_store();
+    for (unsigned i = 0; i < 1500; i++) {
+        int64_t expected = 0, found = 0;
+        struct etcd_scan scan;
+        change_candidate(store, "lock/", i, true);
+        change_candidate(store, below(2) ? "lock/" : "lock1", i - below(4), below(2));
+        change_candidate(store, "lock/", i - 4, false);
+        if (below(300) == 0) {
+            etcd_history_raise_floor(store, store->meta.revision - below(3));
+            etcd_history_sweep(store, below(2) * 10000);
+        }
+        if (below(2))
+            continue;
+        etcd_scan_open(&scan, store, keys, store->meta.revision);
+        while (etcd_scan_next(&scan))
+            sum_revision(&expected, &scan.change);
+        etcd_scan_close(&scan);
+        etcd_candidates_each(cache, store, keys, sum_revision, &found);
+        REQUIRE(found == expected);
+    }
+    double began_s = processor_s(), first_s = 0;
+    for (unsigned i = 0; i < 20000; i++) {
+        change_candidate(store, "lock/x", i, true);
+        etcd_candidates_each(cache, store, keys, sum_revision, &(int64_t){0});
+        change_candidate(store, "lock/x", i, false);
+        if (i == 10000)
+            first_s = processor_s() - began_s;
+    }
+    REQUIRE(processor_s() - began_s < 3 * first_s + 0.1 && store->failure == 0);
+    etcd_candidates_deinit(cache);
+    free(cache);
+    etcd_machine_ops.close(store);
+}
+
 static int
 test_all(void *samples)
 {
@@ -603,6 +666,7 @@ test_all(void *samples)
     test_permissions();
     test_duplicates();
     test_cost_of_checks();
+    test_candidates();
     return 0;
 }
 
