@@ -24,7 +24,7 @@ help:  ## this list
 	@awk -F ':.*## ' '/^[a-z]+:.*## / { printf "make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 run: program  ## start a three-node cluster; installs what is missing and builds first
-	@exec $(BUILD)/skein dev --redis-mode standalone
+	@exec $(BUILD)/skein dev
 
 build: deps-build $(BUILD)/build.ninja  ## build the libraries and build/skein (PROFILE=dev, bench or maxperf: build-PROFILE/skein)
 	@$(if $(filter maxperf,$(PROFILE)),tools/pgo $(BUILD),ninja -C $(BUILD) $(NINJA_QUIET) installable)

@@ -211,7 +211,7 @@ another_value(const struct flags_row *row)
         {"relay", "0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef@a:1"},
         {"store", "lmdb"},
         {"read-level", "lease"},
-        {"redis-mode", "standalone"},
+        {"redis-mode", "cluster"},
         {"redis-version", "8.8.0"},
         {"notify-keyspace-events", "KEA"},
         {"maxmemory-policy", "allkeys-lru"},

@@ -45,7 +45,8 @@ static const struct page pages[] = {
       SECTIONS({"Passwords and TLS for clients", "requirepass users-file tls-*"},
                {"Memory and disk", "store maxmemory* disk-reserve-bytes"},
                {"Redis clients", "redis-* redirect sentinel-names notify-keyspace-events "
-                                 "following ordered-pipelines read-level client* keepalive-ms"},
+                                 "unordered-pipelines ordered-pipelines read-level client* "
+                                 "keepalive-ms following"},
                {"Size limits", "key-bytes-max value-bytes-max reply-bytes-max query-bytes-max"}),
       node_help_sections}},
     {"setup",

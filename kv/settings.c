@@ -172,32 +172,33 @@ static const struct skein_option rows[] = {
      "With partitions, behave like Redis Cluster: reply MOVED or ASK for keys that another node "
      "leads, and let DBSIZE, KEYS and SCAN cover only what this node leads.",
      skein_option_switch, FIELD(store.server.redirects),
-     .notes =
-         "Without this flag, a single client can ask for redirections with CLIENT CAPA redirect."},
+     .notes = "It makes both the default of --redis-mode. Without this flag, a single client can "
+              "ask for redirections with CLIENT CAPA redirect, unless the mode is standalone."},
     {"following", NULL, NULL,
      "Refuse the writes of all clients except skein follow, which sets this option for the whole "
      "cluster until its cut-over.",
      skein_option_switch, FIELD(store.server.is_following), .live = true},
-    {"ordered-pipelines", NULL, NULL,
-     "Apply pipelined commands strictly in order, also across partitions.", skein_option_switch,
-     FIELD(store.server.orders_pipelines),
-     .notes = "A pipeline then waits for a commit whenever its next command goes to another "
-              "partition. Without this flag, a command waits for the earlier writes only if it can "
-              "wake a blocked client."},
+    {"unordered-pipelines", NULL, NULL,
+     "Let pipelined commands for different partitions overtake each other, which is faster.",
+     skein_option_switch, FIELD(store.server.reorders_pipelines),
+     .notes = "A command then waits for the earlier writes only if it can wake a blocked client, "
+              "so another client may see a later write before an earlier one."},
+    {"ordered-pipelines", NULL, NULL, "Keep the order of pipelined commands, which is the default.",
+     skein_option_switch, FIELD(insists_on_order), .notes = "It overrides --unordered-pipelines."},
     {"read-level", "LEVEL", "linearizable",
      "The read level of clients that choose none: linearizable or lease. With lease, the leader "
      "answers without asking a majority, which needs --lease-drift-ppm.",
      parse_read_level, FIELD(store.server.read_level), .live = true,
      .notes = "Set it with skein cluster set, which checks that all nodes have the same timing. "
               "Lease reads can be stale if a virtual machine is paused or migrated."},
-    {"redis-mode", "MODE", "both",
-     "What kind of Redis server clients see: standalone, cluster or both. Give standalone unless "
-     "your clients are cluster clients, because libraries that detect a cluster refuse commands "
-     "with several keys.",
+    {"redis-mode", "MODE", "standalone",
+     "What kind of Redis server clients see: standalone, cluster or both. Give cluster if your "
+     "clients are cluster clients.",
      kv_parse_redis_mode, FIELD(store.server.redis_mode),
      .notes =
-         "With both, a node says that it is standalone, but also reports cluster_enabled:1 and "
-         "answers CLUSTER. With standalone it refuses CLUSTER."},
+         "With standalone, all nodes act as one server and refuse CLUSTER. In the other modes, "
+         "commands such as CLIENT KILL and CONFIG SET cover one node. With both, a node says "
+         "that it is standalone, but also reports cluster_enabled:1 and answers CLUSTER."},
     {"redis-version", "VERSION", KV_REDIS_VERSION,
      "The version of Redis that INFO and HELLO report. Raise it, up to 8.8.0, for libraries that "
      "use "
@@ -440,13 +441,16 @@ fit_reply_limit(struct kv_limits *limits)
         limits->reply_bytes_max = bytes;
 }
 
-/* Fill the limits that follow from others. */
+/* Fill the settings that follow from others. */
 static void
 derive(const struct skein_config *config, struct kv_settings *settings)
 {
     struct kv_server_options *server = &settings->store.server;
     uint64_t *command_bytes = &settings->node.replica.command_bytes_max;
     bool has_command_limit = *command_bytes != 0, has_query_limit = server->query_bytes_max != 0;
+    server->reorders_pipelines &= !settings->insists_on_order;
+    if (server->redirects && !config_is_given(config, "redis-mode"))
+        server->redis_mode = KV_REDIS_BOTH;
     if (!config_is_given(config, "value-bytes-max")) {
         fit_to_memory(server);
         if (has_command_limit)

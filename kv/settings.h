@@ -15,6 +15,7 @@ struct kv_settings {
     struct node_settings node;
     struct kv_node_options store; /* without what kv_settings_options takes from `node` */
     bool has_tls_port;            /* --tls-listen was given */
+    bool insists_on_order;        /* --ordered-pipelines */
 };
 
 #define KV_ROW_COUNT_MAX 160

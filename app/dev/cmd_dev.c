@@ -56,7 +56,7 @@ static const struct flags_row rows[] = {
     {"replicas", "R", "0", "Keep each partition on this many nodes. 0 means every node.",
      flags_parse_number, FLAGS_FIELD(struct dev_options, replicas), 0,
      SKEIN_PARTITION_REPLICAS_MAX},
-    {"redis-mode", "MODE", "both",
+    {"redis-mode", "MODE", "standalone",
      "The kind of Redis server that clients see: standalone, cluster or both.", parse_redis_mode,
      FLAGS_FIELD(struct dev_options, redis_mode), .max = 16},
     {"plaintext", NULL, NULL,

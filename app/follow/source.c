@@ -89,7 +89,18 @@ int
 follow_call(struct follow *follow, struct follow_source *side, const char *const *words,
             struct kv_reply *out_reply)
 {
+    /* A node that serves cluster clients would otherwise cover only the partitions that it leads.
+     */
+    bool asks = !side && (strcmp(words[0], "SCAN") == 0 || strcmp(words[0], "DBSIZE") == 0);
+    if (asks)
+        follow_send(follow, side, (const char *[]){"ASKING", NULL}, kv_arg_of(""));
     follow_send(follow, side, words, kv_arg_of(""));
+    if (asks) {
+        int rc = follow_receive(follow, side, out_reply);
+        if (rc < 0)
+            return rc;
+        kv_reply_deinit(out_reply);
+    }
     return follow_expect(follow, side, words[0], out_reply);
 }
 

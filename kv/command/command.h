@@ -150,6 +150,17 @@ enum kv_noop {
     KV_NOOP_IF_ABSENT,  /* the key exists, but none of the members that it names */
 };
 
+/* Where a command may name the moment at which something expires (kv/command/expiry.h). */
+enum kv_expires {
+    KV_EXPIRES_NEVER,
+    KV_EXPIRES_AT_SECONDS,  /* argv[2] */
+    KV_EXPIRES_AT_MS,       /* argv[2] */
+    KV_EXPIRES_IF_ABSTTL,   /* argv[2], in ms, with that option */
+    KV_EXPIRES_AFTER_KEY,   /* EXAT or PXAT, among the options that follow the key */
+    KV_EXPIRES_AFTER_VALUE, /* the same, after a key and a value */
+    KV_EXPIRES_AFTER_PAIRS, /* the same, after a count and so many keys with values */
+};
+
 /* The commands that need code of their own outside their function, and why. A new command that
  * resembles one of them probably needs the same. */
 enum kv_special {
@@ -237,6 +248,7 @@ struct kv_command {
     uint8_t replies;        /* enum kv_replies_with */
     uint8_t noop;           /* enum kv_noop */
     uint8_t special;        /* enum kv_special */
+    uint8_t expires;        /* enum kv_expires */
     /* The next five fields are for LOCAL commands. A passive command can be answered without first
      * submitting the commands that were pipelined before it. It never suspends, does not read the
      * data, and does not change how earlier replies are sent. */

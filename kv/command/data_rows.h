@@ -89,7 +89,7 @@ ROW("expire", expire, -3, WRITE, F_WRITE | F_FAST, ONE, GENERIC, "key seconds [N
     "Let a key expire after seconds.", .uses = {RW | UPDATE}, .reach = KV_REACH_EDIT, .brief = true)
 ROW("expireat", expireat, -3, WRITE, F_WRITE | F_FAST, ONE, GENERIC,
     "key unix-seconds [NX|XX|GT|LT]", "Let a key expire at a time in seconds.",
-    .uses = {RW | UPDATE}, .reach = KV_REACH_EDIT, .brief = true)
+    .uses = {RW | UPDATE}, .reach = KV_REACH_EDIT, .brief = true, .expires = KV_EXPIRES_AT_SECONDS)
 ROW("expiretime", expiretime, 2, READ, F_READONLY | F_FAST, ONE, GENERIC, "key",
     "Get a key's expiry in seconds.")
 ROW("fcall", fcall, -3, WRITE, F_NOSCRIPT | F_STALE | F_NO_MANDATORY_KEYS | F_MOVABLEKEYS, NO_KEYS,
@@ -152,7 +152,8 @@ ROW("getdel", getdel, 2, WRITE, F_WRITE | F_FAST, ONE, STRING, "key", "Get a str
     .uses = {RW | ACCESS | DELETE})
 ROW("getex", getex, -2, WRITE, F_WRITE | F_FAST, ONE, STRING,
     "key [EX seconds|PX ms|EXAT unix-seconds|PXAT unix-ms|PERSIST]",
-    "Get a string and change its expiry.", .special = KV_SPECIAL_GETEX)
+    "Get a string and change its expiry.", .special = KV_SPECIAL_GETEX,
+    .expires = KV_EXPIRES_AFTER_KEY)
 ROW("getrange", getrange, 4, READ, F_READONLY, ONE, STRING, "key start end",
     "Get part of a string.")
 ROW("getset", getset, 3, WRITE, F_WRITE | F_DENYOOM | F_FAST, ONE, STRING, "key value",
@@ -167,7 +168,7 @@ ROW("hexpire", hexpire, -6, WRITE, F_WRITE | F_FAST, ONE, HASH,
 ROW("hexpireat", hexpireat, -6, WRITE, F_WRITE | F_FAST, ONE, HASH,
     "key unix-seconds [NX|XX|GT|LT] FIELDS count field+",
     "Make fields expire at a time in seconds.", .edition = 5, .uses = {RW | UPDATE},
-    .has_new_options = true)
+    .has_new_options = true, .expires = KV_EXPIRES_AT_SECONDS)
 ROW("hexpiretime", hexpiretime, -5, READ, F_READONLY | F_FAST, ONE, HASH, "key FIELDS count field+",
     "Get the expiry of fields in seconds.", .edition = 5)
 ROW("hget", hget, 3, READ, F_READONLY | F_FAST, ONE, HASH, "key field", "Get a field's value.",
@@ -178,7 +179,8 @@ ROW("hgetdel", hgetdel, -5, WRITE, F_WRITE | F_FAST, ONE, HASH, "key FIELDS coun
     "Get fields and delete them.", .edition = 5)
 ROW("hgetex", hgetex, -5, WRITE, F_WRITE | F_FAST, ONE, HASH,
     "key [EX seconds|PX ms|EXAT unix-seconds|PXAT unix-ms|PERSIST] FIELDS count field+",
-    "Get fields and change their expiry.", .edition = 5, .has_new_options = true)
+    "Get fields and change their expiry.", .edition = 5, .has_new_options = true,
+    .expires = KV_EXPIRES_AFTER_KEY)
 ROW("hincrby", hincrby, 4, WRITE, F_WRITE | F_DENYOOM | F_FAST, ONE, HASH, "key field increment",
     "Add to an integer field.", .edition = 3, .brief = true)
 ROW("hincrbyfloat", hincrbyfloat, 4, WRITE, F_WRITE | F_DENYOOM | F_FAST, ONE, HASH,
@@ -199,7 +201,7 @@ ROW("hpexpire", hpexpire, -6, WRITE, F_WRITE | F_FAST, ONE, HASH,
 ROW("hpexpireat", hpexpireat, -6, WRITE, F_WRITE | F_FAST, ONE, HASH,
     "key unix-ms [NX|XX|GT|LT] FIELDS count field+",
     "Make fields expire at a time in milliseconds.", .edition = 5, .uses = {RW | UPDATE},
-    .has_new_options = true)
+    .has_new_options = true, .expires = KV_EXPIRES_AT_MS)
 ROW("hpexpiretime", hpexpiretime, -5, READ, F_READONLY | F_FAST, ONE, HASH,
     "key FIELDS count field+", "Get the expiry of fields in milliseconds.", .edition = 5)
 ROW("hpttl", hpttl, -5, READ, F_READONLY | F_FAST, ONE, HASH, "key FIELDS count field+",
@@ -214,7 +216,8 @@ ROW("hset", hset, -4, WRITE, F_WRITE | F_DENYOOM | F_FAST, ONE, HASH, "key <fiel
 ROW("hsetex", hsetex, -6, WRITE, F_WRITE | F_DENYOOM | F_FAST, ONE, HASH,
     "key [NX|XX] [FNX|FXX] [EX seconds|PX ms|EXAT unix-seconds|PXAT unix-ms|KEEPTTL] "
     "FIELDS count <field value>+",
-    "Set fields and their expiry.", .edition = 5, .has_new_options = true)
+    "Set fields and their expiry.", .edition = 5, .has_new_options = true,
+    .expires = KV_EXPIRES_AFTER_KEY)
 ROW("hsetnx", hsetnx, 4, WRITE, F_WRITE | F_DENYOOM | F_FAST, ONE, HASH, "key field value",
     "Set a field unless it exists.", .edition = 3, .uses = {RW | INSERT}, .brief = true,
     .noop = KV_NOOP_IF_PRESENT)
@@ -233,7 +236,8 @@ ROW("incrbyfloat", incrbyfloat, 3, WRITE, F_WRITE | F_DENYOOM | F_FAST, ONE, STR
 ROW("increx", increx, -2, WRITE, F_WRITE | F_DENYOOM | F_FAST, ONE, STRING,
     "key [BYFLOAT increment|BYINT increment] [LBOUND lower] [UBOUND upper] [SATURATE] "
     "[EX seconds|PX ms|EXAT unix-seconds|PXAT unix-ms|PERSIST] [ENX]",
-    "Add to a number within bounds, and set its expiry.", .edition = 7)
+    "Add to a number within bounds, and set its expiry.", .edition = 7,
+    .expires = KV_EXPIRES_AFTER_KEY)
 ROW("keys", keys, 2, READ, F_READONLY, NO_KEYS, GENERIC, "pattern", "List the matching keys.",
     .scatter = KV_SCATTER_CONCAT, .reach = KV_REACH_KEYSPACE, .lists_keys = true,
     .categories = DANGEROUS)
@@ -289,7 +293,7 @@ ROW("mset", mset, -3, WRITE, F_WRITE | F_DENYOOM, PAIRS, STRING, "<key value>+",
 ROW("msetex", msetex, -4, WRITE, F_WRITE | F_DENYOOM | F_MOVABLEKEYS, NO_KEYS, STRING,
     "numkeys <key value>+ [NX|XX] [EX seconds|PX ms|EXAT unix-seconds|PXAT unix-ms|KEEPTTL]",
     "Set several strings and their expiry.", .edition = 6, .find_keys = kv_keys_counted_pairs,
-    .uses = {OW | UPDATE}, .brief = true)
+    .uses = {OW | UPDATE}, .brief = true, .expires = KV_EXPIRES_AFTER_PAIRS)
 ROW("msetnx", msetnx, -3, WRITE, F_WRITE | F_DENYOOM, PAIRS, STRING, "<key value>+",
     "Set several strings if none exists.", .uses = {OW | INSERT})
 ROW("object", object, -3, READ, F_READONLY, SECOND, GENERIC,
@@ -302,7 +306,7 @@ ROW("pexpire", pexpire, -3, WRITE, F_WRITE | F_FAST, ONE, GENERIC, "key ms [NX|X
     .brief = true)
 ROW("pexpireat", pexpireat, -3, WRITE, F_WRITE | F_FAST, ONE, GENERIC, "key unix-ms [NX|XX|GT|LT]",
     "Let a key expire at a time in milliseconds.", .uses = {RW | UPDATE}, .reach = KV_REACH_EDIT,
-    .brief = true)
+    .brief = true, .expires = KV_EXPIRES_AT_MS)
 ROW("pexpiretime", pexpiretime, 2, READ, F_READONLY | F_FAST, ONE, GENERIC, "key",
     "Get a key's expiry in milliseconds.")
 ROW("pfadd", pfadd, -2, WRITE, F_WRITE | F_DENYOOM | F_FAST, ONE, HYPERLOGLOG, "key [element]+",
@@ -332,11 +336,12 @@ ROW("restore", restore, -4, WRITE, F_WRITE | F_DENYOOM, ONE, GENERIC,
     "key ttl-ms payload [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ count]",
     "Create a key from what DUMP returned.", .edition = 3, .revised = 7, .uses = {OW | UPDATE},
     .categories = DANGEROUS, .growth = KV_GROWS_UNKNOWN, .wakes = true,
-    .special = KV_SPECIAL_RESTORE)
+    .special = KV_SPECIAL_RESTORE, .expires = KV_EXPIRES_IF_ABSTTL)
 ROW("restore-asking", restore, -4, WRITE, F_WRITE | F_DENYOOM | F_ASKING, ONE, GENERIC,
     "key ttl-ms payload [REPLACE] [ABSTTL]", "RESTORE, as a Redis Cluster node sends it.",
     .edition = 3, .revised = 7, .uses = {OW | UPDATE}, .categories = DANGEROUS,
-    .growth = KV_GROWS_UNKNOWN, .wakes = true, .special = KV_SPECIAL_RESTORE)
+    .growth = KV_GROWS_UNKNOWN, .wakes = true, .special = KV_SPECIAL_RESTORE,
+    .expires = KV_EXPIRES_IF_ABSTTL)
 ROW("rpop", rpop, -2, WRITE, F_WRITE | F_FAST, ONE, LIST, "key [count]", "Pop the last elements.",
     .edition = 3, .uses = {RW | ACCESS | DELETE}, .reach = KV_REACH_NUMBER, .pops = KV_POPS_LAST)
 ROW("rpoplpush", rpoplpush, 3, WRITE, F_WRITE | F_DENYOOM, TWO, LIST, "source destination",
@@ -364,7 +369,8 @@ ROW("sdiffstore", sdiff, -3, WRITE, F_WRITE | F_DENYOOM, ALL, SET, "destination 
 ROW("set", set, -3, WRITE, F_WRITE | F_DENYOOM, ONE, STRING,
     "key value [NX|XX|IFEQ old|IFNE old|IFDEQ digest|IFDNE digest] [GET] "
     "[EX seconds|PX ms|EXAT unix-seconds|PXAT unix-ms|KEEPTTL]",
-    "Set a string.", .uses = {OW | UPDATE}, .brief = true, .has_new_options = true)
+    "Set a string.", .uses = {OW | UPDATE}, .brief = true, .has_new_options = true,
+    .expires = KV_EXPIRES_AFTER_VALUE)
 ROW("setbit", setbit, 4, WRITE, F_WRITE | F_DENYOOM, ONE, BITMAP, "key offset value",
     "Set one bit.", .reach = KV_REACH_OFFSET, .brief = true, .revised = 6,
     .growth = KV_GROWS_TO_BIT)
@@ -406,7 +412,7 @@ ROW("sort_ro", sort, -2, READ, F_READONLY | F_MOVABLEKEYS, ONE, GENERIC,
     .categories = COLLECTIONS | DANGEROUS, .revised = 6, .growth = KV_GROWS_UNKNOWN,
     .special = KV_SPECIAL_SORT)
 ROW("spop", spop, -2, WRITE, F_WRITE | F_FAST, ONE, SET, "key [count]", "Remove random members.",
-    .edition = 3, .uses = {RW | ACCESS | DELETE}, .reach = KV_REACH_NUMBER)
+    .edition = 3, .revised = 9, .uses = {RW | ACCESS | DELETE}, .reach = KV_REACH_NUMBER)
 ROW("spublish", publish, 3, WRITE, F_PUBSUB | F_LOADING | F_STALE | F_FAST, ONE, PUBSUB,
     "shardchannel message", "Send a message on a shard channel.", .edition = 3, .publishes = true,
     .uses = {NOT_KEY}, .channels = KV_CHANNELS_FIRST, .special = KV_SPECIAL_PUBLISH)
@@ -426,7 +432,7 @@ ROW("sunionstore", sunion, -3, WRITE, F_WRITE | F_DENYOOM, ALL, SET, "destinatio
     .reach = KV_REACH_WHOLE, .revised = 8, .growth = KV_GROWS_UNKNOWN,
     .combines = KV_COMBINES_UNION)
 ROW("swapdb", swapdb, 3, WRITE, F_WRITE | F_FAST, NO_KEYS, SERVER, "db db",
-    "Exchange two databases.", .edition = 3, .scatter = KV_SCATTER_OK,
+    "Exchange two databases.", .edition = 3, .revised = 9, .scatter = KV_SCATTER_OK,
     .categories = DANGEROUS | READS_ALL | WRITES_ALL | AUDITED | KEYSPACE,
     .special = KV_SPECIAL_SWAPDB)
 ROW("touch", exists, -2, READ, F_READONLY | F_FAST, ALL, GENERIC, "key+", "Mark keys as used.",

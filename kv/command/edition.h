@@ -20,13 +20,14 @@
  *   7  0.5.0   shared batches; a transaction is tried at its LOCK; XADD IDMP, XNACK and INCREX
  *   8  0.6.0   a write that can skip a repeated key is not refused for it, and ZUNION and ZINTER,
  *              which cannot, are; SCAN and pruning count the expired keys that they pass; a
- * forwarded transaction names a view
+ *              forwarded transaction names a view
+ *   9  0.10.0  WATCH marks absent keys and notices every SWAPDB; each SPOP draws anew
  *
  * A new command names the next edition in its row, and the server refuses it (NOTYET) until every
  * node reads that edition. kv/compat/commands.h says how to change a released command.
  */
 
-#define KV_EDITION 8u
+#define KV_EDITION 9u
 #define KV_EDITION_REDIS_8 6u
 #define KV_EDITION_WEIGH 7u   /* KV_INTERNAL_WEIGH */
 #define KV_EDITION_TIMED 7u   /* a leader discards any batch that takes too long */
@@ -37,6 +38,8 @@
 #define KV_EDITION_ORDER 8u   /* a forwarded transaction names a view */
 #define KV_EDITION_BOUNDED 8u /* the rules above for repeated and expired keys */
 #define KV_EDITION_DIVIDED 8u /* a leader discards a pipeline that lacks memory */
+#define KV_EDITION_MARKS 9u   /* kv/machine/keyspace/watched.h */
+#define KV_EDITION_DRAWS 9u   /* SPOP counts its draws */
 #define KV_EDITION_IFEQ 2u
 #define KV_EDITION_SCRIPT 2u
 #define KV_EDITION_WATCH 2u

@@ -36,6 +36,8 @@ enum kv_feature {
     KV_FEATURE_SHARED_BATCHES = KV_EDITION_SHARED, /* kv/server/turn/turn.h */
     KV_FEATURE_JOINED = KV_EDITION_JOINED,         /* kv_context.is_joined */
     KV_FEATURE_WEIGH = KV_EDITION_WEIGH,           /* kv/machine/txn_commands.h */
+    /* Added in release 0.10.0. */
+    KV_FEATURE_MARKS = KV_EDITION_MARKS, /* kv/machine/keyspace/watched.h */
 };
 
 /* kv_server_has - whether every node is known to have @feature. */

@@ -31,6 +31,7 @@ struct kv_exec {
     struct wire_writer *out; /* the reply, or NULL if no client waits for it here */
     size_t out_bytes_max;    /* the limit on out->count */
     uint64_t returned_bytes; /* the bytes that this batch's writes have returned so far */
+    bool is_logged;          /* the batch is a log entry, and so may write */
     bool too_large;
     bool lacks_room; /* this node's free memory is what limits the query's reply */
     bool stopped;    /* the rest of the batch is not executed */
@@ -201,6 +202,7 @@ enum {
  * command into a batch, and its name is one zero byte:
  *
  *   KV_GUARD_DIGEST key ...          an array of the keys' digests
+ *   KV_GUARD_MARK   key ...          the same, after it has marked those that are absent
  *   KV_GUARD_LOOK   key digest ...   :1 while each key is as it was, else :0
  *   KV_GUARD_STOP   key digest ...   the same, and :0 is the last reply of the batch: nothing
  *                                    after it is executed
@@ -208,6 +210,11 @@ enum {
 #define KV_GUARD_DIGEST 1
 #define KV_GUARD_LOOK 2
 #define KV_GUARD_STOP 3
+#define KV_GUARD_MARK 4
 #define KV_DIGEST_BYTES 16
+/* The first half of the digest of an absent key, without and with a mark (keyspace/watched.h). The
+ * second half is the command count at which it was seen absent. */
+#define KV_DIGEST_ABSENT UINT64_C(0x746e65736261ffff)
+#define KV_DIGEST_MARKED UINT64_C(0x64656b72616dffff)
 
 #endif

@@ -27,7 +27,7 @@ each_internal_lock(const struct kv_arg *argv, uint32_t argc, kv_lock_fn *visit, 
     struct kv_key_range keys = {2, argc, 1};
     switch (argv[0].data[0]) {
     case KV_INTERNAL_GUARD:
-        keys.step = op == KV_GUARD_DIGEST ? 1 : 2;
+        keys.step = op == KV_GUARD_DIGEST || op == KV_GUARD_MARK ? 1 : 2;
         return each_argument(argv, keys, false, visit, owner);
     case KV_INTERNAL_EVICT:
         return each_argument(argv, keys, true, visit, owner);

@@ -186,6 +186,7 @@ run_batch(struct machine *machine, const struct replica_command *command, struct
                            .edition = reader.edition,
                            .group_edition = (uint8_t)command->edition,
                            .term = command->term,
+                           .is_logged = may_write,
                            .scripting = machine->scripting,
                            .out = reply,
                            .out_bytes_max = start + reader.limits.reply_bytes_max};

@@ -3,6 +3,7 @@
 #include "base/wire.h"
 #include "kv/compat/plain_layout.h"
 #include "kv/machine/exec.h"
+#include "kv/machine/keyspace/watched.h"
 #include "kv/machine/machine_internal.h"
 #include "kv/machine/dry_run.h"
 #include "skein/error.h"
@@ -78,9 +79,11 @@ kv_machine_restore(struct machine *machine)
     struct bytes rest = {0};
     int rc = read_note(keys->table, keys, &rest);
     bytes_unref(&rest);
-    if (rc == 0)
-        kv_plain_count_keys(keys, keys->dbs[0].expiring_count);
-    return rc;
+    if (rc < 0)
+        return rc;
+    kv_plain_count_keys(keys, keys->dbs[0].expiring_count);
+    kv_watched_find_marks(keys);
+    return 0;
 }
 
 /* The table keys that are to be read next. */

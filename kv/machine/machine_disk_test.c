@@ -317,6 +317,7 @@ test_damaged_value_is_a_failure(void **state)
     uint8_t buffer[1 << 16];
     new_dir(dir);
     struct one one = open_one(dir, KV_STORE_LMDB);
+    call(&one, "set a read-when-the-table-opens");
     call(&one, "set key find-this-value");
     assert_int_equal(persist(&one, "n"), 0);
     close_one(&one);

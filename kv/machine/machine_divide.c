@@ -10,6 +10,7 @@
 
 #include "kv/machine/machine_internal.h"
 #include "kv/machine/keyspace/rows.h"
+#include "kv/machine/keyspace/watched.h"
 #include "kv/machine/types/tree.h"
 #include "replica/divide.h"
 
@@ -135,6 +136,7 @@ set_row(void *machine, struct bytes row, const struct bytes *value)
     struct keyspace *keys = &kv_machine_of(machine)->keys;
     struct table *table = keys->table;
     struct table_stats before, after;
+    keys->may_have_marks |= kv_watched_is_mark(row);
     table->ops->stats(table, &before);
     if (value)
         kv_row_put(keys, row.data, row.count, *value);

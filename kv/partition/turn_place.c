@@ -17,6 +17,9 @@
 /* The higher threshold that applies while other clients are active. Turns then share their commits
  * with those clients, so a transaction costs the CPU time of far more turns. */
 #define BULK_CUTS_AMONG_CLIENTS 32u
+/* In a pipeline of plain commands that keeps its order, nearly every command cuts a turn short. So
+ * the first cut begins a bulk turn, if the input has about this many further commands. */
+#define BULK_ORDERED_REST_MIN 2u
 /* Only a bulk turn with at least this many entries predicts that the next window of input will need
  * a bulk turn too. */
 #define BULK_ENTRIES_MIN 8u
@@ -59,7 +62,7 @@ static bool
 follows_all(const struct kv_conn *conn, const struct kv_turn_unit *unit)
 {
     return !unit->command || unit->command->script || unit->command->publishes || conn->watch ||
-           conn->server->options.orders_pipelines;
+           !conn->server->options.reorders_pipelines;
 }
 
 /* ---- transactions ---- */
@@ -160,6 +163,18 @@ bulk_pays(const struct kv_conn *conn, const struct kv_part *part)
     return left_bytes * history->cut_count >= cuts_min * history->parsed_bytes;
 }
 
+/* Whether only the order of the whole pipeline keeps @unit from running in parallel with the
+ * commands before it, and enough commands follow it. Under contention, bulk_pays decides. */
+static bool
+is_in_ordered_run(const struct kv_conn *conn, const struct kv_turn_unit *unit,
+                  const struct kv_part *part)
+{
+    const struct kv_server *server = conn->server;
+    return !server->options.reorders_pipelines && part && unit->command && !unit->command->script &&
+           conn->input.end - conn->input.begin >= BULK_ORDERED_REST_MIN * unit->bytes &&
+           skein_coarse_now_ns() >= server->turn.contended_until_ns;
+}
+
 /* Whether to start a bulk turn with @unit. This is asked when a turn had to end before @unit to
  * keep the order among partitions, or when @unit needs a transaction anyway. */
 static bool
@@ -169,7 +184,8 @@ begins_bulk(const struct kv_conn *conn, const struct kv_turn *turn, const struct
     const struct kv_turn_history *history = &conn->turns;
     bool writes = unit->command ? unit->command->kind == KV_WRITE : unit->multi->write;
     return turn->entries_max == KV_TURN_FIRST_TRY &&
-           (bulk_pays(conn, part) || buggify("pipeline.is_bulk")) &&
+           (is_in_ordered_run(conn, unit, part) || bulk_pays(conn, part) ||
+            buggify("pipeline.is_bulk")) &&
            (writes || conn->reads.level != REPLICA_STALE) && /* a stale read needs no leader */
            conn->input.begin < conn->input.end &&
            skein_coarse_now_ns() >= history->bulk_paused_until_ns &&
@@ -279,7 +295,7 @@ may_be_late_message(const struct kv_conn *conn, const struct kv_turn *turn,
 {
     uint32_t own = conn->server->turn.batch_of_part[KV_PHASE_LATE][index];
     return unit->command && unit->command->publishes && !(turn->traits & ORDERED_TRAITS) &&
-           !conn->watch && !conn->server->options.orders_pipelines &&
+           !conn->watch && conn->server->options.reorders_pipelines &&
            turn->spread.late_batches == (own ? UINT64_C(1) << (own - 1) : 0);
 }
 

@@ -16,6 +16,16 @@
 
 /* ---- transactions ---- */
 
+/* A client that is alone gains nothing, and a trace would cover the commands of other clients.
+ * Commands across partitions may need the coordinator to execute them, which would then have to
+ * execute the others' commands too. */
+static bool
+may_combine(const struct kv_turn_end *ending)
+{
+    return ending->conn->server->clients.waiting_count > 1 && !ending->is_traced &&
+           ending->turn->spread.spanning_count == 0;
+}
+
 static int
 call_coordinator(const struct kv_turn_end *ending, struct replica_call *call)
 {
@@ -24,7 +34,10 @@ call_coordinator(const struct kv_turn_end *ending, struct replica_call *call)
     uint64_t deadline_ns = skein_coarse_now_ns() + conn->server->options.command_timeout_ns;
     if (ending->plan.sharing != KV_SHARING_MIXED)
         return kv_txn_submit(conn, call, deadline_ns);
-    if (ending->plan.route != KV_ROUTE_BULK)
+    if (ending->plan.route == KV_ROUTE_BULK_COMBINED && may_combine(ending) &&
+        kv_combine_bulk(conn->server, ending->calls, turn->count, deadline_ns))
+        return call->status;
+    if (ending->plan.route != KV_ROUTE_BULK && ending->plan.route != KV_ROUTE_BULK_COMBINED)
         return kv_txn_submit_alone(conn, call, deadline_ns);
     const struct kv_txn_bulk bulk = {
         .fetched_bytes_max =

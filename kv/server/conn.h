@@ -64,6 +64,8 @@ struct kv_conn {
     bool executing;  /* pushes wait for the replies, unless the client is blocked */
     uint8_t sending; /* kv_conn_push_pause */
     bool closing;    /* close when the replies are sent */
+    /* A write was dropped (conn/abandon.h), so the commands behind it must not run either. */
+    bool has_dropped_write;
     bool killed;
     struct poll_entry *parked; /* it is receiving, but has no fiber; else NULL */
 
@@ -187,6 +189,17 @@ kv_conn_wants_redirects(const struct kv_conn *conn)
 {
     return conn->redirect.is_wanted && conn->server->layout->epoch;
 }
+
+/* kv_conn_sees_own_keys - whether DBSIZE, KEYS, SCAN and RANDOMKEY cover only the partitions that
+ * this node leads, because a cluster client asks every master and adds up the answers. */
+static inline bool
+kv_conn_sees_own_keys(const struct kv_conn *conn)
+{
+    bool is_cluster = conn->server->options.redis_mode == KV_REDIS_CLUSTER && !conn->is_internal;
+    return (conn->redirect.is_wanted || is_cluster) && !conn->redirect.asking &&
+           conn->server->layout->epoch;
+}
+
 /* kv_conn_activity - for the fiber that serves @conn (core/fiber/crash.h). */
 struct crash_activity kv_conn_activity(const struct kv_conn *conn);
 

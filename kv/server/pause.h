@@ -24,7 +24,8 @@ struct kv_pause {
 /* kv_conn_is_paused - whether the command just parsed must wait. */
 bool kv_conn_is_paused(struct kv_conn *conn, const struct kv_command *command);
 /* kv_conn_await_unpause - send the earlier replies, and wait until that command may run. The turn
- * has been ended. Suspends. Negative: the connection is to be closed. */
+ * has been ended. Suspends. Negative: the connection is to be closed, as when the client's input
+ * has ended meanwhile. */
 int kv_conn_await_unpause(struct kv_conn *conn, const struct kv_command *command) SKEIN_MUST_CHECK;
 
 void kv_local_pause(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);

@@ -18,6 +18,7 @@
 #include "kv/machine/machine.h"
 #include "kv/server/blocking/blocking.h"
 #include "kv/server/conn.h"
+#include "kv/server/local/settings.h"
 #include "kv/server/nodes/fanout.h"
 #include "kv/server/blocking/lag.h"
 #include "kv/server/pubsub/pubsub_remote.h"
@@ -359,6 +360,8 @@ kv_server_free(struct kv_server *server)
         mem_free(server->buffers.spares[--server->buffers.spare_count]);
     mem_free(server->eviction);
     mem_free(server->versioned_parts);
+    mem_free(server->log_leads);
+    kv_settings_close(server);
     kv_fanout_close(server);
     kv_pubsub_remote_close(&server->pubsub);
     mem_free(server->blocked.sessions);

@@ -71,9 +71,9 @@ struct kv_server_options {
     uint32_t node;
     bool is_member;  /* this node is a member of the root */
     bool is_witness; /* a member without data (conn_witness.c) */
-    /* If set, a connection submits only one batch at a time, so a pipeline keeps its order across
-     * partitions (kv/partition/turn_place.c). */
-    bool orders_pipelines;
+    /* If set, pipelined commands for different partitions may overtake each other
+     * (kv/server/turn/turn_order.h). */
+    bool reorders_pipelines;
     bool is_following; /* only skein follow may write (conn_following.c) */
     bool redirects;    /* every client gets MOVED and ASK (conn_redirect.c) */
     enum kv_redis_mode redis_mode;
@@ -163,6 +163,8 @@ struct kv_server {
     struct kv_eviction *eviction;
     struct kv_fanout *fanout;
     struct kv_versioned_parts *versioned_parts; /* key_versions.c */
+    struct kv_log_leads *log_leads;             /* conn_expiry.c */
+    struct kv_shared_settings *shared_settings; /* local_settings.c */
 
     struct kv_server_stats stats;
     struct kv_command_rate rate;

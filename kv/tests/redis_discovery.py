@@ -31,13 +31,13 @@ def sentinels(servers):
     other = leader % 3 + 1
     client, listener = servers.client(other, resp3=True), servers.client(other)
     until(lambda: client("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "asked") == address(servers, leader)
-          and len(client("SENTINEL", "REPLICAS", "one")) == 2, "the nodes are known")
+          and len(client("SENTINEL", "SENTINELS", "one")) == 2, "the nodes are known")
     masters = [pairs(master) for master in client("SENTINEL", "MASTERS")]
     assert [master[b"name"] for master in masters] == [b"one", b"two", b"skein"]
     assert [masters[0][field] for field in (b"ip", b"port", b"flags")] == [*address(servers, leader), b"master"]
-    for subcommand, left_out in (("SLAVES", leader), ("SENTINELS", other)):
-        ports = sorted(int(pairs(node)[b"port"]) - servers.base for node in client("SENTINEL", subcommand, "one"))
-        assert ports == [node for node in (1, 2, 3) if node != left_out]
+    ports = sorted(int(pairs(node)[b"port"]) - servers.base for node in client("SENTINEL", "SENTINELS", "one"))
+    assert ports == [node for node in (1, 2, 3) if node != other]
+    assert client("SENTINEL", "SLAVES", "one") == [] and masters[0][b"num-slaves"] == b"0"
     assert client("SENTINEL", "CKQUORUM", "one")[1].startswith(b"OK ")
     assert "wrong number" in client("SENTINEL", "MASTER")
 
@@ -57,12 +57,11 @@ def sentinels(servers):
 
 
 def main():
-    for flags, wanted in (([], ("standalone", b"standalone", "1", False)),
+    for flags, wanted in ((["--redis-mode", "both"], ("standalone", b"standalone", "1", False)),
                           (["--redis-mode", "cluster"], ("cluster", b"cluster", "1", False))):
         with Servers(sys.argv[1], 1, *flags) as servers:
             assert mode(servers.client()) == wanted
-    with Servers(sys.argv[1], 3, "--redis-mode", "standalone", "--sentinel-names", "one,two",
-                 "--election-ticks", 60) as servers:
+    with Servers(sys.argv[1], 3, "--sentinel-names", "one,two", "--election-ticks", 60) as servers:
         assert mode(servers.client()) == ("standalone", b"standalone", "0", True)
         sentinels(servers)
     print("ok")

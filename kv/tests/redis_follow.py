@@ -272,7 +272,7 @@ def restarted_source(servers):
 
 def partitioned(servers):
     servers.start_redis(SERVER, "--repl-diskless-sync-delay", "0", "--repl-backlog-size", "64mb")
-    until(lambda: len(servers.client(1)("CLUSTER", "SLOTS")) > 1, "the cluster has partitions")
+    until(lambda: servers.client(1)("SKEIN", "PARTITIONS").count(b"\npartition:") > 1, "the cluster has partitions")
     redis, writer = servers.client(REDIS), Writer(servers)
     redis("FUNCTION", "LOAD", "#!lua name=lib\nredis.register_function('one', function() return 1 end)")
     for _ in range(3):

@@ -93,7 +93,7 @@ class Move(Servers):
         until(lambda: nodes[3]("CLUSTER", "REPLICATE", nodes[0]("CLUSTER", "MYID")) == OK, "it replicates")
         until(lambda: nodes[3].field("master_link_status") == "up", "the replica has synchronized")
         until(lambda: all(b"slave" in node("CLUSTER", "NODES") for node in nodes), "the masters would vote for it")
-        until(lambda: len(self.client()("CLUSTER", "SLOTS")) == 8, "the cluster has 8 partitions")
+        until(lambda: self.client()("SKEIN", "PARTITIONS").count(b"\npartition:") == 8, "the cluster has 8 partitions")
         return nodes
 
     def intruder(self):
@@ -313,7 +313,7 @@ def large_keys(move):
 def large_rename(move):
     """The cluster refuses to carry so much from one partition to another."""
     source, node = move.start_source(MASTER), move.client()
-    until(lambda: len(node("CLUSTER", "SLOTS")) == 2, "the cluster has 2 partitions")
+    until(lambda: node("SKEIN", "PARTITIONS").count(b"\npartition:") == 2, "the cluster has 2 partitions")
     source("EVAL", "for i = 1, 700 do redis.call('hset', 'a', i, string.rep('x', 100000)) end", 0)
     move.follow()
     source("EVAL", "redis.call('rename', 'a', 'b') redis.call('incr', 'count')", 0)

@@ -239,9 +239,9 @@ def bad_clients(drill):
         assert drill.send("ACL", "SETUSER", "app", "on", ">right") == "+OK"
         fires(lambda: [drill.send("AUTH", "app", "wrong") for _ in range(10)])
     with drill.fault("ClientsRefused") as fires, drill.resp(1) as only:
-        assert only("CONFIG", "SET", "maxclients", 1) == "+OK"
+        assert only("CONFIG", "SET", "clients-max", 1) == "+OK"
         fires(lambda: drill.resp(1).close())
-        only("CONFIG", "SET", "maxclients", 100)
+        only("CONFIG", "SET", "clients-max", 100)
 
 
 def full_disk(drill):

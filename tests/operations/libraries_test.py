@@ -58,7 +58,7 @@ class Relay:
 
 def check(nodes, *program, env=None):
     relay = Relay(nodes)
-    nodes.start(1, "--advertise", f"{nodes.host}:{relay.port}")
+    nodes.start(1, "--advertise", f"{nodes.host}:{relay.port}", "--redis-mode", "both")
     nodes.await_serving(1)
     for mode in ("single", "cluster"):
         for settings, applied in (("default", "2"), ("safe", "1")):

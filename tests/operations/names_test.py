@@ -37,7 +37,7 @@ def names_are_stored_and_followed(nodes):
     hosts(one="127.0.1.1", two="127.0.1.2", three="127.0.1.3", front=nodes.host)
     nodes.members = "1=one:7101,2=two:7102"
     for n in (1, 2):
-        nodes.start(n, "--advertise", f"front:{nodes.base + n}")
+        nodes.start(n, "--advertise", f"front:{nodes.base + n}", "--redis-mode", "cluster")
     nodes.await_serving(1, 2)
     until(lambda: (nodes.ask(2, "skein", "leader") or "").startswith("front:"), "the leader is advertised by name")
     until(lambda: nodes.ask(1, "cluster", "nodes").count(" front:") == 2, "all are")

@@ -44,7 +44,7 @@ def spread_leaders(nodes):
     """Starts three nodes with 100 keys, each leading some Raft groups. Returns the first group's leader."""
     nodes.members = nodes.peers(1, 2, 3)
     for n in (1, 2, 3):
-        nodes.start(n, "--groups", 6, "--segment-bytes", "1M", "--election-ticks", 60)
+        nodes.start(n, "--redis-mode", "both", "--groups", 6, "--segment-bytes", "1M", "--election-ticks", 60)
     nodes.await_serving(1, 2, 3)
     until(lambda: set(nodes.pipeline(1, [f"SET key:{i} {i}" for i in range(100)])) == {"+OK"}, "the keys are set")
     assert nodes.ask(1, "del", "probe") == 1

@@ -655,6 +655,7 @@ run(void (*body)(struct fake *fake), void (*configure)(struct kv_server_options 
     fake.options = (struct kv_server_options){
         .replica = (struct replica *)fake.tags,
         .group_count = group_count,
+        .reorders_pipelines = true, /* keeping the order needs transactions */
         .limits = {.key_bytes_max = 3, .value_bytes_max = 5, .reply_bytes_max = 7},
         .command_timeout_ns = 5 * SECOND_NS,
         .send_timeout_ns = 5 * SECOND_NS,

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Keys as a whole: removing, renaming, counting, their type. */
+#include "kv/command/edition.h"
 #include "kv/machine/exec.h"
+#include "kv/machine/keyspace/watched.h"
 
 void
 kv_exec_cmd_del(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc)
@@ -71,6 +73,11 @@ kv_exec_cmd_swapdb(struct kv_exec *exec, const struct kv_arg *argv, uint32_t arg
     if (a < 0 || a >= KV_DB_COUNT || b < 0 || b >= KV_DB_COUNT) {
         kv_exec_error(exec, "ERR DB index is out of range");
         return;
+    }
+    if (a != b) {
+        kv_watched_unmark_swapped(exec->keys, (uint8_t)a, (uint8_t)b);
+        if (exec->edition >= KV_EDITION_MARKS && !exec->keys->is_remote)
+            kv_watched_note_swap(exec->keys, (uint8_t)a, (uint8_t)b);
     }
     kv_keyspace_swap(exec->keys, (uint8_t)a, (uint8_t)b);
     kv_exec_ok(exec);

@@ -71,8 +71,8 @@ void
 kv_exec_cmd_randomkey(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc)
 {
     struct keyspace *keys = exec->keys;
-    uint64_t hash =
-        mix(keys->time_ms + ++keys->drawn * UINT64_C(0x9e3779b97f4a7c15)) & KEYSPACE_HASH_MAX;
+    uint64_t hash = mix(kv_keyspace_now_ms(keys) + ++keys->drawn * UINT64_C(0x9e3779b97f4a7c15)) &
+                    KEYSPACE_HASH_MAX;
     uint64_t steps_max = EXPIRED_STEPS_MAX;
     if (!reply_next_key(exec, &hash, &steps_max) && (steps_max > 0 || !reply_survivor(exec)))
         kv_exec_null(exec);

@@ -7,6 +7,7 @@
 #include "base/mem.h"
 #include "kv/acl/rules.h"
 #include "kv/command/command.h"
+#include "kv/command/expiry.h"
 #include "kv/command/reply.h"
 #include "kv/machine/publish.h"
 #include "kv/machine/cost/long_work.h"
@@ -17,6 +18,7 @@
 #include "kv/command/route.h"
 #include "replica/machine.h"
 #include "skein/error.h"
+#include "skein/timer.h"
 
 /* Once an earlier script has used up a batch's steps, each later script still gets this many spare
  * steps. The spare steps may add up to half of the limit. */
@@ -263,6 +265,24 @@ has_room(struct kv_script_host *host, const struct kv_command *command, const st
     return true;
 }
 
+/* Returns false, after replying with the error, if only log time has passed the command's expiry.
+ * The clock may be read here, because one node runs the script and logs what it has written. */
+static bool
+has_valid_expiry(struct kv_script_host *host, const struct kv_command *command,
+                 const struct kv_arg *argv, uint32_t argc)
+{
+    uint64_t expiry_ms = command->expires ? kv_command_expiry_ms(command, argv, argc) : 0;
+    uint64_t log_ms = host->exec->keys->time_ms;
+    if (expiry_ms == 0 || expiry_ms > log_ms || !host->scripting->now_ns ||
+        host->scripting->has_read_time) /* TIME tells a script the log time */
+        return true;
+    uint64_t wall_ms = skein_wall_ns() / 1000000;
+    if (!kv_expiry_is_early(expiry_ms, log_ms, wall_ms))
+        return true;
+    kv_reply_early_expiry(&host->scripting->reply, log_ms, wall_ms);
+    return false;
+}
+
 static const char *
 refusal(const struct kv_script_host *host, const struct kv_command *command,
         const struct kv_arg *argv, uint32_t argc)
@@ -353,7 +373,8 @@ on_call(struct kv_lua_run *run, const struct kv_arg *argv, uint32_t argc, bool r
     reply->count = 0;
     if (why)
         kv_reply_error(reply, why);
-    else if (!is_permitted(host, command, argv, argc) || !has_room(host, command, argv))
+    else if (!is_permitted(host, command, argv, argc) || !has_room(host, command, argv) ||
+             !has_valid_expiry(host, command, argv, argc))
         skein_assert(reply->count > 0);
     else if (needs_transaction(host, command, argv, argc))
         host->run.aborted = host->scripting->is_elsewhere = true;

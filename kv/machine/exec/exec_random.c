@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "base/mutation.h"
+#include "kv/command/edition.h"
 #include "kv/machine/types/collection.h"
 #include "kv/machine/cost/trial.h"
 
@@ -51,7 +52,7 @@ static void
 reply_random(struct kv_exec *exec, struct kv_object *object, int64_t count, enum kv_shape shape)
 {
     uint64_t size = kv_object_size(object), wanted = (uint64_t)(count < 0 ? -count : count);
-    uint64_t state = kv_keyspace_mix(exec->keys->time_ms + ++exec->keys->drawn * GOLDEN);
+    uint64_t state = kv_keyspace_mix(kv_keyspace_now_ms(exec->keys) + ++exec->keys->drawn * GOLDEN);
     if (size == 0 || (count >= 0 && wanted > size))
         wanted = size;
     if (wanted > kv_exec_room(exec) / ELEMENT_BYTES_MIN) {
@@ -160,6 +161,26 @@ pop_ranks(struct kv_exec *exec, struct kv_object *set, const uint64_t *ranks, ui
     }
 }
 
+/* Returns a new number for each SPOP. The count is a row, and not a field, because a script's SPOP
+ * must find the same count on the leader's fork as later in the log. A coordinator logs the result
+ * instead of the command, and so can use its own numbers. */
+static uint64_t
+count_draw(struct keyspace *keys)
+{
+    const struct kv_arg name = {(const uint8_t[]){KV_META_DRAWS}, 1};
+    struct bytes stored = {0};
+    uint8_t value[8];
+    uint64_t count = 1;
+    if (keys->is_remote)
+        return ++keys->drawn;
+    if (kv_keyspace_meta_get(keys, name, &stored) && stored.count == sizeof(value))
+        count += wire_load(stored.data, sizeof(value));
+    bytes_unref(&stored);
+    wire_store(value, count, sizeof(value));
+    kv_keyspace_meta_put(keys, name, (struct kv_arg){value, sizeof(value)});
+    return count;
+}
+
 KV_EXEC_COMMAND(spop)
 {
     struct kv_object set;
@@ -182,6 +203,8 @@ KV_EXEC_COMMAND(spop)
     } else if (count > exec->limits->reply_bytes_max / ELEMENT_BYTES_MIN) {
         kv_exec_reply_too_large(exec);
     } else {
+        if (count > 0 && count < set.count && exec->edition >= KV_EDITION_DRAWS)
+            state ^= kv_keyspace_mix(count_draw(exec->keys) * GOLDEN);
         uint64_t *ranks = sample(&state, count, set.count);
         pop_ranks(exec, &set, ranks, count, argc == 3);
         mem_free(ranks);

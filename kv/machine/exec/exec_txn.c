@@ -8,6 +8,7 @@
 #include "kv/command/budget.h"
 #include "kv/command/command.h"
 #include "kv/command/reply.h"
+#include "kv/machine/keyspace/watched.h"
 #include "kv/machine/types/fields.h"
 #include "kv/machine/cost/long_work.h"
 #include "table/overlay.h"
@@ -139,6 +140,15 @@ put_meta_row(void *out, struct kv_arg name, struct kv_arg value)
     txn_put_list(out, value.data, value.count);
 }
 
+/* Leaves out the rows that matter only to this partition. */
+static void
+put_common_meta_row(void *out, struct kv_arg name, struct kv_arg value)
+{
+    uint8_t kind = name.count > 0 ? name.data[0] : 0;
+    if (kind != KV_META_DRAWS && kind != KV_META_SWAPS && kind != KV_META_MARK)
+        put_meta_row(out, name, value);
+}
+
 void
 kv_meta_hash(struct bytes value, uint8_t out_hash[KV_META_HASH_BYTES])
 {
@@ -160,7 +170,7 @@ put_meta(struct keyspace *keys, const struct kv_arg *argv, uint32_t argc, struct
 {
     struct bytes value = {0};
     if (argc == 0) {
-        kv_keyspace_meta_each(keys, (struct kv_arg){0}, put_meta_row, out);
+        kv_keyspace_meta_each(keys, (struct kv_arg){0}, put_common_meta_row, out);
     } else if (argv[0].count <= KV_KEY_BYTES_MAX && kv_keyspace_meta_get(keys, argv[0], &value)) {
         bool is_known = argc == 2 && has_hash(value, argv[1]);
         put_meta_row(out, argv[0], (struct kv_arg){value.data, is_known ? 0 : value.count});
@@ -332,7 +342,9 @@ KV_EXEC_COMMAND(install)
     if (op == KV_INSTALL_PUT && argc == 6) {
         install_value(keys, argv + 2);
     } else if (op == KV_INSTALL_DELETE && argc == 3) {
-        (void)kv_keyspace_remove(keys, argv[2]);
+        /* A key that is absent here was created and removed again at the coordinator. */
+        if (!kv_keyspace_remove(keys, argv[2]) && keys->may_have_marks)
+            kv_watched_unmark(keys, argv[2]);
     } else if (op == KV_INSTALL_EVENT && argc == 4) {
         if (argv[3].count > 1 && argv[3].data[argv[3].count - 1] == 0)
             kv_keyspace_event(keys, (char)argv[3].data[0], (const char *)argv[3].data + 1, argv[2]);

@@ -8,6 +8,7 @@
 #include "kv/machine/changes.h"
 #include "kv/machine/evict.h"
 #include "kv/machine/keyspace/rows.h"
+#include "kv/machine/keyspace/watched.h"
 #include "kv/machine/types/tree.h"
 #include "skein/error.h"
 #include "skein/fiber.h"
@@ -336,8 +337,11 @@ replace(struct keyspace *keys, struct kv_arg key, const struct value *value)
         move_in_field_index(keys, key, old_field_ms, kv_row_field_expiry(value->type, value->head));
     if (keys->usage && (added || !may_matter))
         kv_usage_touch(keys, key);
-    if (added || was_expired)
+    if (added || was_expired) {
+        if (keys->may_have_marks)
+            kv_watched_unmark(keys, key);
         kv_keyspace_event(keys, 'n', "new", key);
+    }
     kv_changes_report(keys, &key);
 }
 

@@ -127,7 +127,7 @@ struct keyspace {
     uint64_t space_count;   /* the number of spaces (see above) used so far */
     uint64_t object_count;  /* collections that were given pages so far */
     uint64_t garbage_count; /* the number of 'g' rows, which list garbage */
-    /* Recent deletions, so that WATCH notices a key that was created and deleted again. */
+    /* Recent deletions, from which a transaction's coordinator learns that a key came and went. */
     struct keyspace_deletion deletions[KEYSPACE_DELETIONS];
 
     /* The remaining fields are not replicated. */
@@ -137,6 +137,8 @@ struct keyspace {
     bool loading;                   /* a snapshot is half loaded, so the table must not be read */
     uint64_t hit_count, miss_count; /* counts of the keys that read commands looked up */
     bool reading;                   /* a read command is running */
+    bool may_have_marks;            /* false only if the table has no mark (watched.h) */
+    bool is_remote;                 /* its keys are copies at a transaction's coordinator */
     uint64_t field_expiry_ms; /* no field expires before this; UINT64_MAX: there is no 'h' row */
     uint64_t query_ms;        /* the node's current time during a query, else 0 */
     /* Woken when something is set to expire within KEYSPACE_SOON_MS; may be NULL. */
@@ -285,6 +287,11 @@ void kv_keyspace_flush(struct keyspace *keys);
 void kv_keyspace_swap(struct keyspace *keys, uint8_t a, uint8_t b);
 /* kv_keyspace_collect - remove at most @count_max rows of deleted collections and databases. */
 void kv_keyspace_collect(struct keyspace *keys, uint64_t count_max);
+
+/* The first bytes of the names of metadata rows, beside those in kv/machine/libraries.h. */
+#define KV_META_DRAWS 'r' /* u64: how often SPOP has drawn */
+#define KV_META_SWAPS 's' /* watched.h, as is the next */
+#define KV_META_MARK 'w'
 
 /* Metadata rows, which are not keys and belong to no database. @name has at most KV_KEY_BYTES_MAX
  * bytes. kv_keyspace_meta_get returns false if the row is absent. **Ownership**: release the value

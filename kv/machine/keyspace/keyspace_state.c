@@ -6,6 +6,7 @@
 #include "kv/compat/plain_layout.h"
 #include "kv/machine/changes.h"
 #include "kv/machine/keyspace/rows.h"
+#include "kv/machine/keyspace/watched.h"
 #include "kv/machine/types/tree.h"
 
 void
@@ -17,6 +18,7 @@ kv_keyspace_reset(struct keyspace *keys)
     kv_changes_report(keys, NULL);
     keys->time_ms = keys->command_count = keys->expired_total = keys->evicted_total = 0;
     memset(keys->deletions, 0, sizeof(keys->deletions));
+    keys->may_have_marks = false;
 }
 
 void
@@ -179,6 +181,7 @@ check_row(struct keyspace *keys, struct bytes key, struct bytes value, struct ke
         tally->garbage_count++;
         return key.count >= 2 && key.count <= 2 + ROW_ID_BYTES;
     default:
+        keys->may_have_marks |= kv_watched_is_mark(key);
         return kind == ROW_META && key.count <= 1 + KV_KEY_BYTES_MAX;
     }
 }

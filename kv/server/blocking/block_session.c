@@ -11,8 +11,8 @@
 #include "skein/timer.h"
 
 #define RETRY_NS (20 * MS_NS)
-/* How long a node keeps asking about an attempt whose outcome is unknown. Replicas keep a long
- * reply for this time, and the session lasts longer. */
+/* How long a node keeps asking about an attempt whose outcome is unknown, once its client's input
+ * has ended. Replicas keep a long reply for this time, and the session lasts longer. */
 #define DOUBT_NS (60 * SECOND_NS)
 /* The pause between retries, which can fail at once, as when there is no memory for the reply. */
 #define DOUBT_PAUSE_NS (100 * MS_NS)
@@ -50,16 +50,17 @@ kv_block_session_return(struct kv_blocked *blocked, const struct kv_block_sessio
 }
 
 bool
-kv_block_may_learn_outcome(struct kv_server *server, uint16_t slot, uint64_t begun_ns)
+kv_block_may_learn_outcome(struct kv_server *server, uint16_t slot, uint64_t begun_ns,
+                           const bool *has_input_ended)
 {
     /* Allow a whole failover timeout for a leader to appear. With slow disks, even a planned change
      * of leader leaves the partition leaderless for seconds. */
     uint64_t election_end_ns = timeouts_deadline(kv_server_timeouts(server), TIMEOUT_FAILOVER);
-    while (!server->stopping && skein_now_ns() < begun_ns + DOUBT_NS &&
+    while (!server->stopping && !(*has_input_ended && skein_now_ns() >= begun_ns + DOUBT_NS) &&
            skein_sleep(skein_deadline_in(DOUBT_PAUSE_NS)) == 0) {
         if (kv_leader_is_known(server, slot) || kv_leader_answers(server, slot))
             return true;
-        if (skein_now_ns() >= election_end_ns)
+        if (*has_input_ended && skein_now_ns() >= election_end_ns)
             break;
     }
     return false;

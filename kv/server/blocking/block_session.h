@@ -13,8 +13,13 @@ bool kv_block_session_borrow(struct kv_blocked *blocked, struct kv_block_session
 void kv_block_session_return(struct kv_blocked *blocked, const struct kv_block_session *session);
 
 /* kv_block_may_learn_outcome - whether it is worth asking again about an attempt that began at
- * @begun_ns, and whose outcome in the partition of @slot is unknown at its deadline. Suspends. */
-bool kv_block_may_learn_outcome(struct kv_server *server, uint16_t slot, uint64_t begun_ns);
+ * @begun_ns, and whose outcome in the partition of @slot is unknown at its deadline. It waits for a
+ * leader without a limit, until another fiber sets *@has_input_ended. Suspends. */
+bool kv_block_may_learn_outcome(struct kv_server *server, uint16_t slot, uint64_t begun_ns,
+                                const bool *has_input_ended);
+
+/* kv_conn_awaits_pop - whether @conn is in a blocking command, and its client is still there. */
+bool kv_conn_awaits_pop(const struct kv_conn *conn);
 
 /*
  * kv_block_session_settle - decide the outcome of @attempt, which was submitted for @slots. The

@@ -153,6 +153,18 @@ drop_overdue(struct kv_blocking *blocking, struct kv_queue *queue,
     }
 }
 
+/* Whether any key of @waiter may have something for it. */
+static bool
+may_have_supply(const struct kv_waiter *waiter)
+{
+    for (uint32_t i = 0; i < waiter->place_count; i++) {
+        struct kv_queue *queue = waiter->places[i].queue;
+        if (queue->is_unread || *kv_supply_for(&queue->supply, waiter) > 0)
+            return true;
+    }
+    return false;
+}
+
 /* Whether releasing the attempt would overtake an earlier waiter of the queue (rule 1). */
 static bool
 would_overtake(const struct kv_place *place, const struct sequencer_round *round)
@@ -162,9 +174,10 @@ would_overtake(const struct kv_place *place, const struct sequencer_round *round
     bool has_supply = *kv_supply_for(&queue->supply, waiter) > 0;
     /* If the key has nothing to pop yet, the attempt is normally still held, because an earlier
      * write may refill the key, and holding it costs nothing otherwise. It is released if no
-     * earlier write is pending (is_settled), or if it may be meant for another key or for an idle
-     * stream entry. */
-    if (!has_supply && (round->is_settled || waiter->place_count > 1 || waiter->claims))
+     * earlier write is pending (is_settled), or if it may be meant for an idle stream entry or for
+     * another key that has something. A follower can apply a push before its leader does. */
+    if (!has_supply && (round->is_settled || waiter->claims ||
+                        (waiter->place_count > 1 && may_have_supply(waiter))))
         return false;
     for (struct skein_list *link = place->link.prev; link != &queue->places; link = link->prev) {
         const struct kv_waiter *ahead = place_at(link)->waiter;

@@ -27,7 +27,7 @@
  * 7. The leader may hold the attempt of a client that has waited
  * (kv/server/blocking/blocking_order.c). If the client leaves or is unblocked meanwhile, the
  * attempt is retracted.
- * 8. An attempt that may have popped outlasts the command timeout while its partition has a leader.
+ * 8. An attempt that may have popped outlasts every timeout while its client is connected.
  *
  * For a new blocking command:
  * - Set `blocks` in its row. A new enum kv_blocks needs a case in wanted_by, and count_available in
@@ -61,7 +61,8 @@
 /* The delay before reading ahead. A first attempt usually ends sooner, so that no read starts. */
 #define WATCH_AFTER_NS (100 * MS_NS)
 #define RETRY_NS (20 * MS_NS)
-#define SESSION_TTL_MS 120000
+/* The outcome of an attempt can be learned after an outage of this length. */
+#define SESSION_TTL_MS 3600000
 #define ID_TEXT_BYTES 44
 
 enum block_state { ATTEMPTING, WAITING, ANSWERED, GIVEN_UP, HANDED_OVER };
@@ -315,7 +316,8 @@ may_learn_outcome(struct kv_block *block, uint64_t begun_ns)
     bool is_owed = block->has_input_ended;
     if (is_owed)
         skein_shield(true);
-    bool may = kv_block_may_learn_outcome(block->conn->server, block->slots.first, begun_ns);
+    bool may = kv_block_may_learn_outcome(block->conn->server, block->slots.first, begun_ns,
+                                          &block->has_input_ended);
     if (is_owed)
         skein_shield(false);
     return may;
@@ -770,6 +772,12 @@ bool
 kv_conn_is_blocked(const struct kv_conn *conn)
 {
     return conn->block && conn->block->has_waited;
+}
+
+bool
+kv_conn_awaits_pop(const struct kv_conn *conn)
+{
+    return conn->block && !conn->block->has_input_ended && !conn->closing && !conn->killed;
 }
 
 static void

@@ -51,6 +51,7 @@ struct kv_conn_input {
     /* The connection waits for something other than a commit, as in a blocking command, so it may
      * read further ahead. */
     bool is_held_up;
+    bool has_ended; /* the fiber that reads ahead has reached the end of the stream */
 };
 
 /* conn_input_receive - wait for input, and append as much as the window allows. Suspends. Returns

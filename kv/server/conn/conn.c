@@ -16,6 +16,8 @@
 #include "kv/command/command.h"
 #include "kv/command/edition.h"
 #include "kv/machine/txn_commands.h"
+#include "kv/server/conn/abandon.h"
+#include "kv/server/conn/expiry.h"
 #include "kv/server/conn/following.h"
 #include "kv/server/conn/migrate.h"
 #include "kv/server/turn/scatter.h"
@@ -42,8 +44,12 @@ kv_conn_submit(struct kv_conn *conn, struct kv_slots slots, bool write, struct b
     struct replica_call call = kv_conn_call(conn, write, command);
     uint64_t begun_ns = skein_coarse_now_ns();
     struct kv_measure measure;
+    struct kv_abandon abandon;
+    bool may_abandon = write && !conn->block;
     server->clients.waiting_count++;
     kv_measure_begin(&measure, begun_ns);
+    if (may_abandon)
+        kv_abandon_begin(&abandon, conn, slots, command);
     int rc = kv_submit(server, slots, &call, begun_ns + server->options.command_timeout_ns);
     if (rc == -SKEIN_EMOVED || (rc == 0 && kv_reply_is_elsewhere(call.reply))) {
         bytes_unref(&call.reply);
@@ -52,6 +58,8 @@ kv_conn_submit(struct kv_conn *conn, struct kv_slots slots, bool write, struct b
         kv_txn_explain(conn, &call, begun_ns);
         rc = call.status;
     }
+    if (may_abandon)
+        kv_abandon_end(&abandon);
     uint64_t ended_ns = skein_coarse_now_ns();
     *out_reply = call.reply;
     server->clients.waiting_count--;
@@ -345,6 +353,23 @@ count_command(struct kv_conn *conn, const struct kv_command *command)
     kv_server_metrics_command(conn->server, command);
 }
 
+/* Returns 1 if it has refused the command for its expiry. */
+static int
+check_expiry(struct kv_conn *conn, struct kv_turn *turn, const struct kv_command *command)
+{
+    const struct kv_resp *parser = &conn->parser;
+    /* The most common of these commands, a SET without options, names no expiry. */
+    if (!command->expires || (command->expires == KV_EXPIRES_AFTER_VALUE && parser->argc == 3) ||
+        !kv_conn_doubts_expiry(conn, command, parser->argv, parser->argc))
+        return 0;
+    int rc = kv_turn_end(conn, turn);
+    size_t reply_start = conn_buffer_pending(conn);
+    if (rc < 0 || !kv_conn_refuse_expiry(conn, command, parser->argv, parser->argc))
+        return rc;
+    conn_buffer_count_reply(conn, command, reply_start, true);
+    return 1;
+}
+
 /* Redirects or refuses a data command if necessary, and then returns 1. */
 static int
 turn_away(struct kv_conn *conn, struct kv_turn *turn, const struct kv_command *command)
@@ -362,6 +387,8 @@ turn_away(struct kv_conn *conn, struct kv_turn *turn, const struct kv_command *c
         conn_buffer_count_reply(conn, command, reply_start, true);
         return 1;
     }
+    if ((rc = check_expiry(conn, turn, command)) != 0)
+        return rc;
     if (kv_conn_has_room(conn, turn, command, conn->parser.argv, conn->parser.argc))
         return 0;
     if ((rc = kv_turn_end(conn, turn)) < 0)
@@ -495,6 +522,8 @@ handle_migrated_command(struct kv_conn *conn, struct kv_turn *turn)
         return 0;
     }
     count_command(conn, command);
+    if ((rc = check_expiry(conn, turn, command)) != 0)
+        return rc < 0 ? rc : 0;
     if (command->kind != KV_LOCAL && !conn->multi.open)
         return handle_data(conn, turn, command);
     return handle_other(conn, turn, command, true, true);

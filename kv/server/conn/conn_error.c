@@ -21,7 +21,7 @@ kv_conn_error(struct wire_writer *out, int rc, bool read, uint64_t timeout_ns)
                 "UNKNOWN the outcome of this write is unknown (%s); it may or may not "
                 "have been applied",
                 rc == -SKEIN_ECANCELED
-                    ? "this node is stopping"
+                    ? "this node is stopping, or the client has closed its side"
                     : "no answer in time, or the leader or the connection to it was lost");
             return;
         }

@@ -88,9 +88,14 @@ conn_input_fill_ahead(struct kv_conn *conn)
 
 /* The connection's own fiber finds the end of the stream again, after the commands before it. */
 static void
-reader_main(void *conn)
+reader_main(void *arg)
 {
-    (void)conn_input_fill_ahead(conn);
+    struct kv_conn *conn = arg;
+    if (conn_input_fill_ahead(conn))
+        return;
+    conn->input.has_ended = true;
+    if (conn->receiving) /* it waits for the end of a pause */
+        skein_wake_all(&conn->server->pause.ended);
 }
 
 void

@@ -245,7 +245,7 @@ begin(void *arg)
     struct kv_server *server = migration->copy.server;
     server->options.limits = handover->options.limits;
     server->options.command_timeout_ns = handover->options.command_timeout_ns;
-    server->options.orders_pipelines = handover->options.orders_pipelines;
+    server->options.reorders_pipelines = handover->options.reorders_pipelines;
     server->options.slowlog = handover->options.slowlog;
     server->edition = handover->edition;
     if (server->worker.scripts_recall_count != migration->recall_count)

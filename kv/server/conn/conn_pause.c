@@ -41,6 +41,16 @@ kv_conn_is_paused(struct kv_conn *conn, const struct kv_command *command)
            (pause->holds_reads ? !leads_to_unpause(conn, command) : may_write(conn, command));
 }
 
+/* A client that has given up will send its writes again, so they must not run after the pause. The
+ * input that is not parsed yet may have some. */
+static bool
+is_abandoned(const struct kv_conn *conn, const struct kv_command *command)
+{
+    const struct kv_conn_input *input = &conn->input;
+    return input->has_ended && (may_write(conn, command) || input->begin < input->end ||
+                                input->ahead_begin < input->ahead.count);
+}
+
 int
 kv_conn_await_unpause(struct kv_conn *conn, const struct kv_command *command)
 {
@@ -54,7 +64,7 @@ kv_conn_await_unpause(struct kv_conn *conn, const struct kv_command *command)
     conn_input_read_ahead(conn, true);
     conn->receiving = true;
     server->pause.held_count++;
-    while (rc == 0 && kv_conn_is_paused(conn, command)) {
+    while (rc == 0 && !is_abandoned(conn, command) && kv_conn_is_paused(conn, command)) {
         bool ends = conn->closing || server->stopping;
         rc = ends ? -SKEIN_ECANCELED : skein_wait(&server->pause.ended, server->pause.until_ns);
         rc = rc == -SKEIN_ETIMEDOUT ? 0 : rc;
@@ -63,7 +73,12 @@ kv_conn_await_unpause(struct kv_conn *conn, const struct kv_command *command)
     conn->receiving = false;
     conn_input_stop_reading(conn);
     conn->executing = true;
-    return rc;
+    if (rc < 0 || !is_abandoned(conn, command))
+        return rc;
+    kv_reply_error(conn_buffer_out(conn), "ERR the client has closed its side during a pause; this "
+                                          "command and the later ones were not applied");
+    rc = conn_output_send(conn);
+    return rc < 0 ? rc : -SKEIN_ECLOSED;
 }
 
 /* As in Redis, a second pause never shortens or weakens the first. */

@@ -5,7 +5,9 @@
 
 #include "base/spare.h"
 #include "cluster/partition/node.h"
+#include "kv/compat/commands.h"
 #include "kv/compat/features.h"
+#include "kv/server/conn/expiry.h"
 #include "kv/command/command.h"
 #include "kv/machine/txn_commands.h"
 #include "kv/server/conn.h"
@@ -194,8 +196,14 @@ submit_once(struct kv_conn *conn, struct kv_slots slots, uint64_t id, uint64_t s
     bool may_span =
         !conn->redirect.is_wanted || kv_data_command_find(argv[0])->scatter != KV_SCATTER_REFUSED;
     uint64_t begun_ns = skein_now_ns();
+    const struct kv_command *command = kv_data_command_find(argv[0]);
+    if (kv_conn_doubts_expiry(conn, command, argv, argc) &&
+        kv_conn_refuse_expiry(conn, command, argv, argc))
+        return true;
     kv_batch_begin(&out, &server->options.limits);
     struct kv_context context = kv_conn_context(conn);
+    if (command->revised)
+        kv_compat_raise(&out, command, kv_server_edition(server));
     kv_batch_add_in(&out, &context, argv, argc);
     const struct replica_call blank = {.kind = REPLICA_WRITE, .session = id, .sequence = sequence};
     struct replica_call call = blank;

@@ -2,7 +2,7 @@
 /*
  * WATCH: optimistic locking for MULTI (docs/design/0006-kv-commands.md).
  *
- * The replicas do not know who watches what. WATCH reads a digest of each key, which changes with
+ * The replicas do not know the watchers. WATCH reads a digest of each key, which changes with
  * every write of the key, and the connection keeps it. EXEC's batch then begins with a guard: an
  * internal command that compares the digests with the keys, and ends the batch if one differs.
  *
@@ -13,9 +13,11 @@
  * 2. A key keeps its first digest, and a BROKEN watch never becomes INTACT again.
  * 3. A partition records versions before a digest is read from it. Without versions a digest is a
  *    hash of the value, which misses a change that is undone again.
- * 4. EXEC fails if the client has seen a watched key differ. A replica remembers only some recent
- *    deletions, so EXEC's guard alone may miss a key that was created and removed. Therefore every
- *    other batch of a watching client has guards too, which report without ending the batch.
+ * 4. An absent key has no version, so WATCH has its partition mark it, which takes a commit
+ *    (kv/machine/keyspace/watched.h). A guard fails if that mark is gone.
+ * 5. EXEC fails if the client has seen a watched key differ, even while a node of release 0.9.0
+ *    rules out marks. Therefore every other batch of a watching client has guards too, which report
+ *    without ending the batch.
  *
  * Digests are part of the replicated state, so a watch survives a change of leader. If this node
  * crashes, the watch ends with its connection and leaves nothing to clean up.
@@ -237,20 +239,27 @@ struct query {
     struct kv_slots *slots;              /* of each key */
     uint8_t (*digests)[KV_DIGEST_BYTES]; /* the result for each key */
     struct kv_arg *argv;                 /* room to build a command */
+    uint8_t mode;                        /* KV_GUARD_DIGEST or KV_GUARD_MARK */
+    bool *is_asked;                      /* for each key, whether this round includes it */
 };
+
+static bool
+asks(const struct query *query, uint32_t index, struct kv_slots slots)
+{
+    return query->is_asked[index] && kv_slots_cover(slots, query->slots[index]);
+}
 
 /* Builds the call for the digests of the keys in @part. False if it has none of them. */
 static bool
 build_call(struct kv_conn *conn, const struct query *query, const struct kv_part *part,
            struct kv_call *out_call)
 {
-    static const uint8_t mode = KV_GUARD_DIGEST;
     struct wire_writer batch = {0};
     uint32_t argc = 2;
     query->argv[0] = guard_name;
-    query->argv[1] = (struct kv_arg){&mode, 1};
+    query->argv[1] = (struct kv_arg){&query->mode, 1};
     for (uint32_t i = 0; i < query->count; i++)
-        if (kv_slots_cover(part->slots, query->slots[i]))
+        if (asks(query, i, part->slots))
             query->argv[argc++] = query->keys[i];
     if (argc == 2)
         return false;
@@ -258,6 +267,10 @@ build_call(struct kv_conn *conn, const struct query *query, const struct kv_part
     struct kv_context context = kv_conn_context(conn);
     kv_batch_add_in(&batch, &context, query->argv, argc);
     bool writes = kv_compat_start_versions(conn->server, part, &batch); /* invariant 3 */
+    if (query->mode == KV_GUARD_MARK) {
+        kv_batch_require(&batch, KV_FEATURE_MARKS);
+        writes = true;
+    }
     *out_call = (struct kv_call){part->slots, kv_conn_call(conn, writes, spare_take(&batch))};
     wire_writer_deinit(&batch);
     return true;
@@ -271,7 +284,7 @@ take_digests(struct query *query, const struct kv_call *call)
     if (call->call.status < 0)
         return call->call.status;
     for (uint32_t i = query->count; i-- > 0;) {
-        if (!kv_slots_cover(call->slots, query->slots[i]))
+        if (!asks(query, i, call->slots))
             continue;
         if (end < DIGEST_REPLY_BYTES)
             return -SKEIN_ENOLEADER; /* a malformed reply counts as no reply */
@@ -284,7 +297,7 @@ take_digests(struct query *query, const struct kv_call *call)
 /* Makes one call for each partition. They need no consistent snapshot, because each key is watched
  * from its own read on, and all reads precede the reply to WATCH. */
 static int
-read_digests(struct kv_conn *conn, struct query *query, uint64_t deadline_ns)
+read_once(struct kv_conn *conn, struct query *query, uint64_t deadline_ns)
 {
     struct kv_server *server = conn->server;
     struct kv_call *calls = mem_alloc(server->layout->count * sizeof(*calls));
@@ -307,22 +320,53 @@ read_digests(struct kv_conn *conn, struct query *query, uint64_t deadline_ns)
     return rc;
 }
 
+static int
+read_digests(struct kv_conn *conn, struct query *query, uint64_t deadline_ns)
+{
+    int rc;
+    /* A call that meets a split returns only once the layout is newer, so this does not spin. */
+    do
+        rc = read_once(conn, query, deadline_ns);
+    while (rc == -SKEIN_EMOVED && conn->server->partitions);
+    return rc;
+}
+
+/* Marks the keys that were absent without a mark, and reads their digests again (invariant 4). */
+static int
+mark_absent_keys(struct kv_conn *conn, struct query *query, uint64_t deadline_ns)
+{
+    bool is_needed = false;
+    for (uint32_t i = 0; i < query->count; i++) {
+        query->is_asked[i] = wire_load(query->digests[i], 8) == KV_DIGEST_ABSENT;
+        is_needed |= query->is_asked[i];
+    }
+    if (!is_needed || !kv_server_await(conn->server, KV_FEATURE_MARKS, deadline_ns))
+        return 0;
+    query->mode = KV_GUARD_MARK;
+    return read_digests(conn, query, deadline_ns);
+}
+
 /* Watches all of @keys, or after an error none of them. Suspends. */
 static int
 watch_keys(struct kv_conn *conn, const struct kv_arg *keys, uint32_t count)
 {
     struct kv_server *server = conn->server;
-    struct query query = {keys, count, mem_alloc(count * sizeof(*query.slots)),
+    struct query query = {keys,
+                          count,
+                          mem_alloc(count * sizeof(*query.slots)),
                           mem_alloc(count * sizeof(*query.digests)),
-                          mem_alloc((2 + (size_t)count) * sizeof(*query.argv))};
+                          mem_alloc((2 + (size_t)count) * sizeof(*query.argv)),
+                          KV_GUARD_DIGEST,
+                          mem_alloc(count * sizeof(*query.is_asked))};
     uint64_t begun_ns = skein_coarse_now_ns();
-    int rc;
-    for (uint32_t i = 0; i < count; i++)
+    uint64_t deadline_ns = begun_ns + server->options.command_timeout_ns;
+    for (uint32_t i = 0; i < count; i++) {
         query.slots[i] = kv_slots_of(keys[i]);
-    /* A call that meets a split returns only once the layout is newer, so this does not spin. */
-    do
-        rc = read_digests(conn, &query, begun_ns + server->options.command_timeout_ns);
-    while (rc == -SKEIN_EMOVED && server->partitions);
+        query.is_asked[i] = true;
+    }
+    int rc = read_digests(conn, &query, deadline_ns);
+    if (rc == 0)
+        rc = mark_absent_keys(conn, &query, deadline_ns);
     kv_server_metrics_batch(server, false, skein_coarse_now_ns() - begun_ns);
     if (rc == 0 && !conn->watch) {
         conn->watch = mem_alloc(sizeof(*conn->watch));
@@ -333,6 +377,7 @@ watch_keys(struct kv_conn *conn, const struct kv_arg *keys, uint32_t count)
     mem_free(query.slots);
     mem_free(query.digests);
     mem_free(query.argv);
+    mem_free(query.is_asked);
     return rc;
 }
 

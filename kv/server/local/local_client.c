@@ -339,11 +339,13 @@ client_no_evict(struct kv_local *local, const struct kv_arg *argv, uint32_t argc
         kv_reply_error(local->out, "ERR syntax error");
 }
 
-/* Capabilities that this server does not know are ignored, as in Valkey. */
+/* Capabilities that this server does not know are ignored, as in Valkey. A standalone server
+ * sends no redirections, which its clients would not follow. */
 static void
 client_capa(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
-    for (uint32_t i = 2; i < argc; i++)
+    bool may_redirect = local->server->options.redis_mode != KV_REDIS_STANDALONE;
+    for (uint32_t i = 2; i < argc && may_redirect; i++)
         local->conn->redirect.is_wanted |= kv_local_is(&argv[i], "redirect");
     kv_reply_simple(local->out, "OK");
 }

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * CONFIG GET and SET, of this node: Redis' settings under Redis' names, and for admins every option
+ * CONFIG GET and SET: Redis' settings under Redis' names, and for admins every option
  * of `skein serve` under its own. GET always reports what is true here, also for a setting that SET
- * accepts and ignores.
+ * accepts and ignores. SET may pass Redis' settings on to the other nodes (settings.h).
  */
 #include <ctype.h>
 #include <inttypes.h>
@@ -10,7 +10,10 @@
 #include <string.h>
 #include <strings.h>
 
+#include "base/hash/crc32c.h"
 #include "kv/command/glob.h"
+#include "kv/server/local/settings.h"
+#include "kv/server/nodes/fanout.h"
 #include "kv/server/pubsub/feed/follower.h"
 #include "kv/server/local.h"
 #include "kv/server/shortage.h"
@@ -348,7 +351,7 @@ add_change(struct kv_local *local, struct changes *changes, size_t index, const 
     return refuse(local, pair, "can't set immutable config");
 }
 
-static void
+static bool
 apply_changes(struct kv_local *local, struct changes *changes, const struct kv_arg *first_name)
 {
     struct kv_server *server = local->server;
@@ -357,23 +360,71 @@ apply_changes(struct kv_local *local, struct changes *changes, const struct kv_a
     if (changes->event_mask != server->pubsub.event_mask && server->pubsub.client_count)
         (void)kv_follower_catch_up(server, &KV_SLOTS_ALL, 1);
     if (changes->option_count && skein_config_set(server->options.config, changes->options,
-                                                  changes->option_count, changes->why) < 0) {
-        refuse(local, first_name, changes->why);
-        return;
-    }
+                                                  changes->option_count, changes->why) < 0)
+        return refuse(local, first_name, changes->why);
     server->pubsub.event_mask = changes->event_mask;
     (void)kv_follower_start(server);
     server->pubsub.outbox_bytes_max = changes->outbox_bytes_max;
     if (changes->sets_levels && skein_log_set_levels(&changes->levels) == 0)
         obs_log(OBS_INFO, "kv", "log levels changed", "levels=%s",
                 skein_log_levels_text(&changes->levels, text));
-    kv_reply_simple(local->out, "OK");
+    return true;
+}
+
+/* Sets @count pairs of a name and a value on this node, or replies with an error. */
+static bool
+set_pairs(struct kv_local *local, const struct kv_arg *pairs, size_t count)
+{
+    struct changes *changes = mem_zalloc(sizeof(*changes));
+    changes->event_mask = local->server->pubsub.event_mask;
+    changes->outbox_bytes_max = local->server->pubsub.outbox_bytes_max;
+    bool ok = true;
+    for (size_t i = 0; i < count && ok; i++)
+        ok = add_change(local, changes, i, &pairs[2 * i]);
+    ok = ok && apply_changes(local, changes, pairs);
+    mem_free(changes);
+    return ok;
+}
+
+/* Returns Redis' setting @name if it can change, or else NULL. */
+static const struct setting *
+find_changeable(struct kv_arg name)
+{
+    char text[VALUE_BYTES];
+    const struct setting *setting =
+        copy_text(&name, text, sizeof(text), true) ? find_setting(text) : NULL;
+    return setting && (setting->option || setting->set) ? setting : NULL;
+}
+
+bool
+kv_setting_apply(struct kv_server *server, struct kv_arg name, struct kv_arg value,
+                 char out_why[KV_SETTING_WHY_BYTES])
+{
+    struct wire_writer error = {0};
+    bool ok = find_changeable(name) && set_pairs(&(struct kv_local){server, .out = &error},
+                                                 (const struct kv_arg[]){name, value}, 1);
+    if (error.count > strlen("-ERR \r\n"))
+        snprintf(out_why, KV_SETTING_WHY_BYTES, "%.*s", (int)(error.count - strlen("-ERR \r\n")),
+                 error.data + strlen("-ERR "));
+    else
+        snprintf(out_why, KV_SETTING_WHY_BYTES, "it does not know the setting");
+    wire_writer_deinit(&error);
+    return ok;
+}
+
+uint32_t
+kv_setting_checksum(const struct kv_server *server, struct kv_arg name)
+{
+    char text[VALUE_BYTES];
+    const char *value = value_of(server, find_changeable(name), text);
+    return crc32c(0, value, strlen(value));
 }
 
 static void
 config_set(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
     size_t count = (argc - 2) / 2;
+    bool is_shared = false;
     if (argc % 2) {
         kv_reply_error(local->out, "ERR syntax error");
         return;
@@ -382,15 +433,18 @@ config_set(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
         kv_reply_errorf(local->out, "ERR CONFIG SET takes at most %d settings", CHANGES_MAX);
         return;
     }
-    struct changes *changes = mem_zalloc(sizeof(*changes));
-    changes->event_mask = local->server->pubsub.event_mask;
-    changes->outbox_bytes_max = local->server->pubsub.outbox_bytes_max;
-    bool ok = true;
-    for (size_t i = 0; i < count && ok; i++)
-        ok = add_change(local, changes, i, &argv[2 + 2 * i]);
-    if (ok)
-        apply_changes(local, changes, &argv[2]);
-    mem_free(changes);
+    if (!set_pairs(local, argv + 2, count))
+        return;
+    for (uint32_t i = 2; i < argc && kv_fanout_is_on(local->server); i += 2) {
+        const struct setting *setting = find_changeable(argv[i]);
+        if (setting)
+            kv_settings_note(local->server, kv_arg_of(setting->name), argv[i + 1]);
+        is_shared |= setting != NULL;
+    }
+    if (is_shared)
+        kv_settings_share(local);
+    else
+        kv_reply_simple(local->out, "OK");
 }
 
 static void
@@ -415,6 +469,6 @@ kv_local_config(struct kv_local *local, const struct kv_arg *argv, uint32_t argc
         {"resetstat", 2, config_resetstat, "", "Restart the counters of INFO from zero."},
         {"rewrite", 2, config_rewrite, "", "Refused; edit the configuration file instead."},
         {"set", -4, config_set, "<name> <value> [<name> <value> ...]",
-         "Change settings of this node until it restarts."}};
+         "Change settings until a restart."}};
     kv_local_dispatch(local, "CONFIG", rows, BASE_COUNT_OF(rows), argv, argc);
 }

@@ -8,6 +8,7 @@
 #include "kv/server/nodes/census.h"
 #include "kv/server/nodes/fanout.h"
 #include "kv/server/local.h"
+#include "kv/server/local/settings.h"
 #include "kv/server/monitor.h"
 #include "kv/server/pubsub/pubsub_remote.h"
 #include "kv/lua/vm.h"
@@ -158,6 +159,9 @@ kv_fanout_serve(struct kv_server *server, uint32_t from, enum kv_fanout_kind kin
         break;
     case KV_FANOUT_RUNNING:
         kv_server_describe_running(server, out_answer);
+        break;
+    case KV_FANOUT_SETTINGS:
+        kv_settings_serve(server, request, out_answer);
         break;
     default: /* from a newer release */
         break;

@@ -200,13 +200,21 @@ put_instance(struct kv_local *local, struct kv_arg name, const struct kv_place *
     put_pair(local, "flags", flags);
 }
 
+/* A standalone server lists no replicas, because every node calls itself a master, and a client
+ * that checks a replica's role would reconnect for ever. */
+static uint32_t
+count_replicas(const struct kv_local *local, const struct kv_places *shard)
+{
+    return local->server->options.redis_mode == KV_REDIS_STANDALONE ? 0 : shard->count - 1;
+}
+
 static void
 put_master(struct kv_local *local, const struct kv_places *shard, struct kv_arg name)
 {
     put_instance(local, name, &shard->places[0], "master", 5);
     put_pair(local, "role-reported", "master");
     put_number(local, "config-epoch", shard->term);
-    put_number(local, "num-slaves", shard->count - 1);
+    put_number(local, "num-slaves", count_replicas(local, shard));
     put_number(local, "num-other-sentinels", shard->count - 1);
     put_number(local, "quorum", shard->count / 2 + 1);
 }
@@ -250,8 +258,9 @@ sentinel_replicas(struct kv_local *local, const struct kv_arg *argv, uint32_t ar
     struct kv_places *shard = look(local);
     const struct kv_place *master = shard->places;
     char name[REPLICA_HOST_BYTES + 8];
-    kv_reply_array(local->out, shard->count - 1);
-    for (const struct kv_place *place = master + 1; place < master + shard->count; place++) {
+    uint32_t count = count_replicas(local, shard);
+    kv_reply_array(local->out, count);
+    for (const struct kv_place *place = master + 1; place <= master + count; place++) {
         snprintf(name, sizeof name, "%s:%u", place->host, place->port);
         put_instance(local, kv_arg_of(name), place, "slave", 4);
         put_pair(local, "role-reported", "slave");

@@ -32,7 +32,8 @@ enum kv_fanout_kind {
     KV_FANOUT_REFRESH,
     KV_FANOUT_RUNNING, /* asked in every --redis-mode (kv/server/monitor.h) */
     /* Asked in every --redis-mode. If there is a map, the answer is kv_server_edition as a u8. */
-    KV_FANOUT_EDITION
+    KV_FANOUT_EDITION,
+    KV_FANOUT_SETTINGS /* kv/server/local/settings.h */
 };
 
 /* How frames travel (kv/fanout_link.c). No function suspends. */

@@ -23,6 +23,8 @@
 /* While the table is over its budget, each added byte causes this many bytes to be searched for
  * dead rows. So the table exceeds its budget by at most a sixteenth. */
 #define SWEEP_FACTOR 16u
+/* Invalidating more rows than this at once would hold up the node's other clients. */
+#define FIRED_ROWS_MAX 100000u
 
 static void plan_sweep(struct kv_tracking *tracking);
 static void on_sweeper(void *tracking);
@@ -303,10 +305,41 @@ has_prefix_of(const struct kv_tracker *tracker, struct kv_arg key)
     return false;
 }
 
+/*
+ * Invalidates every tracked key by its name. A client library such as node-redis does not apply
+ * "drop everything" to a read in flight, and would keep that value for ever. Redis sends that
+ * message only after FLUSHALL, but a node would send it whenever it may have missed a change.
+ */
+static void
+fire_all_rows(struct kv_tracking *tracking)
+{
+    while (tracking->key_count > 0) {
+        tracking->row.count = 0;
+        wire_put_u8(&tracking->row, 'k');
+        bool found = seek(tracking, 1);
+        skein_assert(found);
+        fire_row(tracking, 0);
+    }
+}
+
+/* The node does not know the keys of a client with BCAST, and a redirected invalidation can
+ * overtake the value. */
+static bool
+is_indirect(const struct kv_tracker *tracker)
+{
+    return tracker->mode.broadcasts || tracker->target != tracker->conn;
+}
+
 void
 kv_tracking_flush(struct kv_tracker *tracker)
 {
-    send_invalidation(tracker, NULL);
+    struct kv_tracking *tracking = &tracker->conn->server->tracking;
+    if (is_indirect(tracker))
+        send_invalidation(tracker, NULL);
+    else if (tracker->bytes > 0 && tracking->key_count <= FIRED_ROWS_MAX)
+        fire_all_rows(tracking);
+    else if (tracker->bytes > 0)
+        kv_conn_kill(tracker->conn); /* a client drops its cache with its connection */
 }
 
 /* Tells all tracking clients to drop their whole caches. The rows of tracked keys are kept, because
@@ -326,9 +359,15 @@ void
 kv_tracking_invalidate(struct kv_server *server, const struct kv_arg *key, uint64_t origin)
 {
     struct kv_tracking *tracking = &server->tracking;
-    if (!key)
-        invalidate_all(tracking);
-    if (!key || tracking->tracker_count == 0 || key->count > KV_KEY_BYTES_MAX)
+    if (!key) {
+        list_for_each (link, &tracking->trackers) {
+            struct kv_tracker *tracker = LIST_ENTRY(link, struct kv_tracker, link);
+            if (tracker->is_ready)
+                kv_tracking_flush(tracker);
+        }
+        return;
+    }
+    if (tracking->tracker_count == 0 || key->count > KV_KEY_BYTES_MAX)
         return;
     list_for_each (link, &tracking->trackers) {
         struct kv_tracker *tracker = LIST_ENTRY(link, struct kv_tracker, link);

@@ -92,12 +92,13 @@ void kv_tracking_note_batch(struct kv_conn *conn, struct bytes batch);
 /* kv_tracking_note_spanning - record that @conn runs commands across partitions. It need not have a
  * tracker. */
 void kv_tracking_note_spanning(struct kv_conn *conn);
-/* kv_tracking_flush - tell one client to drop its whole cache. */
+/* kv_tracking_flush - this node may have missed changes, so invalidate all that one client may have
+ * cached. That may invalidate the keys of other clients too. */
 void kv_tracking_flush(struct kv_tracker *tracker);
 /* kv_tracking_tag - with NOLOOP, add the client's id to a batch that writes. */
 void kv_tracking_tag(const struct kv_conn *conn, struct wire_writer *batch);
-/* kv_tracking_invalidate - invalidate @key. The arguments are those of
- * keyspace_listener.changed. */
+/* kv_tracking_invalidate - invalidate @key, which the client @origin has changed. Without a key, it
+ * is kv_tracking_flush for all clients. */
 void kv_tracking_invalidate(struct kv_server *server, const struct kv_arg *key, uint64_t origin);
 /* kv_tracking_on_flush - one partition reports that all its keys have changed. A FLUSHALL makes
  * every partition report that, but clients are told only once: after the last report, or by

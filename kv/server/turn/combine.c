@@ -8,8 +8,11 @@
 #include "base/sometimes.h"
 #include "core/trace/trace.h"
 #include "kv/command/reply.h"
+#include "kv/server/conn.h"
+#include "kv/server/stats/slowlog.h"
 #include "kv/server/turn/replies.h"
 #include "kv/server/turn/submit.h"
+#include "kv/server/turn/turn_partitions.h"
 #include "skein/shard.h"
 #include "skein/timer.h"
 
@@ -17,6 +20,8 @@
 #define SHARE_BYTES_MAX ((size_t)8 << 10)
 #define COMBINED_BYTES_MAX ((size_t)64 << 10)
 #define COMBINED_COMMANDS_MAX 256u
+/* A transaction takes as much as so many batches, because two of one wave could conflict. */
+#define BULK_FACTOR 16u
 /* No client may be refused for the length of the others' replies, of which errors are longest. */
 #define REPLY_LIMIT_BYTES_MIN (COMBINED_COMMANDS_MAX * 1024u)
 /* Of a combined batch of reads. */
@@ -52,6 +57,7 @@ struct kv_combined {
     struct skein_list link;
     struct kv_server *server;
     struct kv_slots slots;
+    bool is_bulk; /* it runs as a transaction */
     enum replica_kind kind;
     enum replica_level level;
     struct kv_limits limits;
@@ -114,6 +120,8 @@ answer(struct kv_combined *combined, int status, struct bytes replies,
     struct kv_combiner *combiner = combiner_of(combined->server, combined->kind);
     sometimes_if(combined->share_count > 1 && status == 0, "pipeline.clients_combined");
     sometimes_if(status < 0 && combined->kind == REPLICA_WRITE, "pipeline.combined_write_failed");
+    /* A transaction that has committed may lack only some of its replies (kv_txn_submit_bulk). */
+    bool has_replies = status == 0 || (status == -SKEIN_EUNKNOWN && replies.count > 0);
     bool is_discarded = replies.count > 0 && replies.data[0] == KV_DISCARDED;
     /* Each client's call has left the caches while it waited. */
     for (size_t i = 0; i < combined->share_count; i++) {
@@ -126,7 +134,9 @@ answer(struct kv_combined *combined, int status, struct bytes replies,
         struct bytes own = {0};
         if (status == 0 && is_discarded) /* each client divides its own commands */
             own = bytes_ref(replies);
-        else if (status == 0 && !take_replies(combined, &replies, share->command_count, &own))
+        else if (has_replies)
+            has_replies = take_replies(combined, &replies, share->command_count, &own);
+        if (status == 0 && !has_replies)
             status = -SKEIN_EUNKNOWN;
         if (!waiter) {
             bytes_unref(&own);
@@ -149,25 +159,41 @@ answer(struct kv_combined *combined, int status, struct bytes replies,
     combiner->spare_count++;
 }
 
+/* It waits for its locks, because giving way would cost each of its commands a commit. */
+static int
+submit_bulk(const struct kv_combined *combined, struct replica_call *call)
+{
+    const struct kv_txn_bulk bulk = {call->command.count +
+                                     KV_BULK_FETCHED_BYTES * kv_batch_count_of(call->command)};
+    /* The batch has the clients' databases, protocols and rights. */
+    struct kv_conn *conn = mem_zalloc(sizeof(*conn));
+    conn->server = combined->server;
+    int status = kv_txn_submit_bulk(conn, call, &bulk, combined->deadline_ns);
+    mem_free(conn);
+    return status;
+}
+
 /* Each batch has a fiber, so that a partition without a leader holds up only its own clients. */
 static void
 submit_main(void *arg)
 {
     struct kv_combined *combined = arg;
     struct kv_server *server = combined->server;
-    struct trace_stages stages = {0};
+    struct kv_measure measure = {0}; /* a transaction expects watched stages to be in one */
     struct replica_call call = {.kind = combined->kind,
                                 .level = combined->level,
                                 .command =
                                     bytes_borrow(combined->batch.data, combined->batch.count)};
     uint64_t begun_ns = skein_coarse_now_ns();
-    trace_watch_stages(&stages);
-    int status = kv_submit(server, combined->slots, &call, combined->deadline_ns);
+    trace_watch_stages(&measure.stages);
+    int status = combined->is_bulk
+                     ? submit_bulk(combined, &call)
+                     : kv_submit(server, combined->slots, &call, combined->deadline_ns);
     trace_watch_stages(NULL);
     uint64_t now_ns = skein_coarse_now_ns(), took_ns = now_ns - begun_ns;
     if (took_ns >= SLOW_NS)
         combiner_of(server, call.kind)->paused_until_ns = now_ns + PAUSE_FACTOR * took_ns;
-    answer(combined, status, call.reply, &stages);
+    answer(combined, status, call.reply, &measure.stages);
     bytes_unref(&call.reply);
 }
 
@@ -274,17 +300,19 @@ static bool
 fits(const struct kv_combined *combined, const struct kv_call *call, uint32_t command_count)
 {
     struct bytes batch = call->call.command;
+    size_t factor = combined && combined->is_bulk ? BULK_FACTOR : 1;
     return combined && combined->slots.first == call->slots.first &&
            combined->slots.last == call->slots.last &&
-           combined->batch.count + batch.count <= COMBINED_BYTES_MAX &&
-           kv_batch_count(&combined->batch) + command_count <= COMBINED_COMMANDS_MAX &&
+           combined->batch.count + batch.count <= factor * COMBINED_BYTES_MAX &&
+           kv_batch_count(&combined->batch) + command_count <= factor * COMBINED_COMMANDS_MAX &&
            combined->level == call->call.level &&
            combined->limits.key_bytes_max == combined->server->options.limits.key_bytes_max &&
            combined->limits.value_bytes_max == combined->server->options.limits.value_bytes_max;
 }
 
 static struct kv_combined *
-open_combined(struct kv_server *server, const struct kv_call *call, uint64_t deadline_ns)
+open_combined(struct kv_server *server, const struct kv_call *call, bool is_bulk,
+              uint64_t deadline_ns)
 {
     struct kv_combiner *combiner = combiner_of(server, call->call.kind);
     struct skein_list *spare = list_pop_front(&combiner->spare);
@@ -294,6 +322,7 @@ open_combined(struct kv_server *server, const struct kv_call *call, uint64_t dea
     combiner->spare_count -= spare != NULL;
     combined->server = server;
     combined->slots = call->slots;
+    combined->is_bulk = is_bulk;
     combined->kind = call->call.kind;
     combined->level = call->call.level;
     combined->limits = server->options.limits;
@@ -302,23 +331,25 @@ open_combined(struct kv_server *server, const struct kv_call *call, uint64_t dea
     if (combined->kind == REPLICA_READ) {
         uint64_t until_ns = skein_coarse_now_ns() + READ_NS_MAX;
         combined->deadline_ns = until_ns < deadline_ns ? until_ns : deadline_ns;
-        combined->limits.reply_bytes_max = READ_REPLY_BYTES_MAX;
+        combined->limits.reply_bytes_max = (is_bulk ? BULK_FACTOR : 1) * READ_REPLY_BYTES_MAX;
     }
     kv_batch_begin(&combined->batch, &combined->limits);
     list_push_back(&combiner->open, &combined->link);
     return combined;
 }
 
+/* @bulk_count is the number of a bulk turn's replies, and 0 for a batch of one partition. */
 static void
-join(struct kv_server *server, struct waiter *waiter, struct kv_call *call, uint64_t deadline_ns)
+join(struct kv_server *server, struct waiter *waiter, struct kv_call *call, uint32_t bulk_count,
+     uint64_t deadline_ns)
 {
     size_t part =
         (size_t)(kv_layout_owner(server->layout, call->slots.first) - server->layout->parts);
-    struct kv_combined **open =
-        &combiner_of(server, call->call.kind)->open_of_part[part % KV_COMBINE_OPEN_COUNT];
-    uint32_t command_count = kv_batch_count_of(call->call.command);
+    size_t at = bulk_count ? KV_COMBINE_OPEN_COUNT : part % KV_COMBINE_OPEN_COUNT;
+    struct kv_combined **open = &combiner_of(server, call->call.kind)->open_of_part[at];
+    uint32_t command_count = bulk_count ? bulk_count : kv_batch_count_of(call->call.command);
     if (!fits(*open, call, command_count))
-        *open = open_combined(server, call, deadline_ns);
+        *open = open_combined(server, call, bulk_count > 0, deadline_ns);
     struct kv_combined *combined = *open;
     kv_batch_append(&combined->batch, call->call.command);
     mem_grow(&combined->shares, &combined->share_capacity, combined->share_count,
@@ -381,9 +412,9 @@ keep_reads(struct kv_combiner *combiner, struct kv_call *calls, uint32_t count)
     return false;
 }
 
-bool
-kv_combine_all(struct kv_server *server, struct kv_call *calls, uint32_t count,
-               uint64_t deadline_ns)
+static bool
+combine(struct kv_server *server, struct kv_call *calls, uint32_t count, uint32_t bulk_count,
+        uint64_t deadline_ns)
 {
     struct kv_combiner *combiner = combiner_of(server, calls->call.kind);
     size_t bytes = measure(server, calls, count);
@@ -395,7 +426,7 @@ kv_combine_all(struct kv_server *server, struct kv_call *calls, uint32_t count,
     struct waiter waiter = {.pending_count = count, .stages = trace_watched_stages()};
     skein_waitq_init(&waiter.answered);
     for (uint32_t i = 0; i < count; i++)
-        join(server, &waiter, &calls[i], deadline_ns);
+        join(server, &waiter, &calls[i], bulk_count, deadline_ns);
     if (group_commit_hold(&combiner->commit, &waiter.write, bytes))
         skein_wake_all(&combiner->wake);
     /* Each combined batch ends by the deadline of its first client. */
@@ -406,4 +437,24 @@ kv_combine_all(struct kv_server *server, struct kv_call *calls, uint32_t count,
     if (group_commit_end(&combiner->commit, &waiter.write))
         skein_wake_all(&combiner->wake);
     return calls->call.kind == REPLICA_WRITE || keep_reads(combiner, calls, count);
+}
+
+bool
+kv_combine_all(struct kv_server *server, struct kv_call *calls, uint32_t count,
+               uint64_t deadline_ns)
+{
+    return combine(server, calls, count, 0, deadline_ns);
+}
+
+bool
+kv_combine_bulk(struct kv_server *server, struct kv_call *call, uint32_t reply_count,
+                uint64_t deadline_ns)
+{
+    const struct kv_limits *limits = &server->options.limits;
+    skein_assert(reply_count > 0);
+    if (limits->value_bytes_max < BULK_FACTOR * COMBINED_BYTES_MAX ||
+        limits->reply_bytes_max < (uint64_t)BULK_FACTOR * REPLY_LIMIT_BYTES_MIN)
+        return false;
+    call->slots = KV_SLOTS_ALL;
+    return combine(server, call, 1, reply_count, deadline_ns);
 }

@@ -14,6 +14,8 @@
  * The clients of a combined batch share its fate: if one key is locked by a transaction, all wait.
  * Combining therefore pauses after a batch that was slow. Reads have a combiner of their own. If
  * a batch of reads is slow, fails or has long replies, each client repeats its own.
+ *
+ * Pipelines that keep their order are joined whole, into one transaction for each wave.
  */
 
 #define KV_COMBINE_OPEN_COUNT 256u
@@ -29,7 +31,8 @@ struct kv_combiner {
     uint64_t paused_until_ns;
     struct skein_list open, sent, spare; /* of struct kv_combined */
     uint32_t spare_count;
-    struct kv_combined *open_of_part[KV_COMBINE_OPEN_COUNT];
+    /* The last one is the open transaction. */
+    struct kv_combined *open_of_part[KV_COMBINE_OPEN_COUNT + 1];
 };
 
 void kv_combiner_init(struct kv_combiner *combiner);
@@ -43,5 +46,9 @@ void kv_combiner_deinit(struct kv_combiner *combiner);
  */
 bool kv_combine_all(struct kv_server *server, struct kv_call *calls, uint32_t count,
                     uint64_t deadline_ns) SKEIN_MUST_CHECK;
+/* kv_combine_bulk - the same for a bulk turn's only @call, which has @reply_count replies. Its
+ * status and reply are then as of kv_txn_submit_bulk. */
+bool kv_combine_bulk(struct kv_server *server, struct kv_call *call, uint32_t reply_count,
+                     uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
 #endif

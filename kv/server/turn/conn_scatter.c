@@ -94,8 +94,8 @@ divide_slots(struct kv_scatter_gather *scatter, struct kv_slots slots, const str
 {
     struct kv_conn *conn = scatter->conn;
     const struct kv_layout *layout = layout_of(scatter);
-    bool own_only = !scatter->layout && scatter->command->kind == KV_READ &&
-                    kv_conn_wants_redirects(conn) && !conn->redirect.asking;
+    bool own_only =
+        !scatter->layout && scatter->command->kind == KV_READ && kv_conn_sees_own_keys(conn);
     for (const struct kv_part *part = layout->parts; part < layout->parts + layout->count; part++)
         if (kv_slots_cover(slots, part->slots) &&
             (!own_only || kv_server_holds(conn->server, part)))
@@ -258,8 +258,7 @@ wants_transaction(const struct kv_conn *conn, const struct kv_command *command,
     if (command->scatter == KV_SCATTER_REFUSED)
         return !conn->redirect.is_wanted ||
                kv_layout_find(conn->server->layout, kv_route(command, argv, argc));
-    return command->kind == KV_WRITE || command->first_key || !kv_conn_wants_redirects(conn) ||
-           conn->redirect.asking;
+    return command->kind == KV_WRITE || command->first_key || !kv_conn_sees_own_keys(conn);
 }
 
 /* Runs the command as a transaction. Returns false, without a reply, if the cluster does not

@@ -203,8 +203,7 @@ kv_scatter_reply(struct kv_scatter_gather *scatter, struct wire_writer *out)
             return;
         }
     }
-    if (read && !scatter->layout && !scatter->call_of && kv_conn_wants_redirects(scatter->conn) &&
-        !scatter->conn->redirect.asking)
+    if (read && !scatter->layout && !scatter->call_of && kv_conn_sees_own_keys(scatter->conn))
         leave_out_followers(scatter);
     if (bytes > kv_scatter_limits(scatter)->reply_bytes_max) {
         kv_reply_too_large(out, kv_scatter_limits(scatter));

@@ -3,6 +3,7 @@
 #include "base/sometimes.h"
 #include "kv/machine/noop.h"
 #include "kv/server/turn/turn_partitions.h"
+#include "kv/server/conn/abandon.h"
 #include "kv/server/conn/watch.h"
 #include "kv/server/txn/outcome.h"
 #include "skein/shard.h"
@@ -129,6 +130,22 @@ kv_turn_judge(struct kv_turn_end *ending, uint32_t batch)
 
 /* ---- a turn ---- */
 
+/* Returns false, without beginning @abandon, if the turn only reads. */
+static bool
+begin_writes(const struct kv_turn_end *ending, struct kv_abandon *abandon)
+{
+    struct kv_slots slots = KV_SLOTS_NONE;
+    for (uint32_t i = 0; i < ending->turn->batch_count; i++)
+        if (ending->calls[i].call.kind == REPLICA_WRITE)
+            slots = kv_slots_join(slots, ending->calls[i].slots);
+    if (kv_slots_is_empty(slots))
+        return false;
+    if (kv_turn_is_transaction(ending->turn->kind))
+        slots = KV_SLOTS_ALL;
+    kv_abandon_begin(abandon, ending->conn, slots, ending->calls->call.command);
+    return true;
+}
+
 void
 kv_turn_submit(struct kv_turn_end *ending)
 {
@@ -136,6 +153,7 @@ kv_turn_submit(struct kv_turn_end *ending)
     const struct kv_turn *turn = ending->turn;
     const struct kv_call *calls = ending->calls;
     struct kv_measure measure;
+    struct kv_abandon abandon;
     uint64_t begun_ns = ending->begun_ns = skein_coarse_now_ns();
     uint32_t other_count = 0;
     for (uint32_t i = 1; turn->batch_count > 1 && i < turn->count; i++)
@@ -143,12 +161,18 @@ kv_turn_submit(struct kv_turn_end *ending)
     kv_measure_begin(&measure, begun_ns);
     ending->is_traced = !measure.begun_ns || measure.span.record;
     server->clients.waiting_count++;
-    if (ending->plan.route == KV_ROUTE_PLAIN) {
+    bool writes = begin_writes(ending, &abandon);
+    if (ending->conn->has_dropped_write) {
+        for (uint32_t i = 0; i < turn->batch_count; i++)
+            ending->calls[i].call.status = -SKEIN_ENOLEADER;
+    } else if (ending->plan.route == KV_ROUTE_PLAIN) {
         kv_turn_submit_batches(ending, ending->calls, 1);
         kv_turn_judge(ending, 0);
     } else {
         kv_turn_submit_to_partitions(ending);
     }
+    if (writes)
+        kv_abandon_end(&abandon);
     server->clients.waiting_count--;
     uint64_t ended_ns = skein_coarse_now_ns(), share_ns = (ended_ns - begun_ns) / turn->count;
     for (const struct kv_turn_entry *one = turn->entries; one < turn->entries + turn->count; one++)

@@ -6,8 +6,9 @@
 #include <stdint.h>
 
 /*
- * The order of pipelined commands for different partitions. A turn's batches run in two phases,
- * and in parallel within each:
+ * The order of pipelined commands for different partitions. By default each command follows all
+ * earlier ones, so a turn has one batch, which is a transaction if it needs several partitions.
+ * With --unordered-pipelines, a turn's batches run in two phases, and in parallel within each:
  *
  * 1. A command that can wake a blocked client runs after every earlier write of another kind, so
  *    that a job never arrives before its data.

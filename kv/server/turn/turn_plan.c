@@ -7,6 +7,7 @@
 
 /* Batches with so many commands on average gain nothing from kv/server/turn/combine.h. */
 #define LONG_BATCH_COMMANDS 16u
+#define LONG_BULK_COMMANDS 128u /* nor does a bulk turn with so many */
 
 uint32_t
 kv_turn_traits_of(const struct kv_command *command, const struct kv_arg *argv, uint32_t argc)
@@ -59,8 +60,7 @@ sharing_of(const struct kv_turn_summary *turn)
 static bool
 may_combine(const struct kv_turn_summary *turn)
 {
-    return turn->batch_count > 1 && turn->entry_count < turn->batch_count * LONG_BATCH_COMMANDS &&
-           !has_all(turn, KV_TRAIT_NOT_BRIEF | KV_TRAIT_NOT_FAST_READ) &&
+    return !has_all(turn, KV_TRAIT_NOT_BRIEF | KV_TRAIT_NOT_FAST_READ) &&
            !has_any(turn, KV_TRAIT_REPEATED | KV_TRAIT_TRACKING | KV_TRAIT_LIMITS_GROWTH);
 }
 
@@ -69,11 +69,17 @@ route_of(const struct kv_turn_summary *turn)
 {
     if (turn->kind == KV_TURN_PLAIN)
         return KV_ROUTE_PLAIN;
-    if (turn->kind == KV_TURN_PARALLEL)
-        return may_combine(turn) ? KV_ROUTE_COMBINED : KV_ROUTE_PARALLEL;
-    if (turn->kind == KV_TURN_BULK && turn->entry_count > 1)
-        return KV_ROUTE_BULK;
-    return KV_ROUTE_TRANSACTION;
+    if (turn->kind == KV_TURN_PARALLEL) {
+        bool is_short =
+            turn->batch_count > 1 && turn->entry_count < turn->batch_count * LONG_BATCH_COMMANDS;
+        return is_short && may_combine(turn) ? KV_ROUTE_COMBINED : KV_ROUTE_PARALLEL;
+    }
+    if (turn->kind != KV_TURN_BULK || turn->entry_count == 1)
+        return KV_ROUTE_TRANSACTION;
+    if (turn->entry_count < LONG_BULK_COMMANDS && may_combine(turn) &&
+        !has_any(turn, KV_TRAIT_MESSAGE))
+        return KV_ROUTE_BULK_COMBINED;
+    return KV_ROUTE_BULK;
 }
 
 struct kv_turn_plan

@@ -52,11 +52,12 @@ struct kv_turn_summary {
 };
 
 enum kv_turn_route {
-    KV_ROUTE_PLAIN,       /* the batch goes to the only Raft group */
-    KV_ROUTE_PARALLEL,    /* each batch goes to its partition */
-    KV_ROUTE_COMBINED,    /* the same, together with other clients' batches (combine.h) */
-    KV_ROUTE_TRANSACTION, /* the batch goes to a coordinator */
-    KV_ROUTE_BULK         /* the same, but it gives way to conflicts and large values */
+    KV_ROUTE_PLAIN,        /* the batch goes to the only Raft group */
+    KV_ROUTE_PARALLEL,     /* each batch goes to its partition */
+    KV_ROUTE_COMBINED,     /* the same, together with other clients' batches (combine.h) */
+    KV_ROUTE_TRANSACTION,  /* the batch goes to a coordinator */
+    KV_ROUTE_BULK,         /* the same, but it gives way to conflicts and large values */
+    KV_ROUTE_BULK_COMBINED /* the same, together with other clients' bulk turns */
 };
 
 /* What keeps an entry from failing because of its neighbours. */

@@ -74,7 +74,10 @@ static const struct row {
     ROW(SPANNING, "lmove,lmove", TRANSACTION, UNIFORM, NOTHING),
     ROW(SPANNING, "lmove,lmove", TRANSACTION, MIXED, STRICT, KV_TRAIT_LOCAL_BETWEEN),
     ROW(BULK, "mset", TRANSACTION, ALONE, NOTHING),
-    ROW(BULK, "sadd,sadd", BULK, MIXED, NOTHING),
+    ROW(BULK, "sadd,sadd", BULK_COMBINED, MIXED, NOTHING),
+    ROW(BULK, "get,hget", BULK_COMBINED, MIXED, NOTHING),
+    ROW(BULK, "set,publish", BULK, MIXED, NOTHING),
+    ROW(BULK, "set", BULK, MIXED, NOTHING, .times = 1000),
     ROW(BULK, "set,get,get", BULK, MIXED, STRICT),
     ROW(BULK, "get,eval_ro", BULK, MIXED, STRICT),
 };

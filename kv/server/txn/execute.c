@@ -94,6 +94,7 @@ change_databases(struct execution *run, struct kv_exec *exec, const struct kv_co
         kv_attempt_lock_whole(run->attempt, sub);
         kv_batch_add_in(kv_attempt_writes(run->attempt, sub), &(struct kv_context){keys->db}, argv,
                         argc);
+        kv_batch_require(&sub->writes, exec->edition);
     }
 }
 

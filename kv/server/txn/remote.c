@@ -314,7 +314,7 @@ kv_remote_open(struct kv_attempt *attempt, struct kv_sub_batch *home)
     remote->home = home;
     remote->keys.table = &remote->table;
     kv_row_reset_dbs(&remote->keys);
-    remote->keys.may_yield = true;
+    remote->keys.may_yield = remote->keys.is_remote = true;
     remote->keys.drawn = remote->seed = skein_random();
     remote->times.next_expiry_ms = UINT64_MAX;
     /* A nonzero count makes every write first read the value that it replaces. */

@@ -22,6 +22,7 @@
 #include "kv/command/command.h"
 #include "kv/compat/features.h"
 #include "kv/machine/cost/shared.h"
+#include "kv/server/blocking/block_session.h"
 #include "kv/server/turn/submit.h"
 #include "kv/server/txn/attempt.h"
 #include "skein/shard.h"
@@ -212,6 +213,26 @@ is_of_blocked_client(const struct kv_txn_request *request)
            name.data[0] == KV_INTERNAL_WAITER;
 }
 
+/* Whether a client still waits for an element that the attempt may have popped. */
+static bool
+is_pop_awaited(const struct kv_attempt *attempt)
+{
+    for (uint32_t i = 0; i < attempt->request_count; i++)
+        if (kv_conn_awaits_pop(attempt->requests[i]->conn))
+            return !attempt->conn->server->stopping;
+    return false;
+}
+
+/* Whether some participant has not answered the COMMIT, and so may yet tell its outcome. */
+static bool
+lacks_answer(const struct txn *txn)
+{
+    for (uint32_t i = 0; i < txn->part_count; i++)
+        if (txn->parts[i]->status < 0)
+            return true;
+    return false;
+}
+
 /* A commit that is not awaited has an unknown outcome, so it gets all the time that every request
  * can spare. A blocking command gets even more, because its pop would lose the element. */
 int
@@ -228,6 +249,12 @@ kv_attempt_commit(struct kv_attempt *attempt)
     txn->deadline_ns = amount_max(txn->deadline_ns, spared_until_ns);
     skein_shield(true); /* other clients' writes may share this commit, and need its replies */
     int rc = txn_commit(txn);
+    while (rc == -SKEIN_EUNKNOWN && lacks_answer(txn) && is_pop_awaited(attempt)) {
+        (void)!skein_sleep(skein_deadline_in(STOP_LOOK_NS));
+        txn->phase = TXN_PHASE_PREPARED; /* a participant ignores a second COMMIT */
+        txn->deadline_ns = skein_deadline_in(POP_COMMIT_NS);
+        rc = txn_commit(txn);
+    }
     skein_shield(false);
     txn->deadline_ns = deadline_ns;
     return rc;

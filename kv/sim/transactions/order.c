@@ -20,7 +20,7 @@
 #define KEY_BYTES 24
 #define BURST_COUNT_MAX 4u
 #define GAP_NS_MAX (1000 * MS_NS)
-#define TOTAL_ORDER_EVERY 8u /* one seed in this many uses --ordered-pipelines */
+#define UNORDERED_EVERY 2u /* one seed in this many uses --unordered-pipelines */
 
 enum kind { DATA, JOB, SCRIPT, MULTI, MSET, MESSAGE };
 
@@ -46,7 +46,7 @@ struct order_pipeline {
 static bool
 is_order_total(const struct sim_plan *plan)
 {
-    return plan->partitions && !plan->calm && plan->seed % TOTAL_ORDER_EVERY == 1;
+    return plan->seed % UNORDERED_EVERY == 1;
 }
 
 void
@@ -107,7 +107,7 @@ void
 sim_order_on_start(struct sim_cluster *cluster, struct kv_node_options *options)
 {
     struct order *order = &cluster->transactions->order;
-    options->server.orders_pipelines = is_order_total(&cluster->plan);
+    options->server.reorders_pipelines = !is_order_total(&cluster->plan);
     if (options->tap || !cluster->plan.transactions)
         return;
     order->cluster = cluster;

@@ -95,7 +95,7 @@ void sim_deadlines_on_applied(struct sim_cluster *cluster, struct bytes batch);
 /* sim_order_on_applied - a replica has applied @command, which may hold steps of order.c. */
 void sim_order_on_applied(struct sim_cluster *cluster, const struct replica_command *command);
 /* sim_order_on_start - make a node call sim_order_on_applied, and give some seeds
- * --ordered-pipelines. */
+ * --unordered-pipelines. */
 void sim_order_on_start(struct sim_cluster *cluster, struct kv_node_options *options);
 /* sim_delivery_attach - give the coordinator of @server the fault points of delivery.c. */
 void sim_delivery_attach(struct kv_server *server);

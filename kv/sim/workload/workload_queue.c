@@ -3,6 +3,7 @@
  * Blocking commands. Each Raft group has a list that clients push numbered items to and pop from,
  * mostly while it is empty. No item may be delivered twice. An acknowledged item may be missing
  * from the list only if it was delivered, or if a pop whose result is not known can account for it.
+ * A client that stays connected to a running node always learns that result.
  *
  * With plan.transactions there are several lists, and a pop takes from the first that has an item.
  */
@@ -90,6 +91,17 @@ push(struct turn *turn)
         fail(turn, "refused and yet holds item", (uint32_t)(item - queue->items) + 1);
 }
 
+/* Whether the pop, whose outcome is unknown, may have taken an item with it. Across partitions, the
+ * others may finish and forget a transaction while its coordinator is cut off. */
+static bool
+may_have_lost_reply(const struct turn *turn)
+{
+    static const char stopping[] = "this node is stopping";
+    const struct kv_reply *reply = &turn->call.reply;
+    return turn->call.broken || turn->list_count > 1 ||
+           memmem(reply->text.data, reply->text.count, stopping, strlen(stopping));
+}
+
 static void
 pop(struct turn *turn)
 {
@@ -103,7 +115,7 @@ pop(struct turn *turn)
     words[1 + turn->list_count] = timeouts[skein_random() % BASE_COUNT_OF(timeouts)];
     workload_send(&turn->call, words);
     enum workload_outcome outcome = workload_receive(&turn->call);
-    queue->open_pops -= outcome != WORKLOAD_UNKNOWN;
+    queue->open_pops -= outcome != WORKLOAD_UNKNOWN || !may_have_lost_reply(turn);
     if (outcome != WORKLOAD_DONE)
         return;
     bool timed_out = reply->type != KV_REPLY_ARRAY || reply->element_count != 2;

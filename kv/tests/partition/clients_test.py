@@ -65,7 +65,7 @@ if not (FOLDER / "node_modules/ioredis").exists():
     output("npm", "install", "--prefix", FOLDER, "--no-audit", "--no-fund", "--ignore-scripts", IOREDIS)
 
 for flags in ([], ["--redirect"]):
-    with Store(sys.argv[1], 4, "--replicas", "3", "--shards", "1", *flags) as store:
+    with Store(sys.argv[1], 4, "--replicas", "3", "--shards", "1", "--redis-mode", "cluster", *flags) as store:
         store.settled()
         client = RedisCluster("127.0.0.1", store.base + 1)
         until(lambda: has_the_map(client, store), "redis-py knows the leaders")  # noqa: B023

@@ -56,6 +56,8 @@ if jansson.found() and have_quic
     suite: ['program', 'full'], timeout: 600)
   test('cluster/outcome-sample', find_program('outcome_sample_test.py'), args: skein_exe,
     suite: ['program', 'long'], timeout: 600)
+  test('cluster/watch-sample', find_program('watch_sample_test.py'), args: skein_exe,
+    suite: ['program', 'long'], timeout: 600)
   test('partition/split-sample', find_program('split_sample_test.py'), args: skein_exe,
     suite: ['program', 'long'], timeout: 600)
   test('partition/messages', find_program('messages_test.py'), args: skein_exe,

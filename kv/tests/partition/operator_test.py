@@ -116,7 +116,7 @@ def check_refusals(store, at):
 
 def case_commands():
     """With keys: a data node, every action, over RESP and HTTP."""
-    with Store(SKEIN, 3, "--shards", "1", keyed=True) as store:
+    with Store(SKEIN, 3, "--shards", "1", "--redis-mode", "both", keyed=True) as store:
         write(store)
         for words in (["drain", 1], ["split", 0], ["attach", f"20={store.peer(20)}"]):
             store.refused("not partitioned", *words)
@@ -171,7 +171,7 @@ def case_commands():
 def case_zones():
     """Two nodes in each of two zones; then a read replica; then a node fails."""
     zones = {node: ["--zone", "ab"[node > 2]] for node in range(1, 5)}
-    with Store(SKEIN, 4, "--replicas", "2", "--shards", "1", node_flags=zones) as store:
+    with Store(SKEIN, 4, "--replicas", "2", "--shards", "1", "--redis-mode", "both", node_flags=zones) as store:
         store.settled()
         write(store)
         now = store.settled("the replicas are in different zones", lambda now: all(

@@ -34,7 +34,7 @@ def redirects(store, word):
         store, other, f"GET {KEY}", "ASKING", f"GET {KEY}", f"GET {KEY}") == [redirection, "OK", "value", redirection]
 
 
-with Store(sys.argv[1], 3, "--replicas", "2", "--shards", "1") as store:
+with Store(sys.argv[1], 3, "--replicas", "2", "--shards", "1", "--redis-mode", "cluster") as store:
     store.settled()
     store.pipeline(1, [f"SET {KEY} value"])
     until(lambda: redirects(store, "MOVED"), "MOVED names the leader")

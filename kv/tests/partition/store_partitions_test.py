@@ -361,7 +361,7 @@ def check_memory(store):
 
 
 def main():
-    with Store(SKEIN, 3, *FLAGS, *sys.argv[2:]) as store:
+    with Store(SKEIN, 3, *FLAGS, "--redis-mode", "both", *sys.argv[2:]) as store:
         check_busy(store)
         across(store, lambda: store.ctl("rebalance", "--partitions", 3, "--replicas", 2))
         store.ctl("attach", f"4={store.peer(4)}", "--no-wait")

@@ -185,11 +185,12 @@ def flush(shape, node, writer):
 @case(flags=FLAGS, nodes_min=3, destructive=True, sampled=True)
 def cut_off(shape):
     tracker = Tracker(shape, 3)
+    tracker.ask("GET", "cached")
     others = [shape.processes[other] for other in shape.nodes if other != shape.node_of(3)]
     for process in others:
         process.send_signal(signal.SIGSTOP)
     try:
-        assert tracker.read() == (">", [b"invalidate", None])
+        assert tracker.read() == (">", [b"invalidate", [b"cached"]])
     finally:
         for process in others:
             process.send_signal(signal.SIGCONT)

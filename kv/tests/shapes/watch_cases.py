@@ -8,9 +8,8 @@ WRITES = ["SET a 1", "INCR a; DECR a", "DEL a; SET a 1", "MSET a 1 b 1", "RENAME
           "EVAL redis.call('set','a',1) 1 b", "COPY b a REPLACE", "MOVE a 1; SET a 1", "FLUSHALL; SET a 1",
           "FLUSHDB; SET a 1", "SWAPDB 0 2; SET a 1", "SET absent 1; DEL absent", "MSET absent 1 a2 1 b 1; DEL absent b",
           "MULTI; SET absent 1; INCR b; INCR c; DEL absent; EXEC",
-          "MULTI; RPUSH list x; INCR b; INCR c; RPOP list; EXEC", "LMOVE list l2 LEFT LEFT; LMOVE l2 list LEFT LEFT"]
-# A script across partitions stores only its net effect, which here is none.
-TRANSIENT = ["EVAL redis.call('set','absent',1)redis.call('del','absent') 0"]
+          "MULTI; RPUSH list x; INCR b; INCR c; RPOP list; EXEC", "LMOVE list l2 LEFT LEFT; LMOVE l2 list LEFT LEFT",
+          "EVAL redis.call('set','absent',1)redis.call('del','absent') 0", "SWAPDB 0 2; SWAPDB 0 2"]
 HARMLESS = ["INCR b", "MGET a b", "MSETNX a 2 b 2", "DEL absent b", "COPY a b REPLACE",
             "MULTI; GET a; INCR b; LREM list 0 y; EXEC"]
 
@@ -28,7 +27,7 @@ def commits_after(watcher, other, commands, target):
 @case(sampled=True)
 def every_write_is_noticed(shape):
     wrong = []
-    for n, commands in enumerate(WRITES + HARMLESS + TRANSIENT * (shape.name != "partitioned")):
+    for n, commands in enumerate(WRITES + HARMLESS):
         watcher, other = shape.client(n % 3 + 1), shape.client((n + 1) % 3 + 1)
         for words in (["FLUSHALL"], ["MSET", "a", 1, "b", 1], ["RPUSH", "list", "x"]):
             other(*words)

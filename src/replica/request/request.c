@@ -19,6 +19,7 @@
 #include "skein/shard.h"
 #include "replica/control.h"
 #include "replica/state/replica.h"
+#include "replica/withdraw.h"
 #include "skein/error.h"
 #include "skein/timer.h"
 
@@ -289,6 +290,22 @@ request_expire(struct replica *replica, uint64_t now_ns)
         if (request->deadline_ns <= now_ns || is_stranded(replica, request, now_ns))
             request_finish(replica, request, latest_status(request, -SKEIN_ENOLEADER), NULL, 0);
     }
+}
+
+bool
+replica_withdraw(struct replica *replica, struct bytes command)
+{
+    if (replica->host->pause.is_active) /* the driver may be using the queue */
+        return false;
+    list_for_each (link, &replica->queue) {
+        struct request *request = LIST_ENTRY(link, struct request, link);
+        if (request->command.data != command.data || request->state != REQUEST_QUEUED ||
+            request->delivery.state != DELIVERY_IDLE || delivery_is_doubtful(&request->delivery))
+            continue;
+        request_finish(replica, request, -SKEIN_ENOLEADER, NULL, 0);
+        return true;
+    }
+    return false;
 }
 
 static int

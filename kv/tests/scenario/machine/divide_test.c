@@ -190,7 +190,7 @@ describe(struct rig *rig, uint8_t db, const char *key)
     return rig_apply(rig);
 }
 
-/* Deletes each key from its child, which must then have no row left. */
+/* Deletes each key from its child, which must then have no row left but the count of swaps. */
 static void
 compare(void)
 {
@@ -207,6 +207,7 @@ compare(void)
     }
     for (uint32_t i = 0; i < CHILD_COUNT; i++) {
         struct kv_machine_stats stats;
+        kv_keyspace_meta_remove(f.rigs[i].keys, (struct kv_arg){(uint8_t[]){KV_META_SWAPS}, 1});
         kv_keyspace_collect(f.rigs[i].keys, UINT64_MAX);
         kv_machine_stats(f.rigs[i].machine, &stats);
         EXPECT_IS(stats.table.key_count + stats.key_count + stats.expiring_key_count, 0);
