@@ -297,11 +297,14 @@ def case_successor():
         [nightly] = place.folder.glob("*.age")
         nightly.rename(place.folder / "2020-01-01T000000Z.snap.age")
         lost = place.pieces()[0].parent.name[:8]
+        owner = store.api(1, "GET", "cluster")["id"]
         store.kill(1)
         shutil.rmtree(store.dir / "1")
         store.start(1)
         store.await_ready(1)
-        place.run("ship", "once", says=f"not known to continue timeline {lost}")
+        place.run("ship", "once", status=1, says=f"--adopt-from {owner}")
+        place.run("ship", "once", "--adopt-from", owner,
+                  says=f"not known to continue timeline {lost}")
         place.refuses("latest", 1, lost)
         own = store.api(1, "GET", "history")["timeline"][:8]
         place.run("rehearse", says=f"has restored timeline {own}")
