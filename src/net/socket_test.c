@@ -278,6 +278,36 @@ packet_info(void *arg)
     return 0;
 }
 
+/* Asks a socket on @any at the address @to, through the loopback interface, and expects a reply. */
+static void
+expect_reply(struct check *check, const char *any, const char *to)
+{
+    struct skein_endpoint at, group;
+    char why[128], byte = '?';
+    struct iovec iov = {&byte, 1};
+    CHECK(check, skein_net_parse(any, &at, why) == 0 && skein_net_parse(to, &group, why) == 0);
+    int server = skein_datagram_open(&at, NULL, NULL);
+    int client = skein_datagram_open(&net_test_loopback, NULL, NULL);
+    CHECK(check, skein_net_local(server, &at) == 0);
+    CHECK(check, skein_net_set(server, SKEIN_SOCKET_PACKET_INFO, 1) == 0);
+    CHECK(check, skein_net_set(client, SKEIN_SOCKET_BROADCAST, 1) == 0);
+    group.addr.port = at.addr.port;
+    if (group.addr.ip[12] == 224)
+        CHECK(check, skein_datagram_join(server, &group.addr, 1) == 0);
+    struct skein_datagram message = {.iov = &iov,
+                                     .iov_count = 1,
+                                     .has_addr = true,
+                                     .addr = group.addr,
+                                     .has_local = true,
+                                     .interface_index = 1};
+    CHECK(check, skein_datagram_send(client, &message, 1, net_test_soon()) == 1);
+    CHECK(check, skein_datagram_recv(server, &message, 1, net_test_soon()) == 1);
+    CHECK(check, memcmp(message.local.ip, group.addr.ip, 16) == 0);
+    if (CHECK(check, skein_datagram_send(server, &message, 1, net_test_soon()) == 1))
+        CHECK(check, skein_datagram_recv(client, &message, 1, net_test_soon()) == 1);
+    CHECK(check, skein_close(server) == 0 && skein_close(client) == 0);
+}
+
 static int
 multicast(void *arg)
 {
@@ -305,6 +335,9 @@ multicast(void *arg)
     CHECK(arg, skein_datagram_leave(handle, &group.addr, 1) == 0);
     CHECK(arg, skein_datagram_leave(handle, &group.addr, 1) == -EADDRNOTAVAIL);
     CHECK(arg, skein_close(handle) == 0);
+    expect_reply(arg, "0.0.0.0:0", "224.0.0.200:1");
+    expect_reply(arg, "0.0.0.0:0", "127.255.255.255:1");
+    expect_reply(arg, "[::]:0", "127.255.255.255:1");
     return 0;
 }
 

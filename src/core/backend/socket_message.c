@@ -3,6 +3,7 @@
 #include <netinet/in.h>
 #include <netinet/udp.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "base/have.h"
 #include "core/backend/descriptor.h"
@@ -72,21 +73,61 @@ add_control(struct msghdr *header, struct control *control, int level, int type,
     header->msg_controllen += CMSG_SPACE(bytes);
 }
 
+static bool
+is_multicast(const struct skein_addr *addr)
+{
+    if (memcmp(addr->ip, v4_mapped, sizeof(v4_mapped)) == 0)
+        return addr->ip[12] >> 4 == 0xe;
+    return addr->ip[0] == 0xff;
+}
+
+/* Only the kernel knows the broadcast addresses of its networks. It lets a socket connect to one
+ * only with SO_BROADCAST. Connecting a datagram socket sends nothing. */
+static bool
+is_broadcast(const struct skein_addr *addr)
+{
+    struct sockaddr_in to = {.sin_family = AF_INET, .sin_port = htons(9)};
+    if (memcmp(addr->ip, v4_mapped, sizeof(v4_mapped)) != 0)
+        return false;
+    memcpy(&to.sin_addr, addr->ip + 12, 4);
+    if (to.sin_addr.s_addr == INADDR_BROADCAST)
+        return true;
+    int fd = socket(AF_INET, SOCK_DGRAM | SOCK_CLOEXEC, 0);
+    if (fd < 0)
+        return false;
+    bool is_refused = connect(fd, (struct sockaddr *)&to, sizeof(to)) < 0 && errno == EACCES;
+    close(fd);
+    return is_refused;
+}
+
+/* Leaves the source address to the kernel, which takes one of the message's interface. */
+static void
+clear_source(struct skein_addr *local)
+{
+    size_t kept = memcmp(local->ip, v4_mapped, sizeof(v4_mapped)) == 0 ? sizeof(v4_mapped) : 0;
+    memset(local->ip + kept, 0, sizeof(local->ip) - kept);
+}
+
+/* In a reply, `local` is the destination of the request, and a multicast group cannot be a source.
+ */
 static void
 add_local(struct msghdr *header, struct control *control, const struct skein_datagram *message,
           int domain)
 {
+    struct skein_addr local = message->local;
+    if (is_multicast(&local))
+        clear_source(&local);
     if (domain == AF_INET) {
 #ifdef IP_PKTINFO
         struct in_pktinfo info = {.ipi_ifindex = (int)message->interface_index};
-        memcpy(&info.ipi_spec_dst, message->local.ip + 12, 4);
+        memcpy(&info.ipi_spec_dst, local.ip + 12, 4);
         add_control(header, control, IPPROTO_IP, IP_PKTINFO, &info, sizeof(info));
 #else
-        add_control(header, control, IPPROTO_IP, IP_SENDSRCADDR, message->local.ip + 12, 4);
+        add_control(header, control, IPPROTO_IP, IP_SENDSRCADDR, local.ip + 12, 4);
 #endif
     } else {
         struct in6_pktinfo info = {.ipi6_ifindex = message->interface_index};
-        memcpy(&info.ipi6_addr, message->local.ip, 16);
+        memcpy(&info.ipi6_addr, local.ip, 16);
         add_control(header, control, IPPROTO_IPV6, IPV6_PKTINFO, &info, sizeof(info));
     }
 }
@@ -193,6 +234,15 @@ socket_messages_send(int fd, struct skein_datagram *messages, int count)
             if ((domain = descriptor_family(fd)) < 0)
                 return domain;
             continue;
+        }
+        /* A reply to a broadcast has that address as its source. The test takes system calls, so
+         * it is made only after a failure. */
+        if (rc < 0 && rc != -EAGAIN && rc != -ECONNREFUSED && messages[sent].has_local &&
+            is_broadcast(&messages[sent].local)) {
+            struct skein_datagram reply = messages[sent];
+            clear_source(&reply.local);
+            wanted = 1;
+            rc = send_batch(fd, domain, &reply, wanted);
         }
         if (rc < 0)
             return sent > 0 ? sent : rc;
