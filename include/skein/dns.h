@@ -30,7 +30,8 @@ extern "C" {
  * An answer is accepted only if it comes from the queried server and matches the query's id and
  * question. Other answers are dropped and counted. Only records that the question leads to, through
  * at most 8 aliases, are used. An answer is cached for its TTL, and a negative answer for the
- * zone's negative TTL (RFC 2308). Concurrent lookups of one name share a query.
+ * zone's negative TTL (RFC 2308). Concurrent lookups of one name share a query. If a caller gives
+ * up, the resolver asks once more in the background, so that a later lookup finds the answer.
  *
  * resolv.conf and the hosts file are read at open. Lookups check them for changes every 5 seconds,
  * and a change clears the cache. If a file disappears, its last contents stay in effect.
@@ -77,7 +78,7 @@ struct skein_dns_options {
     uint64_t timeout_ns;
     uint32_t attempt_count; /* rounds; 0 means resolv.conf's value, or 2 */
     uint32_t cache_count_max;
-    uint32_t query_count_max;
+    uint32_t query_count_max; /* in flight at once; further queries wait for their turn */
     uint64_t ttl_ns_max;      /* the longest that an answer is cached */
     uint64_t negative_ns_max; /* the same for a negative answer */
     uint64_t reserved[8];
@@ -98,7 +99,7 @@ struct skein_dns_options {
 int skein_dns_open_why(struct skein_dns **out_dns, const struct skein_dns_options *options,
                        char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 
-/* skein_dns_close - free a resolver that has no call in progress. @dns may be NULL. */
+/* skein_dns_close - free a resolver that has no call in progress. @dns may be NULL. Suspends. */
 void skein_dns_close(struct skein_dns *dns);
 
 /* Which addresses are wanted. */
@@ -108,6 +109,9 @@ struct skein_dns_addresses {
     uint32_t count;
     struct skein_addr list[SKEIN_DNS_ADDRESSES_MAX]; /* port 0; IPv6 first */
     uint64_t ttl_ns; /* the remaining lifetime; UINT64_MAX if not from a server */
+    /* The servers gave no answer for one of the two families, so the name may have further
+     * addresses. ttl_ns is then 0. */
+    bool is_incomplete;
 };
 
 /*
@@ -117,7 +121,7 @@ struct skein_dns_addresses {
  * - -SKEIN_ETIMEDOUT: the deadline passed, or no server answered in any round.
  * - -SKEIN_EAGAIN: every server is unreachable or reported a failure, such as SERVFAIL or REFUSED.
  * - -SKEIN_EPROTO: there are too many aliases, or an answer over TCP is malformed.
- * - -SKEIN_EBUSY: query_count_max queries are in flight.
+ * - -SKEIN_EBUSY: the deadline passed because query_count_max other queries were in flight.
  * - -SKEIN_EINVALID: @name is not a valid name.
  * - -SKEIN_ECANCELED: the fiber was cancelled.
  */

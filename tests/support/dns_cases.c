@@ -406,10 +406,12 @@ bounds_hold(struct check *check)
     skein_scope_init(&scope);
     CHECK(check, skein_spawn(&scope, "asker", ask_beside, &asker, SKEIN_STACK_SMALL) == 0);
     skein_yield();
-    CHECK(check, look(&fixture, "other.test", SKEIN_DNS_V4) == -SKEIN_EBUSY);
+    CHECK(check, skein_dns_lookup(fixture.dns, "other.test", SKEIN_DNS_V4, &fixture.out,
+                                  skein_now_ns()) == -SKEIN_EBUSY);
+    /* With time to wait for the one slot, both families are answered. */
+    CHECK(check, look(&fixture, "other.test", SKEIN_DNS_ANY) == 0 && fixture.out.count == 2);
+    CHECK(check, !fixture.out.is_incomplete && asker.result == -SKEIN_ETIMEDOUT);
     skein_scope_join(&scope);
-    CHECK(check, asker.result == -SKEIN_ETIMEDOUT);
-    CHECK(check, look(&fixture, "other.test", SKEIN_DNS_V4) == 0);
     tear_down(&fixture);
 }
 
@@ -480,6 +482,54 @@ silence_lasts_all_rounds(struct fixture *fixture)
     uint64_t took_ms = (skein_now_ns() - begin_ns) / MS_NS;
     CHECK(fixture->check, took_ms >= 3000 && took_ms < 3100); /* 1 s, then 2 s */
     CHECK(fixture->check, fixture->fake.query_count == 2 && stats_of(fixture).timeout_count == 2);
+}
+
+static void
+half_an_answer_says_so(struct fixture *fixture)
+{
+    const struct skein_dns_addresses *out = &fixture->out;
+    CHECK(fixture->check, look(fixture, "late6.test", SKEIN_DNS_ANY) == 0 && out->count == 1);
+    CHECK(fixture->check, out->is_incomplete && out->ttl_ns == 0);
+    CHECK(fixture->check, look(fixture, "no6.test", SKEIN_DNS_ANY) == 0 && out->count == 1);
+    CHECK(fixture->check, !out->is_incomplete && out->ttl_ns > 0);
+}
+
+static void
+queries_outlive_their_askers(struct fixture *fixture)
+{
+    unsigned failed_count = 0;
+    fixture->fake.delay_ns = 200 * MS_NS;
+    while (failed_count < 10 && skein_dns_lookup(fixture->dns, "www.test", SKEIN_DNS_V4,
+                                                 &fixture->out, skein_deadline_in(150 * MS_NS)) < 0)
+        failed_count++;
+    CHECK(fixture->check, failed_count >= 1 && failed_count < 10);
+    CHECK(fixture->check, stats_of(fixture).query_count == 2);
+}
+
+static int
+look_up_numbered(void *arg, size_t index)
+{
+    struct fixture *fixture = arg;
+    struct skein_dns_addresses out;
+    char name[32];
+    snprintf(name, sizeof(name), "n%zu.test", index);
+    int rc = skein_dns_lookup(fixture->dns, name, SKEIN_DNS_ANY, &out, SKEIN_NEVER);
+    CHECK(fixture->check, rc == 0 && out.count == 2 && out.ttl_ns <= 10 * SECOND_NS);
+    return rc;
+}
+
+static void
+a_burst_waits_for_slots(struct check *check)
+{
+    struct skein_dns_options options = SKEIN_DNS_OPTIONS_INIT;
+    struct fixture fixture;
+    options.query_count_max = 16;
+    options.ttl_ns_max = 10 * SECOND_NS;
+    if (!set_up(&fixture, check, &options))
+        return;
+    CHECK(check, skein_for_each(40, 40, look_up_numbered, &fixture) == 0);
+    CHECK(check, stats_of(&fixture).query_count == 80);
+    tear_down(&fixture);
 }
 
 /* Three distant servers each answer after their third of the deadline has passed. */
@@ -556,12 +606,14 @@ dns_slow_cases(void *arg)
     a_lame_server_denies_nothing(arg, "sl", -SKEIN_EAGAIN);
     a_lame_server_denies_nothing(arg, "lr", 0);
     a_lame_server_denies_nothing(arg, "rl", 0);
+    a_burst_waits_for_slots(arg);
     late_answers_count(arg, "www.test", 0);
     late_answers_count(arg, "large.test", 0);
     late_answers_count(arg, "missing.test", -SKEIN_ENOTFOUND);
     late_answers_count(arg, "silent.test", -SKEIN_ETIMEDOUT);
-    static void (*const cases[])(struct fixture * fixture) = {answers_expire,
-                                                              silence_lasts_all_rounds};
+    static void (*const cases[])(struct fixture *
+                                 fixture) = {answers_expire, silence_lasts_all_rounds,
+                                             half_an_answer_says_so, queries_outlive_their_askers};
     for (size_t i = 0; i < BASE_COUNT_OF(cases); i++) {
         struct fixture fixture;
         if (!set_up(&fixture, arg, NULL))

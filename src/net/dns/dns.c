@@ -49,6 +49,8 @@ skein_dns_open_why(struct skein_dns **out_dns, const struct skein_dns_options *o
     OBJECT_OPEN(dns);
     dns->shard = skein_shard_current();
     list_init(&dns->cached);
+    skein_semaphore_init(&dns->slots, options->query_count_max);
+    skein_waitq_init(&dns->background_ended);
     dns->options = *options;
     dns->options.hosts_path = options->hosts_path ? mem_strdup(options->hosts_path) : NULL;
     dns->options.resolv_conf_path =
@@ -78,7 +80,7 @@ skein_dns_close(struct skein_dns *dns)
     if (!dns)
         return;
     OWNER_CHECK(dns->shard);
-    USAGE_REQUIRE(dns->pending_count == 0,
+    USAGE_REQUIRE(dns->pending_count == dns->background_count,
                   "lookups are in flight; join the fibers that use the resolver first");
     dns_metrics_close(dns);
     dns_cache_deinit(dns);
@@ -211,7 +213,15 @@ joint_error(int one, int other, bool *out_has_answered)
     return one == -SKEIN_ENOTFOUND ? other : one;
 }
 
-/* Queries both address families concurrently, and succeeds if either has an answer. */
+/* Whether a query has failed for a cause in this process, which says nothing about the name. */
+static bool
+is_own_failure(int rc)
+{
+    return rc == -SKEIN_ECANCELED || rc == -SKEIN_EBUSY || rc == -EMFILE;
+}
+
+/* Queries both address families concurrently, and succeeds if either has an address. Some servers
+ * never answer for AAAA, so their failure for one family only makes the result incomplete. */
 static int
 ask_both(struct skein_dns *dns, const char *name, struct skein_dns_addresses *out,
          bool *out_has_answered, uint64_t deadline_ns)
@@ -232,9 +242,17 @@ ask_both(struct skein_dns *dns, const char *name, struct skein_dns_addresses *ou
         append(out, &four.addresses.list[i]);
     if (four.result == 0 && four.addresses.ttl_ns < out->ttl_ns)
         out->ttl_ns = four.addresses.ttl_ns;
-    if (rc == -SKEIN_ECANCELED || rc == 0 || four.result == 0)
-        return rc == -SKEIN_ECANCELED ? rc : 0;
-    return joint_error(rc, four.result, out_has_answered);
+    if (is_own_failure(rc))
+        return rc;
+    if (is_own_failure(four.result))
+        return four.result;
+    if (rc < 0 && four.result < 0)
+        return joint_error(rc, four.result, out_has_answered);
+    int worse = rc < 0 ? rc : four.result;
+    out->is_incomplete = worse < 0 && worse != -SKEIN_ENOTFOUND;
+    if (out->is_incomplete)
+        out->ttl_ns = 0;
+    return 0;
 }
 
 static int
@@ -397,6 +415,8 @@ skein_dns_error_text(int code)
         return "the name servers failed or refused the query, or cannot be reached";
     case SKEIN_EPROTO:
         return "a name server's answer is malformed";
+    case SKEIN_EBUSY:
+        return "too many other lookups are in flight (query_count_max)";
     case SKEIN_EINVALID:
         return "this is not a valid host name";
     default:

@@ -4,16 +4,20 @@
 #include "base/hash/crc32c.h"
 #include "base/mem.h"
 #include "base/units.h"
+#include "core/fiber/fiber.h"
 #include "net/dns/dns_internal.h"
+#include "skein/group.h"
 
 #define ALIASES_MAX 8
 #define BUCKET_COUNT_MIN 8
 
 struct dns_cached {
     struct skein_list link, bucket_link;
+    struct skein_dns *dns;
     enum dns_type type;
     char *name;
-    bool pending; /* somebody asks; the others wait */
+    struct skein_fiber *background; /* the resolver's own fiber that is asking, or NULL */
+    bool pending;                   /* somebody asks; the others wait */
     struct skein_waitq answered;
     uint32_t waiting_count;
     int failure; /* of the last query; 0: none, or one that concerned its asker alone */
@@ -36,9 +40,26 @@ drop(struct skein_dns *dns, struct dns_cached *cached)
     mem_free(cached);
 }
 
+static void
+end_background(struct skein_dns *dns)
+{
+    dns->is_closing = true;
+    list_for_each (link, &dns->cached) {
+        struct dns_cached *cached = LIST_ENTRY(link, struct dns_cached, link);
+        if (cached->background)
+            fiber_recall(cached->background);
+    }
+    skein_shield(true);
+    while (dns->background_count > 0)
+        (void)!skein_wait(&dns->background_ended, SKEIN_NEVER);
+    skein_shield(false);
+}
+
 void
 dns_cache_deinit(struct skein_dns *dns)
 {
+    if (dns->background_count > 0)
+        end_background(dns);
     while (!list_is_empty(&dns->cached)) {
         struct dns_cached *cached = LIST_ENTRY(dns->cached.next, struct dns_cached, link);
         skein_assert(!cached->pending);
@@ -114,6 +135,7 @@ begin(struct skein_dns *dns, const char *name, enum dns_type type)
     if (dns->cached_count == dns->bucket_count)
         double_buckets(dns);
     struct dns_cached *cached = mem_zalloc(sizeof(*cached));
+    cached->dns = dns;
     cached->type = type;
     cached->name = mem_strdup(name);
     cached->pending = true;
@@ -125,7 +147,7 @@ begin(struct skein_dns *dns, const char *name, enum dns_type type)
 }
 
 static void
-keep(struct skein_dns *dns, struct dns_cached *cached, const struct dns_answer *answer)
+keep(struct skein_dns *dns, struct dns_cached *cached, struct dns_answer *answer)
 {
     bool negative = answer->count == 0 && answer->alias[0] == '\0';
     uint64_t max_ns = negative ? dns->options.negative_ns_max : dns->options.ttl_ns_max;
@@ -133,6 +155,8 @@ keep(struct skein_dns *dns, struct dns_cached *cached, const struct dns_answer *
     mem_free(cached->records);
     mem_free(cached->alias);
     cached->expires_ns = skein_deadline_in(ttl_ns < max_ns ? ttl_ns : max_ns);
+    if (ttl_ns > max_ns)
+        answer->ttl_s = (uint32_t)(max_ns / SECOND_NS);
     cached->record_count = answer->count;
     cached->records = mem_alloc(answer->count * sizeof(answer->records[0]));
     memcpy(cached->records, answer->records, answer->count * sizeof(answer->records[0]));
@@ -168,24 +192,70 @@ is_own(int rc, uint64_t deadline_ns)
            (rc == -SKEIN_ETIMEDOUT && skein_now_ns() >= skein_deadline_nearest(deadline_ns));
 }
 
-/* Ask, for all who wait for the same. When this asker gives up, the next one takes over; when the
- * servers fail, they have failed all: else each would go through all rounds, one after another. */
+/* Ends a query, which frees its slot, and gives its result to the fibers that wait. If the asker
+ * has given up, one of them takes over. If the servers have failed, they have failed for all, or
+ * else each fiber would go through all rounds in turn. */
+static void
+settle(struct dns_cached *cached, int rc, bool has_given_up, struct dns_answer *answer)
+{
+    struct skein_dns *dns = cached->dns;
+    dns->pending_count--;
+    skein_semaphore_release(&dns->slots, 1);
+    cached->pending = false;
+    cached->failure = has_given_up ? 0 : rc;
+    if (rc == 0)
+        keep(dns, cached, answer);
+    else
+        forget(cached);
+    skein_wake_all(&cached->answered);
+    if (cached->waiting_count == 0 && (rc < 0 || cached->expires_ns <= skein_now_ns()))
+        drop(dns, cached);
+}
+
+static void
+ask_in_background(void *arg)
+{
+    struct dns_cached *cached = arg;
+    struct skein_dns *dns = cached->dns;
+    struct dns_answer *answer = mem_alloc(dns_answer_bytes(cached->type));
+    uint64_t deadline_ns = skein_deadline_in(dns->config.timeout_ns);
+    int rc = -SKEIN_ECANCELED;
+    cached->background = skein_fiber_self();
+    if (!dns->is_closing)
+        rc = dns_ask(dns, cached->name, cached->type, answer, deadline_ns);
+    cached->background = NULL;
+    settle(cached, rc, is_own(rc, deadline_ns), answer);
+    mem_free(answer);
+    dns->background_count--;
+    skein_wake_all(&dns->background_ended);
+}
+
+/* Hands a query and its slot to a fiber of the resolver. Otherwise callers that are all more
+ * impatient than the name server would never get an answer. Such queries leave half of the slots to
+ * those that somebody waits for. They run in the shard's scope, so they never delay its end. */
+static bool
+go_on_in_background(struct dns_cached *cached)
+{
+    struct skein_dns *dns = cached->dns;
+    struct skein_scope *scope = skein_shard_scope();
+    if (dns->background_count >= dns->options.query_count_max / 2 || scope->cancelled ||
+        skein_spawn_in(fiber_home_group(NULL), scope, "dns-background", ask_in_background, cached,
+                       SKEIN_STACK_SMALL) < 0)
+        return false;
+    dns->background_count++;
+    return true;
+}
+
+/* Asks for all fibers that want the same answer. This takes over the caller's slot. */
 static int
 ask_for_all(struct skein_dns *dns, struct dns_cached *cached, struct dns_answer *out_answer,
             uint64_t deadline_ns)
 {
     dns->pending_count++;
     int rc = dns_ask(dns, cached->name, cached->type, out_answer, deadline_ns);
-    dns->pending_count--;
-    cached->pending = false;
-    cached->failure = rc < 0 && !is_own(rc, deadline_ns) ? rc : 0;
-    if (rc == 0)
-        keep(dns, cached, out_answer);
-    else
-        forget(cached);
-    skein_wake_all(&cached->answered);
-    if (cached->waiting_count == 0 && (rc < 0 || cached->expires_ns <= skein_now_ns()))
-        drop(dns, cached);
+    bool has_given_up = is_own(rc, deadline_ns);
+    if (!has_given_up || !go_on_in_background(cached))
+        settle(cached, rc, has_given_up, out_answer);
     return rc;
 }
 
@@ -233,12 +303,24 @@ resolve_one(struct skein_dns *dns, const char *name, enum dns_type type,
                 drop(dns, cached);
             return 0;
         }
-        if (dns->pending_count >= dns->options.query_count_max)
-            return -SKEIN_EBUSY;
+        bool is_queued = !skein_semaphore_try_acquire(&dns->slots, 1);
+        if (is_queued) {
+            int rc = skein_semaphore_acquire(&dns->slots, 1, deadline_ns);
+            if (rc < 0)
+                return rc == -SKEIN_ETIMEDOUT ? -SKEIN_EBUSY : rc;
+            /* Another fiber may have asked the same question meanwhile. */
+            cached = find(dns, name, type);
+            if (cached && (cached->pending || cached->expires_ns > skein_now_ns())) {
+                skein_semaphore_release(&dns->slots, 1);
+                continue;
+            }
+        }
         if (!cached)
             cached = begin(dns, name, type);
         cached->pending = true;
-        return ask_for_all(dns, cached, out_answer, deadline_ns);
+        int rc = ask_for_all(dns, cached, out_answer, deadline_ns);
+        /* The servers are not to blame if the time was spent in the queue. */
+        return is_queued && rc == -SKEIN_ETIMEDOUT && is_own(rc, deadline_ns) ? -SKEIN_EBUSY : rc;
     }
 }
 

@@ -7,6 +7,7 @@
 #include "net/dns/dns_wire.h"
 #include "core/owner.h"
 #include "skein/fiber.h"
+#include "skein/sync.h"
 
 /*
  * dns.c: names and answers as users see them. dns_cache.c: one question, answered once for all who
@@ -33,6 +34,10 @@ struct skein_dns {
     struct skein_list *buckets; /* the same entries, by the hash of their names */
     size_t bucket_count;        /* 0 or a power of two, and at least cached_count */
     uint32_t cached_count, pending_count;
+    struct skein_semaphore slots; /* one for each of query_count_max queries */
+    uint32_t background_count;    /* the pending queries whose first asker has given up */
+    struct skein_waitq background_ended;
+    bool is_closing;
     struct skein_dns_stats stats;
 };
 
@@ -67,6 +72,7 @@ int dns_service_unweighted(struct skein_dns *dns, const char *name,
                            struct skein_dns_services *out_services,
                            uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
+/* dns_cache_deinit - end the background queries, and free the cache. Suspends if there are any. */
 void dns_cache_deinit(struct skein_dns *dns);
 /* dns_cache_forget - all but what somebody waits for. */
 void dns_cache_forget(struct skein_dns *dns);
