@@ -307,7 +307,6 @@ stalled_responses_give_way(void)
     rig_route("GET", "/wait", download);
     rig.server_options.memory_bytes_max = 2 << 20;
     rig_start();
-    skein_http_server_limit_clients(rig.server, UINT64_MAX);
     struct skein_stream *stream = connect_h2();
     for (uint32_t id = 1; id < 100; id += 2)
         EXPECT(send_frame(stream, HEAD, END_STREAM | END_HEADERS, id, BLOCK, sizeof(BLOCK) - 1) ==

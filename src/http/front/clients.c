@@ -146,7 +146,7 @@ skein_http_admit(struct skein_http_exchange *x, enum skein_http_tier tier, uint3
 bool
 http_clients_lack_buffers(const struct http_front *front)
 {
-    return front->clients.bytes_max > 0 && front->budget.used_bytes > front->budget.bytes_max / 2;
+    return front->budget.used_bytes > front->budget.bytes_max / 2;
 }
 
 static void

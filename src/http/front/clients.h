@@ -52,9 +52,9 @@ bool http_clients_afford_fiber(struct http_front *front);
 void http_clients_begin_request(struct http_conn *conn);
 void http_clients_end_request(struct http_conn *conn);
 
-/* http_clients_lack_buffers - whether there is a limit, and half of the budget is in use. */
+/* http_clients_lack_buffers - whether half of the budget is in use. */
 bool http_clients_lack_buffers(const struct http_front *front);
-/* http_clients_await_buffer - call this before a response's buffer grows by @bytes under a limit.
+/* http_clients_await_buffer - call this before a response's buffer grows by @bytes.
  * If buffers are short, it has stalled responses ended, and may wait a little for their memory. */
 void http_clients_await_buffer(struct http_front *front, size_t bytes, uint64_t deadline_ns);
 

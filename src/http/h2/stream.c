@@ -402,7 +402,7 @@ stream_send(struct skein_http_exchange *x, const void *data, size_t count, bool 
         if (stream->failure != 0 && rc != -SKEIN_ECANCELED)
             rc = stream->failure;
     }
-    if (rc == 0 && x->front && x->front->clients.bytes_max > 0) {
+    if (rc == 0 && x->front) {
         if (count > stream->out.capacity - stream->out.end)
             http_clients_await_buffer(x->front, count, deadline_ns);
         /* The time without output is no stall of the client. */
