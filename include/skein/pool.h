@@ -109,6 +109,23 @@ int skein_pool_add(struct skein_pool *pool, struct skein_target_id target,
  */
 int skein_pool_remove(struct skein_pool *pool, struct skein_target_id target) SKEIN_MUST_CHECK;
 
+/* A target for skein_pool_replace. */
+struct skein_pool_target {
+    struct skein_target_id id;
+    struct skein_endpoint endpoint;
+    uint32_t weight;
+};
+
+/*
+ * skein_pool_replace - make the @count @targets the pool's only ones. It does not suspend, so no
+ * acquire sees a mix of the two lists, or an empty pool. A target whose id, endpoint and weight are
+ * unchanged keeps its connections and its breaker. The idle connections of the others are closed in
+ * the background.
+ * **Returns** 0; or an error of skein_balancer_add, in which case nothing has changed.
+ */
+int skein_pool_replace(struct skein_pool *pool, const struct skein_pool_target *targets,
+                       uint32_t count) SKEIN_MUST_CHECK;
+
 /*
  * skein_pool_acquire - get a connection to a target that @ask allows. @ask may be NULL. One round
  * tries at most 32 targets. Those that @ask avoids count, and those with open breakers do not.

@@ -146,35 +146,69 @@ frozen_address_is_passed_over(void)
     skein_close(frozen[1]);
 }
 
-static void
-unreachable_address_leaves_time(void)
-{
-    const char *backends[] = {"10.0.0.1:8001", "10.0.0.1:8002"};
-    struct skein_endpoint endpoint = {.addr = {.ip = {[10] = 255, 255, 10, 0, 0, 1}, .port = 8001}};
-    struct skein_net_options net = {.backlog = 1};
+/* A listener with a full backlog drops further attempts to connect. */
+struct black_hole {
+    int listener;
     struct skein_stream *queued[8];
-    size_t count = 0;
-    /* A listener with a full backlog drops further attempts to connect. */
-    int full = skein_net_listen(&endpoint, &net), rc = 0;
-    while (count < BASE_COUNT_OF(queued) &&
-           (rc = skein_stream_connect(&queued[count], &endpoint, NULL,
+    size_t count;
+};
+
+static void
+black_hole_open(struct black_hole *hole, const char *address)
+{
+    struct skein_endpoint endpoint;
+    char why[128];
+    REQUIRE(skein_net_parse(address, &endpoint, why) == 0);
+    *hole =
+        (struct black_hole){skein_net_listen(&endpoint, &(struct skein_net_options){.backlog = 1})};
+    int rc = 0;
+    while (hole->count < BASE_COUNT_OF(hole->queued) &&
+           (rc = skein_stream_connect(&hole->queued[hole->count], &endpoint, NULL,
                                       skein_deadline_in(SECOND_NS))) == 0)
-        count++;
-    REQUIRE(full >= 0 && rc == -SKEIN_ETIMEDOUT);
-    struct skein_http_server *server = start_counting(backends[1], &rig.count);
-    rig.client_options.backends = backends;
-    rig.client_options.backend_count = 2;
-    rig_start();
-    for (int i = 0; i < 10; i++) {
-        struct skein_http_exchange *x = NULL;
-        rig.result =
-            skein_http_fetch(rig.client, &(struct skein_http_request){"POST", rig_url("/")}, &x,
-                             skein_deadline_in(3 * SECOND_NS));
+        hole->count++;
+    REQUIRE(hole->listener >= 0 && rc == -SKEIN_ETIMEDOUT);
+}
+
+static void
+black_hole_close(struct black_hole *hole)
+{
+    while (hole->count > 0)
+        skein_stream_close(hole->queued[--hole->count]);
+    skein_close(hole->listener);
+}
+
+/* Returns 0 if the request gets a response within @timeout_ns, or else its error. */
+static int
+post_within(const char *url, uint64_t timeout_ns)
+{
+    struct skein_http_exchange *x = NULL;
+    int rc = skein_http_fetch(rig.client, &(struct skein_http_request){"POST", url}, &x,
+                              skein_deadline_in(timeout_ns));
+    if (rc == 0)
         FINISH(x, 200, "");
-    }
-    while (count > 0)
-        skein_stream_close(queued[--count]);
-    skein_close(full);
+    return rc;
+}
+
+static void
+unreachable_addresses_leave_time(void)
+{
+    const char *backends[] = {"10.0.0.1:8001", "10.0.0.1:8002", "10.0.0.1:8003", "10.0.0.1:8004",
+                              "10.0.0.1:8005"};
+    struct black_hole holes[4];
+    for (size_t i = 0; i < BASE_COUNT_OF(holes); i++)
+        black_hole_open(&holes[i], backends[i]);
+    struct skein_http_server *server = start_counting(backends[4], &rig.count);
+    rig.client_options.backends = backends;
+    rig.client_options.backend_count = 5;
+    rig_start();
+    for (int i = 0; i < 20; i++)
+        EXPECT(post_within(rig_url("/"), 1500 * MS_NS) == 0);
+    /* The silent addresses have been found out by now, and cost no more time. */
+    (void)skein_sleep(skein_deadline_in(10 * SECOND_NS));
+    for (int i = 0; i < 20; i++)
+        EXPECT(post_within(rig_url("/"), 200 * MS_NS) == 0);
+    for (size_t i = 0; i < BASE_COUNT_OF(holes); i++)
+        black_hole_close(&holes[i]);
     skein_http_server_stop(server, 0);
 }
 
@@ -285,79 +319,336 @@ addresses_of_a_name_share_the_load(void)
     skein_dns_close(rig.client_options.dns);
 }
 
-/* A name server that gives every name the address 127.0.0.`last`, for a second. */
+/* ---- names that change ---- */
+
+#define HOST_URL "http://a.test:8001/"
+
+/* What the name server says, unless it gives the address 10.0.0.N. */
+enum { SILENCE = 0, SERVER_FAILURE = 254, NO_SUCH_NAME = 255 };
+
+/* A name server for a.test and b.test, and two web servers on 10.0.0.1 and 10.0.0.2. */
 static struct {
     int handle;
-    uint8_t last; /* 0: it does not answer */
-    unsigned ignored_count;
+    struct skein_scope fibers;
+    uint8_t a, b; /* the answers for IPv4 */
+    bool has_ipv6, ignores_ipv6;
+    uint8_t ttl_s;
+    uint64_t delay_ns;
+    struct skein_http_server *server; /* the first one */
+    unsigned counts[2];
+    bool has_second, is_over;
 } names;
+
+struct query {
+    uint8_t data[512];
+    struct skein_addr from;
+};
+
+static void
+answer_query(void *arg)
+{
+    struct query query = *(struct query *)arg;
+    mem_free(arg);
+    uint8_t *data = query.data, last = data[13] == 'a' ? names.a : names.b;
+    size_t end = 12 + strlen((const char *)data + 12) + 5;
+    bool is_ipv4 = data[end - 3] == 1;
+    uint8_t record[28] = {0xc0, 12, 0,    data[end - 3], 0, 1, [9] = names.ttl_s,
+                          0,    16, 0xfd, [27] = 1};
+    if (is_ipv4)
+        memcpy(record + 11, (const uint8_t[]){4, 10, 0, 0, last}, 5);
+    bool has_record = is_ipv4 ? last < SERVER_FAILURE : names.has_ipv6;
+    uint8_t code = last == NO_SUCH_NAME ? 3 : 2 * (is_ipv4 && last == SERVER_FAILURE);
+    memcpy(data + 2, (const uint8_t[]){0x81, 0x80 | code, 0, 1, 0, has_record, 0, 0, 0, 0}, 10);
+    memcpy(data + end, record, sizeof(record));
+    struct iovec iov = {data, end + (has_record ? 12u + record[11] : 0)};
+    struct skein_datagram reply = {&iov, 1, .has_addr = true, .addr = query.from};
+    if (last != SILENCE && (is_ipv4 || !names.ignores_ipv6) &&
+        skein_sleep(skein_deadline_in(names.delay_ns)) == 0)
+        EXPECT(skein_datagram_send(names.handle, &reply, 1, SKEIN_NEVER) == 1);
+}
 
 static void
 serve_names(void *arg)
 {
-    uint8_t data[512];
     for (;;) {
-        struct iovec iov = {data, sizeof(data) / 2};
+        struct query query;
+        struct iovec iov = {query.data, sizeof(query.data) / 2};
         struct skein_datagram message = {.iov = &iov, .iov_count = 1};
         if (skein_datagram_recv(names.handle, &message, 1, SKEIN_NEVER) < 0)
             return;
-        size_t end = 12 + strlen((const char *)data + 12) + 5;
-        const uint8_t record[] = {0xc0, 12, 0, 1, 0, 1, 0, 0, 0, 1, 0, 4, 127, 0, 0, names.last};
-        const uint8_t head[] = {0x81, 0x80, 0, 1, 0, data[end - 3] == 1, 0, 0, 0, 0};
-        names.ignored_count += names.last == 0;
-        memcpy(data + 2, head, sizeof(head));
-        memcpy(data + end, record, sizeof(record));
-        iov.iov_len = end + (data[7] ? sizeof(record) : 0);
-        EXPECT(names.last == 0 || skein_datagram_send(names.handle, &message, 1, SKEIN_NEVER) == 1);
+        query.from = message.addr;
+        void *copy = memcpy(mem_alloc(sizeof(query)), &query, sizeof(query));
+        REQUIRE(skein_spawn(&names.fibers, "answer", answer_query, copy, SKEIN_STACK_SMALL) == 0);
     }
 }
 
+/* a.test begins at the first server, with a TTL of a second. */
 static void
-post_until(const char *url, const unsigned *counter)
+names_start(struct skein_dns_options dns_options)
 {
-    for (uint64_t until_ns = soon(); *counter == 0 && rig.result == 0;) {
-        struct skein_http_exchange *x = NULL;
-        rig.result =
-            skein_http_fetch(rig.client, &(struct skein_http_request){"POST", url}, &x, until_ns);
-        FINISH(x, 200, "");
-        (void)skein_sleep(skein_deadline_in(10 * MS_NS));
+    struct skein_endpoint at = {.addr = {.ip = {[10] = 255, 255, 127, 0, 0, 1}}};
+    memset(&names, 0, sizeof(names));
+    names.a = names.ttl_s = 1;
+    names.delay_ns = 20 * MS_NS;
+    REQUIRE((names.handle = skein_datagram_open(&at, NULL, NULL)) >= 0);
+    REQUIRE(skein_net_local(names.handle, &at) == 0);
+    skein_scope_init(&names.fibers);
+    REQUIRE(skein_spawn(&names.fibers, "names", serve_names, NULL, SKEIN_STACK_SMALL) == 0);
+    dns_options.servers = &at.addr;
+    dns_options.server_count = 1;
+    dns_options.resolv_conf_path = NULL;
+    REQUIRE(skein_dns_open_why(&rig.client_options.dns, &dns_options, NULL) == 0);
+    names.server = start_counting("10.0.0.1:8001", &names.counts[0]);
+    WAIT_UNTIL(names.has_second);
+    rig_start();
+}
+
+static struct skein_dns_options
+usual_dns(void)
+{
+    struct skein_dns_options options = SKEIN_DNS_OPTIONS_INIT;
+    options.hosts_path = NULL;
+    return options;
+}
+
+static void
+names_stop(void)
+{
+    skein_scope_join(&rig.fibers);
+    skein_http_client_close(rig.client);
+    rig.client = NULL;
+    skein_dns_close(rig.client_options.dns);
+    skein_scope_cancel(&names.fibers);
+    skein_scope_join(&names.fibers);
+    skein_close(names.handle);
+    skein_http_server_stop(names.server, 0);
+    names.is_over = true;
+    WAIT_UNTIL(!names.has_second);
+}
+
+static void
+pause_ms(uint64_t ms)
+{
+    (void)skein_sleep(skein_deadline_in(ms * MS_NS));
+}
+
+static void
+second_server(void)
+{
+    pause_ms(1000); /* until names_start has reset `names` */
+    struct skein_http_server *server = start_counting("10.0.0.2:8001", &names.counts[1]);
+    for (names.has_second = true; !names.is_over;)
+        pause_ms(100);
+    skein_http_server_stop(server, 0);
+    names.has_second = false;
+}
+
+static void
+post_to_host(void *arg)
+{
+    EXPECT(post_within(HOST_URL, 10 * SECOND_NS) == 0);
+}
+
+/* Sends a request every 100 ms, and then expects that ten more all reach the server @index. */
+static void
+expect_server_after(unsigned index, uint64_t ms)
+{
+    for (uint64_t until_ns = skein_deadline_in(ms * MS_NS); skein_now_ns() < until_ns;) {
+        post_to_host(NULL);
+        pause_ms(100);
     }
+    names.counts[index] = 0;
+    for (int i = 0; i < 10; i++)
+        post_to_host(NULL);
+    EXPECT(names.counts[index] == 10);
 }
 
 static void
 name_moves_and_its_server_fails(void)
 {
-    struct skein_endpoint at = {.addr = {.ip = {[10] = 255, 255, 127, 0, 0, 1}}};
-    struct skein_dns_options dns_options = SKEIN_DNS_OPTIONS_INIT;
-    char text[64];
-    REQUIRE((names.handle = skein_datagram_open(&at, NULL, NULL)) >= 0);
-    REQUIRE(skein_net_local(names.handle, &at) == 0);
-    rig_spawn(serve_names, NULL);
-    dns_options.resolv_conf_path = dns_options.hosts_path = NULL;
-    dns_options.servers = &at.addr;
-    dns_options.server_count = 1;
-    dns_options.timeout_ns = 60 * SECOND_NS;
-    REQUIRE(skein_dns_open_why(&rig.client_options.dns, &dns_options, NULL) == 0);
-    rig_route("POST", "/count", count_request);
-    rig_start();
-    snprintf(text, sizeof(text), "127.0.0.2:%u", rig.endpoint.addr.port);
-    struct skein_http_server *second = start_counting(text, &rig.done_count);
-    snprintf(text, sizeof(text), "http://db.test:%u/count", rig.endpoint.addr.port);
-    names.last = 1;
-    post_until(text, &rig.count);
-    names.last = 2;
-    post_until(text, &rig.done_count);
-    rig.count = names.last = 0;
-    post_until(text, &names.ignored_count);
-    EXPECT(rig.count == 0);
-    skein_http_client_close(rig.client);
-    rig.client = NULL;
-    skein_dns_close(rig.client_options.dns);
-    skein_scope_cancel(&rig.fibers);
-    skein_scope_join(&rig.fibers);
-    skein_close(names.handle);
-    skein_http_server_stop(second, 0);
+    names_start(usual_dns());
+    expect_server_after(0, 0);
+    names.a = 2;
+    expect_server_after(1, 2500);
+    names.a = SILENCE;
+    for (int i = 0; i < 300; i++) {
+        EXPECT(post_within(HOST_URL, 400 * MS_NS) == 0);
+        pause_ms(100);
+    }
+    expect_server_after(1, 0);
+    names_stop();
 }
+
+static void
+no_request_goes_to_an_expired_address(void)
+{
+    names_start(usual_dns());
+    expect_server_after(0, 0);
+    names.a = 2;
+    names.delay_ns = 600 * MS_NS;
+    pause_ms(6000);
+    for (int i = 0; i < 20; i++)
+        rig_spawn(post_to_host, NULL);
+    skein_scope_join(&rig.fibers);
+    EXPECT(names.counts[1] == 20);
+    names_stop();
+}
+
+static void
+post_without_pause(void *arg)
+{
+    while (rig.done_count == 0) {
+        post_to_host(NULL);
+        pause_ms(7);
+    }
+}
+
+static void
+no_request_fails_while_a_name_moves(void)
+{
+    names_start(usual_dns());
+    for (int i = 0; i < 4; i++)
+        rig_spawn(post_without_pause, NULL);
+    for (int i = 0; i < 3; i++) {
+        pause_ms(2500);
+        names.a = 3 - names.a;
+    }
+    rig.done_count = 1;
+    EXPECT(names.counts[0] > 100 && names.counts[1] > 100);
+    names_stop();
+}
+
+static void
+post_through_proxy(void *arg)
+{
+    EXPECT(post_within(rig_url("/count"), 10 * SECOND_NS) < 0);
+}
+
+/* The name of a proxy moves to an address where nothing listens, while a tunnel is being opened. */
+static void
+no_session_begins_at_an_address_that_has_left(void)
+{
+    rig.client_options.proxy = "http://a.test:3128";
+    rig_route("POST", "/count", count_request);
+    names_start(usual_dns());
+    int listener = listen_only("10.0.0.1:3128");
+    rig_spawn(post_through_proxy, NULL);
+    pause_ms(1500);
+    names.a = 2;
+    rig_spawn(post_through_proxy, NULL);
+    pause_ms(500);
+    REQUIRE(skein_spawn(&names.fibers, "proxy", accept_tunnels, &listener, SKEIN_STACK_LARGE) == 0);
+    pause_ms(3000);
+    post_through_proxy(NULL);
+    EXPECT(rig.count == 0);
+    names_stop();
+    skein_close(listener);
+}
+
+/* The IPv6 address cannot be reached. */
+static void
+failure_for_one_family_keeps_its_addresses(void)
+{
+    names_start(usual_dns());
+    names.has_ipv6 = true;
+    expect_server_after(0, 0);
+    names.a = SERVER_FAILURE;
+    expect_server_after(0, 5000);
+    names.a = 2;
+    expect_server_after(1, 2500);
+    names_stop();
+}
+
+static void
+silence_for_ipv6_delays_little(void)
+{
+    names_start(usual_dns());
+    names.ignores_ipv6 = true;
+    EXPECT(post_within(HOST_URL, 2 * SECOND_NS) == 0);
+    names.a = 2;
+    expect_server_after(1, 2500);
+    names_stop();
+}
+
+static void
+resolver_limits_the_age_of_addresses(void)
+{
+    struct skein_dns_options options = usual_dns();
+    options.ttl_ns_max = SECOND_NS;
+    names_start(options);
+    names.ttl_s = 250;
+    expect_server_after(0, 0);
+    names.a = 2;
+    expect_server_after(1, 2500);
+    names_stop();
+}
+
+static void
+write_hosts(const char *text)
+{
+    int file = skein_file_open("/hosts", SKEIN_FILE_RDWR | SKEIN_FILE_CREATE, 0600);
+    REQUIRE(file >= 0 && skein_file_pwrite(file, text, strlen(text), 0, 0) >= 0);
+    skein_close(file);
+}
+
+static void
+hosts_file_is_followed(void)
+{
+    struct skein_dns_options options = usual_dns();
+    options.hosts_path = "/hosts";
+    write_hosts("10.0.0.1 a.test\n");
+    names_start(options);
+    expect_server_after(0, 0);
+    write_hosts("10.0.0.2 a.test # moved\n");
+    expect_server_after(1, 7000);
+    names_stop();
+}
+
+static void
+deleted_name_loses_its_address(void)
+{
+    names_start(usual_dns());
+    expect_server_after(0, 0);
+    names.a = NO_SUCH_NAME;
+    pause_ms(2000);
+    EXPECT(post_within(HOST_URL, 10 * SECOND_NS) == -SKEIN_ENOTFOUND);
+    names.a = 2;
+    expect_server_after(1, 0);
+    names_stop();
+}
+
+static void
+lookup_outlasts_deadlines(void)
+{
+    unsigned failed_count = 0;
+    names_start(usual_dns());
+    names.delay_ns = 600 * MS_NS;
+    names.ttl_s = 0;
+    while (failed_count < 10 && post_within(HOST_URL, 400 * MS_NS) < 0)
+        failed_count++;
+    EXPECT(failed_count >= 1 && failed_count <= 3);
+    names_stop();
+}
+
+static void
+failing_name_holds_up_no_other(void)
+{
+    static const char *const backends[] = {"b.test:8001", "a.test:8001"};
+    rig.client_options.backends = backends;
+    rig.client_options.backend_count = 2;
+    names_start(usual_dns());
+    names.b = SERVER_FAILURE;
+    expect_server_after(0, 0);
+    names.a = 2;
+    expect_server_after(1, 2500);
+    names.b = SILENCE;
+    expect_server_after(1, 2500);
+    names.a = 1;
+    expect_server_after(0, 2500);
+    names_stop();
+}
+
+/* ---- servers that fail ---- */
 
 static void
 recovery_after_a_long_outage(void)
@@ -494,7 +785,9 @@ failing_backend_keeps_its_share(void)
     rig.client_options.backends = addresses;
     rig.client_options.backend_count = 3;
     rig_start();
-    for (failure = WITH_HTTP_STATUS; failure < FAILURE_COUNT; failure++) {
+    /* HTTP/1.1 has only the first kind of failure. */
+    enum failure end = rig.version == 11 ? WITH_GRPC_STATUS : FAILURE_COUNT;
+    for (failure = WITH_HTTP_STATUS; failure < end; failure++) {
         rig.count = rig.done_count = 0;
         for (int i = 0; i < REQUEST_COUNT; i++) {
             rig_spawn(post_once, NULL);
@@ -517,16 +810,35 @@ main(int argc, char **argv)
         {"server_replaces_connections", server_replaces_connections, IN_SIMULATOR},
         {"callers_wait_for_a_stream", callers_wait_for_a_stream, IN_SIMULATOR},
         {"frozen_address_is_passed_over", frozen_address_is_passed_over, ONLY_H2 | IN_SIMULATOR},
-        {"unreachable_address_leaves_time", unreachable_address_leaves_time, IN_SIMULATOR},
+        {"unreachable_addresses_leave_time", unreachable_addresses_leave_time, IN_SIMULATOR},
         {"handshake_outlasts_deadlines", handshake_outlasts_deadlines, IN_SIMULATOR},
         {"handshake_outlasts_deadlines_after_outage", handshake_outlasts_deadlines_after_outage,
          IN_SIMULATOR},
         {"addresses_of_a_name_share_the_load", addresses_of_a_name_share_the_load, ON_KERNEL},
         {"recovery_after_a_long_outage", recovery_after_a_long_outage, IN_SIMULATOR},
-        {"name_moves_and_its_server_fails", name_moves_and_its_server_fails, ONLY_H2 | ON_KERNEL},
+        {"name_moves_and_its_server_fails", name_moves_and_its_server_fails, IN_SIMULATOR,
+         second_server},
+        {"no_request_goes_to_an_expired_address", no_request_goes_to_an_expired_address,
+         IN_SIMULATOR, second_server},
+        {"no_request_fails_while_a_name_moves", no_request_fails_while_a_name_moves, IN_SIMULATOR,
+         second_server},
+        {"no_session_begins_at_an_address_that_has_left",
+         no_session_begins_at_an_address_that_has_left, ONLY_H2 | IN_SIMULATOR, second_server},
+        {"failure_for_one_family_keeps_its_addresses", failure_for_one_family_keeps_its_addresses,
+         IN_SIMULATOR, second_server},
+        {"silence_for_ipv6_delays_little", silence_for_ipv6_delays_little, IN_SIMULATOR,
+         second_server},
+        {"resolver_limits_the_age_of_addresses", resolver_limits_the_age_of_addresses, IN_SIMULATOR,
+         second_server},
+        {"hosts_file_is_followed", hosts_file_is_followed, IN_SIMULATOR | NEEDS_DISK,
+         second_server},
+        {"deleted_name_loses_its_address", deleted_name_loses_its_address, IN_SIMULATOR,
+         second_server},
+        {"lookup_outlasts_deadlines", lookup_outlasts_deadlines, IN_SIMULATOR, second_server},
+        {"failing_name_holds_up_no_other", failing_name_holds_up_no_other, IN_SIMULATOR,
+         second_server},
         {"all_of_many_backends_are_used", all_of_many_backends_are_used, ONLY_H2 | IN_SIMULATOR},
-        {"failing_backend_keeps_its_share", failing_backend_keeps_its_share,
-         ONLY_H2 | IN_SIMULATOR},
+        {"failing_backend_keeps_its_share", failing_backend_keeps_its_share, IN_SIMULATOR},
         {"early_answer", early_answer, ALL_TRANSPORTS},
         {"failures_are_explained", failures_are_explained, IN_SIMULATOR},
     };

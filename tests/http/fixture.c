@@ -5,6 +5,7 @@
 #include <unistd.h>
 
 #include "http/h2/h2.h"
+#include "sim/world/disk.h"
 #include "sim/world/world.h"
 #include "skein/backend.h"
 #ifdef HAVE_TLS
@@ -214,6 +215,13 @@ on_exit_of_main(struct sim_host *host, int result)
     sim_world_stop(host->world);
 }
 
+static int
+second_host_main(void *arg)
+{
+    ((const struct rig_case *)arg)->second_host();
+    return 0;
+}
+
 static void
 run_simulated(const struct rig_case *one, uint64_t seed)
 {
@@ -221,11 +229,18 @@ run_simulated(const struct rig_case *one, uint64_t seed)
     int finished = 0;
     sim_world_open(&world, seed, NULL);
     world.owner = &finished;
-    struct sim_host *host = sim_host_add(&world, NULL);
+    struct sim_host *host =
+        sim_host_add(&world, one->flags & NEEDS_DISK ? sim_disk_open(&world) : NULL);
     host->main_fn = case_main;
     host->main_arg = (void *)(uintptr_t)one;
     host->on_exit = on_exit_of_main;
     sim_host_start(host);
+    if (one->second_host) {
+        host = sim_host_add(&world, NULL);
+        host->main_fn = second_host_main;
+        host->main_arg = (void *)(uintptr_t)one;
+        sim_host_start(host);
+    }
     EXPECT(sim_world_run(&world, 100000 * SECOND_NS) && finished);
     sim_world_close(&world);
 }

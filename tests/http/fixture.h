@@ -55,12 +55,14 @@ enum {
     ONLY_H1 = 4,
     ONLY_H2 = 8,
     ALL_TRANSPORTS = 16, /* otherwise TCP */
+    NEEDS_DISK = 64,
 };
 
 struct rig_case {
     const char *name;
     void (*body)(void);
     unsigned flags;
+    void (*second_host)(void); /* may be NULL; runs on 10.0.0.2, for a case IN_SIMULATOR */
 };
 
 /* rig_main - run @cases, or only the one that argv names. Returns the exit status. */

@@ -263,6 +263,41 @@ targets_come_and_go(struct check *check)
 }
 
 static void
+targets_are_replaced_at_once(struct check *check)
+{
+    struct skein_pool_options options = usual();
+    struct fixture fixture;
+    set_up(&fixture, check, &options);
+    for (int i = 0; i < SERVERS; i++)
+        CHECK(check, request(&fixture, soon()) == i);
+    /* Target 0 goes, target 1 stays, and target 2 moves to the first server. */
+    struct skein_pool_target targets[] = {{{1}, fixture.servers[1].at, 1},
+                                          {{1}, fixture.servers[0].at, 0}};
+    CHECK(check, skein_pool_replace(fixture.pool, targets, 2) == -SKEIN_EINVALID);
+    targets[1].weight = 1;
+    CHECK(check, skein_pool_replace(fixture.pool, targets, 2) == -SKEIN_EEXIST);
+    for (int i = 0; i < SERVERS; i++)
+        CHECK(check, request(&fixture, soon()) == i);
+    targets[1].id.value = fixture.servers[0].number = 2;
+    CHECK(check, skein_pool_replace(fixture.pool, targets, 2) == 0);
+    unsigned counts[SERVERS] = {0};
+    for (int i = 0; i < 4; i++) {
+        int rc = request(&fixture, soon());
+        if (CHECK(check, rc >= 0))
+            counts[rc]++;
+    }
+    CHECK(check, counts[1] == 2 && counts[2] == 2);
+    CHECK(check, fixture.servers[0].accepted_count == 2 && fixture.servers[1].accepted_count == 1);
+    for (uint64_t until_ns = soon(); stats_of(&fixture).open_count > 2;)
+        if (!CHECK(check, skein_sleep(skein_deadline_in(MS_NS)) == 0 && skein_now_ns() < until_ns))
+            break;
+    /* Closing the pool also closes what the keeper has not got to. */
+    CHECK(check, skein_pool_replace(fixture.pool, NULL, 0) == 0);
+    CHECK(check, request(&fixture, soon()) == -SKEIN_ENOTFOUND);
+    tear_down(&fixture);
+}
+
+static void
 drained_pools_give_nothing(struct check *check)
 {
     struct skein_pool_options options = usual();
@@ -387,6 +422,7 @@ pool_cases(void *arg)
     cancelled_callers_close_nothing(arg);
     closed_ones_are_not_handed_out(arg);
     targets_come_and_go(arg);
+    targets_are_replaced_at_once(arg);
     drained_pools_give_nothing(arg);
     hurried_callers_blame_nobody(arg);
     pools_agree_on_keys(arg);

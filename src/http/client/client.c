@@ -160,8 +160,7 @@ origin_close(struct http_origin *origin)
     list_remove(&origin->link);
     origin->client->origin_count--;
     skein_shield(true);
-    skein_scope_cancel(&origin->refresher);
-    skein_scope_join(&origin->refresher);
+    http_names_close(&origin->names);
     http_sessions_close(&origin->sessions);
     skein_pool_close(origin->pool);
     skein_stream_close(origin->spare);
@@ -211,9 +210,7 @@ origin_open(struct skein_http_client *client, const struct http_url *url, bool h
     memcpy(origin->host, url->host, strlen(url->host) + 1);
     snprintf(origin->name, sizeof(origin->name), "%.40s/%s", client->options.pool.name,
              url->authority);
-    skein_mutex_init(&origin->resolving);
-    skein_scope_init(&origin->refresher);
-    skein_waitq_init(&origin->refreshed);
+    http_names_init(&origin->names);
     http_sessions_init(&origin->sessions);
     int rc = skein_retry_init(&origin->retry, &client->options.pool.retry);
     if (rc == 0 && !client->options.connect) {

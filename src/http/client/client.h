@@ -48,7 +48,7 @@ struct http_target {
     uint64_t ungreeted_at;
 };
 
-/* The HTTP/2 connections of an origin. They have left its pool, and all its requests share them. */
+/* The HTTP/2 connections of an origin. Each belongs to a target, and all requests share them. */
 struct http_sessions {
     struct skein_list list;
     struct skein_scope fibers;
@@ -61,6 +61,18 @@ struct http_sessions {
     uint64_t lease_count;
     uint64_t ungreeted_count; /* connections that ended before the server's SETTINGS */
     int ungreeted_rc;         /* the error of the last such connection */
+};
+
+/* The lookups that keep an origin's targets up to date (resolve.c). */
+struct http_names {
+    struct http_lookup *lookups; /* two for each name, IPv6 first; NULL before the first request */
+    uint32_t lookup_count;
+    uint64_t due_ns;           /* when the next lookup may begin */
+    uint64_t awaited_until_ns; /* until when requests wait for those in progress */
+    uint64_t ended_count;      /* of lookups */
+    uint64_t change_count;     /* of the targets */
+    struct skein_scope fibers;
+    struct skein_waitq ended;
 };
 
 /* Why the last attempt to connect has failed. */
@@ -94,10 +106,7 @@ struct http_origin {
     uint64_t spare_expires_ns;
     struct http_target *targets;
     uint32_t target_count, last_id;
-    uint64_t resolved_until_ns;
-    struct skein_mutex resolving; /* held during the first resolution */
-    struct skein_scope refresher; /* runs the later resolutions */
-    struct skein_waitq refreshed;
+    struct http_names names;
     bool speaks_h1;
     struct http_sessions sessions;
     struct http_failure failure;
@@ -152,7 +161,10 @@ bool http_verdict_excuses(const struct skein_http_exchange *x);
 /* ---- resolve.c ---- */
 
 bool http_backend_parse(const char *text, struct http_backend *out_backend);
-/* http_origin_resolve - bring the pool's targets up to date, if they have expired. */
+void http_names_init(struct http_names *names);
+/* http_names_close - end the lookups. Suspends. */
+void http_names_close(struct http_names *names);
+/* http_origin_resolve - bring the pool's targets up to date. It fails only if there are none. */
 int http_origin_resolve(struct http_origin *origin, uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
 /* ---- origin.c ---- */
@@ -191,7 +203,5 @@ void http_sessions_close(struct http_sessions *sessions);
 /* http_sessions_lease - find or open a connection of an origin that may speak HTTP/2. */
 int http_sessions_lease(struct http_origin *origin, bool verify, struct http_lease *out_lease,
                         uint64_t deadline_ns) SKEIN_MUST_CHECK;
-/* http_sessions_retire - send no more requests to @target. */
-void http_sessions_retire(struct http_sessions *sessions, struct skein_target_id target);
 
 #endif

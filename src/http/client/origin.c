@@ -17,8 +17,10 @@
 #include "skein/log.h"
 #include "skein/tls.h"
 
-/* The least time that one of several addresses gets to accept a connection. */
+/* The least time that one of several addresses gets for its handshake. */
 #define ADDRESS_NS_MIN SECOND_NS
+/* How often a request tries again to connect because the host's addresses have changed. */
+#define CHANGE_COUNT_MAX 2
 
 /* ---- failures ---- */
 
@@ -107,13 +109,15 @@ http_origin_open_pool(struct http_origin *origin)
     if (!origin->h1_only)
         options.conn_count_min = 0;
     int rc = skein_pool_open_why(&origin->pool, &options, NULL);
-    if (rc == 0)
-        origin->pool->never_refuses = origin->client->is_patient;
-    return rc;
+    if (rc < 0)
+        return rc;
+    origin->pool->never_refuses = origin->client->is_patient;
+    origin->pool->races = true;
+    return 0;
 }
 
-/* Takes a connection from the pool. Each address gets only part of the time, so that an address
- * that drops packets leaves time for the next. */
+/* Takes a connection from the pool. The pool races only until an address accepts. Each address
+ * therefore gets part of the time, so that a stalled TLS handshake leaves time for the next. */
 static int
 acquire(struct http_origin *origin, const struct skein_ask *ask, struct skein_pool_conn *out_conn,
         uint64_t deadline_ns)
@@ -208,16 +212,31 @@ http_origin_release(struct http_origin *origin, struct skein_pool_conn *conn,
 
 /* ---- exchanges ---- */
 
+/* A failure to connect does not count if the targets have changed since the attempt began. */
+static int
+connect_to_host(struct http_origin *origin, bool verify, struct http_lease *lease,
+                uint64_t deadline_ns)
+{
+    for (uint32_t i = 0;; i++) {
+        int rc = http_origin_resolve(origin, deadline_ns);
+        if (rc < 0)
+            return rc;
+        uint64_t change_count = origin->names.change_count;
+        rc = origin->h1_only ? http_origin_dial(origin, NULL, verify, lease, deadline_ns)
+                             : http_sessions_lease(origin, verify, lease, deadline_ns);
+        if (rc == 0 || origin->names.change_count == change_count || i == CHANGE_COUNT_MAX ||
+            skein_cancelled() || skein_now_ns() >= skein_deadline_nearest(deadline_ns))
+            return rc;
+    }
+}
+
 int
 http_origin_begin(struct http_origin *origin, bool verify,
                   struct skein_http_exchange **out_exchange, uint64_t deadline_ns)
 {
     struct skein_http_client *client = origin->client;
     struct http_lease lease;
-    int rc = http_origin_resolve(origin, deadline_ns);
-    if (rc == 0)
-        rc = origin->h1_only ? http_origin_dial(origin, NULL, verify, &lease, deadline_ns)
-                             : http_sessions_lease(origin, verify, &lease, deadline_ns);
+    int rc = connect_to_host(origin, verify, &lease, deadline_ns);
     if (rc != 0)
         return rc;
     struct skein_http_exchange *x =

@@ -33,6 +33,8 @@ struct shared {
     struct h2_session *session;
     struct skein_stream *stream;
     struct skein_target_id target;
+    struct pool_shared pooled;
+    bool is_retired;    /* its target has been removed */
     uint64_t leased_at; /* the origin's `lease_count` after this session's last lease */
 };
 
@@ -52,16 +54,6 @@ http_sessions_close(struct http_sessions *sessions)
     skein_scope_join(&sessions->fibers);
     mem_free(sessions->spread_avoid);
     sessions->spread_avoid = NULL;
-}
-
-void
-http_sessions_retire(struct http_sessions *sessions, struct skein_target_id target)
-{
-    list_for_each (link, &sessions->list) {
-        struct shared *shared = LIST_ENTRY(link, struct shared, link);
-        if (shared->target.value == target.value)
-            h2_client_retire(shared->session);
-    }
 }
 
 /* ---- one connection ---- */
@@ -90,8 +82,9 @@ shared_main(void *arg)
 {
     struct shared *shared = arg;
     int rc = h2_client_run(shared->session);
-    if (rc < 0)
+    if (rc < 0 && !shared->is_retired)
         note_ungreeted(shared, rc);
+    list_remove(&shared->pooled.link);
     list_remove(&shared->link);
     skein_wake_all(&shared->origin->sessions.changed);
     h2_client_release(shared->session);
@@ -106,7 +99,15 @@ speaks_h2(const struct http_origin *origin, struct skein_stream *stream)
            (protocol && strcmp(protocol, "h2") == 0);
 }
 
-/* Takes the connection out of the pool and starts a session on it. */
+static void
+retire(struct pool_shared *pooled)
+{
+    struct shared *shared = LIST_ENTRY(&pooled->link, struct shared, pooled.link);
+    shared->is_retired = true;
+    h2_client_retire(shared->session);
+}
+
+/* Starts a session on the connection, unless its target was removed during the handshake. */
 static int
 share(struct http_origin *origin, struct skein_pool_conn *conn)
 {
@@ -123,12 +124,18 @@ share(struct http_origin *origin, struct skein_pool_conn *conn)
     struct shared *shared = mem_zalloc(sizeof(*shared));
     shared->origin = origin;
     shared->target = conn->target;
-    shared->stream = origin->pool ? pool_take(origin->pool, conn) : conn->stream;
+    shared->pooled.retire = retire;
+    shared->stream = origin->pool ? pool_share(origin->pool, conn, &shared->pooled) : conn->stream;
+    if (!shared->stream) {
+        mem_free(shared);
+        return 0;
+    }
     shared->session =
         h2_client_open(shared->stream, &origin->client->budget, &limits, &sessions->changed);
     int rc = skein_spawn_in(fiber_home_group(origin->client->group), &sessions->fibers,
                             "http2-reader", shared_main, shared, SKEIN_STACK_SMALL);
     if (rc < 0) {
+        list_remove(&shared->pooled.link);
         h2_client_release(shared->session);
         mem_free(shared);
         return rc;
@@ -189,6 +196,8 @@ take_census(struct http_origin *origin, uint64_t ungreeted_count, bool new_targe
     census->ask = (struct skein_ask){.avoid = census->avoid};
     list_for_each (link, &origin->sessions.list) {
         struct shared *shared = LIST_ENTRY(link, struct shared, link);
+        if (shared->is_retired)
+            continue;
         enum h2_client_state state = h2_client_state(shared->session);
         census->live_count += state != H2_CLIENT_ENDING;
         census->greeting_count += state == H2_CLIENT_GREETING;

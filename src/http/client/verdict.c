@@ -33,6 +33,7 @@ http_verdict_answered(struct skein_http_exchange *x)
 {
     struct http_origin *origin = x->call->origin;
     skein_pool_answered(origin->pool, &x->call->pooled);
+    pool_set_failing(origin->pool, &x->call->pooled, x->status >= 500 || x->status == 429);
     if (!origin->client->is_patient || origin->target_count < 2)
         return;
     uint64_t hash = route_hash_of(x);

@@ -62,8 +62,8 @@ find(const struct skein_balancer *balancer, struct skein_target_id id)
     return NULL;
 }
 
-static struct balancer_target *
-find_mutable(struct skein_balancer *balancer, struct skein_target_id id)
+struct balancer_target *
+balancer_find(struct skein_balancer *balancer, struct skein_target_id id)
 {
     const struct balancer_target *found = find(balancer, id);
     return found ? &balancer->targets[found - balancer->targets] : NULL;
@@ -118,7 +118,7 @@ int
 skein_balancer_set_up(struct skein_balancer *balancer, struct skein_target_id target, bool up)
 {
     OBJECT_CHECK(balancer);
-    struct balancer_target *found = find_mutable(balancer, target);
+    struct balancer_target *found = balancer_find(balancer, target);
     if (!found)
         return -SKEIN_ENOTFOUND;
     if (up && !found->up) {
@@ -140,13 +140,20 @@ skein_balancer_pick(struct skein_balancer *balancer, const struct skein_ask *ask
         balancer->no_target_count++;
         return -SKEIN_ENOTFOUND;
     }
-    skein_assert(chosen->up);
-    skein_assert(chosen->outstanding_count < UINT32_MAX);
-    chosen->outstanding_count++;
-    balancer->pick_count++;
-    *out_pick =
-        (struct skein_pick){.target = chosen->id, .epoch = chosen->epoch, .begun_ns = now_ns};
+    balancer_take(balancer, chosen, out_pick, now_ns);
     return 0;
+}
+
+void
+balancer_take(struct skein_balancer *balancer, struct balancer_target *target,
+              struct skein_pick *out_pick, uint64_t now_ns)
+{
+    skein_assert(target->up);
+    skein_assert(target->outstanding_count < UINT32_MAX);
+    target->outstanding_count++;
+    target->picked_at = ++balancer->pick_count;
+    *out_pick =
+        (struct skein_pick){.target = target->id, .epoch = target->epoch, .begun_ns = now_ns};
 }
 
 /* A peak counts at once; what is better only as the old value fades. */
@@ -169,7 +176,7 @@ skein_balancer_done(struct skein_balancer *balancer, const struct skein_pick *pi
                     uint64_t now_ns)
 {
     OBJECT_CHECK(balancer);
-    struct balancer_target *target = find_mutable(balancer, pick->target);
+    struct balancer_target *target = balancer_find(balancer, pick->target);
     if (!target || target->epoch != pick->epoch)
         return;
     USAGE_REQUIRE(target->outstanding_count > 0,

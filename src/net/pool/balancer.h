@@ -16,6 +16,8 @@ struct balancer_target {
     uint32_t outstanding_count;
     bool up;
     bool is_barred;       /* set by a pool during one pick, which then leaves this target out */
+    bool is_failing;      /* set by a pool: its last answer was an error */
+    uint64_t picked_at;   /* the balancer's pick_count after its last pick */
     int64_t credit;       /* WEIGHTED */
     uint64_t response_ns; /* RESPONSE_TIME: as it was at stamp_ns */
     uint64_t stamp_ns;
@@ -33,6 +35,11 @@ struct skein_balancer {
     struct balancer_target targets[]; /* in the order of adding */
 };
 
+/* balancer_find - the target @id, or NULL. */
+struct balancer_target *balancer_find(struct skein_balancer *balancer, struct skein_target_id id);
+/* balancer_take - like skein_balancer_pick, but the caller has chosen @target, which must be up. */
+void balancer_take(struct skein_balancer *balancer, struct balancer_target *target,
+                   struct skein_pick *out_pick, uint64_t now_ns);
 /* balancer_choose - the target for @ask; NULL: nobody may take it. */
 struct balancer_target *balancer_choose(struct skein_balancer *balancer,
                                         const struct skein_ask *ask, uint64_t now_ns);

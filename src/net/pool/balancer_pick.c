@@ -58,10 +58,22 @@ weighted(struct skein_balancer *balancer, const struct skein_ask *ask)
     return best;
 }
 
+/* A target that fails at once always looks idle and fast, so it comes last until it would have its
+ * turn in a round robin. */
+static bool
+comes_last(const struct skein_balancer *balancer, const struct balancer_target *target)
+{
+    return target->is_failing &&
+           balancer->pick_count - target->picked_at + 1 < balancer->target_count;
+}
+
 /* Fewer outstanding requests for its weight; both products are below 2^48. */
 static bool
-less_loaded(const struct balancer_target *a, const struct balancer_target *b)
+less_loaded(const struct skein_balancer *balancer, const struct balancer_target *a,
+            const struct balancer_target *b)
 {
+    if (comes_last(balancer, a) != comes_last(balancer, b))
+        return comes_last(balancer, b);
     return (uint64_t)a->outstanding_count * b->weight < (uint64_t)b->outstanding_count * a->weight;
 }
 
@@ -71,7 +83,7 @@ least_connections(struct skein_balancer *balancer, const struct skein_ask *ask)
     struct balancer_target *best = NULL;
     for (uint32_t i = 0; i < balancer->target_count; i++) {
         struct balancer_target *target = from_cursor(balancer, i);
-        if (may_take(target, ask) && (!best || less_loaded(target, best)))
+        if (may_take(target, ask) && (!best || less_loaded(balancer, target, best)))
             best = target;
     }
     return best;
@@ -155,7 +167,7 @@ random_two(struct skein_balancer *balancer, const struct skein_ask *ask)
     uint64_t second_rank = prng_below(&balancer->prng, count - 1);
     second_rank += second_rank >= first_rank;
     struct balancer_target *second = by_rank(balancer, ask, second_rank);
-    return less_loaded(second, first) ? second : first;
+    return less_loaded(balancer, second, first) ? second : first;
 }
 
 uint64_t
@@ -175,6 +187,8 @@ static unsigned __int128
 response_cost(const struct skein_balancer *balancer, const struct balancer_target *target,
               uint64_t now_ns)
 {
+    if (comes_last(balancer, target))
+        return ~(unsigned __int128)0;
     if (target->response_ns == 0)
         return target->outstanding_count == 0
                    ? 0

@@ -12,6 +12,7 @@
 #include "net/pool/breaker.h"
 #include "net/pool/options.h"
 #include "net/pool/pool_internal.h"
+#include "skein/file.h"
 #include "skein/timer.h"
 
 /* After this long, skein_pool_close warns that it is waiting for acquired connections. */
@@ -63,8 +64,8 @@ skein_pool_open_why(struct skein_pool **out_pool, const struct skein_pool_option
 
 /* ---- targets ---- */
 
-static struct pool_target *
-find(struct skein_pool *pool, struct skein_target_id id)
+struct pool_target *
+pool_target_find(struct skein_pool *pool, struct skein_target_id id)
 {
     list_for_each (link, &pool->targets) {
         struct pool_target *target = LIST_ENTRY(link, struct pool_target, link);
@@ -87,6 +88,7 @@ skein_pool_add(struct skein_pool *pool, struct skein_target_id id,
     target->id = id;
     target->endpoint = *endpoint;
     list_init(&target->idle);
+    list_init(&target->shared);
     rc = skein_breaker_init(&target->breaker, &pool->options.breaker, skein_now_ns());
     skein_assert(rc == 0);
     list_push_back(&pool->targets, &target->link);
@@ -94,11 +96,26 @@ skein_pool_add(struct skein_pool *pool, struct skein_target_id id,
     return 0;
 }
 
+/* Takes a target out of use, without suspending. It is freed with its last reference. */
+static void
+retire_target(struct skein_pool *pool, struct pool_target *target)
+{
+    struct skein_list *link;
+    int rc = skein_balancer_remove(pool->balancer, target->id);
+    skein_assert(rc == 0);
+    target->removed = true;
+    skein_breaker_metrics_remove(&target->breaker);
+    while ((link = list_pop_front(&target->shared))) {
+        struct pool_shared *shared = LIST_ENTRY(link, struct pool_shared, link);
+        shared->retire(shared);
+    }
+}
+
 static void
 drop_target(struct skein_pool *pool, struct pool_target *target)
 {
-    target->removed = true;
-    skein_breaker_metrics_remove(&target->breaker);
+    if (!target->removed)
+        retire_target(pool, target);
     pool_target_close_idle(pool, target);
 }
 
@@ -107,12 +124,61 @@ skein_pool_remove(struct skein_pool *pool, struct skein_target_id id)
 {
     OBJECT_CHECK(pool);
     OWNER_CHECK(pool->shard);
-    struct pool_target *target = find(pool, id);
+    struct pool_target *target = pool_target_find(pool, id);
     if (!target)
         return -SKEIN_ENOTFOUND;
-    int rc = skein_balancer_remove(pool->balancer, id);
-    skein_assert(rc == 0);
     drop_target(pool, target);
+    return 0;
+}
+
+static int
+check_targets(const struct skein_pool *pool, const struct skein_pool_target *targets,
+              uint32_t count)
+{
+    if (count > pool->options.target_count_max)
+        return -SKEIN_EAGAIN;
+    for (uint32_t i = 0; i < count; i++) {
+        if (targets[i].weight < 1 || targets[i].weight > SKEIN_BALANCER_WEIGHT_MAX)
+            return -SKEIN_EINVALID;
+        for (uint32_t k = 0; k < i; k++)
+            if (targets[k].id.value == targets[i].id.value)
+                return -SKEIN_EEXIST;
+    }
+    return 0;
+}
+
+static bool
+is_among(struct skein_pool *pool, const struct pool_target *target,
+         const struct skein_pool_target *targets, uint32_t count)
+{
+    uint32_t weight = balancer_find(pool->balancer, target->id)->weight;
+    for (uint32_t i = 0; i < count; i++)
+        if (targets[i].id.value == target->id.value)
+            return targets[i].weight == weight &&
+                   pool_endpoints_equal(&targets[i].endpoint, &target->endpoint);
+    return false;
+}
+
+int
+skein_pool_replace(struct skein_pool *pool, const struct skein_pool_target *targets, uint32_t count)
+{
+    OBJECT_CHECK(pool);
+    OWNER_CHECK(pool->shard);
+    int rc = check_targets(pool, targets, count);
+    if (rc < 0)
+        return rc;
+    list_for_each_safe (link, &pool->targets) {
+        struct pool_target *target = LIST_ENTRY(link, struct pool_target, link);
+        if (target->removed || is_among(pool, target, targets, count))
+            continue;
+        target->conn_count++;
+        retire_target(pool, target);
+        pool_target_let_go(target);
+    }
+    for (uint32_t i = 0; i < count; i++) {
+        rc = skein_pool_add(pool, targets[i].id, &targets[i].endpoint, targets[i].weight);
+        skein_assert(rc == 0 || rc == -SKEIN_EEXIST);
+    }
     return 0;
 }
 
@@ -180,8 +246,22 @@ struct search {
     struct skein_target_id avoid[TRIED_MAX];
     uint32_t avoid_count;
     uint64_t deadline_ns;
-    int failure; /* the last error of this pass over the targets, or 0 */
+    int failure;               /* the last error of this pass over the targets, or 0 */
+    struct pool_winner winner; /* if it is set, this target is the next to try */
 };
+
+/* What the balancer is asked for next. */
+static struct skein_ask
+ask_of(const struct search *search)
+{
+    struct skein_ask ask = {.key = search->ask ? search->ask->key : 0,
+                            .avoid = search->avoid,
+                            .avoid_count = search->avoid_count};
+    /* A list that is too long to copy never grows, because the first failure ends the pass. */
+    if (search->ask && search->ask->avoid_count > TRIED_MAX)
+        ask.avoid = search->ask->avoid;
+    return ask;
+}
 
 static void
 start_over(struct search *search)
@@ -223,11 +303,21 @@ static int
 connect_to(struct search *search, struct pool_target *target, struct pool_conn **out_conn)
 {
     struct skein_pool *pool = search->pool;
+    struct pool_winner winner = search->winner;
+    search->winner.is_set = false;
+    if (winner.is_set && winner.handle >= 0) {
+        pool_make_room(pool);
+        return pool_conn_adopt(pool, target, winner.handle, out_conn, search->deadline_ns);
+    }
     struct pool_conn *conn = take_idle(pool, target);
     if (conn) {
         pool->stats.reused_count++;
         *out_conn = conn;
         return 0;
+    }
+    if (pool->races && !winner.is_set) {
+        struct skein_ask ask = ask_of(search);
+        return pool_conn_race(pool, target, &ask, &search->winner, out_conn, search->deadline_ns);
     }
     pool_make_room(pool);
     return pool_conn_open(pool, target, out_conn, search->deadline_ns);
@@ -246,8 +336,10 @@ try_target(struct search *search, struct pool_target *target, const struct skein
         (*out_conn)->is_reported = false;
     } else {
         bool late = now_ns >= search->deadline_ns;
-        bool ours = pool_is_own_failure(rc) || late;
-        target->suspect = target->suspect || late || rc == -SKEIN_ETIMEDOUT;
+        /* A target that has lost a race may only be far away. */
+        bool is_cut_short = late || search->winner.is_set;
+        bool ours = pool_is_own_failure(rc) || is_cut_short;
+        target->suspect = target->suspect || is_cut_short || rc == -SKEIN_ETIMEDOUT;
         skein_breaker_report(&target->breaker, &pass,
                              ours ? SKEIN_OUTCOME_NONE : SKEIN_OUTCOME_FAILED, now_ns);
     }
@@ -276,6 +368,22 @@ pick_allowed(struct skein_pool *pool, const struct skein_ask *ask, struct skein_
     return rc;
 }
 
+static void
+drop_winner(struct search *search)
+{
+    if (search->winner.is_set && search->winner.handle >= 0)
+        skein_close(search->winner.handle);
+    search->winner.is_set = false;
+}
+
+/* The winner of a race may have been taken out of use since it was tried. */
+static bool
+may_use_winner(struct search *search)
+{
+    struct pool_target *target = pool_target_find(search->pool, search->winner.id);
+    return target && !target->down && target->breaker.state == SKEIN_BREAKER_CLOSED;
+}
+
 /* Tries each target once, until one gives a connection. After one breaker has refused, all that
  * would refuse are left out, because any number of them may come before a target that works. */
 static int
@@ -284,20 +392,23 @@ search_once(struct search *search, struct pool_conn **out_conn)
     struct skein_pool *pool = search->pool;
     bool was_refused = false;
     for (;;) {
-        struct skein_ask ask = {.key = search->ask ? search->ask->key : 0,
-                                .avoid = search->avoid,
-                                .avoid_count = search->avoid_count};
-        /* A list that is too long to copy never grows, because the first failure ends the pass. */
-        if (search->ask && search->ask->avoid_count > TRIED_MAX)
-            ask.avoid = search->ask->avoid;
+        if (search->winner.is_set && !may_use_winner(search))
+            drop_winner(search);
+        struct skein_ask ask = ask_of(search);
         struct skein_pick pick;
         struct skein_breaker_pass pass;
         uint64_t now_ns = skein_now_ns();
-        int rc = was_refused ? pick_allowed(pool, &ask, &pick, now_ns)
-                             : skein_balancer_pick(pool->balancer, &ask, &pick, now_ns);
+        int rc = 0;
+        if (search->winner.is_set)
+            balancer_take(pool->balancer, balancer_find(pool->balancer, search->winner.id), &pick,
+                          now_ns);
+        else if (was_refused)
+            rc = pick_allowed(pool, &ask, &pick, now_ns);
+        else
+            rc = skein_balancer_pick(pool->balancer, &ask, &pick, now_ns);
         if (rc < 0)
             return search->failure ? search->failure : rc;
-        struct pool_target *target = find(pool, pick.target);
+        struct pool_target *target = pool_target_find(pool, pick.target);
         skein_assert(target != NULL);
         rc = skein_breaker_allow(&target->breaker, &pass, now_ns);
         bool is_refused = rc < 0;
@@ -307,6 +418,8 @@ search_once(struct search *search, struct pool_conn **out_conn)
         if (rc == 0)
             return 0;
         skein_balancer_done(pool->balancer, &pick, false, skein_now_ns());
+        if (search->winner.is_set)
+            continue;
         if (rc == -SKEIN_ECANCELED || skein_now_ns() >= search->deadline_ns)
             return rc;
         /* Remember the error. -SKEIN_EBUSY only means that the circuit breaker is open, so it does
@@ -472,6 +585,28 @@ pool_take(struct skein_pool *pool, struct skein_pool_conn *handed)
     conn->stream = NULL;
     skein_pool_release(pool, handed, SKEIN_OUTCOME_OK);
     return stream;
+}
+
+struct skein_stream *
+pool_share(struct skein_pool *pool, struct skein_pool_conn *handed, struct pool_shared *shared)
+{
+    struct pool_target *target = ((struct pool_conn *)handed->owned)->target;
+    if (target->removed) {
+        skein_pool_release(pool, handed, SKEIN_OUTCOME_NONE);
+        return NULL;
+    }
+    list_push_back(&target->shared, &shared->link);
+    return pool_take(pool, handed);
+}
+
+void
+pool_set_failing(struct skein_pool *pool, const struct skein_pool_conn *handed, bool is_failing)
+{
+    struct pool_target *target = ((struct pool_conn *)handed->owned)->target;
+    if (target->removed || target->is_failing == is_failing)
+        return;
+    target->is_failing = is_failing;
+    balancer_find(pool->balancer, target->id)->is_failing = is_failing;
 }
 
 /* ---- closing ---- */

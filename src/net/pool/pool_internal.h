@@ -3,6 +3,7 @@
 #define NET_POOL_INTERNAL_H
 
 #include <errno.h>
+#include <string.h>
 
 #include "base/list.h"
 #include "skein/fiber.h"
@@ -20,20 +21,30 @@
  * conn_count_max connections open, one of them is idle, and the holder closes it first.
  */
 
+/* A connection that many callers share, such as an HTTP/2 session. It holds no permit, but it still
+ * belongs to its target. Its owner unlinks it when it ends. */
+struct pool_shared {
+    struct skein_list link;
+    /* Called, after the unlinking, when the target is removed. It must not suspend. */
+    void (*retire)(struct pool_shared *shared);
+};
+
 struct pool_target {
     struct skein_list link;
     struct skein_target_id id;
     struct skein_endpoint endpoint;
     struct skein_breaker breaker;
-    struct skein_list idle; /* struct pool_conn, most recently used first */
-    uint32_t conn_count;    /* its connections, plus temporary references */
-    bool removed;           /* the target is freed with its last connection */
-    bool down;              /* the maintenance fiber found it down, and keeps probing it */
-    bool suspect;           /* an acquire timed out; the maintenance fiber will check it */
-    bool is_probed;         /* a probe is in progress */
-    uint64_t checked_ns;    /* while it is down, the time of the last probe */
-    uint64_t full_until_ns; /* it refused a further connection, so none is opened in advance */
-    uint64_t answered_ns;   /* when skein_pool_answered was last called */
+    struct skein_list idle;   /* struct pool_conn, most recently used first */
+    struct skein_list shared; /* struct pool_shared */
+    uint32_t conn_count;      /* its connections, plus temporary references */
+    bool removed;             /* the target is freed with its last connection */
+    bool down;                /* the maintenance fiber found it down, and keeps probing it */
+    bool suspect;             /* an acquire timed out; the maintenance fiber will check it */
+    bool is_failing;          /* set by pool_set_failing */
+    bool is_probed;           /* a probe is in progress */
+    uint64_t checked_ns;      /* while it is down, the time of the last probe */
+    uint64_t full_until_ns;   /* it refused a further connection, so none is opened in advance */
+    uint64_t answered_ns;     /* when skein_pool_answered was last called */
 };
 
 struct pool_conn {
@@ -77,6 +88,9 @@ struct skein_pool {
      * including the targets that are down or whose circuit breakers are open. The breakers then
      * only steer calls toward healthy targets. Set it before the first acquire. */
     bool never_refuses;
+    /* If this is set, an acquire whose target is slow to accept tries the others beside it. That
+     * suits targets that are interchangeable, such as the addresses of one host. */
+    bool races;
     /* When all circuit breakers were first found open, or were last probed since; otherwise 0. */
     uint64_t shut_since_ns;
     uint32_t open_count, waiting_count;
@@ -91,6 +105,26 @@ void pool_target_let_go(struct pool_target *target);
  * either step. */
 int pool_conn_open(struct skein_pool *pool, struct pool_target *target, struct pool_conn **out_conn,
                    uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/* The end of a race between targets. */
+struct pool_winner {
+    bool is_set;
+    struct skein_target_id id;
+    int handle; /* its new socket; negative if it has an idle connection instead */
+};
+
+/* pool_conn_race - like pool_conn_open, but while @target does not accept, the targets that @ask
+ * allows are tried too. If one of them is first, this returns -SKEIN_EBUSY and sets @out_winner,
+ * whose socket the caller then owns. */
+int pool_conn_race(struct skein_pool *pool, struct pool_target *target, const struct skein_ask *ask,
+                   struct pool_winner *out_winner, struct pool_conn **out_conn,
+                   uint64_t deadline_ns) SKEIN_MUST_CHECK;
+/* pool_conn_adopt - like pool_conn_open, but it takes the connected socket @handle. A negative
+ * @handle means that there is none yet. */
+int pool_conn_adopt(struct skein_pool *pool, struct pool_target *target, int handle,
+                    struct pool_conn **out_conn, uint64_t deadline_ns) SKEIN_MUST_CHECK;
+/* pool_target_find - the target @id, or NULL if it is unknown or removed. */
+struct pool_target *pool_target_find(struct skein_pool *pool, struct skein_target_id id);
 /* pool_conn_close - close @conn, which must not be in an idle list. This may free a removed
  * target. */
 void pool_conn_close(struct skein_pool *pool, struct pool_conn *conn);
@@ -130,6 +164,15 @@ pool_is_own_failure(int rc)
     return rc == -SKEIN_ECANCELED || rc == -EMFILE || rc == -ENFILE;
 }
 
+static inline bool
+pool_endpoints_equal(const struct skein_endpoint *a, const struct skein_endpoint *b)
+{
+    if (a->is_unix || b->is_unix)
+        return a->is_unix == b->is_unix && strcmp(a->unix_addr.path, b->unix_addr.path) == 0;
+    return a->addr.port == b->addr.port && a->addr.scope == b->addr.scope &&
+           memcmp(a->addr.ip, b->addr.ip, sizeof(a->addr.ip)) == 0;
+}
+
 /* pool_was_idle - whether an acquired connection came from the idle list. If so, its peer may have
  * closed it meanwhile. */
 static inline bool
@@ -159,5 +202,15 @@ int pool_acquire(struct skein_pool *pool, const struct skein_ask *ask,
 
 /* pool_take - release a connection as a success, but keep its stream, which the caller now owns. */
 struct skein_stream *pool_take(struct skein_pool *pool, struct skein_pool_conn *handed);
+
+/* pool_share - like pool_take, but the connection stays with its target as @shared. If the target
+ * has been removed meanwhile, this closes the connection and returns NULL. */
+struct skein_stream *pool_share(struct skein_pool *pool, struct skein_pool_conn *handed,
+                                struct pool_shared *shared);
+
+/* pool_set_failing - record whether the target of an acquired connection has answered with an
+ * error. Such a target gets no more than its turn, however idle it looks. */
+void pool_set_failing(struct skein_pool *pool, const struct skein_pool_conn *handed,
+                      bool is_failing);
 
 #endif

@@ -55,6 +55,13 @@ next_due(struct skein_list *due)
     return NULL;
 }
 
+/* skein_pool_replace does not suspend, so it leaves these connections to the keeper. */
+static bool
+has_lost_target(const struct skein_pool *pool, const struct pool_conn *conn, uint64_t now_ns)
+{
+    return conn->target->removed;
+}
+
 static bool
 is_aged(const struct skein_pool *pool, const struct pool_conn *conn, uint64_t now_ns)
 {
@@ -85,6 +92,11 @@ close_old_ones(struct skein_pool *pool)
 {
     struct skein_list due;
     struct pool_conn *conn;
+    list_due(pool, has_lost_target, &due);
+    while ((conn = next_due(&due))) {
+        list_remove(&conn->link);
+        pool_conn_close(pool, conn);
+    }
     list_due(pool, is_aged, &due);
     while ((conn = next_due(&due))) {
         pool->stats.aged_count++;
