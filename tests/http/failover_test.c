@@ -5,6 +5,7 @@
 
 #include "skein/dns.h"
 #include "skein/file.h"
+#include "skein/tls.h"
 #include "tests/http/fixture.h"
 
 #define CALLER_COUNT 40
@@ -747,6 +748,36 @@ all_of_many_backends_are_used(void)
     }
 }
 
+static void
+backends_share_the_load_whatever_their_protocol(void)
+{
+    static const char *const addresses[] = {"10.0.0.1:8001", "10.0.0.1:8002", "10.0.0.1:8003"};
+    struct skein_tls_options server_tls = SKEIN_TLS_OPTIONS_INIT, tls = SKEIN_TLS_OPTIONS_INIT;
+    struct skein_http_server *servers[3];
+    unsigned counts[3] = {0};
+    server_tls.self_signed_name = "a.test";
+    tls.insecure_skip_verify = true;
+    rig.server_options.tls = &server_tls;
+    for (size_t i = 0; i < 3; i++) {
+        rig.server_options.http2 = i == 1;
+        servers[i] = start_counting(addresses[i], &counts[i]);
+    }
+    rig.client_options.tls = &tls;
+    rig.client_options.protocol = SKEIN_HTTP_AUTO;
+    rig.client_options.backends = addresses;
+    rig.client_options.backend_count = 3;
+    rig_start();
+    for (int i = 0; i < 60; i++)
+        EXPECT(post_within("https://a.test/", 10 * SECOND_NS) == 0);
+    EXPECT(counts[0] >= 15 && counts[1] >= 15 && counts[2] >= 15);
+    skein_http_server_stop(servers[0], 0);
+    skein_http_server_stop(servers[2], 0);
+    pause_ms(100);
+    for (int i = 0; i < 10; i++)
+        EXPECT(post_within("https://a.test/", 10 * SECOND_NS) == 0);
+    skein_http_server_stop(servers[1], 0);
+}
+
 enum failure { WITH_HTTP_STATUS, WITH_GRPC_STATUS, BY_REFUSING, FAILURE_COUNT };
 
 static int
@@ -839,6 +870,8 @@ main(int argc, char **argv)
          second_server},
         {"all_of_many_backends_are_used", all_of_many_backends_are_used, ONLY_H2 | IN_SIMULATOR},
         {"failing_backend_keeps_its_share", failing_backend_keeps_its_share, IN_SIMULATOR},
+        {"backends_share_the_load_whatever_their_protocol",
+         backends_share_the_load_whatever_their_protocol, ONLY_H2 | IN_SIMULATOR | NEEDS_TLS},
         {"early_answer", early_answer, ALL_TRANSPORTS},
         {"failures_are_explained", failures_are_explained, IN_SIMULATOR},
     };

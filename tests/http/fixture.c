@@ -306,6 +306,10 @@ rig_main(const struct rig_case *cases, size_t count, int argc, char **argv)
     for (const struct rig_case *one = cases; one < cases + count; one++) {
         if (argc > 1 && strcmp(argv[1], one->name) != 0)
             continue;
+#ifndef HAVE_TLS
+        if (one->flags & NEEDS_TLS)
+            continue;
+#endif
         fprintf(stderr, "%s %s\n", argv[0], one->name);
         if (!(one->flags & ONLY_H2))
             ok &= run_everywhere(one, 11);

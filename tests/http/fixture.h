@@ -55,6 +55,7 @@ enum {
     ONLY_H1 = 4,
     ONLY_H2 = 8,
     ALL_TRANSPORTS = 16, /* otherwise TCP */
+    NEEDS_TLS = 32,
     NEEDS_DISK = 64,
 };
 

@@ -46,6 +46,7 @@ struct http_target {
     /* The value of the origin's `ungreeted_count` just after a connection to this target last ended
      * without the server's HTTP/2 SETTINGS. */
     uint64_t ungreeted_at;
+    bool speaks_h1; /* its last handshake chose HTTP/1.1 */
 };
 
 /* The HTTP/2 connections of an origin. Each belongs to a target, and all requests share them. */
@@ -59,6 +60,7 @@ struct http_sessions {
     uint64_t spread_after_ns;
     struct skein_target_id *spread_avoid; /* room for all targets; NULL until it is needed */
     uint64_t lease_count;
+    uint64_t turn_count;      /* of requests, while only some of the targets offer HTTP/2 */
     uint64_t ungreeted_count; /* connections that ended before the server's SETTINGS */
     int ungreeted_rc;         /* the error of the last such connection */
 };
@@ -106,6 +108,7 @@ struct http_origin {
     uint64_t spare_expires_ns;
     struct http_target *targets;
     uint32_t target_count, last_id;
+    uint32_t h1_count; /* of the targets, those with `speaks_h1` */
     struct http_names names;
     bool speaks_h1;
     struct http_sessions sessions;

@@ -139,8 +139,11 @@ replace_targets(struct http_origin *origin)
         }
     }
     struct skein_pool_target *list = mem_alloc(found.count * sizeof(list[0]));
-    for (uint32_t i = 0; i < found.count; i++)
+    origin->h1_count = 0;
+    for (uint32_t i = 0; i < found.count; i++) {
         list[i] = (struct skein_pool_target){found.targets[i].id, found.targets[i].endpoint, 1};
+        origin->h1_count += found.targets[i].speaks_h1;
+    }
     int rc = skein_pool_replace(origin->pool, list, found.count);
     skein_assert(rc == 0);
     mem_free(list);

@@ -6,6 +6,7 @@
  */
 #include <errno.h>
 
+#include "base/amount.h"
 #include "base/list.h"
 #include "base/mem.h"
 #include "core/fiber/fiber.h"
@@ -23,6 +24,8 @@
 #define FAILING_PENALTY (INT32_MAX / 2)
 /* The wait for one address's greeting until the next address is tried too (RFC 8305, section 5). */
 #define STAGGER_NS (SECOND_NS / 4)
+/* The longest wait for a target that speaks HTTP/1.1 while a session is at hand. */
+#define H1_WAIT_NS SECOND_NS
 #define PING_NS (60 * SECOND_NS)
 /* After this much silence, the end of a connection may be waiting to be read. */
 #define FRESH_NS (SECOND_NS / 1000)
@@ -97,6 +100,21 @@ speaks_h2(const struct http_origin *origin, struct skein_stream *stream)
     const char *protocol = skein_stream_protocol(stream);
     return origin->client->options.protocol == SKEIN_HTTP_2 ||
            (protocol && strcmp(protocol, "h2") == 0);
+}
+
+/* Returns whether @conn speaks HTTP/1.1, and remembers that of its target. */
+static bool
+note_protocol(struct http_origin *origin, const struct skein_pool_conn *conn)
+{
+    bool speaks_h1 = !speaks_h2(origin, conn->stream);
+    for (uint32_t i = 0; i < origin->target_count; i++) {
+        struct http_target *target = &origin->targets[i];
+        if (target->id.value != conn->target.value)
+            continue;
+        origin->h1_count = origin->h1_count - target->speaks_h1 + speaks_h1;
+        target->speaks_h1 = speaks_h1;
+    }
+    return speaks_h1;
 }
 
 static void
@@ -187,7 +205,7 @@ avoid(struct census *census, struct skein_target_id target)
 }
 
 /* Avoids the targets that have yet to greet us or have failed to since @ungreeted_count, and with
- * @new_targets also those that have a session. */
+ * @new_targets also those that have a session or need none. */
 static void
 take_census(struct http_origin *origin, uint64_t ungreeted_count, bool new_targets,
             struct census *census)
@@ -205,7 +223,8 @@ take_census(struct http_origin *origin, uint64_t ungreeted_count, bool new_targe
             avoid(census, shared->target);
     }
     for (uint32_t i = 0; i < origin->target_count; i++)
-        if (origin->targets[i].ungreeted_at > ungreeted_count)
+        if (origin->targets[i].ungreeted_at > ungreeted_count ||
+            (new_targets && origin->targets[i].speaks_h1))
             avoid(census, origin->targets[i].id);
 }
 
@@ -222,16 +241,6 @@ may_spread(struct http_origin *origin, uint64_t ungreeted_count, struct census *
     take_census(origin, ungreeted_count, true, census);
     return census->ask.avoid_count < origin->target_count &&
            census->live_count < origin->client->options.pool.conn_count_max;
-}
-
-/* Disposes of a connection that turned out to speak HTTP/1.1. Requests use it only if no server of
- * the origin offers HTTP/2. */
-static void
-keep_or_close(struct http_origin *origin, struct skein_pool_conn *conn)
-{
-    bool is_wanted = list_is_empty(&origin->sessions.list);
-    origin->speaks_h1 |= is_wanted;
-    http_origin_release(origin, conn, is_wanted ? SKEIN_OUTCOME_OK : SKEIN_OUTCOME_NONE);
 }
 
 /* Connects to the targets that have no session, without delaying any request. */
@@ -251,10 +260,12 @@ spread_main(void *arg)
         if (!may_spread(origin, ungreeted_count, &census) ||
             http_origin_dial(origin, &census.ask, true, &lease, deadline_ns) < 0)
             break;
-        if (!speaks_h2(origin, lease.conn.stream))
-            keep_or_close(origin, &lease.conn);
-        else if (share(origin, &lease.conn) < 0)
+        if (note_protocol(origin, &lease.conn)) {
+            origin->speaks_h1 |= list_is_empty(&origin->sessions.list);
+            http_origin_release(origin, &lease.conn, SKEIN_OUTCOME_OK);
+        } else if (share(origin, &lease.conn) < 0) {
             break;
+        }
     }
     origin->sessions.spreading = false;
     origin->sessions.spread_after_ns = skein_deadline_in(SECOND_NS);
@@ -310,7 +321,7 @@ dial(struct search *search, const struct skein_ask *ask, struct http_lease *leas
         skein_wake_all(&sessions->changed);
     }
     if (rc == 0) {
-        origin->speaks_h1 = !speaks_h2(origin, lease->conn.stream);
+        origin->speaks_h1 = note_protocol(origin, &lease->conn);
         if (origin->speaks_h1)
             return 1;
         rc = share(origin, &lease->conn);
@@ -378,6 +389,45 @@ step(struct search *search, struct http_lease *lease)
     return dial(search, &census.ask, lease);
 }
 
+/* Where only some targets offer HTTP/2, the others get their share of the requests. */
+static bool
+is_turn_of_h1(struct http_origin *origin)
+{
+    if (origin->h1_count == 0 || !pick(origin))
+        return false;
+    uint64_t count = origin->h1_count;
+    list_for_each (link, &origin->sessions.list)
+        count += h2_client_state(LIST_ENTRY(link, struct shared, link)->session) == H2_CLIENT_OPEN;
+    return origin->sessions.turn_count++ % http_min(count, origin->target_count) < origin->h1_count;
+}
+
+/* Returns whether @lease has got a connection to one of the targets that speak HTTP/1.1. A session
+ * could serve the request too, so this does not wait long. After a failure those targets get no
+ * further turn until `spread` has reached them again. */
+static bool
+lease_h1(struct http_origin *origin, bool verify, struct http_lease *lease, uint64_t deadline_ns)
+{
+    struct skein_target_id *avoid = mem_alloc(origin->target_count * sizeof(avoid[0]));
+    struct skein_ask ask = {.avoid = avoid};
+    for (uint32_t i = 0; i < origin->target_count; i++)
+        if (!origin->targets[i].speaks_h1)
+            avoid[ask.avoid_count++] = origin->targets[i].id;
+    uint64_t left_ns = amount_less(skein_deadline_nearest(deadline_ns), skein_now_ns());
+    int rc = http_origin_dial(origin, &ask, verify, lease,
+                              skein_deadline_in(http_min(H1_WAIT_NS, left_ns / 2)));
+    mem_free(avoid);
+    if (rc == 0 && note_protocol(origin, &lease->conn))
+        return true;
+    if (rc == 0) {
+        (void)share(origin, &lease->conn); /* if this fails, another session serves */
+    } else if (rc != -SKEIN_ECANCELED) {
+        for (uint32_t i = 0; i < origin->target_count; i++)
+            origin->targets[i].speaks_h1 = false;
+        origin->h1_count = 0;
+    }
+    return false;
+}
+
 int
 http_sessions_lease(struct http_origin *origin, bool verify, struct http_lease *out_lease,
                     uint64_t deadline_ns)
@@ -387,6 +437,8 @@ http_sessions_lease(struct http_origin *origin, bool verify, struct http_lease *
                             .ungreeted_count = sessions->ungreeted_count,
                             .deadline_ns = deadline_ns,
                             .verify = verify};
+    if (is_turn_of_h1(origin) && lease_h1(origin, verify, out_lease, deadline_ns))
+        return 0;
     for (;;) {
         struct shared *shared = pick(origin);
         int rc = 0;
