@@ -67,6 +67,9 @@ struct skein_option {
     bool live;         /* may change at run time (skein_config_set, skein_config_reload) */
     const char *notes; /* further sentences for the manual, or NULL */
     bool yields;       /* the row is ignored if another row has its name */
+    /* Without a value, something would be left unprotected. So an empty variable, a null in a file
+     * and a variable that nearly has its name are errors, instead of leaving the option unset. */
+    bool protects;
     uint64_t reserved[2];
 };
 

@@ -315,6 +315,7 @@ skein_config_load(struct skein_config *config, int argc, char **argv, void *sett
     const struct choice *choices = config_choose(config, &config->loaded);
     if (!choices)
         return -SKEIN_EINVALID;
+    config_check_variables(config, choices);
     config_fill(config, choices, &config->loaded, settings);
     for (size_t i = 0; i < schema->option_count; i++)
         config->slots[i].base = choices[i];

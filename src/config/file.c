@@ -103,6 +103,8 @@ take_option(struct walk *walk, size_t index, const struct value *value)
     /* In YAML, `password: #x` and `password: null` are empty, and must not disable the password. */
     if (value->type == VALUE_NULL && option->secret)
         why = "has no value; put it in quotes, or remove the key";
+    else if (option->protects && (value->type == VALUE_NULL || is_empty))
+        why = "has no value; give it one, or remove the key";
     else if (value->type == VALUE_NULL || (is_empty && option->parse != skein_option_list))
         return;
     else if (option->parse == skein_option_file)

@@ -109,4 +109,8 @@ void config_clear_problems(struct skein_config *config);
 /* config_nearest - the name of the option that was most likely meant, or NULL. */
 const char *config_nearest(const struct skein_config *config, const char *name);
 
+/* config_check_variables - report each variable that was meant to set an option with `protects`,
+ * but leaves it unset. */
+void config_check_variables(struct skein_config *config, const struct choice *choices);
+
 #endif
