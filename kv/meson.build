@@ -112,7 +112,7 @@ if build_tests
   # In virtual time. A function that a test defines replaces the library's.
   foreach t : ['blocking/conn_block', 'conn/conn_limits', 'access/conn_login', 'conn/conn_snapshot',
     '../compat/server/server_edition', 'nodes/fanout', 'pubsub/feed/filter', 'pubsub/feed/follower',
-    'nodes/functions', 'access/acl_cache', '../partition/turn_order', 'turn/turn_plan', 'txn/attempt',
+    'nodes/functions', '../partition/turn_order', 'turn/turn_plan', 'txn/attempt',
     'blocking/wait']
     test('kv/' + fs.name(t), executable('kv_' + fs.name(t) + '_test', 'server' / t + '_test.c',
       dependencies: [kv_machine_fixture, kv, cmocka], link_args: '-Wl,--allow-multiple-definition'),

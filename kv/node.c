@@ -137,8 +137,7 @@ open_server(struct kv_node *node, char out_why[512])
     kv_long_reads_init(&node->long_reads);
     server.fanout_link = &kv_fanout_link;
     server.guard = options->guard;
-    server.acl_cache = node->acl_cache =
-        kv_acl_cache_open(&node->replicas.access, options->replica.data_dir);
+    server.acl_cache = node->acl_cache = kv_acl_cache_open(&node->replicas.access);
     server.long_reads = &node->long_reads;
     server.shortage = options->resources.is_watched ? &node->shortage : NULL;
     int rc = server.shortage
@@ -189,6 +188,14 @@ start_shards(struct kv_node *node, char out_why[512])
     if (rc == 0)
         rc = start_server_fibers(node, out_why);
     return rc < 0 ? rc : kv_server_accept(server, out_why);
+}
+
+static enum root_guard
+guard_of(const struct kv_access_options *access)
+{
+    if (kv_access_options_need_credentials(access))
+        return ROOT_GUARDED;
+    return access->is_open_node ? ROOT_OPEN : ROOT_UNGUARDED;
 }
 
 static int
@@ -263,6 +270,7 @@ kv_node_open(struct kv_node **out_node, const struct kv_node_options *options, c
     node->options.replica.machine_config = &machine;
     skein_scope_init(&node->expirer_scope);
     rc = node_replicas_open(&node->replicas, &node->options.replica, partitions, out_why);
+    node->replicas.access.guard = guard_of(&options->server.access);
     node->options.replica.machine_config = NULL;
     node->options.resources.account = node->replicas.account;
     if (rc == 0 && partitions->enabled)

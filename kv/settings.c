@@ -222,32 +222,32 @@ static const struct skein_option rows[] = {
     {"requirepass", "PASSWORD", NULL,
      "Clients must authenticate. This is the password of the user \"default\", an admin. "
      "Other local users can see command lines, so prefer --requirepass-file.",
-     skein_option_text, FIELD(store.server.access.password), .secret = true},
+     skein_option_text, FIELD(store.server.access.password), .secret = true, .protects = true},
     {"requirepass-file", "FILE", NULL,
      "Read --requirepass from a file of one line; white space around it is ignored. "
      "Changes apply without a restart.",
-     skein_option_text, FIELD(store.server.access.password_file)},
+     skein_option_text, FIELD(store.server.access.password_file), .protects = true},
     {"users-file", "FILE", NULL,
      "Clients must authenticate as a user in this file. Each line is NAME, then read-only, "
      "read-write or admin, then the password or sha256:HEX. Lines that begin with # are "
      "comments. Changes apply without a restart.",
-     skein_option_text, FIELD(store.server.access.users_file)},
+     skein_option_text, FIELD(store.server.access.users_file), .protects = true},
     {"tls-listen", "ADDR:PORT", NULL,
      "Also accept clients with TLS here. Needs --tls-cert and --tls-key.", parse_tls_listen,
-     FIELD(store.server.access.tls_listen)},
+     FIELD(store.server.access.tls_listen), .protects = true},
     {"tls-only", NULL, NULL, "Do not open the plaintext port of --listen.", skein_option_switch,
-     FIELD(store.server.access.tls_only)},
+     FIELD(store.server.access.tls_only), .protects = true},
     {"tls-cert", "FILE", NULL,
      "The certificate of the TLS port, then its intermediates, as PEM. Changes to the TLS "
      "files apply without a restart.",
-     skein_option_text, FIELD(store.server.access.tls_certificate_file)},
+     skein_option_text, FIELD(store.server.access.tls_certificate_file), .protects = true},
     {"tls-key", "FILE", NULL, "The unencrypted private key of --tls-cert.", skein_option_text,
-     FIELD(store.server.access.tls_key_file)},
+     FIELD(store.server.access.tls_key_file), .protects = true},
     {"tls-client-ca", "FILE", NULL,
      "TLS clients must present a certificate from one of these authorities.", skein_option_text,
-     FIELD(store.server.access.tls_client_ca_file)},
+     FIELD(store.server.access.tls_client_ca_file), .protects = true},
     {"tls-crl", "FILE", NULL, "Revocation lists of the authorities in --tls-client-ca.",
-     skein_option_text, FIELD(store.server.access.tls_crl_file)},
+     skein_option_text, FIELD(store.server.access.tls_crl_file), .protects = true},
     {"key-bytes-max", "BYTES", "64K", "The longest key that this node's clients may use.",
      skein_option_bytes, FIELD(store.server.limits.key_bytes_max), 1, 64 * KIB},
     {"value-bytes-max", "BYTES", "511M",
@@ -354,6 +354,8 @@ contradiction(const struct kv_settings *settings)
     const struct kv_access_options *a = &settings->store.server.access;
     if (a->password && a->password_file)
         return "give only one of --requirepass and --requirepass-file";
+    if (settings->node.allow_open_node && kv_access_options_need_credentials(a))
+        return "--allow-open-node contradicts this node's passwords or certificates; remove it";
     if (settings->has_tls_port && (!a->tls_certificate_file || !a->tls_key_file))
         return "--tls-listen needs --tls-cert and --tls-key";
     if (!settings->has_tls_port &&
@@ -518,6 +520,7 @@ kv_settings_options(const struct kv_settings *settings, struct kv_node_options *
     out_options->allow_plaintext = node->allow_plaintext;
     out_options->route_keys = true;
     out_options->server.access.allow_tls12 = node->allow_tls12;
+    out_options->server.access.is_open_node = node->allow_open_node;
     out_options->server.config = node->config;
 }
 

@@ -122,8 +122,10 @@ add_node(struct chaos *chaos, uint32_t node, const char *peers)
     const char *const keyed[] = {"--key", key, "--peer-transport", o->transport};
     for (size_t i = 0; o->transport && i < BASE_COUNT_OF(keyed); i++)
         argv[argc++] = keyed[i];
-    if (chaos->netem) /* nothing else can reach the emulated network */
+    if (chaos->netem) { /* nothing else can reach the emulated network */
         argv[argc++] = "--allow-plaintext";
+        argv[argc++] = "--allow-unauthenticated";
+    }
     for (int i = 0; i < o->serve_argument_count; i++)
         argv[argc++] = o->serve_arguments[i];
     struct skein_rig_service service = {chaos_node_name(node), argv, env};

@@ -40,7 +40,7 @@ PAUSE_SECONDS_MAX = 8
 
 @contextmanager
 def cluster(session: Session, *flags: str, transport: str = "") -> Iterator[Server]:
-    with OnLan(session.program("skein"), 0, "--allow-plaintext", *flags) as group:
+    with OnLan(session.program("skein"), 0, "--allow-plaintext", "--allow-unauthenticated", *flags) as group:
         group.count, group.keyed = len(NODES), bool(transport)
         for node in NODES:
             group.start(node, *["--peer-transport", transport.lower()] * group.keyed)

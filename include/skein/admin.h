@@ -97,13 +97,16 @@ struct skein_admin_options {
     void (*usage)(void *arg, struct skein_admin_usage *usage);
     /* Checks HTTP basic authentication. **Returns** SKEIN_ROLE_NONE to refuse it. */
     enum skein_role (*check_password)(void *arg, const char *user, const char *password);
+    /* Whether the service has logins of its own, and they are on. A client without credentials then
+     * has at most the role monitor, on every port. */
+    bool (*requires_login)(void *arg);
     uint64_t reserved[8];
 };
 
 #define SKEIN_ADMIN_OPTIONS_INIT                                                              \
     {                                                                                         \
         NULL, NULL, SKEIN_ROLE_ADMIN, false, false, NULL, 5000000000ull, 1048576, NULL, NULL, \
-            NULL, NULL, NULL, NULL, SKEIN_ZEROED,                                             \
+            NULL, NULL, NULL, NULL, NULL, SKEIN_ZEROED,                                       \
     }
 
 /*

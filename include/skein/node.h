@@ -274,7 +274,7 @@ int skein_node_watch_tls(struct skein_node *node, struct skein_tls *tls) SKEIN_M
 
 /*
  * skein_node_check_open_port - apply the store's rule for a port without authentication: --listen
- * must be on loopback, unless --allow-unauthenticated or --allow-plaintext is given. Call it in
+ * must be on loopback, unless --allow-unauthenticated is given. Call it in
  * `start` if your port would let anybody in, and return its error.
  * @fix: how to turn authentication on, such as "give --client-ca"; may be NULL.
  * **Returns** 0; -SKEIN_EINVALID, with a line in @out_why.

@@ -126,9 +126,10 @@ int skein_node_manage(struct skein_node *node, const char *operation, const char
  * token that is NULL, malformed, expired or revoked, have SKEIN_ROLE_NONE, which is also the result
  * after an error. Both run on any shard, and suspend.
  * @linearizable: first wait, for at most --command-timeout-ms, until this node has every change
- * that was acknowledged before the call. Otherwise a node that is cut off misses a revocation.
- * **Returns** 0; -SKEIN_EAGAIN while the node loads its state; -EOPNOTSUPP on a witness; an error
- * of skein_replica_read.
+ * that was acknowledged before the call. Otherwise a revocation takes effect within seconds, and a
+ * node that reaches no other node goes by the newest rules that it has had.
+ * **Returns** 0; -SKEIN_EAGAIN while the node loads its state or catches up; -EOPNOTSUPP on a
+ * witness; an error of skein_replica_read.
  */
 int skein_node_key_role(struct skein_node *node, const struct skein_public_key *key,
                         bool linearizable, enum skein_role *out_role) SKEIN_MUST_CHECK;

@@ -14,6 +14,7 @@
 #include "kv/server/conn/evict.h"
 #include "kv/server/turn/submit.h"
 #include "kv/shortage.h"
+#include "net/addr.h"
 #include "resp/resp_reply.h"
 #include "skein/memory.h"
 
@@ -56,6 +57,14 @@ check_password(void *arg, const char *name, const char *password)
     enum skein_role role = login.proof == KV_BY_DEFAULT ? SKEIN_ROLE_NONE : kv_login_role(&login);
     bytes_unref(&login.rules);
     return role;
+}
+
+static bool
+is_own_user(void *arg, const char *name)
+{
+    const struct kv_server *server = kv_node_server(((struct kv_admin *)arg)->node);
+    return server &&
+           kv_users_named(&server->access.users, kv_arg_of(name[0] ? name : KV_USER_DEFAULT));
 }
 
 static bool
@@ -268,6 +277,9 @@ kv_admin_open(struct kv_admin *admin, struct kv_node *node, struct skein_admin_o
 {
     struct kv_server *server = kv_node_server(node);
     const struct kv_server_options *settings = &server->options;
+    /* An open client port has every operation as SKEIN API, so HTTP would protect nothing. */
+    if (!net_addr_is_loopback(&server->ports.addr) && !settings->access.tls_only)
+        options.anonymous_role = SKEIN_ROLE_ADMIN;
     /* HTTP must not be a way around the passwords or certificates of the client port. */
     if (server->access.has_passwords || settings->access.tls_client_ca_file)
         options.anonymous_role = SKEIN_ROLE_NONE;
@@ -286,6 +298,7 @@ kv_admin_open(struct kv_admin *admin, struct kv_node *node, struct skein_admin_o
         admin_use_store(admin->admin, &kv_dashboard);
         admin_on_failure(admin->admin, count_failure);
         admin->admin->credentials.rules_allow = rules_allow;
+        admin->admin->credentials.is_own_user = is_own_user;
     }
     server->admin = admin->admin;
     return rc;

@@ -7,9 +7,11 @@
 
 #include "cluster/gossip/discovery/source.h"
 #include "config/origin.h"
+#include "core/backend.h"
 #include "net/addr.h"
 #include "node/settings.h"
 #include "replica/timeouts.h"
+#include "skein/shard.h"
 
 static const char *
 object_to_discovery(const struct node_settings *settings)
@@ -173,6 +175,10 @@ check_admin(const struct node_settings *settings, char out_why[SKEIN_WHY_BYTES_M
                  "give both --http-tls-cert and --http-tls-key, or neither");
     else if (admin->tls_certificate_file && !admin->has_http)
         snprintf(out_why, SKEIN_WHY_BYTES_MAX, "--http-tls-cert needs --http ADDR:PORT");
+    else if (admin->password_file && (settings->allow_open_node || settings->allow_anonymous_admin))
+        snprintf(out_why, SKEIN_WHY_BYTES_MAX,
+                 "--http-password-file contradicts %s; remove one of them",
+                 settings->allow_open_node ? "--allow-open-node" : "--allow-anonymous-admin");
     else
         return 0;
     return -SKEIN_EINVALID;
@@ -226,6 +232,15 @@ check_partitions(const struct node_settings *settings, char out_why[SKEIN_WHY_BY
     return why ? -SKEIN_EINVALID : 0;
 }
 
+/* Simulated machines reach each other only by addresses other than loopback, and nobody else
+ * reaches them, so one flag declares that whole network trusted. */
+bool
+node_trusts_network(const struct node_settings *settings)
+{
+    bool is_simulated = skein_shard_current() && skein_shard_backend()->ops->virtual_time;
+    return settings->allow_unauthenticated || (settings->allow_plaintext && is_simulated);
+}
+
 int
 node_refuse_open_port(const char *flag, const struct skein_addr *addr, const char *fix,
                       char out_why[SKEIN_WHY_BYTES_MAX])
@@ -233,7 +248,7 @@ node_refuse_open_port(const char *flag, const struct skein_addr *addr, const cha
     char text[NET_ADDR_TEXT_BYTES];
     snprintf(out_why, SKEIN_WHY_BYTES_MAX,
              "%s: %s is not loopback and is open to anybody; %son a network that you trust give "
-             "--allow-unauthenticated or --allow-plaintext",
+             "--allow-unauthenticated",
              flag, net_addr_format(addr, text), fix);
     return -SKEIN_EINVALID;
 }
@@ -241,10 +256,15 @@ node_refuse_open_port(const char *flag, const struct skein_addr *addr, const cha
 static int
 check_metrics(const struct node_settings *settings, char out_why[SKEIN_WHY_BYTES_MAX])
 {
-    if (!settings->metrics.on || node_trusts_network(settings) ||
+    char text[NET_ADDR_TEXT_BYTES];
+    if (!settings->metrics.on || settings->allow_open_metrics || node_trusts_network(settings) ||
         net_addr_is_loopback(&settings->metrics.addr))
         return 0;
-    return node_refuse_open_port("--metrics", &settings->metrics.addr, "", out_why);
+    snprintf(out_why, SKEIN_WHY_BYTES_MAX,
+             "--metrics: %s is not loopback and is open to anybody; to permit that, give "
+             "--allow-open-metrics",
+             net_addr_format(&settings->metrics.addr, text));
+    return -SKEIN_EINVALID;
 }
 
 /* The checks are independent of each other, so that all their problems can be reported at once. A

@@ -8,6 +8,7 @@
 #include <stdio.h>
 #include <string.h>
 #include <sysexits.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "cluster/partition/node.h"
@@ -133,6 +134,30 @@ log_unknown_variable(void *arg, const char *text)
     char quoted[600];
     obs_log(OBS_WARN, "config", "unknown variable", "why=%s",
             obs_quote(quoted, sizeof(quoted), text, strlen(text)));
+}
+
+/* A file's mode is a fact about the host, which the backend does not tell. */
+static void
+warn_of_readable_secrets(const struct node_settings *settings)
+{
+    static const char *const options[] = {
+        "key",        "previous-key",       "secret-file", "ticket-file",  "requirepass-file",
+        "users-file", "http-password-file", "tls-key",     "http-tls-key", "config"};
+    struct skein_config_entry entry;
+    bool file_has_secret = false;
+    for (size_t i = 0; skein_config_at(settings->config, i, &entry); i++)
+        file_has_secret |= entry.option->secret && entry.source == SKEIN_CONFIG_FILE;
+    for (size_t i = 0; i < BASE_COUNT_OF(options); i++) {
+        struct stat status;
+        char quoted[600];
+        if (skein_config_get(settings->config, options[i], &entry) < 0 || !entry.value ||
+            (entry.option->parse == skein_option_file && !file_has_secret))
+            continue;
+        if (stat(entry.value, &status) == 0 && S_ISREG(status.st_mode) && status.st_mode & S_IROTH)
+            obs_log(OBS_WARN, "config", "everybody can read a secret; run chmod o-r on its file",
+                    "option=%s file=%s", options[i],
+                    obs_quote(quoted, sizeof(quoted), entry.value, strlen(entry.value)));
+    }
 }
 
 static int
@@ -295,6 +320,7 @@ process_main(void *arg)
     node_init(node);
     log_backend(&process->backend);
     config_find_unknown_variables(node->settings->config, log_unknown_variable, NULL);
+    warn_of_readable_secrets(node->settings);
     count_log_lines(&process->sink);
     int rc = skein_spawn(&scope, "signals", watch_signals, process, SKEIN_STACK_SMALL);
     if (rc == 0)

@@ -56,6 +56,8 @@ node_replicas_open(struct node_replicas *replicas, const struct replica_options 
         node_loading_end(partitions->loading);
     root_access_init(&replicas->access, replicas->root);
     replicas->access.history = replicas->history;
+    if (rc >= 0 && (rc = root_access_start(&replicas->access, options->data_dir)) < 0)
+        snprintf(out_why, 512, "cannot start another fiber: %s", skein_error_text(rc));
     return rc < 0 ? rc : 0;
 }
 
@@ -126,9 +128,10 @@ node_replicas_open_partitions(struct node_replicas *replicas,
         host.self.peer.key = options->key->public_key;
     replicas->link = NULL;
     int rc = partition_host_open(&replicas->host, &host, out_why);
-    if (rc == 0 &&
-        ((rc = root_access_start(&replicas->access, partition_host_shard(replicas->host))) < 0 ||
-         (rc = history_keeper_start(replicas->history, replicas->root, replicas->host)) < 0))
+    if (rc < 0)
+        return rc;
+    root_access_connect(&replicas->access, partition_host_shard(replicas->host));
+    if ((rc = history_keeper_start(replicas->history, replicas->root, replicas->host)) < 0)
         snprintf(out_why, 512, "cannot start another fiber: %s", skein_error_text(rc));
     return rc;
 }
@@ -177,6 +180,8 @@ void
 node_replicas_stop(struct node_replicas *replicas, uint64_t deadline_ns)
 {
     node_replicas_stop_partitions(replicas, deadline_ns);
+    if (replicas->options)
+        root_access_stop(&replicas->access);
     if (replicas->root)
         replica_stop(replicas->root, deadline_ns);
     crash_log_close(replicas->crash_log);

@@ -102,6 +102,10 @@ open_replicas(struct skein_node *user, char out_why[512])
         node_replicas_open(&user->replicas, &settings->replica, &settings->partitions, out_why);
     if (rc < 0)
         return rc;
+    if (user->credentials.password_file)
+        user->replicas.access.guard = ROOT_GUARDED;
+    else if (settings->allow_open_node)
+        user->replicas.access.guard = ROOT_OPEN;
     /* Record the state machine's name here on a data node. On other nodes the root replica records
      * it. */
     if (settings->partitions.is_data_node)

@@ -239,14 +239,22 @@ static const struct skein_option common_rows[] = {
      "The cluster's name. A data directory or peer with another name is refused.",
      skein_option_text, FIELD(replica.cluster_name), .max = 64},
     {"allow-plaintext", NULL, NULL,
-     "Allow addresses other than loopback although traffic is neither encrypted nor authenticated. "
-     "Use it only on a trusted network.",
+     "Allow peers on addresses other than loopback although their traffic is neither encrypted nor "
+     "authenticated. Use it only on a trusted network.",
      skein_option_switch, FIELD(allow_plaintext)},
     {"allow-unauthenticated", NULL, NULL,
-     "Serve --metrics and --http without credentials on addresses other than loopback, and "
-     "likewise "
-     "the client port of skein serve. --allow-plaintext implies this.",
+     "Serve clients without credentials on addresses other than loopback. They may also read the "
+     "status and the metrics.",
      skein_option_switch, FIELD(allow_unauthenticated)},
+    {"allow-anonymous-admin", NULL, NULL,
+     "Let anybody manage the cluster and download its data at --http, on an address other than "
+     "loopback. For skein serve, an open client port on such an address implies this.",
+     skein_option_switch, FIELD(allow_anonymous_admin)},
+    {"allow-open-metrics", NULL, NULL, "Serve --metrics on an address other than loopback.",
+     skein_option_switch, FIELD(allow_open_metrics)},
+    {"allow-open-node", NULL, NULL,
+     "Let this node's clients do without credentials although its cluster requires logins.",
+     skein_option_switch, FIELD(allow_open_node)},
     {"allow-tls12", NULL, NULL,
      "Accept TLS 1.2 as well as TLS 1.3, at --http and at the client port of skein serve.",
      skein_option_switch, FIELD(allow_tls12)},
@@ -285,9 +293,9 @@ static const struct skein_option common_rows[] = {
               "only if clients need no password or certificate."},
     {"http-tls-cert", "FILE", NULL,
      "Serve --http with TLS and this certificate. Changes apply without a restart.",
-     skein_option_text, FIELD(admin.tls_certificate_file)},
+     skein_option_text, FIELD(admin.tls_certificate_file), .protects = true},
     {"http-tls-key", "FILE", NULL, "The unencrypted private key of --http-tls-cert.",
-     skein_option_text, FIELD(admin.tls_key_file)},
+     skein_option_text, FIELD(admin.tls_key_file), .protects = true},
     {"backup-dir", "DIR", NULL,
      "Where the management API writes backups; by default \"backups\" in --data.",
      skein_option_text, FIELD(admin.backup_dir)},
@@ -340,7 +348,7 @@ static const struct skein_option password_rows[] = {
     {"http-password-file", "FILE", NULL,
      "Refuse requests to --http that have no credentials. Each line of this file is a password of "
      "the admin \"default\". Changes apply without a restart.",
-     skein_option_text, FIELD(admin.password_file), .max = 4096, .yields = true},
+     skein_option_text, FIELD(admin.password_file), .max = 4096, .yields = true, .protects = true},
 };
 
 static const struct skein_option partition_rows[] = {

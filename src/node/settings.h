@@ -45,6 +45,7 @@ struct node_settings {
     struct replica_peer advertise; /* port 0: not given */
     uint64_t command_timeout_ns, shutdown_timeout_ns;
     bool allow_plaintext, allow_unauthenticated, allow_tls12;
+    bool allow_anonymous_admin, allow_open_metrics, allow_open_node;
     struct node_metrics metrics;
     struct node_admin admin;
     struct skein_log_levels log_levels;
@@ -91,12 +92,8 @@ int node_settings_check(struct node_settings *settings,
  * timeout. */
 uint64_t node_command_timeout_ns(const struct node_settings *settings);
 
-/* node_trusts_network - whether a port without authentication may face the network. */
-static inline bool
-node_trusts_network(const struct node_settings *settings)
-{
-    return settings->allow_plaintext || settings->allow_unauthenticated;
-}
+/* node_trusts_network - whether the clients' port may face the network without authentication. */
+bool node_trusts_network(const struct node_settings *settings);
 
 /*
  * node_refuse_open_port - explain in @out_why that the port of @flag must not face the network

@@ -62,6 +62,7 @@ FORMS = [
     ("browse-value", {"key": "k"}, "GETRANGE k 0 1"),
     ("get-access", {}, "ACL LIST"),
     ("list-fingerprints", {}, "ACL LIST"),
+    ("set-logins", {"required": False}, "ACL SETUSER u"),
     ("set-anonymous", {"role": "admin"}, "ACL SETUSER u"),
     ("grant-role", {"key": "ab" * 32, "role": "observer"}, "ACL SETUSER u"),
     ("revoke-grant", {"key": "ab" * 32}, "ACL SETUSER u"),

@@ -89,6 +89,7 @@ OPERATIONS = {
     "list-audit": ("admin", {"last": 1}),
     "list-fingerprints": ("admin", {}),
     "get-access": ("admin", {}),
+    "set-logins": ("admin", {"required": False}),
     "set-anonymous": ("admin", {"role": "admin"}),
     "grant-role": ("admin", {"key": KEY, "role": "observer"}),
     "revoke-grant": ("admin", {"key": KEY}),

@@ -60,7 +60,7 @@ def command_lines(cluster):
         f"{serve(cluster)} --data x --log-level loud": "module=level",
         f"{serve(cluster)} --data ''": '--data: "" is not a text',
         f"serve --node 1 {alone} --listen here": "--listen: .* is not an address",
-        f"serve --node 1 {alone} --listen 0.0.0.0:0": "not loopback.*--allow-plaintext",
+        f"serve --node 1 {alone} --listen 0.0.0.0:0": "not loopback.*--allow-unauthenticated",
         "set k": "too few arguments",
         "cluster grow": 'no such action: "grow"',
         "cluster add": "add takes at least one node, not 0",

@@ -95,6 +95,26 @@ def test_check_reports_everything(sandbox):
     assert "No such file" in config("convert", sandbox.dir / "absent.toml", status=66)
 
 
+def test_a_password_that_cannot_apply_is_refused(sandbox):
+    path = sandbox.dir / "null.yaml"
+    path.write_text("requirepass-file:\n")
+    serve = [SKEIN, "serve", "--node=1", f"--peers=1=127.0.0.1:{free_port()}", "--listen=127.0.0.1:0",
+             f"--data={sandbox.dir}/data", "--segment-bytes=1M"]
+    for variables, why in [({"SKEIN_REQUIREPASS": ""}, "SKEIN_REQUIREPASS is empty"),
+                           ({"SKEIN_TLS_CLIENT_CA": ""}, "SKEIN_TLS_CLIENT_CA is empty"),
+                           ({"SKEIN_REQUIRE_PASS": "sesame"}, "rename it to SKEIN_REQUIREPASS,"),
+                           ({"SKEIN_USER_FILE": "users"}, "rename it to SKEIN_USERS_FILE,"),
+                           ({"SKEIN_CONFIG": str(path)}, "requirepass-file: has no value")]:
+        result = subprocess.run(serve, capture_output=True, text=True, env=ENVIRONMENT | variables, timeout=60)
+        assert result.returncode == 64 and why in result.stderr, (variables, result)
+    path.write_text("sesame")
+    path.chmod(0o644)
+    sandbox.spawn(1, [*serve, f"--requirepass-file={path}"])
+    sandbox.logged(1, "everybody can read a secret.* option=requirepass-file")
+    assert client_of(sandbox)("AUTH", "sesame") == "OK"
+    sandbox.stop(1)
+
+
 def test_conversion_round_trips(sandbox):
     data = {"a b": [1, -2.5e-7, True, "x\n\"\x7f\x85é😀", [], {}, [[1], {"no": "007"}]], "t": {"u": {"v": ""}}}
     for to in FILES:

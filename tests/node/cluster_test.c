@@ -367,6 +367,25 @@ NODE_SCENARIO(roles_are_current_on_a_follower_and_another_shard)
     EXPECT_IS(manage(2, "invite", "{}"), -SKEIN_EAGAIN);
 }
 
+NODE_SCENARIO(a_node_that_starts_admits_no_revoked_token)
+{
+    static char ticket[SKEIN_TICKET_TEXT_BYTES];
+    char token[256];
+    form(3, "");
+    snprintf(ticket, sizeof ticket, "%s", sites[2].argv[5]);
+    EXPECT_IS(manage(1, "create-token", "{\"name\":\"ci\",\"role\":\"admin\"}"), 0);
+    snprintf(token, sizeof token, "%.255s", field("token"));
+    sleep_ms(1000);
+    EXPECT_IS(token_role(token, false), SKEIN_ROLE_ADMIN);
+    close_site(2);
+    EXPECT_IS(manage(1, "revoke-token", "{\"id\":\"%s\"}", field("id")), 0);
+    open_site(2, "--ticket %s", ticket);
+    int role;
+    while ((role = token_role(token, false)) == -SKEIN_EAGAIN)
+        sleep_ms(1);
+    EXPECT_IS(role, SKEIN_ROLE_NONE);
+}
+
 /* **Returns** the number that the handler was given, or the code with which the node has closed. */
 static uint64_t
 ask(struct skein_quic_conn *conn)

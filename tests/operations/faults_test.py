@@ -224,7 +224,8 @@ def main():
     print(f"--seed {options.seed}", flush=True)
     lan.open_lan(5)
     keyed = options.transport != "tcp"
-    flags = ["--shards", 1, "--allow-plaintext", "--command-timeout-ms", options.command_timeout_ms,
+    flags = ["--shards", 1, "--allow-plaintext", "--allow-unauthenticated",
+             "--command-timeout-ms", options.command_timeout_ms,
              *["--peer-transport", options.transport] * keyed]
     with lan.on_lan(Store)(options.skein, 3, *flags, keyed=keyed) as store:
         if options.shape == "partitioned":

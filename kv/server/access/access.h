@@ -30,11 +30,20 @@ struct kv_access_options {
     struct skein_addr tls_listen;
     bool tls_only; /* there is no plaintext port */
     bool allow_tls12;
+    bool is_open_node; /* it needs no password even if its cluster requires logins */
 };
+
+/* kv_access_options_need_credentials - whether these flags alone keep strangers out. */
+static inline bool
+kv_access_options_need_credentials(const struct kv_access_options *options)
+{
+    return options->password || options->password_file || options->users_file ||
+           (options->tls_only && options->tls_client_ca_file);
+}
 
 struct kv_access {
     struct skein_tls *tls; /* NULL without a TLS port */
-    bool has_passwords;    /* by its flags; if not, the user "default" decides */
+    bool has_passwords;    /* by its flags; if not, the cluster decides */
     struct kv_users users; /* that of --requirepass first; empty once the last is removed */
     struct skein_list unauthenticated_clients; /* struct kv_conn, oldest first */
     uint32_t leaving_count;                    /* dropped to make room, and not yet closed */

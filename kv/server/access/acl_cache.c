@@ -1,34 +1,19 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "kv/server/access/acl_cache.h"
 
-#include <errno.h>
-#include <string.h>
-
-#include "base/hash/crc32c.h"
+#include "base/amount.h"
 #include "base/units.h"
-#include "cluster/partition/node.h"
 #include "core/housekeeping.h"
-#include "disk/smallfile.h"
 #include "kv/compat/features.h"
 #include "kv/server/server.h"
-#include "kv/server/timeouts.h"
-#include "obs/log.h"
 #include "skein/shard.h"
-
-#define FILE_NAME "users"
-#define FILE_MAGIC "SKEINUSR"
-#define FILE_VERSION 1
-#define FILE_BYTES_MAX (2 * (size_t)REGISTRY_RECORD_COUNT_MAX * REGISTRY_SWAP_BYTES_MAX)
-#define LOOK_NS UINT64_C(250000000)
-#define RETRY_NS UINT64_C(20000000)
 
 struct cache {
     struct kv_acl_cache base;
     struct root_access *root;
     struct kv_server *server;
-    const char *data_dir;
-    bool has_file;
-    uint32_t file_checksum;
+    uint64_t seen_version;
+    bool has_rules; /* at that version */
 };
 
 static struct cache *
@@ -67,39 +52,6 @@ update(struct kv_acl_cache *base, const struct registry_update *change, uint64_t
     return root_access_update(cache_of(base)->root, change, deadline_ns);
 }
 
-/* ---- the file ---- */
-
-static void
-note_user(void *found, struct bytes value)
-{
-    *(bool *)found = true;
-}
-
-/* Only the fiber `follow` calls this, so two writes of the file never overlap. */
-static void
-save(struct cache *cache, struct table *registry)
-{
-    struct wire_writer records = {0};
-    bool is_needed = cache->has_file;
-    registry_each(registry, ACCESS_USERS, note_user, &is_needed);
-    if (!is_needed)
-        return;
-    registry_export(registry, &records);
-    uint32_t checksum = crc32c(0, records.data, records.count);
-    if (!cache->has_file || checksum != cache->file_checksum) {
-        if (cache->root->replica)
-            root_access_set_copy(cache->root, bytes_borrow(records.data, records.count));
-        int rc = smallfile_write(cache->data_dir, FILE_NAME, FILE_MAGIC, FILE_VERSION, records.data,
-                                 records.count);
-        if (rc < 0 && rc != -SKEIN_ECANCELED)
-            obs_log(OBS_WARN, "kv", "cannot save the copy of the users", "error=%s",
-                    skein_error_name(rc));
-        cache->has_file |= rc == 0;
-        cache->file_checksum = rc == 0 ? checksum : cache->file_checksum;
-    }
-    wire_writer_deinit(&records);
-}
-
 /* ---- following the root ---- */
 
 static int
@@ -108,90 +60,61 @@ catch_up(struct kv_acl_cache *base, uint64_t deadline_ns)
     struct cache *cache = cache_of(base);
     if (cache->root->replica && control_is_witness(cache->root->replica))
         return -SKEIN_ENOTFOUND;
-    int rc = root_access_sync(cache->root, deadline_ns);
-    base->is_settled |= rc == 0;
-    return rc;
+    return root_access_sync(cache->root, deadline_ns);
 }
 
-/* Waits until the cached users are known to be current. Once the node is otherwise able to serve
- * commands, the wait is limited to one TIMEOUT_ANSWER, and is never repeated. Otherwise even a
- * cluster without users would get no service from a node that lags behind its leader, or whose
- * partitions work while the root is down. */
+/* Reviews the connections, and only then lets them rely on the records. A cluster without any rule
+ * has no right that could be removed, so its commands never wait for fresh records. */
+static void
+review(struct cache *cache, bool checks_tokens)
+{
+    const struct root_access *root = cache->root;
+    kv_access_follow(cache->server, checks_tokens);
+    if (!root->is_known)
+        return;
+    if (version(&cache->base) != cache->seen_version) {
+        cache->seen_version = version(&cache->base);
+        cache->has_rules = access_has_rules(view(&cache->base));
+    }
+    bool is_always_fresh = !cache->has_rules && root->fresh_until_ns > 0;
+    cache->base.fresh_until_ns =
+        is_always_fresh ? SKEIN_NEVER : amount_max(root->fresh_until_ns, 1);
+    /* The other shards do not look at the time. */
+    if (skein_now_ns() >= cache->base.fresh_until_ns)
+        kv_server_recall(cache->server);
+}
+
 static int
-settle(struct kv_acl_cache *base, uint64_t deadline_ns)
+settle(struct kv_acl_cache *base, enum root_trust trust, uint64_t deadline_ns)
 {
     struct cache *cache = cache_of(base);
-    struct replica *replica = cache->root->replica;
-    uint64_t could_serve_since_ns = SKEIN_NEVER;
-    while (!base->is_settled) {
-        uint64_t now_ns = skein_now_ns();
-        uint64_t wait_ns = timeouts_ns(kv_server_timeouts(cache->server), TIMEOUT_ANSWER);
-        uint64_t until_ns = now_ns + wait_ns < deadline_ns ? now_ns + wait_ns : deadline_ns;
-        if (now_ns >= deadline_ns)
-            return -SKEIN_ENOLEADER;
-        if (could_serve_since_ns == SKEIN_NEVER &&
-            (cache->server->layout->epoch || (replica && control_figures(replica).leader)))
-            could_serve_since_ns = now_ns;
-        int rc = catch_up(base, until_ns);
-        if (rc == -SKEIN_ECANCELED || cache->server->stopping)
-            return -SKEIN_ECLOSED;
-        /* On a member, give up after an immediate failure. The command will fail too, and will
-         * report the cause. */
-        if (rc < 0 && skein_now_ns() < until_ns && replica)
-            return 0;
-        if (rc < 0 && skein_now_ns() < until_ns && skein_sleep(skein_deadline_in(RETRY_NS)) < 0)
-            return -SKEIN_ECLOSED;
-        now_ns = skein_now_ns();
-        if (could_serve_since_ns != SKEIN_NEVER &&
-            (now_ns - could_serve_since_ns >= wait_ns || now_ns >= deadline_ns))
-            base->is_settled = true;
-    }
-    return 0;
+    int rc = root_access_await(cache->root, trust, deadline_ns);
+    review(cache, false);
+    return rc == -SKEIN_ECANCELED || cache->server->stopping ? -SKEIN_ECLOSED : rc;
 }
 
 static void
 follow(void *arg)
 {
     struct cache *cache = arg;
-    struct root_access *root = cache->root;
-    uint64_t saved_version = 0, ticks = 0;
-    do {
-        if (root->copy.registry && !root->is_current)
-            (void)catch_up(&cache->base,
-                           timeouts_deadline(kv_server_timeouts(cache->server), TIMEOUT_ANSWER));
-        cache->base.is_settled |= root->is_current;
-        /* Check the clients' tokens once a second. Nothing else would notice an expired token,
-         * because expiry changes no record, and a subscriber sends no commands. */
-        kv_access_follow(cache->server, ++ticks % (SECOND_NS / LOOK_NS) == 0);
-        struct table *registry = view(&cache->base).registry;
-        if (registry && version(&cache->base) != saved_version) {
-            saved_version = version(&cache->base);
-            save(cache, registry);
-        }
-    } while (skein_wait(&root->changed, housekeeping_deadline(LOOK_NS)) != -SKEIN_ECANCELED);
+    uint64_t ticks = 0;
+    /* Check the clients' tokens once a second. Nothing else would notice an expired token, because
+     * expiry changes no record, and a subscriber sends no commands. */
+    do
+        review(cache, ++ticks % (SECOND_NS / ROOT_LOOK_NS) == 0);
+    while (skein_wait(&cache->root->changed, housekeeping_deadline(ROOT_LOOK_NS)) !=
+           -SKEIN_ECANCELED);
 }
 
 struct kv_acl_cache *
-kv_acl_cache_open(struct root_access *root, const char *data_dir)
+kv_acl_cache_open(struct root_access *root)
 {
     struct cache *cache = mem_alloc(sizeof(*cache));
-    struct bytes records = {0};
-    char why[512];
-    *cache =
-        (struct cache){.base = {view, version, access_token_check, access_token_role,
-                                anonymous_role, catch_up, update, settle, access_role_without_user},
-                       .root = root,
-                       .data_dir = data_dir};
+    *cache = (struct cache){.base = {view, version, access_token_check, access_token_role,
+                                     anonymous_role, catch_up, update, settle,
+                                     access_role_without_user, access_requires_login},
+                            .root = root};
     root->swap_edition = KV_FEATURE_USERS;
-    int rc = smallfile_read(data_dir, FILE_NAME, FILE_MAGIC, FILE_VERSION, FILE_BYTES_MAX, &records,
-                            why);
-    if (rc == 0 && root_access_set_copy(root, records)) {
-        cache->base.is_settled = cache->has_file = true;
-        cache->file_checksum = crc32c(0, records.data, records.count);
-    } else if (rc != -ENOENT) {
-        obs_log(OBS_WARN, "kv", "ignoring an unreadable copy of the users", "file=%s", FILE_NAME);
-    }
-    bytes_unref(&records);
     return &cache->base;
 }
 

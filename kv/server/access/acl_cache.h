@@ -8,9 +8,6 @@
  * Where a node's server finds the cluster's users, tokens and anonymous role, which are records of
  * the root's registry (cluster/admin/root.h, docs/design/0061-access.md).
  *
- * Once there are users, a node also keeps the records in a file. It goes by that file after a
- * restart until it has caught up, so that a restart never opens a closed cluster.
- *
  * Everything runs on shard 0. The functions are pointers so that the server links without a
  * replica.
  */
@@ -31,16 +28,17 @@ struct kv_acl_cache {
     int (*sync)(struct kv_acl_cache *cache, uint64_t deadline_ns);
     int (*update)(struct kv_acl_cache *cache, const struct registry_update *update,
                   uint64_t deadline_ns);
-    /* For a node that knows of no users, and has not caught up since it started: wait for that.
-     * **Returns** 0 if commands may go on, or why there is no leader to take them. */
-    int (*settle)(struct kv_acl_cache *cache, uint64_t deadline_ns);
+    /* Returns as root_access_await. */
+    int (*settle)(struct kv_acl_cache *cache, enum root_trust trust, uint64_t deadline_ns);
     enum skein_role (*role_without_user)(struct access_view view, struct bytes user);
-    bool is_settled;
+    bool (*requires_login)(struct access_view view);
+    /* The trust in the records by which the connections were last reviewed: they are known, and are
+     * fresh until this time. It is 0 while they are unknown. */
+    uint64_t fresh_until_ns;
 };
 
-/* kv_acl_cache_open - read the file in @data_dir, if there is one. Both arguments are borrowed.
- * Suspends. */
-struct kv_acl_cache *kv_acl_cache_open(struct root_access *root, const char *data_dir);
+/* kv_acl_cache_open - @root is borrowed. */
+struct kv_acl_cache *kv_acl_cache_open(struct root_access *root);
 /* kv_acl_cache_start - follow the root, and pass changes on to the connections of @server, in a
  * fiber of its scope. **Returns** as skein_spawn. */
 int kv_acl_cache_start(struct kv_acl_cache *cache, struct kv_server *server) SKEIN_MUST_CHECK;

@@ -31,6 +31,20 @@ view_of(const struct kv_server *server)
     return cache ? cache->view(cache) : (struct access_view){0};
 }
 
+static bool
+cluster_requires_login(const struct kv_server *server)
+{
+    struct kv_acl_cache *cache = server->options.acl_cache;
+    return cache && cache->requires_login(cache->view(cache));
+}
+
+bool
+kv_access_is_fresh(const struct kv_server *server)
+{
+    const struct kv_acl_cache *cache = server->options.acl_cache;
+    return !cache || skein_coarse_now_ns() < cache->fresh_until_ns;
+}
+
 void
 kv_access_learn(struct kv_server *server)
 {
@@ -77,15 +91,15 @@ kv_access_find(const struct kv_server *server, struct kv_arg name, struct kv_acc
         *out_account = preset_account(kv_arg_of(listed->name), listed->preset);
         return true;
     }
-    /* If this node was started with passwords, the user "default" always needs one, whatever its
-     * replicated record says. Command-line flags can only restrict access, and no record overrides
-     * them. */
-    bool may_be_open = !server->access.has_passwords;
+    /* If this node was started with passwords or its cluster requires logins, the user "default"
+     * always needs a password, whatever its replicated record says. */
+    bool may_be_open =
+        is_default(name) && !server->access.has_passwords && !cluster_requires_login(server);
     if (find_record(server, "", name, out_account)) {
         out_account->needs_no_password &= may_be_open || !is_default(name);
         return true;
     }
-    if (!may_be_open || !is_default(name))
+    if (!may_be_open)
         return false;
     *out_account = preset_account(kv_arg_of(KV_USER_DEFAULT), KV_PRESET_ADMIN);
     out_account->needs_no_password = true;
@@ -319,8 +333,11 @@ kv_conn_log_in(struct kv_conn *conn, const struct kv_arg *given_name, struct kv_
     struct kv_arg name = given_name ? *given_name : kv_arg_of(KV_USER_DEFAULT);
     struct kv_login login = {0};
     bool is_token = cache && begins(password, ACCESS_TOKEN_PREFIX);
+    bool needs_rules = cache && (is_token || !kv_users_named(&server->access.users, name));
+    if (needs_rules && !kv_conn_await_rules(conn))
+        return false;
     bool ok = is_token && check_token(server, password, &login);
-    if (!ok && cache && (is_token || !kv_users_named(&server->access.users, name))) {
+    if (!ok && needs_rules) {
         kv_access_learn(server);
         ok = is_token && check_token(server, password, &login);
     }

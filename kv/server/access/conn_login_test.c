@@ -101,6 +101,20 @@ close_default(struct kv_acl_cache *cache, uint64_t deadline_ns)
 }
 
 static bool
+requires_no_login(struct access_view unused)
+{
+    return false;
+}
+
+static int
+settle(struct kv_acl_cache *cache, enum root_trust trust, uint64_t deadline_ns)
+{
+    close_default(cache, deadline_ns);
+    kv_access_follow(server, false);
+    return 0;
+}
+
+static bool
 has_replied(const char *part)
 {
     bool is_so = conn->output.joined.count > 0 &&
@@ -312,7 +326,9 @@ with_conn(clock_case_fn *body)
                                         any_role,
                                         .sync = close_default,
                                         .update = refuse_update,
-                                        .settle = close_default};
+                                        .settle = settle,
+                                        .requires_login = requires_no_login,
+                                        .fresh_until_ns = 1};
     char why[512];
     memset(&fake, 0, sizeof(fake));
     server = conn->server = kv_server_create(&(struct kv_server_options){.acl_cache = &cache});

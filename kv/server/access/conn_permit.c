@@ -5,11 +5,12 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/amount.h"
 #include "kv/command/command.h"
 #include "kv/server/access/acl_cache.h"
-#include "kv/server/nodes/fanout.h"
 #include "kv/server/access/guard.h"
 #include "kv/server/local.h"
+#include "kv/server/timeouts.h"
 #include "obs/log.h"
 #include "replica/control.h"
 #include "skein/call.h"
@@ -211,52 +212,89 @@ kv_conn_may_monitor(const struct kv_conn *conn)
     return kv_rules_check(kv_login_rules(&conn->user), &request).refusal == KV_ALLOWED;
 }
 
-/* ---- a node that has just started ---- */
+/* ---- a node whose rules may be outdated ---- */
 
-/* Such as CLIENT KILL, which the other nodes run without judging the client again. A member without
- * a leader cannot learn more, and its operator may need these commands. */
 static bool
-acts_on_other_nodes(const struct kv_conn *conn, const struct kv_command *command)
+reaches_current_data(const struct kv_conn *conn, const struct kv_command *command)
 {
-    const struct replica *root = conn->server->options.replica;
-    if (!kv_fanout_is_on(conn->server) ||
-        (command->local != kv_local_client && command->local != kv_local_script) ||
-        (root && !control_figures(root).leader))
-        return false;
-    struct kv_request request = kv_request_of(command, conn->parser.argv, conn->parser.argc);
-    return !(request.categories & (KV_ACL_READ_ONLY | KV_ACL_READ_WRITE));
+    const struct kv_resp *parser = &conn->parser;
+    if (command->kind != KV_LOCAL)
+        return command->kind == KV_WRITE || conn->reads.level != REPLICA_STALE;
+    if (kv_conn_is_snapshot(parser->argv, parser->argc))
+        return !kv_conn_wants_stale_snapshot(conn);
+    return command->counts_keys || command->local == kv_local_sync ||
+           inner_write(command, parser->argv, parser->argc);
 }
 
-/* A stale read is answered from this node's own state, which is as old as its users. */
+/* Stale data is as old as the node's rules. Without any rules, a client may still set its
+ * connection up and look at the node's status, which shows why the node is waiting. */
+static enum root_trust
+trust_needed(const struct kv_conn *conn, const struct kv_command *command)
+{
+    if (reaches_current_data(conn, command))
+        return ROOT_FRESH;
+    if (command->kind != KV_LOCAL || command->local == kv_local_subscribe ||
+        kv_conn_is_snapshot(conn->parser.argv, conn->parser.argc))
+        return ROOT_KNOWN;
+    struct kv_request request = request_of(command, conn->parser.argv, conn->parser.argc);
+    bool is_harmless = command->flags & KV_FLAG_NO_AUTH ||
+                       request.categories & (KV_ACL_READ_ONLY | KV_ACL_OBSERVER | KV_ACL_MONITOR);
+    return is_harmless ? ROOT_UNKNOWN : ROOT_KNOWN;
+}
+
 bool
 kv_conn_must_settle(const struct kv_conn *conn, const struct kv_command *command)
 {
     const struct kv_acl_cache *cache = conn->server->options.acl_cache;
-    const struct kv_resp *parser = &conn->parser;
-    if (!cache || cache->is_settled || conn->user.proof != KV_BY_DEFAULT || !command)
+    enum kv_proof proof = conn->user.proof;
+    if (!cache || skein_coarse_now_ns() < cache->fresh_until_ns || !command ||
+        proof == KV_BY_FILE || proof == KV_BY_API || proof == KV_BY_NOTHING)
         return false;
-    if (command->kind != KV_LOCAL)
-        return command->kind == KV_WRITE || conn->reads.level != REPLICA_STALE;
-    return command->counts_keys || command->local == kv_local_sync ||
-           kv_conn_is_snapshot(parser->argv, parser->argc) ||
-           inner_write(command, parser->argv, parser->argc) || acts_on_other_nodes(conn, command);
+    return trust_needed(conn, command) > (cache->fresh_until_ns ? ROOT_KNOWN : ROOT_UNKNOWN);
+}
+
+static void
+refuse_as_loading(struct kv_conn *conn)
+{
+    kv_reply_error(conn_buffer_out(conn),
+                   "LOADING this node does not know the cluster's users yet; try again");
+}
+
+/* The commands that arrived together share one timeout. */
+static int
+await_trust(struct kv_conn *conn, enum root_trust trust)
+{
+    struct kv_server *server = conn->server;
+    struct kv_acl_cache *cache = server->options.acl_cache;
+    uint64_t wait_ns = server->options.command_timeout_ns;
+    if (trust == ROOT_KNOWN)
+        wait_ns = amount_min(wait_ns, timeouts_ns(kv_server_timeouts(server), TIMEOUT_FAILOVER));
+    return cache->settle(cache, trust, conn->active_ns + wait_ns);
+}
+
+bool
+kv_conn_await_rules(struct kv_conn *conn)
+{
+    if (conn->server->options.acl_cache->fresh_until_ns || await_trust(conn, ROOT_KNOWN) == 0)
+        return true;
+    refuse_as_loading(conn);
+    return false;
 }
 
 bool
 kv_conn_settle(struct kv_conn *conn, const struct kv_command *command)
 {
     struct kv_server *server = conn->server;
-    struct kv_acl_cache *cache = server->options.acl_cache;
+    const struct replica *root = server->options.replica;
     uint64_t timeout_ns = server->options.command_timeout_ns;
-    /* The commands that arrived together share one timeout. */
-    int rc = cache->settle(cache, conn->active_ns + timeout_ns);
-    /* Without a leader, a stale backup is judged by the users that this node knows, like a stale
-     * read. */
-    if (rc != -SKEIN_ECANCELED && kv_conn_wants_stale_snapshot(conn))
-        rc = 0;
-    kv_access_follow(server, false);
+    enum root_trust trust = trust_needed(conn, command);
+    int rc = await_trust(conn, trust);
+    bool is_loading =
+        rc == -SKEIN_ENOLEADER && (trust == ROOT_KNOWN || (root && control_figures(root).leader));
     if (conn->closing)
         kv_reply_error(conn_buffer_out(conn), "NOAUTH Authentication required.");
+    else if (is_loading)
+        refuse_as_loading(conn);
     else if (rc < 0 && kv_conn_is_snapshot(conn->parser.argv, conn->parser.argc))
         kv_conn_refuse_snapshot(conn, rc);
     else if (rc < 0)

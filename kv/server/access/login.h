@@ -58,6 +58,8 @@ bool kv_access_is_open(const struct kv_server *server);
 /* kv_login_role - of a user on the management ports. */
 enum skein_role kv_login_role(const struct kv_login *login);
 
+/* kv_access_is_fresh - whether the rules are new enough for the clients to get current data. */
+bool kv_access_is_fresh(const struct kv_server *server);
 /* kv_access_follow - if the cluster's users or tokens have changed, apply that to every connection.
  * With @checks_tokens, also close those whose tokens have expired. */
 void kv_access_follow(struct kv_server *server, bool checks_tokens);
@@ -93,6 +95,9 @@ void kv_conn_deny(struct kv_conn *conn, const struct kv_command *command);
  * the command just parsed. kv_conn_settle does, and returns false after replying with an error. */
 bool kv_conn_must_settle(const struct kv_conn *conn, const struct kv_command *command);
 bool kv_conn_settle(struct kv_conn *conn, const struct kv_command *command);
+/* kv_conn_await_rules - wait until a node that has started knows the cluster's users. It returns
+ * false after replying with an error. */
+bool kv_conn_await_rules(struct kv_conn *conn);
 /* kv_conn_may_see_key, kv_conn_may_monitor - for what is pushed to a client. */
 bool kv_conn_may_see_key(const struct kv_conn *conn, struct kv_arg key);
 bool kv_conn_may_monitor(const struct kv_conn *conn);

@@ -424,7 +424,11 @@ attempt(struct kv_block *block)
     uint64_t begun_ns = skein_now_ns();
     block->retry_ns = SKEIN_NEVER;
     block->is_attempting = true;
-    int rc = kv_server_is_congested(server) ? -SKEIN_EBUSY : submit(block, &reply);
+    int rc;
+    if (block->has_waited && conn->user.proof != KV_BY_FILE && !kv_access_is_fresh(server))
+        rc = -SKEIN_ENOLEADER; /* the client may have lost its right while it waited */
+    else
+        rc = kv_server_is_congested(server) ? -SKEIN_EBUSY : submit(block, &reply);
     block->is_attempting = false;
     server->stats.batches++;
     server->stats.failed_batches += rc < 0;

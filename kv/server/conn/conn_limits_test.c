@@ -282,7 +282,7 @@ rows_without_memory(void)
 }
 
 static int
-settle_at_once(struct kv_acl_cache *cache, uint64_t deadline_ns)
+settle_at_once(struct kv_acl_cache *cache, enum root_trust trust, uint64_t deadline_ns)
 {
     return 0;
 }

@@ -10,7 +10,6 @@
 #include "base/sometimes.h"
 #include "cluster/partition/node.h"
 #include "kv/command/command.h"
-#include "kv/server/access/acl_cache.h"
 #include "kv/server/conn.h"
 #include "kv/server/conn/migrate.h"
 #include "kv/server/conn/watch.h"
@@ -108,15 +107,13 @@ static bool
 is_busy_with_data(const struct kv_conn *conn)
 {
     const struct kv_server *server = conn->server;
-    const struct kv_acl_cache *cache = server->options.acl_cache;
     bool is_busy = conn->migration.plain_count >= KV_MIGRATION_READS_MIN &&
                    (conn->migration.was_busy || server->clients.waiting_count >= WAITING_COUNT_MIN);
     return (is_busy || (conn->migration.plain_count > 1 && buggify("load.clients_migrate"))) &&
-           (!cache || cache->is_settled || conn->user.proof != KV_BY_DEFAULT) &&
-           !conn->user.token_id && !conn->redirect.asking && !server->pubsub.monitors &&
-           !server->pause.until_ns && !server->options.is_following &&
-           allowance_for(server) >= ALLOWANCE_BYTES_MIN && !kv_server_awaits_txn(server) &&
-           is_saturated(conn->server);
+           (kv_access_is_fresh(server) || conn->user.proof == KV_BY_FILE) && !conn->user.token_id &&
+           !conn->redirect.asking && !server->pubsub.monitors && !server->pause.until_ns &&
+           !server->options.is_following && allowance_for(server) >= ALLOWANCE_BYTES_MIN &&
+           !kv_server_awaits_txn(server) && is_saturated(conn->server);
 }
 
 bool

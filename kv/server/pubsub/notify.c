@@ -89,10 +89,20 @@ kv_notify_deliver(struct kv_server *server, const struct kv_feed_record *record)
     }
 }
 
+/* A node that catches up applies a long stretch of its log at once. A subscriber that loses its
+ * right within that stretch must not get the rest. */
+static void
+follow_rules(struct kv_server *server)
+{
+    if (server->pubsub.client_count && !kv_access_is_fresh(server))
+        kv_access_follow(server, false);
+}
+
 static void
 on_event(void *owner, char kind, const char *name, uint8_t db, struct kv_arg key)
 {
     struct kv_server *server = owner;
+    follow_rules(server);
     if (server->pubsub.client_count && server->pubsub.event_mask)
         kv_notify_deliver(server,
                           &(struct kv_feed_record){
@@ -102,6 +112,7 @@ on_event(void *owner, char kind, const char *name, uint8_t db, struct kv_arg key
 static uint64_t
 on_publish(void *server, bool sharded, struct kv_arg channel, const struct kv_arg *message)
 {
+    follow_rules(server);
     return kv_pubsub_publish(&((struct kv_server *)server)->pubsub, sharded, channel, message);
 }
 

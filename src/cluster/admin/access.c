@@ -7,7 +7,6 @@
 #include <string.h>
 
 #include "http/text.h"
-#include "replica/replica.h"
 #include "skein/shard.h"
 
 #define RECORD_VERSION 1
@@ -51,12 +50,6 @@ access_record_name(const char *prefix, const char *text, char out[ACCESS_RECORD_
     for (char *c = out; *c; c++)
         *c = (char)tolower((unsigned char)*c);
     return out;
-}
-
-struct access_view
-access_view_of(const struct replica *replica)
-{
-    return (struct access_view){control_registry(replica), replica_log_time_ms(replica)};
 }
 
 /*
@@ -125,16 +118,11 @@ access_token_make(struct access_record *record, char out_token[ACCESS_TOKEN_TEXT
     return 0;
 }
 
-/*
- * Expiry is also checked against log time, so that a node whose clock is behind does not extend a
- * token's life.
- */
 static int
 find_token(struct access_view view, const char *id, struct access_record *out_record)
 {
     int rc = find(view.registry, ACCESS_TOKENS, id, out_record);
-    uint64_t wall_s = skein_wall_ns() / 1000000000, log_s = view.log_time_ms / 1000;
-    if (rc == 0 && (out_record->expiry_s <= wall_s || out_record->expiry_s <= log_s))
+    if (rc == 0 && out_record->expiry_s <= view.now_ms / 1000)
         return -SKEIN_ETIMEDOUT;
     return rc;
 }
@@ -213,6 +201,7 @@ access_user_of(struct access_view view, uint64_t token_id, const struct skein_pu
 struct holders {
     const char *prefix;
     struct bytes user;
+    uint64_t now_s;
     enum skein_role role;
 };
 
@@ -223,7 +212,7 @@ note_holder(void *arg, struct bytes value)
     struct access_record record;
     char user[sizeof(ACCESS_OF_TOKEN) + ACCESS_NAME_BYTES];
     if (!access_record_decode(value, &record) ||
-        (record.expiry_s && record.expiry_s <= skein_wall_ns() / 1000000000))
+        (record.expiry_s && record.expiry_s <= holders->now_s))
         return;
     size_t count = (size_t)snprintf(user, sizeof(user), "%s%s", holders->prefix, record.name);
     if (count == holders->user.count && memcmp(user, holders->user.data, count) == 0 &&
@@ -234,7 +223,7 @@ note_holder(void *arg, struct bytes value)
 enum skein_role
 access_role_without_user(struct access_view view, struct bytes user)
 {
-    struct holders holders = {ACCESS_OF_TOKEN, user, SKEIN_ROLE_NONE};
+    struct holders holders = {ACCESS_OF_TOKEN, user, view.now_ms / 1000, SKEIN_ROLE_NONE};
     registry_each(view.registry, ACCESS_TOKENS, note_holder, &holders);
     holders.prefix = ACCESS_OF_KEY;
     registry_each(view.registry, ACCESS_KEYS, note_holder, &holders);
@@ -292,10 +281,41 @@ access_limits_anybody(struct access_view view)
     return has_certificate_user || has_user(view.registry, "", ACCESS_DEFAULT_USER);
 }
 
+bool
+access_has_rules(struct access_view view)
+{
+    static const char *const prefixes[] = {ACCESS_ANONYMOUS, ACCESS_KEYS, ACCESS_LOGINS,
+                                           ACCESS_TOKENS, ACCESS_USERS};
+    bool is_found = false;
+    for (size_t i = 0; view.registry && i < BASE_COUNT_OF(prefixes) && !is_found; i++)
+        registry_each(view.registry, prefixes[i], note_record, &is_found);
+    return is_found;
+}
+
+enum access_logins
+access_logins(struct access_view view)
+{
+    struct bytes value = {0};
+    if (!view.registry || !registry_get(view.registry, ACCESS_LOGINS, &value))
+        return ACCESS_LOGINS_UNDECIDED;
+    /* A value of a later release keeps the cluster closed. */
+    bool is_waived = value.count == 1 && value.data[0] == ACCESS_LOGINS_WAIVED;
+    bytes_unref(&value);
+    return is_waived ? ACCESS_LOGINS_WAIVED : ACCESS_LOGINS_REQUIRED;
+}
+
+bool
+access_requires_login(struct access_view view)
+{
+    return !view.ignores_logins && access_logins(view) == ACCESS_LOGINS_REQUIRED;
+}
+
 enum skein_role
 access_view_anonymous_role(struct access_view view)
 {
     struct access_record record;
+    if (access_requires_login(view))
+        return SKEIN_ROLE_NONE;
     return find(view.registry, ACCESS_ANONYMOUS, "", &record) == 0 ? record.role : SKEIN_ROLE_ADMIN;
 }
 

@@ -10,6 +10,7 @@
  * suspends or needs JSON, so the RESP port enforces roles in every build.
  *
  *   "anonymous"      the highest role of a client without credentials
+ *   "logins"         u8 enum access_logins: whether every client needs credentials
  *   "key/" KEY       a grant to a public key
  *   "token/" ID      a token
  *   "user/" NAME     a user of the store: u8 version | u8 role | u8 flags | the store's part
@@ -28,6 +29,7 @@
 #define ACCESS_RECORD_NAME_BYTES (REGISTRY_NAME_BYTES_MAX + 1)
 
 #define ACCESS_ANONYMOUS "anonymous"
+#define ACCESS_LOGINS "logins"
 #define ACCESS_KEYS "key/"
 #define ACCESS_TOKENS "token/"
 #define ACCESS_USERS "user/"
@@ -68,9 +70,22 @@ int access_token_make(struct access_record *record,
 /* The records that a node checks access against: a member's registry, or a copy (root.h). */
 struct access_view {
     struct table *registry; /* if NULL, tokens and keys have no role */
-    uint64_t log_time_ms;
+    uint64_t now_ms;        /* the cluster's time (replica/cluster_time.h) */
+    bool ignores_logins;    /* the node's own flags decide whether its clients need credentials */
 };
-struct access_view access_view_of(const struct replica *replica);
+
+/* The values are stored. */
+enum access_logins {
+    ACCESS_LOGINS_UNDECIDED, /* no record; logins become required once all voters have a password */
+    ACCESS_LOGINS_REQUIRED,
+    ACCESS_LOGINS_WAIVED /* by an admin, who may now remove the voters' passwords */
+};
+enum access_logins access_logins(struct access_view view);
+/* access_requires_login - whether the cluster makes this node refuse clients without credentials.
+ */
+bool access_requires_login(struct access_view view);
+/* access_has_rules - whether any record of the kinds above exists. */
+bool access_has_rules(struct access_view view);
 
 /* access_token_check - **Returns** 0; -SKEIN_EINVALID if it is malformed or forged;
  * -SKEIN_ENOTFOUND if it is unknown or revoked; -SKEIN_ETIMEDOUT if it has expired; -SKEIN_EAGAIN
@@ -110,8 +125,8 @@ bool access_limits_anybody(struct access_view view);
  * "default". **Returns** false while the node has no registry. */
 bool access_anonymous_role(struct access_view view, enum skein_role *out_role);
 /*
- * access_view_anonymous_role - return the role that set-anonymous has set, without the limits of
- * the user "default".
+ * access_view_anonymous_role - like access_anonymous_role, but without the limits of the user
+ * "default".
  */
 enum skein_role access_view_anonymous_role(struct access_view view);
 

@@ -96,6 +96,20 @@ record_names_are_in_lower_case(void **state)
     assert_string_equal(access_record_name(ACCESS_TOKENS, "0aBC", name), ACCESS_TOKENS "0abc");
 }
 
+static void
+logins_are_required_unless_waived(void **state)
+{
+    static const uint8_t logins_sample[] = {1, 2, 3}; /* required, waived, and a later value */
+    assert_false(access_requires_login(view));
+    for (size_t i = 0; i < sizeof logins_sample; i++) {
+        put("logins", &logins_sample[i], 1);
+        assert_int_equal(access_view_anonymous_role(view),
+                         i == 1 ? SKEIN_ROLE_ADMIN : SKEIN_ROLE_NONE);
+        assert_false(
+            access_requires_login((struct access_view){view.registry, .ignores_logins = true}));
+    }
+}
+
 static int
 open_registry(void **state)
 {
@@ -135,6 +149,7 @@ main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_malformed_grant_gives_no_role),
         cmocka_unit_test(a_user_of_its_name_overrides_a_grant),
+        cmocka_unit_test(logins_are_required_unless_waived),
         cmocka_unit_test(record_names_are_in_lower_case),
         cmocka_unit_test(a_stored_setting_is_read_whole_or_not_at_all)};
     return cmocka_run_group_tests(tests, open_registry, close_registry);

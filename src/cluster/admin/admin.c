@@ -92,6 +92,14 @@ create(struct root_access *root, const struct skein_admin_options *options)
 }
 
 static void
+close_root(struct root_access *root)
+{
+    root_access_stop(root);
+    root_access_deinit(root);
+    mem_free(root);
+}
+
+static void
 destroy(struct skein_admin *admin)
 {
     /* Every call and every fiber has ended, and has undone what it had registered. */
@@ -104,7 +112,7 @@ destroy(struct skein_admin *admin)
     json_decref(admin->audit.queue);
     mem_free(admin->backup_dir);
     if (admin->owns_root)
-        mem_free(admin->root);
+        close_root(admin->root);
     OBJECT_CLOSE(admin);
     mem_free(admin);
 }
@@ -179,10 +187,16 @@ skein_admin_open(struct skein_admin **out_admin, struct skein_replica *replica,
     struct root_access *root = mem_alloc(sizeof(*root));
     root_access_init(root, replica_group(api_replica(replica), 0));
     int rc = admin_open(out_admin, root, options, out_why);
-    if (rc == 0)
-        (*out_admin)->owns_root = true;
-    else
-        mem_free(root);
+    if (rc < 0) {
+        close_root(root);
+        return rc;
+    }
+    (*out_admin)->owns_root = true;
+    if ((rc = root_access_start(root, control_data_dir(root->replica))) < 0) {
+        snprintf(out_why, 512, "cannot start the management API: %s", skein_error_text(rc));
+        skein_admin_close(*out_admin);
+        *out_admin = NULL;
+    }
     return rc;
 }
 

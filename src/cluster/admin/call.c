@@ -5,6 +5,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 
+#include "base/amount.h"
 #include "cluster/admin/internal.h"
 #include "cluster/partition/node.h"
 #include "cluster/partition/timeouts.h"
@@ -143,12 +144,19 @@ admin_failed_as(const struct admin_call *call, const char *code)
 enum skein_role
 admin_anonymous_role(struct skein_admin *admin)
 {
-    if (access_anonymous_role(root_access_view(admin->root), &admin->anonymous_role))
+    const struct skein_admin_options *options = &admin->options;
+    if (access_anonymous_role(root_access_view(admin->root), &admin->anonymous_role)) {
+        if (admin->anonymous_role > SKEIN_ROLE_MONITOR && options->requires_login &&
+            options->requires_login(options->arg))
+            admin->anonymous_role = SKEIN_ROLE_MONITOR;
         return admin->anonymous_role;
+    }
     if (!admin->replica)
         return SKEIN_ROLE_NONE;
     const json_t *report = admin_report_of(admin, control_figures(admin->replica).leader, false);
     int role = access_role_find(admin_text(report, "anonymous"));
+    if (admin_is_true(report, "logins_required") && admin->root->guard == ROOT_UNGUARDED)
+        role = SKEIN_ROLE_NONE;
     if (role >= 0)
         admin->anonymous_role = (enum skein_role)role;
     return admin->anonymous_role;
@@ -159,8 +167,7 @@ identify_token(const struct root_access *root, struct admin_caller *caller)
 {
     struct access_view view = root_access_view(root);
     struct access_record record;
-    view.log_time_ms = root_access_now_ms(root); /* the view's stands still between writes */
-    if (caller->token_id) {                      /* the signature was verified before */
+    if (caller->token_id) { /* the signature was verified before */
         caller->role = access_token_role(view, caller->token_id);
         return caller->role ? 0 : view.registry ? -SKEIN_ENOTFOUND : -SKEIN_EAGAIN;
     }
@@ -197,7 +204,7 @@ identify(struct skein_admin *admin, struct admin_caller *caller)
         snprintf(caller->name, sizeof(caller->name), "key:%s",
                  skein_public_key_format(&caller->key, key));
         caller->role = root_access_key_role(admin->root, &caller->key);
-        return root_access_view(admin->root).registry ? 0 : -SKEIN_EAGAIN;
+        return caller->role || root_access_view(admin->root).registry ? 0 : -SKEIN_EAGAIN;
     case ADMIN_BY_PASSWORD:
         if (has_service_password(admin, caller))
             caller->role = SKEIN_ROLE_ADMIN;
@@ -318,11 +325,54 @@ admin_may_be_stale(const struct admin_call *call)
             skein_now_ns() - admin->opened_ns >= admin->options.timeout_ns);
 }
 
+/* Whether the cluster's rules decide about the call. The node's own users and the members' keys do
+ * not depend on them. Nor does an anonymous look at the status of a node that knows of no rule
+ * against it, which is how an operator sees why a new cluster does not form. */
+static bool
+depends_on_rules(const struct admin_call *call)
+{
+    const struct skein_admin *admin = call->admin;
+    const struct admin_caller *caller = &call->caller;
+    switch (caller->kind) {
+    case ADMIN_ANYBODY:
+        return call->operation->role > SKEIN_ROLE_MONITOR && caller->ceiling > SKEIN_ROLE_MONITOR;
+    case ADMIN_BY_KEY:
+        return !root_access_is_members_key(admin->root, &caller->key);
+    case ADMIN_BY_PASSWORD:
+        return admin->credentials.is_own_user &&
+               !admin->credentials.is_own_user(admin->options.arg, caller->user);
+    case ADMIN_BY_LOGIN: /* its port has waited for the rules */
+        return false;
+    case ADMIN_BY_TOKEN:
+        break;
+    }
+    return true;
+}
+
+static bool
+await_rules(struct admin_call *call)
+{
+    struct skein_admin *admin = call->admin;
+    if (admin->root->is_known || !depends_on_rules(call))
+        return true;
+    uint64_t deadline_ns =
+        timeouts_deadline(node_timeouts(admin->replica, admin->partitions), TIMEOUT_COMMIT);
+    if (root_access_await(admin->root, ROOT_KNOWN, amount_min(deadline_ns, call->deadline_ns)) == 0)
+        return true;
+    if (admin->replica && !control_figures(admin->replica).leader)
+        admin_fail_with(call, -SKEIN_ENOLEADER, "");
+    else
+        refuse(call, -SKEIN_EAGAIN);
+    return false;
+}
+
 bool
 admin_authorize(struct admin_call *call)
 {
     struct skein_admin *admin = call->admin;
     struct admin_caller *caller = &call->caller;
+    if (!await_rules(call))
+        return false;
     int rc = identify(admin, caller);
     /* On a service other than the store, first authorize the call as if it had passed "stale",
      * because without a majority there is no other way to reach that service's data. The arguments

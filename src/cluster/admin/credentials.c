@@ -89,7 +89,8 @@ admin_judge_credentials(struct skein_admin *admin, json_t *troubles)
 {
     struct admin_credentials *credentials = &admin->credentials;
     struct table *registry = root_access_view(admin->root).registry;
-    struct survey survey = {credentials, skein_wall_ns() / SECOND_NS, credentials->looked_s};
+    struct survey survey = {credentials, root_access_now_ms(admin->root) / 1000,
+                            credentials->looked_s};
     const struct admin_service *service = &admin->insight.service;
     add_trouble(troubles, credentials->tls.failure);
     add_trouble(troubles, credentials->tls.warning);

@@ -65,6 +65,8 @@ struct admin_credentials {
     struct tls_watch tls;                                                  /* zeroed without TLS */
     admin_failure_fn *on_failure;                                          /* may be NULL */
     bool (*rules_allow)(void *arg, const struct admin_question *question); /* may be NULL */
+    /* Whether the node's own files have this user. If it is NULL, they have all users. */
+    bool (*is_own_user)(void *arg, const char *name);
     uint64_t login_failure_count, reload_failure_count;
     uint64_t token_expiry_s; /* the earliest expiry of any token; 0 if there is none */
     uint64_t looked_s;       /* when the tokens' expiry was last checked */
@@ -368,6 +370,12 @@ void admin_health_cheaply(struct skein_admin *admin, uint64_t *next_walk_ns, jso
  */
 uint64_t admin_disk_stall_ns(const struct skein_admin *admin);
 
+/* ---- health_access.c ---- */
+
+/* admin_report_access - add to @report whether this node and its cluster require logins. */
+void admin_report_access(struct skein_admin *admin, json_t *report);
+void health_judge_access(struct health *health);
+
 /* ---- health_discovery.c ---- */
 
 /* admin_report_discovery - add this node's findings to @report. */
@@ -444,7 +452,8 @@ admin_handler admin_list_contended_keys;                                       /
 admin_handler admin_list_slow_commands, admin_browse_keys, admin_browse_value; /* op_insight.c */
 admin_handler admin_list_events, admin_list_audit, admin_publish_event;        /* events.c */
 admin_handler admin_who_am_i, admin_get_access, admin_set_anonymous;           /* op_access.c */
-admin_handler admin_grant_role, admin_revoke_grant, admin_create_token, admin_revoke_token;
+admin_handler admin_set_logins, admin_grant_role, admin_revoke_grant, admin_create_token,
+    admin_revoke_token;
 
 /* ---- work.c ---- */
 

@@ -1,7 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
 # The program always has the API. Without the `json` feature, only the library lacks it.
 admin_json = libs['jansson']
-admin_role_sources = files('access.c', 'access_log.c', 'role.c', 'root.c', 'settings.c')
+admin_role_sources = files('access.c', 'access_log.c', 'role.c', 'root.c', 'root_file.c',
+  'root_follow.c', 'settings.c')
 admin_sources = admin_role_sources + files(
   'admin.c', 'arguments.c', 'audit.c', 'call.c', 'crashes.c', 'credentials.c', 'events.c',
   'relays.c',
@@ -17,6 +18,7 @@ admin_sources = admin_role_sources + files(
   'transport/command_words.c', 'transport/http.c', 'transport/http_origin.c',
   'transport/http_stream.c', 'transport/quic.c', 'verify/verify.c', 'verify/verify_compare.c',
   'verify/verify_record.c', 'verify/verify_report.c')
+admin_sources += files('health/health_access.c')
 admin_sources += files('health/health_joining.c', 'health/health_zones.c', 'transport/library.c')
 admin_sources += custom_target('admin-assets', output: 'assets.h', capture: true,
   input: ['dashboard/index.html', 'dashboard/dashboard.js', 'dashboard/api.js', 'dashboard/keys.js',

@@ -242,7 +242,8 @@ static const struct {
      "cursor:string time_ms:integer type:string node:integer message:string data:object"},
     {"Caller", "The identity under which the node has authenticated the caller.",
      "name:string role:string"},
-    {"Access", "Who has which role.", "anonymous:string grants:Grant[] tokens:Token[]"},
+    {"Access", "Who has which role.",
+     "anonymous:string logins_required:boolean grants:Grant[] tokens:Token[]"},
     {"Fingerprints",
      "A map from each record's description to a fingerprint, which changes whenever the record "
      "does.",

@@ -501,6 +501,7 @@ admin_make_report(struct skein_admin *admin, struct admin_meter *meter)
     add_service_problems(report, admin->insight.service.machine);
     if (admin->insight.files)
         json_object_set_new(report, "files", admin_json_format("%s", admin->insight.files));
+    admin_report_access(admin, report);
     admin_report_settings(admin, report);
     admin_report_discovery(admin, report);
     admin_report_relays(admin, report);

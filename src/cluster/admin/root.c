@@ -8,21 +8,23 @@
 #include "cluster/member_list.h"
 #include "cluster/partition/node.h"
 #include "cluster/partition/timeouts.h"
+#include "replica/cluster_time.h"
 #include "replica/inspect.h"
 #include "replica/replica.h"
 #include "skein/shard.h"
 #include "table/view.h"
 
-/* A member checks its registry for changes this often, both for a data node's long poll and for its
- * own clients. */
-#define LOOK_NS (SECOND_NS / 4)
 #define HOLD_LOOK_COUNT 4
 #define NO_VERSION UINT64_MAX
+/* A request with WAITS_FOR_TIME gets the cluster's time, marked with IS_CLUSTER_TIME. Release 0.9.0
+ * takes it for WAITS, and sends log time, which stands still between writes. */
+enum { WAITS = 1, WAITS_FOR_TIME };
+#define IS_CLUSTER_TIME (UINT64_C(1) << 63)
 
 void
 root_access_init(struct root_access *root, struct replica *replica)
 {
-    *root = (struct root_access){.replica = replica, .copied_version = NO_VERSION};
+    *root = (struct root_access){.replica = replica};
     skein_waitq_init(&root->changed);
     skein_scope_init(&root->scope);
 }
@@ -30,37 +32,59 @@ root_access_init(struct root_access *root, struct replica *replica)
 void
 root_access_deinit(struct root_access *root)
 {
-    if (root->copy.registry)
-        root->copy.registry->ops->close(root->copy.registry);
-    root->copy.registry = NULL;
+    if (root->copy)
+        root->copy->ops->close(root->copy);
+    root->copy = NULL;
 }
 
 /* ---- reading ---- */
 
+static struct table *
+newest_registry(const struct root_access *root)
+{
+    struct table *own = root->replica ? control_registry(root->replica) : NULL;
+    if (!own || !root->copy)
+        return own ? own : root->copy;
+    /* A file of release 0.9.0 has no version, and holds until the log has been replayed. */
+    if (root->copied_version == 0 && !root->is_known)
+        return root->copy;
+    return control_registry_last(root->replica) < root->copied_version ? root->copy : own;
+}
+
 struct access_view
 root_access_view(const struct root_access *root)
 {
-    struct access_view own = root->replica ? access_view_of(root->replica) : root->copy;
-    if (root->copy.registry && (!own.registry || !root->is_current))
-        own.registry = root->copy.registry;
-    return own;
+    return (struct access_view){newest_registry(root), root_access_now_ms(root),
+                                root->guard != ROOT_UNGUARDED};
 }
 
 uint64_t
 root_access_now_ms(const struct root_access *root)
 {
-    uint64_t log_ms = root->replica ? replica_now_ms(root->replica) : root->copy.log_time_ms;
-    return amount_max(skein_wall_ns() / MS_NS, log_ms);
+    if (root->replica)
+        return replica_cluster_time_ms(root->replica);
+    if (root->told_ns)
+        return root->told_time_ms + (skein_now_ns() - root->told_ns) / MS_NS;
+    return amount_max(skein_wall_ns() / MS_NS, root->told_time_ms);
 }
 
 uint64_t
 root_access_version(const struct root_access *root)
 {
-    struct table *registry = root_access_view(root).registry;
+    struct table *registry = newest_registry(root);
     if (!registry)
         return 0;
-    return registry == root->copy.registry ? 2 * root->copy_count + 1
-                                           : 2 * control_registry_last(root->replica) + 2;
+    return registry == root->copy ? 2 * root->copy_count + 1
+                                  : 2 * control_registry_last(root->replica) + 2;
+}
+
+uint64_t
+root_registry_version(const struct root_access *root)
+{
+    struct table *registry = newest_registry(root);
+    if (!registry)
+        return 0;
+    return registry == root->copy ? root->copied_version : control_registry_last(root->replica);
 }
 
 static struct table *
@@ -76,13 +100,14 @@ import(struct bytes records)
 }
 
 bool
-root_access_set_copy(struct root_access *root, struct bytes records)
+root_set_copy(struct root_access *root, struct bytes records, uint64_t version)
 {
     struct table *table = import(records);
     if (!table)
         return false;
     root_access_deinit(root);
-    root->copy.registry = table;
+    root->copy = table;
+    root->copied_version = version;
     root->copy_count++;
     skein_wake_all(&root->changed);
     return true;
@@ -107,20 +132,26 @@ root_access_is_members_key(const struct root_access *root, const struct skein_pu
 enum skein_role
 root_access_key_role(const struct root_access *root, const struct skein_public_key *key)
 {
-    return access_key_role(root_access_view(root), key,
-                           root_access_is_members_key(root, key) ? SKEIN_ROLE_ADMIN
-                                                                 : SKEIN_ROLE_NONE);
+    struct access_view view = root_access_view(root);
+    if (!root_access_is_members_key(root, key))
+        return root->is_known ? access_key_role(view, key, SKEIN_ROLE_NONE) : SKEIN_ROLE_NONE;
+    /* A member's key gets into a node that is stuck without records, so that it can be rescued. */
+    if (!view.registry && !(root->replica && control_is_witness(root->replica)))
+        return SKEIN_ROLE_ADMIN;
+    return access_key_role(view, key, SKEIN_ROLE_ADMIN);
 }
 
 /* ---- a data node's requests ---- */
 
-int
-root_ask(struct partition_shard *shard, enum replica_kind kind, struct wire_writer *request,
-         uint64_t deadline_ns, struct bytes *out_reply)
+/* Asks @node, or any member if that is 0. */
+static int
+ask_node(struct partition_shard *shard, uint32_t node, enum replica_kind kind,
+         struct wire_writer *request, uint64_t deadline_ns, struct bytes *out_reply)
 {
     struct partition_call call = {
         .op = PARTITION_SERVE,
         .partition = PARTITION_DIRECTORY,
+        .node = node,
         .call = {.kind = kind, .command = bytes_borrow(request->data, request->count)}};
     partition_call_all(shard, &call, 1, deadline_ns);
     wire_writer_deinit(request);
@@ -128,62 +159,66 @@ root_ask(struct partition_shard *shard, enum replica_kind kind, struct wire_writ
     return call.call.status;
 }
 
-static int
-fetch(struct root_access *root, bool waits, uint64_t deadline_ns)
+int
+root_ask(struct partition_shard *shard, enum replica_kind kind, struct wire_writer *request,
+         uint64_t deadline_ns, struct bytes *out_reply)
+{
+    return ask_node(shard, 0, kind, request, deadline_ns, out_reply);
+}
+
+int
+root_fetch(struct root_access *root, bool waits, uint64_t deadline_ns)
 {
     struct wire_writer request = {0};
     struct bytes reply;
-    uint64_t known = root->copied_version;
+    /* An equal version of a saved copy proves nothing, because the root may have been recovered. */
+    uint64_t known = root->is_current && !root->replica ? root->copied_version : NO_VERSION;
+    uint64_t copy_count = root->copy_count, sent_ns = skein_now_ns();
     wire_put_u8(&request, ROOT_RECORDS);
     wire_put_u64(&request, known);
-    wire_put_u8(&request, waits);
-    int rc = root_ask(root->partitions, REPLICA_READ, &request, deadline_ns, &reply);
+    wire_put_u8(&request, waits ? WAITS_FOR_TIME : 0);
+    /* A member that knows its leader would otherwise ask itself. */
+    uint32_t node = root->replica ? replica_leader(root->replica) : 0;
+    int rc = ask_node(root->partitions, node, REPLICA_READ, &request, deadline_ns, &reply);
     struct wire_reader in = wire_reader_of(reply.data, reply.count);
-    uint64_t version = wire_get_u64(&in), log_time_ms = wire_get_u64(&in);
+    uint64_t version = wire_get_u64(&in), time_ms = wire_get_u64(&in);
     if (rc == 0 && in.failed)
         rc = -SKEIN_EPROTO;
     /* Install the reply's records if their version has changed. Even a lower version is accepted,
      * because it means that the root was recovered, unless another request has installed a newer
      * copy meanwhile. */
     if (rc == 0 && version != known &&
-        (root->copied_version == known || version > root->copied_version)) {
-        if (root_access_set_copy(root, bytes_borrow(in.at, wire_left(&in))))
-            root->copied_version = version;
-        else
-            rc = -SKEIN_EPROTO;
-    }
-    if (rc == 0 && log_time_ms > root->copy.log_time_ms)
-        root->copy.log_time_ms = log_time_ms;
-    root->is_current |= !root->replica && rc == 0;
+        (root->copy_count == copy_count || version > root->copied_version) &&
+        !root_set_copy(root, bytes_borrow(in.at, wire_left(&in)), version))
+        rc = -SKEIN_EPROTO;
     bytes_unref(&reply);
-    return rc;
-}
-
-static void
-follow_main(void *arg)
-{
-    struct root_access *root = arg;
-    while (!skein_cancelled())
-        if (fetch(root, root->is_current,
-                  timeouts_deadline(node_timeouts(root->replica, root->partitions),
-                                    TIMEOUT_COMMIT)) < 0)
-            (void)!skein_sleep(skein_deadline_in(LOOK_NS));
+    if (rc < 0)
+        return rc;
+    if (time_ms & IS_CLUSTER_TIME) {
+        root->told_time_ms = time_ms & ~IS_CLUSTER_TIME;
+        root->told_ns = skein_now_ns();
+    } else if (!root->told_ns) {
+        root->told_time_ms = amount_max(root->told_time_ms, time_ms);
+    }
+    root->is_current |= !root->replica;
+    root_confirm(root, sent_ns);
+    return 0;
 }
 
 int
-root_access_start(struct root_access *root, struct partition_shard *partitions)
+root_catch_up(struct root_access *root, uint64_t deadline_ns)
 {
-    root->partitions = partitions;
-    return root->replica
-               ? 0
-               : skein_spawn(&root->scope, "root-follow", follow_main, root, SKEIN_STACK_LARGE);
-}
-
-void
-root_access_stop(struct root_access *root)
-{
-    skein_scope_cancel(&root->scope);
-    skein_scope_join(&root->scope);
+    uint64_t copy_count = root->copy_count, begun_ns = skein_now_ns();
+    int rc = control_catch_up(root->replica, deadline_ns);
+    if (rc < 0)
+        return rc;
+    /* An earlier copy cannot be newer now. Its version is higher if the root has been recovered. */
+    if (root->copy_count == copy_count && control_registry(root->replica))
+        root->copied_version =
+            amount_min(root->copied_version, control_registry_last(root->replica));
+    root->is_current = true;
+    root_confirm(root, begun_ns);
+    return 0;
 }
 
 /*
@@ -195,12 +230,11 @@ root_access_stop(struct root_access *root)
 static int
 sync_without_leader(struct root_access *root, uint64_t deadline_ns)
 {
-    uint64_t until_ns = skein_deadline_in(LOOK_NS);
-    int rc = control_catch_up(root->replica, until_ns < deadline_ns ? until_ns : deadline_ns);
-    root->is_current |= rc == 0;
+    uint64_t until_ns = skein_deadline_in(ROOT_LOOK_NS);
+    int rc = root_catch_up(root, until_ns < deadline_ns ? until_ns : deadline_ns);
     if (rc != -SKEIN_ENOLEADER || control_figures(root->replica).leader)
         return rc;
-    rc = fetch(root, false, deadline_ns);
+    rc = root_fetch(root, false, deadline_ns);
     return rc == 0 || rc == -SKEIN_ECANCELED ? rc : -SKEIN_ENOLEADER;
 }
 
@@ -208,7 +242,7 @@ int
 root_access_sync(struct root_access *root, uint64_t deadline_ns)
 {
     if (!root->replica)
-        return fetch(root, false, deadline_ns);
+        return root_fetch(root, false, deadline_ns);
     /* Only a running member fetches a copy, because the others would refuse a node that is not
      * admitted yet. */
     if (!root->is_current && root->partitions && replica_phase(root->replica) == REPLICA_RUNNING &&
@@ -217,9 +251,7 @@ root_access_sync(struct root_access *root, uint64_t deadline_ns)
         if (rc != -SKEIN_ENOLEADER || skein_now_ns() >= deadline_ns)
             return rc;
     }
-    int rc = control_catch_up(root->replica, deadline_ns);
-    root->is_current |= rc == 0;
-    return rc;
+    return root_catch_up(root, deadline_ns);
 }
 
 int
@@ -291,20 +323,22 @@ serve_records(struct replica *replica, struct wire_reader *in, struct wire_write
               uint64_t deadline_ns)
 {
     uint64_t known = wire_get_u64(in);
-    int look_count = wire_get_u8(in) ? HOLD_LOOK_COUNT : 0;
+    uint8_t waits = wire_get_u8(in);
+    int look_count = waits ? HOLD_LOOK_COUNT : 0;
     /* Redirect the data node to another member, which may be able to reach the leader. */
     if (!control_figures(replica).leader)
         return -SKEIN_ENOTLEADER;
     int rc = wire_done(in) ? control_catch_up(replica, deadline_ns) : -SKEIN_EPROTO;
-    while (rc == 0 && look_count-- > 0 && skein_deadline_in(LOOK_NS) < deadline_ns &&
-           (rc = skein_sleep(skein_deadline_in(LOOK_NS))) == 0 &&
+    while (rc == 0 && look_count-- > 0 && skein_deadline_in(ROOT_LOOK_NS) < deadline_ns &&
+           (rc = skein_sleep(skein_deadline_in(ROOT_LOOK_NS))) == 0 &&
            registry_version(replica) == known)
         continue;
     uint64_t version = registry_version(replica);
     if (rc < 0 || version == NO_VERSION)
         return rc < 0 ? rc : -SKEIN_ENOTLEADER;
     wire_put_u64(reply, version);
-    wire_put_u64(reply, replica_log_time_ms(replica));
+    wire_put_u64(reply, waits == WAITS_FOR_TIME ? replica_cluster_time_ms(replica) | IS_CLUSTER_TIME
+                                                : replica_log_time_ms(replica));
     if (version != known)
         registry_export(control_registry(replica), reply);
     return 0;
@@ -344,7 +378,10 @@ root_access_serve(void *arg, uint32_t from, struct bytes request, struct wire_wr
     struct wire_reader in = wire_reader_of(request.data, request.count);
     uint8_t service = wire_get_u8(&in);
     struct bytes rest = bytes_borrow(in.at, wire_left(&in));
-    skein_assert(root->replica);
+    if (service == ROOT_RULES)
+        return root_serve_rules(root, &in, reply);
+    if (!root->replica)
+        return -SKEIN_EPROTO;
     if (service == ROOT_RECORDS)
         return serve_records(root->replica, &in, reply, deadline_ns);
     if (service == ROOT_UPDATE)

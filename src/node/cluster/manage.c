@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "cluster/admin/transport/library.h"
+#include "cluster/partition/timeouts.h"
 #include "node/service.h"
 #include "skein/call.h"
 
@@ -114,6 +115,20 @@ struct role_call {
     enum skein_role *out_role;
 };
 
+/* A node that knows a leader can get current data, and so needs current rules. */
+static int
+await_rules(struct root_access *root)
+{
+    bool has_leader = root->replica && control_figures(root->replica).leader;
+    enum root_trust trust = has_leader ? ROOT_FRESH : ROOT_KNOWN;
+    if (root_access_trust(root) >= trust)
+        return 0;
+    int rc = root_access_await(
+        root, trust,
+        timeouts_deadline(node_timeouts(root->replica, root->partitions), TIMEOUT_BARRIER));
+    return rc == -SKEIN_ENOLEADER ? -SKEIN_EAGAIN : rc;
+}
+
 static int
 role_main(void *arg)
 {
@@ -122,20 +137,19 @@ role_main(void *arg)
     struct access_record record;
     if (root->replica && control_is_witness(root->replica))
         return -EOPNOTSUPP;
-    if (call->linearizable) {
-        int rc = root_access_sync(root, node_command_deadline(call->node, SKEIN_NEVER));
-        if (rc < 0)
-            return rc;
-    }
+    int rc = 0;
+    if (call->linearizable)
+        rc = root_access_sync(root, node_command_deadline(call->node, SKEIN_NEVER));
+    else if (!call->key || !root_access_is_members_key(root, call->key))
+        rc = await_rules(root);
+    if (rc < 0)
+        return rc;
     struct access_view view = root_access_view(root);
-    if (!view.registry)
-        return -SKEIN_EAGAIN;
-    view.log_time_ms = root_access_now_ms(root); /* the view's stands still between writes */
     if (call->key)
         *call->out_role = root_access_key_role(root, call->key);
     else if (access_token_check(view, call->token, strlen(call->token), &record) == 0)
         *call->out_role = record.role;
-    return 0;
+    return view.registry || *call->out_role ? 0 : -SKEIN_EAGAIN;
 }
 
 int

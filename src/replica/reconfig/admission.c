@@ -8,6 +8,7 @@
 
 #include "base/units.h"
 #include "obs/log.h"
+#include "replica/cluster_time.h"
 #include "replica/fence.h"
 #include "replica/keys/endorsement.h"
 #include "replica/link/link_relay.h"
@@ -91,7 +92,7 @@ check_ticket(const struct host *host, uint32_t node, struct bytes data, struct t
         return LINK_TICKET_INVALID;
     if (roster_ticket_is_used(roster, out_ticket->id))
         return LINK_TICKET_USED;
-    if (skein_wall_ns() / SECOND_NS >= out_ticket->expiry_s)
+    if (replica_cluster_time_ms(host->groups[0]) / 1000 >= out_ticket->expiry_s)
         return LINK_TICKET_EXPIRED;
     return roster_find(roster, node) ? LINK_TICKET_CONFLICT : LINK_WELCOME;
 }
@@ -301,7 +302,8 @@ issue(struct replica *replica, const struct replica_invitation *invitation,
     const struct open_tickets open = open_tickets_read(host->groups[0]);
     struct ticket ticket = {.group_count = host->group_count,
                             .id = next_id(host, roster, &open),
-                            .expiry_s = skein_wall_ns() / SECOND_NS + invitation->valid_s,
+                            .expiry_s = replica_cluster_time_ms(host->groups[0]) / 1000 +
+                                        invitation->valid_s,
                             .tick_ns = host->options.tick_ns,
                             .election_ticks = host->options.election_ticks,
                             .learner = invitation->learner,

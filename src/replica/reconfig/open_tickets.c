@@ -5,6 +5,7 @@
 #include <sys/param.h>
 
 #include "base/units.h"
+#include "replica/cluster_time.h"
 #include "replica/control.h"
 #include "skein/shard.h"
 
@@ -93,7 +94,8 @@ struct open_tickets
 open_tickets_read(const struct replica *replica)
 {
     struct bytes record = read_record(replica);
-    const struct open_tickets found = open_tickets_decode(record, skein_wall_ns() / SECOND_NS);
+    const struct open_tickets found =
+        open_tickets_decode(record, replica_cluster_time_ms(replica) / 1000);
     bytes_unref(&record);
     return found;
 }
@@ -102,7 +104,8 @@ static int
 try_swap(struct replica *replica, const struct open_ticket *ticket, uint64_t deadline_ns)
 {
     struct bytes record = read_record(replica);
-    struct open_tickets tickets = open_tickets_decode(record, skein_wall_ns() / SECOND_NS);
+    struct open_tickets tickets =
+        open_tickets_decode(record, replica_cluster_time_ms(replica) / 1000);
     struct wire_writer next = {0};
     int rc = -SKEIN_EEXIST;
     if (ticket->may_share || !open_tickets_hold(&tickets, ticket->node)) {

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+#include "replica/cluster_time.h"
 #include "replica/state/trusted_time.h"
 
 #include "base/units.h"
@@ -35,13 +36,15 @@ trusted_offset_ms(uint64_t wall_ms)
     return (int64_t)wall_ms - (int64_t)(skein_boot_ns() / MS_NS);
 }
 
-uint64_t
-trusted_time_ms(struct replica *replica)
+/* Gets the offset of the latest clock that a majority of the voters has reached. Returns false if
+ * too few of them have reported their clocks. */
+static bool
+find_majority_offset(const struct replica *replica, int64_t own_offset_ms, int64_t *out_offset_ms,
+                     uint32_t *out_voter_count)
 {
     struct host *host = replica->host;
     const struct raft_config *config = &replica->config;
-    uint64_t own_ms = trusted_own_ms(&host->steady_clock);
-    int64_t offsets_ms[RAFT_MEMBERS_MAX], own_offset_ms = host->steady_clock.offset_ms;
+    int64_t offsets_ms[RAFT_MEMBERS_MAX];
     uint32_t voter_count = 0, known_count = 0;
     for (uint32_t i = 0; i < config->count; i++) {
         if (!(config->roles[i] & RAFT_VOTER))
@@ -58,14 +61,41 @@ trusted_time_ms(struct replica *replica)
             offsets_ms[at] = offsets_ms[at - 1];
         offsets_ms[at] = offset_ms;
     }
+    *out_voter_count = voter_count;
+    if (known_count <= voter_count / 2)
+        return false;
+    *out_offset_ms = offsets_ms[voter_count / 2];
+    return true;
+}
+
+uint64_t
+replica_cluster_time_ms(const struct replica *replica)
+{
+    struct steady_clock steady = replica->host->steady_clock;
+    struct log_clock clock = replica->clock;
+    uint64_t time_ms = trusted_own_ms(&steady);
+    int64_t offset_ms;
+    uint32_t voter_count;
+    if (find_majority_offset(replica, steady.offset_ms, &offset_ms, &voter_count))
+        time_ms += (uint64_t)(offset_ms - steady.offset_ms);
+    return log_clock_stamp(&clock, time_ms, skein_now_ns());
+}
+
+uint64_t
+trusted_time_ms(struct replica *replica)
+{
+    uint64_t own_ms = trusted_own_ms(&replica->host->steady_clock);
+    int64_t majority_offset_ms = 0, own_offset_ms = replica->host->steady_clock.offset_ms;
+    uint32_t voter_count;
+    bool is_known = find_majority_offset(replica, own_offset_ms, &majority_offset_ms, &voter_count);
     /* A split's child begins with one voter, whose clock no other voter can check. Until the others
      * have joined, it goes on from its parent's time. */
     if (voter_count == 1 && replica->clock.time_ms > 0 &&
         fence_generation(replica) < replica->fence.least_generation)
         return replica->clock.time_ms;
     /* Until a majority has reported, log time goes on from its last stamp. A new log has none. */
-    if (known_count <= voter_count / 2)
+    if (!is_known)
         return replica->clock.time_ms == 0 ? own_ms : 0;
-    int64_t ahead_ms = own_offset_ms - offsets_ms[voter_count / 2] - TRUSTED_SLACK_MS;
+    int64_t ahead_ms = own_offset_ms - majority_offset_ms - TRUSTED_SLACK_MS;
     return ahead_ms <= 0 ? own_ms : (uint64_t)ahead_ms < own_ms ? own_ms - (uint64_t)ahead_ms : 0;
 }

@@ -133,7 +133,7 @@ impl Program {
     }
 
     /// Says that `serve` authenticates its clients. Otherwise the node refuses a `--listen` beyond
-    /// loopback, unless it gets `--allow-unauthenticated` or `--allow-plaintext`.
+    /// loopback, unless it gets `--allow-unauthenticated`.
     pub fn authenticates_clients(mut self) -> Self {
         self.authenticates = true;
         self

@@ -23,12 +23,18 @@ describe_token(const struct access_record *token)
                      "expires", (json_int_t)token->expiry_s);
 }
 
+struct token_list {
+    json_t *items;
+    uint64_t now_s;
+};
+
 static void
-add_token(void *list, struct bytes value)
+add_token(void *arg, struct bytes value)
 {
+    struct token_list *list = arg;
     struct access_record token;
-    if (access_record_decode(value, &token) && token.expiry_s > skein_wall_ns() / SECOND_NS)
-        json_array_append_new(list, describe_token(&token));
+    if (access_record_decode(value, &token) && token.expiry_s > list->now_s)
+        json_array_append_new(list->items, describe_token(&token));
 }
 
 static void
@@ -54,9 +60,11 @@ admin_get_access(struct admin_call *call)
     }
     json_t *grants = json_array(), *tokens = json_array();
     registry_each(view.registry, ACCESS_KEYS, add_grant, grants);
-    registry_each(view.registry, ACCESS_TOKENS, add_token, tokens);
-    admin_reply(call, json_pack("{s:s,s:o,s:o}", "anonymous", skein_role_name(anonymous), "grants",
-                                grants, "tokens", tokens));
+    registry_each(view.registry, ACCESS_TOKENS, add_token,
+                  &(struct token_list){tokens, view.now_ms / 1000});
+    admin_reply(call, json_pack("{s:s,s:b,s:o,s:o}", "anonymous", skein_role_name(anonymous),
+                                "logins_required", access_logins(view) == ACCESS_LOGINS_REQUIRED,
+                                "grants", grants, "tokens", tokens));
 }
 
 static struct access_record
@@ -64,28 +72,21 @@ record_of(const struct admin_call *call)
 {
     struct access_record record = {
         .role = (enum skein_role)access_role_find(admin_text(call->args, "role")),
-        .created_s = skein_wall_ns() / SECOND_NS};
+        .created_s = root_access_now_ms(call->admin->root) / 1000};
     snprintf(record.name, sizeof(record.name), "%s", admin_text(call->args, "name"));
     return record;
 }
 
-/* Stores @record, or deletes it if that is NULL, in one log entry with the audit record. */
+/* Stores @value, or deletes the record if that is empty, in one log entry with the audit record. */
 static bool
-store(struct admin_call *call, const char *prefix, const char *text,
-      const struct access_record *record)
+store_value(struct admin_call *call, const char *name, struct bytes value, uint64_t expiry_ms)
 {
-    char name[ACCESS_RECORD_NAME_BYTES];
-    struct wire_writer value = {0};
-    access_record_name(prefix, text, name);
-    if (record)
-        access_record_encode(&value, record);
-    struct registry_update update = {.action = record ? REGISTRY_PUT : REGISTRY_DELETE,
+    struct registry_update update = {.action = value.count ? REGISTRY_PUT : REGISTRY_DELETE,
                                      .name = bytes_borrow(name, strlen(name)),
-                                     .value = bytes_borrow(value.data, value.count),
-                                     .expiry_ms = record ? record->expiry_s * 1000 : 0,
+                                     .value = value,
+                                     .expiry_ms = expiry_ms,
                                      .journal = ADMIN_JOURNAL_AUDIT};
     int rc = admin_journal(call->admin, &update, admin_audit_record(call), call->deadline_ns);
-    wire_writer_deinit(&value);
     if (rc == -SKEIN_EAGAIN)
         admin_fail(call, 409, "refused",
                    "the cluster already has %u tokens, grants and users; revoke some",
@@ -98,15 +99,47 @@ store(struct admin_call *call, const char *prefix, const char *text,
     return rc == 0;
 }
 
+/* Deletes the record if @record is NULL. */
+static bool
+store(struct admin_call *call, const char *prefix, const char *text,
+      const struct access_record *record)
+{
+    char name[ACCESS_RECORD_NAME_BYTES];
+    struct wire_writer value = {0};
+    if (record)
+        access_record_encode(&value, record);
+    bool is_stored =
+        store_value(call, access_record_name(prefix, text, name),
+                    bytes_borrow(value.data, value.count), record ? record->expiry_s * 1000 : 0);
+    wire_writer_deinit(&value);
+    return is_stored;
+}
+
+static bool
+refuse_lockout(struct admin_call *call)
+{
+    if (call->caller.kind != ADMIN_ANYBODY)
+        return false;
+    admin_fail(call, 409, "refused",
+               "this would lock you out; create an admin token and repeat the request with it");
+    return true;
+}
+
 void
 admin_set_anonymous(struct admin_call *call)
 {
     struct access_record record = record_of(call);
-    if (call->caller.kind == ADMIN_ANYBODY && record.role < SKEIN_ROLE_ADMIN)
-        admin_fail(call, 409, "refused",
-                   "this would lock you out; create an admin token and repeat the request with it");
-    else
+    if (record.role == SKEIN_ROLE_ADMIN || !refuse_lockout(call))
         store(call, ACCESS_ANONYMOUS, "", &record);
+}
+
+void
+admin_set_logins(struct admin_call *call)
+{
+    bool is_required = admin_is_true(call->args, "required");
+    uint8_t value = is_required ? ACCESS_LOGINS_REQUIRED : ACCESS_LOGINS_WAIVED;
+    if (!is_required || !refuse_lockout(call))
+        store_value(call, ACCESS_LOGINS, bytes_borrow(&value, 1), 0);
 }
 
 void
@@ -141,8 +174,6 @@ admin_create_token(struct admin_call *call)
 {
     struct access_record record = record_of(call);
     char token[ACCESS_TOKEN_TEXT_BYTES];
-    /* A token also expires by log time, and must not be made with an expiry that has passed. */
-    record.created_s = root_access_now_ms(call->admin->root) / 1000;
     record.expiry_s =
         record.created_s + (uint64_t)admin_integer_or(call->args, "valid_seconds", TOKEN_VALID_S);
     int rc = access_token_make(&record, token);

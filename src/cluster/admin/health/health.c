@@ -169,6 +169,7 @@ open_with_nodes(struct skein_admin *admin, unsigned map_flags)
     health_judge_discovery(health);
     health_judge_relays(health);
     health_judge_joining(health);
+    health_judge_access(health);
     return health;
 }
 

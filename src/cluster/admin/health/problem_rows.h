@@ -80,6 +80,9 @@ ROW(CLOCK_SKEW, "clock_skew", WARNING, "recovery.md#wrong-clocks",
 ROW(SETTING, "setting", WARNING, "configuration.md#settings-for-the-whole-cluster",
     "A node's option disagrees with the cluster's, or nodes differ in an option that should be "
     "equal. It is a notice unless it endangers data.")
+ROW(LOGINS, "logins", WARNING, "access.md#whether-a-cluster-requires-logins",
+    "Some nodes have a password and others have none. It is a notice for a node that has "
+    "--allow-open-node.")
 ROW(MIXED_VERSIONS, "mixed_versions", NOTICE, "upgrades.md",
     "An upgrade is unfinished.")
 

@@ -6,7 +6,7 @@
 
 /* ---- answering ---- */
 
-/* These two services belong to higher layers, which not every node has. */
+/* These services belong to higher layers, which not every node has. */
 static int
 serve_history(const struct ask_request *request, struct wire_writer *reply)
 {
@@ -14,6 +14,15 @@ serve_history(const struct ask_request *request, struct wire_writer *reply)
     if (!options->serve_history)
         return -SKEIN_EPROTO;
     return options->serve_history(options->history_arg, request->body, reply);
+}
+
+static int
+serve_rules(const struct ask_request *request, struct wire_writer *reply)
+{
+    const struct partition_options *options = &request->host->options;
+    if (!options->serve_root)
+        return -SKEIN_EPROTO;
+    return options->serve_root(options->root_arg, 0, request->body, reply, skein_now_ns());
 }
 
 static int
@@ -30,7 +39,7 @@ static ask_handler *const services[UINT8_MAX + 1] = {
     [ASK_PRESENCE] = local_presence_serve, [ASK_ROOM] = measure_serve,
     [ASK_HALTED] = halted_serve,           [ASK_HALTED_WRITES] = halted_serve,
     [ASK_HALTED_RETRY] = halted_serve,     [ASK_HISTORY] = serve_history,
-    [ASK_VERSIONS] = serve_versions,
+    [ASK_VERSIONS] = serve_versions,       [ASK_RULES] = serve_rules,
 };
 
 int

@@ -29,6 +29,7 @@ enum ask_service {
     ASK_HALTED_WRITES = 0x91, /* halted.c */
     ASK_HALTED_RETRY = 0x92,  /* halted.c */
     ASK_HISTORY = 0xa0,       /* cluster/history/serve.c */
+    ASK_RULES = 0xac,         /* cluster/admin/root_follow.c */
     ASK_VERSIONS = 0xb3,      /* node/versions.c */
 };
 

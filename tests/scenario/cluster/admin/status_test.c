@@ -122,12 +122,10 @@ HOST_SCENARIO(expiry)
     EXPECT(judge_at(notice_s) == 1 && logged_count("expires soon") == 1);
     EXPECT(judge_at(notice_s + 1) == 1 && logged_count("expires soon") == 0);
     for (int64_t left_s = 1; left_s >= 0; left_s--) {
-        struct access_view view = root_access_view(admin->root);
         const int rc = left_s ? 0 : -SKEIN_ETIMEDOUT;
         EXPECT_IS(judge_at(end_s - left_s), left_s);
-        EXPECT_IS(access_token_check(view, text, strlen(text), &token), rc);
-        set_clock(notice_s);
-        view.log_time_ms = (uint64_t)(end_s - left_s) * 1000;
+        struct access_view view = root_access_view(admin->root);
+        set_clock(notice_s); /* only the view's time counts */
         EXPECT_IS(access_token_check(view, text, strlen(text), &token), rc);
     }
     set_clock(end_s);
@@ -294,7 +292,7 @@ HOST_SCENARIO(copies)
     root_access_init(&root, admin->replica);
     const struct table *own = root_access_view(&root).registry;
     EXPECT(own && root_access_version(&root) % 2 == 0);
-    EXPECT(root_access_set_copy(&root, bytes_borrow("", 0)));
+    EXPECT(root_set_copy(&root, bytes_borrow("", 0), 0));
     EXPECT(root_access_view(&root).registry != own && root_access_version(&root) % 2 == 1);
     root_access_deinit(&root);
     EXPECT(root_access_view(&root).registry == own);
