@@ -157,8 +157,10 @@ log_in(struct etcd_call *call, struct etcd_context *context,
     /* The token is made first, because the store may change during the hash. It names the revision
      * of this password, so it is void if that is replaced meanwhile. */
     struct etcd_user user = {etcd_text(request->name), record->password_revision};
+    struct skein_node_status status;
+    skein_node_status(call->server->node, &status);
     if (!etcd_token_put(etcd_call_begin(call, context->store->meta.revision), TOKEN, context->store,
-                        user, call->server->limits->token_ns))
+                        user, status.now_ms, call->server->limits->token_ns))
         return ETCD_NO_MEMORY;
     enum etcd_error error =
         hash_password(call->server, request->password, record->password_hash, hash);

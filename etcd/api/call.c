@@ -11,6 +11,14 @@ enum header_field { CLUSTER_ID = 1, MEMBER_ID, REVISION, RAFT_TERM };
 
 /* ---- beginning ---- */
 
+static bool
+verify_token(struct etcd_call *call, struct etcd_store *store, struct etcd_arena *arena)
+{
+    struct skein_node_status status;
+    skein_node_status(call->server->node, &status);
+    return etcd_token_verify(store, call->token, status.now_ms, arena, &call->user);
+}
+
 /* Sets call->user from the token or the client certificate. A bad token gives an invalid user
  * instead of an error, so that its holder can still make calls that need no credentials, such as
  * logging in. */
@@ -25,11 +33,11 @@ identify(struct etcd_call *call, struct etcd_arena *arena)
         return ETCD_OK;
     }
     enum etcd_error error = etcd_server_store(call->server, ETCD_ANY_AGE, &store);
-    if (error || etcd_token_verify(store, call->token, arena, &call->user))
+    if (error || verify_token(call, store, arena))
         return error;
     /* This node may not have the token's signing secret yet, so catch up and try again. */
     error = etcd_server_store(call->server, ETCD_LINEARIZABLE, &store);
-    if (!error && !etcd_token_verify(store, call->token, arena, &call->user))
+    if (!error && !verify_token(call, store, arena))
         call->user = (struct etcd_user){etcd_text("?"), .password_revision = -1};
     return error;
 }

@@ -106,7 +106,7 @@ put_member(struct etcd_buffer *out, const struct skein_member *member, const cha
     etcd_nest_end(out, begin);
 }
 
-/* It needs no credentials, because clients ask for the members before they log in. */
+/* Any user may ask. A witness has no state, and so cannot tell whether a login is needed. */
 enum etcd_error
 etcd_handle_members(struct etcd_call *call, void *message)
 {
@@ -119,6 +119,8 @@ etcd_handle_members(struct etcd_call *call, void *message)
         return error;
     if (etcd_server_store(server, ETCD_ANY_AGE, &store))
         store = NULL;
+    else if ((error = etcd_call_as_user(call, ETCD_ANY_AGE, &store)))
+        return error;
     uint32_t count = skein_members_list(skein_node_replica(server->node), members);
     struct etcd_buffer *out = etcd_call_begin(call, 0);
     for (uint32_t i = 0; i < count; i++) {

@@ -30,12 +30,12 @@ put_hex(struct etcd_buffer *out, const uint8_t *data, size_t count)
 
 bool
 etcd_token_put(struct etcd_buffer *out, unsigned field, struct etcd_store *store,
-               struct etcd_user user, uint64_t lifetime_ns)
+               struct etcd_user user, uint64_t now_ms, uint64_t lifetime_ns)
 {
     struct etcd_buffer claims = {0};
     uint8_t mac[MAC_BYTES];
     bool expires = lifetime_ns != SKEIN_NEVER;
-    etcd_put_varint(&claims, expires ? (skein_wall_ns() + lifetime_ns) / SECOND_NS : UINT64_MAX);
+    etcd_put_varint(&claims, expires ? (now_ms + lifetime_ns / MS_NS) / 1000 : UINT64_MAX);
     etcd_put_varint(&claims, (uint64_t)user.password_revision);
     etcd_put_raw(&claims, user.name.data, user.name.count);
     bool is_signed = !claims.failed && sign(store, etcd_buffer_span(&claims), mac);
@@ -49,8 +49,8 @@ etcd_token_put(struct etcd_buffer *out, unsigned field, struct etcd_store *store
 }
 
 bool
-etcd_token_verify(struct etcd_store *store, const char *token, struct etcd_arena *arena,
-                  struct etcd_user *out_user)
+etcd_token_verify(struct etcd_store *store, const char *token, uint64_t now_ms,
+                  struct etcd_arena *arena, struct etcd_user *out_user)
 {
     static const char scheme[] = "Bearer ";
     if (strncmp(token, scheme, strlen(scheme)) == 0)
@@ -64,7 +64,7 @@ etcd_token_verify(struct etcd_store *store, const char *token, struct etcd_arena
     uint64_t expiry_s, password_revision;
     if (!sign(store, claims, mac) || gnutls_memcmp(mac, bytes, MAC_BYTES) != 0 ||
         !etcd_take_varint(&claims, &expiry_s) || !etcd_take_varint(&claims, &password_revision) ||
-        expiry_s < skein_wall_ns() / SECOND_NS)
+        expiry_s < now_ms / 1000)
         return false;
     *out_user = (struct etcd_user){claims, (int64_t)password_revision};
     return true;

@@ -451,6 +451,7 @@ run(struct import *import)
     if (!copy_leases(import, (const void *)import->lease_ids.data, lease_count) ||
         !copy_keys(import, key_count) || !etcd_import_users(&import->from, &import->to) ||
         !(settings->allows_changes || check_unchanged(import)) ||
+        !etcd_import_protect(&import->from, &import->to) ||
         !load(import, (Skeinetcd__LoadRequest){.last = true}))
         return etcd_remote_fail(&import->to,
                                 "it refuses clients until the import is finished; to continue, "

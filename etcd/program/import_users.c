@@ -182,9 +182,6 @@ copy_all(struct copy *copy)
     for (size_t i = 0; i < users->n_users; i++)
         if (!copy_user(copy, users->users[i]))
             return false;
-    if (copy->is_enabled && !is_enabled(copy->to))
-        etcd_remote_fail(copy->to, "warning: authentication is off here, unlike in etcd; once the "
-                                   "users have their passwords, run etcdctl auth enable");
     return true;
 }
 
@@ -196,4 +193,21 @@ etcd_import_users(struct etcd_remote *from, struct etcd_remote *to)
     bool ok = copy_all(&copy);
     etcd_arena_deinit(&copy.arena);
     return ok;
+}
+
+bool
+etcd_import_protect(struct etcd_remote *from, struct etcd_remote *to)
+{
+    Etcdserverpb__AuthEnableRequest request = ETCDSERVERPB__AUTH_ENABLE_REQUEST__INIT;
+    if (!is_enabled(from) || is_enabled(to))
+        return true;
+    /* All passwords but that of --from-user are unknown, so nobody could log in. */
+    if (!from->user && !to->tls.certificate.chain_file)
+        return etcd_remote_fail(to, "etcd requires logins, but no user could log in here; run "
+                                    "etcdctl user passwd root and etcdctl auth enable, and give "
+                                    "--to-user");
+    if (etcd_remote_call(to, AUTH "AuthEnable", &request.base) != SKEIN_RPC_OK)
+        return etcd_remote_fail_call(to);
+    printf("authentication is on, as in etcd\n");
+    return !from->user || etcd_remote_log_in(to, from->user, from->password);
 }

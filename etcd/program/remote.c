@@ -147,27 +147,34 @@ etcd_remote_next(struct etcd_remote *remote)
 
 /* ---- connecting ---- */
 
-static bool
-log_in(struct etcd_remote *remote, const struct etcd_remote_options *options)
+bool
+etcd_remote_log_in(struct etcd_remote *remote, const char *user, char *password)
 {
     enum { TOKEN = 2 };
     Etcdserverpb__AuthenticateRequest request = ETCDSERVERPB__AUTHENTICATE_REQUEST__INIT;
-    void *password;
-    size_t count;
-    int rc = skein_file_load(options->password_file, PASSWORD_BYTES_MAX, &password, &count);
-    if (rc < 0)
-        return etcd_remote_fail(remote, "cannot read the password from %s: %s",
-                                options->password_file, skein_error_text(rc));
-    remote->user = options->user;
-    request.name = (char *)options->user;
-    request.password = remote->password = password;
-    request.password[strcspn(password, "\r\n")] = '\0';
+    remote->user = user;
+    request.name = (char *)user;
+    request.password = password;
     int status = etcd_remote_call(remote, "/etcdserverpb.Auth/Authenticate", &request.base);
     if (status != SKEIN_RPC_OK)
         return etcd_remote_fail_call(remote);
     struct etcd_span token = etcd_find_field(remote->response, TOKEN).bytes;
     etcd_put_raw(&remote->token, token.data, token.count);
     return true;
+}
+
+static bool
+log_in(struct etcd_remote *remote, const struct etcd_remote_options *options)
+{
+    void *password;
+    size_t count;
+    int rc = skein_file_load(options->password_file, PASSWORD_BYTES_MAX, &password, &count);
+    if (rc < 0)
+        return etcd_remote_fail(remote, "cannot read the password from %s: %s",
+                                options->password_file, skein_error_text(rc));
+    remote->password = password;
+    remote->password[strcspn(password, "\r\n")] = '\0';
+    return etcd_remote_log_in(remote, options->user, remote->password);
 }
 
 static bool

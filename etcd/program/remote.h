@@ -38,6 +38,9 @@ bool etcd_remote_fail_call(const struct etcd_remote *remote);
 bool etcd_remote_init(struct etcd_remote *remote, const struct etcd_remote_options *options);
 void etcd_remote_deinit(struct etcd_remote *remote);
 
+/* etcd_remote_log_in - use this user for the further calls. Returns false after printing why. */
+bool etcd_remote_log_in(struct etcd_remote *remote, const char *user, char *password);
+
 /* etcd_remote_call - make a unary call that is safe to repeat. Returns its status. */
 int etcd_remote_call(struct etcd_remote *remote, const char *path, const ProtobufCMessage *request);
 

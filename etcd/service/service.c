@@ -95,14 +95,14 @@ static const struct skein_option rows[] = {
     {"tls-cert", "FILE", NULL,
      "Serve clients with TLS, with this certificate and its intermediates as PEM. Changes to the "
      "TLS files apply without a restart.",
-     skein_option_text, FIELD(cert_file)},
+     skein_option_text, FIELD(cert_file), .protects = true},
     {"tls-key", "FILE", NULL, "The unencrypted private key of --tls-cert.", skein_option_text,
-     FIELD(key_file)},
+     FIELD(key_file), .protects = true},
     {"tls-client-ca", "FILE", NULL,
      "Clients must present a certificate from one of these authorities.", skein_option_text,
-     FIELD(client_ca_file)},
+     FIELD(client_ca_file), .protects = true},
     {"tls-crl", "FILE", NULL, "Revocation lists of the authorities in --tls-client-ca.",
-     skein_option_text, FIELD(crl_file)},
+     skein_option_text, FIELD(crl_file), .protects = true},
 };
 
 static int
@@ -218,11 +218,22 @@ report_usage(void *arg, struct skein_admin_usage *usage)
         usage->warning = etcd_memory_warning(&server->memory);
 }
 
+/* A node that has not read its state yet cannot tell that authentication is off. */
+static bool
+requires_login(void *arg)
+{
+    struct etcd_server *server = arg;
+    void *machine;
+    return skein_node_local(server->node, false, &machine, 0) < 0 ||
+           ((const struct etcd_store *)machine)->meta.auth_enabled;
+}
+
 static void
 manage(void *arg, struct skein_admin_options *options)
 {
     options->arg = etcd_service_server(arg);
     options->usage = report_usage;
+    options->requires_login = requires_login;
 }
 
 static void

@@ -147,29 +147,46 @@ etcd_context_login(struct etcd_context *context, struct etcd_user user)
     return ETCD_OK;
 }
 
+/* Counts the permissions whose first keys are not after @key. */
+static size_t
+count_until(const struct etcd_context *context, struct etcd_span key)
+{
+    size_t low = 0, high = context->permission_count;
+    while (low < high) {
+        size_t middle = (low + high) / 2;
+        if (etcd_compare(etcd_span_of(context->permissions[middle].own->key), key) <= 0)
+            low = middle + 1;
+        else
+            high = middle;
+    }
+    return low;
+}
+
 /* Finds a permission that covers the beginning of @keys. */
 static bool
 find_granted(const struct etcd_context *context, enum etcd_right right, struct etcd_keys keys,
              struct etcd_keys *out_granted)
 {
-    size_t low = 0, high = context->permission_count;
-    while (low < high) {
-        size_t middle = (low + high) / 2;
-        if (etcd_compare(etcd_span_of(context->permissions[middle].own->key), keys.key) <= 0)
-            low = middle + 1;
-        else
-            high = middle;
-    }
+    size_t low = count_until(context, keys.key);
     if (low == 0)
         return false;
     const struct etcd_permission *sum = &context->permissions[low - 1];
     const Authpb__Permission *found = sum->range[right];
-    if (etcd_keys_is_single(keys) && (!found || !etcd_keys_reach(ETCD_KEYS_OF(found), keys.key)))
+    bool takes_single = etcd_keys_is_single(keys) || !context->store->is_before_key_ranges;
+    if (takes_single && (!found || !etcd_keys_reach(ETCD_KEYS_OF(found), keys.key)))
         found = sum->single[right];
     if (!found)
         return false;
     *out_granted = ETCD_KEYS_OF(found);
     return etcd_keys_reach(*out_granted, keys.key);
+}
+
+/* Whether no key lies between @key and @next. */
+static bool
+is_successor(struct etcd_span key, struct etcd_span next)
+{
+    return next.count == key.count + 1 && next.data[key.count] == 0 &&
+           etcd_compare(key, (struct etcd_span){next.data, key.count}) == 0;
 }
 
 bool
@@ -180,10 +197,22 @@ etcd_may(const struct etcd_context *context, enum etcd_right right, struct etcd_
         return true;
     /* Several permissions may cover a range together. */
     while (find_granted(context, right, keys, &granted)) {
-        if (etcd_keys_is_single(keys) || etcd_keys_is_endless(granted) ||
-            !etcd_keys_reach(keys, granted.end))
+        if (etcd_keys_is_single(keys) || etcd_keys_is_endless(granted))
             return true;
-        keys.key = granted.end;
+        if (!etcd_keys_is_single(granted)) {
+            if (!etcd_keys_reach(keys, granted.end))
+                return true;
+            keys.key = granted.end;
+            continue;
+        }
+        if (etcd_keys_is_empty(keys) || is_successor(keys.key, keys.end))
+            return true;
+        /* No range covers this key, so another permission must begin right after it. */
+        size_t next = count_until(context, keys.key);
+        if (next == context->permission_count ||
+            !is_successor(keys.key, etcd_span_of(context->permissions[next].own->key)))
+            return false;
+        keys.key = etcd_span_of(context->permissions[next].own->key);
     }
     return false;
 }

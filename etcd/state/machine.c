@@ -147,12 +147,11 @@ apply(void *machine, const struct skein_command *command, struct skein_reply *re
     struct etcd_store *store = machine;
     struct etcd_pool pool = pool_for_reply(store, command->index);
     struct etcd_buffer out = {.pool = &pool};
-    /* The result is ignored, because no command's behaviour depends on the edition yet. The call
-     * itself tells the library that this state machine is aware of editions. */
-    (void)skein_command_edition();
+    store->is_before_key_ranges = skein_command_edition() < ETCD_EDITION_KEY_RANGES;
     enum etcd_error error =
         etcd_command_apply(store, (struct etcd_span){command->data, command->count},
                            (int64_t)command->time_ms, reply ? &out : NULL);
+    store->is_before_key_ranges = false;
     if (!reply)
         return;
     if (!error && out.failed)
@@ -322,7 +321,7 @@ const struct skein_machine_ops etcd_machine_ops = {
     .snapshot_save = save,
     .snapshot_load = load,
     .close = close_store,
-    .edition = ETCD_EDITION_PUBLISH,
+    .edition = ETCD_EDITION_KEY_RANGES,
 };
 
 const struct skein_machine_extras etcd_machine_extras = {

@@ -39,6 +39,7 @@ enum etcd_command {
 /* Release 0.4.0 has edition 1. */
 #define ETCD_EDITION_PUBLISH 2
 #define ETCD_EDITION_RAISE_AUTH 2
+#define ETCD_EDITION_KEY_RANGES 3 /* a permission for a single key counts towards a range */
 
 struct etcd_machine_config {
     bool is_on_disk;

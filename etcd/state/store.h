@@ -48,6 +48,7 @@ struct etcd_store {
     bool is_snapshot; /* this is a read-only snapshot, whose reads may suspend */
     bool is_on_disk;
     bool is_dry_run, has_missed;
+    bool is_before_key_ranges; /* the command being applied precedes ETCD_EDITION_KEY_RANGES */
     uint32_t read_count;
     struct etcd_observer observer;
     /* Tracks the total size of the large replies to the log entry `index`. `bytes_max` limits that

@@ -12,7 +12,7 @@ from harness.nats import inside
 
 class CutCluster(Cluster):
     def __init__(self, program):
-        super().__init__(program, 3, "--allow-plaintext", "--command-timeout-ms=1000")
+        super().__init__(program, 3, "--allow-plaintext", "--allow-unauthenticated", "--command-timeout-ms=1000")
         self.clients = [Client(self.base + n, host=f"10.1.{n + 1}.1") for n in range(3)]
         peers = ",".join(f"{n}=10.1.{n}.1:{self.base + 100}" for n in (1, 2, 3))
         for n, command in enumerate(self.commands):

@@ -144,15 +144,15 @@ class Import(Case):
         self.addresses += tls.flags("from-ca", "from-cert", "from-key") + tls.flags("to-ca", "to-cert", "to-key")
         self.imports(1, "needs the role root")
         (self.folder / "password").write_bytes(b"two words\r\n")
-        text = self.imports(0, "etcdctl auth enable", "--from-user=root", f"--from-password-file={self.folder}/password")
+        text = self.imports(0, "authentication is on", "--from-user=root", f"--from-password-file={self.folder}/password")
         self.assertEqual(re.findall(r'"(.*)" needs a password', text), ["app"])
-        self.assertEqual((new.UserList().users, new.UserGet(name="app").roles), (["app", "robot", "root"], ["reader"]))
-        self.assertEqual([(one.key, one.range_end) for one in new.RoleGet(role="reader").perm],
-                         [(b"k", b""), (b"k", b"\0"), (b"k", b"l")])
-        new.AuthEnable()
+        self.assertRaisesRegex(grpc.RpcError, "permission denied", new.UserList)
         for password in "", "secret":
             self.assertRaisesRegex(grpc.RpcError, "authentication failed", new.Authenticate, name="app", password=password)
         root = Client(new.port, tls.credentials, token=new.Authenticate(name="root", password="two words").token)
+        self.assertEqual((root.UserList().users, root.UserGet(name="app").roles), (["app", "robot", "root"], ["reader"]))
+        self.assertEqual([(one.key, one.range_end) for one in root.RoleGet(role="reader").perm],
+                         [(b"k", b""), (b"k", b"\0"), (b"k", b"l")])
         root.UserChangePassword(name="app", password="new")
         self.assertTrue(new.Authenticate(name="app", password="new").token)
         self.assertEqual(new.Range(key=b"k").count, 1)  # the certificate's name is app

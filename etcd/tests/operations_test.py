@@ -91,6 +91,16 @@ class Operations(Case):
         self.assertEqual(until(lambda: b.Range(key=b"k")).count, 1)
         self.assertEqual(urls(b), {2: [f"http://127.0.0.1:{b.port}"]})
 
+    def test_logins_end_the_anonymous_admin(self):
+        a, = self.cluster(1).start()
+        self.assertEqual(self.skein("snapshot", "save", self.folder / "open").returncode, 0)
+        a.UserAdd(name="root", password="secret")
+        a.UserGrantRole(user="root", role="root")
+        a.AuthEnable()
+        self.assertIn("needs the role admin", self.skein("snapshot", "save", self.folder / "closed").stdout)
+        self.assertEqual(self.skein("cluster", "members").returncode, 0)
+        self.assertRaisesRegex(grpc.RpcError, "user name is empty", a.MemberList)
+
     def test_metrics_and_credentials(self):
         tls, passwords = Certificates(self.folder), self.folder / "passwords"
         cluster = self.cluster(1, *tls.flags(), "--quota-bytes=10K", f"--http-password-file={passwords}",

@@ -414,16 +414,23 @@ test_permissions(void)
         for (unsigned i = below(12); i > 0; i--)
             grant_random(store, (char[]){(char)('0' + below(3)), 0});
         log_in(&context, store, below(4));
+        store->is_before_key_ranges = round % 2;
         for (unsigned i = 0; i < 30; i++) {
             struct etcd_keys keys = random_keys();
             enum etcd_right right = below(2);
-            bool may = model_grants(&context, right, keys.key, !etcd_keys_is_single(keys));
+            bool is_one_key = etcd_keys_is_single(keys) ||
+                              (etcd_keys_is_empty(keys) && !store->is_before_key_ranges);
+            bool may = model_grants(&context, right, keys.key, !is_one_key);
             for (size_t k = 0; may && k < sizeof(LETTERS) - 1; k++)
                 if (!etcd_keys_is_single(keys) && etcd_keys_contain(keys, letter(k)))
                     may = model_grants(&context, right, letter(k), true);
             if (etcd_keys_is_endless(keys))
                 may = may && model_grants(&context, right, etcd_text("z"), true);
             REQUIRE(etcd_may(&context, right, keys) == may);
+            /* Since edition 3, the range of exactly one key needs only the right to that key. */
+            keys.end = (struct etcd_span){(const uint8_t[]){keys.key.data[0], 0}, 2};
+            REQUIRE(etcd_may(&context, right, keys) ==
+                    model_grants(&context, right, keys.key, store->is_before_key_ranges));
         }
         etcd_context_deinit(&context);
         etcd_machine_ops.close(store);
