@@ -32,7 +32,8 @@ SECRETS = pathlib.Path("/run/secrets/skein")
 
 def render(values, release="skein", verb="install"):
     text = run(HELM, "template", release, CHART, "--values=-", *["--is-upgrade"] * (verb != "install"),
-               input=json.dumps({"image": {"repository": "skein"}} | values))
+               input=json.dumps({"image": {"repository": "skein"}} | values |
+                                {"auth": {"existingSecret": "skein"} | values.get("auth", {})}))
     return {f"{one['kind']}/{one['metadata']['name']}": one for one in yaml.safe_load_all(text) if one}
 
 
@@ -48,6 +49,9 @@ def test_values():
             ({"backup": {"enabled": True}}, "one place"), ({"backup": {"to": "/tmp"}}, "rclone path"),
             ({"backup": {"ship": True}}, "one place"), ({"backup": {"maxLossSeconds": 4}}, "maxLossSeconds"),
             ({"backup": {"to": "a:b"}, "restore": {"from": "latest", "at": "14:03"}}, "restore.from: history"),
+            ({"backup": {"enabled": True, "to": "a:b"}}, "backup.recipients is missing"),
+            ({"backup": {"ship": True, "to": "a:b"}}, "backup.recipients is missing"),
+            ({"auth": {"existingSecret": ""}}, "auth.existingSecret is missing"),
             ({"monitoring": {"rules": True}}, "need monitoring.enabled"),
             ({"config": {"tls-client-ca": "ca.crt"}}, "tls.clientSecret"),
             ({"program": "skein-etcd"}, "let anybody in"), ({"program": "etcd"}, "program"),
@@ -60,7 +64,8 @@ def test_values():
         assert why in refusal, (values, refusal)
     chart = yaml.safe_load((CHART / "Chart.yaml").read_text())
     assert chart["version"] == chart["appVersion"] in run(skein, "version")
-    run(HELM, "lint", "--strict", CHART, "--values=-", "--set=image.repository=skein", input=json.dumps(EVERYTHING))
+    run(HELM, "lint", "--strict", CHART, "--values=-", "--set=image.repository=skein,auth.existingSecret=skein",
+        input=json.dumps(EVERYTHING))
 
     pod = pod_of(render({})["StatefulSet/skein"])
     [rule] = pod["affinity"]["podAntiAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"]
@@ -311,7 +316,8 @@ def test_lost_volumes():
 
 def test_history():
     """The volumes are lost after a wrong command, and the shipped history has the moment before it."""
-    release = Release(replicas=1, backup={"ship": True, "maxLossSeconds": 5, "to": f":local:{os.getcwd()}/bucket"})
+    release = Release(replicas=1, backup={"ship": True, "maxLossSeconds": 5, "unencrypted": True,
+                                          "to": f":local:{os.getcwd()}/bucket"})
     shipper = release.job(release.objects["Deployment/skein-ship"], stderr=subprocess.PIPE)
     await_line(shipper, "shipping timeline")
     release.fill()
@@ -331,7 +337,7 @@ def test_history():
 
 def test_etcd():
     values = {"program": "skein-etcd", "tls": {"existingSecret": "tls"}, "monitoring": {"enabled": True},
-              "backup": {"enabled": True, "to": f":local:{os.getcwd()}/bucket"}}
+              "backup": {"enabled": True, "unencrypted": True, "to": f":local:{os.getcwd()}/bucket"}}
     objects = render(values | {"monitoring": {"enabled": True, "rules": True, "dashboard": True}})
     assert "SkeinEtcdQuotaFilling" in json.dumps(objects["PrometheusRule/skein"])
     assert json.loads(objects["ConfigMap/skein-dashboard"]["data"]["skein-etcd.json"])["uid"] == "skein-etcd"

@@ -112,7 +112,8 @@ def every_object():
                           "type": "object", "x-kubernetes-preserve-unknown-fields": True}}}]}}
             for kind in ("ServiceMonitor", "PrometheusRule")))
     kubectl("wait", "--for=condition=Established", "crd", "--all")
-    text = run("helm", "template", "x" * 53, CHART, "--values=-", input=json.dumps(BASE | EVERYTHING))
+    text = run("helm", "template", "x" * 53, CHART, "--dry-run=server", "--values=-",
+               input=json.dumps(BASE | EVERYTHING))
     run("kubectl", "create", "--dry-run=server", "--validate=strict", "--warnings-as-errors", "-f-", input=text)
 
 

@@ -31,7 +31,7 @@ config:
 
 auth:
   # A Secret with the keys "password" (of the admin "default") and "cluster" (which admits a node).
-  # Without it, the chart generates a Secret, which only helm install and helm upgrade keep stable.
+  # Without it, helm install generates a Secret. helm template and Argo CD need your own.
   existingSecret: ""
   # A Secret whose key "users" is a --users-file.
   usersSecret: ""
@@ -69,8 +69,9 @@ backup:
   envSecret: ""
   # The id of the cluster that owns that place, if this release has replaced it and takes it over.
   adoptFrom: ""
-  # Public keys of age. Without any, backups are not encrypted.
+  # Public keys of age, for which backups are encrypted. A bucket needs one, unless you set unencrypted.
   recipients: []
+  unencrypted: false
   # Older backups are removed, but never the newest keepCount.
   keepDays: 14
   keepCount: 3

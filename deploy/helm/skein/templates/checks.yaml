@@ -37,6 +37,9 @@
 {{- if and .backup.to (not (contains ":" .backup.to)) }}
 {{- fail "backup.to must be an rclone path such as store:bucket/folder; for a volume, set backup.existingClaim" }}
 {{- end }}
+{{- if and .backup.to (or .backup.enabled .backup.ship) (not (or .backup.recipients .backup.unencrypted)) }}
+{{- fail "backup.recipients is missing, so the bucket would get all data unencrypted; give a public key from age-keygen, or set backup.unencrypted" }}
+{{- end }}
 {{- if and (or .monitoring.serviceMonitor .monitoring.rules) (not .monitoring.enabled) }}
 {{- fail "monitoring.serviceMonitor and monitoring.rules need monitoring.enabled" }}
 {{- end }}

@@ -146,8 +146,7 @@ spec:
             {{- end }}
             {{- if .Values.monitoring.enabled }}
             - --metrics={{ $any }}:7401
-            # The password still protects the other ports.
-            - --allow-unauthenticated
+            - --allow-open-metrics
             {{- end }}
             {{- range $option, $value := $config }}
             {{- if kindIs "string" $value }}
