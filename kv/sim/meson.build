@@ -31,7 +31,7 @@ sim_lib = static_library('skein_sim', commands_sources, transcript_sources,
   'rules/clocks.c', 'rules/commit.c', 'rules/copies.c', 'rules/freshness.c', 'rules/order.c', 'rules/pinned.c',
   'rules/placement.c', 'rules/record.c', 'rules/splits.c', 'transactions/churn.c',
   'workload/workload_bank.c', 'workload/workload_call.c', 'workload/workload_consumers.c', 'faults/spells.c', 'oracle/oracle_excuses.c',
-  'workload/workload_fields.c', 'workload/workload_pubsub.c', 'workload/workload_queue.c', 'workload/workload_expiry.c', 'workload/workload_insist.c', 'workload/workload_probe.c', 'workload/workload_workers.c',
+  'workload/workload_fields.c', 'workload/workload_pubsub.c', 'workload/workload_queue.c', 'workload/workload_expiry.c', 'workload/workload_insist.c', 'workload/workload_probe.c', 'workload/workload_access.c', 'workload/workload_workers.c',
   'workload/workload_tracking.c', 'workload/workload_users.c',
   include_directories: inc, c_args: program_args + (have_cluster ? ['-DSKEIN_HAVE_CLUSTER'] : []))
 sim = declare_dependency(link_with: sim_lib, include_directories: inc,

@@ -514,7 +514,7 @@ clients_main(void *arg)
         skein_assert(rc == 0);
     }
     static void (*const mains[])(void *) = {workload_expiry_main, workload_insist_main,
-                                            workload_probe_main};
+                                            workload_probe_main, workload_access_main};
     for (size_t i = 0; i < BASE_COUNT_OF(mains) && !cluster->plan.calm; i++) {
         int rc = skein_spawn(&scope, "prober", mains[i], cluster, SKEIN_STACK_SMALL);
         skein_assert(rc == 0);

@@ -130,6 +130,7 @@ void workload_close(struct kv_client **connection);
 uint32_t workload_group_of(const struct sim_cluster *cluster, const char *key);
 
 /* Fibers with connections of their own, which run while the cluster (arg) has faults. */
+void workload_access_main(void *arg);
 void workload_consumers_main(void *arg);
 void workload_expiry_main(void *arg);
 void workload_insist_main(void *arg);

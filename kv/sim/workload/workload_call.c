@@ -64,6 +64,7 @@ workload_error_kind(struct bytes text)
         enum workload_error kind;
     } errors[] = {
         {"NOLEADER", WORKLOAD_OUTAGE},
+        {"LOADING", WORKLOAD_OUTAGE},
         {"BUSY", WORKLOAD_OUTAGE},
         {"OOM", WORKLOAD_OUTAGE},
         {"NOSPACE", WORKLOAD_OUTAGE},
