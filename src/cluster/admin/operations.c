@@ -364,7 +364,7 @@ const struct admin_operation admin_operations[] = {
     {"who-am-i", "GET", V1 "/access/self", ANYBODY, 200, "Caller", admin_who_am_i,
      "Show the caller's name and role.", LOCAL},
     {"get-access", "GET", V1 "/access", ADMIN, 200, "Access", admin_get_access,
-     "List the tokens, the grants and the anonymous role, and say whether logins are required.", LOCAL,
+     "List the tokens, the grants, the anonymous role and whether logins are required.", LOCAL,
      .same_as = "ACL LIST"},
     {"list-fingerprints", "GET", V1 "/access/fingerprints", ADMIN, 200, "Fingerprints",
      admin_list_fingerprints,
