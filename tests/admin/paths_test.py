@@ -28,6 +28,8 @@ def example(name, schema):
     """A valid argument that names nothing, so that the cluster stays as it is."""
     if schema["type"] == "object":
         return f"{name}.no-such-option=1"
+    if schema["type"] == "boolean":
+        return f"{name}=false"
     if "enum" in schema:
         return f"{name}={schema['enum'][-1]}"
     if schema["type"] == "integer":

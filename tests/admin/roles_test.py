@@ -150,7 +150,8 @@ def over_http(cluster, route, args, headers):
 
 
 def words_of(args):
-    words = [f"{key}={value}" for key, value in args.items() if key != "settings"]
+    words = [f"{key}={str(value).lower() if isinstance(value, bool) else value}"
+             for key, value in args.items() if key != "settings"]
     return words + [f"settings.{key}={value}" for key, value in args.get("settings", {}).items()]
 
 

@@ -93,6 +93,7 @@ static void
 set_clock(int64_t second)
 {
     fixture_host()->wall_offset_ns += second * (int64_t)SECOND_NS - (int64_t)skein_wall_ns();
+    admin->replica->host->steady_clock = (struct steady_clock){0}; /* as if the jump had lasted */
     forget_log();
 }
 
