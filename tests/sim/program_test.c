@@ -378,8 +378,6 @@ insist(const char *statement)
     return text;
 }
 
-static const char *pragma;
-
 static void
 insert_rows(void)
 {
@@ -388,8 +386,6 @@ insert_rows(void)
     insist("CREATE TABLE IF NOT EXISTS t (id INTEGER PRIMARY KEY, data BLOB)");
     CHECK(strncmp(insist("SELECT date()"), "202", 3) == 0 && strcmp(text, "2026-01-02") < 0);
     while (!skein_sim_calm(sim)) {
-        if (pragma)
-            insist(pragma);
         snprintf(statement, sizeof(statement),
                  "INSERT OR IGNORE INTO t VALUES (%ld, randomblob(abs(random()) %% 9000))",
                  ++count);
@@ -419,11 +415,10 @@ sqlite_is_as_durable_as_it_is_told_to_be(void **state)
     options.seed--;
     assert_string_equal(run(insert_rows), "");
     assert_int_equal(result.trace_hash, hash);
-    pragma = "PRAGMA synchronous = OFF";
+    setup.machines[0] = "web: DATABASE=sqlite:test.db NO_SYNC=1 ./subject1.so";
     for (options.seed = 1; !run(insert_rows)[0]; options.seed++)
         assert_true(options.seed < 20);
     assert_has(result.why, "a row was lost");
-    pragma = NULL;
 }
 
 /* A commit whose sync has failed can be read after a crash, although it is not on the disk. */

@@ -363,7 +363,12 @@ start(void *state, struct skein_scope *scope, void *arg, char why[SKEIN_WHY_BYTE
     struct shard *shard = state;
     const char *url = getenv("DATABASE");
     shard->index = skein_shard_index();
-    return url ? skein_db_pool_open_why(&shard->db, url, NULL, why) : 0;
+    struct skein_db_pool_options options = SKEIN_DB_POOL_OPTIONS_INIT;
+    /* Only rows may be lost, so the table is made while commits still sync. */
+    if (getenv("NO_SYNC"))
+        options.setup_sql = "CREATE TABLE IF NOT EXISTS t (id INTEGER PRIMARY KEY, data BLOB); "
+                            "PRAGMA synchronous = OFF";
+    return url ? skein_db_pool_open_why(&shard->db, url, &options, why) : 0;
 }
 
 static void
