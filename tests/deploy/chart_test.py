@@ -130,6 +130,7 @@ class Release:
         for init in self.spec.get("initContainers", []):
             first = shlex.join([*self.env(init), f"POD=skein-{i}", *init["command"]])
             pod.program = ["sh", "-c", f'{first} && exec "$@"', "sh", *pod.program]
+        pod.program = ["setsid", *pod.program]
         pod.arguments = [*(word.replace("$(POD)", f"skein-{i}") for word in self.container["args"]),
                          *(["--segment-bytes=1M"] if "command" in self.container else SMALL), "--shards=1"]
         pod.start()
@@ -154,7 +155,10 @@ class Release:
             self.publish()
 
     def lose(self, i):
-        self.pods.pop(i).kill()
+        pod = self.pods.pop(i)
+        # An init container's processes end with their pod.
+        os.killpg(pod.process.pid, signal.SIGKILL)
+        pod.kill()
         self.publish()
 
     def supervise(self):

@@ -23,7 +23,7 @@ announce_empty() {
     touch "$work/$POD"
     rclone -q --config= serve http --addr :7301 "$work" &
     server=$!
-    trap 'rm -rf "$work"; kill $server; wait' EXIT
+    trap 'rm -rf "$work"; kill $server || true; wait' EXIT
 }
 
 others_are_empty() {
