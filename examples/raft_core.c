@@ -284,7 +284,6 @@ open_member(struct member *member, uint64_t id)
     struct skein_raft_options options = SKEIN_RAFT_OPTIONS_INIT;
     char path[32];
     options.id = id;
-    options.seed = now_ms() * MEMBER_COUNT + id;
     options.append_bytes_max = 1024; /* so that every message fits a datagram */
     options.snapshot.members.count = MEMBER_COUNT;
     for (uint32_t i = 0; i < MEMBER_COUNT; i++) {

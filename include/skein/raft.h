@@ -100,7 +100,7 @@ struct skein_raft_entry {
 
 struct skein_raft_options {
     uint64_t id;
-    uint64_t seed;                  /* random; different on each member and at each start */
+    uint64_t seed;                  /* 0 draws one; else it must differ at each start */
     uint32_t election_ticks;        /* a timeout is random in [n, 2n); 0 means 10 */
     uint32_t heartbeat_ticks;       /* 0 means 1 */
     uint32_t election_rank;         /* lower ranks campaign first; at most 64 */
@@ -219,8 +219,8 @@ int skein_raft_leave_joint(struct skein_raft *raft, uint64_t *out_index,
  * skein_raft_read - start a linearizable read (ReadIndex). @context is any number that you choose.
  * Once a quorum has confirmed the leader, a Ready returns @context with an index, at most once for
  * each call; answer the read when that index is applied. Reads that are in progress together need
- * different contexts. A context may be used again after a restart only with a new `seed`. With the
- * same seed, a late reply from before the restart can confirm the new read, which is then stale.
+ * different contexts. A context may be used again after a restart, unless a test has set the same
+ * `seed` again.
  * **Returns** 0; -SKEIN_ENOTLEADER if no leader is known; -SKEIN_EAGAIN if 65,536 reads are
  * waiting.
  */

@@ -4,6 +4,7 @@
 
 #include <stdio.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "base/mem.h"
 #include "base/options.h"
@@ -108,6 +109,10 @@ skein_raft_open_why(struct skein_raft **out_raft, const struct skein_raft_option
 {
     OPTIONS_CHECK(raft_options, options, out_why);
     struct raft_options inner = options_of(options);
+    /* The seed tells this start's reads from those of an earlier one, whose replies may still come.
+     * This is the only system call of the layer, and a node always supplies its own seed. */
+    if (inner.seed == 0 && getentropy(&inner.seed, sizeof inner.seed) < 0)
+        return explain(out_why, -SKEIN_EINVALID, "the system has no entropy; set a random `seed`");
     for (size_t i = 0; i < options->entry_count; i++)
         if (options->entries[i].type >= RAFT_ENTRY_TYPE_END)
             return explain(out_why, -SKEIN_ECORRUPT, "an entry has an unknown type");
@@ -124,7 +129,7 @@ skein_raft_open_why(struct skein_raft **out_raft, const struct skein_raft_option
         return explain(out_why, rc, fault);
     struct skein_raft *raft = mem_zalloc(sizeof *raft);
     *raft = (struct skein_raft){.magic = PUBLIC_MAGIC, .core = core, .id = options->id};
-    raft->forwarded.seed = options->seed;
+    raft->forwarded.seed = inner.seed;
     *out_raft = raft;
     return explain(out_why, 0, "");
 }

@@ -25,6 +25,7 @@ struct disk {
 };
 
 struct node {
+    bool draws_seed;
     struct skein_raft *raft;
     struct disk disk;
     uint64_t sum; /* the state machine: of all bytes applied */
@@ -50,13 +51,14 @@ static void
 start(struct group *group, uint64_t id)
 {
     struct node *node = &group->nodes[id];
-    struct skein_raft_options options = {.id = id,
-                                         .seed = id + NODES * node->restart_count,
-                                         .hard_state = node->disk.hard_state,
-                                         .snapshot = node->disk.snapshot,
-                                         .applied = node->disk.snapshot.index,
-                                         .entries = node->disk.entries,
-                                         .entry_count = node->disk.entry_count};
+    struct skein_raft_options options = {
+        .id = id,
+        .seed = node->draws_seed ? 0 : id + NODES * node->restart_count,
+        .hard_state = node->disk.hard_state,
+        .snapshot = node->disk.snapshot,
+        .applied = node->disk.snapshot.index,
+        .entries = node->disk.entries,
+        .entry_count = node->disk.entry_count};
     node->sum = node->snapshot_sum;
     assert_int_equal(skein_raft_open_why(&node->raft, &options, NULL), 0);
 }
@@ -531,8 +533,15 @@ test_old_reply_confirms_no_later_read(void **state)
 {
     static struct group group;
     struct node *two = &group.nodes[2];
-    for (int restarts = 0; restarts <= 1; restarts++) {
+    for (int restarts = 0; restarts <= 2; restarts++) {
         elect_first(&group);
+        /* The last round has the default seed in both of the follower's starts. */
+        if (restarts == 2) {
+            skein_raft_close(two->raft);
+            two->draws_seed = true;
+            start(&group, 2);
+            ticks(&group, 2);
+        }
         struct packet old = hold_reply(&group, 7);
         receive_reply(&group, &old);
         assert_int_equal(two->read_count, 1);
