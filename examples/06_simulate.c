@@ -27,10 +27,10 @@ serve_client(int client, int file, bool bug)
                              skein_deadline_in(5 * SKEIN_SECOND)) == 2) {
         if (request.what == 'w' &&
             skein_file_pwrite(file, &request.value, 1, 0, bug ? 0 : SKEIN_FILE_DSYNC) < 0)
-            return; /* nobody knows what is on the disk now: say nothing */
-        if (skein_file_pread(file, &answer, 1, 0) != 1)
-            answer = '-';
-        if (skein_socket_send(client, &answer, 1, SKEIN_NEVER) < 0)
+            return;   /* nobody knows what is on the disk now: say nothing */
+        answer = '-'; /* as long as the file is empty */
+        if (skein_file_pread(file, &answer, 1, 0) < 0 ||
+            skein_socket_send(client, &answer, 1, SKEIN_NEVER) < 0)
             return;
     }
 }

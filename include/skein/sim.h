@@ -40,7 +40,7 @@ extern "C" {
  *
  * The same options give the same events and the same trace_hash. For that, node_main must get time,
  * entropy, files and sockets only from the runtime, start no threads, and let no order depend on
- * addresses. Each function of the C library that breaks this rule is named once on standard error.
+ * addresses. A call of the C library that breaks this rule fails the run, and so does skein_crash.
  * A crash discards memory from skein_alloc, but not from malloc, and resets only the global
  * variables of a whole program. A failed assertion ends the real process, so run each seed in its
  * own process to continue past one.
@@ -70,7 +70,7 @@ enum skein_sim_fault {
     SKEIN_SIM_POWER_LOSS = 1 << 1, /* the machine dies, and unsynced data may be lost */
     SKEIN_SIM_PAUSE = 1 << 2,      /* the process freezes without noticing */
     SKEIN_SIM_PARTITION = 1 << 3,  /* the network splits in two */
-    SKEIN_SIM_ONE_WAY = 1 << 4,    /* a link fails in one direction; TCP stops in both */
+    SKEIN_SIM_ONE_WAY = 1 << 4,    /* a link fails in one direction, so replies may be lost */
     SKEIN_SIM_ISOLATE = 1 << 5,    /* one machine is cut off */
     SKEIN_SIM_DELAY = 1 << 6,      /* messages are late; datagrams are repeated or reordered */
     SKEIN_SIM_LOSS = 1 << 7,       /* up to 30 % of datagrams are lost */
@@ -88,16 +88,30 @@ enum skein_sim_fault {
 #define SKEIN_SIM_FAULT_KINDS 17
 #define SKEIN_SIM_WEIGHT_MAX 1000
 
-/* The faults that any program should survive if it syncs data before acknowledging it. */
-#define SKEIN_SIM_FAULTS_USUAL (((1 << 13) - 1) & ~SKEIN_SIM_REFORMAT & ~SKEIN_SIM_DISK_FULL)
-
 /*
  * Two more bits for options.faults, which hold for the whole run and have no weight. With
  * SKEIN_SIM_REORDER, a power loss may keep a later unsynced change of a folder and undo an earlier
- * one. With SKEIN_SIM_YIELD, skein_should_yield is true now and then, as it also is with --aim.
+ * one. With SKEIN_SIM_YIELD, skein_should_yield is true now and then.
  */
 #define SKEIN_SIM_REORDER (1u << 24)
 #define SKEIN_SIM_YIELD (1u << 25)
+
+/* The default: all faults but the two that destroy synced data, which only copies can survive. */
+#define SKEIN_SIM_FAULTS_USUAL                                                            \
+    (((unsigned)SKEIN_SIM_FAULTS_ALL & ~(unsigned)(SKEIN_SIM_REFORMAT | SKEIN_SIM_ROT)) | \
+     SKEIN_SIM_REORDER | SKEIN_SIM_YIELD)
+
+/* What would otherwise fail a run, as bits. The simulator cannot replay the real world's part. */
+enum skein_sim_allowance {
+    SKEIN_SIM_ALLOW_FILES = 1 << 0,    /* write real files */
+    SKEIN_SIM_ALLOW_SOCKETS = 1 << 1,  /* use real sockets and the real resolver */
+    SKEIN_SIM_ALLOW_THREADS = 1 << 2,  /* start threads and timers, which must not call Skein */
+    SKEIN_SIM_ALLOW_PROGRAMS = 1 << 3, /* start and signal processes, and call dlopen */
+    SKEIN_SIM_ALLOW_CLOCKS = 1 << 4,   /* in a node_main, use real clocks, sleeps and entropy */
+    SKEIN_SIM_ALLOW_CRASHES = 1 << 5,  /* call skein_crash, which then crashes only the machine */
+    /* replicas may differ, and `apply` may read a clock or random numbers */
+    SKEIN_SIM_ALLOW_DIVERGENCE = 1 << 6
+};
 
 /* Base rates per mille while faults are on. Injected faults add to them. */
 struct skein_sim_rates {
@@ -117,7 +131,8 @@ struct skein_sim; /* one run */
 struct skein_sim_options {
     uint64_t seed;
     uint32_t node_count; /* 1 to SKEIN_SIM_NODES_MAX */
-    /* Shards per node, up to SKEIN_SIM_SHARDS_MAX; 0 means 1. The workload has one shard. */
+    /* Shards per node, up to SKEIN_SIM_SHARDS_MAX. With 0 the seed chooses, but a run without
+     * random faults has 1. The workload has one shard. */
     uint32_t shard_count;
     int (*node_main)(struct skein_sim *sim, uint32_t node, void *arg); /* @node: from 1 */
     int (*workload_main)(struct skein_sim *sim, void *arg);            /* 0: it passed */
@@ -130,13 +145,14 @@ struct skein_sim_options {
     uint64_t latency_ns_max;   /* of a message without faults; 0 means 2 ms */
     uint64_t time_ns_max;      /* of the whole run; 0 means faults_ns plus 10 minutes */
     FILE *trace;               /* every event as a line; NULL: none */
+    uint32_t allowed;          /* of enum skein_sim_allowance */
     uint64_t reserved[8];
 };
 
 #define SKEIN_SIM_OPTIONS_INIT                                                                     \
     {                                                                                              \
         0, 3, 0, NULL, NULL, NULL, SKEIN_SIM_FAULTS_USUAL, SKEIN_ZEROED, SKEIN_ZEROED, 0, 0, 0, 0, \
-            NULL, SKEIN_ZEROED                                                                     \
+            NULL, 0, SKEIN_ZEROED                                                                  \
     }
 
 struct skein_sim_result {
@@ -174,14 +190,6 @@ int skein_sim_plan(struct skein_sim_options *options, FILE *file,
 
 /* ---- whole programs ---- */
 
-/* What a program may do in the real world, as bits. The simulator neither sees nor replays that. */
-enum skein_sim_allowance {
-    SKEIN_SIM_ALLOW_FILES = 1 << 0,   /* write real files */
-    SKEIN_SIM_ALLOW_SOCKETS = 1 << 1, /* use real sockets and the real resolver */
-    SKEIN_SIM_ALLOW_THREADS = 1 << 2, /* start threads and timers, which must not call Skein */
-    SKEIN_SIM_ALLOW_PROGRAMS = 1 << 3 /* start and signal processes, and call dlopen */
-};
-
 /*
  * The machines of a run, and the programs on them. Build each program from its unchanged source
  * with -shared -fPIC, and link both it and the test to Skein's shared libraries.
@@ -206,7 +214,7 @@ struct skein_sim_setup {
     const char *machines[SKEIN_SIM_NODES_MAX]; /* up to the first NULL; they set node_count */
     /* Real files and folders, separated by spaces, that each disk has under the same paths. */
     const char *files;
-    uint32_t allowed; /* of enum skein_sim_allowance */
+    uint32_t allowed; /* in addition to options.allowed */
     uint64_t reserved[4];
 };
 
@@ -284,8 +292,8 @@ bool skein_sim_is_up(const struct skein_sim *sim, uint32_t node);
 /* skein_sim_pause - freeze the node's process for @duration_ns. A duration of 0 ends a pause. */
 void skein_sim_pause(struct skein_sim *sim, uint32_t node, uint64_t duration_ns);
 
-/* skein_sim_cut - let nothing pass from machine @from to machine @to, until skein_sim_heal. A TCP
- * connection stops in both directions, so use skein_sim_slow to hold back only a reply. */
+/* skein_sim_cut - let nothing pass from machine @from to machine @to, until skein_sim_heal. An open
+ * connection still delivers the other way, so a cut from a server loses only its replies. */
 void skein_sim_cut(struct skein_sim *sim, uint32_t from, uint32_t to);
 
 /* skein_sim_slow - delay what is sent from @from to @to by @delay_ns more, until skein_sim_heal. */
@@ -455,17 +463,18 @@ struct skein_sim_program {
  * too. It prints each failure with the command that replays it, and finally the marks that no seed
  * has reached. With --seed N --shrink it searches for a smaller run that still fails.
  *
- * It silently repeats each failure and a sample of the passing seeds, and warns if the traces
- * differ. A seed in which one turn takes 30 s of processor time is stopped, with a backtrace.
+ * It silently repeats each failure and a sample of the passing seeds, and a seed fails if the
+ * traces differ, or if LeakSanitizer finds a leak. A seed in which one turn takes 10 s of processor
+ * time is stopped, with a backtrace.
  * **Returns** the exit status: 0 if all seeds have passed, 1 if one has failed, 64 for a mistake in
  * the flags or the options, and 71 if no process could be started.
  */
 int skein_sim_main(const struct skein_sim_program *program, int argc, char **argv);
 
 /*
- * skein_sim_main_with - like skein_sim_main, on the machines of @setup, which may be NULL. With a
- * setup, a seed fails if its repetition differs or a turn takes 10 s. What the programs print is
- * shown only in the run of a single seed. Within program->run, skein_sim_run uses @setup too.
+ * skein_sim_main_with - like skein_sim_main, on the machines of @setup, which may be NULL. What the
+ * programs print is shown only in the run of a single seed. Within program->run, skein_sim_run uses
+ * @setup too.
  */
 int skein_sim_main_with(const struct skein_sim_program *program,
                         const struct skein_sim_setup *setup, int argc, char **argv);

@@ -287,7 +287,7 @@ sim_entropy_stream(struct sim_process *process, int fd)
 
 const struct sim_hook sim_entropy_hooks[] = {
     HOOK_ROW(getrandom, USERS),
-    HOOK_ROW(getentropy, USERS),
+    HOOK_ROW(getentropy, SKEIN),
     HOOK_ROW(arc4random_buf, USERS),
     HOOK_ROW(arc4random, USERS),
     HOOK_ROW(arc4random_uniform, USERS),

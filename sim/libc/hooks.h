@@ -11,7 +11,7 @@
  * The simulator's replacements for functions of the C library. Each behaves by where it is called:
  *
  *   off a simulated machine   it calls the original
- *   in a node_main            it calls the original, and the call is named once in a warning
+ *   in a node_main            it calls the original, and fails the run
  *   in a program              it follows the machine and the seed, or it fails the run
  *
  * To replace another function, define it with HOOK in the file of its subject, and add a row to
@@ -73,9 +73,11 @@ struct sim_call {
     (&(const struct sim_call){__VA_ARGS__, .frames = {__builtin_return_address(0)}})
 
 /* sim_call_simulate - **Returns** the process for which @call is to be simulated. NULL means that
- * the original is to be called, and a node_main then gets its warning. */
+ * the original is to be called, which fails the run of a node_main. */
 struct sim_process *sim_call_simulate(const struct sim_call *call);
-/* sim_call_escape - report that @call reaches the real world. That fails the run of a program, and
+/* sim_call_in_machine - the note_impure of struct stand_in_ops. */
+void sim_call_in_machine(const char *name, void *caller);
+/* sim_call_escape - report that @call reaches the real world. That fails the run of a node, and
  * this function then normally does not return. */
 void sim_call_escape(const struct sim_call *call);
 /* sim_calls_report - report the calls of a machine's turn. Call it after the turn, where the stack

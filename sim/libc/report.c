@@ -67,8 +67,8 @@ note_call(struct sim_process *process, const struct sim_call *call)
     errno = saved_errno;
 }
 
-/* Whether @call comes from nghttp2, and so deserves no warning. Skein itself uses that library,
- * which reads the clock to limit the rate of stream resets. */
+/* Whether @call comes from nghttp2, and so is no fault of the program's. Skein itself uses that
+ * library, which reads the clock to limit the rate of stream resets. */
 static bool
 is_for_skein(const struct sim_call *call)
 {
@@ -80,30 +80,70 @@ is_for_skein(const struct sim_call *call)
     return call->frames[0] == last_found;
 }
 
+static bool
+is_fatal(const struct sim_process *process, const struct sim_call *call)
+{
+    return process->is_node && !(process->allowed & call->permission);
+}
+
 static void
 warn_once(struct sim_process *process, const struct sim_call *call)
 {
     /* The last place is kept for a call that fails the run. */
     if (process->is_node && process->call_count + 1 < BASE_COUNT_OF(process->calls) &&
-        !has_warned(call->name) && !is_for_skein(call) && sim_is_first_warning(call->name))
+        !has_warned(call->name) && sim_is_first_warning(call->name))
         note_call(process, call);
+}
+
+/* The run fails after this turn. */
+static void
+note_fatal(struct sim_process *process, const struct sim_call *call)
+{
+    if (process->call_count < BASE_COUNT_OF(process->calls))
+        note_call(process, call);
+}
+
+/* Whether @caller is the code of the state machine whose callback is running, or C++'s clocks.
+ * Skein and a database read the clock for their own ends, and in a static link nothing tells the
+ * callers apart. */
+static bool
+is_machines_code(const struct stand_in_pure *pure, void *caller)
+{
+    Dl_info from, machine, simulator;
+    if (!dladdr(caller, &from) || !dladdr((void *)pure->code, &machine) ||
+        !dladdr((void *)is_machines_code, &simulator) || machine.dli_fbase == simulator.dli_fbase ||
+        sim_library_kind(machine.dli_fname) == SIM_LIBRARY_SKEIN)
+        return false;
+    return from.dli_fbase == machine.dli_fbase ||
+           sim_library_kind(from.dli_fname) == SIM_LIBRARY_RUNTIME;
+}
+
+void
+sim_call_in_machine(const char *name, void *caller)
+{
+    struct sim_process *process = sim_process_current();
+    const struct stand_in_pure *pure = &process->base.stand_in.pure;
+    if ((process->allowed & SKEIN_SIM_ALLOW_DIVERGENCE) || !is_machines_code(pure, caller))
+        return;
+    note_fatal(process,
+               &(struct sim_call){name, "gives each replica of the state machine another result",
+                                  "use command->time_ms, or put the value into the command",
+                                  SKEIN_SIM_ALLOW_DIVERGENCE, .frames = {caller}});
 }
 
 struct sim_process *
 sim_call_simulate(const struct sim_call *call)
 {
     struct sim_process *process = sim_process_current();
-    if (process && !process->simulates_libc) {
-        warn_once(process, call);
-        return NULL;
-    }
-    return process;
-}
-
-static bool
-is_fatal(const struct sim_process *process, const struct sim_call *call)
-{
-    return process->base.stand_in.has_main && !(process->allowed & call->permission);
+    if (process && process->base.stand_in.pure.name)
+        sim_call_in_machine(call->name, call->frames[0]);
+    if (!process || process->simulates_libc)
+        return process;
+    struct sim_call real = *call;
+    real.permission = SKEIN_SIM_ALLOW_CLOCKS;
+    if (is_fatal(process, &real) && !is_for_skein(call))
+        note_fatal(process, &real);
+    return NULL;
 }
 
 void
@@ -116,8 +156,7 @@ sim_call_escape(const struct sim_call *call)
         warn_once(process, call);
         return;
     }
-    if (process->call_count < BASE_COUNT_OF(process->calls))
-        note_call(process, call);
+    note_fatal(process, call);
     sim_process_doom(process, SIM_END_CRASH, 0);
     sim_process_halt(process);
 }
@@ -157,6 +196,8 @@ permission_name(uint32_t permission)
         return ", or set SKEIN_SIM_ALLOW_THREADS";
     case SKEIN_SIM_ALLOW_PROGRAMS:
         return ", or set SKEIN_SIM_ALLOW_PROGRAMS";
+    case SKEIN_SIM_ALLOW_CLOCKS:
+        return ", or set SKEIN_SIM_ALLOW_CLOCKS";
     default:
         return "";
     }

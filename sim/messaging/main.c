@@ -131,6 +131,7 @@ main(int argc, char **argv)
                              SKEIN_SIM_PARTITION | SKEIN_SIM_ONE_WAY | SKEIN_SIM_ISOLATE |
                              SKEIN_SIM_DELAY;
     program.options.faults_ns = BUSY_NS;
+    program.options.shard_count = 1;
     program.options.fault_gap_ns_max = 2 * SECOND_NS;
     program.prepare = prepare;
     program.run = run_seed;

@@ -14,6 +14,7 @@
 #include "sim/libc/hooks.h"
 #include "sim/program/array.h"
 #include "sim/program/elf_file.h"
+#include "sim/world/heap.h"
 #include "skein/log.h"
 
 #define DEPTH_MAX 32
@@ -357,6 +358,7 @@ reset_copy(const struct copy *copy)
 {
     const struct region *regions = copy->regions.items;
     for (const struct region *region = regions; region < regions + copy->regions.count; region++) {
+        sim_heap_excuse((void *)region->begin, (void *)region->end);
         copy_words((uintptr_t *)region->begin, region->saved, region->saved_end - region->begin);
         if (region->end > region->saved_end)
             skein_assert(madvise((void *)region->saved_end, region->end - region->saved_end,

@@ -234,6 +234,7 @@ on_end(struct sim_host_process *base)
     sim_array_deinit(&life->variables);
     sim_command_deinit(&life->command);
     memset(life, 0, sizeof(*life));
+    base->stand_in.pure.name = NULL; /* it may have ended within that callback */
     memset(base->stand_in.http_parts, 0, sizeof(base->stand_in.http_parts));
 }
 
@@ -330,12 +331,23 @@ ends_slice(void)
     return true;
 }
 
+static void
+note_crash(const char *message)
+{
+    struct sim_process *process = sim_process_current();
+    if (!(process->allowed & SKEIN_SIM_ALLOW_CRASHES))
+        skein_sim_fail(
+            process->sim,
+            "%s called skein_crash: %.140s; if that is intended, set SKEIN_SIM_ALLOW_CRASHES",
+            process->name, message);
+}
+
 void
 sim_process_init(struct sim_process *process, struct sim_host *host)
 {
-    static const struct stand_in_ops ops = {run_shards, sim_signals_block, sim_signals_next,
-                                            perform,    wall_ns,           entropy,
-                                            on_crash,   forget_crash,      ends_slice};
+    static const struct stand_in_ops ops = {
+        run_shards,   sim_signals_block, sim_signals_next,    perform,   wall_ns, entropy, on_crash,
+        forget_crash, ends_slice,        sim_call_in_machine, note_crash};
     *process = (struct sim_process){
         .base = {{&ops}, on_enter, on_leave, on_end, call_with_way_out},
         .host = host,

@@ -9,6 +9,7 @@
 #include <sys/mman.h>
 #include <sys/prctl.h>
 #include <sys/resource.h>
+#include <sys/time.h>
 #include <sys/wait.h>
 #include <sysexits.h>
 #include <time.h>
@@ -20,7 +21,7 @@
 #include "sim/world/world.h"
 
 struct shared {
-    bool has_returned;
+    bool has_returned, has_leaked;
     struct sim_loop loop;
     struct sim_crashes crashes;
     max_align_t data[];
@@ -78,6 +79,9 @@ child_deinit(const struct sim_runner *runner, struct child *child)
     munmap(child->shared, sizeof(*child->shared) + runner->data_bytes);
 }
 
+/* The child skips its exit handlers, and with them LeakSanitizer's own check. */
+extern int lsan_check(void) __asm__("__lsan_do_recoverable_leak_check") __attribute__((weak));
+
 static _Noreturn void
 child_main(const struct sim_runner *runner, const struct child *child)
 {
@@ -93,6 +97,10 @@ child_main(const struct sim_runner *runner, const struct child *child)
     if (child->recording)
         sim_repeat_enter(child->recording);
     int status = runner->run(runner->owner, child->job.data);
+    if (status == 0 && runner->checks.finds_leaks && lsan_check) {
+        setitimer(ITIMER_VIRTUAL, &(struct itimerval){0}, NULL); /* this is no endless turn */
+        child->shared->has_leaked = lsan_check() != 0;
+    }
     child->shared->has_returned = true;
     if (runner->calls_exit_handlers)
         exit(status);
@@ -125,6 +133,8 @@ note_end(struct child *child, int wait_status, const struct rusage *usage)
     else if (WIFSIGNALED(wait_status))
         snprintf(job->crash, sizeof(job->crash), "ended by signal %d (%s)", WTERMSIG(wait_status),
                  strsignal(WTERMSIG(wait_status)));
+    else if (child->shared->has_leaked)
+        snprintf(job->crash, sizeof(job->crash), "LeakSanitizer has found a leak");
     else if (!child->shared->has_returned)
         snprintf(job->crash, sizeof(job->crash), "ended with status %d", WEXITSTATUS(wait_status));
     else
@@ -175,11 +185,9 @@ sim_job_print_notes(const struct sim_job *job)
     sim_crashes_print(&job->crashes, stdout);
     if (job->backtrace[0])
         printf("  stopped in: %s\n", job->backtrace);
-    if (job->difference[0] && job->is_difference_fatal)
+    if (job->difference[0])
         printf("  %s\n", job->difference);
     fflush(stdout);
-    if (job->difference[0] && !job->is_difference_fatal)
-        fprintf(stderr, "skein: warning: %s\n", job->difference);
 }
 
 /* ---- many ---- */
@@ -190,7 +198,6 @@ struct pool {
     uint32_t count;
     bool is_stopped;
     uint64_t passed_count;
-    bool has_warned; /* it has warned of a job that passed, but was not deterministic */
 };
 
 /* Decides whether to run a job a second time, to check that it is deterministic. A job that ran out
@@ -205,9 +212,7 @@ is_repeated(struct pool *pool, const struct child *child)
         return true;
     skein_assert(checks->repeat_every > 0); /* or the job would have no recording */
     pool->passed_count++;
-    if (pool->passed_count == 1 && child->job.cpu_ns < checks->first_cpu_ns_max)
-        return true;
-    return !pool->has_warned && pool->passed_count % checks->repeat_every == 0;
+    return pool->passed_count == 1 || pool->passed_count % checks->repeat_every == 0;
 }
 
 static void
@@ -226,14 +231,10 @@ repeat(struct pool *pool, struct child *first)
     if (child_start(runner, &again) == 0 && await_any(&again, 1) == 0)
         sim_repeat_compare(again.recording, job, &again.job);
     child_deinit(runner, &again);
-    job->is_difference_fatal = runner->checks.is_difference_fatal;
     if (!job->difference[0] || job->status != 0)
         return;
-    pool->has_warned = !job->is_difference_fatal;
-    if (job->is_difference_fatal) {
-        job->status = 1;
-        snprintf(job->crash, sizeof(job->crash), "two runs of this seed differ");
-    }
+    job->status = 1;
+    snprintf(job->crash, sizeof(job->crash), "two runs of this seed differ");
 }
 
 static int

@@ -31,18 +31,16 @@ struct sim_job {
     uint64_t cpu_ns;
     char backtrace[1024]; /* set if the child was stopped for its processor time; else empty */
     char difference[512]; /* how a repetition differed, or empty */
-    bool is_difference_fatal;
     struct sim_crashes crashes; /* of a job that has failed */
 };
 
 /* What the runner checks in a simulation of skein/sim.h. If all fields are zero, nothing is
  * checked. */
 struct sim_checks {
-    /* Each failure is repeated, and so is one passing job in this many. */
+    /* Each failure is repeated, and so are the first passing job and one in this many. A passing
+     * job whose repetition differs gets the status 1. */
     uint32_t repeat_every;
-    /* The first passing job is repeated too, unless it took longer than this. */
-    uint64_t first_cpu_ns_max;
-    bool is_difference_fatal;  /* a passing job whose repetition differs gets the status 1 */
+    bool finds_leaks;          /* if the program has LeakSanitizer */
     uint32_t turn_seconds_max; /* the processor time allowed for one turn of a machine */
 };
 

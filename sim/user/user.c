@@ -180,6 +180,8 @@ open_world(struct skein_sim *sim)
     sim->processes = mem_zalloc((options->node_count + 1) * sizeof(sim->processes[0]));
     world->event_count_max = EVENTS_PER_SECOND_MAX * (options->time_ns_max / SECOND_NS + 1);
     struct sim_net_options *net = sim_net_options(world->net);
+    net->delivers_one_way = true;
+    net->loopback_guest = options->node_count + 1;
     net->latency_ns_max = options->latency_ns_max;
     net->latency_ns_min = options->latency_ns_max / 10;
     for (uint32_t i = 0; i < options->node_count; i++) {
@@ -268,6 +270,8 @@ is_refused(const struct skein_sim_options *options, bool has_setup,
          "shard_count is larger than SKEIN_SIM_SHARDS_MAX"},
         {options->faults & ~(uint32_t)SKEIN_SIM_FAULTS_ALL,
          "faults has a bit that is not in enum skein_sim_fault"},
+        {options->allowed >= 2 * SKEIN_SIM_ALLOW_DIVERGENCE,
+         "allowed has a bit that is not in enum skein_sim_allowance"},
         {!has_valid_weights(options), "a weight is larger than SKEIN_SIM_WEIGHT_MAX"},
         {!has_valid_rates(options), "a rate in `always` is larger than 1000 per mille"},
         {options->fault_gap_ns_max < SKEIN_SIM_FAULT_GAP_NS_MIN,
@@ -296,9 +300,17 @@ explain_loopback(struct skein_sim *sim)
 {
     char first[SKEIN_WHY_BYTES_MAX];
     uint16_t port = sim_net_mistaken_port(sim->world.net);
-    if (port == 0 || sim->result.verdict == SKEIN_SIM_PASSED)
+    uint16_t hidden_port = sim_net_hidden_port(sim->world.net);
+    if ((port == 0 && hidden_port == 0) || sim->result.verdict == SKEIN_SIM_PASSED)
         return;
     memcpy(first, sim->result.why, sizeof(first));
+    if (port == 0) {
+        snprintf(sim->result.why, sizeof(sim->result.why),
+                 "%.120s; another machine dialled port %u, which listens only on loopback: listen "
+                 "on 0.0.0.0 instead",
+                 first, hidden_port);
+        return;
+    }
     snprintf(sim->result.why, sizeof(sim->result.why),
              "%.80s; port %u was dialled on loopback, but each simulated machine has its own: use "
              "skein_sim_addr(node, port), which is 10.0.0.NODE, instead of 127.0.0.1",
@@ -353,6 +365,15 @@ are_faults_on(void *owner)
     return sim->options.faults && !sim->calm;
 }
 
+/* A test that scripts all its faults wants one known world. */
+static uint32_t
+draw_shard_count(const struct skein_sim_options *options)
+{
+    struct prng random;
+    prng_init(&random, options->seed);
+    return options->faults ? (uint32_t)prng_range(&random, 1, SKEIN_SIM_SHARDS_MAX) : 1;
+}
+
 int
 skein_sim_run(const struct skein_sim_options *options, struct skein_sim_result *out_result)
 {
@@ -370,7 +391,9 @@ skein_sim_run_with(const struct skein_sim_options *options, const struct skein_s
                             .reorders = options->faults & SKEIN_SIM_REORDER};
     sim.options.faults &= ~(SKEIN_SIM_YIELD | SKEIN_SIM_REORDER);
     if (sim.options.shard_count == 0)
-        sim.options.shard_count = 1;
+        sim.options.shard_count = draw_shard_count(&sim.options);
+    if (setup)
+        sim.options.allowed |= setup->allowed;
     if (sim.options.faults_ns == 0)
         sim.options.faults_ns = USER_FAULTS_NS;
     if (sim.options.fault_gap_ns_max == 0)
@@ -386,6 +409,7 @@ skein_sim_run_with(const struct skein_sim_options *options, const struct skein_s
         return -SKEIN_EINVALID;
     user_marks_start(&sim);
     struct sim_judge judge = {&sim, &sim.world.now_ns, on_violation, are_faults_on};
+    judge.allows_divergence = sim.options.allowed & SKEIN_SIM_ALLOW_DIVERGENCE;
     sim_judge_start(&judge, sim.options.seed);
     /* The Raft judge runs only with random faults, because a program that scripts its own faults
      * may forge messages, or put an old disk back. */

@@ -200,10 +200,11 @@ begin(struct skein_sim *sim, enum skein_sim_fault fault)
         split(sim);
         return;
     case SKEIN_SIM_ONE_WAY:
+        /* The cut to the workload lets its requests arrive, and loses their replies. */
         TELL(sim, node->number, fault, ": the link to %s",
-             node != other ? other->process->name : "no node");
-        if (node != other)
-            sim_net_block(world->net, node->number, other->number, true);
+             node != other ? other->process->name : "the workload");
+        sim_net_block(world->net, node->number,
+                      node != other ? other->number : sim->workload->number, true);
         return;
     case SKEIN_SIM_ISOLATE:
         TELL(sim, node->number, fault, "");

@@ -74,8 +74,11 @@ wait_a_second(struct skein_sim *sim, void *arg)
 static void
 diagnostics_appear_and_leave_the_hash_alone(void **state)
 {
-    struct skein_sim_options options = {
-        .seed = 1, .node_count = 2, .node_main = noisy_node, .workload_main = wait_a_second};
+    struct skein_sim_options options = {.seed = 1,
+                                        .node_count = 2,
+                                        .node_main = noisy_node,
+                                        .workload_main = wait_a_second,
+                                        .allowed = SKEIN_SIM_ALLOW_CLOCKS};
     struct skein_log_sink sink = {.level = SKEIN_LOG_INFO, .wall_ns = no_time, .write = keep_line};
     struct skein_sim_result quiet, loud;
     char *trace;

@@ -16,13 +16,9 @@
 #define SHRINK_STEP_MS 100u
 #define SHRUNK_TEXT_BYTES 512u
 /* How often a passing seed is repeated to check determinism, and how much processor time one turn
- * of a machine may take. The laxer _RELEASED values apply to simulations without a skein_sim_setup,
- * so that tests written for earlier releases neither slow down nor begin to fail. */
+ * of a machine may take. */
 #define REPEAT_EVERY 16u
-#define REPEAT_EVERY_RELEASED 64u
 #define TURN_SECONDS_MAX 10u
-#define TURN_SECONDS_MAX_RELEASED 30u
-#define CHEAP_SEED_NS (100 * MS_NS)
 
 static const char help[] =
     "  --seed N         The first seed (default 1; in a hunt, a fresh one).\n"
@@ -141,15 +137,8 @@ are_usable(const struct skein_sim_program *program, const struct flags *flags,
 
 /* ---- seeds ---- */
 
-static struct sim_checks
-checks_of(const struct flags *flags)
-{
-    bool has_many = flags->seconds || flags->cpu_seconds || flags->seed_count > 1;
-    if (user_session.setup)
-        return (struct sim_checks){REPEAT_EVERY, UINT64_MAX, true, TURN_SECONDS_MAX};
-    return (struct sim_checks){REPEAT_EVERY_RELEASED, has_many ? CHEAP_SEED_NS : 0, false,
-                               TURN_SECONDS_MAX_RELEASED};
-}
+static const struct sim_checks checks = {
+    .repeat_every = REPEAT_EVERY, .turn_seconds_max = TURN_SECONDS_MAX, .finds_leaks = true};
 
 struct seed {
     uint64_t number;
@@ -253,7 +242,7 @@ next_seed(void *owner, struct sim_job *job)
     const struct flags *flags = command->flags;
     struct seed *seed = job->data;
     *seed = (struct seed){flags->seed + command->begun_count, flags->aims, flags->traces};
-    if (user_session.setup && flags->seed_count)
+    if (flags->seed_count)
         job->cpu_seconds_max = SIM_JOB_CPU_SECONDS;
     return command->begun_count++ < (flags->seed_count ? flags->seed_count : 1);
 }
@@ -285,7 +274,7 @@ sweep(const struct skein_sim_program *program, const struct flags *flags)
                                           flags->job_count ? (uint32_t)flags->job_count : 1,
                                       .next = next_seed,
                                       .on_end = on_end,
-                                      .checks = checks_of(flags)};
+                                      .checks = checks};
     int rc = sim_runner_many(&runner);
     if (rc == 0 && command.status != EX_USAGE)
         printf("%" PRIu64 " of %" PRIu64 " seeds passed\n", command.passed_count,
@@ -296,8 +285,7 @@ sweep(const struct skein_sim_program *program, const struct flags *flags)
 static int
 run_alone(struct command *command, struct sim_job *job)
 {
-    const struct sim_runner runner = {command, sizeof(struct seed), run_seed,
-                                      .checks = checks_of(command->flags)};
+    const struct sim_runner runner = {command, sizeof(struct seed), run_seed, .checks = checks};
     return sim_runner_one(&runner, job);
 }
 
@@ -451,7 +439,7 @@ hunt(const struct skein_sim_program *program, const struct flags *flags)
                                              .run = run_trial,
                                              .owner = program,
                                              .marks = marks,
-                                             .checks = checks_of(flags)};
+                                             .checks = checks};
     int rc = sim_hunt(&options);
     mem_free(marks);
     return rc;

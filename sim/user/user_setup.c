@@ -8,7 +8,7 @@
 #include "sim/user/user.h"
 
 #define NAME_LETTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_."
-#define ALLOWANCES_ALL (2 * SKEIN_SIM_ALLOW_PROGRAMS - 1)
+#define ALLOWANCES_ALL (2 * SKEIN_SIM_ALLOW_DIVERGENCE - 1)
 
 struct user_session user_session;
 
@@ -140,6 +140,7 @@ user_setup_add(struct skein_sim *sim, struct sim_host *host)
     process->sim = sim;
     process->is_node = host->number <= sim->options.node_count;
     process->shard_count = sim->options.shard_count;
+    process->allowed = sim->options.allowed;
     process->output.is_quiet = user_session.is_quiet;
     if (sim->setup) {
         if (!sim->hosts[0])
@@ -149,7 +150,6 @@ user_setup_add(struct skein_sim *sim, struct sim_host *host)
                  process->name);
         process->base.stand_in.hosts = sim->hosts;
         process->simulates_libc = !process->is_node;
-        process->allowed = sim->setup->allowed;
         user_setup_copy_files(sim, host->disk);
     }
     if (!process->is_node)

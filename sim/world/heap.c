@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "sim/world/heap.h"
 
+#include <stdint.h>
 #include <sys/mman.h>
 
 #include "sim/world/world.h"
@@ -40,4 +41,18 @@ sim_heap_leave(void)
     size_t used_bytes = arena_used_bytes(arena);
     arena_deinit(arena);
     return used_bytes;
+}
+
+extern void lsan_ignore(const void *p) __asm__("__lsan_ignore_object") __attribute__((weak));
+
+__attribute__((no_sanitize("address"))) void
+sim_heap_excuse(const void *begin, const void *end)
+{
+    uintptr_t at = ((uintptr_t)begin + sizeof at - 1) & ~(sizeof at - 1);
+    for (; lsan_ignore && at + sizeof at <= (uintptr_t)end; at += sizeof at) {
+        uint64_t word = *(const volatile uintptr_t *)at;
+        /* Most words are zeros, small numbers or junk, and each call takes a lock. */
+        if (word >> 20 != 0 && word >> 48 == 0)
+            lsan_ignore((const void *)(uintptr_t)word);
+    }
 }

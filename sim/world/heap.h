@@ -12,4 +12,8 @@ void sim_heap_enter(void);
 /* sim_heap_leave - drop that heap. **Returns** the bytes that were not freed. */
 size_t sim_heap_leave(void);
 
+/* sim_heap_excuse - tell LeakSanitizer, if it is present, that what this memory points to is no
+ * leak. The memory is about to be discarded with its process, which could not free anything. */
+void sim_heap_excuse(const void *begin, const void *end);
+
 #endif

@@ -40,6 +40,10 @@ struct judge_slot {
             bool is_committed, is_aborted;
             uint32_t loss_count; /* the judge's loss_count when the transaction was prepared */
         } outcome;
+        struct {
+            uint64_t reply;         /* 0 if no replica has built one */
+            uint32_t changes, node; /* of the first replica, which is never node 0 */
+        } effect;
     };
 };
 
@@ -54,6 +58,7 @@ enum judge_table {
     EXECUTED,
     COMMITTED,
     OUTCOME,
+    EFFECT,   /* key: a command, its place in a log, and the program's version */
     KEYED,    /* key: a tag; present if a service's command has had it */
     NUMBERED, /* key: a write's number; says if it was executed (is_committed) or void */
     PLACED,   /* key: a write's number and Raft group; says where in the log it was executed */
@@ -670,6 +675,34 @@ check_owner(struct sim_judge *judge, const struct audit_event *event)
 }
 
 static void
+compare_effects(struct sim_judge *judge, const struct audit_event *event)
+{
+    const uint64_t parts[] = {event->replica.group, event->replica.index,   event->replica.time_ms,
+                              event->ordinal,       event->request.command, event->effect.version};
+    uint64_t key = event->replica.cluster, reply = event->request.reply;
+    for (size_t i = 0; i < sizeof(parts) / sizeof(parts[0]); i++)
+        key = fold(key, parts[i]);
+    struct judge_slot *first = get(judge, EFFECT, key);
+    const char *what = NULL;
+    if (first->effect.node == 0) {
+        first->effect.node = event->replica.node;
+        first->effect.changes = event->effect.changes;
+    }
+    if (first->effect.changes != event->effect.changes)
+        what = "changed the table in another way than before on node";
+    else if (first->effect.reply && reply && first->effect.reply != reply)
+        what = "got another reply than before; it was first applied on node";
+    if (reply)
+        first->effect.reply = reply;
+    if (what)
+        complain(judge, event,
+                 "the replicas differ: a command of log entry %" PRIu64
+                 " %s %u; apply may use only "
+                 "the command and what snapshots save",
+                 event->replica.index, what, first->effect.node);
+}
+
+static void
 dispatch(struct sim_judge *judge, const struct audit_event *event)
 {
     const struct audit_request *request = &event->request;
@@ -726,6 +759,10 @@ dispatch(struct sim_judge *judge, const struct audit_event *event)
     case AUDIT_KEYED:
     case AUDIT_FOREIGN:
         check_owner(judge, event);
+        break;
+    case AUDIT_EFFECT:
+        if (!judge->allows_divergence)
+            compare_effects(judge, event);
         break;
     case AUDIT_MAY_DISTURB:
     case AUDIT_DOUBT:

@@ -20,6 +20,8 @@
  *   writes        are executed no more often than they were submitted, and not at all if they were
  *                 refused; in a session once, and each repetition gets the first reply
  *   log time      never goes back, and is the same on all replicas
+ *   commands      of a user's machine make the same changes to its table on all replicas, and get
+ *                 the same reply
  *   transactions  commit everywhere or nowhere, once, and at one time
  *
  * It also drops some replies to writes in sessions, so that answered writes are submitted again.
@@ -37,6 +39,7 @@ struct sim_judge {
     /* Called when a state machine answers a write without executing it; may be NULL. If it returns
      * true, the next event is checked: if that is an answer, it must be linearizable. */
     bool (*on_shortcut)(void *owner, const void *shortcut);
+    bool allows_divergence; /* of the replicas of a user's state machine */
 
     struct prng random;
     uint32_t repeat_per_mille;

@@ -362,6 +362,21 @@ sim_host_start(struct sim_host *host)
     sim_host_wake(host);
 }
 
+static void
+excuse_memory(struct sim_host *host)
+{
+    sim_heap_excuse(host->region, (char *)host->region + arena_touched_bytes(host->arena));
+    for (unsigned i = 0; i < shard_count(host); i++) {
+        list_for_each (link, &shard_of(host, i)->fibers) {
+            const struct skein_fiber *fiber = LIST_ENTRY(link, struct skein_fiber, shard_link);
+            const char *low = fiber->stack->low, *used = fiber->context.sp;
+            if (used >= low && used < low + fiber->stack->usable_bytes)
+                sim_heap_excuse(used, low + fiber->stack->usable_bytes);
+            sim_heap_excuse(fiber, fiber + 1);
+        }
+    }
+}
+
 /* Ends the host's process. @finished means that its main has returned, so nothing of it is left to
  * abandon. */
 static void
@@ -371,6 +386,8 @@ end_life(struct sim_host *host, bool finished, bool power_loss)
     cancel_turns(host);
     sim_event_cancel(world, &host->exhausted_event);
     host->dying = false;
+    if (!finished)
+        excuse_memory(host);
     sim_net_host_down(world->net, host, power_loss);
     host->leaked_file_count = 0;
     for (size_t i = 0; finished && i < host->backend.handle_count; i++)

@@ -41,6 +41,7 @@ enum audit_kind {
     /* In the first two, request.command is the hash of a key's tag. */
     AUDIT_KEYED,       /* a service's table gets a command with that key */
     AUDIT_FOREIGN,     /* it writes an entry with that routing key, which a split is removing */
+    AUDIT_EFFECT,      /* a user's machine has applied the command `ordinal` at replica.index */
     AUDIT_MAY_DISTURB, /* asks whether faults are being injected, which the hook returns */
 };
 
@@ -87,6 +88,10 @@ struct audit_event {
         uint64_t record; /* its number in `partition` */
         uint32_t partition;
     } txn;
+    struct {
+        uint32_t changes; /* a checksum of those to its table; request.reply is 0 without a reply */
+        uint16_t version; /* of the program */
+    } effect;
     /* For AUDIT_SHORTCUT: the write that was not executed, in a form that only the state machine's
      * own checker in the simulator understands. */
     const void *shortcut;

@@ -37,11 +37,22 @@ struct stand_in_ops {
     void (*forget_crash)(const void *user);
     /* Whether the running fiber is to act as if it had used up its time slice. */
     bool (*ends_slice)(void);
+    /* The code at @caller has called @name, a clock or a source of entropy, during `pure`. */
+    void (*note_impure)(const char *name, void *caller);
+    /* The program has called skein_crash. */
+    void (*note_crash)(const char *message);
+};
+
+/* A state machine's callback that is running, and must do the same on every replica. */
+struct stand_in_pure {
+    const char *name; /* NULL if there is none */
+    void (*code)(void);
 };
 
 struct stand_in {
     const struct stand_in_ops *ops;
-    bool has_main;     /* the machine runs a program's main, and not a node_main */
+    bool has_main; /* the machine runs a program's main, and not a node_main */
+    struct stand_in_pure pure;
     const char *hosts; /* the machines' names, in the format of /etc/hosts; may be NULL */
     /* __cxa_get_globals, if the C++ runtime was loaded only with the program. */
     void *(*get_exceptions)(void);
@@ -60,6 +71,13 @@ stand_in_has_main(void)
 {
     return stand_in && stand_in->has_main;
 }
+
+/* Begins each public function whose result differs between the replicas of a state machine. */
+#define STAND_IN_NOTE_IMPURE()                                                 \
+    do {                                                                       \
+        if (__builtin_expect(stand_in != NULL, 0) && stand_in->pure.name)      \
+            stand_in->ops->note_impure(__func__, __builtin_return_address(0)); \
+    } while (0)
 
 /*
  * stand_in_leave - until stand_in_return, calls to the C library reach the real library, and the

@@ -10,6 +10,7 @@
 #include "base/mem.h"
 #include "base/options.h"
 #include "base/units.h"
+#include "core/stand_in.h"
 #include "skein/fiber.h"
 #include "testkit/load/load.h"
 
@@ -65,6 +66,8 @@ resident_bytes(pid_t pid)
 static void
 sample_usage(struct run *run, struct skein_load_stats *stats)
 {
+    if (stand_in) /* a simulation must not depend on the real machine */
+        return;
     uint64_t cpu_ns = clock_ns(CLOCK_PROCESS_CPUTIME_ID);
     stats->own_cpu_ns = cpu_ns - run->own_cpu_ns;
     run->own_cpu_ns = cpu_ns;

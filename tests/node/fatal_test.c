@@ -527,7 +527,8 @@ run_seeds(void **state)
                                                   .node_main = node_main,
                                                   .workload_main = trial->workload,
                                                   .faults = trial->faults,
-                                                  .faults_ns = trial->faults ? 20 * SECOND_NS : 1};
+                                                  .faults_ns = trial->faults ? 20 * SECOND_NS : 1,
+                                                  .allowed = SKEIN_SIM_ALLOW_CRASHES};
         world = (struct world){.flags = trial->flags};
         assert_int_equal(skein_sim_run(&options, &result), 0);
         if (result.verdict != SKEIN_SIM_PASSED)

@@ -27,7 +27,10 @@
 #include "skein/file.h"
 #include "skein/http_client.h"
 #include "skein/http_main.h"
+#include "skein/node.h"
+#include "skein/process.h"
 #include "skein/sim.h"
+#include "skein/table.h"
 
 #define TEXT_BYTES 256
 #define SAY(...) snprintf(out, TEXT_BYTES, __VA_ARGS__)
@@ -420,10 +423,72 @@ run_plainly(void)
     return 10 * first + second;
 }
 
+/* ---- a replicated service, whose `apply` makes the mistake that $MISTAKE names ---- */
+
+static struct skein_scope writer;
+
+static void
+apply(void *table, const struct skein_command *command, struct skein_reply *reply)
+{
+    const char *mistake = getenv("MISTAKE");
+    uint64_t value = command->time_ms;
+    skein_log(SKEIN_LOG_INFO, "subject", "applying", NULL); /* which may read the clock */
+    if (strcmp(mistake, "random") == 0)
+        value = skein_random();
+    else if (strcmp(mistake, "time") == 0)
+        value = (uint64_t)time(NULL);
+    else if (strcmp(mistake, "variable") == 0)
+        value = (uint64_t)atoi(getenv("NODE"));
+    else if (strcmp(mistake, "crash") == 0)
+        skein_crash("the books do not balance");
+    skein_table_write(table, "value", 5, &value, sizeof value);
+}
+
+static void
+query(void *table, const struct skein_command *command, struct skein_reply *reply)
+{
+}
+
+static void
+keep_writing(void *node)
+{
+    const struct skein_partition_request request = {.command = "", .write = true};
+    struct skein_bytes reply;
+    while (skein_sleep(skein_deadline_in(50 * SKEIN_MS)) == 0)
+        if (skein_node_request(node, &request, &reply, SKEIN_NEVER) == 0)
+            skein_bytes_unref(&reply);
+}
+
+static int
+start_writer(void *arg, struct skein_node *node, const char *listen, char why[SKEIN_WHY_BYTES_MAX])
+{
+    skein_scope_init(&writer);
+    return skein_spawn(&writer, "writer", keep_writing, node, SKEIN_STACK_LARGE);
+}
+
+static void
+stop_writer(void *arg, uint64_t deadline_ns)
+{
+    skein_scope_cancel(&writer);
+    skein_scope_join(&writer);
+}
+
+static int
+run_node(int argc, char **argv)
+{
+    static const struct skein_machine_ops machine = {
+        .name = "subject", .apply = apply, .query = query};
+    const struct skein_node_options options = {
+        .machine = &machine, .start = start_writer, .stop = stop_writer};
+    return skein_node_main(&options, argc, argv);
+}
+
 int
 main(int argc, char **argv)
 {
     struct skein_http_main_options options = SKEIN_HTTP_MAIN_OPTIONS_INIT;
+    if (getenv("MISTAKE"))
+        return run_node(argc, argv);
     for (int flag; (flag = getopt(argc, argv, "pf")) != -1;) {
         if (flag == 'p')
             return run_plainly();
@@ -431,7 +496,7 @@ main(int argc, char **argv)
         return 64;
     }
     argument = optind < argc ? argv[optind] : "";
-    options.server.listen = "127.0.0.1:8080";
+    options.server.listen = getenv("LISTEN") ? getenv("LISTEN") : "0.0.0.0:8080";
     options.server.handler = handle;
     options.state_bytes = sizeof(struct shard);
     options.start = start;

@@ -190,6 +190,22 @@ net_is_loopback(const struct skein_addr *addr)
     return memcmp(addr->ip, loopback6, 16) == 0 || (net_is_ipv4(addr) && addr->ip[12] == 127);
 }
 
+bool
+net_is_hidden(struct sim_net *net, uint32_t from, uint32_t to, const struct skein_addr *addr)
+{
+    uint32_t guest = net->options.loopback_guest;
+    if (guest == 0 || from == to || from == guest || to == guest || !net_is_loopback(addr))
+        return false;
+    net->hidden_port = addr->port;
+    return true;
+}
+
+uint16_t
+sim_net_hidden_port(const struct sim_net *net)
+{
+    return net->hidden_port;
+}
+
 int
 net_misuse(struct sim_backend *backend, int handle, int error)
 {
@@ -414,6 +430,8 @@ try_connect(struct sim_net *net, struct sim_op *sop)
     if (net->has_rules)
         back_ns += net->rules[client->number][server->number].delay_ns;
     struct sim_listener *listener = listener_draw(net, server, op);
+    if (listener && net_is_hidden(net, client->number, server->number, &listener->addr))
+        listener = NULL;
     if (!listener || (!op->unix_addr && op->addr.port == net->refused_ports[server->number])) {
         note_refusal(net, op);
         sim_op_finish(sop, op->unix_addr && op->unix_addr->path[0] != '@' ? -ENOENT : -ECONNREFUSED,

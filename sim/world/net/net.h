@@ -42,6 +42,9 @@ struct sim_net_options {
     uint64_t piece_bytes_max; /* the most bytes of one recv or send */
     uint64_t window_bytes;    /* the most bytes of a stream that are sent but not yet read */
     uint32_t loss_per_mille, duplicate_per_mille; /* for datagrams between hosts */
+    bool delivers_one_way; /* an open connection does, while only the way back is cut */
+    /* If this is not 0, no other host reaches a socket that is bound to another's loopback. */
+    uint32_t loopback_guest;
 };
 
 struct sim_net *sim_net_open(struct sim_world *world);
@@ -80,6 +83,8 @@ void sim_net_connect(struct sim_net *net, struct sim_op *sop);
 /* sim_net_host_down - drop the host's sockets. With @silent, their peers are not told. */
 void sim_net_host_down(struct sim_net *net, struct sim_host *host, bool silent);
 
+/* sim_net_hidden_port - a port that refused another host because it was bound to loopback, or 0. */
+uint16_t sim_net_hidden_port(const struct sim_net *net);
 /* sim_net_mistaken_port - detect a program that tries to reach another host through a loopback
  * address. Returns a port on which a host's connection to loopback was refused while another host
  * listened there on its own loopback address, or 0 if that never happened. */

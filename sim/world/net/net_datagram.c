@@ -266,6 +266,8 @@ on_arrival(struct sim_event *event)
     struct sim_datagram *socket = is_group(&name.addr)
                                       ? find_ranked(net, packet->to_host, &name, packet->rank)
                                       : find_for(net, packet->to_host, &name, &packet->source);
+    if (socket && !is_group(&name.addr) && net_is_hidden(net, from, to, &socket->addr))
+        socket = NULL;
     bool lost = from != to && (net_drops(net, from, to, false) ||
                                sim_chance(net->world, net->options.loss_per_mille));
     SIM_TRACE_TOLD(&net->world->trace, from, "net.datagram", to, packet->bytes, lost,

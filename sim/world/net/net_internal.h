@@ -106,7 +106,7 @@ struct sim_net {
     struct sim_nat *nat;       /* NULL while there are no routers */
     struct sim_line *lines;    /* indexed by host number; NULL if no host has a line */
     uint16_t next_port;
-    uint16_t mistaken_port; /* see sim_net_mistaken_port */
+    uint16_t mistaken_port, hidden_port; /* see sim_net_mistaken_port */
     bool blocked[SIM_MACHINE_MAX + 1][SIM_MACHINE_MAX + 1];
     bool has_rules;
     struct sim_net_rule rules[SIM_HOST_MAX][SIM_HOST_MAX];
@@ -137,6 +137,8 @@ bool net_drops(const struct sim_net *net, uint32_t from, uint32_t to, bool is_tc
 int net_misuse(struct sim_backend *backend, int handle, int error);
 bool net_is_ipv4(const struct skein_addr *addr);
 bool net_is_loopback(const struct skein_addr *addr);
+/* net_is_hidden - whether host @from cannot reach a socket of host @to that is bound to @addr. */
+bool net_is_hidden(struct sim_net *net, uint32_t from, uint32_t to, const struct skein_addr *addr);
 bool net_port_taken(struct sim_net *net, const struct sim_host *host, uint16_t port);
 uint16_t net_pick_port(struct sim_net *net, struct sim_host *host);
 

@@ -246,7 +246,8 @@ stalled(struct sim_end *from)
         break_end(from); /* the other side knows nothing of this connection */
         return true;
     }
-    if (!no_way && !to->gone) {
+    bool passes = net->options.delivers_one_way ? !net_drops(net, a, b, true) : !no_way;
+    if (passes && !to->gone) {
         from->stalled_since_ns = 0;
         return false;
     }

@@ -3,6 +3,7 @@
  * Fills a crash record. The process is in an unknown state, so the most valuable fields are written
  * first. A second fault ends the process at once, and what has been written survives.
  */
+#include "core/stand_in.h"
 #include "core/fiber/crash.h"
 
 #include <inttypes.h>
@@ -363,6 +364,8 @@ skein_crash(const char *message)
         message = "skein_crash";
     if (is_simulated() && running_fiber()) {
         crash_note(message);
+        if (stand_in)
+            stand_in->ops->note_crash(message);
         /* Crash the simulated process through the out-of-memory handler. That handler suspends the
          * fiber, so suspending must be allowed.
          */

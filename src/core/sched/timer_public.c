@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "base/callback.h"
+#include "core/stand_in.h"
 #include "core/housekeeping.h"
 #include "core/sched/internal.h"
 
@@ -94,6 +95,7 @@ read_coarse_clock(void)
 uint64_t
 skein_coarse_now_ns(void)
 {
+    STAND_IN_NOTE_IMPURE();
     if (shard_current && shard_current->coarse_now_ns != 0)
         return shard_current->coarse_now_ns;
     return read_coarse_clock();

@@ -5,6 +5,7 @@
 
 #include "base/mem.h"
 #include "base/options.h"
+#include "core/stand_in.h"
 #include "core/sched/chaos.h"
 #include "core/sched/fork.h"
 #include "core/sched/internal.h"
@@ -322,6 +323,7 @@ skein_hurry(bool on)
 uint64_t
 skein_now_ns(void)
 {
+    STAND_IN_NOTE_IMPURE();
     struct skein_backend *backend = skein_shard_backend();
     return backend->ops->now_ns(backend);
 }
@@ -329,6 +331,7 @@ skein_now_ns(void)
 uint64_t
 skein_boot_ns(void)
 {
+    STAND_IN_NOTE_IMPURE();
     struct skein_backend *backend = skein_shard_backend();
     return backend->ops->boot_ns(backend);
 }
@@ -336,6 +339,7 @@ skein_boot_ns(void)
 uint64_t
 skein_wall_ns(void)
 {
+    STAND_IN_NOTE_IMPURE();
     struct skein_backend *backend = skein_shard_backend();
     return backend->ops->wall_ns(backend);
 }
@@ -343,6 +347,7 @@ skein_wall_ns(void)
 void
 skein_entropy(void *data, size_t count)
 {
+    STAND_IN_NOTE_IMPURE();
     struct skein_backend *backend = skein_shard_backend();
     backend->ops->entropy(backend, data, count);
 }
@@ -350,6 +355,7 @@ skein_entropy(void *data, size_t count)
 uint64_t
 skein_random(void)
 {
+    STAND_IN_NOTE_IMPURE();
     uint64_t value = 0;
     skein_entropy(&value, sizeof(value));
     return value;
@@ -358,6 +364,7 @@ skein_random(void)
 uint64_t
 skein_deadline_in(uint64_t delay_ns)
 {
+    STAND_IN_NOTE_IMPURE();
     uint64_t now_ns = skein_now_ns();
     return delay_ns > UINT64_MAX - now_ns ? UINT64_MAX : now_ns + delay_ns;
 }

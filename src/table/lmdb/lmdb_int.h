@@ -302,6 +302,9 @@ int lmdb_map_grow(struct lmdb_table *table) SKEIN_MUST_CHECK;
 /* ---- lmdb_simulated.c ---- */
 /* lmdb_open_simulated - the simulator's replacement for mdb_env_open, with the same results. */
 int lmdb_open_simulated(struct lmdb_table *table, unsigned flags) SKEIN_MUST_CHECK;
+/* lmdb_meet_simulated_disk - before a transaction, suffer the faults of a machine of skein/sim.h.
+ * Suspends. **Returns** 0, or the error of a write or a sync. */
+int lmdb_meet_simulated_disk(const struct lmdb_table *table) SKEIN_MUST_CHECK;
 
 /* ---- lmdb_format.c, on any thread ---- */
 /* lmdb_format_is_foreign - whether @dir has an intact file in a format that this version of LMDB

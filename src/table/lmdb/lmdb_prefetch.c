@@ -9,6 +9,7 @@
 #include <sys/resource.h>
 #include <unistd.h>
 
+#include "core/stand_in.h"
 #include "table/lmdb/lmdb_page.h"
 
 /* Version 1 of LMDB's file format, on a little-endian machine. */
@@ -106,6 +107,7 @@ uint64_t
 lmdb_disk_reads(void)
 {
     struct rusage usage = {0};
-    (void)getrusage(RUSAGE_THREAD, &usage);
+    if (!stand_in) /* a simulated machine has no such figures */
+        (void)getrusage(RUSAGE_THREAD, &usage);
     return (uint64_t)usage.ru_inblock / 8 + (uint64_t)usage.ru_majflt;
 }

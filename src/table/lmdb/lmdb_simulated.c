@@ -8,6 +8,7 @@
 
 #include "core/backend.h"
 #include "core/stand_in.h"
+#include "skein/file.h"
 #include "table/lmdb/lmdb_int.h"
 
 /* The map is small, because the tables of all simulated nodes share this process's address
@@ -64,4 +65,23 @@ lmdb_open_simulated(struct lmdb_table *table, unsigned flags)
         base_die(__FILE__, __LINE__, "the simulator cannot open an LMDB environment");
     }
     return 0;
+}
+
+/* LMDB's own writes bypass the simulated disk, so one page in a file beside it stands for them. */
+int
+lmdb_meet_simulated_disk(const struct lmdb_table *table)
+{
+    static const uint8_t page[4096];
+    char path[512];
+    if (!stand_in)
+        return 0;
+    snprintf(path, sizeof path, "%.500s/lock.mdb", table->dir);
+    int file = skein_file_open(path, SKEIN_FILE_RDWR | SKEIN_FILE_CREATE | SKEIN_FILE_TRUNC, 0600);
+    if (file < 0)
+        return file;
+    int rc = skein_file_pwrite(file, page, sizeof page, 0, 0);
+    if (rc == 0)
+        rc = skein_file_sync(file, 0);
+    skein_close(file);
+    return rc;
 }

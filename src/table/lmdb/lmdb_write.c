@@ -316,7 +316,9 @@ run_step(struct flush *flush, struct lmdb_table *table)
             seek(&flush->scout, table->frozen, before.done_count);
         }
         flush->pages = table->view->pages;
-        int rc = (int)work_own(step_work, flush);
+        int rc = table->simulator ? lmdb_meet_simulated_disk(table) : 0;
+        if (rc == 0)
+            rc = (int)work_own(step_work, flush);
         if (rc != -SKEIN_ETOOBIG)
             return rc;
         flush->at = before;
