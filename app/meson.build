@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 # The program. The executable itself is made in the root, so that it lands in build/skein.
 app_flag_sources = files('flags.c', 'help.c', 'serve/command.c')
-app_sources = app_flag_sources + files('serve/cmd_serve.c', 'serve/headroom.c', 'serve/resources.c')
+app_sources = app_flag_sources + files('serve/cmd_serve.c', 'serve/resources.c')
 
 app_sources += files('json.c', 'main.c', 'output.c', 'progress.c', 'world.c')
 app_sources += files('client/cmd_client.c', 'client/cmd_metrics.c', 'client/nodes.c',

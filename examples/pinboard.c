@@ -166,9 +166,7 @@ start(void *arg, struct skein_node *node, const char *listen, char out_why[SKEIN
     options.arg = router = skein_http_router_open();
     options.all_shards = false; /* the node's QUIC endpoint belongs to shard 0 */
     skein_scope_init(&fibers);
-    int rc = skein_node_check_open_port(node, NULL, out_why);
-    if (rc == 0)
-        rc = skein_http_route(router, "POST", "/notes", pin_note, node);
+    int rc = skein_http_route(router, "POST", "/notes", pin_note, node);
     if (rc == 0)
         rc = skein_http_route(router, "GET", "/notes", list_notes, node);
     if (rc == 0)

@@ -14,6 +14,7 @@
 #include "kv/partition/shards.h"
 #include "kv/server/conn/evict.h"
 #include "obs/log.h"
+#include "replica/options.h"
 #include "replica/replica.h"
 #include "replica/status.h"
 #include "skein/metrics.h"
@@ -78,14 +79,7 @@ map_of(const struct kv_shortage *shortage)
 void
 kv_resources_fit(const struct kv_resources *resources, struct replica_options *replica)
 {
-    if (resources->process_bytes_max == 0)
-        return;
-    uint64_t eighth = resources->process_bytes_max / 8;
-    replica->checkpoint_log_bytes = amount_min(replica->checkpoint_log_bytes, eighth / 2);
-    replica->keep_log_bytes = amount_min(replica->keep_log_bytes, eighth / 4);
-    replica->catchup_log_bytes = amount_min(replica->catchup_log_bytes, eighth);
-    if (eighth > replica->command_bytes_max)
-        replica->pending_bytes_max = amount_min(replica->pending_bytes_max, eighth);
+    replica_options_fit(replica, resources->process_bytes_max);
 }
 
 uint32_t

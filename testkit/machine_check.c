@@ -133,15 +133,19 @@ check_commands(struct check *check)
 struct sink {
     struct replica_sink base;
     struct instance *instance;
+    bool has_advanced;
 };
 
-/* The first write stands for a suspension, in which commands are applied. */
+/* The first write that holds up no command stands for a suspension, in which some are applied. */
 static int
 write_snapshot(struct replica_sink *base, const void *data, size_t count)
 {
-    struct instance *instance = BASE_CONTAINER_OF(base, struct sink, base)->instance;
-    if (instance->check->snapshot.count == 0)
+    struct sink *sink = BASE_CONTAINER_OF(base, struct sink, base);
+    struct instance *instance = sink->instance;
+    if (!sink->has_advanced && !adapter_holds_entries(instance->machine)) {
+        sink->has_advanced = true;
         advance(instance, false);
+    }
     wire_put_raw(&instance->check->snapshot, data, count);
     return 0;
 }
@@ -191,6 +195,8 @@ check_snapshots(struct check *check)
     struct sink sink = {{write_snapshot}, a};
     if (!succeeds(check, adapter_save(a->machine, &sink.base), "snapshot_save"))
         return false;
+    if (!sink.has_advanced)
+        advance(a, false);
     size_t count = check->snapshot.count;
     const size_t cuts[] = {0, count / 2, count - 1};
     advance(b, false);
@@ -199,7 +205,7 @@ check_snapshots(struct check *check)
         if (!succeeds(check, load(b, count), "snapshot_load") ||
             !require(check, digest(b) == saved,
                      "a loaded snapshot is not the state at the call of snapshot_save; capture it "
-                     "before the first put, and replace all of it in snapshot_load"))
+                     "before skein_sink_captured, and replace all of it in snapshot_load"))
             return false;
         advance(b, false);
         require(check, digest(b) == digest(a),

@@ -4,6 +4,7 @@
 #include "app/serve/serve.h"
 #include "base/mem_cache.h"
 #include "kv/daemon/daemon.h"
+#include "node/memory.h"
 #include "node/process.h"
 
 int
@@ -18,7 +19,7 @@ cmd_serve(int argc, char **argv)
     kv_daemon_init(&serve, serve_resources_find);
     if (serve_load(&serve.settings, argc - 1, argv + 1) == 0) {
         mem_prefer_huge_pages();
-        serve_headroom_prepare();
+        node_memory_prepare();
         (void)mem_cache_enable();
         status = node_process_run(&serve.node, "skein serve");
     } else {

@@ -10,7 +10,9 @@
 #include <unistd.h>
 
 #include "base/mem_trim.h"
+#include "base/amount.h"
 #include "core/process/limits.h"
+#include "node/memory.h"
 #include "obs/log.h"
 #include "skein/call.h"
 #include "skein/shard.h"
@@ -58,6 +60,21 @@ measure_idle_us(void)
     return limits_idle_us("", skein_shard_count());
 }
 
+static void
+find_headroom(struct kv_resources *resources)
+{
+    resources->read_limits = node_memory_read_limits;
+    if (node_memory_read_limits().bound_bytes == 0)
+        return;
+    /* The caps of commands follow from this, so it leaves memory.high out. */
+    resources->machine_bytes = (uint64_t)sysconf(_SC_PHYS_PAGES) * (uint64_t)sysconf(_SC_PAGESIZE);
+    if (resources->process_bytes_max)
+        resources->machine_bytes =
+            amount_min(resources->machine_bytes, resources->process_bytes_max);
+    resources->measure_headroom = headroom_measure;
+    node_memory_judge_buffers();
+}
+
 void
 serve_resources_find(struct kv_node_options *options)
 {
@@ -69,7 +86,7 @@ serve_resources_find(struct kv_node_options *options)
     resources->measure_idle_us = measure_idle_us;
     resources->process_bytes_max = limits_memory();
     resources->descriptor_count = limits_raise_descriptors();
-    serve_headroom_find(resources);
+    find_headroom(resources);
     uint32_t clients = kv_resources_clients_max(resources, groups);
     if (clients < options->server.client_count_max)
         obs_log(OBS_WARN, "serve", "the file descriptor limit is too low for the permitted clients",

@@ -19,14 +19,6 @@ int serve_load(struct kv_settings *out_settings, int argc, char **argv) SKEIN_MU
 
 /* ---- headroom.c ---- */
 
-/* serve_headroom_prepare - note the limit and fit malloc to it, before other threads start. */
-void serve_headroom_prepare(void);
-
-/* serve_headroom_find - read the process's memory limits, fit malloc to them, and set
- * resources->measure_headroom and the judge of base/spare.h. resources->process_bytes_max must be
- * set. */
-void serve_headroom_find(struct kv_resources *resources);
-
 /* ---- resources.c ---- */
 
 /* serve_resources_find - raise the descriptor limit as far as it goes, and fill in what

@@ -200,6 +200,13 @@ stop(void *arg, uint64_t deadline_ns)
     etcd_server_stop(&service->server);
 }
 
+/* etcd/api/memory.c has already judged each write, by what it will add to the table. */
+static bool
+is_admitted(const void *command, size_t count)
+{
+    return true;
+}
+
 static void
 report_usage(void *arg, struct skein_admin_usage *usage)
 {
@@ -246,6 +253,8 @@ fill_options(struct etcd_service *service)
         .start = start,
         .stop = stop,
         .manage = manage,
+        .authenticates = true, /* if the flags say so, which `start` checks */
+        .frees = is_admitted,
         .options = rows,
         .option_count = ETCD_COUNT_OF(rows),
         .settings = &service->settings,

@@ -67,9 +67,7 @@ start(void *arg, struct skein_node *node, const char *listen, char out_why[SKEIN
     options.listen = listen;
     options.handler = handle;
     options.arg = node;
-    int rc = skein_node_check_open_port(node, NULL, out_why);
-    if (rc == 0)
-        rc = skein_http_server_start(&server, &options, out_why);
+    int rc = skein_http_server_start(&server, &options, out_why);
     return rc < 0 ? rc : skein_http_server_port(server);
 }
 

@@ -92,6 +92,15 @@ find(const struct jobs *jobs, const struct command *command, uint64_t time_ms)
     return NULL;
 }
 
+/* While a node is short of memory or disk space, only new jobs are refused. */
+bool
+queue_frees(const void *data, size_t count)
+{
+    struct command command = {ADD};
+    memcpy(&command, data, count < sizeof command ? count : sizeof command);
+    return command.action != ADD;
+}
+
 static void
 jobs_apply(void *machine, const struct skein_command *entry, struct skein_reply *out)
 {
@@ -127,18 +136,11 @@ jobs_query(void *machine, const struct skein_command *queue, struct skein_reply 
     skein_reply_put(out, &reply, sizeof reply);
 }
 
-/* Commands are applied while a large snapshot is written, so it is written from a copy. */
 static int
 jobs_save(void *machine, struct skein_sink *sink)
 {
     const struct jobs *jobs = machine;
-    size_t bytes = jobs->count * sizeof(struct job);
-    if (bytes == 0)
-        return 0;
-    void *copy = skein_alloc(bytes);
-    int rc = copy ? skein_sink_put(sink, memcpy(copy, jobs->list, bytes), bytes) : -SKEIN_ENOMEM;
-    skein_free(copy);
-    return rc;
+    return skein_sink_put(sink, jobs->list, jobs->count * sizeof(struct job));
 }
 
 int

@@ -9,5 +9,6 @@ struct service {
 extern const struct skein_machine_ops queue_machine;
 bool queue_drop(void *machine, const struct skein_partition_range *keep);
 int queue_merge(void *machine, struct skein_source *source);
+bool queue_frees(const void *data, size_t count);
 int queue_handle(struct skein_http_exchange *x, void *node);
 struct skein_node_options queue_service(struct service *service);

@@ -27,6 +27,7 @@ queue_service(struct service *service)
     options.machine = &queue_machine;
     options.drop = queue_drop;
     options.merge = queue_merge;
+    options.frees = queue_frees;
     options.arg = service;
     options.start = start;
     options.stop = stop;

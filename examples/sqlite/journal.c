@@ -127,8 +127,7 @@ journal_apply(void *machine, const struct skein_command *command, struct skein_r
         journal_query(machine, &(struct skein_command){0}, reply);
 }
 
-/* Lines never change, so their number captures the state. A machine that updates rows needs a copy,
- * such as that of sqlite3_serialize. */
+/* Lines never change, so their number captures the state, and commands need not wait. */
 static int
 journal_save(void *machine, struct skein_sink *sink)
 {
@@ -138,6 +137,7 @@ journal_save(void *machine, struct skein_sink *sink)
     if (rc == 0)
         snprintf(number, sizeof number, "%.*s", (int)value.count, (const char *)value.data);
     skein_bytes_unref(&value);
+    skein_sink_captured(sink);
     for (long long id = 1, last = strtoll(number, NULL, 10); id <= last && rc == 0; id++) {
         rc = run(machine, GET_LINE, number, (size_t)snprintf(number, sizeof number, "%lld", id),
                  &value);

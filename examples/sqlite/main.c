@@ -39,9 +39,7 @@ start(void *arg, struct skein_node *node, const char *listen, char out_why[SKEIN
     options.handler = handle;
     options.arg = node;
     options.body_bytes_max = JOURNAL_LINE_BYTES_MAX;
-    int rc = skein_node_check_open_port(node, NULL, out_why);
-    if (rc == 0)
-        rc = skein_http_server_start(&server, &options, out_why);
+    int rc = skein_http_server_start(&server, &options, out_why);
     return rc < 0 ? rc : skein_http_server_port(server);
 }
 

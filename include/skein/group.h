@@ -144,7 +144,7 @@ int skein_spawn_at(enum skein_priority priority, struct skein_scope *scope, cons
 /*
  * skein_should_yield - check whether the running fiber has used its quota and should call
  * skein_yield. The check reads the monotonic clock. In the simulator it is false, unless the run
- * has SKEIN_SIM_YIELD or --aim.
+ * has SKEIN_SIM_YIELD, as it does by default.
  */
 bool skein_should_yield(void);
 

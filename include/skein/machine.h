@@ -73,9 +73,9 @@ struct skein_machine_extras {
     /* routing_key - for a service whose machine is a table: point @out_key at the key that routes
      * the commands for the entry @row_key, and return its length. With it, and `key_of` in
      * skein_node_options, the service can be partitioned without `drop` and `merge`, and a command
-     * can change only entries of its own hash slot. It must be deterministic, and take any bytes.
-     * After a split, no callback sees the entries that have gone to other partitions. Return an
-     * empty key for an entry that a timer keeps for its whole partition. */
+     * fails as a whole if it changes an entry outside its own hash slot. It must be deterministic,
+     * and take any bytes. After a split, no callback sees the entries that have gone to other
+     * partitions. Return an empty key for an entry that a timer keeps for its whole partition. */
     size_t (*routing_key)(const void *row_key, size_t count, const void **out_key);
 
     /* digest - have the replicas compared, once a day and on `skein cluster verify`; it needs a
@@ -104,6 +104,12 @@ struct skein_machine_extras {
      * read the snapshot into the table and return 1. Otherwise return 0, or a negative code. */
     int (*convert)(void *table, struct skein_source *source);
 
+    /* merge_value - for a table with a routing_key: put the one value that replaces @first and
+     * @second, which two partitions of a restored backup have for @key, such as the sum of their
+     * timers' totals. Without it, a node refuses such a backup. */
+    void (*merge_value)(struct skein_bytes key, struct skein_bytes first, struct skein_bytes second,
+                        struct skein_reply *out);
+
     /* `apply` gets a `reply` on every node for a write that was forwarded, so the caller gets that
      * reply even if the leader fails before sending it. It is on in the initializer and without
      * extras. Turn it off if replies are costly to build, and such a write then ends with
@@ -115,7 +121,7 @@ struct skein_machine_extras {
 #define SKEIN_MACHINE_EXTRAS_INIT                                                              \
     {                                                                                          \
         NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, 0, NULL, NULL, NULL, NULL, NULL, \
-            true, SKEIN_ZEROED                                                                 \
+            NULL, true, SKEIN_ZEROED                                                           \
     }
 
 /* skein_replica_open_with, skein_replica_recover_with - like skein_replica_open and

@@ -77,6 +77,14 @@ struct skein_node_options {
     /* For transactions on skein_node_partitions, as in skein/partition.h. */
     size_t (*key_of)(const void *command, size_t count, const void **out_key);
     uint16_t transaction_edition;
+
+    /* Set this if the port of `start` authenticates its clients. Otherwise --listen must be on
+     * loopback, unless the operator gives --allow-unauthenticated. */
+    bool authenticates;
+    /* frees - whether @command must be admitted even while a node is short of memory or disk space,
+     * as one that deletes data must. It runs on any shard. A machine that is a table needs no such
+     * callback, because the node sees what a command adds. Any other is refused all writes then. */
+    bool (*frees)(const void *command, size_t count);
     uint64_t reserved[8];
 };
 
@@ -122,10 +130,13 @@ void skein_node_close(struct skein_node *node);
  * skein_node_request - run one write or read, and wait for the state machine's reply until
  * @deadline_ns, and for at most --command-timeout-ms. **Runs on** any shard, in a fiber.
  * @request: in a service with partitions, its `key` selects the partition, so the command may touch
- * only data of keys with the same hash slot. The state machine gets only `command`, which must
- * therefore contain the key too. With `session` and `sequence`, a write is safe to repeat.
+ * only data of keys with the same hash slot. If it is empty, `key_of` supplies it. The state
+ * machine gets only `command`, which must therefore contain the key too. With `session` and
+ * `sequence`, a write is safe to repeat.
  * @out_reply: on success, release it with skein_bytes_unref on the calling shard.
- * **Returns** 0; -EOPNOTSUPP on a witness of an unpartitioned cluster; an error of
+ * **Returns** 0; -SKEIN_ENOMEM if a write would add data while a node is short of memory or disk
+ * space; -SKEIN_EINVALID if the request reaches beyond its key's hash slot or partition;
+ * -EOPNOTSUPP on a witness of an unpartitioned cluster; an error of
  * skein_replica_write, skein_session_write or skein_replica_read_at. After -SKEIN_EUNKNOWN, a write
  * may or may not be applied.
  */
@@ -207,9 +218,8 @@ int skein_node_write_as_leader(struct skein_node *node, uint64_t term, const voi
 
 /*
  * skein_node_exchange_room - tell the other members how much more memory this node's machine may
- * take, and learn how much theirs may take. Every member applies every write, so a service that has
- * a limit should refuse a write, before submitting it, if the member with the least available
- * memory cannot hold it.
+ * take, and learn how much theirs may take. The node protects itself without this
+ * call, which is for a service that reports a quota or frees data early, as skein-etcd does.
  * @room_bytes: 0 for no limit. Each change costs a message to every member, so round it.
  * **Runs on** shard 0, and does not suspend.
  * **Returns** the lowest figure that any other running voter has reported. The available disk space
@@ -273,9 +283,9 @@ int skein_node_on_leave(struct skein_node *node, int (*on_leave)(void *arg, bool
 int skein_node_watch_tls(struct skein_node *node, struct skein_tls *tls) SKEIN_MUST_CHECK;
 
 /*
- * skein_node_check_open_port - apply the store's rule for a port without authentication: --listen
- * must be on loopback, unless --allow-unauthenticated is given. Call it in
- * `start` if your port would let anybody in, and return its error.
+ * skein_node_check_open_port - for a service that sets `authenticates`, but whose flags can turn
+ * authentication off: call this in `start` if they do, and return its error. --listen must then be
+ * on loopback, unless --allow-unauthenticated is given.
  * @fix: how to turn authentication on, such as "give --client-ca"; may be NULL.
  * **Returns** 0; -SKEIN_EINVALID, with a line in @out_why.
  */

@@ -205,7 +205,7 @@ typedef int skein_transaction_fn(struct skein_transaction *transaction, void *ar
  * **Returns** the result of @body; -SKEIN_EUNKNOWN: all its writes are applied, or none;
  * -SKEIN_EBUSY: other transactions held its keys until the deadline; -SKEIN_ETIMEDOUT: it was still
  * reading then; -SKEIN_EFORMAT: transaction_edition is not in force yet; -EOPNOTSUPP: that option
- * is not set; an error of the two functions below or of skein_replica_write. Only -SKEIN_EUNKNOWN
+ * is not set; an error of the two functions below or of skein_node_request. Only -SKEIN_EUNKNOWN
  * leaves open whether anything was applied.
  */
 int skein_partitions_transact(struct skein_partitions *node, skein_transaction_fn *body, void *arg,
@@ -273,8 +273,8 @@ int skein_partitions_list(struct skein_partitions *node, struct skein_partitions
  * The following functions record a change in the map and return. The cluster then carries it out,
  * which skein_partitions_list shows. Each returns 0; -SKEIN_EREFUSED with the reason in @out_why;
  * -SKEIN_ENOLEADER if the map could not be updated in time, though the change may be recorded.
- * In a service that is not partitioned yet, split and recover return -SKEIN_ENOTFOUND, and
- * set_policy, rebalance and set_use partition it, which cannot be undone.
+ * In a service that is not partitioned yet, set_policy and rebalance partition it, which cannot be
+ * undone, and the others return -SKEIN_ENOTFOUND.
  */
 
 /*

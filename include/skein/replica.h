@@ -59,11 +59,16 @@ struct skein_source;
 #define SKEIN_SINK_HELD_BYTES ((size_t)64 << 10)
 
 /*
- * skein_sink_put - append @count bytes to a snapshot. It suspends only once the snapshot has grown
- * beyond SKEIN_SINK_HELD_BYTES.
+ * skein_sink_put - append @count bytes to a snapshot. It may suspend.
  * **Returns** 0, or a negative code that snapshot_save must return.
  */
 int skein_sink_put(struct skein_sink *sink, const void *data, size_t count) SKEIN_MUST_CHECK;
+
+/*
+ * skein_sink_captured - say that the rest of the snapshot comes from a copy or an immutable version
+ * of the state. Commands are then applied again while snapshot_save goes on.
+ */
+void skein_sink_captured(struct skein_sink *sink);
 
 /*
  * skein_source_get - read exactly @count bytes of a snapshot. May suspend. snapshot_load must
@@ -87,9 +92,8 @@ struct skein_machine_ops {
     void (*apply)(void *machine, const struct skein_command *command, struct skein_reply *reply);
     /* query - answer a read without changing the state. */
     void (*query)(void *machine, const struct skein_command *command, struct skein_reply *reply);
-    /* snapshot_save - write the state as it is at the call. If it exceeds SKEIN_SINK_HELD_BYTES,
-     * capture it before the first put, because puts then suspend while further commands are
-     * applied. */
+    /* snapshot_save - write the state. No command is applied until it returns or calls
+     * skein_sink_captured, but queries may run while it is suspended. */
     int (*snapshot_save)(void *machine, struct skein_sink *sink);
     /* snapshot_load - replace the whole state. After a failure the state must be empty. */
     int (*snapshot_load)(void *machine, struct skein_source *source);
@@ -115,8 +119,8 @@ enum skein_peer_transport {
 struct skein_replica_options {
     const char *cluster_name; /* 1 to 64 bytes; a directory or peer with another name is refused */
     uint32_t node;            /* this node's number */
-    /* All nodes, including this one: "1=127.0.0.1:7101,2=127.0.0.1:7102". Plain TCP is safe only on
-     * loopback or a trusted network. */
+    /* All nodes, including this one: "1=127.0.0.1:7101,2=127.0.0.1:7102". An address beyond
+     * loopback needs `key` or `allow_plaintext`, except in the simulator. */
     const char *peers;
     const char *data_dir; /* created if its parent exists */
     const struct skein_machine_ops *machine;
@@ -143,7 +147,8 @@ struct skein_replica_options {
     uint32_t lease_drift_ppm;
     /* The number of Raft groups, up to 4096; default 1. Each has its own state machine, leader and
      * order (skein_replica_group), and all share the log, the links and the limits above. It must
-     * be the same on every node, and is fixed when the directory is created. */
+     * be the same on every node, and is fixed when the directory is created. A new node with
+     * another number fails with -SKEIN_EIDENTITY (skein_replica_failure). */
     uint32_t group_count;
     /* An idle Raft group sleeps after this many ticks; by default it never does. A sleeping group
      * costs nothing, but its failover takes one election timeout longer. */
@@ -176,6 +181,8 @@ struct skein_replica_options {
     /* Refuse to start with corruption that peers cannot repair in place, instead of setting the
      * state aside and joining as a new replica. */
     bool refuse_damaged;
+    /* Accept peers beyond loopback without keys, so anybody there can read and write. */
+    bool allow_plaintext;
     uint64_t reserved[16];
 };
 
@@ -235,7 +242,8 @@ struct skein_replica *skein_replica_group(struct skein_replica *replica, uint32_
  *   write to the same Raft group that this process begins once the call has returned.
  * - -SKEIN_EBUSY: not applied, because pending_bytes_max is reached. Keep that limit above
  *   command_bytes_max, or the largest commands always fail in this way.
- * - -SKEIN_ETOOBIG: not applied, because the command exceeds command_bytes_max.
+ * - -SKEIN_ETOOBIG: not applied, because the command exceeds command_bytes_max, or gave a machine's
+ *   table a key or a value that is too long.
  * - -SKEIN_ELATCHED: not applied, because this node's disk has failed.
  * - -SKEIN_ECLOSED: not applied, because the node is stopping or was removed.
  * - -SKEIN_ECANCELED: the fiber was cancelled, and a write's outcome is unknown.

@@ -36,8 +36,9 @@ extern "C" {
  * -SKEIN_ENOMEM, and on disk also -SKEIN_ECORRUPT or -errno.
  *
  * A state machine that has only `apply` and `query` gets a table as its state (skein/replica.h).
- * There the node deals with storage errors itself, and a change fails with -SKEIN_EINVALID in a
- * query, or outside the command's hash slot. See docs/library/tables.md.
+ * There the node deals with all errors itself. A change fails with -SKEIN_EINVALID in a query, or
+ * outside the command's hash slot. If a change fails in `apply`, the whole command is undone, and
+ * its caller gets the error. See docs/library/tables.md.
  */
 
 struct skein_table;
@@ -164,9 +165,10 @@ void skein_table_cursor_close(struct skein_table_cursor *cursor);
 /* ---- checkpoints (skein/replica.h) ---- */
 
 /*
- * skein_table_save - in snapshot_save, write the table as it is at the call. Suspends, and the
- * table may change meanwhile. Every kind of table writes the same bytes, and they mark their own
- * end, so other data may follow.
+ * skein_table_save - in snapshot_save, write the table as it is at the call. May suspend. Every
+ * kind of table writes the same bytes, and they mark their own end, so other data may follow. A
+ * table that was opened with the machine holds up no command, unless the snapshot has more than
+ * SKEIN_SINK_HELD_BYTES beside its tables.
  * **Returns** 0; an error of skein_sink_put; a storage error.
  */
 int skein_table_save(struct skein_table *table, struct skein_sink *sink) SKEIN_MUST_CHECK;

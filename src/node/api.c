@@ -10,6 +10,8 @@
 #include "base/options.h"
 #include "cluster/partition/node.h"
 #include "config/program.h"
+#include "core/stand_in.h"
+#include "node/memory.h"
 #include "node/process.h"
 #include "node/service.h"
 #include "replica/recovery/quorum_rescue.h"
@@ -514,6 +516,18 @@ check(struct skein_node *user, const char *program, int argc, char **argv)
 }
 
 static int
+run_process(struct skein_node *user, const char *program)
+{
+    /* The machines of a simulation share one process, whose allocator is not theirs to tune. */
+    if (!stand_in) {
+        node_memory_prepare();
+        if (node_memory_read_limits().bound_bytes != 0)
+            node_memory_judge_buffers();
+    }
+    return node_process_run(&user->node, program);
+}
+
+static int
 print_help(const char *program, const struct skein_config_schema *schema, enum help_request request)
 {
     const struct help_layout layout = {node_help_common, node_help_sections};
@@ -567,7 +581,7 @@ skein_node_main_with(const struct skein_node_options *options,
     else if (argc > 1 && strcmp(argv[1], "check") == 0)
         status = check(user, program, argc - 2, argv + 2);
     else if (load(user, argc - 1, argv + 1) == 0)
-        status = node_process_run(&user->node, program);
+        status = run_process(user, program);
     else
         config_print_problems(program, user->node.settings->config);
     destroy(user);

@@ -188,18 +188,12 @@ static int
 check_plaintext(const struct node_settings *settings, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     char text[NET_ADDR_TEXT_BYTES];
-    const struct skein_addr *open_addr = NULL;
     bool keyed = (settings->keys.key_path || node_keys_has_ticket(&settings->keys)) &&
                  !settings->keys.migrate;
     if (settings->allow_plaintext || keyed || settings->discovery.discover)
         return 0;
-    for (uint32_t i = 0; i < settings->peers.count && !open_addr; i++) {
-        const struct replica_peer *peer = &settings->peers.list[i];
-        /* Skip unresolved host names. The link checks their addresses whenever it resolves them. */
-        bool unresolved = peer->host[0] && net_addr_is_unspecified(&peer->addr);
-        if (!unresolved && !net_addr_is_loopback(&peer->addr))
-            open_addr = &peer->addr;
-    }
+    const struct skein_addr *open_addr =
+        replica_peers_beyond_loopback(settings->peers.list, settings->peers.count);
     bool is_listen =
         !open_addr && settings->peer_listen.port && !net_addr_is_loopback(&settings->peer_listen);
     if (is_listen)

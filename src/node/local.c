@@ -127,6 +127,11 @@ skein_node_write_as_leader(struct skein_node *node, uint64_t term, const void *c
         return rc;
     if (!replica_leads(root) || replica_applied_term(root) != term)
         return -SKEIN_ENOTLEADER;
+    rc =
+        partition_api_admit(node->machine.partitions, (struct bytes){0},
+                            bytes_borrow(command, count), node_command_deadline(node, deadline_ns));
+    if (rc < 0)
+        return rc;
     /* A leader appends a write only in its stamp's term, and nobody renews a caller's stamp. */
     const struct order_stamp stamp = order_stamp_of(order_origin_of(root), term);
     struct replica_call call = {root, REPLICA_WRITE, .command = partition_api_wrap(command, count),
@@ -135,6 +140,8 @@ skein_node_write_as_leader(struct skein_node *node, uint64_t term, const void *c
     replica_submit_any(&call, 1, node_command_deadline(node, deadline_ns));
     if (call.status == -SKEIN_EUNKNOWN || call.status == -SKEIN_ECANCELED)
         order_abandon(order_origin_of(root), stamp);
+    if (call.status == 0)
+        call.status = adapter_take_reply(node->machine.adapter, &call.reply);
     node_record_request(node, true, began_ns, call.status);
     bytes_unref(&call.command);
     *out_reply = bytes_to_public(call.reply);

@@ -79,9 +79,10 @@ instance_save(void *arg, struct replica_sink *sink)
 {
     struct adapted *instance = arg;
     const struct node_machine *machine = instance->adapter->owner;
-    struct saving saving = {{write_after_head, .is_backup = sink->is_backup},
-                            sink,
-                            machine->name + strlen(NODE_MACHINE_PREFIX)};
+    struct saving saving = {
+        {write_after_head, .is_backup = sink->is_backup, .has_reader = sink->has_reader},
+        sink,
+        machine->name + strlen(NODE_MACHINE_PREFIX)};
     int rc = adapter_save(instance, &saving.base);
     return rc < 0 ? rc : write_after_head(&saving.base, NULL, 0);
 }

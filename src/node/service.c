@@ -8,6 +8,7 @@
 #include "cluster/admin/admin.h"
 #include "cluster/partition/timeouts.h"
 #include "config/program.h"
+#include "core/process/headroom.h"
 #include "net/addr.h"
 #include "replica/control.h"
 #include "replica/options.h"
@@ -89,6 +90,8 @@ open_replicas(struct skein_node *user, char out_why[512])
                                                  .serve = serve,
                                                  .serve_versions = node_versions_serve,
                                                  .on_map = on_map,
+                                                 .on_note = node_shortage_on_note,
+                                                 .may_partition = node_versions_may_partition,
                                                  .count_bytes = node_machine_count_bytes};
     static const struct partition_hooks without_drop = {
         .prune = prune,
@@ -120,8 +123,11 @@ open_replicas(struct skein_node *user, char out_why[512])
         return rc;
     partition_api_attach(user->machine.partitions, user->replicas.root, user->replicas.host);
     partition_api_observe(user->machine.partitions, node_record_request, user);
+    partition_api_limit(user->machine.partitions, node_shortage_applies, user->options.frees, user);
     node_draw_splits(user);
-    return 0;
+    if ((rc = node_shortage_start(user)) < 0)
+        snprintf(out_why, 512, "cannot start another fiber: %s", skein_error_text(rc));
+    return rc;
 }
 
 static int
@@ -185,13 +191,19 @@ open_service(struct node *node, char out_why[512])
     struct skein_node *user = user_of(node);
     struct replica_options *replica = &node->settings->replica;
     const char *password_file = node->settings->admin.password_file;
-    int rc = check_directory(node, out_why);
+    int rc = 0;
+    if (user->options.start && !user->options.authenticates)
+        rc = skein_node_check_open_port(
+            user, "set `authenticates` in skein_node_options if the program does that", out_why);
+    if (rc == 0)
+        rc = check_directory(node, out_why);
     if (rc == 0 && password_file)
         rc = node_credentials_use_passwords(&user->credentials, password_file, out_why);
     if (rc < 0) {
         replica->link->ops->stop(replica->link);
         return rc;
     }
+    replica_options_fit(replica, headroom_limits().limit_bytes);
     user->machine.adapter->wants_disk = node->settings->is_table_on_disk;
     if (!replica->witness)
         adapter_choose_storage(user->machine.adapter);
@@ -287,6 +299,7 @@ update(struct node *node)
     struct skein_node *user = user_of(node);
     const struct skein_node_options *options = &user->options;
     user->timeout_ns = node_command_timeout_ns(node->settings);
+    replica_options_fit(&node->settings->replica, headroom_limits().limit_bytes);
     if (user->replicas.root)
         replica_update(user->replicas.root, &node->settings->replica);
     option_copy_live(options->options, options->option_count, 0, options->settings,

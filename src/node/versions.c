@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "node/versions.h"
 
+#include <stdio.h>
 #include <string.h>
 
 #include "base/hash/crc32c.h"
@@ -26,7 +27,7 @@
  * during that time. */
 #define FIRST_ROUND_NS UINT64_C(20000000)
 
-enum call_kind { CALL_HELLO, CALL_TRY };
+enum call_kind { CALL_HELLO, CALL_TRY, CALL_CAN_PARTITION };
 
 static const char magic[8] = {'S', 'K', 'E', 'I', 'N', 'V', 'E', 'R'};
 
@@ -259,6 +260,10 @@ node_versions_serve(void *owner, struct bytes request, struct wire_writer *reply
 {
     struct skein_node *node = owner;
     const struct node_versions *versions = &node->versions;
+    if (request.count == 1 && request.data[0] == CALL_CAN_PARTITION) {
+        wire_put_u8(reply, node->machine.can_partition);
+        return 0;
+    }
     if (!versions->is_running)
         return -SKEIN_ENOTLEADER;
     if (request.count == 0)
@@ -321,6 +326,40 @@ node_versions_try(struct skein_node *node, struct bytes description, struct byte
     }
     wire_writer_deinit(&request);
     return is_answered;
+}
+
+/* Returns why @reply does not show that its node can run partitions, or NULL if it does. */
+static const char *
+doubt_of(const struct ask_reply *reply, bool is_founding)
+{
+    if (reply->status == 0 && reply->body.count == 1)
+        return reply->body.data[0] ? NULL : "runs a version of the service without partitions";
+    /* The founders of a cluster run one program, and may form it while one of them is down. */
+    if (is_founding)
+        return NULL;
+    return reply->status == -SKEIN_EPROTO ? "runs an older release of Skein" : "does not answer";
+}
+
+bool
+node_versions_may_partition(void *owner, bool is_asked, char out_why[256])
+{
+    struct skein_node *node = owner;
+    struct node_list nodes = {0}, others = {0};
+    const char *doubt = NULL;
+    node_list_add_cluster(&nodes, node->replicas.root, NULL, 0);
+    for (uint32_t i = 0; i < nodes.count; i++)
+        if (node_list_at(&nodes, i) != node->node.settings->replica.node &&
+            !skein_node_is_witness(node, node_list_at(&nodes, i)))
+            node_list_add(&others, node_list_at(&nodes, i));
+    struct ask_replies replies = ask_all(shard_of(node), &others, ASK_VERSIONS,
+                                         bytes_borrow(&(uint8_t){CALL_CAN_PARTITION}, 1),
+                                         deadline_for(node, TIMEOUT_BARRIER));
+    for (uint32_t i = 0; i < replies.count && !doubt; i++)
+        if ((doubt = doubt_of(&replies.list[i], !is_asked && node->versions.is_directory_new)))
+            snprintf(out_why, 256, "node %u %s; upgrade and start all nodes first",
+                     node_list_at(&others, i), doubt);
+    ask_replies_deinit(&replies);
+    return !doubt;
 }
 
 /* ---- rounds ---- */

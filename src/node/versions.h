@@ -51,6 +51,9 @@ void node_versions_stop(struct skein_node *node);
 /* node_versions_serve - the hook of struct partition_hooks. */
 int node_versions_serve(void *owner, struct bytes request, struct wire_writer *reply);
 
+/* node_versions_may_partition - the hook of struct partition_hooks. */
+bool node_versions_may_partition(void *owner, bool is_asked, char out_why[256]);
+
 /* node_version_matters - whether a node runs @version, and may misread this node's commands. */
 bool node_version_matters(const struct skein_node *node, const struct node_version *version);
 

@@ -21,7 +21,7 @@
  */
 
 /* The newest that this build's replica reads; the machine says its own (replica/machine.h). */
-#define REPLICA_EDITION_LOG 8u
+#define REPLICA_EDITION_LOG 9u
 #define REPLICA_EDITION_COMPARES 2u  /* sessions_compare */
 #define REPLICA_EDITION_KEYS 3u      /* rosters of version 2; in force only where they are needed */
 #define REPLICA_EDITION_CONTROL 4u   /* replica/control.h; in force from its first use */
@@ -31,6 +31,7 @@
 #define REPLICA_EDITION_OUTCOMES 7u  /* replica/outcome.h; in force once all members read it */
 #define REPLICA_EDITION_SEQUENCER 7u /* replica/sequencer.h */
 #define REPLICA_EDITION_SERVICES 8u  /* docs/design/0111-partitioned-services.md */
+#define REPLICA_EDITION_UNDO 9u      /* replica/api/adapter_undo.c */
 #define REPLICA_EDITION_FIRST ((struct replica_edition){1, 1})
 
 /* edition_covers - @edition reads all that @other does. */

@@ -84,6 +84,7 @@ struct replica_sink {
     int (*write)(struct replica_sink *sink, const void *data, size_t count);
     struct table_range *range; /* only for a digest: the rows to write; NULL: all */
     bool is_backup;            /* of one partition, so it omits the rows that a split is removing */
+    bool has_reader;           /* a write waits until a peer or a client has taken the bytes */
 };
 struct replica_source {
     /* Reads exactly @count bytes. Returns 0; -SKEIN_EEOF at the end; -SKEIN_ECORRUPT if the data is
@@ -212,8 +213,8 @@ struct replica_machine_ops {
     /* query - execute a read that changes nothing. @command->time_ms is the log time of the last
      * applied command. */
     void (*query)(void *machine, const struct replica_command *command, struct wire_writer *reply);
-    /* snapshot_save - write the state as of the start of the call. It must capture that state
-     * before its first write, because a write may suspend, and commands are applied meanwhile. */
+    /* snapshot_save - write the state as of the start of the call. A write may suspend, so it
+     * must capture that state before its first write, or use holds_entries. */
     int (*snapshot_save)(void *machine, struct replica_sink *sink);
     /* snapshot_load - replace the whole state. On failure the machine is empty. */
     int (*snapshot_load)(void *machine, struct replica_source *source);
@@ -224,6 +225,9 @@ struct replica_machine_ops {
     /* Whether several calls of snapshot_save may run at once. If so, backups and followers can be
      * served without a checkpoint file. */
     bool saves_overlap;
+    /* holds_entries - whether a snapshot_save or a digest is reading the live state. No entry is
+     * applied meanwhile, and their sinks make no pauses. */
+    bool (*holds_entries)(void *machine);
     /*
      * If set, apply gets a reply buffer only if a caller waits on this node, or in a session. A
      * write whose reply is lost with its leader then ends with an unknown outcome

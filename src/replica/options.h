@@ -112,4 +112,8 @@ void replica_options_copy_live(struct replica_options *to, const struct replica_
 /* replica_update - apply the `live` ones of @options to a running replica. It does not suspend. */
 void replica_update(struct replica *replica, const struct replica_options *options);
 
+/* replica_options_fit - lower the sizes of the buffers to what a process with this limit may use.
+ * 0 means no limit. */
+void replica_options_fit(struct replica_options *options, uint64_t memory_bytes_max);
+
 #endif

@@ -9,6 +9,7 @@
 
 #include "base/amount.h"
 #include "base/callback.h"
+#include "base/hash/crc32c.h"
 #include "base/mem.h"
 #include "base/options.h"
 #include "core/fiber/fiber.h"
@@ -102,14 +103,39 @@ note_failure(const struct skein_table *table, int rc)
     return rc;
 }
 
-static bool
-is_refused(const struct skein_table *table, const void *key, size_t key_bytes)
+static int
+refuse(const struct skein_table *table, int code, const char *why)
+{
+    if (table->guard) {
+        table->guard->refused = why;
+        table->guard->refused_code = code;
+    }
+    return code;
+}
+
+/* **Returns** 0 if the guard lets the row with @key change. A NULL @key stands for all rows. */
+static int
+ask_guard(const struct skein_table *table, const void *key, size_t key_bytes)
+{
+    const struct table_guard *guard = table->guard;
+    const char *why = guard && guard->refusal ? guard->refusal(guard->arg, key, key_bytes) : NULL;
+    return why ? refuse(table, -SKEIN_EINVALID, why) : 0;
+}
+
+/* Lets the guard record a change that is about to be made. @value is NULL for a removal. */
+static int
+note_change(struct skein_table *table, struct bytes key, const struct skein_bytes *value,
+            bool was_hidden)
 {
     struct table_guard *guard = table->guard;
-    const char *why = guard && guard->refusal ? guard->refusal(guard->arg, key, key_bytes) : NULL;
-    if (why)
-        guard->refused = why;
-    return why != NULL;
+    if (!guard)
+        return 0;
+    if (guard->sums_keys)
+        guard->checksum += crc32c(value ? 1 : 2, key.data, key.count) ^
+                           (value && guard->sums_values ? crc32c(3, value->data, value->count) : 0);
+    if (!guard->undo)
+        return 0;
+    return note_failure(table, table_undo_note_row(guard->undo, table->inner, key, was_hidden));
 }
 
 void
@@ -119,13 +145,11 @@ table_set_mask(struct skein_table *table, struct table_mask mask)
     table->mask = mask;
 }
 
-static bool
-mask_refuses(struct skein_table *table, struct bytes key)
+static int
+ask_mask(struct skein_table *table, struct bytes key)
 {
     const char *why = table->mask.before_put ? table->mask.before_put(&table->mask, key) : NULL;
-    if (why && table->guard)
-        table->guard->refused = why;
-    return why != NULL;
+    return why ? refuse(table, -SKEIN_EINVALID, why) : 0;
 }
 
 int
@@ -213,10 +237,17 @@ skein_table_put(struct skein_table *table, const void *key, size_t key_bytes,
     OBJECT_CHECK(table);
     TABLE_CHECK_CURRENT(table);
     if (key_bytes > SKEIN_TABLE_KEY_BYTES_MAX || value.count > SKEIN_TABLE_VALUE_BYTES_MAX)
-        return -SKEIN_ETOOBIG;
-    if (is_refused(table, key ? key : "", key_bytes) ||
-        mask_refuses(table, bytes_borrow(key ? key : "", key_bytes)))
-        return -SKEIN_EINVALID;
+        return refuse(table, -SKEIN_ETOOBIG, "a key has at most 64 KiB, and a value 512 MiB");
+    const struct bytes row = bytes_borrow(key ? key : "", key_bytes);
+    bool was_hidden = table_hides(table, row);
+    int rc = ask_guard(table, row.data, key_bytes);
+    if (rc == 0 && was_hidden && table->guard && table->guard->is_trial) {
+        table->guard->has_skipped_write = true;
+        return 0;
+    }
+    if (rc < 0 || (rc = ask_mask(table, row)) < 0 ||
+        (rc = note_change(table, row, &value, was_hidden)) < 0)
+        return rc;
     table->version++;
     struct table *inner = table->inner;
     if (inner->ops->put == memtable_put)
@@ -232,10 +263,14 @@ skein_table_remove(struct skein_table *table, const void *key, size_t key_bytes)
     TABLE_CHECK_CURRENT(table);
     if (key_bytes > SKEIN_TABLE_KEY_BYTES_MAX)
         return -SKEIN_ENOTFOUND;
-    if (is_refused(table, key ? key : "", key_bytes))
-        return -SKEIN_EINVALID;
-    if (table_hides(table, bytes_borrow(key ? key : "", key_bytes)))
+    const struct bytes row = bytes_borrow(key ? key : "", key_bytes);
+    int rc = ask_guard(table, row.data, key_bytes);
+    if (rc < 0)
+        return rc;
+    if (table_hides(table, row))
         return -SKEIN_ENOTFOUND;
+    if ((rc = note_change(table, row, NULL, false)) < 0)
+        return rc;
     table->version++;
     return note_failure(table, table->inner->ops->remove(table->inner, key, key_bytes));
 }
@@ -245,8 +280,14 @@ skein_table_clear(struct skein_table *table)
 {
     OBJECT_CHECK(table);
     TABLE_CHECK_CURRENT(table);
-    if (is_refused(table, NULL, 0))
+    if (ask_guard(table, NULL, 0) < 0)
         return;
+    if (table->guard && table->guard->is_trial) {
+        table->guard->has_skipped_clear = true;
+        return;
+    }
+    if (table->guard && table->guard->undo)
+        table_undo_note_clear(table->guard->undo, table->inner);
     table->version++;
     table->mask.is_counted = false;
     table->inner->ops->clear(table->inner);

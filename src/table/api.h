@@ -6,6 +6,7 @@
 #include "core/owner.h"
 #include "skein/table.h"
 #include "table/table.h"
+#include "table/undo.h"
 
 /* Restricts changes to a table, and records its errors, while a state machine's apply or query uses
  * the table. */
@@ -14,7 +15,15 @@ struct table_guard {
      * stands for all rows. */
     const char *(*refusal)(const void *arg, const void *key, size_t key_bytes);
     const void *arg;
-    const char *refused; /* the latest refusal */
+    const char *refused;     /* the latest refusal */
+    int refused_code;        /* and the error that its call returned */
+    struct table_undo *undo; /* receives the rows that are replaced; may be NULL */
+    /* The changes will be undone on this replica alone. So the rows that a mask hides stay as they
+     * are, and a clear, which would be costly to undo, is only noted. */
+    bool is_trial, has_skipped_write, has_skipped_clear;
+    /* For the simulator, which compares the changes of all replicas by their checksum. */
+    bool sums_keys, sums_values;
+    uint32_t checksum;
     /* The first storage error. A replica that continued after it would diverge from the others. */
     int failure;
 };

@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 table_lib = static_library('skein_table',
-  'api.c', 'api_wrap.c', 'compactor.c', 'gaps.c', 'heap.c', 'memtable_move.c', 'disk_size.c',
+  'api.c', 'api_wrap.c', 'undo.c', 'compactor.c', 'gaps.c', 'heap.c', 'memtable_move.c', 'disk_size.c',
   'cold.c', 'overlay.c',
   'memtable.c', 'memtable_change.c', 'memtable_cursor.c', 'memtable_find.c',
   'memtable_prefetch.c', 'node.c', 'record.c', 'slab.c', 'table_stream.c', 'view.c', 'watch.c',

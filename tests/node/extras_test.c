@@ -155,6 +155,7 @@ counter_save(void *machine, struct skein_sink *sink)
     const struct counter *counter = machine;
     struct state state = counter->state;
     uint64_t id = skein_sink_cluster_id(sink);
+    skein_sink_captured(sink);
     int rc = skein_sink_put(sink, &id, sizeof id);
     if (rc < 0 || (rc = skein_sink_put(sink, padding, sizeof padding)) < 0)
         return rc;
@@ -300,8 +301,13 @@ node_main(struct skein_sim *sim, uint32_t number, void *arg)
 {
     static const struct skein_option defaults[] = {{.name = "listen", .fallback = "127.0.0.1:99"},
                                                    {.name = "shards", .fallback = "1"}};
-    struct site site = {
-        sim, number, {.machine = &ops, .start = start, .options = defaults, .option_count = 2}};
+    struct site site = {sim,
+                        number,
+                        {.machine = &ops,
+                         .start = start,
+                         .options = defaults,
+                         .option_count = 2,
+                         .authenticates = true}};
     body(&site);
     return 0;
 }

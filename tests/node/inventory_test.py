@@ -7,6 +7,8 @@
 rescue        a stale backup is loaded into a new cluster, whose timers wait until that has ended
 sample        a directory of log edition 8, which was stored in the middle of pruning, opens whole
 write_sample  stores that directory; never do so again once it is released
+full          a full node refuses only growth, and a stored log of edition 9 opens
+write_full    stores that log, likewise
 upgrade       five nodes equal a model through an upgrade from 0.9.0, splits, moves, kills and a restore
 large         data of twice a node's memory limit is restored
 """
@@ -29,6 +31,7 @@ from harness import Cluster, Disk, run, until, web
 SKEIN, INVENTORY = (os.path.abspath(path) for path in sys.argv[1:3])
 TOP = pathlib.Path(__file__).resolve().parents[2]
 SAMPLE = TOP / "tests/node/pruning_sample.tar.xz"
+FULL_SAMPLE = TOP / "tests/node/full_sample.tar.xz"
 
 
 class Inventory(Cluster):
@@ -155,6 +158,37 @@ def sample():
         cluster.expect(shops_with_tea(6000))
 
 
+def write_on_full_disk(cluster):
+    """Leaves a killed node, whose log ends with a write that its trial has admitted."""
+    disk = Disk(size_bytes=8 << 30)
+    cluster.start_all(disk=disk)
+    cluster.insist("add", item="0/tea", count=9)
+    disk.change(size_bytes=12 << 20)
+    until(lambda: "service_full" in str(cluster.api(1, "GET", "cluster")), "the shortage is listed")
+    until(lambda: list(cluster.data(1).glob("**/*.skc")), "the shortage causes a checkpoint")
+    assert web.request(cluster.host, cluster.base + 1, "POST", "/add?item=1/tea&count=1").status == 503
+    cluster.insist("add", item="0/tea", count=1)
+    cluster.kill(1)
+
+
+def write_full():
+    with Inventory(1, "--segment-bytes", "64K") as cluster:
+        write_on_full_disk(cluster)
+        run("tar", "--owner=0", "--group=0", "--exclude=history", "-cJf", FULL_SAMPLE, "-C", cluster.data(1), ".")
+
+
+def full():
+    for is_stored in False, True:
+        with Inventory(1, "--segment-bytes", "64K") as cluster:
+            if is_stored:
+                cluster.data(1).mkdir(mode=0o700)
+                run("tar", "--no-same-owner", "-xf", FULL_SAMPLE, "-C", cluster.data(1))
+            else:
+                write_on_full_disk(cluster)
+            cluster.start_all(disk=Disk(size_bytes=8 << 30))
+            cluster.expect(shops_with_tea(1))
+
+
 def build_with_old_library(path):
     release = run(TOP / "tools/build-release", "0.9.0", status=None)
     if release.returncode:
@@ -236,4 +270,4 @@ def large():
         assert cluster.stock() == dict.fromkeys(shops_with_tea(count), (9, 1))
 
 
-{scenario.__name__: scenario for scenario in (rescue, sample, write_sample, upgrade, large)}[sys.argv[3]]()
+{scenario.__name__: scenario for scenario in (rescue, sample, write_sample, full, write_full, upgrade, large)}[sys.argv[3]]()

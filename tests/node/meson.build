@@ -3,6 +3,9 @@ test('node/service', executable('node_service_test', 'service_test.c',
   dependencies: [node, sim_user, cmocka]), suite: 'unit', timeout: 180)
 test('node/session', executable('node_session_test', 'session_test.c',
   dependencies: [node, sim_user, cmocka]), suite: 'unit', timeout: 180)
+test('node/safety', executable('node_safety_test', 'safety_test.c',
+  dependencies: [node, sim_user, cmocka]), suite: 'unit', timeout: 180,
+  env: {'LSAN_OPTIONS': 'detect_leaks=0'})
 test('node/transactions', executable('node_transactions_test', 'transactions_test.c',
   dependencies: [node, sim_user, cmocka]), suite: 'unit', timeout: 180)
 # A simulated crash cannot free what jansson has allocated, which a sanitizer reports as a leak
@@ -31,10 +34,10 @@ if jansson.found()
     dependencies: [node, sim_user, cmocka]), suite: ['unit', 'unsanitized'], timeout: 180)
   test('node/pruning', executable('node_pruning_test', 'pruning_test.c',
     dependencies: [node, sim_user, cmocka]), suite: 'unit', timeout: 180)
-  foreach scenario : ['rescue', 'sample', 'upgrade', 'large']
+  foreach scenario : ['rescue', 'sample', 'full', 'upgrade', 'large']
     test('node/inventory_' + scenario, find_program('inventory_test.py'),
       args: [skein_exe, example_transactions, scenario], timeout: 900,
-      suite: ['program', 'unsanitized', scenario in ['rescue', 'sample'] ? 'long' : 'full'])
+      suite: ['program', 'unsanitized', scenario in ['rescue', 'sample', 'full'] ? 'long' : 'full'])
   endforeach
   test('node/slow_digest', executable('node_slow_digest_test', 'slow_digest_test.c',
     dependencies: [node, sim_user, cmocka]), suite: 'unit', timeout: 180,

@@ -210,7 +210,8 @@ static void
 settle(struct skein_partitions *all)
 {
     for (struct skein_partitions_status status = {0}; !status.settled;) {
-        CHECK(&check, skein_partitions_read(all, "", 0, "*", 1, NULL, 0, patient()) == 16);
+        /* This key has the hash slot 0, like the empty one, with which a read would be refused. */
+        CHECK(&check, skein_partitions_read(all, "06S", 3, "*", 1, NULL, 0, patient()) == 16);
         CHECK(&check, skein_partitions_write(all, "", 0, "*", 1, NULL, 0, patient()) == 0);
         (void)scan(all);
         CHECK(&check, skein_partitions_list(all, &status, NULL, 0, patient()) == 0);

@@ -96,13 +96,21 @@ open_site(struct site *site, const char *store, const char *flags)
                                 site->why);
 }
 
-/* **Returns** the result of the command's changes. Repeating one does no harm. */
+/* **Returns** the result of the command or of its changes. Repeating one does no harm. */
 static int
 run(struct site *site, struct command command)
 {
-    int rc = 1;
-    while (write_at_node(site->node, &command.key, 1, &command, sizeof command, &rc, sizeof rc) < 0)
+    const struct skein_partition_request request = {&command.key, &command, 1, sizeof command,
+                                                    true};
+    struct skein_bytes reply;
+    int rc;
+    while ((rc = skein_node_request(site->node, &request, &reply, SKEIN_NEVER)) < 0 &&
+           rc != -SKEIN_EINVALID)
         (void)!skein_sleep(skein_deadline_in(50 * MS_NS));
+    if (rc == 0) {
+        memcpy(&rc, reply.data, sizeof rc);
+        skein_bytes_unref(&reply);
+    }
     return rc;
 }
 
@@ -138,7 +146,7 @@ refuses_other_slots(struct site *site)
 {
     CHECK(&check, run(site, (struct command){'a', 'z', 'p'}) == -SKEIN_EINVALID);
     CHECK(&check, run(site, (struct command){'a', 'b', 'r'}) == -SKEIN_EINVALID);
-    CHECK(&check, run(site, (struct command){'a', 'a', 'c'}) == 0);
+    CHECK(&check, run(site, (struct command){'a', 'a', 'c'}) == -SKEIN_EINVALID);
     const struct command misrouted = {'z', 'z', 'p'};
     CHECK(&check, write_at_node(site->node, "a", 1, &misrouted, sizeof misrouted, NULL, 0) ==
                       -SKEIN_EINVALID);

@@ -2,12 +2,17 @@
 /* Restores a service's table in two steps, so that no node needs room for all of it: a cluster
  * without entries, and then a stream of batches (docs/design/0111-partitioned-services.md). */
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "app/backup/snapshot/internal.h"
 #include "app/backup/snapshot/rdb.h"
 #include "app/manage/call.h"
+#include "base/mem.h"
+#include "base/text/escape.h"
+#include "core/process/headroom.h"
 #include "node/machine.h"
 #include "replica/edition.h"
+#include "replica/locks/locks.h"
 #include "replica/locks/protocol.h"
 #include "skein/file.h"
 #include "skein/shard.h"
@@ -15,6 +20,18 @@
 
 #define BATCH_BYTES ((size_t)1 << 20)
 #define DEPTH_MAX 4u /* of parts within parts, as in node/machine.c */
+
+/* Looks for a key that several partitions have. Only hashes fit in memory, and of a huge file only
+ * those of one share at a time. */
+struct repeat_search {
+    uint64_t share, share_count;
+    uint64_t *hashes;
+    size_t count, capacity;
+    bool has_suspect; /* this pass compares the keys that have the hash `suspect` */
+    uint64_t suspect;
+    struct bytes first_key;
+    bool is_found;
+};
 
 /* The passes over one file. */
 struct reading {
@@ -28,6 +45,8 @@ struct reading {
     bool is_midway;
     uint64_t done_bytes, file_bytes, entry_count;
 
+    struct repeat_search *search; /* NULL except in that pass */
+    uint32_t table_count;
     const struct snapshot_load *load; /* NULL while the file is only checked */
     struct wire_writer batch;
     struct manage_result result;
@@ -73,12 +92,29 @@ read_source(struct replica_source *source, void *data, size_t count)
     return read_bytes(BASE_CONTAINER_OF(source, struct reading, source), data, count);
 }
 
+static void
+search_key(struct repeat_search *search, struct bytes key)
+{
+    uint64_t hash = txn_key_hash(key.data, key.count);
+    if (!search->has_suspect && hash % search->share_count == search->share) {
+        mem_grow(&search->hashes, &search->capacity, search->count, sizeof hash);
+        search->hashes[search->count++] = hash;
+    } else if (search->has_suspect && hash == search->suspect && !search->first_key.data) {
+        search->first_key = bytes_copy(key.data, key.count);
+    } else if (search->has_suspect && hash == search->suspect) {
+        search->is_found |=
+            skein_bytes_equal(bytes_to_public(key), bytes_to_public(search->first_key));
+    }
+}
+
 static int
 take_entry(void *arg, struct bytes key, struct bytes value)
 {
     struct reading *reading = arg;
     int rc = 0;
     reading->entry_count++;
+    if (reading->search)
+        search_key(reading->search, key);
     if (!reading->load)
         return 0;
     if (reading->batch.count + key.count + value.count > BATCH_BYTES)
@@ -96,6 +132,7 @@ read_snapshot(struct reading *reading, unsigned depth)
     int rc = depth < DEPTH_MAX
                  ? node_snapshot_get_head(&reading->source, reading->name, &part_count)
                  : -SKEIN_EFORMAT;
+    reading->table_count += part_count == 0;
     if (rc == 0 && part_count == 0)
         return table_stream_load(NULL, &limits, read_bytes, take_entry, reading);
     for (uint32_t i = 0; rc == 0 && i < part_count; i++) {
@@ -112,7 +149,7 @@ read_entries(void *arg, const struct checkpoint_info *info, struct checkpoint_re
     struct reading *reading = arg;
     reading->source.read = read_source;
     reading->reader = reader;
-    reading->done_bytes = reading->entry_count = 0;
+    reading->done_bytes = reading->entry_count = reading->table_count = 0;
     int rc = read_snapshot(reading, 0);
     return rc < 0 ? rc : checkpoint_finish(reader);
 }
@@ -121,6 +158,59 @@ static void
 look_at_registry(void *reading, const struct checkpoint_info *info, struct table *registry)
 {
     ((struct reading *)reading)->is_midway = backup_is_midway(registry);
+}
+
+static int
+compare_hashes(const void *a, const void *b)
+{
+    uint64_t x = *(const uint64_t *)a, y = *(const uint64_t *)b;
+    return (x > y) - (x < y);
+}
+
+static int
+search_share(struct reading *reading, struct repeat_search *search)
+{
+    char name[128];
+    search->count = search->has_suspect = 0;
+    int rc = backup_read_state(reading->path, read_entries, reading, reading->why);
+    if (search->count > 1)
+        qsort(search->hashes, search->count, sizeof *search->hashes, compare_hashes);
+    for (size_t i = 1; i < search->count && rc == 0; i++) {
+        if (search->hashes[i] != search->hashes[i - 1])
+            continue;
+        search->has_suspect = true;
+        search->suspect = search->hashes[i];
+        rc = backup_read_state(reading->path, read_entries, reading, reading->why);
+        if (rc == 0 && search->is_found) {
+            (void)escape_name(search->first_key.data, search->first_key.count, name, sizeof name);
+            snprintf(
+                reading->why, 512,
+                "several partitions in %.200s have the entry \"%s\", and a load would keep only "
+                "one value; use skein snapshot restore without --without-keys, and a program "
+                "that sets merge_value",
+                reading->path, name);
+            rc = -SKEIN_EREFUSED;
+        }
+        bytes_unref(&search->first_key);
+        search->first_key = (struct bytes){0};
+    }
+    return rc;
+}
+
+/* Only the service's own program can merge two values of one entry, as a whole restore has it do.
+ */
+static int
+refuse_repeated_keys(struct reading *reading)
+{
+    struct repeat_search search = {.share_count = 1 + reading->entry_count * sizeof *search.hashes /
+                                                          headroom_tool_bytes()};
+    int rc = 0;
+    reading->search = &search;
+    for (; search.share < search.share_count && rc == 0; search.share++)
+        rc = search_share(reading, &search);
+    reading->search = NULL;
+    mem_free(search.hashes);
+    return rc;
 }
 
 static int
@@ -136,6 +226,8 @@ check_file(struct reading *reading)
         return rc;
     /* The checksums are right, so a malformed table is a state of another kind. */
     rc = backup_read_state(path, read_entries, reading, reading->why);
+    if (rc == 0 && !reading->is_midway && reading->table_count > 1)
+        return refuse_repeated_keys(reading);
     if (!reading->is_midway && rc != -SKEIN_ECORRUPT && rc != -SKEIN_EEOF && rc != -SKEIN_EFORMAT)
         return rc;
     snprintf(reading->why, 512, "%.300s %s; use skein snapshot restore without --without-keys",

@@ -6,4 +6,7 @@
 #include "skein/version.h"
 
 /* bindgen cannot evaluate a macro that names an enum's constants. */
-enum skein_sys { SKEIN_SYS_FAULTS_USUAL = SKEIN_SIM_FAULTS_USUAL };
+enum skein_sys {
+    SKEIN_SYS_FAULTS_USUAL = SKEIN_SIM_FAULTS_USUAL,
+    SKEIN_SYS_ALLOW_CLOCKS = SKEIN_SIM_ALLOW_CLOCKS
+};

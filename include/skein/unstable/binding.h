@@ -98,11 +98,15 @@ struct skein_binding_extras {
     uint16_t state_tag; /* a hash of the stored type */
     /* As in skein/partition.h, for a machine with a routing_key; 0 means no transactions. */
     uint64_t transaction_edition;
+    /* merge_value - as in skein/machine.h. @parts are the key and the two values. A failure ends
+     * the process. */
+    void (*merge_value)(const struct skein_bytes parts[3], struct skein_reply *out,
+                        char out_why[SKEIN_WHY_BYTES_MAX]);
 };
 
-#define SKEIN_BINDING_EXTRAS_INIT             \
-    {                                         \
-        NULL, NULL, NULL, NULL, NULL, 0, 0, 0 \
+#define SKEIN_BINDING_EXTRAS_INIT                   \
+    {                                               \
+        NULL, NULL, NULL, NULL, NULL, 0, 0, 0, NULL \
     }
 
 /* skein_binding_report_unreadable - in a callback that has stored a value in its table, report that
@@ -221,7 +225,7 @@ struct skein_binding_program {
      * skein_gateway_finish, or until --shutdown-timeout-ms has passed. */
     void (*stop)(void *arg);
     skein_binding_log_fn *log; /* may be NULL; runs on any thread */
-    bool authenticates;        /* otherwise skein_node_check_open_port applies */
+    bool authenticates;        /* as in struct skein_node_options */
 
     /* As in struct skein_node_options. The rows' parsers run on fibers, so use the library's. */
     const struct skein_option *options;

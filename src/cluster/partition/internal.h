@@ -200,6 +200,7 @@ struct partition_host {
     struct currency *root_currency; /* indexed by the root's Raft group */
     /* The nodes that the root's leader reported as silent in its last answer. */
     uint16_t silent[SKEIN_PARTITION_NODES_MAX];
+    bool has_put_off_map; /* and has logged why */
     uint32_t silent_count;
     uint64_t silent_until_ns; /* after this, that answer is too old to tell which nodes are up */
     /*

@@ -99,6 +99,9 @@ struct partition_hooks {
      */
     bool (*is_long_read)(const struct replica_call *call);
     void (*read_long)(void *owner, struct replica_call *call, uint64_t deadline_ns);
+    /* On shard 0: whether the cluster may get its first map, which an operator @is_asked for, or
+     * else this node's flags do. It may suspend, and may be NULL. */
+    bool (*may_partition)(void *owner, bool is_asked, char out_why[256]);
     /* If this is not NULL, partition_change refuses every change with this message. */
     const char *objection;
 };
@@ -383,6 +386,15 @@ const struct skein_partitions_options *partition_api_options(struct skein_partit
  * the library's commands. **Ownership**: bytes_unref.
  */
 struct bytes partition_api_wrap(const void *command, size_t count);
+/* partition_api_limit - let writes add no data while @is_short returns true for their key, except
+ * those for which the user's @frees does, which may be NULL. Both run on any shard. */
+typedef bool partition_api_short_fn(void *arg, struct bytes key, size_t bytes);
+void partition_api_limit(struct skein_partitions *node, partition_api_short_fn *is_short,
+                         bool (*frees)(const void *command, size_t count), void *arg);
+/* partition_api_admit - decide whether the write @command may be logged. It suspends only in a
+ * shortage. **Returns** 0; as adapter_undo_error; an error of partition_route. */
+int partition_api_admit(struct skein_partitions *node, struct bytes key, struct bytes command,
+                        uint64_t deadline_ns) SKEIN_MUST_CHECK;
 /* partition_api_transaction_objection - why these options for transactions are wrong, or NULL. */
 const char *partition_api_transaction_objection(bool has_key_of, uint16_t edition,
                                                 const struct skein_machine_ops *ops);

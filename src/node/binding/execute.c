@@ -66,9 +66,9 @@ await_upgrade(struct skein_node *node, const struct skein_gateway_call *call,
 static int
 outcome_of_write(int rc)
 {
-    static const int kept[] = {SKEIN_ENOLEADER, SKEIN_EBUSY,    SKEIN_ETOOBIG,
-                               SKEIN_ELATCHED,  SKEIN_ECLOSED,  SKEIN_EINVALID,
-                               EOPNOTSUPP,      SKEIN_ESESSION, SKEIN_EREPEATED};
+    static const int kept[] = {SKEIN_ENOLEADER, SKEIN_EBUSY,    SKEIN_ETOOBIG, SKEIN_ELATCHED,
+                               SKEIN_ECLOSED,   SKEIN_EINVALID, EOPNOTSUPP,    SKEIN_ESESSION,
+                               SKEIN_EREPEATED, SKEIN_ENOMEM};
     for (size_t i = 0; rc < 0 && i < BASE_COUNT_OF(kept); i++)
         if (rc == -kept[i])
             return rc;
@@ -139,10 +139,15 @@ write_in_transaction(struct skein_node *node, const struct skein_gateway_call *c
 static void
 on_written(void *call, int status, struct bytes reply, const struct trace_stages *stages)
 {
+    const struct skein_node *node = gateway_owner_of(call);
+    reply = bytes_ref(reply);
+    if (status == 0)
+        status = adapter_take_reply(node->machine.adapter, &reply);
     if (status != -SKEIN_EMOVED)
         node_record_request(gateway_owner_of(call), true, skein_coarse_now_ns() - stages->total_ns,
                             status);
     gateway_end_started(call, status == -SKEIN_EMOVED ? status : outcome_of_write(status), reply);
+    bytes_unref(&reply);
 }
 
 /* Starts a write without waiting for it, and returns whether it did. Only a plain write on the
@@ -159,6 +164,8 @@ binding_start(void *owner, struct skein_gateway_call *call, struct wire_writer *
         request->key_bytes + request->command_bytes > STARTED_BYTES_MAX || !root ||
         !replica_leads(root) || replica_check_unpartitioned(root) < 0 ||
         (call->edition > 1 && call->edition > replica_edition(root).machine))
+        return false;
+    if (node_shortage_applies(owner, (struct bytes){0}, request->command_bytes))
         return false;
     binding_put_command(scratch, request);
     struct replica_call write = {.replica = root,

@@ -49,7 +49,7 @@ find_place(void)
     if (activity && activity->subject)
         activity->describe(activity->subject, &record);
     const struct crash_entry *entry = &record.entry;
-    if (entry->index == 0)
+    if (entry->index == 0 || adapter_command_number() == 0) /* or it is a transaction's trial */
         return 0;
     const uint64_t parts[] = {entry->lineage, entry->group, entry->term, entry->index,
                               adapter_command_number()};

@@ -100,6 +100,7 @@ key_of(const void *command, size_t count, const void **out_key)
 enum callback {
     CALLBACK_RUN,
     CALLBACK_MIGRATE,
+    CALLBACK_MERGE_VALUE,
     CALLBACK_LOAD,
     CALLBACK_SAVE,
     CALLBACK_CLOSE,
@@ -132,6 +133,9 @@ dispatch(void *arg)
         return;
     case CALLBACK_MIGRATE:
         it->binding->own.migrate(it->state, (uint16_t)it->number, it->input, it->reply, it->why);
+        return;
+    case CALLBACK_MERGE_VALUE:
+        it->binding->own.merge_value(it->key, it->reply, it->why);
         return;
     case CALLBACK_LOAD:
         it->state = machine->load(it->input->data, it->input->count, it->why);
@@ -401,6 +405,15 @@ migrate(void *machine, uint16_t edition, const struct skein_command *step, struc
     (void)invoke(binding, &it, true);
 }
 
+static void
+merge_value(struct skein_bytes key, struct skein_bytes first, struct skein_bytes second,
+            struct skein_reply *out)
+{
+    const struct skein_bytes parts[] = {key, first, second};
+    (void)invoke(current(), &(struct invocation){CALLBACK_MERGE_VALUE, .reply = out, .key = parts},
+                 true);
+}
+
 static bool
 digest_value(const void *value, size_t count, struct skein_reply *out)
 {
@@ -482,8 +495,7 @@ can_decode(struct binding *binding, const struct wire_writer *bytes)
     return true;
 }
 
-/* Encodes the whole value before the first skein_sink_put, because that call may suspend, and
- * commands are applied meanwhile. */
+/* Encodes the whole value first, so that commands need not wait while it is written. */
 static int
 put_value(const struct value *value, bool is_checked, struct skein_sink *sink)
 {
@@ -495,6 +507,7 @@ put_value(const struct value *value, bool is_checked, struct skein_sink *sink)
                     &(struct wire_writer){.data = bytes.data + 8, .count = bytes.count - 8}))
         rc = -SKEIN_EFORMAT;
     wire_store(bytes.data, bytes.count - 8, 8);
+    skein_sink_captured(sink);
     for (size_t at = 0; rc == 0 && at < bytes.count; at += CHUNK_BYTES) {
         size_t left = bytes.count - at;
         rc = skein_sink_put(sink, bytes.data + at, left < CHUNK_BYTES ? left : CHUNK_BYTES);
@@ -639,6 +652,8 @@ binding_init(struct binding *binding, const struct skein_binding_machine *machin
         binding->extras.routing_key = routing_key;
     if (binding->own.migrate)
         binding->extras.migrate = migrate;
+    if (binding->own.merge_value && machine->routing_key)
+        binding->extras.merge_value = merge_value;
     if (binding->own.convert)
         binding->extras.convert = convert;
     if (machine->load) {

@@ -91,9 +91,6 @@ static int
 start(void *arg, struct skein_node *node, const char *listen, char out_why[512])
 {
     struct running *running = arg;
-    int rc = running->program->authenticates ? 0 : skein_node_check_open_port(node, NULL, out_why);
-    if (rc < 0)
-        return rc;
     running->node = node;
     binding_attach(&running->binding, node);
     skein_waitq_init(&running->finished);
@@ -133,6 +130,7 @@ options_of(struct running *running)
     const struct skein_binding_program *program = running->program;
     struct skein_node_options options = binding_options(&running->binding, 0);
     options.arg = running;
+    options.authenticates = program->authenticates;
     options.start = start;
     options.stop = stop;
     options.options = program->options;

@@ -10,10 +10,13 @@
 #include "base/options.h"
 #include "base/usage.h"
 #include "core/owner.h"
+#include "core/stand_in.h"
 #include "core/why.h"
+#include "replica/audit.h"
 #include "replica/replica.h"
 #include "replica/state/log.h"
 #include "replica/api/table_machine.h"
+#include "replica/locks/protocol.h"
 #include "replica/log_timer.h"
 #include "replica/pruning.h"
 #include "replica/state/replica.h"
@@ -29,19 +32,10 @@
 
 /* ---- what the callbacks call ---- */
 
-struct skein_sink {
-    struct replica_sink *inner;
-    struct wire_writer held; /* buffers the first SKEIN_SINK_HELD_BYTES */
-    bool flows;
-    uint64_t cluster_id;
-    uint16_t edition;
-    /* The time when output first went to `inner`, by which the state must have been captured. */
-    uint64_t captured_ns;
-};
-
 struct skein_source {
     struct replica_source *inner;
     uint64_t cluster_id;
+    const struct skein_machine_extras *extras;
     uint8_t peeked[8]; /* the last peeked_bytes of this array are read next */
     size_t peeked_bytes;
 };
@@ -51,37 +45,6 @@ skein_reply_put(struct skein_reply *reply, const void *data, size_t count)
 {
     if (reply)
         wire_put_raw(reply->out, data, count);
-}
-
-static int
-release_held(struct skein_sink *sink)
-{
-    int rc = 0;
-    if (sink->captured_ns == 0)
-        sink->captured_ns = skein_now_ns();
-    if (!sink->flows && sink->held.count)
-        rc = sink->inner->write(sink->inner, sink->held.data, sink->held.count);
-    sink->flows = true;
-    wire_writer_deinit(&sink->held);
-    return rc;
-}
-
-int
-skein_sink_put(struct skein_sink *sink, const void *data, size_t count)
-{
-    OBJECT_CHECK_LENT(sink);
-    if (!sink->flows && count <= SKEIN_SINK_HELD_BYTES - sink->held.count) {
-        wire_put_raw(&sink->held, data, count);
-        return 0;
-    }
-    int rc = release_held(sink);
-    return rc < 0 ? rc : sink->inner->write(sink->inner, data, count);
-}
-
-struct table_range *
-adapter_sink_range(const struct skein_sink *sink)
-{
-    return sink->inner->range;
 }
 
 int
@@ -116,24 +79,16 @@ skein_reply_reserve(struct skein_reply *reply, size_t count)
 }
 
 uint64_t
-skein_sink_cluster_id(const struct skein_sink *sink)
-{
-    OBJECT_CHECK_LENT(sink);
-    return sink->cluster_id;
-}
-
-uint16_t
-skein_sink_edition(const struct skein_sink *sink)
-{
-    OBJECT_CHECK_LENT(sink);
-    return sink->edition;
-}
-
-uint64_t
 skein_source_cluster_id(const struct skein_source *source)
 {
     OBJECT_CHECK_LENT(source);
     return source->cluster_id;
+}
+
+const struct skein_machine_extras *
+adapter_source_extras(const struct skein_source *source)
+{
+    return source->extras;
 }
 
 int
@@ -169,7 +124,7 @@ skein_command_edition(void)
 uint64_t
 adapter_command_number(void)
 {
-    return applying ? running->command_count : 0;
+    return applying && !running->is_in_trial ? running->command_count : 0;
 }
 
 void
@@ -287,6 +242,7 @@ free_adapted(struct adapted *adapted)
 {
     while (list_pop_front(&adapted->tables))
         continue;
+    table_undo_deinit(&adapted->undo);
     mem_free(adapted);
 }
 
@@ -358,6 +314,20 @@ adapter_note_change(struct adapted *adapted)
         skein_wake_one(adapted->alarm);
 }
 
+static int
+adapter_failure(void *machine, char out_why[512])
+{
+    const struct adapted *adapted = machine;
+    int rc = adapted->failure;
+    if (rc < 0 && adapted->failure_text)
+        snprintf(out_why, 512, "%s", adapted->failure_text);
+    if (rc == 0 && adapted->adapter->extras.failure)
+        rc = adapted->adapter->extras.failure(adapted->user, out_why);
+    if (rc < 0 && !out_why[0])
+        snprintf(out_why, 512, "the state machine cannot continue: %s", skein_error_text(rc));
+    return rc;
+}
+
 static struct skein_command
 outer(const struct replica_command *command)
 {
@@ -397,24 +367,111 @@ adapter_apply(void *machine, const struct replica_command *command, struct wire_
     adapter_apply_guarded(machine, command, &(struct table_guard){0}, out);
 }
 
-void
-adapter_apply_guarded(struct adapted *adapted, const struct replica_command *command,
-                      struct table_guard *guard, struct wire_writer *out)
+/* Tells the simulator which callback is running that must be deterministic. @name may be NULL. */
+static void
+note_callback(const char *name, void (*code)(void))
 {
+    if (stand_in)
+        stand_in->pure = (struct stand_in_pure){name, code};
+}
+
+static void
+run_apply(struct adapted *adapted, const struct replica_command *command, struct wire_writer *out)
+{
+    const struct skein_machine_ops *user = &adapted->adapter->user;
     struct skein_command one = outer(command);
-    struct skein_reply reply = {out};
     owner_forbid_suspending(
         "a state machine's apply callback suspended, which would stall the "
         "replica; do not sleep, wait or do I/O in apply: leave that work to another fiber");
     applying = &command->data;
+    note_callback("apply", (void (*)(void))user->apply);
+    user->apply(adapted->user, &one, out ? &(struct skein_reply){out} : NULL);
+    note_callback(NULL, NULL);
+    applying = NULL;
+    owner_forbid_suspending(NULL);
+}
+
+static void
+sum_changes(const struct adapted *adapted, struct table_guard *guard)
+{
+    guard->sums_keys = audit_is_on();
+    /* With digest_value, versions may store one value as different bytes. */
+    guard->sums_values = !adapted->adapter->extras.digest_value;
+}
+
+/* Lets the simulator compare the effect of a command or a step with its effect on the other
+ * replicas. @ordinal tells it from the others of its entry. */
+static __attribute__((cold, noinline)) void
+audit_effect(const struct adapted *adapted, const struct replica_command *command, uint64_t ordinal,
+             const struct table_guard *guard, const struct bytes *reply)
+{
+    char why[512] = "";
+    const struct replica *replica = adapted->replica;
+    if (!replica || !replica->raft || adapted->adapter->is_compared_by_binding ||
+        adapter_failure((void *)adapted, why) < 0)
+        return;
+    struct audit_event event = {AUDIT_EFFECT, audit_replica_of(replica),
+                                .ordinal = (uint32_t)ordinal};
+    event.replica.index = command->index;
+    event.replica.time_ms = command->time_ms;
+    event.request.command = audit_hash(command->data.data, command->data.count);
+    event.effect.changes = guard->checksum;
+    event.effect.version = adapter_upgrade_ops.digest_tag((void *)adapted);
+    if (reply)
+        event.request.reply = audit_hash(reply->data, reply->count) | 1;
+    (void)audit_hook(&event);
+}
+
+enum undo_cause
+adapter_try(struct adapted *adapted, const struct replica_command *query, struct bytes commands,
+            bool must_not_grow, struct table_guard *guard, adapter_aim_fn *aim)
+{
+    struct wire_reader in = wire_reader_of(commands.data, commands.count);
+    struct replica_command command = *query;
+    if (!adapted->adapter->is_table)
+        return must_not_grow ? UNDO_SHORTAGE : UNDO_NONE;
+    uint64_t before_bytes = table_machine_count_bytes(adapted->user);
+    guard->undo = &adapted->undo;
+    guard->is_trial = true;
+    adapted->is_in_trial = true;
+    guard_begin(adapted, guard);
+    while (wire_left(&in) > 0 && !guard->refused && guard->failure == 0) {
+        command.data = txn_get_list(&in);
+        if (in.failed)
+            break;
+        aim(adapted, command.data, guard);
+        run_apply(adapted, &command, NULL);
+    }
+    guard_end(adapted, guard, query->time_ms);
+    adapted->is_in_trial = false;
+    bool grows =
+        guard->has_skipped_write || table_machine_count_bytes(adapted->user) > before_bytes;
+    adapter_undo_revert(adapted);
+    if (guard->refused)
+        return adapter_undo_cause(guard);
+    return must_not_grow && grows && !guard->has_skipped_clear ? UNDO_SHORTAGE : UNDO_NONE;
+}
+
+void
+adapter_apply_guarded(struct adapted *adapted, const struct replica_command *command,
+                      struct table_guard *guard, struct wire_writer *out)
+{
+    size_t reply_at = out ? out->count : 0;
     adapted->command_count =
         command->index == adapted->entry_index ? adapted->command_count + 1 : 1;
     adapted->entry_index = command->index;
+    sum_changes(adapted, guard);
+    adapter_undo_begin(adapted, guard);
     guard_begin(adapted, guard);
-    adapted->adapter->user.apply(adapted->user, &one, out ? &reply : NULL);
+    run_apply(adapted, command, out);
     guard_end(adapted, guard, command->time_ms);
-    applying = NULL;
-    owner_forbid_suspending(NULL);
+    adapter_undo_end(adapted, guard, out, reply_at);
+    if (audit_is_on()) {
+        struct bytes reply = {0};
+        if (out && out->count > reply_at)
+            reply = bytes_borrow(out->data + reply_at, out->count - reply_at);
+        audit_effect(adapted, command, adapted->command_count, guard, out ? &reply : NULL);
+    }
     note_change(adapted);
     check_alarm(adapted, command->time_ms);
     if (adapted->adapter->user.edition > 1 && !adapted->adapter->upgrade.has_asked)
@@ -438,10 +495,16 @@ adapter_migrate(void *machine, const struct replica_command *step, struct wire_w
     uint64_t begun_ns = skein_now_ns();
     owner_forbid_suspending("a state machine's migrate callback suspended; do not sleep, wait or "
                             "do I/O in it, and divide long work into steps");
+    sum_changes(adapted, &guard);
     guard_begin(adapted, &guard);
+    note_callback("migrate", (void (*)(void))adapter->extras.migrate);
     adapter->extras.migrate(adapted->user, step->edition, &one, &(struct skein_reply){next});
+    note_callback(NULL, NULL);
     guard_end(adapted, &guard, step->time_ms);
     owner_forbid_suspending(NULL);
+    /* One entry may run a step for each of several editions. */
+    if (audit_is_on())
+        audit_effect(adapted, step, UINT32_MAX - step->edition, &guard, NULL);
     if (next->count > CURSOR_BYTES_MAX)
         skein_crash("migrate has put a cursor of more than 128 KiB; keep such data in the state");
     adapter_note_duration(adapted, "migrate", skein_now_ns() - begun_ns);
@@ -473,53 +536,13 @@ adapter_query(void *machine, const struct replica_command *command, struct wire_
     owner_forbid_suspending(NULL);
 }
 
-static int
-save_with(struct adapted *adapted, const char *name,
-          int (*save)(void *user, struct skein_sink *sink), struct replica_sink *inner)
-{
-    struct skein_sink sink = {.inner = inner,
-                              .cluster_id = adapter_cluster_id(adapted),
-                              .edition = adapter_edition(adapted)};
-    uint64_t begun_ns = skein_now_ns();
-    int rc = save(adapted->user, &sink);
-    if (rc < 0)
-        sink.flows = true; /* discard the buffered bytes */
-    int released = release_held(&sink);
-    if (!adapted->adapter->is_table) {
-        adapted->capture_ms = (sink.captured_ns - begun_ns) / 1000000;
-        adapter_note_duration(adapted, name, sink.captured_ns - begun_ns);
-    }
-    return rc < 0 ? rc : released;
-}
-
-int
-adapter_save(void *machine, struct replica_sink *inner)
-{
-    struct adapted *adapted = machine;
-    if (inner->is_backup && adapted->adapter->update_mask) {
-        update_mask(adapted);
-        return save_with(adapted, "snapshot_save", table_machine_save_visible, inner);
-    }
-    return save_with(adapted, "snapshot_save", adapted->adapter->user.snapshot_save, inner);
-}
-
-static int
-adapter_digest(void *machine, struct replica_sink *inner)
-{
-    struct adapted *adapted = machine;
-    if (adapted->adapter->extras.digest_value)
-        return adapter_digest_values(adapted, inner);
-    update_mask(adapted);
-    return save_with(adapted, "digest", adapted->adapter->extras.digest, inner);
-}
-
 int
 adapter_load_with(struct adapted *adapted, int (*load)(void *user, struct skein_source *source),
                   struct replica_source *inner)
 {
     if (adapted->failure == -SKEIN_ECORRUPT) /* the damaged state is being replaced */
         adapted->failure = 0;
-    struct skein_source source = {inner, adapter_cluster_id(adapted)};
+    struct skein_source source = {inner, adapter_cluster_id(adapted), &adapted->adapter->extras};
     int rc = 0;
     note_loading(adapted, pruning_is_loading(adapted->replica));
     /* The mask and its counts describe the state that is being replaced. */
@@ -541,18 +564,6 @@ adapter_load(void *machine, struct replica_source *inner)
 {
     struct adapted *adapted = machine;
     return adapter_load_with(adapted, adapted->adapter->user.snapshot_load, inner);
-}
-
-static int
-adapter_failure(void *machine, char out_why[512])
-{
-    const struct adapted *adapted = machine;
-    int rc = adapted->failure;
-    if (rc == 0 && adapted->adapter->extras.failure)
-        rc = adapted->adapter->extras.failure(adapted->user, out_why);
-    if (rc < 0 && !out_why[0])
-        snprintf(out_why, 512, "the state machine cannot continue: %s", skein_error_text(rc));
-    return rc;
 }
 
 /* ---- a durable machine ---- */
@@ -659,6 +670,8 @@ adapter_objection(const struct skein_machine_ops *ops, const struct skein_machin
         return "timers need both next_timer_ms and timer_command";
     if (extras->digest_value && (extras->digest || !table_machine_is(ops, extras)))
         return "digest_value is for a machine that is a table, and has no digest of its own";
+    if (extras->merge_value && !extras->routing_key)
+        return "merge_value is for a table with a routing_key";
     if (table_machine_is(ops, extras))
         return NULL;
     if (extras->convert)
@@ -689,6 +702,8 @@ adapter_init(struct adapter *adapter, const struct skein_machine_ops *ops,
                                         .apply = adapter_apply,
                                         .query = adapter_query,
                                         .snapshot_save = adapter_save,
+                                        .holds_entries = adapter_holds_entries,
+                                        .failure = adapter_failure,
                                         .snapshot_load = adapter_load,
                                         .close = adapter_close},
                                 .user = *ops,
@@ -705,7 +720,6 @@ adapter_init(struct adapter *adapter, const struct skein_machine_ops *ops,
      * during a snapshot. */
     adapter->ops.saves_overlap =
         adapter->is_table || adapter->extras.digest == adapter->user.snapshot_save;
-    adapter->ops.failure = adapter_failure;
     adapter->ops.digest = adapter->extras.digest ? adapter_digest : NULL;
     adapter->ops.timer = adapter->extras.next_timer_ms ? &timer_ops : NULL;
     adapter->ops.directory = adapter->extras.persist ? ADAPTER_DIR : NULL;

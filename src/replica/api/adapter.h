@@ -8,6 +8,7 @@
 #include "replica/machine.h"
 #include "skein/fiber.h"
 #include "skein/machine.h"
+#include "table/undo.h"
 
 /*
  * A user's state machine (skein/replica.h, skein/machine.h) as a replica_machine_ops. The layers
@@ -38,6 +39,7 @@ struct adapter_upgrade {
     _Atomic uint64_t unreadable_ns;   /* when a value last failed to decode; or 0 */
     _Atomic uint32_t loading_count;   /* of the machines with is_loading */
     _Atomic uint64_t long_drop_ns;    /* when an overdue `drop` last returned false; or 0 */
+    const char *_Atomic shortage;     /* what the node is short of, or NULL; set by the node */
     const char *_Atomic slow_callback;
     _Atomic uint64_t slow_ms, slow_at_ns;
 };
@@ -49,6 +51,7 @@ struct adapter {
     void *config;
     bool is_table;               /* replica/api/table_machine.h */
     bool wants_disk;             /* for a table without `is_durable` */
+    bool is_compared_by_binding; /* in a simulation, which knows the types of its replies */
     struct bytes command_prefix; /* that `ops` expect before a user's command */
     struct adapter_upgrade upgrade;
     void *owner; /* for a layer above */
@@ -65,15 +68,23 @@ struct adapted {
     uint64_t entry_index, command_count; /* the last entry with commands, and their number so far */
     uint64_t change_count;
     struct skein_waitq changed;
-    struct skein_waitq *alarm;  /* of replica/log_timer.h */
-    uint64_t timer_ms;          /* as the timer's fiber last saw it */
-    int failure;                /* of `throttle`, or of the table */
-    bool is_loading;            /* as pruning_is_loading last said */
-    uint64_t capture_ms;        /* of the last snapshot_save or digest */
-    uint64_t next_complaint_ms; /* the log time from which a refused change is logged again */
+    struct skein_waitq *alarm;   /* of replica/log_timer.h */
+    uint64_t timer_ms;           /* as the timer's fiber last saw it */
+    int failure;                 /* of `throttle`, or of the table */
+    const char *failure_text;    /* its explanation, or NULL */
+    uint32_t holding_save_count; /* the saves that are reading the live state */
+    struct table_undo undo;      /* of the running command */
+    bool is_in_trial;            /* that command is going to be undone in any case */
+    bool is_loading;             /* as pruning_is_loading last said */
+    uint64_t capture_ms;         /* of the last snapshot_save or digest */
+    uint64_t next_complaint_ms;  /* the log time from which a refused change is logged again */
     struct {
         uint64_t first_ns, last_ns; /* of its calls so far; 0 if it has finished */
     } drop;
+    /* The state at the last checkpoint that a shortage has asked for (node/shortage.c). */
+    struct {
+        uint64_t shortage_number, change_count, bytes;
+    } compacted;
 };
 
 /* adapter_extras - a copy of @extras, or the defaults for NULL. */
@@ -95,16 +106,15 @@ void adapter_apply(void *machine, const struct replica_command *command, struct 
 void adapter_apply_guarded(struct adapted *adapted, const struct replica_command *command,
                            struct table_guard *guard, struct wire_writer *out);
 void adapter_query(void *machine, const struct replica_command *command, struct wire_writer *out);
-int adapter_save(void *machine, struct replica_sink *inner) SKEIN_MUST_CHECK;
 /* adapter_load_with - call @load, a user's function that reads a snapshot. */
 int adapter_load_with(struct adapted *adapted, int (*load)(void *user, struct skein_source *source),
                       struct replica_source *inner) SKEIN_MUST_CHECK;
 
-/* adapter_sink_range - the rows that a digest wants of a table; NULL: all. */
-struct table_range *adapter_sink_range(const struct skein_sink *sink);
+/* adapter_source_extras - those of the machine that is loading from @source. */
+const struct skein_machine_extras *adapter_source_extras(const struct skein_source *source);
 
 /* adapter_command_number - in `apply`, the command's number among those that its log entry has
- * applied, from 1; 0 elsewhere. */
+ * applied, from 1; 0 in a trial and elsewhere. */
 uint64_t adapter_command_number(void);
 
 /* adapter_note_change - the library itself has changed the state, so a timer may be due. */
@@ -115,6 +125,42 @@ uint64_t adapter_cluster_id(const struct adapted *adapted);
 
 /* adapter_migrate - as in struct replica_upgrade_ops. */
 void adapter_migrate(void *machine, const struct replica_command *step, struct wire_writer *next);
+
+/* ---- adapter_save.c ---- */
+
+/* These three are functions of `ops`. */
+int adapter_save(void *machine, struct replica_sink *inner) SKEIN_MUST_CHECK;
+int adapter_digest(void *machine, struct replica_sink *inner) SKEIN_MUST_CHECK;
+bool adapter_holds_entries(void *machine);
+
+/* ---- adapter_undo.c ---- */
+
+/* Why a command on a table was undone, or has failed its trial. These numbers are stored. */
+enum undo_cause { UNDO_NONE, UNDO_FORBIDDEN, UNDO_TOO_BIG, UNDO_SHORTAGE };
+
+/* adapter_undo_begin - give @guard an undo log, if the machine is a table and its edition has that.
+ */
+void adapter_undo_begin(struct adapted *adapted, struct table_guard *guard);
+/* adapter_undo_cause - whether the changes under @guard must be undone. */
+enum undo_cause adapter_undo_cause(const struct table_guard *guard);
+void adapter_undo_revert(struct adapted *adapted);
+/* adapter_undo_end - keep or undo a command. Its reply begins at @reply_at of @out, which may be
+ * NULL. */
+void adapter_undo_end(struct adapted *adapted, const struct table_guard *guard,
+                      struct wire_writer *out, size_t reply_at);
+/* adapter_undo_error - the error that a caller gets, which is also recorded for its request. */
+int adapter_undo_error(enum undo_cause cause);
+/* adapter_take_reply - turn a write's @reply into what the machine has put.
+ * **Returns** 0; if the write was undone, its error, and @reply is then released. */
+int adapter_take_reply(const struct adapter *adapter, struct bytes *reply) SKEIN_MUST_CHECK;
+
+/* adapter_try - in a @query, apply @commands, each with a u32 length, and undo them all. @aim
+ * prepares @guard for each. **Returns** why they could not have been kept. */
+typedef void adapter_aim_fn(struct adapted *adapted, struct bytes command,
+                            struct table_guard *guard);
+enum undo_cause adapter_try(struct adapted *adapted, const struct replica_command *query,
+                            struct bytes commands, bool must_not_grow, struct table_guard *guard,
+                            adapter_aim_fn *aim);
 
 /* ---- adapter_upgrade.c ---- */
 
@@ -146,7 +192,7 @@ struct adapter_problem {
     const char *code, *fix;
     char message[160];
 };
-#define ADAPTER_PROBLEM_COUNT_MAX 5
+#define ADAPTER_PROBLEM_COUNT_MAX 6
 /* adapter_problems - list what the operator should know of the user's code. **Returns** the count.
  */
 size_t adapter_problems(const struct adapter *adapter,

@@ -211,6 +211,13 @@ adapter_problems(const struct adapter *adapter,
         out[count++] = (struct adapter_problem){
             "unfinished_drop", "check that drop makes progress, and returns true at its end",
             "the callback drop has run for over a minute, and its partition's timers wait for it"};
+    const char *shortage = upgrade->shortage;
+    if (shortage) {
+        out[count] = (struct adapter_problem){
+            "service_full", "delete some of the service's data, or give the node more of that"};
+        snprintf(out[count++].message, sizeof out->message,
+                 "it is short of %s, so writes that add data are refused", shortage);
+    }
     return count;
 }
 

@@ -10,7 +10,9 @@
 #include "base/options.h"
 #include "base/units.h"
 #include "base/usage.h"
+#include "core/backend.h"
 #include "core/failure.h"
+#include "net/addr.h"
 #include "replica/api/api.h"
 #include "replica/replica.h"
 #include "replica/snapshot/backup.h"
@@ -74,13 +76,41 @@ check(const struct skein_replica_options *options, const struct replica_peers *p
     return -SKEIN_EINVALID;
 }
 
+/* Simulated machines have no loopback in common, and no stranger on their network. */
+static bool
+allows_plaintext(const struct skein_replica_options *options)
+{
+    return options->allow_plaintext || skein_shard_backend()->ops->virtual_time;
+}
+
+int
+api_check_plaintext(const struct skein_replica_options *options, const struct replica_peers *peers,
+                    char out_why[SKEIN_WHY_BYTES_MAX])
+{
+    struct replica_peer listen = {0};
+    char reason[128], text[NET_ADDR_TEXT_BYTES];
+    if (allows_plaintext(options) || (options->key && !options->migrate_to_keys))
+        return 0;
+    const struct skein_addr *addr = replica_peers_beyond_loopback(peers->list, peers->count);
+    if (!addr && options->peer_listen &&
+        replica_place_parse(options->peer_listen, &listen, reason) == 0)
+        addr = replica_peers_beyond_loopback(&listen, 1);
+    if (!addr)
+        return 0;
+    snprintf(out_why, SKEIN_WHY_BYTES_MAX,
+             "%s is not loopback, and nothing is encrypted or authenticated; give the nodes keys, "
+             "or on a network that you trust set allow_plaintext (--allow-plaintext)",
+             net_addr_format(addr, text));
+    return -SKEIN_EINVALID;
+}
+
 static int
 prepare(struct skein_replica *replica, const struct skein_replica_options *options,
         const struct replica_peers *peers, const struct replica_relays *relays,
         struct replica_options *out_options, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     int rc = check(options, peers, out_why);
-    if (rc < 0)
+    if (rc < 0 || (rc = api_check_plaintext(options, peers, out_why)) < 0)
         return rc;
     struct link_tcp_options link = {.cluster_name = options->cluster_name,
                                     .node = options->node,
@@ -113,6 +143,7 @@ prepare(struct skein_replica *replica, const struct skein_replica_options *optio
     }
     link.listen = options->peer_listen ? &listen.addr : NULL;
     link.listen_host = listen.host;
+    link.loopback_only = !allows_plaintext(options);
     link.relays = relays;
     link.data_dir = options->data_dir;
     link.tick_ns = inner.tick_ns;
@@ -313,6 +344,8 @@ submit(struct skein_replica *replica, enum replica_kind kind, const void *comman
     struct bytes answer = {0};
     int rc = replica_submit(replica->replica, kind, data, deadline_ns, &answer);
     bytes_unref(&data);
+    if (rc == 0 && kind == REPLICA_WRITE)
+        rc = adapter_take_reply(&replica->node->adapter, &answer);
     return rc < 0 ? api_note_outage(rc) : give_reply(&answer, reply, capacity);
 }
 
@@ -395,6 +428,8 @@ skein_session_write(struct skein_replica *replica, uint64_t session, uint64_t se
     struct bytes answer = {0};
     int rc = replica_submit_once(replica->replica, session, sequence, bytes_borrow(command, count),
                                  deadline_ns, &answer);
+    if (rc == 0)
+        rc = adapter_take_reply(&replica->node->adapter, &answer);
     return rc < 0 ? api_note_outage(rc) : give_reply(&answer, reply, capacity);
 }
 
@@ -436,6 +471,8 @@ skein_replica_propose(struct skein_replica *replica, const struct skein_proposal
     bytes_unref(&data);
     if (rc == -SKEIN_EFORMAT)
         failure_record(rc, 0, "a member runs a version without metadata for proposals");
+    if (rc == 0)
+        rc = adapter_take_reply(&replica->node->adapter, &answer);
     return rc < 0 ? api_note_outage(rc) : give_reply(&answer, reply, capacity);
 }
 

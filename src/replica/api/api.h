@@ -37,6 +37,11 @@ int api_prepare(struct skein_replica *replica, const struct skein_replica_option
                 const struct replica_peers *peers, struct replica_options *out_options,
                 char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 
+/* api_check_plaintext - refuse @peers beyond loopback, unless @options have a key or allow that. */
+int api_check_plaintext(const struct skein_replica_options *options,
+                        const struct replica_peers *peers,
+                        char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
+
 /* The contents of the files that struct skein_replica_options names (api_files.c). */
 struct api_files {
     struct skein_key key, previous_key;

@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include "base/units.h"
+#include "core/backend.h"
 #include "replica/api/api.h"
 #include "replica/snapshot/backup.h"
 #include "tests/support/replica_cluster.h"
@@ -312,6 +313,11 @@ REPLICA_SCENARIO(refuse_options, 1)
     /* Behind NAT, a node's entry among the peers is no address of its machine. */
     struct skein_replica_options behind = good;
     behind.peers = "1=192.0.2.1:7101";
+    if (!skein_shard_backend()->ops->virtual_time) {
+        EXPECT(skein_replica_open(&replica, &behind, why) == -SKEIN_EINVALID);
+        EXPECT(strstr(why, "allow_plaintext") != NULL);
+    }
+    behind.allow_plaintext = true;
     behind.peer_listen = "no-port";
     EXPECT(skein_replica_open(&replica, &behind, why) == -SKEIN_EINVALID);
     EXPECT(strstr(why, "peer_listen") != NULL);

@@ -4,6 +4,7 @@
 #include "replica/api/table_machine.h"
 
 #include "base/callback.h"
+#include "obs/log.h"
 #include "replica/api/adapter.h"
 #include "replica/upgrade/upgrade.h"
 #include "skein/group.h"
@@ -13,25 +14,6 @@
 /* The number of rows that one migration step visits. It determines the effect of a log entry, so it
  * must never change. */
 #define MIGRATE_VISIT_COUNT 256u
-
-static int
-write_to_sink(void *sink, const void *data, size_t count)
-{
-    return skein_sink_put(sink, data, count);
-}
-
-int
-skein_table_save(struct skein_table *table, struct skein_sink *sink)
-{
-    OBJECT_CHECK(table);
-    TABLE_CHECK_CURRENT(table);
-    OBJECT_CHECK_LENT(sink);
-    struct skein_table *frozen = skein_table_snapshot(table);
-    int rc = table_stream_save_mapped(table->inner, frozen->snapshot, adapter_sink_range(sink),
-                                      NULL, write_to_sink, sink);
-    skein_table_close(frozen);
-    return rc;
-}
 
 struct saving {
     struct skein_table *frozen;
@@ -60,6 +42,7 @@ int
 table_machine_save_visible(void *table, struct skein_sink *sink)
 {
     struct saving saving = {skein_table_snapshot(table), sink};
+    skein_sink_captured(sink);
     int rc = table_stream_save_except(saving.frozen->inner, saving.frozen->snapshot, is_hidden,
                                       write_visible, &saving);
     skein_table_close(saving.frozen);
@@ -69,6 +52,7 @@ table_machine_save_visible(void *table, struct skein_sink *sink)
 struct loading {
     struct skein_table *table;
     struct skein_source *source;
+    const struct skein_machine_extras *extras; /* only for a merge */
 };
 
 static int
@@ -86,12 +70,51 @@ read_from_source(void *context, void *data, size_t count)
 }
 
 static int
-add_entries(struct skein_table *table, struct skein_source *source)
+refuse_second_value(struct bytes key)
+{
+    char quoted[300];
+    obs_log(OBS_ERROR, "service", "several partitions of the restored backup have the same entry",
+            "key=%s fix=\"%s\"",
+            obs_quote(quoted, sizeof quoted, key.data, key.count < 60 ? key.count : 60),
+            "run a program that sets merge_value in skein_machine_extras, to combine their values");
+    return -SKEIN_EFORMAT;
+}
+
+/* Adds an entry of another partition. Equal values are a conflict too, as two totals would be. */
+static int
+merge_entry(void *context, struct bytes key, struct bytes value)
+{
+    const struct loading *loading = context;
+    struct table *inner = loading->table->inner;
+    struct wire_writer merged = {0};
+    struct bytes first;
+    int rc = inner->ops->get(inner, key.data, key.count, &first);
+    if (rc == -SKEIN_ENOTFOUND)
+        return inner->ops->put(inner, key.data, key.count, value);
+    if (rc < 0)
+        return rc;
+    if (loading->extras->merge_value) {
+        CALLBACK(loading->extras->merge_value(bytes_to_public(key), bytes_to_public(first),
+                                              bytes_to_public(value),
+                                              &(struct skein_reply){&merged}));
+        rc = skein_table_write(loading->table, key.data, key.count, merged.data, merged.count);
+    } else {
+        rc = refuse_second_value(key);
+    }
+    bytes_unref(&first);
+    wire_writer_deinit(&merged);
+    return rc;
+}
+
+static int
+add_entries(struct loading loading)
 {
     const struct table_stream_limits limits = {TABLE_KEY_BYTES_MAX, TABLE_VALUE_BYTES_MAX};
-    struct loading loading = {table, source};
+    struct skein_table *table = loading.table;
     table->user_count++;
-    int rc = table_stream_load(table->inner, &limits, read_from_source, NULL, &loading);
+    int rc = loading.extras
+                 ? table_stream_load(NULL, &limits, read_from_source, merge_entry, &loading)
+                 : table_stream_load(table->inner, &limits, read_from_source, NULL, &loading);
     table->user_count--;
     return rc;
 }
@@ -103,7 +126,7 @@ skein_table_load(struct skein_table *table, struct skein_source *source)
     TABLE_CHECK_CURRENT(table);
     OBJECT_CHECK_LENT(source);
     skein_table_clear(table);
-    int rc = add_entries(table, source);
+    int rc = add_entries((struct loading){table, source});
     if (rc < 0)
         skein_table_clear(table);
     return rc;
@@ -165,6 +188,7 @@ open_in_memory(void **out_machine, void *config)
 static int
 save(void *table, struct skein_sink *sink)
 {
+    skein_sink_captured(sink); /* the next call takes its snapshot before it suspends */
     return skein_table_save(table, sink);
 }
 
@@ -207,7 +231,7 @@ is_full(void *table)
 int
 table_machine_merge(void *table, struct skein_source *source)
 {
-    return add_entries(table, source);
+    return add_entries((struct loading){table, source, adapter_source_extras(source)});
 }
 
 uint64_t

@@ -317,9 +317,10 @@ apply_entries(struct replica *replica, const struct raft_entry *entries, size_t 
             fatal_leave(replica);
             return;
         }
-        /* Stop if the replica was quarantined while the entry was being prepared. No part of the
-         * entry has been applied yet. */
-        if (replica_is_halted(replica) && backlog_takes(replica, entry, count - i, turn_end_ns)) {
+        /* Stop if the replica was quarantined, or a save began, while the entry was being prepared.
+         * No part of the entry has been applied yet. */
+        if ((replica_is_halted(replica) || replica_is_held(replica)) &&
+            backlog_takes(replica, entry, count - i, turn_end_ns)) {
             fatal_leave(replica);
             break;
         }

@@ -22,7 +22,8 @@ static bool
 is_full(const struct replica *replica)
 {
     const struct replica_machine_ops *ops = replica->host->options.machine_ops;
-    if (replica->quarantine.cause != QUARANTINE_NONE || replica->digest.awaits_capture)
+    if (replica->quarantine.cause != QUARANTINE_NONE || replica->digest.awaits_capture ||
+        replica_is_held(replica))
         return true;
     if (replica->fence.is_disposable && !spare_allows_copy())
         return true;

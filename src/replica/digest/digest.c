@@ -65,8 +65,9 @@ is_wanted(const struct digest_sink *sink)
 static int
 pause_after_piece(struct digest_sink *sink)
 {
-    uint64_t until_ns =
-        skein_deadline_in(throttle_take(&sink->throttle, PIECE_BYTES, skein_now_ns()));
+    uint64_t until_ns = 0;
+    if (!replica_is_held(sink->replica))
+        until_ns = skein_deadline_in(throttle_take(&sink->throttle, PIECE_BYTES, skein_now_ns()));
     skein_yield();
     progress_reach(&sink->task, sink->bytes);
     int rc;

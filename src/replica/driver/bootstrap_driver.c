@@ -32,9 +32,58 @@
 /* A smaller state is copied long before a write times out. */
 #define LONG_COPY_BYTES (UINT64_C(4) << 20)
 
+/*
+ * The number of Raft groups has a message of its own, because release 0.9.0 puts 1 into a bootstrap
+ * message whatever it has, and ignores a peer that does otherwise. It precedes each bootstrap
+ * message of a node with several groups. If two numbers differ, the node of lower standing fails.
+ */
+#define GROUPS_MESSAGE 3u /* in place of a bootstrap message's version */
+enum standing { STANDING_NEW, STANDING_DECIDES, STANDING_INITIALIZED };
+
+static enum standing
+own_standing(const struct bootstrap *bootstrap)
+{
+    if (bootstrap->state != BOOTSTRAP_UNINITIALIZED)
+        return STANDING_INITIALIZED;
+    bool decides = !bootstrap->join_only && bootstrap->peers[0].node == bootstrap->node;
+    return decides ? STANDING_DECIDES : STANDING_NEW;
+}
+
+static void
+tell_groups(struct host *host, uint32_t node)
+{
+    struct wire_writer out = {0};
+    wire_put_u8(&out, ENVELOPE_BOOTSTRAP);
+    wire_put_u8(&out, GROUPS_MESSAGE);
+    wire_put_u8(&out, (uint8_t)own_standing(&host->bootstrap));
+    wire_put_u32(&out, host->group_count);
+    outbox_send_writer(host, node, &out);
+    wire_writer_deinit(&out);
+}
+
+static void
+hear_groups(struct host *host, uint32_t from, struct wire_reader in)
+{
+    enum standing own = own_standing(&host->bootstrap), theirs = wire_get_u8(&in);
+    uint32_t count = wire_get_u32(&in);
+    if (!wire_done(&in) || theirs > STANDING_INITIALIZED || count == 0)
+        host->counters.undecodable_dropped++;
+    else if (count == host->group_count || !host_peer(host, from))
+        return;
+    else if (own > theirs)
+        tell_groups(host, from);
+    else if (own < theirs)
+        host_fail(host, -SKEIN_EIDENTITY,
+                  "node %u has %u Raft groups, and this node has %u; empty %.300s, and start this "
+                  "node with the same group_count (--groups)",
+                  from, count, host->group_count, host->data_dir);
+}
+
 static void
 tell(struct host *host, uint32_t node, bool join)
 {
+    if (host->group_count > 1)
+        tell_groups(host, node);
     struct bootstrap_message message;
     struct wire_writer out = {0};
     /* A node that asks to join does not count as a founder. */
@@ -280,6 +329,12 @@ membership_on_message(struct host *host, uint32_t from, struct bytes data)
     struct bootstrap_message message;
     struct bootstrap_outcome outcome;
     struct wire_reader in = wire_reader_of(data.data + 1, data.count - 1);
+    if (data.count > 1 && data.data[1] == GROUPS_MESSAGE) {
+        hear_groups(host, from, wire_reader_of(data.data + 2, data.count - 2));
+        return;
+    }
+    if (host->failure < 0)
+        return;
     if (bootstrap_decode(&in, &message) < 0) {
         host->counters.undecodable_dropped++;
         return;
@@ -287,8 +342,7 @@ membership_on_message(struct host *host, uint32_t from, struct bytes data)
     bootstrap_step(&host->bootstrap, from, &message, skein_random(), &outcome);
     if (outcome.refused)
         host_log(host, OBS_ERROR, "peer is configured differently",
-                 "from=%u why=\"its cluster name, its list of nodes or its number of groups "
-                 "differs from this node's\"",
+                 "from=%u why=\"its cluster name or its list of nodes differs from this node's\"",
                  from);
     foreign_cluster_on_message(host, from, &message);
     if (outcome.adopt)

@@ -3,6 +3,7 @@
 
 #include <stdio.h>
 
+#include "base/amount.h"
 #include "config/program.h"
 #include "replica/keys/ticket.h"
 #include "replica/membership/peers.h"
@@ -161,6 +162,9 @@ skein_replica_option_rows(struct skein_option *out_rows, size_t offset)
         {"refuse-damaged", NULL, NULL,
          "Refuse to start if the data directory has corruption that peers cannot repair in place.",
          skein_option_switch, PUBLIC_FIELD(refuse_damaged), .yields = true},
+        {"allow-plaintext", NULL, NULL,
+         "Allow peers beyond loopback although traffic is neither encrypted nor authenticated.",
+         skein_option_switch, PUBLIC_FIELD(allow_plaintext), .yields = true},
     };
     _Static_assert(BASE_COUNT_OF(rows) <= SKEIN_REPLICA_OPTION_ROWS_MAX,
                    "callers reserve this many");
@@ -174,4 +178,17 @@ skein_replica_option_rows(struct skein_option *out_rows, size_t offset)
             row->min = 1;
     }
     return BASE_COUNT_OF(rows);
+}
+
+void
+replica_options_fit(struct replica_options *options, uint64_t memory_bytes_max)
+{
+    if (memory_bytes_max == 0)
+        return;
+    uint64_t eighth = memory_bytes_max / 8;
+    options->checkpoint_log_bytes = amount_min(options->checkpoint_log_bytes, eighth / 2);
+    options->keep_log_bytes = amount_min(options->keep_log_bytes, eighth / 4);
+    options->catchup_log_bytes = amount_min(options->catchup_log_bytes, eighth);
+    if (eighth > options->command_bytes_max)
+        options->pending_bytes_max = amount_min(options->pending_bytes_max, eighth);
 }

@@ -172,3 +172,15 @@ replica_peers_check_keys(const struct replica_peers *peers, uint32_t node, bool 
     }
     return 0;
 }
+
+const struct skein_addr *
+replica_peers_beyond_loopback(const struct replica_peer *peers, uint32_t count)
+{
+    for (uint32_t i = 0; i < count; i++) {
+        /* Skip unresolved host names. The link checks their addresses whenever it resolves them. */
+        bool is_unresolved = peers[i].host[0] && net_addr_is_unspecified(&peers[i].addr);
+        if (!is_unresolved && !net_addr_is_loopback(&peers[i].addr))
+            return &peers[i].addr;
+    }
+    return NULL;
+}

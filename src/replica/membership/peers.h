@@ -40,4 +40,8 @@ const char *replica_place_format(const struct replica_peer *peer, char out[REPLI
 /* replica_host_is_valid - the @bytes at @name are a host name that a member list can hold. */
 bool replica_host_is_valid(const char *name, size_t bytes);
 
+/* replica_peers_beyond_loopback - the first known address that is not loopback, or NULL. */
+const struct skein_addr *replica_peers_beyond_loopback(const struct replica_peer *peers,
+                                                       uint32_t count);
+
 #endif

@@ -104,6 +104,7 @@ sessions_save(struct sessions *sessions, const struct replica_machine_ops *ops, 
     struct table *table = sessions->table;
     struct save save = {
         .base.write = write_machine, .inner = sink, .table = table, .snapshot = capture(sessions)};
+    save.base.has_reader = sink->has_reader;
     int rc = ops->snapshot_save(machine, &save.base);
     if (rc == 0 && !save.written)
         rc = write_sessions(&save);

@@ -114,7 +114,8 @@ write_piece(struct replica_sink *sink, const void *data, size_t count)
             rc = pin_check(pin, save->written_bytes, NULL, 0);
         else
             pin_look(pin, save->written_bytes);
-        (void)!pause_for(&save->pace, pin_is_urgent(pin) ? 0 : pause_ns);
+        bool is_urgent = pin_is_urgent(pin) || replica_is_held(save->replica);
+        (void)!pause_for(&save->pace, is_urgent ? 0 : pause_ns);
     }
     /* Keep persisting during a long write, or newly applied changes would pile up in memory. */
     if (rc == 0 && persist_is_machines(save->replica) && checkpoint_is_time(save->replica))

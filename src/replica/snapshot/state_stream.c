@@ -147,6 +147,7 @@ state_stream_open(struct state_stream **out_stream, struct replica *replica,
     *stream = (struct state_stream){
         .sink.write = write_state, .replica = replica, .content = content, .what = what};
     stream->sink.is_backup = content == STATE_STREAM_MACHINE;
+    stream->sink.has_reader = true;
     skein_waitq_init(&stream->changed);
     int rc = check_wanted(stream);
     if (rc == 0)

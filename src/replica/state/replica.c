@@ -185,6 +185,13 @@ replica_now_ms(struct replica *replica)
 }
 
 bool
+replica_is_held(const struct replica *replica)
+{
+    const struct replica_machine_ops *ops = replica->host->options.machine_ops;
+    return ops->holds_entries && ops->holds_entries(replica->machine);
+}
+
+bool
 backlog_is_long(const struct replica *replica)
 {
     return replica->backlog.logged_bytes > BACKLOG_BYTES_MAX;

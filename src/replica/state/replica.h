@@ -174,6 +174,8 @@ struct peer_view *replica_view(struct replica *replica, uint32_t node);
  * witnesses, and if @node is not a peer. */
 bool replica_has_quorum_before(struct replica *replica, uint32_t node, const uint64_t *ranks);
 
+/* replica_is_held - whether entries must wait, because the machine is saving its live state. */
+bool replica_is_held(const struct replica *replica);
 /* backlog_is_long - whether so much was logged while committed entries waited to be applied that
  * the log should take no more entries. */
 bool backlog_is_long(const struct replica *replica);

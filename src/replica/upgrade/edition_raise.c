@@ -268,9 +268,10 @@ edition_drains_locks(const struct replica *replica)
 }
 
 /*
- * Returns whether raising the edition to @next could fall between a transaction's reads and its
- * writes. The new rules might then refuse the writes in only one partition. Unapplied entries count
- * too, because they may take a lock.
+ * Returns whether raising the edition to @next, or the next step of a migration, could fall between
+ * a transaction's reads and its writes. The new rules might then refuse the writes in only one
+ * partition, and a step might change what was read. Unapplied entries count too, because they may
+ * take a lock.
  */
 static bool
 would_divide_transaction(const struct replica *replica, struct replica_edition next)
@@ -278,7 +279,7 @@ would_divide_transaction(const struct replica *replica, struct replica_edition n
     const struct replica_machine_ops *ops = replica->host->options.machine_ops;
     struct raft_status status;
     if (!ops->upgrade || !ops->txn_edition || replica->edition.machine < ops->txn_edition ||
-        next.machine <= replica->edition.machine || migration_is_pending(replica))
+        (next.machine <= replica->edition.machine && !migration_is_pending(replica)))
         return false;
     raft_status(replica->raft, &status);
     return replica->applied_index < status.last_index || txn_held_locks(replica);
@@ -298,6 +299,8 @@ edition_tick(struct replica *replica, uint64_t now_ns)
         pruning_holds_keyless(replica))
         return;
     replica->next_edition_ns = now_ns + LOOK_NS;
+    if (migration_is_pending(replica) && migration_is_paused())
+        return;
     next = common(replica);
     if (would_divide_transaction(replica, next)) {
         uint64_t *until_ns = &replica->edition_drain_until_ns;
@@ -309,8 +312,6 @@ edition_tick(struct replica *replica, uint64_t now_ns)
         return;
     }
     replica->edition_drain_until_ns = 0;
-    if (migration_is_pending(replica) && migration_is_paused())
-        return;
     if (migration_is_pending(replica)) {
         next = replica->edition; /* repeating the entry runs the migration's next step */
     } else if (!edition_covers(next, replica->edition) || edition_covers(replica->edition, next)) {
@@ -342,14 +343,14 @@ has_member_below(const struct replica *replica, uint16_t log_edition)
     return edition_known(replica->host).log < log_edition;
 }
 
-/* Returns whether writes to a user's state machine should wait for its edition to rise above 1.
- * That is so if no member is known to lack edition 2, and each member answers or founded the
- * cluster with this process. A write would otherwise be applied by the rules of edition 1. */
+/* Returns whether writes to a user's state machine should wait for a new log's first edition. That
+ * is so if each member answers or founded the cluster with this process. A write would otherwise be
+ * applied by the rules of edition 1.1. */
 static bool
 awaits_first_rules(const struct replica *replica)
 {
     const struct roster *roster = members_roster(replica);
-    if (!replica->host->options.machine_ops->upgrade || !replica_edition_comes(replica, 2))
+    if (!replica->host->options.machine_ops->upgrade)
         return false;
     for (uint32_t i = 0; i < roster->count; i++) {
         uint32_t node = roster_at(roster, i)->node;

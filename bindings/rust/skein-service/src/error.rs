@@ -30,6 +30,8 @@ pub enum Reason {
     NoAnswer,
     /// The node has too many calls in progress, or too many sessions.
     Busy,
+    /// A node is short of memory or disk space, and the command might add data.
+    Full,
     /// The node is stopping, has stopped, or has a failed disk. Ask another.
     Stopped,
     /// The node could not prove that its state is fresh enough for the read.
@@ -42,7 +44,8 @@ pub enum Reason {
     /// The session has applied this sequence number or 32 higher ones, and has not kept the reply.
     /// After an upgrade, it may also be unable to tell whether that was the same command.
     Repeated,
-    /// The command is larger than the node's limit, which by default is 16 MiB.
+    /// The command is larger than the node's limit, which by default is 16 MiB, or has given its
+    /// table a key or a value that is too long.
     TooLarge,
     /// The call can never succeed as it is, such as with a command that nests too deep.
     Invalid(String),
@@ -94,6 +97,7 @@ impl Error {
             sys::SKEIN_ENOLEADER => Reason::NoLeader,
             sys::SKEIN_EUNKNOWN | sys::SKEIN_ETIMEDOUT => Reason::NoAnswer,
             sys::SKEIN_EBUSY => Reason::Busy,
+            sys::SKEIN_ENOMEM => Reason::Full,
             sys::SKEIN_ECLOSED | sys::SKEIN_ECANCELED | sys::SKEIN_ELATCHED => Reason::Stopped,
             sys::SKEIN_ESTALE => Reason::Stale,
             sys::SKEIN_EFORMAT => Reason::Edition,
@@ -102,8 +106,8 @@ impl Error {
             sys::SKEIN_ETOOBIG => Reason::TooLarge,
             sys::SKEIN_EREFUSED => Reason::Invalid("a lease read needs --lease-drift-ppm".into()),
             sys::SKEIN_EINVALID => Reason::Invalid(
-                "a session's lifetime or sequence number is out of range, or another command has \
-                 used that number"
+                "the command changed an entry of another routing key, a session's lifetime or \
+                 sequence number is out of range, or another command has used that number"
                     .into(),
             ),
             // SAFETY: for any code, the result is a static C string.
@@ -147,6 +151,7 @@ impl fmt::Display for Reason {
             Self::NoLeader => "the cluster has no leader",
             Self::NoAnswer => "no answer came in time",
             Self::Busy => "the node is overloaded",
+            Self::Full => "a node is short of memory or disk space",
             Self::Stopped => "the node does not serve",
             Self::Stale => "the node cannot prove that its state is fresh enough",
             Self::Edition => "not every node runs a version that knows the command",

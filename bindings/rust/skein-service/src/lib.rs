@@ -108,6 +108,6 @@ pub use key::{Key, Lookup, WriteKey};
 pub use manage::{Freshness, Link, Role};
 pub use node::{Level, Node, Session, Status, Stopping, Watch};
 pub use program::{LocalNode, Program, run};
-pub use service::{Context, FromValue, Routing, Service, State};
+pub use service::{Context, FromValue, Merge, Routing, Service, State};
 pub use table::{Iter, Migration, Refused, Table};
 pub use transaction::Transaction;

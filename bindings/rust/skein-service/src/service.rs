@@ -42,6 +42,11 @@ pub trait Service: Sized + 'static {
     /// of the earlier version. That cannot read a table, so the two must not run together.
     const FROM_VALUE: Option<FromValue<Self>> = None;
 
+    /// Combines the values that two partitions of a restored backup have for one entry, such as
+    /// their timers' totals. It gets and returns the bytes of [`encoding`]. Without it, a node
+    /// refuses such a backup.
+    const MERGE: Option<Merge<Self>> = None;
+
     /// A [`Table`], or any value that has `Default`, `Serialize` and `Deserialize`.
     type State: State;
     /// What a write asks for.
@@ -97,6 +102,9 @@ pub trait Service: Sized + 'static {
 
 /// The function of [`Service::FROM_VALUE`].
 pub type FromValue<S> = fn(&mut <S as Service>::State, &[u8]);
+
+/// The function of [`Service::MERGE`].
+pub type Merge<S> = fn(&<<S as Service>::State as State>::Key, &[u8], &[u8]) -> Vec<u8>;
 
 /// What a [`Service`]'s function may know beside its state.
 #[derive(Clone, Debug)]

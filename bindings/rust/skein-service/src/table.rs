@@ -29,8 +29,8 @@ pub struct Table<K, V> {
     types: PhantomData<fn(K) -> V>,
 }
 
-/// Why a [`Table`] has not made a change. Every replica refuses alike, so put it in the reply: it
-/// can be a client's mistake, and a panic would halt the service.
+/// Why a [`Table`] has not made a change. It can be a client's mistake, so do not panic, which would
+/// halt the service. Unless the value was not encodable, the whole command is undone and fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Refused {

@@ -13,7 +13,7 @@ use skein_sys as sys;
 use crate::encoding::{self, Schema};
 use crate::machine::{REPLY_VALUE, guarded, put, report, unpack, with_message};
 use crate::service::Storage;
-use crate::{Migration, Service, ffi};
+use crate::{Migration, Service, State, ffi};
 
 const DESCRIPTION_BYTES_MAX: usize = 256 << 10;
 
@@ -52,6 +52,7 @@ pub(crate) fn extras<S: Service>(description: &[u8]) -> sys::skein_binding_extra
         description_bytes: description.len(),
         state_tag: hash(&Schema::of::<Stored<S>>().encode(String::new)) as u16,
         transaction_edition: S::TRANSACTION_EDITION.into(),
+        merge_value: S::MERGE.is_some().then_some(merge_value::<S>),
     }
 }
 
@@ -94,6 +95,27 @@ unsafe extern "C" fn convert<S: Service>(
     });
     // SAFETY: it is this callback's.
     unsafe { report(with_message(result), out_why) };
+}
+
+unsafe extern "C" fn merge_value<S: Service>(
+    parts: *const sys::skein_bytes,
+    out: *mut sys::skein_reply,
+    out_why: *mut c_char,
+) {
+    // SAFETY: by the contract, there are three parts, which last for the call.
+    let [key, first, second] = [0, 1, 2].map(|index| unsafe {
+        let part = &*parts.add(index);
+        ffi::slice(part.data.cast(), part.count)
+    });
+    let result = guarded("MERGE", || {
+        let merge = S::MERGE.expect("the callback is set only with that function");
+        Ok(merge(&S::State::read_key(key), first, second))
+    });
+    // SAFETY: both are this callback's.
+    if let Some(bytes) = unsafe { report(with_message(result), out_why) } {
+        // SAFETY: as above.
+        unsafe { put(out, &bytes) };
+    }
 }
 
 fn again<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Option<Vec<u8>> {

@@ -408,6 +408,7 @@ pub struct skein_sim_options {
     pub latency_ns_max: u64,
     pub time_ns_max: u64,
     pub trace: *mut FILE,
+    pub allowed: u32,
     pub reserved: [u64; 8usize],
 }
 impl Default for skein_sim_options {
@@ -588,6 +589,13 @@ pub struct skein_binding_extras {
     pub description_bytes: usize,
     pub state_tag: u16,
     pub transaction_edition: u64,
+    pub merge_value: ::core::option::Option<
+        unsafe extern "C" fn(
+            parts: *const skein_bytes,
+            out: *mut skein_reply,
+            out_why: *mut ::core::ffi::c_char,
+        ),
+    >,
 }
 impl Default for skein_binding_extras {
     fn default() -> Self {
@@ -816,5 +824,6 @@ extern "C" {
 extern "C" {
     pub fn skein_version_number() -> ::core::ffi::c_int;
 }
-pub const SKEIN_SYS_FAULTS_USUAL: skein_sys = 5631;
+pub const SKEIN_SYS_FAULTS_USUAL: skein_sys = 50444287;
+pub const SKEIN_SYS_ALLOW_CLOCKS: skein_sys = 16;
 pub type skein_sys = ::core::ffi::c_uint;

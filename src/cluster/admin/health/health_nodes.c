@@ -151,7 +151,8 @@ judge_service(struct health *health, const struct health_node *node)
     for (size_t i = 0; i < json_array_size(list); i++) {
         const json_t *one = admin_json_at(list, i);
         struct health_problem problem = {health_kind_of(admin_text(one, "code")), node->number,
-                                         admin_text(one, "fix"), .is_mild = true};
+                                         admin_text(one, "fix")};
+        problem.is_mild = problem.kind == PROBLEM_NODE_CHECK; /* a code of a later release */
         health_add(health, problem, "node %u: %s", node->number, admin_text(one, "message"));
     }
 }

@@ -144,6 +144,8 @@ ROW(RECOVERY_WAITS, "recovery_waits", WARNING, "cluster.md#spares-and-automatic-
     "For 10 s the leader has refused a membership change that automatic recovery has requested.")
 
 /* ---- A service of your own ---- */
+ROW(SERVICE_FULL, "service_full", WARNING, "../library/services.md#memory-and-disk",
+    "A service's node is short of memory or disk space, so writes that add data are refused.")
 ROW(OLD_EDITION, "old_edition", NOTICE, "../library/upgrades.md#a-changed-rule",
     "A service's new version has applied commands of an older version without checking their "
     "edition.")
@@ -152,7 +154,7 @@ ROW(SLOW_CALLBACK, "slow_callback", NOTICE, "../library/tables.md",
     "names the callback.")
 ROW(UNFINISHED_LOAD, "unfinished_load", NOTICE, "../library/services.md",
     "A backup is being loaded into a service, or its load was interrupted, so its timers wait.")
-ROW(UNFINISHED_DROP, "unfinished_drop", NOTICE,
+ROW(UNFINISHED_DROP, "unfinished_drop", WARNING,
     "../library/partitions.md#timers-migrations-and-scans",
     "A service's `drop` has run for over a minute after a split, so that partition's timers wait.")
 ROW(UNREADABLE_VALUE, "unreadable_value", NOTICE, "../library/upgrades.md",

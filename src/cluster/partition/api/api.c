@@ -16,14 +16,19 @@
 #include "cluster/partition/api/commands.h"
 #include "cluster/partition/node.h"
 #include "cluster/partition/replica/owner.h"
+#include "core/failure.h"
 #include "replica/api/api.h"
 #include "replica/edition.h"
 #include "replica/locks/locks.h"
+#include "replica/locks/protocol.h"
 #include "replica/replica.h"
 #include "replica/session/sessions.h"
 #include "skein/call.h"
 #include "skein/file.h"
 #include "skein/timer.h"
+
+/* In a shortage a longer command is refused untried, because its trial would take memory too. */
+#define TRIED_BYTES_MAX ((size_t)1 << 20)
 
 struct skein_partitions {
     uint64_t magic; /* detects misuse (base/usage.h) */
@@ -37,6 +42,11 @@ struct skein_partitions {
     bool is_lent;                    /* made by partition_api_create; its cluster may have no map */
     partition_api_observer *observe; /* may be NULL */
     void *observer_arg;
+    struct {
+        partition_api_short_fn *is_short; /* may be NULL */
+        bool (*frees)(const void *command, size_t count);
+        void *arg;
+    } limit;
 };
 
 const struct skein_partitions_options *
@@ -45,20 +55,20 @@ partition_api_options_of(const struct adapted *adapted)
     return &BASE_CONTAINER_OF(adapted->adapter, struct skein_partitions, handle.adapter)->options;
 }
 
+/* Gets the user's command that @command contains. **Returns** false if it is the library's own. */
 static bool
-unwrap(const struct replica_command *command, struct replica_command *out_command)
+unwrap(struct bytes command, struct bytes *out_command)
 {
-    if (command->data.count == 0 || command->data.data[0] != COMMAND_USER)
+    if (command.count == 0 || command.data[0] != COMMAND_USER)
         return false;
-    *out_command = *command;
-    out_command->data.data++;
-    out_command->data.count--;
+    *out_command = command;
+    out_command->data++;
+    out_command->count--;
     return true;
 }
 
-/* A timer may change anything, whatever `key_of` makes of its command. */
-static bool
-is_timer(const struct adapted *adapted, struct bytes command)
+bool
+partition_is_timer(const struct adapted *adapted, struct bytes command)
 {
     const struct skein_machine_extras *extras = &adapted->adapter->extras;
     return extras->timer_command && command.count == extras->timer_command_bytes &&
@@ -78,27 +88,12 @@ body_of(struct bytes command)
 }
 
 static void
-apply_own(struct adapted *adapted, const struct replica_command *command, struct wire_writer *reply)
-{
-    if (!adapted->adapter->extras.routing_key) {
-        adapter_apply(adapted, command, reply);
-        return;
-    }
-    const void *key = NULL;
-    size_t key_bytes =
-        partition_api_options_of(adapted)->key_of(command->data.data, command->data.count, &key);
-    if (audit_is_on() && key && !is_timer(adapted, command->data))
-        partition_table_audit(adapted, AUDIT_KEYED, bytes_borrow(key, key_bytes));
-    partition_table_apply(adapted, command, key, key_bytes, reply);
-}
-
-static void
 machine_apply(void *machine, const struct replica_command *command, struct wire_writer *reply)
 {
     struct adapted *adapted = machine;
-    struct replica_command own;
-    if (unwrap(command, &own)) {
-        apply_own(adapted, &own, reply);
+    struct replica_command own = *command;
+    if (unwrap(command->data, &own.data)) {
+        partition_table_apply(adapted, &own, reply);
     } else if (command->data.count >= DROP_BYTES && command->data.data[0] == COMMAND_DROP) {
         partition_apply_drop(adapted, command, reply);
     } else if (has_kind(command->data, COMMAND_STRAYS)) {
@@ -111,12 +106,14 @@ machine_apply(void *machine, const struct replica_command *command, struct wire_
 static void
 machine_query(void *machine, const struct replica_command *command, struct wire_writer *reply)
 {
-    struct replica_command own;
-    if (unwrap(command, &own)) {
+    struct replica_command own = *command;
+    if (unwrap(command->data, &own.data)) {
         adapter_query(machine, &own, reply);
     } else if (command->data.count == 1 && command->data.data[0] == COMMAND_EDITION) {
         wire_put_u16(reply, adapter_edition(machine));
         wire_put_u8(reply, adapter_is_migrating(machine));
+    } else if (has_kind(command->data, COMMAND_TRY)) {
+        partition_table_try(machine, command, reply);
     } else if (has_kind(command->data, COMMAND_HIDES)) {
         wire_put_u8(reply, !partition_shows_foreign(machine, true));
     } else if (has_kind(command->data, COMMAND_STRAYS)) {
@@ -134,11 +131,10 @@ machine_blocker(void *machine, const struct txn_locks *locks, struct bytes comma
     const void *key = NULL;
     if (has_scopes && writes && has_kind(command, COMMAND_LOAD))
         return txn_locks_blocker(locks, TXN_ALL, true);
-    if (!has_kind(command, COMMAND_USER))
+    if (!unwrap(command, &command))
         return 0;
-    size_t key_bytes =
-        partition_api_options_of(machine)->key_of(command.data + 1, command.count - 1, &key);
-    if (!key || (has_scopes && writes && is_timer(adapted, body_of(command))))
+    size_t key_bytes = partition_api_options_of(machine)->key_of(command.data, command.count, &key);
+    if (!key || (has_scopes && writes && partition_is_timer(adapted, command)))
         return txn_locks_blocker(locks, TXN_ALL, writes);
     /* With key ranges, and in the logs of release 0.8.0, a lock covers only its key. */
     uint64_t blocker = txn_locks_blocker(locks, txn_key_hash(key, key_bytes), writes);
@@ -153,13 +149,13 @@ machine_is_keyless(void *machine, struct bytes command, bool writes)
     const struct adapted *adapted = machine;
     const void *key = NULL;
     /* A table hides the foreign entries from every query. */
-    if (!has_kind(command, COMMAND_USER) || (!writes && adapted->adapter->extras.routing_key))
+    if (!unwrap(command, &command) || (!writes && adapted->adapter->extras.routing_key))
         return false;
-    if (writes && is_timer(adapted, body_of(command)))
+    if (writes && partition_is_timer(adapted, command))
         return true;
     if (!partition_api_options_of(adapted)->key_of)
         return false;
-    (void)partition_api_options_of(adapted)->key_of(command.data + 1, command.count - 1, &key);
+    (void)partition_api_options_of(adapted)->key_of(command.data, command.count, &key);
     return !key;
 }
 
@@ -251,9 +247,10 @@ start(struct skein_partitions *node, char out_why[512])
     struct replica_peers own;
     snprintf(options.self.zone, sizeof options.self.zone, "%s", given->zone ? given->zone : "");
     int is_member = read_peers(given, &options, &own, out_why);
-    int rc = is_member < 0
-                 ? is_member
-                 : api_prepare(&node->handle, &given->replica, &own, &options.replica, out_why);
+    int rc =
+        is_member < 0 ? is_member : api_check_plaintext(&given->replica, &options.seeds, out_why);
+    if (rc == 0)
+        rc = api_prepare(&node->handle, &given->replica, &own, &options.replica, out_why);
     if (rc < 0)
         return rc;
     options.link = options.replica.link;
@@ -430,20 +427,109 @@ partition_api_wrap(const void *command, size_t count)
     return bytes_of(buf, 1 + count);
 }
 
-/*
- * Whether a write is routed to a different hash slot than its own key has. With a routing_key, such
- * a write would put rows into a partition that does not own them.
- */
-static bool
-is_misrouted(const struct skein_partitions *node, const struct skein_partition_request *request)
+void
+partition_api_limit(struct skein_partitions *node, partition_api_short_fn *is_short,
+                    bool (*frees)(const void *command, size_t count), void *arg)
 {
-    const void *key = NULL;
-    if (!node->handle.adapter.extras.routing_key || !request->write)
+    node->limit.is_short = is_short;
+    node->limit.frees = frees;
+    node->limit.arg = arg;
+}
+
+bool
+partition_api_is_short(const struct skein_partitions *node, struct bytes key, struct bytes command)
+{
+    if (!node->limit.is_short || !node->limit.is_short(node->limit.arg, key, command.count))
         return false;
+    return !node->limit.frees || !CALLBACK(node->limit.frees(command.data, command.count));
+}
+
+int
+partition_api_admit(struct skein_partitions *node, struct bytes key, struct bytes command,
+                    uint64_t deadline_ns)
+{
+    struct wire_writer query = {0};
+    if (!partition_api_is_short(node, key, command))
+        return 0;
+    if (!node->handle.adapter.is_table || command.count > TRIED_BYTES_MAX)
+        return adapter_undo_error(UNDO_SHORTAGE);
+    wire_put_raw(&query, (uint8_t[]){COMMAND_TRY, true}, 2);
+    txn_put_list(&query, command.data, command.count);
+    struct replica_call call = {.kind = REPLICA_READ,
+                                .command = bytes_copy(query.data, query.count)};
+    wire_writer_deinit(&query);
+    int rc = partition_route(partition_host_shard(node->host), key, &call, deadline_ns);
+    /* Release 0.9.0 tries nothing, and gives an empty reply. */
+    if (rc == 0)
+        rc = adapter_undo_error(call.reply.count == 1 ? call.reply.data[0] : UNDO_SHORTAGE);
+    bytes_unref(&call.reply);
+    bytes_unref(&call.command);
+    return rc;
+}
+
+/* The keys of a request: the one that routes it, and the one that `key_of` finds in its command. */
+struct request_keys {
+    struct bytes route, own; /* own.data is NULL if there is none */
+};
+
+static struct request_keys
+keys_of(const struct skein_partitions *node, const struct skein_partition_request *request)
+{
+    struct request_keys keys = {bytes_borrow(request->key, request->key_bytes)};
+    const void *key = NULL;
+    if (!node->options.key_of)
+        return keys;
     size_t key_bytes =
         CALLBACK(node->options.key_of(request->command, request->command_bytes, &key));
-    return key && skein_partition_slot(key, key_bytes) !=
-                      skein_partition_slot(request->key, request->key_bytes);
+    if (key)
+        keys.own = bytes_borrow(key, key_bytes);
+    if (key && request->key_bytes == 0)
+        keys.route = keys.own;
+    return keys;
+}
+
+static bool
+are_equal(const struct request_keys *keys)
+{
+    return skein_bytes_equal(bytes_to_public(keys->route), bytes_to_public(keys->own));
+}
+
+/* Refuses a write that is routed to a different hash slot than its own key has. With a routing_key,
+ * it would put rows into a partition that does not own them. */
+static int
+check_write(const struct skein_partitions *node, const struct request_keys *keys)
+{
+    if (!node->handle.adapter.extras.routing_key || !keys->own.data || are_equal(keys) ||
+        skein_partition_slot(keys->own.data, keys->own.count) ==
+            skein_partition_slot(keys->route.data, keys->route.count))
+        return 0;
+    return failure_record(-SKEIN_EINVALID, 0,
+                          "the request's key is in another hash slot than its command's key_of");
+}
+
+/* Refuses a read that has asked a partition about data of others. The map is consulted after the
+ * read, because only then is it known to be as new as the partition that has answered. */
+static int
+check_read(const struct skein_partitions *node, const struct request_keys *keys)
+{
+    const struct partition_map *map = partition_shard_map(partition_host_shard(node->host));
+    if (!map || !node->options.key_of || (keys->own.data && are_equal(keys)))
+        return 0;
+    if (!keys->own.data) {
+        if (keys->route.count > 0 || partition_map_owning_count(map) == 1)
+            return 0;
+        return failure_record(-SKEIN_EINVALID, 0,
+                              "a query without a key would see only one partition; give it a key, "
+                              "or use skein_partitions_read_all");
+    }
+    const struct partition_bound routed = partition_position(map->scheme, keys->route.data,
+                                                             keys->route.count),
+                                 own = partition_position(map->scheme, keys->own.data,
+                                                          keys->own.count);
+    if (partition_map_owner(map, &routed) == partition_map_owner(map, &own))
+        return 0;
+    return failure_record(-SKEIN_EINVALID, 0,
+                          "the request's key is in another partition than its query's key_of");
 }
 
 void
@@ -459,18 +545,27 @@ partition_api_request(struct skein_partitions *node, const struct skein_partitio
 {
     bool bad_sequence = request->sequence == SESSIONS_OPEN || request->sequence == SESSIONS_CLOSE;
     if ((unsigned)request->level > SKEIN_READ_STALE || (request->write && request->level) ||
-        (request->session && (!request->write || bad_sequence)) || is_misrouted(node, request))
+        (request->session && (!request->write || bad_sequence)))
         return -SKEIN_EINVALID;
+    const struct request_keys keys = keys_of(node, request);
     struct replica_call call = {.kind = request->write ? REPLICA_WRITE : REPLICA_READ,
                                 .level = (enum replica_level)request->level,
                                 .stale_ns = request->stale_ns,
                                 .session = request->session,
-                                .sequence = request->session ? request->sequence : 0,
-                                .command =
-                                    partition_api_wrap(request->command, request->command_bytes)};
+                                .sequence = request->session ? request->sequence : 0};
     uint64_t began_ns = skein_coarse_now_ns();
-    int rc = partition_route(partition_host_shard(node->host),
-                             bytes_borrow(request->key, request->key_bytes), &call, deadline_ns);
+    int rc = request->write ? check_write(node, &keys) : 0;
+    if (rc == 0 && request->write)
+        rc = partition_api_admit(
+            node, keys.route, bytes_borrow(request->command, request->command_bytes), deadline_ns);
+    if (rc == 0) {
+        call.command = partition_api_wrap(request->command, request->command_bytes);
+        rc = partition_route(partition_host_shard(node->host), keys.route, &call, deadline_ns);
+    }
+    if (rc == 0 && request->write)
+        rc = adapter_take_reply(&node->handle.adapter, &call.reply);
+    else if (rc == 0)
+        rc = check_read(node, &keys);
     if (node->observe)
         node->observe(node->observer_arg, request->write, began_ns, rc);
     if (rc < 0)

@@ -17,6 +17,19 @@ read_map(struct skein_partitions *node, uint64_t deadline_ns, struct partition_m
     return rc;
 }
 
+static int
+require_map(struct skein_partitions *node, uint64_t deadline_ns, struct partition_map **out_map,
+            char out_why[SKEIN_WHY_BYTES_MAX])
+{
+    int rc = read_map(node, deadline_ns, out_map);
+    if (rc < 0)
+        snprintf(out_why, SKEIN_WHY_BYTES_MAX, "cannot read the map: %s",
+                 rc == -SKEIN_ENOTFOUND
+                     ? "the cluster is not partitioned; call skein_partitions_set_policy first"
+                     : skein_error_text(rc));
+    return rc;
+}
+
 static void
 describe(const struct partition_map *map, const struct partition *partition,
          struct skein_partition_info *info)
@@ -67,6 +80,16 @@ static int
 change(struct skein_partitions *node, struct partition_order order, uint64_t deadline_ns,
        char out_why[SKEIN_WHY_BYTES_MAX])
 {
+    /* Any change would create the first map, which cannot be undone, so only two may. */
+    bool may_partition =
+        order.kind == PARTITION_ORDER_POLICY || order.kind == PARTITION_ORDER_EVEN_OUT;
+    struct partition_map *map = NULL;
+    int rc = 0;
+    if (!may_partition && !partition_shard_map(partition_api_shard(node)) &&
+        (rc = require_map(node, deadline_ns, &map, out_why)) == 0)
+        partition_map_unref(map);
+    if (rc < 0)
+        return rc;
     return partition_change(partition_api_shard(node), &order, deadline_ns, out_why);
 }
 
@@ -76,14 +99,9 @@ skein_partitions_split(struct skein_partitions *node, uint32_t id, const void *k
 {
     OBJECT_CHECK(node);
     struct partition_map *map;
-    int rc = read_map(node, deadline_ns, &map);
-    if (rc < 0) {
-        snprintf(out_why, SKEIN_WHY_BYTES_MAX, "cannot read the map: %s",
-                 rc == -SKEIN_ENOTFOUND
-                     ? "the cluster is not partitioned; call skein_partitions_set_policy first"
-                     : skein_error_text(rc));
+    int rc = require_map(node, deadline_ns, &map, out_why);
+    if (rc < 0)
         return rc;
-    }
     struct partition_bound at = partition_position(map->scheme, key, key ? key_bytes : 0);
     bool too_long =
         map->scheme == SKEIN_PARTITION_RANGES && key_bytes > SKEIN_PARTITION_BOUND_BYTES;

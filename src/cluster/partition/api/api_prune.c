@@ -180,10 +180,13 @@ drop_some(struct adapted *adapted, const struct drop *drop, struct wire_writer *
     const struct skein_partitions_options *options = partition_api_options_of(adapted);
     if (adapted->adapter->extras.routing_key)
         return drop_rows(adapted, drop, out_next);
-    if (!options->drop)
-        base_die(__FILE__, __LINE__,
-                 "the cluster is partitioned, and this program has no `drop`; run one that "
-                 "sets drop and merge in skein_node_options");
+    if (!options->drop) {
+        adapted->failure = -SKEIN_EFORMAT;
+        adapted->failure_text =
+            "the cluster is partitioned, and this version of the program cannot "
+            "be; run one that has a routing_key, or drop and merge";
+        return false;
+    }
     owner_forbid_suspending(
         "a state machine's drop callback suspended; do not sleep, wait or do I/O in it");
     bool is_done = options->drop(adapted->user, &drop->keep);

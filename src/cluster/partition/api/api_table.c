@@ -2,15 +2,11 @@
 #include "cluster/partition/api/api_table.h"
 
 #include "base/hash/hash_slot.h"
+#include "cluster/partition/api/commands.h"
 #include "replica/audit.h"
 #include "replica/divide.h"
 #include "replica/replica.h"
 #include "table/api.h"
-
-struct slot_rule {
-    const struct adapter *adapter;
-    uint32_t slot;
-};
 
 struct bytes
 partition_table_routing_key(const struct adapter *adapter, struct bytes row_key)
@@ -19,6 +15,12 @@ partition_table_routing_key(const struct adapter *adapter, struct bytes row_key)
     size_t key_bytes = adapter->extras.routing_key(row_key.data, row_key.count, &key);
     return key ? bytes_borrow(key, key_bytes) : bytes_borrow("", 0);
 }
+
+struct slot_rule {
+    struct table_guard guard;
+    const struct adapter *adapter;
+    uint32_t slot;
+};
 
 /*
  * Refuses a write to a row outside the hash slot of the command's key. This applies even without
@@ -37,14 +39,44 @@ refuse_other_slots(const void *arg, const void *row_key, size_t count)
            "the same {tag}, or use a transaction";
 }
 
+/* Confines @command to the hash slot of its key. A command without one concerns the whole
+ * partition. */
+static void
+aim(struct adapted *adapted, struct bytes command, struct table_guard *guard)
+{
+    struct slot_rule *rule = BASE_CONTAINER_OF(guard, struct slot_rule, guard);
+    const void *key = NULL;
+    if (!adapted->adapter->extras.routing_key)
+        return;
+    size_t key_bytes = partition_api_options_of(adapted)->key_of(command.data, command.count, &key);
+    if (audit_is_on() && key && !partition_is_timer(adapted, command))
+        partition_table_audit(adapted, AUDIT_KEYED, bytes_borrow(key, key_bytes));
+    rule->adapter = adapted->adapter;
+    rule->slot = key ? skein_partition_slot(key, key_bytes) : 0;
+    guard->refusal = key ? refuse_other_slots : NULL;
+    guard->arg = rule;
+}
+
 void
 partition_table_apply(struct adapted *adapted, const struct replica_command *command,
-                      const void *key, size_t key_bytes, struct wire_writer *reply)
+                      struct wire_writer *reply)
 {
-    const struct slot_rule rule = {adapted->adapter,
-                                   key ? skein_partition_slot(key, key_bytes) : 0};
-    struct table_guard guard = {.refusal = key ? refuse_other_slots : NULL, .arg = &rule};
-    adapter_apply_guarded(adapted, command, &guard, reply);
+    struct slot_rule rule = {0};
+    aim(adapted, command->data, &rule.guard);
+    adapter_apply_guarded(adapted, command, &rule.guard, reply);
+}
+
+void
+partition_table_try(struct adapted *adapted, const struct replica_command *query,
+                    struct wire_writer *reply)
+{
+    if (query->data.count < 2)
+        return;
+    struct slot_rule rule = {0};
+    const struct bytes commands = bytes_borrow(query->data.data + 2, query->data.count - 2);
+    bool must_not_grow = query->data.data[1] != 0;
+    wire_put_u8(reply,
+                (uint8_t)adapter_try(adapted, query, commands, must_not_grow, &rule.guard, aim));
 }
 
 bool

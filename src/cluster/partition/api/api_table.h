@@ -10,10 +10,13 @@
 /* Partitions of a machine that is a table, and whose `routing_key` says where each entry belongs.
  */
 
-/* partition_table_apply - apply a user's command, which may change only entries of @key's hash
- * slot. A @key of NULL belongs to a command about the whole partition. */
+/* partition_table_apply - apply a user's command to any machine. With a routing_key, it may change
+ * only entries of its key's hash slot. */
 void partition_table_apply(struct adapted *adapted, const struct replica_command *command,
-                           const void *key, size_t key_bytes, struct wire_writer *reply);
+                           struct wire_writer *reply);
+/* partition_table_try - answer a COMMAND_TRY. */
+void partition_table_try(struct adapted *adapted, const struct replica_command *query,
+                         struct wire_writer *reply);
 
 /* partition_table_routing_key - the result is valid until the next call. */
 struct bytes partition_table_routing_key(const struct adapter *adapter, struct bytes row_key);

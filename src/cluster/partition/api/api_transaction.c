@@ -26,7 +26,14 @@ struct check {
     struct bytes query, reply;
 };
 
+/* A COMMAND_TRY with the writes for one partition. */
+struct trial {
+    struct txn_part *part;
+    struct wire_writer query;
+};
+
 struct skein_transaction {
+    struct skein_partitions *node;
     const struct skein_partitions_options *options;
     const struct adapter *adapter;
     struct partition_shard *shard;
@@ -41,6 +48,8 @@ struct skein_transaction {
     struct txn_part *first;    /* the part of the first key; it holds the session */
     struct check *checks;
     size_t check_count, check_capacity;
+    struct trial *trials;
+    size_t trial_count, trial_capacity;
     struct wire_writer writes; /* length-prefixed commands, buffered until the body succeeds */
     uint64_t bytes;
     int status; /* the error that has ended the attempt, or 0 */
@@ -146,18 +155,69 @@ skein_transaction_write(struct skein_transaction *transaction, const void *comma
     return 0;
 }
 
-static void
+static struct trial *
+trial_of(struct skein_transaction *transaction, struct txn_part *part)
+{
+    for (size_t i = 0; i < transaction->trial_count; i++)
+        if (transaction->trials[i].part == part)
+            return &transaction->trials[i];
+    mem_grow(&transaction->trials, &transaction->trial_capacity, transaction->trial_count,
+             sizeof(struct trial));
+    struct trial *trial = &transaction->trials[transaction->trial_count++];
+    *trial = (struct trial){part};
+    wire_put_raw(&trial->query, (uint8_t[]){COMMAND_TRY, false}, 2);
+    return trial;
+}
+
+/* A commit cannot fail, so the writes to a table are tried first, under the final locks. */
+static int
+add_write(struct skein_transaction *transaction, struct txn_part *part, struct bytes command)
+{
+    const void *key = NULL;
+    size_t key_bytes = CALLBACK(transaction->options->key_of(command.data, command.count, &key));
+    bool is_short =
+        partition_api_is_short(transaction->node, bytes_borrow(key, key_bytes), command);
+    if (is_short && !transaction->adapter->is_table)
+        return adapter_undo_error(UNDO_SHORTAGE);
+    struct bytes wrapped = partition_api_wrap(command.data, command.count);
+    txn_write(part, wrapped);
+    bytes_unref(&wrapped);
+    if (transaction->adapter->is_table) {
+        struct trial *trial = trial_of(transaction, part);
+        trial->query.data[1] |= is_short;
+        txn_put_list(&trial->query, command.data, command.count);
+    }
+    return 0;
+}
+
+static int
 add_writes(struct skein_transaction *transaction)
 {
     struct wire_reader in = wire_reader_of(transaction->writes.data, transaction->writes.count);
-    while (wire_left(&in) > 0) {
+    int rc = 0;
+    while (rc == 0 && wire_left(&in) > 0) {
         struct bytes command = txn_get_list(&in);
-        struct bytes wrapped = partition_api_wrap(command.data, command.count);
         struct txn_part *part = want(transaction, command, true);
         if (part)
-            txn_write(part, wrapped);
-        bytes_unref(&wrapped);
+            rc = add_write(transaction, part, command);
     }
+    return rc;
+}
+
+/* A leader of release 0.9.0 tries nothing, and gives an empty reply. */
+static int
+judge_trials(struct skein_transaction *transaction)
+{
+    for (size_t i = 0; i < transaction->trial_count; i++) {
+        const struct trial *trial = &transaction->trials[i];
+        const struct bytes reply = txn_take_reply(trial->part);
+        enum undo_cause cause = trial->query.data[1] ? UNDO_SHORTAGE : UNDO_NONE;
+        if (reply.count == 1)
+            cause = reply.data[0];
+        if (cause != UNDO_NONE)
+            return adapter_undo_error(cause);
+    }
+    return 0;
 }
 
 static int
@@ -173,6 +233,21 @@ compare_replies(struct skein_transaction *transaction)
     return 0;
 }
 
+static void
+ask_checks(struct skein_transaction *transaction)
+{
+    for (size_t i = 0; i < transaction->check_count; i++)
+        txn_ask(transaction->checks[i].part, transaction->checks[i].query);
+}
+
+static int
+lock_and_check(struct skein_transaction *transaction)
+{
+    ask_checks(transaction);
+    int rc = txn_lock(transaction->txn);
+    return rc < 0 ? rc : compare_replies(transaction);
+}
+
 /* Validates the reads and commits the writes. The reads of a body that has returned an error are
  * validated too, because the error may rest on them. */
 static int
@@ -180,25 +255,37 @@ finish(struct skein_transaction *transaction)
 {
     struct txn *txn = transaction->txn;
     bool is_once = transaction->session && transaction->first;
-    bool commits = is_once || (transaction->result >= 0 && transaction->writes.count > 0);
+    bool writes = transaction->result >= 0 && transaction->writes.count > 0;
+    bool commits = is_once || writes;
     bool checks = !txn->locks_first && (commits || transaction->check_count > 1);
     uint8_t result[4];
     wire_store(result, (uint32_t)transaction->result, sizeof result);
-    if (transaction->result >= 0)
-        add_writes(transaction);
+    int rc = 0;
+    /* `apply` may rely on what the body has read, so no write is tried before that is validated. */
+    if (checks && writes && transaction->check_count > 0 && transaction->adapter->is_table) {
+        rc = lock_and_check(transaction);
+        checks = false;
+    }
+    if (rc == 0 && writes)
+        rc = add_writes(transaction);
+    if (rc < 0)
+        return rc;
     if (is_once)
         txn_once(transaction->first,
                  &(struct txn_once){transaction->session, transaction->sequence,
                                     .reply = bytes_borrow(result, sizeof result)});
-    for (size_t i = 0; checks && i < transaction->check_count; i++)
-        txn_ask(transaction->checks[i].part, transaction->checks[i].query);
-    int rc = 0;
+    if (checks)
+        ask_checks(transaction);
+    for (size_t i = 0; i < transaction->trial_count; i++)
+        txn_ask(transaction->trials[i].part, txn_view(&transaction->trials[i].query));
     if (commits)
         rc = txn_prepare(txn);
     else if (checks)
         rc = txn_lock(txn);
     if (rc == 0 && checks)
         rc = compare_replies(transaction);
+    if (rc == 0)
+        rc = judge_trials(transaction);
     if (rc == 0)
         return commits ? txn_commit(txn) : txn_release(txn);
     if (rc != -SKEIN_EEXIST)
@@ -227,6 +314,8 @@ attempt(struct txn *txn, void *arg)
         bytes_unref(&check->query);
         bytes_unref(&check->reply);
     }
+    while (transaction->trial_count > 0)
+        wire_writer_deinit(&transaction->trials[--transaction->trial_count].query);
     partition_map_unref(transaction->map);
     return rc;
 }
@@ -234,6 +323,7 @@ attempt(struct txn *txn, void *arg)
 static int
 transact(struct skein_partitions *node, struct skein_transaction *transaction, uint64_t deadline_ns)
 {
+    transaction->node = node;
     transaction->options = partition_api_options(node);
     transaction->adapter = partition_api_adapter(node);
     transaction->shard = partition_api_shard(node);
@@ -243,6 +333,7 @@ transact(struct skein_partitions *node, struct skein_transaction *transaction, u
                       .deadline_ns = deadline_ns};
     int rc = txn_run(&txn, attempt, transaction);
     mem_free(transaction->checks);
+    mem_free(transaction->trials);
     wire_writer_deinit(&transaction->writes);
     if (rc == -SKEIN_EFORMAT && transaction->result != rc)
         failure_record(rc, 0, "transaction_edition is not in force yet");

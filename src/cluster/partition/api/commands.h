@@ -25,14 +25,23 @@ enum command_kind {
     COMMAND_STRAYS,
     /* u8 enum partition_load_step | u16 edition | (list with a key | list with a value)*
      * -> u8 enum partition_load_verdict. A list is a u32 count and its bytes. */
-    COMMAND_LOAD
+    COMMAND_LOAD,
+    /* A query that applies a user's commands to a table, and undoes them:
+     * u8 whether they must add no data | (list with a command)* -> u8 enum undo_cause */
+    COMMAND_TRY
 };
 #define DROP_BYTES (3 + 2 * sizeof(struct partition_bound))
 
 /* ---- api.c ---- */
 
 const struct skein_partitions_options *partition_api_options_of(const struct adapted *adapted);
+/* partition_is_timer - a timer may change anything, whatever `key_of` makes of its command. */
+bool partition_is_timer(const struct adapted *adapted, struct bytes command);
 const struct adapter *partition_api_adapter(const struct skein_partitions *node);
+
+/* partition_api_is_short - whether the write @command for @key must add no data. */
+bool partition_api_is_short(const struct skein_partitions *node, struct bytes key,
+                            struct bytes command);
 
 /* ---- api_transaction.c ---- */
 

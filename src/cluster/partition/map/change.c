@@ -215,6 +215,16 @@ check_first_split(struct edit *edit, const struct partition_map *map)
     return forecast.lack.bytes ? partition_lack_format(&forecast.lack, edit->text) : NULL;
 }
 
+static int64_t
+ask_owner(void *arg)
+{
+    struct edit *edit = arg;
+    const struct partition_options *options = &edit->host->options;
+    if (!options->hooks->may_partition(options->owner, true, edit->text))
+        edit->objection = edit->text;
+    return 0;
+}
+
 static int
 apply(struct partition_map *map, void *arg)
 {
@@ -225,6 +235,10 @@ apply(struct partition_map *map, void *arg)
         partition_on_shard(0, read_reservations, edit);
     if (edit->read_status < 0)
         return edit->tried ? -SKEIN_EUNKNOWN : -SKEIN_ENOLEADER;
+    if (map->epoch == 0 && edit->host->options.hooks->may_partition)
+        partition_on_shard(0, ask_owner, edit);
+    if (edit->objection)
+        return -SKEIN_EREFUSED;
     /*
      * Let the planner choose the partitions' leaders again, because an order may change the
      * placement that the present leaders were chosen for.

@@ -480,6 +480,21 @@ controller_objects(struct fence_guard *guard, const struct roster *wanted, const
     return objects || is_short;
 }
 
+static bool
+may_create_map(struct partition_host *host)
+{
+    const struct partition_options *options = &host->options;
+    char why[256];
+    if (!options->creates_map)
+        return false;
+    if (!options->hooks->may_partition || options->hooks->may_partition(options->owner, false, why))
+        return true;
+    if (!host->has_put_off_map)
+        obs_log(OBS_WARN, "partition", "the cluster is not partitioned yet", "why=\"%s\"", why);
+    host->has_put_off_map = true;
+    return false;
+}
+
 void
 controller_turn(struct partition_host *host)
 {
@@ -488,9 +503,9 @@ controller_turn(struct partition_host *host)
     if (!replica_leads(root))
         return;
     bool exists = fence_map(root, &stored) > 0;
-    struct partition_map *map = exists                      ? partition_map_decode(stored)
-                                : host->options.creates_map ? controller_first_map(host)
-                                                            : NULL;
+    struct partition_map *map = exists                 ? partition_map_decode(stored)
+                                : may_create_map(host) ? controller_first_map(host)
+                                                       : NULL;
     if (map && (!exists || decide(host, map)))
         (void)directory_store(
             host->shards[0], map,

@@ -162,7 +162,7 @@ impl<S: Service> Simulation<S> {
             first_seed: 1,
             seed_count: 10,
             node_count: 3,
-            shard_count: 1,
+            shard_count: 0,
             duration: Duration::from_secs(10),
             faults: Vec::new(),
             flags: Vec::new(),
@@ -191,7 +191,8 @@ impl<S: Service> Simulation<S> {
         self
     }
 
-    /// The number of shards of each node, from 1 to 4, over which partitions spread.
+    /// The number of shards of each node, from 1 to 4, over which partitions spread. By default
+    /// the seed chooses it.
     pub fn shards(mut self, count: u32) -> Self {
         assert!(
             (1..=4).contains(&count),
@@ -210,9 +211,9 @@ impl<S: Service> Simulation<S> {
     /// Changes the faults, as in `"crash=40,pause=off,reformat=on,loss=5%,fault-gap-ms=200"`.
     ///
     /// Each kind takes `on`, `off` or a weight, where `on` is 10. By default, `crash`,
-    /// `power-loss`, `pause`, `partition`, `one-way`, `isolate`, `delay`, `loss`, `disk-error`,
-    /// `disk-slow` and `clock` are on. `disk-full`, `torn`, `read-error` and `memory` are off, and
-    /// so are `reformat` and `rot`, which wipe and corrupt the disks of a minority.
+    /// `power-loss`, `torn`, `pause`, `partition`, `one-way`, `isolate`, `delay`, `loss`,
+    /// `disk-error`, `read-error`, `disk-full`, `disk-slow`, `memory` and `clock` are on. `reformat`
+    /// and `rot`, which wipe and corrupt the disks of a minority, are off.
     pub fn faults(mut self, list: &str) -> Self {
         self.faults.push(c_string(list));
         self
@@ -314,6 +315,8 @@ impl<S: Service> Simulation<S> {
             shard_count: self.shard_count,
             faults: sys::SKEIN_SYS_FAULTS_USUAL,
             faults_ns: nanos(self.duration).max(1),
+            // Rust's hash tables draw real entropy, and the comparison of replicas finds any effect.
+            allowed: sys::SKEIN_SYS_ALLOW_CLOCKS,
             ..Default::default()
         };
         for list in &self.faults {

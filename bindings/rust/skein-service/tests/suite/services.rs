@@ -243,11 +243,12 @@ async fn count_and_fade(world: &World<Fading>) -> usize {
         world.sleep(Duration::from_millis(40)).await;
     }
     let stray = Command::AddToOther(names[0].clone());
-    assert_eq!(
-        world.retry(|node| node.write(&stray)).await,
-        Err(Refused::OtherPartition)
-    );
     world.sleep(Duration::from_secs(6)).await;
+    let refusal = world.node(1).write(&stray).await;
+    assert!(matches!(
+        refusal,
+        Err(Error::NotApplied(Reason::Invalid(_)))
+    ));
     let sums = world.retry(|node| node.read_all(&None)).await;
     assert_eq!(sums.iter().sum::<u64>(), total);
 

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Included};
 
-use skein::{Refused, Table};
+use skein::{Error, Reason, Refused, Table};
 
 use crate::{brief, service};
 
@@ -72,9 +72,10 @@ fn check_against_a_map(store: &str) {
 
         let long = (vec![1; 70_000], 0);
         let command = (long.clone(), Some(1));
+        world.sleep(std::time::Duration::from_secs(6)).await;
         assert_eq!(
-            world.retry(|node| node.write(&command)).await,
-            Err(Refused::TooLarge)
+            world.node(1).write(&command).await,
+            Err(Error::NotApplied(Reason::TooLarge))
         );
         let query = (long.clone(), long);
         let (_, [between, _, with_prefix, _]) = world.retry(|node| node.read(&query)).await;

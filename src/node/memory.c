@@ -1,15 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Fits malloc to the process's memory limit, and judges large buffers by its headroom. */
-#include "app/serve/serve.h"
+#include "node/memory.h"
 
 #include <malloc.h>
 #include <stdlib.h>
 #include <sys/resource.h>
-#include <unistd.h>
 
 #include "base/amount.h"
 #include "base/spare.h"
-#include "core/process/headroom.h"
 #include "core/process/limits.h"
 
 #define MIB (UINT64_C(1) << 20)
@@ -51,9 +49,8 @@ fit_malloc(uint64_t process_bytes_max)
 #endif
 }
 
-/* On shard 0. */
-static struct headroom_limits
-read_limits(void)
+struct headroom_limits
+node_memory_read_limits(void)
 {
     static uint64_t fitted_bytes;
     const struct headroom_limits limits = headroom_limits();
@@ -66,7 +63,7 @@ read_limits(void)
 /* A resource limit counts each thread's heap at the largest size that it ever had, and no other
  * thread can use that memory. */
 void
-serve_headroom_prepare(void)
+node_memory_prepare(void)
 {
     limits_keep_memory();
 #ifdef __GLIBC__
@@ -78,16 +75,7 @@ serve_headroom_prepare(void)
 }
 
 void
-serve_headroom_find(struct kv_resources *resources)
+node_memory_judge_buffers(void)
 {
-    resources->read_limits = read_limits;
-    if (read_limits().bound_bytes == 0)
-        return;
-    /* The caps of commands follow from this, so it leaves memory.high out. */
-    resources->machine_bytes = (uint64_t)sysconf(_SC_PHYS_PAGES) * (uint64_t)sysconf(_SC_PAGESIZE);
-    if (resources->process_bytes_max)
-        resources->machine_bytes =
-            amount_min(resources->machine_bytes, resources->process_bytes_max);
-    resources->measure_headroom = headroom_measure;
     spare_set_judge(can_spare);
 }

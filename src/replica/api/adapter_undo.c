@@ -1,0 +1,117 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Makes a command on a table take effect whole or not at all, and tells its caller which.
+ *
+ * Sessions, inquiries and forwarding carry only a reply's bytes, so the failure travels in them:
+ *
+ *   16 bytes of `marker` | u8 enum undo_cause | for UNDO_NONE, the machine's own reply
+ *
+ * A machine's reply gets that head only if it happens to begin with the marker.
+ */
+#include <string.h>
+
+#include "core/failure.h"
+#include "replica/api/adapter.h"
+#include "replica/edition.h"
+#include "replica/state/replica.h"
+#include "table/api.h"
+
+/* Sessions store these bytes and the numbers of the causes. */
+static const uint8_t marker[16] = "\377skein\0undone\351\267\001";
+#define HEAD_BYTES (sizeof marker + 1)
+
+void
+adapter_undo_begin(struct adapted *adapted, struct table_guard *guard)
+{
+    if (!adapted->adapter->is_table)
+        return;
+    if (adapted->replica && adapted->replica->edition.log < REPLICA_EDITION_UNDO)
+        return;
+    guard->undo = &adapted->undo;
+}
+
+enum undo_cause
+adapter_undo_cause(const struct table_guard *guard)
+{
+    if (!guard->refused)
+        return UNDO_NONE;
+    return guard->refused_code == -SKEIN_ETOOBIG ? UNDO_TOO_BIG : UNDO_FORBIDDEN;
+}
+
+void
+adapter_undo_revert(struct adapted *adapted)
+{
+    struct skein_table *table = adapted->user;
+    int rc = table_undo_revert(&adapted->undo, table->inner);
+    table->version++;
+    table->mask.is_counted = false;
+    if (adapted->failure == 0)
+        adapted->failure = rc;
+}
+
+static bool
+has_marker(const uint8_t *reply, size_t count)
+{
+    return count >= sizeof marker && memcmp(reply, marker, sizeof marker) == 0;
+}
+
+void
+adapter_undo_end(struct adapted *adapted, const struct table_guard *guard, struct wire_writer *out,
+                 size_t reply_at)
+{
+    if (!guard->undo)
+        return;
+    enum undo_cause cause = adapter_undo_cause(guard);
+    if (cause == UNDO_NONE)
+        table_undo_forget(&adapted->undo, ((struct skein_table *)adapted->user)->inner);
+    else
+        adapter_undo_revert(adapted);
+    if (!out)
+        return;
+    size_t count = cause == UNDO_NONE ? out->count - reply_at : 0;
+    if (cause == UNDO_NONE && (count == 0 || !has_marker(out->data + reply_at, count)))
+        return;
+    out->count = reply_at + count;
+    (void)wire_put_space(out, HEAD_BYTES);
+    uint8_t *reply = out->data + reply_at;
+    memmove(reply + HEAD_BYTES, reply, count);
+    memcpy(reply, marker, sizeof marker);
+    reply[sizeof marker] = (uint8_t)cause;
+}
+
+int
+adapter_undo_error(enum undo_cause cause)
+{
+    switch (cause) {
+    case UNDO_NONE:
+        return 0;
+    case UNDO_TOO_BIG:
+        return failure_record(-SKEIN_ETOOBIG, 0,
+                              "the write was undone, because a key or a value is too long");
+    case UNDO_SHORTAGE:
+        return failure_record(-SKEIN_ENOMEM, 0,
+                              "a node is short of memory or disk space, so writes that add data "
+                              "are refused");
+    case UNDO_FORBIDDEN:
+        break;
+    }
+    return failure_record(
+        -SKEIN_EINVALID, 0,
+        "the write was undone, because it changed an entry outside its hash slot");
+}
+
+int
+adapter_take_reply(const struct adapter *adapter, struct bytes *reply)
+{
+    if (!adapter->is_table || reply->count < HEAD_BYTES || !has_marker(reply->data, reply->count))
+        return 0;
+    enum undo_cause cause = reply->data[sizeof marker];
+    if (cause == UNDO_NONE) {
+        reply->data += HEAD_BYTES;
+        reply->count -= HEAD_BYTES;
+        return 0;
+    }
+    bytes_unref(reply);
+    *reply = (struct bytes){0};
+    return adapter_undo_error(cause);
+}

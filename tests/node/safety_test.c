@@ -1,0 +1,578 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Goal: a service that is written in the obvious way is right with default options. A large live
+ * state is saved as of one instant; a command or a transaction on a table is whole or absent; no
+ * read or restore gives a part for the whole; a full node refuses only what adds data; and a
+ * mismatch is refused.
+ */
+#include <errno.h>
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdio.h>
+#include <string.h>
+#include <cmocka.h>
+
+#include "base/units.h"
+#include "replica/snapshot/backup.h"
+#include "replica/snapshot/state_stream.h"
+#include "node/service.h"
+#include "skein/core.h"
+#include "skein/node_cluster.h"
+#include "skein/sim.h"
+#include "skein/table.h"
+#include "tests/support/check.h"
+
+#define ALONE "--peers 1=10.0.0.1:7101 --allow-plaintext "
+#define THREE "--peers 1=10.0.0.1:7101,2=10.0.0.2:7101,3=10.0.0.3:7101 --allow-plaintext "
+#define SOON skein_deadline_in(5 * SECOND_NS)
+
+static struct check check;
+
+struct site {
+    struct skein_sim *sim;
+    uint32_t number;
+    struct skein_node_options options;
+    struct skein_machine_extras extras;
+    struct skein_node *node;
+    char flags[300], *argv[24], why[512];
+};
+
+static int
+open_site(struct site *site, const char *flags)
+{
+    int argc = 0;
+    char *rest;
+    snprintf(site->flags, sizeof site->flags, "--preset testing --node %u %s", site->number, flags);
+    for (char *word = strtok_r(site->flags, " ", &rest); word; word = strtok_r(NULL, " ", &rest))
+        site->argv[argc++] = word;
+    return skein_node_open_with(&site->node, &site->options, &site->extras, argc, site->argv,
+                                site->why);
+}
+
+static void
+pause_ms(uint64_t ms)
+{
+    (void)!skein_sleep(skein_deadline_in(ms * MS_NS));
+}
+
+static void
+must_open(struct site *site, const char *flags)
+{
+    if (open_site(site, flags) == 0)
+        return;
+    skein_sim_fail(site->sim, "%s", site->why);
+    (void)!skein_sleep(SKEIN_NEVER);
+}
+
+/* **Returns** the number in the reply, or an error. */
+static int64_t
+submit(struct site *site, struct skein_partition_request request)
+{
+    struct skein_bytes reply;
+    int64_t number = 0;
+    int rc = skein_node_request(site->node, &request, &reply, SOON);
+    if (rc == 0 && reply.count == sizeof number)
+        memcpy(&number, reply.data, sizeof number);
+    if (rc == 0)
+        skein_bytes_unref(&reply);
+    return rc < 0 ? rc : number;
+}
+
+static int64_t
+write_text(struct site *site, const char *text)
+{
+    return submit(site, (struct skein_partition_request){
+                            .command = text, .command_bytes = strlen(text), .write = true});
+}
+
+static int64_t
+read_text(struct site *site, const char *text)
+{
+    return submit(site,
+                  (struct skein_partition_request){.command = text, .command_bytes = strlen(text)});
+}
+
+static void
+await_leader(struct site *site)
+{
+    while (read_text(site, "a") < 0)
+        pause_ms(50);
+}
+
+/* ---- an array that is saved as it is ---- */
+
+#define COUNTER_COUNT (128u << 10)
+
+static int
+array_open(void **out_machine, void *config)
+{
+    *out_machine = skein_alloc(COUNTER_COUNT * sizeof(int64_t));
+    memset(*out_machine, 0, COUNTER_COUNT * sizeof(int64_t));
+    return 0;
+}
+
+/* The two ends are equal in every state, and a save passes them at different times. */
+static void
+array_apply(void *machine, const struct skein_command *command, struct skein_reply *reply)
+{
+    int64_t *counters = machine;
+    counters[0]++;
+    counters[COUNTER_COUNT - 1]++;
+}
+
+static void
+array_query(void *machine, const struct skein_command *command, struct skein_reply *reply)
+{
+    skein_reply_put(reply, (int64_t *)machine + COUNTER_COUNT - 1, sizeof(int64_t));
+}
+
+static int
+array_save(void *machine, struct skein_sink *sink)
+{
+    int64_t *counters = machine;
+    int rc = skein_sink_put(sink, counters, COUNTER_COUNT * sizeof(int64_t));
+    CHECK(&check, counters[0] == counters[COUNTER_COUNT - 1]);
+    return rc;
+}
+
+static int
+array_load(void *machine, struct skein_source *source)
+{
+    int64_t *counters = machine;
+    int rc = skein_source_get(source, counters, COUNTER_COUNT * sizeof(int64_t));
+    CHECK(&check, rc < 0 || counters[0] == counters[COUNTER_COUNT - 1]);
+    return rc;
+}
+
+static const struct skein_machine_ops array = {"array",    array_open, array_apply, array_query,
+                                               array_save, array_load, skein_free};
+
+static void
+saves_one_state(struct site *site)
+{
+    struct state_stream *stream;
+    int64_t count = 0;
+    site->options = (struct skein_node_options){.machine = &array};
+    site->extras = (struct skein_machine_extras)SKEIN_MACHINE_EXTRAS_INIT;
+    site->extras.digest = array_save; /* with which snapshots are streamed */
+    must_open(site, ALONE "--data a --checkpoint-entries 20");
+    await_leader(site);
+    for (; count < 200; count++)
+        CHECK(&check, write_text(site, "+") == 0);
+    /* A reader that takes nothing holds up no write. */
+    CHECK(&check,
+          state_stream_open(&stream, site->node->replicas.root, STATE_STREAM_MACHINE, "test") == 0);
+    for (; count < 210; count++)
+        CHECK(&check, write_text(site, "+") == 0);
+    int64_t *read = skein_alloc((COUNTER_COUNT + 8) * sizeof *read), last = 0;
+    ssize_t bytes = state_stream_read(stream, read, (COUNTER_COUNT + 8) * sizeof *read);
+    if (bytes >= 8)
+        memcpy(&last, (char *)read + bytes - 8, 8);
+    CHECK(&check, last == 200);
+    skein_free(read);
+    state_stream_close(stream);
+    site->node->skips_last_checkpoint = true;
+    skein_node_close(site->node);
+    must_open(site, ALONE "--data a");
+    await_leader(site);
+    CHECK(&check, read_text(site, "a") == count);
+}
+
+/* ---- a table of numbers ---- */
+
+/* A command is its key, and then steps of a verb and an entry's name. "*" has no key. */
+static size_t
+key_of(const void *bytes, size_t count, const void **out_key)
+{
+    *out_key = count && *(const char *)bytes != '*' ? bytes : NULL;
+    return 1;
+}
+
+/* The entry "~" belongs to a whole partition. */
+static size_t
+routing_key(const void *bytes, size_t count, const void **out_key)
+{
+    *out_key = bytes;
+    return count && *(const char *)bytes != '~';
+}
+
+static int64_t
+number_of(void *table, const char *name)
+{
+    int64_t number = 0;
+    skein_table_read(table, name, 1, &number, sizeof number);
+    return number;
+}
+
+static void
+table_apply(void *table, const struct skein_command *command, struct skein_reply *reply)
+{
+    static const char long_key[SKEIN_TABLE_KEY_BYTES_MAX + 1];
+    const char *text = command->data;
+    int64_t number = 0;
+    if (text[1] == '=') {
+        skein_reply_put(reply, text + 2, command->count - 2);
+        return;
+    }
+    for (size_t at = 1; at + 1 < command->count; at += 2) {
+        const char *name = &text[at + 1];
+        number = number_of(table, name) + 1;
+        if (text[at] == '+')
+            skein_table_write(table, name, 1, &number, sizeof number);
+        else if (text[at] == '-')
+            (void)!skein_table_remove(table, name, 1);
+        else if (text[at] == '!')
+            skein_table_clear(table);
+        else
+            skein_table_write(table, long_key, sizeof long_key, "", 0);
+    }
+    skein_reply_put(reply, &number, sizeof number);
+}
+
+static void
+table_query(void *table, const struct skein_command *query, struct skein_reply *reply)
+{
+    int64_t number = number_of(table, (const char *)query->data + query->count - 1);
+    skein_reply_put(reply, &number, sizeof number);
+}
+
+static const struct skein_machine_ops numbers = {
+    .name = "numbers", .apply = table_apply, .query = table_query};
+
+static int
+write_all(struct skein_transaction *transaction, void *texts)
+{
+    int rc = 0;
+    for (const char *const *text = texts; *text && rc == 0; text++)
+        rc = skein_transaction_write(transaction, *text, strlen(*text));
+    return rc;
+}
+
+static int
+transact(struct site *site, const char *first, const char *second)
+{
+    return skein_partitions_transact(skein_node_partitions(site->node), write_all,
+                                     (const char *[]){first, second, NULL}, SOON);
+}
+
+static int64_t
+write_once(struct site *site, uint64_t session, uint64_t sequence, const char *text)
+{
+    return submit(site, (struct skein_partition_request){.command = text,
+                                                         .command_bytes = strlen(text),
+                                                         .write = true,
+                                                         .session = session,
+                                                         .sequence = sequence});
+}
+
+static void
+returns_any_reply(struct site *site)
+{
+    static const char echo[] = "a=\377skein\0undone\351\267\001\001 and more";
+    const struct skein_partition_request request = {
+        .command = echo, .command_bytes = sizeof echo, .write = true};
+    struct skein_bytes reply = {0};
+    CHECK(&check, skein_node_request(site->node, &request, &reply, SOON) == 0);
+    CHECK(&check, reply.count == sizeof echo - 2 && memcmp(reply.data, echo + 2, reply.count) == 0);
+    skein_bytes_unref(&reply);
+}
+
+static void
+undo_commands(struct site *site, const char *flags)
+{
+    uint64_t session;
+    must_open(site, flags);
+    /* Even the first write of a new log is whole. */
+    CHECK(&check, write_text(site, "a+a+b") == -SKEIN_EINVALID && read_text(site, "a") == 0);
+    CHECK(&check, write_text(site, "a+a") == 1 && write_text(site, "b+b") == 1);
+    CHECK(&check, write_text(site, "a+a+a-a-b") == -SKEIN_EINVALID);
+    CHECK(&check, write_text(site, "*+a!.+c?.") == -SKEIN_ETOOBIG);
+    CHECK(&check, skein_node_session_open(site->node, 60000, &session, SOON) == 0);
+    for (int i = 0; i < 2; i++)
+        CHECK(&check, write_once(site, session, 1, "a+a+b") == -SKEIN_EINVALID);
+    CHECK(&check, transact(site, "a+a", "b+b+c") == -SKEIN_EINVALID);
+    CHECK(&check, transact(site, "a+a", "b+b") == 0);
+    returns_any_reply(site);
+    for (int round = 0; round < 2; round++) {
+        await_leader(site);
+        CHECK(&check, read_text(site, "a") == 2 && read_text(site, "b") == 2);
+        CHECK(&check, read_text(site, "c") == 0);
+        site->node->skips_last_checkpoint = true;
+        skein_node_close(site->node);
+        must_open(site, flags);
+    }
+}
+
+static void
+undoes_commands(struct site *site)
+{
+    undo_commands(site, ALONE "--data a");
+    skein_node_close(site->node);
+    undo_commands(site, ALONE "--data b --store lmdb");
+}
+
+/* ---- partitions ---- */
+
+static void
+await_partitions(struct site *site, uint32_t count)
+{
+    struct skein_partitions_status status = {0};
+    while (skein_partitions_list(skein_node_partitions(site->node), &status, NULL, 0, SOON) < 0 ||
+           !status.settled || status.partition_count < count)
+        pause_ms(100);
+}
+
+static int
+partition(struct site *site)
+{
+    return skein_partitions_set_policy(skein_node_partitions(site->node),
+                                       &(struct skein_partition_policy){.partition_count = 2}, SOON,
+                                       site->why);
+}
+
+static void
+add_values(struct skein_bytes key, struct skein_bytes first, struct skein_bytes second,
+           struct skein_reply *out)
+{
+    int64_t a, b;
+    memcpy(&a, first.data, sizeof a);
+    memcpy(&b, second.data, sizeof b);
+    skein_reply_put(out, &(int64_t){a + b}, sizeof a);
+}
+
+/* With two partitions, "a" and "b" lie in different ones. */
+static void
+gives_no_part_for_the_whole(struct site *site)
+{
+    must_open(site, ALONE "--data a");
+    CHECK(&check, write_text(site, "a+a") == 1 && write_text(site, "b+b") == 1);
+    CHECK(&check, read_text(site, "*a") == 1);
+    struct skein_partitions *partitions = skein_node_partitions(site->node);
+    CHECK(&check, skein_partitions_set_use(partitions, 1, SKEIN_PARTITION_USE, SOON, site->why) ==
+                      -SKEIN_ENOTFOUND);
+    CHECK(&check, skein_partitions_list(partitions, &(struct skein_partitions_status){0}, NULL, 0,
+                                        SOON) == -SKEIN_ENOTFOUND);
+    CHECK(&check, partition(site) == 0);
+    await_partitions(site, 2);
+    CHECK(&check, read_text(site, "a") == 1 && read_text(site, "b") == 1);
+    CHECK(&check, read_text(site, "*a") == -SKEIN_EINVALID);
+    CHECK(&check,
+          submit(site, (struct skein_partition_request){"a", "b", 1, 1}) == -SKEIN_EINVALID);
+    CHECK(&check, submit(site, (struct skein_partition_request){"a", "*+~", 1, 3, true}) == 1);
+    CHECK(&check, submit(site, (struct skein_partition_request){"b", "*+~", 1, 3, true}) == 1);
+    CHECK(&check, skein_node_backup(site->node, "a.backup", site->why) == 0);
+    skein_node_close(site->node);
+
+    struct checkpoint_info info;
+    struct backup_restore restore = {"a.backup", "b", "skein", 1};
+    CHECK(&check, backup_restore(&restore, &info, &(uint32_t){0}, site->why) == 0);
+    CHECK(&check, open_site(site, ALONE "--data b") == -SKEIN_EFORMAT);
+    site->extras.merge_value = add_values;
+    must_open(site, ALONE "--data b");
+    await_leader(site);
+    CHECK(&check, read_text(site, "*~") == 2 && read_text(site, "a") == 1);
+}
+
+static bool is_upgraded;
+
+static void
+waits_for_all_versions(struct site *site)
+{
+    if (site->number == 3 && !is_upgraded) {
+        site->options = (struct skein_node_options){.machine = &numbers};
+        site->extras.routing_key = NULL;
+    }
+    must_open(site, THREE "--data a");
+    if (site->number != 1)
+        return;
+    await_leader(site);
+    CHECK(&check, partition(site) == -SKEIN_EREFUSED && strstr(site->why, "node 3 runs a version"));
+    is_upgraded = true;
+    skein_sim_crash(site->sim, 3);
+    CHECK(&check, partition(site) == -SKEIN_EREFUSED && strstr(site->why, "node 3 does not"));
+    skein_sim_restart(site->sim, 3);
+    while (partition(site) < 0)
+        pause_ms(200);
+    await_partitions(site, 2);
+}
+
+/* ---- shortages ---- */
+
+static bool
+lists_problem(struct site *site, const char *code)
+{
+    char *result = NULL;
+    bool is_listed = skein_node_manage(site->node, "get-cluster", NULL, &result, site->why) == 0 &&
+                     strstr(result, code);
+    skein_free(result);
+    return is_listed;
+}
+
+static void
+refuse_growth(struct site *site, const char *flags)
+{
+    uint64_t session;
+    must_open(site, flags);
+    if (site->number != 1)
+        return;
+    if (strstr(flags, "--partitions"))
+        await_partitions(site, 2);
+    await_leader(site);
+    CHECK(&check, write_text(site, "a+a") == 1 && write_text(site, "b+b") == 1);
+    CHECK(&check, skein_node_session_open(site->node, 60000, &session, SOON) == 0);
+    CHECK(&check, write_once(site, session, 1, "c+c") == 1);
+    skein_sim_limit_memory(site->sim, 3, 1 << 20);
+    pause_ms(3000);
+    CHECK(&check, write_text(site, "d+d") == -SKEIN_ENOMEM && read_text(site, "d") == 0);
+    CHECK(&check, write_once(site, session, 2, "d+d") == -SKEIN_ENOMEM);
+    CHECK(&check, transact(site, "a+a", "d+d") == -SKEIN_ENOMEM);
+    CHECK(&check, write_once(site, session, 1, "c+c") == 1);
+    CHECK(&check, write_text(site, "a+a") == 2 && write_text(site, "b-b") == 2);
+    CHECK(&check, transact(site, "a+a", "c-c") == 0 && read_text(site, "c") == 0);
+    CHECK(&check, write_text(site, "*!.") == 1 && read_text(site, "b") == 0);
+    CHECK(&check, lists_problem(site, "service_full"));
+    skein_sim_limit_memory(site->sim, 3, 0);
+    pause_ms(3000);
+    CHECK(&check, write_once(site, session, 2, "d+d") == 1 && !lists_problem(site, "service_full"));
+}
+
+static void
+refuses_growth(struct site *site)
+{
+    refuse_growth(site, THREE "--data a");
+}
+
+static void
+refuses_growth_of_partitions(struct site *site)
+{
+    refuse_growth(site, THREE "--data a --partitions 2");
+}
+
+static bool
+is_minus(const void *command, size_t count)
+{
+    return *(const char *)command == '-';
+}
+
+static void
+asks_what_frees(struct site *site)
+{
+    site->options = (struct skein_node_options){.machine = &array, .frees = is_minus};
+    site->extras.routing_key = NULL;
+    must_open(site, ALONE "--data a");
+    await_leader(site);
+    skein_sim_limit_memory(site->sim, 1, 1 << 20);
+    pause_ms(200);
+    CHECK(&check, write_text(site, "+") == -SKEIN_ENOMEM && write_text(site, "-") == 0);
+}
+
+/* ---- refusals at the start ---- */
+
+static int
+open_no_port(void *arg, struct skein_node *node, const char *listen, char *out_why)
+{
+    return 0;
+}
+
+static void
+keeps_its_port_closed(struct site *site)
+{
+    static const char flags[] = "--peers 1=127.0.0.1:7101 --data a --listen 0.0.0.0:80";
+    site->options.start = open_no_port;
+    CHECK(&check, open_site(site, flags) == -SKEIN_EINVALID && strstr(site->why, "authenticates"));
+    site->options.authenticates = true;
+    must_open(site, flags);
+}
+
+static void
+refuses_other_group_count(struct site *site)
+{
+    struct skein_replica *replica;
+    const struct skein_replica_options options = {
+        .cluster_name = "groups",
+        .node = site->number,
+        .peers = "1=10.0.0.1:7101,2=10.0.0.2:7101,3=10.0.0.3:7101",
+        .data_dir = "a",
+        .machine = &numbers,
+        .group_count = site->number == 3 ? 3 : 2};
+    static bool is_refused;
+    CHECK(&check, skein_replica_open(&replica, &options, site->why) == 0);
+    while (!is_refused && skein_replica_failure(replica, site->why) == 0)
+        pause_ms(100);
+    if (site->number == 3)
+        is_refused = strstr(site->why, "node 1 has 2 Raft groups, and this node has 3") != NULL;
+    CHECK(&check, is_refused);
+}
+
+/* ---- running ---- */
+
+/* Every node runs `run`, and the test ends when it has returned on node 1. */
+struct script {
+    void (*run)(struct site *site);
+    uint32_t node_count;
+    bool is_done;
+};
+
+static int
+node_main(struct skein_sim *sim, uint32_t number, void *arg)
+{
+    struct script *script = arg;
+    struct site site = {sim,
+                        number,
+                        {.machine = &numbers, .key_of = key_of, .transaction_edition = 1},
+                        SKEIN_MACHINE_EXTRAS_INIT};
+    site.extras.routing_key = routing_key;
+    script->run(&site);
+    script->is_done |= number == 1;
+    return skein_sleep(SKEIN_NEVER);
+}
+
+static int
+workload_main(struct skein_sim *sim, void *script)
+{
+    while (!((struct script *)script)->is_done)
+        pause_ms(100);
+    return 0;
+}
+
+static void
+test_script(void **script)
+{
+    struct skein_sim_result result;
+    const struct skein_sim_options options = {.seed = 1,
+                                              .node_count = ((struct script *)*script)->node_count,
+                                              .shard_count = 2,
+                                              .node_main = node_main,
+                                              .workload_main = workload_main,
+                                              .arg = *script,
+                                              .faults_ns = 1,
+                                              .time_ns_max = 120 * SECOND_NS};
+    check = (struct check){0};
+    assert_int_equal(skein_sim_run(&options, &result), 0);
+    assert_string_equal(result.why, "");
+    assert_int_equal(check.failed_count, 0);
+}
+
+#define SCRIPT(run, node_count)                         \
+    {                                                   \
+#run, test_script, NULL, NULL, &(struct script) \
+        {                                               \
+            run, node_count                             \
+        }                                               \
+    }
+
+int
+main(void)
+{
+    const struct CMUnitTest tests[] = {SCRIPT(saves_one_state, 1),
+                                       SCRIPT(undoes_commands, 1),
+                                       SCRIPT(gives_no_part_for_the_whole, 1),
+                                       SCRIPT(waits_for_all_versions, 3),
+                                       SCRIPT(refuses_growth, 3),
+                                       SCRIPT(refuses_growth_of_partitions, 3),
+                                       SCRIPT(asks_what_frees, 1),
+                                       SCRIPT(keeps_its_port_closed, 1),
+                                       SCRIPT(refuses_other_group_count, 3)};
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
