@@ -1,9 +1,11 @@
 # SPDX-License-Identifier: Apache-2.0
 http_fixture = static_library('http_fixture', 'fixture.c',
   c_args: have_tls ? ['-DHAVE_TLS'] : [], dependencies: [have_tls ? tls_fixture : [], http, sim])
+http_test_programs = []
 foreach t : ['exchange', 'wire', 'middleware', 'form', 'client', 'failover', 'keepalive']
-  test('http/' + t, executable('http_' + t + '_test', t + '_test.c', c_args: http_args,
-    link_with: http_fixture, dependencies: [without_debug_info, http, sim]), suite: 'unit', timeout: 300)
+  http_test_programs += executable('http_' + t + '_test', t + '_test.c', c_args: http_args,
+    link_with: http_fixture, dependencies: [without_debug_info, http, sim])
+  test('http/' + t, http_test_programs[-1], suite: 'unit', timeout: 300)
 endforeach
 test('http/reverse_proxy', executable('http_reverse_proxy_test', 'reverse_proxy_test.c',
   link_with: http_fixture, dependencies: [without_debug_info, http, sim]), suite: 'unit', timeout: 300)
@@ -17,6 +19,8 @@ test('http/beside_nginx', find_program('beside_nginx_test.py'),
   timeout: 300)
 
 if have_http2
+  test('http/newest_nghttp2', bash, args: [files('newest_nghttp2_test.sh'), http_test_programs],
+    suite: ['program', 'full'], timeout: 900)
   test('http/h2spec', bash, args: [files('h2spec_test.sh'), http_examples['http_server']],
     suite: ['program', 'soak'], timeout: 1200)
 endif

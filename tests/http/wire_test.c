@@ -475,9 +475,18 @@ header_bomb(void)
     EXPECT(rig.count == 0);
 }
 
+static int
+count_request(struct skein_http_exchange *x, void *arg)
+{
+    rig.count++;
+    return 0;
+}
+
+/* Older versions of nghttp2 end the connection at the repeated id, and newer ones ignore it. */
 static void
 frames_for_closed_streams(void)
 {
+    rig_route("GET", "/wait", count_request);
     rig_start();
     EXPECT_TEXT(rig_read_all(rig_connect("NOT A PREFACE\r\n\r\n")), "");
     struct skein_stream *stream = connect_h2();
@@ -486,7 +495,8 @@ frames_for_closed_streams(void)
                0);
         EXPECT(skein_sleep(skein_deadline_in(SECOND_NS)) == 0);
     }
-    expect_end_after(stream, 0, 0, "");
+    EXPECT(rig.count == 1);
+    skein_stream_close(stream);
 }
 
 static void

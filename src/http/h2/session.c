@@ -2,7 +2,9 @@
 /* The two fibers of an HTTP/2 connection, its timeouts and its end. */
 #include "http/h2/session.h"
 
+#include <dlfcn.h>
 #include <errno.h>
+#include <string.h>
 
 #include "base/list.h"
 #include "base/mem.h"
@@ -21,16 +23,28 @@
 
 const bool h2_available = true;
 
-/* The loaded nghttp2 may be newer than its headers, so these are weak references where the linker
- * allows that. */
-#ifdef __ELF__
-void set_reset_limit(nghttp2_option *option, uint64_t burst,
-                     uint64_t rate) __asm__("nghttp2_option_set_stream_reset_rate_limit")
-    __attribute__((weak));
-void set_glitch_limit(nghttp2_option *option, uint64_t burst,
-                      uint64_t rate) __asm__("nghttp2_option_set_glitch_rate_limit")
-    __attribute__((weak));
+typedef void set_limit_fn(nghttp2_option *option, uint64_t burst, uint64_t rate);
+
+#if NGHTTP2_VERSION_NUM < 0x013900 && defined(__ELF__)
+/* Debian 12 has added this function to its older version. */
+set_limit_fn nghttp2_option_set_stream_reset_rate_limit __attribute__((weak));
 #endif
+
+static set_limit_fn *
+find_glitch_limit(void)
+{
+#if NGHTTP2_VERSION_NUM >= 0x014300
+    return nghttp2_option_set_glitch_rate_limit;
+#else
+    /* The loaded library may be newer than its headers. */
+    if (nghttp2_version(0)->version_num < 0x014300)
+        return NULL;
+    set_limit_fn *found;
+    void *symbol = dlsym(RTLD_DEFAULT, "nghttp2_option_set_glitch_rate_limit");
+    memcpy(&found, &symbol, sizeof(found));
+    return found;
+#endif
+}
 
 /* nghttp2's limits on resets and on ignored frames read the real clock and punish busy peers.
  * Versions 1.67 and 1.68 even count the data of a download that we have cancelled. flood.c has its
@@ -38,19 +52,15 @@ void set_glitch_limit(nghttp2_option *option, uint64_t burst,
 static void
 disable_rate_limits(nghttp2_option *option)
 {
-#ifdef __ELF__
-    if (set_reset_limit)
-        set_reset_limit(option, UINT64_MAX / 2, 0);
-    if (set_glitch_limit)
-        set_glitch_limit(option, UINT64_MAX / 2, 0);
-#else
-#if NGHTTP2_VERSION_NUM >= 0x013900
-    nghttp2_option_set_stream_reset_rate_limit(option, UINT64_MAX / 2, 0);
+    set_limit_fn *const setters[] = {
+#if NGHTTP2_VERSION_NUM >= 0x013900 || defined(__ELF__)
+        nghttp2_option_set_stream_reset_rate_limit,
 #endif
-#if NGHTTP2_VERSION_NUM >= 0x014300
-    nghttp2_option_set_glitch_rate_limit(option, UINT64_MAX / 2, 0);
-#endif
-#endif
+        find_glitch_limit()
+    };
+    for (size_t i = 0; i < BASE_COUNT_OF(setters); i++)
+        if (setters[i])
+            setters[i](option, UINT64_MAX / 2, 0);
 }
 
 static void
