@@ -45,10 +45,10 @@ void
 kv_directory_note_rdb(const char *dir)
 {
     for (size_t i = 0; i < BASE_COUNT_OF(redis_files); i++) {
-        char path[4200], quoted[600];
+        char path[4200];
         if (has_file(dir, redis_files[i].name, path))
             obs_log(OBS_WARN, "kv", "a Redis file in the data directory is not loaded",
-                    "file=%s fix=\"%s\"", obs_quote(quoted, sizeof quoted, path, strlen(path)),
+                    "file=\"%s\" fix=\"%s\"", path,
                     redis_files[i].is_rdb
                         ? "import it into the running cluster with skein snapshot load FILE "
                           "--connect ADDRESS, and then move it away"

@@ -11,7 +11,7 @@
 #include "app/world.h"
 #include "cluster/partition/replica/owner.h"
 #include "disk/explain.h"
-#include "obs/log.h"
+#include "obs/log_fields.h"
 #include "replica/control.h"
 #include "skein/error.h"
 #include "skein/file.h"
@@ -78,11 +78,11 @@ entry_bytes(const struct wal_group_recovery *group)
 static void
 print_metadata(void *arg, uint32_t ordinal, const struct control_metadata *metadata)
 {
-    char origin[4 * sizeof(metadata->origin) + 3], id[sizeof(origin)];
+    struct log_text fields = {0};
     const uint64_t *index = arg;
-    printf("  %10" PRIu64 "  command %u: origin=%s correlation_id=%s priority=%s\n", *index,
-           ordinal, obs_quote(origin, sizeof(origin), metadata->origin, strlen(metadata->origin)),
-           obs_quote(id, sizeof(id), metadata->correlation_id, strlen(metadata->correlation_id)),
+    log_put_fields(&fields, "origin=\"%s\" correlation_id=\"%s\"", metadata->origin,
+                   metadata->correlation_id);
+    printf("  %10" PRIu64 "  command %u: %s priority=%s\n", *index, ordinal, fields.text,
            skein_proposal_priority_name(metadata->priority));
 }
 

@@ -196,15 +196,14 @@ open_endpoint(struct relay_command *relay, const struct skein_key *key,
 static void
 reload(struct relay_command *state, struct skein_quic_relay *relay)
 {
-    char why[WHY_BYTES], quoted[WHY_BYTES];
+    char why[WHY_BYTES];
     if (!state->options.allow_file)
         skein_log(SKEIN_LOG_INFO, "relay", "nothing to reload", "why=\"any key is allowed\"");
     else if (load_keys(state, why))
         skein_log(SKEIN_LOG_INFO, "relay", "keys reloaded", "keys=%zu disconnected=%zu",
                   state->allowed.count, quic_relay_admit_again(relay));
     else
-        skein_log(SKEIN_LOG_ERROR, "relay", "keeping the previous keys", "why=%s",
-                  skein_log_quote(quoted, sizeof(quoted), why, strlen(why)));
+        skein_log(SKEIN_LOG_ERROR, "relay", "keeping the previous keys", "why=\"%s\"", why);
 }
 
 static void

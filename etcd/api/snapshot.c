@@ -18,7 +18,7 @@ enum response_field { REMAINING_BYTES = 2, BLOB, VERSION };
 static int
 open_backup(struct etcd_server *server)
 {
-    char path[PATH_MAX], why[SKEIN_WHY_BYTES_MAX], quoted[SKEIN_WHY_BYTES_MAX];
+    char path[PATH_MAX], why[SKEIN_WHY_BYTES_MAX];
     snprintf(path, sizeof(path), "%s/outgoing-backup", skein_node_data_dir(server->node));
     int rc = skein_mutex_lock(&server->saving, SKEIN_NEVER);
     if (rc < 0)
@@ -26,8 +26,7 @@ open_backup(struct etcd_server *server)
     if ((rc = skein_node_backup(server->node, path, why)) == 0)
         rc = skein_file_open(path, SKEIN_FILE_RDONLY, 0);
     else
-        skein_log(SKEIN_LOG_WARN, "etcd", "cannot make a snapshot for a client", "why=%s",
-                  skein_log_quote(quoted, sizeof(quoted), why, strlen(why)));
+        skein_log(SKEIN_LOG_WARN, "etcd", "cannot make a snapshot for a client", "why=\"%s\"", why);
     skein_shield(true);
     (void)!skein_file_unlink(path, 0);
     skein_shield(false);

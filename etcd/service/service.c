@@ -153,7 +153,7 @@ static int
 on_leave(void *arg, bool is_leaving)
 {
     struct etcd_service *service = arg;
-    char why[SKEIN_WHY_BYTES_MAX] = "", quoted[SKEIN_WHY_BYTES_MAX];
+    char why[SKEIN_WHY_BYTES_MAX] = "";
     if (is_leaving) {
         service->server.is_leaving = true;
         if (skein_sleep(skein_deadline_in(LEAVE_NOTICE_NS)) == 0)
@@ -162,8 +162,7 @@ on_leave(void *arg, bool is_leaving)
     }
     int rc = open_port(service, service->listen, why);
     if (rc < 0)
-        skein_log(SKEIN_LOG_ERROR, "etcd", "cannot open the client port again", "why=%s",
-                  skein_log_quote(quoted, sizeof(quoted), why, strlen(why)));
+        skein_log(SKEIN_LOG_ERROR, "etcd", "cannot open the client port again", "why=\"%s\"", why);
     else
         service->server.is_leaving = service->server.is_stopping = false;
     return rc;

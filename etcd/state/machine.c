@@ -196,15 +196,14 @@ open_store(void **out_machine, const char *dir, void *arg)
 {
     const struct etcd_machine_config *config = arg;
     const struct skein_table_options options = {dir, config->buffer_bytes};
-    char why[SKEIN_WHY_BYTES_MAX], quoted[SKEIN_WHY_BYTES_MAX];
+    char why[SKEIN_WHY_BYTES_MAX];
     struct etcd_store *store = skein_zalloc(sizeof(*store));
     if (!store)
         return -SKEIN_ENOMEM;
     store->is_on_disk = dir != NULL;
     store->failure = skein_table_open(&store->table, &options, why);
     if (store->failure)
-        skein_log(SKEIN_LOG_ERROR, "etcd", "cannot open the table", "why=%s",
-                  skein_log_quote(quoted, sizeof(quoted), why, strlen(why)));
+        skein_log(SKEIN_LOG_ERROR, "etcd", "cannot open the table", "why=\"%s\"", why);
     etcd_store_read_meta(store);
     int rc = store->failure;
     if (rc < 0)

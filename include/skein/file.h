@@ -199,9 +199,9 @@ int skein_file_sync_directory(const char *path) SKEIN_MUST_CHECK;
 int skein_file_load(const char *path, size_t bytes_max, void **out_data,
                     size_t *out_bytes) SKEIN_MUST_CHECK;
 
-/* skein_file_store - create or replace a file atomically, even across a crash. It uses the
- * temporary name PATH.new. Fibers of one shard that store the same @path take turns, but other
- * shards and processes must not store that file at the same time.
+/* skein_file_store - create or replace a file atomically, even across a crash. Its
+ * temporary name begins with PATH.new. Fibers of one shard that store the same @path take turns,
+ * and among shards and processes the last to finish wins.
  * **Returns** 0 once the new file is durable; -SKEIN_ECANCELED, with the old file in place;
  * -SKEIN_ETIMEDOUT, likewise, if the fiber's deadline passes while it waits for its turn; or
  * another error, after which the file is either the old or the new one. */

@@ -21,7 +21,8 @@ extern "C" {
  *     2026-11-20T21:00:00.000123Z info raft "became leader" term=7 node=2
  *
  * Lines go to the calling thread's sink, which also supplies the clock, so simulated nodes log
- * virtual time. Values with spaces, quotes or control characters are quoted and escaped.
+ * virtual time. An argument with spaces, quotes or control characters is quoted and escaped, so a
+ * client's text stays one value.
  *
  * Logging never allocates. A line whose level is disabled in all modules costs one load and a
  * branch, and its arguments are not evaluated. Each module's level can change at run time. Repeated
@@ -114,7 +115,8 @@ enum skein_log_format { SKEIN_LOG_TEXT, SKEIN_LOG_JSON };
 struct skein_log_sink skein_log_stderr_as(enum skein_log_level level, enum skein_log_format format);
 
 /*
- * skein_log_set_sink - set the calling thread's sink, which is borrowed. NULL discards all lines.
+ * skein_log_set_sink - set the calling thread's sink, which is borrowed. NULL discards all lines,
+ * but skein_runtime_run then supplies a sink for warnings.
  * **Returns** the previous sink.
  */
 struct skein_log_sink *skein_log_set_sink(struct skein_log_sink *sink);
@@ -145,7 +147,7 @@ skein_log_enabled(enum skein_log_level level)
 
 /*
  * skein_log - log one line of at most 1 KiB as text; JSON can be longer. The printf format gives
- * the key=value pairs, and may be NULL. Pass untrusted values through skein_log_quote.
+ * the key=value pairs, and may be NULL. An argument cannot add a pair.
  */
 #define skein_log(level, module, event, ...)                       \
     (__builtin_expect(skein_log_enabled(level), 0)                 \
@@ -155,12 +157,6 @@ skein_log_enabled(enum skein_log_level level)
 /* skein_log_line - the function behind skein_log, which always evaluates its arguments. */
 void skein_log_line(enum skein_log_level level, const char *module, const char *event,
                     const char *format, ...) __attribute__((format(printf, 4, 5)));
-
-/*
- * skein_log_quote - quote and escape @text into @out, truncating it with "..." if needed.
- * **Returns** @out.
- */
-const char *skein_log_quote(char *out, uint64_t out_bytes, const void *text, uint64_t text_bytes);
 
 #ifdef __cplusplus
 }

@@ -38,11 +38,9 @@ extern "C" {
  * in the main function, or in a fiber of skein_shard_scope when that fiber is cancelled.
  *
  * **Logging.** Each shard gets a copy of the starting thread's log sink (skein/log.h), with its own
- * levels and rate limits, so the sink's write function is called from all threads. Without a sink
- * nothing is logged, not even stalls. To set one:
- *
- *     struct skein_log_sink sink = skein_log_stderr(SKEIN_LOG_WARN);
- *     skein_log_set_sink(&sink);
+ * levels and rate limits, so the sink's write function is called from all threads. Without a sink,
+ * warnings and errors go to standard error, except those about stalls. For silence, set a sink with
+ * the level SKEIN_LOG_OFF.
  */
 
 /*

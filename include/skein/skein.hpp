@@ -158,11 +158,8 @@ log_exception(const char *place, const char *what) noexcept
     const std::type_info *info = abi::__cxa_current_exception_type();
     char *demangled = info ? abi::__cxa_demangle(info->name(), nullptr, nullptr, nullptr) : nullptr;
     const char *type = demangled ? demangled : "unknown";
-    char place_text[200], type_text[120], what_text[500];
-    skein_log_line(SKEIN_LOG_ERROR, "cpp", "uncaught exception", "in=%s type=%s what=%s",
-                   skein_log_quote(place_text, sizeof(place_text), place, std::strlen(place)),
-                   skein_log_quote(type_text, sizeof(type_text), type, std::strlen(type)),
-                   skein_log_quote(what_text, sizeof(what_text), what, std::strlen(what)));
+    skein_log_line(SKEIN_LOG_ERROR, "cpp", "uncaught exception",
+                   "in=\"%s\" type=\"%s\" what=\"%s\"", place, type, what);
     std::free(demangled);
 }
 

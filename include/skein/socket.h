@@ -8,6 +8,7 @@
 #include <sys/uio.h>
 
 #include "skein/error.h"
+#include "skein/file.h" /* skein_close */
 
 #ifdef __cplusplus
 extern "C" {

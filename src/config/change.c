@@ -33,11 +33,9 @@ choices_in_effect(const struct skein_config *config, struct text_pool *pool)
 static void
 log_change(const struct skein_option *option, struct choice choice)
 {
-    char quoted[256];
     const char *text = !choice.text ? "" : option->secret ? SKEIN_CONFIG_MASK : choice.text;
-    skein_log(SKEIN_LOG_INFO, "config", "changed", "option=%s value=%s source=%s", option->name,
-              skein_log_quote(quoted, sizeof(quoted), text, strlen(text)),
-              skein_config_source_name(choice.source));
+    skein_log(SKEIN_LOG_INFO, "config", "changed", "option=%s value=\"%s\" source=%s", option->name,
+              text, skein_config_source_name(choice.source));
 }
 
 /* The settings that a change has produced, with the memory that holds them and their texts. */

@@ -62,7 +62,9 @@ enum backend_op_kind {
     BACKEND_UNLINK,   /* path; flags SKEIN_FILE_DIRECTORY: an empty directory */
     BACKEND_MKDIR,    /* path, mode */
     BACKEND_LIST,     /* path -> names (see struct skein_names) */
-    BACKEND_LOCK, /* handle: exclusive advisory lock held until close; -EWOULDBLOCK when taken */
+    /* handle, path or NULL: exclusive advisory lock held until close; -EWOULDBLOCK when taken;
+     * -ENOENT, with the lock, if `path` does not name that file */
+    BACKEND_LOCK,
     /* sockets */
     /* If unix_addr is not NULL, it is used instead of addr, also for results. */
     BACKEND_LISTEN,   /* addr, backlog, options, flags (BACKEND_REPLACE_STALE) -> handle; port 0

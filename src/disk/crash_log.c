@@ -220,7 +220,7 @@ static void
 take_record(struct crash_log *log)
 {
     struct crash_report *last = &log->found.last;
-    char what[512] = "", quoted_what[600], quoted_cause[300], quoted_stack[500];
+    char what[512] = "";
     log->has_crashed = true;
     *last = (struct crash_report){log->found.record, last->count + 1};
     clean_record(&last->record);
@@ -230,12 +230,9 @@ take_record(struct crash_log *log)
     if (last->record.frame_count > 0)
         (void)!work_own(resolve_stack, log);
     crash_format(&last->record, what, sizeof what);
-    obs_log(OBS_ERROR, "serve", "the last process crashed", "cause=%s where=%s stack=%s",
-            obs_quote(quoted_cause, sizeof quoted_cause, last->record.cause,
-                      strlen(last->record.cause)),
-            obs_quote(quoted_what, sizeof quoted_what, what + (what[0] != '\0'),
-                      strlen(what + (what[0] != '\0'))),
-            obs_quote(quoted_stack, sizeof quoted_stack, last->stack, strlen(last->stack)));
+    obs_log(OBS_ERROR, "serve", "the last process crashed",
+            "cause=\"%s\" where=\"%s\" stack=\"%s\"", last->record.cause, what + (what[0] != '\0'),
+            last->stack);
 }
 
 void

@@ -27,7 +27,6 @@ http_blame_peer(struct skein_http_exchange *x, int rc, const char *cause)
 void
 http_blame_server(struct skein_http_exchange *x, int rc)
 {
-    char path[128], quoted[SKEIN_WHY_BYTES_MAX];
     const struct failure *failure = failure_find(rc);
     const char *cause = failure ? failure->cause : skein_error_text(rc);
     if (x->out.refused)
@@ -38,7 +37,6 @@ http_blame_server(struct skein_http_exchange *x, int rc)
     /* A span gets only the code, because a database's message may quote the user's values. */
     if (x->span)
         skein_span_set_text(x->span, "error.type", skein_error_name(rc));
-    skein_log(SKEIN_LOG_WARN, "http", "handler failed", "path=%s error=%s code=%s",
-              skein_log_quote(path, sizeof(path), x->path, strlen(x->path)),
-              skein_log_quote(quoted, sizeof(quoted), cause, strlen(cause)), skein_error_name(rc));
+    skein_log(SKEIN_LOG_WARN, "http", "handler failed", "path=\"%s\" error=\"%s\" code=%s", x->path,
+              cause, skein_error_name(rc));
 }

@@ -60,12 +60,11 @@ load_passwords(struct node_credentials *credentials, char out_why[512])
 static void
 reload_passwords(struct node_credentials *credentials)
 {
-    char why[512] = "", quoted[600];
+    char why[512] = "";
     if (load_passwords(credentials, why) == -SKEIN_ECANCELED)
         return;
     if (why[0] && strcmp(why, credentials->password_failure) != 0)
-        obs_log(OBS_WARN, "serve", "cannot reload; keeping the old contents", "why=%s",
-                obs_quote(quoted, sizeof quoted, why, strlen(why)));
+        obs_log(OBS_WARN, "serve", "cannot reload; keeping the old contents", "why=\"%s\"", why);
     memcpy(credentials->password_failure, why, sizeof why);
 }
 

@@ -89,7 +89,7 @@ await_names(struct node *node, char out_why[512])
     struct node_settings *settings = node->settings;
     struct skein_dns_options options = SKEIN_DNS_OPTIONS_INIT;
     struct skein_dns *dns;
-    char why[SKEIN_WHY_BYTES_MAX] = "", before[256] = "", quoted[600];
+    char why[SKEIN_WHY_BYTES_MAX] = "", before[256] = "";
     uint32_t own_node = settings->peer_listen.port ? 0 : settings->replica.node;
     options.negative_ns_max = NAMES_NS;
     int rc = skein_dns_open_why(&dns, &options, NULL);
@@ -99,8 +99,7 @@ await_names(struct node *node, char out_why[512])
            (rc = node_names_lookup(dns, &settings->names, own_node, &settings->peers, why)) < 0 &&
            rc != -SKEIN_EINVALID) {
         if (strcmp(why, before) != 0)
-            obs_log(OBS_WARN, "serve", "waits for a name in --peers to resolve", "why=%s",
-                    obs_quote(quoted, sizeof(quoted), why, strlen(why)));
+            obs_log(OBS_WARN, "serve", "waits for a name in --peers to resolve", "why=\"%s\"", why);
         memcpy(before, why, sizeof(before));
         if ((rc = pause_for(node, NAMES_NS, out_why)) < 0)
             break;

@@ -75,12 +75,10 @@ watch_signals(void *arg)
 static void
 reload(struct skein_config *config)
 {
-    char quoted[1100];
     int rc = skein_config_reload(config);
     for (size_t i = 0; rc == -SKEIN_EINVALID && skein_config_problem(config, i); i++) {
         const char *why = skein_config_problem(config, i);
-        obs_log(OBS_ERROR, "config", "not reloaded", "why=%s",
-                obs_quote(quoted, sizeof(quoted), why, strlen(why)));
+        obs_log(OBS_ERROR, "config", "not reloaded", "why=\"%s\"", why);
     }
     if (rc == -SKEIN_ENOTFOUND)
         obs_log(OBS_INFO, "serve", "ignoring SIGHUP", "why=\"there is no --config file\"");
@@ -131,9 +129,7 @@ log_backend(const struct skein_backend_choice *choice)
 static void
 log_unknown_variable(void *arg, const char *text)
 {
-    char quoted[600];
-    obs_log(OBS_WARN, "config", "unknown variable", "why=%s",
-            obs_quote(quoted, sizeof(quoted), text, strlen(text)));
+    obs_log(OBS_WARN, "config", "unknown variable", "why=\"%s\"", text);
 }
 
 /* A file's mode is a fact about the host, which the backend does not tell. */
@@ -149,25 +145,21 @@ warn_of_readable_secrets(const struct node_settings *settings)
         file_has_secret |= entry.option->secret && entry.source == SKEIN_CONFIG_FILE;
     for (size_t i = 0; i < BASE_COUNT_OF(options); i++) {
         struct stat status;
-        char quoted[600];
         if (skein_config_get(settings->config, options[i], &entry) < 0 || !entry.value ||
             (entry.option->parse == skein_option_file && !file_has_secret))
             continue;
         if (stat(entry.value, &status) == 0 && S_ISREG(status.st_mode) && status.st_mode & S_IROTH)
             obs_log(OBS_WARN, "config", "everybody can read a secret; run chmod o-r on its file",
-                    "option=%s file=%s", options[i],
-                    obs_quote(quoted, sizeof(quoted), entry.value, strlen(entry.value)));
+                    "option=%s file=\"%s\"", options[i], entry.value);
     }
 }
 
 static int
 fail(struct process *process, int rc)
 {
-    char quoted[600];
     if (process->why[0] == '\0')
         snprintf(process->why, sizeof(process->why), "%s", skein_error_text(rc));
-    obs_log(OBS_ERROR, "serve", "failed", "code=%s why=%s", skein_error_name(rc),
-            obs_quote(quoted, sizeof(quoted), process->why, strlen(process->why)));
+    obs_log(OBS_ERROR, "serve", "failed", "code=%s why=\"%s\"", skein_error_name(rc), process->why);
     process->has_failed = true;
     /* A node that was removed is done: nothing should start it again. */
     return rc == -SKEIN_EREMOVED ? 0 : 1;
@@ -244,10 +236,9 @@ open_exporter(void *arg, struct skein_telemetry **out_telemetry, char out_why[51
 static void
 open_telemetry(struct process *process)
 {
-    char why[512], quoted[600];
+    char why[512];
     if (node_telemetry_open(&process->telemetry, open_exporter, process->node, why) < 0)
-        obs_log(OBS_ERROR, "telemetry", "nothing is exported", "why=%s",
-                obs_quote(quoted, sizeof(quoted), why, strlen(why)));
+        obs_log(OBS_ERROR, "telemetry", "nothing is exported", "why=\"%s\"", why);
     else if (process->telemetry.of_shard)
         obs_log(OBS_INFO, "telemetry", "exporting by OTLP", NULL);
 }

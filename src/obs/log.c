@@ -10,19 +10,11 @@
 #include "base/assert.h"
 #include "base/callback.h"
 #include "base/usage.h"
+#include "obs/log_fields.h"
 #include "obs/log_thread.h"
-
-#define LINE_BYTES_MAX 1024
 
 static __thread struct skein_log_sink *thread_sink;
 __thread uint8_t skein_log_threshold = SKEIN_LOG_OFF;
-
-/* A log line that is being built. Text that does not fit is cut off, and "..." ends the line. */
-struct line {
-    char text[LINE_BYTES_MAX];
-    size_t count;
-    bool cut;
-};
 
 static void
 update_threshold(void)
@@ -92,86 +84,12 @@ skein_log_get_levels(struct skein_log_levels *out_levels)
 }
 
 /*
- * Writes @byte as it appears in a quoted string: unchanged, as \n or the like, or as \x1b. Returns
- * the length.
- */
-static size_t
-escape(uint8_t byte, char out[5])
-{
-    static const char plain[] = "\n\r\t\"\\";
-    static const char named[] = "nrt\"\\";
-    const char *at = byte ? strchr(plain, byte) : NULL;
-    if (at) {
-        out[0] = '\\';
-        out[1] = named[at - plain];
-        return 2;
-    }
-    if (byte < 0x20 || byte >= 0x7f)
-        return (size_t)snprintf(out, 5, "\\x%02x", byte);
-    out[0] = (char)byte;
-    return 1;
-}
-
-const char *
-skein_log_quote(char *out, uint64_t out_bytes, const void *text, uint64_t text_bytes)
-{
-    const uint8_t *from = text;
-    uint64_t at = 0, wanted = 3; /* two quotes and the terminating NUL */
-    char one[5];
-    USAGE_REQUIRE(out_bytes >= 8, "the buffer is too small; pass at least 8 bytes");
-    for (uint64_t i = 0; i < text_bytes && wanted <= out_bytes; i++)
-        wanted += escape(from[i], one);
-    uint64_t room = wanted <= out_bytes ? out_bytes - 2 : out_bytes - 5;
-    out[at++] = '"';
-    for (uint64_t i = 0; i < text_bytes; i++) {
-        size_t count = escape(from[i], one);
-        if (at + count > room) {
-            memcpy(out + at, "...", 3);
-            at += 3;
-            break;
-        }
-        memcpy(out + at, one, count);
-        at += count;
-    }
-    out[at++] = '"';
-    out[at] = '\0';
-    return out;
-}
-
-static void line_printf(struct line *line, const char *format, ...)
-    __attribute__((format(printf, 2, 3)));
-
-static void
-line_vprintf(struct line *line, const char *format, va_list arguments)
-{
-    size_t room = sizeof(line->text) - line->count;
-    int wanted = vsnprintf(line->text + line->count, room, format, arguments);
-    if (wanted < 0)
-        return;
-    if ((size_t)wanted >= room) {
-        line->count = sizeof(line->text) - 1;
-        line->cut = true;
-        return;
-    }
-    line->count += (size_t)wanted;
-}
-
-static void
-line_printf(struct line *line, const char *format, ...)
-{
-    va_list arguments;
-    va_start(arguments, format);
-    line_vprintf(line, format, arguments);
-    va_end(arguments);
-}
-
-/*
- * Appends @wall_ns as a UTC timestamp in the proleptic Gregorian calendar. The calculation begins
- * years in March, so that the leap day is the last of its year (Hinnant, "chrono-compatible
- * low-level date algorithms").
+ * Begins the line with @wall_ns as a UTC timestamp in the proleptic Gregorian calendar. The
+ * calculation begins years in March, so that the leap day is the last of its year (Hinnant,
+ * "chrono-compatible low-level date algorithms").
  */
 static void
-line_put_time(struct line *line, uint64_t wall_ns)
+line_put_time(struct log_text *line, uint64_t wall_ns)
 {
     uint64_t seconds = wall_ns / 1000000000, of_day = seconds % 86400;
     uint64_t days = seconds / 86400 + 719468;
@@ -182,24 +100,17 @@ line_put_time(struct line *line, uint64_t wall_ns)
     uint64_t day = of_year - (153 * month_from_march + 2) / 5 + 1;
     uint64_t month = month_from_march < 10 ? month_from_march + 3 : month_from_march - 9;
     uint64_t year = year_of_era + era * 400 + (month <= 2);
-    line_printf(line,
-                "%04" PRIu64 "-%02" PRIu64 "-%02" PRIu64 "T%02" PRIu64 ":%02" PRIu64 ":%02" PRIu64
-                ".%06" PRIu64 "Z",
-                year, month, day, of_day / 3600, of_day / 60 % 60, of_day % 60,
-                wall_ns % 1000000000 / 1000);
+    line->count = (size_t)snprintf(line->text, sizeof(line->text),
+                                   "%04" PRIu64 "-%02" PRIu64 "-%02" PRIu64 "T%02" PRIu64
+                                   ":%02" PRIu64 ":%02" PRIu64 ".%06" PRIu64 "Z",
+                                   year, month, day, of_day / 3600, of_day / 60 % 60, of_day % 60,
+                                   wall_ns % 1000000000 / 1000);
 }
 
 static void
-line_put_event(struct line *line, const char *event)
+line_put_event(struct log_text *line, const char *event)
 {
-    size_t bytes = strlen(event);
-    bool bare = bytes > 0;
-    for (const char *at = event; *at; at++) {
-        if (*at <= ' ' || *at == '"' || *at == '\\' || *at == '=' || *at == 0x7f)
-            bare = false;
-    }
-    char quoted[256];
-    line_printf(line, " %s", bare ? event : skein_log_quote(quoted, sizeof(quoted), event, bytes));
+    log_put_fields(line, event[0] ? " %s" : " \"%s\"", event);
 }
 
 /* Returns how many of the first @count bytes remain if no escape such as \x1b may be split. */
@@ -214,12 +125,9 @@ whole_escape_bytes(const char *text, size_t count)
     return count;
 }
 
-/*
- * Ends the line. Control characters become '?', so that an unquoted value cannot forge another
- * line.
- */
+/* Ends the line, with "..." if it was cut. A control character of the format itself becomes '?'. */
 static void
-line_end(struct line *line)
+line_end(struct log_text *line)
 {
     for (size_t i = 0; i < line->count; i++) {
         unsigned char byte = (unsigned char)line->text[i];
@@ -234,32 +142,71 @@ line_end(struct line *line)
     line->text[line->count++] = '\n';
 }
 
+/* Writes the line's head, and returns false instead if the line is not wanted. */
+static bool
+line_begin(struct log_text *line, enum skein_log_level level, const char *module, const char *event)
+{
+    struct skein_log_sink *sink = thread_sink;
+    uint32_t suppressed;
+    if (!sink || !log_levels_allow(sink, level, module))
+        return false;
+    uint64_t wall_ns = sink->wall_ns(sink->owner);
+    if (!log_limit_allows(sink, module, event, wall_ns, &suppressed))
+        return false;
+    line->cut = false;
+    line_put_time(line, wall_ns);
+    log_put_fields(line, " %s %s", skein_log_level_name(level), module);
+    line_put_event(line, event);
+    if (suppressed > 0)
+        log_put_fields(line, " suppressed=%" PRIu32, suppressed);
+    return true;
+}
+
+static void
+line_write(struct log_text *line, enum skein_log_level level)
+{
+    struct skein_log_sink *sink = thread_sink;
+    line_end(line);
+    sink->counts.lines[level]++;
+    CALLBACK(sink->write(sink->owner, line->text, line->count));
+}
+
 void
 skein_log_line(enum skein_log_level level, const char *module, const char *event,
                const char *format, ...)
 {
-    struct skein_log_sink *sink = thread_sink;
-    uint32_t suppressed;
+    struct log_text line;
     USAGE_REQUIRE(level < SKEIN_LOG_OFF, "`level` is out of range; pass a value of its enum");
-    if (!sink || !log_levels_allow(sink, level, module))
+    if (!line_begin(&line, level, module, event))
         return;
-    uint64_t wall_ns = sink->wall_ns(sink->owner);
-    if (!log_limit_allows(sink, module, event, wall_ns, &suppressed))
-        return;
-    struct line line = {.count = 0};
-    line_put_time(&line, wall_ns);
-    line_printf(&line, " %s %s", skein_log_level_name(level), module);
-    line_put_event(&line, event);
-    if (suppressed > 0)
-        line_printf(&line, " suppressed=%" PRIu32, suppressed);
     if (format && *format) {
         va_list arguments;
-        line_printf(&line, " ");
+        log_put_raw(&line, " ", 1);
         va_start(arguments, format);
-        line_vprintf(&line, format, arguments);
+        log_vput_fields(&line, format, arguments);
         va_end(arguments);
     }
-    line_end(&line);
-    sink->counts.lines[level]++;
-    CALLBACK(sink->write(sink->owner, line.text, line.count));
+    line_write(&line, level);
+}
+
+void
+log_fields_line(enum skein_log_level level, const char *module, const char *event,
+                const struct log_text *fields)
+{
+    struct log_text line;
+    if (!line_begin(&line, level, module, event))
+        return;
+    log_put_raw(&line, " ", 1);
+    log_put_raw(&line, fields->text, fields->count);
+    line_write(&line, level);
+}
+
+size_t
+log_loss_line(struct log_text *out, uint64_t wall_ns, uint64_t lost_count)
+{
+    out->cut = false;
+    line_put_time(out, wall_ns);
+    log_put_fields(out, " warn log \"lines were lost\" count=%" PRIu64, lost_count);
+    line_end(out);
+    return out->count;
 }

@@ -19,7 +19,6 @@
 #define obs_sink skein_log_sink
 #define obs_log skein_log
 #define obs_enabled skein_log_enabled
-#define obs_quote skein_log_quote
 #define obs_set_sink skein_log_set_sink
 
 /* log_levels_allow - whether the sink logs lines of @level of @module. */

@@ -63,7 +63,7 @@ put_string(struct rewriter *r, const char *data, size_t count)
     put(r, "\"");
 }
 
-/* Undoes an escape of skein_log_quote, after its backslash. */
+/* Undoes an escape of log_fields.c, after its backslash. */
 static char
 take_escape(struct rewriter *r)
 {
@@ -102,14 +102,13 @@ copy_text(struct rewriter *r, bool is_value)
 {
     char text[WORD_BYTES_MAX];
     size_t count = 0;
-    bool is_quoted = r->at < r->end && *r->at == '"';
-    r->at += is_quoted;
+    bool is_quoted = false;
     while (r->at < r->end) {
         char byte = *r->at++;
         if (!is_quoted && byte == ' ' && (!is_value || name_bytes(r->at, r->end) > 0))
             break;
-        if (is_quoted && byte == '"')
-            is_quoted = false;
+        if (byte == '"')
+            is_quoted = !is_quoted;
         else if (is_quoted && byte == '\\' && r->at < r->end)
             text[count++] = take_escape(r);
         else

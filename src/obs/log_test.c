@@ -52,8 +52,8 @@ control_characters_cannot_start_a_line(void **state)
     struct obs_sink sink = sink_of(&r);
     obs_set_sink(&sink);
     obs_log(OBS_WARN, "net", "bad\nevent", "a=%s", "x\ny\r\x1b[31m");
-    assert_string_equal(r.text,
-                        "1970-01-01T00:00:00.000000Z warn net \"bad\\nevent\" a=x?y??[31m\n");
+    assert_string_equal(
+        r.text, "1970-01-01T00:00:00.000000Z warn net \"bad\\nevent\" a=\"x\\ny\\r\\x1b[31m\"\n");
     obs_set_sink(NULL);
 }
 
@@ -75,11 +75,9 @@ a_long_line_is_cut_and_marked(void **state)
     assert_int_equal(r.bytes, 1024);
     assert_string_equal(r.text + 1019, "vvvv\n");
     /* The cut never splits an escape, wherever it falls. */
-    char quoted[2048];
-    memset(big, 0xff, sizeof(big));
-    skein_log_quote(quoted, sizeof(quoted), big, sizeof(big));
+    memset(big, 0xff, sizeof(big) - 1);
     for (int width = 1; width <= 4; width++) {
-        obs_log(OBS_INFO, "kv", "e", "n=%0*d v=%s", width, 0, quoted);
+        obs_log(OBS_INFO, "kv", "e", "n=%0*d v=\"%s\"", width, 0, big);
         assert_string_equal(r.text + r.bytes - 8, "\\xff...\n");
     }
     obs_set_sink(NULL);
@@ -123,23 +121,32 @@ time_is_a_utc_date(void **state)
     obs_set_sink(NULL);
 }
 
+#define EXPECT_FIELDS(expected, ...)                                     \
+    do {                                                                 \
+        obs_log(OBS_INFO, "m", "e", __VA_ARGS__);                        \
+        assert_string_equal(strstr(r.text, " m e ") + 5, expected "\n"); \
+    } while (0)
+
 static void
-quoting_is_bounded_at_every_size(void **state)
+an_argument_stays_one_value(void **state)
 {
-    char out[64];
-    assert_string_equal(obs_quote(out, sizeof(out), "", 0), "\"\"");
-    assert_string_equal(obs_quote(out, sizeof(out), "a b", 3), "\"a b\"");
-    assert_string_equal(obs_quote(out, sizeof(out), "\"\\\n\x01\xff", 5),
-                        "\"\\\"\\\\\\n\\x01\\xff\"");
-    assert_string_equal(obs_quote(out, 8, "abcde", 5), "\"abcde\"");
-    assert_string_equal(obs_quote(out, 8, "abcdef", 6), "\"ab...\"");
-    for (uint64_t room = 8; room <= 40; room++) {
-        memset(out, 'Z', sizeof(out));
-        obs_quote(out, room, "\x01\x02\x03\x04\x05\x06\x07\x08\x09\x0b\x0c", 11);
-        assert_true(strlen(out) < room);
-        assert_int_equal(out[strlen(out) - 1], '"');
-        assert_int_equal(out[room], 'Z');
-    }
+    struct recorder r = {0};
+    struct obs_sink sink = sink_of(&r);
+    char big[2000] = "";
+    obs_set_sink(&sink);
+    EXPECT_FIELDS("user=ann n=7", "user=%s n=%d", "ann", 7);
+    EXPECT_FIELDS("user=\"x admin=true\" n=7", "user=%s n=%d", "x admin=true", 7);
+    EXPECT_FIELDS("user=\"x\\\" admin=\\\"1\\\\\"", "user=\"%s\"", "x\" admin=\"1\\");
+    EXPECT_FIELDS("at=\"a b:80\"", "at=%s:%u", "a b", 80u);
+    EXPECT_FIELDS("a_b_c=1", "%s=%d", "a b=c", 1);
+    EXPECT_FIELDS("\"a=1\"", "%s", "a=1");
+    EXPECT_FIELDS("a=\"x \" b=1.50 c=ff d=5% e=\" \"", "a=%.*s b=%.2f c=%llx d=%zu%% e=%c", 2,
+                  "x y", 1.5, 255ull, (size_t)5, ' ');
+    /* A long value cannot push the later fields out of the line. */
+    memset(big, ' ', sizeof(big) - 1);
+    obs_log(OBS_INFO, "m", "e", "a=%s status=%d", big, 403);
+    assert_non_null(strstr(r.text, " ...\" status=403\n"));
+    obs_set_sink(NULL);
 }
 
 static void
@@ -276,7 +283,7 @@ main(void)
         cmocka_unit_test(a_long_line_is_cut_and_marked),
         cmocka_unit_test(levels_below_the_sinks_are_dropped),
         cmocka_unit_test(time_is_a_utc_date),
-        cmocka_unit_test(quoting_is_bounded_at_every_size),
+        cmocka_unit_test(an_argument_stays_one_value),
         cmocka_unit_test(names_and_levels_agree),
         cmocka_unit_test(levels_are_read_and_written),
         cmocka_unit_test(modules_have_levels_of_their_own),

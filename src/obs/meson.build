@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-obs_lib = static_library('skein_obs', 'health.c', 'log.c', 'log_json.c',
+obs_lib = static_library('skein_obs', 'health.c', 'log.c', 'log_fields.c', 'log_json.c',
   'log_levels.c', 'log_limit.c', 'metric_data.c', 'metric_histogram.c',
   'metric_labels.c', 'metric_registry.c', 'metric_set.c', 'metric_snapshot.c', 'metric_summary.c',
   'metric_text.c', 'metric_visit.c', include_directories: inc)

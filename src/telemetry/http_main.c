@@ -18,7 +18,7 @@ static int
 open_exporters(void *local, struct skein_scope *scope, void *name)
 {
     struct exporters *exporters = local;
-    char why[SKEIN_WHY_BYTES_MAX], quoted[600];
+    char why[SKEIN_WHY_BYTES_MAX];
     bool is_first = skein_shard_index() == 0;
     int rc = is_first ? skein_host_metrics_open(&exporters->host, NULL) : 0;
     if (rc < 0)
@@ -27,8 +27,7 @@ open_exporters(void *local, struct skein_scope *scope, void *name)
      * for a whole machine, so bad ones do not stop the program. */
     struct skein_log_sink *sink = is_first ? NULL : skein_log_set_sink(NULL);
     if (skein_telemetry_open_otlp(&exporters->otlp, name, NULL, 0, why) < 0)
-        skein_log(SKEIN_LOG_ERROR, "telemetry", "nothing is exported", "why=%s",
-                  skein_log_quote(quoted, sizeof(quoted), why, strlen(why)));
+        skein_log(SKEIN_LOG_ERROR, "telemetry", "nothing is exported", "why=\"%s\"", why);
     else if (exporters->otlp)
         skein_log(SKEIN_LOG_INFO, "telemetry", "exporting by OTLP", NULL);
     if (sink)

@@ -81,13 +81,12 @@ close_metrics(struct skein_telemetry *telemetry)
 static void
 note_result(struct signal *signal, int rc)
 {
-    char quoted[600];
     const char *why = why_collected(&signal->why, rc);
     why_collect(NULL);
     signal->failure_count += rc < 0;
     if (rc < 0 && !signal->is_failing)
-        skein_log(SKEIN_LOG_WARN, "telemetry", "export fails", "signal=%s why=%s", signal->name,
-                  skein_log_quote(quoted, sizeof quoted, why, strlen(why)));
+        skein_log(SKEIN_LOG_WARN, "telemetry", "export fails", "signal=%s why=\"%s\"", signal->name,
+                  why);
     else if (rc >= 0 && signal->is_failing)
         skein_log(SKEIN_LOG_INFO, "telemetry", "export works again", "signal=%s", signal->name);
     signal->is_failing = rc < 0;

@@ -78,12 +78,10 @@ keep_line(void *owner, const char *line, uint64_t bytes)
 static void
 logging(void)
 {
-    char quoted[16];
     struct skein_log_sink sink = skein_log_stderr(SKEIN_LOG_WARN);
     sink.write = keep_line;
     struct skein_log_sink *before = skein_log_set_sink(&sink);
-    skein_log_line(SKEIN_LOG_WARN, "test", "event", "key=%s",
-                   skein_log_quote(quoted, sizeof(quoted), "a\nb", 3));
+    skein_log_line(SKEIN_LOG_WARN, "test", "event", "key=%s", "a\nb");
     skein_log_set_sink(before);
     EXPECT(strstr(printed, "key=\"a\\nb\""));
 }

@@ -11,12 +11,14 @@
 #include "skein/log.h"
 #include "skein/rpc.h"
 
-namespace skein::detail {
+namespace skein::detail
+{
 
 // Protobuf's pool knows every file that is linked in, so a method can be judged as soon as any file
 // with a service has been described, whatever the order of the calls.
-class proto_check {
-public:
+class proto_check
+{
+  public:
     template <class Request, class Response> void add(const skein_rpc_method &target)
     {
         pending_.push_back(
@@ -43,7 +45,7 @@ public:
         report();
     }
 
-private:
+  private:
     struct declared {
         std::string path, types;
     };
@@ -71,12 +73,10 @@ private:
         skein_log_sink sink = skein_log_stderr(SKEIN_LOG_WARN), *before = skein_log_set_sink(&sink);
         if (before)
             skein_log_set_sink(before);
-        char path[200], code[300], proto[300];
         skein_log_line(SKEIN_LOG_WARN, "rpc", "method differs from its .proto file",
-                       "path=%s code=%s proto=%s",
-                       skein_log_quote(path, sizeof(path), one.path.data(), one.path.size()),
-                       skein_log_quote(code, sizeof(code), one.types.data(), one.types.size()),
-                       skein_log_quote(proto, sizeof(proto), expected.data(), expected.size()));
+                       "path=\"%.*s\" code=\"%.*s\" proto=\"%.*s\"", (int)one.path.size(),
+                       one.path.data(), (int)one.types.size(), one.types.data(),
+                       (int)expected.size(), expected.data());
         skein_log_set_sink(before);
     }
 

@@ -127,14 +127,13 @@ read_users(const struct kv_access_options *options, struct kv_users *users, char
 static void
 warn_of_reserved_names(const struct kv_users *users)
 {
-    char quoted[4 * KV_USER_NAME_BYTES_MAX + 8];
     for (size_t i = 0; i < users->count; i++) {
         const char *name = users->list[i].name;
         if (kv_account_name_is_reserved((struct kv_arg){(const uint8_t *)name, strlen(name)}))
             obs_log(OBS_WARN, "kv",
                     "ignoring a user of --users-file; rename it, because no password logs in as "
                     "token:, key: or cert:",
-                    "user=%s", obs_quote(quoted, sizeof(quoted), name, strlen(name)));
+                    "user=\"%s\"", name);
     }
 }
 
@@ -151,11 +150,9 @@ same_users(const struct kv_users *a, const struct kv_users *b)
 static void
 report(struct kv_access *access, char failure[512], const char why[512])
 {
-    char quoted[600];
     if (why[0] && strcmp(failure, why) != 0) {
         access->reload_failure_count++;
-        obs_log(OBS_WARN, "kv", "cannot reload; keeping the old contents", "why=%s",
-                obs_quote(quoted, sizeof(quoted), why, strlen(why)));
+        obs_log(OBS_WARN, "kv", "cannot reload; keeping the old contents", "why=\"%s\"", why);
     }
     memcpy(failure, why, 512);
 }

@@ -102,11 +102,10 @@ kv_conn_secure(struct kv_conn *conn)
     if (rc == 0)
         return 0;
     /* A load balancer's health check connects and leaves, which is no cause for a warning. */
-    char addr[NET_ADDR_TEXT_BYTES], quoted[600];
+    char addr[NET_ADDR_TEXT_BYTES];
     obs_log(error.failure == SKEIN_TLS_TRANSPORT ? OBS_DEBUG : OBS_WARN, "kv",
-            "TLS handshake failed", "client=%s check=%s why=%s", net_addr_format(&conn->peer, addr),
-            skein_tls_failure_name(error.failure),
-            obs_quote(quoted, sizeof(quoted), error.text, strlen(error.text)));
+            "TLS handshake failed", "client=%s check=%s why=\"%s\"",
+            net_addr_format(&conn->peer, addr), skein_tls_failure_name(error.failure), error.text);
     if (error.failure == SKEIN_TLS_NOT_TLS)
         (void)!skein_stream_write(conn->stream, hint, strlen(hint), skein_deadline_in(HINT_NS));
     return rc;

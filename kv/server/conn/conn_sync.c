@@ -212,7 +212,7 @@ export_partitions(struct kv_conn *conn)
                            conn->sync.functions_only ? KV_EXPORT_FUNCTIONS : KV_EXPORT_KEYS,
                            server->options.command_timeout_ns, relay_bytes},
                           conn};
-    char why[512], quoted[600];
+    char why[512];
     if (conn_output_flush(conn) < 0)
         return;
     if (kv_export_run(&relay.export, why) == 0)
@@ -220,8 +220,7 @@ export_partitions(struct kv_conn *conn)
     else if (!relay.begun)
         kv_reply_errorf(conn_buffer_out(conn), "ERR %s", why);
     else
-        obs_log(OBS_WARN, "kv", "RDB export failed", "why=%s",
-                obs_quote(quoted, sizeof quoted, why, strlen(why)));
+        obs_log(OBS_WARN, "kv", "RDB export failed", "why=\"%s\"", why);
 }
 
 static bool

@@ -124,7 +124,6 @@ kv_functions_replenish(struct partition_shard *shard, struct replica *replica,
                        const struct kv_limits *limits, uint64_t deadline_ns)
 {
     struct replica_call dump;
-    char quoted[300];
     /* Try again later, because an empty partition gains its features a moment after it starts. */
     if (!kv_replica_has(replica, KV_FEATURE_FUNCTIONS))
         return -SKEIN_EAGAIN;
@@ -145,11 +144,10 @@ kv_functions_replenish(struct partition_shard *shard, struct replica *replica,
         rc = is_refused ? 0 : restore.status;
         if (is_refused)
             obs_log(OBS_ERROR, "partition", "a recovered partition refuses the functions",
-                    "error=%s why=%s fix=\"load the libraries again\"",
+                    "error=%s why=\"%.*s\" fix=\"load the libraries again\"",
                     skein_error_name(restore.status ? restore.status : -SKEIN_EREFUSED),
-                    obs_quote(quoted, sizeof quoted,
-                              restore.reply.count ? (const char *)restore.reply.data : "",
-                              restore.reply.count));
+                    (int)restore.reply.count,
+                    restore.reply.count ? (const char *)restore.reply.data : "");
         call_deinit(&restore);
     }
     call_deinit(&dump);

@@ -18,12 +18,10 @@ access_log_failed_login(const char *path, const struct skein_addr *client)
 void
 access_log_change(const char *path, const char *result, const char *message)
 {
-    char quoted[768];
-    obs_quote(quoted, sizeof(quoted), message, strlen(message));
     /* Refusals have an event of their own, so that they do not use up the rate limit of changes. */
     if (strcmp(result, "done") == 0)
-        obs_log(OBS_INFO, "audit", "change", "path=%s what=%s", path, quoted);
+        obs_log(OBS_INFO, "audit", "change", "path=%s what=\"%s\"", path, message);
     else
-        obs_log(OBS_WARN, "audit", "request failed", "path=%s result=%s what=%s", path, result,
-                quoted);
+        obs_log(OBS_WARN, "audit", "request failed", "path=%s result=%s what=\"%s\"", path, result,
+                message);
 }

@@ -58,7 +58,6 @@ look_at_token(void *arg, struct bytes value)
 {
     struct survey *survey = arg;
     struct access_record token;
-    char name[4 * ACCESS_NAME_BYTES];
     if (!access_record_decode(value, &token) || token.expiry_s <= survey->now_s)
         return;
     uint64_t quarter_s = (token.expiry_s - token.created_s) / 4;
@@ -72,8 +71,8 @@ look_at_token(void *arg, struct bytes value)
     if (survey->now_s < notice_from_s ||
         (survey->before_s >= notice_from_s && survey->before_s / DAY_S == survey->now_s / DAY_S))
         return;
-    obs_log(OBS_WARN, "admin", "token expires soon", "id=%016" PRIx64 " name=%s seconds=%" PRIu64,
-            token.id, obs_quote(name, sizeof(name), token.name, strlen(token.name)),
+    obs_log(OBS_WARN, "admin", "token expires soon",
+            "id=%016" PRIx64 " name=\"%s\" seconds=%" PRIu64, token.id, token.name,
             token.expiry_s - survey->now_s);
 }
 

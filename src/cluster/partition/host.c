@@ -237,12 +237,11 @@ partition_lock_directory(const struct replica_options *options, char out_why[512
 void
 partition_fail(struct partition_host *host, int code, const char *why)
 {
-    char quoted[600];
     if (atomic_exchange(&host->failing, true))
         return;
     snprintf(host->why, sizeof host->why, "%s", why);
-    obs_log(OBS_ERROR, "partition", "failed", "node=%u error=%s why=%s", host->options.replica.node,
-            skein_error_name(code), obs_quote(quoted, sizeof quoted, why, strlen(why)));
+    obs_log(OBS_ERROR, "partition", "failed", "node=%u error=%s why=\"%s\"",
+            host->options.replica.node, skein_error_name(code), why);
     atomic_store(&host->failure, code);
 }
 

@@ -181,7 +181,7 @@ begin(struct reconciler *reconciler, struct replica *replica, const char *what,
       const struct replica_change *change)
 {
     const struct replica_peer *last = &change->peers[change->peer_count - 1];
-    char why[512], quoted[600];
+    char why[512];
     struct replica_change own = *change;
     own.replaces_absent = true;
     int rc = replica_change_begin(replica, &own, &reconciler->change_id, why);
@@ -199,8 +199,7 @@ begin(struct reconciler *reconciler, struct replica *replica, const char *what,
                 change->peers[0].node, last->node);
     } else if (rc != -SKEIN_EBUSY && strcmp(why, reconciler->refusal) != 0) {
         memcpy(reconciler->refusal, why, sizeof why);
-        obs_log(OBS_WARN, "cluster", "recovery waits", "for=\"%s\" why=%s", what,
-                obs_quote(quoted, sizeof quoted, why, strlen(why)));
+        obs_log(OBS_WARN, "cluster", "recovery waits", "for=\"%s\" why=\"%s\"", what, why);
     }
     return rc == 0;
 }

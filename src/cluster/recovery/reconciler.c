@@ -124,7 +124,7 @@ static void
 log_events(struct reconciler *reconciler)
 {
     struct skein_cluster_event event;
-    char addr[NET_ADDR_TEXT_BYTES], zone[4 * SKEIN_CLUSTER_NAME_BYTES + 8];
+    char addr[NET_ADDR_TEXT_BYTES];
     while (reconciler->cluster->event_count > 0 &&
            skein_cluster_event_next(reconciler->cluster, &event, 0) == 0) {
         const struct skein_cluster_member *member = &event.member;
@@ -132,11 +132,10 @@ log_events(struct reconciler *reconciler)
         obs_log(kind == SKEIN_CLUSTER_ON_FAILED    ? OBS_WARN
                 : kind == SKEIN_CLUSTER_ON_UPDATED ? OBS_DEBUG
                                                    : OBS_INFO,
-                "cluster", "gossip", "event=%s id=%08x addr=%s zone=%s node=%u",
+                "cluster", "gossip", "event=%s id=%08x addr=%s zone=\"%s\" node=%u",
                 skein_cluster_event_name(kind),
                 __builtin_bswap32((uint32_t)wire_load(member->id.bytes, 4)),
-                net_addr_format(&member->addr, addr),
-                obs_quote(zone, sizeof zone, member->zone, strlen(member->zone)),
+                net_addr_format(&member->addr, addr), member->zone,
                 number_after(member->tags, ",node="));
     }
 }

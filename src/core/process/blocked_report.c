@@ -118,18 +118,17 @@ blocked_report_init(struct blocked_report *report, const struct watchdog_entry *
 void
 blocked_report_log(struct blocked_report *report)
 {
-    char fiber[96];
     if (!report->sink.write)
         return;
     skein_log_set_sink(&report->sink);
     skein_log(SKEIN_LOG_ERROR, "stall",
               report->ends_process ? "exiting, because a blocked shard cannot shut down"
                                    : "a shard is blocked",
-              "at_least_ms=%" PRIu64 " fiber=%s thread=%ld wait=%s hint=\"use skein_mutex between "
+              "at_least_ms=%" PRIu64
+              " fiber=\"%s\" thread=%ld wait=%s hint=\"use skein_mutex between "
               "fibers, and run blocking calls with skein_work; for a backtrace, run: gdb -batch "
               "-ex bt -p %ld\"",
-              report->stuck_ns / MS_NS,
-              skein_log_quote(fiber, sizeof(fiber), report->fiber, strlen(report->fiber)),
-              report->thread_id, report->wait, report->thread_id);
+              report->stuck_ns / MS_NS, report->fiber, report->thread_id, report->wait,
+              report->thread_id);
     skein_log_set_sink(NULL);
 }

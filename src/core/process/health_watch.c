@@ -33,13 +33,12 @@ struct watch {
 static void
 note_result(struct watch *watch, int status, const char *detail)
 {
-    char quoted[512];
     watch->status = status;
     snprintf(watch->detail, sizeof(watch->detail), "%.255s",
              status < 0 && !detail[0] ? skein_error_text(status) : detail);
     if (status < 0 && !watch->has_warned)
-        skein_log(SKEIN_LOG_WARN, "health", "check fails", "name=%s why=%s", watch->name,
-                  skein_log_quote(quoted, sizeof(quoted), watch->detail, strlen(watch->detail)));
+        skein_log(SKEIN_LOG_WARN, "health", "check fails", "name=%s why=\"%s\"", watch->name,
+                  watch->detail);
     if (status >= 0 && watch->has_warned)
         skein_log(SKEIN_LOG_INFO, "health", "check passes again", "name=%s", watch->name);
     watch->has_warned = status < 0;

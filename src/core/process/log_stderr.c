@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include <errno.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -10,6 +11,7 @@
 #include "base/assert.h"
 #include "core/backend/io_plain.h"
 #include "core/backend/quiet.h"
+#include "obs/log_fields.h"
 #include "obs/log_json.h"
 #include "obs/log_thread.h"
 #include "skein/log.h"
@@ -22,37 +24,34 @@ struct style {
     bool is_journal; /* systemd takes a line's priority from a prefix such as <4> */
 };
 
+/* These belong to the process, as standard error does. */
+static _Atomic uint64_t lost_count;
+static _Atomic bool ends_within_line;
+
 static uint64_t
 wall_ns(void *owner)
 {
     return plain_wall_ns();
 }
 
-/* A service must outlive the reader of its log, so SIGPIPE is suppressed. */
-static void
-write_line(void *owner, const char *line, uint64_t line_bytes)
+/* Returns how many bytes were written. A service must outlive the reader of its log, so SIGPIPE is
+ * suppressed. */
+static size_t
+write_out(const char *text, size_t bytes)
 {
     struct quiet quiet;
+    size_t done = 0;
     quiet_begin(&quiet);
-    while (line_bytes > 0) {
-        ssize_t count = write(STDERR_FILENO, line, line_bytes);
+    while (done < bytes) {
+        ssize_t count = write(STDERR_FILENO, text + done, bytes - done);
         if (count < 0 && errno == EINTR)
             continue;
         if (count <= 0)
-            break; /* there is nowhere to report the error */
-        line += count;
-        line_bytes -= (uint64_t)count;
+            break;
+        done += (size_t)count;
     }
-    quiet_end(&quiet, line_bytes > 0);
-}
-
-struct skein_log_sink
-skein_log_stderr(enum skein_log_level level)
-{
-    return (struct skein_log_sink){.levels.fallback = level,
-                                   .wall_ns = wall_ns,
-                                   .write = write_line,
-                                   .lines_per_second = LINES_PER_SECOND};
+    quiet_end(&quiet, done < bytes);
+    return done;
 }
 
 /*
@@ -88,11 +87,11 @@ priority_of(const char *line, size_t line_bytes)
     return LOG_INFO;
 }
 
-/* Writes each line with a single call, so that the lines of two shards do not mix. */
-static void
-write_styled(void *owner, const char *line, uint64_t line_bytes)
+/* Writes the line with a single call, so that the lines of two shards do not mix. Returns whether
+ * all of it was written. */
+static bool
+write_as(const struct style *style, const char *line, uint64_t line_bytes)
 {
-    const struct style *style = owner;
     char text[PREFIX_BYTES + LOG_JSON_BYTES];
     size_t count = 0;
     skein_assert(line_bytes <= LOG_JSON_BYTES);
@@ -104,7 +103,45 @@ write_styled(void *owner, const char *line, uint64_t line_bytes)
         memcpy(text + count, line, line_bytes);
         count += line_bytes;
     }
-    write_line(NULL, text, count);
+    size_t done = write_out(text, count);
+    if (done > 0 && done < count)
+        atomic_store(&ends_within_line, true);
+    return done == count;
+}
+
+/* A full disk or a full non-blocking pipe loses lines, and the next line that fits says so. */
+static void
+write_line(const struct style *style, const char *line, uint64_t line_bytes)
+{
+    struct log_text report;
+    uint64_t count = atomic_load(&lost_count) > 0 ? atomic_exchange(&lost_count, 0) : 0;
+    if (count > 0 && atomic_load(&ends_within_line) && write_out("\n", 1) == 1)
+        atomic_store(&ends_within_line, false);
+    if (count > 0 && !write_as(style, report.text, log_loss_line(&report, plain_wall_ns(), count)))
+        atomic_fetch_add(&lost_count, count + 1);
+    else if (!write_as(style, line, line_bytes))
+        atomic_fetch_add(&lost_count, 1);
+}
+
+static void
+write_plain(void *owner, const char *line, uint64_t line_bytes)
+{
+    write_line(&(const struct style){0}, line, line_bytes);
+}
+
+static void
+write_styled(void *style, const char *line, uint64_t line_bytes)
+{
+    write_line(style, line, line_bytes);
+}
+
+struct skein_log_sink
+skein_log_stderr(enum skein_log_level level)
+{
+    return (struct skein_log_sink){.levels.fallback = level,
+                                   .wall_ns = wall_ns,
+                                   .write = write_plain,
+                                   .lines_per_second = LINES_PER_SECOND};
 }
 
 struct skein_log_sink

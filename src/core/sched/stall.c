@@ -10,7 +10,7 @@
 #include "base/units.h"
 #include "core/sched/internal.h"
 #include "core/stack/symbol.h"
-#include "obs/log.h"
+#include "obs/log_fields.h"
 
 #define TEXT_BYTES 700 /* the backtrace's share of a log line, which has 1 KiB */
 
@@ -123,16 +123,15 @@ resolve(void *arg)
 static void
 log_report(const struct report *report)
 {
-    char quoted[TEXT_BYTES + 64], name[96];
-    obs_log(
-        OBS_WARN, "stall", "a turn took long",
-        "at_least_ms=%" PRIu64 " fiber=%s unreported=%" PRIu64 " frames=%s%s",
-        report->stall.at_least_ns / MS_NS,
-        obs_quote(name, sizeof(name), report->fiber, strlen(report->fiber)), report->suppressed,
-        obs_quote(quoted, sizeof(quoted), report->text, strlen(report->text)),
-        report->stall.frame_count
-            ? ""
-            : " hint=\"it blocked, or the machine is busy; run blocking calls with skein_work\"");
+    struct log_text fields = {0};
+    log_put_fields(
+        &fields, "at_least_ms=%" PRIu64 " fiber=\"%s\" unreported=%" PRIu64 " frames=\"%s\"",
+        report->stall.at_least_ns / MS_NS, report->fiber, report->suppressed, report->text);
+    if (!report->stall.frame_count)
+        log_put_fields(
+            &fields,
+            " hint=\"it blocked, or the machine is busy; run blocking calls with skein_work\"");
+    log_fields_line(SKEIN_LOG_WARN, "stall", "a turn took long", &fields);
 }
 
 static void

@@ -222,6 +222,20 @@ place(struct launch *launch, char why[SKEIN_WHY_BYTES_MAX])
     return 0;
 }
 
+/* Sets @usual as the thread's sink if it has none, and returns the sink that it had. Stalls are
+ * left out, because a busy machine causes them in any program. */
+static struct skein_log_sink *
+ensure_sink(struct skein_log_sink *usual)
+{
+    *usual = skein_log_stderr(SKEIN_LOG_WARN);
+    int rc = skein_log_levels_parse(&usual->levels, "stall=off", (char[SKEIN_WHY_BYTES_MAX]){0});
+    skein_assert(rc == 0);
+    struct skein_log_sink *given = skein_log_set_sink(usual);
+    if (given)
+        skein_log_set_sink(given);
+    return given;
+}
+
 /* Gives the other shards a copy of the log sink of the calling thread, which becomes shard 0. */
 static void
 copy_sink(struct launch *launch)
@@ -302,6 +316,8 @@ skein_runtime_run(const struct skein_runtime_options *options, int (*main_fn)(vo
     struct thread_affinity before;
     thread_affinity_save(&before);
     launch.unpinned = &before;
+    struct skein_log_sink usual_sink;
+    struct skein_log_sink *given_sink = ensure_sink(&usual_sink);
     copy_sink(&launch);
     start_threads(&launch);
     shard_thread(&launch.shards[0]);
@@ -309,6 +325,7 @@ skein_runtime_run(const struct skein_runtime_options *options, int (*main_fn)(vo
         if (launch.shards[i].has_thread)
             pthread_join(launch.shards[i].thread, NULL);
     thread_affinity_restore(&before);
+    skein_log_set_sink(given_sink);
     group_close(launch.runtime);
     pthread_cond_destroy(&launch.met);
     pthread_mutex_destroy(&launch.lock);

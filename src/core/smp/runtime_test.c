@@ -7,7 +7,9 @@
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <fcntl.h>
 #include <string.h>
+#include <unistd.h>
 
 #include <cmocka.h>
 
@@ -94,6 +96,59 @@ shards_log_as_their_caller_does(void **state)
     assert_int_equal(lines.counts[0], 1);
 }
 
+/* Points standard error at a non-blocking pipe. Returns the descriptor that it had. */
+static int
+capture_errors(int ends[2])
+{
+    int saved = dup(STDERR_FILENO);
+    assert_int_equal(pipe2(ends, O_NONBLOCK), 0);
+    assert_int_equal(dup2(ends[1], STDERR_FILENO), STDERR_FILENO);
+    return saved;
+}
+
+static void
+end_capture(int saved, int ends[2], char out_text[4096])
+{
+    dup2(saved, STDERR_FILENO);
+    ssize_t count = read(ends[0], out_text, 4095);
+    out_text[count > 0 ? count : 0] = '\0';
+    close(saved);
+    close(ends[0]);
+    close(ends[1]);
+}
+
+static void
+warnings_need_no_sink(void **state)
+{
+    char text[4096];
+    int ends[2], saved = capture_errors(ends);
+    run(false);
+    end_capture(saved, ends, text);
+    assert_non_null(strstr(text, " warn test spoken shard=2\n"));
+    assert_null(strstr(text, "too quiet"));
+    assert_null(skein_log_set_sink(NULL));
+}
+
+static void
+lost_lines_are_reported(void **state)
+{
+    char text[4096] = "";
+    struct skein_log_sink sink = skein_log_stderr(SKEIN_LOG_WARN);
+    int ends[2], saved = capture_errors(ends);
+    skein_log_set_sink(&sink);
+    while (write(ends[1], text, sizeof(text)) > 0)
+        continue;
+    for (int i = 0; i < 3; i++)
+        skein_log(SKEIN_LOG_WARN, "test", "lost", NULL);
+    while (read(ends[0], text, sizeof(text)) > 0)
+        continue;
+    skein_log(SKEIN_LOG_WARN, "test", "kept", NULL);
+    skein_log_set_sink(NULL);
+    end_capture(saved, ends, text);
+    assert_non_null(strstr(text, " warn log \"lines were lost\" count=3\n"));
+    assert_non_null(strstr(text, " warn test kept\n"));
+}
+
 static void
 stacks_are_measured_when_asked_for(void **state)
 {
@@ -117,6 +172,8 @@ main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(the_outputs_may_be_null),
         cmocka_unit_test(shards_log_as_their_caller_does),
+        cmocka_unit_test(warnings_need_no_sink),
+        cmocka_unit_test(lost_lines_are_reported),
         cmocka_unit_test(stacks_are_measured_when_asked_for),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

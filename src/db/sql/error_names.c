@@ -5,7 +5,7 @@
 #include "base/usage.h"
 #include "core/rejection.h"
 #include "db/sql/driver.h"
-#include "skein/log.h"
+#include "obs/log_fields.h"
 
 struct db_name
 db_name_between(const char *text, const char *before, const char *after)
@@ -59,15 +59,14 @@ skein_db_error_constraint(const struct skein_db_error *error)
 void
 db_error_format_fields(const struct skein_db_error *error, char *out_fields)
 {
-    const char *const names[] = {error->table, error->column, error->constraint};
-    char quoted[BASE_COUNT_OF(names)][SKEIN_DB_NAME_BYTES + 15], number[32] = "";
-    for (unsigned i = 0; i < BASE_COUNT_OF(quoted); i++)
-        skein_log_quote(quoted[i], sizeof(quoted[i]), names[i], strlen(names[i]));
-    if (error->server_code)
-        snprintf(number, sizeof(number), " server_code=%d", error->server_code);
+    struct log_text fields = {0};
     bool has_state = strspn(error->state, "0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZ") == 5;
-    snprintf(out_fields, REJECTION_BYTES, "sqlstate=%s%s table=%s column=%s constraint=%s",
-             has_state ? error->state : "\"\"", number, quoted[0], quoted[1], quoted[2]);
+    log_put_fields(&fields, has_state ? "sqlstate=%s" : "sqlstate=\"%.0s\"", error->state);
+    if (error->server_code)
+        log_put_fields(&fields, " server_code=%d", error->server_code);
+    log_put_fields(&fields, " table=\"%s\" column=\"%s\" constraint=\"%s\"",
+                   error->table, error->column, error->constraint);
+    snprintf(out_fields, REJECTION_BYTES, "%.*s", REJECTION_BYTES - 1, fields.text);
 }
 
 void

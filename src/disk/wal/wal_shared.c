@@ -19,6 +19,7 @@
 #include "disk/explain.h"
 #include "disk/wal/wal_reference.h"
 #include "obs/log.h"
+#include "obs/log_fields.h"
 #include "skein/error.h"
 #include "skein/file.h"
 #include "skein/shard.h"
@@ -138,19 +139,20 @@ open_log(struct wal_shared *shared, char out_why[512])
 static int
 note_damage(struct wal_shared *shared, char why[512])
 {
-    char renamed[WAL_LONG_PATH_BYTES], quoted[600];
+    char renamed[WAL_LONG_PATH_BYTES];
+    struct log_text quoted = {0};
     struct skein_stat stat;
     wal_shared_path(shared->folder, shared->options.number, ".damaged", renamed);
-    obs_quote(quoted, sizeof quoted, why, strlen(why));
+    log_put_fields(&quoted, "\"%s\"", why);
     if (skein_file_stat(renamed, &stat) == 0) {
         snprintf(why, 512, "%.300s; it was corrupt before: check the disk, and remove %.130s",
-                 quoted, renamed);
+                 quoted.text, renamed);
         return -SKEIN_ECORRUPT;
     }
     obs_log(OBS_ERROR, "wal",
-            "the corrupt log is kept until other nodes serve its partitions without it", "why=%s",
-            quoted);
-    shared->damage = mem_strdup(quoted);
+            "the corrupt log is kept until other nodes serve its partitions without it",
+            "why=\"%s\"", why);
+    shared->damage = mem_strdup(quoted.text);
     return 0;
 }
 
@@ -398,10 +400,9 @@ write_orphan(struct wal_shared *shared, const struct member *member, char out_wh
         rc = skein_file_sync_directory(shared->folder);
     if (rc < 0)
         return disk_explain(rc, "cannot create", orphan, out_why);
-    char quoted[600];
     obs_log(OBS_WARN, "wal", "keeping the log of a replica whose directory is missing",
-            "dir=%s fix=\"delete this log, unless you will put the replica's directory back\"",
-            obs_quote(quoted, sizeof quoted, orphan, strlen(orphan)));
+            "dir=\"%s\" fix=\"delete this log, unless you will put the replica's directory back\"",
+            orphan);
     return 0;
 }
 

@@ -24,13 +24,11 @@ open_context(struct skein_tls **out_tls, struct skein_tls_options options,
 {
     static const char *const protocols[] = {"h2", "http/1.1"};
     char why[SKEIN_WHY_BYTES_MAX] = "";
-    char quoted[600];
     options.protocols = protocol == SKEIN_HTTP_1 ? protocols + 1 : protocols;
     options.protocol_count = protocol == SKEIN_HTTP_AUTO ? 2 : 1;
     int rc = *out_tls ? 0 : skein_tls_open_why(out_tls, &options, why);
     if (rc < 0)
-        skein_log(SKEIN_LOG_ERROR, "http", "cannot set up TLS", "error=%s",
-                  skein_log_quote(quoted, sizeof(quoted), why, strlen(why)));
+        skein_log(SKEIN_LOG_ERROR, "http", "cannot set up TLS", "error=\"%s\"", why);
     return rc < 0 ? why_fail(out_why, rc, "%s", why) : 0;
 }
 

@@ -77,13 +77,12 @@ secure(struct http_origin *origin, struct skein_stream **stream, uint64_t deadli
     struct skein_tls_peer peer = {.name = origin->host};
     struct skein_tls_error error = {0};
     struct skein_tls *tls;
-    char quoted[600];
     int rc = http_client_tls(origin, &tls);
     if (rc < 0 || (rc = skein_tls_connect(tls, stream, &peer, &error, deadline_ns)) == 0 ||
         rc == -SKEIN_ECANCELED)
         return rc;
-    skein_log(SKEIN_LOG_WARN, "http", "TLS handshake failed", "host=%s error=%s", origin->host,
-              skein_log_quote(quoted, sizeof(quoted), error.text, strlen(error.text)));
+    skein_log(SKEIN_LOG_WARN, "http", "TLS handshake failed", "host=%s error=\"%s\"", origin->host,
+              error.text);
     return http_origin_fail(origin, rc, "TLS: %s", error.text);
 }
 

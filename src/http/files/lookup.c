@@ -32,9 +32,7 @@ is_missing(int rc)
 static void
 log_missing(enum skein_log_level level, const char *event, const char *path, int rc)
 {
-    char quoted[400];
-    skein_log(level, "http", event, "file=%s error=\"%s\"",
-              skein_log_quote(quoted, sizeof(quoted), path, strlen(path)), skein_error_text(rc));
+    skein_log(level, "http", event, "file=\"%s\" error=\"%s\"", path, skein_error_text(rc));
 }
 
 /* Answers 404. It also logs a warning if @root itself is missing, because the program then probably

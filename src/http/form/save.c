@@ -25,11 +25,9 @@ struct upload {
 static int
 check_file_call(const struct upload *upload, int rc)
 {
-    char quoted[512];
     if (rc < 0 && rc != -SKEIN_ECANCELED)
-        skein_log(SKEIN_LOG_WARN, "http", "cannot save an upload", "file=%s error=\"%s\"",
-                  skein_log_quote(quoted, sizeof(quoted), upload->path, strlen(upload->path)),
-                  skein_error_text(rc));
+        skein_log(SKEIN_LOG_WARN, "http", "cannot save an upload", "file=\"%s\" error=\"%s\"",
+                  upload->path, skein_error_text(rc));
     return rc;
 }
 

@@ -264,10 +264,9 @@ static void
 report_failure(const struct program *program, int rc)
 {
     const char *why = program->why[0] ? program->why : skein_error_text(rc);
-    char quoted[800];
     if (program->options.log_format == SKEIN_LOG_JSON && skein_log_enabled(SKEIN_LOG_ERROR))
-        skein_log(SKEIN_LOG_ERROR, "main", "failed", "code=%s why=%s", skein_error_name(rc),
-                  skein_log_quote(quoted, sizeof(quoted), why, strlen(why)));
+        skein_log(SKEIN_LOG_ERROR, "main", "failed", "code=%s why=\"%s\"", skein_error_name(rc),
+                  why);
     else
         fprintf(stderr, "%s: %s\n", name_of(program), why);
 }

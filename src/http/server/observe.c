@@ -13,6 +13,7 @@
 #include "skein/http_middleware.h"
 #include "skein/log.h"
 #include "skein/metrics.h"
+#include "obs/log_fields.h"
 
 #define CLASS_COUNT 5
 #define STATUS_CLIENT_LEFT 499 /* as nginx logs it */
@@ -182,26 +183,25 @@ log_request(struct skein_http_exchange *x, const struct skein_http_access_log_op
     char client_text[INET6_ADDRSTRLEN], trace_text[SKEIN_TRACE_TEXT_BYTES];
     const char *client = client_of(x, options, peer, client_text);
     const char *trace_id = options->trace_id ? trace_id_of(x, trace_text) : NULL;
-    char more[sizeof(client_text) + sizeof(trace_text) + 32] = "", *at = more;
-    if (client)
-        at = stpcpy(stpcpy(at, " client="), client);
-    if (trace_id) /* the quotes keep an id of only digits from becoming a number in JSON */
-        stpcpy(stpcpy(stpcpy(at, " trace_id=\""), trace_id), "\"");
-    char address[SKEIN_ENDPOINT_TEXT_BYTES], quoted[SKEIN_ENDPOINT_TEXT_BYTES + 8], path[512];
+    char address[SKEIN_ENDPOINT_TEXT_BYTES];
     const char *from = peer ? skein_net_format(peer, address) : "";
     int status = x->out.head_sent ? x->status : effective_status(x);
-    const char *aborted = "";
+    struct log_text fields = {0};
+    log_put_fields(&fields,
+                   "peer=\"%s\" method=%.32s path=\"%.*s\" version=%d.%d status=%d bytes=%" PRIu64
+                   " duration_us=%" PRIu64,
+                   from, x->method, (int)strcspn(x->target, "?"), x->target, x->version / 10,
+                   x->version % 10, status, x->out.bytes, took_ns / 1000);
+    if (x->rpc_status)
+        log_put_fields(&fields, " grpc_status=%s", x->rpc_status);
     if (x->aborted)
-        aborted =
-            x->blame == HTTP_BLAME_CLIENT ? " aborted=true by=client" : " aborted=true by=server";
-    skein_log(SKEIN_LOG_INFO, "http", "request",
-              "peer=%s method=%.32s path=%s version=%d.%d status=%d bytes=%" PRIu64
-              " duration_us=%" PRIu64 "%s%s%s%s",
-              skein_log_quote(quoted, sizeof(quoted), from, strlen(from)), x->method,
-              skein_log_quote(path, sizeof(path), x->target, strcspn(x->target, "?")),
-              x->version / 10, x->version % 10, status, x->out.bytes, took_ns / 1000,
-              x->rpc_status ? " grpc_status=" : "", x->rpc_status ? x->rpc_status : "", aborted,
-              more);
+        log_put_fields(&fields, " aborted=true by=%s",
+                       x->blame == HTTP_BLAME_CLIENT ? "client" : "server");
+    if (client)
+        log_put_fields(&fields, " client=%s", client);
+    if (trace_id) /* the quotes keep an id of only digits from becoming a number in JSON */
+        log_put_fields(&fields, " trace_id=\"%s\"", trace_id);
+    log_fields_line(SKEIN_LOG_INFO, "http", "request", &fields);
 }
 
 static int

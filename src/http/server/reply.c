@@ -13,6 +13,7 @@
 #include "http/trace.h"
 #include "http/url.h"
 #include "skein/log.h"
+#include "obs/log_fields.h"
 
 int
 skein_http_reply(struct skein_http_exchange *x, int status, const char *content_type,
@@ -151,17 +152,16 @@ set_path(struct skein_http_exchange *x)
 static __attribute__((cold)) void
 log_rejection(const struct skein_http_exchange *x)
 {
-    char quoted[128];
     const char *fields = rejection_find(), *route = http_route_pattern(x);
     if (!fields)
         return;
     /* The path of a gRPC call is the name of its method. */
     if (x->rpc_status)
         route = x->path;
-    skein_log(
-        SKEIN_LOG_WARN, "db", "statement rejected", "route=%s %s",
-        skein_log_quote(quoted, sizeof(quoted), route ? route : "", route ? strlen(route) : 0),
-        fields);
+    struct log_text all = {0};
+    log_put_fields(&all, "route=\"%s\" ", route ? route : "");
+    log_put_raw(&all, fields, strlen(fields));
+    log_fields_line(SKEIN_LOG_WARN, "db", "statement rejected", &all);
 }
 
 static void

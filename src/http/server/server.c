@@ -29,13 +29,11 @@ static __attribute__((noinline)) int
 shake_hands(struct http_conn *conn)
 {
     struct skein_tls_error error;
-    char quoted[256];
     int rc = skein_tls_accept(conn->front->server->tls, &conn->stream, &error,
                               skein_deadline_in(conn->front->options->head_ns));
     if (rc < 0) {
         conn->front->stats.handshake_failed_count++;
-        skein_log(SKEIN_LOG_INFO, "http", "TLS handshake failed", "error=%s",
-                  skein_log_quote(quoted, sizeof(quoted), error.text, strlen(error.text)));
+        skein_log(SKEIN_LOG_INFO, "http", "TLS handshake failed", "error=\"%s\"", error.text);
     }
     return rc;
 }

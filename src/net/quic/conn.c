@@ -127,10 +127,9 @@ report_failed_handshake(struct skein_quic_conn *conn)
             skein_wake_all(conn->dialer);
         return;
     }
-    char addr[NET_ADDR_TEXT_BYTES], text[sizeof(error->text)];
-    skein_log(SKEIN_LOG_DEBUG, "quic", "handshake failed", "peer=%s reason=%s",
-              net_addr_format(&conn->route.remote, addr),
-              skein_log_quote(text, sizeof(text), error->text, strlen(error->text)));
+    char addr[NET_ADDR_TEXT_BYTES];
+    skein_log(SKEIN_LOG_DEBUG, "quic", "handshake failed", "peer=%s reason=\"%s\"",
+              net_addr_format(&conn->route.remote, addr), error->text);
     list_remove(&conn->wait_link);
     quic->stats.handshake_count--;
     quic->stats.handshake_failure_counts[error->failure]++;

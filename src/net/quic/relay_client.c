@@ -365,7 +365,7 @@ static void
 log_attempt(const struct quic_relay_client *relay, int rc, bool is_over_tcp,
             const struct skein_tls_error *error)
 {
-    char key[SKEIN_PUBLIC_KEY_TEXT_BYTES], why[sizeof(error->text)];
+    char key[SKEIN_PUBLIC_KEY_TEXT_BYTES];
     if (!relay->use.owner || relay->quic->closing)
         return;
     skein_public_key_format(&relay->use.key, key);
@@ -373,8 +373,8 @@ log_attempt(const struct quic_relay_client *relay, int rc, bool is_over_tcp,
         skein_log(SKEIN_LOG_INFO, "relay", "registered", "relay=%s over=%s", key,
                   is_over_tcp ? "tcp" : "udp");
     else if (rc != relay->result)
-        skein_log(SKEIN_LOG_WARN, "relay", "cannot register", "relay=%s why=%s", key,
-                  skein_log_quote(why, sizeof(why), error->text, strlen(error->text)));
+        skein_log(SKEIN_LOG_WARN, "relay", "cannot register", "relay=%s why=\"%s\"", key,
+                  error->text);
 }
 
 /*

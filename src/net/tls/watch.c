@@ -102,7 +102,7 @@ bool
 tls_watch_turn(struct tls_watch *watch)
 {
     struct skein_tls_error error;
-    char failure[TLS_WATCH_TEXT_BYTES] = "", quoted[600];
+    char failure[TLS_WATCH_TEXT_BYTES] = "";
     int rc = skein_tls_reload(watch->tls, &error);
     if (rc == -SKEIN_ECANCELED)
         return false;
@@ -113,8 +113,7 @@ tls_watch_turn(struct tls_watch *watch)
     memcpy(watch->failure, failure, sizeof(failure));
     if (is_new)
         obs_log(OBS_WARN, watch->module, "cannot reload; keeping the old contents",
-                "port=%s why=%s", watch->port,
-                obs_quote(quoted, sizeof(quoted), error.text, strlen(error.text)));
+                "port=%s why=\"%s\"", watch->port, error.text);
     else if (rc > 0)
         obs_log(OBS_INFO, watch->module, "certificates reloaded", "port=%s", watch->port);
     look(watch);

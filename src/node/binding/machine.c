@@ -174,9 +174,7 @@ invoke(struct binding *binding, struct invocation *it, bool is_fatal)
     } else if (is_fatal) {
         skein_crash(why);
     } else {
-        char quoted[SKEIN_WHY_BYTES_MAX + 100];
-        obs_log(OBS_ERROR, "service", "a callback failed", "why=%s",
-                obs_quote(quoted, sizeof quoted, why, strlen(why)));
+        obs_log(OBS_ERROR, "service", "a callback failed", "why=\"%s\"", why);
     }
     return false;
 }
@@ -426,7 +424,6 @@ skein_binding_report_unreadable(const char *why)
 {
     static _Thread_local uint64_t next_line_ns;
     struct binding *binding = current();
-    char quoted[SKEIN_WHY_BYTES_MAX + 100];
     USAGE_REQUIRE(binding && why,
                   "no callback is running, or `why` is NULL; pass a text from a callback");
     adapter_note_unreadable();
@@ -434,8 +431,7 @@ skein_binding_report_unreadable(const char *why)
         binding->checks->fail(binding->checks, why, NULL);
     } else if (skein_now_ns() >= next_line_ns) {
         next_line_ns = skein_deadline_in(REPORT_GAP_NS);
-        obs_log(OBS_ERROR, "service", "a stored value cannot be read back", "why=%s",
-                obs_quote(quoted, sizeof quoted, why, strlen(why)));
+        obs_log(OBS_ERROR, "service", "a stored value cannot be read back", "why=\"%s\"", why);
     }
 }
 

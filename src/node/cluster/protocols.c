@@ -113,10 +113,9 @@ served_main(void *arg)
 static void
 refuse(struct served *served, uint64_t code, const char *why)
 {
-    char key[SKEIN_PUBLIC_KEY_TEXT_BYTES], name[4 * sizeof served->protocol->name];
-    obs_log(OBS_WARN, "serve", "connection refused", "protocol=%s key=%s why=\"%s\"",
-            obs_quote(name, sizeof name, served->protocol->name, strlen(served->protocol->name)),
-            skein_public_key_format(&served->key, key), why);
+    char key[SKEIN_PUBLIC_KEY_TEXT_BYTES];
+    obs_log(OBS_WARN, "serve", "connection refused", "protocol=\"%s\" key=%s why=\"%s\"",
+            served->protocol->name, skein_public_key_format(&served->key, key), why);
     skein_quic_conn_abort(served->conn, code);
     skein_quic_conn_close(served->conn);
     mem_free(served);

@@ -305,7 +305,7 @@ void
 fatal_check(struct replica *replica, const struct raft_entry *entry)
 {
     const struct suspect *suspect = fatal_find(replica, entry);
-    char why[400], quoted[300];
+    char why[400];
     if (!suspect || !fatal_is_proven(suspect) || entry->index != replica->applied_index + 1 ||
         entry->index == replica->fatal.excused_index ||
         replica->quarantine.cause != QUARANTINE_NONE)
@@ -316,9 +316,8 @@ fatal_check(struct replica *replica, const struct raft_entry *entry)
             backoff_doubled(RETRY_NS_MIN, suspect->death_count - DEATH_COUNT_FATAL, RETRY_NS_MAX));
     set_halted(replica, entry->index);
     replica_log(replica, OBS_ERROR, "halted at a fatal entry",
-                "index=%" PRIu64 " deaths=%u cause=%s fix=\"see skein status\"", entry->index,
-                suspect->death_count,
-                obs_quote(quoted, sizeof quoted, suspect->cause, strlen(suspect->cause)));
+                "index=%" PRIu64 " deaths=%u cause=\"%s\" fix=\"see skein status\"", entry->index,
+                suspect->death_count, suspect->cause);
     snprintf(why, sizeof why, "entry %" PRIu64 " has ended the process %u times", entry->index,
              suspect->death_count);
     quarantine_begin(replica, QUARANTINE_FATAL_ENTRY, why);

@@ -249,7 +249,7 @@ static int
 finish(struct replica *replica)
 {
     struct snapshot_receive *receive = &replica->receive;
-    char why[512] = "", quoted[600];
+    char why[512] = "";
     struct checkpoint_receiver *receiver = receive->receiver;
     if (receive->early)
         checkpoint_receive_skip_read_back(receiver);
@@ -265,8 +265,8 @@ finish(struct replica *replica)
     if (rc == 0)
         receive->installed = receive->snapshot;
     else
-        replica_log(replica, OBS_WARN, "snapshot refused", "error=%s why=%s", skein_error_name(rc),
-                    obs_quote(quoted, sizeof quoted, why, strlen(why)));
+        replica_log(replica, OBS_WARN, "snapshot refused", "error=%s why=\"%s\"",
+                    skein_error_name(rc), why);
     end_transfer(replica, false);
     return rc;
 }

@@ -47,9 +47,8 @@ rescue_log_lost_writes(const struct rescue_report *report)
     const size_t piece_bytes_max = 500;
     for (size_t at = 0; at < text->count; at += piece_bytes_max) {
         size_t bytes = text->count - at < piece_bytes_max ? text->count - at : piece_bytes_max;
-        char quoted[900];
-        obs_log(OBS_WARN, "replica", "left out of the recovery", "node=%u text=%s", report->node,
-                obs_quote(quoted, sizeof quoted, (const char *)text->data + at, bytes));
+        obs_log(OBS_WARN, "replica", "left out of the recovery", "node=%u text=\"%.*s\"",
+                report->node, (int)bytes, (const char *)text->data + at);
     }
 }
 

@@ -13,6 +13,7 @@
 #include "net/addr.h"
 #include "skein/fiber.h"
 #include "obs/log.h"
+#include "obs/log_fields.h"
 #include "replica/liveness/peer_table.h"
 #include "replica/oldest.h"
 #include "replica/outage.h"
@@ -33,11 +34,12 @@ report(struct link_tcp_outbound *out, int rc, const char *what)
     if (out->last_error == rc || rc == -SKEIN_EAGAIN || out->channel > LINK_CONTROL)
         return;
     out->last_error = rc;
-    obs_log(link_outage_level(rc), "link", what, "node=%u to=%u over=%s error=%s%s", out->tcp->node,
-            out->peer.node, transport_name(out), skein_error_name(rc),
-            rc == -SKEIN_EIDENTITY
-                ? " why=\"the node at that address does not have the listed key\""
-                : "");
+    struct log_text fields = {0};
+    log_put_fields(&fields, "node=%u to=%u over=%s error=%s", out->tcp->node, out->peer.node,
+                   transport_name(out), skein_error_name(rc));
+    if (rc == -SKEIN_EIDENTITY)
+        log_put_fields(&fields, " why=\"the node at that address does not have the listed key\"");
+    log_fields_line(link_outage_level(rc), "link", what, &fields);
 }
 
 /* Reads exactly the answer to the hello and no more, because messages may follow it immediately. */
@@ -82,11 +84,13 @@ report_refusal(struct link_tcp_outbound *out, const struct link_answer *answer)
                 out->tcp->node, out->peer.node);
         return;
     }
-    bool is_too_old = answer->verdict == LINK_WRONG_VERSION && theirs->max < ours->min;
-    obs_log(OBS_ERROR, "link", "peer refuses this node",
-            "node=%u to=%u why=\"%s\" versions=%u-%u its_versions=%u-%u%s", out->tcp->node,
-            out->peer.node, link_verdict_text(answer->verdict), ours->min, ours->max, theirs->min,
-            theirs->max, is_too_old ? " remedy=\"" OLDEST_PEER_REMEDY "\"" : "");
+    struct log_text fields = {0};
+    log_put_fields(&fields, "node=%u to=%u why=\"%s\" versions=%u-%u its_versions=%u-%u",
+                   out->tcp->node, out->peer.node, link_verdict_text(answer->verdict), ours->min,
+                   ours->max, theirs->min, theirs->max);
+    if (answer->verdict == LINK_WRONG_VERSION && theirs->max < ours->min)
+        log_put_fields(&fields, " remedy=\"%s\"", OLDEST_PEER_REMEDY);
+    log_fields_line(OBS_ERROR, "link", "peer refuses this node", &fields);
 }
 
 /* **Returns** the length of the frame that follows LINK_NOT_YET, or 0 if there is none. */

@@ -124,11 +124,9 @@ void
 join_wait_tick(struct host *host, uint64_t now_ns)
 {
     const char *why = join_wait_own(host);
-    char quoted[2 * LINK_REASON_BYTES];
     if (!why || now_ns < host->started_ns + JOIN_WAIT_LONG_NS ||
         now_ns < host->keys.next_warning_ns)
         return;
     host->keys.next_warning_ns = now_ns + JOIN_WAIT_REPEAT_NS;
-    host_log(host, OBS_WARN, "waits to be admitted with its ticket", "why=%s",
-             obs_quote(quoted, sizeof quoted, why, strlen(why)));
+    host_log(host, OBS_WARN, "waits to be admitted with its ticket", "why=\"%s\"", why);
 }

@@ -71,16 +71,14 @@ static void
 end(struct replica *replica, int failure)
 {
     struct member_change *change = &replica->change;
-    char quoted[600];
     skein_assert(change->status.state == REPLICA_CHANGE_RUNNING && failure <= 0);
     change->status.failure = failure;
     change->status.state = failure ? REPLICA_CHANGE_FAILED : REPLICA_CHANGE_DONE;
     /* A change may cause a transfer of leadership, or begin during one. That is no fault, because
      * the caller sends the change to the next leader. */
     replica_log(replica, failure && failure != -SKEIN_ENOTLEADER ? OBS_WARN : OBS_INFO,
-                "change of members ended", "result=%s note=%s",
-                failure ? skein_error_name(failure) : "done",
-                obs_quote(quoted, sizeof quoted, change->status.note, strlen(change->status.note)));
+                "change of members ended", "result=%s note=\"%s\"",
+                failure ? skein_error_name(failure) : "done", change->status.note);
     members_sync_group(replica);
 }
 

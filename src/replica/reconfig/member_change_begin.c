@@ -394,11 +394,9 @@ members_begin(struct replica *replica, const struct roster *target,
     struct member_change *begun = &replica->change;
     skein_assert(replica_is_leader(replica));
     sometimes_if(begun->status.state == REPLICA_CHANGE_RUNNING, "members.change_superseded");
-    char quoted[600];
     if (begun->status.state == REPLICA_CHANGE_RUNNING)
-        replica_log(
-            replica, OBS_INFO, "change of members replaced", "note=%s",
-            obs_quote(quoted, sizeof quoted, begun->status.note, strlen(begun->status.note)));
+        replica_log(replica, OBS_INFO, "change of members replaced", "note=\"%s\"",
+                    begun->status.note);
     uint64_t proposed_index = begun->term == raft_term(replica->raft) ? begun->proposed_index : 0;
     *begun = (struct member_change){.term = raft_term(replica->raft),
                                     .proposed_index = proposed_index,

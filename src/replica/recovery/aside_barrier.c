@@ -133,11 +133,10 @@ take_inbox(struct barrier *barrier)
 static void
 report_waiting(const struct host *host, const char *why)
 {
-    char quoted[600];
     host_log(host, OBS_ERROR, "the damaged directory is kept until a majority serves without it",
-             "why=%s fix=\"start the other nodes; if a majority is lost, see skein cluster "
+             "why=\"%s\" fix=\"start the other nodes; if a majority is lost, see skein cluster "
              "recover\"",
-             obs_quote(quoted, sizeof quoted, why, strlen(why)));
+             why);
 }
 
 static bool

@@ -6,6 +6,7 @@
 
 #include "disk/smallfile.h"
 #include "obs/log.h"
+#include "obs/log_fields.h"
 
 #define FILE_NAME "machine"
 #define FILE_VERSION 1
@@ -28,13 +29,15 @@ machine_name_check(const char *dir, const char *name, bool *out_missing, char ou
     if (out_missing)
         *out_missing = missing;
     if (!same) {
-        char theirs[NAME_BYTES_MAX + 16], ours[NAME_BYTES_MAX + 16];
+        struct log_text theirs = {0}, ours = {0};
+        log_put_fields(&theirs, "\"%.*s\"", (int)stored.count,
+                       stored.count ? (const char *)stored.data : "");
+        log_put_fields(&ours, "\"%.*s\"", (int)count, name);
         snprintf(out_why, 512,
-                 "%.160s: was written by the state machine %s, and this program's is %s; use "
+                 "%.160s: was written by the state machine %.80s, and this program's is %.80s; use "
                  "another data directory, or remove the file \"" FILE_NAME
                  "\" in it if the state machine was only renamed",
-                 dir, obs_quote(theirs, sizeof theirs, (const char *)stored.data, stored.count),
-                 obs_quote(ours, sizeof ours, name, count));
+                 dir, theirs.text, ours.text);
     }
     bytes_unref(&stored);
     return same ? 0 : -SKEIN_EIDENTITY;

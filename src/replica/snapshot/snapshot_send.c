@@ -218,7 +218,7 @@ check_own_file(struct snapshot_send *send)
     struct replica *replica = send->replica;
     struct checkpoint_reader *reader;
     struct checkpoint_info info;
-    char path[4096], why[512] = "", quoted[600];
+    char path[4096], why[512] = "";
     checkpoint_path(replica->dir, send->snapshot.index, path, sizeof path);
     int rc = checkpoint_open(&reader, path, NULL, &info, why);
     if (rc == 0) {
@@ -231,8 +231,8 @@ check_own_file(struct snapshot_send *send)
     if (rc != -SKEIN_ECORRUPT && rc != -ENOENT)
         return;
     if (rc == -SKEIN_ECORRUPT)
-        replica_log(replica, OBS_ERROR, "a checkpoint is damaged; writing a new one", "why=%s",
-                    obs_quote(quoted, sizeof quoted, why, strlen(why)));
+        replica_log(replica, OBS_ERROR, "a checkpoint is damaged; writing a new one", "why=\"%s\"",
+                    why);
     sometimes("snapshot.own_file_unusable");
     want_file(replica);
 }

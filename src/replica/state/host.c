@@ -49,9 +49,7 @@ host_fail(struct host *host, int code, const char *format, ...)
     va_start(args, format);
     vsnprintf(host->why, sizeof host->why, format, args);
     va_end(args);
-    char quoted[600];
-    host_log(host, OBS_ERROR, "failed", "error=%s why=%s", skein_error_name(code),
-             obs_quote(quoted, sizeof quoted, host->why, strlen(host->why)));
+    host_log(host, OBS_ERROR, "failed", "error=%s why=\"%s\"", skein_error_name(code), host->why);
     end_with(host, code);
 }
 

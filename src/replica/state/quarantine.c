@@ -15,7 +15,6 @@ void
 quarantine_begin(struct replica *replica, enum quarantine_cause cause, const char *why)
 {
     struct quarantine *quarantine = &replica->quarantine;
-    char quoted[600];
     skein_assert(cause != QUARANTINE_NONE && !replica->load);
     if (quarantine->cause != QUARANTINE_NONE)
         return;
@@ -26,8 +25,7 @@ quarantine_begin(struct replica *replica, enum quarantine_cause cause, const cha
     quarantine->source_until_ns = quarantine->next_announcement_ns = 0;
     quarantine->useless_since_ns = quarantine->hopeless_since_ns = 0;
     replica_log(replica, OBS_ERROR, "the state is quarantined until a peer's state replaces it",
-                "applied=%" PRIu64 " dir=%s why=%s", replica->applied_index, replica->dir,
-                obs_quote(quoted, sizeof quoted, why, strlen(why)));
+                "applied=%" PRIu64 " dir=%s why=\"%s\"", replica->applied_index, replica->dir, why);
     replica_signal(replica);
 }
 

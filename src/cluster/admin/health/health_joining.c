@@ -44,13 +44,12 @@ void
 health_log_own_wait(const struct skein_admin *admin, uint64_t *next_ns)
 {
     const json_t *list = reported_waits(admin);
-    char quoted[2 * LINK_REASON_BYTES];
     for (size_t i = 0; i < json_array_size(list) && skein_now_ns() >= *next_ns; i++) {
         const char *why = admin_text(admin_json_at(list, i), "why");
         if (admin_integer(admin_json_at(list, i), "node") != admin->node)
             continue;
         *next_ns = skein_deadline_in(JOIN_WAIT_REPEAT_NS);
-        obs_log(OBS_WARN, "replica", "waits to become a voter", "node=%u why=%s", admin->node,
-                obs_quote(quoted, sizeof quoted, why, strlen(why)));
+        obs_log(OBS_WARN, "replica", "waits to become a voter", "node=%u why=\"%s\"", admin->node,
+                why);
     }
 }

@@ -475,11 +475,11 @@ static void
 load(struct partition_host *host)
 {
     struct partition_map *map = NULL;
-    char why[512], quoted[600];
+    char why[512];
     int rc = partition_saved_map(host->root_dir, &map, why);
     if (rc < 0 && rc != -ENOENT)
-        obs_log(OBS_WARN, "partition", "ignoring the saved partition map", "node=%u why=%s",
-                host->options.replica.node, obs_quote(quoted, sizeof quoted, why, strlen(why)));
+        obs_log(OBS_WARN, "partition", "ignoring the saved partition map", "node=%u why=\"%s\"",
+                host->options.replica.node, why);
     if (map) {
         admission_load(host);
         part_replicas_sweep(host, map);

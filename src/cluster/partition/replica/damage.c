@@ -32,7 +32,6 @@ bool
 damage_await_barrier(struct part_replica *part_replica, const char *why)
 {
     struct partition_shard *shard = part_replica->shard;
-    char quoted[600];
     skein_assert(!part_replica->replica && !part_replica->handler);
     for (bool is_first = true;; is_first = false) {
         const struct partition *partition = part_replica_partition(part_replica, shard->map);
@@ -45,10 +44,9 @@ damage_await_barrier(struct part_replica *part_replica, const char *why)
         if (is_first)
             obs_log(OBS_ERROR, "partition",
                     "the corrupt replica is kept until a majority serves without it",
-                    "node=%u partition=%u why=%s fix=\"start the other nodes; if a majority is "
+                    "node=%u partition=%u why=\"%s\" fix=\"start the other nodes; if a majority is "
                     "lost, see skein cluster recover-partition\"",
-                    shard->node, part_replica->id,
-                    obs_quote(quoted, sizeof quoted, why, strlen(why)));
+                    shard->node, part_replica->id, why);
     }
 }
 

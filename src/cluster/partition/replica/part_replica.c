@@ -291,11 +291,10 @@ stop_replica(struct part_replica *part_replica)
 static bool
 await_room(struct part_replica *part_replica, const char *why)
 {
-    char quoted[600];
     if (!part_replica->awaits_room)
         obs_log(OBS_WARN, "partition", "a replica waits for disk space",
-                "node=%u partition=%u why=%s", part_replica->shard->node, part_replica->id,
-                obs_quote(quoted, sizeof quoted, why, strlen(why)));
+                "node=%u partition=%u why=\"%s\"", part_replica->shard->node, part_replica->id,
+                why);
     part_replica->awaits_room = true;
     return skein_sleep(skein_deadline_in(ROOM_RETRY_NS)) == 0;
 }

@@ -26,6 +26,7 @@
 #include "disk/wal/wal_inspect.h"
 #include "disk/wal/wal_shared.h"
 #include "obs/log.h"
+#include "obs/log_fields.h"
 #include "replica/membership/identity.h"
 #include "skein/file.h"
 
@@ -254,16 +255,16 @@ void
 part_replica_dir_quarantine(const struct partition_host *host, uint32_t id, const char *dir,
                             const char *why)
 {
-    char renamed[PATH_BYTES], quoted[600];
+    char renamed[PATH_BYTES];
     snprintf(renamed, sizeof renamed, "%.4000s" QUARANTINED, dir);
     int rc = skein_file_rename(dir, renamed);
     if (rc == 0)
         rc = skein_file_sync_directory(host->data_dir);
-    obs_log(OBS_WARN, "partition", rc == 0 ? "replica quarantined" : "cannot quarantine a replica",
-            "node=%u partition=%u dir=%s why=\"%s\" fix=\"delete it once you are sure that no key "
-            "is missing\"",
-            host->options.replica.node, id,
-            obs_quote(quoted, sizeof quoted, renamed, strlen(renamed)), why);
+    obs_log(
+        OBS_WARN, "partition", rc == 0 ? "replica quarantined" : "cannot quarantine a replica",
+        "node=%u partition=%u dir=\"%s\" why=\"%s\" fix=\"delete it once you are sure that no key "
+        "is missing\"",
+        host->options.replica.node, id, renamed, why);
 }
 
 void
@@ -332,10 +333,10 @@ part_replica_dir_drop_copy(struct part_replica *part_replica)
 static int
 explain_corrupt(const struct part_replica *part_replica, const char *fix, char why[512])
 {
-    char quoted[600];
-    obs_quote(quoted, sizeof quoted, why, strlen(why));
+    struct log_text quoted = {0};
+    log_put_fields(&quoted, "\"%s\"", why);
     snprintf(why, 512, "%.150s: partition %u is corrupt (%.200s); %s", part_replica->dir,
-             part_replica->id, quoted, fix);
+             part_replica->id, quoted.text, fix);
     return -SKEIN_ECORRUPT;
 }
 
@@ -358,21 +359,21 @@ int
 part_replica_dir_quarantine_corrupt(struct part_replica *part_replica, char why[512])
 {
     const struct partition_host *host = part_replica->shard->host;
-    char renamed[PATH_BYTES], log[PATH_BYTES], quoted[600];
+    char renamed[PATH_BYTES], log[PATH_BYTES], cause[512];
     struct skein_stat stat;
     snprintf(renamed, sizeof renamed, "%.4000s.damaged", part_replica->dir);
     if (skein_file_stat(renamed, &stat) == 0)
         return explain_corrupt(
             part_replica,
             "it was corrupt before; check the disk, and remove the copy named *.damaged", why);
-    obs_quote(quoted, sizeof quoted, why, strlen(why));
+    snprintf(cause, sizeof cause, "%s", why);
     /* The directory takes its entries along, so that it can be put back. */
     snprintf(log, sizeof log, "%.4000s/wal", part_replica->dir);
     int rc = wal_shared_export(part_replica->shard->part_replica_options.log, log, why);
     if (rc < 0)
         return rc;
     obs_log(OBS_ERROR, "partition", "corrupt replica quarantined; the others will replace it",
-            "node=%u partition=%u why=%s", part_replica->shard->node, part_replica->id, quoted);
+            "node=%u partition=%u why=\"%s\"", part_replica->shard->node, part_replica->id, cause);
     rc = skein_file_rename(part_replica->dir, renamed);
     return rc < 0 ? rc : skein_file_sync_directory(host->data_dir);
 }
@@ -421,7 +422,7 @@ int
 part_replica_dir_recover(struct part_replica *part_replica)
 {
     struct rescue_report report = {0};
-    char why[512] = "", quoted[600], log[PATH_BYTES];
+    char why[512] = "", log[PATH_BYTES];
     bool starts_empty =
         part_replica_partition(part_replica, part_replica->shard->map)->starts_empty;
     int rc = starts_empty ? 0 : adopt_unlisted(part_replica);
@@ -445,8 +446,8 @@ part_replica_dir_recover(struct part_replica *part_replica)
     bool is_empty = rc == -SKEIN_ENOTFOUND;
     if (rc < 0 && !is_empty) {
         obs_log(OBS_ERROR, "partition", "cannot recover from this replica",
-                "node=%u partition=%u error=%s why=%s", part_replica->shard->node, part_replica->id,
-                skein_error_name(rc), obs_quote(quoted, sizeof quoted, why, strlen(why)));
+                "node=%u partition=%u error=%s why=\"%s\"", part_replica->shard->node,
+                part_replica->id, skein_error_name(rc), why);
         return rc;
     }
     obs_log(OBS_WARN, "partition", is_empty ? "recovered without data" : "recovered",

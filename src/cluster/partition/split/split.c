@@ -523,7 +523,6 @@ static void
 abort_split(struct split *split)
 {
     struct partition_shard *shard = split->shard;
-    char quoted[600];
     sometimes_if(split->state == SPLIT_COPYING, "split.aborted_copying");
     sometimes_if(split->state == SPLIT_CATCHING_UP, "split.aborted_catching_up");
     sometimes_if(split->state == SPLIT_FENCING, "split.aborted_fencing");
@@ -543,9 +542,9 @@ abort_split(struct split *split)
     if (split->seeding)
         seeding_leave_parent(split->seeding);
     split_copy_end(split);
-    obs_log(OBS_WARN, "partition", "split aborted", "node=%u parent=%u child=%u state=%s why=%s",
-            shard->node, split->parent->id, split->id, steps[split->state].name,
-            obs_quote(quoted, sizeof quoted, split->why, strlen(split->why)));
+    obs_log(OBS_WARN, "partition", "split aborted",
+            "node=%u parent=%u child=%u state=%s why=\"%s\"", shard->node, split->parent->id,
+            split->id, steps[split->state].name, split->why);
     if (is_pending(shard->map, split->id))
         outlook_note_abort(shard->host, split->id, split->why);
     while (is_pending(shard->map, split->id) &&
