@@ -215,8 +215,8 @@ int skein_quic_accept(struct skein_quic *quic, const char *protocol,
 
 /*
  * skein_quic_conn_close - give up the handle; no call on it may be in progress. The connection ends
- * when its streams are closed too and the peer has acknowledged their data, or 10 s after that last
- * close. @conn may be NULL.
+ * when its streams are closed too and the peer has acknowledged their data, or 2 minutes after that
+ * last close. @conn may be NULL.
  */
 void skein_quic_conn_close(struct skein_quic_conn *conn);
 

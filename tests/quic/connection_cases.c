@@ -219,6 +219,24 @@ keep_alive_and_idle_timeout(struct check *check)
 }
 
 static void
+a_busy_reader_gets_everything_after_a_close(struct check *check)
+{
+    static char data[20 * KIB]; /* more than the reader's window */
+    struct quic_pair pair;
+    struct skein_stream *ends[2];
+    quic_pair_open(&pair, (struct skein_quic_options){.stream_window_bytes = 16 * KIB});
+    CHECK(check, quic_pair_streams(&pair, ends) == 0);
+    CHECK(check, skein_stream_write(ends[0], data, sizeof(data), PATIENT) == 0);
+    skein_stream_close(ends[0]);
+    skein_quic_conn_close(pair.conns[0]);
+    pair.conns[0] = NULL;
+    skein_sleep(skein_deadline_in(60 * SECOND_NS));
+    CHECK(check, skein_stream_read_all(ends[1], data, sizeof(data), PATIENT) == 0);
+    skein_stream_close(ends[1]);
+    quic_pair_close(&pair);
+}
+
+static void
 a_restarted_peer_resets(struct check *check)
 {
     struct quic_pair pair;
@@ -247,6 +265,7 @@ const struct quic_case connection_cases[] = {
     QUIC_CASE(addresses_are_tried_in_turn, IN_SIMULATOR),
     QUIC_CASE(abort_and_close_wake_everybody, ANYWHERE),
     QUIC_CASE(keep_alive_and_idle_timeout, IN_SIMULATOR),
+    QUIC_CASE(a_busy_reader_gets_everything_after_a_close, IN_SIMULATOR),
     QUIC_CASE(a_restarted_peer_resets, IN_SIMULATOR),
     {0},
 };

@@ -5,7 +5,8 @@
 #include "net/quic/internal.h"
 #include "skein/log.h"
 
-#define LINGER_NS (10 * SECOND_NS)
+/* Long enough for a busy reader, yet bounded, since one that never reads would keep the budget. */
+#define LINGER_NS (120 * SECOND_NS)
 #define FAREWELL_NS_MAX (2 * SECOND_NS)
 /* An established connection keeps its share of the budget until its farewell ends, so few may
  * linger. A failed handshake has no share. While it lingers, the client's repeated first packets
