@@ -99,15 +99,16 @@ int skein_sleep(uint64_t deadline_ns);
 /* The record of a pushed deadline. The caller owns it, usually on the stack. */
 struct skein_deadline {
     struct skein_deadline *outer;
-    uint64_t before_ns;
+    uint64_t before_ns, own_ns;
+    uint32_t shield_depth;
 };
 
 /*
  * skein_deadline_push - limit all waits of the running fiber to @deadline_ns, until the matching
  * pop. A call that is still waiting then returns -SKEIN_ETIMEDOUT, whatever its own deadline. The
  * nearest of several deadlines applies. skein_scope_join and disk operations ignore these
- * deadlines, and a spawned fiber does not inherit them. A shielded fiber ignores them too, even
- * those that it pushes while shielded, so pass a deadline to each call of a cleanup.
+ * deadlines, and a spawned fiber does not inherit them. skein_shield sets aside the deadlines that
+ * were pushed before it, but one that is pushed inside the shield applies.
  */
 void skein_deadline_push(struct skein_deadline *deadline, uint64_t deadline_ns);
 

@@ -165,7 +165,7 @@ void
 fiber_expire(struct skein_fiber *fiber)
 {
     skein_assert(fiber->deadlines != NULL);
-    fiber->deadline_ns = 0;
+    fiber->deadline_ns = fiber->deadlines->own_ns = 0;
     if (timer_deadline_ns(&fiber->timer) == SKEIN_NEVER)
         return; /* the fiber has no timer armed: it is not waiting, or has just timed out */
     timer_disarm(&fiber->shard->timers, &fiber->timer);
@@ -320,7 +320,10 @@ skein_deadline_push(struct skein_deadline *deadline, uint64_t deadline_ns)
 {
     USAGE_NOT_NULL(deadline);
     struct skein_fiber *fiber = fiber_self();
-    *deadline = (struct skein_deadline){fiber->deadlines, fiber->deadline_ns};
+    *deadline = (struct skein_deadline){.outer = fiber->deadlines,
+                                        .before_ns = fiber->deadline_ns,
+                                        .own_ns = deadline_ns,
+                                        .shield_depth = fiber->shield_depth};
     fiber->deadlines = deadline;
     if (deadline_ns < fiber->deadline_ns)
         fiber->deadline_ns = deadline_ns;
@@ -337,11 +340,23 @@ skein_deadline_pop(struct skein_deadline *deadline)
     fiber->deadline_ns = deadline->before_ns;
 }
 
+/* The nearest of the deadlines that were pushed inside the fiber's innermost shield. */
+static uint64_t
+deadline_inside_shield(const struct skein_fiber *fiber)
+{
+    uint64_t nearest_ns = SKEIN_NEVER;
+    for (const struct skein_deadline *deadline = fiber->deadlines;
+         deadline && deadline->shield_depth >= fiber->shield_depth; deadline = deadline->outer)
+        if (deadline->own_ns < nearest_ns)
+            nearest_ns = deadline->own_ns;
+    return nearest_ns;
+}
+
 uint64_t
 skein_deadline_ns(void)
 {
     const struct skein_fiber *fiber = fiber_self();
-    return fiber->shield_depth > 0 ? SKEIN_NEVER : fiber->deadline_ns;
+    return fiber->shield_depth > 0 ? deadline_inside_shield(fiber) : fiber->deadline_ns;
 }
 
 uint64_t

@@ -185,6 +185,36 @@ cancellation_is_a_level_that_a_result_beats(void **state)
     run_main(cancel_main, 0);
 }
 
+static int
+shielded_deadline_main(void *arg)
+{
+    struct fixture *f = arg;
+    struct skein_deadline before, inside, looser;
+    skein_deadline_push(&before, 1000);
+    skein_shield(true);
+    CHECK(&f->check, skein_deadline_ns() == SKEIN_NEVER);
+    skein_deadline_push(&inside, 5000);
+    skein_deadline_push(&looser, 7000);
+    CHECK(&f->check, skein_wait(&f->q, SKEIN_NEVER) == -SKEIN_ETIMEDOUT && skein_now_ns() == 5000);
+    skein_shield(true); /* a cleanup within the cleanup */
+    CHECK(&f->check, skein_sleep(9000) == 0 && skein_now_ns() == 9000);
+    skein_shield(false);
+    skein_deadline_pop(&looser);
+    CHECK(&f->check, skein_deadline_ns() == 5000);
+    skein_deadline_pop(&inside);
+    CHECK(&f->check, skein_deadline_ns() == SKEIN_NEVER);
+    skein_shield(false);
+    CHECK(&f->check, skein_deadline_ns() == 1000);
+    skein_deadline_pop(&before);
+    return 42;
+}
+
+static void
+a_shield_sets_aside_only_earlier_deadlines(void **state)
+{
+    run_main(shielded_deadline_main, 0);
+}
+
 static void
 sleeper(void *arg)
 {
@@ -375,6 +405,7 @@ main(void)
         cmocka_unit_test(the_fiber_limit_is_an_answer),
         cmocka_unit_test(fibers_run_in_order_and_are_joined),
         cmocka_unit_test(cancellation_is_a_level_that_a_result_beats),
+        cmocka_unit_test(a_shield_sets_aside_only_earlier_deadlines),
         cmocka_unit_test(a_cancelled_parent_cancels_what_it_joins),
         cmocka_unit_test(of_a_wake_and_a_deadline_the_first_counts),
         cmocka_unit_test(a_mutex_is_handed_over_in_order),
