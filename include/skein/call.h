@@ -25,16 +25,14 @@ extern "C" {
  * "Between fibers" means on the shard's thread, outside any fiber. Such a function must not
  * suspend, but may wake and spawn fibers, post and send.
  *
- * **Order.** Posts and messages from one shard to another arrive in order. Calls start in order,
- * and may finish in any order.
+ * **Order.** Posts and messages from one shard to another arrive in order. The calls of one
+ * scheduling group start in order, and may finish in any order.
  *
  * **Backpressure.** A ring has 128 slots. When it is full, skein_post and skein_send return
- * -SKEIN_EAGAIN, and skein_wait_room waits for a slot. A call waits in FIFO order for a slot and
- * for one of the call_count_max credits that its shard has with the target shard. A shard always
- * drains its incoming rings, so two shards that fill each other's rings do not deadlock. However, a
- * call holds its credit until it returns, even a call to the own shard. Calls that wait for further
- * calls can therefore use up the credits which those need. Give them a deadline, or make the inner
- * calls in another scheduling group with skein_group_separate_credits (docs/library/shards.md).
+ * -SKEIN_EAGAIN, and skein_wait_room waits for a slot. A shard always drains its incoming rings, so
+ * two shards that fill each other's rings do not deadlock. A call waits only for its turn to begin.
+ * From then on it costs just its fiber, so any number of calls may wait or make further calls, up
+ * to the shard's fiber_count_max.
  *
  * **Memory.** Ownership never moves. The sender frees a message in its home function, and foreign
  * pointers do the same for other objects. The data behind @arg must stay valid until the call
@@ -42,7 +40,7 @@ extern "C" {
  *
  * **Scheduling groups.** A call runs in the scheduling group with the same name as the caller's. A
  * missing preset is created, and any other unknown name maps to "normal". Posts and messages run
- * outside all groups. With skein_group_separate_credits, each group has its own credits and order.
+ * outside all groups. A call never waits for the calls of another group to begin.
  *
  * Unless noted otherwise, call these functions on a shard of a runtime, with a shard number below
  * skein_shard_count.
@@ -59,7 +57,7 @@ unsigned skein_shard_count(void);
 
 /*
  * skein_call - run @fn(@arg) in a fiber on shard @shard, and suspend until it returns. On a timeout
- * or cancellation, a call that has not left yet is withdrawn. Otherwise the remote fiber is
+ * or cancellation, a call that still waits its turn is withdrawn. Otherwise the remote fiber is
  * cancelled and still waited for, because it may be using @arg; any result of it other than
  * -SKEIN_ECANCELED is then returned. A call costs a fiber with a small stack, and one cache line
  * transfer each way.

@@ -75,14 +75,6 @@ int skein_group_open_all(const char *name, uint32_t shares,
                          char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 
 /*
- * skein_group_separate_credits - give each group its own call_count_max credits for calls between
- * shards (skein/call.h), so that no call waits for the calls of another group to finish. Calls then
- * start in order only within their group. This holds for all shards until the runtime ends. Call it
- * at the start of the runtime's main function. It does not suspend.
- */
-void skein_group_separate_credits(void);
-
-/*
  * skein_group_close - free a group that has no fibers or nested groups and is not a preset.
  * Remaining groups are freed with their shard.
  */

@@ -64,7 +64,7 @@ struct skein_runtime_options {
     uint32_t group_count_max;        /* scheduling groups per shard; 0 means 256 */
     uint64_t stall_ns;               /* log longer turns; 0 means 25 ms, SKEIN_NEVER none */
     uint64_t memory_bytes_max;       /* per shard's heap (skein/memory.h); 0 means no limit */
-    uint32_t call_count_max;         /* calls in flight to each other shard; 0 means 256 */
+    uint32_t call_count_max;         /* a group's calls that get fibers at once; 0 means 256 */
     uint32_t inbox_count_max;        /* queued posts from other threads; 0 means 1024 */
     enum skein_backend_kind backend; /* 0 means io_uring, or epoll if that is refused */
     uint64_t gather_ns;              /* see skein/backend.h; 0 means 40 us */

@@ -8,7 +8,6 @@
 #include "skein/core.h"
 
 #define CALLER_COUNT 600
-#define CALL_CREDIT_COUNT 256
 #define POST_COUNT 1000
 #define FLOOD_COUNT 2000
 
@@ -51,34 +50,34 @@ calls_nest(struct check *check)
     CHECK(check, skein_call(1, call_on, &hops, SKEIN_NEVER) == 50 % SHARDS_SUITE_COUNT);
 }
 
-/* Only shard 1 touches the counters while calls run. */
+/* Shard 1 counts the calls that have begun, and the callers count those that have ended. */
 struct crowd {
     struct check *check;
-    int running, running_max, ended;
-    int64_t result;
+    int begun_count, ended;
 };
 
+/* No call returns before all have begun, and each then needs further calls to every shard. */
 static int64_t
-sleep_there(void *arg)
+wait_for_all_and_nest(void *arg)
 {
     struct crowd *crowd = arg;
-    if (++crowd->running > crowd->running_max)
-        crowd->running_max = crowd->running;
-    int rc = skein_sleep(skein_deadline_in(MS_NS));
-    crowd->running--;
-    crowd->ended++;
-    return rc;
+    crowd->begun_count++;
+    while (crowd->begun_count < CALLER_COUNT)
+        if (skein_sleep(skein_deadline_in(MS_NS)) < 0)
+            return -SKEIN_ECANCELED;
+    return skein_call_all(number_here, NULL, NULL, SKEIN_NEVER);
 }
 
 static void
 caller(void *arg)
 {
     struct crowd *crowd = arg;
-    CHECK(crowd->check, skein_call(1, sleep_there, crowd, SKEIN_NEVER) == 0);
+    CHECK(crowd->check,
+          skein_call(1, wait_for_all_and_nest, crowd, skein_deadline_in(60 * SECOND_NS)) == 0);
 }
 
 static void
-calls_wait_for_a_credit(struct check *check)
+any_number_of_calls_may_wait_and_nest(struct check *check)
 {
     struct crowd crowd = {.check = check};
     struct skein_scope scope;
@@ -86,10 +85,7 @@ calls_wait_for_a_credit(struct check *check)
     for (int i = 0; i < CALLER_COUNT; i++)
         CHECK(check, skein_spawn(&scope, "caller", caller, &crowd, SKEIN_STACK_SMALL) == 0);
     skein_scope_join(&scope);
-    CHECK(check, crowd.ended == CALLER_COUNT);
-    CHECK(check, crowd.running == 0);
-    CHECK(check, crowd.running_max <= CALL_CREDIT_COUNT);
-    CHECK(check, crowd.running_max > 1);
+    CHECK(check, crowd.begun_count == CALLER_COUNT);
 }
 
 static int64_t
@@ -722,7 +718,7 @@ a_service_that_fails_to_start_leaves_nothing(struct check *check)
 const struct shards_suite_case shards_suite_cases[] = {
     {"a call runs there and brings its result", a_call_runs_there_and_brings_its_result},
     {"calls nest", calls_nest},
-    {"calls wait for a credit", calls_wait_for_a_credit},
+    {"any number of calls may wait and nest", any_number_of_calls_may_wait_and_nest},
     {"calls run in the caller's group", calls_run_in_the_callers_group},
     {"a deadline cancels what runs there", a_deadline_cancels_what_runs_there},
     {"a cancelled caller takes its call along", a_cancelled_caller_takes_its_call_along},

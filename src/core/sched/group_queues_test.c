@@ -19,7 +19,8 @@
 #include "skein/core.h"
 #include "tests/support/check.h"
 
-#define CREDIT_COUNT 3
+#define READY_CALL_COUNT 3
+#define BACKLOG_COUNT 5000
 #define MANY_GROUP_COUNT 1000
 #define APPEND_BYTES ((size_t)256 << 10)
 #define EXPECT(holds) CHECK(&check, holds)
@@ -130,10 +131,14 @@ work_goes_by_shares(void)
     release_all();
 }
 
-static void
-hold_credit(void *arg)
+/* Keeps the shard busy, so that the calls after this one cannot begin. */
+static int64_t
+spin(void *arg)
 {
-    EXPECT(skein_call(1, block, NULL, SKEIN_NEVER) >= 0);
+    int position = started_count++;
+    for (uint64_t end_ns = skein_deadline_in(2 * MS_NS); !is_released && skein_now_ns() < end_ns;)
+        continue;
+    return position;
 }
 
 static int64_t
@@ -143,17 +148,25 @@ count_started(void *arg)
 }
 
 static void
-calls_overtake_only_on_request(void)
+call_in_order(void *next)
 {
-    spawn(SKEIN_PRIORITY_IDLE, 20, hold_credit, NULL);
-    await_started(CREDIT_COUNT);
-    EXPECT(skein_call(1, count_started, NULL, skein_deadline_in(20 * MS_NS)) == -SKEIN_ETIMEDOUT);
-    release_all();
-    skein_group_separate_credits();
-    spawn(SKEIN_PRIORITY_IDLE, 20, hold_credit, NULL);
-    spawn(SKEIN_PRIORITY_LOW, 20, hold_credit, NULL);
-    await_started(2 * CREDIT_COUNT);
-    EXPECT((int)skein_call(1, count_started, NULL, SKEIN_NEVER) == 2 * CREDIT_COUNT);
+    int position = (*(int *)next)++;
+    int64_t result = skein_call(1, spin, NULL, SKEIN_NEVER);
+    EXPECT(result == position || skein_cancelled());
+}
+
+static void
+calls_overtake_the_backlog_of_another_group(void)
+{
+    int next = 0;
+    spawn(SKEIN_PRIORITY_IDLE, BACKLOG_COUNT, call_in_order, &next);
+    await_started(2 * READY_CALL_COUNT);
+    EXPECT(skein_call(1, count_started, NULL, SKEIN_NEVER) < BACKLOG_COUNT / 2);
+    /* A call that is cancelled in the backlog never runs. */
+    skein_scope_cancel(&scope);
+    skein_scope_join(&scope);
+    EXPECT(started_count < BACKLOG_COUNT);
+    skein_scope_init(&scope);
     release_all();
 }
 
@@ -473,7 +486,7 @@ run(void *arg)
     files_overtake_blocked_helpers();
     files_overtake_blocked_kernel_threads();
     work_goes_by_shares();
-    calls_overtake_only_on_request();
+    calls_overtake_the_backlog_of_another_group();
     appends_stay_whole();
     a_leftover_does_not_decide_the_mode();
     a_store_leaves_anothers_file_alone();
@@ -490,7 +503,7 @@ main(void)
 {
     struct skein_runtime_options options = {.shard_count = 2,
                                             .group_count_max = 2 * MANY_GROUP_COUNT,
-                                            .call_count_max = CREDIT_COUNT,
+                                            .call_count_max = READY_CALL_COUNT,
                                             .helper_count = 1};
     char folder[] = "/tmp/skein-queues-XXXXXX", why[SKEIN_WHY_BYTES_MAX];
     int result;

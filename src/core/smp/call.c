@@ -9,63 +9,15 @@
 #include "core/rejection.h"
 #include "core/sched/internal.h"
 
-void
-skein_group_separate_credits(void)
-{
-    struct shard_port *port = port_current();
-    if (!port)
-        owner_needs_runtime();
-    __atomic_store_n(&port->group->separates_credits, true, __ATOMIC_RELAXED);
-}
-
-/* Returns a group's credits. Unused sets are reassigned, so closed groups leave nothing behind. */
-static struct call_credits *
-credits_of(const struct shard_port *port, struct port_peer *peer, uint32_t tag)
-{
-    struct call_credits *unused = NULL;
-    if (tag == 0 || !__atomic_load_n(&port->group->separates_credits, __ATOMIC_RELAXED))
-        return &peer->credits;
-    for (struct call_credits *credits = peer->credits.next; credits; credits = credits->next) {
-        if (credits->group_tag == tag)
-            return credits;
-        if (credits->taken_count == 0)
-            unused = credits;
-    }
-    if (!unused) {
-        unused = mem_zalloc(sizeof(*unused));
-        list_init(&unused->waiting);
-        unused->next = peer->credits.next;
-        peer->credits.next = unused;
-    }
-    unused->group_tag = tag;
-    return unused;
-}
-
-/* Passes a credit on to the call that has waited longest for it. */
-static void
-release_credit(struct port_peer *peer, struct call_credits *credits)
-{
-    struct skein_list *link = list_pop_front(&credits->waiting);
-    skein_assert(credits->taken_count > 0);
-    if (!link) {
-        credits->taken_count--;
-        return;
-    }
-    LIST_ENTRY(link, struct call, link)->state = CALL_QUEUED;
-    list_push_back(&peer->calls, link);
-}
-
 static void
 finish(struct call *call, int64_t result)
 {
-    if (call->state != CALL_WAITING)
-        release_credit(&call->port->peers[call->shard], call->credits);
     call->state = CALL_DONE;
     call->result = result;
     call->done(call);
 }
 
-/* Doubles the number of ids, which run out only if groups have separate credits. */
+/* Doubles the number of ids. */
 static void
 add_ids(struct port_peer *peer)
 {
@@ -99,13 +51,6 @@ call_start(struct shard_port *port, struct call *call)
     struct port_peer *peer = &port->peers[call->shard];
     call->port = port;
     call->group_tag = group_tag(port->shard);
-    call->credits = credits_of(port, peer, call->group_tag);
-    if (call->credits->taken_count == port->group->call_count_max) {
-        call->state = CALL_WAITING;
-        list_push_back(&call->credits->waiting, &call->link);
-        return;
-    }
-    call->credits->taken_count++;
     call->state = CALL_QUEUED;
     if (list_is_empty(&peer->calls) && mailbox_has_room(&peer->out))
         send(peer, call);

@@ -8,14 +8,14 @@
 /*
  * The caller's side of a call to another shard.
  *
- *   call_start -> WAITING --a credit--> QUEUED --mailbox space--> THERE --the reply--> DONE
- *                    +--------------------+------- call_cancel: withdrawn --------------^
+ *   call_start -> QUEUED --mailbox space--> THERE --the reply--> DONE
+ *                   +--------- call_cancel: withdrawn -------------^
  *
  * call_start never fails and never suspends. `done` is called exactly once, between two fibers or
  * from call_cancel. The struct must not be moved or freed until then.
  */
 
-enum call_state { CALL_WAITING = 1, CALL_QUEUED, CALL_THERE, CALL_DONE };
+enum call_state { CALL_QUEUED = 1, CALL_THERE, CALL_DONE };
 
 struct call {
     int64_t (*fn)(void *arg);
@@ -25,7 +25,6 @@ struct call {
     int64_t result;
     struct skein_list link;
     struct shard_port *port;
-    struct call_credits *credits;
     unsigned shard;
     uint32_t id;
     uint32_t group_tag; /* the caller's scheduling group */

@@ -1,13 +1,22 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The callee's side of calls between shards. */
+/*
+ * The callee's side of calls between shards.
+ *
+ *   serve_call -> waits in its group's backlog -> has a fiber that has not run yet -> has begun
+ *
+ * Only the middle state is limited, to call_count_max calls for each scheduling group. A fiber
+ * leaves that state as soon as it runs, so a call that waits holds nothing that another call needs.
+ * A call in a backlog costs only its record, and its caller's fiber is what bounds their number.
+ */
 #include "base/mem.h"
 #include "core/sched/internal.h"
 #include "core/smp/mailbox_port.h"
 
 struct port_served {
-    struct skein_list link; /* in the free list, or in the queue of unsent replies */
+    struct skein_list link; /* in the free list, a backlog, or the queue of unsent replies */
     struct shard_port *port;
-    struct skein_fiber *fiber; /* NULL until the call starts to run */
+    struct call_backlog *backlog; /* NULL for a local call */
+    struct skein_fiber *fiber;    /* NULL until the call starts to run */
     int64_t (*fn)(void *arg);
     void *arg;
     int64_t result;
@@ -19,12 +28,10 @@ struct port_served {
     unsigned from;
     uint32_t id;
     bool cancelled;
+    bool is_waiting; /* it is in its backlog's list */
 };
 
-/*
- * Records are reused and not freed. Their number is bounded, because each shard may have only
- * call_count_max calls outstanding here for each set of credits.
- */
+/* Records are reused and not freed. */
 static struct port_served *
 acquire(struct shard_port *port)
 {
@@ -78,6 +85,10 @@ served_fiber(void *arg)
 {
     struct port_served *served = arg;
     served->fiber = skein_fiber_self();
+    if (served->backlog) {
+        skein_assert(served->backlog->ready_count > 0);
+        served->backlog->ready_count--;
+    }
     if (served->cancelled)
         fiber_cancel(served->fiber);
     finish(served, served->fn(served->arg));
@@ -92,7 +103,74 @@ begin(struct shard_port *port, struct port_served *served)
                        SKEIN_STACK_SMALL);
 }
 
-/* The caller adds ids when its groups have separate credits. */
+/* Returns a group's backlog. Unused ones are reassigned, so closed groups leave nothing behind. */
+static struct call_backlog *
+backlog_of(struct shard_port *port, uint32_t tag)
+{
+    struct call_backlog *unused = NULL;
+    if (tag == 0)
+        return &port->backlog;
+    for (struct call_backlog *backlog = port->backlog.next; backlog; backlog = backlog->next) {
+        if (backlog->group_tag == tag)
+            return backlog;
+        if (backlog->ready_count == 0 && list_is_empty(&backlog->waiting))
+            unused = backlog;
+    }
+    if (!unused) {
+        unused = mem_zalloc(sizeof(*unused));
+        list_init(&unused->waiting);
+        unused->next = port->backlog.next;
+        port->backlog.next = unused;
+    }
+    unused->group_tag = tag;
+    return unused;
+}
+
+/* Gives a call its fiber, in the scheduling group that has the same name as the caller's, or else
+ * answers it with the reason. */
+static void
+admit(struct shard_port *port, struct port_served *served)
+{
+    port->shard->sched.spawn_in = group_of_tag(port->shard, served->backlog->group_tag);
+    int rc = begin(port, served);
+    port->shard->sched.spawn_in = NULL;
+    if (rc < 0)
+        finish(served, rc);
+    else
+        served->backlog->ready_count++;
+}
+
+static bool
+has_room(const struct shard_port *port, const struct call_backlog *backlog)
+{
+    /* A shard that is closing refuses every call, and needs no fiber for that. */
+    return backlog->ready_count < port->group->call_count_max || port->closing;
+}
+
+static void
+leave_backlog(struct shard_port *port, struct port_served *served)
+{
+    skein_assert(served->is_waiting && port->waiting_call_count > 0);
+    list_remove(&served->link);
+    served->is_waiting = false;
+    port->waiting_call_count--;
+}
+
+uint32_t
+serve_backlogs(struct shard_port *port)
+{
+    uint32_t before_count = port->waiting_call_count;
+    for (struct call_backlog *backlog = &port->backlog; backlog; backlog = backlog->next) {
+        while (!list_is_empty(&backlog->waiting) && has_room(port, backlog)) {
+            struct port_served *served =
+                LIST_ENTRY(list_pop_front(&backlog->waiting), struct port_served, link);
+            leave_backlog(port, served);
+            admit(port, served);
+        }
+    }
+    return before_count - port->waiting_call_count;
+}
+
 static void
 make_room_for_id(struct port_peer *peer, uint32_t id)
 {
@@ -114,12 +192,14 @@ serve_call(struct shard_port *port, unsigned from, const struct mailbox_item *it
     make_room_for_id(&port->peers[from], served->id);
     skein_assert(port->peers[from].served[served->id] == NULL);
     port->peers[from].served[served->id] = served;
-    /* Run the call in the scheduling group that has the same name as the caller's. */
-    port->shard->sched.spawn_in = group_of_tag(port->shard, (uint32_t)(item->tag >> 32));
-    int rc = begin(port, served);
-    port->shard->sched.spawn_in = NULL;
-    if (rc < 0)
-        finish(served, rc);
+    served->backlog = backlog_of(port, (uint32_t)(item->tag >> 32));
+    if (list_is_empty(&served->backlog->waiting) && has_room(port, served->backlog)) {
+        admit(port, served);
+        return;
+    }
+    served->is_waiting = true;
+    list_push_back(&served->backlog->waiting, &served->link);
+    port->waiting_call_count++;
 }
 
 void
@@ -129,6 +209,11 @@ serve_cancel(struct shard_port *port, unsigned from, uint32_t id)
     struct port_served *served = port->peers[from].served[id];
     if (!served)
         return; /* the call has finished, and its reply is on the way */
+    if (served->is_waiting) {
+        leave_backlog(port, served);
+        finish(served, -SKEIN_ECANCELED);
+        return;
+    }
     served->cancelled = true;
     if (served->fiber)
         fiber_cancel(served->fiber);
@@ -153,6 +238,7 @@ void
 serve_stop(struct shard_port *port)
 {
     port->closing = true;
+    serve_backlogs(port);
     skein_scope_cancel(&port->served_scope);
     skein_scope_join(&port->served_scope);
 }
@@ -161,6 +247,11 @@ void
 serve_close(struct shard_port *port)
 {
     struct skein_list *link;
+    while (port->backlog.next) {
+        struct call_backlog *backlog = port->backlog.next;
+        port->backlog.next = backlog->next;
+        mem_free(backlog);
+    }
     while ((link = list_pop_front(&port->served_free)))
         mem_free(LIST_ENTRY(link, struct port_served, link));
 }

@@ -14,6 +14,7 @@
 #include "tests/support/check.h"
 #include "base/assert.h"
 #include "base/mem.h"
+#include "base/units.h"
 #include "skein/call.h"
 #include "skein/fiber.h"
 #include "skein/runtime.h"
@@ -22,16 +23,21 @@
 #define SHARDS 3u
 
 static void
-run(int (*main_fn)(void *arg), uint32_t fiber_count_max)
+run_with(int (*main_fn)(void *arg), struct skein_runtime_options options)
 {
-    struct skein_runtime_options options = {.shard_count = SHARDS,
-                                            .fiber_count_max = fiber_count_max};
     struct check check = {0};
     char why[SKEIN_WHY_BYTES_MAX];
     int result = 0;
     assert_int_equal(skein_runtime_run(&options, main_fn, &check, &result, why), 0);
     assert_int_equal(result, 42);
     assert_int_equal(check.failed_count, 0);
+}
+
+static void
+run(int (*main_fn)(void *arg), uint32_t fiber_count_max)
+{
+    run_with(main_fn, (struct skein_runtime_options){.shard_count = SHARDS,
+                                                     .fiber_count_max = fiber_count_max});
 }
 
 static int64_t
@@ -285,7 +291,23 @@ a_cancelled_owner_stops_its_service(void **state)
 
 /* ---- invocations that outlast their service ---- */
 
-#define CREDITS 256 /* the default of call_count_max */
+#define BACKLOG_COUNT 10000
+
+/* It does not suspend, so the calls behind it cannot begin meanwhile. */
+static int64_t
+compute_briefly(void *arg)
+{
+    for (uint64_t end_ns = skein_deadline_in(2 * MS_NS); skein_now_ns() < end_ns;)
+        continue;
+    return 0;
+}
+
+static void
+fill_backlog(void *arg)
+{
+    int64_t result = skein_call(1, compute_briefly, NULL, SKEIN_NEVER);
+    CHECK(arg, result == 0 || result == -SKEIN_ECANCELED);
+}
 
 struct latecomer {
     struct check *check;
@@ -324,8 +346,8 @@ outlasting_main(void *arg)
     skein_scope_init(&occupants);
     skein_scope_init(&invokers);
     CHECK(arg, skein_sharded_service_start(&late.service, &ops, NULL) == 0);
-    for (int i = 0; i < CREDITS; i++)
-        CHECK(arg, skein_spawn(&occupants, "occupy", occupy, arg, SKEIN_STACK_SMALL) == 0);
+    for (int i = 0; i < BACKLOG_COUNT; i++)
+        CHECK(arg, skein_spawn(&occupants, "occupy", fill_backlog, arg, SKEIN_STACK_SMALL) == 0);
     CHECK(arg, skein_spawn(&invokers, "one", invoke_late, &late, SKEIN_STACK_SMALL) == 0);
     CHECK(arg, skein_spawn(&invokers, "others", invoke_others_late, &late, SKEIN_STACK_SMALL) == 0);
     skein_yield();
@@ -345,7 +367,8 @@ outlasting_main(void *arg)
 static void
 an_invocation_that_arrives_after_the_stop_is_refused(void **state)
 {
-    run(outlasting_main, 0);
+    run_with(outlasting_main,
+             (struct skein_runtime_options){.shard_count = SHARDS, .call_count_max = 1});
 }
 
 /* ---- many fibers that wait for room ---- */

@@ -61,9 +61,9 @@ group_close(struct skein_runtime *group)
 }
 
 static void
-peer_open(const struct skein_runtime *group, struct port_peer *peer)
+peer_open(struct port_peer *peer)
 {
-    uint32_t count = group->call_count_max;
+    const uint32_t count = 16; /* the first ids for calls; more are added as needed */
     list_init(&peer->calls);
     list_init(&peer->cancels);
     list_init(&peer->replies);
@@ -72,7 +72,6 @@ peer_open(const struct skein_runtime *group, struct port_peer *peer)
     peer->calls_there = mem_zalloc(count * sizeof(peer->calls_there[0]));
     peer->served = mem_zalloc(count * sizeof(peer->served[0]));
     peer->free_ids = mem_alloc(count * sizeof(peer->free_ids[0]));
-    list_init(&peer->credits.waiting);
     peer->free_id_count = peer->id_count = peer->served_capacity = count;
     for (uint32_t i = 0; i < count; i++)
         peer->free_ids[i] = count - 1 - i;
@@ -92,10 +91,11 @@ port_open(struct skein_runtime *group, unsigned index, struct skein_shard *shard
     skein_scope_init(&port->served_scope);
     skein_scope_init(&port->keeper_scope);
     list_init(&port->served_free);
+    list_init(&port->backlog.waiting);
     inbox_init(&port->inbox, inbox_count_max ? inbox_count_max : INBOX_COUNT_DEFAULT);
     port->peers = mem_zalloc(group->count * sizeof(port->peers[0]));
     for (unsigned i = 0; i < group->count; i++)
-        peer_open(group, &port->peers[i]);
+        peer_open(&port->peers[i]);
     group->ports[index] = port;
     shard->port = port;
     /* Ignore a failure: a full metrics registry counts the refusal itself. */
@@ -135,11 +135,6 @@ port_close(struct shard_port *port)
         mem_free(peer->calls_there);
         mem_free(peer->served);
         mem_free(peer->free_ids);
-        while (peer->credits.next) {
-            struct call_credits *credits = peer->credits.next;
-            peer->credits.next = credits->next;
-            mem_free(credits);
-        }
     }
     serve_close(port);
     inbox_deinit(&port->inbox);

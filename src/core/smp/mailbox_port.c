@@ -219,7 +219,7 @@ take_inbox(struct shard_port *port)
 bool
 port_turn(struct shard_port *port)
 {
-    uint32_t moved_count = 0;
+    uint32_t moved_count = port->waiting_call_count > 0 ? serve_backlogs(port) : 0;
     for (unsigned i = 0; i < port->group->count; i++)
         moved_count += flush_peer(port, i);
     for (unsigned i = 0; i < port->group->count; i++)

@@ -48,11 +48,11 @@ struct port_return {
 struct port_served;
 struct call;
 
-/* A set of call_count_max credits with one peer. A call holds a credit until it is done. */
-struct call_credits {
-    struct call_credits *next;
-    struct skein_list waiting; /* struct call, FIFO; empty unless all credits are taken */
-    uint32_t taken_count;
+/* The calls of one scheduling group that have reached this shard, but have not begun. */
+struct call_backlog {
+    struct call_backlog *next;
+    struct skein_list waiting; /* struct port_served that has no fiber yet, FIFO */
+    uint32_t ready_count;      /* calls whose fibers have not run yet; at most call_count_max */
     uint32_t group_tag;
 };
 
@@ -60,7 +60,7 @@ struct call_credits {
 struct port_peer {
     struct mailbox_out out;
     struct mailbox_in in;
-    struct skein_list calls;   /* struct call: has a credit, and waits for mailbox space, FIFO */
+    struct skein_list calls;   /* struct call: waits for mailbox space, FIFO */
     struct skein_list cancels; /* struct call: sent, and its cancellation is still to be sent */
     struct skein_list replies; /* struct port_served: finished, with the reply still unsent */
     struct skein_waitq room;   /* fibers that wait for mailbox space in order to post */
@@ -68,9 +68,6 @@ struct port_peer {
     struct call **calls_there;
     uint32_t *free_ids;
     uint32_t free_id_count, id_count;
-    /* The first set is that of the group "normal", which all groups use unless they have their own.
-     */
-    struct call_credits credits;
     /* The peer's calls that run on this shard, indexed by the peer's id for them. */
     struct port_served **served;
     uint32_t served_capacity;
@@ -85,7 +82,9 @@ struct shard_port {
     /* The keepers of services (service.c) that have outlived skein_shard_scope. */
     struct skein_scope keeper_scope;
     struct skein_list served_free;
-    bool closing; /* calls are refused */
+    struct call_backlog backlog; /* that of the group "normal", followed by the others */
+    uint32_t waiting_call_count; /* in all backlogs */
+    bool closing;                /* calls are refused */
     struct skein_mailbox_stats stats;
     uint64_t idle_poll_ns_max; /* 0: sleep at once */
     uint64_t idle_poll_ns;     /* the current polling window; see mailbox_idle.c */
@@ -107,7 +106,6 @@ struct skein_runtime {
     uint64_t magic; /* detects misuse; see base/usage.h */
     unsigned count;
     uint32_t call_count_max;
-    bool separates_credits; /* atomic; set by skein_group_separate_credits */
     enum port_fence fence;
     struct shard_port *ports[SHARD_COUNT_MAX];
 };
@@ -180,6 +178,8 @@ void call_reply(struct shard_port *port, unsigned from, uint32_t id, int64_t res
 void call_flush(struct shard_port *port, unsigned to);
 void serve_call(struct shard_port *port, unsigned from, const struct mailbox_item *item);
 void serve_cancel(struct shard_port *port, unsigned from, uint32_t id);
+/* serve_backlogs - give fibers to the waiting calls whose turn has come. Returns their number. */
+uint32_t serve_backlogs(struct shard_port *port);
 /* serve_flush - send the replies for shard @to that were waiting for mailbox space. */
 void serve_flush(struct shard_port *port, unsigned to);
 /* serve_local - run @fn(@arg) in a fiber of this shard; @done(@owner, result) is called in it.
@@ -188,7 +188,7 @@ int serve_local(struct shard_port *port, int64_t (*fn)(void *arg), void *arg,
                 void (*done)(void *owner, int64_t result), void *owner) SKEIN_MUST_CHECK;
 /* serve_stop - refuse calls from now on, cancel those that run and wait for them. Suspends. */
 void serve_stop(struct shard_port *port);
-/* serve_close - free the cached records of served calls. */
+/* serve_close - free the backlogs and the cached records of served calls. */
 void serve_close(struct shard_port *port);
 
 #endif

@@ -31,7 +31,7 @@ struct instance {
 
 /*
  * An invocation may still be on its way when skein_service_stop returns, for example because it
- * waits for a credit. It needs the service's record to be refused, so the last user frees that
+ * waits in a backlog. It needs the service's record to be refused, so the last user frees that
  * record. Each shard counts its own users in a cache line of its own: its instance, and the
  * invocations that its fibers have made.
  */

@@ -1,9 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Each side of a link is touched only by its own shard. A write is a call to the other side's
- * shard. That call never waits, because it holds one of the few credits that all calls between the
- * two shards share. If the ring is full, the writer waits on its own shard, and the reader tells it
- * when to try again.
+ * shard. That call never waits, so a slow reader costs its shard no fiber. If the ring is full, the
+ * writer waits on its own shard, and the reader tells it when to try again.
  */
 #include <errno.h>
 #include <stdatomic.h>

@@ -76,7 +76,7 @@ talk_to(unsigned shard)
     msg_test_close(socket);
 }
 
-/* ---- more stalled peers than a shard has credits for calls ---- */
+/* ---- stalled peers and the calls between shards ---- */
 
 #define CALL_COUNT_MAX 4
 #define STALLED_COUNT (2 * CALL_COUNT_MAX)
@@ -137,7 +137,7 @@ stall_subscribers(void *arg)
 }
 
 static void
-stalled_peers_hold_no_credits(void **state)
+stalled_peers_hold_up_no_calls(void **state)
 {
     struct skein_runtime_options options = {.shard_count = 2, .call_count_max = CALL_COUNT_MAX};
     char why[SKEIN_WHY_BYTES_MAX];
@@ -168,6 +168,6 @@ int
 main(void)
 {
     const struct CMUnitTest tests[] = {cmocka_unit_test(run_cases),
-                                       cmocka_unit_test(stalled_peers_hold_no_credits)};
+                                       cmocka_unit_test(stalled_peers_hold_up_no_calls)};
     return cmocka_run_group_tests_name("msg inproc", tests, NULL, NULL);
 }
