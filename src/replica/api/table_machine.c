@@ -72,10 +72,9 @@ read_from_source(void *context, void *data, size_t count)
 static int
 refuse_second_value(struct bytes key)
 {
-    char quoted[300];
     obs_log(OBS_ERROR, "service", "several partitions of the restored backup have the same entry",
-            "key=%s fix=\"%s\"",
-            obs_quote(quoted, sizeof quoted, key.data, key.count < 60 ? key.count : 60),
+            "key=\"%.*s\" fix=\"%s\"", (int)(key.count < 60 ? key.count : 60),
+            (const char *)key.data,
             "run a program that sets merge_value in skein_machine_extras, to combine their values");
     return -SKEIN_EFORMAT;
 }
