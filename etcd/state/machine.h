@@ -39,7 +39,9 @@ enum etcd_command {
 /* Release 0.4.0 has edition 1. */
 #define ETCD_EDITION_PUBLISH 2
 #define ETCD_EDITION_RAISE_AUTH 2
-#define ETCD_EDITION_KEY_RANGES 3 /* a permission for a single key counts towards a range */
+/* A permission for a single key counts towards a range, and deletions make room for the puts of
+ * their transaction. */
+#define ETCD_EDITION_KEY_RANGES 3
 
 struct etcd_machine_config {
     bool is_on_disk;

@@ -5,6 +5,7 @@
  * operations are executed, which cannot fail.
  */
 #include <assert.h>
+#include <string.h>
 
 #include "etcd/state/commands.h"
 #include "etcd/state/lease.h"
@@ -28,6 +29,7 @@ struct run {
     size_t next_outcome;
     bool has_put;
     int64_t growth_bytes;
+    struct etcd_buffer deletions; /* of struct etcd_keys */
 };
 
 struct branch {
@@ -194,6 +196,49 @@ check_put(struct run *run, const Etcdserverpb__PutRequest *put)
 }
 
 static enum etcd_error
+note_deletion(struct run *run, struct etcd_keys keys)
+{
+    etcd_put_raw(&run->deletions, &keys, sizeof(keys));
+    if (run->deletions.failed)
+        etcd_store_fail(run->store, -SKEIN_ENOMEM);
+    return etcd_store_error(run->store, ETCD_OK);
+}
+
+static struct etcd_keys
+deletion_at(const struct run *run, size_t index)
+{
+    struct etcd_keys keys;
+    memcpy(&keys, run->deletions.data + index * sizeof(keys), sizeof(keys));
+    return keys;
+}
+
+static bool
+exceeds_quota(const struct run *run)
+{
+    const struct etcd_meta *meta = &run->store->meta;
+    return run->growth_bytes > 0 && meta->live_bytes + run->growth_bytes > meta->quota_bytes;
+}
+
+/* Takes what the deletions free off the growth, until the rest fits. */
+static void
+credit_deletions(struct run *run)
+{
+    size_t count = run->deletions.count / sizeof(struct etcd_keys);
+    for (size_t i = 0; i < count && exceeds_quota(run); i++) {
+        struct etcd_scan scan;
+        etcd_scan_open(&scan, run->store, deletion_at(run, i), run->store->meta.revision);
+        while (exceeds_quota(run) && etcd_scan_next(&scan)) {
+            size_t first = 0;
+            while (first < i && !etcd_keys_contain(deletion_at(run, first), scan.key))
+                first++;
+            if (first == i)
+                run->growth_bytes -= etcd_pair_cost(scan.key.count, scan.change.pair_bytes);
+        }
+        etcd_scan_close(&scan);
+    }
+}
+
+static enum etcd_error
 check(struct run *run, const Etcdserverpb__RequestOp *op)
 {
     switch (op->request_case) {
@@ -202,7 +247,7 @@ check(struct run *run, const Etcdserverpb__RequestOp *op)
     case OP_PUT:
         return check_put(run, op->request_put);
     case OP_DELETE:
-        return ETCD_OK;
+        return note_deletion(run, ETCD_KEYS_OF(op->request_delete_range));
     case OP_TXN:
         break;
     default:
@@ -328,12 +373,18 @@ apply(struct etcd_context *context, Etcdserverpb__RequestOp op)
         return ETCD_PERMISSION_DENIED;
     struct run run = {.store = context->store, .out = context->out};
     enum etcd_error error = check(&run, &op);
+    if (!error && run.has_put) {
+        if (!run.store->is_before_key_ranges)
+            credit_deletions(&run);
+        error = etcd_store_error(run.store, ETCD_OK);
+    }
     if (!error && run.has_put)
         error = etcd_store_admit(run.store, run.growth_bytes);
     if (!error)
         execute(&run, &op);
     etcd_revision_end(run.store);
     etcd_buffer_deinit(&run.outcomes);
+    etcd_buffer_deinit(&run.deletions);
     return error;
 }
 

@@ -356,7 +356,10 @@ class Operations(Case):
         for _ in range(20):
             last = a.Put(key=b"a", value=bytes(60000)).header.revision
         self.assertEqual(len(a.Alarm().alarms), 1)
-        a.DeleteRange(key=b"a")
+        delete = {"request_delete_range": {"key": b"a"}}
+        self.refused("database space exceeded", a.Txn, success=[delete, delete, put(b"c", value=bytes(110000))])
+        a.Txn(success=[put(b"c", value=bytes(60000)), delete])
+        a.DeleteRange(key=b"c")
         a.Put(key=b"b", value=bytes(60000))
         self.assertEqual(len(a.Alarm().alarms), 0)
         until(lambda: a.Status().dbSizeInUse < 300 << 10)
