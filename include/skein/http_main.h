@@ -130,7 +130,7 @@ struct skein_http_main_options {
         "The number of threads that each shard may use for each kind of blocking work.")
 #define SKEIN_HTTP_MAIN_ROW_(name, value, fallback, parse, type, member, min, max, scale, help)   \
     {name, value, fallback, help, parse, SKEIN_OPTION_FIELD(type, member), min, max, scale,       \
-     false, NULL, false, false, false, NULL, true, {0}}
+     false, NULL, false, false, false, NULL, true, false, {0}}
 /* NOLINTEND(bugprone-macro-parentheses) */
 /* clang-format on */
 
