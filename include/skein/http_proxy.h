@@ -60,8 +60,8 @@ struct skein_http_proxy_options {
     /* Pass "103 Early Hints" to HTTP/1.1 clients too. Some of them, such as Python's, mistake the
      * hints for the response. */
     bool http1_early_hints;
-    /* The connections of each shard to the backend. It replaces `client->pool.conn_count_max`.
-     * 0: 65,536, so that each request gets a connection. */
+    /* The connections of each shard to the backend. 0: `client->pool.conn_count_max` if that is
+     * set, and otherwise 65,536, so that each request gets a connection. */
     uint32_t conn_count_max;
     uint64_t reserved[8];
 };

@@ -46,7 +46,7 @@ struct skein_pool;
 
 struct skein_pool_options {
     uint32_t conn_count_min; /* kept open even when idle */
-    uint32_t conn_count_max; /* idle and in use; >= conn_count_min */
+    uint32_t conn_count_max; /* idle and in use; >= conn_count_min; 0: 64, but see the proxy */
     uint32_t waiter_count_max;
     uint32_t target_count_max; /* 1 to SKEIN_BALANCER_TARGETS_MAX */
     uint64_t idle_ns_max;      /* close after idling this long, down to conn_count_min */
@@ -76,7 +76,7 @@ struct skein_pool_options {
 
 #define SKEIN_POOL_OPTIONS_INIT                                                               \
     {                                                                                         \
-        0, 64, 1024, 64, 60000000000ull, 3600000000000ull, 5000000000ull, 10000000000ull,     \
+        0, 0, 1024, 64, 60000000000ull, 3600000000000ull, 5000000000ull, 10000000000ull,      \
             100000000ull, SKEIN_BALANCER_LEAST_CONNECTIONS, SKEIN_BREAKER_OPTIONS_INIT,       \
             SKEIN_RETRY_OPTIONS_INIT, SKEIN_NET_OPTIONS_INIT, NULL, NULL, NULL, "pool", NULL, \
             SKEIN_ZEROED,                                                                     \

@@ -433,16 +433,30 @@ long_requests_leave_room_in_the_proxy(void)
 }
 
 static void
-proxy_obeys_its_limit(void)
+expect_limit_of_64(struct skein_http_client_options client, uint32_t own_count_max)
 {
     struct skein_http_exchange *open[70];
-    start_proxy(backend_options(1), &(struct skein_http_proxy_options){.conn_count_max = 64}, 0);
+    start_proxy(client, &(struct skein_http_proxy_options){.conn_count_max = own_count_max}, 0);
     for (size_t i = 0; i < BASE_COUNT_OF(open); i++)
         open[i] = send_only("/slow");
     pause_for(SECOND_NS);
     EXPECT(backends[0].held_count == 64);
     close_all(open, BASE_COUNT_OF(open));
     stop();
+}
+
+static void
+proxy_obeys_its_limit(void)
+{
+    expect_limit_of_64(backend_options(1), 64);
+}
+
+static void
+proxy_obeys_the_limit_of_its_pool(void)
+{
+    struct skein_http_client_options client = backend_options(1);
+    client.pool.conn_count_max = 64;
+    expect_limit_of_64(client, 0);
 }
 
 static int
@@ -619,6 +633,7 @@ main(int argc, char **argv)
         CASE(half_closed_client_is_served_if_asked, IN_SIMULATOR | ONLY_H1),
         CASE(long_requests_leave_room_in_the_proxy, IN_SIMULATOR),
         CASE(proxy_obeys_its_limit, IN_SIMULATOR | ONLY_H1),
+        CASE(proxy_obeys_the_limit_of_its_pool, IN_SIMULATOR | ONLY_H1),
         CASE(full_pool_of_a_client_is_a_limit, IN_SIMULATOR | ONLY_H1),
         CASE(connections_of_a_server_are_a_limit, IN_SIMULATOR | ONLY_H1),
         CASE(event_streams_fit_the_memory_of_a_server, IN_SIMULATOR),

@@ -75,8 +75,10 @@ skein_http_proxy_open(struct skein_http_proxy **out_proxy,
     if (options->timeout_ns == 0)
         proxy->options.timeout_ns = options->grpc ? proxy->options.idle_ns : TIMEOUT_NS;
     proxy->client = http_client_options_complete(options->client);
-    proxy->client.pool.conn_count_max =
-        options->conn_count_max ? options->conn_count_max : CONNECTION_COUNT_MAX;
+    if (options->conn_count_max > 0)
+        proxy->client.pool.conn_count_max = options->conn_count_max;
+    else if (!options->client || options->client->pool.conn_count_max == 0)
+        proxy->client.pool.conn_count_max = CONNECTION_COUNT_MAX;
     if (!options->client)
         proxy->client.pool.name = "proxy";
     if (options->grpc)

@@ -3,6 +3,8 @@
 
 #include "base/options.h"
 
+#define CONN_COUNT_MAX_DEFAULT 64
+
 struct skein_breaker_options
 breaker_options_complete(const struct skein_breaker_options *options)
 {
@@ -47,7 +49,9 @@ pool_options_complete(const struct skein_pool_options *options)
         OPTION_DEFAULT(trust_ns);
         OPTION_DEFAULT(balancer);
     }
-    OPTION_DEFAULT(conn_count_max);
+    /* The initializer leaves this zero, so that a proxy can tell whether a limit was set. */
+    if (own.conn_count_max == 0)
+        own.conn_count_max = CONN_COUNT_MAX_DEFAULT;
     OPTION_DEFAULT(target_count_max);
     OPTION_DEFAULT(idle_ns_max);
     OPTION_DEFAULT(lifetime_ns_max);
