@@ -5,6 +5,7 @@
 #include <strings.h>
 
 #include "base/callback.h"
+#include "base/options.h"
 #include "base/usage.h"
 #include "base/text/utf8.h"
 #include "config/internal.h"
@@ -32,6 +33,7 @@ drop_shadowed_rows(struct skein_config *config, const struct skein_config_schema
 struct skein_config *
 skein_config_open(const struct skein_config_schema *schema)
 {
+    OPTIONS_REQUIRE(config_schema, schema);
     struct skein_config *config = mem_zalloc(sizeof(*config));
     OBJECT_OPEN(config);
     config->schema = *schema;

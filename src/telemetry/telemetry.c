@@ -233,6 +233,7 @@ skein_telemetry_open_why(struct skein_telemetry **out_telemetry,
                          char out_why[SKEIN_WHY_BYTES_MAX])
 {
     OPTIONS_CHECK(telemetry_options, options, out_why);
+    OPTIONS_CHECK(exporter, options ? &options->exporter : NULL, out_why);
     const struct skein_telemetry_options own = telemetry_options_complete(options);
     options = &own;
     int rc = check(options, out_why);

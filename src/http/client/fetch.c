@@ -3,6 +3,7 @@
 #include <errno.h>
 #include <stdio.h>
 
+#include "base/options.h"
 #include "base/mem.h"
 #include "core/failure.h"
 #include "core/owner.h"
@@ -81,6 +82,9 @@ hop_init(struct hop *hop, const struct skein_http_request *request, struct http_
         hop->request.out_why = hop->why;
     if (!request->method)
         hop->request.method = "GET";
+    const char *fault = OPTIONS_FAULT(http_request, request);
+    if (fault)
+        return explain(hop, -SKEIN_EINVALID, "%s", fault);
     if (request->url && has_user(request->url))
         return explain(hop, -SKEIN_EINVALID,
                        "the URL has a user; put credentials in an Authorization header");

@@ -543,6 +543,7 @@ int
 partition_api_request(struct skein_partitions *node, const struct skein_partition_request *request,
                       struct bytes *out_reply, uint64_t deadline_ns)
 {
+    OPTIONS_CHECK(partition_request, request, NULL);
     bool bad_sequence = request->sequence == SESSIONS_OPEN || request->sequence == SESSIONS_CLOSE;
     if ((unsigned)request->level > SKEIN_READ_STALE || (request->write && request->level) ||
         (request->session && (!request->write || bad_sequence)))
