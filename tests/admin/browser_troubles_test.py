@@ -186,6 +186,21 @@ def a_mistyped_token_locks_nothing():
         expect(page("#key-list")).to_be_hidden()
 
 
+def signing_in_outlives_the_shown_node():
+    with three() as cluster, opened(cluster.url(1)) as page:
+        token = cluster.api(1, "POST", "access/tokens", {"name": "ann", "role": "admin"})["token"]
+        expect(page("#nodes .meter")).to_have_count(6)
+        cluster.kill(1)
+        page.shows("#source", re.compile("as node [23]"))
+        cluster.start(1)
+        page.verdict("Healthy")
+        cluster.api(1, "PUT", "access/anonymous", {"role": "none"}, bearer(token))
+        page.verdict("Sign in")
+        cluster.kill(int(page("#source").text_content().split()[2]))
+        page.sign_in(token)
+        page.verdict("Degraded")
+
+
 def start_from_setup(sandbox, node):
     """Starts a node with the files of skein setup, as its unit would."""
     folder = sandbox.dir / "skein-admin"
@@ -304,6 +319,36 @@ def the_page_finds_members_that_have_forgotten_its_node():
         expect(page("#up")).to_have_text("2 of 3")
 
 
+def the_page_goes_to_no_other_cluster():
+    with three() as cluster, opened(cluster.url(1)) as page:
+        expect(page("#nodes .meter")).to_have_count(6)
+        for node in 1, 2, 3:
+            cluster.kill(node)
+        cluster.start(2, "--data", cluster.dir / "other", "--peers", cluster.peers(2))
+        cluster.await_ready(2)
+        for _ in range(2):  # so the page has dealt with the first answer
+            with page.page.expect_request(f"{cluster.url(2)}/icon.svg?cluster=*"):
+                pass
+        page.verdict("No node answers")
+        assert page.page.url.startswith(cluster.url(1))
+
+
+def a_slow_node_is_not_dead():
+    with Cluster(SKEIN, keyed=True) as cluster, opened(cluster.url(1)) as page:
+        cluster.set_keys(1, {"first": "apple"})
+        page.verdict("Healthy")
+        verdicts, notes = page.record("#verdict"), page.record("#key-list-note")
+        page.page.evaluate("""() => {
+            const quickly = fetch;
+            window.fetch = (...words) => new Promise((go) => setTimeout(go, 3500)).then(() => quickly(...words));
+        }""")
+        page.verdict("No recent answer")
+        page.click("Keys", "link")
+        page.shows("#key-list", "first")
+        page.verdict("Healthy")
+        assert "No node answers" not in verdicts() and not [text for text in notes() if "answer" in text]
+
+
 def frozen_nodes_make_the_figures_old():
     with three() as cluster, opened(cluster.url(1)) as page:
         page.verdict("Healthy")
@@ -380,5 +425,6 @@ with sync_playwright() as playwright:
                partitions_in_trouble_come_first, too_many_replicas_are_shown_as_missing,
                data_nodes_and_drains_are_counted, the_page_leaves_a_removed_node,
                the_page_finds_members_that_have_forgotten_its_node, frozen_nodes_make_the_figures_old,
+               signing_in_outlives_the_shown_node, the_page_goes_to_no_other_cluster, a_slow_node_is_not_dead,
                a_dead_leader_is_no_follower, a_cut_off_node_advises_no_recovery], sys.argv[3:])
     browser.close()

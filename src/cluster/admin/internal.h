@@ -30,6 +30,7 @@
 #define ADMIN_NODE_COUNT_MAX (SKEIN_PARTITION_NODES_MAX + RAFT_MEMBERS_MAX)
 #define ADMIN_WRITE_NS (30 * SECOND_NS)
 #define ADMIN_URL_BYTES 160
+#define ADMIN_CLUSTER_ID_BYTES 33
 #define ADMIN_LOCAL_EVENT_COUNT 1024u
 #define ADMIN_HISTORY_COUNT 300u
 
@@ -344,6 +345,8 @@ void admin_meter_close(struct admin_meter *meter);
 /* admin_make_report - create this node's report about itself. Suspends. */
 json_t *admin_make_report(struct skein_admin *admin, struct admin_meter *meter);
 
+/* admin_cluster_id - the id of a member's cluster in hexadecimal. **Returns** @out_id. */
+const char *admin_cluster_id(const struct skein_admin *admin, char out_id[ADMIN_CLUSTER_ID_BYTES]);
 void admin_history_add(struct skein_admin *admin);
 /* admin_describe_member - describe @member with the fields common to all lists of members. */
 json_t *admin_describe_member(const struct admin_subject *subject,

@@ -174,6 +174,16 @@ with_sample(json_t *object, const struct admin_sample *sample)
     return object;
 }
 
+const char *
+admin_cluster_id(const struct skein_admin *admin, char out_id[ADMIN_CLUSTER_ID_BYTES])
+{
+    struct replica_status status;
+    replica_status(admin->replica, &status);
+    for (size_t i = 0; i < sizeof(status.cluster_id); i++)
+        snprintf(out_id + 2 * i, 3, "%02x", status.cluster_id[i]);
+    return out_id;
+}
+
 void
 admin_get_cluster(struct admin_call *call)
 {
@@ -181,10 +191,9 @@ admin_get_cluster(struct admin_call *call)
     struct health *health = health_open(admin);
     struct admin_sample sample = sample_now(admin);
     struct replica_status status;
-    char id[33];
+    char id[ADMIN_CLUSTER_ID_BYTES];
     replica_status(admin->replica, &status);
-    for (size_t i = 0; i < sizeof(status.cluster_id); i++)
-        snprintf(id + 2 * i, 3, "%02x", status.cluster_id[i]);
+    admin_cluster_id(admin, id);
     json_t *cluster = with_sample(
         json_pack("{s:o,s:s,s:i,s:s,s:s,s:o,s:o,s:I,s:I,s:I}", "name",
                   admin_json_format("%s", control_cluster_name(admin->replica)), "id", id, "node",

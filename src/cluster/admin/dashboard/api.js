@@ -10,6 +10,7 @@ const known = {
   base: "", // the node that is shown
   id: null, // of its cluster
   serves: true, // its last verdict was not "unavailable"
+  isLost: false, // no node answered in the last round
   urls: new Map(), // of the members, by their numbers
 };
 
@@ -28,8 +29,11 @@ export async function ask(base, path, { timeoutMs, authorization = sessionStorag
 }
 
 // Whether anything answers there. Unlike the API, a file can be fetched by a page of any origin.
-export const runs = (base) => request(`${base}icon.svg`, { mode: "no-cors", timeoutMs: PROBE_MS })
+export const runs = (base, timeoutMs) => request(`${base}icon.svg`, { mode: "no-cors", timeoutMs })
   .then((response) => response.ok || response.type === "opaque", () => false);
+
+// Only a member of that cluster lets a page of any origin read this answer.
+const isMember = (base) => request(`${base}icon.svg?cluster=${known.id}`).then((response) => response.ok, () => false);
 
 async function askForView(base) {
   try {
@@ -42,18 +46,31 @@ async function askForView(base) {
   }
 }
 
+// The probe keeps a node that hangs from delaying every round, but a slow node is better than none.
+//
 // A member refuses the page's origin once it has forgotten the page's node, because that node was
 // removed or was down when the member started. The browser then reports a failure of the network.
 async function probeAndAsk(base, pending) {
-  if (!await runs(base)) return { base, isDown: true };
-  let answer = await pending;
-  if (!answer || answer.error?.unreachable) answer = await askForView(base);
-  return { ...answer, refusesOrigin: base && answer.error?.unreachable && await runs(base) };
+  const answer = await pending;
+  if (answer && !answer.error?.unreachable) return answer;
+  if (!await runs(base, known.isLost ? undefined : PROBE_MS)) return { base, isDown: true };
+  const again = await askForView(base);
+  return { ...again, refusesOrigin: base && again.error?.unreachable && await isMember(base) };
+}
+
+const serves = (answer) => Boolean(answer?.cluster) && answer.cluster.health !== "unavailable";
+
+// Returns every node's answer, or only the first one that finds the cluster available.
+function askAll(pending) {
+  const asked = [...new Set([known.base, "", ...otherBases()])].map((base) => probeAndAsk(base, base === known.base ? pending : null));
+  return new Promise((resolve) => {
+    for (const one of asked) one.then((answer) => serves(answer) && resolve([answer]));
+    Promise.all(asked).then(resolve);
+  });
 }
 
 // A node that is cut off reaches fewer nodes than one in the majority does.
-const reach = ({ cluster }) => (cluster.health === "unavailable" ? 0 : 1000) +
-  cluster.members.filter((node) => node.reachable && node.state !== "unknown").length;
+const reach = ({ cluster }) => cluster.members.filter((node) => node.reachable && node.state !== "unknown").length;
 
 function adopt({ base, cluster }) {
   const isLocal = (host) => /^(localhost|127\.|\[::1\])/.test(host);
@@ -68,19 +85,37 @@ function adopt({ base, cluster }) {
 // page as `refusing`. Only the shown node is asked as long as it finds the cluster available.
 export async function findCluster() {
   const pending = askForView(known.base);
-  const first = known.serves && await Promise.race([pending, sleep(SLOW_MS)]);
-  const suffices = first && (first.error?.denied || (first.cluster && first.cluster.health !== "unavailable"));
-  const answers = suffices ? [first] : await Promise.all([...new Set([known.base, "", ...otherBases()])]
-    .map((base) => probeAndAsk(base, base === known.base ? pending : null)));
+  const first = known.serves && !known.isLost ? await Promise.race([pending, sleep(SLOW_MS)]) : null;
+  const answers = serves(first) || first?.error?.denied ? [first] : await askAll(pending);
   const refusing = answers.filter((answer) => answer.refusesOrigin).map((answer) => answer.base);
   const [best] = answers.filter((answer) => answer.cluster).sort((a, b) => reach(b) - reach(a));
+  known.isLost = !best;
   if (best) {
     adopt(best);
     return { cluster: best.cluster, refusing };
   }
-  if (!suffices) known.serves = false;
   const errors = answers.map((answer) => answer.error).filter((error) => error && !error.unreachable);
-  const hosts = answers.map(({ base }) => new URL(base || location.href).host);
-  throw Object.assign(errors.find((error) => error.denied) ?? errors[0] ?? new Error(`nothing answers at ${hosts.join(", ")}`),
-    { refusing, isOwnNodeDown: answers.some(({ base, isDown }) => !base && isDown) });
+  const denial = errors.find((error) => error.denied);
+  if (denial) throw denial;
+  const absent = answers.filter((answer) => answer.isDown || answer.error.unreachable).map(({ base }) => new URL(base || location.href).host);
+  const causes = [...errors.map((error) => error.message), ...absent.length ? [`nothing answers at ${absent.join(", ")}`] : []];
+  throw Object.assign(new Error([...new Set(causes)].join("; ")), {
+    refusing,
+    status: errors.find((error) => error.status)?.status,
+    isOwnNodeDown: answers.some(({ base, isDown }) => !base && isDown),
+  });
+}
+
+// Asks the shown node, and then the others as long as they fail without a verdict on the request.
+export async function askAny(path, options) {
+  let failure;
+  for (const base of new Set([known.base, "", ...otherBases()])) {
+    try {
+      return await ask(base, path, options);
+    } catch (error) {
+      if (error.status < 500) throw error;
+      failure ??= error;
+    }
+  }
+  throw failure;
 }

@@ -53,7 +53,7 @@ async function browse(path) {
   for (;;) {
     const page = await Promise.race([answer, sleep(SLOW_MS)]);
     if (page) return page;
-    if (!await runs("")) return { error: new Error(`the server at ${location.host} does not answer`) };
+    if (!await Promise.race([answer, runs("")])) return { error: new Error(`the server at ${location.host} does not answer`) };
   }
 }
 

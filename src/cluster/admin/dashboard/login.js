@@ -2,7 +2,7 @@
 // Signing in with a token or a password. Credentials are kept only once a node has accepted them, and
 // only for the life of the tab.
 
-import { ask, shownBase } from "./api.js";
+import { askAny } from "./api.js";
 import { byId, setText } from "./view.js";
 
 const form = byId("login");
@@ -50,7 +50,7 @@ form.addEventListener("submit", async (event) => {
   const authorization = authorizationOf(byId("user").value.trim(), byId("token").value);
   setText("login-note", "Signing in…", "note");
   try {
-    const { name, role } = await ask(shownBase(), "access/self", { authorization });
+    const { name, role } = await askAny("access/self", { authorization });
     // The API says "user:NAME" or "token:NAME:ID".
     const who = name.replace(/^user:/, "").replace(/^token:(.*):\w+$/, "the token $1");
     if (role === "none") throw new Error(`${who} has no role for managing the cluster`);

@@ -303,6 +303,17 @@ serve_call(struct admin_call *call, struct skein_http_exchange *x)
     return admin_may_follow(call) ? admin_http_follow(call, x) : respond(call, x);
 }
 
+/* A page whose origin this node refuses may still learn whether the node belongs to the page's
+ * cluster, before it sends its user here. It proves that it knows the id, and can read only a file
+ * that anybody may fetch. */
+static bool
+names_this_cluster(const struct skein_admin *admin, struct skein_http_exchange *x)
+{
+    const char *named = skein_http_query(x, "cluster");
+    char id[ADMIN_CLUSTER_ID_BYTES];
+    return named && admin->replica && strcmp(named, admin_cluster_id(admin, id)) == 0;
+}
+
 static int
 serve(struct skein_http_exchange *x, void *admin)
 {
@@ -312,6 +323,8 @@ serve(struct skein_http_exchange *x, void *admin)
     skein_http_set_header(x, "X-Content-Type-Options", "nosniff");
     skein_http_set_header(x, "Content-Security-Policy", PAGE_POLICY);
     const struct http_asset *asset = find_asset(skein_http_path(x));
+    if (asset && names_this_cluster(admin, x))
+        skein_http_set_header(x, "Access-Control-Allow-Origin", "*");
     if (asset && (strcmp(method, "GET") == 0 || strcmp(method, "HEAD") == 0))
         return skein_http_reply(x, 200, asset->type, asset->data, asset->bytes);
     admin_call_init(&call, admin);
