@@ -341,7 +341,7 @@ doubt_of(const struct ask_reply *reply, bool is_founding)
 }
 
 bool
-node_versions_may_partition(void *owner, bool is_asked, char out_why[256])
+node_versions_may_partition(void *owner, bool is_asked, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     struct skein_node *node = owner;
     struct node_list nodes = {0}, others = {0};
@@ -356,7 +356,7 @@ node_versions_may_partition(void *owner, bool is_asked, char out_why[256])
                                          deadline_for(node, TIMEOUT_BARRIER));
     for (uint32_t i = 0; i < replies.count && !doubt; i++)
         if ((doubt = doubt_of(&replies.list[i], !is_asked && node->versions.is_directory_new)))
-            snprintf(out_why, 256, "node %u %s; upgrade and start all nodes first",
+            snprintf(out_why, SKEIN_WHY_BYTES_MAX, "node %u %s; upgrade and start all nodes first",
                      node_list_at(&others, i), doubt);
     ask_replies_deinit(&replies);
     return !doubt;

@@ -52,7 +52,7 @@ void node_versions_stop(struct skein_node *node);
 int node_versions_serve(void *owner, struct bytes request, struct wire_writer *reply);
 
 /* node_versions_may_partition - the hook of struct partition_hooks. */
-bool node_versions_may_partition(void *owner, bool is_asked, char out_why[256]);
+bool node_versions_may_partition(void *owner, bool is_asked, char out_why[SKEIN_WHY_BYTES_MAX]);
 
 /* node_version_matters - whether a node runs @version, and may misread this node's commands. */
 bool node_version_matters(const struct skein_node *node, const struct node_version *version);

@@ -3,8 +3,8 @@
 #include <errno.h>
 #include <stdio.h>
 
-#include "base/options.h"
 #include "base/mem.h"
+#include "base/options.h"
 #include "core/failure.h"
 #include "core/owner.h"
 #include "http/client/client.h"
@@ -84,7 +84,7 @@ hop_init(struct hop *hop, const struct skein_http_request *request, struct http_
         hop->request.method = "GET";
     const char *fault = OPTIONS_FAULT(http_request, request);
     if (fault)
-        return explain(hop, -SKEIN_EINVALID, "%s", fault);
+        return explain(hop, -SKEIN_EINVALID, fault);
     if (request->url && has_user(request->url))
         return explain(hop, -SKEIN_EINVALID,
                        "the URL has a user; put credentials in an Authorization header");
