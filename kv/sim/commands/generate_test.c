@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * The generator makes sense of every command: on a machine, each succeeds now and then. The model
- * agrees with that machine, and no reply exceeds its bound (kv/machine/cost/reply_bound.h).
+ * agrees with that machine, and no reply exceeds its bound (kv/machine/cost/reply_bound.h). A
+ * reference that begins as a copy of a machine agrees with it.
  *
  *     sim_generate_test [SEED [SCRIPTS]]
  */
@@ -18,7 +19,10 @@
 #include "db/redis/reply.h"
 #include "kv/command/command.h"
 #include "kv/command/edition.h"
+#include "kv/machine/exec.h"
 #include "kv/machine/machine_internal.h"
+#include "kv/sim/commands/reference.h"
+#include "kv/sim/transactions/transactions.h"
 
 #define ROUND_COUNT 300
 #define BEGIN_MS UINT64_C(1767225600000)
@@ -170,6 +174,44 @@ the_checking_scripts_pass(void **state)
     sim_generator_deinit(&generator);
 }
 
+static void
+watch_absent_key(void *machine, uint8_t mode)
+{
+    const struct kv_limits limits = {1 << 16, 1 << 20, 1 << 24};
+    const uint8_t name = KV_INTERNAL_GUARD;
+    const struct kv_arg argv[] = {{&name, 1}, {&mode, 1}, {(const uint8_t *)"absent", 6}};
+    struct wire_writer batch = {0}, out = {0};
+    kv_batch_begin(&batch, &limits);
+    kv_batch_require(&batch, KV_EDITION_MARKS);
+    kv_batch_add(&batch, argv, BASE_COUNT_OF(argv));
+    struct replica_command command = {.time_ms = BEGIN_MS,
+                                      .data = bytes_copy(batch.data, batch.count)};
+    kv_machine_ops.apply(machine, &command, &out);
+    bytes_unref(&command.data);
+    wire_writer_deinit(&batch);
+    wire_writer_deinit(&out);
+}
+
+/* The reference is copied after the first batch, and repeats the second, which finds the mark. */
+static void
+a_copied_reference_knows_the_marks(void **state)
+{
+    static struct sim_transactions transactions;
+    static struct sim_cluster cluster = {.transactions = &transactions};
+    static struct sim_host host = {.number = 1};
+    struct sim_reference *reference = sim_reference_open(&cluster);
+    void *machine;
+    cluster.world.now_ns = 1;
+    assert_int_equal(kv_machine_ops.open(&machine, "", NULL), 0);
+    kv_machine_of(machine)->tap = sim_reference_tap(reference, &host);
+    watch_absent_key(machine, KV_GUARD_MARK);
+    watch_absent_key(machine, KV_GUARD_DIGEST);
+    assert_string_equal(cluster.reason, "");
+    assert_int_equal(sim_reference_stats(reference).writes, 1);
+    kv_machine_ops.close(machine);
+    sim_reference_close(reference);
+}
+
 int
 main(int argc, char **argv)
 {
@@ -177,6 +219,7 @@ main(int argc, char **argv)
     script_count = argc > 2 ? strtoull(argv[2], NULL, 10) : script_count;
     const struct CMUnitTest tests[] = {cmocka_unit_test(every_command_succeeds),
                                        cmocka_unit_test(the_model_agrees),
-                                       cmocka_unit_test(the_checking_scripts_pass)};
+                                       cmocka_unit_test(the_checking_scripts_pass),
+                                       cmocka_unit_test(a_copied_reference_knows_the_marks)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -9,6 +9,7 @@
 #include "kv/command/command.h"
 #include "kv/command/room.h"
 #include "kv/machine/exec.h"
+#include "kv/machine/keyspace/watched.h"
 #include "kv/sim/faults/cold.h"
 #include "kv/sim/transactions/transactions.h"
 
@@ -242,6 +243,8 @@ copy_machine(struct sim_reference *reference, const struct keyspace *from, uint6
     }
     from->table->ops->cursor_close(cursor);
     sim_cold_excuse(false);
+    /* This is derived from the rows and not copied, so that a node with a wrong value differs. */
+    kv_watched_find_marks(to);
 }
 
 /* **Returns** the hash of the reply. */
