@@ -21,7 +21,8 @@ foreach name, driver : {
     'mysql': ['libmariadb',
       ['connect.c', 'delimiter.c', 'driver.c', 'error_names.c', 'placeholders.c', 'server.c',
         'shapes.c', 'tls.c', 'values.c']],
-    'sqlite': ['sqlite3', ['driver.c', 'error_names.c', 'rounding.c', 'simulated.c']],
+    'sqlite': ['sqlite3',
+      ['driver.c', 'error_names.c', 'recovered_log.c', 'rounding.c', 'simulated.c']],
   }
   client = libs[driver[0]]
   if client.found()

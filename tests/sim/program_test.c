@@ -370,16 +370,22 @@ directed_faults_last_until_they_are_undone(void **state)
     assert_string_equal(run(direct_faults), "");
 }
 
+static bool
+try_sql(const char *statement)
+{
+    return strcmp(ask("web", "sql", statement), "down") != 0 && strcmp(text, "failed") != 0;
+}
+
 static const char *
 insist(const char *statement)
 {
-    while (strcmp(ask("web", "sql", statement), "down") == 0 || strcmp(text, "failed") == 0)
+    while (!try_sql(statement))
         wait_ms(20);
     return text;
 }
 
 static void
-insert_rows(void)
+insert_rows_with(void (*insert)(const char *statement))
 {
     char statement[100];
     long count = 0;
@@ -389,12 +395,24 @@ insert_rows(void)
         snprintf(statement, sizeof(statement),
                  "INSERT OR IGNORE INTO t VALUES (%ld, randomblob(abs(random()) %% 9000))",
                  ++count);
-        insist(statement);
+        insert(statement);
         wait_ms(20);
     }
     if (atol(insist("SELECT count(*) FROM t")) != count)
         skein_sim_fail(sim, "a row was lost: %s of %ld are left", text, count);
     CHECK(strcmp(insist("PRAGMA integrity_check"), "ok") == 0);
+}
+
+static void
+insert_plainly(const char *statement)
+{
+    insist(statement);
+}
+
+static void
+insert_rows(void)
+{
+    insert_rows_with(insert_plainly);
 }
 
 static void
@@ -421,6 +439,25 @@ sqlite_is_as_durable_as_it_is_told_to_be(void **state)
     assert_has(result.why, "a row was lost");
 }
 
+/* After the crash, the second attempt may find the row of the first, and then writes nothing. */
+static void
+insert_across_a_crash(const char *statement)
+{
+    if (try_sql(statement))
+        return;
+    skein_sim_crash(sim, 1);
+    restart(1);
+    insist(statement);
+    skein_sim_power_off(sim, 1);
+    restart(1);
+}
+
+static void
+insert_rows_across_crashes(void)
+{
+    insert_rows_with(insert_across_a_crash);
+}
+
 /* A commit whose sync has failed can be read after a crash, although it is not on the disk. */
 static void
 sqlite_survives_a_failed_sync_and_a_crash(void **state)
@@ -431,10 +468,10 @@ sqlite_survives_a_failed_sync_and_a_crash(void **state)
     setup.machines[0] = "web: DATABASE=sqlite:test.db ./subject1.so";
     options.faults = SKEIN_SIM_CRASH | SKEIN_SIM_POWER_LOSS | SKEIN_SIM_DISK_ERROR;
     options.faults_ns = 10 * SECOND_NS;
-    options.shard_count = 1; /* with a pool on each of several shards, a row can still be lost */
     assert_int_equal(skein_sim_set(&options, faults, result.why), 0);
-    for (options.seed = 1; options.seed <= 60; options.seed++)
-        if (run(insert_rows)[0])
+    const char *seeds = getenv("SEEDS");
+    for (options.seed = 1; options.seed <= (seeds ? strtoull(seeds, NULL, 10) : 60); options.seed++)
+        if (run(insert_rows)[0] || run(insert_rows_across_crashes)[0])
             fail_msg("seed %d: %s", (int)options.seed, result.why);
 }
 

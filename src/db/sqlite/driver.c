@@ -36,6 +36,7 @@ struct sqlite {
     sqlite3 *conn;
     atomic_bool stop;
     bool may_wait; /* SQLite called the busy handler, so waiting cannot deadlock */
+    enum { LOG_UNOPENED, LOG_DOUBTFUL, LOG_SECURE } log; /* see recovered_log.c */
 
     /* The remaining fields are the input and output of a helper thread. */
     struct sqlite_statement *statement;
@@ -137,6 +138,26 @@ fail(struct sqlite *lite, int status)
     return code;
 }
 
+static int
+secure_log(struct sqlite *lite)
+{
+    int status = db_sqlite_secure_log(lite->conn);
+    lite->log = status == SQLITE_OK ? LOG_SECURE : LOG_DOUBTFUL;
+    if (status == SQLITE_BUSY)
+        lite->may_wait = true; /* a checkpoint ends without our help */
+    return status;
+}
+
+/* Like sqlite3_step. If a full disk kept the connection from securing the log when it was opened,
+ * that is made up for before the first write. */
+static int
+step(struct sqlite *lite, sqlite3_stmt *stmt)
+{
+    bool is_early = lite->log == LOG_DOUBTFUL && !sqlite3_stmt_readonly(stmt);
+    int status = is_early ? secure_log(lite) : SQLITE_OK;
+    return status == SQLITE_OK ? sqlite3_step(stmt) : status;
+}
+
 /* ---- scripts ---- */
 
 /* Whether @stmt would write in a read-only transaction. SQLite does not refuse that, but turns the
@@ -165,7 +186,7 @@ continue_script(void *arg)
         }
         if (is_forbidden_write(lite, lite->script_stmt))
             return SQLITE_READONLY;
-        while ((status = sqlite3_step(lite->script_stmt)) == SQLITE_ROW)
+        while ((status = step(lite, lite->script_stmt)) == SQLITE_ROW)
             continue;
         if (status != SQLITE_DONE)
             return status;
@@ -325,7 +346,7 @@ fill_chunk(void *arg)
     struct sqlite *lite = arg;
     sqlite3_stmt *stmt = lite->statement->stmt;
     int status = SQLITE_ROW;
-    while (lite->chunk.count < CHUNK_BYTES && (status = sqlite3_step(stmt)) == SQLITE_ROW) {
+    while (lite->chunk.count < CHUNK_BYTES && (status = step(lite, stmt)) == SQLITE_ROW) {
         size_t row_begin = lite->chunk.count;
         for (int i = 0; i < sqlite3_column_count(stmt); i++)
             if (!copy_column(lite, stmt, i)) {
@@ -471,16 +492,16 @@ make_uri(const char *path)
     return sqlite3_str_finish(uri);
 }
 
-/* Checkpoints SQLite's write-ahead log before a connection writes, so that the next commit starts a
- * new log. After a failed sync and a crash, the old log can have a commit that is only in the page
- * cache, and that no later sync covers. A power loss would cut the log there, and lose all later
- * commits. */
+/* Secures the log before anything is read from it. The checkpoint spares the next connection from
+ * writing the same frames again. */
 static int64_t
 settle_log(void *arg)
 {
     struct sqlite *lite = arg;
-    int status =
-        sqlite3_wal_checkpoint_v2(lite->conn, "main", SQLITE_CHECKPOINT_PASSIVE, NULL, NULL);
+    int status = lite->log == LOG_SECURE ? SQLITE_OK : secure_log(lite);
+    if (status == SQLITE_OK)
+        status =
+            sqlite3_wal_checkpoint_v2(lite->conn, "main", SQLITE_CHECKPOINT_PASSIVE, NULL, NULL);
     return status == SQLITE_FULL ? SQLITE_OK : status; /* a full disk must not prevent reading */
 }
 
@@ -539,6 +560,8 @@ close_file(void *arg)
     db_forget_statements(&lite->base);
     if (stand_in)
         stand_in->ops->forget_crash(lite->conn);
+    if (lite->log != LOG_SECURE)
+        sqlite3_db_config(lite->conn, SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, 1, NULL);
     return sqlite3_close(lite->conn);
 }
 

@@ -16,6 +16,13 @@
  * and store them in @error. */
 void db_sqlite_set_names(struct skein_db_error *error, const char *message);
 
+/* ---- recovered_log.c ---- */
+
+/* db_sqlite_secure_log - make all commits in the write-ahead log durable, on a helper thread.
+ * @conn must have read the database, and neither written nor checkpointed it. **Returns** an SQLite
+ * code, which is SQLITE_BUSY during another connection's checkpoint. */
+int db_sqlite_secure_log(sqlite3 *conn);
+
 /* ---- simulated.c ---- */
 
 /* sqlite_simulated_open - sqlite3_open_v2 on the disk of the running simulated machine. A crash of
