@@ -142,7 +142,7 @@ struct partition_shard {
         uint64_t term;
         uint64_t index, learned_ns; /* a replica's outcome_index, and when it arrived */
         uint64_t own_after_ns; /* until then, reads avoid this node's replica on another shard */
-        bool is_set;
+        uint64_t leaderless_until_ns; /* how long a reply that named no leader is believed */
     } hints[PARTITION_HINT_COUNT];
 };
 

@@ -219,7 +219,7 @@ const struct partition_options *partition_shard_options(const struct partition_s
 uint32_t partition_leader(struct partition_shard *shard, const struct partition *partition);
 /*
  * partition_lacks_leader - whether partition @id has no known leader. This shard's replica decides
- * that if there is one, and otherwise the partition's last reply.
+ * that if there is one, and otherwise a recent reply that no other call has followed.
  */
 bool partition_lacks_leader(struct partition_shard *shard, uint32_t id);
 /*

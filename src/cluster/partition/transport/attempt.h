@@ -66,6 +66,9 @@ const struct partition_hint *call_hint(const struct partition_shard *shard, uint
  * can store the rest of the reply in it. */
 struct partition_hint *call_set_hint(struct partition_shard *shard, uint32_t partition,
                                      uint32_t leader);
+/* call_forget_refusal - a call is on its way to @partition, and may find the leader that an earlier
+ * call lacked. Cancelling it for that lack would lose its reply. */
+void call_forget_refusal(struct partition_shard *shard, uint32_t partition);
 /* call_choose - set the attempt's lane and its node, which is 0 if there is none to call. */
 void call_choose(struct partition_shard *shard, struct attempt *attempt, uint64_t now_ns);
 

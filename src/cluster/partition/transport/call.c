@@ -302,6 +302,8 @@ transmit(struct partition_shard *shard, struct attempt *attempt, uint64_t now_ns
     }
     int rc = mesh_send(shard, attempt->node, &to, bytes_borrow(head, head_bytes), command, false);
     wire_writer_deinit(&packed);
+    if (rc == 0)
+        call_forget_refusal(shard, outer->partition);
     if (rc < 0)
         refuse(shard, attempt, rc == -SKEIN_EAGAIN ? -SKEIN_EBUSY : rc);
     else if (attempt->is_question)

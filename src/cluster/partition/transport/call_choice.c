@@ -4,6 +4,12 @@
 #include "replica/inspect.h"
 #include "replica/liveness/peer_table.h"
 #include "replica/reconfig/steer.h"
+#include "skein/shard.h"
+#include "skein/timer.h"
+
+/* A call that waits for a leader is refused several times within this time. An older refusal says
+ * nothing, because no call may have followed it. */
+#define LEADERLESS_NS (250 * MS_NS)
 
 const struct partition_hint *
 call_hint(const struct partition_shard *shard, uint32_t partition)
@@ -20,8 +26,16 @@ call_set_hint(struct partition_shard *shard, uint32_t partition, uint32_t leader
     if (hint->partition != partition)
         *hint = (struct partition_hint){partition};
     hint->leader = leader;
-    hint->is_set = true;
+    hint->leaderless_until_ns = leader ? 0 : skein_coarse_now_ns() + LEADERLESS_NS;
     return hint;
+}
+
+void
+call_forget_refusal(struct partition_shard *shard, uint32_t partition)
+{
+    struct partition_hint *hint = &shard->hints[partition % PARTITION_HINT_COUNT];
+    if (hint->partition == partition)
+        hint->leaderless_until_ns = 0;
 }
 
 bool
@@ -30,7 +44,7 @@ partition_lacks_leader(struct partition_shard *shard, uint32_t id)
     const struct replica *replica = partition_local(shard, id);
     if (replica && replica_phase(replica) != REPLICA_FORMING)
         return replica_leader(replica) == 0;
-    return call_hint(shard, id)->is_set && !call_hint(shard, id)->leader;
+    return skein_coarse_now_ns() < call_hint(shard, id)->leaderless_until_ns;
 }
 
 uint32_t
