@@ -234,6 +234,7 @@ pub struct skein_option {
     pub live: bool,
     pub notes: *const ::core::ffi::c_char,
     pub yields: bool,
+    pub protects: bool,
     pub reserved: [u64; 2usize],
 }
 impl Default for skein_option {
