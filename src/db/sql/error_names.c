@@ -64,8 +64,8 @@ db_error_format_fields(const struct skein_db_error *error, char *out_fields)
     log_put_fields(&fields, has_state ? "sqlstate=%s" : "sqlstate=\"%.0s\"", error->state);
     if (error->server_code)
         log_put_fields(&fields, " server_code=%d", error->server_code);
-    log_put_fields(&fields, " table=\"%s\" column=\"%s\" constraint=\"%s\"",
-                   error->table, error->column, error->constraint);
+    log_put_fields(&fields, " table=\"%s\" column=\"%s\" constraint=\"%s\"", error->table,
+                   error->column, error->constraint);
     snprintf(out_fields, REJECTION_BYTES, "%.*s", REJECTION_BYTES - 1, fields.text);
 }
 

@@ -534,9 +534,6 @@ call_on_piece(struct partition_shard *shard, const struct mesh_head *head, struc
         attempt->pieces.total_bytes = total;
         if (!attempt->pieces.buf) {
             int status = attempt->call->call.kind == REPLICA_WRITE ? -SKEIN_EUNKNOWN : -SKEIN_EBUSY;
-            /* A question is for one node, so a node that is stopping ends it at once. */
-            if (attempt->call->partition == PARTITION_ASK && status == -SKEIN_ENOTLEADER)
-                status = -ESHUTDOWN;
             take_status(shard, attempt, id, status, (struct bytes){0});
             return;
         }
