@@ -299,6 +299,7 @@ expect_reply(struct check *check, const char *any, const char *to)
                                      .has_addr = true,
                                      .addr = group.addr,
                                      .has_local = true,
+                                     .local = net_test_loopback.addr,
                                      .interface_index = 1};
     CHECK(check, skein_datagram_send(client, &message, 1, net_test_soon()) == 1);
     CHECK(check, skein_datagram_recv(server, &message, 1, net_test_soon()) == 1);

@@ -395,9 +395,12 @@ recovery_leaves_the_entry_out(struct skein_sim *sim, void *arg)
     REQUIRE(count_in(2, "cluster", "\"crash\"") == 3 && strstr(world.body, "the planted bug"));
     REQUIRE(count_in(2, "events?types=node.crashed&node=2", "the planted bug") > 0);
     REQUIRE(count_in(2, "events?types=entry.fatal&node=2", "entry.fatal") == 1);
-    for (uint32_t number = 1; number <= NODE_COUNT; number++)
-        REQUIRE(on_node(number, add) == -SKEIN_ENOLEADER &&
-                count_in(number, "cluster", "there is no leader") == 1);
+    for (uint32_t number = 1; number <= NODE_COUNT; number++) {
+        /* The outcome is unknown if the deadline falls while a peer's refusal is on its way. */
+        int rc = on_node(number, add);
+        REQUIRE(rc == -SKEIN_ENOLEADER || rc == -SKEIN_EUNKNOWN);
+        REQUIRE(count_in(number, "cluster", "there is no leader") == 1);
+    }
     world.sites[1].wants_recovery = true;
     AWAIT(!world.sites[1].wants_recovery);
     expect_acknowledged(1);

@@ -48,12 +48,14 @@ run_service() {
         sh -c "$(sed -n 's/^ExecStart=//p' "$dir/units/skein-snapshot.service")" >>"$dir/out" 2>&1
 }
 
+# The first backup makes the folder this cluster's.
+run_service "$address" || fail "no backup: $(cat "$dir/out")"
 old=$dir/state/2020-01-01T000000Z.snap
-touch "$old"
+mv "$dir"/state/*.snap "$old"
 run_service 127.0.0.1:1 && fail "a backup of nothing"
 [ -e "$old" ] || fail "a failed backup removed an old one"
 run_service "$address" || fail "no backup: $(cat "$dir/out")"
 [ -e "$old" ] && fail "the old backup is still there"
-[ "$(find "$dir/state" -type f | wc -l)" = 1 ] || fail "not one backup: $(ls "$dir/state")"
+[ "$(find "$dir/state" -name '*.snap*' | wc -l)" = 1 ] || fail "not one backup: $(ls "$dir/state")"
 "$skein" snapshot verify "$(find "$dir/state" -name '*.snap')" >/dev/null || fail "not a backup"
 echo "0 faults"

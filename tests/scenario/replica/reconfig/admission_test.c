@@ -151,9 +151,11 @@ REPLICA_SCENARIO(redeeming, 2)
         EXPECT(show_ticket(3, place) == LINK_TICKET_INVALID);
         *proofs[i] ^= 2;
     }
-    fixture_host()->wall_offset_ns += (int64_t)(10 * SECOND_NS);
+    EXPECT(skein_sleep(skein_deadline_in(10 * SECOND_NS)) == 0);
     EXPECT(show_ticket(3, place) == LINK_TICKET_EXPIRED);
-    fixture_host()->wall_offset_ns -= (int64_t)SECOND_NS;
+    EXPECT(invite(3) == 0);
+    /* A ticket follows the voters' time, and not one jump of a clock. */
+    fixture_host()->wall_offset_ns += (int64_t)(60 * SECOND_NS);
     EXPECT(show_ticket(3, place) == LINK_WELCOME && host_peer(host, 3));
     const struct replica_peer *peer = roster_find(&leader->change.target, 3);
     EXPECT(peer->ticket == ticket.id && peer->key.bytes[0] == 9 && peer->to_promote);
