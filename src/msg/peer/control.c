@@ -260,10 +260,10 @@ msg_control_settle_late(struct msg_peer *ended)
     const struct msg_index *index = &ended->socket->peers.by_previous;
     for (struct msg_peer *peer = NULL;
          (peer = msg_index_find(index, ended->control.connection_id, peer));) {
+        /* Tell every successor, because the dialer may have abandoned some in their handshake. */
         if (peer->state == PEER_READY) {
             settle_previous(peer);
             msg_peer_wake_writer(peer);
-            return;
         }
     }
 }
