@@ -149,7 +149,8 @@ warn_of_readable_secrets(const struct node_settings *settings)
             (entry.option->parse == skein_option_file && !file_has_secret))
             continue;
         if (stat(entry.value, &status) == 0 && S_ISREG(status.st_mode) && status.st_mode & S_IROTH)
-            obs_log(OBS_WARN, "config", "everybody can read a secret; run chmod o-r on its file",
+            obs_log(OBS_WARN, "config",
+                    "everybody can read a password or a key; run chmod o-r on its file",
                     "option=%s file=\"%s\"", options[i], entry.value);
     }
 }

@@ -110,7 +110,7 @@ def test_a_password_that_cannot_apply_is_refused(sandbox):
     path.write_text("sesame")
     path.chmod(0o644)
     sandbox.spawn(1, [*serve, f"--requirepass-file={path}"])
-    sandbox.logged(1, "everybody can read a secret.* option=requirepass-file")
+    sandbox.logged(1, "everybody can read a password or a key.* option=requirepass-file")
     assert client_of(sandbox)("AUTH", "sesame") == "OK"
     sandbox.stop(1)
 
