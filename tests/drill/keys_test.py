@@ -272,8 +272,9 @@ def packets_of_dev(c, *flags):
             streams.setdefault(frozenset([packet[20:22], packet[22:24]]), []).append(payload)
     # The failure detector has TCP connections of its own, which carry no data (design note 0098).
     # After its hello, it sends only a greeting byte and zeros, or with keys a handshake and HMACs.
+    # The nodes also ask each other questions through the mesh, which always uses TCP.
     data_streams = sum(any(b"KIEGUEST\x80" not in payload and len(set(payload)) > 2 for payload in stream)
-                       for stream in streams.values() if b"KIEGUEST\x81" not in stream[0])
+                       for stream in streams.values() if stream[0][8:17] not in (b"KIEGUEST\x81", b"KIEGUEST\x01"))
     return found, udp, data_streams
 
 
