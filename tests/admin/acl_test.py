@@ -350,6 +350,9 @@ def locked_out():
         cluster.start(1, "--users-file", cluster.dir / "rescue")
         admin = until(lambda: client(cluster, 1, "rescue", "toor"), "the node listens")
         assert admin("ACL", "SETUSER", "default", "reset", "on", "nopass", "~*", "&*", "+@all") == OK
+        # Its only voter has a password now, so the cluster has begun to require logins.
+        cluster.run("api", "--connect", cluster.url(1), "--user", "rescue", "set-logins", "required=false",
+                    env={"SKEIN_PASSWORD": "toor"})
         cluster.kill(1)
         cluster.start(1)
         until(lambda: client(cluster)("GET", CANARY) == b"1", "the cluster is open again")

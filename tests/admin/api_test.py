@@ -298,8 +298,10 @@ def witnessed():
                     "--timeout-ms", 60000, "set-anonymous", "role=none")
         until(lambda: cluster.http(3, "GET", "/api/v1/cluster").status == 401, "the witness closes")
         with cluster.resp(3) as resp:
-            for command in ("SKEIN MEMBERS", "MONITOR", "CLIENT LIST", "CLIENT PAUSE 1", "SLOWLOG GET"):
+            for command in ("SKEIN MEMBERS", "MONITOR", "SLOWLOG GET"):
                 assert resp(*command.split()).startswith("-NOPERM"), command
+            for command in ("CLIENT LIST", "CLIENT PAUSE 1"):  # these cover all nodes
+                assert resp(*command.split()).startswith("-WITNESS"), command
 
 
 def guarded():
