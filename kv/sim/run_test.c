@@ -296,9 +296,11 @@ struct balance_seen {
 static void
 run_uneven(const char *balance, struct balance_seen *seen)
 {
-    /* Who needs a snapshot for every few entries has delays of its own, whoever leads. */
-    char settings[64];
-    snprintf(settings, sizeof settings, "%s,keep-bytes=32768", balance);
+    /* Who needs a snapshot for every few entries has delays of its own, whoever leads. The optional
+     * workloads are off, because the load that they add is too lumpy for leaders to share. */
+    char settings[128];
+    snprintf(settings, sizeof settings,
+             "%s,keep-bytes=32768,commands=off,transactions=off,api=off,job-bytes=0", balance);
     /* Without priorities, which decide first. */
     for (uint64_t seed = 2; seed <= 5; seed++) {
         const struct sim_run_result result =
