@@ -433,12 +433,16 @@ before_command(struct kv_watcher *watcher, const struct kv_batch_reader *reader,
     const struct kv_command *command = kv_data_command_find(argv[0]);
     if (command && command->kind == KV_WRITE && kv_command_arity_ok(command, argc) &&
         !is_internal(argv[0], KV_INTERNAL_EVICT) && !is_internal(argv[0], KV_INTERNAL_PRUNE)) {
-        if (!watching->is_open) {
+        bool was_open = watching->is_open;
+        if (!was_open) {
             bool is_multi = reader->context.is_joined || is_followed_in_multi(reader);
             bool has_one_key = !is_multi && !is_transaction && !command->internal &&
                                kv_routes_by_first_argument(command);
             begin_write(watching, has_one_key ? &argv[1] : NULL, reader->context.db, is_multi);
         }
+        watching->write.is_mixed |= is_transaction && was_open && !reader->context.is_joined &&
+                                    !command->internal &&
+                                    strcmp(watching->running_name, command->name) != 0;
         watching->running_name = name_of(command, argv);
         watching->write.is_signed |= is_signed(argv, argc);
         watching->write.last_position = watching->position;

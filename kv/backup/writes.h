@@ -46,6 +46,7 @@ struct kv_write {
     const char *within; /* "MULTI", "transaction" or NULL */
     bool is_transaction;
     bool is_signed;        /* an undo made the write: see kv_command_is_signed */
+    bool is_mixed;         /* a transaction whose part has different commands of pipelines */
     uint32_t replaced_dbs; /* a bit for each database that was emptied or swapped */
     /* Read-only keyspaces. `before` is NULL unless the visitor's needs_before has asked for it. */
     struct keyspace *before, *after;

@@ -98,7 +98,8 @@ def case_expiry():
         client.pipeline([["RPUSH", key, "a"] for key in USERS] + [["RPUSH", "user:300", *ITEMS], "EXPIRE user:5 100000"])
         right_ms = client("PEXPIRETIME user:5")
         time.sleep(0.2)
-        client.pipeline([["EXPIRE", key, 1000] for key in [*USERS, "user:300"]] + ["RPUSH user:0 b", "RPUSH user:300 b"])
+        client.pipeline([["EXPIRE", key, 1000] for key in [*USERS, "user:300"]])
+        client.pipeline(["RPUSH user:0 b", "RPUSH user:300 b"])
         undo(store, "--keep", status=1, says="no write stands out")
         undo(store, "--exact", says="AN EXPIRY OF 301 KEYS")
         assert client.pipeline(["TTL user:0", "LLEN user:0", "TTL user:300", "LLEN user:300", "PEXPIRETIME user:5"]) == [
@@ -113,6 +114,14 @@ def case_expiry():
         until(lambda: not client("EXISTS user:8"), "the newer value expires")
         undo(store, "--key", "user:8", "--keep", status=1, says="later value")
         assert not client("EXISTS user:8")
+
+        # A pipeline across partitions is one transaction, so a write within it goes back too.
+        keys = named("list", 300)
+        client.pipeline(each(keys, "RPUSH K a"))
+        time.sleep(0.2)
+        client.pipeline([*each(keys[:150], "EXPIRE K 1000"), "RPUSH list:149 b", *each(keys[150:], "EXPIRE K 1000")])
+        output = undo(store, "--list-kept", "--match", "list:*", says="replaced 300")
+        assert client("LLEN list:149") == 2 or 'may not have its last value: "list:149"' in output, output
 
 
 def case_report():
