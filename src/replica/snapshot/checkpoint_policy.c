@@ -12,6 +12,7 @@
 #include "replica/snapshot/log_hold.h"
 #include "replica/snapshot/transfer.h"
 #include "replica/state/replica.h"
+#include "replica/upgrade/edition_raise.h"
 #include "skein/fiber.h"
 #include "skein/shard.h"
 #include "table/compactor.h"
@@ -186,7 +187,10 @@ fence_note_pruned(struct replica *replica)
 void
 fence_set_shrinking(struct replica *replica, bool is_shrinking)
 {
+    bool has_ended = replica->fence.is_shrinking && !is_shrinking;
     replica->fence.is_shrinking = is_shrinking;
+    if (has_ended)
+        edition_heard(replica->host); /* the group may have fallen asleep with its edition held */
     if (replica->fence.has_pruned && !awaits_last_split(replica))
         fence_note_pruned(replica);
 }

@@ -285,6 +285,15 @@ would_divide_transaction(const struct replica *replica, struct replica_edition n
     return replica->applied_index < status.last_index || txn_held_locks(replica);
 }
 
+/* Returns whether the Raft group is the parent of a split, which a new edition would abort. Every
+ * member learns that from the map, so the leader need not be the split's source. An edition from
+ * before partitioned services must still rise, because the split itself may need that. */
+static bool
+awaits_end_of_split(const struct replica *replica)
+{
+    return replica->fence.is_shrinking && replica->edition.log >= REPLICA_EDITION_SERVICES;
+}
+
 void
 edition_tick(struct replica *replica, uint64_t now_ns)
 {
@@ -299,7 +308,7 @@ edition_tick(struct replica *replica, uint64_t now_ns)
         pruning_holds_keyless(replica))
         return;
     replica->next_edition_ns = now_ns + LOOK_NS;
-    if (migration_is_pending(replica) && migration_is_paused())
+    if (migration_is_pending(replica) ? migration_is_paused() : awaits_end_of_split(replica))
         return;
     next = common(replica);
     if (would_divide_transaction(replica, next)) {

@@ -368,6 +368,37 @@ PARTITION_SCENARIO(raise_the_edition_of_the_parent, {1, .manual = true}, SKEIN_P
     EXPECT(t.status.partition_count == 1 && logged_count("has raised its edition") == 1);
 }
 
+static int64_t
+lower_edition(void *arg)
+{
+    struct replica *replica = arg;
+    replica->edition.log = REPLICA_EDITION_SERVICES;
+    replica->next_edition_ns = 0;
+    replica_wake(replica);
+    return 0;
+}
+
+static void
+make_edition_due(struct skein_partitions *node)
+{
+    const struct partition_shard *shard = shard_of(4);
+    partition_on_shard(shard->index, lower_edition, replica_on(4, shard->map->split.parent));
+}
+
+/* As after an upgrade, the parent could raise its edition. It does so once the split has ended. */
+PARTITION_SCENARIO(a_due_edition_awaits_the_split, {1, .manual = true}, SKEIN_PARTITION_RANGES)
+{
+    (void)move_away(4);
+    own_hooks(4)->open = open_slowly;
+    uint32_t parent = begin_split().parent;
+    sleep_ms(500);
+    (void)run_on(4, make_edition_due);
+    (void)settle(4);
+    EXPECT(t.status.partition_count == 2 && logged_count("split aborted") == 0);
+    sleep_ms(5000);
+    EXPECT(replica_edition(replica_on(4, parent)).log == REPLICA_EDITION_LOG);
+}
+
 static int
 open_and_linger(void *owner, uint32_t id, struct replica_options *options,
                 struct replica **out_replica, char out_why[512])
