@@ -306,7 +306,6 @@ def test_emptied():
     # The rotation is made in a copy, so this folder still lists the old keys, as after an interruption.
     sh("skein backup ship once; skein setup keys; cp -r . ../copy")
     sh("skein cluster restart 2 3", cwd="copy")
-    job()  # which makes the bucket this cluster's
     sh("for day in 1 2 3 4; do echo planted >../bucket/2020-01-0${day}T000000Z.snap; done")
     empty(1)
     unit("copy", 1)
