@@ -6,8 +6,8 @@
 #include "base/hash/sha1.h"
 
 struct kv_cached_script {
-    struct kv_cached_script *next; /* in its bucket */
-    struct skein_list link;
+    struct skein_list link, digest_link;
+    uint64_t key;
     char digest[KV_SHA1_DIGITS];
     struct bytes text;
 };
@@ -25,21 +25,20 @@ kv_sha1(const void *data, size_t count, char out[KV_SHA1_DIGITS + 1])
     out[KV_SHA1_DIGITS] = 0;
 }
 
-/* The pointer to the script, or to the end of its bucket. */
-static struct kv_cached_script **
-place_of(struct kv_scripts *scripts, const char *digest)
+static uint64_t
+key_of(const char *digest)
 {
-    uint8_t hash = (uint8_t)(digest[0] * 121 + digest[1] * 11 + digest[2]);
-    struct kv_cached_script **place = &scripts->buckets[hash];
-    while (*place && memcmp((*place)->digest, digest, KV_SHA1_DIGITS) != 0)
-        place = &(*place)->next;
-    return place;
+    return hash_bytes(0, digest, KV_SHA1_DIGITS);
 }
 
 static struct kv_cached_script *
 use(struct kv_scripts *scripts, const char *digest)
 {
-    struct kv_cached_script *script = *place_of(scripts, digest);
+    uint64_t key = key_of(digest);
+    struct kv_cached_script *script = NULL;
+    while ((script = hash_table_find(&scripts->by_digest, key, script)))
+        if (memcmp(script->digest, digest, KV_SHA1_DIGITS) == 0)
+            break;
     if (script) {
         list_remove(&script->link);
         list_push_back(&scripts->by_use, &script->link);
@@ -52,8 +51,9 @@ drop_oldest(struct kv_scripts *scripts)
 {
     struct kv_cached_script *script =
         LIST_ENTRY(list_pop_front(&scripts->by_use), struct kv_cached_script, link);
-    *place_of(scripts, script->digest) = script->next;
-    scripts->count--;
+    hash_table_remove(&scripts->by_digest, script);
+    if (--scripts->count == 0)
+        hash_table_deinit(&scripts->by_digest);
     scripts->bytes -= script->text.count;
     bytes_unref(&script->text);
     mem_free(script);
@@ -78,13 +78,16 @@ kv_scripts_add(struct kv_scripts *scripts, struct kv_arg text, char out[KV_SHA1_
     while (scripts->count == KV_SCRIPTS_MAX ||
            (scripts->count && scripts->bytes + text.count > bytes_max))
         drop_oldest(scripts);
-    if (scripts->count++ == 0)
+    if (scripts->count++ == 0) {
         list_init(&scripts->by_use);
+        scripts->by_digest = HASH_TABLE_OF(struct kv_cached_script, digest_link, key, 0);
+    }
     struct kv_cached_script *script = mem_zalloc(sizeof(*script));
     memcpy(script->digest, out, KV_SHA1_DIGITS);
     script->text = bytes_copy(text.data, text.count);
     scripts->bytes += text.count;
-    *place_of(scripts, out) = script;
+    script->key = key_of(out);
+    hash_table_add(&scripts->by_digest, script);
     list_push_back(&scripts->by_use, &script->link);
 }
 

@@ -3,6 +3,7 @@
 #define KV_SCRIPTS_H
 
 #include "base/bytes.h"
+#include "base/hash/table.h"
 #include "base/list.h"
 #include "kv/command/batch.h"
 
@@ -19,7 +20,7 @@
 
 /* Zeroed memory is an empty cache. */
 struct kv_scripts {
-    struct kv_cached_script *buckets[256];
+    struct hash_table by_digest;
     struct skein_list by_use; /* least recent first; valid if count > 0 */
     uint32_t count;
     size_t bytes;

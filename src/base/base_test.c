@@ -11,6 +11,7 @@
 #include <cmocka.h>
 
 #include "base/bytes.h"
+#include "base/hash/table.h"
 #include "base/list.h"
 #include "base/prng.h"
 #include "base/wire.h"
@@ -116,6 +117,45 @@ prng_repeats_and_stays_in_range(void **state)
     assert_true(prng_chance(&a, 10, 10));
 }
 
+struct item {
+    uint64_t key;
+    struct skein_list link;
+};
+
+static void
+hash_table_keeps_the_order_of_equal_keys(void **state)
+{
+    enum { COUNT = 1000, KEY_COUNT = 70 };
+    static struct item items[COUNT];
+    struct hash_table table = HASH_TABLE_OF(struct item, link, key, 5);
+    assert_null(hash_table_find(&table, 0, NULL));
+    assert_null(hash_table_next(&table, NULL));
+    hash_table_remove(&table, &items[0]);
+    for (size_t i = 0; i < COUNT; i++) {
+        items[i].key = (uint64_t)(i % KEY_COUNT) << 40;
+        hash_table_add(&table, &items[i]);
+    }
+    size_t visited_count = 0;
+    hash_table_for_each (struct item, item, &table) {
+        visited_count++;
+        if ((item - items) % 3 == 0)
+            hash_table_remove(&table, item);
+    }
+    assert_int_equal(visited_count, COUNT);
+    assert_int_equal(table.count, COUNT * 2 / 3);
+    for (size_t first = 0; first < KEY_COUNT; first++) {
+        struct item *found = NULL;
+        for (size_t i = first; i < COUNT; i += KEY_COUNT)
+            if (i % 3 != 0)
+                assert_ptr_equal(found = hash_table_find(&table, items[i].key, found), &items[i]);
+        assert_null(hash_table_find(&table, items[first].key, found));
+    }
+    hash_table_deinit(&table);
+    assert_null(hash_table_find(&table, 0, NULL));
+    assert_true(hash_bytes(1, "123456789", 9) != hash_bytes(1, "123456780", 9));
+    assert_true(hash_bytes(1, "a", 1) != hash_bytes(2, "a", 1));
+}
+
 int
 main(void)
 {
@@ -125,6 +165,7 @@ main(void)
         cmocka_unit_test(writer_and_reader_agree),
         cmocka_unit_test(bytes_count_references),
         cmocka_unit_test(list_keeps_order_and_removes_twice),
+        cmocka_unit_test(hash_table_keeps_the_order_of_equal_keys),
         cmocka_unit_test(prng_repeats_and_stays_in_range),
     };
     return cmocka_run_group_tests_name("base", tests, NULL, NULL);

@@ -2,7 +2,7 @@
 #ifndef MSG_FEED_H
 #define MSG_FEED_H
 
-#include "msg/queue/index.h"
+#include "base/hash/table.h"
 #include "msg/queue/store.h"
 
 /*
@@ -125,7 +125,7 @@ struct msg_proxy_state {
     /* msg_sources_catch_up has an answer or a lost publisher to handle. */
     bool has_news;
     struct skein_list news;   /* the publishers whose answers it has to look at */
-    struct msg_index sources; /* the ready publishers, by their keys */
+    struct hash_table sources; /* the ready publishers, by their keys */
     size_t laggard_index;     /* the ready peer that last kept subscriptions from settling */
     bool has_forgotten;       /* cached values became outdated while no proxy ran */
     bool has_lost_dialer;     /* a publisher that had dialed this socket has left */

@@ -45,7 +45,6 @@ msg_sources = files(
   'peer/writer.c',
   'api/proxy.c',
   'queue/buffer.c',
-  'queue/index.c',
   'queue/send_queue.c',
   'queue/spare.c',
   'queue/store.c',

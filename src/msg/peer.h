@@ -200,7 +200,8 @@ struct msg_peer {
     struct msg_control control;
     struct msg_zmtp *zmtp;
     struct skein_bytes routing_id; /* set at a ROUTER; the peer owns the bytes */
-    struct msg_peer *next_route;   /* the next peer in the same bucket of the ROUTER's hash table */
+    struct skein_list route_link; /* in a ROUTER's `routes` */
+    uint64_t route_key;
 
     struct msg_endpoint *endpoint;
     struct skein_list endpoint_link; /* in the endpoint's `peers` */

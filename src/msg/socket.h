@@ -2,6 +2,7 @@
 #ifndef MSG_SOCKET_H
 #define MSG_SOCKET_H
 
+#include "base/hash/table.h"
 #include "base/list.h"
 #include "base/prng.h"
 #include "base/units.h"
@@ -10,7 +11,6 @@
 #include "msg/pool.h"
 #include "msg/topic/topic.h"
 #include "msg/queue/buffer.h"
-#include "msg/queue/index.h"
 #include "msg/queue/store.h"
 #include "skein/fiber.h"
 #include "skein/msg.h"
@@ -36,7 +36,7 @@ struct msg_shard {
     uint64_t opened_count;
     uint64_t serial; /* the serial of the latest subscription at a proxy (pattern/fetch.c) */
     struct msg_buffers *buffers;
-    struct msg_index inproc_listeners; /* by the hashes of their names (transport/inproc.c) */
+    struct hash_table inproc_listeners; /* by the hashes of their names (transport/inproc.c) */
     struct skein_waitq gathering;      /* the proxies that pause to let publications gather */
 };
 
@@ -58,7 +58,7 @@ struct msg_lane {
 struct msg_inbox {
     size_t count;
     struct skein_list turns;
-    struct msg_index lanes; /* the lanes whose origin is known, by that origin */
+    struct hash_table lanes; /* the lanes whose origin is known, by that origin */
     /* The lane that all peers share, in patterns that keep all messages in a single order. */
     struct msg_lane common;
     struct msg_store latest; /* conflation: an entry for each message of `common`, by topic */
@@ -72,12 +72,6 @@ struct msg_partials {
     size_t inbox_bytes_max;     /* the rest of the budget, which the inbox may use */
     struct msg_peer *overdrawn; /* the one peer that may exceed the limit */
     struct skein_waitq released;
-};
-
-/* A ROUTER's ready peers that have a routing id, as a hash table. */
-struct msg_routes {
-    struct msg_peer **buckets;
-    size_t bucket_count, count;
 };
 
 /* The peers that can be sent to. */
@@ -97,7 +91,7 @@ struct msg_peers {
     struct skein_list draining; /* former peers that are still being read */
     size_t draining_count;
     /* The accepted connections that have not failed, by their ids and by their predecessors'. */
-    struct msg_index by_connection, by_previous;
+    struct hash_table by_connection, by_previous;
     size_t metrics_count;
 };
 
@@ -113,7 +107,7 @@ struct msg_requests {
     struct skein_list unsent; /* requests that wait for a peer that has room */
     struct skein_list spare;
     /* The submitted requests by their tags, which only a socket that has cancelled one keeps. */
-    struct msg_index by_tag;
+    struct hash_table by_tag;
     bool has_cancelled;
     size_t kept_bytes; /* the size of the copies for sending later, which count as queued */
     /* Fires at the deadline of the first request in `usual`, or earlier. */
@@ -216,7 +210,7 @@ struct skein_msg_socket {
     struct msg_inbox inbox;
     struct msg_partials partials;
     struct msg_peers peers;
-    struct msg_routes routes;
+    struct hash_table routes; /* a ROUTER's ready peers, by their routing ids */
     struct msg_requests requests;
     struct msg_leftovers leftovers;
     struct msg_linger linger; /* the wait for peers while the socket closes */
@@ -225,7 +219,7 @@ struct skein_msg_socket {
     /* PUB: the last values. REP and ROUTER: recent replies. DEALER: the envelopes of raw requests.
      */
     struct msg_store cache;
-    struct msg_index cache_by_peer; /* the envelopes by worker, or the last values by publisher */
+    struct hash_table cache_by_peer; /* the envelopes by worker, or the last values by publisher */
     /* XPUB: the subscribed prefixes; an entry's `id` counts its subscriptions. */
     struct msg_store prefixes;
     uint64_t sweep_ns; /* raw DEALER: when to look for expired envelopes */
@@ -238,7 +232,7 @@ struct skein_msg_socket {
     struct skein_list endpoints;
     /* The endpoints by their numbers, and the dialers of a PUB or SUB by the hashes of their URLs.
      */
-    struct msg_index endpoints_by_number, dialers_by_url;
+    struct hash_table endpoints_by_number, dialers_by_url;
     int endpoint_count;
     struct msg_ledger *ledgers;
     size_t ledger_count;

@@ -13,62 +13,24 @@
 /* Places kept for waiters that are not adopted. Beyond that, the oldest are forgotten. */
 #define OTHER_PLACES_MAX 100000u
 
-static struct kv_queue **
-chain_of(struct kv_blocking *blocking, struct kv_arg key)
-{
-    return &blocking->queues[kv_keyspace_hash(key) & (blocking->chain_count - 1)];
-}
-
-/* The queues of one key stay in their order. */
-static void
-double_chains(struct kv_blocking *blocking)
-{
-    struct kv_queue **old = blocking->queues;
-    size_t old_count = blocking->chain_count;
-    blocking->chain_count *= 2;
-    blocking->queues = mem_zalloc(blocking->chain_count * sizeof(struct kv_queue *));
-    for (size_t i = 0; i < old_count; i++) {
-        for (struct kv_queue *queue = old[i], *next; queue; queue = next) {
-            struct kv_queue **end = chain_of(blocking, queue->key);
-            while (*end)
-                end = &(*end)->next;
-            next = queue->next;
-            queue->next = NULL;
-            *end = queue;
-        }
-    }
-    mem_free(old);
-}
-
-/* The link that points to the waiter, or to NULL. */
-static struct kv_waiter **
-find_waiter(struct kv_blocking *blocking, uint64_t id)
-{
-    struct kv_waiter **link = &blocking->waiters[kv_keyspace_mix(id) % KV_BLOCKING_BUCKETS];
-    while (*link && (*link)->id != id)
-        link = &(*link)->next;
-    return link;
-}
-
 struct kv_waiter *
 kv_blocking_find(struct kv_blocking *blocking, uint64_t id)
 {
-    return *find_waiter(blocking, id);
+    return hash_table_find(&blocking->waiters, id, NULL);
 }
 
 static struct kv_queue *
 queue_for(struct kv_blocking *blocking, const struct keyspace_waiter *wanted, struct kv_arg key)
 {
-    if (blocking->queue_count > 2 * blocking->chain_count)
-        double_chains(blocking);
-    struct kv_queue **chain = chain_of(blocking, key), *queue;
+    uint64_t hash = kv_keyspace_hash(key);
+    struct kv_queue *queue = NULL;
     struct kv_arg group = wanted->group;
-    for (queue = *chain; queue; queue = queue->next)
+    while ((queue = hash_table_find(&blocking->queues, hash, queue)))
         if (queue->db == wanted->db && queue->type == wanted->type &&
             kv_exec_same(queue->key, key) && kv_exec_same(queue->group, group))
             return queue;
     queue = mem_alloc(sizeof(*queue) + key.count + group.count);
-    *queue = (struct kv_queue){.next = *chain,
+    *queue = (struct kv_queue){.hash = hash,
                                .db = wanted->db,
                                .type = wanted->type,
                                .key = {queue->data, key.count},
@@ -79,8 +41,8 @@ queue_for(struct kv_blocking *blocking, const struct keyspace_waiter *wanted, st
         memcpy(queue->data + key.count, group.data, group.count);
     list_init(&queue->places);
     list_init(&queue->adopted_places);
-    blocking->queue_count++;
-    return *chain = queue;
+    hash_table_add(&blocking->queues, queue);
+    return queue;
 }
 
 /* The keyspace cannot be read while a command is being applied, so the first adopted waiter looks
@@ -114,7 +76,7 @@ dequeue(struct kv_waiter *waiter)
     struct kv_blocking *blocking = waiter->blocking;
     for (uint32_t i = 0; i < waiter->place_count; i++) {
         struct kv_place *place = &waiter->places[i];
-        struct kv_queue *queue = place->queue, **link = chain_of(blocking, queue->key);
+        struct kv_queue *queue = place->queue;
         list_remove(&place->link);
         if (waiter->request_count > 0)
             list_remove(&place->adopted_link);
@@ -124,11 +86,8 @@ dequeue(struct kv_waiter *waiter)
             continue;
         }
         skein_assert(list_is_empty(&queue->adopted_places));
-        while (*link != queue)
-            link = &(*link)->next;
-        *link = queue->next;
+        hash_table_remove(&blocking->queues, queue);
         list_remove(&queue->changed_link);
-        blocking->queue_count--;
         mem_free(queue);
     }
     if (waiter->request_count == 0)
@@ -164,13 +123,14 @@ add_places(struct kv_waiter *waiter, const struct keyspace_waiter *wanted)
 static struct kv_waiter *
 enqueue(struct kv_blocking *blocking, const struct keyspace_waiter *wanted)
 {
-    struct kv_waiter **link = find_waiter(blocking, wanted->id), *waiter = *link;
+    struct kv_waiter *waiter = kv_blocking_find(blocking, wanted->id);
     if (!waiter) {
-        waiter = *link = mem_alloc(sizeof(*waiter));
+        waiter = mem_alloc(sizeof(*waiter));
         *waiter = (struct kv_waiter){wanted->id, .blocking = blocking, .deadline_ms = UINT64_MAX};
         if (wanted->timeout_ms)
             waiter->deadline_ms = blocking->keys->time_ms + wanted->timeout_ms;
         skein_waitq_init(&waiter->wake);
+        hash_table_add(&blocking->waiters, waiter);
         list_push_back(&blocking->others, &waiter->link);
     }
     waiter->has_turn = false;
@@ -193,7 +153,7 @@ kv_waiter_forget(struct kv_waiter *waiter)
 {
     skein_assert(waiter->request_count == 0);
     dequeue(waiter);
-    *find_waiter(waiter->blocking, waiter->id) = waiter->next;
+    hash_table_remove(&waiter->blocking->waiters, waiter);
     list_remove(&waiter->link);
     mem_free(waiter);
 }
@@ -257,7 +217,7 @@ static void
 on_unblocked(struct keyspace_observer *observer, uint64_t id)
 {
     struct kv_blocking *blocking = BASE_CONTAINER_OF(observer, struct kv_blocking, observer);
-    struct kv_waiter *waiter = *find_waiter(blocking, id);
+    struct kv_waiter *waiter = kv_blocking_find(blocking, id);
     if (!waiter)
         return;
     /* Otherwise a dead node would delay this node's next client again. */
@@ -271,14 +231,16 @@ static void
 on_changed(struct keyspace_observer *observer, uint8_t db, const struct kv_arg *key)
 {
     struct kv_blocking *blocking = BASE_CONTAINER_OF(observer, struct kv_blocking, observer);
-    if (blocking->queue_count == 0)
+    if (blocking->queues.count == 0)
         return;
-    for (struct kv_queue *queue = key ? *chain_of(blocking, *key) : NULL; queue;
-         queue = queue->next)
-        if (queue->db == db && kv_exec_same(queue->key, *key))
+    if (!key) {
+        hash_table_for_each (struct kv_queue, queue, &blocking->queues)
             note_change(blocking, queue);
-    for (size_t i = 0; i < blocking->chain_count && !key; i++)
-        for (struct kv_queue *queue = blocking->queues[i]; queue; queue = queue->next)
+        return;
+    }
+    uint64_t hash = kv_keyspace_hash(*key);
+    for (struct kv_queue *queue = NULL; (queue = hash_table_find(&blocking->queues, hash, queue));)
+        if (queue->db == db && kv_exec_same(queue->key, *key))
             note_change(blocking, queue);
 }
 
@@ -413,7 +375,7 @@ kv_blocking_dispatch(struct kv_waiter *waiter, uint64_t now_ns)
 bool
 kv_blocking_is_queued(struct kv_blocking *blocking, uint64_t id)
 {
-    const struct kv_waiter *waiter = *find_waiter(blocking, id);
+    const struct kv_waiter *waiter = kv_blocking_find(blocking, id);
     return waiter && !waiter->has_turn;
 }
 
@@ -442,10 +404,9 @@ release(struct kv_blocking *blocking)
     list_for_each_safe (link, &blocking->others)
         kv_waiter_forget(LIST_ENTRY(link, struct kv_waiter, link));
     skein_assert(blocking->other_place_count == 0);
-    for (size_t i = 0; i < KV_BLOCKING_BUCKETS; i++)
-        skein_assert(!blocking->waiters[i]);
-    skein_assert(blocking->queue_count == 0);
-    mem_free(blocking->queues);
+    skein_assert(blocking->waiters.count == 0 && blocking->queues.count == 0);
+    hash_table_deinit(&blocking->waiters);
+    hash_table_deinit(&blocking->queues);
     mem_free(blocking);
 }
 
@@ -481,8 +442,8 @@ kv_blocking_open(struct keyspace *keys)
     struct kv_blocking *blocking = mem_zalloc(sizeof(*blocking));
     blocking->observer = (struct keyspace_observer){on_changed, on_blocked, on_unblocked};
     blocking->keys = keys;
-    blocking->chain_count = KV_BLOCKING_BUCKETS;
-    blocking->queues = mem_zalloc(KV_BLOCKING_BUCKETS * sizeof(struct kv_queue *));
+    blocking->queues = HASH_TABLE_OF(struct kv_queue, link, hash, 0);
+    blocking->waiters = HASH_TABLE_OF(struct kv_waiter, id_link, id, 0);
     blocking->refs = 1;
     list_init(&blocking->others);
     list_init(&blocking->changed);

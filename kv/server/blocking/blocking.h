@@ -35,7 +35,7 @@ struct kv_waiter {
 
     /* The rest is private. */
     struct kv_blocking *blocking;
-    struct kv_waiter *next; /* in its hash chain */
+    struct skein_list id_link;
     uint32_t request_count; /* it is adopted; a request may outlast its caller's interest */
     struct skein_list link; /* among those that are not adopted */
     uint64_t deadline_ms;   /* in log time */

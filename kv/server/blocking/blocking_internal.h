@@ -2,12 +2,11 @@
 #ifndef KV_BLOCKING_INTERNAL_H
 #define KV_BLOCKING_INTERNAL_H
 
+#include "base/hash/table.h"
 #include "kv/server/blocking/blocking.h"
 #include "replica/sequencer.h"
 
 /* The queues of waiters, which blocking.c keeps and blocking_order.c consults on a leader. */
-
-#define KV_BLOCKING_BUCKETS 1024u
 
 /* How many of a queue's waiters would get a reply now, by this node's state. */
 struct kv_supply {
@@ -17,7 +16,8 @@ struct kv_supply {
 
 /* Those who wait for the same thing: a list, a sorted set, or a stream through one group. */
 struct kv_queue {
-    struct kv_queue *next; /* in its hash chain, which depends only on the key */
+    struct skein_list link;
+    uint64_t hash; /* of the key alone */
     struct skein_list places, adopted_places;
     struct skein_list changed_link;
     uint64_t changed_ns; /* when its key or its waiters last changed */
@@ -48,9 +48,8 @@ struct kv_blocking {
     struct skein_list changed; /* the queues whose supply is out of date */
     uint64_t other_place_count;
     uint64_t entered_count, round_count;
-    struct kv_queue **queues; /* by their keys' hashes; one command can name a million keys */
-    size_t chain_count, queue_count;
-    struct kv_waiter *waiters[KV_BLOCKING_BUCKETS];
+    struct hash_table queues;  /* by their keys; one command can name a million keys */
+    struct hash_table waiters; /* by their ids */
 };
 
 static inline uint64_t

@@ -2,7 +2,7 @@
 /* Publish and subscribe. The caller's fiber reads the connection itself, so a slow consumer pushes
  * back on the server instead of filling a queue here. Only connecting and renewing the
  * subscriptions run in another fiber, because they may take longer than any one call waits. */
-#include "base/hash/crc32c.h"
+#include "base/hash/table.h"
 #include "base/usage.h"
 #include "core/backoff.h"
 #include "core/fiber/fiber.h"
@@ -12,11 +12,10 @@
 #define PAUSE_NS_MAX UINT64_C(1000000000)
 /* How many subscriptions are renewed in one round trip. They must fit in the socket's buffers. */
 #define RENEWAL_COUNT_MAX 64
-#define BUCKET_COUNT_MIN 8
 
 struct subscription {
-    struct skein_list link;
-    struct subscription *next; /* in its bucket */
+    struct skein_list link, name_link;
+    uint64_t hash;
     enum skein_redis_subscription kind;
     char *name;
 };
@@ -44,8 +43,7 @@ struct skein_redis_subscriber {
     struct redis_wire wire; /* no stream: not connected */
     struct skein_list subscriptions, held;
     size_t held_bytes;
-    struct subscription **buckets; /* the subscriptions by the hash of their names */
-    size_t bucket_count, subscription_count;
+    struct hash_table by_name; /* the subscriptions */
     struct renewal renewal;
     uint64_t pinged_ns;
     struct skein_redis_reply current, failure;
@@ -234,29 +232,16 @@ ensure_connected(struct skein_redis_subscriber *subscriber, uint64_t deadline_ns
 
 /* ---- subscriptions ---- */
 
-/* **Returns** the pointer to the subscription, or else the NULL pointer that ends its bucket. */
-static struct subscription **
+static struct subscription *
 find(struct skein_redis_subscriber *subscriber, enum skein_redis_subscription kind,
      const char *name)
 {
-    struct subscription **at =
-        &subscriber->buckets[crc32c(0, name, strlen(name)) % subscriber->bucket_count];
-    while (*at && ((*at)->kind != kind || strcmp((*at)->name, name) != 0))
-        at = &(*at)->next;
-    return at;
-}
-
-static void
-rehash(struct skein_redis_subscriber *subscriber, size_t bucket_count)
-{
-    mem_free(subscriber->buckets);
-    subscriber->buckets = mem_zalloc(bucket_count * sizeof(struct subscription *));
-    subscriber->bucket_count = bucket_count;
-    list_for_each (link, &subscriber->subscriptions) {
-        struct subscription *one = LIST_ENTRY(link, struct subscription, link);
-        one->next = NULL;
-        *find(subscriber, one->kind, one->name) = one;
-    }
+    uint64_t hash = hash_bytes(0, name, strlen(name));
+    struct subscription *one = NULL;
+    while ((one = hash_table_find(&subscriber->by_name, hash, one)))
+        if (one->kind == kind && strcmp(one->name, name) == 0)
+            break;
+    return one;
 }
 
 struct skein_redis_subscriber *
@@ -271,7 +256,7 @@ skein_redis_subscriber_open(struct skein_redis *redis)
     list_init(&subscriber->subscriptions);
     list_init(&subscriber->held);
     skein_waitq_init(&subscriber->renewal.ended);
-    rehash(subscriber, BUCKET_COUNT_MIN);
+    subscriber->by_name = HASH_TABLE_OF(struct subscription, name_link, hash, 0);
     redis->user_count++;
     return subscriber;
 }
@@ -301,15 +286,14 @@ skein_redis_subscribe(struct skein_redis_subscriber *subscriber, enum skein_redi
             return rc;
         rc = change(subscriber, verbs[kind][true], name, deadline_ns);
     }
-    if (rc < 0 || *find(subscriber, kind, name))
+    if (rc < 0 || find(subscriber, kind, name))
         return rc;
     struct subscription *one = mem_zalloc(sizeof(*one));
     one->kind = kind;
     one->name = mem_strdup(name);
     list_push_back(&subscriber->subscriptions, &one->link);
-    *find(subscriber, kind, name) = one;
-    if (++subscriber->subscription_count > subscriber->bucket_count)
-        rehash(subscriber, 2 * subscriber->bucket_count);
+    one->hash = hash_bytes(0, name, strlen(name));
+    hash_table_add(&subscriber->by_name, one);
     return 0;
 }
 
@@ -319,7 +303,7 @@ skein_redis_unsubscribe(struct skein_redis_subscriber *subscriber,
 {
     OBJECT_CHECK(subscriber);
     OWNER_CHECK(subscriber->redis->shard);
-    struct subscription **at = find(subscriber, kind, name), *one = *at;
+    struct subscription *one = find(subscriber, kind, name);
     if (!one)
         return 0;
     stop_renewal(subscriber);
@@ -328,8 +312,7 @@ skein_redis_unsubscribe(struct skein_redis_subscriber *subscriber,
     /* A subscription ends with its connection, too. */
     if (rc < 0 && subscriber->wire.stream)
         return rc;
-    *at = one->next;
-    subscriber->subscription_count--;
+    hash_table_remove(&subscriber->by_name, one);
     forget(one);
     return 0;
 }
@@ -423,7 +406,7 @@ skein_redis_subscriber_close(struct skein_redis_subscriber *subscriber)
     skein_redis_reply_deinit(&subscriber->current);
     skein_redis_reply_deinit(&subscriber->failure);
     skein_redis_reply_deinit(&subscriber->renewal.failure);
-    mem_free(subscriber->buckets);
+    hash_table_deinit(&subscriber->by_name);
     subscriber->redis->user_count--;
     OBJECT_CLOSE(subscriber);
     mem_free(subscriber);

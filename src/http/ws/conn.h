@@ -2,6 +2,7 @@
 #ifndef HTTP_WS_CONN_H
 #define HTTP_WS_CONN_H
 
+#include "base/hash/table.h"
 #include "base/list.h"
 #include "core/owner.h"
 #include "http/backlog.h"
@@ -55,12 +56,6 @@ struct ws_read_ahead {
     void *in_use; /* the memory of the user's message, unless the decoder owns it */
 };
 
-/* The groups of a connection, as a hash table that is keyed by the group's address (group.c). */
-struct ws_memberships {
-    struct skein_list *buckets;
-    size_t bucket_count, count;
-};
-
 struct skein_ws {
     uint64_t magic; /* base/usage.h */
     struct skein_shard *shard;
@@ -70,7 +65,7 @@ struct skein_ws {
     bool half_close; /* the peer's close frame is not answered until we shut down */
     char *protocol;
     int failure;
-    struct ws_memberships memberships;
+    struct hash_table memberships; /* by the address of the group (group.c) */
     struct ws_leaving leaving;
 
     struct ws_decoder decoder;

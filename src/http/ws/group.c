@@ -35,55 +35,23 @@ struct membership {
     struct skein_list group_link, ws_link;
     struct skein_ws_group *group;
     struct skein_ws *ws;
+    uint64_t key;
 };
-
-/* A connection's table grows by this factor once its buckets have this many entries on average. */
-#define LOAD_MAX 4
-
-static struct skein_list *
-bucket_of(const struct ws_memberships *table, const struct skein_ws_group *group)
-{
-    skein_assert(table->bucket_count > 0);
-    uint64_t hash = (uint64_t)(uintptr_t)group * UINT64_C(0x9e3779b97f4a7c15);
-    return &table->buckets[(hash >> 32) % table->bucket_count];
-}
-
-static void
-grow(struct ws_memberships *table)
-{
-    const struct ws_memberships old = *table;
-    table->bucket_count = old.bucket_count > 0 ? LOAD_MAX * old.bucket_count : 1;
-    table->buckets = mem_alloc(table->bucket_count * sizeof(table->buckets[0]));
-    for (size_t i = 0; i < table->bucket_count; i++)
-        list_init(&table->buckets[i]);
-    for (size_t i = 0; i < old.bucket_count; i++)
-        for (struct skein_list *link; (link = list_pop_front(&old.buckets[i]));)
-            list_push_back(bucket_of(table, LIST_ENTRY(link, struct membership, ws_link)->group),
-                           link);
-    mem_free(old.buckets);
-}
 
 static void
 end_membership(struct membership *membership)
 {
     if (membership->group->waiting_count > 0)
         skein_wake_all(&membership->ws->drained);
-    membership->ws->memberships.count--;
+    hash_table_remove(&membership->ws->memberships, membership);
     list_remove(&membership->group_link);
-    list_remove(&membership->ws_link);
     mem_free(membership);
 }
 
 static struct membership *
 find(const struct skein_ws_group *group, struct skein_ws *ws)
 {
-    if (ws->memberships.count == 0)
-        return NULL;
-    struct skein_list *bucket = bucket_of(&ws->memberships, group);
-    list_for_each (link, bucket)
-        if (LIST_ENTRY(link, struct membership, ws_link)->group == group)
-            return LIST_ENTRY(link, struct membership, ws_link);
-    return NULL;
+    return hash_table_find(&ws->memberships, (uintptr_t)group, NULL);
 }
 
 struct skein_ws_group *
@@ -120,14 +88,12 @@ skein_ws_group_join(struct skein_ws_group *group, struct skein_ws *ws)
     OWNER_CHECK(ws->shard);
     if (find(group, ws))
         return;
-    struct ws_memberships *table = &ws->memberships;
-    if (table->count == LOAD_MAX * table->bucket_count)
-        grow(table);
+    if (!ws->memberships.buckets)
+        ws->memberships = HASH_TABLE_OF(struct membership, ws_link, key, 0);
     struct membership *membership = mem_alloc(sizeof(*membership));
-    *membership = (struct membership){.group = group, .ws = ws};
+    *membership = (struct membership){.group = group, .ws = ws, .key = (uintptr_t)group};
     list_push_back(&group->members, &membership->group_link);
-    list_push_back(bucket_of(table, group), &membership->ws_link);
-    table->count++;
+    hash_table_add(&ws->memberships, membership);
 }
 
 void
@@ -144,13 +110,9 @@ skein_ws_group_leave(struct skein_ws_group *group, struct skein_ws *ws)
 void
 ws_leave_groups(struct skein_ws *ws)
 {
-    struct ws_memberships *table = &ws->memberships;
-    for (size_t i = 0; i < table->bucket_count; i++)
-        list_for_each_safe (link, &table->buckets[i])
-            end_membership(LIST_ENTRY(link, struct membership, ws_link));
-    skein_assert(table->count == 0);
-    mem_free(table->buckets);
-    *table = (struct ws_memberships){0};
+    hash_table_for_each (struct membership, membership, &ws->memberships)
+        end_membership(membership);
+    hash_table_deinit(&ws->memberships);
 }
 
 /* The first message does not count, because an empty queue takes one of any size. */

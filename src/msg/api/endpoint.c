@@ -317,9 +317,9 @@ same_options(struct skein_msg_endpoint_options *a, struct skein_msg_endpoint_opt
 static struct msg_endpoint *
 find_twin(struct msg_endpoint *dialer)
 {
-    const struct msg_index *dialers = &dialer->socket->dialers_by_url;
+    const struct hash_table *dialers = &dialer->socket->dialers_by_url;
     struct msg_endpoint *other = NULL;
-    while ((other = msg_index_find(dialers, dialer->url_key, other)))
+    while ((other = hash_table_find(dialers, dialer->url_key, other)))
         if (strcmp(other->url, dialer->url) == 0 && same_options(&other->options, &dialer->options))
             break;
     return other;
@@ -332,18 +332,18 @@ add_to_socket(struct msg_endpoint *endpoint)
     endpoint->number = socket->endpoint_count++;
     endpoint->number_key = (uint64_t)endpoint->number;
     list_push_back(&socket->endpoints, &endpoint->link);
-    msg_index_add(&socket->endpoints_by_number, endpoint);
+    hash_table_add(&socket->endpoints_by_number, endpoint);
     if (!endpoint->place.listens &&
         (socket->pattern == SKEIN_MSG_PUB || socket->pattern == SKEIN_MSG_SUB))
-        msg_index_add(&socket->dialers_by_url, endpoint);
+        hash_table_add(&socket->dialers_by_url, endpoint);
 }
 
 static void
 remove_from_socket(struct msg_endpoint *endpoint)
 {
     list_remove(&endpoint->link);
-    msg_index_remove(&endpoint->socket->endpoints_by_number, endpoint);
-    msg_index_remove(&endpoint->socket->dialers_by_url, endpoint);
+    hash_table_remove(&endpoint->socket->endpoints_by_number, endpoint);
+    hash_table_remove(&endpoint->socket->dialers_by_url, endpoint);
 }
 
 static int
@@ -409,7 +409,7 @@ skein_msg_connect(struct skein_msg_socket *socket, const char *url,
 static struct msg_endpoint *
 find(const struct skein_msg_socket *socket, int number)
 {
-    return msg_index_find(&socket->endpoints_by_number, (uint64_t)number, NULL);
+    return hash_table_find(&socket->endpoints_by_number, (uint64_t)number, NULL);
 }
 
 const char *

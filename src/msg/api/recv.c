@@ -16,7 +16,7 @@ msg_inbox_init(struct skein_msg_socket *socket)
     const struct skein_msg_options *options = &socket->options;
     struct msg_inbox *inbox = &socket->inbox;
     list_init(&inbox->turns);
-    inbox->lanes = MSG_INDEX_OF(struct msg_lane, origin_link, origin, socket->seed);
+    inbox->lanes = HASH_TABLE_OF(struct msg_lane, origin_link, origin, socket->seed);
     inbox->common.refs = 1;
     inbox->common.conflates =
         options->latest_only ||
@@ -33,7 +33,7 @@ msg_inbox_deinit(struct skein_msg_socket *socket)
 {
     skein_assert(list_is_empty(&socket->inbox.turns) && socket->partials.bytes == 0);
     msg_store_clear(&socket->inbox.latest);
-    msg_index_deinit(&socket->inbox.lanes);
+    hash_table_deinit(&socket->inbox.lanes);
     mem_free(socket->inbox.common.slots);
 }
 
@@ -61,7 +61,7 @@ msg_lane_shrink(struct msg_inbox *inbox, struct msg_lane *lane)
     lane->capacity = 0;
     if (lane->refs > 0)
         return;
-    msg_index_remove(&inbox->lanes, lane);
+    hash_table_remove(&inbox->lanes, lane);
     mem_free(lane);
 }
 
@@ -87,13 +87,13 @@ msg_lane_join(struct msg_peer *peer)
     struct msg_lane *lane = NULL;
     /* An empty lane matters only while an ended connection is still being read into it. */
     do
-        lane = msg_index_find(&socket->inbox.lanes, origin, lane);
+        lane = hash_table_find(&socket->inbox.lanes, origin, lane);
     while (lane && lane->count == 0 && lane->draining_count == 0);
     if (!lane) {
         lane = mem_zalloc(sizeof(*lane));
         lane->origin = origin;
         if (origin != 0)
-            msg_index_add(&socket->inbox.lanes, lane);
+            hash_table_add(&socket->inbox.lanes, lane);
     }
     peer->lane = lane;
     peer->lane->refs++;

@@ -110,7 +110,7 @@ shared_release(struct skein_shard *shard)
     if (--shard->msg->socket_count > 0)
         return;
     msg_buffers_close(shard->msg->buffers);
-    msg_index_deinit(&shard->msg->inproc_listeners);
+    hash_table_deinit(&shard->msg->inproc_listeners);
     mem_free(shard->msg);
     shard->msg = NULL;
 }
@@ -250,14 +250,15 @@ init_containers(struct skein_msg_socket *socket)
     uint64_t seed = socket->seed;
     msg_store_init(&socket->cache, true, seed);
     msg_store_init(&socket->prefixes, true, seed);
-    socket->cache_by_peer = MSG_INDEX_OF(struct msg_entry, peer_link, message.peer, seed);
+    socket->cache_by_peer = HASH_TABLE_OF(struct msg_entry, peer_link, message.peer, seed);
     socket->peers.by_connection =
-        MSG_INDEX_OF(struct msg_peer, control.connection_link, control.connection_id, seed);
+        HASH_TABLE_OF(struct msg_peer, control.connection_link, control.connection_id, seed);
     socket->peers.by_previous =
-        MSG_INDEX_OF(struct msg_peer, control.previous_link, control.previous_id, seed);
-    socket->proxy_state.sources = MSG_INDEX_OF(struct msg_peer, source.key_link, source.key, seed);
-    socket->endpoints_by_number = MSG_INDEX_OF(struct msg_endpoint, number_link, number_key, seed);
-    socket->dialers_by_url = MSG_INDEX_OF(struct msg_endpoint, url_link, url_key, seed);
+        HASH_TABLE_OF(struct msg_peer, control.previous_link, control.previous_id, seed);
+    socket->proxy_state.sources = HASH_TABLE_OF(struct msg_peer, source.key_link, source.key, seed);
+    socket->endpoints_by_number = HASH_TABLE_OF(struct msg_endpoint, number_link, number_key, seed);
+    socket->routes = HASH_TABLE_OF(struct msg_peer, route_link, route_key, seed);
+    socket->dialers_by_url = HASH_TABLE_OF(struct msg_endpoint, url_link, url_key, seed);
     list_init(&socket->endpoints);
     list_init(&socket->leftovers.queues);
     list_init(&socket->peers.handshaking);
@@ -566,13 +567,13 @@ skein_msg_close(struct skein_msg_socket *socket, uint64_t deadline_ns,
     skein_dns_close(socket->own_dns);
     msg_store_clear(&socket->prefixes);
     msg_inbox_deinit(socket);
-    msg_index_deinit(&socket->endpoints_by_number);
-    msg_index_deinit(&socket->dialers_by_url);
-    msg_index_deinit(&socket->cache_by_peer);
-    msg_index_deinit(&socket->peers.by_connection);
-    msg_index_deinit(&socket->peers.by_previous);
-    msg_index_deinit(&socket->proxy_state.sources);
-    mem_free(socket->routes.buckets);
+    hash_table_deinit(&socket->endpoints_by_number);
+    hash_table_deinit(&socket->dialers_by_url);
+    hash_table_deinit(&socket->cache_by_peer);
+    hash_table_deinit(&socket->peers.by_connection);
+    hash_table_deinit(&socket->peers.by_previous);
+    hash_table_deinit(&socket->proxy_state.sources);
+    hash_table_deinit(&socket->routes);
     mem_free(socket->peers.ready);
     mem_free(socket->peers.slots);
     mem_free(socket->ledgers);

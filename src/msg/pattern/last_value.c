@@ -67,7 +67,7 @@ static void
 take_out(struct skein_msg_socket *socket, struct msg_entry *entry)
 {
     sometimes_if(entry->ref_count > 0, "msg.last_value_replaced_while_awaited");
-    msg_index_remove(&socket->cache_by_peer, entry);
+    hash_table_remove(&socket->cache_by_peer, entry);
     msg_store_remove(&socket->cache, entry);
     msg_last_values_retire(socket, entry);
 }
@@ -110,7 +110,7 @@ msg_last_values_put(struct skein_msg_socket *socket, struct msg_entry *entry,
     entry->serial = msg_min(audience->until, socket->shared->serial);
     msg_store_push(&socket->cache, entry);
     if (audience->source != 0)
-        msg_index_add(&socket->cache_by_peer, entry);
+        hash_table_add(&socket->cache_by_peer, entry);
     while (socket->cache.bytes > socket->options.last_value_bytes_max)
         forget(socket, msg_store_oldest(&socket->cache));
 }
@@ -120,7 +120,7 @@ msg_last_values_forget_source(struct skein_msg_socket *socket, uint64_t key)
 {
     struct msg_entry *entry;
     if (key != 0) {
-        while ((entry = msg_index_find(&socket->cache_by_peer, key, NULL)))
+        while ((entry = hash_table_find(&socket->cache_by_peer, key, NULL)))
             forget(socket, entry);
         return;
     }

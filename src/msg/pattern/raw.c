@@ -179,7 +179,7 @@ forget_envelope(struct skein_msg_socket *socket, struct msg_entry *entry)
     struct msg_peer *peer = msg_peer_find(socket, entry->message.peer);
     if (peer)
         peer->envelopes.count--;
-    msg_index_remove(&socket->cache_by_peer, entry);
+    hash_table_remove(&socket->cache_by_peer, entry);
     msg_store_delete(&socket->cache, entry);
 }
 
@@ -275,7 +275,7 @@ ask(struct msg_peer *peer, const struct skein_msg *message)
     entry->message.deadline_ns = expires ? message->deadline_ns : SKEIN_NEVER;
     socket->sweep_ns = msg_min(socket->sweep_ns, entry->message.deadline_ns);
     msg_store_push(&socket->cache, entry);
-    msg_index_add(&socket->cache_by_peer, entry);
+    hash_table_add(&socket->cache_by_peer, entry);
     peer->envelopes.count++;
     peer->keeps_envelopes = true;
     return 0;
@@ -333,7 +333,7 @@ msg_raw_on_peer_end(struct msg_peer *peer)
     struct skein_msg_socket *socket = peer->socket;
     if (!peer->keeps_envelopes)
         return;
-    for (struct msg_entry *entry; (entry = msg_index_find(&socket->cache_by_peer, peer->id, NULL));)
+    for (struct msg_entry *entry; (entry = hash_table_find(&socket->cache_by_peer, peer->id, NULL));)
         forget_envelope(socket, entry);
     msg_wake_all(&socket->room);
 }

@@ -102,7 +102,7 @@ close_request(struct skein_msg_socket *socket, struct msg_request *request)
     list_remove(&request->link);
     list_remove(&request->peer_link);
     if (MSG_UNLIKELY(requests->has_cancelled))
-        msg_index_remove(&requests->by_tag, request);
+        hash_table_remove(&requests->by_tag, request);
     list_push_front(&requests->spare, &request->link);
     socket->stats.request_count--;
     msg_wake_all(&socket->room);
@@ -256,7 +256,7 @@ start_request(struct skein_msg_socket *socket, struct msg_outgoing *out, struct 
     if (peer)
         list_push_back(&peer->requests, &request->peer_link);
     if (MSG_UNLIKELY(requests->has_cancelled) && !waiter)
-        msg_index_add(&requests->by_tag, request);
+        hash_table_add(&requests->by_tag, request);
     request->sent_ns = skein_coarse_now_ns();
     set_deadline(socket, request, out->message->deadline_ns);
     request->expires_ns = request->deadline_ns;
@@ -308,7 +308,7 @@ index_tags(struct msg_requests *requests, struct skein_list *list)
     list_for_each (link, list) {
         struct msg_request *request = LIST_ENTRY(link, struct msg_request, link);
         if (!request->waiter)
-            msg_index_add(&requests->by_tag, request);
+            hash_table_add(&requests->by_tag, request);
     }
 }
 
@@ -321,7 +321,7 @@ msg_requests_cancel(struct skein_msg_socket *socket, uint64_t tag)
         index_tags(requests, &requests->usual);
         index_tags(requests, &requests->others);
     }
-    struct msg_request *request = msg_index_find(&requests->by_tag, tag, NULL);
+    struct msg_request *request = hash_table_find(&requests->by_tag, tag, NULL);
     if (!request)
         return false;
     close_request(socket, request);
@@ -464,7 +464,7 @@ msg_requests_init(struct skein_msg_socket *socket)
     list_init(&requests->others);
     list_init(&requests->unsent);
     list_init(&requests->spare);
-    requests->by_tag = MSG_INDEX_OF(struct msg_request, tag_link, tag, socket->seed);
+    requests->by_tag = HASH_TABLE_OF(struct msg_request, tag_link, tag, socket->seed);
     skein_timer_init(&requests->timer, on_usual_deadline, socket);
 }
 
@@ -490,7 +490,7 @@ msg_requests_deinit(struct skein_msg_socket *socket)
         socket->report.unsent_count += request->kept != NULL;
         close_request(socket, request);
     }
-    msg_index_deinit(&requests->by_tag);
+    hash_table_deinit(&requests->by_tag);
     list_for_each_safe (link, &requests->spare)
         mem_free(LIST_ENTRY(link, struct msg_request, link));
     mem_free(requests->table);

@@ -6,48 +6,15 @@
 #include "base/usage.h"
 #include "msg/pattern.h"
 
-#define BUCKET_COUNT_MIN 16
-
 /* ---- routing ids ---- */
-
-static struct msg_peer **
-bucket_of(const struct skein_msg_socket *socket, struct skein_bytes routing_id)
-{
-    const struct msg_routes *routes = &socket->routes;
-    return &routes->buckets[msg_store_hash(&socket->cache, routing_id) % routes->bucket_count];
-}
-
-static void
-link_peer(struct msg_peer *peer)
-{
-    struct msg_peer **bucket = bucket_of(peer->socket, peer->routing_id);
-    peer->next_route = *bucket;
-    *bucket = peer;
-}
-
-static void
-grow(struct msg_routes *routes)
-{
-    struct msg_routes old = *routes;
-    routes->bucket_count = old.bucket_count ? 2 * old.bucket_count : BUCKET_COUNT_MIN;
-    routes->buckets = mem_zalloc(routes->bucket_count * sizeof(struct msg_peer *));
-    for (size_t i = 0; i < old.bucket_count; i++) {
-        for (struct msg_peer *peer = old.buckets[i], *next; peer; peer = next) {
-            next = peer->next_route;
-            link_peer(peer);
-        }
-    }
-    mem_free(old.buckets);
-}
 
 /* The old connection of a peer that has reconnected may look alive for a long time. */
 struct msg_peer *
 msg_router_find(const struct skein_msg_socket *socket, struct skein_bytes routing_id)
 {
     struct msg_peer *latest = NULL;
-    if (socket->routes.count == 0)
-        return NULL;
-    for (struct msg_peer *peer = *bucket_of(socket, routing_id); peer; peer = peer->next_route)
+    uint64_t key = msg_store_hash(&socket->cache, routing_id);
+    for (struct msg_peer *peer = NULL; (peer = hash_table_find(&socket->routes, key, peer));)
         if (skein_bytes_equal(peer->routing_id, routing_id) && (!latest || peer->id > latest->id))
             latest = peer;
     return latest;
@@ -84,10 +51,8 @@ msg_router_add(struct msg_peer *peer)
         set_name(peer, (struct skein_bytes){0});
         return false;
     }
-    if (socket->routes.count == socket->routes.bucket_count)
-        grow(&socket->routes);
-    link_peer(peer);
-    socket->routes.count++;
+    peer->route_key = msg_store_hash(&socket->cache, peer->routing_id);
+    hash_table_add(&socket->routes, peer);
     msg_wake_all(&socket->changed);
     return true;
 }
@@ -115,13 +80,7 @@ msg_router_name(struct msg_peer *peer, struct skein_bytes routing_id)
 void
 msg_router_remove(struct msg_peer *peer)
 {
-    if (peer->routing_id.count == 0)
-        return;
-    struct msg_peer **at = bucket_of(peer->socket, peer->routing_id);
-    while (*at != peer)
-        at = &(*at)->next_route;
-    *at = peer->next_route;
-    peer->socket->routes.count--;
+    hash_table_remove(&peer->socket->routes, peer);
 }
 
 /* A reply with an envelope belongs to its connection: a new REQ could take it for another's. */

@@ -228,8 +228,8 @@ uint64_t
 msg_laggards_limit(const struct msg_laggards *laggards, const struct msg_entry *entry)
 {
     uint64_t serial = UINT64_MAX;
-    const struct msg_index *sources = &laggards->socket->proxy_state.sources;
-    for (struct msg_peer *peer = NULL; (peer = msg_index_find(sources, entry->message.peer, peer));)
+    const struct hash_table *sources = &laggards->socket->proxy_state.sources;
+    for (struct msg_peer *peer = NULL; (peer = hash_table_find(sources, entry->message.peer, peer));)
         if (answers(peer) && peer->source.forwarded_serial < laggards->serial)
             serial = msg_min(serial, peer->source.forwarded_serial);
     return serial;
@@ -274,7 +274,7 @@ may_have_returned(const struct msg_peer *peer)
     if (!peer->endpoint->place.listens ||
         !(socket->proxy_state.downstream || socket->proxy_state.fetches))
         return false;
-    if (peer->extended && msg_index_find(&socket->proxy_state.sources, peer->source.key, NULL)) {
+    if (peer->extended && hash_table_find(&socket->proxy_state.sources, peer->source.key, NULL)) {
         note_interruption(socket, 0);
         return true;
     }
@@ -290,7 +290,7 @@ msg_source_on_ready(struct msg_peer *peer)
     peer->source.reconnected_serial = socket->shared->serial;
     if (may_have_returned(peer))
         peer->next_flags |= SKEIN_MSG_RECONNECTED;
-    msg_index_add(&socket->proxy_state.sources, peer);
+    hash_table_add(&socket->proxy_state.sources, peer);
     if (peer->next_flags & SKEIN_MSG_RECONNECTED)
         msg_source_forget(peer);
     if (socket->proxy_state.fetches)
@@ -308,7 +308,7 @@ msg_source_on_stop(struct msg_peer *peer)
         peer->extended ? peer->control.answered_count > 0 : peer->error == -SKEIN_EEOF;
     note_interruption(peer->socket, 0);
     peer->socket->proxy_state.has_lost_dialer |= has_dialed;
-    msg_index_remove(&peer->socket->proxy_state.sources, peer);
+    hash_table_remove(&peer->socket->proxy_state.sources, peer);
     list_remove(&peer->source.news_link);
     peer->source.is_lost = !has_dialed || !has_closed;
     if (peer->source.is_lost)

@@ -181,8 +181,8 @@ msg_control_on_end(struct msg_peer *peer)
 {
     struct skein_msg_socket *socket = peer->socket;
     struct msg_control *control = &peer->control;
-    msg_index_remove(&socket->peers.by_connection, peer);
-    msg_index_remove(&socket->peers.by_previous, peer);
+    hash_table_remove(&socket->peers.by_connection, peer);
+    hash_table_remove(&socket->peers.by_previous, peer);
     /* Count all messages as confirmed once this side has shut down an SP WebSocket. nng may reset
      * such a connection even after an orderly close, so a reset does not indicate a loss. */
     if (peer->shut_down && peer->sp_websocket)
@@ -257,9 +257,9 @@ settle_previous(struct msg_peer *peer)
 void
 msg_control_settle_late(struct msg_peer *ended)
 {
-    const struct msg_index *index = &ended->socket->peers.by_previous;
+    const struct hash_table *index = &ended->socket->peers.by_previous;
     for (struct msg_peer *peer = NULL;
-         (peer = msg_index_find(index, ended->control.connection_id, peer));) {
+         (peer = hash_table_find(index, ended->control.connection_id, peer));) {
         /* Tell every successor, because the dialer may have abandoned some in their handshake. */
         if (peer->state == PEER_READY) {
             settle_previous(peer);
@@ -284,7 +284,7 @@ on_reconnected(struct msg_peer *peer, uint64_t previous_id, uint64_t read_count)
 {
     struct skein_msg_socket *socket = peer->socket;
     peer->next_flags = SKEIN_MSG_RECONNECTED;
-    struct msg_peer *old = msg_index_find(&socket->peers.by_connection, previous_id, NULL);
+    struct msg_peer *old = hash_table_find(&socket->peers.by_connection, previous_id, NULL);
     if (old && old != peer && old->state == PEER_READY) {
         if (old->role == ROLE_SUBSCRIBE && may_drain_another(socket))
             msg_peer_stop_sending(old);
@@ -297,7 +297,7 @@ on_reconnected(struct msg_peer *peer, uint64_t previous_id, uint64_t read_count)
     }
     peer->control.previous_id = previous_id;
     peer->control.previous_read_count = read_count;
-    msg_index_add(&socket->peers.by_previous, peer);
+    hash_table_add(&socket->peers.by_previous, peer);
     settle_previous(peer);
 }
 
@@ -410,7 +410,7 @@ on_hello(struct msg_peer *peer, const uint8_t *body, size_t body_bytes)
     msg_control_put_hello(peer);
     if (peer->endpoint->place.listens && peer->state != PEER_FAILED) {
         control->connection_id = frame_load(body + 16, 8);
-        msg_index_add(&peer->socket->peers.by_connection, peer);
+        hash_table_add(&peer->socket->peers.by_connection, peer);
         if (frame_load(body + 24, 8) != 0)
             on_reconnected(peer, frame_load(body + 24, 8), frame_load(body + 32, 8));
     }

@@ -3,8 +3,8 @@
 
 #include <string.h>
 
+#include "base/hash/table.h"
 #include "base/mem.h"
-#include "base/wire.h"
 #include "msg/queue/buffer.h"
 #include "msg/codec/trace.h"
 
@@ -85,13 +85,7 @@ msg_entry_close(struct msg_entry *entry)
 uint64_t
 msg_store_hash(const struct msg_store *store, struct skein_bytes key)
 {
-    uint64_t hash = store->seed ^ key.count;
-    for (size_t at = 0; at < key.count; at += 8) {
-        uint64_t word = wire_load(key.data + at, key.count - at < 8 ? key.count - at : 8);
-        __uint128_t product = (__uint128_t)(hash ^ word) * UINT64_C(0x9e3779b97f4a7c15);
-        hash = (uint64_t)product ^ (uint64_t)(product >> 64);
-    }
-    return hash;
+    return hash_bytes(store->seed, key.data, key.count);
 }
 
 static struct msg_entry **

@@ -29,16 +29,16 @@ struct query {
 };
 
 /* The program chooses the names itself, so the hashes need no secret seed. */
-struct msg_index
+struct hash_table
 msg_inproc_listeners(void)
 {
-    return MSG_INDEX_OF(struct listener, link, hash, 0);
+    return HASH_TABLE_OF(struct listener, link, hash, 0);
 }
 
 static uint64_t
 hash_of(const char *name)
 {
-    return msg_store_hash(&(struct msg_store){0}, skein_bytes_static(name, strlen(name)));
+    return hash_bytes(0, name, strlen(name));
 }
 
 /* Runs on the shard that is asked. */
@@ -51,7 +51,7 @@ answer(void *arg)
         return -ECONNREFUSED;
     uint64_t hash = hash_of(query->name);
     struct listener *listener = NULL;
-    while ((listener = msg_index_find(&shared->inproc_listeners, hash, listener))) {
+    while ((listener = hash_table_find(&shared->inproc_listeners, hash, listener))) {
         if (strcmp(listener->name, query->name) != 0)
             continue;
         if (query->link) {
@@ -113,7 +113,7 @@ static void
 inproc_close(void *arg)
 {
     struct listener *listener = arg;
-    msg_index_remove(&msg_shard_current()->inproc_listeners, listener);
+    hash_table_remove(&msg_shard_current()->inproc_listeners, listener);
     list_for_each_safe (link, &listener->pending) {
         struct pending *pending = LIST_ENTRY(link, struct pending, link);
         skein_stream_close(pending->stream);
@@ -135,7 +135,7 @@ inproc_listen(const struct skein_msg_place *place, void **out_listener,
     list_init(&listener->pending);
     skein_waitq_init(&listener->arrived);
     listener->hash = hash_of(listener->name);
-    msg_index_add(&msg_shard_current()->inproc_listeners, listener);
+    hash_table_add(&msg_shard_current()->inproc_listeners, listener);
     for (unsigned shard = 0; shard < skein_shard_count(); shard++) {
         if (shard != skein_shard_index() && ask(shard, &query, SKEIN_NEVER) == 0) {
             inproc_close(listener);

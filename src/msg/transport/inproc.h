@@ -2,7 +2,7 @@
 #ifndef MSG_TRANSPORT_INPROC_H
 #define MSG_TRANSPORT_INPROC_H
 
-#include "msg/queue/index.h"
+#include "base/hash/table.h"
 #include "msg/queue/send_queue.h"
 #include "skein/stream.h"
 
@@ -35,6 +35,6 @@ ssize_t msg_inproc_take(struct skein_stream *stream,
                         struct skein_bytes *out_bytes) SKEIN_MUST_CHECK;
 
 /* msg_inproc_listeners - an empty index for a shard's listeners. */
-struct msg_index msg_inproc_listeners(void);
+struct hash_table msg_inproc_listeners(void);
 
 #endif

@@ -16,8 +16,8 @@
 #define RETIRED_COUNT_MAX 8 /* for each connection */
 
 struct quic_id {
-    struct quic_id *next;
-    struct skein_list conn_link;
+    struct skein_list link, conn_link;
+    uint64_t key;
     struct skein_quic_conn *conn;
     /* The ID, padded with zeros, and then its length and kind. */
     uint32_t words[6];
@@ -33,52 +33,25 @@ to_words(uint32_t out[6], enum quic_id_kind kind, const uint8_t *data, size_t co
     out[5] = (uint32_t)count << 2 | (uint32_t)kind;
 }
 
-/* Multiply-shift with secret factors, because peers choose some of the keys. */
-static struct quic_id **
-bucket_of(const struct quic_ids *ids, const uint32_t words[6])
+static uint64_t
+key_of(const struct quic_ids *ids, const uint32_t words[6])
 {
-    uint64_t sum = 0;
-    for (size_t i = 0; i < 6; i++)
-        sum += ids->seed[i] * words[i];
-    return &ids->buckets[((sum >> 32) * ids->bucket_count) >> 32];
-}
-
-static void
-link_id(struct quic_ids *ids, struct quic_id *id)
-{
-    struct quic_id **bucket = bucket_of(ids, id->words);
-    id->next = *bucket;
-    *bucket = id;
-}
-
-static void
-resize(struct quic_ids *ids, size_t bucket_count)
-{
-    struct quic_id **old = ids->buckets;
-    size_t old_count = ids->bucket_count;
-    ids->buckets = mem_zalloc(bucket_count * sizeof(struct quic_id *));
-    ids->bucket_count = bucket_count;
-    for (size_t i = 0; i < old_count; i++)
-        for (struct quic_id *id = old[i], *next; id; id = next) {
-            next = id->next;
-            link_id(ids, id);
-        }
-    mem_free(old);
+    return hash_bytes(ids->table.seed, words, 6 * sizeof(words[0]));
 }
 
 void
 quic_ids_init(struct quic_ids *ids)
 {
-    *ids = (struct quic_ids){0};
-    skein_entropy(ids->seed, sizeof(ids->seed));
-    resize(ids, 64);
+    uint64_t seed; /* secret, because peers choose some of the IDs */
+    skein_entropy(&seed, sizeof(seed));
+    ids->table = HASH_TABLE_OF(struct quic_id, link, key, seed);
 }
 
 void
 quic_ids_deinit(struct quic_ids *ids)
 {
-    skein_assert(ids->count == 0);
-    mem_free(ids->buckets);
+    skein_assert(ids->table.count == 0);
+    hash_table_deinit(&ids->table);
 }
 
 void
@@ -89,23 +62,18 @@ quic_ids_add(struct skein_quic_conn *conn, enum quic_id_kind kind, const uint8_t
     /* A peer that repeats a token can neither grow a chain nor capture another's packets. */
     if (quic_ids_find(ids, kind, data, count))
         return;
-    if (++ids->count > ids->bucket_count)
-        resize(ids, 2 * ids->bucket_count);
     struct quic_id *id = mem_zalloc(sizeof(*id));
     id->conn = conn;
     to_words(id->words, kind, data, count);
     list_push_back(&conn->ids, &id->conn_link);
-    link_id(ids, id);
+    id->key = key_of(ids, id->words);
+    hash_table_add(&ids->table, id);
 }
 
 static void
 remove_id(struct quic_ids *ids, struct quic_id *id)
 {
-    struct quic_id **at = bucket_of(ids, id->words);
-    while (*at != id)
-        at = &(*at)->next;
-    *at = id->next;
-    ids->count--;
+    hash_table_remove(&ids->table, id);
     list_remove(&id->conn_link);
     mem_free(id);
 }
@@ -115,7 +83,8 @@ find(const struct quic_ids *ids, enum quic_id_kind kind, const uint8_t *data, si
 {
     uint32_t words[6];
     to_words(words, kind, data, count);
-    for (struct quic_id *id = *bucket_of(ids, words); id; id = id->next) {
+    uint64_t key = key_of(ids, words);
+    for (struct quic_id *id = NULL; (id = hash_table_find(&ids->table, key, id));) {
         /* Reset tokens are secrets, so the comparison does not stop at the first difference. */
         uint32_t difference = 0;
         for (size_t i = 0; i < 6; i++)

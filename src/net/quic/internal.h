@@ -7,6 +7,7 @@
 #include <string.h>
 #include <sys/param.h>
 
+#include "base/hash/table.h"
 #include "base/list.h"
 #include "base/mem.h"
 #include "base/units.h"
@@ -88,9 +89,7 @@ struct quic_farewells {
 
 /* A table that finds connections by connection ID or stateless reset token. */
 struct quic_ids {
-    struct quic_id **buckets;
-    size_t bucket_count, count;
-    uint64_t seed[6];
+    struct hash_table table;
 };
 
 struct skein_quic {

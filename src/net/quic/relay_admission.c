@@ -103,15 +103,12 @@ static size_t
 count_party(const struct relay_client *client, uint16_t party)
 {
     size_t count = 0;
-    for (size_t i = 0; i < RELAY_BUCKET_COUNT; i++) {
-        list_for_each (at, &client->relay->buckets[i]) {
-            const struct relay_account *account = LIST_ENTRY(at, struct relay_account, link);
+    hash_table_for_each (struct relay_account, account, &client->relay->accounts) {
             bool is_own = skein_public_key_equal(&account->key, &client->key);
             list_for_each (link, &account->clients) {
                 const struct relay_client *other = LIST_ENTRY(link, struct relay_client, link);
                 count += other->party == party && !(is_own && other->tag == client->tag);
             }
-        }
     }
     return count;
 }
@@ -219,7 +216,7 @@ serve_client(void *arg)
         /* Keep the key's rate limiter until it has refilled, so that a client cannot gain a fresh
          * burst allowance by reconnecting. */
         skein_sleep(client->account->paid_at_ns);
-        relay_account_release(client->account);
+        relay_account_release(client->relay, client->account);
     }
     skein_quic_conn_close(client->conn);
     bytes_unref(&client->credential);
@@ -246,10 +243,8 @@ quic_relay_admit_again(struct skein_quic_relay *relay)
 {
     skein_assert(relay->quic->options.admit != NULL);
     size_t count = evict_refused(relay->quic, &relay->applicants);
-    for (size_t i = 0; i < RELAY_BUCKET_COUNT; i++)
-        list_for_each (link, &relay->buckets[i])
-            count +=
-                evict_refused(relay->quic, &LIST_ENTRY(link, struct relay_account, link)->clients);
+    hash_table_for_each (struct relay_account, account, &relay->accounts)
+        count += evict_refused(relay->quic, &account->clients);
     return count;
 }
 

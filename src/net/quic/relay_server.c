@@ -40,21 +40,21 @@ static const struct skein_metric metrics[] = {
 
 /* ---- accounts ---- */
 
-static struct skein_list *
-bucket_of(struct skein_quic_relay *relay, const uint8_t *key)
+static uint64_t
+hash_of(const struct skein_quic_relay *relay, const struct skein_public_key *key)
 {
-    return &relay->buckets[(wire_load(key, 8) * relay->seed >> 48) % RELAY_BUCKET_COUNT];
+    return hash_bytes(relay->accounts.seed, key->bytes, sizeof(key->bytes));
 }
 
 static struct relay_account *
 find(struct skein_quic_relay *relay, const struct skein_public_key *key)
 {
-    list_for_each (link, bucket_of(relay, key->bytes)) {
-        struct relay_account *account = LIST_ENTRY(link, struct relay_account, link);
+    uint64_t hash = hash_of(relay, key);
+    struct relay_account *account = NULL;
+    while ((account = hash_table_find(&relay->accounts, hash, account)))
         if (skein_public_key_equal(&account->key, key))
-            return account;
-    }
-    return NULL;
+            break;
+    return account;
 }
 
 struct relay_account *
@@ -65,19 +65,20 @@ relay_account_acquire(struct skein_quic_relay *relay, const struct skein_public_
         account = mem_zalloc(sizeof(*account));
         account->key = *key;
         list_init(&account->clients);
-        list_push_front(bucket_of(relay, key->bytes), &account->link);
+        account->hash = hash_of(relay, key);
+        hash_table_add(&relay->accounts, account);
     }
     account->ref_count++;
     return account;
 }
 
 void
-relay_account_release(struct relay_account *account)
+relay_account_release(struct skein_quic_relay *relay, struct relay_account *account)
 {
     if (--account->ref_count > 0)
         return;
     skein_assert(list_is_empty(&account->clients));
-    list_remove(&account->link);
+    hash_table_remove(&relay->accounts, account);
     mem_free(account);
 }
 
@@ -276,11 +277,9 @@ open_relay(struct skein_quic_relay **out_relay, struct skein_quic *quic, const c
         return why_fail_code(out_why, -SKEIN_EEXIST, "cannot open the relay");
     struct skein_quic_relay *relay = mem_zalloc(sizeof(*relay));
     relay->quic = quic;
-    relay->seed = skein_random() | 1;
+    relay->accounts = HASH_TABLE_OF(struct relay_account, link, hash, skein_random());
     skein_scope_init(&relay->scope);
     list_init(&relay->applicants);
-    for (size_t i = 0; i < RELAY_BUCKET_COUNT; i++)
-        list_init(&relay->buckets[i]);
     int rc = listen_for(relay, protocol, accept_main);
     if (rc < 0) {
         mem_free(relay);
@@ -406,6 +405,7 @@ skein_quic_relay_close(struct skein_quic_relay *relay)
     relay->quic->serves_relay = false;
     quic_unref(relay->quic);
     owner_hold_release(&relay->hold);
+    hash_table_deinit(&relay->accounts);
     OBJECT_CLOSE(relay);
     mem_free(relay);
 }

@@ -7,11 +7,10 @@
 
 /* A relay's state. relay_admission.c registers the clients, and relay_server.c forwards. */
 
-#define RELAY_BUCKET_COUNT 1024
-
 /* The relay's record for one public key. All connections with that key share one rate limit. */
 struct relay_account {
     struct skein_list link;
+    uint64_t hash;
     struct skein_public_key key;
     struct skein_list clients; /* oldest first; at most one has the tag 0 */
     unsigned ref_count;
@@ -55,15 +54,14 @@ struct skein_quic_relay {
     size_t guest_count;
     uint64_t tcp_client_count;
     struct skein_acceptor acceptor; /* used by quic_relay_listen_tcp */
-    uint64_t seed;
     struct skein_scope scope;
-    struct skein_list buckets[RELAY_BUCKET_COUNT];
+    struct hash_table accounts;
 };
 
 /* ---- relay_server.c ---- */
 struct relay_account *relay_account_acquire(struct skein_quic_relay *relay,
                                             const struct skein_public_key *key);
-void relay_account_release(struct relay_account *account);
+void relay_account_release(struct skein_quic_relay *relay, struct relay_account *account);
 /* Gives a registered client a channel, whose secret it must then be told. */
 void relay_open_channel(struct relay_client *client);
 /* Forwards the client's messages. Returns -SKEIN_ETIMEDOUT at @deadline_ns, or the error that ended

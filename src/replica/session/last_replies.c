@@ -4,19 +4,15 @@
 #include <stdatomic.h>
 #include <string.h>
 
+#include "base/hash/table.h"
 #include "base/list.h"
 #include "base/mem.h"
 #include "skein/shard.h"
 #include "skein/timer.h"
 
-/* The number of hash chains. The low bits of a session's id select the chain, because ids are
- * random. */
-#define CHAIN_COUNT 256u
-
 struct last_reply {
-    struct skein_list link;
+    struct skein_list link, session_link;
     struct last_replies *owner;
-    struct last_reply *next; /* the next reply in the hash chain */
     uint64_t session, sequence, until_ns;
     struct bytes reply;
 };
@@ -30,18 +26,13 @@ struct last_replies_pool {
 struct last_replies {
     struct last_replies_pool **pool;
     _Atomic size_t *node_bytes;
-    struct last_reply *chains[CHAIN_COUNT];
+    struct hash_table by_session;
 };
 
-/* Returns the link in the hash chain that points to the session's reply, or the chain's final NULL
- * link. */
-static struct last_reply **
+static struct last_reply *
 find(struct last_replies *replies, uint64_t session)
 {
-    struct last_reply **link = &replies->chains[session % CHAIN_COUNT];
-    while (*link && (*link)->session != session)
-        link = &(*link)->next;
-    return link;
+    return replies ? hash_table_find(&replies->by_session, session, NULL) : NULL;
 }
 
 static struct last_reply *
@@ -53,13 +44,12 @@ oldest_of(struct last_replies_pool *pool)
 void
 last_replies_release(struct last_replies *replies, uint64_t session)
 {
-    struct last_reply **link = replies ? find(replies, session) : NULL;
-    struct last_reply *one = link ? *link : NULL;
+    struct last_reply *one = find(replies, session);
     if (!one)
         return;
     size_t before_bytes = atomic_fetch_sub(replies->node_bytes, one->reply.count);
     skein_assert(before_bytes >= one->reply.count);
-    *link = one->next;
+    hash_table_remove(&replies->by_session, one);
     list_remove(&one->link);
     bytes_unref(&one->reply);
     mem_free(one);
@@ -87,6 +77,7 @@ last_replies_open(struct last_replies_pool **pool, _Atomic size_t *node_bytes)
     (*pool)->replica_count++;
     struct last_replies *replies = mem_zalloc(sizeof(*replies));
     replies->pool = pool;
+    replies->by_session = HASH_TABLE_OF(struct last_reply, session_link, session, 0);
     replies->node_bytes = node_bytes;
     return replies;
 }
@@ -118,12 +109,13 @@ last_replies_add(struct last_replies *replies, const struct replica_machine_ops 
         return;
     if (reply.count > 0)
         memcpy(buf->data, reply.data, reply.count);
-    struct last_reply *one = *find(replies, session) = mem_alloc(sizeof(*one));
+    struct last_reply *one = mem_alloc(sizeof(*one));
     *one = (struct last_reply){.owner = replies,
                                .session = session,
                                .sequence = sequence,
                                .until_ns = skein_deadline_in(LAST_REPLIES_KEPT_NS),
                                .reply = bytes_of(buf, reply.count)};
+    hash_table_add(&replies->by_session, one);
     list_push_back(&pool->all, &one->link);
     atomic_fetch_add(replies->node_bytes, reply.count);
     if (!skein_timer_is_armed(&pool->expiry))
@@ -134,7 +126,7 @@ bool
 last_replies_find(struct last_replies *replies, uint64_t session, uint64_t sequence,
                   struct bytes *out_reply)
 {
-    const struct last_reply *one = replies ? *find(replies, session) : NULL;
+    const struct last_reply *one = find(replies, session);
     if (!one || one->sequence != sequence)
         return false;
     *out_reply = bytes_ref(one->reply);
@@ -147,9 +139,9 @@ last_replies_close(struct last_replies *replies)
     if (!replies)
         return;
     struct last_replies_pool *pool = *replies->pool;
-    for (uint32_t i = 0; i < CHAIN_COUNT; i++)
-        while (replies->chains[i])
-            last_replies_release(replies, replies->chains[i]->session);
+    hash_table_for_each (struct last_reply, one, &replies->by_session)
+        last_replies_release(replies, one->session);
+    hash_table_deinit(&replies->by_session);
     if (--pool->replica_count == 0) {
         skein_assert(list_is_empty(&pool->all));
         skein_timer_cancel(&pool->expiry);

@@ -253,23 +253,17 @@ take_turn(struct channel *channel)
         transmit(channel);
 }
 
-/* Finds the pointer to the channel for @to, or the NULL that ends its bucket. Ids are public keys
- * of admitted nodes, so their first bytes are a good hash. */
-static struct channel **
-slot_of(struct post *post, const struct skein_public_key *to)
+/* Ids are public keys of admitted nodes, so their first bytes are a good hash. */
+static uint64_t
+key_of(const struct skein_public_key *to)
 {
-    struct channel **slot = &post->buckets[wire_load(to->bytes, 8) % POST_BUCKET_COUNT];
-    while (*slot && !skein_public_key_equal(&(*slot)->to, to))
-        slot = &(*slot)->next_in_bucket;
-    return slot;
+    return wire_load(to->bytes, 8);
 }
 
 static void
 close_channel(struct channel *channel)
 {
-    struct channel **slot = slot_of(channel->post, &channel->to);
-    skein_assert(*slot == channel);
-    *slot = channel->next_in_bucket;
+    hash_table_remove(&channel->post->by_addressee, channel);
     list_remove(&channel->link);
     skein_shield(true);
     /* If this fails, the messages are sent again, and the receiver detects the duplicates. */
@@ -307,7 +301,11 @@ run(void *arg)
 struct channel *
 channel_find(struct post *post, const struct skein_public_key *to)
 {
-    return *slot_of(post, to);
+    struct channel *channel = NULL;
+    while ((channel = hash_table_find(&post->by_addressee, key_of(to), channel)))
+        if (skein_public_key_equal(&channel->to, to))
+            break;
+    return channel;
 }
 
 int
@@ -327,7 +325,8 @@ channel_open(struct post *post, const struct skein_public_key *to, struct channe
         return rc;
     }
     list_push_back(&post->channels, &channel->link);
-    *slot_of(post, to) = channel;
+    channel->addressee_key = key_of(to);
+    hash_table_add(&post->by_addressee, channel);
     *out_channel = channel;
     return 0;
 }

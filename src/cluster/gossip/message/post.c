@@ -42,6 +42,7 @@ post_open(struct skein_cluster *cluster, const struct skein_cluster_options *opt
     skein_entropy(&post->stream, sizeof post->stream);
     post->last_id = skein_wall_ns(); /* so that ids are not reused after a restart */
     list_init(&post->channels);
+    post->by_addressee = HASH_TABLE_OF(struct channel, addressee_link, addressee_key, 0);
     skein_scope_init(&post->scope);
     post_inbox_init(&post->inbox);
     skein_waitq_init(&post->arrived);
@@ -65,6 +66,7 @@ post_close(struct post *post)
     skein_metrics_remove(skein_shard_metrics(), post);
     for (size_t i = 0; i < post->mark_count; i++)
         mem_free(post->marks[i].refused_ids);
+    hash_table_deinit(&post->by_addressee);
     mem_free(post->marks);
     mem_free(post->outbox);
     mem_free(post);

@@ -2,6 +2,7 @@
 #ifndef CLUSTER_POST_H
 #define CLUSTER_POST_H
 
+#include "base/hash/table.h"
 #include "cluster/gossip/node/node.h"
 #include "skein/msg_transport.h"
 
@@ -16,7 +17,6 @@
 #define POST_BATCH_COUNT_MAX 1024u
 #define POST_FRAME_BYTES_MAX (SKEIN_CLUSTER_MESSAGE_BYTES_MAX + POST_BATCH_BYTES + 4096)
 #define POST_ARRIVALS_MAX 1024u
-#define POST_BUCKET_COUNT 2048u /* so that the largest cluster has 8 channels in each */
 
 /* These stand where a message's guarantee would. */
 #define POST_POLL 0xfe
@@ -43,7 +43,8 @@ struct mailbox_msg {
 
 struct channel {
     struct skein_list link;
-    struct channel *next_in_bucket;
+    struct skein_list addressee_link;
+    uint64_t addressee_key;
     struct post *post;
     struct skein_public_key to;
     struct skein_list mailbox_msgs;
@@ -103,7 +104,7 @@ struct post {
     struct skein_scope
         scope; /* of the channels and the inbox, which must outlast a handler that sends */
     struct skein_list channels;
-    struct channel *buckets[POST_BUCKET_COUNT]; /* the same channels, by addressee */
+    struct hash_table by_addressee; /* the same channels */
     uint64_t bytes, reserved_bytes, bytes_max;
     uint64_t added_bytes; /* of all messages that were ever queued */
     char *outbox;         /* its directory; NULL without a data directory */
