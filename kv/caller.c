@@ -6,6 +6,7 @@
 #include <stdio.h>
 
 #include "base/amount.h"
+#include "base/text/host_port.h"
 #include "base/units.h"
 #include "core/backoff.h"
 #include "db/redis/internal.h"
@@ -79,8 +80,7 @@ connect_node(void *arg, const struct redis_node *node, struct redis_wire *wire,
     struct skein_redis *redis = caller->redis;
     struct skein_addr addr;
     char text[REDIS_HOST_BYTES + 16], why[128];
-    snprintf(text, sizeof(text), strchr(node->host, ':') ? "[%s]:%u" : "%s:%u", node->host,
-             node->port);
+    host_port_join(text, sizeof(text), node->host, node->port);
     int rc = net_addr_parse(text, &addr, why);
     if (rc == 0 && (rc = dial(caller, &addr, deadline_ns)) >= 0) {
         deadline_ns = redis_soon(deadline_ns, silence_ns(caller));
@@ -122,9 +122,8 @@ kv_caller_open(struct kv_caller **out_caller, const struct skein_addr *addrs, ui
     caller->redis->session.ttl_ms = session_ttl_ms;
     for (uint32_t i = 0; i < count; i++) {
         char text[NET_ADDR_TEXT_BYTES];
-        net_addr_format(&addrs[i], text);
-        size_t brackets = text[0] == '[', bytes = (size_t)(strrchr(text, ':') - text);
-        (void)redis_node_add(caller->redis, text + brackets, bytes - 2 * brackets, addrs[i].port);
+        struct url_span host = host_port_split(net_addr_format(&addrs[i], text)).host;
+        (void)redis_node_add(caller->redis, host.data, host.count, addrs[i].port);
     }
     *out_caller = caller;
 }

@@ -7,6 +7,7 @@
 #include <string.h>
 #include <strings.h>
 
+#include "base/text/host_port.h"
 #include "net/addr.h"
 #include "skein/error.h"
 
@@ -98,22 +99,22 @@ add_node(struct nodes *nodes, const char *entry)
 {
     struct skein_addr *addr = &nodes->list[nodes->count];
     char *host = nodes->hosts[nodes->count], stand_in[32], reason[128];
-    const char *port = entry ? strrchr(entry, ':') : NULL;
     if (entry && nodes->path == NODES_QUIC && (!entry[0] || !strcmp(entry, REPLICA_PLACE_RELAY))) {
         add_key_only(nodes);
         return true;
     }
-    if (!port || port - entry >= SKEIN_DNS_NAME_BYTES)
+    struct host_port parts = host_port_split(entry ? entry : "");
+    if (parts.port < 1 || parts.written.count >= SKEIN_DNS_NAME_BYTES)
         return false;
-    snprintf(host, SKEIN_DNS_NAME_BYTES, "%.*s", (int)(port - entry), entry);
+    snprintf(host, SKEIN_DNS_NAME_BYTES, "%.*s", (int)parts.written.count, entry);
     if (net_addr_parse(entry, addr, reason) < 0) {
-        snprintf(stand_in, sizeof(stand_in), "127.0.0.1%.16s", port);
+        host_port_join(stand_in, sizeof(stand_in), "127.0.0.1", (unsigned)parts.port);
         if (!is_host_name(host) || net_addr_parse(stand_in, addr, reason) < 0)
             return false;
         nodes->unresolved[nodes->count] = true;
     }
     nodes->count++;
-    return addr->port != 0;
+    return true;
 }
 
 int

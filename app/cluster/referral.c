@@ -10,6 +10,7 @@
 #include <stdlib.h>
 
 #include "app/cluster/cluster.h"
+#include "base/text/host_port.h"
 #include "skein/shard.h"
 
 #define ASK_NS (2 * SECOND_NS)
@@ -54,9 +55,11 @@ ask_client_port(struct cluster *cluster, uint32_t at)
     nodes_text(info, "leader_addr", referral.address, SKEIN_DNS_NAME_BYTES + 8);
     /* With TLS, the leader's address may name its plaintext port. If that is the same number as
      * this node's plaintext port, assume that the TLS ports are the same too. */
-    char *port = strrchr(referral.address, ':');
-    if (port && nodes->access.tls && strtoul(port + 1, NULL, 10) == nodes_number(info, "tcp_port"))
-        snprintf(port, sizeof(":65535"), ":%u", nodes->list[at].port);
+    struct host_port parts = host_port_split(referral.address);
+    if (parts.port >= 0 && nodes->access.tls &&
+        (uint64_t)parts.port == nodes_number(info, "tcp_port"))
+        snprintf(referral.address + parts.written.count, sizeof(":65535"), ":%u",
+                 nodes->list[at].port);
     bytes_unref(&info);
     return referral;
 }

@@ -17,6 +17,7 @@
 
 #include "app/cluster/restart.h"
 #include "app/setup/folder/remote.h"
+#include "base/text/host_port.h"
 #include "base/units.h"
 #include "replica/membership/relays.h"
 #include "skein/shard.h"
@@ -178,8 +179,8 @@ find_host(struct restart *restart, struct folder_text *out_host)
         cluster_for_each (host, map, "nodes")
             if (admin_integer(host, "node") == restart->node)
                 address = admin_text(host, "address");
-    const char *colon = strrchr(address, ':');
-    *out_host = folder_format("%.*s", colon ? (int)(colon - address) : 0, address);
+    struct host_port parts = host_port_split(address);
+    *out_host = folder_format("%.*s", parts.port_text.data ? (int)parts.written.count : 0, address);
     /* The setup folder's default command needs a host to log in to, but a command that the user
      * gave may need only $NODE. */
     bool needs_no_host =

@@ -6,6 +6,7 @@
 #include <string.h>
 #include <sys/socket.h>
 
+#include "base/text/host_port.h"
 #include "skein/error.h"
 
 #define WHY_BYTES 128
@@ -23,22 +24,6 @@ refuse(char *out_why, const char *reason)
 {
     snprintf(out_why, WHY_BYTES, "%s", reason);
     return -SKEIN_EINVALID;
-}
-
-/* Decimal, 1 to 5 digits, at most 65535; -1 otherwise. */
-static int
-parse_port(const char *text)
-{
-    size_t count = strlen(text);
-    int port = 0;
-    if (count < 1 || count > 5)
-        return -1;
-    for (size_t i = 0; i < count; i++) {
-        if (text[i] < '0' || text[i] > '9')
-            return -1;
-        port = port * 10 + (text[i] - '0');
-    }
-    return port <= 65535 ? port : -1;
 }
 
 /* "fe80::1%2": the address, and the number of its interface. */
@@ -72,22 +57,16 @@ parse_host(char *host, bool bracketed, struct skein_addr *out)
 int
 net_addr_parse(const char *text, struct skein_addr *out_addr, char out_why[128])
 {
-    bool bracketed = text[0] == '[';
-    const char *begin = bracketed ? text + 1 : text;
-    const char *end = strrchr(text, ':');
-    if (!end || (bracketed && (end == text + 1 || end[-1] != ']')))
+    struct host_port parts = host_port_split(text);
+    if (!parts.port_text.data)
         return refuse(out_why, "an address must be HOST:PORT, with IPv6 as [HOST]:PORT");
-    size_t host_count = (size_t)(end - begin) - (bracketed ? 1 : 0);
     char host[NET_ADDR_TEXT_BYTES];
-    if (host_count == 0 || host_count >= sizeof(host))
+    if (parts.host.count == 0 || !host_port_copy_host(text, host, sizeof(host)))
         return refuse(out_why, "the host is missing or too long");
-    memcpy(host, begin, host_count);
-    host[host_count] = '\0';
-    int port = parse_port(end + 1);
-    if (port < 0)
+    if (parts.port < 0 || parts.port_text.count > 5)
         return refuse(out_why, "the port must be a number from 0 to 65535");
-    struct skein_addr addr = {.port = (uint16_t)port};
-    if (!parse_host(host, bracketed, &addr))
+    struct skein_addr addr = {.port = (uint16_t)parts.port};
+    if (!parse_host(host, parts.form == HOST_BRACKETED, &addr))
         return refuse(out_why, "the host must be an IPv4 address, [an IPv6 address] or localhost");
     *out_addr = addr;
     return 0;

@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/text/host_port.h"
 #include "net/addr.h"
 #include "replica/membership/roster.h"
 #include "skein/error.h"
@@ -22,17 +23,17 @@ take_name(const char *entry, char out_name[SKEIN_DNS_NAME_BYTES], const char **o
           const char **out_port)
 {
     const char *host = strchr(entry, '=');
-    const char *colon = strrchr(entry, ':');
     struct skein_addr addr;
     char reason[128];
     if (!host || (size_t)(host - entry) > NUMBER_BYTES_MAX)
         return false;
     if (strlen(host) > SKEIN_PUBLIC_KEY_TEXT_BYTES && host[SKEIN_PUBLIC_KEY_TEXT_BYTES] == '@')
         host += SKEIN_PUBLIC_KEY_TEXT_BYTES;
-    if (!colon || colon < ++host || (size_t)(colon - host) >= SKEIN_DNS_NAME_BYTES ||
+    struct host_port parts = host_port_split(++host);
+    size_t count = parts.written.count;
+    if (!parts.port_text.data || count >= SKEIN_DNS_NAME_BYTES ||
         net_addr_parse(host, &addr, reason) == 0)
         return false;
-    size_t count = (size_t)(colon - host);
     bool letters = false;
     for (size_t i = 0; i < count; i++) {
         char c = host[i] | 0x20;
@@ -44,7 +45,7 @@ take_name(const char *entry, char out_name[SKEIN_DNS_NAME_BYTES], const char **o
     memcpy(out_name, host, count);
     out_name[count] = '\0';
     *out_host = host;
-    *out_port = colon;
+    *out_port = host + count;
     return letters;
 }
 

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "app/setup/folder/folder.h"
+#include "base/text/host_port.h"
 
 #include <arpa/inet.h>
 #include <ctype.h>
@@ -281,10 +282,9 @@ folder_parse_entry(const char *text, struct folder_machine *out_machine)
         skein_public_key_format(&key, out_machine->key);
         host = at + 1;
     }
-    const char *colon = strrchr(host, ':');
-    out_machine->peer_port = colon ? parse_number(colon + 1, '\0') : 0;
-    if (!out_machine->peer_port ||
-        !folder_parse_host(host, (size_t)(colon - host), out_machine->host))
+    struct host_port parts = host_port_split(host);
+    out_machine->peer_port = parts.port > 0 ? (uint32_t)parts.port : 0;
+    if (!out_machine->peer_port || !folder_parse_host(host, parts.written.count, out_machine->host))
         return false;
     /* The cluster lists it so, and the certificate must be for the name that the cluster lists. */
     if (strcmp(out_machine->host, "localhost") == 0)

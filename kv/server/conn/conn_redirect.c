@@ -3,6 +3,7 @@
  * serve any command, so in case of doubt the command is served here instead. */
 #include <string.h>
 
+#include "base/text/host_port.h"
 #include "cluster/partition/node.h"
 #include "kv/command/command.h"
 #include "kv/server/local.h"
@@ -78,16 +79,15 @@ kv_conn_redirect(struct kv_conn *conn, const struct kv_command *command)
     part = part_of(conn, command);
     const struct partition_node *node =
         partition_map_node(partition_shard_map(server->partitions), leader_of(server, part));
-    const char *port = node ? strrchr(node->client, ':') : NULL;
-    if (!port)
-        return false;
     /* Redis writes IPv6 addresses without brackets. */
-    int bracket = node->client[0] == '[';
+    struct host_port target = host_port_split(node ? node->client : "");
+    if (target.port < 0)
+        return false;
     struct kv_key_range keys = kv_command_keys(command, conn->parser.argv, conn->parser.argc);
     /* During a move the leader may change again, so the client should not update its map yet. */
-    kv_reply_errorf(conn_buffer_out(conn), "%s %u %.*s%s", part->moving ? "ASK" : "MOVED",
+    kv_reply_errorf(conn_buffer_out(conn), "%s %u %.*s:%d", part->moving ? "ASK" : "MOVED",
                     kv_slot(conn->parser.argv[kv_key_at(keys, 0)]),
-                    (int)(port - node->client) - 2 * bracket, node->client + bracket, port);
+                    (int)target.host.count, target.host.data, target.port);
     if (conn->multi.open)
         kv_conn_multi_spoil(conn);
     return true;

@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/text/host_port.h"
 #include "cluster/partition/operator.h"
 #include "kv/server/nodes/census.h"
 #include "kv/server/local.h"
@@ -32,12 +33,7 @@ static void
 put_host(char out[NET_ADDR_TEXT_BYTES], const struct skein_addr *addr)
 {
     char text[NET_ADDR_TEXT_BYTES];
-    net_addr_format(addr, text);
-    char *end = strrchr(text, ':');
-    bool brackets = text[0] == '[';
-    skein_assert(end);
-    end[brackets ? -1 : 0] = 0;
-    snprintf(out, NET_ADDR_TEXT_BYTES, "%s", text + brackets);
+    host_port_copy_host(net_addr_format(addr, text), out, NET_ADDR_TEXT_BYTES);
     if (strcmp(out, "0.0.0.0") == 0 || strcmp(out, "::") == 0)
         out[0] = 0;
 }

@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/text/host_port.h"
 #include "core/housekeeping.h"
 #include "kv/command/glob.h"
 #include "kv/server/local.h"
@@ -154,11 +155,9 @@ look(struct kv_local *local)
     announce_master(local->server, shard);
     (void)!skein_socket_local_addr(skein_stream_socket(local->conn->stream), &addr);
     net_addr_format(&addr, text);
-    int brackets = text[0] == '[';
     for (struct kv_place *place = shard->places; place < shard->places + shard->count; place++) {
         if (!place->host[0])
-            snprintf(place->host, sizeof place->host, "%.*s",
-                     (int)(strrchr(text, ':') - text) - 2 * brackets, text + brackets);
+            host_port_copy_host(text, place->host, sizeof place->host);
         if (!local->conn->tls || !place->is_self)
             continue;
         place->port = local->server->ports.tls_addr.port;

@@ -9,6 +9,7 @@
 #include "base/assert.h"
 #include "base/text/base64.h"
 #include "base/text/escape.h"
+#include "base/text/host_port.h"
 #include "base/text/url.h"
 #include "base/text/utf8.h"
 
@@ -108,10 +109,50 @@ urls(void **state)
     assert_string_equal(text, "a/b%zz%4");
 }
 
+static void
+hosts_and_ports(void **state)
+{
+    static const struct {
+        const char *text, *host, *written, *port_text;
+        enum host_form form;
+        int port;
+    } rows[] = {
+        {"", "", "", NULL, HOST_PLAIN, -1},
+        {"[", "[", "[", NULL, HOST_MALFORMED, -1},
+        {"[::1:80", "[::1:80", "[::1:80", NULL, HOST_MALFORMED, -1},
+        {"[::1]80", "[::1]80", "[::1]80", NULL, HOST_MALFORMED, -1},
+        {"a:", "a", "a", "", HOST_PLAIN, -1},
+        {"a:65536", "a", "a", "65536", HOST_PLAIN, -1},
+        {"a:99999999999999999999", "a", "a", "99999999999999999999", HOST_PLAIN, -1},
+        {"a:+1", "a", "a", "+1", HOST_PLAIN, -1},
+        {":0", "", "", "0", HOST_PLAIN, 0},
+        {"a.b", "a.b", "a.b", NULL, HOST_PLAIN, -1},
+        {"a.b:65535", "a.b", "a.b", "65535", HOST_PLAIN, 65535},
+        {"[::1]", "::1", "[::1]", NULL, HOST_BRACKETED, -1},
+        {"[fe80::1%2]:7", "fe80::1%2", "[fe80::1%2]", "7", HOST_BRACKETED, 7},
+        {"::1:6379", "::1", "::1", "6379", HOST_AMBIGUOUS, 6379},
+    };
+    for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
+        struct host_port parts = host_port_split(rows[i].text);
+        assert_int_equal(parts.form, rows[i].form);
+        assert_span(parts.host, rows[i].host);
+        assert_span(parts.written, rows[i].written);
+        assert_span(parts.port_text, rows[i].port_text);
+        assert_int_equal(parts.port, rows[i].port);
+    }
+    char text[12];
+    assert_string_equal(host_port_join(text, sizeof(text), "::1", 80), "[::1]:80");
+    assert_string_equal(host_port_join(text, sizeof(text), "a", 80), "a:80");
+    assert_true(host_port_copy_host("[::1]:80", text, 4));
+    assert_string_equal(text, "::1");
+    assert_false(host_port_copy_host("[::1]:80", text, 3));
+}
+
 int
 main(void)
 {
     const struct CMUnitTest tests[] = {cmocka_unit_test(base64), cmocka_unit_test(utf8),
-                                       cmocka_unit_test(escapes), cmocka_unit_test(urls)};
+                                       cmocka_unit_test(escapes), cmocka_unit_test(urls),
+                                       cmocka_unit_test(hosts_and_ports)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

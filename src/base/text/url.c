@@ -5,6 +5,7 @@
 #include <strings.h>
 
 #include "base/text/hex.h"
+#include "base/text/host_port.h"
 
 struct url_span
 url_cut(struct url_span *span, char separator)
@@ -51,27 +52,15 @@ url_has_scheme(const struct url *url, const char *name)
 const char *
 url_split_host(struct url_span host, struct url_span *out_name, uint16_t *out_port)
 {
-    struct url_span port;
-    if (host.count > 0 && host.data[0] == '[') {
-        host = (struct url_span){host.data + 1, host.count - 1};
-        struct url_span after = url_cut(&host, ']');
-        port = url_cut(&after, ':');
-        if (!after.data || after.count > 0)
-            return "an IPv6 address is written [::1]:PORT";
-    } else {
-        port = url_cut(&host, ':');
-    }
-    uint32_t number = 0;
-    for (size_t i = 0; i < port.count && number <= UINT16_MAX; i++) {
-        bool is_digit = port.data[i] >= '0' && port.data[i] <= '9';
-        number = is_digit ? number * 10 + (uint32_t)(port.data[i] - '0') : UINT32_MAX;
-    }
-    if (port.data && (number < 1 || number > UINT16_MAX))
+    struct host_port parts = host_port_split_span(host);
+    if (parts.form == HOST_MALFORMED)
+        return "an IPv6 address is written [::1]:PORT";
+    if (parts.form == HOST_AMBIGUOUS || (parts.port_text.data && parts.port < 1))
         return "a port must be a number from 1 to 65535; in a password, write / as %2F and ? as "
                "%3F";
-    *out_name = host;
-    *out_port = (uint16_t)number;
-    return host.count > 0 ? NULL : "a host name is empty";
+    *out_name = parts.host;
+    *out_port = parts.port_text.data ? (uint16_t)parts.port : 0;
+    return parts.host.count > 0 ? NULL : "a host name is empty";
 }
 
 int

@@ -3,6 +3,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 
+#include "base/text/host_port.h"
 #include "cluster/admin/insight.h"
 #include "cluster/gossip/discovery/discovery.h"
 #include "cluster/member_list.h"
@@ -59,7 +60,7 @@ find_in_discovery(const struct skein_cluster *cluster, const struct sink *sink)
         return;
     /* The port of an incoming connection would only mislead. */
     net_addr_format(&cluster->refusal.addr, text);
-    *strrchr(text, ':') = '\0';
+    text[host_port_split(text).written.count] = '\0';
     say(sink,
         (struct admin_finding){"wrong_secret", true, text,
                                "give all nodes the same --secret-file and --cluster, or stop the "

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The servers, their connections, and which of them owns which slot of a Redis Cluster. */
+#include "base/text/host_port.h"
 #include "db/number.h"
 #include "db/redis/internal.h"
 
@@ -320,12 +321,12 @@ redis_node_redirect(struct skein_redis *redis, const struct redis_node *from,
         return NULL;
     const char *number = strchr(reply->data, ' ');
     const char *host = number ? strchr(++number, ' ') : NULL;
-    const char *colon = host ? strrchr(++host, ':') : NULL;
-    int64_t slot, port;
-    if (!colon || !db_parse_int(number, (size_t)(host - 1 - number), &slot) || slot < 0 ||
-        slot >= REDIS_SLOT_COUNT || !db_parse_int(colon + 1, strlen(colon + 1), &port))
+    struct host_port target = host_port_split(host ? host + 1 : "");
+    int64_t slot;
+    if (target.port < 0 || !db_parse_int(number, (size_t)(host - number), &slot) || slot < 0 ||
+        slot >= REDIS_SLOT_COUNT)
         return NULL;
-    int index = add_announced(redis, from, host, (size_t)(colon - host), port);
+    int index = add_announced(redis, from, target.host.data, target.host.count, target.port);
     if (index < 0)
         return NULL;
     redis->stats.redirect_count++;

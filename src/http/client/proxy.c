@@ -9,6 +9,7 @@
 
 #include "base/text/base64.h"
 #include "base/mem.h"
+#include "base/text/host_port.h"
 #include "http/client/client.h"
 #include "http/h1/h1.h"
 #include "skein/log.h"
@@ -136,18 +137,16 @@ static bool
 entry_covers(char *entry, const struct http_url *url)
 {
     uint8_t ip[16];
-    uint64_t port;
     if (strcmp(entry, "*") == 0)
         return true;
     /* An IPv6 address has a port only if it has brackets. */
-    char *colon = strrchr(entry, ':');
-    if (colon && (colon == strchr(entry, ':') || colon[-1] == ']')) {
-        if (!http_parse_length(colon + 1, &port) || port != url->port)
+    struct host_port parts = host_port_split(entry);
+    if (parts.form != HOST_AMBIGUOUS) {
+        if (parts.port_text.data && parts.port != url->port)
             return false;
-        *colon = '\0';
+        entry += parts.host.data - entry;
+        entry[parts.host.count] = '\0';
     }
-    entry += entry[0] == '[';
-    entry[strcspn(entry, "]")] = '\0';
     unsigned ip_bits = parse_ip(url->host, ip);
     return ip_bits > 0 ? network_covers(entry, ip, ip_bits) : domain_covers(entry, url->host);
 }

@@ -6,6 +6,7 @@
 #include <string.h>
 #include <sys/socket.h>
 
+#include "base/text/host_port.h"
 #include "base/usage.h"
 #include "http/text.h"
 #include "skein/http_form.h"
@@ -78,7 +79,6 @@ static bool
 parse_node(const char *begin, const char *end, struct skein_endpoint *out)
 {
     char word[WORD_BYTES], *host = word;
-    uint64_t port = 0;
     *out = (struct skein_endpoint){0};
     if (!copy_word(begin, end, word))
         return false;
@@ -87,15 +87,16 @@ parse_node(const char *begin, const char *end, struct skein_endpoint *out)
         host++ [bytes - 1] = '\0';
     if (parse_ip(host, &out->addr))
         return true;
-    bool bracketed = *host == '[';
-    char *rest = host + bracketed;
-    host = strsep(&rest, bracketed ? "]" : ":");
-    if (!rest || (bracketed && *rest && *rest++ != ':') || !parse_ip(host, &out->addr))
-        return false;
+    struct host_port parts = host_port_split(host);
     /* RFC 7239 lets a proxy hide the port behind an underscore. */
-    if (*rest && *rest != '_' && (!http_parse_length(rest, &port) || port > UINT16_MAX))
+    bool has_port = parts.port_text.count > 0 && parts.port_text.data[0] != '_';
+    if (parts.form == HOST_AMBIGUOUS || (has_port && parts.port < 0))
         return false;
-    out->addr.port = (uint16_t)port;
+    host += parts.host.data - host;
+    host[parts.host.count] = '\0';
+    if (!parse_ip(host, &out->addr))
+        return false;
+    out->addr.port = has_port ? (uint16_t)parts.port : 0;
     return true;
 }
 

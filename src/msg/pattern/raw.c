@@ -333,7 +333,8 @@ msg_raw_on_peer_end(struct msg_peer *peer)
     struct skein_msg_socket *socket = peer->socket;
     if (!peer->keeps_envelopes)
         return;
-    for (struct msg_entry *entry; (entry = hash_table_find(&socket->cache_by_peer, peer->id, NULL));)
+    for (struct msg_entry *entry;
+         (entry = hash_table_find(&socket->cache_by_peer, peer->id, NULL));)
         forget_envelope(socket, entry);
     msg_wake_all(&socket->room);
 }

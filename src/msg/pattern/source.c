@@ -229,7 +229,8 @@ msg_laggards_limit(const struct msg_laggards *laggards, const struct msg_entry *
 {
     uint64_t serial = UINT64_MAX;
     const struct hash_table *sources = &laggards->socket->proxy_state.sources;
-    for (struct msg_peer *peer = NULL; (peer = hash_table_find(sources, entry->message.peer, peer));)
+    for (struct msg_peer *peer = NULL;
+         (peer = hash_table_find(sources, entry->message.peer, peer));)
         if (answers(peer) && peer->source.forwarded_serial < laggards->serial)
             serial = msg_min(serial, peer->source.forwarded_serial);
     return serial;

@@ -4,9 +4,9 @@
 #include <net/if.h>
 #include <netinet/in.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
+#include "base/text/host_port.h"
 #include "msg/socket.h"
 #include "msg/transport/builtin.h"
 #include "net/addr.h"
@@ -18,27 +18,19 @@ int
 skein_msg_address_split(const char *address, char out_host[SKEIN_MSG_URL_BYTES], uint16_t *out_port,
                         char out_why[SKEIN_WHY_BYTES_MAX])
 {
-    const char *colon = strrchr(address, ':');
-    if (!colon || strchr(colon, ']'))
+    struct host_port parts = host_port_split(address);
+    if (!parts.port_text.data && parts.form != HOST_MALFORMED)
         return msg_explain(-SKEIN_EINVALID, out_why, "the port is missing; write HOST:PORT");
-    size_t digit_count = strspn(colon + 1, "0123456789");
-    unsigned long port = strtoul(colon + 1, NULL, 10);
-    if (strcmp(colon + 1, "*") != 0 &&
-        (digit_count == 0 || digit_count > 5 || colon[1 + digit_count] || port > UINT16_MAX))
+    if (parts.port_text.data && strcmp(parts.port_text.data, "*") != 0 &&
+        (parts.port < 0 || parts.port_text.count > 5))
         return msg_explain(-SKEIN_EINVALID, out_why,
                            "the port must be a number up to 65535 or *, with nothing after it");
-    size_t count = (size_t)(colon - address);
-    bool bracketed = count >= 2 && address[0] == '[' && colon[-1] == ']';
-    if (bracketed) {
-        address++;
-        count -= 2;
-    }
-    if (count >= SKEIN_MSG_URL_BYTES || strcspn(address, bracketed ? "[]/ " : "[]/ :") < count)
+    if (parts.form == HOST_AMBIGUOUS || strcspn(parts.host.data, "[]/ ") < parts.host.count ||
+        !host_port_copy_host(address, out_host, SKEIN_MSG_URL_BYTES))
         return msg_explain(
             -SKEIN_EINVALID, out_why,
             "the host is malformed; an IPv6 address needs brackets, as in [::1]:7000");
-    snprintf(out_host, SKEIN_MSG_URL_BYTES, "%.*s", (int)count, address);
-    *out_port = (uint16_t)port;
+    *out_port = parts.port > 0 ? (uint16_t)parts.port : 0;
     return 0;
 }
 
@@ -53,8 +45,7 @@ msg_address_is_literal(const char *host, uint16_t port, struct skein_addr *out_a
     if (scope != 0)
         snprintf(text, sizeof(text), "[%.*s%%%u]:1", (int)(zone - host), host, scope);
     else
-        snprintf(text, sizeof(text), "%s%s%s:1", ipv6 ? "[" : "", any ? "0.0.0.0" : host,
-                 ipv6 ? "]" : "");
+        host_port_join(text, sizeof(text), any ? "0.0.0.0" : host, 1);
     if (net_addr_parse(text, out_addr, why) < 0)
         return false;
     out_addr->port = port;

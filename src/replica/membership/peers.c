@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/text/host_port.h"
 #include "net/addr.h"
 #include "replica/membership/relays.h"
 #include "replica/membership/roster.h"
@@ -28,8 +29,8 @@ int
 replica_place_parse(const char *text, struct replica_peer *peer, char out_reason[128])
 {
     char with_port[32];
-    const char *colon = strrchr(text, ':');
-    size_t host_bytes = colon ? (size_t)(colon - text) : 0;
+    struct host_port parts = host_port_split(text);
+    size_t host_bytes = parts.port_text.data ? parts.written.count : 0;
     int rc = net_addr_parse(text, &peer->addr, out_reason);
     memset(peer->host, 0, sizeof peer->host);
     if (replica_key_is_set(&peer->key) && strcmp(text, REPLICA_PLACE_RELAY) == 0) {
@@ -38,8 +39,8 @@ replica_place_parse(const char *text, struct replica_peer *peer, char out_reason
     }
     if (rc < 0 && host_bytes >= REPLICA_HOST_BYTES) {
         snprintf(out_reason, 128, "a host name has at most %d bytes", REPLICA_HOST_BYTES - 1);
-    } else if (rc < 0 && colon && replica_host_is_valid(text, host_bytes)) {
-        snprintf(with_port, sizeof with_port, "[::]%.20s", colon);
+    } else if (rc < 0 && replica_host_is_valid(text, host_bytes)) {
+        snprintf(with_port, sizeof with_port, "[::]%.20s", text + host_bytes);
         rc = net_addr_parse(with_port, &peer->addr, out_reason);
         memcpy(peer->host, text, host_bytes);
     }

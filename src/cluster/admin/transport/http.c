@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "base/text/base64.h"
+#include "base/text/host_port.h"
 #include "base/text/url.h"
 #include "cluster/admin/assets.h"
 #include "cluster/admin/internal.h"
@@ -364,10 +365,10 @@ name_server(struct skein_admin *admin, struct skein_addr addr)
     const struct replica_member *self = member_list_find(&members, admin->node);
     if (self)
         snprintf(place, sizeof(place), "%s", self->place);
-    const char *colon = strrchr(place, ':');
-    if (colon && net_addr_is_unspecified(&addr))
+    struct host_port parts = host_port_split(place);
+    if (parts.port_text.data && net_addr_is_unspecified(&addr))
         snprintf(admin->public_url, sizeof(admin->public_url), "%s://%.*s:%u", scheme,
-                 (int)(colon - place), place, addr.port);
+                 (int)parts.written.count, place, addr.port);
 }
 
 int

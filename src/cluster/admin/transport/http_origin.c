@@ -6,6 +6,7 @@
  */
 #include <stdio.h>
 
+#include "base/text/host_port.h"
 #include "cluster/admin/internal.h"
 #include "http/text.h"
 #include "http/url.h"
@@ -17,8 +18,7 @@ static bool
 parse_literal(const char *host, struct skein_addr *out_addr)
 {
     char text[HTTP_AUTHORITY_BYTES], why[128];
-    snprintf(text, sizeof(text), strchr(host, ':') ? "[%s]:1" : "%s:1",
-             http_same(host, "localhost") ? "127.0.0.1" : host);
+    host_port_join(text, sizeof(text), http_same(host, "localhost") ? "127.0.0.1" : host, 1);
     return net_addr_parse(text, out_addr, why) == 0;
 }
 

@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/text/host_port.h"
 #include "cluster/gossip/node/node.h"
 #include "net/dns/dns_internal.h"
 
@@ -24,28 +25,21 @@ trim(const char **text, size_t count)
 
 /* HOST, HOST:PORT, [IPV6] or [IPV6]:PORT. Returns what is wrong, or NULL. */
 static const char *
-parse_place(char *text, struct source_item *item)
+parse_place(const char *text, struct source_item *item)
 {
-    char checked[SKEIN_DNS_NAME_BYTES], *host = text, *port;
+    char checked[SKEIN_DNS_NAME_BYTES];
     struct in6_addr ip;
-    if (*text == '[' && (port = strchr(++host, ']'))) {
-        *port++ = '\0';
-        if (inet_pton(AF_INET6, host, &ip) != 1 || (*port && *port != ':'))
-            return "not an IPv6 address in brackets";
-    } else {
-        port = text + strcspn(text, ":");
-    }
-    if (*port == ':') {
-        char *end;
-        *port++ = '\0';
-        unsigned long number = strtoul(port, &end, 10);
-        if (*port < '0' || *port > '9' || *end || number < 1 || number > UINT16_MAX)
-            return "the port must be a number from 1 to 65535, and an IPv6 address needs brackets";
-        item->port = (uint16_t)number;
-    }
-    if (!strchr(host, ':') && dns_name_check(host, checked) < 0)
+    struct host_port parts = host_port_split(text);
+    bool fits = host_port_copy_host(text, item->host, sizeof item->host);
+    if (parts.form == HOST_MALFORMED ||
+        (parts.form == HOST_BRACKETED && inet_pton(AF_INET6, item->host, &ip) != 1))
+        return "not an IPv6 address in brackets";
+    if (parts.form == HOST_AMBIGUOUS || (parts.port_text.data && parts.port < 1))
+        return "the port must be a number from 1 to 65535, and an IPv6 address needs brackets";
+    if (parts.port_text.data)
+        item->port = (uint16_t)parts.port;
+    if (parts.form == HOST_PLAIN && (!fits || dns_name_check(item->host, checked) < 0))
         return "not a host name or an address";
-    snprintf(item->host, sizeof item->host, "%.255s", host);
     return item->kind == SOURCE_SRV && item->port ? "SRV records name the port themselves" : NULL;
 }
 

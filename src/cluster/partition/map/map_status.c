@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/text/host_port.h"
 #include "cluster/partition/internal.h"
 #include "cluster/partition/map/leaders.h"
 #include "cluster/partition/timeouts.h"
@@ -14,11 +15,9 @@
 static void
 split_place(const char *place, char out_host[REPLICA_HOST_BYTES], uint16_t *out_port)
 {
-    const char *colon = strrchr(place, ':');
-    int brackets = colon && colon - place >= 2 && place[0] == '[';
-    snprintf(out_host, REPLICA_HOST_BYTES, "%.*s", colon ? (int)(colon - place) - 2 * brackets : 0,
-             place + brackets);
-    *out_port = colon ? (uint16_t)strtoul(colon + 1, NULL, 10) : 0;
+    struct host_port parts = host_port_split(place);
+    host_port_copy_host(parts.port_text.data ? place : "", out_host, REPLICA_HOST_BYTES);
+    *out_port = parts.port > 0 ? (uint16_t)parts.port : 0;
 }
 
 /*
@@ -33,9 +32,7 @@ describe_client(const struct partition_node *node, struct partition_node_summary
     if (strcmp(out->client_host, "0.0.0.0") == 0 || strcmp(out->client_host, "::") == 0)
         split_place(out->address, out->client_host, &peer_port);
     if (out->client_port)
-        snprintf(out->client, sizeof out->client,
-                 strchr(out->client_host, ':') ? "[%s]:%u" : "%s:%u", out->client_host,
-                 out->client_port);
+        host_port_join(out->client, sizeof out->client, out->client_host, out->client_port);
 }
 
 static const char *
