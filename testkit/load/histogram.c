@@ -1,77 +1,33 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include <math.h>
-
-#include "base/assert.h"
+#include "base/mem.h"
 #include "testkit/load/load.h"
 
-#define SUB_COUNT (1u << HISTOGRAM_SUB_BITS)
-
-static size_t
-bucket_of(uint64_t ns)
+struct skein_histogram *
+load_histogram_open(void)
 {
-    uint64_t limit = (UINT64_C(1) << HISTOGRAM_VALUE_BITS) - 1;
-    ns = ns < limit ? ns : limit;
-    unsigned shift = 63 - HISTOGRAM_SUB_BITS - (unsigned)__builtin_clzll(ns | SUB_COUNT);
-    return (size_t)shift * SUB_COUNT + (ns >> shift);
-}
-
-static uint64_t
-highest_in(size_t bucket)
-{
-    size_t shift = bucket < SUB_COUNT ? 0 : bucket / SUB_COUNT - 1;
-    return ((uint64_t)(bucket - shift * SUB_COUNT + 1) << shift) - 1;
+    const struct skein_histogram_options options = {
+        .lowest = 1, .highest = UINT64_C(1) << 50, .digits = 2};
+    struct skein_histogram *histogram;
+    if (skein_histogram_open(&histogram, &options) < 0)
+        mem_exhausted("out of memory for a load's latencies");
+    return histogram;
 }
 
 void
-load_histogram_add(struct skein_load_histogram *histogram, uint64_t ns, uint64_t count)
+load_histogram_summarize(const struct skein_histogram *histogram, struct skein_load_stats *stats)
 {
-    histogram->buckets[bucket_of(ns)] += count;
-    histogram->count += count;
-    histogram->sum_ns += (double)ns * (double)count;
-    if (ns > histogram->max_ns)
-        histogram->max_ns = ns;
-}
-
-void
-load_histogram_merge(struct skein_load_histogram *to, const struct skein_load_histogram *from)
-{
-    for (size_t i = 0; i < BASE_COUNT_OF(to->buckets); i++)
-        to->buckets[i] += from->buckets[i];
-    to->count += from->count;
-    to->sum_ns += from->sum_ns;
-    if (from->max_ns > to->max_ns)
-        to->max_ns = from->max_ns;
-}
-
-uint64_t
-load_histogram_percentile(const struct skein_load_histogram *histogram, double percent)
-{
-    double rank = fmax(1, (double)histogram->count * percent / 100);
-    uint64_t seen = 0;
-    for (size_t i = 0; i < BASE_COUNT_OF(histogram->buckets); i++) {
-        seen += histogram->buckets[i];
-        if ((double)seen >= rank && highest_in(i) < histogram->max_ns)
-            return highest_in(i);
-    }
-    return histogram->max_ns;
-}
-
-void
-load_histogram_summarize(const struct skein_load_histogram *histogram,
-                         struct skein_load_stats *stats)
-{
-    if (histogram->count == 0)
+    if (skein_histogram_count(histogram) == 0)
         return;
-    stats->mean_ns = (uint64_t)(histogram->sum_ns / (double)histogram->count);
-    stats->p50_ns = load_histogram_percentile(histogram, 50);
-    stats->p90_ns = load_histogram_percentile(histogram, 90);
-    stats->p99_ns = load_histogram_percentile(histogram, 99);
-    stats->p999_ns = load_histogram_percentile(histogram, 99.9);
-    stats->max_ns = histogram->max_ns;
+    stats->mean_ns = skein_histogram_sum(histogram) / skein_histogram_count(histogram);
+    stats->p50_ns = skein_histogram_quantile(histogram, 0.5);
+    stats->p90_ns = skein_histogram_quantile(histogram, 0.9);
+    stats->p99_ns = skein_histogram_quantile(histogram, 0.99);
+    stats->p999_ns = skein_histogram_quantile(histogram, 0.999);
+    stats->max_ns = skein_histogram_max(histogram);
 }
 
 uint64_t
 skein_load_percentile_ns(const struct skein_load_result *result, double percent)
 {
-    return load_histogram_percentile(result->histogram, percent);
+    return skein_histogram_quantile(result->histogram->latencies, percent / 100);
 }

@@ -4,26 +4,20 @@
 
 #include "skein/dns.h"
 #include "skein/http_client.h"
+#include "skein/metrics.h"
 #include "skein/test/load.h"
 #include "testkit/why.h"
 
 /* ---- histogram.c ---- */
 
-/* 128 buckets for each power of two, as in HdrHistogram, up to 2^50 ns (13 days). */
-#define HISTOGRAM_SUB_BITS 7
-#define HISTOGRAM_VALUE_BITS 50
-
 struct skein_load_histogram {
-    uint64_t count, max_ns;
-    double sum_ns;
-    uint64_t buckets[(HISTOGRAM_VALUE_BITS - HISTOGRAM_SUB_BITS + 1) << HISTOGRAM_SUB_BITS];
+    struct skein_histogram *latencies;
 };
 
-void load_histogram_add(struct skein_load_histogram *histogram, uint64_t ns, uint64_t count);
-void load_histogram_merge(struct skein_load_histogram *to, const struct skein_load_histogram *from);
-uint64_t load_histogram_percentile(const struct skein_load_histogram *histogram, double percent);
+/* load_histogram_open - a histogram of up to 13 days, whose values are less than 1 % too high. */
+struct skein_histogram *load_histogram_open(void);
 /* load_histogram_summarize - fill in the latencies of @stats. */
-void load_histogram_summarize(const struct skein_load_histogram *histogram,
+void load_histogram_summarize(const struct skein_histogram *histogram,
                               struct skein_load_stats *stats);
 
 /* ---- shape.c; times count from the start of the run ---- */

@@ -153,11 +153,12 @@ test_failures_are_counted(void **state)
 static void
 percentiles_are_close(struct skein_prop *t, void *arg)
 {
-    struct skein_load_histogram *histogram = skein_prop_alloc(t, sizeof(*histogram));
     uint64_t ns = (uint64_t)skein_prop_int(t, "ns", 0, INT64_C(1) << 49);
-    load_histogram_add(histogram, ns, 99);
-    load_histogram_add(histogram, UINT64_MAX, 1);
-    uint64_t p99_ns = load_histogram_percentile(histogram, 99);
+    struct skein_histogram *histogram = load_histogram_open();
+    skein_histogram_record_n(histogram, ns, 99);
+    skein_histogram_record(histogram, UINT64_MAX);
+    uint64_t p99_ns = skein_histogram_quantile(histogram, 0.99);
+    skein_histogram_close(histogram);
     SKEIN_PROP_ASSERT(t, p99_ns >= ns && p99_ns <= ns + ns / 100);
 }
 

@@ -36,7 +36,7 @@ struct run {
     uint64_t interval_due_ns; /* when the caller's fiber has to close the current interval */
     size_t interval_capacity;
     struct skein_load_stats interval; /* the current one */
-    struct skein_load_histogram histogram;
+    struct skein_histogram *histogram;
     uint64_t own_cpu_ns, *target_cpu_ns; /* at the start of the interval */
 };
 
@@ -87,9 +87,9 @@ end_interval(struct run *run)
     struct skein_load_stats stats = run->interval, *total = &result->total;
     total->end_ns = stats.end_ns = skein_now_ns() - run->start_ns;
     sample_usage(run, &stats);
-    load_histogram_summarize(&run->histogram, &stats);
-    load_histogram_merge(result->histogram, &run->histogram);
-    memset(&run->histogram, 0, sizeof(run->histogram));
+    load_histogram_summarize(run->histogram, &stats);
+    skein_histogram_merge(result->histogram->latencies, run->histogram);
+    skein_histogram_reset(run->histogram);
     run->interval = (struct skein_load_stats){.begin_ns = stats.end_ns};
     total->ok_count += stats.ok_count;
     total->error_count += stats.error_count;
@@ -154,7 +154,8 @@ send_request(struct worker *worker, uint64_t due_ns, uint64_t now_ns)
     run->interval.error_count += error_count;
     run->interval.ok_count += run->batch_count - error_count;
     now_ns = skein_now_ns();
-    load_histogram_add(&run->histogram, now_ns > due_ns ? now_ns - due_ns : 0, run->batch_count);
+    skein_histogram_record_n(run->histogram, now_ns > due_ns ? now_ns - due_ns : 0,
+                             run->batch_count);
     /* Without a pause, a closed loop would count refused connections as fast as it can. */
     if (rc < 0 && run->options->rate == 0)
         skein_sleep(now_ns + RECONNECT_NS);
@@ -257,7 +258,7 @@ generate(struct run *run)
     skein_scope_cancel(&scope);
     skein_scope_join(&scope);
     end_interval(run);
-    load_histogram_summarize(run->result->histogram, &run->result->total);
+    load_histogram_summarize(run->result->histogram->latencies, &run->result->total);
     return rc == -SKEIN_ECANCELED ? 0 : rc;
 }
 
@@ -301,7 +302,9 @@ skein_load_run(struct skein_load_target *target, const struct skein_load_options
         return rc;
     out_result->name = mem_strdup(target->name ? target->name : "load");
     out_result->histogram = mem_zalloc(sizeof(*out_result->histogram));
+    out_result->histogram->latencies = load_histogram_open();
     struct run *run = mem_zalloc(sizeof(*run));
+    run->histogram = load_histogram_open();
     run->target = target;
     run->options = options;
     run->result = out_result;
@@ -319,6 +322,7 @@ skein_load_run(struct skein_load_target *target, const struct skein_load_options
     }
     mem_free(run->target_cpu_ns);
     mem_free(run->workers);
+    skein_histogram_close(run->histogram);
     mem_free(run);
     return rc;
 }
@@ -328,6 +332,8 @@ skein_load_result_deinit(struct skein_load_result *result)
 {
     mem_free(result->name);
     mem_free(result->intervals);
+    if (result->histogram)
+        skein_histogram_close(result->histogram->latencies);
     mem_free(result->histogram);
     *result = (struct skein_load_result){0};
 }
