@@ -11,23 +11,6 @@
 #include "http/exchange.h"
 #include "http/url.h"
 
-bool
-http_json_is_shallow(const char *text, size_t bytes)
-{
-    const int depth_max = 128;
-    int depth = 0;
-    bool quoted = false;
-    for (size_t i = 0; i < bytes && depth <= depth_max; i++) {
-        if (text[i] == '"')
-            quoted = !quoted;
-        else if (quoted)
-            i += text[i] == '\\';
-        else
-            depth += (text[i] == '[' || text[i] == '{') - (text[i] == ']' || text[i] == '}');
-    }
-    return depth <= depth_max;
-}
-
 /* The tree of "[{},{},..." takes about this many times the memory of its text. */
 #define EXPANSION 80
 
@@ -48,9 +31,9 @@ tree_bytes(const char *text, size_t bytes)
     return values * EXPANSION + bytes;
 }
 
+/* **Returns** as skein_json_parse and skein_http_body. */
 static int
-read_body(struct skein_http_exchange *x, const char **out_text, size_t *out_bytes,
-          uint64_t deadline_ns)
+read_body(struct skein_http_exchange *x, struct skein_json_value *out_value, uint64_t deadline_ns)
 {
     const char *text;
     size_t bytes;
@@ -65,11 +48,10 @@ read_body(struct skein_http_exchange *x, const char **out_text, size_t *out_byte
     }
     if (tree_bytes(text, bytes) > x->budget->bytes_max - x->budget->used_bytes)
         return http_blame_peer(x, -SKEIN_ETOOBIG, "the JSON is too large");
-    if (!http_json_is_shallow(text, bytes))
-        return http_blame_peer(x, -SKEIN_EINVALID, "the JSON is nested too deeply");
-    *out_text = text;
-    *out_bytes = bytes;
-    return 0;
+    int depth = skein_json_parse(text, bytes, out_value);
+    if (depth < 0)
+        return http_blame_peer(x, depth, "the JSON is malformed, or nested too deeply");
+    return depth;
 }
 
 int
@@ -77,13 +59,10 @@ skein_http_parse_json(struct skein_http_exchange *x, struct skein_json_value *ou
                       uint64_t deadline_ns)
 {
     OBJECT_CHECK(x);
-    const char *text = NULL;
-    size_t bytes = 0;
-    int rc = read_body(x, &text, &bytes, deadline_ns);
-    if (rc < 0)
-        return rc;
-    int depth = skein_json_parse(text, bytes, out_value);
-    rc = depth < 0 ? depth : json_check_strict(*out_value);
+    int depth = read_body(x, out_value, deadline_ns);
+    if (depth < 0)
+        return depth;
+    int rc = json_check_strict(*out_value);
     if (rc == -SKEIN_EINVALID)
         return http_blame_peer(x, rc, "the JSON is malformed");
     return rc < 0 ? rc : depth;
@@ -96,25 +75,12 @@ int
 skein_http_json(struct skein_http_exchange *x, struct json_t **out_value, uint64_t deadline_ns)
 {
     OBJECT_CHECK(x);
-    const char *text = NULL;
-    size_t bytes = 0;
-    int rc = read_body(x, &text, &bytes, deadline_ns);
+    struct skein_json_value body = {0};
+    int rc = read_body(x, &body, deadline_ns);
     if (rc < 0)
         return rc;
-    *out_value = json_loadb(text, bytes, JSON_DECODE_ANY | JSON_REJECT_DUPLICATES, NULL);
+    *out_value = json_loadb(body.text, body.bytes, JSON_DECODE_ANY | JSON_REJECT_DUPLICATES, NULL);
     return *out_value ? 0 : http_blame_peer(x, -SKEIN_EINVALID, "the JSON is malformed");
-}
-
-struct dump {
-    struct skein_budget *budget;
-    struct http_buffer text;
-};
-
-static int
-put(const char *data, size_t count, void *arg)
-{
-    struct dump *dump = arg;
-    return http_buffer_append(&dump->text, dump->budget, data, count) < 0 ? -1 : 0;
 }
 
 static bool
@@ -150,24 +116,23 @@ skein_http_reply_json(struct skein_http_exchange *x, int status, struct json_t *
         return failure_record(-SKEIN_ENOMEM, FAILURE_MAY_HAVE_ACTED,
                               "the JSON reply is NULL; jansson refuses NaN, infinity, a NULL "
                               "string, and text that is not UTF-8");
-    struct dump dump = {x->budget};
-    int rc = http_json_dump(value, put, &dump);
+    struct skein_json json;
+    skein_http_begin_json(x, &json);
+    http_json_put(&json, NULL, value);
     json_decref(value);
-    rc = rc < 0 ? -SKEIN_ENOMEM
-                : skein_http_reply(x, status, "application/json", dump.text.data, dump.text.end);
-    http_buffer_deinit(&dump.text, x->budget);
-    return rc;
+    return skein_http_end_json(x, status, &json);
 }
 
 const char *
 skein_http_json_text(struct skein_http_exchange *x, const struct json_t *value)
 {
     OBJECT_CHECK(x);
-    struct dump dump = {x->budget};
-    const char *text = NULL;
-    if (value && http_json_dump(value, put, &dump) == 0)
-        text = http_copy(x, dump.text.data, dump.text.end);
-    http_buffer_deinit(&dump.text, x->budget);
+    struct skein_json json = {0};
+    const char *text;
+    size_t bytes;
+    http_json_put(&json, NULL, value);
+    text = skein_json_finish(&json, &text, &bytes, NULL) == 0 ? http_copy(x, text, bytes) : NULL;
+    skein_json_deinit(&json);
     return text;
 }
 

@@ -1,46 +1,72 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* JSON text in which each real number has the fewest digits that preserve its value. */
-#include <float.h>
+/* Writes jansson's values with Skein's writer. */
 #include <jansson.h>
 #include <string.h>
 
+#include "base/assert.h"
 #include "core/json/json.h"
 #include "http/json.h"
 
 #define REAL_BYTES 40
 
-/* Filters Jansson's output to shorten each real number, because Jansson itself uses one precision
- * for all numbers. The filter relies on Jansson passing each number to its callback in one piece,
- * and each quotation mark around a string as a piece of its own. */
-struct shortener {
-    int (*put)(const char *data, size_t count, void *arg);
-    void *arg;
-    bool is_in_string;
-};
-
-static int
-put_shortened(const char *data, size_t count, void *arg)
+/* Unlike skein_json_real, jansson keeps the point in 1.0, so a reader gets a real number again. */
+static void
+put_real(struct skein_json *json, const char *key, const json_t *real)
 {
-    struct shortener *shortener = arg;
-    if (count == 1 && *data == '"')
-        shortener->is_in_string = !shortener->is_in_string;
-    if (shortener->is_in_string || count <= DBL_DIG || !memchr(data, '.', count))
-        return shortener->put(data, count, shortener->arg);
-    /* Jansson does both conversions, because it is independent of the program's locale. */
     char text[REAL_BYTES];
-    json_t *real = json_loadb(data, count, JSON_DECODE_ANY, NULL);
     size_t flags = JSON_ENCODE_ANY | JSON_REAL_PRECISION(json_writer_digits(json_real_value(real)));
-    size_t bytes = real ? json_dumpb(real, text, sizeof(text), flags) : 0;
-    json_decref(real);
-    if (bytes == 0 || bytes >= count || bytes > sizeof(text))
-        return shortener->put(data, count, shortener->arg);
-    return shortener->put(text, bytes, shortener->arg);
+    size_t bytes = json_dumpb(real, text, sizeof(text), flags);
+    skein_assert(bytes <= sizeof(text));
+    skein_json_raw(json, key, text, bytes);
 }
 
-int
-http_json_dump(const struct json_t *value, int (*put)(const char *data, size_t count, void *arg),
-               void *arg)
+static void put(struct skein_json *json, const char *key, const json_t *value, unsigned depth);
+
+/* A handler may wrap a client's value, which can itself be as deep as the writer allows. The writer
+ * then counts its levels anew, while this frame remembers the outer ones. */
+static __attribute__((noinline)) void
+put_deep(struct skein_json *json, const char *key, const json_t *value, unsigned depth)
 {
-    struct shortener shortener = {put, arg};
-    return json_dump_callback(value, put_shortened, &shortener, JSON_COMPACT | JSON_ENCODE_ANY);
+    const struct skein_json outer = *json;
+    json->depth = 1;
+    put(json, key, value, depth);
+    json->depth = outer.depth;
+    memcpy(json->object_bits, outer.object_bits, sizeof(outer.object_bits));
+}
+
+/* The writer fails when it is full for the second time, which ends even a cycle. */
+static void
+put(struct skein_json *json, const char *key, const json_t *value, unsigned depth)
+{
+    json_t *tree = (json_t *)value; /* jansson's iterators do not take a const value */
+    if (json->depth == SKEIN_JSON_DEPTH_MAX && depth <= SKEIN_JSON_DEPTH_MAX) {
+        put_deep(json, key, value, depth);
+    } else if (json_is_object(value)) {
+        skein_json_object(json, key);
+        for (void *at = json_object_iter(tree); at && !json->error;
+             at = json_object_iter_next(tree, at))
+            put(json, json_object_iter_key(at), json_object_iter_value(at), depth + 1);
+        skein_json_end(json);
+    } else if (json_is_array(value)) {
+        skein_json_array(json, key);
+        for (size_t i = 0; i < json_array_size(value) && !json->error; i++)
+            put(json, NULL, json_array_get(value, i), depth + 1);
+        skein_json_end(json);
+    } else if (json_is_string(value)) {
+        skein_json_text_bytes(json, key, json_string_value(value), json_string_length(value));
+    } else if (json_is_integer(value)) {
+        skein_json_int(json, key, json_integer_value(value));
+    } else if (json_is_real(value)) {
+        put_real(json, key, value);
+    } else if (json_is_boolean(value)) {
+        skein_json_bool(json, key, json_is_true(value));
+    } else if (json_is_null(value)) {
+        skein_json_null(json, key);
+    }
+}
+
+void
+http_json_put(struct skein_json *json, const char *key, const struct json_t *value)
+{
+    put(json, key, value, 0);
 }

@@ -7,25 +7,27 @@
 #include "skein/rpc.h"
 
 static int
-append(const char *text, size_t count, void *out)
-{
-    void *to = skein_rpc_buffer_append(out, count);
-    if (to)
-        memcpy(to, text, count);
-    return to ? 0 : -1;
-}
-
-static int
 encode(const void *type, const void *message, struct skein_rpc_buffer *out)
 {
-    return http_json_dump(message, append, out) < 0 ? -SKEIN_ENOMEM : 0;
+    struct skein_json json = {0};
+    const char *text;
+    size_t bytes;
+    http_json_put(&json, NULL, message);
+    int rc = skein_json_finish(&json, &text, &bytes, NULL);
+    void *to = rc == 0 ? skein_rpc_buffer_append(out, bytes) : NULL;
+    if (to)
+        memcpy(to, text, bytes);
+    skein_json_deinit(&json);
+    return rc == 0 && !to ? -SKEIN_ENOMEM : rc;
 }
 
 static void *
 decode(const void *type, const void *data, size_t count)
 {
-    return http_json_is_shallow(data, count) ? json_loadb(data, count, JSON_DECODE_ANY, NULL)
-                                             : NULL;
+    struct skein_json_value value;
+    if (skein_json_parse(data, count, &value) < 0)
+        return NULL;
+    return json_loadb(value.text, value.bytes, JSON_DECODE_ANY, NULL);
 }
 
 static void

@@ -8,6 +8,16 @@
 #include "base/wire.h"
 #include "cluster/admin/operation.h"
 
+/* Whether jansson may be asked what is wrong with a text, which it cannot do at any depth. */
+static bool
+has_few_brackets(const char *text, size_t count)
+{
+    size_t bracket_count = 0;
+    for (size_t i = 0; i < count; i++)
+        bracket_count += text[i] == '[' || text[i] == '{';
+    return bracket_count <= SKEIN_JSON_DEPTH_MAX;
+}
+
 json_t *
 admin_json_parse(const void *text, size_t count, json_error_t *out_error)
 {
@@ -17,28 +27,29 @@ admin_json_parse(const void *text, size_t count, json_error_t *out_error)
         at += 3;
         count -= 3;
     }
-    bool shallow = http_json_is_shallow(at, count);
+    struct skein_json_value checked;
+    bool shallow = skein_json_parse(at, count, &checked) >= 0 || has_few_brackets(at, count);
     json_t *value = shallow ? json_loadb(at, count, JSON_REJECT_DUPLICATES, error) : NULL;
     if (json_is_object(value))
         return value;
     if (value || !shallow)
-        snprintf(error->text, sizeof(error->text), value ? "not an object" : "nested too deeply");
+        snprintf(error->text, sizeof(error->text),
+                 value ? "not an object" : "malformed, or nested too deeply");
     json_decref(value);
     return NULL;
-}
-
-static int
-append(const char *data, size_t count, void *out)
-{
-    wire_put_raw(out, data, count);
-    return 0;
 }
 
 void
 admin_json_put(struct wire_writer *out, const json_t *value)
 {
-    if (http_json_dump(value, append, out) < 0)
+    struct skein_json json = {0};
+    const char *text;
+    size_t bytes;
+    http_json_put(&json, NULL, value);
+    if (skein_json_finish(&json, &text, &bytes, NULL) < 0)
         mem_exhausted("out of memory for a JSON text");
+    wire_put_raw(out, text, bytes);
+    skein_json_deinit(&json);
     wire_put_u8(out, '\n');
 }
 
