@@ -18,7 +18,7 @@ kv_folders = {
     'lib_struct', 'library', 'limits', 'pattern', 'reply', 'sandbox', 'script_cache', 'vm'],
   'machine': ['changes', 'classify', 'dry_run', 'locking', 'machine', 'machine_disk',
     'machine_divide', 'machine_open', 'machine_prepare', 'machine_resolve', 'noop', 'scratch',
-    'script_report', 'summary'],
+    'script_report', 'summary', 'unit'],
   'machine/cost': ['long_work', 'repeats', 'reply_bound', 'shared', 'takes', 'trial',
     'trial_resolve'],
   'machine/exec': ['command_data', 'exec', 'exec_args', 'exec_bit', 'exec_bitmap', 'exec_block',
@@ -59,7 +59,7 @@ kv_folders = {
   'server/turn': ['combine', 'conn_scatter', 'conn_scatter_reply', 'conn_turn', 'conn_turn_end',
     'conn_turn_repeat', 'conn_turn_submit', 'shortcut_gate', 'submit', 'turn_plan'],
   'server/txn': ['attempt', 'contention', 'divide', 'execute', 'explain', 'forecast', 'forward',
-    'large', 'remote', 'remote_emit', 'remote_keys', 'remote_pages', 'request'],
+    'large', 'remote', 'remote_emit', 'remote_keys', 'remote_pages', 'request', 'units'],
 }
 if not have_redis # caller.c needs the client even if the library leaves it out
   kv_folders += {'../src/db/redis': ['call', 'commands', 'link', 'node', 'open', 'reply', 'scripts',

@@ -28,8 +28,7 @@ shorten(struct bytes batch, uint32_t position, uint16_t edition, struct wire_wri
         size_t bytes = (size_t)(reader.in.at - batch.data);
         if (kv_batch_skim(&reader, &name, 1, &argc) < 0)
             return;
-        /* A script that carries a shortage has no room for the mark. */
-        if (!reader.context.is_joined && !(reader.context.in_multi && reader.context.lack)) {
+        if (!kv_context_continues(&reader.context)) {
             kept_count = i;
             kept_bytes = bytes;
         }

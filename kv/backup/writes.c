@@ -13,6 +13,7 @@
 #include "kv/machine/machine.h"
 #include "kv/machine/txn_commands.h"
 #include "kv/machine/types/page.h"
+#include "kv/machine/unit.h"
 #include "kv/machine/watcher.h"
 #include "kv/rdb/rdb.h"
 #include "replica/replica.h"
@@ -38,6 +39,9 @@ struct watching {
     struct replay_step command; /* the command that the replay is applying */
     bool is_reported;           /* whether the visitor is told of that command's writes */
     uint32_t position;          /* the position of the batch's next command */
+    /* In a transaction, what its last marker says, and that marker's position. */
+    struct kv_unit unit;
+    uint32_t unit_position;
 
     /* The write that is being applied. The state before it is in `view`, or in `only_before` if the
      * write touches a single key and no view was opened. */
@@ -297,6 +301,13 @@ end_write(struct watching *watching)
     kv_keyspace_deinit(&watching->view);
 }
 
+/* Whether each command is a write of its own, unless it continues a MULTI. */
+static bool
+has_plain_commands(const struct watching *watching)
+{
+    return watching->command.transaction == 0 || watching->unit.kind == KV_UNIT_PLAIN;
+}
+
 /* Saves the state before a write. If the write can touch only one key, @only_key is that key, and
  * otherwise NULL. Saving just that key's checksum avoids opening a view, which would make the table
  * copy a large value for each small change. */
@@ -307,16 +318,19 @@ begin_write(struct watching *watching, const struct kv_arg *only_key, uint8_t db
     struct kv_write_visitor *visitor = watching->visitor;
     struct kv_write *write = &watching->write;
     *write = (struct kv_write){command->time_ms, command->id, .within = is_multi ? "MULTI" : NULL,
-                               .is_transaction = command->transaction != 0,
                                .after = kv_machine_keys(replica_machine(command->replica))};
     write->id.position = watching->position;
     write->identity = kv_keyspace_mix(kv_keyspace_mix(write->id.index << 16 ^ write->id.partition) ^
                                       (uint64_t)write->id.ordinal << 32 ^ write->id.position) |
                       1;
-    if (write->is_transaction) {
-        write->id.position = 0;
-        write->identity = command->transaction;
-        write->within = "transaction";
+    if (!has_plain_commands(watching)) {
+        const struct kv_unit *unit = &watching->unit;
+        write->id.position = watching->unit_position;
+        write->identity = command->transaction + 2 * (uint64_t)unit->number;
+        write->is_transaction = kv_unit_spans(unit);
+        write->is_mixed = unit->kind == KV_UNIT_MIXED;
+        write->within = write->is_transaction ? "transaction" : NULL;
+        write->name = unit->command ? unit->command->name : NULL;
     }
     if (visitor->needs_before && visitor->needs_before(visitor, write->time_ms, db, only_key))
         write->before = &watching->view;
@@ -358,14 +372,6 @@ is_signed(const struct kv_arg *argv, uint32_t argc)
          kv_batch_skim(&effects, &name, 1, &argc) < 0))
         return false;
     return kv_command_is_signed(name);
-}
-
-static bool
-is_followed_in_multi(const struct kv_batch_reader *reader)
-{
-    struct kv_batch_reader next = *reader;
-    struct kv_arg name;
-    return kv_batch_skim(&next, &name, 1, &(uint32_t){0}) == 0 && next.context.is_joined;
 }
 
 /* Whether the command deletes members of its first key, or that key on a condition. Pops do not
@@ -425,9 +431,13 @@ before_command(struct kv_watcher *watcher, const struct kv_batch_reader *reader,
                const struct kv_arg *argv, uint32_t argc)
 {
     struct watching *watching = BASE_CONTAINER_OF(watcher, struct watching, watcher);
-    bool is_transaction = watching->command.transaction != 0;
     if (!watching->is_reported)
         return;
+    if (watching->command.transaction != 0 && kv_unit_read(argv, argc, &watching->unit)) {
+        end_write(watching);
+        watching->unit_position = watching->position;
+    }
+    bool is_transaction = !has_plain_commands(watching);
     if (!reader->context.is_joined && !is_transaction)
         end_write(watching);
     const struct kv_command *command = kv_data_command_find(argv[0]);
@@ -435,11 +445,12 @@ before_command(struct kv_watcher *watcher, const struct kv_batch_reader *reader,
         !is_internal(argv[0], KV_INTERNAL_EVICT) && !is_internal(argv[0], KV_INTERNAL_PRUNE)) {
         bool was_open = watching->is_open;
         if (!was_open) {
-            bool is_multi = reader->context.is_joined || is_followed_in_multi(reader);
+            bool is_multi = reader->context.is_joined || kv_batch_next_continues(reader);
             bool has_one_key = !is_multi && !is_transaction && !command->internal &&
                                kv_routes_by_first_argument(command);
             begin_write(watching, has_one_key ? &argv[1] : NULL, reader->context.db, is_multi);
         }
+        /* Without markers, only their different names tell the commands of a pipeline apart. */
         watching->write.is_mixed |= is_transaction && was_open && !reader->context.is_joined &&
                                     !command->internal &&
                                     strcmp(watching->running_name, command->name) != 0;
@@ -461,7 +472,8 @@ after_batch(struct kv_watcher *watcher)
 {
     struct watching *watching = BASE_CONTAINER_OF(watcher, struct watching, watcher);
     end_write(watching);
-    watching->position = 0;
+    if (watching->command.transaction == 0) /* the pieces of a large transaction count on */
+        watching->position = 0;
 }
 
 /* ---- the replay ---- */
@@ -482,6 +494,8 @@ on_command(struct replay_observer *observer, const struct replay_step *command)
     void *machine = replica_machine(command->replica);
     skein_assert(!watching->is_open);
     watching->command = *command;
+    watching->unit = (struct kv_unit){0};
+    watching->position = watching->unit_position = 0;
     watching->is_reported = command->is_original && command->time_ms >= watching->visitor->from_ms;
     kv_machine_watch(machine, &watching->watcher);
     kv_machine_keys(machine)->observer = &watching->observer;

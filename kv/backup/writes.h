@@ -10,8 +10,9 @@
  * keyspace says which keys were touched, and their states before and after are compared, so nothing
  * here knows what any command does.
  *
- * A write is one command, script or MULTI, or a partition's part of a transaction. Expiry, eviction
- * and the moving of keys in a split are not writes.
+ * A write is one command, script or MULTI, or a partition's part of one. A transaction without
+ * markers (kv/machine/unit.h) counts as one such unit. Expiry, eviction and the moving of keys in a
+ * split are not writes.
  */
 
 struct kv_key_state {
@@ -41,12 +42,12 @@ struct kv_write {
     uint64_t time_ms;
     struct history_write_id id; /* the id of the write's first command */
     uint32_t last_position;
-    uint64_t identity;  /* not 0, and equal for all parts of a transaction */
+    uint64_t identity;  /* not 0, and equal for all parts of a unit */
     const char *name;   /* the name of the first command that changed something */
     const char *within; /* "MULTI", "transaction" or NULL */
     bool is_transaction;
     bool is_signed;        /* an undo made the write: see kv_command_is_signed */
-    bool is_mixed;         /* a transaction whose part has different commands of pipelines */
+    bool is_mixed;         /* it may include the changes of other units */
     uint32_t replaced_dbs; /* a bit for each database that was emptied or swapped */
     /* Read-only keyspaces. `before` is NULL unless the visitor's needs_before has asked for it. */
     struct keyspace *before, *after;

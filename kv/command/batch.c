@@ -307,6 +307,13 @@ kv_batch_next(struct kv_batch_reader *reader, struct kv_arg **argv, size_t *argv
     return 0;
 }
 
+bool
+kv_batch_next_continues(const struct kv_batch_reader *reader)
+{
+    return reader->left > 0 && wire_left(&reader->in) >= 4 &&
+           (wire_load(reader->in.at, 4) >> LACK_SHIFT & 3) == JOINED;
+}
+
 /* Of the names with three letters, only LCS can be costly. */
 static bool
 has_cheap_name(const uint8_t *command)

@@ -70,6 +70,13 @@ struct kv_context {
     bool is_traced;      /* likewise */
     bool is_joined; /* it continues a MULTI, so no restore may stop before it; not with `lack` */
 };
+/* kv_context_continues - whether the command belongs to one MULTI with the command before it. A
+ * script that carries a shortage has no room for that mark, so it is assumed to. */
+static inline bool
+kv_context_continues(const struct kv_context *context)
+{
+    return context->is_joined || (context->in_multi && context->lack);
+}
 /* kv_batch_add_in - add a client's command. A database other than 0 needs KV_EDITION_TYPES. */
 void kv_batch_add_in(struct wire_writer *out, const struct kv_context *context,
                      const struct kv_arg *argv, uint32_t argc);
@@ -118,6 +125,8 @@ int kv_batch_next(struct kv_batch_reader *reader, struct kv_arg **argv, size_t *
  * follows from its size. It may fail to notice that one of those is malformed. */
 int kv_batch_next_costly(struct kv_batch_reader *reader, struct kv_arg **argv,
                          size_t *argv_capacity, uint32_t *out_argc) SKEIN_MUST_CHECK;
+/* kv_batch_next_continues - whether the command that will be read next is_joined. */
+bool kv_batch_next_continues(const struct kv_batch_reader *reader);
 /* kv_batch_is_one_cheap - whether @batch is a single such command, as from a client without a
  * pipeline. */
 bool kv_batch_is_one_cheap(struct bytes batch);

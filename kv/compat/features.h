@@ -38,6 +38,7 @@ enum kv_feature {
     KV_FEATURE_WEIGH = KV_EDITION_WEIGH,           /* kv/machine/txn_commands.h */
     /* Added in release 0.10.0. */
     KV_FEATURE_MARKS = KV_EDITION_MARKS, /* kv/machine/keyspace/watched.h */
+    KV_FEATURE_UNITS = KV_EDITION_UNITS, /* kv/machine/unit.h */
 };
 
 /* kv_server_has - whether every node is known to have @feature. */

@@ -194,6 +194,7 @@ enum {
      * slot's partition. */
     KV_INTERNAL_SHARED,
     KV_INTERNAL_WEIGH, /* txn_commands.h */
+    KV_INTERNAL_UNIT,  /* unit.h */
 };
 #define KV_PRUNE_BYTES 12u
 

@@ -3,6 +3,7 @@
  * phases, or as a transaction. */
 #include "base/mem.h"
 #include "base/sometimes.h"
+#include "kv/compat/features.h"
 #include "kv/machine/txn_commands.h"
 #include "kv/server/turn/turn_partitions.h"
 #include "kv/server/conn/watch.h"
@@ -18,12 +19,14 @@
 
 /* A client that is alone gains nothing, and a trace would cover the commands of other clients.
  * Commands across partitions may need the coordinator to execute them, which would then have to
- * execute the others' commands too. */
+ * execute the others' commands too. Without markers, skein undo could not tell the clients apart.
+ */
 static bool
 may_combine(const struct kv_turn_end *ending)
 {
     return ending->conn->server->clients.waiting_count > 1 && !ending->is_traced &&
-           ending->turn->spread.spanning_count == 0;
+           ending->turn->spread.spanning_count == 0 &&
+           kv_server_has(ending->conn->server, KV_FEATURE_UNITS);
 }
 
 static int

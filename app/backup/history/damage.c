@@ -250,7 +250,6 @@ on_wrong_change(void *arg, const struct kv_write *write, const struct kv_change 
         mistake->is_shared[size] ||
         (mistake->companions.count > 0 && numbers_has(&mistake->ongoing, row_family(&damage->row)));
     record.is_unsure |= is_shared && mistake->touched_min[size] == 0;
-    /* The pipelines of several clients may share a transaction, which is undone whole. */
     record.is_unsure |= write->is_mixed && !mistake->has_all_writes;
     /* A write is never split, so the stated selection grows to cover all of its keys. */
     struct burst *span = &mistake->span;

@@ -5,6 +5,7 @@
 #include "kv/machine/exec.h"
 #include "kv/machine/machine.h"
 #include "kv/machine/txn_commands.h"
+#include "kv/machine/unit.h"
 #include "replica/driver/offline.h"
 #include "replica/wire/entry.h"
 
@@ -13,8 +14,11 @@
 /* Where the commands of a batch come from. */
 struct origin {
     struct write write;
-    bool is_whole; /* the commands share one id, because no state between them can be restored */
+    bool is_whole; /* the commands share one id, because they are one unit */
     uint64_t salt;
+    uint32_t position; /* of the next command, counted through all pieces of a transaction */
+    bool is_transaction;
+    const struct kv_command *executed; /* the command whose result they are; may be NULL */
 };
 
 static bool
@@ -67,8 +71,18 @@ describe(const struct kv_arg *argv, uint32_t argc, struct write *write)
     return true;
 }
 
+/* Makes @origin that of the commands which follow the marker of @unit. */
 static void
-scan_batch(struct write_scan *scan, const struct origin *origin, /* NOLINT(misc-no-recursion) */
+enter_unit(struct origin *origin, const struct kv_unit *unit, uint32_t position)
+{
+    origin->is_whole = unit->kind != KV_UNIT_PLAIN;
+    origin->executed = unit->command;
+    origin->write.row.id.position = position;
+    origin->write.row.within = kv_unit_spans(unit) ? "transaction" : NULL;
+}
+
+static void
+scan_batch(struct write_scan *scan, struct origin *origin, /* NOLINT(misc-no-recursion) */
            struct bytes batch, bool is_nested)
 {
     struct kv_batch_reader reader;
@@ -79,14 +93,14 @@ scan_batch(struct write_scan *scan, const struct origin *origin, /* NOLINT(misc-
         const uint8_t *begin = reader.in.at;
         if (kv_batch_next(&reader, &scan->argv, &scan->argv_capacity, &argc) < 0)
             return;
+        struct kv_unit unit;
+        if (origin->is_transaction && kv_unit_read(scan->argv, argc, &unit))
+            enter_unit(origin, &unit, origin->position);
         struct origin own = *origin;
-        struct kv_batch_reader next = reader;
-        struct kv_arg name;
         if (!origin->is_whole)
-            own.write.row.id.position = position;
-        if (!own.write.row.within &&
-            (reader.context.is_joined ||
-             (kv_batch_skim(&next, &name, 1, &(uint32_t){0}) == 0 && next.context.is_joined)))
+            own.write.row.id.position = origin->position;
+        origin->position++;
+        if (!own.write.row.within && (reader.context.is_joined || kv_batch_next_continues(&reader)))
             own.write.row.within = "MULTI";
         own.salt += position;
         if (scan->argv[0].count == 1 && scan->argv[0].data[0] == KV_INTERNAL_EFFECTS) {
@@ -100,8 +114,11 @@ scan_batch(struct write_scan *scan, const struct origin *origin, /* NOLINT(misc-
         own.write.row.db = reader.context.db;
         own.write.row.identity =
             own.salt << 32 ^ own.salt ^ crc32c(0, begin, (size_t)(reader.in.at - begin));
-        if (describe(scan->argv, argc, &own.write))
-            scan->visit(scan->arg, &own.write);
+        if (!describe(scan->argv, argc, &own.write))
+            continue;
+        if (own.executed)
+            own.write.row.name = own.executed->name;
+        scan->visit(scan->arg, &own.write);
     }
 }
 
@@ -156,7 +173,7 @@ scan_request(struct write_scan *scan, struct origin *origin, const struct txn_re
     }
     if (pending && request->op == TXN_COMMIT) {
         struct wire_reader in = wire_reader_of(pending->commands.data, pending->commands.count);
-        origin->is_whole = true;
+        origin->is_whole = origin->is_transaction = true;
         origin->salt = request->id.random;
         origin->write.row.within = "transaction";
         if (request->time_ms > origin->write.row.time_ms)

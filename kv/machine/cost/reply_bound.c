@@ -156,7 +156,8 @@ static bool
 handles_no_value(uint8_t name)
 {
     return name == KV_INTERNAL_SHARED || name == KV_INTERNAL_GUARD || name == KV_INTERNAL_WAITER ||
-           name == KV_INTERNAL_ORIGIN || name == KV_INTERNAL_PUBLISH || name == KV_INTERNAL_EVICT;
+           name == KV_INTERNAL_ORIGIN || name == KV_INTERNAL_PUBLISH || name == KV_INTERNAL_EVICT ||
+           name == KV_INTERNAL_UNIT;
 }
 
 static void

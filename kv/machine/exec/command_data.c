@@ -70,6 +70,7 @@ static const struct kv_command internal_commands[] = {
         INTERNAL_OF(KV_EDITION_SHARED, "shared", -1, KV_READ, shared, .special = KV_SPECIAL_SHARED),
     [KV_INTERNAL_WEIGH] =
         INTERNAL_OF(KV_EDITION_WEIGH, "weigh", 2, KV_READ, weigh, .special = KV_SPECIAL_WEIGH),
+    [KV_INTERNAL_UNIT] = INTERNAL_OF(KV_EDITION_UNITS, "unit", -2, KV_READ, shared),
     [KV_INTERNAL_VICTIMS] = INTERNAL("victims", 3, KV_READ, victims),
 };
 

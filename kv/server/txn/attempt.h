@@ -4,6 +4,7 @@
 
 #include "base/spare.h"
 #include "kv/machine/txn_commands.h"
+#include "kv/machine/unit.h"
 #include "kv/server/txn/request.h"
 #include "replica/locks/locks.h"
 
@@ -15,6 +16,7 @@
  *   attempt.c   common to both paths: the partitions' sub-batches, the checks, and the commit
  *   divide.c    each partition executes its sub-batch of the commands
  *   execute.c   this node executes the commands, on the table of remote.c
+ *   units.c     the markers that tell the clients' commands apart in the writes
  *   large.c     the time and the writes of such an attempt, if its collections are large
  *
  * Functions that suspend return as those of replica/txn/coordinator.h.
@@ -39,6 +41,13 @@ struct kv_sub_batch {
     bool has_answered;
     bool changes_version; /* the writes include KV_INSTALL_NEW_VERSION */
     struct bytes replies; /* the unread replies of the last round, as a view */
+    struct kv_unit unit;  /* the unit of the last command in `writes` */
+};
+
+struct kv_units {
+    bool are_marked; /* false while the edition in force has no markers */
+    uint32_t count;  /* the units that have begun */
+    struct kv_unit current;
 };
 
 /* What an attempt that executes its commands has done so far (large.c). */
@@ -92,6 +101,8 @@ struct kv_attempt {
     uint64_t read_ns; /* spent waiting for partitions */
     bool extends;     /* a partition has no key versions yet; a commit starts them */
     bool awaits_pruning;
+
+    struct kv_units units; /* each run of the commands begins them anew */
 };
 
 /* What a partition says about the time of an answer (kv/machine/txn_commands.h). */
@@ -199,6 +210,22 @@ kv_attempt_is_stopped(const struct kv_attempt *attempt)
 {
     return attempt->is_guard_broken && attempt->guard_mode == KV_GUARD_STOP;
 }
+
+/* ---- units.c ---- */
+
+/* kv_attempt_reset_units - call this before the first command of the first request. */
+void kv_attempt_reset_units(struct kv_attempt *attempt);
+/* kv_attempt_is_next_unit - whether the command that @reader has just read ends the current unit.
+ */
+bool kv_attempt_is_next_unit(const struct kv_attempt *attempt,
+                             const struct kv_batch_reader *reader);
+/* kv_attempt_enter_unit - set the current unit to that of @command, which @reader has just read.
+ * @kind holds unless the command is in a MULTI. */
+void kv_attempt_enter_unit(struct kv_attempt *attempt, const struct kv_batch_reader *reader,
+                           enum kv_unit_kind kind, const struct kv_command *command);
+/* kv_attempt_writes_of - like kv_attempt_writes, for a command that belongs to @unit. */
+struct wire_writer *kv_attempt_writes_of(const struct kv_attempt *attempt, struct kv_sub_batch *sub,
+                                         const struct kv_unit *unit);
 
 /* ---- forward.c ---- */
 

@@ -57,7 +57,9 @@ execute(struct bench *bench, struct bytes batch, bool is_query)
 {
     struct wire_writer copy = {0};
     EXPECT(batch.count > 0 && kv_batch_count_of(batch) > 0);
-    EXPECT(batch.data[0] == KV_EDITION_TXN || server->options.room); /* trials need a later one */
+    /* Only trials and the markers of units need a later edition. */
+    EXPECT(batch.data[0] == KV_EDITION_TXN || server->options.room ||
+           (!is_query && batch.data[0] == KV_EDITION_UNITS));
     wire_put_raw(&copy, batch.data, batch.count);
     bench_run(bench, &copy, is_query);
     wire_writer_deinit(&copy);
@@ -198,7 +200,7 @@ rounds(void)
         {"get|x", "r3 "},
         {"mget|b|x", "u0u3 r0r3 "},
         {"mset|b|1|x|2", "L0+L3+ "},
-        {"mset|b|1|x", "L0+ "}, /* any partition can refuse it */
+        {"mset|b|1|x", "L0++ "}, /* any partition can refuse it */
         {"sort_ro|c|alpha;get|y", "u1u2 r1r2 "},
         {"sort_ro|c|by|{c}w*;get|y", "L1 L2 r1r2 "},
         {"copy|x|y", "u2u3 L2?++L3? "},
@@ -206,9 +208,10 @@ rounds(void)
         {"eval_ro|redis.call('get', 'y')|1|x", "r3 u2 r2r3 "},
         {"eval|redis.call('get', 'y')|0", "u0 u2 r0r2 "},
         {"eval|return 1|1|x", "u3 r3 "},
-        {"flushdb", "L0++L1++L2++L3++ "}, /* with a new version each */
-        {"flushdb;flushdb", "L0+++L1+++L2+++L3+++ "},
-        {"copy|x|y;flushdb", "u2u3 L0++L1++L2?++L3?++ "}};
+        {"flushdb", "L0++L1++L2++L3++ "},                 /* with a new version each */
+        {"flushdb;flushdb", "L0++++L1++++L2++++L3++++ "}, /* with a marker of the second unit */
+        {"set|b|1;set|x|1;set|b|2", "L0+++L3++ "},        /* one marker covers all plain commands */
+        {"copy|x|y;flushdb", "u2u3 L0+++L1+++L2?+++++L3?+++ "}};
     for (size_t i = 0; i < BASE_COUNT_OF(rows); i++)
         EXPECT(takes(rows[i][0], rows[i][1]));
 
@@ -217,6 +220,29 @@ rounds(void)
     EXPECT(answers("function|load|" LIBRARY, "$1"));
     EXPECT(takes("fcall|f|0", "r0 r0 r0 r3 L0?L3?++ "));
     EXPECT(takes("function|list;function|list", "r0 r0 r0 "));
+}
+
+/* Many units change a collection, which also leaves its key and returns. Its versions are too large
+ * for all to be logged, but the partition must end up with every page. */
+static void
+deferred_keys(void)
+{
+    struct wire_writer text = {0};
+    char unit[64];
+    EXPECT(answers(PAGES, "$-1"));
+    for (uint32_t i = 0; i < 400; i++) {
+        const char *move = i == 300 ? "rename|x|y;hset|y|1999|moved;rename|y|x;" : "";
+        snprintf(unit, sizeof(unit), "%shset|x|%u|new;", move, 1 + 5 * i);
+        wire_put_raw(&text, unit, strlen(unit));
+    }
+    wire_put_raw(&text, "copy|b|c", sizeof("copy|b|c"));
+    fake.written_bytes = 0;
+    EXPECT(submit((const char *)text.data) == 0 && fake.written_bytes < 700000);
+    wire_writer_deinit(&text);
+    EXPECT(answers("eval|local n = 0 for _, v in ipairs(redis.call('hvals', 'x')) do "
+                   "n = n + #v end return n|1|x",
+                   ":161105")); /* 400 of 3 bytes, one of 5 and 1,599 of 100 */
+    EXPECT(answers("exists|y", ":0"));
 }
 
 static void
@@ -693,6 +719,7 @@ main(void)
                                      pruning,          undone_script,      long_scripts,
                                      distant_scripts,  table_limits,       fetching_ahead,
                                      time_under_locks, guard_without_room, unconfirmed_messages,
-                                     late_trials,      distant_locks,      slow_forwarded_commit};
+                                     late_trials,      distant_locks,      slow_forwarded_commit,
+                                     deferred_keys};
     return CLOCK_CASES_RUN(cases, with_partitions);
 }

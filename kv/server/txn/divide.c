@@ -111,7 +111,7 @@ add_command(struct kv_attempt *attempt, struct kv_sub_batch *sub, struct kv_cont
 {
     const struct kv_command *command = kv_data_command_find(argv[0]);
     kv_attempt_want(attempt, sub, command, argv, argc);
-    kv_batch_add_in(attempt->writes ? kv_attempt_writes(attempt, sub)
+    kv_batch_add_in(attempt->writes ? kv_attempt_writes_of(attempt, sub, &attempt->units.current)
                                     : kv_attempt_begin(attempt, &sub->query),
                     &context, argv, argc);
     /* Every command runs by the rules of the client's whole batch, as it would in one partition. */
@@ -203,6 +203,7 @@ divide(struct division *division)
     size_t capacity = 0;
     uint32_t argc;
     int rc = kv_batch_open(&reader, attempt->request->call->command);
+    kv_attempt_reset_units(attempt);
     while (rc == 0 && kv_batch_next(&reader, &argv, &capacity, &argc) == 0) {
         if (kv_attempt_takes(attempt, argv, argc))
             continue;
@@ -210,6 +211,7 @@ divide(struct division *division)
         const struct kv_part *part = part_for(attempt, command, argv, argc);
         if ((rc = spend_on_command(attempt, argv, argc, !part)) < 0)
             break;
+        kv_attempt_enter_unit(attempt, &reader, part ? KV_UNIT_PLAIN : KV_UNIT_PART, command);
         if (!part && command->special == KV_SPECIAL_MSET && argc <= SHORT_MSET_ARGC_MAX) {
             add_pairs(division, reader.context, argv, argc);
             continue;

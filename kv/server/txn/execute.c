@@ -74,7 +74,7 @@ change_databases(struct execution *run, struct kv_exec *exec, const struct kv_co
 {
     struct keyspace *keys = exec->keys;
     size_t reply_at = kv_exec_position(exec);
-    kv_remote_emit(run->remote);
+    kv_remote_emit(run->remote, false);
     /* A flush runs on an empty keyspace here, only to check its arguments. */
     exec->keys = command->special == KV_SPECIAL_SWAPDB ? keys : kv_keyspace_open_scratch();
     kv_exec_run(exec, command, argv, argc);
@@ -92,8 +92,8 @@ change_databases(struct execution *run, struct kv_exec *exec, const struct kv_co
     for (uint32_t i = 0; i < run->attempt->layout->count; i++) {
         struct kv_sub_batch *sub = kv_attempt_sub(run->attempt, &run->attempt->layout->parts[i]);
         kv_attempt_lock_whole(run->attempt, sub);
-        kv_batch_add_in(kv_attempt_writes(run->attempt, sub), &(struct kv_context){keys->db}, argv,
-                        argc);
+        kv_batch_add_in(kv_attempt_writes_of(run->attempt, sub, &run->attempt->units.current),
+                        &(struct kv_context){keys->db}, argv, argc);
         kv_batch_require(&sub->writes, exec->edition);
     }
 }
@@ -188,7 +188,7 @@ read_databases(struct execution *run, struct kv_exec *exec, const struct kv_comm
         .context = {exec->keys->db, exec->resp3, .rules = exec->rules},
         .layout = attempt->layout,
         .limits = &attempt->limits};
-    kv_remote_emit(run->remote);
+    kv_remote_emit(run->remote, false);
     if (!kv_remote_is_stopped(run->remote) && kv_attempt_peeks(attempt))
         lock_databases(run);
     if (kv_remote_is_stopped(run->remote))
@@ -505,6 +505,19 @@ note_short_script(struct execution *run, uint32_t place)
         (struct short_script){run->attempt->request, place, run->found_lack};
 }
 
+/* Emits the changes of the previous unit if @command begins another one. */
+static void
+enter_unit(struct execution *run, const struct kv_batch_reader *reader,
+           const struct kv_command *command, uint32_t argc)
+{
+    struct kv_attempt *attempt = run->attempt;
+    bool is_plain = !command->internal && !command->script && kv_command_has_keys(command) &&
+                    kv_layout_find(attempt->layout, kv_route(command, run->argv, argc));
+    if (kv_attempt_is_next_unit(attempt, reader))
+        kv_remote_emit_unit(run->remote);
+    kv_attempt_enter_unit(attempt, reader, is_plain ? KV_UNIT_RESULT : KV_UNIT_PART, command);
+}
+
 /* Returns false if a script has failed after it wrote. The keyspace cannot undo those writes, so
  * the batch is run again without the script. */
 static bool
@@ -536,6 +549,7 @@ run_batch(struct execution *run, struct kv_batch_reader reader)
             repeat_reply(&request->undone, reader.left, out) ||
             repeat_reply(&request->stopped, reader.left, out))
             continue;
+        enter_unit(run, &reader, command, argc);
         remote->keys.db = reader.context.db;
         exec.resp3 = reader.context.resp3;
         exec.admin = reader.context.admin;
@@ -589,6 +603,7 @@ run_requests(struct execution *run)
     bool is_complete = true;
     size_t short_count = run->short_count;
     attempt->messages.count = 0;
+    kv_attempt_reset_units(attempt);
     for (uint32_t i = 0; i < attempt->request_count && is_complete; i++) {
         attempt->requests[i]->reply.count = 0;
         if (run->scripting)
@@ -662,7 +677,7 @@ run_until_valid(struct execution *run, bool has_script)
             end_scripts(run);
         bool is_final = is_complete && time_ms <= remote->keys.time_ms;
         if (is_final)
-            kv_remote_emit(remote);
+            kv_remote_emit(remote, true);
         txn_allow(attempt->txn, skein_now_ns() - attempt->read_ns - begun_ns);
         if (remote->state == KV_REMOTE_FAILED || (is_final && remote->state == KV_REMOTE_RUNNING))
             break;

@@ -332,6 +332,7 @@ kv_remote_close(struct kv_remote *remote)
         remote->keys.scratch = NULL;
     }
     kv_keyspace_deinit(&remote->keys);
+    kv_remote_forget_emitted(remote);
     for (size_t i = 0; i < remote->object_count; i++)
         bytes_unref(&remote->objects[i].key);
     for (size_t i = 0; i < remote->fetched_count; i++) {

@@ -34,7 +34,6 @@ struct kv_remote_object {
     bool lacks_pages;
     uint64_t next_page; /* kv_remote_sweep has fetched all pages with lower numbers */
     uint32_t miss_count;
-    bool has_left; /* its key has been given another value, so the partition drops its pages */
     /* Used only for a forecast: the collection's entries, and the entries and bytes of the pages
      * fetched so far. */
     uint64_t entry_count, sampled_count, sampled_bytes;
@@ -48,6 +47,13 @@ struct kv_forecast {
     /* The command's result is as large as each of its sources. */
     bool stores_sources;
     bool is_alone; /* no later command can remove that result before it is emitted */
+};
+
+/* What a run has emitted before its end (remote_emit.c). The tables are opened when needed. */
+struct kv_emitted {
+    struct table *keys;      /* the name of a key's row -> struct emission */
+    struct table *deferred;  /* the same -> struct kv_unit; and the pages changed meanwhile */
+    uint64_t repeated_bytes; /* the writes for keys that had been emitted before */
 };
 
 struct kv_remote {
@@ -83,6 +89,7 @@ struct kv_remote {
     size_t guess_count_max;
     bool reads_whole; /* the running command will need all pages of its keys */
     struct kv_forecast forecast;
+    struct kv_emitted emitted;
 };
 
 /* Whether this run has ended early. Its commands then find the keyspace failed. */
@@ -179,8 +186,14 @@ void kv_remote_check_forecast(struct kv_remote *remote, const struct kv_remote_o
 
 /* ---- remote_emit.c ---- */
 
-/* kv_remote_emit - add the changes and events since the last call to the writes. Suspends. */
-void kv_remote_emit(struct kv_remote *remote);
+/* kv_remote_emit - add the changes and events since the last call to the writes. With @is_last,
+ * no further command will run. Suspends. */
+void kv_remote_emit(struct kv_remote *remote, bool is_last);
+/* kv_remote_emit_unit - call this at the end of a unit that is not the last. It emits that unit's
+ * changes, unless the run has guessed. Suspends. */
+void kv_remote_emit_unit(struct kv_remote *remote);
+/* kv_remote_forget_emitted - call this when the run's writes are dropped or no longer needed. */
+void kv_remote_forget_emitted(struct kv_remote *remote);
 /* Implements the keyspace's listener.event. */
 void kv_remote_on_event(void *remote, char kind, const char *name, uint8_t db, struct kv_arg key);
 

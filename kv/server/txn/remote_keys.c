@@ -428,8 +428,7 @@ kv_remote_rewind(struct kv_remote *remote, uint64_t time_ms)
     kv_keyspace_advance(&remote->keys, time_ms);
     remote->keys.drawn = remote->seed;
     remote->times.next_expiry_ms = attempt->valid_until_ms = UINT64_MAX;
-    for (size_t id = 0; id < remote->object_count; id++)
-        remote->objects[id].has_left = false;
+    kv_remote_forget_emitted(remote);
     for (uint32_t i = 0; i < attempt->used_count; i++) {
         attempt->used[i]->writes.count = attempt->used[i]->events.count = 0;
         attempt->used[i]->changes_version = false;

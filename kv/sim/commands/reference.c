@@ -288,7 +288,8 @@ has_reply(const struct kv_arg *argv)
 {
     return argv[0].count != 1 ||
            (argv[0].data[0] != KV_INTERNAL_WAITER && argv[0].data[0] != KV_INTERNAL_ORIGIN &&
-            argv[0].data[0] != KV_INTERNAL_SHARED && argv[0].data[0] != KV_INTERNAL_INSTALL);
+            argv[0].data[0] != KV_INTERNAL_SHARED && argv[0].data[0] != KV_INTERNAL_INSTALL &&
+            argv[0].data[0] != KV_INTERNAL_UNIT);
 }
 
 /* Notes each command with its reply, for the client that will receive it. */

@@ -26,7 +26,7 @@ if jansson.found() and have_quic
   test('history/undo', find_program('undo_test.py'),
     args: [skein_exe, 'times', 'packed', 'sample', 'wrong_writes', 'limits', 'long_hold', 'stopped', 'repair'],
     suite: 'program', timeout: 600)
-  test('history/exact', find_program('undo_exact_test.py'), args: [skein_exe, 'choice', 'expiry', 'report', 'absent', 'looks_routine',
+  test('history/exact', find_program('undo_exact_test.py'), args: [skein_exe, 'choice', 'expiry', 'shared', 'report', 'absent', 'looks_routine',
       'later', 'released', 'backup', 'spelling', 'boundary'],
     suite: ['program', 'long'], timeout: 600)
   test('history/wrong_clocks', find_program('wrong_clocks_test.py'), args: [skein_exe],

@@ -98,8 +98,7 @@ def case_expiry():
         client.pipeline([["RPUSH", key, "a"] for key in USERS] + [["RPUSH", "user:300", *ITEMS], "EXPIRE user:5 100000"])
         right_ms = client("PEXPIRETIME user:5")
         time.sleep(0.2)
-        client.pipeline([["EXPIRE", key, 1000] for key in [*USERS, "user:300"]])
-        client.pipeline(["RPUSH user:0 b", "RPUSH user:300 b"])
+        client.pipeline([["EXPIRE", key, 1000] for key in [*USERS, "user:300"]] + ["RPUSH user:0 b", "RPUSH user:300 b"])
         undo(store, "--keep", status=1, says="no write stands out")
         undo(store, "--exact", says="AN EXPIRY OF 301 KEYS")
         assert client.pipeline(["TTL user:0", "LLEN user:0", "TTL user:300", "LLEN user:300", "PEXPIRETIME user:5"]) == [
@@ -115,13 +114,43 @@ def case_expiry():
         undo(store, "--key", "user:8", "--keep", status=1, says="later value")
         assert not client("EXISTS user:8")
 
-        # A pipeline across partitions is one transaction, so a write within it goes back too.
-        keys = named("list", 300)
-        client.pipeline(each(keys, "RPUSH K a"))
-        time.sleep(0.2)
-        client.pipeline([*each(keys[:150], "EXPIRE K 1000"), "RPUSH list:149 b", *each(keys[150:], "EXPIRE K 1000")])
-        output = undo(store, "--list-kept", "--match", "list:*", says="replaced 300")
-        assert client("LLEN list:149") == 2 or 'may not have its last value: "list:149"' in output, output
+
+def case_shared():
+    """The mistake shares its transaction with valid writes, of its pipeline and of other clients."""
+    with started("--partitions", 4, "--replicas", 1) as (store, client), contextlib.ExitStack() as stack:
+        others = [stack.enter_context(store.client(1)) for _ in range(8)]
+        jobs = named("job", 300)
+        # A script makes the coordinator execute the whole pipeline.
+        for script in [], [["EVAL", "return redis.call('INCR', KEYS[1])", 1, "count"]]:
+            client.pipeline([*each(USERS, "SET K right"), *each(jobs, "SET K 0")])
+            time.sleep(0.2)
+            for first in range(0, 300, 30):
+                for other in others:
+                    other.send(*each(jobs[:6], "INCR K"))
+                client.pipeline([*each(USERS[first:first + 15], "DEL K"), *script, "INCR job:0", "SET job:9 done",
+                                 *each(USERS[first + 15:first + 30], "DEL K")])
+                for other in others * 6:
+                    other.read()
+            output = undo(store, says="added 300, replaced 0")
+            assert "may not have its last value" not in output, output
+            assert set(client("MGET", *USERS)) == {"right"}
+            assert client("MGET job:0 job:5 job:9") == ["90", "80", "done"]
+
+        # One unit goes back in all its partitions, to what the unit before it has left.
+        pairs = [word for key in USERS[:8] for word in (key, "wrong")]
+        overwrite = "for _, key in ipairs(KEYS) do redis.call('SET', key, 'wrong') end"
+        for number, mistake in enumerate([[["MSET", *pairs]], ["MULTI", *each(USERS[:8], "SET K wrong"), "EXEC"],
+                                          [["EVAL", overwrite, 8, *USERS[:8]]]]):
+            client.pipeline([*each(USERS[:20], f"SET K {number}"), *mistake, *each(jobs[:20], f"SET K {number}")])
+            listed = json.loads(skein(store, "history", "list", "--json", "--key", "user:3"))["writes"]
+            undo(store, *(["--at", f"before {listed[-1]['id']}"]), says="replaced 8")
+            assert set(client("MGET", *USERS[:20], *jobs[:20])) == {str(number)}
+
+        # The log has only some versions of a large value that many units of a transaction change.
+        append = ["EVAL", "return redis.call('APPEND', KEYS[1], '!')", 2, "large", "user:0"]
+        client("SET", "large", "x" * 20_000)
+        client.pipeline([append[:-1] + [key] for key in USERS[:40]])
+        undo(store, "--key", "large", "--list-kept", says='may not have its last value: "large"')
 
 
 def case_report():

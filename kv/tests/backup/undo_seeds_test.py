@@ -24,7 +24,7 @@ from harness.resp import Error
 from harness.store import Store
 
 SKEIN, FIRST, COUNT = os.path.abspath(sys.argv[1]), int(sys.argv[2]), int(sys.argv[3])
-SHAPES = [["--partitions", 4, "--replicas", 1], ["--groups", 2, "--unordered-pipelines"],
+SHAPES = [["--partitions", 4, "--replicas", 1], ["--groups", 2],
           ["--partitions", 3, "--replicas", 1, "--unordered-pipelines"], []]
 DBS, MASS_COUNT, FAR = (0, 1, 2), 300, 10**6
 
@@ -66,9 +66,8 @@ LEFT_OUT = {"function", "publish", "spublish", "restore-asking"}  # they change 
 
 
 class World:
-    def __init__(self, store, clients, shape):
+    def __init__(self, store, clients):
         self.store, self.clients = store, clients
-        self.joins_pipelines = bool(shape) and "--unordered-pipelines" not in shape
         self.events = store.client(1)
         self.events("PSUBSCRIBE", "__keyevent@*__:evicted")
         self.serials, self.evicted_total = itertools.count(), 0
@@ -166,8 +165,7 @@ class Seed:
         before, others = self.world.read(users), [key for key in self.keys if "job" in key[1]]
         # One pipeline, so that a busy machine cannot make two mistakes of it. The others' writes are in between.
         commands = [self.words_of(self.text, K=name) for _, name in users]
-        # Undo never splits a transaction, and a node may run an ordered pipeline, or one of scripts, as one.
-        for _ in range(0 if "EVAL" in self.text or self.world.joins_pipelines else 6):
+        for _ in range(6):
             commands.insert(self.draw.randrange(MASS_COUNT), [self.draw.choice(["INCR", "DEL"]), "job:1"])
         self.world.send(self.db, ["MSET job:1 0"])
         self.world.send(self.db, commands)
@@ -220,7 +218,7 @@ def run_seeds(shape, seeds):
         clients = {db: store.client(1) for db in (*DBS, 3, 9)}
         for db, client in clients.items():
             client("SELECT", db)
-        world = World(store, clients, shape)
+        world = World(store, clients)
         for number in seeds:
             seed = Seed(world, number)
             try:
