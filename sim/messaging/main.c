@@ -127,11 +127,9 @@ main(int argc, char **argv)
     program.options.node_count = MACHINE_COUNT;
     program.options.node_main = node_main;
     program.options.workload_main = workload_main;
-    program.options.faults = SKEIN_SIM_CRASH | SKEIN_SIM_POWER_LOSS | SKEIN_SIM_PAUSE |
-                             SKEIN_SIM_PARTITION | SKEIN_SIM_ONE_WAY | SKEIN_SIM_ISOLATE |
-                             SKEIN_SIM_DELAY;
+    /* The judges compare the machines' wall clocks (true_ns). */
+    program.options.faults &= ~(uint32_t)SKEIN_SIM_CLOCK;
     program.options.faults_ns = BUSY_NS;
-    program.options.shard_count = 1;
     program.options.fault_gap_ns_max = 2 * SECOND_NS;
     program.prepare = prepare;
     program.run = run_seed;

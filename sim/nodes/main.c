@@ -39,13 +39,17 @@ send_one(struct node *node, uint32_t to, bool is_reply)
 {
     if (world.sent_count == MESSAGES_MAX || !node->cluster)
         return;
+    size_t bytes = draw_bytes(is_reply);
+    uint8_t *body = skein_alloc(bytes);
+    if (!body)
+        return;
     uint32_t index = world.sent_count++;
     struct sent *sent = &world.sent[index];
     *sent = (struct sent){.from = node->number,
                           .from_process = node->process,
                           .to = to,
                           .options.any_one = to == 0,
-                          .bytes = draw_bytes(is_reply),
+                          .bytes = bytes,
                           .is_reply = is_reply,
                           .is_sending = true,
                           .excused_ns = world.now_ns,
@@ -61,7 +65,7 @@ send_one(struct node *node, uint32_t to, bool is_reply)
     }
     sent->wants_reply = draw(is_reply ? 8 : 2) == 0;
     world.sent_bytes += sent->bytes;
-    uint8_t *body = memset(skein_alloc(sent->bytes), (uint8_t)sent->bytes, sent->bytes);
+    memset(body, (uint8_t)bytes, bytes);
     memcpy(body, &index, sizeof index);
     if (to == 0)
         judge_send(sent, skein_cluster_send_tag(node->cluster, "all", body, sent->bytes,
@@ -201,9 +205,6 @@ main(int argc, char **argv)
     program.options.node_main = node_main;
     program.options.workload_main = workload_main;
     program.options.faults_ns = BUSY_NS;
-    program.options.shard_count = 1;
-    /* The judge excuses no failure by these. */
-    program.options.faults &= ~(SKEIN_SIM_MEMORY | SKEIN_SIM_READ_ERROR | SKEIN_SIM_DISK_FULL);
     program.prepare = prepare;
     program.run = run_seed;
     return skein_sim_main(&program, argc, argv);

@@ -267,9 +267,6 @@ run_seed(bool formation, uint64_t seed)
     options.node_main = formation ? found : talk;
     options.workload_main = formation ? await_founders : await_outcomes;
     options.arg = &world;
-    options.shard_count = 1;
-    /* The checks excuse no failure by these. */
-    options.faults &= ~(SKEIN_SIM_MEMORY | SKEIN_SIM_READ_ERROR | SKEIN_SIM_DISK_FULL);
     if (skein_sim_set(&options,
                       formation ? "partition=100,fault-gap-ms=400,faults-ms=12000,time-ms=120000"
                                 : "crash=25,power-loss=25,faults-ms=15000,time-ms=120000",
