@@ -67,6 +67,8 @@ struct sim_call {
     void *frames[SIM_CALL_FRAME_COUNT];
     int frame_count;
     bool is_futile; /* it cannot work, and so draws a warning even if it is allowed */
+    /* If set, the call is a fault only if its caller has the same source as this callback. */
+    void *callback;
 };
 
 #define SIM_CALL(...) \

@@ -155,11 +155,24 @@ HOOK(pid_t, getpid, void)
     return (pid_t)(5000000 + process->host->boot % 10000 * 100 + process->host->number);
 }
 
+static bool
+is_crash(int number)
+{
+    return number == SIGKILL || number == SIGSEGV || number == SIGBUS || number == SIGILL ||
+           number == SIGFPE || number == SIGTRAP;
+}
+
 HOOK(int, raise, int number)
 {
     struct sim_process *process = current_program();
     if (!process || number == SIGABRT || number < 1 || number >= NSIG)
         return real_raise(number);
+    if (is_crash(number) && process->life.actions[number].sa_handler == SIG_DFL &&
+        !(process->allowed & SKEIN_SIM_ALLOW_CRASHES))
+        skein_sim_fail(process->sim,
+                       "%s ended itself with signal %d; if that is intended, set "
+                       "SKEIN_SIM_ALLOW_CRASHES",
+                       process->name, number);
     sim_process_signal(process, number);
     return 0;
 }

@@ -12,6 +12,7 @@
 #include "sim/runner/backtrace.h"
 
 #define WARNED_COUNT_MAX 256
+#define CLEARED_COUNT_MAX 64
 
 /* The names for which a warning has been given. They are constants, so a forked child has them at
  * the same addresses. */
@@ -103,32 +104,77 @@ note_fatal(struct sim_process *process, const struct sim_call *call)
         note_call(process, call);
 }
 
-/* Whether @caller is the code of the state machine whose callback is running, or C++'s clocks.
- * Skein and a database read the clock for their own ends, and in a static link nothing tells the
- * callers apart. */
+/* The callers in a static link that were found to be no part of a state machine. */
+static __thread void *cleared[CLEARED_COUNT_MAX];
+static __thread size_t cleared_count;
+
 static bool
-is_machines_code(const struct stand_in_pure *pure, void *caller)
+is_cleared(void *caller)
 {
-    Dl_info from, machine, simulator;
-    if (!dladdr(caller, &from) || !dladdr((void *)pure->code, &machine) ||
-        !dladdr((void *)is_machines_code, &simulator) || machine.dli_fbase == simulator.dli_fbase ||
-        sim_library_kind(machine.dli_fname) == SIM_LIBRARY_SKEIN)
-        return false;
-    return from.dli_fbase == machine.dli_fbase ||
-           sim_library_kind(from.dli_fname) == SIM_LIBRARY_RUNTIME;
+    for (size_t i = 0; i < cleared_count; i++)
+        if (cleared[i] == caller)
+            return true;
+    return false;
 }
 
+/* Sets @out to the source file of @address, or without debug information to its function. That is
+ * also the result for a public function of Skein, whose file a binding's callback may share. */
+static void
+name_source(void *address, char out[256])
+{
+    symbol_list(&address, 1, out, 256);
+    char *file = strrchr(out, '('), *line = strrchr(out, ':');
+    if (!file || !line || line < file || strncmp(out, "skein_", 6) == 0)
+        return;
+    *line = '\0';
+    memmove(out, file, strlen(file) + 1);
+}
+
+/* This reads the program's file, so it needs the large stack that there is after a turn. */
+static bool
+comes_from_callback(const struct sim_call *call)
+{
+    char caller[256], callback[256];
+    if (is_cleared(call->frames[0]))
+        return false;
+    name_source((char *)call->frames[0] - 1, caller);
+    name_source(call->callback, callback);
+    if (strcmp(caller, callback) == 0)
+        return true;
+    if (cleared_count < CLEARED_COUNT_MAX)
+        cleared[cleared_count++] = call->frames[0];
+    return false;
+}
+
+/* Skein and a database read the clock for their own ends, so only the state machine's own code and
+ * C++'s clocks are at fault. In a static link Skein shares its object with that code, and the
+ * source must tell them apart. */
 void
 sim_call_in_machine(const char *name, void *caller)
 {
     struct sim_process *process = sim_process_current();
-    const struct stand_in_pure *pure = &process->base.stand_in.pure;
-    if ((process->allowed & SKEIN_SIM_ALLOW_DIVERGENCE) || !is_machines_code(pure, caller))
+    struct sim_call call = {name, "gives each replica of the state machine another result",
+                            "use command->time_ms, or put the value into the command",
+                            SKEIN_SIM_ALLOW_DIVERGENCE, .frames = {caller}};
+    void *callback = (void *)process->base.stand_in.pure.code;
+    Dl_info from, machine, simulator;
+    /* A callback that has crashed never returns, while other fibers may finish the turn. */
+    if (process->host->dying)
         return;
-    note_fatal(process,
-               &(struct sim_call){name, "gives each replica of the state machine another result",
-                                  "use command->time_ms, or put the value into the command",
-                                  SKEIN_SIM_ALLOW_DIVERGENCE, .frames = {caller}});
+    if ((process->allowed & SKEIN_SIM_ALLOW_DIVERGENCE) || is_cleared(caller) ||
+        !dladdr(caller, &from) || !dladdr(callback, &machine) ||
+        !dladdr((void *)is_cleared, &simulator) ||
+        sim_library_kind(machine.dli_fname) == SIM_LIBRARY_SKEIN)
+        return;
+    if (from.dli_fbase != machine.dli_fbase) {
+        if (sim_library_kind(from.dli_fname) == SIM_LIBRARY_RUNTIME)
+            note_fatal(process, &call);
+    } else if (machine.dli_fbase != simulator.dli_fbase) {
+        note_fatal(process, &call);
+    } else if (process->call_count + 1 < BASE_COUNT_OF(process->calls)) {
+        call.callback = callback; /* the last place is kept for a call that is surely a fault */
+        note_call(process, &call);
+    }
 }
 
 struct sim_process *
@@ -209,6 +255,8 @@ sim_calls_report(struct sim_process *process)
     for (size_t i = 0; i < process->call_count; i++) {
         const struct sim_call *call = &process->calls[i];
         char caller[100];
+        if (call->callback && !comes_from_callback(call))
+            continue;
         name_caller(process, call, caller, sizeof(caller));
         if (is_fatal(process, call))
             skein_sim_fail(process->sim, "%s called %s in %s, which %s; %s%s", process->name,

@@ -327,10 +327,14 @@ workload_main(struct skein_sim *sim, void *arg)
     return 0;
 }
 
+static void plant_mistakes(struct site *site);
+
 static void
 simulate(void (*one)(struct site *), uint32_t node_count, uint64_t seed, uint32_t faults)
 {
     struct skein_sim_result result;
+    /* skein_machine_check must find the random number, and the simulator would be quicker. */
+    uint32_t allowed = one == plant_mistakes ? SKEIN_SIM_ALLOW_DIVERGENCE : 0;
     const struct skein_sim_options options = {.seed = seed,
                                               .node_count = node_count,
                                               .shard_count = 2,
@@ -339,7 +343,8 @@ simulate(void (*one)(struct site *), uint32_t node_count, uint64_t seed, uint32_
                                               .arg = &node_count,
                                               .faults = faults,
                                               .faults_ns = faults ? 8000 * MS_NS : 1,
-                                              .time_ns_max = 90000 * MS_NS};
+                                              .time_ns_max = 90000 * MS_NS,
+                                              .allowed = allowed};
     check = (struct check){0};
     body = one;
     done_count = 0;

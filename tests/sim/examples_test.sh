@@ -52,5 +52,9 @@ expect 'the same -fsanitize' env COMMAND=./checked.so ./wait
 expect '^5 of 5 seeds passed' "${fixed[@]}" env COMMAND=./checked.so ./checked --seeds 5
 expect 'global-buffer-overflow' "${fixed[@]}" env COMMAND='./checked.so overflow' ./checked
 
+cc -fsanitize=address -o leak "$here/leak.c" "${sim[@]}"
+expect '^3 of 3 seeds passed' "${fixed[@]}" ./leak --seeds 3
+expect 'FAILED: LeakSanitizer has found a leak' "${fixed[@]}" env LEAK=1 ./leak
+
 echo "$faults faults"
 [ "$faults" = 0 ]

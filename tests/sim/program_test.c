@@ -556,6 +556,7 @@ a_state_machine_must_do_the_same_everywhere(void **state)
     assert_has(run_service("time"), "called time in ");
     assert_has(run_service("variable"), "the replicas differ");
     assert_has(run_service("crash"), "called skein_crash: the books do not balance");
+    assert_has(run_service("signal"), "ended itself with signal 9");
     options.allowed = SKEIN_SIM_ALLOW_CRASHES | SKEIN_SIM_ALLOW_DIVERGENCE;
     assert_string_equal(run_service("random"), "");
     assert_string_equal(run_service("crash"), "");

@@ -441,6 +441,8 @@ apply(void *table, const struct skein_command *command, struct skein_reply *repl
         value = (uint64_t)atoi(getenv("NODE"));
     else if (strcmp(mistake, "crash") == 0)
         skein_crash("the books do not balance");
+    else if (strcmp(mistake, "signal") == 0)
+        raise(SIGKILL);
     skein_table_write(table, "value", 5, &value, sizeof value);
 }
 
