@@ -183,6 +183,10 @@ struct skein_replica_options {
     bool refuse_damaged;
     /* Accept peers beyond loopback without keys, so anybody there can read and write. */
     bool allow_plaintext;
+    /* frees - whether @command must be admitted even while a voter is short of memory or disk
+     * space, as one that deletes data must. A machine that is a table needs no such callback. Any
+     * other is refused all writes then. With partitions it runs on any shard. */
+    bool (*frees)(const void *command, size_t count);
     uint64_t reserved[16];
 };
 
@@ -244,6 +248,8 @@ struct skein_replica *skein_replica_group(struct skein_replica *replica, uint32_
  *   command_bytes_max, or the largest commands always fail in this way.
  * - -SKEIN_ETOOBIG: not applied, because the command exceeds command_bytes_max, or gave a machine's
  *   table a key or a value that is too long.
+ * - -SKEIN_ENOMEM: not applied, because it would add data while a voter is short of memory or disk
+ *   space.
  * - -SKEIN_ELATCHED: not applied, because this node's disk has failed.
  * - -SKEIN_ECLOSED: not applied, because the node is stopping or was removed.
  * - -SKEIN_ECANCELED: the fiber was cancelled, and a write's outcome is unknown.

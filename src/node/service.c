@@ -10,6 +10,7 @@
 #include "config/program.h"
 #include "core/process/headroom.h"
 #include "net/addr.h"
+#include "replica/api/shortage.h"
 #include "replica/control.h"
 #include "replica/options.h"
 #include "replica/recovery/machine_name.h"
@@ -62,6 +63,12 @@ on_map(void *owner, struct partition_shard *shard)
         skein_wake_all(&user->cluster.view.changed);
 }
 
+static void
+on_note(void *owner, uint32_t from, struct bytes note)
+{
+    partition_api_take_note(((struct skein_node *)owner)->machine.partitions, from, note);
+}
+
 void
 node_record_request(void *node, bool is_write, uint64_t began_ns, int rc)
 {
@@ -90,7 +97,7 @@ open_replicas(struct skein_node *user, char out_why[512])
                                                  .serve = serve,
                                                  .serve_versions = node_versions_serve,
                                                  .on_map = on_map,
-                                                 .on_note = node_shortage_on_note,
+                                                 .on_note = on_note,
                                                  .may_partition = node_versions_may_partition,
                                                  .count_bytes = node_machine_count_bytes};
     static const struct partition_hooks without_drop = {
@@ -123,11 +130,13 @@ open_replicas(struct skein_node *user, char out_why[512])
         return rc;
     partition_api_attach(user->machine.partitions, user->replicas.root, user->replicas.host);
     partition_api_observe(user->machine.partitions, node_record_request, user);
-    partition_api_limit(user->machine.partitions, node_shortage_applies, user->options.frees, user);
     node_draw_splits(user);
-    if ((rc = node_shortage_start(user)) < 0)
-        snprintf(out_why, 512, "cannot start another fiber: %s", skein_error_text(rc));
-    return rc;
+    const struct shortage_options shortage = {.account = user->replicas.account,
+                                              .is_witness = settings->replica.witness,
+                                              .frees = user->options.frees,
+                                              .count_bytes = user->options.count_bytes};
+    return partition_api_watch_shortage(user->machine.partitions, user->replicas.options->node,
+                                        &shortage, out_why);
 }
 
 static int
@@ -169,6 +178,7 @@ stop_replicas(void *node, uint64_t deadline_ns)
     struct skein_node *user = user_of(node);
     skein_scope_cancel(&user->scope);
     skein_scope_join(&user->scope);
+    partition_api_unwatch_shortage(user->machine.partitions);
     node_departure_stop(&user->departure);
     node_cluster_deinit(&user->cluster);
     node_credentials_deinit(&user->credentials);

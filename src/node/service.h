@@ -12,7 +12,6 @@
 #include "node/monitoring/latency.h"
 #include "node/machine.h"
 #include "node/node.h"
-#include "node/shortage.h"
 #include "node/versions.h"
 #include "node/watches.h"
 
@@ -21,7 +20,6 @@ struct node_shard {
     struct node_latency latency;
     struct partition_shard *partitions; /* NULL until the shard has a partition map */
     struct transfer_sources sources;
-    uint64_t unmeasured_bytes; /* of the writes since node/shortage.c last measured here */
 };
 
 /* The node of skein/node.h: a user's state machine and port as a struct node_service. */
@@ -36,7 +34,6 @@ struct skein_node {
     struct node_shard *shards;
     struct node_credentials credentials;
     struct node_departure departure;
-    struct node_shortage shortage;
     struct node_versions versions;
     struct node_watches watches;
     struct node_cluster cluster;

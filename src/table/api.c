@@ -93,14 +93,29 @@ skein_table_open(struct skein_table **out_table, const struct skein_table_option
     return why_report(rc, why);
 }
 
+static struct table_guard *
+guard_of(const struct skein_table *table)
+{
+    return table->origin ? table->origin->guard : table->guard;
+}
+
 /* Records a storage error in the table's guard. **Returns** @rc. */
 static int
 note_failure(const struct skein_table *table, int rc)
 {
-    struct table_guard *guard = table->origin ? table->origin->guard : table->guard;
+    struct table_guard *guard = guard_of(table);
     if (rc < 0 && rc != -SKEIN_ENOTFOUND && guard && guard->failure == 0)
         guard->failure = rc;
     return rc;
+}
+
+/* A row that a query finds is the true one. A command's verdict must not depend on whether the row
+ * is there, because no lock keeps that the same from a transaction's trial to its commit. */
+static inline void
+note_lookup(struct table_guard *guard, const void *key, size_t key_bytes, bool is_found)
+{
+    if (guard && guard->is_foreign && (!is_found || guard->undo))
+        guard->has_read_foreign |= guard->is_foreign(guard->arg, key, key_bytes);
 }
 
 static int
@@ -199,8 +214,9 @@ skein_table_get(struct skein_table *table, const void *key, size_t key_bytes,
                            : ops->get(table->inner, key, key_bytes, &value);
     if (rc == 0 && table_hides(table, bytes_borrow(key ? key : "", key_bytes))) {
         bytes_unref(&value);
-        return -SKEIN_ENOTFOUND;
+        rc = -SKEIN_ENOTFOUND;
     }
+    note_lookup(guard_of(table), key ? key : "", key_bytes, rc == 0);
     if (rc == 0)
         *out_value = bytes_to_public(value);
     return note_failure(table, rc);

@@ -26,6 +26,10 @@ struct table_guard {
     uint32_t checksum;
     /* The first storage error. A replica that continued after it would diverge from the others. */
     int failure;
+    /* is_foreign - whether the row with @key may lie in another table, so that a lookup in this one
+     * proves nothing. It may be NULL. The lookup is answered, but is noted here. */
+    bool (*is_foreign)(const void *arg, const void *key, size_t key_bytes);
+    bool has_read_foreign;
 };
 
 /* Hides rows from the functions of skein/table.h. A zeroed mask hides nothing. */

@@ -5,6 +5,7 @@
     inventory_test.py SKEIN INVENTORY SCENARIO
 
 rescue        a stale backup is loaded into a new cluster, whose timers wait until that has ended
+totals        with the program totals.c, a load refuses a backup whose partitions share an entry
 sample        a directory of log edition 8, which was stored in the middle of pruning, opens whole
 write_sample  stores that directory; never do so again once it is released
 full          a full node refuses only growth, and a stored log of edition 9 opens
@@ -127,6 +128,20 @@ def rescue():
         cluster.await_ready(3)
         row = json.loads(cluster.manage("status", "--json").stdout)["nodes"][2]
         assert (row["node"], row["role"]) == (3, "data"), row
+
+
+def totals():
+    with Inventory(1) as cluster:
+        def try_load():
+            cluster.backup.unlink(missing_ok=True)
+            cluster.manage("backup", "save", cluster.backup)
+            return cluster.manage("backup", "load", cluster.backup, "--replace", "--dry-run", status=None)
+        cluster.start_all()
+        assert try_load().returncode == 0
+        cluster.manage("cluster", "rebalance", "--partitions", 2)
+        until(lambda: try_load().returncode != 0, "both partitions have their total")
+        refusal = cluster.manage("backup", "load", cluster.backup, "--replace", status=1).stderr
+        assert 'have the entry "total"' in refusal and "merge_value" in refusal, refusal
 
 
 def is_dropping(cluster):
@@ -270,4 +285,4 @@ def large():
         assert cluster.stock() == dict.fromkeys(shops_with_tea(count), (9, 1))
 
 
-{scenario.__name__: scenario for scenario in (rescue, sample, write_sample, full, write_full, upgrade, large)}[sys.argv[3]]()
+{scenario.__name__: scenario for scenario in (rescue, totals, sample, write_sample, full, write_full, upgrade, large)}[sys.argv[3]]()

@@ -39,6 +39,8 @@ if jansson.found()
       args: [skein_exe, example_transactions, scenario], timeout: 900,
       suite: ['program', 'unsanitized', scenario in ['rescue', 'sample', 'full'] ? 'long' : 'full'])
   endforeach
+  test('node/totals', find_program('inventory_test.py'), timeout: 180, suite: ['program', 'long'],
+    args: [skein_exe, executable('node_totals', 'totals.c', dependencies: [without_debug_info, node]), 'totals'])
   test('node/slow_digest', executable('node_slow_digest_test', 'slow_digest_test.c',
     dependencies: [node, sim_user, cmocka]), suite: 'unit', timeout: 180,
     env: {'LSAN_OPTIONS': 'detect_leaks=0'})

@@ -17,6 +17,8 @@
 #include "replica/snapshot/backup.h"
 #include "replica/snapshot/state_stream.h"
 #include "node/service.h"
+#include "sim/user/user.h"
+#include "sim/world/disk.h"
 #include "skein/core.h"
 #include "skein/node_cluster.h"
 #include "skein/sim.h"
@@ -222,6 +224,8 @@ table_apply(void *table, const struct skein_command *command, struct skein_reply
             skein_table_write(table, name, 1, &number, sizeof number);
         else if (text[at] == '-')
             (void)!skein_table_remove(table, name, 1);
+        else if (text[at] == '.')
+            continue;
         else if (text[at] == '!')
             skein_table_clear(table);
         else
@@ -233,7 +237,12 @@ table_apply(void *table, const struct skein_command *command, struct skein_reply
 static void
 table_query(void *table, const struct skein_command *query, struct skein_reply *reply)
 {
-    int64_t number = number_of(table, (const char *)query->data + query->count - 1);
+    const char *text = query->data;
+    if (query->count > 1 && text[1] == '=') {
+        skein_reply_put(reply, text + 2, query->count - 2);
+        return;
+    }
+    int64_t number = number_of(table, text + query->count - 1);
     skein_reply_put(reply, &number, sizeof number);
 }
 
@@ -267,11 +276,11 @@ write_once(struct site *site, uint64_t session, uint64_t sequence, const char *t
 }
 
 static void
-returns_any_reply(struct site *site)
+returns_any_reply(struct site *site, bool is_write)
 {
     static const char echo[] = "a=\377skein\0undone\351\267\001\001 and more";
     const struct skein_partition_request request = {
-        .command = echo, .command_bytes = sizeof echo, .write = true};
+        .command = echo, .command_bytes = sizeof echo, .write = is_write};
     struct skein_bytes reply = {0};
     CHECK(&check, skein_node_request(site->node, &request, &reply, SOON) == 0);
     CHECK(&check, reply.count == sizeof echo - 2 && memcmp(reply.data, echo + 2, reply.count) == 0);
@@ -293,7 +302,7 @@ undo_commands(struct site *site, const char *flags)
         CHECK(&check, write_once(site, session, 1, "a+a+b") == -SKEIN_EINVALID);
     CHECK(&check, transact(site, "a+a", "b+b+c") == -SKEIN_EINVALID);
     CHECK(&check, transact(site, "a+a", "b+b") == 0);
-    returns_any_reply(site);
+    returns_any_reply(site, true);
     for (int round = 0; round < 2; round++) {
         await_leader(site);
         CHECK(&check, read_text(site, "a") == 2 && read_text(site, "b") == 2);
@@ -341,6 +350,38 @@ add_values(struct skein_bytes key, struct skein_bytes first, struct skein_bytes 
     skein_reply_put(out, &(int64_t){a + b}, sizeof a);
 }
 
+static int
+read_other_slot(struct skein_transaction *transaction, void *arg)
+{
+    return (int)skein_transaction_read(transaction, "ab", 2, NULL, 0);
+}
+
+static void
+add_reply(void *sum, const void *reply, size_t count)
+{
+    int64_t number;
+    CHECK(&check, count == sizeof number);
+    memcpy(&number, reply, sizeof number);
+    *(int64_t *)sum += number;
+}
+
+/* The partition of "a" lacks the entry "b", and must not report it as missing. */
+static void
+refuses_lookups_in_other_slots(struct site *site)
+{
+    struct skein_partitions *partitions = skein_node_partitions(site->node);
+    int64_t sum = 0;
+    CHECK(&check, read_text(site, "ab") == -SKEIN_EINVALID && read_text(site, "a~") == 0);
+    CHECK(&check, write_text(site, "a+a.b") == -SKEIN_EINVALID);
+    CHECK(&check, transact(site, "b+b", "a.b") == -SKEIN_EINVALID);
+    CHECK(&check,
+          skein_partitions_transact(partitions, read_other_slot, NULL, SOON) == -SKEIN_EINVALID);
+    CHECK(&check, read_text(site, "a") == 1 && read_text(site, "b") == 1);
+    CHECK(&check, skein_partitions_read_all(partitions, "ab", 2, add_reply, &sum, SOON) == 0);
+    CHECK(&check, sum == 1);
+    returns_any_reply(site, false);
+}
+
 /* With two partitions, "a" and "b" lie in different ones. */
 static void
 gives_no_part_for_the_whole(struct site *site)
@@ -348,6 +389,7 @@ gives_no_part_for_the_whole(struct site *site)
     must_open(site, ALONE "--data a");
     CHECK(&check, write_text(site, "a+a") == 1 && write_text(site, "b+b") == 1);
     CHECK(&check, read_text(site, "*a") == 1);
+    CHECK(&check, read_text(site, "ab") == 1 && write_text(site, "a.b") == 2);
     struct skein_partitions *partitions = skein_node_partitions(site->node);
     CHECK(&check, skein_partitions_set_use(partitions, 1, SKEIN_PARTITION_USE, SOON, site->why) ==
                       -SKEIN_ENOTFOUND);
@@ -357,6 +399,7 @@ gives_no_part_for_the_whole(struct site *site)
     await_partitions(site, 2);
     CHECK(&check, read_text(site, "a") == 1 && read_text(site, "b") == 1);
     CHECK(&check, read_text(site, "*a") == -SKEIN_EINVALID);
+    refuses_lookups_in_other_slots(site);
     CHECK(&check,
           submit(site, (struct skein_partition_request){"a", "b", 1, 1}) == -SKEIN_EINVALID);
     CHECK(&check, submit(site, (struct skein_partition_request){"a", "*+~", 1, 3, true}) == 1);
@@ -395,6 +438,73 @@ waits_for_all_versions(struct site *site)
     while (partition(site) < 0)
         pause_ms(200);
     await_partitions(site, 2);
+}
+
+/* ---- a migration beside transactions ---- */
+
+#define STEP_COUNT 30
+
+static unsigned step_count;
+
+/* The command "KEY#NUMBER" ruins its entry unless that still has the number. */
+static void
+checking_apply(void *table, const struct skein_command *command, struct skein_reply *reply)
+{
+    const char *text = command->data;
+    int64_t number = number_of(table, text);
+    if (text[1] != '#')
+        table_apply(table, command, reply);
+    else if (memcmp(text + 2, &number, sizeof number) != 0)
+        skein_table_write(table, text, 1, &(int64_t){INT32_MIN}, sizeof number);
+}
+
+static void
+count_up(void *table, uint16_t edition, const struct skein_command *step, struct skein_reply *next)
+{
+    uint8_t done_count = step->count ? *(const uint8_t *)step->data + 1 : 1;
+    for (const char *name = "ab"; *name; name++) {
+        int64_t number = number_of(table, name) + 1;
+        if (number != 1)
+            skein_table_write(table, name, 1, &number, sizeof number);
+    }
+    step_count++;
+    if (done_count < STEP_COUNT)
+        skein_reply_put(next, &done_count, 1);
+}
+
+static int
+confirm_both(struct skein_transaction *transaction, void *arg)
+{
+    for (const char *name = "ab"; *name; name++) {
+        char command[2 + sizeof(int64_t)] = {*name, '#'};
+        ssize_t rc = skein_transaction_read(transaction, name, 1, command + 2, sizeof(int64_t));
+        if (rc < 0 || (rc = skein_transaction_write(transaction, command, sizeof command)) < 0)
+            return (int)rc;
+    }
+    return 0;
+}
+
+static void
+migration_waits_for_locks(struct site *site)
+{
+    static const struct skein_machine_ops second = {
+        .name = "numbers", .apply = checking_apply, .query = table_query, .edition = 2};
+    unsigned between_count = 0;
+    must_open(site, ALONE "--data a --partitions 2");
+    await_partitions(site, 2);
+    CHECK(&check, write_text(site, "a+a") == 1 && write_text(site, "b+b") == 1);
+    skein_node_close(site->node);
+    site->options.machine = &second;
+    site->extras.migrate = count_up;
+    must_open(site, ALONE "--data a");
+    skein_sim_slow_disk(site->sim, 1, 20 * MS_NS);
+    while (step_count < 2 * STEP_COUNT) {
+        int rc =
+            skein_partitions_transact(skein_node_partitions(site->node), confirm_both, NULL, SOON);
+        between_count += rc == 0 && step_count > 0;
+    }
+    CHECK(&check, between_count >= 3);
+    CHECK(&check, read_text(site, "a") > 1 && read_text(site, "b") > 1);
 }
 
 /* ---- shortages ---- */
@@ -465,6 +575,106 @@ asks_what_frees(struct site *site)
     skein_sim_limit_memory(site->sim, 1, 1 << 20);
     pause_ms(200);
     CHECK(&check, write_text(site, "+") == -SKEIN_ENOMEM && write_text(site, "-") == 0);
+}
+
+/* ---- the same without a node ---- */
+
+/* One of the two handles is set. */
+struct bare {
+    struct skein_replica *replica;
+    struct skein_partitions *partitions;
+};
+
+static struct skein_replica_options
+bare_options(const struct site *site, const struct skein_machine_ops *machine)
+{
+    return (struct skein_replica_options){.cluster_name = "bare",
+                                          .node = site->number,
+                                          .peers =
+                                              "1=10.0.0.1:7101,2=10.0.0.2:7101,3=10.0.0.3:7101",
+                                          .data_dir = "a",
+                                          .machine = machine};
+}
+
+static ssize_t
+write_bare(struct bare bare, const char *text)
+{
+    ssize_t rc = bare.replica ? skein_replica_write(bare.replica, text, strlen(text), NULL, 0, SOON)
+                              : skein_partitions_write(bare.partitions, text, 1, text, strlen(text),
+                                                       NULL, 0, SOON);
+    return rc < 0 ? rc : 0;
+}
+
+static void
+set_shortage(struct site *site, uint32_t number, bool is_of_disk, bool is_short)
+{
+    if (is_of_disk)
+        sim_disk_faults(site->sim->nodes[number - 1].host->disk)->size_bytes =
+            is_short ? 1 << 20 : 0;
+    else
+        skein_sim_limit_memory(site->sim, number, is_short ? 1 << 20 : 0);
+    pause_ms(3000);
+}
+
+static void
+refuse_bare_growth(struct site *site, struct bare bare)
+{
+    if (site->number != 1)
+        return;
+    while (write_bare(bare, "a+a") < 0)
+        pause_ms(50);
+    for (uint32_t number = 1; number <= 3; number++) {
+        CHECK(&check, write_bare(bare, "b+b") == 0);
+        set_shortage(site, number, number == 3, true);
+        CHECK(&check, write_bare(bare, "d+d") == -SKEIN_ENOMEM);
+        CHECK(&check, write_bare(bare, "a+a") == 0 && write_bare(bare, "b-b") == 0);
+        set_shortage(site, number, number == 3, false);
+    }
+    CHECK(&check, write_bare(bare, "d+d") == 0);
+}
+
+static void
+replica_refuses_growth(struct site *site)
+{
+    struct skein_replica_options options = bare_options(site, &numbers);
+    struct skein_replica *replica;
+    options.group_count = 2;
+    CHECK(&check, skein_replica_open(&replica, &options, site->why) == 0);
+    refuse_bare_growth(site, (struct bare){skein_replica_group(replica, 1)});
+}
+
+static bool
+drop_nothing(void *machine, const struct skein_partition_range *keep)
+{
+    return true;
+}
+
+static void
+partitions_refuse_growth(struct site *site)
+{
+    const struct skein_partitions_options options = {
+        .replica = bare_options(site, &numbers), .policy.partition_count = 2, .drop = drop_nothing};
+    struct bare bare = {0};
+    CHECK(&check, skein_partitions_open(&bare.partitions, &options, site->why) == 0);
+    pause_ms(10000);
+    refuse_bare_growth(site, bare);
+}
+
+static void
+replica_asks_what_frees(struct site *site)
+{
+    struct skein_replica_options options = bare_options(site, &array);
+    struct bare bare = {0};
+    uint64_t session;
+    options.peers = "1=10.0.0.1:7101";
+    options.frees = is_minus;
+    CHECK(&check, skein_replica_open(&bare.replica, &options, site->why) == 0);
+    CHECK(&check, skein_session_open(bare.replica, 60000, &session, SOON) == 0);
+    set_shortage(site, 1, false, true);
+    CHECK(&check, write_bare(bare, "+") == -SKEIN_ENOMEM && write_bare(bare, "-") == 0);
+    CHECK(&check,
+          skein_session_write(bare.replica, session, 1, "+", 1, NULL, 0, SOON) == -SKEIN_ENOMEM);
+    skein_replica_close(bare.replica, SOON);
 }
 
 /* ---- refusals at the start ---- */
@@ -554,6 +764,45 @@ test_script(void **script)
     assert_int_equal(check.failed_count, 0);
 }
 
+/* This program links Skein statically, so the library's own calls lie in the same object. */
+static void
+timed_apply(void *table, const struct skein_command *command, struct skein_reply *reply)
+{
+    skein_log(SKEIN_LOG_ERROR, "test", "applying", NULL); /* which may read the clock */
+    if (command->count > 1)
+        skein_table_write(table, "", 0, &(uint64_t){skein_now_ns()}, sizeof(uint64_t));
+}
+
+static void
+reads_clock_in_apply(struct site *site)
+{
+    static const struct skein_machine_ops timed = {
+        .name = "timed", .apply = timed_apply, .query = table_query};
+    site->options = (struct skein_node_options){.machine = &timed};
+    site->extras.routing_key = NULL;
+    must_open(site, ALONE "--data a");
+    CHECK(&check, write_text(site, "a") == 0);
+    (void)write_text(site, "now");
+}
+
+static void
+a_static_link_finds_a_clock_in_apply(void **state)
+{
+#if __has_include(<elfutils/libdwfl.h>)
+    struct skein_sim_result result;
+    const struct skein_sim_options options = {.node_count = 1,
+                                              .node_main = node_main,
+                                              .workload_main = workload_main,
+                                              .arg = &(struct script){reads_clock_in_apply}};
+    check = (struct check){0};
+    assert_int_equal(skein_sim_run(&options, &result), 0);
+    assert_non_null(strstr(result.why, "called skein_now_ns in timed_apply"));
+    assert_int_equal(check.failed_count, 0);
+#else
+    skip();
+#endif
+}
+
 #define SCRIPT(run, node_count)                         \
     {                                                   \
 #run, test_script, NULL, NULL, &(struct script) \
@@ -569,10 +818,15 @@ main(void)
                                        SCRIPT(undoes_commands, 1),
                                        SCRIPT(gives_no_part_for_the_whole, 1),
                                        SCRIPT(waits_for_all_versions, 3),
+                                       SCRIPT(migration_waits_for_locks, 1),
                                        SCRIPT(refuses_growth, 3),
                                        SCRIPT(refuses_growth_of_partitions, 3),
                                        SCRIPT(asks_what_frees, 1),
+                                       SCRIPT(replica_refuses_growth, 3),
+                                       SCRIPT(partitions_refuse_growth, 3),
+                                       SCRIPT(replica_asks_what_frees, 1),
                                        SCRIPT(keeps_its_port_closed, 1),
-                                       SCRIPT(refuses_other_group_count, 3)};
+                                       SCRIPT(refuses_other_group_count, 3),
+                                       cmocka_unit_test(a_static_link_finds_a_clock_in_apply)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

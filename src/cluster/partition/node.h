@@ -386,11 +386,19 @@ const struct skein_partitions_options *partition_api_options(struct skein_partit
  * the library's commands. **Ownership**: bytes_unref.
  */
 struct bytes partition_api_wrap(const void *command, size_t count);
-/* partition_api_limit - let writes add no data while @is_short returns true for their key, except
- * those for which the user's @frees does, which may be NULL. Both run on any shard. */
-typedef bool partition_api_short_fn(void *arg, struct bytes key, size_t bytes);
-void partition_api_limit(struct skein_partitions *node, partition_api_short_fn *is_short,
-                         bool (*frees)(const void *command, size_t count), void *arg);
+/* partition_api_watch_shortage - protect the node with the number @number against a shortage of
+ * memory or disk space. Call it after partition_api_attach and before any write. It supplies the
+ * adapter, the root and the hooks of @options. **Returns** as shortage_start. */
+struct shortage_options;
+int partition_api_watch_shortage(struct skein_partitions *node, uint32_t number,
+                                 const struct shortage_options *options,
+                                 char out_why[512]) SKEIN_MUST_CHECK;
+/* partition_api_unwatch_shortage - call it before the replicas stop. Suspends. */
+void partition_api_unwatch_shortage(struct skein_partitions *node);
+/* partition_api_take_note - the partition_hooks.on_note callback, for the handle @node. */
+void partition_api_take_note(void *node, uint32_t from, struct bytes note);
+/* partition_api_is_short - whether the write @command for @key must add no data. */
+bool partition_api_is_short(struct skein_partitions *node, struct bytes key, struct bytes command);
 /* partition_api_admit - decide whether the write @command may be logged. It suspends only in a
  * shortage. **Returns** 0; as adapter_undo_error; an error of partition_route. */
 int partition_api_admit(struct skein_partitions *node, struct bytes key, struct bytes command,

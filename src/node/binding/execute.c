@@ -165,7 +165,8 @@ binding_start(void *owner, struct skein_gateway_call *call, struct wire_writer *
         !replica_leads(root) || replica_check_unpartitioned(root) < 0 ||
         (call->edition > 1 && call->edition > replica_edition(root).machine))
         return false;
-    if (node_shortage_applies(owner, (struct bytes){0}, request->command_bytes))
+    if (partition_api_is_short(((struct skein_node *)owner)->machine.partitions, (struct bytes){0},
+                               bytes_borrow(request->command, request->command_bytes)))
         return false;
     binding_put_command(scratch, request);
     struct replica_call write = {.replica = root,

@@ -48,6 +48,16 @@ running_version(void)
 
 /* ---- the checks ---- */
 
+/* **Returns** NULL unless the machine is a table. */
+static struct table_guard *
+guard_of(void *machine)
+{
+    const struct skein_machine_extras extras = adapter_extras(running_version()->extras);
+    if (!table_machine_is(running_version()->node->machine, &extras))
+        return NULL;
+    return ((struct skein_table *)machine)->guard;
+}
+
 static uint32_t
 ask_all(void *machine, uint64_t index, uint64_t time_ms)
 {
@@ -55,6 +65,9 @@ ask_all(void *machine, uint64_t index, uint64_t time_ms)
     uint8_t data[SKEIN_UPGRADE_REQUEST_BYTES_MAX];
     struct wire_writer out = {0};
     struct prng prng;
+    /* These queries have any key, and are no part of the command that is running. */
+    struct table_guard *guard = guard_of(machine);
+    bool has_read_foreign = guard && guard->has_read_foreign;
     prng_init(&prng, current->seed);
     for (unsigned i = 0; i < QUERY_COUNT; i++) {
         const struct skein_command query = {index, time_ms, data,
@@ -62,6 +75,8 @@ ask_all(void *machine, uint64_t index, uint64_t time_ms)
         running_version()->node->machine->query(machine, &query, &(struct skein_reply){&out});
         wire_put_u64(&out, out.count);
     }
+    if (guard)
+        guard->has_read_foreign = has_read_foreign;
     uint32_t crc = crc32c(0, out.data, out.count);
     wire_writer_deinit(&out);
     return crc;
@@ -73,8 +88,7 @@ has_failed(void *machine)
 {
     const struct skein_machine_extras extras = adapter_extras(running_version()->extras);
     char why[512];
-    if (table_machine_is(running_version()->node->machine, &extras) &&
-        ((const struct skein_table *)machine)->guard->failure != 0)
+    if (guard_of(machine) && guard_of(machine)->failure != 0)
         return true;
     return extras.failure && extras.failure(machine, why) < 0;
 }

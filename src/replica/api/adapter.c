@@ -439,7 +439,8 @@ adapter_try(struct adapted *adapted, const struct replica_command *query, struct
         command.data = txn_get_list(&in);
         if (in.failed)
             break;
-        aim(adapted, command.data, guard);
+        if (aim)
+            aim(adapted, command.data, guard);
         run_apply(adapted, &command, NULL);
     }
     guard_end(adapted, guard, query->time_ms);
@@ -447,7 +448,7 @@ adapter_try(struct adapted *adapted, const struct replica_command *query, struct
     bool grows =
         guard->has_skipped_write || table_machine_count_bytes(adapted->user) > before_bytes;
     adapter_undo_revert(adapted);
-    if (guard->refused)
+    if (adapter_undo_cause(guard) != UNDO_NONE)
         return adapter_undo_cause(guard);
     return must_not_grow && grows && !guard->has_skipped_clear ? UNDO_SHORTAGE : UNDO_NONE;
 }
@@ -521,18 +522,24 @@ refuse_in_query(const void *arg, const void *key, size_t key_bytes)
 void
 adapter_query(void *machine, const struct replica_command *command, struct wire_writer *out)
 {
-    struct adapted *adapted = machine;
+    adapter_query_guarded(machine, command, &(struct table_guard){0}, out);
+}
+
+void
+adapter_query_guarded(struct adapted *adapted, const struct replica_command *command,
+                      struct table_guard *guard, struct wire_writer *out)
+{
     struct skein_command one = outer(command);
     struct skein_reply reply = {out};
     owner_forbid_suspending(
         "a state machine's query callback suspended, which would stall the "
         "replica; do not sleep, wait or do I/O in query: leave that work to the caller's fiber");
-    struct table_guard guard = {.refusal = refuse_in_query};
-    guard_begin(adapted, &guard);
+    guard->refusal = refuse_in_query;
+    guard_begin(adapted, guard);
     uint64_t begun_ns = skein_now_ns();
     adapted->adapter->user.query(adapted->user, &one, &reply);
     adapter_note_duration(adapted, "query", skein_now_ns() - begun_ns);
-    guard_end(adapted, &guard, command->time_ms);
+    guard_end(adapted, guard, command->time_ms);
     owner_forbid_suspending(NULL);
 }
 

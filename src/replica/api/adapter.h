@@ -39,7 +39,7 @@ struct adapter_upgrade {
     _Atomic uint64_t unreadable_ns;   /* when a value last failed to decode; or 0 */
     _Atomic uint32_t loading_count;   /* of the machines with is_loading */
     _Atomic uint64_t long_drop_ns;    /* when an overdue `drop` last returned false; or 0 */
-    const char *_Atomic shortage;     /* what the node is short of, or NULL; set by the node */
+    const char *_Atomic shortage;     /* what the node is short of, or NULL (shortage.c) */
     const char *_Atomic slow_callback;
     _Atomic uint64_t slow_ms, slow_at_ns;
 };
@@ -81,7 +81,7 @@ struct adapted {
     struct {
         uint64_t first_ns, last_ns; /* of its calls so far; 0 if it has finished */
     } drop;
-    /* The state at the last checkpoint that a shortage has asked for (node/shortage.c). */
+    /* The state at the last checkpoint that a shortage has asked for (shortage.c). */
     struct {
         uint64_t shortage_number, change_count, bytes;
     } compacted;
@@ -106,6 +106,10 @@ void adapter_apply(void *machine, const struct replica_command *command, struct 
 void adapter_apply_guarded(struct adapted *adapted, const struct replica_command *command,
                            struct table_guard *guard, struct wire_writer *out);
 void adapter_query(void *machine, const struct replica_command *command, struct wire_writer *out);
+/* adapter_query_guarded - adapter_query, with a rule for the lookups of a machine that is a table.
+ */
+void adapter_query_guarded(struct adapted *adapted, const struct replica_command *command,
+                           struct table_guard *guard, struct wire_writer *out);
 /* adapter_load_with - call @load, a user's function that reads a snapshot. */
 int adapter_load_with(struct adapted *adapted, int (*load)(void *user, struct skein_source *source),
                       struct replica_source *inner) SKEIN_MUST_CHECK;
@@ -136,10 +140,11 @@ bool adapter_holds_entries(void *machine);
 /* ---- adapter_undo.c ---- */
 
 /* Why a command on a table was undone, or has failed its trial. These numbers are stored. */
-enum undo_cause { UNDO_NONE, UNDO_FORBIDDEN, UNDO_TOO_BIG, UNDO_SHORTAGE };
+enum undo_cause { UNDO_NONE, UNDO_FORBIDDEN, UNDO_TOO_BIG, UNDO_SHORTAGE, UNDO_FOREIGN_READ };
 
-/* adapter_undo_begin - give @guard an undo log, if the machine is a table and its edition has that.
- */
+/* adapter_has_undo - whether the machine is a table, and its edition reports causes to callers. */
+bool adapter_has_undo(const struct adapted *adapted);
+/* adapter_undo_begin - give @guard an undo log, if adapter_has_undo. */
 void adapter_undo_begin(struct adapted *adapted, struct table_guard *guard);
 /* adapter_undo_cause - whether the changes under @guard must be undone. */
 enum undo_cause adapter_undo_cause(const struct table_guard *guard);
@@ -154,8 +159,14 @@ int adapter_undo_error(enum undo_cause cause);
  * **Returns** 0; if the write was undone, its error, and @reply is then released. */
 int adapter_take_reply(const struct adapter *adapter, struct bytes *reply) SKEIN_MUST_CHECK;
 
+/* adapter_mark_answer - add the verdict of @guard to a query's reply, which begins at @reply_at. */
+void adapter_mark_answer(const struct table_guard *guard, struct wire_writer *out, size_t reply_at);
+/* adapter_take_answer - turn a query's @reply into what the machine has put.
+ * **Returns** false if the query has looked up an entry that another partition may own. */
+bool adapter_take_answer(const struct adapter *adapter, struct bytes *reply);
+
 /* adapter_try - in a @query, apply @commands, each with a u32 length, and undo them all. @aim
- * prepares @guard for each. **Returns** why they could not have been kept. */
+ * prepares @guard for each, and may be NULL. **Returns** why they could not have been kept. */
 typedef void adapter_aim_fn(struct adapted *adapted, struct bytes command,
                             struct table_guard *guard);
 enum undo_cause adapter_try(struct adapted *adapted, const struct replica_command *query,

@@ -6,7 +6,8 @@
  *
  *   16 bytes of `marker` | u8 enum undo_cause | for UNDO_NONE, the machine's own reply
  *
- * A machine's reply gets that head only if it happens to begin with the marker.
+ * A machine's reply gets that head only if it happens to begin with the marker. With a routing_key
+ * the reply to a query has the same format, but keeps the machine's reply whatever the cause.
  */
 #include <string.h>
 
@@ -20,21 +21,25 @@
 static const uint8_t marker[16] = "\377skein\0undone\351\267\001";
 #define HEAD_BYTES (sizeof marker + 1)
 
+bool
+adapter_has_undo(const struct adapted *adapted)
+{
+    return adapted->adapter->is_table &&
+           (!adapted->replica || adapted->replica->edition.log >= REPLICA_EDITION_UNDO);
+}
+
 void
 adapter_undo_begin(struct adapted *adapted, struct table_guard *guard)
 {
-    if (!adapted->adapter->is_table)
-        return;
-    if (adapted->replica && adapted->replica->edition.log < REPLICA_EDITION_UNDO)
-        return;
-    guard->undo = &adapted->undo;
+    if (adapter_has_undo(adapted))
+        guard->undo = &adapted->undo;
 }
 
 enum undo_cause
 adapter_undo_cause(const struct table_guard *guard)
 {
     if (!guard->refused)
-        return UNDO_NONE;
+        return guard->has_read_foreign ? UNDO_FOREIGN_READ : UNDO_NONE;
     return guard->refused_code == -SKEIN_ETOOBIG ? UNDO_TOO_BIG : UNDO_FORBIDDEN;
 }
 
@@ -55,6 +60,31 @@ has_marker(const uint8_t *reply, size_t count)
     return count >= sizeof marker && memcmp(reply, marker, sizeof marker) == 0;
 }
 
+/* Puts the head before the reply at @reply_at, unless the reply needs none. */
+static void
+put_head(struct wire_writer *out, size_t reply_at, enum undo_cause cause)
+{
+    size_t count = out->count - reply_at;
+    if (cause == UNDO_NONE && (count == 0 || !has_marker(out->data + reply_at, count)))
+        return;
+    (void)wire_put_space(out, HEAD_BYTES);
+    uint8_t *reply = out->data + reply_at;
+    memmove(reply + HEAD_BYTES, reply, count);
+    memcpy(reply, marker, sizeof marker);
+    reply[sizeof marker] = (uint8_t)cause;
+}
+
+static enum undo_cause
+take_head(struct bytes *reply)
+{
+    if (reply->count < HEAD_BYTES || !has_marker(reply->data, reply->count))
+        return UNDO_NONE;
+    enum undo_cause cause = reply->data[sizeof marker];
+    reply->data += HEAD_BYTES;
+    reply->count -= HEAD_BYTES;
+    return cause;
+}
+
 void
 adapter_undo_end(struct adapted *adapted, const struct table_guard *guard, struct wire_writer *out,
                  size_t reply_at)
@@ -68,15 +98,21 @@ adapter_undo_end(struct adapted *adapted, const struct table_guard *guard, struc
         adapter_undo_revert(adapted);
     if (!out)
         return;
-    size_t count = cause == UNDO_NONE ? out->count - reply_at : 0;
-    if (cause == UNDO_NONE && (count == 0 || !has_marker(out->data + reply_at, count)))
-        return;
-    out->count = reply_at + count;
-    (void)wire_put_space(out, HEAD_BYTES);
-    uint8_t *reply = out->data + reply_at;
-    memmove(reply + HEAD_BYTES, reply, count);
-    memcpy(reply, marker, sizeof marker);
-    reply[sizeof marker] = (uint8_t)cause;
+    if (cause != UNDO_NONE)
+        out->count = reply_at;
+    put_head(out, reply_at, cause);
+}
+
+void
+adapter_mark_answer(const struct table_guard *guard, struct wire_writer *out, size_t reply_at)
+{
+    put_head(out, reply_at, guard->has_read_foreign ? UNDO_FOREIGN_READ : UNDO_NONE);
+}
+
+bool
+adapter_take_answer(const struct adapter *adapter, struct bytes *reply)
+{
+    return !adapter->extras.routing_key || take_head(reply) == UNDO_NONE;
 }
 
 int
@@ -92,6 +128,10 @@ adapter_undo_error(enum undo_cause cause)
         return failure_record(-SKEIN_ENOMEM, 0,
                               "a node is short of memory or disk space, so writes that add data "
                               "are refused");
+    case UNDO_FOREIGN_READ:
+        return failure_record(-SKEIN_EINVALID, 0,
+                              "the request has read an entry outside its hash slot, which another "
+                              "partition may own; give both the same {tag}, or use a transaction");
     case UNDO_FORBIDDEN:
         break;
     }
@@ -103,14 +143,9 @@ adapter_undo_error(enum undo_cause cause)
 int
 adapter_take_reply(const struct adapter *adapter, struct bytes *reply)
 {
-    if (!adapter->is_table || reply->count < HEAD_BYTES || !has_marker(reply->data, reply->count))
+    enum undo_cause cause = adapter->is_table ? take_head(reply) : UNDO_NONE;
+    if (cause == UNDO_NONE)
         return 0;
-    enum undo_cause cause = reply->data[sizeof marker];
-    if (cause == UNDO_NONE) {
-        reply->data += HEAD_BYTES;
-        reply->count -= HEAD_BYTES;
-        return 0;
-    }
     bytes_unref(reply);
     *reply = (struct bytes){0};
     return adapter_undo_error(cause);

@@ -12,6 +12,8 @@
 #include "base/usage.h"
 #include "core/backend.h"
 #include "core/failure.h"
+#include "core/process/headroom.h"
+#include "disk/account.h"
 #include "net/addr.h"
 #include "replica/api/api.h"
 #include "replica/replica.h"
@@ -157,8 +159,28 @@ prepare(struct skein_replica *replica, const struct skein_replica_options *optio
         snprintf(out_why, SKEIN_WHY_BYTES_MAX, "the list of peers cannot be used");
         return rc;
     }
+    replica_options_fit(&inner, headroom_limits().limit_bytes);
+    replica->data_dir = mem_strdup(options->data_dir);
+    replica->account = inner.account = account_open(replica->data_dir, inner.segment_bytes);
     *out_options = inner;
     return 0;
+}
+
+int
+api_start_account(struct skein_replica *replica, char out_why[SKEIN_WHY_BYTES_MAX])
+{
+    int rc = account_start(replica->account);
+    if (rc < 0)
+        snprintf(out_why, SKEIN_WHY_BYTES_MAX, "cannot start another fiber: %s",
+                 skein_error_text(rc));
+    return rc;
+}
+
+void
+api_close_account(struct skein_replica *replica)
+{
+    account_close(replica->account);
+    mem_free(replica->data_dir);
 }
 
 int
@@ -200,11 +222,22 @@ open_checked(struct skein_replica **out_replica, const struct adapter *adapter,
     if (rc == 0)
         rc = replica_open(&replica->replica, &inner, out_why);
     if (rc < 0) {
+        api_close_account(replica);
         mem_free(replica);
         return rc;
     }
     api_attach(replica);
     owner_hold_acquire(&replica->hold, "skein_replica_close");
+    const struct shortage_options shortage = {.adapter = &replica->adapter,
+                                              .account = replica->account,
+                                              .root = replica->replica,
+                                              .frees = options->frees};
+    replica->shortage = mem_zalloc(sizeof *replica->shortage);
+    if ((rc = api_start_account(replica, out_why)) < 0 ||
+        (rc = shortage_start(replica->shortage, &shortage, out_why)) < 0) {
+        skein_replica_close(replica, 0);
+        return rc;
+    }
     *out_replica = replica;
     return 0;
 }
@@ -336,13 +369,24 @@ api_note_outage(int rc)
     return is_outage ? failure_record(rc, 0, "%s", skein_error_text(rc)) : rc;
 }
 
+static int
+admit(struct skein_replica *replica, const void *command, size_t count)
+{
+    struct skein_replica *node = replica->node;
+    return shortage_admit(node->shortage, &node->unmeasured_bytes, replica->replica,
+                          bytes_borrow(command, count));
+}
+
 static ssize_t
 submit(struct skein_replica *replica, enum replica_kind kind, const void *command, size_t count,
        void *reply, size_t capacity, uint64_t deadline_ns)
 {
+    int rc = kind == REPLICA_WRITE ? admit(replica, command, count) : 0;
+    if (rc < 0)
+        return rc;
     struct bytes data = bytes_copy(command, count);
     struct bytes answer = {0};
-    int rc = replica_submit(replica->replica, kind, data, deadline_ns, &answer);
+    rc = replica_submit(replica->replica, kind, data, deadline_ns, &answer);
     bytes_unref(&data);
     if (rc == 0 && kind == REPLICA_WRITE)
         rc = adapter_take_reply(&replica->node->adapter, &answer);
@@ -426,7 +470,9 @@ skein_session_write(struct skein_replica *replica, uint64_t session, uint64_t se
                                              .capacity = capacity,
                                              .deadline_ns = deadline_ns});
     struct bytes answer = {0};
-    int rc = replica_submit_once(replica->replica, session, sequence, bytes_borrow(command, count),
+    int rc = admit(replica, command, count);
+    if (rc == 0)
+        rc = replica_submit_once(replica->replica, session, sequence, bytes_borrow(command, count),
                                  deadline_ns, &answer);
     if (rc == 0)
         rc = adapter_take_reply(&replica->node->adapter, &answer);
@@ -466,8 +512,11 @@ skein_replica_propose(struct skein_replica *replica, const struct skein_proposal
                                              .out = reply,
                                              .capacity = capacity,
                                              .deadline_ns = deadline_ns});
+    int rc = admit(replica, command, count);
+    if (rc < 0)
+        return rc;
     struct bytes data = bytes_copy(command, count), answer = {0};
-    int rc = control_write(replica->replica, metadata, data, deadline_ns, &answer);
+    rc = control_write(replica->replica, metadata, data, deadline_ns, &answer);
     bytes_unref(&data);
     if (rc == -SKEIN_EFORMAT)
         failure_record(rc, 0, "a member runs a version without metadata for proposals");
@@ -596,11 +645,14 @@ skein_replica_close(struct skein_replica *replica, uint64_t deadline_ns)
     USAGE_REQUIRE(!replica->replica->host->on_side,
                   "the replica's management API is still open; call skein_admin_close first");
     replica->stopping = true;
+    shortage_stop(replica->shortage);
     replica_stop(replica->replica, deadline_ns);
     skein_shield(true);
     while (atomic_load(&replica->remote_count) > 0)
         skein_sleep(skein_deadline_in(MS_NS));
     skein_shield(false);
+    api_close_account(replica);
+    mem_free(replica->shortage);
     owner_hold_release(&replica->hold);
     mem_free(replica->groups);
     OBJECT_CLOSE(replica);

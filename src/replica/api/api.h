@@ -6,6 +6,7 @@
 
 #include "core/owner.h"
 #include "replica/api/adapter.h"
+#include "replica/api/shortage.h"
 #include "skein/members.h"
 #include "skein/proposal.h"
 
@@ -24,6 +25,11 @@ struct skein_replica {
     bool stopping;
     bool is_lent;                  /* the handle came from skein_node_replica */
     _Atomic uint64_t remote_count; /* calls from other shards that are in flight */
+    /* These are unused in a handle that is lent, because its node has its own. */
+    struct account *account;
+    char *data_dir;            /* which the account borrows */
+    struct shortage *shortage; /* NULL with partitions */
+    uint64_t unmeasured_bytes;
 };
 
 struct replica_options;
@@ -31,11 +37,17 @@ struct replica_peers;
 /*
  * api_prepare - check @options, and fill in the internal replica's options, including a link that
  * is not started yet. Only the adapter of @replica must be set. @replica must outlive every user of
- * @out_options.
+ * @out_options. On success it opens the account of disk space and memory.
  */
 int api_prepare(struct skein_replica *replica, const struct skein_replica_options *options,
                 const struct replica_peers *peers, struct replica_options *out_options,
                 char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
+
+/* api_start_account - begin to measure the data directory, once it exists. Suspends. */
+int api_start_account(struct skein_replica *replica,
+                      char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
+/* api_close_account - call it when all replicas have stopped, even if api_prepare has failed. */
+void api_close_account(struct skein_replica *replica);
 
 /* api_check_plaintext - refuse @peers beyond loopback, unless @options have a key or allow that. */
 int api_check_plaintext(const struct skein_replica_options *options,

@@ -12,6 +12,7 @@
 #include "base/options.h"
 #include "base/usage.h"
 #include "cluster/failure/detector.h"
+#include "cluster/partition/api/api_shortage.h"
 #include "cluster/partition/api/api_table.h"
 #include "cluster/partition/api/commands.h"
 #include "cluster/partition/node.h"
@@ -27,9 +28,6 @@
 #include "skein/file.h"
 #include "skein/timer.h"
 
-/* In a shortage a longer command is refused untried, because its trial would take memory too. */
-#define TRIED_BYTES_MAX ((size_t)1 << 20)
-
 struct skein_partitions {
     uint64_t magic; /* detects misuse (base/usage.h) */
     struct skein_partitions_options options;
@@ -42,11 +40,7 @@ struct skein_partitions {
     bool is_lent;                    /* made by partition_api_create; its cluster may have no map */
     partition_api_observer *observe; /* may be NULL */
     void *observer_arg;
-    struct {
-        partition_api_short_fn *is_short; /* may be NULL */
-        bool (*frees)(const void *command, size_t count);
-        void *arg;
-    } limit;
+    struct partition_shortage shortage;
 };
 
 const struct skein_partitions_options *
@@ -108,7 +102,7 @@ machine_query(void *machine, const struct replica_command *command, struct wire_
 {
     struct replica_command own = *command;
     if (unwrap(command->data, &own.data)) {
-        adapter_query(machine, &own, reply);
+        partition_table_query(machine, &own, reply);
     } else if (command->data.count == 1 && command->data.data[0] == COMMAND_EDITION) {
         wire_put_u16(reply, adapter_edition(machine));
         wire_put_u8(reply, adapter_is_migrating(machine));
@@ -234,7 +228,8 @@ read_peers(const struct skein_partitions_options *given, struct partition_option
 static int
 start(struct skein_partitions *node, char out_why[512])
 {
-    static const struct partition_hooks hooks = {.prune = partition_api_prune, .admit = admit};
+    static const struct partition_hooks hooks = {
+        .prune = partition_api_prune, .admit = admit, .on_note = partition_api_take_note};
     const struct skein_partitions_options *given = &node->options;
     struct partition_options options = {.key = given->replica.key,
                                         .previous_key = given->replica.previous_key,
@@ -263,7 +258,14 @@ start(struct skein_partitions *node, char out_why[512])
     else if (is_member)
         rc = replica_open(&node->root, &options.replica, out_why);
     options.root = node->root;
-    return rc < 0 ? rc : partition_host_open(&node->host, &options, out_why);
+    if (rc >= 0)
+        rc = partition_host_open(&node->host, &options, out_why);
+    if (rc >= 0)
+        rc = api_start_account(&node->handle, out_why);
+    const struct shortage_options shortage = {.account = node->handle.account,
+                                              .frees = given->replica.frees};
+    return rc < 0 ? rc
+                  : partition_api_watch_shortage(node, given->replica.node, &shortage, out_why);
 }
 
 static struct skein_partitions *
@@ -325,12 +327,15 @@ skein_partitions_close(struct skein_partitions *node, uint64_t deadline_ns)
         return;
     USAGE_REQUIRE(!node->is_lent,
                   "the handle comes from skein_node_partitions; call skein_node_close instead");
+    partition_api_unwatch_shortage(node);
     if (node->host)
         partition_host_stop(node->host, deadline_ns);
     if (node->root)
         replica_stop(node->root, deadline_ns);
     if (node->lock >= 0)
         skein_close(node->lock);
+    api_close_account(&node->handle);
+    partition_shortage_deinit(&node->shortage);
     OBJECT_CLOSE(node);
     mem_free(node);
 }
@@ -387,6 +392,7 @@ void
 partition_api_free(struct skein_partitions *node)
 {
     OBJECT_CLOSE(node);
+    partition_shortage_deinit(&node->shortage);
     mem_free(node->handle.groups);
     mem_free(node);
 }
@@ -427,21 +433,34 @@ partition_api_wrap(const void *command, size_t count)
     return bytes_of(buf, 1 + count);
 }
 
-void
-partition_api_limit(struct skein_partitions *node, partition_api_short_fn *is_short,
-                    bool (*frees)(const void *command, size_t count), void *arg)
+int
+partition_api_watch_shortage(struct skein_partitions *node, uint32_t number,
+                             const struct shortage_options *options, char out_why[512])
 {
-    node->limit.is_short = is_short;
-    node->limit.frees = frees;
-    node->limit.arg = arg;
+    struct shortage_options whole = *options;
+    whole.adapter = &node->handle.adapter;
+    whole.root = node->root;
+    return partition_shortage_start(&node->shortage, node->host, number, whole, out_why);
+}
+
+void
+partition_api_unwatch_shortage(struct skein_partitions *node)
+{
+    shortage_stop(&node->shortage.base);
+}
+
+void
+partition_api_take_note(void *node, uint32_t from, struct bytes note)
+{
+    partition_shortage_take_note(&((struct skein_partitions *)node)->shortage, from, note);
 }
 
 bool
-partition_api_is_short(const struct skein_partitions *node, struct bytes key, struct bytes command)
+partition_api_is_short(struct skein_partitions *node, struct bytes key, struct bytes command)
 {
-    if (!node->limit.is_short || !node->limit.is_short(node->limit.arg, key, command.count))
-        return false;
-    return !node->limit.frees || !CALLBACK(node->limit.frees(command.data, command.count));
+    return node->shortage.base.is_started &&
+           partition_shortage_applies(&node->shortage, key, command.count) &&
+           !shortage_exempts(&node->shortage.base, command);
 }
 
 int
@@ -451,7 +470,7 @@ partition_api_admit(struct skein_partitions *node, struct bytes key, struct byte
     struct wire_writer query = {0};
     if (!partition_api_is_short(node, key, command))
         return 0;
-    if (!node->handle.adapter.is_table || command.count > TRIED_BYTES_MAX)
+    if (!node->handle.adapter.is_table || command.count > SHORTAGE_TRIED_BYTES_MAX)
         return adapter_undo_error(UNDO_SHORTAGE);
     wire_put_raw(&query, (uint8_t[]){COMMAND_TRY, true}, 2);
     txn_put_list(&query, command.data, command.count);
@@ -565,6 +584,8 @@ partition_api_request(struct skein_partitions *node, const struct skein_partitio
     }
     if (rc == 0 && request->write)
         rc = adapter_take_reply(&node->handle.adapter, &call.reply);
+    else if (rc == 0 && !adapter_take_answer(&node->handle.adapter, &call.reply))
+        rc = adapter_undo_error(UNDO_FOREIGN_READ);
     else if (rc == 0)
         rc = check_read(node, &keys);
     if (node->observe)
@@ -613,12 +634,15 @@ skein_partitions_read(struct skein_partitions *node, const void *key, size_t key
 struct visitor {
     void (*visit)(void *arg, const void *reply, size_t reply_bytes);
     void *arg;
+    const struct adapter *adapter;
 };
 
 static void
 visit_reply(void *arg, struct bytes reply)
 {
     const struct visitor *visitor = arg;
+    /* Every partition is asked, so the query may look up any entry. */
+    (void)adapter_take_answer(visitor->adapter, &reply);
     CALLBACK(visitor->visit(visitor->arg, reply.data, reply.count));
 }
 
@@ -631,7 +655,7 @@ skein_partitions_read_all(struct skein_partitions *node, const void *command, si
     struct replica_call call = {.kind = REPLICA_READ,
                                 .command = partition_api_wrap(command, count)};
     int rc = partition_route_all(partition_host_shard(node->host), &call, visit_reply,
-                                 &(struct visitor){visit, arg}, deadline_ns);
+                                 &(struct visitor){visit, arg, &node->handle.adapter}, deadline_ns);
     bytes_unref(&call.command);
     return api_note_outage(rc);
 }

@@ -5,6 +5,7 @@
 #include "cluster/partition/api/commands.h"
 #include "replica/audit.h"
 #include "replica/divide.h"
+#include "replica/fence.h"
 #include "replica/replica.h"
 #include "table/api.h"
 
@@ -18,9 +19,17 @@ partition_table_routing_key(const struct adapter *adapter, struct bytes row_key)
 
 struct slot_rule {
     struct table_guard guard;
-    const struct adapter *adapter;
-    uint32_t slot;
+    const struct adapted *adapted;
+    struct bytes key; /* of the command */
 };
+
+/* Most entries have the command's own key, which saves computing both slots. */
+static bool
+shares_slot(const struct slot_rule *rule, struct bytes key)
+{
+    return skein_bytes_equal(bytes_to_public(key), bytes_to_public(rule->key)) ||
+           hash_slot(key.data, key.count) == hash_slot(rule->key.data, rule->key.count);
+}
 
 /*
  * Refuses a write to a row outside the hash slot of the command's key. This applies even without
@@ -32,11 +41,23 @@ refuse_other_slots(const void *arg, const void *row_key, size_t count)
     const struct slot_rule *rule = arg;
     if (!row_key)
         return "a command with a key may not clear the entries of all keys";
-    struct bytes key = partition_table_routing_key(rule->adapter, bytes_borrow(row_key, count));
-    if (skein_partition_slot(key.data, key.count) == rule->slot)
+    if (shares_slot(rule, partition_table_routing_key(rule->adapted->adapter,
+                                                      bytes_borrow(row_key, count))))
         return NULL;
     return "the entry's routing_key is in another hash slot than the command's key_of; give both "
            "the same {tag}, or use a transaction";
+}
+
+/* Once a Raft group has been fenced, it cannot tell a missing entry from one that another partition
+ * owns. An entry with an empty routing key belongs to every partition. */
+static bool
+is_in_other_slot(const void *arg, const void *row_key, size_t count)
+{
+    const struct slot_rule *rule = arg;
+    const struct adapted *adapted = rule->adapted;
+    struct bytes key = partition_table_routing_key(adapted->adapter, bytes_borrow(row_key, count));
+    return key.count > 0 && !shares_slot(rule, key) && adapted->replica &&
+           adapter_has_undo(adapted) && fence_offline_generation(adapted->replica) > 0;
 }
 
 /* Confines @command to the hash slot of its key. A command without one concerns the whole
@@ -49,12 +70,21 @@ aim(struct adapted *adapted, struct bytes command, struct table_guard *guard)
     if (!adapted->adapter->extras.routing_key)
         return;
     size_t key_bytes = partition_api_options_of(adapted)->key_of(command.data, command.count, &key);
-    if (audit_is_on() && key && !partition_is_timer(adapted, command))
-        partition_table_audit(adapted, AUDIT_KEYED, bytes_borrow(key, key_bytes));
-    rule->adapter = adapted->adapter;
-    rule->slot = key ? skein_partition_slot(key, key_bytes) : 0;
+    bool is_keyed = key && !partition_is_timer(adapted, command);
+    rule->adapted = adapted;
+    rule->key = key ? bytes_borrow(key, key_bytes) : (struct bytes){0};
     guard->refusal = key ? refuse_other_slots : NULL;
+    guard->is_foreign = is_keyed ? is_in_other_slot : NULL;
     guard->arg = rule;
+}
+
+static void
+aim_write(struct adapted *adapted, struct bytes command, struct table_guard *guard)
+{
+    aim(adapted, command, guard);
+    if (audit_is_on() && guard->is_foreign)
+        partition_table_audit(adapted, AUDIT_KEYED,
+                              BASE_CONTAINER_OF(guard, struct slot_rule, guard)->key);
 }
 
 void
@@ -62,8 +92,20 @@ partition_table_apply(struct adapted *adapted, const struct replica_command *com
                       struct wire_writer *reply)
 {
     struct slot_rule rule = {0};
-    aim(adapted, command->data, &rule.guard);
+    aim_write(adapted, command->data, &rule.guard);
     adapter_apply_guarded(adapted, command, &rule.guard, reply);
+}
+
+void
+partition_table_query(struct adapted *adapted, const struct replica_command *query,
+                      struct wire_writer *reply)
+{
+    struct slot_rule rule = {0};
+    size_t reply_at = reply->count;
+    aim(adapted, query->data, &rule.guard);
+    adapter_query_guarded(adapted, query, &rule.guard, reply);
+    if (adapted->adapter->extras.routing_key && adapter_has_undo(adapted))
+        adapter_mark_answer(&rule.guard, reply, reply_at);
 }
 
 void
@@ -75,8 +117,8 @@ partition_table_try(struct adapted *adapted, const struct replica_command *query
     struct slot_rule rule = {0};
     const struct bytes commands = bytes_borrow(query->data.data + 2, query->data.count - 2);
     bool must_not_grow = query->data.data[1] != 0;
-    wire_put_u8(reply,
-                (uint8_t)adapter_try(adapted, query, commands, must_not_grow, &rule.guard, aim));
+    wire_put_u8(reply, (uint8_t)adapter_try(adapted, query, commands, must_not_grow, &rule.guard,
+                                            aim_write));
 }
 
 bool

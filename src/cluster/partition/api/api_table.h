@@ -14,6 +14,10 @@
  * only entries of its key's hash slot. */
 void partition_table_apply(struct adapted *adapted, const struct replica_command *command,
                            struct wire_writer *reply);
+/* partition_table_query - answer a user's query. The caller passes the reply to
+ * adapter_take_answer. */
+void partition_table_query(struct adapted *adapted, const struct replica_command *query,
+                           struct wire_writer *reply);
 /* partition_table_try - answer a COMMAND_TRY. */
 void partition_table_try(struct adapted *adapted, const struct replica_command *query,
                          struct wire_writer *reply);

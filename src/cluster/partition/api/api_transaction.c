@@ -132,6 +132,8 @@ skein_transaction_read(struct skein_transaction *transaction, const void *query,
     if (count_bytes(transaction, answer.count) < 0)
         return fail(transaction, 0);
     check->reply = bytes_copy(answer.data, answer.count);
+    if (!adapter_take_answer(transaction->adapter, &answer))
+        return fail(transaction, adapter_undo_error(UNDO_FOREIGN_READ));
     if (answer.count > 0 && capacity > 0)
         memcpy(reply, answer.data, answer.count < capacity ? answer.count : capacity);
     return (ssize_t)answer.count;
@@ -141,7 +143,9 @@ struct bytes
 partition_transaction_reply(const struct skein_transaction *transaction)
 {
     skein_assert(transaction->check_count > 0);
-    return transaction->checks[transaction->check_count - 1].reply;
+    struct bytes reply = transaction->checks[transaction->check_count - 1].reply;
+    (void)adapter_take_answer(transaction->adapter, &reply);
+    return reply;
 }
 
 int

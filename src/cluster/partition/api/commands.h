@@ -39,10 +39,6 @@ const struct skein_partitions_options *partition_api_options_of(const struct ada
 bool partition_is_timer(const struct adapted *adapted, struct bytes command);
 const struct adapter *partition_api_adapter(const struct skein_partitions *node);
 
-/* partition_api_is_short - whether the write @command for @key must add no data. */
-bool partition_api_is_short(const struct skein_partitions *node, struct bytes key,
-                            struct bytes command);
-
 /* ---- api_transaction.c ---- */
 
 /* partition_scope_hash - the lock on all that a command with @key may change. */
