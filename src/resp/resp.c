@@ -7,6 +7,7 @@
 
 #include "skein/error.h"
 
+#define EMPTY_BULK_BYTES (sizeof("$0\r\n\r\n") - 1)
 #define ARGV_KEPT 1024
 #define SCRATCH_BYTES_KEPT 4096
 #define USUAL_DIGITS_MAX 9
@@ -129,6 +130,15 @@ begin_multibulk(struct kv_resp *parser, const uint8_t *data, size_t count)
             return rc;
         if (!header_number(data + parser->position, bytes, &argc) || argc > INT32_MAX)
             return broken(parser, "invalid multibulk length");
+        /* Too many arguments are usually skipped, so that the connection survives. These could
+         * never all arrive, because even an empty one takes some bytes. */
+        if (argc > KV_ARGC_MAX && (uint64_t)argc > parser->command_bytes_max / EMPTY_BULK_BYTES) {
+            snprintf(parser->error, sizeof(parser->error),
+                     "ERR Protocol error: the command has %" PRId64
+                     " arguments, and the limit is %u",
+                     argc, KV_ARGC_MAX);
+            return broken(parser, parser->error);
+        }
         parser->position += bytes + 1;
     }
     parser->argc = 0;

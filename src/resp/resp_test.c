@@ -84,6 +84,8 @@ broken_headers(void **state)
     expect("*x\r\n", "!ERR Protocol error: invalid multibulk length");
     expect("*\r\n", "!ERR Protocol error: invalid multibulk length");
     expect("*3\n", "!ERR Protocol error: invalid multibulk length");
+    expect("*2147483647\r\n",
+           "!ERR Protocol error: the command has 2147483647 arguments, and the limit is 1048576");
     expect("*2147483648\r\n", "!ERR Protocol error: invalid multibulk length");
     expect("*99999999999999999999\r\n", "!ERR Protocol error: invalid multibulk length");
     expect("*+1\r\n", "!ERR Protocol error: invalid multibulk length");
