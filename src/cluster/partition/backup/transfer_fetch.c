@@ -238,12 +238,17 @@ transfer_awaits_pruning(const struct transfer_fetch *fetch, const struct transfe
                             skein_deadline_in(fetch->timeout_ns));
 }
 
+#define BUSY_ADVICE \
+    "with other backups or exports, or with its clients; try again when it has less to do"
+
 int
 transfer_give_up(struct transfer_fetch *fetch, const struct transfer_part *part, int rc)
 {
     if (!partition_shard_map(fetch->shard))
         snprintf(fetch->why, 512,
                  "this node has no partition map yet; try again when it has joined");
+    else if (rc == -SKEIN_EBUSY && part->request.parts == TRANSFER_ROOT)
+        snprintf(fetch->why, 512, "the root Raft group is busy " BUSY_ADVICE);
     else if (part->request.parts == TRANSFER_ROOT)
         snprintf(fetch->why, 512,
                  "the root Raft group is unavailable (%s); try again when it has a leader",
@@ -253,6 +258,9 @@ transfer_give_up(struct transfer_fetch *fetch, const struct transfer_part *part,
                  "partition %" PRIu32
                  " is still dropping the keys of a split; try again when it is stable",
                  part->id);
+    else if (rc == -SKEIN_EBUSY)
+        snprintf(fetch->why, 512, "partition %" PRIu32 " (slots %u-%u) is busy " BUSY_ADVICE,
+                 part->id, part->request.first_slot, part->request.last_slot);
     else
         snprintf(fetch->why, 512,
                  "partition %" PRIu32

@@ -263,6 +263,9 @@ PARTITION_SCENARIO(fail_sources, {.partition_count = 2})
     EXPECT(now.write_count == 8);
     EXPECT_ERROR(transfer_fetch_one(&fetch, TRANSFER_ROOT, 0, &next_slot), -EIO,
                  "the root Raft group is unavailable (EIO)");
+    /* A source that is busy lacks no majority. */
+    EXPECT_ERROR(transfer_give_up(&fetch, &(struct transfer_part){.id = 7}, -SKEIN_EBUSY),
+                 -SKEIN_EBUSY, "partition 7 (slots 0-0) is busy with other backups");
     end();
 
     /* With a consistent snapshot only the spare can help, and a silent source is not waited for
