@@ -175,8 +175,8 @@ int skein_partitions_read_all(struct skein_partitions *node, const void *command
 
 /*
  * skein_partitions_session_open, skein_partitions_session_close - like skein_session_open and
- * skein_session_close, in all partitions. A session follows its keys through splits and moves. It
- * expires in each partition separately.
+ * skein_session_close, in all partitions. A session follows its keys through splits and moves, and
+ * using it in any partition keeps it open in all of them.
  */
 int skein_partitions_session_open(struct skein_partitions *node, uint64_t ttl_ms,
                                   uint64_t *out_session, uint64_t deadline_ns) SKEIN_MUST_CHECK;

@@ -32,6 +32,7 @@
 #define REPLICA_EDITION_SEQUENCER 7u /* replica/sequencer.h */
 #define REPLICA_EDITION_SERVICES 8u  /* docs/design/0111-partitioned-services.md */
 #define REPLICA_EDITION_UNDO 9u      /* replica/api/adapter_undo.c */
+#define REPLICA_EDITION_RENEWALS 9u  /* sessions_renew */
 #define REPLICA_EDITION_FIRST ((struct replica_edition){1, 1})
 
 /* edition_covers - @edition reads all that @other does. */

@@ -605,6 +605,11 @@ partition_session_close(struct partition_shard *shard, uint64_t session, uint64_
 }
 
 void
+partition_session_used(struct partition_shard *shard, uint64_t session)
+{
+}
+
+void
 partition_map_status(struct partition_shard *shard, unsigned flags,
                      struct partition_map_status *out)
 {

@@ -26,12 +26,20 @@ kv_take_count(const struct kv_command *command, const struct kv_arg *argv, uint3
         return argc == 2 ? 1 : parse_count(argv[2]);
     if (command->blocks != KV_BLOCKS_GROUP)
         return 0;
-    /* XREADGROUP GROUP group consumer COUNT count [BLOCK ms] STREAMS ... */
+    /* XREADGROUP GROUP group consumer, then COUNT, BLOCK and NOACK in any order, then STREAMS. */
     uint32_t first = kv_command_keys(command, argv, argc).first;
-    bool is_usual = first == 7 || (first == 9 && kv_exec_is(argv[6], "block"));
-    if (!is_usual || !kv_exec_is(argv[1], "group") || !kv_exec_is(argv[4], "count"))
+    uint64_t count = 0;
+    if (first < 5 || !kv_exec_is(argv[1], "group"))
         return 0;
-    return parse_count(argv[5]);
+    for (uint32_t at = 4; at < first - 1; at++) {
+        if (kv_exec_is(argv[at], "count"))
+            count = parse_count(argv[++at]);
+        else if (kv_exec_is(argv[at], "block"))
+            at++;
+        else if (!kv_exec_is(argv[at], "noack"))
+            return 0;
+    }
+    return count;
 }
 
 static bool

@@ -11,13 +11,13 @@ struct keyspace;
 struct kv_command;
 
 /*
- * The commands of a batch that take elements from a known place: pops, and XREADGROUP in its usual
- * form. A worker pipelines the same one many times. A generous estimate for each of their replies
+ * The commands of a batch that take elements from a known place: pops, and XREADGROUP with
+ * COUNT. A worker pipelines the same one many times. A generous estimate for each of their replies
  * would cause a trial (shared.h), which costs far more than measuring the elements.
  */
 
 #define KV_TAKES_COUNT_MAX 16u
-#define KV_TAKE_ARGC_MAX 11u
+#define KV_TAKE_ARGC_MAX 12u
 #define KV_TAKES_BUCKET_COUNT 1024u
 
 struct kv_takes {

@@ -219,6 +219,8 @@ submit_once(struct kv_conn *conn, struct kv_slots slots, uint64_t id, uint64_t s
     wire_writer_deinit(&out);
     if (rc == -SKEIN_EMOVED)
         return false;
+    if (server->partitions && (rc == 0 || rc == -SKEIN_EREPEATED))
+        partition_session_used(server->partitions, id);
     kv_server_metrics_batch(server, true, skein_now_ns() - begun_ns);
     server->stats.batches++;
     server->stats.failed_batches += rc < 0;

@@ -62,20 +62,23 @@ check_inquiry(const struct rules_act *act, const struct request *request)
         rules_broken(act, "an inquiry skips index %" PRIu64 ", which could hold its write", index);
 }
 
-/* Whether the leader cannot predict this request's effect by running it on its scratch copy of the
- * state. That is so for a write in a session, which is skipped if it is a retry. It is also so for
- * a transaction's request and for a write with metadata, which the scratch copy does not
- * execute. */
-static bool
-has_unforeseen_effect(const struct request *request)
+enum foresight { FORESEEN = 1, FORESEEN_IN_ITS_ENTRY, UNFORESEEN };
+
+/* How well the leader can predict this request's effect by running it on its scratch copy of the
+ * state. That copy executes neither a transaction's request nor a write with metadata. A write in a
+ * session is skipped if it is a retry, which the leader can tell only from the applied sessions. */
+static enum foresight
+foresight_of(const struct request *request)
 {
     if (!request->in_session || request->command.count < SESSIONS_HEAD_BYTES)
-        return false;
+        return FORESEEN;
     uint64_t session = wire_load(request->command.data, 8);
     uint64_t sequence = wire_load(request->command.data + 8, 8);
-    if (session == 0)
-        return sequence == CONTROL_TAGGED;
-    return session == TXN_SESSION || (sequence != SESSIONS_OPEN && sequence != SESSIONS_CLOSE);
+    if (session == TXN_SESSION || (session == 0 && sequence == CONTROL_TAGGED))
+        return UNFORESEEN;
+    if (session == 0 || sequence == SESSIONS_OPEN || sequence == SESSIONS_CLOSE)
+        return FORESEEN;
+    return FORESEEN_IN_ITS_ENTRY;
 }
 
 /* Checks that the leader runs a script only if it can predict the effect of every entry that it has
@@ -84,18 +87,18 @@ has_unforeseen_effect(const struct request *request)
 static void
 check_resolved(const struct rules_act *act, const struct request *request)
 {
-    enum { FORESEEN = 1, UNFORESEEN };
     const struct proposal *proposal = request->proposal;
     const struct rules_key own = {FACT_FORESIGHT, act->log->key, proposal->term, proposal->index};
     bool is_resolved =
         request->resolve_need == RESOLVE_YES || request->resolve_need == RESOLVE_LONG;
     rules_raise(act, own, FORESEEN);
-    for (uint64_t i = act->replica->applied_index + 1; is_resolved && i <= proposal->index; i++)
-        if (rules_get(act, KEY(FACT_FORESIGHT, act->log->key, proposal->term, i)) != FORESEEN)
+    for (uint64_t i = act->replica->applied_index + 1; is_resolved && i <= proposal->index; i++) {
+        uint64_t foresight = rules_get(act, KEY(FACT_FORESIGHT, act->log->key, proposal->term, i));
+        if (foresight != FORESEEN && !(foresight == FORESEEN_IN_ITS_ENTRY && i == proposal->index))
             rules_broken(act, "it resolves a write without knowing the effect of entry %" PRIu64,
                          i);
-    if (has_unforeseen_effect(request))
-        rules_raise(act, own, UNFORESEEN);
+    }
+    rules_raise(act, own, foresight_of(request));
 }
 
 /* Whether @term has had an elected leader, as rule 4 of replica/order.h requires of a stamp. Later

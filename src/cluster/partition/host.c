@@ -490,6 +490,7 @@ free_shard(void *arg)
     partition_map_unref(shard->map);
     partition_map_unref(shard->fixed_map);
     txn_coordinator_deinit(&shard->router.coordinator);
+    renewals_deinit(&shard->renewals);
     mem_free(shard);
     return 0;
 }

@@ -11,6 +11,7 @@
 #include "cluster/partition/transport/mesh.h"
 #include "cluster/partition/report/news.h"
 #include "cluster/partition/node.h"
+#include "cluster/partition/transport/renewal.h"
 #include "cluster/partition/transport/router.h"
 #include "cluster/partition/transport/succession.h"
 #include "replica/fence.h"
@@ -144,6 +145,7 @@ struct partition_shard {
         uint64_t own_after_ns; /* until then, reads avoid this node's replica on another shard */
         uint64_t leaderless_until_ns; /* how long a reply that named no leader is believed */
     } hints[PARTITION_HINT_COUNT];
+    struct partition_renewals renewals;
 };
 
 /* The identity of this process, and when it first saw each reservation for a stop (reserve.c). */

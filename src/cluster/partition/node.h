@@ -300,6 +300,9 @@ int partition_session_open(struct partition_shard *shard, uint64_t ttl_ms, uint6
                            uint64_t *out_session) SKEIN_MUST_CHECK;
 int partition_session_close(struct partition_shard *shard, uint64_t session,
                             uint64_t deadline_ns) SKEIN_MUST_CHECK;
+/* partition_session_used - report that a partition has accepted a write in @session, so that the
+ * session stays open in all the others (transport/renewal.h). It does not suspend. */
+void partition_session_used(struct partition_shard *shard, uint64_t session);
 
 /* ---- reading and changing the map (directory.c) ---- */
 

@@ -167,6 +167,12 @@ apply_one(struct replica *replica, struct replica_command *command, bool in_sess
         rc = control_take(replica, command, &kept);
         in_session = false;
     }
+    if (in_session && replica->edition.log >= REPLICA_EDITION_RENEWALS &&
+        sessions_is_renewal(command->data)) {
+        kept = sessions_renew(replica->sessions, command->data, command->time_ms);
+        rc = 0;
+        in_session = false;
+    }
     if (in_session && replica->edition.log >= REPLICA_EDITION_COMPARES) {
         sessions_compare(replica->sessions, ops->head_bytes);
         sessions_set_resolver(replica->sessions, ops->resolver);

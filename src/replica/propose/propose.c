@@ -269,8 +269,6 @@ propose_entry(struct replica *replica, uint64_t now_ns)
     if (resolved_count > 0 && bytes < GROUP_COMMIT_BYTES &&
         awaits_end_of_burst(replica, count, now_ns))
         return 0;
-    if (resolved_count > 0 && sequence_yield(replica))
-        return 1;
     struct resolved made = make_entry(replica, resolved_count, count, bytes, now_ns);
     struct bytes data = made.entry;
     count = made.count;

@@ -33,10 +33,6 @@ void sequence_begin_turn(struct replica *replica);
  * out those that must wait. */
 void sequence_writes(struct replica *replica, uint64_t now_ns);
 
-/* sequence_yield - move new attempts behind the writes that must be resolved, which cannot follow a
- * write of a session in one entry. **Returns** whether the queue has changed. */
-bool sequence_yield(struct replica *replica);
-
 /* ---- write_limit.c ---- */
 
 /*

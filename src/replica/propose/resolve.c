@@ -13,6 +13,7 @@
 #include "replica/request/request.h"
 #include "replica/send/busy.h"
 #include "replica/send/send.h"
+#include "replica/session/forecast.h"
 #include "replica/state/replica.h"
 #include "replica/txn/participant.h"
 #include "replica/wire/entry.h"
@@ -31,6 +32,10 @@ struct building {
     struct wire_writer replacements;
     bool has_taken_out; /* a request has left the queue without a log entry */
     bool is_ahead, is_replayable;
+    struct sessions_forecast forecast;
+    /* Requests of transactions, which wait for the end of the writes that are executed. */
+    struct request **deferred;
+    uint32_t deferred_count;
 };
 
 struct bytes
@@ -230,8 +235,26 @@ execute(struct replica *replica, struct part *part, struct replica_command *comm
     if (request->is_trial && request->in_session && out->count == part->begin + SESSIONS_HEAD_BYTES)
         out->count = part->begin;
     part->bytes = out->count - part->begin;
-    /* A retry in a session is skipped when it is applied, so the state behind it is unknown. */
-    return resolved == REPLICA_RESOLVED && request->in_session ? REPLICA_RESOLVED_LAST : resolved;
+    return resolved;
+}
+
+/* As execute, but a write that its session will skip does not change the scratch copy. It is logged
+ * as it is, and gets its answer from the session. */
+static enum replica_resolved
+execute_unless_skipped(struct replica *replica, struct building *b, struct part *part,
+                       struct replica_command *command)
+{
+    enum sessions_fate fate = SESSIONS_EXECUTES;
+    if (part->request->in_session)
+        fate = sessions_forecast_next(&b->forecast, replica->sessions, part->request->command,
+                                      command->time_ms);
+    if (fate == SESSIONS_SKIPS)
+        return REPLICA_RESOLVED;
+    enum replica_resolved resolved = execute(replica, part, command, &b->replacements);
+    /* The state after a write that may be skipped is unknown. */
+    if (resolved == REPLICA_RESOLVED && fate == SESSIONS_UNSURE)
+        return REPLICA_RESOLVED_LAST;
+    return resolved;
 }
 
 /* A retry stays out of the log too, but "not applied" would be untrue of it. */
@@ -250,36 +273,80 @@ refuse(struct replica *replica, struct request *request, struct bytes reply)
     bytes_unref(&kept);
 }
 
-/* As execute, but a request that waits for a lock or is refused leaves the queue. */
+/* As execute_unless_skipped, but a request that is refused leaves the queue. */
 static enum replica_resolved
-execute_or_take_out(struct replica *replica, struct building *b, struct part *part,
-                    struct replica_command *command)
+execute_or_refuse(struct replica *replica, struct building *b, struct part *part,
+                  struct replica_command *command)
 {
     struct request *request = part->request;
-    uint64_t blocker = txn_write_blocker(replica, request->command, request->in_session);
-    enum replica_resolved resolved =
-        blocker ? REPLICA_RESOLVED_REFUSED : execute(replica, part, command, &b->replacements);
+    enum replica_resolved resolved = execute_unless_skipped(replica, b, part, command);
     size_t head_bytes = request->in_session ? SESSIONS_HEAD_BYTES : 0;
     if (resolved != REPLICA_RESOLVED_REFUSED || b->is_ahead)
         return resolved;
-    if (blocker)
-        txn_park(replica, request, blocker);
-    else
-        refuse(replica, request,
-               bytes_borrow(b->replacements.data + part->begin + head_bytes,
-                            part->bytes - head_bytes));
+    refuse(replica, request,
+           bytes_borrow(b->replacements.data + part->begin + head_bytes, part->bytes - head_bytes));
     b->has_taken_out = true;
     replica_signal(replica);
     return resolved;
 }
 
-/* Whether the write may change the machine's state although it has no resolve_body. */
+/* Whether the write carries metadata, and so changes the machine without a resolve_body. */
 static bool
-bypasses_scratch_copy(const struct request *request)
+is_tagged(const struct request *request)
 {
     struct bytes tagged;
-    return request->in_session &&
-           (txn_is_request(request->command) || control_untag(request->command, NULL, &tagged));
+    return request->in_session && control_untag(request->command, NULL, &tagged);
+}
+
+/*
+ * The scratch copy cannot execute a transaction's request, so no script could follow one in the
+ * entry. Such a request may be overtaken (replica/order.h), and so it moves after the scripts. It
+ * still joins this entry, however many scripts are waiting.
+ */
+static void
+defer(struct building *b, struct request *request)
+{
+    b->deferred[b->deferred_count++] = request;
+    b->entry_bytes += entry_command_bytes(request->command.count, &request->stamp);
+    b->is_replayable = false;
+}
+
+/* Adds the deferred requests to the entry, and moves them to the same place in the queue. */
+static void
+add_deferred(struct building *b)
+{
+    for (uint32_t i = 0; i < b->deferred_count; i++) {
+        struct request *request = b->deferred[i];
+        if (b->count > 0) {
+            struct skein_list *last = &b->parts[b->count - 1].request->link;
+            list_remove(&request->link);
+            list_insert_between(&request->link, last, last->next);
+        }
+        b->parts[b->count++] = (struct part){.request = request};
+    }
+    b->deferred_count = 0;
+}
+
+/* Adds @request to the entry, unless it is refused or takes too long. With @command, it is executed
+ * on the scratch copy first. */
+static enum replica_resolved
+add_part(struct replica *replica, struct building *b, struct request *request,
+         struct replica_command *command)
+{
+    struct part part = {.request = request, .begin = b->replacements.count};
+    enum replica_resolved resolved =
+        command ? execute_or_refuse(replica, b, &part, command) : REPLICA_RESOLVED_LAST;
+    /* Long work is tried again once it is the first of an entry. */
+    bool is_first = b->count == 0 && b->deferred_count == 0 && !b->has_taken_out;
+    if (resolved == REPLICA_RESOLVED_TOO_LONG && is_first && !b->is_ahead)
+        request->resolve_need = RESOLVE_LONG;
+    if (resolved == REPLICA_RESOLVED_REFUSED || resolved == REPLICA_RESOLVED_TOO_LONG)
+        return resolved;
+    b->parts[b->count++] = part;
+    b->is_replayable &= resolved == REPLICA_RESOLVED && !request->in_session;
+    b->entry_bytes +=
+        entry_command_bytes(part.bytes ? part.bytes : request->command.count, &request->stamp);
+    return resolved;
 }
 
 static void
@@ -293,34 +360,44 @@ collect_parts(struct replica *replica, struct building *b, uint32_t resolved_cou
     enum replica_resolved resolved = REPLICA_RESOLVED;
     /* Once the scratch copy is outdated, only writes that do not need it can follow. */
     bool is_outdated = false;
+    uint32_t seen = 0;
     list_for_each (link, &replica->queue) {
         struct request *request = LIST_ENTRY(link, struct request, link);
         if (request->kind != REPLICA_WRITE)
             continue;
-        is_outdated |= bypasses_scratch_copy(request);
+        if (seen == count || b->entry_bytes >= FULL_ENTRY_BYTES)
+            break;
         is_outdated |= resolved == REPLICA_RESOLVED_LAST;
-        bool executes = b->count < resolved_count && !is_outdated;
-        if (b->count == count || (is_outdated && request->resolve_need != RESOLVE_NO) ||
-            b->entry_bytes >= FULL_ENTRY_BYTES)
-            break;
-        struct part *part = &b->parts[b->count++];
-        *part = (struct part){.request = request, .begin = b->replacements.count};
-        if (executes)
-            resolved = execute_or_take_out(replica, b, part, &command);
-        if (resolved == REPLICA_RESOLVED_REFUSED) {
-            b->count--;
-            break;
+        bool executes = seen++ < resolved_count && !is_outdated;
+        if (executes && request->in_session && txn_is_request(request->command)) {
+            defer(b, request);
+            continue;
         }
-        if (resolved == REPLICA_RESOLVED_TOO_LONG) {
-            /* It is tried again once it is the first of an entry. */
-            if (--b->count == 0 && !b->is_ahead)
-                request->resolve_need = RESOLVE_LONG;
+        /* No command for the replica itself, such as a fence, overtakes a deferred request. */
+        is_outdated |= is_tagged(request) || (request->is_control && b->deferred_count > 0);
+        executes &= !is_outdated;
+        if (is_outdated && request->resolve_need != RESOLVE_NO)
             break;
+        /* Long work pauses, and a deferred request could leave the queue meanwhile. */
+        if (request->resolve_need == RESOLVE_LONG && b->deferred_count > 0)
+            break;
+        uint64_t blocker =
+            executes ? txn_write_blocker(replica, request->command, request->in_session) : 0;
+        if (blocker && b->is_ahead)
+            break;
+        if (blocker) {
+            link = link->prev;
+            txn_park(replica, request, blocker);
+            b->has_taken_out = true;
+            continue;
         }
-        b->is_replayable &= executes && resolved == REPLICA_RESOLVED && !request->in_session;
-        b->entry_bytes += entry_command_bytes(part->bytes ? part->bytes : request->command.count,
-                                              &request->stamp);
+        if (!executes)
+            add_deferred(b);
+        resolved = add_part(replica, b, request, executes ? &command : NULL);
+        if (resolved == REPLICA_RESOLVED_REFUSED || resolved == REPLICA_RESOLVED_TOO_LONG)
+            break;
     }
+    add_deferred(b);
 }
 
 static const struct request *
@@ -352,8 +429,7 @@ read_ahead(struct replica *replica, uint32_t resolved_count, uint32_t count, uin
         const struct bytes body = resolve_body(request);
         if (body.count > 0)
             bodies[body_count++] = body;
-        /* Nothing is executed after a write in a session. */
-        if (--resolved_count == 0 || (request->in_session && body.count > 0))
+        if (--resolved_count == 0)
             break;
     }
     persist_prepare_commands(replica, bodies, body_count, time_ms);
@@ -385,7 +461,8 @@ resolve_build(struct replica *replica, uint32_t resolved_count, uint32_t count, 
     struct building b = {.parts = mem_alloc(count * sizeof(*b.parts)),
                          .entry_bytes = ENTRY_HEADER_BYTES,
                          .is_ahead = is_ahead,
-                         .is_replayable = resolver->replay != NULL};
+                         .is_replayable = resolver->replay != NULL,
+                         .deferred = mem_alloc(count * sizeof(struct request *))};
     struct bytes entry = {0};
     uint64_t begun_ns = skein_now_ns();
     resolver->begin(replica->machine);
@@ -411,6 +488,8 @@ resolve_build(struct replica *replica, uint32_t resolved_count, uint32_t count, 
         replica->filling_count = b.entry_bytes >= FULL_ENTRY_BYTES ? b.count : 0;
     }
     wire_writer_deinit(&b.replacements);
+    sessions_forecast_deinit(&b.forecast);
+    mem_free(b.deferred);
     mem_free(b.parts);
     if (!failed && b.count == 0 && !b.has_taken_out && !is_ahead) {
         busy_expect(replica->host, resolver->long_ms);

@@ -11,6 +11,9 @@
  * The commands see the state just before their entry. By Raft's log matching, the entry commits
  * after exactly that log or not at all. Other writes may follow it without waiting.
  *
+ * A write in a session counts only if the session will let it through (session/forecast.h), and the
+ * requests of transactions move after the scripts. So neither ends the entry.
+ *
  * The leader usually gets that state by applying its whole log first. If syncs are slow, it
  * resolves ahead: it replays its one entry in flight on the scratch copy, and the next entry is
  * then ready when the disks are. No client is answered from that uncommitted state.

@@ -126,7 +126,6 @@ place(struct replica *replica, const struct sequenced_write *write)
         return;
     if (write->is_released) {
         request->sequence.state = SEQUENCE_RELEASED;
-        request->sequence.released_index = raft_figures(replica->raft).last_index;
         move_to_end(&replica->queue, request);
         return;
     }
@@ -179,38 +178,4 @@ sequence_writes(struct replica *replica, uint64_t now_ns)
         skein_assert(waits && until_ns != SKEIN_NEVER);
     }
     request_admit_writes(replica);
-}
-
-/* Returns whether a blocked client's released attempt may let a script go first. It may do so only
- * until one entry has overtaken it, so that scripts cannot starve it. */
-static bool
-may_yield(const struct request *request, uint64_t last_index)
-{
-    return request->sequence.state == SEQUENCE_RELEASED &&
-           request->sequence.released_index == last_index;
-}
-
-bool
-sequence_yield(struct replica *replica)
-{
-    uint64_t last_index = raft_figures(replica->raft).last_index;
-    size_t count = 0;
-    bool is_in_the_way = false;
-    list_for_each (link, &replica->queue) {
-        const struct request *request = request_at(link);
-        if (may_yield(request, last_index))
-            count++;
-        else if (count > 0 && request->resolve_need == RESOLVE_YES)
-            is_in_the_way = true;
-    }
-    if (!is_in_the_way)
-        return false;
-    for (struct skein_list *link = replica->queue.next, *next; count > 0; link = next) {
-        next = link->next;
-        if (may_yield(request_at(link), last_index)) {
-            move_to_end(&replica->queue, request_at(link));
-            count--;
-        }
-    }
-    return true;
 }

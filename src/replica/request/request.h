@@ -46,8 +46,7 @@ enum resolve_need { RESOLVE_UNKNOWN, RESOLVE_NO, RESOLVE_YES, RESOLVE_LONG };
 struct request_sequence {
     enum { SEQUENCE_UNKNOWN, SEQUENCE_FREE, SEQUENCE_HELD, SEQUENCE_RELEASED } state;
     uint64_t waiter;
-    uint64_t arrived_ns;     /* when a leader with a sequencer first saw it, even if it is free */
-    uint64_t released_index; /* the last log index when it was released */
+    uint64_t arrived_ns; /* when a leader with a sequencer first saw it, even if it is free */
 };
 
 /* A message in which a request was forwarded, and to which a reply may come. */

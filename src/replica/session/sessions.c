@@ -18,6 +18,7 @@
 /* A reply up to this size counts as a mere status, because it holds only a tag and a number and no
  * user data. An example is the reply to a pop that found nothing. */
 #define STATUS_BYTES_MAX 9u
+#define RENEWAL_TAG 'r'
 
 static size_t
 key_of(uint8_t key[SESSIONS_KEY_BYTES_MAX], uint64_t id)
@@ -64,6 +65,15 @@ sessions_encode(uint64_t id, uint64_t sequence, const void *command, size_t coun
     return bytes_of(buf, SESSIONS_HEAD_BYTES + count);
 }
 
+struct bytes
+sessions_encode_renewal(struct bytes ids)
+{
+    struct skein_bytes_buf *buf = bytes_new(1 + ids.count);
+    buf->data[0] = RENEWAL_TAG;
+    memcpy(buf->data + 1, ids.data, ids.count);
+    return bytes_of(buf, 1 + ids.count);
+}
+
 const struct sessions_summary *
 sessions_summary(struct sessions *sessions)
 {
@@ -103,10 +113,8 @@ sessions_close(struct sessions *sessions)
     mem_free(sessions);
 }
 
-/* Decodes session @id into sessions->record, whose replies then point into @out_value. Returns 0 or
- * -SKEIN_ENOTFOUND. */
-static int
-look_up(struct sessions *sessions, uint64_t id, struct bytes *out_value)
+int
+sessions_look_up(struct sessions *sessions, uint64_t id, struct bytes *out_value)
 {
     uint8_t key[SESSIONS_KEY_BYTES_MAX];
     int rc = sessions->table->ops->get(sessions->table, key, key_of(key, id), out_value);
@@ -171,7 +179,7 @@ static void
 drop_first(struct sessions *sessions, uint64_t id)
 {
     struct bytes value = {0};
-    int rc = look_up(sessions, id, &value);
+    int rc = sessions_look_up(sessions, id, &value);
     skein_assert(rc == 0);
     drop(sessions, id);
     bytes_unref(&value);
@@ -212,7 +220,7 @@ make_room(struct sessions *sessions, uint64_t time_ms)
         return 0;
     bool found = first_to_go(sessions, &expiry_ms, &id);
     skein_assert(found);
-    int rc = look_up(sessions, id, &value);
+    int rc = sessions_look_up(sessions, id, &value);
     skein_assert(rc == 0);
     bool idle = is_idle(&sessions->record, time_ms);
     bytes_unref(&value);
@@ -244,7 +252,7 @@ open_one(struct sessions *sessions, uint64_t id, struct bytes body, uint64_t tim
     uint64_t ttl_ms = body.count == 8 ? wire_load(body.data, 8) : 0;
     if (ttl_ms < SESSIONS_TTL_MS_MIN || ttl_ms > SESSIONS_TTL_MS_MAX)
         return -SKEIN_EINVALID;
-    int rc = look_up(sessions, id, &value);
+    int rc = sessions_look_up(sessions, id, &value);
     bytes_unref(&value);
     if (rc == 0)
         return 0;
@@ -263,10 +271,44 @@ static int
 close_one(struct sessions *sessions, uint64_t id)
 {
     struct bytes value = {0};
-    if (look_up(sessions, id, &value) == 0)
+    if (sessions_look_up(sessions, id, &value) == 0)
         drop(sessions, id);
     bytes_unref(&value);
     return 0;
+}
+
+bool
+sessions_is_renewal(struct bytes data)
+{
+    return data.count > SESSIONS_HEAD_BYTES && (data.count - SESSIONS_HEAD_BYTES) % 8 == 1 &&
+           wire_load(data.data, 8) != 0 && wire_load(data.data + 8, 8) == SESSIONS_OPEN &&
+           data.data[SESSIONS_HEAD_BYTES] == RENEWAL_TAG;
+}
+
+/* A session whose time is over is renewed too while its record is left, because it has forgotten
+ * nothing. This partition may have been down while the session was in use elsewhere. */
+struct bytes
+sessions_renew(struct sessions *sessions, struct bytes data, uint64_t time_ms)
+{
+    skein_assert(sessions_is_renewal(data));
+    struct wire_reader ids =
+        wire_reader_of(data.data + SESSIONS_HEAD_BYTES + 1, data.count - SESSIONS_HEAD_BYTES - 1);
+    struct wire_writer ttls = {0};
+    while (wire_left(&ids) > 0) {
+        struct bytes value = {0};
+        uint64_t id = wire_get_u64(&ids);
+        bool exists = sessions_look_up(sessions, id, &value) == 0;
+        if (exists) {
+            move_expiry(sessions, id, time_ms);
+            write_back(sessions, id);
+        }
+        wire_put_u32(&ttls, exists ? (uint32_t)sessions->record.ttl_ms : 0);
+        bytes_unref(&value);
+    }
+    expire(sessions, time_ms);
+    struct bytes reply = bytes_copy(ttls.data, ttls.count);
+    wire_writer_deinit(&ttls);
+    return reply;
 }
 
 void
@@ -327,7 +369,7 @@ take_write(struct sessions *sessions, uint64_t id, uint64_t sequence, uint64_t t
 {
     struct sessions_record *record = &sessions->record;
     struct bytes value = {0};
-    int rc = look_up(sessions, id, &value);
+    int rc = sessions_look_up(sessions, id, &value);
     if (rc < 0 || record->expiry_ms <= time_ms) {
         bytes_unref(&value);
         return -SKEIN_ESESSION;
@@ -361,7 +403,7 @@ sessions_recall(struct sessions *sessions, const struct replica_machine_ops *ops
     *out_kept = (struct bytes){0};
     /* Always compare checksums here, because `compares` is not set yet on a replica that has just
      * started. */
-    if (look_up(sessions, wire_load(data.data, 8), &value) == 0)
+    if (sessions_look_up(sessions, wire_load(data.data, 8), &value) == 0)
         rc = find_reply(&sessions->record, wire_load(data.data + 8, 8),
                         print_of(ops->resolver, ops->head_bytes, body), out_kept);
     bytes_unref(&value);
@@ -410,7 +452,7 @@ sessions_keep(struct sessions *sessions, const void *reply, size_t count)
     struct bytes value = {0};
     struct sessions_kept kept = {.sequence = sessions->taken_sequence,
                                  .print = sessions->taken_print};
-    int rc = look_up(sessions, sessions->taken_id, &value);
+    int rc = sessions_look_up(sessions, sessions->taken_id, &value);
     skein_assert(rc == 0);
     uint64_t before = sessions_record_reply_bytes(&sessions->record);
     if (count <= SESSIONS_REPLY_BYTES_MAX &&

@@ -56,6 +56,11 @@
  * open: sequence SESSIONS_OPEN, and u64 ttl in ms; to close: SESSIONS_CLOSE, and nothing. */
 #define SESSIONS_HEAD_BYTES 16u
 struct bytes sessions_encode(uint64_t id, uint64_t sequence, const void *command, size_t count);
+/* sessions_encode_renewal - the command that renews the sessions @ids, each a u64: u8 'r' | ids. It
+ * goes under any session's id with SESSIONS_OPEN. Before REPLICA_EDITION_RENEWALS, it is refused as
+ * an opening without a valid ttl. */
+struct bytes sessions_encode_renewal(struct bytes ids);
+bool sessions_is_renewal(struct bytes data);
 
 struct sessions;
 int sessions_open(struct sessions **out_sessions) SKEIN_MUST_CHECK;
@@ -84,6 +89,10 @@ int sessions_take(struct sessions *sessions, struct bytes data, uint64_t time_ms
 int sessions_take_checked(struct sessions *sessions, uint64_t id, uint64_t sequence,
                           uint32_t checksum, uint64_t time_ms,
                           struct bytes *out_kept) SKEIN_MUST_CHECK;
+/* sessions_renew - apply the renewal @data, which restarts the ttl of its sessions and opens none.
+ * **Returns** the reply, which has the u32 ttl in ms of each session, or 0 if it is unknown.
+ * **Ownership**: bytes_unref. */
+struct bytes sessions_renew(struct sessions *sessions, struct bytes data, uint64_t time_ms);
 /* sessions_recall - what has become of an earlier copy of the write @data. It changes nothing.
  * **Returns** 1 if none is known; else 0, -SKEIN_EREPEATED or -SKEIN_EINVALID, as sessions_take. */
 int sessions_recall(struct sessions *sessions, const struct replica_machine_ops *ops,

@@ -54,6 +54,10 @@ struct sessions {
     struct txn_locks locks;
 };
 
+/* sessions_look_up - decode session @id into sessions->record, whose replies then point into
+ * @out_value. **Returns** 0 or -SKEIN_ENOTFOUND. */
+int sessions_look_up(struct sessions *sessions, uint64_t id, struct bytes *out_value);
+
 /* sessions_summary - the current summary. It is read again after any change of the table. */
 const struct sessions_summary *sessions_summary(struct sessions *sessions);
 

@@ -14,6 +14,8 @@
 #include <cmocka.h>
 
 #include "base/mem.h"
+#include "base/prng.h"
+#include "replica/session/forecast.h"
 #include "replica/session/sessions.h"
 #include "replica/session/sessions_internal.h"
 #include "skein/error.h"
@@ -487,6 +489,103 @@ unused_places_are_ignored(void **state)
     wire_writer_deinit(&stale);
 }
 
+static struct bytes
+renewal_of(uint64_t first, uint64_t second)
+{
+    uint8_t ids[16];
+    wire_store(ids, first, 8);
+    wire_store(ids + 8, second, 8);
+    struct bytes body = sessions_encode_renewal(bytes_borrow(ids, sizeof ids));
+    struct bytes data = sessions_encode(first, SESSIONS_OPEN, body.data, body.count);
+    bytes_unref(&body);
+    return data;
+}
+
+static void
+renewal(void **state)
+{
+    (void)state;
+    struct sessions *s;
+    struct bytes data = renewal_of(8, 7), command, reply;
+    assert_int_equal(sessions_open(&s), 0);
+    assert_int_equal(open_one(s, 7, TTL_MS, 0), 0);
+    assert_int_equal(write_one(s, 7, 1, 3, 0), 1);
+    /* Before its edition, a renewal changes nothing. */
+    assert_int_equal(sessions_take(s, data, 1, &command, &reply), -SKEIN_EINVALID);
+    reply = sessions_renew(s, data, TTL_MS);
+    assert_int_equal(reply.count, 8);
+    assert_int_equal(wire_load(reply.data, 4), 0);
+    assert_int_equal(wire_load(reply.data + 4, 4), TTL_MS);
+    bytes_unref(&reply);
+    assert_int_equal(write_one(s, 8, 1, 3, TTL_MS), -SKEIN_ESESSION);
+    assert_int_equal(write_one(s, 7, 1, 3, 2 * TTL_MS), 0);
+    /* A session that has been dropped has forgotten its writes, and so stays closed. */
+    assert_int_equal(write_one(s, 7, 1, 3, 4 * TTL_MS), -SKEIN_ESESSION);
+    reply = sessions_renew(s, data, 4 * TTL_MS);
+    assert_int_equal(write_one(s, 7, 1, 3, 4 * TTL_MS), -SKEIN_ESESSION);
+    bytes_unref(&reply);
+    bytes_unref(&data);
+    sessions_close(s);
+}
+
+static struct bytes
+draw_command(struct prng *random, uint64_t next_sequences[4])
+{
+    uint64_t id = 1 + prng_below(random, 3), kind = prng_below(random, 40);
+    uint8_t ttl[8];
+    wire_store(ttl, TTL_MS, 8);
+    if (kind < 3)
+        return sessions_encode(id, SESSIONS_OPEN, ttl, 8);
+    if (kind == 3)
+        return sessions_encode(id, SESSIONS_CLOSE, NULL, 0);
+    if (kind == 4)
+        return renewal_of(id, 1);
+    uint64_t back = kind < 25 ? 0 : prng_below(random, kind < 35 ? 4 : 2 * SESSIONS_WINDOW);
+    next_sequences[id] += 1 + prng_below(random, 2);
+    return sessions_encode(id, 100 + next_sequences[id] - back, "command", 7);
+}
+
+/* Whatever a leader predicts for the commands of an entry comes true when it is applied. */
+static void
+forecasts_come_true(void **state)
+{
+    (void)state;
+    static const char reply[SESSIONS_REPLY_BYTES_MAX * 2 / 3];
+    struct sessions *s;
+    struct prng random;
+    uint64_t time_ms = 0, next_sequences[4] = {0}, counts[SESSIONS_UNSURE + 1] = {0};
+    prng_init(&random, 1);
+    assert_int_equal(sessions_open(&s), 0);
+    for (uint32_t entry = 0; entry < 3000; entry++) {
+        struct sessions_forecast forecast = {0};
+        struct bytes commands[12], command, kept;
+        enum sessions_fate fates[BASE_COUNT_OF(commands)];
+        size_t count = 0;
+        time_ms += prng_below(&random, 10) ? 100 : prng_below(&random, 2 * TTL_MS);
+        do {
+            commands[count] = draw_command(&random, next_sequences);
+            fates[count] = sessions_forecast_next(&forecast, s, commands[count], time_ms);
+        } while (fates[count++] != SESSIONS_UNSURE && count < BASE_COUNT_OF(commands));
+        for (size_t i = 0; i < count; i++) {
+            int rc = 0;
+            if (sessions_is_renewal(commands[i]))
+                kept = sessions_renew(s, commands[i], time_ms);
+            else
+                rc = sessions_take(s, commands[i], time_ms, &command, &kept);
+            if (rc == 1)
+                sessions_keep(s, reply, prng_below(&random, 4) ? 3 : sizeof reply);
+            assert_int_not_equal(fates[i], rc == 1 ? SESSIONS_SKIPS : SESSIONS_EXECUTES);
+            counts[fates[i]]++;
+            bytes_unref(&kept);
+            bytes_unref(&commands[i]);
+        }
+        sessions_forecast_deinit(&forecast);
+    }
+    assert_true(counts[SESSIONS_EXECUTES] > counts[SESSIONS_UNSURE]);
+    assert_true(counts[SESSIONS_SKIPS] > 1000);
+    sessions_close(s);
+}
+
 int
 main(void)
 {
@@ -500,6 +599,8 @@ main(void)
         cmocka_unit_test(expiry_in_steps),
         cmocka_unit_test(checked_writes),
         cmocka_unit_test(full),
+        cmocka_unit_test(renewal),
+        cmocka_unit_test(forecasts_come_true),
         cmocka_unit_test(largest_state),
         cmocka_unit_test(saved_and_loaded),
         cmocka_unit_test(machine_without_bytes),

@@ -582,6 +582,8 @@ partition_api_request(struct skein_partitions *node, const struct skein_partitio
         call.command = partition_api_wrap(request->command, request->command_bytes);
         rc = partition_route(partition_host_shard(node->host), keys.route, &call, deadline_ns);
     }
+    if (request->session && (rc == 0 || rc == -SKEIN_EREPEATED))
+        partition_session_used(partition_host_shard(node->host), request->session);
     if (rc == 0 && request->write)
         rc = adapter_take_reply(&node->handle.adapter, &call.reply);
     else if (rc == 0 && !adapter_take_answer(&node->handle.adapter, &call.reply))

@@ -336,6 +336,8 @@ transact(struct skein_partitions *node, struct skein_transaction *transaction, u
     struct txn txn = {.coordinator = partition_coordinator(transaction->shard),
                       .deadline_ns = deadline_ns};
     int rc = txn_run(&txn, attempt, transaction);
+    if (transaction->session && (rc >= 0 || rc == -SKEIN_EREPEATED))
+        partition_session_used(transaction->shard, transaction->session);
     mem_free(transaction->checks);
     mem_free(transaction->trials);
     wire_writer_deinit(&transaction->writes);

@@ -4,6 +4,7 @@
 #include "cluster/partition/api/commands.h"
 #include "cluster/partition/internal.h"
 #include "cluster/partition/timeouts.h"
+#include "cluster/partition/transport/renewal.h"
 #include "replica/audit.h"
 #include "replica/replica.h"
 #include "replica/session/sessions.h"
@@ -171,7 +172,7 @@ walk(struct partition_shard *shard, uint32_t width,
     return rc;
 }
 
-/* How many partitions to call at once. Calling them in turn avoids a burst of work, but distant
+/* How many partitions to read at once. Calling them in turn avoids a burst of work, but distant
  * partitions would take too long that way. */
 static uint32_t
 choose_width(struct partition_shard *shard)
@@ -239,7 +240,7 @@ partition_route_all(struct partition_shard *shard, const struct replica_call *ca
  * first call that failed. **Returns** that call's status, or @rc if none failed. */
 static int
 call_batch(struct partition_shard *shard, struct batch *batch, struct partition_call *calls, int rc,
-           uint64_t deadline_ns)
+           struct bytes *out_reply, uint64_t deadline_ns)
 {
     partition_call_all(shard, calls, batch->done_count, deadline_ns);
     for (uint32_t i = batch->done_count; i-- > 0;) {
@@ -248,7 +249,12 @@ call_batch(struct partition_shard *shard, struct batch *batch, struct partition_
         if (call->status == 0 && calls[i].op == PARTITION_GENERATION &&
             wire_get_u32(&in) != batch->partitions[i].generation)
             call->status = -SKEIN_EMOVED;
-        bytes_unref(&call->reply);
+        if (call->status == 0 && calls[i].op == PARTITION_SUBMIT) {
+            bytes_unref(out_reply);
+            *out_reply = call->reply;
+        } else {
+            bytes_unref(&call->reply);
+        }
         if (call->status < 0) {
             rc = call->status;
             batch->done_count = i;
@@ -257,35 +263,58 @@ call_batch(struct partition_shard *shard, struct batch *batch, struct partition_
     return rc;
 }
 
-/* Opens or closes a session in each partition of @batch, and then checks that none of them has
- * split meanwhile, by comparing generations. A partition that was split off before the change lacks
- * that change, so it is then made again with a newer map. Opening or closing a session a second
- * time is harmless. */
+struct session_change {
+    struct replica_call call;
+    struct bytes reply; /* of the last partition that has given one */
+};
+
+/* Opens, renews or closes sessions in each partition of @batch, and then checks that none of them
+ * has split meanwhile, by comparing generations. A partition that was split off before the change
+ * lacks that change, so it is then made again with a newer map. Making a change twice is harmless.
+ */
 static int
 change_session(struct partition_shard *shard, struct batch *batch, void *arg, uint64_t deadline_ns)
 {
+    struct session_change *change = arg;
     struct partition_call *calls = mem_alloc(batch->count * sizeof(*calls));
     batch->done_count = batch->count;
     for (uint32_t i = 0; i < batch->count; i++)
-        calls[i] = call_for(shard, batch->partitions[i].id, arg);
-    int rc = call_batch(shard, batch, calls, 0, deadline_ns);
+        calls[i] = call_for(shard, batch->partitions[i].id, &change->call);
+    int rc = call_batch(shard, batch, calls, 0, &change->reply, deadline_ns);
     if (batch->done_count > 0 && (rc == 0 || rc == -SKEIN_EMOVED)) {
         for (uint32_t i = 0; i < batch->done_count; i++)
             calls[i] = (struct partition_call){
                 PARTITION_GENERATION, batch->partitions[i].id, 0, {.kind = REPLICA_READ}};
-        rc = call_batch(shard, batch, calls, rc, deadline_ns);
+        rc = call_batch(shard, batch, calls, rc, &change->reply, deadline_ns);
     }
     mem_free(calls);
     return rc;
 }
 
+/* All partitions are called at once, because each call waits for a commit. @out_reply may be
+ * NULL. */
 static int
-change_everywhere(struct partition_shard *shard, struct replica_call *call, uint64_t deadline_ns)
+change_everywhere(struct partition_shard *shard, const struct replica_call *call,
+                  struct bytes *out_reply, uint64_t deadline_ns)
 {
+    struct session_change change = {*call};
     int rc = await_first_map(shard, deadline_ns);
-    if (rc < 0)
-        return rc;
-    return walk(shard, choose_width(shard), change_session, call, deadline_ns);
+    if (rc == 0)
+        rc = walk(shard, map_of(shard)->count, change_session, &change, deadline_ns);
+    if (out_reply)
+        *out_reply = change.reply;
+    else
+        bytes_unref(&change.reply);
+    return rc;
+}
+
+int
+route_renew_sessions(struct partition_shard *shard, uint64_t session, struct bytes command,
+                     struct bytes *out_reply, uint64_t deadline_ns)
+{
+    const struct replica_call call = {
+        .kind = REPLICA_WRITE, .session = session, .sequence = SESSIONS_OPEN, .command = command};
+    return change_everywhere(shard, &call, out_reply, deadline_ns);
 }
 
 int
@@ -300,10 +329,14 @@ partition_session_open(struct partition_shard *shard, uint64_t ttl_ms, uint64_t 
     wire_store(ttl, ttl_ms, sizeof ttl);
     while (call.session == 0)
         skein_entropy(&call.session, sizeof call.session);
-    int rc = change_everywhere(shard, &call, deadline_ns);
-    if (rc == 0)
-        *out_session = call.session;
-    return rc;
+    uint64_t begun_ns = skein_now_ns();
+    int rc = change_everywhere(shard, &call, NULL, deadline_ns);
+    if (rc < 0)
+        return rc;
+    if (map_of(shard)->count > 1)
+        renewals_note(&shard->renewals, call.session, ttl_ms, begun_ns);
+    *out_session = call.session;
+    return 0;
 }
 
 int
@@ -311,5 +344,5 @@ partition_session_close(struct partition_shard *shard, uint64_t session, uint64_
 {
     struct replica_call call = {
         .kind = REPLICA_WRITE, .session = session, .sequence = SESSIONS_CLOSE};
-    return session ? change_everywhere(shard, &call, deadline_ns) : -SKEIN_EINVALID;
+    return session ? change_everywhere(shard, &call, NULL, deadline_ns) : -SKEIN_EINVALID;
 }

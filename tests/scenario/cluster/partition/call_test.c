@@ -68,6 +68,27 @@ write_once(uint64_t session, uint64_t deadline_ns, uint64_t *out_ms)
     return n;
 }
 
+/* A session that is used in one partition stays open in the others. */
+PARTITION_SCENARIO(renew_sessions, {3, .partition_count = 4})
+{
+    uint64_t value;
+    uint8_t key = 0;
+    struct skein_partition_request request = {&key, &key, 1, 1, .write = true};
+    settle(ROOT_COUNT);
+    EXPECT(t.status.partition_count > 1);
+    EXPECT(skein_partitions_session_open(t.node, 2000, &request.session, soon()) == 0);
+    for (uint32_t i = 0; i < 8 + SIM_COUNTER_COUNT; i++) {
+        sleep_ms(i < 8 ? 1000 : 0);
+        key = (uint8_t)(i < 8 ? 0 : i - 8);
+        request.sequence++;
+        EXPECT(skein_partitions_request(t.node, &request, &value, 8, soon()) == 8);
+        EXPECT(value == ++t.counts[key]);
+    }
+    sleep_ms(3000);
+    request.sequence++;
+    EXPECT(skein_partitions_request(t.node, &request, &value, 8, soon()) == -SKEIN_ESESSION);
+}
+
 PARTITION_SCENARIO(go_around_failures, {3, .manual = true}, SKEIN_PARTITION_RANGES)
 {
     uint32_t leader = move_away(NODE_COUNT);

@@ -436,8 +436,8 @@ resolve(void *machine, const struct replica_command *command, unsigned flags,
     return REPLICA_RESOLVED;
 }
 
-/* The leader runs a script only when its keys are free, also of a LOCK just before it. The writes
- * after it are not run, and its time counts as that of applying. */
+/* The leader runs a script only when its keys are free, and so before a LOCK that is queued with
+ * it. The writes after it are not run, and its time counts as that of applying. */
 REPLICA_SCENARIO(scripts_wait_for_locks, 1)
 {
     static const struct replica_resolver_ops resolver = {0, is_script, do_nothing, do_nothing,
@@ -445,10 +445,16 @@ REPLICA_SCENARIO(scripts_wait_for_locks, 1)
     start_without_ticks(cluster);
     cluster->machine_ops->resolver = &resolver;
     resolved_count = 0;
+    uint64_t index = replica->applied_index;
     lock('A', SCRIPT_KEY, 0);
     use_key('a', REPLICA_WRITE, SCRIPT_KEY);
+    sleep_ms(2 * SCRIPT_MS);
+    expect_parked("");
+    EXPECT(calls['A'].verdict == TXN_HELD && test_machine(cluster, 1)->total == 1);
+    EXPECT(replica->applied_index == index + 1);
+    use_key('a', REPLICA_WRITE, SCRIPT_KEY);
     expect_parked("a");
-    EXPECT(resolved_count == 0);
+    EXPECT(resolved_count == 1);
     release('A');
     sleep_ms(2 * SCRIPT_MS);
     expect_parked("");
@@ -456,7 +462,7 @@ REPLICA_SCENARIO(scripts_wait_for_locks, 1)
     use_key('b', REPLICA_WRITE, 1);
     sleep_ms(2 * SCRIPT_MS);
     expect_parked("");
-    EXPECT(resolved_count == 2 && test_machine(cluster, 1)->total == 3);
+    EXPECT(resolved_count == 3 && test_machine(cluster, 1)->total == 4);
     EXPECT(calls['a'].apply_ns >= SCRIPT_MS * MS_NS);
 }
 

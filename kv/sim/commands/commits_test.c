@@ -1,0 +1,367 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Goal: every kind of command shares commits. A hundred clients send one write of the command table
+ * at the same moment, each in a form that the generator has drawn, and the log may grow by only a
+ * few entries. That is done alone, in MULTI, in a script, in a session, in a script in a session,
+ * and for a retry in a session. Blocked clients must also be served together.
+ *
+ * The node has a memory limit, so that commands get their trials, and a slow disk.
+ *
+ *     sim_commits_test [NAME]
+ */
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "db/redis/client.h"
+#include "kv/command/command.h"
+#include "kv/daemon/daemon.h"
+#include "kv/sim/commands/generate.h"
+#include "sim/world/disk.h"
+#include "sim/world/net/net.h"
+#include "sim/world/world.h"
+
+#define CLIENT_COUNT 100u
+#define ENTRY_COUNT_MAX 8u
+#define FILL_COUNT 40u
+#define PORT 7000
+#define SYNC_NS (2 * MS_NS)
+/* By then, each client of a blocking command has been answered or waits. */
+#define BLOCKED_NS SECOND_NS
+#define MEMORY_BYTES (UINT64_C(1) << 30)
+
+enum way { ALONE, IN_MULTI, IN_SCRIPT, IN_SESSION, SCRIPT_IN_SESSION, RETRIED, WAY_COUNT };
+static const char *const way_names[WAY_COUNT] = {
+    "alone", "in MULTI", "in a script", "in a session", "in a script in a session", "retried"};
+
+/* How clients wait, and what serves one of them. A "?" is the client's number. Each blocking write
+ * needs a row. */
+static const struct waiting {
+    const char *command, *feed;
+} waitings[] = {
+    {"blmove l? to? left right 0", "rpush l? job"},
+    {"blmpop 0 1 l? left", "rpush l? job"},
+    {"blpop l? 0", "rpush l? job"},
+    {"blpop shared 0", "rpush shared job"},
+    {"brpop l? 0", "rpush l? job"},
+    {"brpoplpush l? to? 0", "rpush l? job"},
+    {"bzmpop 0 1 z? min", "zadd z? 1 job"},
+    {"bzpopmax z? 0", "zadd z? 1 job"},
+    {"bzpopmin z? 0", "zadd z? 1 job"},
+    {"xreadgroup group g me block 0 streams s? >", "xadd s? * job 1"},
+    {"xreadgroup group g me block 0 count 10 streams s? >", "xadd s? * job 1"},
+    {"xreadgroup group g me count 10 block 0 noack streams s? >", "xadd s? * job 1"},
+    {"xreadgroup group g me count 20000 block 0 streams s? >", "xadd s? * job 1"},
+    {"xreadgroup group g me claim 60000 block 0 streams s? >", "xadd s? * job 1"},
+    {"xreadgroup group g c? block 0 count 1 streams s0 >", "xadd s0 * job 1"},
+};
+
+static struct {
+    struct sim_world world;
+    struct sim_generator generator;
+    struct kv_client *admin;
+    struct client {
+        struct kv_client *connection;
+        int64_t id;
+        char session[24];
+        struct sim_request request; /* the last one, for a retry */
+    } clients[CLIENT_COUNT];
+    uint64_t sequence;
+    const char *only;
+    bool has_failed;
+} t;
+
+/* ---- the node ---- */
+
+static void
+find_resources(struct kv_node_options *options)
+{
+    options->resources.is_watched = true;
+    options->resources.process_bytes_max = MEMORY_BYTES;
+}
+
+static int
+node_main(void *arg)
+{
+    static char line[] = "--node 1 --data /data --listen 10.0.0.1:7000 --peers 1=10.0.0.1:7100 "
+                         "--allow-plaintext --segment-bytes 4M";
+    char *flags[16], *rest = line;
+    int count = 0;
+    while (rest)
+        flags[count++] = strsep(&rest, " ");
+    char why[512] = "";
+    struct kv_daemon *daemon = mem_alloc(sizeof *daemon);
+    const struct skein_config_schema schema =
+        kv_settings_schema(mem_alloc(KV_ROW_COUNT_MAX * sizeof(struct skein_option)));
+    kv_daemon_init(daemon, find_resources);
+    struct skein_config *config = daemon->settings.node.config = skein_config_open(&schema);
+    int rc = skein_config_load(config, count, flags, &daemon->settings, NULL);
+    skein_assert(rc >= 0);
+    node_init(&daemon->node);
+    if (node_find_place(&daemon->node, NULL, why) == 0 && node_start(&daemon->node, why) == 0)
+        (void)!node_wait(&daemon->node, why);
+    printf("FAILED: the node has ended: %s\n", why);
+    exit(1);
+}
+
+/* ---- talking ---- */
+
+/* Appends the words of @line, with @number for each "?". */
+static void
+add_words(struct sim_request *request, const char *line, int64_t number)
+{
+    for (size_t bytes; (bytes = strcspn(line, " ")); line += bytes + (line[bytes] != '\0')) {
+        char word[64];
+        if (line[bytes - 1] != '?') {
+            sim_request_add(request, line, bytes);
+            continue;
+        }
+        snprintf(word, sizeof word, "%.*s%" PRId64, (int)bytes - 1, line, number);
+        sim_request_word(request, word);
+    }
+}
+
+static void
+send_line(struct kv_client *client, const char *line, int64_t number)
+{
+    struct sim_request request = {0};
+    add_words(&request, line, number);
+    kv_client_send(client, request.argv, request.argc);
+    sim_request_deinit(&request);
+}
+
+static void
+flush(struct kv_client *client)
+{
+    int rc = kv_client_flush(client, SKEIN_NEVER);
+    skein_assert(rc == 0);
+}
+
+static struct kv_reply
+receive(struct kv_client *client)
+{
+    struct kv_reply reply;
+    int rc = kv_client_receive(client, &reply, skein_deadline_in(60 * SECOND_NS));
+    skein_assert(rc == 0);
+    return reply;
+}
+
+/* **Returns** how many of the next @count replies are errors. */
+static uint32_t
+skip_replies(struct kv_client *client, uint32_t count)
+{
+    uint32_t error_count = 0;
+    while (count-- > 0) {
+        struct kv_reply reply = receive(client);
+        error_count += reply.type == KV_REPLY_ERROR;
+        kv_reply_deinit(&reply);
+    }
+    return error_count;
+}
+
+static uint64_t
+last_index(void)
+{
+    static const char field[] = "\nlog_last:";
+    send_line(t.admin, "info skein", 0);
+    struct kv_reply reply = receive(t.admin);
+    const char *at = memmem(reply.text.data, reply.text.count, field, strlen(field));
+    skein_assert(at);
+    uint64_t index = strtoull(at + strlen(field), NULL, 10);
+    kv_reply_deinit(&reply);
+    return index;
+}
+
+static void
+judge(const char *name, const char *way, uint64_t entry_count)
+{
+    if (entry_count > ENTRY_COUNT_MAX || t.only)
+        printf("%s%s, %s: %" PRIu64 " log entries for %u clients\n",
+               entry_count > ENTRY_COUNT_MAX ? "FAILED: " : "", name, way, entry_count,
+               CLIENT_COUNT);
+    t.has_failed |= entry_count > ENTRY_COUNT_MAX;
+}
+
+static struct kv_client *
+connect_to_node(void)
+{
+    struct skein_addr addr = sim_host_addr(1, PORT);
+    struct kv_client *client;
+    while (kv_client_connect(&client, &addr, SKEIN_NEVER) < 0)
+        (void)!skein_sleep(skein_deadline_in(SECOND_NS));
+    return client;
+}
+
+static void
+open_client(struct client *client)
+{
+    client->connection = connect_to_node();
+    send_line(client->connection, "client id", 0);
+    send_line(client->connection, "skein session open 86400000", 0);
+    struct kv_reply id = receive(client->connection), session = receive(client->connection);
+    skein_assert(id.type == KV_REPLY_INTEGER && session.type == KV_REPLY_BULK);
+    client->id = id.integer;
+    snprintf(client->session, sizeof client->session, "%.*s", (int)session.text.count,
+             (const char *)session.text.data);
+    kv_reply_deinit(&id);
+    kv_reply_deinit(&session);
+}
+
+/* ---- the generated commands ---- */
+
+static void
+refill(void)
+{
+    send_line(t.admin, "flushall", 0);
+    for (uint32_t i = 0; i < FILL_COUNT; i++) {
+        struct sim_request request = {0};
+        sim_generate_fill(&t.generator, SIM_SMALL_FILL_COUNT, &request);
+        kv_client_send(t.admin, request.argv, request.argc);
+        sim_request_deinit(&request);
+    }
+    skip_replies(t.admin, 1 + FILL_COUNT);
+}
+
+static void
+draw_request(struct client *client, const struct kv_command *command, enum way way)
+{
+    struct sim_request own = {0}, *request = &client->request;
+    sim_request_deinit(request);
+    *request = (struct sim_request){0};
+    if (way == IN_SESSION || way == SCRIPT_IN_SESSION) {
+        add_words(request, "skein once", 0);
+        sim_request_word(request, client->session);
+        add_words(request, "?", (int64_t)t.sequence);
+    }
+    if (way == IN_SCRIPT || way == SCRIPT_IN_SESSION)
+        add_words(request, "eval return(redis.pcall(unpack(ARGV))) 0", 0);
+    sim_generate(&t.generator, command, &own);
+    for (uint32_t i = 0; i < own.argc; i++)
+        sim_request_add(request, own.argv[i].data, own.argv[i].count);
+    sim_request_deinit(&own);
+}
+
+static void
+check_command(const struct kv_command *command, enum way way)
+{
+    uint64_t before = last_index();
+    t.sequence++;
+    t.generator.wall_ms = skein_wall_ns() / MS_NS;
+    for (struct client *client = t.clients; client < t.clients + CLIENT_COUNT; client++) {
+        if (way != RETRIED)
+            draw_request(client, command, way);
+        if (way == IN_MULTI)
+            send_line(client->connection, "multi", 0);
+        kv_client_send(client->connection, client->request.argv, client->request.argc);
+        if (way == IN_MULTI)
+            send_line(client->connection, "exec", 0);
+        flush(client->connection);
+    }
+    if (command->blocks && way == ALONE) {
+        (void)!skein_sleep(skein_deadline_in(BLOCKED_NS));
+        judge(command->name, "until it blocks", last_index() - before);
+        before = last_index();
+        for (uint32_t i = 0; i < CLIENT_COUNT; i++)
+            send_line(t.admin, "client unblock ?", t.clients[i].id);
+        skip_replies(t.admin, CLIENT_COUNT);
+    }
+    for (uint32_t i = 0; i < CLIENT_COUNT; i++)
+        skip_replies(t.clients[i].connection, way == IN_MULTI ? 3 : 1);
+    judge(command->name, way_names[way], last_index() - before);
+}
+
+/* ---- blocked clients ---- */
+
+static void
+check_waiting(const struct waiting *waiting)
+{
+    send_line(t.admin, "flushall", 0);
+    for (uint32_t i = 0; i < CLIENT_COUNT; i++)
+        send_line(t.admin, "xgroup create s? g 0 mkstream", i);
+    uint32_t error_count = skip_replies(t.admin, 1 + CLIENT_COUNT);
+    uint64_t before = last_index();
+    for (uint32_t i = 0; i < CLIENT_COUNT; i++) {
+        send_line(t.clients[i].connection, waiting->command, i);
+        flush(t.clients[i].connection);
+    }
+    (void)!skein_sleep(skein_deadline_in(BLOCKED_NS));
+    judge(waiting->command, "until it blocks", last_index() - before);
+    before = last_index();
+    for (uint32_t i = 0; i < CLIENT_COUNT; i++)
+        send_line(t.admin, waiting->feed, i);
+    error_count += skip_replies(t.admin, CLIENT_COUNT);
+    for (uint32_t i = 0; i < CLIENT_COUNT; i++)
+        error_count += skip_replies(t.clients[i].connection, 1);
+    judge(waiting->command, "when it is served", last_index() - before);
+    if (error_count > 0)
+        printf("FAILED: %s: %u errors\n", waiting->command, error_count);
+    t.has_failed |= error_count > 0;
+}
+
+static void
+check_waitings(const struct kv_command *command)
+{
+    bool has_row = false;
+    for (const struct waiting *one = waitings; one < waitings + BASE_COUNT_OF(waitings); one++) {
+        size_t bytes = strcspn(one->command, " ");
+        if (bytes != strlen(command->name) || memcmp(one->command, command->name, bytes) != 0)
+            continue;
+        has_row = true;
+        check_waiting(one);
+    }
+    if (!has_row)
+        printf("FAILED: %s has no row in `waitings`\n", command->name);
+    t.has_failed |= !has_row;
+}
+
+static int
+client_main(void *arg)
+{
+    (void)!skein_sleep(skein_deadline_in(5 * SECOND_NS)); /* until the edition has risen */
+    t.admin = connect_to_node();
+    for (uint32_t i = 0; i < CLIENT_COUNT; i++)
+        open_client(&t.clients[i]);
+    sim_generator_init(&t.generator, 1);
+    for (size_t i = 0; i < t.generator.command_count; i++) {
+        const struct kv_command *command = t.generator.commands[i];
+        if (command->kind != KV_WRITE || command->internal ||
+            (t.only && strcmp(t.only, command->name) != 0))
+            continue;
+        for (enum way way = ALONE; way < WAY_COUNT; way++) {
+            if (way != RETRIED)
+                refill();
+            check_command(command, way);
+        }
+        if (command->blocks)
+            check_waitings(command);
+    }
+    sim_world_stop(&t.world);
+    return skein_sleep(SKEIN_NEVER);
+}
+
+int
+main(int argc, char **argv)
+{
+    struct sim_world *world = &t.world;
+    t.only = argc > 1 ? argv[1] : NULL;
+    sim_world_open(world, 1, NULL);
+    world->event_count_max = UINT64_MAX;
+    struct sim_net_options *net = sim_net_options(world->net);
+    net->latency_ns_min = 50000;
+    net->latency_ns_max = 100000;
+    net->tail_per_mille = 0;
+    net->piece_bytes_max = UINT64_C(1) << 40;
+    for (uint32_t i = 0; i < 2; i++) {
+        struct sim_host *host = sim_host_add(world, sim_disk_open(world));
+        sim_disk_faults(host->disk)->is_steady = true;
+        sim_disk_faults(host->disk)->sync_delay_ns = SYNC_NS;
+        host->shard_count = i == 0;
+        host->main_fn = i == 0 ? node_main : client_main;
+        sim_host_start(host);
+    }
+    bool has_ended = sim_world_run(world, UINT64_MAX);
+    skein_assert(has_ended && world->stopped);
+    sim_world_close(world);
+    return t.has_failed;
+}
