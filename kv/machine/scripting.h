@@ -89,6 +89,9 @@ struct kv_scripting {
         struct wire_writer description;
         uint64_t since_ns, until_ns;
     } running; /* script_report.h */
+
+    /* At a coordinator, which records no `writes`: the size of those of the batch's scripts. */
+    size_t coordinated_bytes;
 };
 
 /* A running script's view of the machine. */

@@ -9,10 +9,9 @@ kv_serve(void *shards, uint32_t id, struct replica *replica, struct bytes reques
 {
     struct kv_shard *shard = kv_shard_here(shards);
     struct wire_reader in = wire_reader_of(request.data, request.count);
-    uint64_t wait_ns = skein_deadline_in(KV_WAIT_NS);
     switch (wire_get_u8(&in)) {
     case KV_SERVE_WAIT:
-        return kv_wait_serve(replica, &in, reply, wait_ns < deadline_ns ? wait_ns : deadline_ns);
+        return kv_wait_serve(replica, &in, reply, deadline_ns);
     case KV_SERVE_EXPORT:
         return transfer_serve(&shard->sources, shard->partitions, id, replica,
                               bytes_borrow(in.at, wire_left(&in)), reply, deadline_ns);

@@ -2,6 +2,7 @@
 #ifndef KV_CLIENTS_H
 #define KV_CLIENTS_H
 
+#include "base/hash/table.h"
 #include "base/list.h"
 #include "core/io/poll_set.h"
 #include "skein/fiber.h"
@@ -27,6 +28,13 @@ struct kv_clients {
     uint64_t last_id;
     struct skein_waitq reaper_q, empty_q;
     bool reaper_ends;
+    struct hash_table by_id; /* the connections of `open`, on the main server */
+    /* What INFO has last found by looking at all connections, and when. */
+    struct kv_clients_survey {
+        uint64_t made_ns;
+        size_t input_bytes_max, output_bytes_max;
+        uint32_t watching_count;
+    } survey;
 };
 
 #define KV_CONN_NAME_BYTES_MAX 128

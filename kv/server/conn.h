@@ -93,6 +93,7 @@ struct kv_conn {
     struct kv_subscriber *subscriber; /* NULL: it has never subscribed */
     struct kv_tracker *tracker;       /* NULL: CLIENT TRACKING is off */
     struct kv_conn_info info;
+    struct skein_list id_link; /* in clients.by_id */
 };
 
 static inline size_t

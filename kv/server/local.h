@@ -139,6 +139,8 @@ void kv_info_reset(struct kv_server *server);
 bool kv_local_is(const struct kv_arg *arg, const char *word);
 /* kv_local_name_ok - a name without spaces, newlines and special characters, short enough. */
 bool kv_local_name_ok(const struct kv_arg *arg);
+/* kv_local_refuse_name - if @arg is no such name, reply why, calling it @what, and return true. */
+bool kv_local_refuse_name(struct kv_local *local, const char *what, const struct kv_arg *arg);
 /* kv_local_set_name - copy a name that is ok. */
 void kv_local_set_name(char out[KV_CONN_NAME_BYTES_MAX + 1], const struct kv_arg *arg);
 /* "ERR unknown subcommand 'x'. Try Y HELP.", and "ERR wrong number of arguments for 'y|x' command".

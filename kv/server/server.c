@@ -325,6 +325,7 @@ kv_server_create(const struct kv_server_options *options)
     skein_waitq_init(&server->pause.ended);
     list_init(&server->clients.open);
     list_init(&server->clients.done);
+    server->clients.by_id = HASH_TABLE_OF(struct kv_conn, id_link, id, 0);
     poll_set_init(&server->clients.parked, &server->clients.reaper_q);
     list_init(&server->slowlog.entries);
     draw_run_id(server);
@@ -349,6 +350,7 @@ kv_server_free(struct kv_server *server)
     skein_assert(!server->follower && !server->tracking.table);
     skein_assert(server->ports.acceptor.live_count == 0 &&
                  server->ports.tls_acceptor.live_count == 0);
+    hash_table_deinit(&server->clients.by_id);
     kv_shortcut_gate_deinit(&server->shortcuts);
     kv_combiner_deinit(&server->combiner);
     kv_combiner_deinit(&server->read_combiner);

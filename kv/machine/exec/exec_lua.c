@@ -50,7 +50,7 @@ kv_scripting_begin(struct kv_scripting *scripting, enum kv_script_mode mode,
     scripting->steps = scripting->deadline_ns = 0;
     scripting->steps_max = is_long ? KV_LUA_STEPS_MAX : KV_SCRIPT_QUICK_STEPS;
     scripting->is_long = is_long;
-    scripting->traced_bytes = 0;
+    scripting->traced_bytes = scripting->coordinated_bytes = 0;
     scripting->ran_out = scripting->is_elsewhere = false;
 }
 
@@ -105,6 +105,31 @@ run_inner(const struct kv_exec *exec, struct wire_writer *out, bool resp3,
         kv_exec_run(&inner, command, argv, argc);
 }
 
+/* The space that a command takes in a batch. */
+static size_t
+command_bytes(const struct kv_arg *argv, uint32_t argc)
+{
+    size_t bytes = 4;
+    for (uint32_t i = 0; i < argc; i++)
+        bytes += 4 + argv[i].count;
+    return bytes;
+}
+
+/* Whether the script may go on to have written @bytes. If so, the remaining space limits its
+ * result, and otherwise it is aborted. */
+static bool
+fits(struct kv_script_host *host, size_t bytes)
+{
+    size_t room_bytes = host->scripting->room_bytes;
+    host->run.is_full |= bytes > room_bytes;
+    host->run.aborted |= host->run.is_full;
+    if (host->run.aborted)
+        return false;
+    if (host->run.out_bytes_max > room_bytes - bytes)
+        host->run.out_bytes_max = room_bytes - bytes;
+    return true;
+}
+
 static void
 execute(struct kv_script_host *host, const struct kv_command *command, const struct kv_arg *argv,
         uint32_t argc, bool resp3)
@@ -125,16 +150,13 @@ execute(struct kv_script_host *host, const struct kv_command *command, const str
         return;
     }
     if (records) {
-        size_t bytes = scripting->writes.count + 4;
-        for (uint32_t i = 0; i < argc; i++)
-            bytes += 4 + argv[i].count;
-        host->run.is_full |= bytes > scripting->room_bytes;
-        host->run.aborted |= host->run.is_full;
-        if (host->run.aborted)
+        if (!fits(host, scripting->writes.count + command_bytes(argv, argc)))
             return;
         kv_batch_add_in(&scripting->writes, &(struct kv_context){keys->db, resp3}, argv, argc);
-        if (host->run.out_bytes_max > scripting->room_bytes - bytes)
-            host->run.out_bytes_max = scripting->room_bytes - bytes;
+    } else if (command->kind == KV_WRITE && scripting->mode == KV_SCRIPT_COORDINATOR) {
+        if (!fits(host, scripting->coordinated_bytes + command_bytes(argv, argc)))
+            return;
+        scripting->coordinated_bytes += command_bytes(argv, argc);
     }
     run_inner(host->exec, &scripting->reply, resp3, command, argv, argc);
     uint64_t steps =

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "kv/server/blocking/wait.h"
 
+#include "base/amount.h"
 #include "cluster/partition/node.h"
 #include "kv/command/service.h"
 #include "kv/server/timeouts.h"
@@ -8,6 +9,8 @@
 
 #define GENERATION_AT 1
 #define RETRY_NS UINT64_C(50000000)
+/* So a node repeats about 400 requests a second, until they last for KV_WAIT_NS_MAX. */
+#define WAIT_NS_PER_CLIENT UINT64_C(2500000)
 
 static void
 put_text(struct wire_writer *out, struct kv_arg text)
@@ -42,9 +45,10 @@ ask(struct kv_server *server, const struct kv_part *part, struct partition_call 
         wire_reader_of(call->call.command.data + 1, call->call.command.count - 1);
     struct wire_writer reply = {0};
     if (!part->replica) {
+        uint64_t wait_ns = amount_min(
+            amount_max(server->blocked.count * WAIT_NS_PER_CLIENT, KV_WAIT_NS), KV_WAIT_NS_MAX);
         partition_call_all(server->partitions, call, 1,
-                           timeouts_deadline(kv_server_timeouts(server), TIMEOUT_ANSWER) +
-                               KV_WAIT_NS);
+                           timeouts_deadline(kv_server_timeouts(server), TIMEOUT_ANSWER) + wait_ns);
         return;
     }
     call->call.status = kv_wait_serve(part->replica, &in, &reply, SKEIN_NEVER);

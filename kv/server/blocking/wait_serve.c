@@ -1,10 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The replica's side of kv/server/blocking/wait.h. */
+#include "base/amount.h"
 #include "base/units.h"
 #include "kv/machine/exec.h"
 #include "kv/server/blocking/wait.h"
 #include "replica/control.h"
 #include "replica/fence.h"
+#include "replica/inspect.h"
 #include "replica/replica.h"
 #include "replica/timeouts.h"
 #include "skein/shard.h"
@@ -86,7 +88,7 @@ may_lag(struct replica *replica, const struct keyspace_waiter *wanted)
 
 static int
 serve(struct replica *replica, const struct keyspace_waiter *wanted, uint32_t generation,
-      struct bytes batch, struct wire_writer *reply, uint64_t until_ns)
+      struct bytes batch, struct wire_writer *reply, uint64_t until_ns, bool is_remote)
 {
     uint64_t read_ns = timeouts_deadline(replica_timeouts(replica), TIMEOUT_ANSWER);
     read_ns = read_ns < until_ns ? read_ns : until_ns;
@@ -99,8 +101,14 @@ serve(struct replica *replica, const struct keyspace_waiter *wanted, uint32_t ge
     struct kv_waiter *waiter = kv_blocking_adopt(blocking_of(replica), wanted);
     bool goes = fence_generation(replica) > generation ||
                 (wanted->type == KV_NONE && !finds_nothing(replica, batch, read_ns));
-    if (!goes)
-        await_turn(waiter, until_ns);
+    /* A long wait for another node's client ends if this replica loses its leader, because another
+     * replica may hear of the writes that this one misses. */
+    for (bool waits = !goes; waits;) {
+        await_turn(waiter,
+                   is_remote ? amount_min(skein_deadline_in(KV_WAIT_NS), until_ns) : until_ns);
+        waits = !waiter->has_turn && skein_now_ns() < until_ns && !skein_cancelled() &&
+                replica_leader(replica) != 0;
+    }
     wire_put_u8(reply, goes || waiter->has_turn);
     kv_blocking_disown(waiter);
     return 0;
@@ -115,12 +123,19 @@ kv_wait_serve(struct replica *replica, struct wire_reader *in, struct wire_write
     uint32_t generation = wire_get_u32(in);
     uint64_t now_ns = skein_now_ns();
     int rc = decode(in, &wanted, &keys) ? 0 : -SKEIN_EPROTO;
+    bool is_remote = deadline_ns != SKEIN_NEVER;
+    /* Beyond KV_WAIT_NS, leave the time that the client's node has allowed for the reply's way. */
+    if (is_remote && deadline_ns > now_ns + KV_WAIT_NS) {
+        uint64_t left_ns = deadline_ns - now_ns;
+        left_ns -= amount_min(timeouts_ns(replica_timeouts(replica), TIMEOUT_ANSWER), left_ns);
+        deadline_ns = now_ns + amount_min(amount_max(left_ns, KV_WAIT_NS), KV_WAIT_NS_MAX);
+    }
     if (wanted.timeout_ms && now_ns < deadline_ns &&
         wanted.timeout_ms < (deadline_ns - now_ns) / MS_NS)
         deadline_ns = now_ns + wanted.timeout_ms * MS_NS;
     if (rc == 0)
         rc = serve(replica, &wanted, generation, bytes_borrow(in->at, wire_left(in)), reply,
-                   deadline_ns);
+                   deadline_ns, is_remote);
     mem_free(keys);
     return rc;
 }

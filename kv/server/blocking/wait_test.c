@@ -7,6 +7,7 @@
 #include "kv/server/blocking/wait.h"
 #include "replica/control.h"
 #include "replica/fence.h"
+#include "replica/inspect.h"
 #include "replica/replica.h"
 #include "tests/support/clock_cases.h"
 #include "tests/support/lan_timeouts.h"
@@ -17,6 +18,8 @@ static const char *read_reply;
 static uint64_t patience_ms; /* of the caller */
 static int status;
 static bool leads;
+static uint32_t leader = 1;
+static uint64_t granted_ms; /* the time that the client's node has given its request */
 static unsigned catch_up_count;
 static enum kv_type type;
 
@@ -24,6 +27,12 @@ bool
 replica_leads(const struct replica *replica)
 {
     return leads;
+}
+
+uint32_t
+replica_leader(const struct replica *replica)
+{
+    return leader;
 }
 
 int
@@ -66,6 +75,7 @@ partition_call_all(struct partition_shard *shard, struct partition_call *calls, 
     struct bytes request = calls->call.command;
     struct wire_reader in = wire_reader_of(request.data + 1, request.count - 1);
     struct wire_writer reply = {0};
+    granted_ms = (deadline_ns - skein_now_ns()) / MS_NS;
     status = kv_wait_serve(NULL, &in, &reply, skein_deadline_in(patience_ms * MS_NS));
     wire_writer_deinit(&reply);
     calls->call.reply = bytes_copy("\1", 1);
@@ -102,10 +112,26 @@ static void
 times(void)
 {
     read_reply = "!12345678"; /* KV_BLOCKED, and a timeout */
-    EXPECT(wait_ms(0, 1, 0) == 5000 && wait_ms(0, 1, UINT64_MAX) == 5000);
+    EXPECT(wait_ms(0, 1, 0) == 4000 && wait_ms(0, 1, UINT64_MAX) == 4000);
     EXPECT(wait_ms(0, 1, 300) == 300);
     patience_ms = 200;
     EXPECT(wait_ms(0, 1, 300) == 200);
+}
+
+/* A node with many blocked clients asks less often, unless the replica has no leader. */
+static void
+crowd(void)
+{
+    read_reply = "!12345678";
+    patience_ms = 1750;
+    EXPECT(wait_ms(0, 1, 0) == 1000 && granted_ms == 2000);
+    server.blocked.count = 4000;
+    patience_ms = 60000;
+    EXPECT(wait_ms(0, 1, 0) == 10000 && granted_ms == 11000);
+    leader = 0;
+    EXPECT(wait_ms(0, 1, 0) == 1000);
+    leader = 1;
+    server.blocked.count = 0;
 }
 
 /* A follower catches up once, unless it knows that it has applied the attempt. */
@@ -135,6 +161,6 @@ with_replica(clock_case_fn *body)
 int
 main(void)
 {
-    static clock_case_fn *cases[] = {limits, own_group, times, follower};
+    static clock_case_fn *cases[] = {limits, own_group, times, crowd, follower};
     return CLOCK_CASES_RUN(cases, with_replica);
 }

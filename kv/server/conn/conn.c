@@ -795,6 +795,7 @@ conn_main(void *arg)
     if (!conn->is_internal)
         skein_acceptor_release(kv_server_acceptor(server, conn->tls));
     (void)crash_set_activity(NULL);
+    hash_table_remove(&server->clients.by_id, conn);
     list_remove(&conn->link);
     list_push_back(&server->clients.done, &conn->link);
     skein_wake_one(&server->clients.reaper_q);
@@ -834,5 +835,6 @@ kv_conn_open(struct kv_server *server, struct skein_stream *stream, bool tls,
     conn->id = ++server->clients.last_id;
     server->clients.count++;
     list_push_back(&server->clients.open, &conn->link);
+    hash_table_add(&server->clients.by_id, conn);
     return 0;
 }

@@ -10,6 +10,7 @@
 #include <string.h>
 #include <cmocka.h>
 
+#include "kv/command/edition.h"
 #include "kv/server/conn.h"
 #include "tests/support/server_fake.h"
 #include "skein/error.h"
@@ -111,7 +112,12 @@ watch_body(struct fake *fake)
 {
     fake_exchange(fake, "multi\r\nwatch a\r\nset a b\r\nexec\r\n",
                   OK "-ERR WATCH inside MULTI is not allowed\r\n" QUEUED "*1\r\n+OK\r\n");
-    /* The guards' answers are for nobody else. */
+    /* With marks, only EXEC has a guard. */
+    fake_exchange(fake, "watch a b\r\nget a\r\nget b\r\nunwatch\r\n",
+                  OK "$1\r\na\r\n$1\r\nb\r\n" OK);
+    CHECK(&fake->check, fake->batches[fake->batch_count - 1].count == 2);
+    /* Without them every batch has guards, whose answers are for nobody else. */
+    fake->edition.machine = KV_EDITION_MARKS - 1;
     fake_exchange(
         fake, "watch a b\r\nget a\r\nget b\r\nmulti\r\nset a b\r\nget c\r\nexec\r\nget d\r\n",
         OK "$1\r\na\r\n$1\r\nb\r\n" OK QUEUED QUEUED "*2\r\n+OK\r\n$1\r\nc\r\n$1\r\nd\r\n");

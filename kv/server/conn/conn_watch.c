@@ -15,9 +15,9 @@
  *    hash of the value, which misses a change that is undone again.
  * 4. An absent key has no version, so WATCH has its partition mark it, which takes a commit
  *    (kv/machine/keyspace/watched.h). A guard fails if that mark is gone.
- * 5. EXEC fails if the client has seen a watched key differ, even while a node of release 0.9.0
- *    rules out marks. Therefore every other batch of a watching client has guards too, which report
- *    without ending the batch.
+ * 5. EXEC fails if the client has seen a watched key differ. Versions and marks ensure that by
+ *    themselves. While a node of release 0.9.0 rules out marks, every other batch of a watching
+ *    client has guards too, which report without ending the batch.
  *
  * Digests are part of the replicated state, so a watch survives a change of leader. If this node
  * crashes, the watch ends with its connection and leaves nothing to clean up.
@@ -63,6 +63,7 @@ struct watched {
 
 struct kv_conn_watch {
     enum watch_state state;
+    bool lacks_marks;      /* a key was watched before marks were in force (invariant 5) */
     struct kv_slots slots; /* a range that covers all keys */
     uint64_t bytes;        /* charged to the server's query_bytes */
     struct watched *keys;
@@ -101,10 +102,10 @@ kv_conn_watched_slots(const struct kv_conn *conn)
 }
 
 bool
-kv_conn_watches(const struct kv_conn *conn, const struct kv_part *part)
+kv_conn_needs_guard(const struct kv_conn *conn, struct kv_slots slots)
 {
-    for (uint32_t i = 0; conn->watch && i < conn->watch->count; i++)
-        if (kv_slots_cover(part->slots, conn->watch->keys[i].slots))
+    for (uint32_t i = 0; conn->watch && conn->watch->lacks_marks && i < conn->watch->count; i++)
+        if (kv_slots_cover(slots, conn->watch->keys[i].slots))
             return true;
     return false;
 }
@@ -364,14 +365,17 @@ watch_keys(struct kv_conn *conn, const struct kv_arg *keys, uint32_t count)
         query.slots[i] = kv_slots_of(keys[i]);
         query.is_asked[i] = true;
     }
+    bool has_marks = kv_server_has(server, KV_FEATURE_MARKS);
     int rc = read_digests(conn, &query, deadline_ns);
     if (rc == 0)
         rc = mark_absent_keys(conn, &query, deadline_ns);
     kv_server_metrics_batch(server, false, skein_coarse_now_ns() - begun_ns);
     if (rc == 0 && !conn->watch) {
         conn->watch = mem_alloc(sizeof(*conn->watch));
-        *conn->watch = (struct kv_conn_watch){WATCH_INTACT, KV_SLOTS_NONE};
+        *conn->watch = (struct kv_conn_watch){WATCH_INTACT, .slots = KV_SLOTS_NONE};
     }
+    if (rc == 0)
+        conn->watch->lacks_marks |= !has_marks;
     for (uint32_t i = 0; i < count && rc == 0; i++)
         remember(conn, keys[i], query.digests[i]);
     mem_free(query.slots);

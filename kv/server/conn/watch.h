@@ -11,8 +11,8 @@ void kv_conn_watch(struct kv_conn *conn, const struct kv_arg *argv, uint32_t arg
 void kv_conn_unwatch(struct kv_conn *conn);
 /* kv_conn_watched_slots - a range that covers the watched keys; empty if there are none. */
 struct kv_slots kv_conn_watched_slots(const struct kv_conn *conn);
-/* kv_conn_watches - whether any watched key is in @part. */
-bool kv_conn_watches(const struct kv_conn *conn, const struct kv_part *part);
+/* kv_conn_needs_guard - whether a batch other than EXEC's must check the watched keys in @slots. */
+bool kv_conn_needs_guard(const struct kv_conn *conn, struct kv_slots slots);
 
 /* The next five functions require that a key is watched. */
 

@@ -115,12 +115,8 @@ check_type(struct kv_local *local, const struct kv_arg *type)
 struct kv_conn *
 kv_local_find_client(struct kv_server *server, int64_t id)
 {
-    list_for_each (link, &server->clients.open) {
-        struct kv_conn *conn = LIST_ENTRY(link, struct kv_conn, link);
-        if (conn->id == (uint64_t)id && !conn->killed)
-            return conn;
-    }
-    return NULL;
+    struct kv_conn *conn = hash_table_find(&server->clients.by_id, (uint64_t)id, NULL);
+    return conn && !conn->killed ? conn : NULL;
 }
 
 static void
@@ -217,6 +213,18 @@ parse_filter(struct kv_local *local, const struct kv_arg *option, struct filter 
     return !why;
 }
 
+static bool
+kill_if_matches(struct kv_local *local, const struct filter *filter, struct kv_conn *conn)
+{
+    if (!matches(filter, conn))
+        return false;
+    if (conn == local->conn)
+        conn->closing = true;
+    else
+        kv_conn_kill(conn);
+    return true;
+}
+
 static void
 client_kill(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
@@ -231,15 +239,12 @@ client_kill(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
     for (uint32_t i = 2; i + 1 < argc; i += 2)
         if (!parse_filter(local, &argv[i], &filter))
             return;
-    list_for_each (link, &local->server->clients.open) {
-        struct kv_conn *conn = LIST_ENTRY(link, struct kv_conn, link);
-        if (!matches(&filter, conn))
-            continue;
-        count++;
-        if (conn == local->conn)
-            conn->closing = true;
-        else
-            kv_conn_kill(conn);
+    if (filter.id) {
+        struct kv_conn *conn = kv_local_find_client(local->server, filter.id);
+        count = conn && kill_if_matches(local, &filter, conn);
+    } else {
+        list_for_each (link, &local->server->clients.open)
+            count += kill_if_matches(local, &filter, LIST_ENTRY(link, struct kv_conn, link));
     }
     if (argc > 3)
         kv_reply_integer(local->out, count);
@@ -302,11 +307,8 @@ client_getname(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 static void
 client_setname(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
-    if (!kv_local_name_ok(&argv[2])) {
-        kv_reply_error(local->out, "ERR Client names cannot contain spaces, newlines or special "
-                                   "characters.");
+    if (kv_local_refuse_name(local, "Client names", &argv[2]))
         return;
-    }
     kv_local_set_name(local->conn->info.name, &argv[2]);
     kv_reply_simple(local->out, "OK");
 }
@@ -319,11 +321,8 @@ client_setinfo(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
         kv_local_error_about(local, "ERR Unrecognized option '", &argv[2], "'");
         return;
     }
-    if (!kv_local_name_ok(&argv[3])) {
-        kv_reply_errorf(local->out, "ERR %s cannot contain spaces, newlines or special characters.",
-                        is_name ? "lib-name" : "lib-ver");
+    if (kv_local_refuse_name(local, is_name ? "lib-name" : "lib-ver", &argv[3]))
         return;
-    }
     kv_local_set_name(is_name ? local->conn->info.lib_name : local->conn->info.lib_version,
                       &argv[3]);
     kv_reply_simple(local->out, "OK");

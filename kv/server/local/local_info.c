@@ -20,6 +20,9 @@
 #include "net/addr.h"
 #include "table/compactor.h"
 
+#define SURVEYED_ALWAYS_COUNT_MAX 256u
+#define SURVEY_AGE_NS_PER_CLIENT UINT64_C(10000)
+
 /*
  * INFO replies with Redis' sections, for the figures that exist here, and a section `skein` with
  * everything that replica_status knows. Every node takes reads and writes, so `role` is master
@@ -181,25 +184,39 @@ info_server(struct wire_writer *text, const struct view *view)
                     uptime / 86400);
 }
 
+/* Looks at every connection, unless there are many and that was done a moment ago. The more there
+ * are, the longer a result is used, so INFO takes a bounded share of the time. */
+static const struct kv_clients_survey *
+survey_clients(struct kv_clients *clients)
+{
+    struct kv_clients_survey *survey = &clients->survey;
+    uint64_t now_ns = skein_now_ns();
+    if (clients->count > SURVEYED_ALWAYS_COUNT_MAX && survey->made_ns &&
+        now_ns - survey->made_ns < clients->count * SURVEY_AGE_NS_PER_CLIENT)
+        return survey;
+    *survey = (struct kv_clients_survey){.made_ns = now_ns};
+    list_for_each (link, &clients->open) {
+        const struct kv_conn *conn = LIST_ENTRY(link, struct kv_conn, link);
+        survey->watching_count += conn->watch != NULL;
+        if (conn->input.capacity > survey->input_bytes_max)
+            survey->input_bytes_max = conn->input.capacity;
+        if (conn->sender.peak_bytes > survey->output_bytes_max)
+            survey->output_bytes_max = conn->sender.peak_bytes;
+    }
+    return survey;
+}
+
 static void
 info_clients(struct wire_writer *text, const struct view *view)
 {
     kv_local_printf(text, "connected_clients:%u\r\nmaxclients:%u\r\nblocked_clients:%u\r\n",
                     view->server->clients.count, kv_server_clients_max(view->server),
                     view->server->blocked.count);
-    uint32_t watching_count = 0;
-    size_t input_bytes = 0, output_bytes = 0;
-    list_for_each (link, &view->server->clients.open) {
-        const struct kv_conn *conn = LIST_ENTRY(link, struct kv_conn, link);
-        watching_count += conn->watch != NULL;
-        input_bytes = conn->input.capacity > input_bytes ? conn->input.capacity : input_bytes;
-        if (conn->sender.peak_bytes > output_bytes)
-            output_bytes = conn->sender.peak_bytes;
-    }
+    const struct kv_clients_survey *survey = survey_clients(&view->server->clients);
     kv_local_printf(text,
                     "client_recent_max_input_buffer:%zu\r\nclient_recent_max_output_buffer:%zu\r\n"
                     "watching_clients:%u\r\n",
-                    input_bytes, output_bytes, watching_count);
+                    survey->input_bytes_max, survey->output_bytes_max, survey->watching_count);
     kv_local_printf(text, "tracking_clients:%u\r\n", view->server->tracking.tracker_count);
     kv_local_printf(text, "pubsub_clients:%u\r\n", view->server->pubsub.client_count);
     kv_local_printf(text, "query_buffer_bytes:%" PRIu64 "\r\nreply_buffer_bytes:%" PRIu64 "\r\n",

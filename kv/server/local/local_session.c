@@ -31,6 +31,20 @@ kv_local_name_ok(const struct kv_arg *arg)
     return arg->count <= KV_CONN_NAME_BYTES_MAX;
 }
 
+bool
+kv_local_refuse_name(struct kv_local *local, const char *what, const struct kv_arg *arg)
+{
+    if (arg->count > KV_CONN_NAME_BYTES_MAX)
+        kv_reply_errorf(local->out, "ERR %s cannot be longer than %u bytes.", what,
+                        KV_CONN_NAME_BYTES_MAX);
+    else if (!kv_local_name_ok(arg))
+        kv_reply_errorf(local->out, "ERR %s cannot contain spaces, newlines or special characters.",
+                        what);
+    else
+        return false;
+    return true;
+}
+
 void
 kv_local_set_name(char out[KV_CONN_NAME_BYTES_MAX + 1], const struct kv_arg *arg)
 {
@@ -304,11 +318,8 @@ kv_local_hello(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
             return;
         }
         name = &argv[++i];
-        if (!kv_local_name_ok(name)) {
-            kv_reply_error(local->out, "ERR Client names cannot contain spaces, newlines or "
-                                       "special characters.");
+        if (kv_local_refuse_name(local, "Client names", name))
             return;
-        }
     }
     if (local->conn->user.proof == KV_BY_NOTHING) {
         kv_conn_deny(local->conn, NULL);

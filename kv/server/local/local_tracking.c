@@ -129,10 +129,14 @@ turn_on(struct kv_conn *conn, struct request *request)
     if (!kv_tracking_start(conn, request->mode, request->target))
         return "ERR this node has no memory to track keys";
     struct kv_tracker *tracker = conn->tracker;
-    struct wire_writer old = tracker->prefixes;
-    tracker->prefixes = request->prefixes;
-    tracker->prefix_count = request->prefix_count;
-    request->prefixes = old;
+    size_t old_bytes = tracker->prefixes.count;
+    if (request->prefixes.count > old_bytes &&
+        !kv_tracking_add_prefixes(tracker, bytes_borrow(request->prefixes.data + old_bytes,
+                                                        request->prefixes.count - old_bytes))) {
+        if (!tracker->is_ready)
+            kv_tracking_stop(conn);
+        return "ERR this node has no memory to track keys";
+    }
     /* The outage of a partition is reported only once, and that may have happened meanwhile. */
     if (must_catch_up(conn->server, tracker) &&
         !kv_follower_catch_up_own(conn->server, &KV_SLOTS_ALL, 1) && conn->server->layout->epoch)

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "kv/server/pubsub/tracking.h"
 
+#include <endian.h>
 #include <string.h>
 
 #include "base/amount.h"
@@ -36,6 +37,17 @@ key_row(struct kv_tracking *tracking, struct kv_arg key)
     wire_put_u8(&tracking->row, 'k');
     wire_put_u32(&tracking->row, (uint32_t)key.count);
     wire_put_raw(&tracking->row, key.data, key.count);
+}
+
+/* The length is big-endian, so that the prefixes sort by it. */
+static void
+prefix_row(struct kv_tracking *tracking, struct kv_arg prefix)
+{
+    const uint32_t length = htobe32((uint32_t)prefix.count);
+    tracking->row.count = 0;
+    wire_put_u8(&tracking->row, 'p');
+    wire_put_raw(&tracking->row, &length, sizeof length);
+    wire_put_raw(&tracking->row, prefix.data, prefix.count);
 }
 
 static void
@@ -102,7 +114,7 @@ release_if_unused(struct kv_tracking *tracking)
 }
 
 static bool
-add_tracker(struct kv_conn *conn, bool broadcasts)
+add_tracker(struct kv_conn *conn)
 {
     struct kv_tracking *tracking = &conn->server->tracking;
     uint8_t row[1 + ID_BYTES];
@@ -122,8 +134,7 @@ add_tracker(struct kv_conn *conn, bool broadcasts)
     conn->tracker = memory;
     conn->tracker->conn = conn;
     conn->tracker->id = tracking->last_id;
-    list_push_back(broadcasts ? tracking->trackers.next : &tracking->trackers,
-                   &conn->tracker->link);
+    list_push_back(&tracking->trackers, &conn->tracker->link);
     tracking->tracker_count++;
     return true;
 }
@@ -132,7 +143,7 @@ bool
 kv_tracking_start(struct kv_conn *conn, struct kv_tracking_mode mode, struct kv_conn *target)
 {
     if (kv_conn_push_open(conn) < 0 || kv_conn_push_open(target) < 0 ||
-        (!conn->tracker && !add_tracker(conn, mode.broadcasts)))
+        (!conn->tracker && !add_tracker(conn)))
         return false;
     if (!kv_follower_start(conn->server)) {
         kv_tracking_stop(conn);
@@ -146,6 +157,38 @@ kv_tracking_start(struct kv_conn *conn, struct kv_tracking_mode mode, struct kv_
     return true;
 }
 
+bool
+kv_tracking_add_prefixes(struct kv_tracker *tracker, struct bytes prefixes)
+{
+    struct kv_tracking *tracking = &tracker->conn->server->tracking;
+    struct wire_reader in = wire_reader_of(prefixes.data, prefixes.count);
+    for (struct kv_arg prefix; kv_tracker_next_prefix(&in, &prefix);) {
+        prefix_row(tracking, prefix);
+        wire_put_u64(&tracking->row, tracker->id);
+        if (tracking->table->ops->put(tracking->table, tracking->row.data, tracking->row.count,
+                                      (struct bytes){0}) < 0)
+            return false;
+        wire_put_u32(&tracker->prefixes, (uint32_t)prefix.count);
+        wire_put_raw(&tracker->prefixes, prefix.data, prefix.count);
+        tracker->prefix_count++;
+        tracking->prefix_count++;
+    }
+    return true;
+}
+
+static void
+remove_prefixes(struct kv_tracking *tracking, struct kv_tracker *tracker)
+{
+    struct wire_reader in = wire_reader_of(tracker->prefixes.data, tracker->prefixes.count);
+    for (struct kv_arg prefix; kv_tracker_next_prefix(&in, &prefix);) {
+        prefix_row(tracking, prefix);
+        wire_put_u64(&tracking->row, tracker->id);
+        remove_row(tracking, tracking->row.data, tracking->row.count);
+    }
+    tracking->prefix_count -= tracker->prefix_count;
+    wire_writer_deinit(&tracker->prefixes);
+}
+
 void
 kv_tracking_stop(struct kv_conn *conn)
 {
@@ -157,7 +200,7 @@ kv_tracking_stop(struct kv_conn *conn)
     tracker_row(row, tracker->id);
     remove_row(tracking, row, sizeof row);
     list_remove(&tracker->link);
-    wire_writer_deinit(&tracker->prefixes);
+    remove_prefixes(tracking, tracker);
     wire_writer_deinit(&tracker->written);
     tracking->dead_bytes += tracker->bytes;
     plan_sweep(tracking);
@@ -293,16 +336,35 @@ fire_row(struct kv_tracking *tracking, uint64_t origin)
                                                     row->count - KEY_HEAD_BYTES - ID_BYTES});
 }
 
+/* Finds the length of the shortest prefix that has at least *@length bytes. */
 static bool
-has_prefix_of(const struct kv_tracker *tracker, struct kv_arg key)
+find_prefix_length(struct kv_tracking *tracking, uint32_t *length)
 {
-    struct wire_reader in = wire_reader_of(tracker->prefixes.data, tracker->prefixes.count);
-    struct kv_arg prefix;
-    while (kv_tracker_next_prefix(&in, &prefix))
-        if (prefix.count <= key.count &&
-            (prefix.count == 0 || memcmp(prefix.data, key.data, prefix.count) == 0))
-            return true;
-    return false;
+    uint32_t big = htobe32(*length);
+    tracking->row.count = 0;
+    wire_put_u8(&tracking->row, 'p');
+    wire_put_raw(&tracking->row, &big, sizeof big);
+    if (!seek(tracking, 1))
+        return false;
+    memcpy(&big, tracking->row.data + 1, sizeof big);
+    *length = be32toh(big);
+    return true;
+}
+
+/* Invalidates @key for the clients with a prefix of it. That takes one search for each length that
+ * prefixes have, however many they are. A client's prefixes do not overlap, so it matches once. */
+static void
+broadcast(struct kv_tracking *tracking, struct kv_arg key, uint64_t origin)
+{
+    for (uint32_t length = 0; find_prefix_length(tracking, &length) && length <= key.count;
+         length++) {
+        for (prefix_row(tracking, (struct kv_arg){key.data, length});
+             seek(tracking, KEY_HEAD_BYTES + length); wire_put_u8(&tracking->row, 0)) {
+            struct kv_tracker *tracker = find_tracker(tracking, id_of_row(&tracking->row));
+            if (tracker->is_ready && !(tracker->mode.skips_own && tracker->id == origin))
+                send_invalidation(tracker, &key);
+        }
+    }
 }
 
 /*
@@ -369,14 +431,8 @@ kv_tracking_invalidate(struct kv_server *server, const struct kv_arg *key, uint6
     }
     if (tracking->tracker_count == 0 || key->count > KV_KEY_BYTES_MAX)
         return;
-    list_for_each (link, &tracking->trackers) {
-        struct kv_tracker *tracker = LIST_ENTRY(link, struct kv_tracker, link);
-        if (!tracker->mode.broadcasts)
-            break;
-        if (tracker->is_ready && !(tracker->mode.skips_own && tracker->id == origin) &&
-            has_prefix_of(tracker, *key))
-            send_invalidation(tracker, key);
-    }
+    if (tracking->prefix_count > 0)
+        broadcast(tracking, *key, origin);
     if (tracking->key_count == 0)
         return;
     for (key_row(tracking, *key); seek(tracking, KEY_HEAD_BYTES + key->count);

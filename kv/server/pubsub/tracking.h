@@ -54,12 +54,12 @@ struct kv_tracker {
 };
 
 struct kv_tracking {
-    /* The table is NULL without trackers. A row 'k' u32(length) key id has an empty value, and a
-     * row 'c' id points to the tracker. */
+    /* The table is NULL without trackers. The rows 'k' u32(length) key id and 'p' u32(length)
+     * prefix id have an empty value, and a row 'c' id points to the tracker. */
     struct table *table;
     struct wire_writer row, message;
-    struct skein_list trackers; /* those that broadcast come first */
-    uint32_t tracker_count;
+    struct skein_list trackers;
+    uint32_t tracker_count, prefix_count;
     uint64_t last_id, key_count, bytes;
     /* Distinct keys, whereas key_count counts a key once for each client. */
     uint64_t distinct_count;
@@ -78,6 +78,9 @@ struct kv_tracking {
 void kv_tracking_init(struct kv_server *server);
 /* kv_tracking_start - give @conn a tracker, if it has none. Returns false if there is no memory. */
 bool kv_tracking_start(struct kv_conn *conn, struct kv_tracking_mode mode, struct kv_conn *target);
+/* kv_tracking_add_prefixes - add @prefixes, each u32 bytes | bytes, which must overlap neither each
+ * other nor the tracker's. Returns false if there is no memory for all of them. */
+bool kv_tracking_add_prefixes(struct kv_tracker *tracker, struct bytes prefixes);
 /* kv_tracking_stop - stop the tracker of @conn, if it has one. */
 void kv_tracking_stop(struct kv_conn *conn);
 /* kv_tracking_close - like kv_tracking_stop, but trackers that redirect their invalidations to

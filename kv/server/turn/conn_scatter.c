@@ -270,11 +270,13 @@ transact(struct kv_conn *conn, const struct kv_command *command, const struct kv
     struct kv_server *server = conn->server;
     struct wire_writer out = {0};
     struct bytes reply = {0};
-    bool writes = command->kind == KV_WRITE, is_guarded = conn->watch != NULL;
+    bool writes = command->kind == KV_WRITE, is_guarded = kv_conn_needs_guard(conn, KV_SLOTS_ALL);
     struct kv_slots slots = kv_route(command, argv, argc);
     kv_batch_begin(&out, &server->options.limits);
-    if (is_guarded)
+    if (is_guarded) {
         kv_conn_guard(conn, &out, KV_SLOTS_ALL, KV_GUARD_LOOK);
+        slots = kv_slots_join(slots, kv_conn_watched_slots(conn));
+    }
     if (writes)
         kv_tracking_tag(conn, &out);
     struct kv_context context = kv_conn_context(conn);
@@ -282,10 +284,8 @@ transact(struct kv_conn *conn, const struct kv_command *command, const struct kv
     kv_conn_batch_add(conn, &out, &context, command, argv, argc);
     struct bytes batch = spare_take(&out);
     wire_writer_deinit(&out);
-    int rc = kv_server_is_congested(server)
-                 ? -SKEIN_EBUSY
-                 : kv_conn_submit(conn, kv_slots_join(slots, kv_conn_watched_slots(conn)), writes,
-                                  batch, &reply);
+    int rc = kv_server_is_congested(server) ? -SKEIN_EBUSY
+                                            : kv_conn_submit(conn, slots, writes, batch, &reply);
     bytes_unref(&batch);
     if (rc == -SKEIN_EMOVED)
         return false;

@@ -62,7 +62,7 @@ kv_turn_open_batch(struct kv_conn *conn, struct kv_turn *turn, const struct kv_p
     batch->slots = part->slots;
     batch->long_count = 0;
     batch->writes = false;
-    batch->is_guarded = kv_conn_watches(conn, part);
+    batch->is_guarded = kv_conn_needs_guard(conn, part->slots);
     kv_batch_begin(&batch->data, &server->options.limits);
     if (batch->is_guarded)
         kv_conn_guard(conn, &batch->data, part->slots, KV_GUARD_LOOK);

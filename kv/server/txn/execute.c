@@ -379,7 +379,8 @@ begin_scripts(struct execution *run)
     run->scripting->listener = &run->server;
     run->scripting->run = run_command;
     run->scripting->owner = run;
-    run->scripting->room_bytes = run->attempt->limits.reply_bytes_max;
+    run->scripting->room_bytes =
+        kv_budget_bytes(server->options.process_bytes_max, KV_BUDGET_SCRIPT_OUTPUT);
     run->long_work = (struct replica_command){.pause = pause_script, .pause_owner = run};
     run->scripting->run_count = run->remote->seed;
     run->scripting->has_read_time = false;
