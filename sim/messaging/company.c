@@ -55,7 +55,10 @@ send_job(struct watched *client, bool is_quiet)
     company.jobs[id].started_count = company.started_count;
     company.jobs[id].sent_ns = true_ns();
     message.deadline_ns = skein_deadline_in(100 * SECOND_NS);
-    int rc = skein_msg_send_batch(client->socket, &message, 1, SKEIN_NEVER);
+    int rc;
+    do
+        rc = skein_msg_send_batch(client->socket, &message, 1, SKEIN_NEVER);
+    while (rc == -SKEIN_ENOMEM && run.has_faults && nap(20 * MS_NS));
     JUDGE(rc == 1 || skein_cancelled(), "sending failed with %s", skein_error_name(rc));
     return id;
 }

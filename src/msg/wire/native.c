@@ -538,6 +538,8 @@ decode_or_drop(struct msg_peer *peer, const struct frame *frame, struct skein_ms
         msg_requests_on_bad_reply(peer, frame->id, rc);
     else if (peer->role == ROLE_ANSWER)
         msg_replies_on_bad_request(peer, frame->id, rc);
+    else if (peer->role == ROLE_SUBSCRIBE && peer->gap_count < UINT32_MAX)
+        peer->gap_count++;
     return false;
 }
 
