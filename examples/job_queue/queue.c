@@ -46,18 +46,16 @@ struct jobs {
     size_t count, capacity;
 };
 
-/* `apply` cannot fail on one node alone, so a node without memory ends. */
+/* `apply` cannot fail on one node alone. So this avoids skein_alloc, whose callers must survive a
+ * failure, and relies on the node, which refuses writes before its memory runs out. */
 static struct job *
 append(struct jobs *jobs)
 {
     if (jobs->count == jobs->capacity) {
         jobs->capacity = 2 * jobs->capacity + 16;
-        struct job *list = skein_alloc(jobs->capacity * sizeof *list);
+        struct job *list = realloc(jobs->list, jobs->capacity * sizeof *list);
         if (!list)
             abort();
-        if (jobs->count)
-            memcpy(list, jobs->list, jobs->count * sizeof *list);
-        skein_free(jobs->list);
         jobs->list = list;
     }
     return &jobs->list[jobs->count++];
@@ -186,7 +184,7 @@ jobs_open(void **out_machine, void *config)
 static void
 jobs_close(void *machine)
 {
-    skein_free(((struct jobs *)machine)->list);
+    free(((struct jobs *)machine)->list);
     skein_free(machine);
 }
 
