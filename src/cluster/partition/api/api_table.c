@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "cluster/partition/api/api_table.h"
 
+#include <string.h>
+
 #include "base/hash/hash_slot.h"
 #include "cluster/partition/api/commands.h"
 #include "replica/audit.h"
@@ -27,8 +29,9 @@ struct slot_rule {
 static bool
 shares_slot(const struct slot_rule *rule, struct bytes key)
 {
-    return skein_bytes_equal(bytes_to_public(key), bytes_to_public(rule->key)) ||
-           hash_slot(key.data, key.count) == hash_slot(rule->key.data, rule->key.count);
+    if (key.count == rule->key.count && memcmp(key.data, rule->key.data, key.count) == 0)
+        return true;
+    return hash_slot(key.data, key.count) == hash_slot(rule->key.data, rule->key.count);
 }
 
 /*
