@@ -6,6 +6,7 @@
 #   tests/compat/run.sh BUILD stopped whole|one-lost [RELEASE/SAMPLE...]
 #   tests/compat/run.sh BUILD upgrade RELEASE [--keys] [SERVE-FLAG...]
 #   tests/compat/run.sh BUILD upgrade-etcd RELEASE [FLAG...]
+#   tests/compat/run.sh BUILD upgrade-setup RELEASE
 #   tests/compat/run.sh BUILD refusal RELEASE [--keys] [SERVE-FLAG...]
 #   tests/compat/run.sh BUILD with RELEASE COMMAND...      the release's program is $RELEASED_SKEIN
 set -uo pipefail
@@ -22,7 +23,7 @@ abi)
     ;;
 data) bash "$here/check-data.sh" ;;
 stopped) python3 -B "$here/check-stopped.py" "${@:3}" ;;
-upgrade | upgrade-etcd | refusal | with)
+upgrade | upgrade-etcd | upgrade-setup | refusal | with)
     released=$("$here/../../tools/build-release" "$3")/bin/skein || exit
     if [ "$2" != with ]; then
         python3 -B "$here/check-$2.py" "$released" "${@:4}"
@@ -30,5 +31,5 @@ upgrade | upgrade-etcd | refusal | with)
         RELEASED_SKEIN=$released "${@:4}"
     fi
     ;;
-*) echo "run.sh: '$2' is not data, services, stopped, abi, upgrade, upgrade-etcd, refusal or with" >&2 && exit 64 ;;
+*) echo "run.sh: '$2' is not data, services, stopped, abi, upgrade, upgrade-etcd, upgrade-setup, refusal or with" >&2 && exit 64 ;;
 esac

@@ -34,10 +34,12 @@ foreach name, arguments : {
     'upgrade': ['upgrade', '0.9.0'],
     'upgrade_lmdb': ['upgrade', '0.9.0', '--store', 'lmdb'],
     'upgrade_keys_partitions': ['upgrade', '0.9.0', '--keys', '--partitions', '4'],
+    'upgrade_setup': ['upgrade-setup', '0.9.0'],
     'upgrade_etcd': ['upgrade-etcd', '0.9.0'],
     'refusal': ['refusal', '0.8.0', '--keys', '--partitions', '4']}
   # The gate builds only the last release.
-  tier = name in ['data', 'services'] or '0.9.0' in arguments ? 'long' : 'full'
+  is_gated = name in ['data', 'services'] or ('0.9.0' in arguments and name != 'upgrade_setup')
+  tier = is_gated ? 'long' : 'full'
   test('compat_' + name, bash, args: [files('../compat/run.sh'), build_root, arguments],
     depends: installable, suite: ['program', tier, 'unsanitized'], timeout: 600,
     priority: name == 'data' ? 2 : 0)
