@@ -132,7 +132,8 @@ def dns_records():
         for endpoint in part["endpoints"] or []:
             if name in headless and endpoint["conditions"]["ready"]:
                 yield endpoint["addresses"][0], name
-                yield endpoint["addresses"][0], f"{endpoint['hostname']}.{name}"
+                if "hostname" in endpoint:  # the pod of the job that permits the founding has none
+                    yield endpoint["addresses"][0], f"{endpoint['hostname']}.{name}"
 
 
 def serve_dns():

@@ -250,7 +250,7 @@ def restart_with_a_pod_down():
     with writing():
         kubectl("cordon", "guest")
         kubectl("delete", "pod", "skein-0")
-        upgrade("--no-hooks", config=SLOW | {"join": True})
+        upgrade("--no-hooks", podAnnotations={"restarted": "once"})
         patiently(lambda: "deletionTimestamp" in pods()["skein-2"]["metadata"], "the rolling update")
         await_writes(15)  # each needs the vote of skein-2
         assert "deletionTimestamp" in pods()["skein-2"]["metadata"]
