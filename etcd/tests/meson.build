@@ -27,7 +27,7 @@ test('etcd/cut', find_program('cut_test.py'), args: skein_etcd_exe,
 test('etcd/memory', find_program('memory_test.py'), args: skein_etcd_exe,
   suite: ['program', 'full', 'unsanitized'], timeout: 300)
 test('etcd/state', executable('etcd_state_test', 'state_test.c', dependencies: [without_debug_info, etcd]),
-  args: files('commands-1.txt', 'commands-2.txt'), suite: 'unit')
+  args: files('commands-1.txt', 'commands-2.txt', 'commands-3.txt'), suite: 'unit')
 foreach scenario : ['api', 'pods']
   test('etcd/own_store_' + scenario, find_program('../../tests/deploy/kubernetes_test.py'),
     args: scenario, env: {'SKEIN_ETCD': skein_etcd_exe.full_path()}, depends: skein_etcd_exe,

@@ -99,12 +99,15 @@ test_sample(const char *path)
     size_t actual_bytes;
     FILE *from = fopen(path, "r"), *to = open_memstream(&actual, &actual_bytes);
     REQUIRE(from && to);
+    store->is_before_key_ranges = true; /* until the sample names a later edition */
     while (fgets(line, sizeof(line), from)) {
         etcd_put_raw(&expected, line, strlen(line));
         if (line[0] != ' ')
             fputs(line, to);
         if (strncmp(line, "apply ", 6) == 0)
             replay(store, line + 6, to);
+        else if (strncmp(line, "edition ", 8) == 0)
+            store->is_before_key_ranges = strtoul(line + 8, NULL, 10) < ETCD_EDITION_KEY_RANGES;
         else if (strcmp(line, "rows\n") == 0)
             print_rows(store, to);
     }
