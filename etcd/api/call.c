@@ -56,7 +56,7 @@ admit(struct etcd_call *call)
             return ETCD_NO_LEADER;
         server->is_leaderless = false;
     }
-    return call->method->is_local ? ETCD_OK : etcd_server_ready(server);
+    return call->method->is_local ? etcd_server_await_users(server) : etcd_server_ready(server);
 }
 
 static bool

@@ -80,6 +80,9 @@ enum etcd_error etcd_call_run(struct etcd_call *call);
  * request. */
 size_t etcd_server_request_bytes_max(const struct etcd_server *server);
 
+/* etcd_server_await_users - wait until the state has the newest users that this node can get, which
+ * without a leader are those on its disk. */
+enum etcd_error etcd_server_await_users(struct etcd_server *server);
 /* etcd_server_probe - check that this node can serve a read, which may suspend. */
 enum etcd_error etcd_server_probe(struct etcd_server *server, bool linearizable);
 /* etcd_server_alarm - ETCD_CORRUPT or ETCD_NO_SPACE while that alarm is raised, else ETCD_OK. */

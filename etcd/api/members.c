@@ -74,7 +74,6 @@ etcd_members_publish(struct etcd_server *server)
 
 /* ---- listing ---- */
 
-/* @store is NULL on a node without a state. */
 static void
 find_url(struct etcd_server *server, struct etcd_store *store, const struct skein_member *member,
          char out_url[ETCD_URL_BYTES])
@@ -83,10 +82,10 @@ find_url(struct etcd_server *server, struct etcd_store *store, const struct skei
     skein_node_status(server->node, &status);
     out_url[0] = '\0';
     if (skein_node_is_witness(server->node, member->node) ||
-        (store && etcd_member_url(store, status.cluster_id, member->node, out_url)))
+        etcd_member_url(store, status.cluster_id, member->node, out_url))
         return;
     /* Nothing is published until all members run a version that does so. A learner that has not
-     * published since then is still catching up. A node that awaits admission knows no edition. */
+     * published since then is still catching up. */
     if (member->votes || (server->is_ready && status.edition < ETCD_EDITION_PUBLISH))
         make_url(server, member->node, out_url);
 }
@@ -106,7 +105,7 @@ put_member(struct etcd_buffer *out, const struct skein_member *member, const cha
     etcd_nest_end(out, begin);
 }
 
-/* Any user may ask. A witness has no state, and so cannot tell whether a login is needed. */
+/* Any user may ask. */
 enum etcd_error
 etcd_handle_members(struct etcd_call *call, void *message)
 {
@@ -115,11 +114,9 @@ etcd_handle_members(struct etcd_call *call, void *message)
     struct skein_member members[SKEIN_REPLICA_NODES_MAX];
     struct etcd_store *store;
     enum etcd_error error = request->linearizable ? etcd_server_probe(server, true) : ETCD_OK;
+    if (!error)
+        error = etcd_call_as_user(call, ETCD_ANY_AGE, &store);
     if (error)
-        return error;
-    if (etcd_server_store(server, ETCD_ANY_AGE, &store))
-        store = NULL;
-    else if ((error = etcd_call_as_user(call, ETCD_ANY_AGE, &store)))
         return error;
     uint32_t count = skein_members_list(skein_node_replica(server->node), members);
     struct etcd_buffer *out = etcd_call_begin(call, 0);

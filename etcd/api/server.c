@@ -160,6 +160,24 @@ etcd_server_ready(struct etcd_server *server)
 }
 
 enum etcd_error
+etcd_server_await_users(struct etcd_server *server)
+{
+    struct etcd_store *store;
+    struct skein_replica_status log;
+    if (server->is_ready)
+        return ETCD_OK;
+    enum etcd_error error = etcd_server_store(server, ETCD_ANY_AGE, &store);
+    if (error)
+        return error;
+    skein_replica_status(skein_node_replica(server->node), &log);
+    /* An empty or half replayed state is no evidence that authentication is off. */
+    bool has_replayed = store->meta.cluster_id != 0 && log.applied_index >= log.commit_index;
+    if (has_replayed && log.leader_node == 0)
+        return ETCD_OK;
+    return etcd_server_store(server, ETCD_LINEARIZABLE, &store);
+}
+
+enum etcd_error
 etcd_server_probe(struct etcd_server *server, bool linearizable)
 {
     struct etcd_store *store;

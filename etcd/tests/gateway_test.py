@@ -163,9 +163,10 @@ class Gateway(unittest.TestCase):
         cluster.commands[0] += ["--witness"]
         port = cluster.clients.pop(0).port
         cluster.start()
-        until(lambda: Client(port).MemberList(wait=True))
+        until(lambda: self.get("/livez", port=port))
         self.assertEqual([self.get(path, port=port)[0] for path in ("/livez", "/readyz")], [200, 503])
         self.assertIn("is a witness", self.get("/v3/kv/range", '{"key": "aw=="}', port=port)[1])
+        self.assertIn("is a witness", self.get("/v3/cluster/member/list", "{}", port=port)[1])
 
 
 if __name__ == "__main__":

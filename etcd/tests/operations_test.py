@@ -52,7 +52,7 @@ class Operations(Case):
         cluster.start()
         expected = {1: [f"http://127.0.0.1:{a.port}"], 2: [], 3: [f"http://localhost:{c.port}"], 4: [f"http://127.0.0.1:{d.port}"]}
         until(lambda: urls(a) == expected)
-        self.assertEqual({member.ID: [*member.clientURLs] for member in b.MemberList(wait=True).members}[2], [])
+        self.assertRaisesRegex(grpc.RpcError, "is a witness", b.MemberList, wait=True)
         # A node that is removed has left the list and closed its port by then, so none of its calls fails.
         self.assertEqual(self.skein("cluster", "remove", "4", "--wait").returncode, 0)
         self.assertRaisesRegex(grpc.RpcError, "onnect", d.Put, key=b"k")
@@ -68,12 +68,14 @@ class Operations(Case):
         cluster.launch(0)
         self.assertEqual(until(lambda: urls(a)), expected)
 
-    def test_a_node_that_awaits_admission_offers_no_url(self):
-        cluster = self.cluster(1, "--join")
+    def test_a_node_that_awaits_admission_answers_nobody(self):
+        """Its empty state does not tell whether the cluster needs a login."""
+        cluster = self.cluster(1, "--join", "--command-timeout-ms=200")
+        cluster.commands[0].remove("--command-timeout-ms=30000")
         cluster.commands[0][2] += f",2=127.0.0.1:{free_port()}"
         cluster.launch(0)
-        members = cluster.clients[0].MemberList(wait=True).members
-        self.assertEqual([[*member.clientURLs] for member in members], [[], []])
+        for call in cluster.clients[0].MemberList, cluster.clients[0].Status:
+            self.assertRaisesRegex(grpc.RpcError, "no leader|timed out", call, wait=True)
 
     def test_recovery_needs_no_flags_and_forgets_the_old_members(self):
         cluster = self.cluster(2)
