@@ -376,7 +376,7 @@ check_access(const struct kv_settings *settings, char out_why[SKEIN_WHY_BYTES_MA
         snprintf(out_why, SKEIN_WHY_BYTES_MAX, "%s", why);
         return -SKEIN_EINVALID;
     }
-    if (node_trusts_network(&settings->node))
+    if (settings->node.allow_unauthenticated)
         return 0;
     bool passwords = a->password || a->password_file || a->users_file;
     if (!passwords && !a->tls_only && !net_addr_is_loopback(&settings->node.listen))

@@ -84,7 +84,7 @@ write_flags(const struct skein_sim_options *options, uint32_t number, struct mod
     uint32_t stretch = stretch_of(options->seed);
     model_say(out,
               "--preset testing --tick-ms %u --election-ticks %u --allow-plaintext --data etcd "
-              "--listen 0.0.0.0:%d "
+              "--listen 0.0.0.0:%d --allow-unauthenticated "
               "--command-timeout-ms %u --watch-progress-ms 400 --checkpoint-entries 60 "
               "--keep-log-bytes 0 --segment-bytes 256K",
               TICK_MS * stretch, ELECTION_TICKS, CLIENT_PORT, 800 * stretch);

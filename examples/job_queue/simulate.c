@@ -25,16 +25,17 @@ run_node(struct skein_sim *sim, uint32_t number, void *arg)
                         "--data=jobs",
                         "--listen=0.0.0.0:7001",
                         "--allow-plaintext",
+                        "--allow-unauthenticated",
                         "--partitions=3",
                         "--preset=testing"};
-    char *argv[] = {flags[0], flags[1], flags[2], flags[3], flags[4], flags[5], flags[6]};
+    char *argv[] = {flags[0], flags[1], flags[2], flags[3], flags[4], flags[5], flags[6], flags[7]};
     char why[SKEIN_WHY_BYTES_MAX];
     struct service service;
     struct skein_node_options options = queue_service(&service);
     struct skein_node *node;
     options.env_prefix = NULL; /* the real environment is no part of a simulation */
     snprintf(flags[0], sizeof flags[0], "--node=%u", number);
-    int rc = skein_node_open(&node, &options, 7, argv, why);
+    int rc = skein_node_open(&node, &options, 8, argv, why);
     if (rc == -SKEIN_EINVALID)
         skein_sim_fail(sim, "%s", why);
     if (rc < 0)

@@ -7,11 +7,9 @@
 
 #include "cluster/gossip/discovery/source.h"
 #include "config/origin.h"
-#include "core/backend.h"
 #include "net/addr.h"
 #include "node/settings.h"
 #include "replica/timeouts.h"
-#include "skein/shard.h"
 
 static const char *
 object_to_discovery(const struct node_settings *settings)
@@ -226,15 +224,6 @@ check_partitions(const struct node_settings *settings, char out_why[SKEIN_WHY_BY
     return why ? -SKEIN_EINVALID : 0;
 }
 
-/* Simulated machines reach each other only by addresses other than loopback, and nobody else
- * reaches them, so one flag declares that whole network trusted. */
-bool
-node_trusts_network(const struct node_settings *settings)
-{
-    bool is_simulated = skein_shard_current() && skein_shard_backend()->ops->virtual_time;
-    return settings->allow_unauthenticated || (settings->allow_plaintext && is_simulated);
-}
-
 int
 node_refuse_open_port(const char *flag, const struct skein_addr *addr, const char *fix,
                       char out_why[SKEIN_WHY_BYTES_MAX])
@@ -251,7 +240,7 @@ static int
 check_metrics(const struct node_settings *settings, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     char text[NET_ADDR_TEXT_BYTES];
-    if (!settings->metrics.on || settings->allow_open_metrics || node_trusts_network(settings) ||
+    if (!settings->metrics.on || settings->allow_open_metrics || settings->allow_unauthenticated ||
         net_addr_is_loopback(&settings->metrics.addr))
         return 0;
     snprintf(out_why, SKEIN_WHY_BYTES_MAX,

@@ -268,7 +268,7 @@ skein_node_check_open_port(struct skein_node *node, const char *fix,
     OBJECT_CHECK(node);
     const struct node_settings *settings = node->node.settings;
     char first_fix[96] = "";
-    if (node_trusts_network(settings) || net_addr_is_loopback(&settings->listen))
+    if (settings->allow_unauthenticated || net_addr_is_loopback(&settings->listen))
         return 0;
     if (fix)
         snprintf(first_fix, sizeof first_fix, "%.80s, or ", fix);

@@ -286,12 +286,6 @@ open_metrics(struct node *node, char out_why[512])
     return rc;
 }
 
-static bool
-is_trusted_simulation(const struct node_settings *settings)
-{
-    return node_trusts_network(settings) && skein_shard_backend()->ops->virtual_time;
-}
-
 static int
 open_admin(struct node *node, char out_why[512])
 {
@@ -305,9 +299,9 @@ open_admin(struct node *node, char out_why[512])
     if (settings->admin.has_http)
         options.http_listen = net_addr_format(&settings->admin.http, listen);
     options.http_tls = tls.certificate.chain_file ? &tls : NULL;
-    options.trust_network = settings->allow_anonymous_admin || node_trusts_network(settings);
+    options.trust_network = settings->allow_anonymous_admin || settings->allow_unauthenticated;
     if (options.http_listen && !net_addr_is_loopback(&settings->admin.http) &&
-        !settings->allow_anonymous_admin && !is_trusted_simulation(settings))
+        !settings->allow_anonymous_admin)
         options.anonymous_role = SKEIN_ROLE_MONITOR;
     options.loopback_peers_only = !settings->allow_plaintext;
     options.backup_dir = settings->admin.backup_dir;

@@ -142,7 +142,7 @@ static const struct skein_option common_rows[] = {
     {"key", "FILE", NULL,
      "This node's private key (skein key new). With it, traffic between nodes is encrypted and "
      "authenticated, and --peers names each node's public key: number=KEY@address:port.",
-     skein_option_text, FIELD(keys.key_path), .max = 4096},
+     skein_option_text, FIELD(keys.key_path), .max = 4096, .protects = true},
     {"previous-key", "FILE", NULL,
      "The key that --key replaces. Give it until skein cluster members shows the new key.",
      skein_option_text, FIELD(keys.previous_path), .max = 4096},

@@ -92,9 +92,6 @@ int node_settings_check(struct node_settings *settings,
  * timeout. */
 uint64_t node_command_timeout_ns(const struct node_settings *settings);
 
-/* node_trusts_network - whether the clients' port may face the network without authentication. */
-bool node_trusts_network(const struct node_settings *settings);
-
 /*
  * node_refuse_open_port - explain in @out_why that the port of @flag must not face the network
  * without authentication. @fix is an additional remedy to suggest, or "".

@@ -548,7 +548,7 @@ follow(struct site *site)
     struct skein_member members[SKEIN_REPLICA_NODES_MAX];
     char address[SKEIN_NODE_ADDRESS_BYTES];
     uint64_t seen = 0;
-    must_open(site, THREE " --listen 0.0.0.0:99");
+    must_open(site, THREE " --listen 0.0.0.0:99 --allow-unauthenticated");
     struct skein_replica *replica = skein_node_replica(site->node);
     for (; status.leader_node != 3 || status.edition != 3; pause_ms(200)) {
         skein_node_status(site->node, &status);

@@ -35,20 +35,21 @@ run_node(struct skein_sim *sim, uint32_t node_number, void *arg)
                         "--data=data",
                         "--listen=0.0.0.0:7001",
                         "--allow-plaintext",
+                        "--allow-unauthenticated",
                         "--partitions=2",
                         "--preset=testing",
                         "--checkpoint-interval-ms=1000",
                         "--keep-log-bytes=1"};
-    char *argv[9], why[SKEIN_WHY_BYTES_MAX];
+    char *argv[10], why[SKEIN_WHY_BYTES_MAX];
     struct skein_node_options options = SKEIN_NODE_OPTIONS_INIT;
     struct skein_machine_extras extras = SKEIN_MACHINE_EXTRAS_INIT;
     struct skein_http_server *server = NULL;
     struct skein_node *node;
     describe(&options, &extras, &server);
     snprintf(flags[0], sizeof flags[0], "--node=%u", node_number);
-    for (size_t i = 0; i < 9; i++)
+    for (size_t i = 0; i < 10; i++)
         argv[i] = flags[i];
-    int rc = skein_node_open_with(&node, &options, &extras, 9, argv, why);
+    int rc = skein_node_open_with(&node, &options, &extras, 10, argv, why);
     if (rc == -SKEIN_EINVALID)
         skein_sim_fail(sim, "%s", why);
     if (rc < 0)

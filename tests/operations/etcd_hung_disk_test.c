@@ -24,7 +24,7 @@ node_main(struct skein_sim *sim, uint32_t number, void *arg)
     int argc = 0;
     snprintf(flags, sizeof(flags),
              "--allow-plaintext --data=etcd --listen=0.0.0.0:%d --segment-bytes=256K --node=%u "
-             "--peers=1=10.0.0.1:2380,2=10.0.0.2:2380,3=10.0.0.3:2380",
+             "--allow-unauthenticated --peers=1=10.0.0.1:2380,2=10.0.0.2:2380,3=10.0.0.3:2380",
              CLIENT_PORT, number);
     for (char *word = strtok_r(flags, " ", &rest); word; word = strtok_r(NULL, " ", &rest))
         argv[argc++] = word;

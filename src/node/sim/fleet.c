@@ -84,6 +84,7 @@ make_flags(const struct fleet *fleet, char *node, char *peers, char ***out_argv)
                                     "--data=data",
                                     "--listen=0.0.0.0:7001",
                                     "--allow-plaintext",
+                                    "--allow-unauthenticated",
                                     "--preset=testing",
                                     "--checkpoint-interval-ms=1000",
                                     "--keep-log-bytes=1"};

@@ -44,7 +44,7 @@ open_node(uint32_t number)
     options.start = listen_at;
     snprintf(flags[number], sizeof flags[0],
              "--allow-plaintext --segment-bytes 64K --partitions 1 --replicas 1 --node %u "
-             "--data /%u --listen 10.0.0.1:700%u --peers " MEMBERS "%s",
+             "--allow-unauthenticated --data /%u --listen 10.0.0.1:700%u --peers " MEMBERS "%s",
              number, number, number, number == DATA_NODE ? ",3=10.0.0.1:7103 --data-node" : "");
     for (char *rest = flags[number]; rest;)
         argv[number][argc++] = strsep(&rest, " ");
