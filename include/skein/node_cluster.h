@@ -128,8 +128,8 @@ int skein_node_manage(struct skein_node *node, const char *operation, const char
  * @linearizable: first wait, for at most --command-timeout-ms, until this node has every change
  * that was acknowledged before the call. Otherwise a revocation takes effect within seconds, and a
  * node that reaches no other node goes by the newest rules that it has had.
- * **Returns** 0; -SKEIN_EAGAIN while the node loads its state or catches up; -EOPNOTSUPP on a
- * witness; an error of skein_replica_read.
+ * **Returns** 0; -SKEIN_EAGAIN while the node loads its state or catches up, or reaches a partition
+ * but no majority of the members; -EOPNOTSUPP on a witness; an error of skein_replica_read.
  */
 int skein_node_key_role(struct skein_node *node, const struct skein_public_key *key,
                         bool linearizable, enum skein_role *out_role) SKEIN_MUST_CHECK;

@@ -26,6 +26,12 @@ reported_role(struct kv_guard *guard)
     return admin_anonymous_role(BASE_CONTAINER_OF(guard, struct kv_admin, guard)->admin);
 }
 
+static bool
+is_reported_closed(struct kv_guard *guard)
+{
+    return admin_is_reported_closed(BASE_CONTAINER_OF(guard, struct kv_admin, guard)->admin);
+}
+
 static void
 audit(struct kv_guard *guard, const char *actor, const char *operation, struct bytes arguments,
       bool done)
@@ -267,7 +273,7 @@ save_partitions(void *arg, struct backup_sink *sink, char out_why[512])
 void
 kv_admin_init(struct kv_admin *admin, struct kv_node_options *options)
 {
-    *admin = (struct kv_admin){.guard = {reported_role, audit}};
+    *admin = (struct kv_admin){.guard = {reported_role, audit, is_reported_closed}};
     options->guard = &admin->guard;
 }
 

@@ -367,6 +367,20 @@ NODE_SCENARIO(roles_are_current_on_a_follower_and_another_shard)
     EXPECT_IS(manage(2, "invite", "{}"), -SKEIN_EAGAIN);
 }
 
+NODE_SCENARIO(a_partition_without_the_root_admits_no_token)
+{
+    char token[256];
+    form(2, " --partitions 2 --replicas 1");
+    EXPECT_IS(manage(1, "create-token", "{\"name\":\"ci\",\"role\":\"admin\"}"), 0);
+    snprintf(token, sizeof token, "%.255s", field("token"));
+    EXPECT_IS(manage(1, "drain", "{\"node\":1}"), 0);
+    sleep_ms(10000);
+    EXPECT_IS(token_role(token, false), SKEIN_ROLE_ADMIN);
+    close_site(1);
+    sleep_ms(8000);
+    EXPECT_IS(token_role(token, false), -SKEIN_EAGAIN);
+}
+
 NODE_SCENARIO(a_node_that_starts_admits_no_revoked_token)
 {
     static char ticket[SKEIN_TICKET_TEXT_BYTES];

@@ -68,19 +68,25 @@ catch_up(struct kv_acl_cache *base, uint64_t deadline_ns)
 static void
 review(struct cache *cache, bool checks_tokens)
 {
-    const struct root_access *root = cache->root;
+    struct root_access *root = cache->root;
     kv_access_follow(cache->server, checks_tokens);
     if (!root->is_known)
         return;
     if (version(&cache->base) != cache->seen_version) {
         cache->seen_version = version(&cache->base);
         cache->has_rules = access_has_rules(view(&cache->base));
+        root->serves_anybody = root->guard != ROOT_GUARDED && kv_access_is_unlimited(cache->server);
     }
+    /* The feeds must go on for the node's own users, so the others cannot wait for them. */
+    bool was_outrun = cache->base.is_outrun;
+    cache->base.is_outrun = root_access_is_outrun(root);
+    if (cache->base.is_outrun && !was_outrun)
+        kv_access_close_dependents(cache->server);
     bool is_always_fresh = !cache->has_rules && root->fresh_until_ns > 0;
     cache->base.fresh_until_ns =
         is_always_fresh ? SKEIN_NEVER : amount_max(root->fresh_until_ns, 1);
     /* The other shards do not look at the time. */
-    if (skein_now_ns() >= cache->base.fresh_until_ns)
+    if (skein_now_ns() >= cache->base.fresh_until_ns && !cache->base.is_outrun)
         kv_server_recall(cache->server);
 }
 

@@ -35,6 +35,8 @@ struct kv_acl_cache {
     /* The trust in the records by which the connections were last reviewed: they are known, and are
      * fresh until this time. It is 0 while they are unknown. */
     uint64_t fresh_until_ns;
+    /* As root_access_is_outrun. Only the node's own users then wait for messages or keys. */
+    bool is_outrun;
 };
 
 /* kv_acl_cache_open - @root is borrowed. */

@@ -45,6 +45,12 @@ kv_access_is_fresh(const struct kv_server *server)
     return !cache || skein_coarse_now_ns() < cache->fresh_until_ns;
 }
 
+bool
+kv_access_may_deliver(const struct kv_server *server)
+{
+    return kv_access_is_fresh(server) || server->options.acl_cache->is_outrun;
+}
+
 void
 kv_access_learn(struct kv_server *server)
 {
@@ -116,6 +122,16 @@ kv_access_is_open(const struct kv_server *server)
     return is_open;
 }
 
+bool
+kv_access_is_unlimited(const struct kv_server *server)
+{
+    struct kv_account account;
+    bool is_unlimited = kv_access_find(server, kv_arg_of(KV_USER_DEFAULT), &account) &&
+                        account.needs_no_password && account.preset == KV_PRESET_ADMIN;
+    bytes_unref(&account.record);
+    return is_unlimited;
+}
+
 static void
 take_rules(struct kv_login *login, struct kv_account *account)
 {
@@ -158,6 +174,12 @@ kv_access_check_password(const struct kv_server *server, struct kv_arg name, str
     if (listed)
         memcpy(out_login->password_digest, listed->password_digest, DIGEST_BYTES);
     return true;
+}
+
+bool
+kv_login_depends_on_cluster(const struct kv_login *login)
+{
+    return login->proof != KV_BY_FILE && login->proof != KV_BY_API && login->proof != KV_BY_NOTHING;
 }
 
 enum skein_role
@@ -471,6 +493,16 @@ kv_access_review(struct kv_server *server)
                      conn->user.generation == server->access.generation);
     }
     return closed_count;
+}
+
+void
+kv_access_close_dependents(struct kv_server *server)
+{
+    list_for_each (link, &server->clients.open) {
+        struct kv_conn *conn = LIST_ENTRY(link, struct kv_conn, link);
+        if (!conn->closing && kv_login_depends_on_cluster(&conn->user))
+            (conn->block && !conn->migration.is_away ? kv_conn_kill : kv_conn_end)(conn);
+    }
 }
 
 /* Whether the access records have changed. The registry's version alone does not tell, because

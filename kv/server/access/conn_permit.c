@@ -226,29 +226,48 @@ reaches_current_data(const struct kv_conn *conn, const struct kv_command *comman
            inner_write(command, parser->argv, parser->argc);
 }
 
-/* Stale data is as old as the node's rules. Without any rules, a client may still set its
- * connection up and look at the node's status, which shows why the node is waiting. */
+static bool
+is_reported_closed(const struct kv_server *server)
+{
+    struct kv_guard *guard = server->options.guard;
+    return guard && server->admin && guard->is_reported_closed(guard);
+}
+
+static bool
+starts_tracking(const struct kv_conn *conn, const struct kv_command *command)
+{
+    return command->needs == KV_NEEDS_CLIENTS && conn->parser.argc > 1 &&
+           kv_local_is(&conn->parser.argv[1], "tracking");
+}
+
+/* Stale data is as old as the node's rules, unless they are outrun. Without any rules, a client may
+ * still set its connection up and look at the node's status, which shows why the node is waiting.
+ * That ends once another node has reported that the cluster is closed. */
 static enum root_trust
 trust_needed(const struct kv_conn *conn, const struct kv_command *command)
 {
     if (reaches_current_data(conn, command))
         return ROOT_FRESH;
+    bool is_outrun = conn->server->options.acl_cache->is_outrun;
+    enum root_trust for_stale_data = is_outrun ? ROOT_FRESH : ROOT_KNOWN;
     if (command->kind != KV_LOCAL || command->local == kv_local_subscribe ||
-        kv_conn_is_snapshot(conn->parser.argv, conn->parser.argc))
-        return ROOT_KNOWN;
+        kv_conn_is_snapshot(conn->parser.argv, conn->parser.argc) ||
+        (is_outrun && starts_tracking(conn, command)))
+        return for_stale_data;
+    if (command->flags & KV_FLAG_NO_AUTH)
+        return ROOT_UNKNOWN;
     struct kv_request request = request_of(command, conn->parser.argv, conn->parser.argc);
-    bool is_harmless = command->flags & KV_FLAG_NO_AUTH ||
-                       request.categories & (KV_ACL_READ_ONLY | KV_ACL_OBSERVER | KV_ACL_MONITOR);
-    return is_harmless ? ROOT_UNKNOWN : ROOT_KNOWN;
+    if (!(request.categories & (KV_ACL_READ_ONLY | KV_ACL_OBSERVER | KV_ACL_MONITOR)))
+        return for_stale_data;
+    return is_reported_closed(conn->server) ? ROOT_KNOWN : ROOT_UNKNOWN;
 }
 
 bool
 kv_conn_must_settle(const struct kv_conn *conn, const struct kv_command *command)
 {
     const struct kv_acl_cache *cache = conn->server->options.acl_cache;
-    enum kv_proof proof = conn->user.proof;
     if (!cache || skein_coarse_now_ns() < cache->fresh_until_ns || !command ||
-        proof == KV_BY_FILE || proof == KV_BY_API || proof == KV_BY_NOTHING)
+        !kv_login_depends_on_cluster(&conn->user))
         return false;
     return trust_needed(conn, command) > (cache->fresh_until_ns ? ROOT_KNOWN : ROOT_UNKNOWN);
 }

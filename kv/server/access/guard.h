@@ -15,6 +15,8 @@ struct kv_guard {
     enum skein_role (*reported_role)(struct kv_guard *guard);
     void (*audit)(struct kv_guard *guard, const char *actor, const char *operation,
                   struct bytes arguments, bool done);
+    /* As admin_is_reported_closed. */
+    bool (*is_reported_closed)(struct kv_guard *guard);
 };
 
 #endif

@@ -55,11 +55,19 @@ bool kv_access_check_password(const struct kv_server *server, struct kv_arg name
                               struct kv_arg password, struct kv_login *out_login);
 /* kv_access_is_open - whether a client needs no password. */
 bool kv_access_is_open(const struct kv_server *server);
+/* kv_access_is_unlimited - whether such a client also has all rights. */
+bool kv_access_is_unlimited(const struct kv_server *server);
+/* kv_login_depends_on_cluster - whether a change of the cluster's rules could remove its rights. */
+bool kv_login_depends_on_cluster(const struct kv_login *login);
 /* kv_login_role - of a user on the management ports. */
 enum skein_role kv_login_role(const struct kv_login *login);
 
 /* kv_access_is_fresh - whether the rules are new enough for the clients to get current data. */
 bool kv_access_is_fresh(const struct kv_server *server);
+/* kv_access_may_deliver - whether every client that waits for messages may get current ones. */
+bool kv_access_may_deliver(const struct kv_server *server);
+/* kv_access_close_dependents - close the connections whose rights come from the cluster's rules. */
+void kv_access_close_dependents(struct kv_server *server);
 /* kv_access_follow - if the cluster's users or tokens have changed, apply that to every connection.
  * With @checks_tokens, also close those whose tokens have expired. */
 void kv_access_follow(struct kv_server *server, bool checks_tokens);

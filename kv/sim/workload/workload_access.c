@@ -131,8 +131,8 @@ change_rights(struct access *self)
 
 /* ---- the users ---- */
 
-/* Partitions go on serving while the root is out of reach, because it may be down. The nodes of
- * such a partition cannot learn of a removal that the root has made meanwhile. */
+/* A node that lets anybody do everything serves its partitions while the root is out of reach. It
+ * cannot learn that the root has set the first limit meanwhile. */
 static bool
 serves_without_root(const struct sim_cluster *cluster, uint32_t number)
 {
@@ -142,7 +142,8 @@ serves_without_root(const struct sim_cluster *cluster, uint32_t number)
     if (!sim_node_up(node) || !node->kv)
         return true;
     const struct root_access *root = &kv_node_replicas(node->kv)->access;
-    return root->fresh_until_ns > root->confirmed_ns + sim_stretch_ns(&cluster->plan, GRACE_NS);
+    return root->serves_anybody &&
+           root->fresh_until_ns > root->confirmed_ns + sim_stretch_ns(&cluster->plan, GRACE_NS);
 }
 
 static bool

@@ -30,6 +30,9 @@ void admin_refresh_health(struct skein_admin *admin);
 
 /* admin_anonymous_role - like access_anonymous_role, but also on a node without a registry. */
 enum skein_role admin_anonymous_role(struct skein_admin *admin);
+/* admin_is_reported_closed - whether this node does not know the rules yet, but another node has
+ * reported that they admit nobody without credentials. */
+bool admin_is_reported_closed(const struct skein_admin *admin);
 
 /* admin_audit_command - record a change that arrived by another protocol. Does not suspend.
  * @arguments: any bytes. @done: false if the change was refused, which is only logged. */

@@ -162,6 +162,15 @@ admin_anonymous_role(struct skein_admin *admin)
     return admin->anonymous_role;
 }
 
+bool
+admin_is_reported_closed(const struct skein_admin *admin)
+{
+    for (size_t i = 0; !admin->root->is_known && i < BASE_COUNT_OF(admin->peers.reports); i++)
+        if (admin_is_true(admin->peers.reports[i].value, "closed"))
+            return true;
+    return false;
+}
+
 static int
 identify_token(const struct root_access *root, struct admin_caller *caller)
 {
@@ -325,9 +334,17 @@ admin_may_be_stale(const struct admin_call *call)
             skein_now_ns() - admin->opened_ns >= admin->options.timeout_ns);
 }
 
+static bool
+is_clusters_user(const struct admin_call *call)
+{
+    const struct skein_admin *admin = call->admin;
+    return admin->credentials.is_own_user &&
+           !admin->credentials.is_own_user(admin->options.arg, call->caller.user);
+}
+
 /* Whether the cluster's rules decide about the call. The node's own users and the members' keys do
- * not depend on them. Nor does an anonymous look at the status of a node that knows of no rule
- * against it, which is how an operator sees why a new cluster does not form. */
+ * not depend on them. Nor does an anonymous look at the status of a node that has heard of no
+ * rule against it, which is how an operator sees why a new cluster does not form. */
 static bool
 depends_on_rules(const struct admin_call *call)
 {
@@ -335,14 +352,15 @@ depends_on_rules(const struct admin_call *call)
     const struct admin_caller *caller = &call->caller;
     switch (caller->kind) {
     case ADMIN_ANYBODY:
-        return call->operation->role > SKEIN_ROLE_MONITOR && caller->ceiling > SKEIN_ROLE_MONITOR;
+        if (call->operation->role > SKEIN_ROLE_MONITOR)
+            return caller->ceiling > SKEIN_ROLE_MONITOR;
+        return call->operation->role != SKEIN_ROLE_NONE && caller->ceiling != SKEIN_ROLE_NONE &&
+               admin_is_reported_closed(admin);
     case ADMIN_BY_KEY:
         return !root_access_is_members_key(admin->root, &caller->key);
     case ADMIN_BY_PASSWORD:
-        return admin->credentials.is_own_user &&
-               !admin->credentials.is_own_user(admin->options.arg, caller->user);
-    case ADMIN_BY_LOGIN: /* its port has waited for the rules */
-        return false;
+    case ADMIN_BY_LOGIN:
+        return is_clusters_user(call);
     case ADMIN_BY_TOKEN:
         break;
     }
@@ -378,6 +396,7 @@ admin_authorize(struct admin_call *call)
      * because without a majority there is no other way to reach that service's data. The arguments
      * have not been read yet. If they lack "stale", admin_run authorizes the call again. */
     call->is_stale |= !admin->insight.store && !call->needs_majority && admin_may_be_stale(call);
+    call->is_stale &= !(root_access_is_outrun(admin->root) && depends_on_rules(call));
     enum skein_role needed = role_needed(call);
     bool allowed = rc == 0 && caller->role >= needed;
     bool may_be_new = rc == -SKEIN_ENOTFOUND || (!allowed && caller->kind == ADMIN_BY_KEY) ||

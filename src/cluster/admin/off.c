@@ -61,6 +61,12 @@ admin_library_events(struct skein_admin *admin, const char *types,
     return -EOPNOTSUPP;
 }
 
+bool
+admin_is_reported_closed(const struct skein_admin *admin)
+{
+    return false;
+}
+
 enum skein_role
 admin_anonymous_role(struct skein_admin *admin)
 {

@@ -78,6 +78,11 @@ struct root_access {
     } file;
     struct skein_waitq changed; /* woken when the copy is replaced or the trust rises */
     struct skein_scope scope;
+    /* Set by the service: a client without credentials may do everything with the data. */
+    bool serves_anybody;
+    /* Although the records could not be confirmed, a partition within reach could commit, and one
+     * of the nodes had clients that do not depend on the records. Each holds until its time. */
+    uint64_t serving_until_ns, outrun_until_ns;
 };
 
 /* root_access_init - @replica may be NULL, and is borrowed. */
@@ -99,6 +104,9 @@ uint64_t root_access_now_ms(const struct root_access *root);
 /* root_access_version - a number that changes whenever the view does; 0 if there is no registry. */
 uint64_t root_access_version(const struct root_access *root);
 enum root_trust root_access_trust(const struct root_access *root);
+/* root_access_is_outrun - whether the records are not fresh, while the nodes' own users may still
+ * be writing to a partition. Even a stale read could then return much newer data. */
+bool root_access_is_outrun(const struct root_access *root);
 bool root_access_is_members_key(const struct root_access *root, const struct skein_public_key *key);
 /* root_access_key_role - return the role of @key. A member's key has the admin role unless a grant
  * gives it another. No other key has a role while the trust is ROOT_UNKNOWN. */

@@ -5,8 +5,9 @@
  * 1. A node gets data through other nodes even if its own log stands still. So whenever it cannot
  *    confirm its records with the leader, it asks all nodes for theirs, and takes the newest.
  * 2. The records are ROOT_FRESH for TIMEOUT_OPERATION after some node confirmed them with the
- *    leader. Partitions serve while the root is down, so they are also fresh if the nodes that
- *    could serve a partition have no newer records.
+ *    leader. A partition can commit without the root, but its nodes cannot tell whether the root is
+ *    down or is removing rights out of their reach. So that makes the records fresh only if they
+ *    protect nothing.
  * 3. A node that has started trusts nothing until its records are confirmed, or until it has
  *    replayed its log, has asked the others, and still knows no leader. An empty disk is no
  *    evidence that the cluster is open.
@@ -53,6 +54,12 @@ root_access_trust(const struct root_access *root)
     if (!root->is_known)
         return ROOT_UNKNOWN;
     return skein_now_ns() < root->fresh_until_ns ? ROOT_FRESH : ROOT_KNOWN;
+}
+
+bool
+root_access_is_outrun(const struct root_access *root)
+{
+    return root_access_trust(root) == ROOT_KNOWN && skein_now_ns() < root->outrun_until_ns;
 }
 
 static void
@@ -159,6 +166,25 @@ could_serve(const struct partition_map *map, const struct ask_replies *replies)
     return false;
 }
 
+static void
+serve_without_root(struct root_access *root, const struct ask_replies *replies, uint64_t sent_ns)
+{
+    if (root->serves_anybody || !access_has_rules(root_access_view(root))) {
+        if (root->is_known)
+            trust_since(root, sent_ns);
+        return;
+    }
+    root->serving_until_ns = sent_ns + wait_ns(root, TIMEOUT_OPERATION);
+    for (uint32_t i = 0; i < replies->count; i++) {
+        const struct ask_reply *reply = &replies->list[i];
+        bool has_own_users =
+            reply->status == 0 && reply->body.count > 0 && reply->body.data[0] != ROOT_UNGUARDED;
+        /* A node of release 0.9.0 serves everybody under its old records. */
+        if (has_own_users || reply->status == -SKEIN_EPROTO)
+            root->outrun_until_ns = root->serving_until_ns;
+    }
+}
+
 /* Returns whether a node runs release 0.9.0 or an earlier one, which cannot be asked in this way.
  */
 static bool
@@ -177,8 +203,8 @@ ask_others(struct root_access *root)
     }
     if (confirmed_ns > root->confirmed_ns)
         root_confirm(root, confirmed_ns);
-    if (root->is_known && could_serve(partition_shard_map(root->partitions), &replies))
-        trust_since(root, sent_ns);
+    if (could_serve(partition_shard_map(root->partitions), &replies))
+        serve_without_root(root, &replies, sent_ns);
     ask_replies_deinit(&replies);
     return has_older;
 }

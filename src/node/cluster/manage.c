@@ -115,12 +115,14 @@ struct role_call {
     enum skein_role *out_role;
 };
 
-/* A node that knows a leader can get current data, and so needs current rules. */
+/* A node that knows a leader or reaches a partition's majority can get current data, and so needs
+ * current rules. */
 static int
 await_rules(struct root_access *root)
 {
     bool has_leader = root->replica && control_figures(root->replica).leader;
-    enum root_trust trust = has_leader ? ROOT_FRESH : ROOT_KNOWN;
+    bool is_served = has_leader || skein_now_ns() < root->serving_until_ns;
+    enum root_trust trust = is_served ? ROOT_FRESH : ROOT_KNOWN;
     if (root_access_trust(root) >= trust)
         return 0;
     int rc = root_access_await(

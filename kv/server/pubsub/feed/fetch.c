@@ -159,7 +159,7 @@ take(const struct feed_fetch *fetch, const struct fetch_item *item, int status, 
     struct feed_stream *stream = item->stream;
     struct feed_route *route = &stream->route;
     /* A subscriber may have lost its right, so ask for these messages again once that is known. */
-    if (!kv_access_is_fresh(fetch->follower->server))
+    if (!kv_access_may_deliver(fetch->follower->server))
         status = -SKEIN_ENOLEADER;
     const struct feed_reply reply = {fetch->interest, fetch->version, item->asked, status, body};
     uint32_t generation = stream->position.generation;

@@ -18,6 +18,10 @@ admin_report_access(struct skein_admin *admin, json_t *report)
         json_object_set_new(report, "guard", json_string(guard_names[admin->root->guard]));
     if (requires_logins(admin))
         json_object_set_new(report, "logins_required", json_true());
+    enum skein_role role;
+    if (admin->root->is_known && access_anonymous_role(root_access_view(admin->root), &role) &&
+        (role == SKEIN_ROLE_NONE || requires_logins(admin)))
+        json_object_set_new(report, "closed", json_true());
 }
 
 /* It is false for a witness, a node that is down and one of an earlier release. */
