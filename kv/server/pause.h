@@ -27,6 +27,9 @@ bool kv_conn_is_paused(struct kv_conn *conn, const struct kv_command *command);
  * has been ended. Suspends. Negative: the connection is to be closed, as when the client's input
  * has ended meanwhile. */
 int kv_conn_await_unpause(struct kv_conn *conn, const struct kv_command *command) SKEIN_MUST_CHECK;
+/* kv_conn_await_fresh_rules - kv_conn_settle, which holds a command up as a pause does. So it also
+ * refuses the writes of a client whose input has ended meanwhile. */
+bool kv_conn_await_fresh_rules(struct kv_conn *conn, const struct kv_command *command);
 
 void kv_local_pause(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
 void kv_local_unpause(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);

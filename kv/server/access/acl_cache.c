@@ -13,7 +13,6 @@ struct cache {
     struct root_access *root;
     struct kv_server *server;
     uint64_t seen_version;
-    bool has_rules; /* at that version */
 };
 
 static struct cache *
@@ -63,8 +62,7 @@ catch_up(struct kv_acl_cache *base, uint64_t deadline_ns)
     return root_access_sync(cache->root, deadline_ns);
 }
 
-/* Reviews the connections, and only then lets them rely on the records. A cluster without any rule
- * has no right that could be removed, so its commands never wait for fresh records. */
+/* Reviews the connections, and only then lets them rely on the records. */
 static void
 review(struct cache *cache, bool checks_tokens)
 {
@@ -74,7 +72,6 @@ review(struct cache *cache, bool checks_tokens)
         return;
     if (version(&cache->base) != cache->seen_version) {
         cache->seen_version = version(&cache->base);
-        cache->has_rules = access_has_rules(view(&cache->base));
         root->serves_anybody = root->guard != ROOT_GUARDED && kv_access_is_unlimited(cache->server);
     }
     /* The feeds must go on for the node's own users, so the others cannot wait for them. */
@@ -82,9 +79,7 @@ review(struct cache *cache, bool checks_tokens)
     cache->base.is_outrun = root_access_is_outrun(root);
     if (cache->base.is_outrun && !was_outrun)
         kv_access_close_dependents(cache->server);
-    bool is_always_fresh = !cache->has_rules && root->fresh_until_ns > 0;
-    cache->base.fresh_until_ns =
-        is_always_fresh ? SKEIN_NEVER : amount_max(root->fresh_until_ns, 1);
+    cache->base.fresh_until_ns = amount_max(root->fresh_until_ns, 1);
     /* The other shards do not look at the time. */
     if (skein_now_ns() >= cache->base.fresh_until_ns && !cache->base.is_outrun)
         kv_server_recall(cache->server);

@@ -9,6 +9,7 @@
 #include "kv/command/command.h"
 #include "kv/server/access/acl_cache.h"
 #include "kv/server/access/guard.h"
+#include "kv/server/conn/watch.h"
 #include "kv/server/local.h"
 #include "kv/server/timeouts.h"
 #include "obs/log.h"
@@ -218,6 +219,12 @@ static bool
 reaches_current_data(const struct kv_conn *conn, const struct kv_command *command)
 {
     const struct kv_resp *parser = &conn->parser;
+    /* A transaction reaches its data at EXEC, which fails if its rules have changed until then. */
+    if (kv_conn_is_exec(conn, command))
+        return conn->multi.write || conn->reads.level != REPLICA_STALE ||
+               conn->server->options.acl_cache->is_outrun;
+    if (conn->multi.open && (command->kind != KV_LOCAL || command->counts_keys))
+        return false;
     if (command->kind != KV_LOCAL)
         return command->kind == KV_WRITE || conn->reads.level != REPLICA_STALE;
     if (kv_conn_is_snapshot(parser->argv, parser->argc))
@@ -250,7 +257,7 @@ trust_needed(const struct kv_conn *conn, const struct kv_command *command)
         return ROOT_FRESH;
     bool is_outrun = conn->server->options.acl_cache->is_outrun;
     enum root_trust for_stale_data = is_outrun ? ROOT_FRESH : ROOT_KNOWN;
-    if (command->kind != KV_LOCAL || command->local == kv_local_subscribe ||
+    if (command->kind != KV_LOCAL || command->counts_keys || command->local == kv_local_subscribe ||
         kv_conn_is_snapshot(conn->parser.argv, conn->parser.argc) ||
         (is_outrun && starts_tracking(conn, command)))
         return for_stale_data;
@@ -318,8 +325,14 @@ kv_conn_settle(struct kv_conn *conn, const struct kv_command *command)
         kv_conn_refuse_snapshot(conn, rc);
     else if (rc < 0)
         kv_conn_error(conn_buffer_out(conn), rc, command->kind == KV_READ, timeout_ns);
-    if (rc < 0 && conn->multi.open)
+    /* An outage must raise the same alert whether its commands wait here or in a replica. */
+    server->stats.failed_batches += rc < 0 && trust == ROOT_FRESH;
+    if (rc < 0 && command->local == kv_local_exec) {
+        kv_conn_multi_reset(conn);
+        kv_conn_unwatch(conn);
+    } else if (rc < 0 && conn->multi.open) {
         kv_conn_multi_spoil(conn);
+    }
     return rc == 0 && !conn->closing;
 }
 

@@ -2,6 +2,7 @@
 #ifndef KV_CONN_ABANDON_H
 #define KV_CONN_ABANDON_H
 
+#include "base/units.h"
 #include "kv/server/conn.h"
 #include "skein/timer.h"
 
@@ -11,6 +12,9 @@
  * with the rest of that input. A client that has closed only its sending side looks the same, and
  * gets an error.
  */
+
+/* Most writes end before the first look, and so cost only the timer. */
+#define KV_ABANDON_FIRST_LOOK_NS (50 * MS_NS)
 
 /* This lives on the stack of the connection's fiber, while that waits for a write. */
 struct kv_abandon {

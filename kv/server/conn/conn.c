@@ -443,7 +443,7 @@ handle_command(struct kv_conn *conn, struct kv_turn *turn)
     }
     if (kv_conn_must_settle(conn, command)) {
         int status = kv_turn_end(conn, turn);
-        if (status < 0 || !kv_conn_settle(conn, command))
+        if (status < 0 || !kv_conn_await_fresh_rules(conn, command))
             return status;
     }
     bool permitted = needs_no_permit(conn, command) || kv_conn_permit(conn, &command);

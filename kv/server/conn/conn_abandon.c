@@ -6,8 +6,6 @@
 #include "replica/inspect.h"
 #include "replica/withdraw.h"
 
-/* Most writes end before the first look, and so cost only the timer. */
-#define FIRST_LOOK_NS (50 * MS_NS)
 #define LOOK_NS (20 * MS_NS)
 
 /* The replica in whose queue a write to @slots waits, if there is no partition map. */
@@ -76,7 +74,7 @@ kv_abandon_begin(struct kv_abandon *abandon, struct kv_conn *conn, struct kv_slo
     abandon->command = command;
     abandon->state = KV_WRITE_WAITS;
     skein_timer_init(&abandon->timer, on_look, abandon);
-    skein_timer_arm(&abandon->timer, skein_coarse_now_ns() + FIRST_LOOK_NS);
+    skein_timer_arm(&abandon->timer, skein_coarse_now_ns() + KV_ABANDON_FIRST_LOOK_NS);
 }
 
 void

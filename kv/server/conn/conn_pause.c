@@ -3,6 +3,7 @@
 
 #include "base/units.h"
 #include "kv/command/command.h"
+#include "kv/server/conn/abandon.h"
 #include "kv/server/local.h"
 #include "skein/shard.h"
 #include "kv/server/conn/session.h"
@@ -49,6 +50,23 @@ is_abandoned(const struct kv_conn *conn, const struct kv_command *command)
     const struct kv_conn_input *input = &conn->input;
     return input->has_ended && (may_write(conn, command) || input->begin < input->end ||
                                 input->ahead_begin < input->ahead.count);
+}
+
+bool
+kv_conn_await_fresh_rules(struct kv_conn *conn, const struct kv_command *command)
+{
+    uint64_t patient_until_ns = skein_deadline_in(KV_ABANDON_FIRST_LOOK_NS);
+    conn_input_read_ahead(conn, true); /* only a read notices the end */
+    bool is_settled = kv_conn_settle(conn, command);
+    conn_input_stop_reading(conn);
+    if (!is_settled || conn->closing)
+        return false;
+    if (skein_now_ns() < patient_until_ns || !is_abandoned(conn, command))
+        return true;
+    kv_reply_error(conn_buffer_out(conn), "ERR the client has closed its side during an outage; "
+                                          "this command and the later ones were not applied");
+    conn->closing = true;
+    return false;
 }
 
 int
