@@ -101,14 +101,16 @@ serve(struct replica *replica, const struct keyspace_waiter *wanted, uint32_t ge
     struct kv_waiter *waiter = kv_blocking_adopt(blocking_of(replica), wanted);
     bool goes = fence_generation(replica) > generation ||
                 (wanted->type == KV_NONE && !finds_nothing(replica, batch, read_ns));
-    /* A long wait for another node's client ends if this replica loses its leader, because another
-     * replica may hear of the writes that this one misses. */
-    for (bool waits = !goes; waits;) {
-        await_turn(waiter,
-                   is_remote ? amount_min(skein_deadline_in(KV_WAIT_NS), until_ns) : until_ns);
-        waits = !waiter->has_turn && skein_now_ns() < until_ns && !skein_cancelled() &&
-                replica_leader(replica) != 0;
+    /* A long wait for another node's client ends halfway if this replica has lost its leader,
+     * because another replica may hear of the writes that this one misses. */
+    uint64_t now_ns = skein_now_ns();
+    if (!goes && is_remote && until_ns > now_ns + 2 * KV_WAIT_NS) {
+        await_turn(waiter, now_ns + (until_ns - now_ns) / 2);
+        if (replica_leader(replica) == 0)
+            until_ns = 0;
     }
+    if (!goes)
+        await_turn(waiter, until_ns);
     wire_put_u8(reply, goes || waiter->has_turn);
     kv_blocking_disown(waiter);
     return 0;

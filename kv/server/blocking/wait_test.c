@@ -129,7 +129,7 @@ crowd(void)
     patience_ms = 60000;
     EXPECT(wait_ms(0, 1, 0) == 10000 && granted_ms == 11000);
     leader = 0;
-    EXPECT(wait_ms(0, 1, 0) == 1000);
+    EXPECT(wait_ms(0, 1, 0) == 5000);
     leader = 1;
     server.blocked.count = 0;
 }

@@ -41,6 +41,8 @@ struct attempt {
         struct skein_bytes_buf *buf;
         uint64_t tag, received_bytes, total_bytes;
     } pieces; /* reassembles a reply that is too long for one message */
+    struct skein_list poll_link;
+    struct mesh_peer *polled; /* the peer in whose `long_polls` it is, or NULL */
 };
 
 static inline bool
@@ -77,6 +79,8 @@ void call_choose(struct partition_shard *shard, struct attempt *attempt, uint64_
 /* call_watch - check whether the target of a waiting call seems to have failed, and if so tell the
  * delivery. **Returns** when to check again, if the call still waits. */
 uint64_t call_watch(struct partition_shard *shard, struct attempt *attempt, uint64_t now_ns);
+/* call_end_poll - take a call out of its peer's long polls, because it no longer waits there. */
+void call_end_poll(struct attempt *attempt);
 /* call_inquire - send an inquiry for each attempt whose next action is DELIVERY_INQUIRE, and handle
  * the answers. Suspends. **Returns** whether it sent any, in which case the caller must check all
  * attempts again. */

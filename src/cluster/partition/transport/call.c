@@ -61,6 +61,8 @@ call_step(struct attempt *attempt, struct delivery_event event, struct bytes rep
         bytes_unref(&reply);
     if (action == DELIVERY_WAIT)
         return;
+    if (attempt->polled)
+        call_end_poll(attempt);
     if (action == DELIVERY_SEND) {
         attempt->count++;
         attempt->retry_ns = skein_deadline_in(backoff_next(&attempt->backoff));
@@ -720,7 +722,7 @@ end_call(const struct partition_shard *shard, struct attempt *attempt, int rc)
     struct replica_call *call = &attempt->call->call;
     if (attempt->next != DELIVERY_FINISH)
         call_report(attempt, DELIVERY_ON_END, rc < 0 ? rc : attempt->delivery.status);
-    skein_assert(!pending_is_open(&attempt->pending) && !attempt->pieces.buf);
+    skein_assert(!pending_is_open(&attempt->pending) && !attempt->pieces.buf && !attempt->polled);
     call->status = attempt->delivery.status;
     call->is_doubtful |= delivery_is_doubtful(&attempt->delivery);
     if (!attempt->stamp.origin || call->session == TXN_SESSION)

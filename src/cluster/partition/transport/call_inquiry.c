@@ -23,6 +23,31 @@ is_long_poll(const struct partition_call *call)
            (call->op == PARTITION_SERVE && call->call.kind == REPLICA_READ);
 }
 
+/* Adds the call to its node's long polls, and returns whether it may sleep. Thousands of blocked
+ * clients can wait for one node, so only the first of them watches it. mesh_is_mute wakes the rest
+ * when that call finds the node mute. */
+static bool
+is_watched_by_another(struct partition_shard *shard, struct attempt *attempt, uint64_t now_ns)
+{
+    if (!attempt->polled) {
+        attempt->polled = mesh_peer(shard, attempt->node);
+        list_push_back(&attempt->polled->long_polls, &attempt->poll_link);
+    }
+    return !mesh_is_mute(shard, attempt->node, now_ns) &&
+           attempt->polled->long_polls.next != &attempt->poll_link;
+}
+
+void
+call_end_poll(struct attempt *attempt)
+{
+    struct skein_list *polls = &attempt->polled->long_polls;
+    bool was_first = polls->next == &attempt->poll_link;
+    list_remove(&attempt->poll_link);
+    attempt->polled = NULL;
+    if (was_first && !list_is_empty(polls))
+        skein_wake_all(LIST_ENTRY(polls->next, struct attempt, poll_link)->wake);
+}
+
 uint64_t
 call_watch(struct partition_shard *shard, struct attempt *attempt, uint64_t now_ns)
 {
@@ -45,6 +70,8 @@ call_watch(struct partition_shard *shard, struct attempt *attempt, uint64_t now_
                              peer_table_await(link_peer_table(shard->host->options.link),
                                               attempt->node, attempt->sent_ns));
     } else if (attempt->call->partition < PARTITION_ASK) {
+        if (is_watched_by_another(shard, attempt, now_ns))
+            return SKEIN_NEVER;
         /* Have the peer table watch the node, because a client is waiting for this long poll, and
          * there may be no other traffic to reveal that the node hangs. */
         next_ns = peer_table_watch(link_peer_table(shard->host->options.link), attempt->node,

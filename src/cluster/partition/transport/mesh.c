@@ -111,6 +111,7 @@ mesh_peer(struct partition_shard *shard, uint32_t node)
     struct mesh_peer *peer = mem_zalloc(sizeof *peer);
     queue_init(&peer->queues[0], shard, node);
     queue_init(&peer->queues[1], shard, node);
+    list_init(&peer->long_polls);
     list_push_back(bucket, &peer->link);
     return peer;
 }

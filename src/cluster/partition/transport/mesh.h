@@ -93,6 +93,8 @@ struct mesh_peer {
      * is valid only while the map's epoch equals successor_epoch. */
     struct skein_public_key successor;
     uint32_t successor_epoch;
+    /* The calls that wait there in a long poll (struct attempt). The first watches the peer. */
+    struct skein_list long_polls;
 };
 
 struct mesh {
