@@ -85,7 +85,7 @@ static int
 node_main(void *arg)
 {
     static char line[] = "--node 1 --data /data --listen 10.0.0.1:7000 --peers 1=10.0.0.1:7100 "
-                         "--allow-plaintext --segment-bytes 4M";
+                         "--allow-plaintext --allow-unauthenticated --segment-bytes 4M";
     char *flags[16], *rest = line;
     int count = 0;
     while (rest)
