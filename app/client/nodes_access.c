@@ -267,9 +267,8 @@ open_tls(const struct nodes_access *access)
 static const struct skein_addr *
 choose(const struct skein_dns_addresses *addresses)
 {
-    static const uint8_t mapped[12] = {[10] = 0xff, [11] = 0xff};
     for (uint32_t i = 0; i < addresses->count; i++)
-        if (memcmp(addresses->list[i].ip, mapped, sizeof(mapped)) == 0)
+        if (net_addr_is_ipv4(&addresses->list[i]))
             return &addresses->list[i];
     return &addresses->list[0];
 }

@@ -20,7 +20,8 @@ extern "C" {
  *
  * The AAAA and A records are looked up concurrently, and attempts alternate between IPv6 and IPv4.
  * The next attempt starts after stagger_ns or after a failure. The first connection wins, and the
- * other attempts are cancelled. All functions run in a fiber and suspend.
+ * other attempts are cancelled. While the name servers fail, a name keeps the addresses of their
+ * last answer (RFC 8767). All functions run in a fiber and suspend.
  */
 
 struct skein_dial_options {

@@ -92,6 +92,13 @@ net_addr_format(const struct skein_addr *addr, char out[NET_ADDR_TEXT_BYTES])
 }
 
 bool
+net_addr_is_ipv4(const struct skein_addr *addr)
+{
+    static const uint8_t prefix[12] = {[10] = 0xff, [11] = 0xff};
+    return memcmp(addr->ip, prefix, sizeof(prefix)) == 0;
+}
+
+bool
 net_addr_is_loopback(const struct skein_addr *addr)
 {
     static const uint8_t v6_loopback[16] = {[15] = 1};

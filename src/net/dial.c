@@ -34,15 +34,17 @@ struct dial {
     struct skein_dns *dns;
     const char *name;
     uint16_t port;
+    uint32_t turn;
     const struct skein_dial_options *options;
     uint64_t deadline_ns;
     struct skein_scope scope;
     struct skein_waitq changed;
-    struct side sides[2]; /* IPv6, IPv4 */
+    struct side sides[2]; /* IPv6, then IPv4, or the reverse in odd turns */
     int last_side;
-    bool v4_may_begin;
-    uint64_t v4_begins_ns; /* when IPv4 waits no longer for IPv6; UINT64_MAX: not known yet */
-    uint64_t next_ns;      /* when the next attempt may begin */
+    bool second_may_begin;
+    uint64_t second_begins_ns; /* when that side stops waiting for the first; UINT64_MAX: not known
+                                  yet */
+    uint64_t next_ns;          /* when the next attempt may begin */
     uint32_t live_count;
     struct attempt attempts[2 * SKEIN_DNS_ADDRESSES_MAX];
     int first_error;
@@ -56,12 +58,12 @@ resolve(void *arg)
     struct side *side = arg;
     struct dial *dial = side->dial;
     side->result =
-        dns_lookup_side(dial->dns, dial->name, side->family, &side->found, dial->deadline_ns);
+        dns_lookup_to_dial(dial->dns, dial->name, side->family, &side->found, dial->deadline_ns);
     if (side->result < 0)
         side->found.count = 0;
     side->answered = true;
-    if (side->family == SKEIN_DNS_V4)
-        dial->v4_begins_ns = skein_deadline_in(dial->options->resolution_ns);
+    if (side == &dial->sides[1])
+        dial->second_begins_ns = skein_deadline_in(dial->options->resolution_ns);
     skein_wake_all(&dial->changed);
 }
 
@@ -93,7 +95,7 @@ static bool
 has_more(const struct dial *dial, int which)
 {
     const struct side *side = &dial->sides[which];
-    bool may = which == 0 || dial->v4_may_begin;
+    bool may = which == 0 || dial->second_may_begin;
     return side->answered && may && side->next < side->found.count;
 }
 
@@ -114,7 +116,7 @@ begin_attempt(struct dial *dial, int which)
     struct attempt *attempt = &dial->attempts[dial->info.attempt_count];
     skein_assert(dial->info.attempt_count < BASE_COUNT_OF(dial->attempts));
     attempt->dial = dial;
-    attempt->to = side->found.list[side->next++];
+    attempt->to = side->found.list[(side->next++ + (dial->turn + 1) / 2) % side->found.count];
     if (dial->name)
         attempt->to.port = dial->port;
     dial->last_side = which;
@@ -134,15 +136,15 @@ outcome(const struct dial *dial)
 {
     if (dial->first_error != 0)
         return dial->first_error;
-    int six = dial->sides[0].result, four = dial->sides[1].result;
-    return six == -SKEIN_ENOTFOUND ? four : six;
+    int first = dial->sides[0].result;
+    return first == -SKEIN_ENOTFOUND ? dial->sides[1].result : first;
 }
 
 static int
 step(struct dial *dial)
 {
     uint64_t now_ns = skein_now_ns(), until_ns = dial->deadline_ns;
-    dial->v4_may_begin = dial->sides[0].answered || now_ns >= dial->v4_begins_ns;
+    dial->second_may_begin = dial->sides[0].answered || now_ns >= dial->second_begins_ns;
     int which = next_side(dial);
     if (which >= 0 && dial->info.resolved_ns == 0)
         dial->info.resolved_ns = now_ns;
@@ -155,8 +157,8 @@ step(struct dial *dial)
         return -SKEIN_ETIMEDOUT;
     if (which >= 0 && dial->next_ns < until_ns)
         until_ns = dial->next_ns;
-    if (!dial->v4_may_begin && dial->v4_begins_ns < until_ns)
-        until_ns = dial->v4_begins_ns;
+    if (!dial->second_may_begin && dial->second_begins_ns < until_ns)
+        until_ns = dial->second_begins_ns;
     int rc = skein_wait(&dial->changed, until_ns);
     return rc == -SKEIN_ETIMEDOUT ? 0 : rc;
 }
@@ -164,6 +166,11 @@ step(struct dial *dial)
 static int
 begin_names(struct dial *dial)
 {
+    if (dial->turn % 2) {
+        const struct side first = dial->sides[0];
+        dial->sides[0] = dial->sides[1];
+        dial->sides[1] = first;
+    }
     for (int i = 0; i < 2; i++) {
         if (dial->sides[i].answered)
             continue;
@@ -203,7 +210,7 @@ run_race(struct dial *dial, const struct skein_dial_options *options,
     uint64_t begin_ns = skein_now_ns();
     dial->deadline_ns = skein_deadline_nearest(deadline_ns);
     dial->last_side = 1;
-    dial->v4_begins_ns = UINT64_MAX;
+    dial->second_begins_ns = UINT64_MAX;
     dial->winner = -1;
     if (own.stagger_ns < STAGGER_NS_MIN || own.stagger_ns > STAGGER_NS_MAX)
         return refuse(out_info);
@@ -224,6 +231,20 @@ run_race(struct dial *dial, const struct skein_dial_options *options,
     return dial->winner >= 0 ? dial->winner : rc;
 }
 
+static int
+dial_name(struct skein_dns *dns, const char *name, uint16_t port, uint32_t turn,
+          const struct skein_dial_options *options, struct skein_dial_info *out_info,
+          uint64_t deadline_ns)
+{
+    struct dial dial = {.dns = dns, .name = name, .port = port, .turn = turn};
+    dial.sides[0] = (struct side){.dial = &dial, .family = SKEIN_DNS_V6};
+    dial.sides[1] = (struct side){.dial = &dial, .family = SKEIN_DNS_V4};
+    struct failures *paused = failure_pause();
+    int rc = run_race(&dial, options, out_info, deadline_ns);
+    failure_resume(paused);
+    return failure_of(rc, FAILURE_UPSTREAM, "dialing a host");
+}
+
 int
 skein_dial_with(struct skein_dns *dns, const char *name, uint16_t port,
                 const struct skein_dial_options *options, struct skein_dial_info *out_info,
@@ -231,13 +252,14 @@ skein_dial_with(struct skein_dns *dns, const char *name, uint16_t port,
 {
     OBJECT_CHECK_OR_NULL(dns);
     OPTIONS_CHECK(dial_options, options, NULL);
-    struct dial dial = {.dns = dns, .name = name, .port = port};
-    dial.sides[0] = (struct side){.dial = &dial, .family = SKEIN_DNS_V6};
-    dial.sides[1] = (struct side){.dial = &dial, .family = SKEIN_DNS_V4};
-    struct failures *paused = failure_pause();
-    int rc = run_race(&dial, options, out_info, deadline_ns);
-    failure_resume(paused);
-    return failure_of(rc, FAILURE_UPSTREAM, "dialing a host");
+    return dial_name(dns, name, port, 0, options, out_info, deadline_ns);
+}
+
+int
+net_dial_in_turn(struct skein_dns *dns, const char *name, uint16_t port, uint32_t turn,
+                 uint64_t deadline_ns)
+{
+    return dial_name(dns, name, port, turn, NULL, NULL, deadline_ns);
 }
 
 int
@@ -268,7 +290,8 @@ int
 net_race_run(const struct net_race *race, uint64_t deadline_ns)
 {
     static const enum skein_dns_family families[] = {SKEIN_DNS_V6, SKEIN_DNS_V4};
-    struct dial dial = {.race = race, .dns = race->dns, .name = race->name, .port = race->port};
+    struct dial dial = {
+        .race = race, .dns = race->dns, .name = race->name, .port = race->port, .turn = race->turn};
     for (int i = 0; i < 2; i++) {
         bool wanted = race->name && (race->family == SKEIN_DNS_ANY || race->family == families[i]);
         dial.sides[i] = (struct side){

@@ -13,6 +13,10 @@ struct net_race {
     uint16_t port;
     enum skein_dns_family family;
     const struct skein_dns_addresses *addresses;
+    /* How many of the owner's connections have failed in their logins. A name's addresses and
+     * families take turns to go first by this count, or a server that accepts without serving would
+     * win every race. */
+    uint32_t turn;
     /* Runs in a fiber with a large stack, and returns 0 or an error. It keeps its connection, and
      * may succeed after another attempt has. */
     int (*attempt)(void *arg, const struct skein_addr *addr, uint64_t deadline_ns);
@@ -22,6 +26,10 @@ struct net_race {
 /* net_race_run - **Returns** 0 if an attempt has succeeded; else as skein_dial. All attempts have
  * ended by then. */
 int net_race_run(const struct net_race *race, uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/* net_dial_in_turn - like skein_dial, with the `turn` of a race. */
+int net_dial_in_turn(struct skein_dns *dns, const char *name, uint16_t port, uint32_t turn,
+                     uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
 /* net_dial_error_text - what an error of skein_dial means. Some codes come from the lookup, and
  * their usual texts would speak of a full queue or a missing item. */

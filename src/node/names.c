@@ -6,6 +6,7 @@
 
 #include "base/text/host_port.h"
 #include "net/addr.h"
+#include "net/dns/dns_internal.h"
 #include "replica/membership/roster.h"
 #include "skein/error.h"
 #include "skein/shard.h"
@@ -110,19 +111,12 @@ node_names_parse(const char *text, struct replica_peers *out_peers, struct node_
     return rc;
 }
 
-bool
-node_names_is_ipv4(const struct skein_addr *addr)
-{
-    static const uint8_t mapped[12] = {[10] = 0xff, [11] = 0xff};
-    return memcmp(addr->ip, mapped, sizeof(mapped)) == 0;
-}
-
 /* An IPv4 address where there is one: more networks carry it between all nodes. */
 static const struct skein_addr *
 choose(const struct skein_dns_addresses *addresses)
 {
     for (uint32_t i = 0; i < addresses->count; i++)
-        if (node_names_is_ipv4(&addresses->list[i]))
+        if (net_addr_is_ipv4(&addresses->list[i]))
             return &addresses->list[i];
     return &addresses->list[0];
 }
@@ -139,8 +133,8 @@ node_names_lookup(struct skein_dns *dns, const struct node_names *names, uint32_
         if (!names->of[i][0])
             continue;
         bool required = peer->node == own_node || !peer->host[0];
-        int rc = skein_dns_lookup(dns, names->of[i], SKEIN_DNS_ANY, &addresses,
-                                  required ? skein_deadline_in(LOOKUP_NS) : optional_deadline_ns);
+        int rc = dns_lookup_to_bind(dns, names->of[i], SKEIN_DNS_ANY, &addresses,
+                                    required ? skein_deadline_in(LOOKUP_NS) : optional_deadline_ns);
         if (rc < 0 && required) {
             snprintf(out_why, SKEIN_WHY_BYTES_MAX, "%.150s: %s", names->of[i],
                      skein_dns_error_text(rc));
@@ -160,7 +154,7 @@ node_names_need_ipv6(const struct replica_peers *peers, uint32_t own_node)
     for (const struct replica_peer *peer = peers->list; peer < peers->list + peers->count; peer++) {
         if (net_addr_is_unspecified(&peer->addr)) /* it has not resolved */
             continue;
-        bool is_ipv4 = node_names_is_ipv4(&peer->addr);
+        bool is_ipv4 = net_addr_is_ipv4(&peer->addr);
         if (!is_ipv4 && peer->node == own_node)
             return true;
         /* Many machines map their own name to a loopback address. */

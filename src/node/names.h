@@ -30,7 +30,6 @@ int node_names_lookup(struct skein_dns *dns, const struct node_names *names, uin
                       struct replica_peers *peers,
                       char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 
-bool node_names_is_ipv4(const struct skein_addr *addr);
 /* node_names_need_ipv6 - after a lookup: whether the others reach this node only by IPv6. */
 bool node_names_need_ipv6(const struct replica_peers *peers, uint32_t own_node);
 

@@ -64,7 +64,7 @@ listen_on_ipv6_too(struct node_settings *settings)
                                             "metrics"};
     static const char wildcard[] = "0.0.0.0:";
     if (!net_addr_is_unspecified(&settings->peer_listen) ||
-        !node_names_is_ipv4(&settings->peer_listen) ||
+        !net_addr_is_ipv4(&settings->peer_listen) ||
         !node_names_need_ipv6(&settings->peers, settings->replica.node))
         return;
     for (size_t i = 0; i < BASE_COUNT_OF(listeners); i++) {
@@ -132,7 +132,7 @@ await_address(struct node *node, const struct skein_addr *addr, uint64_t deadlin
         skein_now_ns() >= deadline_ns || !net_host_lacks_addr(*addr))
         return 0;
     if (!net_host_lacks_route(*addr)) {
-        if (node_names_is_ipv4(addr))
+        if (net_addr_is_ipv4(addr))
             return 0;
         deadline_ns = skein_deadline_in(TENTATIVE_NS);
     }

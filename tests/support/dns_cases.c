@@ -492,6 +492,14 @@ half_an_answer_says_so(struct fixture *fixture)
     CHECK(fixture->check, out->is_incomplete && out->ttl_ns == 0);
     CHECK(fixture->check, look(fixture, "no6.test", SKEIN_DNS_ANY) == 0 && out->count == 1);
     CHECK(fixture->check, !out->is_incomplete && out->ttl_ns > 0);
+    /* A listener that never asks again can do without IPv6, but must not lose IPv4 by accident. */
+    const struct {
+        const char *name;
+        int rc;
+    } rows[] = {{"late4.test", -SKEIN_EAGAIN}, {"late6.test", 0}, {"no4.test", 0}};
+    for (size_t i = 0; i < BASE_COUNT_OF(rows); i++)
+        CHECK(fixture->check, dns_lookup_to_bind(fixture->dns, rows[i].name, SKEIN_DNS_ANY,
+                                                 &fixture->out, SKEIN_NEVER) == rows[i].rc);
 }
 
 static void

@@ -274,7 +274,8 @@ lie(struct dns_fake *fake, const struct query *q, const struct skein_addr *to)
     struct message m;
     struct query other = *q;
     if (fake->is_silent || first_label_is(q, "silent") ||
-        (first_label_is(q, "late6") && q->type == AAAA))
+        (first_label_is(q, "late6") && q->type == AAAA) ||
+        (first_label_is(q, "late4") && q->type == A))
         return false;
     if (fake->is_lame) {
         begin(&m, q, 0, false);

@@ -27,7 +27,7 @@
  *   _large        UDP: cut short; TCP: 30 services, the ports and priorities 30 to 1
  *   77            (PTR) alias to 77.sub, which has the name, in one message (RFC 2317)
  *   88            (PTR) NXDOMAIN       99             (PTR) the root
- *   no4, no6      no A, no AAAA               late6: no answer to AAAA
+ *   no4, no6      no A, no AAAA               late4, late6: no answer to A, to AAAA
  *   twin          no AAAA in missing.test, no A elsewhere
  *
  * Every name in broken.test gets SERVFAIL.

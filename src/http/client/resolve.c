@@ -4,7 +4,7 @@
  * is valid: while there are requests, the origin asks it again every second. Each name and family
  * is looked up in a fiber of its own, so that a lookup outlives an impatient request, and one that
  * fails or hangs delays no other. An answer replaces the targets of its name and family, even if it
- * has no address. A failure of the name servers leaves them as they are.
+ * has no address. While the name servers fail, the resolver repeats their last answer.
  */
 #include <stdio.h>
 
@@ -227,7 +227,8 @@ end_lookup(struct http_lookup *lookup, int rc, const struct skein_dns_addresses 
     skein_wake_all(&names->ended);
 }
 
-/* A deadline makes the resolver pass over a silent name server early, so the first try has one. */
+/* A deadline makes the resolver pass over a silent name server early, so the first try has one. If
+ * the resolver has no answer at all, the pool keeps its targets. */
 static void
 lookup_main(void *arg)
 {
@@ -236,9 +237,10 @@ lookup_main(void *arg)
     struct skein_dns_addresses found = {.count = 0};
     int rc = skein_once_run(&client->dns_opened, open_dns, client, SKEIN_NEVER);
     if (rc == 0) {
-        rc = dns_lookup_side(client->dns, lookup->host, lookup->family, &found, lookup->hurry_ns);
+        rc =
+            dns_lookup_to_dial(client->dns, lookup->host, lookup->family, &found, lookup->hurry_ns);
         if ((rc == -SKEIN_ETIMEDOUT || rc == -SKEIN_EBUSY) && skein_now_ns() >= lookup->hurry_ns)
-            rc = dns_lookup_side(client->dns, lookup->host, lookup->family, &found, SKEIN_NEVER);
+            rc = dns_lookup_to_dial(client->dns, lookup->host, lookup->family, &found, SKEIN_NEVER);
     }
     end_lookup(lookup, rc, &found);
 }
@@ -251,7 +253,7 @@ wait_ns_of(const struct http_lookup *lookup, uint64_t now_ns)
         return WAIT_NS_MAX;
     if (lookup->in_use.count == 0)
         return 0;
-    if (lookup->result < 0 || now_ns < due_ns(lookup) + WAIT_NS_MIN)
+    if (lookup->result < 0 || lookup->in_use.is_incomplete || now_ns < due_ns(lookup) + WAIT_NS_MIN)
         return WAIT_NS_MIN;
     return http_min(now_ns - due_ns(lookup), WAIT_NS_MAX);
 }

@@ -10,6 +10,7 @@
 #include "msg/socket.h"
 #include "msg/transport/builtin.h"
 #include "net/addr.h"
+#include "net/dns/dns_internal.h"
 #include "skein/dns.h"
 
 static const uint8_t ipv4_prefix[12] = {[10] = 0xff, 0xff};
@@ -156,7 +157,7 @@ msg_address_resolve_in(const struct skein_msg_place *place, enum skein_dns_famil
         (place->listens && family != SKEIN_DNS_V4 && find_interface(host, AF_INET6, first));
     struct skein_dns *dns;
     if (!known && (rc = msg_address_resolver(place->socket, &dns)) == 0)
-        rc = skein_dns_lookup(dns, host, family, out_found, deadline_ns);
+        rc = dns_lookup_to_bind(dns, host, family, out_found, deadline_ns);
     if (rc < 0)
         return msg_explain(rc, out_why, "cannot resolve the host name: %s",
                            skein_dns_error_text(rc));

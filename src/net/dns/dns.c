@@ -10,8 +10,14 @@
 #include "base/usage.h"
 #include "core/failure.h"
 #include "core/why.h"
+#include "net/addr.h"
 #include "net/dns/dns_internal.h"
 #include "net/metrics.h"
+
+/* How long a dialer waits for an answer while it could use the last one. That is about the limit of
+ * RFC 8767, or much less once the servers are known to fail. */
+#define PATIENCE_NS (2 * SECOND_NS)
+#define FAILING_PATIENCE_NS (SECOND_NS / 4)
 
 /* ---- opening ---- */
 
@@ -103,16 +109,9 @@ skein_dns_stats_read(const struct skein_dns *dns, struct skein_dns_stats *out_st
 /* ---- addresses ---- */
 
 static bool
-is_v4(const struct skein_addr *addr)
-{
-    static const uint8_t v4_mapped[12] = {[10] = 0xff, [11] = 0xff};
-    return memcmp(addr->ip, v4_mapped, sizeof(v4_mapped)) == 0;
-}
-
-static bool
 wanted(enum skein_dns_family family, const struct skein_addr *addr)
 {
-    return family == SKEIN_DNS_ANY || (family == SKEIN_DNS_V4) == is_v4(addr);
+    return family == SKEIN_DNS_ANY || (family == SKEIN_DNS_V4) == net_addr_is_ipv4(addr);
 }
 
 static void
@@ -424,12 +423,68 @@ skein_dns_error_text(int code)
     }
 }
 
-int
-dns_lookup_side(struct skein_dns *dns, const char *name, enum skein_dns_family family,
-                struct skein_dns_addresses *out_addresses, uint64_t deadline_ns)
+/* Finds the last addresses of the first candidate that has any, in whichever family. */
+static bool
+recall_last(struct skein_dns *dns, const char *name, enum skein_dns_family family,
+            struct skein_dns_addresses *out, bool *out_is_failing)
 {
-    skein_assert(family != SKEIN_DNS_ANY);
-    return lookup(dns, name, family, dns->config.search_count > 0, out_addresses, deadline_ns);
+    char checked[SKEIN_DNS_NAME_BYTES];
+    struct skein_dns_addresses other = {.count = 0};
+    bool ignored = false;
+    *out = (struct skein_dns_addresses){.is_incomplete = true};
+    if (dns_name_check(name, checked) < 0)
+        return false;
+    struct search search = {checked, name[strlen(name) - 1] == '.'};
+    bool wants_six = family != SKEIN_DNS_V4, wants_four = family != SKEIN_DNS_V6;
+    while (search_next(dns, &search)) {
+        bool has_six = dns_cache_last(dns, search.full, DNS_AAAA, wants_six ? out : &other,
+                                      wants_six ? out_is_failing : &ignored);
+        bool has_four = dns_cache_last(dns, search.full, DNS_A, wants_four ? out : &other,
+                                       wants_four ? out_is_failing : &ignored);
+        if (has_six || has_four)
+            break;
+    }
+    return out->count > 0;
+}
+
+int
+dns_lookup_to_dial(struct skein_dns *dns, const char *name, enum skein_dns_family family,
+                   struct skein_dns_addresses *out_addresses, uint64_t deadline_ns)
+{
+    struct skein_dns_addresses last;
+    bool is_failing = false;
+    uint64_t now_ns = skein_now_ns(), until_ns = deadline_ns = skein_deadline_nearest(deadline_ns);
+    if (recall_last(dns, name, family, &last, &is_failing)) {
+        uint64_t half_ns = amount_less(deadline_ns, now_ns) / 2;
+        uint64_t wait_ns = is_failing ? amount_min(FAILING_PATIENCE_NS, half_ns) : PATIENCE_NS;
+        until_ns = amount_min(deadline_ns, now_ns + wait_ns);
+    }
+    bool is_side = family != SKEIN_DNS_ANY && dns->config.search_count > 0;
+    int rc = lookup(dns, name, family, is_side, out_addresses, until_ns);
+    if (rc == 0 ? !out_addresses->is_incomplete : rc == -SKEIN_ENOTFOUND || rc == -SKEIN_ECANCELED)
+        return rc;
+    /* A caller's own hurry is no reason to send it to an address that has expired. */
+    if (rc < 0 && skein_now_ns() >= deadline_ns)
+        return rc;
+    if (!recall_last(dns, name, family, &last, &is_failing))
+        return rc;
+    *out_addresses = last;
+    return 0;
+}
+
+bool
+dns_may_lack_ipv4(const struct skein_dns_addresses *addresses)
+{
+    /* IPv6 comes first. */
+    return addresses->is_incomplete && !net_addr_is_ipv4(&addresses->list[addresses->count - 1]);
+}
+
+int
+dns_lookup_to_bind(struct skein_dns *dns, const char *name, enum skein_dns_family family,
+                   struct skein_dns_addresses *out_addresses, uint64_t deadline_ns)
+{
+    int rc = skein_dns_lookup(dns, name, family, out_addresses, deadline_ns);
+    return rc == 0 && dns_may_lack_ipv4(out_addresses) ? -SKEIN_EAGAIN : rc;
 }
 
 /* ---- services ---- */
@@ -535,7 +590,7 @@ static void
 reverse_name(const struct skein_addr *addr, char out[SKEIN_DNS_NAME_BYTES])
 {
     int at = 0;
-    if (is_v4(addr)) {
+    if (net_addr_is_ipv4(addr)) {
         snprintf(out, SKEIN_DNS_NAME_BYTES, "%u.%u.%u.%u.in-addr.arpa", addr->ip[15], addr->ip[14],
                  addr->ip[13], addr->ip[12]);
         return;

@@ -11,6 +11,8 @@
 #define ALIASES_MAX 8
 #define BUCKET_COUNT_MIN 8
 
+/* Addresses and aliases stay after they expire, until an answer replaces them or the cache is full.
+ * Only dns_cache_last returns them then. */
 struct dns_cached {
     struct skein_list link, bucket_link;
     struct skein_dns *dns;
@@ -20,7 +22,9 @@ struct dns_cached {
     bool pending;                   /* somebody asks; the others wait */
     struct skein_waitq answered;
     uint32_t waiting_count;
-    int failure; /* of the last query; 0: none, or one that concerned its asker alone */
+    int failure;      /* of the last query; 0: none, or one that concerned its asker alone */
+    bool is_answered; /* the last query has succeeded */
+    bool is_failing;  /* the servers have failed or been silent since their last answer */
     uint64_t expires_ns;
     uint32_t record_count; /* 0, no alias: there are none */
     char *alias;
@@ -164,12 +168,13 @@ keep(struct skein_dns *dns, struct dns_cached *cached, struct dns_answer *answer
 }
 
 static void
-forget(struct dns_cached *cached)
+drop_if_useless(struct skein_dns *dns, struct dns_cached *cached)
 {
-    mem_free(cached->records);
-    cached->records = NULL;
-    cached->record_count = 0;
-    cached->expires_ns = 0;
+    bool is_address = cached->type == DNS_A || cached->type == DNS_AAAA;
+    if (cached->pending || cached->waiting_count > 0 || cached->expires_ns > skein_now_ns())
+        return;
+    if (!is_address || (cached->record_count == 0 && !cached->alias))
+        drop(dns, cached);
 }
 
 static void
@@ -203,13 +208,13 @@ settle(struct dns_cached *cached, int rc, bool has_given_up, struct dns_answer *
     skein_semaphore_release(&dns->slots, 1);
     cached->pending = false;
     cached->failure = has_given_up ? 0 : rc;
+    cached->is_answered = rc == 0;
+    if (rc == 0 || !has_given_up)
+        cached->is_failing = rc < 0;
     if (rc == 0)
         keep(dns, cached, answer);
-    else
-        forget(cached);
     skein_wake_all(&cached->answered);
-    if (cached->waiting_count == 0 && (rc < 0 || cached->expires_ns <= skein_now_ns()))
-        drop(dns, cached);
+    drop_if_useless(dns, cached);
 }
 
 static void
@@ -224,6 +229,7 @@ ask_in_background(void *arg)
     if (!dns->is_closing)
         rc = dns_ask(dns, cached->name, cached->type, answer, deadline_ns);
     cached->background = NULL;
+    cached->is_failing |= rc == -SKEIN_ETIMEDOUT;
     settle(cached, rc, is_own(rc, deadline_ns), answer);
     mem_free(answer);
     dns->background_count--;
@@ -265,9 +271,8 @@ wait_for(struct skein_dns *dns, struct dns_cached *cached, uint64_t deadline_ns)
     cached->waiting_count++;
     int rc = skein_wait(&cached->answered, deadline_ns);
     cached->waiting_count--;
-    if (rc < 0 && !cached->pending && cached->waiting_count == 0 &&
-        cached->expires_ns <= skein_now_ns())
-        drop(dns, cached);
+    if (rc < 0)
+        drop_if_useless(dns, cached);
     return rc;
 }
 
@@ -290,17 +295,15 @@ resolve_one(struct skein_dns *dns, const char *name, enum dns_type type,
         /* What came while this fiber waited is its answer, also when it must not be kept. */
         if (cached && waited && cached->failure < 0) {
             int rc = cached->failure;
-            if (cached->waiting_count == 0)
-                drop(dns, cached);
+            drop_if_useless(dns, cached);
             return rc;
         }
-        if (cached && (cached->expires_ns > now_ns || (waited && cached->records))) {
+        if (cached && (cached->expires_ns > now_ns || (waited && cached->is_answered))) {
             recall(cached, out_answer, now_ns);
             list_remove(&cached->link);
             list_push_back(&dns->cached, &cached->link);
             dns->stats.hit_count++;
-            if (cached->expires_ns <= now_ns && cached->waiting_count == 0)
-                drop(dns, cached);
+            drop_if_useless(dns, cached);
             return 0;
         }
         bool is_queued = !skein_semaphore_try_acquire(&dns->slots, 1);
@@ -318,6 +321,8 @@ resolve_one(struct skein_dns *dns, const char *name, enum dns_type type,
         if (!cached)
             cached = begin(dns, name, type);
         cached->pending = true;
+        list_remove(&cached->link);
+        list_push_back(&dns->cached, &cached->link);
         int rc = ask_for_all(dns, cached, out_answer, deadline_ns);
         /* The servers are not to blame if the time was spent in the queue. */
         return is_queued && rc == -SKEIN_ETIMEDOUT && is_own(rc, deadline_ns) ? -SKEIN_EBUSY : rc;
@@ -343,4 +348,25 @@ dns_resolve(struct skein_dns *dns, const char *name, enum dns_type type,
         memcpy(at, out_answer->alias, sizeof(at));
     }
     return -SKEIN_EPROTO;
+}
+
+bool
+dns_cache_last(struct skein_dns *dns, const char *name, enum dns_type type,
+               struct skein_dns_addresses *out_addresses, bool *out_is_failing)
+{
+    const struct dns_cached *cached = find(dns, name, type);
+    for (int i = 0; cached && cached->alias && i < ALIASES_MAX; i++) {
+        *out_is_failing |= cached->is_failing;
+        cached = find(dns, cached->alias, type);
+    }
+    if (!cached || cached->alias)
+        return false;
+    *out_is_failing |= cached->is_failing;
+    for (uint32_t i = 0; i < cached->record_count && out_addresses->count < SKEIN_DNS_ADDRESSES_MAX;
+         i++) {
+        struct skein_addr *addr = &out_addresses->list[out_addresses->count++];
+        *addr = (struct skein_addr){.port = 0};
+        memcpy(addr->ip, cached->records[i].ip, sizeof(addr->ip));
+    }
+    return cached->record_count > 0;
 }

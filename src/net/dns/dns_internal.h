@@ -41,12 +41,25 @@ struct skein_dns {
     struct skein_dns_stats stats;
 };
 
-/* dns_lookup_side - skein_dns_lookup of one family, where another fiber looks up the other one:
- * both find the addresses of the same name of those that the search list makes. **Returns** as it.
+/*
+ * dns_lookup_to_dial - like skein_dns_lookup, but where the name servers fail, each family keeps
+ * the addresses of its last answer (RFC 8767), and the result is marked incomplete. A negative
+ * answer ends that. Separate lookups of the two families settle on the same name of the search
+ * list.
  */
-int dns_lookup_side(struct skein_dns *dns, const char *name, enum skein_dns_family family,
-                    struct skein_dns_addresses *out_addresses,
-                    uint64_t deadline_ns) SKEIN_MUST_CHECK;
+int dns_lookup_to_dial(struct skein_dns *dns, const char *name, enum skein_dns_family family,
+                       struct skein_dns_addresses *out_addresses,
+                       uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/* dns_may_lack_ipv4 - whether an answer has no IPv4 address only because that query has failed. */
+bool dns_may_lack_ipv4(const struct skein_dns_addresses *addresses);
+
+/* dns_lookup_to_bind - like skein_dns_lookup, for a caller that never asks again. It returns
+ * -SKEIN_EAGAIN if the answer may lack IPv4. It does not insist on IPv6, for which some name
+ * servers never answer. */
+int dns_lookup_to_bind(struct skein_dns *dns, const char *name, enum skein_dns_family family,
+                       struct skein_dns_addresses *out_addresses,
+                       uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
 /* dns_files_read - make @dns->config, from the options and the files. Unchanged on failure.
  * **Returns** as skein_dns_open_why. */
@@ -64,6 +77,11 @@ int dns_ask(struct skein_dns *dns, const char *name, enum dns_type type,
  * -SKEIN_ENOTFOUND. @out_answer->ttl_s: what is left of it. */
 int dns_resolve(struct skein_dns *dns, const char *name, enum dns_type type,
                 struct dns_answer *out_answer, uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/* dns_cache_last - append the addresses of the last answer for @name and @type, however old it is.
+ * Sets *@out_is_failing if a query has failed since. Returns whether there are any. */
+bool dns_cache_last(struct skein_dns *dns, const char *name, enum dns_type type,
+                    struct skein_dns_addresses *out_addresses, bool *out_is_failing);
 
 /* dns_service_unweighted - like skein_dns_service, but services of one priority keep the server's
  * order. Callers that get the same answer therefore get the same part of a list that is too long.

@@ -156,8 +156,8 @@ files_are_used(void *arg)
     /* Of two that are called alike, both families are asked for the same. */
     CHECK(check, skein_dns_lookup(dns, "twin", SKEIN_DNS_ANY, &out, soon_ns) == 0);
     CHECK(check, out.count == 1 && out.list[0].ip[10] == 0xff);
-    CHECK(check, dns_lookup_side(dns, "twin", SKEIN_DNS_V4, &out, soon_ns) == 0);
-    CHECK(check, dns_lookup_side(dns, "twin", SKEIN_DNS_V6, &out, soon_ns) == -SKEIN_ENOTFOUND);
+    CHECK(check, dns_lookup_to_dial(dns, "twin", SKEIN_DNS_V4, &out, soon_ns) == 0);
+    CHECK(check, dns_lookup_to_dial(dns, "twin", SKEIN_DNS_V6, &out, soon_ns) == -SKEIN_ENOTFOUND);
     change_files(check, dns, dir, fake.addr.port);
     skein_dns_close(dns);
     /* No files, no servers: known names only. */
