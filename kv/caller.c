@@ -49,7 +49,7 @@ dial(struct kv_caller *caller, const struct skein_addr *addr, uint64_t deadline_
         caller->round_trip_ns = amount_min(skein_now_ns() - begun_ns, caller->connect_ns);
         caller->connect_ns = amount_max(CONNECT_NS_MIN, 2 * caller->round_trip_ns);
     } else if (handle == -SKEIN_ETIMEDOUT) {
-        caller->connect_ns *= 2;
+        caller->connect_ns = backoff_doubled(caller->connect_ns, 1, CONNECT_NS_MAX);
     }
     caller->connect_ns = amount_min(caller->connect_ns, CONNECT_NS_MAX);
     return handle;

@@ -28,14 +28,17 @@ extern "C" {
  * choose a target, and the pool reuses a live idle connection or opens a new one. After a failure
  * it tries the next target, and after the last target it backs off and starts another round.
  *
- * A maintenance fiber closes old connections, keeps conn_count_min open, and checks idle ones every
- * check_ns. It marks a target down if `check` fails, or if the target has no connection and one for
- * conn_count_min cannot be opened. If acquires time out at a target, the fiber probes it for
- * connect_ns_max and marks it down on failure, unless it is the only target that is up. Targets
- * that are down are probed every check_ns, and about every second while none is up, even when the
- * pool is full (with conn_count_max 1, only when it is empty). The callbacks run in that fiber too.
+ * An attempt to connect runs in a fiber of the pool for up to connect_ns_max. If its caller gives
+ * up, a later caller gets the connection. While a target is slow to connect, an acquire tries the
+ * others too and takes the first connection, except with SKEIN_BALANCER_IP_HASH.
  *
- * Probes run concurrently, in further fibers, so calls of the callbacks may overlap.
+ * A maintenance fiber closes old connections, keeps conn_count_min open, and checks idle ones every
+ * check_ns. A target is marked down if `check` fails, if it has no connection and one for
+ * conn_count_min cannot be opened, or if an attempt times out while another target is up. Such
+ * targets are probed every check_ns, and more often while none is up, even when the pool is full
+ * (with conn_count_max 1, only when it is empty).
+ *
+ * The callbacks run in the pool's fibers, and their calls may overlap.
  *
  * With SKEIN_BALANCER_IP_HASH, all pools that have the same targets map a key to the same one.
  *

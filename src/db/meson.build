@@ -8,7 +8,7 @@ db_sources = files('number.c', 'url.c', 'sql/call.c', 'sql/connection.c', 'sql/m
   'sql/array.c', 'sql/error_names.c', 'sql/json.c', 'sql/pool_calls.c',
   'sql/migrate_lock.c', 'sql/migrate_session.c', 'sql/pool.c', 'sql/query.c', 'sql/text.c',
   'sql/listener.c', 'sql/span.c', 'sql/transaction.c', 'sql/value.c', 'sql/md5.c',
-  'sql/migrate_settings.c', 'sql/pool_login.c', 'sql/session.c')
+  'sql/migrate_settings.c', 'sql/session.c')
 db_args = []
 db_deps = []
 db_drivers = []

@@ -4,7 +4,6 @@
 
 #include "base/hash/table.h"
 #include "base/list.h"
-#include "base/prng.h"
 #include "base/units.h"
 #include "core/owner.h"
 #include "msg/feed.h"
@@ -37,7 +36,7 @@ struct msg_shard {
     uint64_t serial; /* the serial of the latest subscription at a proxy (pattern/fetch.c) */
     struct msg_buffers *buffers;
     struct hash_table inproc_listeners; /* by the hashes of their names (transport/inproc.c) */
-    struct skein_waitq gathering;      /* the proxies that pause to let publications gather */
+    struct skein_waitq gathering;       /* the proxies that pause to let publications gather */
 };
 
 /* A lane is a ring buffer of one sender's unread messages. The inbox serves its lanes in turn. */
@@ -240,7 +239,6 @@ struct skein_msg_socket {
 
     uint64_t id;   /* random; identifies this socket to peers across connections */
     uint64_t seed; /* the secret seed of the hash tables */
-    struct prng prng;
     struct owner_hold hold;
     struct msg_shard *shared;
     struct skein_dns *own_dns;
@@ -259,6 +257,7 @@ struct skein_msg_socket {
     /* Lets a socket for threads keep a copy of the last error. */
     void (*on_error)(void *arg, const char *text);
     void *on_error_arg;
+    uint32_t mute_count; /* dialed connections that have ended without delivering anything */
 };
 
 struct msg_endpoint {

@@ -353,11 +353,63 @@ one_suspect_stays_up(struct check *check)
     tear_down(&fixture);
 }
 
+static void
+release_soon(void *arg)
+{
+    struct fixture *fixture = ((void **)arg)[0];
+    pass_ms(fixture->check, 20);
+    skein_pool_release(fixture->pool, ((void **)arg)[1], SKEIN_OUTCOME_OK);
+}
+
+/* The server has stopped greeting, but the connection that it has still works. */
+static void
+released_connections_end_the_wait(struct check *check)
+{
+    struct skein_pool_options options = usual();
+    struct skein_pool_conn held, next;
+    struct skein_scope scope;
+    struct fixture fixture;
+    options.greet = check_session;
+    set_up(&fixture, check, &options);
+    for (uint32_t i = 1; i < SERVERS; i++)
+        CHECK(check, skein_pool_remove(fixture.pool, (struct skein_target_id){i}) == 0);
+    skein_assert(skein_pool_acquire(fixture.pool, NULL, &held, soon()) == 0);
+    fixture.servers[0].mute = true;
+    void *both[] = {&fixture, &held};
+    skein_scope_init(&scope);
+    CHECK(check, skein_spawn(&scope, "holder", release_soon, both, SKEIN_STACK_SMALL) == 0);
+    if (CHECK(check,
+              skein_pool_acquire(fixture.pool, NULL, &next, skein_deadline_in(100 * MS_NS)) == 0))
+        skein_pool_release(fixture.pool, &next, SKEIN_OUTCOME_OK);
+    skein_scope_join(&scope);
+    tear_down(&fixture);
+}
+
+static int
+greet_slowly(void *arg, int handle, uint64_t deadline_ns)
+{
+    return skein_sleep(skein_deadline_in(SECOND_NS));
+}
+
+static void
+keys_stay_with_slow_targets(struct check *check)
+{
+    struct skein_pool_options options = usual();
+    struct fixture fixture;
+    options.balancer = SKEIN_BALANCER_IP_HASH;
+    options.greet = greet_slowly;
+    set_up(&fixture, check, &options);
+    CHECK(check, request(&fixture, soon()) >= 0 && stats_of(&fixture).connect_count == 1);
+    tear_down(&fixture);
+}
+
 int
 pool_slow_cases(void *arg)
 {
     silent_targets_are_probed_together(arg);
     probes_leave_room(arg);
+    released_connections_end_the_wait(arg);
+    keys_stay_with_slow_targets(arg);
     one_suspect_stays_up(arg);
     closing_idle_connections_is_healthy(arg);
     full_servers_stay_up(arg);

@@ -4,6 +4,7 @@
 
 #include "db/postgres/internal.h"
 #include "db/sql/pool.h"
+#include "net/dialer.h"
 #include "skein/sync.h"
 
 /*
@@ -26,6 +27,10 @@
 /* The most bytes of statements that are in flight on a connection. */
 #define SHARED_WINDOW_BYTES ((size_t)64 << 10)
 
+/* The pauses after failed attempts to connect. Ordinary connections serve meanwhile. */
+#define SHARED_PAUSE_NS_MIN UINT64_C(500000000)
+#define SHARED_PAUSE_NS_MAX UINT64_C(1000000000)
+
 /* The shared connections of a pool. */
 struct db_sharing {
     struct skein_db_pool *pool;
@@ -38,6 +43,7 @@ struct db_sharing {
     struct skein_gate calls;
     struct skein_scope keepers;
     struct skein_group *group;
+    struct net_redial redial;
 };
 
 enum shared_state {
@@ -67,6 +73,7 @@ struct shared_conn {
      */
     uint64_t give_up_ns;
     struct skein_waitq keeper;
+    struct net_attempt attempt; /* its fiber goes on as the keeper */
 };
 
 /* What the server has said to the messages before one Sync. */

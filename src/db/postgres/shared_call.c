@@ -361,6 +361,7 @@ postgres_share_open(struct skein_db_pool *pool, const struct skein_db_share_opti
     struct db_sharing *sharing = mem_zalloc(sizeof(*sharing));
     sharing->pool = pool;
     sharing->options = *options;
+    sharing->redial = net_redial_of(SHARED_PAUSE_NS_MIN, SHARED_PAUSE_NS_MAX);
     sharing->group = fiber_current_group();
     list_init(&sharing->conns);
     skein_waitq_init(&sharing->opened);

@@ -11,8 +11,6 @@
 #include <unistd.h>
 
 #include "base/units.h"
-#include "core/failure.h"
-#include "core/fiber/fiber.h"
 #include "db/postgres/shared.h"
 #include "skein/timer.h"
 
@@ -22,7 +20,6 @@
  * themselves, while a cancelled connection cannot be used again.
  */
 #define CANCEL_NS (200 * MS_NS)
-#define REOPEN_NS (1000 * MS_NS)
 /* A connection that has been quiet for this long is checked before a statement is sent. */
 #define TRUST_NS MS_NS
 #define CHORE_BYTES 128
@@ -439,31 +436,37 @@ enter_pipeline(struct shared_conn *conn, uint64_t deadline_ns)
     return 0;
 }
 
-static void
-run_keeper(void *arg)
+static int
+log_in(struct net_attempt *attempt, uint64_t deadline_ns)
 {
-    struct shared_conn *conn = arg;
-    struct db_sharing *sharing = conn->sharing;
+    struct shared_conn *conn = BASE_CONTAINER_OF(attempt, struct shared_conn, attempt);
     struct skein_db *db = NULL;
-    uint64_t deadline_ns = skein_deadline_in(sharing->pool->options.connect_ns_max);
-    int rc = db_pool_connect(sharing->pool, &db, NULL, 0, deadline_ns);
-    if (rc == 0) {
+    int rc = db_pool_connect(conn->sharing->pool, &db, NULL, 0, deadline_ns);
+    if (db)
         conn->pg = postgres_of(db);
-        rc = enter_pipeline(conn, deadline_ns);
-    }
+    return rc < 0 ? rc : enter_pipeline(conn, deadline_ns);
+}
+
+static void
+run_keeper(struct net_attempt *attempt)
+{
+    struct shared_conn *conn = BASE_CONTAINER_OF(attempt, struct shared_conn, attempt);
+    struct db_sharing *sharing = conn->sharing;
     /* Closing the pool cancels an attempt to connect, but lets an open connection drain. */
-    bool is_wanted = rc == 0 && !skein_cancelled();
+    bool is_wanted = attempt->result == 0 && !skein_cancelled();
     skein_shield(true);
     conn->state = is_wanted ? SHARED_OPEN : SHARED_CLOSED;
     skein_wake_all(&sharing->opened);
-    if (is_wanted)
+    if (is_wanted) {
+        sharing->redial = net_redial_of(SHARED_PAUSE_NS_MIN, SHARED_PAUSE_NS_MAX);
         serve(conn);
-    else
-        sharing->reopen_ns = skein_deadline_in(REOPEN_NS);
+    } else {
+        sharing->reopen_ns = net_redial_at(&sharing->redial, false);
+    }
     list_remove(&conn->link);
     sharing->conn_count--;
-    if (db)
-        skein_stream_close(&db->stream);
+    if (conn->pg)
+        skein_stream_close(&conn->pg->base.stream);
     if (conn->socket >= 0)
         close(conn->socket);
     mem_free(conn);
@@ -473,17 +476,15 @@ run_keeper(void *arg)
 int
 shared_conn_open(struct db_sharing *sharing)
 {
+    static const struct net_attempt_kind kind = {"db keeper", SKEIN_STACK_SMALL, log_in,
+                                                 run_keeper};
     struct shared_conn *conn = mem_zalloc(sizeof(*conn));
     conn->sharing = sharing;
     conn->socket = -1;
     list_init(&conn->sent);
     skein_waitq_init(&conn->keeper);
-    /* Detach the keeper fiber from the current request's failures, because it outlives that
-     * request. */
-    struct failures *paused = failure_pause();
-    int rc = skein_spawn_in(fiber_home_group(sharing->group), &sharing->keepers, "db keeper",
-                            run_keeper, conn, SKEIN_STACK_SMALL);
-    failure_resume(paused);
+    int rc = net_attempt_begin(&conn->attempt, &kind, &sharing->keepers, sharing->group,
+                               sharing->pool->options.connect_ns_max);
     if (rc < 0) {
         mem_free(conn);
         return rc;

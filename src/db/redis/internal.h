@@ -7,6 +7,7 @@
 #include "core/owner.h"
 #include "db/redis/reply.h"
 #include "db/url.h"
+#include "net/dialer.h"
 #include "skein/stream.h"
 #include "skein/sync.h"
 #include "skein/trace.h"
@@ -45,6 +46,9 @@ struct redis_node {
     uint64_t announced_ns;     /* when a cluster last named it */
     bool is_learned;           /* from a cluster, and not from the URL */
     struct redis_node *former; /* that had its place, and which a call may still be using */
+    uint32_t failed_login_count; /* connections that it has accepted, and that then failed */
+    struct net_redial redial;
+    uint64_t redial_ns; /* until then, calls share the failure of `shared` instead of dialing */
 };
 
 /* A proxy may close the connection at a command that it does not know. A crash looks the same, so

@@ -4,13 +4,13 @@
  * the writer. The writer runs after every fiber that was ready, so one write takes all their
  * commands. The reader hands the replies out in order.
  *
- * The reader also connects. An attempt therefore outlasts the caller that began it, and callers
- * whose deadlines are shorter than a handshake still get a connection in the end.
+ * The reader is the fiber of the attempt to connect (net/dialer.h), which goes on to serve.
  */
 #include <errno.h>
 
 #include "core/fiber/fiber.h"
 #include "db/redis/internal.h"
+#include "net/dialer.h"
 #include "skein/net.h"
 #include "skein/timer.h"
 
@@ -19,8 +19,6 @@
 #define KEEPALIVE_IDLE_S 30
 #define KEEPALIVE_INTERVAL_S 10
 #define KEEPALIVE_COUNT 6
-
-enum { DIALING = 1 };
 
 struct redis_link {
     struct skein_redis *redis;
@@ -38,7 +36,7 @@ struct redis_link {
     bool blocks;            /* of the request that began the queue */
     bool keeps_alive;
     uint64_t last_write; /* as in redis_node */
-    int dial_rc;         /* DIALING, 0 or an error */
+    struct net_attempt attempt;
     struct skein_redis_reply dial_error;
     int failure;
     const char *why; /* static */
@@ -149,29 +147,40 @@ take_reply(struct redis_link *link, struct skein_redis_reply *reply)
     }
 }
 
+/* Every call retries, so together they would flood a server that accepts and hangs up. A refusal is
+ * not paced, because calls do not retry after it and each needs the server's present verdict. */
 static void
-end_dialing(struct redis_link *link, int rc)
+pace(struct redis_node *node, int rc, bool has_failed_login)
 {
-    link->dial_rc = rc;
+    if (rc < 0 && has_failed_login && rc != -SKEIN_EIDENTITY && rc != -SKEIN_EREFUSED)
+        node->redial_ns = net_redial_at(&node->redial, node->redial_ns == 0);
+    else
+        node->redial_ns = 0;
+}
+
+/* redis_wire_open applies connect_ns to each of its connections. */
+static int
+dial(struct net_attempt *attempt, uint64_t deadline_ns)
+{
+    struct redis_link *link = BASE_CONTAINER_OF(attempt, struct redis_link, attempt);
+    if (link->failure)
+        return redis_fail(&link->dial_error, link->failure, "%s", link->why);
+    if (link->wire.stream)
+        return 0;
+    uint32_t failed_count = link->node->failed_login_count;
+    int rc = redis_wire_open(&link->wire, link->redis, link->node, &link->dial_error, deadline_ns);
+    if (link == link->node->shared)
+        pace(link->node, rc, link->node->failed_login_count != failed_count);
+    redis_node_dialed(link->node, rc, link->wire.replica);
     if (rc < 0)
         fail(link, rc, "it could not connect");
-    skein_wake_all(&link->room);
+    return rc;
 }
 
 static void
-dial(struct redis_link *link, uint64_t deadline_ns)
+read_replies(struct net_attempt *attempt)
 {
-    int rc = redis_wire_open(&link->wire, link->redis, link->node, &link->dial_error, deadline_ns);
-    redis_node_dialed(link->node, rc, link->wire.replica);
-    end_dialing(link, rc);
-}
-
-static void
-read_replies(void *arg)
-{
-    struct redis_link *link = arg;
-    if (link->dial_rc == DIALING && !link->failure)
-        dial(link, SKEIN_NEVER);
+    struct redis_link *link = BASE_CONTAINER_OF(attempt, struct redis_link, attempt);
     while (!link->failure) {
         struct skein_redis_reply reply;
         int rc = redis_wire_read(&link->wire, &reply, SKEIN_NEVER);
@@ -188,41 +197,41 @@ read_replies(void *arg)
 struct redis_link *
 redis_link_open(struct skein_redis *redis, struct redis_node *node, uint64_t deadline_ns)
 {
+    static const struct net_attempt_kind kind = {"redis-read", SKEIN_STACK_SMALL, dial,
+                                                 read_replies};
     struct redis_link *link = mem_zalloc(sizeof(*link));
     link->redis = redis;
     link->node = node;
     link->reference_count = 1;
-    link->dial_rc = DIALING;
     list_init(&link->queue);
     skein_scope_init(&link->fibers);
     skein_waitq_init(&link->writer);
     skein_waitq_init(&link->room);
     /* Such a function has its own limits, which depend on the call. */
-    if (redis->connect)
-        dial(link, deadline_ns);
-    if (link->failure)
+    if (redis->connect && (link->attempt.result = dial(&link->attempt, deadline_ns)) < 0)
         return link;
-    struct skein_group *group = fiber_home_group(redis->group);
-    int rc =
-        skein_spawn_in(group, &link->fibers, "redis-read", read_replies, link, SKEIN_STACK_SMALL);
+    int rc = skein_spawn_in(fiber_home_group(redis->group), &link->fibers, "redis-write",
+                            write_commands, link, SKEIN_STACK_SMALL);
     if (rc == 0)
-        rc = skein_spawn_in(group, &link->fibers, "redis-write", write_commands, link,
-                            SKEIN_STACK_SMALL);
-    if (rc < 0)
-        end_dialing(link, redis_fail(&link->dial_error, rc, "cannot start a fiber: %s",
-                                     skein_error_text(rc)));
+        rc = net_attempt_begin(&link->attempt, &kind, &link->fibers, redis->group, SKEIN_NEVER);
+    if (rc < 0) {
+        link->attempt.result =
+            redis_fail(&link->dial_error, rc, "cannot start a fiber: %s", skein_error_text(rc));
+        fail(link, rc, "it could not connect");
+    }
     return link;
 }
 
 int
 redis_link_await(struct redis_link *link, struct skein_redis_reply *reply, uint64_t deadline_ns)
 {
-    int rc = 0;
-    while (rc == 0 && link->dial_rc == DIALING)
-        rc = skein_wait(&link->room, deadline_ns);
-    if (link->dial_rc != DIALING)
-        return link->dial_rc < 0 ? redis_fail(reply, link->dial_rc, "%s", link->dial_error.data)
-                                 : 0;
+    if (link->redis->connect && link->attempt.result == 0)
+        return 0; /* redis_link_open has connected */
+    int rc = net_attempt_await(&link->attempt, deadline_ns);
+    if (rc == 0 && link->attempt.result < 0)
+        return redis_fail(reply, link->attempt.result, "%s", link->dial_error.data);
+    if (rc == 0)
+        return 0;
     /* Until the attempt ends, the node counts as unreachable, so that a replica can serve. */
     redis_node_dialed(link->node, rc, false);
     return redis_fail(reply, rc, "%s:%u: %s", link->node->host, link->node->port,
@@ -338,7 +347,7 @@ int
 redis_link_submit(struct redis_link *link, struct redis_request *request, uint64_t deadline_ns)
 {
     size_t bytes_max = link->redis->options.queue_bytes_max;
-    skein_assert(link->dial_rc == 0);
+    skein_assert(link->wire.stream != NULL);
     skein_redis_reply_deinit(&request->reply);
     request->sent = false;
     request->write_epoch = 0;

@@ -8,6 +8,8 @@
 #define DEPARTED_NS UINT64_C(600000000000)
 #define MAP_INTERVAL_NS UINT64_C(500000000)
 #define AVOID_NS UINT64_C(5000000000)
+#define PAUSE_NS_MIN UINT64_C(2000000)
+#define PAUSE_NS_MAX UINT64_C(250000000)
 
 static void drop_links(struct redis_node *node);
 
@@ -46,6 +48,7 @@ find_or_add(struct skein_redis *redis, const char *host, size_t host_bytes, uint
     memcpy(node->host, host, host_bytes);
     node->port = port;
     list_init(&node->idle);
+    node->redial = net_redial_of(PAUSE_NS_MIN, PAUSE_NS_MAX);
     node->is_learned = is_learned;
     if (is_learned)
         node->announced_ns = skein_now_ns();
@@ -172,7 +175,7 @@ take_private(struct skein_redis *redis, struct redis_node *node, uint64_t deadli
 static struct redis_link *
 retain_shared(struct skein_redis *redis, struct redis_node *node, uint64_t deadline_ns)
 {
-    if (node->shared && redis_link_usable(node->shared))
+    if (node->shared && (redis_link_usable(node->shared) || skein_now_ns() < node->redial_ns))
         return redis_link_retain(node->shared);
     struct redis_link *link = redis_link_open(redis, node, deadline_ns), *old = node->shared;
     node->shared = redis_link_retain(link);

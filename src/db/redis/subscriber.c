@@ -2,11 +2,11 @@
 /* Publish and subscribe. The caller's fiber reads the connection itself, so a slow consumer pushes
  * back on the server instead of filling a queue here. Only connecting and renewing the
  * subscriptions run in another fiber, because they may take longer than any one call waits. */
+#include "base/amount.h"
 #include "base/hash/table.h"
 #include "base/usage.h"
-#include "core/backoff.h"
-#include "core/fiber/fiber.h"
 #include "db/redis/internal.h"
+#include "net/dialer.h"
 
 #define PAUSE_NS_MIN UINT64_C(10000000)
 #define PAUSE_NS_MAX UINT64_C(1000000000)
@@ -29,10 +29,11 @@ struct held {
 
 /* An attempt to connect. While it runs, it owns the wire, and the subscriptions must not change. */
 struct renewal {
-    enum { RENEWAL_NONE, RENEWAL_RUNNING, RENEWAL_ENDED } state;
+    struct net_attempt attempt;
+    bool is_pending; /* it has begun, and its result has not been taken */
     struct skein_scope fiber;
-    struct skein_waitq ended;
-    int rc;
+    struct net_redial redial;
+    uint64_t due_ns; /* no attempt begins before then */
     struct skein_redis_reply failure;
 };
 
@@ -161,71 +162,78 @@ renew_subscriptions(struct skein_redis_subscriber *subscriber, struct skein_redi
     return rc;
 }
 
-static void
-renew(void *arg)
+static int
+renew(struct net_attempt *attempt, uint64_t deadline_ns)
 {
-    struct skein_redis_subscriber *subscriber = arg;
+    struct skein_redis_subscriber *subscriber =
+        BASE_CONTAINER_OF(attempt, struct skein_redis_subscriber, renewal.attempt);
     struct renewal *renewal = &subscriber->renewal;
     subscriber->node = redis_node_for(subscriber->redis, REDIS_NO_SLOT);
     subscriber->pinged_ns = 0;
-    renewal->rc = redis_wire_open(&subscriber->wire, subscriber->redis, subscriber->node,
-                                  &renewal->failure, SKEIN_NEVER);
-    if (renewal->rc == 0)
-        renewal->rc = renew_subscriptions(subscriber, &renewal->failure);
-    if (renewal->rc < 0)
+    int rc = redis_wire_open(&subscriber->wire, subscriber->redis, subscriber->node,
+                             &renewal->failure, deadline_ns);
+    if (rc == 0)
+        rc = renew_subscriptions(subscriber, &renewal->failure);
+    if (rc < 0)
         redis_wire_close(&subscriber->wire);
-    renewal->state = RENEWAL_ENDED;
-    skein_wake_all(&renewal->ended);
+    return rc;
 }
 
 /* Afterwards, the subscriber either has every subscription or is not connected. */
 static void
 stop_renewal(struct skein_redis_subscriber *subscriber)
 {
-    if (subscriber->renewal.state == RENEWAL_NONE)
+    if (!subscriber->renewal.is_pending)
         return;
     skein_scope_cancel(&subscriber->renewal.fiber);
     skein_scope_join(&subscriber->renewal.fiber);
-    subscriber->renewal.state = RENEWAL_NONE;
+    subscriber->renewal.is_pending = false;
 }
 
 /* Waits for the end of an attempt, which an earlier call may have begun. */
 static int
 await_renewal(struct skein_redis_subscriber *subscriber, uint64_t deadline_ns)
 {
+    static const struct net_attempt_kind kind = {"redis-renew", SKEIN_STACK_SMALL, renew};
     struct renewal *renewal = &subscriber->renewal;
     int rc = 0;
-    if (renewal->state == RENEWAL_NONE) {
+    if (!renewal->is_pending) {
         skein_scope_init(&renewal->fiber);
-        rc = skein_spawn_in(fiber_home_group(subscriber->redis->group), &renewal->fiber,
-                            "redis-renew", renew, subscriber, SKEIN_STACK_SMALL);
-        renewal->state = rc == 0 ? RENEWAL_RUNNING : RENEWAL_NONE;
+        rc = net_attempt_begin(&renewal->attempt, &kind, &renewal->fiber, subscriber->redis->group,
+                               SKEIN_NEVER);
+        renewal->is_pending = rc == 0;
     }
-    while (rc == 0 && renewal->state == RENEWAL_RUNNING)
-        rc = skein_wait(&renewal->ended, deadline_ns);
+    if (rc == 0)
+        rc = net_attempt_await(&renewal->attempt, deadline_ns);
     if (rc < 0)
         return redis_fail(&subscriber->failure, rc, "while connecting: %s", skein_error_text(rc));
     stop_renewal(subscriber);
-    if (renewal->rc < 0)
-        redis_fail(&subscriber->failure, renewal->rc, "%s", renewal->failure.data);
+    if (renewal->attempt.result < 0)
+        redis_fail(&subscriber->failure, renewal->attempt.result, "%s", renewal->failure.data);
     return 0;
 }
 
+/* The pause outlasts a call too, or a caller that polls would dial each time. */
 static int
 ensure_connected(struct skein_redis_subscriber *subscriber, uint64_t deadline_ns)
 {
-    struct backoff backoff = backoff_of(PAUSE_NS_MIN, PAUSE_NS_MAX);
-    while (subscriber->renewal.state != RENEWAL_NONE || !subscriber->wire.stream) {
-        int rc = await_renewal(subscriber, deadline_ns);
-        if (rc < 0)
+    struct renewal *renewal = &subscriber->renewal;
+    while (renewal->is_pending || !subscriber->wire.stream) {
+        int rc = 0;
+        if (renewal->due_ns > skein_now_ns()) {
+            rc = skein_sleep(amount_min(renewal->due_ns, deadline_ns));
+            if (rc < 0 || skein_now_ns() >= deadline_ns)
+                return rc < 0 ? rc : -SKEIN_ETIMEDOUT;
+        }
+        if ((rc = await_renewal(subscriber, deadline_ns)) < 0)
             return rc;
-        rc = subscriber->renewal.rc;
+        rc = renewal->attempt.result;
+        if (rc == 0)
+            renewal->redial = net_redial_of(PAUSE_NS_MIN, PAUSE_NS_MAX);
         if (rc == 0 || rc == -SKEIN_EIDENTITY || rc == -SKEIN_EREFUSED)
             return rc;
         redis_node_failed(subscriber->redis, subscriber->node);
-        rc = backoff_sleep(&backoff, deadline_ns);
-        if (rc < 0 || skein_now_ns() >= deadline_ns)
-            return rc < 0 ? rc : -SKEIN_ETIMEDOUT;
+        renewal->due_ns = net_redial_at(&renewal->redial, false);
     }
     return 0;
 }
@@ -255,7 +263,7 @@ skein_redis_subscriber_open(struct skein_redis *redis)
     subscriber->failure.data = "";
     list_init(&subscriber->subscriptions);
     list_init(&subscriber->held);
-    skein_waitq_init(&subscriber->renewal.ended);
+    subscriber->renewal.redial = net_redial_of(PAUSE_NS_MIN, PAUSE_NS_MAX);
     subscriber->by_name = HASH_TABLE_OF(struct subscription, name_link, hash, 0);
     redis->user_count++;
     return subscriber;

@@ -136,7 +136,10 @@ dial(struct skein_redis *redis, const struct redis_node *node, uint64_t deadline
         return skein_net_connect(&endpoint, NULL, deadline_ns);
     int rc = node->port ? skein_once_run(&redis->dns_once, open_dns, redis, deadline_ns)
                         : -SKEIN_EINVALID;
-    return rc < 0 ? rc : skein_dial(redis->dns, node->host, node->port, deadline_ns);
+    if (rc < 0)
+        return rc;
+    return net_dial_in_turn(redis->dns, node->host, node->port, node->failed_login_count,
+                            deadline_ns);
 }
 
 static int
@@ -205,6 +208,7 @@ open_once(struct redis_wire *wire, struct skein_redis *redis, struct redis_node 
                  : 0;
         if (rc == 0)
             rc = greet(wire, redis, node, reply, deadline_ns);
+        node->failed_login_count += rc < 0 && rc != -SKEIN_ECANCELED;
     }
     if (rc == 0)
         return 0;

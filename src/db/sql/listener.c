@@ -17,7 +17,7 @@
 #include "core/owner.h"
 #include "core/why.h"
 #include "db/sql/driver.h"
-#include "skein/shard.h"
+#include "net/dialer.h"
 
 /* The server would cut a longer name short without an error. */
 #define CHANNEL_BYTES_MAX 63
@@ -199,15 +199,14 @@ disconnect(struct skein_db_listener *listener)
 static bool
 reconnect(struct skein_db_listener *listener)
 {
-    for (uint64_t pause_ns = RETRY_NS_MIN;;) {
+    for (struct net_redial redial = net_redial_of(RETRY_NS_MIN, RETRY_NS_MAX);;) {
         disconnect(listener);
-        (void)!skein_sleep(skein_deadline_in(pause_ns / 2 + skein_random() % pause_ns));
+        (void)!skein_sleep(net_redial_at(&redial, false));
         if (skein_cancelled())
             return false;
         if (connect_listener(listener, skein_deadline_in(listener->options.timeout_ns)) == 0 &&
             send_changes(listener) == 0)
             return true;
-        pause_ns = 2 * pause_ns < RETRY_NS_MAX ? 2 * pause_ns : RETRY_NS_MAX;
     }
 }
 

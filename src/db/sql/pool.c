@@ -9,7 +9,6 @@
 #include "base/usage.h"
 #include "core/backoff.h"
 #include "core/failure.h"
-#include "core/fiber/fiber.h"
 #include "core/why.h"
 #include "db/url.h"
 #include "net/pool/pool_internal.h"
@@ -70,16 +69,41 @@ db_pool_connect(struct skein_db_pool *pool, struct skein_db **out_db,
 }
 
 static int
-open_connection(void *arg, struct skein_stream **out_stream, uint64_t deadline_ns)
+log_in(struct skein_db_pool *pool, struct skein_stream **out_stream,
+       struct skein_db_error *out_error, uint64_t hurry_ns, uint64_t deadline_ns)
 {
     struct skein_db *db = NULL;
-    struct skein_span span = {0};
-    db_span_begin_for(((struct skein_db_pool *)arg)->driver, &span, "CONNECT");
-    int rc = db_pool_login(arg, &db, deadline_ns);
-    skein_span_end(&span, rc);
-    if (db)
+    int rc = db_pool_connect(pool, &db, out_error, hurry_ns, deadline_ns);
+    if (rc == 0)
         *out_stream = &db->stream;
+    else if (db)
+        skein_stream_close(&db->stream);
     return rc;
+}
+
+static int
+open_connection(void *arg, struct skein_stream **out_stream, uint64_t hurry_ns,
+                uint64_t deadline_ns)
+{
+    struct skein_db_pool *pool = arg;
+    struct skein_db_error error;
+    uint64_t begun_ns = skein_now_ns();
+    int rc = log_in(pool, out_stream, &error, hurry_ns, deadline_ns);
+    /* In its caller's hurry, the attempt may have passed over a slow host that is the only one that
+     * works. A host gets half of the time, so a failure before then has another cause. */
+    uint64_t now_ns = skein_now_ns();
+    if (rc < 0 && rc != -SKEIN_EIDENTITY && !skein_cancelled() && hurry_ns < deadline_ns &&
+        now_ns < deadline_ns && now_ns + (now_ns - begun_ns) >= hurry_ns)
+        rc = log_in(pool, out_stream, &error, 0, deadline_ns);
+    if (rc < 0)
+        pool->connect_error = error;
+    return rc;
+}
+
+static void
+trace(void *arg, struct skein_span *span)
+{
+    db_span_begin_for(((struct skein_db_pool *)arg)->driver, span, "CONNECT");
 }
 
 /* Whether an idle connection is still usable. A readable socket means that the server has either
@@ -100,7 +124,7 @@ lives(void *arg, struct skein_stream *stream, bool check, uint64_t deadline_ns)
     return rc == 0 && !db->broken;
 }
 
-static const struct pool_connector connector = {open_connection, lives};
+static const struct pool_connector connector = {open_connection, trace, lives};
 
 static struct skein_pool_options
 translate(struct skein_db_pool *pool, const struct skein_db_pool_options *options)
@@ -178,9 +202,6 @@ skein_db_pool_open_why(struct skein_db_pool **out_pool, const char *url,
     options = &own;
     struct skein_db_pool *pool = mem_zalloc(sizeof(*pool));
     OBJECT_OPEN(pool);
-    pool->group = fiber_current_group();
-    skein_scope_init(&pool->logins);
-    list_init(&pool->unclaimed);
     pool->url = db_url_trim(url ? url : "");
     pool->name = mem_strdup(options->name);
     pool->setup_sql = options->setup_sql ? mem_strdup(options->setup_sql) : NULL;
@@ -219,8 +240,6 @@ skein_db_pool_close(struct skein_db_pool *pool)
         pool->sharing = NULL;
     }
     skein_pool_close(pool->pool);
-    skein_scope_cancel(&pool->logins);
-    skein_scope_join(&pool->logins);
     skein_metrics_remove(skein_shard_metrics(), pool);
     mem_free(pool->url);
     mem_free(pool->name);
@@ -253,6 +272,7 @@ skein_db_acquire(struct skein_db_pool *pool, struct skein_db **out_db,
     OBJECT_CHECK(pool);
     struct skein_pool_conn lease;
     uint64_t failed_count = pool->pool->stats.connect_failed_count;
+    uint64_t left_count = pool->pool->left_count;
     int rc = skein_pool_acquire(pool->pool, NULL, &lease, deadline_ns);
     if (rc == 0) {
         *out_db = db_of(lease.stream);
@@ -262,8 +282,12 @@ skein_db_acquire(struct skein_db_pool *pool, struct skein_db **out_db,
     }
     struct skein_db_error error = pool->connect_error;
     if (failed_count == pool->pool->stats.connect_failed_count || error.code != rc) {
-        db_error_set(&error, rc, "no connection of the pool \"%s\" is free: %s", pool->name,
-                     skein_error_text(rc));
+        if (left_count != pool->pool->left_count)
+            db_error_set(&error, rc, "the pool \"%s\" is still connecting: %s", pool->name,
+                         skein_error_text(rc));
+        else
+            db_error_set(&error, rc, "no connection of the pool \"%s\" is free: %s", pool->name,
+                         skein_error_text(rc));
         error.retry_safe = rc != -SKEIN_ECLOSED;
     }
     if (out_error)
@@ -358,7 +382,8 @@ skein_db_transact(struct skein_db_pool *pool, uint32_t flags,
         int rc = transact_once(pool, flags, fn, arg, &error, deadline_ns);
         if (rc >= 0)
             return rc;
-        uint64_t again_ns = skein_deadline_in(backoff_jitter(BACKOFF_NS << attempt));
+        uint64_t pause_ns = backoff_doubled(BACKOFF_NS, attempt, SKEIN_NEVER);
+        uint64_t again_ns = skein_deadline_in(backoff_jitter(pause_ns));
         /* Do not retry after -SKEIN_EAGAIN, because a full queue is backpressure, which a retry
          * would defeat. */
         if (!error.retry_safe || rc == -SKEIN_EAGAIN || attempt + 1 == ATTEMPT_COUNT_MAX ||

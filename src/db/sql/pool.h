@@ -16,10 +16,6 @@ struct skein_db_pool {
      * old generation probably lead to the same server, so they are closed too. */
     uint64_t generation;
     struct db_sharing *sharing; /* the driver's; NULL unless skein_db_pool_share was called */
-    /* The attempts to connect (pool_login.c), and those of them that no caller waits for. */
-    struct skein_scope logins;
-    struct skein_list unclaimed;
-    struct skein_group *group;
 };
 
 /* One statement with its parameters, and the callback that receives its rows. */
@@ -37,11 +33,6 @@ struct db_request {
 int db_pool_connect(struct skein_db_pool *pool, struct skein_db **out_db,
                     struct skein_db_error *out_error, uint64_t hurry_ns,
                     uint64_t deadline_ns) SKEIN_MUST_CHECK;
-
-/* db_pool_login - wait for a new connection, from an attempt that outlasts this call if necessary.
- * A failure is described in pool->connect_error. */
-int db_pool_login(struct skein_db_pool *pool, struct skein_db **out_db,
-                  uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
 /* db_run_request, db_pool_run_request - **Return** like skein_db_pool_query. */
 int64_t db_run_request(struct skein_db *db, const struct db_request *request,

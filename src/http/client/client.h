@@ -12,6 +12,8 @@
 /* The size of `out_why` in struct skein_http_request. */
 #define HTTP_REQUEST_WHY_BYTES 256
 
+struct pool_target;
+
 /* A "HOST:PORT" or "unix:PATH" to connect to. */
 struct http_backend {
     struct skein_endpoint endpoint;
@@ -203,6 +205,9 @@ const char *http_stream_error_text(struct skein_stream *stream, int rc);
 void http_sessions_init(struct http_sessions *sessions);
 /* http_sessions_close - close all connections. Suspends. */
 void http_sessions_close(struct http_sessions *sessions);
+/* http_sessions_take_spare - the pool's `take_spare`. It starts a session on a connection that
+ * speaks HTTP/2, because nothing would answer the server's SETTINGS in the pool. */
+bool http_sessions_take_spare(void *arg, struct pool_target *target, struct skein_stream *stream);
 /* http_sessions_lease - find or open a connection of an origin that may speak HTTP/2. */
 int http_sessions_lease(struct http_origin *origin, bool verify, struct http_lease *out_lease,
                         uint64_t deadline_ns) SKEIN_MUST_CHECK;

@@ -17,8 +17,6 @@
 #include "skein/log.h"
 #include "skein/tls.h"
 
-/* The least time that one of several addresses gets for its handshake. */
-#define ADDRESS_NS_MIN SECOND_NS
 /* How often a request tries again to connect because the host's addresses have changed. */
 #define CHANGE_COUNT_MAX 2
 
@@ -111,28 +109,10 @@ http_origin_open_pool(struct http_origin *origin)
     if (rc < 0)
         return rc;
     origin->pool->never_refuses = origin->client->is_patient;
-    origin->pool->races = true;
+    origin->pool->races = true; /* requests have no key */
+    origin->pool->group = origin->client->group;
+    origin->pool->take_spare = origin->h1_only ? NULL : http_sessions_take_spare;
     return 0;
-}
-
-/* Takes a connection from the pool. The pool races only until an address accepts. Each address
- * therefore gets part of the time, so that a stalled TLS handshake leaves time for the next. */
-static int
-acquire(struct http_origin *origin, const struct skein_ask *ask, struct skein_pool_conn *out_conn,
-        uint64_t deadline_ns)
-{
-    uint64_t connect_ns = origin->client->options.pool.connect_ns_max;
-    deadline_ns = skein_deadline_nearest(deadline_ns);
-    for (uint32_t i = 1; i < origin->target_count; i++) {
-        uint64_t now_ns = skein_now_ns();
-        uint64_t half_ns = deadline_ns > now_ns ? (deadline_ns - now_ns) / 2 : 0;
-        if (half_ns < ADDRESS_NS_MIN || half_ns >= connect_ns)
-            break;
-        int rc = pool_acquire(origin->pool, ask, out_conn, now_ns + half_ns);
-        if (rc != -SKEIN_ETIMEDOUT)
-            return rc;
-    }
-    return pool_acquire(origin->pool, ask, out_conn, deadline_ns);
 }
 
 static int
@@ -140,7 +120,7 @@ dial_pool(struct http_origin *origin, const struct skein_ask *ask, bool verify,
           struct http_lease *lease, uint64_t deadline_ns)
 {
     for (;;) {
-        int rc = acquire(origin, ask, &lease->conn, deadline_ns);
+        int rc = pool_acquire(origin->pool, ask, &lease->conn, deadline_ns);
         if (rc < 0)
             return rc;
         lease->reused = pool_was_idle(&lease->conn);

@@ -22,8 +22,6 @@
 #define CENSUS_NS (SECOND_NS / 100)
 /* Less than the penalty of an unanswered probe, and more than any number of streams. */
 #define FAILING_PENALTY (INT32_MAX / 2)
-/* The wait for one address's greeting until the next address is tried too (RFC 8305, section 5). */
-#define STAGGER_NS (SECOND_NS / 4)
 /* The longest wait for a target that speaks HTTP/1.1 while a session is at hand. */
 #define H1_WAIT_NS SECOND_NS
 #define PING_NS (60 * SECOND_NS)
@@ -125,9 +123,10 @@ retire(struct pool_shared *pooled)
     h2_client_retire(shared->session);
 }
 
-/* Starts a session on the connection, unless its target was removed during the handshake. */
+/* Takes over @shared and @stream, also after a failure. */
 static int
-share(struct http_origin *origin, struct skein_pool_conn *conn)
+start_session(struct http_origin *origin, struct shared *shared, struct skein_target_id target,
+              struct skein_stream *stream)
 {
     const struct skein_http_client_options *options = &origin->client->options;
     struct http_sessions *sessions = &origin->sessions;
@@ -139,15 +138,10 @@ share(struct http_origin *origin, struct skein_pool_conn *conn)
         .ping_ns = options->ping_ns ? options->ping_ns : PING_NS,
         .ping_timeout_ns = options->ping_timeout_ns ? options->ping_timeout_ns : H2_PING_TIMEOUT_NS,
         .aged_ns = http_age_deadline(options->pool.lifetime_ns_max)};
-    struct shared *shared = mem_zalloc(sizeof(*shared));
     shared->origin = origin;
-    shared->target = conn->target;
+    shared->target = target;
     shared->pooled.retire = retire;
-    shared->stream = origin->pool ? pool_share(origin->pool, conn, &shared->pooled) : conn->stream;
-    if (!shared->stream) {
-        mem_free(shared);
-        return 0;
-    }
+    shared->stream = stream;
     shared->session =
         h2_client_open(shared->stream, &origin->client->budget, &limits, &sessions->changed);
     int rc = skein_spawn_in(fiber_home_group(origin->client->group), &sessions->fibers,
@@ -159,6 +153,20 @@ share(struct http_origin *origin, struct skein_pool_conn *conn)
         return rc;
     }
     list_push_front(&sessions->list, &shared->link);
+    return 0;
+}
+
+/* Starts a session on the connection, unless its target was removed during the handshake. */
+static int
+share(struct http_origin *origin, struct skein_pool_conn *conn)
+{
+    struct shared *shared = mem_zalloc(sizeof(*shared));
+    struct skein_target_id target = conn->target;
+    struct skein_stream *stream =
+        origin->pool ? pool_share(origin->pool, conn, &shared->pooled) : conn->stream;
+    if (stream)
+        return start_session(origin, shared, target, stream);
+    mem_free(shared);
     return 0;
 }
 
@@ -228,6 +236,23 @@ take_census(struct http_origin *origin, uint64_t ungreeted_count, bool new_targe
             avoid(census, origin->targets[i].id);
 }
 
+bool
+http_sessions_take_spare(void *arg, struct pool_target *target, struct skein_stream *stream)
+{
+    struct http_origin *origin = arg;
+    const struct skein_pool_conn conn = {.target = target->id, .stream = stream};
+    struct census census = {0};
+    if (origin->sessions.fibers.cancelled || note_protocol(origin, &conn))
+        return false;
+    take_census(origin, origin->sessions.ungreeted_count, false, &census);
+    if (census.live_count >= origin->client->options.pool.conn_count_max)
+        return false;
+    struct shared *shared = mem_zalloc(sizeof(*shared));
+    list_push_back(&target->shared, &shared->pooled.link);
+    (void)start_session(origin, shared, target->id, stream); /* after a failure, a request dials */
+    return true;
+}
+
 /* Takes a census, and returns whether a target lacks a session and may get one. Only one fiber at a
  * time does this, so all use the same list. */
 static bool
@@ -249,16 +274,11 @@ spread_main(void *arg)
 {
     struct http_origin *origin = arg;
     uint64_t ungreeted_count = origin->sessions.ungreeted_count;
-    /* A timeout at the caller's deadline does not count against the circuit breaker, which must
-     * not shut requests out from their only target. */
-    uint64_t deadline_ns = origin->target_count > 1
-                               ? SKEIN_NEVER
-                               : skein_deadline_in(origin->client->options.pool.connect_ns_max);
     for (uint32_t i = 0; i < origin->target_count; i++) {
         struct census census;
         struct http_lease lease;
         if (!may_spread(origin, ungreeted_count, &census) ||
-            http_origin_dial(origin, &census.ask, true, &lease, deadline_ns) < 0)
+            http_origin_dial(origin, &census.ask, true, &lease, SKEIN_NEVER) < 0)
             break;
         if (note_protocol(origin, &lease.conn)) {
             origin->speaks_h1 |= list_is_empty(&origin->sessions.list);
@@ -313,11 +333,6 @@ dial(struct search *search, const struct skein_ask *ask, struct http_lease *leas
         sessions->dialing |= alone;
         rc = http_origin_dial(origin, ask, search->verify, lease, search->deadline_ns);
         sessions->dialing &= !alone;
-        /* The attempt ends with its request, so requests that are all more impatient than a
-         * handshake would never get a connection. Go on in the background, and do so before waking
-         * the other requests, because a half-open circuit breaker admits only one attempt. */
-        if ((rc == -SKEIN_ETIMEDOUT || rc == -SKEIN_ECANCELED) && alone && origin->pool)
-            spread(origin);
         skein_wake_all(&sessions->changed);
     }
     if (rc == 0) {
@@ -327,7 +342,7 @@ dial(struct search *search, const struct skein_ask *ask, struct http_lease *leas
         rc = share(origin, &lease->conn);
     }
     search->failure = rc;
-    search->stagger_until_ns = skein_deadline_in(STAGGER_NS);
+    search->stagger_until_ns = skein_deadline_in(NET_STAGGER_NS);
     return 0;
 }
 
@@ -383,7 +398,7 @@ step(struct search *search, struct http_lease *lease)
     if (census.ask.avoid_count >= origin->target_count)
         return wait_for_change(search, SKEIN_NEVER);
     if (search->stagger_until_ns == 0)
-        search->stagger_until_ns = skein_deadline_in(STAGGER_NS);
+        search->stagger_until_ns = skein_deadline_in(NET_STAGGER_NS);
     if (skein_now_ns() < search->stagger_until_ns)
         return wait_for_change(search, search->stagger_until_ns);
     return dial(search, &census.ask, lease);

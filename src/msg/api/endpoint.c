@@ -7,8 +7,8 @@
 #include "base/mem.h"
 #include "base/options.h"
 #include "base/usage.h"
-#include "core/backoff.h"
 #include "msg/dialect.h"
+#include "net/dialer.h"
 #include "obs/log.h"
 
 #define ACCEPT_PAUSE_NS (100 * MS_NS)
@@ -107,7 +107,7 @@ dial_main(void *arg)
     struct msg_endpoint *endpoint = arg;
     struct skein_msg_socket *socket = endpoint->socket;
     const struct skein_msg_options *options = &socket->options;
-    struct backoff backoff = backoff_of(options->reconnect_ns_min, options->reconnect_ns_max);
+    struct net_redial redial = net_redial_of(options->reconnect_ns_min, options->reconnect_ns_max);
     while (!socket->closing || msg_socket_needs_peer(socket)) {
         endpoint->was_useful = false;
         int rc = msg_peer_start(endpoint, NULL);
@@ -117,11 +117,7 @@ dial_main(void *arg)
         } else if (skein_wait(&endpoint->ended, SKEIN_NEVER) < 0) {
             return;
         }
-        if (endpoint->was_useful)
-            backoff_reset(&backoff);
-        uint64_t pause_ns = backoff_next(&backoff);
-        /* The jitter keeps the clients of a restarted server from all returning at once. */
-        if (skein_sleep(skein_deadline_in(prng_range(&socket->prng, pause_ns / 2, pause_ns))))
+        if (skein_sleep(net_redial_at(&redial, endpoint->was_useful)) < 0)
             return;
     }
 }

@@ -296,7 +296,6 @@ skein_msg_open(struct skein_msg_socket **out_socket, enum skein_msg_pattern patt
     socket->shared = shared_acquire(shard);
     socket->id = skein_random();
     socket->seed = skein_random();
-    prng_init(&socket->prng, skein_random());
     if (filled.name)
         snprintf(socket->name, sizeof(socket->name), "%s", filled.name);
     else

@@ -408,6 +408,8 @@ finish(struct msg_peer *peer)
     mem_free(peer->why);
     endpoint->was_useful = peer->id != 0 && (peer->traffic.received_count > 0 ||
                                              skein_now_ns() - peer->ready_ns >= USEFUL_NS);
+    if (!endpoint->place.listens && peer->id != 0 && peer->traffic.received_count == 0)
+        endpoint->socket->mute_count++;
     skein_wake_all(&endpoint->ended);
     msg_peer_unref(peer);
 }

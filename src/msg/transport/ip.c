@@ -76,6 +76,9 @@ msg_ip_connect(const struct msg_ip_ops *ops, enum skein_dns_family family,
         return rc;
     if (!msg_address_literals(host, race.port, family, &known)) {
         race.name = host;
+        /* A dialect without a greeting shows only later that the server does not serve. */
+        race.turn =
+            (uint32_t)place->socket->stats.handshake_failure_count + place->socket->mute_count;
         rc = msg_address_resolver(place->socket, &race.dns);
     } else if (known.count == 1) {
         return ops->connect(place, &known.list[0], out_stream, out_why, deadline_ns);

@@ -2,17 +2,19 @@
 #include <errno.h>
 #include <string.h>
 
+#include "base/amount.h"
 #include "base/mem.h"
 #include "base/options.h"
 #include "base/usage.h"
 #include "core/failure.h"
+#include "core/fiber/fiber.h"
 #include "core/why.h"
+#include "net/addr.h"
 #include "net/metrics.h"
 #include "net/pool/balancer.h"
 #include "net/pool/breaker.h"
 #include "net/pool/options.h"
 #include "net/pool/pool_internal.h"
-#include "skein/file.h"
 #include "skein/timer.h"
 
 /* After this long, skein_pool_close warns that it is waiting for acquired connections. */
@@ -46,6 +48,9 @@ skein_pool_open_why(struct skein_pool **out_pool, const struct skein_pool_option
     pool->options = *options;
     pool->balancer = balancer;
     pool->retry = retry;
+    pool->races = options->balancer != SKEIN_BALANCER_IP_HASH;
+    pool->group = fiber_current_group();
+    skein_scope_init(&pool->dials);
     list_init(&pool->targets);
     skein_semaphore_init(&pool->places, options->conn_count_max);
     skein_gate_init(&pool->gate);
@@ -89,6 +94,8 @@ skein_pool_add(struct skein_pool *pool, struct skein_target_id id,
     target->endpoint = *endpoint;
     list_init(&target->idle);
     list_init(&target->shared);
+    list_init(&target->claimed);
+    list_init(&target->unclaimed);
     rc = skein_breaker_init(&target->breaker, &pool->options.breaker, skein_now_ns());
     skein_assert(rc == 0);
     list_push_back(&pool->targets, &target->link);
@@ -246,9 +253,31 @@ struct search {
     struct skein_target_id avoid[TRIED_MAX];
     uint32_t avoid_count;
     uint64_t deadline_ns;
-    int failure;               /* the last error of this pass over the targets, or 0 */
-    struct pool_winner winner; /* if it is set, this target is the next to try */
+    int failure; /* the last error of this pass over the targets, or 0 */
 };
+
+/* A target that the balancer has picked and its breaker has allowed, with its attempt. */
+struct entrant {
+    struct skein_pick pick;
+    struct skein_breaker_pass pass;
+    struct pool_dial *dial;
+};
+
+/* The attempts that one pass over the targets waits for. Most passes find an idle connection, so
+ * the fields after `has_begun` are set only by begin_race. */
+struct race {
+    uint32_t count;
+    bool was_refused;  /* by a breaker */
+    bool is_exhausted; /* no further target may be tried */
+    bool has_begun;    /* it counts as one in open_count */
+    uint64_t begun_ns;
+    struct skein_waitq changed;
+    struct skein_span span;
+    struct entrant entrants[TRIED_MAX + 1]; /* the newest is last */
+};
+
+/* The result of a step after which the pass goes on. */
+enum { GOES_ON = 1 };
 
 /* What the balancer is asked for next. */
 static struct skein_ask
@@ -297,61 +326,12 @@ take_idle(struct skein_pool *pool, struct pool_target *target)
     return NULL;
 }
 
-/* Reuses or opens a connection to @target, whose breaker has allowed the call. The caller holds a
- * reference to the target, because it may be removed while this waits. */
+/* Picks among the targets whose breakers allow a call, and that are not of the address family of
+ * @unlike, which may be NULL. The pool and its balancer both keep their targets in the order of
+ * adding. */
 static int
-connect_to(struct search *search, struct pool_target *target, struct pool_conn **out_conn)
-{
-    struct skein_pool *pool = search->pool;
-    struct pool_winner winner = search->winner;
-    search->winner.is_set = false;
-    if (winner.is_set && winner.handle >= 0) {
-        pool_make_room(pool);
-        return pool_conn_adopt(pool, target, winner.handle, out_conn, search->deadline_ns);
-    }
-    struct pool_conn *conn = take_idle(pool, target);
-    if (conn) {
-        pool->stats.reused_count++;
-        *out_conn = conn;
-        return 0;
-    }
-    if (pool->races && !winner.is_set) {
-        struct skein_ask ask = ask_of(search);
-        return pool_conn_race(pool, target, &ask, &search->winner, out_conn, search->deadline_ns);
-    }
-    pool_make_room(pool);
-    return pool_conn_open(pool, target, out_conn, search->deadline_ns);
-}
-
-static int
-try_target(struct search *search, struct pool_target *target, const struct skein_pick *pick,
-           struct skein_breaker_pass pass, struct pool_conn **out_conn)
-{
-    target->conn_count++;
-    int rc = connect_to(search, target, out_conn);
-    uint64_t now_ns = skein_now_ns();
-    if (rc == 0) {
-        (*out_conn)->pick = *pick;
-        (*out_conn)->pass = pass;
-        (*out_conn)->is_reported = false;
-    } else {
-        bool late = now_ns >= search->deadline_ns;
-        /* A target that has lost a race may only be far away. */
-        bool is_cut_short = late || search->winner.is_set;
-        bool ours = pool_is_own_failure(rc) || is_cut_short;
-        target->suspect = target->suspect || is_cut_short || rc == -SKEIN_ETIMEDOUT;
-        skein_breaker_report(&target->breaker, &pass,
-                             ours ? SKEIN_OUTCOME_NONE : SKEIN_OUTCOME_FAILED, now_ns);
-    }
-    pool_target_let_go(target);
-    return rc;
-}
-
-/* Picks among the targets whose breakers allow a call. The pool and its balancer both keep their
- * targets in the order of adding. */
-static int
-pick_allowed(struct skein_pool *pool, const struct skein_ask *ask, struct skein_pick *out_pick,
-             uint64_t now_ns)
+pick_allowed(struct skein_pool *pool, const struct skein_ask *ask, const struct pool_target *unlike,
+             struct skein_pick *out_pick, uint64_t now_ns)
 {
     struct balancer_target *entries = pool->balancer->targets;
     uint32_t count = 0;
@@ -360,7 +340,9 @@ pick_allowed(struct skein_pool *pool, const struct skein_ask *ask, struct skein_
         if (target->removed)
             continue;
         skein_assert(entries[count].id.value == target->id.value);
-        entries[count++].is_barred = breaker_refuses(&target->breaker, now_ns);
+        bool is_alike = unlike && net_addr_is_ipv4(&target->endpoint.addr) ==
+                                      net_addr_is_ipv4(&unlike->endpoint.addr);
+        entries[count++].is_barred = is_alike || breaker_refuses(&target->breaker, now_ns);
     }
     int rc = skein_balancer_pick(pool->balancer, ask, out_pick, now_ns);
     for (uint32_t i = 0; i < count; i++)
@@ -368,71 +350,231 @@ pick_allowed(struct skein_pool *pool, const struct skein_ask *ask, struct skein_
     return rc;
 }
 
+/* After one breaker has refused, all that would refuse are left out, because any number of them may
+ * come before a target that works. In a race the families alternate, because a broken network fails
+ * all addresses of one (RFC 8305). */
+static int
+pick_next(struct search *search, const struct race *race, struct skein_pick *out_pick,
+          uint64_t now_ns)
+{
+    struct skein_pool *pool = search->pool;
+    const struct skein_ask ask = ask_of(search);
+    if (race->is_exhausted)
+        return -SKEIN_ENOTFOUND;
+    if (race->count == 0 && !race->was_refused)
+        return skein_balancer_pick(pool->balancer, &ask, out_pick, now_ns);
+    if (race->count > 0 && pick_allowed(pool, &ask, race->entrants[race->count - 1].dial->target,
+                                        out_pick, now_ns) == 0)
+        return 0;
+    return pick_allowed(pool, &ask, NULL, out_pick, now_ns);
+}
+
 static void
-drop_winner(struct search *search)
+hand_over(const struct entrant *entrant, struct pool_conn *conn)
 {
-    if (search->winner.is_set && search->winner.handle >= 0)
-        skein_close(search->winner.handle);
-    search->winner.is_set = false;
+    conn->pick = entrant->pick;
+    conn->pass = entrant->pass;
+    conn->is_reported = false;
 }
 
-/* The winner of a race may have been taken out of use since it was tried. */
+static void
+dismiss(struct skein_pool *pool, struct entrant *entrant, struct pool_target *target,
+        enum skein_outcome outcome)
+{
+    skein_breaker_report(&target->breaker, &entrant->pass, outcome, skein_now_ns());
+    skein_balancer_done(pool->balancer, &entrant->pick, false, skein_now_ns());
+}
+
+static void
+begin_race(struct skein_pool *pool, struct race *race)
+{
+    pool_make_room(pool);
+    pool->open_count++;
+    race->has_begun = true;
+    race->begun_ns = skein_now_ns();
+    skein_waitq_init(&race->changed);
+    race->span = (struct skein_span){0};
+    if (pool->connector)
+        pool->connector->trace(pool->options.arg, &race->span);
+}
+
+/* Takes an idle connection of @target, or else enters an attempt of it in the race. */
+static int
+try_target(struct search *search, struct race *race, struct pool_target *target,
+           struct entrant *entrant, struct pool_conn **out_conn)
+{
+    struct skein_pool *pool = search->pool;
+    if ((*out_conn = take_idle(pool, target))) {
+        pool->stats.reused_count++;
+        hand_over(entrant, *out_conn);
+        return 0;
+    }
+    if (skein_cancelled()) {
+        dismiss(pool, entrant, target, SKEIN_OUTCOME_NONE);
+        return search->failure = -SKEIN_ECANCELED;
+    }
+    if (!race->has_begun)
+        begin_race(pool, race);
+    entrant->dial = pool_dial_claim(pool, target, &race->changed, search->deadline_ns);
+    skein_assert(race->count < BASE_COUNT_OF(race->entrants));
+    race->entrants[race->count++] = *entrant;
+    if (search->avoid_count < TRIED_MAX)
+        search->avoid[search->avoid_count++] = target->id;
+    else
+        race->is_exhausted = true;
+    return GOES_ON;
+}
+
+/* **Returns** 0 with an idle connection; GOES_ON with a new entrant; or why no target is left. */
+static int
+try_next(struct search *search, struct race *race, struct pool_conn **out_conn)
+{
+    struct skein_pool *pool = search->pool;
+    for (;;) {
+        struct entrant entrant;
+        uint64_t now_ns = skein_now_ns();
+        int rc = pick_next(search, race, &entrant.pick, now_ns);
+        if (rc < 0)
+            return rc;
+        struct pool_target *target = pool_target_find(pool, entrant.pick.target);
+        skein_assert(target != NULL);
+        rc = skein_breaker_allow(&target->breaker, &entrant.pass, now_ns);
+        if (rc == 0) {
+            target->conn_count++; /* it may be removed while a connection is being closed */
+            rc = try_target(search, race, target, &entrant, out_conn);
+            pool_target_let_go(target);
+            return rc;
+        }
+        skein_assert(!race->was_refused);
+        race->was_refused = true;
+        skein_balancer_done(pool->balancer, &entrant.pick, false, now_ns);
+        /* An open breaker explains less than the error of an earlier target. */
+        if (search->failure == 0)
+            search->failure = rc;
+    }
+}
+
+/* Takes the result of an entrant whose attempt has failed. Returns whether it stays in the race
+ * with another attempt, which it does if it had only the rest of an earlier caller's timeout. */
 static bool
-may_use_winner(struct search *search)
+take_failure(struct search *search, struct race *race, struct entrant *entrant)
 {
-    struct pool_target *target = pool_target_find(search->pool, search->winner.id);
-    return target && !target->down && target->breaker.state == SKEIN_BREAKER_CLOSED;
+    struct skein_pool *pool = search->pool;
+    struct pool_target *target = entrant->dial->target;
+    bool was_inherited = entrant->dial->attempt.begun_ns < race->begun_ns;
+    bool is_late = skein_now_ns() >= search->deadline_ns;
+    target->conn_count++;
+    int rc = pool_dial_finish(entrant->dial, NULL);
+    if (rc == -SKEIN_ETIMEDOUT && !is_late)
+        pool_target_give_up(pool, target);
+    bool stays =
+        was_inherited && rc == -SKEIN_ETIMEDOUT && !is_late && !target->down && !target->removed;
+    if (stays) {
+        entrant->dial = pool_dial_claim(pool, target, &race->changed, search->deadline_ns);
+    } else {
+        bool is_ours = is_late || pool_is_own_failure(rc);
+        dismiss(pool, entrant, target, is_ours ? SKEIN_OUTCOME_NONE : SKEIN_OUTCOME_FAILED);
+        if (rc != -SKEIN_EBUSY || search->failure == 0)
+            search->failure = rc;
+    }
+    pool_target_let_go(target);
+    return stays;
 }
 
-/* Tries each target once, until one gives a connection. After one breaker has refused, all that
- * would refuse are left out, because any number of them may come before a target that works. */
+static void
+remove_entrant(struct race *race, uint32_t index)
+{
+    race->count--;
+    memmove(&race->entrants[index], &race->entrants[index + 1],
+            (race->count - index) * sizeof(race->entrants[0]));
+}
+
+/* A connection that another caller has released may come long before a new one. Returns whether the
+ * race has ended with such a connection. */
+static bool
+take_released(struct skein_pool *pool, struct race *race, struct pool_conn **out_conn)
+{
+    for (uint32_t i = 0; i < race->count; i++) {
+        struct pool_dial *dial = race->entrants[i].dial;
+        if (dial->target->removed || !(*out_conn = take_idle(pool, dial->target)))
+            continue;
+        pool->stats.reused_count++;
+        hand_over(&race->entrants[i], *out_conn);
+        remove_entrant(race, i);
+        pool_dial_leave(dial);
+        return true;
+    }
+    return false;
+}
+
+/* **Returns** 0 with the winner's connection; GOES_ON after a failure, or at @until_ns; or why the
+ * caller cannot wait any longer. */
+static int
+await_race(struct search *search, struct race *race, struct pool_conn **out_conn, uint64_t until_ns)
+{
+    for (int rc = 0;;) {
+        uint32_t index = 0;
+        if (take_released(search->pool, race, out_conn))
+            return 0;
+        while (index < race->count && race->entrants[index].dial->attempt.is_running)
+            index++;
+        struct entrant *ended = index < race->count ? &race->entrants[index] : NULL;
+        bool is_over = rc == -SKEIN_ECANCELED || skein_now_ns() >= search->deadline_ns;
+        if (ended && ended->dial->attempt.result == 0) {
+            rc = pool_dial_finish(ended->dial, out_conn);
+            search->pool->open_count++;
+            hand_over(ended, *out_conn);
+            remove_entrant(race, index);
+            return rc;
+        }
+        if (ended && take_failure(search, race, ended))
+            continue;
+        if (ended) {
+            remove_entrant(race, index);
+            return is_over ? search->failure : GOES_ON;
+        }
+        if (rc < 0)
+            return is_over ? rc : GOES_ON;
+        rc = skein_wait(&race->changed, amount_min(until_ns, search->deadline_ns));
+    }
+}
+
+/* A target that has lost may only be far away, and a caller in a hurry has learned nothing. So
+ * nobody is blamed here, and the attempts go on. */
+static void
+end_race(struct skein_pool *pool, struct race *race, int rc)
+{
+    pool->open_count--;
+    while (race->count > 0) {
+        struct entrant *entrant = &race->entrants[--race->count];
+        dismiss(pool, entrant, entrant->dial->target, SKEIN_OUTCOME_NONE);
+        pool_dial_leave(entrant->dial);
+    }
+    skein_span_end(&race->span, rc);
+}
+
+/* Tries each target once, until one gives a connection. */
 static int
 search_once(struct search *search, struct pool_conn **out_conn)
 {
-    struct skein_pool *pool = search->pool;
-    bool was_refused = false;
-    for (;;) {
-        if (search->winner.is_set && !may_use_winner(search))
-            drop_winner(search);
-        struct skein_ask ask = ask_of(search);
-        struct skein_pick pick;
-        struct skein_breaker_pass pass;
-        uint64_t now_ns = skein_now_ns();
-        int rc = 0;
-        if (search->winner.is_set)
-            balancer_take(pool->balancer, balancer_find(pool->balancer, search->winner.id), &pick,
-                          now_ns);
-        else if (was_refused)
-            rc = pick_allowed(pool, &ask, &pick, now_ns);
-        else
-            rc = skein_balancer_pick(pool->balancer, &ask, &pick, now_ns);
-        if (rc < 0)
-            return search->failure ? search->failure : rc;
-        struct pool_target *target = pool_target_find(pool, pick.target);
-        skein_assert(target != NULL);
-        rc = skein_breaker_allow(&target->breaker, &pass, now_ns);
-        bool is_refused = rc < 0;
-        skein_assert(!is_refused || !was_refused);
-        if (!is_refused)
-            rc = try_target(search, target, &pick, pass, out_conn);
-        if (rc == 0)
-            return 0;
-        skein_balancer_done(pool->balancer, &pick, false, skein_now_ns());
-        if (search->winner.is_set)
-            continue;
-        if (rc == -SKEIN_ECANCELED || skein_now_ns() >= search->deadline_ns)
-            return rc;
-        /* Remember the error. -SKEIN_EBUSY only means that the circuit breaker is open, so it does
-         * not replace a more informative error from an earlier target. */
-        if (rc != -SKEIN_EBUSY || search->failure == 0)
-            search->failure = rc;
-        if (is_refused)
-            was_refused = true;
-        else if (search->avoid_count < TRIED_MAX)
-            search->avoid[search->avoid_count++] = pick.target;
-        else
-            return search->failure;
+    struct race race;
+    int rc;
+    race.count = 0;
+    race.was_refused = race.is_exhausted = race.has_begun = false;
+    while ((rc = try_next(search, &race, out_conn)) != 0) {
+        if (race.count == 0) {
+            rc = search->failure ? search->failure : rc;
+            break;
+        }
+        uint64_t until_ns = SKEIN_NEVER;
+        if (rc == GOES_ON && search->pool->races)
+            until_ns = race.entrants[race.count - 1].dial->attempt.begun_ns + NET_STAGGER_NS;
+        if ((rc = await_race(search, &race, out_conn, until_ns)) != GOES_ON)
+            break;
     }
+    if (race.has_begun)
+        end_race(search->pool, &race, rc);
+    return rc;
 }
 
 /* Searches the targets for a connection. If that fails and the pool has never_refuses set, this
@@ -639,7 +781,9 @@ skein_pool_close(struct skein_pool *pool)
     }
     skein_assert(rc == 0);
     skein_scope_cancel(&pool->keeper_scope);
+    skein_scope_cancel(&pool->dials);
     skein_scope_join(&pool->keeper_scope);
+    skein_scope_join(&pool->dials);
     while (!list_is_empty(&pool->targets))
         drop_target(pool, LIST_ENTRY(pool->targets.next, struct pool_target, link));
     skein_assert(pool->open_count == 0);

@@ -9,13 +9,16 @@
 #include "skein/fiber.h"
 #include "skein/pool.h"
 #include "core/owner.h"
+#include "net/dialer.h"
 #include "skein/sync.h"
+#include "skein/trace.h"
 
 /*
- * pool.c: opening, targets, acquire and release. pool_conn.c: one connection, from connect to
- * close. pool_keeper.c: background maintenance.
+ * pool.c: opening, targets, acquire and release. pool_dial.c: attempts to connect. pool_conn.c:
+ * idle connections. pool_keeper.c: background maintenance.
  *
- * open_count counts connections that are idle, in use, being connected or checked. A permit of the
+ * open_count counts connections that are idle, in use or being checked, and one for each fiber that
+ * waits for attempts to connect. A permit of the
  * semaphore `places` is held by each caller that has acquired or is acquiring a connection, and by
  * the keeper or one of its probes while it opens or checks one. So if a holder of a permit finds
  * conn_count_max connections open, one of them is idle, and the holder closes it first.
@@ -34,17 +37,18 @@ struct pool_target {
     struct skein_target_id id;
     struct skein_endpoint endpoint;
     struct skein_breaker breaker;
-    struct skein_list idle;   /* struct pool_conn, most recently used first */
-    struct skein_list shared; /* struct pool_shared */
-    uint32_t conn_count;      /* its connections, plus temporary references */
-    bool removed;             /* the target is freed with its last connection */
-    bool down;                /* the maintenance fiber found it down, and keeps probing it */
-    bool suspect;             /* an acquire timed out; the maintenance fiber will check it */
-    bool is_failing;          /* set by pool_set_failing */
-    bool is_probed;           /* a probe is in progress */
-    uint64_t checked_ns;      /* while it is down, the time of the last probe */
-    uint64_t full_until_ns;   /* it refused a further connection, so none is opened in advance */
-    uint64_t answered_ns;     /* when skein_pool_answered was last called */
+    struct skein_list idle;      /* struct pool_conn, most recently used first */
+    struct skein_list shared;    /* struct pool_shared */
+    struct skein_list claimed;   /* struct pool_dial, whose callers would take an idle one too */
+    struct skein_list unclaimed; /* struct pool_dial */
+    uint32_t conn_count;         /* its connections and attempts, plus temporary references */
+    bool removed;                /* the target is freed with its last connection */
+    bool down;                   /* the maintenance fiber found it down, and keeps probing it */
+    bool is_failing;             /* set by pool_set_failing */
+    bool is_probed;              /* a probe is in progress */
+    uint64_t checked_ns;         /* while it is down, the time of the last probe */
+    uint64_t full_until_ns;      /* it refused a further connection, so none is opened in advance */
+    uint64_t answered_ns;        /* when skein_pool_answered was last called */
 };
 
 struct pool_conn {
@@ -62,11 +66,15 @@ struct pool_conn {
 
 /*
  * Callbacks for connections that a library dials and reads itself, such as libpq. The pool only
- * ever closes their streams. Both functions get the `arg` of the options. Such a pool has one
+ * ever closes their streams. The functions get the `arg` of the options. Such a pool has one
  * target, which is never considered down, because an acquire has nowhere else to go.
  */
 struct pool_connector {
-    int (*open)(void *arg, struct skein_stream **out_stream, uint64_t deadline_ns);
+    /* Runs in the attempt's fiber. @hurry_ns is the deadline of the caller that has begun it. */
+    int (*open)(void *arg, struct skein_stream **out_stream, uint64_t hurry_ns,
+                uint64_t deadline_ns);
+    /* Begins the span of a caller that waits for an attempt. */
+    void (*trace)(void *arg, struct skein_span *span);
     /* Returns whether an idle connection is usable. With @check, it tests that with a round
      * trip. */
     bool (*lives)(void *arg, struct skein_stream *stream, bool check, uint64_t deadline_ns);
@@ -88,8 +96,8 @@ struct skein_pool {
      * including the targets that are down or whose circuit breakers are open. The breakers then
      * only steer calls toward healthy targets. Set it before the first acquire. */
     bool never_refuses;
-    /* If this is set, an acquire whose target is slow to accept tries the others beside it. That
-     * suits targets that are interchangeable, such as the addresses of one host. */
+    /* If this is set, an acquire whose target is slow to connect tries the others beside it. It is
+     * off where a key chooses the target, because a key must stay with a target that is slow. */
     bool races;
     /* When all circuit breakers were first found open, or were last probed since; otherwise 0. */
     uint64_t shut_since_ns;
@@ -97,32 +105,45 @@ struct skein_pool {
     uint32_t probe_count; /* probes that run in fibers of their own, in keeper_scope */
     struct skein_scope keeper_scope;
     struct skein_pool_stats stats;
+    struct skein_scope dials;
+    struct skein_group *group; /* the home group of the attempts */
+    uint64_t left_count;       /* how often a caller has left an attempt running */
+    /* Is offered a new connection that no caller waits for, and returns whether it now owns
+     * @stream. It gets the `arg` of the options, and may be NULL. */
+    bool (*take_spare)(void *arg, struct pool_target *target, struct skein_stream *stream);
+};
+
+/* An attempt to connect. It holds a reference to its target, which passes to its connection. */
+struct pool_dial {
+    struct net_attempt attempt;
+    struct skein_list link; /* in the target's `claimed` or `unclaimed` */
+    struct skein_pool *pool;
+    struct pool_target *target;
+    bool is_claimed;
+    struct skein_waitq *claimant;
+    uint64_t hurry_ns;
+    struct pool_conn *conn;
 };
 
 /* pool_target_let_go - drop one reference. A removed target is freed with its last reference. */
 void pool_target_let_go(struct pool_target *target);
-/* pool_conn_open - connect to @target and run the pool's greeting. **Returns** 0, or the error of
- * either step. */
-int pool_conn_open(struct skein_pool *pool, struct pool_target *target, struct pool_conn **out_conn,
-                   uint64_t deadline_ns) SKEIN_MUST_CHECK;
+/* pool_target_give_up - mark @target down after an attempt has failed slowly, unless it is the last
+ * that is up. The caller holds a reference to it. Suspends. */
+void pool_target_give_up(struct skein_pool *pool, struct pool_target *target);
 
-/* The end of a race between targets. */
-struct pool_winner {
-    bool is_set;
-    struct skein_target_id id;
-    int handle; /* its new socket; negative if it has an idle connection instead */
-};
-
-/* pool_conn_race - like pool_conn_open, but while @target does not accept, the targets that @ask
- * allows are tried too. If one of them is first, this returns -SKEIN_EBUSY and sets @out_winner,
- * whose socket the caller then owns. */
-int pool_conn_race(struct skein_pool *pool, struct pool_target *target, const struct skein_ask *ask,
-                   struct pool_winner *out_winner, struct pool_conn **out_conn,
-                   uint64_t deadline_ns) SKEIN_MUST_CHECK;
-/* pool_conn_adopt - like pool_conn_open, but it takes the connected socket @handle. A negative
- * @handle means that there is none yet. */
-int pool_conn_adopt(struct skein_pool *pool, struct pool_target *target, int handle,
-                    struct pool_conn **out_conn, uint64_t deadline_ns) SKEIN_MUST_CHECK;
+/* pool_dial_claim - take over an unclaimed attempt of @target, or else begin one. It may have ended
+ * already. The caller must finish it or leave it. @claimant is woken when the attempt ends, or when
+ * the target has an idle connection. It is NULL for a caller that waits in net_attempt_await. */
+struct pool_dial *pool_dial_claim(struct skein_pool *pool, struct pool_target *target,
+                                  struct skein_waitq *claimant, uint64_t deadline_ns);
+/* pool_dial_finish - free an attempt that has ended. **Returns** its result. After 0, the caller
+ * counts *@out_conn in open_count. */
+int pool_dial_finish(struct pool_dial *dial, struct pool_conn **out_conn) SKEIN_MUST_CHECK;
+/* pool_dial_leave - give a claimed attempt back to the pool. This may suspend. */
+void pool_dial_leave(struct pool_dial *dial);
+/* pool_conn_open - wait for a whole attempt to connect to @target. **Returns** its result. */
+int pool_conn_open(struct skein_pool *pool, struct pool_target *target,
+                   struct pool_conn **out_conn) SKEIN_MUST_CHECK;
 /* pool_target_find - the target @id, or NULL if it is unknown or removed. */
 struct pool_target *pool_target_find(struct skein_pool *pool, struct skein_target_id id);
 /* pool_conn_close - close @conn, which must not be in an idle list. This may free a removed

@@ -193,7 +193,7 @@ static int
 open_one(struct skein_pool *pool, struct pool_target *target)
 {
     struct pool_conn *conn;
-    int rc = pool_conn_open(pool, target, &conn, SKEIN_NEVER);
+    int rc = pool_conn_open(pool, target, &conn);
     if (rc < 0)
         return rc;
     conn->idle_since_ns = conn->opened_ns;
@@ -229,18 +229,18 @@ up_count(const struct skein_pool *pool)
     return count;
 }
 
-/* Applies a probe's result. Other probes may have ended meanwhile, so only now is it known whether
- * a suspect is the last target that is up. */
+void
+pool_target_give_up(struct skein_pool *pool, struct pool_target *target)
+{
+    if (!target->down && up_count(pool) > 1)
+        set_down(pool, target, true);
+}
+
 static void
 end_probe(struct skein_pool *pool, struct pool_target *target, int rc)
 {
-    if (!target->down) {
-        target->suspect = false;
-        if (rc < 0 && !pool_is_own_failure(rc) && up_count(pool) > 1)
-            set_down(pool, target, true);
-    } else if (rc == 0) {
+    if (rc == 0 && target->down)
         set_down(pool, target, false);
-    }
     target->is_probed = false;
     pool_target_let_go(target);
 }
@@ -282,17 +282,15 @@ spawn_probe(struct skein_pool *pool, struct pool_target *target)
     return false;
 }
 
-/* Probes a target that is down or suspect. A busy pool needs its targets most, so the keeper then
- * waits for a place like any caller. Returns whether the probe runs in a fiber of its own. */
-static bool
+/* Probes a target that is down. A busy pool needs its targets most, so the keeper then waits for a
+ * place like any caller. */
+static void
 start_probe(struct skein_pool *pool, struct pool_target *target)
 {
     target->is_probed = true;
     target->conn_count++;
-    if (spawn_probe(pool, target))
-        return true;
-    end_probe(pool, target, open_held(pool, target, SKEIN_NEVER));
-    return false;
+    if (!spawn_probe(pool, target))
+        end_probe(pool, target, open_held(pool, target, SKEIN_NEVER));
 }
 
 /* The only place of a pool is not taken from a target that works. Once probes have kept the keeper
@@ -307,28 +305,6 @@ try_down_ones(struct skein_pool *pool)
         target->checked_ns = skein_now_ns();
         start_probe(pool, target);
     }
-}
-
-/* Returns a target at which an acquire timed out, unless no other target is up. */
-static struct pool_target *
-next_suspect(struct skein_pool *pool)
-{
-    list_for_each (link, &pool->targets) {
-        struct pool_target *target = LIST_ENTRY(link, struct pool_target, link);
-        if (target->suspect && !target->down && !target->removed && !target->is_probed)
-            return up_count(pool) > 1 ? target : NULL;
-    }
-    return NULL;
-}
-
-/* A caller in a hurry cannot tell a dead target from a slow one, but a probe has the time. The
- * keeper itself waits for at most one of them in a turn, because it has other work. */
-static void
-look_at_suspects(struct skein_pool *pool)
-{
-    struct pool_target *target;
-    while ((target = next_suspect(pool)) && start_probe(pool, target))
-        continue;
 }
 
 static struct pool_target *
@@ -374,24 +350,6 @@ open_the_least(struct skein_pool *pool)
     }
 }
 
-/* A caller's attempt to connect ends at the caller's deadline, so a pool whose callers are all more
- * impatient than a handshake would never get a connection. After such a timeout, the keeper opens
- * one. It leaves a place for the callers, because a silent server would keep it for
- * connect_ns_max. */
-static void
-open_after_timeout(struct skein_pool *pool)
-{
-    struct pool_target *target = with_fewest(pool);
-    if (!target || !target->suspect)
-        return;
-    target->suspect = false;
-    if (!list_is_empty(&target->idle) || pool->open_count + 1 >= pool->options.conn_count_max)
-        return;
-    target->conn_count++;
-    (void)open_held(pool, target, skein_now_ns());
-    pool_target_let_go(target);
-}
-
 void
 pool_keeper(void *arg)
 {
@@ -399,9 +357,7 @@ pool_keeper(void *arg)
     do {
         close_old_ones(pool);
         check_idle_ones(pool);
-        look_at_suspects(pool);
         try_down_ones(pool);
         open_the_least(pool);
-        open_after_timeout(pool);
     } while (skein_sleep(skein_deadline_in(turn_ns(&pool->options))) == 0);
 }

@@ -23,8 +23,13 @@ struct crowd {
     clock_t first, last;
 };
 
+static void
+trace_nothing(void *arg, struct skein_span *span)
+{
+}
+
 static int
-open_pipe(void *arg, struct skein_stream **out_stream, uint64_t deadline_ns)
+open_pipe(void *arg, struct skein_stream **out_stream, uint64_t hurry_ns, uint64_t deadline_ns)
 {
     struct skein_stream *ends[2];
     skein_assert(skein_stream_pipe(ends, 1) == 0);
@@ -47,7 +52,7 @@ count_check(void *arg, struct skein_stream *stream, bool check, uint64_t deadlin
 static clock_t
 time_of_checks(struct check *check, uint32_t count)
 {
-    static const struct pool_connector connector = {open_pipe, count_check};
+    static const struct pool_connector connector = {open_pipe, trace_nothing, count_check};
     struct crowd crowd = {.count = count};
     struct skein_pool_options options = SKEIN_POOL_OPTIONS_INIT;
     struct skein_pool_conn *conns = mem_alloc(count * sizeof(*conns));

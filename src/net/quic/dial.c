@@ -5,19 +5,16 @@
 
 #include "base/usage.h"
 #include "core/failure.h"
+#include "net/dialer.h"
 #include "net/quic/address_book.h"
 #include "net/quic/tunnel.h"
 
-#define STAGGER_NS (250 * MS_NS)
 #define ROUTE_COUNT_MAX (SKEIN_QUIC_ADDR_COUNT_MAX + 1 + QUIC_ADDRESS_KIND_COUNT)
-/* The index of the handshake that an earlier dial has left unfinished. It can win the race, but
- * does not delay or prolong it, because its peer or its address may be gone. */
-#define EARLIER ROUTE_COUNT_MAX
 
 struct race {
     struct skein_quic *quic;
     const struct quic_dial *dial;
-    struct skein_quic_conn *conns[EARLIER + 1];
+    struct skein_quic_conn *conns[ROUTE_COUNT_MAX];
     struct skein_addr remotes[ROUTE_COUNT_MAX]; /* zero for the route through the relays */
     size_t started_count, route_count;
     size_t given_count; /* the number of routes that do not come from the address book */
@@ -111,9 +108,6 @@ run(struct race *race, struct skein_tls_error *errors, uint64_t deadline_ns)
     size_t running_count = 0;
     deadline_ns = skein_deadline_nearest(deadline_ns);
     for (;;) {
-        const struct skein_quic_conn *earlier = race->conns[EARLIER];
-        if (earlier && earlier->established && !earlier->error)
-            return EARLIER;
         size_t live_count = 0;
         for (size_t i = 0; i < race->started_count; i++) {
             if (race->conns[i]->established)
@@ -130,7 +124,7 @@ run(struct race *race, struct skein_tls_error *errors, uint64_t deadline_ns)
             return -SKEIN_ETIMEDOUT;
         if (has_more && (live_count < running_count || now_ns >= next_ns)) {
             start_next(race, &errors[race->started_count]);
-            next_ns = now_ns + STAGGER_NS;
+            next_ns = now_ns + NET_STAGGER_NS;
             running_count = live_count + 1;
         } else if (skein_wait(&race->changed, has_more ? MIN(next_ns, deadline_ns) : deadline_ns) ==
                    -SKEIN_ECANCELED) {
@@ -156,7 +150,7 @@ explain_race(const struct race *race, const struct skein_tls_error *errors, int 
         }
     }
     return explain(out_error, SKEIN_TLS_TIMEOUT, rc == -SKEIN_ENOTFOUND ? -ETIMEDOUT : rc,
-                   "the peer did not answer in time; check its address and that UDP passes");
+                   QUIC_SILENCE_TEXT);
 }
 
 static int
@@ -176,27 +170,12 @@ check(struct skein_quic *quic, const struct quic_dial *dial, struct skein_tls_er
     return 0;
 }
 
-/* Returns the index of the answered handshake that began first, or -1. */
-static int
-find_answered(const struct race *race)
-{
-    for (size_t i = 0; i <= EARLIER; i++) {
-        size_t index = i == 0 ? EARLIER : i - 1;
-        const struct skein_quic_conn *conn = race->conns[index];
-        if (conn && conn->answered && !conn->error)
-            return (int)index;
-    }
-    return -1;
-}
-
 /* Ends every handshake but the one at the index @kept, which may be negative. */
 static void
 end_race(struct race *race, int kept)
 {
-    for (int i = 0; i <= EARLIER; i++) {
+    for (int i = 0; i < (int)race->started_count; i++) {
         struct skein_quic_conn *conn = race->conns[i];
-        if (!conn)
-            continue;
         conn->dialer = NULL;
         conn->out_error = NULL;
         if (i != kept) {
@@ -220,20 +199,11 @@ quic_dial(struct skein_quic *quic, const struct quic_dial *dial, struct skein_qu
     list_routes(&race);
     skein_waitq_init(&race.changed);
     quic->ref_count++;
-    if (dial->unfinished && *dial->unfinished) {
-        race.conns[EARLIER] = *dial->unfinished;
-        race.conns[EARLIER]->dialer = &race.changed;
-        *dial->unfinished = NULL;
-    }
     int kept = run(&race, errors, deadline_ns);
     if (kept < 0)
         rc = explain_race(&race, errors, kept, out_error);
     else
         *out_conn = race.conns[kept];
-    if (dial->unfinished && (rc == -SKEIN_ETIMEDOUT || rc == -SKEIN_ECANCELED)) {
-        kept = find_answered(&race);
-        *dial->unfinished = kept < 0 ? NULL : race.conns[kept];
-    }
     end_race(&race, kept);
     quic_unref(quic);
     return rc;

@@ -204,7 +204,6 @@ struct skein_quic_conn {
     ngtcp2_conn *ng; /* NULL once the connection has ended */
     int error;       /* why it ended */
     bool dialed, established, address_proved;
-    bool answered;  /* a packet has arrived */
     bool released;  /* the program has closed its handle */
     bool finishing; /* the connection closes once all its data is acknowledged */
     struct quic_route route;
@@ -444,6 +443,8 @@ ngtcp2_ssize quic_conn_fill(struct skein_quic_conn *conn, ngtcp2_path *out_path,
                             size_t bytes_max);
 
 /* ---- handshake.c ---- */
+#define QUIC_SILENCE_TEXT "the peer did not answer in time; check its address and that UDP passes"
+
 struct quic_dial {
     const struct skein_quic_peer *peer;
     const char *protocol;
@@ -452,9 +453,6 @@ struct quic_dial {
     uint64_t idle_timeout_ns, keep_alive_ns;
     uint32_t packet_bytes_min;       /* if set, path MTU discovery is not used */
     const struct skein_addr *tunnel; /* tried after the peer's addresses; may be NULL */
-    /* If this is set, a dial whose caller gives up leaves a handshake here that the peer has
-     * answered, and which goes on. The next dial takes it back, and uses it if it ends first. */
-    struct skein_quic_conn **unfinished;
 };
 int quic_conn_start_client(struct skein_quic_conn *conn, const struct quic_dial *dial);
 /* Starts the server's side of a handshake. @original_id is set only after a Retry. */

@@ -94,7 +94,6 @@ quic_conn_receive(struct skein_quic_conn *conn, const struct quic_route *from, c
     if (route.relayed && (!conn->dialed || conn->route.relay == 0))
         conn->route.relay = route.relay;
     bool same_route = quic_route_equal(&route, &conn->route);
-    conn->answered = true;
     conn->asked_ns = 0;
     if (conn->announcement != QUIC_ANNOUNCEMENT_NONE && same_route) {
         conn->announcement = QUIC_ANNOUNCEMENT_NONE;

@@ -5,13 +5,14 @@
 #include "base/usage.h"
 #include "core/backoff.h"
 #include "net/addr.h"
+#include "net/dialer.h"
 #include "net/local_addr.h"
 #include "net/quic/address_book.h"
 #include "net/quic/tunnel.h"
 #include "skein/dns.h"
 #include "skein/log.h"
 
-#define RECONNECT_NS_MIN (100 * MS_NS)
+#define RECONNECT_NS_MIN (200 * MS_NS)
 /* The keep-alive interval toward a relay, which also caps the backoff between attempts to register.
  * It is well below the lifetime of a NAT mapping. SHORT_INTERVAL_NS replaces it after a call of
  * quic_relay_set_silence. */
@@ -401,7 +402,8 @@ stay_registered(void *arg)
 {
     struct quic_relay_client *relay = arg;
     uint64_t interval_ns = relay->quic->silence_ns ? SHORT_INTERVAL_NS : INTERVAL_NS;
-    uint64_t pause_ns = RECONNECT_NS_MIN;
+    struct net_redial redial = net_redial_of(RECONNECT_NS_MIN, interval_ns);
+    bool lasted;
     do {
         struct skein_quic_conn *conn = NULL;
         struct skein_tls_error error = {0};
@@ -418,7 +420,7 @@ stay_registered(void *arg)
             serve(relay);
             relay->conn = NULL;
         }
-        bool lasted = skein_now_ns() - begun_ns > INTERVAL_NS;
+        lasted = skein_now_ns() - begun_ns > INTERVAL_NS;
         bool yields = rc == 0 && yields_to_twin(relay, conn, lasted);
         if (conn)
             skein_quic_conn_abort(conn, 0);
@@ -426,8 +428,7 @@ stay_registered(void *arg)
         close_fallback(relay);
         if (yields)
             return;
-        pause_ns = lasted ? RECONNECT_NS_MIN : backoff_doubled(pause_ns, 1, interval_ns);
-    } while (skein_sleep(skein_deadline_in(pause_ns / 2 + skein_random() % pause_ns)) == 0);
+    } while (skein_sleep(net_redial_at(&redial, lasted)) == 0);
 }
 
 /* ---- the list ---- */

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The dialling half: for each peer and channel, a fiber dials, sends the hello and redials after a
  * failure. */
-#include "core/backoff.h"
 #include "replica/link/link_tcp_internal.h"
 
 #include <errno.h>
@@ -11,6 +10,9 @@
 #include "base/mem.h"
 #include "base/wire.h"
 #include "net/addr.h"
+#include "net/dialer.h"
+#include "net/dns/dns_internal.h"
+#include "skein/dial.h"
 #include "skein/fiber.h"
 #include "obs/log.h"
 #include "obs/log_fields.h"
@@ -273,14 +275,17 @@ link_resolve(struct skein_dns **dns, const struct replica_peer *peer,
         return 0;
     int rc = *dns ? 0 : open_resolver(dns);
     if (rc == 0)
-        rc = skein_dns_lookup(*dns, peer->host, SKEIN_DNS_ANY, &found, deadline_ns);
+        rc = dns_lookup_to_dial(*dns, peer->host, SKEIN_DNS_ANY, &found, deadline_ns);
     if (rc < 0)
         return net_addr_is_unspecified(&peer->addr) ? rc : 0;
+    /* The address that the peer had before may be one of those that the answer lacks. */
+    if (dns_may_lack_ipv4(&found) && !net_addr_is_unspecified(&peer->addr) &&
+        net_addr_is_ipv4(&peer->addr) && found.count < SKEIN_DNS_ADDRESSES_MAX)
+        found.list[found.count++] = peer->addr;
     /* Try IPv4 first. The resolver puts IPv6 first, but more networks carry IPv4 between all
      * nodes. */
-    static const uint8_t mapped[12] = {[10] = 0xff, [11] = 0xff};
     uint32_t first = 0;
-    while (first < found.count && memcmp(found.list[first].ip, mapped, sizeof mapped) != 0)
+    while (first < found.count && !net_addr_is_ipv4(&found.list[first]))
         first++;
     for (uint32_t i = 0; i < found.count; i++) {
         out_addresses->list[i] = found.list[(first + i) % found.count];
@@ -304,7 +309,32 @@ report_lookup(struct link_tcp_outbound *out, int rc)
                                   : skein_dns_error_text(rc));
 }
 
-/* Over TCP, each failed attempt moves on to the next of a name's addresses. */
+/* Races the addresses that the link may use, beginning with the one at @first. */
+static int
+connect_tcp(struct link_tcp_outbound *out, const struct skein_dns_addresses *addresses,
+            uint32_t first, struct skein_stream **out_stream, uint64_t deadline_ns)
+{
+    bool needs_loopback = out->channel == LINK_PLAIN && out->tcp->loopback_only;
+    struct skein_addr list[SKEIN_DNS_ADDRESSES_MAX];
+    struct skein_dial_info info;
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < addresses->count; i++) {
+        list[count] = addresses->list[(first + i) % addresses->count];
+        count += i == 0 || !needs_loopback || net_addr_is_loopback(&list[count]);
+    }
+    if (count == 1)
+        return skein_stream_connect(out_stream, &(struct skein_endpoint){.addr = out->dialled_addr},
+                                    NULL, deadline_ns);
+    int handle = skein_dial_any(list, count, NULL, &info, deadline_ns);
+    if (handle < 0)
+        return handle;
+    out->dialled_addr = info.addr;
+    *out_stream = skein_stream_from_socket(handle);
+    return 0;
+}
+
+/* Over TCP, each failed attempt begins with the next of a name's addresses, because the one that
+ * accepts first may belong to another node. */
 static int
 open_stream(struct link_tcp_outbound *out, const struct replica_peer *peer, uint32_t attempt,
             struct skein_stream **out_stream, uint64_t deadline_ns)
@@ -330,8 +360,7 @@ open_stream(struct link_tcp_outbound *out, const struct replica_peer *peer, uint
     if (over_quic)
         return link_secure_dial(tcp->secure, &peer->key, addresses.list, addresses.count,
                                 out_stream, deadline_ns);
-    const struct skein_endpoint endpoint = {.addr = out->dialled_addr};
-    rc = skein_stream_connect(out_stream, &endpoint, NULL, deadline_ns);
+    rc = connect_tcp(out, &addresses, attempt % addresses.count, out_stream, deadline_ns);
     if (rc < 0 || out->channel == LINK_PLAIN)
         return rc;
     rc = link_secure_connect(tcp->secure, &peer->key, out_stream, deadline_ns);
@@ -384,7 +413,7 @@ choose_place(struct link_tcp_outbound *out)
 static void
 dial_again_and_again(struct link_tcp_outbound *out)
 {
-    struct backoff backoff = backoff_of(LINK_TCP_BACKOFF_MIN_NS, LINK_TCP_BACKOFF_MAX_NS);
+    struct net_redial redial = net_redial_of(LINK_TCP_BACKOFF_MIN_NS, LINK_TCP_BACKOFF_MAX_NS);
     struct link_outage outage = {0};
     uint32_t attempt = 0;
     while (!skein_cancelled() && wait_for_control(out) == 0) {
@@ -392,6 +421,7 @@ dial_again_and_again(struct link_tcp_outbound *out)
         const struct replica_peer peer = choose_place(out);
         uint64_t deadline_ns = skein_deadline_in(LINK_TCP_HELLO_NS);
         struct skein_stream *stream;
+        bool was_welcome = false;
         int rc = open_stream(out, &peer, attempt, &stream, deadline_ns);
         attempt += !out->dials_given;
         if (link_is_hang_up(rc))
@@ -402,7 +432,7 @@ dial_again_and_again(struct link_tcp_outbound *out)
                 !skein_public_key_equal(&peer.key, &out->peer.key))
                 rc = -SKEIN_EAGAIN;
             if (rc == 0) {
-                backoff_reset(&backoff);
+                was_welcome = true;
                 outage = (struct link_outage){0};
                 attempt = 0;
                 rc = serve(out, stream, &peer.key);
@@ -418,10 +448,10 @@ dial_again_and_again(struct link_tcp_outbound *out)
         if (rc != -SKEIN_EAGAIN && out->channel <= LINK_CONTROL && link_outage_is_due(&outage))
             obs_log(OBS_WARN, "link", "still cannot connect", "node=%u to=%u error=%s",
                     out->tcp->node, peer.node, skein_error_name(rc));
-        uint64_t pause_ns = backoff_jitter(backoff_next(&backoff));
+        uint64_t redial_ns = net_redial_at(&redial, was_welcome);
         if (out->tcp->base.founding_wait_ns == LINK_TCP_REDIAL_LOOPBACK_NS && link_is_hang_up(rc))
-            pause_ns = LINK_TCP_BACKOFF_MIN_NS;
-        if (skein_sleep(skein_deadline_in(pause_ns)) < 0)
+            redial_ns = skein_deadline_in(LINK_TCP_BACKOFF_MIN_NS);
+        if (skein_sleep(redial_ns) < 0)
             return;
     }
 }

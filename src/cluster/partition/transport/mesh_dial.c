@@ -20,8 +20,8 @@
 #include "base/amount.h"
 #include "cluster/partition/internal.h"
 #include "cluster/partition/timeouts.h"
-#include "core/backoff.h"
 #include "net/addr.h"
+#include "net/dialer.h"
 #include "net/stream/borrowed.h"
 #include "obs/log.h"
 #include "replica/link/bulk.h"
@@ -35,7 +35,7 @@
 #include "skein/tls.h"
 #include "replica/outage.h"
 
-#define BACKOFF_NS_MIN (20 * MS_NS)
+#define BACKOFF_NS_MIN (40 * MS_NS)
 #define BACKOFF_NS_MAX (500 * MS_NS)
 /* A node is no longer dialled once nothing has needed its connection for this long. */
 #define UNWANTED_NS (5 * SECOND_NS)
@@ -461,7 +461,8 @@ void
 mesh_dial(void *arg)
 {
     struct mesh_queue *queue = arg;
-    uint64_t backoff_ns = BACKOFF_NS_MIN;
+    struct net_redial redial = net_redial_of(BACKOFF_NS_MIN, BACKOFF_NS_MAX);
+    uint64_t redial_ns;
     struct link_outage outage = {0};
     int last_rc = 0;
     uint32_t failure_count = 0;
@@ -484,7 +485,7 @@ mesh_dial(void *arg)
         bool is_needed = queue->shard->map || !queue->shard->host->options.root;
         if (rc == 0)
             use_stream(queue);
-        else if (rc != last_rc && backoff_ns == BACKOFF_NS_MAX && rc != -SKEIN_ECANCELED)
+        else if (rc != last_rc && net_redial_is_slowest(&redial) && rc != -SKEIN_ECANCELED)
             obs_log(is_needed ? link_outage_level(rc) : OBS_DEBUG, "partition",
                     "cannot connect to a node", "node=%u peer=%u error=%s", queue->shard->node,
                     queue->target, skein_error_name(last_rc = rc));
@@ -497,8 +498,8 @@ mesh_dial(void *arg)
         queue->stream = NULL;
         wire_writer_deinit(&queue->frames);
         queue->bulk_count = 0;
-        backoff_ns = rc == 0 ? BACKOFF_NS_MIN : backoff_doubled(backoff_ns, 1, BACKOFF_NS_MAX);
-    } while (skein_wait(&queue->redial, skein_deadline_in(backoff_ns)) != -SKEIN_ECANCELED &&
+        redial_ns = net_redial_at(&redial, rc == 0);
+    } while (skein_wait(&queue->redial, redial_ns) != -SKEIN_ECANCELED &&
              skein_now_ns() - queue->wanted_ns < UNWANTED_NS);
     queue->running = false;
 }
