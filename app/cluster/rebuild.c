@@ -5,6 +5,7 @@
 #include <sys/mman.h>
 #include <unistd.h>
 
+#include "app/backup/snapshot/rdb.h"
 #include "app/setup/folder/revision.h"
 #include "base/mem.h"
 
@@ -108,7 +109,8 @@ restore_founder(const struct rebuild *rebuild)
         folder_format(CLUSTER_REBUILD_VARIABLE "=%s", remote_quote(rebuild->marker.text).text)
             .text);
     /* A variable, because an older release would refuse the flag. */
-    if (rebuild->replaces[0] || !rebuild->is_rdb)
+    if (rebuild->replaces[0] || !rebuild->is_rdb ||
+        snapshot_rdb_cluster_id(rebuild->backup, (uint8_t[16]){0}))
         folder_append(&command, " ",
                       folder_format("SKEIN_RESTORE_REPLACES=%s",
                                     rebuild->replaces[0] ? rebuild->replaces : "original")

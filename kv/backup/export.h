@@ -54,9 +54,10 @@ struct keyspace;
 struct rdb_writer;
 struct table;
 /* These write RDB records: the selected @parts (enum kv_source_part) of one partition, and the
- * root's registry. */
+ * root's registry, after the id of its @cluster. */
 int kv_source_write_keys(struct rdb_writer *writer, struct keyspace *keys, struct kv_slots slots,
                          unsigned parts) SKEIN_MUST_CHECK;
-int kv_source_write_registry(struct rdb_writer *writer, struct table *registry) SKEIN_MUST_CHECK;
+int kv_source_write_registry(struct rdb_writer *writer, const uint8_t cluster[16],
+                             struct table *registry) SKEIN_MUST_CHECK;
 
 #endif

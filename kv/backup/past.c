@@ -11,6 +11,7 @@
 #include "kv/machine/scratch.h"
 #include "kv/rdb/backup_format.h"
 #include "kv/rdb/rdb.h"
+#include "replica/history/folder.h"
 #include "replica/replica.h"
 #include "skein/file.h"
 
@@ -66,7 +67,9 @@ write_file(const struct replay *replay, struct rdb_writer *writer)
     char text[16];
     rdb_write_head(writer);
     rdb_write_aux(writer, KV_BACKUP_AUX_VERSION, KV_BACKUP_VERSION, strlen(KV_BACKUP_VERSION));
-    int rc = kv_source_write_registry(writer, offline_registry(replay_replica(replay, 0)));
+    struct replica *root = replay_replica(replay, 0);
+    int rc =
+        kv_source_write_registry(writer, history_chain_of(root).lineage, offline_registry(root));
     for (uint32_t i = 0; i < map->count && rc == 0; i++) {
         const struct partition *partition = partition_at(map, i);
         if (partition_is_empty(map, partition))

@@ -6,6 +6,8 @@
 #include "kv/machine/machine.h"
 #include "kv/rdb/rdb.h"
 #include "replica/control.h"
+#include "replica/history/folder.h"
+#include "replica/membership/cluster_id.h"
 #include "replica/replica.h"
 #include "replica/snapshot/state_stream.h"
 #include "skein/error.h"
@@ -13,7 +15,8 @@
 
 struct source {
     struct transfer_source base;
-    struct keyspace keys;   /* a read-only view of the keys, unless the registry is requested */
+    struct keyspace keys; /* a read-only view of the keys, unless the registry is requested */
+    uint8_t cluster[CLUSTER_ID_BYTES];
     struct table *registry; /* a read-only view of the registry, if it is requested */
     struct rdb_writer writer;
     int failure;
@@ -49,8 +52,11 @@ kv_source_write_keys(struct rdb_writer *writer, struct keyspace *keys, struct kv
 /* Only the registry's records are written. The table also has the sessions and the partition map,
  * which mean nothing to a new cluster. */
 int
-kv_source_write_registry(struct rdb_writer *writer, struct table *registry)
+kv_source_write_registry(struct rdb_writer *writer, const uint8_t cluster[16],
+                         struct table *registry)
 {
+    char id[CLUSTER_ID_TEXT_BYTES];
+    rdb_write_aux(writer, KV_BACKUP_AUX_CLUSTER, cluster_id_format(cluster, id), sizeof id - 1);
     const struct table_ops *ops = registry->ops;
     struct table_cursor *cursor = ops->cursor_open(registry, NULL, "", 0);
     struct wire_writer row = {0};
@@ -76,6 +82,7 @@ capture(struct transfer_source *base)
     struct source *source = BASE_CONTAINER_OF(base, struct source, base);
     source->writer = (struct rdb_writer){.flush = offer, .flush_bytes = TRANSFER_PIECE_BYTES};
     base->pin = state_pin_open(base->replica, "backup");
+    memcpy(source->cluster, history_chain_of(base->replica).lineage, sizeof source->cluster);
     if (base->request.parts & KV_SOURCE_REGISTRY)
         source->registry = table_view_open(control_registry(base->replica));
     else
@@ -89,7 +96,7 @@ write_records(struct transfer_source *base)
     struct source *source = BASE_CONTAINER_OF(base, struct source, base);
     struct kv_slots slots = {base->request.first_slot, base->request.last_slot};
     int rc = source->registry
-                 ? kv_source_write_registry(&source->writer, source->registry)
+                 ? kv_source_write_registry(&source->writer, source->cluster, source->registry)
                  : kv_source_write_keys(&source->writer, &source->keys, slots, base->request.parts);
     if (rc == 0 && source->failure == 0)
         offer(&source->writer);

@@ -8,6 +8,7 @@
 #include "kv/machine/scratch.h"
 #include "kv/machine/scripting.h"
 #include "kv/rdb/rdb.h"
+#include "replica/membership/cluster_id.h"
 #include "replica/registry.h"
 #include "skein/error.h"
 
@@ -129,6 +130,21 @@ kv_import_is_backup(const void *data, size_t count)
     return rdb_is_file(data, count) &&
            memmem(data, count < SIGNATURE_SEARCH_BYTES ? count : SIGNATURE_SEARCH_BYTES, signature,
                   sizeof signature - 1);
+}
+
+bool
+kv_import_cluster_id(const void *data, size_t count, uint8_t out_id[16])
+{
+    /* The opcode, and the lengths of the name and of the value. */
+    static const char field[] = "\xfa\x0d" KV_BACKUP_AUX_CLUSTER "\x20";
+    char text[CLUSTER_ID_TEXT_BYTES] = "";
+    size_t head_bytes = count < KV_IMPORT_HEAD_BYTES ? count : KV_IMPORT_HEAD_BYTES;
+    if (!kv_import_is_backup(data, count) || head_bytes < sizeof text)
+        return false;
+    const char *at = memmem(data, head_bytes - (sizeof text - 1), field, sizeof field - 1);
+    if (at)
+        memcpy(text, at + sizeof field - 1, sizeof text - 1);
+    return cluster_id_parse(text, out_id);
 }
 
 /* The checksum is verified first, so that damage is never reported as an unsupported feature. */

@@ -26,6 +26,10 @@ struct kv_import {
 
 /* kv_import_is_backup - whether @data begins like the backup of a partitioned store. */
 bool kv_import_is_backup(const void *data, size_t count);
+/* kv_import_cluster_id - find the cluster of such a backup in its first KV_IMPORT_HEAD_BYTES.
+ * **Returns** false for other files, and for the backups of releases up to 0.9.0. */
+#define KV_IMPORT_HEAD_BYTES 128
+bool kv_import_cluster_id(const void *data, size_t count, uint8_t out_id[16]);
 
 /*
  * kv_import_open - read the file in @data. Keys that have expired by @time_ms are left out.

@@ -111,6 +111,9 @@ void bucket_tell_rehearsal(struct bucket *bucket, const struct bucket_restore *r
 
 /* bucket_claim - whether the cluster @id may store its backups here. If not, it says why. */
 bool bucket_claim(struct bucket *bucket, const uint8_t id[CLUSTER_ID_BYTES], const json_t *cluster);
+/* bucket_is_foreign - whether a cluster answers that does not own the destination. If so, it says
+ * that nothing is removed. */
+bool bucket_is_foreign(struct bucket *bucket);
 /* bucket_clock_error_ms - by how much the nodes are ahead of this machine; 0 if it is little. */
 int64_t bucket_clock_error_ms(const json_t *cluster);
 /* bucket_may_remove - whether old files may expire. If not, it says why. @gap_ms is the longest

@@ -4,9 +4,45 @@
 #include <stdlib.h>
 
 #include "app/backup/bucket/bucket.h"
+#include "app/backup/snapshot/origin.h"
 #include "app/manage/call.h"
+#include "skein/file.h"
 
 #define CLOCK_ERROR_MS_MAX ((int64_t)(10 * MINUTE_MS))
+
+/* A job that stores has no private key, so an encrypted backup tells nothing. */
+static bool
+identify(struct place *place, const struct place_file *file, uint8_t out_id[CLUSTER_ID_BYTES])
+{
+    struct bucket *bucket = bucket_of(place);
+    struct place_file wanted = *file;
+    if (strstr(file->name, ".age"))
+        return false;
+    if (bucket_is_folder(bucket))
+        return snapshot_cluster_id(bucket_path(place, file->name).text, out_id);
+    const struct bucket_text path = bucket_text("%s/%s", bucket->work, file->name);
+    bool is_known =
+        bucket_download(bucket, "", &(struct place_files){&wanted, 1}, bucket->work) == 0 &&
+        snapshot_cluster_id(path.text, out_id);
+    (void)!skein_file_unlink(path.text, 0);
+    return is_known;
+}
+
+bool
+bucket_is_foreign(struct bucket *bucket)
+{
+    uint8_t owner[CLUSTER_ID_BYTES], id[CLUSTER_ID_BYTES];
+    char owner_text[CLUSTER_ID_TEXT_BYTES], own_text[CLUSTER_ID_TEXT_BYTES];
+    if (ship_owner_read(&bucket->place, owner) < 0 || !bucket_ask_cluster_id(id) ||
+        memcmp(id, owner, sizeof id) == 0 || cluster_id_replaces(id, owner))
+        return false;
+    place_say(&bucket->place, PLACE_ERROR,
+              "BACKUP_TO belongs to another cluster (%s), so this one (%s) removes nothing there. "
+              "Name the owner's nodes in --connect. If this cluster has taken the other's place, "
+              "run: skein backup save --adopt-from %s",
+              cluster_id_format(owner, owner_text), cluster_id_format(id, own_text), owner_text);
+    return true;
+}
 
 bool
 bucket_claim(struct bucket *bucket, const uint8_t id[CLUSTER_ID_BYTES], const json_t *cluster)
@@ -14,7 +50,9 @@ bucket_claim(struct bucket *bucket, const uint8_t id[CLUSTER_ID_BYTES], const js
     char owner[CLUSTER_ID_TEXT_BYTES], own[CLUSTER_ID_TEXT_BYTES];
     struct ship_claim claim = {.adopts_from = bucket->adopts_from,
                                .has_never_stored = admin_is_true(cluster, "current") &&
-                                                   !admin_text(cluster, "backup_name")[0]};
+                                                   !admin_text(cluster, "backup_name")[0],
+                               .recorded_ms = bucket_recorded_backup_ms(bucket, cluster),
+                               .identify = identify};
     memcpy(claim.cluster, id, sizeof claim.cluster);
     int rc = ship_owner_claim(&bucket->place, &claim, owner);
     if (rc == -SKEIN_EREFUSED && !bucket->is_refused) {

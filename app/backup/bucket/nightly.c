@@ -39,6 +39,8 @@ int
 bucket_remove(struct bucket *bucket, const struct place_files *paths, bool is_confirmed)
 {
     struct place *place = &bucket->place;
+    if (bucket_is_foreign(bucket))
+        return 1;
     if (!is_confirmed && strcmp(tool_ask("Type yes to DELETE this permanently").text, "yes") != 0)
         return tool_error(1, "not confirmed, so nothing was removed; in a script, give --yes");
     if (place->remove(place, paths, place_long_deadline(place)) < 0)
@@ -149,7 +151,7 @@ choose_name(struct bucket *bucket, uint64_t begun_ms, int64_t clock_error_ms)
                        bucket->recipients.count > 0 ? ".age" : "");
 }
 
-/* The backup of a partitioned store does not name its cluster, and a user who may only save gets no
+/* A partitioned backup from release 0.9.0 names no cluster, and a user who may only save gets no
  * description of the cluster. */
 static bool
 may_store(struct bucket *bucket, const char *plain, const json_t *cluster)

@@ -135,5 +135,7 @@ bool
 snapshot_cluster_id(const char *path, uint8_t out_id[CLUSTER_ID_BYTES])
 {
     char why[512];
+    if (snapshot_is_rdb(path))
+        return snapshot_rdb_cluster_id(path, out_id);
     return backup_read_state(path, take_cluster_id, out_id, why) == 0;
 }

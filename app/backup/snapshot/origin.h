@@ -24,7 +24,7 @@ struct snapshot_origin {
 struct snapshot_origin snapshot_origin(const char *path);
 
 /* snapshot_cluster_id - the cluster from which the backup @path was saved. **Returns** false if the
- * file cannot be read, or is an RDB file, which does not say. Suspends. */
+ * file cannot be read, or does not say, as an RDB file of Redis. Suspends. */
 bool snapshot_cluster_id(const char *path, uint8_t out_id[CLUSTER_ID_BYTES]);
 
 /* snapshot_print_start - say how to start the node that was restored to @target. */

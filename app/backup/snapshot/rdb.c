@@ -23,7 +23,7 @@
 #include "skein/group.h"
 #include "skein/shard.h"
 
-#define HEAD_BYTES 64
+#define HEAD_BYTES KV_IMPORT_HEAD_BYTES
 /* How much larger than an RDB file its data can be, through LZF. */
 #define EXPANSION_MAX 100u
 /* A long check lets a signal be noticed this often. */
@@ -75,6 +75,13 @@ is_backup(const char *path)
 {
     char head[HEAD_BYTES];
     return kv_import_is_backup(head, read_head(path, head));
+}
+
+bool
+snapshot_rdb_cluster_id(const char *path, uint8_t out_id[16])
+{
+    char head[HEAD_BYTES];
+    return kv_import_cluster_id(head, read_head(path, head), out_id);
 }
 
 void
@@ -249,6 +256,8 @@ snapshot_import_rdb(const struct backup_restore *target, uint32_t group_count, b
         rc = keeps_keys ? snapshot_read_rdb(target->path, group_count, &keeper, &import, why)
                         : snapshot_check_rdb(target->path, group_count, target->progress, skipper,
                                              &import, why);
+    uint8_t original[16];
+    bool has_original = snapshot_rdb_cluster_id(target->path, original);
     const struct backup_state state = {.ops =
                                            scratch.count ? &kv_machine_disk_ops : &kv_machine_ops,
                                        .machines = import.machines,
@@ -256,7 +265,8 @@ snapshot_import_rdb(const struct backup_restore *target, uint32_t group_count, b
                                        .edition = kv_import_edition(&import),
                                        .time_ms = skein_wall_ns() / 1000000,
                                        .registry = import.registry,
-                                       .tables_dir = tables_dir[0] ? tables_dir : NULL};
+                                       .tables_dir = tables_dir[0] ? tables_dir : NULL,
+                                       .original = has_original ? original : NULL};
     if (rc < 0)
         fprintf(stderr, "skein snapshot: %s%s\n", why,
                 target->data_dir ? "; nothing was imported" : "");

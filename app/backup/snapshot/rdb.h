@@ -13,6 +13,8 @@
 #define SNAPSHOT_DISCOVER_HINT "or with --discover in place of --node and --peers\n"
 
 bool snapshot_is_rdb(const char *path);
+/* snapshot_rdb_cluster_id - as kv_import_cluster_id, for a file. */
+bool snapshot_rdb_cluster_id(const char *path, uint8_t out_id[16]);
 /* snapshot_unwrap_command - the command that decrypts or decompresses @path, or NULL. */
 const char *snapshot_unwrap_command(const char *path);
 

@@ -181,8 +181,16 @@ def case_owner():
         owner = store.api(1, "GET", "cluster")["id"]
         for words in (["save"], ["ship", "once"]):
             place.run(*words, status=1, says=f"--adopt-from {owner}", SKEIN_CONNECT=copy.address(1))
+        place.run("remove", first.name, "--yes", status=1, says=f"--adopt-from {owner}", SKEIN_CONNECT=copy.address(1))
         assert sorted(place.folder.iterdir()) == [place.folder / ".skein-owner", first]
         until(lambda: "backup_refused" in problems_of(copy), "the refusal is a problem")
+
+        # Without that file, as release 0.9.0 has left it, the backups themselves say whose they are.
+        with Store(SKEIN, 1, *SMALL) as stranger:
+            Place(stranger, BACKUP_RECIPIENTS="").run("save")
+            (place.folder / ".skein-owner").unlink()
+            place.run("save", status=1, says="--adopt-from unknown", SKEIN_CONNECT=stranger.address(1))
+        place.run("save")
 
         # An older backup does not pass under the newest name.
         saved = time.time()

@@ -60,48 +60,66 @@ ship_owner_read(struct place *place, uint8_t out_owner[CLUSTER_ID_BYTES])
     return rc;
 }
 
-/* What a destination without an owner, as release 0.9.0 has left it, says about a cluster. */
-struct evidence {
-    bool has_files;
-    bool has_own_timeline; /* or that of a cluster which this one has replaced */
-};
+static bool
+is_or_replaces(const uint8_t cluster[CLUSTER_ID_BYTES], const uint8_t other[CLUSTER_ID_BYTES])
+{
+    return memcmp(cluster, other, CLUSTER_ID_BYTES) == 0 || cluster_id_replaces(cluster, other);
+}
 
+static bool
+has_own_timeline(const struct place_files *folders, const uint8_t cluster[CLUSTER_ID_BYTES])
+{
+    for (size_t i = 0; i < folders->count; i++) {
+        char text[CLUSTER_ID_TEXT_BYTES];
+        uint8_t id[CLUSTER_ID_BYTES];
+        snprintf(text, sizeof text, "%.32s", folders->list[i].name);
+        if (cluster_id_parse(text, id) && is_or_replaces(cluster, id))
+            return true;
+    }
+    return false;
+}
+
+/* A nightly backup's name does not say whose it is, so this takes the best evidence that exists. */
+static bool
+has_stored(struct place *place, const struct ship_claim *claim, const struct place_file *newest,
+           bool has_foreign_timeline)
+{
+    enum cluster_origin origin = cluster_id_origin(claim->cluster);
+    uint8_t id[CLUSTER_ID_BYTES];
+    uint64_t newest_ms;
+    /* A copy inherits its original's record, but only that of a backup before its own source. */
+    if (origin != CLUSTER_COPIED && ship_backup_parse(newest->name, &newest_ms) &&
+        newest_ms == claim->recorded_ms)
+        return true;
+    if (claim->identify && claim->identify(place, newest, id))
+        return is_or_replaces(claim->cluster, id);
+    if (origin == CLUSTER_COPIED || has_foreign_timeline)
+        return false;
+    /* A cluster remembers only its last backup, which may have gone to its second destination. */
+    return origin != CLUSTER_FOUNDED || (!claim->has_never_stored && claim->recorded_ms == 0);
+}
+
+/* Judges a destination without an owner, as release 0.9.0 has left it. */
 static int
-find_evidence(struct place *place, const uint8_t cluster[CLUSTER_ID_BYTES], struct evidence *out)
+judge_unowned(struct place *place, const struct ship_claim *claim)
 {
     struct place_files files = {0}, backups = {0}, folders = {0};
     int rc = place->list(place, "", &files, place_long_deadline(place));
     if (rc == 0 && place_files_find(&files, "history/"))
         rc = ship_list_timelines(place, &folders);
     ship_select_backups(&files, &backups);
-    *out = (struct evidence){.has_files = backups.count > 0 || folders.count > 0};
-    for (size_t i = 0; i < folders.count; i++) {
-        char text[CLUSTER_ID_TEXT_BYTES];
-        uint8_t id[CLUSTER_ID_BYTES];
-        snprintf(text, sizeof text, "%.32s", folders.list[i].name);
-        out->has_own_timeline |=
-            cluster_id_parse(text, id) &&
-            (memcmp(id, cluster, sizeof id) == 0 || cluster_id_replaces(cluster, id));
+    if (rc == -ENOENT)
+        rc = 0;
+    if (rc == 0 && !has_own_timeline(&folders, claim->cluster)) {
+        bool is_own = folders.count == 0;
+        if (backups.count > 0)
+            is_own = has_stored(place, claim, &backups.list[backups.count - 1], folders.count > 0);
+        rc = is_own ? 0 : -SKEIN_EREFUSED;
     }
     place_files_deinit(&folders);
     place_files_deinit(&backups);
     place_files_deinit(&files);
-    return rc == -ENOENT ? 0 : rc;
-}
-
-/* A nightly backup's name does not say whose it is. So the first cluster that comes becomes the
- * owner, unless it cannot have stored the files: it is a copy, or it has never stored anything. */
-static int
-judge_unowned(struct place *place, const struct ship_claim *claim)
-{
-    struct evidence evidence;
-    int rc = find_evidence(place, claim->cluster, &evidence);
-    if (rc < 0 || !evidence.has_files || evidence.has_own_timeline)
-        return rc;
-    enum cluster_origin origin = cluster_id_origin(claim->cluster);
-    bool is_stranger =
-        origin == CLUSTER_COPIED || (origin == CLUSTER_FOUNDED && claim->has_never_stored);
-    return is_stranger ? -SKEIN_EREFUSED : 0;
+    return rc;
 }
 
 static int

@@ -19,6 +19,11 @@ struct ship_claim {
     uint8_t cluster[CLUSTER_ID_BYTES];
     const char *adopts_from; /* the operator's word: a prefix of the owner's id; may be NULL */
     bool has_never_stored;   /* the cluster is known to have recorded no backup anywhere */
+    uint64_t
+        recorded_ms; /* the time in the name of its last backup, if that was stored here; or 0 */
+    /* Finds the cluster of the backup @file, or returns false if it cannot. May be NULL. */
+    bool (*identify)(struct place *place, const struct place_file *file,
+                     uint8_t out_id[CLUSTER_ID_BYTES]);
 };
 
 /* The owner of a destination that has backups of another cluster from before owners existed. */

@@ -24,6 +24,8 @@ static struct {
     char owner[64];
     const char *file, *timeline; /* may be NULL */
     bool reads_nothing;          /* as some stores do while they are down */
+    const char *author;          /* the cluster that the file names; NULL if it is encrypted */
+    uint64_t recorded_ms;        /* the claimant's record */
 } store;
 
 static int
@@ -61,6 +63,12 @@ say(struct place *place, enum place_priority priority, const char *text)
 {
 }
 
+static bool
+identify(struct place *place, const struct place_file *file, uint8_t out_id[CLUSTER_ID_BYTES])
+{
+    return store.author && cluster_id_parse(store.author, out_id);
+}
+
 static int
 claim_main(void *wanted)
 {
@@ -72,7 +80,10 @@ claim_main(void *wanted)
 static int
 claim(const char *id, const char *adopts_from, bool has_never_stored)
 {
-    struct ship_claim wanted = {.adopts_from = adopts_from, .has_never_stored = has_never_stored};
+    struct ship_claim wanted = {.adopts_from = adopts_from,
+                                .has_never_stored = has_never_stored,
+                                .recorded_ms = store.recorded_ms,
+                                .identify = identify};
     struct skein_shard_options options = {.stacks = skein_stack_pool_open()};
     struct skein_shard *shard;
     assert_true(cluster_id_parse(id, wanted.cluster));
@@ -126,11 +137,40 @@ test_destination_from_before_owners(void **state)
     assert_int_equal(claim(COPY, NULL, true), 0);
 }
 
+static void
+test_evidence_before_owners(void **state)
+{
+    const uint64_t newest_ms = UINT64_C(1801365300000), earlier_ms = newest_ms - 86400000;
+    const struct {
+        const char *claimant, *author, *timeline;
+        uint64_t recorded_ms;
+        int rc;
+    } rows[] = {{FOUNDED, NULL, NULL, newest_ms, 0},
+                {FOUNDED, NULL, STRANGER "/", newest_ms, 0},
+                {FOUNDED, FOUNDED, NULL, earlier_ms, 0},
+                {RECOVERED, FOUNDED, NULL, 0, 0},
+                {STRANGER, FOUNDED, NULL, 0, -SKEIN_EREFUSED},
+                {STRANGER, NULL, NULL, earlier_ms, -SKEIN_EREFUSED},
+                {STRANGER, NULL, FOUNDED "/", 0, -SKEIN_EREFUSED},
+                {RECOVERED, STRANGER, NULL, 0, -SKEIN_EREFUSED},
+                {COPY, FOUNDED, NULL, newest_ms, -SKEIN_EREFUSED}};
+    for (size_t i = 0; i < sizeof rows / sizeof *rows; i++) {
+        memset(&store, 0, sizeof store);
+        store.file = "2027-01-31T031500Z.snap";
+        store.author = rows[i].author;
+        store.timeline = rows[i].timeline;
+        store.recorded_ms = rows[i].recorded_ms;
+        if (claim(rows[i].claimant, NULL, false) != rows[i].rc)
+            fail_msg("row %zu", i);
+    }
+}
+
 int
 main(void)
 {
     const struct CMUnitTest tests[] = {cmocka_unit_test(test_succession),
                                        cmocka_unit_test(test_unreadable_owner),
-                                       cmocka_unit_test(test_destination_from_before_owners)};
+                                       cmocka_unit_test(test_destination_from_before_owners),
+                                       cmocka_unit_test(test_evidence_before_owners)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
