@@ -8,6 +8,7 @@
 #include "kv/backup/commands.h"
 #include "kv/backup/past.h"
 #include "kv/command/command.h"
+#include "kv/command/expiry.h"
 #include "kv/command/route.h"
 #include "kv/machine/exec.h"
 #include "kv/machine/machine.h"
@@ -400,13 +401,16 @@ report_absent(struct watching *watching, uint8_t db, const struct kv_arg *argv, 
         for (uint8_t other = 0; other < KV_DB_COUNT; other++)
             if (other == db || strcmp(name, "flushall") == 0)
                 visitor->on_absent(visitor, &watching->write, other, NULL, true);
-    if (strcmp(name, "del") != 0 && strcmp(name, "unlink") != 0 && strcmp(name, "getdel") != 0) {
+    if (strcmp(name, "del") != 0 &&
+        !kv_command_deletes_keys(command, argv, argc, watching->write.time_ms)) {
         if (deletes_part(name) && state_of(watching->write.after, db, argv[1]).type == KV_NONE)
             visitor->on_absent(visitor, &watching->write, db, &argv[1], false);
         return;
     }
     /* A transaction's deletion has its only key after the operation. */
-    size_t end = command->internal ? amount_min(argc, 3) : argc;
+    size_t end = command->last_key < 0 ? argc : 2;
+    if (command->internal)
+        end = amount_min(argc, 3);
     for (size_t i = command->internal ? 2 : 1; i < end; i++)
         if (state_of(watching->write.after, db, argv[i]).type == KV_NONE)
             visitor->on_absent(visitor, &watching->write, db, &argv[i], true);

@@ -67,6 +67,24 @@ kv_command_expiry_ms(const struct kv_command *command, const struct kv_arg *argv
     return 0;
 }
 
+bool
+kv_command_deletes_keys(const struct kv_command *command, const struct kv_arg *argv, uint32_t argc,
+                        uint64_t now_ms)
+{
+    const char *name = command->name;
+    int64_t number;
+    if (strcmp(name, "del") == 0 || strcmp(name, "unlink") == 0 || strcmp(name, "getdel") == 0)
+        return true;
+    uint64_t expiry_ms = kv_command_expiry_ms(command, argv, argc);
+    bool has_passed = expiry_ms > 0 && expiry_ms <= now_ms;
+    if (strcmp(name, "getex") == 0)
+        return has_passed;
+    bool is_expiry = command->group == KV_GROUP_GENERIC && command->kind == KV_WRITE &&
+                     strstr(name, "expire") && argc == 3;
+    return is_expiry &&
+           (has_passed || (kv_resp_integer(argv[2].data, argv[2].count, &number) && number <= 0));
+}
+
 void
 kv_reply_early_expiry(struct wire_writer *out, uint64_t log_ms, uint64_t wall_ms)
 {

@@ -17,6 +17,11 @@
 uint64_t kv_command_expiry_ms(const struct kv_command *command, const struct kv_arg *argv,
                               uint32_t argc);
 
+/* kv_command_deletes_keys - whether a command of a valid arity would delete its keys at @now_ms,
+ * whatever they hold. Besides DEL and its like, an expiry that has passed does that. */
+bool kv_command_deletes_keys(const struct kv_command *command, const struct kv_arg *argv,
+                             uint32_t argc, uint64_t now_ms);
+
 /* kv_expiry_is_early - whether @expiry_ms is past by log time, but not by the wall clock. */
 static inline bool
 kv_expiry_is_early(uint64_t expiry_ms, uint64_t log_ms, uint64_t wall_ms)

@@ -9,6 +9,7 @@
 #include "base/sometimes.h"
 #include "kv/command/command.h"
 #include "kv/command/edition.h"
+#include "kv/command/expiry.h"
 #include "kv/machine/scripting.h"
 #include "kv/machine/cost/trial.h"
 #include "kv/server/turn/scatter.h"
@@ -259,10 +260,10 @@ static void
 keep_empty_deletions(struct kv_remote *remote, const struct kv_command *command,
                      const struct kv_arg *argv, uint32_t argc)
 {
-    if (strcmp(command->name, "del") != 0 && strcmp(command->name, "unlink") != 0 &&
-        strcmp(command->name, "getdel") != 0)
+    if (!kv_command_deletes_keys(command, argv, argc, remote->keys.time_ms))
         return;
-    for (uint32_t i = 1; i < argc && !kv_remote_is_stopped(remote); i++) {
+    uint32_t end = command->last_key < 0 ? argc : 2;
+    for (uint32_t i = 1; i < end && !kv_remote_is_stopped(remote); i++) {
         struct keyspace_entry entry = {0};
         bool exists = kv_keyspace_get(&remote->keys, argv[i], &entry);
         kv_keyspace_entry_deinit(&entry);

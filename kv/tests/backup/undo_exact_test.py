@@ -578,9 +578,12 @@ def case_absent():
             for _ in range(20):
                 client("SREM user:set a")
             client("EVAL", "for _, key in ipairs(KEYS) do redis.call('DEL', key) end", 10, *USERS[20:30])
+            for key, words in zip(USERS[30:], ("EXPIRE K 0", "PEXPIRE K -1", "EXPIREAT K 1", "GETEX K PXAT 1")):
+                client(words.replace("K", key))
+            client("EVAL", "for _, key in ipairs(KEYS) do redis.call('EXPIRE', key, 0) end", 6, *USERS[34:40])
             client("DEL job")
-            output = undo(store, "--list-kept", says="added 271")
-            assert client("EXISTS", "job", *USERS[:30]) == 0, output
+            output = undo(store, "--list-kept", says="added 261")
+            assert client("EXISTS", "job", *USERS[:40]) == 0, output
             assert 'may not have its last value: "user:set"' in output, output
 
 
