@@ -10,16 +10,21 @@ daemon_of(void *node)
 }
 
 static int
+check_founding(struct node *node, const struct kv_node_options *options, char out_why[512])
+{
+    if (options->replica.join || options->partitions.is_data_node ||
+        node_keys_has_ticket(&node->settings->keys))
+        return 0;
+    return kv_directory_check_founding(options->replica.data_dir, options->replica.node, out_why);
+}
+
+static int
 check_directory(struct node *node, char out_why[512])
 {
     struct kv_node_options options;
     kv_settings_options(&daemon_of(node)->settings, &options);
     int rc = kv_directory_check(&options, out_why);
-    bool may_found = !options.replica.join && !options.partitions.is_data_node &&
-                     !node_keys_has_ticket(&node->settings->keys);
-    if (rc == 0 && may_found)
-        rc = kv_directory_check_founding(options.replica.data_dir, options.replica.node, out_why);
-    return rc;
+    return rc < 0 ? rc : check_founding(node, &options, out_why);
 }
 
 static int
@@ -28,6 +33,9 @@ open_store(struct node *node, char out_why[512])
     struct kv_daemon *self = daemon_of(node);
     struct kv_node_options options;
     kv_settings_options(&self->settings, &options);
+    int rc = check_founding(node, &options, out_why);
+    if (rc < 0)
+        return rc;
     self->find_resources(&options);
     self->process_bytes_max = options.resources.process_bytes_max;
     kv_settings_note_derived(&self->settings, self->process_bytes_max);
@@ -35,7 +43,7 @@ open_store(struct node *node, char out_why[512])
     kv_admin_init(&self->admin, &options);
     kv_directory_note_rdb(options.replica.data_dir);
     node->loading.speaks_resp = !options.server.access.tls_only;
-    int rc = kv_node_open(&self->store, &options, out_why);
+    rc = kv_node_open(&self->store, &options, out_why);
     if (rc < 0)
         return rc;
     node->replicas = kv_node_replicas(self->store);
