@@ -106,6 +106,8 @@ etcd_error_of(int rc)
         return ETCD_STOPPED;
     case EOPNOTSUPP:
         return ETCD_WITNESS;
+    case SKEIN_EREFUSED:
+        return ETCD_AWAITS_PEERS;
     default:
         return ETCD_TIMED_OUT;
     }

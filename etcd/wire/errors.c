@@ -76,6 +76,11 @@ static const struct {
                             "skein-etcd: other calls use this node's memory; try again"},
     [ETCD_WITNESS] = {SKEIN_RPC_UNAVAILABLE,
                       "skein-etcd: this node is a witness and holds no data; use another node"},
+    [ETCD_AWAITS_PEERS] =
+        {SKEIN_RPC_UNAVAILABLE,
+         "skein-etcd: this cluster was restored, and takes writes once most of its peers have "
+         "joined; start them, or go on without them: skein cluster remove NODE..., or with "
+         "--discover, skein cluster set voters 1"},
     [ETCD_LEFT_BEHIND] = {SKEIN_RPC_UNAVAILABLE,
                           "skein-etcd: the cluster commits without this node; use another node"},
     [ETCD_LOGIN_ENDED] =

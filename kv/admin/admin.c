@@ -202,7 +202,7 @@ submit_tagged(struct kv_server *server, const struct skein_admin_key_call *call,
 
 /* The server waits for this call before it closes. */
 static int
-submit(struct kv_server *server, const struct skein_admin_key_call *call, struct kv_slots slots,
+submit(struct kv_server *server, struct skein_admin_key_call *call, struct kv_slots slots,
        struct bytes command, struct bytes *out_reply)
 {
     struct replica_call inner = {
@@ -221,6 +221,8 @@ submit(struct kv_server *server, const struct skein_admin_key_call *call, struct
                  : kv_submit(server, slots, &inner, call->deadline_ns);
     server->clients.api_call_count--;
     skein_wake_all(&server->clients.empty_q);
+    if (rc == -SKEIN_EREFUSED)
+        snprintf(call->why, sizeof(call->why), KV_REPLY_NOREPLICAS);
     *out_reply = inner.reply;
     return rc;
 }
@@ -239,6 +241,10 @@ call_keys(void *arg, struct skein_admin_key_call *call)
     struct bytes reply = {0};
     if (!server)
         return -SKEIN_ECLOSED;
+    if (server->options.is_following && call->action != SKEIN_ADMIN_GET) {
+        snprintf(call->why, sizeof(call->why), KV_REPLY_FOLLOWING);
+        return -SKEIN_EREFUSED;
+    }
     kv_batch_begin(&batch, &server->options.limits);
     kv_batch_add(&batch, argv, call->action == SKEIN_ADMIN_PUT ? 3 : 2);
     struct bytes command = bytes_copy(batch.data, batch.count);

@@ -22,6 +22,13 @@ struct kv_command;
 
 /* Client libraries recognize the text of these errors. */
 #define KV_REPLY_OOM "OOM command not allowed when used memory > 'maxmemory'."
+#define KV_REPLY_FOLLOWING                                                                        \
+    "READONLY this cluster takes writes only from skein follow until its --cut-over; to abandon " \
+    "that copy, run: skein cluster set following no"
+#define KV_REPLY_NOREPLICAS                                                                       \
+    "NOREPLICAS this cluster was restored, and takes writes once most of its peers have joined; " \
+    "start them, or go on without them: skein cluster remove NODE..., or with --discover, skein " \
+    "cluster set voters 1"
 #define KV_REPLY_NOSPACE \
     "NOSPACE command not allowed when the disk is nearly full; delete keys or free disk space."
 

@@ -127,6 +127,8 @@ node_discovery_take_assignment(struct node_settings *settings, char out_why[512]
     }
     settings->replica.node = assignment.node;
     settings->replica.join = assignment.kind == ASSIGNMENT_INVITED;
+    settings->replica.expect_count = settings->discovery.expect_count;
+    settings->replica.wanted_voter_count = &settings->discovery.voter_count;
     settings->peers.count = assignment.roster.count;
     memcpy(settings->peers.list, assignment.roster.peers, sizeof settings->peers.list);
     obs_log(OBS_INFO, "serve", "identity", "node=%u key=%s data=%.200s", assignment.node,

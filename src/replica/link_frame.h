@@ -67,15 +67,17 @@ uint16_t link_versions_choose(struct link_versions ours, struct link_versions th
 
 /*
  * A *claim* is what a node reports about its cluster (replica/peer/foreign_cluster.h).
- * Format: 16 bytes id | u8 flags (1 serves, 2 yields, 4 has members, 8 is replaced)
+ * Format: 16 bytes id | u8 flags (1 serves, 2 yields, 4 has members, 8 is replaced,
+ *                                 16 is contested)
  */
 struct link_claim {
     uint8_t cluster[16]; /* all zero if the node has no cluster yet, or does not report it */
     bool serves;         /* the cluster has a leader */
     bool yields;         /* The cluster gives way to another, so all its nodes must stop. */
-    /* Releases up to 0.9.0 neither set nor read the next two. */
-    bool has_members; /* it has more than one node */
-    bool is_replaced; /* it yields to its successor */
+    /* Releases up to 0.9.0 neither set nor read the next three. */
+    bool has_members;  /* it has more than one node */
+    bool is_replaced;  /* it yields to its successor */
+    bool is_contested; /* it has kept its majority beside a recovered cluster that it meets now */
 };
 struct wire_reader;
 struct wire_writer;

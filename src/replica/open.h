@@ -110,6 +110,10 @@ struct replica_options {
     struct progress_board *progress; /* likewise; NULL: the replica has a board of its own */
     /* The node's (replica/order.h), which outlives the replica; NULL: it has its own. */
     struct order_origin *origin;
+    /* With discovery, the number of voters that the node expects, and the operator's current wish,
+     * which is borrowed and may be NULL or point to 0 (replica/propose/lone_disk.c). */
+    uint32_t expect_count;
+    const uint32_t *wanted_voter_count;
 };
 
 /*

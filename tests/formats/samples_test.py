@@ -12,6 +12,7 @@ import json
 import os
 import pathlib
 import shutil
+import signal
 import sys
 
 HERE = pathlib.Path(__file__).resolve().parent
@@ -92,6 +93,25 @@ def write_yielded(cluster):
 def check_yielded(cluster):
     cluster.start(1, "--peers", cluster.peers(1))
     assert "has given way" in cluster.last_words(1)
+
+
+def write_contested(cluster):
+    """Node 3 is recovered although the others serve."""
+    start(cluster, 1, 2, 3)
+    cluster.set_keys(1, VALUES)
+    cluster.kill(3, signal.SIGTERM)
+    run(SKEIN, "cluster", "recover", "--data", cluster.data(3), "--accept-loss")
+    cluster.start(3)
+    until(lambda: all((cluster.data(node) / "contested").exists() for node in (1, 2)), "both store the verdict")
+    return 1, 2, 3
+
+
+def check_contested(cluster):
+    start(cluster, 3)
+    cluster.start(1)
+    cluster.logged(1, "nothing shows which one is right")
+    start(cluster, 2)
+    cluster.check_keys(1, VALUES)
 
 
 def write_removed(cluster):
@@ -188,6 +208,7 @@ SAMPLES = {
     "discovered": (Discovered, 3, write_discovered, check_discovered),
     "repair": (Cluster, 3, write_repair, check_repair),
     "yielded": (Cluster, 3, write_yielded, check_yielded),
+    "contested": (Cluster, 3, write_contested, check_contested),
     "removed": (Cluster, 1, write_removed, check_removed),
     "records": (Cluster, 1, write_records, check_records),
     "destination": (Cluster, 1, write_destination, check_destination),

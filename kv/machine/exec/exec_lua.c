@@ -306,6 +306,17 @@ has_valid_expiry(struct kv_script_host *host, const struct kv_command *command,
 }
 
 static const char *
+refusal_of_write(const struct kv_script_host *host)
+{
+    const struct keyspace_listener *server = host->scripting->listener;
+    /* A write's reply may be replicated, so only a read may depend on this node's settings. */
+    if (host->exec->command->kind == KV_READ && server->is_following &&
+        server->is_following(server->owner))
+        return KV_REPLY_FOLLOWING;
+    return "ERR Write commands are not allowed from read-only scripts.";
+}
+
+static const char *
 refusal(const struct kv_script_host *host, const struct kv_command *command,
         const struct kv_arg *argv, uint32_t argc)
 {
@@ -318,7 +329,7 @@ refusal(const struct kv_script_host *host, const struct kv_command *command,
     if (!is_callable(host, command))
         return "ERR This Redis command is not allowed from script";
     if (command->kind == KV_WRITE && host->run.read_only)
-        return "ERR Write commands are not allowed from read-only scripts.";
+        return refusal_of_write(host);
     if (command->kind != KV_LOCAL && !kv_compat_script_may_span(host->exec) &&
         !is_in_group(host, command, argv, argc))
         return "ERR Script attempted to access a key of another Raft group than its KEYS";

@@ -74,6 +74,8 @@ struct keyspace_listener {
     /* Reports that a snapshot has replaced the state. The changes that led to the snapshot are
      * never reported. */
     void (*loaded)(void *owner);
+    /* Whether the server runs all scripts read-only (kv/server/conn/following.h). */
+    bool (*is_following)(void *owner);
 };
 
 /* What the server needs to serve blocked clients (kv/server/blocking/blocking.h). Nothing that is

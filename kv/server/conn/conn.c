@@ -458,6 +458,8 @@ handle_command(struct kv_conn *conn, struct kv_turn *turn)
             return status;
         command = ask_nodes(conn, command);
     }
+    if (conn->server->options.is_following && arity_ok)
+        command = kv_conn_restrict_script(conn, command);
     if (conn->server->pause.until_ns && arity_ok && kv_conn_is_paused(conn, command)) {
         int status = kv_turn_end(conn, turn);
         if (status < 0 || (status = kv_conn_await_unpause(conn, command)) < 0)

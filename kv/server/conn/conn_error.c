@@ -71,9 +71,7 @@ kv_conn_error(struct wire_writer *out, int rc, bool read, uint64_t timeout_ns)
         kv_reply_error(out, KV_REPLY_NO_ROOM);
         return;
     case -SKEIN_EREFUSED:
-        kv_reply_error(out, "NOREPLICAS this cluster was restored, and takes writes once most of "
-                            "its --peers have joined; start them, or go on without them: skein "
-                            "cluster remove NODE...");
+        kv_reply_error(out, KV_REPLY_NOREPLICAS);
         return;
     case -EOPNOTSUPP:
         kv_reply_error(out, "WITNESS this node is a witness and holds no data; the command was not "

@@ -13,12 +13,21 @@ kv_conn_is_read_only(const struct kv_conn *conn, const struct kv_command *comman
            strcmp(conn->info.name, KV_FOLLOWER_NAME) != 0;
 }
 
+const struct kv_command *
+kv_conn_restrict_script(struct kv_conn *conn, const struct kv_command *command)
+{
+    static const struct kv_arg eval_ro = {(const uint8_t *)"eval_ro", 7},
+                               fcall_ro = {(const uint8_t *)"fcall_ro", 8};
+    if (!command->counts_keys || !command->script || !kv_conn_is_read_only(conn, command))
+        return command;
+    conn->parser.argv[0] = command->special == KV_SPECIAL_FCALL ? fcall_ro : eval_ro;
+    return kv_command_find(conn->parser.argv[0]);
+}
+
 void
 kv_conn_refuse_read_only(struct kv_conn *conn)
 {
-    kv_reply_error(conn_buffer_out(conn),
-                   "READONLY this cluster takes writes only from skein follow until its "
-                   "--cut-over; to abandon that copy, run: skein cluster set following no");
+    kv_reply_error(conn_buffer_out(conn), KV_REPLY_FOLLOWING);
     if (conn->multi.open)
         kv_conn_multi_spoil(conn);
 }

@@ -17,6 +17,10 @@ struct kv_conn;
 
 /* kv_conn_is_read_only - whether @command must be refused for that reason. */
 bool kv_conn_is_read_only(const struct kv_conn *conn, const struct kv_command *command);
+/* kv_conn_restrict_script - turn an EVAL or FCALL that would be refused into its read-only form, so
+ * that it fails only if it writes. **Returns** the command to run. */
+const struct kv_command *kv_conn_restrict_script(struct kv_conn *conn,
+                                                 const struct kv_command *command);
 /* kv_conn_refuse_read_only - append the error, and make an open MULTI fail. */
 void kv_conn_refuse_read_only(struct kv_conn *conn);
 

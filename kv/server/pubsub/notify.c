@@ -139,6 +139,13 @@ on_question(void *server, const struct kv_arg *argv, uint32_t argc, struct wire_
     return true;
 }
 
+static bool
+is_following(void *owner)
+{
+    const struct kv_server *server = owner;
+    return (server->worker.main ? server->worker.main : server)->options.is_following;
+}
+
 static void
 set_listener(struct kv_server *server, struct keyspace_listener listener)
 {
@@ -155,7 +162,8 @@ kv_notify_listener(struct kv_server *server)
                                       .publish = on_publish,
                                       .changed = on_change,
                                       .answer = on_question,
-                                      .loaded = on_load};
+                                      .loaded = on_load,
+                                      .is_following = is_following};
 }
 
 void

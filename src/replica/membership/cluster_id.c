@@ -110,6 +110,13 @@ cluster_id_origin(const uint8_t id[CLUSTER_ID_BYTES])
 }
 
 bool
+cluster_id_is_restored(const uint8_t id[CLUSTER_ID_BYTES])
+{
+    enum cluster_origin origin = cluster_id_origin(id);
+    return origin == CLUSTER_COPIED || origin == CLUSTER_RESTORED;
+}
+
+bool
 cluster_id_replaces(const uint8_t id[CLUSTER_ID_BYTES], const uint8_t other[CLUSTER_ID_BYTES])
 {
     if (line_of(id) != line_of(other) || generation_of(id) <= generation_of(other))

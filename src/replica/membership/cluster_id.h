@@ -47,6 +47,8 @@ void cluster_id_draw_successor(uint8_t out_id[CLUSTER_ID_BYTES],
 void cluster_id_of_backup(uint8_t out_id[CLUSTER_ID_BYTES], const uint8_t stored[CLUSTER_ID_BYTES]);
 
 enum cluster_origin cluster_id_origin(const uint8_t id[CLUSTER_ID_BYTES]);
+/* cluster_id_is_restored - whether the cluster began with a backup, as a copy or as a successor. */
+bool cluster_id_is_restored(const uint8_t id[CLUSTER_ID_BYTES]);
 /* cluster_id_replaces - whether @id has replaced @other, directly or through other successors. */
 bool cluster_id_replaces(const uint8_t id[CLUSTER_ID_BYTES], const uint8_t other[CLUSTER_ID_BYTES]);
 /* cluster_id_copies - whether @id is a copy of @other, or of another cluster of that line. */

@@ -10,6 +10,7 @@
 #include "replica/reconfig/reconfig.h"
 #include "replica/membership/indexes.h"
 #include "replica/membership/witness.h"
+#include "replica/peer/contest.h"
 #include "replica/replica.h"
 #include "replica/state/log.h"
 #include "replica/state/replica.h"
@@ -188,7 +189,10 @@ int
 foreign_cluster_open(struct host *host, char out_why[512])
 {
     host->foreign_cluster.is_first_start = !host->identity.log_begun;
-    return foreign_cluster_check_yield(host->data_dir, host->identity.map.cluster, out_why);
+    int rc = foreign_cluster_check_yield(host->data_dir, host->identity.map.cluster, out_why);
+    if (rc < 0 || host->options.is_partition || host->foreign_cluster.is_first_start)
+        return rc;
+    return contest_open(host, out_why);
 }
 
 static void
@@ -214,6 +218,7 @@ foreign_cluster_turn(struct host *host, uint64_t now_ns)
     char why[512];
     if (watch->successor_node && host->failure == 0 && foreign_cluster_is_unadmitted(host))
         forget_cluster(host);
+    contest_save(host);
     if (!watch->yield_ns)
         return;
     if (!watch->yield_is_stored) {
@@ -228,6 +233,19 @@ foreign_cluster_turn(struct host *host, uint64_t now_ns)
 }
 
 /* ---- claims ---- */
+
+static uint64_t
+break_ns(const struct host *host)
+{
+    return BREAK_TIMEOUTS * host->options.election_ticks * host->options.tick_ns;
+}
+
+/* Whether less than a break has passed since @then_ns, which is 0 for never. */
+static bool
+is_recent(const struct host *host, uint64_t then_ns)
+{
+    return then_ns && skein_now_ns() - then_ns <= break_ns(host);
+}
 
 /* A replica that has halted leads only to hand over, and serves nothing meanwhile. */
 static bool
@@ -251,17 +269,12 @@ foreign_cluster_claim(void *owner, struct link_claim *out_claim)
         return;
     uint64_t leader = raft_leader(first->raft);
     memcpy(out_claim->cluster, host->identity.map.cluster, CLUSTER_ID_BYTES);
+    out_claim->is_contested = is_recent(host, host->foreign_cluster.contest.met_ns);
     out_claim->has_members = first->config.count > 1;
     /* A learner remembers its leader for ever, so knowing one is not enough. */
     out_claim->serves = leader != RAFT_NONE && members_answers(first, replica_raft_node(leader)) &&
                         !has_halted(first, replica_raft_node(leader)) && host->failure == 0 &&
                         !foreign_cluster_holds_requests(host, skein_now_ns());
-}
-
-static uint64_t
-break_ns(const struct host *host)
-{
-    return BREAK_TIMEOUTS * host->options.election_ticks * host->options.tick_ns;
 }
 
 void
@@ -293,15 +306,21 @@ find_recovered_node(const struct host *host, const uint8_t successor[CLUSTER_ID_
     return 0;
 }
 
-/* Whether this cluster has served without a break since it last heard from @node. If that is this
- * node itself, or no member any more, a copy of a directory was recovered. */
+/* Whether this cluster has served without a break since it last heard from @node, on which
+ * @successor was recovered. If that is this node itself, or no member any more, a copy of a
+ * directory was recovered. A peer's or an earlier process's verdict counts too. */
 static bool
-has_kept_majority(struct host *host, uint32_t node)
+has_kept_majority(struct host *host, const uint8_t *successor, uint32_t node)
 {
     const struct foreign_cluster_watch *watch = &host->foreign_cluster;
     const struct peer *peer = node ? host_peer(host, node) : NULL;
-    return watch->served_ns && skein_now_ns() - watch->served_ns <= break_ns(host) &&
-           (!peer || peer->own_claim_ns > watch->unbroken_ns);
+    bool is_witnessed =
+        is_recent(host, watch->served_ns) && (!peer || peer->own_claim_ns > watch->unbroken_ns);
+    if (!is_witnessed && !is_recent(host, watch->contest.told_ns) &&
+        !contest_is_known(host, successor, node))
+        return false;
+    contest_note(host, successor, node);
+    return true;
 }
 
 /* @other is NULL if only the other side knows both ids. */
@@ -382,8 +401,11 @@ judge_claim(struct host *host, uint32_t from, const struct link_claim *claim,
     if (host->identity.state == BOOTSTRAP_UNINITIALIZED || !cluster_id_is_set(claim->cluster))
         return;
     if (!is_foreign(host, claim)) {
-        if (claim->yields)
+        /* An emptied node may have heard a lost node first. It joins the other cluster later. */
+        if (claim->yields && !foreign_cluster_is_unadmitted(host))
             begin_yield(host, from, claim->is_replaced);
+        else if (claim->is_contested)
+            host->foreign_cluster.contest.told_ns = skein_now_ns();
         return;
     }
     /* A node without data has nothing to keep, so it joins the other cluster instead of yielding.
@@ -393,8 +415,10 @@ judge_claim(struct host *host, uint32_t from, const struct link_claim *claim,
         return;
     }
     meeting.relation = relation_of(host, claim->cluster);
-    meeting.has_kept_majority = cluster_id_origin(claim->cluster) == CLUSTER_RECOVERED &&
-                                has_kept_majority(host, find_recovered_node(host, claim->cluster));
+    meeting.has_kept_majority =
+        meeting.relation == DESCENT_SUCCESSOR &&
+        cluster_id_origin(claim->cluster) == CLUSTER_RECOVERED &&
+        has_kept_majority(host, claim->cluster, find_recovered_node(host, claim->cluster));
     meeting.other_serves = claim->serves;
     meeting.other_has_members = claim->has_members;
     meet(host, from, claim->cluster, meeting);
@@ -420,6 +444,7 @@ foreign_cluster_on_claim(struct host *host, uint32_t from, const struct link_cla
     uint64_t now_ns = skein_now_ns();
     if (peer && cluster_id_is_set(claim->cluster) && !is_foreign(host, claim)) {
         peer->own_claim_ns = now_ns;
+        contest_on_return(host, from);
         if (claim->serves)
             host->foreign_cluster.own_serves_ns = now_ns;
     }
@@ -437,8 +462,9 @@ foreign_cluster_on_recovery(struct host *host, uint32_t from,
 {
     if (!host->options.is_partition)
         meet(host, from, cluster,
-             (struct descent_meeting){relation, has_kept_majority(host, from), .other_serves = true,
-                                      .other_lists_us = true, .we_list_other = true});
+             (struct descent_meeting){
+                 relation, relation == DESCENT_SUCCESSOR && has_kept_majority(host, cluster, from),
+                 .other_serves = true, .other_lists_us = true, .we_list_other = true});
 }
 
 /* An empty node is dialled by a member of an existing cluster that it does not list. */
@@ -496,7 +522,7 @@ foreign_cluster_on_refusal(void *owner, uint32_t node, bool is_successor)
         return;
     }
     meet(host, node, NULL,
-         (struct descent_meeting){DESCENT_SUCCESSOR, has_kept_majority(host, node)});
+         (struct descent_meeting){DESCENT_SUCCESSOR, has_kept_majority(host, NULL, node)});
 }
 
 void

@@ -5,6 +5,7 @@
 
 #include "base/units.h"
 #include "replica/membership/indexes.h"
+#include "replica/peer/contest.h"
 #include "replica/peer/foreign_cluster.h"
 #include "replica/send/outbox.h"
 #include "replica/state/replica.h"
@@ -57,6 +58,12 @@ former_on_message(struct host *host, uint32_t from, struct bytes message)
                                     descent_relation(host->identity.map.cluster, cluster));
     if (memcmp(former, host->identity.map.cluster, sizeof former) != 0)
         return;
+    /* An emptied node that has only heard of that cluster has nothing to leave behind. */
+    if (foreign_cluster_is_unadmitted(host) && host->keys.ticket.count == 0) {
+        host->foreign_cluster.successor_node = from;
+        driver_signal(host);
+        return;
+    }
     /* A cluster that has halted at a fatal entry has had leaders, but none that could serve. */
     struct link_claim own;
     foreign_cluster_claim(host, &own);
@@ -65,7 +72,7 @@ former_on_message(struct host *host, uint32_t from, struct bytes message)
         host_retire(host);
         return;
     }
-    if (!host->former.had_leader || is_stuck) {
+    if ((!host->former.had_leader && !contest_is_known(host, cluster, from)) || is_stuck) {
         host_fail(host, -SKEIN_EREMOVED,
                   "node %u was left behind: its cluster had lost its quorum and was recovered on "
                   "node %u, as another cluster; writes that only this disk holds are not in that "

@@ -333,21 +333,9 @@ awaits_clocks(struct replica *replica, uint64_t now_ns)
     return now_ns - replica->leader_since_ns < CLOCKS_NS && trusted_time_ms(replica) == 0;
 }
 
-void
-propose_queue(struct replica *replica)
+static void
+propose_or_forward(struct replica *replica, uint64_t now_ns)
 {
-    sequence_begin_turn(replica);
-    if (!replica->raft || list_is_empty(&replica->queue))
-        return;
-    uint64_t now_ns = skein_now_ns();
-    if (foreign_cluster_holds_requests(replica->host, now_ns))
-        return;
-    /* A quarantined leader leaves the requests in the queue, to forward them to its successor. */
-    if (replica->quarantine.cause != QUARANTINE_NONE && replica_is_leader(replica))
-        return;
-    reads_take(replica, now_ns);
-    if (lone_disk_holds_writes(replica, now_ns) || list_is_empty(&replica->queue))
-        return;
     if (!replica_is_leader(replica)) {
         bool has_stepped_down = raft_leader(replica->raft) == replica->host->raft_id;
         hand_on(replica, has_stepped_down ? 0 : beat_leader(replica), now_ns);
@@ -378,4 +366,25 @@ propose_queue(struct replica *replica)
     }
     if (rc == 1 && replica->writes.ahead < REPLICA_WRITES_AHEAD)
         replica_signal(replica);
+}
+
+void
+propose_queue(struct replica *replica)
+{
+    sequence_begin_turn(replica);
+    if (!replica->raft || list_is_empty(&replica->queue))
+        return;
+    uint64_t now_ns = skein_now_ns();
+    if (foreign_cluster_holds_requests(replica->host, now_ns))
+        return;
+    /* A quarantined leader leaves the requests in the queue, to forward them to its successor. */
+    if (replica->quarantine.cause != QUARANTINE_NONE && replica_is_leader(replica))
+        return;
+    reads_take(replica, now_ns);
+    struct skein_list held;
+    list_init(&held);
+    lone_disk_hold_writes(replica, &held, now_ns);
+    if (!list_is_empty(&replica->queue))
+        propose_or_forward(replica, now_ns);
+    lone_disk_return_writes(replica, &held);
 }

@@ -58,8 +58,10 @@ void write_limit_spend(struct replica *replica, uint64_t entry_bytes);
 
 /* ---- lone_disk.c ---- */
 
-/* lone_disk_holds_writes - whether the queue must wait for the peers of a restored node. If it
- * should wait no longer, this ends the clients' writes with -SKEIN_EREFUSED, and returns false. */
-bool lone_disk_holds_writes(struct replica *replica, uint64_t now_ns);
+/* lone_disk_hold_writes - move the writes that wait for the peers of a restored node from the queue
+ * to @held, and refuse those that cannot wait. lone_disk_return_writes puts them back in their
+ * order. Proposing what remains runs no script, and so does not suspend. */
+void lone_disk_hold_writes(struct replica *replica, struct skein_list *held, uint64_t now_ns);
+void lone_disk_return_writes(struct replica *replica, struct skein_list *held);
 
 #endif

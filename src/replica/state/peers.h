@@ -142,6 +142,13 @@ struct foreign_cluster_watch {
     /* The cluster has kept its majority ever since it heard from a member after this time. */
     uint64_t unbroken_ns;
     uint64_t own_serves_ns; /* when a peer last claimed that this node's cluster serves */
+    /* peer/contest.h */
+    struct contest {
+        uint8_t rival[16]; /* all zero if only its node is known */
+        uint32_t node;     /* on which it was recovered; 0 if that node has returned */
+        bool is_unsaved;
+        uint64_t met_ns, told_ns; /* when this node, and a peer, last met it; 0: never */
+    } contest;
 };
 
 #endif

@@ -17,6 +17,7 @@
 #include "replica/control.h"
 #include "replica/fence.h"
 #include "replica/link/link_relay.h"
+#include "replica/membership/cluster_id.h"
 #include "replica/membership/indexes.h"
 #include "replica/pruning.h"
 #include "replica/replica.h"
@@ -108,6 +109,11 @@ read_by(const struct replica *replica, const struct replica_peer *member)
     const struct replica_keys *keys = replica->host->keys.own;
     if (peer && peer->edition.log)
         return peer->edition;
+    /* A restored node must be manageable without its peers, and they have no state to keep. */
+    if (replica->config.count == 1 && !replica->host->options.is_partition &&
+        cluster_id_is_restored(replica->host->identity.map.cluster) &&
+        skein_now_ns() - replica->host->started_ns >= AWAIT_NS)
+        return edition_known(replica->host);
     /*
      * Assume that a member reads the first Raft group's edition, as all members of that group must.
      * A member that is down then does not keep the other Raft groups from the splits and

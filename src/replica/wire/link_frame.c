@@ -123,7 +123,7 @@ link_claim_encode(struct wire_writer *out, const struct link_claim *claim)
 {
     wire_put_raw(out, claim->cluster, sizeof claim->cluster);
     wire_put_u8(out, (uint8_t)(claim->serves | claim->yields << 1 | claim->has_members << 2 |
-                               claim->is_replaced << 3));
+                               claim->is_replaced << 3 | claim->is_contested << 4));
 }
 
 void
@@ -134,7 +134,8 @@ link_claim_decode(struct wire_reader *in, struct link_claim *out_claim)
     *out_claim = (struct link_claim){.serves = flags & 1,
                                      .yields = flags & 2,
                                      .has_members = flags & 4,
-                                     .is_replaced = flags & 8};
+                                     .is_replaced = flags & 8,
+                                     .is_contested = flags & 16};
     if (cluster)
         memcpy(out_claim->cluster, cluster, sizeof out_claim->cluster);
 }
