@@ -90,6 +90,10 @@ enum sim_task {
     SIM_TASK_RESERVED_STOP,
     SIM_TASK_UNDO, /* restoring a backup of an earlier moment */
     SIM_TASK_UNDO_REFUSED,
+    SIM_TASK_RESTORE_BESIDE, /* this and the next three are the mistakes of operator/mistakes.c */
+    SIM_TASK_LOST_RETURN,
+    SIM_TASK_EMPTY_FOUNDERS,
+    SIM_TASK_WRONG_CLOCK,
     SIM_TASK_COUNT
 };
 const char *sim_task_name(enum sim_task task);
@@ -254,6 +258,11 @@ struct sim_node {
     uint8_t ticket[SIM_CREDENTIAL_BYTES_MAX];
     size_t ticket_bytes;
     bool was_ready; /* it has reported ready since its process began (oracle_ready.c) */
+    /* It runs on the directory of an ancestor or of a copy, and must stop by itself. This tool then
+     * empties the directory (operator/mistakes.c). */
+    int (*stray_remedy)(struct sim_node *node);
+    bool has_wrong_clock; /* the operator has changed its clock from this offset */
+    int64_t right_offset_ns;
 };
 
 #define SIM_TICKETS_MAX 256

@@ -490,6 +490,13 @@ process_ended(struct sim_node *node, int code)
         sim_node_lose_disk(node);
         return;
     }
+    if (node->stray_remedy && !node->tool &&
+        (code == -SKEIN_EIDENTITY || code == -SKEIN_EREMOVED)) {
+        node->tool = node->stray_remedy;
+        node->stray_remedy = NULL;
+        start_later(node, sim_faults_restart_ns(cluster));
+        return;
+    }
     /* A removed node loses its disk. With its old directory it would come back under a new number,
      * which no simulated machine has. */
     if (code == -SKEIN_EREMOVED && cluster->plan.replaces) {

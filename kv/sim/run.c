@@ -129,7 +129,11 @@ draw_features(struct sim_plan *plan, const struct sim_run_options *options)
     plan->task_per_mille[SIM_TASK_EMPTY_DISK] = 700;
     plan->task_per_mille[SIM_TASK_WRONG_FLAGS] = 300;
     plan->task_per_mille[SIM_TASK_LONE_START] = 700;
+    plan->task_per_mille[SIM_TASK_RESTORE_BESIDE] = 700;
     plan->task_per_mille[SIM_TASK_RECOVER_ROOT] = 150;
+    plan->task_per_mille[SIM_TASK_LOST_RETURN] = 500;
+    plan->task_per_mille[SIM_TASK_EMPTY_FOUNDERS] = 500;
+    plan->task_per_mille[SIM_TASK_WRONG_CLOCK] = 500;
     plan->task_per_mille[SIM_TASK_RECOVER_PARTITION] = 1000;
     if (options->everything) {
         plan->upkeep = true;

@@ -589,6 +589,19 @@ emptied_founders_rejoin_a_recovered_root(void **state)
     }
 }
 
+static void
+the_operators_mistakes_replace_nothing(void **state)
+{
+    const char *settings = "upkeep=on,tcp=on,witness=off,discovery=off,recover-root=on,"
+                           "restore-beside=on,empty-disk=off,wrong-flags=off,lone-start=off";
+    for (uint64_t seed = 1, made = 0; made != 0xf; seed++) {
+        assert_in_range(seed, 1, 40);
+        const struct sim_run_result result = RUN_BRIEFLY(settings, seed);
+        for (int i = 0; i < 4; i++)
+            made |= (uint64_t)(result.tasks[SIM_TASK_RESTORE_BESIDE + i] > 0) << i;
+    }
+}
+
 /* Once partitioned, the root is idle. Asleep, it took an emptied member's old disk for alive, and
  * never admitted the new one. */
 static void
@@ -625,6 +638,7 @@ main(void)
         cmocka_unit_test(rare_schedules_are_common),
         cmocka_unit_test(foreign_libraries_keep_a_run_deterministic),
         cmocka_unit_test(emptied_founders_rejoin_a_recovered_root),
+        cmocka_unit_test(the_operators_mistakes_replace_nothing),
         cmocka_unit_test(a_sleeping_root_admits_an_emptied_member),
         cmocka_unit_test(known_bugs_are_seen),
         cmocka_unit_test(a_crowd_of_clients),

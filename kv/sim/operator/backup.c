@@ -3,7 +3,9 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "disk/explain.h"
 #include "kv/rdb/import.h"
+#include "replica/membership/cluster_id.h"
 #include "replica/transport/link_tcp.h"
 #include "replica/snapshot/backup.h"
 #include "replica/txn/participant.h"
@@ -42,40 +44,54 @@ fetch(const struct sim_plan *plan, struct kv_client *client, struct wire_writer 
     return complete;
 }
 
+bool
+operator_fetch_backup(struct sim_operator *admin, struct wire_writer *file)
+{
+    struct kv_client *client = operator_connect(admin, 0);
+    bool saved = client && fetch(&admin->cluster->plan, client, file);
+    if (client)
+        kv_client_close(client);
+    return saved;
+}
+
 static int
 import(const struct backup_restore *target, const struct wire_writer *file, char why[512])
 {
     struct kv_import import;
     uint64_t now_ms = skein_wall_ns() / MS_NS;
     int rc = kv_import_open(&import, file->data, file->count, 1, now_ms, why);
+    uint8_t original[CLUSTER_ID_BYTES];
+    bool has_original = kv_import_cluster_id(file->data, file->count, original);
     const struct backup_state state = {.ops = &kv_machine_ops,
                                        .machines = import.machines,
                                        .group_count = 1,
                                        .edition = rc == 0 ? kv_import_edition(&import) : 0,
                                        .time_ms = now_ms,
-                                       .registry = import.registry};
+                                       .registry = import.registry,
+                                       .original = has_original ? original : NULL};
     if (rc == 0)
         rc = backup_create(target, &state, why);
     kv_import_close(&import);
     return rc;
 }
 
-static int
-restore(const struct wire_writer *file, uint32_t *out_group_count, char why[512])
+int
+operator_restore(const struct backup_restore *target, const struct wire_writer *file,
+                 uint32_t *out_group_count, char why[512])
 {
-    const struct backup_restore target = {BACKUP_PATH, RESTORED_DIR, RESTORED_NAME, 1};
     struct checkpoint_info info;
     *out_group_count = 1;
     if (kv_import_is_backup(file->data, file->count))
-        return import(&target, file, why);
+        return import(target, file, why);
     int handle =
-        skein_file_open(BACKUP_PATH, SKEIN_FILE_RDWR | SKEIN_FILE_CREATE | SKEIN_FILE_TRUNC, 0600);
-    skein_assert(handle >= 0);
+        skein_file_open(target->path, SKEIN_FILE_RDWR | SKEIN_FILE_CREATE | SKEIN_FILE_TRUNC, 0600);
+    if (handle < 0)
+        return disk_explain(handle, "cannot create", target->path, why);
     int rc = skein_file_pwrite(handle, file->data, file->count, 0, 0);
     skein_close(handle);
     if (rc == 0)
-        rc = backup_check_unpartitioned(BACKUP_PATH, why);
-    return rc < 0 ? rc : backup_restore(&target, &info, out_group_count, why);
+        rc = backup_check_unpartitioned(target->path, why);
+    return rc < 0 ? rc : backup_restore(target, &info, out_group_count, why);
 }
 
 /* Starts the restored node on the operator's machine, and reads the ledger and the banks from it.
@@ -128,7 +144,8 @@ operator_try_backup(struct sim_operator *admin, struct wire_writer *file,
 {
     uint32_t group_count;
     char why[512] = "";
-    int rc = restore(file, &group_count, why);
+    const struct backup_restore target = {BACKUP_PATH, RESTORED_DIR, RESTORED_NAME, 1};
+    int rc = operator_restore(&target, file, &group_count, why);
     wire_writer_deinit(file);
     if (rc == 0)
         rc = read_restored(admin, group_count, before, out_values, why);
@@ -146,11 +163,8 @@ operator_back_up(struct sim_operator *admin)
     /* Before every node has transactions, a backup takes no locks. */
     bool is_one_instant = admin->cluster->transactions->are_due;
     memcpy(banks, admin->cluster->banks, sizeof banks);
-    struct kv_client *client = operator_connect(admin, 0);
     struct wire_writer file = {0};
-    bool saved = client && fetch(&admin->cluster->plan, client, &file);
-    if (client)
-        kv_client_close(client);
+    bool saved = operator_fetch_backup(admin, &file);
     const struct oracle_ledger after = admin->ledger;
     uint64_t values[ORACLE_LEDGER_KEYS] = {0};
     operator_note(admin, saved ? "a backup is saved" : "a backup has failed");

@@ -22,10 +22,11 @@ const char *
 sim_task_name(enum sim_task task)
 {
     static const char *const names[SIM_TASK_COUNT] = {
-        "split",       "move",          "drain",        "scale",
-        "attach",      "detach",        "backup",       "empty-disk",
-        "wrong-flags", "lone-start",    "recover-root", "recover-partition",
-        "slip",        "reserved-stop", "undo",         "undo-refused"};
+        "split",          "move",          "drain",          "scale",
+        "attach",         "detach",        "backup",         "empty-disk",
+        "wrong-flags",    "lone-start",    "recover-root",   "recover-partition",
+        "slip",           "reserved-stop", "undo",           "undo-refused",
+        "restore-beside", "lost-return",   "empty-founders", "wrong-clock"};
     return names[task];
 }
 
@@ -79,7 +80,8 @@ static bool
 should_serve(const struct sim_node *node)
 {
     const struct replica *root = sim_node_group(node, 0);
-    return root ? root->phase == REPLICA_RUNNING && !sim_node_is_witness(node) && !node->lone
+    return root ? root->phase == REPLICA_RUNNING && !sim_node_is_witness(node) && !node->lone &&
+                      !node->stray_remedy
                 : sim_node_map(node) != NULL;
 }
 

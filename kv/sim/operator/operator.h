@@ -18,6 +18,7 @@
  *   backup.c    saves a backup, restores it on its own machine, and reads the ledger there
  *   ledger.c    increments and reads counters, so that a lost write shows at once
  *
+ * mistakes.c has the mistakes that must not let another state take the cluster's place.
  * undo.c makes backups of earlier moments, for the fiber of backup.c, and shipping.c ships the
  * history there. careless.h has further operators, who make mistakes.
  *
@@ -56,6 +57,7 @@ struct sim_operator {
     struct sim_event event;
     void (*act)(void *arg);
     void *act_arg;
+    const struct wire_writer *copied; /* the backup that is being restored beside the cluster */
 };
 
 /* All of these run on the operator's machine, and may suspend. */
@@ -99,6 +101,20 @@ void operator_try_backup(struct sim_operator *admin, struct wire_writer *file,
                          const struct sim_bank before[SIM_BANKS_MAX],
                          uint64_t out_values[ORACLE_LEDGER_KEYS]);
 
+/* operator_fetch_backup - save a backup from any node to @file. **Returns** whether it is whole. */
+bool operator_fetch_backup(struct sim_operator *admin, struct wire_writer *file);
+/* operator_restore - as skein snapshot restore, on the machine that calls it. */
+struct backup_restore;
+int operator_restore(const struct backup_restore *target, const struct wire_writer *file,
+                     uint32_t *out_group_count, char why[512]);
+
+/* Defined in mistakes.c. */
+/* operator_restore_beside - restore a backup on a member's emptied disk, and start that node. */
+bool operator_restore_beside(struct sim_operator *admin);
+/* operator_set_clock - make @node's clock wrong by @error_ns, or with 0 right again. */
+#define OPERATOR_CLOCK_ERROR_NS INT64_C(86400000000000)
+void operator_set_clock(struct sim_node *node, int64_t error_ns);
+
 /* Defined in undo.c. */
 /* operator_journal_add - record the current state, for a later comparison with a backup of this
  * moment. */
@@ -134,6 +150,9 @@ uint32_t operator_ledger_slot(uint32_t key);
 /* operator_root_is_steady - whether all Raft groups of the root have a leader and the same members,
  * which no change is about to alter. */
 bool operator_root_is_steady(struct sim_cluster *cluster);
+/* operator_empty - if the cluster can do without @node, call @act to empty its disk, and wait until
+ * the node has rejoined. **Returns** whether that was so. */
+bool operator_empty(struct sim_operator *admin, struct sim_node *node, void (*act)(void *node));
 
 /* Defined in recover.c. Each returns whether it has found a suitable moment to stage its
  * disaster. */

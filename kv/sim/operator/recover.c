@@ -2,6 +2,9 @@
 /*
  * A majority loses its disks, and the operator follows docs/store/by-hand.md. The disaster waits
  * for an instant at which a survivor has every committed entry, so nothing may be lost.
+ *
+ * The operator also makes mistakes. A lost node returns with its disk, the emptied nodes are first
+ * started as founders, and the recovery runs under a slow clock.
  */
 #include <stdio.h>
 #include <stdlib.h>
@@ -23,6 +26,8 @@ struct disaster {
     uint32_t learners;                   /* those of them that had no vote in the root */
     uint32_t lost[LOST_MAX], lost_count; /* partitions without a majority */
     uint64_t lineages[LOST_MAX];
+    struct sim_node *survivor; /* of the root */
+    bool empties_founders;     /* the recovery has not begun yet */
 };
 
 /* Otherwise a node that is down might have led in a later term. */
@@ -92,6 +97,8 @@ rescue(struct sim_node *node)
     struct rescue_report report;
     int rc = rescue_run(&options, &report, node->why);
     rescue_report_deinit(&report);
+    if (rc == 0)
+        operator_set_clock(node, 0);
     return rc;
 }
 
@@ -115,6 +122,62 @@ empty_root(struct sim_node *node)
     return rc;
 }
 
+static bool
+makes_mistake(struct sim_cluster *cluster, enum sim_task task)
+{
+    bool makes = sim_chance(&cluster->world, cluster->plan.task_per_mille[task]);
+    cluster->admin->counts[task] += makes;
+    return makes;
+}
+
+/* Stops all members, recovers the survivor, and empties the others except @returning. */
+static void
+recover(struct disaster *disaster, const struct sim_node *returning)
+{
+    struct sim_cluster *cluster = disaster->admin->cluster;
+    /* A recovery takes a person longer than any message is on its way. */
+    sim_links_forget(&cluster->links);
+    disaster->admin->recovers = true;
+    for (uint32_t i = 0; i < cluster->plan.node_count; i++) {
+        struct sim_node *node = &cluster->nodes[i];
+        if (!(disaster->victims >> (i + 1) & 1))
+            continue;
+        sim_node_crash(node, true, sim_faults_restart_ns(cluster));
+        node->replaced = node != disaster->survivor;
+        node->late = true;
+        node->ticket_bytes = 0;
+        if (node == returning)
+            node->stray_remedy = empty_root;
+        else
+            node->tool = node == disaster->survivor ? rescue : empty_root;
+    }
+    /* The faults spread a clock that is ahead to other nodes, so this one is only ever behind. */
+    if (makes_mistake(cluster, SIM_TASK_WRONG_CLOCK))
+        operator_set_clock(disaster->survivor, -OPERATOR_CLOCK_ERROR_NS);
+}
+
+static void
+recover_at_last(void *disaster)
+{
+    recover(disaster, NULL);
+}
+
+/* The emptied nodes start with their usual flags, and must neither found a cluster nor join one. */
+static void
+empty_founders(struct disaster *disaster)
+{
+    struct sim_cluster *cluster = disaster->admin->cluster;
+    disaster->empties_founders = true;
+    for (uint32_t i = 0; i < cluster->plan.node_count; i++) {
+        struct sim_node *node = &cluster->nodes[i];
+        if (!(disaster->victims >> (i + 1) & 1) || node == disaster->survivor)
+            continue;
+        sim_node_crash(node, true, sim_faults_restart_ns(cluster));
+        node->tool = empty_root;
+        node->replaced = true;
+    }
+}
+
 static void
 strike_root(void *arg)
 {
@@ -136,19 +199,24 @@ strike_root(void *arg)
     for (uint32_t i = 0; i < config->count; i++)
         if (config->roles[i] == RAFT_LEARNER)
             disaster->learners |= 1u << replica_raft_node(config->ids[i]);
-    /* A recovery takes a person longer than any message is on its way. */
-    sim_links_forget(&cluster->links);
-    disaster->admin->recovers = true;
     sim_trace_text(&cluster->world.trace, survivor->host->number, "fault", "the root's survivor");
-    for (uint32_t i = 0; i < members.count; i++) {
-        struct sim_node *node = &cluster->nodes[members.peers[i].node - 1];
-        sim_node_crash(node, true, sim_faults_restart_ns(cluster));
+    disaster->survivor = survivor;
+    for (uint32_t i = 0; i < members.count; i++)
         disaster->victims |= 1u << members.peers[i].node;
-        node->tool = node == survivor ? rescue : empty_root;
-        node->replaced = node != survivor;
-        node->late = true;
-        node->ticket_bytes = 0;
-    }
+    /* A majority that returns would serve until it meets its successor, and founders that do not
+     * list the survivor would found a cluster while it is down. */
+    const struct sim_node *other =
+        &cluster->nodes[members.peers[sim_draw(&cluster->world, 0, members.count - 1)].node - 1];
+    bool has_three =
+        raft_config_count(config, RAFT_VOTER) >= 3 && raft_config_count(config, RAFT_OUTGOING) == 0;
+    if (has_three && other != survivor && makes_mistake(cluster, SIM_TASK_LOST_RETURN))
+        recover(disaster, other);
+    else if (has_three && !cluster->plan.discovery &&
+             survivor->host->number <= cluster->plan.founder_count &&
+             makes_mistake(cluster, SIM_TASK_EMPTY_FOUNDERS))
+        empty_founders(disaster);
+    else
+        recover(disaster, NULL);
 }
 
 /* The nodes, as bits, that have one of @roles at the root's leader. None while a change runs. */
@@ -212,6 +280,10 @@ operator_recover_root(struct sim_operator *admin)
     char peers[REPLICA_NODES_MAX * SIM_PEER_TEXT_BYTES] = "";
     if (!await_disaster(&disaster, strike_root, POLL_NS))
         return false;
+    if (disaster.empties_founders) {
+        operator_nap(SETTLE_NS);
+        operator_act(admin, recover_at_last, &disaster);
+    }
     for (uint32_t i = 0; i < cluster->plan.node_count; i++) {
         size_t at = strlen(peers);
         if (!(disaster.victims >> (i + 1) & 1))

@@ -50,8 +50,8 @@ was_removed(struct sim_node *node)
 /* Empties the node's disk if the cluster grants RESERVE-STOP, which is the only protection against
  * losing data here. In a cluster with a witness, only the witness is emptied, because it counts
  * towards that decision although it has no copy of the data. */
-static bool
-empty(struct sim_operator *admin, struct sim_node *node, void (*act)(void *node))
+bool
+operator_empty(struct sim_operator *admin, struct sim_node *node, void (*act)(void *node))
 {
     const struct sim_plan *plan = &admin->cluster->plan;
     char reply[OPERATOR_REPLY_BYTES];
@@ -70,7 +70,7 @@ empty(struct sim_operator *admin, struct sim_node *node, void (*act)(void *node)
 static bool
 empty_disk(struct sim_operator *admin)
 {
-    return empty(admin, draw_node(admin), wipe);
+    return operator_empty(admin, draw_node(admin), wipe);
 }
 
 /* ---- wrong flags ---- */
@@ -92,7 +92,7 @@ start_alone(struct sim_operator *admin)
     const struct sim_plan *plan = &admin->cluster->plan;
     struct sim_node *node = draw_node(admin);
     return plan->link_tcp && !plan->discovery && !sim_node_is_data_node(node) &&
-           !sim_node_is_witness(node) && empty(admin, node, wipe_and_isolate);
+           !sim_node_is_witness(node) && operator_empty(admin, node, wipe_and_isolate);
 }
 
 /* Makes one of the node's options wrong. **Returns** the name of that flag. */
@@ -277,6 +277,11 @@ operator_upkeep_main(void *arg)
     if (cluster->plan.upkeep && takes(cluster, SIM_TASK_LONE_START)) {
         admin->task = "keep an emptied node from founding a cluster";
         admin->counts[SIM_TASK_LONE_START] += start_alone(admin);
+        admin->task = NULL;
+    }
+    if (cluster->plan.upkeep && takes(cluster, SIM_TASK_RESTORE_BESIDE)) {
+        admin->task = "keep a restored copy from serving beside the cluster";
+        admin->counts[SIM_TASK_RESTORE_BESIDE] += operator_restore_beside(admin);
         admin->task = NULL;
     }
     admin->fiber_count--;

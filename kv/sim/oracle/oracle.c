@@ -122,7 +122,7 @@ has_its_partitions(struct sim_cluster *cluster, const struct sim_node *node)
 static void
 note_joined(struct sim_cluster *cluster, struct sim_node *node)
 {
-    bool joined = node->replaced && !node->lone;
+    bool joined = node->replaced && !node->lone && !node->stray_remedy;
     uint32_t group_count = sim_node_is_data_node(node) ? 0 : cluster->plan.group_count;
     for (uint32_t group = 0; group < group_count && joined; group++)
         joined = has_joined(cluster, node, group);
