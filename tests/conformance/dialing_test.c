@@ -219,7 +219,7 @@ run_udp_front(void *arg)
     uint32_t host = (uint32_t)(uintptr_t)arg;
     const struct skein_endpoint at = {.addr = sim_host_addr(host, DIALING_FRONT_PORT)};
     struct skein_addr client = {0};
-    struct handshakes seen;
+    struct handshakes seen = {0};
     uint8_t data[2048] = {0};
     int handle = skein_datagram_open(&at, NULL, NULL);
     for (;;) {
