@@ -18,7 +18,7 @@ kv_folders = {
     'lib_struct', 'library', 'limits', 'pattern', 'reply', 'sandbox', 'script_cache', 'vm'],
   'machine': ['changes', 'classify', 'dry_run', 'locking', 'machine', 'machine_disk',
     'machine_divide', 'machine_open', 'machine_prepare', 'machine_resolve', 'noop', 'scratch',
-    'script_report', 'summary', 'unit'],
+    'script_report', 'since', 'summary', 'unit'],
   'machine/cost': ['long_work', 'repeats', 'reply_bound', 'shared', 'takes', 'trial',
     'trial_resolve'],
   'machine/exec': ['command_data', 'exec', 'exec_args', 'exec_bit', 'exec_bitmap', 'exec_block',
@@ -57,7 +57,7 @@ kv_folders = {
   'server/pubsub/feed': ['catch_up', 'fetch', 'filter', 'follower', 'stream'],
   'server/stats': ['command_stats', 'server_metrics', 'slowlog'],
   'server/turn': ['combine', 'conn_scatter', 'conn_scatter_reply', 'conn_turn', 'conn_turn_end',
-    'conn_turn_repeat', 'conn_turn_submit', 'shortcut_gate', 'submit', 'turn_plan'],
+    'conn_turn_repeat', 'conn_turn_submit', 'shortcut_gate', 'stamps', 'submit', 'turn_plan'],
   'server/txn': ['attempt', 'contention', 'divide', 'execute', 'explain', 'forecast', 'forward',
     'large', 'remote', 'remote_emit', 'remote_keys', 'remote_pages', 'request', 'units'],
 }

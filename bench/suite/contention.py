@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from dataclasses import replace
 
 from . import servers
-from .servers import AS_RELEASED, GET, LAST_RELEASE, SET, Server, peers, shape
+from .servers import AS_RELEASED, GET, LAST_RELEASE, Server, peers, shape
 from .session import CACHE, ROOT, Run, Session, Skipped, estimate, mean, output, ratios
 
 PACKAGES = ("bullmq@6.9.0", "ioredis@6.2.0")
@@ -74,7 +74,6 @@ def contention(session: Session) -> None:
                                               "{t}" * tagged + "n:{key}", *MANY_KEYS, *shape(60, 1)), 0.15, 0.5)
         ours.call("FLUSHALL")
         for what, words in {
-                "pipelined SET": (*SET, *shape(60, 16)),
                 "MSET without conflicts": ("MSET", "a:{key}", "1", "b:{key}", "1", *MANY_KEYS, *shape(60, 1)),
                 "scripts without conflicts": ("EVAL", SCRIPT, "2", "a:{key}", "b:{key}", *MANY_KEYS, *shape(60, 1)),
         }.items():

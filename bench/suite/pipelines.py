@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""What one client's pipelines reach, on partitions and over long links, and what an idle client costs."""
+"""What pipelines reach, on partitions and over long links, and what an idle client costs."""
 
 import os
 import resource
@@ -8,9 +8,9 @@ from collections.abc import Callable, Sequence
 from contextlib import ExitStack, closing
 
 from . import long_link, servers
-from .contention import partitioned
-from .servers import Server, peers, shape
-from .session import Failed, Run, Session, Skipped, median, number, ratios, spread, status_bytes
+from .contention import load_all_nodes, partitioned
+from .servers import GET, LAST_RELEASE, SET, Server, peers, shape
+from .session import Failed, Run, Session, Skipped, estimate, mean, median, number, ratios, spread, status_bytes
 
 UNIT_COUNT = 1000
 LAST_REPLY = b"$4\r\nlast\r\n"
@@ -74,6 +74,28 @@ def mixes(session: Session) -> None:
                 session.target("one client's pipelined MULTI blocks, to Valkey", to_peer, 0.4, 1)
             if target:
                 session.target(f"{what}, 8 partitions to none", to_whole, *target)
+
+
+def ordered_pipelines(session: Session) -> None:
+    """Three nodes with one shard each have 8 partitions, and their clients send pipelines of 16 commands
+    on 100,000 random keys with 256 bytes each. Those keep their order, as they do not in release 0.9.0
+    or with `--unordered-pipelines`. A mixed pipeline alternates between SET and GET."""
+    mixed = (*SET[:3], "{then}", *GET[:2], *SET[3:])
+    rows = session.table("load", "per second", f"rate, to {LAST_RELEASE}", f"CPU per command, to {LAST_RELEASE}")
+    with (partitioned(session, session.program("skein")) as ours,
+          partitioned(session, session.release(LAST_RELEASE)) as old):
+        setups = {"ours": ours.warm(), "old": old.warm()}
+        for what, words, width, floor in ("SET", SET, 1, 0.8), ("GET", GET, 1, 0.8), ("mixed", mixed, 2, None):
+            for where, load, clients in ("one node", Server.load, 50), ("all nodes", load_all_nodes, 60):
+                runs = session.precise_turns(list(setups),
+                                             lambda name: load(setups[name], *words, *shape(clients, 16 // width)))
+                rates = ratios(runs["ours"], runs["old"])
+                commands = [{"per_sec": run["per_sec"] * width} for run in runs["ours"]]
+                name = f"{what} {clients}x16 through {where}"
+                rows.append([name, mean(commands), estimate(rates),
+                             estimate(ratios(runs["ours"], runs["old"], "cpu_us"))])
+                if floor:
+                    session.target(f"{name} on 8 partitions, to {LAST_RELEASE}", rates, floor, 1)
 
 
 def stream_sets(nodes: long_link.Cluster) -> Run:

@@ -22,7 +22,7 @@
  *              which cannot, are; SCAN and pruning count the expired keys that they pass; a
  *              forwarded transaction names a view
  *   9  0.10.0  WATCH marks absent keys and notices every SWAPDB; each SPOP draws anew; a
- * transaction marks its units
+ * transaction marks its units; reads say whether their keys have changed
  *
  * A new command names the next edition in its row, and the server refuses it (NOTYET) until every
  * node reads that edition. kv/compat/commands.h says how to change a released command.
@@ -42,6 +42,7 @@
 #define KV_EDITION_MARKS 9u   /* kv/machine/keyspace/watched.h */
 #define KV_EDITION_DRAWS 9u   /* SPOP counts its draws */
 #define KV_EDITION_UNITS 9u   /* kv/machine/unit.h */
+#define KV_EDITION_SINCE 9u   /* kv/machine/since.h */
 #define KV_EDITION_IFEQ 2u
 #define KV_EDITION_SCRIPT 2u
 #define KV_EDITION_WATCH 2u

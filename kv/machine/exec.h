@@ -195,6 +195,7 @@ enum {
     KV_INTERNAL_SHARED,
     KV_INTERNAL_WEIGH, /* txn_commands.h */
     KV_INTERNAL_UNIT,  /* unit.h */
+    KV_INTERNAL_SINCE, /* since.h */
 };
 #define KV_PRUNE_BYTES 12u
 

@@ -15,6 +15,7 @@
 #include "kv/machine/machine_internal.h"
 #include "kv/machine/noop.h"
 #include "kv/machine/scripting.h"
+#include "kv/machine/since.h"
 #include "kv/machine/cost/trial.h"
 #include "kv/machine/txn_commands.h"
 #include "kv/machine/watcher.h"
@@ -209,6 +210,8 @@ run_batch(struct machine *machine, const struct replica_command *command, struct
             run_command(machine, &exec, argc, may_write);
         if (machine->keys.failure == -SKEIN_ENOMEM && may_refuse)
             refuse_read(&exec, reply_start);
+        if (machine->keys.since.has_changed)
+            kv_since_mark_reply(&exec, reply_start);
         machine->keys.command_count += may_write;
         if (reply_start - start > OUTCOME_REPLY_BYTES_MAX && command->is_spare)
             exec.out = NULL;
@@ -217,6 +220,7 @@ run_batch(struct machine *machine, const struct replica_command *command, struct
     }
     machine->keys.db = 0;
     machine->keys.origin = 0;
+    machine->keys.since.is_on = false;
     machine->keys.work_bytes_max = 0;
     if (machine->argv_capacity > ARGV_KEPT_MAX) {
         mem_free(machine->argv);

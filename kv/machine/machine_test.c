@@ -17,6 +17,8 @@
 #include "kv/command/batch.h"
 #include "kv/machine/keyspace/keyspace.h"
 #include "kv/command/edition.h"
+#include "kv/machine/since.h"
+#include "kv/machine/txn_commands.h"
 #include "replica/locks/locks.h"
 #include "tests/support/kv_machine_fixture.h"
 #include "skein/error.h"
@@ -463,6 +465,75 @@ test_functions_are_copied_past_locks(void **state)
     bench_close(&bench);
 }
 
+/* Queries @line with @stamp, which it then replaces. **Returns** whether the reply has a mark. */
+static bool
+has_changed_since(struct bench *bench, struct wire_writer *stamp, const char *line)
+{
+    static const uint8_t name = KV_INTERNAL_SINCE;
+    struct wire_writer batch = {0};
+    kv_batch_begin(&batch, &bench->limits);
+    kv_batch_add(&batch, (const struct kv_arg[]){{&name, 1}, {stamp->data, stamp->count}},
+                 stamp->count ? 2 : 1);
+    bench_add_line(&batch, line);
+    bench_run(bench, &batch, true);
+    wire_writer_deinit(&batch);
+    assert_true(bench->reply.count > KV_STAMP_REPLY_BYTES);
+    stamp->count = 0;
+    wire_put_raw(stamp, bench->reply.data + strlen(KV_STAMP_REPLY_HEAD), KV_STAMP_BYTES);
+    struct bytes reply = bytes_borrow(bench->reply.data + KV_STAMP_REPLY_BYTES,
+                                      bench->reply.count - KV_STAMP_REPLY_BYTES);
+    return kv_since_take_mark(&reply);
+}
+
+static void
+test_changes_since_a_stamp(void **state)
+{
+    static const struct {
+        const char *before, *between, *read;
+        bool has_changed;
+        uint32_t passed_ms;
+        bool forgets_expiries; /* as a replica does that loads a snapshot */
+    } rows[] = {{"set k 1", "set other 1", "get k", false},
+                {"set k 1", "set k 1", "get k", true},
+                {"set k 1", "del k", "get k", true},
+                {"set k 1", "del k", "mget other k", true},
+                {"set k 1", "rename k other", "exists k", true},
+                {"set k 1", "expire k 100", "ttl k", true},
+                {"set other 1", "del other", "get k", false},
+                {"set other 1", "set k 1", "llen k", true}, /* an error reveals the key too */
+                {"rpush k a", "lset k 0 b", "lrange k 0 -1", true},
+                {"set k 1 px 50", "set other 1", "get k", false, 10},
+                {"set k 1 px 50", "set other 1", "get k", true, 100},
+                {"set k 1 px 50", "set other 1", "get k", true, 100, true},
+                {"set other 1 px 50", "set third 1", "get k", false, 100},
+                {"hsetex k px 50 fields 1 f v", "hset other f v", "hget k f", true, 100},
+                {"set k 1", "flushdb", "get k", true},
+                {"set k 1", "swapdb 0 1", "get k", true}};
+    for (size_t i = 0; i < BASE_COUNT_OF(rows); i++) {
+        static const uint8_t install = KV_INTERNAL_INSTALL, op = KV_INSTALL_NEW_VERSION;
+        struct bench bench = bench_open(NULL);
+        struct wire_writer stamp = {0}, batch = {0};
+        bench_call(&bench, "hset versions begin here", false);
+        bench_call(&bench, rows[i].before, false);
+        assert_true(has_changed_since(&bench, &stamp, rows[i].read));
+        assert_false(has_changed_since(&bench, &stamp, rows[i].read));
+        bench.time_ms += rows[i].passed_ms;
+        kv_batch_begin(&batch, &bench.limits);
+        if (strstr(rows[i].between, "db")) /* a transaction does this for all its partitions */
+            kv_batch_add(&batch, (const struct kv_arg[]){{&install, 1}, {&op, 1}}, 2);
+        bench_add_line(&batch, rows[i].between);
+        bench_run(&bench, &batch, false);
+        if (rows[i].forgets_expiries)
+            kv_machine_keys(bench.machine)->expiries = (struct keyspace_expiries){0};
+        if (has_changed_since(&bench, &stamp, rows[i].read) != rows[i].has_changed)
+            fail_msg("%s; %s; %s", rows[i].before, rows[i].between, rows[i].read);
+        assert_false(has_changed_since(&bench, &stamp, rows[i].read));
+        wire_writer_deinit(&stamp);
+        wire_writer_deinit(&batch);
+        bench_close(&bench);
+    }
+}
+
 int
 main(void)
 {
@@ -478,6 +549,7 @@ main(void)
         cmocka_unit_test(test_damaged_snapshots),
         cmocka_unit_test(test_hash_is_fixed),
         cmocka_unit_test(test_functions_are_copied_past_locks),
+        cmocka_unit_test(test_changes_since_a_stamp),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

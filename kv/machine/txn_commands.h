@@ -67,6 +67,9 @@ enum kv_install_op { KV_INSTALL_PUT, KV_INSTALL_DELETE, KV_INSTALL_EVENT, KV_INS
 /* kv_meta_hash - by which KV_FETCH_META recognizes a @value that its sender has. */
 void kv_meta_hash(struct bytes value, uint8_t out_hash[KV_META_HASH_BYTES]);
 
+/* kv_partition_version - the number of the command that has last changed it, or 0. */
+uint64_t kv_partition_version(struct keyspace *keys);
+
 /* This bit of a key version says that the key does not exist. */
 #define KV_VERSION_ABSENT UINT64_C(1)
 

@@ -3,6 +3,7 @@
  * command, and when the rest of a pipeline becomes a transaction. */
 #include <string.h>
 
+#include "base/amount.h"
 #include "base/sometimes.h"
 #include "kv/command/command.h"
 #include "kv/compat/features.h"
@@ -63,6 +64,27 @@ follows_all(const struct kv_conn *conn, const struct kv_turn_unit *unit)
 {
     return !unit->command || unit->command->script || unit->command->publishes || conn->watch ||
            !conn->server->options.reorders_pipelines;
+}
+
+static bool
+is_plain_read(const struct kv_turn_unit *unit)
+{
+    const struct kv_command *command = unit->command;
+    return command && command->kind == KV_READ && !command->script && kv_command_has_keys(command);
+}
+
+/* Whether @unit and the entries of @turn are all reads that stamps can keep in order, so that their
+ * partitions may answer in parallel (kv/server/turn/stamps.h). */
+static bool
+joins_reads(const struct kv_conn *conn, const struct kv_turn *turn, const struct kv_turn_unit *unit)
+{
+    if (turn->spread.has_more_than_reads || !is_plain_read(unit) || conn->watch ||
+        turn->edition < KV_EDITION_SINCE)
+        return false;
+    uint64_t paused_until_ns =
+        amount_max(conn->turns.stamps_paused_until_ns, conn->server->stamps.paused_until_ns);
+    return turn->batch_count > 1 || turn->entries_max != KV_TURN_FIRST_TRY ||
+           skein_coarse_now_ns() >= paused_until_ns;
 }
 
 /* ---- transactions ---- */
@@ -308,7 +330,8 @@ place_in_partition(struct kv_conn *conn, struct kv_turn *turn, const struct kv_t
     enum kv_phase phase = KV_PHASE_EARLY;
     bool is_late = open->batch_of_part[KV_PHASE_LATE][index] != 0;
     bool has_other_batches = turn->batch_count > (open->batch_of_part[phase][index] != 0);
-    if (has_other_batches && (turn->traits & ORDERED_TRAITS || follows_all(conn, unit))) {
+    if (has_other_batches && (turn->traits & ORDERED_TRAITS || follows_all(conn, unit)) &&
+        !joins_reads(conn, turn, unit)) {
         if (!may_be_late_message(conn, turn, unit, index))
             return TURN_IS_CUT;
         is_late = true;
@@ -396,6 +419,7 @@ kv_turn_place_among_partitions(struct kv_conn *conn, struct kv_turn *turn,
     int at = place(conn, turn, unit);
     if (at <= 0)
         return at;
+    turn->spread.has_more_than_reads |= !is_plain_read(unit);
     turn->spread.has_costly_multi |= !unit->command && unit->multi->is_costly;
     uint64_t string_bytes = long_string_bytes(conn, turn, unit);
     if (string_bytes > 0)

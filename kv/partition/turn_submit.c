@@ -17,16 +17,17 @@
 
 /* ---- transactions ---- */
 
-/* A client that is alone gains nothing, and a trace would cover the commands of other clients.
- * Commands across partitions may need the coordinator to execute them, which would then have to
- * execute the others' commands too. Without markers, skein undo could not tell the clients apart.
- */
+/* A client that is alone gains nothing, unless it is only the first of the last wave to return. A
+ * trace would cover the commands of other clients. Commands across partitions may need the
+ * coordinator to execute them, which would then have to execute the others' commands too. Without
+ * markers, skein undo could not tell the clients apart. */
 static bool
 may_combine(const struct kv_turn_end *ending)
 {
-    return ending->conn->server->clients.waiting_count > 1 && !ending->is_traced &&
-           ending->turn->spread.spanning_count == 0 &&
-           kv_server_has(ending->conn->server, KV_FEATURE_UNITS);
+    const struct kv_server *server = ending->conn->server;
+    return (server->clients.waiting_count > 1 || server->combiner.commit.client_count > 1) &&
+           !ending->is_traced && ending->turn->spread.spanning_count == 0 &&
+           kv_server_has(server, KV_FEATURE_UNITS);
 }
 
 static int
@@ -108,19 +109,59 @@ kv_turn_reroute(struct kv_turn_end *ending, uint32_t batch)
 
 /* ---- parallel batches ---- */
 
+static void
+submit_all(struct kv_server *server, struct kv_call *calls, uint32_t count, bool is_reversed,
+           uint64_t deadline_ns)
+{
+    while (count > 1 && is_reversed) {
+        kv_submit_all(server, &calls[--count], 1, deadline_ns);
+        (void)!skein_sleep(skein_deadline_in(server->options.command_timeout_ns / 50));
+        is_reversed = buggify("pipeline.batches_in_reverse");
+    }
+    kv_submit_all(server, calls, count, deadline_ns);
+}
+
+/* Submits copies of the batches that begin with their stamps (kv/server/turn/stamps.h). */
+static void
+submit_stamped(struct kv_server *server, struct kv_call *calls, uint32_t count, bool is_reversed,
+               uint64_t deadline_ns)
+{
+    struct kv_call *stamped = mem_alloc(count * sizeof(*stamped));
+    struct wire_writer batch = {0};
+    uint32_t epoch = 0;
+    for (uint32_t i = 0; i < count; i++) {
+        skein_assert(calls[i].call.kind == REPLICA_READ);
+        kv_batch_begin(&batch, &server->options.limits);
+        epoch = kv_stamps_put(server, calls[i].slots, &batch);
+        kv_batch_append(&batch, calls[i].call.command);
+        stamped[i] = calls[i];
+        stamped[i].call.command = bytes_copy(batch.data, batch.count);
+    }
+    wire_writer_deinit(&batch);
+    submit_all(server, stamped, count, is_reversed, deadline_ns);
+    for (uint32_t i = 0; i < count; i++) {
+        bytes_unref(&stamped[i].call.command);
+        stamped[i].call.command = calls[i].call.command;
+        calls[i] = stamped[i];
+        (void)kv_stamps_take(server, calls[i].slots, epoch, &calls[i].call);
+    }
+    mem_free(stamped);
+}
+
 void
 kv_turn_call_partitions(const struct kv_turn_end *ending, struct kv_call *calls, uint32_t count,
                         uint64_t deadline_ns)
 {
     struct kv_server *server = ending->conn->server;
-    while (count > 1 && buggify("pipeline.batches_in_reverse")) {
-        kv_submit_all(server, &calls[--count], 1, deadline_ns);
-        (void)!skein_sleep(skein_deadline_in(server->options.command_timeout_ns / 50));
-    }
+    bool is_reversed = count > 1 && buggify("pipeline.batches_in_reverse");
     /* A trace would cover the commands of other clients. */
-    if (ending->plan.route != KV_ROUTE_COMBINED || ending->is_traced ||
-        !kv_combine_all(server, calls, count, deadline_ns))
-        kv_submit_all(server, calls, count, deadline_ns);
+    if (ending->plan.route == KV_ROUTE_COMBINED && !ending->is_traced && !is_reversed &&
+        kv_combine_all(server, calls, count, deadline_ns))
+        return;
+    if (ending->plan.is_stamped)
+        submit_stamped(server, calls, count, is_reversed, deadline_ns);
+    else
+        submit_all(server, calls, count, is_reversed, deadline_ns);
 }
 
 /* Bulk turns avoid a silent partition, so none of them would learn that it is back. */

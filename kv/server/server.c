@@ -354,6 +354,7 @@ kv_server_free(struct kv_server *server)
     kv_shortcut_gate_deinit(&server->shortcuts);
     kv_combiner_deinit(&server->combiner);
     kv_combiner_deinit(&server->read_combiner);
+    kv_stamps_deinit(&server->stamps);
     if (server->options.on_close)
         server->options.on_close(server->options.owner);
     for (uint32_t i = 0; i < KV_SERVER_BATCHES_MAX; i++)

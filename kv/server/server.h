@@ -21,6 +21,7 @@
 #include "kv/server/conn/buffer.h"
 #include "kv/server/conn/download.h"
 #include "kv/server/conn/script.h"
+#include "kv/server/turn/stamps.h"
 #include "kv/server/turn/turn.h"
 #include "kv/server/pause.h"
 #include "kv/server/pubsub/pubsub.h"
@@ -175,6 +176,7 @@ struct kv_server {
     struct kv_info_base *info_base; /* the counters at CONFIG RESETSTAT */
 
     struct kv_buffers buffers;
+    struct kv_stamps stamps;
 };
 
 static inline uint64_t

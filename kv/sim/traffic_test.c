@@ -96,7 +96,7 @@ node_main(void *arg)
         snprintf(own, sizeof own, ",%u=10.0.0.%u:7100 --data-node", node, node);
     snprintf(line, sizeof line,
              "--node %u --data /data --segment-bytes 1M --listen 10.0.0.%u:7000 --allow-plaintext "
-             "--allow-unauthenticated --zone zone-%u --redis-mode %s --unordered-pipelines "
+             "--allow-unauthenticated --zone zone-%u --redis-mode %s "
              "--peers 1=10.0.0.1:7100,2=10.0.0.2:7100,3=10.0.0.3:7100%s",
              node, node, node % 3, node == cluster->node_count - 1 ? "cluster" : "standalone", own);
     struct transcript_words flags = split(line);

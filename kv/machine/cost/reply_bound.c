@@ -157,7 +157,7 @@ handles_no_value(uint8_t name)
 {
     return name == KV_INTERNAL_SHARED || name == KV_INTERNAL_GUARD || name == KV_INTERNAL_WAITER ||
            name == KV_INTERNAL_ORIGIN || name == KV_INTERNAL_PUBLISH || name == KV_INTERNAL_EVICT ||
-           name == KV_INTERNAL_UNIT;
+           name == KV_INTERNAL_UNIT || name == KV_INTERNAL_SINCE;
 }
 
 static void

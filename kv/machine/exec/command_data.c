@@ -71,6 +71,7 @@ static const struct kv_command internal_commands[] = {
     [KV_INTERNAL_WEIGH] =
         INTERNAL_OF(KV_EDITION_WEIGH, "weigh", 2, KV_READ, weigh, .special = KV_SPECIAL_WEIGH),
     [KV_INTERNAL_UNIT] = INTERNAL_OF(KV_EDITION_UNITS, "unit", -2, KV_READ, shared),
+    [KV_INTERNAL_SINCE] = INTERNAL_OF(KV_EDITION_SINCE, "since", -1, KV_READ, since),
     [KV_INTERNAL_VICTIMS] = INTERNAL("victims", 3, KV_READ, victims),
 };
 

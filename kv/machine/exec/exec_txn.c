@@ -22,6 +22,16 @@
  * function library (kv/machine/libraries.h). */
 static const struct kv_arg partition_version_row = {(const uint8_t *)"t", 1};
 
+uint64_t
+kv_partition_version(struct keyspace *keys)
+{
+    struct bytes row = {0};
+    (void)kv_keyspace_meta_get(keys, partition_version_row, &row);
+    uint64_t version = row.count == 8 ? wire_load(row.data, 8) : 0;
+    bytes_unref(&row);
+    return version;
+}
+
 static uint64_t
 fold(uint64_t sum, uint64_t value)
 {
@@ -251,15 +261,12 @@ KV_EXEC_COMMAND(fetch)
 {
     struct keyspace *keys = exec->keys;
     struct wire_writer out = {0}, rest = {0};
-    struct bytes partition_version = {0};
     uint8_t op = argv[1].count == 1 ? argv[1].data[0] : UINT8_MAX;
     if (!exec->out)
         return;
-    (void)kv_keyspace_meta_get(keys, partition_version_row, &partition_version);
     wire_put_u8(&out, !kv_plain_lacks_versions(keys));
-    wire_put_u64(&out, partition_version.count == 8 ? wire_load(partition_version.data, 8) : 0);
+    wire_put_u64(&out, kv_partition_version(keys));
     wire_put_u64(&out, exec->term);
-    bytes_unref(&partition_version);
     run_fetch(keys, op, argv + 2, argc - 2, &out, &rest);
     /* Only a fetch of data can be refused as too large. A fetch of versions, which validates a
      * transaction, is answered however long the earlier replies are. */

@@ -8,6 +8,7 @@
 #include "kv/machine/changes.h"
 #include "kv/machine/evict.h"
 #include "kv/machine/keyspace/rows.h"
+#include "kv/machine/since.h"
 #include "kv/machine/keyspace/watched.h"
 #include "kv/machine/types/tree.h"
 #include "skein/error.h"
@@ -236,6 +237,8 @@ bool
 kv_keyspace_get(struct keyspace *keys, struct kv_arg key, struct keyspace_entry *out_entry)
 {
     bool found = kv_row_read_key(keys, key, out_entry);
+    if (keys->since.is_on)
+        kv_since_note_read(keys, key, found ? out_entry : NULL);
     if (found && kv_row_is_expired(keys, out_entry->expiry_ms)) {
         kv_keyspace_entry_deinit(out_entry);
         found = false;
@@ -305,6 +308,7 @@ row_count(const struct keyspace *keys)
 static void
 note_expired(struct keyspace *keys, struct kv_arg key)
 {
+    kv_since_note_expiry(keys, key);
     keys->expired_total++;
     kv_keyspace_event(keys, 'x', "expired", key);
 }

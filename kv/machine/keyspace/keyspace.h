@@ -53,6 +53,7 @@
 /* The most bytes that precede a user's key in a table key. */
 #define KEYSPACE_KEY_HEAD_BYTES_MAX 14
 #define KEYSPACE_DELETIONS 64
+#define KEYSPACE_EXPIRIES 128
 #define KEYSPACE_SOON_MS 100u
 
 /* These numbers are stored in the table, so they must not change. */
@@ -113,6 +114,21 @@ struct keyspace_deletion {
     uint64_t version;
 };
 
+/* Which keys have expired lately (kv/machine/since.h). Each number is a value of expired_total. */
+struct keyspace_expiries {
+    uint64_t totals[KEYSPACE_EXPIRIES]; /* by a key's hash: the total after its last expiry */
+    uint64_t noted_total;               /* the highest of those */
+    uint64_t unrecorded_total;          /* expiries up to this one may be missing */
+};
+
+/* The earlier state with which a query compares the keys that it reads (kv/machine/since.h). */
+struct keyspace_since {
+    bool is_on;
+    bool knows_nothing; /* every key may have changed */
+    bool has_changed;   /* so may a key of the running command */
+    uint64_t command_count, expired_total, time_ms;
+};
+
 struct kv_room;
 struct txn_locks;
 
@@ -169,6 +185,8 @@ struct keyspace {
     /* The running command's working memory, and its limit. The limit is 0, meaning none, while the
      * log is applied. */
     uint64_t work_bytes, work_bytes_max;
+    struct keyspace_since since;
+    struct keyspace_expiries expiries;
 };
 
 /* A zeroed entry is an absent key. */

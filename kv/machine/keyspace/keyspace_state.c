@@ -18,6 +18,7 @@ kv_keyspace_reset(struct keyspace *keys)
     kv_changes_report(keys, NULL);
     keys->time_ms = keys->command_count = keys->expired_total = keys->evicted_total = 0;
     memset(keys->deletions, 0, sizeof(keys->deletions));
+    keys->expiries = (struct keyspace_expiries){0};
     keys->may_have_marks = false;
 }
 

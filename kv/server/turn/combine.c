@@ -57,7 +57,9 @@ struct kv_combined {
     struct skein_list link;
     struct kv_server *server;
     struct kv_slots slots;
-    bool is_bulk; /* it runs as a transaction */
+    bool is_bulk;    /* it runs as a transaction */
+    bool is_stamped; /* stamps.h */
+    uint32_t epoch;  /* of the layout when it was opened */
     enum replica_kind kind;
     enum replica_level level;
     struct kv_limits limits;
@@ -189,6 +191,8 @@ submit_main(void *arg)
     int status = combined->is_bulk
                      ? submit_bulk(combined, &call)
                      : kv_submit(server, combined->slots, &call, combined->deadline_ns);
+    if (combined->is_stamped)
+        status = kv_stamps_take(server, combined->slots, combined->epoch, &call);
     trace_watch_stages(NULL);
     uint64_t now_ns = skein_coarse_now_ns(), took_ns = now_ns - begun_ns;
     if (took_ns >= SLOW_NS)
@@ -222,8 +226,13 @@ is_crowded(const struct kv_combiner *combiner)
     const struct kv_server *server =
         LIST_ENTRY(combiner->open.next, struct kv_combined, link)->server;
     uint64_t share_count = 0;
-    list_for_each (link, &combiner->open)
-        share_count += LIST_ENTRY(link, struct kv_combined, link)->share_count;
+    list_for_each (link, &combiner->open) {
+        const struct kv_combined *combined = LIST_ENTRY(link, struct kv_combined, link);
+        /* A client's share of a transaction stands for a batch in each of its partitions. */
+        share_count += combined->is_bulk ? amount_min(kv_batch_count(&combined->batch),
+                                                      combined->share_count * server->layout->count)
+                                         : combined->share_count;
+    }
     return share_count * server->clients.waiting_count >
            CROWD_SHARE_COUNT * combiner->commit.held_count;
 }
@@ -233,6 +242,7 @@ is_crowded(const struct kv_combiner *combiner)
  * commands it has. In a large cluster it therefore outlasts the usual wait. If the next one left
  * then, the clients would fall into ever smaller waves, each of which makes the others slower. So
  * the wait is extended for as long as batches are being answered. A slow partition ends that.
+ * A transaction shows no progress, but is awaited too, because the next could only meet its locks.
  * @flying_count is the number of batches that were in flight at the last extension.
  */
 static bool
@@ -240,11 +250,16 @@ extend_wait(struct kv_combiner *combiner, uint64_t *flying_count, uint64_t now_n
 {
     struct group_commit *commit = &combiner->commit;
     uint64_t count = 0;
-    if (commit->unanswered_count == 0 || !is_crowded(combiner))
+    bool has_bulk = false;
+    if (commit->unanswered_count == 0 || now_ns >= commit->begun_ns + GRACE_END_NS ||
+        !is_crowded(combiner))
         return false;
-    list_for_each (link, &combiner->sent)
-        count += LIST_ENTRY(link, struct kv_combined, link)->wave == commit->number;
-    if (count >= *flying_count)
+    list_for_each (link, &combiner->sent) {
+        const struct kv_combined *combined = LIST_ENTRY(link, struct kv_combined, link);
+        count += combined->wave == commit->number;
+        has_bulk |= combined->wave == commit->number && combined->is_bulk;
+    }
+    if (count >= *flying_count && !has_bulk)
         return false;
     *flying_count = count;
     /* The time that the wave has taken so far shows how fast the nodes are. */
@@ -306,6 +321,7 @@ fits(const struct kv_combined *combined, const struct kv_call *call, uint32_t co
            combined->batch.count + batch.count <= factor * COMBINED_BYTES_MAX &&
            kv_batch_count(&combined->batch) + command_count <= factor * COMBINED_COMMANDS_MAX &&
            combined->level == call->call.level &&
+           combined->epoch == combined->server->layout->epoch &&
            combined->limits.key_bytes_max == combined->server->options.limits.key_bytes_max &&
            combined->limits.value_bytes_max == combined->server->options.limits.value_bytes_max;
 }
@@ -334,6 +350,12 @@ open_combined(struct kv_server *server, const struct kv_call *call, bool is_bulk
         combined->limits.reply_bytes_max = (is_bulk ? BULK_FACTOR : 1) * READ_REPLY_BYTES_MAX;
     }
     kv_batch_begin(&combined->batch, &combined->limits);
+    combined->epoch = server->layout->epoch;
+    /* A wave leaves at once, so all its batches have their stamps before any is sent. */
+    combined->is_stamped =
+        combined->kind == REPLICA_READ && !is_bulk && !server->options.reorders_pipelines;
+    if (combined->is_stamped)
+        (void)kv_stamps_put(server, call->slots, &combined->batch);
     list_push_back(&combiner->open, &combined->link);
     return combined;
 }

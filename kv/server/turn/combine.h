@@ -15,7 +15,8 @@
  * Combining therefore pauses after a batch that was slow. Reads have a combiner of their own. If
  * a batch of reads is slow, fails or has long replies, each client repeats its own.
  *
- * Pipelines that keep their order are joined whole, into one transaction for each wave.
+ * Pipelines of writes that keep their order are joined whole, into one transaction for each wave.
+ * Batches of reads then carry stamps (stamps.h).
  */
 
 #define KV_COMBINE_OPEN_COUNT 256u

@@ -9,6 +9,7 @@
 #include "kv/command/room.h"
 #include "kv/machine/exec.h"
 #include "kv/machine/cost/shared.h"
+#include "kv/machine/since.h"
 #include "kv/server/turn/turn_end.h"
 #include "kv/server/conn/watch.h"
 #include "kv/server/turn/replies.h"
@@ -54,6 +55,10 @@ summarize(const struct kv_conn *conn, const struct kv_turn *turn)
         traits |= KV_TRAIT_WATCHING;
     if (conn->tracker)
         traits |= KV_TRAIT_TRACKING;
+    /* Stale reads have no order even one after another. */
+    if (turn->batch_count > 1 && !conn->server->options.reorders_pipelines &&
+        conn->reads.level != REPLICA_STALE)
+        traits |= KV_TRAIT_STAMPED;
     return (struct kv_turn_summary){turn->kind, traits, turn->edition, turn->count,
                                     turn->batch_count};
 }
@@ -265,6 +270,21 @@ put_reply(struct kv_turn_end *ending, uint32_t place)
     return true;
 }
 
+/* As put_reply, for a stamped turn. If this read has taken effect later than the turn was sent, or
+ * has yet to, the reads after it must be repeated (stamps.h). */
+static bool
+put_stamped_reply(struct kv_turn_end *ending, uint32_t place)
+{
+    uint32_t batch = ending->turn->entries[place].batch;
+    struct replica_call *call = &ending->calls[batch].call;
+    bool has_changed =
+        !(ending->repeated >> batch & 1) && call->status == 0 && kv_since_take_mark(&call->reply);
+    bool is_put = put_reply(ending, place);
+    if ((has_changed || !is_put) && !ending->repeat && place + 1 < ending->turn->count)
+        kv_turn_divide_reads(ending, place);
+    return is_put;
+}
+
 /* Appends the replies of the local commands between entry @place and the next entry. */
 static void
 put_local_replies(const struct kv_turn_end *ending, uint32_t place)
@@ -285,7 +305,7 @@ put_each_reply(struct kv_turn_end *ending)
     const struct kv_turn *turn = ending->turn;
     int rc = 0;
     for (uint32_t i = 0; i < turn->count && rc == 0; i++) {
-        if (!put_reply(ending, i))
+        if (!(ending->plan.is_stamped ? put_stamped_reply(ending, i) : put_reply(ending, i)))
             rc = kv_turn_repeat(ending, i);
         if (ending->local.count > 0)
             put_local_replies(ending, i);

@@ -4,13 +4,23 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "base/sometimes.h"
 #include "base/spare.h"
+#include "base/units.h"
 #include "kv/command/command.h"
 #include "kv/machine/exec.h"
 #include "kv/server/turn/scatter.h"
 #include "kv/server/turn/turn_end.h"
 #include "kv/server/txn/outcome.h"
 #include "kv/server/write_target.h"
+#include "skein/shard.h"
+
+/* If a repetition of more than LONG_READS_MIN reads finds a changed key among its first
+ * CLOSE_CHANGES_PLACES, the pipeline takes so many rounds that a transaction with locks is faster.
+ */
+#define LONG_READS_MIN 64u
+#define CLOSE_CHANGES_PLACES 8u
+#define STAMPS_PAUSE_NS SECOND_NS
 
 /* An entry that was read back from the batch. If it is a single command, its arguments are in the
  * argv of struct kv_turn_repeat. */
@@ -30,6 +40,27 @@ kv_turn_divide(struct kv_turn_end *ending, uint32_t batch, uint32_t piece_count)
         ending->repeated_entries_max = count;
     ending->repeated |= UINT64_C(1) << batch;
     ending->calls[batch].call.status = 0;
+}
+
+/* The first repetition usually succeeds, because it has new stamps. Further ones get shorter, which
+ * bounds the reads that are made in vain, and the depth of this recursion. */
+void
+kv_turn_divide_reads(struct kv_turn_end *ending, uint32_t place)
+{
+    const struct kv_turn *turn = ending->turn;
+    uint32_t count = turn->count;
+    sometimes("pipeline.reads_repeated");
+    if (turn->entries_max != KV_TURN_FIRST_TRY) {
+        count = turn->entries_max > LONG_READS_MIN ? turn->entries_max / KV_TURN_PIECES
+                                                   : (turn->entries_max + 1) / 2;
+        if (turn->count > LONG_READS_MIN && place < CLOSE_CHANGES_PLACES)
+            ending->conn->turns.stamps_paused_until_ns = skein_coarse_now_ns() + STAMPS_PAUSE_NS;
+    }
+    if (!ending->repeated || count < ending->repeated_entries_max)
+        ending->repeated_entries_max = count;
+    for (uint32_t i = 0; i < turn->batch_count; i++)
+        if (ending->calls[i].call.status == 0)
+            ending->repeated |= UINT64_C(1) << i;
 }
 
 /* ---- reading ---- */

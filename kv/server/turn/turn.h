@@ -73,6 +73,7 @@ struct kv_turn_spread {
     uint32_t unordered_count;
     uint32_t spanning_count; /* the entries of a bulk turn that are for several partitions */
     bool has_costly_multi, has_spanning_multi;
+    bool has_more_than_reads; /* some entry is not a plain read of keys */
 };
 
 struct kv_turn {
@@ -101,6 +102,8 @@ struct kv_turn_history {
     uint64_t bulk_paused_until_ns;
     /* The entry limit of the next turn, if the last turn has read long values. Otherwise 0. */
     uint16_t entries_max;
+    /* Until this time, pipelines of reads run as transactions, because their keys keep changing. */
+    uint64_t stamps_paused_until_ns;
 };
 
 static inline void

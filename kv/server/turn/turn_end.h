@@ -57,6 +57,9 @@ void kv_turn_submit(struct kv_turn_end *ending);
 
 /* kv_turn_divide - have the entries of @batch repeated, in turns of a @piece_count-th the size. */
 void kv_turn_divide(struct kv_turn_end *ending, uint32_t batch, uint32_t piece_count);
+/* kv_turn_divide_reads - have the entries after @place repeated, except in batches that have
+ * failed. */
+void kv_turn_divide_reads(struct kv_turn_end *ending, uint32_t place);
 /* kv_turn_repeat - repeat entry @place; places must ascend. kv_turn_end_repeat - after the last.
  * Both suspend, and return as kv_turn_end. */
 int kv_turn_repeat(struct kv_turn_end *ending, uint32_t place) SKEIN_MUST_CHECK;

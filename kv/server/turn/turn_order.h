@@ -8,6 +8,8 @@
 /*
  * The order of pipelined commands for different partitions. By default each command follows all
  * earlier ones, so a turn has one batch, which is a transaction if it needs several partitions.
+ * Only reads can do without that (stamps.h).
+ *
  * With --unordered-pipelines, a turn's batches run in two phases, and in parallel within each:
  *
  * 1. A command that can wake a blocked client runs after every earlier write of another kind, so

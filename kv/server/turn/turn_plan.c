@@ -56,12 +56,13 @@ sharing_of(const struct kv_turn_summary *turn)
 }
 
 /* The turn must have only brief writes or only fast reads, and no marks, which would cover the
- * commands of other clients. */
+ * commands of other clients. Stamped reads are repeated without having been refused. */
 static bool
 may_combine(const struct kv_turn_summary *turn)
 {
     return !has_all(turn, KV_TRAIT_NOT_BRIEF | KV_TRAIT_NOT_FAST_READ) &&
-           !has_any(turn, KV_TRAIT_REPEATED | KV_TRAIT_TRACKING | KV_TRAIT_LIMITS_GROWTH);
+           !has_any(turn, KV_TRAIT_TRACKING | KV_TRAIT_LIMITS_GROWTH) &&
+           (!has_any(turn, KV_TRAIT_REPEATED) || has_any(turn, KV_TRAIT_STAMPED));
 }
 
 static enum kv_turn_route
@@ -90,7 +91,8 @@ kv_turn_plan_of(const struct kv_turn_summary *turn)
     bool needs_log = kv_turn_is_transaction(turn->kind) ||
                      has_any(turn, KV_TRAIT_NEVER_NOOP | KV_TRAIT_REPEATED | KV_TRAIT_WATCHING |
                                        KV_TRAIT_TRACKING);
-    return (struct kv_turn_plan){route_of(turn), sharing_of(turn), !needs_log};
+    return (struct kv_turn_plan){route_of(turn), sharing_of(turn), !needs_log,
+                                 has_any(turn, KV_TRAIT_STAMPED)};
 }
 
 /* A read that finds no room for its reply cannot be repeated after a later write, nor can a script

@@ -29,6 +29,7 @@ enum kv_trait {
     KV_TRAIT_REPEATED = 1 << 10,     /* its entries were refused in a larger turn */
     KV_TRAIT_WATCHING = 1 << 11,     /* its client watches keys */
     KV_TRAIT_TRACKING = 1 << 12,     /* its client caches keys */
+    KV_TRAIT_STAMPED = 1 << 13, /* its batches are reads that must keep their order (stamps.h) */
 };
 
 /* No shortcut for single commands applies to a MULTI. */
@@ -71,6 +72,7 @@ struct kv_turn_plan {
     enum kv_turn_route route;
     enum kv_turn_sharing sharing;
     bool may_try_as_reads; /* its writes need no log entry if they change nothing */
+    bool is_stamped;
 };
 
 /* What the marks of a batch ask of its leader (kv/machine/cost/shared.h). */

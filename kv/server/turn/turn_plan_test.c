@@ -68,6 +68,8 @@ static const struct row {
     ROW(PARALLEL, "get,hgetall", PARALLEL, UNIFORM, NOTHING, .batch_count = 2),
     ROW(PARALLEL, "set", PARALLEL, UNIFORM, NOTHING, .batch_count = 2, .times = 100),
     ROW(PARALLEL, "set,set", PARALLEL, UNIFORM, NOTHING, KV_TRAIT_REPEATED, .batch_count = 2),
+    ROW(PARALLEL, "get,get", COMBINED, UNIFORM, NOTHING, KV_TRAIT_REPEATED | KV_TRAIT_STAMPED,
+        .batch_count = 2),
     ROW(PARALLEL, "set,set", PARALLEL, UNIFORM, NOTHING, KV_TRAIT_TRACKING, .batch_count = 2),
     ROW(PARALLEL, "set,set", PARALLEL, UNIFORM, ESTIMATE, KV_TRAIT_LIMITS_GROWTH, .batch_count = 2),
     /* A coordinator makes no estimates. */

@@ -10,6 +10,7 @@
 #include "kv/command/room.h"
 #include "kv/machine/exec.h"
 #include "kv/machine/keyspace/watched.h"
+#include "kv/machine/since.h"
 #include "kv/sim/faults/cold.h"
 #include "kv/sim/transactions/transactions.h"
 
@@ -305,6 +306,7 @@ note_replies(struct sim_reference *reference, struct bytes batch, struct bytes r
         struct skein_redis_reply reply;
         if (!has_reply(reference->argv))
             continue;
+        (void)kv_since_take_mark(&replies);
         if (redis_scan(&scan, (const char *)replies.data, replies.count, KV_REPLY_BYTES_MAX) != 1 ||
             redis_build(&scan, (const char *)replies.data, &reply) < 0)
             return; /* a reply such as KV_BLOCKED never reaches a client */
@@ -387,7 +389,8 @@ is_repeatable(struct sim_reference *reference, struct bytes batch)
            (rc = kv_batch_next(&reader, &reference->argv, &reference->argv_capacity, &argc)) == 0) {
         const struct kv_command *command = kv_data_command_find(reference->argv[0]);
         if (!command || command->script ||
-            (command->internal && reference->argv[0].data[0] != KV_INTERNAL_GUARD))
+            (command->internal && reference->argv[0].data[0] != KV_INTERNAL_GUARD &&
+             reference->argv[0].data[0] != KV_INTERNAL_SINCE))
             return false;
     }
     return rc == -SKEIN_ENOTFOUND;
@@ -403,6 +406,7 @@ on_query(struct kv_machine_tap *base, struct keyspace *keys, uint64_t history,
     struct mem_arena *arena = leave_node(tap);
     if (lone && is_repeatable(tap->reference, command->data)) {
         kv_machine_keys(lone->machine)->drawn = keys->drawn;
+        kv_machine_keys(lone->machine)->expiries = keys->expiries;
         expected = execute(tap->reference, lone->machine, *command, kv_machine_ops.query);
     }
     return_to_node(tap, arena);

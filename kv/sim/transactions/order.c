@@ -7,7 +7,7 @@
  *
  * The parts of a transaction are applied at different times, and only its locks hide that from
  * readers. So for some pipelines, a reader on any node also looks for the keys, from the last to
- * the first.
+ * the first. If its reads are pipelined, that checks their order too.
  */
 #include <stdio.h>
 #include <string.h>
@@ -40,6 +40,7 @@ struct order_pipeline {
     uint32_t count;
     uint32_t found, applied; /* a bit for each step */
     struct kv_client *reader;
+    bool reads_at_once; /* the reader sends a pipeline too */
     bool is_answered;
 };
 
@@ -116,15 +117,44 @@ sim_order_on_start(struct sim_cluster *cluster, struct kv_node_options *options)
     options->tap = &order->tap;
 }
 
+/* Returns as transactions_ask, for a command that has been sent. */
+static int64_t
+receive_integer(struct kv_client *client)
+{
+    struct kv_reply reply = {0};
+    int rc = kv_client_receive(client, &reply, skein_deadline_in(SECOND_NS));
+    int64_t value = rc == 0 && reply.type == KV_REPLY_INTEGER ? reply.integer : -1;
+    kv_reply_deinit(&reply);
+    return value;
+}
+
+static bool
+is_sought(const struct order_pipeline *pipeline, uint32_t i)
+{
+    return !(pipeline->found >> i & 1) && pipeline->steps[i].kind != MESSAGE;
+}
+
+static void
+send_exists(struct order_pipeline *pipeline, uint32_t i)
+{
+    const struct kv_arg argv[] = {kv_arg_of("EXISTS"), kv_arg_of(pipeline->steps[i].key)};
+    kv_client_send(pipeline->reader, argv, BASE_COUNT_OF(argv));
+}
+
 static void
 reader_main(void *arg)
 {
     struct order_pipeline *pipeline = arg;
     while (!pipeline->is_answered && skein_sleep(skein_deadline_in(MS_NS)) == 0) {
+        for (uint32_t i = pipeline->count; pipeline->reads_at_once && i-- > 0;)
+            if (is_sought(pipeline, i))
+                send_exists(pipeline, i);
         for (uint32_t i = pipeline->count; i-- > 0;) {
-            if (pipeline->found >> i & 1 || pipeline->steps[i].kind == MESSAGE)
+            if (!is_sought(pipeline, i))
                 continue;
-            int64_t exists = TRANSACTIONS_ASK(pipeline->reader, "EXISTS", pipeline->steps[i].key);
+            if (!pipeline->reads_at_once)
+                send_exists(pipeline, i);
+            int64_t exists = receive_integer(pipeline->reader);
             if (exists < 0)
                 return;
             if (exists)
@@ -307,6 +337,7 @@ order_main(void *arg)
             draw_pipeline(&pipeline, &number);
             if (left == 1)
                 pipeline.reader = transactions_connect(cluster, 0);
+            pipeline.reads_at_once = is_order_total(&cluster->plan) && transactions_below(4) > 0;
             run_pipeline(&pipeline, cluster, 1 + transactions_below(cluster->plan.node_count));
             if (pipeline.reader)
                 kv_client_close(pipeline.reader);
