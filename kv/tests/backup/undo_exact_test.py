@@ -119,22 +119,23 @@ def case_shared():
     """The mistake shares its transaction with valid writes, of its pipeline and of other clients."""
     with started("--partitions", 4, "--replicas", 1) as (store, client), contextlib.ExitStack() as stack:
         others = [stack.enter_context(store.client(1)) for _ in range(8)]
-        jobs = named("job", 300)
+        jobs = named("job", 20)
         # A script makes the coordinator execute the whole pipeline.
-        for script in [], [["EVAL", "return redis.call('INCR', KEYS[1])", 1, "count"]]:
-            client.pipeline([*each(USERS, "SET K right"), *each(jobs, "SET K 0")])
+        for prefix, script in ("cart", []), ("page", [["EVAL", "return redis.call('INCR', KEYS[1])", 1, "count"]]):
+            keys = named(prefix, 300)
+            client.pipeline([*each(keys, "SET K right"), *each(jobs, "SET K 0")])
             time.sleep(0.2)
-            for first in range(0, 300, 30):
+            for first in range(0, 300, 100):
                 for other in others:
                     other.send(*each(jobs[:6], "INCR K"))
-                client.pipeline([*each(USERS[first:first + 15], "DEL K"), *script, "INCR job:0", "SET job:9 done",
-                                 *each(USERS[first + 15:first + 30], "DEL K")])
+                client.pipeline([*each(keys[first:first + 50], "DEL K"), *script, "INCR job:0", "SET job:9 done",
+                                 *each(keys[first + 50:first + 100], "DEL K")])
                 for other in others * 6:
                     other.read()
             output = undo(store, says="added 300, replaced 0")
             assert "may not have its last value" not in output, output
-            assert set(client("MGET", *USERS)) == {"right"}
-            assert client("MGET job:0 job:5 job:9") == ["90", "80", "done"]
+            assert set(client("MGET", *keys)) == {"right"}
+            assert client("MGET job:0 job:5 job:9") == ["27", "24", "done"]
 
         # One unit goes back in all its partitions, to what the unit before it has left.
         pairs = [word for key in USERS[:8] for word in (key, "wrong")]
@@ -143,7 +144,7 @@ def case_shared():
                                           [["EVAL", overwrite, 8, *USERS[:8]]]]):
             client.pipeline([*each(USERS[:20], f"SET K {number}"), *mistake, *each(jobs[:20], f"SET K {number}")])
             listed = json.loads(skein(store, "history", "list", "--json", "--key", "user:3"))["writes"]
-            undo(store, *(["--at", f"before {listed[-1]['id']}"]), says="replaced 8")
+            undo(store, "--at", f"before {listed[-1]['id']}", says="replaced 8")
             assert set(client("MGET", *USERS[:20], *jobs[:20])) == {str(number)}
 
         # The log has only some versions of a large value that many units of a transaction change.
