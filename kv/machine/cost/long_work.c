@@ -623,7 +623,7 @@ needs_the_driver(struct kv_arg name)
     struct kv_arg head = {name.data, name.count < 4 ? name.count : 4};
     return kv_exec_is(head, "eval") || kv_exec_is(head, "fcal") ||
            (name.count == 1 && name.data[0] != KV_INTERNAL_GUARD &&
-            name.data[0] != KV_INTERNAL_FETCH);
+            name.data[0] != KV_INTERNAL_FETCH && name.data[0] != KV_INTERNAL_SINCE);
 }
 
 static uint64_t
@@ -669,8 +669,8 @@ has_only_reads(struct machine *machine, struct bytes batch)
     bool is_so = kv_batch_open(&reader, batch) == 0 && reader.left > 0;
     while (is_so && kv_batch_next(&reader, &machine->argv, &machine->argv_capacity, &argc) == 0) {
         const struct kv_command *command = kv_data_command_find(machine->argv[0]);
-        is_so = command && command->kind == KV_READ && !command->internal &&
-                !needs_the_driver(machine->argv[0]);
+        is_so = command && command->kind == KV_READ && !needs_the_driver(machine->argv[0]) &&
+                (!command->internal || machine->argv[0].data[0] == KV_INTERNAL_SINCE);
     }
     return is_so;
 }
