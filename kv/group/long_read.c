@@ -99,6 +99,7 @@ await_freshness(const struct replica_call *call, uint64_t deadline_ns)
      * makes the local replica answer, and is still linearizable. */
     empty.level = call->level == REPLICA_STALE ? REPLICA_STALE : REPLICA_FOLLOWER;
     empty.prefers_local = false;
+    empty.is_unconfirmed = false; /* only a leader answers such a read */
     replica_submit_all(&empty, 1, deadline_ns);
     bytes_unref(&empty.reply);
     bytes_unref(&empty.command);
