@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Submitting a turn to several partitions (kv/server/turn/turn_partitions.h): in parallel, in two
  * phases, or as a transaction. */
+#include "base/amount.h"
 #include "base/mem.h"
 #include "base/sometimes.h"
 #include "kv/compat/features.h"
@@ -14,6 +15,9 @@
 #define BULK_PAUSE_FACTOR 10u
 /* After a conflict, only long pipelines become bulk turns for this time. */
 #define CONTENDED_NS UINT64_C(3000000000)
+/* A conflict weighs as much as three successes, so they are frequent above a quarter. */
+#define CONFLICT_WEIGHT 3u
+#define CONFLICT_SCORE_MAX 48u
 
 /* ---- transactions ---- */
 
@@ -30,6 +34,21 @@ may_combine(const struct kv_turn_end *ending)
            kv_server_has(server, KV_FEATURE_UNITS);
 }
 
+/* Counts the end of a bulk turn that yields, and returns whether it has met a conflict that is an
+ * exception. Waiting for the locks is then far cheaper than a commit for each change of partition.
+ * On hot keys it is the other way round, because all clients share those commits. */
+static bool
+is_rare_conflict(struct kv_server *server, int rc)
+{
+    uint32_t *score = &server->bulk_conflict_score;
+    if (rc != -SKEIN_EBUSY) {
+        *score -= *score > 0;
+        return false;
+    }
+    *score = amount_min(*score + CONFLICT_WEIGHT, CONFLICT_SCORE_MAX);
+    return *score < CONFLICT_SCORE_MAX;
+}
+
 static int
 call_coordinator(const struct kv_turn_end *ending, struct replica_call *call)
 {
@@ -43,13 +62,18 @@ call_coordinator(const struct kv_turn_end *ending, struct replica_call *call)
         return call->status;
     if (ending->plan.route != KV_ROUTE_BULK && ending->plan.route != KV_ROUTE_BULK_COMBINED)
         return kv_txn_submit_alone(conn, call, deadline_ns);
-    const struct kv_txn_bulk bulk = {
-        .fetched_bytes_max =
-            call->command.count + KV_BULK_FETCHED_BYTES * kv_batch_count_of(call->command),
-        .yields = turn->count < KV_BULK_LONG_ENTRIES &&
-                  turn->spread.spanning_count < KV_BULK_LONG_SPANNING &&
-                  !buggify("load.conflicts_persist"),
-        .needs_one_clock = turn->spread.has_spanning_multi};
+    struct kv_txn_bulk bulk = {.fetched_bytes_max =
+                                   call->command.count +
+                                   KV_BULK_FETCHED_BYTES * kv_batch_count_of(call->command),
+                               .yields = turn->count < KV_BULK_LONG_ENTRIES &&
+                                         turn->spread.spanning_count < KV_BULK_LONG_SPANNING &&
+                                         !buggify("load.conflicts_persist"),
+                               .needs_one_clock = turn->spread.has_spanning_multi};
+    int rc = kv_txn_submit_bulk(conn, call, &bulk, deadline_ns);
+    if (!bulk.yields || conn->server->options.reorders_pipelines ||
+        !is_rare_conflict(conn->server, rc))
+        return rc;
+    bulk.yields = false;
     return kv_txn_submit_bulk(conn, call, &bulk, deadline_ns);
 }
 

@@ -177,6 +177,7 @@ struct kv_server {
 
     struct kv_buffers buffers;
     struct kv_stamps stamps;
+    uint32_t bulk_conflict_score; /* rises while ordered pipelines meet each other's locks */
 };
 
 static inline uint64_t
