@@ -8,12 +8,14 @@ the two servers, which often differ from each other. The intended differences ar
     [ONLY=REGEX] kv/tests/redis_current.py SKEIN [SEED [COUNT [FLAG...]]]
 
 An even seed uses RESP3. The flags are the node's. With any, events are not compared, because those
-of different partitions have no order.
+of different partitions have no order. Then situations with several clients must end alike on those
+servers and on three nodes with partitions.
 """
 import os
 import pathlib
 import random
 import re
+import socket
 import subprocess
 import sys
 
@@ -294,15 +296,115 @@ def compare(draw, count, skein, peers):
                 for name, one in {**wanted, "skein": got}.items())
 
 
+# ---- situations with several clients, each of which has a node of its own ----
+
+def watched_keys(a, b, c):
+    """What EXEC replies after a lock came and went, after two swaps, and after unrelated deletions."""
+    churn = [text for n in range(200) for text in (f"SET other:{n} 1", f"DEL other:{n}")]
+    a("SET present 1")
+    for key, meanwhile in (("lock", ["SET lock 1", "DEL lock", *churn]), ("present", ["SWAPDB 0 1"] * 2),
+                           ("lock", churn)):
+        a("WATCH", key)
+        b.pipeline(meanwhile)
+        yield a.pipeline(["MULTI", "SET taken 1", "EXEC"])[-1]
+
+
+def order_of_pipelines(a, b, c):
+    """Whether a reader that goes backwards ever finds a later counter ahead of an earlier one."""
+    keys = [f"counter:{n}" for n in range(16)]
+    for _ in range(30):
+        a.send(*[["INCR", key] for key in keys])
+        for reader in b, c:
+            counts = [int(count or 0) for count in reader.pipeline([["GET", key] for key in reversed(keys)])]
+            yield counts == sorted(counts)
+        yield [a.read() for _ in keys]
+
+
+def closing_clients(a, b, c):
+    """A paused write goes with its client. Otherwise a client that closes one side gets all done."""
+    c.send(*[["INCR", f"done:{n % 7}"] for n in range(70)])
+    c.socket.shutdown(socket.SHUT_WR)
+    yield [c.read() for _ in range(70)]
+    b("CLIENT SETNAME leaving")
+    a("CLIENT PAUSE 60000 WRITE")
+    b.send("INCR paused")
+    b.close()
+    until(lambda: b"name=leaving" not in a("CLIENT LIST"), "the client is gone")
+    a("CLIENT UNPAUSE")
+    yield a("INCR paused")
+
+
+def blocked_workers(a, b, c):
+    """A worker that has left takes no job, and the one that waits gets it."""
+    for number, worker in enumerate((b, c), 1):
+        worker.send("BLPOP jobs 0")
+        until(lambda: a("CLIENT LIST").count(b"cmd=blpop") == number, "the worker waits")  # noqa: B023
+    b.close()
+    until(lambda: a("CLIENT LIST").count(b"cmd=blpop") == 1, "the first worker is gone")
+    a("RPUSH jobs first second")
+    yield c.read(), a("LRANGE jobs 0 -1")
+
+
+def random_draws(a, b, c):
+    """Whether twenty hands differ, when a pipeline deals them and when a script does."""
+    fill = ["SADD", "deck", *range(52)]
+    a.pipeline([["HSET", "fields", *range(104)], ["ZADD", "scores", *range(104)]])
+    for deal in ["SPOP", "deck"], ["SRANDMEMBER", "deck"], ["HRANDFIELD", "fields"], ["ZRANDMEMBER", "scores"]:
+        script = """local hands = {}
+            for i = 1, 20 do
+              redis.call('sadd', KEYS[1], unpack(ARGV, 2))
+              hands[i] = redis.call(ARGV[1], KEYS[2], 5)
+            end
+            return hands"""
+        for hands in (a.pipeline([fill, [*deal, 5]] * 20)[1::2],
+                      a("EVAL", script, 2, "deck", deal[1], deal[0], *range(52))):
+            yield len({frozenset(hand) for hand in hands}) > 15
+
+
+def one_server(a, b, c):
+    """Counts, controls and settings reach the clients of all nodes."""
+    yield a.field("cluster_enabled"), a("SELECT 1"), a("SET key 1"), a("SELECT 0"), a("EXISTS key")
+    b("SUBSCRIBE news __keyevent@0__:set")
+    b.read()
+    yield a("PUBLISH news text"), b.read(), a("PUBSUB NUMSUB news")
+    a("CONFIG SET notify-keyspace-events E$")
+    yield c("CONFIG GET notify-keyspace-events"), c("SET key 1"), b.read()
+    a("CONFIG", "SET", "notify-keyspace-events", "")
+    yield a("CLIENT", "KILL", "ID", c("CLIENT ID")), until(c.is_closed, "the client is closed")
+
+
+def past_expiries(a, b, c):
+    """A time that has really passed is accepted, unlike one that only a wrong clock has passed."""
+    yield a.pipeline(["SET old 1 EXAT 1000", "EXISTS old", "SET new 1", "EXPIREAT new 1000", "EXISTS new"])
+
+
+def compare_situations(connections):
+    """`connections` has a function for each server, which returns the first, second or third client."""
+    for situation in (watched_keys, order_of_pipelines, closing_clients, blocked_workers, random_draws, one_server,
+                      past_expiries):
+        seen = {}
+        for name, connect in connections.items():
+            with connect(1) as a, connect(2) as b, connect(3) as c:
+                a("FLUSHALL")
+                seen[name] = list(situation(a, b, c))
+        if any(seen["skein"] != theirs for theirs in seen.values()):
+            yield situation.__name__, f"FAULT: {situation.__doc__}" + "".join(
+                f"\n  {name:6.6} {results!r:.800}" for name, results in seen.items())
+
+
+def await_map(servers):
+    """A split would abort a WATCH, and a node counts as settled before it has a map."""
+    until(lambda: re.search(rb"settled:1\s+policy_partitions:[1-9]", servers.client()("SKEIN", "PARTITIONS")),
+          "the map has settled")
+
+
 def main():
     seed = int(sys.argv[2]) if len(sys.argv) > 2 else 1
     count = int(sys.argv[3]) if len(sys.argv) > 3 else 3000
     flags, reports = sys.argv[4:], {}
     with Servers(sys.argv[1], 1, *flags) as servers:
         if "--partitions" in flags:
-            # A split would abort a WATCH, and a node counts as settled before it has a map.
-            until(lambda: re.search(rb"settled:1\s+policy_partitions:[1-9]", servers.client()("SKEIN", "PARTITIONS")),
-                  "the map has settled")
+            await_map(servers)
         sides = [Side("skein", servers, 1, seed % 2 == 0, not flags)]
         for number, (name, version) in enumerate(PACKAGES.items(), 200):
             made = subprocess.run([TOOLS / "conda-env", f"{name}={version}"], stdout=subprocess.PIPE, text=True)
@@ -312,6 +414,14 @@ def main():
             sides.append(Side(name, servers, number, seed % 2 == 0, not flags))
         for kind, report in compare(random.Random(seed), count, sides[0], sides[1:]):
             reports.setdefault(kind, []).append(report)
+        for side in sides[1:]:
+            if side.listener:  # PUBLISH would count it
+                side.listener.close()
+        with Servers(sys.argv[1], 3, "--partitions", 4, "--shards", 1) as cluster:
+            await_map(cluster)
+            peers = {name: lambda _, at=number: servers.client(at) for number, name in enumerate(PACKAGES, 200)}
+            for kind, report in compare_situations({"skein": cluster.client, **peers}):
+                reports[kind] = [report]
     for kind in sorted(reports):
         print(*sorted(reports[kind], key=len)[:int(os.environ.get("SHOWN", 2))], sep="\n")
     print(f"{count} calls of seed {seed}: {sum(map(len, reports.values()))} differ")
