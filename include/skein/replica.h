@@ -250,6 +250,7 @@ struct skein_replica *skein_replica_group(struct skein_replica *replica, uint32_
  *   table a key or a value that is too long.
  * - -SKEIN_ENOMEM: not applied, because it would add data while a voter is short of memory or disk
  *   space.
+ * - -SKEIN_EREFUSED: not applied, because the cluster was restored and most peers have not joined.
  * - -SKEIN_ELATCHED: not applied, because this node's disk has failed.
  * - -SKEIN_ECLOSED: not applied, because the node is stopping or was removed.
  * - -SKEIN_ECANCELED: the fiber was cancelled, and a write's outcome is unknown.
