@@ -6,9 +6,10 @@ import resource
 import time
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack, closing
+from dataclasses import replace
 
 from . import long_link, servers
-from .contention import load_all_nodes, partitioned
+from .contention import partitioned
 from .servers import GET, LAST_RELEASE, SET, Server, peers, shape
 from .session import Failed, Run, Session, Skipped, estimate, mean, median, number, ratios, spread, status_bytes
 
@@ -86,9 +87,9 @@ def ordered_pipelines(session: Session) -> None:
           partitioned(session, session.release(LAST_RELEASE)) as old):
         setups = {"ours": ours.warm(), "old": old.warm()}
         for what, words, width, floor in ("SET", SET, 1, 0.8), ("GET", GET, 1, 0.8), ("mixed", mixed, 2, None):
-            for where, load, clients in ("one node", Server.load, 50), ("all nodes", load_all_nodes, 60):
-                runs = session.precise_turns(list(setups),
-                                             lambda name: load(setups[name], *words, *shape(clients, 16 // width)))
+            for where, is_spread, clients in ("one node", False, 50), ("all nodes", True, 60):
+                runs = session.precise_turns(list(setups), lambda name: replace(setups[name], is_spread=is_spread).load(
+                    *words, *shape(clients, 16 // width)))
                 rates = ratios(runs["ours"], runs["old"])
                 commands = [{"per_sec": run["per_sec"] * width} for run in runs["ours"]]
                 name = f"{what} {clients}x16 through {where}"
