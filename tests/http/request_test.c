@@ -684,6 +684,33 @@ across_shards(void *arg)
     return rig.check.failed_count > 0;
 }
 
+static int
+name_shard(struct skein_http_exchange *x, void *arg)
+{
+    return skein_http_reply_text(x, 200, skein_shard_index() == 0 ? "first shard" : "second shard");
+}
+
+/* A Unix socket has one listener, whose shard must not keep the clients that arrive together. */
+static int
+unix_clients_are_spread(void *arg)
+{
+    struct skein_stream *clients[8];
+    unsigned second_count = 0;
+    rig = (struct rig){.transport = UNIX,
+                       .router = skein_http_router_open(),
+                       .server_options = {.handler = name_shard, .all_shards = true}};
+    rig_start();
+    for (size_t i = 0; i < BASE_COUNT_OF(clients); i++)
+        clients[i] = rig_connect("GET / HTTP/1.0\r\n\r\n");
+    for (size_t i = 0; i < BASE_COUNT_OF(clients); i++)
+        second_count += strstr(rig_read_all(clients[i]), "second shard") != NULL;
+    EXPECT(second_count == BASE_COUNT_OF(clients) / 2);
+    skein_http_client_close(rig.client);
+    skein_http_server_stop(rig.server, 0);
+    skein_http_router_close(rig.router);
+    return rig.check.failed_count > 0;
+}
+
 int
 main(int argc, char **argv)
 {
@@ -707,5 +734,7 @@ main(int argc, char **argv)
     int failed = 0;
     runtime.shard_count = 2;
     REQUIRE(skein_runtime_run(&runtime, across_shards, NULL, &failed, why) == 0);
+    if (!failed)
+        REQUIRE(skein_runtime_run(&runtime, unix_clients_are_spread, NULL, &failed, why) == 0);
     return rig_main(cases, BASE_COUNT_OF(cases), argc, argv) || failed;
 }
