@@ -8,6 +8,7 @@
 #include "base/options.h"
 #include "base/usage.h"
 #include "core/fiber/fiber.h"
+#include "core/smp/call.h"
 #include "core/smp/mailbox_board.h"
 #include "core/why.h"
 #include "skein/file.h"
@@ -415,7 +416,7 @@ skein_listener_start_why(struct skein_listener **out_listener,
         listener_free(listener);
         return explain_failure(options, rc, out_why);
     }
-    rc = skein_service_invoke_all(listener->service, front_open, NULL, NULL, SKEIN_NEVER);
+    rc = call_own_service(listener->service, front_open, NULL);
     if (rc < 0) {
         skein_listener_stop(listener);
         return explain_failure(options, rc, out_why);
@@ -445,7 +446,7 @@ int
 skein_listener_stats_read(struct skein_listener *listener, struct skein_listener_stats *out_stats)
 {
     OBJECT_CHECK(listener);
-    return skein_service_invoke_all(listener->service, front_stats, out_stats, NULL, SKEIN_NEVER);
+    return call_own_service(listener->service, front_stats, out_stats);
 }
 
 uint32_t
@@ -474,8 +475,7 @@ void
 listener_stop_accepting(struct skein_listener *listener)
 {
     /* A shard that cannot be called now closes its socket in skein_listener_stop. */
-    (void)!skein_service_invoke_all(listener->service, front_stop_accepting, NULL, NULL,
-                                    SKEIN_NEVER);
+    (void)!call_own_service(listener->service, front_stop_accepting, NULL);
 }
 
 void

@@ -8,6 +8,7 @@
 #include "cluster/partition/replica/owner.h"
 #include "cluster/partition/timeouts.h"
 #include "core/io/path.h"
+#include "core/smp/call.h"
 #include "disk/explain.h"
 #include "disk/wal/wal_shared.h"
 #include "obs/log.h"
@@ -34,7 +35,7 @@ partition_on_shard(unsigned shard, int64_t (*fn)(void *arg), void *arg)
         (void)fn(arg);
     } else {
         /* @fn always returns 0, so an error means that no fiber could be started. Try again. */
-        while (skein_call(shard, fn, arg, SKEIN_NEVER) < 0)
+        while (call_own(shard, fn, arg, SKEIN_NEVER) < 0)
             (void)!skein_sleep(skein_deadline_in(MS_NS));
     }
     skein_shield(false);

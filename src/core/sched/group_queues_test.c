@@ -170,6 +170,35 @@ calls_overtake_the_backlog_of_another_group(void)
     release_all();
 }
 
+static int
+note_started(void *local, struct skein_scope *own, void *out_count)
+{
+    if (skein_shard_index() == 1)
+        *(int *)out_count = started_count;
+    return 0;
+}
+
+/* Starting a service and collecting metrics are calls of the library, in the caller's group. */
+static void
+the_librarys_calls_overtake_the_backlog_of_their_group(void)
+{
+    static const struct skein_service_ops ops = {.bytes = 1, .start = note_started};
+    struct skein_snapshot *snapshot = skein_metrics_snapshot_open();
+    struct skein_service *service = NULL;
+    int next = 0, count = BACKLOG_COUNT;
+    spawn(SKEIN_PRIORITY_NORMAL, BACKLOG_COUNT, call_in_order, &next);
+    await_started(2 * READY_CALL_COUNT);
+    EXPECT(skein_sharded_service_start(&service, &ops, &count) == 0 && count < BACKLOG_COUNT / 2);
+    EXPECT(skein_metrics_gather(snapshot, SKEIN_NEVER) == 0);
+    skein_service_stop(service);
+    skein_snapshot_close(snapshot);
+    skein_scope_cancel(&scope);
+    skein_scope_join(&scope);
+    EXPECT(started_count < BACKLOG_COUNT / 2);
+    skein_scope_init(&scope);
+    release_all();
+}
+
 static void
 compute(uint64_t ns)
 {
@@ -487,6 +516,7 @@ run(void *arg)
     files_overtake_blocked_kernel_threads();
     work_goes_by_shares();
     calls_overtake_the_backlog_of_another_group();
+    the_librarys_calls_overtake_the_backlog_of_their_group();
     appends_stay_whole();
     a_leftover_does_not_decide_the_mode();
     a_store_leaves_anothers_file_alone();

@@ -39,7 +39,7 @@ send(struct port_peer *peer, struct call *call)
     call->state = CALL_THERE;
     peer->calls_there[call->id] = call;
     mailbox_push(&peer->out, MAILBOX_CALL, (uintptr_t)call->fn, call->arg,
-                 (uint64_t)call->group_tag << 32 | call->id);
+                 (uint64_t)call->group_tag << 32 | call->id | (call->is_own ? CALL_ID_OWN : 0));
 }
 
 void
@@ -54,6 +54,8 @@ call_start(struct shard_port *port, struct call *call)
     call->state = CALL_QUEUED;
     if (list_is_empty(&peer->calls) && mailbox_has_room(&peer->out))
         send(peer, call);
+    else if (call->is_own)
+        list_push_front(&peer->calls, &call->link);
     else
         list_push_back(&peer->calls, &call->link);
 }
@@ -203,22 +205,35 @@ run_calls(struct shard_port *port, struct call *calls, unsigned count, uint64_t 
     mem_free(tracked);
 }
 
-int64_t
-skein_call(unsigned shard, int64_t (*fn)(void *arg), void *arg, uint64_t deadline_ns)
+static inline int64_t
+call_one(struct call *call, uint64_t deadline_ns)
 {
     struct shard_port *port = port_current();
     if (!port)
         owner_needs_runtime();
     if (skein_cancelled())
         return -SKEIN_ECANCELED;
-    struct call call = {.fn = fn, .arg = arg, .shard = shard};
-    run_calls(port, &call, 1, deadline_ns);
-    return call.result;
+    run_calls(port, call, 1, deadline_ns);
+    return call->result;
 }
 
-/* Calls @fn on every shard, or with @skips_self on every other shard. */
+int64_t
+skein_call(unsigned shard, int64_t (*fn)(void *arg), void *arg, uint64_t deadline_ns)
+{
+    return call_one(&(struct call){.fn = fn, .arg = arg, .shard = shard}, deadline_ns);
+}
+
+int64_t
+call_own(unsigned shard, int64_t (*fn)(void *arg), void *arg, uint64_t deadline_ns)
+{
+    return call_one(&(struct call){.fn = fn, .arg = arg, .shard = shard, .is_own = true},
+                    deadline_ns);
+}
+
+enum callees { ALL_SHARDS, OTHER_SHARDS, ALL_SHARDS_FOR_LIBRARY };
+
 static int
-call_each(bool skips_self, int64_t (*fn)(void *arg), void *arg, int64_t *out_results,
+call_each(enum callees callees, int64_t (*fn)(void *arg), void *arg, int64_t *out_results,
           uint64_t deadline_ns)
 {
     struct shard_port *port = port_current();
@@ -229,8 +244,9 @@ call_each(bool skips_self, int64_t (*fn)(void *arg), void *arg, int64_t *out_res
     struct call *calls = mem_alloc(port->group->count * sizeof(calls[0]));
     unsigned count = 0;
     for (unsigned i = 0; i < port->group->count; i++)
-        if (!skips_self || i != port->index)
-            calls[count++] = (struct call){.fn = fn, .arg = arg, .shard = i};
+        if (callees != OTHER_SHARDS || i != port->index)
+            calls[count++] = (struct call){
+                .fn = fn, .arg = arg, .shard = i, .is_own = callees == ALL_SHARDS_FOR_LIBRARY};
     int64_t rc = 0;
     if (count > 0)
         run_calls(port, calls, count, deadline_ns);
@@ -252,7 +268,13 @@ call_each(bool skips_self, int64_t (*fn)(void *arg), void *arg, int64_t *out_res
 int
 skein_call_all(int64_t (*fn)(void *arg), void *arg, int64_t *out_results, uint64_t deadline_ns)
 {
-    return call_each(false, fn, arg, out_results, deadline_ns);
+    return call_each(ALL_SHARDS, fn, arg, out_results, deadline_ns);
+}
+
+int
+call_own_all(int64_t (*fn)(void *arg), void *arg, uint64_t deadline_ns)
+{
+    return call_each(ALL_SHARDS_FOR_LIBRARY, fn, arg, NULL, deadline_ns);
 }
 
 int
@@ -275,5 +297,5 @@ skein_map_reduce(int64_t (*map)(void *arg), void *arg,
 int
 skein_call_others(int64_t (*fn)(void *arg), void *arg, int64_t *out_results, uint64_t deadline_ns)
 {
-    return call_each(true, fn, arg, out_results, deadline_ns);
+    return call_each(OTHER_SHARDS, fn, arg, out_results, deadline_ns);
 }

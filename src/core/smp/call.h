@@ -30,12 +30,25 @@ struct call {
     uint32_t group_tag; /* the caller's scheduling group */
     enum call_state state;
     bool cancel_asked;
+    bool is_own; /* see call_own */
 };
 
 /* call_start - start @call. Set fn, arg, done, owner and shard, and zero the other fields. */
 void call_start(struct shard_port *port, struct call *call);
 /* call_cancel - ask for @call to end early. `done` is still called. */
 void call_cancel(struct call *call);
+
+/*
+ * call_own, call_own_all, call_own_service - like skein_call, skein_call_all and
+ * skein_service_invoke_all, for the library's own work, such as stopping or collecting metrics. The
+ * call begins ahead of all that are waiting in its scheduling group. Do not use these for a user's
+ * requests, which must keep their order and feel back-pressure.
+ */
+struct skein_service;
+int64_t call_own(unsigned shard, int64_t (*fn)(void *arg), void *arg, uint64_t deadline_ns);
+int call_own_all(int64_t (*fn)(void *arg), void *arg, uint64_t deadline_ns) SKEIN_MUST_CHECK;
+int call_own_service(struct skein_service *service, int64_t (*fn)(void *local, void *arg),
+                     void *arg) SKEIN_MUST_CHECK;
 
 /*
  * call_post_surely - like skein_post, but waits if the mailbox is full. **Runs on** a fiber that is

@@ -7,6 +7,7 @@
  * Only the middle state is limited, to call_count_max calls for each scheduling group. A fiber
  * leaves that state as soon as it runs, so a call that waits holds nothing that another call needs.
  * A call in a backlog costs only its record, and its caller's fiber is what bounds their number.
+ * The library's own calls skip the backlog, and their fibers overtake those that have not run yet.
  */
 #include "base/mem.h"
 #include "core/sched/internal.h"
@@ -15,7 +16,7 @@
 struct port_served {
     struct skein_list link; /* in the free list, a backlog, or the queue of unsent replies */
     struct shard_port *port;
-    struct call_backlog *backlog; /* NULL for a local call */
+    struct call_backlog *backlog; /* NULL for a local call, and for the library's own */
     struct skein_fiber *fiber;    /* NULL until the call starts to run */
     int64_t (*fn)(void *arg);
     void *arg;
@@ -140,6 +141,24 @@ admit(struct shard_port *port, struct port_served *served)
         served->backlog->ready_count++;
 }
 
+static void
+admit_own(struct shard_port *port, struct port_served *served)
+{
+    struct call_backlog *backlog = served->backlog;
+    struct skein_shard *shard = port->shard;
+    served->backlog = NULL;
+    shard->sched.spawn_in = group_of_tag(shard, backlog->group_tag);
+    int rc = begin(port, served);
+    shard->sched.spawn_in = NULL;
+    if (rc < 0) {
+        finish(served, rc);
+    } else if (backlog->ready_count > 0) {
+        struct skein_fiber *fiber = LIST_ENTRY(shard->fibers.prev, struct skein_fiber, shard_link);
+        list_remove(&fiber->link);
+        list_push_front(&fiber->group->ready, &fiber->link);
+    }
+}
+
 static bool
 has_room(const struct shard_port *port, const struct call_backlog *backlog)
 {
@@ -186,13 +205,17 @@ serve_call(struct shard_port *port, unsigned from, const struct mailbox_item *it
 {
     struct port_served *served = acquire(port);
     served->from = from;
-    served->id = (uint32_t)item->tag;
+    served->id = (uint32_t)item->tag & ~CALL_ID_OWN;
     served->fn = (int64_t(*)(void *))(uintptr_t)item->word;
     served->arg = item->arg;
     make_room_for_id(&port->peers[from], served->id);
     skein_assert(port->peers[from].served[served->id] == NULL);
     port->peers[from].served[served->id] = served;
     served->backlog = backlog_of(port, (uint32_t)(item->tag >> 32));
+    if (item->tag & CALL_ID_OWN) {
+        admit_own(port, served);
+        return;
+    }
     if (list_is_empty(&served->backlog->waiting) && has_room(port, served->backlog)) {
         admit(port, served);
         return;

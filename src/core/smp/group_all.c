@@ -2,6 +2,7 @@
 /* Opens a scheduling group of the same name on every shard. */
 #include <stdio.h>
 
+#include "core/smp/call.h"
 #include "skein/call.h"
 #include "skein/group.h"
 
@@ -37,14 +38,14 @@ skein_group_open_all(const char *name, uint32_t shares, char out_why[SKEIN_WHY_B
     skein_shield(true);
     /* Call one shard at a time, so that only one shard writes the error message. */
     while (rc == 0 && opened_count < skein_shard_count()) {
-        rc = skein_call(opened_count, open_here, &opening, SKEIN_NEVER);
+        rc = call_own(opened_count, open_here, &opening, SKEIN_NEVER);
         opened_count += rc == 0;
     }
     if (rc < 0 && out_why && !out_why[0])
         snprintf(out_why, SKEIN_WHY_BYTES_MAX, "shard %u: %s", opened_count,
                  skein_error_text((int)rc));
     while (rc < 0 && opened_count > 0)
-        skein_call(--opened_count, close_here, &opening, SKEIN_NEVER);
+        call_own(--opened_count, close_here, &opening, SKEIN_NEVER);
     skein_shield(false);
     return (int)rc;
 }

@@ -31,6 +31,7 @@
 
 #define SHARD_COUNT_MAX 256u
 #define CALL_COUNT_DEFAULT 256u
+#define CALL_ID_OWN (UINT32_C(1) << 31) /* in a call's message: it is the library's own */
 #define INBOX_COUNT_DEFAULT 1024u
 
 enum port_fence {

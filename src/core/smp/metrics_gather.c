@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "base/mem.h"
 #include "core/sched/internal.h"
+#include "core/smp/call.h"
 #include "obs/metric.h"
 #include "skein/call.h"
 #include "skein/metrics.h"
@@ -45,7 +46,7 @@ skein_metrics_gather(struct skein_snapshot *snapshot, uint64_t deadline_ns)
         return 0;
     }
     struct gather gather = {.snapshots = mem_zalloc(count * sizeof(struct skein_snapshot *))};
-    int rc = skein_call_all(take_there, &gather, NULL, deadline_ns);
+    int rc = call_own_all(take_there, &gather, deadline_ns);
     for (unsigned i = 0; i < count; i++) {
         for (bool has_more = rc == 0; has_more; skein_yield())
             has_more = snapshot_move(snapshot, gather.snapshots[i], SERIES_AT_ONCE);

@@ -266,7 +266,7 @@ skein_sharded_service_start(struct skein_service **out_service, const struct ske
     service->users = memset(mem_alloc_aligned(_Alignof(struct users), users_bytes), 0, users_bytes);
     service->ref_count = 1;
     for (unsigned i = 0; i < service->count; i++) {
-        int64_t rc = skein_call(i, start_here, service, SKEIN_NEVER);
+        int64_t rc = call_own(i, start_here, service, SKEIN_NEVER);
         if (rc < 0) {
             stop_first(service, i);
             return (int)rc;
@@ -323,6 +323,16 @@ skein_service_invoke_all(struct skein_service *service, int64_t (*fn)(void *loca
     struct invocation invocation = {.service = service, .fn = fn, .arg = arg};
     begin_use(service);
     int rc = skein_call_all(invoke_here, &invocation, out_results, deadline_ns);
+    end_use(service);
+    return rc;
+}
+
+int
+call_own_service(struct skein_service *service, int64_t (*fn)(void *local, void *arg), void *arg)
+{
+    struct invocation invocation = {.service = service, .fn = fn, .arg = arg};
+    begin_use(service);
+    int rc = call_own_all(invoke_here, &invocation, SKEIN_NEVER);
     end_use(service);
     return rc;
 }

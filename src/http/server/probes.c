@@ -4,6 +4,7 @@
 
 #include "base/text/escape.h"
 #include "base/usage.h"
+#include "core/smp/call.h"
 #include "http/server/main.h"
 #include "http/server/server.h"
 
@@ -81,7 +82,7 @@ survey_all(struct survey *survey)
     for (unsigned i = 0; i < skein_shard_count(); i++) {
         if (i == skein_shard_index())
             survey_shard(survey);
-        else if (skein_call(i, survey_shard, survey, SKEIN_NEVER) < 0)
+        else if (call_own(i, survey_shard, survey, SKEIN_NEVER) < 0)
             note_unready(survey, "shards", "a shard cannot take more work");
     }
 }

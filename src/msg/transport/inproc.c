@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "core/smp/call.h"
 #include "msg/socket.h"
 #include "msg/transport/builtin.h"
 #include "skein/call.h"
@@ -69,7 +70,7 @@ static int
 ask(unsigned shard, struct query *query, uint64_t deadline_ns)
 {
     return (int)(shard == skein_shard_index() ? answer(query)
-                                              : skein_call(shard, answer, query, deadline_ns));
+                                              : call_own(shard, answer, query, deadline_ns));
 }
 
 static int

@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "core/smp/call.h"
 #include "msg/transport/inproc.h"
 #include "core/sched/sanitizer.h"
 #include "skein/call.h"
@@ -142,7 +143,7 @@ deliver_when_room(struct side *side, struct delivery *delivery, uint64_t deadlin
         /* The count is read first, because the wakeup may arrive before the call has returned. */
         uint64_t wake_count = side->wake_count;
         int rc = (int)(shard == side->shard ? deliver(delivery)
-                                            : skein_call(shard, deliver, delivery, deadline_ns));
+                                            : call_own(shard, deliver, delivery, deadline_ns));
         if (rc != RING_FULL)
             return rc;
         while (side->wake_count == wake_count && !side->shut_down) {

@@ -13,6 +13,7 @@
 #include "base/mem.h"
 #include "base/units.h"
 #include "core/owner.h"
+#include "core/smp/call.h"
 #include "skein/call.h"
 #include "skein/fiber.h"
 #include "skein/shard.h"
@@ -52,8 +53,7 @@ struct write {
 static void
 call_until_run(unsigned shard, int64_t (*fn)(void *arg), void *arg)
 {
-    while (skein_call(shard, fn, arg, SKEIN_NEVER) < 0 &&
-           skein_sleep(skein_deadline_in(MS_NS)) == 0)
+    while (call_own(shard, fn, arg, SKEIN_NEVER) < 0 && skein_sleep(skein_deadline_in(MS_NS)) == 0)
         continue;
 }
 
@@ -129,7 +129,7 @@ borrowed_writev(struct skein_stream *base, struct iovec *iov, int iov_count, uin
 {
     const struct borrowed *stream = (struct borrowed *)base;
     struct write write = {stream->inner, iov, iov_count};
-    return (int)skein_call(stream->home, write_at_home, &write, deadline_ns);
+    return (int)call_own(stream->home, write_at_home, &write, deadline_ns);
 }
 
 static int64_t
@@ -142,7 +142,7 @@ static int
 borrowed_shutdown(struct skein_stream *base, uint64_t deadline_ns)
 {
     const struct borrowed *stream = (struct borrowed *)base;
-    return (int)skein_call(stream->home, shut_down_at_home, stream->inner, deadline_ns);
+    return (int)call_own(stream->home, shut_down_at_home, stream->inner, deadline_ns);
 }
 
 static int64_t
@@ -190,7 +190,7 @@ stream_call_at_home(struct skein_stream *base, int64_t (*fn)(void *stream))
     if (base->ops != &borrowed_ops)
         return fn(base);
     const struct borrowed *stream = (struct borrowed *)base;
-    return skein_call(stream->home, fn, stream->inner, SKEIN_NEVER);
+    return call_own(stream->home, fn, stream->inner, SKEIN_NEVER);
 }
 
 struct skein_stream *
@@ -203,7 +203,7 @@ stream_borrow(struct skein_stream *inner, unsigned home)
     skein_stream_init(&stream->base, &borrowed_ops);
     skein_scope_init(&stream->reader);
     skein_waitq_init(&stream->changed);
-    int rc = (int)skein_call(home, start_at_home, stream, SKEIN_NEVER);
+    int rc = (int)call_own(home, start_at_home, stream, SKEIN_NEVER);
     if (rc < 0) {
         stream->has_ended = true;
         stream->error = rc;

@@ -3,6 +3,7 @@
 
 #include "base/assert.h"
 #include "base/list.h"
+#include "core/smp/call.h"
 #include "skein/call.h"
 #include "skein/dns.h"
 
@@ -81,5 +82,5 @@ node_cluster_run(struct skein_scope *scope, int (*fn)(void *arg), void *arg)
     struct job job = {scope, fn, arg};
     if (skein_shard_index() == 0)
         return (int)run_here(&job);
-    return (int)skein_call(0, run_here, &job, SKEIN_NEVER);
+    return (int)call_own(0, run_here, &job, SKEIN_NEVER);
 }

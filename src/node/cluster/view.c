@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "cluster/partition/node.h"
+#include "core/smp/call.h"
 #include "node/service.h"
 #include "replica/control.h"
 #include "replica/inspect.h"
@@ -102,5 +103,5 @@ skein_node_wait_view(struct skein_node *node, struct skein_node_view *view, uint
     struct view_wait wait = {node, view, deadline_ns};
     if (skein_shard_index() == 0)
         return (int)wait_here(&wait);
-    return (int)skein_call(0, wait_here, &wait, SKEIN_NEVER);
+    return (int)call_own(0, wait_here, &wait, SKEIN_NEVER);
 }

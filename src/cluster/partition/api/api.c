@@ -18,6 +18,7 @@
 #include "cluster/partition/node.h"
 #include "cluster/partition/replica/owner.h"
 #include "core/failure.h"
+#include "core/smp/call.h"
 #include "replica/api/api.h"
 #include "replica/edition.h"
 #include "replica/locks/locks.h"
@@ -360,9 +361,8 @@ skein_partitions_failure(struct skein_partitions *node, char out_why[SKEIN_WHY_B
     int rc = partition_host_failure(node->host, out_why);
     if (rc < 0 || !node->root)
         return rc;
-    int64_t code = skein_shard_index() == 0
-                       ? read_root_failure(&failure)
-                       : skein_call(0, read_root_failure, &failure, SKEIN_NEVER);
+    int64_t code = skein_shard_index() == 0 ? read_root_failure(&failure)
+                                            : call_own(0, read_root_failure, &failure, SKEIN_NEVER);
     return code > 0 ? (int)-code : 0;
 }
 

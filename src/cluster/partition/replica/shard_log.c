@@ -10,6 +10,7 @@
 
 #include "cluster/partition/internal.h"
 #include "cluster/partition/replica/owner.h"
+#include "core/smp/call.h"
 #include "disk/wal/wal_shared.h"
 #include "skein/file.h"
 
@@ -115,7 +116,7 @@ shard_logs_open(struct partition_host *host, struct partition_map *map, char out
     part_replica_dirs_of(host, &opening.names, &opening.dirs);
     skein_shield(true);
     if (rc == 0 || rc == -ENOENT)
-        rc = host->shard_count > 1 ? skein_call_all(open_here, &opening, NULL, SKEIN_NEVER)
+        rc = host->shard_count > 1 ? call_own_all(open_here, &opening, SKEIN_NEVER)
                                    : (int)open_here(&opening);
     skein_shield(false);
     if (rc < 0)

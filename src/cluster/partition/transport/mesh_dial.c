@@ -20,6 +20,7 @@
 #include "base/amount.h"
 #include "cluster/partition/internal.h"
 #include "cluster/partition/timeouts.h"
+#include "core/smp/call.h"
 #include "net/addr.h"
 #include "net/dialer.h"
 #include "net/stream/borrowed.h"
@@ -309,7 +310,7 @@ open_link_stream(struct mesh_queue *queue, const struct replica_peer *peer, uint
     struct link_dial dial = {shard->host->options.link, peer, partition_timeouts(queue->shard)};
     uint8_t answer;
     int rc = shard->index == 0 ? dial_link(&dial)
-                               : (int)skein_call(0, dial_link_in_task, &dial, SKEIN_NEVER);
+                               : (int)call_own(0, dial_link_in_task, &dial, SKEIN_NEVER);
     if (rc < 0)
         return rc;
     queue->stream = stream_borrow(dial.stream, 0);
