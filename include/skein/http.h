@@ -416,10 +416,9 @@ int skein_http_server_start(struct skein_http_server **out_server,
 
 /*
  * skein_http_server_limit_clients - limit the memory of each shard's connections, requests and
- * their stacks to @bytes_max. Heads and bodies count against `memory_bytes_max` instead. At the
- * limit, new connections are closed and new HTTP/2 streams are refused. Call it again to change the
- * limit; 0 removes it. With or without this limit, a server that has used half of
- * `memory_bytes_max` ends the HTTP/2 responses that their clients have stopped reading.
+ * their stacks to @bytes_max. Without this call, the shards share half of the process's memory
+ * limit. Heads and bodies count against `memory_bytes_max` instead. At the limit, new connections
+ * are closed and new HTTP/2 streams are refused. Call it again to change the limit; 0 removes it.
  * **Runs on** the shard that started the server, and suspends if that runs on other shards too.
  */
 void skein_http_server_limit_clients(struct skein_http_server *server, uint64_t bytes_max);

@@ -265,7 +265,7 @@ struct skein_msg_options {
     size_t peer_recv_bytes_max; /* 1 MiB */
     size_t send_bytes_max;      /* of all peers; half is shared, half divided evenly; 256 MiB */
     size_t recv_bytes_max;      /* of all peers; 256 MiB */
-    /* 16,384. At the limit a new connection replaces the oldest unfinished handshake, if any. */
+    /* 16,384. At the limit a new connection replaces an unfinished handshake, if any. */
     uint32_t peer_count_max;
     uint32_t request_count_max; /* outstanding requests or surveys; 65,536 */
 

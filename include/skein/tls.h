@@ -49,7 +49,7 @@ enum skein_tls_failure {
     SKEIN_TLS_CONFIG,    /* the options or the files they name are unusable */
     SKEIN_TLS_TRANSPORT, /* the stream underneath failed or ended, or the fiber was cancelled */
     SKEIN_TLS_TIMEOUT,   /* the handshake took too long */
-    SKEIN_TLS_OVERLOAD,  /* dropped as the slowest of too many unfinished handshakes */
+    SKEIN_TLS_OVERLOAD,  /* dropped because too many handshakes were unfinished */
     SKEIN_TLS_TOO_BIG,   /* the handshake exceeds SKEIN_TLS_HANDSHAKE_BYTES_MAX */
     SKEIN_TLS_NOT_TLS,   /* the peer does not speak TLS */
     SKEIN_TLS_PROTOCOL,  /* the peer broke the rules of TLS */
@@ -132,8 +132,8 @@ struct skein_tls_options {
     bool no_resumption; /* neither issue nor use session tickets; raw keys never use them */
 
     uint64_t handshake_timeout_ns; /* 0 means 10 s; a caller's earlier deadline also applies */
-    /* Unfinished server handshakes on each shard; 0 means 1,024. A further handshake drops the
-     * slowest one, so stalled clients cannot lock others out. Up to three times as many more
+    /* Unfinished server handshakes on each shard; 0 means 1,024. A further handshake drops another,
+     * a silent one first, so stalled clients cannot lock others out. Up to three times as many more
      * clients may wait for the server to begin their handshakes. */
     uint32_t handshake_count_max;
     uint64_t reserved[8];

@@ -69,7 +69,7 @@ welcome(struct kv_server *server, struct skein_stream *stream, bool tls,
 {
     uint32_t count = server->clients.count - server->access.leaving_count;
     bool full = count >= kv_server_clients_max(server);
-    if (full && !kv_access_drop_unauthenticated(server)) {
+    if (full && !net_guard_evict(&server->access.unauthenticated_clients, net_guard_host(peer))) {
         refuse(server, stream, tls, "-ERR max number of clients reached\r\n");
         return;
     }

@@ -104,6 +104,15 @@ skein_http_alloc(struct skein_http_exchange *x, size_t bytes)
     return allocate(x, bytes);
 }
 
+size_t
+http_held_bytes(const struct skein_http_exchange *x)
+{
+    size_t bytes = x->in.body.capacity;
+    for (const struct http_block *block = x->blocks; block; block = block->next)
+        bytes += block->bytes;
+    return bytes;
+}
+
 char *
 http_copy(struct skein_http_exchange *x, const void *data, size_t count)
 {

@@ -157,6 +157,8 @@ void http_exchange_deinit(struct skein_http_exchange *x);
 
 /* http_copy - copy the bytes to a string in the exchange's memory. Returns NULL without memory. */
 char *http_copy(struct skein_http_exchange *x, const void *data, size_t count);
+/* http_held_bytes - what the request's body and the exchange's memory take from the budget. */
+size_t http_held_bytes(const struct skein_http_exchange *x);
 
 /* http_fields_add - append without copying the strings. Returns 0 or -SKEIN_ENOMEM. */
 int http_fields_add(struct skein_http_exchange *x, struct http_fields *fields, const char *name,

@@ -5,10 +5,9 @@
 #include <string.h>
 
 #include "base/mem.h"
-#include "core/backend/socket_unacked.h"
 #include "core/fiber/fiber.h"
 #include "core/io/splice.h"
-#include "http/backlog.h"
+#include "net/progress.h"
 
 /* A deadline that never comes, but unlike SKEIN_NEVER gives a wait a timer. The calls below use it,
  * because fiber_expire can only interrupt a wait that has a timer. */
@@ -59,36 +58,6 @@ http_io_interrupt(struct http_io *io)
         fiber_expire(io->fiber);
 }
 
-/* A frozen peer's kernel still acknowledges a few small messages, so those are no progress. */
-#define BACKLOG_STEP_BYTES_MIN 16384
-
-static bool
-get_unacked(struct skein_stream *stream, uint64_t *out_bytes)
-{
-    int handle = skein_stream_socket(stream);
-    int64_t bytes = 0;
-    bool is_known = handle >= 0 && skein_net_get(handle, SOCKET_UNACKED_BYTES, &bytes) == 0;
-    *out_bytes = (uint64_t)bytes;
-    return is_known;
-}
-
-void
-http_backlog_mark(struct http_backlog *backlog, struct skein_stream *stream)
-{
-    (void)get_unacked(stream, &backlog->ahead_bytes);
-    backlog->behind_bytes = 0;
-}
-
-bool
-http_backlog_moves(struct http_backlog *backlog, struct skein_stream *stream)
-{
-    uint64_t before_bytes = backlog->ahead_bytes, bytes;
-    if (before_bytes < BACKLOG_STEP_BYTES_MIN || !get_unacked(stream, &bytes))
-        return false;
-    backlog->ahead_bytes = bytes - http_min(bytes, backlog->behind_bytes);
-    return backlog->ahead_bytes + BACKLOG_STEP_BYTES_MIN <= before_bytes;
-}
-
 /* The frames and alerts that end a connection take fewer bytes than this. They are not worth
  * waiting for, because a vanished peer would then delay every shutdown. */
 #define FAREWELL_BYTES_MAX 256
@@ -116,9 +85,9 @@ http_linger(struct skein_stream *stream, uint64_t write_ns)
     uint64_t stalled_ns = skein_deadline_in(write_ns > SECOND_NS ? write_ns : SECOND_NS);
     if (skein_stream_shutdown(stream, stalled_ns) < 0 || write_ns == 0)
         return;
-    uint64_t bytes, before_bytes = UINT64_MAX;
-    while (discard_input(stream) && get_unacked(stream, &bytes) && bytes > FAREWELL_BYTES_MAX) {
-        if (bytes + BACKLOG_STEP_BYTES_MIN <= before_bytes) {
+    int64_t bytes, before_bytes = INT64_MAX;
+    while (discard_input(stream) && (bytes = net_unacked_bytes(stream)) > FAREWELL_BYTES_MAX) {
+        if (bytes + NET_PROGRESS_BYTES_MIN <= before_bytes) {
             before_bytes = bytes;
             stalled_ns = skein_deadline_in(write_ns);
         } else if (skein_now_ns() >= stalled_ns) {

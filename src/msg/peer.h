@@ -6,6 +6,8 @@
 #include "msg/socket.h"
 #include "msg/codec/curve.h"
 #include "msg/codec/frame.h"
+#include "net/guard.h"
+#include "net/progress.h"
 
 /*
  * One connection. Its fiber runs the handshake and then reads. A second fiber exists only while
@@ -116,10 +118,7 @@ struct msg_control {
  * peer's machine is alive. */
 struct msg_watch {
     bool is_running, is_impossible;
-    bool is_suspect; /* a segment was unanswered */
-    bool has_pulse;  /* the peer's TCP keepalives are known to arrive here */
-    uint32_t segment_count;
-    uint64_t sampled_ns, pulse_ns;
+    struct net_liveness liveness;
 };
 
 struct msg_zmtp {
@@ -200,7 +199,7 @@ struct msg_peer {
     struct msg_control control;
     struct msg_zmtp *zmtp;
     struct skein_bytes routing_id; /* set at a ROUTER; the peer owns the bytes */
-    struct skein_list route_link; /* in a ROUTER's `routes` */
+    struct skein_list route_link;  /* in a ROUTER's `routes` */
     uint64_t route_key;
 
     struct msg_endpoint *endpoint;
@@ -210,7 +209,8 @@ struct msg_peer {
     struct skein_scope writer;
     struct skein_waitq resumed;
     struct skein_timer timer; /* times the handshake, then the heartbeats, and finally the close */
-    struct skein_list link;   /* in the socket's list `handshaking` or `draining` */
+    struct skein_list link;   /* in the socket's list `draining` */
+    struct net_guard_entry handshake;
     struct skein_timer writer_retry; /* starts the writer again if no fiber was available for it */
     size_t ready_index;
     size_t in_flight_count; /* messages in the write that is in progress */
@@ -242,6 +242,7 @@ int msg_peer_start(struct msg_endpoint *endpoint, struct skein_stream *stream) S
  * with which the peer has failed. */
 int msg_peer_meet(struct msg_peer *peer, enum skein_msg_pattern remote) SKEIN_MUST_CHECK;
 
+void msg_peers_guard_init(struct skein_msg_socket *socket);
 /* msg_peer_ready - end the handshake and start sending. **Returns** as msg_peer_meet. */
 int msg_peer_ready(struct msg_peer *peer) SKEIN_MUST_CHECK;
 

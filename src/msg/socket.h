@@ -11,6 +11,7 @@
 #include "msg/topic/topic.h"
 #include "msg/queue/buffer.h"
 #include "msg/queue/store.h"
+#include "net/guard.h"
 #include "skein/fiber.h"
 #include "skein/msg.h"
 #include "skein/msg_transport.h"
@@ -83,7 +84,7 @@ struct msg_peers {
     uint32_t serial;              /* the high half of the last id */
     size_t share_bytes; /* the part of the socket's send budget that is reserved for each peer */
     size_t lent_bytes;  /* how far the shared part exceeds half of that budget (peer/stall.c) */
-    struct skein_list handshaking; /* connections that are not peers yet, oldest first */
+    struct net_guard handshaking; /* connections that are not peers yet */
     /* How many handshaking connections have sent nothing yet, and are awaited by a PUB without a
      * deadline. */
     size_t silent_count;

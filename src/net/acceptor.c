@@ -5,6 +5,7 @@
 #include "base/usage.h"
 #include "core/backoff.h"
 #include "core/io/accept.h"
+#include "net/guard.h"
 #include "net/listen.h"
 #include "obs/log.h"
 #include "skein/file.h"
@@ -37,12 +38,22 @@ is_of_the_peer(int rc)
            rc == -EHOSTDOWN || rc == -ENONET || rc == -EHOSTUNREACH || rc == -ENETUNREACH;
 }
 
+/* Takes a descriptor from a stalled connection, if accepting has failed for lack of one. */
+static bool
+reclaim_descriptor(int rc)
+{
+    if ((rc != -EMFILE && rc != -ENFILE) || !net_guard_free_descriptor())
+        return false;
+    (void)skein_sleep(skein_deadline_in(MS_NS)); /* the next accept reports an interruption */
+    return true;
+}
+
 int
-net_accept(int listener, uint32_t wanted_count)
+net_accept(int listener, uint32_t wanted_count, struct skein_addr *out_peer)
 {
     for (bool is_waiting = false;;) {
-        int rc = socket_accept_within(listener, wanted_count, NULL, SKEIN_NEVER);
-        if (is_of_the_peer(rc))
+        int rc = socket_accept_within(listener, wanted_count, out_peer, SKEIN_NEVER);
+        if (is_of_the_peer(rc) || (is_waiting && reclaim_descriptor(rc)))
             continue;
         if (rc != -EMFILE || is_waiting)
             return rc;
@@ -84,7 +95,7 @@ accept_one(struct skein_acceptor *acceptor, struct skein_addr *out_peer, uint64_
         }
         if (rc == -SKEIN_ETIMEDOUT || rc == -SKEIN_ECANCELED || rc == -ECONNRESET)
             return rc;
-        if (is_of_the_peer(rc))
+        if (is_of_the_peer(rc) || reclaim_descriptor(rc))
             continue;
         if (is_final(rc) || backoff.pause_ns == PAUSE_NS_MIN)
             obs_log(is_final(rc) ? OBS_ERROR : OBS_WARN, "net",

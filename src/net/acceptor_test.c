@@ -12,6 +12,7 @@
 #include <unistd.h>
 
 #include "core/sched/internal.h"
+#include "net/guard.h"
 #include "obs/log.h"
 #include <sys/resource.h>
 
@@ -145,6 +146,55 @@ serves_on_after_a_shortage(void *arg)
     CHECK(arg, skein_close(server) == 0);
     CHECK(arg, skein_close(client) == 0);
     CHECK(arg, skein_close(listener) == 0);
+    return 0;
+}
+
+/* ---- the guard's choice; tests/conformance/guard_test.c runs the protocols ---- */
+
+static struct net_guard_entry *evicted;
+static struct rlimit usual_limit;
+
+/* Stands for closing the connection, after which a descriptor is free. */
+static void
+note_eviction(struct net_guard_entry *entry)
+{
+    evicted = entry;
+    skein_assert(setrlimit(RLIMIT_NOFILE, &usual_limit) == 0);
+}
+
+static int
+guard_chooses_and_frees_descriptors(void *arg)
+{
+    enum { HONEST = 1, FLOODER = 2 };
+    struct net_guard guard;
+    struct net_guard_entry entries[6] = {0};
+    CHECK(arg, getrlimit(RLIMIT_NOFILE, &usual_limit) == 0);
+    net_guard_init(&guard, (struct net_guard_options){.count_max = 4,
+                                                      .timeout_ns = 3600 * SECOND_NS,
+                                                      .evict = note_eviction});
+    for (size_t i = 0; i < BASE_COUNT_OF(entries); i++) {
+        net_guard_enter(&guard, &entries[i], i == 0 || i == 2 ? HONEST : FLOODER);
+        net_guard_hear(&entries[i]);
+    }
+    /* The first two are spared. Then the flooding host goes, unless another one is silent. */
+    CHECK(arg, net_guard_evict(&guard, HONEST) == &entries[3]);
+    entries[5].host = HONEST;
+    entries[5].has_spoken = false;
+    entries[5].waiting_since_ns -= NET_GUARD_STALL_NS;
+
+    struct skein_endpoint at;
+    struct skein_acceptor acceptor;
+    int listener = skein_net_listen(&net_test_loopback, NULL);
+    CHECK(arg, skein_net_local(listener, &at) == 0);
+    skein_acceptor_init(&acceptor, listener, 10);
+    int client = skein_net_connect(&at, NULL, net_test_soon());
+    CHECK(arg, setrlimit(RLIMIT_NOFILE, &(struct rlimit){3, usual_limit.rlim_max}) == 0);
+    int server = skein_acceptor_accept(&acceptor, NULL, net_test_soon());
+    CHECK(arg, server >= 0 && evicted == &entries[5] && guard.count == 4);
+    for (size_t i = 0; i < BASE_COUNT_OF(entries); i++)
+        net_guard_leave(&entries[i]);
+    CHECK(arg, !net_guard_free_descriptor());
+    CHECK(arg, skein_close(server) == 0 && skein_close(client) == 0 && skein_close(listener) == 0);
     return 0;
 }
 
@@ -483,6 +533,12 @@ run_connects_to_the_dead(void **state)
     assert_int_equal(net_test_descriptor_count(), before_count);
 }
 
+static void
+run_guard_chooses_and_frees_descriptors(void **state)
+{
+    net_test_run(guard_chooses_and_frees_descriptors);
+}
+
 int
 main(void)
 {
@@ -491,6 +547,7 @@ main(void)
         cmocka_unit_test(run_the_rest_stays_in_the_backlog),
         cmocka_unit_test(run_room_is_handed_on),
         cmocka_unit_test(run_serves_on_after_a_shortage),
+        cmocka_unit_test(run_guard_chooses_and_frees_descriptors),
         cmocka_unit_test(run_goes_on_after_any_error),
         cmocka_unit_test(run_connects_to_the_dead),
     };

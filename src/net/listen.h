@@ -22,6 +22,6 @@ int net_listen(const struct skein_addr *addr, int backlog) SKEIN_MUST_CHECK;
  * skein_acceptor would only log the error and retry. @wanted_count is as for socket_accept_within.
  * **Returns** a handle; -EMFILE or the like, only if a connection is waiting; -SKEIN_ECANCELED.
  */
-int net_accept(int listener, uint32_t wanted_count) SKEIN_MUST_CHECK;
+int net_accept(int listener, uint32_t wanted_count, struct skein_addr *out_peer) SKEIN_MUST_CHECK;
 
 #endif

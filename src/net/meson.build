@@ -3,7 +3,7 @@ net_lib = static_library('skein_net', 'acceptor.c', 'addr.c', 'addr_name.c', 'au
   'pool/balancer.c', 'pool/balancer_pick.c', 'pool/breaker.c',
   'dial.c', 'dialer.c', 'dns/dns.c', 'dns/dns_cache.c', 'dns/dns_config.c', 'dns/dns_files.c', 'dns/dns_query.c', 'dns/dns_wire.c',
   'listen.c', 'listener.c', 'metrics.c', 'pool/options.c', 'pool/pool.c', 'pool/pool_conn.c', 'pool/pool_dial.c', 'pool/pool_keeper.c', 'pool/retry.c', 'socket.c',
-  'notify.c', 'socket_stream.c',
+  'guard.c', 'notify.c', 'progress.c', 'socket_stream.c',
   'stream/borrowed.c',
   'stream/pipe.c', 'stream/reader.c', 'stream/socket.c', 'stream/stream.c', 'stream/writer.c',
   include_directories: inc)

@@ -393,8 +393,11 @@ the_first_tunnels_get_time_to_register(struct check *check)
     int handles[101];
     relayed_open(&r, false, NULL);
     CHECK(check, quic_relay_listen_tcp(r.relay, &r.node.addr) == 0);
-    for (size_t i = 0; i < 100; i++)
+    for (size_t i = 0; i < 100; i++) {
         skein_assert((handles[i] = skein_socket_connect(&r.node.addr, PATIENT)) >= 0);
+        CHECK(check,
+              !skein_socket_send(handles[i], QUIC_TUNNEL_MAGIC, QUIC_TUNNEL_MAGIC_BYTES, PATIENT));
+    }
     CHECK(check, is_open(handles[0]) && is_open(handles[99]));
     CHECK(check, quic_node_stats(&r.node).refused_count > 0);
     skein_sleep(skein_deadline_in(3 * SECOND_NS));

@@ -275,7 +275,7 @@ kv_access_open(struct kv_server *server, char out_why[512])
 {
     const struct kv_access_options *options = &server->options.access;
     struct kv_access *access = &server->access;
-    list_init(&access->unauthenticated_clients);
+    kv_access_guard_init(server);
     access->has_passwords = options->password || options->password_file || options->users_file;
     int rc = read_users(options, &access->users, out_why);
     if (rc == 0 && options->tls_certificate_file)
@@ -296,7 +296,7 @@ kv_access_close(struct kv_server *server)
 {
     struct kv_access *access = &server->access;
     struct skein_metrics *metrics = skein_shard_metrics();
-    skein_assert(list_is_empty(&access->unauthenticated_clients));
+    skein_assert(access->unauthenticated_clients.count == 0);
     mem_free(access->log);
     skein_metrics_remove(metrics, access);
     for (size_t f = SKEIN_TLS_TRANSPORT; access->tls && f < SKEIN_TLS_FAILURE_COUNT; f++)

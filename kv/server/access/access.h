@@ -5,6 +5,7 @@
 #include "base/wire.h"
 #include "kv/server/access/login.h"
 #include "kv/server/access/users.h"
+#include "net/guard.h"
 #include "net/tls/watch.h"
 #include "skein/fiber.h"
 #include "skein/tls.h"
@@ -45,8 +46,8 @@ struct kv_access {
     struct skein_tls *tls; /* NULL without a TLS port */
     bool has_passwords;    /* by its flags; if not, the cluster decides */
     struct kv_users users; /* that of --requirepass first; empty once the last is removed */
-    struct skein_list unauthenticated_clients; /* struct kv_conn, oldest first */
-    uint32_t leaving_count;                    /* dropped to make room, and not yet closed */
+    struct net_guard unauthenticated_clients;
+    uint32_t leaving_count; /* dropped to make room, and not yet closed */
     uint64_t auth_failure_count, denied_count, unauthenticated_drop_count, reload_failure_count;
     struct skein_tls_stats tls_stats; /* a copy for the metrics */
 
@@ -62,8 +63,8 @@ struct kv_access {
 
 /* The limits of a connection that has not authenticated (conn_access.c). */
 struct kv_conn_unauthenticated {
-    struct skein_list link; /* in unauthenticated_clients */
-    uint64_t until_ns;      /* 0: it has authenticated */
+    struct net_guard_entry entry; /* in unauthenticated_clients */
+    uint64_t until_ns;            /* 0: it has authenticated */
     uint32_t refusal_count;
     bool is_dropped; /* to make room for another client */
 };
@@ -79,9 +80,8 @@ int kv_access_open(struct kv_server *server, char out_why[512]) SKEIN_MUST_CHECK
 void kv_access_close(struct kv_server *server);
 /* kv_access_describe_troubles - append what needs an operator to the string @text. */
 void kv_access_describe_troubles(const struct kv_access *access, char *text, size_t capacity);
-/* kv_access_drop_unauthenticated - close the oldest unauthenticated client. False if there is none.
- */
-bool kv_access_drop_unauthenticated(struct kv_server *server);
+/* kv_access_guard_init - prepare the list of unauthenticated clients. */
+void kv_access_guard_init(struct kv_server *server);
 
 /* kv_conn_secure - run the TLS handshake, if the connection needs one. Suspends. */
 int kv_conn_secure(struct kv_conn *conn) SKEIN_MUST_CHECK;

@@ -11,6 +11,8 @@
 #include "skein/shard.h"
 
 #define HINT_NS UINT64_C(100000000)
+/* What a program needs to log in at most. KV_UNAUTHENTICATED_NS also lets a person type. */
+#define LOGIN_NS (10 * SECOND_NS)
 
 void
 kv_conn_track_unauthenticated(struct kv_conn *conn)
@@ -18,14 +20,17 @@ kv_conn_track_unauthenticated(struct kv_conn *conn)
     if (conn->unauthenticated.until_ns)
         return;
     conn->unauthenticated.until_ns = skein_deadline_in(KV_UNAUTHENTICATED_NS);
-    list_push_back(&conn->server->access.unauthenticated_clients, &conn->unauthenticated.link);
+    struct net_guard_entry *entry = &conn->unauthenticated.entry;
+    net_guard_enter(&conn->server->access.unauthenticated_clients, entry,
+                    net_guard_host(&conn->peer));
+    if (conn->tls) /* a plain connection reads its socket directly */
+        net_guard_watch(entry, conn->stream);
 }
 
 void
 kv_conn_untrack_unauthenticated(struct kv_conn *conn)
 {
-    if (conn->unauthenticated.until_ns)
-        list_remove(&conn->unauthenticated.link);
+    net_guard_leave(&conn->unauthenticated.entry);
     conn->unauthenticated.until_ns = 0;
 }
 
@@ -56,19 +61,27 @@ kv_conn_kill(struct kv_conn *conn)
     kv_conn_cancel(conn);
 }
 
-bool
-kv_access_drop_unauthenticated(struct kv_server *server)
+static void
+evict(struct net_guard_entry *entry)
 {
-    if (list_is_empty(&server->access.unauthenticated_clients))
-        return false;
-    struct kv_conn *conn = LIST_ENTRY(server->access.unauthenticated_clients.next, struct kv_conn,
-                                      unauthenticated.link);
+    struct kv_conn *conn = BASE_CONTAINER_OF(entry, struct kv_conn, unauthenticated.entry);
+    struct kv_server *server = conn->server;
     kv_conn_untrack_unauthenticated(conn);
     conn->unauthenticated.is_dropped = true;
     server->access.leaving_count++;
     kv_conn_kill(conn);
     server->access.unauthenticated_drop_count++;
-    return true;
+}
+
+void
+kv_access_guard_init(struct kv_server *server)
+{
+    /* The limit on clients can change, and only decides how many young ones are spared here. */
+    uint32_t count_max = kv_server_clients_max(server);
+    net_guard_init(&server->access.unauthenticated_clients,
+                   (struct net_guard_options){.count_max = count_max ? count_max : 1,
+                                              .timeout_ns = LOGIN_NS,
+                                              .evict = evict});
 }
 
 void
@@ -116,6 +129,8 @@ kv_conn_check_input(struct kv_conn *conn)
 {
     const uint8_t *input = conn->input.data + conn->input.begin;
     size_t count = conn->input.end - conn->input.begin;
+    if (count > 0 || conn->info.command_count > 0)
+        net_guard_hear(&conn->unauthenticated.entry);
     if (conn->info.command_count == 0 && count >= 2 && input[0] == 22 && input[1] == 3) {
         kv_reply_error(conn_buffer_out(conn), "ERR this port does not speak TLS");
         conn->server->stats.protocol_errors++;

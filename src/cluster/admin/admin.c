@@ -87,7 +87,6 @@ create(struct root_access *root, const struct skein_admin_options *options)
     skein_waitq_init(&admin->gauges.refreshed);
     list_init(&admin->peers.inbox);
     pending_init(&admin->peers.asks);
-    list_init(&admin->quic_conns);
     return admin;
 }
 
@@ -104,7 +103,7 @@ destroy(struct skein_admin *admin)
 {
     /* Every call and every fiber has ended, and has undone what it had registered. */
     skein_assert(admin->command_count == 0 && admin->events.follower_count == 0);
-    skein_assert(!admin->watch && !admin->backup_running && list_is_empty(&admin->quic_conns));
+    skein_assert(!admin->watch && !admin->backup_running && admin->quic_conn_count == 0);
     skein_assert(admin->root->manage_arg != admin || !admin->root->manage);
     admin_peers_deinit(&admin->peers);
     for (size_t i = 0; i < ADMIN_LOCAL_EVENT_COUNT; i++)

@@ -14,6 +14,7 @@
 #include "cluster/member_list.h"
 #include "cluster/partition/node_list.h"
 #include "core/pending.h"
+#include "net/guard.h"
 #include "net/tls/watch.h"
 #include "skein/fiber.h"
 #include "skein/shard.h"
@@ -125,9 +126,10 @@ struct skein_admin {
     backup_make_fn *save_partitions; /* may be NULL */
     void *save_arg;
     bool backup_running, closing;
-    uint32_t command_count;         /* calls on other modules' fibers; closing waits for them */
-    enum skein_role anonymous_role; /* the last known role, used while there is no registry */
-    struct skein_list quic_conns;   /* oldest first */
+    uint32_t command_count;          /* calls on other modules' fibers; closing waits for them */
+    enum skein_role anonymous_role;  /* the last known role, used while there is no registry */
+    uint32_t quic_conn_count;        /* without those that were evicted */
+    struct net_guard quic_strangers; /* the connections that have proved no role */
     struct admin_events events;
     struct admin_audit audit;
     struct admin_credentials credentials;

@@ -185,6 +185,7 @@ struct skein_shard {
     /* NULL until the first gRPC call (rpc/metrics.c). */
     struct rpc_metrics *rpc_metrics;
     void (*close_rpc_metrics)(struct rpc_metrics *metrics);
+    struct skein_list net_guards; /* zeroed until its first use (net/guard.c) */
 };
 
 /* shard_count_result - add the result of @op to the statistics of the shard that submitted it. */

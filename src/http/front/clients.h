@@ -2,12 +2,16 @@
 #ifndef HTTP_FRONT_CLIENTS_H
 #define HTTP_FRONT_CLIENTS_H
 
+#include "net/guard.h"
 #include "skein/http.h"
 #include "skein/timer.h"
 
 /*
- * Counts what a shard's clients hold apart from heads and bodies, and keeps it within the limit of
- * skein_http_server_limit_clients.
+ * Counts what a shard's clients hold apart from heads and bodies, and keeps it within a limit.
+ * That is a share of the process's memory, unless skein_http_server_limit_clients has set it.
+ *
+ * Until its first request, a connection is in a guard. If it stalls there, it gives up its place
+ * or its memory before anybody else waits or is refused.
  *
  * A new connection does not tell whether it brings a health probe, so it may use the reserve above
  * the tier of lasting requests. But it is then provisional: while it has no request, it is closed
@@ -18,11 +22,15 @@ struct http_conn;
 struct http_front;
 
 struct http_clients {
-    uint64_t bytes_max;                     /* 0: no limit */
-    uint64_t fiber_bytes, connection_bytes; /* what each one is charged */
-    uint64_t fiber_count;                   /* of requests */
-    uint64_t connection_count;
-    struct skein_list idle; /* the provisional connections without a request, oldest first */
+    uint64_t bytes_max;   /* 0: no limit */
+    bool follows_memory;  /* bytes_max is a share of the process's memory */
+    uint64_t measured_ns; /* when the limit and the charges were last derived */
+    uint64_t fiber_bytes, connection_bytes, http2_bytes; /* what each one is charged */
+    uint64_t fiber_count;                                /* of requests */
+    uint64_t connection_count, http2_count;
+    struct net_guard strangers; /* the connections that have sent no request yet */
+    uint64_t stalled_count;     /* those that were evicted */
+    struct skein_list idle;     /* the provisional connections without a request, oldest first */
     uint32_t idle_count;
     struct skein_timer relief; /* armed while buffers are short */
 };
@@ -35,15 +43,20 @@ struct http_client_share {
     uint32_t request_count; /* counted only while it is provisional */
     struct skein_list idle_link;
     struct skein_fiber *fiber;
+    struct net_guard_entry stranger;
+    bool is_http2;
 };
 
 void http_clients_init(struct http_front *front);
 void http_clients_deinit(struct http_front *front);
-void http_clients_limit(struct http_front *front, uint64_t bytes_max, bool has_tls);
+void http_clients_limit(struct http_front *front, uint64_t bytes_max);
 
 /* http_clients_enter - count the connection that the calling fiber serves. Returns false if it is
- * refused. Call http_clients_leave in either case. */
-bool http_clients_enter(struct http_conn *conn);
+ * refused. Call http_clients_leave in either case. @peer may be NULL. */
+bool http_clients_enter(struct http_conn *conn, const struct skein_addr *peer);
+/* http_clients_afford_http2 - count the session of a connection that has turned out to be HTTP/2.
+ * Returns false if it is refused. */
+bool http_clients_afford_http2(struct http_conn *conn);
 void http_clients_leave(struct http_conn *conn);
 /* http_clients_afford_fiber - whether one more fiber fits the limit, which must not be 0. */
 bool http_clients_afford_fiber(struct http_front *front);

@@ -23,6 +23,7 @@ struct h1_conn {
     bool was_reset; /* a read has met a reset; after any other end, the peer may still read */
     bool broken;    /* a write failed */
     struct http_io reading, writing;
+    uint32_t write_count; /* tells one write from the next; it wraps around */
 };
 
 enum h1_body { H1_BODY_DONE, H1_BODY_LENGTH, H1_BODY_CHUNKED, H1_BODY_UNTIL_CLOSE };

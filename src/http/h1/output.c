@@ -68,6 +68,7 @@ static int
 write_out(struct h1_exchange *h1, struct iovec *iov, int iov_count, uint64_t deadline_ns)
 {
     struct h1_conn *conn = h1->conn;
+    conn->write_count++;
     int rc = conn->broken
                  ? -EPIPE
                  : http_io_writev(&conn->writing, conn->stream, iov, iov_count, deadline_ns);

@@ -5,12 +5,15 @@
 #include "http/h1/h1.h"
 #include "http/h2/h2.h"
 #include "http/front/front.h"
+#include "net/progress.h"
 #include "skein/timer.h"
 
 /* This buffer and the stack frames above it are all the memory of an idle connection. */
 #define SMALL_BYTES 4096
 /* An unread body up to this size is skipped, to keep the connection. */
 #define SKIP_BYTES_MAX 262144
+/* Ending a response that holds less would gain nothing. */
+#define HELD_BYTES_MIN 32768
 #define OUTPUT_BYTES_MIN 4096
 #define OUTPUT_KEPT_BYTES_MAX 65536
 
@@ -20,6 +23,8 @@ struct serving {
     const struct skein_http_server_options *options;
     struct h1_exchange *h1; /* NULL while the connection is idle */
     bool idle;
+    struct skein_scope checking; /* has a fiber while stall_ns is not 0 */
+    uint64_t stall_ns;
 };
 
 static int
@@ -363,6 +368,34 @@ drain(void *arg)
         http_io_interrupt(&serving->wire.reading);
 }
 
+/* Ends the response if one write has lasted for stall_ns, in which the client has taken nothing. */
+static void
+check_stall(void *arg)
+{
+    struct serving *serving = arg;
+    struct h1_conn *wire = &serving->wire;
+    struct net_progress progress = {0};
+    uint32_t write_count = wire->write_count;
+    if (wire->writing.fiber)
+        net_progress_mark(&progress, wire->stream);
+    bool has_stalled = skein_sleep(skein_deadline_in(serving->stall_ns)) == 0 &&
+                       wire->writing.fiber && !net_progress_moves(&progress, wire->stream);
+    if (has_stalled && wire->write_count == write_count &&
+        http_clients_lack_buffers(serving->conn->front))
+        http_io_interrupt(&wire->writing);
+    serving->stall_ns = 0;
+}
+
+static void
+relieve(void *arg, uint64_t stall_ns)
+{
+    struct serving *serving = arg;
+    if (serving->stall_ns == 0 && serving->wire.writing.fiber && serving->h1 &&
+        http_held_bytes(&serving->h1->x) + serving->h1->output.capacity >= HELD_BYTES_MIN &&
+        skein_spawn(&serving->checking, "http-stall", check_stall, serving, SKEIN_STACK_SMALL) == 0)
+        serving->stall_ns = stall_ns;
+}
+
 static bool
 is_h2_preface(const struct h1_conn *wire, ssize_t bytes)
 {
@@ -392,12 +425,16 @@ h1_serve(struct http_conn *conn)
     struct h1_conn *wire = &serving.wire;
     h1_conn_init(wire, conn->stream, &conn->front->budget, small, sizeof(small),
                  serving.options->head_bytes_max);
+    skein_scope_init(&serving.checking);
     conn->drain = drain;
+    conn->relieve = relieve;
     conn->drain_arg = &serving;
     enum next next = NEXT_REQUEST;
     for (bool first = true; next == NEXT_REQUEST; first = false) {
         ssize_t bytes = wait_for_head(&serving, first);
         if (first && serving.options->http2 && is_h2_preface(wire, bytes)) {
+            conn->drain = NULL;
+            conn->relieve = NULL;
             h2_serve(conn, wire->data, wire->end);
             h1_conn_deinit(wire);
             return;
@@ -409,6 +446,9 @@ h1_serve(struct http_conn *conn)
                                          : serve_request(&serving, (size_t)bytes, refusal);
     }
     conn->drain = NULL;
+    conn->relieve = NULL;
+    skein_scope_cancel(&serving.checking);
+    skein_scope_join(&serving.checking);
     int rc = release_exchange(&serving);
     h1_conn_deinit(wire);
     conn->stream = wire->stream;

@@ -90,13 +90,13 @@ h2_check_alive(struct h2_session *session, uint64_t now_ns)
     /* The fiber that has sent the probe could not measure this, because measuring may suspend. */
     if (keepalive->early == H2_EARLY_SENT) {
         keepalive->early = H2_EARLY_MARKED;
-        http_backlog_mark(&keepalive->backlog, session->stream);
+        net_progress_mark(&keepalive->backlog, session->stream);
     }
     if (now_ns >= keepalive->answer_due_ns) {
         bool is_early = keepalive->early != H2_EARLY_NONE;
         keepalive->early = H2_EARLY_NONE;
         /* The check may suspend, and a write may meanwhile prove that the peer is alive. */
-        if (!http_backlog_moves(&keepalive->backlog, session->stream))
+        if (!net_progress_moves(&keepalive->backlog, session->stream))
             return keepalive->answer_due_ns == SKEIN_NEVER ||
                    (is_early && spare_streams(session, now_ns));
         keepalive->answer_due_ns = skein_deadline_in(limits->ping_timeout_ns);
@@ -105,7 +105,7 @@ h2_check_alive(struct h2_session *session, uint64_t now_ns)
         return true;
     /* A connection without streams needs no probe, because it is closed after `idle_ns`. */
     if (session->held_count > 0 && now_ns >= http_after(keepalive->heard_ns, limits->ping_ns)) {
-        http_backlog_mark(&keepalive->backlog, session->stream);
+        net_progress_mark(&keepalive->backlog, session->stream);
         (void)probe(session, limits->ping_timeout_ns);
     }
     return true;

@@ -459,6 +459,8 @@ void
 h2_serve(struct http_conn *conn, const char *data, size_t count)
 {
     const struct skein_http_server_options *options = conn->front->options;
+    if (!http_clients_afford_http2(conn))
+        return;
     struct h2_limits limits = {
         .head_bytes_max = options->head_bytes_max,
         .stream_count_max = options->stream_count_max,

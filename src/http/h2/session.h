@@ -4,8 +4,8 @@
 
 #include <nghttp2/nghttp2.h>
 
-#include "http/backlog.h"
 #include "http/h2/h2.h"
+#include "net/progress.h"
 #include "skein/sync.h"
 #include "skein/timer.h"
 
@@ -45,7 +45,7 @@ struct h2_keepalive {
     uint64_t answer_due_ns; /* the deadline of an unanswered probe, or else SKEIN_NEVER */
     bool writing;           /* a write is in progress, which times out after `write_ns` */
     bool pinged;            /* a client has sent a PING since the server's last HEADERS or DATA */
-    struct http_backlog backlog;
+    struct net_progress backlog;
 };
 
 /* The state for delaying the answer to a peer's PING. The answer is held back while the timer is

@@ -11,12 +11,12 @@
 #include <stdio.h>
 
 #include "core/owner.h"
-#include "http/backlog.h"
 #include "http/blame.h"
 #include "http/client/client.h"
 #include "http/h1/h1.h"
 #include "http/proxy/proxy.h"
 #include "http/trace.h"
+#include "net/progress.h"
 
 /* Event streams get a small buffer, because they are many and long-lived, and their buffers count
  * against the server's memory. */
@@ -195,7 +195,7 @@ static void
 follow_backlog(struct pass *pass)
 {
     uint64_t gap_ns = pass->options->timeout_ns / BACKLOG_CHECK_COUNT;
-    struct http_backlog backlog = {0};
+    struct net_progress backlog = {0};
     do {
         uint64_t before_bytes = backlog.ahead_bytes;
         if (skein_sleep(skein_deadline_in(gap_ns)) < 0 || !pass->upstream ||
@@ -204,7 +204,7 @@ follow_backlog(struct pass *pass)
         struct skein_stream *stream = pass->upstream->ops->transport(pass->upstream);
         if (!stream)
             return;
-        http_backlog_mark(&backlog, stream);
+        net_progress_mark(&backlog, stream);
         if (backlog.ahead_bytes < before_bytes)
             pass->uploaded_ns = skein_now_ns();
     } while (backlog.ahead_bytes > 0);

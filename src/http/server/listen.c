@@ -6,6 +6,7 @@
 #include "base/mem.h"
 #include "core/fiber/fiber.h"
 #include "core/io/claim.h"
+#include "core/smp/call.h"
 #include "http/server/server.h"
 #include "net/listen.h"
 #include "net/listener.h"
@@ -13,12 +14,28 @@
 
 #define BACKLOG 4096
 #define REFILL_GAP_NS (10 * MS_NS)
+#define PLACE_GAP_NS (10 * MS_NS)
 
+/* Whether the shard can take a connection, if need be in the place of a stalled one. A client of
+ * HTTP would report a lost connection, so no other is evicted, and the newcomer waits. */
+static bool
+has_place(struct http_front *front)
+{
+    return front->accepted_count < front->options->connection_count_max ||
+           net_guard_evict_stalled(&front->clients.strangers);
+}
+
+/* The listener accepts one connection beyond the limit, which waits here. */
 static void
 serve_listened(void *arg, struct skein_stream *stream, const struct skein_addr *peer)
 {
     struct skein_http_server *server = arg;
-    http_front_serve(http_front_of(server), stream, server->tls != NULL);
+    struct http_front *front = http_front_of(server);
+    while (!front->draining && !has_place(front) && !skein_cancelled())
+        (void)!skein_wait(&front->conn_ended, skein_deadline_in(PLACE_GAP_NS));
+    front->accepted_count++;
+    http_front_serve(front, stream, peer, server->tls != NULL);
+    front->accepted_count--;
 }
 
 static int
@@ -70,6 +87,7 @@ http_reserve_descriptors(struct skein_http_server *server)
 struct accepted {
     struct skein_http_server *server;
     int handle;
+    struct skein_addr peer;
 };
 
 static void
@@ -78,7 +96,7 @@ serve_accepted(void *arg)
     struct accepted accepted = *(struct accepted *)arg;
     struct http_front *front = http_front_of(accepted.server);
     mem_free(arg);
-    http_front_serve(front, skein_stream_from_socket(accepted.handle),
+    http_front_serve(front, skein_stream_from_socket(accepted.handle), &accepted.peer,
                      accepted.server->tls != NULL);
     front->accepted_count--;
 }
@@ -90,10 +108,9 @@ take(void *arg)
     struct accepted *accepted = mem_alloc(sizeof(*accepted));
     *accepted = *(struct accepted *)arg;
     struct http_front *front = http_front_of(accepted->server);
-    int rc = front->accepted_count >= front->options->connection_count_max
-                 ? -SKEIN_EBUSY
-                 : fiber_admit(&front->accepted, "http-connection", serve_accepted, accepted,
-                               front->options->stack);
+    int rc = !has_place(front) ? -SKEIN_EBUSY
+                               : fiber_admit(&front->accepted, "http-connection", serve_accepted,
+                                             accepted, front->options->stack);
     if (rc < 0)
         mem_free(accepted);
     else
@@ -109,10 +126,10 @@ place(struct accepted *accepted, unsigned *turn)
     do {
         for (unsigned i = 0; i < (local ? 1 : skein_shard_count()); i++) {
             unsigned shard = (*turn)++ % skein_shard_count();
-            if ((local ? take(accepted) : skein_call(shard, take, accepted, SKEIN_NEVER)) == 0)
+            if ((local ? take(accepted) : call_own(shard, take, accepted, SKEIN_NEVER)) == 0)
                 return;
         }
-    } while (skein_sleep(skein_deadline_in(SECOND_NS / 100)) == 0);
+    } while (skein_sleep(skein_deadline_in(PLACE_GAP_NS)) == 0);
     skein_close(accepted->handle);
 }
 
@@ -129,11 +146,11 @@ wanted_count_of(struct skein_http_server *server)
 }
 
 static int
-accept_next(struct skein_http_server *server)
+accept_next(struct skein_http_server *server, struct skein_addr *out_peer)
 {
     struct http_reserve *reserve = &server->reserve;
     for (;;) {
-        int rc = net_accept(server->acceptor.listener, wanted_count_of(server));
+        int rc = net_accept(server->acceptor.listener, wanted_count_of(server), out_peer);
         if (rc >= 0 || rc == -SKEIN_ECANCELED)
             return rc;
         if (rc == -EMFILE && reserve->count > 0) {
@@ -142,7 +159,7 @@ accept_next(struct skein_http_server *server)
         }
         /* The acceptor logs the error and retries. A reserve may be refilled in the meantime. */
         uint64_t until_ns = reserve->is_wanted ? skein_deadline_in(SECOND_NS) : SKEIN_NEVER;
-        rc = skein_acceptor_accept(&server->acceptor, NULL, until_ns);
+        rc = skein_acceptor_accept(&server->acceptor, out_peer, until_ns);
         if (rc >= 0)
             skein_acceptor_release(&server->acceptor);
         if (rc != -SKEIN_ETIMEDOUT || !reserve->is_wanted)
@@ -155,8 +172,17 @@ accept_main(void *arg)
 {
     struct accepted accepted = {.server = arg};
     unsigned turn = 0;
-    while ((accepted.handle = accept_next(accepted.server)) >= 0)
+    while ((accepted.handle = accept_next(accepted.server, &accepted.peer)) >= 0)
         place(&accepted, &turn);
+}
+
+int
+http_accept_on(struct skein_http_server *server, int handle, enum skein_priority priority)
+{
+    skein_assert(server->local && server->acceptor.listener < 0);
+    skein_acceptor_init(&server->acceptor, handle, 1);
+    return skein_spawn_at(priority, &server->accepting, "http-accept", accept_main, server,
+                          SKEIN_STACK_SMALL);
 }
 
 static int
@@ -179,7 +205,8 @@ listen_everywhere(struct skein_http_server *server)
     struct skein_listener_options options = {
         .endpoint = server->endpoint,
         .backlog = BACKLOG,
-        .live_count_max = server->options.connection_count_max,
+        .live_count_max =
+            (uint32_t)http_min((uint64_t)server->options.connection_count_max + 1, UINT32_MAX),
         .serve_stream = serve_listened,
         .arg = server,
         .stack = server->options.stack,

@@ -8,6 +8,7 @@
 #include "base/mem.h"
 #include "base/options.h"
 #include "core/owner.h"
+#include "core/smp/call.h"
 #include "http/h1/h1.h"
 #include "http/h2/h2.h"
 #include "http/server/main.h"
@@ -39,7 +40,8 @@ shake_hands(struct http_conn *conn)
 }
 
 void
-http_front_serve(struct http_front *front, struct skein_stream *stream, bool secure)
+http_front_serve(struct http_front *front, struct skein_stream *stream,
+                 const struct skein_addr *peer, bool secure)
 {
     struct http_conn conn = {
         .front = front, .stream = stream, .aged_ns = http_age_deadline(front->options->age_ns_max)};
@@ -47,7 +49,7 @@ http_front_serve(struct http_front *front, struct skein_stream *stream, bool sec
     list_push_back(&front->conns, &conn.link);
     front->stats.connection_count++;
     skein_abort_attach(&front->stop, &stop);
-    if (http_clients_enter(&conn) && (!secure || shake_hands(&conn) == 0)) {
+    if (http_clients_enter(&conn, peer) && (!secure || shake_hands(&conn) == 0)) {
         const char *protocol = skein_stream_protocol(conn.stream);
         if (front->options->http2 && protocol && strcmp(protocol, "h2") == 0)
             h2_serve(&conn, NULL, 0);
@@ -67,7 +69,7 @@ skein_http_server_serve(struct skein_http_server *server, struct skein_stream *s
 {
     OBJECT_CHECK(server);
     USAGE_INITIALIZED(stream, ops, "skein_stream_connect or skein_stream_init");
-    http_front_serve(http_front_of(server), stream, false);
+    http_front_serve(http_front_of(server), stream, NULL, false);
 }
 
 /* ---- on every shard ---- */
@@ -145,7 +147,7 @@ static int64_t
 front_limit(void *arg)
 {
     struct skein_http_server *server = ((struct visit *)arg)->server;
-    http_clients_limit(http_front_of(server), server->client_bytes_max, server->tls != NULL);
+    http_clients_limit(http_front_of(server), server->client_bytes_max);
     return 0;
 }
 
@@ -153,7 +155,7 @@ static int
 on_shards(struct skein_http_server *server, int64_t (*fn)(void *arg), uint64_t deadline_ns)
 {
     struct visit visit = {server, deadline_ns};
-    return server->local ? (int)fn(&visit) : skein_call_all(fn, &visit, NULL, SKEIN_NEVER);
+    return server->local ? (int)fn(&visit) : call_own_all(fn, &visit, SKEIN_NEVER);
 }
 
 /* For steps that must not be left out. A call fails only while its shard has no fiber to spare. */
@@ -163,7 +165,7 @@ on_every_shard(struct skein_http_server *server, int64_t (*fn)(void *arg))
     struct visit visit = {server, 0};
     for (unsigned shard = 0; !server->local && shard < skein_shard_count(); shard++) {
         int64_t rc;
-        while ((rc = skein_call(shard, fn, &visit, SKEIN_NEVER)) < 0 && rc != -SKEIN_ECLOSED)
+        while ((rc = call_own(shard, fn, &visit, SKEIN_NEVER)) < 0 && rc != -SKEIN_ECLOSED)
             (void)skein_sleep(skein_deadline_in(SECOND_NS / 100));
     }
     if (server->local)

@@ -6,6 +6,7 @@
 #include "http/exchange.h"
 #include "http/front/front.h"
 #include "net/tls/watch.h"
+#include "skein/group.h"
 #include "skein/listener.h"
 #include "skein/sync.h"
 
@@ -45,8 +46,10 @@ struct skein_http_server {
 /* ---- server.c ---- */
 
 struct http_front *http_front_of(const struct skein_http_server *server);
-/* http_front_serve - like skein_http_server_serve; @secure runs the TLS handshake first. */
-void http_front_serve(struct http_front *front, struct skein_stream *stream, bool secure);
+/* http_front_serve - like skein_http_server_serve; @secure runs the TLS handshake first. @peer may
+ * be NULL. */
+void http_front_serve(struct http_front *front, struct skein_stream *stream,
+                      const struct skein_addr *peer, bool secure);
 
 /* ---- auth.c ---- */
 
@@ -58,6 +61,10 @@ void http_count_failed_login(struct skein_http_exchange *x, uint32_t count_max);
 
 int http_listen(struct skein_http_server *server,
                 char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
+/* http_accept_on - let a server on one shard, which has no `listen`, accept from the TCP socket
+ * @handle in fibers of @priority. **Ownership**: takes @handle, also on failure. */
+int http_accept_on(struct skein_http_server *server, int handle,
+                   enum skein_priority priority) SKEIN_MUST_CHECK;
 /* http_reserve_descriptors - give a server on one shard its reserve, until it stops accepting. */
 void http_reserve_descriptors(struct skein_http_server *server);
 void http_stop_accepting(struct skein_http_server *server);

@@ -79,7 +79,7 @@ skein_ws_ping(struct skein_ws *ws)
 static void
 probe(struct skein_ws *ws)
 {
-    http_backlog_mark(&ws->backlog, ws->stream);
+    net_progress_mark(&ws->backlog, ws->stream);
     ws->probed = true;
     queue_ping(ws);
 }
@@ -93,7 +93,7 @@ on_silence(struct skein_ws *ws)
         ws->probed = false;
     else if (!ws->probed)
         probe(ws);
-    else if (!http_backlog_moves(&ws->backlog, ws->stream))
+    else if (!net_progress_moves(&ws->backlog, ws->stream))
         ws_fail(ws, -ETIMEDOUT);
     ws->silent_since_ns = skein_now_ns();
 }

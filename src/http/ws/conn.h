@@ -5,8 +5,8 @@
 #include "base/hash/table.h"
 #include "base/list.h"
 #include "core/owner.h"
-#include "http/backlog.h"
 #include "http/ws/decoder.h"
+#include "net/progress.h"
 #include "skein/fiber.h"
 #include "skein/sync.h"
 #include "skein/timer.h"
@@ -77,7 +77,7 @@ struct skein_ws {
     size_t burst_bytes;       /* the messages that the user has received since the last pause */
     uint64_t silent_since_ns; /* when bytes last came, or a ping was sent for lack of them */
     bool probed;              /* such a ping is unanswered */
-    struct http_backlog backlog;
+    struct net_progress backlog;
     uint64_t round_trip_ns;
     int close_code, own_close_code;
     bool is_cut; /* the peer's close frame does not mean that it has sent everything */

@@ -261,7 +261,7 @@ init_containers(struct skein_msg_socket *socket)
     socket->dialers_by_url = HASH_TABLE_OF(struct msg_endpoint, url_link, url_key, seed);
     list_init(&socket->endpoints);
     list_init(&socket->leftovers.queues);
-    list_init(&socket->peers.handshaking);
+    msg_peers_guard_init(socket);
     list_init(&socket->peers.draining);
     list_init(&socket->proxy_state.unsettled);
     list_init(&socket->proxy_state.news);

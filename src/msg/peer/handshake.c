@@ -22,8 +22,10 @@ open_stream(struct msg_peer *peer, uint64_t deadline_ns)
         rc = transport->connect(&endpoint->place, &stream, why, deadline_ns);
         peer->stream = rc == 0 ? stream : NULL;
     } else {
-        if (skein_stream_peer(peer->stream, &remote) == 0 && !remote.is_unix)
+        if (skein_stream_peer(peer->stream, &remote) == 0 && !remote.is_unix) {
             skein_net_format(&remote, peer->address);
+            peer->handshake.host = net_guard_host(&remote.addr);
+        }
         if (transport->prepare)
             rc = transport->prepare(endpoint->listener, &peer->stream, why, deadline_ns);
     }

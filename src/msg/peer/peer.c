@@ -192,7 +192,7 @@ msg_peer_meet(struct msg_peer *peer, enum skein_msg_pattern remote)
 static void
 leave_handshake(struct msg_peer *peer)
 {
-    list_remove(&peer->link);
+    net_guard_leave(&peer->handshake);
     peer->socket->stats.handshake_count--;
 }
 
@@ -201,6 +201,26 @@ refuse_surplus(struct msg_peer *peer)
 {
     return msg_peer_fail(peer, -SKEIN_EBUSY, "too many connections; peer_count_max is %" PRIu32,
                          peer->socket->options.peer_count_max);
+}
+
+static void
+evict(struct net_guard_entry *entry)
+{
+    struct msg_peer *peer = BASE_CONTAINER_OF(entry, struct msg_peer, handshake);
+    const struct skein_msg_socket *socket = peer->socket;
+    if (socket->peers.count + socket->stats.handshake_count > socket->options.peer_count_max)
+        refuse_surplus(peer);
+    else
+        msg_peer_fail(peer, -SKEIN_EBUSY, "the handshake has stalled, and descriptors are short");
+}
+
+void
+msg_peers_guard_init(struct skein_msg_socket *socket)
+{
+    net_guard_init(&socket->peers.handshaking,
+                   (struct net_guard_options){.count_max = socket->options.peer_count_max,
+                                              .timeout_ns = socket->options.handshake_ns,
+                                              .evict = evict});
 }
 
 int
@@ -443,16 +463,14 @@ recv_bytes_max_of(const struct skein_msg_socket *socket)
     return options->peer_recv_bytes_max;
 }
 
-/* At peer_count_max, closes the oldest unfinished handshake. One accepted connection at a time may
+/* At peer_count_max, closes an unfinished handshake. One accepted connection at a time may
  * exceed the limit, because only its first frame shows whether it can be sent the reason for its
  * refusal. */
 static void
 make_place_for(struct msg_peer *peer)
 {
-    const struct skein_msg_socket *socket = peer->socket;
-    struct msg_peer *oldest = LIST_ENTRY(socket->peers.handshaking.next, struct msg_peer, link);
-    if (oldest != peer)
-        refuse_surplus(oldest);
+    struct skein_msg_socket *socket = peer->socket;
+    net_guard_evict(&socket->peers.handshaking, 0);
     if (socket->peers.count < socket->options.peer_count_max)
         return;
     if (peer->endpoint->place.listens)
@@ -493,10 +511,16 @@ msg_peer_start(struct msg_endpoint *endpoint, struct skein_stream *stream)
     skein_waitq_init(&peer->resumed);
     skein_timer_init(&peer->timer, msg_control_on_timer, peer);
     skein_timer_init(&peer->writer_retry, msg_writer_on_retry, peer);
-    list_push_back(&socket->peers.handshaking, &peer->link);
     socket->stats.handshake_count++;
     if (socket->peers.count + socket->stats.handshake_count > options->peer_count_max)
         make_place_for(peer);
+    if (peer->state != PEER_HANDSHAKE)
+        return 0;
+    net_guard_enter(&socket->peers.handshaking, &peer->handshake, 0);
+    if (stream)
+        net_guard_watch(&peer->handshake, stream);
+    else
+        net_guard_hear(&peer->handshake); /* our own dial is no silent stranger */
     return 0;
 }
 

@@ -3,24 +3,13 @@
  * Detects a vanished machine where heartbeats cannot: when a backlog blocks them, and with peers of
  * other libraries.
  *
- * A slow program and a dead machine are equally silent, but the slow program's kernel still
- * acknowledges segments. So this file asks the local kernel whether TCP's retransmissions and
- * probes go unanswered. It sends no data, because that could make a peer that has closed its socket
- * discard its last messages.
- *
- * TCP probes a full window at growing intervals, of up to two minutes. A busy Skein receiver
- * therefore has its kernel send a keepalive each second, called the pulse. The sender relies on the
- * pulse only after it has seen it, because a middlebox that terminates TCP does not pass it on.
+ * A slow program and a dead machine are equally silent, so this file asks the local kernel
+ * (net/progress.h). It sends no data, because that could make a peer that has closed its socket
+ * discard its last messages. A busy receiver has its kernel send the pulse.
  */
 #include "msg/peer/watch.h"
 
-#include "core/backend/socket_health.h"
-
-#define PULSE_NS SECOND_NS
 #define PULSE_COUNT_MAX 127
-/* The peer's machine counts as gone only if at least this many TCP retransmissions or probes are
- * unanswered, because the answer to a single one may still be on its way. */
-#define UNANSWERED_COUNT_MIN 2
 
 static const enum skein_socket_option_name keepalive_names[] = {
     SKEIN_SOCKET_KEEPALIVE_COUNT, SKEIN_SOCKET_KEEPALIVE_INTERVAL_S, SKEIN_SOCKET_KEEPALIVE_IDLE_S,
@@ -54,34 +43,11 @@ pulse_stop(struct pulse *pulse, int handle)
 static int
 has_vanished(struct msg_peer *peer, int handle)
 {
-    struct msg_watch *watch = &peer->watch;
-    int64_t packed = 0;
-    int rc = skein_net_get(handle, SOCKET_HEALTH, &packed);
-    if (rc < 0)
-        return rc;
-    struct socket_health health = socket_health_unpack(packed);
-    uint64_t now_ns = skein_now_ns(), quiet_ns = health.quiet_ms * MS_NS;
-    uint64_t timeout_ns = peer->socket->options.heartbeat_timeout_ns;
-    bool was_suspect = watch->is_suspect;
-    uint64_t elapsed_ns = now_ns - watch->sampled_ns;
-    watch->sampled_ns = now_ns;
-    watch->is_suspect = health.unanswered_count > 0;
     /* Expect no keepalives while this side does not read, because the peer may then have unsent
      * data, which stops its keepalives. */
     bool expects_pulse = peer->control.peer_is_busy && peer->control.pulses && !peer->paused;
-    if (health.segment_count != watch->segment_count || !expects_pulse)
-        watch->pulse_ns = now_ns;
-    if (health.segment_count != watch->segment_count) {
-        /* A segment has arrived since the last sample. If the kernel has seen neither data nor an
-         * acknowledgement in that time (quiet_ns), the segment was a keepalive, which shows that
-         * the peer's keepalives reach this side. */
-        watch->has_pulse |= expects_pulse && quiet_ns > elapsed_ns + PULSE_NS / 10;
-        watch->segment_count = health.segment_count;
-        return 0;
-    }
-    if (watch->has_pulse && now_ns - watch->pulse_ns >= timeout_ns)
-        return 1;
-    return was_suspect && health.unanswered_count >= UNANSWERED_COUNT_MIN && quiet_ns >= timeout_ns;
+    return net_has_vanished(&peer->watch.liveness, handle, expects_pulse,
+                            peer->socket->options.heartbeat_timeout_ns);
 }
 
 static void
@@ -121,7 +87,7 @@ watch_main(void *arg)
             pulse_stop(&pulse, handle);
         if (!control->is_busy && !control->peer_is_busy)
             break;
-        if (skein_sleep(skein_deadline_in(PULSE_NS)) < 0)
+        if (skein_sleep(skein_deadline_in(NET_PULSE_NS)) < 0)
             break;
     }
     peer->watch.is_running = false;

@@ -127,7 +127,7 @@ static int
 socket_accept(void *arg, struct skein_stream **out_stream)
 {
     struct listener *listener = arg;
-    int handle = net_accept(listener->handle, 0);
+    int handle = net_accept(listener->handle, 0, NULL);
     if (handle < 0)
         return handle;
     *out_stream = skein_stream_from_socket(handle);

@@ -131,7 +131,7 @@ report_failed_handshake(struct skein_quic_conn *conn)
     char addr[NET_ADDR_TEXT_BYTES];
     skein_log(SKEIN_LOG_DEBUG, "quic", "handshake failed", "peer=%s reason=\"%s\"",
               net_addr_format(&conn->route.remote, addr), error->text);
-    list_remove(&conn->wait_link);
+    net_guard_leave(&conn->handshake);
     quic->stats.handshake_count--;
     quic->stats.handshake_failure_counts[error->failure]++;
     quic_note_rejection(quic, &conn->route,

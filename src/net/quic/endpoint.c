@@ -135,7 +135,7 @@ endpoint_new(const struct skein_quic_options *options)
     owner_hold_acquire(&quic->hold, "skein_quic_close");
     quic_ids_init(&quic->ids);
     list_init(&quic->conns);
-    list_init(&quic->handshakes);
+    quic_greeter_init(quic);
     for (size_t i = 0; i < BASE_COUNT_OF(quic->farewells); i++)
         list_init(&quic->farewells[i].conns);
     list_init(&quic->due);

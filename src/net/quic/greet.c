@@ -142,55 +142,33 @@ check_retry_token(struct skein_quic *quic, const struct quic_route *route,
                                             &header->dcid, RETRY_TOKEN_LIFE_NS, quic->now_ns) == 0;
 }
 
-static bool
-is_same_host(const struct quic_route *a, const struct quic_route *b)
+static uint64_t
+host_of(const struct quic_route *route)
 {
-    if (a->relayed || b->relayed)
-        return a->relayed == b->relayed && skein_public_key_equal(&a->key, &b->key);
-    return memcmp(a->remote.ip, b->remote.ip, sizeof(a->remote.ip)) == 0;
+    if (route->relayed)
+        return hash_bytes(0, route->key.bytes, sizeof(route->key.bytes));
+    return net_guard_host(&route->remote);
 }
 
-bool
-quic_handshake_is_young(const struct skein_quic *quic, uint64_t deadline_ns)
-{
-    return deadline_ns > skein_deadline_in(quic->options.handshake_timeout_ns / 4 * 3);
-}
-
-/*
- * Drops one unfinished handshake to make space for a new handshake from @newcomer.
- *
- * Young handshakes with a verified address are spared, oldest first, up to half of the limit.
- * Otherwise, if more clients arrived in a round trip than the limit allows, each would be dropped
- * before it could finish.
- *
- * Among the others, the first choice is a handshake from the same host, so that a flooding host
- * displaces only itself. The second is one whose source address is unverified, and may be forged.
- */
 static void
-drop_one_handshake(struct skein_quic *quic, const struct quic_route *newcomer)
+drop_handshake(struct net_guard_entry *entry)
 {
-    struct skein_quic_conn *victim = NULL;
-    size_t spared_count = 0;
-    list_for_each (link, &quic->handshakes) {
-        struct skein_quic_conn *conn = LIST_ENTRY(link, struct skein_quic_conn, wait_link);
-        if (spared_count < quic->options.handshake_count_max / 2 && conn->address_proved &&
-            quic_handshake_is_young(quic, conn->deadline_ns)) {
-            spared_count++;
-            continue;
-        }
-        if (is_same_host(&conn->route, newcomer)) {
-            victim = conn;
-            break;
-        }
-        if (!victim || (victim->address_proved && !conn->address_proved))
-            victim = conn;
-    }
-    skein_assert(victim != NULL);
+    struct skein_quic_conn *victim = BASE_CONTAINER_OF(entry, struct skein_quic_conn, handshake);
     quic_conn_explain(victim, SKEIN_TLS_OVERLOAD, "too many unfinished handshakes");
     ngtcp2_ccerr reason;
     ngtcp2_ccerr_default(&reason);
     ngtcp2_ccerr_set_transport_error(&reason, NGTCP2_CONNECTION_REFUSED, NULL, 0);
     quic_conn_end(victim, -SKEIN_EBUSY, victim->address_proved ? &reason : NULL);
+}
+
+void
+quic_greeter_init(struct skein_quic *quic)
+{
+    net_guard_init(&quic->handshakes,
+                   (struct net_guard_options){.count_max = quic->options.handshake_count_max,
+                                              .timeout_ns = quic->options.handshake_timeout_ns,
+                                              .evict = drop_handshake,
+                                              .shares_socket = true});
 }
 
 static void
@@ -219,11 +197,11 @@ start_handshake(struct skein_quic *quic, const struct quic_packet *packet)
         note_full(quic, route);
         return;
     }
-    if (quic->stats.handshake_count >= quic->options.handshake_count_max)
-        drop_one_handshake(quic, route);
     conn = quic_conn_new(quic, route);
     conn->address_proved = retried || route->relayed;
-    list_push_back(&quic->handshakes, &conn->wait_link);
+    net_guard_admit(&quic->handshakes, &conn->handshake, host_of(route));
+    if (conn->address_proved) /* any other first packet may be forged */
+        net_guard_hear(&conn->handshake);
     quic->stats.handshake_count++;
     int rc = quic_conn_start_server(conn, &header, retried ? &original_id : NULL);
     if (rc < 0)

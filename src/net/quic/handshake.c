@@ -84,7 +84,7 @@ hand_to_listener(struct skein_quic_conn *conn, struct quic_listener *listener)
 {
     struct skein_quic *quic = conn->quic;
     establish(conn);
-    list_remove(&conn->wait_link);
+    net_guard_leave(&conn->handshake);
     quic->stats.handshake_count--;
     quic->accepted_count++;
     conn->ref_count++;

@@ -12,6 +12,7 @@
 #include "base/mem.h"
 #include "base/units.h"
 #include "core/owner.h"
+#include "net/guard.h"
 #include "net/identity/digest.h"
 #include "net/quic/admission.h"
 #include "net/quic/buffer.h"
@@ -119,7 +120,7 @@ struct skein_quic {
     struct quic_ids ids;
     struct quic_chunks chunks;
     struct skein_list conns;            /* connections that have not ended */
-    struct skein_list handshakes;       /* incoming and unfinished, oldest first */
+    struct net_guard handshakes;        /* incoming and unfinished */
     struct quic_farewells farewells[2]; /* indexed by the connection's `established` */
     size_t accepted_count;
     size_t extra_budget_bytes; /* set by quic_budget_for_all, or 0 */
@@ -211,8 +212,9 @@ struct skein_quic_conn {
     struct compat_retirements *retirements; /* inside `ng`; NULL if retire.c does not need it */
     uint32_t fixed_packet_bytes;            /* 0 if ngtcp2 discovers the size */
     struct quic_mtu mtu;
-    struct skein_list link;      /* in conns, and then in farewells */
-    struct skein_list wait_link; /* in handshakes, and then in a listener's conns */
+    struct skein_list link; /* in conns, and then in farewells */
+    struct net_guard_entry handshake;
+    struct skein_list wait_link; /* in a listener's conns */
     struct skein_list ids;
     /* writes_challenge: the packet being written has a PATH_CHALLENGE. has_short_challenge: the
      * current path validation has sent a challenge in a packet below the minimum size. */
@@ -395,9 +397,7 @@ void quic_conn_receive(struct skein_quic_conn *conn, const struct quic_route *ro
 bool quic_take_refusal(struct skein_quic *quic);
 
 /* ---- greet.c ---- */
-/* Returns whether a handshake that times out at @deadline_ns has used less than a quarter of its
- * time, and so does not count as stalled yet. */
-bool quic_handshake_is_young(const struct skein_quic *quic, uint64_t deadline_ns);
+void quic_greeter_init(struct skein_quic *quic);
 int quic_greeter_main(void *quic);
 /* Handles a packet that belongs to no connection. */
 void quic_greet(struct skein_quic *quic, const struct quic_route *route,

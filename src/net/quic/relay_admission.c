@@ -24,6 +24,7 @@ evict_with(struct relay_client *client, uint64_t code, const uint8_t *details)
     if (client->account && list_is_linked(&client->link))
         client->relay->stats.client_count--;
     list_remove(&client->link);
+    net_guard_leave(&client->applicant);
     quic_conn_abort_with(client->conn, code, details);
 }
 
@@ -42,6 +43,7 @@ read_hello(struct relay_client *client, struct skein_stream **out_stream)
     int rc = skein_quic_stream_accept(client->conn, out_stream, deadline_ns);
     if (rc < 0)
         return rc;
+    net_guard_hear(&client->applicant);
     for (ssize_t n = 1; n > 0 && count < sizeof(hello); count += (size_t)n) {
         n = skein_stream_read(*out_stream, hello + count, sizeof(hello) - count, deadline_ns);
         if (n < 0)
@@ -104,11 +106,11 @@ count_party(const struct relay_client *client, uint16_t party)
 {
     size_t count = 0;
     hash_table_for_each (struct relay_account, account, &client->relay->accounts) {
-            bool is_own = skein_public_key_equal(&account->key, &client->key);
-            list_for_each (link, &account->clients) {
-                const struct relay_client *other = LIST_ENTRY(link, struct relay_client, link);
-                count += other->party == party && !(is_own && other->tag == client->tag);
-            }
+        bool is_own = skein_public_key_equal(&account->key, &client->key);
+        list_for_each (link, &account->clients) {
+            const struct relay_client *other = LIST_ENTRY(link, struct relay_client, link);
+            count += other->party == party && !(is_own && other->tag == client->tag);
+        }
     }
     return count;
 }
@@ -143,7 +145,7 @@ register_client(struct relay_client *client)
         evict_with(client, refusal, refusal >= RELAY_CLOSE_REFUSED ? grant.details : NULL);
         return -SKEIN_EIDENTITY;
     }
-    list_remove(&client->link);
+    net_guard_leave(&client->applicant);
     client->account = relay_account_acquire(relay, &client->key);
     replace_older(client->account, client->tag);
     list_push_back(&client->account->clients, &client->link);
@@ -223,40 +225,53 @@ serve_client(void *arg)
     mem_free(client);
 }
 
-static size_t
-evict_refused(struct skein_quic *quic, struct skein_list *clients)
+static bool
+evict_if_refused(struct relay_client *client)
 {
-    size_t count = 0;
-    list_for_each_safe (link, clients) {
-        struct relay_client *client = LIST_ENTRY(link, struct relay_client, link);
-        const struct skein_quic_conn *conn = client->conn;
-        if (quic->options.admit(quic->options.admit_arg, &conn->identity, conn->protocol))
-            continue;
-        evict(client, RELAY_CLOSE_REFUSED);
-        count++;
-    }
-    return count;
+    const struct skein_quic_options *options = &client->relay->quic->options;
+    if (options->admit(options->admit_arg, &client->conn->identity, client->conn->protocol))
+        return false;
+    evict(client, RELAY_CLOSE_REFUSED);
+    return true;
 }
 
 size_t
 quic_relay_admit_again(struct skein_quic_relay *relay)
 {
     skein_assert(relay->quic->options.admit != NULL);
-    size_t count = evict_refused(relay->quic, &relay->applicants);
+    size_t count = 0;
+    list_for_each_safe (link, &relay->applicants.entries)
+        count += evict_if_refused(LIST_ENTRY(link, struct relay_client, applicant.link));
     hash_table_for_each (struct relay_account, account, &relay->accounts)
-        count += evict_refused(relay->quic, &account->clients);
+        list_for_each_safe (link, &account->clients)
+            count += evict_if_refused(LIST_ENTRY(link, struct relay_client, link));
     return count;
+}
+
+static void
+evict_applicant(struct net_guard_entry *entry)
+{
+    evict(BASE_CONTAINER_OF(entry, struct relay_client, applicant), RELAY_CLOSE_BUSY);
+}
+
+void
+relay_admission_init(struct skein_quic_relay *relay)
+{
+    net_guard_init(&relay->applicants, (struct net_guard_options){
+                                           .count_max = APPLICANT_COUNT_MAX,
+                                           .timeout_ns = relay->quic->options.handshake_timeout_ns,
+                                           .evict = evict_applicant,
+                                           .shares_socket = true});
 }
 
 static void
 add_applicant(struct skein_quic_relay *relay, struct relay_client *client)
 {
-    size_t count = 0;
-    list_for_each (link, &relay->applicants)
-        count++;
-    if (relay->judge && count == APPLICANT_COUNT_MAX)
-        evict(LIST_ENTRY(relay->applicants.next, struct relay_client, link), RELAY_CLOSE_BUSY);
-    list_push_back(&relay->applicants, &client->link);
+    const struct skein_addr peer = quic_tunnel_peer(relay->quic, &client->conn->route.remote);
+    if (relay->judge)
+        net_guard_admit(&relay->applicants, &client->applicant, net_guard_host(&peer));
+    else
+        net_guard_enter(&relay->applicants, &client->applicant, net_guard_host(&peer));
 }
 
 void

@@ -279,7 +279,7 @@ open_relay(struct skein_quic_relay **out_relay, struct skein_quic *quic, const c
     relay->quic = quic;
     relay->accounts = HASH_TABLE_OF(struct relay_account, link, hash, skein_random());
     skein_scope_init(&relay->scope);
-    list_init(&relay->applicants);
+    relay_admission_init(relay);
     int rc = listen_for(relay, protocol, accept_main);
     if (rc < 0) {
         mem_free(relay);

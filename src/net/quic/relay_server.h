@@ -22,7 +22,8 @@ struct relay_account {
 };
 
 struct relay_client {
-    struct skein_list link; /* in the relay's applicants, and then in its account */
+    struct net_guard_entry applicant;
+    struct skein_list link; /* in its account */
     struct skein_quic_relay *relay;
     struct skein_quic_conn *conn;
     struct skein_public_key key;
@@ -50,7 +51,7 @@ struct skein_quic_relay {
     struct skein_public_key own_key;
     size_t own_index;
 
-    struct skein_list applicants; /* clients that have not sent their hello, oldest first */
+    struct net_guard applicants; /* clients that have not sent their hello */
     size_t guest_count;
     uint64_t tcp_client_count;
     struct skein_acceptor acceptor; /* used by quic_relay_listen_tcp */
@@ -70,6 +71,7 @@ int relay_forward_until(struct relay_client *client, uint64_t deadline_ns);
 
 /* ---- relay_admission.c ---- */
 /* Accepts and serves the clients of @protocol until the fiber is cancelled. */
+void relay_admission_init(struct skein_quic_relay *relay);
 void relay_accept_clients(struct skein_quic_relay *relay, const char *protocol);
 
 #endif

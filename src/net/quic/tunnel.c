@@ -30,7 +30,7 @@ struct tunnel {
     bool owes_magic;
     unsigned hold_count;
     uint64_t end_ns;
-    struct skein_list stranger_link;
+    struct net_guard_entry stranger;
     struct skein_scope scope;
     struct skein_waitq changed, queued;
     struct wire_writer queue;
@@ -41,8 +41,8 @@ struct quic_tunnels {
     struct tunnel **slots;
     size_t slot_count, slot_capacity;
     uint32_t serial;
-    /* Accepted tunnels that no registered client has claimed yet, oldest first. */
-    struct skein_list strangers;
+    /* Accepted tunnels that no registered client has claimed yet. */
+    struct net_guard strangers;
     struct skein_scope scope;
 };
 
@@ -59,7 +59,7 @@ find(const struct skein_quic *quic, const struct skein_addr *addr)
 static void
 end_at(struct tunnel *tunnel, uint64_t end_ns)
 {
-    list_remove(&tunnel->stranger_link);
+    net_guard_leave(&tunnel->stranger);
     if (tunnel->end_ns != 0)
         tunnel->end_ns = end_ns;
     skein_wake_all(&tunnel->changed);
@@ -126,6 +126,7 @@ deliver(struct tunnel *tunnel, uint8_t *data, size_t count)
         if (memcmp(data, QUIC_TUNNEL_MAGIC, QUIC_TUNNEL_MAGIC_BYTES) != 0)
             return -SKEIN_EPROTO;
         tunnel->owes_magic = false;
+        net_guard_hear(&tunnel->stranger);
         at = QUIC_TUNNEL_MAGIC_BYTES;
     }
     quic->now_ns = skein_now_ns();
@@ -210,7 +211,7 @@ tunnel_free(struct tunnel *tunnel)
         if (quic_addr_equal(&conn->route.remote, &tunnel->addr))
             quic_conn_end(conn, -ETIMEDOUT, NULL);
     }
-    list_remove(&tunnel->stranger_link);
+    net_guard_leave(&tunnel->stranger);
     quic->tunnels->slots[wire_load(tunnel->addr.ip + 8, 4)] = NULL;
     wire_writer_deinit(&tunnel->queue);
     mem_free(tunnel);
@@ -233,12 +234,23 @@ tunnel_main(void *arg)
     tunnel_free(tunnel);
 }
 
+static void
+evict_stranger(struct net_guard_entry *entry)
+{
+    struct tunnel *tunnel = BASE_CONTAINER_OF(entry, struct tunnel, stranger);
+    tunnel->quic->stats.refused_count++;
+    end_at(tunnel, 0);
+}
+
 static struct tunnel *
 tunnel_new(struct skein_quic *quic, int handle, uint64_t end_ns)
 {
     if (!quic->tunnels) {
         quic->tunnels = mem_zalloc(sizeof(*quic->tunnels));
-        list_init(&quic->tunnels->strangers);
+        net_guard_init(&quic->tunnels->strangers,
+                       (struct net_guard_options){.count_max = STRANGER_COUNT_MAX,
+                                                  .timeout_ns = quic->options.handshake_timeout_ns,
+                                                  .evict = evict_stranger});
         skein_scope_init(&quic->tunnels->scope);
     }
     struct quic_tunnels *all = quic->tunnels;
@@ -280,31 +292,6 @@ quic_tunnel_dial(struct skein_quic *quic, const struct skein_addr *addrs, size_t
     return addr;
 }
 
-/* Closes one tunnel if too many tunnels have no registered client, so that idle TCP connections
- * cannot lock clients out. The oldest half are spared while they are young, so that some clients of
- * a crowd have time to register. Among the others it picks the oldest from @newcomer's host, so
- * that a flooding host displaces only itself, or else the oldest. */
-static void
-limit_strangers(struct skein_quic *quic, const struct skein_addr *newcomer)
-{
-    struct skein_list *strangers = &quic->tunnels->strangers;
-    struct tunnel *oldest = NULL, *same_host = NULL;
-    size_t count = 0;
-    list_for_each (link, strangers) {
-        struct tunnel *tunnel = LIST_ENTRY(link, struct tunnel, stranger_link);
-        if (++count <= STRANGER_COUNT_MAX / 2 && quic_handshake_is_young(quic, tunnel->end_ns))
-            continue;
-        if (!oldest)
-            oldest = tunnel;
-        if (!same_host && memcmp(tunnel->peer.ip, newcomer->ip, sizeof(newcomer->ip)) == 0)
-            same_host = tunnel;
-    }
-    if (count < STRANGER_COUNT_MAX)
-        return;
-    quic->stats.refused_count++;
-    end_at(same_host ? same_host : oldest, 0);
-}
-
 void
 quic_tunnel_adopt(struct skein_quic *quic, int handle, bool owes_magic)
 {
@@ -317,8 +304,9 @@ quic_tunnel_adopt(struct skein_quic *quic, int handle, bool owes_magic)
         tunnel_new(quic, handle, skein_deadline_in(quic->options.handshake_timeout_ns));
     tunnel->peer = peer.addr;
     tunnel->owes_magic = owes_magic;
-    limit_strangers(quic, &peer.addr);
-    list_push_back(&quic->tunnels->strangers, &tunnel->stranger_link);
+    net_guard_admit(&quic->tunnels->strangers, &tunnel->stranger, net_guard_host(&peer.addr));
+    if (!owes_magic)
+        net_guard_hear(&tunnel->stranger);
     start(tunnel);
 }
 

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+#include "net/guard.h"
 #include "net/stream/socket.h"
 #include "core/owner.h"
 
@@ -15,10 +16,23 @@ handle_of(struct skein_stream *stream)
     return BASE_CONTAINER_OF(stream, struct socket_stream, base)->handle;
 }
 
+static __attribute__((noinline)) ssize_t
+read_watched(struct socket_stream *socket, void *data, size_t count, uint64_t deadline_ns)
+{
+    net_guard_begin_read(socket->watcher);
+    ssize_t n = skein_socket_recv(socket->handle, data, count, deadline_ns);
+    if (socket->watcher) /* it may have been evicted meanwhile */
+        net_guard_end_read(socket->watcher, n > 0);
+    return n;
+}
+
 static ssize_t
 socket_read(struct skein_stream *stream, void *data, size_t count, uint64_t deadline_ns)
 {
-    return skein_socket_recv(handle_of(stream), data, count, deadline_ns);
+    struct socket_stream *socket = BASE_CONTAINER_OF(stream, struct socket_stream, base);
+    if (socket->watcher)
+        return read_watched(socket, data, count, deadline_ns);
+    return skein_socket_recv(socket->handle, data, count, deadline_ns);
 }
 
 static int
@@ -36,7 +50,11 @@ socket_shutdown(struct skein_stream *stream, uint64_t deadline_ns)
 static void
 socket_close(struct skein_stream *stream)
 {
+    struct socket_stream *socket = BASE_CONTAINER_OF(stream, struct socket_stream, base);
     STREAM_CLOSE(stream);
+    if (socket->watcher)
+        socket->watcher->watched = NULL;
+    socket->watcher = NULL;
     if (handle_of(stream) >= 0)
         skein_close(handle_of(stream));
     mem_free(stream);
@@ -73,6 +91,7 @@ socket_stream_borrow(struct socket_stream *stream, int handle)
 {
     skein_stream_init(&stream->base, &socket_ops);
     stream->handle = handle;
+    stream->watcher = NULL;
 }
 
 int

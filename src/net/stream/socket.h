@@ -8,6 +8,7 @@
 struct socket_stream {
     struct skein_stream base;
     int handle;
+    struct net_guard_entry *watcher; /* set by net_guard_watch, or NULL */
 };
 
 /* socket_stream_borrow - initialize @stream as a stream over the socket @handle. The caller still

@@ -12,6 +12,7 @@
 #include "base/units.h"
 #include "core/failure.h"
 #include "core/owner.h"
+#include "net/guard.h"
 #include "net/tls/stream.h"
 #include "skein/sync.h"
 
@@ -29,21 +30,30 @@ struct queue {
     unsigned user_count;
     struct skein_mutex turn;
     struct skein_semaphore starts; /* for the first step of a server; see await_start */
-    struct skein_list pending; /* of servers; the one whose peer has been silent longest is first */
-    uint32_t pending_count;
-    uint32_t waiting_count; /* servers that have no session yet, and are not in `pending` */
+    struct net_guard pending;      /* the handshakes of servers */
+    uint32_t waiting_count;        /* servers that have no session yet, and are not in `pending` */
 };
 
 struct handshake {
-    struct skein_list link;
+    struct net_guard_entry entry;
+    uint64_t host;
     struct skein_task task;
     struct skein_tls *tls;
     struct queue *queue;
     struct tls_stream *stream;
     const struct skein_tls_peer *peer;
     uint64_t deadline_ns;
-    bool server, listed, dropped;
+    bool server, dropped;
 };
+
+static void
+drop(struct net_guard_entry *entry)
+{
+    struct handshake *h = BASE_CONTAINER_OF(entry, struct handshake, entry);
+    h->tls->pending_count--;
+    h->dropped = true;
+    skein_task_cancel(&h->task);
+}
 
 static struct queue *
 queue_acquire(struct skein_tls *tls)
@@ -58,7 +68,10 @@ queue_acquire(struct skein_tls *tls)
         queue->shard = skein_shard_current();
         skein_mutex_init(&queue->turn);
         skein_semaphore_init(&queue->starts, tls->handshake_count_max / 4 + 1);
-        list_init(&queue->pending);
+        net_guard_init(&queue->pending,
+                       (struct net_guard_options){.count_max = tls->handshake_count_max,
+                                                  .timeout_ns = tls->handshake_timeout_ns,
+                                                  .evict = drop});
         list_push_back(&tls->queues, &queue->link);
     }
     pthread_mutex_unlock(&tls->lock);
@@ -80,42 +93,17 @@ queue_release(struct skein_tls *tls, struct queue *queue)
 static void
 unlist(struct handshake *h)
 {
-    if (!h->listed)
-        return;
-    h->listed = false;
-    list_remove(&h->link);
-    h->queue->pending_count--;
-    h->tls->pending_count--;
+    if (h->entry.guard)
+        h->tls->pending_count--;
+    net_guard_leave(&h->entry);
 }
 
 static void
 enlist(struct handshake *h)
 {
-    struct queue *queue = h->queue;
-    if (queue->pending_count == h->tls->handshake_count_max) {
-        struct handshake *oldest = LIST_ENTRY(queue->pending.next, struct handshake, link);
-        unlist(oldest);
-        oldest->dropped = true;
-        skein_task_cancel(&oldest->task);
-    }
-    h->listed = true;
-    list_push_back(&queue->pending, &h->link);
-    queue->pending_count++;
+    net_guard_admit(&h->queue->pending, &h->entry, h->host);
+    net_guard_watch(&h->entry, h->stream->transport);
     h->tls->pending_count++;
-}
-
-static int
-receive(struct handshake *h)
-{
-    struct tls_stream *s = h->stream;
-    int rc = tls_stream_fill(s, h->deadline_ns);
-    if (rc < 0)
-        return rc;
-    if (h->listed) {
-        unlist(h);
-        enlist(h);
-    }
-    return 0;
 }
 
 static int
@@ -232,7 +220,7 @@ static int
 receive_hello(struct handshake *h)
 {
     struct queue *queue = h->queue;
-    if (queue->pending_count == h->tls->handshake_count_max && may_wait_unlisted(h)) {
+    if (queue->pending.count == h->tls->handshake_count_max && may_wait_unlisted(h)) {
         uint64_t until_ns = amount_min(h->deadline_ns, skein_deadline_in(HELLO_PATIENCE_NS));
         queue->waiting_count++;
         int rc = tls_stream_fill(h->stream, until_ns);
@@ -256,6 +244,9 @@ receive_hello(struct handshake *h)
 static int
 await_start(struct handshake *h, bool *out_has_permit)
 {
+    struct skein_endpoint peer;
+    if (skein_stream_peer(h->stream->transport, &peer) == 0 && !peer.is_unix)
+        h->host = net_guard_host(&peer.addr);
     int rc = receive_hello(h);
     if (rc == 0 && may_wait_unlisted(h)) {
         h->queue->waiting_count++;
@@ -263,9 +254,11 @@ await_start(struct handshake *h, bool *out_has_permit)
         h->queue->waiting_count--;
         *out_has_permit = rc == 0;
     }
-    if (rc == 0)
-        enlist(h);
-    return rc;
+    if (rc < 0)
+        return rc;
+    enlist(h);
+    net_guard_hear(&h->entry);
+    return 0;
 }
 
 static int
@@ -294,7 +287,7 @@ exchange(void *arg)
         if (state == 1)
             return rc;
         if (rc == 0)
-            rc = receive(h);
+            rc = tls_stream_fill(s, h->deadline_ns);
     }
     return rc;
 }
@@ -323,9 +316,10 @@ explain_interruption(const struct handshake *h, int rc, struct skein_tls_error *
 {
     if (h->dropped) {
         rc = -SKEIN_EBUSY;
-        tls_error_set(error, SKEIN_TLS_OVERLOAD,
-                      "dropped as the slowest of more than %u unfinished TLS handshakes",
-                      h->tls->handshake_count_max);
+        tls_error_set(
+            error, SKEIN_TLS_OVERLOAD,
+            "dropped to make room for other clients; the limit is %u unfinished TLS handshakes",
+            h->tls->handshake_count_max);
     } else if (rc == -SKEIN_ETIMEDOUT) {
         tls_error_set(error, SKEIN_TLS_TIMEOUT, "the TLS handshake timed out%s",
                       h->stream->pulled_bytes ? "" : "; the peer may not speak TLS on this port");

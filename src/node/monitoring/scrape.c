@@ -5,13 +5,12 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "base/list.h"
 #include "base/mem.h"
 #include "base/units.h"
+#include "http/server/server.h"
 #include "net/addr.h"
 #include "net/listen.h"
 #include "obs/log.h"
-#include "skein/fiber.h"
 #include "skein/file.h"
 #include "skein/http_middleware.h"
 #include "skein/net.h"
@@ -25,23 +24,21 @@
 struct node_scrape {
     struct skein_addr addr;
     struct skein_http_server *server;
-    struct skein_acceptor acceptor; /* who is too many is closed */
-    uint32_t conn_count;
-    uint64_t refused; /* connections above the limit */
     struct skein_counter_set *responses;
-    struct skein_scope scope;
     void (*prepare)(void *arg); /* may be NULL */
     void *prepare_arg;
 };
 
-struct conn {
-    struct node_scrape *scrape;
-    int handle;
-};
+static int64_t
+read_refused(const void *object)
+{
+    const struct node_scrape *scrape = object;
+    return (int64_t)http_front_of(scrape->server)->clients.stalled_count;
+}
 
 static const struct skein_metric refused_row = {
-    "skein_scrape_refused_total", "Connections for metrics refused: too many at once.",
-    SKEIN_COUNTER, SKEIN_FIELD(struct node_scrape, refused)};
+    "skein_scrape_refused_total", "Stalled connections for metrics that were closed to make room.",
+    SKEIN_COUNTER, .read = read_refused};
 static const struct skein_metric responses_row = {
     "skein_scrape_responses_total", "Answers to requests for metrics, by status.", SKEIN_COUNTER};
 
@@ -103,46 +100,11 @@ start_server(struct node_scrape *scrape)
     options.arg = scrape;
     options.all_shards = options.http2 = false;
     options.lenient = true;
+    options.connection_count_max = NODE_SCRAPE_CONNS;
     options.head_bytes_max = NODE_SCRAPE_REQUEST_BYTES;
     options.head_ns = READ_NS;
     options.write_ns = SEND_NS;
     return skein_http_server_start(&scrape->server, &options, NULL);
-}
-
-static void
-conn_main(void *arg)
-{
-    struct conn *conn = arg;
-    skein_http_server_serve(conn->scrape->server, skein_stream_from_socket(conn->handle));
-    conn->scrape->conn_count--;
-    skein_acceptor_release(&conn->scrape->acceptor);
-    mem_free(conn);
-}
-
-static void
-welcome(struct node_scrape *scrape, int handle)
-{
-    if (scrape->conn_count < NODE_SCRAPE_CONNS) {
-        struct conn *conn = mem_zalloc(sizeof(*conn));
-        *conn = (struct conn){scrape, handle};
-        if (skein_spawn(&scrape->scope, "scrape", conn_main, conn, SKEIN_STACK_SMALL) == 0) {
-            scrape->conn_count++;
-            return;
-        }
-        mem_free(conn);
-    }
-    scrape->refused++;
-    skein_close(handle);
-    skein_acceptor_release(&scrape->acceptor);
-}
-
-static void
-listener_main(void *arg)
-{
-    struct node_scrape *scrape = arg;
-    int handle;
-    while ((handle = skein_acceptor_accept(&scrape->acceptor, NULL, SKEIN_NEVER)) >= 0)
-        welcome(scrape, handle);
 }
 
 static void
@@ -170,15 +132,15 @@ node_scrape_open(struct node_scrape **out_scrape, const struct skein_addr *liste
         return handle;
     }
     struct node_scrape *scrape = mem_zalloc(sizeof(*scrape));
-    skein_acceptor_init(&scrape->acceptor, handle, UINT32_MAX);
-    skein_scope_init(&scrape->scope);
-    metrics_open(scrape);
     int rc = skein_socket_local_addr(handle, &scrape->addr);
     if (rc == 0)
         rc = start_server(scrape);
-    if (rc == 0)
-        rc = skein_spawn_at(SKEIN_PRIORITY_LOW, &scrape->scope, "scrapes", listener_main, scrape,
-                            SKEIN_STACK_SMALL);
+    if (rc == 0) {
+        metrics_open(scrape);
+        rc = http_accept_on(scrape->server, handle, SKEIN_PRIORITY_LOW);
+    } else {
+        skein_close(handle);
+    }
     if (rc < 0) {
         snprintf(out_why, 512, "cannot serve metrics: %s", skein_error_text(rc));
         node_scrape_stop(scrape);
@@ -206,13 +168,8 @@ node_scrape_stop(struct node_scrape *scrape)
 {
     if (!scrape)
         return;
-    skein_shield(true);
-    skein_scope_cancel(&scrape->scope);
-    skein_scope_join(&scrape->scope);
-    skein_shield(false);
-    skein_http_server_stop(scrape->server, 0);
-    skein_close(scrape->acceptor.listener);
     skein_metrics_remove(skein_shard_metrics(), scrape);
+    skein_http_server_stop(scrape->server, 0);
     skein_counter_set_close(scrape->responses);
     mem_free(scrape);
 }

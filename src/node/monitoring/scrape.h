@@ -15,8 +15,8 @@
  *
  * The format is the one that ?format= names, else OpenMetrics when the Accept header asks for it,
  * else Prometheus' text. A request is at most NODE_SCRAPE_REQUEST_BYTES long and is read within
- * five seconds; more connections than NODE_SCRAPE_CONNS are closed unheard. A snapshot is taken and
- * written a few series at a time with other fibers running between.
+ * five seconds; a further connection waits, or takes the place of a stalled one. A snapshot is
+ * taken and written a few series at a time with other fibers running between.
  */
 
 #define NODE_SCRAPE_CONNS 8

@@ -211,7 +211,7 @@ refuse_strangers(struct fixture *f)
     mem_free(answer);
 }
 
-/* Eight that say nothing are borne with; the ninth is hung up on; when they go, all is well. */
+/* Connections that say nothing give way to a scrape, and are counted. */
 static void
 crowd(struct fixture *f)
 {
@@ -221,20 +221,14 @@ crowd(struct fixture *f)
         handles[i] = skein_socket_connect(&f->addr, deadline_ns);
         CHECK(&f->check, handles[i] >= 0);
     }
-    char byte;
-    CHECK(&f->check, skein_socket_recv(handles[NODE_SCRAPE_CONNS], &byte, 1, deadline_ns) <= 0);
+    size_t bytes = 0;
+    char byte, *answer = exchange(f, GET "\r\n", strlen(GET) + 2, &bytes);
+    CHECK(&f->check, strncmp(answer, "HTTP/1.1 200", 12) == 0);
+    CHECK(&f->check, strstr(answer, "\nskein_scrape_refused_total 0\n") == NULL);
+    mem_free(answer);
+    CHECK(&f->check, skein_socket_recv(handles[0], &byte, 1, deadline_ns) == 0);
     for (size_t i = 0; i < BASE_COUNT_OF(handles); i++)
         skein_close(handles[i]);
-    size_t bytes = 0;
-    bool served = false;
-    for (int i = 0; i < 100 && !served; i++) {
-        char *answer = exchange(f, GET "\r\n", strlen(GET) + 2, &bytes);
-        served = strncmp(answer, "HTTP/1.1 200", 12) == 0;
-        if (served)
-            CHECK(&f->check, strstr(answer, "\nskein_scrape_refused_total 0\n") == NULL);
-        mem_free(answer);
-    }
-    CHECK(&f->check, served);
 }
 
 static void

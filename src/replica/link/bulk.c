@@ -3,7 +3,7 @@
 
 #include "base/amount.h"
 #include "base/units.h"
-#include "core/backend/socket_unacked.h"
+#include "net/progress.h"
 #include "net/quic/unacked.h"
 #include "net/stream/borrowed.h"
 #include "raft/codec.h"
@@ -61,12 +61,9 @@ unacked_by_quic(void *stream)
 static int64_t
 unacked_bytes(struct skein_stream *stream)
 {
-    int64_t bytes = 0;
-    int handle = skein_stream_socket(stream);
-    if (handle < 0)
+    if (skein_stream_socket(stream) < 0)
         return stream_call_at_home(stream, unacked_by_quic);
-    int rc = skein_net_get(handle, SOCKET_UNACKED_BYTES, &bytes);
-    return rc < 0 ? rc : bytes;
+    return net_unacked_bytes(stream);
 }
 
 ssize_t

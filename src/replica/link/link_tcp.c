@@ -578,7 +578,7 @@ link_tcp_open(struct replica_link **out_link, const struct link_tcp_options *opt
                                          ? LINK_TCP_REDIAL_LOOPBACK_NS
                                          : LINK_TCP_REDIAL_NS;
     skein_scope_init(&tcp->scope);
-    list_init(&tcp->inbounds);
+    link_tcp_init_inbounds(tcp);
     list_init(&tcp->outbounds);
     for (uint32_t i = 0; i < options->peer_count; i++) {
         struct replica_peer peer = *peer_at(options, i);

@@ -216,6 +216,7 @@ answer_hello(struct link_tcp_conn *conn, struct bytes payload)
     if (out->accepted && link_tcp_carrier(out) == out->accepted)
         tcp->handler->on_lost(tcp->handler->owner, node);
     link_tcp_cancel_inbound(out, conn);
+    net_guard_leave(&BASE_CONTAINER_OF(conn, struct link_tcp_inbound, conn)->stranger);
     link_tcp_conn_up(conn, out, false);
     if (conn->channel > LINK_CONTROL)
         return 0;
@@ -274,6 +275,7 @@ read_inbound(void *arg)
     link_tcp_conn_close(conn);
     if (in->is_socket)
         skein_acceptor_release(&conn->tcp->acceptor);
+    net_guard_leave(&in->stranger);
     in->done = true;
 }
 
@@ -281,6 +283,7 @@ static void
 free_inbound(struct link_tcp *tcp, struct link_tcp_inbound *in)
 {
     list_remove(&in->link); /* unlink first, because the join suspends and other fibers accept */
+    net_guard_leave(&in->stranger);
     skein_scope_join(&in->scope);
     tcp->inbound_count--;
     link_tcp_conn_deinit(&in->conn);
@@ -298,7 +301,7 @@ reap(struct link_tcp *tcp)
 }
 
 static void
-begin_inbound(struct link_tcp *tcp, struct skein_stream *stream, bool is_socket)
+begin_inbound(struct link_tcp *tcp, struct skein_stream *stream, bool is_socket, uint64_t host)
 {
     struct link_tcp_inbound *in = mem_zalloc(sizeof *in);
     skein_scope_init(&in->scope);
@@ -313,35 +316,47 @@ begin_inbound(struct link_tcp *tcp, struct skein_stream *stream, bool is_socket)
         if (is_socket)
             skein_acceptor_release(&tcp->acceptor);
         in->done = true;
+        return;
     }
+    net_guard_enter(&tcp->strangers, &in->stranger, host);
+    net_guard_watch(&in->stranger, stream);
 }
 
-/* Returns whether another connection may be accepted. At the limit, it evicts the oldest connection
- * that has sent no hello, so that silent connections cannot lock out peers. */
+static void
+evict(struct net_guard_entry *entry)
+{
+    struct link_tcp_inbound *in = BASE_CONTAINER_OF(entry, struct link_tcp_inbound, stranger);
+    link_tcp_refuse(&in->conn, "the peer has sent no handshake, and other connections are waiting");
+    skein_scope_cancel(&in->scope);
+}
+
+void
+link_tcp_init_inbounds(struct link_tcp *tcp)
+{
+    list_init(&tcp->inbounds);
+    net_guard_init(&tcp->strangers, (struct net_guard_options){.count_max = LINK_TCP_INBOUND_MAX,
+                                                               .timeout_ns = LINK_TCP_HELLO_NS,
+                                                               .evict = evict});
+}
+
+/* Returns whether a connection from @host may be accepted, if need be in a stranger's place. */
 static bool
-has_room(struct link_tcp *tcp)
+has_room(struct link_tcp *tcp, uint64_t host)
 {
     if (tcp->inbound_count < LINK_TCP_INBOUND_MAX + (tcp->secure ? LINK_TCP_INBOUND_KEYED : 0))
         return true;
-    list_for_each (link, &tcp->inbounds) {
-        struct link_tcp_inbound *in = LIST_ENTRY(link, struct link_tcp_inbound, link);
-        if (in->conn.node != 0)
-            continue;
-        link_tcp_refuse(&in->conn,
-                        "the peer has sent no handshake, and other connections are waiting");
-        skein_scope_cancel(&in->scope);
-        free_inbound(tcp, in);
-        return true;
-    }
-    return false;
+    struct net_guard_entry *evicted = net_guard_evict(&tcp->strangers, host);
+    if (evicted)
+        free_inbound(tcp, BASE_CONTAINER_OF(evicted, struct link_tcp_inbound, stranger));
+    return evicted != NULL;
 }
 
 static bool
-make_room(struct link_tcp *tcp)
+make_room(struct link_tcp *tcp, uint64_t host)
 {
-    reap(tcp);
     link_tcp_reap_outbounds(tcp);
-    if (!skein_cancelled() && has_room(tcp))
+    reap(tcp);
+    if (!skein_cancelled() && has_room(tcp, host))
         return true;
     tcp->stats.refused++;
     return false;
@@ -350,8 +365,8 @@ make_room(struct link_tcp *tcp)
 void
 link_tcp_on_stream(void *owner, struct skein_stream *stream)
 {
-    if (make_room(owner))
-        begin_inbound(owner, stream, false);
+    if (make_room(owner, 0))
+        begin_inbound(owner, stream, false, 0);
     else
         skein_stream_close(stream);
 }
@@ -360,10 +375,12 @@ void
 link_tcp_accept(void *arg)
 {
     struct link_tcp *tcp = arg;
+    struct skein_addr peer;
     int handle;
-    while ((handle = skein_acceptor_accept(&tcp->acceptor, NULL, SKEIN_NEVER)) >= 0) {
-        if (make_room(tcp)) {
-            begin_inbound(tcp, skein_stream_from_socket(handle), true);
+    while ((handle = skein_acceptor_accept(&tcp->acceptor, &peer, SKEIN_NEVER)) >= 0) {
+        uint64_t host = net_guard_host(&peer);
+        if (make_room(tcp, host)) {
+            begin_inbound(tcp, skein_stream_from_socket(handle), true, host);
             continue;
         }
         skein_acceptor_release(&tcp->acceptor);

@@ -4,6 +4,7 @@
 
 #include "base/list.h"
 #include "base/units.h"
+#include "net/guard.h"
 #include "skein/dns.h"
 #include "skein/fiber.h"
 #include "skein/stream.h"
@@ -89,6 +90,7 @@ struct link_tcp_outbound {
 /* One accepted connection: a reader fiber in a scope of its own. */
 struct link_tcp_inbound {
     struct skein_list link;
+    struct net_guard_entry stranger;
     struct skein_scope scope;
     struct link_tcp_conn conn;
     bool is_socket;                 /* it came from the TCP port, and is not a QUIC stream */
@@ -140,6 +142,7 @@ struct link_tcp {
     struct skein_list inbounds;
     uint32_t inbound_count;
     struct replica_link_stats stats;
+    struct net_guard strangers; /* the inbound connections that have not been welcomed */
 };
 
 /* link_tcp_of - return the struct link_tcp of @link, or NULL if @link is NULL or of another
@@ -192,6 +195,7 @@ void link_tcp_write(void *arg);
 /* link_tcp_dial - the dialling fiber of the struct link_tcp_outbound in @arg. */
 void link_tcp_dial(void *arg);
 /* link_tcp_accept - the fiber that accepts connections for the struct link_tcp in @arg. */
+void link_tcp_init_inbounds(struct link_tcp *tcp);
 void link_tcp_accept(void *arg);
 /* link_tcp_end_inbounds - cancel, join and free every accepted connection. */
 void link_tcp_end_inbounds(struct link_tcp *tcp);

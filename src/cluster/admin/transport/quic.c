@@ -23,7 +23,7 @@
 #define CLOSE_BUSY 1
 
 struct conn {
-    struct skein_list link;
+    struct net_guard_entry stranger;
     struct skein_admin *admin;
     struct skein_quic_conn *quic;
     struct skein_scope scope;
@@ -31,7 +31,7 @@ struct conn {
     struct skein_addr client;
     uint32_t failed_login_count;
     bool has_role; /* the connection's key or one of its calls has proven a role */
-    bool aborted;
+    bool is_evicted;
 };
 
 struct exchange {
@@ -131,6 +131,8 @@ run(struct admin_call *call, struct exchange *exchange, const json_t *request)
     call->client = exchange->conn->client;
     bool authorized = admin_authorize(call);
     exchange->conn->has_role |= call->caller.role > SKEIN_ROLE_NONE;
+    if (exchange->conn->has_role)
+        net_guard_leave(&exchange->conn->stranger);
     if (!authorized || !read_value(call, exchange))
         return false;
     if (!(call->operation->flags & ADMIN_FOLLOWS) || !admin_is_true(request, "follow")) {
@@ -171,10 +173,8 @@ serve_stream(void *arg)
     }
     skein_stream_close(stream);
     struct conn *conn = exchange->conn;
-    if (call.login_failed && ++conn->failed_login_count == ACCESS_FAILED_LOGINS_MAX) {
-        conn->aborted = true;
+    if (call.login_failed && ++conn->failed_login_count == ACCESS_FAILED_LOGINS_MAX)
         skein_quic_conn_abort(conn->quic, 0);
-    }
     admin_call_deinit(&call);
     json_decref(request);
     wire_writer_deinit(&exchange->value);
@@ -194,6 +194,7 @@ serve_connection(void *arg)
             continue;
         if (rc < 0)
             break;
+        net_guard_hear(&conn->stranger);
         struct exchange *exchange = mem_zalloc(sizeof(*exchange));
         exchange->conn = conn;
         exchange->stream = stream;
@@ -206,30 +207,35 @@ serve_connection(void *arg)
     skein_quic_conn_abort(conn->quic, 0);
     skein_scope_cancel(&conn->scope);
     skein_scope_join(&conn->scope);
-    list_remove(&conn->link);
+    net_guard_leave(&conn->stranger);
+    conn->admin->quic_conn_count -= !conn->is_evicted;
     skein_quic_conn_close(conn->quic);
     mem_free(conn);
 }
 
-/*
- * Closes the oldest connections that have no role to make room for new connections. The limit is
- * needed because any key can connect.
- */
 static void
-limit_connections(struct skein_admin *admin)
+evict(struct net_guard_entry *entry)
 {
-    struct conn *oldest_stranger = NULL;
-    uint32_t count = 0, strangers = 0;
-    list_for_each (link, &admin->quic_conns) {
-        struct conn *conn = LIST_ENTRY(link, struct conn, link);
-        count += !conn->aborted;
-        if (!conn->aborted && !conn->has_role && strangers++ == 0)
-            oldest_stranger = conn;
-    }
-    if (oldest_stranger && (count > CONNECTION_COUNT_MAX || strangers > STRANGER_COUNT_MAX)) {
-        oldest_stranger->aborted = true;
-        skein_quic_conn_abort(oldest_stranger->quic, CLOSE_BUSY);
-    }
+    struct conn *conn = BASE_CONTAINER_OF(entry, struct conn, stranger);
+    conn->is_evicted = true;
+    conn->admin->quic_conn_count--;
+    skein_quic_conn_abort(conn->quic, CLOSE_BUSY);
+}
+
+/* Any key can connect, so a connection is a stranger until it has proved a role. */
+static void
+count_connection(struct conn *conn)
+{
+    struct skein_admin *admin = conn->admin;
+    uint64_t host = net_guard_host(&conn->client);
+    bool has_place = ++admin->quic_conn_count <= CONNECTION_COUNT_MAX ||
+                     net_guard_evict(&admin->quic_strangers, host);
+    if (conn->has_role)
+        return;
+    if (has_place)
+        net_guard_admit(&admin->quic_strangers, &conn->stranger, host);
+    else
+        evict(&conn->stranger);
 }
 
 static void
@@ -252,8 +258,7 @@ accept_connections(void *arg)
             mem_free(conn);
             continue;
         }
-        list_push_back(&admin->quic_conns, &conn->link);
-        limit_connections(admin);
+        count_connection(conn);
     }
 }
 
@@ -266,5 +271,10 @@ admin_quic_start(struct skein_admin *admin)
     int rc = skein_quic_listen(quic, ADMIN_PROTOCOL);
     if (rc < 0 && rc != -SKEIN_EEXIST) /* -SKEIN_EEXIST is left from an earlier skein_admin_open */
         return rc;
+    net_guard_init(&admin->quic_strangers,
+                   (struct net_guard_options){.count_max = STRANGER_COUNT_MAX,
+                                              .timeout_ns = STRANGER_NS,
+                                              .evict = evict,
+                                              .shares_socket = true});
     return skein_spawn(&admin->scope, "admin-accept", accept_connections, admin, SKEIN_STACK_LARGE);
 }

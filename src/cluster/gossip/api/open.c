@@ -20,7 +20,6 @@
 
 #define CLUSTER_KEY_FILE "cluster.key"
 #define TWIN_DIAL_NS (10 * SECOND_NS)
-#define HANDSHAKES_MAX 1024u
 
 int
 cluster_explain(char out_why[SKEIN_WHY_BYTES_MAX], int code, const char *format, ...)
@@ -139,7 +138,7 @@ open_tls(struct skein_cluster *cluster, char out_why[SKEIN_WHY_BYTES_MAX])
                                         .admit = admit_any,
                                         .protocols = protocols,
                                         .protocol_count = 2,
-                                        .handshake_count_max = HANDSHAKES_MAX / 4};
+                                        .handshake_count_max = CLUSTER_HANDSHAKES_MAX / 4};
     int rc = skein_tls_open_why(&cluster->tls, &options, why);
     options.protocol_count = 1;
     for (int i = 0; rc == 0 && i < 2; i++, options.protocols++)
@@ -160,7 +159,7 @@ bind_ports(struct skein_cluster *cluster, const struct skein_addr *addr)
     if (rc < 0)
         skein_close(listener);
     else
-        skein_acceptor_init(&cluster->acceptor, listener, HANDSHAKES_MAX);
+        skein_acceptor_init(&cluster->acceptor, listener, CLUSTER_HANDSHAKES_MAX);
     return rc < 0 ? rc : 0;
 }
 

@@ -9,6 +9,7 @@
 #include "base/amount.h"
 #include "base/usage.h"
 #include "cluster/gossip/node/node.h"
+#include "core/sched/internal.h"
 #include "net/addr.h"
 #include "obs/log.h"
 #include "skein/file.h"
@@ -24,6 +25,8 @@ struct visitor {
     struct skein_cluster *cluster;
     int handle;
     struct skein_addr addr;
+    struct net_guard_entry stranger;
+    struct skein_fiber *fiber;
 };
 
 static struct skein_public_key
@@ -284,6 +287,25 @@ serve_exchange(struct skein_cluster *cluster, struct skein_stream *stream,
 }
 
 static void
+evict(struct net_guard_entry *entry)
+{
+    fiber_cancel(BASE_CONTAINER_OF(entry, struct visitor, stranger)->fiber);
+}
+
+/* Any key passes the TLS handshake, so the visitor is still a stranger after it. */
+static int
+judge_visitor(struct visitor *visitor, struct skein_stream *stream, uint64_t deadline_ns)
+{
+    struct skein_cluster *cluster = visitor->cluster;
+    visitor->fiber = skein_fiber_self();
+    net_guard_admit(&cluster->strangers, &visitor->stranger, net_guard_host(&visitor->addr));
+    net_guard_hear(&visitor->stranger);
+    int rc = judge_admission(cluster, stream, deadline_ns);
+    net_guard_leave(&visitor->stranger);
+    return rc;
+}
+
+static void
 serve(void *arg)
 {
     struct visitor visitor = *(struct visitor *)arg;
@@ -296,7 +318,7 @@ serve(void *arg)
     int rc = skein_socket_local_addr(visitor.handle, &local);
     if (rc == 0)
         rc = skein_tls_accept(cluster->tls, &stream, NULL, deadline_ns);
-    if (rc == 0 && (rc = judge_admission(cluster, stream, deadline_ns)) == -SKEIN_EIDENTITY)
+    if (rc == 0 && (rc = judge_visitor(&visitor, stream, deadline_ns)) == -SKEIN_EIDENTITY)
         cluster->refusal = (struct cluster_refusal){visitor.addr, skein_now_ns()};
     if (rc == -SKEIN_EIDENTITY) {
         cluster->counts.refused++;
@@ -323,6 +345,10 @@ cluster_accept_run(void *arg)
     struct skein_cluster *cluster = arg;
     struct skein_addr addr;
     int handle;
+    net_guard_init(&cluster->strangers,
+                   (struct net_guard_options){.count_max = CLUSTER_HANDSHAKES_MAX / 2,
+                                              .timeout_ns = CLUSTER_SERVE_NS,
+                                              .evict = evict});
     while ((handle = skein_acceptor_accept(&cluster->acceptor, &addr, SKEIN_NEVER)) >= 0) {
         struct visitor *visitor = mem_alloc(sizeof *visitor);
         *visitor = (struct visitor){cluster, handle, addr};

@@ -6,6 +6,7 @@
 #include "base/units.h"
 #include "cluster/gossip/gossip.h"
 #include "core/owner.h"
+#include "net/guard.h"
 #include "net/identity/digest.h"
 #include "skein/cluster.h"
 #include "skein/fiber.h"
@@ -20,6 +21,7 @@
 #define CLUSTER_PATH_BYTES 4200
 #define CLUSTER_TICKETS_MAX 64u
 #define CLUSTER_TOKEN_BYTES 16u
+#define CLUSTER_HANDSHAKES_MAX 1024u
 /* How long a listener waits for a handshake. A sender of messages waits as long, because a busy
  * node that abandoned its many handshakes halfway would repeat their work and never finish one. */
 #define CLUSTER_SERVE_NS (10 * SECOND_NS)
@@ -112,6 +114,7 @@ struct skein_cluster {
     struct skein_tls *tls;         /* for accepting */
     struct skein_tls *dial_tls[2]; /* for discovery and for messages */
     struct skein_acceptor acceptor;
+    struct net_guard strangers; /* visitors that have finished TLS, but are not admitted yet */
     struct cluster_ticket tickets[CLUSTER_TICKETS_MAX];
 
     /* members.c */

@@ -5,6 +5,7 @@
 #include "base/copy.h"
 #include "base/spare.h"
 #include "cluster/partition/internal.h"
+#include "core/smp/call.h"
 #include "replica/link/bulk.h"
 #include "replica/liveness/peer_table.h"
 #include "replica/wire/envelope.h"
@@ -42,6 +43,7 @@ mesh_init(struct partition_shard *shard)
     struct mesh *mesh = &shard->mesh;
     const struct partition_host *host = shard->host;
     skein_scope_init(&mesh->fibers);
+    mesh_guard_init(mesh);
     skein_waitq_init(&mesh->answered);
     for (uint32_t i = 0; i < MESH_BUCKETS; i++)
         list_init(&mesh->peers[i]);
@@ -75,13 +77,13 @@ mesh_stop(struct mesh *mesh)
      * for lack of a fiber. A refused call is not retried, because the root may never free a
      * fiber. */
     if (skein_shard_count() > 1)
-        (void)!skein_call_others(do_nothing, NULL, NULL, SKEIN_NEVER);
+        (void)!call_own_all(do_nothing, NULL, SKEIN_NEVER);
 }
 
 void
 mesh_deinit(struct mesh *mesh)
 {
-    skein_assert(mesh->closed && mesh->inbound_count == 0);
+    skein_assert(mesh->closed && mesh->strangers.count == 0);
     for (uint32_t i = 0; i < MESH_BUCKETS; i++) {
         list_for_each_safe (link, &mesh->peers[i]) {
             struct mesh_peer *peer = LIST_ENTRY(link, struct mesh_peer, link);

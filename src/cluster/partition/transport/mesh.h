@@ -4,6 +4,7 @@
 
 #include "base/list.h"
 #include "base/wire.h"
+#include "net/guard.h"
 #include "replica/link.h"
 #include "replica/liveness/peer_path.h"
 #include "replica/texts.h"
@@ -106,8 +107,8 @@ struct mesh {
     struct skein_tls *tls;          /* NULL without a key */
     struct skein_tls *previous_tls; /* the previous key's TLS, on shard 0 during a key rotation */
     struct skein_waitq answered;    /* woken when a probed node answers */
-    struct texts texts; /* script texts of the calls that this shard sends and receives */
-    uint32_t inbound_count;
+    struct texts texts;         /* script texts of the calls that this shard sends and receives */
+    struct net_guard strangers; /* the inbound connections whose node is not admitted yet */
     uint64_t sent_bytes;
 };
 
@@ -115,6 +116,7 @@ struct mesh {
 int mesh_init(struct partition_shard *shard) SKEIN_MUST_CHECK;
 /* mesh_stop - end the mesh's fibers. Call mesh_deinit once every shard has stopped its mesh. */
 void mesh_stop(struct mesh *mesh);
+void mesh_guard_init(struct mesh *mesh);
 void mesh_deinit(struct mesh *mesh);
 struct mesh_peer *mesh_peer(struct partition_shard *shard, uint32_t node);
 /*

@@ -4,6 +4,7 @@
 
 #include "cluster/partition/internal.h"
 #include "cluster/partition/timeouts.h"
+#include "core/sched/internal.h"
 #include "net/stream/borrowed.h"
 #include "obs/log.h"
 #include "replica/replica.h"
@@ -25,10 +26,13 @@
 #define DELAY_ACKS_READ_COUNT 8u
 /* The limit, for each shard, on connections whose node has not been admitted yet. */
 #define HANDSHAKE_COUNT_MAX 256u
+#define HANDSHAKE_NS (10 * SECOND_NS) /* for the guard; the deadline follows the link */
 #define LINGER_NS (500 * MS_NS)
 
 struct inbound {
     struct partition_shard *shard;
+    struct net_guard_entry stranger;
+    struct skein_fiber *fiber;   /* NULL until it runs */
     int handle;                  /* the socket of a TCP connection, or -1 */
     struct skein_stream *stream; /* a QUIC stream of shard 0, if `handle` is -1 */
     uint32_t node;
@@ -171,11 +175,16 @@ inbound_main(void *arg)
     struct inbound *in = arg;
     struct skein_stream *stream =
         in->stream ? stream_borrow(in->stream, 0) : skein_stream_from_socket(in->handle);
+    in->fiber = skein_fiber_self();
     link_watch(in->handle);
-    int rc = shake_hands(in, &stream);
-    in->shard->mesh.inbound_count--;
     struct skein_endpoint source;
-    if (rc == 0 && !in->stream && skein_net_peer(in->handle, &source) == 0)
+    bool has_source = !in->stream && skein_net_peer(in->handle, &source) == 0;
+    in->stranger.host = net_guard_host(has_source ? &source.addr : NULL);
+    int rc = in->stranger.guard ? shake_hands(in, &stream) : -SKEIN_EBUSY;
+    if (!in->stranger.guard) /* it was evicted */
+        rc = -SKEIN_EBUSY;
+    net_guard_leave(&in->stranger);
+    if (rc == 0 && has_source)
         mesh_peer(in->shard, in->node)->source = source.addr;
     if (rc == 0) {
         mesh_redial(in->shard, in->node);
@@ -202,17 +211,34 @@ turn_away(struct inbound *in)
     mem_free(in);
 }
 
+static void
+evict(struct net_guard_entry *entry)
+{
+    struct inbound *in = BASE_CONTAINER_OF(entry, struct inbound, stranger);
+    if (in->fiber)
+        fiber_cancel(in->fiber);
+}
+
+void
+mesh_guard_init(struct mesh *mesh)
+{
+    net_guard_init(&mesh->strangers, (struct net_guard_options){.count_max = HANDSHAKE_COUNT_MAX,
+                                                                .timeout_ns = HANDSHAKE_NS,
+                                                                .evict = evict});
+}
+
 static int64_t
 adopt(void *arg)
 {
     struct inbound *in = arg;
     struct mesh *mesh = &in->shard->mesh;
-    if (mesh->closed || mesh->inbound_count >= HANDSHAKE_COUNT_MAX ||
-        skein_spawn_at(SKEIN_PRIORITY_CRITICAL, &mesh->fibers, "mesh-read", inbound_main, in,
-                       SKEIN_STACK_LARGE) < 0)
+    if (mesh->closed || skein_spawn_at(SKEIN_PRIORITY_CRITICAL, &mesh->fibers, "mesh-read",
+                                       inbound_main, in, SKEIN_STACK_LARGE) < 0) {
         turn_away(in);
-    else
-        mesh->inbound_count++;
+        return 0;
+    }
+    net_guard_admit(&mesh->strangers, &in->stranger, 0);
+    net_guard_hear(&in->stranger); /* the link has read its hello */
     return 0;
 }
 

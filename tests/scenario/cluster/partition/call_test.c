@@ -731,7 +731,10 @@ PARTITION_SCENARIO(admit_only_listed_nodes, {1, .manual = true}, SKEIN_PARTITION
     net->latency_ns_min = net->latency_ns_max = 10000;
     for (size_t i = 0; i < BASE_COUNT_OF(crowd); i++)
         crowd[i] = greet(hello, unlisted, sizeof unlisted);
-    expect_closed(greet(hello, "", 0), 200);
+    /* A newcomer replaces the oldest of those that are not spared. */
+    stream = greet(hello, unlisted, sizeof unlisted);
+    expect_closed(crowd[BASE_COUNT_OF(crowd) / 2], 10);
+    crowd[BASE_COUNT_OF(crowd) / 2] = stream;
     for (size_t i = 0; i < BASE_COUNT_OF(crowd); i++)
         expect_closed(crowd[i], 1000);
 
