@@ -146,7 +146,10 @@ apply(void *machine, const struct skein_command *command, struct skein_reply *re
 {
     struct etcd_store *store = machine;
     struct etcd_pool pool = pool_for_reply(store, command->index);
-    struct etcd_buffer out = {.pool = &pool};
+    struct etcd_buffer out = {.data = store->replies.small,
+                              .capacity = SMALL_REPLY_BYTES,
+                              .is_borrowed = true,
+                              .pool = &pool};
     store->is_before_key_ranges = skein_command_edition() < ETCD_EDITION_KEY_RANGES;
     enum etcd_error error =
         etcd_command_apply(store, (struct etcd_span){command->data, command->count},
@@ -156,9 +159,12 @@ apply(void *machine, const struct skein_command *command, struct skein_reply *re
         return;
     if (!error && out.failed)
         error = ETCD_RESPONSE_TOO_LARGE;
-    etcd_put_numbers(&store->value, (int64_t[]){error, store->meta.revision}, 2);
-    skein_reply_put(reply, store->value.data, store->value.count);
-    etcd_buffer_clear(&store->value);
+    uint8_t two_varints[20];
+    struct etcd_buffer head = {
+        .data = two_varints, .capacity = sizeof two_varints, .is_borrowed = true};
+    etcd_put_numbers(&head, (int64_t[]){error, store->meta.revision}, 2);
+    assert(head.is_borrowed && !head.failed);
+    skein_reply_put(reply, head.data, head.count);
     if (!error && out.count > 0)
         skein_reply_put(reply, out.data, out.count);
     if (!error && out.count > SMALL_REPLY_BYTES)
@@ -198,8 +204,10 @@ open_store(void **out_machine, const char *dir, void *arg)
     const struct skein_table_options options = {dir, config->buffer_bytes};
     char why[SKEIN_WHY_BYTES_MAX];
     struct etcd_store *store = skein_zalloc(sizeof(*store));
-    if (!store)
+    if (!store || !(store->replies.small = skein_alloc(SMALL_REPLY_BYTES))) {
+        skein_free(store);
         return -SKEIN_ENOMEM;
+    }
     store->is_on_disk = dir != NULL;
     store->failure = skein_table_open(&store->table, &options, why);
     if (store->failure)

@@ -65,6 +65,7 @@ etcd_store_close(struct etcd_store *store)
     skein_table_close(store->table);
     etcd_buffer_deinit(&store->key);
     etcd_buffer_deinit(&store->value);
+    skein_free(store->replies.small);
 }
 
 void

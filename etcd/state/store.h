@@ -56,6 +56,7 @@ struct etcd_store {
     struct {
         size_t bytes_max, bytes;
         uint64_t index;
+        uint8_t *small; /* holds a small reply, which therefore needs no allocation */
     } replies;
     struct etcd_buffer key, value; /* buffers for the row that is being read or written */
 };

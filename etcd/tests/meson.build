@@ -8,7 +8,7 @@ foreach name, more : {'import': 'etcd', 'administration': 'etcd', 'clients': [],
     suite: ['program', 'soak', 'unsanitized'], timeout: 3600)
 endforeach
 test('etcd/gateway', find_program('gateway_test.py'), args: skein_etcd_exe, suite: 'program', timeout: 180)
-test('etcd/sim', skein_etcd_exe, args: ['sim', '--seeds', '7'], suite: 'unit', timeout: 300)
+test('etcd/sim', skein_etcd_exe, args: ['sim', '--seeds', '25'], suite: 'unit', timeout: 300)
 # The run ends with its nodes still up, and a sanitizer would report what jansson holds for them.
 test('etcd/hung_disk', executable('etcd_hung_disk_test', '../../tests/operations/etcd_hung_disk_test.c',
   dependencies: [without_debug_info, etcd_sim, sim_user]), suite: ['unit', 'unsanitized'], timeout: 120)

@@ -664,6 +664,23 @@ test_candidates(void)
     etcd_machine_ops.close(store);
 }
 
+/* A reply begins in memory of the store's, and takes from the pool only when it outgrows that. */
+static void
+test_borrowed_buffer(void)
+{
+    uint8_t small[8];
+    struct etcd_pool pool = {0};
+    struct etcd_buffer buffer = {
+        .data = small, .capacity = sizeof small, .is_borrowed = true, .pool = &pool};
+    etcd_put_raw(&buffer, "12345678", 8);
+    REQUIRE(buffer.data == small && pool.used_bytes == 0);
+    etcd_put_raw(&buffer, "9", 1);
+    REQUIRE(etcd_compare(etcd_buffer_span(&buffer), etcd_text("123456789")) == 0);
+    REQUIRE(pool.used_bytes == buffer.capacity);
+    etcd_buffer_deinit(&buffer);
+    REQUIRE(pool.used_bytes == 0);
+}
+
 static int
 test_all(void *samples)
 {
@@ -671,6 +688,7 @@ test_all(void *samples)
         test_sample(*path);
     test_index(64 << 10);
     test_index(64 << 20);
+    test_borrowed_buffer();
     test_history();
     test_interests();
     test_permissions();

@@ -25,11 +25,18 @@ etcd_buffer_error(const struct etcd_buffer *buffer, enum etcd_error too_large)
     return buffer->is_short ? ETCD_MEMORY_IN_USE : too_large;
 }
 
+static size_t
+owned_bytes(const struct etcd_buffer *buffer)
+{
+    return buffer->is_borrowed ? 0 : buffer->capacity;
+}
+
 void
 etcd_buffer_deinit(struct etcd_buffer *buffer)
 {
-    skein_free(buffer->data);
-    etcd_pool_resize(buffer->pool, buffer->capacity, 0);
+    if (!buffer->is_borrowed)
+        skein_free(buffer->data);
+    etcd_pool_resize(buffer->pool, owned_bytes(buffer), 0);
     *buffer = (struct etcd_buffer){.pool = buffer->pool};
 }
 
@@ -51,17 +58,19 @@ grow(struct etcd_buffer *buffer, size_t count)
         capacity *= 2;
     if (capacity - buffer->count > etcd_buffer_room(buffer))
         capacity = buffer->count + etcd_buffer_room(buffer);
-    buffer->is_short = !etcd_pool_resize(buffer->pool, buffer->capacity, capacity);
+    buffer->is_short = !etcd_pool_resize(buffer->pool, owned_bytes(buffer), capacity);
     if (buffer->is_short)
         return false;
     uint8_t *data = skein_alloc(capacity);
     if (!data) {
-        etcd_pool_resize(buffer->pool, capacity, buffer->capacity);
+        etcd_pool_resize(buffer->pool, capacity, owned_bytes(buffer));
         return false;
     }
     if (buffer->data)
         memcpy(data, buffer->data, buffer->count);
-    skein_free(buffer->data);
+    if (!buffer->is_borrowed)
+        skein_free(buffer->data);
+    buffer->is_borrowed = false;
     buffer->data = data;
     buffer->capacity = capacity;
     return true;

@@ -40,6 +40,7 @@ struct etcd_buffer {
     size_t count, capacity;
     bool failed;   /* memory ran out, or the buffer's limit was reached; the content is useless */
     bool is_short; /* it has failed only because others use the pool */
+    bool is_borrowed;       /* `data` is the caller's, until the content outgrows it */
     struct etcd_pool *pool; /* may be NULL; it stays set when the buffer is freed */
 };
 
