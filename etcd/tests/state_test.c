@@ -669,14 +669,14 @@ static void
 test_borrowed_buffer(void)
 {
     uint8_t small[8];
-    struct etcd_pool pool = {0};
+    struct etcd_pool pool = {.bytes_max = 64 << 20, .buffer_bytes_max = 32 << 20};
     struct etcd_buffer buffer = {
         .data = small, .capacity = sizeof small, .is_borrowed = true, .pool = &pool};
     etcd_put_raw(&buffer, "12345678", 8);
     REQUIRE(buffer.data == small && pool.used_bytes == 0);
     etcd_put_raw(&buffer, "9", 1);
     REQUIRE(etcd_compare(etcd_buffer_span(&buffer), etcd_text("123456789")) == 0);
-    REQUIRE(pool.used_bytes == buffer.capacity);
+    REQUIRE(etcd_buffer_extend(&buffer, 1 << 20) && pool.used_bytes == buffer.capacity);
     etcd_buffer_deinit(&buffer);
     REQUIRE(pool.used_bytes == 0);
 }
