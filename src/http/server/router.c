@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The router: a tree of path segments, and the chain of middleware. */
 #include "base/assert.h"
+#include "base/hash/table.h"
 #include "base/mem.h"
 #include "base/usage.h"
 #include "http/server/media_type.h"
@@ -17,8 +18,9 @@ struct http_route {
 };
 
 struct node {
-    struct node *next;     /* a literal sibling */
-    struct node *literals; /* the children, by kind */
+    struct skein_list link; /* in the parent's `literals` */
+    uint64_t key;
+    struct hash_table literals; /* the children, by kind */
     struct node *parameter, *wildcard;
     struct node *next_made; /* all nodes, for closing */
     struct http_route *routes;
@@ -47,6 +49,9 @@ make_node(struct skein_http_router *router, const char *segment, size_t bytes)
     struct node *node = mem_zalloc(sizeof(*node) + bytes);
     memcpy(node->segment, segment, bytes);
     node->bytes = bytes;
+    /* The seeds are no secret, because a client cannot add routes. */
+    node->key = hash_bytes(0, segment, bytes);
+    node->literals = HASH_TABLE_OF(struct node, link, key, 0);
     node->next_made = router->made;
     router->made = node;
     return node;
@@ -77,6 +82,7 @@ skein_http_router_close(struct skein_http_router *router)
             mem_free(route->pattern);
             mem_free(route);
         }
+        hash_table_deinit(&node->literals);
         mem_free(node);
     }
     for (size_t i = 0; i < router->chain_count; i++)
@@ -110,9 +116,11 @@ segment_bytes(const char *at)
 static struct node *
 find_literal(const struct node *parent, const char *segment, size_t bytes)
 {
-    struct node *node = parent->literals;
-    while (node && (node->bytes != bytes || memcmp(node->segment, segment, bytes) != 0))
-        node = node->next;
+    uint64_t key = hash_bytes(0, segment, bytes);
+    struct node *node = NULL;
+    do
+        node = hash_table_find(&parent->literals, key, node);
+    while (node && (node->bytes != bytes || memcmp(node->segment, segment, bytes) != 0));
     return node;
 }
 
@@ -126,8 +134,7 @@ child_for(struct skein_http_router *router, struct node *parent, const char *seg
     struct node *node = find_literal(parent, segment, bytes);
     if (!node) {
         node = make_node(router, segment, bytes);
-        node->next = parent->literals;
-        parent->literals = node;
+        hash_table_add(&parent->literals, node);
     }
     return node;
 }
