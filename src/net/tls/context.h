@@ -7,6 +7,7 @@
 #include <pthread.h>
 #include <stdatomic.h>
 
+#include "base/hash/table.h"
 #include "net/identity/digest.h"
 #include "net/tls/expiry.h"
 #include "net/tls/session.h"
@@ -54,6 +55,7 @@ struct tls_credentials {
     uint64_t expiry_wall_ns;
     struct tls_ticket tickets[TLS_TICKET_COUNT]; /* guarded by the context's lock */
     unsigned ticket_next;
+    struct hash_table names; /* of the chains, if there are several */
 };
 
 /* PEM from a file or from the caller. Both are NULL if it was not given. */
@@ -109,6 +111,13 @@ int tls_credentials_load(const struct skein_tls *tls, const struct tls_credentia
 struct tls_credentials *tls_credentials_from_key(const struct skein_key *key);
 struct tls_credentials *tls_credentials_acquire(struct skein_tls *tls);
 void tls_credentials_release(struct tls_credentials *credentials);
+
+/* ---- names.c ---- */
+/* tls_names_init - index the names of all chains. */
+void tls_names_init(struct tls_credentials *c);
+void tls_names_deinit(struct tls_credentials *c);
+/* tls_names_find - the first chain whose certificate covers @name, or NULL. */
+struct tls_chain *tls_names_find(const struct tls_credentials *c, const char *name);
 
 /* ---- expiry.c ---- */
 struct tls_period tls_period_of(gnutls_x509_crt_t certificate);

@@ -184,6 +184,8 @@ parse_inputs(struct tls_credentials *c, const struct skein_tls *tls, bool trust_
     if (rc == 0 && inputs[TLS_SOURCE_CA].name)
         rc = add_authorities(c, &inputs[TLS_SOURCE_CA], &inputs[TLS_SOURCE_CRL], trust_is_old,
                              error);
+    if (rc == 0 && c->chain_count > 1)
+        tls_names_init(c);
     if (c->chain_count > 0)
         gnutls_certificate_set_retrieve_function2(c->gnutls, tls_select_chain);
     return rc;
@@ -369,6 +371,7 @@ tls_credentials_release(struct tls_credentials *c)
         explicit_bzero(c->inputs[i].data.data, c->inputs[i].data.size);
         mem_free(c->inputs[i].data.data);
     }
+    tls_names_deinit(c);
     mem_free(c->inputs);
     mem_free(c->authority_periods);
     mem_free(c->chains);

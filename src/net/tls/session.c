@@ -39,12 +39,8 @@ tls_select_chain(gnutls_session_t gnutls, const gnutls_datum_t *issuers, int iss
     struct tls_chain *chain = &c->chains[0];
     if (session->flags & TLS_SESSION_SERVER && c->chain_count > 1) {
         read_server_name(session);
-        for (size_t i = 0; i < c->chain_count && session->name[0]; i++) {
-            if (gnutls_x509_crt_check_hostname(c->chains[i].leaf, session->name)) {
-                chain = &c->chains[i];
-                break;
-            }
-        }
+        struct tls_chain *named = session->name[0] ? tls_names_find(c, session->name) : NULL;
+        chain = named ? named : chain;
     }
     *out_chain = chain->certificates;
     *out_count = chain->count;

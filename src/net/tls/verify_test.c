@@ -127,6 +127,40 @@ names(void *check)
     return 0;
 }
 
+/* Only the expected certificate has a trusted issuer, so the client's verdict shows the choice. */
+static int
+first_certificate_for_a_name(void *check)
+{
+    static const char *const subjects[] = {"a.example.org", "*.example.org", "b.example.org",
+                                           "C.Example.NET", "c.example.net", "*.example.net"};
+    static const char *const wanted[] = {
+        "A.example.org", "b.example.org", NULL, "c.example.net", NULL, "d.EXAMPLE.net"};
+    enum { COUNT = BASE_COUNT_OF(subjects) };
+    for (size_t chosen = 0; chosen < COUNT; chosen++) {
+        if (!wanted[chosen])
+            continue;
+        struct skein_tls_options client = tls_fixture_client_options(&fixture, false);
+        struct skein_tls_options server = tls_fixture_server_options(&fixture, false);
+        struct tls_fixture_cert certs[COUNT];
+        struct skein_tls_certificate list[COUNT];
+        struct tls_pair pair;
+        for (size_t i = 0; i < COUNT; i++) {
+            tls_fixture_issue(&certs[i], &(struct tls_fixture_spec){
+                                             subjects[i], i == chosen ? &fixture.ca : NULL});
+            list[i] = certificate_of(&certs[i]);
+        }
+        server.sni_certificates = list;
+        server.sni_certificate_count = COUNT;
+        tls_pair_open(&pair, &client, &server);
+        pair.peer.name = wanted[chosen];
+        CHECK(check, fails(&pair, CLIENT, SKEIN_TLS_OK, ""));
+        tls_pair_close(&pair);
+        for (size_t i = 0; i < COUNT; i++)
+            tls_fixture_cert_deinit(&certs[i]);
+    }
+    return 0;
+}
+
 static int
 chains_and_pins(void *check)
 {
@@ -371,8 +405,9 @@ configuration(void *check)
     return 0;
 }
 
-static int (*cases[])(void *) = {bad_certificates, names,    chains_and_pins, mutual,
-                                 protocols,        raw_keys, reload,          configuration};
+static int (*cases[])(void *) = {bad_certificates, names,  first_certificate_for_a_name,
+                                 chains_and_pins,  mutual, protocols,
+                                 raw_keys,         reload, configuration};
 
 static void
 every_case(void **state)
