@@ -638,7 +638,7 @@ static void
 remembered_copies(const char *root, const char *same, const char *other, size_t bytes)
 {
     for (int round = 0; round < 2; round++) {
-        for (int i = 0; i < 100; i++) {
+        for (int i = 0; i < 400; i++) {
             char target[32];
             store_numbered(root, i, ".js", "a.js", 4);
             store_numbered(root, i, ".js.gz", round == 0 ? same : other, bytes);

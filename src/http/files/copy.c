@@ -5,7 +5,6 @@
 
 #include <string.h>
 
-#include "base/hash/crc32c.h"
 #include "compress/flate.h"
 #include "http/exchange.h"
 #include "http/front/front.h"
@@ -74,27 +73,6 @@ verify(struct skein_http_exchange *x, const char *path, int copy,
     return rc;
 }
 
-static bool
-is_same_pair(const struct http_checked_copy *a, const struct http_checked_copy *b)
-{
-    return a->path_checksum == b->path_checksum && a->source_ns == b->source_ns &&
-           a->source_bytes == b->source_bytes && a->copy_ns == b->copy_ns &&
-           a->copy_bytes == b->copy_bytes;
-}
-
-/* Returns the cache's entry for a path, or else the entry that it should take. Entries fill the
- * cache from its start and are never removed, and an unused entry has no `copy_bytes`. */
-static struct http_checked_copy *
-entry_for(struct http_front *front, uint32_t path_checksum)
-{
-    for (size_t i = 0; i < HTTP_CHECKED_COPY_COUNT; i++) {
-        struct http_checked_copy *entry = &front->checked_copies[i];
-        if (entry->path_checksum == path_checksum || entry->copy_bytes == 0)
-            return entry;
-    }
-    return &front->checked_copies[path_checksum % HTTP_CHECKED_COPY_COUNT];
-}
-
 bool
 http_copy_is_exact(struct skein_http_exchange *x, const char *path, const struct skein_stat *source,
                    int handle, const struct skein_stat *copy)
@@ -102,17 +80,14 @@ http_copy_is_exact(struct skein_http_exchange *x, const char *path, const struct
     struct http_checked_copy pair = {.source_ns = source->modified_ns,
                                      .source_bytes = source->size_bytes,
                                      .copy_ns = copy->modified_ns,
-                                     .copy_bytes = copy->size_bytes,
-                                     .path_checksum = crc32c(0, path, strlen(path))};
+                                     .copy_bytes = copy->size_bytes};
     if (!x->front || pair.copy_bytes > pair.source_bytes + GROWTH_BYTES_MAX)
         return false;
-    const struct http_checked_copy *known = entry_for(x->front, pair.path_checksum);
-    if (is_same_pair(known, &pair))
-        return known->is_exact;
+    bool is_exact;
+    if (http_verdicts_find(&x->front->verdicts, path, &pair, &is_exact))
+        return is_exact;
     int rc = verify(x, path, handle, &pair);
-    pair.is_exact = rc == 1;
-    /* Search again, because another request may have taken the entry meanwhile. */
     if (rc >= 0)
-        *entry_for(x->front, pair.path_checksum) = pair;
-    return pair.is_exact;
+        http_verdicts_add(&x->front->verdicts, path, &pair, rc == 1, &x->front->budget);
+    return rc == 1;
 }

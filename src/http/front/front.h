@@ -5,6 +5,7 @@
 #include "http/exchange.h"
 #include "http/front/blocks.h"
 #include "http/front/clients.h"
+#include "http/front/verdicts.h"
 #include "skein/sync.h"
 
 /* What HTTP/1 and HTTP/2 know of the server whose connections they serve. */
@@ -22,16 +23,6 @@ struct http_proxy_client {
     struct http_proxy_client *next;
     const struct skein_http_proxy *proxy;
     struct skein_http_client *client;
-};
-
-/* The size of a shard's cache of verified .gz copies. */
-#define HTTP_CHECKED_COPY_COUNT 256u
-
-/* Whether NAME.gz has the contents of NAME, for as long as neither changes (http/files/copy.h). */
-struct http_checked_copy {
-    uint64_t source_ns, source_bytes, copy_ns, copy_bytes;
-    uint32_t path_checksum;
-    bool is_exact;
 };
 
 struct http_front {
@@ -56,7 +47,7 @@ struct http_front {
     struct http_proxy_client *proxy_clients;
     struct http_front_stats stats;
     struct http_route_stats *route_stats; /* the counters of the metrics middleware */
-    struct http_checked_copy checked_copies[HTTP_CHECKED_COPY_COUNT];
+    struct http_verdicts verdicts;
 };
 
 struct http_conn {

@@ -138,6 +138,7 @@ front_close(void *arg)
     http_metrics_close(front);
     h1_drop_spares(front);
     h2_blocks_deinit(&front->h2_blocks);
+    http_verdicts_deinit(&front->verdicts);
     skein_budget_deinit(&front->budget);
     mem_free(front);
     return 0;
