@@ -5,6 +5,7 @@
 // C++ values to and from JSON, through skein/json.h. The manual's page "Values in JSON and SQL"
 // lists the types.
 
+#include <array>
 #include <cmath>
 #include <cstdlib>
 #include <memory>
@@ -211,14 +212,21 @@ inline bool is_number(skein_json_value in)
     return in.text[0] == '-' || (in.text[0] >= '0' && in.text[0] <= '9');
 }
 
+// The text of a string. It lies in `buffer` only if the string has escapes.
+inline std::string_view unquote(skein_json_value in, std::string &buffer)
+{
+    std::string_view inner(in.text + 1, in.bytes - 2);
+    if (inner.find('\\') == inner.npos)
+        return inner;
+    buffer.resize(in.bytes);
+    return {buffer.data(), skein_json_unquote(in, buffer.data())};
+}
+
 // The text of a string, or "" for another value.
 inline std::string unquote(skein_json_value in)
 {
-    if (in.text[0] != '"')
-        return "";
-    std::string text(in.bytes, '\0');
-    text.resize(skein_json_unquote(in, text.data()));
-    return text;
+    std::string buffer;
+    return std::string(in.text[0] == '"' ? unquote(in, buffer) : "");
 }
 
 // Reads base64, or the form \x00ff that PostgreSQL gives to a bytea in JSON.
@@ -289,10 +297,11 @@ bool read_scalar(skein_json_value in, [[maybe_unused]] json_source source, T &ou
         return (source == json_source::column || !is_number(in)) &&
                parse_text(text_of(in), out_value);
     } else if constexpr (std::is_integral_v<T>) {
-        bool is_plain = text_of(in).find_first_of(".eE") == std::string_view::npos;
         // The standard library parses no digits into a character type, such as char32_t.
         std::conditional_t<std::is_signed_v<T>, int64_t, uint64_t> wide = 0;
-        if ((!is_plain && source == json_source::request) || !parse_number(text_of(in), wide))
+        auto is_plain = [&] { return text_of(in).find_first_of(".eE") == std::string_view::npos; };
+        if (!parse_all(text_of(in), wide) &&
+            ((source == json_source::request && !is_plain()) || !parse_number(text_of(in), wide)))
             return false;
         out_value = static_cast<T>(wide);
         return out_value == wide;
@@ -305,7 +314,8 @@ bool read_scalar(skein_json_value in, [[maybe_unused]] json_source source, T &ou
     } else {
         if (source == json_source::column && is_number(in)) // a numeric, as a string
             return parse_text(text_of(in), out_value);
-        return in.text[0] == '"' && parse_text(unquote(in), out_value);
+        std::string buffer;
+        return in.text[0] == '"' && parse_text(unquote(in, buffer), out_value);
     }
 }
 
@@ -316,29 +326,33 @@ void read_json(skein_json_value in, json_source source, const json_path *path, T
 template <class T>
 void read_object(skein_json_value in, json_source source, const json_path *path, T &out_value)
 {
-    std::vector<std::pair<std::string, skein_json_value>> members;
-    for (skein_json_value at{}; skein_json_next(in, &at);) {
-        std::string key = unquote(at);
-        skein_json_next(in, &at);
-        members.emplace_back(std::move(key), at);
-    }
     if constexpr (is_map<T>) {
         out_value.clear();
-        for (const auto &[key, value] : members) {
+        for (skein_json_value at{}; skein_json_next(in, &at);) {
+            const std::string key = unquote(at);
             json_path inner{path, key.c_str(), 0};
+            skein_json_next(in, &at);
             if constexpr (std::is_same_v<typename T::key_type, std::string>)
-                read_json(value, source, &inner, out_value[key]);
+                read_json(at, source, &inner, out_value[key]);
             else
-                read_json(value, source, &inner, out_value[inner.key]);
+                read_json(at, source, &inner, out_value[inner.key]);
         }
     } else {
+        const std::vector<std::string> &names = field_names<T>();
+        std::array<skein_json_value, std::tuple_size_v<decltype(out_value.skein_fields())>> found{};
+        const size_t count = std::min(found.size(), names.size());
+        std::string buffer;
+        for (skein_json_value at{}; skein_json_next(in, &at);) {
+            std::string_view key = unquote(at, buffer);
+            skein_json_next(in, &at);
+            for (size_t i = 0; i < count; i++)
+                if (names[i] == key)
+                    found[i] = at;
+        }
+        size_t index = 0;
         for_each_field(out_value, [&](const char *name, auto &field) {
             json_path inner{path, name, 0};
-            skein_json_value found{};
-            for (const auto &member : members)
-                if (member.first == name)
-                    found = member.second;
-            read_json(found, source, &inner, field);
+            read_json(found[index++], source, &inner, field);
         });
     }
 }

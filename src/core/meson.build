@@ -64,7 +64,7 @@ if build_tests
         implicit_include_directories: false),
       suite: ['unit'] + (t in core_tests_threads ? ['threads'] : []), protocol: 'exitcode')
   endforeach
-  foreach t : ['backend/entropy', 'json/writer']
+  foreach t : ['backend/entropy', 'json/reader', 'json/writer']
     test('core/' + t, executable('core_' + t.underscorify() + '_test', t + '_test.c',
         dependencies: [core, cmocka], implicit_include_directories: false),
       suite: 'unit', protocol: 'exitcode')

@@ -2,6 +2,7 @@
 #include "db/number.h"
 
 #include <locale.h>
+#include <math.h>
 #include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -10,6 +11,7 @@
 #endif
 
 #include "base/text/decimal.h"
+#include "base/text/real.h"
 #include "base/mem.h"
 
 bool
@@ -69,14 +71,12 @@ db_parse_real(const char *text, double *out_value)
     return end != text && *end == 0;
 }
 
-/* The shorter forms come first, so that 0.1 arrives in a decimal column as 0.1. */
+/* The form is the shortest, so that 0.1 arrives in a decimal column as 0.1. */
 size_t
 db_format_real(char out[DB_NUMBER_BYTES], double value)
 {
-    locale_t before = enter_c_locale();
-    int bytes = snprintf(out, DB_NUMBER_BYTES, "%.15g", value);
-    for (int digits = 16; digits <= 17 && strtod(out, NULL) != value; digits++)
-        bytes = snprintf(out, DB_NUMBER_BYTES, "%.*g", digits, value);
-    uselocale(before);
-    return (size_t)bytes;
+    _Static_assert(DB_NUMBER_BYTES >= REAL_TEXT_BYTES, "a number must fit");
+    if (isfinite(value))
+        return real_format(out, value);
+    return (size_t)snprintf(out, DB_NUMBER_BYTES, "%g", value);
 }

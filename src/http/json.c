@@ -46,7 +46,10 @@ read_body(struct skein_http_exchange *x, struct skein_json_value *out_value, uin
         text += 3;
         bytes -= 3;
     }
-    if (tree_bytes(text, bytes) > x->budget->bytes_max - x->budget->used_bytes)
+    /* Count the values only if the text could be too large with a bracket in every byte. */
+    uint64_t available_bytes = x->budget->bytes_max - x->budget->used_bytes;
+    if ((uint64_t)bytes * (2 * EXPANSION + 1) + EXPANSION > available_bytes &&
+        tree_bytes(text, bytes) > available_bytes)
         return http_blame_peer(x, -SKEIN_ETOOBIG, "the JSON is too large");
     int depth = skein_json_parse(text, bytes, out_value);
     if (depth < 0)

@@ -3,20 +3,26 @@
 #include <jansson.h>
 #include <string.h>
 
-#include "base/assert.h"
-#include "core/json/json.h"
+#include "base/text/real.h"
 #include "http/json.h"
+#include "skein/json.h"
 
-#define REAL_BYTES 40
-
-/* Unlike skein_json_real, jansson keeps the point in 1.0, so a reader gets a real number again. */
+/* Writes the number as jansson does. Unlike skein_json_real, it keeps the point in 1.0, so that a
+ * reader gets a real number again, and its exponent has no plus sign and no leading zero. */
 static void
 put_real(struct skein_json *json, const char *key, const json_t *real)
 {
-    char text[REAL_BYTES];
-    size_t flags = JSON_ENCODE_ANY | JSON_REAL_PRECISION(json_writer_digits(json_real_value(real)));
-    size_t bytes = json_dumpb(real, text, sizeof(text), flags);
-    skein_assert(bytes <= sizeof(text));
+    char text[REAL_TEXT_BYTES + sizeof(".0")];
+    size_t bytes = real_format(text, json_real_value(real));
+    char *exponent = strchr(text, 'e');
+    if (exponent) {
+        char *digits = exponent + 1 + (exponent[1] == '-');
+        size_t padding = strspn(digits, "+0");
+        bytes -= padding;
+        memmove(digits, digits + padding, (size_t)(text + bytes - digits));
+    } else if (!strchr(text, '.')) {
+        bytes = (size_t)(stpcpy(text + bytes, ".0") - text);
+    }
     skein_json_raw(json, key, text, bytes);
 }
 

@@ -94,10 +94,16 @@ inline std::vector<std::string> split_names(std::string_view list)
     return names;
 }
 
+template <class T> const std::vector<std::string> &field_names()
+{
+    static const std::vector<std::string> names = split_names(T::skein_field_names());
+    return names;
+}
+
 // Calls fn(name, member) for each field of a struct.
 template <class T, class F> void for_each_field(T &object, F &&fn)
 {
-    static const std::vector<std::string> names = split_names(T::skein_field_names());
+    const std::vector<std::string> &names = field_names<std::remove_const_t<T>>();
     size_t index = 0;
     std::apply([&](auto &...member) { (fn(names.at(index++).c_str(), member), ...); },
                object.skein_fields());

@@ -12,14 +12,15 @@ escape_json_next(const void *text, size_t count, unsigned style, char out[ESCAPE
     size_t named_count = style & ESCAPE_JSON_CJSON ? 8 : style & ESCAPE_JSON_NAMED ? 5 : 2;
     const char *named = memchr(special, byte, named_count);
     if (named) {
-        snprintf(out, ESCAPE_JSON_BYTES, "\\%c", letters[named - special]);
+        memcpy(out, (char[]){'\\', letters[named - special], '\0'}, 3);
         return 1;
     }
     bool is_c1 = (style & ESCAPE_JSON_C1) && byte == 0xc2 && count > 1 && at[1] >> 5 == 4;
     if (byte >= ' ' && byte != 0x7f && !is_c1 && !(byte > 0x7f && (style & ESCAPE_JSON_LATIN1)) &&
         !(byte == '<' && (style & ESCAPE_JSON_SCRIPT)))
         return 0;
-    snprintf(out, ESCAPE_JSON_BYTES, "\\u%04x", at[is_c1]);
+    static const char hex[] = "0123456789abcdef";
+    memcpy(stpcpy(out, "\\u00"), (char[]){hex[at[is_c1] >> 4], hex[at[is_c1] & 15], '\0'}, 3);
     return 1u + is_c1;
 }
 

@@ -15,10 +15,9 @@ begin_character(struct utf8_state *state, uint8_t lead)
     return true;
 }
 
-bool
-utf8_feed(struct utf8_state *state, const void *data, size_t count)
+static bool
+feed_bytes(struct utf8_state *state, const uint8_t *bytes, size_t count)
 {
-    const uint8_t *bytes = data;
     for (size_t i = 0; i < count;) {
         uint64_t word;
         if (state->missing_count == 0 && count - i >= sizeof(word)) {
@@ -39,6 +38,64 @@ utf8_feed(struct utf8_state *state, const void *data, size_t count)
         }
     }
     return true;
+}
+
+/* The compiler turns this into the processor's vector instructions, or into plain ones. */
+typedef uint8_t block __attribute__((vector_size(16)));
+
+#define LOOK_BACK_BYTES 3
+
+static inline block
+block_at(const uint8_t *at)
+{
+    block loaded;
+    memcpy(&loaded, at, sizeof(loaded));
+    return loaded;
+}
+
+static inline bool
+has_top_bit(block bytes)
+{
+    uint64_t halves[2];
+    memcpy(halves, &bytes, sizeof(halves));
+    return ((halves[0] | halves[1]) & UINT64_C(0x8080808080808080)) != 0;
+}
+
+/* Whether each of the 16 bytes at @at may follow the three before it. */
+static inline bool
+is_valid_block(const uint8_t *at)
+{
+    block byte = block_at(at), third = block_at(at - 3);
+    if (!has_top_bit(byte | third))
+        return true;
+    block first = block_at(at - 1), second = block_at(at - 2);
+    block must_continue = (block)((first >= 0xc0) | (second >= 0xe0) | (third >= 0xf0));
+    block wrong = must_continue ^ (block)((byte & 0xc0) == 0x80);
+    wrong |= (block)((byte > 0xf4) | ((byte & 0xfe) == 0xc0));
+    wrong |= (block)(((first == 0xe0) & (byte < 0xa0)) | ((first == 0xed) & (byte >= 0xa0)));
+    wrong |= (block)(((first == 0xf0) & (byte < 0x90)) | ((first == 0xf4) & (byte >= 0x90)));
+    return !has_top_bit(wrong);
+}
+
+bool
+utf8_feed(struct utf8_state *state, const void *data, size_t count)
+{
+    const uint8_t *bytes = data;
+    if (count < 2 * sizeof(block))
+        return feed_bytes(state, bytes, count);
+    /* These bytes complete any character of the last piece, so the blocks need no state. */
+    size_t at = LOOK_BACK_BYTES;
+    if (!feed_bytes(state, bytes, at))
+        return false;
+    for (; count - at >= sizeof(block); at += sizeof(block))
+        if (!is_valid_block(bytes + at))
+            return false;
+    /* The last character of the blocks may be incomplete, so take it again from its start. */
+    do
+        at--;
+    while ((bytes[at] & 0xc0) == 0x80);
+    *state = (struct utf8_state){0};
+    return feed_bytes(state, bytes + at, count - at);
 }
 
 bool

@@ -1,149 +1,162 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Validates JSON. It does not recurse, because a fiber's stack is small. */
+/*
+ * Validates JSON and its UTF-8 in one pass. It does not recurse, because a fiber's stack is small.
+ * Each function that takes a token returns the position after it, or NULL if it is malformed.
+ */
 #include "core/json/json.h"
 
 #include <string.h>
 
 #include "base/assert.h"
+#include "base/text/hex.h"
+#include "base/text/plain.h"
 #include "base/text/utf8.h"
 #include "skein/json.h"
 
-struct scan {
-    const char *at, *end;
-};
-
-static bool
-take(struct scan *scan, char wanted)
+/* The end of the text reads as a NUL, which is valid nowhere. */
+static inline char
+peek(const char *at, const char *end)
 {
-    if (scan->at == scan->end || *scan->at != wanted)
-        return false;
-    scan->at++;
-    return true;
+    return at < end ? *at : '\0';
 }
 
-static bool
-take_any(struct scan *scan, const char *choices)
+static inline const char *
+skip_space(const char *at, const char *end)
 {
-    for (; *choices; choices++)
-        if (take(scan, *choices))
-            return true;
-    return false;
+    while (at < end && json_is_space(*at))
+        at++;
+    return at;
 }
 
-static void
-skip_space(struct scan *scan)
-{
-    while (take_any(scan, " \t\r\n"))
-        continue;
-}
-
-static bool
-take_word(struct scan *scan, const char *word)
+static inline const char *
+take_word(const char *at, const char *end, const char *word)
 {
     size_t bytes = strlen(word);
-    if ((size_t)(scan->end - scan->at) < bytes || memcmp(scan->at, word, bytes) != 0)
-        return false;
-    scan->at += bytes;
-    return true;
+    return (size_t)(end - at) >= bytes && memcmp(at, word, bytes) == 0 ? at + bytes : NULL;
 }
 
-static bool
-take_digits(struct scan *scan)
+static inline const char *
+take_digits(const char *at, const char *end)
 {
-    const char *begin = scan->at;
-    while (scan->at < scan->end && *scan->at >= '0' && *scan->at <= '9')
-        scan->at++;
-    return scan->at > begin;
+    const char *begin = at;
+    while (at < end && *at >= '0' && *at <= '9')
+        at++;
+    return at > begin ? at : NULL;
 }
 
-static bool
-take_number(struct scan *scan)
+static inline const char *
+take_number(const char *at, const char *end)
 {
-    (void)take(scan, '-');
-    if (!take(scan, '0') && !take_digits(scan))
-        return false;
-    if (take(scan, '.') && !take_digits(scan))
-        return false;
-    if (!take_any(scan, "eE"))
-        return true;
-    (void)take_any(scan, "+-");
-    return take_digits(scan);
+    at += peek(at, end) == '-';
+    at = peek(at, end) == '0' ? at + 1 : take_digits(at, end);
+    if (at && peek(at, end) == '.')
+        at = take_digits(at + 1, end);
+    if (!at || (peek(at, end) | 0x20) != 'e')
+        return at;
+    char sign = peek(++at, end);
+    return take_digits(at + (sign == '+' || sign == '-'), end);
 }
 
-static bool
-take_escape(struct scan *scan)
+/* @at is after the backslash. */
+static const char *
+take_escape(const char *at, const char *end)
 {
-    if (!take(scan, 'u'))
-        return take_any(scan, "\"\\/bfnrt");
+    if (peek(at, end) != 'u')
+        return json_unescape(peek(at, end)) ? at + 1 : NULL;
     for (int i = 0; i < 4; i++)
-        if (!take_any(scan, "0123456789abcdefABCDEF"))
-            return false;
-    return true;
+        if (hex_digit(peek(++at, end)) < 0)
+            return NULL;
+    return at + 1;
 }
 
-static bool
-take_string(struct scan *scan)
+/* @at is within a string. Only a string can hold bytes above 127, and a character never spans an
+ * escape, so validating each run of plain text validates the whole text. */
+static __attribute__((noinline)) const char *
+take_rest_of_string(const char *at, const char *end)
 {
-    if (!take(scan, '"'))
-        return false;
-    while (scan->at < scan->end) {
-        unsigned char byte = (unsigned char)*scan->at++;
-        if (byte == '"')
-            return true;
-        if (byte < ' ' || (byte == '\\' && !take_escape(scan)))
-            return false;
+    while (at && at < end) {
+        if (*at == '"')
+            return at + 1;
+        if (*at == '\\') {
+            at = take_escape(at + 1, end);
+        } else if ((uint8_t)*at < ' ') {
+            return NULL;
+        } else if ((uint8_t)*at < 0x80) {
+            at = plain_end(at, end, PLAIN_ASCII);
+        } else {
+            const char *run_end = plain_end(at, end, PLAIN_ANY);
+            at = utf8_valid(at, (size_t)(run_end - at)) ? run_end : NULL;
+        }
     }
-    return false;
+    return NULL;
 }
 
-static bool
-take_key(struct scan *scan)
+/* @at is the opening quote. */
+static inline __attribute__((always_inline)) const char *
+take_string(const char *at, const char *end)
 {
-    skip_space(scan);
-    if (!take_string(scan))
-        return false;
-    skip_space(scan);
-    return take(scan, ':');
+    at = plain_end(at + 1, end, PLAIN_ASCII);
+    return peek(at, end) == '"' ? at + 1 : take_rest_of_string(at, end);
 }
 
-static bool
-take_scalar(struct scan *scan)
+static inline const char *
+take_key(const char *at, const char *end)
 {
-    if (scan->at < scan->end && *scan->at == '"')
-        return take_string(scan);
-    return take_word(scan, "true") || take_word(scan, "false") || take_word(scan, "null") ||
-           take_number(scan);
+    at = skip_space(at, end);
+    if (peek(at, end) != '"' || !(at = take_string(at, end)))
+        return NULL;
+    at = skip_space(at, end);
+    return peek(at, end) == ':' ? at + 1 : NULL;
 }
 
-bool
+static inline const char *
+take_scalar(const char *at, const char *end)
+{
+    switch (peek(at, end)) {
+    case '"':
+        return take_string(at, end);
+    case 't':
+        return take_word(at, end, "true");
+    case 'f':
+        return take_word(at, end, "false");
+    case 'n':
+        return take_word(at, end, "null");
+    default:
+        return take_number(at, end);
+    }
+}
+
+int
 json_check(const char *text, size_t bytes, unsigned depth_max)
 {
     skein_assert(depth_max <= SKEIN_JSON_DEPTH_MAX);
-    if (bytes == 0 || !utf8_valid(text, bytes))
-        return false;
-    struct scan scan = {text, text + bytes};
-    char closers[SKEIN_JSON_DEPTH_MAX];
-    for (unsigned depth = 0;;) {
-        if (depth > 0 && closers[depth - 1] == '}' && !take_key(&scan))
-            return false;
-        skip_space(&scan);
-        if (take_any(&scan, "{[")) {
+    if (bytes == 0)
+        return -SKEIN_EINVALID;
+    const char *at = text, *end = text + bytes;
+    char closers[1 + SKEIN_JSON_DEPTH_MAX]; /* of each open level; level 0 has none */
+    closers[0] = '\0';
+    for (unsigned depth = 0, deepest = 0;; at++) {
+        if (closers[depth] == '}' && !(at = take_key(at, end)))
+            return -SKEIN_EINVALID;
+        at = skip_space(at, end);
+        char first = peek(at, end);
+        if (first == '{' || first == '[') {
             if (depth == depth_max)
-                return false;
-            closers[depth++] = scan.at[-1] == '{' ? '}' : ']';
-            skip_space(&scan);
-            if (!take(&scan, closers[depth - 1]))
+                return -SKEIN_EINVALID;
+            closers[++depth] = first == '{' ? '}' : ']';
+            deepest = depth > deepest ? depth : deepest;
+            if (peek(skip_space(at + 1, end), end) != closers[depth])
                 continue;
-            depth--;
-        } else if (!take_scalar(&scan)) {
-            return false;
+            at++;
+        } else if (!(at = take_scalar(at, end))) {
+            return -SKEIN_EINVALID;
         }
         /* A value has ended. Consume the closing brackets that follow it. */
-        for (skip_space(&scan); depth > 0 && take(&scan, closers[depth - 1]); skip_space(&scan))
-            depth--;
+        for (at = skip_space(at, end); depth > 0 && peek(at, end) == closers[depth]; depth--)
+            at = skip_space(at + 1, end);
         if (depth == 0)
-            return scan.at == scan.end;
-        if (!take(&scan, ','))
-            return false;
+            return at == end ? (int)deepest : -SKEIN_EINVALID;
+        if (peek(at, end) != ',')
+            return -SKEIN_EINVALID;
     }
 }

@@ -10,11 +10,27 @@
 
 /* The interfaces of the files in this folder that export only a few functions. */
 
+static inline bool
+json_is_space(char c)
+{
+    return (uint8_t)c <= ' ' && (c == ' ' || c == '\t' || c == '\r' || c == '\n');
+}
+
+/* json_unescape - the character that a backslash and @name stand for, or NUL. */
+static inline char
+json_unescape(char name)
+{
+    static const char meanings[256] = {['"'] = '"',  ['\\'] = '\\', ['/'] = '/',  ['b'] = '\b',
+                                       ['f'] = '\f', ['n'] = '\n',  ['r'] = '\r', ['t'] = '\t'};
+    return meanings[(uint8_t)name];
+}
+
 /* ---- check.c ---- */
 
-/* json_check - whether @text is one value of RFC 8259 in UTF-8, with at most @depth_max levels of
- * objects and arrays. That limit is at most SKEIN_JSON_DEPTH_MAX. */
-bool json_check(const char *text, size_t bytes, unsigned depth_max);
+/* json_check - check that @text is one value of RFC 8259 in UTF-8, with at most @depth_max levels
+ * of objects and arrays. That limit is at most SKEIN_JSON_DEPTH_MAX.
+ * **Returns** its number of levels; -SKEIN_EINVALID. */
+int json_check(const char *text, size_t bytes, unsigned depth_max) SKEIN_MUST_CHECK;
 
 /* ---- reader.c ---- */
 
@@ -31,8 +47,5 @@ int json_check_strict(struct skein_json_value value) SKEIN_MUST_CHECK;
  * clears a failure that has happened since.
  */
 void json_writer_rewind(struct skein_json *json, const struct skein_json *savepoint);
-
-/* json_writer_digits - the fewest significant digits that read back as the finite @value. */
-int json_writer_digits(double value);
 
 #endif

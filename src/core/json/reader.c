@@ -9,31 +9,29 @@
 #include <string.h>
 
 #include "base/text/hex.h"
+#include "base/text/plain.h"
 #include "base/mem.h"
 #include "base/usage.h"
 #include "base/text/utf8.h"
 
 #define ESCAPE_BYTES 6 /* the length of a backslash, a "u" and four digits */
 #define REPLACEMENT 0xfffd
+/* Up to this many keys of an object are compared in pairs, which is quicker than sorting them. */
+#define FEW_KEY_COUNT 16
 
-static bool
-is_space(char c)
+/* @at is within a string. **Returns** the position after the closing quote. */
+static inline const char *
+skip_rest_of_string(const char *at, const char *end)
 {
-    return c == ' ' || c == '\t' || c == '\r' || c == '\n';
-}
-
-static const char *
-skip_string(const char *at)
-{
-    for (at++; *at != '"'; at++)
-        at += *at == '\\';
+    while (*(at = plain_end(at, end, PLAIN_ANY)) != '"')
+        at += 2; /* a backslash, and what it escapes */
     return at + 1;
 }
 
-static const char *
-skip_token(const char *at)
+static inline const char *
+skip_token(const char *at, const char *end)
 {
-    return *at == '"' ? skip_string(at) : at + 1;
+    return *at == '"' ? skip_rest_of_string(at + 1, end) : at + 1;
 }
 
 static int
@@ -42,56 +40,120 @@ depth_change(char c)
     return (c == '[' || c == '{') - (c == ']' || c == '}');
 }
 
+#ifdef __SSE2__
+static inline unsigned
+positions_of(__m128i block, char c)
+{
+    return (unsigned)_mm_movemask_epi8(_mm_cmpeq_epi8(block, _mm_set1_epi8(c)));
+}
+
+/* Skips blocks of 16 bytes until *@depth reaches 0, a block has a backslash, or too few bytes are
+ * left. It begins and ends outside of strings. */
+static inline const char *
+skip_blocks(const char *at, const char *end, int *depth)
+{
+    unsigned in_string = 0; /* has a bit for each byte of the block */
+    for (; end - at >= 16; at += 16) {
+        __m128i block = _mm_loadu_si128((const void *)at);
+        if (positions_of(block, '\\'))
+            break;
+        /* A byte is within a string if an odd number of quotes precede it. */
+        unsigned parity = positions_of(block, '"') ^ (in_string >> 15 & 1);
+        parity ^= parity << 1;
+        parity ^= parity << 2;
+        parity ^= parity << 4;
+        in_string = parity ^ parity << 8;
+        __m128i folded = _mm_or_si128(block, _mm_set1_epi8('{' ^ '['));
+        unsigned opening = positions_of(folded, '{');
+        for (unsigned left = (opening | positions_of(folded, '}')) & ~in_string; left;
+             left &= left - 1) {
+            int position = __builtin_ctz(left);
+            *depth += opening >> position & 1 ? 1 : -1;
+            if (*depth == 0)
+                return at + position + 1;
+        }
+    }
+    return in_string >> 15 & 1 ? skip_rest_of_string(at, end) : at;
+}
+#endif
+
+/* @at is an opening bracket. **Returns** the position after the one that closes it. */
+static __attribute__((noinline)) const char *
+skip_brackets(const char *at, const char *end)
+{
+    at++;
+    for (int depth = 1; depth > 0; at = skip_token(at, end)) {
+#ifdef __SSE2__
+        at = skip_blocks(at, end, &depth);
+        if (depth == 0)
+            break;
+#endif
+        depth += depth_change(*at);
+    }
+    return at;
+}
+
 int
 skein_json_parse(const char *text, size_t bytes, struct skein_json_value *out_value)
 {
     USAGE_NOT_NULL(out_value);
-    if (!json_check(text, bytes, SKEIN_JSON_DEPTH_MAX))
-        return -SKEIN_EINVALID;
+    int depth = json_check(text, bytes, SKEIN_JSON_DEPTH_MAX);
+    if (depth < 0)
+        return depth;
     const char *end = text + bytes;
-    while (is_space(*text))
+    while (json_is_space(*text))
         text++;
-    while (is_space(end[-1]))
+    while (json_is_space(end[-1]))
         end--;
     *out_value = (struct skein_json_value){text, (size_t)(end - text)};
-    int depth = 0, depth_max = 0;
-    for (const char *at = text; at < end; at = skip_token(at)) {
-        depth += depth_change(*at);
-        if (depth > depth_max)
-            depth_max = depth;
-    }
-    return depth_max;
+    return depth;
+}
+
+/* Whether @c continues a number, true, false or null. */
+static inline bool
+continues_word(char c)
+{
+    return c > ' ' && c != ',' && c != ']' && c != '}';
 }
 
 bool
 skein_json_next(struct skein_json_value outer, struct skein_json_value *item)
 {
     USAGE_NOT_NULL(item);
-    if (outer.bytes == 0 || depth_change(outer.text[0]) == 0)
+    if (outer.bytes == 0 || depth_change(outer.text[0]) <= 0)
         return false;
+    const char *end = outer.text + outer.bytes;
     const char *at = item->text ? item->text + item->bytes : outer.text + 1;
-    while (is_space(*at) || *at == ',' || *at == ':')
+    while (*at == ',' || *at == ':' || json_is_space(*at))
         at++;
-    if (depth_change(*at) < 0)
+    const char *begin = at;
+    if (*at == '"') {
+        at = skip_rest_of_string(at + 1, end);
+    } else if (*at == ']' || *at == '}') {
         return false;
-    item->text = at;
-    for (int depth = 0; depth > 0 || !strchr(" \t\r\n,:]}", *at); at = skip_token(at))
-        depth += depth_change(*at);
-    skein_assert(at < outer.text + outer.bytes); /* the outer closing bracket is still to come */
-    item->bytes = (size_t)(at - item->text);
+    } else if (*at == '[' || *at == '{') {
+        at = skip_brackets(at, end);
+    } else {
+        while (continues_word(*at))
+            at++;
+    }
+    skein_assert(at < end); /* the outer closing bracket is still to come */
+    *item = (struct skein_json_value){begin, (size_t)(at - begin)};
     return true;
 }
 
 size_t
 skein_json_compact(struct skein_json_value value, char *out_text)
 {
+    const char *end = value.text + value.bytes;
     char *out = out_text;
-    for (const char *at = value.text, *next; at < value.text + value.bytes; at = next) {
-        next = skip_token(at);
-        if (!is_space(*at)) {
-            memcpy(out, at, (size_t)(next - at));
-            out += next - at;
-        }
+    for (const char *at = value.text; at < end;) {
+        const char *run = at;
+        while (at < end && !json_is_space(*at))
+            at = skip_token(at, end);
+        out = mempcpy(out, run, (size_t)(at - run));
+        while (at < end && json_is_space(*at))
+            at++;
     }
     return (size_t)(out - out_text);
 }
@@ -117,11 +179,10 @@ is_surrogate(uint32_t code)
 static uint32_t
 take_escape(const char **at)
 {
-    static const char names[] = "\"\\/bfnrt", meanings[] = "\"\\/\b\f\n\r\t";
-    const char *name = strchr(names, (*at)[1]);
-    if (name) {
+    char meaning = json_unescape((*at)[1]);
+    if (meaning) {
         *at += 2;
-        return (uint32_t)meanings[name - names];
+        return (uint32_t)meaning;
     }
     uint32_t high = code_unit_at(*at);
     *at += ESCAPE_BYTES;
@@ -140,12 +201,17 @@ skein_json_unquote(struct skein_json_value string, char *out_text)
     USAGE_REQUIRE(string.bytes > 0 && string.text[0] == '"',
                   "the value is not a string; check that its text begins with a quote");
     char *out = out_text;
-    for (const char *at = string.text + 1; *at != '"';) {
+    const char *end = string.text + string.bytes - 1;
+    for (const char *at = string.text + 1; at < end;) {
         if (*at == '\\') {
             uint32_t code = take_escape(&at);
             out += utf8_encode(is_surrogate(code) ? REPLACEMENT : code, out);
         } else {
-            *out++ = *at++;
+            const char *escape = memchr(at, '\\', (size_t)(end - at));
+            size_t bytes = (size_t)((escape ? escape : end) - at);
+            memmove(out, at, bytes);
+            out += bytes;
+            at += bytes;
         }
     }
     return (size_t)(out - out_text);
@@ -174,6 +240,13 @@ compare_keys(const void *a, const void *b)
 static bool
 has_duplicate(const char **keys, size_t count)
 {
+    if (count <= FEW_KEY_COUNT) {
+        for (size_t i = 1; i < count; i++)
+            for (size_t j = 0; j < i; j++)
+                if (keys[i][0] == keys[j][0] && strcmp(keys[i], keys[j]) == 0)
+                    return true;
+        return false;
+    }
     qsort(keys, count, sizeof(*keys), compare_keys);
     for (size_t i = 1; i < count; i++)
         if (strcmp(keys[i - 1], keys[i]) == 0)
@@ -186,12 +259,12 @@ static bool
 repeats_key(struct skein_json_value value, const char **keys, char *texts)
 {
     size_t firsts[SKEIN_JSON_DEPTH_MAX], depth = 0, count = 0;
-    const char *string = value.text;
-    for (const char *at = value.text; at < value.text + value.bytes; at = skip_token(at)) {
+    struct skein_json_value key = {0}; /* the latest string */
+    for (const char *at = value.text, *end = at + value.bytes, *next; at < end; at = next) {
+        next = skip_token(at, end);
         if (*at == '"') {
-            string = at;
+            key = (struct skein_json_value){at, (size_t)(next - at)};
         } else if (*at == ':') {
-            struct skein_json_value key = {string, (size_t)(skip_string(string) - string)};
             keys[count++] = texts;
             texts += skein_json_unquote(key, texts);
             *texts++ = 0;
@@ -213,9 +286,12 @@ json_check_strict(struct skein_json_value value)
 {
     if (has_bad_escape(value))
         return -SKEIN_EINVALID;
+    const char *end = value.text + value.bytes;
     size_t key_count = 0;
-    for (const char *at = value.text; at < value.text + value.bytes; at = skip_token(at))
+    for (const char *at = value.text; at < end; at = skip_token(at, end))
         key_count += *at == ':';
+    if (key_count < 2)
+        return 0;
     const char **keys = mem_try_alloc(key_count * sizeof(*keys) + value.bytes);
     if (!keys)
         return -SKEIN_ENOMEM;

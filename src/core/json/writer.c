@@ -5,15 +5,15 @@
  */
 #include "core/json/json.h"
 
-#include <float.h>
 #include <math.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
 #include "base/text/base64.h"
 #include "base/text/decimal.h"
 #include "base/text/escape.h"
+#include "base/text/plain.h"
+#include "base/text/real.h"
 #include "base/mem.h"
 #include "base/usage.h"
 #include "base/text/utf8.h"
@@ -25,7 +25,6 @@
  */
 #define SMALL_CAPACITY ((size_t)64 << 10)
 #define SHORT_KEY_BYTES 32
-#define REAL_BYTES 40
 #define REPLACEMENT "\xef\xbf\xbd" /* U+FFFD */
 
 static __attribute__((cold)) bool
@@ -84,20 +83,6 @@ is_plain(uint8_t byte)
 }
 
 /*
- * Returns whether none of the eight bytes needs escaping or UTF-8 validation. Each subtraction sets
- * the top bit of a byte that is smaller than the subtracted value. The XORs first turn quotes and
- * backslashes into zeros, so that subtracting 1 finds them.
- */
-static inline bool
-are_plain(uint64_t word)
-{
-    const uint64_t ones = UINT64_C(0x0101010101010101);
-    uint64_t controls = word - ones * ' ';
-    uint64_t quotes = (word ^ (ones * '"')) - ones, backslashes = (word ^ (ones * '\\')) - ones;
-    return ((word | controls | quotes | backslashes) & (ones * 0x80)) == 0;
-}
-
-/*
  * Copies the leading bytes of @text that need no escaping or validation. **Returns** their number.
  */
 static inline size_t
@@ -106,7 +91,7 @@ copy_plain(char *out, const char *text, size_t bytes)
     size_t at = 0;
     for (uint64_t word; bytes - at >= sizeof(word); at += sizeof(word)) {
         memcpy(&word, text + at, sizeof(word));
-        if (!are_plain(word))
+        if (!plain_word(word, PLAIN_ASCII))
             break;
         memcpy(out + at, &word, sizeof(word));
     }
@@ -116,19 +101,12 @@ copy_plain(char *out, const char *text, size_t bytes)
 }
 
 /*
- * Writes the first character of @text, which needs escaping or UTF-8 validation.
+ * Writes the first character of @text, or U+FFFD if it is not UTF-8.
  * **Returns** how many bytes of @text it has consumed.
  */
 static size_t
-put_special(struct skein_json *json, const char *text, size_t bytes)
+put_character(struct skein_json *json, const char *text, size_t bytes)
 {
-    if ((uint8_t)text[0] < 0x80) {
-        char escape[ESCAPE_JSON_BYTES] = "";
-        size_t count = escape_json_next(text, bytes, ESCAPE_JSON_NAMED, escape);
-        skein_assert(count == 1);
-        put(json, escape, strlen(escape));
-        return count;
-    }
     struct utf8_state state = {0};
     size_t count = 0;
     while (count < bytes && utf8_feed(&state, text + count, 1)) {
@@ -143,6 +121,29 @@ put_special(struct skein_json *json, const char *text, size_t bytes)
      */
     put(json, REPLACEMENT, strlen(REPLACEMENT));
     return count > 0 ? count : 1;
+}
+
+/*
+ * Writes the start of @text, which is a byte that needs escaping or a run of text beyond ASCII.
+ * **Returns** how many bytes of @text it has consumed.
+ */
+static size_t
+put_special(struct skein_json *json, const char *text, size_t bytes)
+{
+    if ((uint8_t)text[0] < 0x80) {
+        char escape[ESCAPE_JSON_BYTES] = "";
+        size_t count = escape_json_next(text, bytes, ESCAPE_JSON_NAMED, escape);
+        skein_assert(count == 1);
+        put(json, escape, strlen(escape));
+        return count;
+    }
+    size_t count = (size_t)(plain_end(text, text + bytes, PLAIN_ANY) - text);
+    if (utf8_valid(text, count))
+        put(json, text, count);
+    else
+        for (size_t at = 0; at < count && !json->error;)
+            at += put_character(json, text + at, count - at);
+    return count;
 }
 
 static __attribute__((noinline)) bool
@@ -318,29 +319,6 @@ skein_json_uint(struct skein_json *json, const char *key, uint64_t value)
     put_integer(json, key, false, value);
 }
 
-/*
- * Formats @value with the fewest significant digits that parse back to the same value, and returns
- * that precision. The search can start at DBL_DIG: if fewer digits suffice, the extra digits are
- * zeros, which "%g" drops. That does not hold for subnormal numbers, so their search starts at 1.
- */
-static int
-format_real(char out[REAL_BYTES], double value)
-{
-    int digits = value > -DBL_MIN && value < DBL_MIN ? 1 : DBL_DIG;
-    for (;; digits++) {
-        snprintf(out, REAL_BYTES, "%.*g", digits, value);
-        if (digits == DBL_DECIMAL_DIG || strtod(out, NULL) == value)
-            return digits;
-    }
-}
-
-int
-json_writer_digits(double value)
-{
-    char text[REAL_BYTES];
-    return format_real(text, value);
-}
-
 void
 skein_json_real(struct skein_json *json, const char *key, double value)
 {
@@ -348,18 +326,8 @@ skein_json_real(struct skein_json *json, const char *key, double value)
         skein_json_null(json, key);
         return;
     }
-    if (!begin_value(json, key))
-        return;
-    char text[REAL_BYTES];
-    format_real(text, value);
-    /*
-     * Replace the locale's decimal point with '.'. The locale may use another character, even one
-     * of several bytes.
-     */
-    size_t whole_bytes = strspn(text, "0123456789+-e");
-    const char *fraction = text + whole_bytes + strcspn(text + whole_bytes, "0123456789");
-    if (put(json, text, whole_bytes) && *fraction && put(json, ".", 1))
-        put(json, fraction, strlen(fraction));
+    if (begin_value(json, key) && reserve(json, REAL_TEXT_BYTES))
+        json->bytes += real_format(json->data + json->bytes, value);
 }
 
 void
@@ -382,7 +350,7 @@ skein_json_raw(struct skein_json *json, const char *key, const char *text, size_
 {
     if (!begin_value(json, key))
         return;
-    if (json_check(text, bytes, SKEIN_JSON_DEPTH_MAX - json->depth))
+    if (json_check(text, bytes, SKEIN_JSON_DEPTH_MAX - json->depth) >= 0)
         put(json, text, bytes);
     else
         fail(json, -SKEIN_EINVALID, "a raw value is not valid JSON, or is nested too deeply");

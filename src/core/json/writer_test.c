@@ -81,8 +81,9 @@ depth_is_limited(void **state)
             continue;
         }
         assert_int_equal(skein_json_finish(&json, &text, NULL, NULL), 0);
-        assert_true(json_check(text, strlen(text), SKEIN_JSON_DEPTH_MAX));
-        assert_false(json_check(text, strlen(text), SKEIN_JSON_DEPTH_MAX - 1));
+        assert_int_equal(json_check(text, strlen(text), SKEIN_JSON_DEPTH_MAX),
+                         SKEIN_JSON_DEPTH_MAX);
+        assert_int_equal(json_check(text, strlen(text), SKEIN_JSON_DEPTH_MAX - 1), -SKEIN_EINVALID);
         skein_json_deinit(&json);
     }
 }
@@ -170,7 +171,7 @@ random_calls_give_valid_text(void **state)
         const char *text;
         size_t bytes;
         assert_int_equal(skein_json_finish(&json, &text, &bytes, NULL) < 0, is_misplaced);
-        assert_true(is_misplaced || (json_check(text, bytes, 1) && strlen(text) == bytes));
+        assert_true(is_misplaced || (json_check(text, bytes, 1) >= 0 && strlen(text) == bytes));
         skein_json_deinit(&json);
     }
 }
