@@ -4,11 +4,12 @@
 #include <inttypes.h>
 #include <stdarg.h>
 #include <stdatomic.h>
-#include <stdio.h>
 #include <string.h>
 
 #include "base/assert.h"
 #include "base/callback.h"
+#include "base/text/decimal.h"
+#include "base/text/plain.h"
 #include "base/usage.h"
 #include "obs/log_fields.h"
 #include "obs/log_thread.h"
@@ -100,11 +101,15 @@ line_put_time(struct log_text *line, uint64_t wall_ns)
     uint64_t day = of_year - (153 * month_from_march + 2) / 5 + 1;
     uint64_t month = month_from_march < 10 ? month_from_march + 3 : month_from_march - 9;
     uint64_t year = year_of_era + era * 400 + (month <= 2);
-    line->count = (size_t)snprintf(line->text, sizeof(line->text),
-                                   "%04" PRIu64 "-%02" PRIu64 "-%02" PRIu64 "T%02" PRIu64
-                                   ":%02" PRIu64 ":%02" PRIu64 ".%06" PRIu64 "Z",
-                                   year, month, day, of_day / 3600, of_day / 60 % 60, of_day % 60,
-                                   wall_ns % 1000000000 / 1000);
+    char *at = decimal_put_padded(line->text, year, 4);
+    const uint64_t parts[] = {month, day, of_day / 3600, of_day / 60 % 60, of_day % 60};
+    for (size_t i = 0; i < BASE_COUNT_OF(parts); i++) {
+        *at++ = "--T::"[i];
+        at = decimal_put_padded(at, parts[i], 2);
+    }
+    *at++ = '.';
+    at = decimal_put_padded(at, wall_ns % 1000000000 / 1000, 6);
+    line->count = (size_t)(stpcpy(at, "Z") - line->text);
 }
 
 static void
@@ -129,11 +134,12 @@ whole_escape_bytes(const char *text, size_t count)
 static void
 line_end(struct log_text *line)
 {
-    for (size_t i = 0; i < line->count; i++) {
-        unsigned char byte = (unsigned char)line->text[i];
-        if (byte < 0x20 || byte == 0x7f)
-            line->text[i] = '?';
-    }
+    char *end = line->text + line->count;
+    for (char *at = line->text; (at += plain_end(at, end, PLAIN_ANY) - at) < end; at++)
+        if ((uint8_t)*at < ' ')
+            *at = '?';
+    for (char *at = line->text; (at = memchr(at, 0x7f, (size_t)(end - at)));)
+        *at = '?';
     if (line->cut) {
         line->count = whole_escape_bytes(line->text, line->count - 3);
         memcpy(line->text + line->count, "...", 3);

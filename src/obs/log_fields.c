@@ -11,6 +11,7 @@
 #include <string.h>
 
 #include "base/amount.h"
+#include "base/text/decimal.h"
 
 /* An argument that is not the last is shortened to this, so that it cannot push others out. */
 #define ARGUMENT_BYTES_MAX 512
@@ -31,26 +32,48 @@ log_put_raw(struct log_text *out, const char *text, size_t count)
     out->cut |= taken < count;
 }
 
+/* Appends one character. */
+static void
+put_char(struct log_text *out, char c)
+{
+    if (out->count + 1 < sizeof(out->text))
+        out->text[out->count++] = c;
+    else
+        out->cut = true;
+    out->text[out->count] = '\0';
+}
+
+static bool
+needs_escape(uint8_t byte)
+{
+    return byte < ' ' || byte >= 0x7f || byte == '"' || byte == '\\';
+}
+
 /* Appends @text as it appears between quotes, with escapes such as \n and \x1b. */
 static void
 put_escaped(struct log_text *out, const char *text, size_t bytes_max)
 {
     static const char plain[] = "\n\r\t\"\\", named[] = "nrt\"\\";
-    for (size_t begin = out->count; *text && !out->cut; text++) {
+    for (size_t begin = out->count; *text && !out->cut;) {
         if (out->count - begin >= bytes_max) {
             log_put_raw(out, "...", 3);
             return;
         }
-        uint8_t byte = (uint8_t)*text;
-        char one[5] = {*text};
-        if (byte < ' ' || byte >= 0x7f || byte == '"' || byte == '\\') {
-            const char *at = strchr(plain, byte);
-            if (at)
-                snprintf(one, sizeof(one), "\\%c", named[at - plain]);
-            else
-                snprintf(one, sizeof(one), "\\x%02x", byte);
+        size_t count = 0, count_max = bytes_max - (out->count - begin);
+        while (count < count_max && !needs_escape((uint8_t)text[count]))
+            count++;
+        if (count > 0) {
+            log_put_raw(out, text, count);
+            text += count;
+            continue;
         }
-        log_put_raw(out, one, strlen(one));
+        static const char hex[] = "0123456789abcdef";
+        uint8_t byte = (uint8_t)*text++;
+        const char *at = strchr(plain, byte);
+        if (at)
+            log_put_raw(out, (char[]){'\\', named[at - plain]}, 2);
+        else
+            log_put_raw(out, (char[]){'\\', 'x', hex[byte >> 4], hex[byte & 15]}, 4);
     }
 }
 
@@ -61,13 +84,18 @@ put_argument(struct log_text *out, struct word *word, const char *text, size_t b
         put_escaped(out, text, bytes_max);
         return;
     }
-    size_t count = strnlen(text, bytes_max);
-    for (const uint8_t *at = (const uint8_t *)text; at < (const uint8_t *)text + count; at++)
-        word->needs_quotes |= *at <= ' ' || *at == 0x7f || *at == '"' || *at == '\\' ||
-                              (*at == '=' && !word->has_name);
+    static const bool splits_value[256] = {
+        [0 ... ' '] = true, ['"'] = true, ['\\'] = true, [0x7f] = true};
+    size_t count = 0;
+    bool needs_quotes = false;
+    for (; count < bytes_max && text[count]; count++)
+        needs_quotes |=
+            splits_value[(uint8_t)text[count]] | (text[count] == '=' && !word->has_name);
+    word->needs_quotes |= needs_quotes;
     word->has_argument = true;
     log_put_raw(out, text, count);
-    log_put_raw(out, "...", text[count] ? 3 : 0);
+    if (text[count])
+        log_put_raw(out, "...", 3);
 }
 
 static void
@@ -79,9 +107,9 @@ quote_value(struct log_text *out, struct word *word, size_t bytes_max)
     memcpy(value, out->text + word->value_at, out->count - word->value_at + 1);
     out->count = word->value_at;
     out->cut = word->needs_quotes = false; /* the quoted form is longer, and is cut again */
-    log_put_raw(out, "\"", 1);
+    put_char(out, '"');
     put_escaped(out, value, bytes_max);
-    log_put_raw(out, "\"", 1);
+    put_char(out, '"');
 }
 
 /* A name cannot be quoted, so one that comes from an argument loses its other characters. */
@@ -91,7 +119,7 @@ end_name(struct log_text *out, struct word *word)
     for (size_t i = word->value_at; word->has_argument && i < out->count; i++)
         if (!isalnum((uint8_t)out->text[i]) && !strchr(".-", out->text[i]))
             out->text[i] = '_';
-    log_put_raw(out, "=", 1);
+    put_char(out, '=');
     *word = (struct word){.value_at = out->count, .has_name = true};
 }
 
@@ -105,9 +133,11 @@ put_literal(struct log_text *out, struct word *word, const char *at)
         end_name(out, word);
         return at + 1;
     }
-    if (ends_word || *at == '"')
+    if (word->needs_quotes && (ends_word || *at == '"'))
         quote_value(out, word, ARGUMENT_BYTES_MAX);
-    log_put_raw(out, at, count);
+    put_char(out, at[0]);
+    if (count == 2)
+        put_char(out, at[1]);
     if (ends_word)
         *word = (struct word){.value_at = out->count};
     else if (*at == '"')
@@ -153,6 +183,39 @@ format_next(char out[LOG_LINE_BYTES_MAX + 1], const char *spec, va_list *argumen
     va_end(copy);
 }
 
+/*
+ * Converts a string or a decimal integer without flags, at a fraction of the cost of vsnprintf.
+ * **Returns** its text, and advances *@at and @arguments; or NULL for another conversion.
+ */
+static const char *
+convert_plain(const char **at, va_list *arguments, char digits[2 + DECIMAL_BYTES_MAX])
+{
+    const char *kind = *at + 1;
+    if (*kind == 's') {
+        const char *text = va_arg(*arguments, const char *);
+        *at = kind + 1;
+        return text ? text : "(null)";
+    }
+    int long_count = *kind == 'z' ? 1 : *kind != 'l' ? 0 : 1 + (kind[1] == 'l');
+    kind += long_count;
+    uint64_t value;
+    /* NOLINTBEGIN(bugprone-branch-clone): the branches differ in the type */
+    if (*kind != 'd' && *kind != 'u')
+        return NULL;
+    if (long_count == 2)
+        value = va_arg(*arguments, unsigned long long);
+    else if (*kind == 'd')
+        value = (uint64_t)(long_count ? va_arg(*arguments, long) : va_arg(*arguments, int));
+    else
+        value = long_count ? va_arg(*arguments, unsigned long) : va_arg(*arguments, unsigned);
+    /* NOLINTEND(bugprone-branch-clone) */
+    bool is_negative = *kind == 'd' && (int64_t)value < 0;
+    digits[0] = '-';
+    digits[1 + decimal_put(digits + 1, is_negative ? 0 - value : value)] = '\0';
+    *at = kind + 1;
+    return is_negative ? digits : digits + 1;
+}
+
 void
 log_vput_fields(struct log_text *out, const char *format, va_list given)
 {
@@ -161,6 +224,12 @@ log_vput_fields(struct log_text *out, const char *format, va_list given)
     va_list arguments;
     va_copy(arguments, given);
     for (const char *at = format; *at;) {
+        const char *plain = *at == '%' ? convert_plain(&at, &arguments, text) : NULL;
+        if (plain) {
+            put_argument(out, &word, plain,
+                         strchr(at, '%') ? ARGUMENT_BYTES_MAX : LOG_LINE_BYTES_MAX);
+            continue;
+        }
         size_t count = *at == '%' ? 1 + strspn(at + 1, "-+ #'0123456789.*$hlLjzt") : 0;
         if (count == 0 || !at[count] || count + 2 > sizeof(spec)) {
             at = put_literal(out, &word, at);

@@ -4,11 +4,12 @@
 #include "obs/log_json.h"
 
 #include <ctype.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "base/assert.h"
+#include "base/text/escape.h"
+#include "base/text/plain.h"
 #include "base/text/utf8.h"
 
 #define WORD_BYTES_MAX 1024
@@ -19,7 +20,7 @@ struct rewriter {
     size_t out_bytes;
 };
 
-static void
+static inline void
 put_bytes(struct rewriter *r, const char *data, size_t count)
 {
     skein_assert(r->out_bytes + count <= LOG_JSON_BYTES);
@@ -27,7 +28,7 @@ put_bytes(struct rewriter *r, const char *data, size_t count)
     r->out_bytes += count;
 }
 
-static void
+static inline void
 put(struct rewriter *r, const char *text)
 {
     put_bytes(r, text, strlen(text));
@@ -47,18 +48,19 @@ static void
 put_string(struct rewriter *r, const char *data, size_t count)
 {
     put(r, "\"");
-    for (size_t at = 0; at < count;) {
-        size_t bytes = character_bytes(data + at, count - at);
-        unsigned char first = (unsigned char)data[at];
-        char text[8] = "?";
-        if (first < ' ')
-            snprintf(text, sizeof text, "\\u%04x", first);
-        else if (first == '"' || first == '\\')
-            snprintf(text, sizeof text, "\\%c", first);
-        else
-            memcpy(text, data + at, bytes);
-        put(r, text);
-        at += bytes ? bytes : 1;
+    for (const char *at = data, *end = data + count; at < end;) {
+        size_t bytes = (size_t)(plain_end(at, end, PLAIN_ASCII) - at);
+        uint8_t first = (uint8_t)*at;
+        if (bytes > 0 || (first >= 0x80 && (bytes = character_bytes(at, (size_t)(end - at))))) {
+            put_bytes(r, at, bytes);
+            at += bytes;
+            continue;
+        }
+        char escape[ESCAPE_JSON_BYTES] = "?";
+        if (first < 0x80)
+            (void)escape_json_next(at, 1, 0, escape);
+        put(r, escape);
+        at++;
     }
     put(r, "\"");
 }
@@ -90,8 +92,11 @@ take_escape(struct rewriter *r)
 static size_t
 name_bytes(const char *at, const char *end)
 {
+    static const bool is_in_name[256] = {['0' ... '9'] = true, ['A' ... 'Z'] = true,
+                                         ['a' ... 'z'] = true, ['_'] = true,
+                                         ['.'] = true,         ['-'] = true};
     const char *next = at;
-    while (next < end && (isalnum((unsigned char)*next) || strchr("_.-", *next)))
+    while (next < end && is_in_name[(uint8_t)*next])
         next++;
     return next < end && *next == '=' ? (size_t)(next - at) : 0;
 }
@@ -104,6 +109,10 @@ copy_text(struct rewriter *r, bool is_value)
     size_t count = 0;
     bool is_quoted = false;
     while (r->at < r->end) {
+        const char *at = r->at;
+        while (at + 1 < r->end && (uint8_t)*at > '"' && *at != '\\')
+            text[count++] = *at++;
+        r->at = at;
         char byte = *r->at++;
         if (!is_quoted && byte == ' ' && (!is_value || name_bytes(r->at, r->end) > 0))
             break;
