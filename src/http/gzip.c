@@ -261,7 +261,9 @@ undecided_send(struct skein_http_exchange *x, const void *data, size_t count, bo
     if (gzip && !last && x->out.length != HTTP_LENGTH_UNKNOWN)
         gzip->owed_bytes = x->out.length;
     x->out.coding = gzip ? &gzip->coding : NULL;
-    if (gzip && flate_encoder_init(&gzip->z, FLATE_GZIP, LEVEL, FLATE_WINDOW_BITS_MAX) < 0)
+    int window_bits =
+        flate_window_bits(last ? count : http_min(x->out.length, SIZE_MAX), FLATE_WINDOW_BITS_MAX);
+    if (gzip && flate_encoder_init(&gzip->z, FLATE_GZIP, LEVEL, window_bits) < 0)
         encoder_close(x);
     if (!x->out.coding)
         return http_send_raw(x, data, count, last, deadline_ns);

@@ -74,12 +74,13 @@ choose_range(struct skein_http_exchange *x, const struct file *file, uint64_t *b
     return 206;
 }
 
+/* @piece holds the start of the file, which make_tag has read. */
 static int
 send_range(struct skein_http_exchange *x, char *piece, int handle, uint64_t begin, uint64_t end)
 {
-    size_t piece_bytes = http_min(end - begin, HTTP_PIECE_BYTES);
     for (int rc = 0; begin < end;) {
-        ssize_t n = skein_file_pread(handle, piece, http_min(end - begin, piece_bytes), begin);
+        size_t bytes = http_min(end - begin, HTTP_PIECE_BYTES);
+        ssize_t n = begin == 0 ? (ssize_t)bytes : skein_file_pread(handle, piece, bytes, begin);
         if (n <= 0)
             return n < 0 ? (int)n : -EIO; /* the file has shrunk */
         begin += (uint64_t)n;
