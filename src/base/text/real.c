@@ -144,8 +144,8 @@ lay_out(char *at, const char *digits, size_t count, int leading)
         *at++ = '.';
         at = mempcpy(at, digits + whole, count - whole);
     } else {
-        memset(mempcpy(at, digits, count), '0', whole - count);
-        at += whole;
+        at = mempcpy(at, digits, count);
+        at = mempcpy(at, "00000000000000", whole - count); /* at most DBL_DIG - 1 */
     }
     if (!has_exponent)
         return at;
