@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Three nodes on the hosts of `skein netem`, and plain TCP over the same links."""
+"""Nodes on the hosts of `skein netem`, and plain TCP over the same links."""
 
 import ctypes
 import os
@@ -7,7 +7,7 @@ import shutil
 import socket
 import subprocess
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import dataclass
@@ -34,6 +34,8 @@ class Cluster:
     session: Session
     group: Any  # a Measured of tests/harness
     namespaces: dict[int, int]  # of each node's host, and as 0 that of this process
+    nodes: Sequence[int] = NODES
+    flags: Sequence[str] = ()
 
     @contextmanager
     def beside(self, node: int) -> Iterator[Server]:
@@ -51,18 +53,18 @@ class Cluster:
         output(*self.netem("set", f"all:all delay={ms / 2:g}ms" if ms else "all:all clear"))
 
     def start(self, node: int) -> None:
-        members = ",".join(f"{n}=10.77.0.{n}:{self.group.base + 100}" for n in NODES)
+        members = ",".join(f"{n}=10.77.0.{n}:{self.group.base + 100}" for n in self.nodes)
         with self.beside(node):
             self.group.spawn(node, [self.group.skein, "serve", f"--node={node}", f"--peers={members}",
                                     f"--listen=127.0.0.1:{self.group.base + node}", "--allow-plaintext",
-                                    f"--data={self.group.dir}/{node}", "--shards=1"])
+                                    f"--data={self.group.dir}/{node}", "--shards=1", *self.flags])
 
     def info(self, node: int, field: str) -> str:
         with self.beside(node), closing(self.group.client(node)) as client:
             return str(client.field(field))
 
     def leader(self) -> int:
-        return int(peers.until(lambda: next((n for n in NODES if self.info(n, "raft_role") == "leader"), 0),
+        return int(peers.until(lambda: next((n for n in self.nodes if self.info(n, "raft_role") == "leader"), 0),
                                "a node leads"))
 
     def has_keys(self, node: int, count: int) -> bool:
@@ -106,20 +108,21 @@ class Cluster:
 
 
 @contextmanager
-def cluster(session: Session, round_trip_ms: float) -> Iterator[Cluster]:
+def cluster(session: Session, round_trip_ms: float, numbers: Sequence[int] = NODES,
+            flags: Sequence[str] = ()) -> Iterator[Cluster]:
     """The delay comes before the nodes connect. TCP takes a later rise for congestion."""
     with peers.Measured(session.program("skein"), 0) as group, ExitStack() as stack:
-        nodes = Cluster(session, group, {})
+        nodes = Cluster(session, group, {}, numbers, flags)
 
         def keep_namespace(node: int, pid: int) -> None:
             nodes.namespaces[node] = os.open(f"/proc/{pid}/ns/net", os.O_RDONLY)
             stack.callback(os.close, nodes.namespaces[node])
 
         keep_namespace(0, os.getpid())
-        group.spawn("netem", nodes.netem("run", "--hosts=" + ",".join(f"n{node}" for node in NODES)))
+        group.spawn("netem", nodes.netem("run", "--hosts=" + ",".join(f"n{node}" for node in numbers)))
         peers.until(lambda: output(*nodes.netem("show"), statuses=(0, 1)), "the emulator runs")
         nodes.set_round_trip(round_trip_ms)
-        for node in NODES:
+        for node in numbers:
             script = f"ip link set eth0 mtu {PACKET_BYTES} && echo ready && cat"
             with subprocess.Popen(nodes.netem("exec", f"n{node}", "--", "sh", "-c", script),
                                   stdin=subprocess.PIPE, stdout=subprocess.PIPE) as visitor:
@@ -127,7 +130,7 @@ def cluster(session: Session, round_trip_ms: float) -> Iterator[Cluster]:
                     raise Failed(f"cannot set up the host of node {node}")
                 keep_namespace(node, visitor.pid)
             nodes.start(node)
-        for node in NODES:
+        for node in numbers:
             with nodes.beside(node):
                 group.await_ready(node)
         yield nodes

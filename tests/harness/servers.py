@@ -35,7 +35,8 @@ class Measured(Servers):
 
     def __init__(self, skein, count=1, *flags, sync_ms=0):
         super().__init__(skein, count, *flags, parent=os.environ.get("TMPDIR", "/tmp"))
-        self.slow_disk = Disk(sync_ms=sync_ms).attach(self.dir) if sync_ms else {}
+        self.disk = Disk(sync_ms=sync_ms)
+        self.slow_disk = self.disk.attach(self.dir) if sync_ms else {}
 
     def defaults(self, node):
         return super().defaults(node) | {"--segment-bytes": None, "--command-timeout-ms": None}
