@@ -19,9 +19,10 @@ struct kv_scripting;
 /* State that keeps a forwarded request from overtaking its client's later writes
  * (txn/forward.c). */
 struct kv_txn_views {
-    /* This server's view: a number that changes whenever any entry of `versions` changes. It is 0
-     * before its first use. */
-    uint64_t own;
+    /* This server's view: a number that grows from `first` whenever an entry of `versions` changes.
+     * It is 0 before its first use. */
+    uint64_t own, first;
+    bool are_settled; /* the last final LOCK that asked has found no version changed */
     struct kv_txn_version *versions;
     size_t version_count, version_capacity;
     /* The last views that other servers reported, indexed by partition id modulo the array's
@@ -35,8 +36,9 @@ struct kv_server_txn {
     struct kv_txn_views views;
     /* The function libraries as last fetched, by the digests of their names. */
     struct texts libraries;
-    /* The open or running transaction groups, latest first (txn/request.c). */
+    /* The transaction groups, latest first, and the number of their lines so far (txn/group.c). */
     struct kv_txn_group *groups;
+    uint64_t line_count;
     /* Spare interpreters. A script may suspend in a transaction, so each running script needs its
      * own. */
     struct kv_scripting *spares[KV_TXN_SPARE_MAX];

@@ -137,7 +137,14 @@ struct replica_call {
     /* Of a write whose caller waits on another shard or node, and else NULL. Such a write can end
      * with -SKEIN_ESTALE (replica/order.h). */
     const struct order_stamp *stamp;
+    /* Unless this is 0: from then on the call ends, as at its deadline, as soon as the failure
+     * detector finds its Raft group without a leader that answers. */
+    uint64_t silent_after_ns;
 };
+
+/* replica_has_live_leader - whether the replica leads, or knows a leader that is not silent. */
+bool replica_has_live_leader(struct replica *replica);
+
 /*
  * replica_submit_all - several commands at once, and wait for all of them. They are executed
  * beside each other: in different groups in any order, and in one group in the order given unless a

@@ -8,6 +8,7 @@
 
 #include "base/units.h"
 #include "core/backend.h"
+#include "cluster/partition/transport/router.h"
 #include "kv/server/blocking/wait.h"
 #include "kv/server/nodes/functions.h"
 #include "kv/server/local.h"
@@ -568,6 +569,18 @@ bool
 partition_is_removed(const struct partition_shard *shard)
 {
     return false;
+}
+
+bool
+partition_has_live_leader(struct partition_shard *shard, uint32_t id)
+{
+    return !partition_lacks_leader(shard, id);
+}
+
+bool
+replica_has_live_leader(struct replica *replica)
+{
+    return true;
 }
 
 bool

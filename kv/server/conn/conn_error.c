@@ -58,6 +58,13 @@ kv_conn_error(struct wire_writer *out, int rc, bool read, uint64_t timeout_ns)
                         "not applied; give its keys one {tag}, or divide it",
                         ms);
         return;
+    case KV_TXN_LATE:
+        kv_reply_errorf(out,
+                        "BUSY the partitions did not commit the transaction within %" PRIu64
+                        " ms, although they have leaders; it was not applied; try again, and check "
+                        "their disks or raise --command-timeout-ms",
+                        ms);
+        return;
     case KV_TXN_TOO_LARGE:
         kv_reply_error(out,
                        "ERR the transaction reads or writes too much across partitions; it was "

@@ -100,6 +100,7 @@ kv_turn_may_spare_entries(const struct kv_turn_end *ending, const struct replica
     /* A smaller batch may fit in the full queue. In a batch combined with other clients' commands,
      * the cause may be a lock on another client's key. */
     case -SKEIN_EBUSY:
+    case KV_TXN_LATE:
         return ending->turn->traits & KV_TRAIT_WIDE || ending->plan.route == KV_ROUTE_COMBINED;
     default:
         return false;

@@ -27,6 +27,7 @@
 #include "kv/machine/tap.h"
 #include "kv/server/turn/submit.h"
 #include "kv/server/timeouts.h"
+#include "replica/replica.h"
 #include "resp/resp_reply.h"
 #include "skein/shard.h"
 
@@ -583,8 +584,8 @@ kv_attempt_finish(struct kv_attempt *attempt)
      * earlier write from being applied later. */
     if (!commits && attempt->writes && attempt->used_count > 0)
         commits = !kv_shortcut_gate_is_open(attempt->conn->server);
-    for (uint32_t i = 0; i < attempt->request_count; i++)
-        attempt->txn->asks_order |= attempt->requests[i]->view != 0;
+    if (commits)
+        kv_attempt_ask_views(attempt);
     /* Restart and join a transaction group, because taking these locks separately would only
      * disturb that group. */
     if (commits && kv_attempt_should_join(attempt))
@@ -732,8 +733,9 @@ kv_attempt_run(struct kv_attempt *attempt)
     attempt->is_guard_broken = attempt->awaits_pruning = attempt->is_unconfirmed = false;
     attempt->has_peeked = attempt->advances_time = attempt->grows = false;
     attempt->valid_until_ms = UINT64_MAX;
-    reply->count = 0;
     bool is_divided = kv_attempt_is_divisible(attempt);
+    for (uint32_t i = 0; i < attempt->request_count; i++)
+        attempt->requests[i]->reply.count = 0;
     rc = is_divided ? kv_attempt_divide(attempt) : kv_attempt_execute(attempt);
     if (rc == -SKEIN_EEXIST) {
         reply->count = 0;
@@ -775,17 +777,30 @@ await_map(struct txn_coordinator *coordinator, uint64_t deadline_ns)
                : -SKEIN_ENOLEADER;
 }
 
+static bool
+has_live_leader(struct txn_coordinator *coordinator, uint32_t partition)
+{
+    struct kv_server *server = server_of(coordinator);
+    if (server->layout->epoch)
+        return partition_has_live_leader(server->partitions, partition);
+    struct replica *root = server->worker.main ? NULL : server->options.replica;
+    struct replica *replica = root ? replica_group(root, partition) : NULL;
+    return replica && replica_has_live_leader(replica);
+}
+
 void
 kv_txn_init(struct kv_server *server)
 {
-    server->txn.coordinator = (struct txn_coordinator){call_all, await_map, kv_txn_timeouts};
+    server->txn.coordinator =
+        (struct txn_coordinator){call_all, await_map, kv_txn_timeouts, has_live_leader};
     skein_waitq_init(&server->txn.serving.ended);
 }
 
 void
 kv_txn_deinit(struct kv_server *server)
 {
-    skein_assert(server->txn.paused_count == 0 && !server->txn.groups);
+    skein_assert(server->txn.paused_count == 0);
+    kv_txn_drop_groups(server);
     while (server->txn.spare_count > 0) {
         kv_scripting_deinit(server->txn.spares[--server->txn.spare_count]);
         mem_free(server->txn.spares[server->txn.spare_count]);

@@ -11,8 +11,9 @@
 /*
  * One attempt at a batch for several partitions (docs/design/0049-transactions.md).
  *
- *   request.c   runs a client's batch alone, or in a group with others on a contended key
- *   forward.c   sends it to the one server where that key's groups form
+ *   request.c   runs a client's batch alone, unless it writes a contended key
+ *   group.c     runs such batches together
+ *   forward.c   sends them to the one server where the groups form
  *   attempt.c   common to both paths: the partitions' sub-batches, the checks, and the commit
  *   divide.c    each partition executes its sub-batch of the commands
  *   execute.c   this node executes the commands, on the table of remote.c
@@ -113,6 +114,14 @@ struct kv_times {
 /* kv_attempt_run - make one attempt at the requests, and set their replies. The caller fills in the
  * fields up to `limits`, and also `writes`. */
 int kv_attempt_run(struct kv_attempt *attempt) SKEIN_MUST_CHECK;
+/* kv_attempt_deadline_ns - the earliest deadline of the attempt's requests. */
+uint64_t kv_attempt_deadline_ns(const struct kv_attempt *attempt);
+/* kv_attempt_transact - run @body as the transaction of the attempt's requests. Suspends. */
+int kv_attempt_transact(struct kv_attempt *attempt,
+                        int (*body)(struct txn *txn, void *attempt)) SKEIN_MUST_CHECK;
+/* kv_attempt_note_conflict - find the key at which the attempt has failed, and note it as
+ * contended. */
+void kv_attempt_note_conflict(struct kv_attempt *attempt);
 /* kv_attempt_use_key - note that the running request needs a key that it has not named. **Returns**
  * 0, or KV_TXN_RESTART if the request should join a group or leave its group. */
 int kv_attempt_use_key(struct kv_attempt *attempt, struct kv_arg key) SKEIN_MUST_CHECK;
@@ -229,6 +238,8 @@ struct wire_writer *kv_attempt_writes_of(const struct kv_attempt *attempt, struc
 
 /* ---- forward.c ---- */
 
+/* kv_attempt_ask_views - set asks_order if a request needs it. Call this before txn_prepare. */
+void kv_attempt_ask_views(struct kv_attempt *attempt);
 /* kv_attempt_check_views - call this after txn_prepare with asks_order. **Returns** KV_TXN_RESTART
  * if the client of a forwarded request may have given up and written again, and else 0. */
 int kv_attempt_check_views(struct kv_attempt *attempt) SKEIN_MUST_CHECK;

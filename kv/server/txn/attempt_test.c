@@ -202,7 +202,7 @@ rounds(void)
         {"mset|b|1|x|2", "L0+L3+ "},
         {"mset|b|1|x", "L0++ "}, /* any partition can refuse it */
         {"sort_ro|c|alpha;get|y", "u1u2 r1r2 "},
-        {"sort_ro|c|by|{c}w*;get|y", "L1 L2 r1r2 "},
+        {"sort_ro|c|by|{c}w*;get|y", "L1L2 r1r2 "},
         {"copy|x|y", "u2u3 L2?++L3? "},
         {"eval_ro|return 1|0", "r0 "},
         {"eval_ro|redis.call('get', 'y')|1|x", "r3 u2 r2r3 "},
@@ -274,7 +274,7 @@ time_under_locks(void)
     static const char script[] = "eval|redis.call('get', 'y') redis.call('get', 'x')|0";
     fake.is_bulk = true;
     fake.after_round = change_x_after_its_read;
-    EXPECT(takes(script, "u0 u2 u3 r0r2r3 L0 L2 L3 r0 u2 u3 L2?L3? r0 "));
+    EXPECT(takes(script, "u0 u2 u3 r0r2r3 L0L2L3 r0 u2 u3 L2?L3? r0 "));
     /* A group locks the contended key first, and then only peeks until it validates. */
     fake.is_bulk = false;
     fake.after_round = change_x_after_its_read;
@@ -491,7 +491,7 @@ undone_script(void)
 #define FAILING "eval|redis.call('incr', 'x') return string.rep('x', 3e8)|1|x"
     fake.timeout_ms = 0;
     EXPECT(answers(FAILING, "-"));
-    EXPECT(submit("incr|b;" FAILING) == -SKEIN_EBUSY);
+    EXPECT(submit("incr|b;" FAILING) == KV_TXN_LATE);
     EXPECT(answers("incr|b;eval|return string.rep('x', 3e8)|1|x", ":1\r\n-"));
 }
 
@@ -631,7 +631,7 @@ distant_locks(void)
 {
     server->txn.coordinator.timeouts = distant_timeouts;
     fake.round_ms = 550;
-    EXPECT(takes("sort_ro|c|by|{c}w*;get|b;get|y;get|x", "L0 L1 L2 L3 r0r1r2r3 "));
+    EXPECT(takes("sort_ro|c|by|{c}w*;get|b;get|y;get|x", "L0L1L2L3 r0r1r2r3 "));
     EXPECT(fake.late_count == 0);
 }
 

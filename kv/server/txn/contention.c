@@ -7,8 +7,7 @@
 
 #include "replica/locks/locks.h"
 
-#define HOT_NS UINT64_C(1000000000)
-#define SHOWN_NS (10 * HOT_NS)
+#define SHOWN_NS UINT64_C(10000000000)
 
 struct kv_key_name
 kv_key_name_of(struct kv_arg key)
@@ -56,10 +55,10 @@ kv_contention_note(struct kv_contention *contention, struct kv_arg key, uint64_t
                    uint64_t now_ns)
 {
     struct kv_contended_key *entry = entry_for(contention, txn_key_hash(key.data, key.count));
-    bool was_cold = entry->last_ns == 0 || entry->last_ns + HOT_NS <= now_ns;
+    bool was_cold = contention->last_ns == 0 || contention->last_ns + contention->hot_ns <= now_ns;
     if (entry->last_ns + SHOWN_NS <= now_ns)
         entry->wait_count = 0;
-    entry->has_one_conflict = was_cold && wait_count == 1;
+    contention->has_one_conflict = was_cold && wait_count == 1;
     entry->wait_count += wait_count;
     entry->name = kv_key_name_of(key);
     entry->last_ns = contention->last_ns = now_ns;
@@ -78,17 +77,10 @@ find(const struct kv_contention *contention, struct kv_arg key)
 bool
 kv_contention_is_hot(const struct kv_contention *contention, struct kv_arg key, uint64_t now_ns)
 {
-    if (contention->last_ns + HOT_NS <= now_ns)
+    if (contention->last_ns + contention->hot_ns <= now_ns)
         return false;
     const struct kv_contended_key *entry = find(contention, key);
-    return entry && entry->last_ns + HOT_NS > now_ns;
-}
-
-bool
-kv_contention_is_unproven(const struct kv_contention *contention, struct kv_arg key)
-{
-    const struct kv_contended_key *entry = find(contention, key);
-    return entry && entry->has_one_conflict;
+    return entry && entry->last_ns + contention->hot_ns > now_ns;
 }
 
 static int

@@ -25,14 +25,15 @@ struct kv_contended_key {
     uint64_t last_ns;
     uint64_t wait_count; /* commands that met a conflict or waited, since it became contended */
     struct kv_key_name name;
-    bool has_one_conflict; /* and no other sign of contention */
 };
 
 /* It is empty when zeroed. */
 struct kv_contention {
     struct kv_contended_key keys[KV_CONTENDED_COUNT_MAX];
     uint32_t count;
-    uint64_t last_ns; /* of any key */
+    uint64_t last_ns;      /* of any key */
+    uint64_t hot_ns;       /* how long a key stays contended; its owner sets this */
+    bool has_one_conflict; /* and no other recent sign of contention, on any key */
 };
 
 struct kv_key_name kv_key_name_of(struct kv_arg key);
@@ -41,11 +42,9 @@ const char *kv_key_name_text(const struct kv_key_name *name, char out_text[KV_KE
 /* kv_contention_note - @wait_count commands have just competed for @key. */
 void kv_contention_note(struct kv_contention *contention, struct kv_arg key, uint64_t wait_count,
                         uint64_t now_ns);
-/* kv_contention_is_hot - whether that has happened within the last second. */
+/* kv_contention_is_hot - whether that has happened within the last hot_ns. */
 bool kv_contention_is_hot(const struct kv_contention *contention, struct kv_arg key,
                           uint64_t now_ns);
-/* kv_contention_is_unproven - whether a single conflict is all that has made @key hot. */
-bool kv_contention_is_unproven(const struct kv_contention *contention, struct kv_arg key);
 /* kv_contention_add - add the keys of the last ten seconds to @sum, and sort it by descending
  * wait_count. */
 void kv_contention_add(struct kv_contention *sum, const struct kv_contention *contention,

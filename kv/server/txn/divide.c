@@ -3,6 +3,7 @@
  * Divided execution (kv/server/txn/attempt.h): each partition executes its sub-batch, and this node
  * merges the replies. No command needs a value from another partition, and each sub-batch keeps the
  * client's order. A batch that writes runs entirely in the commit, so it has no reads to validate.
+ * The requests of a group follow each other in the same sub-batches.
  */
 #include "base/mem.h"
 #include "base/sometimes.h"
@@ -22,6 +23,7 @@
 
 /* Where a command's reply comes from. */
 struct source {
+    struct kv_txn_request *request;
     struct kv_sub_batch *sub;          /* set if the command is for one partition */
     struct kv_scatter_gather *scatter; /* set if it is divided among several */
     bool continues;                    /* this is a later key-value pair of a short MSET */
@@ -43,28 +45,64 @@ replies_with_time_left(const struct kv_command *command)
     return command->replies == KV_REPLIES_TIME_LEFT;
 }
 
+/* The commands of a sub-batch share the limit on its replies, so all of them must be brief. */
+static bool
+divides_in_group(const struct kv_txn_request *request)
+{
+    const struct kv_layout *layout = request->conn->server->layout;
+    struct kv_batch_reader reader;
+    struct kv_arg *argv = NULL;
+    size_t capacity = 0;
+    uint32_t argc;
+    bool divides = kv_batch_open(&reader, request->call->command) == 0;
+    while (divides && kv_batch_next(&reader, &argv, &capacity, &argc) == 0) {
+        const struct kv_command *command = kv_data_command_find(argv[0]);
+        divides = kv_command_replies_briefly(command, argv, argc) &&
+                  (command->scatter != KV_SCATTER_REFUSED ||
+                   kv_layout_find(layout, kv_route(command, argv, argc)));
+    }
+    mem_free(argv);
+    return divides;
+}
+
+/* A sub-batch runs by the rules of one edition, so the requests must all name the same. */
+static bool
+is_divisible_group(const struct kv_attempt *attempt)
+{
+    uint8_t edition = attempt->requests[0]->call->command.data[0];
+    for (uint32_t i = 0; i < attempt->request_count; i++)
+        if (attempt->requests[i]->call->command.data[0] != edition ||
+            !divides_in_group(attempt->requests[i]))
+            return false;
+    return true;
+}
+
 /* The commands are not validated here. This node has built the batch, so they are known and have
  * valid arities. */
 bool
 kv_attempt_is_divisible(const struct kv_attempt *attempt)
 {
+    if (attempt->request_count > 1)
+        return is_divisible_group(attempt);
+    const struct kv_txn_request *request = attempt->requests[0];
+    const struct kv_layout *layout = request->conn->server->layout;
     struct kv_batch_reader reader;
     struct kv_arg *argv = NULL;
     size_t capacity = 0;
     uint32_t argc;
-    const struct kv_txn_bulk *bulk = attempt->request->bulk;
+    const struct kv_txn_bulk *bulk = request->bulk;
     bool needs_one_clock = !attempt->writes && (!bulk || bulk->needs_one_clock);
     /* A write in a session is not divided, because the session must have the reply before the
      * commit. */
-    bool is_divisible = attempt->request_count == 1 && !attempt->request->call->session &&
-                        kv_batch_open(&reader, attempt->request->call->command) == 0;
+    bool is_divisible =
+        !request->call->session && kv_batch_open(&reader, request->call->command) == 0;
     while (is_divisible && kv_batch_next(&reader, &argv, &capacity, &argc) == 0) {
         const struct kv_command *command = kv_data_command_find(argv[0]);
         is_divisible = !command->script && command->special != KV_SPECIAL_WAITER &&
                        (command->special != KV_SPECIAL_SHARED || argc > 1) &&
                        (!needs_one_clock || !replies_with_time_left(command)) &&
                        (command->scatter != KV_SCATTER_REFUSED ||
-                        kv_layout_find(attempt->layout, kv_route(command, argv, argc)));
+                        kv_layout_find(layout, kv_route(command, argv, argc)));
     }
     mem_free(argv);
     return is_divisible;
@@ -164,7 +202,7 @@ static struct source *
 add_source(struct division *division, struct kv_sub_batch *sub)
 {
     mem_grow(&division->sources, &division->capacity, division->count, sizeof(struct source));
-    division->sources[division->count] = (struct source){sub};
+    division->sources[division->count] = (struct source){division->attempt->request, sub};
     return &division->sources[division->count++];
 }
 
@@ -203,7 +241,6 @@ divide(struct division *division)
     size_t capacity = 0;
     uint32_t argc;
     int rc = kv_batch_open(&reader, attempt->request->call->command);
-    kv_attempt_reset_units(attempt);
     while (rc == 0 && kv_batch_next(&reader, &argv, &capacity, &argc) == 0) {
         if (kv_attempt_takes(attempt, argv, argc))
             continue;
@@ -282,8 +319,10 @@ take_reply(struct kv_sub_batch *sub, bool *out_is_lost)
 }
 
 static void
-merge_pieces(struct kv_attempt *attempt, struct kv_scatter_gather *scatter, bool *out_is_lost)
+merge_pieces(struct kv_attempt *attempt, const struct source *source)
 {
+    struct kv_scatter_gather *scatter = source->scatter;
+    struct wire_writer *out = &source->request->reply;
     bool is_lost = false;
     for (size_t i = 0; i < scatter->count; i++) {
         struct kv_call *piece = &scatter->calls[i];
@@ -291,27 +330,25 @@ merge_pieces(struct kv_attempt *attempt, struct kv_scatter_gather *scatter, bool
         piece->call.reply = take_reply(kv_attempt_sub(attempt, part), &is_lost);
     }
     if (is_lost)
-        wire_put_raw(&attempt->request->reply, KV_TXN_REPLY_LOST, sizeof(KV_TXN_REPLY_LOST) - 1);
+        wire_put_raw(out, KV_TXN_REPLY_LOST, sizeof(KV_TXN_REPLY_LOST) - 1);
     else
-        kv_scatter_reply(scatter, &attempt->request->reply);
-    *out_is_lost |= is_lost;
+        kv_scatter_reply(scatter, out);
+    source->request->has_lost_reply |= is_lost;
 }
 
-/* Builds the client's reply. Returns false if a partition's replies were lost with its leader. */
-static bool
+/* Builds the clients' replies, and marks those of which a part was lost with a leader. */
+static void
 merge(struct division *division)
 {
-    struct kv_attempt *attempt = division->attempt;
-    struct wire_writer *out = &attempt->request->reply;
     size_t reply_at = 0;
-    bool is_lost = false;
     for (const struct source *source = division->sources;
          division->count > 0 && source < division->sources + division->count; source++) {
+        struct wire_writer *out = &source->request->reply;
         if (source->scatter) {
-            merge_pieces(attempt, source->scatter, &is_lost);
+            merge_pieces(division->attempt, source);
             continue;
         }
-        struct bytes reply = take_reply(source->sub, &is_lost);
+        struct bytes reply = take_reply(source->sub, &source->request->has_lost_reply);
         /* If any pair has failed, the first error is the reply of the whole MSET. */
         if (source->continues && out->data[reply_at] == '-')
             continue;
@@ -320,7 +357,6 @@ merge(struct division *division)
         reply_at = out->count;
         wire_put_raw(out, reply.data, reply.count);
     }
-    return !is_lost;
 }
 
 static int
@@ -328,7 +364,8 @@ merge_reads(struct division *division)
 {
     if (!reserve_reply(division->attempt))
         return KV_TXN_NO_ROOM;
-    return merge(division) ? 0 : -SKEIN_EFORMAT;
+    merge(division);
+    return division->attempt->request->has_lost_reply ? -SKEIN_EFORMAT : 0;
 }
 
 /* The commit cannot be undone, so replies for which there is no memory count as lost. */
@@ -343,7 +380,9 @@ run_writes(struct division *division)
     if (!reserve_reply(attempt))
         for (uint32_t i = 0; i < attempt->used_count; i++)
             attempt->used[i]->replies = (struct bytes){0};
-    return merge(division) ? 0 : -SKEIN_EUNKNOWN;
+    merge(division);
+    sometimes_if(attempt->request_count > 1, "txn.group_divided");
+    return attempt->request_count == 1 && attempt->request->has_lost_reply ? -SKEIN_EUNKNOWN : 0;
 }
 
 /* Locks the keys, and then reads them all at the latest time of the locks. */
@@ -412,7 +451,13 @@ int
 kv_attempt_divide(struct kv_attempt *attempt)
 {
     struct division division = {attempt};
-    int rc = divide(&division);
+    int rc = 0;
+    kv_attempt_reset_units(attempt);
+    for (uint32_t i = 0; i < attempt->request_count && rc == 0; i++) {
+        attempt->request = attempt->requests[i];
+        attempt->request->has_lost_reply = false;
+        rc = divide(&division);
+    }
     if (rc == 0)
         rc = attempt->writes ? run_writes(&division) : run_reads(&division);
     for (size_t i = 0; i < division.count; i++) {

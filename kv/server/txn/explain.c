@@ -70,7 +70,7 @@ ask_round(struct kv_conn *conn, const struct replica_call *call, struct wire_rea
     if (locked >= count)
         return FOUND_NOTHING;
     conn->txn.locked_key = kv_key_name_of(names[locked]);
-    kv_contention_note(&server->txn.contention, names[locked], 1, skein_coarse_now_ns());
+    kv_txn_note_contended(server, names[locked], 1);
     return FOUND_LOCK;
 }
 
@@ -97,14 +97,15 @@ explain_deadline(struct kv_txn_request *request, int rc)
     struct wire_reader in = wire_reader_of(request->conflict_key.data, request->conflict_key.count);
     struct kv_arg key;
     enum finding finding = ask_about_keys(request->conn, request->call, txn_view(&request->keys));
-    if (finding == FOUND_LOCK)
+    /* Without a conflict, a lock is the request's own, whose ABORT is as slow as its LOCK was. */
+    if (finding == FOUND_LOCK && rc != KV_TXN_LATE)
         return KV_TXN_LOCKED;
     if (finding == FOUND_SILENCE && rc == -SKEIN_ENOLEADER)
         return rc;
-    if (rc == -SKEIN_ENOLEADER && request->was_large)
+    if (rc != -SKEIN_EBUSY && request->was_large)
         return KV_TXN_TOO_SLOW;
     if (!kv_txn_next_key(&in, &key))
-        return rc;
+        return KV_TXN_LATE;
     request->conn->txn.locked_key = kv_key_name_of(key);
     return KV_TXN_LOCKED;
 }
@@ -121,6 +122,8 @@ kv_txn_explain_request(struct kv_txn_request *request, int rc)
         return KV_TXN_TOO_LARGE;
     case -SKEIN_ENOMEM:
         return KV_TXN_NO_ROOM;
+    case KV_TXN_LATE:
+        return explain_deadline(request, rc);
     case -SKEIN_EBUSY:
     case -SKEIN_ENOLEADER:
         return skein_now_ns() < request->deadline_ns ? rc : explain_deadline(request, rc);

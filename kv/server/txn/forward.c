@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The groups of a contended key form at the leader of its partition, so that the clients of all
- * nodes and shards share them.
+ * All groups form at the leader of the partition that has slot 0, so that the clients of all nodes
+ * and shards share them, whichever of the contended keys they write.
  *
  * 1. A request is forwarded again only if it has come back undone. Without an answer its outcome is
  *    unknown, as that of a forwarded write in one partition.
@@ -9,12 +9,13 @@
  *    request itself, and so explains all errors.
  * 3. It commits only if no participant's order version (replica/order.h) has changed since before
  *    it was sent, so it cannot follow a write that its client made after giving up. The
- *    coordinator's *view* is a number that changes whenever a final LOCK shows it a new version.
- *    A request names the last view that its sender was told.
+ *    coordinator's *view* is a number that grows whenever a final LOCK shows it a new version.
+ *    A request names the last view that its sender was told, and the coordinator must have known
+ *    the versions of the request's partitions by then.
  *
  *   request: u8 KV_SERVE_TRANSACTION | u8 the edition of all partitions | list: the key | the batch
  *   reply:   nothing if it was not applied; else u32 partitions | u32 conflicts |
- *            list: a list with the key that is still contended, or empty | the batch's reply
+ *            list: the keys that are still contended | the batch's reply
  *
  * If the edition has the bit HAS_VIEW, a u64 view follows it, and another precedes the reply.
  */
@@ -23,10 +24,12 @@
 #include "base/mem.h"
 #include "base/mutation.h"
 #include "base/sometimes.h"
+#include "base/units.h"
 #include "cluster/partition/node.h"
 #include "kv/command/command.h"
 #include "kv/command/edition.h"
 #include "kv/command/service.h"
+#include "kv/server/timeouts.h"
 #include "kv/server/txn/attempt.h"
 #include "replica/inspect.h"
 #include "replica/replica.h"
@@ -39,10 +42,13 @@
  * and the coordinator one to learn the partitions' order versions. The other two tries are
  * spare. */
 #define FORWARDS_MAX 4u
+/* Up to this many partitions, one transaction asks all for their versions. */
+#define SURVEYED_COUNT_MAX 64u
 
 struct kv_txn_version {
     uint32_t partition;
     uint64_t version;
+    uint64_t view; /* the first in which the coordinator knew this version */
 };
 
 /* Whether @batch may be forwarded: it must have only known commands with valid arities, and none
@@ -84,11 +90,10 @@ take_reply(struct kv_txn_request *request, struct bytes reply)
     sometimes("txn.forwarded_request_committed");
     request->has_succeeded = true;
     wire_put_raw(&request->reply, in.at, wire_left(&in));
-    /* Note the key that the coordinator found contended. Servers that chose different keys for the
-     * same transactions then converge on one key. */
+    /* This server sees no conflicts while it forwards, so only the coordinator knows of them. */
     in = wire_reader_of(contended.data, contended.count);
-    if (kv_txn_next_key(&in, &key) && !in.failed)
-        kv_contention_note(&request->conn->server->txn.contention, key, 0, skein_coarse_now_ns());
+    while (kv_txn_next_key(&in, &key) && !in.failed)
+        kv_txn_note_contended(request->conn->server, key, 0);
     return 0;
 }
 
@@ -112,16 +117,17 @@ kv_txn_forward(struct kv_txn_request *request, struct kv_arg key)
     struct wire_writer out = {0};
     if (request->is_served || request->was_forwarded || !server->layout->epoch ||
         request->stopped.count > 0 ||
-        request->deadline_ns < skein_coarse_now_ns() + server->options.command_timeout_ns / 2)
+        request->deadline_ns < skein_coarse_now_ns() + server->options.command_timeout_ns / 3)
         return false;
     /* Do not forward after a single conflict. Its cause may be a lock left behind by a failure,
      * even the client's own, and forwarding risks an unknown outcome (invariant 1). */
-    if (kv_contention_is_unproven(&server->txn.contention, key))
+    if (server->txn.contention.has_one_conflict)
         return false;
-    uint32_t id = kv_layout_owner(server->layout, kv_slot(key))->id;
+    uint32_t id = kv_layout_owner(server->layout, 0)->id;
     const struct replica *replica = partition_local(server->partitions, id);
     if ((replica && replica_leads(replica)) || !has_only_plain_commands(batch) ||
-        !kv_shortcut_gate_is_open(server))
+        txn_is_silent(&server->txn.coordinator, id) ||
+        partition_lacks_leader(server->partitions, id) || !kv_shortcut_gate_is_open(server))
         return false;
     uint64_t *told = &server->txn.views.told[id % KV_TXN_VIEW_COUNT], view = *told;
     bool has_view = kv_server_edition(server) >= KV_EDITION_ORDER;
@@ -137,6 +143,8 @@ kv_txn_forward(struct kv_txn_request *request, struct kv_arg key)
     struct partition_call call = {
         PARTITION_SERVE, id, 0, {.kind = REPLICA_WRITE, .command = txn_view(&out)}};
     call.command_at = (uint32_t)(out.count - batch.count);
+    /* The request may not need that partition at all, and then runs here during its outage. */
+    call.call.silent_after_ns = timeouts_deadline(kv_server_timeouts(server), TIMEOUT_EXCHANGE);
     partition_call_all(server->partitions, &call, 1, request->deadline_ns);
     sometimes_if(call.call.status < 0, "txn.forwarded_request_failed");
     if (call.call.status == 0 && has_view)
@@ -145,8 +153,6 @@ kv_txn_forward(struct kv_txn_request *request, struct kv_arg key)
         request->status = take_reply(request, call.call.reply);
     else if (call.call.status == -SKEIN_EUNKNOWN || call.call.status == -SKEIN_ECANCELED)
         request->status = -SKEIN_EUNKNOWN;
-    else if (call.call.status == -SKEIN_ENOLEADER)
-        request->status = -SKEIN_ENOLEADER;
     else
         request->status = KV_TXN_RESTART;
     bytes_unref(&call.call.reply);
@@ -156,16 +162,16 @@ kv_txn_forward(struct kv_txn_request *request, struct kv_arg key)
 
 /* ---- the coordinator ---- */
 
-static uint64_t *
+static struct kv_txn_version *
 version_of(struct kv_txn_views *views, uint32_t partition)
 {
     for (size_t i = 0; i < views->version_count; i++)
         if (views->versions[i].partition == partition)
-            return &views->versions[i].version;
+            return &views->versions[i];
     mem_grow(&views->versions, &views->version_capacity, views->version_count,
              sizeof(*views->versions));
     views->versions[views->version_count] = (struct kv_txn_version){partition};
-    return &views->versions[views->version_count++].version;
+    return &views->versions[views->version_count++];
 }
 
 /* Returns this server's view. The view starts at a random value, so that it differs from that of
@@ -174,31 +180,80 @@ static uint64_t
 own_view(struct kv_server *server)
 {
     if (!server->txn.views.own)
-        server->txn.views.own = skein_random() >> 1 | 1;
+        server->txn.views.first = server->txn.views.own = skein_random() >> 1 | 1;
     return server->txn.views.own;
 }
 
 static bool
-is_outdated(struct kv_server *server, uint64_t view)
+is_outdated(struct kv_server *server, uint64_t view, uint32_t partition)
 {
-    return view != own_view(server) && !mutation_on(MUTATION_ABANDONED_OVERTAKES);
+    return view < version_of(&server->txn.views, partition)->view &&
+           !mutation_on(MUTATION_ABANDONED_OVERTAKES);
+}
+
+bool
+kv_txn_has_old_view(const struct kv_txn_request *request)
+{
+    struct kv_server *server = request->conn->server;
+    struct wire_reader in = kv_txn_keys_of(request);
+    if (request->view == 0 || request->view == server->txn.views.own)
+        return false;
+    for (struct kv_arg key; kv_txn_next_key(&in, &key);)
+        if (is_outdated(server, request->view, kv_layout_owner(server->layout, kv_slot(key))->id))
+            return true;
+    return false;
+}
+
+/* Each new version costs the forwarded requests an attempt. Versions tend to change together, so
+ * the attempt that follows a change, and the very first, include all partitions. */
+void
+kv_attempt_ask_views(struct kv_attempt *attempt)
+{
+    struct txn *txn = attempt->txn;
+    struct txn_coordinator *coordinator = txn->coordinator;
+    const struct kv_layout *layout = attempt->layout;
+    for (uint32_t i = 0; i < attempt->request_count; i++)
+        txn->asks_order |= attempt->requests[i]->view != 0;
+    if (!txn->asks_order || attempt->conn->server->txn.views.are_settled ||
+        layout->count > SURVEYED_COUNT_MAX)
+        return;
+    for (const struct kv_part *part = layout->parts; part < layout->parts + layout->count; part++)
+        if (!txn_is_silent(coordinator, part->id) &&
+            coordinator->has_live_leader(coordinator, part->id))
+            (void)txn_part(txn, part->id, part->generation);
 }
 
 int
 kv_attempt_check_views(struct kv_attempt *attempt)
 {
     struct kv_server *server = attempt->conn->server;
+    struct kv_txn_views *views = &server->txn.views;
     const struct txn *txn = attempt->txn;
-    skein_assert(txn->asks_order && txn->phase == TXN_PHASE_PREPARED && server->txn.views.own);
+    uint64_t oldest_view = UINT64_MAX;
+    skein_assert(txn->asks_order && txn->phase == TXN_PHASE_PREPARED && views->own);
+    views->are_settled = true;
     for (size_t i = 0; i < txn->part_count; i++) {
-        uint64_t *version = version_of(&server->txn.views, txn->parts[i]->partition);
-        server->txn.views.own += *version != txn->parts[i]->order_version;
-        *version = txn->parts[i]->order_version;
+        struct kv_txn_version *known = version_of(views, txn->parts[i]->partition);
+        if (known->view && known->version == txn->parts[i]->order_version)
+            continue;
+        views->are_settled &= known->view == 0;
+        known->version = txn->parts[i]->order_version;
+        known->view = ++views->own;
     }
     for (uint32_t i = 0; i < attempt->request_count; i++)
-        if (attempt->requests[i]->view && is_outdated(server, attempt->requests[i]->view))
+        if (attempt->requests[i]->view)
+            oldest_view = amount_min(oldest_view, attempt->requests[i]->view);
+    for (uint32_t i = 0; i < attempt->used_count; i++)
+        if (is_outdated(server, oldest_view, attempt->used[i]->part->id))
             return KV_TXN_RESTART;
     return 0;
+}
+
+static bool
+is_own_view(struct kv_server *server, uint64_t view)
+{
+    return (view <= own_view(server) && view >= server->txn.views.first) ||
+           mutation_on(MUTATION_ABANDONED_OVERTAKES);
 }
 
 /* @view is NULL if the request has none. */
@@ -209,16 +264,19 @@ serve(struct kv_server *server, struct kv_arg key, struct bytes batch, const uin
     /* The batch has the client's database, protocol and rights. */
     struct kv_conn conn = {.server = server};
     const struct replica_call call = {.kind = REPLICA_WRITE, .command = batch};
-    /* Until its commit, the request gets only half of the remaining time, because the rest may be
-     * needed to abort it and to tell the sender. */
-    uint64_t spare_ns = amount_less(deadline_ns, skein_now_ns()) / 2;
+    /* Until its commit, the request leaves the time that may be needed to abort it and to tell the
+     * sender. */
+    uint64_t spare_ns =
+        amount_min(amount_less(deadline_ns, skein_now_ns()) / 2,
+                   txn_timeout_ms(&server->txn.coordinator, TIMEOUT_ANSWER) * MS_NS);
     struct kv_txn_request request = {&conn, &call, deadline_ns - spare_ns, spare_ns,
                                      .is_served = true};
     skein_waitq_init(&request.freed);
     request.may_group = kv_txn_list_keys(batch, &request.keys);
     request.named_bytes = request.keys.count;
     request.view = view ? *view : 0;
-    bool may_run = request.may_group && !(view && is_outdated(server, *view));
+    bool may_run = request.may_group && (!view || is_own_view(server, *view)) &&
+                   !kv_txn_has_old_view(&request);
     int rc = may_run ? kv_txn_run_served(&request, key) : KV_TXN_RESTART;
     if (view)
         wire_put_u64(reply, own_view(server));
@@ -228,8 +286,7 @@ serve(struct kv_server *server, struct kv_arg key, struct bytes batch, const uin
     if (rc == 0) {
         wire_put_u32(reply, request.measured.partition_count);
         wire_put_u32(reply, request.measured.conflict_count);
-        txn_put_list(reply, request.conflict_key.data,
-                     request.has_shared ? request.conflict_key.count : 0);
+        txn_put_list(reply, request.shared_keys.data, request.shared_keys.count);
         wire_put_raw(reply, request.reply.data, request.reply.count);
     }
     kv_txn_request_deinit(&request);

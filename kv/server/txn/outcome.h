@@ -12,6 +12,7 @@ enum kv_txn_outcome {
     KV_TXN_TOO_BUSY = -ETXTBSY,    /* it is large, and would keep other clients from its keys */
     KV_TXN_NO_ROOM = -ENOBUFS,     /* a node lacks the memory */
     KV_TXN_LOCKED = -ENOLCK,       /* it has waited too long for kv_conn_txn.locked_key */
+    KV_TXN_LATE = -EOWNERDEAD,     /* its partitions have leaders, but commit too slowly */
     KV_TXN_PRUNING = -EINPROGRESS, /* it would count keys that a split has taken away */
     KV_TXN_RESTART = -EALREADY     /* its requests are to begin again; no client sees this */
 };

@@ -14,6 +14,7 @@
  * 2. Only the first round sets the transaction's time, and only a rewind advances it.
  * 3. While locks are held, no round waits for another lock for long, so there is no deadlock.
  */
+#include "base/amount.h"
 #include "base/mem.h"
 #include "base/mutation.h"
 #include "base/sometimes.h"
@@ -23,7 +24,7 @@
 #include "skein/shard.h"
 
 /* A read of a locked key that must not wait (a peek) is repeated after pauses that double from the
- * minimum to the maximum. */
+ * minimum to the maximum, or to half a commit if that is longer. */
 #define PEEK_PAUSE_NS_MIN UINT64_C(200000)
 #define PEEK_PAUSE_NS_MAX UINT64_C(12800000)
 /* A round that fetches at least this many keys extends the deadline of a large attempt, as a round
@@ -305,12 +306,14 @@ static void
 fetch_wanted(struct kv_remote *remote)
 {
     uint64_t pause_ns = PEEK_PAUSE_NS_MIN;
+    uint64_t pause_ns_max =
+        amount_max(PEEK_PAUSE_NS_MAX, remote->attempt->txn->coordinator->commit_ns / 2);
     while (!kv_remote_is_stopped(remote) && remote->wanted_count > 0) {
         run_round(remote);
         if (kv_remote_is_stopped(remote) || remote->wanted_count == 0)
             return;
         sometimes("txn.peek_meets_lock");
-        if (pause_ns > PEEK_PAUSE_NS_MAX) { /* invariant 3 */
+        if (pause_ns > pause_ns_max) { /* invariant 3 */
             remote->attempt->txn->blocked_hash = place_of(remote, remote->wanted).hash;
             kv_remote_fail(remote, -SKEIN_EAGAIN);
             return;

@@ -7,6 +7,8 @@
 
 /* One client's batch for several partitions. A transaction runs one request, or a group of them. */
 
+#define KV_TXN_GROUP_BYTES_MAX ((size_t)4 << 20)
+
 enum kv_txn_state {
     KV_TXN_FREE,    /* in no group, or its group has ended */
     KV_TXN_WAITING, /* in an open group, which it may leave */
@@ -25,11 +27,13 @@ struct kv_txn_request {
     bool is_served;     /* for another server, so `conn` has no client */
     uint64_t view;      /* that a served request has named (forward.c); 0: none */
     uint32_t forward_count;
-    uint32_t stalled_count; /* of its groups that have ended at a silent partition */
+    uint32_t
+        stalled_count; /* of its groups that have ended at a silent partition or a stuck lock */
     /* Lists of keys: those that its commands name, and then those that its last attempt used. */
     struct wire_writer keys;
     size_t named_bytes;
     struct wire_writer conflict_key; /* a list: the key of its last conflict; or empty */
+    struct wire_writer shared_keys;  /* a list: its contended keys that others in its line use */
     /* For each script that must not run again: u32 its place in the batch | list: its reply. */
     struct wire_writer stopped; /* killed or too long, in any attempt */
     struct wire_writer undone;  /* failed at another limit, in this attempt */
@@ -40,7 +44,9 @@ struct kv_txn_request {
 
     int status;
     bool has_succeeded;
-    bool has_shared; /* its group had other requests */
+    bool has_shared;     /* its group had other requests */
+    bool has_lost_reply; /* its divided group has committed, but one of its partitions has not said
+                            so */
     struct wire_writer reply;
     struct kv_slow_transaction measured;
 };
@@ -56,13 +62,35 @@ kv_txn_next_key(struct wire_reader *keys, struct kv_arg *out_key)
     return true;
 }
 
+static inline struct wire_reader
+kv_txn_keys_of(const struct kv_txn_request *request)
+{
+    return wire_reader_of(request->keys.data, request->keys.count);
+}
+
+/* kv_txn_lists_key - whether the list @keys has a key whose txn_key_hash is @hash. */
+bool kv_txn_lists_key(struct bytes keys, uint64_t hash);
+/* kv_txn_is_hot, kv_txn_note_contended - as in contention.h, for this server and its commits. */
+bool kv_txn_is_hot(const struct kv_server *server, struct kv_arg key);
+void kv_txn_note_contended(struct kv_server *server, struct kv_arg key, uint64_t wait_count);
+
+/* kv_txn_run_in_group - run it in one group of this server (group.c). Suspends. **Returns** its
+ * status. */
+int kv_txn_run_in_group(struct kv_txn_request *request, struct kv_arg hot_key) SKEIN_MUST_CHECK;
+/* kv_txn_drop_groups - free what the server keeps of its groups, which must all have ended. */
+void kv_txn_drop_groups(struct kv_server *server);
+
 void kv_txn_request_deinit(struct kv_txn_request *request);
-/* kv_txn_run_served - run it in one group, on @key or a contended key that is locked before it. The
- * choice becomes its conflict_key. Suspends. */
+/* kv_txn_run_served - run it in one group, because its sender has found @key contended. Suspends.
+ */
 int kv_txn_run_served(struct kv_txn_request *request, struct kv_arg key) SKEIN_MUST_CHECK;
-/* kv_txn_forward - have it run where the groups of @key form (forward.c). Suspends. **Returns**
- * false if it is to run here, and else sets its status. */
+/* kv_txn_forward - have it run where the groups form (forward.c), because of @key. Suspends.
+ * **Returns** false if it is to run here, and else sets its status. */
 bool kv_txn_forward(struct kv_txn_request *request, struct kv_arg key);
+
+/* kv_txn_has_old_view - whether it is a forwarded request that kv_attempt_check_views will refuse.
+ */
+bool kv_txn_has_old_view(const struct kv_txn_request *request);
 
 /* kv_txn_list_keys - append the keys that the commands of @batch name. **Returns** whether these
  * commands may run in a group. */

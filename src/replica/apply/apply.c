@@ -115,9 +115,10 @@ apply_locking(struct replica *replica, struct replica_command *command, bool in_
         txn_park(replica, waiter, blocker);
     if (blocker || !in_session || !txn_decode(replica, command->data, &request))
         return blocker != 0;
-    txn_apply(replica, &request, command, waiter ? out : NULL);
+    enum txn_verdict verdict = txn_apply(replica, &request, command, waiter ? out : NULL);
     bool has_failed = persist_machine_failed(replica);
-    if (waiter && !has_failed)
+    if (waiter && !has_failed &&
+        !(verdict == TXN_CONFLICT && txn_take_conflict(replica, waiter, &request)))
         request_finish(replica, waiter, 0, out->data, out->count);
     out->count = 0;
     /* Answer parked requests now, because the entry's next command may lock the same keys again. */

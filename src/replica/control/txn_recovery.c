@@ -67,6 +67,14 @@ struct tally {
     bool is_complete;                  /* all have answered */
 };
 
+static uint64_t
+deadline_of(const struct job *job, enum timeout kind)
+{
+    return timeouts_deadline(replica_timeouts(job->recovery->replica), kind);
+}
+
+/* A participant whose leader answers may take long to commit. One that is silent must not keep the
+ * job from acting on the other answers. */
 static struct replica_call
 call_of(const struct job *job, enum txn_op op, uint64_t record_number)
 {
@@ -84,7 +92,8 @@ call_of(const struct job *job, enum txn_op op, uint64_t record_number)
     return (struct replica_call){.kind = REPLICA_WRITE,
                                  .session = TXN_SESSION,
                                  .sequence = SESSIONS_OPEN,
-                                 .command = txn_request_encode(&request)};
+                                 .command = txn_request_encode(&request),
+                                 .silent_after_ns = deadline_of(job, TIMEOUT_ANSWER)};
 }
 
 /* Counts the answer and frees the call. The answer to a FREEZE lists the participants, and a
@@ -117,8 +126,7 @@ tell_self(struct job *job, enum txn_op op)
     struct tally tally = {.is_complete = true};
     struct replica_call call = call_of(job, op, 0);
     call.replica = job->recovery->replica;
-    replica_submit_any(&call, 1,
-                       timeouts_deadline(replica_timeouts(job->recovery->replica), TIMEOUT_ANSWER));
+    replica_submit_any(&call, 1, deadline_of(job, TIMEOUT_OPERATION));
     count_answer(job, op, &call, &tally);
     return tally;
 }
@@ -144,9 +152,7 @@ tell_all(struct job *job, enum txn_op op)
         *lost = last;
         calls[sent_count].call.status = -SKEIN_ENOLEADER;
     }
-    coordinator->call_all(
-        coordinator, calls, sent_count,
-        timeouts_deadline(replica_timeouts(job->recovery->replica), TIMEOUT_ANSWER));
+    coordinator->call_all(coordinator, calls, sent_count, deadline_of(job, TIMEOUT_OPERATION));
     for (uint32_t i = 0; i < count; i++)
         count_answer(job, op, &calls[i].call, &tally);
     mem_free(calls);

@@ -140,7 +140,7 @@ offline_commit(struct replica *replica, struct txn_id id, uint64_t record_number
     const struct txn_request commit = {TXN_COMMIT, id, TXN_FORCED, .record_number = record_number,
                                        .time_ms = time_ms};
     const struct replica_command command = {replica->applied_index, replica->log_time_ms};
-    txn_apply(replica, &commit, &command, NULL);
+    (void)txn_apply(replica, &commit, &command, NULL);
     (void)persist_machine_failed(replica);
 }
 

@@ -170,6 +170,38 @@ txn_locks_first_blocked(const struct txn_locks *locks, const struct txn_record *
     return TXN_ALL;
 }
 
+/* Whether @whole begins with a lock on the whole partition that is in the way of @list. */
+static bool
+covers(struct bytes whole, struct bytes list)
+{
+    if (whole.count == 0 || txn_lock_at(whole, 0).hash != TXN_ALL)
+        return false;
+    for (size_t at = 0; at < list.count; at += TXN_LOCK_BYTES)
+        if (txn_lock_at(whole, 0).is_exclusive || txn_lock_at(list, at).is_exclusive)
+            return true;
+    return false;
+}
+
+bool
+txn_locks_collide(struct bytes a, struct bytes b, uint64_t *out_hash)
+{
+    *out_hash = TXN_ALL;
+    if (covers(a, b) || covers(b, a))
+        return true;
+    for (size_t at_a = 0, at_b = 0; at_a < a.count && at_b < b.count;) {
+        struct txn_lock of_a = txn_lock_at(a, at_a), of_b = txn_lock_at(b, at_b);
+        if (of_a.hash == of_b.hash && (of_a.is_exclusive || of_b.is_exclusive)) {
+            *out_hash = of_a.hash;
+            return true;
+        }
+        if (of_a.hash <= of_b.hash)
+            at_a += TXN_LOCK_BYTES;
+        else
+            at_b += TXN_LOCK_BYTES;
+    }
+    return false;
+}
+
 /* ---- records ---- */
 
 struct txn_record *

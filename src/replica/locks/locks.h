@@ -35,6 +35,7 @@ struct txn_record {
     uint64_t due_ns; /* when recovery begins; 0 after each change */
     bool has_replies;
     struct wire_writer replies; /* to the commands, after the commit */
+    bool never_waits;           /* its first LOCK has shown that its attempt waits for no lock */
 };
 
 struct txn_slot {
@@ -71,6 +72,10 @@ uint64_t txn_locks_list_blocker(const struct txn_locks *locks, struct bytes list
  * of @own, which may be NULL, seems to block. It is only a hint; TXN_ALL if there is none. */
 uint64_t txn_locks_first_blocked(const struct txn_locks *locks, const struct txn_record *own,
                                  struct bytes list);
+
+/* txn_locks_collide - whether two transactions cannot hold these lists of locks at once. If so,
+ * @out_hash is a lock that both need, or TXN_ALL if one of them needs the whole partition. */
+bool txn_locks_collide(struct bytes a, struct bytes b, uint64_t *out_hash);
 
 /* txn_key_hash - the lock of a key, which is never TXN_ALL. Logs store it, so it must never change.
  */

@@ -41,11 +41,14 @@ struct txn_id {
 enum txn_op { TXN_FORGET, TXN_LOCK, TXN_COMMIT, TXN_ABORT, TXN_FREEZE };
 
 enum {
-    TXN_WAIT = 1,       /* park the LOCK instead of answering TXN_CONFLICT */
-    TXN_ONCE = 2,       /* the transaction is a write in a session */
-    TXN_FORCED = 4,     /* another participant has committed, so a frozen record commits too */
-    TXN_TIMED = 8,      /* a LOCK asks for the log time, and a COMMIT gives the transaction's */
-    TXN_ASKS_ORDER = 16 /* for txn_reply.order_version */
+    TXN_WAIT = 1,        /* park the LOCK, whose transaction holds no lock anywhere */
+    TXN_ONCE = 2,        /* the transaction is a write in a session */
+    TXN_FORCED = 4,      /* another participant has committed, so a frozen record commits too */
+    TXN_TIMED = 8,       /* a LOCK asks for the log time, and a COMMIT gives the transaction's */
+    TXN_ASKS_ORDER = 16, /* for txn_reply.order_version */
+    /* The leader lets the LOCK wait for older transactions (request/lock_queue.c). A leader of
+     * release 0.9.0 ignores this, and refuses it. */
+    TXN_QUEUE = 32
 };
 
 enum txn_verdict {
@@ -98,7 +101,10 @@ struct txn_reply {
     uint64_t record_number; /* with TXN_HELD */
     uint64_t floor;         /* with TXN_ABSENT: a new transaction needs a later timestamp */
     uint64_t blocked_hash;  /* with TXN_CONFLICT: a lock that is taken, if that is known */
-    uint64_t time_ms;       /* the log time at a timed LOCK, or for FREEZE that of a timed commit */
+    union {
+        uint64_t time_ms; /* the log time at a timed LOCK, or for FREEZE that of a timed commit */
+        uint64_t rival_timestamp; /* with TXN_CONFLICT: of the transaction in the way, or 0 */
+    };
     uint64_t order_version; /* of a LOCK with TXN_ASKS_ORDER (replica/order.h); else 0 */
     int session_error;      /* with TXN_NO_SESSION: a negative code */
     bool has_replies;       /* with TXN_COMMITTED: false if they were lost with a leader */

@@ -347,7 +347,7 @@ propose_or_forward(struct replica *replica, uint64_t now_ns)
     bool drains = edition_drains_locks(replica);
     if (drains && !txn_held_locks(replica))
         return;
-    if (drains || !list_is_empty(&replica->parking.parked))
+    if (drains || !list_is_empty(&replica->parking.parked) || replica->parking.claim_count > 0)
         txn_arrange_queue(replica);
     request_admit_writes(replica);
     /* Propose nothing while REPLICA_WRITES_AHEAD log writes are in flight, so that the next entry

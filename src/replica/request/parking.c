@@ -5,6 +5,7 @@
 #include "base/sometimes.h"
 #include "replica/locks/locks.h"
 #include "replica/request/answer.h"
+#include "replica/request/lock_queue.h"
 #include "replica/request/parking.h"
 #include "replica/request/reads.h"
 #include "replica/request/request.h"
@@ -86,6 +87,55 @@ is_held_back(const struct replica *replica, const struct request *request)
            skein_now_ns() < parking->starved_until_ns && begins_transaction(replica, request);
 }
 
+static void
+refuse(struct replica *replica, struct request *request, struct lock_ruling ruling)
+{
+    struct wire_writer out = {0};
+    txn_reply_encode(&out, &(struct txn_reply){TXN_CONFLICT, .blocked_hash = ruling.hash,
+                                               .rival_timestamp = ruling.rival.timestamp});
+    request_finish(replica, request, 0, out.data, out.count);
+    wire_writer_deinit(&out);
+}
+
+/* Parks or refuses the LOCK @request, unless @ruling lets it go. **Returns** whether it did. */
+static bool
+enforce(struct replica *replica, struct request *request, struct lock_ruling ruling)
+{
+    if (ruling.turn == LOCK_WAITS)
+        txn_park(replica, request, ruling.rival.random);
+    if (ruling.turn == LOCK_IS_REFUSED)
+        refuse(replica, request, ruling);
+    return ruling.turn != LOCK_GOES;
+}
+
+bool
+txn_take_conflict(struct replica *replica, struct request *request, const struct txn_request *lock)
+{
+    if (!request->claim || !enforce(replica, request, lock_queue_judge_applied(replica, lock)))
+        return false;
+    replica->parking.has_released = true; /* its rival's release may be on its way already */
+    return true;
+}
+
+/* Rules again on a parked LOCK that has a claim. Shortly before its deadline it is refused, so that
+ * its coordinator learns why it has waited. */
+static void
+review_claim(struct replica *replica, struct request *request)
+{
+    struct txn_request lock;
+    struct lock_ruling ruling = {LOCK_GOES};
+    if (decode(replica, request, &lock))
+        ruling = lock_queue_judge(replica, &lock);
+    if (ruling.turn == LOCK_GOES)
+        request_requeue(replica, request);
+    else if (ruling.turn == LOCK_IS_REFUSED)
+        refuse(replica, request, ruling);
+    else if (skein_coarse_now_ns() >= request->wait.until_ns) /* the rival is not to blame */
+        refuse(replica, request, (struct lock_ruling){.hash = ruling.hash});
+    else
+        request->wait.blocker = ruling.rival.random;
+}
+
 /* A parked read already has its read index, so it may be answered from any later state. */
 void
 txn_answer_parked(struct replica *replica)
@@ -134,6 +184,10 @@ txn_unpark(struct replica *replica)
     txn_answer_parked(replica);
     list_for_each_safe (link, &parking->parked) {
         struct request *request = request_at(link);
+        if (leads && request->claim) {
+            review_claim(replica, request);
+            continue;
+        }
         bool reads = request->kind == REPLICA_READ;
         uint64_t blocker = reads
                                ? txn_read_blocker(replica, request->command)
@@ -169,7 +223,7 @@ move_behind(struct replica *replica, struct skein_list *release, uint64_t holder
 {
     list_for_each_safe (link, &replica->parking.parked) {
         struct request *request = request_at(link);
-        if (request->kind != REPLICA_WRITE || request->wait.blocker != holder ||
+        if (request->kind != REPLICA_WRITE || request->wait.blocker != holder || request->claim ||
             is_held_back(replica, request))
             continue;
         /* It would probably meet another lock again, and only a parked request holds others back.
@@ -185,20 +239,38 @@ move_behind(struct replica *replica, struct skein_list *release, uint64_t holder
     return release;
 }
 
+/* Moves all queueing LOCKs that wait for the sender of @release behind the link @after. They follow
+ * the plain writes, which keep no lock. A LOCK of the sender itself is a copy or has been given up,
+ * and would only leave a record to recovery. */
+static void
+move_claims_behind(struct replica *replica, struct skein_list *after,
+                   const struct txn_request *release)
+{
+    list_for_each_safe (link, &replica->parking.parked) {
+        struct request *request = request_at(link);
+        struct txn_request lock;
+        if (!request->claim || !decode(replica, request, &lock))
+            continue;
+        if (lock.id.random == release->id.random) {
+            refuse(replica, request, (struct lock_ruling){0});
+        } else if (request->wait.blocker == release->id.random) {
+            list_remove(link);
+            list_insert_between(link, after, after->next);
+            after = link;
+        }
+    }
+}
+
 /* Delays a new transaction's LOCK, so that a starving request gets its turn first. A LOCK without
  * TXN_WAIT is refused instead of parked, because the starving request may be waiting for that
  * transaction. */
 static void
 hold_back(struct replica *replica, struct request *request, const struct txn_request *lock)
 {
-    struct wire_writer out = {0};
-    if (lock->flags & TXN_WAIT) {
+    if (lock->flags & TXN_WAIT)
         txn_park(replica, request, 0);
-        return;
-    }
-    txn_reply_encode(&out, &(struct txn_reply){.verdict = TXN_CONFLICT});
-    request_finish(replica, request, 0, out.data, out.count);
-    wire_writer_deinit(&out);
+    else
+        refuse(replica, request, (struct lock_ruling){0});
 }
 
 void
@@ -215,11 +287,18 @@ txn_arrange_queue(struct replica *replica)
             /* Queue the writes that wait for this transaction right after its COMMIT or ABORT. Do
              * that only once, even if the request stays queued; a nonzero `blocker` records that it
              * is done. */
-            if (request->wait.blocker == 0)
-                next = move_behind(replica, link, decoded.id.random)->next;
+            if (request->wait.blocker == 0) {
+                move_claims_behind(replica, move_behind(replica, link, decoded.id.random),
+                                   &decoded);
+                next = link->next;
+            }
             request->wait.blocker = decoded.id.random;
-        } else if (!delivery_is_doubtful(&request->delivery) && is_held_back(replica, request)) {
+        } else if (decoded.op != TXN_LOCK || delivery_is_doubtful(&request->delivery)) {
+            continue; /* only the log can tell whether an earlier copy was granted */
+        } else if (is_held_back(replica, request)) {
             hold_back(replica, request, &decoded);
+        } else if (enforce(replica, request, lock_queue_judge(replica, &decoded))) {
+            sometimes("txn.lock_out_of_turn");
         }
     }
 }

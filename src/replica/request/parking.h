@@ -7,6 +7,7 @@
 /* Requests that wait for the lock of a transaction. */
 
 struct request;
+struct txn_request;
 
 /* txn_park - take @request from wherever it is. It was not executed. */
 void txn_park(struct replica *replica, struct request *request, uint64_t blocker);
@@ -14,8 +15,12 @@ void txn_park(struct replica *replica, struct request *request, uint64_t blocker
 void txn_answer_parked(struct replica *replica);
 /* txn_unpark - the same, and queue such writes again. */
 void txn_unpark(struct replica *replica);
-/* txn_arrange_queue - on the leader, while requests are parked: put them behind the requests that
- * will release their locks, and hold new transactions back for one that starves. */
+/* txn_take_conflict - @lock, the command of @request, has just been applied with TXN_CONFLICT.
+ * **Returns** whether it was a queueing LOCK, which is now parked or answered. */
+bool txn_take_conflict(struct replica *replica, struct request *request,
+                       const struct txn_request *lock);
+/* txn_arrange_queue - on the leader, while requests are parked or have claims: put them behind the
+ * requests that will release their locks, and hold back the LOCKs whose turn has not come. */
 void txn_arrange_queue(struct replica *replica);
 
 #endif

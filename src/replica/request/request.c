@@ -2,6 +2,7 @@
 /* The life cycle of requests: submission, queueing and completion. */
 #include <errno.h>
 
+#include "base/amount.h"
 #include "base/audit_act.h"
 #include "base/mem.h"
 #include "base/mutation.h"
@@ -9,9 +10,11 @@
 #include "base/spare.h"
 #include "replica/audit.h"
 #include "replica/liveness/internal.h"
+#include "replica/replica.h"
 #include "replica/request/answer.h"
 #include "replica/request/forward.h"
 #include "replica/request/group_commit.h"
+#include "replica/request/lock_queue.h"
 #include "replica/request/reads.h"
 #include "replica/request/request.h"
 #include "replica/request/timing.h"
@@ -51,6 +54,8 @@ leave(struct replica *replica, struct request *request, int status)
     audit_act_if(status == -SKEIN_EUNKNOWN && !request->keeps_stamp && !may_come_late(request),
                  AUDIT_ACT_DOUBTS, replica, &request->stamp, order_origin_of(replica)->serial);
     timing_leave(request);
+    if (request->claim)
+        lock_queue_leave(replica, request);
     wave_leave(&replica->host->driver->wave, request);
     request->state = REQUEST_DONE;
     skein_assert(replica->host->requests.pending_bytes >= cost(request));
@@ -125,6 +130,8 @@ request_enqueue(struct replica *replica, struct request *request)
         request->delivery.kind = DELIVERY_HARMLESS;
     else if (request->in_session && !request->is_control)
         request->delivery.kind = DELIVERY_IN_SESSION;
+    if (request->in_session)
+        lock_queue_enter(replica, request);
     list_push_back(&replica->queue, &request->link);
     if (request->on_done || request->origin != 0)
         list_push_back(&replica->remotes, &request->remote_link);
@@ -266,6 +273,23 @@ is_stranded(const struct replica *replica, const struct request *request, uint64
            (request->state == REQUEST_QUEUED && raft_leader(replica->raft) == RAFT_NONE);
 }
 
+bool
+replica_has_live_leader(struct replica *replica)
+{
+    struct peer_path path;
+    uint32_t leader = replica->raft ? replica_raft_node(raft_leader(replica->raft)) : 0;
+    if (leader == 0 || !replica_peer_path(replica, leader, &path))
+        return leader != 0;
+    return !peer_path_is_silent(&path, skein_now_ns());
+}
+
+static bool
+has_met_silence(const struct request *request, uint64_t now_ns)
+{
+    return request->silent_after_ns && request->silent_after_ns <= now_ns &&
+           !replica_has_live_leader(request->replica);
+}
+
 void
 request_expire(struct replica *replica, uint64_t now_ns)
 {
@@ -278,8 +302,7 @@ request_expire(struct replica *replica, uint64_t now_ns)
         struct request *request = LIST_ENTRY(link, struct request, link);
         bool is_lock = request->in_session && txn_is_request(request->command);
         /* A write that came over the partitions' mesh (on_done is set) counts as forwarded only if
-         * it is in a session. Its attempts have such short deadlines that a refusal one tick late
-         * would miss them. */
+         * it is in a session, whose caller would otherwise send it again. */
         bool is_forwarded = request->origin != 0 || (request->on_done && request->in_session);
         if (is_forwarded && request->kind == REPLICA_WRITE && !is_lock &&
             request->wait.until_ns <= now_ns)
@@ -287,7 +310,8 @@ request_expire(struct replica *replica, uint64_t now_ns)
     }
     list_for_each_safe (link, &replica->remotes) {
         struct request *request = LIST_ENTRY(link, struct request, remote_link);
-        if (request->deadline_ns <= now_ns || is_stranded(replica, request, now_ns))
+        if (request->deadline_ns <= now_ns || is_stranded(replica, request, now_ns) ||
+            has_met_silence(request, now_ns))
             request_finish(replica, request, latest_status(request, -SKEIN_ENOLEADER), NULL, 0);
     }
 }
@@ -378,13 +402,29 @@ await_pause(struct host *host, const struct request *request)
     skein_shield(false);
 }
 
+/* Waits once for @request. **Returns** as skein_wait, and -SKEIN_ETIMEDOUT also after silence. */
+static int
+wait_for_leader(struct request *request)
+{
+    uint64_t now_ns = skein_now_ns(), look_ns = request->silent_after_ns;
+    if (has_met_silence(request, now_ns))
+        return -SKEIN_ETIMEDOUT;
+    if (look_ns <= now_ns)
+        look_ns = now_ns + request->replica->host->options.tick_ns;
+    if (look_ns >= amount_min(request->deadline_ns, skein_deadline_ns()))
+        return skein_wait(&request->done, request->deadline_ns);
+    int rc = skein_wait(&request->done, look_ns);
+    return rc == -SKEIN_ETIMEDOUT ? 0 : rc;
+}
+
 /* Waits for a queued @request until its deadline, or gives it up at once if @rc is an error. */
 static int
 await(struct request *request, int rc, struct bytes *out_reply)
 {
     struct host *host = request->replica->host;
     while (request->state != REQUEST_DONE && rc == 0)
-        rc = skein_wait(&request->done, request->deadline_ns);
+        rc = request->silent_after_ns ? wait_for_leader(request)
+                                      : skein_wait(&request->done, request->deadline_ns);
     if (rc < 0)
         await_pause(host, request);
     if (request->state != REQUEST_DONE) {
@@ -413,6 +453,7 @@ request_init(struct request *request, const struct replica_call *call, uint64_t 
     request->is_unconfirmed = call->is_unconfirmed;
     request->prefers_local = call->prefers_local;
     request->generation = call->generation;
+    request->silent_after_ns = call->silent_after_ns;
     request->keeps_stamp = call->stamp != NULL;
     if (call->stamp)
         request->stamp = *call->stamp;

@@ -114,6 +114,9 @@ struct request {
     struct skein_waitq done;
     int status;
     struct bytes reply;
+
+    uint64_t silent_after_ns; /* as in replica_call */
+    uint64_t claim; /* of a LOCK with TXN_QUEUE, a signature of its locks (lock_queue.c); else 0 */
 };
 
 /* A proposed log entry that has not been applied yet. */

@@ -169,6 +169,7 @@ struct txn_parking {
     uint64_t starved_until_ns, starved_order;
     bool has_released;        /* a lock was released since the last txn_unpark */
     struct skein_waitq begun; /* woken when a transaction's record is created */
+    uint32_t claim_count;     /* the requests that have a claim, wherever they are */
 };
 
 #endif

@@ -8,8 +8,11 @@
  * 2. The first participant that commits decides the transaction. After sending COMMIT, the
  *    coordinator therefore aborts only if every participant has refused it.
  * 3. A participant may forget a commit only after all participants have confirmed it.
- * 4. Only an attempt's first round of locks waits, and it goes in the order of the partitions'
- *    ids. There is thus no deadlock.
+ * 4. An attempt's LOCKs either all queue, and then wait only for older transactions
+ *    (request/lock_queue.c), or none does. Only a LOCK that is sent while no lock is held may wait
+ *    for any transaction. There is thus no deadlock.
+ * 5. A round ends before the deadline only with answers, or because the failure detector finds a
+ *    partition without a live leader. Another attempt would not make a slow commit faster.
  *
  * The coordinator stores nothing. A crash while READING leaves nothing behind. A later crash leaves
  * records, which control/txn_recovery.c commits if a COMMIT has arrived anywhere, and else aborts.
@@ -30,12 +33,12 @@
 #include "skein/error.h"
 #include "skein/shard.h"
 
-#define WHOLE_AFTER_CONFLICTS 6u
+#define WHOLE_AFTER_CHASES 4u
 #define STACK_CALL_COUNT 4u
 #define MANY_ROUNDS 32u
-/* The rounds of one sweep. They and the ABORT end before a rival's wait of TIMEOUT_ROUND does. */
-#define SWEEP_ROUND_COUNT 3u
-#define SWEEP_COUNT_MAX 4u
+/* An attempt gets an id from the future once this many before it were overtaken. */
+#define POSTDATE_AFTER 2u
+#define POSTDATE_DOUBLINGS_MAX 8u
 /* A large request exists in three copies: encoded, wrapped for its session, and in a log entry. */
 #define REQUEST_COPY_COUNT 3u
 #define PAUSE_NS (5 * MS_NS)
@@ -81,13 +84,14 @@ finished_of(struct txn_coordinator *coordinator, uint32_t partition)
 struct round {
     struct txn_request request; /* the fields that are the same for all participants */
     bool is_read;               /* the queries go as plain reads */
+    bool outlasts_silence; /* it waits until its deadline even for a partition without a leader */
 };
 
 static void
 note_lost_locks(struct txn *txn)
 {
     txn->has_lost_locks = true;
-    txn->timeout_count++;
+    txn->loss_count++;
 }
 
 static struct replica_call
@@ -139,12 +143,6 @@ call_of(struct txn *txn, const struct round *round, struct txn_part *part)
     return call;
 }
 
-static bool
-has_refused(const struct txn_part *part)
-{
-    return part->status == 0 && part->reply.verdict == TXN_CONFLICT;
-}
-
 static void
 take_answer(const struct round *round, struct txn_part *part, const struct replica_call *call)
 {
@@ -159,8 +157,7 @@ take_answer(const struct round *round, struct txn_part *part, const struct repli
         part->replies = wire_reader_of(part->reply.list.data, part->reply.list.count);
         part->reply.list = (struct bytes){0};
     }
-    if (!has_refused(part)) /* a sweep sends a refused LOCK again */
-        part->queries.count = 0;
+    part->queries.count = 0;
 }
 
 /* Returns whether this node has the memory for a round of reads or LOCKs at the chosen parts. */
@@ -188,12 +185,16 @@ call_chosen(struct txn *txn, const struct round *round, size_t first, size_t cou
         count <= STACK_CALL_COUNT ? on_stack : mem_alloc(count * sizeof(*calls));
     struct txn_part **parts = count ? txn->parts + first : NULL;
     uint32_t call_count = 0;
-    for (size_t i = 0; i < count; i++)
-        if (parts[i]->is_chosen)
-            calls[call_count++] =
-                (struct txn_call){parts[i]->partition, call_of(txn, round, parts[i])};
-    txn->round_count += call_count > 0;
     txn->round_begun_ns = skein_now_ns();
+    uint64_t silent_after_ns =
+        round->outlasts_silence ? 0 : txn->round_begun_ns + txn_trusted_ms(txn) * MS_NS;
+    for (size_t i = 0; i < count; i++) {
+        if (!parts[i]->is_chosen)
+            continue;
+        calls[call_count] = (struct txn_call){parts[i]->partition, call_of(txn, round, parts[i])};
+        calls[call_count++].call.silent_after_ns = silent_after_ns;
+    }
+    txn->round_count += call_count > 0;
     if (call_count > 0)
         txn->coordinator->call_all(txn->coordinator, calls, call_count, deadline_ns);
     for (size_t i = 0, at = 0; at < call_count; i++) {
@@ -214,6 +215,16 @@ txn_part_is_older(const struct txn_part *part)
     return part->status == -SKEIN_EINVALID;
 }
 
+/* Whether @part has missed @deadline_ns although it has a live leader. */
+static bool
+is_late(const struct txn *txn, const struct txn_part *part, uint64_t deadline_ns)
+{
+    struct txn_coordinator *coordinator = txn->coordinator;
+    return (part->status == -SKEIN_ENOLEADER || part->status == -SKEIN_EUNKNOWN) &&
+           skein_now_ns() >= deadline_ns && coordinator->has_live_leader &&
+           coordinator->has_live_leader(coordinator, part->partition);
+}
+
 /* Translates a failed read or LOCK into the code that the body returns. */
 static int
 judge_failure(struct txn *txn, struct txn_part *part)
@@ -226,34 +237,38 @@ judge_failure(struct txn *txn, struct txn_part *part)
     if (txn->round_count > MANY_ROUNDS &&
         txn->round_begun_ns + txn_first_round_ms(txn) * MS_NS > txn->deadline_ns)
         return -SKEIN_ETIMEDOUT;
+    if (is_late(txn, part, amount_min(txn->deadline_ns, skein_deadline_ns()))) {
+        part->is_late = true; /* invariant 5 */
+        return -SKEIN_EAGAIN;
+    }
     sometimes("txn.participant_silent");
     part->is_silent = true;
     txn_set_silent(txn->coordinator, part->partition, true);
     return -SKEIN_EAGAIN;
 }
 
-/* Remembers a conflict briefly, so that transactions that want the same locks wait for them at once
- * instead of failing first. The conflict is recorded under the hash of the part's first lock
- * only. */
+/* Notes why @part has refused a LOCK, which decides how the next attempt asks. */
 static void
-note_hot(struct txn *txn, const struct txn_part *part)
+note_refusal(struct txn *txn, struct txn_part *part)
 {
-    if (part->lock_count > 0)
-        txn->coordinator->hot_until_ns[part->locks[0].hash % TXN_HOT_COUNT] =
-            skein_deadline_in(txn_timeout_ms(txn->coordinator, TIMEOUT_LOCKS) * MS_NS / 2);
-}
-
-static bool
-is_hot(const struct txn *txn)
-{
-    uint64_t now_ns = buggify("load.locks_stay_hot") ? 0 : skein_now_ns();
-    for_each_part (part, txn) {
-        txn_sort_wanted(part);
-        if (part->lock_count > 0 &&
-            txn->coordinator->hot_until_ns[part->locks[0].hash % TXN_HOT_COUNT] > now_ns)
-            return true;
+    struct txn_coordinator *coordinator = txn->coordinator;
+    uint64_t rival_us = part->reply.rival_timestamp;
+    txn->has_met_lock = true;
+    if (txn->blocked_hash == TXN_ALL)
+        txn->blocked_hash = part->reply.blocked_hash;
+    if (!txn->queues)
+        return;
+    if (rival_us < txn->id.timestamp) {
+        part->is_stuck = true;
+        txn->has_stuck_rival = rival_us != 0;
+        txn->blocked_hash = part->reply.blocked_hash;
+        return;
     }
-    return false;
+    /* The queues go by the fastest clock, so this coordinator follows that clock from now on. */
+    sometimes("txn.lock_overtaken");
+    coordinator->lead_us =
+        amount_max(coordinator->lead_us, amount_less(rival_us, skein_wall_ns() / 1000));
+    txn->is_overtaken = true;
 }
 
 static int
@@ -269,6 +284,7 @@ judge_lock(struct txn *txn, struct txn_part *part)
         if (part->reply.time_ms > txn->locked_ms)
             txn->locked_ms = part->reply.time_ms;
         part->may_hold = part->has_replies = true;
+        part->is_stuck = false;
         part->record_number = part->reply.record_number;
         part->order_version = part->reply.order_version;
         return 0;
@@ -280,10 +296,7 @@ judge_lock(struct txn *txn, struct txn_part *part)
     case TXN_NO_SESSION:
         return part->reply.session_error;
     case TXN_CONFLICT:
-        txn->has_met_lock = true;
-        if (txn->blocked_hash == TXN_ALL)
-            txn->blocked_hash = part->reply.blocked_hash;
-        note_hot(txn, part);
+        note_refusal(txn, part);
         return -SKEIN_EAGAIN;
     default:
         /* Recovery has ended this transaction, or its id is too old for the participant's floor,
@@ -335,142 +348,89 @@ needs_silent_partition(struct txn *txn)
     return txn_has_silent_part(txn);
 }
 
-/* Sends LOCK to all chosen parts at once. A lock that another transaction holds fails the
- * attempt. */
-static int
-lock_in_parallel(struct txn *txn, struct bytes participants)
+/* Gives the attempt a new id, which is @ahead_us later than the coordinator's clock. */
+static void
+draw_id(struct txn *txn, uint64_t ahead_us)
 {
-    const struct round round = {{TXN_LOCK, .participants = participants}};
+    struct txn_coordinator *coordinator = txn->coordinator;
+    /* Base the id on wall time, because a participant refuses LOCKs whose id is not above its
+     * floor, and wall time usually is. A wrong clock only costs one more attempt. */
+    uint64_t wall_us = skein_wall_ns() / 1000 + coordinator->lead_us;
+    if (!coordinator->is_seeded)
+        prng_init(&coordinator->prng, skein_random());
+    coordinator->is_seeded = true;
+    coordinator->timestamp =
+        wall_us > coordinator->timestamp ? wall_us : coordinator->timestamp + 1;
+    txn->id = (struct txn_id){coordinator->timestamp + ahead_us};
+    while (txn->id.random == 0)
+        txn->id.random = prng_next(&coordinator->prng);
+}
+
+/* Decides before an attempt's first LOCK whether it queues. The id is its place in the queues, so
+ * it is drawn as late as possible. If rivals that are nearer to the leaders keep overtaking it, the
+ * id names the time at which the LOCKs are likely to arrive. */
+static void
+begin_locking(struct txn *txn)
+{
+    skein_assert(txn->phase <= TXN_PHASE_LOCKING);
+    if (txn->phase != TXN_PHASE_READING)
+        return;
+    txn->queues = txn->locks_first || !txn->never_waits_first;
+    if (!txn->queues)
+        return;
+    uint64_t ahead_ns = 0;
+    if (txn->overtaken_count >= POSTDATE_AFTER)
+        ahead_ns = amount_max(txn->coordinator->commit_ns / 2, MS_NS)
+                   << amount_min(txn->overtaken_count - POSTDATE_AFTER, POSTDATE_DOUBLINGS_MAX);
+    draw_id(txn, amount_min(ahead_ns, txn_first_round_ms(txn) * MS_NS) / 1000);
+}
+
+/* Sends LOCK with @flags to the chosen parts among the @count from index @first, all at once. */
+static int
+lock_parts(struct txn *txn, uint8_t flags, struct bytes participants, size_t first, size_t count)
+{
+    const struct round round = {{TXN_LOCK, .flags = flags, .participants = participants}};
     int rc = 0;
     if (needs_silent_partition(txn))
         return -SKEIN_EAGAIN;
-    if (!can_spare_round(txn, 0, txn->part_count))
+    if (!can_spare_round(txn, first, count))
         return -SKEIN_ENOMEM;
-    /* Renew the locks unless this is a final LOCK of the usual length, which ends well before the
-     * participants time out. */
-    if (participants.count == 0 || txn_round_ms(txn) > txn_first_round_ms(txn))
-        txn_start_renewal(txn);
-    call_chosen(txn, &round, 0, txn->part_count, txn_round_deadline_ns(txn));
-    for_each_part (part, txn) {
-        if (!part->is_chosen)
-            continue;
-        txn->phase = TXN_PHASE_LOCKING;
-        rc = worse(rc, judge_lock(txn, part));
-    }
-    return rc;
-}
-
-/* Locks the chosen parts one after another in the order of their ids, which avoids deadlock
- * (invariant 4). The first wait may last until the deadline, because no lock is held yet. Later
- * waits block other transactions, so together they may take only the time of one round. Time on the
- * network does not count, or many distant partitions could not be locked even without a rival. */
-static int
-lock_in_order(struct txn *txn, struct bytes participants)
-{
-    const struct round round = {{TXN_LOCK, .flags = TXN_WAIT, .participants = participants}};
-    uint64_t deadline_ns = txn->deadline_ns;
-    int rc = 0;
-    skein_assert(txn->phase == TXN_PHASE_READING);
-    for (size_t i = 0; i < txn->part_count && rc == 0; i++) {
+    txn_start_renewal(txn);
+    call_chosen(txn, &round, first, count, txn->deadline_ns);
+    if (!txn->renews_locks)
+        txn_stop_renewal(txn);
+    for (size_t i = first; i < first + count; i++) {
         if (!txn->parts[i]->is_chosen)
             continue;
-        buggify_pause("txn.between_locks");
-        if (needs_silent_partition(txn))
-            return -SKEIN_EAGAIN;
-        if (!can_spare_round(txn, i, 1))
-            return -SKEIN_ENOMEM;
-        call_chosen(txn, &round, i, 1, deadline_ns);
-        rc = judge_lock(txn, txn->parts[i]);
-        deadline_ns = txn->phase == TXN_PHASE_READING ? txn_round_deadline_ns(txn)
-                                                      : txn_add_lock_transit(txn, deadline_ns);
         txn->phase = TXN_PHASE_LOCKING;
-        txn_start_renewal(txn);
+        rc = worse(rc, judge_lock(txn, txn->parts[i]));
     }
     return rc;
 }
 
-/* Leaves only the parts chosen that have refused their first LOCK. **Returns** false if a part has
- * failed in another way, which asking again would not mend. */
-static bool
-choose_refused(struct txn *txn)
-{
-    if (txn_has_silent_part(txn))
-        return false;
-    for_each_part (part, txn)
-        if (part->is_chosen && !part->may_hold && !has_refused(part))
-            return false;
-    for_each_part (part, txn) {
-        part->is_chosen &= !part->may_hold;
-        skein_assert(!part->is_chosen || (part->step == 1 && part->held_count == 0));
-        if (part->is_chosen)
-            part->step = 0; /* the participant takes the next LOCK for a copy of the first */
-    }
-    return true;
-}
-
-/* A sweep locks all chosen parts at once, keeps what it gets, and asks the others again. New rivals
- * meanwhile stop at the locks that it has. It never waits, so a rival that holds one lock and waits
- * for another only makes it fail (invariant 4). */
-static int
-sweep(struct txn *txn, struct bytes participants)
-{
-    int rc = lock_in_parallel(txn, participants);
-    for (uint32_t i = 1; i < SWEEP_ROUND_COUNT && rc == -SKEIN_EAGAIN && choose_refused(txn); i++) {
-        sometimes("txn.refused_locks_asked_again");
-        txn_start_renewal(txn);
-        rc = lock_in_parallel(txn, participants);
-    }
-    return rc;
-}
-
-/* Takes the first locks of an attempt that expects rivals. The order takes a round trip for each
- * part, and stalls the users of the first parts for that long, so with many distant parts a sweep
- * comes first. Only the order is sure to win against many rivals, so a sweep must not cost it its
- * time. Sweeps are repeated only if the order seems to outlast the deadline anyway. */
-static int
-lock_contended(struct txn *txn, struct bytes participants)
-{
-    struct timeouts timeouts = txn_timeouts(txn->coordinator);
-    size_t count = 0;
-    for_each_part (part, txn)
-        count += part->is_chosen;
-    uint64_t begun_ns = skein_now_ns(), order_ns = count * timeouts.round_trip_ns;
-    bool is_order_slow =
-        (count > SWEEP_ROUND_COUNT + 1 && order_ns > timeouts_ns(timeouts, TIMEOUT_EXCHANGE)) ||
-        (count > 1 && buggify("load.locks_are_distant"));
-    if (!is_order_slow || txn->failed_sweep_count == SWEEP_COUNT_MAX)
-        return lock_in_order(txn, participants);
-    int rc = sweep(txn, participants);
-    if (rc != -SKEIN_EAGAIN)
-        return rc;
-    txn->failed_sweep_count++;
-    if (begun_ns + order_ns < txn->deadline_ns) {
-        txn->failed_sweep_count = SWEEP_COUNT_MAX;
-        /* Give back the time of the sweep, and of the ABORT that follows. */
-        uint64_t round_ns =
-            amount_min((skein_now_ns() - begun_ns) / SWEEP_ROUND_COUNT, timeouts.round_trip_ns);
-        txn->deadline_ns +=
-            amount_min((SWEEP_ROUND_COUNT + 1) * round_ns, SKEIN_NEVER - txn->deadline_ns);
-    }
-    return rc;
-}
-
-/* Sends LOCK to the chosen parts. @participants is empty except in the final LOCK. */
+/* Sends LOCK to the chosen parts. @participants is empty except in the final LOCK. A part that has
+ * not let the last attempt queue comes first and alone, so that this wait blocks nobody. */
 static int
 lock_chosen(struct txn *txn, struct bytes participants)
 {
-    skein_assert(txn->phase <= TXN_PHASE_LOCKING);
-    bool waits = txn->phase == TXN_PHASE_READING &&
-                 (txn->locks_first || (!txn->never_waits_first && is_hot(txn)));
-    if (!waits)
-        return lock_in_parallel(txn, participants);
-    txn->has_met_lock |= !txn->locks_first;
-    return lock_contended(txn, participants);
+    int rc = 0;
+    for (size_t i = 0; txn->queues && txn->phase == TXN_PHASE_READING && i < txn->part_count; i++) {
+        if (!txn->parts[i]->is_chosen || !txn->parts[i]->is_stuck)
+            continue;
+        if ((rc = lock_parts(txn, TXN_WAIT, participants, i, 1)) < 0)
+            return rc;
+        txn->parts[i]->is_chosen = false;
+        buggify_pause("txn.between_locks");
+    }
+    rc = lock_parts(txn, txn->queues ? TXN_QUEUE : 0, participants, 0, txn->part_count);
+    txn->has_first_locks |= rc == 0 && txn->phase == TXN_PHASE_LOCKING;
+    return rc;
 }
 
 int
 txn_lock(struct txn *txn)
 {
+    begin_locking(txn);
     for_each_part (part, txn)
         part->is_chosen = part->lock_count > part->held_count || part->queries.count > 0 ||
                           part->stored.count > 0;
@@ -539,14 +499,19 @@ txn_peek(struct txn *txn)
         part->is_chosen = part->queries.count > 0;
     if (!can_spare_round(txn, 0, txn->part_count))
         return -SKEIN_ENOMEM;
-    /* After an earlier timeout the partition has answered again, so the query may simply be slow.
-     * No locks are held, so waiting until the deadline blocks no other transaction. */
-    bool may_be_slow = txn->phase == TXN_PHASE_READING && txn->timeout_count > 0;
-    call_chosen(txn, &(struct round){.is_read = true}, 0, txn->part_count,
-                may_be_slow ? txn->deadline_ns : txn_round_deadline_ns(txn));
-    for_each_part (part, txn)
-        if (part->is_chosen && part->status < 0)
-            rc = worse(rc, judge_failure(txn, part));
+    /* A read needs no commit. If it takes several, other transactions keep locking its keys, and
+     * only a place in their queue gets it through. */
+    uint64_t deadline_ns = txn->deadline_ns;
+    if (!txn->locks_first && txn->phase == TXN_PHASE_READING)
+        deadline_ns = amount_min(deadline_ns, begun_ns + txn_first_round_ms(txn) * MS_NS +
+                                                  2 * txn->coordinator->commit_ns);
+    call_chosen(txn, &(struct round){.is_read = true}, 0, txn->part_count, deadline_ns);
+    for_each_part (part, txn) {
+        if (!part->is_chosen || part->status == 0)
+            continue;
+        bool is_starved = deadline_ns < txn->deadline_ns && is_late(txn, part, deadline_ns);
+        rc = worse(rc, is_starved ? -SKEIN_EAGAIN : judge_failure(txn, part));
+    }
     if (rc == 0)
         txn_allow(txn, skein_now_ns() - begun_ns);
     return rc;
@@ -574,6 +539,7 @@ int
 txn_prepare(struct txn *txn)
 {
     struct wire_writer participants = {0};
+    begin_locking(txn);
     if (audit_is_on())
         audit_attempt(txn, AUDIT_PREPARE);
     txn->command_bytes = 0;
@@ -613,12 +579,24 @@ was_interrupted(const struct txn_part *part)
     return part->status < 0 && skein_cancelled();
 }
 
+/* COMMIT and ABORT wait for no lock, so they show how long a commit takes. This is an exponential
+ * moving average with alpha 1/4. The samples are capped, so that an outage counts little. */
+static void
+measure_commit(const struct txn *txn)
+{
+    uint64_t *commit_ns = &txn->coordinator->commit_ns;
+    uint64_t took_ns = amount_less(skein_coarse_now_ns(), txn->round_begun_ns);
+    took_ns = amount_min(took_ns, amount_max(2 * *commit_ns, SECOND_NS));
+    *commit_ns = *commit_ns ? *commit_ns - *commit_ns / 4 + took_ns / 4 : took_ns;
+}
+
 static void
 run_rounds(void *arg)
 {
     struct ending *ending = arg;
     while (!skein_cancelled()) {
         ending->run_round(ending->txn, &ending->round, ending->deadline_ns);
+        measure_commit(ending->txn);
         if (!has_chosen(ending->txn) || skein_now_ns() >= ending->deadline_ns)
             return;
         if (skein_sleep(skein_deadline_in(PAUSE_NS)) < 0)
@@ -667,7 +645,10 @@ abort_all(struct txn *txn)
     txn_stop_renewal(txn);
     for_each_part (part, txn)
         part->is_chosen = part->may_hold;
-    uint64_t deadline_ns = skein_deadline_in(txn_first_round_ms(txn) * MS_NS);
+    if (!has_chosen(txn))
+        return true;
+    uint64_t deadline_ns =
+        amount_max(skein_deadline_in(txn_first_round_ms(txn) * MS_NS), txn->deadline_ns);
     end_chosen(&(struct ending){txn, abort_chosen, {{TXN_ABORT}}, deadline_ns});
     for_each_part (part, txn) {
         were_held &= !part->may_hold || (part->status == 0 && part->reply.verdict == TXN_HELD);
@@ -728,7 +709,8 @@ txn_commit(struct txn *txn)
     bool are_frozen = true, are_committed = true;
     deadline_ns = deadline_ns > txn->deadline_ns ? deadline_ns : txn->deadline_ns;
     choose_all(txn, true, &participants);
-    struct round round = {{TXN_COMMIT, .participants = txn_view(&participants)}};
+    struct round round = {{TXN_COMMIT, .participants = txn_view(&participants)},
+                          .outlasts_silence = true};
     round.request.time_ms = txn->time_ms ? txn->time_ms : txn->locked_ms;
     end_chosen(&(struct ending){txn, commit_chosen, round, deadline_ns});
     wire_writer_deinit(&participants);
@@ -759,23 +741,6 @@ txn_commit(struct txn *txn)
 
 /* ---- attempts ---- */
 
-static void
-draw_id(struct txn *txn)
-{
-    struct txn_coordinator *coordinator = txn->coordinator;
-    /* Base the id on wall time, because a participant refuses LOCKs whose id is not above its
-     * floor, and wall time usually is. A wrong clock only costs one more attempt. */
-    uint64_t wall_us = skein_wall_ns() / 1000;
-    if (!coordinator->is_seeded)
-        prng_init(&coordinator->prng, skein_random());
-    coordinator->is_seeded = true;
-    coordinator->timestamp =
-        wall_us > coordinator->timestamp ? wall_us : coordinator->timestamp + 1;
-    txn->id = (struct txn_id){coordinator->timestamp};
-    while (txn->id.random == 0)
-        txn->id.random = prng_next(&coordinator->prng);
-}
-
 /* Aborts what the attempt still holds. The next attempt inherits the list of wanted locks. */
 static void
 end_attempt(struct txn *txn)
@@ -790,12 +755,15 @@ end_attempt(struct txn *txn)
                                   .locks = part->locks,
                                   .lock_count = part->lock_count,
                                   .lock_capacity = part->lock_capacity,
-                                  .is_silent = part->is_silent};
+                                  .is_silent = part->is_silent,
+                                  .is_late = part->is_late,
+                                  .is_stuck = part->is_stuck};
     }
     bytes_unref(&txn->repeated);
     txn->locked_ms = txn->time_ms = 0;
     txn->blocked_hash = TXN_ALL;
     txn->round_count = 0;
+    txn->has_stuck_rival = false;
 }
 
 /* Waits until the silent partitions answer an empty request. No lock is held meanwhile. */
@@ -803,14 +771,21 @@ static int
 await_silent(struct txn *txn)
 {
     bool has_silent = false;
+    txn->is_late = false;
     for_each_part (part, txn) {
         has_silent |= part->is_chosen = part->is_silent;
-        part->is_silent = false;
+        txn->is_late |= part->is_late;
+        part->is_silent = part->is_late = false;
     }
-    txn->timeout_count += has_silent;
-    if (skein_now_ns() >= txn->deadline_ns)
-        return has_silent && !txn->has_met_lock ? -SKEIN_ENOLEADER : -SKEIN_EBUSY;
-    call_chosen(txn, &(struct round){{TXN_FORGET}}, 0, txn->part_count, txn->deadline_ns);
+    txn->timeout_count += has_silent || txn->is_late;
+    if (skein_now_ns() >= amount_min(txn->deadline_ns, skein_deadline_ns())) {
+        if (txn->has_met_lock || !(has_silent || txn->is_late))
+            return -SKEIN_EBUSY;
+        return has_silent ? -SKEIN_ENOLEADER : -SKEIN_ETIMEDOUT;
+    }
+    txn->is_late = false;
+    call_chosen(txn, &(struct round){{TXN_FORGET}, .outlasts_silence = true}, 0, txn->part_count,
+                txn->deadline_ns);
     int rc = 0;
     for_each_part (part, txn) {
         bytes_unref(&part->answer);
@@ -828,11 +803,31 @@ int
 txn_await_partition(struct txn_coordinator *coordinator, uint32_t partition, uint64_t deadline_ns)
 {
     struct txn txn = {coordinator, deadline_ns};
-    draw_id(&txn);
+    draw_id(&txn, 0);
     txn_part(&txn, partition, 0)->is_silent = true;
     int rc = await_silent(&txn);
     txn_free_parts(&txn);
     return rc;
+}
+
+/* A transaction that touches different keys in each attempt might never hold all of them in time,
+ * so in the end it locks whole partitions. */
+static void
+note_conflict(struct txn *txn)
+{
+    txn->chase_count += txn->locks_first && txn->has_first_locks;
+    txn->overtaken_count += txn->is_overtaken;
+    txn->conflict_count++;
+    txn->locks_first = true;
+    if (txn->chase_count < WHOLE_AFTER_CHASES &&
+        !(txn->conflict_count > 1 && buggify("load.conflicts_persist")))
+        return;
+    sometimes("txn.locks_whole_partitions");
+    for_each_part (part, txn) {
+        bool is_exclusive = txn_wants_exclusive(part);
+        part->lock_count = 0;
+        txn_want(part, TXN_ALL, is_exclusive);
+    }
 }
 
 static int
@@ -842,19 +837,12 @@ prepare_retry(struct txn *txn, int why)
         txn_free_parts(txn);
         return txn->coordinator->await_map(txn->coordinator, txn->deadline_ns);
     }
+    bool has_answers = true;
+    for_each_part (part, txn)
+        has_answers &= !part->is_silent && !part->is_late;
     txn->coordinator->stats.conflicts++;
-    txn->locks_first = true;
-    /* After repeated conflicts, lock whole partitions. A transaction that touches different keys in
-     * each attempt might otherwise never get all its locks. */
-    if (++txn->conflict_count >= WHOLE_AFTER_CONFLICTS ||
-        (txn->conflict_count > 1 && buggify("load.conflicts_persist"))) {
-        sometimes("txn.locks_whole_partitions");
-        for_each_part (part, txn) {
-            bool is_exclusive = txn_wants_exclusive(part);
-            part->lock_count = 0;
-            txn_want(part, TXN_ALL, is_exclusive);
-        }
-    }
+    if (has_answers) /* a missing answer is no conflict */
+        note_conflict(txn);
     return skein_cancelled() ? -SKEIN_ECANCELED : await_silent(txn);
 }
 
@@ -867,7 +855,8 @@ txn_run(struct txn *txn, int (*body)(struct txn *txn, void *arg), void *arg)
     stats->started++;
     for (;;) {
         txn->phase = TXN_PHASE_READING;
-        draw_id(txn);
+        txn->is_overtaken = txn->has_first_locks = false;
+        draw_id(txn, 0);
         rc = body(txn, arg);
         end_attempt(txn);
         if (txn->phase == TXN_PHASE_SUCCEEDED || (rc != -SKEIN_EAGAIN && rc != -SKEIN_EMOVED))

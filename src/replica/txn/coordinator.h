@@ -6,6 +6,7 @@
 #include "replica/locks/protocol.h"
 #include "replica/submit.h"
 #include "skein/fiber.h"
+#include "skein/timer.h"
 
 /*
  * The coordinator's side of a transaction (docs/design/0049-transactions.md). txn_run calls the
@@ -22,8 +23,6 @@
  */
 
 struct timeouts;
-
-#define TXN_HOT_COUNT 256u
 
 struct txn_call {
     uint32_t partition;
@@ -47,25 +46,28 @@ struct txn_coordinator {
     int (*await_map)(struct txn_coordinator *coordinator, uint64_t deadline_ns);
     /* timeouts - return the timeouts of the node. If this is NULL, those of a LAN are used. */
     struct timeouts (*timeouts)(struct txn_coordinator *coordinator);
+    /* has_live_leader - whether the failure detector knows a leader of @partition that answers. If
+     * this is NULL, it never does. */
+    bool (*has_live_leader)(struct txn_coordinator *coordinator, uint32_t partition);
     struct txn_stats stats;
+    uint64_t commit_ns; /* a moving average of the time that a round of COMMIT or ABORT takes */
 
     /* The rest is private. */
     uint64_t timestamp;
+    uint64_t lead_us; /* how far the fastest clock among its rivals is ahead of this node's */
     struct prng prng; /* for ids, because entropy costs a system call */
     bool is_seeded;
     /* For each partition, the ids of transactions that have committed everywhere. The next request
      * tells the partition that it may delete their records. */
     struct txn_finished *finished;
     size_t finished_count, finished_capacity;
-    uint32_t *silent; /* the partitions that have not answered their last call */
+    uint32_t *silent; /* the partitions whose last call has found no leader that answers */
     size_t silent_count, silent_capacity;
-    /* Until when a lock counts as contended, indexed by the lock's hash. */
-    uint64_t hot_until_ns[TXN_HOT_COUNT];
 };
 
 void txn_coordinator_deinit(struct txn_coordinator *coordinator);
 
-/* txn_is_silent - whether @partition has not answered this coordinator's last call. */
+/* txn_is_silent - whether this coordinator's last call to @partition has found no live leader. */
 bool txn_is_silent(const struct txn_coordinator *coordinator, uint32_t partition);
 /* txn_note_answer - record that @partition has committed a write outside any transaction, so it is
  * not silent. */
@@ -102,7 +104,9 @@ struct txn_part {
     uint32_t step;
     bool may_hold;  /* the participant may have a record, so it must get any ABORT */
     bool is_chosen; /* the next round calls it */
-    bool is_silent; /* it did not answer, so the next attempt first waits for it */
+    bool is_silent; /* it has no live leader, so the next attempt first waits for one */
+    bool is_late;   /* it has one, which has not answered by the deadline */
+    bool is_stuck;  /* it has not let the last attempt queue, so the next waits there first */
     bool holds_exclusive, is_committed;
     struct bytes stored; /* during txn_store, the commands that the next LOCK carries */
     struct bytes answer; /* the last round's answer; the next two fields point into it */
@@ -122,9 +126,10 @@ struct txn {
     /* All participants commit with the same log time. They must all have reached
      * txn_time_edition. */
     bool is_timed;
-    /* Long work renews its locks instead of asking participants for a longer timeout. */
+    /* Long work renews its locks instead of asking participants for a longer timeout. Without this,
+     * they are renewed only while the transaction waits for a LOCK. */
     bool renews_locks;
-    /* The first attempt never waits for a lock, even after a recent conflict. */
+    /* An attempt without locks_first fails instead of waiting for a lock. */
     bool never_waits_first;
     bool asks_order; /* the final LOCKs have TXN_ASKS_ORDER */
     /* The caller, not txn_run, counts the transaction's start and outcome in txn_stats. */
@@ -134,10 +139,12 @@ struct txn {
     uint64_t locked_ms;    /* with is_timed, the latest log time at which a lock was granted */
     uint64_t time_ms;      /* the body may set the time of the commit; 0: locked_ms */
     uint64_t blocked_hash; /* the hash of the first lock that was refused; TXN_ALL if unknown */
+    bool has_stuck_rival;  /* the holder of that lock may keep it for long */
     enum txn_phase phase;
 
     uint32_t conflict_count;
-    uint32_t timeout_count;  /* each timeout doubles the time that a round may take */
+    uint32_t timeout_count;  /* the attempts that a participant has not answered */
+    bool is_late;            /* the deadline has passed in a round whose partitions had leaders */
     struct txn_part **parts; /* in the order of their ids */
     size_t part_count;
     struct bytes repeated; /* the session's reply after -SKEIN_EEXIST; freed with the attempt */
@@ -147,18 +154,24 @@ struct txn {
     struct txn_id id;
     uint32_t round_count; /* of this attempt */
     uint64_t round_begun_ns, command_bytes;
-    uint32_t failed_sweep_count; /* of all attempts */
+    bool queues; /* this attempt's LOCKs have TXN_QUEUE */
     bool has_met_lock;
-    bool has_lost_locks; /* recovery has aborted an earlier attempt */
-    bool is_renewing;
+    bool has_lost_locks;      /* recovery has aborted an earlier attempt */
+    uint32_t loss_count;      /* how often; each time doubles the participants' patience */
+    uint32_t overtaken_count; /* attempts that found a younger transaction in their way */
+    uint32_t chase_count;     /* attempts that held all known locks, and failed on another key */
+    bool is_overtaken;        /* this attempt is among them */
+    bool has_first_locks;     /* this attempt's first round of LOCKs has succeeded */
+    enum { TXN_RENEWAL_OFF, TXN_RENEWAL_DUE, TXN_RENEWAL_RUNNING } renewal_state;
+    struct skein_timer renewal_timer;
     struct skein_scope renewal;
 };
 
 /*
  * txn_run - run @body until it ends, or until the deadline. **Returns** what the body returned
  * last. At the deadline that is -SKEIN_EBUSY after conflicts, -SKEIN_ETIMEDOUT after very many
- * rounds, and -SKEIN_ENOLEADER if a partition was silent. Of all errors, only -SKEIN_EUNKNOWN
- * leaves open whether the transaction is applied.
+ * or slow rounds, and -SKEIN_ENOLEADER if a partition was silent. Of all errors, only
+ * -SKEIN_EUNKNOWN leaves open whether the transaction is applied.
  */
 int txn_run(struct txn *txn, int (*body)(struct txn *txn, void *arg), void *arg) SKEIN_MUST_CHECK;
 
@@ -169,7 +182,7 @@ int txn_run(struct txn *txn, int (*body)(struct txn *txn, void *arg), void *arg)
  */
 void txn_allow(struct txn *txn, uint64_t took_ns);
 
-/* txn_extend - extend the deadline to at least @ns from now, and let a round take half as long.
+/* txn_extend - extend the deadline to at least @ns from now, and have participants wait as long.
  * This is for a body that is about to move much data, and that limits its own time. */
 void txn_extend(struct txn *txn, uint64_t ns);
 

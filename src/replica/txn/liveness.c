@@ -59,7 +59,7 @@ txn_has_silent_part(const struct txn *txn)
 bool
 txn_part_is_late(const struct txn_part *part)
 {
-    return part->is_silent && part->may_hold;
+    return (part->is_silent || part->is_late) && part->may_hold;
 }
 
 struct timeouts
@@ -74,8 +74,7 @@ txn_timeout_ms(struct txn_coordinator *coordinator, enum timeout kind)
     return (uint32_t)(timeouts_ns(txn_timeouts(coordinator), kind) / MS_NS);
 }
 
-/* Returns the deadline for the pause between two lock renewals, and also for a renewal itself. A
- * pause and a renewal together fit into the two rounds for which participants wait. */
+/* Returns when the next renewal is due. Three such periods fit into the participants' patience. */
 static uint64_t
 renewal_deadline(const struct txn *txn)
 {
@@ -83,7 +82,7 @@ renewal_deadline(const struct txn *txn)
 }
 
 static void
-renew(struct txn *txn)
+renew(struct txn *txn, uint64_t deadline_ns)
 {
     struct bytes command = txn_request_encode(&(struct txn_request){TXN_LOCK, txn->id, .step = 0});
     struct txn_call *calls = mem_alloc((txn->part_count + 1) * sizeof(*calls));
@@ -97,7 +96,7 @@ renew(struct txn *txn)
                                                 .command = command}};
     sometimes("txn.locks_renewed");
     if (count > 0)
-        txn->coordinator->call_all(txn->coordinator, calls, count, renewal_deadline(txn));
+        txn->coordinator->call_all(txn->coordinator, calls, count, deadline_ns);
     for (uint32_t i = 0; i < count; i++)
         if (calls[i].call.status == 0)
             bytes_unref(&calls[i].call.reply);
@@ -105,31 +104,47 @@ renew(struct txn *txn)
     bytes_unref(&command);
 }
 
+/* A renewal that is not answered in its period is still applied, so a slow disk keeps the pace. */
 static void
 renewal_main(void *arg)
 {
-    while (skein_sleep(renewal_deadline(arg)) == 0 && !buggify("txn.renewals_lost"))
-        renew(arg);
+    for (int rc = 0; rc == 0 && !skein_cancelled() && !buggify("txn.renewals_lost");) {
+        uint64_t next_ns = renewal_deadline(arg);
+        renew(arg, next_ns);
+        rc = skein_sleep(next_ns);
+    }
 }
 
 /* A failure to spawn is ignored. Without renewals, recovery may end a long attempt, and the next
  * attempt then asks participants to wait longer. */
+static void
+on_renewal_due(void *arg)
+{
+    struct txn *txn = arg;
+    skein_scope_init(&txn->renewal);
+    txn->renewal_state = TXN_RENEWAL_RUNNING;
+    (void)!skein_spawn(&txn->renewal, "txn-renewal", renewal_main, txn, SKEIN_STACK_SMALL);
+}
+
+/* Most attempts end before their first renewal, and so cost only a timer. */
 void
 txn_start_renewal(struct txn *txn)
 {
-    if (!txn->renews_locks || txn->is_renewing)
+    if (txn->renewal_state != TXN_RENEWAL_OFF)
         return;
-    skein_scope_init(&txn->renewal);
-    txn->is_renewing = true;
-    (void)!skein_spawn(&txn->renewal, "txn-renewal", renewal_main, txn, SKEIN_STACK_SMALL);
+    txn->renewal_state = TXN_RENEWAL_DUE;
+    skein_timer_init(&txn->renewal_timer, on_renewal_due, txn);
+    skein_timer_arm(&txn->renewal_timer, renewal_deadline(txn));
 }
 
 void
 txn_stop_renewal(struct txn *txn)
 {
-    if (!txn->is_renewing)
-        return;
-    skein_scope_cancel(&txn->renewal);
-    skein_scope_join(&txn->renewal);
-    txn->is_renewing = false;
+    if (txn->renewal_state == TXN_RENEWAL_DUE)
+        skein_timer_cancel(&txn->renewal_timer);
+    if (txn->renewal_state == TXN_RENEWAL_RUNNING) {
+        skein_scope_cancel(&txn->renewal);
+        skein_scope_join(&txn->renewal);
+    }
+    txn->renewal_state = TXN_RENEWAL_OFF;
 }

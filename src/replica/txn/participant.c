@@ -83,9 +83,8 @@ txn_decode(const struct replica *replica, struct bytes command, struct txn_reque
     return !(out_request->flags & TXN_TIMED) || has_edition(replica, ops->txn_time_edition);
 }
 
-/* Tests the op without decoding the whole request. */
-static bool
-has_op(struct bytes command, enum txn_op op)
+bool
+txn_has_op(struct bytes command, enum txn_op op)
 {
     return command.count > SESSIONS_HEAD_BYTES && command.data[SESSIONS_HEAD_BYTES] == op;
 }
@@ -151,7 +150,7 @@ txn_write_blocker(struct replica *replica, struct bytes command, bool in_session
         return machine_blocker(replica, command, true);
     if (control_is(command))
         return control_blocker(replica, command);
-    if (has_op(command, TXN_LOCK) && txn_decode(replica, command, &request)) {
+    if (txn_has_op(command, TXN_LOCK) && txn_decode(replica, command, &request)) {
         bool waits = request.flags & TXN_WAIT && !txn_record_find(locks, request.id);
         return waits ? txn_locks_list_blocker(locks, request.locks) : 0;
     }
@@ -231,6 +230,7 @@ take_step(struct applying *a)
         return verdict;
     if (!a->record) {
         a->record = txn_record_add(locks, request->id, ++locks->last_record_number);
+        a->record->never_waits = !(request->flags & (TXN_WAIT | TXN_QUEUE));
         skein_wake_all(&a->replica->parking.begun);
     }
     if (txn_record_lock(locks, a->record, request->locks))
@@ -458,7 +458,7 @@ apply_op(struct applying *a)
     return TXN_ABSENT;
 }
 
-void
+enum txn_verdict
 txn_apply(struct replica *replica, const struct txn_request *request,
           const struct replica_command *command, struct wire_writer *out)
 {
@@ -480,13 +480,14 @@ txn_apply(struct replica *replica, const struct txn_request *request,
         txn_reply_encode(out, &a.reply);
     wire_writer_deinit(&a.list);
     replica->parking.has_released |= locks->held_count < held_count;
+    return a.reply.verdict;
 }
 
 struct bytes
 txn_lock_queries(const struct replica *replica, struct bytes command)
 {
     struct txn_request request;
-    bool locks = has_op(command, TXN_LOCK) && txn_decode(replica, command, &request);
+    bool locks = txn_has_op(command, TXN_LOCK) && txn_decode(replica, command, &request);
     return locks ? request.queries : (struct bytes){0};
 }
 
@@ -494,7 +495,7 @@ struct bytes
 txn_stored_commands(const struct replica *replica, struct bytes command)
 {
     struct txn_request request;
-    bool commits = has_op(command, TXN_COMMIT) && txn_decode(replica, command, &request);
+    bool commits = txn_has_op(command, TXN_COMMIT) && txn_decode(replica, command, &request);
     const struct txn_record *record =
         commits ? txn_record_find(locks_of(replica), request.id) : NULL;
     return record ? txn_view(&record->commands) : (struct bytes){0};

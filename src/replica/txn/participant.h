@@ -44,6 +44,8 @@ txn_is_request(struct bytes command)
            wire_load(command.data + 8, 8) == 0;
 }
 
+/* txn_has_op - whether @command has @op if it is a request. This is quicker than txn_decode. */
+bool txn_has_op(struct bytes command, enum txn_op op);
 /* txn_decode - false if @command is no valid request, or the replica's edition lacks it. */
 bool txn_decode(const struct replica *replica, struct bytes command,
                 struct txn_request *out_request);
@@ -54,8 +56,8 @@ const struct txn_locks *txn_held_locks(const struct replica *replica);
 uint64_t txn_write_blocker(struct replica *replica, struct bytes command, bool in_session);
 uint64_t txn_read_blocker(struct replica *replica, struct bytes query);
 /* txn_apply - apply a committed request that has no blocker. @out is NULL where nobody waits. */
-void txn_apply(struct replica *replica, const struct txn_request *request,
-               const struct replica_command *command, struct wire_writer *out);
+enum txn_verdict txn_apply(struct replica *replica, const struct txn_request *request,
+                           const struct replica_command *command, struct wire_writer *out);
 /* txn_stored_commands - the list that @command applies if it is a COMMIT; otherwise empty. */
 struct bytes txn_stored_commands(const struct replica *replica, struct bytes command);
 /* txn_lock_queries - the same for the queries of a LOCK, which only the leader runs. */

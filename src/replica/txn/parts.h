@@ -31,26 +31,17 @@ void txn_stop_renewal(struct txn *txn);
 
 /* ---- patience.c ---- */
 
-/* txn_first_round_ms - a round's initial time limit while locks are held. Participants wait twice
- * as long. */
+/* txn_first_round_ms - the time of a small round. Participants wait twice as long. */
 uint32_t txn_first_round_ms(const struct txn *txn);
-
-/* txn_round_ms - how long a round may take. The time doubles with each earlier timeout, but only
- * until it reaches the transaction's deadline. Attempts can fail in quick succession, and without
- * that limit the keys would stay locked for minutes if this node then crashed. */
-uint32_t txn_round_ms(const struct txn *txn);
+/* txn_trusted_ms - how long a round waits before it asks the failure detector. Large commands get
+ * more time, because they may hold up the detector's probes on a slow link. */
+uint32_t txn_trusted_ms(const struct txn *txn);
 
 /* txn_asked_patience_ms - how long participants should wait for the next request before they start
- * recovery. A transaction that renews its locks asks only for the initial timeout, plus the time
- * that its commands may delay a renewal on a slow link. Without renewals, or after losing its
- * locks, it asks for twice txn_round_ms. */
+ * recovery. A transaction that renews its locks asks only for two rounds, plus the time that its
+ * commands may delay a renewal on a slow link. Without renewals, or after losing its locks, it also
+ * asks for the time of its work. */
 uint32_t txn_asked_patience_ms(const struct txn *txn);
-
-/* txn_round_deadline_ns - the end of a round that begins now. */
-uint64_t txn_round_deadline_ns(const struct txn *txn);
-/* txn_add_lock_transit - move @deadline_ns back by the time that a LOCK spends on the network, but
- * not beyond the transaction's deadline. */
-uint64_t txn_add_lock_transit(const struct txn *txn, uint64_t deadline_ns);
 
 /* txn_commands_ms - the extra time that a round gets in proportion to the size of the transaction's
  * commands. It applies on any network, including a LAN. */

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* How long a coordinator waits for a round, and how long it asks its participants to wait. */
+/* How long a coordinator asks its participants to wait, and how long work moves its deadline. */
 #include "base/amount.h"
 #include "base/units.h"
 #include "replica/slow_line.h"
@@ -34,11 +34,21 @@ txn_first_round_ms(const struct txn *txn)
 }
 
 uint32_t
-txn_round_ms(const struct txn *txn)
+txn_trusted_ms(const struct txn *txn)
 {
-    uint32_t ms = txn->patience_ms ? txn->patience_ms / 2 + 1 : txn_first_round_ms(txn);
+    return txn_first_round_ms(txn) + txn_commands_ms(txn) + transit_ms(txn);
+}
+
+/* Returns how long the work between two requests may take. The time doubles whenever recovery has
+ * ended an attempt, but only until it reaches the transaction's deadline. Attempts can fail in
+ * quick succession, and the keys would otherwise stay locked for minutes if this node then crashed.
+ */
+static uint32_t
+work_ms(const struct txn *txn, uint32_t round_ms)
+{
+    uint32_t ms = txn->patience_ms ? txn->patience_ms / 2 + 1 : round_ms;
     ms += txn_commands_ms(txn);
-    for (uint32_t i = 0; i < txn->timeout_count && i < DOUBLINGS_MAX; i++) {
+    for (uint32_t i = 0; i < txn->loss_count && i < DOUBLINGS_MAX; i++) {
         ms *= 2;
         if (skein_deadline_in(ms * MS_NS) >= txn->deadline_ns)
             break;
@@ -46,26 +56,14 @@ txn_round_ms(const struct txn *txn)
     return ms + transit_ms(txn);
 }
 
+/* A participant sees a renewal only once it is committed, so slow commits need more patience. */
 uint32_t
 txn_asked_patience_ms(const struct txn *txn)
 {
+    uint32_t round_ms =
+        (uint32_t)amount_max(txn_first_round_ms(txn), txn->coordinator->commit_ns / MS_NS);
     bool is_renewed = txn->renews_locks && !txn->has_lost_locks;
-    return is_renewed ? 2 * txn_first_round_ms(txn) + transit_ms(txn) : 2 * txn_round_ms(txn);
-}
-
-uint64_t
-txn_round_deadline_ns(const struct txn *txn)
-{
-    uint64_t deadline_ns = skein_deadline_in(txn_round_ms(txn) * MS_NS);
-    return deadline_ns < txn->deadline_ns ? deadline_ns : txn->deadline_ns;
-}
-
-/* One round trip leads to the partition's leader, and one from there to its majority. */
-uint64_t
-txn_add_lock_transit(const struct txn *txn, uint64_t deadline_ns)
-{
-    uint64_t transit_ns = 2 * txn_timeouts(txn->coordinator).round_trip_ns;
-    return deadline_ns + amount_min(transit_ns, amount_less(txn->deadline_ns, deadline_ns));
+    return is_renewed ? 2 * round_ms + transit_ms(txn) : 2 * work_ms(txn, round_ms);
 }
 
 void

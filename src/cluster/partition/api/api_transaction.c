@@ -3,8 +3,9 @@
  * The transactions of skein/partition.h, on replica/txn/coordinator.h.
  *
  * A user's machine has no key versions, so a read without locks is validated by its value: the
- * query is repeated under the locks, and must give the same reply. Writes are buffered until the
- * body returns, so a crash before then applies nothing.
+ * query is repeated under the locks, and must give the same reply. If it does not, the body runs
+ * again on the replies under the locks, so that a conflict costs few commits. Writes are buffered
+ * until the body returns, so a crash before then applies nothing.
  */
 #include <errno.h>
 #include <string.h>
@@ -48,6 +49,11 @@ struct skein_transaction {
     struct txn_part *first;    /* the part of the first key; it holds the session */
     struct check *checks;
     size_t check_count, check_capacity;
+    /* The queries of the body's previous run, with replies that were read under this attempt's
+     * locks. The next run will probably ask the same, from the index known_at on. */
+    struct check *known;
+    size_t known_count, known_at;
+    bool is_outdated; /* the checks have changed replies, and the attempt can still go on */
     struct trial *trials;
     size_t trial_count, trial_capacity;
     struct wire_writer writes; /* length-prefixed commands, buffered until the body succeeds */
@@ -113,6 +119,27 @@ count_bytes(struct skein_transaction *transaction, size_t bytes)
     return fail(transaction, transaction->bytes > SKEIN_TRANSACTION_BYTES_MAX ? -SKEIN_ETOOBIG : 0);
 }
 
+static bool
+is_same(struct bytes a, struct bytes b)
+{
+    return a.count == b.count && (a.count == 0 || memcmp(a.data, b.data, a.count) == 0);
+}
+
+static int
+fetch(struct skein_transaction *transaction, const struct check *check, struct bytes *out_answer)
+{
+    if (transaction->known_at < transaction->known_count &&
+        is_same(transaction->known[transaction->known_at].query, check->query)) {
+        *out_answer = transaction->known[transaction->known_at++].reply;
+        return 0;
+    }
+    txn_ask(check->part, check->query);
+    int rc = txn_read(transaction->txn);
+    if (rc == 0)
+        *out_answer = txn_take_reply(check->part);
+    return rc;
+}
+
 ssize_t
 skein_transaction_read(struct skein_transaction *transaction, const void *query, size_t count,
                        void *reply, size_t capacity)
@@ -125,11 +152,9 @@ skein_transaction_read(struct skein_transaction *transaction, const void *query,
              sizeof(struct check));
     struct check *check = &transaction->checks[transaction->check_count++];
     *check = (struct check){part, partition_api_wrap(query, count)};
-    txn_ask(part, check->query);
-    if (fail(transaction, txn_read(transaction->txn)) < 0)
-        return fail(transaction, 0);
-    struct bytes answer = txn_take_reply(part);
-    if (count_bytes(transaction, answer.count) < 0)
+    struct bytes answer = {0};
+    if (fail(transaction, fetch(transaction, check, &answer)) < 0 ||
+        count_bytes(transaction, answer.count) < 0)
         return fail(transaction, 0);
     check->reply = bytes_copy(answer.data, answer.count);
     if (!adapter_take_answer(transaction->adapter, &answer))
@@ -224,17 +249,21 @@ judge_trials(struct skein_transaction *transaction)
     return 0;
 }
 
+/* Takes the checks' new replies. **Returns** -SKEIN_EAGAIN if any has changed. */
 static int
 compare_replies(struct skein_transaction *transaction)
 {
-    skein_assert(!transaction->txn->locks_first);
+    int rc = 0;
     for (size_t i = 0; i < transaction->check_count; i++) {
-        struct bytes now = txn_take_reply(transaction->checks[i].part);
-        struct bytes old = transaction->checks[i].reply;
-        if (now.count != old.count || (now.count && memcmp(now.data, old.data, now.count) != 0))
-            return -SKEIN_EAGAIN;
+        struct check *check = &transaction->checks[i];
+        struct bytes now = txn_take_reply(check->part);
+        if (is_same(now, check->reply))
+            continue;
+        bytes_unref(&check->reply);
+        check->reply = bytes_copy(now.data, now.count);
+        rc = -SKEIN_EAGAIN;
     }
-    return 0;
+    return rc;
 }
 
 static void
@@ -249,7 +278,11 @@ lock_and_check(struct skein_transaction *transaction)
 {
     ask_checks(transaction);
     int rc = txn_lock(transaction->txn);
-    return rc < 0 ? rc : compare_replies(transaction);
+    if (rc < 0)
+        return rc;
+    rc = compare_replies(transaction);
+    transaction->is_outdated = rc < 0;
+    return rc;
 }
 
 /* Validates the reads and commits the writes. The reads of a body that has returned an error are
@@ -285,8 +318,8 @@ finish(struct skein_transaction *transaction)
     if (commits)
         rc = txn_prepare(txn);
     else if (checks)
-        rc = txn_lock(txn);
-    if (rc == 0 && checks)
+        rc = lock_and_check(transaction);
+    if (rc == 0 && commits && checks)
         rc = compare_replies(transaction);
     if (rc == 0)
         rc = judge_trials(transaction);
@@ -301,6 +334,50 @@ finish(struct skein_transaction *transaction)
     return 0;
 }
 
+static void
+free_checks(struct check *checks, size_t count)
+{
+    for (size_t i = 0; i < count; i++) {
+        bytes_unref(&checks[i].query);
+        bytes_unref(&checks[i].reply);
+    }
+    mem_free(checks);
+}
+
+/* Runs the body and finishes the transaction. Any checks must have been answered under locks. */
+static int
+run_body(struct skein_transaction *transaction)
+{
+    transaction->known = transaction->checks;
+    transaction->known_count = transaction->check_count;
+    transaction->checks = NULL;
+    transaction->check_count = transaction->check_capacity = transaction->known_at = 0;
+    transaction->first = NULL;
+    transaction->writes.count = transaction->bytes = 0;
+    transaction->is_outdated = false;
+    transaction->result = CALLBACK(transaction->body(transaction, transaction->arg));
+    free_checks(transaction->known, transaction->known_count);
+    int rc = transaction->status < 0 ? transaction->status : finish(transaction);
+    while (transaction->trial_count > 0)
+        wire_writer_deinit(&transaction->trials[--transaction->trial_count].query);
+    return rc;
+}
+
+/* Takes the previous attempt's locks, and repeats its reads, in one round. */
+static int
+lock_and_repeat(struct skein_transaction *transaction)
+{
+    for (size_t i = 0; i < transaction->check_count; i++) {
+        struct check *check = &transaction->checks[i];
+        check->part =
+            want(transaction, bytes_borrow(check->query.data + 1, check->query.count - 1), false);
+        if (!check->part)
+            return transaction->status;
+    }
+    int rc = lock_and_check(transaction);
+    return transaction->is_outdated ? 0 : rc;
+}
+
 static int
 attempt(struct txn *txn, void *arg)
 {
@@ -308,18 +385,23 @@ attempt(struct txn *txn, void *arg)
     struct partition_map *map = transaction->shard->map;
     transaction->txn = txn;
     transaction->map = map ? partition_map_ref(map) : NULL;
-    transaction->first = NULL;
-    transaction->writes.count = transaction->bytes = 0;
     transaction->status = 0;
-    transaction->result = CALLBACK(transaction->body(transaction, transaction->arg));
-    int rc = transaction->status < 0 ? transaction->status : finish(transaction);
-    while (transaction->check_count > 0) {
-        struct check *check = &transaction->checks[--transaction->check_count];
-        bytes_unref(&check->query);
-        bytes_unref(&check->reply);
+    transaction->is_outdated = false;
+    int rc = 0;
+    if (txn->locks_first && transaction->check_count > 0) {
+        rc = lock_and_repeat(transaction);
+    } else {
+        free_checks(transaction->checks, transaction->check_count);
+        transaction->checks = NULL;
+        transaction->check_count = 0;
     }
-    while (transaction->trial_count > 0)
-        wire_writer_deinit(&transaction->trials[--transaction->trial_count].query);
+    if (rc == 0)
+        rc = run_body(transaction);
+    if (rc == -SKEIN_EAGAIN && transaction->is_outdated) {
+        txn->coordinator->stats.conflicts++;
+        txn->locks_first = true;
+        rc = run_body(transaction);
+    }
     partition_map_unref(transaction->map);
     return rc;
 }
@@ -338,7 +420,7 @@ transact(struct skein_partitions *node, struct skein_transaction *transaction, u
     int rc = txn_run(&txn, attempt, transaction);
     if (transaction->session && (rc >= 0 || rc == -SKEIN_EREPEATED))
         partition_session_used(transaction->shard, transaction->session);
-    mem_free(transaction->checks);
+    free_checks(transaction->checks, transaction->check_count);
     mem_free(transaction->trials);
     wire_writer_deinit(&transaction->writes);
     if (rc == -SKEIN_EFORMAT && transaction->result != rc)

@@ -45,6 +45,14 @@ has_one_attempt(const struct partition_call *call)
     return call->home || call->fails_fast;
 }
 
+/* Whether @call is a write that is safe to repeat. A copy would only queue behind the first for the
+ * same slow disk, so it is repeated when the failure detector suspects its target or its leader. */
+static bool
+awaits_commit(const struct partition_call *call)
+{
+    return call->op == PARTITION_SUBMIT && call->call.session != 0;
+}
+
 void
 call_step(struct attempt *attempt, struct delivery_event event, struct bytes reply)
 {
@@ -270,7 +278,7 @@ transmit(struct partition_shard *shard, struct attempt *attempt, uint64_t now_ns
     size_t head_bytes = CALL_HEAD_BYTES;
     /* The receiver is given only 7/8 of the remaining time (below), so that its reply "not applied"
      * can arrive before this side times out. */
-    uint64_t left_ns = attempt->until_ns - now_ns;
+    uint64_t left_ns = (awaits_commit(outer) ? attempt->deadline_ns : attempt->until_ns) - now_ns;
     skein_assert(attempt->node != 0 && now_ns < attempt->until_ns);
     if (!pending_is_open(&attempt->pending))
         pending_add(&shard->calls, &attempt->pending);
@@ -326,6 +334,13 @@ send_call(struct partition_shard *shard, struct attempt *attempt, uint64_t now_n
         return;
     attempt->trace = trace_may_be_on() ? skein_trace_current() : NULL;
     attempt->stages = trace_watched_stages();
+    /* Only a lost message, or a receiver of release 0.9.0 that loses its leader, takes this long.
+     */
+    if (attempt->node && awaits_commit(outer) &&
+        (attempt->node == shard->node || !mesh_is_mute(shard, attempt->node, now_ns)))
+        attempt->until_ns =
+            amount_min(attempt->until_ns + timeouts_ns(partition_timeouts(shard), TIMEOUT_COMMIT),
+                       attempt->deadline_ns);
     if (attempt->node)
         transmit(shard, attempt, now_ns);
     else
@@ -382,7 +397,8 @@ begin(struct partition_shard *shard, struct attempt *attempt, uint64_t now_ns, u
         attempt->is_local = true;
         /* Give the replica the whole deadline, because it follows a change of leader by itself, and
          * would drop a reply that came after a shorter timeout. */
-        if (call->call.kind == REPLICA_READ && call->call.level < REPLICA_FOLLOWER)
+        if (awaits_commit(call) ||
+            (call->call.kind == REPLICA_READ && call->call.level < REPLICA_FOLLOWER))
             attempt->until_ns = deadline_ns;
     } else {
         send_call(shard, attempt, now_ns);
@@ -580,7 +596,10 @@ submit_local(const struct partition_shard *shard, struct attempt *attempts, uint
         if (!attempts[i].is_local)
             continue;
         note_sent(&attempts[i], 0, DELIVERY_BLIND);
-        calls[local_count++] = attempts[i].call->call;
+        calls[local_count] = attempts[i].call->call;
+        if (awaits_commit(attempts[i].call) && !attempts[i].call->home) /* then try another node */
+            calls[local_count].silent_after_ns = attempts[i].sent_ns + attempts[i].patience_ns;
+        local_count++;
         until_ns = attempts[i].until_ns > until_ns ? attempts[i].until_ns : until_ns;
     }
     if (local_count > 0)
@@ -614,11 +633,25 @@ begin_due(struct partition_shard *shard, struct attempt *attempts, uint32_t coun
     return awaited;
 }
 
+/* Whether the failure detector gives the call no hope for now. A node that is waited for and
+ * answers probes counts as evidence of a leader, because it refuses the call if it loses its own.
+ */
+static bool
+meets_silence(struct partition_shard *shard, const struct attempt *attempt, uint64_t now_ns)
+{
+    if (attempt->next == DELIVERY_SEND)
+        return !partition_has_live_leader(shard, attempt->call->partition);
+    return attempt->next == DELIVERY_WAIT && delivery_is_repeatable(&attempt->delivery) &&
+           attempt->node != shard->node && mesh_is_mute(shard, attempt->node, now_ns);
+}
+
 /* **Returns** when the fiber must look at the call again, or 0 if nothing more can happen. */
 static uint64_t
 look(struct partition_shard *shard, struct attempt *attempt, uint64_t now_ns, uint64_t deadline_ns)
 {
-    uint64_t look_ns = 0;
+    uint64_t look_ns = 0, silent_after_ns = attempt->call->call.silent_after_ns;
+    if (silent_after_ns && now_ns >= silent_after_ns && meets_silence(shard, attempt, now_ns))
+        call_report(attempt, DELIVERY_ON_END, -SKEIN_ENOLEADER);
     if (attempt->next == DELIVERY_WAIT && attempt->delivery.status == -SKEIN_EREPEATED)
         return now_ns < attempt->until_ns ? attempt->until_ns : 0;
     if (attempt->next == DELIVERY_WAIT) {

@@ -47,6 +47,18 @@ partition_lacks_leader(struct partition_shard *shard, uint32_t id)
     return skein_coarse_now_ns() < call_hint(shard, id)->leaderless_until_ns;
 }
 
+bool
+partition_has_live_leader(struct partition_shard *shard, uint32_t id)
+{
+    struct replica *replica = partition_local(shard, id);
+    if (replica && replica_phase(replica) == REPLICA_RUNNING)
+        return replica_has_live_leader(replica);
+    uint32_t leader = call_hint(shard, id)->leader;
+    if (leader == 0 || leader == shard->node)
+        return leader != 0;
+    return mesh_connected(shard, leader) && !mesh_is_mute(shard, leader, skein_now_ns());
+}
+
 uint32_t
 partition_leader(struct partition_shard *shard, const struct partition *partition)
 {

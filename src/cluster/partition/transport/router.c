@@ -93,11 +93,23 @@ timeouts(struct txn_coordinator *coordinator)
     return node_timeouts(router_of(coordinator)->root, router_of(coordinator)->shard);
 }
 
+static bool
+has_live_leader(struct txn_coordinator *coordinator, uint32_t partition)
+{
+    const struct partition_router *router = router_of(coordinator);
+    if (router->shard && partition_shard_map(router->shard))
+        return partition_has_live_leader(router->shard, partition);
+    bool is_home = router->root && (!router->shard || router->shard->index == 0);
+    struct replica *replica = is_home ? replica_group(router->root, partition) : NULL;
+    return replica && replica_has_live_leader(replica);
+}
+
 void
 partition_router_init(struct partition_router *router, struct partition_shard *shard,
                       struct replica *root)
 {
-    *router = (struct partition_router){{call_all, await_map, timeouts}, shard, root};
+    *router =
+        (struct partition_router){{call_all, await_map, timeouts, has_live_leader}, shard, root};
 }
 
 struct txn_coordinator *

@@ -21,6 +21,10 @@ void partition_router_init(struct partition_router *router, struct partition_sha
 /* partition_coordinator - that of a shard of a partitioned node. */
 struct txn_coordinator *partition_coordinator(struct partition_shard *shard);
 
+/* partition_has_live_leader - whether this shard knows a leader of the partition @id that the
+ * failure detector does not suspect. */
+bool partition_has_live_leader(struct partition_shard *shard, uint32_t id);
+
 /* partition_call_each - partition_call_all, for the calls of a transaction. */
 void partition_call_each(struct partition_shard *shard, struct txn_call *calls, uint32_t count,
                          uint64_t deadline_ns);

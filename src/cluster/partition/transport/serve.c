@@ -311,6 +311,8 @@ serve_on_call(struct partition_shard *shard, const struct mesh_head *head, struc
     struct replica_call *call = &served->call.call;
     served->scope = find_replica(served);
     call->replica = served->replica;
+    if (call->session) /* the caller can repeat it at a node that still has a leader */
+        call->silent_after_ns = timeouts_deadline(partition_timeouts(shard), TIMEOUT_BARRIER);
     shard->served_count++;
     if (served->part_replica)
         served->part_replica->user_count++;

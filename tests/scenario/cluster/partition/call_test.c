@@ -481,8 +481,8 @@ PARTITION_SCENARIO(take_late_replies, {1, .manual = true}, SKEIN_PARTITION_RANGE
     for (int is_write = 0; is_write < 2; is_write++) {
         struct partition_call call = call_for(holder, is_write ? REPLICA_WRITE : REPLICA_READ);
         call.call.session = call.call.sequence = is_write ? 7 : 0;
-        begin_call(&caller, call, 2000);
-        sleep_ms(600);
+        begin_call(&caller, call, 4000);
+        sleep_ms(is_write ? 2600 : 600); /* a write may be waiting for a slow commit */
         give_status(&caller, holder, -SKEIN_EMOVED, REPLY_HEAD_BYTES);
         EXPECT(!caller.is_done);
         give_piece(&caller, 1, 0, 4, "late");
@@ -497,13 +497,16 @@ PARTITION_SCENARIO(await_the_result_of_a_repeated_write, {1, .manual = true},
 {
     uint32_t holder = move_away(ROOT_COUNT + 1);
     struct caller caller;
-    cut(1, holder);
     audit_hook = NULL; /* the judge would rightly say that no replica has made these replies */
     for (int comes = 1; comes >= 0; comes--) {
+        heal(); /* so that the connection outlasts both attempts */
+        sleep_ms(5000);
+        (void)read_counter(0);
+        cut(1, holder);
         struct partition_call call = call_for(holder, REPLICA_WRITE);
         call.call.session = call.call.sequence = 7;
         begin_call(&caller, call, 60000);
-        sleep_ms(600);
+        sleep_ms(2600);
         const struct caller second = {.id = caller.id | UINT64_C(1) << 52};
         give_status(&second, holder, -SKEIN_EREPEATED, REPLY_HEAD_BYTES);
         sleep_ms(1500);

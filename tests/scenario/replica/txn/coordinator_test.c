@@ -91,7 +91,7 @@ REPLICA_SCENARIO(quick_failures_keep_the_patience_short, 1)
     requests[0] = '\0';
     refusal_count = 8;
     EXPECT(txn_run(&txn, write_two, NULL) == 0 && refusal_count == 0);
-    EXPECT_IN(patience_ms, 5000, 20000);
+    EXPECT(patience_ms == 1500);
     txn_coordinator_deinit(&coordinator);
 }
 
@@ -200,9 +200,11 @@ REPLICA_SCENARIO(interruption_leaves_no_locks, 1)
 
 static struct far {
     uint64_t round_trip_ms;
-    uint32_t refusal_count; /* the LOCKs without TXN_WAIT that the rivals make fail */
+    uint32_t refusal_count; /* the queueing LOCKs that are refused there */
+    int64_t rival_lead_us;  /* how much younger their rival is; 0: the leader does not say */
     uint32_t round_count, wait_count, abort_count;
-    bool is_late; /* a round has ended after its deadline */
+    uint64_t rival_us, timestamp; /* the last of each */
+    bool is_late;                 /* a round has ended after its deadline */
 } far;
 
 static struct timeouts
@@ -219,19 +221,29 @@ call_far(struct txn_coordinator *self, struct txn_call *calls, uint32_t count, u
     for (struct txn_call *at = calls; at < calls + count; at++) {
         struct wire_writer out = {0};
         EXPECT(txn_request_decode(at->call.command, &request));
+        if (request.op == TXN_LOCK && request.step == 0) { /* a renewal */
+            at->call.status = -SKEIN_EUNKNOWN;
+            continue;
+        }
         struct txn_reply reply = {TXN_HELD, request.queries, .record_number = 1};
         bool waits = request.flags & TXN_WAIT;
         EXPECT(request.op != TXN_LOCK || (request.step == 1 && (!waits || count == 1)));
         if (request.op == TXN_LOCK && !waits && at->partition == FAR_PARTITION &&
             far.refusal_count > 0) {
             far.refusal_count--;
-            reply = (struct txn_reply){TXN_CONFLICT};
+            far.rival_us =
+                far.rival_lead_us ? request.id.timestamp + (uint64_t)far.rival_lead_us : 0;
+            reply = (struct txn_reply){TXN_CONFLICT, .rival_timestamp = far.rival_us};
         }
+        EXPECT(request.op != TXN_LOCK || waits != !!(request.flags & TXN_QUEUE));
+        far.timestamp = request.id.timestamp;
         far.wait_count += waits;
         txn_reply_encode(&out, &reply);
         at->call.reply = bytes_copy(out.data, out.count);
         wire_writer_deinit(&out);
     }
+    if (request.op == TXN_LOCK && request.step == 0)
+        return;
     far.round_count++;
     far.abort_count += request.op == TXN_ABORT;
     sleep_ms(far.round_trip_ms);
@@ -254,11 +266,11 @@ read_under_locks(struct txn *txn, void *arg)
 }
 
 static int
-run_far(uint64_t round_trip_ms, uint32_t refusals)
+run_far(uint64_t round_trip_ms, uint32_t refusals, int64_t rival_lead_us)
 {
     struct txn txn = {&coordinator, skein_deadline_in(5 * SECOND_NS), .locks_first = true};
     coordinator = (struct txn_coordinator){call_far, .timeouts = far_timeouts};
-    far = (struct far){round_trip_ms, refusals};
+    far = (struct far){round_trip_ms, refusals, rival_lead_us};
     int rc = txn_run(&txn, read_under_locks, NULL);
     txn_coordinator_deinit(&coordinator);
     return rc;
@@ -268,18 +280,57 @@ run_far(uint64_t round_trip_ms, uint32_t refusals)
  * partitions all that time. */
 REPLICA_SCENARIO(many_distant_locks_are_taken_at_once, 1)
 {
-    EXPECT(run_far(190, 0) == 0 && far.round_count == 2);
-    EXPECT(run_far(190, 2) == 0 && far.round_count == 4 && far.abort_count == 1);
-    /* A rival that keeps its lock may be waiting for ours, so we release them and try again. */
-    EXPECT(run_far(190, 7) == 0 && far.abort_count == 3 && far.wait_count == 0);
+    EXPECT(run_far(190, 0, 0) == 0 && far.round_count == 2);
+    /* A younger rival may be waiting for our locks, so we release them, and queue behind it even if
+     * its clock is an hour ahead. */
+    EXPECT(run_far(190, 3, INT64_C(3600000000)) == 0 && far.abort_count == 4 &&
+           far.wait_count == 0);
+    EXPECT(far.timestamp > far.rival_us);
 }
 
-REPLICA_SCENARIO(the_order_wins_against_lasting_rivals, 1)
+/* The leader finds the rival stuck, or is of release 0.9.0 and has no queue. */
+REPLICA_SCENARIO(a_lasting_rival_is_awaited_without_locks, 1)
 {
-    EXPECT(run_far(50, UINT32_MAX) == 0 && far.wait_count == FAR_PART_COUNT);
-    EXPECT(far.abort_count == 2);
-    /* These locks take 4.8 of the 5 s, so the sweep before them must not count. */
-    EXPECT(run_far(150, UINT32_MAX) == 0 && far.abort_count == 2 && !far.is_late);
-    EXPECT(run_far(1, UINT32_MAX) == 0 && far.wait_count == FAR_PART_COUNT);
-    EXPECT(far.abort_count == 1);
+    for (int64_t lead_us = -1; lead_us <= 0; lead_us++) {
+        EXPECT(run_far(150, UINT32_MAX, lead_us) == 0 && far.wait_count == 1);
+        EXPECT(far.round_count == 5 && far.abort_count == 2 && !far.is_late);
+    }
+}
+
+static bool
+has_leader(struct txn_coordinator *self, uint32_t partition)
+{
+    return true;
+}
+
+/* Its leaders are alive, and answer after slow.answer_ms. */
+static void
+commit_slowly(struct txn_coordinator *self, struct txn_call *calls, uint32_t count,
+              uint64_t deadline_ns)
+{
+    struct txn_request request;
+    EXPECT(txn_request_decode(calls->call.command, &request));
+    uint64_t due_ns = skein_deadline_in(slow.answer_ms * MS_NS);
+    bool is_renewal = request.op == TXN_LOCK && request.step == 0;
+    if (skein_sleep(due_ns < deadline_ns ? due_ns : deadline_ns) == 0 && due_ns < deadline_ns &&
+        !is_renewal) {
+        call_all(self, calls, count, deadline_ns);
+        return;
+    }
+    for (uint32_t i = 0; i < count; i++)
+        calls[i].call.status = -SKEIN_EUNKNOWN;
+}
+
+/* Only the deadline ends the wait for a live leader, and that is neither silence nor a conflict. */
+REPLICA_SCENARIO(slow_commits_are_awaited, 1)
+{
+    struct txn txn = {&coordinator, skein_deadline_in(10 * SECOND_NS)};
+    coordinator = (struct txn_coordinator){commit_slowly, .has_live_leader = has_leader};
+    slow = (struct slow_end){2000};
+    requests[0] = '\0';
+    EXPECT(txn_run(&txn, write_two, NULL) == 0 && strcmp(requests, " L1X5 L2X5 C1 C2 C2!") == 0);
+    txn = (struct txn){&coordinator, skein_deadline_in(SECOND_NS)};
+    EXPECT(txn_run(&txn, write_two, NULL) == -SKEIN_ETIMEDOUT && txn.conflict_count == 0);
+    EXPECT(!txn_is_silent(&coordinator, 1) && !txn_is_silent(&coordinator, 2));
+    txn_coordinator_deinit(&coordinator);
 }

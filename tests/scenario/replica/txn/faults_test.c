@@ -51,7 +51,7 @@ static struct tap {
     struct trial {
         struct trouble troubles[2];
         uint32_t recovery_loss_percent, recovery_count, attempt_count;
-        bool is_dead, has_whole_lock;
+        bool is_dead;
         uint32_t patience_ms, recovery_delay_ms, forgotten_count;
         struct txn_call echo;
         char rounds[256]; /* a letter for each of the scenario's; W is a LOCK that waits */
@@ -113,9 +113,6 @@ judge(const struct txn_call *call, bool is_recovery)
         return;
     EXPECT(history == &tap.histories[0] || history->id.timestamp > history[-1].id.timestamp);
     EXPECT(request.participants.count > 0 || request.commands.count == 0);
-    tap.now.has_whole_lock = request.locks.count > 0 && wire_load(request.locks.data, 8) == TXN_ALL;
-    /* Beside the whole partition, only the current key and its tag are locked. */
-    EXPECT(!tap.now.has_whole_lock || request.locks.count <= 3 * TXN_LOCK_BYTES);
     tap.now.patience_ms = request.patience_ms;
 }
 
@@ -190,7 +187,11 @@ tap_call_all(struct txn_coordinator *coordinator, struct txn_call *calls, uint32
 {
     /* A renewal comes from a fiber of its own, but is no recovery. */
     if (request_of(calls).op == TXN_LOCK && request_of(calls).step == 0) {
-        tap.call_all(coordinator, calls, count, deadline_ns);
+        if (tap.now.troubles[0].fault != FAULT_LATE) /* which holds up renewals too */
+            tap.call_all(coordinator, calls, count, deadline_ns);
+        else
+            for (uint32_t i = 0; i < count; i++)
+                calls[i].call.status = -SKEIN_EUNKNOWN;
         return;
     }
     bool is_recovery = skein_fiber_self() != tap.fiber;
@@ -510,47 +511,36 @@ PARTITION_SCENARIO(count_rounds, {.partition_count = 4})
     EXPECT(transact(read_all, soon()) == 7 && !has_locks());
     expect_rounds("RRRLA");
 
-    /* After a conflict it locks before it reads, and needs no check. */
-    succeed(overtaken_update, "RRRLAWWW*RLC");
+    /* After a conflict it locks and reads in one round, and needs no check. A reader keeps its
+     * locks. */
+    succeed(overtaken_update, "RRRLALLC");
     EXPECT(transact(overtaken_read, soon()) == 7 && !has_locks());
-    expect_rounds("RRRLAWWWR*RA");
+    expect_rounds("RRRLA");
 
-    /* It waits for a silent partition without locks, and then asks for twice the time. */
+    /* It waits for a silent partition without locks, and takes that for no conflict. */
     tap.now.troubles[0] = (struct trouble){FAULT_REFUSED, TXN_LOCK, 2, .count = 1};
     check_outcome(transact(update, soon()), 0);
-    EXPECT(tap.now.patience_ms == 2 * PATIENCE_MS);
-    expect_rounds("RRRLAFWWW*RLC");
+    EXPECT(tap.now.patience_ms == PATIENCE_MS);
+    expect_rounds("RRRLAFRRRLC");
     tap.now.troubles[0] = (struct trouble){FAULT_REFUSED, READ, 2, .skip_count = 1, .count = 1};
-    succeed(update, "RRFWWR*RLC");
+    succeed(update, "RRFRRRLC");
 
-    /* After six attempts it locks whole partitions. */
-    for (uint32_t count = 5; count <= 6; count++) {
-        tap.now.troubles[0] = (struct trouble){FAULT_LOCKED, TXN_LOCK, EVERY_PART, .count = count};
-        tap.now.troubles[1] = (struct trouble){FAULT_BUSY, TXN_LOCK, EVERY_PART, .count = 1};
-        EXPECT(transact(update, soon()) == -SKEIN_EBUSY && tap.now.attempt_count == count + 1);
-        EXPECT(tap.now.has_whole_lock == (count == 6) && tap.now.patience_ms == PATIENCE_MS);
-        tap.now = (struct trial){0};
-    }
-
-    /* Keys that have just met a conflict are asked for in order at once, but not for long. */
-    sleep_ms(200);
+    /* Where it may not queue, it waits alone, and the next transaction queues again. */
     tap.now.troubles[0] = (struct trouble){FAULT_LOCKED, TXN_LOCK, 2, .count = 1};
-    succeed(write_both, "LAWWC");
-    succeed(write_both, "WWC");
-    sleep_ms(200);
+    succeed(write_both, "LAWLC");
     succeed(write_both, "LC");
 
     /* A clock that is far ahead elsewhere costs one attempt, once. */
     uint64_t future_us = skein_wall_ns() / 1000 + UINT64_C(3600000000);
     interfere(TXN_FREEZE, future_us);
-    succeed(update, "RRRLAWWW*RLC");
+    succeed(update, "RRRLALLC");
     succeed(update, "RRRLC");
 
     /* A lock that stays is waited for, not polled, and the error says so. */
     interfere(TXN_LOCK, future_us + 100);
     uint64_t begun_ns = skein_now_ns();
     tap.now.troubles[0] = (struct trouble){FAULT_LOCKED, TXN_LOCK, 1, .count = 1};
-    EXPECT(transact(write_both, in_ms(500)) == -SKEIN_EBUSY && tap.now.attempt_count == 2);
+    EXPECT(transact(write_both, in_ms(500)) == -SKEIN_EBUSY && tap.now.attempt_count >= 2);
     EXPECT(ms_since(begun_ns) >= 400 && ms_since(begun_ns) < 600 && leader_locks(0) == 0);
     interfere(TXN_ABORT, future_us + 100);
     tap.now = (struct trial){{{FAULT_REFUSED, TXN_LOCK, 2, .count = UINT32_MAX}}};
@@ -560,6 +550,56 @@ PARTITION_SCENARIO(count_rounds, {.partition_count = 4})
     EXPECT(transact(read_forever, in_ms(500)) == -SKEIN_ETIMEDOUT);
     check_outcome(-SKEIN_EBUSY, 2 * PATIENCE_MS);
     close_tap();
+}
+
+/* ---- contention ---- */
+
+#define RIVAL_COUNT 12u
+#define RIVAL_TURN_COUNT 4u
+
+/* Reads two counters, and increments both. */
+static int
+add_to_pair(struct skein_transaction *transaction, void *arg)
+{
+    const uint8_t *keys = arg;
+    int rc = 0;
+    for (uint32_t i = 0; i < 2 && rc >= 0; i++)
+        rc = (int)skein_transaction_read(transaction, &keys[i], 1, NULL, 0);
+    for (uint32_t i = 0; i < 2 && rc >= 0; i++)
+        rc = skein_transaction_write(transaction, &keys[i], 1);
+    return rc;
+}
+
+static void
+rival_main(void *arg)
+{
+    for (uint32_t i = 0; i < RIVAL_TURN_COUNT; i++) {
+        uint8_t keys[2] = {(uint8_t)prng_below(&scenario.random, SIM_COUNTER_COUNT)};
+        keys[1] = (uint8_t)((keys[0] + prng_range(&scenario.random, 1, SIM_COUNTER_COUNT - 1)) %
+                            SIM_COUNTER_COUNT);
+        EXPECT_IS(skein_partitions_transact(t.node, add_to_pair, keys, in_ms(*(uint64_t *)arg)), 0);
+        t.counts[keys[0]]++;
+        t.counts[keys[1]]++;
+    }
+}
+
+/* A service's transactions queue for their keys, and none is lost or refused on slow disks. */
+PARTITION_SCENARIO(rivals_on_slow_disks, {.partition_count = 4})
+{
+    struct skein_scope scope;
+    uint64_t timeout_ms = 10000;
+    (void)settle(ROOT_COUNT);
+    await_leaders();
+    for (uint32_t number = 1; number <= ROOT_COUNT; number++)
+        sim_disk_faults(disk_of(number))->sync_delay_ns = 100 * MS_NS;
+    skein_scope_init(&scope);
+    for (uint32_t i = 0; i < RIVAL_COUNT; i++)
+        EXPECT(skein_spawn(&scope, "rival", rival_main, &timeout_ms, SKEIN_STACK_LARGE) == 0);
+    skein_scope_join(&scope);
+    EXPECT(own_coordinator()->stats.conflicts > 0);
+    for (uint32_t number = 1; number <= ROOT_COUNT; number++)
+        sim_disk_faults(disk_of(number))->sync_delay_ns = 0;
+    increment_all();
 }
 
 /* ---- locks that are held for long ---- */

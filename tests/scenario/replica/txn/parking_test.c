@@ -208,6 +208,47 @@ REPLICA_SCENARIO(writes_follow_release, 1)
     EXPECT(test_machine(cluster, 1)->total == 4 && !replica->parking.has_released);
 }
 
+/* Queueing LOCKs go in the order of their ids, which is that of the alphabet, and wait only for
+ * transactions that cannot be waiting for them. */
+REPLICA_SCENARIO(locks_queue_by_age, 1)
+{
+    start(cluster);
+    lock('Z', 1, 0); /* it is the youngest, but never waits */
+    expect_parked("");
+    const uint64_t before = replica->applied_index;
+    lock('D', 1, TXN_QUEUE);
+    lock('B', 1, TXN_QUEUE);
+    lock('C', 1, TXN_QUEUE);
+    expect_parked("DBC");
+    EXPECT(replica->applied_index == before);
+    release('Z');
+    expect_parked("DC");
+    EXPECT(calls['B'].verdict == TXN_HELD && replica->applied_index == before + 1);
+    lock('A', 1, TXN_QUEUE);
+    expect_parked("DC");
+    EXPECT(calls['A'].verdict == TXN_CONFLICT);
+    release('B');
+    expect_parked("D");
+    EXPECT(calls['C'].verdict == TXN_HELD);
+
+    /* A waiter for the whole partition keeps younger transactions from free keys too. */
+    lock('E', TXN_ALL, TXN_QUEUE);
+    lock('F', 2, 0);
+    lock('G', 2, TXN_QUEUE);
+    expect_parked("DEG");
+    EXPECT(calls['F'].verdict == TXN_CONFLICT);
+    release('E'); /* it gives up */
+    sleep_ms(2 * FIXTURE_TICK_MS);
+    expect_parked("D");
+    EXPECT(calls['E'].verdict == TXN_CONFLICT && calls['G'].verdict == TXN_HELD);
+
+    /* Nobody queues for a lock that recovery may keep for long. */
+    enqueue_txn('-', &(struct txn_request){TXN_FREEZE, {1, 'C'}});
+    sleep_ms(2 * FIXTURE_TICK_MS);
+    expect_parked("");
+    EXPECT(calls['D'].verdict == TXN_CONFLICT && replica->parking.claim_count == 0);
+}
+
 /* They need no second round, and the machine sees the locks that are left. */
 REPLICA_SCENARIO(reads_follow_release, 1)
 {

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Goal: a coordinator asks for twice the time after each timeout and after nothing else, sends each
- * lock once, and paces what it repeats. The scenario answers in place of the two participants. */
+/* Goal: a coordinator asks for twice the time after it has lost its locks, and only then, sends
+ * each lock once, and paces what it repeats. The scenario answers in place of the two participants.
+ */
 #include "replica/txn/txn_snapshot.h"
 #include "tests/scenario/fixture/partitions.h"
 
@@ -84,7 +85,6 @@ lock_twice(struct txn *txn, void *arg)
 static int
 run(struct trial trial, int (*body)(struct txn *txn, void *arg), uint64_t ms)
 {
-    sleep_ms(200); /* so that no key counts as contended */
     struct txn txn = {&coordinator, in_ms(ms)};
     now = trial;
     int rc = txn_run(&txn, body, NULL);
@@ -93,7 +93,7 @@ run(struct trial trial, int (*body)(struct txn *txn, void *arg), uint64_t ms)
 }
 
 static void
-double_after_timeouts(void)
+double_after_losses(void)
 {
     static const struct {
         struct trial trial;
@@ -103,13 +103,13 @@ double_after_timeouts(void)
                  {{"C", TXN_LOCK}, "LLLC", PATIENCE_MS},
                  {{"A", TXN_LOCK}, "LLLC", PATIENCE_MS}, /* the floor was raised for another */
                  {{".A", TXN_LOCK}, "LLALLC", 2 * PATIENCE_MS}, /* recovery has ended it */
-                 {{"S", TXN_LOCK}, "LFLLC", 2 * PATIENCE_MS},
-                 {{"SC", TXN_LOCK}, "LFLLLC", 2 * PATIENCE_MS},
-                 {{"G", TXN_LOCK}, "LAFLLC", 2 * PATIENCE_MS}, /* it may have been granted */
+                 {{"S", TXN_LOCK}, "LFLLC", PATIENCE_MS},
+                 {{"SC", TXN_LOCK}, "LFLLLC", PATIENCE_MS},
+                 {{"G", TXN_LOCK}, "LAFLLC", PATIENCE_MS}, /* it may have been granted */
                  {{"F", TXN_COMMIT}, "LLCALLC", 2 * PATIENCE_MS},
                  {{"A", TXN_ABORT, .only_reads = true}, "LALA", 2 * PATIENCE_MS},
                  /* The doubling ends once a round would outlast the deadline. */
-                 {{"SSSSSSSS", TXN_LOCK}, "LFLFLFLFLFLFLFLFLLC", 8 * PATIENCE_MS},
+                 {{".A.A.A.A.A", TXN_LOCK}, "LLALLALLALLALLALLC", 8 * PATIENCE_MS},
                  /* A round may take a millisecond more for each 4 KiB of its commands. */
                  {{"", TXN_LOCK, 409600}, "LLC", PATIENCE_MS + 200},
                  {{".C", TXN_LOCK, 409600}, "LLALLC", PATIENCE_MS + 200}};
@@ -191,6 +191,14 @@ lock_new_keys(struct txn *txn, void *arg)
     return txn_lock(txn);
 }
 
+/* It finds under its locks that it needs yet another key. */
+static int
+chase_keys(struct txn *txn, void *arg)
+{
+    int rc = lock_new_keys(txn, arg);
+    return rc == 0 && now.attempt_count < 6 ? -SKEIN_EAGAIN : rc;
+}
+
 static void
 choose_locks(void)
 {
@@ -202,13 +210,14 @@ choose_locks(void)
     EXPECT(now.lock_count == 1 && now.is_exclusive);
     EXPECT(run((struct trial){""}, take_replies, 5000) == 0);
 
-    /* After six conflicts, one lock on the whole partition replaces those on its keys. */
+    /* A lock on the whole partition replaces those on its keys only if these keep changing. */
     EXPECT(run((struct trial){"CCCCCC", TXN_LOCK}, lock_new_keys, 5000) == 0);
+    EXPECT(now.lock_count == 14);
+    EXPECT(run((struct trial){""}, chase_keys, 5000) == 0);
     EXPECT(now.lock_count == 3 && now.is_exclusive);
 
-    /* A transaction that waits for a key with recent conflicts blames them for its timeout. */
-    now = (struct trial){"S", TXN_LOCK};
-    EXPECT(txn_run(&(struct txn){&coordinator, in_ms(0)}, lock_new_keys, NULL) == -SKEIN_EBUSY);
+    /* The error names what has used up the time. */
+    EXPECT(run((struct trial){"C", TXN_LOCK}, lock_new_keys, 0) == -SKEIN_EBUSY);
     EXPECT(run((struct trial){"S", TXN_LOCK}, lock_new_keys, 0) == -SKEIN_ENOLEADER);
 
     /* Every transaction is counted under one outcome. */
@@ -220,13 +229,13 @@ choose_locks(void)
 PARTITION_SCENARIO(pace_rounds, {0})
 {
     coordinator = (struct txn_coordinator){call_all};
-    double_after_timeouts();
+    double_after_losses();
     choose_locks();
     EXPECT(run((struct trial){""}, lock_in_two, 5000) == 0 && now.call_count == 1);
 
-    /* It may wait long only while it holds nothing. */
+    /* It waits where it was refused, while it holds nothing, and then asks the others. */
     EXPECT(run((struct trial){"C", TXN_LOCK, .only_reads = true}, lock_in_two, 5000) == 0);
-    EXPECT(strcmp(now.rounds, "LLLA") == 0 && now.left_ms <= PATIENCE_MS / 2);
+    EXPECT(strcmp(now.rounds, "LLLA") == 0);
 
     /* A long read does not count against the deadline, and participants wait for the next. */
     EXPECT(run((struct trial){"T", TXN_FREEZE}, read_and_lock, 1000) == 0);
@@ -235,7 +244,7 @@ PARTITION_SCENARIO(pace_rounds, {0})
     /* A COMMIT that is refused for now is repeated after a pause. */
     uint64_t begun_ns = skein_now_ns();
     EXPECT(run((struct trial){"BBBBBBBBBB", TXN_COMMIT}, lock_twice, 5000) == 0);
-    EXPECT(ms_since(begun_ns) >= 250 && ms_since(begun_ns) < 300 && now.attempt_count == 1);
+    EXPECT(ms_since(begun_ns) >= 50 && ms_since(begun_ns) < 100 && now.attempt_count == 1);
 
     /* The time for a capture doubles four times at most. */
     uint64_t patience_ns[2];

@@ -1,0 +1,438 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Groups of contended writes (docs/design/0049-transactions.md). The first request of a group leads
+ * it: it closes the group, and runs all its requests in its own fiber, as one transaction. A
+ * request has the states
+ *
+ *   FREE -> WAITING -> RUNNING -> FREE
+ *
+ * Groups whose keys overlap form a *line*, in which one group collects requests while the previous
+ * one runs. A request joins the oldest line that has one of its keys. The writes on a connected set
+ * of keys thus end up in one line, where they have no rivals, and other keys do not wait for it.
+ *
+ * 1. A request is in at most one group, and its fiber does not return while it is RUNNING.
+ * 2. All requests of a group were waiting at once, so any order among them is linearizable.
+ * 3. They share a success or an unknown outcome. After any other end nothing is applied, and each
+ *    begins again, so that no client gets another's error.
+ *
+ * Groups are only in memory. To the participants and to recovery, a group is one transaction, so
+ * lines affect only speed.
+ */
+#include "base/amount.h"
+#include "base/mem.h"
+#include "base/sometimes.h"
+#include "base/units.h"
+#include "kv/server/timeouts.h"
+#include "kv/server/txn/attempt.h"
+#include "skein/shard.h"
+#include "skein/timer.h"
+
+#define GROUP_REQUESTS_MAX 256u
+#define STALLED_GROUPS_MAX 3u
+#define FILTER_BITS 4096u
+#define FILTER_PROBE_COUNT 4u
+/* Only so many of a request's keys connect it with others. */
+#define FILTERED_KEYS_MAX 32u
+/* The time that a client on the same network may take to send its next request. */
+#define RETURN_NS (3 * MS_NS)
+/* After a conflict, this many groups of the line lock their keys before they read them. */
+#define WARY_GROUP_COUNT 16u
+
+/* A set of keys as a Bloom filter. A false match only makes a key count as contended. */
+struct key_filter {
+    uint64_t words[FILTER_BITS / 64];
+};
+
+enum group_state {
+    GROUP_OPEN,
+    GROUP_CLOSED,
+    GROUP_ENDED /* it has no requests, and only keeps its line for the clients that return */
+};
+
+struct kv_txn_group {
+    struct kv_txn_group *next;     /* the next older group of any line */
+    struct kv_txn_group *previous; /* of its line, until that has ended */
+    uint64_t line;                 /* lower numbers are older */
+    enum group_state state;
+    /* Forwarded requests carry the size limits of their own nodes, and a group has only one set. */
+    uint8_t limits[KV_BATCH_LIMITS_BYTES - 1];
+    size_t bytes;
+    /* Once the previous group has ended, this one waits until returned_ns for that one's clients,
+     * which would bring it to awaited_count requests. An ended group has both for its successor. */
+    uint32_t awaited_count;
+    uint64_t returned_ns;
+    uint64_t overdue_ns; /* when it stops waiting for the previous group */
+    uint32_t wary_count; /* the groups of the line, from this one on, that lock before they read */
+    struct key_filter keys, previous_keys;
+    struct kv_attempt attempt;
+    struct kv_txn_request *requests[GROUP_REQUESTS_MAX];
+};
+
+/* ---- keys ---- */
+
+static uint64_t
+hash_of(struct kv_arg key)
+{
+    return txn_key_hash(key.data, key.count);
+}
+
+static bool
+filter_has(const struct key_filter *filter, uint64_t hash)
+{
+    for (uint32_t i = 0; i < FILTER_PROBE_COUNT; i++, hash /= FILTER_BITS)
+        if (!(filter->words[hash % FILTER_BITS / 64] >> hash % 64 & 1))
+            return false;
+    return true;
+}
+
+static void
+filter_add(struct key_filter *filter, uint64_t hash)
+{
+    for (uint32_t i = 0; i < FILTER_PROBE_COUNT; i++, hash /= FILTER_BITS)
+        filter->words[hash % FILTER_BITS / 64] |= UINT64_C(1) << hash % 64;
+}
+
+struct key_hashes {
+    uint64_t at[FILTERED_KEYS_MAX + 1];
+    uint32_t count;
+};
+
+static struct key_hashes
+hashes_of(const struct kv_txn_request *request, struct kv_arg hot_key)
+{
+    struct key_hashes hashes = {{hash_of(hot_key)}, 1};
+    struct wire_reader in = kv_txn_keys_of(request);
+    for (struct kv_arg key; hashes.count <= FILTERED_KEYS_MAX && kv_txn_next_key(&in, &key);)
+        hashes.at[hashes.count++] = hash_of(key);
+    return hashes;
+}
+
+static bool
+line_has(const struct kv_txn_group *group, uint64_t hash)
+{
+    return filter_has(&group->keys, hash) || filter_has(&group->previous_keys, hash);
+}
+
+/* Groups prevent conflicts, so a key that @request shares with the line counts as one. The key
+ * would otherwise stop being contended. */
+static void
+note_shared_keys(const struct kv_txn_group *group, struct kv_txn_request *request)
+{
+    struct kv_server *server = request->conn->server;
+    struct wire_reader in = kv_txn_keys_of(request);
+    struct kv_arg key;
+    for (uint32_t i = 0; i < FILTERED_KEYS_MAX && kv_txn_next_key(&in, &key); i++) {
+        if (!line_has(group, hash_of(key)) ||
+            kv_txn_lists_key(txn_view(&request->shared_keys), hash_of(key)))
+            continue;
+        kv_txn_note_contended(server, key, 1);
+        txn_put_list(&request->shared_keys, key.data, key.count);
+    }
+}
+
+/* Adds the locks of the contended keys of all requests of @group. */
+static void
+want_hot_keys(struct txn *txn, const struct kv_txn_group *group)
+{
+    struct kv_arg key;
+    for (uint32_t i = 0; i < group->attempt.request_count; i++) {
+        const struct kv_server *server = group->requests[i]->conn->server;
+        for (struct wire_reader in = kv_txn_keys_of(group->requests[i]);
+             kv_txn_next_key(&in, &key);) {
+            const struct kv_part *owner = kv_layout_owner(server->layout, kv_slot(key));
+            if (kv_txn_is_hot(server, key))
+                txn_want(txn_part(txn, owner->id, owner->generation), hash_of(key), true);
+        }
+    }
+}
+
+/* ---- the leader ---- */
+
+/* How long the clients of a group that has just ended may take to come back. Without this wait,
+ * they and the next group's clients would alternate, and each would wait for two transactions. */
+static uint64_t
+return_ns(const struct kv_server *server)
+{
+    uint64_t commit_ns = server->txn.coordinator.commit_ns;
+    uint64_t work_ns = amount_min(2 * commit_ns, amount_max(RETURN_NS, commit_ns / 4));
+    return work_ns + amount_min(kv_server_timeouts(server).round_trip_ns, commit_ns) / 4 * 5;
+}
+
+/* Waits for the previous group and for its clients. If that group is stuck, this one goes on, and
+ * leaves their order to the locks. **Returns** as skein_wait. */
+static int
+await_turn(struct kv_txn_group *group)
+{
+    struct kv_txn_request *leader = group->requests[0];
+    int rc = 0;
+    while (rc == 0 && group->previous)
+        rc = skein_wait(&leader->freed, amount_min(group->overdue_ns, leader->deadline_ns));
+    while (rc == 0 && group->attempt.request_count < group->awaited_count &&
+           skein_now_ns() < group->returned_ns)
+        rc = skein_wait(&leader->freed, group->returned_ns);
+    return rc;
+}
+
+/* Reading without locks saves a commit, but costs two if another transaction interferes. Where
+ * commits are slow, that could use up the clients' time. */
+static bool
+reads_without_locks(const struct kv_txn_group *group)
+{
+    const struct kv_server *server = group->attempt.conn->server;
+    return group->wary_count == 0 && WARY_GROUP_COUNT * server->txn.coordinator.commit_ns <
+                                         server->options.command_timeout_ns / 2;
+}
+
+static int
+attempt_as_group(struct txn *txn, void *arg)
+{
+    struct kv_txn_group *group = BASE_CONTAINER_OF(arg, struct kv_txn_group, attempt);
+    txn->locks_first |= !reads_without_locks(group);
+    if (txn->locks_first && !kv_attempt_is_divisible(&group->attempt))
+        want_hot_keys(txn, group); /* which scripts may use without declaring them */
+    int rc = kv_attempt_run(&group->attempt);
+    if (rc != -SKEIN_EAGAIN)
+        return rc;
+    group->wary_count = WARY_GROUP_COUNT;
+    kv_attempt_note_conflict(&group->attempt);
+    bool is_stuck = txn->has_stuck_rival && txn->blocked_hash != TXN_ALL;
+    if (!is_stuck && !txn_has_silent_part(txn))
+        return rc;
+    /* Only the requests that need the stuck key or the silent partition should wait for it. Their
+     * keys usually identify them, but not if they need the partition for a sharded message, so a
+     * request that stalls repeatedly runs alone too. */
+    for (uint32_t i = 0; i < group->attempt.request_count; i++) {
+        struct kv_txn_request *request = group->requests[i];
+        if (++request->stalled_count >= STALLED_GROUPS_MAX ||
+            (is_stuck && kv_txn_lists_key(txn_view(&request->keys), txn->blocked_hash)))
+            request->may_group = false;
+    }
+    return KV_TXN_RESTART;
+}
+
+static void
+end_requests(struct kv_txn_group *group, int rc)
+{
+    uint32_t count = group->attempt.request_count;
+    bool is_shared = rc == 0 || rc == -SKEIN_EUNKNOWN || count == 1; /* invariant 3 */
+    /* If only one request has timed out or was cancelled, the others may still be grouped. */
+    bool is_ones =
+        rc == -SKEIN_ECANCELED || skein_now_ns() >= kv_attempt_deadline_ns(&group->attempt);
+    sometimes_if(count > 1 && rc == 0, "txn.group_committed");
+    sometimes_if(!is_shared, "txn.group_dissolved");
+    sometimes_if(count > 1 && rc == -SKEIN_EUNKNOWN, "txn.group_outcome_unknown");
+    for (uint32_t i = 0; i < count; i++) {
+        struct kv_txn_request *request = group->requests[i];
+        skein_assert(request->state == KV_TXN_RUNNING && (is_shared || !request->has_succeeded));
+        request->has_shared = count > 1;
+        request->status = is_shared ? rc : KV_TXN_RESTART;
+        if (rc == 0 && request->has_lost_reply)
+            request->status = -SKEIN_EUNKNOWN;
+        if (rc != KV_TXN_RESTART && !is_ones)
+            request->may_group = false;
+        request->state = KV_TXN_FREE;
+        skein_wake_all(&request->freed);
+    }
+}
+
+static void
+free_group(struct kv_server_txn *own, struct kv_txn_group *group)
+{
+    struct kv_txn_group **place = &own->groups;
+    while (*place != group)
+        place = &(*place)->next;
+    *place = group->next;
+    mem_free(group);
+}
+
+/* Hands the line over to the next group, or else keeps it for one. */
+static void
+end_group(struct kv_server *server, struct kv_txn_group *group)
+{
+    struct kv_txn_group *next = server->txn.groups;
+    while (next && next->previous != group)
+        next = next->next;
+    group->state = GROUP_ENDED;
+    group->previous = NULL;
+    group->awaited_count = group->attempt.request_count;
+    group->returned_ns = skein_deadline_in(return_ns(server));
+    group->wary_count -= group->wary_count > 0;
+    if (!next)
+        return;
+    next->previous = NULL;
+    next->wary_count = group->wary_count;
+    next->awaited_count =
+        amount_min(next->attempt.request_count + group->awaited_count, GROUP_REQUESTS_MAX);
+    next->returned_ns = group->returned_ns;
+    skein_wake_all(&next->requests[0]->freed);
+    free_group(&server->txn, group);
+}
+
+/* ---- a request in a group ---- */
+
+/* Takes @request out of the open @group. If it has led the group, the next request does so now. */
+static void
+leave_group(struct kv_txn_group *group, struct kv_txn_request *request)
+{
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < group->attempt.request_count; i++)
+        if (group->requests[i] != request)
+            group->requests[count++] = group->requests[i];
+    skein_assert(group->state == GROUP_OPEN && count + 1 == group->attempt.request_count);
+    sometimes("txn.group_left");
+    group->attempt.request_count = count;
+    request->state = KV_TXN_FREE;
+    request->status = KV_TXN_RESTART;
+    skein_wake_all(&request->freed);
+    if (count > 0)
+        skein_wake_all(&group->requests[0]->freed);
+    else
+        end_group(request->conn->server, group);
+}
+
+/* Removes the requests that would make the others fail with them. This may end the group. */
+static void
+leave_out_doomed(struct kv_txn_group *group)
+{
+    const struct kv_server *server = group->requests[0]->conn->server;
+    uint64_t committed_ns = skein_deadline_in(2 * server->txn.coordinator.commit_ns);
+    for (uint32_t i = group->attempt.request_count; i-- > 0;) {
+        struct kv_txn_request *request = group->requests[i];
+        if (request->deadline_ns <= committed_ns && group->attempt.request_count > 1)
+            request->may_group = false;
+        else if (!kv_txn_has_old_view(request))
+            continue;
+        leave_group(group, request);
+    }
+}
+
+static void
+run_group(struct kv_txn_group *group)
+{
+    struct kv_server *server = group->requests[0]->conn->server;
+    skein_assert(group->state == GROUP_OPEN);
+    group->state = GROUP_CLOSED;
+    for (uint32_t i = 0; i < group->attempt.request_count; i++) {
+        skein_assert(group->requests[i]->state == KV_TXN_WAITING);
+        group->requests[i]->state = KV_TXN_RUNNING;
+    }
+    int rc = kv_attempt_transact(&group->attempt, attempt_as_group);
+    end_requests(group, rc);
+    end_group(server, group);
+}
+
+/* Waits until @request has left @group or has run in it. @group is valid only while it waits. */
+static void
+take_part(struct kv_txn_group *group, struct kv_txn_request *request)
+{
+    int rc = 0;
+    while (rc == 0 && request->state != KV_TXN_FREE &&
+           (request->state == KV_TXN_RUNNING || group->requests[0] != request))
+        rc = skein_wait(&request->freed, request->deadline_ns);
+    if (rc == 0 && request->state == KV_TXN_WAITING) {
+        buggify_pause("txn.group_opened");
+        rc = await_turn(group) == -SKEIN_ECANCELED ? -SKEIN_ECANCELED : 0;
+        if (rc == 0)
+            leave_out_doomed(group);
+        if (rc == 0 && request->state == KV_TXN_WAITING)
+            run_group(group);
+    }
+    if (request->state == KV_TXN_WAITING)
+        leave_group(group, request);
+    request->is_withdrawn = rc == -SKEIN_ECANCELED;
+    skein_shield(true);
+    while (request->state == KV_TXN_RUNNING) /* invariant 1 */
+        (void)!skein_wait(&request->freed, SKEIN_NEVER);
+    skein_shield(false);
+}
+
+/* ---- lines ---- */
+
+/* Frees the ended groups whose clients have not returned by @now_ns. */
+static void
+drop_ended(struct kv_server_txn *own, uint64_t now_ns)
+{
+    for (struct kv_txn_group *group = own->groups, *next; group; group = next) {
+        next = group->next;
+        if (group->state == GROUP_ENDED && group->returned_ns <= now_ns)
+            free_group(own, group);
+    }
+}
+
+/* Returns the latest group of the oldest line that has one of @hashes, or NULL. */
+static struct kv_txn_group *
+find_line(const struct kv_txn_request *request, const struct key_hashes *hashes)
+{
+    struct kv_txn_group *groups = request->conn->server->txn.groups;
+    uint64_t line = UINT64_MAX;
+    for (const struct kv_txn_group *group = groups; group; group = group->next) {
+        if (memcmp(group->limits, request->call->command.data + 1, sizeof group->limits) != 0)
+            continue;
+        for (uint32_t i = 0; i < hashes->count && group->line < line; i++)
+            if (line_has(group, hashes->at[i]))
+                line = group->line;
+    }
+    while (groups && groups->line != line)
+        groups = groups->next;
+    return groups;
+}
+
+/* Opens the group that follows @last in its line, or without @last the first of a new line. */
+static struct kv_txn_group *
+open_group(const struct kv_txn_request *request, struct kv_txn_group *last)
+{
+    struct kv_server_txn *own = &request->conn->server->txn;
+    struct kv_txn_group *group = mem_zalloc(sizeof(*group));
+    group->next = own->groups;
+    own->groups = group;
+    group->line = last ? last->line : ++own->line_count;
+    group->attempt = (struct kv_attempt){.requests = group->requests, .is_group = true};
+    memcpy(group->limits, request->call->command.data + 1, sizeof group->limits);
+    group->wary_count = last ? last->wary_count : 1; /* a new line has just met a rival */
+    if (!last)
+        return group;
+    group->previous_keys = last->keys;
+    if (last->state != GROUP_ENDED) {
+        group->previous = last;
+        group->overdue_ns =
+            timeouts_deadline(kv_server_timeouts(request->conn->server), TIMEOUT_ROUND) +
+            8 * own->coordinator.commit_ns;
+        return group;
+    }
+    group->awaited_count = last->awaited_count;
+    group->returned_ns = last->returned_ns;
+    free_group(own, last);
+    return group;
+}
+
+int
+kv_txn_run_in_group(struct kv_txn_request *request, struct kv_arg hot_key)
+{
+    const struct key_hashes hashes = hashes_of(request, hot_key);
+    drop_ended(&request->conn->server->txn, skein_coarse_now_ns());
+    struct kv_txn_group *group = find_line(request, &hashes);
+    /* A client that follows only its own last request has no rival. */
+    if (group && (group->state != GROUP_ENDED || group->awaited_count > 1))
+        note_shared_keys(group, request);
+    if (!group || group->state != GROUP_OPEN ||
+        group->attempt.request_count == GROUP_REQUESTS_MAX ||
+        group->bytes >= KV_TXN_GROUP_BYTES_MAX)
+        group = open_group(request, group);
+    for (uint32_t i = 0; i < hashes.count; i++)
+        filter_add(&group->keys, hashes.at[i]);
+    skein_assert(request->state == KV_TXN_FREE);
+    group->requests[group->attempt.request_count++] = request;
+    group->bytes += request->call->command.count;
+    request->state = KV_TXN_WAITING;
+    if (group->attempt.request_count == group->awaited_count)
+        skein_wake_all(&group->requests[0]->freed);
+    take_part(group, request);
+    return request->status;
+}
+
+void
+kv_txn_drop_groups(struct kv_server *server)
+{
+    drop_ended(&server->txn, SKEIN_NEVER);
+    skein_assert(!server->txn.groups);
+}
