@@ -160,6 +160,9 @@ struct sim_plan {
     bool firewall; /* a firewall drops the protocol that the nodes' link does not use */
     bool outage;   /* a calm run has one fault, and is judged before and after it */
     bool quic;     /* the nodes have addresses, and their link is QUIC */
+    bool hot;      /* a calm run has slow disks and hot keys (transactions/hot.c) */
+    uint64_t hot_sync_ns;
+    uint32_t hot_account_count;
     /* The longest round trip between two nodes, or 0 on a LAN. */
     uint64_t round_trip_ns_max;
     /* The largest job of workload_consumers.c, or 0 if there are no such jobs. */

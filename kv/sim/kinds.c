@@ -94,6 +94,8 @@ const struct sim_kind sim_kinds[] = {
     {"witness", 10, 1500, "--everything witness=on members=off", general, BRIEF},
     {"careless", 25, 2500, "careless=on", careless, BRIEF},
     {"calm", 15, 600, "--seconds 14 calm=on leaks=on", calm},
+    {"hot-keys", 25, 1500, "--seconds 24 hot=on", NULL},
+    {"distant-hot-keys", 10, 1500, "--seconds 24 hot=on distant=on", NULL},
     {"distant", 20, 600, "--everything distant=on", general},
     {"distant-calm", 25, 500, "--seconds 14 distant=on calm=on", distant_calm},
     {"gentle", 15, 500, "gentle=on", gentle},

@@ -16,7 +16,7 @@ transcript_sources += [files('inspection.c'), custom_target('inspection_text', i
   capture: true)]
 sim_lib = static_library('skein_sim', commands_sources, transcript_sources,
   'faults/cold.c', 'dense.c', 'distances.c', 'kinds.c', 'lines.c', 'transactions/crowd.c', 'transactions/abandoned.c',
-  'faults/faults_midway.c', 'node_discovery.c', 'replicas.c', 'routers.c', 'sites.c', 'transactions/clock.c', 'transactions/delivery.c', 'transactions/flicker.c',
+  'faults/faults_midway.c', 'node_discovery.c', 'replicas.c', 'routers.c', 'sites.c', 'transactions/clock.c', 'transactions/delivery.c', 'transactions/flicker.c', 'transactions/hot.c',
   'operator/backup.c', 'operator/shipping.c', 'operator/careless.c', 'operator/careless_check.c',
   'operator/large.c', 'operator/layout.c', 'operator/ledger.c', 'operator/mistakes.c',
   'operator/operator.c', 'operator/recover.c', 'operator/undo.c', 'operator/upkeep.c',

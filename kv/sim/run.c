@@ -329,6 +329,7 @@ draw_plan(struct sim_plan *plan, const struct sim_run_options *options, struct p
     sim_distances_draw(plan, options);
     apply_options(plan, options);
     sim_distances_fit(plan);
+    sim_hot_fit(plan);
 }
 
 /* Draws the Raft groups from a separate random stream, so that a run with one group is unaffected.
@@ -611,6 +612,7 @@ collect_features(const struct sim_cluster *cluster, struct sim_run_result *resul
                     {"commands", plan->commands},
                     {"gentle", plan->gentle},
                     {"calm", plan->calm},
+                    {"hot", plan->hot},
                     {"distant", plan->distant},
                     {"quic", plan->quic},
                     {"tcp", plan->link_tcp}};

@@ -138,6 +138,13 @@ distance_and_firewalls_are_no_faults(void **state)
 }
 
 static void
+slow_disks_and_hot_keys_are_no_faults(void **state)
+{
+    RUN("hot=on,sync-ms=100,accounts=12", .seed = 3, .seconds = 18, .client_count = 1);
+    RUN("hot=on,sync-ms=300,accounts=100000", .seed = 4, .seconds = 18, .client_count = 1);
+}
+
+static void
 a_cluster_is_calm_again_after_an_outage(void **state)
 {
     RUN("distant=on,calm=on,outage=on,witness=on,quic=off,round-trip-ms=200", .seed = 1,
@@ -622,6 +629,7 @@ main(void)
         cmocka_unit_test(the_trace_costs_no_event),
         cmocka_unit_test(seeds_pass_and_much_happens),
         cmocka_unit_test(distance_and_firewalls_are_no_faults),
+        cmocka_unit_test(slow_disks_and_hot_keys_are_no_faults),
         cmocka_unit_test(a_cluster_is_calm_again_after_an_outage),
         cmocka_unit_test(sessions_open_on_many_distant_partitions),
         cmocka_unit_test(a_distant_rebalancing_has_time_to_finish),

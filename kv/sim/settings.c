@@ -159,6 +159,12 @@ static const struct row rows[] = {
      "all nodes stop in the end, and one that stops must free its memory and files"},
     {"calm", KIND_SWITCH, IN_PLAN(calm), 0, 1, 1,
      "no faults, and therefore no errors, elections or delays"},
+    {"hot", KIND_SWITCH, IN_PLAN(hot), 0, 1, 1,
+     "slow disks, and many writers on a few keys; calm and partitions go with it"},
+    {"sync-ms", KIND_NUMBER, IN_PLAN(hot_sync_ns), 1, 1000, MS_NS,
+     "with hot: that each sync takes"},
+    {"accounts", KIND_NUMBER, IN_PLAN(hot_account_count), 2, 1000000, 1,
+     "with hot: among which the writers move money"},
     {"spells", KIND_SWITCH, IN_PLAN(spells), 0, 1, 1, "disks and links are slow for many seconds"},
     {"gentle", KIND_SWITCH, IN_PLAN(gentle), 0, 1, 1,
      "no faults, but spells and planned transfers, and therefore no lost job"},
@@ -362,6 +368,8 @@ sim_settings_apply(const struct sim_settings *settings, struct sim_plan *plan)
         sim_lines_fit_copies(plan);
         plan->routers = has_routers;
     }
+    if (plan->hot)
+        plan->calm = plan->partitions = true;
     if (plan->calm || plan->large)
         make_calm(plan);
     if (plan->hold)

@@ -17,8 +17,8 @@ bool
 sim_operator_may_change_map(const struct sim_cluster *cluster)
 {
     const struct sim_plan *plan = &cluster->plan;
-    return cluster->faults_on &&
-           !(plan->calm && cluster->world.now_ns > SIM_TIME_START + plan->safety_ns / 2);
+    uint64_t until_ns = SIM_TIME_START + plan->safety_ns / (plan->hot ? 4 : 2);
+    return cluster->faults_on && !(plan->calm && cluster->world.now_ns > until_ns);
 }
 
 static void

@@ -5,13 +5,14 @@
  * While the operator changes the partition map, or a node of higher priority takes over, only
  * errors and long waits count. Between distant nodes a reply may take any time within the command's
  * timeout. If the run has an outage (distances.h), nothing that overlaps the outage or the recovery
- * from it is judged.
+ * from it is judged. Once a run with hot=on has slowed its disks, only errors count.
  */
 #include "kv/sim/oracle/oracle.h"
 
 #include <string.h>
 
 #include "cluster/partition/map/map.h"
+#include "kv/sim/transactions/transactions.h"
 #include "replica/replica.h"
 
 #define SETTLED_NS (2 * SECOND_NS)
@@ -64,7 +65,7 @@ is_watched(const struct sim_cluster *cluster, uint64_t since_ns)
 bool
 oracle_is_calm(const struct sim_cluster *cluster)
 {
-    return is_watched(cluster, cluster->world.now_ns) &&
+    return is_watched(cluster, cluster->world.now_ns) && !cluster->transactions->is_hot &&
            cluster->world.now_ns > cluster->oracle->disturbed_until_ns;
 }
 
@@ -187,7 +188,8 @@ sim_oracle_reply(struct sim_cluster *cluster, struct kv_arg command, uint64_t se
         sim_violation(cluster, SIM_LIVENESS, "without any fault, %.*s gets the error %.*s",
                       (int)command.count, (const char *)command.data, (int)error.count,
                       (const char *)error.data);
-    else if (took_ns > took_ns_max && !may_wait(command) && !cluster->plan.distant)
+    else if (took_ns > took_ns_max && !may_wait(command) && !cluster->plan.distant &&
+             !cluster->transactions->is_hot)
         sim_violation(cluster, SIM_LIVENESS, "without any fault, %.*s takes %" PRIu64 " ms",
                       (int)command.count, (const char *)command.data, (uint64_t)(took_ns / MS_NS));
 }

@@ -158,9 +158,11 @@ void
 sim_transactions_spawn(struct sim_cluster *cluster, struct skein_scope *scope)
 {
     const struct sim_plan *plan = &cluster->plan;
+    int rc = plan->hot ? skein_spawn(scope, "hot", hot_main, cluster, SKEIN_STACK_SMALL) : 0;
+    skein_assert(rc == 0);
     if (plan->calm)
         return;
-    int rc = skein_spawn(scope, "pipelines", pipelines_main, cluster, SKEIN_STACK_SMALL);
+    rc = skein_spawn(scope, "pipelines", pipelines_main, cluster, SKEIN_STACK_SMALL);
     if (rc == 0)
         rc = skein_spawn(scope, "abandoned", abandoned_main, cluster, SKEIN_STACK_SMALL);
     if (rc == 0 && plan->dense && (plan->splits || plan->seed % 3 == 0))

@@ -19,8 +19,9 @@
  *   jobs.c      scripts that run in groups
  *   order.c     pipelines, whose pushes and partitions must keep their order
  *   crowd.c     short pipelines of several clients, which their node combines
- *   abandoned.c writes that follow an UNKNOWN on the same connection
- *   pipelines.c deep pipelines of everything that may share a commit; in every plan
+ *   hot.c       transfers among a few accounts on slow disks, which must not fail; only with
+ * plan.hot abandoned.c writes that follow an UNKNOWN on the same connection pipelines.c deep
+ * pipelines of everything that may share a commit; in every plan
  *
  * workload_bank.c and workload_queue.c spread their keys too.
  */
@@ -70,6 +71,7 @@ struct sim_transactions {
     uint64_t answered_count;
     /* Evictions of the keys of deadlines.c by any replica. Only the first key space counts them. */
     uint64_t eviction_count;
+    bool is_hot; /* hot.c has slowed the disks; only in the first key space */
 };
 
 /* sim_transactions_open, sim_transactions_close - call these from the simulator itself, and not on
@@ -88,6 +90,8 @@ bool sim_edition_is_held_back(const struct sim_cluster *cluster);
  * date. */
 bool sim_transactions_are_on(const struct sim_cluster *cluster);
 
+/* sim_hot_fit - complete an otherwise final @plan that has `hot`. */
+void sim_hot_fit(struct sim_plan *plan);
 /* sim_transactions_spawn - start the fibers below on the clients' machine. */
 void sim_transactions_spawn(struct sim_cluster *cluster, struct skein_scope *scope);
 /* sim_deadlines_on_applied - a replica has applied @batch, which may be an eviction. */
@@ -147,6 +151,7 @@ transactions_pause_ns(const struct sim_cluster *cluster, uint64_t ns)
 void clock_main(void *arg);
 void order_main(void *arg);
 void crowd_main(void *arg);
+void hot_main(void *arg);
 void abandoned_main(void *arg);
 void pipelines_main(void *arg);
 

@@ -1,0 +1,191 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Slow disks and hot keys, which are no faults. Once the operator has finished with the map, every
+ * sync of a calm run becomes slow, and many clients move money among a few accounts without a
+ * pause. None of them may get an error or wait in vain, and the accounts must add up in the end.
+ */
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "base/amount.h"
+#include "kv/sim/oracle/oracle.h"
+#include "kv/sim/transactions/transactions.h"
+
+#define HOT_SEED UINT64_C(0x686f74)
+#define WRITER_COUNT 16u
+#define OTHER_CLIENT_COUNT 3u
+/* A commit takes about four syncs under load, and the other clients lock whole partitions and
+ * abandon writes, which each cost the writers a few commits more. */
+#define SYNCS_PER_COMMAND 100u
+#define AUDITED_COUNT_MAX 100u
+
+struct transfers {
+    struct sim_cluster *cluster;
+    uint32_t writer_count;
+    uint64_t count, took_ns, took_ns_max;
+    int64_t balances[AUDITED_COUNT_MAX];
+};
+
+void
+sim_hot_fit(struct sim_plan *plan)
+{
+    static const uint64_t syncs_ms[] = {5, 20, 50, 100, 200};
+    static const uint32_t account_counts[] = {2, 12, 12, 20, 100, 100000};
+    struct prng random;
+    prng_init(&random, plan->seed ^ HOT_SEED);
+    uint64_t sync_ns = syncs_ms[prng_below(&random, BASE_COUNT_OF(syncs_ms))] * MS_NS;
+    uint32_t account_count = account_counts[prng_below(&random, BASE_COUNT_OF(account_counts))];
+    if (!plan->hot)
+        return;
+    if (plan->hot_sync_ns == 0)
+        plan->hot_sync_ns = plan->distant ? MS_NS : sync_ns;
+    if (plan->hot_account_count == 0)
+        plan->hot_account_count = account_count;
+    plan->client_count = (uint32_t)amount_min(plan->client_count, OTHER_CLIENT_COUNT);
+    plan->outage = false;
+    /* This is the election timeout of --preset production. */
+    if (plan->tick_ns * plan->election_ticks < SECOND_NS) {
+        plan->tick_ns = 100 * MS_NS;
+        plan->election_ticks = 10;
+    }
+    plan->command_timeout_ns = amount_max(
+        plan->command_timeout_ns, amount_max(5 * SECOND_NS, SYNCS_PER_COMMAND * plan->hot_sync_ns));
+    plan->client_timeout_ns = 2 * plan->command_timeout_ns;
+    /* The other runs checkpoint all the time, and each checkpoint takes several syncs. */
+    plan->checkpoint_log_bytes = plan->segment_bytes = 1 << 20;
+    plan->checkpoint_entries = plan->checkpoint_interval_ns = 0;
+    plan->append_bytes_max = 1 << 20;
+}
+
+static void
+delay_syncs(struct sim_cluster *cluster, uint64_t delay_ns)
+{
+    for (uint32_t i = 0; i < cluster->plan.node_count; i++)
+        sim_disk_faults(cluster->nodes[i].host->disk)->sync_delay_ns = delay_ns;
+}
+
+static void
+send_words(struct kv_client *client, const char *const *words, uint32_t count)
+{
+    struct kv_arg argv[5];
+    skein_assert(count <= BASE_COUNT_OF(argv));
+    for (uint32_t i = 0; i < count; i++)
+        argv[i] = (struct kv_arg){(const uint8_t *)words[i], strlen(words[i])};
+    kv_client_send(client, argv, count);
+}
+
+/* Receives @count replies, none of which may be an error or be missing. */
+static bool
+receive(struct sim_cluster *cluster, struct kv_client *client, uint32_t count)
+{
+    uint64_t deadline_ns = skein_deadline_in(cluster->plan.client_timeout_ns);
+    bool is_done = true;
+    for (uint32_t i = 0; i < count && is_done; i++) {
+        struct kv_reply reply = {0};
+        int rc = kv_client_receive(client, &reply, deadline_ns);
+        is_done = rc == 0 && reply.type != KV_REPLY_ERROR;
+        if (!is_done && rc != -SKEIN_ECANCELED)
+            sim_violation(cluster, SIM_LIVENESS,
+                          "with syncs of %" PRIu64 " ms, a transfer among %u accounts gets %s%.*s",
+                          (uint64_t)(cluster->plan.hot_sync_ns / MS_NS),
+                          cluster->plan.hot_account_count, rc < 0 ? "no reply" : "the error ",
+                          (int)reply.text.count, rc < 0 ? "" : (const char *)reply.text.data);
+        kv_reply_deinit(&reply);
+    }
+    return is_done;
+}
+
+/* A third of the seeds use only MULTI, a third only scripts, and the others both. */
+static bool
+transfer(struct transfers *transfers, struct kv_client *client)
+{
+    static const char script[] = "redis.call('DECR', KEYS[1]) return redis.call('INCR', KEYS[2])";
+    struct sim_cluster *cluster = transfers->cluster;
+    uint32_t count = cluster->plan.hot_account_count, from = transactions_below(count);
+    uint32_t to = (from + 1 + transactions_below(count - 1)) % count;
+    bool is_script = cluster->plan.seed % 3 == 2 ? transactions_below(2) : cluster->plan.seed % 3;
+    char names[2][24];
+    snprintf(names[0], sizeof names[0], "hot:%u", from);
+    snprintf(names[1], sizeof names[1], "hot:%u", to);
+    if (is_script) {
+        send_words(client, (const char *[]){"EVAL", script, "2", names[0], names[1]}, 5);
+    } else {
+        send_words(client, (const char *[]){"MULTI"}, 1);
+        send_words(client, (const char *[]){"DECR", names[0]}, 2);
+        send_words(client, (const char *[]){"INCR", names[1]}, 2);
+        send_words(client, (const char *[]){"EXEC"}, 1);
+    }
+    uint64_t sent_ns = cluster->world.now_ns;
+    if (!receive(cluster, client, is_script ? 1 : 4))
+        return false;
+    transfers->count++;
+    transfers->took_ns += cluster->world.now_ns - sent_ns;
+    transfers->took_ns_max = amount_max(transfers->took_ns_max, cluster->world.now_ns - sent_ns);
+    if (count <= AUDITED_COUNT_MAX) {
+        transfers->balances[from]--;
+        transfers->balances[to]++;
+    }
+    return true;
+}
+
+static void
+writer_main(void *arg)
+{
+    struct transfers *transfers = arg;
+    struct sim_cluster *cluster = transfers->cluster;
+    struct kv_client *client =
+        transactions_connect(cluster, 1 + transfers->writer_count++ % cluster->plan.founder_count);
+    while (client && cluster->faults_on && transfer(transfers, client))
+        continue;
+    if (client)
+        kv_client_close(client);
+}
+
+static void
+audit(const struct transfers *transfers)
+{
+    struct sim_cluster *cluster = transfers->cluster;
+    struct kv_client *client = transactions_connect(cluster, 1);
+    for (uint32_t i = 0; client && i < cluster->plan.hot_account_count; i++) {
+        struct kv_reply reply = {0};
+        char name[24];
+        snprintf(name, sizeof name, "hot:%u", i);
+        int rc = kv_client_call(client, &reply, skein_deadline_in(cluster->plan.client_timeout_ns),
+                                3, (const char *[]){"INCRBY", name, "0"});
+        if (rc == 0 && reply.type == KV_REPLY_INTEGER && reply.integer != transfers->balances[i])
+            sim_violation(cluster, SIM_SAFETY, "%s is %" PRId64 " instead of %" PRId64, name,
+                          reply.integer, transfers->balances[i]);
+        kv_reply_deinit(&reply);
+    }
+    if (client)
+        kv_client_close(client);
+}
+
+void
+hot_main(void *arg)
+{
+    struct sim_cluster *cluster = arg;
+    struct transfers transfers = {cluster};
+    struct skein_scope scope;
+    while (cluster->faults_on && !oracle_is_calm(cluster))
+        if (skein_sleep(skein_deadline_in(100 * MS_NS)) < 0)
+            return;
+    cluster->transactions->is_hot = true;
+    delay_syncs(cluster, cluster->plan.hot_sync_ns);
+    skein_scope_init(&scope);
+    for (uint32_t i = 0; i < WRITER_COUNT; i++)
+        (void)!skein_spawn(&scope, "writer", writer_main, &transfers, SKEIN_STACK_SMALL);
+    skein_scope_join(&scope);
+    delay_syncs(cluster, 0);
+    if (cluster->world.log && transfers.count > 0)
+        fprintf(stderr,
+                "%" PRIu64 " transfers among %u accounts with syncs of %" PRIu64 " ms took %" PRIu64
+                " ms on average, and at most %" PRIu64 "\n",
+                transfers.count, cluster->plan.hot_account_count,
+                (uint64_t)(cluster->plan.hot_sync_ns / MS_NS),
+                (uint64_t)(transfers.took_ns / transfers.count / MS_NS),
+                (uint64_t)(transfers.took_ns_max / MS_NS));
+    if (cluster->plan.hot_account_count <= AUDITED_COUNT_MAX && !skein_cancelled())
+        audit(&transfers);
+}
