@@ -4,6 +4,7 @@
 #include <errno.h>
 
 #include "etcd/proto/maintenance.pb-c.h"
+#include "etcd/state/access.h"
 
 /* gRPC reads this far beyond the request limit, so that an oversized request gets etcd's error. */
 #define REQUEST_SLACK_BYTES ((size_t)512 << 10)
@@ -161,6 +162,27 @@ etcd_server_ready(struct etcd_server *server)
     return ETCD_OK;
 }
 
+/* A node learns from later entries or from its leader which entries are committed. So after a
+ * start, the entry that enabled authentication may be on its disk and yet not be applied. Such an
+ * entry needs the user root, or an import, which earlier entries have brought. */
+bool
+etcd_server_may_require_login(struct etcd_server *server, struct etcd_store *store)
+{
+    struct skein_replica_status log;
+    struct etcd_context context;
+    if (store->meta.auth_enabled || server->is_ready)
+        return store->meta.auth_enabled;
+    skein_replica_status(skein_node_replica(server->node), &log);
+    if (log.applied_index < log.commit_index)
+        return true;
+    if (log.applied_index >= log.last_index)
+        return false;
+    etcd_context_init(&context, store, NULL);
+    bool has_root = etcd_user_get(&context, etcd_text(ETCD_ROOT)) != NULL;
+    etcd_context_deinit(&context);
+    return has_root || store->meta.is_importing;
+}
+
 enum etcd_error
 etcd_server_await_users(struct etcd_server *server)
 {
@@ -174,7 +196,8 @@ etcd_server_await_users(struct etcd_server *server)
     skein_replica_status(skein_node_replica(server->node), &log);
     /* An empty or half replayed state is no evidence that authentication is off. */
     bool has_replayed = store->meta.cluster_id != 0 && log.applied_index >= log.commit_index;
-    if (has_replayed && log.leader_node == 0)
+    if (has_replayed && log.leader_node == 0 &&
+        store->meta.auth_enabled == etcd_server_may_require_login(server, store))
         return ETCD_OK;
     return etcd_server_store(server, ETCD_LINEARIZABLE, &store);
 }

@@ -71,6 +71,10 @@ enum etcd_error etcd_error_of(int rc);
  * whose revision has not been raised yet. */
 enum etcd_error etcd_server_ready(struct etcd_server *server);
 
+/* etcd_server_may_require_login - whether authentication is on in @store, or may be turned on by
+ * entries that this node has not applied since its start. */
+bool etcd_server_may_require_login(struct etcd_server *server, struct etcd_store *store);
+
 enum etcd_freshness {
     ETCD_ANY_AGE,
     ETCD_OWN_WRITES, /* the state includes every write that this node has answered */

@@ -231,7 +231,7 @@ requires_login(void *arg)
     struct etcd_server *server = arg;
     void *machine;
     return skein_node_local(server->node, false, &machine, 0) < 0 ||
-           ((const struct etcd_store *)machine)->meta.auth_enabled;
+           etcd_server_may_require_login(server, machine);
 }
 
 static void

@@ -103,6 +103,30 @@ class Operations(Case):
         self.assertEqual(self.skein("cluster", "members").returncode, 0)
         self.assertRaisesRegex(grpc.RpcError, "user name is empty", a.MemberList)
 
+    def test_logins_survive_a_start_without_a_majority(self):
+        """The last entry turns them on, and no later one tells the node that it is committed."""
+        for is_closed in False, True:
+            cluster = self.cluster(2)
+            a, _ = cluster.start()
+            a.Put(key=b"k", value=b"secret")
+            if is_closed:
+                a.UserAdd(name="root", password="secret")
+                a.UserGrantRole(user="root", role="root")
+                a.AuthEnable()
+            cluster.kill(0)
+            cluster.kill(1)
+            cluster.commands[0].remove("--command-timeout-ms=30000")
+            cluster.commands[0].append("--command-timeout-ms=300")
+            cluster.launch(0)
+            del self.http[1]
+
+            def save():
+                result = self.skein("snapshot", "save", "--stale", self.folder / f"stale-{is_closed}")
+                return (result.returncode == 0 or "needs the role" in result.stdout) and result
+            self.assertEqual(until(save).returncode != 0, is_closed)
+            if is_closed:
+                self.assertRaises(grpc.RpcError, a.MemberList, wait=True)
+
     def test_metrics_and_credentials(self):
         tls, passwords = Certificates(self.folder), self.folder / "passwords"
         cluster = self.cluster(1, *tls.flags(), "--quota-bytes=10K", f"--http-password-file={passwords}",

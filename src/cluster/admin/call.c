@@ -465,6 +465,11 @@ admin_run(struct admin_call *call)
         if (!admin_authorize(call))
             return;
     }
+    /* The state may have advanced while the call waited, up to the entry that turns logins on. */
+    if (call->is_stale && call->caller.kind == ADMIN_ANYBODY && !admin_still_authorized(call)) {
+        refuse(call, 0);
+        return;
+    }
     if (!admin_rules_allow(call)) {
         count_refusal(call, false);
         return;
