@@ -22,6 +22,16 @@ is_for_another_program(const char *name)
     return false;
 }
 
+/* The tools log in with these, so a shell or a pod may well have them, and they must not keep a
+ * node from starting. Somebody may also have meant them for the node, which is why they get a
+ * warning. That cannot open a node by accident, because beyond loopback it needs a password or a
+ * flag. */
+static bool
+is_tools_password(const char *name)
+{
+    return strcmp(name, "SKEIN_PASSWORD") == 0 || strcmp(name, "SKEIN_PASSWORD_FILE") == 0;
+}
+
 static bool
 names_option(const struct skein_config_schema *schema, const char *name)
 {
@@ -54,7 +64,7 @@ config_check_variables(struct skein_config *config, const struct choice *choices
             getenv(config_env_name(prefix, &schema->options[i], name)))
             config_report(config, 0, "%s is empty; give it a value, or unset it", name);
     for (char **variable = environ; variable && *variable; variable++) {
-        const char *nearest = is_unknown(schema, *variable, name)
+        const char *nearest = is_unknown(schema, *variable, name) && !is_tools_password(name)
                                   ? config_nearest(config, name + strlen(prefix))
                                   : NULL;
         size_t index = nearest ? config_find(config, nearest) : SIZE_MAX;
@@ -75,7 +85,12 @@ config_find_unknown_variables(const struct skein_config *config,
         if (!is_unknown(schema, *variable, name))
             continue;
         const char *nearest = config_nearest(config, name + strlen(prefix));
-        if (nearest)
+        if (is_tools_password(name) && config_find(config, "requirepass") != SIZE_MAX)
+            snprintf(text, sizeof(text),
+                     "%s is for the client tools, and is ignored; a node's own password is "
+                     "SKEIN_REQUIREPASS%s",
+                     name, name + strlen("SKEIN_PASSWORD"));
+        else if (nearest)
             snprintf(
                 text, sizeof(text), "%s is not an option, and is ignored; did you mean %s?", name,
                 config_env_name(prefix, &schema->options[config_find(config, nearest)], meant));

@@ -115,6 +115,19 @@ def test_a_password_that_cannot_apply_is_refused(sandbox):
     sandbox.stop(1)
 
 
+def test_the_password_of_the_tools_opens_and_stops_no_node(sandbox):
+    serve = [SKEIN, "serve", "--node=1", f"--peers=1=127.0.0.1:{free_port()}", f"--data={sandbox.dir}/data",
+             "--segment-bytes=1M"]
+    variables = {"SKEIN_PASSWORD": "sesame", "SKEIN_PASSWORD_FILE": "password"}
+    result = subprocess.run([*serve, "--listen=0.0.0.0:0", "--allow-plaintext"], capture_output=True, text=True,
+                            env=ENVIRONMENT | variables, timeout=60)
+    assert result.returncode == 64 and "give --requirepass-file" in result.stderr, result
+    sandbox.spawn(1, ["env", *map("=".join, variables.items()), *serve, "--listen=127.0.0.1:0"])
+    sandbox.logged(1, "SKEIN_PASSWORD_FILE is for the client tools.* SKEIN_REQUIREPASS_FILE")
+    assert client_of(sandbox)("PING") == "PONG"
+    sandbox.stop(1)
+
+
 def test_conversion_round_trips(sandbox):
     data = {"a b": [1, -2.5e-7, True, "x\n\"\x7f\x85é😀", [], {}, [[1], {"no": "007"}]], "t": {"u": {"v": ""}}}
     for to in FILES:
