@@ -34,6 +34,8 @@ struct skein_table_cursor {
     struct table_cursor *inner;
     uint64_t version;
     bool skips_values;
+    bool is_from_start;
+    uint64_t withheld_count; /* of the rows since its last seek */
 };
 
 static const struct skein_local collector;
@@ -93,29 +95,31 @@ skein_table_open(struct skein_table **out_table, const struct skein_table_option
     return why_report(rc, why);
 }
 
-static struct table_guard *
+static inline struct table_guard *
 guard_of(const struct skein_table *table)
 {
     return table->origin ? table->origin->guard : table->guard;
 }
 
 /* Records a storage error in the table's guard. **Returns** @rc. */
-static int
+static inline int
 note_failure(const struct skein_table *table, int rc)
 {
+    if (rc >= 0 || rc == -SKEIN_ENOTFOUND)
+        return rc;
     struct table_guard *guard = guard_of(table);
-    if (rc < 0 && rc != -SKEIN_ENOTFOUND && guard && guard->failure == 0)
+    if (guard && guard->failure == 0)
         guard->failure = rc;
     return rc;
 }
 
 /* A row that a query finds is the true one. A command's verdict must not depend on whether the row
  * is there, because no lock keeps that the same from a transaction's trial to its commit. */
-static inline void
-note_lookup(struct table_guard *guard, const void *key, size_t key_bytes, bool is_found)
+static void
+note_lookup(struct table_guard *guard, struct bytes key, bool is_found)
 {
-    if (guard && guard->is_foreign && (!is_found || guard->undo))
-        guard->has_read_foreign |= guard->is_foreign(guard->arg, key, key_bytes);
+    if (!is_found || guard->undo)
+        guard->has_read_foreign |= guard->is_foreign(guard->arg, key.data, key.count);
 }
 
 static int
@@ -212,14 +216,21 @@ skein_table_get(struct skein_table *table, const void *key, size_t key_bytes,
         return -SKEIN_ENOTFOUND;
     int rc = table->origin ? ops->snapshot_get(table->snapshot, key, key_bytes, &value)
                            : ops->get(table->inner, key, key_bytes, &value);
-    if (rc == 0 && table_hides(table, bytes_borrow(key ? key : "", key_bytes))) {
+    const struct bytes row = bytes_borrow(key ? key : "", key_bytes);
+    if (rc == 0 && table_hides(table, row)) {
         bytes_unref(&value);
         rc = -SKEIN_ENOTFOUND;
     }
-    note_lookup(guard_of(table), key ? key : "", key_bytes, rc == 0);
+    struct table_guard *guard = guard_of(table);
+    if (guard && guard->is_foreign)
+        note_lookup(guard, row, rc == 0);
+    if (rc < 0 && rc != -SKEIN_ENOTFOUND)
+        return note_failure(table, rc);
+    if (guard && guard->undo && !table->origin)
+        table_undo_note_read(guard->undo, row, rc == 0 ? &value : NULL);
     if (rc == 0)
         *out_value = bytes_to_public(value);
-    return note_failure(table, rc);
+    return rc;
 }
 
 int
@@ -348,6 +359,18 @@ count_hidden(struct skein_table *table)
     mask->is_counted = note_failure(table, rc) == -SKEIN_ENOTFOUND;
 }
 
+/* The counts of a table that has only some of the rows are not those of the whole state. */
+static void
+note_count(struct table_guard *guard, struct skein_table_stats *stats)
+{
+    if (guard->overview.is_withheld)
+        *stats = (struct skein_table_stats){0};
+    else if (guard->undo || stats->key_count == 0) /* nothing could be repeated, or withheld */
+        guard->has_read_foreign = true;
+    else
+        guard->overview.has_counted = true;
+}
+
 void
 skein_table_stats(struct skein_table *table, struct skein_table_stats *out_stats)
 {
@@ -358,6 +381,8 @@ skein_table_stats(struct skein_table *table, struct skein_table_stats *out_stats
         count_hidden(table);
     out_stats->key_count -= table->mask.hidden_count;
     out_stats->data_bytes = amount_less(out_stats->data_bytes, table->mask.hidden_bytes);
+    if (guard_of(table) && guard_of(table)->is_foreign)
+        note_count(guard_of(table), out_stats);
 }
 
 struct skein_table *
@@ -384,6 +409,8 @@ place(struct skein_table_cursor *cursor, const void *key, size_t key_bytes)
     cursor->inner = table->inner->ops->cursor_open(table->inner, table->snapshot, key, key_bytes);
     cursor->version = table->version;
     cursor->skips_values = false;
+    cursor->is_from_start = key_bytes == 0;
+    cursor->withheld_count = 0;
 }
 
 struct skein_table_cursor *
@@ -410,6 +437,39 @@ skein_table_cursor_seek(struct skein_table_cursor *cursor, const void *key, size
     cursor->table->inner->ops->cursor_close(old);
 }
 
+static int
+next_visible(struct skein_table_cursor *cursor, struct bytes *out_key, struct bytes *out_value)
+{
+    int rc;
+    do
+        rc = cursor->table->inner->ops->cursor_next(cursor->inner, out_key, out_value);
+    while (rc == 0 && table_hides(cursor->table, *out_key));
+    return rc;
+}
+
+/* Like next_visible, for a query that is confined to some of the rows. */
+static int
+next_confined(struct skein_table_cursor *cursor, struct table_guard *guard, struct bytes *out_key,
+              struct bytes *out_value)
+{
+    struct table_overview *overview = &guard->overview;
+    /* A whole scan must agree with the counts, which are 0 while they are withheld. */
+    if (overview->is_withheld && overview->has_counted && cursor->is_from_start)
+        return -SKEIN_ENOTFOUND;
+    int rc;
+    while ((rc = next_visible(cursor, out_key, out_value)) == 0 &&
+           guard->is_foreign(guard->arg, out_key->data, out_key->count)) {
+        if (!overview->is_withheld) {
+            overview->foreign_count++;
+            break;
+        }
+        /* The first run went no further, and the rest of the table may be long. */
+        if (cursor->withheld_count++ >= overview->foreign_count)
+            return -SKEIN_ENOTFOUND;
+    }
+    return rc;
+}
+
 int
 skein_table_cursor_next(struct skein_table_cursor *cursor, struct skein_bytes *out_key,
                         struct skein_bytes *out_value)
@@ -423,10 +483,9 @@ skein_table_cursor_next(struct skein_table_cursor *cursor, struct skein_bytes *o
         cursor->skips_values = !out_value;
         (void)table_cursor_skip_values(cursor->table->inner, cursor->inner, cursor->skips_values);
     }
-    int rc;
-    do
-        rc = cursor->table->inner->ops->cursor_next(cursor->inner, &key, &value);
-    while (rc == 0 && table_hides(cursor->table, key));
+    struct table_guard *guard = guard_of(cursor->table);
+    int rc = guard && guard->is_foreign && !guard->undo ? next_confined(cursor, guard, &key, &value)
+                                                        : next_visible(cursor, &key, &value);
     if (rc == 0) {
         *out_key = bytes_to_public(key);
         if (out_value)

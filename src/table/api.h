@@ -30,6 +30,13 @@ struct table_guard {
      * proves nothing. It may be NULL. The lookup is answered, but is noted here. */
     bool (*is_foreign)(const void *arg, const void *key, size_t key_bytes);
     bool has_read_foreign;
+    /* What a query's cursors and statistics have seen beyond the rows that are surely here. */
+    struct table_overview {
+        uint64_t foreign_count; /* of the rows that cursors have returned */
+        bool has_counted;
+        /* The query is being repeated without all that, to see whether its answer depends on it. */
+        bool is_withheld;
+    } overview;
 };
 
 /* Hides rows from the functions of skein/table.h. A zeroed mask hides nothing. */

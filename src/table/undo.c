@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "table/undo.h"
 
+#include <string.h>
+
 #include "base/assert.h"
 #include "base/mem.h"
 #include "skein/error.h"
@@ -16,31 +18,63 @@ struct undo_step {
     bool was_present;
 };
 
-static void
-add_step(struct table_undo *undo, struct undo_step step)
+static inline void
+forget_read(struct table_undo *undo)
 {
-    mem_grow(&undo->steps, &undo->capacity, undo->count, sizeof step);
-    undo->steps[undo->count++] = step;
+    if (!undo->has_read)
+        return;
+    bytes_unref(&undo->steps[undo->count].value);
+    undo->keys.count = undo->steps[undo->count].key_at;
+    undo->has_read = false;
+}
+
+void
+table_undo_note_read(struct table_undo *undo, struct bytes key, const struct bytes *value)
+{
+    forget_read(undo);
+    mem_grow(&undo->steps, &undo->capacity, undo->count, sizeof *undo->steps);
+    undo->steps[undo->count] =
+        (struct undo_step){.key_at = undo->keys.count,
+                           .key_bytes = key.count,
+                           .value = value ? bytes_ref(*value) : (struct bytes){0},
+                           .was_present = value != NULL};
+    wire_put_raw(&undo->keys, key.data, key.count);
+    undo->has_read = true;
+}
+
+static inline bool
+was_read_last(const struct table_undo *undo, struct bytes key)
+{
+    if (!undo->has_read)
+        return false;
+    const struct undo_step *step = &undo->steps[undo->count];
+    return step->key_bytes == key.count &&
+           (key.count == 0 || memcmp(undo->keys.data + step->key_at, key.data, key.count) == 0);
 }
 
 int
 table_undo_note_row(struct table_undo *undo, struct table *table, struct bytes key, bool is_hidden)
 {
-    struct undo_step step = {.key_at = undo->keys.count, .key_bytes = key.count};
-    int rc =
-        is_hidden ? -SKEIN_ENOTFOUND : table->ops->get(table, key.data, key.count, &step.value);
-    if (rc < 0 && rc != -SKEIN_ENOTFOUND)
-        return rc;
-    step.was_present = rc == 0;
-    wire_put_raw(&undo->keys, key.data, key.count);
-    add_step(undo, step);
+    if (!was_read_last(undo, key)) {
+        struct bytes value = {0};
+        forget_read(undo);
+        int rc = is_hidden ? -SKEIN_ENOTFOUND : table->ops->get(table, key.data, key.count, &value);
+        if (rc < 0 && rc != -SKEIN_ENOTFOUND)
+            return rc;
+        table_undo_note_read(undo, key, rc == 0 ? &value : NULL);
+        bytes_unref(&value);
+    }
+    undo->has_read = false;
+    undo->count++;
     return 0;
 }
 
 void
 table_undo_note_clear(struct table_undo *undo, struct table *table)
 {
-    add_step(undo, (struct undo_step){.cleared = table->ops->snapshot_take(table)});
+    forget_read(undo);
+    mem_grow(&undo->steps, &undo->capacity, undo->count, sizeof *undo->steps);
+    undo->steps[undo->count++] = (struct undo_step){.cleared = table->ops->snapshot_take(table)};
 }
 
 static int
@@ -83,6 +117,7 @@ table_undo_revert(struct table_undo *undo, struct table *table)
 void
 table_undo_forget(struct table_undo *undo, struct table *table)
 {
+    forget_read(undo);
     for (size_t i = 0; i < undo->count; i++) {
         bytes_unref(&undo->steps[i].value);
         if (undo->steps[i].cleared)
@@ -96,7 +131,7 @@ table_undo_forget(struct table_undo *undo, struct table *table)
 void
 table_undo_deinit(struct table_undo *undo)
 {
-    skein_assert(undo->count == 0);
+    skein_assert(undo->count == 0 && !undo->has_read);
     mem_free(undo->steps);
     wire_writer_deinit(&undo->keys);
     *undo = (struct table_undo){0};

@@ -14,12 +14,17 @@ struct table_undo {
     struct undo_step *steps;
     size_t count, capacity;
     struct wire_writer keys;
+    /* steps[count] is the row that was read last, and its key follows the others. */
+    bool has_read;
 };
 
 /* table_undo_note_row - call this before the row @key changes. With @is_hidden, the row counts as
  * missing. **Returns** 0, or a storage error. */
 int table_undo_note_row(struct table_undo *undo, struct table *table, struct bytes key,
                         bool is_hidden) SKEIN_MUST_CHECK;
+/* table_undo_note_read - the row @key has @value, or is missing if that is NULL. This saves the
+ * lookup of table_undo_note_row if the same row changes next. */
+void table_undo_note_read(struct table_undo *undo, struct bytes key, const struct bytes *value);
 /* table_undo_note_clear - call this before the table is cleared. */
 void table_undo_note_clear(struct table_undo *undo, struct table *table);
 

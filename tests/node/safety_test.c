@@ -181,6 +181,37 @@ saves_one_state(struct site *site)
     CHECK(&check, read_text(site, "a") == count);
 }
 
+static unsigned slow_save_count;
+
+/* It holds up `apply` for many election timeouts. */
+static int
+save_slowly(void *machine, struct skein_sink *sink)
+{
+    pause_ms(4000);
+    slow_save_count++;
+    return array_save(machine, sink);
+}
+
+static void
+slow_saves_cost_no_election(struct site *site)
+{
+    static const struct skein_machine_ops slow = {"array",     array_open, array_apply, array_query,
+                                                  save_slowly, array_load, skein_free};
+    struct skein_replica_status before, after;
+    site->options = (struct skein_node_options){.machine = &slow};
+    site->extras.routing_key = NULL;
+    must_open(site, THREE "--data a --checkpoint-entries 20");
+    if (site->number != 1)
+        return;
+    pause_ms(20000);
+    await_leader(site);
+    skein_replica_status(skein_node_replica(site->node), &before);
+    for (slow_save_count = 0; slow_save_count < 9;)
+        CHECK(&check, write_text(site, "+") == 0);
+    skein_replica_status(skein_node_replica(site->node), &after);
+    CHECK(&check, after.term == before.term && after.leader_node == before.leader_node);
+}
+
 /* ---- a table of numbers ---- */
 
 /* A command is its key, and then steps of a verb and an entry's name. "*" has no key. */
@@ -226,12 +257,39 @@ table_apply(void *table, const struct skein_command *command, struct skein_reply
             (void)!skein_table_remove(table, name, 1);
         else if (text[at] == '.')
             continue;
+        else if (text[at] == '$')
+            skein_table_stats(table, &(struct skein_table_stats){0});
         else if (text[at] == '!')
             skein_table_clear(table);
         else
             skein_table_write(table, long_key, sizeof long_key, "", 0);
     }
     skein_reply_put(reply, &number, sizeof number);
+}
+
+/* The query "KEY$" counts all entries. "KEY<" adds them up with a cursor, "KEY>" adds up those from
+ * its own on, "KEY/" stops at the end of its own, and "KEY?" picks its own from all. */
+static int64_t
+survey(void *table, const char *text)
+{
+    struct skein_table_stats stats;
+    struct skein_bytes key, value;
+    int64_t sum = 0, number;
+    if (text[1] == '$') {
+        skein_table_stats(table, &stats);
+        return (int64_t)stats.key_count;
+    }
+    struct skein_table_cursor *cursor =
+        skein_table_cursor_open(table, text, !strchr("<?", text[1]));
+    while (skein_table_cursor_next(cursor, &key, &value) == 0) {
+        bool is_own = *(const char *)key.data == text[0];
+        if (!is_own && text[1] == '/')
+            break;
+        memcpy(&number, value.data, sizeof number);
+        sum += is_own || text[1] != '?' ? number : 0;
+    }
+    skein_table_cursor_close(cursor);
+    return sum;
 }
 
 static void
@@ -242,7 +300,8 @@ table_query(void *table, const struct skein_command *query, struct skein_reply *
         skein_reply_put(reply, text + 2, query->count - 2);
         return;
     }
-    int64_t number = number_of(table, text + query->count - 1);
+    bool is_survey = query->count == 2 && strchr("$<>/?", text[1]);
+    int64_t number = is_survey ? survey(table, text) : number_of(table, text + query->count - 1);
     skein_reply_put(reply, &number, sizeof number);
 }
 
@@ -297,6 +356,8 @@ undo_commands(struct site *site, const char *flags)
     CHECK(&check, write_text(site, "a+a") == 1 && write_text(site, "b+b") == 1);
     CHECK(&check, write_text(site, "a+a+a-a-b") == -SKEIN_EINVALID);
     CHECK(&check, write_text(site, "*+a!.+c?.") == -SKEIN_ETOOBIG);
+    /* Each entry is read before it changes, which the undo log makes use of. */
+    CHECK(&check, write_text(site, "*.a+b.c+a-b.a!a+a?a") == -SKEIN_ETOOBIG);
     CHECK(&check, skein_node_session_open(site->node, 60000, &session, SOON) == 0);
     for (int i = 0; i < 2; i++)
         CHECK(&check, write_once(site, session, 1, "a+a+b") == -SKEIN_EINVALID);
@@ -415,6 +476,29 @@ gives_no_part_for_the_whole(struct site *site)
     must_open(site, ALONE "--data b");
     await_leader(site);
     CHECK(&check, read_text(site, "*~") == 2 && read_text(site, "a") == 1);
+}
+
+static void
+scans_no_part_for_the_whole(struct site *site)
+{
+    int64_t sum = 0;
+    must_open(site, ALONE "--data a");
+    for (char name = 'a'; name <= 'z'; name++)
+        CHECK(&check, write_text(site, (char[]){name, '+', name, 0}) == 1);
+    CHECK(&check, read_text(site, "m$") == 26 && read_text(site, "m<") == 26);
+    CHECK(&check, read_text(site, "m>") == 14 && write_text(site, "m$m") == 2);
+    CHECK(&check, partition(site) == 0);
+    await_partitions(site, 2);
+    CHECK(&check, read_text(site, "m$") == -SKEIN_EINVALID);
+    CHECK(&check, read_text(site, "m<") == -SKEIN_EINVALID);
+    CHECK(&check, read_text(site, "m>") == -SKEIN_EINVALID);
+    CHECK(&check, write_text(site, "m+m$m") == -SKEIN_EINVALID);
+    CHECK(&check, read_text(site, "m/") == 1 && read_text(site, "m?") == 1);
+    for (const char *kind = "$<"; *kind; kind++)
+        CHECK(&check,
+              skein_partitions_read_all(skein_node_partitions(site->node), (char[]){'m', *kind}, 2,
+                                        add_reply, &sum, SOON) == 0);
+    CHECK(&check, sum == 2 * 26);
 }
 
 static bool is_upgraded;
@@ -815,7 +899,9 @@ int
 main(void)
 {
     const struct CMUnitTest tests[] = {SCRIPT(saves_one_state, 1),
+                                       SCRIPT(slow_saves_cost_no_election, 3),
                                        SCRIPT(undoes_commands, 1),
+                                       SCRIPT(scans_no_part_for_the_whole, 1),
                                        SCRIPT(gives_no_part_for_the_whole, 1),
                                        SCRIPT(waits_for_all_versions, 3),
                                        SCRIPT(migration_waits_for_locks, 1),

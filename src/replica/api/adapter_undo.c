@@ -100,6 +100,8 @@ adapter_undo_end(struct adapted *adapted, const struct table_guard *guard, struc
         return;
     if (cause != UNDO_NONE)
         out->count = reply_at;
+    else if (out->count - reply_at < sizeof marker)
+        return;
     put_head(out, reply_at, cause);
 }
 
@@ -129,9 +131,10 @@ adapter_undo_error(enum undo_cause cause)
                               "a node is short of memory or disk space, so writes that add data "
                               "are refused");
     case UNDO_FOREIGN_READ:
-        return failure_record(-SKEIN_EINVALID, 0,
-                              "the request has read an entry outside its hash slot, which another "
-                              "partition may own; give both the same {tag}, or use a transaction");
+        return failure_record(
+            -SKEIN_EINVALID, 0,
+            "the request has read beyond its hash slot, and sees only one partition; "
+            "use one {tag}, a transaction or skein_partitions_read_all");
     case UNDO_FORBIDDEN:
         break;
     }

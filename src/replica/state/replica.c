@@ -144,7 +144,7 @@ fence_generation(const struct replica *replica)
 uint32_t
 fence_offline_generation(const struct replica *replica)
 {
-    return fence_record_get(replica->sessions->table, FENCE_GENERATION_KEY, NULL);
+    return sessions_summary(replica->sessions)->generation;
 }
 
 bool

@@ -467,9 +467,9 @@ int
 partition_api_admit(struct skein_partitions *node, struct bytes key, struct bytes command,
                     uint64_t deadline_ns)
 {
-    struct wire_writer query = {0};
     if (!partition_api_is_short(node, key, command))
         return 0;
+    struct wire_writer query = {0};
     if (!node->handle.adapter.is_table || command.count > SHORTAGE_TRIED_BYTES_MAX)
         return adapter_undo_error(UNDO_SHORTAGE);
     wire_put_raw(&query, (uint8_t[]){COMMAND_TRY, true}, 2);
@@ -510,7 +510,9 @@ keys_of(const struct skein_partitions *node, const struct skein_partition_reques
 static bool
 are_equal(const struct request_keys *keys)
 {
-    return skein_bytes_equal(bytes_to_public(keys->route), bytes_to_public(keys->own));
+    const struct bytes *route = &keys->route, *own = &keys->own;
+    return route->count == own->count && (route->data == own->data || own->count == 0 ||
+                                          memcmp(route->data, own->data, own->count) == 0);
 }
 
 /* Refuses a write that is routed to a different hash slot than its own key has. With a routing_key,

@@ -23,6 +23,7 @@ struct slot_rule {
     struct table_guard guard;
     const struct adapted *adapted;
     struct bytes key; /* of the command */
+    bool is_keyed;    /* it has a key, and is not the timer's */
 };
 
 /* Most entries have the command's own key, which saves computing both slots. */
@@ -51,16 +52,23 @@ refuse_other_slots(const void *arg, const void *row_key, size_t count)
            "the same {tag}, or use a transaction";
 }
 
-/* Once a Raft group has been fenced, it cannot tell a missing entry from one that another partition
- * owns. An entry with an empty routing key belongs to every partition. */
+/* An entry with an empty routing key belongs to every partition. */
 static bool
 is_in_other_slot(const void *arg, const void *row_key, size_t count)
 {
     const struct slot_rule *rule = arg;
     const struct adapted *adapted = rule->adapted;
     struct bytes key = partition_table_routing_key(adapted->adapter, bytes_borrow(row_key, count));
-    return key.count > 0 && !shares_slot(rule, key) && adapted->replica &&
-           adapter_has_undo(adapted) && fence_offline_generation(adapted->replica) > 0;
+    return key.count > 0 && !shares_slot(rule, key);
+}
+
+/* Once a Raft group has been fenced, it cannot tell a missing entry from one that another partition
+ * owns. */
+static bool
+is_partial(struct adapted *adapted)
+{
+    return adapted->replica && fence_offline_generation(adapted->replica) > 0 &&
+           adapter_has_undo(adapted);
 }
 
 /* Confines @command to the hash slot of its key. A command without one concerns the whole
@@ -73,21 +81,21 @@ aim(struct adapted *adapted, struct bytes command, struct table_guard *guard)
     if (!adapted->adapter->extras.routing_key)
         return;
     size_t key_bytes = partition_api_options_of(adapted)->key_of(command.data, command.count, &key);
-    bool is_keyed = key && !partition_is_timer(adapted, command);
+    rule->is_keyed = key && !partition_is_timer(adapted, command);
     rule->adapted = adapted;
     rule->key = key ? bytes_borrow(key, key_bytes) : (struct bytes){0};
     guard->refusal = key ? refuse_other_slots : NULL;
-    guard->is_foreign = is_keyed ? is_in_other_slot : NULL;
+    guard->is_foreign = rule->is_keyed && is_partial(adapted) ? is_in_other_slot : NULL;
     guard->arg = rule;
 }
 
 static void
 aim_write(struct adapted *adapted, struct bytes command, struct table_guard *guard)
 {
+    const struct slot_rule *rule = BASE_CONTAINER_OF(guard, struct slot_rule, guard);
     aim(adapted, command, guard);
-    if (audit_is_on() && guard->is_foreign)
-        partition_table_audit(adapted, AUDIT_KEYED,
-                              BASE_CONTAINER_OF(guard, struct slot_rule, guard)->key);
+    if (audit_is_on() && rule->is_keyed)
+        partition_table_audit(adapted, AUDIT_KEYED, rule->key);
 }
 
 void
@@ -99,6 +107,37 @@ partition_table_apply(struct adapted *adapted, const struct replica_command *com
     adapter_apply_guarded(adapted, command, &rule.guard, reply);
 }
 
+/* Whether @query gives @answer again under a copy of @guard. */
+static bool
+answers_again(struct adapted *adapted, const struct replica_command *query,
+              struct table_guard guard, struct bytes answer)
+{
+    struct wire_writer again = {0};
+    adapter_query_guarded(adapted, query, &guard, &again);
+    bool is_same = again.count == answer.count &&
+                   (answer.count == 0 || memcmp(again.data, answer.data, answer.count) == 0);
+    wire_writer_deinit(&again);
+    return is_same;
+}
+
+/*
+ * Whether the answer depends on counts, or on the rows of other slots that a cursor has returned,
+ * and so would be another without partitions. Seeing such rows is no mistake, because a scan of a
+ * prefix ends at the first of them. An answer that differs in any case, as by padding, shows
+ * nothing.
+ */
+static bool
+needs_other_slots(struct adapted *adapted, const struct replica_command *query,
+                  const struct table_guard *guard, struct bytes answer)
+{
+    if (guard->overview.foreign_count == 0 && !guard->overview.has_counted)
+        return false;
+    struct table_guard withholding = *guard;
+    withholding.overview.is_withheld = true;
+    return !answers_again(adapted, query, withholding, answer) &&
+           answers_again(adapted, query, *guard, answer);
+}
+
 void
 partition_table_query(struct adapted *adapted, const struct replica_command *query,
                       struct wire_writer *reply)
@@ -107,6 +146,12 @@ partition_table_query(struct adapted *adapted, const struct replica_command *que
     size_t reply_at = reply->count;
     aim(adapted, query->data, &rule.guard);
     adapter_query_guarded(adapted, query, &rule.guard, reply);
+    if (rule.guard.is_foreign && !rule.guard.has_read_foreign) {
+        struct bytes answer = {0};
+        if (reply->count > reply_at)
+            answer = bytes_borrow(reply->data + reply_at, reply->count - reply_at);
+        rule.guard.has_read_foreign = needs_other_slots(adapted, query, &rule.guard, answer);
+    }
     if (adapted->adapter->extras.routing_key && adapter_has_undo(adapted))
         adapter_mark_answer(&rule.guard, reply, reply_at);
 }
