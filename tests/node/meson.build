@@ -41,6 +41,9 @@ if jansson.found()
   endforeach
   test('node/totals', find_program('inventory_test.py'), timeout: 180, suite: ['program', 'long'],
     args: [skein_exe, executable('node_totals', 'totals.c', dependencies: [without_debug_info, node]), 'totals'])
+  test('node/undone_sample', find_program('undone_sample_test.py'), timeout: 180,
+    args: executable('node_undone', 'undone.c', dependencies: [without_debug_info, node]),
+    suite: ['program', 'long'])
   test('node/slow_digest', executable('node_slow_digest_test', 'slow_digest_test.c',
     dependencies: [node, sim_user, cmocka]), suite: 'unit', timeout: 180,
     env: {'LSAN_OPTIONS': 'detect_leaks=0'})

@@ -58,6 +58,8 @@ if jansson.found() and have_quic
     suite: ['program', 'long'], timeout: 600)
   test('cluster/watch-sample', find_program('watch_sample_test.py'), args: skein_exe,
     suite: ['program', 'long'], timeout: 600)
+  test('partition/units-sample', find_program('units_sample_test.py'), args: skein_exe,
+    suite: ['program', 'long'], timeout: 600)
   test('partition/split-sample', find_program('split_sample_test.py'), args: skein_exe,
     suite: ['program', 'long'], timeout: 600)
   test('partition/messages', find_program('messages_test.py'), args: skein_exe,
