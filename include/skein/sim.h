@@ -108,7 +108,7 @@ enum skein_sim_allowance {
     SKEIN_SIM_ALLOW_THREADS = 1 << 2,  /* start threads and timers, which must not call Skein */
     SKEIN_SIM_ALLOW_PROGRAMS = 1 << 3, /* start and signal processes, and call dlopen */
     SKEIN_SIM_ALLOW_CLOCKS = 1 << 4,   /* in a node_main, use real clocks, sleeps and entropy */
-    SKEIN_SIM_ALLOW_CRASHES = 1 << 5,  /* end a machine with skein_crash or a signal */
+    SKEIN_SIM_ALLOW_CRASHES = 1 << 5,  /* call skein_crash, raise a signal, or keep exiting */
     /* replicas may differ, and `apply` may read a clock or random numbers */
     SKEIN_SIM_ALLOW_DIVERGENCE = 1 << 6
 };

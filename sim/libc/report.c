@@ -158,6 +158,10 @@ sim_call_in_machine(const char *name, void *caller)
                             SKEIN_SIM_ALLOW_DIVERGENCE, .frames = {caller}};
     void *callback = (void *)process->base.stand_in.pure.code;
     Dl_info from, machine, simulator;
+    if (!callback) {
+        process->base.stand_in.pure.name = NULL;
+        return;
+    }
     /* A callback that has crashed never returns, while other fibers may finish the turn. */
     if (process->host->dying)
         return;

@@ -11,6 +11,8 @@
 #include "sim/world/net/net.h"
 #include "sim/world/raft_judge.h"
 
+#define UNEXCUSED_EXIT_COUNT 3
+
 #define EVENTS_PER_SECOND_MAX 200000
 
 _Static_assert(SKEIN_SIM_SHARDS_MAX == SIM_SHARD_MAX, "what a host can have");
@@ -51,6 +53,7 @@ user_node_start(struct user_node *node)
 {
     char why[SKEIN_WHY_BYTES_MAX];
     node->orders.restarts_at_once = false;
+    node->has_excuse = false;
     if (!node->command)
         sim_host_start(node->host);
     else if (!sim_process_start_program(node->process, node->command, why))
@@ -69,6 +72,21 @@ on_restart(struct sim_event *event)
     user_node_start(node);
 }
 
+/* A correct program may exit with an error because its disk or memory has failed, or now and then
+ * because it has started before a peer. Otherwise that is a crash. */
+static void
+judge_error_exit(struct user_node *node)
+{
+    if (node->has_excuse || node->has_lost_data || user_faults_may_fail_calls(node->host) ||
+        (node->process->allowed & SKEIN_SIM_ALLOW_CRASHES))
+        return;
+    if (++node->unexcused_count == UNEXCUSED_EXIT_COUNT)
+        skein_sim_fail(node->sim,
+                       "%s keeps exiting with status %d, although its disk and memory work; if "
+                       "that is intended, set SKEIN_SIM_ALLOW_CRASHES",
+                       node->process->name, node->status);
+}
+
 static void
 on_node_exit(struct sim_host *host, int result)
 {
@@ -83,6 +101,8 @@ on_node_exit(struct sim_host *host, int result)
         node->failure_count = result != 0 ? node->failure_count + 1 : 0;
         snprintf(node->last_error, sizeof(node->last_error), "%s",
                  node->process->output.last_error);
+        if (result != 0)
+            judge_error_exit(node);
     }
     /* Remember an error of node_main for the report, but only after the faults have ended, when no
      * injected fault can have caused it. */
@@ -365,6 +385,12 @@ are_faults_on(void *owner)
     return sim->options.faults && !sim->calm;
 }
 
+static bool
+may_fail_calls(void *owner)
+{
+    return user_faults_may_fail_calls(sim_process_current()->host);
+}
+
 /* A test that scripts all its faults wants one known world. */
 static uint32_t
 draw_shard_count(const struct skein_sim_options *options)
@@ -410,6 +436,7 @@ skein_sim_run_with(const struct skein_sim_options *options, const struct skein_s
     user_marks_start(&sim);
     struct sim_judge judge = {&sim, &sim.world.now_ns, on_violation, are_faults_on};
     judge.allows_divergence = sim.options.allowed & SKEIN_SIM_ALLOW_DIVERGENCE;
+    judge.may_fail_calls = may_fail_calls;
     sim_judge_start(&judge, sim.options.seed);
     /* The Raft judge runs only with random faults, because a program that scripts its own faults
      * may forge messages, or put an old disk back. */

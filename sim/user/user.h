@@ -28,6 +28,10 @@ struct user_node {
         bool stays_down, is_stopping, restarts_at_once, is_disk_full;
         uint64_t paused_until_ns, sync_delay_ns;
     } orders;
+    /* Its present process has met a failing disk or memory, or has been sent a signal. */
+    bool has_excuse;
+    bool has_lost_data;       /* that it had synced */
+    uint32_t unexcused_count; /* of its exits with an error */
 };
 
 /* A node_main that returned an error. */
@@ -116,6 +120,8 @@ const char *user_setting_name(uint32_t number);
 bool user_setting_is_on(const struct skein_sim_options *options, uint32_t number);
 
 void user_faults_start(struct skein_sim *sim);
+/* user_faults_may_fail_calls - whether the disk or the memory of @host is failing now. */
+bool user_faults_may_fail_calls(struct sim_host *host);
 /* user_faults_note_delay - record that a fault may delay the work that @node has begun so far. */
 void user_faults_note_delay(struct user_node *node);
 /* user_faults_strike - inject the next fault at once, and aim it at @node. */

@@ -149,6 +149,7 @@ skein_sim_signal(struct skein_sim *sim, uint32_t node, int number)
                   "that signal cannot be sent; give one such as SIGHUP, or use skein_sim_pause");
     struct user_node *signalled = &sim->nodes[node - 1];
     USAGE_REQUIRE(signalled->command, "a node_main has no signals; use skein_sim_stop");
+    signalled->has_excuse = true;
     if (is_up(signalled) && signalled->process->base.stand_in.has_main)
         sim_process_signal(begin_fault(sim, node, "gets a signal")->process, number);
 }
@@ -250,6 +251,7 @@ skein_sim_limit_memory(struct skein_sim *sim, uint32_t node, uint64_t limit_byte
     OBJECT_CHECK_LENT(sim);
     CHECK_NODE(sim, node);
     begin_fault(sim, node, "has a new memory limit")->host->memory_bytes_max = limit_bytes;
+    user_faults_keep_orders(&sim->nodes[node - 1]);
 }
 
 void

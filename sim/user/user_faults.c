@@ -82,6 +82,18 @@ was_delayed(uint64_t within_ns)
            sim->nodes[host->number - 1].delayed_until_ns + within_ns > sim->world.now_ns;
 }
 
+bool
+user_faults_may_fail_calls(struct sim_host *host)
+{
+    if (host->memory_error_per_mille > 0)
+        return true;
+    if (!host->disk)
+        return false;
+    const struct sim_disk_faults *disk = sim_disk_faults(host->disk);
+    return disk->read_error_per_mille > 0 || disk->write_error_per_mille > 0 ||
+           disk->sync_error_per_mille > 0 || disk->capacity_bytes > 0;
+}
+
 void
 user_faults_keep_orders(struct user_node *node)
 {
@@ -92,6 +104,7 @@ user_faults_keep_orders(struct user_node *node)
         sim_disk_faults(host->disk)->sync_delay_ns = node->orders.sync_delay_ns;
     if (node->orders.paused_until_ns > amount_max(host->paused_until_ns, host->world->now_ns))
         host->paused_until_ns = node->orders.paused_until_ns;
+    node->has_excuse |= user_faults_may_fail_calls(host) || host->memory_bytes_max > 0;
 }
 
 static void
@@ -158,6 +171,7 @@ lose_power(struct skein_sim *sim, enum skein_sim_fault fault, struct user_node *
     user_node_crash(node, true, torn);
     if (node->host->state != SIM_HOST_DOWN || node->is_disk_protected)
         return;
+    node->has_lost_data |= fault == SKEIN_SIM_REFORMAT || fault == SKEIN_SIM_ROT;
     if (fault == SKEIN_SIM_REFORMAT) {
         sim_story_crash(node->host, "met the fault reformat");
         sim_story_loss(&sim->world, "all files, synced or not");

@@ -4,6 +4,7 @@
 #include <inttypes.h>
 #include <stdarg.h>
 #include <stdio.h>
+#include <string.h>
 
 #include "base/assert.h"
 #include "base/mem.h"
@@ -14,6 +15,9 @@
 /* The judge never frees a slot. To bound its memory, it stops checking once this many are used. */
 #define USED_COUNT_MAX (1u << 21)
 #define LISTENERS_MAX 32u
+#define QUERY_COUNT 16u
+#define QUERY_BYTES_MAX 1024u
+#define IDLE_NS (200 * MS_NS)
 
 /* What is known of a request, a reply, a command or a transaction. */
 struct judge_slot {
@@ -59,6 +63,8 @@ enum judge_table {
     COMMITTED,
     OUTCOME,
     EFFECT,   /* key: a command, its place in a log, and the program's version */
+    STATE,    /* key: a place in a log, the version, and a query unless it is for a digest */
+    PROBED,   /* key: as for STATE, and a node; present if that node has been asked */
     KEYED,    /* key: a tag; present if a service's command has had it */
     NUMBERED, /* key: a write's number; says if it was executed (is_committed) or void */
     PLACED,   /* key: a write's number and Raft group; says where in the log it was executed */
@@ -69,6 +75,13 @@ enum judge_table {
 struct milestone {
     uint64_t at_ns, index, time_ms;
     uint64_t index_term, term; /* the entry's term, and that of the replica that applied it */
+};
+
+struct judge_query {
+    uint64_t hash; /* 0 if there is no query */
+    uint32_t bytes;
+    uint16_t version; /* of the program that has answered it */
+    uint8_t data[QUERY_BYTES_MAX];
 };
 
 struct judge_group {
@@ -85,6 +98,8 @@ struct judge_group {
         uint32_t node;
         uint64_t at_ns;
     } heartbeats[LISTENERS_MAX];
+    /* Recent queries of clients, each in the place that its hash selects; NULL before the first. */
+    struct judge_query *queries;
 };
 
 static __thread struct sim_judge *current;
@@ -702,6 +717,89 @@ compare_effects(struct sim_judge *judge, const struct audit_event *event)
                  event->replica.index, what, first->effect.node);
 }
 
+/* ---- the states of machines that are not tables ---- */
+
+static void
+on_query(struct sim_judge *judge, const struct audit_event *event)
+{
+    const struct audit_probe *probe = event->request.address;
+    struct judge_group *group = group_of(judge, &event->replica);
+    if (probe->query_bytes > QUERY_BYTES_MAX)
+        return;
+    if (!group->queries)
+        group->queries = mem_zalloc(QUERY_COUNT * sizeof(*group->queries));
+    uint64_t hash = fold(audit_hash(probe->query, probe->query_bytes), 0);
+    struct judge_query *query = &group->queries[hash % QUERY_COUNT];
+    *query = (struct judge_query){hash, (uint32_t)probe->query_bytes, event->effect.version};
+    if (probe->query_bytes > 0)
+        memcpy(query->data, probe->query, probe->query_bytes);
+}
+
+static uint64_t
+key_of_state(const struct audit_event *event, uint64_t query_hash)
+{
+    const struct audit_replica *replica = &event->replica;
+    uint64_t key =
+        fold(fold(fold(replica->cluster, replica->group), replica->index), replica->index_term);
+    return fold(fold(fold(key, replica->time_ms), event->effect.version), query_hash);
+}
+
+static void
+compare_states(struct sim_judge *judge, const struct audit_event *event, uint64_t query_hash)
+{
+    struct judge_slot *first = get(judge, STATE, key_of_state(event, query_hash));
+    if (first->effect.node == 0) {
+        first->effect.node = event->replica.node;
+        first->effect.reply = event->request.reply;
+    }
+    if (first->effect.reply != event->request.reply)
+        complain(judge, event,
+                 "the replicas differ: after log entry %" PRIu64 ", %s than before on node %u; "
+                 "apply may use only the command and what snapshots save",
+                 event->replica.index,
+                 query_hash ? "a query gets another answer" : "the state has another digest",
+                 first->effect.node);
+}
+
+/* Returns a query that the replica has not answered in its present state, or NULL. */
+static const struct judge_query *
+choose_query(struct sim_judge *judge, const struct audit_event *event,
+             const struct judge_group *group)
+{
+    for (uint32_t i = 0; group->queries && i < QUERY_COUNT; i++) {
+        const struct judge_query *query = &group->queries[(event->replica.index + i) % QUERY_COUNT];
+        uint64_t key = fold(key_of_state(event, query->hash), event->replica.node);
+        if (query->hash && query->version == event->effect.version && !find(judge, PROBED, key)) {
+            (void)get(judge, PROBED, key);
+            return query;
+        }
+    }
+    return NULL;
+}
+
+/* A replica answers one query after each entry, and all of them while its Raft group is idle. */
+static void
+on_probe(struct sim_judge *judge, const struct audit_event *event)
+{
+    struct audit_probe *probe = (struct audit_probe *)(uintptr_t)event->request.address;
+    const struct judge_group *group = group_of(judge, &event->replica);
+    if (probe->query && event->request.reply)
+        compare_states(judge, event,
+                       BASE_CONTAINER_OF(probe->query, struct judge_query, data)->hash);
+    probe->query = NULL;
+    probe->compares =
+        !judge->allows_divergence && judge->may_fail_calls && !judge->may_fail_calls(judge->owner);
+    probe->is_idle = group->milestone_count > 0 &&
+                     *judge->now_ns - group->milestones[group->milestone_count - 1].at_ns > IDLE_NS;
+    if (!probe->compares || !(probe->has_applied ? event->ordinal == 0 : probe->is_idle))
+        return;
+    const struct judge_query *query = choose_query(judge, event, group);
+    if (query) {
+        probe->query = query->data;
+        probe->query_bytes = query->bytes;
+    }
+}
+
 static void
 dispatch(struct sim_judge *judge, const struct audit_event *event)
 {
@@ -764,6 +862,15 @@ dispatch(struct sim_judge *judge, const struct audit_event *event)
         if (!judge->allows_divergence)
             compare_effects(judge, event);
         break;
+    case AUDIT_QUERY:
+        on_query(judge, event);
+        break;
+    case AUDIT_PROBE:
+        on_probe(judge, event);
+        break;
+    case AUDIT_DIGEST:
+        compare_states(judge, event, 0);
+        break;
     case AUDIT_MAY_DISTURB:
     case AUDIT_DOUBT:
     case AUDIT_SHORTCUT:
@@ -787,6 +894,8 @@ on_event(const struct audit_event *event)
         make_room(judge);
         dispatch(judge, event);
         mem_arena_set_current(previous);
+    } else if (event->kind == AUDIT_PROBE) {
+        ((struct audit_probe *)(uintptr_t)event->request.address)->query = NULL;
     }
     return event->request.may_repeat && judge->are_faults_on(judge->owner) &&
            prng_chance(&judge->random, judge->repeat_per_mille, 1000);
@@ -810,6 +919,7 @@ sim_judge_stop(struct sim_judge *judge)
     current = NULL;
     for (size_t i = 0; i < judge->group_count; i++) {
         mem_free(judge->groups[i]->milestones);
+        mem_free(judge->groups[i]->queries);
         mem_free(judge->groups[i]);
     }
     mem_free(judge->groups);

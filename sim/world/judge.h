@@ -22,6 +22,7 @@
  *   log time      never goes back, and is the same on all replicas
  *   commands      of a user's machine make the same changes to its table on all replicas, and get
  *                 the same reply
+ *   states        of any other machine have the same digest, and answer recent queries alike
  *   transactions  commit everywhere or nowhere, once, and at one time
  *
  * It also drops some replies to writes in sessions, so that answered writes are submitted again.
@@ -50,6 +51,9 @@ struct sim_judge {
     bool follows_shortcut;
     /* How often a Raft group was founded again, as by a recovery that may lose writes. */
     uint32_t loss_count;
+    /* The owner sets this to have states compared. It says whether faults may fail an allocation or
+     * a read of the running machine, whose answers then prove nothing. */
+    bool (*may_fail_calls)(void *owner);
 };
 
 /* sim_judge_start - judge everything that runs on this thread, until sim_judge_stop. */

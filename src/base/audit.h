@@ -43,6 +43,21 @@ enum audit_kind {
     AUDIT_FOREIGN,     /* it writes an entry with that routing key, which a split is removing */
     AUDIT_EFFECT,      /* a user's machine has applied the command `ordinal` at replica.index */
     AUDIT_MAY_DISTURB, /* asks whether faults are being injected, which the hook returns */
+
+    /* These compare machines that are not tables. request.address is a struct audit_probe. */
+    AUDIT_QUERY,  /* a replica is answering a client's query */
+    AUDIT_PROBE,  /* it offers to answer one more, after `ordinal` others; request.reply is the hash
+                     of its answer to the last of those, or 0 */
+    AUDIT_DIGEST, /* it has taken a digest unasked, which is request.reply; there is no probe */
+};
+
+struct audit_probe {
+    const void *query; /* for AUDIT_PROBE, the hook sets it, or makes it NULL */
+    uint64_t query_bytes;
+    bool has_applied; /* an entry, just now */
+    /* The hook sets these. */
+    bool compares;
+    bool is_idle; /* the Raft group has applied nothing for a while */
 };
 
 enum audit_promise {

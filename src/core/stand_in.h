@@ -45,8 +45,8 @@ struct stand_in_ops {
 
 /* A state machine's callback that is running, and must do the same on every replica. */
 struct stand_in_pure {
-    const char *name; /* NULL if there is none */
-    void (*code)(void);
+    const char *name;   /* NULL if there is none */
+    void (*code)(void); /* NULL: an impure call is allowed, and only clears `name` */
 };
 
 struct stand_in {

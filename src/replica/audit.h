@@ -15,8 +15,8 @@ struct request;
 
 __attribute__((cold)) struct audit_replica audit_replica_of(const struct replica *replica);
 
-/* audit_note - emit an event that describes only the replica. */
-__attribute__((cold)) void audit_note(const struct replica *replica, enum audit_kind kind,
+/* audit_note - emit an event that describes only the replica, and let its state be compared. */
+__attribute__((cold)) void audit_note(struct replica *replica, enum audit_kind kind,
                                       bool is_heartbeat);
 
 /* audit_request_of - describe @call, which has no address and no group yet. */

@@ -65,6 +65,10 @@ int digest_begin(struct replica *replica, uint64_t bytes_per_second, uint64_t de
 int digest_begin_range(struct replica *replica, uint64_t bytes_per_second, uint32_t range,
                        uint64_t deadline_ns, uint64_t *index) SKEIN_MUST_CHECK;
 
+/* digest_sample - take a digest of the applied state, and report it to the simulator. It does
+ * nothing while another digest is in use. */
+void digest_sample(struct replica *replica);
+
 /* digest_result - return this replica's progress or result for the digest at log index @index. A
  * digest in progress is abandoned if this function is not called for 30 seconds. */
 struct digest_result digest_result(struct replica *replica, uint64_t index);

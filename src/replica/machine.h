@@ -187,6 +187,8 @@ struct replica_upgrade_ops {
     /* digest_tag - a tag that differs between versions that may compute different digests for the
      * same state. */
     uint16_t (*digest_tag)(void *machine);
+    /* audit_state - in a simulation, called after each entry and before each Raft message. */
+    void (*audit_state)(void *machine, struct replica *replica, bool has_applied);
 };
 
 struct replica_machine_ops {

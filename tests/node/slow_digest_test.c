@@ -108,7 +108,9 @@ each_leader_waits_four_times_longer(void **state)
                                               .node_count = 2,
                                               .node_main = node_main,
                                               .workload_main = workload_main,
-                                              .faults_ns = 1};
+                                              .faults_ns = 1,
+                                              /* so that only the verifier takes digests */
+                                              .allowed = SKEIN_SIM_ALLOW_DIVERGENCE};
     struct skein_sim_result result;
     assert_int_equal(skein_sim_run(&options, &result), 0);
     assert_string_equal(result.why, "");

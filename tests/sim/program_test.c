@@ -531,7 +531,7 @@ the_seed_chooses_the_shards(void **state)
 static void
 wait_for_writes(void)
 {
-    wait_ms(3000);
+    wait_ms(15000);
 }
 
 static const char *
@@ -557,7 +557,14 @@ a_state_machine_must_do_the_same_everywhere(void **state)
     assert_has(run_service("variable"), "the replicas differ");
     assert_has(run_service("crash"), "called skein_crash: the books do not balance");
     assert_has(run_service("signal"), "ended itself with signal 9");
+    assert_has(run_service("exit"), "keeps exiting with status 1");
+    assert_string_equal(run_service("own-none"), "");
+    assert_has(run_service("own-shown"), "a query gets another answer");
+    assert_has(run_service("own-digest"), "the state has another digest");
     options.allowed = SKEIN_SIM_ALLOW_CRASHES | SKEIN_SIM_ALLOW_DIVERGENCE;
+    assert_string_equal(run_service("exit"), "");
+    assert_string_equal(run_service("own-shown"), "");
+    assert_string_equal(run_service("own-digest"), "");
     assert_string_equal(run_service("random"), "");
     assert_string_equal(run_service("crash"), "");
 }

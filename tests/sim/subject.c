@@ -443,6 +443,8 @@ apply(void *table, const struct skein_command *command, struct skein_reply *repl
         skein_crash("the books do not balance");
     else if (strcmp(mistake, "signal") == 0)
         raise(SIGKILL);
+    else if (strcmp(mistake, "exit") == 0)
+        exit(1);
     skein_table_write(table, "value", 5, &value, sizeof value);
 }
 
@@ -451,14 +453,78 @@ query(void *table, const struct skein_command *command, struct skein_reply *repl
 {
 }
 
+/* A machine that is not a table, and keeps its counters in another order on each node. Its mistake
+ * is "own-shown" in a counter, or "own-digest" in a field that only its digest shows. */
+struct counters {
+    uint8_t counts[8], hidden, first;
+};
+
+static bool
+is_mistake(const char *name)
+{
+    return strcmp(getenv("MISTAKE"), name) == 0;
+}
+
+static int
+own_open(void **out_machine, void *config)
+{
+    static struct counters counters;
+    counters.first = (uint8_t)atoi(getenv("NODE"));
+    *out_machine = &counters;
+    return 0;
+}
+
+static void
+own_apply(void *machine, const struct skein_command *command, struct skein_reply *reply)
+{
+    struct counters *counters = machine;
+    counters->counts[(counters->first + command->index) % 8] +=
+        is_mistake("own-shown") ? counters->first : 1;
+    counters->hidden += is_mistake("own-digest") ? counters->first : 1;
+}
+
+static void
+own_query(void *machine, const struct skein_command *command, struct skein_reply *reply)
+{
+    skein_reply_put(reply, ((struct counters *)machine)->counts, 8);
+    if (command->count > 0)
+        skein_reply_put(reply, &(uint64_t){skein_random()}, sizeof(uint64_t));
+}
+
+static int
+own_save(void *machine, struct skein_sink *sink)
+{
+    return skein_sink_put(sink, machine, sizeof(struct counters));
+}
+
+static int
+own_load(void *machine, struct skein_source *source)
+{
+    return skein_source_get(source, machine, sizeof(struct counters));
+}
+
+static int
+own_digest(void *machine, struct skein_sink *sink)
+{
+    return skein_sink_put(sink, &((struct counters *)machine)->hidden, 1);
+}
+
+static void
+own_close(void *machine)
+{
+}
+
+/* It writes for a second, and only then reads. */
 static void
 keep_writing(void *node)
 {
-    const struct skein_partition_request request = {.command = "", .write = true};
     struct skein_bytes reply;
-    while (skein_sleep(skein_deadline_in(50 * SKEIN_MS)) == 0)
+    for (size_t i = 0; skein_sleep(skein_deadline_in(50 * SKEIN_MS)) == 0; i++) {
+        const struct skein_partition_request request = {
+            .command = "?", .command_bytes = i % 2, .write = i < 20};
         if (skein_node_request(node, &request, &reply, SKEIN_NEVER) == 0)
             skein_bytes_unref(&reply);
+    }
 }
 
 static int
@@ -480,9 +546,15 @@ run_node(int argc, char **argv)
 {
     static const struct skein_machine_ops machine = {
         .name = "subject", .apply = apply, .query = query};
+    static const struct skein_machine_ops own = {"subject", own_open, own_apply, own_query,
+                                                 own_save,  own_load, own_close};
+    struct skein_machine_extras extras = SKEIN_MACHINE_EXTRAS_INIT;
+    bool is_own = strncmp(getenv("MISTAKE"), "own-", 4) == 0;
     const struct skein_node_options options = {
-        .machine = &machine, .start = start_writer, .stop = stop_writer};
-    return skein_node_main(&options, argc, argv);
+        .machine = is_own ? &own : &machine, .start = start_writer, .stop = stop_writer};
+    if (is_own && !is_mistake("own-shown"))
+        extras.digest = own_digest;
+    return skein_node_main_with(&options, &extras, argc, argv);
 }
 
 int

@@ -29,6 +29,9 @@
 
 #define COMPLAINT_GAP_MS 10000
 #define CURSOR_BYTES_MAX ((size_t)128 << 10)
+#define QUERY_SUSPENDED                                                  \
+    "a state machine's query callback suspended, which would stall the " \
+    "replica; do not sleep, wait or do I/O in query: leave that work to the caller's fiber"
 
 /* ---- what the callbacks call ---- */
 
@@ -531,9 +534,9 @@ adapter_query_guarded(struct adapted *adapted, const struct replica_command *com
 {
     struct skein_command one = outer(command);
     struct skein_reply reply = {out};
-    owner_forbid_suspending(
-        "a state machine's query callback suspended, which would stall the "
-        "replica; do not sleep, wait or do I/O in query: leave that work to the caller's fiber");
+    if (audit_is_on())
+        adapter_audit_query(adapted, command->data);
+    owner_forbid_suspending(QUERY_SUSPENDED);
     guard->refusal = refuse_in_query;
     guard_begin(adapted, guard);
     uint64_t begun_ns = skein_now_ns();
@@ -541,6 +544,21 @@ adapter_query_guarded(struct adapted *adapted, const struct replica_command *com
     adapter_note_duration(adapted, "query", skein_now_ns() - begun_ns);
     guard_end(adapted, guard, command->time_ms);
     owner_forbid_suspending(NULL);
+}
+
+bool
+adapter_probe(struct adapted *adapted, const struct replica_command *query, struct wire_writer *out)
+{
+    const struct skein_command one = outer(query);
+    owner_forbid_suspending(QUERY_SUSPENDED);
+    running = adapted;
+    note_callback("query", NULL);
+    adapted->adapter->user.query(adapted->user, &one, &(struct skein_reply){out});
+    bool is_pure = stand_in->pure.name != NULL;
+    note_callback(NULL, NULL);
+    running = NULL;
+    owner_forbid_suspending(NULL);
+    return is_pure;
 }
 
 int

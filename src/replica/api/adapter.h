@@ -110,6 +110,10 @@ void adapter_query(void *machine, const struct replica_command *command, struct 
  */
 void adapter_query_guarded(struct adapted *adapted, const struct replica_command *command,
                            struct table_guard *guard, struct wire_writer *out);
+/* adapter_probe - run the simulator's own @query on a machine that is not a table.
+ * **Returns** false if the callback has read a clock or random numbers. */
+bool adapter_probe(struct adapted *adapted, const struct replica_command *query,
+                   struct wire_writer *out);
 /* adapter_load_with - call @load, a user's function that reads a snapshot. */
 int adapter_load_with(struct adapted *adapted, int (*load)(void *user, struct skein_source *source),
                       struct replica_source *inner) SKEIN_MUST_CHECK;
@@ -129,6 +133,14 @@ uint64_t adapter_cluster_id(const struct adapted *adapted);
 
 /* adapter_migrate - as in struct replica_upgrade_ops. */
 void adapter_migrate(void *machine, const struct replica_command *step, struct wire_writer *next);
+
+/* ---- adapter_audit.c, only if audit_is_on ---- */
+
+/* adapter_audit_query - tell the simulator of a client's @query. */
+__attribute__((cold)) void adapter_audit_query(struct adapted *adapted, struct bytes query);
+/* adapter_audit_state - as in struct replica_upgrade_ops. */
+__attribute__((cold)) void adapter_audit_state(void *machine, struct replica *replica,
+                                               bool has_applied);
 
 /* ---- adapter_save.c ---- */
 

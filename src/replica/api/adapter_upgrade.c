@@ -226,4 +226,5 @@ const struct replica_upgrade_ops adapter_upgrade_ops = {.edition_allowed = editi
                                                         .capture_ms = capture_ms,
                                                         .on_applied = on_applied,
                                                         .saves_at_stop = saves_at_stop,
-                                                        .digest_tag = digest_tag};
+                                                        .digest_tag = digest_tag,
+                                                        .audit_state = adapter_audit_state};

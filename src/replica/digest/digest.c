@@ -17,6 +17,7 @@
 #include "base/hash/sha1.h"
 #include "disk/progress.h"
 #include "replica/upgrade/edition_raise.h"
+#include "replica/audit.h"
 #include "replica/control.h"
 #include "replica/digest/internal.h"
 #include "replica/replica.h"
@@ -123,6 +124,8 @@ await_entry(struct replica *replica)
     /* The peers need no warning if the previous range has shown that the capture is quick. */
     if (replica->digest.result.range > 0 && busy_capture_ms(replica) < QUICK_CAPTURE_MS)
         return;
+    if (replica->digest.is_sample) /* code takes no simulated time */
+        return;
     /* The capture may block this thread. Sleep briefly so that the verifier's reply is sent, and
      * then tell the peers to expect the longest allowed pause. */
     if (digest_may_block(replica) && skein_sleep(skein_deadline_in(REPLY_NS)) == 0)
@@ -177,6 +180,12 @@ take(struct replica *replica)
 {
     struct digest_job *job = &replica->digest;
     struct digest_sink sink = {.base.write = add_bytes, .replica = replica, .index = job->index};
+    struct audit_event sample = {AUDIT_DIGEST};
+    if (job->is_sample) {
+        sample.replica = audit_replica_of(replica);
+        sample.effect.version =
+            replica->host->options.machine_ops->upgrade->digest_tag(replica->machine);
+    }
     sink.piece = mem_zalloc(SHA1_BYTES + PIECE_BYTES);
     replica_progress_begin(replica, &sink.task, PROGRESS_VERIFY, 0);
     progress_phase(&sink.task, "reading", replica->room.state_bytes);
@@ -190,6 +199,9 @@ take(struct replica *replica)
     mem_free(sink.piece);
     if (job->index != sink.index)
         return;
+    sample.request.reply = hash | 1;
+    if (rc == 0 && job->is_sample)
+        (void)audit_hook(&sample);
     if (rc == 0)
         job->result = (struct digest_result){DIGEST_DONE, hash, .range = job->result.range};
     else
@@ -229,6 +241,33 @@ continues(struct digest_job *job, uint64_t index, uint32_t range)
     return false;
 }
 
+static bool
+start_fiber(struct replica *replica)
+{
+    struct digest_job *job = &replica->digest;
+    if (!job->is_running &&
+        skein_spawn(&replica->host->scope, "digest", run, replica, SKEIN_STACK_LARGE) < 0)
+        return false;
+    job->is_running = job->awaits_capture = true;
+    job->asked_ns = skein_now_ns();
+    return true;
+}
+
+void
+digest_sample(struct replica *replica)
+{
+    struct digest_job *job = &replica->digest;
+    bool is_in_use =
+        job->index != 0 && !job->is_sample && skein_now_ns() - job->asked_ns < ABANDONED_NS;
+    if (!digest_is_offered(replica) || job->is_running || is_in_use ||
+        job->index == replica->applied_index || replica->host->ending || !start_fiber(replica))
+        return;
+    job->is_sample = true;
+    job->index = job->range_index = replica->applied_index;
+    job->range_bytes = job->bytes_per_second = 0;
+    job->result = (struct digest_result){DIGEST_RUNNING};
+}
+
 int
 digest_take(struct replica *replica, uint64_t index, struct bytes body, struct bytes *out_reply)
 {
@@ -247,15 +286,13 @@ digest_take(struct replica *replica, uint64_t index, struct bytes body, struct b
     uint32_t range = has_range ? (uint32_t)wire_load(body.data + 24, 4) : 0;
     if (range > 0 && !continues(job, wire_load(body.data + 16, 8), range))
         return 0;
-    if (!job->is_running &&
-        skein_spawn(&replica->host->scope, "digest", run, replica, SKEIN_STACK_LARGE) < 0)
+    if (!start_fiber(replica))
         return 0;
-    job->is_running = job->awaits_capture = true;
+    job->is_sample = false;
     job->index = range > 0 ? job->index : index;
     job->range_index = index;
     job->range_bytes = has_range ? wire_load(body.data + 8, 8) : 0;
     job->bytes_per_second = wire_load(body.data, 8);
-    job->asked_ns = skein_now_ns();
     job->result = (struct digest_result){DIGEST_RUNNING, .range = range};
     skein_wake_all(&job->changed);
     return 0;

@@ -24,12 +24,16 @@ audit_replica_of(const struct replica *replica)
 }
 
 void
-audit_note(const struct replica *replica, enum audit_kind kind, bool is_heartbeat)
+audit_note(struct replica *replica, enum audit_kind kind, bool is_heartbeat)
 {
     struct audit_event event = {kind, audit_replica_of(replica), .is_heartbeat = is_heartbeat};
     if (replica->host->options.witness) /* it has no log time */
         event.replica.index = 0;
     (void)audit_hook(&event);
+    const struct replica_upgrade_ops *upgrade = replica->host->options.machine_ops->upgrade;
+    if (upgrade && upgrade->audit_state && replica->machine &&
+        (kind == AUDIT_APPLY || kind == AUDIT_STEP))
+        upgrade->audit_state(replica->machine, replica, kind == AUDIT_APPLY);
 }
 
 static enum audit_promise

@@ -15,6 +15,7 @@ struct digest_job {
     uint64_t range_index; /* of the state that the present range is of */
     bool awaits_capture;  /* no further entry is applied until the fiber has captured the state */
     bool is_running;      /* the fiber exists, and may be reading the machine */
+    bool is_sample;       /* only the simulator has asked for it */
     struct skein_waitq changed;
 };
 
