@@ -499,6 +499,110 @@ frames_for_closed_streams(void)
     skein_stream_close(stream);
 }
 
+/* Sends `name value` lines as a header block without compression. */
+static void
+send_fields(struct skein_stream *stream, uint32_t id, uint8_t flags, const char *lines)
+{
+    char block[256], *at = block;
+    for (; *lines; lines = strchr(lines, '\n') + 1) {
+        size_t name_bytes = strcspn(lines, " ");
+        const char *value = lines + name_bytes + 1;
+        size_t value_bytes = strcspn(value, "\n");
+        *at++ = 0;
+        *at++ = (char)name_bytes;
+        at = mempcpy(at, lines, name_bytes);
+        *at++ = (char)value_bytes;
+        at = mempcpy(at, value, value_bytes);
+    }
+    EXPECT(send_frame(stream, HEAD, END_HEADERS | flags, id, block, (size_t)(at - block)) == 0);
+}
+
+/* Returns the code with which the stream @id is reset, or -1 if it ends in order. */
+static int
+await_end(struct skein_stream *stream, uint32_t id)
+{
+    for (uint8_t head[9], data[1024];;) {
+        REQUIRE(skein_stream_read_all(stream, head, sizeof(head), soon()) == 0);
+        size_t bytes = (size_t)(head[1] << 8 | head[2]);
+        REQUIRE(bytes <= sizeof(data) && head[3] != GOAWAY);
+        REQUIRE(skein_stream_read_all(stream, data, bytes, soon()) == 0);
+        if (head[8] == id && head[3] == RST_STREAM)
+            return data[3];
+        if (head[8] == id && head[3] <= HEAD && (head[4] & END_STREAM))
+            return -1;
+    }
+}
+
+static int
+count_whole_request(struct skein_http_exchange *x, void *arg)
+{
+    const char *body;
+    int rc = skein_http_body(x, &body, NULL, soon());
+    rig.count += rc == 0;
+    return rc;
+}
+
+static void
+a_malformed_request_ends_only_its_stream(void)
+{
+#define LINE ":method PUT\n:scheme http\n:path /wait\n"
+#define GOOD LINE ":authority a\n"
+    static const struct {
+        const char *head, *body, *trailers;
+    } cases[] = {
+        {LINE},
+        {GOOD "Upper a\n"},
+        {GOOD "a(b c\n"},
+        {GOOD " nameless\n"},
+        {GOOD "a b\rc\n"},
+        {GOOD "a  padded\n"},
+        {GOOD ":path /\n"},
+        {GOOD ":status 200\n"},
+        {GOOD ":protocol websocket\n"},
+        {GOOD "connection close\n"},
+        {GOOD "transfer-encoding chunked\n"},
+        {GOOD "te gzip\n"},
+        {LINE "a b\n:authority a\n"},
+        {LINE ":authority a b\n"},
+        {LINE "host a\nhost b\n"},
+        {":method GET\n:path /wait\n:authority a\n"},
+        {":method G T\n:scheme http\n:path /wait\n:authority a\n"},
+        {":method GET\n:scheme 1\n:path /wait\n:authority a\n"},
+        {":method GET\n:scheme http\n:path \n:authority a\n"},
+        {":method GET\n:scheme http\n:path *\n:authority a\n"},
+        {":method GET\n:scheme http\n:path /a b\n:authority a\n"},
+        {":method CONNECT\n:path /wait\n:authority a\n"},
+        {GOOD "content-length 1\n"},
+        {GOOD "content-length -1\n"},
+        {GOOD "content-length 1\ncontent-length 1\n", "a"},
+        {GOOD "content-length 2\n", "a"},
+        {GOOD "content-length 2\n", "abc"},
+        {GOOD "content-length 2\n", "a", "a b\n"},
+        {GOOD, "a", ":path /\n"},
+    };
+    rig_route("PUT", "/wait", count_whole_request);
+    rig_start();
+    struct skein_stream *stream = connect_h2();
+    send_fields(stream, 1, 0, LINE "host a\nte trailers\ncontent-length 2\n");
+    uint32_t id = 3;
+    for (size_t i = 0; i < BASE_COUNT_OF(cases); i++, id += 2) {
+        const char *body = cases[i].body, *trailers = cases[i].trailers;
+        send_fields(stream, id, body ? 0 : END_STREAM, cases[i].head);
+        if (body)
+            EXPECT(send_frame(stream, DATA, trailers ? 0 : END_STREAM, id, body, strlen(body)) ==
+                   0);
+        if (trailers)
+            send_fields(stream, id, END_STREAM, trailers);
+        EXPECT_TEXT(await_end(stream, id) == 1 ? "refused" : cases[i].head, "refused");
+    }
+    send_fields(stream, id, 0, GOOD);
+    send_fields(stream, id, 0, "trailers without-an-end\n");
+    EXPECT(await_end(stream, id) == 1);
+    EXPECT(send_frame(stream, DATA, END_STREAM, 1, "ab", 2) == 0);
+    EXPECT(await_end(stream, 1) == -1 && rig.count == 1);
+    skein_stream_close(stream);
+}
+
 static void
 stalled_frames(void)
 {
@@ -704,6 +808,8 @@ main(int argc, char **argv)
 #endif
         {"header_bomb", header_bomb, ONLY_H2 | IN_SIMULATOR},
         {"frames_for_closed_streams", frames_for_closed_streams, ONLY_H2 | IN_SIMULATOR},
+        {"a_malformed_request_ends_only_its_stream", a_malformed_request_ends_only_its_stream,
+         ONLY_H2 | IN_SIMULATOR},
         {"stalled_frames", stalled_frames, ONLY_H2 | IN_SIMULATOR},
     };
     return rig_main(cases, BASE_COUNT_OF(cases), argc, argv);

@@ -56,12 +56,17 @@ on_begin_headers(nghttp2_session *ng, const nghttp2_frame *frame, void *arg)
     return nghttp2_session_set_stream_user_data(ng, id, stream);
 }
 
-/* Stores a pseudo-header. nghttp2 has already validated its name, so one letter identifies it. */
+static void
+reject_malformed(struct h2_stream *stream)
+{
+    h2_stream_reset(stream, NGHTTP2_PROTOCOL_ERROR, -ECONNRESET);
+}
+
+/* Stores a request's pseudo-header. Its name has been validated, so one letter identifies it. */
 static void
 take_pseudo_header(struct h2_stream *stream, const char *name, const char *value)
 {
     struct skein_http_exchange *x = &stream->x;
-    uint64_t status;
     if (name[1] == 'm') {
         x->method = value;
         x->is_head = strcmp(value, "HEAD") == 0;
@@ -69,8 +74,6 @@ take_pseudo_header(struct h2_stream *stream, const char *name, const char *value
         x->target = value;
     } else if (name[1] == 'a') {
         x->authority = value;
-    } else if (name[2] == 't' && http_parse_length(value, &status)) {
-        stream->status = (int)status;
     }
 }
 
@@ -79,7 +82,7 @@ take_field(struct h2_stream *stream, const char *name, size_t name_bytes, const 
            size_t value_bytes)
 {
     struct skein_http_exchange *x = &stream->x;
-    if (name[0] == ':' && name[1] == 's' && name[2] == 'c')
+    if (name[0] == ':' && name[1] == 's') /* the scheme or the status */
         return 0;
     if (!(value = http_copy(x, value, value_bytes)))
         return -SKEIN_ENOMEM;
@@ -114,6 +117,11 @@ on_header(nghttp2_session *ng, const nghttp2_frame *frame, const uint8_t *name, 
     if (stream->head_bytes / 4 > session->limits.head_bytes_max) {
         h2_note_refusal(session, "its headers are far larger than head_bytes_max");
         h2_stream_reset(stream, NGHTTP2_ENHANCE_YOUR_CALM, -SKEIN_ETOOBIG);
+        return NGHTTP2_ERR_TEMPORAL_CALLBACK_FAILURE;
+    }
+    if (!h2_validate_field(stream, (const char *)name, name_bytes, (const char *)value,
+                           value_bytes)) {
+        reject_malformed(stream);
         return NGHTTP2_ERR_TEMPORAL_CALLBACK_FAILURE;
     }
     if (stream->head_bytes > session->limits.head_bytes_max)
@@ -220,9 +228,16 @@ on_frame(nghttp2_session *ng, const nghttp2_frame *frame, void *arg)
     struct h2_stream *stream = stream_of(arg, frame->hd.stream_id);
     if (!stream)
         return 0;
+    bool is_last = frame->hd.flags & NGHTTP2_FLAG_END_STREAM;
+    bool is_valid = frame->hd.type == NGHTTP2_HEADERS ? h2_validate_block(stream, is_last)
+                                                      : h2_validate_data(stream, 0);
+    if (!is_valid || (is_last && !h2_validate_end(stream))) {
+        reject_malformed(stream);
+        return 0;
+    }
     if (frame->hd.type == NGHTTP2_HEADERS)
         on_headers_end(stream);
-    if ((frame->hd.flags & NGHTTP2_FLAG_END_STREAM) && stream->failure == 0) {
+    if (is_last && stream->failure == 0) {
         stream->in_ended = true;
         if (!session->front)
             skein_wake_all(&stream->writable); /* the request's sender may have to give up */
@@ -240,6 +255,10 @@ on_data(nghttp2_session *ng, uint8_t flags, int32_t id, const uint8_t *data, siz
     nghttp2_session_consume_connection(ng, count);
     if (!stream || stream->failure != 0)
         return 0;
+    if (!h2_validate_data(stream, count)) {
+        reject_malformed(stream);
+        return 0;
+    }
     if (stream->held) {
         if (http_buffer_append(&stream->in, session->budget, data, count) < 0)
             h2_stream_reset(stream, NGHTTP2_ENHANCE_YOUR_CALM, -SKEIN_ENOMEM);

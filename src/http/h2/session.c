@@ -77,8 +77,7 @@ open_nghttp2(struct h2_session *session)
     nghttp2_option_set_no_auto_window_update(option, 1);
     nghttp2_option_set_no_auto_ping_ack(option, 1);
     nghttp2_option_set_peer_max_concurrent_streams(option, ASSUMED_STREAM_COUNT);
-    if (!session->front)
-        nghttp2_option_set_no_rfc9113_leading_and_trailing_ws_validation(option, 1);
+    nghttp2_option_set_no_http_messaging(option, 1); /* validate.c does that */
     disable_rate_limits(option);
     int rc = session->front
                  ? nghttp2_session_server_new3(&session->ng, callbacks, session, option, &mem)

@@ -123,6 +123,13 @@ struct h2_session {
     const char *refusal; /* the cause of a refusal that has yet to be logged, or NULL */
 };
 
+/* What validate.c knows about the message that a stream receives. */
+struct h2_validation {
+    unsigned seen; /* in the current header block */
+    bool has_length;
+    uint64_t missing_bytes; /* of the body, if it has a length */
+};
+
 struct h2_stream {
     struct skein_http_exchange x;
     struct h2_session *session;
@@ -139,6 +146,7 @@ struct h2_stream {
     size_t head_bytes, discarded_bytes;
     uint64_t opened_ns, progress_ns, read_count;
     struct h2_window window;
+    struct h2_validation validation;
     struct http_buffer in, out;
     struct skein_waitq readable, writable;
     struct skein_waitq *listener;    /* of h2_wait_input; it is woken with `readable` */
@@ -166,6 +174,16 @@ void h2_frame_early(struct h2_session *session);
 void h2_go_away(struct h2_session *session);
 /* h2_let_go - record that a held stream was released. This may free the session. */
 void h2_let_go(struct h2_session *session);
+
+/* ---- validate.c: each call returns false if the message is malformed ---- */
+
+/* h2_validate_field - check a field, whose name and value end in NUL, and note a status. */
+bool h2_validate_field(struct h2_stream *stream, const char *name, size_t name_bytes,
+                       const char *value, size_t value_bytes);
+/* h2_validate_block - check a complete header block, before it sets `head_received`. */
+bool h2_validate_block(struct h2_stream *stream, bool ends_stream);
+bool h2_validate_data(struct h2_stream *stream, size_t count);
+bool h2_validate_end(const struct h2_stream *stream);
 
 /* ---- keepalive.c ---- */
 
