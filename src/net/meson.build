@@ -22,6 +22,11 @@ if build_tests
     foreach backend : test_backends
       test('net/' + fs.name(t) + '_' + backend, net_test, env: {'SKEIN_TEST_BACKEND': backend},
         suite: 'unit', protocol: 'exitcode')
+      if t == 'socket'
+        test('net/multicast_' + backend, find_program('../../tests/support/isolated.sh'),
+          args: [net_test, 'multicast'], env: {'SKEIN_TEST_BACKEND': backend}, suite: 'unit',
+          protocol: 'exitcode')
+      endif
     endforeach
   endforeach
 endif

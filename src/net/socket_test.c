@@ -549,8 +549,12 @@ run_unix_paths(void **state)
 }
 
 int
-main(void)
+main(int argc, char **argv)
 {
+    /* meson.build runs this case in a network namespace of its own. */
+    const struct CMUnitTest isolated[] = {cmocka_unit_test(run_multicast)};
+    if (argc > 1 && strcmp(argv[1], "multicast") == 0)
+        return cmocka_run_group_tests_name("multicast", isolated, NULL, NULL);
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(run_stream_options),
         cmocka_unit_test(run_fast_open),
@@ -558,7 +562,6 @@ main(void)
         cmocka_unit_test(run_gso_and_gro),
         cmocka_unit_test(run_bursts),
         cmocka_unit_test(run_packet_info),
-        cmocka_unit_test(run_multicast),
         cmocka_unit_test(run_unix_paths),
         cmocka_unit_test(run_send_takes_little_room),
         cmocka_unit_test(run_lingering_does_not_block),
