@@ -3,8 +3,10 @@
 
 import asyncio
 import select
+import threading
 import time
 import unittest
+from concurrent.futures import ThreadPoolExecutor
 
 import skein
 import skein.asyncio
@@ -116,6 +118,47 @@ class PoolTest(Fixture):
         url = dealer.listen(ANY)
         for number in range(3):
             dealer.send_json(number)
+        asyncio.run(work())
+
+    def overdue_requests(self):
+        """A dealer with a limit of one, and three requests that outlast its timeout."""
+        dealer = self.open("dealer", peer_outstanding_max=1, timeout=0.02)
+        for number in range(3):
+            dealer.send_json(number)
+        return dealer.listen(ANY)
+
+    def test_the_limit_holds_while_a_thread_runs_a_request(self):
+        def handle(request):
+            started.set()
+            finish.wait(WAIT)
+            raise ValueError(request.body)  # the future keeps the request in its traceback
+
+        worker, started, finish = self.open("rep"), threading.Event(), threading.Event()
+        worker.connect(self.overdue_requests())
+        with ThreadPoolExecutor() as threads:
+            future = threads.submit(handle, worker.recv(timeout=WAIT))
+            self.assertTrue(started.wait(WAIT))
+            self.assertRaises(skein.Timeout, worker.recv, timeout=1)
+            finish.set()
+            self.assertEqual(worker.recv(timeout=WAIT).json(), 1)
+            self.assertIsInstance(future.exception(), ValueError)
+
+    def test_the_limit_holds_while_a_task_runs_a_request(self):
+        async def handle(request, finish):
+            await finish.wait()
+            raise ValueError(request.body)
+
+        async def work():
+            async with skein.asyncio.Socket("rep") as worker:
+                worker.connect(self.overdue_requests())
+                finish = asyncio.Event()
+                task = asyncio.create_task(handle(await worker.recv(timeout=WAIT), finish))
+                with self.assertRaises(skein.Timeout):
+                    await worker.recv(timeout=1)
+                finish.set()
+                self.assertEqual((await worker.recv(timeout=WAIT)).json(), 1)
+                self.assertIsInstance(task.exception(), ValueError)
+
         asyncio.run(work())
 
     def test_a_worker_may_keep_the_requests_that_it_ignores(self):

@@ -306,6 +306,10 @@ uint64_t msg_held_count(struct msg_peer *peer);
  * reference for msg_held_unref, which any thread may call; NULL if the request is not tracked. */
 struct msg_entry *msg_held_share(const struct skein_msg *request);
 void msg_held_unref(struct msg_entry *entry);
+/* msg_held_review - forget the requests that the last review has seen, unless msg_held_renew was
+ * called for them since. **Returns** how many remain. */
+size_t msg_held_review(struct skein_msg_socket *socket);
+void msg_held_renew(struct msg_entry *entry);
 
 /* ---- leftover.c: what was still queued for a connection that has ended ---- */
 

@@ -36,7 +36,6 @@ NEVER = 2**64 - 1
 DROP_COUNT = 12
 DROP_COUNT_MAX = 24
 MSG_HOLD = 6
-MSG_HOLD_UNTIL_RECEIVE = 1
 MSG_HOLD_UNTIL_TAKE = 3
 MSG_RECONNECTED = 1
 MSG_TOPIC_IN_BODY = 2
@@ -306,6 +305,7 @@ _PROTOTYPES: dict[str, list[Any]] = {  # the result, then the arguments
     "skein_msgt_stats_read": [c_int, c_void_p, c_void_p],
     "skein_msgt_last_error": [c_char_p, c_void_p, c_char_p],
     "skein_msgt_shutdown": [c_int, c_void_p, c_int, c_void_p],
+    "skein_msgt_review_requests": [c_int, c_void_p, c_void_p, c_size_t],
     "skein_msgt_retire": [c_int, c_void_p, c_int],
     "skein_msgt_close": [c_int, c_void_p],
     "skein_msgt_mailbox_open": [c_void_p],

@@ -7,6 +7,7 @@ import atexit
 import contextlib
 import ctypes
 import errno
+import math
 import operator
 import os
 import sys
@@ -43,6 +44,7 @@ from ._convert import (
 from ._errors import Error, UnsentWarning, end_daemon_at_exit, error_of, exiting
 from ._fast import ANSWERABLE, FRAMES, ROUTED, speedups
 from ._message import ANSWERING, DoesNotFit, Message, Outgoing
+from ._running import running_requests
 from ._security import Challenge, Curve, Plain, Security, Tls, TlsContext, Token
 
 # In the order of the C enums.
@@ -61,6 +63,7 @@ NO_WAIT = 1e-9
 """As `linger`: closing does not wait for unsent messages. (0 selects the default.)"""
 # How long close() waits for other threads to leave the socket. After that, garbage collection
 # gives its descriptors back.
+REVIEW_INTERVAL = 0.05
 _RETIRE_MS = 1000
 
 
@@ -368,7 +371,8 @@ class BaseSocket:
         self.pattern: Pattern = pattern
         self._resources, self._handle, self._raw = resources, resources.handle, raw
         self._has_fileno = False
-        self._hold(_abi.MSG_HOLD_UNTIL_RECEIVE)  # asyncio tries to receive before it polls
+        self._held_count = 0
+        self._review_at = 0.0 if pattern in ("rep", "router") else math.inf
         self._has_events = on_event is not None
         self._asked = threading.local()  # .request is the one that send() answers
         self._answers = pattern in ANSWERING
@@ -540,16 +544,26 @@ class BaseSocket:
         handler may call this."""
         self._check(retried(lib.skein_msgt_leave, self._handle))
 
-    def _hold(self, how: int) -> None:
-        """Choose how long an unanswered request keeps its place in a pool."""
-        if self.pattern in ("rep", "router"):
-            self._check(retried(lib.skein_msgt_set, self._handle, _abi.MSG_HOLD, how, None))
+    def _review(self) -> None:
+        """Free the places in a pool of the requests that the program has dropped but still refers
+        to. Call it while the program waits for more."""
+        began = time.monotonic()
+        if began < self._review_at or self._has_fileno:
+            return
+        self._review_at = began + REVIEW_INTERVAL
+        running = running_requests() if self._held_count > 0 else []
+        # With very many tasks, the search must not take much of their time.
+        self._review_at += 10 * (time.monotonic() - began)
+        pointers = (ctypes.c_void_p * len(running))(*(request._pointer for request in running))
+        review = lib.skein_msgt_review_requests
+        self._held_count = retried(review, self._handle, pointers, len(running))
 
     def fileno(self) -> int:
         """A descriptor that is readable for as long as recv would not wait. Only poll it."""
         own = self._check(lib.skein_msgt_fd(self._handle, POLLIN))
-        if not self._has_fileno:
-            self._hold(_abi.MSG_HOLD_UNTIL_TAKE)  # the socket cannot see when the program polls
+        if not self._has_fileno and self.pattern in ("rep", "router"):
+            hold = _abi.MSG_HOLD, _abi.MSG_HOLD_UNTIL_TAKE  # nothing shows when the program waits
+            self._check(retried(lib.skein_msgt_set, self._handle, *hold, None))
         self._has_fileno = True
         given = self._resources.descriptors
         # A duplicate outlives close(). epoll forgets a closed descriptor without waking anybody.

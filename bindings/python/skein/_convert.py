@@ -88,12 +88,16 @@ def sliced(
     not_yet: int,
     *arguments: Any,
     slice_ms: int = SLICE_MS,
+    idle: Callable[[], None] | None = None,
 ) -> Any:
-    """Call a function whose last argument is a timeout, until it returns more than `not_yet`."""
+    """Call a function whose last argument is a timeout, until it returns more than `not_yet`.
+    `idle` is called after each slice of time that has brought nothing."""
     end = end_of(timeout)
     while True:
         left_ms = milliseconds(end - time.monotonic())
         rc = function(*arguments, min(left_ms, slice_ms))
+        if idle and rc == not_yet:
+            idle()
         if rc != -errno.EINTR and (rc != not_yet or left_ms <= slice_ms):
             return rc
 

@@ -4,12 +4,13 @@
 from __future__ import annotations
 
 import errno
+import time
 from select import POLLIN
 from typing import Any, Protocol
 
 from . import _abi, _mailbox
 from ._abi import lib
-from ._base import BaseSocket
+from ._base import REVIEW_INTERVAL, BaseSocket
 from ._convert import SLICE_MS, sliced
 from ._errors import error_of
 
@@ -28,6 +29,7 @@ class Poller:
         self._events: dict[_File | int, int] = {}
         # At most one result of _prepare. A change replaces the list, also during a poll.
         self._prepared: list[_Prepared] = []
+        self._review_at = 0.0
 
     def _prepare(self) -> _Prepared:
         """Build the C items, of which each poll takes a copy. A file's descriptor may change."""
@@ -63,10 +65,19 @@ class Poller:
         items = type(template).from_buffer_copy(template)
         for index, file in files:
             items[index].fd = file.fileno()
+
+        def review() -> None:
+            for source in sources:
+                if isinstance(source, BaseSocket):
+                    source._review()
+
         rc = lib.skein_msgt_poll(items, len(sources), SLICE_MS if timeout is None else 0)
         if rc == -errno.EINTR or (rc == 0 and timeout != 0):
-            rc = sliced(lib.skein_msgt_poll, timeout, 0, items, len(sources))
+            rc = sliced(lib.skein_msgt_poll, timeout, 0, items, len(sources), idle=review)
         if rc < 0:
             raise error_of(rc)
+        if (now := time.monotonic()) >= self._review_at:  # other sources may never be idle
+            self._review_at = now + REVIEW_INTERVAL
+            review()
         _mailbox.events.catch_up()
         return [(source, item.revents) for source, item in zip(sources, items) if item.revents]

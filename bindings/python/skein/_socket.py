@@ -139,10 +139,21 @@ class Socket(BaseSocket):
             return None
         return self._send(self._answer(request, body, parts, error), timeout, copy)
 
+    def _receive(
+        self,
+        function: Callable[..., Any],
+        timeout: float | None,
+        *arguments: Any,
+        slice_ms: int = SLICE_MS,
+    ) -> Any:
+        return sliced(
+            function, timeout, -_abi.ETIMEDOUT, *arguments, slice_ms=slice_ms, idle=self._review
+        )
+
     def _finish_recv(self, result: Any, form: int, timeout: float | None) -> Any:
         """Go on after the first attempt of speedups.c, which has given `result`."""
         if result in (-_abi.ETIMEDOUT, -errno.EINTR):
-            result = sliced(speedups.recv, timeout, -_abi.ETIMEDOUT, self._address, form)
+            result = self._receive(speedups.recv, timeout, self._address, form)
         return self._adopted(result, not form & VIEWS)
 
     def recv(self, *, timeout: float | None = None, copy: bool = True) -> Message:
@@ -158,8 +169,7 @@ class Socket(BaseSocket):
                 self._asked.request = result
             return result
         pointer = ctypes.c_void_p()
-        receive = lib.skein_msgt_recv
-        self._check(sliced(receive, timeout, -_abi.ETIMEDOUT, self._handle, byref(pointer)))
+        self._check(self._receive(lib.skein_msgt_recv, timeout, self._handle, byref(pointer)))
         return self._received(pointer, copy)
 
     def recv_multipart(
@@ -182,7 +192,7 @@ class Socket(BaseSocket):
             arguments = self._handle, target.data, target.count, byref(pointer)
             # A slice that ends within a body costs a copy, so these are longer than usual.
             receive = lib.skein_msgt_recv_into
-            self._check(sliced(receive, timeout, -_abi.ETIMEDOUT, *arguments, slice_ms=1000))
+            self._check(self._receive(receive, timeout, *arguments, slice_ms=1000))
             return fitted(self._received(pointer, False), target.count)
 
     def recv_json(self, *, timeout: float | None = None) -> Any:

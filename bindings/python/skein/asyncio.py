@@ -30,7 +30,7 @@ from typing import Any
 
 from . import _abi, _mailbox
 from ._abi import lib
-from ._base import BaseSocket, CloseReport, checked, fitted
+from ._base import REVIEW_INTERVAL, BaseSocket, CloseReport, checked, fitted
 from ._buffers import Loan, c_view, writable
 from ._convert import Data, as_bytes, end_of, nanoseconds, retried
 from ._errors import Closed, Error, Left, error_of
@@ -130,6 +130,7 @@ class Socket(BaseSocket):
     def _prepare(self) -> None:
         self._watches = {POLLIN: _Watch(POLLIN), POLLOUT: _Watch(POLLOUT)}
         self._is_closing = False
+        self._reviewing_loop: asyncio.AbstractEventLoop | None = None
         self._recv_turns = itertools.cycle([False] * (_TURN_COUNT - 1) + [True])
         self._send_turns = itertools.cycle([False] * (_TURN_COUNT - 1) + [True])
         self._sender: weakref.ref[asyncio.Task[Any]] | None = None  # at the end of the last turn
@@ -342,7 +343,25 @@ class Socket(BaseSocket):
                 _settle(future, message)
         return None
 
+    def _plan_review(self) -> None:
+        loop = asyncio.get_running_loop()
+        if self._reviewing_loop is not loop:
+            self._reviewing_loop = loop
+            delay = max(self._review_at - time.monotonic(), 0) + REVIEW_INTERVAL
+            loop.call_later(delay, self._on_review_due, weakref.ref(self))
+
+    @staticmethod
+    def _on_review_due(reference: weakref.ref[Socket]) -> None:
+        if socket := reference():
+            socket._reviewing_loop = None
+            if not socket._is_closing:
+                socket._review()
+                if socket._held_count > 0 and not socket._has_fileno:
+                    socket._plan_review()
+
     async def _await_message(self, form: int, timeout: float | None, copy: bool) -> Any:
+        if self._review_at < math.inf:
+            self._plan_review()
         end = end_of(timeout)
         while True:
             if not self._set_aside:

@@ -40,6 +40,15 @@ int skein_msgt_request_wait(struct skein_msgt_pending *pending, struct skein_msg
 void skein_msgt_request_end(struct skein_msgt_pending *pending);
 
 /*
+ * skein_msgt_review_requests - for a pool's worker that cannot release the requests that it drops.
+ * Each request that was held at the last review too, and is not among the @count in @running, stops
+ * being outstanding, but can still be answered.
+ * **Returns** how many requests are still held; an error of skein_msgt_call.
+ */
+int skein_msgt_review_requests(struct skein_msgt *socket, struct skein_msg *const *running,
+                               size_t count);
+
+/*
  * skein_msgt_retire - after skein_msgt_shutdown, wait for the calls in progress to end, and give up
  * the socket's descriptors and its share in the background thread. Other threads may go on calling
  * it, and get -SKEIN_ECLOSED. This is for a program that cannot tell when they have stopped, such

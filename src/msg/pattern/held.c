@@ -5,7 +5,8 @@
  * It reports their number, so that the sender does not write them off (balance.c).
  *
  * A program with a garbage collector may also keep a request that it will never answer, and that
- * must not block the pool. It can choose that a request stops counting at the next receive or poll.
+ * must not block the pool. It can choose that a request stops counting at the next receive or poll,
+ * or review its requests and name those that still run.
  *
  * Each has an entry in its peer's store, keyed by the request's id. A thread may release its copy
  * at any time, even after the socket has closed, so it only drops a reference to the entry, which a
@@ -14,6 +15,7 @@
 #include "msg/pattern.h"
 
 #define SWEEP_NS (100 * MS_NS)
+#define SERIAL_REVIEWED UINT64_MAX
 
 static struct skein_bytes
 key_of(const struct skein_msg *request)
@@ -140,4 +142,28 @@ msg_held_share(const struct skein_msg *request)
     entry->id = true;
     entry->ref_count++;
     return entry;
+}
+
+void
+msg_held_renew(struct msg_entry *entry)
+{
+    entry->serial = 0;
+}
+
+size_t
+msg_held_review(struct skein_msg_socket *socket)
+{
+    size_t count = 0;
+    for (size_t i = 0; i < socket->peers.count; i++) {
+        struct msg_peer *peer = socket->peers.ready[i];
+        list_for_each_safe (link, &peer->sender.requests.entries) {
+            struct msg_entry *entry = LIST_ENTRY(link, struct msg_entry, link);
+            if (entry->serial == SERIAL_REVIEWED)
+                forget(peer, entry); /* the next sweep reports it */
+            else
+                entry->serial = SERIAL_REVIEWED;
+        }
+        count += peer->sender.requests.count;
+    }
+    return count;
 }

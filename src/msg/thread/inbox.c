@@ -1,12 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Receiving: the shard's and the threads' ends of the inbox. */
 #include <errno.h>
+#include <limits.h>
 
 #include "base/mem.h"
 #include "base/usage.h"
 #include "msg/pattern.h"
 #include "msg/peer/target.h"
 #include "msg/thread/socket.h"
+#include "skein/unstable/msg_thread.h"
 
 #define BATCH_COUNT 128
 #define WINDOW_COUNT_MIN 16
@@ -32,6 +34,35 @@ skein_msgt_release(struct skein_msg *message)
     if (record->held)
         msg_held_unref(record->held);
     handoff_release(record);
+}
+
+struct review {
+    struct skein_msg *const *running;
+    size_t count;
+};
+
+static int
+do_review(struct skein_msg_socket *core, void *arg)
+{
+    const struct review *review = arg;
+    for (size_t i = 0; i < review->count; i++) {
+        const struct handoff_record *record =
+            BASE_CONTAINER_OF(review->running[i], struct handoff_record, message);
+        if (record->held)
+            msg_held_renew(record->held);
+    }
+    return (int)msg_min(msg_held_review(core), INT_MAX);
+}
+
+int
+skein_msgt_review_requests(struct skein_msgt *socket, struct skein_msg *const *running,
+                           size_t count)
+{
+    OBJECT_CHECK(socket);
+    pthread_mutex_lock(&socket->lock);
+    bool is_worker = socket->window.is_worker;
+    pthread_mutex_unlock(&socket->lock);
+    return is_worker ? skein_msgt_call(socket, do_review, &(struct review){running, count}) : 0;
 }
 
 size_t
