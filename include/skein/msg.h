@@ -534,7 +534,7 @@ struct skein_msg_close_report;
  * It gives up at @deadline_ns, after linger_ns or on cancellation, and frees the socket in every
  * case. Without linger_ns, a PUSH, PAIR or DEALER, or a socket whose overflow is BLOCK, waits for
  * as long as its peers are connected; otherwise the limit is 5 s without a write.
- * quic:// may then wait for its drain_ns too (skein/msg_quic.h).
+ * A quic:// peer that does not answer adds 250 ms.
  * @socket and @out_report may be NULL. It must run in a fiber, whatever the deadline.
  * **Returns** 0; -SKEIN_ETIMEDOUT if closing left messages unsent or unconfirmed.
  */

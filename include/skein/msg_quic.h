@@ -30,7 +30,7 @@ struct skein_msg_quic_options {
     struct skein_quic_options quic;
     struct skein_tls_peer server; /* whom a dialer expects; a NULL name means HOST */
     /* The kernel does not deliver QUIC data after a close, so closing waits up to this long for the
-     * peer to acknowledge what was written. 0 means 5 s. */
+     * peer to acknowledge what was written, within the limits of skein_msg_close. 0 means 5 s. */
     uint64_t drain_ns;
     uint64_t reserved[4];
 };

@@ -47,7 +47,8 @@ extern "C" {
  *
  * A write copies its data and returns; everything that fibers write in one turn of the shard leaves
  * in shared packets. skein_stream_close still delivers what was written. A read fails with
- * -ECONNRESET if the peer has reset the stream, and a write with -EPIPE if the peer has closed it.
+ * -ECONNRESET if the peer has reset the stream or ended it after a failed write, and a write with
+ * -EPIPE if the peer has closed it.
  *
  * In a build without the `quic` feature, skein_quic_open_why returns -EOPNOTSUPP.
  */
@@ -120,8 +121,10 @@ int skein_quic_open_why(struct skein_quic **out_quic, const struct skein_addr *l
  * beyond @deadline_ns (0 does not wait), then end all connections and close the socket. Calls that
  * wait in other fibers return -SKEIN_ECLOSED. Connections and streams must still be closed. @quic
  * may be NULL. It also completes in a cancelled fiber.
+ * **Returns** 0; -SKEIN_ETIMEDOUT if a connection that this call or skein_quic_conn_close has
+ * closed has ended before its peer had acknowledged all data.
  */
-void skein_quic_close(struct skein_quic *quic, uint64_t deadline_ns);
+int skein_quic_close(struct skein_quic *quic, uint64_t deadline_ns);
 
 /* skein_quic_local - get the address that the endpoint is bound to. */
 void skein_quic_local(struct skein_quic *quic, struct skein_addr *out_addr);
@@ -215,8 +218,9 @@ int skein_quic_accept(struct skein_quic *quic, const char *protocol,
 
 /*
  * skein_quic_conn_close - give up the handle; no call on it may be in progress. The connection ends
- * when its streams are closed too and the peer has acknowledged their data, or 2 minutes after that
- * last close. @conn may be NULL.
+ * when its streams are closed too and the peer has acknowledged their data. A peer that has not
+ * read it within 2 minutes loses it only if the endpoint is full, which is logged. @conn may be
+ * NULL.
  */
 void skein_quic_conn_close(struct skein_quic_conn *conn);
 

@@ -258,7 +258,8 @@ struct skein_msg_socket {
     /* Lets a socket for threads keep a copy of the last error. */
     void (*on_error)(void *arg, const char *text);
     void *on_error_arg;
-    uint32_t mute_count; /* dialed connections that have ended without delivering anything */
+    uint32_t mute_count;     /* dialed connections that have ended without delivering anything */
+    uint64_t drain_until_ns; /* how long transports may still deliver; 0 until the close */
 };
 
 struct msg_endpoint {

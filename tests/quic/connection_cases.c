@@ -230,10 +230,64 @@ a_busy_reader_gets_everything_after_a_close(struct check *check)
     skein_stream_close(ends[0]);
     skein_quic_conn_close(pair.conns[0]);
     pair.conns[0] = NULL;
-    skein_sleep(skein_deadline_in(60 * SECOND_NS));
+    skein_sleep(skein_deadline_in(600 * SECOND_NS));
     CHECK(check, skein_stream_read_all(ends[1], data, sizeof(data), PATIENT) == 0);
     skein_stream_close(ends[1]);
+    CHECK(check, skein_quic_close(pair.nodes[0].quic, PATIENT) == 0);
+    pair.nodes[0].quic = NULL;
     quic_pair_close(&pair);
+}
+
+/* The data is lost first because its endpoint is full, and then because that is closed. */
+static void
+both_sides_learn_of_undelivered_data(struct check *check)
+{
+    static char data[20 * KIB];
+    for (uint32_t count_max = 1; count_max <= 2; count_max++) {
+        struct quic_pair pair;
+        struct skein_stream *ends[2];
+        quic_pair_open(&pair, (struct skein_quic_options){.stream_window_bytes = 16 * KIB,
+                                                          .connection_count_max = count_max});
+        CHECK(check, quic_pair_streams(&pair, ends) == 0);
+        CHECK(check, skein_stream_write(ends[1], data, sizeof(data), PATIENT) == 0);
+        skein_stream_close(ends[1]);
+        skein_quic_conn_close(pair.conns[1]);
+        pair.conns[1] = NULL;
+        skein_sleep(skein_deadline_in(130 * SECOND_NS));
+        CHECK(check, quic_node_stats(&pair.nodes[1]).connection_count == count_max - 1);
+        CHECK(check, skein_quic_close(pair.nodes[1].quic, skein_deadline_in(SECOND_NS)) ==
+                         -SKEIN_ETIMEDOUT);
+        pair.nodes[1].quic = NULL;
+        CHECK(check, skein_quic_conn_wait(pair.conns[0], PATIENT) == -ECONNRESET);
+        CHECK(check, skein_stream_read_all(ends[0], data, sizeof(data), PATIENT) == -ECONNRESET);
+        skein_stream_close(ends[0]);
+        quic_pair_close(&pair);
+    }
+}
+
+static void
+a_failed_write_has_no_clean_end(struct check *check)
+{
+    static char data[100 * KIB];
+    for (int shuts_down = 0; shuts_down < 2; shuts_down++) {
+        struct quic_pair pair;
+        struct skein_stream *ends[2];
+        ssize_t n;
+        quic_pair_open(&pair, (struct skein_quic_options){.stream_window_bytes = 16 * KIB});
+        CHECK(check, quic_pair_streams(&pair, ends) == 0);
+        CHECK(check, skein_stream_write(ends[0], data, sizeof(data),
+                                        skein_deadline_in(SECOND_NS)) == -SKEIN_ETIMEDOUT);
+        if (shuts_down) {
+            CHECK(check, skein_stream_shutdown(ends[0], PATIENT) == 0);
+            CHECK(check, quic_test_transfer(ends[1], ends[0], 100));
+        }
+        skein_stream_close(ends[0]);
+        while ((n = skein_stream_read(ends[1], data, sizeof(data), PATIENT)) > 0)
+            continue;
+        CHECK(check, n == -ECONNRESET);
+        skein_stream_close(ends[1]);
+        quic_pair_close(&pair);
+    }
 }
 
 static void
@@ -266,6 +320,8 @@ const struct quic_case connection_cases[] = {
     QUIC_CASE(abort_and_close_wake_everybody, ANYWHERE),
     QUIC_CASE(keep_alive_and_idle_timeout, IN_SIMULATOR),
     QUIC_CASE(a_busy_reader_gets_everything_after_a_close, IN_SIMULATOR),
+    QUIC_CASE(both_sides_learn_of_undelivered_data, IN_SIMULATOR),
+    QUIC_CASE(a_failed_write_has_no_clean_end, IN_SIMULATOR),
     QUIC_CASE(a_restarted_peer_resets, IN_SIMULATOR),
     {0},
 };

@@ -37,7 +37,7 @@ transport_contract(void *check)
     side_open(&server);
     side_open(&client);
     client.secure.server.key = &server.key.public_key;
-    /* Some cases close while the peer does not read. */
+    /* Some cases disconnect while the peer does not read. */
     server.secure.drain_ns = client.secure.drain_ns = 200 * MS_NS;
     msg_transport_suite_run(check, &(struct msg_transport_subject){
                                        .url = "quic://127.0.0.1:0",
@@ -108,11 +108,40 @@ throwaway_certificates(void *arg)
     return 0;
 }
 
+/* The reader takes nothing, so a close that waited for drain_ns would never return. */
+static int
+closing_obeys_its_deadline(void *arg)
+{
+    static char job[100000];
+    for (int listens = 0; listens < 2; listens++) {
+        struct side server, client;
+        side_open(&server);
+        side_open(&client);
+        client.secure.server.key = &server.key.public_key;
+        (listens ? &server : &client)->secure.drain_ns = 3600 * SECOND_NS;
+        struct skein_msg_socket *listener =
+            msg_test_open(listens ? SKEIN_MSG_PUSH : SKEIN_MSG_PULL, NULL);
+        const char *url = msg_test_listen(listener, "quic://127.0.0.1:0", &server.endpoint);
+        struct skein_msg_socket *dialer =
+            dial(listens ? SKEIN_MSG_PULL : SKEIN_MSG_PUSH, url, &client);
+        struct skein_msg_socket *push = listens ? listener : dialer;
+        MUST_BE(skein_msg_send(push, job, sizeof(job), msg_test_soon()), 0);
+        while (skein_msg_send(push, job, sizeof(job), skein_deadline_in(200 * MS_NS)) == 0)
+            continue;
+        MUST_BE(skein_msg_close(push, skein_deadline_in(MS_NS), NULL), -SKEIN_ETIMEDOUT);
+        msg_test_abort(listens ? dialer : listener);
+        skein_tls_close(server.secure.quic.tls);
+        skein_tls_close(client.secure.quic.tls);
+    }
+    return 0;
+}
+
 int
 main(void)
 {
     net_test_run(transport_contract);
     net_test_run(keys_and_dialects);
     net_test_run(throwaway_certificates);
+    net_test_run(closing_obeys_its_deadline);
     return 0;
 }

@@ -311,6 +311,39 @@ a_nat_changes_the_port(struct check *check)
     quic_pair_close(&pair);
 }
 
+/* A small packet from a new port makes the server validate that port twice. The outage begins at
+ * each moment of those validations in turn. */
+static void
+an_outage_follows_a_move(struct check *check)
+{
+    for (uint64_t ms = 1; ms < 40 && check->failed_count == 0; ms += 3) {
+        struct quic_pair pair;
+        struct quic_wire wire, nat;
+        struct skein_stream *ends[2];
+        quic_node_open(&pair.nodes[0], DEFAULTS);
+        quic_node_open(&pair.nodes[1], DEFAULTS);
+        quic_wire_open(&wire, &pair.nodes[1].addr);
+        quic_wire_open(&nat, &pair.nodes[1].addr);
+        wire.delay_ns = 5 * MS_NS;
+        quic_pair_connect(&pair, &wire.addr);
+        CHECK(check, quic_pair_streams(&pair, ends) == 0);
+        skein_sleep(skein_deadline_in(SECOND_NS));
+        wire.server = nat.addr;
+        CHECK(check, quic_test_transfer(ends[0], ends[1], 1));
+        skein_sleep(skein_deadline_in(ms * MS_NS));
+        wire.loss_percent = 100;
+        skein_sleep(skein_deadline_in(5 * SECOND_NS));
+        wire.loss_percent = 0;
+        CHECK(check, quic_test_transfer(ends[0], ends[1], 20 * KIB));
+        CHECK(check, quic_test_transfer(ends[1], ends[0], 20 * KIB));
+        skein_stream_close(ends[0]);
+        skein_stream_close(ends[1]);
+        quic_wire_close(&nat);
+        quic_wire_close(&wire);
+        quic_pair_close(&pair);
+    }
+}
+
 /* A wildcard endpoint must answer from the address that was dialed, here not the default one. */
 static void
 wildcard_replies_from_the_dialed_address(struct check *check)
@@ -557,6 +590,7 @@ const struct quic_case network_cases[] = {
     QUIC_CASE(an_empty_stream_is_lost, IN_SIMULATOR),
     QUIC_CASE(every_stream_is_freed_under_loss, IN_SIMULATOR),
     QUIC_CASE(a_nat_changes_the_port, IN_SIMULATOR),
+    QUIC_CASE(an_outage_follows_a_move, IN_SIMULATOR),
     QUIC_CASE(a_whole_window_of_datagrams_is_lost, IN_SIMULATOR),
     QUIC_CASE(long_packets_vanish_and_return, IN_SIMULATOR),
     QUIC_CASE(long_datagrams_vanish, IN_SIMULATOR),

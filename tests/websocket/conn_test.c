@@ -273,6 +273,22 @@ going_away_cuts_a_stream(void)
     skein_stream_close(server);
 }
 
+static void
+a_failed_write_cuts_a_stream(void)
+{
+    static char data[4 << 20];
+    struct pair p = open_pair();
+    struct skein_stream *client = skein_ws_stream(p.client), *server = skein_ws_stream(p.server);
+    ssize_t n;
+    CHECK(&check, skein_stream_write(server, data, sizeof(data), 0) == -SKEIN_ETIMEDOUT);
+    CHECK(&check, skein_stream_shutdown(server, 0) == -EPIPE);
+    while ((n = skein_stream_read(client, data, sizeof(data), SKEIN_NEVER)) > 0)
+        continue;
+    CHECK(&check, n == -ECONNRESET);
+    skein_stream_close(client);
+    skein_stream_close(server);
+}
+
 /* A client may subscribe to every topic. If each call searched all of its groups, this case would
  * take many minutes. */
 static void
@@ -384,6 +400,7 @@ all_cases(void *arg)
     broadcast_drops_the_slow_peer();
     broadcast_slows_the_senders();
     going_away_cuts_a_stream();
+    a_failed_write_cuts_a_stream();
     compressed_frame_is_small();
     records_keep_boundaries();
     half_closed_stream_waits(false);

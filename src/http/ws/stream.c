@@ -22,6 +22,7 @@ struct ws_stream {
     size_t unread_length_count;
     uint64_t unwritten_bytes; /* of the record being written */
     size_t written_length_count;
+    bool is_cut; /* a write is waiting or has failed, so the data has no clean end */
 };
 
 static struct ws_stream *
@@ -92,18 +93,31 @@ static int
 ws_writev(struct skein_stream *stream, struct iovec *iov, int iov_count, uint64_t deadline_ns)
 {
     struct ws_stream *s = of(stream);
+    bool was_cut = s->is_cut;
     int rc = 0;
+    s->is_cut = true;
     for (int i = 0; i < iov_count && rc == 0; i++)
         rc = (s->records ? write_records : write_bytes)(s, iov[i].iov_base, iov[i].iov_len,
                                                         deadline_ns);
     /* Closing a stream does not wait, so nothing that was written may stay in the queue. */
-    return rc < 0 ? rc : skein_ws_flush(s->ws, deadline_ns);
+    if (rc == 0)
+        rc = skein_ws_flush(s->ws, deadline_ns);
+    s->is_cut = was_cut || rc < 0;
+    return rc;
+}
+
+static void
+report_if_cut(struct ws_stream *s)
+{
+    if (s->is_cut)
+        ws_queue_close(s->ws, SKEIN_WS_INTERNAL_ERROR, NULL);
 }
 
 static int
 ws_shutdown(struct skein_stream *stream, uint64_t deadline_ns)
 {
     const struct skein_ws *ws = of(stream)->ws;
+    report_if_cut(of(stream));
     if (ws->close_queued && ws->own_close_code != SKEIN_WS_NORMAL)
         return -EPIPE; /* the peer will read an error, and not the end */
     int rc = skein_ws_shutdown(of(stream)->ws, SKEIN_WS_NORMAL, NULL);
@@ -114,6 +128,7 @@ static void
 ws_close(struct skein_stream *stream)
 {
     STREAM_CLOSE(stream);
+    report_if_cut(of(stream));
     skein_ws_close(of(stream)->ws, 0);
     mem_free(of(stream));
 }

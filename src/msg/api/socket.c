@@ -18,6 +18,7 @@
 #define KIB ((size_t)1 << 10)
 #define MIB ((size_t)1 << 20)
 #define MESSAGE_BYTES_MAX (1024 * MIB)
+#define DRAIN_GRACE_NS (250 * MS_NS)
 #define LINGER_CHECK_NS (100 * MS_NS)
 #define REQUEST_COUNT_MAX (UINT32_C(1) << 28)
 
@@ -529,6 +530,14 @@ linger(struct skein_msg_socket *socket, uint64_t deadline_ns)
     }
 }
 
+/* QUIC has no kernel that delivers after a close, so it gets a moment beyond @limit_ns. */
+static void
+limit_draining(struct skein_msg_socket *socket, uint64_t limit_ns)
+{
+    limit_ns = msg_max(skein_deadline_nearest(limit_ns), skein_now_ns());
+    socket->drain_until_ns = msg_after(limit_ns, DRAIN_GRACE_NS);
+}
+
 int
 skein_msg_close(struct skein_msg_socket *socket, uint64_t deadline_ns,
                 struct skein_msg_close_report *out_report)
@@ -546,7 +555,11 @@ skein_msg_close(struct skein_msg_socket *socket, uint64_t deadline_ns,
     dismiss_callers(socket);
     msg_proxy_on_close(socket);
     msg_worker_on_close(socket);
+    limit_draining(socket, deadline_ns);
     linger(socket, deadline_ns);
+    limit_draining(socket, msg_linger_next(socket, &socket->linger, deadline_ns) == 0
+                               ? 0
+                               : msg_min(deadline_ns, socket->linger.until_ns));
     msg_endpoints_close(socket);
     skein_timer_cancel(&socket->pool.timer);
     msg_requests_deinit(socket);

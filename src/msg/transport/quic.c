@@ -93,7 +93,10 @@ session_shutdown(struct skein_stream *stream, uint64_t deadline_ns)
 static void
 endpoint_close(struct endpoint *endpoint)
 {
-    skein_quic_close(endpoint->quic, skein_deadline_in(endpoint->drain_ns));
+    uint64_t deadline_ns = skein_deadline_in(endpoint->drain_ns);
+    if (endpoint->quic && endpoint->socket->drain_until_ns != 0)
+        deadline_ns = msg_min(deadline_ns, endpoint->socket->drain_until_ns);
+    skein_quic_close(endpoint->quic, deadline_ns);
 }
 
 static void

@@ -5,8 +5,10 @@
 #include "net/quic/internal.h"
 #include "skein/log.h"
 
-/* Long enough for a busy reader, yet bounded, since one that never reads would keep the budget. */
+/* A closed connection waits for its reader as long as the peer lives. After LINGER_NS it gives way
+ * if the endpoint is full, because peers that never read could otherwise keep everybody out. */
 #define LINGER_NS (120 * SECOND_NS)
+#define LINGER_CHECK_NS (5 * SECOND_NS)
 #define FAREWELL_NS_MAX (2 * SECOND_NS)
 /* An established connection keeps its share of the budget until its farewell ends, so few may
  * linger. A failed handshake has no share. While it lingers, the client's repeated first packets
@@ -139,6 +141,18 @@ report_failed_handshake(struct skein_quic_conn *conn)
                         error->text);
 }
 
+static size_t
+undelivered_bytes(const struct skein_quic_conn *conn)
+{
+    size_t bytes = 0;
+    list_for_each (link, &conn->streams) {
+        const struct quic_stream *stream = LIST_ENTRY(link, struct quic_stream, link);
+        if (!stream->out_error)
+            bytes += stream->out.bytes;
+    }
+    return bytes;
+}
+
 void
 quic_conn_end(struct skein_quic_conn *conn, int error, const ngtcp2_ccerr *reason)
 {
@@ -147,6 +161,8 @@ quic_conn_end(struct skein_quic_conn *conn, int error, const ngtcp2_ccerr *reaso
     if (conn->error)
         return;
     conn->error = error;
+    if (conn->finishing && undelivered_bytes(conn) > 0)
+        quic->has_lost_data = true;
     quic_budget_end_plan(conn);
     list_remove(&conn->link);
     list_remove(&conn->due_link);
@@ -275,8 +291,8 @@ quic_conn_fail(struct skein_quic_conn *conn, int library_error)
     }
 }
 
-bool
-quic_conn_is_drained(const struct skein_quic_conn *conn)
+static bool
+is_drained(const struct skein_quic_conn *conn)
 {
     if (conn->datagrams_out.count > 0)
         return false;
@@ -293,6 +309,29 @@ quic_conn_is_drained(const struct skein_quic_conn *conn)
             (stream->out.bytes > 0 || stream->fin_wanted != stream->fin_acked))
             return false;
     }
+    return true;
+}
+
+bool
+quic_conn_is_finished(struct skein_quic_conn *conn)
+{
+    struct skein_quic *quic = conn->quic;
+    if (is_drained(conn))
+        return true;
+    if (quic->now_ns < conn->deadline_ns)
+        return false;
+    size_t bytes = undelivered_bytes(conn);
+    if (quic->closing || !conn->released || bytes == 0)
+        return true;
+    if (quic_budget_has_room(quic) && quic->accepted_count < quic->options.connection_count_max) {
+        conn->deadline_ns = quic->now_ns + LINGER_CHECK_NS;
+        return false;
+    }
+    char addr[NET_ADDR_TEXT_BYTES];
+    skein_log(SKEIN_LOG_WARN, "quic", "dropping the data of a closed connection",
+              "peer=%s bytes=%zu why=\"%s\" fix=\"%s\"", net_addr_format(&conn->route.remote, addr),
+              bytes, "the peer has not read it for minutes, and the endpoint is full",
+              "raise budget_bytes and connection_count_max");
     return true;
 }
 

@@ -20,9 +20,10 @@ skein_quic_open_why(struct skein_quic **out_quic, const struct skein_addr *local
                     local->port, skein_error_text(-EOPNOTSUPP));
 }
 
-void
+int
 skein_quic_close(struct skein_quic *quic, uint64_t deadline_ns)
 {
+    return 0;
 }
 
 void

@@ -240,12 +240,12 @@ drain(struct skein_quic *quic, uint64_t deadline_ns)
         skein_quic_conn_abort(conn, 0);
 }
 
-void
+int
 skein_quic_close(struct skein_quic *quic, uint64_t deadline_ns)
 {
     OBJECT_CHECK_OR_NULL(quic);
     if (!quic)
-        return;
+        return 0;
     OWNER_CHECK(quic->shard);
     USAGE_REQUIRE(!quic->closing && !quic->rebinding,
                   "the endpoint is closed or being rebound; close it once, after skein_quic_rebind "
@@ -265,7 +265,9 @@ skein_quic_close(struct skein_quic *quic, uint64_t deadline_ns)
     for (size_t i = 0; i < BASE_COUNT_OF(quic->farewells); i++)
         list_for_each_safe (link, &quic->farewells[i].conns)
             quic_conn_end_farewell(LIST_ENTRY(link, struct skein_quic_conn, link));
+    int rc = quic->has_lost_data ? -SKEIN_ETIMEDOUT : 0;
     quic_unref(quic);
+    return rc;
 }
 
 int

@@ -165,9 +165,10 @@ on_path_challenge(ngtcp2_conn *ng, uint8_t *out, void *arg)
 #if COMPAT_DISCOVERS_EARLY
 static int
 on_validation_ended(ngtcp2_conn *ng, uint32_t flags, const ngtcp2_path *path,
-                    ngtcp2_path_validation_result result, void *conn)
+                    ngtcp2_path_validation_result result, void *arg)
 {
-    ((struct skein_quic_conn *)conn)->has_short_challenge = false;
+    struct skein_quic_conn *conn = arg;
+    conn->has_short_challenge = conn->is_stranded = false;
     return 0;
 }
 #endif

@@ -108,6 +108,7 @@ struct skein_quic {
     /* The time passed to ngtcp2, which must never go back. Refresh it before calling ngtcp2. */
     uint64_t now_ns;
     bool closing;
+    bool has_lost_data; /* a connection that was closed has ended with unacknowledged data */
     struct skein_waitq conn_ended;
 
     int socket;
@@ -219,6 +220,7 @@ struct skein_quic_conn {
     /* writes_challenge: the packet being written has a PATH_CHALLENGE. has_short_challenge: the
      * current path validation has sent a challenge in a packet below the minimum size. */
     bool writes_challenge, has_short_challenge;
+    bool is_stranded; /* ngtcp2 has given up the path, and sends nothing until the peer moves */
 
     struct skein_list due_link;
     struct skein_timer timer;
@@ -313,6 +315,7 @@ struct quic_stream {
     struct quic_buffer out;
     uint64_t progress_ns; /* since when its oldest bytes in flight await their acknowledgement */
     bool fin_wanted, fin_sent, fin_acked;
+    bool is_cut; /* a write is waiting or has failed, so the data has no clean end */
     int out_error;
     struct skein_waitq writable;
 };
@@ -478,7 +481,8 @@ void quic_conn_end_farewell(struct skein_quic_conn *conn);
 void quic_conn_finish(struct skein_quic_conn *conn, uint64_t deadline_ns);
 /* Starts a graceful close if the program has closed the connection's handle and every stream. */
 void quic_conn_check_released(struct skein_quic_conn *conn);
-bool quic_conn_is_drained(const struct skein_quic_conn *conn);
+/* Returns whether a connection that is finishing has nothing left to wait for. */
+bool quic_conn_is_finished(struct skein_quic_conn *conn);
 bool quic_conn_has_peer_key(const struct skein_quic_conn *conn, const struct skein_public_key *key);
 
 /* ---- dial.c ---- */

@@ -92,7 +92,8 @@ quic_path_of_packet(const struct skein_quic_conn *conn, const struct quic_route 
     uint16_t number = number_of(current);
     struct quic_route current_route;
     quic_route_from_path(&current_route, conn, current);
-    if (quic_route_equal(route, &current_route)) {
+    /* A stranded connection treats even its current route as a new path, to validate it again. */
+    if (quic_route_equal(route, &current_route) && !conn->is_stranded) {
         quic_route_to_path(route, conn->dialed, number, out_path);
     } else if (conn->dialed) {
         /* The packet is late on the path that the dialer has left, or answers its probe. */

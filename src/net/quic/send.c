@@ -228,6 +228,11 @@ write_packets(struct batch *batch, struct skein_quic_conn *conn)
         ngtcp2_ssize bytes = quic_mtu_fill(conn, &path.path, batch->data + batch->bytes, room);
         conn->has_short_challenge |= conn->writes_challenge && bytes < QUIC_PACKET_BYTES_MIN;
         conn->writes_challenge = false;
+        /* ngtcp2 gives the second validation of a peer's new address only a few round trips, in
+         * which the peer may have moved again. Its next packet starts a new one (path.c). */
+        conn->is_stranded = bytes == NGTCP2_ERR_NO_VIABLE_PATH && !conn->dialed;
+        if (conn->is_stranded)
+            break;
         if (bytes < 0)
             return bytes;
         if (bytes == 0)
@@ -313,7 +318,7 @@ visit(struct batch *batch, struct skein_quic_conn *conn)
     }
     if (rc < 0)
         quic_conn_fail(conn, (int)rc);
-    else if (conn->finishing && (conn->deadline_ns <= now_ns || quic_conn_is_drained(conn)))
+    else if (conn->finishing && quic_conn_is_finished(conn))
         skein_quic_conn_abort(conn, 0);
     else
         arm_timer(conn, rc > 0);

@@ -172,10 +172,14 @@ write_piece(struct quic_stream *stream, const uint8_t *data, size_t count, uint6
 static int
 stream_writev(struct skein_stream *base, struct iovec *iov, int iov_count, uint64_t deadline_ns)
 {
+    struct quic_stream *stream = stream_of(base);
+    bool was_cut = stream->is_cut;
     int rc = 0;
+    stream->is_cut = true;
     for (int i = 0; i < iov_count && rc == 0; i++)
-        rc = write_piece(stream_of(base), iov[i].iov_base, iov[i].iov_len, deadline_ns);
-    leave_writers(stream_of(base));
+        rc = write_piece(stream, iov[i].iov_base, iov[i].iov_len, deadline_ns);
+    stream->is_cut = was_cut || rc < 0;
+    leave_writers(stream);
     return rc;
 }
 
@@ -185,6 +189,15 @@ stream_shutdown(struct skein_stream *base, uint64_t deadline_ns)
     struct quic_stream *stream = stream_of(base);
     if (stream->fin_wanted)
         return 0;
+    if (stream->is_cut && !stream->out_error) {
+        struct skein_quic_conn *conn = stream->conn;
+        quic_stream_fail_output(stream, -EPIPE);
+        if (ngtcp2_conn_shutdown_stream_write(conn->ng, 0, stream->id, 0) < 0)
+            quic_conn_fail(conn, NGTCP2_ERR_NOMEM);
+        quic_conn_schedule(conn);
+        stream->fin_wanted = true;
+        return 0;
+    }
     stream->fin_wanted = true;
     quic_stream_schedule(stream);
     return stream->out_error;
