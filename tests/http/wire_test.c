@@ -603,6 +603,28 @@ a_malformed_request_ends_only_its_stream(void)
     skein_stream_close(stream);
 }
 
+static int
+large_download(struct skein_http_exchange *x, void *arg)
+{
+    static const char body[1 << 20];
+    return skein_http_reply(x, 200, NULL, body, sizeof(body));
+}
+
+/* nghttp2 1.67 and 1.68 count each frame that arrives for a cancelled stream against the peer. */
+static void
+cancelled_downloads_end_no_other_request(void)
+{
+    rig_route("GET", "/large", large_download);
+    rig_start();
+    struct skein_http_exchange *other = rig_begin("POST", "/echo");
+    EXPECT(skein_http_write(other, "a", 1, soon()) == 0);
+    for (int i = 0; i < 300; i++)
+        skein_http_close(rig_fetch("GET", "/large", NULL, NULL));
+    EXPECT(skein_http_end(other, "b", 1, soon()) == 0);
+    EXPECT(skein_http_await(other, soon()) == 200);
+    FINISH(other, 200, "ab");
+}
+
 static void
 stalled_frames(void)
 {
@@ -810,6 +832,8 @@ main(int argc, char **argv)
         {"frames_for_closed_streams", frames_for_closed_streams, ONLY_H2 | IN_SIMULATOR},
         {"a_malformed_request_ends_only_its_stream", a_malformed_request_ends_only_its_stream,
          ONLY_H2 | IN_SIMULATOR},
+        {"cancelled_downloads_end_no_other_request", cancelled_downloads_end_no_other_request,
+         ONLY_H2 | ON_KERNEL},
         {"stalled_frames", stalled_frames, ONLY_H2 | IN_SIMULATOR},
     };
     return rig_main(cases, BASE_COUNT_OF(cases), argc, argv);

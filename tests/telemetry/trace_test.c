@@ -21,7 +21,7 @@ static struct fixture {
     struct skein_telemetry *telemetry;
     struct {
         struct skein_span_data data;
-        char name[64], last_text[300];
+        char name[64], last_text[300], attributes[512];
         bool failed;
     } kept[KEPT_MAX];
     size_t span_count;
@@ -31,6 +31,21 @@ static struct fixture {
     struct skein_rpc_channel *channel;
     char state[64];
 } s;
+
+/* Writes "key=value " for each attribute. */
+static void
+list_attributes(const struct skein_span_data *span, char *out, size_t bytes)
+{
+    out[0] = '\0';
+    for (uint32_t i = 0; i < span->attribute_count; i++) {
+        const struct skein_attribute *attribute = &span->attributes[i];
+        size_t at = strlen(out);
+        if (attribute->text)
+            snprintf(out + at, bytes - at, "%s=%s ", attribute->key, attribute->text);
+        else
+            snprintf(out + at, bytes - at, "%s=%d ", attribute->key, (int)attribute->number);
+    }
+}
 
 static int
 keep_spans(void *arg, const struct skein_span_data *const *spans, size_t count,
@@ -47,6 +62,7 @@ keep_spans(void *arg, const struct skein_span_data *const *spans, size_t count,
             if (spans[i]->attributes[k].text)
                 snprintf(s.kept[at].last_text, sizeof(s.kept[at].last_text), "%s",
                          spans[i]->attributes[k].text);
+        list_attributes(spans[i], s.kept[at].attributes, sizeof(s.kept[at].attributes));
     }
     return 0;
 }
@@ -413,6 +429,40 @@ cross_http_and_rpc(const char *more_state, const char *passed_state)
 }
 
 static void
+spans_follow_the_http_conventions(void)
+{
+    const struct skein_http_request request = {.method = "BREW", .url = "http://test:81/"};
+    struct skein_http_server_options options = SKEIN_HTTP_SERVER_OPTIONS_INIT;
+    struct skein_http_client_options calling = SKEIN_HTTP_CLIENT_OPTIONS_INIT;
+    struct skein_http_router *router = skein_http_router_open();
+    struct skein_http_client *client;
+    struct skein_http_exchange *x;
+    struct skein_span root;
+    start(1, 2048);
+    skein_scope_init(&s.serving);
+    options.handler = skein_http_dispatch;
+    options.arg = router;
+    calling.connect = connect_pipe;
+    MUST_BE(skein_http_server_start(&server, &options, NULL), 0);
+    MUST_BE(skein_http_client_open_why(&client, &calling, NULL), 0);
+    skein_span_begin(&root, "root", SKEIN_SPAN_INTERNAL, NULL);
+    MUST_BE(skein_http_fetch(client, &request, &x, SKEIN_NEVER), 0);
+    skein_http_close(x);
+    skein_http_client_close(client);
+    skein_scope_join(&s.serving);
+    skein_span_end(&root, 0);
+    skein_http_server_stop(server, SKEIN_NEVER);
+    skein_http_router_close(router);
+    finish();
+    MUST_BE(s.span_count, 3);
+    for (size_t i = 0; i < 2; i++) { /* the client's and the server's */
+        MUST(strstr(s.kept[i].attributes, "url.scheme=http server.address=test server.port=81 "));
+        MUST(strstr(s.kept[i].attributes, "http.request.method=_OTHER "));
+        MUST(strstr(s.kept[i].attributes, "http.request.method_original=BREW "));
+    }
+}
+
+static void
 state_crosses_http_and_rpc(void)
 {
     char long_state[600];
@@ -505,6 +555,7 @@ run(void *arg)
     read_the_ratio_in_any_locale();
 #ifdef HAVE_RPC
     state_crosses_http_and_rpc();
+    spans_follow_the_http_conventions();
 #endif
 #ifdef HAVE_MSG
     start(1, 2048);
