@@ -384,6 +384,29 @@ a_retired_socket_holds_no_descriptor(void **state)
     assert_int_equal(skein_msgt_close(later), 0);
 }
 
+static void
+a_review_frees_only_requests_that_do_not_run(void **state)
+{
+    struct skein_msgt *dealer, *worker;
+    struct skein_msg message = skein_msg_of("work", 4), *request;
+    assert_int_equal(skein_msgt_open(&dealer, SKEIN_MSG_DEALER, NULL, NULL), 0);
+    assert_int_equal(skein_msgt_open(&worker, SKEIN_MSG_REP, NULL, NULL), 0);
+    assert_int_equal(skein_msgt_set(dealer, SKEIN_MSG_PEER_OUTSTANDING_MAX, 1, NULL), 0);
+    assert_true(skein_msgt_listen(dealer, "inproc://review", NULL, NULL) >= 0);
+    assert_true(skein_msgt_connect(worker, "inproc://review", NULL, NULL) >= 0);
+    assert_int_equal(skein_msgt_send(dealer, &message, WAIT_MS), 0);
+    assert_int_equal(skein_msgt_recv(worker, &request, WAIT_MS), 0);
+    assert_int_equal(skein_msgt_review_requests(worker, NULL, 0), 1);
+    assert_int_equal(skein_msgt_review_requests(worker, &request, 1), 1);
+    assert_int_equal(skein_msgt_review_requests(worker, NULL, 0), 0);
+    assert_int_equal(skein_msgt_reply(worker, request, &message, WAIT_MS), 0);
+    skein_msgt_release(request);
+    assert_int_equal(skein_msgt_recv(dealer, &request, WAIT_MS), 0);
+    skein_msgt_release(request);
+    skein_msgt_close(worker);
+    skein_msgt_close(dealer);
+}
+
 int
 main(void)
 {
@@ -395,6 +418,7 @@ main(void)
         cmocka_unit_test(lent_bodies_stay_unchanged),
         cmocka_unit_test(an_unsent_body_is_released),
         cmocka_unit_test(the_outbox_takes_a_mebibyte_of_lent_bodies),
+        cmocka_unit_test(a_review_frees_only_requests_that_do_not_run),
         cmocka_unit_test(a_mailbox_gets_events_and_releases),
         cmocka_unit_test(a_full_mailbox_counts_the_events_that_it_drops),
         cmocka_unit_test(a_retired_socket_holds_no_descriptor),
