@@ -27,7 +27,7 @@ if 'postgres' in db_drivers
   db_matrix += {'pgbouncer': ['tls_foreign', 'conda']}
 endif
 if have_redis
-  db_matrix += {'redis': ['conda'], 'redis-cluster': ['tls', 'conda', 'conda_tls']}
+  db_matrix += {'redis': ['tls', 'conda', 'conda_tls'], 'redis-cluster': ['tls', 'conda', 'conda_tls']}
 endif
 foreach name, variants : db_matrix
   foreach variant : variants

@@ -484,14 +484,48 @@ wait_for_link(struct skein_redis *replica)
     EVENTUALLY(DO(replica, "INFO", "replication") == 0 && strstr(last.data, "link_status:up"));
 }
 
+/* The URL of the servers at the offsets @first to @last_offset. @query is empty or ends with &. */
+static const char *
+pair_url(const char *login, unsigned first, unsigned last_offset, const char *query)
+{
+    const char *hosts = text("127.0.0.1:%u", setting.port + first);
+    if (last_offset > first)
+        hosts = text("%s,127.0.0.1:%u", hosts, setting.port + last_offset);
+    if (setting.uses_tls)
+        return text("rediss://%s%s?%scacert=%s/ca.pem", login, hosts, query, setting.folder);
+    return text("redis://%s%s?%sdb=0", login, hosts, query);
+}
+
 static struct skein_child *
 start_pair_member(unsigned offset, struct skein_redis **out_admin)
 {
-    struct skein_child *child = start_redis(
-        offset, (const char *[]){"--repl-diskless-sync-delay", "0", "--busy-reply-threshold", "10",
-                                 "--dbfilename", text("%u.rdb", offset), NULL});
+    const char *folder = setting.folder;
+    const char *args[] = {"--repl-diskless-sync-delay",
+                          "0",
+                          "--busy-reply-threshold",
+                          "10",
+                          "--dbfilename",
+                          text("%u.rdb", offset),
+                          "--port",
+                          "0",
+                          "--tls-port",
+                          text("%u", setting.port + offset),
+                          "--tls-replication",
+                          "yes",
+                          "--tls-auth-clients",
+                          "no",
+                          "--tls-cert-file",
+                          text("%s/server.pem", folder),
+                          "--tls-key-file",
+                          text("%s/server.key", folder),
+                          "--tls-ca-cert-file",
+                          text("%s/ca.pem", folder),
+                          NULL};
+    if (!setting.uses_tls)
+        args[6] = NULL;
+    struct skein_child *child = start_redis(offset, args);
     /* An empty password is none. */
-    *out_admin = connect_redis(text("redis://:@127.0.0.1:%u", setting.port + offset), NULL);
+    *out_admin = connect_redis(pair_url(":@", offset, offset, ""), NULL);
     return child;
 }
 
@@ -513,8 +547,7 @@ stay_busy(void *redis)
 static void
 outlast_a_script(struct skein_redis *redis, struct skein_redis *admin, unsigned offset)
 {
-    struct skein_redis *looper =
-        connect_redis(text("redis://127.0.0.1:%u", setting.port + offset), NULL);
+    struct skein_redis *looper = connect_redis(pair_url("", offset, offset, ""), NULL);
     struct skein_scope scope;
     skein_scope_init(&scope);
     OK(skein_spawn(&scope, "busy", stay_busy, looper, SKEIN_STACK_SMALL));
@@ -539,8 +572,7 @@ failover(void)
     OK(DO(admins[0], "REPLICAOF", "127.0.0.1", text("%u", setting.port + 5)));
     wait_for_link(admins[0]);
     MUST(DO(admins[0], "INCR", "k") == -SKEIN_EREFUSED && strstr(last.data, "READONLY"));
-    struct skein_redis *redis = connect_redis(
-        text("redis://127.0.0.1:%u,127.0.0.1:%u", setting.port + 4, setting.port + 5), NULL);
+    struct skein_redis *redis = connect_redis(pair_url("", 4, 5, ""), NULL);
     MUST(talks_to(redis, 5));
     outlast_a_script(redis, admins[1], 5);
     for (unsigned round = 0; round < 3; round++) {
@@ -576,9 +608,7 @@ failover(void)
     EQUAL(skein_redis_command(redis, NULL, skein_deadline_in(200 * MS_NS), "GET", "k", NULL),
           -SKEIN_ETIMEDOUT);
     skein_redis_close(redis);
-    redis = connect_redis(text("redis://127.0.0.1:%u,127.0.0.1:%u?replica_reads=true",
-                               setting.port + 4, setting.port + 5),
-                          NULL);
+    redis = connect_redis(pair_url("", 4, 5, "replica_reads=true&"), NULL);
     MUST(talks_to(redis, 5));
     skein_redis_close(redis);
     skein_redis_close(admins[0]);
@@ -607,9 +637,8 @@ demoted_primary_is_left(void)
     struct skein_redis *admins[2];
     struct skein_child *pair[] = {start_pair_member(7, &admins[0]),
                                   start_pair_member(8, &admins[1])};
-    char both[128];
-    snprintf(both, sizeof(both), "redis://narrow:word@127.0.0.1:%u,127.0.0.1:%u", setting.port + 7,
-             setting.port + 8);
+    char both[512];
+    snprintf(both, sizeof(both), "%s", pair_url("narrow:word@", 7, 8, ""));
     for (size_t i = 0; i < 2; i++)
         OK(DO(admins[i], "ACL", "SETUSER", "narrow", "on", ">word", "~*", "&*", "+@all", "-role"));
     OK(DO(admins[1], "REPLICAOF", "127.0.0.1", text("%u", setting.port + 7)));
@@ -622,10 +651,26 @@ demoted_primary_is_left(void)
     struct skein_redis_subscriber *subscriber = skein_redis_subscriber_open(admins[1]);
     OK(skein_redis_subscribe(subscriber, SKEIN_REDIS_CHANNEL, "news", patient()));
     MUST(talks_to(reader, 7) && DO(writer, "INCR", "order") == 0);
+    /* No regular question tells the publishers in time. Only the late one may run ROLE. */
+    struct skein_redis *late = connect_redis(pair_url("", 7, 8, ""), NULL);
+    struct skein_redis_subscriber *local = skein_redis_subscriber_open(admins[0]);
+    OK(skein_redis_subscribe(local, SKEIN_REDIS_CHANNEL, "local", patient()));
+    redis_link_wire(redis_node_for(publisher, REDIS_NO_SLOT)->shared)->role_due_ns = SKEIN_NEVER;
+    redis_link_wire(redis_node_for(late, REDIS_NO_SLOT)->shared)->role_due_ns = SKEIN_NEVER;
     OK(DO(admins[1], "REPLICAOF", "NO", "ONE"));
     OK(DO(admins[0], "REPLICAOF", "127.0.0.1", text("%u", setting.port + 8)));
+    const struct skein_redis_step messages[] = {STEP(WORD("PUBLISH"), WORD("local"), WORD("hi")),
+                                                STEP(WORD("PUBLISH"), WORD("news"), WORD("hi"))};
+    struct skein_redis_reply replies[2];
+    EQUAL(skein_redis_pipeline(late, messages, 2, replies, patient()), -SKEIN_EUNKNOWN);
+    for (size_t i = 0; i < 2; i++) {
+        MUST(replies[i].type == SKEIN_REDIS_ERROR && strstr(replies[i].data, "replica"));
+        skein_redis_reply_deinit(&replies[i]);
+    }
+    skein_redis_subscriber_close(local);
+    skein_redis_close(late);
     EQUAL(DO(writer, "WAIT", "1", "0"), -SKEIN_EUNKNOWN);
-    EVENTUALLY(DO(publisher, "PUBLISH", "news", "hi") == 0 && last.integer == 1);
+    MUST(DO(publisher, "PUBLISH", "news", "hi") == 0 && last.integer == 1);
     expect_message(subscriber, "news", NULL);
     EVENTUALLY(talks_to(reader, 8));
     MUST(DO(admins[0], "PUBLISH", "news", "hi") == -SKEIN_EREFUSED && strstr(last.data, "replica"));
@@ -747,7 +792,7 @@ server_cannot_save(void)
     OK(DO(admin, "CONFIG", "SET", "save", "3600 1"));
     OK(DO(admin, "BGSAVE"));
     EVENTUALLY(DO(admin, "PING") == -SKEIN_EREFUSED);
-    struct skein_redis *redis = connect_redis(text("redis://127.0.0.1:%u", setting.port + 6), NULL);
+    struct skein_redis *redis = connect_redis(pair_url("", 6, 6, ""), NULL);
     OK(DO(redis, "GET", "k"));
     MUST(DO(redis, "SET", "k", "v") == -SKEIN_EREFUSED && strstr(last.data, "MISCONF"));
     skein_redis_close(redis);

@@ -273,7 +273,7 @@ exchange(struct skein_redis *redis, struct redis_call *call, struct redis_node *
     if (rc == 0)
         rc = redis_node_link(redis, node, private_link, &link, &request->reply, deadline_ns);
     if (rc == 0 && (call->traits & REDIS_PUBLISHES) &&
-        (rc = redis_role_check_publisher(redis, link, &request->reply, deadline_ns)) < 0)
+        (rc = redis_role_check_publisher(redis, link, request, deadline_ns)) < 0)
         redis_link_release(link);
     if (rc < 0)
         return rc;
@@ -281,6 +281,8 @@ exchange(struct skein_redis *redis, struct redis_call *call, struct redis_node *
     node->written |= request->writes;
     rc = call->in_session ? send_in_session(link, call, deadline_ns)
                           : redis_link_run(link, request, deadline_ns);
+    if (rc == 0 && request->needs_role)
+        rc = redis_role_confirm_publisher(redis, link, request, deadline_ns);
     /* A redirected WATCH watches nothing, so its connection can be used again. */
     if (call->keep_link && rc == 0 && request->reply.type != SKEIN_REDIS_ERROR)
         call->link = link;

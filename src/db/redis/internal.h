@@ -138,6 +138,8 @@ struct redis_wire {
     struct kv_reply_scan scan;
     bool replica;         /* see redis_node */
     uint64_t role_due_ns; /* when to ask for the role again */
+    /* The command with which the server last told its role; it has no words if there is none. */
+    struct skein_redis_step role_question;
 };
 
 /* redis_encode - append one command, which is @prefix followed by @step. */
@@ -165,9 +167,11 @@ struct redis_request {
     bool transaction;               /* MULTI and EXEC go around the steps */
     bool blocks;                    /* silence_ns does not apply */
     bool writes;                    /* WAIT must cover it */
+    bool needs_role;                /* the wire's role_question goes first, in the same write */
 
     struct skein_redis_reply reply; /* the last one */
     bool sent;                      /* the server may have received it */
+    bool ran_on_replica;            /* with needs_role: the server has called itself a replica */
 
     /* The link's own. */
     struct skein_list queue;
@@ -176,6 +180,7 @@ struct redis_request {
     size_t bytes, left_count;
     uint64_t number;
     uintptr_t write_epoch; /* when it was acknowledged, if it writes; see wait.c */
+    bool awaits_role;
     bool abandoned;
     int rc;
 };
@@ -252,12 +257,19 @@ int redis_role_greet(struct skein_redis *redis, struct redis_node *node, struct 
  * **Returns** 0; an error of redis_link_run. */
 int redis_role_check(struct skein_redis *redis, struct redis_link *link,
                      struct skein_redis_reply *reply, uint64_t deadline_ns) SKEIN_MUST_CHECK;
-/* redis_role_check_publisher - refuse to publish through @link if it leads to a replica.
+/* redis_role_check_publisher - refuse to publish through @link if it is known to lead to a replica.
  * **Returns** 0; -SKEIN_EAGAIN, after which a new connection may lead to a primary; an error of
  * redis_link_run. */
 int redis_role_check_publisher(struct skein_redis *redis, struct redis_link *link,
-                               struct skein_redis_reply *reply,
+                               struct redis_request *request,
                                uint64_t deadline_ns) SKEIN_MUST_CHECK;
+/* redis_role_confirm_publisher - check that a primary has run the answered @request.
+ * **Returns** 0; -SKEIN_EAGAIN if a replica has, and nobody got the message; -SKEIN_EUNKNOWN. */
+int redis_role_confirm_publisher(struct skein_redis *redis, struct redis_link *link,
+                                 struct redis_request *request,
+                                 uint64_t deadline_ns) SKEIN_MUST_CHECK;
+/* redis_role_is_replica - whether a @reply to ROLE or HELLO is that of a replica. */
+bool redis_role_is_replica(const struct skein_redis_reply *reply);
 /* redis_hello_says - whether a @reply to HELLO has @value for @field. */
 bool redis_hello_says(const struct skein_redis_reply *reply, const char *field, const char *value);
 

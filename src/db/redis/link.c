@@ -39,7 +39,9 @@ struct redis_link {
     struct net_attempt attempt;
     struct skein_redis_reply dial_error;
     int failure;
-    const char *why; /* static */
+    const char *why;      /* static */
+    uint64_t role_number; /* of the last request that asked for the role */
+    bool seems_replica;   /* by the latest answer to such a request */
 };
 
 static int
@@ -133,8 +135,13 @@ take_reply(struct redis_link *link, struct skein_redis_reply *reply)
         return;
     }
     struct redis_request *request = LIST_ENTRY(link->queue.next, struct redis_request, queue);
-    if (--request->left_count == 0) {
+    if (request->awaits_role) {
+        request->awaits_role = false;
+        link->seems_replica = redis_role_is_replica(reply);
+        skein_redis_reply_deinit(reply);
+    } else if (--request->left_count == 0) {
         request->reply = *reply;
+        request->ran_on_replica = request->needs_role && link->seems_replica;
         if (request->writes && reply->type != SKEIN_REDIS_ERROR) {
             request->write_epoch = redis_wait_note_write(link->redis, link->node);
             link->last_write = link->node->last_write;
@@ -370,6 +377,13 @@ redis_link_submit(struct redis_link *link, struct redis_request *request, uint64
         keep_alive(link);
     if (link->out.count == 0)
         skein_wake_one(&link->writer);
+    /* One question serves all requests that leave in the same write. */
+    request->awaits_role = request->needs_role && link->wire.role_question.argc > 0 &&
+                           link->role_number <= link->sent_count;
+    if (request->awaits_role) {
+        redis_encode(&link->out, &(struct skein_redis_step){0}, &link->wire.role_question);
+        link->role_number = link->submitted_count + 1;
+    }
     encode(&link->out, request);
     request->left_count = request->step_count + request->asking + (request->transaction ? 2 : 0);
     request->number = ++link->submitted_count;
@@ -388,6 +402,7 @@ abandon(struct redis_request *request)
     stand_in->abandoned = true;
     stand_in->bytes = request->bytes;
     stand_in->left_count = request->left_count;
+    stand_in->awaits_role = request->awaits_role;
     list_insert_between(&stand_in->queue, &request->queue, request->queue.next);
     list_remove(&request->queue);
     skein_redis_reply_deinit(&request->first_error);

@@ -52,7 +52,7 @@ submit_item(struct skein_redis *redis, struct item *item, const struct item *pre
                                        &call->request.reply, deadline_ns);
     }
     if (item->rc == 0 && (call->traits & REDIS_PUBLISHES))
-        item->rc = redis_role_check_publisher(redis, call->link, &call->request.reply, deadline_ns);
+        item->rc = redis_role_check_publisher(redis, call->link, &call->request, deadline_ns);
     call->request.writes = redis_is_write(call->traits);
     item->node->written |= call->request.writes;
     if (item->rc == 0)
@@ -66,6 +66,8 @@ finish_item(struct skein_redis *redis, struct item *item, uint64_t deadline_ns)
     struct redis_call *call = &item->call;
     struct skein_redis_reply *reply = &call->request.reply;
     int rc = item->rc < 0 ? item->rc : redis_link_wait(call->link, &call->request, deadline_ns);
+    if (rc == 0 && call->request.needs_role)
+        rc = redis_role_confirm_publisher(redis, call->link, &call->request, deadline_ns);
     redis_link_release(call->link);
     call->link = NULL;
     if (rc < 0 && rc != -SKEIN_ECANCELED && call->request.sent && !(call->traits & REDIS_READS))
@@ -323,6 +325,8 @@ exec_watched(struct skein_redis_watch *watch, struct redis_request *request, uin
     struct redis_node *node = redis_link_node(watch->link);
     node->written = request->writes = true;
     int rc = redis_link_run(watch->link, request, skein_deadline_nearest(deadline_ns));
+    if (rc == 0 && request->needs_role && reply->type != SKEIN_REDIS_NULL)
+        rc = redis_role_confirm_publisher(watch->redis, watch->link, request, deadline_ns);
     /* With a single host, starting over might never end. */
     bool moves = redis_node_demoted(watch->redis, node, reply) && watch->redis->node_count > 1;
     moves |= reply->type == SKEIN_REDIS_ERROR && redirects_watch(watch, reply);
@@ -359,6 +363,7 @@ skein_redis_exec(struct skein_redis *redis, struct skein_redis_watch *watch,
     for (size_t i = 0; i < count && rc >= 0; i++) {
         rc = redis_check(&steps[i], &call.request.reply);
         call.traits |= rc > 0 ? (unsigned)rc & REDIS_PUBLISHES : 0;
+        call.request.needs_role = call.traits & REDIS_PUBLISHES;
         if (rc > 0 && (rc & REDIS_ALL_KEYS))
             rc = redis_refuse_fan_out(redis, &steps[i], &call.request.reply,
                                       skein_deadline_nearest(deadline_ns));
