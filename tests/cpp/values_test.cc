@@ -292,6 +292,19 @@ columns_of_other_types()
     if (kind == SKEIN_DB_SQLITE) { // as 0.9.0 wrote a time
         SAME(selected<far_time>("'2026-11-20T21:00:00.000000Z'"),
              selected<far_time>("'2026-11-20 21:00:00'"));
+        // The changelog's statement converts such times, and leaves converted ones alone.
+        const far_time whole(seconds(1795208400));
+        db->exec("CREATE TABLE t (c DATETIME)");
+        db->exec("INSERT INTO t VALUES ('2026-11-20T21:00:00.000000Z'), "
+                 "('2026-11-20T21:00:00.250000Z'), (NULL)");
+        for (int i = 0; i < 2; i++) {
+            db->exec("UPDATE t SET c = replace(replace(replace(c, 'T', ' '), '.000000Z', ''), "
+                     "'Z', '')");
+            EXPECT(db->exec("SELECT 1 FROM t WHERE c = $1 AND c = datetime(c)", whole) == 1);
+            EXPECT(db->exec("SELECT 1 FROM t WHERE c = $1", whole + milliseconds(250)) == 1);
+            EXPECT(db->exec("SELECT 1 FROM t WHERE c < '2026-11-20 21:00:01'") == 2);
+        }
+        db->exec("DROP TABLE t");
     }
     if (kind == SKEIN_DB_POSTGRES)
         SAME(db->one<std::string>("SELECT $1::numeric", 98765432109876.53), "98765432109876.53");
