@@ -294,7 +294,8 @@ typedef void skein_db_row_fn(void *arg, size_t step, const struct skein_db_row *
 /*
  * skein_db_batch - run @count statements atomically: in the open transaction, or else in one of
  * their own. PostgreSQL gets them in one round trip (pipeline mode), and each step's rows are
- * buffered. @on_row may be NULL, and its rows count only if the call succeeds.
+ * buffered. MySQL gets a run of one plain INSERT together. No step runs after one that has failed.
+ * @on_row may be NULL, and its rows count only if the call succeeds.
  * **Returns** 0; -SKEIN_ETOOBIG if there are more than statement_count_max different statements.
  */
 int skein_db_batch(struct skein_db *db, struct skein_db_step *steps, size_t count,

@@ -17,10 +17,10 @@ db_libs = []
 foreach name, driver : {
     'postgres': ['libpq',
       ['connect.c', 'copy.c', 'date_style.c', 'driver.c', 'hosts.c', 'param_types.c',
-        'shared_call.c', 'shared_conn.c', 'values.c', 'zone.c']],
+        'pooler.c', 'shared_call.c', 'shared_conn.c', 'values.c', 'zone.c']],
     'mysql': ['libmariadb',
       ['connect.c', 'delimiter.c', 'driver.c', 'error_names.c', 'placeholders.c', 'server.c',
-        'shapes.c', 'tls.c', 'values.c']],
+        'merge.c', 'shapes.c', 'tls.c', 'values.c']],
     'sqlite': ['sqlite3',
       ['driver.c', 'error_names.c', 'recovered_log.c', 'rounding.c', 'simulated.c']],
   }

@@ -126,6 +126,143 @@ nothing_reaches_the_next_holder(void)
     skein_db_pool_close(pool);
 }
 
+/* The statement's text shows no change, and the trigger is younger than the pool's connections. */
+static void
+a_trigger_leaves_nothing_behind(void)
+{
+    const char *is_clean = kind == SKEIN_DB_MYSQL ? "SELECT @tenant IS NULL" : NO_TENANT;
+    if (kind == SKEIN_DB_SQLITE)
+        return;
+    disconnect_db(fresh_table());
+    /* Only an administrator may create a trigger on a MariaDB with a binary log. */
+    if (kind == SKEIN_DB_MYSQL) {
+        struct skein_db *admin = connect_admin(setting.port);
+        run_sql(admin, "CREATE TRIGGER mark BEFORE INSERT ON t FOR EACH ROW SET @tenant = 1");
+        disconnect_db(admin);
+    }
+    open_pool_of_one(NULL);
+    OK(skein_db_pool_share(pool, NULL));
+    EQUAL(skein_db_pool_query(pool, is_clean, NULL, 0, NULL, NULL, NULL, patient()), 1);
+    struct skein_db *db = acquire();
+    if (kind == SKEIN_DB_POSTGRES)
+        run_sql(db, "CREATE FUNCTION choose() RETURNS void LANGUAGE plpgsql AS 'BEGIN SET "
+                    "app.tenant = 1; END'; CREATE FUNCTION mark() RETURNS trigger LANGUAGE plpgsql "
+                    "AS 'BEGIN PERFORM choose(); RETURN NEW; END'; CREATE TRIGGER mark BEFORE "
+                    "INSERT ON t FOR EACH ROW EXECUTE FUNCTION mark()");
+    release(db);
+    for (int i = 0; i < 2; i++) {
+        EQUAL(skein_db_pool_query(pool, "INSERT INTO t VALUES ($1, 0)", PARAMS(skein_db_int(i)),
+                                  NULL, NULL, NULL, patient()),
+              1);
+        EQUAL(skein_db_pool_query(pool, text("SELECT 1 FROM t WHERE id = 0 AND (%s)", is_clean),
+                                  NULL, 0, NULL, NULL, NULL, patient()),
+              1);
+    }
+    EQUAL(stats().pool.connect_count, 1);
+    skein_db_pool_close(pool);
+    disconnect_db(fresh_table());
+}
+
+static void
+a_reset_keeps_the_collation(void)
+{
+    if (kind != SKEIN_DB_MYSQL)
+        return;
+    open_pool_of_one(NULL);
+    for (int i = 0; i < 2; i++) {
+        struct skein_db *db = acquire();
+        MUST(strcmp(first_text(db, "SELECT @@collation_connection"), "utf8mb4_general_ci") == 0);
+        run_sql(db, "SET @own = 1");
+        release(db);
+    }
+    skein_db_pool_close(pool);
+}
+
+/* The database "narrow" has one session, which the other client gets while the first holds on. */
+static void
+nothing_reaches_another_client_of_a_pooler(void)
+{
+    static const char *const useless[] = {
+        "SET app.tenant = 'ann'", "SELECT set_config('app.tenant', 'ann', false)",
+        "SELECT pg_advisory_lock(7)", "CREATE TEMP TABLE own ()", "PREPARE p AS SELECT 1"};
+    const char *call = "SELECT take_tenant()";
+    const char *is_clean = "SELECT (" NO_TENANT ") AND (" NO_LOCK ") AND (" NO_TEMP ")";
+    if (!pooled)
+        return;
+    const char *end = strstr(url, "/app?");
+    struct skein_db *db = connect_to(text("%.*s/narrow%s", (int)(end - url), url, end + 4));
+    struct skein_db *other = connect_to(text("%.*s/narrow%s", (int)(end - url), url, end + 4));
+    run_sql(db, "CREATE FUNCTION take_tenant() RETURNS void LANGUAGE plpgsql AS 'BEGIN SET "
+                "app.tenant = 1; PERFORM pg_advisory_lock(7); CREATE TEMP TABLE own (); END'");
+    run_sql(db, "SET TIME ZONE 'America/Lima'");
+    for (size_t i = 0; i < BASE_COUNT_OF(useless); i++) {
+        EQUAL(skein_db_script(db, useless[i], patient()), -SKEIN_EINVALID);
+        EQUAL(skein_db_exec(db, useless[i], NULL, 0, patient()), -SKEIN_EINVALID);
+    }
+    for (int way = 0; way < 8; way++) {
+        if (way >= 4 && way < 7)
+            OK(skein_db_begin(db, 0, patient()));
+        if (way == 0 || way == 4 || way == 5)
+            EQUAL(skein_db_exec(db, call, NULL, 0, patient()), 1);
+        else if (way == 1)
+            OK(skein_db_batch(db, &(struct skein_db_step){call}, 1, NULL, NULL, patient()));
+        else if (way == 2)
+            run_sql(db, call);
+        else if (way == 3)
+            run_sql(db, text("BEGIN; %s; COMMIT -- done", call));
+        else
+            run_sql(db, text("%sSET app.tenant = 'ann'", way == 7 ? "BEGIN; " : ""));
+        MUST(way < 4 || number(db, NO_TENANT) == 0);
+        if (way == 5)
+            skein_db_rollback(db);
+        else if (way == 7)
+            OK(skein_db_exec(db, "COMMIT", NULL, 0, patient()));
+        else if (way >= 4)
+            OK(skein_db_commit(db, patient()));
+        EQUAL(number(other, is_clean), 1);
+        MUST(strcmp(first_text(db, "SHOW TimeZone"), "America/Lima") == 0);
+    }
+    disconnect_db(other);
+    disconnect_db(db);
+
+    db = connect_to(text("%.*s/session%s", (int)(end - url), url, end + 4));
+    run_sql(db, useless[0]);
+    EQUAL(number(db, NO_TENANT), 0);
+    disconnect_db(db);
+}
+
+/* The old types would give other answers without an error. */
+static void
+queries_follow_their_columns(void)
+{
+    static const struct {
+        const char *before, *after, *stored, *asked;
+    } rows[] = {{"timestamptz", "date", "2020-01-01", "2020-01-01 12:00:00"},
+                {"timestamp", "timestamptz", "2020-01-01 00:00+00", "2020-01-01 05:00+05"},
+                {"numeric", "real", "0.1", "0.1"},
+                {"date", "text", "soon", "soon"}};
+    if (kind != SKEIN_DB_POSTGRES)
+        return;
+    struct skein_db *db = connect_db();
+    for (size_t i = 0; i < BASE_COUNT_OF(rows); i++) {
+        char sql[64];
+        const struct skein_db_value first = skein_db_text(i == 2 ? "1.0" : "1999-01-01");
+        snprintf(sql, sizeof(sql), "SELECT 1 FROM retyped WHERE x = $1 -- %zu", i);
+        run_sql(db, text("CREATE TABLE retyped (x %s)", rows[i].before));
+        for (int k = 0; k < 3; k++)
+            EQUAL(skein_db_exec(db, sql, &first, 1, patient()), 0);
+        MUST(pooled || number(db, text("SELECT generic_plans + custom_plans FROM "
+                                       "pg_prepared_statements WHERE statement = '%s'",
+                                       sql)) == 3);
+        run_sql(db, text("ALTER TABLE retyped ALTER x TYPE %s USING NULL; INSERT INTO retyped "
+                         "VALUES ('%s')",
+                         rows[i].after, rows[i].stored));
+        EQUAL(skein_db_exec(db, sql, PARAMS(skein_db_text(rows[i].asked)), patient()), 1);
+        run_sql(db, "DROP TABLE retyped");
+    }
+    disconnect_db(db);
+}
+
 static int
 use_local_settings(struct skein_db *db, void *arg)
 {
@@ -144,7 +281,9 @@ an_unchanged_session_costs_nothing(void)
     disconnect_db(fresh_table());
     open_pool_of_one("SELECT 1");
     for (int i = 0; i < 3; i++)
-        EQUAL(skein_db_transact(pool, 0, use_local_settings, NULL, NULL, patient()), 1);
+        EQUAL(skein_db_transact(pool, i ? SKEIN_DB_SERIALIZABLE : 0, use_local_settings, NULL, NULL,
+                                patient()),
+              1);
     EQUAL(stats().statement_count, kind == SKEIN_DB_POSTGRES ? 9 : 6);
     EQUAL(stats().pool.connect_count, 1);
     skein_db_pool_close(pool);
@@ -352,6 +491,10 @@ test_sessions(void)
 {
     static const struct test_case cases[] = {
         CASE(nothing_reaches_the_next_holder),
+        CASE(a_trigger_leaves_nothing_behind),
+        CASE(a_reset_keeps_the_collation),
+        CASE(nothing_reaches_another_client_of_a_pooler),
+        CASE(queries_follow_their_columns),
         CASE(an_unchanged_session_costs_nothing),
         CASE(a_migration_leaves_nothing_behind),
         CASE(the_migration_lock_keeps_its_name),

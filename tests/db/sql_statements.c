@@ -516,6 +516,90 @@ batches(void)
     disconnect_db(db);
 }
 
+static int64_t
+sent_statement_count(struct skein_db *db)
+{
+    struct skein_db_row row;
+    EQUAL(skein_db_get(db, "SHOW SESSION STATUS LIKE 'Com_insert'", NULL, 0, &row, patient()), 1);
+    return strtoll(row.values[1].data, NULL, 10);
+}
+
+/* Steps that travel together still have their own counts, and none runs after one that fails. */
+static void
+long_batches_keep_their_steps_apart(void)
+{
+    enum { COUNT = 2500, BAD = 1300 };
+    static struct skein_db_step steps[COUNT];
+    static struct skein_db_value values[COUNT][2];
+    struct skein_db *db = fresh_table();
+    for (int i = 0; i < COUNT; i++) {
+        values[i][0] = i % 3 ? skein_db_int(1) : skein_db_null();
+        values[i][1] = skein_db_int(i == BAD ? 0 : i);
+        steps[i] = (struct skein_db_step){"INSERT INTO t (id, n) VALUES ($2, $1)", values[i], 2};
+    }
+    EQUAL(skein_db_batch(db, steps, COUNT, NULL, NULL, patient()), -SKEIN_EEXIST);
+    for (int i = 0; i < COUNT; i++)
+        EQUAL(steps[i].row_count, i < BAD);
+    EQUAL(number(db, "SELECT count(*) FROM t"), 0);
+
+    values[BAD][1] = skein_db_int(BAD);
+    int64_t before = kind == SKEIN_DB_MYSQL ? sent_statement_count(db) : 0;
+    OK(skein_db_batch(db, steps, COUNT, NULL, NULL, patient()));
+    MUST(kind != SKEIN_DB_MYSQL || sent_statement_count(db) - before == 4);
+    EQUAL(number(db, "SELECT count(*) FROM t WHERE (n IS NULL) = (id % 3 = 0)"), COUNT);
+
+    /* The rows exceed what SQLite's helper thread copies at once. */
+    int64_t sum = 0;
+    for (int i = 0; i < 9; i++)
+        steps[i].sql = i % 2 ? "UPDATE t SET n = $1 WHERE id < $2"
+                             : "SELECT id FROM t WHERE id <> coalesce($1, 1) AND id + 9 > $2";
+    OK(skein_db_batch(db, steps, 9, add_row, &sum, patient()));
+    for (int i = 0; i < 9; i++)
+        EQUAL(steps[i].row_count, i % 2 ? i : COUNT - 1);
+    EQUAL(sum, (2 + 4 + 6 + 8) * (COUNT * (COUNT - 1LL) / 2 - 1));
+
+    /* In these, a statement with several rows would store 0 for a NULL, or go on after it. */
+    for (int round = 0; round < 2 && kind == SKEIN_DB_MYSQL; round++) {
+        run_sql(db, text("CREATE TEMPORARY TABLE loose (id INT, n INT NOT NULL) ENGINE = %s",
+                         round ? "InnoDB; SET sql_mode = ''" : "MyISAM"));
+        for (int i = 0; i < 20; i++)
+            steps[i] =
+                (struct skein_db_step){"INSERT INTO loose VALUES ($2, $1)", values[i != 2], 2};
+        EQUAL(skein_db_batch(db, steps, 20, NULL, NULL, patient()), -SKEIN_EREFUSED);
+        EQUAL(number(db, "SELECT count(*) FROM loose"), round ? 0 : 2);
+        run_sql(db, "DROP TABLE loose");
+    }
+    disconnect_db(db);
+}
+
+/* The first row comes in binary, and the second as text, because of its real. */
+static void
+blobs_come_with_their_neighbours(void)
+{
+    char bad[] = "\\x4g", odd[] = "\\x414";
+    struct skein_db_row row;
+    if (kind != SKEIN_DB_POSTGRES)
+        return;
+    struct skein_db *db = connect_db();
+    for (int i = 0; i < 2; i++) {
+        EQUAL(skein_db_get(db,
+                           text("SELECT '\\x00ff5c'::bytea, (-2)::int2, -70000, 5000000000, true, "
+                                "'a'::text, ''::bytea, NULL::bytea%s",
+                                i ? ", 1::real" : ""),
+                           NULL, 0, &row, patient()),
+              1);
+        const struct skein_db_value *got = row.values;
+        MUST(got[0].type == SKEIN_DB_BLOB && got[0].bytes == 3 &&
+             memcmp(got[0].data, "\0\xff\\", 4) == 0);
+        MUST(got[1].integer == -2 && got[2].integer == -70000 && got[3].integer == 5000000000);
+        MUST(got[4].integer == 1 && got[5].type == SKEIN_DB_TEXT && strcmp(got[5].data, "a") == 0);
+        MUST(got[6].type == SKEIN_DB_BLOB && got[6].bytes == 0 && got[7].type == SKEIN_DB_NULL);
+    }
+    EQUAL(skein_db_bytea_decode(bad, strlen(bad)), -SKEIN_EFORMAT);
+    EQUAL(skein_db_bytea_decode(odd, strlen(odd)), -SKEIN_EFORMAT);
+    disconnect_db(db);
+}
+
 /* The deadline passes while the batch is being sent, because the server does not read behind the
  * endless step. What was sent by then must not be committed. */
 static void
@@ -679,6 +763,8 @@ test_statements(void)
         CASE(statement_cache),
         CASE(transactions),
         CASE(batches),
+        CASE(long_batches_keep_their_steps_apart),
+        CASE(blobs_come_with_their_neighbours),
         CASE(large_batch_stops_at_its_deadline),
         CASE(large_batch_takes_turns),
         CASE(thousands_of_parameters),

@@ -215,11 +215,26 @@ begin_statement(struct mariadb *my, const char *sql)
     return rc;
 }
 
+/* The server reports a change of the session that no text shows, such as a trigger's variable. It
+ * also reports the SET with which skein_db_begin chooses an isolation level, which does not last.
+ */
+static void
+note_reported_change(struct mariadb *my, const char *sql)
+{
+    const char *data;
+    size_t bytes;
+    if ((server_status(my) & SERVER_SESSION_STATE_CHANGED) &&
+        mysql_session_track_get_first(my->conn, SESSION_TRACK_STATE_CHANGE, &data, &bytes) == 0 &&
+        !db_text_begins(&my->base, sql, "SET"))
+        db_session_note(&my->base, DB_CHANGE_RESETTABLE);
+}
+
 /* **Returns** the result of the statement @sql, for which the server has reported @rc. */
 static int
 end_statement(struct mariadb *my, const char *sql, int rc)
 {
     struct skein_db *db = &my->base;
+    note_reported_change(my, sql);
     bool is_cut_short = rc == 0 && db->interruption && hides_interruption(db, sql);
     if (!my->is_wrapped && is_cut_short && !in_transaction(db) &&
         db_text_begins(db, sql, "INSERT UPDATE DELETE REPLACE"))
@@ -350,6 +365,9 @@ unprepare(struct skein_db *db, struct db_statement *base)
         CALL(mariadb_of(db), mysql_stmt_close, &failed, statement->stmt);
     else if (statement->stmt)
         mysql_stmt_close(statement->stmt);
+    for (size_t i = 0; i < BASE_COUNT_OF(statement->merged); i++)
+        if (statement->merged[i])
+            db_statement_free(db, statement->merged[i]);
     mem_free(statement->numbers);
     mem_free(statement->shapes);
 }
@@ -493,6 +511,7 @@ const struct db_driver db_mysql_driver = {
     .start = start,
     .fetch = fetch,
     .script = script,
+    .run_steps = db_mysql_run_steps,
     .in_transaction = in_transaction,
     .cancel = db_mysql_cancel,
     .escapes = escapes,

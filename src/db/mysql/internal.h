@@ -59,6 +59,7 @@ struct mariadb {
     MYSQL_BIND *binds;
     struct mariadb_column *columns;
     size_t column_count;
+    char collation[SKEIN_DB_NAME_BYTES]; /* of the connection at its login, or "" */
 };
 
 struct mariadb_statement {
@@ -68,6 +69,8 @@ struct mariadb_statement {
     uint8_t *shapes;   /* on Oracle's MySQL, those of the parameters so far (shapes.c); or NULL */
     uint32_t *numbers; /* for each ? that the server sees, the index of its parameter */
     size_t placeholder_count;
+    /* For an INSERT, the same with several rows (merge.c), most recently used first; or NULL. */
+    struct db_statement *merged[2];
 };
 
 static inline struct mariadb *
@@ -97,6 +100,9 @@ int db_mysql_set_tls(struct mariadb *my, const struct db_url *url,
                      const char *host) SKEIN_MUST_CHECK;
 /* db_mysql_clear_tls_errors - call this before the library uses TLS on the current thread. */
 void db_mysql_clear_tls_errors(void);
+
+/* merge.c */
+int db_mysql_run_steps(struct skein_db *db, struct db_batch *batch);
 
 /* shapes.c */
 /* db_mysql_note_shapes - record the shapes of @params. **Returns** whether the server may have
@@ -132,6 +138,8 @@ struct mariadb_parts {
 char *db_mysql_next_part(struct skein_db *db, struct mariadb_parts *parts);
 
 /* placeholders.c */
+/* db_mysql_param_number - N if the @token is $N, and otherwise 0. */
+int64_t db_mysql_param_number(const char *token, size_t bytes);
 /*
  * db_mysql_rewrite - replace each $N of the statement's text by ?, and set numbers,
  * placeholder_count and param_count.

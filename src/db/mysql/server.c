@@ -31,12 +31,14 @@ static void
 take_description(void *arg, MYSQL_ROW row, unsigned count)
 {
     const struct description *description = arg;
-    if (count < 5 || !row[0])
+    if (count < 6 || !row[0])
         return;
     snprintf(description->my->identity, MARIADB_IDENTITY_BYTES, "%s", row[0]);
     *description->read_only = is_on(row[1]);
     description->my->has_init_connect = is_on(row[3]);
     description->my->is_translated = is_on(row[4]);
+    if (row[5] && strncmp(row[5], "utf8mb4_", strlen("utf8mb4_")) == 0)
+        snprintf(description->my->collation, SKEIN_DB_NAME_BYTES, "%s", row[5]);
     if (row[2])
         (void)db_parse_int(row[2], strlen(row[2]), &description->my->packet_bytes_max);
 }
@@ -46,12 +48,12 @@ take_description(void *arg, MYSQL_ROW row, unsigned count)
 int
 db_mysql_identify(struct mariadb *my, bool *out_read_only)
 {
-    my->identity[0] = 0;
+    my->identity[0] = my->collation[0] = 0;
     my->packet_bytes_max = 0;
     int rc = ask(my,
                  "SELECT CONCAT_WS(' ', SUBSTRING(UUID(), 20), @@server_id, @@port, @@hostname), "
                  "@@read_only, GREATEST(@@max_allowed_packet, @@net_buffer_length), "
-                 "LENGTH(@@init_connect), @@lc_messages NOT LIKE 'en%'",
+                 "LENGTH(@@init_connect), @@lc_messages NOT LIKE 'en%', @@collation_connection",
                  take_description, &(struct description){my, out_read_only});
     return rc == -SKEIN_EREFUSED ? 0 : rc;
 }

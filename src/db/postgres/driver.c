@@ -88,6 +88,15 @@ note_deallocation(struct postgres *pg, PGresult *result)
     pg->deallocates.count = 0;
 }
 
+static void
+note_definition(struct skein_db *db, PGresult *result)
+{
+    const char *tag = PQcmdStatus(result);
+    if (tag && strncmp(tag, "CREATE ", strlen("CREATE ")) == 0)
+        db->has_defined_code |=
+            db_text_is_among(tag + strlen("CREATE "), "FUNCTION TRIGGER VIEW RULE POLICY OPERATOR");
+}
+
 int
 postgres_check_result(struct postgres *pg, PGresult *result)
 {
@@ -98,6 +107,7 @@ postgres_check_result(struct postgres *pg, PGresult *result)
         return db_fail(db, -SKEIN_EINVALID, COPY_ADVICE "; the connection was closed");
     }
     note_deallocation(pg, result);
+    note_definition(db, result);
     bool doomed_commit = pg->doomed_commit;
     pg->doomed_commit = false;
     if (status != PGRES_FATAL_ERROR && status != PGRES_BAD_RESPONSE)
@@ -242,10 +252,10 @@ drain(struct postgres *pg, int rc)
     return rc == 0 && pg->base.broken ? -SKEIN_ECLOSED : rc;
 }
 
-int
-postgres_fetch(struct skein_db *db)
+static int
+fetch_row(struct postgres *pg)
 {
-    struct postgres *pg = postgres_of(db);
+    struct skein_db *db = &pg->base;
     PQclear(pg->row);
     pg->row = NULL;
     int rc = next_result(pg, &pg->row);
@@ -259,11 +269,12 @@ postgres_fetch(struct skein_db *db)
     return drain(pg, postgres_check_result(pg, pg->row));
 }
 
-int
-postgres_read_pipeline(struct postgres *pg,
-                       int (*take)(struct postgres *pg, PGresult *result, void *arg), void *arg)
+/* Reads up to a pipeline's Sync, and leaves that mode. It only discards the results unless @rc is
+ * 0. @take may be NULL. */
+static int
+read_to_sync(struct postgres *pg, int rc,
+             int (*take)(struct postgres *pg, PGresult *result, void *arg), void *arg)
 {
-    int rc = PQpipelineSync(pg->conn) ? 0 : postgres_lose(pg);
     for (bool synced = false; !synced;) {
         PGresult *result = NULL;
         if (pg->base.broken)
@@ -278,12 +289,39 @@ postgres_read_pipeline(struct postgres *pg,
         synced = PQresultStatus(result) == PGRES_PIPELINE_SYNC;
         if (rc == 0)
             rc = postgres_check_result(pg, result);
-        if (rc == 0 && !synced)
+        if (rc == 0 && !synced && take)
             rc = take(pg, result, arg);
         PQclear(result);
     }
     take_notifications(pg);
     return PQexitPipelineMode(pg->conn) ? rc : postgres_lose(pg);
+}
+
+int
+postgres_read_pipeline(struct postgres *pg,
+                       int (*take)(struct postgres *pg, PGresult *result, void *arg), void *arg)
+{
+    return read_to_sync(pg, PQpipelineSync(pg->conn) ? 0 : postgres_lose(pg), take, arg);
+}
+
+/* Reads what follows a statement that has ended with @rc, if it was sent in a pipeline. */
+static int
+end_statement(struct postgres *pg, int rc)
+{
+    if (PQpipelineStatus(pg->conn) == PQ_PIPELINE_OFF)
+        return rc;
+    if (rc < 0 || !pg->undo_is_apart)
+        return read_to_sync(pg, rc, NULL, NULL);
+    /* The commit stands, whatever happens to the undo. */
+    (void)read_to_sync(pg, -SKEIN_ECANCELED, NULL, NULL);
+    return 0;
+}
+
+int
+postgres_fetch(struct skein_db *db)
+{
+    int rc = fetch_row(postgres_of(db));
+    return rc > 0 ? rc : end_statement(postgres_of(db), rc);
 }
 
 /* ---- statements ---- */
@@ -311,9 +349,8 @@ note_doomed_commit(struct postgres *pg, const char *sql)
                         db_text_begins(&pg->base, sql, "COMMIT END");
 }
 
-/* Runs a query that returns one integer. Without such a result, *@out_number is unchanged. */
-static int
-ask_number(struct postgres *pg, const char *sql, int64_t *out_number)
+int
+postgres_ask_number(struct postgres *pg, const char *sql, int64_t *out_number)
 {
     PGresult *result = NULL;
     int rc = PQsendQuery(pg->conn, sql) ? next_result(pg, &result) : postgres_lose(pg);
@@ -330,10 +367,35 @@ static bool
 commits_wait(struct skein_db *db)
 {
     int64_t bytes = 1;
-    (void)ask_number(postgres_of(db),
-                     "SELECT length(pg_catalog.current_setting('synchronous_standby_names'))",
-                     &bytes);
+    (void)postgres_ask_number(
+        postgres_of(db), "SELECT length(pg_catalog.current_setting('synchronous_standby_names'))",
+        &bytes);
     return bytes > 0;
+}
+
+/* Looks for a function whose source changes the session, or that calls such a function, and that a
+ * statement can reach without naming it, or by the name of a built-in one. Views that call
+ * set_config, whose OID is 2078, count too. Extensions are trusted. */
+static bool
+hides_changes(struct skein_db *db)
+{
+    static const char sql[] =
+        "WITH RECURSIVE own AS (SELECT oid, proname, lower(CASE prosrc WHEN '' THEN "
+        "pg_get_functiondef(oid) ELSE prosrc END) AS source FROM pg_proc p WHERE oid >= 16384 AND "
+        "NOT EXISTS (SELECT FROM pg_depend WHERE classid = p.tableoid AND objid = p.oid AND "
+        "deptype = 'e')), changing AS (SELECT oid, proname FROM own WHERE source ~ "
+        "$$set_config\\s*\\((?![^;]*true\\s*\\))|advisory_lock|create\\s+temp(?![^;]*commit\\s+"
+        "drop)"
+        "|(^|;|\\m(begin|then|else|loop|execute))[\\s']*set\\s+\\m(?!(local|constraints)\\M)$$ "
+        "UNION SELECT own.oid, own.proname FROM own JOIN changing c ON strpos(source, "
+        "lower(c.proname) || '(') > 0) SELECT (EXISTS (SELECT FROM changing c WHERE proname ~ "
+        "'^(pg|jsonb?|array|regexp|st)_' OR EXISTS (SELECT FROM pg_proc WHERE proname = c.proname "
+        "AND oid < 16384) OR EXISTS (SELECT FROM pg_depend WHERE refclassid = 'pg_proc'::regclass "
+        "AND refobjid = c.oid AND classid <> refclassid)) OR EXISTS (SELECT FROM pg_rewrite WHERE "
+        "ev_class >= 16384 AND ev_action::text LIKE '%:funcid 2078 %'))::int";
+    int64_t found = 0;
+    (void)postgres_ask_number(postgres_of(db), sql, &found);
+    return found > 0;
 }
 
 static int
@@ -344,22 +406,6 @@ run_script(struct postgres *pg, const char *sql)
         return postgres_lose(pg);
     PQsetSingleRowMode(pg->conn);
     return drain(pg, 0);
-}
-
-/*
- * Detects a connection pooler such as PgBouncer, by comparing the process id reported at login with
- * pg_backend_pid(). A pooler reports a made-up id, because it has to route cancellations. The
- * driver must know, because with a pooler the next transaction may run in another session, which
- * lacks the named prepared statements.
- */
-static int
-probe_for_pooler(struct postgres *pg)
-{
-    int64_t pid = -1;
-    int rc = ask_number(pg, "SELECT pg_catalog.pg_backend_pid()", &pid);
-    pg->base.shares_sessions = pid == -1 || pid != PQbackendPID(pg->conn);
-    pg->probed = !pg->base.interruption;
-    return rc;
 }
 
 static int
@@ -382,7 +428,7 @@ keep_house(struct postgres *pg)
     struct skein_db *db = &pg->base;
     if ((pg->probed && pg->deallocates.count == 0) || in_transaction(db))
         return 0;
-    int rc = pg->probed ? deallocate_evicted(pg) : probe_for_pooler(pg);
+    int rc = pg->probed ? deallocate_evicted(pg) : postgres_probe_pooler(pg);
     if (db->broken || db->interruption) {
         db->exposed = false;
         return db->broken ? rc : db->interruption;
@@ -437,13 +483,53 @@ refuse_streams(struct skein_db *db, const char *sql)
     return 0;
 }
 
+bool
+postgres_send_text(struct postgres *pg, const char *sql)
+{
+    return PQsendQueryParams(pg->conn, sql, 0, NULL, NULL, NULL, NULL, 0);
+}
+
+static bool
+send_undo(struct postgres *pg)
+{
+    return postgres_send_text(pg, (const char *)pg->undo.data);
+}
+
+/* One statement is not joined with the undo, because a procedure in a text of several statements
+ * cannot commit, and the outcome of a COMMIT must be told apart. */
+static int
+run_script_with_undo(struct postgres *pg, const char *sql)
+{
+    struct skein_db *db = &pg->base;
+    if (!*db_text_skip(db, db_text_end(db, sql))) {
+        note_doomed_commit(pg, sql);
+        if (!PQenterPipelineMode(pg->conn) || !postgres_send_text(pg, sql) || !send_undo(pg) ||
+            !PQpipelineSync(pg->conn))
+            return postgres_lose(pg);
+        PQsetSingleRowMode(pg->conn);
+        return end_statement(pg, drain(pg, 0));
+    }
+    struct wire_writer joined = {0};
+    wire_put_raw(&joined, sql, strlen(sql));
+    wire_put_raw(&joined, "\n;", 2);
+    wire_put_raw(&joined, pg->undo.data, pg->undo.count);
+    int rc = run_script(pg, (const char *)joined.data);
+    wire_writer_deinit(&joined);
+    return rc;
+}
+
 static int
 script(struct skein_db *db, const char *sql)
 {
+    struct postgres *pg = postgres_of(db);
     int rc = refuse_streams(db, sql);
     if (rc == 0)
-        rc = keep_house(postgres_of(db));
-    return rc < 0 ? rc : run_script(postgres_of(db), sql);
+        rc = keep_house(pg);
+    if (rc == 0 && pg->loses_session)
+        rc = postgres_plan_undo(pg, sql);
+    if (rc < 0)
+        return rc;
+    return rc > 0 ? run_script_with_undo(pg, sql) : run_script(pg, sql);
 }
 
 /* This is DISCARD ALL, except that it keeps the prepared statements and their plans. */
@@ -463,6 +549,7 @@ void
 postgres_describe(struct postgres_statement *statement, const PGresult *result)
 {
     statement->exists = statement->name[0] != 0;
+    statement->has_binary_rows = postgres_prefers_binary(result);
     statement->base.param_count = (size_t)PQnparams(result);
     statement->param_types =
         mem_realloc(statement->param_types, statement->base.param_count * sizeof(Oid));
@@ -489,6 +576,9 @@ postgres_send_prepare(struct postgres *pg, struct postgres_statement *statement)
         snprintf(statement->name, sizeof(statement->name), "skein_%" PRIx64 "_%" PRIu64,
                  pg->name_prefix, ++pg->prepared_count);
     statement->is_query = db_text_is_query(&pg->base, statement->base.sql);
+    /* Some built-in functions, such as pg_notify, have effects. */
+    statement->is_repeatable = statement->is_query && statement->base.change == DB_CHANGE_NONE &&
+                               !strcasestr(statement->base.sql, "pg_");
     if (strchr(statement->base.sql, '\''))
         statement->literal_settings = postgres_literal_settings(pg);
     return PQsendPrepare(pg->conn, statement->name, statement->base.sql, 0, NULL) &&
@@ -536,19 +626,82 @@ check_params(struct postgres *pg, struct db_statement *base, const struct skein_
     return rc;
 }
 
+/* Reads the answers to a Parse and a Describe. **Returns** 1 if the parameters now have other types
+ * than those of @statement; 0. */
 static int
-start(struct skein_db *db, struct db_statement *statement, const struct skein_db_value *params)
+compare_types(struct postgres *pg, const struct postgres_statement *statement)
 {
-    struct postgres *pg = postgres_of(db);
-    int rc = check_params(pg, statement, params);
+    PGresult *result = NULL;
+    int rc = drain(pg, 0);
+    if (rc == 0)
+        rc = next_result(pg, &result);
     if (rc < 0)
         return rc;
-    postgres_statement_of(statement)->run_count++;
-    note_doomed_commit(pg, statement->sql);
-    if (!postgres_send(pg, postgres_statement_of(statement), params))
+    bool differs = (size_t)PQnparams(result) != statement->base.param_count;
+    for (int i = 0; i < PQnparams(result) && !differs; i++)
+        differs = PQparamtype(result, i) != statement->param_types[i];
+    rc = postgres_check_result(pg, result);
+    PQclear(result);
+    /* Unlike drain, this lets libpq parse nothing of the next result, whose mode is not yet set. */
+    if (rc == 0)
+        rc = next_result(pg, &result);
+    return rc < 0 ? rc : differs;
+}
+
+/*
+ * Starts a query with its cached plan, although an outdated type could alter a parameter. In the
+ * same round trip, the server first parses the text anew, which costs much less than planning it,
+ * and locks its tables. The rows are used only if that gives the same types.
+ * **Returns** 0; 1 if the types have changed, so that the query must be sent as text.
+ */
+static int
+start_with_plan(struct postgres *pg, struct postgres_statement *statement,
+                const struct skein_db_value *params)
+{
+    if (!PQenterPipelineMode(pg->conn) ||
+        !PQsendPrepare(pg->conn, "", statement->base.sql, 0, NULL) ||
+        !PQsendDescribePrepared(pg->conn, "") || !postgres_send_by_name(pg, statement, params) ||
+        !PQpipelineSync(pg->conn))
+        return postgres_lose(pg);
+    int rc = compare_types(pg, statement);
+    if (rc == 0)
+        return PQsetSingleRowMode(pg->conn) ? 0
+                                            : db_lose(&pg->base, "libpq cannot stream the rows");
+    if (rc < 0)
+        return read_to_sync(pg, rc, NULL, NULL);
+    statement->base.outdated = true;
+    rc = read_to_sync(pg, -SKEIN_EREFUSED, NULL, NULL);
+    if (pg->base.broken)
+        return -SKEIN_ECLOSED;
+    if (pg->base.interruption)
+        return pg->base.interruption;
+    if (PQtransactionStatus(pg->conn) != PQTRANS_INERROR)
+        return 1;
+    pg->base.stale = true;
+    return db_fail_server(&pg->base, rc, "42804", 0,
+                          "the type of a parameter has changed since the statement was prepared");
+}
+
+static int
+start(struct skein_db *db, struct db_statement *base, const struct skein_db_value *params)
+{
+    struct postgres *pg = postgres_of(db);
+    struct postgres_statement *statement = postgres_statement_of(base);
+    int rc = check_params(pg, base, params);
+    if (rc == 0 && pg->loses_session)
+        rc = postgres_plan_undo(pg, base->sql);
+    if (rc < 0)
+        return rc;
+    bool needs_undo = rc > 0;
+    statement->run_count++;
+    note_doomed_commit(pg, base->sql);
+    if (statement->is_repeatable && postgres_needs_current_types(pg, statement, params) &&
+        (rc = start_with_plan(pg, statement, params)) <= 0)
+        return rc;
+    if ((needs_undo && !PQenterPipelineMode(pg->conn)) || !postgres_send(pg, statement, params))
         return postgres_lose(pg);
     PQsetSingleRowMode(pg->conn);
-    return 0;
+    return !needs_undo || (send_undo(pg) && PQpipelineSync(pg->conn)) ? 0 : postgres_lose(pg);
 }
 
 struct progress {
@@ -556,6 +709,7 @@ struct progress {
     size_t index;
     skein_db_row_fn *on_row;
     void *arg;
+    size_t count;
     size_t taken_count; /* of steps and rows */
 };
 
@@ -571,6 +725,8 @@ static int
 take_step(struct postgres *pg, PGresult *result, void *arg)
 {
     struct progress *progress = arg;
+    if (progress->index == progress->count) /* the result of the undo */
+        return 0;
     size_t index = progress->index++;
     int row_count = PQntuples(result);
     count_taken(progress);
@@ -625,10 +781,14 @@ pipeline(struct skein_db *db, struct db_statement **statements, struct skein_db_
          size_t count, skein_db_row_fn *on_row, void *arg)
 {
     struct postgres *pg = postgres_of(db);
+    bool needs_undo = false;
     for (size_t i = 0; i < count; i++) {
         int rc = check_params(pg, statements[i], steps[i].params);
+        if (rc == 0 && pg->loses_session && (i == 0 || statements[i] != statements[i - 1]))
+            rc = postgres_plan_undo(pg, statements[i]->sql);
         if (rc < 0)
             return rc;
+        needs_undo |= rc > 0;
     }
     for (size_t i = 0; i < count; i++)
         postgres_statement_of(statements[i])->run_count++;
@@ -640,10 +800,10 @@ pipeline(struct skein_db *db, struct db_statement **statements, struct skein_db_
     /* The Sync would commit the steps of an incomplete batch, and the server may ignore a
      * cancellation. So a statement that is certain to fail takes the place of the missing steps. */
     bool is_cut = (size_t)sent_count < count;
-    if (is_cut &&
-        !PQsendQueryParams(pg->conn, "the_batch_was_interrupted", 0, NULL, NULL, NULL, NULL, 0))
+    if ((is_cut && !postgres_send_text(pg, "the_batch_was_interrupted")) ||
+        (needs_undo && !send_undo(pg)))
         return postgres_lose(pg);
-    struct progress progress = {steps, 0, on_row, arg};
+    struct progress progress = {steps, 0, on_row, arg, count};
     int rc = postgres_read_pipeline(pg, take_step, &progress);
     if (is_cut && rc == -SKEIN_EREFUSED && progress.index == (size_t)sent_count)
         return db_fail_server(db, db->interruption, "57014", 0, "the batch was interrupted");
@@ -666,6 +826,7 @@ close_connection(struct skein_db *db)
     postgres_zone_deinit(&pg->zone);
     wire_writer_deinit(&pg->deallocates);
     wire_writer_deinit(&pg->scratch);
+    wire_writer_deinit(&pg->undo);
 }
 
 const struct db_driver db_postgres_driver = {
@@ -685,6 +846,7 @@ const struct db_driver db_postgres_driver = {
     .escapes = escapes,
     .commits_wait = commits_wait,
     .reset_session = reset_session,
+    .hides_changes = hides_changes,
     .copy = postgres_copy,
     .read_notifications = read_notifications,
     .share_open = postgres_share_open,

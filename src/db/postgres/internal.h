@@ -25,6 +25,11 @@ struct postgres {
     struct wire_writer deallocates; /* a script that drops evicted statements */
     struct wire_writer scratch;     /* the parameters of one statement, as libpq wants them */
     struct postgres_zone zone;
+    /* See pooler.c. */
+    bool loses_session; /* the pooler is in transaction mode */
+    bool is_tainted;    /* the session may have a change that must end with the transaction */
+    bool undo_is_apart; /* the undo follows a transaction that has ended by then */
+    struct wire_writer undo;
 };
 
 struct postgres_statement {
@@ -38,6 +43,8 @@ struct postgres_statement {
     Oid *param_types;
     /* For each parameter, the type beneath its domain, or 0 until a blob has needed it. */
     Oid *base_types;
+    bool has_binary_rows; /* it has a bytea column, and all of its columns can come in binary */
+    bool is_repeatable;   /* running it twice does no harm */
 };
 
 static inline struct postgres *
@@ -86,6 +93,11 @@ int postgres_flush(struct postgres *pg) SKEIN_MUST_CHECK;
 int postgres_read_pipeline(struct postgres *pg,
                            int (*take)(struct postgres *pg, PGresult *result, void *arg),
                            void *arg) SKEIN_MUST_CHECK;
+/* postgres_send_text - queue one statement without parameters. **Returns** success. */
+bool postgres_send_text(struct postgres *pg, const char *sql) SKEIN_MUST_CHECK;
+/* postgres_ask_number - run a query for one integer. Without such a result, *@out_number is
+ * unchanged. */
+int postgres_ask_number(struct postgres *pg, const char *sql, int64_t *out_number);
 /* postgres_start_copy - send @sql, and wait until the server copies in that @direction. */
 int postgres_start_copy(struct postgres *pg, const char *sql,
                         ExecStatusType direction) SKEIN_MUST_CHECK;
@@ -116,6 +128,14 @@ bool postgres_needs_base_type(const struct postgres_statement *statement,
 int postgres_resolve_domains(struct postgres *pg, struct postgres_statement *statement,
                              const struct skein_db_value *params) SKEIN_MUST_CHECK;
 
+/* pooler.c */
+/* postgres_probe_pooler - set `probed`, `shares_sessions` and `loses_session`. */
+int postgres_probe_pooler(struct postgres *pg);
+/* postgres_plan_undo - call this before the statements of @sql are sent, if `loses_session` is set.
+ * **Returns** 1 if the text of `undo` must follow them before the server is ready again; 0;
+ * -SKEIN_EINVALID if one of them is of no use without a lasting session. */
+int postgres_plan_undo(struct postgres *pg, const char *sql) SKEIN_MUST_CHECK;
+
 /* shared_call.c */
 struct db_sharing *postgres_share_open(struct skein_db_pool *pool,
                                        const struct skein_db_share_options *options);
@@ -138,6 +158,16 @@ int postgres_check(struct postgres *pg, const struct postgres_statement *stateme
 /* postgres_send - queue a prepared statement with checked parameters. **Returns** success. */
 bool postgres_send(struct postgres *pg, const struct postgres_statement *statement,
                    const struct skein_db_value *params) SKEIN_MUST_CHECK;
+/* postgres_needs_current_types - whether only a doubt about its parameters' types keeps
+ * postgres_send from using the statement's plan. */
+bool postgres_needs_current_types(const struct postgres *pg,
+                                  const struct postgres_statement *statement,
+                                  const struct skein_db_value *params);
+/* postgres_send_by_name - like postgres_send, for a caller that checks those types itself. */
+bool postgres_send_by_name(struct postgres *pg, const struct postgres_statement *statement,
+                           const struct skein_db_value *params) SKEIN_MUST_CHECK;
+/* postgres_prefers_binary - whether the rows that @description describes should come in binary. */
+bool postgres_prefers_binary(const PGresult *description);
 /* postgres_decode - put row number @row of @result, which came from @session, into the values of
  * @db. Row 0 comes first, and also sets the columns. It may suspend. */
 int postgres_decode(struct postgres *session, PGresult *result, int row,

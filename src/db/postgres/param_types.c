@@ -48,12 +48,6 @@ take_types(struct postgres *pg, PGresult *result, void *arg)
     return 0;
 }
 
-static bool
-send_text(struct postgres *pg, const char *sql)
-{
-    return PQsendQueryParams(pg->conn, sql, 0, NULL, NULL, NULL, NULL, 0);
-}
-
 /*
  * The types are read from the catalog instead. The statement is prepared with SQL's PREPARE and is
  * dropped before the same Sync, so that this also works through a pooler, which may rename the
@@ -78,8 +72,8 @@ postgres_describe_wide(struct postgres *pg, struct postgres_statement *statement
     size_t bytes = sizeof("PREPARE  AS ") + strlen(name) + statement->base.sql_bytes;
     char *prepare = mem_alloc(bytes);
     snprintf(prepare, bytes, "PREPARE %s AS %s", name, statement->base.sql);
-    bool is_queued = PQenterPipelineMode(pg->conn) && send_text(pg, prepare) &&
-                     send_text(pg, select) && send_text(pg, deallocate);
+    bool is_queued = PQenterPipelineMode(pg->conn) && postgres_send_text(pg, prepare) &&
+                     postgres_send_text(pg, select) && postgres_send_text(pg, deallocate);
     mem_free(prepare);
     return is_queued ? postgres_read_pipeline(pg, take_types, statement) : postgres_lose(pg);
 }

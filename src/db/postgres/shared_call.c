@@ -292,7 +292,7 @@ run_on(struct call *call, struct shared_conn *conn)
     struct skein_db *db = &call->own.base;
     const char *sql = call->request->sql;
     struct db_statement *statement = db_statement_lookup(&conn->pg->base, sql);
-    if (!statement && !is_shareable(db, sql))
+    if (conn->sharing->pool->hides_changes || (!statement && !is_shareable(db, sql)))
         return DECLINED;
     if (!skein_span_is_recording(&db->span))
         db_span_begin(db, NULL, sql);

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Values to and from PostgreSQL's text format. Only bytea parameters travel in binary. */
+/* Values to and from PostgreSQL's text format. Only a bytea travels in binary, and with it the
+ * other columns of its row. */
 #include "base/hash/crc32c.h"
 #include "db/number.h"
 #include "db/postgres/internal.h"
@@ -16,6 +17,7 @@ enum {
     TYPE_JSON = 114,
     TYPE_FLOAT4 = 700,
     TYPE_FLOAT8 = 701,
+    TYPE_CHAR = 1042,
     TYPE_VARCHAR = 1043,
     TYPE_DATE = 1082,
     TYPE_TIME = 1083,
@@ -30,6 +32,12 @@ enum {
 /* PostgreSQL keeps this many digits when it converts a double precision to numeric. */
 #define FLOAT8_DIGITS 15
 #define SCRATCH_BYTES_KEPT ((size_t)64 << 10)
+
+static bool
+is_integer_type(Oid type)
+{
+    return type == TYPE_INT8 || type == TYPE_INT4 || type == TYPE_INT2;
+}
 
 static bool
 has_bytes(const struct skein_db_value *value)
@@ -129,7 +137,7 @@ is_exact(Oid type, const struct skein_db_value *value, bool is_query)
     int64_t integer = value->integer;
     if (value->type == SKEIN_DB_NULL)
         return true;
-    if (type == TYPE_INT2 || type == TYPE_INT4 || type == TYPE_INT8) {
+    if (is_integer_type(type)) {
         if (value->type != SKEIN_DB_INT &&
             !(has_bytes(value) && parse_canonical_int(value, &integer)))
             return false;
@@ -162,13 +170,36 @@ type_to_send(Oid described, const struct skein_db_value *value)
     return is_text && value->bytes && memchr(value->data, '\\', value->bytes) ? described : 0;
 }
 
-/* Executes the prepared statement by its name if it exists on the server, and its parameter types
- * alter no value. Otherwise this sends the SQL text, which the server parses again in the same
- * round trip. The server then infers each parameter type that is sent as 0 from the current
- * schema. */
+/* The server has read a time in the statement's text once, by the settings of that moment. */
+static bool
+has_usable_plan(const struct postgres *pg, const struct postgres_statement *statement)
+{
+    return statement->exists && (!statement->literal_settings ||
+                                 statement->literal_settings == postgres_literal_settings(pg));
+}
+
+static bool
+are_exact(const struct postgres_statement *statement, const struct skein_db_value *params)
+{
+    for (size_t i = 0; i < statement->base.param_count; i++)
+        if (!is_exact(statement->param_types[i], &params[i], statement->is_query))
+            return false;
+    return true;
+}
+
 bool
-postgres_send(struct postgres *pg, const struct postgres_statement *statement,
-              const struct skein_db_value *params)
+postgres_needs_current_types(const struct postgres *pg, const struct postgres_statement *statement,
+                             const struct skein_db_value *params)
+{
+    return !are_exact(statement, params) && has_usable_plan(pg, statement);
+}
+
+/* Unless @by_name is set, this sends the SQL text, which the server parses again in the same round
+ * trip. The server then infers each parameter type that is sent as 0 from the current schema. Only
+ * a named statement is certain to keep its columns' types, so only it can have binary rows. */
+static bool
+send_statement(struct postgres *pg, const struct postgres_statement *statement,
+               const struct skein_db_value *params, bool by_name)
 {
     size_t count = statement->base.param_count;
     size_t bytes = count * (sizeof(char *) + 2 * sizeof(int) + sizeof(Oid) + DB_NUMBER_BYTES) + 1;
@@ -180,17 +211,12 @@ postgres_send(struct postgres *pg, const struct postgres_statement *statement,
     int *lengths = (void *)(texts + count), *binary = lengths + count;
     Oid *types = (Oid *)(binary + count);
     char *at = (char *)(types + count);
-    /* The server has read a time in the statement's text once, by the settings of that moment. */
-    bool by_name =
-        statement->exists && (!statement->literal_settings ||
-                              statement->literal_settings == postgres_literal_settings(pg));
     for (size_t i = 0; i < count; i++) {
         const struct skein_db_value *value = &params[i];
         texts[i] = value->type == SKEIN_DB_NULL ? NULL : at;
         binary[i] = is_sent_raw(statement, params, i);
         lengths[i] = binary[i] ? (int)value->bytes : 0;
         types[i] = type_to_send(statement->param_types[i], value);
-        by_name = by_name && is_exact(statement->param_types[i], value, statement->is_query);
         if (binary[i]) {
             texts[i] = value->bytes ? value->data : "";
         } else if (value->type == SKEIN_DB_INT) {
@@ -205,12 +231,56 @@ postgres_send(struct postgres *pg, const struct postgres_statement *statement,
         }
     }
     int sent = by_name ? PQsendQueryPrepared(pg->conn, statement->name, (int)count, texts, lengths,
-                                             binary, 0)
+                                             binary, statement->has_binary_rows)
                        : PQsendQueryParams(pg->conn, statement->base.sql, (int)count, types, texts,
                                            lengths, binary, 0);
     if (pg->scratch.capacity > SCRATCH_BYTES_KEPT)
         wire_writer_deinit(&pg->scratch);
     return sent;
+}
+
+bool
+postgres_send(struct postgres *pg, const struct postgres_statement *statement,
+              const struct skein_db_value *params)
+{
+    return send_statement(pg, statement, params,
+                          has_usable_plan(pg, statement) && are_exact(statement, params));
+}
+
+bool
+postgres_send_by_name(struct postgres *pg, const struct postgres_statement *statement,
+                      const struct skein_db_value *params)
+{
+    return send_statement(pg, statement, params, true);
+}
+
+/* libpq has one format for a whole row. These types give the same value in either. */
+bool
+postgres_prefers_binary(const PGresult *description)
+{
+    bool has_bytea = false;
+    for (int i = 0; i < PQnfields(description); i++) {
+        Oid type = PQftype(description, i);
+        has_bytea |= type == TYPE_BYTEA;
+        if (type != TYPE_BYTEA && type != TYPE_BOOL && !is_integer_type(type) &&
+            type != TYPE_TEXT && type != TYPE_VARCHAR && type != TYPE_CHAR && type != TYPE_JSON)
+            return false;
+    }
+    return has_bytea;
+}
+
+/* libpq ends a binary value with a NUL too. */
+static struct skein_db_value
+decode_binary(Oid type, const char *data, size_t bytes)
+{
+    if (type == TYPE_BYTEA)
+        return skein_db_blob(data, bytes);
+    if (type != TYPE_BOOL && !is_integer_type(type))
+        return skein_db_text_bytes(data, bytes);
+    uint64_t bits = (uint8_t)data[0] > INT8_MAX ? UINT64_MAX : 0;
+    for (size_t i = 0; i < bytes; i++)
+        bits = bits << 8 | (uint8_t)data[i];
+    return skein_db_int((int64_t)bits);
 }
 
 /* Decodes a bytea in place, which works because the bytes are never longer than their text. */
@@ -230,7 +300,7 @@ decode_value(Oid type, char *text, size_t bytes, struct skein_db_value *out_valu
 {
     int64_t integer;
     double real;
-    bool is_int = type == TYPE_INT8 || type == TYPE_INT4 || type == TYPE_INT2 || type == TYPE_OID;
+    bool is_int = is_integer_type(type) || type == TYPE_OID;
     if (is_int && db_parse_int(text, bytes, &integer))
         *out_value = skein_db_int(integer);
     else if (type == TYPE_BOOL)
@@ -326,6 +396,10 @@ postgres_decode(struct postgres *session, PGresult *result, int row, struct skei
             continue;
         }
         Oid type = PQftype(result, i);
+        if (PQbinaryTuples(result)) {
+            db->values[i] = decode_binary(type, PQgetvalue(result, row, i), bytes);
+            continue;
+        }
         rc = decode_value(type, PQgetvalue(result, row, i), bytes, &db->values[i]);
         if ((db->forms[i] & ~DB_FORM_ARRAY) == DB_FORM_TIME) {
             bool has_zone = type == TYPE_TIMESTAMPTZ || type == TYPE_TIMESTAMPTZ_ARRAY;

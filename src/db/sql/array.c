@@ -2,7 +2,6 @@
 /* The text form of PostgreSQL's arrays, such as {1,NULL,"a \"b\""}. */
 #include "db/sql/array.h"
 
-#include "base/text/hex.h"
 #include "base/usage.h"
 #include "db/number.h"
 
@@ -140,39 +139,54 @@ skein_db_array_next(struct skein_db_array *array, struct skein_db_value *out_ite
 
 /* ---- bytea ---- */
 
-/* **Returns** the byte that @count digits in base @radix stand for, or -1. */
+/* **Returns** the byte that three octal digits stand for, or -1. */
 static int
-byte_of(const char *at, const char *end, int count, int radix)
+octal_byte(const char *at, const char *end)
 {
     int byte = 0;
-    if (end - at < count)
+    if (end - at < 3)
         return -1;
-    for (int i = 0; i < count; i++) {
-        int digit = hex_digit(at[i]);
-        if (digit < 0 || digit >= radix)
+    for (int i = 0; i < 3; i++) {
+        if (at[i] < '0' || at[i] > '7')
             return -1;
-        byte = byte * radix + digit;
+        byte = byte * 8 + at[i] - '0';
     }
     return byte <= UINT8_MAX ? byte : -1;
+}
+
+/* Decodes in place and without a branch for each digit, since a blob's digits are unpredictable. */
+static ssize_t
+decode_hex(char *text, size_t bytes)
+{
+    enum { IS_DIGIT = 16 };
+    static const uint8_t digits[256] = {
+        ['0'] = 16, 17, 18, 19, 20, 21, 22,         23, 24, 25, /* each has the flag IS_DIGIT */
+        ['A'] = 26, 27, 28, 29, 30, 31, ['a'] = 26, 27, 28, 29, 30, 31};
+    unsigned flags = IS_DIGIT;
+    size_t count = 0;
+    for (size_t at = 2; at + 1 < bytes; at += 2) {
+        unsigned high = digits[(uint8_t)text[at]], low = digits[(uint8_t)text[at + 1]];
+        flags &= high & low;
+        text[count++] = (char)(high << 4 | (low - IS_DIGIT));
+    }
+    return flags && bytes % 2 == 0 ? (ssize_t)count : -SKEIN_EFORMAT;
 }
 
 /* The server's setting bytea_output chooses between \x61ff and a\377. */
 ssize_t
 skein_db_bytea_decode(char *text, size_t bytes)
 {
-    bool is_hex = bytes >= 2 && text[0] == '\\' && text[1] == 'x';
+    if (bytes >= 2 && text[0] == '\\' && text[1] == 'x')
+        return decode_hex(text, bytes);
     char *out = text;
-    for (size_t at = is_hex ? 2 : 0; at < bytes;) {
+    for (size_t at = 0; at < bytes;) {
         int byte = (uint8_t)text[at];
-        if (is_hex) {
-            byte = byte_of(text + at, text + bytes, 2, 16);
-            at += 2;
-        } else if (byte != '\\') {
+        if (byte != '\\') {
             at++;
         } else if (at + 1 < bytes && text[at + 1] == '\\') {
             at += 2;
         } else {
-            byte = byte_of(text + at + 1, text + bytes, 3, 8);
+            byte = octal_byte(text + at + 1, text + bytes);
             at += 4;
         }
         if (byte < 0)

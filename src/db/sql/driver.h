@@ -55,6 +55,16 @@ struct db_copy {
     void *arg;
 };
 
+/* A batch's steps, and how far they have run. */
+struct db_batch {
+    struct skein_db_step *steps;
+    size_t count;
+    skein_db_row_fn *on_row;
+    void *arg;
+    size_t index;      /* of the next step */
+    size_t single_end; /* the steps before this one run singly */
+};
+
 struct db_driver {
     enum skein_db_kind kind;
     /* The sizes of the driver's connection and statement structs. */
@@ -107,6 +117,12 @@ struct db_driver {
                       int64_t *out_result, struct skein_db_error *out_error, uint64_t deadline_ns);
     void (*share_close)(struct db_sharing *sharing);
     const char *begin_sql[4]; /* indexed by the flags of skein_db_begin */
+    /* Without `pipeline`: runs several of the next steps at once, in the open transaction. It takes
+     * only steps that neither commit nor change the session, and raises `index` or `single_end`. */
+    int (*run_steps)(struct skein_db *db, struct db_batch *batch);
+    /* Asks whether the schema lets a statement change its session without showing that in its text,
+     * as through a trigger. */
+    bool (*hides_changes)(struct skein_db *db);
 };
 
 struct db_counts {
@@ -182,6 +198,9 @@ struct skein_db {
     uint64_t pool_generation;
     struct skein_pool_conn lease;
     struct db_counts *counts, own_counts;
+
+    bool is_migrating;
+    bool has_defined_code; /* set by the driver: the answer of `hides_changes` may be outdated */
 };
 
 extern const struct db_driver db_postgres_driver, db_mysql_driver, db_sqlite_driver;

@@ -486,10 +486,12 @@ skein_db_migrate(struct skein_db *db, const char *directory, uint64_t deadline_n
                       .session = {.db = db, .deadline_ns = deadline_ns}};
     int rc = load_all(&run);
     if (rc == 0) {
+        db->is_migrating = true;
         rc = migrate_lock_session(&run.lock);
         if (rc == 0)
             rc = apply_all(&run);
         clean_up(&run, rc < 0);
+        db->is_migrating = false;
     }
     migrate_session_deinit(&run.session);
     for (size_t i = 0; i < run.count; i++)

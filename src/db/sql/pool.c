@@ -13,9 +13,12 @@
 #include "db/url.h"
 #include "net/pool/pool_internal.h"
 #include "skein/metrics.h"
+#include "skein/timer.h"
 
 #define ATTEMPT_COUNT_MAX 10
 #define BACKOFF_NS UINT64_C(8000000)
+/* Another process may migrate the schema, so a busy pool looks at it again after this long. */
+#define INSPECTION_INTERVAL_NS UINT64_C(60000000000)
 
 static const struct skein_metric metric_rows[] = {
     {"skein_db_statements_total", "Statements and scripts sent to the database.", SKEIN_COUNTER,
@@ -49,6 +52,22 @@ set_up(struct skein_db_pool *pool, struct skein_db *db, uint64_t deadline_ns)
     return rc;
 }
 
+static void
+inspect_schema(struct skein_db_pool *pool, struct skein_db *db, uint64_t deadline_ns)
+{
+    if (!db->driver->hides_changes)
+        return;
+    pool->inspection_due_ns = skein_deadline_in(INSPECTION_INTERVAL_NS);
+    db->has_defined_code = false;
+    db_resume(db, deadline_ns);
+    bool hides_changes = db->driver->hides_changes(db);
+    if (db->broken || db->interruption)
+        pool->inspection_due_ns = 0;
+    else
+        pool->hides_changes = hides_changes;
+    db_leave(db, 0);
+}
+
 int
 db_pool_connect(struct skein_db_pool *pool, struct skein_db **out_db,
                 struct skein_db_error *out_error, uint64_t hurry_ns, uint64_t deadline_ns)
@@ -62,6 +81,7 @@ db_pool_connect(struct skein_db_pool *pool, struct skein_db **out_db,
     rc = set_up(pool, db, deadline_ns);
     if (rc < 0)
         return db_error_set(out_error, rc, "setup_sql failed: %s", db->error.text);
+    inspect_schema(pool, db, deadline_ns);
     db->counts = &pool->counts;
     db->pool = pool;
     db->pool_generation = pool->generation;
@@ -300,8 +320,14 @@ skein_db_acquire(struct skein_db_pool *pool, struct skein_db **out_db,
 static bool
 renew_session(struct skein_db *db)
 {
-    if (db->change == DB_CHANGE_NONE)
-        return true;
+    if (db->driver->hides_changes &&
+        (db->has_defined_code || skein_coarse_now_ns() >= db->pool->inspection_due_ns)) {
+        skein_shield(true);
+        inspect_schema(db->pool, db, skein_deadline_in(db->options.cleanup_ns));
+        skein_shield(false);
+    }
+    if (db->broken || (db->change == DB_CHANGE_NONE && !db->pool->hides_changes))
+        return !db->broken;
     if (!db->driver->reset_session)
         return false;
     /* A failure here is no fault of the holder's request. */

@@ -378,25 +378,23 @@ skein_db_copy_out(struct skein_db *db, const char *sql, skein_db_sink_fn *sink, 
 
 /* ---- batches ---- */
 
-struct batch {
-    struct skein_db_step *steps;
-    size_t count;
-    skein_db_row_fn *on_row;
-    void *arg;
-};
-
 static int
-prepare_steps(struct skein_db *db, const struct batch *batch, struct db_statement **statements)
+prepare_steps(struct skein_db *db, const struct db_batch *batch, struct db_statement **statements)
 {
     uint32_t distinct_count = 0;
     db->batch_number++;
     for (size_t i = 0; i < batch->count; i++) {
         const struct skein_db_step *step = &batch->steps[i];
-        int rc = db_find_statement(db, step->sql, &statements[i]);
+        int rc = 0;
+        if (i > 0 && step->sql == step[-1].sql)
+            statements[i] = statements[i - 1];
+        else
+            rc = db_find_statement(db, step->sql, &statements[i]);
         if (rc == 0)
             rc = db_check_params(db, statements[i], step->params, step->param_count);
         if (rc < 0)
             return rc;
+        db->has_values |= step->param_count > 0;
         distinct_count += statements[i]->batch_number != db->batch_number;
         statements[i]->batch_number = db->batch_number;
         /* Refuse a batch with more distinct statements than the cache holds, because the cache
@@ -411,7 +409,33 @@ prepare_steps(struct skein_db *db, const struct batch *batch, struct db_statemen
 }
 
 static int
-run_prepared(struct skein_db *db, const struct batch *batch, struct db_statement **statements)
+run_step(struct skein_db *db, struct db_batch *batch)
+{
+    struct skein_db_step *step = &batch->steps[batch->index];
+    int rc = start_once(db, step->sql, step->params, step->param_count);
+    for (; rc > 0; rc = next_row(db)) {
+        struct skein_db_row row = current_row(db);
+        if (batch->on_row)
+            CALLBACK(batch->on_row(batch->arg, batch->index, &row));
+    }
+    step->row_count = affected_count(db);
+    batch->index++;
+    return rc;
+}
+
+static int
+run_steps(struct skein_db *db, struct db_batch *batch)
+{
+    size_t first = batch->index;
+    db->exposed = db->depth == 0;
+    int rc = note_verdict(db, db->driver->run_steps(db, batch));
+    skein_assert(rc < 0 || batch->index > first || batch->single_end > first);
+    db->counts->statement_count += batch->index - first + (rc < 0);
+    return rc;
+}
+
+static int
+run_prepared(struct skein_db *db, struct db_batch *batch, struct db_statement **statements)
 {
     int rc = prepare_steps(db, batch, statements);
     if (rc < 0)
@@ -426,23 +450,17 @@ run_prepared(struct skein_db *db, const struct batch *batch, struct db_statement
                                   batch->arg);
         return rc < 0 ? note_verdict(db, rc) : check_success(db);
     }
-    for (size_t i = 0; i < batch->count && rc == 0; i++) {
-        struct skein_db_step *step = &batch->steps[i];
+    while (batch->index < batch->count && rc == 0) {
         if (db->interruption)
             return db->interruption;
-        for (rc = start_once(db, step->sql, step->params, step->param_count); rc > 0;
-             rc = next_row(db)) {
-            struct skein_db_row row = current_row(db);
-            if (batch->on_row)
-                CALLBACK(batch->on_row(batch->arg, i, &row));
-        }
-        step->row_count = affected_count(db);
+        bool is_single = batch->index < batch->single_end || !db->driver->in_transaction(db);
+        rc = is_single ? run_step(db, batch) : run_steps(db, batch);
     }
     return rc;
 }
 
 static int
-run_batch(struct skein_db *db, const struct batch *batch, uint64_t deadline_ns)
+run_batch(struct skein_db *db, struct db_batch *batch, uint64_t deadline_ns)
 {
     int rc = db_enter(db, "BATCH", batch->count > 0 ? batch->steps[0].sql : NULL, deadline_ns);
     if (rc < 0)
@@ -464,7 +482,7 @@ skein_db_batch(struct skein_db *db, struct skein_db_step *steps, size_t count,
     OBJECT_CHECK(db);
     DB_CHECK_HELD(db);
     OWNER_CHECK(db->stream.shard);
-    const struct batch batch = {steps, count, on_row, arg};
+    struct db_batch batch = {steps, count, on_row, arg};
     if (db->driver->pipeline || db->depth > 0 || db->driver->in_transaction(db))
         return run_batch(db, &batch, deadline_ns);
     int rc = skein_db_begin(db, 0, deadline_ns);

@@ -148,8 +148,8 @@ outlasts_reset(struct skein_db *db, const char *at, const char *end)
            (db_text_begins(db, at, "SET") && db_text_has(db, at, "ROLE"));
 }
 
-static enum db_change
-statement_change(struct skein_db *db, const char *at, const char *end)
+enum db_change
+db_statement_change(struct skein_db *db, const char *at, const char *end)
 {
     bool is_postgres = db->driver->kind == SKEIN_DB_POSTGRES;
     if (db->driver->kind == SKEIN_DB_SQLITE)
@@ -176,7 +176,7 @@ db_session_change(struct skein_db *db, const char *sql)
     enum db_change greatest = DB_CHANGE_NONE;
     for (const char *end; *(sql = db_text_skip(db, sql)); sql = end) {
         end = db_text_end(db, sql);
-        enum db_change change = *sql == ';' ? DB_CHANGE_NONE : statement_change(db, sql, end);
+        enum db_change change = *sql == ';' ? DB_CHANGE_NONE : db_statement_change(db, sql, end);
         if (change > greatest)
             greatest = change;
     }

@@ -22,6 +22,9 @@ enum db_change {
 /* db_session_change - the greatest change that the statements of @sql may make. */
 enum db_change db_session_change(struct skein_db *db, const char *sql);
 
+/* db_statement_change - the same for the one statement from the token @at to @end. */
+enum db_change db_statement_change(struct skein_db *db, const char *at, const char *end);
+
 /* db_session_note - record that a statement with @change is about to be sent. */
 void db_session_note(struct skein_db *db, enum db_change change);
 

@@ -9,6 +9,7 @@
 #include <stdatomic.h>
 #include <stdio.h>
 
+#include "base/callback.h"
 #include "core/backoff.h"
 #include "core/io/work.h"
 #include "core/stand_in.h"
@@ -29,6 +30,21 @@ struct sqlite_statement {
     /* The param_number of each of SQLite's parameters. They are kept because SQLite searches all
      * names to find one, which would make every execution quadratic. */
     size_t *numbers;
+    bool is_plain; /* it only reads or writes rows */
+};
+
+/* A run of a batch's steps, which a helper thread executes without returning after each. */
+struct sqlite_run {
+    struct db_batch *batch;
+    struct sqlite_statement *statement; /* of the batch's next step; or NULL */
+    bool has_begun;                     /* that step is bound, and may have given rows */
+    int64_t row_count;                  /* of that step */
+};
+
+/* Precedes the values of each row in the chunk of a run. */
+struct sqlite_run_row {
+    size_t step;
+    sqlite3_stmt *stmt;
 };
 
 struct sqlite {
@@ -49,6 +65,7 @@ struct sqlite {
     int status; /* what follows the chunk: SQLITE_ROW, SQLITE_DONE or an error */
     int64_t total_changes_before;
     struct sqlite_rounding rounding;
+    struct sqlite_run run;
 };
 
 static struct sqlite *
@@ -240,6 +257,8 @@ compile(void *arg)
         rest++;
     if (*rest)
         return SQLITE_DONE;
+    statement->is_plain = db_text_begins(&lite->base, statement->base.sql,
+                                         "SELECT INSERT UPDATE DELETE REPLACE WITH VALUES");
     int count = sqlite3_bind_parameter_count(statement->stmt);
     statement->numbers = mem_try_alloc((size_t)count * sizeof(statement->numbers[0]));
     if (!statement->numbers)
@@ -271,7 +290,8 @@ unprepare(struct skein_db *db, struct db_statement *statement)
 }
 
 static int
-bind(sqlite3_stmt *stmt, int index, const struct skein_db_value *value)
+bind(sqlite3_stmt *stmt, int index, const struct skein_db_value *value,
+     sqlite3_destructor_type lifetime)
 {
     /* A NULL pointer would bind SQL's NULL instead of an empty value. */
     const char *data = value->bytes ? value->data : "";
@@ -281,9 +301,9 @@ bind(sqlite3_stmt *stmt, int index, const struct skein_db_value *value)
     case SKEIN_DB_REAL:
         return sqlite3_bind_double(stmt, index, value->real);
     case SKEIN_DB_TEXT:
-        return sqlite3_bind_text64(stmt, index, data, value->bytes, SQLITE_TRANSIENT, SQLITE_UTF8);
+        return sqlite3_bind_text64(stmt, index, data, value->bytes, lifetime, SQLITE_UTF8);
     case SKEIN_DB_BLOB:
-        return sqlite3_bind_blob64(stmt, index, data, value->bytes, SQLITE_TRANSIENT);
+        return sqlite3_bind_blob64(stmt, index, data, value->bytes, lifetime);
     default:
         return sqlite3_bind_null(stmt, index);
     }
@@ -303,7 +323,7 @@ start(struct skein_db *db, struct db_statement *base, const struct skein_db_valu
                            "parameter $%td is NaN, which SQLite would turn into NULL; pass "
                            "skein_db_null() if that is meant",
                            value - params + 1);
-        int status = bind(stmt, i, value);
+        int status = bind(stmt, i, value, SQLITE_TRANSIENT);
         if (status != SQLITE_OK)
             return fail(lite, status);
     }
@@ -385,12 +405,31 @@ abandon(void *arg)
 }
 
 static void
-refill(struct sqlite *lite)
+set_columns(struct sqlite *lite, sqlite3_stmt *stmt)
 {
-    sqlite3_stmt *stmt = lite->statement->stmt;
+    db_set_columns(&lite->base, (size_t)sqlite3_column_count(stmt));
+    for (int i = 0; i < sqlite3_column_count(stmt); i++) {
+        const char *name = sqlite3_column_name(stmt, i);
+        const char *type = sqlite3_column_decltype(stmt, i);
+        bool is_time = type && db_text_is_among(type, "TIMESTAMP TIMESTAMPTZ DATETIME");
+        lite->base.names[i] = name ? name : "";
+        lite->base.forms[i] = is_time ? DB_FORM_TIME : DB_FORM_PLAIN;
+    }
+}
+
+static void
+empty_chunk(struct sqlite *lite)
+{
     if (lite->chunk.capacity > 4 * CHUNK_BYTES)
         wire_writer_deinit(&lite->chunk);
     lite->chunk.count = lite->chunk_read = 0;
+}
+
+static void
+refill(struct sqlite *lite)
+{
+    sqlite3_stmt *stmt = lite->statement->stmt;
+    empty_chunk(lite);
     lite->status = lite->base.interruption ? -1 : run(lite, fill_chunk);
     if (lite->status < 0 && !lite->base.interruption) { /* no helper thread could be started */
         abandon(lite);
@@ -403,13 +442,20 @@ refill(struct sqlite *lite)
     if (lite->status < 0)
         lite->status = sqlite3_stmt_busy(stmt) ? (int)work_own(abandon, lite) : SQLITE_INTERRUPT;
     /* The first step may have prepared the statement again, with other columns. */
-    db_set_columns(&lite->base, (size_t)sqlite3_column_count(stmt));
-    for (int i = 0; i < sqlite3_column_count(stmt); i++) {
-        const char *name = sqlite3_column_name(stmt, i);
-        const char *type = sqlite3_column_decltype(stmt, i);
-        bool is_time = type && db_text_is_among(type, "TIMESTAMP TIMESTAMPTZ DATETIME");
-        lite->base.names[i] = name ? name : "";
-        lite->base.forms[i] = is_time ? DB_FORM_TIME : DB_FORM_PLAIN;
+    set_columns(lite, stmt);
+}
+
+/* Moves the chunk's next row to the connection's values. */
+static void
+take_row(struct sqlite *lite)
+{
+    for (size_t i = 0; i < lite->base.column_count; i++) {
+        struct skein_db_value *value = &lite->base.values[i];
+        const char *at = (const char *)lite->chunk.data + lite->chunk_read;
+        memcpy(value, at, sizeof(*value));
+        if (value->type == SKEIN_DB_TEXT || value->type == SKEIN_DB_BLOB)
+            value->data = at + sizeof(*value);
+        lite->chunk_read += sizeof(*value) + value->bytes + 1;
     }
 }
 
@@ -420,14 +466,7 @@ fetch(struct skein_db *db)
     if (lite->chunk_read == lite->chunk.count && lite->status == SQLITE_ROW)
         refill(lite);
     if (lite->chunk_read < lite->chunk.count) {
-        for (size_t i = 0; i < db->column_count; i++) {
-            struct skein_db_value *value = &db->values[i];
-            const char *at = (const char *)lite->chunk.data + lite->chunk_read;
-            memcpy(value, at, sizeof(*value));
-            if (value->type == SKEIN_DB_TEXT || value->type == SKEIN_DB_BLOB)
-                value->data = at + sizeof(*value);
-            lite->chunk_read += sizeof(*value) + value->bytes + 1;
-        }
+        take_row(lite);
         return 1;
     }
     int rc = lite->status == SQLITE_DONE ? 0 : fail(lite, lite->status);
@@ -442,6 +481,130 @@ fetch(struct skein_db *db)
         sqlite3_clear_bindings(lite->statement->stmt);
     }
     return db_sqlite_rounding_end(&lite->rounding, lite->conn, db, rc);
+}
+
+/* ---- batches ---- */
+
+/* Binds the batch's next step. **Returns** false if that step needs the checks of `start`. */
+static bool
+begin_step(struct sqlite *lite)
+{
+    struct sqlite_run *run = &lite->run;
+    const struct skein_db_step *next = &run->batch->steps[run->batch->index];
+    /* The batch has cached all of its statements, and SQLite's are never outdated. */
+    if (!run->statement || next->sql != next[-1].sql)
+        run->statement = statement_of(db_statement_lookup(&lite->base, next->sql));
+    sqlite3_stmt *stmt = run->statement->stmt;
+    if (!run->statement->is_plain || is_forbidden_write(lite, stmt))
+        return false;
+    for (int i = 0, count = sqlite3_bind_parameter_count(stmt); i < count; i++) {
+        const struct skein_db_value *value = &next->params[run->statement->numbers[i] - 1];
+        if ((value->type == SKEIN_DB_REAL && isnan(value->real)) || value->is_large_uint ||
+            bind(stmt, i + 1, value, SQLITE_STATIC) != SQLITE_OK) {
+            sqlite3_clear_bindings(stmt);
+            return false;
+        }
+    }
+    run->has_begun = true;
+    run->row_count = 0;
+    return true;
+}
+
+static void
+end_step(struct sqlite_run *run)
+{
+    sqlite3_reset(run->statement->stmt);
+    sqlite3_clear_bindings(run->statement->stmt);
+    run->has_begun = false;
+}
+
+static bool
+copy_run_row(struct sqlite *lite, sqlite3_stmt *stmt)
+{
+    size_t row_begin = lite->chunk.count;
+    const struct sqlite_run_row row = {lite->run.batch->index, stmt};
+    wire_put_raw(&lite->chunk, &row, sizeof(row));
+    for (int i = 0; i < sqlite3_column_count(stmt); i++)
+        if (!copy_column(lite, stmt, i)) {
+            lite->chunk.count = row_begin;
+            return false;
+        }
+    return true;
+}
+
+/* **Returns** an SQLite code, which is SQLITE_ROW if the chunk is full. */
+static int64_t
+continue_run(void *arg)
+{
+    struct sqlite *lite = arg;
+    struct sqlite_run *run = &lite->run;
+    struct db_batch *batch = run->batch;
+    for (; batch->index < batch->count; batch->index++) {
+        if (on_progress(lite))
+            return SQLITE_INTERRUPT;
+        if (!run->has_begun && !begin_step(lite)) {
+            batch->single_end = batch->index + 1;
+            break;
+        }
+        sqlite3_stmt *stmt = run->statement->stmt;
+        int status;
+        while ((status = step(lite, stmt)) == SQLITE_ROW) {
+            run->row_count++;
+            if (batch->on_row && !copy_run_row(lite, stmt))
+                return SQLITE_NOMEM;
+            if (lite->chunk.count >= CHUNK_BYTES)
+                return SQLITE_ROW;
+        }
+        if (status != SQLITE_DONE)
+            return status;
+        if (run->row_count == 0 && !sqlite3_stmt_readonly(stmt))
+            run->row_count = sqlite3_changes64(lite->conn);
+        batch->steps[batch->index].row_count = run->row_count;
+        end_step(run);
+    }
+    return SQLITE_DONE;
+}
+
+static void
+deliver_run_rows(struct sqlite *lite)
+{
+    struct skein_db *db = &lite->base;
+    const struct db_batch *batch = lite->run.batch;
+    const sqlite3_stmt *described = NULL;
+    for (size_t count = 1; lite->chunk_read < lite->chunk.count; count++) {
+        struct sqlite_run_row row;
+        memcpy(&row, lite->chunk.data + lite->chunk_read, sizeof(row));
+        lite->chunk_read += sizeof(row);
+        if (row.stmt != described)
+            set_columns(lite, row.stmt);
+        described = row.stmt;
+        take_row(lite);
+        const struct skein_db_row values = {db->column_count, db->values, db->names};
+        CALLBACK(batch->on_row(batch->arg, row.step, &values));
+        if (count % DB_ROWS_PER_TURN == 0)
+            skein_yield();
+    }
+    empty_chunk(lite);
+}
+
+static int
+run_steps(struct skein_db *db, struct db_batch *batch)
+{
+    struct sqlite *lite = sqlite_of(db);
+    int status;
+    lite->run = (struct sqlite_run){.batch = batch};
+    empty_chunk(lite);
+    do {
+        status = run(lite, continue_run);
+        deliver_run_rows(lite);
+    } while (status == SQLITE_ROW && !db->interruption);
+    if (status == SQLITE_ROW)
+        status = SQLITE_INTERRUPT;
+    int rc = status == SQLITE_DONE ? 0 : fail(lite, status);
+    /* A transaction is open, so this commits nothing. */
+    if (lite->run.has_begun)
+        end_step(&lite->run);
+    return rc;
 }
 
 /* ---- connections ---- */
@@ -586,6 +749,7 @@ const struct db_driver db_sqlite_driver = {
     .start = start,
     .fetch = fetch,
     .script = script,
+    .run_steps = run_steps,
     .in_transaction = in_transaction,
     /* Taking the write lock at once avoids the conflicts of upgrading a read transaction. */
     .begin_sql = {"BEGIN IMMEDIATE", "BEGIN", "BEGIN IMMEDIATE", "BEGIN"},
