@@ -15,6 +15,9 @@
 #define ID_BYTES 8
 /* The memory that a subscription takes besides its name, which is stored twice. */
 #define ROW_BYTES 128
+/* Seeking in the table costs about as much as trying this many patterns. */
+#define SKIP_AFTER_MISS_COUNT 8
+#define SKIP_PREFIX_BYTES_MAX 256
 
 static void
 topic_key(struct kv_pubsub *pubsub, enum kv_topic_kind kind, const struct kv_arg *name)
@@ -274,6 +277,35 @@ deliver_exact(struct kv_pubsub *pubsub, enum kv_topic_kind kind, struct kv_arg c
     return count;
 }
 
+/*
+ * The current pattern does not match @channel. If a literal byte at its start is the reason, this
+ * moves the walk past the patterns of the same length that fail there too. Those are adjacent, up
+ * to the next that has the channel's byte or a special one in that position.
+ */
+static void
+skip_similar_patterns(struct walk *walk, struct kv_arg channel)
+{
+    static const char specials[] = "*?[\\";
+    struct kv_arg pattern = walk_topic(walk);
+    const uint8_t *literal = (const uint8_t *)pattern.data, *wanted = (const uint8_t *)channel.data;
+    uint8_t key[TOPIC_HEAD_BYTES + SKIP_PREFIX_BYTES_MAX];
+    for (size_t at = 0; at < pattern.count && at < SKIP_PREFIX_BYTES_MAX; at++) {
+        if (literal[at] == UINT8_MAX || memchr(specials, literal[at], sizeof(specials) - 1))
+            return;
+        if (at < channel.count && literal[at] == wanted[at])
+            continue;
+        uint8_t next = at < channel.count && wanted[at] > literal[at] ? wanted[at] : UINT8_MAX;
+        for (const char *special = specials; *special; special++)
+            if ((uint8_t)*special > literal[at] && (uint8_t)*special < next)
+                next = (uint8_t)*special;
+        *(uint8_t *)mempcpy(key, walk->key.data, TOPIC_HEAD_BYTES + at) = next;
+        struct table *table = walk->pubsub->table;
+        walk_close(walk);
+        walk->cursor = table->ops->cursor_open(table, NULL, key, TOPIC_HEAD_BYTES + at + 1);
+        return;
+    }
+}
+
 static uint64_t
 deliver_matching(struct kv_pubsub *pubsub, struct kv_arg channel, const struct kv_arg *message)
 {
@@ -282,10 +314,13 @@ deliver_matching(struct kv_pubsub *pubsub, struct kv_arg channel, const struct k
         return 0;
     topic_key(pubsub, KV_PATTERN, NULL);
     struct walk walk = walk_open(pubsub);
-    while (walk_next(&walk)) {
+    for (unsigned miss_count = 0; walk_next(&walk);) {
         struct kv_arg pattern = walk_topic(&walk);
-        if (!kv_glob_match(pattern.data, pattern.count, channel.data, channel.count))
+        if (!kv_glob_match(pattern.data, pattern.count, channel.data, channel.count)) {
+            if (++miss_count % SKIP_AFTER_MISS_COUNT == 0)
+                skip_similar_patterns(&walk, channel);
             continue;
+        }
         count++;
         if (!message || !may_receive(&walk, channel))
             continue;
