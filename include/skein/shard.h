@@ -164,7 +164,8 @@ enum skein_stack_guard {
 
 struct skein_stack_pool_options {
     enum skein_stack_guard guard;
-    uint32_t free_count_max; /* free stacks per class that keep their pages; 0 means 1024 */
+    /* Free stacks per class that keep their pages. 0 means 1024, and more just after a burst. */
+    uint32_t free_count_max;
     /* Record the deepest use and its fiber, at the cost of a system call and a scan whenever a
      * fiber ends. */
     bool measure;

@@ -10,6 +10,7 @@
 #include "base/have.h"
 #include "base/mem_cache.h"
 #include "base/mem_trim.h"
+#include "base/surplus.h"
 
 #if (HAVE_HUGE_PAGES && HAVE_MALLOPT) || defined(__GLIBC__)
 #include <malloc.h>
@@ -115,6 +116,7 @@ mem_set_idle(bool is_idle)
 void
 mem_trim(void)
 {
+    (void)surplus_flush();
     mem_cache_flush();
 #ifdef __GLIBC__
     (void)malloc_trim(0);
@@ -128,6 +130,17 @@ note_size(size_t bytes)
         mem_cache_note_large(bytes);
 }
 
+static __attribute__((noinline)) void *
+take_large(size_t bytes)
+{
+    void *block = surplus_take(bytes);
+    if (block)
+        return block;
+    note_size(bytes);
+    block = malloc(bytes);
+    return !block && surplus_flush() ? malloc(bytes) : block;
+}
+
 static void *
 take(size_t bytes)
 {
@@ -138,8 +151,7 @@ take(size_t bytes)
         return cached;
     if (heap_begin)
         follow_heap();
-    note_size(bytes);
-    return malloc(bytes ? bytes : 1);
+    return bytes >= SURPLUS_BLOCK_BYTES_MIN ? take_large(bytes) : malloc(bytes ? bytes : 1);
 }
 
 bool
@@ -203,12 +215,32 @@ resize_in_own_heap(void *p, size_t bytes)
     return realloc(p, bytes);
 }
 
+/* A buffer that grows moves into a kept block, whose pages are present already. */
+static __attribute__((noinline)) void *
+resize_large(void *p, size_t bytes)
+{
+    size_t had = surplus_is_allowed() ? mem_cache_block_bytes(p) : 0;
+    /* realloc would cut off the rest of a kept block, which the buffer is about to grow into. */
+    if (had >= bytes && had / 2 < bytes)
+        return p;
+    void *block = had > 0 && had < bytes ? surplus_take(bytes) : NULL;
+    if (block) {
+        memcpy(block, p, had);
+        surplus_give(p, had);
+        return block;
+    }
+    block = resize_in_own_heap(p, bytes);
+    return !block && surplus_flush() ? resize_in_own_heap(p, bytes) : block;
+}
+
 static void *
 retake(void *p, size_t bytes)
 {
     if (!p)
         return take(bytes);
     struct mem_arena *owner = arena_owner(p);
+    if (!owner && bytes >= SURPLUS_BLOCK_BYTES_MIN)
+        return resize_large(p, bytes);
     if (!owner)
         return resize_in_own_heap(p, bytes ? bytes : 1);
     void *grown = arena_alloc(owner, 16, bytes);

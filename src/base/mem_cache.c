@@ -130,6 +130,16 @@ mem_cache_take(size_t bytes)
     return block;
 }
 
+size_t
+mem_cache_block_bytes(void *block)
+{
+#if CAN_CACHE
+    return malloc_usable_size(block);
+#else
+    return 0;
+#endif
+}
+
 static size_t
 class_of(void *block)
 {

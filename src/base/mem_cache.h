@@ -36,6 +36,10 @@ void mem_cache_flush(void);
 #define MEM_CACHE_LARGE_BYTES ((size_t)1 << 20)
 #define MEM_CACHE_LARGE_TOTAL_BYTES ((size_t)256 << 20)
 
+/* mem_cache_block_bytes - the size of @block, which is from malloc. It is 0 where no block may be
+ * kept: under a sanitizer, and without glibc. */
+size_t mem_cache_block_bytes(void *block);
+
 /* The rest is for mem.c. mem_cache_take - return a cached block of at least @bytes, or NULL. */
 void *mem_cache_take(size_t bytes);
 /* mem_cache_note_large - record that a large block is about to be allocated with malloc. */

@@ -30,6 +30,7 @@
 #include "base/mem_trim.h"
 #include "base/page.h"
 #include "base/spare.h"
+#include "base/surplus.h"
 
 static void
 an_allocation_fails_when_asked(void **state)
@@ -300,6 +301,42 @@ many_large_blocks_return_their_pages(void **state)
 #endif
 }
 
+static void
+a_large_buffer_is_kept_for_a_while(void **state)
+{
+    enum { BYTES = 200000 };
+    char *block = mem_alloc(BYTES);
+    bool can_keep = mem_cache_block_bytes(block) > 0;
+    surplus_give(block, BYTES);
+    assert_false(surplus_flush()); /* no loop would have swept it */
+    if (!can_keep)
+        skip();
+    surplus_begin(NULL);
+    surplus_give(block = mem_alloc(BYTES), BYTES);
+    assert_true(surplus_needs_sweep);
+    assert_null(surplus_take(BYTES / 3));
+    assert_null(surplus_take(2 * BYTES));
+    assert_ptr_equal(mem_realloc(mem_strdup("grows"), BYTES - 1000), block);
+    assert_string_equal(block, "grows");
+    surplus_give(block, BYTES);
+    for (int i = 1; i < SURPLUS_SWEEP_COUNT; i++)
+        assert_true(surplus_sweep());
+    assert_false(surplus_sweep());
+    assert_null(surplus_take(BYTES));
+
+    const size_t large_bytes = SURPLUS_BYTES_MAX / 5;
+    void *blocks[8];
+    for (size_t i = 0; i < BASE_COUNT_OF(blocks); i++)
+        blocks[i] = mem_alloc(large_bytes);
+    for (size_t i = 0; i < BASE_COUNT_OF(blocks); i++)
+        surplus_give(blocks[i], large_bytes);
+    size_t kept_bytes = 0;
+    for (; (block = surplus_take(large_bytes)); kept_bytes += large_bytes)
+        mem_free(block);
+    assert_in_range(kept_bytes, large_bytes, SURPLUS_BYTES_MAX);
+    surplus_end();
+}
+
 int
 main(void)
 {
@@ -313,6 +350,7 @@ main(void)
         cmocka_unit_test(a_large_buffer_is_one_huge_page),
         cmocka_unit_test(huge_pages_follow_the_heap_down_and_up),
         cmocka_unit_test(small_blocks_are_cached),
+        cmocka_unit_test(a_large_buffer_is_kept_for_a_while),
         cmocka_unit_test(many_large_blocks_return_their_pages),
         cmocka_unit_test(large_buffers_take_only_what_is_spare),
     };

@@ -41,7 +41,7 @@ foreach kind : ['io_uring', 'epoll', 'kqueue', 'poll']
 endforeach
 
 base_lib = static_library('skein_base',
-  'arena.c', 'audit.c', 'text/base64.c', 'hash/sha1.c', 'text/real.c', 'text/utf8.c', 'bytes.c', 'callback.c', 'hash/crc32c.c', 'die.c', 'error.c', 'text/url.c', 'text/host_port.c', 'text/escape.c', 'hash/hash_slot.c', 'hash/table.c', 'link_window.c', 'mem.c', 'mem_cache.c', 'mutation.c', 'prng.c', 'sometimes.c', 'spare.c', 'usage.c', 'version.c', 'wire.c',
+  'arena.c', 'audit.c', 'text/base64.c', 'hash/sha1.c', 'text/real.c', 'text/utf8.c', 'bytes.c', 'callback.c', 'hash/crc32c.c', 'die.c', 'error.c', 'text/url.c', 'text/host_port.c', 'text/escape.c', 'hash/hash_slot.c', 'hash/table.c', 'link_window.c', 'mem.c', 'mem_cache.c', 'mutation.c', 'prng.c', 'sometimes.c', 'spare.c', 'surplus.c', 'usage.c', 'version.c', 'wire.c',
   include_directories: inc)
 base = declare_dependency(link_with: base_lib, include_directories: inc)
 

@@ -3,6 +3,7 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
+#include "base/surplus.h"
 #include "skein/error.h"
 
 #ifdef HAVE_ZLIB
@@ -23,7 +24,7 @@ allocate(void *opaque, unsigned count, unsigned bytes)
 static void
 release(void *opaque, void *memory)
 {
-    mem_free(memory);
+    surplus_give(memory, SIZE_MAX);
 }
 
 /* A decoder has no @level. */

@@ -2,6 +2,7 @@
 #include "http/buffer.h"
 
 #include "base/mem.h"
+#include "base/surplus.h"
 
 #define CAPACITY_MIN 256
 
@@ -38,6 +39,6 @@ http_buffer_deinit(struct http_buffer *buffer, struct skein_budget *budget)
     if (!buffer->data)
         return;
     skein_budget_give(budget, buffer->capacity);
-    mem_free(buffer->data);
+    surplus_give(buffer->data, buffer->capacity);
     *buffer = (struct http_buffer){0};
 }

@@ -6,6 +6,7 @@
 
 #include "base/copy.h"
 #include "base/mem.h"
+#include "base/surplus.h"
 #include "core/owner.h"
 
 #define BLOCK_BYTES 4096
@@ -56,7 +57,7 @@ http_exchange_deinit(struct skein_http_exchange *x)
         struct http_block *block = x->blocks;
         x->blocks = block->next;
         skein_budget_give(x->budget, block->bytes);
-        mem_free(block);
+        surplus_give(block, block->bytes);
     }
     OBJECT_CLOSE(x);
 }

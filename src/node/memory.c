@@ -8,6 +8,7 @@
 
 #include "base/amount.h"
 #include "base/spare.h"
+#include "base/surplus.h"
 #include "core/process/limits.h"
 
 #define MIB (UINT64_C(1) << 20)
@@ -66,6 +67,7 @@ void
 node_memory_prepare(void)
 {
     limits_keep_memory();
+    surplus_forbid();
 #ifdef __GLIBC__
     struct rlimit data, mapped;
     if (getrlimit(RLIMIT_DATA, &data) == 0 && getrlimit(RLIMIT_AS, &mapped) == 0 &&
@@ -77,5 +79,6 @@ node_memory_prepare(void)
 void
 node_memory_judge_buffers(void)
 {
+    surplus_forbid();
     spare_set_judge(can_spare);
 }

@@ -5,7 +5,9 @@
 
 #include "base/mem.h"
 #include "base/options.h"
+#include "base/surplus.h"
 #include "core/stand_in.h"
+#include "core/process/limits.h"
 #include "core/sched/chaos.h"
 #include "core/sched/fork.h"
 #include "core/sched/internal.h"
@@ -16,6 +18,7 @@
 #include "skein/unstable/shard.h"
 
 #define FIBER_COUNT_MAX_DEFAULT 65536
+#define SWEEP_NS UINT64_C(100000000)
 #define STALL_NS_DEFAULT UINT64_C(25000000)
 /*
  * The most rounds in one skein_shard_turn, so that fibers which only yield cannot hold the caller
@@ -200,8 +203,22 @@ skein_shard_spawn(struct skein_shard *shard, const char *name, void (*fn)(void *
     return rc;
 }
 
+/* Releases a part of the surplus if @due_ns has come. **Returns** when the next sweep is due. */
+static __attribute__((noinline)) uint64_t
+sweep(struct skein_shard *shard, uint64_t due_ns)
+{
+    uint64_t now_ns = skein_coarse_now_ns();
+    if (due_ns == SKEIN_NEVER)
+        return now_ns + SWEEP_NS;
+    if (now_ns < due_ns)
+        return due_ns;
+    bool has_stacks = stack_pool_sweep(shard->stacks);
+    surplus_needs_sweep = surplus_sweep() || has_stacks;
+    return surplus_needs_sweep ? now_ns + SWEEP_NS : SKEIN_NEVER;
+}
+
 static void
-wait_for_something(struct skein_shard *shard)
+wait_for_something(struct skein_shard *shard, uint64_t sweep_ns)
 {
     const struct backend_ops *ops = shard->backend->ops;
     if (shard->port && !port_idle(shard->port, timer_next_ns(&shard->timers))) {
@@ -209,7 +226,8 @@ wait_for_something(struct skein_shard *shard)
         return;
     }
     uint64_t begun_ns = ops->now_ns(shard->backend);
-    ops->wait(shard->backend, timer_next_ns(&shard->timers));
+    uint64_t timer_ns = timer_next_ns(&shard->timers);
+    ops->wait(shard->backend, timer_ns < sweep_ns ? timer_ns : sweep_ns);
     shard->coarse_now_ns = ops->now_ns(shard->backend);
     uint64_t slept_ns = shard->coarse_now_ns - begun_ns;
     shard->stats.sleep_ns += slept_ns;
@@ -227,16 +245,19 @@ skein_shard_run(struct skein_shard *shard, int (*main_fn)(void *arg), void *arg)
     struct exceptions outer = enter_thread(shard);
     watch_attach(shard);
     watch_begin(shard);
+    surplus_begin(ops->virtual_time ? NULL : limits_memory);
     int result = 0;
-    for (;;) {
+    for (uint64_t sweep_ns = SKEIN_NEVER;;) {
         sched_run_round(shard);
         watch_end(shard);
         if (skein_shard_finished(shard, &result))
             break;
         shard->stats.turns++;
+        if (surplus_needs_sweep)
+            sweep_ns = sweep(shard, sweep_ns);
         bool moved = shard->port && port_turn(shard->port);
         if (sched_is_idle(shard) && !moved) {
-            wait_for_something(shard);
+            wait_for_something(shard, sweep_ns);
         } else {
             ops->wait(shard->backend, 0);
             shard->coarse_now_ns = 0;
@@ -245,6 +266,9 @@ skein_shard_run(struct skein_shard *shard, int (*main_fn)(void *arg), void *arg)
         if (shard->timers.count > 0)
             timer_fire_due(&shard->timers, skein_coarse_now_ns());
     }
+    surplus_end();
+    while (stack_pool_sweep(shard->stacks))
+        continue;
     watch_detach(shard);
     *shard->exceptions = outer;
     shard_set_current(previous);

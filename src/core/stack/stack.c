@@ -6,6 +6,7 @@
 
 #include "base/mem.h"
 #include "base/options.h"
+#include "base/surplus.h"
 #include "base/usage.h"
 #include "core/stack/context.h"
 #include "core/stack/stack_slab.h"
@@ -17,6 +18,9 @@
 #define STACK_POOL_MAGIC OBJECT_MAGIC(OBJECT_stack_pool)
 #define FREE_COUNT_MAX_DEFAULT 1024
 #define FREE_COUNT_TRIMMED 64
+#define SURPLUS_COUNT_MAX 65536
+/* Releasing this many stacks takes about a millisecond. */
+#define SWEPT_COUNT_MAX 512
 /*
  * stack_trim does not release this many bytes below its frame address, because its own frame and
  * its call of madvise still use them.
@@ -47,6 +51,8 @@ skein_stack_pool_open_with(const struct skein_stack_pool_options *options)
     if (pool->options.free_count_max == 0)
         pool->options.free_count_max = FREE_COUNT_MAX_DEFAULT;
     stack_budget_init(&pool->budget, pool->options.free_count_max);
+    if (options->free_count_max == 0)
+        pool->budget.surplus_count_max = SURPLUS_COUNT_MAX;
     for (int i = 0; i < SKEIN_STACK_CLASS_COUNT; i++) {
         pool->classes[i].class = (enum skein_stack_class)i;
         list_init(&pool->classes[i].free);
@@ -145,6 +151,17 @@ measure(struct stack_class_state *state, struct core_stack *stack, const char *n
     state->high_water_name[bytes] = '\0';
 }
 
+/* Whether to keep a free stack beyond the lasting limit, for the next burst. */
+static bool
+keeps_surplus(const struct skein_stack_pool *pool, const struct stack_class_state *state)
+{
+    if (state->class != SKEIN_STACK_SMALL || state->free_count >= pool->budget.surplus_count_max ||
+        !surplus_is_ample())
+        return false;
+    surplus_needs_sweep = true;
+    return true;
+}
+
 void
 stack_release(struct core_stack *stack, const char *name)
 {
@@ -160,7 +177,8 @@ stack_release(struct core_stack *stack, const char *name)
     context_forget_stack(stack->low, stack->usable_bytes + STACK_ROOM_BYTES);
     if (pool->options.measure)
         measure(state, stack, name);
-    if (state->free_count >= pool->budget.free_count_max || stack_budget_is_low(&pool->budget)) {
+    if ((state->free_count >= pool->budget.free_count_max && !keeps_surplus(pool, state)) ||
+        stack_budget_is_low(&pool->budget)) {
         slab_give(stack);
         return;
     }
@@ -187,15 +205,28 @@ first_not_zero(const char *low, const char *high)
     return (const char *)word;
 }
 
-void
-stack_trim_free(const struct core_stack *like, size_t count)
+static void
+release_oldest(struct stack_class_state *state, size_t count, size_t kept_count)
 {
-    struct stack_class_state *state = &like->slab->pool->classes[like->slab->class];
-    for (; count > 0 && state->free_count > FREE_COUNT_TRIMMED; count--, state->free_count--) {
+    for (; count > 0 && state->free_count > kept_count; count--, state->free_count--) {
         struct core_stack *oldest = LIST_ENTRY(state->free.prev, struct core_stack, link);
         list_remove(&oldest->link);
         slab_give(oldest);
     }
+}
+
+void
+stack_trim_free(const struct core_stack *like, size_t count)
+{
+    release_oldest(&like->slab->pool->classes[like->slab->class], count, FREE_COUNT_TRIMMED);
+}
+
+bool
+stack_pool_sweep(struct skein_stack_pool *pool)
+{
+    struct stack_class_state *state = &pool->classes[SKEIN_STACK_SMALL];
+    release_oldest(state, SWEPT_COUNT_MAX, pool->budget.free_count_max);
+    return state->free_count > pool->budget.free_count_max;
 }
 
 __attribute__((noinline)) void

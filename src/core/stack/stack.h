@@ -79,6 +79,9 @@ void stack_trim(struct core_stack *stack);
  * @like. A few free stacks always keep their pages.
  */
 void stack_trim_free(const struct core_stack *like, size_t count);
+/* stack_pool_sweep - release some of the pool's surplus (base/surplus.h). **Returns** whether any
+ * is left. */
+bool stack_pool_sweep(struct skein_stack_pool *pool);
 /*
  * stack_metrics_add - register the pool's metrics, with a series for each stack class. Returns the
  * same as skein_metrics_add.

@@ -36,6 +36,7 @@
  */
 #define FREE_SHARE 8
 #define FREE_COUNT_MIN 16
+#define SURPLUS_SHARE 3
 /*
  * A quarter of the budget, up to RESERVE_COUNT_MAX guard pages, is reserved for the process's own
  * fibers. New clients are refused once only this reserve is left.
@@ -142,6 +143,8 @@ stack_budget_protect(struct stack_budget *budget, void *low, size_t bytes)
     budget->guard_count++;
     budget->free_count_max =
         amount_min(budget->free_count_max, FREE_COUNT_MIN + count_max / FREE_SHARE / pool_count);
+    budget->surplus_count_max =
+        amount_min(budget->surplus_count_max, count_max / SURPLUS_SHARE / pool_count);
     return true;
 }
 

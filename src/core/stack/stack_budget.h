@@ -17,6 +17,7 @@ struct stack_budget {
     size_t guard_count;
     size_t free_count_max; /* unused stacks of one class that may keep their guards */
     uint64_t refused_count;
+    size_t surplus_count_max; /* the same for a short time after a burst; 0: no more than that */
 };
 
 /*

@@ -248,6 +248,39 @@ a_free_huge_stack_gives_its_pages_back(void **state)
     skein_stack_pool_close(pool);
 }
 
+static void
+end_at_once(void *unused)
+{
+}
+
+static int
+burst_main(void *pool)
+{
+    enum { FIBER_COUNT = 2000 };
+    struct skein_stack_stats after_burst, later;
+    struct skein_scope scope;
+    skein_scope_init(&scope);
+    for (int i = 0; i < FIBER_COUNT; i++)
+        skein_assert(skein_spawn(&scope, "burst", end_at_once, NULL, SKEIN_STACK_SMALL) == 0);
+    skein_scope_join(&scope);
+    skein_stack_pool_stats(pool, SKEIN_STACK_SMALL, &after_burst);
+    int rc = skein_sleep(skein_deadline_in(UINT64_C(5000000000)));
+    skein_stack_pool_stats(pool, SKEIN_STACK_SMALL, &later);
+    return rc == 0 && after_burst.free_count == FIBER_COUNT && later.free_count == 1024 ? 0 : -1;
+}
+
+static void
+the_stacks_of_a_burst_are_kept_for_a_while(void **state)
+{
+    struct clock_world world;
+    struct skein_stack_pool *pool = skein_stack_pool_open();
+    clock_world_open(&world);
+    struct skein_shard_options shard_options = {.stacks = pool};
+    assert_int_equal(clock_world_run(&world, shard_options, burst_main, pool), 0);
+    clock_world_close(&world);
+    skein_stack_pool_close(pool);
+}
+
 int
 main(void)
 {
@@ -255,6 +288,7 @@ main(void)
         cmocka_unit_test(pools_share_the_mappings_of_the_process),
         cmocka_unit_test(a_cold_stack_is_clean_and_guarded),
         cmocka_unit_test(depth_is_measured),
+        cmocka_unit_test(the_stacks_of_a_burst_are_kept_for_a_while),
         cmocka_unit_test(a_free_huge_stack_gives_its_pages_back),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "base/mem.h"
+#include "base/surplus.h"
 #include "db/number.h"
 
 #define LINE_BYTES_MAX ((size_t)1 << 20)
@@ -107,7 +108,7 @@ redis_build(const struct kv_reply_scan *scan, const char *data, struct skein_red
 void
 skein_redis_reply_deinit(struct skein_redis_reply *reply)
 {
-    mem_free(reply->owned);
+    surplus_give(reply->owned, SIZE_MAX);
     *reply = (struct skein_redis_reply){.data = ""};
 }
 

@@ -2,6 +2,7 @@
 /* One connection: dialing, the handshake, and reading replies. */
 #include <stdio.h>
 
+#include "base/surplus.h"
 #include "base/text/decimal.h"
 #include "db/redis/internal.h"
 #include "net/dial.h"
@@ -69,9 +70,12 @@ make_room(struct redis_wire *wire)
         wanted = IN_BYTES_MIN;
     if (wanted == wire->capacity)
         return 0;
-    char *resized = mem_try_realloc(wire->in, wanted);
+    bool shrinks = wanted < wire->capacity;
+    char *resized = mem_try_realloc(shrinks ? NULL : wire->in, wanted);
     if (!resized)
         return -SKEIN_ENOMEM;
+    if (shrinks)
+        surplus_give(wire->in, wire->capacity);
     wire->in = resized;
     wire->capacity = wanted;
     return 0;

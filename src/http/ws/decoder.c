@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "base/surplus.h"
 #include "http/ws/deflate.h"
 #include "skein/websocket.h"
 
@@ -191,8 +192,9 @@ end_message(struct ws_decoder *d, struct ws_event *out_event)
 int
 ws_decoder_feed(struct ws_decoder *d, uint8_t **data, size_t *count, struct ws_event *out_event)
 {
-    if (d->message_capacity > KEPT_BYTES_MAX)
-        mem_free(ws_decoder_detach(d));
+    size_t capacity = d->message_capacity;
+    if (capacity > KEPT_BYTES_MAX)
+        surplus_give(ws_decoder_detach(d), capacity);
     int rc = 0;
     while (rc == 0 && *count > 0) {
         size_t taken = 1;

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "base/surplus.h"
 #include "base/usage.h"
 #include "http/ws/conn.h"
 
@@ -18,6 +19,16 @@ struct ws_queued {
     struct skein_list link;
     struct bytes frame; /* what is left of it */
 };
+
+/* A frame comes from ws_frame_encode, and the members of a group may share it. */
+static void
+release_frame(struct bytes *frame)
+{
+    if (frame->buf->refs == 1)
+        surplus_give(frame->buf, frame->buf->capacity_bytes);
+    else
+        bytes_unref(frame);
+}
 
 /* Drops the first @count bytes. */
 static void
@@ -34,7 +45,7 @@ consume(struct ws_queue *queue, size_t count)
             return;
         queue->bytes -= sizeof(*first);
         list_remove(&first->link);
-        bytes_unref(&first->frame);
+        release_frame(&first->frame);
         mem_free(first);
     }
 }
