@@ -6,6 +6,7 @@
 
 #include "base/mem.h"
 #include "core/fiber/fiber.h"
+#include "core/io/file.h"
 #include "core/io/splice.h"
 #include "net/progress.h"
 
@@ -47,6 +48,19 @@ http_io_splice(struct http_io *reading, struct http_io *writing, struct splice_c
     reading->fiber = writing->fiber = skein_fiber_self();
     ssize_t n = splice_run(call);
     reading->fiber = writing->fiber = NULL;
+    skein_deadline_pop(&deadline);
+    return n;
+}
+
+int64_t
+http_io_send_file(struct http_io *io, int socket, int handle, uint64_t offset, uint64_t bytes,
+                  uint64_t deadline_ns)
+{
+    struct skein_deadline deadline;
+    skein_deadline_push(&deadline, DISTANT_NS);
+    io->fiber = skein_fiber_self();
+    int64_t n = file_send_some(socket, handle, offset, bytes, true, deadline_ns);
+    io->fiber = NULL;
     skein_deadline_pop(&deadline);
     return n;
 }

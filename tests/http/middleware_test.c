@@ -710,7 +710,7 @@ percent_encoding(void)
 static void
 files(void)
 {
-    static char large[200001];
+    static char large[3000001];
     char root[] = "/tmp/skein-http-XXXXXX";
     struct skein_http_files_options options = {.root = root};
     REQUIRE(mkdtemp(root));
@@ -736,6 +736,9 @@ files(void)
     ranges_and_conditions();
     same_size_and_time(root);
     FINISH(GET("/s/large", NULL), 200, large);
+    FINISH(GET("/s/large", HEADERS("Range", "bytes=1000003-")), 206, large + 1000003);
+    large[589824] = '\0'; /* so that the kernel sends the range's last byte */
+    FINISH(GET("/s/large", HEADERS("Range", "bytes=0-589823")), 206, large);
     FINISH(GET("/s/empty", NULL), 200, "");
     FINISH(rig_fetch("HEAD", "/s/large", NULL, NULL), 200, "");
     FINISH(GET("/s/sub?a", NULL), 200, "index");

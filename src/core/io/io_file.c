@@ -8,6 +8,7 @@
 #include "core/backend/socket_linger.h"
 #include "core/backoff.h"
 #include "core/io/await.h"
+#include "core/io/file.h"
 #include "core/io/path.h"
 #include "core/io/piece.h"
 #include "core/io/space.h"
@@ -228,11 +229,18 @@ skein_file_stat(const char *path, struct skein_stat *out_stat)
 }
 
 int
+file_stat_handle(int handle, struct skein_stat *out_stat)
+{
+    *out_stat = (struct skein_stat){0};
+    struct backend_op op = {.kind = BACKEND_STAT, .handle = handle, .stat = out_stat};
+    return (int)file_op(&op);
+}
+
+int
 skein_file_size(int handle, uint64_t *out_bytes)
 {
-    struct skein_stat stat = {0};
-    struct backend_op op = {.kind = BACKEND_STAT, .handle = handle, .stat = &stat};
-    int rc = (int)file_op(&op);
+    struct skein_stat stat;
+    int rc = file_stat_handle(handle, &stat);
     if (rc >= 0)
         *out_bytes = stat.size_bytes;
     return rc;

@@ -4,6 +4,7 @@
 #include "base/amount.h"
 #include "base/mem.h"
 #include "core/io/await.h"
+#include "core/io/file.h"
 #include "core/io/piece.h"
 #include "skein/fiber.h"
 #include "skein/file.h"
@@ -75,12 +76,11 @@ wait_writable(int socket, uint64_t deadline_ns)
     return (int)await_op(&op, deadline_ns);
 }
 
-int
-skein_file_send(int socket, int handle, uint64_t offset, uint64_t bytes, uint64_t deadline_ns)
+int64_t
+file_send_some(int socket, int handle, uint64_t offset, uint64_t bytes, bool continues,
+               uint64_t deadline_ns)
 {
-    for (bool continues = false, is_short; bytes > 0; continues = true) {
-        if (continues && is_late(deadline_ns))
-            return -SKEIN_ETIMEDOUT;
+    for (bool is_short;; continues = true) {
         int rc = wait_writable(socket, deadline_ns);
         if (rc < 0)
             return rc;
@@ -90,10 +90,22 @@ skein_file_send(int socket, int handle, uint64_t offset, uint64_t bytes, uint64_
                                 .offset = offset,
                                 .bytes = bytes < PIECE_BYTES ? bytes : PIECE_BYTES};
         int64_t n = piece_await(&op, continues, &is_short);
+        if (n != -EAGAIN)
+            return n;
+        if (is_late(deadline_ns))
+            return -SKEIN_ETIMEDOUT;
+    }
+}
+
+int
+skein_file_send(int socket, int handle, uint64_t offset, uint64_t bytes, uint64_t deadline_ns)
+{
+    for (bool continues = false; bytes > 0; continues = true) {
+        if (continues && is_late(deadline_ns))
+            return -SKEIN_ETIMEDOUT;
+        int64_t n = file_send_some(socket, handle, offset, bytes, continues, deadline_ns);
         if (n == -EOPNOTSUPP)
             return copy(socket, handle, offset, bytes, deadline_ns);
-        if (n == -EAGAIN)
-            continue;
         if (n <= 0)
             return n < 0 ? (int)n : -ENODATA;
         offset += (uint64_t)n;

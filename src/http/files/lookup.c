@@ -92,14 +92,10 @@ serve(struct skein_http_exchange *x, const struct skein_http_files_options *opti
     if (!path)
         return -SKEIN_ENOMEM;
     const struct skein_http_send_file_options how = {.cache_control = options->cache_control};
-    struct skein_stat stat;
-    int rc = skein_file_stat(path, &stat);
-    if (rc == 0 && stat.is_directory)
+    skein_http_set_status(x, 200);
+    int rc = http_file_send(x, path, &how, copies);
+    if (rc == -EISDIR)
         return directory ? skein_http_reply_error(x, 404) : redirect_to_directory(x);
-    if (rc == 0) {
-        skein_http_set_status(x, 200);
-        rc = http_file_send(x, path, &stat, &how, copies);
-    }
     if (is_missing(rc))
         return reply_not_found(x, options->root);
     return rc == -EACCES ? skein_http_reply_error(x, 403) : rc;
@@ -136,11 +132,8 @@ skein_http_send_file(struct skein_http_exchange *x, const char *path,
         return reply_not_found(x, options->root);
     if (options->root && !(path = join(x, options->root, path, "")))
         return -SKEIN_ENOMEM;
-    struct skein_stat stat;
-    int rc = skein_file_stat(path, &stat);
     enum http_copies copies = options->precompressed ? HTTP_COPIES_TRUSTED : HTTP_COPIES_NONE;
-    if (rc == 0)
-        rc = stat.is_directory ? -EISDIR : http_file_send(x, path, &stat, options, copies);
+    int rc = http_file_send(x, path, options, copies);
     if (rc == 0 || x->out.head_sent)
         return rc;
     if (!is_missing(rc) && rc != -EISDIR)

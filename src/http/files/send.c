@@ -9,10 +9,15 @@
 #include "base/assert.h"
 #include "base/hash/crc32c.h"
 #include "base/text/utf8.h"
+#include "core/io/file.h"
 #include "http/exchange.h"
 #include "http/files/copy.h"
+#include "http/h1/h1.h"
 #include "http/server/media_type.h"
 #include "skein/http_client.h"
+
+/* Less than this is copied, which is cheaper than a trip to a helper thread. */
+#define DIRECT_BYTES_MIN ((uint64_t)256 << 10)
 
 struct file {
     const char *path;
@@ -74,20 +79,39 @@ choose_range(struct skein_http_exchange *x, const struct file *file, uint64_t *b
     return 206;
 }
 
+/* Sends [*@begin, @end) within the kernel, as far as that works and pays. */
+static int
+send_directly(struct skein_http_exchange *x, int handle, uint64_t *begin, uint64_t end)
+{
+    while (end - *begin >= DIRECT_BYTES_MIN) {
+        int64_t n = h1_send_file(x, handle, *begin, end - *begin);
+        if (n <= 0)
+            return (int)n;
+        *begin += (uint64_t)n;
+    }
+    return 0;
+}
+
 /* @piece holds the start of the file, which make_tag has read. */
 static int
 send_range(struct skein_http_exchange *x, char *piece, int handle, uint64_t begin, uint64_t end)
 {
-    for (int rc = 0; begin < end;) {
+    for (bool is_first = true; begin < end; is_first = false) {
         size_t bytes = http_min(end - begin, HTTP_PIECE_BYTES);
         ssize_t n = begin == 0 ? (ssize_t)bytes : skein_file_pread(handle, piece, bytes, begin);
         if (n <= 0)
             return n < 0 ? (int)n : -EIO; /* the file has shrunk */
         begin += (uint64_t)n;
-        rc = begin < end ? skein_http_write(x, piece, (size_t)n, SKEIN_NEVER)
-                         : skein_http_end(x, piece, (size_t)n, SKEIN_NEVER);
+        if (begin == end)
+            return skein_http_end(x, piece, (size_t)n, SKEIN_NEVER);
+        int rc = skein_http_write(x, piece, (size_t)n, SKEIN_NEVER);
+        /* The first piece carries the head, and settles whether the body is compressed. */
+        if (rc == 0 && is_first)
+            rc = send_directly(x, handle, &begin, end);
         if (rc < 0)
             return rc;
+        if (begin == end)
+            return skein_http_end(x, "", 0, SKEIN_NEVER);
     }
     return 0;
 }
@@ -193,29 +217,28 @@ is_current(const struct skein_stat *copy, const struct skein_stat *source)
            copy->modified_ns == source->modified_ns / SECOND_NS * SECOND_NS;
 }
 
+/* Returns the handle of a usable copy, whose size then replaces that of @file. */
 static int
-open_copy(struct skein_http_exchange *x, const struct file *file, const char *suffix,
+open_copy(struct skein_http_exchange *x, struct file *file, const char *suffix,
           enum http_copies copies)
 {
-    struct skein_stat stat, again;
+    struct skein_stat stat;
     if (copies == HTTP_COPIES_VERIFIED && strcmp(suffix, ".gz") != 0)
         return -ENOENT;
     char *path = skein_http_alloc(x, strlen(file->path) + strlen(suffix) + 1);
     if (!path)
         return -SKEIN_ENOMEM;
     stpcpy(stpcpy(path, file->path), suffix);
-    if (skein_file_stat(path, &stat) < 0 || stat.is_directory || stat.size_bytes == 0 ||
-        !is_current(&stat, &file->stat))
-        return -ENOENT;
     int handle = skein_file_open(path, SKEIN_FILE_RDONLY, 0);
-    if (handle < 0 || copies == HTTP_COPIES_TRUSTED)
+    if (handle < 0)
         return handle;
-    /* http_copy_is_exact caches its answer by the file's size and modification time. So stat the
-     * path again, to check that the file was not replaced between the first stat and the open. */
-    if (skein_file_stat(path, &again) == 0 && again.modified_ns == stat.modified_ns &&
-        again.size_bytes == stat.size_bytes &&
-        http_copy_is_exact(x, file->path, &file->stat, handle, &stat))
+    if (file_stat_handle(handle, &stat) == 0 && !stat.is_directory && stat.size_bytes > 0 &&
+        is_current(&stat, &file->stat) &&
+        (copies == HTTP_COPIES_TRUSTED ||
+         http_copy_is_exact(x, file->path, &file->stat, handle, &stat))) {
+        file->stat.size_bytes = stat.size_bytes;
         return handle;
+    }
     skein_close(handle);
     return -ENOENT;
 }
@@ -259,23 +282,43 @@ vary_by_encoding(struct skein_http_exchange *x)
     skein_http_add_header(x, "Vary", "Accept-Encoding");
 }
 
+/* Returns the handle of the file, -EISDIR or another error. It opens first, because the attributes
+ * of an open file are at hand, and are those of the content that is sent. */
+static int
+open_source(struct file *file, bool *out_exists)
+{
+    int handle = skein_file_open(file->path, SKEIN_FILE_RDONLY, 0);
+    /* What cannot be opened may still be a directory, or have a compressed copy. */
+    int rc = handle >= 0         ? file_stat_handle(handle, &file->stat)
+             : handle == -ENOENT ? handle
+                                 : skein_file_stat(file->path, &file->stat);
+    if (rc == 0 && file->stat.is_directory)
+        rc = -EISDIR;
+    *out_exists = rc == 0;
+    if (rc < 0 && handle >= 0)
+        skein_close(handle);
+    return rc < 0 ? rc : handle;
+}
+
 int
-http_file_send(struct skein_http_exchange *x, const char *path, const struct skein_stat *stat,
+http_file_send(struct skein_http_exchange *x, const char *path,
                const struct skein_http_send_file_options *options, enum http_copies copies)
 {
-    skein_assert(!stat->is_directory);
-    struct file file = {.path = path, .stat = *stat};
-    int handle = copies != HTTP_COPIES_NONE ? open_precompressed(x, &file, copies) : -ENOENT;
-    if (handle < 0)
-        handle = skein_file_open(path, SKEIN_FILE_RDONLY, 0);
+    struct file file = {.path = path};
+    bool exists;
+    int handle = open_source(&file, &exists);
+    int copy =
+        exists && copies != HTTP_COPIES_NONE ? open_precompressed(x, &file, copies) : -ENOENT;
+    if (copy >= 0) {
+        if (handle >= 0)
+            skein_close(handle);
+        handle = copy;
+    }
     if (handle < 0)
         return handle;
     if (copies != HTTP_COPIES_NONE)
         vary_by_encoding(x);
-    /* Take the size from the handle, because the file may have been replaced since the stat. */
-    int rc = skein_file_size(handle, &file.stat.size_bytes);
-    if (rc == 0)
-        rc = make_tag(x, &file, handle);
+    int rc = make_tag(x, &file, handle);
     http_format_date(file.date, file.stat.modified_ns);
     if (rc == 0)
         rc = answer(x, options, &file, handle);

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The server's side of an HTTP/1 connection: one fiber reads a request and runs its handler. */
 #include "base/mem.h"
+#include "core/fiber/fiber.h"
 #include "core/owner.h"
 #include "http/h1/h1.h"
 #include "http/h2/h2.h"
@@ -22,7 +23,7 @@ struct serving {
     struct http_conn *conn;
     const struct skein_http_server_options *options;
     struct h1_exchange *h1; /* NULL while the connection is idle */
-    bool idle;
+    bool idle, is_drained;
     struct skein_scope checking; /* has a fiber while stall_ns is not 0 */
     uint64_t stall_ns;
 };
@@ -246,6 +247,19 @@ skein_http_wait_gone(struct skein_http_exchange *x, uint64_t deadline_ns)
     return rc < 0 ? rc : -SKEIN_ETIMEDOUT;
 }
 
+/* Waits for the next request. After a while it drops the pages that the handshake and the handlers
+ * have left on the stack. */
+static int
+wait_while_idle(struct serving *serving, uint64_t now_ns, uint64_t deadline_ns)
+{
+    uint64_t trim_ns = now_ns + HTTP_TRIM_NS;
+    int rc = h1_fill(&serving->wire, http_min(trim_ns, deadline_ns));
+    if (rc != -SKEIN_ETIMEDOUT || deadline_ns <= trim_ns || serving->is_drained)
+        return rc;
+    fiber_trim_stack();
+    return h1_fill(&serving->wire, deadline_ns);
+}
+
 /* Returns the length of the next head; -SKEIN_ECLOSED if no request has begun; another error. */
 static ssize_t
 wait_for_head(struct serving *serving, bool first)
@@ -270,7 +284,9 @@ wait_for_head(struct serving *serving, bool first)
         uint64_t now_ns = skein_coarse_now_ns();
         if (!serving->idle && deadline_ns == 0)
             deadline_ns = http_after(now_ns, options->head_ns);
-        int rc = h1_fill(wire, deadline_ns ? deadline_ns : http_after(now_ns, options->idle_ns));
+        uint64_t until_ns = deadline_ns ? deadline_ns : http_after(now_ns, options->idle_ns);
+        int rc =
+            serving->idle ? wait_while_idle(serving, now_ns, until_ns) : h1_fill(wire, until_ns);
         bool idle = serving->idle;
         serving->idle = false;
         if (rc < 0)
@@ -364,6 +380,7 @@ static void
 drain(void *arg)
 {
     struct serving *serving = arg;
+    serving->is_drained = true;
     if (serving->idle)
         http_io_interrupt(&serving->wire.reading);
 }

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Passing a long body from one plain socket to another, without copying it through the process. */
+/* Passing a long body from a plain socket or a file to a plain socket, without copying it through
+ * the process. */
 #include <errno.h>
 
 #include "core/backend/splice.h"
@@ -7,6 +8,7 @@
 #include "http/blame.h"
 #include "http/h1/h1.h"
 #include "net/stream/socket.h"
+#include "skein/timer.h"
 
 /* Smaller bodies are not spliced, because copying them costs less than giving up the connection's
  * read-ahead. */
@@ -22,18 +24,48 @@ is_plain_socket(struct skein_http_exchange *x)
            socket_stream_plain_handle(h1_of(x)->conn->stream) >= 0;
 }
 
+/* The request's body must have been read, because its reader may also write to the output. */
+static bool
+is_bare_sink(struct skein_http_exchange *to)
+{
+    const struct h1_exchange *sink = h1_of(to);
+    return to->out.head_sent && !to->out.coding && to->out.failure == 0 && sink->output.end == 0 &&
+           sink->body == H1_BODY_DONE && http_sends_body(to) &&
+           to->out.length != HTTP_LENGTH_UNKNOWN;
+}
+
+int64_t
+h1_send_file(struct skein_http_exchange *x, int handle, uint64_t offset, uint64_t bytes)
+{
+    if (!is_plain_socket(x) || !is_bare_sink(x))
+        return 0;
+    skein_assert(bytes <= x->out.length - x->out.bytes);
+    struct h1_conn *conn = h1_of(x)->conn;
+    conn->write_count++;
+    int64_t n =
+        http_io_send_file(&conn->writing, socket_stream_plain_handle(conn->stream), handle, offset,
+                          bytes, http_after(skein_coarse_now_ns(), x->out.piece_ns));
+    if (n > 0) {
+        x->out.bytes += (uint64_t)n;
+        return n;
+    }
+    /* Any other failure may concern the file or the socket, which a read and a write tell apart. */
+    if (n != -SKEIN_ETIMEDOUT && n != -SKEIN_ECANCELED)
+        return 0;
+    conn->broken = true;
+    x->out.failure = x->aborted ? -ECONNABORTED : (int)n;
+    return http_blame_peer(x, x->out.failure, NULL);
+}
+
 bool
 h1_may_splice(struct skein_http_exchange *to, struct skein_http_exchange *from)
 {
     if (from->in.length < BODY_BYTES_MIN || !is_plain_socket(from) || !is_plain_socket(to))
         return false;
-    const struct h1_exchange *source = h1_of(from), *sink = h1_of(to);
+    const struct h1_exchange *source = h1_of(from);
     bool is_source_bare = source->body == H1_BODY_LENGTH && !from->in.coding &&
                           source->conn->begin == source->conn->end;
-    /* The request's body must have been read, because its reader may also write to the output. */
-    bool is_sink_bare = to->out.head_sent && !to->out.coding && to->out.failure == 0 &&
-                        sink->output.end == 0 && sink->body == H1_BODY_DONE && http_sends_body(to);
-    return is_source_bare && is_sink_bare && to->out.length != HTTP_LENGTH_UNKNOWN &&
+    return is_source_bare && is_bare_sink(to) &&
            to->out.length - to->out.bytes == source->chunks.left;
 }
 

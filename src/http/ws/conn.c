@@ -9,6 +9,7 @@
 #include "base/usage.h"
 #include "core/failure.h"
 #include "core/fiber/fiber.h"
+#include "http/io.h"
 
 /* The longest single wait for input. Even a read without a timeout needs a finite deadline, because
  * fiber_expire cannot interrupt it otherwise. */
@@ -98,13 +99,35 @@ on_silence(struct skein_ws *ws)
     ws->silent_since_ns = skein_now_ns();
 }
 
-void
-ws_on_input(struct skein_ws *ws, size_t count)
+ssize_t
+ws_fill(struct skein_ws *ws, uint64_t deadline_ns)
 {
-    ws->input_at = ws->input;
-    ws->input_count = count;
-    ws->silent_since_ns = skein_now_ns();
-    ws->probed = false;
+    bool expects_more = ws->is_input_full || ws->decoder.in_payload;
+    if (expects_more && !ws->large_input) {
+        ws->large_input = mem_try_alloc(WS_INPUT_BYTES);
+    } else if (!expects_more && ws->large_input) {
+        mem_free(ws->large_input);
+        ws->large_input = NULL;
+    }
+    size_t capacity = ws->large_input ? WS_INPUT_BYTES : sizeof(ws->input);
+    ws->input_at = ws->large_input ? ws->large_input : ws->input;
+    ssize_t n = skein_stream_read(ws->stream, ws->input_at, capacity, deadline_ns);
+    ws->input_count = n > 0 ? (size_t)n : 0;
+    ws->is_input_full = ws->input_count == capacity;
+    if (n > 0) {
+        ws->silent_since_ns = skein_now_ns();
+        ws->probed = ws->is_trimmed = false;
+    }
+    return n;
+}
+
+/* Gives up the last message's buffer, and the pages that earlier calls have left on the stack. */
+static void
+trim(struct skein_ws *ws)
+{
+    ws->is_trimmed = true;
+    mem_free(ws_decoder_detach(&ws->decoder));
+    fiber_trim_stack();
 }
 
 /* Reads once from the stream. Returns an error only if the caller's deadline has passed or its
@@ -115,22 +138,27 @@ receive(struct skein_ws *ws, uint64_t deadline_ns)
     uint64_t ping_ns = ws->options.ping_ns;
     bool pings = ping_ns > 0 && ping_ns <= WAIT_NS_MAX;
     uint64_t own_ns = pings ? ws->silent_since_ns + ping_ns : skein_deadline_in(WAIT_NS_MAX);
+    uint64_t trim_ns = ws->silent_since_ns + HTTP_TRIM_NS;
+    bool trims = !ws->is_trimmed && trim_ns < own_ns;
+    if (trims)
+        own_ns = trim_ns;
     deadline_ns = skein_deadline_nearest(deadline_ns);
     struct skein_deadline own;
     skein_deadline_push(&own, own_ns);
     ws->reader = skein_fiber_self();
-    ssize_t n = skein_stream_read(ws->stream, ws->input, sizeof(ws->input),
-                                  own_ns < deadline_ns ? own_ns : deadline_ns);
+    ssize_t n = ws_fill(ws, own_ns < deadline_ns ? own_ns : deadline_ns);
     ws->reader = NULL;
     skein_deadline_pop(&own);
-    if (n > 0) {
-        ws_on_input(ws, (size_t)n);
-    } else if (n == -SKEIN_ECANCELED) {
+    if (n > 0)
+        return 0;
+    if (n == -SKEIN_ECANCELED) {
         return -SKEIN_ECANCELED;
     } else if (n != -SKEIN_ETIMEDOUT) {
         ws_fail(ws, n < 0 ? (int)n : -SKEIN_EEOF);
     } else if (ws->failure == 0 && deadline_ns < own_ns) {
         return -SKEIN_ETIMEDOUT;
+    } else if (trims) {
+        trim(ws);
     } else if (ws->failure == 0 && pings) {
         on_silence(ws);
     }
@@ -235,8 +263,7 @@ linger(struct skein_ws *ws, uint64_t deadline_ns)
 {
     if (skein_stream_shutdown(ws->stream, deadline_ns) < 0)
         return;
-    while (skein_now_ns() < deadline_ns &&
-           skein_stream_read(ws->stream, ws->input, sizeof(ws->input), deadline_ns) > 0)
+    while (skein_now_ns() < deadline_ns && ws_fill(ws, deadline_ns) > 0)
         continue;
 }
 
@@ -268,6 +295,7 @@ skein_ws_close(struct skein_ws *ws, uint64_t deadline_ns)
     ws_decoder_deinit(&ws->decoder);
     mem_free(ws->protocol);
     OBJECT_CLOSE(ws);
+    mem_free(ws->large_input);
     mem_free(ws);
 }
 

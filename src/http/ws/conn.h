@@ -19,6 +19,7 @@
  */
 
 #define WS_INPUT_BYTES ((size_t)16 << 10)
+#define WS_SMALL_INPUT_BYTES ((size_t)1280)
 /* A receiver pauses for a turn of the shard after this much. A writer may get only one write in
  * each turn, so that write takes at least twice as much, and keeps up with a broadcast of it. */
 #define WS_BURST_BYTES ((size_t)64 << 10)
@@ -94,7 +95,12 @@ struct skein_ws {
     struct skein_scope writer;
     struct skein_waitq drained;
 
-    uint8_t input[WS_INPUT_BYTES];
+    bool is_trimmed;    /* nothing has come since it gave up its spare memory */
+    bool is_input_full; /* the last read has filled its buffer */
+    /* WS_INPUT_BYTES while more input is expected, and otherwise NULL, so that an idle connection
+     * waits with only the small buffer. */
+    uint8_t *large_input;
+    uint8_t input[WS_SMALL_INPUT_BYTES];
 };
 
 /* ws_open - a connection that owns @stream. */
@@ -102,8 +108,9 @@ struct skein_ws *ws_open(struct skein_stream *stream, const struct skein_ws_opti
                          const struct ws_agreement *agreement);
 /* ws_fail - record the first failure, and wake every fiber that waits in a call. */
 void ws_fail(struct skein_ws *ws, int rc);
-/* ws_on_input - @count bytes have been read into `input`. */
-void ws_on_input(struct skein_ws *ws, size_t count);
+/* ws_fill - replace the input, which is used up, by reading once. **Returns** as
+ * skein_stream_read. */
+ssize_t ws_fill(struct skein_ws *ws, uint64_t deadline_ns);
 /* ws_is_over_allowance - whether an unfinished message has outgrown `allowed_bytes`. */
 static inline bool
 ws_is_over_allowance(const struct skein_ws *ws)

@@ -39,9 +39,7 @@ keep(struct ws_read_ahead *ahead, const struct ws_event *event)
 static int
 read_some(struct skein_ws *ws)
 {
-    ssize_t n = skein_stream_read(ws->stream, ws->input, sizeof(ws->input), SKEIN_NEVER);
-    if (n > 0)
-        ws_on_input(ws, (size_t)n);
+    ssize_t n = ws_fill(ws, SKEIN_NEVER);
     if (n > 0 || n == -SKEIN_ECANCELED)
         return 0;
     return n == 0 ? -SKEIN_EEOF : (int)n;
