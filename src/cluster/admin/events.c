@@ -44,6 +44,17 @@ admin_emit(struct skein_admin *admin, json_t *event)
     skein_wake_all(&events->changed);
 }
 
+bool
+admin_has_emitted(const struct skein_admin *admin, json_t *event)
+{
+    for (size_t i = 0; i < ADMIN_LOCAL_EVENT_COUNT; i++) {
+        json_t *kept = admin->events.local[i];
+        if (kept && json_equal(json_object_get(kept, "message"), json_object_get(event, "message")))
+            return true;
+    }
+    return false;
+}
+
 /* ---- reading ---- */
 
 static uint64_t

@@ -284,6 +284,8 @@ void admin_judge_credentials(struct skein_admin *admin, json_t *troubles);
 json_t *admin_event(const char *type, uint32_t node, json_t *message, json_t *data);
 /* admin_emit - add a local event. **Ownership**: takes it. */
 void admin_emit(struct skein_admin *admin, json_t *event);
+/* admin_has_emitted - whether a local event with the message of @event is still kept. */
+bool admin_has_emitted(const struct skein_admin *admin, json_t *event);
 /* admin_send_fn - deliver @event, or a keep-alive if it is NULL. */
 typedef int admin_send_fn(void *arg, const json_t *event);
 /* admin_may_follow - check a request for a stream of events. If the arguments are bad or too many

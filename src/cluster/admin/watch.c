@@ -78,7 +78,12 @@ watch_leader(struct skein_admin *admin, uint32_t group, const struct control_fig
     /* The new leader tells the members that have no replica of the partition. */
     if (is_partition(admin, group) && now->leader == admin->node)
         admin_broadcast(admin, "event", event);
-    admin_emit(admin, event);
+    /* A new replica learns of an election of which its node may have been told already. */
+    bool is_first = is_partition(admin, group) && !before->leader && before->term < now->term;
+    if (is_first && admin_has_emitted(admin, event))
+        json_decref(event);
+    else
+        admin_emit(admin, event);
 }
 
 static void
