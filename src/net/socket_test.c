@@ -137,13 +137,15 @@ v6_only(void *arg)
     int64_t value = 0;
     options.options = &option;
     options.option_count = 1;
+    /* IPv4 chooses the port, because other programs use many more of its ports. */
+    int four = skein_net_listen(&any4, NULL);
+    if (!CHECK(arg, four >= 0 && skein_net_local(four, &any4) == 0))
+        return 0;
+    any6.addr.port = any4.addr.port;
     int six = skein_net_listen(&any6, &options);
-    if (!CHECK(arg, six >= 0 && skein_net_local(six, &any6) == 0))
+    if (!CHECK(arg, six >= 0))
         return 0;
     CHECK(arg, skein_net_get(six, SKEIN_SOCKET_V6ONLY, &value) == 0 && value == 1);
-    any4.addr.port = any6.addr.port;
-    int four = skein_net_listen(&any4, NULL);
-    CHECK(arg, four >= 0);
     CHECK(arg, skein_close(four) == 0);
     CHECK(arg, skein_close(six) == 0);
     option.value = 0;
