@@ -63,8 +63,9 @@ NO_WAIT = 1e-9
 """As `linger`: closing does not wait for unsent messages. (0 selects the default.)"""
 # How long close() waits for other threads to leave the socket. After that, garbage collection
 # gives its descriptors back.
-REVIEW_INTERVAL = 0.05
 _RETIRE_MS = 1000
+# Seconds between a waiting worker's searches for requests that it has dropped.
+REVIEW_INTERVAL = 0.05
 
 
 @dataclass(frozen=True)
