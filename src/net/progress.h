@@ -22,6 +22,7 @@ int64_t net_unacked_bytes(struct skein_stream *stream);
 struct net_progress {
     uint64_t ahead_bytes;  /* at the last check */
     uint64_t behind_bytes; /* written since the mark; the writer adds to it */
+    uint64_t acked_bytes;  /* the socket's total at the last check, or 0 */
 };
 
 /* A frozen peer's kernel still acknowledges a few small messages, so less is no progress. */

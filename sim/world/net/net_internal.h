@@ -54,6 +54,7 @@ struct sim_end {
     uint64_t last_at_ns;
     struct sim_event arrival, keepalive;
     struct skein_list accept_link;
+    uint64_t acked_bytes;
 };
 
 struct sim_conn {

@@ -119,7 +119,9 @@ get_unacked(struct sim_op *sop)
         sim_handle_get(&sop->host->backend, sop->op->handle, SIM_HANDLE_END);
     if (!found || found->end->is_unix)
         return -EOPNOTSUPP;
-    sop->op->options->value = (int64_t)found->end->out_bytes;
+    bool wants_acked = sop->op->options->name == SOCKET_ACKED_BYTES;
+    sop->op->options->value =
+        (int64_t)(wants_acked ? found->end->acked_bytes : found->end->out_bytes);
     return found->end->reset ? -ENOTCONN : 0;
 }
 
@@ -143,7 +145,8 @@ options_submit(struct sim_op *sop)
         rc = keep_refusals(sop);
     else if (sop->op->kind == BACKEND_SET_OPTIONS)
         rc = set(options, sop->op);
-    else if (sop->op->options->name == SOCKET_UNACKED_BYTES)
+    else if (sop->op->options->name == SOCKET_UNACKED_BYTES ||
+             sop->op->options->name == SOCKET_ACKED_BYTES)
         rc = get_unacked(sop);
     else if (sop->op->options->name == SKEIN_SOCKET_ERROR)
         rc = get_error(sop);

@@ -272,6 +272,7 @@ on_arrival(struct sim_event *event)
         return;
     struct segment *segment = LIST_ENTRY(list_pop_front(&from->out), struct segment, link);
     from->out_bytes -= segment->bytes;
+    from->acked_bytes += segment->bytes;
     static const char *const kinds[] = {[SEGMENT_DATA] = "",
                                         [SEGMENT_END] = ", and the stream ends",
                                         [SEGMENT_RESET] = ", and a reset"};

@@ -231,6 +231,18 @@ get_unacked(int fd, int64_t *out_bytes)
     return 0;
 }
 
+static int
+get_acked(int fd, int64_t *out_bytes)
+{
+    enum { ACKED_BYTES_INDEX = 15 }; /* of tcpi_bytes_acked, as in get_health */
+    int64_t words[ACKED_BYTES_INDEX + 1] = {0};
+    socklen_t bytes = sizeof(words);
+    if (getsockopt(fd, IPPROTO_TCP, TCP_INFO, words, &bytes) < 0)
+        return -errno;
+    *out_bytes = words[ACKED_BYTES_INDEX];
+    return 0;
+}
+
 /* As in the kernel's own lingering, a socket with unread bytes is reset without a wait. */
 static int
 get_close_wait(int fd, int64_t *out_seconds)
@@ -257,6 +269,8 @@ socket_option_get(int fd, struct skein_socket_option *option)
         return get_health(fd, &option->value);
     if (option->name == SOCKET_UNACKED_BYTES)
         return get_unacked(fd, &option->value);
+    if (option->name == SOCKET_ACKED_BYTES)
+        return get_acked(fd, &option->value);
     if (option->name == SOCKET_CLOSE_WAIT_S)
         return get_close_wait(fd, &option->value);
 #endif

@@ -10,5 +10,7 @@
  * it.
  */
 #define SOCKET_UNACKED_BYTES ((enum skein_socket_option_name)1010)
+/* Likewise, the bytes that the peer has acknowledged so far. Some kernels always report 0. */
+#define SOCKET_ACKED_BYTES ((enum skein_socket_option_name)1012)
 
 #endif
