@@ -25,7 +25,7 @@ if build_tests
   if have_cluster and have_quic and have_http2
     # The servers end with their simulated machines, which cannot free what GnuTLS has allocated.
     test('conformance/guard', executable('conformance_guard_test', 'conformance/guard_test.c',
-        dependencies: [without_debug_info, sim_user, node, cluster]),
+        dependencies: [without_debug_info, sim_user, node, cluster, rpc]),
       suite: ['unit', 'unsanitized'], timeout: 180)
   endif
   subdir('http')

@@ -374,7 +374,7 @@ struct skein_http_server_options {
     bool lenient;                 /* accept a head with bare line feeds, or without Host */
     enum skein_stack_class stack; /* of a handler; the default has 64 KiB */
 
-    uint32_t connection_count_max; /* per shard; further connections wait in the kernel */
+    uint32_t connection_count_max; /* per shard; a further one replaces an idle one, or waits */
     uint32_t stream_count_max;     /* concurrent HTTP/2 requests per connection */
     uint32_t head_bytes_max;       /* of a head, and of trailers; 256 to 1 MiB; then 431 */
     uint64_t body_bytes_max;       /* after decompression; then 413 */

@@ -72,10 +72,6 @@ http_io_interrupt(struct http_io *io)
         fiber_expire(io->fiber);
 }
 
-/* The frames and alerts that end a connection take fewer bytes than this. They are not worth
- * waiting for, because a vanished peer would then delay every shutdown. */
-#define FAREWELL_BYTES_MAX 256
-
 /* Discards input for a second. Returns whether the peer may send more. */
 static bool
 discard_input(struct skein_stream *stream)
@@ -100,7 +96,7 @@ http_linger(struct skein_stream *stream, uint64_t write_ns)
     if (skein_stream_shutdown(stream, stalled_ns) < 0 || write_ns == 0)
         return;
     int64_t bytes, before_bytes = INT64_MAX;
-    while (discard_input(stream) && (bytes = net_unacked_bytes(stream)) > FAREWELL_BYTES_MAX) {
+    while (discard_input(stream) && (bytes = net_unacked_bytes(stream)) > HTTP_FAREWELL_BYTES_MAX) {
         if (bytes + NET_PROGRESS_BYTES_MIN <= before_bytes) {
             before_bytes = bytes;
             stalled_ns = skein_deadline_in(write_ns);

@@ -30,6 +30,10 @@ int64_t http_io_send_file(struct http_io *io, int socket, int handle, uint64_t o
  * leaves the fiber's later calls alone. */
 void http_io_interrupt(struct http_io *io);
 
+/* The frames and alerts that end a connection take fewer bytes than this. They are not worth
+ * waiting for, because a vanished peer would then delay every shutdown. */
+#define HTTP_FAREWELL_BYTES_MAX 256
+
 /* http_linger - shut @stream down and, unless @write_ns is 0, discard its input. Input to a closed
  * socket resets the connection, and the peer could lose the last response. So this waits for a
  * second, and then while the peer takes what waits in the kernel without a stall of @write_ns. It

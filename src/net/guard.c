@@ -15,12 +15,30 @@
 /* The reasons to evict a connection. Each outweighs all those before it. */
 enum { FLOODS = 1, STALLED = 2, SILENT = 4, ALL_REASONS = 7 };
 
+static struct skein_list *
+guards_of_shard(void)
+{
+    struct skein_list *guards = &skein_shard_current()->net_guards;
+    if (!guards->next)
+        list_init(guards);
+    return guards;
+}
+
 void
 net_guard_init(struct net_guard *guard, struct net_guard_options options)
 {
     skein_assert(options.count_max > 0 && options.evict != NULL);
     *guard = (struct net_guard){.options = options};
     list_init(&guard->entries);
+    if (options.evict_idle)
+        list_push_back(guards_of_shard(), &guard->shard_link);
+}
+
+void
+net_guard_deinit(struct net_guard *guard)
+{
+    skein_assert(guard->count == 0);
+    list_remove(&guard->shard_link);
 }
 
 uint64_t
@@ -33,15 +51,6 @@ net_guard_host(const struct skein_addr *addr)
     return hash_bytes(0, addr->ip, is_v4 ? sizeof(addr->ip) : 8) | 1;
 }
 
-static struct skein_list *
-guards_of_shard(void)
-{
-    struct skein_list *guards = &skein_shard_current()->net_guards;
-    if (!guards->next)
-        list_init(guards);
-    return guards;
-}
-
 void
 net_guard_enter(struct net_guard *guard, struct net_guard_entry *entry, uint64_t host)
 {
@@ -49,7 +58,7 @@ net_guard_enter(struct net_guard *guard, struct net_guard_entry *entry, uint64_t
     *entry =
         (struct net_guard_entry){.guard = guard, .host = host, .waiting_since_ns = skein_now_ns()};
     list_push_back(&guard->entries, &entry->link);
-    if (guard->count++ == 0 && !guard->options.shares_socket)
+    if (guard->count++ == 0 && !guard->options.shares_socket && !guard->options.evict_idle)
         list_push_back(guards_of_shard(), &guard->shard_link);
 }
 
@@ -73,7 +82,7 @@ net_guard_leave(struct net_guard_entry *entry)
     entry->guard = NULL;
     list_remove(&entry->link);
     skein_assert(guard->count > 0);
-    if (--guard->count == 0)
+    if (--guard->count == 0 && !guard->options.evict_idle)
         list_remove(&guard->shard_link);
 }
 
@@ -196,9 +205,10 @@ bool
 net_guard_evict_stalled(struct net_guard *guard)
 {
     struct net_guard_entry *victim = choose(guard, 0, true);
-    if (victim)
-        evict(guard, victim);
-    return victim != NULL;
+    if (!victim)
+        return guard->options.evict_idle && guard->options.evict_idle(guard);
+    evict(guard, victim);
+    return true;
 }
 
 bool

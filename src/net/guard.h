@@ -16,6 +16,7 @@
  *    other half keeps turning over, and a flood cannot lock out a client that is nearby.
  * 2. Among the others, a silent connection goes first, then a stalled one, then one from the
  *    flooding host, and then the oldest.
+ * 3. If none has stalled, a listener whose clients expect that gives up an idle connection.
  *
  * A connection's age is the time for which the server has waited for it, so a busy server does not
  * blame its clients. A guard belongs to one shard, and nothing here suspends.
@@ -24,6 +25,7 @@
 /* A connection that is not spared has stalled once it lets the server wait for this long. */
 #define NET_GUARD_STALL_NS SECOND_NS
 
+struct net_guard;
 struct net_guard_entry;
 struct socket_stream;
 
@@ -34,13 +36,16 @@ struct net_guard_options {
     void (*evict)(struct net_guard_entry *entry);
     /* The connections share one UDP socket, so closing one frees no descriptor. */
     bool shares_socket;
+    /* evict_idle - begin to close an idle connection that has left the guard, and return whether
+     * there was one. Must not suspend. May be NULL; otherwise call net_guard_deinit. */
+    bool (*evict_idle)(struct net_guard *guard);
 };
 
 struct net_guard {
     struct net_guard_options options;
     struct skein_list entries; /* oldest first */
     uint32_t count;
-    struct skein_list shard_link; /* while it has connections with descriptors */
+    struct skein_list shard_link; /* while it may have a descriptor to free */
 };
 
 /* One connection. It starts zeroed, and must leave its guard before it is freed. */
@@ -55,6 +60,7 @@ struct net_guard_entry {
 };
 
 void net_guard_init(struct net_guard *guard, struct net_guard_options options);
+void net_guard_deinit(struct net_guard *guard);
 
 /* net_guard_host - identify the host of @addr, which may be NULL. In IPv6 that is its /64. */
 uint64_t net_guard_host(const struct skein_addr *addr);
@@ -85,11 +91,12 @@ net_guard_hear(struct net_guard_entry *entry)
  * dial again by themselves. **Returns** the connection, or NULL if none is listed. */
 struct net_guard_entry *net_guard_evict(struct net_guard *guard, uint64_t host);
 
-/* net_guard_evict_stalled - evict a connection only if it has stalled. This suits clients that
- * would report a lost connection, but can wait for a place. **Returns** whether it has done so. */
+/* net_guard_evict_stalled - evict a connection only if it has stalled or is idle. This suits
+ * clients that would report a lost connection, but can wait for a place.
+ * **Returns** whether it has done so. */
 bool net_guard_evict_stalled(struct net_guard *guard);
 
-/* net_guard_free_descriptor - evict a stalled connection of any listener on this shard.
+/* net_guard_free_descriptor - evict a stalled or idle connection of any listener on this shard.
  * **Returns** whether it has done so. The descriptor is free once the connection's fiber has run.
  */
 bool net_guard_free_descriptor(void);

@@ -19,6 +19,7 @@
 #include "skein/listener.h"
 #include "skein/msg.h"
 #include "skein/quic.h"
+#include "skein/rpc.h"
 #include "skein/sim.h"
 #include "skein/tls.h"
 #ifndef PUBLIC_ONLY
@@ -47,7 +48,7 @@ struct protocol {
     bool downloads;       /* `visit` can get a large answer */
     /* Its clients dial again by themselves, so the server evicts at once instead of queueing. */
     bool redials;
-    bool is_http, has_tls, is_http2;
+    bool is_http, has_tls, is_http2, is_grpc;
     unsigned shard_count;
 };
 
@@ -108,7 +109,47 @@ ask_stream(struct skein_stream *stream, size_t bytes, uint64_t deadline_ns)
     return rc < 0 ? rc : skein_stream_read_all(stream, filler, bytes, deadline_ns);
 }
 
-/* ---- HTTP, which also carries gRPC and the management API ---- */
+/* ---- HTTP, which also carries the management API, and gRPC ---- */
+
+static const struct skein_rpc_method method = {"/test.Test/Call", &skein_rpc_bytes_codec};
+
+static int
+answer_grpc(struct skein_rpc_call *call, void *request, void *arg)
+{
+    size_t bytes = ((const struct skein_rpc_bytes *)request)->count > 1 ? DOWNLOAD_BYTES : 1;
+    int rc = skein_rpc_send(call, &(struct skein_rpc_bytes){filler, bytes});
+    return rc < 0 ? SKEIN_RPC_UNAVAILABLE : SKEIN_RPC_OK;
+}
+
+static int
+call_grpc(struct skein_rpc_channel *channel, size_t bytes, uint64_t deadline_ns)
+{
+    struct skein_rpc_call *call = skein_rpc_open(channel, &method, deadline_ns);
+    void *response;
+    int rc = skein_rpc_request(call, &(struct skein_rpc_bytes){"xx", bytes > 1 ? 2 : 1}, &response);
+    MUST(rc < 0 || ((const struct skein_rpc_bytes *)response)->count == bytes);
+    skein_rpc_close(call);
+    return rc;
+}
+
+static struct skein_rpc_channel *
+open_channel(void)
+{
+    struct skein_rpc_channel_options options = SKEIN_RPC_CHANNEL_OPTIONS_INIT;
+    struct skein_rpc_channel *channel = NULL;
+    options.http.pool.connect_ns_max = SECONDS(60);
+    MUST(skein_rpc_channel_open_why(&channel, url_of("", ""), &options, NULL) == 0);
+    return channel;
+}
+
+static int
+visit_grpc(unsigned index, size_t bytes, uint64_t deadline_ns)
+{
+    struct skein_rpc_channel *channel = open_channel();
+    int rc = call_grpc(channel, bytes, deadline_ns);
+    skein_rpc_channel_close(channel);
+    return rc;
+}
 
 static int
 answer_http(struct skein_http_exchange *x, void *arg)
@@ -137,7 +178,11 @@ serve_http(void)
     struct skein_http_server_options options = SKEIN_HTTP_SERVER_OPTIONS_INIT;
     struct skein_http_server *server;
     options.listen = url_of("", "");
-    options.handler = answer_http;
+    options.handler = protocol->is_grpc ? skein_rpc_dispatch : answer_http;
+    if (protocol->is_grpc) {
+        options.arg = skein_rpc_server_open(NULL);
+        MUST(skein_rpc_server_add(options.arg, &method, answer_grpc, NULL) == 0);
+    }
     options.tls = protocol->has_tls ? &tls : NULL;
     options.connection_count_max = http_limits.connection_count / skein_shard_count();
     options.memory_bytes_max = http_limits.memory_bytes;
@@ -153,7 +198,7 @@ struct fetch {
 };
 
 static int
-fetch_begin(struct fetch *fetch, const char *path, uint64_t deadline_ns)
+fetch_again(struct fetch *fetch, const char *path, uint64_t deadline_ns)
 {
     static const struct skein_tls_options tls = {.insecure_skip_verify = true};
     struct skein_http_client_options options = SKEIN_HTTP_CLIENT_OPTIONS_INIT;
@@ -163,8 +208,7 @@ fetch_begin(struct fetch *fetch, const char *path, uint64_t deadline_ns)
     options.pool.connect_ns_max = SECONDS(60);
     snprintf(url, sizeof(url), "%s", url_of(protocol->has_tls ? "https://" : "http://", path));
     const struct skein_http_request request = {.url = url};
-    *fetch = (struct fetch){0};
-    int rc = skein_http_client_open_why(&fetch->client, &options, NULL);
+    int rc = fetch->client ? 0 : skein_http_client_open_why(&fetch->client, &options, NULL);
     if (rc == 0)
         rc = skein_http_begin(fetch->client, &request, &fetch->x, deadline_ns);
     if (rc == 0)
@@ -172,6 +216,13 @@ fetch_begin(struct fetch *fetch, const char *path, uint64_t deadline_ns)
     if (rc == 0)
         rc = skein_http_await(fetch->x, deadline_ns);
     return rc < 0 ? rc : skein_http_status(fetch->x) == 200 ? 0 : -SKEIN_EBUSY;
+}
+
+static int
+fetch_begin(struct fetch *fetch, const char *path, uint64_t deadline_ns)
+{
+    *fetch = (struct fetch){0};
+    return fetch_again(fetch, path, deadline_ns);
 }
 
 static void
@@ -429,14 +480,16 @@ serve_metrics(void)
 #endif
 
 #define HTTP(name) name, serve_http, visit_http, LIMIT, 4 * LIMIT
+#define HTTP2_OPENING "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 #define TLS_OPENING "\x16\x03"
 
 static const struct protocol protocols[] = {
     {HTTP("http1"), "GET /", .downloads = true, .is_http = true},
     {HTTP("http1-shards"), "GET /", .downloads = true, .is_http = true, .shard_count = 2},
     {HTTP("https"), TLS_OPENING, .downloads = true, .is_http = true, .has_tls = true},
-    {HTTP("http2"), "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", .downloads = true, .is_http = true,
-     .is_http2 = true},
+    {HTTP("http2"), HTTP2_OPENING, .downloads = true, .is_http = true, .is_http2 = true},
+    {"grpc", serve_http, visit_grpc, LIMIT, 4 * LIMIT, HTTP2_OPENING, .downloads = true,
+     .is_grpc = true},
     {"tls", serve_tls, visit_tls, LIMIT, 4 * LIMIT, TLS_OPENING, .downloads = true,
      .redials = true},
     {"quic", serve_quic, visit_quic, LIMIT, 4 * LIMIT, NULL, .downloads = true, .redials = true},
@@ -535,6 +588,57 @@ stalled_handshakes_give_way(void)
     expect_answer(1, PROMPT_NS);
 }
 
+static unsigned served_count;
+
+/* Makes a request on a connection that then stays idle, and later another one. */
+static void
+come_back_later(void *arg)
+{
+    struct skein_rpc_channel *channel = protocol->is_grpc ? open_channel() : NULL;
+    struct fetch fetch = {0};
+    for (int i = 0; i < 2 && !skein_cancelled(); i++) {
+        uint64_t deadline_ns = skein_deadline_in(SECONDS(8));
+        const char *body;
+        int rc =
+            channel ? call_grpc(channel, 1, deadline_ns) : fetch_again(&fetch, "/", deadline_ns);
+        if (rc == 0 && !channel)
+            rc = skein_http_body(fetch.x, &body, NULL, deadline_ns);
+        served_count += rc == 0;
+        skein_http_close(fetch.x);
+        fetch.x = NULL;
+        pause_for(SECONDS(10));
+    }
+    fetch_end(&fetch);
+    skein_rpc_channel_close(channel);
+}
+
+/* The clients whose connections are taken notice nothing. */
+static void
+idle_connections_give_way(void)
+{
+    served_count = 0;
+    for (unsigned i = 0; i < 3 * LIMIT; i++)
+        spawn(come_back_later, 0);
+    pause_for(SECONDS(9));
+    MUST(served_count == 3 * LIMIT);
+    skein_scope_join(&clients);
+    MUST(served_count == 2 * 3 * LIMIT);
+}
+
+static void
+a_stalled_second_head_gives_way(void)
+{
+    occupy("GET / HTTP/1.1\r\nHost: a\r\n\r\nGET /");
+    expect_answer(1, PROMPT_NS);
+}
+
+static void
+a_stalled_unwanted_body_gives_way(void)
+{
+    occupy("POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 9\r\n\r\n");
+    expect_answer(1, PROMPT_NS);
+}
+
 /* The simulator accepts a connection at its first packet, so the distance grows only after that.
  * On a real network, too, a client's first bytes arrive together with its connection. */
 static void
@@ -585,6 +689,24 @@ a_slow_reader_keeps_its_memory(void)
     skein_scope_join(&clients);
 }
 
+/* Above two thirds of the memory, a response may stand still only for a second. */
+static void
+a_slow_reader_keeps_scarce_memory(void)
+{
+    a_slow_reader_keeps_its_memory();
+}
+
+/* The client's window stays closed for half a minute, while the earlier data is on its way. */
+static void
+a_reader_behind_a_long_queue_keeps_its_memory(void)
+{
+    struct skein_sim_line line = SKEIN_SIM_LINE_INIT;
+    line.down_bits_per_second = 64000;
+    line.queue_ns = SECONDS(40);
+    skein_sim_set_line(sim, SKEIN_SIM_WORKLOAD, &line);
+    expect_answer(DOWNLOAD_BYTES, SECONDS(900));
+}
+
 static void
 stall_download(void *arg)
 {
@@ -629,7 +751,16 @@ connections_follow_the_memory_limit(void)
     expect_answer(1, PROMPT_NS);
 }
 
-enum needs { NEEDS_NOTHING, NEEDS_TCP, NEEDS_DOWNLOADS, NEEDS_HTTP };
+enum needs {
+    NEEDS_NOTHING,
+    NEEDS_TCP,
+    NEEDS_DOWNLOADS,
+    NEEDS_HTTP,
+    NEEDS_REUSE,
+    NEEDS_HTTP1,
+    NEEDS_HTTP2,
+    NEEDS_PLAIN_HTTP1
+};
 
 #define CASE(name) #name, name
 
@@ -643,8 +774,15 @@ static const struct test_case {
     {CASE(silent_connections_give_way), NEEDS_NOTHING, {LIMIT, 3 * DOWNLOAD_BYTES}},
     {CASE(stalled_handshakes_give_way), NEEDS_NOTHING, {LIMIT, 3 * DOWNLOAD_BYTES}},
     {CASE(silent_connections_go_first), NEEDS_TCP, {LIMIT, 3 * DOWNLOAD_BYTES}},
+    {CASE(idle_connections_give_way), NEEDS_REUSE, {LIMIT, 3 * DOWNLOAD_BYTES}},
+    {CASE(a_stalled_second_head_gives_way), NEEDS_PLAIN_HTTP1, {LIMIT, 3 * DOWNLOAD_BYTES}},
+    {CASE(a_stalled_unwanted_body_gives_way), NEEDS_PLAIN_HTTP1, {LIMIT, 3 * DOWNLOAD_BYTES}},
     {CASE(a_slow_reader_is_not_dead), NEEDS_DOWNLOADS, {LIMIT, 3 * DOWNLOAD_BYTES}},
     {CASE(a_slow_reader_keeps_its_memory), NEEDS_HTTP, {1000, 7 * DOWNLOAD_BYTES / 4}},
+    {CASE(a_reader_behind_a_long_queue_keeps_its_memory),
+     NEEDS_HTTP2,
+     {1000, 7 * DOWNLOAD_BYTES / 4}},
+    {CASE(a_slow_reader_keeps_scarce_memory), NEEDS_HTTP1, {1000, 11 * DOWNLOAD_BYTES / 8}},
     {CASE(stalled_readers_give_up_their_memory), NEEDS_HTTP, {1000, 3 * DOWNLOAD_BYTES}},
     {CASE(connections_follow_the_memory_limit), NEEDS_HTTP, {1000, 3 * DOWNLOAD_BYTES}},
 };
@@ -675,7 +813,14 @@ workload_main(struct skein_sim *own, void *arg)
 static bool
 applies(const struct test_case *test_case)
 {
-    const bool has[] = {true, protocol->opening != NULL, protocol->downloads, protocol->is_http};
+    const bool has[] = {true,
+                        protocol->opening != NULL,
+                        protocol->downloads,
+                        protocol->is_http,
+                        protocol->is_http || protocol->is_grpc,
+                        protocol->is_http && !protocol->is_http2,
+                        protocol->is_http2,
+                        protocol->is_http && !protocol->has_tls && !protocol->is_http2};
     return has[test_case->needs];
 }
 

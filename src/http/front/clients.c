@@ -9,6 +9,7 @@
 #include "core/sched/internal.h"
 #include "core/stack/stack_slab.h"
 #include "http/front/front.h"
+#include "net/progress.h"
 #include "skein/call.h"
 #include "skein/log.h"
 
@@ -29,6 +30,8 @@
 enum level { LASTING = 10, EVICTION = 11, ORDINARY = 13, VITAL = 15, FULL = 16 };
 /* The newest idle connections stay, because their first requests may be on the way. */
 #define SPARED_COUNT 4
+/* A search for an idle connection looks at so many, and the next one goes on from there. */
+#define LOOK_COUNT_MAX 256
 
 #define RELIEF_NS (100 * MS_NS)
 /* A slow line delivers in bursts, so the short limit applies only while writers have to wait. */
@@ -93,6 +96,28 @@ evict_stranger(struct net_guard_entry *entry)
     evict(conn);
 }
 
+/* Requests only note the time, so that they pay for no list of idle connections. */
+static bool
+evict_idle(struct net_guard *guard)
+{
+    struct http_front *front = BASE_CONTAINER_OF(guard, struct http_front, clients.strangers);
+    struct http_conn *victim = NULL;
+    for (uint64_t left = http_min(front->stats.connection_count, LOOK_COUNT_MAX); left; left--) {
+        struct http_conn *conn = LIST_ENTRY(list_pop_front(&front->conns), struct http_conn, link);
+        const struct http_client_share *share = &conn->share;
+        list_push_back(&front->conns, &conn->link);
+        if (conn->give_way && share->is_accepted && share->standing != HTTP_UNCOUNTED &&
+            !share->stranger.guard &&
+            (!victim || share->idle_since_ns < victim->share.idle_since_ns))
+            victim = conn;
+    }
+    if (!victim || skein_now_ns() < http_after(victim->share.idle_since_ns, NET_GUARD_STALL_NS))
+        return false;
+    http_clients_leave(victim);
+    victim->give_way(victim->drain_arg);
+    return true;
+}
+
 static bool
 afford(struct http_front *front, uint64_t bytes, enum level level)
 {
@@ -148,6 +173,8 @@ http_clients_enter(struct http_conn *conn, const struct skein_addr *peer)
     clients->connection_count++;
     conn->share.fiber = skein_fiber_self();
     conn->share.standing = HTTP_SETTLED;
+    conn->share.is_accepted = peer != NULL;
+    conn->share.idle_since_ns = SKEIN_NEVER;
     check_standing(conn);
     net_guard_enter(&clients->strangers, &conn->share.stranger, net_guard_host(peer));
     net_guard_watch(&conn->share.stranger, conn->stream);
@@ -180,6 +207,16 @@ http_clients_leave(struct http_conn *conn)
     conn->front->clients.connection_count--;
     conn->front->clients.http2_count -= conn->share.is_http2;
     net_guard_leave(&conn->share.stranger);
+}
+
+void
+http_clients_linger(struct http_conn *conn, uint64_t write_ns)
+{
+    if (conn->share.standing == HTTP_UNCOUNTED && write_ns > 0) {
+        bool is_delivered = net_unacked_bytes(conn->stream) <= HTTP_FAREWELL_BYTES_MAX;
+        write_ns = is_delivered ? 0 : http_min(write_ns, PATIENT_STALL_NS);
+    }
+    http_linger(conn->stream, write_ns);
 }
 
 static void
@@ -282,7 +319,8 @@ http_clients_init(struct http_front *front)
     net_guard_init(&front->clients.strangers,
                    (struct net_guard_options){.count_max = front->options->connection_count_max,
                                               .timeout_ns = front->options->head_ns,
-                                              .evict = evict_stranger});
+                                              .evict = evict_stranger,
+                                              .evict_idle = evict_idle});
     front->clients.follows_memory = true;
     measure(front);
 }
@@ -292,4 +330,5 @@ http_clients_deinit(struct http_front *front)
 {
     skein_assert(front->clients.connection_count == 0 && front->clients.fiber_count == 0);
     skein_timer_cancel(&front->clients.relief);
+    net_guard_deinit(&front->clients.strangers);
 }

@@ -11,7 +11,8 @@
  * That is a share of the process's memory, unless skein_http_server_limit_clients has set it.
  *
  * Until its first request, a connection is in a guard. If it stalls there, it gives up its place
- * or its memory before anybody else waits or is refused.
+ * and its memory before anybody else waits or is refused. After those, the same holds
+ * for a connection that has let the server wait for a further request.
  *
  * A new connection does not tell whether it brings a health probe, so it may use the reserve above
  * the tier of lasting requests. But it is then provisional: while it has no request, it is closed
@@ -45,6 +46,9 @@ struct http_client_share {
     struct skein_fiber *fiber;
     struct net_guard_entry stranger;
     bool is_http2;
+    bool is_accepted; /* by the server's listener, and not handed over by the program */
+    /* Since when it has had nothing to do but wait for its client; otherwise SKEIN_NEVER. */
+    uint64_t idle_since_ns;
 };
 
 void http_clients_init(struct http_front *front);
@@ -58,6 +62,8 @@ bool http_clients_enter(struct http_conn *conn, const struct skein_addr *peer);
  * Returns false if it is refused. */
 bool http_clients_afford_http2(struct http_conn *conn);
 void http_clients_leave(struct http_conn *conn);
+/* http_clients_linger - like http_linger, but brief if another client waits for the place. */
+void http_clients_linger(struct http_conn *conn, uint64_t write_ns);
 /* http_clients_afford_fiber - whether one more fiber fits the limit, which must not be 0. */
 bool http_clients_afford_fiber(struct http_front *front);
 

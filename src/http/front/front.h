@@ -65,6 +65,8 @@ struct http_conn {
     uint32_t failed_login_count;
     bool knows_peer; /* whether http_front_peer has cached the address in `peer` */
     struct skein_endpoint peer;
+    /* Ends a connection that is idle. It gets `drain_arg`. Does not suspend; may be NULL. */
+    void (*give_way)(void *arg);
 };
 
 /* http_front_adopt - attach the new exchange @x to the server's connection @conn, and give it the

@@ -260,6 +260,22 @@ wait_while_idle(struct serving *serving, uint64_t now_ns, uint64_t deadline_ns)
     return h1_fill(&serving->wire, deadline_ns);
 }
 
+static bool
+is_evicted(const struct serving *serving)
+{
+    return serving->conn->share.standing == HTTP_UNCOUNTED;
+}
+
+/* The time from which a wait for more of a head counts as idle. As in net/guard.h, a client that
+ * sends a byte at a time is excused only for a quarter of its time. */
+static uint64_t
+head_idle_since(const struct serving *serving, uint64_t now_ns, uint64_t deadline_ns)
+{
+    if (deadline_ns == 0)
+        return now_ns;
+    return http_min(now_ns, deadline_ns - serving->options->head_ns / 4 * 3);
+}
+
 /* Returns the length of the next head; -SKEIN_ECLOSED if no request has begun; another error. */
 static ssize_t
 wait_for_head(struct serving *serving, bool first)
@@ -279,18 +295,20 @@ wait_for_head(struct serving *serving, bool first)
         if (release_exchange(serving) < 0)
             return -SKEIN_ECLOSED;
         serving->idle = have == 0 || (have <= 2 && wire->data[wire->begin] == '\r');
-        if (serving->idle && serving->conn->front->draining)
+        if ((serving->idle && serving->conn->front->draining) || is_evicted(serving))
             return -SKEIN_ECLOSED;
         uint64_t now_ns = skein_coarse_now_ns();
         if (!serving->idle && deadline_ns == 0)
             deadline_ns = http_after(now_ns, options->head_ns);
+        serving->conn->share.idle_since_ns = head_idle_since(serving, now_ns, deadline_ns);
         uint64_t until_ns = deadline_ns ? deadline_ns : http_after(now_ns, options->idle_ns);
         int rc =
             serving->idle ? wait_while_idle(serving, now_ns, until_ns) : h1_fill(wire, until_ns);
+        serving->conn->share.idle_since_ns = SKEIN_NEVER;
         bool idle = serving->idle;
         serving->idle = false;
         if (rc < 0)
-            return idle ? -SKEIN_ECLOSED : rc;
+            return idle || is_evicted(serving) ? -SKEIN_ECLOSED : rc;
     }
 }
 
@@ -335,8 +353,11 @@ skip_body(struct serving *serving)
 {
     char waste[2048];
     uint64_t deadline_ns = skein_deadline_in(serving->options->head_ns);
-    for (size_t skipped = 0; skipped <= SKIP_BYTES_MAX;) {
+    for (size_t skipped = 0; skipped <= SKIP_BYTES_MAX && !is_evicted(serving);) {
+        serving->conn->share.idle_since_ns =
+            head_idle_since(serving, skein_coarse_now_ns(), deadline_ns);
         ssize_t n = h1_read(&serving->h1->x, waste, sizeof(waste), deadline_ns);
+        serving->conn->share.idle_since_ns = SKEIN_NEVER;
         if (n <= 0)
             return n == 0;
         skipped += (size_t)n;
@@ -383,6 +404,16 @@ drain(void *arg)
     serving->is_drained = true;
     if (serving->idle)
         http_io_interrupt(&serving->wire.reading);
+}
+
+/* A request that has just arrived is still answered, as the connection's last. */
+static void
+give_way(void *arg)
+{
+    struct serving *serving = arg;
+    serving->conn->aged_ns = 0;
+    serving->is_drained = true;
+    http_io_interrupt(&serving->wire.reading);
 }
 
 /* Ends the response if one write has lasted for stall_ns, in which the client has taken nothing. */
@@ -445,12 +476,13 @@ h1_serve(struct http_conn *conn)
     skein_scope_init(&serving.checking);
     conn->drain = drain;
     conn->relieve = relieve;
+    conn->give_way = give_way;
     conn->drain_arg = &serving;
     enum next next = NEXT_REQUEST;
     for (bool first = true; next == NEXT_REQUEST; first = false) {
         ssize_t bytes = wait_for_head(&serving, first);
         if (first && serving.options->http2 && is_h2_preface(wire, bytes)) {
-            conn->drain = NULL;
+            conn->drain = conn->give_way = NULL;
             conn->relieve = NULL;
             h2_serve(conn, wire->data, wire->end);
             h1_conn_deinit(wire);
@@ -462,7 +494,7 @@ h1_serve(struct http_conn *conn)
         next = bytes < 0 && refusal == 0 ? NEXT_CLOSE
                                          : serve_request(&serving, (size_t)bytes, refusal);
     }
-    conn->drain = NULL;
+    conn->drain = conn->give_way = NULL;
     conn->relieve = NULL;
     skein_scope_cancel(&serving.checking);
     skein_scope_join(&serving.checking);
@@ -470,5 +502,5 @@ h1_serve(struct http_conn *conn)
     h1_conn_deinit(wire);
     conn->stream = wire->stream;
     if (rc == 0 && next != NEXT_DROP && !wire->broken)
-        http_linger(conn->stream, next == NEXT_LINGER ? serving.options->write_ns : 0);
+        http_clients_linger(conn, next == NEXT_LINGER ? serving.options->write_ns : 0);
 }

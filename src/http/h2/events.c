@@ -307,8 +307,8 @@ on_send_data(nghttp2_session *ng, nghttp2_frame *frame, const uint8_t *head, siz
     }
     /* Only a sizeable frame counts as progress, so that a peer cannot avoid the timeout by opening
      * its window a few bytes at a time. */
-    if (count >= 1024)
-        stream->progress_ns = skein_coarse_now_ns();
+    if (count >= H2_PROGRESS_BYTES_MIN)
+        stream->progress_ns = session->stall_check.data_ns = skein_coarse_now_ns();
     if (http_buffer_count(&stream->out) < HTTP_PIECE_BYTES)
         skein_wake_all(&stream->writable);
     return session->output.end < session->batch_bytes ? 0 : NGHTTP2_ERR_PAUSE;

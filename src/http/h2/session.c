@@ -111,6 +111,7 @@ session_open(struct skein_stream *stream, struct http_front *front, struct skein
     list_init(&session->streams);
     list_init(&session->runners.waiting);
     skein_scope_init(&session->fibers);
+    skein_scope_init(&session->stall_check.fiber);
     skein_waitq_init(&session->work);
     h2_note_alive(session);
     h2_ping_init(session);
@@ -198,6 +199,7 @@ write_batch(struct h2_session *session)
     if (rc == 0 && count >= BULK_BYTES_MIN && session->front)
         h2_note_alive(session);
     session->keepalive.backlog.behind_bytes += count;
+    session->stall_check.backlog.behind_bytes += count;
     output->end = 0;
     h2_ping_note_sent(session, count);
     return rc < 0 ? rc : (ssize_t)count;
@@ -265,6 +267,13 @@ drain(void *arg)
     h2_wake(session);
     session->check_ns = skein_deadline_in(SECOND_NS);
     http_io_interrupt(&session->reading);
+}
+
+/* The GOAWAY tells the client that it may repeat a request that was on its way. */
+static void
+give_way(void *arg)
+{
+    h2_go_away(arg);
 }
 
 static void
@@ -434,11 +443,15 @@ run(struct h2_session *session, const char *data, size_t count)
         fail(session, rc);
     read_until_end(session);
     skein_scope_cancel(&writer);
+    skein_scope_cancel(&session->stall_check.fiber);
     skein_scope_join(&writer);
+    skein_scope_join(&session->stall_check.fiber);
     await_last_writes(session);
     close_streams(session);
-    if (session->failure == -SKEIN_ECLOSED)
-        http_linger(session->stream, session->front ? session->limits.write_ns : 0);
+    if (session->failure == -SKEIN_ECLOSED && session->conn)
+        http_clients_linger(session->conn, session->limits.write_ns);
+    else if (session->failure == -SKEIN_ECLOSED)
+        http_linger(session->stream, 0);
     skein_scope_join(&session->fibers);
 }
 
@@ -476,11 +489,12 @@ h2_serve(struct http_conn *conn, const char *data, size_t count)
     session->runners.connection = skein_fiber_self();
     conn->drain = drain;
     conn->relieve = h2_relieve;
+    conn->give_way = give_way;
     conn->drain_arg = session;
     if (conn->front->draining)
         drain(session);
     run(session, data, count);
-    conn->drain = NULL;
+    conn->drain = conn->give_way = NULL;
     conn->relieve = NULL;
     release(session);
 }

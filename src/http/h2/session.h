@@ -24,6 +24,9 @@
 #define H2_STREAM_WINDOW_BYTES (256 << 10)
 #define H2_CONNECTION_WINDOW_BYTES (4 << 20)
 
+/* A smaller frame or window is no progress. */
+#define H2_PROGRESS_BYTES_MIN 1024
+
 enum h2_drain {
     H2_DRAIN_NONE,
     H2_DRAIN_NOTICED, /* a first GOAWAY, which only announces the shutdown, is queued */
@@ -67,6 +70,14 @@ struct h2_resets {
     uint32_t spent_count;
     uint32_t excused_count; /* streams that the server has refused, and that have yet to close */
     uint64_t credited_ns;
+};
+
+/* The fiber that watches a server's responses while buffers are short (stalls.c). */
+struct h2_stall_check {
+    struct skein_scope fiber;
+    uint64_t stall_ns; /* how long the client may take nothing; 0 while there is no fiber */
+    uint64_t data_ns;  /* when any stream has last made progress */
+    struct net_progress backlog;
 };
 
 /* What only a client's session has. */
@@ -121,6 +132,7 @@ struct h2_session {
     uint64_t write_began_ns;
     struct h2_resets resets;
     const char *refusal; /* the cause of a refusal that has yet to be logged, or NULL */
+    struct h2_stall_check stall_check;
 };
 
 /* What validate.c knows about the message that a stream receives. */

@@ -29,7 +29,8 @@ free_if_unused(struct h2_stream *stream)
         return;
     struct skein_budget *budget = stream->x.budget;
     list_remove(&stream->link);
-    stream->session->stream_count--;
+    if (--stream->session->stream_count == 0 && stream->session->conn)
+        stream->session->conn->share.idle_since_ns = skein_coarse_now_ns();
     http_buffer_deinit(&stream->in, budget);
     if (!stream->out_in_memory)
         http_buffer_deinit(&stream->out, budget);
@@ -512,7 +513,8 @@ h2_stream_open(struct h2_session *session)
     skein_waitq_init(&stream->writable);
     skein_abort_init(&stream->reset);
     list_push_back(&session->streams, &stream->link);
-    session->stream_count++;
+    if (session->stream_count++ == 0 && session->conn)
+        session->conn->share.idle_since_ns = SKEIN_NEVER;
     return stream;
 }
 

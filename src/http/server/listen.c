@@ -15,14 +15,18 @@
 #define BACKLOG 4096
 #define REFILL_GAP_NS (10 * MS_NS)
 #define PLACE_GAP_NS (10 * MS_NS)
+/* An evicted connection may still have a response to deliver, and exceeds the limit meanwhile. */
+#define LEAVING_COUNT_MAX 16
 
-/* Whether the shard can take a connection, if need be in the place of a stalled one. A client of
- * HTTP would report a lost connection, so no other is evicted, and the newcomer waits. */
+/* Whether the shard can take a connection, if need be in the place of a stalled or idle one. A
+ * client of HTTP would report a lost request, so no other is evicted, and the newcomer waits. */
 static bool
 has_place(struct http_front *front)
 {
-    return front->accepted_count < front->options->connection_count_max ||
-           net_guard_evict_stalled(&front->clients.strangers);
+    uint64_t count_max = front->options->connection_count_max;
+    return front->accepted_count < count_max ||
+           (front->accepted_count < count_max + LEAVING_COUNT_MAX &&
+            net_guard_evict_stalled(&front->clients.strangers));
 }
 
 /* The listener accepts one connection beyond the limit, which waits here. */
