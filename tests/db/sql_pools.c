@@ -4,6 +4,8 @@
 #include <errno.h>
 
 #include "core/failure.h"
+#include "skein/file.h"
+#include "skein/net.h"
 #include "tests/db/sql.h"
 
 static bool is_shared;
@@ -143,6 +145,89 @@ connects_for_impatient_callers(void)
     EVENTUALLY(stats_of(pool).pool.idle_count == 1);
     skein_db_pool_close(pool);
 }
+
+/* ---- the dialer's rules (tests/conformance/dialing_test.c), as the simulator has no drivers ----
+ */
+
+static struct {
+    int listener;
+    bool stalls;
+    unsigned login_count;
+    int handles[64];
+} front;
+
+static void
+run_front(void *arg)
+{
+    for (int handle; (handle = skein_socket_accept(front.listener, NULL, SKEIN_NEVER)) >= 0;) {
+        MUST(!front.stalls || front.login_count < BASE_COUNT_OF(front.handles));
+        if (front.stalls)
+            front.handles[front.login_count] = handle;
+        else
+            skein_close(handle);
+        front.login_count++;
+    }
+    for (unsigned i = 0; front.stalls && i < front.login_count; i++)
+        skein_close(front.handles[i]);
+}
+
+static int
+call_in_vain(void *pool, size_t index)
+{
+    for (int i = 0; i < 100; i++) {
+        struct skein_db *db;
+        struct skein_db_error error;
+        int rc = skein_db_acquire(pool, &db, &error, skein_deadline_in(5 * MS_NS));
+        MUST(rc < 0 && error.code == rc);
+        pause_ms(1);
+    }
+    return 0;
+}
+
+/* Returns how many logins a server gets that never admits one, from 800 calls. */
+static unsigned
+count_logins(bool stalls)
+{
+    struct skein_endpoint at = {.addr.ip = {[10] = 0xff, 0xff, 127, 0, 0, 1}};
+    struct skein_db_pool_options options = SKEIN_DB_POOL_OPTIONS_INIT;
+    struct skein_db_pool *pool;
+    struct skein_scope scope;
+    front.listener = skein_socket_listen(&at.addr, 64);
+    front.stalls = stalls;
+    front.login_count = 0;
+    OK(skein_net_local(front.listener, &at));
+    skein_scope_init(&scope);
+    OK(skein_spawn(&scope, "front", run_front, NULL, SKEIN_STACK_SMALL));
+    options.connect_ns_max = 60000 * MS_NS;
+    OK(skein_db_pool_open_why(&pool, url_at(text("127.0.0.1:%u", at.addr.port)), &options, NULL));
+    run_fibers(8, call_in_vain, pool);
+    EVENTUALLY(front.login_count > 0);
+    skein_db_pool_close(pool);
+    skein_scope_cancel(&scope);
+    skein_scope_join(&scope);
+    skein_close(front.listener);
+    return front.login_count;
+}
+
+static void
+stalled_server_is_not_flooded(void)
+{
+    MUST(kind == SKEIN_DB_SQLITE || is_shared || count_logins(true) <= 8);
+}
+
+/* The pauses soon last at least 125 ms, and a driver may connect twice for one login. */
+static void
+failing_server_is_dialed_with_pauses(void)
+{
+    if (kind == SKEIN_DB_SQLITE || is_shared)
+        return;
+    uint64_t begun_ns = skein_now_ns();
+    unsigned login_count = count_logins(false);
+    printf("   %u logins\n", login_count);
+    MUST(login_count <= 2 * (16 + (skein_now_ns() - begun_ns) / (125 * MS_NS)));
+}
+
+/* ---- transactions and single calls ---- */
 
 /* Read, then write: without retries, concurrent runs would lose updates or fail. */
 static int
@@ -350,6 +435,8 @@ test_pools(void)
                                              CASE(table_locks_are_released),
                                              CASE(health_checks),
                                              CASE(connects_for_impatient_callers),
+                                             CASE(stalled_server_is_not_flooded),
+                                             CASE(failing_server_is_dialed_with_pauses),
                                              CASE(conflicts_are_retried),
                                              CASE(single_calls_return_their_connection),
                                              CASE(failed_procedure_leaves_no_transaction),

@@ -34,6 +34,7 @@ struct renewal {
     struct skein_scope fiber;
     struct net_redial redial;
     uint64_t due_ns; /* no attempt begins before then */
+    uint64_t connected_ns;
     struct skein_redis_reply failure;
 };
 
@@ -228,8 +229,11 @@ ensure_connected(struct skein_redis_subscriber *subscriber, uint64_t deadline_ns
         if ((rc = await_renewal(subscriber, deadline_ns)) < 0)
             return rc;
         rc = renewal->attempt.result;
-        if (rc == 0)
-            renewal->redial = net_redial_of(PAUSE_NS_MIN, PAUSE_NS_MAX);
+        if (rc == 0) { /* a server that accepts the login and then hangs up gets pauses too */
+            bool has_lasted = renewal->attempt.begun_ns - renewal->connected_ns >= 2 * PAUSE_NS_MAX;
+            renewal->connected_ns = skein_now_ns();
+            renewal->due_ns = net_redial_at(&renewal->redial, has_lasted);
+        }
         if (rc == 0 || rc == -SKEIN_EIDENTITY || rc == -SKEIN_EREFUSED)
             return rc;
         redis_node_failed(subscriber->redis, subscriber->node);

@@ -4,6 +4,7 @@
 
 #include <poll.h>
 
+#include "base/amount.h"
 #include "base/callback.h"
 #include "base/options.h"
 #include "base/usage.h"
@@ -19,6 +20,7 @@
 #define BACKOFF_NS UINT64_C(8000000)
 /* Another process may migrate the schema, so a busy pool looks at it again after this long. */
 #define INSPECTION_INTERVAL_NS UINT64_C(60000000000)
+#define LOGIN_PAUSE_NS_MAX UINT64_C(250000000)
 
 static const struct skein_metric metric_rows[] = {
     {"skein_db_statements_total", "Statements and scripts sent to the database.", SKEIN_COUNTER,
@@ -101,14 +103,53 @@ log_in(struct skein_db_pool *pool, struct skein_stream **out_stream,
     return rc;
 }
 
+/* **Returns** 0 if the attempt may log in now, or else its result. */
+static int
+await_turn(struct skein_db_pool *pool, uint64_t hurry_ns, uint64_t deadline_ns)
+{
+    struct db_pacing *pacing = &pool->pacing;
+    uint64_t failure_count = pacing->failure_count;
+    /* A caller that cannot outlast the pause gets the real cause instead of a timeout. */
+    if (pacing->due_ns > skein_now_ns() && pacing->due_ns >= amount_min(hurry_ns, deadline_ns))
+        return pacing->failure;
+    while (pacing->due_ns > skein_now_ns()) {
+        int rc = skein_wait(&pacing->ended, amount_min(pacing->due_ns, deadline_ns));
+        if (rc == -SKEIN_ECANCELED || skein_now_ns() >= skein_deadline_nearest(deadline_ns))
+            return rc < 0 ? rc : -SKEIN_ETIMEDOUT;
+        if (pacing->due_ns != 0 && pacing->failure_count != failure_count)
+            return pacing->failure;
+    }
+    if (pacing->due_ns != 0)
+        pacing->due_ns = net_redial_at(&pacing->redial, false);
+    return 0;
+}
+
+/* A login that has timed out was a pause in itself. */
+static void
+note_login(struct db_pacing *pacing, int rc)
+{
+    if (rc == 0 || rc == -SKEIN_ETIMEDOUT || pool_is_own_failure(rc)) {
+        pacing->due_ns = 0;
+    } else {
+        pacing->failure = rc;
+        pacing->failure_count++;
+        if (pacing->due_ns == 0)
+            pacing->due_ns = net_redial_at(&pacing->redial, true);
+    }
+    skein_wake_all(&pacing->ended);
+}
+
 static int
 open_connection(void *arg, struct skein_stream **out_stream, uint64_t hurry_ns,
                 uint64_t deadline_ns)
 {
     struct skein_db_pool *pool = arg;
     struct skein_db_error error;
+    int rc = await_turn(pool, hurry_ns, deadline_ns);
+    if (rc < 0)
+        return rc;
     uint64_t begun_ns = skein_now_ns();
-    int rc = log_in(pool, out_stream, &error, hurry_ns, deadline_ns);
+    rc = log_in(pool, out_stream, &error, hurry_ns, deadline_ns);
     /* In its caller's hurry, the attempt may have passed over a slow host that is the only one that
      * works. A host gets half of the time, so a failure before then has another cause. */
     uint64_t now_ns = skein_now_ns();
@@ -117,6 +158,7 @@ open_connection(void *arg, struct skein_stream **out_stream, uint64_t hurry_ns,
         rc = log_in(pool, out_stream, &error, 0, deadline_ns);
     if (rc < 0)
         pool->connect_error = error;
+    note_login(&pool->pacing, rc);
     return rc;
 }
 
@@ -225,6 +267,8 @@ skein_db_pool_open_why(struct skein_db_pool **out_pool, const char *url,
     pool->url = db_url_trim(url ? url : "");
     pool->name = mem_strdup(options->name);
     pool->setup_sql = options->setup_sql ? mem_strdup(options->setup_sql) : NULL;
+    pool->pacing.redial = net_redial_of(BACKOFF_NS, LOGIN_PAUSE_NS_MAX);
+    skein_waitq_init(&pool->pacing.ended);
     pool->options = *options;
     pool->options.name = pool->name;
     pool->options.setup_sql = pool->setup_sql;

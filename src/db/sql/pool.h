@@ -3,6 +3,17 @@
 #define DB_SQL_POOL_H
 
 #include "db/sql/driver.h"
+#include "net/dialer.h"
+
+/* After a login has failed quickly, one login is tried in each pause, and gives the verdict for all
+ * attempts that wait. A pool of one server has no circuit breaker that could protect it. */
+struct db_pacing {
+    struct net_redial redial;
+    uint64_t due_ns; /* of the next login; 0 while logins work */
+    int failure;     /* the latest */
+    uint64_t failure_count;
+    struct skein_waitq ended;
+};
 
 struct skein_db_pool {
     uint64_t magic; /* base/usage.h */
@@ -20,6 +31,7 @@ struct skein_db_pool {
      * having changed its session. */
     bool hides_changes;
     uint64_t inspection_due_ns;
+    struct db_pacing pacing;
 };
 
 /* One statement with its parameters, and the callback that receives its rows. */
