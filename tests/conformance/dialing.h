@@ -21,6 +21,8 @@ enum dialing_trait {
     DIALING_USES_DATAGRAMS = 4,
     /* Its server need not greet, so a silent one cannot be told from an idle one. */
     DIALING_HAS_NO_GREETING = 8,
+    /* It dials only to join, and keeps no connection, so only a restart makes it dial again. */
+    DIALING_JOINS_ONCE = 16,
 };
 
 struct dialing_protocol {
@@ -34,6 +36,9 @@ struct dialing_protocol {
     int (*call)(uint64_t deadline_ns);
     void (*close)(void);
 };
+
+/* dialing_end - free what outlasts the restarts of a client. */
+void dialing_end(void);
 
 /* The last row has no name. */
 extern const struct dialing_protocol dialing_protocols[];

@@ -4,8 +4,12 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "base/mem.h"
 #include "base/units.h"
+#include "cluster/partition/internal.h"
 #include "replica/transport/link_tcp.h"
+#include "skein/cluster.h"
+#include "skein/dns.h"
 #include "skein/file.h"
 #include "skein/http_proxy.h"
 #include "skein/msg.h"
@@ -35,6 +39,10 @@ static struct {
     struct skein_addr addrs[2];
     uint32_t addr_count;
     struct replica_link *link;
+    struct skein_scope subscribing;
+    struct partition_shard *shard;
+    struct skein_cluster *cluster;
+    struct skein_dns *dns;
 } client;
 
 static uint64_t served_count; /* by the servers whose clients get no reply */
@@ -404,6 +412,71 @@ close_redis(void)
     skein_redis_close(client.redis);
 }
 
+/* The subscriber's channel is the only z. Its messages come every 20 ms. */
+static void
+publish(void *arg)
+{
+    static const char confirmation[] = "*3\r\n$9\r\nsubscribe\r\n$1\r\nz\r\n:1\r\n";
+    static const char message[] = "*3\r\n$7\r\nmessage\r\n$1\r\nz\r\n$0\r\n\r\n";
+    int handle = (int)(intptr_t)arg, rc = 0;
+    for (bool is_subscribed = false; rc == 0;) {
+        char byte = 0;
+        ssize_t n = skein_socket_recv(handle, &byte, 1, skein_deadline_in(20 * MS_NS));
+        const char *reply = NULL;
+        if (n != 1 && n != -SKEIN_ETIMEDOUT)
+            break;
+        if (byte == 'P')
+            reply = "+PONG\r\n";
+        else if (byte == 'z')
+            reply = confirmation;
+        else if (n < 0 && is_subscribed)
+            reply = message;
+        is_subscribed |= byte == 'z';
+        if (reply)
+            rc = skein_socket_send(handle, reply, strlen(reply), SKEIN_NEVER);
+    }
+    skein_close(handle);
+}
+
+static void
+serve_publisher(const struct skein_addr *at)
+{
+    serve_sockets(at, publish);
+}
+
+/* A subscriber has one fiber, which is as impatient as the callers. */
+static void
+poll_subscriber(void *arg)
+{
+    struct skein_redis_subscriber *subscriber = skein_redis_subscriber_open(client.redis);
+    struct skein_redis_message message;
+    while (!skein_cancelled() && skein_redis_subscribe(subscriber, SKEIN_REDIS_CHANNEL, "z",
+                                                       skein_deadline_in(200 * MS_NS)) < 0)
+        continue;
+    while (!skein_cancelled())
+        if (skein_redis_receive(subscriber, &message, skein_deadline_in(200 * MS_NS)) == 0)
+            served_count += !message.gap;
+    skein_redis_subscriber_close(subscriber);
+}
+
+static int
+open_subscriber(const struct skein_addr *addrs, uint32_t count)
+{
+    int rc = open_redis(addrs, count);
+    skein_scope_init(&client.subscribing);
+    return rc < 0 ? rc
+                  : skein_spawn(&client.subscribing, "subscriber", poll_subscriber, NULL,
+                                SKEIN_STACK_LARGE);
+}
+
+static void
+close_subscriber(void)
+{
+    skein_scope_cancel(&client.subscribing);
+    skein_scope_join(&client.subscribing);
+    close_redis();
+}
+
 /* ---- the QUIC pool, which also carries the links between nodes that have keys ---- */
 
 static struct skein_key quic_key;
@@ -523,6 +596,115 @@ close_link(void)
     client.link->ops->stop(client.link);
 }
 
+/* ---- the mesh, of a data node that has no map yet and dials its seed ---- */
+
+static void
+admit_node(void *arg)
+{
+    int handle = (int)(intptr_t)arg;
+    uint8_t data[1000];
+    if (skein_socket_recv(handle, data, sizeof(data), SKEIN_NEVER) > 0 &&
+        skein_socket_send(handle, (uint8_t[]){1, MESH_ADMITTED}, 2, SKEIN_NEVER) == 0)
+        for (ssize_t n; (n = skein_socket_recv(handle, data, sizeof(data), SKEIN_NEVER)) > 0;)
+            served_count += memmem(data, (size_t)n, "call", 4) != NULL;
+    skein_close(handle);
+}
+
+static void
+serve_mesh(const struct skein_addr *at)
+{
+    serve_sockets(at, admit_node);
+}
+
+static int
+open_mesh(const struct skein_addr *addrs, uint32_t count)
+{
+    struct partition_host *host = mem_zalloc(sizeof(*host));
+    host->shard_count = host->options.seeds.count = 1;
+    host->options.seeds.list[0] = (struct replica_peer){
+        .node = 2, .addr = {.port = DIALING_FRONT_PORT}, .host = DIALING_HOST};
+    client.shard = mem_zalloc(sizeof(*client.shard));
+    client.shard->host = host;
+    client.shard->node = 1;
+    list_init(&client.shard->part_replicas);
+    pending_init(&client.shard->calls);
+    return mesh_init(client.shard);
+}
+
+static int
+call_mesh(uint64_t deadline_ns)
+{
+    int rc = mesh_send(client.shard, 2, &(struct mesh_head){MESH_NOTE, 1}, bytes_borrow("call", 4),
+                       (struct bytes){0}, false);
+    return rc < 0 ? rc : await_served(deadline_ns);
+}
+
+static void
+close_mesh(void)
+{
+    mesh_stop(&client.shard->mesh);
+    mesh_deinit(&client.shard->mesh);
+    mem_free(client.shard->host);
+    mem_free(client.shard);
+}
+
+/* ---- gossip, whose members ping each other directly once discovery has joined them ---- */
+
+static int
+open_member(struct skein_cluster **out_cluster, struct skein_cluster_options options)
+{
+    static const char secret[] = "the secret of the test's cluster";
+    char why[SKEIN_WHY_BYTES_MAX];
+    options.cluster_name = "test";
+    options.secret = secret;
+    options.secret_bytes = sizeof(secret);
+    return skein_gossip_cluster_open(out_cluster, &options, why);
+}
+
+static void
+serve_gossip(const struct skein_addr *at)
+{
+    struct skein_cluster *cluster;
+    char text[SKEIN_ENDPOINT_TEXT_BYTES];
+    skein_net_format(&(struct skein_endpoint){.addr = *at}, text);
+    skein_assert(open_member(&cluster, (struct skein_cluster_options){.listen = text}) == 0);
+    (void)skein_sleep(SKEIN_NEVER);
+    skein_cluster_close(cluster);
+}
+
+static int
+open_gossip(const struct skein_addr *addrs, uint32_t count)
+{
+    static const struct skein_dns_options options = SKEIN_DNS_OPTIONS_INIT;
+    skein_assert(client.dns || skein_dns_open_why(&client.dns, &options, NULL) == 0);
+    return open_member(&client.cluster, (struct skein_cluster_options){.listen = "10.0.0.1:0",
+                                                                       .discover = "dns:" AUTHORITY,
+                                                                       .dns = client.dns});
+}
+
+static int
+call_gossip(uint64_t deadline_ns)
+{
+    struct skein_cluster_member member;
+    while (skein_cluster_members(client.cluster, &member, 1) < 2)
+        if (skein_sleep(skein_deadline_in(10 * MS_NS)) < 0 || skein_now_ns() >= deadline_ns)
+            return -SKEIN_ETIMEDOUT;
+    return 0;
+}
+
+static void
+close_gossip(void)
+{
+    skein_cluster_close(client.cluster);
+}
+
+void
+dialing_end(void)
+{
+    skein_dns_close(client.dns);
+    client.dns = NULL;
+}
+
 const struct dialing_protocol dialing_protocols[] = {
     {"pool", DIALING_TAKES_ADDRESSES, serve_echo, open_pool, call_pool, close_pool},
     {"http1", 0, serve_https, open_http1, call_http, close_http},
@@ -534,8 +716,13 @@ const struct dialing_protocol dialing_protocols[] = {
      close_msg},
     {"zmtp", DIALING_KEEPS_CONNECTION, serve_msg, open_zmtp, call_msg, close_msg},
     {"redis", DIALING_KEEPS_CONNECTION, serve_redis, open_redis, call_redis, close_redis},
+    {"subscriber", DIALING_KEEPS_CONNECTION, serve_publisher, open_subscriber, await_served,
+     close_subscriber},
     {"quic", DIALING_TAKES_ADDRESSES | DIALING_USES_DATAGRAMS, serve_quic, open_quic, call_quic,
      close_quic},
     {"link", DIALING_KEEPS_CONNECTION, serve_link, open_link, call_link, close_link},
+    {"mesh", DIALING_KEEPS_CONNECTION, serve_mesh, open_mesh, call_mesh, close_mesh},
+    {"gossip", DIALING_KEEPS_CONNECTION | DIALING_JOINS_ONCE, serve_gossip, open_gossip,
+     call_gossip, close_gossip},
     {0},
 };

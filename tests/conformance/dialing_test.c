@@ -9,6 +9,7 @@
  */
 #include <string.h>
 
+#include "base/amount.h"
 #include "base/mem.h"
 #include "base/units.h"
 #include "sim/world/disk.h"
@@ -28,8 +29,10 @@
 
 enum { FIRST = 2, SECOND = 3, DEAD = 4 };
 
+enum front_mode { FRONT_RELAYS, FRONT_IS_SLOW, FRONT_STALLS, FRONT_HANGS_UP, FRONT_HANGS_UP_SOON };
+
 struct front {
-    enum { FRONT_RELAYS, FRONT_IS_SLOW, FRONT_STALLS, FRONT_HANGS_UP } mode;
+    enum front_mode mode;
     unsigned cut_count;   /* raising it ends the connections that exist */
     unsigned login_count; /* connections or QUIC handshakes that have begun */
     uint64_t relayed_bytes;
@@ -119,6 +122,7 @@ struct relay {
     int handles[2]; /* the client's and the server's */
     unsigned cut_count;
     bool has_ended;
+    uint64_t until_ns;
 };
 
 /* @to is negative if the bytes are to be dropped. */
@@ -126,9 +130,11 @@ static void
 pump(struct relay *relay, int from, int to)
 {
     struct front *front = &run.fronts[relay->host];
-    while (!relay->has_ended && relay->cut_count == front->cut_count) {
+    while (!relay->has_ended && relay->cut_count == front->cut_count &&
+           skein_now_ns() < relay->until_ns) {
         uint8_t data[4096];
-        ssize_t n = skein_socket_recv(from, data, sizeof(data), skein_deadline_in(50 * MS_NS));
+        ssize_t n = skein_socket_recv(from, data, sizeof(data),
+                                      amount_min(skein_deadline_in(50 * MS_NS), relay->until_ns));
         if (n == -SKEIN_ETIMEDOUT)
             continue;
         if (n <= 0 || (to >= 0 && skein_socket_send(to, data, (size_t)n, SKEIN_NEVER) < 0))
@@ -179,6 +185,8 @@ run_tcp_front(void *arg)
     for (int handle; (handle = skein_socket_accept(listener, NULL, SKEIN_NEVER)) >= 0;) {
         struct relay *relay = mem_alloc(sizeof(*relay));
         *relay = (struct relay){host, {handle}, run.fronts[host].cut_count};
+        bool is_brief = run.fronts[host].mode == FRONT_HANGS_UP_SOON;
+        relay->until_ns = is_brief ? skein_deadline_in(20 * MS_NS) : SKEIN_NEVER;
         run.fronts[host].login_count++;
         skein_assert(skein_spawn(&scope, "relay", relay_connection, relay, SKEIN_STACK_SMALL) == 0);
     }
@@ -318,7 +326,7 @@ static void
 cut(uint8_t host)
 {
     run.fronts[host].cut_count++;
-    if (run.protocol->traits & DIALING_USES_DATAGRAMS) {
+    if (run.protocol->traits & (DIALING_USES_DATAGRAMS | DIALING_JOINS_ONCE)) {
         run.protocol->close();
         open_client(run.hosts[0], run.hosts[1]);
     }
@@ -390,16 +398,28 @@ failing_server_attracts_nothing(void)
 
 /* A call may dial, and a retry budget may add to that, but nothing dials in a loop. */
 static void
-failing_server_is_dialed_with_pauses(void)
+expect_pauses(enum front_mode mode)
 {
     struct front *front = &run.fronts[FIRST];
     begin_healthy();
-    front->mode = FRONT_HANGS_UP;
+    front->mode = mode;
     cut(FIRST);
     call_for(10);
     EXPECT(front->login_count <= 2 * 10 * CALLS_PER_SECOND);
     front->mode = FRONT_RELAYS;
     EXPECT(works_after(6));
+}
+
+static void
+failing_server_is_dialed_with_pauses(void)
+{
+    expect_pauses(FRONT_HANGS_UP);
+}
+
+static void
+server_that_admits_and_hangs_up_gets_pauses(void)
+{
+    expect_pauses(FRONT_HANGS_UP_SOON);
 }
 
 /* ---- the suite of names ---- */
@@ -492,6 +512,7 @@ static const struct dialing_case cases[] = {
     CASE("dialer", stalled_first_address_is_left, DIALING_HAS_NO_GREETING),
     CASE("dialer", failing_server_attracts_nothing, DIALING_USES_DATAGRAMS),
     CASE("dialer", failing_server_is_dialed_with_pauses, DIALING_USES_DATAGRAMS),
+    CASE("dialer", server_that_admits_and_hangs_up_gets_pauses, DIALING_USES_DATAGRAMS),
     CASE("names", address_leaves_the_name, DIALING_TAKES_ADDRESSES),
     CASE("names", deleted_name_loses_its_address, DIALING_TAKES_ADDRESSES),
     CASE("names", addresses_outlast_a_failing_name_server, DIALING_TAKES_ADDRESSES),
@@ -519,6 +540,7 @@ client_main(void *arg)
     run.one->body();
     if (run.is_open)
         run.protocol->close();
+    dialing_end();
     skein_scope_cancel(&scope);
     skein_scope_join(&scope);
     skein_close(run.name_server);

@@ -93,9 +93,9 @@ if have_msg
   endforeach
 endif
 
-if have_http2 and have_tls and have_quic and have_msg and have_redis
+if have_http2 and have_tls and have_quic and have_msg and have_redis and have_cluster
   dialing_test = executable('conformance_dialing_test', 'dialing_test.c', 'dialing_protocols.c',
-    dependencies: [without_debug_info, sim_world, replica, rpc, telemetry, msg, db, quic])
+    dependencies: [without_debug_info, sim_world, replica, cluster, node, rpc, telemetry, msg, db, quic])
   foreach part : ['names', 'dialer']
     test('conformance/' + part, dialing_test, args: part, suite: 'conformance', timeout: 300)
   endforeach

@@ -108,11 +108,13 @@ sources_parse(const char *text, struct sources *out_sources, char out_why[SKEIN_
 
 /* One family only, so that a node with both does not count twice. */
 static int
-look_up(struct skein_dns *dns, const char *host, struct skein_dns_addresses *out_addresses)
+look_up(int (*lookup)(struct skein_dns *, const char *, enum skein_dns_family,
+                      struct skein_dns_addresses *, uint64_t),
+        struct skein_dns *dns, const char *host, struct skein_dns_addresses *out_addresses)
 {
-    int rc = skein_dns_lookup(dns, host, SKEIN_DNS_V4, out_addresses, skein_deadline_in(LOOKUP_NS));
+    int rc = lookup(dns, host, SKEIN_DNS_V4, out_addresses, skein_deadline_in(LOOKUP_NS));
     if (rc == -SKEIN_ENOTFOUND)
-        rc = skein_dns_lookup(dns, host, SKEIN_DNS_V6, out_addresses, skein_deadline_in(LOOKUP_NS));
+        rc = lookup(dns, host, SKEIN_DNS_V6, out_addresses, skein_deadline_in(LOOKUP_NS));
     return rc;
 }
 
@@ -128,11 +130,13 @@ add_found(struct skein_cluster_found *found, struct skein_addr addr, uint16_t po
         found->addrs[found->count++] = addr;
 }
 
+/* A host that fails does not hold up the choice of founders, so an expired address must not count
+ * for it. */
 static int
 find_host(struct skein_dns *dns, const char *host, uint16_t port, struct skein_cluster_found *found)
 {
     struct skein_dns_addresses addresses;
-    int rc = look_up(dns, host, &addresses);
+    int rc = look_up(skein_dns_lookup, dns, host, &addresses);
     if (rc == 0)
         add_found(found, addresses.list[0], port);
     else
@@ -152,9 +156,12 @@ find_item(const struct source_item *item, struct skein_dns *dns, uint16_t port,
         rc = find_host(dns, item->host, port, found);
         break;
     case SOURCE_DNS:
-        rc = look_up(dns, item->host, &addresses);
+        rc = look_up(dns_lookup_to_dial, dns, item->host, &addresses);
         for (uint32_t i = 0; rc == 0 && i < addresses.count; i++)
             add_found(found, addresses.list[i], port);
+        /* The last known addresses are dialled, but are no list to choose founders from. */
+        if (rc == 0 && addresses.is_incomplete)
+            rc = -SKEIN_EAGAIN;
         break;
     case SOURCE_SRV:
         /* Founders need a majority of this list, so nodes must not draw different parts of it. */

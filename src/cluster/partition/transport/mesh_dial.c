@@ -205,18 +205,22 @@ read_verdict(struct mesh_queue *queue, uint64_t deadline_ns)
     return -SKEIN_EIDENTITY;
 }
 
-/* Connects and sends the hello, and then waits for the acceptor's first byte. */
+/* Connects and sends the hello, and then waits for the acceptor's first byte. Each @turn begins
+ * with another address of a name, because the one that accepts first may not lead to the node. */
 static int
-greet(struct mesh_queue *queue, const struct replica_peer *peer, enum mesh_greeting greeting,
-      uint64_t map_id, uint64_t deadline_ns)
+greet(struct mesh_queue *queue, const struct replica_peer *peer, uint32_t turn,
+      enum mesh_greeting greeting, uint64_t map_id, uint64_t deadline_ns)
 {
     struct skein_dns_addresses addresses;
+    struct skein_addr list[SKEIN_DNS_ADDRESSES_MAX];
     uint8_t answer;
     if (replica_peer_needs_relay(peer))
         return -EHOSTUNREACH;
     int rc = link_resolve(&queue->shard->mesh.dns, peer, &addresses, deadline_ns);
+    for (uint32_t i = 0; rc == 0 && i < addresses.count; i++)
+        list[i] = addresses.list[(turn + i) % addresses.count];
     if (rc == 0)
-        rc = skein_dial_any(addresses.list, addresses.count, NULL, NULL,
+        rc = skein_dial_any(list, addresses.count, NULL, NULL,
                             timeouts_deadline(partition_timeouts(queue->shard), TIMEOUT_ANSWER));
     if (rc < 0)
         return rc;
@@ -230,7 +234,7 @@ bool
 mesh_finds_twin(struct partition_shard *shard, const struct replica_peer *place, uint64_t map_id)
 {
     struct mesh_queue queue = {.shard = shard, .target = shard->node};
-    int rc = greet(&queue, place, MESH_PLAINTEXT, map_id,
+    int rc = greet(&queue, place, 0, MESH_PLAINTEXT, map_id,
                    timeouts_deadline(partition_timeouts(shard), TIMEOUT_COMMIT));
     skein_stream_close(queue.stream);
     return rc == 0;
@@ -238,13 +242,14 @@ mesh_finds_twin(struct partition_shard *shard, const struct replica_peer *place,
 
 /* Asks @peer for its key history, to learn a new key that the listed key has endorsed. */
 static void
-ask_for_successor(struct partition_shard *shard, const struct replica_peer *peer, uint32_t epoch)
+ask_for_successor(struct partition_shard *shard, const struct replica_peer *peer, uint32_t turn,
+                  uint32_t epoch)
 {
     struct mesh_queue queue = {.shard = shard, .target = peer->node};
     struct key_history history = {0};
     uint64_t deadline_ns = timeouts_deadline(partition_timeouts(shard), TIMEOUT_COMMIT);
     bool is_endorsed =
-        greet(&queue, peer, MESH_KEY_HISTORY, 0, deadline_ns) == 0 &&
+        greet(&queue, peer, turn, MESH_KEY_HISTORY, 0, deadline_ns) == 0 &&
         skein_stream_read_all(queue.stream, &history, offsetof(struct key_history, list),
                               deadline_ns) == 0 &&
         history.count <= SUCCESSION_COUNT_MAX &&
@@ -334,7 +339,8 @@ open_stream(struct mesh_queue *queue, uint32_t failure_count)
     uint64_t deadline_ns = timeouts_deadline(partition_timeouts(queue->shard), TIMEOUT_OPERATION);
     if (goes_by_link(shard, listed, failure_count))
         return open_link_stream(queue, &peer, deadline_ns);
-    int rc = greet(queue, &peer, keyed ? MESH_KEYED : MESH_PLAINTEXT,
+    uint32_t turn = (failure_count + 1) / 2; /* only every second attempt need use the name */
+    int rc = greet(queue, &peer, turn, keyed ? MESH_KEYED : MESH_PLAINTEXT,
                    shard->map ? shard->map->id : 0, deadline_ns);
     /*
      * Alternate between the new key and the previous key. Until the map has the new key, the root
@@ -349,7 +355,7 @@ open_stream(struct mesh_queue *queue, uint32_t failure_count)
     /* Ask the peer for its new key, because the map may lag for a long time: the root records no
      * key while another membership change waits. */
     if (rc == -SKEIN_EIDENTITY && keyed)
-        ask_for_successor(shard, &peer, epoch);
+        ask_for_successor(shard, &peer, turn, epoch);
     return rc < 0 ? rc : read_verdict(queue, deadline_ns);
 }
 
