@@ -6,8 +6,6 @@
 #include <stdarg.h>
 #include <stdio.h>
 
-#include "base/hash/crc32c.h"
-
 #define BLOCK_BYTES ((size_t)16 << 10)
 
 struct text_block {
@@ -54,7 +52,7 @@ void
 document_deinit(struct document *document)
 {
     text_pool_deinit(&document->pool);
-    mem_free(document->buckets);
+    hash_table_deinit(&document->members);
     *document = (struct document){0};
 }
 
@@ -80,46 +78,22 @@ document_text(struct document *document, const char *data, size_t count)
     return (struct document_text){text_pool_copy(&document->pool, data, count), count};
 }
 
-static struct value **
-bucket(const struct document *document, const struct value *table, struct document_text key)
+static uint64_t
+hash_of(const struct value *table, struct document_text key)
 {
-    uint64_t hash = (crc32c(0, key.data, key.count) + (uint64_t)(uintptr_t)table) *
-                    UINT64_C(0x9e3779b97f4a7c15);
-    return &document->buckets[(hash >> 32) & (document->bucket_count - 1)];
+    return hash_bytes((uintptr_t)table, key.data, key.count);
 }
 
 struct value *
 document_find(const struct document *document, const struct value *table, struct document_text key)
 {
-    struct value *value = document->buckets ? *bucket(document, table, key) : NULL;
-    while (value && (value->parent != table || value->key.count != key.count ||
-                     memcmp(value->key.data, key.data, key.count) != 0))
-        value = value->hash_next;
+    uint64_t hash = hash_of(table, key);
+    struct value *value = NULL;
+    while ((value = hash_table_find(&document->members, hash, value)))
+        if (value->parent == table && value->key.count == key.count &&
+            memcmp(value->key.data, key.data, key.count) == 0)
+            break;
     return value;
-}
-
-static void
-link_member(struct document *document, struct value *value)
-{
-    struct value **head = bucket(document, value->parent, value->key);
-    value->hash_next = *head;
-    *head = value;
-}
-
-static void
-grow_index(struct document *document)
-{
-    struct value **old = document->buckets;
-    size_t old_count = document->bucket_count;
-    document->bucket_count = old_count ? 8 * old_count : 256;
-    document->buckets = mem_zalloc(document->bucket_count * sizeof(struct value *));
-    for (size_t i = 0; i < old_count; i++) {
-        for (struct value *value = old[i], *next; value; value = next) {
-            next = value->hash_next;
-            link_member(document, value);
-        }
-    }
-    mem_free((void *)old);
 }
 
 bool
@@ -158,8 +132,8 @@ document_add(struct document *document, struct value *parent, struct document_te
         return NULL;
     struct value *value = text_pool_alloc(&document->pool, sizeof(*value));
     *value = (struct value){.type = type, .line = line, .text = {"", 0}, .parent = parent};
-    if (++document->value_count > document->bucket_count)
-        grow_index(document);
+    if (document->value_count++ == 0)
+        document->members = HASH_TABLE_OF(struct value, member_link, hash, 0);
     if (!parent)
         return value;
     value->depth = (uint16_t)(parent->depth + 1);
@@ -167,7 +141,8 @@ document_add(struct document *document, struct value *parent, struct document_te
     parent->last = value;
     if (is_member) {
         value->key = key;
-        link_member(document, value);
+        value->hash = hash_of(parent, key);
+        hash_table_add(&document->members, value);
     }
     return value;
 }

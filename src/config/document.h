@@ -6,6 +6,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "base/hash/table.h"
 #include "base/assert.h"
 #include "base/wire.h"
 
@@ -54,7 +55,8 @@ struct value {
     struct document_text text;
     const char *spelling; /* of a scalar that is no string, as the file has it: 007, 1_000, True */
     struct value *parent, *first, *last, *next;
-    struct value *hash_next;
+    struct skein_list member_link;
+    uint64_t hash;
 };
 
 /* Memory that is freed all at once. Zeroed is empty. */
@@ -70,8 +72,8 @@ void text_pool_deinit(struct text_pool *pool);
 struct document {
     struct value *root;
     struct text_pool pool;
-    struct value **buckets; /* the members of all tables, by table and key */
-    size_t bucket_count, value_count, text_bytes;
+    struct hash_table members; /* the members of all tables, by table and key */
+    size_t value_count, text_bytes;
     bool has_text; /* the input has more than white space */
     bool is_piped; /* the input came from a pipe or standard input, and cannot be read again */
     uint32_t error_line; /* 0 if the error concerns the whole file */

@@ -32,7 +32,7 @@ static const struct skein_metric dns_rows[] = {
     {"skein_dns_evicted_total", "Answers evicted from the full cache.", SKEIN_COUNTER,
      SKEIN_FIELD(struct skein_dns, stats.evicted_count)},
     {"skein_dns_cached", "Answers in the cache.", SKEIN_GAUGE,
-     SKEIN_FIELD(struct skein_dns, cached_count)},
+     SKEIN_FIELD(struct skein_dns, by_name.count)},
 };
 
 void

@@ -15,6 +15,7 @@ gossip_open(const struct gossip_options *options, uint64_t now_ns)
     skein_assert(options->member_count_max > 0 && options->probe_ns > 0);
     gossip->options = *options;
     prng_init(&gossip->prng, options->seed);
+    gossip->by_id = HASH_TABLE_OF(struct gossip_node, id_link, hash, 0);
     list_init(&gossip->updates);
     list_init(&gossip->broadcasts);
     gossip->sequence = (uint32_t)prng_next(&gossip->prng);
@@ -36,7 +37,7 @@ gossip_close(struct gossip *gossip)
         mem_free(gossip->nodes[i]);
     }
     mem_free(gossip->nodes);
-    mem_free(gossip->table);
+    hash_table_deinit(&gossip->by_id);
     mem_free(gossip->suspects);
     mem_free(gossip);
 }

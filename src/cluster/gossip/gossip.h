@@ -45,7 +45,8 @@ struct gossip_node {
     uint64_t incarnation; /* only the node itself raises it */
     uint64_t since_ns;    /* in this state */
     uint32_t accusers[GOSSIP_CONFIRMATIONS + 1];
-    struct skein_list update_link;
+    struct skein_list update_link, id_link;
+    uint64_t hash; /* of the id */
 };
 
 static inline bool

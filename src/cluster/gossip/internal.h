@@ -2,6 +2,7 @@
 #ifndef CLUSTER_GOSSIP_INTERNAL_H
 #define CLUSTER_GOSSIP_INTERNAL_H
 
+#include "base/hash/table.h"
 #include "base/list.h"
 #include "base/prng.h"
 #include "cluster/gossip/gossip.h"
@@ -70,8 +71,7 @@ struct gossip {
 
     struct gossip_node **nodes; /* this node, then the others in the order of probing */
     size_t count, capacity;
-    struct gossip_node **table; /* open addressing by id */
-    size_t table_size;
+    struct hash_table by_id;
     uint64_t digest; /* of the live nodes and their incarnations */
     struct gossip_node **suspects;
     size_t suspect_count, suspect_capacity;

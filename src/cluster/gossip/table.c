@@ -3,30 +3,20 @@
 #include "cluster/gossip/internal.h"
 
 /* Ids are public keys of admitted nodes, so their first bytes are a good hash. */
-static struct gossip_node **
-slot_of(const struct gossip *gossip, const struct skein_public_key *id)
+static uint64_t
+hash_of(const struct skein_public_key *id)
 {
-    size_t mask = gossip->table_size - 1, at = wire_load(id->bytes, 8) & mask;
-    while (gossip->table[at] && memcmp(&gossip->table[at]->id, id, sizeof *id) != 0)
-        at = (at + 1) & mask;
-    return &gossip->table[at];
-}
-
-static void
-rebuild(struct gossip *gossip)
-{
-    mem_free(gossip->table);
-    for (gossip->table_size = 16; gossip->table_size < 3 * gossip->count;)
-        gossip->table_size *= 2;
-    gossip->table = mem_zalloc(gossip->table_size * sizeof(struct gossip_node *));
-    for (size_t i = 0; i < gossip->count; i++)
-        *slot_of(gossip, &gossip->nodes[i]->id) = gossip->nodes[i];
+    return wire_load(id->bytes, 8);
 }
 
 struct gossip_node *
 node_table_find(const struct gossip *gossip, const struct skein_public_key *id)
 {
-    return *slot_of(gossip, id);
+    struct gossip_node *node = NULL;
+    while ((node = hash_table_find(&gossip->by_id, hash_of(id), node)))
+        if (memcmp(&node->id, id, sizeof *id) == 0)
+            break;
+    return node;
 }
 
 struct gossip_node *
@@ -51,10 +41,8 @@ node_table_add(struct gossip *gossip, const struct skein_public_key *id)
     gossip->nodes[gossip->count] = node;
     gossip->nodes[gossip->count++] = gossip->nodes[at];
     gossip->nodes[at] = node;
-    if (2 * gossip->count > gossip->table_size)
-        rebuild(gossip);
-    else
-        *slot_of(gossip, id) = node;
+    node->hash = hash_of(id);
+    hash_table_add(&gossip->by_id, node);
     return node;
 }
 
@@ -72,13 +60,13 @@ node_table_forget(struct gossip *gossip, uint64_t before_ns)
             gossip->probe.target = NULL;
         gossip->stats.member_counts[node->state]--;
         list_remove(&node->update_link);
+        hash_table_remove(&gossip->by_id, node);
         mem_free(node->meta);
         mem_free(node);
     }
     if (kept == gossip->count)
         return;
     gossip->count = kept;
-    rebuild(gossip);
     node_table_check(gossip);
 }
 
@@ -86,12 +74,9 @@ void
 node_table_check(const struct gossip *gossip)
 {
     uint64_t counts[GOSSIP_STATE_COUNT] = {0};
-    size_t indexed_count = 0;
-    for (size_t i = 0; i < gossip->table_size; i++)
-        indexed_count += gossip->table[i] != NULL;
     for (size_t i = 0; i < gossip->count; i++)
         counts[gossip->nodes[i]->state]++;
-    skein_assert(indexed_count == gossip->count && 2 * indexed_count <= gossip->table_size);
+    skein_assert(gossip->by_id.count == gossip->count);
     skein_assert(memcmp(counts, gossip->stats.member_counts, sizeof counts) == 0);
     skein_assert(gossip->suspect_count == counts[GOSSIP_SUSPECT]);
     list_for_each (link, &gossip->updates) {

@@ -54,7 +54,7 @@ skein_dns_open_why(struct skein_dns **out_dns, const struct skein_dns_options *o
     struct skein_dns *dns = mem_zalloc(sizeof(*dns));
     OBJECT_OPEN(dns);
     dns->shard = skein_shard_current();
-    list_init(&dns->cached);
+    dns_cache_init(dns);
     skein_semaphore_init(&dns->slots, options->query_count_max);
     skein_waitq_init(&dns->background_ended);
     dns->options = *options;
@@ -103,7 +103,7 @@ skein_dns_stats_read(const struct skein_dns *dns, struct skein_dns_stats *out_st
     OBJECT_CHECK(dns);
     OWNER_CHECK(dns->shard);
     *out_stats = dns->stats;
-    out_stats->cached_count = dns->cached_count;
+    out_stats->cached_count = (uint32_t)dns->by_name.count;
 }
 
 /* ---- addresses ---- */

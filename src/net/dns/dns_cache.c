@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include <string.h>
 
-#include "base/hash/crc32c.h"
 #include "base/mem.h"
 #include "base/units.h"
 #include "core/fiber/fiber.h"
@@ -9,12 +8,12 @@
 #include "skein/group.h"
 
 #define ALIASES_MAX 8
-#define BUCKET_COUNT_MIN 8
 
 /* Addresses and aliases stay after they expire, until an answer replaces them or the cache is full.
  * Only dns_cache_last returns them then. */
 struct dns_cached {
-    struct skein_list link, bucket_link;
+    struct skein_list link, name_link;
+    uint64_t hash;
     struct skein_dns *dns;
     enum dns_type type;
     char *name;
@@ -36,8 +35,7 @@ drop(struct skein_dns *dns, struct dns_cached *cached)
 {
     skein_assert(cached->waiting_count == 0);
     list_remove(&cached->link);
-    list_remove(&cached->bucket_link);
-    dns->cached_count--;
+    hash_table_remove(&dns->by_name, cached);
     mem_free(cached->name);
     mem_free(cached->alias);
     mem_free(cached->records);
@@ -60,6 +58,13 @@ end_background(struct skein_dns *dns)
 }
 
 void
+dns_cache_init(struct skein_dns *dns)
+{
+    list_init(&dns->cached);
+    dns->by_name = HASH_TABLE_OF(struct dns_cached, name_link, hash, 0);
+}
+
+void
 dns_cache_deinit(struct skein_dns *dns)
 {
     if (dns->background_count > 0)
@@ -69,7 +74,7 @@ dns_cache_deinit(struct skein_dns *dns)
         skein_assert(!cached->pending);
         drop(dns, cached);
     }
-    mem_free(dns->buckets);
+    hash_table_deinit(&dns->by_name);
 }
 
 void
@@ -82,39 +87,15 @@ dns_cache_forget(struct skein_dns *dns)
     }
 }
 
-static struct skein_list *
-bucket_of(const struct skein_dns *dns, const char *name)
-{
-    return &dns->buckets[crc32c(0, name, strlen(name)) & (dns->bucket_count - 1)];
-}
-
-static void
-double_buckets(struct skein_dns *dns)
-{
-    mem_free(dns->buckets);
-    dns->bucket_count = dns->bucket_count ? 2 * dns->bucket_count : BUCKET_COUNT_MIN;
-    dns->buckets = mem_alloc(dns->bucket_count * sizeof(dns->buckets[0]));
-    for (size_t i = 0; i < dns->bucket_count; i++)
-        list_init(&dns->buckets[i]);
-    list_for_each (link, &dns->cached) {
-        struct dns_cached *cached = LIST_ENTRY(link, struct dns_cached, link);
-        cached->bucket_link = (struct skein_list){0};
-        list_push_back(bucket_of(dns, cached->name), &cached->bucket_link);
-    }
-}
-
 static struct dns_cached *
 find(struct skein_dns *dns, const char *name, enum dns_type type)
 {
-    if (dns->bucket_count == 0)
-        return NULL;
-    struct skein_list *bucket = bucket_of(dns, name);
-    list_for_each (link, bucket) {
-        struct dns_cached *cached = LIST_ENTRY(link, struct dns_cached, bucket_link);
+    uint64_t hash = hash_bytes(0, name, strlen(name));
+    struct dns_cached *cached = NULL;
+    while ((cached = hash_table_find(&dns->by_name, hash, cached)))
         if (cached->type == type && strcmp(cached->name, name) == 0)
-            return cached;
-    }
-    return NULL;
+            break;
+    return cached;
 }
 
 /* Make room by dropping what has not been used for longest; those who wait are not dropped. */
@@ -123,7 +104,7 @@ make_room(struct skein_dns *dns)
 {
     list_for_each_safe (link, &dns->cached) {
         struct dns_cached *cached = LIST_ENTRY(link, struct dns_cached, link);
-        if (dns->cached_count < dns->options.cache_count_max)
+        if (dns->by_name.count < dns->options.cache_count_max)
             return;
         if (cached->pending || cached->waiting_count > 0)
             continue;
@@ -136,8 +117,6 @@ static struct dns_cached *
 begin(struct skein_dns *dns, const char *name, enum dns_type type)
 {
     make_room(dns);
-    if (dns->cached_count == dns->bucket_count)
-        double_buckets(dns);
     struct dns_cached *cached = mem_zalloc(sizeof(*cached));
     cached->dns = dns;
     cached->type = type;
@@ -145,8 +124,8 @@ begin(struct skein_dns *dns, const char *name, enum dns_type type)
     cached->pending = true;
     skein_waitq_init(&cached->answered);
     list_push_back(&dns->cached, &cached->link);
-    list_push_back(bucket_of(dns, name), &cached->bucket_link);
-    dns->cached_count++;
+    cached->hash = hash_bytes(0, name, strlen(name));
+    hash_table_add(&dns->by_name, cached);
     return cached;
 }
 

@@ -2,6 +2,7 @@
 #ifndef NET_DNS_INTERNAL_H
 #define NET_DNS_INTERNAL_H
 
+#include "base/hash/table.h"
 #include "base/list.h"
 #include "net/dns/dns_config.h"
 #include "net/dns/dns_wire.h"
@@ -29,11 +30,10 @@ struct skein_dns {
     struct dns_config config;
     size_t entry_count; /* hosts of the options: the first ones */
     struct dns_stamp stamps[2];
-    uint64_t followed_ns;       /* when the files were looked at last */
-    struct skein_list cached;   /* struct dns_cached, the one used last at the end */
-    struct skein_list *buckets; /* the same entries, by the hash of their names */
-    size_t bucket_count;        /* 0 or a power of two, and at least cached_count */
-    uint32_t cached_count, pending_count;
+    uint64_t followed_ns;      /* when the files were looked at last */
+    struct skein_list cached;  /* struct dns_cached, the one used last at the end */
+    struct hash_table by_name; /* the same entries */
+    uint32_t pending_count;
     struct skein_semaphore slots; /* one for each of query_count_max queries */
     uint32_t background_count;    /* the pending queries whose first asker has given up */
     struct skein_waitq background_ended;
@@ -90,6 +90,7 @@ int dns_service_unweighted(struct skein_dns *dns, const char *name,
                            struct skein_dns_services *out_services,
                            uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
+void dns_cache_init(struct skein_dns *dns);
 /* dns_cache_deinit - end the background queries, and free the cache. Suspends if there are any. */
 void dns_cache_deinit(struct skein_dns *dns);
 /* dns_cache_forget - all but what somebody waits for. */

@@ -102,7 +102,7 @@ change_files(struct check *check, struct skein_dns *dns, const char *dir, uint16
     dns->followed_ns = 0; /* long ago */
     CHECK(check, skein_dns_lookup(dns, "later", SKEIN_DNS_ANY, &out, soon_ns) == 0);
     CHECK(check, out.count == 2 && out.list[0].ip[15] == 2 && out.list[1].ip[15] == 45);
-    CHECK(check, dns->cached_count == 0);
+    CHECK(check, dns->by_name.count == 0);
     CHECK(check, dns->config.search_count == 1);
     CHECK(check, strcmp(dns->config.search[0], "other.test") == 0);
     CHECK(check, dns->config.servers[0].port == port);
