@@ -17,7 +17,9 @@ from .session import Failed, Run, Session, estimate, mean, output, ratios
 NODES, PARTITIONS, WRITERS = (1, 2, 3, 4), 8, 16
 FLAGS = "--partitions", str(PARTITIONS), "--preset", "production"
 # A transfer takes about a second, so a turn must be much longer than in other sections.
-TURN_STRETCH = 12
+TURN_STRETCH, TURN_SECONDS_MIN, TURN_SECONDS_MAX = 5, 4, 15
+# Before a turn counts, the nodes get this long to find the contended keys and form their groups.
+WARM_UP_SECONDS = 3
 # A group of nodes, and a way to get onto the host of one of them.
 Nodes = tuple[Any, Callable[[int], AbstractContextManager[object]]]
 
@@ -63,7 +65,8 @@ def transfers(session: Session, nodes: Nodes, account_count: int, tag: str) -> R
         for node in (NODES * WRITERS)[:WRITERS]:
             with beside(node):
                 clients.append(stack.enter_context(group.client(node)))
-        end = time.monotonic() + session.form.seconds * TURN_STRETCH
+        warm = time.monotonic() + WARM_UP_SECONDS
+        end = warm + min(max(session.form.seconds * TURN_STRETCH, TURN_SECONDS_MIN), TURN_SECONDS_MAX)
         for client in clients:
             waiting.register(client.socket, selectors.EVENT_READ, client)
             send(client)
@@ -72,11 +75,14 @@ def transfers(session: Session, nodes: Nodes, account_count: int, tag: str) -> R
                 for _ in range(4):
                     if isinstance(reply := ready.data.read(), peers.Error):
                         raise Failed(f"a transfer among {account_count} accounts: {reply}")
-                count, took = count + 1, took + time.monotonic() - sent[ready.data]
+                if sent[ready.data] >= warm:
+                    count, took = count + 1, took + time.monotonic() - sent[ready.data]
                 if time.monotonic() < end:
                     send(ready.data)
                 else:
                     waiting.unregister(ready.fileobj)
+    if count == 0:
+        raise Failed(f"no transfer among {account_count} accounts began during its turn")
     return {"per_sec": WRITERS * count / took}
 
 
