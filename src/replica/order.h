@@ -20,6 +20,9 @@
  */
 
 #define ORDER_STAMP_BYTES 24u
+/* A serial with this bit has an *epoch* above its low 32 bits, which rises only when the origin
+ * abandons a write that another node coordinates. Release 0.9.0 never sets the bit. */
+#define ORDER_HAS_EPOCH (UINT64_C(1) << 62)
 
 struct replica;
 
@@ -58,7 +61,32 @@ order_next_number(struct order_origin *origin)
 static inline void
 order_abandon(struct order_origin *origin, struct order_stamp stamp)
 {
-    (void)atomic_compare_exchange_strong(&origin->serial, &stamp.serial, stamp.serial + 1);
+    (void)atomic_compare_exchange_strong(&origin->serial, &stamp.serial,
+                                         (stamp.serial + 1) | ORDER_HAS_EPOCH);
+}
+
+static inline uint64_t
+order_epoch_of(uint64_t serial)
+{
+    return (serial & ~ORDER_HAS_EPOCH) >> 32;
+}
+
+/* order_abandon_coordinated - like order_abandon, for a write that was sent to another node's
+ * coordinator when the origin had @sent_serial. The next write then changes order_version. */
+static inline void
+order_abandon_coordinated(struct order_origin *origin, uint64_t sent_serial)
+{
+    uint64_t raised = (order_epoch_of(sent_serial) + 1) << 32 | ORDER_HAS_EPOCH;
+    uint64_t serial = atomic_load(&origin->serial);
+    while (serial < raised && !atomic_compare_exchange_weak(&origin->serial, &serial, raised))
+        continue;
+}
+
+/* order_first_version - the order_version in @term of a replica that has admitted no new epoch. */
+static inline uint64_t
+order_first_version(uint64_t term)
+{
+    return UINT64_C(1) << 63 | term << 32;
 }
 
 /* order_can_renew - whether a new stamp for @term would differ from the @refused one. */
@@ -97,8 +125,8 @@ void order_learn_term(struct replica *replica, uint64_t term);
 /* order_take_serial - admit the serial of @stamp on a leader. Returns false if the leader has
  * already admitted a higher serial from the same origin. */
 bool order_take_serial(struct replica *replica, struct order_stamp stamp);
-/* order_version - a number, never 0, that changes with the applied term and with each new serial
- * that this replica admits. */
+/* order_version - a number, never 0, that changes with the applied term and with each new epoch
+ * that this replica admits. A new serial without ORDER_HAS_EPOCH counts as a new epoch. */
 uint64_t order_version(const struct replica *replica);
 
 #endif

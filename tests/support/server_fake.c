@@ -577,6 +577,12 @@ partition_has_live_leader(struct partition_shard *shard, uint32_t id)
     return !partition_lacks_leader(shard, id);
 }
 
+uint64_t
+partition_known_term(struct partition_shard *shard, uint32_t id)
+{
+    return 0;
+}
+
 bool
 replica_has_live_leader(struct replica *replica)
 {

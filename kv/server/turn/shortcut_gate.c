@@ -11,6 +11,9 @@
 /* The pause between attempts to open the gate. Each attempt costs a log entry in every partition,
  * and fails as long as any partition is down. */
 #define PAUSE_NS UINT64_C(1000000000)
+/* Attempts that succeed but take this long are rare enough without a pause. */
+#define SLOW_ATTEMPT_NS (PAUSE_NS / 10)
+#define LOOK_NS (PAUSE_NS / 100)
 
 static uint64_t
 serial_of(struct kv_server *server)
@@ -25,7 +28,7 @@ static void
 open_gate_main(void *arg)
 {
     struct kv_server *server = arg;
-    uint64_t serial = serial_of(server);
+    uint64_t serial = serial_of(server), begun_ns = skein_now_ns();
     uint32_t count = server->layout->count;
     struct kv_call *calls = mem_alloc(count * sizeof(*calls));
     struct wire_writer batch = {0};
@@ -42,7 +45,8 @@ open_gate_main(void *arg)
     }
     if (is_passed)
         server->shortcuts.serial = serial;
-    server->shortcuts.next_ns = skein_deadline_in(PAUSE_NS);
+    bool was_slow = skein_now_ns() - begun_ns >= SLOW_ATTEMPT_NS;
+    server->shortcuts.next_ns = skein_deadline_in(is_passed && was_slow ? 0 : PAUSE_NS);
     wire_writer_deinit(&batch);
     mem_free(calls);
 }
@@ -57,6 +61,16 @@ kv_shortcut_gate_is_open(struct kv_server *server)
         skein_spawn(&shortcuts->fiber, "barrier", open_gate_main, server, SKEIN_STACK_SMALL) == 0)
         shortcuts->next_ns = SKEIN_NEVER;
     return false;
+}
+
+bool
+kv_shortcut_gate_await(struct kv_server *server, uint64_t deadline_ns)
+{
+    while (!kv_shortcut_gate_is_open(server))
+        if (server->shortcuts.next_ns != SKEIN_NEVER || skein_now_ns() >= deadline_ns ||
+            skein_sleep(skein_deadline_in(LOOK_NS)) < 0)
+            return false;
+    return true;
 }
 
 void

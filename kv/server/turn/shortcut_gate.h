@@ -31,5 +31,8 @@ void kv_shortcut_gate_deinit(struct kv_shortcut_gate *shortcuts);
 /* kv_shortcut_gate_is_open - whether a write may take a shortcut. If not, the gate is opened in the
  * background. It does not suspend. */
 bool kv_shortcut_gate_is_open(struct kv_server *server);
+/* kv_shortcut_gate_await - the same, but wait until @deadline_ns for an attempt to open it that is
+ * under way. Suspends. */
+bool kv_shortcut_gate_await(struct kv_server *server, uint64_t deadline_ns);
 
 #endif

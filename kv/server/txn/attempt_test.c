@@ -711,15 +711,50 @@ with_partitions(clock_case_fn *body)
     kv_server_free(server);
 }
 
+/* Contention spreads only while many writes find new contended keys. */
+static void
+spreading_contention(void)
+{
+    struct kv_contention contention = {.hot_ns = 100};
+    uint8_t name = 0;
+    const struct kv_arg key = {&name, 1};
+    for (int i = 0; i < 10; i++)
+        kv_contention_note(&contention, key, 1, 1000);
+    EXPECT(!kv_contention_is_spreading(&contention, 1000));
+    for (name = 1; name < 10; name++)
+        kv_contention_note(&contention, key, 1, 1000);
+    EXPECT(kv_contention_is_spreading(&contention, 1000));
+    EXPECT(!kv_contention_is_spreading(&contention, 1100));
+    for (name = 10; name < 20; name++) {
+        for (int i = 0; i < 50; i++)
+            kv_contention_count_write(&contention);
+        kv_contention_note(&contention, key, 1, 1000);
+    }
+    EXPECT(!kv_contention_is_spreading(&contention, 1000));
+}
+
 int
 main(void)
 {
-    static clock_case_fn *cases[] = {rounds,           conflict,           pages,
-                                     random_choices,   clocks_differ,      malformed_replies,
-                                     pruning,          undone_script,      long_scripts,
-                                     distant_scripts,  table_limits,       fetching_ahead,
-                                     time_under_locks, guard_without_room, unconfirmed_messages,
-                                     late_trials,      distant_locks,      slow_forwarded_commit,
-                                     deferred_keys};
+    static clock_case_fn *cases[] = {rounds,
+                                     conflict,
+                                     pages,
+                                     random_choices,
+                                     clocks_differ,
+                                     malformed_replies,
+                                     pruning,
+                                     undone_script,
+                                     long_scripts,
+                                     distant_scripts,
+                                     table_limits,
+                                     fetching_ahead,
+                                     time_under_locks,
+                                     guard_without_room,
+                                     unconfirmed_messages,
+                                     late_trials,
+                                     distant_locks,
+                                     slow_forwarded_commit,
+                                     deferred_keys,
+                                     spreading_contention};
     return CLOCK_CASES_RUN(cases, with_partitions);
 }

@@ -5,9 +5,13 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/amount.h"
 #include "replica/locks/locks.h"
 
 #define SHOWN_NS UINT64_C(10000000000)
+/* Contention is spreading while more than one in this many writes finds a new contended key. */
+#define SPREAD_PER_KEY 16u
+#define SPREAD_MAX (4 * SPREAD_PER_KEY)
 
 struct kv_key_name
 kv_key_name_of(struct kv_arg key)
@@ -58,6 +62,10 @@ kv_contention_note(struct kv_contention *contention, struct kv_arg key, uint64_t
     bool was_cold = contention->last_ns == 0 || contention->last_ns + contention->hot_ns <= now_ns;
     if (entry->last_ns + SHOWN_NS <= now_ns)
         entry->wait_count = 0;
+    if (was_cold)
+        contention->spread = 0;
+    if (entry->last_ns == 0 || entry->last_ns + contention->hot_ns <= now_ns)
+        contention->spread = (uint8_t)amount_min(contention->spread + SPREAD_PER_KEY, SPREAD_MAX);
     contention->has_one_conflict = was_cold && wait_count == 1;
     entry->wait_count += wait_count;
     entry->name = kv_key_name_of(key);
@@ -81,6 +89,18 @@ kv_contention_is_hot(const struct kv_contention *contention, struct kv_arg key, 
         return false;
     const struct kv_contended_key *entry = find(contention, key);
     return entry && entry->last_ns + contention->hot_ns > now_ns;
+}
+
+void
+kv_contention_count_write(struct kv_contention *contention)
+{
+    contention->spread -= contention->spread > 0;
+}
+
+bool
+kv_contention_is_spreading(const struct kv_contention *contention, uint64_t now_ns)
+{
+    return contention->spread > SPREAD_PER_KEY && contention->last_ns + contention->hot_ns > now_ns;
 }
 
 static int

@@ -34,6 +34,8 @@ struct kv_contention {
     uint64_t last_ns;      /* of any key */
     uint64_t hot_ns;       /* how long a key stays contended; its owner sets this */
     bool has_one_conflict; /* and no other recent sign of contention, on any key */
+    /* Rises with each key that becomes contended, and falls with each write. */
+    uint8_t spread;
 };
 
 struct kv_key_name kv_key_name_of(struct kv_arg key);
@@ -45,6 +47,11 @@ void kv_contention_note(struct kv_contention *contention, struct kv_arg key, uin
 /* kv_contention_is_hot - whether that has happened within the last hot_ns. */
 bool kv_contention_is_hot(const struct kv_contention *contention, struct kv_arg key,
                           uint64_t now_ns);
+/* kv_contention_count_write - a write that may join a group has begun. */
+void kv_contention_count_write(struct kv_contention *contention);
+/* kv_contention_is_spreading - whether new keys become contended so often that a write is likely to
+ * have a rival even if none of its keys is hot yet. */
+bool kv_contention_is_spreading(const struct kv_contention *contention, uint64_t now_ns);
 /* kv_contention_add - add the keys of the last ten seconds to @sum, and sort it by descending
  * wait_count. */
 void kv_contention_add(struct kv_contention *sum, const struct kv_contention *contention,

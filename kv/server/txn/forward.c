@@ -9,7 +9,7 @@
  *    request itself, and so explains all errors.
  * 3. It commits only if no participant's order version (replica/order.h) has changed since before
  *    it was sent, so it cannot follow a write that its client made after giving up. The
- *    coordinator's *view* is a number that grows whenever a final LOCK shows it a new version.
+ *    coordinator's *view* is a number that grows whenever it learns of a new version.
  *    A request names the last view that its sender was told, and the coordinator must have known
  *    the versions of the request's partitions by then.
  *
@@ -26,12 +26,14 @@
 #include "base/sometimes.h"
 #include "base/units.h"
 #include "cluster/partition/node.h"
+#include "cluster/partition/transport/router.h"
 #include "kv/command/command.h"
 #include "kv/command/edition.h"
 #include "kv/command/service.h"
 #include "kv/server/timeouts.h"
 #include "kv/server/txn/attempt.h"
 #include "replica/inspect.h"
+#include "replica/order.h"
 #include "replica/replica.h"
 #include "skein/group.h"
 #include "skein/shard.h"
@@ -109,6 +111,15 @@ take_view_and_reply(struct kv_txn_request *request, struct bytes reply, uint64_t
     return take_reply(request, bytes_borrow(reply.data + 8, reply.count - 8));
 }
 
+/* The gate opens in one commit. A group of this server would take at least two, and would be a
+ * rival of the coordinator's groups, so where commits are slow it is better to wait. */
+static bool
+passes_gate(struct kv_server *server)
+{
+    uint64_t wait_ns = kv_txn_has_slow_commits(server) ? 2 * server->txn.coordinator.commit_ns : 0;
+    return kv_shortcut_gate_await(server, skein_deadline_in(wait_ns));
+}
+
 bool
 kv_txn_forward(struct kv_txn_request *request, struct kv_arg key)
 {
@@ -127,13 +138,14 @@ kv_txn_forward(struct kv_txn_request *request, struct kv_arg key)
     const struct replica *replica = partition_local(server->partitions, id);
     if ((replica && replica_leads(replica)) || !has_only_plain_commands(batch) ||
         txn_is_silent(&server->txn.coordinator, id) ||
-        partition_lacks_leader(server->partitions, id) || !kv_shortcut_gate_is_open(server))
+        partition_lacks_leader(server->partitions, id) || !passes_gate(server))
         return false;
     uint64_t *told = &server->txn.views.told[id % KV_TXN_VIEW_COUNT], view = *told;
     bool has_view = kv_server_edition(server) >= KV_EDITION_ORDER;
     request->was_forwarded = true;
-    audit_act(AUDIT_ACT_BYPASSES, NULL, partition_shard_options(server->partitions)->replica.origin,
-              0);
+    struct order_origin *origin = partition_shard_options(server->partitions)->replica.origin;
+    uint64_t serial = atomic_load(&origin->serial);
+    audit_act(AUDIT_ACT_BYPASSES, NULL, origin, 0);
     wire_put_u8(&out, KV_SERVE_TRANSACTION);
     wire_put_u8(&out, (uint8_t)(kv_server_edition(server) | (has_view ? HAS_VIEW : 0)));
     if (has_view)
@@ -155,6 +167,8 @@ kv_txn_forward(struct kv_txn_request *request, struct kv_arg key)
         request->status = -SKEIN_EUNKNOWN;
     else
         request->status = KV_TXN_RESTART;
+    if (call.call.status == -SKEIN_EUNKNOWN || call.call.status == -SKEIN_ECANCELED)
+        order_abandon_coordinated(origin, serial); /* invariant 3 */
     bytes_unref(&call.call.reply);
     wire_writer_deinit(&out);
     return true;
@@ -182,6 +196,25 @@ own_view(struct kv_server *server)
     if (!server->txn.views.own)
         server->txn.views.first = server->txn.views.own = skein_random() >> 1 | 1;
     return server->txn.views.own;
+}
+
+/* Learning a version from a final LOCK costs the forwarded requests two commits, so the coordinator
+ * assumes the usual version of each new term that it hears of. That is as safe as having seen it:
+ * the term had begun before any sender is told the new view, a version never returns to an earlier
+ * value, and the final LOCK must still show this one. */
+static void
+assume_versions(struct kv_server *server)
+{
+    const struct kv_layout *layout = server->layout;
+    (void)own_view(server);
+    for (uint32_t i = 0; i < layout->count && layout->count <= SURVEYED_COUNT_MAX; i++) {
+        struct kv_txn_version *known = version_of(&server->txn.views, layout->parts[i].id);
+        uint64_t term = partition_known_term(server->partitions, known->partition);
+        if (term == 0 || known->version >= order_first_version(term))
+            continue;
+        known->version = order_first_version(term);
+        known->view = ++server->txn.views.own;
+    }
 }
 
 static bool
@@ -275,6 +308,8 @@ serve(struct kv_server *server, struct kv_arg key, struct bytes batch, const uin
     request.may_group = kv_txn_list_keys(batch, &request.keys);
     request.named_bytes = request.keys.count;
     request.view = view ? *view : 0;
+    if (view && (!server->txn.views.are_settled || *view != server->txn.views.own))
+        assume_versions(server);
     bool may_run = request.may_group && (!view || is_own_view(server, *view)) &&
                    !kv_txn_has_old_view(&request);
     int rc = may_run ? kv_txn_run_served(&request, key) : KV_TXN_RESTART;

@@ -178,9 +178,7 @@ await_turn(struct kv_txn_group *group)
 static bool
 reads_without_locks(const struct kv_txn_group *group)
 {
-    const struct kv_server *server = group->attempt.conn->server;
-    return group->wary_count == 0 && WARY_GROUP_COUNT * server->txn.coordinator.commit_ns <
-                                         server->options.command_timeout_ns / 2;
+    return group->wary_count == 0 && !kv_txn_has_slow_commits(group->attempt.conn->server);
 }
 
 static int
@@ -359,22 +357,45 @@ drop_ended(struct kv_server_txn *own, uint64_t now_ns)
     }
 }
 
-/* Returns the latest group of the oldest line that has one of @hashes, or NULL. */
+/* Whether @group's line has so few clients that it can take others without needing more groups. */
+static bool
+has_ample_space(const struct kv_txn_group *group)
+{
+    for (const struct kv_txn_group *other = group->next; other; other = other->next)
+        if (other->line == group->line && other->state == GROUP_OPEN)
+            return false;
+    return group->attempt.request_count < GROUP_REQUESTS_MAX / 2 &&
+           group->bytes < KV_TXN_GROUP_BYTES_MAX / 2;
+}
+
+/* Returns the latest group of @line. */
+static struct kv_txn_group *
+last_of_line(struct kv_txn_group *groups, uint64_t line)
+{
+    while (groups && groups->line != line)
+        groups = groups->next;
+    return groups;
+}
+
+/* Returns the latest group of the oldest line that has one of @hashes, or NULL. While all writes
+ * are grouped, the oldest line of all takes the request if it has the space. */
 static struct kv_txn_group *
 find_line(const struct kv_txn_request *request, const struct key_hashes *hashes)
 {
     struct kv_txn_group *groups = request->conn->server->txn.groups;
-    uint64_t line = UINT64_MAX;
+    uint64_t line = UINT64_MAX, oldest_line = UINT64_MAX;
     for (const struct kv_txn_group *group = groups; group; group = group->next) {
         if (memcmp(group->limits, request->call->command.data + 1, sizeof group->limits) != 0)
             continue;
+        oldest_line = amount_min(oldest_line, group->line);
         for (uint32_t i = 0; i < hashes->count && group->line < line; i++)
             if (line_has(group, hashes->at[i]))
                 line = group->line;
     }
-    while (groups && groups->line != line)
-        groups = groups->next;
-    return groups;
+    if (oldest_line < line && kv_txn_groups_all(request->conn->server) &&
+        has_ample_space(last_of_line(groups, oldest_line)))
+        line = oldest_line;
+    return last_of_line(groups, line);
 }
 
 /* Opens the group that follows @last in its line, or without @last the first of a new line. */

@@ -24,6 +24,8 @@
 /* A key stays contended for this long, or for so many commits if that is longer. */
 #define HOT_NS SECOND_NS
 #define HOT_COMMIT_COUNT 16u
+/* Commits are slow if the command timeout has no time for this many. */
+#define AMPLE_COMMIT_COUNT 32u
 /* Copies of a batch to budget for: the list of its keys, and one command's argument array. */
 #define BATCH_COPY_COUNT 4u
 #define POP_COMMIT_NS UINT64_C(30000000000)
@@ -100,6 +102,30 @@ find_hot_key(const struct kv_txn_request *request, struct kv_arg *out_key)
     return false;
 }
 
+bool
+kv_txn_has_slow_commits(const struct kv_server *server)
+{
+    return AMPLE_COMMIT_COUNT * server->txn.coordinator.commit_ns >=
+           server->options.command_timeout_ns;
+}
+
+bool
+kv_txn_groups_all(const struct kv_server *server)
+{
+    return kv_txn_has_slow_commits(server) &&
+           kv_contention_is_spreading(&server->txn.contention, skein_coarse_now_ns());
+}
+
+/* Whether @request belongs in a group, and because of which key. */
+static bool
+needs_group(const struct kv_txn_request *request, struct kv_arg *out_key)
+{
+    struct wire_reader in = kv_txn_keys_of(request);
+    return request->may_group &&
+           (find_hot_key(request, out_key) ||
+            (kv_txn_groups_all(request->conn->server) && kv_txn_next_key(&in, out_key)));
+}
+
 int
 kv_attempt_use_key(struct kv_attempt *attempt, struct kv_arg key)
 {
@@ -128,8 +154,7 @@ bool
 kv_attempt_should_join(const struct kv_attempt *attempt)
 {
     struct kv_arg key;
-    return !attempt->is_group && attempt->request->may_group &&
-           find_hot_key(attempt->request, &key);
+    return !attempt->is_group && needs_group(attempt->request, &key);
 }
 
 void
@@ -429,7 +454,7 @@ run_request(struct kv_txn_request *request)
         int rc = request->may_group ? await_partitions(request) : 0;
         if (rc < 0)
             return rc;
-        if (request->may_group && find_hot_key(request, &key))
+        if (needs_group(request, &key))
             rc = run_contended(request, key);
         else
             rc = run_alone(request);
@@ -449,6 +474,7 @@ kv_txn_run_served(struct kv_txn_request *request, struct kv_arg key)
     txn_put_list(&request->keys, key.data, key.count);
     if (await_partitions(request) < 0)
         return KV_TXN_RESTART;
+    kv_contention_count_write(&server->txn.contention);
     kv_txn_note_contended(server, key, 0);
     return kv_txn_run_in_group(request, key);
 }
@@ -473,6 +499,8 @@ submit(struct kv_conn *conn, struct replica_call *call, bool may_group,
                         call->command.count <= GROUPED_REQUEST_BYTES_MAX &&
                         kv_server_has(conn->server, KV_FEATURE_TXN_TIME);
     request.named_bytes = request.keys.count;
+    if (request.may_group)
+        kv_contention_count_write(&conn->server->txn.contention);
     stats->started++;
     sometimes("txn.begun");
     int rc = kv_txn_explain_request(&request, run_request(&request));

@@ -73,6 +73,12 @@ bool kv_txn_lists_key(struct bytes keys, uint64_t hash);
 /* kv_txn_is_hot, kv_txn_note_contended - as in contention.h, for this server and its commits. */
 bool kv_txn_is_hot(const struct kv_server *server, struct kv_arg key);
 void kv_txn_note_contended(struct kv_server *server, struct kv_arg key, uint64_t wait_count);
+/* kv_txn_has_slow_commits - whether the commits that a conflict costs could use up a client's time.
+ */
+bool kv_txn_has_slow_commits(const struct kv_server *server);
+/* kv_txn_groups_all - whether all writes join one line, whatever their keys. They do while commits
+ * are slow and contention is spreading, because finding each rival by a conflict takes too long. */
+bool kv_txn_groups_all(const struct kv_server *server);
 
 /* kv_txn_run_in_group - run it in one group of this server (group.c). Suspends. **Returns** its
  * status. */

@@ -15,9 +15,9 @@
 #define HOT_SEED UINT64_C(0x686f74)
 #define WRITER_COUNT 16u
 #define OTHER_CLIENT_COUNT 3u
-/* A commit takes about four syncs under load, and the other clients lock whole partitions and
- * abandon writes, which each cost the writers a few commits more. */
-#define SYNCS_PER_COMMAND 100u
+/* A commit takes three syncs under load. The writers need about eight commits to find their rivals,
+ * and each of the other clients that locks whole partitions meanwhile costs them up to four. */
+#define SYNCS_PER_COMMAND 75u
 #define AUDITED_COUNT_MAX 100u
 
 struct transfers {

@@ -90,8 +90,9 @@ order_take_serial(struct replica *replica, struct order_stamp stamp)
     struct order_seen *seen = &order->seen[at];
     seen->used = ++order->use_count;
     if (stamp.serial > seen->serial) {
+        order->raise_count += !(stamp.serial & ORDER_HAS_EPOCH) ||
+                              order_epoch_of(stamp.serial) != order_epoch_of(seen->serial);
         seen->serial = stamp.serial;
-        order->raise_count++;
     }
     return stamp.serial == seen->serial;
 }
@@ -99,5 +100,5 @@ order_take_serial(struct replica *replica, struct order_stamp stamp)
 uint64_t
 order_version(const struct replica *replica)
 {
-    return UINT64_C(1) << 63 | replica->applied_term << 32 | replica->order.raise_count;
+    return order_first_version(replica->applied_term) | replica->order.raise_count;
 }

@@ -59,6 +59,15 @@ partition_has_live_leader(struct partition_shard *shard, uint32_t id)
     return mesh_connected(shard, leader) && !mesh_is_mute(shard, leader, skein_now_ns());
 }
 
+uint64_t
+partition_known_term(struct partition_shard *shard, uint32_t id)
+{
+    struct replica *replica = partition_local(shard, id);
+    if (replica && replica_phase(replica) == REPLICA_RUNNING)
+        return order_term(replica);
+    return call_hint(shard, id)->term;
+}
+
 uint32_t
 partition_leader(struct partition_shard *shard, const struct partition *partition)
 {

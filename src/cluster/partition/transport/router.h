@@ -24,6 +24,9 @@ struct txn_coordinator *partition_coordinator(struct partition_shard *shard);
 /* partition_has_live_leader - whether this shard knows a leader of the partition @id that the
  * failure detector does not suspect. */
 bool partition_has_live_leader(struct partition_shard *shard, uint32_t id);
+/* partition_known_term - the latest term in which this shard knows that the partition @id has had a
+ * leader, or 0. */
+uint64_t partition_known_term(struct partition_shard *shard, uint32_t id);
 
 /* partition_call_each - partition_call_all, for the calls of a transaction. */
 void partition_call_each(struct partition_shard *shard, struct txn_call *calls, uint32_t count,

@@ -531,7 +531,7 @@ PARTITION_SCENARIO(abandon_after_one_attempt, {1, .manual = true}, SKEIN_PARTITI
         call.fails_fast = true;
         begin_call(&caller, call, 300);
         EXPECT_IS(end_call(&caller, NULL), is_write ? -SKEIN_EUNKNOWN : -SKEIN_ENOLEADER);
-        EXPECT_IS(origin->serial, serial + is_write);
+        EXPECT_IS(origin->serial, is_write ? (serial + 1) | ORDER_HAS_EPOCH : serial);
     }
 }
 

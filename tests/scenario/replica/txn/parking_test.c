@@ -180,6 +180,35 @@ REPLICA_SCENARIO(abandoned_while_parked, 1)
     EXPECT(passed == -SKEIN_ESTALE && others == 0);
 }
 
+static uint64_t
+version_after(struct order_origin *origin)
+{
+    EXPECT(order_take_serial(replica, order_stamp_of(origin, 0)));
+    return order_version(replica);
+}
+
+/* A new order version restarts the groups of forwarded writes, so only giving up such a write may
+ * change it. A node of release 0.9.0 does not say which kind of write it has abandoned. */
+REPLICA_SCENARIO(order_version_follows_epochs, 1)
+{
+    struct order_origin origin = {7};
+    start(cluster);
+    uint64_t first = order_first_version(order_term(replica));
+    order_abandon(&origin, order_stamp_of(&origin, 0));
+    EXPECT_IS(version_after(&origin), first);
+    const struct order_stamp sent = order_stamp_of(&origin, 0);
+    order_abandon(&origin, sent);
+    order_abandon_coordinated(&origin, sent.serial);
+    order_abandon(&origin, order_stamp_of(&origin, 0));
+    EXPECT_IS(version_after(&origin), first + 1);
+    EXPECT(!order_take_serial(replica, sent));
+    order_abandon_coordinated(&origin, sent.serial); /* a second write that was sent as early */
+    EXPECT_IS(version_after(&origin), first + 1);
+    order_abandon_coordinated(&origin, origin.serial);
+    EXPECT_IS(version_after(&origin), first + 2);
+    EXPECT_IS(version_after(&(struct order_origin){8, 1}), first + 3);
+}
+
 /* The writes that wait for a lock share the entry of its release, up to the first that locks the
  * key again. */
 REPLICA_SCENARIO(writes_follow_release, 1)
