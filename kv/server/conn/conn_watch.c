@@ -10,7 +10,7 @@
  *
  * Invariants:
  * 1. The guard and the commands of EXEC are one atomic batch, so no write falls between them.
- * 2. A key keeps its first digest, and a BROKEN watch never becomes INTACT again.
+ * 2. A key keeps its first digest, and a watch that is BROKEN before EXEC stays so.
  * 3. A partition records versions before a digest is read from it. Without versions a digest is a
  *    hash of the value, which misses a change that is undone again.
  * 4. An absent key has no version, so WATCH has its partition mark it, which takes a commit
@@ -173,8 +173,12 @@ kv_conn_unguard(struct kv_conn *conn, struct bytes *reply)
 bool
 kv_conn_exec_stopped(struct kv_conn *conn, struct bytes *reply)
 {
-    if (reply)
+    /* Only the guard knows whether a submitted batch has run. kv_conn_assume_changed may have been
+     * called while it was in flight. */
+    if (reply) {
+        conn->watch->state = WATCH_INTACT;
         kv_conn_take_guard(conn, reply);
+    }
     if (conn->watch->state == WATCH_INTACT)
         return false;
     wire_put_raw(conn_buffer_out(conn), "*-1\r\n", 5);
