@@ -3,19 +3,20 @@
 """Goal: seeded random requests, bad ones included, get the same responses, errors and events from
 skein-etcd as from etcd 3.7, except for the differences that the manual lists.
 
-    compare_test.py SKEIN-ETCD [FIRST-SEED [SEEDS]]"""
+    compare_test.py SKEIN-ETCD SKEIN [FIRST-SEED [SEEDS]]"""
 import collections
 import copy
 import random
+import subprocess
 import sys
 import unittest
 
-from nodes import ROOT, Cluster, grpc
+from nodes import ROOT, Cluster, grpc, until
 from peer import ALL, Case, Etcd, tool
 
-PROGRAM = sys.argv[1]
-FIRST = int(sys.argv[2]) if len(sys.argv) > 2 else random.randrange(1 << 32)
-SEED_COUNT = int(sys.argv[3]) if len(sys.argv) > 3 else 10
+PROGRAM, SKEIN = sys.argv[1:3]
+FIRST = int(sys.argv[3]) if len(sys.argv) > 3 else random.randrange(1 << 32)
+SEED_COUNT = int(sys.argv[4]) if len(sys.argv) > 4 else 10
 REQUEST_COUNT = 1500
 # Go sorts up to 12 elements stably, and etcd promises nothing about ties among more.
 KEYS = [b"\0", b"a", b"a\0", b"a/1", b"a/2", b"b", b"b/1", b"c", b"d", b"\xff"]
@@ -232,6 +233,53 @@ class Compare(Case):
         print(f"{seen.total()} requests; {sum(map(seen.get, errors))} got one of {len(errors)} errors")
         self.assertGreaterEqual(len(errors), 12)
 
+    def test_watches_after_a_restore(self):
+        """The equal of a restore in etcd is a history that is compacted up to a revision without events of the key."""
+        ours, theirs = self.pair()
+        written = [client.Put(key=b"k").header.revision for client in (ours, theirs)]
+        theirs.Compact(revision=theirs.Put(key=b"other").header.revision, physical=True)
+        backup, cluster = self.folder / "backup", Cluster(PROGRAM, 1)
+        self.addCleanup(cluster.close)
+        backup.write_bytes(b"".join(response.blob for response in ours.Snapshot()))
+        subprocess.run([SKEIN, "snapshot", "restore", backup, f"--data={cluster.dir}/0"], check=True, capture_output=True)
+        found = []
+        for client, old in zip((cluster.start()[0], theirs), written):
+            read = client.Range(key=b"k").header.revision
+            refused = client.watch(key=b"k", start_revision=old).read()
+            stream = client.watch(key=b"k", start_revision=read)  # as Election.Observe of the Go client does
+            client.Put(key=b"k")
+            found.append((refused.canceled, refused.compact_revision - read, stream.events(1)[0].kv.mod_revision - read,
+                          outcome(client, "Range", {"key": b"k", "revision": read})[0],
+                          outcome(client, "Range", {"key": b"k", "revision": old})))
+        self.assertEqual(*found)
+
+    def test_what_a_login_allows(self):
+        both, found = self.pair(), []
+        for client, root, _ in zip(both, *self.enable_auth(both)):
+            root.RoleGrantPermission(name="app", perm={"permType": "READWRITE", "key": b"x"})
+            user = client.login("app", "secret")
+            found.append([outcome(user, name, {"key": b"x", "range_end": end})[0]
+                          for name in ("Range", "DeleteRange") for end in (b"", b"x\0", b"x\0\0", b"y")] +
+                         [outcome(who, "MemberList", {})[0] for who in (client, user)])
+        self.assertEqual(*found)
+
+    def test_waiters_take_turns(self):
+        found = []
+        for client in self.pair():
+            leases = [client.LeaseGrant(ID=n, TTL=600).ID for n in range(1, 8)]
+            for _ in range(20):  # these leave deleted keys among the candidates
+                client.Unlock(key=client.Lock(name=b"m", lease=leases[0]).key)
+            held, waiters = client.Lock(name=b"m", lease=leases[0]), []
+            for lease in reversed(leases[1:]):
+                waiters.append(client.Lock(name=b"m", lease=lease, later=True))
+                until(lambda client=client, waiters=waiters: client.Range(key=b"m/", range_end=b"m0").count > len(waiters))
+            found.append([])
+            for waiter in waiters:
+                client.Unlock(key=held.key)
+                held = waiter.result()
+                found[-1].append((held.key, sum(other.done() for other in waiters)))
+        self.assertEqual(*found)
+
     def test_the_listed_differences(self):
         both = self.pair()
         for client in both:
@@ -256,5 +304,5 @@ class Compare(Case):
 
 if __name__ == "__main__":
     ETCD = tool("tools/build-etcd")
-    print(f"the same requests: {sys.argv[0]} {PROGRAM} {FIRST} {SEED_COUNT}", flush=True)
+    print(f"the same requests: {sys.argv[0]} {PROGRAM} {SKEIN} {FIRST} {SEED_COUNT}", flush=True)
     unittest.main(argv=sys.argv[:1])

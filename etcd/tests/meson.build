@@ -2,7 +2,7 @@
 test('etcd/import', find_program('import_test.py'), args: [skein_etcd_exe, 'self'],
   suite: ['program', 'long', 'sanitized'], timeout: 300)
 # These build etcd and its clients with Go, or fetch Kubernetes.
-foreach name, more : {'import': 'etcd', 'administration': 'etcd', 'clients': [], 'kubernetes': [], 'compare': [], 'members': skein_exe,
+foreach name, more : {'import': 'etcd', 'administration': 'etcd', 'clients': [], 'kubernetes': [], 'compare': skein_exe, 'members': skein_exe,
     'claims': shared_module('wrong_clock', '../../tests/operations/wrong_clock.c')}
   test('etcd/' + name + '_soak', find_program(name + '_test.py'), args: [skein_etcd_exe, more],
     suite: ['program', 'soak', 'unsanitized'], timeout: 3600)

@@ -90,7 +90,12 @@ class Operations(Case):
         words = shlex.split(re.search(r"skein-etcd (recover .*)", advice)[1])
         self.assertIn("recovered", run(PROGRAM, *words).stdout)
         cluster.launch(1)
-        self.assertEqual(until(lambda: b.Range(key=b"k")).count, 1)
+        read = until(lambda: b.Range(key=b"k"))
+        self.assertEqual(read.count, 1)
+        self.assertGreater(b.watch(key=b"k", start_revision=read.kvs[0].mod_revision).read().compact_revision, 10**9)
+        stream = b.watch(key=b"k", start_revision=read.header.revision)
+        revision = b.Put(key=b"k").header.revision
+        self.assertEqual(stream.events(1)[0].kv.mod_revision, revision)
         self.assertEqual(urls(b), {2: [f"http://127.0.0.1:{b.port}"]})
 
     def test_logins_end_the_anonymous_admin(self):
