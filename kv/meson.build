@@ -42,7 +42,7 @@ kv_folders = {
   'server/access': ['access', 'acl_cache', 'acl_log', 'conn_access', 'conn_login', 'conn_permit',
     'conn_witness', 'users'],
   'server/blocking': ['block_session', 'blocking', 'blocking_order', 'conn_block', 'lag', 'moves',
-    'wait', 'wait_serve'],
+    'pop', 'wait', 'wait_serve'],
   'server/conn': ['conn', 'conn_abandon', 'conn_buffer', 'conn_crash', 'conn_error', 'conn_evict',
     'conn_expiry', 'conn_following', 'conn_input', 'conn_migrate', 'conn_migrate_push',
     'conn_multi', 'conn_output', 'conn_pause', 'conn_redirect', 'conn_session', 'conn_shortage',

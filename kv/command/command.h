@@ -270,6 +270,7 @@ struct kv_command {
      * is a group, a|b is a choice within either, and a + after an element repeats it. */
     enum kv_group group;
     const char *syntax, *summary;
+    bool takes; /* it removes or claims what it replies with (kv/server/blocking/pop.h) */
 };
 
 static inline bool

@@ -29,30 +29,31 @@ ROW("bitpos", bitpos, -3, READ, F_READONLY, ONE, BITMAP, "key bit [start [end [B
 ROW("blmove", lmove, 6, WRITE, F_WRITE | F_DENYOOM | F_BLOCKING, TWO, LIST,
     "source destination <LEFT|RIGHT> <LEFT|RIGHT> timeout", "LMOVE, waiting for an element.",
     .edition = 3, .blocks = KV_BLOCKS_MOVE, .uses = {RW | ACCESS | DELETE, RW | INSERT},
-    .wakes = true)
+    .wakes = true, .takes = true)
 ROW("blmpop", blmpop, -5, WRITE, F_WRITE | F_BLOCKING | F_MOVABLEKEYS, NO_KEYS, LIST,
     "timeout numkeys key+ <LEFT|RIGHT> [COUNT count]", "LMPOP, waiting for an element.",
     .edition = 3, .find_keys = kv_keys_counted_second, .blocks = KV_BLOCKS_POP,
-    .uses = {RW | ACCESS | DELETE}, .reach = KV_REACH_COUNTED)
+    .uses = {RW | ACCESS | DELETE}, .reach = KV_REACH_COUNTED, .takes = true)
 ROW("blpop", blpop, -3, WRITE, F_WRITE | F_BLOCKING, ALL_BUT_LAST, LIST, "key+ timeout",
     "Pop the first element, waiting for one.", .edition = 3, .blocks = KV_BLOCKS_POP,
-    .uses = {RW | ACCESS | DELETE})
+    .uses = {RW | ACCESS | DELETE}, .takes = true)
 ROW("brpop", brpop, -3, WRITE, F_WRITE | F_BLOCKING, ALL_BUT_LAST, LIST, "key+ timeout",
     "Pop the last element, waiting for one.", .edition = 3, .blocks = KV_BLOCKS_POP,
-    .uses = {RW | ACCESS | DELETE})
+    .uses = {RW | ACCESS | DELETE}, .takes = true)
 ROW("brpoplpush", rpoplpush, 4, WRITE, F_WRITE | F_DENYOOM | F_BLOCKING, TWO, LIST,
     "source destination timeout", "RPOPLPUSH, waiting for an element.", .edition = 3,
-    .blocks = KV_BLOCKS_MOVE, .uses = {RW | ACCESS | DELETE, RW | INSERT}, .wakes = true)
+    .blocks = KV_BLOCKS_MOVE, .uses = {RW | ACCESS | DELETE, RW | INSERT}, .wakes = true,
+    .takes = true)
 ROW("bzmpop", bzmpop, -5, WRITE, F_WRITE | F_BLOCKING | F_MOVABLEKEYS, NO_KEYS, SORTED_SET,
     "timeout numkeys key+ <MIN|MAX> [COUNT count]", "ZMPOP, waiting for a member.", .edition = 3,
     .find_keys = kv_keys_counted_second, .blocks = KV_BLOCKS_ZPOP, .uses = {RW | ACCESS | DELETE},
-    .reach = KV_REACH_COUNTED)
+    .reach = KV_REACH_COUNTED, .takes = true)
 ROW("bzpopmax", bzpopmax, -3, WRITE, F_WRITE | F_BLOCKING | F_FAST, ALL_BUT_LAST, SORTED_SET,
     "key+ timeout", "Pop the highest member, waiting for one.", .edition = 3,
-    .blocks = KV_BLOCKS_ZPOP, .uses = {RW | ACCESS | DELETE})
+    .blocks = KV_BLOCKS_ZPOP, .uses = {RW | ACCESS | DELETE}, .takes = true)
 ROW("bzpopmin", bzpopmin, -3, WRITE, F_WRITE | F_BLOCKING | F_FAST, ALL_BUT_LAST, SORTED_SET,
     "key+ timeout", "Pop the lowest member, waiting for one.", .edition = 3,
-    .blocks = KV_BLOCKS_ZPOP, .uses = {RW | ACCESS | DELETE})
+    .blocks = KV_BLOCKS_ZPOP, .uses = {RW | ACCESS | DELETE}, .takes = true)
 ROW("copy", copy, -3, WRITE, F_WRITE | F_DENYOOM, TWO, GENERIC,
     "source destination [DB db] [REPLACE]", "Copy a key.", .uses = {RO | ACCESS, OW | UPDATE},
     .reach = KV_REACH_WHOLE, .has_new_options = true, .growth = KV_GROWS_UNKNOWN, .wakes = true,
@@ -149,7 +150,7 @@ ROW("geosearchstore", geosearch, -8, WRITE, F_WRITE | F_DENYOOM, TWO, GEO,
 ROW("get", get, 2, READ, F_READONLY | F_FAST, ONE, STRING, "key", "Get a string.")
 ROW("getbit", getbit, 3, READ, F_READONLY | F_FAST, ONE, BITMAP, "key offset", "Get one bit.")
 ROW("getdel", getdel, 2, WRITE, F_WRITE | F_FAST, ONE, STRING, "key", "Get a string and delete it.",
-    .uses = {RW | ACCESS | DELETE})
+    .uses = {RW | ACCESS | DELETE}, .takes = true)
 ROW("getex", getex, -2, WRITE, F_WRITE | F_FAST, ONE, STRING,
     "key [EX seconds|PX ms|EXAT unix-seconds|PXAT unix-ms|PERSIST]",
     "Get a string and change its expiry.", .special = KV_SPECIAL_GETEX,
@@ -176,7 +177,7 @@ ROW("hget", hget, 3, READ, F_READONLY | F_FAST, ONE, HASH, "key field", "Get a f
 ROW("hgetall", hgetall, 2, READ, F_READONLY, ONE, HASH, "key", "Get all fields and values.",
     .edition = 3, .reach = KV_REACH_WHOLE)
 ROW("hgetdel", hgetdel, -5, WRITE, F_WRITE | F_FAST, ONE, HASH, "key FIELDS count field+",
-    "Get fields and delete them.", .edition = 5)
+    "Get fields and delete them.", .edition = 5, .takes = true)
 ROW("hgetex", hgetex, -5, WRITE, F_WRITE | F_FAST, ONE, HASH,
     "key [EX seconds|PX ms|EXAT unix-seconds|PXAT unix-ms|PERSIST] FIELDS count field+",
     "Get fields and change their expiry.", .edition = 5, .has_new_options = true,
@@ -254,13 +255,14 @@ ROW("llen", llen, 2, READ, F_READONLY | F_FAST, ONE, LIST, "key", "Count the ele
     .edition = 3, .uses = {RO})
 ROW("lmove", lmove, 5, WRITE, F_WRITE | F_DENYOOM, TWO, LIST,
     "source destination <LEFT|RIGHT> <LEFT|RIGHT>", "Move an element to another list.",
-    .edition = 3, .uses = {RW | ACCESS | DELETE, RW | INSERT}, .wakes = true)
+    .edition = 3, .uses = {RW | ACCESS | DELETE, RW | INSERT}, .wakes = true, .takes = true)
 ROW("lmpop", lmpop, -4, WRITE, F_WRITE | F_MOVABLEKEYS, NO_KEYS, LIST,
     "numkeys key+ <LEFT|RIGHT> [COUNT count]", "Pop from the first list that has elements.",
     .edition = 3, .find_keys = kv_keys_counted, .uses = {RW | ACCESS | DELETE},
-    .reach = KV_REACH_COUNTED)
+    .reach = KV_REACH_COUNTED, .takes = true)
 ROW("lpop", lpop, -2, WRITE, F_WRITE | F_FAST, ONE, LIST, "key [count]", "Pop the first elements.",
-    .edition = 3, .uses = {RW | ACCESS | DELETE}, .reach = KV_REACH_NUMBER, .pops = KV_POPS_FIRST)
+    .edition = 3, .uses = {RW | ACCESS | DELETE}, .reach = KV_REACH_NUMBER, .pops = KV_POPS_FIRST,
+    .takes = true)
 ROW("lpos", lpos, -3, READ, F_READONLY, ONE, LIST,
     "key element [RANK rank] [COUNT count] [MAXLEN length]", "Find the index of an element.",
     .edition = 3, .reach = KV_REACH_WHOLE)
@@ -343,10 +345,11 @@ ROW("restore-asking", restore, -4, WRITE, F_WRITE | F_DENYOOM | F_ASKING, ONE, G
     .growth = KV_GROWS_UNKNOWN, .wakes = true, .special = KV_SPECIAL_RESTORE,
     .expires = KV_EXPIRES_IF_ABSTTL)
 ROW("rpop", rpop, -2, WRITE, F_WRITE | F_FAST, ONE, LIST, "key [count]", "Pop the last elements.",
-    .edition = 3, .uses = {RW | ACCESS | DELETE}, .reach = KV_REACH_NUMBER, .pops = KV_POPS_LAST)
+    .edition = 3, .uses = {RW | ACCESS | DELETE}, .reach = KV_REACH_NUMBER, .pops = KV_POPS_LAST,
+    .takes = true)
 ROW("rpoplpush", rpoplpush, 3, WRITE, F_WRITE | F_DENYOOM, TWO, LIST, "source destination",
     "Move the last element to the front of a list.", .edition = 3,
-    .uses = {RW | ACCESS | DELETE, RW | INSERT}, .wakes = true)
+    .uses = {RW | ACCESS | DELETE, RW | INSERT}, .wakes = true, .takes = true)
 ROW("rpush", rpush, -3, WRITE, F_WRITE | F_DENYOOM | F_FAST, ONE, LIST, "key element+",
     "Add elements at the end.", .edition = 3, .uses = {RW | INSERT}, .brief = true, .wakes = true,
     .keeps_elements = true)
@@ -412,7 +415,8 @@ ROW("sort_ro", sort, -2, READ, F_READONLY | F_MOVABLEKEYS, ONE, GENERIC,
     .categories = COLLECTIONS | DANGEROUS, .revised = 6, .growth = KV_GROWS_UNKNOWN,
     .special = KV_SPECIAL_SORT)
 ROW("spop", spop, -2, WRITE, F_WRITE | F_FAST, ONE, SET, "key [count]", "Remove random members.",
-    .edition = 3, .revised = 9, .uses = {RW | ACCESS | DELETE}, .reach = KV_REACH_NUMBER)
+    .edition = 3, .revised = 9, .uses = {RW | ACCESS | DELETE}, .reach = KV_REACH_NUMBER,
+    .takes = true)
 ROW("spublish", publish, 3, WRITE, F_PUBSUB | F_LOADING | F_STALE | F_FAST, ONE, PUBSUB,
     "shardchannel message", "Send a message on a shard channel.", .edition = 3, .publishes = true,
     .uses = {NOT_KEY}, .channels = KV_CHANNELS_FIRST, .special = KV_SPECIAL_PUBLISH)
@@ -499,7 +503,7 @@ ROW("xread", xread, -4, READ, F_READONLY | F_BLOCKING | F_MOVABLEKEYS, NO_KEYS, 
 ROW("xreadgroup", xread, -7, WRITE, F_WRITE | F_BLOCKING | F_MOVABLEKEYS, NO_KEYS, STREAM,
     "GROUP group consumer [COUNT count] [BLOCK ms] [CLAIM min-idle-ms] [NOACK] STREAMS key+ id+",
     "Read entries as a consumer of a group.", .edition = 3, .find_keys = kv_keys_streams,
-    .blocks = KV_BLOCKS_GROUP, .reach = KV_REACH_UNREAD, .has_new_options = true)
+    .blocks = KV_BLOCKS_GROUP, .reach = KV_REACH_UNREAD, .has_new_options = true, .takes = true)
 ROW("xrevrange", xrevrange, -4, READ, F_READONLY, ONE, STREAM, "key end start [COUNT count]",
     "Get a range of entries, newest first.", .edition = 3, .reach = KV_REACH_RANGE)
 ROW("xsetid", xsetid, -3, WRITE, F_WRITE | F_DENYOOM | F_FAST, ONE, STREAM,
@@ -546,15 +550,15 @@ ROW("zlexcount", zlexcount, 4, READ, F_READONLY | F_FAST, ONE, SORTED_SET, "key 
 ROW("zmpop", zmpop, -4, WRITE, F_WRITE | F_MOVABLEKEYS, NO_KEYS, SORTED_SET,
     "numkeys key+ <MIN|MAX> [COUNT count]", "Pop from the first sorted set that has members.",
     .edition = 3, .find_keys = kv_keys_counted, .uses = {RW | ACCESS | DELETE},
-    .reach = KV_REACH_COUNTED)
+    .reach = KV_REACH_COUNTED, .takes = true)
 ROW("zmscore", zmscore, -3, READ, F_READONLY | F_FAST, ONE, SORTED_SET, "key member+",
     "Get several scores.", .edition = 3)
 ROW("zpopmax", zpopmax, -2, WRITE, F_WRITE | F_FAST, ONE, SORTED_SET, "key [count]",
     "Pop the highest members.", .edition = 3, .uses = {RW | ACCESS | DELETE},
-    .reach = KV_REACH_NUMBER, .pops = KV_POPS_LAST)
+    .reach = KV_REACH_NUMBER, .pops = KV_POPS_LAST, .takes = true)
 ROW("zpopmin", zpopmin, -2, WRITE, F_WRITE | F_FAST, ONE, SORTED_SET, "key [count]",
     "Pop the lowest members.", .edition = 3, .uses = {RW | ACCESS | DELETE},
-    .reach = KV_REACH_NUMBER, .pops = KV_POPS_FIRST)
+    .reach = KV_REACH_NUMBER, .pops = KV_POPS_FIRST, .takes = true)
 ROW("zrandmember", zrandmember, -2, READ, F_READONLY, ONE, SORTED_SET, "key [count [WITHSCORES]]",
     "Get random members.", .edition = 3, .reach = KV_REACH_DRAWS)
 ROW("zrange", zrange, -4, READ, F_READONLY, ONE, SORTED_SET,

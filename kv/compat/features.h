@@ -22,6 +22,7 @@ enum kv_feature {
     KV_FEATURE_EVICTION = KV_EDITION_TYPES,
     KV_FEATURE_FUNCTIONS = KV_EDITION_TYPES,
     KV_FEATURE_PARTITIONS = KV_EDITION_TYPES,
+    KV_FEATURE_SETTLED_POPS = KV_EDITION_TYPES, /* kv/server/blocking/block_session.h */
     /* Added in release 0.3.0. */
     KV_FEATURE_FEEDS = KV_EDITION_FIELDS,    /* see kv/server/pubsub/feed.h */
     KV_FEATURE_METADATA = KV_EDITION_FIELDS, /* writes to partitions carry metadata */

@@ -94,6 +94,7 @@ struct kv_conn {
     struct kv_tracker *tracker;       /* NULL: CLIENT TRACKING is off */
     struct kv_conn_info info;
     struct skein_list id_link; /* in clients.by_id */
+    bool is_popping;           /* its fiber submits a pop (blocking/pop.h) */
 };
 
 static inline size_t

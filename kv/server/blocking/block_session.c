@@ -5,7 +5,9 @@
 #include "base/mutation.h"
 #include "base/units.h"
 #include "cluster/partition/node.h"
+#include "kv/compat/features.h"
 #include "kv/server/blocking/lag.h"
+#include "kv/server/server_edition.h"
 #include "kv/server/timeouts.h"
 #include "skein/error.h"
 #include "skein/timer.h"
@@ -20,10 +22,11 @@
  * in use. */
 #define SESSION_IDLE_NS (30000 * MS_NS)
 #define SPARE_SESSIONS_MAX 1024u
+/* The outcome of an attempt can be learned after an outage of this length. */
+#define SESSION_TTL_MS 3600000
 
-bool
-kv_block_session_borrow(struct kv_blocked *blocked, struct kv_block_session *session,
-                        uint64_t now_ns)
+static bool
+borrow(struct kv_blocked *blocked, struct kv_block_session *session, uint64_t now_ns)
 {
     for (size_t i = blocked->session_count; i-- > 0;) {
         struct kv_block_session spare = blocked->sessions[i];
@@ -39,14 +42,42 @@ kv_block_session_borrow(struct kv_blocked *blocked, struct kv_block_session *ses
     return false;
 }
 
-void
-kv_block_session_return(struct kv_blocked *blocked, const struct kv_block_session *session)
+int
+kv_block_session_acquire(struct kv_server *server, struct kv_slots slots, uint64_t deadline_ns,
+                         struct kv_block_session *out_session)
 {
-    if (blocked->session_count == SPARE_SESSIONS_MAX)
+    uint64_t now_ns = skein_coarse_now_ns(), id;
+    *out_session = (struct kv_block_session){kv_layout_owner(server->layout, slots.first)->id};
+    /* An older log keeps no checksums in its sessions, so it cannot tell a rival from a retry. */
+    if (borrow(&server->blocked, out_session, now_ns) ||
+        !kv_server_has(server, KV_FEATURE_SETTLED_POPS))
+        return 0;
+    int rc = kv_submit_session(server, slots, SESSION_TTL_MS, deadline_ns, &id);
+    if (rc == -SKEIN_EUNKNOWN || rc == -SKEIN_ECANCELED || rc == -SKEIN_ENOLEADER)
+        return -SKEIN_ENOLEADER;
+    if (rc < 0) /* the pop itself may fare better, or else reports the same error */
+        return rc == -SKEIN_EMOVED ? rc : 0;
+    /* A split may have given the keys a new owner while the session was opened. */
+    *out_session = (struct kv_block_session){kv_layout_owner(server->layout, slots.first)->id, id,
+                                             .used_ns = now_ns};
+    return 0;
+}
+
+void
+kv_block_session_release(struct kv_server *server, const struct kv_block_session *session,
+                         int status, uint64_t begun_ns)
+{
+    struct kv_blocked *blocked = &server->blocked;
+    if (session->id == 0 || blocked->session_count == SPARE_SESSIONS_MAX ||
+        status == -SKEIN_EUNKNOWN || status == -SKEIN_ECANCELED || status == -SKEIN_EREPEATED ||
+        status == -SKEIN_ESESSION)
         return;
     mem_grow(&blocked->sessions, &blocked->session_capacity, blocked->session_count,
              sizeof(*session));
-    blocked->sessions[blocked->session_count++] = *session;
+    struct kv_block_session *spare = &blocked->sessions[blocked->session_count++];
+    *spare = *session;
+    if (status == 0) /* a refused write has not renewed the session */
+        spare->used_ns = begun_ns;
 }
 
 bool
@@ -82,33 +113,57 @@ submit_until_certain(struct kv_server *server, struct kv_slots slots, struct rep
     }
 }
 
+/* Without the session, its record of the outcome is gone, so asking again would not help. */
+static int
+explain_failure(int rc)
+{
+    return rc == -SKEIN_EREPEATED || rc == -SKEIN_ESESSION ? -SKEIN_EREPEATED : -SKEIN_EUNKNOWN;
+}
+
+/* The rival goes to one slot only. A split may have separated the keys, but this batch touches no
+ * key. The slot's owner keeps the session, and the fence keeps the write from being applied after
+ * the split. */
+int
+kv_block_session_decide(struct kv_server *server, uint16_t slot, uint64_t session,
+                        uint64_t sequence, struct bytes leave, uint64_t deadline_ns)
+{
+    struct wire_writer empty = {0};
+    skein_assert(session != 0);
+    kv_batch_begin(&empty, &server->options.limits);
+    struct replica_call rival = {.kind = REPLICA_WRITE,
+                                 .session = session,
+                                 .sequence = sequence,
+                                 .command =
+                                     leave.count ? leave : bytes_borrow(empty.data, empty.count)};
+    skein_shield(true);
+    int rc = submit_until_certain(server, (struct kv_slots){slot, slot}, &rival, deadline_ns);
+    skein_shield(false);
+    bytes_unref(&rival.reply);
+    wire_writer_deinit(&empty);
+    if (rc == -SKEIN_EINVALID)
+        return 0;
+    return rc == 0 ? -SKEIN_ECANCELED : explain_failure(rc);
+}
+
 int
 kv_block_session_settle(struct kv_server *server, struct kv_slots slots,
                         struct replica_call *attempt, struct bytes leave, uint64_t deadline_ns)
 {
-    struct replica_call rival = *attempt;
-    skein_assert(attempt->session != 0);
-    rival.command = leave;
-    /* Submit to the first slot only. A split may have separated the keys, but this batch touches no
-     * key. The lower half keeps the session, and the fence keeps the attempt from being applied
-     * after the split. */
+    int rc = kv_block_session_decide(server, slots.first, attempt->session, attempt->sequence,
+                                     leave, deadline_ns);
+    if (rc < 0)
+        return rc;
     slots.last = slots.first;
     skein_shield(true);
-    int rc = submit_until_certain(server, slots, &rival, deadline_ns);
-    bool was_applied = rc == -SKEIN_EINVALID;
-    if (was_applied)
-        rc = kv_submit(server, slots, attempt,
-                       skein_deadline_in(server->options.command_timeout_ns));
+    rc = kv_submit(server, slots, attempt, skein_deadline_in(server->options.command_timeout_ns));
     skein_shield(false);
-    bytes_unref(&rival.reply);
-    /* Without the session, its record of the outcome is gone, so asking again would not help. */
     if (rc < 0)
-        return rc == -SKEIN_EREPEATED || rc == -SKEIN_ESESSION ? -SKEIN_EREPEATED : -SKEIN_EUNKNOWN;
-    if (was_applied && mutation_on(MUTATION_APPLIED_POP_WITHDRAWN)) {
+        return explain_failure(rc);
+    if (mutation_on(MUTATION_APPLIED_POP_WITHDRAWN)) {
         bytes_unref(&attempt->reply);
         return -SKEIN_ECANCELED;
     }
-    return was_applied ? 0 : -SKEIN_ECANCELED;
+    return 0;
 }
 
 /* Asks every replica in turn, because a follower may still hold a reply that the leader lacks. A

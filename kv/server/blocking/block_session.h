@@ -5,12 +5,18 @@
 #include "kv/server/blocking/block.h"
 #include "kv/server/turn/submit.h"
 
-/* The sessions in which blocking commands make their attempts (conn_block.c). */
+/* The sessions in which blocking commands make their attempts (conn_block.c), and in which the
+ * other pops are submitted (pop.h). A server keeps them for the next pop of any client. */
 
-/* kv_block_session_borrow - take a spare session of @session->partition, if there is one. */
-bool kv_block_session_borrow(struct kv_blocked *blocked, struct kv_block_session *session,
-                             uint64_t now_ns);
-void kv_block_session_return(struct kv_blocked *blocked, const struct kv_block_session *session);
+/* kv_block_session_acquire - take a spare session of the partition of @slots, or open one, which
+ * suspends. The session's id is 0 if the partition can have none, and the pop must do without.
+ * **Returns** 0; -SKEIN_ENOLEADER, also if cancelled; -SKEIN_EMOVED. */
+int kv_block_session_acquire(struct kv_server *server, struct kv_slots slots, uint64_t deadline_ns,
+                             struct kv_block_session *out_session) SKEIN_MUST_CHECK;
+/* kv_block_session_release - the write that began in @session at @begun_ns has ended with @status.
+ * The session is kept unless it is gone, or that write may still be applied. */
+void kv_block_session_release(struct kv_server *server, const struct kv_block_session *session,
+                              int status, uint64_t begun_ns);
 
 /* kv_block_may_learn_outcome - whether it is worth asking again about an attempt that began at
  * @begun_ns, and whose outcome in the partition of @slot is unknown at its deadline. It waits for a
@@ -22,9 +28,20 @@ bool kv_block_may_learn_outcome(struct kv_server *server, uint16_t slot, uint64_
 bool kv_conn_awaits_pop(const struct kv_conn *conn);
 
 /*
- * kv_block_session_settle - decide the outcome of @attempt, which was submitted for @slots. The
- * harmless batch @leave takes the attempt's number in the session. If the number is taken already,
- * the attempt was applied, and repeating it only fetches its reply. Suspends, even if cancelled.
+ * kv_block_session_decide - decide whether the write with @sequence in @session, whose partition
+ * had
+ * @slot, is applied. The harmless batch @leave, or one without commands if that is empty, takes the
+ * number unless the write has. Suspends, even if cancelled.
+ * **Returns** 0: it was applied; -SKEIN_ECANCELED: it never will be; -SKEIN_EREPEATED: the record
+ * of its outcome is gone; -SKEIN_EUNKNOWN.
+ */
+int kv_block_session_decide(struct kv_server *server, uint16_t slot, uint64_t session,
+                            uint64_t sequence, struct bytes leave,
+                            uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/*
+ * kv_block_session_settle - as kv_block_session_decide, for @attempt, which was submitted for
+ * @slots. If it was applied, repeating it only fetches its reply. Suspends, even if cancelled.
  * **Returns** 0: @attempt has its reply; -SKEIN_ECANCELED: it will never be applied;
  * -SKEIN_EREPEATED: its reply is lost; -SKEIN_EUNKNOWN.
  */

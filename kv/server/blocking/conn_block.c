@@ -61,8 +61,6 @@
 /* The delay before reading ahead. A first attempt usually ends sooner, so that no read starts. */
 #define WATCH_AFTER_NS (100 * MS_NS)
 #define RETRY_NS (20 * MS_NS)
-/* The outcome of an attempt can be learned after an outage of this length. */
-#define SESSION_TTL_MS 3600000
 #define ID_TEXT_BYTES 44
 
 enum block_state { ATTEMPTING, WAITING, ANSWERED, GIVEN_UP, HANDED_OVER };
@@ -330,21 +328,15 @@ static int
 submit_once(struct kv_block *block, struct bytes *out_reply)
 {
     struct kv_server *server = block->conn->server;
-    struct kv_block_session session = {kv_layout_owner(server->layout, block->slots.first)->id};
+    struct kv_block_session session;
     uint64_t now_ns = skein_coarse_now_ns(),
              deadline_ns = now_ns + server->options.command_timeout_ns;
-    int rc =
-        kv_block_session_borrow(&server->blocked, &session, now_ns)
-            ? 0
-            : kv_submit_session(server, block->slots, SESSION_TTL_MS, deadline_ns, &session.id);
-    if (rc == -SKEIN_EBUSY)
-        return kv_conn_submit(block->conn, block->slots, true, block->batch, out_reply);
+    int rc = kv_block_session_acquire(server, block->slots, deadline_ns, &session);
     if (rc < 0)
-        return rc == -SKEIN_EUNKNOWN ? -SKEIN_ENOLEADER : rc;
-    skein_assert(session.id != 0);
-    /* A split may have given the keys a new owner while the session was opened. */
+        return rc == -SKEIN_ENOLEADER && skein_cancelled() ? -SKEIN_ECANCELED : rc;
+    if (session.id == 0)
+        return kv_conn_submit(block->conn, block->slots, true, block->batch, out_reply);
     const struct kv_part first = *kv_layout_owner(server->layout, block->slots.first);
-    session.partition = first.id;
     struct replica_call call = {.kind = REPLICA_WRITE,
                                 .session = session.id,
                                 .sequence = ++session.sequence,
@@ -368,15 +360,12 @@ submit_once(struct kv_block *block, struct bytes *out_reply)
     server->clients.waiting_count--;
     *out_reply = call.reply;
     kv_server_metrics_batch(server, true, skein_coarse_now_ns() - now_ns);
-    session.used_ns = now_ns;
-    if (rc == 0)
-        kv_block_session_return(&server->blocked, &session);
+    kv_block_session_release(server, &session, rc, now_ns);
     return rc == -SKEIN_EREPEATED ? -SKEIN_EUNKNOWN : rc;
 }
 
 /* Submits an attempt. A write within one partition uses a session. A write across partitions runs
- * as a transaction, which knows its reply before the commit, and so needs no session to recover
- * it. */
+ * as a transaction, which gets its session in kv/server/txn/request.c. */
 static int
 submit(struct kv_block *block, struct bytes *out_reply)
 {
@@ -700,7 +689,7 @@ lacks_leader(const struct kv_conn *conn, uint16_t slot)
 /* Whether an attempt is waiting for a partition without a leader. If so, it is cancelled when the
  * client's input ends: the client has probably given up, and a later pop would lose the element.
  * Any other attempt continues, because cancelling it could lose its reply. A session keeps only
- * short replies, and a transaction has no session. */
+ * short replies. */
 static bool
 is_stranded(const struct kv_block *block)
 {

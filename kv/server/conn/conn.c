@@ -16,6 +16,7 @@
 #include "kv/command/command.h"
 #include "kv/command/edition.h"
 #include "kv/machine/txn_commands.h"
+#include "kv/server/blocking/pop.h"
 #include "kv/server/conn/abandon.h"
 #include "kv/server/conn/expiry.h"
 #include "kv/server/conn/following.h"
@@ -36,6 +37,19 @@
 #define IDLE_NS SECOND_NS
 #define LINGER_BYTES_MAX ((size_t)1 << 20)
 
+/* A blocking command has its own session, and comes here only if it could get none. */
+static int
+submit_to_partition(struct kv_conn *conn, struct kv_slots slots, struct replica_call *call,
+                    uint64_t deadline_ns)
+{
+    if (!conn->is_popping || conn->block)
+        return kv_submit(conn->server, slots, call, deadline_ns);
+    struct kv_call outer = {.slots = slots, .call = *call};
+    kv_pop_submit_all(conn, &outer, 1, deadline_ns);
+    call->reply = outer.call.reply;
+    return call->status = outer.call.status;
+}
+
 int
 kv_conn_submit(struct kv_conn *conn, struct kv_slots slots, bool write, struct bytes command,
                struct bytes *out_reply)
@@ -48,9 +62,10 @@ kv_conn_submit(struct kv_conn *conn, struct kv_slots slots, bool write, struct b
     bool may_abandon = write && !conn->block;
     server->clients.waiting_count++;
     kv_measure_begin(&measure, begun_ns);
+    conn->is_popping = write && kv_pop_is_in(command);
     if (may_abandon)
         kv_abandon_begin(&abandon, conn, slots, command);
-    int rc = kv_submit(server, slots, &call, begun_ns + server->options.command_timeout_ns);
+    int rc = submit_to_partition(conn, slots, &call, begun_ns + server->options.command_timeout_ns);
     if (rc == -SKEIN_EMOVED || (rc == 0 && kv_reply_is_elsewhere(call.reply))) {
         bytes_unref(&call.reply);
         rc = kv_txn_submit(conn, &call, begun_ns + server->options.command_timeout_ns);
@@ -60,6 +75,7 @@ kv_conn_submit(struct kv_conn *conn, struct kv_slots slots, bool write, struct b
     }
     if (may_abandon)
         kv_abandon_end(&abandon);
+    conn->is_popping = false;
     uint64_t ended_ns = skein_coarse_now_ns();
     *out_reply = call.reply;
     server->clients.waiting_count--;

@@ -35,12 +35,12 @@ lacks_leader(const struct kv_conn *conn, struct kv_slots slots)
 }
 
 /* A replica's queue shows whether the write has been submitted, and then it stays to get its reply.
- * A call to a partition or a transaction is cancelled, which makes no further attempt. */
+ * A call to a partition, a transaction or a pop is cancelled, which makes no further attempt. */
 static void
 drop(struct kv_abandon *abandon)
 {
     struct replica *home = home_of(abandon->conn, abandon->slots);
-    if (!home) {
+    if (!home || abandon->conn->is_popping) {
         fiber_recall(abandon->fiber);
         abandon->state = KV_WRITE_CANCELLED;
     } else if (replica_withdraw(home, abandon->command)) {

@@ -141,6 +141,7 @@ kv_multi_note(struct kv_conn_multi *multi, const struct kv_command *command,
     multi->write |= command->kind == KV_WRITE;
     multi->grows |= kv_command_may_grow(command, argv);
     multi->has_script |= command->script;
+    multi->has_pop |= command->takes;
     multi->is_costly |= !kv_turn_suits_bulk(command);
     multi->long_count += !command->publishes && !kv_command_replies_briefly(command, argv, argc);
 }

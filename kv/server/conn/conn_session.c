@@ -137,10 +137,8 @@ find_write(struct kv_conn *conn, const struct kv_arg *argv, uint32_t argc)
     return NULL;
 }
 
-/* Whether the outcome means "not applied" but does not come from the session's record. It then
- * says nothing about earlier copies of the write. */
-static bool
-is_refusal(int rc, struct bytes reply)
+bool
+kv_session_is_refusal(int rc, struct bytes reply)
 {
     static const char *const starts[] = {"-OOM ", "-ERR the commands "};
     if (rc < 0)
@@ -179,7 +177,7 @@ submit_batch(struct kv_conn *conn, struct kv_slots slots, bool may_span,
     }
     server->clients.waiting_count--;
     bytes_unref(&call->command);
-    if (!call->is_doubtful || !is_refusal(rc, call->reply))
+    if (!call->is_doubtful || !kv_session_is_refusal(rc, call->reply))
         return rc;
     bytes_unref(&call->reply);
     return -SKEIN_EUNKNOWN;

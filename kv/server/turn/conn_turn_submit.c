@@ -2,6 +2,7 @@
 /* Submitting a turn's batches, and deciding which are repeated (kv/server/turn/turn_end.h). */
 #include "base/sometimes.h"
 #include "kv/machine/noop.h"
+#include "kv/server/blocking/pop.h"
 #include "kv/server/turn/turn_partitions.h"
 #include "kv/server/conn/abandon.h"
 #include "kv/server/conn/watch.h"
@@ -22,7 +23,9 @@ static void
 make_calls(const struct kv_turn_end *ending, struct kv_call *calls, uint32_t count,
            uint64_t deadline_ns)
 {
-    if (ending->plan.route == KV_ROUTE_PLAIN)
+    if (ending->conn->is_popping)
+        kv_pop_submit_all(ending->conn, calls, count, deadline_ns);
+    else if (ending->plan.route == KV_ROUTE_PLAIN)
         kv_submit_all(ending->conn->server, calls, count, deadline_ns);
     else
         kv_turn_call_partitions(ending, calls, count, deadline_ns);
@@ -162,6 +165,7 @@ kv_turn_submit(struct kv_turn_end *ending)
     kv_measure_begin(&measure, begun_ns);
     ending->is_traced = !measure.begun_ns || measure.span.record;
     server->clients.waiting_count++;
+    ending->conn->is_popping = turn->traits & KV_TRAIT_POP;
     bool writes = begin_writes(ending, &abandon);
     if (ending->conn->has_dropped_write) {
         for (uint32_t i = 0; i < turn->batch_count; i++)
@@ -174,6 +178,7 @@ kv_turn_submit(struct kv_turn_end *ending)
     }
     if (writes)
         kv_abandon_end(&abandon);
+    ending->conn->is_popping = false;
     server->clients.waiting_count--;
     uint64_t ended_ns = skein_coarse_now_ns(), share_ns = (ended_ns - begun_ns) / turn->count;
     for (const struct kv_turn_entry *one = turn->entries; one < turn->entries + turn->count; one++)

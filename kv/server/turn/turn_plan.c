@@ -17,6 +17,8 @@ kv_turn_traits_of(const struct kv_command *command, const struct kv_arg *argv, u
         traits |= KV_TRAIT_SCRIPT;
     if (command->publishes)
         traits |= KV_TRAIT_MESSAGE;
+    if (command->takes)
+        traits |= KV_TRAIT_POP;
     /* Only an option can make a brief command reply at length. */
     if (!command->brief || (argc > 3 && !kv_command_replies_briefly(command, argv, argc)))
         traits |= KV_TRAIT_NOT_BRIEF;

@@ -30,6 +30,7 @@ enum kv_trait {
     KV_TRAIT_WATCHING = 1 << 11,     /* its client watches keys */
     KV_TRAIT_TRACKING = 1 << 12,     /* its client caches keys */
     KV_TRAIT_STAMPED = 1 << 13, /* its batches are reads that must keep their order (stamps.h) */
+    KV_TRAIT_POP = 1 << 14,     /* some entry is a pop (kv/server/blocking/pop.h) */
 };
 
 /* No shortcut for single commands applies to a MULTI. */

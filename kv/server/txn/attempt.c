@@ -590,6 +590,11 @@ kv_attempt_finish(struct kv_attempt *attempt)
      * disturb that group. */
     if (commits && kv_attempt_should_join(attempt))
         return KV_TXN_RESTART;
+    struct kv_txn_request *pop = commits ? kv_attempt_pop_of(attempt) : NULL;
+    if (pop)
+        txn_once(kv_attempt_sub(attempt, kv_layout_owner(attempt->layout, pop->pop_slot))->txn,
+                 &(struct txn_once){pop->pop_session.id, ++pop->pop_session.sequence,
+                                    kv_batch_checksum(pop->call->command)});
     kv_attempt_extend(attempt);
     int rc = commits ? claim_room_for_writes(attempt) : 0;
     if (rc == 0 && commits)
@@ -597,8 +602,14 @@ kv_attempt_finish(struct kv_attempt *attempt)
     if (rc < 0)
         return rc;
     rc = check(attempt, commits);
+    if (rc == -SKEIN_ESESSION && pop) { /* it has expired, so the request gets another */
+        pop->pop_session.id = 0;
+        return KV_TXN_RESTART;
+    }
     if (rc < 0 || kv_attempt_is_stopped(attempt))
         return rc;
+    if (pop)
+        pop->pop_session.used_ns = skein_coarse_now_ns();
     /* Restart if a client has gone, because a pop for it would lose the element. */
     for (uint32_t i = 0; i < attempt->request_count; i++)
         if (attempt->requests[i]->is_withdrawn)

@@ -139,7 +139,10 @@ void kv_attempt_note_message(struct kv_attempt *attempt, const struct kv_sub_bat
  * @reply_at. */
 void kv_attempt_note_reply(struct kv_attempt *attempt, size_t reply_at);
 
-/* kv_attempt_commit - txn_commit, with more time if a request is a blocking command. */
+/* kv_attempt_pop_of - the request whose session marks the attempt's commit, or NULL. */
+struct kv_txn_request *kv_attempt_pop_of(const struct kv_attempt *attempt);
+/* kv_attempt_commit - txn_commit. If a request is a pop, it waits for the outcome for as long as
+ * that request's client does. */
 int kv_attempt_commit(struct kv_attempt *attempt) SKEIN_MUST_CHECK;
 /* kv_txn_call_all - implements txn_coordinator.call_all. If the server is stopping, a commit with
  * an extended deadline is awaited only for the usual command timeout. */

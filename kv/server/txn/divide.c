@@ -93,9 +93,9 @@ kv_attempt_is_divisible(const struct kv_attempt *attempt)
     const struct kv_txn_bulk *bulk = request->bulk;
     bool needs_one_clock = !attempt->writes && (!bulk || bulk->needs_one_clock);
     /* A write in a session is not divided, because the session must have the reply before the
-     * commit. */
-    bool is_divisible =
-        !request->call->session && kv_batch_open(&reader, request->call->command) == 0;
+     * commit. Nor is a pop, whose reply would be lost with a participant's answer. */
+    bool is_divisible = !request->call->session && !request->is_pop &&
+                        kv_batch_open(&reader, request->call->command) == 0;
     while (is_divisible && kv_batch_next(&reader, &argv, &capacity, &argc) == 0) {
         const struct kv_command *command = kv_data_command_find(argv[0]);
         is_divisible = !command->script && command->special != KV_SPECIAL_WAITER &&

@@ -126,7 +126,8 @@ kv_txn_forward(struct kv_txn_request *request, struct kv_arg key)
     struct kv_server *server = request->conn->server;
     struct bytes batch = request->call->command;
     struct wire_writer out = {0};
-    if (request->is_served || request->was_forwarded || !server->layout->epoch ||
+    /* A pop stays here, because its reply would be lost with the coordinator's node. */
+    if (request->is_served || request->is_pop || request->was_forwarded || !server->layout->epoch ||
         request->stopped.count > 0 ||
         request->deadline_ns < skein_coarse_now_ns() + server->options.command_timeout_ns / 3)
         return false;

@@ -13,7 +13,7 @@
 #include "kv/command/command.h"
 #include "kv/compat/features.h"
 #include "kv/machine/cost/shared.h"
-#include "kv/server/blocking/block_session.h"
+#include "kv/server/blocking/pop.h"
 #include "kv/server/turn/submit.h"
 #include "kv/server/txn/attempt.h"
 #include "skein/shard.h"
@@ -201,15 +201,13 @@ limits_of(const struct kv_txn_request *request)
     return reader.limits;
 }
 
-static bool
-is_of_blocked_client(const struct kv_txn_request *request)
+struct kv_txn_request *
+kv_attempt_pop_of(const struct kv_attempt *attempt)
 {
-    struct kv_batch_reader reader;
-    struct kv_arg name;
-    uint32_t argc;
-    return kv_batch_open(&reader, request->call->command) == 0 &&
-           kv_batch_skim(&reader, &name, 1, &argc) == 0 && name.count == 1 &&
-           name.data[0] == KV_INTERNAL_WAITER;
+    for (uint32_t i = 0; i < attempt->request_count; i++)
+        if (attempt->requests[i]->pop_session.id != 0)
+            return attempt->requests[i];
+    return NULL;
 }
 
 /* Whether a client still waits for an element that the attempt may have popped. */
@@ -217,7 +215,7 @@ static bool
 is_pop_awaited(const struct kv_attempt *attempt)
 {
     for (uint32_t i = 0; i < attempt->request_count; i++)
-        if (kv_conn_awaits_pop(attempt->requests[i]->conn))
+        if (attempt->requests[i]->is_pop && kv_pop_is_awaited(attempt->requests[i]->conn))
             return !attempt->conn->server->stopping;
     return false;
 }
@@ -232,8 +230,29 @@ lacks_answer(const struct txn *txn)
     return false;
 }
 
+/* Asks the session of a pop what has become of a commit of which no participant has a record. The
+ * lock on the session's number holds the question back until recovery has ended the transaction. */
+static int
+ask_session(struct kv_attempt *attempt)
+{
+    struct kv_server *server = attempt->conn->server;
+    struct kv_txn_request *pop = kv_attempt_pop_of(attempt);
+    int rc = -SKEIN_EUNKNOWN;
+    while (pop && rc == -SKEIN_EUNKNOWN && is_pop_awaited(attempt)) {
+        (void)!skein_sleep(skein_deadline_in(STOP_LOOK_NS));
+        rc = kv_block_session_decide(server, pop->pop_slot, pop->pop_session.id,
+                                     pop->pop_session.sequence, (struct bytes){0},
+                                     skein_deadline_in(server->options.command_timeout_ns));
+    }
+    if (rc == 0)
+        attempt->txn->phase = TXN_PHASE_SUCCEEDED;
+    if (rc == -SKEIN_ECANCELED) /* it was aborted */
+        return -SKEIN_EAGAIN;
+    return rc == 0 ? 0 : -SKEIN_EUNKNOWN;
+}
+
 /* A commit that is not awaited has an unknown outcome, so it gets all the time that every request
- * can spare. A blocking command gets even more, because its pop would lose the element. */
+ * can spare. A pop gets even more, because it would lose the element. */
 int
 kv_attempt_commit(struct kv_attempt *attempt)
 {
@@ -242,7 +261,7 @@ kv_attempt_commit(struct kv_attempt *attempt)
     for (uint32_t i = 0; i < attempt->request_count; i++) {
         const struct kv_txn_request *request = attempt->requests[i];
         spared_until_ns = amount_min(spared_until_ns, request->deadline_ns + request->spare_ns);
-        if (is_of_blocked_client(request))
+        if (request->is_pop)
             txn->deadline_ns = amount_max(deadline_ns, skein_deadline_in(POP_COMMIT_NS));
     }
     txn->deadline_ns = amount_max(txn->deadline_ns, spared_until_ns);
@@ -254,6 +273,8 @@ kv_attempt_commit(struct kv_attempt *attempt)
         txn->deadline_ns = skein_deadline_in(POP_COMMIT_NS);
         rc = txn_commit(txn);
     }
+    if (rc == -SKEIN_EUNKNOWN)
+        rc = ask_session(attempt);
     skein_shield(false);
     txn->deadline_ns = deadline_ns;
     return rc;
@@ -446,12 +467,32 @@ run_contended(struct kv_txn_request *request, struct kv_arg key)
     return kv_txn_forward(request, key) ? request->status : kv_txn_run_in_group(request, key);
 }
 
+/* A pop gets its session before it takes a lock or joins a group, which would have to wait. */
+static int
+acquire_session(struct kv_txn_request *request)
+{
+    struct wire_reader in = kv_txn_keys_of(request);
+    struct kv_arg key;
+    if (!request->is_pop || request->pop_session.id != 0 || !kv_txn_next_key(&in, &key))
+        return 0;
+    uint64_t begun_ns = skein_now_ns();
+    request->pop_slot = (uint16_t)kv_slot(key);
+    int rc = kv_block_session_acquire(request->conn->server,
+                                      (struct kv_slots){request->pop_slot, request->pop_slot},
+                                      request->deadline_ns, &request->pop_session);
+    if (rc == 0) /* on slow disks, the commit that opens a session must not make the pop fail */
+        request->deadline_ns += skein_now_ns() - begun_ns;
+    return rc < 0 && skein_cancelled() ? -SKEIN_ECANCELED : rc;
+}
+
 static int
 run_request(struct kv_txn_request *request)
 {
     for (;;) {
         struct kv_arg key = {0};
         int rc = request->may_group ? await_partitions(request) : 0;
+        if (rc == 0)
+            rc = acquire_session(request);
         if (rc < 0)
             return rc;
         if (needs_group(request, &key))
@@ -501,6 +542,7 @@ submit(struct kv_conn *conn, struct replica_call *call, bool may_group,
     request.named_bytes = request.keys.count;
     if (request.may_group)
         kv_contention_count_write(&conn->server->txn.contention);
+    request.is_pop = conn->is_popping;
     stats->started++;
     sometimes("txn.begun");
     int rc = kv_txn_explain_request(&request, run_request(&request));
@@ -512,6 +554,7 @@ submit(struct kv_conn *conn, struct replica_call *call, bool may_group,
     else
         stats->aborted++;
     kv_measure_note_transaction(request.measured);
+    kv_block_session_release(conn->server, &request.pop_session, rc, request.pop_session.used_ns);
     if (rc == 0 || (rc == -SKEIN_EUNKNOWN && request.has_succeeded && !may_group))
         call->reply = spare_take(&request.reply);
     kv_txn_request_deinit(&request);

@@ -49,6 +49,12 @@ struct kv_txn_request {
                             so */
     struct wire_writer reply;
     struct kv_slow_transaction measured;
+
+    /* A pop's attempts leave a mark in a session of the partition of its first key, because the
+     * participants may finish and forget a transaction while its coordinator is cut off. */
+    bool is_pop;
+    uint16_t pop_slot;
+    struct kv_block_session pop_session; /* its id is 0 while there is none */
 };
 
 /* kv_txn_next_key - take the next of a list of keys. False at its end. */

@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Blocking commands. Each Raft group has a list that clients push numbered items to and pop from,
- * mostly while it is empty. No item may be delivered twice. An acknowledged item may be missing
- * from the list only if it was delivered, or if a pop whose result is not known can account for it.
- * A client that stays connected to a running node always learns that result.
+ * Pops, blocking or not. Each Raft group has a list that clients push numbered items to and pop
+ * from, mostly while it is empty. No item may be delivered twice. An acknowledged item may be
+ * missing from the list only if it was delivered, or if a pop whose result is not known can account
+ * for it. A client that stays connected to a running node always learns that result.
  *
  * With plan.transactions there are several lists, and a pop takes from the first that has an item.
  */
@@ -20,7 +20,7 @@ struct turn {
     struct workload_call call;
     struct sim_work_queue *queue;
     char keys[LISTS_MAX][TEXT_BYTES];
-    uint32_t list_count, list; /* the latter for a push or an audit */
+    uint32_t list_count, list; /* the latter for a command on one list */
     uint32_t began;            /* the queue's clock when the command was sent */
 };
 
@@ -91,37 +91,68 @@ push(struct turn *turn)
         fail(turn, "refused and yet holds item", (uint32_t)(item - queue->items) + 1);
 }
 
-/* Whether the pop, whose outcome is unknown, may have taken an item with it. Across partitions, the
- * others may finish and forget a transaction while its coordinator is cut off. */
+/* Whether the pop, whose outcome is unknown, may have taken an item with it. */
 static bool
 may_have_lost_reply(const struct turn *turn)
 {
     static const char stopping[] = "this node is stopping";
     const struct kv_reply *reply = &turn->call.reply;
-    return turn->call.broken || turn->list_count > 1 ||
+    return turn->call.broken ||
            memmem(reply->text.data, reply->text.count, stopping, strlen(stopping));
+}
+
+enum pop_kind { POP_BLOCKING, POP_PLAIN, POP_OF_MANY };
+
+static enum pop_kind
+send_pop(struct turn *turn)
+{
+    static const char *const timeouts[] = {"0.01", "0.05", "0.2"};
+    static const char *const counts[LISTS_MAX + 1] = {"0", "1", "2", "3"};
+    uint64_t dice = skein_random() % 4;
+    if (dice == 0) {
+        WORKLOAD_SEND(&turn->call, "LPOP", turn->keys[turn->list]);
+        return POP_PLAIN;
+    }
+    bool blocks = dice > 1;
+    const char *words[LISTS_MAX + 4] = {blocks ? "BLPOP" : "LMPOP"};
+    uint32_t count = 1;
+    if (!blocks)
+        words[count++] = counts[turn->list_count];
+    for (uint32_t i = 0; i < turn->list_count; i++)
+        words[count++] = turn->keys[i];
+    words[count] = blocks ? timeouts[skein_random() % BASE_COUNT_OF(timeouts)] : "LEFT";
+    workload_send(&turn->call, words);
+    return blocks ? POP_BLOCKING : POP_OF_MANY;
+}
+
+/* The part of the reply that holds the item, or NULL if the pop has found nothing. */
+static const struct kv_reply *
+element_of(const struct kv_reply *reply, enum pop_kind kind)
+{
+    if (kind == POP_PLAIN)
+        return reply->type == KV_REPLY_BULK ? reply : NULL;
+    if (reply->type != KV_REPLY_ARRAY || reply->element_count != 2)
+        return NULL;
+    const struct kv_reply *second = &reply->elements[1];
+    return kind == POP_OF_MANY && second->element_count == 1 ? second->elements : second;
 }
 
 static void
 pop(struct turn *turn)
 {
-    static const char *const timeouts[] = {"0.01", "0.05", "0.2"};
     struct sim_work_queue *queue = turn->queue;
-    const struct kv_reply *reply = &turn->call.reply;
     queue->open_pops++;
-    const char *words[LISTS_MAX + 3] = {"BLPOP"};
-    for (uint32_t i = 0; i < turn->list_count; i++)
-        words[1 + i] = turn->keys[i];
-    words[1 + turn->list_count] = timeouts[skein_random() % BASE_COUNT_OF(timeouts)];
-    workload_send(&turn->call, words);
+    enum pop_kind kind = send_pop(turn);
     enum workload_outcome outcome = workload_receive(&turn->call);
     queue->open_pops -= outcome != WORKLOAD_UNKNOWN || !may_have_lost_reply(turn);
     if (outcome != WORKLOAD_DONE)
         return;
-    bool timed_out = reply->type != KV_REPLY_ARRAY || reply->element_count != 2;
-    struct sim_item *item = timed_out ? NULL : item_of(turn, &reply->elements[1]);
-    /* The lists before the item's were empty. */
-    for (uint32_t list = 0; list < (item ? item->list : turn->list_count); list++)
+    const struct kv_reply *element = element_of(&turn->call.reply, kind);
+    struct sim_item *item = element ? item_of(turn, element) : NULL;
+    /* The lists that it has tried before the item's were empty. */
+    uint32_t first = kind == POP_PLAIN ? turn->list : 0;
+    uint32_t end = kind == POP_PLAIN ? first + 1 : turn->list_count;
+    for (uint32_t list = first; list < (item ? item->list : end); list++)
         check_contents(turn, list, NULL, 0);
     if (item && item->popped)
         fail(turn, "delivered twice item", (uint32_t)(item - queue->items) + 1);

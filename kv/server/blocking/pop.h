@@ -1,0 +1,30 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef KV_SERVER_POP_H
+#define KV_SERVER_POP_H
+
+#include "kv/server/blocking/block_session.h"
+
+/*
+ * A pop is a batch with a command that removes something and replies with it (kv_command.takes).
+ * Its client cannot recover from an unknown outcome, because the element may be gone. So a pop is
+ * submitted in a borrowed session, as the attempts of blocking commands are, and waits for its
+ * outcome for as long as its client is connected. Without a failure that takes no further commit.
+ *
+ * A batch with a read whose reply may differ between replicas cannot use a session.
+ *
+ * The caller sets kv_conn.is_popping while it submits a pop, which also tells a transaction's
+ * coordinator (kv/server/txn/request.c).
+ */
+
+/* kv_pop_is_in - whether @batch, which this node has built, is a pop. */
+bool kv_pop_is_in(struct bytes batch);
+
+/* kv_pop_is_awaited - whether @conn submits a pop, and its client is still there. */
+bool kv_pop_is_awaited(const struct kv_conn *conn);
+
+/* kv_pop_submit_all - as kv_submit_all, for calls of @conn of which some write is a pop. A write
+ * whose outcome is in doubt outlasts @deadline_ns. */
+void kv_pop_submit_all(struct kv_conn *conn, struct kv_call *calls, uint32_t count,
+                       uint64_t deadline_ns);
+
+#endif
