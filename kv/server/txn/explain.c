@@ -100,7 +100,8 @@ explain_deadline(struct kv_txn_request *request, int rc)
     /* Without a conflict, a lock is the request's own, whose ABORT is as slow as its LOCK was. */
     if (finding == FOUND_LOCK && rc != KV_TXN_LATE)
         return KV_TXN_LOCKED;
-    if (finding == FOUND_SILENCE && rc == -SKEIN_ENOLEADER)
+    /* A command without keys, such as DBSIZE, leaves nothing to ask about. */
+    if (rc == -SKEIN_ENOLEADER && (finding == FOUND_SILENCE || request->keys.count == 0))
         return rc;
     if (rc != -SKEIN_EBUSY && request->was_large)
         return KV_TXN_TOO_SLOW;
