@@ -8,7 +8,6 @@
 #include <valgrind/callgrind.h>
 
 #include "msg/pattern.h"
-#include "msg/stats.h"
 #include "tests/support/clock_world.h"
 #include "tests/support/msg_fixture.h"
 
@@ -16,8 +15,10 @@
 #define FRONT "inproc://front"
 #define BACK "inproc://back"
 
-static const struct skein_msg_options options = {
-    .heartbeat_ns = SKEIN_NEVER, .last_value_bytes_max = 64 << 20, .peer_recv_bytes_max = 64 << 20};
+static const struct skein_msg_options options = {.heartbeat_ns = SKEIN_NEVER,
+                                                 .last_value_bytes_max = 64 << 20,
+                                                 .peer_recv_bytes_max = 64 << 20,
+                                                 .peer_metrics_count_max = 1};
 static size_t count;
 static struct skein_msg_socket *peers[COUNT_MAX], *ends[2];
 static struct skein_scope scope;
@@ -36,22 +37,10 @@ step_ends(const char *name)
     CALLGRIND_DUMP_STATS;
 }
 
-/* The sockets have no metrics. The peers stand for other processes, and their series would fill the
- * one registry here, whose bounded but high cost would hide any growth in connecting and closing.
- */
-static struct skein_msg_socket *
-open_socket(enum skein_msg_pattern pattern)
-{
-    struct skein_msg_socket *socket = msg_test_open(pattern, &options);
-    msg_stats_remove_socket(socket);
-    socket->options.peer_metrics_count_max = 0;
-    return socket;
-}
-
 static struct skein_msg_socket *
 listen_at(enum skein_msg_pattern pattern, const char *url, uint64_t limit)
 {
-    struct skein_msg_socket *socket = open_socket(pattern);
+    struct skein_msg_socket *socket = msg_test_open(pattern, &options);
     MUST_BE(skein_msg_set(socket, SKEIN_MSG_PEER_OUTSTANDING_MAX, limit, NULL), 0);
     msg_test_listen(socket, url, NULL);
     return socket;
@@ -60,9 +49,7 @@ listen_at(enum skein_msg_pattern pattern, const char *url, uint64_t limit)
 static struct skein_msg_socket *
 dial(enum skein_msg_pattern pattern, const char *url)
 {
-    struct skein_msg_socket *socket = open_socket(pattern);
-    MUST(skein_msg_connect(socket, url, NULL, NULL) >= 0);
-    return socket;
+    return msg_test_dial(pattern, &options, url, SKEIN_MSG_DIALECT_MSG);
 }
 
 static const char *
@@ -103,7 +90,7 @@ static void
 peers_open(enum skein_msg_pattern pattern)
 {
     for (size_t i = 0; i < count; i++)
-        peers[i] = open_socket(pattern);
+        peers[i] = msg_test_open(pattern, &options);
     step_ends("open");
 }
 
@@ -181,7 +168,7 @@ static void
 many_endpoints(enum skein_msg_pattern dials, enum skein_msg_pattern listens)
 {
     snprintf(subject, sizeof(subject), "%s with many endpoints", skein_msg_pattern_name(dials));
-    struct skein_msg_socket *hub = open_socket(dials);
+    struct skein_msg_socket *hub = msg_test_open(dials, &options);
     peers_open(listens);
     for (size_t i = 0; i < count; i++) {
         char url[64];
