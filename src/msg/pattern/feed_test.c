@@ -8,7 +8,9 @@
 #define TCP "tcp://127.0.0.1:0"
 #define PROXY_COUNT_MAX 2
 #define CACHE_BYTES ((size_t)16 << 20)
-#define LATE_NS (50 * MS_NS) /* how long after an interruption a late subscriber connects */
+/* How long after an interruption a late subscriber connects. */
+#define LATE_NS_MIN (50 * MS_NS)
+#define LATE_NS_MAX (128 * LATE_NS_MIN)
 
 struct proxy {
     struct skein_msg_socket *xsub, *xpub;
@@ -207,8 +209,9 @@ values_beyond_the_budget_are_a_gap(enum skein_msg_overflow overflow)
     chain_close(&chain);
 }
 
-static void
-a_proxy_serves_no_outdated_value(unsigned count)
+/* Returns whether a subscriber that connects @late_ns after an interruption gets no flag for it. */
+static bool
+a_late_subscriber_gets_no_flag(unsigned count, uint64_t late_ns)
 {
     struct chain chain;
     chain_open(&chain, count, NULL,
@@ -226,7 +229,7 @@ a_proxy_serves_no_outdated_value(unsigned count)
     MUST_BE(skein_msg_endpoint_close(chain.pub, 0), 0);
     publish(&chain, "p.tea", "4");
     EVENTUALLY(msg_test_stats(chain.proxies[0].xsub).peer_count == 0);
-    MUST_BE(skein_sleep(skein_deadline_in(LATE_NS)), 0);
+    MUST_BE(skein_sleep(skein_deadline_in(late_ns)), 0);
     struct skein_msg_socket *second = settled_subscriber(&chain, "p.tea");
     msg_test_listen(chain.pub, chain.pub_url, NULL);
     MUST_BE(skein_msg_wait_subscribers(chain.pub, "p.tea", 5, 1, msg_test_soon()), 0);
@@ -236,15 +239,28 @@ a_proxy_serves_no_outdated_value(unsigned count)
     /* The next proxy of a chain learns only the age of the interruption, so it dates it later by
      * the time that the news took. If that was long, it cannot tell that this subscriber came
      * later. */
-    bool can_tell = count == 1 || skein_now_ns() - published_ns < LATE_NS;
+    bool can_tell = count == 1 || skein_now_ns() - published_ns < late_ns;
     struct skein_msg message = msg_test_recv(second);
     MUST(msg_test_is(message.body, "5"));
     MUST_BE(message.gap_count, 0);
     MUST(message.flags == 0 || (!can_tell && message.flags == SKEIN_MSG_RECONNECTED));
+    bool has_no_flag = message.flags == 0;
     skein_msg_release(&message, 1);
     msg_test_abort(first);
     msg_test_abort(second);
     chain_close(&chain);
+    return has_no_flag;
+}
+
+/* A run in which the news was too slow proves nothing, so it is repeated with a later subscriber.
+ */
+static void
+a_proxy_serves_no_outdated_value(unsigned count)
+{
+    uint64_t late_ns = LATE_NS_MIN;
+    while (late_ns <= LATE_NS_MAX && !a_late_subscriber_gets_no_flag(count, late_ns))
+        late_ns *= 2;
+    MUST(late_ns <= LATE_NS_MAX);
 }
 
 /* The only subscriber leaves while the proxy waits for room in its queue. The proxy would not hear
