@@ -37,6 +37,12 @@ extern "C" {
  * A cluster object belongs to the shard that opened it. A function that takes a deadline runs in a
  * fiber, may suspend, and also returns -SKEIN_ETIMEDOUT and -SKEIN_ECANCELED. The others do not
  * suspend unless they say so. The functions exist only in builds with the `msg` and `tls` features.
+ *
+ * A node that is alone keeps dialing its former peers. Two sets of several nodes that were apart
+ * for longer than forget_ns find each other only through discovery. A node that restarts with the
+ * same key, address and metadata before it is suspected causes no event. Members beyond
+ * member_count_max are ignored, and counted in skein_cluster_overflow_total. "mdns" needs an
+ * interface with multicast.
  */
 
 struct skein_cluster;
@@ -264,6 +270,10 @@ const char *skein_cluster_event_name(enum skein_cluster_event_kind kind);
 /*
  * skein_cluster_broadcast - spread a few bytes to all other members by gossip. They arrive as an
  * event, at most once in each process, in no order and without acknowledgement.
+ *
+ * A node has at most 64 in flight, and takes at most 2,048 in 20 seconds. A node that is alone
+ * drops its broadcasts.
+ *
  * **Returns** 0; -SKEIN_ETOOBIG; -SKEIN_EAGAIN if too many broadcasts are in flight.
  */
 int skein_cluster_broadcast(struct skein_cluster *cluster, const void *data,
@@ -280,7 +290,11 @@ struct skein_cluster_founders {
 /*
  * skein_cluster_founders - wait until the nodes have agreed on expect_count founders, such as the
  * first voters of a Raft group. The choice is durable and final, and every member learns it.
- * docs/store/cluster.md says under which conditions there can be only one. **Returns** 0.
+ * docs/store/cluster.md says under which conditions there can be only one.
+ *
+ * Only nodes with expect_count vote, so a list from discovery should name only those.
+ *
+ * **Returns** 0.
  */
 int skein_cluster_founders(struct skein_cluster *cluster,
                            struct skein_cluster_founders *out_founders,

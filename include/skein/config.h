@@ -37,6 +37,16 @@ extern "C" {
  * A flag overrides the environment, which overrides the file, the preset and the default, in that
  * order. A configuration is used by one thread at a time, and can be loaded before any shard
  * exists.
+ *
+ * A file's extension (.toml, .yaml, .yml, .json) gives its format; otherwise its contents do. It
+ * has up to 4 MiB of UTF-8, with or without a byte order mark, and with LF or CRLF line ends. TOML
+ * is version 1.0. YAML is version 1.2, with anchors and <<, as one document and without custom
+ * tags. JSON may have comments. A duplicate key is an error.
+ *
+ * Keys may be in any case, with - or _, and top-level keys that begin with x- are ignored. Numbers
+ * may be quoted, and durations take us, ms, s, m, h and d. Line feeds at the end of a value are
+ * dropped. A null leaves the option unset, but is an error for a secret, because "requirepass: #x"
+ * in YAML would otherwise turn the password off.
  */
 
 struct skein_option;
@@ -292,6 +302,11 @@ int skein_config_set(struct skein_config *config, const struct skein_setting *ch
  * It logs each change, and each option that needs a restart, but not the problems. The file must be
  * valid both with and without the values of skein_config_set. In a fiber it suspends, and needs a
  * stack of 256 KiB.
+ *
+ * It reads the environment again too, and leaves the struct of skein_config_load unchanged. It
+ * refuses a file that has become empty, as a pipe has after its first use. Concurrent reloads take
+ * turns.
+ *
  * **Returns** the number of options changed; -SKEIN_ENOTFOUND if no file was given;
  * -SKEIN_EINVALID if there are problems (skein_config_problem), in which case nothing changes.
  */

@@ -46,6 +46,15 @@ extern "C" {
  *   a write ended before its rows could be delivered; or a commit was cancelled while it may have
  *   been waiting for a synchronous replica.
  * - -SKEIN_ETIMEDOUT, -SKEIN_ECANCELED, -SKEIN_ENOMEM.
+ *
+ * A statement may have 65,535 parameters, or as many as SQLite's build allows. Above 7,498,
+ * PostgreSQL parses it anew for each call, and it must be a query, INSERT, UPDATE, DELETE or MERGE.
+ * An UPDATE counts the rows that it matches, also on MariaDB. The results of a MariaDB procedure
+ * arrive as one sequence of rows.
+ *
+ * While a fiber has a current span, each call gets a span below it. Its db.query.text has the first
+ * 255 bytes of the statement, without comments and with ? in place of literals. Parameters are
+ * never recorded.
  */
 
 struct skein_db;
@@ -218,6 +227,10 @@ struct skein_db_options {
  *     mysql://user:password@host:3306/name?sslmode=verify-full&sslrootcert=ca.pem
  *     sqlite:data/app.db
  *
+ * sslmode=require refuses a server without TLS, and sslmode=disable turns TLS off. Percent-encode ?
+ * and % in an SQLite path. Several hosts are tried in order, and a silent one is given up after
+ * connect_timeout seconds, or after half the time until the deadline if that is shorter.
+ *
  * @out_why: NULL, or receives the cause of an error and its fix.
  * **Returns** 0; -SKEIN_EINVALID for a malformed URL or option; -EOPNOTSUPP if the build lacks that
  * database; -SKEIN_EIDENTITY if the login or the server's certificate is refused; -SKEIN_EREFUSED
@@ -296,6 +309,7 @@ typedef void skein_db_row_fn(void *arg, size_t step, const struct skein_db_row *
  * their own. PostgreSQL gets them in one round trip (pipeline mode), and each step's rows are
  * buffered. MySQL gets a run of one plain INSERT together. No step runs after one that has failed.
  * @on_row may be NULL, and its rows count only if the call succeeds.
+ * All statements are prepared before the first runs, so none can use a table that another creates.
  * **Returns** 0; -SKEIN_ETOOBIG if there are more than statement_count_max different statements.
  */
 int skein_db_batch(struct skein_db *db, struct skein_db_step *steps, size_t count,
@@ -313,7 +327,14 @@ int skein_db_batch(struct skein_db *db, struct skein_db_step *steps, size_t coun
 
 /*
  * skein_db_begin - begin a transaction, or a savepoint inside one. A savepoint takes no @flags.
- * After success, call skein_db_commit or skein_db_rollback once. **Returns** 0.
+ * After success, call skein_db_commit or skein_db_rollback once.
+ *
+ * On MariaDB, DDL commits the open transaction, which is reported as an error, and START
+ * TRANSACTION is refused. A transaction that is begun with plain SQL follows the database's own
+ * rules: MariaDB and SQLite go on after most failures. A MariaDB procedure that fails in a
+ * transaction of its own leaves it open, until you run ROLLBACK or release the connection.
+ *
+ * **Returns** 0.
  */
 int skein_db_begin(struct skein_db *db, uint32_t flags, uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
@@ -483,7 +504,14 @@ void skein_db_pool_stats_read(const struct skein_db_pool *pool,
  * built-in types keep their structure. After a failure, @json is as it was before the call.
  */
 
-/* skein_db_json_rows - write all rows as an array. **Returns** their number. */
+/*
+ * skein_db_json_rows - write all rows as an array.
+ *
+ * NaN and infinity become null. Other types than those above become strings, so cast an array of an
+ * enum to text[]. The whole text may be nested 128 levels deep.
+ *
+ * **Returns** their number.
+ */
 int64_t skein_db_json_rows(struct skein_db *db, struct skein_json *json, const char *key,
                            const char *sql, const struct skein_db_value *params, size_t param_count,
                            uint64_t deadline_ns) SKEIN_MUST_CHECK;

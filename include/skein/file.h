@@ -41,6 +41,10 @@ extern "C" {
  * - -EISDIR, -ENOTDIR, -ENOENT, -EACCES, -EROFS: see open(2).
  *
  * A file that another process truncates just reads short.
+ *
+ * Without io_uring, a call that waits for another process, as on a named pipe or a full terminal,
+ * occupies one of the shard's helper_count threads. To avoid that, open the pipe with O_NONBLOCK
+ * and use skein/file_stream.h. A write beyond RLIMIT_FSIZE may raise SIGXFSZ, like write(2).
  */
 
 /*
@@ -114,6 +118,8 @@ int skein_file_pwrite(int handle, const void *data, size_t count, uint64_t offse
 /*
  * skein_file_preadv, skein_file_pwritev - the vectored forms of skein_file_pread and
  * skein_file_pwrite. They modify @iov.
+ *
+ * The kernel gets 1024 buffers at a time, so an append of more buffers is not atomic.
  */
 ssize_t skein_file_preadv(int handle, struct iovec *iov, int iov_count,
                           uint64_t offset) SKEIN_MUST_CHECK;
@@ -169,7 +175,11 @@ int skein_file_unlink(const char *path, uint32_t flags) SKEIN_MUST_CHECK;
 /* skein_file_mkdir - create a directory, like mkdir(2). **Returns** 0; -EEXIST if it exists. */
 int skein_file_mkdir(const char *path, uint32_t mode) SKEIN_MUST_CHECK;
 
-/* skein_file_list - list a directory. Free @out_names with skein_names_deinit. */
+/*
+ * skein_file_list - list a directory. Free @out_names with skein_names_deinit.
+ *
+ * It fails with -SKEIN_ETOOBIG for a directory of more than 2^20 entries.
+ */
 int skein_file_list(const char *path, struct skein_names *out_names) SKEIN_MUST_CHECK;
 
 /* skein_names_deinit - free the result of skein_file_list. */
@@ -199,12 +209,18 @@ int skein_file_sync_directory(const char *path) SKEIN_MUST_CHECK;
 int skein_file_load(const char *path, size_t bytes_max, void **out_data,
                     size_t *out_bytes) SKEIN_MUST_CHECK;
 
-/* skein_file_store - create or replace a file atomically, even across a crash. Its
- * temporary name begins with PATH.new. Fibers of one shard that store the same @path take turns,
- * and among shards and processes the last to finish wins.
+/*
+ * skein_file_store - create or replace a file atomically, even across a crash. Its temporary name
+ * begins with PATH.new. Fibers of one shard that store the same @path take turns, and among shards
+ * and processes the last to finish wins.
+ *
+ * The file's name must leave space for ".new". Each running call needs a descriptor, so store
+ * many files through skein_for_each.
+ *
  * **Returns** 0 once the new file is durable; -SKEIN_ECANCELED, with the old file in place;
  * -SKEIN_ETIMEDOUT, likewise, if the fiber's deadline passes while it waits for its turn; or
- * another error, after which the file is either the old or the new one. */
+ * another error, after which the file is either the old or the new one.
+ */
 int skein_file_store(const char *path, const void *data, size_t bytes,
                      uint32_t mode) SKEIN_MUST_CHECK;
 
@@ -215,11 +231,17 @@ int skein_file_store(const char *path, const void *data, size_t bytes,
  * error of skein_file_mkdir or skein_file_sync_directory. */
 int skein_file_make_path(const char *path, uint32_t mode) SKEIN_MUST_CHECK;
 
-/* skein_file_remove_tree - remove a file, or a directory and its contents. Symbolic links are
+/*
+ * skein_file_remove_tree - remove a file, or a directory and its contents. Symbolic links are
  * removed, not followed. A failure or a cancellation may leave part of the tree, and so may a power
  * loss until the parent directory is synced.
+ *
+ * @path must not lead through the tree itself. If it ends in ".", the directory is emptied and the
+ * call fails with -EINVAL.
+ *
  * **Returns** 0; -ENOENT; -SKEIN_ETOOBIG if a directory has more than 2^20 entries; -EINVAL, with
- * nothing removed, if @path ends in ".."; or an error of skein_file_unlink. */
+ * nothing removed, if @path ends in ".."; or an error of skein_file_unlink.
+ */
 int skein_file_remove_tree(const char *path) SKEIN_MUST_CHECK;
 
 /*

@@ -30,6 +30,9 @@ extern "C" {
  * The handle is borrowed and must stay open until the map is closed. Unless noted otherwise, every
  * function runs in a fiber and suspends until its operation is complete. A range outside the map
  * fails with -SKEIN_EINVALID.
+ *
+ * A store through the address into a hole raises SIGBUS if the disk is full, so call
+ * skein_file_allocate for the range first.
  */
 
 struct skein_map;

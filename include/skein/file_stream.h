@@ -27,6 +27,10 @@ extern "C" {
  *
  * The handle is borrowed and must stay open until the stream is closed. One fiber uses a stream, on
  * the shard that opened it. Unless noted otherwise, every function may suspend.
+ *
+ * A stream neither uses nor moves the descriptor's position. A reader stays at the end once it has
+ * reached it, so open a new one to follow a growing file. Writing to a closed pipe may raise
+ * SIGPIPE.
  */
 
 struct skein_file_stream_options {

@@ -57,6 +57,10 @@ void skein_watch_close(struct skein_watch *watch);
 
 /*
  * skein_watch_add - watch a file or directory for @kinds. Adding a path again replaces its kinds.
+ *
+ * It follows symbolic links, and then stays with the file, all of whose names have one number. The
+ * removal of a watched file is reported only once its last name is gone and no process has it open.
+ *
  * **Returns** the path's number (> 0); -ENOENT; -EACCES; -ENOSPC at fs.inotify.max_user_watches.
  */
 int skein_watch_add(struct skein_watch *watch, const char *path, uint32_t kinds) SKEIN_MUST_CHECK;

@@ -35,6 +35,11 @@ extern "C" {
  *
  * In the simulator no time passes while code runs, so a quota never expires. Each run of a fiber is
  * charged 0.1 us, and the order is deterministic.
+ *
+ * Groups also divide the time of the helper threads, although a job can wait for one that has
+ * started. Choosing whose turn it is takes time in proportion to the number of groups, so keep at
+ * most a few hundred open on a shard. A group with nested groups cannot run fibers, so do not use a
+ * preset as a parent.
  */
 
 struct skein_group;

@@ -69,6 +69,10 @@ int skein_health_add(struct skein_health *health, const char *name, enum skein_h
  * in @scope runs it with pauses of @interval_ns (0 means 2 s), and probes get its latest result.
  * Each run has a deadline of 5 s. The check fails until its first run has ended, and its failure
  * and recovery are logged. Cancelling @scope removes the check; join it before closing @health.
+ *
+ * A run that ignores its deadline fails the check once it has taken a minute, and twice as long as
+ * any earlier run.
+ *
  * **Returns** 0; an error of skein_health_add or skein_spawn.
  */
 int skein_health_watch(struct skein_health *health, struct skein_scope *scope, const char *name,

@@ -419,6 +419,8 @@ int skein_http_server_start(struct skein_http_server **out_server,
  * their stacks to @bytes_max. Without this call, the shards share half of the process's memory
  * limit. Heads and bodies count against `memory_bytes_max` instead. At the limit, new connections
  * are closed and new HTTP/2 streams are refused. Call it again to change the limit; 0 removes it.
+ * A stack counts as 16 KiB, or with its whole size under ulimit -d or -v. While half of
+ * `memory_bytes_max` is in use, large responses that have stopped moving are ended.
  * **Runs on** the shard that started the server, and suspends if that runs on other shards too.
  */
 void skein_http_server_limit_clients(struct skein_http_server *server, uint64_t bytes_max);

@@ -25,6 +25,12 @@ extern "C" {
  * a balancer and circuit breakers over its addresses. HTTP/2 connections are shared, and a request
  * goes to the connection with the fewest open streams. A server whose last answer was a failure of
  * its own, such as 503, gets at most an equal share of those requests.
+ *
+ * TLS always checks the host of the URL, whatever backends and the Host header say. A request has
+ * no key for the balancer, so SKEIN_BALANCER_IP_HASH gives no sticky sessions. Connections are
+ * replaced after pool.lifetime_ns_max, and when their address leaves the host's DNS records. If a
+ * variable names a proxy that Skein cannot use, the requests that need it fail, and are never sent
+ * directly.
  */
 
 struct skein_dns;
@@ -123,6 +129,11 @@ struct skein_http_request {
  * request that the server has not processed is sent again. If the connection fails before the
  * response, an idempotent request is repeated within the retry budget. Any status counts as
  * success, also one that arrives before the whole body was sent.
+ *
+ * Another origin gets only the standard headers that describe the body or the wanted response. The
+ * response's body is read only after the request's was sent, so use skein_http_begin and two fibers
+ * for a server that streams both at once.
+ *
  * **Ownership**: close *@out_exchange with skein_http_close.
  * **Returns** 0; -SKEIN_EINVALID for a malformed URL, method, header or proxy variable;
  * -SKEIN_ENOTFOUND if the host does not exist; -ELOOP after too many redirects; -SKEIN_EREFUSED for

@@ -21,6 +21,16 @@ extern "C" {
  *
  * All shards share the proxy. Each shard of a server connects to the backend when it first needs
  * to, and closes its connections when the server stops.
+ *
+ * A header that middleware has set replaces the backend's. A request whose Content-Length is below
+ * 16 KiB is read whole first, and is repeated as by skein_http_fetch. A streamed body is never sent
+ * twice. A WebSocket ends if either side leaves a write waiting for timeout_ns. Each request takes
+ * two open files, and a slow download up to four.
+ *
+ * If a client leaves after a complete request that may write, such as a POST, the backend first
+ * gets all of it and 2 s to take it up. An HTTP/1 client that closes only its sending side gets its
+ * response. During a response with a Content-Length, a departure shows only at the next write or
+ * after about a minute.
  */
 
 struct skein_http_proxy;
@@ -86,7 +96,7 @@ void skein_http_proxy_close(struct skein_http_proxy *proxy);
  * it logs the cause and answers 502, or 504 after a timeout. It answers 503 only if the request was
  * not sent, and aborts a response that has begun. A gRPC call gets a gRPC status instead.
  * The server's limits on request bodies apply. If the client leaves, the request is ended at the
- * backend too; see "A reverse proxy" in docs/library/http.md.
+ * backend too.
  */
 int skein_http_proxy_pass(struct skein_http_exchange *x, void *proxy);
 

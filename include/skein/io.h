@@ -28,6 +28,10 @@ extern "C" {
  * A large transfer pays 1/IOPS once, and goes in pieces of 0.5 ms or 16 KiB, whichever is more, so
  * that other groups get their turns in between. A write to an O_APPEND descriptor stays whole, and
  * one with SKEIN_FILE_DSYNC joins 16 pieces. Both first wait for a turn for each of their pieces.
+ *
+ * The limit does not see page faults or read-ahead after skein_map_advise. A group's turn passes to
+ * the others when it has no request waiting, so a single fiber with small requests may get less
+ * than its share.
  */
 
 struct skein_io_properties {

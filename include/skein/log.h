@@ -27,6 +27,9 @@ extern "C" {
  * Logging never allocates. A line whose level is disabled in all modules costs one load and a
  * branch, and its arguments are not evaluated. Each module's level can change at run time. Repeated
  * events are rate-limited, and the event's next line reports the omissions as suppressed=123.
+ *
+ * Name a module with up to 23 lower-case letters, digits, _ or -, or its level cannot be set. Each
+ * value of a line but the last is cut at 512 bytes.
  */
 
 enum skein_log_level {
@@ -102,6 +105,9 @@ struct skein_log_sink {
 /*
  * skein_log_stderr - create a sink that logs @level and above to standard error. It works on any
  * thread, makes one write(2) per line, and allows 100 lines per second for each event.
+ *
+ * Lines that a non-blocking pipe or a full disk cannot take are lost, and the next line that fits
+ * reports their number. A reader that has gone raises no SIGPIPE.
  */
 struct skein_log_sink skein_log_stderr(enum skein_log_level level);
 

@@ -301,6 +301,13 @@ const char *skein_format_content_type(enum skein_metric_format format);
  * skein_snapshot_write - format a metrics snapshot as text, in pieces of a few KiB.
  * @put: receives each piece and may suspend. A negative result stops the writing.
  * @wall_ns: the timestamp, for the Influx format; 0 omits it.
+ *
+ * Histograms have one bucket for each power of two. In the Influx format, a metric is a measurement
+ * and its labels are tags. A counter or gauge has the field "value". A histogram or summary has
+ * count and sum, and unless it is empty also min, max, p50, p90, p99 and p999. An empty label is
+ * omitted, and a final backslash gets a "_". InfluxDB refuses a label named "time", and a number
+ * from 2^63 on in a field that has held integers.
+ *
  * **Returns** 0, or the error of @put.
  */
 int skein_snapshot_write(const struct skein_snapshot *snapshot, enum skein_metric_format format,

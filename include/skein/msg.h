@@ -472,6 +472,11 @@ int skein_msg_set(struct skein_msg_socket *socket, enum skein_msg_option_name na
  * address. A host name stands for all its local addresses. tcp4:// and tcp6:// use one address
  * family. Each peer's dialect is recognized by its first byte. @options and @out_why may be NULL.
  * Runs in a fiber and suspends.
+ *
+ * A ws:// or wss:// URL must name its port, and its path must have no query, no % escape and no
+ * empty segment. With the dialect sp there, a hook reads and writes each WebSocket message as its
+ * length, in 8 bytes and big-endian, followed by its data, and PAIR speaks only version 1.
+ *
  * **Returns** the endpoint's number; -SKEIN_EINVALID for a bad URL or option; -EADDRINUSE or
  * another error of the transport. @out_why explains every error.
  */
@@ -483,6 +488,11 @@ int skein_msg_listen(struct skein_msg_socket *socket, const char *url,
  * skein_msg_connect - keep a connection to @url. It connects in the background, also to a listener
  * that starts later, and reconnects until the endpoint is closed. A PUB or SUB that repeats a URL
  * and its options gets the same endpoint, and must close it once for each call. Does not suspend.
+ *
+ * The addresses of a host name are tried 250 ms apart. A link-local address names its interface, as
+ * in tcp://[fe80::1%eth0]:7000. A subscriber that connects to one URL twice with different options
+ * gets every message twice.
+ *
  * **Returns** the endpoint's number; -SKEIN_EINVALID for a bad URL or option, which @out_why
  * explains; an error of skein_spawn.
  */
@@ -510,6 +520,11 @@ int skein_msg_wait_peers(struct skein_msg_socket *socket, size_t count,
 /*
  * skein_msg_wait_routing_id - wait until a ROUTER has a peer with this routing id, and store its
  * number in @out_peer, which may be NULL. With SKEIN_MSG_NOW it only looks the peer up.
+ *
+ * A peer keeps its routing id against peers with another identity. Certificates are compared by
+ * their subjects, or with pins and no authority by their keys. A CURVE client without a secret key
+ * has a new identity after each restart.
+ *
  * **Returns** 0; -SKEIN_EAGAIN for SKEIN_MSG_NOW if there is no such peer.
  */
 int skein_msg_wait_routing_id(struct skein_msg_socket *socket, const void *routing_id,
@@ -579,6 +594,10 @@ int skein_msg_publish(struct skein_msg_socket *socket, const char *topic, const 
  * skein_msg_request - send a request on a REQ socket and wait for its reply, until @deadline_ns or
  * the request's own deadline (by default timeout_ns), whichever is first. Release @out_reply
  * afterwards; after an error other than -EREMOTEIO it is empty.
+ *
+ * With the option resend, a Skein replier in the msg dialect answers a repeated request from its
+ * cache of replies, unless it has restarted or the request went to another replier.
+ *
  * **Returns** 0; a negative skein_msg.status; an error of skein_msg_send_batch.
  */
 int skein_msg_request(struct skein_msg_socket *socket, const struct skein_msg *request,
@@ -625,6 +644,9 @@ int skein_msg_leave(struct skein_msg_socket *socket);
  * one or more; the empty filter matches everything. With prefix_topics, and for SP and ZMTP peers
  * if it has no wildcard, a filter matches the topics that start with it. Subscriptions are counted,
  * so each needs its own skein_msg_unsubscribe. Does not suspend.
+ *
+ * A filter has at most 32 wildcards.
+ *
  * **Returns** 0; -SKEIN_EINVALID if ">" is not last or the filter is too long.
  */
 int skein_msg_subscribe(struct skein_msg_socket *socket, const void *filter,
@@ -661,6 +683,10 @@ int skein_msg_wait_subscribers(struct skein_msg_socket *socket, const void *topi
  * the two sockets meanwhile. A message that cannot be forwarded is counted as a drop by the socket
  * that should have sent it. Runs in a fiber, until @deadline_ns, cancellation, or the closing of
  * one of the sockets. After the deadline, a call with the same sockets continues without loss.
+ *
+ * If a proxy misses something, it flags the next message of every subscriber, so gap_count may
+ * include other topics.
+ *
  * **Returns** -SKEIN_ETIMEDOUT, -SKEIN_ECANCELED or -SKEIN_ECLOSED accordingly; -SKEIN_EEOF once a
  * PULL has left its pool (skein_msg_leave) and everything is forwarded; -SKEIN_EINVALID if
  * a socket is a REQ, REP, SURVEYOR or RESPONDENT, if nothing could flow, or if @capture cannot send

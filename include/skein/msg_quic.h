@@ -22,6 +22,19 @@ extern "C" {
  * Without `tls`, a listener makes a throwaway certificate, and a dialer verifies HOST against the
  * system's authorities. msg-rs always listens with a throwaway certificate, so dialing it needs a
  * context with `insecure_skip_verify`, which encrypts but does not authenticate.
+ *
+ * QUIC has an idle timeout of its own, which is 30 s or the socket's heartbeat_timeout_ns if that
+ * is longer. With heartbeat_ns set to SKEIN_NEVER it is 30 s, because nothing else would reveal a
+ * killed peer. To keep the connection of a paused process, leave the heartbeats on and set
+ * heartbeat_timeout_ns to SKEIN_NEVER on both sides. The option quic.idle_timeout_ns overrides
+ * these rules. The first unanswered keep-alive restarts the idle timer, so a silent peer is given
+ * up about a third later, which is after 40 s by default.
+ *
+ * A listener without reset_key derives one from its private key, so dialers notice its restart with
+ * their next packet. With a throwaway certificate, whoever sees a connection's packets can
+ * therefore end it, as with TCP. Give different reset_keys to hosts that share a private key and
+ * listen at the same wildcard address, or an attacker can reset one host's connections through the
+ * other.
  */
 
 /* The transport_options of quic://. They and what they point to are borrowed until the endpoint is

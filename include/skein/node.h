@@ -31,6 +31,10 @@ extern "C" {
  *
  * The machine is that of skein/replica.h. Its name, of 1 to 32 letters, digits, "-", "_" and ".",
  * is the service's. See docs/library/services.md and examples/job_queue.
+ *
+ * A partitioned cluster and its backups need a program that can be partitioned. At a restore,
+ * snapshot_load gets the first partition's snapshot, and merge then gets each of the others. A
+ * program with drop may set key_of only together with transaction_edition.
  */
 
 struct skein_node;

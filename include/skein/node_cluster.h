@@ -20,7 +20,7 @@ extern "C" {
  *
  * Spawn such a loop in `start`, and join it in `stop`. Both waits of this header return
  * -SKEIN_ECLOSED as soon as the node begins to stop. A function that suspends also returns
- * -SKEIN_ECANCELED, or an error of skein_spawn. See docs/library/node-cluster.md.
+ * -SKEIN_ECANCELED, or an error of skein_spawn. See docs/library/services.md.
  */
 
 /* ---- the leader and the members ---- */

@@ -32,6 +32,16 @@ extern "C" {
  *
  * Open and stop a node on shard 0. Every other function runs in a fiber on any shard and may
  * suspend. See docs/library/partitions.md and examples/10_partitions.c.
+ *
+ * A lock covers all that a command may use: its key's hash slot with a routing_key, the key alone
+ * with key ranges, and otherwise the key's {tag}.
+ *
+ * A timer never changes a locked entry, because it waits until its partition has no lock. So do a
+ * command without a key and a step of a migration. If transactions keep overlapping, new ones are
+ * held back meanwhile.
+ *
+ * If a transaction's fiber is cancelled, a commit continues for up to 400 ms, and ends with
+ * -SKEIN_EUNKNOWN if no partition has confirmed it by then.
  */
 
 #define SKEIN_PARTITION_NODES_MAX 256

@@ -110,6 +110,10 @@ struct skein_quic_options {
  * skein_quic_open_why - open an endpoint on @local. Port 0 picks a free one. The address [::]
  * serves IPv4 and IPv6. **Runs on** a fiber, suspends.
  * @out_why: NULL, or receives the cause of an error and its fix.
+ *
+ * Each connection takes about 100 KiB beside the budget, and reserves a little more than twice its
+ * window of the budget. The endpoint asks for socket buffers of 4 MiB.
+ *
  * **Returns** 0; -SKEIN_EINVALID if an option is out of range; an error of skein_datagram_open.
  */
 int skein_quic_open_why(struct skein_quic **out_quic, const struct skein_addr *local,
@@ -282,8 +286,13 @@ void skein_quic_stream_reset(struct skein_stream *stream);
 
 /*
  * skein_quic_datagram_send - queue a datagram of 1 to datagram_bytes_max bytes, which is at least
- * 1100 between Skein endpoints. **Returns** 0; -SKEIN_ETOOBIG; -SKEIN_EINVALID if it is empty;
- * -EOPNOTSUPP if the peer takes none; -SKEIN_EAGAIN if the queue is full; why the connection ended.
+ * 1100 between Skein endpoints.
+ *
+ * That size falls if long datagrams keep vanishing or the path changes, so read it again after
+ * -SKEIN_ETOOBIG.
+ *
+ * **Returns** 0; -SKEIN_ETOOBIG; -SKEIN_EINVALID if it is empty; -EOPNOTSUPP if the peer takes
+ * none; -SKEIN_EAGAIN if the queue is full; why the connection ended.
  */
 int skein_quic_datagram_send(struct skein_quic_conn *conn, const void *data,
                              size_t count) SKEIN_MUST_CHECK;

@@ -40,6 +40,10 @@ extern "C" {
  * Malformed messages are dropped, counted and reported. Well-formed messages are trusted, so the
  * transport must verify their integrity and their sender. Call skein_raft_tick about ten times per
  * election timeout. Use a core from one thread at a time.
+ *
+ * A witness has no state, so a snapshot's transfer to it consists of the message alone. A state
+ * machine that is durable by itself passes its index as "applied" at a start, which may be above
+ * the stored commit index.
  */
 
 struct skein_raft;

@@ -47,6 +47,17 @@ extern "C" {
  *   only one node of a cluster.
  * - -SKEIN_ETOOBIG: the command exceeds queue_bytes_max, or a read's reply exceeds reply_bytes_max.
  * - -SKEIN_EPROTO, -SKEIN_ENOMEM.
+ *
+ * A command that the client does not know counts as a write. After SCRIPT LOAD, the client sends
+ * the script to any server that lacks it, but only for a single EVALSHA, so use EVAL in pipelines
+ * and transactions. A blocking command whose reply is later than its own timeout by silence_ns ends
+ * once the server also fails to answer a new connection. A reply may be nested 32 levels deep.
+ *
+ * A URL with a single host may name a replica, which refuses PUBLISH. In a cluster, DBSIZE, KEYS,
+ * RANDOMKEY, FLUSHDB, FLUSHALL, SCRIPT FLUSH and the commands that change functions cover every
+ * primary, and need the right to run CLUSTER SLOTS. They are refused in a transaction. INFO and
+ * keyspace notifications concern only one node. With TLS, the certificate of a node that is
+ * announced by its address may have the URL's name instead.
  */
 
 struct skein_dns;

@@ -34,6 +34,13 @@ extern "C" {
  *
  * A call belongs to one shard and has one deadline, which every function on it obeys. One fiber may
  * send while another receives. A handler may cancel its receiving fiber, and return any status.
+ *
+ * Binary metadata counts at its size in base64, and a received entry above 64 KiB ends the
+ * connection. A received message counts against the server's budget until the next skein_rpc_recv.
+ * The histograms grpc_server_handled_seconds and grpc_client_handled_seconds have the label
+ * grpc_code. Unknown methods, and those beyond the first 256, count as "other". The access log has
+ * the field grpc_status, and spans have rpc.grpc.status_code. Over QUIC, one stream of the protocol
+ * skein-rpc/1 carries all calls of a channel.
  */
 
 struct skein_quic;
@@ -185,7 +192,13 @@ int skein_rpc_wait_input(struct skein_rpc_call *call, struct skein_waitq *queue,
  */
 int skein_rpc_add_metadata(struct skein_rpc_call *call, const char *key, const void *value,
                            size_t count) SKEIN_MUST_CHECK;
-/* skein_rpc_add_trailer - the same for the end of a handler's response, at any time. */
+/*
+ * skein_rpc_add_trailer - the same for the end of a handler's response, at any time.
+ *
+ * Other clients apply their retry policies only to a failure that comes without a head, so put what
+ * a failure should carry in trailers. grpc-retry-pushback-ms tells them how many milliseconds to
+ * wait.
+ */
 int skein_rpc_add_trailer(struct skein_rpc_call *call, const char *key, const void *value,
                           size_t count) SKEIN_MUST_CHECK;
 
@@ -331,6 +344,11 @@ struct skein_rpc_channel_options {
  * "HOST:PORT", "dns:///HOST:PORT", "unix:PATH", "unix:///PATH" or "unix-abstract:NAME". No
  * connection is made yet. @options may be NULL. **Runs on** a fiber.
  * @out_why: NULL, or receives the cause of an error and its fix.
+ *
+ * A name gives up to 32 addresses, and a channel uses up to 64 servers (http.pool.target_count_max
+ * and conn_count_max). TLS checks the target's name, also with http.backends. A call that a server
+ * has not processed moves to another connection, and so does a stream until it has sent 256 KiB.
+ *
  * **Returns** 0; -SKEIN_EINVALID if @target is empty, too long or has a character such as '/' or a
  * space in its host; an error of skein_http_client_open_why. Any other mistake in @target, such as
  * a bad port or the scheme "ipv4:", makes each call end as INTERNAL.

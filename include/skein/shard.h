@@ -22,6 +22,9 @@ extern "C" {
  * many shards on one thread with skein_shard_turn, and the code on a shard sees no difference.
  *
  * Each thread has a current shard, on which the runtime's functions act.
+ *
+ * For tests, a struct skein_chaos in a shard's options runs fibers in a random order, suspends at
+ * random in calls that are allowed to suspend, and can cancel the program at a chosen suspension.
  */
 
 struct skein_backend;

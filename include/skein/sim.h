@@ -57,6 +57,35 @@ extern "C" {
  * TLS gives the same trace with certificates too. They expire by the machine's simulated wall
  * clock, which starts on 1 January 2026. Their start dates are not checked, so that a certificate
  * issued after that day works. Revocation lists are loaded by the real clock.
+ *
+ * Machine N has the address 10.0.0.N, and only the workload can reach a machine's loopback from
+ * outside. Processor time is the simulated time since the program started. Calls of the C library
+ * are known by name, and rare ones such as mknod pass unnoticed.
+ *
+ * A file's sync covers the writes that had returned when it began. SKEIN_FILE_DSYNC covers only its
+ * own write, and skein_map_flush only its pages. Each other block of 4 KiB is kept, lost or torn
+ * separately, and the file may get an earlier size back. A block that was written several times
+ * gets its synced or its latest content, and never one in between.
+ *
+ * After a failed sync, a later one does not cover those writes, although they can still be read. As
+ * on Linux, another write to the same block gives them a new chance.
+ *
+ * A creation, removal or rename is covered by a sync of its folder. A new folder needs a sync of
+ * its parent, or it can vanish with all that is in it. The other changes are undone in any order.
+ *
+ * A renamed file has its old name or its new one. It can have both if it has moved to another
+ * folder, and only that folder was synced.
+ *
+ * **Differences from Linux.** Files have no permissions, symbolic links or devices, the working
+ * directory is /, and direct I/O needs an alignment of 4096. A full disk counts bytes, so even a
+ * short append fails, and fails whole, but creating a folder does not. Watches merge no events,
+ * report no attributes, and report a removal at once.
+ *
+ * A port belongs to the whole machine, and a Unix socket has no file. A backlog is exact and at
+ * most 128, and a stream always counts as writable. A reset discards unread bytes, and later calls
+ * give ECONNRESET. A connection over a cut link is reset once data has waited for 6 s, and is not
+ * ended by keepalives. Of the socket options, only keepalives, a linger time of 0, REUSEPORT,
+ * PACKET_INFO and the buffers of datagram sockets have an effect.
  */
 
 #define SKEIN_SIM_NODES_MAX 15
@@ -207,8 +236,8 @@ int skein_sim_plan(struct skein_sim_options *options, FILE *file,
  * else options.shard_count. The runtime's limits hold, and a warning names each option that cannot.
  * The C library's clocks, sleeps and entropy follow the machine and the seed, in the workload too.
  * A program's call that reaches the real world fails the run, apart from reading files and
- * printing. So does a call of the C library on one of Skein's handles. docs/library/simulator.md
- * names the exceptions.
+ * printing. So does a call of the C library on one of Skein's handles, unless an allowance
+ * covers it, in which case it draws a warning and has no effect.
  */
 struct skein_sim_setup {
     const char *machines[SKEIN_SIM_NODES_MAX]; /* up to the first NULL; they set node_count */

@@ -134,6 +134,10 @@ void skein_table_stats(struct skein_table *table, struct skein_table_stats *out_
  * skein_table_snapshot - get a read-only table with the present contents of @table, which must not
  * be a snapshot itself. It serves get, stats and cursors. Until skein_table_close, it keeps the
  * memory and disk space of entries that are replaced meanwhile.
+ *
+ * A table in memory compacts itself only while no snapshot or cursor is open. On disk, the open
+ * snapshots may span at most 1,000 calls of skein_table_persist.
+ *
  * **Returns** the snapshot, never NULL.
  */
 struct skein_table *skein_table_snapshot(struct skein_table *table) SKEIN_MUST_CHECK;

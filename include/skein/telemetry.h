@@ -121,6 +121,33 @@ int skein_telemetry_open_why(struct skein_telemetry **out_telemetry,
  * they name an endpoint or an exporter, nothing is exported, and *@out_telemetry is NULL. A value
  * that cannot be read is logged and replaced by its default. See docs/library/tracing.md.
  * @service_name, @resource: describe this process, unless the variables override them; copied.
+ *
+ * OTEL_EXPORTER_OTLP_ENDPOINT is the collector's URL, to which /v1/traces or /v1/metrics is
+ * appended over HTTP. OTEL_EXPORTER_OTLP_PROTOCOL is http/protobuf unless it says grpc.
+ * OTEL_EXPORTER_OTLP_HEADERS has percent-encoded name=value pairs, and
+ * OTEL_EXPORTER_OTLP_COMPRESSION may be gzip. OTEL_EXPORTER_OTLP_TIMEOUT (10000) limits a request
+ * with its retries. Times are in milliseconds, and a timeout of 0 means no limit.
+ *
+ * OTEL_EXPORTER_OTLP_CERTIFICATE, OTEL_EXPORTER_OTLP_CLIENT_CERTIFICATE and
+ * OTEL_EXPORTER_OTLP_CLIENT_KEY name PEM files. OTEL_EXPORTER_OTLP_INSECURE makes a gRPC endpoint
+ * without a scheme plaintext. Each variable OTEL_EXPORTER_OTLP_X also exists as
+ * OTEL_EXPORTER_OTLP_TRACES_X and OTEL_EXPORTER_OTLP_METRICS_X, which override it.
+ *
+ * OTEL_TRACES_EXPORTER and OTEL_METRICS_EXPORTER take none, or otlp, which without an endpoint uses
+ * localhost. OTEL_SDK_DISABLED=true turns everything off. OTEL_SERVICE_NAME and
+ * OTEL_RESOURCE_ATTRIBUTES add to host.name and service.instance.id. OTEL_TRACES_SAMPLER takes
+ * always_on, always_off or traceidratio, each also after parentbased_; the default is
+ * parentbased_always_on.
+ *
+ * The other variables are OTEL_BSP_MAX_QUEUE_SIZE (2048 spans of about 1.3 KiB, on each shard),
+ * OTEL_BSP_MAX_EXPORT_BATCH_SIZE (512), OTEL_BSP_SCHEDULE_DELAY (5000), OTEL_BSP_EXPORT_TIMEOUT
+ * (30000), OTEL_METRIC_EXPORT_INTERVAL (60000) and OTEL_METRIC_EXPORT_TIMEOUT (30000). A bad number
+ * or sampler is logged and replaced by its default.
+ *
+ * An export is split into requests of less than 1 MiB, and a collector that asks for a pause gets
+ * one of up to an hour. Every series has the exporter's start time, so a receiver can detect a
+ * reset only by a falling value.
+ *
  * **Returns** 0; an error with a line in @out_why if an endpoint, a protocol, the headers or the
  * TLS files are unusable; or an error of skein_telemetry_open_why.
  */

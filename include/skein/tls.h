@@ -39,6 +39,15 @@ extern "C" {
  * client's certificate, so a refusal arrives as -SKEIN_EIDENTITY from the client's first read.
  *
  * In a build without the `tls` feature, skein_tls_open_why returns -EOPNOTSUPP.
+ *
+ * A subject of over 255 bytes is reported as sha256:KEY,CN=NAME, and a peer that only a pin vouches
+ * for as sha256:KEY. A server presents the first certificate that covers the requested name, so put
+ * wildcards last. Resumption bypasses neither expiry nor admit, and early data is never used. A
+ * chain may have 10 certificates, and an RSA key needs 2,048 to 8,192 bits. GnuTLS ends a
+ * connection whose peer updates its keys more than eight times in a second.
+ *
+ * skein_stream_close sends close_notify. To show that the data is incomplete instead, first set
+ * SKEIN_SOCKET_LINGER_S to 0 on the handle from skein_stream_socket.
  */
 
 struct skein_tls;

@@ -26,6 +26,9 @@ extern "C" {
  * fiber has no current span; give it a copy of the context to use as a parent.
  *
  * All of this does nothing until the shard exports traces (skein/telemetry.h).
+ *
+ * tracestate passes only through HTTP and RPC, within one fiber, and is not exported. Beyond 512
+ * bytes its last entries are dropped, and a malformed one is dropped whole.
  */
 
 /* In skein_trace_context.flags: the trace is being recorded. */

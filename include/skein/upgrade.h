@@ -30,6 +30,9 @@ extern "C" {
  * - a version cannot load what the other has stored, or the migration does not end.
  *
  * See docs/library/upgrades.md.
+ *
+ * Without skein/node.h, a stop writes no checkpoint, and each Raft group's edition counts only its
+ * members.
  */
 
 #define SKEIN_UPGRADE_REQUEST_BYTES_MAX 4096

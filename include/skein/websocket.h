@@ -88,6 +88,10 @@ struct skein_ws_options {
  * skein_ws_accept - upgrade the request of an HTTP handler. @options may be NULL. A request that is
  * refused has been answered: with 426 if it is not a WebSocket request of version 13, with 400 if
  * it is malformed, and with 403 if it comes from a foreign origin. Suspends.
+ *
+ * When the server stops, the connection gets a close frame with SKEIN_WS_GOING_AWAY. A handler that
+ * is busy with a message first has 3 s to answer, and then the peer has 3 s to close.
+ *
  * **Ownership**: close *@out_ws with skein_ws_close; it may outlive the handler.
  * **Returns** 0; -SKEIN_EPROTO after 426 or 400; -SKEIN_EREFUSED after 403; an error of
  * skein_http_upgrade.
@@ -194,6 +198,10 @@ void skein_ws_group_leave(struct skein_ws_group *group, struct skein_ws *ws);
  * skein_ws_broadcast - queue one message for every member; it is encoded and compressed once. A
  * member that stalls with a full queue fails with -ENOBUFS, so no peer misses a message unnoticed.
  * If members are far behind, a fiber suspends after queueing, until they catch up or stall.
+ *
+ * A member stalls if its queue is full and it takes more than 3 s to read 256 KiB. A burst may fill
+ * a queue to four times its limit.
+ *
  * **Returns** the number of members that got it; -SKEIN_EINVALID for text that is not UTF-8.
  */
 ssize_t skein_ws_broadcast(struct skein_ws_group *group, enum skein_ws_type type, const void *data,

@@ -12,7 +12,7 @@ DOCS = pathlib.Path(__file__).resolve().parents[2] / "docs"
 CITED_PAGES = """etcd performance performance-details library/guide library/machines library/partitions
     library/rust library/services library/tables library/upgrades store/clients store/cluster
     store/deployment store/keys store/kubernetes store/management store/monitoring store/recovery
-    store/scripting store/secure-cluster store/telemetry library/http library/node-cluster
+    store/scripting store/secure-cluster store/telemetry library/http
     library/tracing""".split()
 CITED_HEADINGS = ["When something is wrong", "Moving to LMDB 1.0"]
 

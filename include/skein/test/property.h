@@ -35,6 +35,9 @@ extern "C" {
  * Generators and values belong to the current case and are freed after it. A failed assertion
  * leaves the property with longjmp, so release other resources with skein_prop_defer. In a cmocka
  * test, use SKEIN_PROP_ASSERT inside the property and assert that skein_prop_check returns 0.
+ *
+ * Generated lists and strings tend to be short, whatever their upper bound. To test long ones, draw
+ * a length with skein_prop_int and pass it as both bounds.
  */
 
 struct skein_gen;

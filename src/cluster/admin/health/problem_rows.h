@@ -152,7 +152,7 @@ ROW(OLD_EDITION, "old_edition", NOTICE, "../library/upgrades.md#a-changed-rule",
 ROW(SLOW_CALLBACK, "slow_callback", NOTICE, "../library/tables.md",
     "A service's callback has blocked its node for over 500 ms within the last day. The message "
     "names the callback.")
-ROW(UNFINISHED_LOAD, "unfinished_load", NOTICE, "../library/services.md",
+ROW(UNFINISHED_LOAD, "unfinished_load", NOTICE, "../library/partitions.md#backups",
     "A backup is being loaded into a service, or its load was interrupted, so its timers wait.")
 ROW(UNFINISHED_DROP, "unfinished_drop", WARNING,
     "../library/partitions.md#timers-migrations-and-scans",
