@@ -3,8 +3,9 @@ test('node/service', executable('node_service_test', 'service_test.c',
   dependencies: [node, sim_user, cmocka]), suite: 'unit', timeout: 180)
 test('node/session', executable('node_session_test', 'session_test.c',
   dependencies: [node, sim_user, cmocka]), suite: 'unit', timeout: 180)
+# It keeps its debug information, by which the simulator finds a clock in a static link.
 test('node/safety', executable('node_safety_test', 'safety_test.c',
-  dependencies: [node, sim_user, cmocka]), suite: 'unit', timeout: 180,
+  dependencies: [node, sim_user, dependency('cmocka')]), suite: 'unit', timeout: 180,
   env: {'LSAN_OPTIONS': 'detect_leaks=0'})
 test('node/transactions', executable('node_transactions_test', 'transactions_test.c',
   dependencies: [node, sim_user, cmocka]), suite: 'unit', timeout: 180)
