@@ -124,12 +124,12 @@ struct msg_proxy_state {
     bool is_forwarding; /* the proxy is forwarding a batch from the inbox */
     /* msg_sources_catch_up has an answer or a lost publisher to handle. */
     bool has_news;
-    struct skein_list news;   /* the publishers whose answers it has to look at */
+    struct skein_list news;    /* the publishers whose answers it has to look at */
     struct hash_table sources; /* the ready publishers, by their keys */
-    size_t laggard_index;     /* the ready peer that last kept subscriptions from settling */
-    bool has_forgotten;       /* cached values became outdated while no proxy ran */
-    bool has_lost_dialer;     /* a publisher that had dialed this socket has left */
-    uint64_t serial;          /* the serial of the latest subscription */
+    size_t laggard_index;      /* the ready peer that last kept subscriptions from settling */
+    bool has_forgotten;        /* cached values became outdated while no proxy ran */
+    bool has_lost_dialer;      /* a publisher that had dialed this socket has left */
+    uint64_t serial;           /* the serial of the latest subscription */
     /* At overdue_ns, unless that is 0, the subscriptions up to this serial have waited too long. */
     uint64_t overdue_ns, overdue_serial;
 

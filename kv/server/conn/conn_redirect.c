@@ -86,8 +86,8 @@ kv_conn_redirect(struct kv_conn *conn, const struct kv_command *command)
     struct kv_key_range keys = kv_command_keys(command, conn->parser.argv, conn->parser.argc);
     /* During a move the leader may change again, so the client should not update its map yet. */
     kv_reply_errorf(conn_buffer_out(conn), "%s %u %.*s:%d", part->moving ? "ASK" : "MOVED",
-                    kv_slot(conn->parser.argv[kv_key_at(keys, 0)]),
-                    (int)target.host.count, target.host.data, target.port);
+                    kv_slot(conn->parser.argv[kv_key_at(keys, 0)]), (int)target.host.count,
+                    target.host.data, target.port);
     if (conn->multi.open)
         kv_conn_multi_spoil(conn);
     return true;

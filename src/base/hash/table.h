@@ -41,8 +41,8 @@ void *hash_table_find(const struct hash_table *table, uint64_t key, void *after)
 void *hash_table_next(const struct hash_table *table, void *after);
 
 /* The body may remove or free `object`, but must not otherwise change the table. */
-#define hash_table_for_each(type, object, table)                               \
-    for (type *object = hash_table_next(table, NULL), *object##_next;          \
+#define hash_table_for_each(type, object, table)                      \
+    for (type *object = hash_table_next(table, NULL), *object##_next; \
          object && (object##_next = hash_table_next(table, object), true); object = object##_next)
 
 /* hash_bytes - a key for @count bytes, which depends on @seed. */
