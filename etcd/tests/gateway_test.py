@@ -9,7 +9,7 @@ import socket
 import sys
 import unittest
 
-from nodes import PATIENCE_S, Client, Cluster, free_port, until
+from nodes import PATIENCE_S, Cluster, free_port, until
 
 from google.protobuf import json_format  # isort: skip
 

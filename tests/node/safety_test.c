@@ -483,8 +483,8 @@ scans_no_part_for_the_whole(struct site *site)
 {
     int64_t sum = 0;
     must_open(site, ALONE "--data a");
-    for (char name = 'a'; name <= 'z'; name++)
-        CHECK(&check, write_text(site, (char[]){name, '+', name, 0}) == 1);
+    for (int name = 'a'; name <= 'z'; name++)
+        CHECK(&check, write_text(site, (char[]){(char)name, '+', (char)name, 0}) == 1);
     CHECK(&check, read_text(site, "m$") == 26 && read_text(site, "m<") == 26);
     CHECK(&check, read_text(site, "m>") == 14 && write_text(site, "m$m") == 2);
     CHECK(&check, partition(site) == 0);
