@@ -63,6 +63,7 @@ enum skein_error {
     SKEIN_ESTALE,           /* this node cannot prove its state fresh enough for the read */
     SKEIN_EREPEATED,        /* the sequence was applied or skipped, and no reply is kept */
     SKEIN_EMOVED,           /* the partition's keys have changed; nothing was applied */
+    SKEIN_ETRIMMED,         /* a feed's cursor is too old, or from before a restore */
 };
 
 /*

@@ -294,7 +294,7 @@ int skein_http_wait_gone(struct skein_http_exchange *x, uint64_t deadline_ns) SK
  * After a result of 0 or more the response is ended, unless the handler did that. An error aborts a
  * response that has begun, and otherwise becomes a status:
  *
- *     400  -SKEIN_EINVALID, _EPROTO, _EEOF               410  -SKEIN_ESESSION
+ *     400  -SKEIN_EINVALID, _EPROTO, _EEOF               410  -SKEIN_ESESSION, _ETRIMMED
  *     404  -SKEIN_ENOTFOUND                              413  -SKEIN_ETOOBIG
  *     408  -SKEIN_ETIMEDOUT while reading the request    415  -SKEIN_EFORMAT
  *     409  -SKEIN_EEXIST, _EREFUSED, _EREPEATED          504  any other -SKEIN_ETIMEDOUT

@@ -115,13 +115,23 @@ struct skein_machine_extras {
      * extras. Turn it off if replies are costly to build, and such a write then ends with
      * -SKEIN_EUNKNOWN. It is applied at most once in both cases. */
     bool replies_on_all_nodes;
+
+    /* The machine's first edition that has a feed (skein/feed.h), which is 1 in a new program, or 0
+     * for none. A program that adds a feed raises its edition, so that all nodes begin to emit at
+     * the same command. A change of the next two fields needs a new edition too. */
+    uint16_t feed_edition;
+    /* For a machine that is a table: emit each row that a command writes or removes, if its key
+     * begins with this text. "" selects all rows, and NULL none. */
+    const char *feed_rows;
+    /* How many bytes of records each partition retains; 0 selects 4 MiB. */
+    uint64_t feed_bytes;
     uint64_t reserved[8];
 };
 
 #define SKEIN_MACHINE_EXTRAS_INIT                                                              \
     {                                                                                          \
         NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, 0, NULL, NULL, NULL, NULL, NULL, \
-            NULL, true, SKEIN_ZEROED                                                           \
+            NULL, true, 0, NULL, 0, SKEIN_ZEROED                                               \
     }
 
 /* skein_replica_open_with, skein_replica_recover_with - like skein_replica_open and

@@ -37,6 +37,7 @@ static const struct {
     {SKEIN_ESTALE, "ESTALE", "this node cannot show that its state is fresh enough"},
     {SKEIN_EREPEATED, "EREPEATED", "executed before, and the reply is not kept any more"},
     {SKEIN_EMOVED, "EMOVED", "the key has moved to another partition"},
+    {SKEIN_ETRIMMED, "ETRIMMED", "the cursor is too old, or from before a restore"},
 };
 
 #if HAVE_STRERRORNAME

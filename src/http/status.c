@@ -87,6 +87,7 @@ http_status_of_error(int rc)
     case SKEIN_EREPEATED:
         return 409;
     case SKEIN_ESESSION:
+    case SKEIN_ETRIMMED:
         return 410;
     case SKEIN_ETOOBIG:
         return 413;
