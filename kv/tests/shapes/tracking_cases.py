@@ -2,8 +2,9 @@
 """Goal: a client that caches what it reads never keeps a stale value, in any mode of CLIENT TRACKING,
 through any node, and also when its node misses changes.
 
-On a busy machine a node may invalidate all keys at any time. That it does not do so without cause is
-checked in virtual time, by kv/tests/scenario/server/pubsub/caching_modes.txt."""
+On a busy machine a node may invalidate all keys at any time, also one by one. That it does not do so
+without cause is checked in virtual time, by kv/tests/scenario/server/pubsub/caching_modes.txt."""
+import collections
 import functools
 import random
 import signal
@@ -14,6 +15,8 @@ from shape import OK, Client, Error, case, until
 
 PONG = ("+", b"PONG")
 FLAGS = ("--value-bytes-max", "1M", "--query-bytes-max", "2M")
+CANARY = b"never written"
+ATTEMPT_COUNT = 10
 
 
 class Tracker(Client):
@@ -24,11 +27,23 @@ class Tracker(Client):
         super().__init__(shape.port(node), resp3=True, form=exact)
         shape.clients.append(self)
         assert self.ask("CLIENT", "TRACKING", "ON", *options) == OK
+        self.send(*[("CLIENT", "CACHING", "YES")] * ("OPTIN" in options), ("EXISTS", CANARY))
+        while self.answer() == OK:
+            pass
+
+    def note(self, push):
+        kind, keys = push[1]
+        heard = (keys or [None]) if kind == b"invalidate" else [kind]
+        self.was_flushed |= None in heard or CANARY in heard
+        self.heard += [key for key in heard if key != CANARY]
+
+    def await_invalidation(self, key):
+        while key not in self.heard:
+            self.note(self.read())
 
     def answer(self):
         while isinstance(reply := self.read(), tuple) and reply[0] == ">":
-            kind, keys = reply[1]
-            self.heard += (keys or [None]) if kind == b"invalidate" else [kind]
+            self.note(reply)
         return reply
 
     def ask(self, *words):
@@ -38,7 +53,6 @@ class Tracker(Client):
     def take(self):
         assert self.ask("PING") == PONG
         heard, self.heard = self.heard, []
-        self.was_flushed |= None in heard
         return heard
 
 
@@ -51,15 +65,38 @@ def through_each_node(check):
     return case(run, flags=FLAGS, sampled=True)
 
 
+def was_flushed(shape):
+    trackers = [client for client in shape.clients if isinstance(client, Tracker)]
+    for tracker in trackers:
+        tracker.take()
+    return any(tracker.was_flushed for tracker in trackers)
+
+
+def undisturbed(check):
+    """For a check of exactly which keys are invalidated. It must pass, but may begin again if it
+    failed while the node invalidated everything."""
+    @functools.wraps(check)
+    def run(shape, node, writer):
+        for _ in range(ATTEMPT_COUNT - 1):
+            try:
+                return check(shape, node, writer)
+            except AssertionError:
+                if not was_flushed(shape):
+                    raise
+            print(f"{check.__name__}: the node invalidated all keys", flush=True)
+            shape.reset()
+            writer = shape.client(node % 3 + 1)
+        return check(shape, node, writer)
+    return run
+
+
 def expect(tracker, *keys):
     heard = tracker.take()
-    if tracker.was_flushed:  # a key's own invalidation may then still follow
-        assert None in heard or set(heard) >= set(keys), heard
-    else:
-        assert sorted(heard) == sorted(keys), heard
+    assert collections.Counter(heard) == collections.Counter(keys), heard
 
 
 @through_each_node
+@undisturbed
 def default_mode(shape, node, writer):
     tracker = Tracker(shape, node)
     tracker.ask("MGET", "a", "b", "c")
@@ -73,7 +110,8 @@ def default_mode(shape, node, writer):
     expect(tracker, b"c")
     tracker.ask("GET", "b")
     writer("PEXPIRE", "b", 1)
-    assert tracker.read()[1][1] in ([b"b"], None) or tracker.was_flushed
+    tracker.await_invalidation(b"b")
+    expect(tracker, b"b")
     tracker.ask("GET", "a")
     assert tracker.ask("CLIENT", "TRACKING", "OFF") == OK
     writer("DEL", "a")
@@ -81,6 +119,7 @@ def default_mode(shape, node, writer):
 
 
 @through_each_node
+@undisturbed
 def choices(shape, node, writer):
     tracker = Tracker(shape, node, "OPTIN")
     commands = (("GET", "a"), ("CLIENT", "CACHING", "YES"), ("MULTI",), ("PTTL", "{b}"), ("GET", "b"), ("EXEC",), ("GET", "c"))
@@ -97,6 +136,7 @@ def choices(shape, node, writer):
 
 
 @through_each_node
+@undisturbed
 def broadcasts(shape, node, writer):
     tracker = Tracker(shape, node, "BCAST", "PREFIX", "u:", "PREFIX", "v:", "NOLOOP")
     assert "overlap" in tracker.ask("CLIENT", "TRACKING", "ON", "BCAST", "PREFIX", "u")
@@ -130,6 +170,7 @@ def redirection(shape, node, writer):
 
 
 @through_each_node
+@undisturbed
 def eviction(shape, node, writer):
     tracker = Tracker(shape, node)
     keys = [b"%060000d" % i for i in range(100)]
@@ -173,6 +214,7 @@ def races(shape, node, writer):
 
 
 @through_each_node
+@undisturbed
 def flush(shape, node, writer):
     writer("MSET", *"a1b1c1d1")
     tracker = Tracker(shape, node)
@@ -190,7 +232,7 @@ def cut_off(shape):
     for process in others:
         process.send_signal(signal.SIGSTOP)
     try:
-        assert tracker.read() == (">", [b"invalidate", [b"cached"]])
+        tracker.await_invalidation(b"cached")
     finally:
         for process in others:
             process.send_signal(signal.SIGCONT)
