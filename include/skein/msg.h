@@ -267,7 +267,9 @@ struct skein_msg_options {
     size_t recv_bytes_max;      /* of all peers; 256 MiB */
     /* 16,384. At the limit a new connection replaces an unfinished handshake, if any. */
     uint32_t peer_count_max;
-    uint32_t request_count_max; /* outstanding requests or surveys; 65,536 */
+    /* Outstanding requests or surveys; 65,536. For other patterns, the handlers that
+     * skein_msg_serve runs at once; 4,096. */
+    uint32_t request_count_max;
 
     uint64_t timeout_ns;       /* of a request, 5 s; of a survey, 1 s; or SKEIN_NEVER */
     uint64_t handshake_ns;     /* to connect, run the hook and agree on a dialect; 10 s */
@@ -635,6 +637,33 @@ int skein_msg_recv(struct skein_msg_socket *socket, struct skein_msg *out_messag
  * -EOPNOTSUPP for another pattern.
  */
 int skein_msg_leave(struct skein_msg_socket *socket);
+
+/* ---- serving with a handler ---- */
+
+/*
+ * A handler gets one message, which it borrows. Its `identity` says who sent it, and its `peer`
+ * names the connection on @socket. The handler may suspend.
+ * @out_reply: begins empty. The handler stores its answer there, as skein_bytes_copy and
+ * skein_node_request do, and the library sends and releases it.
+ * **Returns** 0, or a negative code for an error reply, whose text is @out_reply or else the
+ * code's.
+ */
+typedef int skein_msg_handler(struct skein_msg_socket *socket, const struct skein_msg *request,
+                              struct skein_bytes *out_reply, void *arg);
+
+/*
+ * skein_msg_serve - receive from @socket, and run @handler for each message in a fiber of its own,
+ * with a large stack, a span and the message's deadline. While `request_count_max` handlers run,
+ * further messages wait in the socket. REP, RESPONDENT and ROUTER answer each message once, and the
+ * other patterns discard the answer.
+ *
+ * To stop gracefully, call skein_msg_leave. Cancelling the caller cancels the handlers. In either
+ * case they have all returned when this call does, and only then may the socket be closed.
+ * **Returns** 0 after skein_msg_leave; -SKEIN_ECANCELED; -EOPNOTSUPP for a socket that receives
+ * only replies or nothing, and for a `raw` one.
+ */
+int skein_msg_serve(struct skein_msg_socket *socket, skein_msg_handler *handler,
+                    void *arg) SKEIN_MUST_CHECK;
 
 /* ---- subscriptions ---- */
 

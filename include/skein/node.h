@@ -4,8 +4,10 @@
 
 #include "skein/admin.h"
 #include "skein/config.h"
+#include "skein/http_main.h"
 #include "skein/machine.h"
 #include "skein/members.h"
+#include "skein/msg.h"
 #include "skein/partition.h"
 
 #ifdef __cplusplus
@@ -19,15 +21,15 @@ extern "C" {
  *
  *     struct skein_node_options options = SKEIN_NODE_OPTIONS_INIT;
  *     options.machine = &machine;
- *     options.start = open_my_port;
- *     options.stop = close_my_port;
+ *     options.routes = routes;               HTTP at --listen
+ *     options.on_message = serve_worker;     requests at --messaging
  *     return skein_node_main(&options, argc, argv);
  *
  * Your handlers then write and read with one call, on any shard of any node:
  *
  *     struct skein_partition_request request = {.command = "add", .command_bytes = 3};
  *     request.write = true;
- *     rc = skein_node_request(node, &request, &reply, skein_deadline_in(2 * SKEIN_SECOND));
+ *     rc = skein_node_request(skein_node_current(), &request, &reply, SKEIN_NEVER);
  *
  * The machine is that of skein/replica.h. Its name, of 1 to 32 letters, digits, "-", "_" and ".",
  * is the service's. See docs/library/services.md and examples/job_queue.
@@ -37,6 +39,7 @@ extern "C" {
  * program with drop may set key_of only together with transaction_edition.
  */
 
+struct skein_feed_record;
 struct skein_node;
 struct skein_tls;
 
@@ -56,9 +59,10 @@ struct skein_node_options {
 
     /* The following callbacks run on shard 0, get `arg`, and may be NULL. */
     void *arg;
-    /* start - begin to serve clients at @listen, which is the "address:port" of --listen. It may
-     * suspend. Return the port that was bound, 0 if there is none, or a negative code with a line
-     * in @out_why. There may be no leader yet, and after an error `stop` is not called. */
+    /* start - begin to serve a protocol of your own at @listen, which is the "address:port" of
+     * --listen, or NULL if `routes` or `http` have that port. It may suspend. Return the port that
+     * was bound, 0 if there is none, or a negative code with a line in @out_why. There may be no
+     * leader yet, and after an error `stop` is not called. */
     int (*start)(void *arg, struct skein_node *node, const char *listen,
                  char out_why[SKEIN_WHY_BYTES_MAX]);
     /* stop - undo a successful `start`: finish the requests in flight until @deadline_ns, and
@@ -70,7 +74,8 @@ struct skein_node_options {
     void (*on_change)(void *arg);
 
     /* Your own options, which overwrite `settings` before the machine is opened. A row with
-     * only the `name` of one of the node's options and a `fallback` changes that default. */
+     * only the `name` of one of the node's options and a `fallback` changes that default. If a
+     * whole row has such a name, the flag is yours, and the node's becomes --skein-NAME. */
     const struct skein_option *options;
     size_t option_count;
     void *settings;
@@ -82,13 +87,45 @@ struct skein_node_options {
     size_t (*key_of)(const void *command, size_t count, const void **out_key);
     uint16_t transaction_edition;
 
-    /* Set this if the port of `start` authenticates its clients. Otherwise --listen must be on
-     * loopback, unless the operator gives --allow-unauthenticated. */
+    /* Set this if your routes or the port of `start` authenticate their clients. Otherwise --listen
+     * must be on loopback, unless the operator gives --tls-client-ca or --allow-unauthenticated. */
     bool authenticates;
     /* frees - whether @command must be admitted even while a node is short of memory or disk space,
      * as one that deletes data must. It runs on any shard. A machine that is a table needs no such
      * callback, because the node sees what a command adds. Any other is refused all writes then. */
     bool (*frees)(const void *command, size_t count);
+
+    /* The machine's further abilities (skein/machine.h), which are copied. */
+    const struct skein_machine_extras *extras;
+    const char *version; /* what --version prints after the program's name */
+    /* check - judge your options together, in a copy of `settings`, at the start, at a reload and
+     * for "PROGRAM check". Report each problem with skein_config_complain. */
+    void (*check)(struct skein_config *config, void *settings);
+
+    /*
+     * With `routes` or `http`, every shard serves HTTP at --listen, as under skein_http_main_with.
+     * The node then has --tls-cert, --tls-key, --tls-client-ca and --stop-delay-ms, and drains its
+     * ports when it stops or is removed. `http` holds the server's limits, or a router of your own
+     * as its handler; its `listen` and `tls` come from those flags. A runtime can hold only one
+     * node with any of the fields from here on.
+     */
+    const struct skein_http_route_row *routes;
+    const struct skein_http_server_options *http;
+    /* These are `state_bytes`, `start` and `stop` of skein/http_main.h, and get `arg`. They run
+     * before the ports open and after they have closed. skein_http_main_state gives the shard's
+     * state, and the checks in skein_http_main_health count for every /healthz and /readyz. */
+    size_t state_bytes;
+    int (*start_shard)(void *state, struct skein_scope *scope, void *arg,
+                       char out_why[SKEIN_WHY_BYTES_MAX]);
+    void (*stop_shard)(void *state, void *arg);
+    /*
+     * With `on_message`, shard 0 serves a REP socket at the URL of --messaging, as skein_msg_serve
+     * does with `arg`. A tls:// URL uses --tls-cert. Beyond loopback it needs `messaging_hook`,
+     * --tls-client-ca or --allow-unauthenticated.
+     */
+    skein_msg_handler *on_message;
+    const struct skein_msg_options *messaging; /* the socket's limits */
+    struct skein_msg_hook messaging_hook;      /* authenticates each connection, on shard 0 */
     uint64_t reserved[8];
 };
 
@@ -96,9 +133,10 @@ struct skein_node_options {
 
 /*
  * skein_node_main - a complete program that runs one node, as `skein serve` does. It answers
- * --help, starts the runtime, logs to standard error, exports telemetry, reloads its file on
- * SIGHUP, and stops gracefully on SIGTERM or SIGINT. "PROGRAM recover DIR --accept-loss" runs
- * skein_node_recover, and "PROGRAM put-back DIR" undoes the quarantine of a damaged directory.
+ * --help and --version, starts the runtime, logs to standard error, exports telemetry, reloads its
+ * file on SIGHUP, and stops gracefully on SIGTERM or SIGINT. "PROGRAM check" tests the options and
+ * their certificates, "PROGRAM recover DIR --accept-loss" runs skein_node_recover, and "PROGRAM
+ * put-back DIR" undoes the quarantine of a damaged directory.
  * **Runs on** the main thread, before any other thread exists. **Returns** the exit status: 0; 1
  * after a failure; 64 for a bad command line.
  */
@@ -129,6 +167,10 @@ int skein_node_wait(struct skein_node *node, char out_why[SKEIN_WHY_BYTES_MAX]);
  * has --shutdown-timeout-ms. No skein_node_wait may be in progress. **Runs on** shard 0, suspends.
  */
 void skein_node_close(struct skein_node *node);
+
+/* skein_node_current - get the node whose routes, `on_message` or shard hooks run in this runtime.
+ * It is valid on each shard from `start_shard` to `stop_shard`. */
+struct skein_node *skein_node_current(void);
 
 /*
  * skein_node_request - run one write or read, and wait for the state machine's reply until
@@ -188,6 +230,38 @@ int skein_node_local(struct skein_node *node, bool linearizable, void **out_mach
  */
 int skein_node_wait_change(struct skein_node *node, uint64_t *seen,
                            uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/* Zero selects the default of every field. */
+struct skein_node_stream_options {
+    const void *prefix; /* send only the records whose keys begin with these bytes */
+    size_t prefix_bytes;
+    /* Where to begin if the request has no Last-Event-ID. NULL or "" means from now on. */
+    const char *cursor;
+    /* format - store the text of @record's event in @out_data, which the library releases, or leave
+     * it empty to skip the record. Return 0, or a negative code to end the stream. */
+    int (*format)(void *arg, const struct skein_feed_record *record, struct skein_bytes *out_data);
+    void *arg;
+    uint64_t keep_alive_ns; /* the longest silence; 15 s */
+    uint64_t reserved[8];
+};
+
+#define SKEIN_NODE_STREAM_OPTIONS_INIT SKEIN_ZEROED
+
+/*
+ * skein_node_stream_feed - answer @x with the node's feed (skein/feed.h) as server-sent events,
+ * until the client leaves or the server drains. @options may be NULL. Return its result from the
+ * handler. **Runs on** any shard, and suspends.
+ *
+ * Each event has its cursor as its id, so a client resumes on any node with Last-Event-ID. Without
+ * `format`, its data is {"key":"K","value":"V"}, or {"key":"K","removed":true}. A key or a value
+ * that is not UTF-8 comes as "key_base64" or "value_base64". A keep-alive is an id without data.
+ *
+ * A cursor that is too old gets the status 410, and a client that falls too far behind gets the
+ * event "trimmed" and then that status. It must list the state again, and follow from there.
+ * **Returns** 0; an error of skein_feed_open, skein_feed_next, skein_http_write or `format`.
+ */
+int skein_node_stream_feed(struct skein_node *node, struct skein_http_exchange *x,
+                           const struct skein_node_stream_options *options) SKEIN_MUST_CHECK;
 
 /* In a partitioned cluster this describes the root. A data node knows only `node` and `edition`. */
 struct skein_node_status {
@@ -325,7 +399,7 @@ int skein_node_recover(const struct skein_node_options *options, const char *dat
                        char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 
 /* skein_node_main_with, skein_node_open_with, skein_node_recover_with - the same as without
- * "_with", for a machine with the @extras of skein/machine.h, which are copied and may be NULL. */
+ * "_with", but with @extras in place of those in @options, unless @extras is NULL. */
 int skein_node_main_with(const struct skein_node_options *options,
                          const struct skein_machine_extras *extras, int argc, char **argv);
 int skein_node_open_with(struct skein_node **out_node, const struct skein_node_options *options,
