@@ -574,7 +574,7 @@ def case_not_found():
         place = Place(store, BACKUP_TO=f":local:{store.dir}/place", BACKUP_RECIPIENTS="")
         place.folder.rmdir()
         place.run("ship", "once", says="shipping timeline")
-        assert os.listdir(place.folder) == ["history"]
+        assert sorted(os.listdir(place.folder)) == [".skein-owner", "history"]
         (store.dir / "rclone").write_text(
             f'#!/bin/sh\ncase "$*" in lsf*$HIDDEN*|cat*$HIDDEN*) exit 3; esac; exec {shutil.which("rclone")} "$@"\n')
         (store.dir / "rclone").chmod(0o755)
@@ -612,6 +612,7 @@ def case_slips():
     with Store(SKEIN, 1, *SMALL) as store:
         settings = store.dir / "snapshot.env"
         place = Place(store, BACKUP_RECIPIENTS="", KEEP_COUNT="1", BACKUP_SETTINGS=settings)
+        place.run("ship", "once")  # Among backups of no known cluster, nothing would be stored.
         old, future = (place.folder / f"{year}-01-01T000000Z.snap" for year in (2020, 2090))
         for file in (old, future):
             file.write_text("planted")
