@@ -158,6 +158,25 @@ int skein_http_begin(struct skein_http_client *client, const struct skein_http_r
  * after a timeout. **Returns** the status; -SKEIN_ETOOBIG for an oversized head. */
 int skein_http_await(struct skein_http_exchange *x, uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
+/* A server-sent event. The texts are valid until the next call on the exchange. */
+struct skein_http_event {
+    const char *event; /* its name, which is "message" unless the server gave another */
+    const char *id;    /* the stream's latest id, for Last-Event-ID; "" if it has had none */
+    const char *data;  /* several lines are joined by "\n" */
+    uint64_t reserved[4];
+};
+
+/*
+ * skein_http_read_event - read the next server-sent event of a response. Comments and events
+ * without data are skipped. The limit on the body's size applies to each event instead. The call
+ * can be repeated after a timeout, but do not mix it with other reads.
+ * @out_event: its `id` is also set after an error, because a keep-alive may have advanced it.
+ * **Returns** 0; -SKEIN_EEOF at the end of the stream; -SKEIN_EFORMAT if the response is not of the
+ * type text/event-stream; an error of skein_http_read.
+ */
+int skein_http_read_event(struct skein_http_exchange *x, struct skein_http_event *out_event,
+                          uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
 /* skein_http_close - end a client's exchange; an unfinished one is cancelled. No other call on it
  * may be in progress. @x may be NULL. May suspend, also in a cancelled fiber. */
 void skein_http_close(struct skein_http_exchange *x);

@@ -244,12 +244,21 @@ struct skein_sim_setup {
     /* Real files and folders, separated by spaces, that each disk has under the same paths. */
     const char *files;
     uint32_t allowed; /* in addition to options.allowed */
+    /*
+     * The command line of a service of skein/node.h, or "" for a node_main that opens one. Machines
+     * 1 to options.node_count then run it as a cluster, and `machines` follow after them.
+     *
+     * Each node gets defaults for --node, --peers, --data and --key, and for --tls-cert and
+     * --tls-key if it has those. Its certificate is for nodeN and 10.0.0.N. On every machine, a
+     * client that names no authorities trusts the cluster's instead of the system's.
+     */
+    const char *cluster;
     uint64_t reserved[4];
 };
 
-#define SKEIN_SIM_SETUP_INIT                \
-    {                                       \
-        SKEIN_ZEROED, NULL, 0, SKEIN_ZEROED \
+#define SKEIN_SIM_SETUP_INIT                      \
+    {                                             \
+        SKEIN_ZEROED, NULL, 0, NULL, SKEIN_ZEROED \
     }
 
 /*
@@ -278,6 +287,43 @@ bool skein_sim_calm(const struct skein_sim *sim);
 /* skein_sim_protect_disk - from now on, SKEIN_SIM_REFORMAT and SKEIN_SIM_ROT are plain power losses
  * for @node. Protect a majority, because no replicated service survives the loss of all copies. */
 void skein_sim_protect_disk(struct skein_sim *sim, uint32_t node);
+
+/* ---- operating the nodes of setup.cluster ---- */
+
+/*
+ * The workload calls these, and they suspend. They ask one node after another until one has
+ * answered, so they outlast any fault. The texts that they give stay valid until the run ends.
+ *
+ * While there are random faults, the simulator also splits the partitions of a service that has
+ * any, as with --partitions 2.
+ */
+
+/* skein_sim_token - create a token for the service's clients, as skein_token_create does. A refusal
+ * fails the run. **Returns** the token; "" after a refusal, or if the fiber was cancelled. */
+const char *skein_sim_token(struct skein_sim *sim, const char *name, const char *scopes);
+
+/*
+ * skein_sim_manage - run an operation of the management API, such as "split-partition" or
+ * "revoke-token", as skein_node_manage does. It is repeated if its outcome is unknown.
+ * @args: the text of a JSON object, or NULL.
+ * @out_text: NULL, or gets the result as JSON, or the reason for an error.
+ * **Returns** 0; -SKEIN_EINVALID, -SKEIN_ENOTFOUND, -SKEIN_EREFUSED, -SKEIN_ETOOBIG or -EOPNOTSUPP,
+ * as skein_node_manage; -SKEIN_ECANCELED.
+ */
+int skein_sim_manage(struct skein_sim *sim, const char *operation, const char *args,
+                     const char **out_text) SKEIN_MUST_CHECK;
+
+/* skein_sim_backup - save a backup of the whole cluster, in place of any earlier one. It has every
+ * write and token acknowledged before the call. **Returns** 0; -SKEIN_ECANCELED. */
+int skein_sim_backup(struct skein_sim *sim);
+
+/*
+ * skein_sim_restore - replace the cluster with one that is restored from that backup. All nodes are
+ * killed and lose their disks before the call first suspends, so a request that begins later meets
+ * the new cluster. A reply of the old one may still be on its way. Nothing else causes a restore.
+ * **Returns** 0 once node 1 has the state and all nodes are starting; -SKEIN_ECANCELED.
+ */
+int skein_sim_restore(struct skein_sim *sim);
 
 /* ---- directed faults ---- */
 
@@ -491,6 +537,11 @@ struct skein_sim_program {
  * settings under which new pairs of marks and faults occur close together. Skein's own marks count
  * too. It prints each failure with the command that replays it, and finally the marks that no seed
  * has reached. With --seed N --shrink it searches for a smaller run that still fails.
+ *
+ * The report of a failure shows the end of the application's story. That has the requests and
+ * replies of HTTP clients and messaging sockets, each command and query of a state machine once,
+ * the log lines, and the starts and ends of processes. --story prints all of it, and --key KEY the
+ * lines that mention KEY, with their requests and replies. A trace has the same lines.
  *
  * It silently repeats each failure and a sample of the passing seeds, and a seed fails if the
  * traces differ, or if LeakSanitizer finds a leak. A seed in which one turn takes 10 s of processor
