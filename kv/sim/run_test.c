@@ -611,6 +611,14 @@ the_operators_mistakes_replace_nothing(void **state)
     }
 }
 
+/* A backup from before the partitions is restored on a member, and gives way. The judges must go on
+ * following the map of the running cluster, which then splits. */
+static void
+a_restored_rival_does_not_hide_the_map(void **state)
+{
+    RUN("strike=10%,memory=20,lmdb=50%", .seed = 1849813523, .everything = true);
+}
+
 /* Once partitioned, the root is idle. Asleep, it took an emptied member's old disk for alive, and
  * never admitted the new one. */
 static void
@@ -649,6 +657,7 @@ main(void)
         cmocka_unit_test(foreign_libraries_keep_a_run_deterministic),
         cmocka_unit_test(emptied_founders_rejoin_a_recovered_root),
         cmocka_unit_test(the_operators_mistakes_replace_nothing),
+        cmocka_unit_test(a_restored_rival_does_not_hide_the_map),
         cmocka_unit_test(a_sleeping_root_admits_an_emptied_member),
         cmocka_unit_test(known_bugs_are_seen),
         cmocka_unit_test(a_crowd_of_clients),

@@ -91,6 +91,7 @@ follow_map(const struct rules_act *act)
     struct rules *rules = act->rules;
     struct bytes stored = {0};
     uint32_t epoch = fence_offline_epoch(act->replica);
+    act->log->has_map |= epoch != 0;
     if (epoch == 0 || (rules->map && epoch == rules->map->epoch))
         return;
     (void)fence_map(act->replica, &stored);
@@ -132,13 +133,24 @@ check_config(const struct rules_act *act)
                   act->replica->applied_index);
 }
 
+/* Whether a recovery has begun a later log that has a map too. A log without one, such as an old
+ * backup that was restored on a member, gives way while the cluster goes on changing its map. */
+static bool
+is_superseded(const struct rules_act *act)
+{
+    const struct rules_log *end = act->rules->logs + act->rules->log_count;
+    for (const struct rules_log *log = act->log + 1; log < end; log++)
+        if (log->has_map)
+            return true;
+    return false;
+}
+
 void
 placement_on_applied(const struct rules_act *act)
 {
     if (act->log->index > 0 && !raft_config_equal(&act->log->config, &act->replica->config))
         check_config(act);
-    if (act->log->partition == 0 &&
-        (act->log->index == 0 || rules_log_of(act->rules, 0) == act->log))
+    if (act->log->partition == 0 && (act->log->index == 0 || !is_superseded(act)))
         follow_map(act);
 }
 

@@ -23,6 +23,7 @@ struct rules_log {
     uint32_t generation;
     struct raft_config config;
     struct replica_edition edition;
+    bool has_map;
 };
 
 /* A fact is a number that is stored under a key of up to three numbers, and is 0 until it is set.
