@@ -130,20 +130,35 @@ template <class T> void write_json(skein_json *out, const char *key, const T &va
 
 namespace detail {
 
-// A writer on the heap.
+// A writer on the heap of C++. The library's own may refuse one node the memory, and a state machine
+// must behave alike on all.
 struct json_text {
     skein_json out;
-    json_text() { skein_json_init(&out); }
+    std::unique_ptr<char[]> block, outgrown; // the writer copies from one to the other
+
+    json_text()
+    {
+        skein_json_init(&out);
+        out.owner = this;
+        out.alloc = [](void *owner, size_t bytes) -> void * {
+            json_text &own = *static_cast<json_text *>(owner);
+            own.outgrown = std::move(own.block);
+            own.block.reset(new (std::nothrow) char[bytes]);
+            return own.block.get();
+        };
+    }
     json_text(const json_text &) = delete;
     json_text &operator=(const json_text &) = delete;
-    ~json_text() { skein_json_deinit(&out); }
 
     std::string finish()
     {
         char why[SKEIN_WHY_BYTES_MAX];
         const char *text = nullptr;
         size_t bytes = 0;
-        if (skein_json_finish(&out, &text, &bytes, why) < 0)
+        int rc = skein_json_finish(&out, &text, &bytes, why);
+        if (rc == -SKEIN_ENOMEM)
+            throw std::bad_alloc();
+        if (rc < 0)
             throw std::runtime_error(why);
         return {text, bytes};
     }
@@ -202,8 +217,17 @@ inline std::string path_text(const json_path *path)
 }
 
 // Where JSON comes from. A client can correct its request, so that is read strictly. A column is
-// read in every form that a database gives to a value.
-enum class json_source { request, text, column };
+// read in every form that a database gives to a value. A service's stored values and replies
+// leave out the fields that are zero, and only a reply may have fields that the type lacks.
+enum class json_source { request, text, column, stored, reply };
+
+template <class T> void set_zero(T &value)
+{
+    if constexpr (has_fields<T>)
+        for_each_field(value, [](const char *, auto &field) { set_zero(field); });
+    else
+        value = T{};
+}
 
 inline std::string_view text_of(skein_json_value in) { return {in.text, in.bytes}; }
 
@@ -345,9 +369,15 @@ void read_object(skein_json_value in, json_source source, const json_path *path,
         for (skein_json_value at{}; skein_json_next(in, &at);) {
             std::string_view key = unquote(at, buffer);
             skein_json_next(in, &at);
-            for (size_t i = 0; i < count; i++)
-                if (names[i] == key)
+            bool is_known = false;
+            for (size_t i = 0; i < count; i++) {
+                if (names[i] == key) {
                     found[i] = at;
+                    is_known = true;
+                }
+            }
+            if (!is_known && source == json_source::stored)
+                throw json_error(path_text(path), "has the unknown field " + std::string(key));
         }
         size_t index = 0;
         for_each_field(out_value, [&](const char *name, auto &field) {
@@ -391,6 +421,8 @@ bool read_present(skein_json_value in, json_source source, [[maybe_unused]] cons
 template <class T>
 void read_json(skein_json_value in, json_source source, const json_path *path, T &out_value)
 {
+    if (!in.text && (source == json_source::stored || source == json_source::reply))
+        return set_zero(out_value);
     if constexpr (is_optional<T>) {
         if (in.text && (text_of(in) != "null" || is_optional<typename T::value_type>)) {
             out_value = T(std::in_place);

@@ -125,13 +125,17 @@ struct skein_machine_extras {
     const char *feed_rows;
     /* How many bytes of records each partition retains; 0 selects 4 MiB. */
     uint64_t feed_bytes;
+
+    /* The types of a table's machine, which skein/node.hpp fills in. A node then refuses to start
+     * with types that would misread its cluster's data. See skein_node_wait_understood. */
+    const char *schema;
     uint64_t reserved[8];
 };
 
 #define SKEIN_MACHINE_EXTRAS_INIT                                                              \
     {                                                                                          \
         NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, 0, NULL, NULL, NULL, NULL, NULL, \
-            NULL, true, 0, NULL, 0, SKEIN_ZEROED                                               \
+            NULL, true, 0, NULL, 0, NULL, SKEIN_ZEROED                                         \
     }
 
 /* skein_replica_open_with, skein_replica_recover_with - like skein_replica_open and
@@ -161,6 +165,15 @@ int skein_machine_fail(int code, const char *format, ...) __attribute__((format(
  * **Returns** a view, which you release with skein_bytes_unref.
  */
 struct skein_bytes skein_command_keep(const void *data, size_t count);
+
+/*
+ * skein_command_undo - in `apply` of a machine that is a table, have all the command's changes and
+ * records undone when it returns. Its caller still gets the reply. A transaction with such a
+ * command fails with -SKEIN_EREFUSED.
+ * **Returns** 0; -SKEIN_EINVALID anywhere else; -SKEIN_EFORMAT if the machine has no `schema`, and
+ * a node may still run release 0.9.0.
+ */
+int skein_command_undo(void) SKEIN_MUST_CHECK;
 
 /*
  * skein_command_edition - in `apply`, get the edition that was in force at the command's log entry;

@@ -190,6 +190,18 @@ int skein_node_request(struct skein_node *node, const struct skein_partition_req
                        struct skein_bytes *out_reply, uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
 /*
+ * skein_node_wait_understood - for a machine with a `schema`, suspend until @edition is in force,
+ * and until no node runs a version that would misread @request. It returns at once unless the
+ * cluster is starting or being upgraded. It waits until @deadline_ns, and for at most
+ * --command-timeout-ms. **Runs on** any shard, in a fiber.
+ * **Returns** 0; -SKEIN_EFORMAT if the upgrade has not ended by then; -SKEIN_ENOLEADER; an error of
+ * skein_call.
+ */
+int skein_node_wait_understood(struct skein_node *node,
+                               const struct skein_partition_request *request, uint16_t edition,
+                               uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/*
  * skein_node_session_open, skein_node_session_close - open or end a session, in which a write is
  * applied only once, however often it is repeated on any node. Both wait until @deadline_ns, and
  * for at most --command-timeout-ms. **Runs on** any shard, in a fiber.

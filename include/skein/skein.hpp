@@ -837,6 +837,32 @@ class router : detail::immovable
     handle<skein_http_router, skein_http_router_close> router_;
 };
 
+namespace detail
+{
+
+template <class State, class... Args>
+State *
+create_state([[maybe_unused]] skein_scope *background, Args &...args)
+{
+    if constexpr (std::is_constructible_v<State, Args &...>)
+        return new State(args...);
+    else
+        return new State(background, args...);
+}
+
+// Stores the result of create() in a shard's `slot`.
+template <class State, class F>
+int
+start_state(void *slot, char *out_why, F create)
+{
+    int rc = guard("start", [&] { *static_cast<State **>(slot) = create(); });
+    if (rc < 0)
+        std::snprintf(out_why, SKEIN_WHY_BYTES_MAX, "its state has thrown; see the log");
+    return rc;
+}
+
+} // namespace detail
+
 // skein_http_main_with, where each shard has a State(args...). That is constructed and destroyed in
 // a fiber of its shard, so it may wait and own handles. If a constructor throws, the program does
 // not start. It sets `state_bytes`, `start` and `stop` of the options.
@@ -847,11 +873,8 @@ template <class State, class... Args>
 int
 http_main(skein_http_main_options options, Args &&...args)
 {
-    auto create = [&]([[maybe_unused]] skein_scope *background) {
-        if constexpr (std::is_constructible_v<State, Args &...>)
-            return new State(args...);
-        else
-            return new State(background, args...);
+    auto create = [&](skein_scope *background) {
+        return detail::create_state<State>(background, args...);
     };
     struct hooks {
         decltype(create) &create_state;
@@ -866,18 +889,14 @@ http_main(skein_http_main_options options, Args &&...args)
             guard("reload", [&] { given->reload(given->reload_arg); });
         };
     options.start = [](void *slot, skein_scope *background, void *arg, char *out_why) {
-        int rc = guard("start", [&] {
-            *static_cast<State **>(slot) = static_cast<hooks *>(arg)->create_state(background);
-        });
-        if (rc < 0)
-            std::snprintf(out_why, SKEIN_WHY_BYTES_MAX, "its state has thrown; see the log");
-        return rc;
+        return detail::start_state<State>(
+            slot, out_why, [&] { return static_cast<hooks *>(arg)->create_state(background); });
     };
     options.stop = [](void *slot, void *) { delete *static_cast<State **>(slot); };
     return skein_http_main_with(&options);
 }
 
-// The current shard's State under http_main<State>, once its constructor has returned.
+// The current shard's State under http_main or a service, once its constructor has returned.
 template <class State>
 State &
 shard_state()

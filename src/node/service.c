@@ -207,6 +207,8 @@ open_service(struct node *node, char out_why[512])
             user, "set `authenticates` in skein_node_options if the program does that", out_why);
     if (rc == 0)
         rc = check_directory(node, out_why);
+    if (rc == 0)
+        rc = node_versions_check(user, out_why);
     if (rc == 0 && password_file)
         rc = node_credentials_use_passwords(&user->credentials, password_file, out_why);
     if (rc < 0) {

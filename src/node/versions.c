@@ -10,6 +10,7 @@
 #include "cluster/partition/transport/ask.h"
 #include "core/housekeeping.h"
 #include "disk/smallfile.h"
+#include "node/schema.h"
 #include "node/service.h"
 #include "replica/control.h"
 #include "replica/inspect.h"
@@ -106,6 +107,8 @@ judge(struct skein_node *node)
     versions->is_mixed = false;
     for (size_t i = 0; i < versions->count; i++)
         versions->is_mixed |= node_version_matters(node, &versions->list[i]);
+    if (versions->is_mixed)
+        versions->common_edition = 0;
 }
 
 static struct node_version *
@@ -217,6 +220,44 @@ save(struct skein_node *node)
                         out.count) < 0)
         versions->is_unsaved = true;
     wire_writer_deinit(&out);
+}
+
+static void
+forget(struct node_versions *versions)
+{
+    for (size_t i = 0; i < versions->count; i++)
+        bytes_unref(&versions->list[i].description);
+    mem_free(versions->list);
+    *versions = (struct node_versions){.is_directory_new = versions->is_directory_new};
+}
+
+/* Commands hold only what every node's version knows. So it is enough to read the data of one of
+ * them, which lets a node go back until the last node has been upgraded. */
+int
+node_versions_check(struct skein_node *node, char out_why[SKEIN_WHY_BYTES_MAX])
+{
+    struct node_versions *versions = &node->versions;
+    const char *schema = node->machine.adapter->extras.schema;
+    char change[SKEIN_WHY_BYTES_MAX] = "";
+    bool reads_any = false;
+    if (!schema)
+        return 0;
+    const struct bytes own = bytes_borrow(schema, strlen(schema));
+    if (own.count > NODE_DESCRIPTION_BYTES_MAX) {
+        snprintf(out_why, SKEIN_WHY_BYTES_MAX, "the schema exceeds 256 KiB; use fewer types");
+        return -SKEIN_ETOOBIG;
+    }
+    load(node);
+    for (size_t i = 0; i < versions->count && !reads_any; i++)
+        if (versions->list[i].node != 0 && versions->list[i].description.count > 0)
+            reads_any = schema_reads(own, versions->list[i].description, change);
+    forget(versions);
+    versions->description = own;
+    if (reads_any || !change[0])
+        return 0;
+    snprintf(out_why, SKEIN_WHY_BYTES_MAX, "%.120s: this program would misread the data: %.340s",
+             skein_node_data_dir(node), change);
+    return -SKEIN_EFORMAT;
 }
 
 /* ---- calls ---- */
@@ -512,10 +553,7 @@ node_versions_stop(struct skein_node *node)
     skein_scope_cancel(&versions->scope);
     skein_scope_join(&versions->scope);
     save(node);
-    for (size_t i = 0; i < versions->count; i++)
-        bytes_unref(&versions->list[i].description);
-    mem_free(versions->list);
-    *versions = (struct node_versions){0};
+    forget(versions);
 }
 
 /* ---- the edition ---- */

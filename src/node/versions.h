@@ -4,6 +4,7 @@
 
 #include "base/bytes.h"
 #include "base/wire.h"
+#include "skein/error.h"
 #include "skein/fiber.h"
 
 /*
@@ -28,7 +29,7 @@ struct node_version {
 };
 
 struct node_versions {
-    /* A binding sets these in the service's `start`. */
+    /* A binding sets these in the service's `start`. A machine's schema is a description too. */
     struct bytes description; /* borrowed */
     bool (*encode_again)(void *arg, struct bytes command, struct wire_writer *out);
     void *arg;
@@ -41,7 +42,14 @@ struct node_versions {
     /* The editions that are known to be in force in some Raft group, and in all partitions. */
     uint16_t highest, lowest;
     struct skein_scope scope;
+    /* For any shard: an edition that is in force while no other version matters, or else 0. */
+    _Atomic uint16_t common_edition;
 };
+
+/* node_versions_check - before the replicas open, adopt the machine's schema, if it has one.
+ * **Returns** 0; -SKEIN_EFORMAT if it would misread what the cluster has stored. */
+int node_versions_check(struct skein_node *node,
+                        char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 
 /* node_versions_start - once the replicas are open. **Returns** as skein_spawn. */
 int node_versions_start(struct skein_node *node) SKEIN_MUST_CHECK;

@@ -37,6 +37,7 @@ struct table_guard {
         /* The query is being repeated without all that, to see whether its answer depends on it. */
         bool is_withheld;
     } overview;
+    bool wants_undo; /* the machine has called skein_command_undo */
 };
 
 /* Hides rows from the functions of skein/table.h. A zeroed mask hides nothing. */

@@ -26,6 +26,11 @@ rest_test = {'dependencies': [telemetry, db, without_debug_info],
   'cpp_args': ['-Wshadow', '-Wpedantic'], 'override_options': cpp_test['override_options']}
 cpp_rest_test = executable('cpp_rest_test', 'rest_test.cc', kwargs: rest_test)
 cpp_values_test = executable('cpp_values_test', 'values_test.cc', kwargs: rest_test)
+# A simulation ends without unwinding its machines' fibers.
+test('cpp/service', executable('cpp_service_test', 'service_test.cc',
+  dependencies: [node, sim_user, without_debug_info], cpp_args: rest_test['cpp_args'],
+  override_options: rest_test['override_options']), args: files('stored_sample.txt'), suite: 'unit',
+  timeout: 180, env: {'LSAN_OPTIONS': 'detect_leaks=0'})
 foreach name : db_drivers
   if name == 'sqlite'
     test('cpp/values', cpp_values_test, suite: 'unit', timeout: 120)

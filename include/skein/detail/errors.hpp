@@ -59,6 +59,11 @@ private:
     std::string field_;
 };
 
+namespace detail {
+
+inline int check(int rc) { return rc < 0 ? throw call_error(rc) : rc; }
+
+} // namespace detail
 } // namespace skein
 
 #endif

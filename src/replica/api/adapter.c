@@ -124,6 +124,18 @@ skein_command_edition(void)
     return adapter_edition(running);
 }
 
+int
+skein_command_undo(void)
+{
+    if (!applying || !running->adapter->is_table)
+        return -SKEIN_EINVALID;
+    struct table_guard *guard = ((struct skein_table *)running->user)->guard;
+    if (!guard->undo)
+        return -SKEIN_EFORMAT;
+    guard->wants_undo = true;
+    return 0;
+}
+
 uint64_t
 adapter_command_number(void)
 {
@@ -699,6 +711,8 @@ adapter_objection(const struct skein_machine_ops *ops, const struct skein_machin
         return "merge_value is for a table with a routing_key";
     if (table_machine_is(ops, extras))
         return NULL;
+    if (extras->schema)
+        return "schema is for a machine that is a table, which has only apply and query";
     if (extras->convert)
         return "convert is for a machine that is a table; any other has snapshot_load";
     if (extras->routing_key)

@@ -152,7 +152,14 @@ bool adapter_holds_entries(void *machine);
 /* ---- adapter_undo.c ---- */
 
 /* Why a command on a table was undone, or has failed its trial. These numbers are stored. */
-enum undo_cause { UNDO_NONE, UNDO_FORBIDDEN, UNDO_TOO_BIG, UNDO_SHORTAGE, UNDO_FOREIGN_READ };
+enum undo_cause {
+    UNDO_NONE,
+    UNDO_FORBIDDEN,
+    UNDO_TOO_BIG,
+    UNDO_SHORTAGE,
+    UNDO_FOREIGN_READ,
+    UNDO_WANTED
+};
 
 /* adapter_has_undo - whether the machine is a table, and its edition reports causes to callers. */
 bool adapter_has_undo(const struct adapted *adapted);

@@ -24,8 +24,9 @@ static const uint8_t marker[16] = "\377skein\0undone\351\267\001";
 bool
 adapter_has_undo(const struct adapted *adapted)
 {
-    return adapted->adapter->is_table &&
-           (!adapted->replica || adapted->replica->edition.log >= REPLICA_EDITION_UNDO);
+    /* No release before that edition could run a machine with a schema. */
+    return adapted->adapter->is_table && (!adapted->replica || adapted->adapter->extras.schema ||
+                                          adapted->replica->edition.log >= REPLICA_EDITION_UNDO);
 }
 
 void
@@ -38,9 +39,11 @@ adapter_undo_begin(struct adapted *adapted, struct table_guard *guard)
 enum undo_cause
 adapter_undo_cause(const struct table_guard *guard)
 {
-    if (!guard->refused)
-        return guard->has_read_foreign ? UNDO_FOREIGN_READ : UNDO_NONE;
-    return guard->refused_code == -SKEIN_ETOOBIG ? UNDO_TOO_BIG : UNDO_FORBIDDEN;
+    if (guard->refused)
+        return guard->refused_code == -SKEIN_ETOOBIG ? UNDO_TOO_BIG : UNDO_FORBIDDEN;
+    if (guard->has_read_foreign)
+        return UNDO_FOREIGN_READ;
+    return guard->wants_undo ? UNDO_WANTED : UNDO_NONE;
 }
 
 void
@@ -98,6 +101,8 @@ adapter_undo_end(struct adapted *adapted, const struct table_guard *guard, struc
         adapter_undo_revert(adapted);
     if (!out)
         return;
+    if (cause == UNDO_WANTED) /* the machine's own reply says why */
+        cause = UNDO_NONE;
     if (cause != UNDO_NONE)
         out->count = reply_at;
     else if (out->count - reply_at < sizeof marker)
@@ -135,6 +140,8 @@ adapter_undo_error(enum undo_cause cause)
             -SKEIN_EINVALID, 0,
             "the request has read beyond its hash slot, and sees only one partition; "
             "use one {tag}, a transaction or skein_partitions_read_all");
+    case UNDO_WANTED:
+        return -SKEIN_EREFUSED;
     case UNDO_FORBIDDEN:
         break;
     }

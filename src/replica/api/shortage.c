@@ -132,7 +132,7 @@ shortage_admit(struct shortage *shortage, uint64_t *unmeasured_bytes, struct rep
     skein_scope_join(&scope);
     if (--shortage->trial_count == 0)
         skein_wake_all(&shortage->tried);
-    return adapter_undo_error(trial.cause);
+    return trial.cause == UNDO_WANTED ? 0 : adapter_undo_error(trial.cause);
 }
 
 /* ---- giving room back ---- */

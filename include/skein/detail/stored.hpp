@@ -1,0 +1,232 @@
+// SPDX-License-Identifier: Apache-2.0
+#ifndef SKEIN_DETAIL_STORED_HPP
+#define SKEIN_DETAIL_STORED_HPP
+
+// How a typed service stores its values, and describes their types to the library. Include
+// skein/node.hpp instead of this file. The format is in docs/design/0093-service-upgrades.md.
+//
+// A value is JSON whose fields are sorted by name, and left out if they are zero. So all versions
+// of a program write the same bytes for a value, until a new field is put to use.
+
+#include "skein/detail/errors.hpp"
+#include "skein/detail/names.hpp"
+
+namespace skein {
+namespace detail {
+
+template <class T> inline constexpr bool is_bytes = std::is_same_v<T, std::vector<std::byte>>;
+
+template <class T, class = void> inline constexpr bool is_sorted_map = false;
+template <class T>
+inline constexpr bool is_sorted_map<T, std::void_t<typename T::key_compare>> =
+    std::is_same_v<typename T::key_type, std::string>;
+
+template <class T> bool is_zero(const T &value)
+{
+    if constexpr (has_fields<T>)
+        return std::apply([](const auto &...field) { return (is_zero(field) && ...); },
+                          value.skein_fields());
+    else if constexpr (is_optional<T>)
+        return !value;
+    else if constexpr (std::is_floating_point_v<T>)
+        return value == 0 && !std::signbit(value);
+    else if constexpr (std::is_integral_v<T> || is_time<T>)
+        return value == T{};
+    else if constexpr (std::is_same_v<T, raw_json>)
+        return value.text.empty();
+    else
+        return value.empty();
+}
+
+// ---- values ----
+
+inline void require_storable(bool holds, const char *key, const char *problem)
+{
+    if (!holds)
+        throw call_error(-SKEIN_EINVALID, std::string(key ? key : "a value") + " " + problem);
+}
+
+// The writer would replace what is not UTF-8.
+inline bool survives_json(const std::string &text)
+{
+    return std::all_of(text.begin(), text.end(), [](unsigned char c) { return c < 0x80; }) ||
+           from_json<std::string>(to_json(text)) == text;
+}
+
+// A record is also read by browsers, so it keeps its zeros.
+enum class zeros { omitted, kept };
+
+template <class T> void write_stored(skein_json *out, const char *key, const T &value, zeros mode);
+
+struct stored_field {
+    const char *name;
+    const void *value;
+    void (*write)(skein_json *out, const char *key, const void *value, zeros mode);
+};
+
+template <class T> void write_field(skein_json *out, const char *key, const void *field, zeros mode)
+{
+    const T &value = *static_cast<const T *>(field);
+    if ((mode == zeros::kept && !is_optional<T> && !std::is_same_v<T, raw_json>) || !is_zero(value))
+        write_stored(out, key, value, mode);
+}
+
+inline void write_fields(skein_json *out, stored_field *fields, size_t count, zeros mode)
+{
+    std::sort(fields, fields + count, [](const stored_field &a, const stored_field &b) {
+        return std::string_view(a.name) < b.name;
+    });
+    for (size_t i = 0; i < count; i++)
+        fields[i].write(out, fields[i].name, fields[i].value, mode);
+}
+
+template <class T>
+void write_stored(skein_json *out, const char *key, const T &value, [[maybe_unused]] zeros mode)
+{
+    if constexpr (has_fields<T>) {
+        std::array<stored_field, std::tuple_size_v<decltype(value.skein_fields())>> fields{};
+        size_t count = 0;
+        for_each_field(value, [&](const char *name, const auto &field) {
+            fields[count++] = {name, &field, write_field<std::decay_t<decltype(field)>>};
+        });
+        skein_json_object(out, key);
+        write_fields(out, fields.data(), count, mode);
+        skein_json_end(out);
+    } else if constexpr (is_optional<T>) {
+        if (value)
+            write_stored(out, key, *value, mode);
+        else
+            skein_json_null(out, key);
+    } else if constexpr (is_map<T>) {
+        skein_json_object(out, key);
+        for (const auto &[name, item] : value) {
+            require_storable(!has_nul(name) && survives_json(name), key,
+                             "has a key that is not UTF-8, or contains a NUL");
+            write_stored(out, name.c_str(), item, mode);
+        }
+        skein_json_end(out);
+    } else if constexpr (is_vector<T> && !is_bytes<T>) {
+        skein_json_array(out, key);
+        for (const typename T::value_type &item : value)
+            write_stored(out, nullptr, item, mode);
+        skein_json_end(out);
+    } else {
+        if constexpr (std::is_same_v<T, std::string>) {
+            require_storable(survives_json(value), key,
+                             "is not UTF-8; keep other data in a std::vector<std::byte>");
+        } else if constexpr (std::is_floating_point_v<T>) {
+            require_storable(std::isfinite(value), key, "is not a finite number");
+        } else if constexpr (is_time<T>) {
+            T again{};
+            require_storable(parse_time(format_time(value), again) && again == value, key,
+                             "is a time that JSON cannot hold");
+        }
+        write_json(out, key, value);
+    }
+}
+
+// With a `name`, the value is wrapped as in {"NAME": VALUE}.
+template <class T>
+std::string to_stored(const T &value, zeros mode = zeros::omitted, const char *name = nullptr)
+{
+    json_text text;
+    if (name)
+        skein_json_object(&text.out, nullptr);
+    write_stored(&text.out, name, value, mode);
+    if (name)
+        skein_json_end(&text.out);
+    return text.finish();
+}
+
+// ---- the schema ----
+
+template <class T> std::string scalar_type()
+{
+    if constexpr (std::is_same_v<T, bool>)
+        return "bool";
+    else if constexpr (std::is_integral_v<T>)
+        return (std::is_signed_v<T> ? "int" : "uint") + std::to_string(8 * sizeof(T));
+    else if constexpr (std::is_same_v<T, float> || std::is_same_v<T, double>)
+        return "float" + std::to_string(8 * sizeof(T));
+    else if constexpr (std::is_same_v<T, std::string>)
+        return "text";
+    else if constexpr (is_bytes<T>)
+        return "bytes";
+    else if constexpr (std::is_same_v<T, raw_json>)
+        return "json";
+    else if constexpr (is_time<T>)
+        return "time in " + std::to_string(T::period::num) + "/" + std::to_string(T::period::den);
+    else
+        static_assert(unsupported<T>, "this type cannot be stored; a struct needs SKEIN_FIELDS");
+}
+
+// The `schema` of skein_machine_extras.
+class schema {
+public:
+    const std::string &text() const { return text_; }
+
+    void add_line(const std::string &path, const std::string &type)
+    {
+        if (path.find_first_of(" \n") != path.npos ||
+            ("\n" + text_).find("\n" + path + " ") != text_.npos)
+            throw std::invalid_argument("the name " + path + " is used twice, or has a space");
+        text_ += path + " " + type + "\n";
+    }
+
+    // `before` and `after` surround the type's name.
+    template <class T>
+    void add(const std::string &path, const std::string &before = "", const char *after = "")
+    {
+        if constexpr (std::is_void_v<T>) {
+            add_line(path, "void");
+        } else if constexpr (is_optional<T>) {
+            static_assert(!is_optional<typename T::value_type>,
+                          "an optional of an optional cannot be stored");
+            add<typename T::value_type>(path, "optional ");
+        } else if constexpr (has_fields<T>) {
+            add_struct<T>(path, before, after);
+        } else if constexpr (is_map<T>) {
+            static_assert(is_sorted_map<T>, "replicas must agree on the order of a map's entries, "
+                                            "so use a std::map with std::string keys");
+            add_line(path, before + "map" + after);
+            add<typename T::mapped_type>(path + ".*");
+        } else if constexpr (is_vector<T> && !is_bytes<T>) {
+            add_line(path, before + "list" + after);
+            add<typename T::value_type>(path + ".*");
+        } else {
+            add_line(path, before + scalar_type<T>() + after);
+        }
+    }
+
+private:
+    // A struct whose fields are being added. Its list of names identifies its type.
+    struct open_struct {
+        const void *names;
+        const std::string &path;
+        const open_struct *outer;
+    };
+
+    template <class T>
+    void add_struct(const std::string &path, const std::string &before, const char *after)
+    {
+        for (const open_struct *at = open_; at; at = at->outer)
+            if (at->names == &field_names<T>())
+                return add_line(path, before + "like " + at->path + after);
+        add_line(path, before + "struct" + after);
+        const open_struct own{&field_names<T>(), path, open_};
+        const T initial{};
+        open_ = &own;
+        for_each_field(initial, [&](const char *name, const auto &field) {
+            add<std::decay_t<decltype(field)>>(path + "." + name, "", is_zero(field) ? "" : " =");
+        });
+        open_ = own.outer;
+    }
+
+    std::string text_;
+    const open_struct *open_ = nullptr;
+};
+
+} // namespace detail
+} // namespace skein
+
+#endif

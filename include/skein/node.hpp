@@ -1,0 +1,402 @@
+// SPDX-License-Identifier: Apache-2.0
+#ifndef SKEIN_NODE_HPP
+#define SKEIN_NODE_HPP
+
+// A whole replicated service in C++: a machine of skein/machine.hpp, the routes of skein/rest.hpp
+// and the messages of skein/msg.hpp, in a node of skein/node.h.
+//
+//     int main(int argc, char **argv)
+//     {
+//         skein::service<Bank> service;
+//         service.routes().route("POST", "/deposits", [](skein_http_exchange *x) {
+//             return skein::reply(x, 200, skein::node<Bank>().write(skein::body<Deposit>(x)));
+//         });
+//         return service.main(argc, argv);
+//     }
+//
+// A call that fails throws a call_error with the code of the C function, which a handler may let
+// pass. A request has a time limit, usually --command-timeout-ms, which a skein::deadline can
+// shorten.
+
+#include "skein/machine.hpp"
+#include "skein/msg.hpp"
+#include "skein/rest.hpp"
+
+#pragma GCC diagnostic push
+#pragma GCC diagnostic ignored "-Wshadow"
+#include "skein/node.h"
+#pragma GCC diagnostic pop
+
+namespace skein {
+
+struct request_options {
+    // Receives the cursor of the state that a read saw, or of a write's own change.
+    std::string *out_cursor = nullptr;
+    // For a read, as in skein_partition_request.
+    skein_read_level level = SKEIN_READ_LINEARIZABLE;
+    uint64_t stale_ns = 0;
+};
+
+// A record of a feed, whose key is a std::string, or a changed row.
+template <class Key, class Value> struct change {
+    Key key;
+    Value value;
+    bool is_removed; // of a row, whose value is then empty
+};
+
+namespace detail {
+
+template <class T, class = void> inline constexpr uint16_t edition_of = 1;
+template <class T>
+inline constexpr uint16_t edition_of<T, std::void_t<decltype(T::skein_edition)>> = T::skein_edition;
+
+// How the feed of a machine is read. A follower may be older than the node that has emitted.
+template <class Machine, bool = callbacks<Machine>::has_rows> struct feed_codec {
+    static_assert(callbacks<Machine>::has_records, "the machine has no Record and no feed_rows");
+    using item = change<std::string, typename Machine::record>;
+
+    static std::string prefix(std::string_view text = "") { return std::string(text); }
+    static item read(const skein_feed_record &record)
+    {
+        return {std::string(view_of(record.key)),
+                parse_json<typename Machine::record>(view_of(record.value), json_source::reply),
+                false};
+    }
+    static std::string event(const skein_feed_record &record)
+    {
+        return std::string(view_of(record.value));
+    }
+};
+
+template <class Machine> struct feed_codec<Machine, true> {
+    using rows = std::decay_t<decltype(std::declval<Machine &>().*Machine::feed_rows)>;
+    using item = change<typename rows::key_type, typename rows::value_type>;
+
+    template <class... Parts> static std::string prefix(const Parts &...parts)
+    {
+        return rows::codec::prefix(callbacks<Machine>::feed_table(), parts...);
+    }
+    static item read(const skein_feed_record &record)
+    {
+        item row{rows::codec::read(view_of(record.key)), {}, record.is_removed};
+        if (!row.is_removed)
+            row.value = parse_json<decltype(row.value)>(view_of(record.value), json_source::reply);
+        return row;
+    }
+    static std::string event(const skein_feed_record &record)
+    {
+        const item row = read(record);
+        json_text text;
+        skein_json_object(&text.out, nullptr);
+        skein_json_array(&text.out, "key");
+        std::apply([&](const auto &...part) { (write_json(&text.out, nullptr, part), ...); },
+                   typename rows::codec::parts(row.key));
+        skein_json_end(&text.out);
+        if (row.is_removed)
+            write_json(&text.out, "removed", true);
+        else
+            write_json(&text.out, "value", row.value);
+        skein_json_end(&text.out);
+        return text.finish();
+    }
+};
+
+} // namespace detail
+
+// Owns a feed of skein/feed.h. It belongs to the shard that opened it.
+template <class Machine> class follower {
+public:
+    explicit follower(skein_feed *opened) : feed_(opened) {}
+    skein_feed *get() const { return feed_.get(); }
+
+    // Waits for the next skein::change, and returns nothing at the deadline. If the follower has
+    // fallen too far behind, the call_error has the code -SKEIN_ETRIMMED.
+    std::optional<typename detail::feed_codec<Machine>::item> next(uint64_t deadline_ns = SKEIN_NEVER)
+    {
+        skein_feed_record record;
+        int rc = skein_feed_next(get(), &record, deadline_ns);
+        if (rc == -SKEIN_ETIMEDOUT)
+            return std::nullopt;
+        detail::check(rc);
+        return detail::feed_codec<Machine>::read(record);
+    }
+
+    // Where to continue after the last change, on any node.
+    std::string cursor() const { return skein_feed_cursor(get()); }
+
+private:
+    handle<skein_feed, skein_feed_close> feed_;
+};
+
+// Makes requests, in any fiber on any shard. It owns nothing, and is cheap to create.
+template <class Machine> class node {
+public:
+    // By default it is the node whose handler or shard state is running.
+    explicit node(skein_node *object = skein_node_current()) : node_(object) {}
+    skein_node *get() const { return node_; }
+
+    // Returns what `apply` has returned, or throws what it has thrown. After -SKEIN_EUNKNOWN the
+    // command may or may not be applied.
+    template <class Command>
+    auto write(const Command &command, const request_options &options = {}) const
+    {
+        return write_once(0, 0, command, options);
+    }
+
+    // The same in a session, where it is safe to repeat on any node. Sequences begin at 1.
+    template <class Command>
+    auto write_once(uint64_t session, uint64_t sequence, const Command &command,
+                    const request_options &options = {}) const
+    {
+        static_assert(detail::is_among<Command, typename Machine::commands>,
+                      "the type is not among the machine's commands");
+        skein_partition_request request{};
+        request.write = true;
+        request.session = session;
+        request.sequence = sequence;
+        return submit<detail::reply_of<Machine, Command>>(command, request, options.out_cursor);
+    }
+
+    // Returns what `query` has returned.
+    template <class Query> auto read(const Query &query, const request_options &options = {}) const
+    {
+        static_assert(detail::is_among<Query, typename Machine::queries>,
+                      "the type is not among the machine's queries");
+        skein_partition_request request{};
+        request.level = options.level;
+        request.stale_ns = options.stale_ns;
+        return submit<detail::answer_of<Machine, Query>>(query, request, options.out_cursor);
+    }
+
+    // Returns a std::vector with the answer of each partition. A follower that begins at the cursor
+    // gets exactly the changes that the answers lack.
+    template <class Query> auto read_all(const Query &query, std::string *out_cursor = nullptr) const
+    {
+        static_assert(detail::is_among<Query, typename Machine::queries>,
+                      "the type is not among the machine's queries");
+        std::vector<detail::answer_of<Machine, Query>> answers;
+        for (const std::string &text : ask_all(encode(query), detail::edition_of<Query>, out_cursor))
+            answers.push_back(detail::read_reply<detail::answer_of<Machine, Query>>(text));
+        return answers;
+    }
+
+    uint64_t open_session(uint64_t ttl_ms) const
+    {
+        uint64_t session = 0;
+        detail::check(skein_node_session_open(node_, ttl_ms, &session, SKEIN_NEVER));
+        return session;
+    }
+    void close_session(uint64_t session) const
+    {
+        detail::check(skein_node_session_close(node_, session, SKEIN_NEVER));
+    }
+
+    // Follows the feed from `cursor`, or from now on if that is empty. The prefix is the start of
+    // the records' keys, or the first parts of the rows' keys.
+    template <class... Prefix>
+    follower<Machine> follow(const std::string &cursor = "", const Prefix &...prefix) const
+    {
+        const std::string bytes = detail::feed_codec<Machine>::prefix(prefix...);
+        skein_feed *feed = nullptr;
+        detail::check(
+            skein_feed_open(&feed, node_, bytes.data(), bytes.size(), cursor.c_str(), SKEIN_NEVER));
+        return follower<Machine>(feed);
+    }
+
+    // The same as server-sent events, with the result of skein_node_stream_feed. An event's data is
+    // the record, or for a row {"key": [PARTS], "value": VALUE} or {"key": [PARTS], "removed": true}.
+    template <class... Prefix>
+    [[nodiscard]] int stream(skein_http_exchange *x, const std::string &cursor = "",
+                             const Prefix &...prefix) const
+    {
+        const std::string bytes = detail::feed_codec<Machine>::prefix(prefix...);
+        skein_node_stream_options options = SKEIN_NODE_STREAM_OPTIONS_INIT;
+        options.prefix = bytes.data();
+        options.prefix_bytes = bytes.size();
+        options.cursor = cursor.c_str();
+        options.format = [](void *, const skein_feed_record *record, skein_bytes *out_data) {
+            return guard("stream", [&] {
+                const std::string text = detail::feed_codec<Machine>::event(*record);
+                return skein_bytes_copy(text.data(), text.size(), out_data);
+            });
+        };
+        return skein_node_stream_feed(node_, x, &options);
+    }
+
+    // Waits until this node has caught up with `cursor`, so that all its reads see that write.
+    void wait(const std::string &cursor) const
+    {
+        detail::check(skein_feed_wait(node_, cursor.c_str(), SKEIN_NEVER));
+    }
+
+private:
+    static constexpr bool has_feed =
+        detail::callbacks<Machine>::has_records || detail::callbacks<Machine>::has_rows;
+
+    template <class Request> static std::string encode(const Request &value)
+    {
+        const std::string name(detail::name_of<Request>());
+        return detail::to_stored(value, detail::zeros::omitted, name.c_str());
+    }
+
+    template <class Reply, class Request>
+    Reply submit(const Request &value, skein_partition_request &request, std::string *out_cursor) const
+    {
+        std::string key, bytes = encode(value);
+        if constexpr (detail::callbacks<Machine>::is_routed) {
+            key = detail::routing_key_of_part(Machine::routing_key(value));
+            bytes = std::to_string(key.size()) + ":" + key + " " + bytes;
+        }
+        request.key = key.data();
+        request.key_bytes = key.size();
+        request.command = bytes.data();
+        request.command_bytes = bytes.size();
+        detail::check(
+            skein_node_wait_understood(node_, &request, detail::edition_of<Request>, SKEIN_NEVER));
+        detail::owned_bytes reply, cursor;
+        if (!out_cursor) {
+            detail::check(skein_node_request(node_, &request, &reply.bytes, SKEIN_NEVER));
+        } else if constexpr (has_feed) {
+            detail::check(
+                skein_feed_request(node_, &request, &reply.bytes, &cursor.bytes, SKEIN_NEVER));
+            *out_cursor = reinterpret_cast<const char *>(cursor.bytes.data);
+        } else {
+            throw call_error(-EOPNOTSUPP, "a cursor needs a machine with a feed");
+        }
+        return detail::read_reply<Reply>(detail::view_of(reply.bytes));
+    }
+
+    std::vector<std::string> ask_all(const std::string &query, uint16_t edition,
+                                     std::string *out_cursor) const
+    {
+        std::vector<std::string> replies;
+        auto add = [](void *arg, const void *reply, size_t count) noexcept {
+            static_cast<decltype(replies) *>(arg)->emplace_back(static_cast<const char *>(reply),
+                                                                count);
+        };
+        skein_partition_request request{};
+        request.command = query.data();
+        request.command_bytes = query.size();
+        detail::check(skein_node_wait_understood(node_, &request, edition, SKEIN_NEVER));
+        detail::owned_bytes cursor;
+        if (!out_cursor) {
+            // This call has no limit of its own. The one here outlasts several elections.
+            uint64_t deadline_ns = skein_deadline_in(10 * skein_node_peer_timeout_ns(node_));
+            detail::check(skein_partitions_read_all(skein_node_partitions(node_), query.data(),
+                                                    query.size(), add, &replies, deadline_ns));
+        } else if constexpr (has_feed) {
+            detail::check(skein_feed_read_all(node_, query.data(), query.size(), add, &replies,
+                                              &cursor.bytes, SKEIN_NEVER));
+            *out_cursor = reinterpret_cast<const char *>(cursor.bytes.data);
+        } else {
+            throw call_error(-EOPNOTSUPP, "a cursor needs a machine with a feed");
+        }
+        return replies;
+    }
+
+    skein_node *node_;
+};
+
+// The description of a program, which must outlive its node. It fills in the three structs below,
+// in which you may set what else you need, except `options.arg`. A name that the machine uses twice
+// throws std::invalid_argument.
+template <class Machine> class service : detail::immovable {
+public:
+    skein_node_options options = SKEIN_NODE_OPTIONS_INIT;
+    skein_machine_extras extras = SKEIN_MACHINE_EXTRAS_INIT;
+    skein_http_server_options http = SKEIN_HTTP_SERVER_OPTIONS_INIT;
+
+    service()
+    {
+        using callbacks = detail::callbacks<Machine>;
+        schema_ = callbacks::describe(typename Machine::commands{}, typename Machine::queries{});
+        extras.schema = schema_.c_str();
+        ops_.name = Machine::name;
+        ops_.edition = Machine::edition;
+        ops_.apply = callbacks::apply;
+        ops_.query = callbacks::query;
+        if constexpr (callbacks::has_timer) {
+            extras.next_timer_ms = callbacks::next_timer_ms;
+            extras.timer_command = callbacks::timer_command.data();
+            extras.timer_command_bytes = callbacks::timer_command.size();
+        }
+        if constexpr (callbacks::migrates)
+            extras.migrate = callbacks::migrate;
+        if constexpr (callbacks::is_routed) {
+            extras.routing_key = callbacks::routing_key;
+            options.key_of = callbacks::key_of;
+        }
+        if constexpr (callbacks::has_records || callbacks::has_rows)
+            extras.feed_edition = Machine::feed_edition;
+        if constexpr (callbacks::has_rows) {
+            feed_rows_ = detail::feed_codec<Machine>::prefix();
+            extras.feed_rows = feed_rows_.c_str();
+        }
+        options.machine = &ops_;
+        options.extras = &extras;
+        options.arg = this;
+        http = router_.options(nullptr);
+        http.name = Machine::name;
+        http.on_error = skein_http_errors_as_json;
+    }
+
+    // The routes of the port at --listen, which the node has once this is called.
+    router &routes()
+    {
+        options.http = &http;
+        return router_;
+    }
+
+    // Answers the requests at --messaging, as msg_socket::serve does.
+    template <class Message, class F> void on_message(F fn)
+    {
+        on_message_ = [fn = std::move(fn)](const skein_msg &received, skein_bytes *out_reply) {
+            return detail::answer<Message>(fn, received, out_reply);
+        };
+        options.on_message = [](skein_msg_socket *, const skein_msg *received,
+                                skein_bytes *out_reply, void *arg) {
+            return static_cast<service *>(arg)->on_message_(*received, out_reply);
+        };
+    }
+
+    // Gives each shard a State(args...), as http_main does, which skein::shard_state<State> returns.
+    // The arguments are copied.
+    template <class State, class... Args> void on_each_shard(Args... args)
+    {
+        create_ = [args...](skein_scope *background) -> void * {
+            return detail::create_state<State>(background, args...);
+        };
+        options.state_bytes = sizeof(State *);
+        options.start_shard = [](void *slot, skein_scope *background, void *arg, char *out_why) {
+            return detail::start_state<State>(slot, out_why, [&] {
+                return static_cast<State *>(static_cast<service *>(arg)->create_(background));
+            });
+        };
+        options.stop_shard = [](void *slot, void *) { delete *static_cast<State **>(slot); };
+    }
+
+    // Adds your own options, whose rows fill `values`. Both are borrowed.
+    template <class Settings, size_t Count>
+    void settings(Settings &values, const skein_option (&rows)[Count])
+    {
+        static_assert(std::is_trivially_copyable_v<Settings>, "a text option is a const char *");
+        options.options = rows;
+        options.option_count = Count;
+        options.settings = &values;
+        options.settings_bytes = sizeof values;
+    }
+
+    // skein_node_main. To run a node in a runtime of your own, pass `options` to skein_node_open.
+    int main(int argc, char **argv) { return skein_node_main_with(&options, &extras, argc, argv); }
+
+private:
+    skein_machine_ops ops_{};
+    std::string schema_, feed_rows_;
+    router router_;
+    std::function<int(const skein_msg &, skein_bytes *)> on_message_;
+    std::function<void *(skein_scope *)> create_;
+};
+
+} // namespace skein
+
+#endif

@@ -1,0 +1,249 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "node/schema.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include "base/wire.h"
+#include "skein/json.h"
+
+/* The arguments of "%.*s" for a part of a message. */
+#define SHOWN(text) (int)((text).count < 100 ? (text).count : 100), (const char *)(text).data
+
+struct line {
+    struct bytes path, type;
+    bool has_initializer; /* the line ends in " =": the member does not begin as zero */
+};
+
+static bool
+is_equal(struct bytes a, struct bytes b)
+{
+    return skein_bytes_equal(bytes_to_public(a), bytes_to_public(b));
+}
+
+static bool
+is_word(struct bytes text, const char *word)
+{
+    return is_equal(text, bytes_borrow(word, strlen(word)));
+}
+
+/* Removes @prefix from @text, and returns whether it was there. */
+static bool
+take_prefix(struct bytes *text, const char *prefix)
+{
+    size_t count = strlen(prefix);
+    if (text->count < count || memcmp(text->data, prefix, count) != 0)
+        return false;
+    *text = bytes_borrow(text->data + count, text->count - count);
+    return true;
+}
+
+/* Removes @text up to and including the first @end, and returns what came before that. */
+static struct bytes
+take_until(struct bytes *text, char end)
+{
+    const uint8_t *found = memchr(text->data, end, text->count);
+    const struct bytes head =
+        bytes_borrow(text->data, found ? (size_t)(found - text->data) : text->count);
+    size_t count = head.count + (found != NULL);
+    *text = bytes_borrow(text->data + count, text->count - count);
+    return head;
+}
+
+static bool
+take_line(struct bytes *schema, struct line *out_line)
+{
+    if (schema->count == 0)
+        return false;
+    struct bytes type = take_until(schema, '\n');
+    out_line->path = take_until(&type, ' ');
+    out_line->has_initializer = type.count >= 2 && memcmp(type.data + type.count - 2, " =", 2) == 0;
+    out_line->type = bytes_borrow(type.data, type.count - (out_line->has_initializer ? 2 : 0));
+    return true;
+}
+
+static bool
+find(struct bytes schema, struct bytes path, struct line *out_line)
+{
+    while (take_line(&schema, out_line))
+        if (is_equal(out_line->path, path))
+            return true;
+    return false;
+}
+
+/* ---- integers, whose types may be widened ---- */
+
+struct range {
+    uint64_t below, above; /* the largest distances from zero; `above` is 0 for another type */
+};
+
+static struct range
+range_of(struct bytes type)
+{
+    static const char *const widths[] = {"8", "16", "32", "64"};
+    bool is_signed = take_prefix(&type, "int");
+    if (!is_signed && !take_prefix(&type, "uint"))
+        return (struct range){0};
+    for (unsigned i = 0; i < BASE_COUNT_OF(widths); i++) {
+        uint64_t max = UINT64_MAX >> (64 - (8u << i));
+        if (is_word(type, widths[i]))
+            return is_signed ? (struct range){max / 2 + 1, max / 2} : (struct range){0, max};
+    }
+    return (struct range){0};
+}
+
+static bool
+is_in_range(struct skein_json_value number, struct range range)
+{
+    struct bytes digits = bytes_borrow(number.text, number.bytes);
+    uint64_t max = take_prefix(&digits, "-") ? range.below : range.above, value = 0;
+    for (size_t i = 0; i < digits.count; i++)
+        if (__builtin_mul_overflow(value, 10, &value) ||
+            __builtin_add_overflow(value, digits.data[i] - '0', &value))
+            return false;
+    return value <= max;
+}
+
+/* Removes the word "optional" from both types, and returns whether they agree in it. */
+static bool
+take_optional(struct bytes *a, struct bytes *b)
+{
+    return take_prefix(a, "optional ") == take_prefix(b, "optional ");
+}
+
+/* ---- stored data ---- */
+
+static bool
+type_reads(struct bytes own, struct bytes earlier)
+{
+    if (!take_optional(&own, &earlier))
+        return false;
+    const struct range wide = range_of(own), narrow = range_of(earlier);
+    return is_equal(own, earlier) ||
+           (narrow.above > 0 && wide.above >= narrow.above && wide.below >= narrow.below);
+}
+
+/* Whether @path belongs to a query that @own no longer has. Nothing of a query is stored. */
+static bool
+is_of_removed_query(struct bytes own, struct bytes path)
+{
+    struct bytes rest = path;
+    struct line line;
+    if (!take_prefix(&rest, "query.") && !take_prefix(&rest, "answer."))
+        return false;
+    const struct bytes name = take_until(&rest, '.');
+    return !find(own, bytes_borrow(path.data, (size_t)(name.data - path.data) + name.count), &line);
+}
+
+static struct bytes
+parent_of(struct bytes path)
+{
+    const uint8_t *dot = memrchr(path.data, '.', path.count);
+    return bytes_borrow(path.data, dot ? (size_t)(dot - path.data) : 0);
+}
+
+bool
+schema_reads(struct bytes own, struct bytes earlier, char out_why[SKEIN_WHY_BYTES_MAX])
+{
+    struct line old, new;
+    for (struct bytes rest = earlier; take_line(&rest, &old);) {
+        if (is_of_removed_query(own, old.path))
+            continue;
+        if (!find(own, old.path, &new)) {
+            snprintf(out_why, SKEIN_WHY_BYTES_MAX,
+                     "it lacks %.*s; run a version that has it under that name", SHOWN(old.path));
+            return false;
+        }
+        if (!type_reads(new.type, old.type)) {
+            snprintf(out_why, SKEIN_WHY_BYTES_MAX,
+                     "%.*s was \"%.*s\" and is now \"%.*s\"; keep the type, and add a new name",
+                     SHOWN(old.path), SHOWN(old.type), SHOWN(new.type));
+            return false;
+        }
+    }
+    for (struct bytes rest = own; take_line(&rest, &new);) {
+        if (!new.has_initializer || find(earlier, new.path, &old) ||
+            !find(earlier, parent_of(new.path), &old))
+            continue;
+        snprintf(out_why, SKEIN_WHY_BYTES_MAX,
+                 "the new field %.*s has an initializer, but is zero in older data; make it "
+                 "optional",
+                 SHOWN(new.path));
+        return false;
+    }
+    return true;
+}
+
+/* ---- requests ---- */
+
+struct pair {
+    struct bytes own, other;
+};
+
+static bool value_fits(const struct pair *schemas, struct bytes path,
+                       struct skein_json_value value);
+
+/* Checks what the struct, map or list @outer holds. */
+static bool
+parts_fit(const struct pair *schemas, struct bytes path, struct skein_json_value outer,
+          bool is_struct)
+{
+    struct wire_writer inner = {0};
+    bool fits = true;
+    for (struct skein_json_value item = {0}; fits && skein_json_next(outer, &item);) {
+        inner.count = 0;
+        wire_put_raw(&inner, path.data, path.count);
+        wire_put_u8(&inner, '.');
+        if (is_struct && outer.text[0] == '{')
+            wire_put_raw(&inner, item.text + 1, item.bytes - 2);
+        else
+            wire_put_u8(&inner, '*');
+        if (outer.text[0] == '{')
+            skein_json_next(outer, &item);
+        fits = value_fits(schemas, bytes_borrow(inner.data, inner.count), item);
+    }
+    wire_writer_deinit(&inner);
+    return fits;
+}
+
+static bool
+value_fits(const struct pair *schemas, struct bytes path, struct skein_json_value value)
+{
+    struct line own, other;
+    if (!find(schemas->own, path, &own) || !find(schemas->other, path, &other) ||
+        !take_optional(&own.type, &other.type))
+        return false;
+    if (range_of(own.type).above > 0 && range_of(other.type).above > 0)
+        return value.text[0] == 'n' || is_in_range(value, range_of(other.type));
+    if (!is_equal(own.type, other.type))
+        return false;
+    if (value.text[0] != '{' && value.text[0] != '[')
+        return true;
+    /* A struct that contains itself names the path of its description. */
+    if (take_prefix(&own.type, "like "))
+        return parts_fit(schemas, own.type, value, true);
+    return is_word(own.type, "json") ||
+           parts_fit(schemas, path, value, is_word(own.type, "struct"));
+}
+
+/* Skips the "LENGTH:KEY " with which a routed request begins. */
+static struct bytes
+without_key(struct bytes request)
+{
+    size_t at = 0, key_bytes = 0;
+    for (; at < request.count && request.data[at] >= '0' && request.data[at] <= '9'; at++)
+        key_bytes = key_bytes * 10 + (size_t)(request.data[at] - '0');
+    if (at == 0 || key_bytes > request.count || at + key_bytes + 2 > request.count)
+        return request;
+    return bytes_borrow(request.data + at + key_bytes + 2, request.count - at - key_bytes - 2);
+}
+
+bool
+schema_understands(struct bytes other, struct bytes own, struct bytes request, bool is_write)
+{
+    const char *root = is_write ? "command" : "query";
+    struct skein_json_value value;
+    request = without_key(request);
+    return skein_json_parse((const char *)request.data, request.count, &value) >= 0 &&
+           parts_fit(&(struct pair){own, other}, bytes_borrow(root, strlen(root)), value, true);
+}

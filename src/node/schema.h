@@ -1,0 +1,22 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef NODE_SCHEMA_H
+#define NODE_SCHEMA_H
+
+#include "base/bytes.h"
+#include "skein/error.h"
+
+/*
+ * Compares the schemas of two versions of a typed service (docs/design/0093-service-upgrades.md).
+ * A schema has a line "PATH TYPE" for each value that the service stores or sends. Any bytes are
+ * safe to pass.
+ */
+
+/* schema_reads - whether a program with the schema @own reads all that one with @earlier has
+ * written. If it does not, @out_why says what has changed, and how to undo that. */
+bool schema_reads(struct bytes own, struct bytes earlier, char out_why[SKEIN_WHY_BYTES_MAX]);
+
+/* schema_understands - whether a program with the schema @other reads @request as its author does,
+ * which has the schema @own. */
+bool schema_understands(struct bytes other, struct bytes own, struct bytes request, bool is_write);
+
+#endif
