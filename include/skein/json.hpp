@@ -130,8 +130,8 @@ template <class T> void write_json(skein_json *out, const char *key, const T &va
 
 namespace detail {
 
-// A writer on the heap of C++. The library's own may refuse one node the memory, and a state machine
-// must behave alike on all.
+// A writer on the heap of C++. The library's own may refuse one node the memory, and a state
+// machine must behave alike on all.
 struct json_text {
     skein_json out;
     std::unique_ptr<char[]> block, outgrown; // the writer copies from one to the other

@@ -253,8 +253,9 @@ public:
     // The edition that has come into force.
     uint16_t edition() const { return edition_; }
 
-    // The rows of `from` among the 256 of this step, as they are now. Further steps follow until all
-    // rows were visited, including some that are written meanwhile. Without a call, none follow.
+    // The rows of `from` among the 256 of this step, as they are now. Further steps follow until
+    // all rows were visited, including some that are written meanwhile. Without a call, none
+    // follow.
     template <class Table> std::vector<typename Table::row> rows(const Table &from)
     {
         if (!std::exchange(has_keys_, true))

@@ -70,7 +70,8 @@ int answer(const F &fn, const skein_msg &received, skein_bytes *out_reply) noexc
     int rc = guard("a message's handler", [&]() -> int {
         try {
             if constexpr (is_one_of<Message>)
-                reply = visit_named<std::string>(Message{}, body_of(received), json_source::request, run);
+                reply = visit_named<std::string>(Message{}, body_of(received), json_source::request,
+                                                 run);
             else
                 reply = run(parse_json<Message>(body_of(received), json_source::request));
             return 0;
@@ -122,10 +123,12 @@ public:
     }
 
     template <class Message>
-    void publish(const std::string &topic, const Message &message, uint64_t deadline_ns = SKEIN_NEVER)
+    void publish(const std::string &topic, const Message &message,
+                 uint64_t deadline_ns = SKEIN_NEVER)
     {
         const std::string text = to_json(message);
-        detail::check(skein_msg_publish(get(), topic.c_str(), text.data(), text.size(), deadline_ns));
+        detail::check(
+            skein_msg_publish(get(), topic.c_str(), text.data(), text.size(), deadline_ns));
     }
 
     void subscribe(std::string_view filter)

@@ -111,7 +111,8 @@ public:
 
     // Waits for the next skein::change, and returns nothing at the deadline. If the follower has
     // fallen too far behind, the call_error has the code -SKEIN_ETRIMMED.
-    std::optional<typename detail::feed_codec<Machine>::item> next(uint64_t deadline_ns = SKEIN_NEVER)
+    std::optional<typename detail::feed_codec<Machine>::item>
+    next(uint64_t deadline_ns = SKEIN_NEVER)
     {
         skein_feed_record record;
         int rc = skein_feed_next(get(), &record, deadline_ns);
@@ -170,12 +171,14 @@ public:
 
     // Returns a std::vector with the answer of each partition. A follower that begins at the cursor
     // gets exactly the changes that the answers lack.
-    template <class Query> auto read_all(const Query &query, std::string *out_cursor = nullptr) const
+    template <class Query>
+    auto read_all(const Query &query, std::string *out_cursor = nullptr) const
     {
         static_assert(detail::is_among<Query, typename Machine::queries>,
                       "the type is not among the machine's queries");
         std::vector<detail::answer_of<Machine, Query>> answers;
-        for (const std::string &text : ask_all(encode(query), detail::edition_of<Query>, out_cursor))
+        for (const std::string &text :
+             ask_all(encode(query), detail::edition_of<Query>, out_cursor))
             answers.push_back(detail::read_reply<detail::answer_of<Machine, Query>>(text));
         return answers;
     }
@@ -204,7 +207,8 @@ public:
     }
 
     // The same as server-sent events, with the result of skein_node_stream_feed. An event's data is
-    // the record, or for a row {"key": [PARTS], "value": VALUE} or {"key": [PARTS], "removed": true}.
+    // the record, or for a row {"key": [PARTS], "value": VALUE} or {"key": [PARTS], "removed":
+    // true}.
     template <class... Prefix>
     [[nodiscard]] int stream(skein_http_exchange *x, const std::string &cursor = "",
                              const Prefix &...prefix) const
@@ -240,7 +244,8 @@ private:
     }
 
     template <class Reply, class Request>
-    Reply submit(const Request &value, skein_partition_request &request, std::string *out_cursor) const
+    Reply submit(const Request &value, skein_partition_request &request,
+                 std::string *out_cursor) const
     {
         std::string key, bytes = encode(value);
         if constexpr (detail::callbacks<Machine>::is_routed) {
@@ -359,8 +364,8 @@ public:
         };
     }
 
-    // Gives each shard a State(args...), as http_main does, which skein::shard_state<State> returns.
-    // The arguments are copied.
+    // Gives each shard a State(args...), as http_main does, which skein::shard_state<State>
+    // returns. The arguments are copied.
     template <class State, class... Args> void on_each_shard(Args... args)
     {
         create_ = [args...](skein_scope *background) -> void * {

@@ -89,7 +89,8 @@ template <class Record> struct Queues : skein::machine<Record> {
     using commands = skein::one_of<Add, Take>;
     using queries = skein::one_of<List, Count>;
     skein::table<std::tuple<string, int32_t, string>, Job> jobs{this, "jobs"};
-    skein::table<std::tuple<uint64_t, string, int32_t, string>, skein::none, 1> timers{this, "timers"};
+    skein::table<std::tuple<uint64_t, string, int32_t, string>, skein::none, 1> timers{this,
+                                                                                       "timers"};
 
     template <class Request> static string routing_key(const Request &r) { return r.queue; }
 
@@ -202,10 +203,12 @@ void the_format_is_that_of_the_sample(const char *path)
     EXPECT(unframe("3:a b {}").key == "a b" && unframe("3:a b {}").json == "{}");
     EXPECT(!unframe("9:a {}").key.data() && !routing_key_of_part("").empty());
 
-    EXPECT(has(THROWN(parse_json<Job>(R"({"prio":1})", json_source::stored)), "unknown field prio"));
+    EXPECT(
+        has(THROWN(parse_json<Job>(R"({"prio":1})", json_source::stored)), "unknown field prio"));
     EXPECT(has(THROWN(parse_json<Job>(R"({"rank":"1"})", json_source::stored)), "rank must be"));
     EXPECT(parse_json<Job>(R"({"prio":1,"rank":2})", json_source::reply).rank == 2);
-    EXPECT(has(THROWN(key_codec<std::tuple<uint32_t, string, uint64_t>, 1>::read(key)), "another type"));
+    EXPECT(has(THROWN(key_codec<std::tuple<uint32_t, string, uint64_t>, 1>::read(key)),
+               "another type"));
     EXPECT(has(THROWN(key_codec<std::tuple<int32_t, string>, 1>::read(key)), "more parts"));
     tree.real = NAN;
     EXPECT(THROWN(to_stored(tree)) == "EINVALID real is not a finite number");
@@ -234,7 +237,8 @@ struct site {
         std::vector<char *> argv;
         for (string &word : words)
             argv.push_back(word.data());
-        int rc = skein_node_open_with(&node, &options, options.extras, int(argv.size()), argv.data(), why);
+        int rc = skein_node_open_with(&node, &options, options.extras, int(argv.size()),
+                                      argv.data(), why);
         return rc < 0 ? why : "";
     }
 
@@ -301,7 +305,8 @@ void passes(void (*fn)(site &), uint32_t node_count = 1)
 void await_partitions(site &own, uint32_t count)
 {
     skein_partitions_status status{};
-    while (skein_partitions_list(skein_node_partitions(own.node), &status, nullptr, 0, SKEIN_NEVER) < 0 ||
+    while (skein_partitions_list(skein_node_partitions(own.node), &status, nullptr, 0,
+                                 SKEIN_NEVER) < 0 ||
            status.partition_count < count || !status.settled)
         pause_ms(50);
 }
@@ -314,24 +319,33 @@ void commands_are_whole_and_rows_are_ordered(site &own)
     EXPECT(own.open(service.options, 1) == "");
     skein::node<Queues<void>> node(own.node);
     const string odd("q\0", 2);
-    for (const Add &add : {Add{"q", "b", 300}, {"q", "a", 300}, {"q", "c", -1}, {"q", "d", 2},
-                           {odd, "e"}, {"qq", "f"}, {"", "g"}})
+    for (const Add &add : {Add{"q", "b", 300},
+                           {"q", "a", 300},
+                           {"q", "c", -1},
+                           {"q", "d", 2},
+                           {odd, "e"},
+                           {"qq", "f"},
+                           {"", "g"}})
         node.write(add);
     EXPECT(node.read(List{"q"}) == ids{"c", "d", "a"});
     EXPECT(node.read(List{"q", Job{"a", 300}}) == ids{"b"});
 
     EXPECT(THROWN(node.write(Add{"q", "x", 0, {}, "refuse"})) == "409 not today");
-    EXPECT(has(THROWN(node.write(Add{"q", "x", 0, {}, "bug"})), "ENOTRECOVERABLE apply has thrown"));
+    EXPECT(
+        has(THROWN(node.write(Add{"q", "x", 0, {}, "bug"})), "ENOTRECOVERABLE apply has thrown"));
     EXPECT(has(THROWN(node.write(Add{"q", "x", 0, {}, "json"})), "ENOTRECOVERABLE"));
     EXPECT(has(THROWN(node.write(Add{"q", "x", 0, {}, "bytes"})), "EINVALID id is not UTF-8"));
     EXPECT(has(THROWN(node.write(Add{"q", "x", 0, {}, "stray"})), "EINVALID"));
     EXPECT(has(THROWN(node.write(Add{"q", "\xc3"})), "EINVALID id is not UTF-8"));
     EXPECT(node.read_all(Count{}) == std::vector<size_t>{7});
 
+    EXPECT(skein_command_undo() == -SKEIN_EINVALID);
+
     const uint64_t session = node.open_session(60000);
     for (int i = 0; i < 2; i++) {
         EXPECT(node.write_once(session, 1, Take{"q"})->id == "c");
-        EXPECT(THROWN(node.write_once(session, 2, Add{"q", "x", 0, {}, "refuse"})) == "409 not today");
+        EXPECT(THROWN(node.write_once(session, 2, Add{"q", "x", 0, {}, "refuse"})) ==
+               "409 not today");
     }
     node.close_session(session);
     EXPECT(has(THROWN(node.write_once(session, 3, Take{"q"})), "ESESSION"));
@@ -350,9 +364,9 @@ void commands_are_whole_and_rows_are_ordered(site &own)
     pause_ms(21000);
     EXPECT(count() == 6);
     EXPECT(0 == skein::on_shard(1, [&] {
-        EXPECT(node.write(Take{odd})->id == "e" && node.write(Take{""})->id == "g");
-        EXPECT(!node.write(Take{""}));
-    }));
+               EXPECT(node.write(Take{odd})->id == "e" && node.write(Take{""})->id == "g");
+               EXPECT(!node.write(Take{""}));
+           }));
     own.close();
 }
 
@@ -404,7 +418,8 @@ using second = Version<Second, skein::one_of<Clear, Put<Second>>>;
 skein::service<first> old;
 skein::service<second> next;
 
-// The reason for which the first version's directory is refused, with one part of the schema changed.
+// The reason for which the first version's directory is refused, with one part of the schema
+// changed.
 string refusal(site &own, const string &part, const char *replacement)
 {
     skein::service<first> service;
@@ -430,7 +445,8 @@ void a_misreading_version_is_refused(site &own)
     EXPECT(has(refusal(own, "value.text", "value.name"), "lacks table.rows.value.text"));
     EXPECT(has(refusal(own, "command.Put.row.text text\n", ""), "lacks command.Put.row.text"));
     EXPECT(has(refusal(own, "command.Clear", "command.Wipe"), "lacks command.Clear"));
-    EXPECT(has(refusal(own, "value.text text", "value.text bytes"), R"(was "text" and is now "bytes")"));
+    EXPECT(has(refusal(own, "value.text text", "value.text bytes"),
+               R"(was "text" and is now "bytes")"));
     EXPECT(has(refusal(own, "value.text text", "value.text optional text"), "is now"));
     EXPECT(has(refusal(own, "value.number uint16", "value.number int16"), "is now"));
     EXPECT(has(refusal(own, "key.0 uint32", "key.0 text"), "table.rows.key.0 was"));
@@ -440,7 +456,8 @@ void a_misreading_version_is_refused(site &own)
     EXPECT(has(own.open(initialized.options, 1), "row.tries has an initializer"));
 
     EXPECT(own.open(next.options, 1) == "");
-    EXPECT(skein::node<second>(own.node).read(Get{}) == R"({"flag":null,"number":7,"text":"abcd","added":0})");
+    EXPECT(skein::node<second>(own.node).read(Get{}) ==
+           R"({"flag":null,"number":7,"text":"abcd","added":0})");
     EXPECT(has(own.open(old.options, 1), "would misread the data"));
 }
 
@@ -508,12 +525,18 @@ void new_names_wait_for_the_upgrade(site &own)
     skein::node<first>(own.node).write_once(session, 1, Put<First>{{"a", 1}});
 
     EXPECT(own.open(next.options, 2, flags) == "");
-    auto put = [&](Second row) { return THROWN(skein::node<second>(own.node).write(Put<Second>{row})); };
+    auto put = [&](Second row) {
+        return THROWN(skein::node<second>(own.node).write(Put<Second>{row}));
+    };
     EXPECT(put({{}, 65535, "b"}) == "nothing");
     skein::node<second>(own.node).write_once(session, 1, Put<Second>{{{}, 1, "a"}});
     EXPECT(has(put({false, 1, "c"}), "EFORMAT"));
     EXPECT(has(put({{}, 65536, "c"}), "EFORMAT"));
     EXPECT(0 == skein::on_shard(1, [&] { EXPECT(has(put({{}, 1, "c", 1}), "EFORMAT")); }));
+    const string unknown = R"({"Stamp":{}})";
+    const skein_partition_request request{
+        nullptr, unknown.data(), 0, unknown.size(), true, {}, 0, 0, 0, {}};
+    EXPECT(skein_node_wait_understood(own.node, &request, 1, 0) == -SKEIN_EFORMAT);
     // Until the last node is upgraded, the others can go back.
     EXPECT(own.open(old.options, 2, flags) == "");
     EXPECT(skein::node<first>(own.node).read(Get{}) == R"({"text":"b","number":65535})");

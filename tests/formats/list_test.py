@@ -83,6 +83,7 @@ def check_that_faults_are_found(readers):
 def main():
     listed = tomllib.loads((TOP / LIST).read_text())
     paths = [path.relative_to(TOP) for top in ("src", "kv", "app", "etcd") for path in (TOP / top).rglob("*.[ch]")]
+    paths += [path.relative_to(TOP) for path in (TOP / "include").rglob("*.hpp")]
     sources = {str(path): (TOP / path).read_text() for path in paths
                if not path.stem.endswith("_test") and not {"sim", "tests"} & set(path.parts)}
     found = faults(listed, sources)

@@ -32,7 +32,7 @@ for header in "$prefix"/include/skein/{,test/,unstable/}*.h; do
     done
 done
 # The C++ headers need no protobuf unless a program uses it.
-printf '#include <skein/rest.hpp>\nint main() {}\n' >one.cc
+printf '#include <skein/node.hpp>\nint main() {}\n' >one.cc
 g++ -std=c++20 -Wall -Wextra -Werror -pedantic "${flags[@]}" -o one one.cc >out 2>&1 ||
     fault "skein.hpp: $(head -n 3 out)"
 

@@ -78,9 +78,10 @@ template <class Machine> struct callbacks {
     static constexpr std::string_view timer_command = "timer";
 
     static_assert(!has_records || !has_rows, "a feed has either records or rows");
-    static_assert(has_timer != std::is_same_v<decltype(&Machine::next_timer_ms),
-                                              decltype(&defaults::next_timer_ms)>,
-                  "timers need both next_timer_ms and on_timer");
+    static_assert(
+        has_timer !=
+            std::is_same_v<decltype(&Machine::next_timer_ms), decltype(&defaults::next_timer_ms)>,
+        "timers need both next_timer_ms and on_timer");
 
     static void attach(machine_base &base, void *state, const skein_command &command, bool writes)
     {
@@ -128,7 +129,8 @@ template <class Machine> struct callbacks {
     static void apply(void *state, const skein_command *command, skein_reply *out) noexcept
     {
         const bool is_timer =
-            timer_command == std::string_view(static_cast<const char *>(command->data), command->count);
+            timer_command ==
+            std::string_view(static_cast<const char *>(command->data), command->count);
         std::string reply;
         try {
             Machine instance;
@@ -157,7 +159,8 @@ template <class Machine> struct callbacks {
             Machine instance;
             attach(instance, state, *command, false);
             reply = decode<typename Machine::queries>(*command, false, [&](auto &request) {
-                return reply_with([&] { return std::as_const(instance).query(request); }, true, false);
+                return reply_with([&] { return std::as_const(instance).query(request); }, true,
+                                  false);
             });
         } catch (...) {
             reply = current_failure("query", false).to_reply();
@@ -199,7 +202,8 @@ template <class Machine> struct callbacks {
 
     static size_t routing_key(const void *row_key, size_t count, const void **out_key) noexcept
     {
-        const std::string_view key = routing_key_of_row({static_cast<const char *>(row_key), count});
+        const std::string_view key =
+            routing_key_of_row({static_cast<const char *>(row_key), count});
         *out_key = key.data();
         return key.size();
     }

@@ -123,7 +123,8 @@ template <class Key, size_t RoutingPart> struct key_codec {
     static void describe(schema &out, const std::string &table)
     {
         std::string routing = "by part " + std::to_string(RoutingPart);
-        out.add_line(table + ".key", std::to_string(std::tuple_size_v<parts>) + " parts, " + routing);
+        out.add_line(table + ".key",
+                     std::to_string(std::tuple_size_v<parts>) + " parts, " + routing);
         [[maybe_unused]] size_t index = 0;
         std::apply(
             [&](const auto &...part) {
@@ -135,10 +136,11 @@ template <class Key, size_t RoutingPart> struct key_codec {
 
 private:
     template <size_t... Index, class... Leading>
-    static std::string join(const char *table, std::index_sequence<Index...>, const Leading &...part)
+    static std::string join(const char *table, std::index_sequence<Index...>,
+                            const Leading &...part)
     {
         static_assert(((std::is_integral_v<std::tuple_element_t<Index, parts>> ==
-                        std::is_integral_v<Leading>) && ...),
+                        std::is_integral_v<Leading>)&&...),
                       "a part of the prefix has another type than that of the key");
         std::string bytes = table + std::string(1, '\0');
         (put_part(bytes, part, Index == RoutingPart), ...);

@@ -11,7 +11,8 @@ namespace skein {
 
 // A list of structs, in any order. Each is known by its name without its namespace, or else by its
 // member `static constexpr const char *skein_name`.
-template <class... Structs> struct one_of {};
+template <class... Structs> struct one_of {
+};
 
 namespace detail {
 
