@@ -653,14 +653,14 @@ typedef int skein_msg_handler(struct skein_msg_socket *socket, const struct skei
 
 /*
  * skein_msg_serve - receive from @socket, and run @handler for each message in a fiber of its own,
- * with a large stack, a span and the message's deadline. While `request_count_max` handlers run,
- * further messages wait in the socket. REP, RESPONDENT and ROUTER answer each message once, and the
- * other patterns discard the answer.
+ * with a large stack, a span and the message's deadline. While `request_count_max` handlers run, or
+ * their messages fill `recv_bytes_max`, further messages wait in the socket. REP, RESPONDENT and
+ * ROUTER answer each message once, and the other patterns discard the answer.
  *
- * To stop gracefully, call skein_msg_leave. Cancelling the caller cancels the handlers. In either
- * case they have all returned when this call does, and only then may the socket be closed.
- * **Returns** 0 after skein_msg_leave; -SKEIN_ECANCELED; -EOPNOTSUPP for a socket that receives
- * only replies or nothing, and for a `raw` one.
+ * To stop gracefully, call skein_msg_leave. Cancelling the caller or closing the socket cancels the
+ * handlers. In every case they have all returned when this call does.
+ * **Returns** 0 after skein_msg_leave; -SKEIN_ECANCELED; -SKEIN_ECLOSED; -EOPNOTSUPP for a socket
+ * that receives only replies or nothing, and for a `raw` one.
  */
 int skein_msg_serve(struct skein_msg_socket *socket, skein_msg_handler *handler,
                     void *arg) SKEIN_MUST_CHECK;

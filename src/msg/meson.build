@@ -50,6 +50,7 @@ msg_sources = files(
   'queue/store.c',
   'api/recv.c',
   'api/send.c',
+  'api/serve.c',
   'api/socket.c',
   'stats.c', 'codec/trace.c',
   'transport/address.c',
@@ -101,7 +102,7 @@ if build_tests
   test('msg/inproc', executable('msg_inproc_test', 'transport/inproc_test.c',
     dependencies: [msg, cmocka]), suite: ['unit', 'threads'], protocol: 'exitcode', timeout: 120)
   foreach t : ['pattern/feed', 'pattern/leftover', 'pattern/pool', 'pattern/router',
-      'pattern/balance', 'peer/refusal', 'peer/throttle', 'api/proxy', 'transport/address']
+      'pattern/balance', 'peer/refusal', 'peer/throttle', 'api/proxy', 'api/serve', 'transport/address']
     test('msg/' + fs.name(t), executable('msg_' + fs.name(t) + '_test', t + '_test.c',
       dependencies: [msg, cmocka]), suite: 'unit', protocol: 'exitcode', timeout: 120)
   endforeach
