@@ -104,16 +104,17 @@ struct skein_node_options {
 
     /*
      * With `routes` or `http`, every shard serves HTTP at --listen, as under skein_http_main_with.
-     * The node then has --tls-cert, --tls-key, --tls-client-ca and --stop-delay-ms, and drains its
-     * ports when it stops or is removed. `http` holds the server's limits, or a router of your own
-     * as its handler; its `listen` and `tls` come from those flags. A runtime can hold only one
-     * node with any of the fields from here on.
+     * The node then has --tls-cert and the other flags of TLS, and --stop-delay-ms. It drains its
+     * ports when it stops or is removed. `http` holds the server's limits, and in place of
+     * `routes` a router of your own as its handler; its `listen` and `tls` come from those flags. A
+     * runtime can hold only one node with any of the fields from here on.
      */
     const struct skein_http_route_row *routes;
     const struct skein_http_server_options *http;
     /* These are `state_bytes`, `start` and `stop` of skein/http_main.h, and get `arg`. They run
-     * before the ports open and after they have closed. skein_http_main_state gives the shard's
-     * state, and the checks in skein_http_main_health count for every /healthz and /readyz. */
+     * after `start` and before the ports open, and after the ports have closed and before `stop`.
+     * skein_http_main_state gives the shard's state, and the checks in skein_http_main_health count
+     * for every /healthz and /readyz. */
     size_t state_bytes;
     int (*start_shard)(void *state, struct skein_scope *scope, void *arg,
                        char out_why[SKEIN_WHY_BYTES_MAX]);
@@ -169,7 +170,7 @@ int skein_node_wait(struct skein_node *node, char out_why[SKEIN_WHY_BYTES_MAX]);
 void skein_node_close(struct skein_node *node);
 
 /* skein_node_current - get the node whose routes, `on_message` or shard hooks run in this runtime.
- * It is valid on each shard from `start_shard` to `stop_shard`. */
+ * **Returns** NULL before the shard's `start_shard`, and after its `stop_shard`. */
 struct skein_node *skein_node_current(void);
 
 /*

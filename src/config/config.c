@@ -65,6 +65,14 @@ skein_config_close(struct skein_config *config)
 }
 
 void
+config_add_check(struct skein_config *config,
+                 void (*check)(void *arg, struct skein_config *config, void *settings), void *arg)
+{
+    config->more_checks = check;
+    config->more_checks_arg = arg;
+}
+
+void
 config_fold_name(char *name)
 {
     for (; *name; name++)
@@ -91,6 +99,19 @@ config_find(const struct skein_config *config, const char *name)
             return i;
     }
     return SIZE_MAX;
+}
+
+size_t
+config_find_builtin(const struct skein_config *config, const char *name)
+{
+    const size_t prefix_bytes = strlen(CONFIG_BUILTIN_PREFIX);
+    for (size_t i = 0; i < config->schema.option_count; i++) {
+        const char *own = config->schema.options[i].name;
+        if (strncmp(own, CONFIG_BUILTIN_PREFIX, prefix_bytes) == 0 &&
+            strcmp(own + prefix_bytes, name) == 0)
+            return i;
+    }
+    return config_find(config, name);
 }
 
 const char *
@@ -223,6 +244,8 @@ config_fill(struct skein_config *config, const struct choice *choices, struct te
     config->checked = choices;
     if (config->schema.check && !config->has_bad_flags)
         CALLBACK(config->schema.check(config, settings));
+    if (config->more_checks && !config->has_bad_flags)
+        config->more_checks(config->more_checks_arg, config, settings);
     config->checked = NULL;
 }
 
@@ -255,7 +278,7 @@ choose_preset(struct skein_config *config, size_t index, struct choice *choices)
         if (strcasecmp(preset->name, name) != 0)
             continue;
         for (size_t k = 0; k < preset->setting_count; k++) {
-            size_t option = config_find(config, preset->settings[k].name);
+            size_t option = config_find_builtin(config, preset->settings[k].name);
             skein_assert(option != SIZE_MAX);
             if (!choices[option].text)
                 choices[option] = (struct choice){preset->settings[k].value, SKEIN_CONFIG_PRESET};

@@ -9,6 +9,7 @@
 #include "config/program.h"
 
 #define HELP_COLUMNS 70
+#define SUMMARY_COLUMNS 52
 #define ROFF_COLUMNS 90
 
 /* Returns the length of the first line of @text when it is wrapped at a space. */
@@ -132,14 +133,33 @@ print_sections(struct listing *listing, const struct help_section *sections)
     }
 }
 
+/* A row has no summary of its own, so the brief help shows the beginning of its text. */
+static void
+print_own(struct listing *listing, size_t own_count, enum help_request request)
+{
+    const struct skein_config_schema *schema = listing->schema;
+    listing->title = "Options of this program";
+    for (size_t i = schema->option_count - own_count; i < schema->option_count; i++) {
+        const char *help = schema->options[i].help, *stop = strstr(help, ". ");
+        size_t count = stop ? (size_t)(stop - help) + 1 : strlen(help);
+        bool is_cut = count > SUMMARY_COLUMNS;
+        char summary[SUMMARY_COLUMNS + 1];
+        snprintf(summary, sizeof(summary), "%.*s%s",
+                 (int)(is_cut ? line_bytes(help, SUMMARY_COLUMNS - 3) : count), help,
+                 is_cut ? "..." : "");
+        print_named(listing, schema->options[i].name, request == HELP_BRIEF ? summary : NULL);
+    }
+}
+
 void
 help_print_options(const struct skein_config_schema *schema, const struct help_layout *layout,
                    enum help_request request, FILE *to)
 {
-    struct listing listing = {schema, to, mem_alloc((schema->option_count + 1) * sizeof(bool)),
-                              "Common options"};
+    struct listing listing = {schema, to, mem_alloc((schema->option_count + 1) * sizeof(bool))};
     for (size_t i = 0; i < schema->option_count; i++)
         listing.is_printed[i] = option_is_shadowed(schema, i);
+    print_own(&listing, layout->own_count, request);
+    listing.title = "Common options";
     for (const struct help_common *common = layout->common; common && common->name; common++)
         print_named(&listing, common->name, request == HELP_BRIEF ? common->summary : NULL);
 

@@ -31,6 +31,7 @@ struct help_layout {
     const struct help_common *common;
     const struct help_section *sections;
     const struct help_section *more_sections;
+    size_t own_count; /* the table's last rows are the program's own, and come first */
 };
 
 /* help_requested - which help the flags in @argv ask for. */

@@ -67,10 +67,15 @@ struct skein_config {
     void *owner;
     char *problems[CONFIG_PROBLEMS_MAX + 1];
     size_t problem_count;
+    /* From config_add_check; may be NULL. */
+    void (*more_checks)(void *arg, struct skein_config *config, void *settings);
+    void *more_checks_arg;
 };
 
 /* config_find - the index of the option @name, spelled as in skein_config_get; SIZE_MAX if none. */
 size_t config_find(const struct skein_config *config, const char *name);
+/* config_find_builtin - like config_find, but prefer the row CONFIG_BUILTIN_PREFIX @name. */
+size_t config_find_builtin(const struct skein_config *config, const char *name);
 /* config_fold_name - lower-case @name in place, and replace "_" and "." by "-". */
 void config_fold_name(char *name);
 /* config_env_name - "tick-ms" -> "SKEIN_TICK_MS". **Returns** @out. */

@@ -4,10 +4,34 @@
 
 #include "config/internal.h"
 
+int
+config_get_builtin(const struct skein_config *config, const char *name,
+                   struct skein_config_entry *out_entry)
+{
+    size_t index = config_find_builtin(config, name);
+    return index != SIZE_MAX && skein_config_at(config, index, out_entry) ? 0 : -SKEIN_ENOTFOUND;
+}
+
+void
+config_complain_builtin(struct skein_config *config, const char *why)
+{
+    char text[2 * SKEIN_WHY_BYTES_MAX], name[CONFIG_NAME_BYTES];
+    size_t used = 0;
+    for (const char *at; used < SKEIN_WHY_BYTES_MAX && (at = strstr(why, "--")); why = at + 2) {
+        int length = (int)strspn(at + 2, "abcdefghijklmnopqrstuvwxyz0123456789-");
+        snprintf(name, sizeof(name), "%.*s", length, at + 2);
+        bool is_renamed = config_find_builtin(config, name) != config_find(config, name);
+        snprintf(text + used, SKEIN_WHY_BYTES_MAX, "%.*s--%s", (int)(at - why), why,
+                 is_renamed ? CONFIG_BUILTIN_PREFIX : "");
+        used += strlen(text + used);
+    }
+    skein_config_complain(config, "%.*s%s", (int)used, text, why);
+}
+
 bool
 config_is_given(const struct skein_config *config, const char *name)
 {
-    size_t index = config_find(config, name);
+    size_t index = config_find_builtin(config, name);
     if (index == SIZE_MAX)
         return false;
     struct choice choice = config->checked ? config->checked[index] : config->slots[index].base;
@@ -32,7 +56,7 @@ field_of(const struct skein_config *config, size_t index, const char *text, stru
 uint64_t
 config_number(const struct skein_config *config, const char *name)
 {
-    size_t index = config_find(config, name);
+    size_t index = config_find_builtin(config, name);
     if (index == SIZE_MAX || config->schema.settings_bytes == 0)
         return 0;
     struct text_pool pool = {0};
@@ -51,7 +75,7 @@ void
 config_note_in_force(struct skein_config *config, const char *name, uint64_t value,
                      enum skein_config_source source)
 {
-    size_t index = config_find(config, name);
+    size_t index = config_find_builtin(config, name);
     if (index == SIZE_MAX)
         return;
     struct slot *slot = &config->slots[index];
@@ -64,7 +88,7 @@ config_note_in_force(struct skein_config *config, const char *name, uint64_t val
 bool
 config_is_default(const struct skein_config *config, const char *name)
 {
-    size_t index = config_find(config, name);
+    size_t index = config_find_builtin(config, name);
     if (index == SIZE_MAX)
         return false;
     return config_choice(&config->slots[index]).source == SKEIN_CONFIG_DEFAULT;

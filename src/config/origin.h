@@ -16,6 +16,19 @@
  */
 
 /*
+ * A library's option takes this prefix if the program has an option of the same name. The library
+ * still calls it by the short name: in presets, in the next two functions, and in config_is_given,
+ * config_number, config_note_in_force and config_is_default.
+ */
+#define CONFIG_BUILTIN_PREFIX "skein-"
+
+/* config_get_builtin - like skein_config_get. */
+int config_get_builtin(const struct skein_config *config, const char *name,
+                       struct skein_config_entry *out_entry) SKEIN_MUST_CHECK;
+/* config_complain_builtin - like skein_config_complain. It prints each flag as it must be typed. */
+void config_complain_builtin(struct skein_config *config, const char *why);
+
+/*
  * config_is_given - whether the node's own value was set explicitly, even if it equals the default.
  * Within a schema's `check` callback, it refers to the values that are being checked.
  */

@@ -8,6 +8,11 @@
 void config_print_problems(const char *program, const struct skein_config *config);
 void config_print_unknown_variables(const char *program, const struct skein_config *config);
 
+/* config_add_check - run @check after the schema's own, which cannot be given an argument. */
+void config_add_check(struct skein_config *config,
+                      void (*check)(void *arg, struct skein_config *config, void *settings),
+                      void *arg);
+
 /* ---- rows.c ---- */
 
 /* What follows from a table of options alone, so that no option is listed a second time. */

@@ -20,7 +20,8 @@ http_sources += files('front/verdicts.c', 'files/copy.c', 'files/lookup.c', 'fil
 http_sources += files('form/cookie.c', 'form/multipart.c', 'form/multipart_write.c',
   'form/remote.c', 'form/values.c')
 http_sources += files('blame.c', 'front/clients.c', 'server/value.c')
-http_sources += files('dashboard/dashboard.c', 'form/save.c', 'server/hooks.c', 'server/probes.c')
+http_sources += files('dashboard/dashboard.c', 'form/save.c', 'server/hooks.c', 'server/probes.c',
+  'server/events.c')
 http_sources += custom_target('dashboard-assets', output: 'dashboard_assets.h', capture: true,
   input: ['dashboard/service.html', 'dashboard/service.js', 'dashboard/dashboard.css',
     'dashboard/view.js', 'dashboard/icon.svg'],

@@ -1,14 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Implements skein/node.h: builds a node from options and flags, either inside the caller's runtime
  * or as a whole program. */
+#include <errno.h>
 #include <stdio.h>
 #include <string.h>
 #include <sysexits.h>
 #include <time.h>
 
+#include "base/callback.h"
 #include "base/mem.h"
 #include "base/options.h"
 #include "cluster/partition/node.h"
+#include "config/origin.h"
 #include "config/program.h"
 #include "core/stand_in.h"
 #include "node/memory.h"
@@ -17,6 +20,7 @@
 #include "replica/recovery/quorum_rescue.h"
 #include "skein/call.h"
 #include "skein/file.h"
+#include "skein/version.h"
 
 /* ---- the table of options ---- */
 
@@ -41,8 +45,9 @@ check_rows(const struct skein_node_options *options, const struct skein_config_s
                  own->field_offset + own->field_bytes > options->settings_bytes)
             problem = "lies outside options.settings; set that and settings_bytes";
         for (size_t k = 0; k < node_count; k++)
-            if (!schema->options[k].yields && strcmp(own->name, schema->options[k].name) == 0)
-                problem = "is an option that every node already has; give yours another name";
+            if (!own->yields && strcmp(own->name, schema->options[k].name) == 0)
+                problem = "is the name that the node's option takes instead of yours; give yours "
+                          "another name";
         if (problem) {
             snprintf(out_why, 512, "the option --%.100s %s", own->name, problem);
             return -SKEIN_EINVALID;
@@ -58,14 +63,31 @@ is_default(const struct skein_option *row)
     if (!row->name || !row->fallback || row->parse)
         return false;
     struct skein_option *all = mem_alloc(NODE_ROW_COUNT_MAX * sizeof *all);
-    size_t count =
-        node_schema(all, NODE_ROWS_PARTITIONS | NODE_ROWS_PROCESS | NODE_ROWS_TABLE, NULL, 0, 0)
-            .option_count;
+    size_t count = node_schema(all, ~0u, NULL, 0, 0).option_count;
     bool is_known = false;
     for (size_t i = 0; i < count; i++)
         is_known |= strcmp(all[i].name, row->name) == 0;
     mem_free(all);
     return is_known;
+}
+
+/* Renames each of the node's options whose name the program uses, so that no release can take a
+ * name from a program. */
+static void
+make_way(struct skein_node *user, size_t node_count)
+{
+    user->row_names = mem_alloc((user->options.option_count + 1) * sizeof *user->row_names);
+    for (size_t i = 0; i < user->options.option_count; i++) {
+        const struct skein_option *own = &user->own_rows[i];
+        for (struct skein_option *row = user->rows; row < user->rows + node_count; row++) {
+            if (!own->name || strcmp(own->name, row->name) != 0 || (own->yields && !row->yields))
+                continue;
+            snprintf(user->row_names[i], sizeof user->row_names[i], CONFIG_BUILTIN_PREFIX "%s",
+                     own->name);
+            row->name = user->row_names[i];
+            row->env = NULL;
+        }
+    }
 }
 
 /* Builds the configuration schema. Afterwards user->options holds only the user's own options. */
@@ -90,17 +112,29 @@ make_schema(struct skein_node *user, unsigned sets)
             if (strcmp(user->rows[k].name, given[i].name) == 0)
                 user->rows[k].fallback = given[i].fallback;
     }
+    make_way(user, schema.option_count - own_count);
     return schema;
+}
+
+static void
+check_settings(void *arg, struct skein_config *config, void *settings)
+{
+    const struct skein_node_options *options = &((struct skein_node *)arg)->options;
+    node_ports_complain(config, options, settings);
+    if (options->check)
+        CALLBACK(options->check(config, (char *)settings + NODE_OWN_SETTINGS_AT));
 }
 
 static void
 destroy(struct skein_node *user)
 {
+    node_ports_deinit(&user->ports);
     node_machine_deinit(&user->machine);
     skein_config_close(user->node.settings->config);
     mem_free(user->node.settings);
     mem_free(user->rows);
     mem_free(user->own_rows);
+    mem_free(user->row_names);
     OBJECT_CLOSE(user);
     mem_free(user);
 }
@@ -125,15 +159,21 @@ create(struct skein_node **out_user, const struct skein_node_options *options,
         sets |= NODE_ROWS_PARTITIONS;
     if (user->machine.adapter->is_table && !user->machine.adapter->extras.is_durable)
         sets |= NODE_ROWS_TABLE;
+    if (node_has_ports(options))
+        sets |= NODE_ROWS_PORTS;
+    if (options->on_message)
+        sets |= NODE_ROWS_MESSAGING;
     *out_schema = make_schema(user, sets | NODE_ROWS_PASSWORD);
     out_schema->env_prefix = options->env_prefix;
     out_schema->settings_bytes = NODE_OWN_SETTINGS_AT + options->settings_bytes;
     user->node.settings = mem_zalloc(out_schema->settings_bytes);
-    if ((rc = check_rows(&user->options, out_schema, out_why)) < 0) {
+    if ((rc = check_rows(&user->options, out_schema, out_why)) < 0 ||
+        (rc = node_ports_init(user, out_why)) < 0) {
         destroy(user);
         return rc;
     }
     user->node.settings->config = skein_config_open(out_schema);
+    config_add_check(user->node.settings->config, check_settings, user);
     *out_user = user;
     return 0;
 }
@@ -155,7 +195,7 @@ static void
 take_log_levels(const struct node_settings *settings)
 {
     struct skein_config_entry entry;
-    if (skein_config_get(settings->config, "log-level", &entry) == 0 &&
+    if (config_get_builtin(settings->config, "log-level", &entry) == 0 &&
         entry.source > SKEIN_CONFIG_DEFAULT)
         (void)!skein_log_set_levels(&settings->log_levels);
 }
@@ -194,6 +234,7 @@ skein_node_open_with(struct skein_node **out_node, const struct skein_node_optio
     OPTIONS_CHECK(node_options, options, out_why);
     struct skein_config_schema schema = {0};
     struct skein_node *user = NULL;
+    extras = extras ? extras : options->extras;
     out_why[0] = '\0';
     if (skein_shard_index() != 0) {
         snprintf(out_why, 512, "call skein_node_open on shard 0");
@@ -365,7 +406,7 @@ skein_node_recover_with(const struct skein_node_options *options,
                         char out_why[SKEIN_WHY_BYTES_MAX])
 {
     OPTIONS_CHECK(node_options, options, out_why);
-    return recover_directory(options, extras, data_dir, NULL, out_why);
+    return recover_directory(options, extras ? extras : options->extras, data_dir, NULL, out_why);
 }
 
 /* ---- a whole program ---- */
@@ -507,12 +548,37 @@ replay(struct skein_node *user, const char *program, int argc, char **argv)
                            &command);
 }
 
+struct check_command {
+    const char *program;
+    const struct skein_config *config;
+};
+
+/* A file that is not there has a status of its own, because skein setup checks a node's options on
+ * the administrator's machine. */
+static int
+check_files_main(void *arg)
+{
+    const struct check_command *command = arg;
+    char why[512];
+    int rc = node_check_certificates(command->config, why);
+    if (rc == 0)
+        return 0;
+    fprintf(stderr, "%s: %s\n", command->program, why);
+    return rc == -ENOENT || rc == -EACCES ? EX_NOINPUT : EX_DATAERR;
+}
+
 static int
 check(struct skein_node *user, const char *program, int argc, char **argv)
 {
+    const struct node_settings *settings = user->node.settings;
+    struct check_command command = {program, settings->config};
+    struct skein_backend_choice choice;
     /* The configuration records any problems, which are printed below. */
     (void)load(user, argc, argv);
-    return node_print_check(program, user->node.settings->config);
+    int status = node_print_check(program, settings->config);
+    if (status != 0)
+        return status;
+    return node_run_shards(program, 1, settings->backend, &choice, check_files_main, &command);
 }
 
 static int
@@ -528,9 +594,12 @@ run_process(struct skein_node *user, const char *program)
 }
 
 static int
-print_help(const char *program, const struct skein_config_schema *schema, enum help_request request)
+print_help(const struct skein_node *user, const char *program,
+           const struct skein_config_schema *schema, enum help_request request)
 {
-    const struct help_layout layout = {node_help_common, node_help_sections};
+    static const struct help_section ports[] = {{"Clients", "tls-* messaging stop-delay-ms"}, {0}};
+    const struct help_layout layout = {node_help_common, ports, node_help_sections,
+                                       user->options.option_count};
     printf("usage: %s --node N --peers LIST --data DIR [OPTION...]\n"
            "       %s --discover SOURCES --expect N --secret-file FILE [OPTION...]\n"
            "       %s --ticket TICKET [OPTION...]\n"
@@ -538,8 +607,26 @@ print_help(const char *program, const struct skein_config_schema *schema, enum h
            "       %s put-back DIR [--force]\n"
            "       %s replay HISTORY BACKUP --at TIME [OPTION...]\n",
            program, program, program, program, program, program);
-    printf("       %s check [OPTION...]\n", program);
+    printf("       %s check [OPTION...]\n"
+           "       %s --version\n",
+           program, program);
     help_print_options(schema, &layout, request, stdout);
+    return 0;
+}
+
+/* A program may have a --version of its own that takes a value. */
+static bool
+asks_for_version(int argc, char **argv)
+{
+    return argc == 2 && strcmp(argv[1], "--version") == 0;
+}
+
+static int
+print_version(const struct skein_node_options *options, const char *program)
+{
+    printf("%s%s%s (edition %u, Skein " SKEIN_VERSION_STRING ")\n", program,
+           options->version ? " " : "", options->version ? options->version : "",
+           options->machine->edition ? (unsigned)options->machine->edition : 1u);
     return 0;
 }
 
@@ -560,6 +647,7 @@ skein_node_main_with(const struct skein_node_options *options,
     struct skein_node *user = NULL;
     char why[512];
     int status = EX_USAGE;
+    extras = extras ? extras : options->extras;
     if (create(&user, options, extras, NODE_ROWS_PROCESS, &schema, why) < 0) {
         fprintf(stderr, "%s: %s\n", program, why);
         return 1;
@@ -571,7 +659,9 @@ skein_node_main_with(const struct skein_node_options *options,
     }
     enum help_request help = help_requested(argc - 1, argv + 1);
     if (help != HELP_NONE)
-        status = print_help(program, &schema, help);
+        status = print_help(user, program, &schema, help);
+    else if (asks_for_version(argc, argv))
+        status = print_version(options, program);
     else if (argc > 1 && strcmp(argv[1], "recover") == 0)
         status = recover(user, extras, program, argc - 2, argv + 2);
     else if (argc > 1 && strcmp(argv[1], "put-back") == 0)

@@ -282,7 +282,7 @@ node_settings_complain(struct skein_config *config, void *settings)
     derive(settings);
     for (size_t i = 0; i < BASE_COUNT_OF(checks); i++)
         if (checks[i](settings, why) < 0)
-            skein_config_complain(config, "%s", why);
+            config_complain_builtin(config, why);
 }
 
 uint64_t

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "config/origin.h"
 #include "net/identity/digest.h"
 #include "skein/file.h"
 #include "skein/memory.h"
@@ -44,11 +45,11 @@ node_files_describe(const struct skein_config *config, const char *revision,
         "tls-cert", "http-tls-cert",    "tls-client-ca", "tls-crl"};
     struct skein_config_entry key, file;
     size_t used = (size_t)snprintf(out, NODE_FILES_BYTES, "%.64s", revision ? revision : "");
-    if (!revision || skein_config_get(config, "key", &key) < 0 || !key.value)
+    if (!revision || config_get_builtin(config, "key", &key) < 0 || !key.value)
         return;
     for (size_t i = 0; i < BASE_COUNT_OF(options); i++) {
         char tag[NODE_TAG_BYTES];
-        if (skein_config_get(config, options[i], &file) == 0 && file.value &&
+        if (config_get_builtin(config, options[i], &file) == 0 && file.value &&
             node_files_tag(key.value, file.value, tag))
             used +=
                 (size_t)snprintf(out + used, NODE_FILES_BYTES - used, " %s=%s", options[i], tag);

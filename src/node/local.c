@@ -8,6 +8,7 @@
 #include "cluster/partition/timeouts.h"
 #include "disk/account.h"
 #include "net/addr.h"
+#include "config/origin.h"
 #include "node/service.h"
 #include "replica/control.h"
 #include "replica/fence.h"
@@ -208,7 +209,7 @@ skein_node_client_address(struct skein_node *node, uint32_t number,
     /* Return --advertise as it was written. The parsed form turns "localhost" into an IP address,
      * for which a certificate may not be valid. */
     if (number == settings->replica.node && settings->advertise.addr.port != 0 &&
-        skein_config_get(settings->config, "advertise", &advertise) == 0 && advertise.value)
+        config_get_builtin(settings->config, "advertise", &advertise) == 0 && advertise.value)
         snprintf(out_address, SKEIN_NODE_ADDRESS_BYTES, "%s", advertise.value);
     else if (number == settings->replica.node)
         snprintf(out_address, SKEIN_NODE_ADDRESS_BYTES, "%s", node->replicas.client);
@@ -237,8 +238,11 @@ skein_node_on_leave(struct skein_node *node, int (*on_leave)(void *arg, bool is_
 {
     OBJECT_CHECK(node);
     OWNER_CHECK(node->shard);
-    USAGE_REQUIRE(on_leave && !node->departure.root, "call it once, with a callback");
-    if (!node->replicas.root)
+    USAGE_REQUIRE(on_leave && !node->ports.on_leave, "call it once, with a callback");
+    node->ports.on_leave = on_leave;
+    node->ports.leave_arg = arg;
+    /* A node that has ports of its own calls it after it has closed or opened those. */
+    if (!node->replicas.root || node_has_ports(&node->options))
         return 0;
     return node_departure_start(&node->departure, node->replicas.root, on_leave, arg);
 }

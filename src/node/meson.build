@@ -5,12 +5,14 @@ node_lib = static_library('skein_node', 'api.c', 'backup.c', 'checks.c', 'discov
   'credentials.c', 'departure.c', 'files.c', 'monitoring/latency.c', 'loading.c', 'put_back.c',
   'binding/execute.c', 'binding/gateway.c', 'binding/history.c', 'binding/log.c', 'binding/machine.c',
   'cluster/cluster.c', 'cluster/manage.c', 'cluster/protocols.c', 'cluster/view.c',
+  'ports/checks.c', 'ports/messaging' + (have_msg ? '.c' : '_off.c'), 'ports/ports.c',
   'binding/program.c', 'binding/sim.c', 'binding/sim_link.c',
   'binding/negotiate.c', 'binding/transaction.c', 'sim/fleet.c', 'sim/splits.c',
   'memory.c', 'schema.c', 'sim/upgrade.c', 'understood.c', 'versions.c', 'watches.c',
   c_args: have_cluster ? ['-DSKEIN_HAVE_CLUSTER'] : [], include_directories: inc)
 node = declare_dependency(link_with: node_lib,
-  dependencies: [admin, partition, telemetry, config] + (have_cluster ? [recovery] : []))
+  dependencies: [admin, partition, telemetry, config] + (have_msg ? [msg] : [])
+    + (have_cluster ? [recovery] : []))
 libskein_parts += node_lib
 
 if build_tests

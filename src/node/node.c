@@ -7,6 +7,7 @@
 
 #include "cluster/admin/insight.h"
 #include "cluster/admin/settings.h"
+#include "config/origin.h"
 #include "config/program.h"
 #include "core/backend.h"
 #include "core/process/shutdown.h"
@@ -70,7 +71,7 @@ listen_on_ipv6_too(struct node_settings *settings)
     for (size_t i = 0; i < BASE_COUNT_OF(listeners); i++) {
         struct skein_config_entry entry;
         char text[32], why[SKEIN_WHY_BYTES_MAX];
-        if (skein_config_get(settings->config, listeners[i], &entry) < 0 || !entry.value ||
+        if (config_get_builtin(settings->config, listeners[i], &entry) < 0 || !entry.value ||
             strncmp(entry.value, wildcard, strlen(wildcard)) != 0 ||
             entry.option->field_bytes < sizeof(struct skein_addr)) /* a service's text option */
             continue;
@@ -291,11 +292,14 @@ open_admin(struct node *node, char out_why[512])
 {
     const struct node_settings *settings = node->settings;
     struct skein_admin_options options = SKEIN_ADMIN_OPTIONS_INIT;
-    const struct skein_tls_options tls = {
+    struct skein_tls_options tls = {
         .certificate = {.chain_file = settings->admin.tls_certificate_file,
                         .key_file = settings->admin.tls_key_file},
         .allow_tls12 = settings->allow_tls12};
     char listen[NET_ADDR_TEXT_BYTES];
+    if (settings->admin.has_http && !tls.certificate.chain_file)
+        tls.certificate = (struct skein_tls_certificate){
+            .chain_file = settings->ports.certificate_file, .key_file = settings->ports.key_file};
     if (settings->admin.has_http)
         options.http_listen = net_addr_format(&settings->admin.http, listen);
     options.http_tls = tls.certificate.chain_file ? &tls : NULL;

@@ -48,6 +48,9 @@ struct node_service {
     /* What undoes `open` and `manage`, at most one step for each phase. Each gets the node. */
     const struct node_stop *stops;
     size_t stop_count;
+    const char *version; /* for telemetry; NULL: Skein's */
+    /* Runs after SIGTERM, before the first of those steps. It may suspend, and may be NULL. */
+    void (*linger)(struct node *node);
 };
 
 struct node {

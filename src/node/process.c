@@ -12,6 +12,7 @@
 #include <unistd.h>
 
 #include "cluster/partition/node.h"
+#include "config/origin.h"
 #include "config/program.h"
 #include "core/housekeeping.h"
 #include "net/addr.h"
@@ -48,6 +49,12 @@ struct process {
 };
 
 static void
+limit_shutdown(const struct node_settings *settings)
+{
+    watchdog_limit_shutdown(settings->ports.stop_delay_ns + settings->shutdown_timeout_ns);
+}
+
+static void
 watch_signals(void *arg)
 {
     struct process *process = arg;
@@ -65,7 +72,7 @@ watch_signals(void *arg)
         }
         process->signal = signal.number;
         /* The setting may have changed since the start. */
-        watchdog_limit_shutdown(process->node->settings->shutdown_timeout_ns);
+        limit_shutdown(process->node->settings);
         obs_log(OBS_INFO, "serve", "stopping", "signal=%d from=%d", signal.number,
                 (int)signal.sender);
         node_interrupt(process->node);
@@ -145,7 +152,7 @@ warn_of_readable_secrets(const struct node_settings *settings)
         file_has_secret |= entry.option->secret && entry.source == SKEIN_CONFIG_FILE;
     for (size_t i = 0; i < BASE_COUNT_OF(options); i++) {
         struct stat status;
-        if (skein_config_get(settings->config, options[i], &entry) < 0 || !entry.value ||
+        if (config_get_builtin(settings->config, options[i], &entry) < 0 || !entry.value ||
             (entry.option->parse == skein_option_file && !file_has_secret))
             continue;
         if (stat(entry.value, &status) == 0 && S_ISREG(status.st_mode) && status.st_mode & S_IROTH)
@@ -222,7 +229,8 @@ open_exporter(void *arg, struct skein_telemetry **out_telemetry, char out_why[51
     const struct replica_options *replica = &node->settings->replica;
     char instance[96];
     snprintf(instance, sizeof(instance), "%s-%" PRIu32, replica->cluster_name, replica->node);
-    const struct skein_label resource[] = {{"service.version", SKEIN_VERSION_STRING},
+    const char *version = node->service->version ? node->service->version : SKEIN_VERSION_STRING;
+    const struct skein_label resource[] = {{"service.version", version},
                                            {"service.instance.id", instance},
                                            {"skein.cluster", replica->cluster_name}};
     struct skein_log_sink *sink = skein_shard_index() > 0 ? skein_log_set_sink(NULL) : NULL;
@@ -297,6 +305,9 @@ run_node(struct process *process)
     skein_scope_cancel(&watch);
     skein_scope_join(&watch);
     notify_manager("STOPPING=1");
+    /* The delay is for load balancers, and a person who presses Ctrl-C does not want it. */
+    if (rc == 0 && process->signal == SIGTERM && node->service->linger)
+        node->service->linger(node);
     return rc;
 }
 
@@ -353,7 +364,7 @@ node_process_run(struct node *node, const char *program)
     process.sink = node_log_output_init(&process.log_output, settings->logs_json);
     process.sink.levels = settings->log_levels;
     obs_set_sink(&process.sink);
-    watchdog_limit_shutdown(settings->shutdown_timeout_ns);
+    limit_shutdown(settings);
     int status = node_run_shards(program, settings->shard_count, settings->backend,
                                  &process.backend, process_main, &process);
     watchdog_limit_shutdown(0);

@@ -120,7 +120,7 @@ open_replicas(struct skein_node *user, char out_why[512])
      * it. */
     if (settings->partitions.is_data_node)
         machine_name_write(settings->replica.data_dir, user->machine.name);
-    if (user->options.start)
+    if (user->options.start || node_serves_http(&user->options))
         node_replicas_advertise(&user->replicas, &settings->advertise, &settings->listen);
     user->shards = mem_zalloc(skein_shard_count() * sizeof *user->shards);
     rc = node_replicas_open_partitions(&user->replicas, &settings->partitions,
@@ -139,30 +139,36 @@ open_replicas(struct skein_node *user, char out_why[512])
                                         &shortage, out_why);
 }
 
-static int
-start_port(struct skein_node *user, char out_why[512])
+void
+node_announce_port(struct skein_node *user, uint16_t port)
 {
-    const struct skein_node_options *options = &user->options;
     const struct node_settings *settings = user->node.settings;
-    char listen[NET_ADDR_TEXT_BYTES];
-    if (!options->start)
-        return 0;
-    out_why[0] = '\0';
-    int port =
-        options->start(options->arg, user, net_addr_format(&settings->listen, listen), out_why);
-    if (port < 0 && !out_why[0])
-        snprintf(out_why, 512, "cannot serve at %s: %s", listen, skein_error_text(port));
-    if (port <= 0)
-        return port;
     user->node.addr = settings->listen;
-    user->node.addr.port = (uint16_t)port;
+    user->node.addr.port = port;
     node_replicas_advertise(&user->replicas, &settings->advertise, &user->node.addr);
     /* A node that listens on a wildcard address advertises its best guess at its own address. */
     struct replica_peer guess = {0};
     char why[128];
     if (replica_place_parse(user->replicas.client, &guess, why) == 0)
         node_replicas_advertise(&user->replicas, &guess, &user->node.addr);
-    return 0;
+}
+
+static int
+start_port(struct skein_node *user, char out_why[512])
+{
+    const struct skein_node_options *options = &user->options;
+    bool has_port = !node_serves_http(options);
+    char listen[NET_ADDR_TEXT_BYTES];
+    if (!options->start)
+        return 0;
+    out_why[0] = '\0';
+    net_addr_format(&user->node.settings->listen, listen);
+    int port = options->start(options->arg, user, has_port ? listen : NULL, out_why);
+    if (port < 0 && !out_why[0])
+        snprintf(out_why, 512, "cannot serve at %s: %s", listen, skein_error_text(port));
+    if (port > 0 && has_port)
+        node_announce_port(user, (uint16_t)port);
+    return port < 0 ? port : 0;
 }
 
 static int64_t
@@ -202,7 +208,7 @@ open_service(struct node *node, char out_why[512])
     struct replica_options *replica = &node->settings->replica;
     const char *password_file = node->settings->admin.password_file;
     int rc = 0;
-    if (user->options.start && !user->options.authenticates)
+    if (user->options.start && !node_serves_http(&user->options) && !user->options.authenticates)
         rc = skein_node_check_open_port(
             user, "set `authenticates` in skein_node_options if the program does that", out_why);
     if (rc == 0)
@@ -300,9 +306,10 @@ manage(struct node *node, struct skein_admin_options *options, char out_why[512]
                               out_why);
     if (rc == 0 && node->admin)
         node_credentials_attach(&user->credentials, user->machine.adapter, node->admin);
-    if (rc == 0)
-        node_cluster_on_started(&user->cluster);
-    return rc;
+    if (rc < 0)
+        return rc;
+    node_cluster_on_started(&user->cluster);
+    return node_ports_start(user, out_why);
 }
 
 static void
@@ -322,6 +329,12 @@ update(struct node *node)
 
 /* ---- stopping ---- */
 
+static void
+linger(struct node *node)
+{
+    node_ports_linger(user_of(node));
+}
+
 static int
 stop_port(void *node, uint64_t deadline_ns)
 {
@@ -329,6 +342,7 @@ stop_port(void *node, uint64_t deadline_ns)
     user_of(node)->machine.adapter->upgrade.saves_at_stop = !user_of(node)->skips_last_checkpoint;
     node_departure_stop(&user_of(node)->departure);
     node_cluster_end_waits(&user_of(node)->cluster);
+    node_ports_stop(user_of(node), deadline_ns);
     if (options->stop)
         options->stop(options->arg, deadline_ns);
     return 0;
@@ -361,6 +375,8 @@ node_service_init(struct skein_node *user, const struct skein_machine_extras *ex
                                           .manage = manage,
                                           .update = update,
                                           .stops = stops,
-                                          .stop_count = BASE_COUNT_OF(stops)};
+                                          .stop_count = BASE_COUNT_OF(stops),
+                                          .version = user->options.version,
+                                          .linger = linger};
     user->node.service = &user->service;
 }

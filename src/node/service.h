@@ -12,6 +12,7 @@
 #include "node/monitoring/latency.h"
 #include "node/machine.h"
 #include "node/node.h"
+#include "node/ports/ports.h"
 #include "node/versions.h"
 #include "node/watches.h"
 
@@ -45,6 +46,8 @@ struct skein_node {
     struct skein_shard *shard;   /* shard 0, from the start of the service on */
     struct owner_hold hold;
     uint32_t waiter_count;
+    struct node_ports ports;
+    char (*row_names)[64]; /* for each of `own_rows`, the new name of the node's row, if any */
 };
 
 /* Where the user's settings lie behind the node's. */
@@ -52,6 +55,9 @@ struct skein_node {
 
 /* node_service_init - set up `service` and `machine`, once `options` and the settings are there. */
 void node_service_init(struct skein_node *user, const struct skein_machine_extras *extras);
+/* node_announce_port - record that clients are served at @port of --listen, and tell the cluster.
+ */
+void node_announce_port(struct skein_node *user, uint16_t port);
 /* node_record_request - count a request in the metrics of the calling shard. */
 void node_record_request(void *node, bool is_write, uint64_t began_ns, int rc);
 /* node_command_deadline - @deadline_ns, or the end of --command-timeout-ms if that comes first. */

@@ -351,6 +351,34 @@ static const struct skein_option password_rows[] = {
      skein_option_text, FIELD(admin.password_file), .max = 4096, .yields = true, .protects = true},
 };
 
+static const struct skein_option port_rows[] = {
+    {"tls-cert", "FILE", NULL,
+     "Serve clients with TLS, with this certificate and its intermediates as PEM. --http uses it "
+     "too, unless --http-tls-cert is given. Changes to the TLS files apply without a restart.",
+     skein_option_text, FIELD(ports.certificate_file), .protects = true},
+    {"tls-key", "FILE", NULL, "The unencrypted private key of --tls-cert.", skein_option_text,
+     FIELD(ports.key_file), .protects = true},
+    {"tls-client-ca", "FILE", NULL,
+     "Clients must present a certificate from one of these authorities.", skein_option_text,
+     FIELD(ports.client_ca_file), .protects = true},
+    {"tls-crl", "FILE", NULL, "Revocation lists of the authorities in --tls-client-ca.",
+     skein_option_text, FIELD(ports.crl_file), .protects = true},
+};
+
+static const struct skein_option messaging_rows[] = {
+    {"messaging", "URL", NULL,
+     "Where messaging clients connect: tls://, tcp:// or ipc://. The default is the address of "
+     "--listen with a port 500 higher, and with TLS if there is --tls-cert.",
+     skein_option_text, FIELD(ports.messaging), .max = 255},
+};
+
+/* A node has these if it has both NODE_ROWS_PORTS and NODE_ROWS_PROCESS. */
+static const struct skein_option signal_rows[] = {
+    {"stop-delay-ms", "MS", "0",
+     "How long to keep serving after SIGTERM, while the readiness probe fails.",
+     skein_option_number, FIELD(ports.stop_delay_ns), 0, 3600000, MS_NS},
+};
+
 static const struct skein_option partition_rows[] = {
     {"partitions", "N", "0",
      "Split the keys into at least this many partitions, which spread over the shards and nodes.",
@@ -411,7 +439,8 @@ static const struct skein_option process_rows[] = {
 
 _Static_assert(BASE_COUNT_OF(common_rows) + BASE_COUNT_OF(partition_rows) +
                        BASE_COUNT_OF(process_rows) + BASE_COUNT_OF(table_rows) +
-                       BASE_COUNT_OF(password_rows) <=
+                       BASE_COUNT_OF(password_rows) + BASE_COUNT_OF(port_rows) +
+                       BASE_COUNT_OF(messaging_rows) + BASE_COUNT_OF(signal_rows) <=
                    NODE_ROW_COUNT_MAX,
                "callers reserve this many");
 
@@ -470,6 +499,12 @@ node_schema(struct skein_option *out_rows, unsigned sets, const struct skein_opt
         count += add_rows(out_rows + count, password_rows, BASE_COUNT_OF(password_rows), 0);
     if (sets & NODE_ROWS_PROCESS)
         count += add_rows(out_rows + count, process_rows, BASE_COUNT_OF(process_rows), 0);
+    if (sets & NODE_ROWS_PORTS)
+        count += add_rows(out_rows + count, port_rows, BASE_COUNT_OF(port_rows), 0);
+    if (sets & NODE_ROWS_MESSAGING)
+        count += add_rows(out_rows + count, messaging_rows, BASE_COUNT_OF(messaging_rows), 0);
+    if ((sets & NODE_ROWS_PORTS) && (sets & NODE_ROWS_PROCESS))
+        count += add_rows(out_rows + count, signal_rows, BASE_COUNT_OF(signal_rows), 0);
     count += add_rows(out_rows + count, own_rows, own_count, own_offset);
     return (struct skein_config_schema){.options = out_rows,
                                         .option_count = count,

@@ -31,6 +31,13 @@ struct node_admin {
     struct admin_verification verification;
 };
 
+/* The ports that a node opens for its service (ports/ports.h). */
+struct node_port_settings {
+    const char *certificate_file, *key_file, *client_ca_file, *crl_file;
+    const char *messaging; /* NULL: the default, which follows from `listen` */
+    uint64_t stop_delay_ns;
+};
+
 struct node_settings {
     const char *file, *preset, *files_revision;
     struct replica_options replica;
@@ -56,7 +63,8 @@ struct node_settings {
     struct skein_backend_options backend;
     uint32_t shard_count; /* 0: one for each core */
 
-    struct skein_config *config; /* the configuration that filled in these settings */
+    struct skein_config *config;     /* the configuration that filled in these settings */
+    struct node_port_settings ports; /* set only with NODE_ROWS_PORTS */
 };
 
 /* Flags for the sets of options that only some nodes have. */
@@ -64,9 +72,11 @@ enum {
     NODE_ROWS_PARTITIONS = 1,
     NODE_ROWS_PROCESS = 2,
     NODE_ROWS_TABLE = 4,
-    NODE_ROWS_PASSWORD = 8
+    NODE_ROWS_PASSWORD = 8,
+    NODE_ROWS_PORTS = 16,
+    NODE_ROWS_MESSAGING = 32
 };
-#define NODE_ROW_COUNT_MAX 80
+#define NODE_ROW_COUNT_MAX 84
 
 /*
  * node_schema - build a schema from the node's option rows, followed by the service's rows, whose

@@ -288,8 +288,12 @@ mistakes_body(struct site *site, uint32_t number)
     site->options.options = own_rows;
     site->options.option_count = 1;
     refuses(site, ALONE "a", -SKEIN_EINVALID, "settings_bytes");
-    site->options.options = &(struct skein_option){"data", "X", NULL, "", skein_option_text};
+    site->options.options =
+        (struct skein_option[]){{"skein-data", "X", NULL, "", skein_option_text},
+                                {"data", "X", NULL, "", skein_option_text}};
+    site->options.option_count = 2;
     refuses(site, ALONE "a", -SKEIN_EINVALID, "another name");
+    site->options.option_count = 1;
     site->options.options = &(struct skein_option){"--mine", "X", NULL, "", skein_option_text};
     refuses(site, ALONE "a", -SKEIN_EINVALID, "options[0] needs a name without dashes");
     site->options.options = &(struct skein_option){0};

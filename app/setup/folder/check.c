@@ -94,7 +94,11 @@ parse_as_service(const struct folder *folder, const char *file)
     struct folder_text command = folder_format("timeout 20 %s check 2>&1", folder->program);
     struct folder_list output = {""};
     struct shell shell = {command.text, "/dev/null", &output};
-    if (!shell_run(&shell) && shell.status != EX_DATAERR) {
+    bool has_passed = shell_run(&shell);
+    /* The options are sound, and a file that they name need only be on the node's machine. */
+    if (shell.status == EX_NOINPUT)
+        return true;
+    if (!has_passed && shell.status != EX_DATAERR) {
         folder_say(folder, "%s is not checked, because this machine has no current %s", file,
                    folder->program);
         return true;

@@ -3,6 +3,7 @@
 #define ADMIN_INSIGHT_H
 
 #include "skein/admin.h"
+#include "skein/health.h"
 #include "skein/net.h"
 
 /* What the dashboard learns from the parts of a node that this layer does not know. */
@@ -82,6 +83,16 @@ struct admin_insight {
     admin_discovery_fn *find_in_discovery; /* NULL without --discover */
     void *discovery_arg;
 };
+
+struct http_readiness;
+
+/* admin_use_readiness - include the phase of a node's ports, and the checks of its shard hooks, in
+ * the probes. @readiness is borrowed. */
+void admin_use_readiness(struct skein_admin *admin, const struct http_readiness *readiness);
+/* admin_is_healthy - run the node's own checks, without suspending. **Returns** whether all pass,
+ * or else the name of the first that fails in @out_failed. */
+bool admin_is_healthy(struct skein_admin *admin, enum skein_health_probe probe,
+                      char out_failed[64]);
 
 /* admin_use_files - report which files the node runs (node/files.h). @text is borrowed. */
 void admin_use_files(struct skein_admin *admin, const char *text);

@@ -141,6 +141,7 @@ struct skein_admin {
     const struct admin_verification *verification; /* NULL: this node compares no replicas */
     struct verify_gauges verify_gauges;
     struct admin_watch *watch;
+    const struct http_readiness *readiness; /* of admin_use_readiness, or NULL */
 };
 
 enum admin_caller_kind {
@@ -362,7 +363,7 @@ json_t *admin_describe_member(const struct admin_subject *subject,
  */
 json_t *admin_describe_standbys(struct skein_admin *admin);
 
-/* admin_health - run the checks of a probe, appending each result to @checks. */
+/* admin_health - run the checks of a probe, appending each result to @checks. It may suspend. */
 bool admin_health(struct skein_admin *admin, bool ready, json_t *checks);
 /*
  * admin_health_cheaply - run the readiness checks for a periodic report. While all checks pass, it

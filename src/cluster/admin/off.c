@@ -100,6 +100,17 @@ admin_use_service(struct skein_admin *admin, struct admin_service service)
 }
 
 void
+admin_use_readiness(struct skein_admin *admin, const struct http_readiness *readiness)
+{
+}
+
+bool
+admin_is_healthy(struct skein_admin *admin, enum skein_health_probe probe, char out_failed[64])
+{
+    return true;
+}
+
+void
 admin_use_standbys(struct skein_admin *admin, admin_standbys_fn *list, void *arg)
 {
 }

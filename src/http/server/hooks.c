@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Each shard's part of a program under skein_http_main: its state, its hooks and its checks. */
+/* Each shard's part of a web service or of a node: its state, its hooks and its checks. */
 #include <stdio.h>
 
 #include "base/mem.h"
@@ -9,7 +9,7 @@
 
 #define OUTSIDE                                                                                    \
     "this shard has no state now; the state exists only under skein_http_main_with, once `start` " \
-    "is called"
+    "is called, and in a node from `start_shard` on"
 
 struct launch {
     const struct skein_http_main_options *options;
@@ -30,8 +30,8 @@ static void **
 part_slot(void)
 {
     static __thread void *of_thread;
-    return stand_in_has_main() && skein_shard_current() ? &stand_in->http_parts[skein_shard_index()]
-                                                        : &of_thread;
+    return stand_in && skein_shard_current() ? &stand_in->http_parts[skein_shard_index()]
+                                             : &of_thread;
 }
 
 void *
@@ -56,6 +56,13 @@ http_hooks_health(void)
 {
     const struct part *this_part = *part_slot();
     return this_part ? this_part->health : NULL;
+}
+
+const struct http_readiness *
+http_hooks_readiness(void)
+{
+    const struct part *this_part = *part_slot();
+    return this_part ? this_part->launch.readiness : NULL;
 }
 
 enum http_phase

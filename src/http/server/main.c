@@ -175,8 +175,8 @@ serve_until_signal(void *arg)
 }
 
 static int
-add_rows(struct program *program, struct skein_http_router *router,
-         const struct skein_http_route_row *rows)
+add_rows(struct skein_http_router *router, const struct skein_http_route_row *rows,
+         char out_why[SKEIN_WHY_BYTES_MAX])
 {
     for (const struct skein_http_route_row *row = rows; row->pattern; row++) {
         const char *fault;
@@ -191,7 +191,7 @@ add_rows(struct program *program, struct skein_http_router *router,
         if (rc == -SKEIN_EEXIST)
             fault = "matches the same requests as an earlier route; remove one of them";
         if (rc < 0) {
-            snprintf(program->why, sizeof(program->why), "the route \"%.32s %.200s\" %s",
+            snprintf(out_why, SKEIN_WHY_BYTES_MAX, "the route \"%.32s %.200s\" %s",
                      row->method ? row->method : "(any)", row->pattern, fault);
             return rc;
         }
@@ -199,15 +199,15 @@ add_rows(struct program *program, struct skein_http_router *router,
     return 0;
 }
 
-static int
-add_routes(struct program *program)
+int
+http_add_routes(struct skein_http_server_options *server, const struct skein_http_route_row *rows,
+                struct skein_http_router **out_router, char out_why[SKEIN_WHY_BYTES_MAX])
 {
-    struct skein_http_server_options *server = &program->options.server;
     if (!server->handler) {
         server->handler = skein_http_dispatch;
-        server->arg = program->router = skein_http_router_open();
+        server->arg = *out_router = skein_http_router_open();
     }
-    return add_rows(program, server->arg, program->options.routes);
+    return add_rows(server->arg, rows, out_why);
 }
 
 static int
@@ -223,9 +223,9 @@ add_admin_routes(struct program *program)
     if (!options->admin_listen || !options->admin_listen[0])
         return 0;
     program->admin_router = skein_http_router_open();
-    int rc = add_rows(program, program->admin_router, usual);
+    int rc = add_rows(program->admin_router, usual, program->why);
     if (rc == 0 && options->admin_routes)
-        rc = add_rows(program, program->admin_router, options->admin_routes);
+        rc = add_rows(program->admin_router, options->admin_routes, program->why);
     return rc;
 }
 
@@ -293,7 +293,7 @@ run_program(struct program *program)
 
     int rc = options_refuse(OPTIONS_FAULT(http_main_options, options), program->why);
     if (rc == 0 && options->routes)
-        rc = add_routes(program);
+        rc = http_add_routes(&options->server, options->routes, &program->router, program->why);
     if (rc == 0)
         rc = add_admin_routes(program);
     if (rc == 0)

@@ -11,10 +11,10 @@
 /* The results of the health checks of all shards. The shards are visited one after the other, so no
  * two write to this struct at once. */
 struct survey {
-    const struct skein_http_server *server;
+    const struct skein_http_server *server; /* NULL for http_run_checks */
     const struct skein_health *given;
     enum skein_health_probe probe;
-    char failed[64];           /* the name of the first check that fails */
+    char failed[HTTP_CHECK_NAME_BYTES]; /* the name of the first check that fails */
     struct wire_writer *items; /* receives the elements of a JSON array, unless it is NULL */
     size_t item_count;
 };
@@ -55,18 +55,32 @@ note_unready(struct survey *survey, const char *name, const char *detail)
         note_result(survey, &result);
 }
 
+static void
+survey_owner(struct survey *survey)
+{
+    const struct http_readiness *readiness = http_hooks_readiness();
+    char name[HTTP_CHECK_NAME_BYTES];
+    const struct skein_health_result result = {name, survey->probe, -SKEIN_EAGAIN,
+                                               "the node's /api/v1/health has the details"};
+    if (readiness && readiness->owner &&
+        !readiness->is_owner_healthy(readiness->owner, survey->probe, name))
+        note_result(survey, &result);
+}
+
 static int64_t
 survey_shard(void *arg)
 {
     struct survey *survey = arg;
     const struct skein_http_server *server = survey->server;
-    if (server->shard == skein_shard_current()) {
+    if (server && server->shard == skein_shard_current()) {
         if (http_hooks_phase() == HTTP_STOPPING || http_front_of(server)->draining)
             note_unready(survey, "serving", "the server is stopping");
         else if (http_hooks_phase() == HTTP_STARTING)
             note_unready(survey, "serving", "the server is starting");
         if (survey->given)
             skein_health_run(survey->given, survey->probe, note_result, survey);
+        if (skein_shard_index() == 0)
+            survey_owner(survey);
     }
     if (http_hooks_health())
         skein_health_run(http_hooks_health(), survey->probe, note_result, survey);
@@ -85,6 +99,15 @@ survey_all(struct survey *survey)
         else if (call_own(i, survey_shard, survey, SKEIN_NEVER) < 0)
             note_unready(survey, "shards", "a shard cannot take more work");
     }
+}
+
+bool
+http_run_checks(enum skein_health_probe probe, char out_failed[HTTP_CHECK_NAME_BYTES])
+{
+    struct survey survey = {.probe = probe};
+    survey_all(&survey);
+    memcpy(out_failed, survey.failed, sizeof(survey.failed));
+    return !survey.failed[0];
 }
 
 bool

@@ -176,26 +176,28 @@ on_every_shard(struct skein_http_server *server, int64_t (*fn)(void *arg))
 /* ---- starting and stopping ---- */
 
 static const char *
-fault_of(const struct skein_http_server_options *options)
+fault_of(const struct skein_http_server_options *options, bool has_tls)
 {
     if (!options->handler)
         return "the option `handler` is not set";
     if (options->head_bytes_max < 256 || options->head_bytes_max > 1 << 20)
         return "the option `head_bytes_max` must be 256 to 1048576";
-    if (options->tls && options->stack == SKEIN_STACK_TINY)
+    if (has_tls && options->stack == SKEIN_STACK_TINY)
         return "TLS needs a larger stack than SKEIN_STACK_TINY";
     return NULL;
 }
 
-static int
-open_tls(struct skein_http_server *server, char out_why[SKEIN_WHY_BYTES_MAX])
+int
+http_open_tls(struct skein_tls **out_tls, const struct skein_tls_options *options, bool http2,
+              char out_why[SKEIN_WHY_BYTES_MAX])
 {
     static const char *const protocols[] = {"h2", "http/1.1", "http/1.0"};
-    struct skein_tls_options options = *server->options.tls;
+    struct skein_tls_options own = *options;
+    size_t skipped_count = http2 && h2_available ? 0 : 1;
     char why[SKEIN_WHY_BYTES_MAX] = "";
-    options.protocols = server->options.http2 ? protocols : protocols + 1;
-    options.protocol_count = server->options.http2 ? 3 : 2;
-    int rc = skein_tls_open_why(&server->tls, &options, why);
+    own.protocols = protocols + skipped_count;
+    own.protocol_count = BASE_COUNT_OF(protocols) - skipped_count;
+    int rc = skein_tls_open_why(out_tls, &own, why);
     if (rc < 0)
         snprintf(out_why, SKEIN_WHY_BYTES_MAX, "%.255s", why);
     return rc;
@@ -226,12 +228,21 @@ skein_http_server_start(struct skein_http_server **out_server,
                         const struct skein_http_server_options *options,
                         char out_why[SKEIN_WHY_BYTES_MAX])
 {
+    return http_server_start_with(out_server, options, NULL, out_why);
+}
+
+int
+http_server_start_with(struct skein_http_server **out_server,
+                       const struct skein_http_server_options *options, struct skein_tls *tls,
+                       char out_why[SKEIN_WHY_BYTES_MAX])
+{
     OPTIONS_CHECK(http_server_options, options, out_why);
     const struct skein_http_server_options own = http_server_options_complete(options);
     options = &own;
     char unwanted[SKEIN_WHY_BYTES_MAX];
     char *why = out_why ? out_why : unwanted;
-    const char *fault = fault_of(options);
+    skein_assert(!tls || !options->tls);
+    const char *fault = fault_of(options, options->tls || tls);
     if (fault) {
         snprintf(why, SKEIN_WHY_BYTES_MAX, "%s", fault);
         return -SKEIN_EINVALID;
@@ -248,10 +259,11 @@ skein_http_server_start(struct skein_http_server **out_server,
     skein_scope_init(&server->accepting);
     skein_scope_init(&server->reloader.fiber);
     skein_waitq_init(&server->reloader.wake);
-    int rc = options->tls ? open_tls(server, why) : 0;
+    server->tls = tls ? skein_tls_retain(tls) : NULL;
+    int rc = options->tls ? http_open_tls(&server->tls, options->tls, options->http2, why) : 0;
     if (rc == 0 && (rc = on_shards(server, front_open, 0)) < 0)
         snprintf(why, SKEIN_WHY_BYTES_MAX, "cannot start on all shards: %s", skein_error_text(rc));
-    if (rc == 0 && (rc = http_start_reloading(server)) < 0)
+    if (rc == 0 && !tls && (rc = http_start_reloading(server)) < 0)
         snprintf(why, SKEIN_WHY_BYTES_MAX, "cannot start a fiber: %s", skein_error_text(rc));
     if (rc == 0 && options->listen)
         rc = http_listen(server, why);

@@ -46,13 +46,19 @@ running_version(void)
     return is_old ? &current->upgrade->from : &current->upgrade->to;
 }
 
+static const struct skein_machine_extras *
+extras_of(const struct skein_upgrade_version *version)
+{
+    return version->extras ? version->extras : version->node->extras;
+}
+
 /* ---- the checks ---- */
 
 /* **Returns** NULL unless the machine is a table. */
 static struct table_guard *
 guard_of(void *machine)
 {
-    const struct skein_machine_extras extras = adapter_extras(running_version()->extras);
+    const struct skein_machine_extras extras = adapter_extras(extras_of(running_version()));
     if (!table_machine_is(running_version()->node->machine, &extras))
         return NULL;
     return ((struct skein_table *)machine)->guard;
@@ -86,7 +92,7 @@ ask_all(void *machine, uint64_t index, uint64_t time_ms)
 static bool
 has_failed(void *machine)
 {
-    const struct skein_machine_extras extras = adapter_extras(running_version()->extras);
+    const struct skein_machine_extras extras = adapter_extras(extras_of(running_version()));
     char why[512];
     if (guard_of(machine) && guard_of(machine)->failure != 0)
         return true;
@@ -115,7 +121,7 @@ static void
 migrate(void *machine, uint16_t edition, const struct skein_command *step, struct skein_reply *next)
 {
     struct answers *last = &current->answers[fleet_current(&current->fleet)];
-    running_version()->extras->migrate(machine, edition, step, next);
+    extras_of(running_version())->migrate(machine, edition, step, next);
     /* After a gap, a snapshot may have replaced the state. */
     if (current->upgrade->migration_changes_answers || last->machine != machine ||
         last->index + 1 != step->index || edition != skein_command_edition())
@@ -175,7 +181,7 @@ run_node(struct skein_sim *sim, uint32_t number, void *arg)
     (void)fleet_begin_node(&run->fleet, number);
     struct skein_node_options options = *running_version()->node;
     struct skein_machine_ops ops = *options.machine;
-    struct skein_machine_extras extras = adapter_extras(running_version()->extras);
+    struct skein_machine_extras extras = adapter_extras(extras_of(running_version()));
     struct skein_scope client;
     char why[512];
     run->answers[number] = (struct answers){0};
@@ -189,6 +195,14 @@ run_node(struct skein_sim *sim, uint32_t number, void *arg)
     options.manage = NULL;
     options.on_change = NULL;
     options.env_prefix = NULL;
+    /* The simulation has a client of its own, in place of the service's ports. */
+    options.routes = NULL;
+    options.http = NULL;
+    options.start_shard = NULL;
+    options.stop_shard = NULL;
+    options.on_message = NULL;
+    options.messaging = NULL;
+    options.messaging_hook.run = NULL;
     int rc = fleet_run_node(&run->fleet, number, &options, &extras, why);
     if (!run->why[0])
         snprintf(run->why, sizeof run->why, "%s", why);
@@ -219,8 +233,8 @@ check(const struct skein_upgrade_options *upgrade, char out_why[512])
                  "an upgrade needs `query` and `run`, and each version `node` and `command`");
         return -SKEIN_EINVALID;
     }
-    int rc = node_machine_check(from->node, from->extras, out_why);
-    return rc < 0 ? rc : node_machine_check(to->node, to->extras, out_why);
+    int rc = node_machine_check(from->node, extras_of(from), out_why);
+    return rc < 0 ? rc : node_machine_check(to->node, extras_of(to), out_why);
 }
 
 int

@@ -6,6 +6,7 @@
 #include "cluster/admin/internal.h"
 #include "cluster/partition/report/replica_reports.h"
 #include "cluster/partition/timeouts.h"
+#include "http/server/main.h"
 #include "replica/inspect.h"
 #include "replica/replica.h"
 #include "skein/config.h"
@@ -67,6 +68,20 @@ admin_disk_stall_ns(const struct skein_admin *admin)
     return longest_ns;
 }
 
+/* Runs the checks of a service's ports, and those of its hooks on this shard. */
+static bool
+check_service(struct skein_admin *admin, enum skein_health_probe probe, json_t *checks)
+{
+    static const char *const troubles[] = {[HTTP_STARTING] = "its ports are not open yet",
+                                           [HTTP_SERVING] = "",
+                                           [HTTP_STOPPING] = "its ports are closing"};
+    bool ok = probe == SKEIN_HEALTH_LIVE ||
+              check(checks, "serving", probe, troubles[admin->readiness->phase]);
+    if (http_hooks_health())
+        ok &= skein_health_run(http_hooks_health(), probe, add_check, checks);
+    return ok;
+}
+
 /* Runs the liveness checks, and with @ready also the readiness checks. A data node's readiness does
  * not depend on the root Raft group, because its partitions serve without the root. */
 static bool
@@ -92,13 +107,39 @@ run_checks(struct skein_admin *admin, bool ready, bool walks_replicas, json_t *c
     if (admin->options.health)
         ok &= skein_health_run(admin->options.health,
                                ready ? SKEIN_HEALTH_READY : SKEIN_HEALTH_LIVE, add_check, checks);
+    if (admin->readiness)
+        ok &= check_service(admin, ready ? SKEIN_HEALTH_READY : SKEIN_HEALTH_LIVE, checks);
     return ok;
 }
 
 bool
 admin_health(struct skein_admin *admin, bool ready, json_t *checks)
 {
-    return run_checks(admin, ready, true, checks);
+    enum skein_health_probe probe = ready ? SKEIN_HEALTH_READY : SKEIN_HEALTH_LIVE;
+    char failed[HTTP_CHECK_NAME_BYTES];
+    if (!run_checks(admin, ready, true, checks))
+        return false;
+    return !admin->readiness || http_run_checks(probe, failed) ||
+           check(checks, failed, probe, "it fails on a shard other than the first");
+}
+
+void
+admin_use_readiness(struct skein_admin *admin, const struct http_readiness *readiness)
+{
+    admin->readiness = readiness;
+}
+
+bool
+admin_is_healthy(struct skein_admin *admin, enum skein_health_probe probe, char out_failed[64])
+{
+    json_t *checks = json_array();
+    bool ok = run_checks(admin, probe == SKEIN_HEALTH_READY, true, checks);
+    out_failed[0] = '\0';
+    for (size_t i = json_array_size(checks); i-- > 0;)
+        if (!admin_is_true(json_array_get(checks, i), "ok"))
+            snprintf(out_failed, 64, "%s", admin_text(json_array_get(checks, i), "name"));
+    json_decref(checks);
+    return ok;
 }
 
 void

@@ -1,0 +1,384 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Goal: a node serves routes on every shard and a messaging handler on every node, refuses to do so
+ * in the open, reports the checks of all shards, and drains both ports when it stops or leaves. */
+#include <errno.h>
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <cmocka.h>
+
+#include "base/assert.h"
+#include "base/units.h"
+#include "skein/msg_auth.h"
+#include "skein/node_cluster.h"
+#include "skein/sim_http.h"
+#include "tests/node/web_service.h"
+#include "tests/support/check.h"
+
+#define NODE_COUNT 3
+#define ALONE "--node 1 --peers 1=10.0.0.1:7101 --data a "
+
+struct host {
+    struct web_site site;
+    struct skein_node_options options;
+    struct skein_node *node;
+    unsigned leave_count;
+    char flags[512], *argv[32], why[SKEIN_WHY_BYTES_MAX];
+};
+
+static struct check check;
+static struct host hosts[1 + NODE_COUNT];
+static const struct skein_msg_token token = {.token = "sesame"};
+
+static void
+sleep_ms(uint64_t ms)
+{
+    (void)skein_sleep(skein_deadline_in(ms * MS_NS));
+}
+
+static int
+open_host(struct host *host, const char *flags)
+{
+    int argc = 0;
+    char *rest;
+    snprintf(host->flags, sizeof host->flags, "--allow-plaintext %s", flags);
+    for (char *word = strtok_r(host->flags, " ", &rest); word; word = strtok_r(NULL, " ", &rest))
+        host->argv[argc++] = word;
+    return skein_node_open(&host->node, &host->options, argc, host->argv, host->why);
+}
+
+static void
+simulate(uint32_t node_count, int (*node_main)(struct skein_sim *, uint32_t, void *),
+         int (*workload_main)(struct skein_sim *, void *))
+{
+    struct skein_sim_result result;
+    const struct skein_sim_options options = {.seed = 1,
+                                              .node_count = node_count,
+                                              .shard_count = 2,
+                                              .node_main = node_main,
+                                              .workload_main = workload_main,
+                                              .faults_ns = 1};
+    check = (struct check){0};
+    memset(hosts, 0, sizeof hosts);
+    assert_int_equal(skein_sim_run(&options, &result), 0);
+    assert_string_equal(result.why, "");
+    assert_int_equal(check.failed_count, 0);
+}
+
+/* ---- bad input ---- */
+
+static bool is_done;
+
+static void
+refuses(struct host *host, const char *flags, int rc, const char *text)
+{
+    if (!CHECK(&check, open_host(host, flags) == rc && strstr(host->why, text)))
+        fprintf(stderr, "%s: %s\n", flags, host->why);
+    CHECK(&check, host->site.live_count == 0 && !skein_node_current());
+    host->options = web_options(&host->site);
+}
+
+static void
+refuse_options(struct host *host)
+{
+    struct skein_http_server_options http = SKEIN_HTTP_SERVER_OPTIONS_INIT;
+    host->options.routes = (struct skein_http_route_row[]){{"GET", "bare", post_command}, {NULL}};
+    refuses(host, ALONE, -SKEIN_EINVALID, "the route \"GET bare\"");
+    host->options.http = &http;
+    host->options.routes = NULL;
+    refuses(host, ALONE, -SKEIN_EINVALID, "either options.routes or");
+    http.listen = "127.0.0.1:80";
+    host->options.http = &http;
+    refuses(host, ALONE, -SKEIN_EINVALID, "come from --listen");
+    host->options.on_message = NULL;
+    host->options.messaging_hook = skein_msg_token_hook(&token);
+    refuses(host, ALONE, -SKEIN_EINVALID, "need options.on_message");
+    host->options.messaging = &(struct skein_msg_options){.raw = true};
+    refuses(host, ALONE, -SKEIN_EINVALID, "options.messaging: raw");
+    host->site.start_result = -SKEIN_EBUSY;
+    refuses(host, ALONE, -SKEIN_EBUSY, "the start hook failed on shard 1");
+    host->site.start_result = 0;
+}
+
+static void
+refuse_flags(struct host *host)
+{
+    refuses(host, ALONE "--low 6", -SKEIN_EINVALID, "--low exceeds --high");
+    refuses(host, ALONE "--listen 10.0.0.1:80", -SKEIN_EINVALID, "--listen: 10.0.0.1:80 is not");
+    host->options.authenticates = true;
+    refuses(host, ALONE "--listen 0.0.0.0:80", -SKEIN_EINVALID, "tcp://0.0.0.0:580 is not loop");
+    refuses(host, ALONE "--messaging tcp://*:80", -SKEIN_EINVALID, "is not loopback");
+    refuses(host, ALONE "--messaging tcp://*:80 --tls-cert c --tls-key k --tls-client-ca a",
+            -SKEIN_EINVALID, "is not loopback");
+    refuses(host, ALONE "--messaging tls://127.0.0.1:80", -SKEIN_EINVALID, "needs --tls-cert");
+    refuses(host, ALONE "--messaging 80", -SKEIN_EINVALID, "must begin with");
+    refuses(host, ALONE "--listen 127.0.0.1:65500", -SKEIN_EINVALID, "--messaging is required");
+    refuses(host, ALONE "--messaging tcp://127.0.0.1:7001", -EADDRINUSE, "--messaging: ");
+    refuses(host, ALONE "--tls-cert c", -SKEIN_EINVALID, "both --tls-cert and --tls-key");
+    refuses(host, ALONE "--tls-client-ca a", -SKEIN_EINVALID, "--tls-client-ca needs");
+}
+
+/* Even the node's most basic options give way, and presets and messages follow them. */
+static void
+take_a_name(struct host *host)
+{
+    static const struct skein_option rows[] = {{"data", "TEXT", NULL, "Mine.", skein_option_text,
+                                                SKEIN_OPTION_FIELD(struct web_settings, data)}};
+    host->options.options = rows;
+    host->options.option_count = 1;
+    const struct skein_node_options options = host->options;
+    refuses(host, ALONE, -SKEIN_EINVALID, "--skein-data DIR is required");
+    host->options = options;
+    if (!CHECK(&check, open_host(host, "--preset development --log-level error") == 0))
+        return;
+    CHECK(&check, strcmp(skein_node_data_dir(host->node), "skein-node-1") == 0);
+    CHECK(&check, host->site.settings.data == NULL);
+    hosts[2].options = web_options(&hosts[2].site);
+    CHECK(&check, open_host(&hosts[2], "--node 1 --peers 1=10.0.0.1:7102 --data b --cluster b") ==
+                          -SKEIN_EEXIST &&
+                      skein_node_current() == host->node);
+    skein_node_close(host->node);
+}
+
+static int
+refusing_main(struct skein_sim *sim, uint32_t number, void *arg)
+{
+    hosts[1].options = web_options(&hosts[1].site);
+    refuse_options(&hosts[1]);
+    refuse_flags(&hosts[1]);
+    take_a_name(&hosts[1]);
+    is_done = true;
+    return skein_sleep(SKEIN_NEVER);
+}
+
+static int
+await_done(struct skein_sim *sim, void *arg)
+{
+    while (!is_done)
+        sleep_ms(100);
+    return 0;
+}
+
+static void
+bad_options_and_flags(void **state)
+{
+    simulate(1, refusing_main, await_done);
+}
+
+/* ---- three nodes ---- */
+
+static int
+on_leave(void *host, bool is_leaving)
+{
+    ((struct host *)host)->leave_count += is_leaving;
+    return 0;
+}
+
+static int
+start(void *site, struct skein_node *node, const char *listen, char out_why[SKEIN_WHY_BYTES_MAX])
+{
+    CHECK(&check, listen == NULL);
+    return skein_node_on_leave(node, on_leave, BASE_CONTAINER_OF(site, struct host, site));
+}
+
+static int
+node_main(struct skein_sim *sim, uint32_t number, void *arg)
+{
+    struct host *host = &hosts[number];
+    char flags[400];
+    *host = (struct host){.options = web_options(&host->site)};
+    host->options.start = start;
+    host->options.authenticates = true;
+    host->options.messaging_hook = skein_msg_token_hook(&token);
+    snprintf(flags, sizeof flags,
+             "--node %u --peers 1=10.0.0.1:7101,2=10.0.0.2:7101,3=10.0.0.3:7101 --data a "
+             "--listen 10.0.0.%u:80 --http 0.0.0.0:81 --allow-anonymous-admin --zone CET "
+             "--skein-zone rack --preset testing --shutdown-timeout-ms 5000",
+             number, number);
+    int rc = open_host(host, flags);
+    if (!CHECK(&check, rc == 0))
+        return rc;
+    CHECK(&check, strcmp(host->site.settings.zone, "CET") == 0 && host->site.live_count == 2);
+    (void)skein_node_wait(host->node, host->why);
+    skein_node_close(host->node);
+    CHECK(&check, host->site.live_count == 0);
+    (void)skein_sleep(SKEIN_NEVER);
+    return 0;
+}
+
+static char reply[256];
+
+static int
+fetch(uint32_t node, const char *port_and_path, const char *body, size_t count)
+{
+    char url[128];
+    snprintf(url, sizeof url, "http://10.0.0.%u:%s", node, port_and_path);
+    const struct skein_http_request request = {body ? "POST" : "GET", url, .body = body,
+                                               .body_bytes = count};
+    return skein_sim_fetch(&request, reply, sizeof reply);
+}
+
+static void
+post(uint32_t node, const char *command)
+{
+    CHECK(&check, fetch(node, "80/", command, strlen(command)) == 200);
+}
+
+static void
+await_ready(void)
+{
+    for (uint32_t node = 1; node <= NODE_COUNT; node++)
+        while (fetch(node, "80/readyz", NULL, 0) != 200)
+            sleep_ms(50);
+}
+
+static struct skein_msg_socket *
+dial(uint32_t first, uint32_t last, const struct skein_msg_token *secret)
+{
+    const struct skein_msg_endpoint_options endpoint = {.hook = skein_msg_token_hook(secret)};
+    struct skein_msg_socket *socket = NULL;
+    CHECK(&check, skein_msg_open(&socket, SKEIN_MSG_REQ, NULL, NULL) == 0);
+    for (uint32_t node = first; node <= last; node++) {
+        char url[64];
+        snprintf(url, sizeof url, "tcp://10.0.0.%u:580", node);
+        CHECK(&check, skein_msg_connect(socket, url, &endpoint, NULL) >= 0);
+    }
+    sleep_ms(100);
+    return socket;
+}
+
+static bool
+answers(struct skein_msg_socket *socket, const char *key, const char *value)
+{
+    struct skein_msg request = skein_msg_of(key, strlen(key)), answer;
+    int rc = skein_msg_request(socket, &request, &answer, skein_deadline_in(1500 * MS_NS));
+    bool ok = rc == 0 && skein_bytes_equal(answer.body, skein_bytes_static(value, strlen(value)));
+    skein_msg_release(&answer, 1);
+    return ok;
+}
+
+static void
+check_probes(struct skein_sim *sim)
+{
+    static const char *const probes[] = {"80/readyz", "81/readyz"};
+    for (size_t i = 0; i < BASE_COUNT_OF(probes); i++) {
+        CHECK(&check, fetch(1, probes[i], NULL, 0) == 200);
+        hosts[1].site.is_sick = true;
+        CHECK(&check, fetch(1, probes[i], NULL, 0) == 503 && strstr(reply, "shelf"));
+        CHECK(&check, fetch(1, "81/healthz", NULL, 0) == 200);
+        hosts[1].site.is_sick = false;
+    }
+    /* The service's own probe also has the node's checks. */
+    skein_sim_pause(sim, 2, 5 * SECOND_NS);
+    skein_sim_pause(sim, 3, 5 * SECOND_NS);
+    sleep_ms(4000);
+    CHECK(&check, fetch(1, "80/readyz", NULL, 0) == 503 && strstr(reply, "leader"));
+    await_ready();
+}
+
+static int
+serving_workload(struct skein_sim *sim, void *arg)
+{
+    await_ready();
+    post(2, "fig=ripe");
+    struct skein_msg_socket *stranger = dial(1, 1, &(struct skein_msg_token){"other"});
+    CHECK(&check, !answers(stranger, "fig", "ripe"));
+    (void)skein_msg_close(stranger, 0, NULL);
+    check_probes(sim);
+
+    /* A paused node costs a worker one request, with default options. */
+    struct skein_msg_socket *worker = dial(1, NODE_COUNT, &token);
+    unsigned failed_count = 0;
+    skein_sim_pause(sim, 3, 60 * SECOND_NS);
+    sleep_ms(2000);
+    for (int i = 0; i < 30; i++)
+        failed_count += !answers(worker, "fig", "ripe");
+    CHECK(&check, failed_count <= 1);
+    (void)skein_msg_close(worker, 0, NULL);
+
+    /* A crash leaves nothing of the shards' state behind. */
+    skein_sim_pause(sim, 3, 0);
+    skein_sim_crash(sim, 3);
+    skein_sim_restart(sim, 3);
+    await_ready();
+    return 0;
+}
+
+static void
+routes_messages_and_probes(void **state)
+{
+    simulate(NODE_COUNT, node_main, serving_workload);
+}
+
+/* Sends a slow request to each port of @node, and runs @disturb while both are in flight. */
+static void
+check_drain(struct skein_sim *sim, uint32_t node, void (*disturb)(struct skein_sim *sim))
+{
+    struct skein_msg_socket *worker = dial(node, node, &token);
+    struct skein_http_client *client = NULL;
+    struct skein_http_exchange *x = NULL;
+    struct skein_msg answer = {0};
+    char url[64];
+    snprintf(url, sizeof url, "http://10.0.0.%u:80/?sleep=1", node);
+    CHECK(&check, skein_http_client_open_why(&client, NULL, NULL) == 0 &&
+                      skein_http_begin(client, &(struct skein_http_request){"POST", url}, &x,
+                                       SKEIN_NEVER) == 0 &&
+                      skein_http_end(x, "late=1", 6, SKEIN_NEVER) == 0);
+    CHECK(&check, skein_msg_send(worker, "sleep", 5, SKEIN_NEVER) == 0);
+    sleep_ms(100);
+    disturb(sim);
+    CHECK(&check, skein_http_await(x, SKEIN_NEVER) == 200);
+    CHECK(&check, skein_msg_recv(worker, &answer, SKEIN_NEVER) == 0 && answer.status == 0);
+    CHECK(&check, fetch(node, "80/readyz", NULL, 0) == -ECONNREFUSED);
+    skein_msg_release(&answer, 1);
+    skein_http_close(x);
+    skein_http_client_close(client);
+    (void)skein_msg_close(worker, 0, NULL);
+}
+
+static void
+stop_node_2(struct skein_sim *sim)
+{
+    (void)skein_sim_stop(sim, 2, 0);
+}
+
+static void
+remove_node_3(struct skein_sim *sim)
+{
+    const struct skein_http_request request = {"DELETE", "http://10.0.0.1:81/api/v1/members/3"};
+    /* The operation waits for the drain, which may take longer than this client waits. */
+    int status = skein_sim_fetch(&request, reply, sizeof reply);
+    CHECK(&check, status == 202 || status == -SKEIN_ETIMEDOUT);
+}
+
+static int
+draining_workload(struct skein_sim *sim, void *arg)
+{
+    await_ready();
+    check_drain(sim, 2, stop_node_2);
+    CHECK(&check, skein_sim_stop(sim, 2, SKEIN_NEVER) == 0);
+    skein_sim_restart(sim, 2);
+    await_ready();
+    sleep_ms(2000);
+    check_drain(sim, 3, remove_node_3);
+    sleep_ms(3000);
+    CHECK(&check, hosts[3].leave_count == 1 && hosts[3].site.live_count == 0);
+    return 0;
+}
+
+static void
+a_stop_and_a_removal_drain(void **state)
+{
+    simulate(NODE_COUNT, node_main, draining_workload);
+}
+
+int
+main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(bad_options_and_flags),
+        cmocka_unit_test(routes_messages_and_probes),
+        cmocka_unit_test(a_stop_and_a_removal_drain),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
