@@ -40,7 +40,7 @@ extern "C" {
 enum skein_error {
     SKEIN_ECANCELED = 4097, /* the fiber or the operation was cancelled */
     SKEIN_ETIMEDOUT,        /* the deadline passed first */
-    SKEIN_EAGAIN,           /* a bounded queue is full; try again later */
+    SKEIN_EAGAIN,           /* a queue is full, or something is not ready; try again later */
     SKEIN_EBUSY,            /* the resource is in use or overloaded */
     SKEIN_ECLOSED,          /* the object was closed */
     SKEIN_EEOF,             /* the input ended too early */

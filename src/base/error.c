@@ -13,7 +13,7 @@ static const struct {
 } errors[] = {
     {SKEIN_ECANCELED, "ECANCELED", "the operation was cancelled"},
     {SKEIN_ETIMEDOUT, "ETIMEDOUT", "the deadline passed"},
-    {SKEIN_EAGAIN, "EAGAIN", "a bounded queue is full, try again"},
+    {SKEIN_EAGAIN, "EAGAIN", "not possible at the moment, try again"},
     {SKEIN_EBUSY, "EBUSY", "busy"},
     {SKEIN_ECLOSED, "ECLOSED", "closed"},
     {SKEIN_EEOF, "EEOF", "the data ends too early"},

@@ -69,8 +69,11 @@ if have_cluster and have_quic and jansson.found()
     dependencies: [scenario_runner, node, sim_user]), suite: 'unit', timeout: 180)
   test('node/web', executable('node_web_test', 'web_test.c', dependencies: [node, sim_user, cmocka]),
     suite: 'unit', timeout: 180, env: {'LSAN_OPTIONS': 'detect_leaks=0'})
-  test('node/web_program', find_program('web_test.py'), suite: 'program', timeout: 300,
-    args: [skein_exe, executable('node_web', 'web.c', dependencies: [without_debug_info, node]), make_certificates])
+  node_web = executable('node_web', 'web.c', dependencies: [without_debug_info, node])
+  test('node/web_program', find_program('web_test.py'), args: [skein_exe, node_web, make_certificates],
+    suite: 'program', timeout: 300)
+  test('node/paused', find_program('paused_test.py'), args: node_web, suite: ['program', 'full'],
+    timeout: 300)
   test('node/pinboard', find_program('pinboard_test.py'), args: [skein_exe, example_pinboard],
     suite: ['program', 'full'], timeout: 300)
   foreach scenario : ['life', 'data_node', 'offline']

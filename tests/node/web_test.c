@@ -9,6 +9,8 @@
 
 #include "base/assert.h"
 #include "base/units.h"
+#include "core/trace/trace.h"
+#include "skein/call.h"
 #include "skein/msg_auth.h"
 #include "skein/node_cluster.h"
 #include "skein/sim_http.h"
@@ -163,6 +165,72 @@ static void
 bad_options_and_flags(void **state)
 {
     simulate(1, refusing_main, await_done);
+}
+
+/* ---- spans ---- */
+
+static const struct skein_trace_context parent = {{1}, {2}, SKEIN_TRACE_SAMPLED};
+
+static int64_t
+write_in_trace(void *arg)
+{
+    struct skein_bytes answer = {0};
+    struct skein_span span;
+    trace_adopt(&span, &parent);
+    int rc = ask_node("a=1", 3, true, &answer);
+    skein_span_end(&span, rc);
+    skein_bytes_unref(&answer);
+    return rc;
+}
+
+static void
+request_in_trace(void)
+{
+    struct skein_msg_socket *socket = NULL;
+    struct skein_msg request = skein_msg_of("a", 1), answer = {0};
+    struct skein_span span;
+    CHECK(&check, skein_msg_open(&socket, SKEIN_MSG_REQ, NULL, NULL) == 0 &&
+                      skein_msg_connect(socket, "tcp://127.0.0.1:7501", NULL, NULL) >= 0);
+    sleep_ms(100);
+    trace_adopt(&span, &parent);
+    CHECK(&check, skein_msg_request(socket, &request, &answer, SKEIN_NEVER) == 0);
+    skein_span_end(&span, 0);
+    skein_msg_release(&answer, 1);
+    (void)skein_msg_close(socket, 0, NULL);
+}
+
+static bool
+has_span(const struct tracer *tracer, const char *name)
+{
+    for (const struct skein_span_record *record = tracer->first; record; record = record->next)
+        if (strcmp(record->data.name, name) == 0 &&
+            memcmp(record->data.context.trace_id, parent.trace_id, sizeof parent.trace_id) == 0)
+            return true;
+    return false;
+}
+
+static int
+tracing_main(struct skein_sim *sim, uint32_t number, void *arg)
+{
+    struct tracer tracer = {.follow_parent = true, .count_max = 100, .wake_count = 100};
+    skein_waitq_init(&tracer.filled);
+    hosts[1].options = web_options(&hosts[1].site);
+    if (CHECK(&check, open_host(&hosts[1], ALONE) == 0 && trace_install(&tracer))) {
+        CHECK(&check, skein_call(1, write_in_trace, NULL, SKEIN_NEVER) == 0);
+        request_in_trace();
+        CHECK(&check, has_span(&tracer, "messaging") && has_span(&tracer, "replica.read"));
+        CHECK(&check, has_span(&tracer, "shard") && !has_span(&tracer, "partition"));
+        (void)trace_install(NULL);
+    }
+    is_done = true;
+    return skein_sleep(SKEIN_NEVER);
+}
+
+static void
+spans_continue_the_clients_trace(void **state)
+{
+    is_done = false;
+    simulate(1, tracing_main, await_done);
 }
 
 /* ---- three nodes ---- */
@@ -377,6 +445,7 @@ main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(bad_options_and_flags),
+        cmocka_unit_test(spans_continue_the_clients_trace),
         cmocka_unit_test(routes_messages_and_probes),
         cmocka_unit_test(a_stop_and_a_removal_drain),
     };

@@ -46,6 +46,10 @@ struct watchdog {
     struct blocked_report report;
     _Atomic uint64_t shutdown_timeout_ns;
     atomic_bool is_stopping;
+
+    /* When the latest tick was due and when it came, and when the next one is due, on TICK_CLOCK.
+     * They are 0 while there is no thread. */
+    _Atomic uint64_t last_due_ns, last_tick_ns, next_due_ns;
 };
 
 static struct watchdog watchdog;
@@ -183,19 +187,50 @@ tick(void)
         check(LIST_ENTRY(link, struct watchdog_entry, link), timeout_ns);
 }
 
+static uint64_t
+tick_clock_ns(void)
+{
+    struct timespec now;
+    clock_gettime(TICK_CLOCK, &now);
+    return (uint64_t)now.tv_sec * SECOND_NS + (uint64_t)now.tv_nsec;
+}
+
+/* How much of the time since @begun_ns a tick has lost that was due at @due_ns and came at
+ * @came_ns. If it was very late, the pause may have begun right after the tick before it. */
+static uint64_t
+lost_ns(uint64_t begun_ns, uint64_t due_ns, uint64_t came_ns)
+{
+    uint64_t from_ns = came_ns > due_ns + TICK_NS / 2 ? due_ns - TICK_NS : due_ns;
+    if (from_ns < begun_ns)
+        from_ns = begun_ns;
+    return due_ns != 0 && came_ns > from_ns ? came_ns - from_ns : 0;
+}
+
+uint64_t
+watchdog_without_pause(uint64_t ns)
+{
+    /* After a pause the caller may run before the watchdog does, whose tick is then overdue. */
+    uint64_t next_due_ns = watchdog.next_due_ns, now_ns = tick_clock_ns();
+    uint64_t begun_ns = now_ns > ns ? now_ns - ns : 0;
+    uint64_t paused_ns = lost_ns(begun_ns, next_due_ns, now_ns) +
+                         lost_ns(begun_ns, watchdog.last_due_ns, watchdog.last_tick_ns);
+    return ns > paused_ns ? ns - paused_ns : 0;
+}
+
 static void *
 watchdog_main(void *unused)
 {
     pthread_mutex_lock(&watchdog.lock);
     while (!list_is_empty(&watchdog.entries)) {
-        struct timespec until;
-        clock_gettime(TICK_CLOCK, &until);
-        uint64_t fraction_ns = (uint64_t)until.tv_nsec + TICK_NS;
-        until.tv_sec += (time_t)(fraction_ns / SECOND_NS);
-        until.tv_nsec = (long)(fraction_ns % SECOND_NS);
-        if (pthread_cond_timedwait(&watchdog.emptied, &watchdog.lock, &until) == ETIMEDOUT)
-            tick();
+        uint64_t due_ns = watchdog.next_due_ns = tick_clock_ns() + TICK_NS;
+        const struct timespec until = {(time_t)(due_ns / SECOND_NS), (long)(due_ns % SECOND_NS)};
+        if (pthread_cond_timedwait(&watchdog.emptied, &watchdog.lock, &until) != ETIMEDOUT)
+            continue;
+        watchdog.last_due_ns = due_ns;
+        watchdog.last_tick_ns = tick_clock_ns();
+        tick();
     }
+    watchdog.last_due_ns = watchdog.last_tick_ns = watchdog.next_due_ns = 0;
     pthread_mutex_unlock(&watchdog.lock);
     return NULL;
 }

@@ -39,6 +39,10 @@ struct watchdog_entry {
 void watchdog_add(struct watchdog_entry *entry, const struct skein_shard *shard);
 void watchdog_remove(struct watchdog_entry *entry);
 
+/* watchdog_without_pause - how much of the last @ns of real time the process has not spent paused,
+ * as by SIGSTOP or by its virtual machine. It is for rare reports, and runs on any thread. */
+uint64_t watchdog_without_pause(uint64_t ns);
+
 /*
  * watchdog_limit_shutdown - for a program whose signals Skein handles: once SIGTERM or SIGINT has
  * arrived, end the process if a shard stays in one turn for @timeout_ns. In a turn that began after

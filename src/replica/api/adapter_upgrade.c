@@ -3,6 +3,8 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "core/backend.h"
+#include "core/sched/watchdog.h"
 #include "replica/state/log.h"
 #include "replica/api/adapter.h"
 #include "replica/upgrade/edition_raise.h"
@@ -146,6 +148,8 @@ void
 adapter_note_duration(struct adapted *adapted, const char *callback, uint64_t ns)
 {
     struct adapter_upgrade *upgrade = &adapted->adapter->upgrade;
+    if (ns >= SLOW_NS && !skein_shard_backend()->ops->virtual_time)
+        ns = watchdog_without_pause(ns);
     if (ns < SLOW_NS)
         return;
     upgrade->slow_callback = callback;

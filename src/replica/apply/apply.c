@@ -451,7 +451,7 @@ edition_apply(struct replica *replica, const struct raft_entry *entry)
     migration_step(replica, entry, before.machine);
     if (edition_covers(before, replica->edition))
         return;
-    replica_log(replica, OBS_INFO, "entries may be of a newer edition",
-                "index=%" PRIu64 " edition=%u.%u", entry->index, replica->edition.log,
-                replica->edition.machine);
+    replica_log(replica, OBS_INFO, "all nodes support this edition, so it takes effect",
+                "index=%" PRIu64 " edition=%u log_edition=%u", entry->index,
+                replica->edition.machine, replica->edition.log);
 }

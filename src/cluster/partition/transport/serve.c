@@ -196,8 +196,10 @@ serve_main(void *arg)
     struct replica_call *call = &served->call.call;
     struct wire_writer out = {0};
     struct skein_span span = {0};
+    /* Without partitions, a call has only come from another shard of this node. */
+    const char *name = served->shard->map ? "partition" : "shard";
     if (served->is_traced)
-        skein_span_begin(&span, "partition", SKEIN_SPAN_INTERNAL, &served->trace);
+        skein_span_begin(&span, name, SKEIN_SPAN_INTERNAL, &served->trace);
     trace_watch_stages(&served->stages);
     int status = execute(served, &out);
     trace_watch_stages(NULL);
