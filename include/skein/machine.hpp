@@ -166,7 +166,7 @@ public:
     using row = std::pair<Key, Value>;
     using codec = detail::key_codec<Key, RoutingPart>;
 
-    // The name is stored with each row. It is borrowed, so it is usually a literal.
+    // The name, of up to 100 bytes, is stored with each row. It is borrowed, like a literal.
     table(detail::machine_base *owner, const char *table_name)
         : table_base(owner, table_name, describe)
     {
@@ -219,6 +219,8 @@ private:
 
     static void describe(detail::schema &out, const std::string &path)
     {
+        if (path.size() > sizeof "table" + 100)
+            throw std::invalid_argument("the name " + path + " is too long");
         codec::describe(out, path);
         out.add<Value>(path + ".value");
     }

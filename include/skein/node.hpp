@@ -392,7 +392,7 @@ public:
     }
 
     // skein_node_main. To run a node in a runtime of your own, pass `options` to skein_node_open.
-    int main(int argc, char **argv) { return skein_node_main_with(&options, &extras, argc, argv); }
+    int main(int argc, char **argv) { return skein_node_main(&options, argc, argv); }
 
 private:
     skein_machine_ops ops_{};

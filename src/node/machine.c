@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "cluster/partition/node.h"
+#include "node/schema.h"
 #include "obs/log.h"
 #include "replica/api/table_machine.h"
 #include "replica/replica.h"
@@ -153,6 +154,10 @@ instance_load(void *arg, struct replica_source *source)
 {
     struct adapted *instance = arg;
     int rc = load(instance, source, 0, &(bool){false});
+    /* A backup or a peer may be of any version, and a row under another key would seem absent. */
+    const char *schema = instance->adapter->extras.schema;
+    if (rc == 0 && schema)
+        rc = schema_check_tables(bytes_borrow(schema, strlen(schema)), instance->user);
     if (rc < 0) /* a load that fails is how a machine is emptied */
         (void)!adapter_load_with(instance, instance->adapter->user.snapshot_load,
                                  &(struct replica_source){read_damage});

@@ -5,7 +5,9 @@
 #include <string.h>
 
 #include "base/wire.h"
+#include "obs/log.h"
 #include "skein/json.h"
+#include "skein/table.h"
 
 /* The arguments of "%.*s" for a part of a message. */
 #define SHOWN(text) (int)((text).count < 100 ? (text).count : 100), (const char *)(text).data
@@ -172,6 +174,71 @@ schema_reads(struct bytes own, struct bytes earlier, char out_why[SKEIN_WHY_BYTE
         return false;
     }
     return true;
+}
+
+/* ---- the keys of rows ---- */
+
+/* Removes the first part from @key, and returns its letter, or 0 if it is malformed. */
+static uint8_t
+take_key_part(struct bytes *key)
+{
+    uint8_t letter = key->data[0];
+    size_t count = 9;
+    if ((letter | 0x20) == 's') {
+        const uint8_t *end = memmem(key->data, key->count, "\0\1", 2);
+        count = end ? (size_t)(end - key->data) + 2 : SIZE_MAX;
+    }
+    if (count > key->count)
+        return 0;
+    *key = bytes_borrow(key->data + count, key->count - count);
+    return letter;
+}
+
+static bool
+key_fits(struct bytes schema, struct bytes name, struct bytes parts)
+{
+    char path[256], shape[48];
+    struct line line;
+    unsigned count = 0, routing_part = 0;
+    size_t root_bytes = (size_t)snprintf(path, sizeof path, "table.%.*s.key", SHOWN(name));
+    for (; parts.count > 0; count++) {
+        uint8_t letter = take_key_part(&parts);
+        snprintf(path + root_bytes, sizeof path - root_bytes, ".%u", count);
+        if (letter == 0 || !find(schema, bytes_borrow(path, strlen(path)), &line) ||
+            is_word(line.type, "text") != ((letter | 0x20) == 's'))
+            return false;
+        if (!(letter & 0x20))
+            routing_part = count;
+    }
+    snprintf(shape, sizeof shape, "%u parts, by part %u", count, routing_part);
+    return find(schema, bytes_borrow(path, root_bytes), &line) && is_word(line.type, shape);
+}
+
+int
+schema_check_tables(struct bytes schema, struct skein_table *table)
+{
+    struct skein_table_cursor *cursor = skein_table_cursor_open(table, "", 0);
+    struct wire_writer next = {0};
+    struct skein_bytes key;
+    int rc;
+    while ((rc = skein_table_cursor_next(cursor, &key, NULL)) == 0) {
+        struct bytes parts = bytes_borrow(key.count ? key.data : (const void *)"", key.count);
+        const struct bytes name = take_until(&parts, '\0');
+        if (!key_fits(schema, name, parts)) {
+            obs_log(OBS_ERROR, "service", "the state has a table that this program would misread",
+                    "table=\"%.*s\" fix=\"%s\"", SHOWN(name),
+                    "run a version that has this table, with the same type of key");
+            rc = -SKEIN_EFORMAT;
+            break;
+        }
+        next.count = 0;
+        wire_put_raw(&next, name.data, name.count);
+        wire_put_u8(&next, 1);
+        skein_table_cursor_seek(cursor, next.data, next.count);
+    }
+    wire_writer_deinit(&next);
+    skein_table_cursor_close(cursor);
+    return rc == -SKEIN_ENOTFOUND ? 0 : rc;
 }
 
 /* ---- requests ---- */

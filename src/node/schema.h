@@ -15,6 +15,13 @@
  * written. If it does not, @out_why says what has changed, and how to undo that. */
 bool schema_reads(struct bytes own, struct bytes earlier, char out_why[SKEIN_WHY_BYTES_MAX]);
 
+struct skein_table;
+
+/* schema_check_tables - check that a program with @schema would find the rows of @table. It looks
+ * at the first key of each typed table. **Returns** 0; -SKEIN_EFORMAT, which it logs; a storage
+ * error. */
+int schema_check_tables(struct bytes schema, struct skein_table *table) SKEIN_MUST_CHECK;
+
 /* schema_understands - whether a program with the schema @other reads @request as its author does,
  * which has the schema @own. */
 bool schema_understands(struct bytes other, struct bytes own, struct bytes request, bool is_write);

@@ -7,9 +7,13 @@
 
 #include <map>
 
+#pragma GCC diagnostic push
+#pragma GCC diagnostic ignored "-Wshadow"
 #include "skein/file.h"
 #include "skein/sim.h"
+#include "skein/sim_http.h"
 #include "skein/timer.h"
+#pragma GCC diagnostic pop
 
 #define EXPECT(...) expect((__VA_ARGS__), #__VA_ARGS__, __LINE__)
 #define THROWN(...) thrown_by([&] { (void)(__VA_ARGS__); })
@@ -237,8 +241,7 @@ struct site {
         std::vector<char *> argv;
         for (string &word : words)
             argv.push_back(word.data());
-        int rc = skein_node_open_with(&node, &options, options.extras, int(argv.size()),
-                                      argv.data(), why);
+        int rc = skein_node_open(&node, &options, int(argv.size()), argv.data(), why);
         return rc < 0 ? why : "";
     }
 
@@ -461,6 +464,21 @@ void a_misreading_version_is_refused(site &own)
     EXPECT(has(own.open(old.options, 1), "would misread the data"));
 }
 
+void a_snapshot_with_other_tables_is_refused(site &own)
+{
+    EXPECT(own.open(old.options, 1) == "");
+    skein::node<first>(own.node).write(Put<First>{{"a", 1}});
+    own.close();
+    // As in a restored directory, only the checkpoint tells what was stored.
+    EXPECT(skein_file_unlink("a/versions", 0) == 0);
+    EXPECT(refusal(own, "table.rows.key ", "table.other.key ") != "");
+    EXPECT(refusal(own, "key.0 uint32", "key.0 text") != "");
+    EXPECT(refusal(own, "1 parts", "2 parts") != "");
+    EXPECT(own.open(next.options, 1) == "");
+    EXPECT(has(skein::node<second>(own.node).read(Get{}), R"("text":"a")"));
+    own.close();
+}
+
 // Without the file `versions`, as after a restore, the stored field itself stops the older program.
 void an_unknown_field_halts_the_replica(site &own)
 {
@@ -554,6 +572,94 @@ void new_names_wait_for_the_upgrade(site &own)
     EXPECT(skein::node<fourth>(own.node).read(Get{}) == "602");
 }
 
+// ---- ports ----
+
+struct Served {
+    explicit Served(int first_count) : count(first_count) {}
+    int count;
+};
+
+void routes_and_messages_reach_the_machine(site &own)
+{
+    using machine = Queues<void>;
+    skein::service<machine> service;
+    service.on_each_shard<Served>(100);
+    service.routes().route("POST", "/jobs", [](skein_http_exchange *x) {
+        skein::node<machine>().write(skein::body<Add>(x));
+        return skein::reply(x, 201, skein::shard_state<Served>().count);
+    });
+    service.on_message<skein::one_of<Take, Add>>([](const auto &message) {
+        skein::shard_state<Served>().count++;
+        return skein::node<machine>().write(message);
+    });
+    EXPECT(own.open(service.options, 1, "--listen=127.0.0.1:80 --messaging=tcp://127.0.0.1:70") ==
+           "");
+    auto post = [](const Add &add) {
+        const string body = skein::to_json(add);
+        const skein_http_field type{"content-type", "application/json"};
+        const skein_http_request request{
+            "POST", "http://127.0.0.1/jobs", &type, 1, body.data(), body.size(), false, nullptr,
+            {}};
+        char reply[100];
+        const int status = skein_sim_fetch(&request, reply, sizeof reply);
+        return std::to_string(status) + " " + reply;
+    };
+    EXPECT(skein::node<machine>(own.node).read(List{"q"}).empty());
+    EXPECT(post({"q", "a"}) == "201 100");
+    EXPECT(post({"q", "b", 0, {}, "refuse"}) == R"(409 {"error":"not today"})");
+    EXPECT(has(post({"q", "b", 0, {}, "bug"}), "500 "));
+
+    skein::msg_socket socket(SKEIN_MSG_REQ);
+    socket.connect("tcp://127.0.0.1:70");
+    auto ask = [&](const char *json) {
+        return THROWN(socket.request<void>(skein::raw_json{json}));
+    };
+    socket.request<void>(skein::named(Add{"q", "c"}));
+    EXPECT(socket.request<Job>(skein::named(Take{"q"})).id == "a");
+    EXPECT(ask(R"({"Take": {"queue": "q", "later": 1}})") == "nothing");
+    EXPECT(!socket.request<optional<Job>>(skein::named(Take{"q"})));
+    EXPECT(skein::shard_state<Served>().count == 104);
+    EXPECT(ask(R"({"Take": {}})") == "EREMOTEIO Take.queue is missing");
+    EXPECT(has(ask(R"({"List": {"queue": "q"}})"), "one of: Take Add"));
+    EXPECT(has(ask(R"({"Take": {"queue": "q"}, "Add": {}})"), "whose only key"));
+    EXPECT(THROWN(socket.request<void>(skein::named(Add{"q", "d", 0, {}, "refuse"}))) ==
+           "EREMOTEIO 409 not today");
+    own.close();
+}
+
+void sockets_carry_values(site &)
+{
+    skein::msg_socket server(SKEIN_MSG_REP), client(SKEIN_MSG_REQ), pub(SKEIN_MSG_PUB),
+        sub(SKEIN_MSG_SUB), push(SKEIN_MSG_PUSH), pull(SKEIN_MSG_PULL);
+    EXPECT(has(THROWN(server.listen("nonsense://")), "nonsense"));
+    server.listen("tcp://127.0.0.1:71");
+    client.connect("tcp://127.0.0.1:71");
+    skein::scope fibers;
+    fibers.spawn("serve", [&] {
+        return server.serve<Event>([](const Event &event, const skein_msg &message) {
+            if (event.rank < 0)
+                throw std::runtime_error("a secret");
+            return Event{event.id, event.rank + (message.peer != 0)};
+        });
+    });
+    EXPECT(client.request<Event>(Event{"a", 1}).rank == 2);
+    const string thrown = THROWN(client.request<Event>(Event{"a", -1}));
+    EXPECT(has(thrown, "EREMOTEIO") && !has(thrown, "secret"));
+
+    pub.listen("tcp://127.0.0.1:72");
+    sub.connect("tcp://127.0.0.1:72");
+    sub.subscribe("jobs");
+    EXPECT(skein_msg_wait_subscribers(pub.get(), "jobs", 4, 1, SKEIN_NEVER) == 0);
+    pub.publish("jobs", Event{"b", 2});
+    EXPECT(sub.recv<Event>().id == "b");
+
+    pull.listen("tcp://127.0.0.1:73");
+    push.connect("tcp://127.0.0.1:73");
+    push.send(Take{"q"});
+    EXPECT(THROWN(pull.recv<Event>()) == "id is missing");
+    EXPECT(has(THROWN(pull.recv<Event>(skein_deadline_in(SKEIN_MS))), "ETIMEDOUT"));
+}
+
 } // namespace
 
 int main(int, char **argv)
@@ -561,6 +667,9 @@ int main(int, char **argv)
     the_format_is_that_of_the_sample(argv[1]);
     passes(commands_are_whole_and_rows_are_ordered);
     passes(a_misreading_version_is_refused);
+    passes(a_snapshot_with_other_tables_is_refused);
+    passes(routes_and_messages_reach_the_machine);
+    passes(sockets_carry_values);
     passes(new_names_wait_for_the_upgrade, 2);
     EXPECT(has(simulate(an_unknown_field_halts_the_replica), "has the unknown field flag"));
     return failure_count > 0;
