@@ -9,7 +9,7 @@ sim_world_lib = static_library('skein_sim_world', draw_page, 'draw/draw.c',
   'world/disk_damage.c', 'world/disk_data.c', 'world/disk_journal.c', 'world/disk_map.c', 'world/extents.c',
   'world/story.c', 'world/story_op.c',
   'world/net/nat.c', 'world/net/net_datagram.c', 'world/net/net_line.c', 'world/net/net_options.c', 'world/marks.c', 'hunt/coverage.c', 'hunt/guide.c', 'hunt/hunt.c',
-  'runner/runner.c', 'runner/loop.c', 'runner/repeat.c', 'runner/shrinker.c',
+  'runner/runner.c', 'runner/loop.c', 'runner/repeat.c', 'runner/shrinker.c', 'runner/tail.c',
   'world/judge.c', 'world/raft_judge.c', 'world/heap.c', 'world/net/net_stream.c', 'world/queue.c', 'world/setting_text.c', 'world/trace.c', 'world/world.c',
   include_directories: inc, dependencies: [core, obs])
 sim_world = declare_dependency(link_with: sim_world_lib, include_directories: inc,
@@ -25,6 +25,7 @@ endif
 # What users get: their own programs on simulated machines (skein/sim.h).
 sim_user_lib = static_library('skein_sim_user', 'user/user.c', 'user/user_faults.c', 'user/user_log.c', 'user/user_main.c', 'user/user_marks.c', 'user/user_settings.c',
   'user/user_direct.c', 'user/user_network.c', 'user/user_draw.c', 'user/user_setup.c',
+  'user/user_cluster.c', 'user/user_story.c',
   sim_loader_sources, 'libc/linkage.c', 'libc/report.c',
   'program/command.c', 'program/files.c',
   'program/process.c', 'program/signals.c',

@@ -4,9 +4,6 @@
 
 #include "skein/sim_http.h"
 
-#define FLAGS " --peers 1=node1:7101,2=node2:7101,3=node3:7101 --data data --allow-plaintext"
-#define NODE(n) "./counters.so --listen 127.0.0.1:8000 --preset testing --node " #n FLAGS
-
 static int
 count_apples(struct skein_sim *sim, void *arg)
 {
@@ -29,9 +26,7 @@ main(int argc, char **argv)
 {
     struct skein_sim_program program = SKEIN_SIM_PROGRAM_INIT;
     struct skein_sim_setup setup = SKEIN_SIM_SETUP_INIT;
-    setup.machines[0] = NODE(1);
-    setup.machines[1] = NODE(2);
-    setup.machines[2] = NODE(3);
+    setup.cluster = "./counters.so --listen 127.0.0.1:8000 --preset testing";
     program.options.workload_main = count_apples;
     return skein_sim_main_with(&program, &setup, argc, argv);
 }

@@ -119,3 +119,25 @@ sim_files_copy(struct sim_disk *disk, const char *list, char out_why[SKEIN_WHY_B
     sim_command_deinit(&command);
     return is_copied;
 }
+
+int
+sim_files_put(struct sim_disk *disk, const char *path, const void *data, size_t count)
+{
+    struct sim_disk_faults *faults = sim_disk_faults(disk), kept = *faults;
+    const struct iovec whole = {(void *)(uintptr_t)data, count};
+    struct sim_inode *inode;
+    *faults = (struct sim_disk_faults){.slow_factor = 1};
+    int64_t rc = settle_parents(disk, path);
+    if (rc == 0)
+        rc = sim_disk_lookup(disk, path, SKEIN_FILE_RDWR | SKEIN_FILE_CREATE, &inode);
+    if (rc == 0) {
+        sim_disk_truncate(disk, inode, 0);
+        rc = sim_disk_write(disk, inode, &whole, 1, 0, 0, 1000);
+        sim_disk_sync(disk, inode);
+        sim_disk_release(disk, inode, false);
+    }
+    if (rc >= 0)
+        rc = settle_parents(disk, path);
+    *faults = kept;
+    return (int)rc;
+}

@@ -10,4 +10,7 @@
  * **Returns** false with the cause in @out_why. */
 bool sim_files_copy(struct sim_disk *disk, const char *list, char out_why[SKEIN_WHY_BYTES_MAX]);
 
+/* sim_files_put - durably replace the file @path, even on a full disk. **Returns** 0 or -errno. */
+int sim_files_put(struct sim_disk *disk, const char *path, const void *data, size_t count);
+
 #endif

@@ -24,6 +24,7 @@ struct shared {
     bool has_returned, has_leaked;
     struct sim_loop loop;
     struct sim_crashes crashes;
+    struct sim_tail tail;
     max_align_t data[];
 };
 
@@ -31,6 +32,7 @@ struct child {
     struct sim_job job;
     struct shared *shared;
     pid_t pid;
+    bool was_killed; /* from outside, as when a debugger quits */
     /* Both are NULL unless the job may be repeated. */
     struct sim_recording *recording;
     void *first_data; /* the job's data as it was before the run */
@@ -93,6 +95,7 @@ child_main(const struct sim_runner *runner, const struct child *child)
     }
     mem_prefer_huge_pages();
     sim_crashes = &child->shared->crashes;
+    sim_tail = runner->checks.keeps_tail ? &child->shared->tail : NULL;
     sim_loop_watch(&child->shared->loop, runner->checks.turn_seconds_max);
     if (child->recording)
         sim_repeat_enter(child->recording);
@@ -119,6 +122,14 @@ child_start(const struct sim_runner *runner, struct child *child)
     return child->pid < 0 ? -errno : 0;
 }
 
+/* Whether a signal comes from a person, a debugger or the kernel, and not from the seed's code. */
+static bool
+is_from_outside(int number)
+{
+    return number == SIGKILL || number == SIGTERM || number == SIGINT || number == SIGHUP ||
+           number == SIGQUIT;
+}
+
 static void
 note_end(struct child *child, int wait_status, const struct rusage *usage)
 {
@@ -139,8 +150,11 @@ note_end(struct child *child, int wait_status, const struct rusage *usage)
         snprintf(job->crash, sizeof(job->crash), "ended with status %d", WEXITSTATUS(wait_status));
     else
         job->status = WEXITSTATUS(wait_status);
-    if (job->status != 0)
+    child->was_killed = WIFSIGNALED(wait_status) && is_from_outside(WTERMSIG(wait_status));
+    if (job->status != 0) {
         job->crashes = child->shared->crashes;
+        job->tail = child->shared->tail;
+    }
 }
 
 /* **Returns** the index of the child that has ended, or -errno. */
@@ -183,6 +197,7 @@ void
 sim_job_print_notes(const struct sim_job *job)
 {
     sim_crashes_print(&job->crashes, stdout);
+    sim_tail_print(&job->tail, stdout);
     if (job->backtrace[0])
         printf("  stopped in: %s\n", job->backtrace);
     if (job->difference[0])
@@ -201,12 +216,14 @@ struct pool {
 };
 
 /* Decides whether to run a job a second time, to check that it is deterministic. A job that ran out
- * of processor time is not repeated, because it would only do so again. */
+ * of processor time is not repeated, because it would only do so again, and one that was killed
+ * has no end to compare. */
 static bool
 is_repeated(struct pool *pool, const struct child *child)
 {
     const struct sim_checks *checks = &pool->runner->checks;
-    if (!child->recording || child->job.backtrace[0] || child->job.status == EX_USAGE)
+    if (!child->recording || child->job.backtrace[0] || child->was_killed ||
+        child->job.status == EX_USAGE)
         return false;
     if (child->job.status != 0)
         return true;
@@ -228,7 +245,7 @@ repeat(struct pool *pool, struct child *first)
     again.recording = first->recording;
     first->recording = NULL;
     again.recording->is_repeating = true;
-    if (child_start(runner, &again) == 0 && await_any(&again, 1) == 0)
+    if (child_start(runner, &again) == 0 && await_any(&again, 1) == 0 && !again.was_killed)
         sim_repeat_compare(again.recording, job, &again.job);
     child_deinit(runner, &again);
     if (!job->difference[0] || job->status != 0)

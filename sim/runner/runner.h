@@ -7,6 +7,7 @@
 #include <stdint.h>
 
 #include "skein/error.h"
+#include "sim/runner/tail.h"
 #include "sim/world/story.h"
 
 /*
@@ -32,6 +33,7 @@ struct sim_job {
     char backtrace[1024]; /* set if the child was stopped for its processor time; else empty */
     char difference[512]; /* how a repetition differed, or empty */
     struct sim_crashes crashes; /* of a job that has failed */
+    struct sim_tail tail;       /* likewise */
 };
 
 /* What the runner checks in a simulation of skein/sim.h. If all fields are zero, nothing is
@@ -42,6 +44,7 @@ struct sim_checks {
     uint32_t repeat_every;
     bool finds_leaks;          /* if the program has LeakSanitizer */
     uint32_t turn_seconds_max; /* the processor time allowed for one turn of a machine */
+    bool keeps_tail;           /* of the application's story */
 };
 
 struct sim_runner {
@@ -60,10 +63,10 @@ struct sim_runner {
     bool (*next)(void *owner, struct sim_job *job);
     /* Called when a job has ended, in any order. Returning false kills the jobs that still run. */
     bool (*on_end)(void *owner, const struct sim_job *job);
-    struct sim_checks checks; /* sim_runner_one heeds only turn_seconds_max */
+    struct sim_checks checks; /* sim_runner_one repeats nothing */
 };
 
-/* sim_job_print_notes - print the job's crashes, backtrace and difference, below its result. */
+/* sim_job_print_notes - print the job's crashes, story, backtrace and difference. */
 void sim_job_print_notes(const struct sim_job *job);
 
 /* sim_runner_many - run jobs until there are no more. **Returns** 0, or -errno if no child could be

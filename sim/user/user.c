@@ -54,6 +54,7 @@ user_node_start(struct user_node *node)
     char why[SKEIN_WHY_BYTES_MAX];
     node->orders.restarts_at_once = false;
     node->has_excuse = false;
+    user_story_process(node, "starts");
     if (!node->command)
         sim_host_start(node->host);
     else if (!sim_process_start_program(node->process, node->command, why))
@@ -97,6 +98,7 @@ on_node_exit(struct sim_host *host, int result)
     if (node->orders.is_stopping && result == -SKEIN_ECANCELED)
         result = 0;
     node->status = has_main && result >= 0 ? result : result != 0;
+    user_story_process(node, result == 0 ? "ends" : "ends with an error");
     if (has_main && !node->orders.is_stopping) {
         node->failure_count = result != 0 ? node->failure_count + 1 : 0;
         snprintf(node->last_error, sizeof(node->last_error), "%s",
@@ -128,6 +130,7 @@ user_node_crash(struct user_node *node, bool power_loss, uint32_t torn_per_mille
         return;
     node->sim->result.crashes++;
     node->status = 128 + SIGKILL;
+    user_story_process(node, power_loss ? "loses power" : "is killed");
     sim_disk_faults(node->host->disk)->torn_per_mille = torn_per_mille;
     sim_host_crash(node->host, power_loss);
     restart_later(node);
@@ -195,6 +198,7 @@ open_world(struct skein_sim *sim)
     sim_world_open(world, options->seed, options->trace);
     world->owner = sim;
     world->reorders_names = sim->reorders;
+    user_story_init(&sim->story, options->trace != NULL, sim->cluster.shared.node_count > 0);
     user_diagnostics_open(sim);
     sim_hooks_install();
     sim->processes = mem_zalloc((options->node_count + 1) * sizeof(sim->processes[0]));
@@ -249,6 +253,8 @@ close_world(struct skein_sim *sim)
     for (uint32_t i = 0; i < sim->options.node_count; i++)
         mem_free(sim->nodes[i].command);
     mem_free(sim->processes);
+    user_story_deinit(&sim->story);
+    user_cluster_deinit(&sim->cluster);
 }
 
 static bool
@@ -411,6 +417,10 @@ skein_sim_run_with(const struct skein_sim_options *options, const struct skein_s
                    struct skein_sim_result *out_result)
 {
     OPTIONS_CHECK(sim_options, options, out_result->why);
+    struct skein_sim_setup expanded;
+    if (setup && !user_setup_expand(setup, options->node_count, &expanded, out_result->why))
+        return -SKEIN_EINVALID;
+    setup = setup ? &expanded : NULL;
     struct skein_sim sim = {.options = *options,
                             .setup = setup,
                             .yields = options->faults & SKEIN_SIM_YIELD,
@@ -433,6 +443,7 @@ skein_sim_run_with(const struct skein_sim_options *options, const struct skein_s
     if ((setup && !user_setup_check(setup, &sim.options, out_result->why)) ||
         is_refused(&sim.options, setup != NULL, out_result->why))
         return -SKEIN_EINVALID;
+    user_cluster_init(&sim.cluster, setup && setup->cluster ? options->node_count : 0);
     user_marks_start(&sim);
     struct sim_judge judge = {&sim, &sim.world.now_ns, on_violation, are_faults_on};
     judge.allows_divergence = sim.options.allowed & SKEIN_SIM_ALLOW_DIVERGENCE;

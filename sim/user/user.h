@@ -2,6 +2,9 @@
 #ifndef SIM_USER_H
 #define SIM_USER_H
 
+#include "base/hash/table.h"
+#include "core/stand_in_cluster.h"
+#include "core/story.h"
 #include "sim/program/process.h"
 #include "sim/world/world.h"
 #include "skein/sim.h"
@@ -40,6 +43,29 @@ struct user_exit {
     int result;
 };
 
+/* Bytes that last as long as the run, with a NUL after them. */
+struct user_text {
+    struct user_text *next;
+    size_t count;
+    char data[];
+};
+
+/* The nodes of setup.cluster. Without one, shared.node_count is 0. */
+struct user_cluster {
+    struct stand_in_cluster shared;
+    bool is_busy;             /* a fiber of the workload is giving an order */
+    uint32_t last_node;       /* that got one */
+    struct user_text *answer; /* to the present order; NULL until there is one */
+    int answer_rc;
+    struct user_text *backup, *texts;
+};
+
+struct user_story {
+    struct story shared;
+    bool is_told;
+    struct hash_table memories;
+};
+
 struct skein_sim {
     struct sim_world world;
     struct skein_sim_options options;
@@ -58,6 +84,8 @@ struct skein_sim {
     void *signal_stack;
     /* May change the machine, such as its disk, while it is down. NULL for users' programs. */
     void (*before_restart)(struct user_node *node);
+    struct user_cluster cluster;
+    struct user_story story;
 };
 
 /* user_node_crash - crash the node, which is restarted later. @torn_per_mille is the share of the
@@ -73,7 +101,14 @@ void user_node_start(struct user_node *node);
 extern struct user_session {
     const struct skein_sim_setup *setup; /* for skein_sim_run in a program's `run` */
     bool is_quiet;                       /* the programs' output is dropped */
+    FILE *story;                         /* for --story; else NULL */
+    const char *key;                     /* of --key; else NULL */
 } user_session;
+
+/* user_setup_expand - copy @setup, with the @node_count nodes of its cluster as its first machines.
+ * **Returns** false with the cause in @out_why. */
+bool user_setup_expand(const struct skein_sim_setup *setup, uint32_t node_count,
+                       struct skein_sim_setup *out_setup, char out_why[SKEIN_WHY_BYTES_MAX]);
 
 /* user_setup_check - check @setup and load its programs. It sets options->node_count.
  * **Returns** false with the cause in @out_why. */
@@ -88,6 +123,27 @@ const char *user_command_problem(const char *line);
 /* user_setup_add - give @host its process, and a node its command and files. */
 void user_setup_add(struct skein_sim *sim, struct sim_host *host);
 void user_setup_copy_files(struct skein_sim *sim, struct sim_disk *disk);
+
+/* ---- user_cluster.c ---- */
+
+void user_cluster_init(struct user_cluster *cluster, uint32_t node_count);
+void user_cluster_deinit(struct user_cluster *cluster);
+
+/* ---- user_story.c; its lines are dropped unless story.is_told ---- */
+
+void user_story_init(struct user_story *story, bool has_trace, bool has_cluster);
+void user_story_deinit(struct user_story *story);
+/* user_story_tell - `tell` of core/story.h, for the running machine. */
+uint64_t user_story_tell(const char *kind, uint64_t request, const void *data, size_t count,
+                         const char *format, ...) __attribute__((format(printf, 5, 6)));
+/* user_story_process - the node's process starts or ends, as @what says. */
+void user_story_process(struct user_node *node, const char *what);
+/* user_story_mark_restore - the workload restores the cluster, which concerns every key. */
+void user_story_mark_restore(void);
+/* user_story_log - @host has logged the line @text, which is without its newline. */
+void user_story_log(struct sim_host *host, const char *text, size_t count);
+/* user_story_print - print what runs have written to user_session.story. @key may be NULL. */
+void user_story_print(FILE *file, const char *key);
 
 /* user_draw - write the page for --html. @verdict is "passed" or the failure. */
 void user_draw(FILE *trace, const struct skein_sim_setup *setup,

@@ -11,6 +11,13 @@ user_draw(FILE *trace, const struct skein_sim_setup *setup, const struct skein_s
     char texts[SKEIN_SIM_NODES_MAX + 1][SIM_NAME_BYTES], figures[120];
     const char *names[SKEIN_SIM_NODES_MAX + 1];
     uint32_t count = (uint32_t)amount_min(options->node_count, SKEIN_SIM_NODES_MAX);
+    struct skein_sim_setup expanded;
+    char why[SKEIN_WHY_BYTES_MAX];
+    if (setup && setup->cluster && user_setup_expand(setup, count, &expanded, why)) {
+        setup = &expanded;
+        while (count < SKEIN_SIM_NODES_MAX && setup->machines[count])
+            count++;
+    }
     for (uint32_t i = 0; i <= count; i++) {
         (void)user_setup_name(setup, count, i + 1, texts[i]);
         names[i] = texts[i];

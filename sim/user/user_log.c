@@ -22,6 +22,8 @@ write_line(void *owner, const char *line, uint64_t line_bytes)
      * not change the hash. */
     if (world->trace.file && !watch_is_reporting(world->watch))
         sim_trace_tell(&world->trace, host->number, "log", "%.*s", bytes, line);
+    if (!watch_is_reporting(world->watch))
+        user_story_log(host, line, (size_t)bytes);
     if (!sim->sink)
         return;
     char text[1200];
@@ -50,7 +52,7 @@ user_diagnostics_add(struct skein_sim *sim, struct sim_host *host)
 {
     if (sim->setup) /* a program may turn its log on */
         host->sink.write = write_line;
-    if (!sim->sink && !sim->options.trace)
+    if (!sim->sink && !sim->story.is_told)
         return;
     host->sink.write = write_line;
     host->sink.level = sim->sink ? sim->sink->level : SKEIN_LOG_INFO;

@@ -27,6 +27,8 @@ static const char help[] =
     "  --faults LIST    The same as --set.\n"
     "  --aim            Aim faults at marks, arm the fault points of Skein's own code, and make\n"
     "                   skein_should_yield true now and then.\n"
+    "  --story          Print the application's requests, commands, replies and log lines.\n"
+    "  --key KEY        Print only the part of that story that is about KEY.\n"
     "  --trace          Print every event and log line.\n"
     "  --html FILE      Draw the run of one seed as a page for a browser.\n"
     "  --shrink         Search for a smaller failure of the seed, with fewer and shorter faults.\n"
@@ -38,8 +40,8 @@ static const char help[] =
 
 struct flags {
     uint64_t seed, seed_count, seconds, cpu_seconds, job_count;
-    const char *set, *html;
-    bool has_seed, aims, traces, shrinks, stops, helps;
+    const char *set, *html, *key;
+    bool has_seed, aims, traces, tells, shrinks, stops, helps;
 };
 
 /* ---- flags ---- */
@@ -78,6 +80,8 @@ parse(int argc, char **argv, struct flags *out, char out_why[SKEIN_WHY_BYTES_MAX
                                 {"--set", .text = &out->set},
                                 {"--faults", .text = &out->set},
                                 {"--html", .text = &out->html},
+                                {"--story", &out->tells},
+                                {"--key", &out->tells, .text = &out->key},
                                 {"--aim", &out->aims},
                                 {"--trace", &out->traces},
                                 {"--shrink", &out->shrinks},
@@ -128,6 +132,10 @@ are_usable(const struct skein_sim_program *program, const struct flags *flags,
         why = "--shrink applies to a single run; give --seed, and neither --seeds nor a hunt";
     else if (flags->html && (hunts || flags->seed_count || flags->shrinks))
         why = "--html draws a single run; leave out --seeds, --shrink and a hunt";
+    else if (flags->tells && (hunts || flags->seed_count || flags->shrinks || flags->html))
+        why = "--story and --key tell a single run; leave out --seeds, --shrink, --html and a hunt";
+    else if (flags->key && !flags->key[0])
+        why = "--key: give a text that the requests or commands contain";
     else if (!hunts && flags->job_count && (!flags->seed_count || flags->traces))
         why = "--jobs is for many seeds without --trace; add --seeds N or --hunt SECONDS";
     if (why)
@@ -137,8 +145,10 @@ are_usable(const struct skein_sim_program *program, const struct flags *flags,
 
 /* ---- seeds ---- */
 
-static const struct sim_checks checks = {
-    .repeat_every = REPEAT_EVERY, .turn_seconds_max = TURN_SECONDS_MAX, .finds_leaks = true};
+static const struct sim_checks checks = {.repeat_every = REPEAT_EVERY,
+                                         .turn_seconds_max = TURN_SECONDS_MAX,
+                                         .finds_leaks = true,
+                                         .keeps_tail = true};
 
 struct seed {
     uint64_t number;
@@ -321,6 +331,32 @@ draw(const struct skein_sim_program *program, const struct flags *flags)
     return rc != 0 ? rc : job.status;
 }
 
+/* Like drawing, telling the story ignores --trace. */
+static int
+tell(const struct skein_sim_program *program, const struct flags *flags)
+{
+    struct seed seed = {flags->seed, flags->aims};
+    struct sim_job job = {&seed};
+    struct command command = {program, flags};
+    FILE *story = tmpfile();
+    if (!story) {
+        fprintf(stderr, "%s: --story needs a temporary file: %s\n", program->command,
+                strerror(errno));
+        return EX_USAGE;
+    }
+    setvbuf(story, NULL, _IOLBF, 0); /* the child may crash */
+    user_session.story = story;
+    user_session.key = flags->key;
+    int rc = run_alone(&command, &job);
+    if (rc == 0 && job.status != EX_USAGE)
+        user_story_print(story, flags->key);
+    job.tail.has_application = false; /* it has just been printed */
+    if (rc == 0)
+        print_end(&command, &job);
+    fclose(story);
+    return rc != 0 ? rc : job.status;
+}
+
 /* ---- shrinking ---- */
 
 enum size { LENGTH, AIM, FIRST_FAULT, SIZE_COUNT = FIRST_FAULT + USER_SETTING_COUNT };
@@ -445,6 +481,19 @@ hunt(const struct skein_sim_program *program, const struct flags *flags)
     return rc;
 }
 
+static bool
+load_setup(const struct skein_sim_setup *setup, struct skein_sim_options *options,
+           char out_why[SKEIN_WHY_BYTES_MAX])
+{
+    struct skein_sim_setup expanded;
+    uint32_t node_count = options->node_count;
+    bool is_loaded = user_setup_expand(setup, node_count, &expanded, out_why) &&
+                     user_setup_check(&expanded, options, out_why);
+    if (setup->cluster) /* each run adds the other machines again */
+        options->node_count = node_count;
+    return is_loaded;
+}
+
 int
 skein_sim_main(const struct skein_sim_program *program, int argc, char **argv)
 {
@@ -474,19 +523,22 @@ skein_sim_main_with(const struct skein_sim_program *program, const struct skein_
     }
     /* Load the programs and install the hooks before forking, so that the processes of all seeds
      * inherit them. */
-    if (setup && !user_setup_check(setup, &named.options, why)) {
+    if (setup && !load_setup(setup, &named.options, why)) {
         fprintf(stderr, "%s: %s\n", named.command, why);
         return EX_USAGE;
     }
     sim_hooks_install();
     sim_calls_share();
     bool hunts = flags.seconds || flags.cpu_seconds;
-    user_session = (struct user_session){setup, hunts || flags.shrinks || flags.seed_count > 1};
+    user_session =
+        (struct user_session){setup, hunts || flags.shrinks || flags.tells || flags.seed_count > 1};
     int rc;
     if (hunts)
         rc = hunt(&named, &flags);
     else if (flags.shrinks)
         rc = shrink(&named, &flags);
+    else if (flags.tells)
+        rc = tell(&named, &flags);
     else if (flags.html)
         rc = draw(&named, &flags);
     else

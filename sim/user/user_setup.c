@@ -84,6 +84,28 @@ check_machine(const struct skein_sim_setup *setup, const struct skein_sim_option
 }
 
 bool
+user_setup_expand(const struct skein_sim_setup *setup, uint32_t node_count,
+                  struct skein_sim_setup *out_setup, char out_why[SKEIN_WHY_BYTES_MAX])
+{
+    *out_setup = *setup;
+    if (!setup->cluster)
+        return true;
+    bool fits = node_count >= 1 && node_count <= SKEIN_SIM_NODES_MAX;
+    for (uint32_t i = 0; fits && i < SKEIN_SIM_NODES_MAX; i++) {
+        out_setup->machines[i] = i < node_count ? setup->cluster : setup->machines[i - node_count];
+        fits = i + node_count < SKEIN_SIM_NODES_MAX || !setup->machines[i];
+    }
+    if (!fits)
+        snprintf(out_why, SKEIN_WHY_BYTES_MAX,
+                 "the cluster needs a node_count of at least 1, and with the other machines of at "
+                 "most SKEIN_SIM_NODES_MAX");
+    else if (name_bytes(setup->cluster) > 0)
+        snprintf(out_why, SKEIN_WHY_BYTES_MAX,
+                 "the cluster's machines are called nodeN; give its command without a name");
+    return fits && name_bytes(setup->cluster) == 0;
+}
+
+bool
 user_setup_check(const struct skein_sim_setup *setup, struct skein_sim_options *options,
                  char out_why[SKEIN_WHY_BYTES_MAX])
 {
@@ -138,6 +160,11 @@ user_setup_add(struct skein_sim *sim, struct sim_host *host)
         user_setup_name(sim->setup, sim->options.node_count, host->number, process->name);
     sim->world.trace.names[host->number] = process->name;
     process->sim = sim;
+    process->base.stand_in.number = host->number;
+    if (sim->story.is_told)
+        process->base.stand_in.story = &sim->story.shared;
+    if (sim->cluster.shared.node_count > 0)
+        process->base.stand_in.cluster = &sim->cluster.shared;
     process->is_node = host->number <= sim->options.node_count;
     process->shard_count = sim->options.shard_count;
     process->allowed = sim->options.allowed;

@@ -22,6 +22,18 @@ sim_story_crash(struct sim_host *host, const char *how)
     host->world->ending = (struct sim_ending){host->number, how};
 }
 
+/* A replica recovers from the loss of such files, so they do not explain a service's mistake. */
+static bool
+is_about_a_replica(const char *text)
+{
+    static const char *const parts[] = {".wal",     ".skc",        "/backup-",
+                                        "/history", "/partitions", "/identity"};
+    for (size_t i = 0; i < BASE_COUNT_OF(parts); i++)
+        if (strstr(text, parts[i]))
+            return true;
+    return false;
+}
+
 static void
 add_loss(struct sim_world *world, const char *text, bool is_major)
 {
@@ -29,7 +41,7 @@ add_loss(struct sim_world *world, const char *text, bool is_major)
     if (!ending->how || world->is_closing)
         return;
     sim_trace_tell(&world->trace, ending->node, "lost", "%s", text);
-    if (!sim_crashes)
+    if (!sim_crashes || (sim_crashes->omits_replicas && is_about_a_replica(text)))
         return;
     sim_crashes->count += ending->loss_count == 0;
     struct sim_crash *crash = &sim_crashes->ring[(sim_crashes->count - 1) % SIM_CRASHES_KEPT];

@@ -19,6 +19,7 @@ struct sim_crashes {
         uint64_t major_count; /* these come first */
         char losses[SIM_LOSSES_KEPT][SIM_LOSS_BYTES];
     } ring[SIM_CRASHES_KEPT];
+    bool omits_replicas; /* leave out the files that Skein keeps for a replica */
 };
 
 /* Where this process keeps those of its latest run. It may be NULL. */

@@ -14,6 +14,8 @@
 struct backend_op;
 struct skein_runtime_options;
 struct skein_signal;
+struct stand_in_cluster;
+struct story;
 
 #define STAND_IN_SHARDS_MAX 4
 #define STAND_IN_SIGNAL(number) (UINT64_C(1) << ((number)-1))
@@ -61,6 +63,9 @@ struct stand_in {
      * but in the simulator the shards of all machines share one thread.
      */
     void *http_parts[STAND_IN_SHARDS_MAX];
+    uint32_t number;                  /* the machine's, from 1 */
+    struct story *story;              /* core/story.h; NULL if nobody reads it */
+    struct stand_in_cluster *cluster; /* core/stand_in_cluster.h; NULL if the run has none */
 };
 
 /* NULL unless the code of a simulated machine is running. */

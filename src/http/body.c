@@ -7,6 +7,7 @@
 #include "core/owner.h"
 #include "http/blame.h"
 #include "http/exchange.h"
+#include "http/story.h"
 #include "skein/http_client.h"
 #include "skein/timer.h"
 
@@ -102,6 +103,8 @@ skein_http_await(struct skein_http_exchange *x, uint64_t deadline_ns)
     OBJECT_CHECK(x);
     OWNER_CHECK(x->shard);
     int rc = await_head(x, deadline_ns);
+    if (rc < 0 && http_story_is_on(x))
+        http_story_receive(x, rc, NULL, 0);
     return rc < 0 ? rc : x->status;
 }
 
@@ -120,11 +123,8 @@ read_decoded(struct skein_http_exchange *x, void *data, size_t count, uint64_t d
 }
 
 ssize_t
-skein_http_read(struct skein_http_exchange *x, void *data, size_t count, uint64_t deadline_ns)
+http_read(struct skein_http_exchange *x, void *data, size_t count, uint64_t deadline_ns)
 {
-    OBJECT_CHECK(x);
-    OWNER_CHECK(x->shard);
-    USAGE_REQUIRE(count > 0, "`count` is 0; pass at least 1");
     struct http_incoming *in = &x->in;
     int rc = await_head(x, deadline_ns);
     if (rc < 0)
@@ -143,12 +143,21 @@ skein_http_read(struct skein_http_exchange *x, void *data, size_t count, uint64_
     return n;
 }
 
-int
-skein_http_body(struct skein_http_exchange *x, const char **out_data, size_t *out_bytes,
-                uint64_t deadline_ns)
+ssize_t
+skein_http_read(struct skein_http_exchange *x, void *data, size_t count, uint64_t deadline_ns)
 {
     OBJECT_CHECK(x);
     OWNER_CHECK(x->shard);
+    USAGE_REQUIRE(count > 0, "`count` is 0; pass at least 1");
+    ssize_t n = http_read(x, data, count, deadline_ns);
+    if (http_story_is_on(x))
+        http_story_receive(x, n, data, n > 0 ? (size_t)n : 0);
+    return n;
+}
+
+static int
+read_body(struct skein_http_exchange *x, uint64_t deadline_ns)
+{
     struct http_buffer *body = &x->in.body;
     int rc = await_head(x, deadline_ns);
     if (rc == 0 && !body->data && x->in.length != HTTP_LENGTH_UNKNOWN)
@@ -164,8 +173,22 @@ skein_http_body(struct skein_http_exchange *x, const char **out_data, size_t *ou
         body->end += (size_t)n;
         x->in.body_complete = n == 0;
     }
+    return rc < 0 ? http_blame_peer(x, rc, NULL) : 0;
+}
+
+int
+skein_http_body(struct skein_http_exchange *x, const char **out_data, size_t *out_bytes,
+                uint64_t deadline_ns)
+{
+    OBJECT_CHECK(x);
+    OWNER_CHECK(x->shard);
+    struct http_buffer *body = &x->in.body;
+    bool was_complete = x->in.body_complete;
+    int rc = read_body(x, deadline_ns);
+    if (!was_complete && http_story_is_on(x))
+        http_story_receive(x, rc, body->data, body->end);
     if (rc < 0)
-        return http_blame_peer(x, rc, NULL);
+        return rc;
     body->data[body->end] = '\0';
     *out_data = body->data;
     if (out_bytes)
@@ -242,6 +265,8 @@ send_part(struct skein_http_exchange *x, const void *data, size_t count, bool la
         (void)skein_http_add_header(x, "User-Agent", x->out.user_agent);
     if (x->out.refused)
         return failure_record(-SKEIN_EINVALID, 0, "an outgoing message has an invalid header");
+    if (http_story_is_on(x))
+        http_story_send(x, data, count);
     return x->out.coding ? x->out.coding->send(x, data, count, last, deadline_ns)
                          : http_send_raw(x, data, count, last, deadline_ns);
 }

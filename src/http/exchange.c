@@ -53,6 +53,13 @@ http_exchange_deinit(struct skein_http_exchange *x)
     http_buffer_deinit(&x->in.body, x->budget);
     if (x->in.encoded.data)
         http_buffer_deinit(&x->in.encoded, x->budget);
+    if (x->events) {
+        struct http_event_reader *events = x->events;
+        struct http_buffer *buffers[] = {&events->input, &events->name, &events->data,
+                                         &events->next_id, &events->id};
+        for (size_t i = 0; i < BASE_COUNT_OF(buffers); i++)
+            http_buffer_deinit(buffers[i], x->budget);
+    }
     while (x->blocks) {
         struct http_block *block = x->blocks;
         x->blocks = block->next;

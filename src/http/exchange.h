@@ -116,6 +116,16 @@ struct http_routing {
     size_t next; /* the index of the next middleware */
 };
 
+/* A response that is read as server-sent events (client/events.c). */
+struct http_event_reader {
+    struct http_buffer input;
+    size_t scanned_bytes;                   /* of the input, which have no line break */
+    uint64_t bytes_max;                     /* of one event */
+    struct http_buffer name, data, next_id; /* of the event that is being read */
+    struct http_buffer id;                  /* as of the last complete event */
+    bool has_begun, was_cr, is_delivered;
+};
+
 struct skein_http_exchange {
     uint64_t magic; /* base/usage.h */
     const struct http_exchange_ops *ops;
@@ -147,6 +157,9 @@ struct skein_http_exchange {
     struct http_value *values;   /* the values of skein_http_set_value, newest first */
     char *free_begin, *free_end; /* the free memory of skein_http_alloc */
     struct http_block *blocks;
+    struct http_event_reader *events; /* NULL until skein_http_read_event */
+    uint64_t story_line;              /* these two are for http/story.h */
+    bool is_status_told;
 };
 
 /* http_exchange_init - initialize @x. Its first allocations come from @memory, which must be
@@ -178,6 +191,9 @@ http_has_hints(const struct skein_http_exchange *x)
     return x->tap && x->tap->hints.count > 0;
 }
 
+/* http_read - skein_http_read, without its checks and without telling the simulator. */
+ssize_t http_read(struct skein_http_exchange *x, void *data, size_t count,
+                  uint64_t deadline_ns) SKEIN_MUST_CHECK;
 /* http_read_raw, http_send_raw - read and send below the content coding. */
 ssize_t http_read_raw(struct skein_http_exchange *x, void *data, size_t count,
                       uint64_t deadline_ns) SKEIN_MUST_CHECK;

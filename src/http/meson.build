@@ -6,7 +6,7 @@ http_zlib = get_option('gzip').allowed() ? libs['zlib'] : not_found
 have_http2 = nghttp2.found()
 
 http_sources = files('body.c', 'buffer.c', 'exchange.c', 'fields.c', 'gzip.c', 'io.c', 'json.c',
-  'status.c', 'text.c', 'trace.c', 'url.c',
+  'status.c', 'story.c', 'text.c', 'trace.c', 'url.c',
   'front/blocks.c', 'front/front.c', 'h1/call.c', 'h1/input.c', 'h1/output.c', 'h1/parse.c', 'h1/probe.c', 'h1/serve.c',
   'server/listen.c', 'server/main.c', 'server/observe.c', 'server/reply.c', 'server/router.c',
   'server/server.c', 'server/auth.c', 'server/limiter.c', 'server/negotiate.c',
@@ -16,7 +16,7 @@ http_sources += files('ws/conn.c', 'ws/decoder.c', 'ws/deflate.c', 'ws/extension
   'ws/group.c', 'ws/handshake.c', 'ws/leave.c', 'ws/read_ahead.c', 'ws/send.c', 'ws/stream.c')
 http_sources += files('front/verdicts.c', 'files/copy.c', 'files/lookup.c', 'files/send.c', 'server/media_type.c', 'proxy/head.c',
   'proxy/pass.c', 'proxy/proxy.c', 'proxy/tunnel.c', 'proxy/watch.c', 'h1/splice.c',
-  'client/verdict.c')
+  'client/events.c', 'client/verdict.c')
 http_sources += files('form/cookie.c', 'form/multipart.c', 'form/multipart_write.c',
   'form/remote.c', 'form/values.c')
 http_sources += files('blame.c', 'front/clients.c', 'server/value.c')

@@ -17,6 +17,7 @@
 #include "node/memory.h"
 #include "node/process.h"
 #include "node/service.h"
+#include "node/sim/cluster.h"
 #include "replica/recovery/quorum_rescue.h"
 #include "skein/call.h"
 #include "skein/file.h"
@@ -168,7 +169,8 @@ create(struct skein_node **out_user, const struct skein_node_options *options,
     out_schema->settings_bytes = NODE_OWN_SETTINGS_AT + options->settings_bytes;
     user->node.settings = mem_zalloc(out_schema->settings_bytes);
     if ((rc = check_rows(&user->options, out_schema, out_why)) < 0 ||
-        (rc = node_ports_init(user, out_why)) < 0) {
+        (rc = node_ports_init(user, out_why)) < 0 ||
+        (rc = node_sim_set_defaults(user->rows, out_schema->option_count, out_why)) < 0) {
         destroy(user);
         return rc;
     }

@@ -15,6 +15,7 @@
 #include "net/addr.h"
 #include "net/local_addr.h"
 #include "node/monitoring/scrape.h"
+#include "node/sim/cluster.h"
 #include "obs/log.h"
 #include "skein/shard.h"
 #include "skein/tls.h"
@@ -185,7 +186,9 @@ int
 node_find_place(struct node *node, void (*on_standby)(void), char out_why[512])
 {
     node->on_standby = on_standby;
-    int rc = node_keys_load(node, out_why);
+    int rc = node_sim_restore(node->settings, out_why);
+    if (rc == 0)
+        rc = node_keys_load(node, out_why);
     if (rc == 0 && node->settings->names.count > 0)
         rc = await_names(node, out_why);
     if (rc == 0)

@@ -10,6 +10,7 @@
 #include "config/program.h"
 #include "core/process/headroom.h"
 #include "net/addr.h"
+#include "node/sim/cluster.h"
 #include "replica/api/shortage.h"
 #include "replica/control.h"
 #include "replica/options.h"
@@ -131,6 +132,7 @@ open_replicas(struct skein_node *user, char out_why[512])
     partition_api_attach(user->machine.partitions, user->replicas.root, user->replicas.host);
     partition_api_observe(user->machine.partitions, node_record_request, user);
     node_draw_splits(user);
+    node_sim_take_orders(user);
     const struct shortage_options shortage = {.account = user->replicas.account,
                                               .is_witness = settings->replica.witness,
                                               .frees = user->options.frees,

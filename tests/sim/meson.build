@@ -21,6 +21,12 @@ if not link_static
   test('sim/storage', executable('sim_storage_test', 'storage_test.c', include_directories: inc,
       dependencies: [skein_sim_dep, cmocka]), depends: [storage, libskein_files],
     workdir: meson.current_build_dir(), suite: ['unit', 'unsanitized'], timeout: 120)
+  if have_tls and have_msg and jansson.found()
+    tally = shared_module('tally', 'tally.c', name_prefix: '', dependencies: skein_dep)
+    test('sim/service', executable('sim_service_test', 'service_test.c', include_directories: inc,
+        dependencies: [skein_sim_dep, cmocka]), depends: [tally, libskein_files],
+      workdir: meson.current_build_dir(), suite: ['unit', 'unsanitized'], timeout: 300)
+  endif
   if have_http2 and have_cluster
     test('sim/examples', find_program('examples_test.sh'), args: meson.project_build_root(),
       depends: installable, suite: ['program', 'full', 'unsanitized'], timeout: 600)

@@ -11,6 +11,7 @@
 #include <stdint.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mman.h>
 #include <sys/random.h>
 #include <sys/wait.h>
 #include <time.h>
@@ -606,6 +607,7 @@ a_node_main_runs_beside_a_program(void **state)
 }
 
 static char output[16384];
+static int (*run_seed)(const struct skein_sim_options *given, struct skein_sim_result *out_result);
 
 /* Runs the command line in a child, and returns its status. */
 static int
@@ -618,6 +620,7 @@ run_main(const struct skein_sim_setup *machines, const char *flag, const char *v
         struct skein_sim_program program = SKEIN_SIM_PROGRAM_INIT;
         char *argv[] = {(char *)"test", (char *)flag, (char *)value, NULL};
         program.options = options;
+        program.run = run_seed;
         dup2(fileno(file), STDOUT_FILENO);
         dup2(fileno(file), STDERR_FILENO);
         exit(skein_sim_main_with(&program, machines, 3, argv));
@@ -666,6 +669,33 @@ a_program_must_replay(void **state)
     assert_has(output, "seed 1: FAILED");
     assert_has(output, "not deterministic");
     assert_has(output, "is the first that differs: ");
+}
+
+static bool *was_killed; /* shared by the processes of a seed's runs */
+
+/* Quitting a debugger kills the seed's process in this way. */
+static int
+get_killed_once(const struct skein_sim_options *given, struct skein_sim_result *out_result)
+{
+    int rc = skein_sim_run(given, out_result);
+    if (!*was_killed) {
+        *was_killed = true;
+        raise(SIGKILL);
+    }
+    return rc;
+}
+
+static void
+a_killed_seed_is_not_compared(void **state)
+{
+    was_killed = mmap(NULL, 1, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+    script = do_nothing;
+    run_seed = get_killed_once;
+    assert_int_equal(run_main(&setup, "--seed", "1"), 1);
+    run_seed = NULL;
+    munmap(was_killed, 1);
+    assert_has(output, "ended by signal 9");
+    assert_null(strstr(output, "not deterministic"));
 }
 
 static void
@@ -726,6 +756,7 @@ main(int argc, char **argv)
         TEST(a_state_machine_must_do_the_same_everywhere),
         TEST(a_node_main_must_replay),
         TEST(a_program_must_replay),
+        TEST(a_killed_seed_is_not_compared),
         TEST(a_hunt_knows_the_marks_of_programs),
         TEST(a_run_is_drawn),
     };

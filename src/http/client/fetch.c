@@ -7,6 +7,7 @@
 #include "base/options.h"
 #include "core/failure.h"
 #include "core/owner.h"
+#include "core/story.h"
 #include "http/client/client.h"
 #include "http/client/resend.h"
 #include "http/trace.h"
@@ -179,6 +180,11 @@ begin_at(struct http_origin *origin, const struct hop *hop, bool verify,
     int rc = http_origin_begin(origin, verify, &x, deadline_ns);
     if (rc != 0 && hop->request.out_why)
         http_origin_explain(origin, rc, hop->request.out_why);
+    if (rc != 0 && story_is_on())
+        stand_in->story->tell("http", 0, NULL, 0, "%s %s://%s%.*s -> not sent: %s",
+                              hop->request.method, hop->url.secure ? "https" : "http",
+                              hop->url.authority, (int)hop->url.target_bytes, hop->url.target,
+                              skein_error_name(rc));
     if (rc != 0)
         return rc;
     if (hop->tap)

@@ -12,6 +12,7 @@
 #include "http/client/client.h"
 #include "http/h1/h1.h"
 #include "http/h2/h2.h"
+#include "http/story.h"
 #include "http/trace.h"
 #include "net/pool/pool_internal.h"
 #include "skein/log.h"
@@ -275,6 +276,8 @@ skein_http_close(struct skein_http_exchange *x)
     USAGE_REQUIRE(x->call != NULL,
                   "the exchange belongs to a server; return from the handler instead of closing "
                   "it"); /* a server's exchange ends when its handler returns */
+    if (story_is_on())
+        http_story_receive(x, 0, NULL, 0);
     if (x->span)
         http_trace_close(x);
     struct http_call call = *x->call;

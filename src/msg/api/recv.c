@@ -5,6 +5,7 @@
 #include "base/mem.h"
 #include "base/usage.h"
 #include "msg/pattern.h"
+#include "msg/story.h"
 
 #define CAPACITY_MIN 4
 
@@ -283,6 +284,8 @@ take_work(struct skein_msg_socket *socket, struct skein_msg *out_messages, size_
     }
     if (socket->pattern == SKEIN_MSG_ROUTER)
         msg_router_label(socket, out_messages, taken_count);
+    if (story_is_on())
+        msg_story_received(socket, out_messages, taken_count);
     return (int)taken_count;
 }
 
@@ -301,6 +304,8 @@ skein_msg_recv_batch(struct skein_msg_socket *socket, struct skein_msg *out_mess
     count = take(socket, out_messages, msg_min(count, INT32_MAX));
     if (socket->pattern == SKEIN_MSG_ROUTER)
         msg_router_label(socket, out_messages, count);
+    if (story_is_on())
+        msg_story_received(socket, out_messages, count);
     return (int)count;
 }
 
@@ -319,5 +324,7 @@ skein_msg_recv(struct skein_msg_socket *socket, struct skein_msg *out_message, u
     take(socket, out_message, 1);
     if (socket->pattern == SKEIN_MSG_ROUTER)
         msg_router_label(socket, out_message, 1);
+    if (story_is_on())
+        msg_story_received(socket, out_message, 1);
     return 0;
 }

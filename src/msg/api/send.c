@@ -6,6 +6,7 @@
 #include "base/usage.h"
 #include "core/failure.h"
 #include "msg/pattern.h"
+#include "msg/story.h"
 #include "msg/codec/trace.h"
 
 /* This is always inlined, because the compiler would otherwise emit a call, which costs a tenth of
@@ -75,7 +76,10 @@ send_run(struct skein_msg_socket *socket, const struct skein_msg *messages, size
     struct msg_peer *peer = socket->peers.ready[0];
     if (peer->dialect != SKEIN_MSG_DIALECT_MSG || peer->role != ROLE_PLAIN || !peer->writing)
         return 0;
-    return msg_native_send_run(peer, messages, count);
+    count = msg_native_send_run(peer, messages, count);
+    if (story_is_on())
+        msg_story_sent(messages, count);
+    return count;
 }
 
 int
@@ -101,6 +105,8 @@ skein_msg_send_batch(struct skein_msg_socket *socket, const struct skein_msg *me
             mem_free(traced);
         if (MSG_UNLIKELY(rc < 0))
             return i > 0 ? (int)i : failure_of(rc, FAILURE_UPSTREAM, "sending a message");
+        if (story_is_on())
+            msg_story_sent(&messages[i], 1);
         if (MSG_UNLIKELY(socket->yield_due))
             msg_socket_yield(socket, deadline_ns);
         else if (has_runs)

@@ -9,6 +9,7 @@
 #include "msg/pattern.h"
 #include "msg/codec/trace.h"
 #include "msg/stats.h"
+#include "msg/story.h"
 
 /* Ids have 31 bits, as SP requires. 0 belongs to the health checks of msg-rs. */
 #define ID_MASK UINT32_C(0x7fffffff)
@@ -369,6 +370,7 @@ skein_msg_request(struct skein_msg_socket *socket, const struct skein_msg *reque
     int rc = socket->pattern != SKEIN_MSG_REQ ? -EOPNOTSUPP : socket->closing ? -SKEIN_ECLOSED : 0;
     if (rc == 0 && deadline_ns == SKEIN_MSG_NOW)
         rc = -SKEIN_ETIMEDOUT;
+    uint64_t line = rc == 0 && story_is_on() ? msg_story_tell("request", 0, request) : 0;
     struct skein_msg *traced = trace_may_be_on() ? msg_trace_attach(request) : NULL;
     if (rc == 0 && (rc = msg_outgoing_init(&out, socket, traced ? traced : request)) == 0) {
         uint64_t own_ns = request->deadline_ns;
@@ -392,6 +394,8 @@ skein_msg_request(struct skein_msg_socket *socket, const struct skein_msg *reque
         }
     }
     reply.status = rc;
+    if (line)
+        (void)msg_story_tell("reply", line, &reply);
     *out_reply = reply;
     return failure_of(rc, flags, "messaging request");
 }

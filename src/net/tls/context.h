@@ -143,6 +143,8 @@ int tls_verify_peer(struct tls_session *session);
 bool tls_checks_clients(const struct tls_session *session);
 /* tls_system_trust_preload - read the system's authorities off the shard's thread. Suspends. */
 void tls_system_trust_preload(void);
+/* tls_simulated_authorities - what replaces them in a simulated cluster (simulated.h), or NULL. */
+gnutls_x509_trust_list_t tls_simulated_authorities(void);
 
 /* tls_ticket_offer - give the session a stored ticket for @server, which is then forgotten. */
 void tls_ticket_offer(struct tls_session *session, const uint8_t server[DIGEST_BYTES]);

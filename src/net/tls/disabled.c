@@ -11,6 +11,7 @@
 #include "net/tls/expiry.h"
 #include "net/tls/open.h"
 #include "net/tls/secret.h"
+#include "net/tls/simulated.h"
 #include "net/tls/transport.h"
 #include "skein/tls.h"
 
@@ -164,4 +165,16 @@ bool
 tls_lasting_secret(struct skein_tls *tls, uint8_t out_secret[DIGEST_BYTES])
 {
     return false;
+}
+
+int
+tls_simulated_key(uint32_t node, struct skein_key *out_key)
+{
+    return -EOPNOTSUPP;
+}
+
+int
+tls_simulated_node(uint32_t node, struct tls_simulated_node *out_node)
+{
+    return -EOPNOTSUPP;
 }

@@ -5,7 +5,7 @@ have_tls = gnutls.found()
 tls_sources = files('../identity/public_key.c', 'failure.c', 'watch.c')
 if have_tls
   tls_sources += files('../identity/key.c', 'context.c', 'credentials.c', 'expiry.c', 'explain.c',
-    'handshake.c', 'names.c', 'self_signed.c', 'session.c', 'steady.c', 'stream.c', 'ticket.c', 'verify.c')
+    'handshake.c', 'names.c', 'self_signed.c', 'session.c', 'simulated.c', 'steady.c', 'stream.c', 'ticket.c', 'verify.c')
   libskein_deps += gnutls
 else
   tls_sources += files('disabled.c')

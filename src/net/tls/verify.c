@@ -6,6 +6,7 @@
 
 #include "base/callback.h"
 #include "core/io/work.h"
+#include "core/stand_in.h"
 #include "net/authorities.h"
 #include "net/identity/key_der.h"
 #include "net/tls/context.h"
@@ -42,10 +43,17 @@ load_once(void *unused)
     return pthread_once(&system_once, load_system_authorities);
 }
 
+static bool
+is_in_simulated_cluster(void)
+{
+    return stand_in && stand_in->cluster;
+}
+
 void
 tls_system_trust_preload(void)
 {
-    work_own(load_once, NULL);
+    if (!is_in_simulated_cluster())
+        work_own(load_once, NULL);
 }
 
 bool
@@ -113,7 +121,9 @@ check_chain(struct tls_session *session, gnutls_x509_crt_t *chain, unsigned coun
             const char *subject)
 {
     gnutls_x509_trust_list_t authorities = session->credentials->authorities;
-    if (!authorities) {
+    if (!authorities && is_in_simulated_cluster()) {
+        authorities = tls_simulated_authorities();
+    } else if (!authorities) {
         load_once(NULL);
         authorities = system_authorities;
     }

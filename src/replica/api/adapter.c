@@ -10,7 +10,7 @@
 #include "base/options.h"
 #include "base/usage.h"
 #include "core/owner.h"
-#include "core/stand_in.h"
+#include "core/story.h"
 #include "core/why.h"
 #include "replica/audit.h"
 #include "replica/replica.h"
@@ -479,7 +479,10 @@ adapter_apply_guarded(struct adapted *adapted, const struct replica_command *com
     sum_changes(adapted, guard);
     adapter_undo_begin(adapted, guard);
     guard_begin(adapted, guard);
+    uint64_t line = story_is_on() ? adapter_story_command(adapted, command) : 0;
     run_apply(adapted, command, out);
+    if (line)
+        adapter_story_reply(line, guard, out, reply_at);
     guard_end(adapted, guard, command->time_ms);
     adapter_undo_end(adapted, guard, out, reply_at);
     if (audit_is_on()) {
@@ -537,7 +540,12 @@ refuse_in_query(const void *arg, const void *key, size_t key_bytes)
 void
 adapter_query(void *machine, const struct replica_command *command, struct wire_writer *out)
 {
-    adapter_query_guarded(machine, command, &(struct table_guard){0}, out);
+    struct table_guard guard = {0};
+    size_t reply_at = out->count;
+    uint64_t line = story_is_on() ? adapter_story_query(machine, command) : 0;
+    adapter_query_guarded(machine, command, &guard, out);
+    if (line)
+        adapter_story_reply(line, &guard, out, reply_at);
 }
 
 void

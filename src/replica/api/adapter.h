@@ -134,6 +134,18 @@ uint64_t adapter_cluster_id(const struct adapted *adapted);
 /* adapter_migrate - as in struct replica_upgrade_ops. */
 void adapter_migrate(void *machine, const struct replica_command *step, struct wire_writer *next);
 
+/* ---- adapter_story.c, only if story_is_on ---- */
+
+/* These two precede the machine's callback. **Returns** 0, or the line that
+ * adapter_story_reply must then get. */
+__attribute__((cold)) uint64_t adapter_story_command(const struct adapted *adapted,
+                                                     const struct replica_command *command);
+__attribute__((cold)) uint64_t adapter_story_query(const struct adapted *adapted,
+                                                   const struct replica_command *query);
+/* adapter_story_reply - the reply is what @out, which may be NULL, has from @reply_at on. */
+__attribute__((cold)) void adapter_story_reply(uint64_t line, const struct table_guard *guard,
+                                               const struct wire_writer *out, size_t reply_at);
+
 /* ---- adapter_audit.c, only if audit_is_on ---- */
 
 /* adapter_audit_query - tell the simulator of a client's @query. */

@@ -19,6 +19,7 @@
 #include "cluster/partition/replica/owner.h"
 #include "core/failure.h"
 #include "core/smp/call.h"
+#include "core/story.h"
 #include "replica/api/api.h"
 #include "replica/edition.h"
 #include "replica/locks/locks.h"
@@ -596,6 +597,10 @@ partition_api_request(struct skein_partitions *node, const struct skein_partitio
         rc = check_read(node, &keys);
     if (node->observe)
         node->observe(node->observer_arg, request->write, began_ns, rc);
+    if (rc < 0 && story_is_on())
+        stand_in->story->tell("failed", 0, request->command, request->command_bytes,
+                              "%s for the %s", skein_error_name(rc),
+                              request->write ? "write" : "read");
     if (rc < 0)
         bytes_unref(&call.reply);
     *out_reply = call.reply;

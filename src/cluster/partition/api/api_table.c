@@ -5,6 +5,7 @@
 
 #include "base/hash/hash_slot.h"
 #include "cluster/partition/api/commands.h"
+#include "core/story.h"
 #include "replica/audit.h"
 #include "replica/divide.h"
 #include "replica/fence.h"
@@ -145,7 +146,10 @@ partition_table_query(struct adapted *adapted, const struct replica_command *que
     struct slot_rule rule = {0};
     size_t reply_at = reply->count;
     aim(adapted, query->data, &rule.guard);
+    uint64_t line = story_is_on() ? adapter_story_query(adapted, query) : 0;
     adapter_query_guarded(adapted, query, &rule.guard, reply);
+    if (line)
+        adapter_story_reply(line, &rule.guard, reply, reply_at);
     if (rule.guard.is_foreign && !rule.guard.has_read_foreign) {
         struct bytes answer = {0};
         if (reply->count > reply_at)
