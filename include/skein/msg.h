@@ -343,6 +343,7 @@ struct skein_msg_handshake {
     bool accepted;                  /* this side listened */
     struct skein_identity identity; /* the transport's; a hook may replace it */
     const char *failure;            /* a hook that fails may name the cause, as a static text */
+    void *internal;
     uint64_t reserved[4];
 };
 

@@ -123,8 +123,9 @@ int skein_node_manage(struct skein_node *node, const char *operation, const char
 /*
  * skein_node_key_role, skein_node_token_role - get the role that the cluster gives to a public key
  * or to a token. A member's key is an admin unless a grant says otherwise. An unknown key, and a
- * token that is NULL, malformed, expired or revoked, have SKEIN_ROLE_NONE, which is also the result
- * after an error. Both run on any shard, and suspend.
+ * token that is NULL, malformed, expired, revoked or an application's (skein/token.h), have
+ * SKEIN_ROLE_NONE, which is also the result after an error. Both run on any shard, and may suspend.
+ * A shard answers a repeated check of a token from its own memory.
  * @linearizable: first wait, for at most --command-timeout-ms, until this node has every change
  * that was acknowledged before the call. Otherwise a revocation takes effect within seconds, and a
  * node that reaches no other node goes by the newest rules that it has had.

@@ -131,7 +131,8 @@ enum skein_identity_kind {
 /* What the transport has proved about the peer. */
 struct skein_identity {
     enum skein_identity_kind kind;
-    /* KEY: the public key. CERTIFICATE: the SHA-256 of its public key. Otherwise zero. */
+    /* KEY: the public key. CERTIFICATE: the SHA-256 of its public key. NAME: zero, or what the hook
+     * of skein/token.h needs to find the token. Otherwise zero. */
     uint8_t key[SKEIN_IDENTITY_KEY_BYTES];
     char name[SKEIN_IDENTITY_NAME_BYTES];
 };

@@ -16,8 +16,8 @@ extern "C" {
  *
  *     skein api create-token name=acme scopes=submit,follow:acme/
  *
- *     rc = skein_http_use(router, "/jobs", skein_token_http, "submit");
- *     endpoint.hook = skein_token_hook("work");
+ *     {SKEIN_HTTP_USE, "/jobs", skein_token_http, "submit"},       a row of the node's `routes`
+ *     options.messaging_hook = skein_token_hook("work");
  *
  *     const struct skein_token *token = skein_token_of_request(x);
  *     if (!skein_token_allows(token, "follow", prefix, strlen(prefix)))
@@ -57,16 +57,20 @@ struct skein_token {
 bool skein_token_allows(const struct skein_token *token, const char *scope, const void *key,
                         size_t key_bytes);
 
-/* ---- ports; each takes the scope that all its clients need, which is borrowed, or NULL ---- */
+/* ---- ports ---- */
+
+/* The @scope of these functions is borrowed, and clients need it for every key. With NULL any valid
+ * token passes, and the handler judges its scopes. */
 
 /*
  * skein_token_http - middleware: require "Authorization: Bearer TOKEN". A GET may instead have the
  * query parameter `access_token`, because a browser's EventSource and WebSocket cannot set a
  * header. The answer is 401 without a valid token, 403 without the scope, and 503 if the node
  * cannot tell. An EventSource would give up after a 503, so its connection is closed instead.
+ * That parameter is removed from skein_http_target, so that no log gets it.
  *
- * When the token ends, the response is aborted and the handler's fiber is cancelled. A handler that
- * has not begun its response gets one more second.
+ * When the token ends, the response is aborted and the handler's fiber is cancelled. A request
+ * whose response has not begun may still complete within its first second.
  */
 int skein_token_http(struct skein_http_exchange *x, void *scope);
 
@@ -91,7 +95,7 @@ struct skein_msg_hook skein_token_hook(const char *scope);
  * skein_token_of_peer - get the token behind the @identity of a message, of an event, or of a call
  * of `authorize`. **Runs on** the socket's shard, and does not suspend.
  * **Returns** false, with a zeroed @out_token that allows nothing, if the peer did not pass
- * skein_token_hook or its token has ended since.
+ * skein_token_hook, or was disconnected because its token has ended.
  */
 bool skein_token_of_peer(const struct skein_identity *identity, struct skein_token *out_token);
 
@@ -110,7 +114,8 @@ int skein_token_check(struct skein_node *node, const char *text, struct skein_to
 /*
  * skein_token_create, skein_token_revoke - run the operation "create-token" or "revoke-token". The
  * text of a token cannot be read again. A cluster holds up to 4,096 tokens of applications.
- * @scopes: separated by commas or spaces, or "" for none.
+ * @scopes: separated by commas or spaces, or "" for none. So check that a client's text has
+ * neither before you make it part of a scope.
  * @valid_s: 0 selects 30 days.
  * **Returns** as skein_node_manage.
  */

@@ -1,9 +1,17 @@
 # SPDX-License-Identifier: Apache-2.0
+token_sources = files('token/api.c', 'token/cache.c', 'token/http.c', 'token/source.c')
+if have_http2
+  token_sources += files('token/rpc.c')
+endif
+if have_msg and sodium.found()
+  token_sources += files('token/msg.c')
+endif
 node_lib = static_library('skein_node', 'api.c', 'backup.c', 'checks.c', 'discovery.c', 'help.c', 'keys.c',
   'machine.c', 'names.c', 'node.c', 'process.c', 'replay.c', 'replicas.c', 'runtime.c', 'monitoring/scrape.c',
   'local.c', 'monitoring/log_output.c', 'owner.c', 'service.c', 'settings.c', 'monitoring/telemetry.c',
   'credentials.c', 'departure.c', 'files.c', 'monitoring/latency.c', 'loading.c', 'put_back.c',
   'binding/execute.c', 'binding/gateway.c', 'binding/history.c', 'binding/log.c', 'binding/machine.c',
+  token_sources,
   'cluster/cluster.c', 'cluster/manage.c', 'cluster/protocols.c', 'cluster/view.c',
   'ports/checks.c', 'ports/messaging' + (have_msg ? '.c' : '_off.c'), 'ports/ports.c',
   'binding/program.c', 'binding/sim.c', 'binding/sim_link.c',
@@ -12,7 +20,7 @@ node_lib = static_library('skein_node', 'api.c', 'backup.c', 'checks.c', 'discov
   c_args: have_cluster ? ['-DSKEIN_HAVE_CLUSTER'] : [], include_directories: inc)
 node = declare_dependency(link_with: node_lib,
   dependencies: [admin, partition, telemetry, config] + (have_msg ? [msg] : [])
-    + (have_cluster ? [recovery] : []))
+    + (have_http2 ? [rpc] : []) + (have_cluster ? [recovery] : []))
 libskein_parts += node_lib
 
 if build_tests

@@ -11,6 +11,7 @@
 #include "core/process/headroom.h"
 #include "net/addr.h"
 #include "node/sim/cluster.h"
+#include "node/token/source.h"
 #include "replica/api/shortage.h"
 #include "replica/control.h"
 #include "replica/options.h"
@@ -113,6 +114,7 @@ open_replicas(struct skein_node *user, char out_why[512])
         node_replicas_open(&user->replicas, &settings->replica, &settings->partitions, out_why);
     if (rc < 0)
         return rc;
+    token_source_start(user);
     if (user->credentials.password_file)
         user->replicas.access.guard = ROOT_GUARDED;
     else if (settings->allow_open_node)
@@ -189,6 +191,7 @@ stop_replicas(void *node, uint64_t deadline_ns)
     partition_api_unwatch_shortage(user->machine.partitions);
     node_departure_stop(&user->departure);
     node_cluster_deinit(&user->cluster);
+    token_source_stop(user);
     node_credentials_deinit(&user->credentials);
     node_watches_stop(&user->watches);
     node_versions_stop(user);

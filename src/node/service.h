@@ -16,6 +16,8 @@
 #include "node/versions.h"
 #include "node/watches.h"
 
+struct token_source;
+
 /* What a service keeps on each shard. */
 struct node_shard {
     struct node_latency latency;
@@ -48,6 +50,7 @@ struct skein_node {
     uint32_t waiter_count;
     struct node_ports ports;
     char (*row_names)[64]; /* for each of `own_rows`, the new name of the node's row, if any */
+    struct token_source *tokens; /* NULL until the replicas are open */
 };
 
 /* Where the user's settings lie behind the node's. */

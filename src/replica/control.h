@@ -85,6 +85,9 @@ bool control_tag(struct wire_writer *out, const struct skein_proposal_metadata *
 struct table *control_registry(const struct replica *replica);
 /* control_registry_last - `last` of registry_positions for that copy, without searching it. */
 uint64_t control_registry_last(const struct replica *replica);
+/* control_watch_records - call @on_change, which must not suspend, whenever an entry of the first
+ * Raft group has changed a record. A snapshot does not call it. */
+void control_watch_records(struct replica *replica, void (*on_change)(void *arg), void *arg);
 
 /* The next two functions are defined in request/request.c. */
 /* control_submit - submit a control command of @kind. **Returns** as replica_submit. */

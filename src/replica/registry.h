@@ -24,6 +24,10 @@
 #define REGISTRY_VALUE_BYTES_MAX 1024u
 #define REGISTRY_SWAP_BYTES_MAX 8192u /* the limit on a value that REGISTRY_SWAP writes */
 #define REGISTRY_RECORD_COUNT_MAX 1024u
+/* Records whose names begin with REGISTRY_APP belong to an application. They are counted apart, so
+ * that they cannot use up the records of the cluster's operators. */
+#define REGISTRY_APP "app/"
+#define REGISTRY_APP_COUNT_MAX 4096u
 #define REGISTRY_NOTE_BYTES_MAX 8192u
 #define REGISTRY_NOTE_COUNT_MAX 1024u /* in each journal */
 #define REGISTRY_JOURNAL_COUNT 3u
@@ -59,6 +63,13 @@ bool registry_decode(struct bytes encoded, struct registry_update *out_update);
  * not exist, or the record to swap has another value; -SKEIN_EAGAIN if there are too many
  * records. */
 int registry_apply(struct table *table, struct bytes encoded, uint64_t time_ms) SKEIN_MUST_CHECK;
+/* registry_apply_in - the same in a log of @log_edition. Before REPLICA_EDITION_APP_RECORDS, all
+ * records share REGISTRY_RECORD_COUNT_MAX, as they do on the members of earlier releases. */
+int registry_apply_in(uint16_t log_edition, struct table *table, struct bytes encoded,
+                      uint64_t time_ms) SKEIN_MUST_CHECK;
+
+/* registry_is_app - whether the record @name belongs to an application. */
+bool registry_is_app(struct bytes name);
 
 /* registry_get - get the record @name, even if it has expired. Returns false if it does not exist.
  * **Ownership**: bytes_unref @out_value. */

@@ -74,6 +74,10 @@ if have_cluster and have_quic and jansson.found()
     suite: 'program', timeout: 300)
   test('node/paused', find_program('paused_test.py'), args: node_web, suite: ['program', 'full'],
     timeout: 300)
+  if have_http2 and have_msg
+    test('node/token', executable('node_token_test', 'token_test.c',
+      dependencies: [scenario_runner, node, sim_user]), suite: 'unit', timeout: 180)
+  endif
   test('node/pinboard', find_program('pinboard_test.py'), args: [skein_exe, example_pinboard],
     suite: ['program', 'full'], timeout: 300)
   foreach scenario : ['life', 'data_node', 'offline']

@@ -9,20 +9,47 @@
 #include "http/text.h"
 #include "skein/shard.h"
 
+/*
+ *   u8 version | u8 role | u64 id | u64 created | u64 expiry | key | name
+ *
+ * In an application's token the role is 0, and the name is followed by a NUL and the scopes.
+ */
 #define RECORD_VERSION 1
+#define APP_TOKEN_VERSION 2
+#define APP_WORD "app"
 #define SIGNATURE_DIGITS (2 * (size_t)SKEIN_SIGNATURE_BYTES)
 #define ID_DIGITS (ACCESS_ID_TEXT_BYTES - 1)
 
 void
 access_record_encode(struct wire_writer *out, const struct access_record *record)
 {
-    wire_put_u8(out, RECORD_VERSION);
+    skein_assert(!record->is_app || record->role == SKEIN_ROLE_NONE);
+    wire_put_u8(out, record->is_app ? APP_TOKEN_VERSION : RECORD_VERSION);
     wire_put_u8(out, (uint8_t)record->role);
     wire_put_u64(out, record->id);
     wire_put_u64(out, record->created_s);
     wire_put_u64(out, record->expiry_s);
     wire_put_raw(out, record->key.bytes, sizeof(record->key.bytes));
     wire_put_raw(out, record->name, strlen(record->name));
+    if (record->is_app) {
+        wire_put_u8(out, '\0');
+        wire_put_raw(out, record->scopes, strlen(record->scopes));
+    }
+}
+
+/* Copies the scopes, and removes them from @rest, which is then the name. */
+static bool
+take_scopes(struct bytes *rest, struct access_record *record)
+{
+    const uint8_t *end = memchr(rest->data, '\0', rest->count);
+    if (!end || record->role != SKEIN_ROLE_NONE)
+        return false;
+    size_t name_bytes = (size_t)(end - rest->data), scopes_bytes = rest->count - name_bytes - 1;
+    if (scopes_bytes >= sizeof(record->scopes))
+        return false;
+    memcpy(record->scopes, end + 1, scopes_bytes);
+    rest->count = name_bytes;
+    return true;
 }
 
 bool
@@ -35,11 +62,15 @@ access_record_decode(struct bytes value, struct access_record *out_record)
     out_record->created_s = wire_get_u64(&in);
     out_record->expiry_s = wire_get_u64(&in);
     const uint8_t *key = wire_get_raw(&in, sizeof(out_record->key.bytes));
-    if (!key || version != RECORD_VERSION || out_record->role > SKEIN_ROLE_ADMIN ||
-        wire_left(&in) >= sizeof(out_record->name))
+    if (!key || out_record->role > SKEIN_ROLE_ADMIN)
+        return false;
+    struct bytes name = bytes_borrow(in.at, wire_left(&in));
+    out_record->is_app = version == APP_TOKEN_VERSION;
+    bool is_known = out_record->is_app ? take_scopes(&name, out_record) : version == RECORD_VERSION;
+    if (!is_known || name.count >= sizeof(out_record->name))
         return false;
     memcpy(out_record->key.bytes, key, sizeof(out_record->key.bytes));
-    memcpy(out_record->name, in.at, wire_left(&in));
+    memcpy(out_record->name, name.data, name.count);
     return true;
 }
 
@@ -93,9 +124,9 @@ find(struct table *registry, const char *prefix, const char *text, struct access
 static size_t
 format_claims(const struct access_record *record, char out[ACCESS_TOKEN_TEXT_BYTES])
 {
-    return (size_t)snprintf(out, ACCESS_TOKEN_TEXT_BYTES,
-                            ACCESS_TOKEN_PREFIX "%016" PRIx64 ".%s.%" PRIu64 ".", record->id,
-                            skein_role_name(record->role), record->expiry_s);
+    return (size_t)snprintf(
+        out, ACCESS_TOKEN_TEXT_BYTES, ACCESS_TOKEN_PREFIX "%016" PRIx64 ".%s.%" PRIu64 ".",
+        record->id, record->is_app ? APP_WORD : skein_role_name(record->role), record->expiry_s);
 }
 
 int
@@ -118,66 +149,96 @@ access_token_make(struct access_record *record, char out_token[ACCESS_TOKEN_TEXT
     return 0;
 }
 
-static int
-find_token(struct access_view view, const char *id, struct access_record *out_record)
+bool
+access_token_parse(const char *token, size_t count, struct access_claim *out_claim)
 {
-    int rc = find(view.registry, ACCESS_TOKENS, id, out_record);
-    if (rc == 0 && out_record->expiry_s <= view.now_ms / 1000)
-        return -SKEIN_ETIMEDOUT;
-    return rc;
+    static const char app[] = "." APP_WORD ".";
+    const size_t prefix_bytes = sizeof ACCESS_TOKEN_PREFIX - 1;
+    uint64_t id = 0;
+    if (count < prefix_bytes + ID_DIGITS + SIGNATURE_DIGITS || count >= ACCESS_TOKEN_TEXT_BYTES ||
+        memcmp(token, ACCESS_TOKEN_PREFIX, prefix_bytes) != 0)
+        return false;
+    for (size_t i = 0; i < ID_DIGITS; i++) {
+        int digit = http_hex(token[prefix_bytes + i]);
+        if (digit < 0)
+            return false;
+        id = id << 4 | (uint64_t)digit;
+    }
+    out_claim->id = id;
+    out_claim->is_app = memcmp(token + prefix_bytes + ID_DIGITS, app, sizeof app - 1) == 0;
+    return true;
 }
 
-static enum skein_role
-token_role(struct access_view view, const struct access_record *token)
+int
+access_token_find(struct access_view view, struct access_claim claim,
+                  struct access_record *out_record, enum skein_role *out_role)
 {
-    return user_role(view.registry, ACCESS_OF_TOKEN, token->name, ACCESS_USER_ON, token->role);
+    char id[ACCESS_ID_TEXT_BYTES];
+    snprintf(id, sizeof(id), "%016" PRIx64, claim.id);
+    *out_role = SKEIN_ROLE_NONE;
+    int rc = find(view.registry, claim.is_app ? ACCESS_APP_TOKENS : ACCESS_TOKENS, id, out_record);
+    if (rc < 0)
+        return rc;
+    if (out_record->expiry_s <= view.now_ms / 1000)
+        return -SKEIN_ETIMEDOUT;
+    if (out_record->is_app != claim.is_app)
+        return -SKEIN_ENOTFOUND;
+    if (!claim.is_app)
+        *out_role = user_role(view.registry, ACCESS_OF_TOKEN, out_record->name, ACCESS_USER_ON,
+                              out_record->role);
+    return 0;
+}
+
+bool
+access_token_is_genuine(const struct access_record *record, const char *token, size_t count)
+{
+    char claims[ACCESS_TOKEN_TEXT_BYTES];
+    uint8_t signature[SKEIN_SIGNATURE_BYTES];
+    size_t claims_bytes = format_claims(record, claims);
+    if (count != claims_bytes + SIGNATURE_DIGITS || memcmp(claims, token, claims_bytes) != 0)
+        return false;
+    for (size_t i = 0; i < sizeof(signature); i++) {
+        int high = http_hex(token[claims_bytes + 2 * i]);
+        int low = http_hex(token[claims_bytes + 2 * i + 1]);
+        if (high < 0 || low < 0)
+            return false;
+        signature[i] = (uint8_t)(high << 4 | low);
+    }
+    return skein_public_key_verify(&record->key, claims, claims_bytes, signature);
 }
 
 int
 access_token_check(struct access_view view, const char *token, size_t count,
                    struct access_record *out_record)
 {
-    const size_t prefix_bytes = strlen(ACCESS_TOKEN_PREFIX);
-    char id[ACCESS_ID_TEXT_BYTES] = "", claims[ACCESS_TOKEN_TEXT_BYTES];
-    uint8_t signature[SKEIN_SIGNATURE_BYTES];
-    if (count < prefix_bytes + ID_DIGITS + SIGNATURE_DIGITS ||
-        memcmp(token, ACCESS_TOKEN_PREFIX, prefix_bytes) != 0)
+    struct access_claim claim;
+    enum skein_role role;
+    if (!access_token_parse(token, count, &claim) || claim.is_app)
         return -SKEIN_EINVALID;
-    size_t claims_bytes = count - SIGNATURE_DIGITS;
-    for (size_t i = 0; i < sizeof(signature); i++) {
-        int high = http_hex(token[claims_bytes + 2 * i]);
-        int low = http_hex(token[claims_bytes + 2 * i + 1]);
-        if (high < 0 || low < 0)
-            return -SKEIN_EINVALID;
-        signature[i] = (uint8_t)(high << 4 | low);
-    }
-    memcpy(id, token + prefix_bytes, ID_DIGITS);
-    int rc = find_token(view, id, out_record);
+    int rc = access_token_find(view, claim, out_record, &role);
     if (rc < 0)
         return rc;
-    bool genuine = format_claims(out_record, claims) == claims_bytes &&
-                   memcmp(claims, token, claims_bytes) == 0 &&
-                   skein_public_key_verify(&out_record->key, claims, claims_bytes, signature);
-    out_record->role = token_role(view, out_record);
-    return genuine ? 0 : -SKEIN_EINVALID;
+    if (!access_token_is_genuine(out_record, token, count))
+        return -SKEIN_EINVALID;
+    out_record->role = role;
+    return 0;
 }
 
 enum skein_role
 access_token_role(struct access_view view, uint64_t id)
 {
     struct access_record record;
-    char text[ACCESS_ID_TEXT_BYTES];
-    snprintf(text, sizeof(text), "%016" PRIx64, id);
-    return find_token(view, text, &record) == 0 ? token_role(view, &record) : SKEIN_ROLE_NONE;
+    enum skein_role role;
+    int rc = access_token_find(view, (struct access_claim){.id = id}, &record, &role);
+    return rc == 0 ? role : SKEIN_ROLE_NONE;
 }
 
 bool
 access_token_has_user(struct access_view view, uint64_t id)
 {
     struct access_record record;
-    char text[ACCESS_ID_TEXT_BYTES];
-    snprintf(text, sizeof(text), "%016" PRIx64, id);
-    return find_token(view, text, &record) == 0 &&
+    enum skein_role role;
+    return access_token_find(view, (struct access_claim){.id = id}, &record, &role) == 0 &&
            user_role(view.registry, ACCESS_OF_TOKEN, record.name, ACCESS_USER_ON,
                      SKEIN_ROLE_NONE) != SKEIN_ROLE_NONE;
 }
@@ -284,8 +345,8 @@ access_limits_anybody(struct access_view view)
 bool
 access_has_rules(struct access_view view)
 {
-    static const char *const prefixes[] = {ACCESS_ANONYMOUS, ACCESS_KEYS, ACCESS_LOGINS,
-                                           ACCESS_TOKENS, ACCESS_USERS};
+    static const char *const prefixes[] = {ACCESS_ANONYMOUS, ACCESS_KEYS,       ACCESS_LOGINS,
+                                           ACCESS_TOKENS,    ACCESS_APP_TOKENS, ACCESS_USERS};
     bool is_found = false;
     for (size_t i = 0; view.registry && i < BASE_COUNT_OF(prefixes) && !is_found; i++)
         registry_each(view.registry, prefixes[i], note_record, &is_found);

@@ -12,18 +12,22 @@
  *   "anonymous"      the highest role of a client without credentials
  *   "logins"         u8 enum access_logins: whether every client needs credentials
  *   "key/" KEY       a grant to a public key
- *   "token/" ID      a token
+ *   "token/" ID      an operator's token
+ *   "app/" ID        an application's token (skein/token.h), which has scopes and no role
  *   "user/" NAME     a user of the store: u8 version | u8 role | u8 flags | the store's part
  *
  * The role of the user "token:NAME" or "key:NAME" replaces that of the tokens or grants of this
  * name, and the user "default" limits the anonymous role.
  *
  * A token is "skein1.ID.ROLE.EXPIRY.SIGNATURE". It is signed with a key of its own, whose secret
- * half is then erased, so neither the replicated state nor a backup can produce it.
+ * half is then erased, so neither the replicated state nor a backup can produce it. An
+ * application's token has "app" in place of the role. Only access_token_find looks those up, so
+ * they select no user, and earlier releases do not know them.
  */
 
 #define ACCESS_ID_TEXT_BYTES 17
 #define ACCESS_NAME_BYTES 96
+#define ACCESS_SCOPES_BYTES 256
 #define ACCESS_TOKEN_TEXT_BYTES 192
 #define ACCESS_TOKEN_PREFIX "skein1."
 #define ACCESS_RECORD_NAME_BYTES (REGISTRY_NAME_BYTES_MAX + 1)
@@ -32,6 +36,7 @@
 #define ACCESS_LOGINS "logins"
 #define ACCESS_KEYS "key/"
 #define ACCESS_TOKENS "token/"
+#define ACCESS_APP_TOKENS REGISTRY_APP
 #define ACCESS_USERS "user/"
 
 #define ACCESS_OF_TOKEN "token:"
@@ -42,13 +47,15 @@
 #define ACCESS_USER_ON 1u
 #define ACCESS_USER_NOPASS 2u
 
-/* The value of an "anonymous", "key/" or "token/" record. Fields that a record does not need are
- * zero. */
+/* The value of an "anonymous", "key/", "token/" or "app/" record. Fields that a record does not
+ * need are zero. */
 struct access_record {
     enum skein_role role;
     uint64_t id, created_s, expiry_s;
     struct skein_public_key key; /* the key that has the grant, or that verifies the token */
     char name[ACCESS_NAME_BYTES];
+    bool is_app;
+    char scopes[ACCESS_SCOPES_BYTES]; /* separated by commas */
 };
 
 void access_record_encode(struct wire_writer *out, const struct access_record *record);
@@ -87,9 +94,22 @@ bool access_requires_login(struct access_view view);
 /* access_has_rules - whether any record of the kinds above exists. */
 bool access_has_rules(struct access_view view);
 
-/* access_token_check - **Returns** 0; -SKEIN_EINVALID if it is malformed or forged;
- * -SKEIN_ENOTFOUND if it is unknown or revoked; -SKEIN_ETIMEDOUT if it has expired; -SKEIN_EAGAIN
- * while the node has no registry. */
+/* Which record a token's text claims to have. */
+struct access_claim {
+    uint64_t id;
+    bool is_app;
+};
+
+/* The steps of a check. access_token_parse returns false if @token is malformed. access_token_find
+ * returns as access_token_check, and sets @out_role to the role that the token has now. */
+bool access_token_parse(const char *token, size_t count, struct access_claim *out_claim);
+int access_token_find(struct access_view view, struct access_claim claim,
+                      struct access_record *out_record, enum skein_role *out_role) SKEIN_MUST_CHECK;
+bool access_token_is_genuine(const struct access_record *record, const char *token, size_t count);
+
+/* access_token_check - check an operator's token. **Returns** 0; -SKEIN_EINVALID if it is malformed
+ * or forged; -SKEIN_ENOTFOUND if it is unknown or revoked; -SKEIN_ETIMEDOUT if it has expired;
+ * -SKEIN_EAGAIN while the node has no registry. */
 int access_token_check(struct access_view view, const char *token, size_t count,
                        struct access_record *out_record) SKEIN_MUST_CHECK;
 

@@ -110,6 +110,42 @@ logins_are_required_unless_waived(void **state)
     }
 }
 
+/* The sample has the id 7, was made at second 1, expires at second 9, and has a zeroed key. */
+static void
+an_applications_token_has_no_role_and_no_user(void **state)
+{
+    static const char app_token_sample[] =
+        "\x02\0\x07\0\0\0\0\0\0\0\x01\0\0\0\0\0\0\0\x09\0\0\0\0\0\0\0"
+        "\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0"
+        "ops\0submit,follow:a/";
+    static const uint8_t admin[] = {ACCESS_USER_VERSION, SKEIN_ROLE_ADMIN, ACCESS_USER_ON};
+    const struct access_claim claim = {7, .is_app = true};
+    char user[2 * ACCESS_NAME_BYTES];
+    struct access_record record;
+    struct wire_writer out = {0};
+    enum skein_role role;
+    put(ACCESS_USERS ACCESS_OF_TOKEN "ops", admin, sizeof admin);
+    put(ACCESS_APP_TOKENS "0000000000000007", app_token_sample, sizeof app_token_sample - 1);
+    assert_int_equal(access_token_find(view, claim, &record, &role), 0);
+    assert_true(role == SKEIN_ROLE_NONE && record.created_s == 1 && record.expiry_s == 9);
+    assert_string_equal(record.name, "ops");
+    assert_string_equal(record.scopes, "submit,follow:a/");
+    access_record_encode(&out, &record);
+    assert_int_equal(out.count, sizeof app_token_sample - 1);
+    assert_memory_equal(out.data, app_token_sample, out.count);
+    assert_false(access_record_decode(bytes_borrow(out.data, 61), &(struct access_record){0}));
+    assert_int_equal(access_token_role(view, 7), SKEIN_ROLE_NONE);
+    access_user_of(view, 7, NULL, user);
+    assert_string_equal(user, "");
+    assert_int_equal(access_role_without_user(view, bytes_borrow("token:ops", 9)), SKEIN_ROLE_NONE);
+
+    /* Even among the operators' records, it would select no user. */
+    put(ACCESS_TOKENS "0000000000000007", out.data, out.count);
+    assert_int_equal(access_token_role(view, 7), SKEIN_ROLE_NONE);
+    assert_false(access_token_has_user(view, 7));
+    wire_writer_deinit(&out);
+}
+
 static int
 open_registry(void **state)
 {
@@ -150,6 +186,7 @@ main(void)
         cmocka_unit_test(a_malformed_grant_gives_no_role),
         cmocka_unit_test(a_user_of_its_name_overrides_a_grant),
         cmocka_unit_test(logins_are_required_unless_waived),
+        cmocka_unit_test(an_applications_token_has_no_role_and_no_user),
         cmocka_unit_test(record_names_are_in_lower_case),
         cmocka_unit_test(a_stored_setting_is_read_whole_or_not_at_all)};
     return cmocka_run_group_tests(tests, open_registry, close_registry);

@@ -250,6 +250,21 @@ count_refusal(struct admin_call *call, bool is_bad_login)
         admin_audit_log(call);
 }
 
+static const char *
+explain_bad_login(const struct admin_caller *caller, int rc)
+{
+    struct access_claim claim;
+    if (caller->kind == ADMIN_BY_PASSWORD)
+        return "the user or the password is wrong";
+    if (caller->secret && access_token_parse(caller->secret, strlen(caller->secret), &claim) &&
+        claim.is_app)
+        return "this is an application's token, which has no role; use an operator's token";
+    if (rc == -SKEIN_EINVALID)
+        return "the token is malformed or was altered";
+    return rc == -SKEIN_ETIMEDOUT ? "the token has expired"
+                                  : "the token is unknown, expired or revoked";
+}
+
 static void
 refuse(struct admin_call *call, int rc)
 {
@@ -278,11 +293,7 @@ refuse(struct admin_call *call, int rc)
         return;
     }
     if (rc < 0)
-        admin_fail(call, 401, "unauthenticated", "%s",
-                   caller->kind == ADMIN_BY_PASSWORD ? "the user or the password is wrong"
-                   : rc == -SKEIN_EINVALID           ? "the token is malformed or was altered"
-                   : rc == -SKEIN_ETIMEDOUT          ? "the token has expired"
-                                                     : "the token is unknown, expired or revoked");
+        admin_fail(call, 401, "unauthenticated", "%s", explain_bad_login(caller, rc));
     else if (caller->kind == ADMIN_ANYBODY)
         admin_fail(call, 401, "unauthenticated",
                    "%s needs the role %s; send a token as Authorization: Bearer TOKEN",

@@ -61,6 +61,9 @@ look_at_token(void *arg, struct bytes value)
     if (!access_record_decode(value, &token) || token.expiry_s <= survey->now_s)
         return;
     uint64_t quarter_s = (token.expiry_s - token.created_s) / 4;
+    /* An application may give each of its users a token that lasts for some hours or days. */
+    if (token.is_app && quarter_s < NOTICE_S)
+        return;
     uint64_t notice_from_s = token.expiry_s - (quarter_s < NOTICE_S ? quarter_s : NOTICE_S);
     uint64_t *first_s = &survey->credentials->token_expiry_s;
     if (!*first_s || token.expiry_s < *first_s)
@@ -102,6 +105,7 @@ admin_judge_credentials(struct skein_admin *admin, json_t *troubles)
         return;
     credentials->token_expiry_s = 0;
     registry_each(registry, ACCESS_TOKENS, look_at_token, &survey);
+    registry_each(registry, ACCESS_APP_TOKENS, look_at_token, &survey);
     if (credentials->token_expiry_s)
         credentials->looked_s = survey.now_s;
     /* Only the leader reports this problem, because every member has the same tokens. */

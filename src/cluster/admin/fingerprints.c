@@ -27,7 +27,8 @@ add_record(json_t *all, const char *name, struct bytes value, struct bytes setti
         label = admin_json_format("the grant to the key %s", rest);
     } else if (strcmp(name, ACCESS_ANONYMOUS) == 0) {
         label = json_string("the choice of the anonymous role");
-    } else if ((rest = after_prefix(name, ACCESS_TOKENS))) {
+    } else if ((rest = after_prefix(name, ACCESS_TOKENS)) ||
+               (rest = after_prefix(name, ACCESS_APP_TOKENS))) {
         if (access_record_decode(value, &record) && record.expiry_s > skein_wall_ns() / SECOND_NS)
             label = admin_json_format("the token %s (%s)", record.name, rest);
     } else if ((rest = after_prefix(name, CLUSTER_SETTING_PREFIX))) {

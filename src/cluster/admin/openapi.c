@@ -20,7 +20,7 @@
     "disk_total_bytes:integer? uptime_seconds:integer? version:string? files:string? "      \
     "certificates:Certificate[]"
 #define MEMBER "node:integer role:string address:string key:string? groups_led:integer "
-#define TOKEN "id:string name:string role:string created:integer expires:integer"
+#define TOKEN "id:string name:string role:string scopes:string? created:integer expires:integer"
 
 /* A field is NAME:TYPE. "?" allows null, and "[]" makes an array. Every field is always present. */
 static const struct {
@@ -249,7 +249,9 @@ static const struct {
      "does.",
      "records:object"},
     {"Grant", "The role of a key.", "key:string name:string role:string created:integer"},
-    {"Token", "A token. Its times are seconds since 1970.", TOKEN},
+    {"Token",
+     "A token. An application's has `scopes` and the role none. Its times are seconds since 1970.",
+     TOKEN},
     {"NewToken", "A new token. `token` is its secret.", TOKEN " token:string"},
 };
 

@@ -20,8 +20,8 @@
     "The Raft group, or a partition on this node; " fallback " by default.", 0, INT32_MAX}
 #define HALTED_GROUP {"group", ADMIN_INTEGER, false, \
     "The Raft group or the partition; all by default.", 0, INT32_MAX}
-#define ROLE(more) {"role", ADMIN_CHOICE, true, "The role.", \
-    .choices = more "observer monitor member-manager admin"}
+#define ROLES "observer monitor member-manager admin"
+#define ROLE(more) {"role", ADMIN_CHOICE, true, "The role.", .choices = more ROLES}
 #define PUBLIC_KEY(required) {"key", ADMIN_HEX, required, "An Ed25519 public key.", 64, 64}
 #define BACKUP(required, more) {"name", ADMIN_NAME, required, "The backup's name" more "."}
 #define PLACE(required) {"place", ADMIN_TEXT, required, "The bucket or folder.", 1, 200}
@@ -385,7 +385,10 @@ const struct admin_operation admin_operations[] = {
      "Take a key's role away.", LOCAL | ADMIN_SELF_AUDITED, {PUBLIC_KEY(true)}},
     {"create-token", "POST", V1 "/access/tokens", ADMIN, 201, "NewToken", admin_create_token,
      "Make a token, which is shown only this once.", LOCAL | ADMIN_SELF_AUDITED,
-     {{"name", ADMIN_NAME, true, "The name of the token's owner."}, ROLE(""),
+     {{"name", ADMIN_NAME, true, "The name of the token's owner."},
+      {"role", ADMIN_CHOICE, false, "The role of an operator's token.", .choices = ROLES},
+      {"scopes", ADMIN_TEXT, false, "The scopes of an application's token, separated by commas.", 0,
+       ACCESS_SCOPES_BYTES - 1},
       {"valid_seconds", ADMIN_INTEGER, false, "How long the token is valid; 30 days by default.", 1,
        INT64_C(3650) * 86400}}},
     {"revoke-token", "DELETE", V1 "/access/tokens/{id}", ADMIN, 204, NULL, admin_revoke_token,

@@ -37,6 +37,15 @@ root_access_deinit(struct root_access *root)
     root->copy = NULL;
 }
 
+void
+root_access_watch(struct root_access *root, void (*on_change)(void *arg), void *arg)
+{
+    root->on_change = on_change;
+    root->change_arg = arg;
+    if (root->replica)
+        control_watch_records(root->replica, on_change, arg);
+}
+
 /* ---- reading ---- */
 
 static struct table *
@@ -109,6 +118,8 @@ root_set_copy(struct root_access *root, struct bytes records, uint64_t version)
     root->copy = table;
     root->copied_version = version;
     root->copy_count++;
+    if (root->on_change)
+        root->on_change(root->change_arg);
     skein_wake_all(&root->changed);
     return true;
 }

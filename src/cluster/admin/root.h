@@ -83,6 +83,9 @@ struct root_access {
     /* Although the records could not be confirmed, a partition within reach could commit, and one
      * of the nodes had clients that do not depend on the records. Each holds until its time. */
     uint64_t serving_until_ns, outrun_until_ns;
+    /* The callback that root_access_watch has set. */
+    void (*on_change)(void *arg);
+    void *change_arg;
 };
 
 /* root_access_init - @replica may be NULL, and is borrowed. */
@@ -92,6 +95,9 @@ void root_access_init(struct root_access *root, struct replica *replica);
 int root_access_start(struct root_access *root, const char *data_dir) SKEIN_MUST_CHECK;
 /* root_access_connect - use @partitions to reach the other nodes. */
 void root_access_connect(struct root_access *root, struct partition_shard *partitions);
+/* root_access_watch - call @on_change, which must not suspend, when a record may have changed. Only
+ * root_access_version shows that a snapshot has replaced a member's records. */
+void root_access_watch(struct root_access *root, void (*on_change)(void *arg), void *arg);
 /* root_access_stop - stop following the root. Call it before the partitions stop. Suspends. */
 void root_access_stop(struct root_access *root);
 void root_access_deinit(struct root_access *root);

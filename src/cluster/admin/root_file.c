@@ -16,6 +16,7 @@
 #define FILE_NAME "users"
 #define FILE_MAGIC "SKEINUSR"
 #define FILE_VERSION 1
+/* The second half is more than an application's records can take. */
 #define FILE_BYTES_MAX (2 * (size_t)REGISTRY_RECORD_COUNT_MAX * REGISTRY_SWAP_BYTES_MAX)
 
 void

@@ -185,7 +185,8 @@ struct skein_shard {
     /* NULL until the first gRPC call (rpc/metrics.c). */
     struct rpc_metrics *rpc_metrics;
     void (*close_rpc_metrics)(struct rpc_metrics *metrics);
-    struct skein_list net_guards; /* zeroed until its first use (net/guard.c) */
+    struct skein_list net_guards;     /* zeroed until its first use (net/guard.c) */
+    struct token_cache *token_caches; /* one for each node (node/token/cache.h) */
 };
 
 /* shard_count_result - add the result of @op to the statistics of the shard that submitted it. */

@@ -37,8 +37,8 @@ skein_http_check_accounts(struct skein_http_exchange *x, const char *user, const
     return is_known;
 }
 
-static const char *
-credentials_of(const struct skein_http_exchange *x, const char *scheme)
+const char *
+http_credentials_of(const struct skein_http_exchange *x, const char *scheme)
 {
     const char *header = skein_http_header(x, "authorization");
     const char *rest = header ? http_skip_prefix(header, scheme) : NULL;
@@ -78,7 +78,7 @@ skein_http_bearer_auth(struct skein_http_exchange *x, void *auth_options)
     const struct skein_http_auth_options *options = auth_options;
     OPTIONS_REQUIRE(http_auth_options, options);
     uint64_t position = failure_position();
-    const char *token = credentials_of(x, "Bearer");
+    const char *token = http_credentials_of(x, "Bearer");
     if (token && (options->check ? options->check(x, NULL, token, options->arg)
                                  : is_secret(token, options->token)))
         return skein_http_next(x);
@@ -114,7 +114,7 @@ skein_http_basic_auth(struct skein_http_exchange *x, void *auth_options)
     const struct skein_http_auth_options *options = auth_options;
     OPTIONS_REQUIRE(http_auth_options, options);
     uint64_t position = failure_position();
-    const char *encoded = credentials_of(x, "Basic");
+    const char *encoded = http_credentials_of(x, "Basic");
     char *user = encoded ? decode_base64(x, encoded) : NULL;
     char *colon = user ? strchr(user, ':') : NULL;
     if (colon) {

@@ -53,6 +53,8 @@ void http_front_serve(struct http_front *front, struct skein_stream *stream,
 
 /* ---- auth.c ---- */
 
+/* http_credentials_of - what follows @scheme in the request's Authorization header, or NULL. */
+const char *http_credentials_of(const struct skein_http_exchange *x, const char *scheme);
 /* http_count_failed_login - count a failed login, and end the connection of @x once it has had
  * @count_max of them. */
 void http_count_failed_login(struct skein_http_exchange *x, uint32_t count_max);

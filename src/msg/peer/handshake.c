@@ -38,8 +38,8 @@ static int
 run_hook(struct msg_peer *peer, uint64_t deadline_ns)
 {
     const struct skein_msg_hook *hook = &peer->endpoint->options.hook;
-    struct skein_msg_handshake handshake = {.stream = peer->stream,
-                                            .accepted = peer->endpoint->place.listens};
+    struct skein_msg_handshake handshake = {
+        .stream = peer->stream, .accepted = peer->endpoint->place.listens, .internal = peer};
     skein_stream_identity(peer->stream, &handshake.identity);
     int rc = 0;
     if (hook->run) {

@@ -5,8 +5,8 @@
 #include <string.h>
 
 #include "cluster/admin/transport/library.h"
-#include "cluster/partition/timeouts.h"
 #include "node/service.h"
+#include "node/token/source.h"
 #include "skein/call.h"
 
 /* The management API opens after `start`, so that callback would wait for itself. */
@@ -109,49 +109,27 @@ skein_node_manage(struct skein_node *node, const char *operation, const char *ar
 
 struct role_call {
     struct skein_node *node;
-    const struct skein_public_key *key; /* or NULL, for the token */
-    const char *token;
+    const struct skein_public_key *key;
     bool linearizable;
     enum skein_role *out_role;
 };
-
-/* A node that knows a leader or reaches a partition's majority can get current data, and so needs
- * current rules. */
-static int
-await_rules(struct root_access *root)
-{
-    bool has_leader = root->replica && control_figures(root->replica).leader;
-    bool is_served = has_leader || skein_now_ns() < root->serving_until_ns;
-    enum root_trust trust = is_served ? ROOT_FRESH : ROOT_KNOWN;
-    if (root_access_trust(root) >= trust)
-        return 0;
-    int rc = root_access_await(
-        root, trust,
-        timeouts_deadline(node_timeouts(root->replica, root->partitions), TIMEOUT_BARRIER));
-    return rc == -SKEIN_ENOLEADER ? -SKEIN_EAGAIN : rc;
-}
 
 static int
 role_main(void *arg)
 {
     const struct role_call *call = arg;
     struct root_access *root = &call->node->replicas.access;
-    struct access_record record;
     if (root->replica && control_is_witness(root->replica))
         return -EOPNOTSUPP;
     int rc = 0;
     if (call->linearizable)
         rc = root_access_sync(root, node_command_deadline(call->node, SKEIN_NEVER));
-    else if (!call->key || !root_access_is_members_key(root, call->key))
-        rc = await_rules(root);
+    else if (!root_access_is_members_key(root, call->key))
+        rc = token_await_rules(root, false);
     if (rc < 0)
         return rc;
-    struct access_view view = root_access_view(root);
-    if (call->key)
-        *call->out_role = root_access_key_role(root, call->key);
-    else if (access_token_check(view, call->token, strlen(call->token), &record) == 0)
-        *call->out_role = record.role;
-    return view.registry || *call->out_role ? 0 : -SKEIN_EAGAIN;
+    *call->out_role = root_access_key_role(root, call->key);
+    return root_access_view(root).registry || *call->out_role ? 0 : -SKEIN_EAGAIN;
 }
 
 int
@@ -160,20 +138,7 @@ skein_node_key_role(struct skein_node *node, const struct skein_public_key *key,
 {
     OBJECT_CHECK(node);
     USAGE_NOT_NULL(key);
-    struct role_call call = {node, key, NULL, linearizable, out_role};
+    struct role_call call = {node, key, linearizable, out_role};
     *out_role = SKEIN_ROLE_NONE;
-    return node_cluster_run(&node->cluster.calls, role_main, &call);
-}
-
-int
-skein_node_token_role(struct skein_node *node, const char *token, bool linearizable,
-                      enum skein_role *out_role)
-{
-    OBJECT_CHECK(node);
-    struct role_call call = {node, NULL, token, linearizable, out_role};
-    *out_role = SKEIN_ROLE_NONE;
-    /* A request without a token costs no round to the leader. */
-    if (!token || strncmp(token, ACCESS_TOKEN_PREFIX, strlen(ACCESS_TOKEN_PREFIX)) != 0)
-        return 0;
-    return node_cluster_run(&node->cluster.calls, role_main, &call);
+    return token_explain(node_cluster_run(&node->cluster.calls, role_main, &call));
 }

@@ -185,7 +185,8 @@ put_record(struct replica *replica, const struct left_out *left_out)
                                                            .name = bytes_borrow(name, strlen(name)),
                                                            .value = txn_view(&value)});
     skein_assert(fits);
-    int rc = registry_apply(replica->sessions->table, txn_view(&update), replica->log_time_ms);
+    int rc = registry_apply_in(replica->edition.log, replica->sessions->table, txn_view(&update),
+                               replica->log_time_ms);
     wire_writer_deinit(&update);
     wire_writer_deinit(&value);
     return rc;

@@ -48,6 +48,11 @@ int
 control_update(struct replica *replica, const struct registry_update *update, uint64_t deadline_ns)
 {
     struct wire_writer body = {0};
+    if (registry_is_app(update->name) && update->action != REGISTRY_DELETE) {
+        int rc = edition_await_log(replica, REPLICA_EDITION_APP_RECORDS, deadline_ns);
+        if (rc < 0)
+            return rc;
+    }
     return registry_encode(&body, update)
                ? control_change(replica, CONTROL_UPDATE, &body, deadline_ns)
                : -SKEIN_ETOOBIG;
@@ -90,6 +95,26 @@ control_write(struct replica *replica, const struct skein_proposal_metadata *met
                : -SKEIN_EINVALID;
 }
 
+void
+control_watch_records(struct replica *replica, void (*on_change)(void *arg), void *arg)
+{
+    skein_assert(replica->group == 0);
+    replica->host->on_records = on_change;
+    replica->host->records_arg = arg;
+}
+
+static int
+take_update(struct replica *replica, struct bytes body, uint64_t time_ms)
+{
+    const struct host *host = replica->host;
+    struct registry_update update;
+    int rc = registry_apply_in(replica->edition.log, replica->sessions->table, body, time_ms);
+    if (rc == 0 && replica->group == 0 && host && host->on_records &&
+        registry_decode(body, &update) && update.action != REGISTRY_KEEP)
+        host->on_records(host->records_arg);
+    return rc;
+}
+
 int
 control_take(struct replica *replica, struct replica_command *command, struct bytes *out_reply)
 {
@@ -110,9 +135,8 @@ control_take(struct replica *replica, struct replica_command *command, struct by
         return delta_take(replica, body);
     if (kind != CONTROL_UPDATE && kind != CONTROL_FENCE && kind != CONTROL_MAP)
         return -SKEIN_EINVALID;
-    int rc = kind == CONTROL_UPDATE
-                 ? registry_apply(replica->sessions->table, body, command->time_ms)
-                 : fence_take(replica, kind, body);
+    int rc = kind == CONTROL_UPDATE ? take_update(replica, body, command->time_ms)
+                                    : fence_take(replica, kind, body);
     for (size_t i = 0; i < BASE_COUNT_OF(update_results); i++)
         if (update_results[i] == rc)
             *out_reply = bytes_copy(&(uint8_t){(uint8_t)i}, 1);

@@ -4,6 +4,7 @@
 #include <endian.h>
 #include <string.h>
 
+#include "replica/edition.h"
 #include "skein/error.h"
 #include "table/table.h"
 
@@ -115,20 +116,33 @@ without_time(struct bytes value)
     return value;
 }
 
-/* Removes the expired records, and returns the number of records that remain. */
-static uint32_t
+bool
+registry_is_app(struct bytes name)
+{
+    const size_t count = sizeof REGISTRY_APP - 1;
+    return name.count >= count && memcmp(name.data, REGISTRY_APP, count) == 0;
+}
+
+struct record_counts {
+    uint32_t of_cluster, of_app;
+};
+
+/* Removes the expired records, and counts the records that remain. */
+static struct record_counts
 expire(struct table *table, uint64_t time_ms)
 {
     struct table_cursor *cursor = table->ops->cursor_open(table, NULL, &(char){RECORD}, 1);
     struct wire_writer expired = {0};
     struct bytes key, value;
-    uint32_t count = 0;
+    struct record_counts counts = {0};
     while (table->ops->cursor_next(cursor, &key, &value) == 0 && key.data[0] == RECORD) {
         uint64_t expiry_ms = wire_load(value.data, TIME_BYTES);
         if (expiry_ms && expiry_ms <= time_ms)
             put_text(&expired, key);
+        else if (registry_is_app(bytes_borrow(key.data + 1, key.count - 1)))
+            counts.of_app++;
         else
-            count++;
+            counts.of_cluster++;
     }
     table->ops->cursor_close(cursor);
     for (struct wire_reader in = wire_reader_of(expired.data, expired.count); wire_left(&in);) {
@@ -137,7 +151,17 @@ expire(struct table *table, uint64_t time_ms)
         skein_assert(rc == 0);
     }
     wire_writer_deinit(&expired);
-    return count;
+    return counts;
+}
+
+static bool
+is_full(uint16_t log_edition, struct record_counts counts, struct bytes name)
+{
+    if (log_edition < REPLICA_EDITION_APP_RECORDS)
+        return counts.of_cluster + counts.of_app >= REGISTRY_RECORD_COUNT_MAX;
+    if (registry_is_app(name))
+        return counts.of_app >= REGISTRY_APP_COUNT_MAX;
+    return counts.of_cluster >= REGISTRY_RECORD_COUNT_MAX;
 }
 
 static bool
@@ -153,18 +177,19 @@ has_value(struct table *table, const uint8_t *key, size_t key_bytes, struct byte
 }
 
 static int
-change_record(struct table *table, const struct registry_update *update, uint64_t time_ms)
+change_record(uint16_t log_edition, struct table *table, const struct registry_update *update,
+              uint64_t time_ms)
 {
     uint8_t key[REGISTRY_KEY_BYTES_MAX];
     size_t key_bytes = record_key(key, update->name.data, update->name.count);
-    uint32_t count = expire(table, time_ms);
+    struct record_counts counts = expire(table, time_ms);
     bool swaps = update->action == REGISTRY_SWAP;
     if (swaps && !has_value(table, key, key_bytes, update->expected))
         return -SKEIN_ENOTFOUND;
     int removed = table->ops->remove(table, key, key_bytes);
     if (update->action == REGISTRY_DELETE || (swaps && update->value.count == 0))
         return removed;
-    if (removed < 0 && count >= REGISTRY_RECORD_COUNT_MAX)
+    if (removed < 0 && is_full(log_edition, counts, update->name))
         return -SKEIN_EAGAIN;
     put(table, key, key_bytes, with_time(update->expiry_ms, update->value));
     return 0;
@@ -193,10 +218,17 @@ append_note(struct table *table, uint8_t journal, struct bytes text, uint64_t ti
 int
 registry_apply(struct table *table, struct bytes encoded, uint64_t time_ms)
 {
+    return registry_apply_in(REPLICA_EDITION_LOG, table, encoded, time_ms);
+}
+
+int
+registry_apply_in(uint16_t log_edition, struct table *table, struct bytes encoded, uint64_t time_ms)
+{
     struct registry_update update;
     if (!registry_decode(encoded, &update))
         return -SKEIN_EINVALID;
-    int rc = update.action == REGISTRY_KEEP ? 0 : change_record(table, &update, time_ms);
+    int rc =
+        update.action == REGISTRY_KEEP ? 0 : change_record(log_edition, table, &update, time_ms);
     if (rc == 0 && update.note.count) {
         append_note(table, update.journal, update.note, time_ms);
     } else if (rc == 0 && update.action == REGISTRY_SWAP) {

@@ -94,6 +94,40 @@ limits(void **state)
 }
 
 static void
+put_numbered(const char *prefix, uint32_t count)
+{
+    char name[32];
+    for (uint32_t i = 0; i < count; i++) {
+        int bytes = snprintf(name, sizeof name, "%s%u", prefix, i);
+        const struct registry_update update = {REGISTRY_PUT, bytes_borrow(name, (size_t)bytes)};
+        struct wire_writer out = {0};
+        assert_true(registry_encode(&out, &update));
+        assert_int_equal(registry_apply(table, bytes_borrow(out.data, out.count), 1), 0);
+        wire_writer_deinit(&out);
+    }
+}
+
+static void
+an_application_cannot_use_up_the_clusters_records(void **state)
+{
+    struct wire_writer out = {0};
+    put_numbered(REGISTRY_APP, REGISTRY_APP_COUNT_MAX);
+    assert_int_equal(APPLY(1, REGISTRY_PUT, TEXT(REGISTRY_APP "x")), -SKEIN_EAGAIN);
+
+    /* An earlier edition must give the result that the members of earlier releases get. */
+    assert_true(registry_encode(&out, &(struct registry_update){REGISTRY_PUT, TEXT("token/x")}));
+    assert_int_equal(registry_apply_in(8, table, bytes_borrow(out.data, out.count), 1),
+                     -SKEIN_EAGAIN);
+    wire_writer_deinit(&out);
+
+    put_numbered("token/", REGISTRY_RECORD_COUNT_MAX);
+    assert_int_equal(APPLY(1, REGISTRY_PUT, TEXT("token/x")), -SKEIN_EAGAIN);
+    assert_int_equal(APPLY(1, REGISTRY_DELETE, TEXT(REGISTRY_APP "0")), 0);
+    assert_int_equal(APPLY(1, REGISTRY_PUT, TEXT("token/x")), -SKEIN_EAGAIN);
+    assert_int_equal(APPLY(1, REGISTRY_PUT, TEXT(REGISTRY_APP "x")), 0);
+}
+
+static void
 append_value(void *text, struct bytes value)
 {
     strncat(text, (const char *)value.data, value.count);
@@ -191,6 +225,8 @@ exports(void **state)
 int
 main(void)
 {
-    const struct CMUnitTest tests[] = {TEST(limits), TEST(records), TEST(journals), TEST(exports)};
+    const struct CMUnitTest tests[] = {TEST(limits),
+                                       TEST(an_application_cannot_use_up_the_clusters_records),
+                                       TEST(records), TEST(journals), TEST(exports)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -193,6 +193,10 @@ struct host {
     void *removal_arg;
 
     struct replica_status counters; /* only its message counters are used */
+
+    /* The callback that control_watch_records has set. */
+    void (*on_records)(void *arg);
+    void *records_arg;
 };
 
 /* host_fail - permanently put all Raft groups of @host into REPLICA_FAILED. Only the first reason

@@ -401,13 +401,13 @@ control_want_edition(struct replica *replica)
 }
 
 int
-edition_await_control(struct replica *replica, uint64_t deadline_ns)
+edition_await_log(struct replica *replica, uint16_t log_edition, uint64_t deadline_ns)
 {
     struct host *host = replica->host;
     struct bytes reply = {0};
-    if (replica->edition.log >= REPLICA_EDITION_CONTROL)
+    if (replica->edition.log >= log_edition)
         return 0;
-    if (has_member_below(replica, REPLICA_EDITION_CONTROL))
+    if (has_member_below(replica, log_edition))
         return -SKEIN_EFORMAT;
     int rc = control_submit(replica, CONTROL_PROBE, (struct bytes){0}, deadline_ns, &reply);
     bytes_unref(&reply);
@@ -417,11 +417,10 @@ edition_await_control(struct replica *replica, uint64_t deadline_ns)
     if (rc < 0 && rc != -SKEIN_EINVALID)
         return rc == -SKEIN_EUNKNOWN ? -SKEIN_ENOLEADER : rc;
     host->requests.local_count++; /* replica_stop waits for this fiber */
-    for (rc = 0; rc == 0 && replica->edition.log < REPLICA_EDITION_CONTROL;) {
+    for (rc = 0; rc == 0 && replica->edition.log < log_edition;) {
         if (host->stopping)
             rc = -SKEIN_ECLOSED;
-        else if (skein_now_ns() >= deadline_ns ||
-                 has_member_below(replica, REPLICA_EDITION_CONTROL))
+        else if (skein_now_ns() >= deadline_ns || has_member_below(replica, log_edition))
             rc = -SKEIN_EFORMAT;
         else
             rc = skein_sleep(skein_deadline_in(POLL_NS));
@@ -429,6 +428,12 @@ edition_await_control(struct replica *replica, uint64_t deadline_ns)
     if (--host->requests.local_count == 0)
         skein_wake_all(&host->requests.idle_wake);
     return rc;
+}
+
+int
+edition_await_control(struct replica *replica, uint64_t deadline_ns)
+{
+    return edition_await_log(replica, REPLICA_EDITION_CONTROL, deadline_ns);
 }
 
 bool

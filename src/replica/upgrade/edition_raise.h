@@ -35,5 +35,8 @@ bool edition_holds_sessions(struct replica *replica, uint64_t now_ns);
 /* edition_await_control - have the edition of control commands set, and wait for it. **Returns** 0;
  * -SKEIN_EFORMAT if a member is too old or stays silent; else as control_submit. */
 int edition_await_control(struct replica *replica, uint64_t deadline_ns) SKEIN_MUST_CHECK;
+/* edition_await_log - the same for @log_edition, which is that edition or a later one. */
+int edition_await_log(struct replica *replica, uint16_t log_edition,
+                      uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
 #endif

@@ -17,10 +17,11 @@ admin_who_am_i(struct admin_call *call)
 static json_t *
 describe_token(const struct access_record *token)
 {
-    return json_pack("{s:o,s:o,s:s,s:I,s:I}", "id", admin_json_format("%016" PRIx64, token->id),
+    json_t *scopes = token->is_app ? admin_json_format("%s", token->scopes) : json_null();
+    return json_pack("{s:o,s:o,s:s,s:o,s:I,s:I}", "id", admin_json_format("%016" PRIx64, token->id),
                      "name", admin_json_format("%s", token->name), "role",
-                     skein_role_name(token->role), "created", (json_int_t)token->created_s,
-                     "expires", (json_int_t)token->expiry_s);
+                     skein_role_name(token->role), "scopes", scopes, "created",
+                     (json_int_t)token->created_s, "expires", (json_int_t)token->expiry_s);
 }
 
 struct token_list {
@@ -60,8 +61,9 @@ admin_get_access(struct admin_call *call)
     }
     json_t *grants = json_array(), *tokens = json_array();
     registry_each(view.registry, ACCESS_KEYS, add_grant, grants);
-    registry_each(view.registry, ACCESS_TOKENS, add_token,
-                  &(struct token_list){tokens, view.now_ms / 1000});
+    struct token_list list = {tokens, view.now_ms / 1000};
+    registry_each(view.registry, ACCESS_TOKENS, add_token, &list);
+    registry_each(view.registry, ACCESS_APP_TOKENS, add_token, &list);
     admin_reply(call, json_pack("{s:s,s:b,s:o,s:o}", "anonymous", skein_role_name(anonymous),
                                 "logins_required", access_logins(view) == ACCESS_LOGINS_REQUIRED,
                                 "grants", grants, "tokens", tokens));
@@ -87,7 +89,11 @@ store_value(struct admin_call *call, const char *name, struct bytes value, uint6
                                      .expiry_ms = expiry_ms,
                                      .journal = ADMIN_JOURNAL_AUDIT};
     int rc = admin_journal(call->admin, &update, admin_audit_record(call), call->deadline_ns);
-    if (rc == -SKEIN_EAGAIN)
+    if (rc == -SKEIN_EAGAIN && registry_is_app(update.name))
+        admin_fail(call, 409, "refused",
+                   "the cluster already has %u tokens of applications; revoke some",
+                   REGISTRY_APP_COUNT_MAX);
+    else if (rc == -SKEIN_EAGAIN)
         admin_fail(call, 409, "refused",
                    "the cluster already has %u tokens, grants and users; revoke some",
                    REGISTRY_RECORD_COUNT_MAX);
@@ -169,11 +175,46 @@ admin_revoke_grant(struct admin_call *call)
         store(call, ACCESS_KEYS, text, NULL);
 }
 
+/* Makes @record an application's token if the call has scopes, and stores those with one comma
+ * between them. Returns false if it has failed the call. */
+static bool
+read_scopes(struct admin_call *call, struct access_record *record)
+{
+    const char *at = json_string_value(json_object_get(call->args, "scopes"));
+    bool has_role = admin_text(call->args, "role")[0] != '\0';
+    if (!at && !has_role)
+        admin_fail(
+            call, 400, "invalid",
+            "\"role\" is missing; give it for an operator, or \"scopes\" for an application");
+    else if (at && has_role)
+        admin_fail(call, 400, "invalid",
+                   "a token cannot have both a role and scopes; give one of them");
+    else if (at && strlen(at) >= sizeof record->scopes)
+        admin_fail(call, 400, "invalid", "\"scopes\" must be at most %zu bytes",
+                   sizeof record->scopes - 1);
+    if (call->status >= 400)
+        return false;
+    if (!at)
+        return true;
+    record->is_app = true;
+    record->role = SKEIN_ROLE_NONE;
+    for (char *end = record->scopes; *(at += strspn(at, ", "));) {
+        size_t count = strcspn(at, ", ");
+        if (end > record->scopes)
+            *end++ = ',';
+        end = mempcpy(end, at, count);
+        at += count;
+    }
+    return true;
+}
+
 void
 admin_create_token(struct admin_call *call)
 {
     struct access_record record = record_of(call);
     char token[ACCESS_TOKEN_TEXT_BYTES];
+    if (!read_scopes(call, &record))
+        return;
     record.expiry_s =
         record.created_s + (uint64_t)admin_integer_or(call->args, "valid_seconds", TOKEN_VALID_S);
     int rc = access_token_make(&record, token);
@@ -184,7 +225,8 @@ admin_create_token(struct admin_call *call)
     json_t *described = describe_token(&record);
     json_object_set(call->args, "id", json_object_get(described, "id")); /* for the audit record */
     json_object_set_new(described, "token", json_string(token));
-    if (store(call, ACCESS_TOKENS, admin_text(described, "id"), &record))
+    if (store(call, record.is_app ? ACCESS_APP_TOKENS : ACCESS_TOKENS, admin_text(described, "id"),
+              &record))
         admin_reply(call, described);
     else
         json_decref(described);
@@ -193,5 +235,16 @@ admin_create_token(struct admin_call *call)
 void
 admin_revoke_token(struct admin_call *call)
 {
-    store(call, ACCESS_TOKENS, admin_text(call->args, "id"), NULL);
+    const char *id = admin_text(call->args, "id");
+    char name[ACCESS_RECORD_NAME_BYTES];
+    struct bytes value = {0};
+    /* The node has caught up with the leader to authorize this call. */
+    struct table *registry = root_access_view(call->admin->root).registry;
+    if (!registry) {
+        admin_fail_with(call, -SKEIN_EBUSY, "this node is loading a snapshot; ask another node");
+        return;
+    }
+    bool is_app = registry_get(registry, access_record_name(ACCESS_APP_TOKENS, id, name), &value);
+    bytes_unref(&value);
+    store(call, is_app ? ACCESS_APP_TOKENS : ACCESS_TOKENS, id, NULL);
 }
