@@ -26,6 +26,7 @@ executable('bench_splice', 'splice.c', include_directories: inc, dependencies: c
 executable('bench_store', 'store.c', include_directories: inc,
   dependencies: [table_lmdb, core], build_by_default: false)
 executable('bench_counters', 'counters.c', dependencies: node, build_by_default: false)
+executable('bench_tokens', 'tokens.c', dependencies: node, build_by_default: false)
 executable('bench_overload', 'overload.c', 'overload_client.c', 'overload_server.c',
   include_directories: inc, dependencies: [net, core], build_by_default: false)
 executable('bench_file', 'file.c', include_directories: inc, dependencies: core, build_by_default: false)
