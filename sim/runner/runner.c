@@ -95,7 +95,8 @@ child_main(const struct sim_runner *runner, const struct child *child)
     }
     mem_prefer_huge_pages();
     sim_crashes = &child->shared->crashes;
-    sim_tail = runner->checks.keeps_tail ? &child->shared->tail : NULL;
+    if (runner->always_tells || (child->recording && child->recording->is_repeating))
+        sim_tail = &child->shared->tail;
     sim_loop_watch(&child->shared->loop, runner->checks.turn_seconds_max);
     if (child->recording)
         sim_repeat_enter(child->recording);
@@ -247,6 +248,11 @@ repeat(struct pool *pool, struct child *first)
     again.recording->is_repeating = true;
     if (child_start(runner, &again) == 0 && await_any(&again, 1) == 0 && !again.was_killed)
         sim_repeat_compare(again.recording, job, &again.job);
+    if (job->status != 0 && again.job.status == job->status && !job->difference[0] &&
+        !again.was_killed) {
+        job->crashes = again.job.crashes;
+        job->tail = again.job.tail;
+    }
     child_deinit(runner, &again);
     if (!job->difference[0] || job->status != 0)
         return;

@@ -44,7 +44,6 @@ struct sim_checks {
     uint32_t repeat_every;
     bool finds_leaks;          /* if the program has LeakSanitizer */
     uint32_t turn_seconds_max; /* the processor time allowed for one turn of a machine */
-    bool keeps_tail;           /* of the application's story */
 };
 
 struct sim_runner {
@@ -55,6 +54,9 @@ struct sim_runner {
     /* Whether the child runs its exit handlers. Coverage tools need them, but a leak check would
      * report the memory that crashed nodes had from malloc. */
     bool calls_exit_handlers;
+    /* Telling the application's story can double the cost of a run. So without this, a failure
+     * gets its tail from its repetition. */
+    bool always_tells;
 
     /* The rest is only for sim_runner_many. */
     uint32_t job_count; /* jobs at a time; 0 means one for each processor */

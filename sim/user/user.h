@@ -101,8 +101,11 @@ void user_node_start(struct user_node *node);
 extern struct user_session {
     const struct skein_sim_setup *setup; /* for skein_sim_run in a program's `run` */
     bool is_quiet;                       /* the programs' output is dropped */
-    FILE *story;                         /* for --story; else NULL */
-    const char *key;                     /* of --key; else NULL */
+    /* Lines are logged whether or not the story is told, so that their arguments are evaluated in
+     * every run of a seed. */
+    bool logs;
+    FILE *story;     /* for --story; else NULL */
+    const char *key; /* of --key; else NULL */
 } user_session;
 
 /* user_setup_expand - copy @setup, with the @node_count nodes of its cluster as its first machines.

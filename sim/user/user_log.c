@@ -52,7 +52,7 @@ user_diagnostics_add(struct skein_sim *sim, struct sim_host *host)
 {
     if (sim->setup) /* a program may turn its log on */
         host->sink.write = write_line;
-    if (!sim->sink && !sim->story.is_told)
+    if (!sim->sink && !sim->options.trace && !user_session.logs)
         return;
     host->sink.write = write_line;
     host->sink.level = sim->sink ? sim->sink->level : SKEIN_LOG_INFO;

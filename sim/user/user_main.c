@@ -145,10 +145,8 @@ are_usable(const struct skein_sim_program *program, const struct flags *flags,
 
 /* ---- seeds ---- */
 
-static const struct sim_checks checks = {.repeat_every = REPEAT_EVERY,
-                                         .turn_seconds_max = TURN_SECONDS_MAX,
-                                         .finds_leaks = true,
-                                         .keeps_tail = true};
+static const struct sim_checks checks = {
+    .repeat_every = REPEAT_EVERY, .turn_seconds_max = TURN_SECONDS_MAX, .finds_leaks = true};
 
 struct seed {
     uint64_t number;
@@ -280,6 +278,7 @@ sweep(const struct skein_sim_program *program, const struct flags *flags)
     const struct sim_runner runner = {.owner = &command,
                                       .data_bytes = sizeof(struct seed),
                                       .run = run_seed,
+                                      .always_tells = flags->seed_count <= 1,
                                       .job_count =
                                           flags->job_count ? (uint32_t)flags->job_count : 1,
                                       .next = next_seed,
@@ -295,7 +294,8 @@ sweep(const struct skein_sim_program *program, const struct flags *flags)
 static int
 run_alone(struct command *command, struct sim_job *job)
 {
-    const struct sim_runner runner = {command, sizeof(struct seed), run_seed, .checks = checks};
+    const struct sim_runner runner = {command, sizeof(struct seed), run_seed,
+                                      .always_tells = !command->flags->shrinks, .checks = checks};
     return sim_runner_one(&runner, job);
 }
 
@@ -530,8 +530,8 @@ skein_sim_main_with(const struct skein_sim_program *program, const struct skein_
     sim_hooks_install();
     sim_calls_share();
     bool hunts = flags.seconds || flags.cpu_seconds;
-    user_session =
-        (struct user_session){setup, hunts || flags.shrinks || flags.tells || flags.seed_count > 1};
+    user_session = (struct user_session){
+        setup, hunts || flags.shrinks || flags.tells || flags.seed_count > 1, .logs = true};
     int rc;
     if (hunts)
         rc = hunt(&named, &flags);

@@ -358,7 +358,7 @@ a_failure_ends_with_its_story(void **state)
 {
     signal(SIGILL, SIG_DFL); /* cmocka would catch the trap */
     signal(SIGTRAP, SIG_DFL);
-    assert_int_equal(run_main(count_and_abort, "--seeds=1", "--jobs=1"), 1);
+    assert_int_equal(run_main(count_and_abort, "--seeds=2", "--first"), 1);
     expect_lines(1, "the story ends with:", "");
     expect_lines(1, "workload reply ", "GET /j7 -> 200 1");
     expect_lines(1, "add --story", "--key KEY");
