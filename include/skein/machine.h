@@ -118,12 +118,12 @@ struct skein_machine_extras {
 
     /* The machine's first edition that has a feed (skein/feed.h), which is 1 in a new program, or 0
      * for none. A program that adds a feed raises its edition, so that all nodes begin to emit at
-     * the same command. A change of the next two fields needs a new edition too. */
+     * the same command. Later versions must keep this field and the next as they are. */
     uint16_t feed_edition;
     /* For a machine that is a table: emit each row that a command writes or removes, if its key
      * begins with this text. "" selects all rows, and NULL none. */
     const char *feed_rows;
-    /* How many bytes of records each partition retains; 0 selects 4 MiB. */
+    /* How many bytes of records each partition retains, up to 64 MiB; 0 selects 4 MiB. */
     uint64_t feed_bytes;
 
     /* The types of a table's machine, which skein/node.hpp fills in. A node then refuses to start
@@ -184,6 +184,16 @@ int skein_command_undo(void) SKEIN_MUST_CHECK;
  * **Returns** the edition; UINT16_MAX anywhere else, as in a unit test.
  */
 uint16_t skein_command_edition(void);
+
+/*
+ * skein_command_cluster_id - in `apply`, `query` and `migrate`, get the id of the cluster, as
+ * skein_sink_cluster_id does. It is the same whenever and wherever the command is applied. So a
+ * table that stores the id beside a counter notices a restore or a recovery when the two differ,
+ * and can raise the counter. A split changes the id too. Use it only if the table has a routing_key
+ * or no partitions, because any other child repeats its parent's last commands under its own id.
+ * **Returns** the id; 0 anywhere else.
+ */
+uint64_t skein_command_cluster_id(void);
 
 /*
  * skein_command_upcoming - in `throttle`, get the commands that `apply` is about to get, in order

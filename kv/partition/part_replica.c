@@ -48,9 +48,7 @@ add_part_replica(struct kv_shard *shard, uint32_t id, struct replica *replica)
 {
     struct kv_part_replica *part_replica = mem_alloc(sizeof(*part_replica));
     *part_replica = (struct kv_part_replica){.shard = shard, .id = id, .replica = replica};
-    list_init(&part_replica->feed.chunks);
-    skein_waitq_init(&part_replica->feed.grown[0]);
-    skein_waitq_init(&part_replica->feed.grown[1]);
+    kv_feed_init(part_replica);
     if (!list_is_empty(&shard->part_replicas))
         replica_share_shard(
             replica, LIST_ENTRY(shard->part_replicas.next, struct kv_part_replica, link)->replica);
@@ -69,7 +67,7 @@ remove_part_replica(struct kv_part_replica *part_replica)
     kv_feed_clear(part_replica);
     list_remove(&part_replica->link);
     if (list_is_empty(&part_replica->shard->part_replicas))
-        kv_feed_readers_clear(&part_replica->shard->readers);
+        feed_server_clear(&part_replica->shard->feeds.server);
     mem_free(part_replica);
 }
 

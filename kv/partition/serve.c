@@ -16,9 +16,10 @@ kv_serve(void *shards, uint32_t id, struct replica *replica, struct bytes reques
         return transfer_serve(&shard->sources, shard->partitions, id, replica,
                               bytes_borrow(in.at, wire_left(&in)), reply, deadline_ns);
     case KV_SERVE_FEED:
-        return kv_feed_serve(kv_part_replica_of(shard, replica), &in, reply, deadline_ns);
+        return feed_serve(&shard->feeds.server, &kv_part_replica_of(shard, replica)->feed.ring, &in,
+                          reply, deadline_ns);
     case KV_SERVE_FEEDS:
-        return kv_feed_serve_shared(shard, &in, reply, deadline_ns);
+        return feed_serve_shared(&shard->feeds.server, shard->partitions, &in, reply, deadline_ns);
     case KV_SERVE_TRANSACTION:
         return kv_txn_serve(shard->server, &in, reply, deadline_ns);
     default:

@@ -159,8 +159,7 @@ open_shard(void *arg)
     struct kv_shard *shard = shards->of[skein_shard_index()] = mem_zalloc(sizeof(*shard));
     shard->shards = shards;
     list_init(&shard->part_replicas);
-    list_init(&shard->chunks);
-    kv_feed_readers_init(&shard->readers);
+    kv_feeds_init(&shard->feeds);
     kv_long_reads_init(&shard->long_reads);
     transfer_sources_init(&shard->sources, &kv_source_ops);
     return 0;
@@ -231,7 +230,7 @@ kv_shards_close(struct kv_shards *shards, struct node_replicas *replicas, uint64
     for (unsigned i = 0; i < shards->count; i++) {
         struct kv_shard *shard = shards->of[i];
         skein_assert(list_is_empty(&shard->part_replicas) && list_is_empty(&shard->sources.list));
-        skein_assert(list_is_empty(&shard->chunks) && shard->feed_bytes == 0);
+        skein_assert(!feed_pool_oldest(&shard->feeds.pool) && shard->feeds.pool.bytes == 0);
         skein_assert(shard->long_reads.running_count == 0);
         mem_free(shard);
     }

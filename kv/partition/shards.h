@@ -20,7 +20,6 @@
  *   shards.c   opening and stopping, and the library's hooks
  *   part_replica.c     the machine of one partition on this node
  *   feed.c     what its latest entries have caused, for subscribers and caches on any node
- *   feed_shared.c      one request for the feeds of many partitions
  *   notes.c    reports of shortages between nodes
  *   serve.c    requests that need a partition's replica, but are not commands
  */
@@ -45,9 +44,7 @@ struct kv_shard {
     struct partition_shard *partitions;
     struct kv_server *server; /* NULL once the server is closed */
     struct skein_list part_replicas;
-    struct skein_list chunks; /* the chunks of the shard's feeds, least recently written first */
-    uint64_t feed_bytes;
-    struct kv_feed_readers readers;
+    struct kv_feeds feeds;
     bool is_alone; /* the shard's partition map has only one node */
     /* The totals of the shard's partition replicas, as of the last survey. */
     struct kv_machine_stats stats;

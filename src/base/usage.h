@@ -62,6 +62,7 @@ __attribute__((cold)) _Noreturn void usage_not_initialized(const char *function,
     X(db_listener, "skein_db_listener_open", "skein_db_listener_close")                         \
     X(db_pool, "skein_db_pool_open_why", "skein_db_pool_close")                                 \
     X(dns, "skein_dns_open_why", "skein_dns_close")                                             \
+    X(feed, "skein_feed_open", "skein_feed_close")                                              \
     X(file_reader, "skein_file_reader_open", "skein_file_reader_close")                         \
     X(file_writer, "skein_file_writer_open", "skein_file_writer_close")                         \
     X(foreign, "skein_foreign_open", "skein_foreign_drop")                                      \

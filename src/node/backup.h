@@ -14,7 +14,7 @@
  * A transfer is:  u64 log time | u16 the machine's edition | the machine's snapshot
  */
 
-/* The first byte of a PARTITION_SERVE request. */
+/* The first byte of a PARTITION_SERVE request. The others are a feed's (feed/service.h). */
 #define NODE_SERVE_BACKUP 0
 
 extern const struct transfer_source_ops node_source_ops;

@@ -9,7 +9,7 @@ endif
 node_lib = static_library('skein_node', 'api.c', 'backup.c', 'checks.c', 'discovery.c', 'help.c', 'keys.c',
   'machine.c', 'names.c', 'node.c', 'process.c', 'replay.c', 'replicas.c', 'runtime.c', 'monitoring/scrape.c',
   'local.c', 'monitoring/log_output.c', 'owner.c', 'service.c', 'settings.c', 'monitoring/telemetry.c',
-  'credentials.c', 'departure.c', 'files.c', 'monitoring/latency.c', 'loading.c', 'put_back.c',
+  'credentials.c', 'departure.c', 'feed.c', 'files.c', 'monitoring/latency.c', 'loading.c', 'put_back.c',
   'binding/execute.c', 'binding/gateway.c', 'binding/history.c', 'binding/log.c', 'binding/machine.c',
   token_sources,
   'cluster/cluster.c', 'cluster/manage.c', 'cluster/protocols.c', 'cluster/view.c',

@@ -10,6 +10,7 @@
 #include "config/program.h"
 #include "core/process/headroom.h"
 #include "net/addr.h"
+#include "node/feed.h"
 #include "node/sim/cluster.h"
 #include "node/token/source.h"
 #include "replica/api/shortage.h"
@@ -43,12 +44,24 @@ serve(void *owner, uint32_t id, struct replica *replica, struct bytes request,
 {
     struct skein_node *user = owner;
     struct node_shard *here = &user->shards[skein_shard_index()];
-    if (request.count == 0 || request.data[0] != NODE_SERVE_BACKUP)
+    if (request.count == 0 || request.data[0] > FEED_SERVE_SHARED)
         return -SKEIN_EPROTO;
+    if (request.data[0] != NODE_SERVE_BACKUP && !node_feed_here(user))
+        return -SKEIN_EPROTO;
+    if (request.data[0] != NODE_SERVE_BACKUP)
+        return feed_shard_serve(here->feed, here->partitions, replica, request, reply, deadline_ns);
     if (!here->partitions)
         return -SKEIN_ENOTLEADER;
     return transfer_serve(&here->sources, here->partitions, id, replica,
                           bytes_borrow(request.data + 1, request.count - 1), reply, deadline_ns);
+}
+
+static void
+on_close(void *owner, uint32_t id, struct replica *replica)
+{
+    struct feed_shard *feed = node_feed_here(owner);
+    if (feed)
+        feed_shard_release(feed, replica);
 }
 
 static void
@@ -59,6 +72,8 @@ on_map(void *owner, struct partition_shard *shard)
     if (!here->partitions)
         transfer_sources_init(&here->sources, &node_source_ops);
     here->partitions = shard;
+    if (here->feed)
+        feed_shard_on_map(here->feed);
     /* Wake the fibers that wait for membership changes, because a data node learns of those changes
      * only from the partition map. */
     if (skein_shard_index() == 0)
@@ -95,7 +110,9 @@ check_directory(struct node *node, char out_why[512])
 static int
 open_replicas(struct skein_node *user, char out_why[512])
 {
-    static const struct partition_hooks hooks = {.prune = prune,
+    static const struct partition_hooks hooks = {.close = on_close,
+                                                 .prune = prune,
+                                                 .serves_without_map = true,
                                                  .serve = serve,
                                                  .serve_versions = node_versions_serve,
                                                  .on_map = on_map,
@@ -105,6 +122,7 @@ open_replicas(struct skein_node *user, char out_why[512])
     static const struct partition_hooks without_drop = {
         .prune = prune,
         .serve = serve,
+        .serves_without_map = true,
         .serve_versions = node_versions_serve,
         .on_map = on_map,
         .objection = "this service cannot be partitioned: its program sets neither drop nor merge "
@@ -195,7 +213,9 @@ stop_replicas(void *node, uint64_t deadline_ns)
     node_credentials_deinit(&user->credentials);
     node_watches_stop(&user->watches);
     node_versions_stop(user);
+    node_feed_stop(user);
     node_replicas_stop(&user->replicas, deadline_ns);
+    node_feed_deinit(user);
     for (unsigned i = 0; user->shards && i < skein_shard_count(); i++) {
         struct node_latency *latency = &user->shards[i].latency;
         if (latency->reads.durations || latency->writes.durations)
@@ -347,6 +367,7 @@ stop_port(void *node, uint64_t deadline_ns)
     user_of(node)->machine.adapter->upgrade.saves_at_stop = !user_of(node)->skips_last_checkpoint;
     node_departure_stop(&user_of(node)->departure);
     node_cluster_end_waits(&user_of(node)->cluster);
+    node_feed_drain(user_of(node));
     node_ports_stop(user_of(node), deadline_ns);
     if (options->stop)
         options->stop(options->arg, deadline_ns);

@@ -23,6 +23,7 @@ struct node_shard {
     struct node_latency latency;
     struct partition_shard *partitions; /* NULL until the shard has a partition map */
     struct transfer_sources sources;
+    struct feed_shard *feed; /* node/feed.h */
 };
 
 /* The node of skein/node.h: a user's state machine and port as a struct node_service. */

@@ -321,6 +321,10 @@ struct replica_machine_ops {
      * **Ownership**: bytes_unref @out_note. **Returns** 0; -SKEIN_ENOTFOUND if open found no state.
      */
     int (*note)(void *machine, struct bytes *out_note);
+
+    /* The edition from which the replica keeps a feed (replica/feed.h), or 0, and its size. */
+    uint16_t feed_edition;
+    uint64_t feed_bytes;
 };
 
 #endif

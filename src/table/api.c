@@ -152,6 +152,10 @@ note_change(struct skein_table *table, struct bytes key, const struct skein_byte
     if (guard->sums_keys)
         guard->checksum += crc32c(value ? 1 : 2, key.data, key.count) ^
                            (value && guard->sums_values ? crc32c(3, value->data, value->count) : 0);
+    if (guard->before_change) {
+        const struct bytes inner = value ? bytes_of_public(*value) : (struct bytes){0};
+        guard->before_change(guard->observer, &key, value ? &inner : NULL);
+    }
     if (!guard->undo)
         return 0;
     return note_failure(table, table_undo_note_row(guard->undo, table->inner, key, was_hidden));
@@ -313,6 +317,8 @@ skein_table_clear(struct skein_table *table)
         table->guard->has_skipped_clear = true;
         return;
     }
+    if (table->guard && table->guard->before_change)
+        table->guard->before_change(table->guard->observer, NULL, NULL);
     if (table->guard && table->guard->undo)
         table_undo_note_clear(table->guard->undo, table->inner);
     table->version++;

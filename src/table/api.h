@@ -38,6 +38,10 @@ struct table_guard {
         bool is_withheld;
     } overview;
     bool wants_undo; /* the machine has called skein_command_undo */
+    /* before_change - see each change that is not refused. @value is NULL for a removal, whose row
+     * need not exist, and @key is NULL too if the table is cleared. It may be NULL. */
+    void (*before_change)(void *observer, const struct bytes *key, const struct bytes *value);
+    void *observer;
 };
 
 /* Hides rows from the functions of skein/table.h. A zeroed mask hides nothing. */

@@ -12,6 +12,7 @@
 #include "skein/config.h"
 #include "skein/core.h"
 #include "skein/db.h"
+#include "skein/feed.h"
 #include "skein/health.h"
 #include "skein/http_middleware.h"
 #include "skein/http_proxy.h"
@@ -60,6 +61,7 @@ static struct {
     struct skein_backend *backend;
     struct skein_stack_pool *stacks;
     struct skein_table *table;
+    struct skein_node *node;
 } the;
 
 static void
@@ -240,10 +242,10 @@ open_node(void)
     static char flags[][32] = {"--node=1", "--peers=1=10.0.0.1:7101", "--data=/data",
                                "--allow-plaintext"};
     const struct skein_node_options options = {&counter_ops, &machine};
-    struct skein_node *node;
-    ok(skein_node_open(&node, &options, 4, (char *[]){flags[0], flags[1], flags[2], flags[3]},
-                       why));
-    return node;
+    const struct skein_machine_extras extras = {.feed_edition = 1};
+    ok(skein_node_open_with(&the.node, &options, &extras, 4,
+                            (char *[]){flags[0], flags[1], flags[2], flags[3]}, why));
+    return the.node;
 }
 
 static struct skein_shard *
@@ -295,6 +297,8 @@ open_shard(void)
     X(dns, ON_SHARDS, \
       ok(skein_dns_open_why(&o, OPTIONS(dns, .cache_count_max = 1, .query_count_max = 1), NULL)), \
       skein_dns_stats_read(o, OUT(dns_stats)), skein_dns_close(o), ) \
+    X(feed, IN_SIMULATOR, ok(skein_feed_open(&o, open_node(), "", 0, NULL, SKEIN_NEVER)), \
+      skein_feed_cursor(o), skein_feed_close(o), skein_node_close(the.node)) \
     X(file_reader, ON_SHARDS, o = skein_file_reader_open(open_file(), NULL), \
       USE(skein_file_reader_read(o, why, 1, SKEIN_NEVER)), skein_file_reader_close(o), \
       skein_close(the.file)) \

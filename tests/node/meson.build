@@ -18,6 +18,9 @@ inventory_sim = executable('inventory_sim', 'inventory_sim.c',
 test('node/inventory_sim', inventory_sim, args: ['--seeds', '6', '--jobs', '1'],
   suite: ['unit', 'unsanitized'], timeout: 180)
 test('node/inventory_hunt', inventory_sim, args: ['--hunt', '1200'], suite: 'soak', timeout: 3600)
+feed_sim = executable('feed_sim', 'feed_sim.c', dependencies: [without_debug_info, node, sim_user])
+test('node/feed_sim', feed_sim, args: ['--seeds', '6', '--jobs', '1'], suite: 'unit', timeout: 300)
+test('node/feed_hunt', feed_sim, args: ['--hunt', '600'], suite: 'soak', timeout: 3600)
 test('node/extras', executable('node_extras_test', 'extras_test.c',
   dependencies: [node, testkit, sim_user, cmocka]), suite: 'unit', timeout: 180,
   env: {'LSAN_OPTIONS': 'detect_leaks=0'})
@@ -33,6 +36,8 @@ test('node/binding', executable('node_binding_test', 'binding_test.c',
 if jansson.found()
   test('node/fatal', executable('node_fatal_test', 'fatal_test.c',
     dependencies: [node, sim_user, cmocka]), suite: ['unit', 'unsanitized'], timeout: 180)
+  test('node/feed', executable('node_feed_test', 'feed_test.c',
+    dependencies: [node, sim_user, cmocka]), suite: 'unit', timeout: 180)
   test('node/pruning', executable('node_pruning_test', 'pruning_test.c',
     dependencies: [node, sim_user, cmocka]), suite: 'unit', timeout: 180)
   foreach scenario : ['rescue', 'sample', 'full', 'upgrade', 'large']

@@ -24,12 +24,12 @@
  * for the leader. */
 struct feed {
     struct {
-        struct kv_feed_position position;
+        struct feed_position position;
         uint8_t kind;
         const char *name, *text;
     } records[16];
     uint32_t count;
-    struct kv_feed_position end, lacks[KV_FEED_CLASSES];
+    struct feed_position end, lacks[KV_FEED_CLASSES];
     uint8_t flags, lacking_mask, down_mask;
     bool is_narrow;   /* a reply has one record */
     bool holds_polls; /* only rounds are answered */
@@ -69,7 +69,7 @@ note(const void *text, size_t count)
 }
 
 void
-kv_notify_deliver(struct kv_server *own, const struct kv_feed_record *record)
+kv_notify_deliver(struct kv_server *own, const struct feed_record *record)
 {
     struct kv_arg text = record->kind == KV_FEED_MESSAGE ? record->text : record->name;
     note(text.data, text.count);
@@ -175,31 +175,31 @@ put_record(struct wire_writer *out, uint8_t kind, const void *name, size_t name_
 }
 
 static struct bytes
-reply_of(const struct feed *feed, uint32_t node, struct kv_feed_position from,
+reply_of(const struct feed *feed, uint32_t node, struct feed_position from,
          const struct kv_feed_filter *filter)
 {
     struct wire_writer out = {0};
     bool lacks = feed->lacking_mask >> node & 1;
-    uint8_t *head = wire_put_space(&out, 1 + (1 + KV_FEED_CLASSES) * KV_FEED_POSITION_BYTES);
+    uint8_t *head = wire_put_space(&out, 1 + (1 + KV_FEED_CLASSES) * FEED_POSITION_BYTES);
     memset(head, 0, out.count);
-    head[0] = feed->flags | (fake.source.node && !fake.source.is_older ? KV_FEED_LEADS : 0);
-    kv_feed_store_position(head + 1, feed->end);
+    head[0] = feed->flags | (fake.source.node && !fake.source.is_older ? FEED_LEADS : 0);
+    feed_store_position(head + 1, feed->end);
     for (size_t i = 0; lacks && i < KV_FEED_CLASSES; i++)
-        kv_feed_store_position(head + 1 + (1 + i) * KV_FEED_POSITION_BYTES, feed->lacks[i]);
+        feed_store_position(head + 1 + (1 + i) * FEED_POSITION_BYTES, feed->lacks[i]);
     for (uint32_t i = 0; i < feed->count; i++) {
-        uint8_t position[KV_FEED_POSITION_BYTES];
+        uint8_t position[FEED_POSITION_BYTES];
         const char *name = feed->records[i].name;
-        const struct kv_feed_record record = {
+        const struct feed_record record = {
             feed->records[i].kind, 0, {(const uint8_t *)name, strlen(name)}};
-        if (!kv_feed_precedes(from, feed->records[i].position) ||
+        if (!feed_precedes(from, feed->records[i].position) ||
             (filter && !kv_feed_filter_passes(filter, &record)))
             continue;
-        kv_feed_store_position(position, feed->records[i].position);
-        put_record(&out, KV_FEED_ENTRY, position, sizeof(position), "");
+        feed_store_position(position, feed->records[i].position);
+        put_record(&out, FEED_ENTRY, position, sizeof(position), "");
         put_record(&out, feed->records[i].kind, feed->records[i].name,
                    strlen(feed->records[i].name), feed->records[i].text);
         if (feed->is_narrow && i + 1 < feed->count) {
-            out.data[0] |= KV_FEED_MORE;
+            out.data[0] |= FEED_MORE;
             memcpy(out.data + 1, position, sizeof(position));
             break;
         }
@@ -219,19 +219,19 @@ static void
 serve(struct partition_call *call)
 {
     struct feed *feed = &fake.feeds[call->partition];
-    struct wire_reader in = wire_reader_of(call->call.command.data + 6, KV_FEED_POSITION_BYTES);
-    struct kv_feed_position from = kv_feed_get_position(&in);
+    struct wire_reader in = wire_reader_of(call->call.command.data + 6, FEED_POSITION_BYTES);
+    struct feed_position from = feed_get_position(&in);
     uint64_t interest = wire_load(call->call.command.data + 1, 5);
-    uint64_t until_ns = skein_deadline_in(KV_FEED_WAIT_NS);
+    uint64_t until_ns = skein_deadline_in(FEED_WAIT_NS);
     fake.source.alone_count++;
-    if (interest & KV_FEED_BARRIER) {
+    if (interest & FEED_BARRIER) {
         feed->round_count++;
     } else {
         feed->poll_counts[call->node]++;
         feed->polled_interest = interest;
         while (feed->holds_polls ||
                (status_of(feed, call->node) == 0 && skein_now_ns() < until_ns &&
-                from.generation != UINT32_MAX && !kv_feed_precedes(from, feed->end)))
+                from.generation != UINT32_MAX && !feed_precedes(from, feed->end)))
             if (!sleep_ms(1))
                 break;
     }
@@ -249,12 +249,11 @@ put_shared_reply(struct wire_reader in, bool is_barrier, struct wire_writer *out
     wire_put_u8(out, 0);
     for (uint32_t place = 0; wire_left(&in) > 0; place++) {
         struct feed *feed = &fake.feeds[wire_get_u32(&in)];
-        struct kv_feed_position from = kv_feed_get_position(&in);
+        struct feed_position from = feed_get_position(&in);
         struct bytes reply = reply_of(feed, 0, from, &fake.source.filter);
         size_t bytes = status_of(feed, 0) == 0 ? reply.count : 0;
         feed->round_count += is_barrier;
-        has_news |=
-            bytes == 0 || from.generation == UINT32_MAX || kv_feed_precedes(from, feed->end);
+        has_news |= bytes == 0 || from.generation == UINT32_MAX || feed_precedes(from, feed->end);
         wire_put_u32(out, place);
         wire_put_u32(out, (uint32_t)bytes);
         wire_put_raw(out, reply.data, bytes);
@@ -268,8 +267,8 @@ serve_shared(struct replica_call *call)
 {
     struct wire_reader in = wire_reader_of(call->command.data + 18, call->command.count - 18);
     struct wire_writer out = {0};
-    bool is_barrier = call->command.data[1] & KV_FEED_BARRIER;
-    uint64_t until_ns = skein_deadline_in(KV_FEED_WAIT_NS);
+    bool is_barrier = call->command.data[1] & FEED_BARRIER;
+    uint64_t until_ns = skein_deadline_in(FEED_WAIT_NS);
     fake.source.request_count++;
     while (fake.source.holds_requests && sleep_ms(1))
         continue;

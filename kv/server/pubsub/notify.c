@@ -69,7 +69,7 @@ kv_events_include(uint32_t mask, char kind)
 }
 
 void
-kv_notify_deliver(struct kv_server *server, const struct kv_feed_record *record)
+kv_notify_deliver(struct kv_server *server, const struct feed_record *record)
 {
     struct kv_pubsub *pubsub = &server->pubsub;
     if (record->kind == KV_FEED_MESSAGE || record->kind == KV_FEED_SHARD_MESSAGE) {
@@ -104,9 +104,9 @@ on_event(void *owner, char kind, const char *name, uint8_t db, struct kv_arg key
     struct kv_server *server = owner;
     follow_rules(server);
     if (server->pubsub.client_count && server->pubsub.event_mask)
-        kv_notify_deliver(server,
-                          &(struct kv_feed_record){
-                              (uint8_t)kind, db, {(const uint8_t *)name, strlen(name)}, key});
+        kv_notify_deliver(
+            server,
+            &(struct feed_record){(uint8_t)kind, db, {(const uint8_t *)name, strlen(name)}, key});
 }
 
 static uint64_t

@@ -21,7 +21,7 @@
 enum kv_topic_kind { KV_CHANNEL, KV_PATTERN, KV_SHARD_CHANNEL, KV_TOPIC_KINDS };
 
 struct kv_conn;
-struct kv_feed_record;
+struct feed_record;
 struct kv_server;
 
 struct kv_pubsub {
@@ -133,7 +133,7 @@ const char *kv_events_format(uint32_t mask, char out[KV_EVENTS_TEXT_BYTES]);
 bool kv_events_include(uint32_t mask, char kind);
 /* kv_notify_deliver - give a message, an event or a changed key (kv/server/pubsub/feed.h) to the
  * clients of this node that it concerns, whichever way it has come. */
-void kv_notify_deliver(struct kv_server *server, const struct kv_feed_record *record);
+void kv_notify_deliver(struct kv_server *server, const struct feed_record *record);
 /* kv_notify_attach, kv_notify_detach - begin and end listening to the machines of all groups. */
 void kv_notify_attach(struct kv_server *server);
 void kv_notify_detach(struct kv_server *server);

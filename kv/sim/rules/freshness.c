@@ -77,10 +77,10 @@ void
 freshness_on_subscribe(const struct rules_act *act)
 {
     const struct kv_follower *follower = act->subject;
-    for (uint32_t id = 0; id < follower->stream_count && !follower->is_ending; id++) {
-        const struct feed_stream *stream = follower->streams[id];
+    for (uint32_t id = 0; id < follower->base.stream_count && !follower->is_ending; id++) {
+        const struct kv_feed_stream *stream = kv_feed_stream_at(follower, id);
         if (stream && !kv_slots_is_empty(stream->slots) &&
-            (!stream->has_subscribers || stream->version_min < act->number))
+            (!stream->has_subscribers || stream->base.version_min < act->number))
             rules_broken(act, "a subscription is confirmed, but partition %u may ignore it", id);
     }
 }

@@ -219,7 +219,11 @@ struct partition_host {
 static inline bool
 partition_call_is_fixed(const struct partition_shard *shard, const struct partition_call *call)
 {
-    return !shard->map && (call->op == PARTITION_SUBMIT || call->op == PARTITION_GENERATION);
+    if (shard->map)
+        return false;
+    if (call->op == PARTITION_SERVE)
+        return call->partition == 0 && shard->host->options.hooks->serves_without_map;
+    return call->op == PARTITION_SUBMIT || call->op == PARTITION_GENERATION;
 }
 
 /* Whether @node was attached as a data node, and has yet to offer storage. */

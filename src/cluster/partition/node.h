@@ -104,6 +104,8 @@ struct partition_hooks {
     bool (*may_partition)(void *owner, bool is_asked, char out_why[256]);
     /* If this is not NULL, partition_change refuses every change with this message. */
     const char *objection;
+    /* Before the cluster has a map, `serve` gets this node's own calls for partition 0. */
+    bool serves_without_map;
 };
 
 struct partition_options {

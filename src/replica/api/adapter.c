@@ -13,6 +13,8 @@
 #include "core/story.h"
 #include "core/why.h"
 #include "replica/audit.h"
+#include "replica/feed.h"
+#include "replica/feed/log.h"
 #include "replica/replica.h"
 #include "replica/state/log.h"
 #include "replica/api/table_machine.h"
@@ -21,6 +23,7 @@
 #include "replica/pruning.h"
 #include "replica/state/replica.h"
 #include "replica/upcoming.h"
+#include "skein/feed.h"
 #include "skein/file.h"
 #include "skein/process.h"
 #include "skein/shard.h"
@@ -134,6 +137,20 @@ skein_command_undo(void)
         return -SKEIN_EFORMAT;
     guard->wants_undo = true;
     return 0;
+}
+
+uint64_t
+skein_command_cluster_id(void)
+{
+    return running ? adapter_cluster_id(running) : 0;
+}
+
+int
+skein_feed_emit(const void *key, size_t key_bytes, const void *data, size_t count)
+{
+    if (!applying)
+        return -SKEIN_EINVALID;
+    return adapter_feed_emit(running, bytes_borrow(key, key_bytes), bytes_borrow(data, count));
 }
 
 uint64_t
@@ -258,6 +275,7 @@ free_adapted(struct adapted *adapted)
     while (list_pop_front(&adapted->tables))
         continue;
     table_undo_deinit(&adapted->undo);
+    wire_writer_deinit(&adapted->emission.records);
     mem_free(adapted);
 }
 
@@ -291,6 +309,7 @@ static void
 adapter_attach(void *machine, const struct replica *replica)
 {
     ((struct adapted *)machine)->replica = replica;
+    replica_feed_begin(replica, 0);
 }
 
 static void
@@ -478,6 +497,8 @@ adapter_apply_guarded(struct adapted *adapted, const struct replica_command *com
     adapted->entry_index = command->index;
     sum_changes(adapted, guard);
     adapter_undo_begin(adapted, guard);
+    if (adapted->adapter->extras.feed_edition)
+        adapter_feed_begin(adapted, guard);
     guard_begin(adapted, guard);
     uint64_t line = story_is_on() ? adapter_story_command(adapted, command) : 0;
     run_apply(adapted, command, out);
@@ -485,6 +506,8 @@ adapter_apply_guarded(struct adapted *adapted, const struct replica_command *com
         adapter_story_reply(line, guard, out, reply_at);
     guard_end(adapted, guard, command->time_ms);
     adapter_undo_end(adapted, guard, out, reply_at);
+    if (adapted->emission.log)
+        adapter_feed_end(adapted, guard, command->index, out);
     if (audit_is_on()) {
         struct bytes reply = {0};
         if (out && out->count > reply_at)
@@ -515,11 +538,13 @@ adapter_migrate(void *machine, const struct replica_command *step, struct wire_w
     owner_forbid_suspending("a state machine's migrate callback suspended; do not sleep, wait or "
                             "do I/O in it, and divide long work into steps");
     sum_changes(adapted, &guard);
+    adapter_feed_begin(adapted, &guard);
     guard_begin(adapted, &guard);
     note_callback("migrate", (void (*)(void))adapter->extras.migrate);
     adapter->extras.migrate(adapted->user, step->edition, &one, &(struct skein_reply){next});
     note_callback(NULL, NULL);
     guard_end(adapted, &guard, step->time_ms);
+    adapter_feed_end(adapted, &guard, step->index, NULL);
     owner_forbid_suspending(NULL);
     /* One entry may run a step for each of several editions. */
     if (audit_is_on())
@@ -717,10 +742,18 @@ adapter_objection(const struct skein_machine_ops *ops, const struct skein_machin
         return "digest_value is for a machine that is a table, and has no digest of its own";
     if (extras->merge_value && !extras->routing_key)
         return "merge_value is for a table with a routing_key";
+    if ((extras->feed_rows || extras->feed_bytes) && !extras->feed_edition)
+        return "a feed needs feed_edition, which is 1 in a new program";
+    if (extras->feed_edition > 1 && ops && extras->feed_edition > ops->edition)
+        return "feed_edition is above the machine's edition";
+    if (extras->feed_bytes > FEED_LOG_BYTES_MAX)
+        return "feed_bytes is at most 64 MiB";
     if (table_machine_is(ops, extras))
         return NULL;
     if (extras->schema)
         return "schema is for a machine that is a table, which has only apply and query";
+    if (extras->feed_rows)
+        return "feed_rows is for a machine that is a table; any other calls skein_feed_emit";
     if (extras->convert)
         return "convert is for a machine that is a table; any other has snapshot_load";
     if (extras->routing_key)
@@ -757,6 +790,9 @@ adapter_init(struct adapter *adapter, const struct skein_machine_ops *ops,
                                 .extras = adapter_extras(extras),
                                 .config = config};
     adapter->ops.replies_only_to_callers = !adapter->extras.replies_on_all_nodes;
+    adapter->ops.feed_edition = adapter->extras.feed_edition;
+    adapter->ops.feed_bytes =
+        adapter->extras.feed_bytes ? adapter->extras.feed_bytes : FEED_LOG_BYTES_DEFAULT;
     adapter->is_table = table_machine_is(ops, &adapter->extras);
     if (adapter->is_table)
         table_machine_complete(&adapter->user, &adapter->extras);

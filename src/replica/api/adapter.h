@@ -5,6 +5,7 @@
 #include <stdatomic.h>
 
 #include "base/list.h"
+#include "replica/feed/format.h"
 #include "replica/machine.h"
 #include "skein/fiber.h"
 #include "skein/machine.h"
@@ -20,6 +21,7 @@
 #define ADAPTER_DIR "table"
 
 struct adapted;
+struct feed_log;
 struct table_guard;
 
 struct skein_reply {
@@ -59,6 +61,14 @@ struct adapter {
     void (*update_mask)(struct adapted *adapted);
 };
 
+/* What the running command has emitted (adapter_feed.c). */
+struct adapter_emission {
+    struct feed_log *log; /* NULL unless a command is running and the feed is on */
+    struct wire_writer records;
+    bool is_too_long;
+    uint64_t log_index; /* of the last command that has emitted */
+};
+
 /* What `ops.open` returns. */
 struct adapted {
     struct adapter *adapter;
@@ -85,6 +95,7 @@ struct adapted {
     struct {
         uint64_t shortage_number, change_count, bytes;
     } compacted;
+    struct adapter_emission emission;
 };
 
 /* adapter_extras - a copy of @extras, or the defaults for NULL. */
@@ -154,6 +165,28 @@ __attribute__((cold)) void adapter_audit_query(struct adapted *adapted, struct b
 __attribute__((cold)) void adapter_audit_state(void *machine, struct replica *replica,
                                                bool has_applied);
 
+/* ---- adapter_feed.c, only for a machine with a feed_edition ---- */
+
+/* The state of one partition, as its feed names it. The lineage is 0 if the feed is off. */
+struct feed_place {
+    uint32_t lineage, partition;
+    struct feed_position position;
+};
+
+/* adapter_feed_begin, adapter_feed_end - enclose a command that runs under @guard. @out is its
+ * finished reply, and may be NULL. */
+void adapter_feed_begin(struct adapted *adapted, struct table_guard *guard);
+void adapter_feed_end(struct adapted *adapted, const struct table_guard *guard, uint64_t log_index,
+                      struct wire_writer *out);
+/* adapter_feed_emit - as skein_feed_emit, for any machine. */
+int adapter_feed_emit(struct adapted *adapted, struct bytes key, struct bytes value);
+/* adapter_feed_skip - the library has changed rows of any machine, and emits nothing for them. */
+void adapter_feed_skip(struct adapted *adapted);
+/* adapter_put_place, adapter_take_place - append the present place to a reply, and remove it again.
+ * **Returns** false if @reply has none. */
+void adapter_put_place(struct adapted *adapted, struct wire_writer *out);
+bool adapter_take_place(struct bytes *reply, struct feed_place *out_place);
+
 /* ---- adapter_save.c ---- */
 
 /* These three are functions of `ops`. */
@@ -189,6 +222,9 @@ int adapter_undo_error(enum undo_cause cause);
 /* adapter_take_reply - turn a write's @reply into what the machine has put.
  * **Returns** 0; if the write was undone, its error, and @reply is then released. */
 int adapter_take_reply(const struct adapter *adapter, struct bytes *reply) SKEIN_MUST_CHECK;
+/* adapter_take_placed_reply - the same, and get the place just after the write. */
+int adapter_take_placed_reply(const struct adapter *adapter, struct bytes *reply,
+                              struct feed_place *out_place) SKEIN_MUST_CHECK;
 
 /* adapter_mark_answer - add the verdict of @guard to a query's reply, which begins at @reply_at. */
 void adapter_mark_answer(const struct table_guard *guard, struct wire_writer *out, size_t reply_at);

@@ -153,6 +153,16 @@ adapter_undo_error(enum undo_cause cause)
 int
 adapter_take_reply(const struct adapter *adapter, struct bytes *reply)
 {
+    struct feed_place place;
+    return adapter_take_placed_reply(adapter, reply, &place);
+}
+
+int
+adapter_take_placed_reply(const struct adapter *adapter, struct bytes *reply,
+                          struct feed_place *out_place)
+{
+    if (adapter->extras.feed_edition)
+        (void)adapter_take_place(reply, out_place);
     enum undo_cause cause = adapter->is_table ? take_head(reply) : UNDO_NONE;
     if (cause == UNDO_NONE)
         return 0;

@@ -12,6 +12,7 @@
 #include "replica/upgrade/upgrade.h"
 #include "replica/control/delta.h"
 #include "replica/control/internal.h"
+#include "replica/feed.h"
 #include "replica/history/recorder.h"
 #include "replica/propose/propose.h"
 #include "replica/pruning.h"
@@ -448,6 +449,7 @@ edition_apply(struct replica *replica, const struct raft_entry *entry)
     const struct replica_edition before = replica->edition;
     if (edition_covers(next, replica->edition))
         replica->edition = next;
+    replica_feed_begin(replica, before.machine);
     migration_step(replica, entry, before.machine);
     if (edition_covers(before, replica->edition))
         return;

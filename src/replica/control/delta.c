@@ -7,6 +7,7 @@
 #include "base/mem.h"
 #include "base/spare.h"
 #include "replica/control.h"
+#include "replica/feed.h"
 #include "replica/fence.h"
 #include "replica/pruning.h"
 #include "replica/session/fence_record.h"
@@ -213,6 +214,8 @@ apply_delta(struct replica *replica, struct bytes delta)
     /* The parent's sessions say what the parent must remove. A child has only its own rows. */
     if (is_last)
         pruning_set(replica, (struct pruning){PRUNING_NONE});
+    if (is_last && rc == 0)
+        replica_feed_on_birth(replica);
     /* Wake transaction recovery, because the copied state may hold transaction records. */
     if (is_last)
         skein_wake_all(&replica->parking.begun);

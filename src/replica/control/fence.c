@@ -7,6 +7,7 @@
 #include "base/mem.h"
 #include "base/mutation.h"
 #include "replica/control.h"
+#include "replica/feed.h"
 #include "replica/pruning.h"
 #include "replica/replica.h"
 #include "replica/request/request.h"
@@ -104,6 +105,11 @@ fence_take(struct replica *replica, uint64_t kind, struct bytes body)
     bytes_unref(&value);
     if (kind == CONTROL_FENCE && pruning_is_offered(replica))
         note_fence(replica, number, rule);
+    /* The root's feed must be its own before a child copies it, and a map precedes any split. */
+    if (kind == CONTROL_FENCE)
+        replica_feed_on_fence(replica, stored);
+    else
+        (void)replica_feed(replica);
     if (kind == CONTROL_MAP && replica->fence.map_changed)
         skein_wake_all(replica->fence.map_changed);
     return 0;

@@ -743,7 +743,7 @@ add_last_step(struct divide *divide)
 {
     struct wire_writer sessions = {0};
     skein_assert(divide->fenced && !divide->watch.was_cleared);
-    int rc = sessions_save_alone(divide->replica->sessions, &sessions);
+    int rc = sessions_save_for_child(divide->replica->sessions, &sessions);
     if (rc == 0)
         rc = add_step(divide, ALL_PARTS, DELTA_LAST, (struct bytes){0}, view_of(&sessions));
     wire_writer_deinit(&sessions);

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+#include "replica/feed/log.h"
 #include "replica/session/sessions.h"
 
 #include <endian.h>
@@ -110,6 +111,7 @@ sessions_close(struct sessions *sessions)
     wire_writer_deinit(&sessions->scratch);
     txn_locks_clear(&sessions->locks);
     last_replies_close(sessions->last_replies);
+    feed_log_close(sessions->feed);
     mem_free(sessions);
 }
 

@@ -52,6 +52,7 @@ struct sessions {
     struct wire_writer scratch;
     /* Transaction locks are kept here, because they are saved and loaded with the sessions. */
     struct txn_locks locks;
+    struct feed_log *feed; /* a service's feed, for the same reason; may be NULL */
 };
 
 /* sessions_look_up - decode session @id into sessions->record, whose replies then point into
@@ -64,6 +65,8 @@ const struct sessions_summary *sessions_summary(struct sessions *sessions);
 /* sessions_save_alone, sessions_load_alone - sessions_save and sessions_load, in memory and without
  * a machine. They do not suspend. */
 int sessions_save_alone(struct sessions *sessions, struct wire_writer *out) SKEIN_MUST_CHECK;
+/* sessions_save_for_child - sessions_save_alone without the feed, which a child begins anew. */
+int sessions_save_for_child(struct sessions *sessions, struct wire_writer *out) SKEIN_MUST_CHECK;
 int sessions_load_alone(struct sessions *sessions, struct bytes data) SKEIN_MUST_CHECK;
 
 /*

@@ -6,6 +6,7 @@
 
 #include "base/mem.h"
 #include "base/mutation.h"
+#include "replica/feed/log.h"
 #include "replica/fence.h"
 #include "replica/registry.h"
 #include "replica/session/fence_record.h"
@@ -14,6 +15,7 @@
 #include "table/table_stream.h"
 
 #define MAGIC "SKEINSE1"
+#define MAGIC_WITH_FEED "SKEINSE2" /* a feed follows the sessions */
 #define MAGIC_BYTES 8u
 /* The limit on a stored value. It exceeds the largest session record, with SESSIONS_WINDOW
  * sequences and all their replies. */
@@ -67,7 +69,8 @@ struct save {
     struct replica_sink *inner;
     struct table *table;
     struct table_snapshot *snapshot;
-    bool written;
+    bool written, has_feed;
+    struct feed_capture feed;
 };
 
 static int
@@ -83,10 +86,12 @@ write_sessions(struct save *save)
     /* These zeros encode an empty table, with no chunks and no keys. */
     static const uint8_t nothing[12];
     save->written = true;
-    int rc = write_inner(save, MAGIC, MAGIC_BYTES);
+    int rc = write_inner(save, save->has_feed ? MAGIC_WITH_FEED : MAGIC, MAGIC_BYTES);
     if (rc == 0 && mutation_on(MUTATION_SESSIONS_FORGOTTEN))
-        return write_inner(save, nothing, sizeof(nothing));
-    return rc == 0 ? table_stream_save(save->table, save->snapshot, write_inner, save) : rc;
+        rc = write_inner(save, nothing, sizeof(nothing));
+    else if (rc == 0)
+        rc = table_stream_save(save->table, save->snapshot, write_inner, save);
+    return rc == 0 && save->has_feed ? feed_capture_save(&save->feed, save->inner) : rc;
 }
 
 static int
@@ -105,10 +110,14 @@ sessions_save(struct sessions *sessions, const struct replica_machine_ops *ops, 
     struct save save = {
         .base.write = write_machine, .inner = sink, .table = table, .snapshot = capture(sessions)};
     save.base.has_reader = sink->has_reader;
+    save.has_feed = sessions->feed && sessions->feed->is_on;
+    if (save.has_feed)
+        feed_capture_init(&save.feed, sessions->feed);
     int rc = ops->snapshot_save(machine, &save.base);
     if (rc == 0 && !save.written)
         rc = write_sessions(&save);
     table->ops->snapshot_release(save.snapshot);
+    feed_capture_deinit(&save.feed);
     return rc;
 }
 
@@ -171,6 +180,8 @@ empty_all(struct sessions *sessions)
 {
     sessions->table->ops->clear(sessions->table);
     txn_locks_clear(&sessions->locks);
+    if (sessions->feed)
+        feed_log_clear(sessions->feed);
     sessions->stats.count = sessions->stats.reply_bytes = sessions->soonest_ms = 0;
 }
 
@@ -182,7 +193,8 @@ load_sessions(struct sessions *sessions, struct replica_source *source)
     struct loading loading = {.source = source, .sessions = sessions};
     uint8_t magic[MAGIC_BYTES];
     int rc = source->read(source, magic, MAGIC_BYTES);
-    if (rc == 0 && memcmp(magic, MAGIC, MAGIC_BYTES) != 0)
+    bool has_feed = rc == 0 && memcmp(magic, MAGIC_WITH_FEED, MAGIC_BYTES) == 0;
+    if (rc == 0 && !has_feed && memcmp(magic, MAGIC, MAGIC_BYTES) != 0)
         rc = -SKEIN_EFORMAT;
     if (rc == 0)
         rc = table_stream_load(sessions->table, &limits, read_source, check_entry, &loading);
@@ -191,7 +203,11 @@ load_sessions(struct sessions *sessions, struct replica_source *source)
         rc = -SKEIN_ECORRUPT;
     remove_lock_rows(sessions->table);
     wire_writer_deinit(&loading.locks);
-    return rc;
+    if (rc < 0 || !has_feed)
+        return rc;
+    if (!sessions->feed)
+        sessions->feed = feed_log_open(FEED_LOG_BYTES_DEFAULT);
+    return feed_log_load(sessions->feed, source);
 }
 
 int
@@ -253,6 +269,16 @@ sessions_save_alone(struct sessions *sessions, struct wire_writer *out)
     struct memory_sink sink = {.base.write = write_memory, .out = *out};
     int rc = sessions_save(sessions, &no_machine, NULL, &sink.base);
     *out = sink.out;
+    return rc;
+}
+
+int
+sessions_save_for_child(struct sessions *sessions, struct wire_writer *out)
+{
+    struct feed_log *feed = sessions->feed;
+    sessions->feed = NULL;
+    int rc = sessions_save_alone(sessions, out);
+    sessions->feed = feed;
     return rc;
 }
 

@@ -22,27 +22,6 @@ struct wait {
     bool has_missed;
 };
 
-void
-feed_tickets_want(struct kv_follower *follower, struct feed_tickets *tickets, uint64_t ticket)
-{
-    if (ticket <= tickets->wanted)
-        return;
-    if (!feed_tickets_are_open(tickets)) {
-        tickets->since_ns = skein_now_ns();
-        skein_wake_one(&follower->wake);
-    }
-    tickets->wanted = ticket;
-}
-
-void
-feed_tickets_serve(struct feed_tickets *tickets, uint64_t ticket)
-{
-    tickets->served = amount_max(tickets->served, ticket);
-    tickets->since_ns = skein_now_ns();
-    tickets->has_flushed = false;
-    skein_wake_all(&tickets->changed);
-}
-
 /* ---- one partition ---- */
 
 struct census {
@@ -59,11 +38,11 @@ count_node(struct census *census, struct partition_shard *shard, uint32_t node, 
 }
 
 static struct census
-census_of(const struct feed_stream *stream)
+census_of(const struct kv_feed_stream *stream)
 {
     struct partition_shard *shard = stream->follower->server->partitions;
     struct partition_map *map = partition_shard_map(shard);
-    const struct partition *partition = partition_map_find(map, stream->id);
+    const struct partition *partition = partition_map_find(map, stream->base.id);
     struct census census = {0};
     for (uint32_t i = 0; i < partition->holder_count; i++)
         count_node(&census, shard, partition->holders[i].node,
@@ -76,7 +55,7 @@ census_of(const struct feed_stream *stream)
 }
 
 bool
-feed_has_live_majority(const struct feed_stream *stream)
+feed_has_live_majority(const struct kv_feed_stream *stream)
 {
     struct census census = census_of(stream);
     return 2 * census.live_voter_count > census.voter_count;
@@ -84,16 +63,16 @@ feed_has_live_majority(const struct feed_stream *stream)
 
 /* The time at which the client gives up on @stream, whose barrier has been open since @since_ns. */
 static uint64_t
-deadline_of(const struct wait *wait, const struct feed_stream *stream, uint64_t since_ns)
+deadline_of(const struct wait *wait, const struct kv_feed_stream *stream, uint64_t since_ns)
 {
     struct census census = census_of(stream);
     /* Wait longer for the stream's first position, which any live replica can provide. If it
      * arrived only after the subscription, the subscriber would be closed. */
-    if (wait->joins && stream->position.generation == FEED_UNKNOWN && census.live_count > 0)
+    if (wait->joins && stream->base.position.generation == FEED_UNKNOWN && census.live_count > 0)
         return since_ns + wait->follower->server->options.command_timeout_ns;
     if (!feed_has_live_majority(stream))
         return since_ns + GRACE_NS;
-    if (stream->route.has_failed || feed_stream_awaits_parent(stream))
+    if (stream->base.route.has_failed || feed_stream_awaits_parent(stream))
         return since_ns + timeouts_ns(kv_server_timeouts(wait->follower->server), TIMEOUT_ANSWER);
     /* The partition is only slow, as with a backlog, so each client gets the whole timeout. */
     return wait->begun_ns + timeouts_ns(kv_server_timeouts(wait->follower->server), TIMEOUT_ANSWER);
@@ -107,16 +86,16 @@ is_interrupted(const struct wait *wait)
 }
 
 static void
-want_stream(struct wait *wait, struct feed_stream *stream)
+want_stream(struct wait *wait, struct kv_feed_stream *stream)
 {
-    stream->next_version = amount_max(stream->next_version, wait->version);
-    feed_tickets_want(wait->follower, &stream->tickets, wait->ticket);
+    stream->base.next_version = amount_max(stream->base.next_version, wait->version);
+    feed_tickets_want(&wait->follower->base, &stream->base.tickets, wait->ticket);
 }
 
 static void
-await_stream(struct wait *wait, struct feed_stream *stream)
+await_stream(struct wait *wait, struct kv_feed_stream *stream)
 {
-    struct feed_tickets *tickets = &stream->tickets;
+    struct feed_tickets *tickets = &stream->base.tickets;
     while (tickets->served < wait->ticket && feed_tickets_are_open(tickets)) {
         uint64_t since_ns = amount_min(tickets->since_ns, wait->begun_ns), now_ns = skein_now_ns();
         uint64_t until_ns = since_ns + GRACE_NS;
@@ -134,26 +113,26 @@ await_stream(struct wait *wait, struct feed_stream *stream)
 /* Puts the subscription in force. If the stream's barrier has not begun, a poll without the new
  * topics is still in flight and must be replaced. */
 static void
-confirm_stream(struct wait *wait, struct feed_stream *stream)
+confirm_stream(struct wait *wait, struct kv_feed_stream *stream)
 {
     stream->has_subscribers = true;
-    if (stream->version_min >= wait->version)
+    if (stream->base.version_min >= wait->version)
         return;
-    stream->version_min = wait->version;
-    skein_wake_one(&wait->follower->wake);
+    stream->base.version_min = wait->version;
+    skein_wake_one(&wait->follower->base.wake);
 }
 
 /* ---- one client ---- */
 
 static void
 visit_streams(struct wait *wait, const struct kv_layout *layout,
-              void (*visit)(struct wait *wait, struct feed_stream *stream))
+              void (*visit)(struct wait *wait, struct kv_feed_stream *stream))
 {
     for (size_t i = 0; i < wait->range_count; i++) {
         const struct kv_part *last = kv_layout_owner(layout, wait->ranges[i].last);
         for (const struct kv_part *part = kv_layout_owner(layout, wait->ranges[i].first);
              part <= last; part++) {
-            struct feed_stream *stream = wait->follower->streams[part->id];
+            struct kv_feed_stream *stream = kv_feed_stream_at(wait->follower, part->id);
             if (feed_is_wanted(stream))
                 visit(wait, stream);
         }
@@ -185,7 +164,7 @@ static void
 await_fixed(struct wait *wait)
 {
     struct feed_tickets *tickets = &wait->follower->fixed;
-    feed_tickets_want(wait->follower, tickets, wait->ticket);
+    feed_tickets_want(&wait->follower->base, tickets, wait->ticket);
     while (tickets->served < wait->ticket && !wait->follower->is_ending &&
            skein_wait(&tickets->changed,
                       wait->begun_ns + timeouts_ns(kv_server_timeouts(wait->follower->server),
@@ -210,18 +189,18 @@ static void
 run_wait(struct wait *wait)
 {
     struct kv_follower *follower = wait->follower;
-    wait->ticket = ++follower->ticket;
+    wait->ticket = ++follower->base.ticket;
     wait->begun_ns = skein_now_ns();
     follower->waiter_count++;
     if (follower->server->layout->parts->replica)
         await_fixed(wait);
     else if (wait->joins)
         await_map(wait);
-    if (follower->stream_count > 0 && !follower->is_ending)
+    if (follower->base.stream_count > 0 && !follower->is_ending)
         await_streams(wait);
     follower->waiter_count--;
     if (follower->is_ending)
-        skein_wake_one(&follower->wake);
+        skein_wake_one(&follower->base.wake);
 }
 
 bool
@@ -291,7 +270,7 @@ kv_follower_join(struct kv_server *server, enum kv_topic_kind kind, const struct
     struct kv_slots *ranges = ranges_of(kind, names, count, &wait.range_count);
     wait.ranges = ranges;
     list_push_back(&wait.follower->joiners, &joiner.link);
-    if (wait.follower->stream_count > 0)
+    if (wait.follower->base.stream_count > 0)
         feed_want_topics(wait.follower, &joiner);
     run_wait(&wait);
     audit_act_if(kind != KV_SHARD_CHANNEL && count > 0, AUDIT_ACT_SUBSCRIBES, NULL, wait.follower,

@@ -230,7 +230,7 @@ passes_event(const struct kv_feed_filter *filter, const char *prefix, uint8_t db
 }
 
 bool
-kv_feed_filter_passes(const struct kv_feed_filter *filter, const struct kv_feed_record *record)
+kv_feed_filter_passes(const struct kv_feed_filter *filter, const struct feed_record *record)
 {
     if (filter->passes_all)
         return true;

@@ -48,7 +48,6 @@ void kv_feed_filter_put_update(const struct kv_feed_filter *filter, uint64_t kno
 int kv_feed_filter_take_update(struct kv_feed_filter *filter,
                                struct wire_reader *in) SKEIN_MUST_CHECK;
 /* kv_feed_filter_passes - whether a subscriber of the owner may want @record. */
-bool kv_feed_filter_passes(const struct kv_feed_filter *filter,
-                           const struct kv_feed_record *record);
+bool kv_feed_filter_passes(const struct kv_feed_filter *filter, const struct feed_record *record);
 
 #endif

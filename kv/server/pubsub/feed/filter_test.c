@@ -20,8 +20,7 @@ arg_of(const char *text)
 static bool
 passes(uint8_t kind, const char *name, const char *text)
 {
-    return kv_feed_filter_passes(&copy,
-                                 &(struct kv_feed_record){kind, 3, arg_of(name), arg_of(text)});
+    return kv_feed_filter_passes(&copy, &(struct feed_record){kind, 3, arg_of(name), arg_of(text)});
 }
 
 static int

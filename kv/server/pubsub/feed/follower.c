@@ -5,10 +5,13 @@
 
 #include "base/amount.h"
 #include "base/sometimes.h"
+#include "kv/command/service.h"
+#include "kv/server/nodes/fanout.h"
 #include "kv/server/pubsub/feed/internal.h"
 #include "kv/server/timeouts.h"
 #include "replica/control.h"
 #include "replica/fence.h"
+#include "replica/liveness/peer_table.h"
 #include "replica/status.h"
 
 /* The pause between two checks grows with the number of partitions, so that the cost of checking is
@@ -94,15 +97,15 @@ void
 kv_follower_on_leave(struct kv_server *server)
 {
     struct kv_follower *follower = server->follower;
-    if (!follower || follower->stream_count == 0 || follower->narrow_ns != SKEIN_NEVER)
+    if (!follower || follower->base.stream_count == 0 || follower->narrow_ns != SKEIN_NEVER)
         return;
     follower->narrow_ns =
         skein_deadline_in(NARROW_NS + subscription_count(server) * NARROW_NS_PER_SUBSCRIPTION);
-    skein_wake_one(&follower->wake);
+    skein_wake_one(&follower->base.wake);
 }
 
 bool
-feed_is_wanted(const struct feed_stream *stream)
+feed_is_wanted(const struct kv_feed_stream *stream)
 {
     const struct kv_follower *follower = stream->follower;
     struct kv_slots slots = feed_stream_slots(stream);
@@ -124,10 +127,10 @@ bool
 kv_follower_misses_key(const struct kv_server *server, struct kv_arg key)
 {
     const struct kv_follower *follower = server->follower;
-    if (!follower || follower->stream_count == 0)
+    if (!follower || follower->base.stream_count == 0)
         return false;
     uint32_t id = kv_layout_owner(server->layout, kv_slot(key))->id;
-    return follower->streams[id]->tickets.has_flushed;
+    return kv_feed_stream_at(follower, id)->base.tickets.is_overdue;
 }
 
 /* Flushes the caches of clients that use BCAST or REDIRECT, because they may have cached keys of a
@@ -151,24 +154,24 @@ static void
 check_caches(struct kv_follower *follower)
 {
     struct kv_server *server = follower->server;
-    uint64_t ticket = ++follower->ticket, now_ns = skein_now_ns();
+    uint64_t ticket = ++follower->base.ticket, now_ns = skein_now_ns();
     bool may_flush =
         now_ns >=
         follower->flushed_ns + timeouts_ns(kv_server_timeouts(follower->server), TIMEOUT_ANSWER);
     bool is_overdue = false, is_new_outage = false;
     if (server->layout->parts->replica)
-        feed_tickets_want(follower, &follower->fixed, ticket);
-    for (uint32_t id = 0; id < follower->stream_count; id++) {
-        struct feed_stream *stream = follower->streams[id];
+        feed_tickets_want(&follower->base, &follower->fixed, ticket);
+    for (uint32_t id = 0; id < follower->base.stream_count; id++) {
+        struct kv_feed_stream *stream = kv_feed_stream_at(follower, id);
         if (!stream || !feed_is_wanted(stream))
             continue;
-        feed_tickets_want(follower, &stream->tickets, ticket);
+        feed_tickets_want(&follower->base, &stream->base.tickets, ticket);
         if (may_flush &&
-            now_ns >= stream->tickets.since_ns +
+            now_ns >= stream->base.tickets.since_ns +
                           timeouts_ns(kv_server_timeouts(follower->server), TIMEOUT_ANSWER)) {
             is_overdue = true;
-            is_new_outage |= !stream->tickets.has_flushed;
-            stream->tickets.has_flushed = true;
+            is_new_outage |= !stream->base.tickets.is_overdue;
+            stream->base.tickets.is_overdue = true;
         }
     }
     if (is_overdue) {
@@ -194,7 +197,7 @@ static void
 catch_up_fixed(struct kv_follower *follower)
 {
     struct kv_server *server = follower->server;
-    uint64_t ticket = follower->ticket;
+    uint64_t ticket = follower->base.ticket;
     if (server->layout->parts->replica &&
         kv_server_catch_up(server,
                            timeouts_ns(kv_server_timeouts(follower->server), TIMEOUT_ANSWER)) < 0 &&
@@ -215,18 +218,18 @@ close_if_cut_off(struct kv_follower *follower, bool was_idle)
     struct replica_status own = {.phase = REPLICA_RUNNING};
     if (server->layout->parts->replica)
         replica_status(server->layout->parts->replica, &own);
-    uint64_t now_ns = skein_now_ns(), silent_ns = now_ns - follower->in_touch_ns;
+    uint64_t now_ns = skein_now_ns(), silent_ns = now_ns - follower->base.in_touch_ns;
     if (own.leader_node != 0 || server->pubsub.client_count == 0) {
-        follower->in_touch_ns = now_ns;
+        follower->base.in_touch_ns = now_ns;
     } else if (silent_ns >= CUT_OFF_NS) {
         sometimes("pubsub.closed_when_cut_off");
         kv_pubsub_report_gap(server);
-        follower->in_touch_ns = now_ns;
+        follower->base.in_touch_ns = now_ns;
     } else if (silent_ns >= CUT_OFF_NS / 2 && !follower->wants_all_slots) {
         /* Perhaps only the partitions of the subscribed shard channels are down, so try the
          * others. */
         follower->wants_all_slots = true;
-        follower->narrow_ns = follower->stream_count ? now_ns + IDLE_NS : SKEIN_NEVER;
+        follower->narrow_ns = follower->base.stream_count ? now_ns + IDLE_NS : SKEIN_NEVER;
     }
     /* Close the subscribers of a node that is still joining or forming its cluster. It may never
      * succeed, so they should move to another node. */
@@ -242,19 +245,130 @@ static void
 close_if_unreached(struct kv_follower *follower)
 {
     uint64_t now_ns = skein_now_ns();
-    for (uint32_t id = 0; id < follower->stream_count; id++) {
-        struct feed_stream *stream = follower->streams[id];
-        if (!stream || stream->route.failing_since_ns == 0)
+    for (uint32_t id = 0; id < follower->base.stream_count; id++) {
+        struct kv_feed_stream *stream = kv_feed_stream_at(follower, id);
+        if (!stream || stream->base.route.failing_since_ns == 0)
             continue;
         if (!feed_has_live_majority(stream)) {
-            stream->route.failing_since_ns = now_ns;
-        } else if (now_ns - stream->route.failing_since_ns >= UNREACHED_NS) {
+            stream->base.route.failing_since_ns = now_ns;
+        } else if (now_ns - stream->base.route.failing_since_ns >= UNREACHED_NS) {
             struct kv_slots slots = feed_stream_slots(stream);
             kv_pubsub_report_gap_in(follower->server, slots.first, slots.last);
-            stream->route.failing_since_ns = now_ns;
+            stream->base.route.failing_since_ns = now_ns;
         }
     }
 }
+
+/* ---- what the library's requests need to know ---- */
+
+static const struct kv_follower *
+follower_of(const struct feed_follower *base)
+{
+    return BASE_CONTAINER_OF(base, struct kv_follower, base);
+}
+
+static struct kv_feed_stream *
+stream_of(const struct feed_stream *base)
+{
+    return BASE_CONTAINER_OF(base, struct kv_feed_stream, base);
+}
+
+static uint64_t
+interest_of(const struct feed_follower *base)
+{
+    return feed_interest(follower_of(base)->server);
+}
+
+static struct timeouts
+timeouts_of(const struct feed_follower *base)
+{
+    return kv_server_timeouts(follower_of(base)->server);
+}
+
+static enum feed_outcome
+take(struct feed_stream *base, const struct feed_reply *reply, bool accepts_gap)
+{
+    /* A subscriber may have lost its right, so ask for these messages again once that is known. */
+    if (!kv_access_may_deliver(stream_of(base)->follower->server))
+        return FEED_FAILED;
+    return feed_stream_take(stream_of(base), reply, accepts_gap);
+}
+
+static bool
+is_up(const struct feed_follower *base, uint32_t node)
+{
+    return partition_node_is_up(base->partitions, node);
+}
+
+static uint64_t
+await_answer(const struct feed_follower *base, uint32_t node, uint64_t since_ns)
+{
+    struct peer_table *table = kv_fanout_peer_table(follower_of(base)->server);
+    return peer_table_is_silent(table, node) ? 0 : peer_table_await(table, node, since_ns);
+}
+
+static bool
+is_wanted(const struct feed_stream *base)
+{
+    return feed_is_wanted(stream_of(base));
+}
+
+static void
+on_unwanted(struct feed_stream *base)
+{
+    stream_of(base)->has_subscribers = false;
+}
+
+static bool
+awaits_parent(const struct feed_stream *base)
+{
+    return feed_stream_awaits_parent(stream_of(base));
+}
+
+static void
+on_removed(struct feed_follower *base)
+{
+    kv_pubsub_report_gap(follower_of(base)->server);
+}
+
+/* All messages of a reply are queued before any is sent, so a reply must be too small to fill a
+ * subscriber's outbox. */
+static uint64_t
+reply_bytes_max(const struct feed_follower *base)
+{
+    uint64_t bytes = FEED_REPLY_BYTES_MAX;
+    while (bytes > FEED_REPLY_BYTES_MIN &&
+           bytes > follower_of(base)->server->pubsub.outbox_bytes_max / 4)
+        bytes /= 2;
+    return bytes;
+}
+
+static uint64_t
+filter_version(const struct feed_follower *base)
+{
+    return follower_of(base)->filter.version;
+}
+
+static void
+put_filter(const struct feed_follower *base, uint64_t known_version, struct wire_writer *out)
+{
+    kv_feed_filter_put_update(&follower_of(base)->filter, known_version, out);
+}
+
+static const struct feed_follower_ops follower_ops = {.service = KV_SERVE_FEED,
+                                                      .shared_service = KV_SERVE_FEEDS,
+                                                      .interest = interest_of,
+                                                      .timeouts = timeouts_of,
+                                                      .take = take,
+                                                      .is_up = is_up,
+                                                      .await_answer = await_answer,
+                                                      .is_wanted = is_wanted,
+                                                      .on_unwanted = on_unwanted,
+                                                      .awaits_parent = awaits_parent,
+                                                      .on_removed = on_removed,
+                                                      .reply_bytes_max = reply_bytes_max,
+                                                      .filter_version = filter_version,
+                                                      .put_filter = put_filter};
 
 /* ---- the fiber ---- */
 
@@ -266,15 +380,13 @@ finish(struct kv_follower *follower)
     follower->server->follower = NULL;
     follower->is_ending = true;
     skein_wake_all(&follower->fixed.changed);
-    feed_fetch_stop(follower);
+    feed_follower_stop(&follower->base);
     skein_shield(true);
     while (follower->waiter_count > 0)
-        (void)!skein_wait(&follower->wake, SKEIN_NEVER);
+        (void)!skein_wait(&follower->base.wake, SKEIN_NEVER);
     skein_shield(false);
     skein_assert(list_is_empty(&follower->joiners));
-    for (uint32_t id = 0; id < follower->stream_count; id++)
-        mem_free(follower->streams[id]);
-    mem_free(follower->streams);
+    feed_follower_deinit(&follower->base);
     kv_feed_filter_deinit(&follower->filter);
     mem_free(follower);
 }
@@ -303,11 +415,11 @@ follower_main(void *arg)
         /* Without clients, keep the filter and the positions, in case a client returns soon. */
         if (feed_interest(server) && skein_now_ns() >= follower->narrow_ns)
             narrow(follower);
-        uint64_t until_ns = amount_min(follower->check_ns, follower->in_touch_ns + CUT_OFF_NS);
+        uint64_t until_ns = amount_min(follower->check_ns, follower->base.in_touch_ns + CUT_OFF_NS);
         if (feed_interest(server))
             until_ns = amount_min(until_ns, follower->narrow_ns);
-        until_ns = amount_min(until_ns, feed_fetch_tend(follower));
-        (void)!skein_wait(&follower->wake, until_ns);
+        until_ns = amount_min(until_ns, feed_follower_tend(&follower->base));
+        (void)!skein_wait(&follower->base.wake, until_ns);
     }
     finish(follower);
 }
@@ -320,11 +432,8 @@ spawn(struct kv_server *server)
     struct kv_follower *follower = mem_zalloc(sizeof(*follower));
     follower->server = server;
     follower->narrow_ns = SKEIN_NEVER;
-    follower->in_touch_ns = skein_now_ns();
-    list_init(&follower->sources);
+    feed_follower_init(&follower->base, &follower_ops);
     list_init(&follower->joiners);
-    skein_scope_init(&follower->fetches);
-    skein_waitq_init(&follower->wake);
     skein_waitq_init(&follower->fixed.changed);
     if (skein_spawn(&server->scope, "follower", follower_main, follower, SKEIN_STACK_SMALL) < 0) {
         mem_free(follower);
@@ -339,7 +448,7 @@ feed_open(struct kv_server *server)
     struct kv_follower *follower = spawn(server);
     if (!follower)
         return NULL;
-    if (follower->stream_count == 0 && server->layout->epoch) {
+    if (follower->base.stream_count == 0 && server->layout->epoch) {
         narrow(follower);
         feed_adopt_map(follower);
     }
@@ -349,7 +458,7 @@ feed_open(struct kv_server *server)
         if (follower->wants_changes)
             check_caches(follower);
     }
-    skein_wake_one(&follower->wake);
+    skein_wake_one(&follower->base.wake);
     return follower;
 }
 
@@ -367,20 +476,21 @@ kv_follower_on_map(struct kv_server *server, const struct kv_layout *old)
     struct kv_follower *follower = server->follower;
     if (!follower)
         return;
-    if (follower->stream_count == 0)
+    if (follower->base.stream_count == 0)
         narrow(follower);
     /* These replicas have reported each entry directly until now, so their streams start here. */
     for (const struct kv_part *part = old->parts; part < old->parts + old->count; part++)
         if (part->replica && partition_map_find(partition_shard_map(server->partitions), part->id))
-            feed_stream_add(follower, part->id, part->slots)->position = (struct kv_feed_position){
-                fence_generation(part->replica), control_figures(part->replica).applied_index};
+            kv_feed_stream_add(follower, part->id, part->slots)->base.position =
+                (struct feed_position){fence_generation(part->replica),
+                                       control_figures(part->replica).applied_index};
     feed_adopt_map(follower);
     /* Request a barrier to bring the stream past the fence. A fence does not end a poll, and a
      * child's stream waits until its parent's has reached the fence. */
-    for (uint32_t id = 0; id < follower->stream_count; id++) {
-        struct feed_stream *stream = follower->streams[id];
-        if (stream && stream->position.generation < stream->last_split)
-            feed_tickets_want(follower, &stream->tickets, ++follower->ticket);
+    for (uint32_t id = 0; id < follower->base.stream_count; id++) {
+        struct kv_feed_stream *stream = kv_feed_stream_at(follower, id);
+        if (stream && stream->base.position.generation < stream->last_split)
+            feed_tickets_want(&follower->base, &stream->base.tickets, ++follower->base.ticket);
     }
-    skein_wake_one(&follower->wake);
+    skein_wake_one(&follower->base.wake);
 }

@@ -7,11 +7,11 @@
 
 /*
  * How a node hears of writes while it has subscribers or caching clients
- * (docs/design/0100-feeds.md). All of it runs on shard 0.
+ * (docs/design/0100-feeds.md). The library makes the requests (cluster/partition/feed/fetch.h).
+ * All of it runs on shard 0.
  *
  *   follower.c   the fiber that decides which partitions are followed, and watches over them
  *   stream.c     the position in one partition's feed, through splits and gaps
- *   fetch.c      the requests, which the partitions of one leader share
  *   catch_up.c   clients that wait for some partitions
  *   filter.c     the channels that this node wants
  */

@@ -506,8 +506,8 @@ shard_channel_through_a_split(void)
     EXPECT(hears(3000, "") && parent->poll_counts[0] == 0);
 
     /* The parent is followed again, and a replica that lags gives it a position. */
-    struct kv_feed_position end = parent->end;
-    parent->end = (struct kv_feed_position){0};
+    struct feed_position end = parent->end;
+    parent->end = (struct feed_position){0};
     subscribe();
     parent->end = end;
     EXPECT(hears(1000, ""));

@@ -168,30 +168,31 @@ write_line(const char *line)
 /* ---- the feed ---- */
 
 struct news {
-    struct kv_feed_position position;
+    struct feed_position position;
     bool has_more, has_gap;
     uint32_t count; /* of records, apart from their entries' */
     uint64_t took_ms;
 };
 
 static struct news
-ask_feed(uint8_t flags, struct kv_feed_position from, uint64_t ms)
+ask_feed(uint8_t flags, struct feed_position from, uint64_t ms)
 {
-    uint8_t request[5 + KV_FEED_POSITION_BYTES] = {flags};
+    uint8_t request[5 + FEED_POSITION_BYTES] = {flags};
     struct wire_writer reply = {0};
-    struct kv_feed_record record;
+    struct feed_record record;
     uint64_t begun_ns = skein_now_ns();
     wire_store(request + 1, s.event_mask, 4);
-    kv_feed_store_position(request + 5, from);
+    feed_store_position(request + 5, from);
     struct wire_reader in = wire_reader_of(request, sizeof request);
-    EXPECT(kv_feed_serve(s.part_replica, &in, &reply, in_ms(ms)) == 0);
+    EXPECT(feed_serve(&s.part_replica->shard->feeds.server, &s.part_replica->feed.ring, &in, &reply,
+                      in_ms(ms)) == 0);
     in = wire_reader_of(reply.data, reply.count);
-    struct news news = {.has_more = wire_get_u8(&in) & KV_FEED_MORE, .took_ms = ms_since(begun_ns)};
-    news.position = kv_feed_get_position(&in);
+    struct news news = {.has_more = wire_get_u8(&in) & FEED_MORE, .took_ms = ms_since(begun_ns)};
+    news.position = feed_get_position(&in);
     for (int i = 0; i < KV_FEED_CLASSES; i++)
-        news.has_gap |= kv_feed_precedes(from, kv_feed_get_position(&in));
-    while (kv_feed_next(&in, &record, &from))
-        news.count += record.kind != KV_FEED_ENTRY;
+        news.has_gap |= feed_precedes(from, feed_get_position(&in));
+    while (feed_next_record(&in, &record, &from))
+        news.count += record.kind != FEED_ENTRY;
     wire_writer_deinit(&reply);
     return news;
 }
@@ -209,8 +210,7 @@ follow_messages(void)
 {
     static char line[40000] = "PUBLISH|news|";
     struct skein_scope scope;
-    struct news news =
-        ask_feed(KV_FEED_SUBSCRIBED | KV_FEED_BARRIER, (struct kv_feed_position){0}, 100);
+    struct news news = ask_feed(KV_FEED_SUBSCRIBED | FEED_BARRIER, (struct feed_position){0}, 100);
     news = ask_feed(KV_FEED_SUBSCRIBED, news.position, 100);
     EXPECT(news.count == 0 && news.took_ms == 100);
     skein_scope_init(&scope);
@@ -231,8 +231,7 @@ follow_messages(void)
 static void
 follow_changes(void)
 {
-    struct news news =
-        ask_feed(KV_FEED_SUBSCRIBED | KV_FEED_BARRIER, (struct kv_feed_position){0}, 100);
+    struct news news = ask_feed(KV_FEED_SUBSCRIBED | FEED_BARRIER, (struct feed_position){0}, 100);
     for (int turn = 0; turn < 2; turn++, sleep_ms(31000)) {
         write_line("SET|k|1");
         news = ask_feed(KV_FEED_CHANGES, news.position, 100);
@@ -255,7 +254,7 @@ take_checkpoint(void)
 static void
 follow_events(void)
 {
-    struct news news = ask_feed(KV_FEED_BARRIER, (struct kv_feed_position){0}, 100);
+    struct news news = ask_feed(FEED_BARRIER, (struct feed_position){0}, 100);
     s.shards->of[0]->is_alone = true;
     s.event_mask = UINT32_MAX;
     for (int turn = 0; turn < 2; turn++) {
@@ -274,7 +273,8 @@ refuse_short_shared_requests(void)
     for (size_t count = 0; count <= sizeof zeros; count++) {
         struct wire_reader in = wire_reader_of(zeros, count);
         struct wire_writer reply = {0};
-        EXPECT(kv_feed_serve_shared(s.shards->of[0], &in, &reply, in_ms(100)) == -SKEIN_EINVALID);
+        EXPECT(feed_serve_shared(&s.shards->of[0]->feeds.server, s.shards->of[0]->partitions, &in,
+                                 &reply, in_ms(100)) == -SKEIN_EINVALID);
     }
 }
 
@@ -287,8 +287,7 @@ PARTITION_SCENARIO(follow_the_feed, {0})
     follow_changes();
 
     /* A feed lacks all that came before its replica's checkpoint was loaded. */
-    struct news news =
-        ask_feed(KV_FEED_SUBSCRIBED | KV_FEED_BARRIER, (struct kv_feed_position){0}, 100);
+    struct news news = ask_feed(KV_FEED_SUBSCRIBED | FEED_BARRIER, (struct feed_position){0}, 100);
     write_line("PUBLISH|news|lost");
     take_checkpoint();
     const struct keyspace_listener *listener =

@@ -63,6 +63,16 @@ unwrap(struct bytes command, struct bytes *out_command)
     return true;
 }
 
+/* The same for a query, or for a command if it @writes. */
+static bool
+unwrap_any(struct bytes command, bool writes, struct bytes *out_command)
+{
+    if (writes || command.count == 0 || command.data[0] != COMMAND_PLACED)
+        return unwrap(command, out_command);
+    *out_command = bytes_borrow(command.data + 1, command.count - 1);
+    return true;
+}
+
 bool
 partition_is_timer(const struct adapted *adapted, struct bytes command)
 {
@@ -105,6 +115,9 @@ machine_query(void *machine, const struct replica_command *command, struct wire_
     struct replica_command own = *command;
     if (unwrap(command->data, &own.data)) {
         partition_table_query(machine, &own, reply);
+    } else if (unwrap_any(command->data, false, &own.data)) {
+        partition_table_query(machine, &own, reply);
+        adapter_put_place(machine, reply);
     } else if (command->data.count == 1 && command->data.data[0] == COMMAND_EDITION) {
         wire_put_u16(reply, adapter_edition(machine));
         wire_put_u8(reply, adapter_is_migrating(machine));
@@ -127,7 +140,7 @@ machine_blocker(void *machine, const struct txn_locks *locks, struct bytes comma
     const void *key = NULL;
     if (has_scopes && writes && has_kind(command, COMMAND_LOAD))
         return txn_locks_blocker(locks, TXN_ALL, true);
-    if (!unwrap(command, &command))
+    if (!unwrap_any(command, writes, &command))
         return 0;
     size_t key_bytes = partition_api_options_of(machine)->key_of(command.data, command.count, &key);
     if (!key || (has_scopes && writes && partition_is_timer(adapted, command)))
@@ -145,7 +158,7 @@ machine_is_keyless(void *machine, struct bytes command, bool writes)
     const struct adapted *adapted = machine;
     const void *key = NULL;
     /* A table hides the foreign entries from every query. */
-    if (!unwrap(command, &command) || (!writes && adapted->adapter->extras.routing_key))
+    if (!unwrap_any(command, writes, &command) || (!writes && adapted->adapter->extras.routing_key))
         return false;
     if (writes && partition_is_timer(adapted, command))
         return true;
@@ -424,14 +437,20 @@ partition_api_is_lent(const struct skein_partitions *node)
 
 /* ---- commands ---- */
 
-struct bytes
-partition_api_wrap(const void *command, size_t count)
+static struct bytes
+wrap(enum command_kind kind, const void *command, size_t count)
 {
     struct skein_bytes_buf *buf = bytes_new(1 + count);
-    buf->data[0] = COMMAND_USER;
+    buf->data[0] = (uint8_t)kind;
     if (count)
         memcpy(buf->data + 1, command, count);
     return bytes_of(buf, 1 + count);
+}
+
+struct bytes
+partition_api_wrap(const void *command, size_t count)
+{
+    return wrap(COMMAND_USER, command, count);
 }
 
 int
@@ -563,9 +582,28 @@ partition_api_observe(struct skein_partitions *node, partition_api_observer *obs
     node->observer_arg = arg;
 }
 
+/* Makes the read @call. A version without a feed answers a placed query with nothing, or without a
+ * place, and is asked again in the usual way. */
+static int
+read_placed(struct skein_partitions *node, const struct skein_partition_request *request,
+            struct bytes key, struct replica_call *call, struct feed_place *out_place,
+            uint64_t deadline_ns)
+{
+    call->command = wrap(COMMAND_PLACED, request->command, request->command_bytes);
+    int rc = partition_route(partition_host_shard(node->host), key, call, deadline_ns);
+    if (rc < 0 || adapter_take_place(&call->reply, out_place))
+        return rc;
+    bytes_unref(&call->reply);
+    bytes_unref(&call->command);
+    call->command = partition_api_wrap(request->command, request->command_bytes);
+    return partition_route(partition_host_shard(node->host), key, call, deadline_ns);
+}
+
+/* @out_place may be NULL. */
 int
-partition_api_request(struct skein_partitions *node, const struct skein_partition_request *request,
-                      struct bytes *out_reply, uint64_t deadline_ns)
+partition_api_placed_request(struct skein_partitions *node,
+                             const struct skein_partition_request *request, struct bytes *out_reply,
+                             struct feed_place *out_place, uint64_t deadline_ns)
 {
     OPTIONS_CHECK(partition_request, request, NULL);
     bool bad_sequence = request->sequence == SESSIONS_OPEN || request->sequence == SESSIONS_CLOSE;
@@ -583,14 +621,17 @@ partition_api_request(struct skein_partitions *node, const struct skein_partitio
     if (rc == 0 && request->write)
         rc = partition_api_admit(
             node, keys.route, bytes_borrow(request->command, request->command_bytes), deadline_ns);
-    if (rc == 0) {
+    if (rc == 0 && out_place && !request->write) {
+        rc = read_placed(node, request, keys.route, &call, out_place, deadline_ns);
+    } else if (rc == 0) {
         call.command = partition_api_wrap(request->command, request->command_bytes);
         rc = partition_route(partition_host_shard(node->host), keys.route, &call, deadline_ns);
     }
     if (request->session && (rc == 0 || rc == -SKEIN_EREPEATED))
         partition_session_used(partition_host_shard(node->host), request->session);
     if (rc == 0 && request->write)
-        rc = adapter_take_reply(&node->handle.adapter, &call.reply);
+        rc = adapter_take_placed_reply(&node->handle.adapter, &call.reply,
+                                       out_place ? out_place : &(struct feed_place){0});
     else if (rc == 0 && !adapter_take_answer(&node->handle.adapter, &call.reply))
         rc = adapter_undo_error(UNDO_FOREIGN_READ);
     else if (rc == 0)
@@ -606,6 +647,13 @@ partition_api_request(struct skein_partitions *node, const struct skein_partitio
     *out_reply = call.reply;
     bytes_unref(&call.command);
     return api_note_outage(rc);
+}
+
+int
+partition_api_request(struct skein_partitions *node, const struct skein_partition_request *request,
+                      struct bytes *out_reply, uint64_t deadline_ns)
+{
+    return partition_api_placed_request(node, request, out_reply, NULL, deadline_ns);
 }
 
 ssize_t
@@ -669,6 +717,40 @@ skein_partitions_read_all(struct skein_partitions *node, const void *command, si
                                  &(struct visitor){visit, arg, &node->handle.adapter}, deadline_ns);
     bytes_unref(&call.command);
     return api_note_outage(rc);
+}
+
+struct placed_visitor {
+    void (*visit)(void *arg, struct bytes reply, const struct feed_place *place);
+    void *arg;
+    const struct adapter *adapter;
+    bool lacks_feed;
+};
+
+static void
+visit_placed_reply(void *arg, struct bytes reply)
+{
+    struct placed_visitor *visitor = arg;
+    struct feed_place place;
+    visitor->lacks_feed |= !adapter_take_place(&reply, &place);
+    if (visitor->lacks_feed)
+        return;
+    (void)adapter_take_answer(visitor->adapter, &reply);
+    visitor->visit(visitor->arg, reply, &place);
+}
+
+int
+partition_api_placed_read_all(struct skein_partitions *node, struct bytes query,
+                              void (*visit)(void *arg, struct bytes reply,
+                                            const struct feed_place *place),
+                              void *arg, uint64_t deadline_ns)
+{
+    struct placed_visitor visitor = {visit, arg, &node->handle.adapter};
+    struct replica_call call = {.kind = REPLICA_READ,
+                                .command = wrap(COMMAND_PLACED, query.data, query.count)};
+    int rc = partition_route_all(partition_host_shard(node->host), &call, visit_placed_reply,
+                                 &visitor, deadline_ns);
+    bytes_unref(&call.command);
+    return rc == 0 && visitor.lacks_feed ? -SKEIN_EFORMAT : api_note_outage(rc);
 }
 
 static void

@@ -167,6 +167,7 @@ take_step(struct adapted *adapted, struct wire_reader in, bool writes)
     /* This also keeps a late copy of a batch from overwriting what clients have written since. */
     if (!pruning_is_loading(adapted->replica))
         return PARTITION_LOAD_NOT_BEGUN;
+    adapter_feed_skip(adapted); /* like a restore, a load makes followers read the state again */
     while (wire_left(&in) > 0 && adapted->failure == 0) {
         const struct bytes key = txn_get_list(&in), value = txn_get_list(&in);
         note_failure(adapted, skein_table_write(adapted->user, key.data, key.count, value.data,

@@ -28,7 +28,9 @@ enum command_kind {
     COMMAND_LOAD,
     /* A query that applies a user's commands to a table, and undoes them:
      * u8 whether they must add no data | (list with a command)* -> u8 enum undo_cause */
-    COMMAND_TRY
+    COMMAND_TRY,
+    /* A user's query, whose reply ends with adapter_put_place. */
+    COMMAND_PLACED
 };
 #define DROP_BYTES (3 + 2 * sizeof(struct partition_bound))
 
@@ -38,6 +40,19 @@ const struct skein_partitions_options *partition_api_options_of(const struct ada
 /* partition_is_timer - a timer may change anything, whatever `key_of` makes of its command. */
 bool partition_is_timer(const struct adapted *adapted, struct bytes command);
 const struct adapter *partition_api_adapter(const struct skein_partitions *node);
+
+/* partition_api_placed_request - partition_api_request, and the place that a read has seen or that
+ * follows a write. The machine must have a feed_edition. */
+int partition_api_placed_request(struct skein_partitions *node,
+                                 const struct skein_partition_request *request,
+                                 struct bytes *out_reply, struct feed_place *out_place,
+                                 uint64_t deadline_ns) SKEIN_MUST_CHECK;
+/* partition_api_placed_read_all - skein_partitions_read_all, with the place of each reply.
+ * **Returns** in addition -SKEIN_EFORMAT if a replica runs a version without a feed. */
+int partition_api_placed_read_all(struct skein_partitions *node, struct bytes query,
+                                  void (*visit)(void *arg, struct bytes reply,
+                                                const struct feed_place *place),
+                                  void *arg, uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
 /* ---- api_transaction.c ---- */
 

@@ -140,8 +140,8 @@ execute(struct served *served, struct wire_writer *out)
         return served->call.call.status;
     }
     if (served->call.op == PARTITION_SERVE && options->hooks->serve)
-        return options->hooks->serve(options->owner, served->part_replica->id, replica, request,
-                                     out, served->deadline_ns);
+        return options->hooks->serve(options->owner, served->call.partition, replica, request, out,
+                                     served->deadline_ns);
     if (served->call.op == PARTITION_REPLAY && served->from == served->shard->node)
         return split_serve_replay(replica, request, out, served->deadline_ns);
     if (served->call.op == PARTITION_SEED)

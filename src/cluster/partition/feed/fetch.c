@@ -6,20 +6,19 @@
  * barriers. A shared request is tried once, and handles only success. After any other outcome, a
  * stream is requested separately: the partition library then finds a replica, and the other streams
  * do not wait. A stream gets a source again when a
- * leader replies with KV_FEED_LEADS.
+ * leader replies with FEED_LEADS.
  */
+#include "cluster/partition/feed/fetch.h"
+
 #include "base/amount.h"
+#include "base/mem.h"
 #include "base/sometimes.h"
-#include "kv/command/service.h"
-#include "kv/server/nodes/fanout.h"
-#include "kv/server/pubsub/feed/internal.h"
-#include "kv/server/timeouts.h"
-#include "replica/liveness/peer_table.h"
+#include "skein/shard.h"
+#include "skein/timer.h"
 
 /* The pause before a stream shares requests again. This shard may be wrong about a leader for a
  * while, and must not spin meanwhile. */
 #define SHARE_PAUSE_NS (200 * MS_NS)
-#define REQUEST_BYTES (6 + KV_FEED_POSITION_BYTES + 4)
 #define UNFILTERED UINT64_MAX /* the filter version of a request without a filter */
 
 struct feed_source {
@@ -28,31 +27,88 @@ struct feed_source {
     uint64_t reader;           /* identifies this node's filter at the source */
     uint64_t known_version;    /* the version of that filter which the source knows */
     struct link_window window; /* the size limit of a reply */
-    /* These fields are used only within feed_fetch_tend. */
+    /* These fields are used only within feed_follower_tend. */
     struct feed_fetch *next_poll, *next_barrier;
 };
 
 struct feed_fetch {
-    struct kv_follower *follower;
+    struct feed_follower *follower;
     struct feed_source *source; /* NULL if its only stream is requested separately */
     bool is_barrier;
     uint64_t interest, version, ticket; /* as of its last request */
     struct fetch_item {
         struct feed_stream *stream;
-        struct kv_feed_position asked;
+        struct feed_position asked;
     } * items;
     size_t count, capacity;
 };
 
-/* All messages of a reply are queued before any is sent, so a reply must be too small to fill a
- * subscriber's outbox. */
 static struct link_window
-first_window(const struct kv_server *server)
+first_window(const struct feed_follower *follower)
 {
-    uint64_t bytes_max = KV_FEED_REPLY_BYTES_MAX;
-    while (bytes_max > KV_FEED_REPLY_BYTES_MIN && bytes_max > server->pubsub.outbox_bytes_max / 4)
-        bytes_max /= 2;
-    return link_window_of(KV_FEED_REPLY_BYTES_MIN, bytes_max);
+    const struct feed_follower_ops *ops = follower->ops;
+    return link_window_of(FEED_REPLY_BYTES_MIN, ops->reply_bytes_max
+                                                    ? ops->reply_bytes_max(follower)
+                                                    : FEED_REPLY_BYTES_MAX);
+}
+
+static uint64_t
+timeout_ns(const struct feed_follower *follower, enum timeout kind)
+{
+    return timeouts_ns(follower->ops->timeouts(follower), kind);
+}
+
+/* ---- streams and their tickets ---- */
+
+void
+feed_follower_init(struct feed_follower *follower, const struct feed_follower_ops *ops)
+{
+    *follower = (struct feed_follower){ops, .in_touch_ns = skein_now_ns()};
+    list_init(&follower->sources);
+    skein_scope_init(&follower->fetches);
+    skein_waitq_init(&follower->wake);
+}
+
+void
+feed_follower_deinit(struct feed_follower *follower)
+{
+    for (uint32_t id = 0; id < follower->stream_count; id++)
+        mem_free(follower->streams[id]);
+    mem_free(follower->streams);
+}
+
+void *
+feed_stream_add(struct feed_follower *follower, uint32_t id, size_t bytes)
+{
+    if (id >= follower->stream_count)
+        follower->streams = mem_realloc(follower->streams, (id + 1) * sizeof(struct feed_stream *));
+    while (id >= follower->stream_count)
+        follower->streams[follower->stream_count++] = NULL;
+    struct feed_stream *stream = follower->streams[id] = mem_zalloc(bytes);
+    *stream = (struct feed_stream){follower, id, .position.generation = FEED_UNKNOWN};
+    skein_waitq_init(&stream->tickets.changed);
+    return stream;
+}
+
+void
+feed_tickets_want(struct feed_follower *follower, struct feed_tickets *tickets, uint64_t ticket)
+{
+    if (ticket <= tickets->wanted)
+        return;
+    if (!feed_tickets_are_open(tickets)) {
+        tickets->since_ns = skein_now_ns();
+        skein_wake_one(&follower->wake);
+    }
+    tickets->wanted = ticket;
+}
+
+void
+feed_tickets_serve(struct feed_tickets *tickets, uint64_t ticket)
+{
+    tickets->served = amount_max(tickets->served, ticket);
+    tickets->since_ns = skein_now_ns();
+    tickets->is_overdue = false;
+    skein_wake_all(&tickets->changed);
 }
 
 /* ---- sources ---- */
@@ -61,13 +117,15 @@ first_window(const struct kv_server *server)
 static struct feed_source *
 find_source(const struct feed_stream *stream)
 {
-    struct kv_follower *follower = stream->follower;
-    struct partition_shard *partitions = follower->server->partitions;
+    struct feed_follower *follower = stream->follower;
+    struct partition_shard *partitions = follower->partitions;
     struct partition_map *map = partition_shard_map(partitions);
+    if (!map)
+        return NULL;
     const struct partition *partition = partition_map_find(map, stream->id);
     uint32_t node = partition_leader(partitions, partition);
     const struct partition_node *listed = partition_map_node(map, node);
-    if (!listed || !partition_node_is_up(partitions, node))
+    if (!listed || !follower->ops->is_up(follower, node))
         return NULL;
     uint32_t shard = listed->shard_count ? partition->lane % listed->shard_count : 0;
     list_for_each (link, &follower->sources) {
@@ -76,10 +134,8 @@ find_source(const struct feed_stream *stream)
             return source;
     }
     struct feed_source *source = mem_alloc(sizeof(*source));
-    *source = (struct feed_source){.node = node,
-                                   .shard = shard,
-                                   .reader = skein_random(),
-                                   .window = first_window(follower->server)};
+    *source = (struct feed_source){
+        .node = node, .shard = shard, .reader = skein_random(), .window = first_window(follower)};
     list_push_back(&follower->sources, &source->link);
     return source;
 }
@@ -109,9 +165,11 @@ is_in_charge(const struct feed_fetch *fetch, struct feed_stream *stream)
 static void
 note_wishes(struct feed_fetch *fetch)
 {
-    const struct kv_follower *follower = fetch->follower;
-    fetch->interest = feed_interest(follower->server) | (fetch->is_barrier ? KV_FEED_BARRIER : 0);
-    fetch->version = fetch->source ? follower->filter.version : UNFILTERED;
+    const struct feed_follower *follower = fetch->follower;
+    fetch->interest = follower->ops->interest(follower) | (fetch->is_barrier ? FEED_BARRIER : 0);
+    fetch->version = UNFILTERED;
+    if (fetch->source && follower->ops->filter_version)
+        fetch->version = follower->ops->filter_version(follower);
     fetch->ticket = follower->ticket;
     for (size_t i = 0; i < fetch->count; i++)
         fetch->items[i].asked = fetch->items[i].stream->position;
@@ -120,21 +178,18 @@ note_wishes(struct feed_fetch *fetch)
 static void
 make_call(const struct feed_fetch *fetch, struct partition_call *call, struct link_window *window)
 {
-    const struct kv_server *server = fetch->follower->server;
+    const struct feed_follower *follower = fetch->follower;
     uint64_t begun_ns = skein_now_ns();
-    partition_call_all(
-        server->partitions, call, 1,
-        begun_ns + (fetch->is_barrier
-                        ? timeouts_ns(kv_server_timeouts(fetch->follower->server), TIMEOUT_ANSWER)
-                        : KV_FEED_WAIT_NS + timeouts_ns(kv_server_timeouts(fetch->follower->server),
-                                                        TIMEOUT_ROUND)));
+    uint64_t patience_ns = fetch->is_barrier ? timeout_ns(follower, TIMEOUT_ANSWER)
+                                             : FEED_WAIT_NS + timeout_ns(follower, TIMEOUT_ROUND);
+    partition_call_all(follower->partitions, call, 1, begun_ns + patience_ns);
     if (fetch->is_barrier)
         return;
     /* Only a reply that hit its size limit is used to measure the link, because the replica may
      * have delayed any other reply. */
     if (call->call.status < 0)
-        *window = first_window(server);
-    else if (call->call.reply.count > 0 && call->call.reply.data[0] & KV_FEED_MORE)
+        *window = first_window(follower);
+    else if (call->call.reply.count > 0 && call->call.reply.data[0] & FEED_MORE)
         link_window_note(window, call->call.reply.count, skein_now_ns() - begun_ns);
 }
 
@@ -158,14 +213,11 @@ take(const struct feed_fetch *fetch, const struct fetch_item *item, int status, 
 {
     struct feed_stream *stream = item->stream;
     struct feed_route *route = &stream->route;
-    /* A subscriber may have lost its right, so ask for these messages again once that is known. */
-    if (!kv_access_may_deliver(fetch->follower->server))
-        status = -SKEIN_ENOLEADER;
     const struct feed_reply reply = {fetch->interest, fetch->version, item->asked, status, body};
     uint32_t generation = stream->position.generation;
     if (!route->is_open || skein_cancelled())
         return FEED_FAILED;
-    enum feed_outcome outcome = feed_stream_take(stream, &reply, accepts_gap);
+    enum feed_outcome outcome = fetch->follower->ops->take(stream, &reply, accepts_gap);
     if (outcome <= FEED_BEHIND)
         fetch->follower->in_touch_ns = skein_now_ns();
     if (fetch->is_barrier)
@@ -180,7 +232,7 @@ take(const struct feed_fetch *fetch, const struct fetch_item *item, int status, 
         return outcome;
     if (outcome == FEED_FAILED && route->failing_since_ns == 0)
         route->failing_since_ns = skein_now_ns();
-    if (outcome > FEED_BEHIND || !(body.data[0] & KV_FEED_LEADS)) {
+    if (outcome > FEED_BEHIND || !(body.data[0] & FEED_LEADS)) {
         route->source = NULL;
     } else if (!route->source && may_share(route)) {
         sometimes("feed.shared_again");
@@ -197,13 +249,13 @@ static enum feed_outcome
 ask_replica(struct feed_fetch *fetch, uint32_t node, bool accepts_gap)
 {
     struct feed_stream *stream = fetch->items->stream;
-    uint8_t request[REQUEST_BYTES] = {KV_SERVE_FEED};
+    uint8_t request[FEED_REQUEST_BYTES];
     note_wishes(fetch);
-    wire_store(request + 1, fetch->interest, 5);
-    if (may_share(&stream->route))
-        request[1] |= KV_FEED_SEEKS_LEADER;
-    kv_feed_store_position(request + 6, stream->position);
-    wire_store(request + 6 + KV_FEED_POSITION_BYTES, stream->route.window.bytes, 4);
+    bool seeks_leader =
+        may_share(&stream->route) && partition_shard_map(fetch->follower->partitions);
+    feed_store_request(request, fetch->follower->ops->service,
+                       fetch->interest | (seeks_leader ? FEED_SEEKS_LEADER : 0), stream->position,
+                       stream->route.window.bytes);
     /* Any replica may supply a first position. That needs no leader, so a subscription during an
      * election misses nothing. */
     bool anywhere = stream->position.generation == FEED_UNKNOWN && !fetch->is_barrier;
@@ -226,12 +278,10 @@ static bool
 search_replicas(struct feed_fetch *fetch)
 {
     const struct feed_stream *stream = fetch->items->stream;
-    struct partition_map *map =
-        partition_map_ref(partition_shard_map(fetch->follower->server->partitions));
+    struct partition_map *map = partition_map_ref(partition_shard_map(fetch->follower->partitions));
     struct partition *partition = partition_map_find(map, stream->id);
-    const struct kv_feed_position begin = stream->position;
-    uint64_t until_ns =
-        timeouts_deadline(kv_server_timeouts(fetch->follower->server), TIMEOUT_FAILOVER);
+    const struct feed_position begin = stream->position;
+    uint64_t until_ns = skein_deadline_in(timeout_ns(fetch->follower, TIMEOUT_FAILOVER));
     bool has_hope = true, has_found = false;
     while (has_hope && !has_found && skein_now_ns() < until_ns &&
            skein_sleep(skein_deadline_in(FEED_RETRY_NS)) == 0) {
@@ -241,7 +291,7 @@ search_replicas(struct feed_fetch *fetch)
             if (partition_is_home(map, partition) ? node->flags & PARTITION_NODE_ROOT
                                                   : !!partition_holder(partition, node->peer.node))
                 has_hope |= ask_replica(fetch, node->peer.node, false) != FEED_GAP;
-            has_found = kv_feed_precedes(begin, stream->position);
+            has_found = feed_precedes(begin, stream->position);
         }
     }
     partition_map_unref(map);
@@ -251,7 +301,7 @@ search_replicas(struct feed_fetch *fetch)
 static void
 ask_alone(struct feed_fetch *fetch)
 {
-    struct kv_server *server = fetch->follower->server;
+    struct feed_follower *follower = fetch->follower;
     skein_assert(fetch->count == 1);
     enum feed_outcome outcome = ask_replica(fetch, 0, false);
     if (!is_in_charge(fetch, fetch->items->stream))
@@ -260,10 +310,8 @@ ask_alone(struct feed_fetch *fetch)
         outcome = ask_replica(fetch, 0, true);
     if (outcome <= FEED_BEHIND)
         return;
-    /* A node that was removed from the cluster keeps running, but no replica will answer it again,
-     * so report a gap. */
-    if (partition_is_removed(server->partitions))
-        kv_pubsub_report_gap(server);
+    if (follower->ops->on_removed && partition_is_removed(follower->partitions))
+        follower->ops->on_removed(follower);
     (void)!skein_sleep(skein_deadline_in(FEED_RETRY_NS));
 }
 
@@ -272,14 +320,16 @@ ask_alone(struct feed_fetch *fetch)
 static void
 put_shared_request(const struct feed_fetch *fetch, struct wire_writer *out)
 {
-    wire_put_u8(out, KV_SERVE_FEEDS);
+    const struct feed_follower_ops *ops = fetch->follower->ops;
+    wire_put_u8(out, ops->shared_service);
     wire_store(wire_put_space(out, 5), fetch->interest, 5);
     wire_put_u32(out, (uint32_t)fetch->source->window.bytes);
     wire_put_u64(out, fetch->source->reader);
-    kv_feed_filter_put_update(&fetch->follower->filter, fetch->source->known_version, out);
+    if (ops->put_filter)
+        ops->put_filter(fetch->follower, fetch->source->known_version, out);
     for (size_t i = 0; i < fetch->count; i++) {
         wire_put_u32(out, fetch->items[i].stream->id);
-        kv_feed_store_position(wire_put_space(out, KV_FEED_POSITION_BYTES), fetch->items[i].asked);
+        feed_put_position(out, fetch->items[i].asked);
     }
 }
 
@@ -412,7 +462,7 @@ close_route(struct feed_stream *stream)
 {
     stream->route = (struct feed_route){.window = stream->route.window};
     stream->position.generation = FEED_UNKNOWN;
-    stream->has_subscribers = false;
+    stream->follower->ops->on_unwanted(stream);
     if (feed_tickets_are_open(&stream->tickets))
         feed_tickets_serve(&stream->tickets, stream->tickets.wanted);
 }
@@ -433,14 +483,15 @@ needs_poll(const struct feed_stream *stream, uint64_t interest)
 static void
 leave_former_leader(struct feed_stream *stream)
 {
-    struct kv_follower *follower = stream->follower;
-    struct partition_shard *partitions = follower->server->partitions;
-    struct peer_table *table = kv_fanout_peer_table(follower->server);
+    struct feed_follower *follower = stream->follower;
+    struct partition_shard *partitions = follower->partitions;
     uint32_t leader = partition_leader(
         partitions, partition_map_find(partition_shard_map(partitions), stream->id));
-    if (leader == stream->route.source->node && !peer_table_is_silent(table, leader)) {
-        follower->tend_ns = amount_min(follower->tend_ns,
-                                       peer_table_await(table, leader, stream->tickets.since_ns));
+    uint64_t until_ns = 0;
+    if (leader == stream->route.source->node)
+        until_ns = follower->ops->await_answer(follower, leader, stream->tickets.since_ns);
+    if (until_ns != 0) {
+        follower->tend_ns = amount_min(follower->tend_ns, until_ns);
         return;
     }
     stream->route.source = NULL;
@@ -451,12 +502,13 @@ static bool
 tend_stream(struct feed_stream *stream, uint64_t interest)
 {
     struct feed_route *route = &stream->route;
-    if (!route->is_open && feed_stream_awaits_parent(stream))
+    const struct feed_follower_ops *ops = stream->follower->ops;
+    if (!route->is_open && ops->awaits_parent && ops->awaits_parent(stream))
         return true;
     if (!route->is_open)
         *route = (struct feed_route){.is_open = true,
                                      .source = find_source(stream),
-                                     .window = first_window(stream->follower->server)};
+                                     .window = first_window(stream->follower)};
     if (route->source && feed_tickets_are_open(&stream->tickets))
         leave_former_leader(stream);
     struct feed_source *source = route->source;
@@ -478,14 +530,14 @@ tend_stream(struct feed_stream *stream, uint64_t interest)
 }
 
 uint64_t
-feed_fetch_tend(struct kv_follower *follower)
+feed_follower_tend(struct feed_follower *follower)
 {
-    uint64_t interest = feed_interest(follower->server);
+    uint64_t interest = follower->ops->interest(follower);
     bool has_fibers = true;
     follower->tend_ns = SKEIN_NEVER;
     for (uint32_t id = 0; id < follower->stream_count; id++) {
         struct feed_stream *stream = follower->streams[id];
-        if (stream && feed_is_wanted(stream))
+        if (stream && (!follower->ops->is_wanted || follower->ops->is_wanted(stream)))
             has_fibers &= tend_stream(stream, interest);
         else if (stream)
             close_route(stream);
@@ -506,7 +558,7 @@ feed_fetch_tend(struct kv_follower *follower)
 }
 
 void
-feed_fetch_stop(struct kv_follower *follower)
+feed_follower_stop(struct feed_follower *follower)
 {
     skein_scope_cancel(&follower->fetches);
     skein_scope_join(&follower->fetches);

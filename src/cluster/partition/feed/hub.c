@@ -1,0 +1,502 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "cluster/partition/feed/hub.h"
+
+#include "base/amount.h"
+#include "cluster/partition/internal.h"
+#include "cluster/partition/timeouts.h"
+#include "replica/api/adapter.h"
+#include "replica/feed/log.h"
+#include "skein/group.h"
+
+#define IDLE_NS (10 * SECOND_NS)
+/* A deposed leader may go on answering polls, so only a barrier shows that a stream is current. */
+#define CHECK_NS (3 * SECOND_NS)
+#define LOG_BYTES_MIN ((uint64_t)256 << 10)
+
+static struct feed_hub *
+hub_of(const struct feed_follower *follower)
+{
+    return BASE_CONTAINER_OF(follower, struct feed_hub, follower);
+}
+
+static struct hub_observer *
+observer_of(struct skein_list *link)
+{
+    return LIST_ENTRY(link, struct hub_observer, link);
+}
+
+/* ---- the log ---- */
+
+struct feed_batch *
+feed_batch_open(uint32_t partition, struct feed_position from, struct feed_position to,
+                struct wire_reader records)
+{
+    struct wire_reader in = records;
+    struct feed_position at = from;
+    struct feed_record record;
+    size_t count = 0, record_bytes = wire_left(&records);
+    while (feed_next_record(&in, &record, &at))
+        count += record.kind != FEED_ENTRY;
+    if (in.failed || feed_precedes(to, at))
+        return NULL;
+    size_t bytes = sizeof(struct feed_batch) + count * sizeof(struct feed_item) + record_bytes;
+    struct feed_batch *batch = mem_alloc(bytes);
+    *batch = (struct feed_batch){NULL, 1, partition, from, to, bytes};
+    if (count == 0)
+        return batch;
+    in = wire_reader_of(memcpy(batch->items + count, records.at, record_bytes), record_bytes);
+    while (feed_next_record(&in, &record, &at))
+        if (record.kind != FEED_ENTRY)
+            batch->items[batch->count++] = (struct feed_item){at, record};
+    return batch;
+}
+
+void
+feed_batch_unref(struct feed_batch *batch)
+{
+    if (batch && --batch->refs == 0)
+        mem_free(batch);
+}
+
+static void
+drop_first(struct feed_hub *hub)
+{
+    struct feed_batch *batch = hub->first;
+    struct hub_stream *stream = hub_stream_at(hub, batch->partition);
+    if (feed_precedes(stream->base, batch->to))
+        stream->base = batch->to;
+    hub->first = batch->next;
+    if (!hub->first)
+        hub->last = NULL;
+    hub->log_bytes -= batch->bytes;
+    list_for_each (link, &hub->observers)
+        observer_of(link)->on_batch(observer_of(link), batch, true);
+    feed_batch_unref(batch);
+}
+
+static void
+trim(struct feed_hub *hub)
+{
+    uint64_t bytes_max = amount_max(hub->shard->feed_bytes, LOG_BYTES_MIN);
+    while (hub->first &&
+           (list_is_empty(&hub->observers) || hub->log_bytes - hub->first->bytes > bytes_max))
+        drop_first(hub);
+}
+
+static void
+append(struct feed_hub *hub, struct feed_batch *batch)
+{
+    if (hub->last)
+        hub->last->next = batch;
+    else
+        hub->first = batch;
+    hub->last = batch;
+    hub->log_bytes += batch->bytes;
+    list_for_each (link, &hub->observers)
+        observer_of(link)->on_batch(observer_of(link), batch, false);
+    trim(hub);
+}
+
+/* ---- readers ---- */
+
+void
+hub_attach(struct feed_hub *hub, struct hub_observer *observer)
+{
+    if (list_is_empty(&hub->observers))
+        skein_wake_one(&hub->follower.wake);
+    list_push_back(&hub->observers, &observer->link);
+}
+
+void
+hub_detach(struct feed_hub *hub, struct hub_observer *observer)
+{
+    list_remove(&observer->link);
+    hub->used_ns = skein_now_ns();
+    trim(hub);
+}
+
+static void
+end_observers(struct feed_hub *hub, int error)
+{
+    for (struct skein_list *link; (link = list_pop_front(&hub->observers));)
+        observer_of(link)->on_error(observer_of(link), error);
+    trim(hub);
+}
+
+/* ---- fetching ---- */
+
+static uint64_t
+interest(const struct feed_follower *follower)
+{
+    return list_is_empty(&hub_of(follower)->observers) ? 0 : FEED_RECORDS;
+}
+
+static struct timeouts
+timeouts_of(const struct feed_follower *follower)
+{
+    return partition_timeouts(follower->partitions);
+}
+
+static bool
+is_up(const struct feed_follower *follower, uint32_t node)
+{
+    struct partition_shard *shard = follower->partitions;
+    return node == shard->node ||
+           (mesh_connected(shard, node) && !mesh_is_mute(shard, node, skein_now_ns()));
+}
+
+static uint64_t
+await_answer(const struct feed_follower *follower, uint32_t node, uint64_t since_ns)
+{
+    return is_up(follower, node) ? SKEIN_NEVER : 0;
+}
+
+/* The root has another lineage if it was recovered while this data node kept running. */
+static void
+note_lineage(struct feed_hub *hub, struct hub_stream *root, uint32_t lineage)
+{
+    if (hub->lineage != 0 && hub->lineage != lineage) {
+        end_observers(hub, -SKEIN_ETRIMMED);
+        root->fetched.position.generation = FEED_UNKNOWN;
+    }
+    hub->lineage = lineage;
+}
+
+static enum feed_outcome
+take(struct feed_stream *fetched, const struct feed_reply *reply, bool accepts_gap)
+{
+    struct hub_stream *stream = BASE_CONTAINER_OF(fetched, struct hub_stream, fetched);
+    struct feed_hub *hub = hub_of(fetched->follower);
+    struct wire_reader in = wire_reader_of(reply->body.data, reply->body.count);
+    struct feed_head head = {0};
+    bool is_answer = reply->status == 0 && feed_get_head(&in, &head);
+    /* A node whose program has no feed yet does not know the request. */
+    if (is_answer || reply->status == -SKEIN_EPROTO)
+        stream->is_off = head.lineage == 0;
+    if (!is_answer || stream->is_off)
+        return FEED_FAILED;
+    if (fetched->id == 0)
+        note_lineage(hub, stream, head.lineage);
+    if (!stream->is_heard)
+        skein_wake_all(&hub->changed);
+    stream->is_heard = true;
+    bool is_first = fetched->position.generation == FEED_UNKNOWN;
+    if (!is_first && interest(fetched->follower) & ~reply->interest)
+        return FEED_BEHIND;
+    if (is_first || !feed_precedes(head.end, fetched->position)) {
+        stream->birth = head.birth;
+        stream->start = head.start;
+        stream->lacked = head.lacked;
+    }
+    if (is_first || feed_precedes(fetched->position, head.end)) {
+        struct feed_position from = reply->asked;
+        if (feed_precedes(from, head.lacked))
+            from = head.lacked;
+        if (!(reply->interest & FEED_RECORDS) || feed_precedes(head.end, from))
+            from = head.end;
+        /* A slow reply to the first request has none of the records since the position. */
+        if (!is_first && reply->asked.generation == FEED_UNKNOWN)
+            return FEED_BEHIND;
+        struct feed_batch *batch = feed_batch_open(fetched->id, from, head.end, in);
+        if (!batch)
+            return FEED_FAILED;
+        if (is_first || feed_precedes(fetched->position, from))
+            stream->base = from;
+        fetched->position = head.end;
+        if (batch->count > 0)
+            stream->progress_ns = skein_now_ns();
+        append(hub, batch);
+    }
+    return head.flags & FEED_MORE ? FEED_BEHIND : FEED_CURRENT;
+}
+
+static const struct feed_follower_ops follower_ops = {
+    FEED_SERVE_ONE, FEED_SERVE_SHARED, interest, timeouts_of, take, is_up, await_answer};
+
+/* ---- the map ---- */
+
+/* A child takes over the slots from its first one on, and has a higher number than all the
+ * partitions before it. So its parent is the latest of those that begin nearest below it. */
+static void
+add_stream(struct feed_hub *hub, uint32_t id, uint32_t first_slot)
+{
+    struct hub_stream *parent = NULL;
+    for (uint32_t other = 0; other < id; other++) {
+        struct hub_stream *one = hub_stream_at(hub, other);
+        if (one && one->first_slot <= first_slot &&
+            (!parent || one->first_slot >= parent->first_slot))
+            parent = one;
+    }
+    struct hub_stream *stream = feed_stream_add(&hub->follower, id, sizeof *stream);
+    stream->parent = parent;
+    stream->first_slot = first_slot;
+    stream->added_ns = skein_now_ns();
+    /* The readers need a new child from its birth on, and would otherwise each fetch that. */
+    if (parent && parent->fetched.position.generation != FEED_UNKNOWN &&
+        !list_is_empty(&hub->observers))
+        stream->fetched.position = (struct feed_position){0};
+}
+
+static void
+adopt_map(struct feed_hub *hub)
+{
+    struct partition_shard *shard = hub->follower.partitions;
+    struct partition_map *map = partition_shard_map(shard);
+    if (!map && shard->host->options.root && hub->follower.stream_count == 0)
+        add_stream(hub, 0, 0);
+    for (uint32_t id = 0; map && id < map->next_id; id++) {
+        const struct partition *partition = partition_map_find(map, id);
+        if (!partition || partition_is_child(map, partition))
+            continue;
+        if (!hub_stream_at(hub, id))
+            add_stream(
+                hub, id,
+                (uint32_t)(partition_bound_number(&partition->start) >> PARTITION_SLOT_SHIFT));
+        hub_stream_at(hub, id)->fetched.generation = partition->generation;
+    }
+    skein_wake_all(&hub->changed);
+    skein_wake_one(&hub->follower.wake);
+}
+
+void
+feed_shard_on_map(struct feed_shard *shard)
+{
+    if (shard->hub)
+        adopt_map(shard->hub);
+}
+
+/* ---- the fiber ---- */
+
+/* Asks for a barrier on every stream, and warns the readers if one has long been without. */
+static void
+check_streams(struct feed_hub *hub)
+{
+    uint64_t ticket = ++hub->follower.ticket, now_ns = skein_now_ns();
+    uint64_t patience_ns = timeouts_ns(timeouts_of(&hub->follower), TIMEOUT_ABANDON);
+    bool is_out_of_touch = false;
+    for (uint32_t id = 0; id < hub->follower.stream_count; id++) {
+        struct hub_stream *stream = hub_stream_at(hub, id);
+        if (!stream)
+            continue;
+        struct feed_tickets *tickets = &stream->fetched.tickets;
+        feed_tickets_want(&hub->follower, tickets, ticket);
+        if (now_ns >= amount_max(tickets->since_ns, stream->progress_ns) + patience_ns) {
+            stream->progress_ns = now_ns;
+            is_out_of_touch = true;
+        }
+    }
+    if (!is_out_of_touch)
+        return;
+    list_for_each (link, &hub->observers)
+        observer_of(link)->on_error(observer_of(link), -SKEIN_ENOLEADER);
+}
+
+static bool
+is_idle(const struct feed_hub *hub)
+{
+    return hub->user_count == 0 && list_is_empty(&hub->observers) &&
+           skein_now_ns() >= hub->used_ns + IDLE_NS;
+}
+
+/* It suspends only after it has left the shard, which may start another hub meanwhile. */
+static void
+finish(struct feed_hub *hub)
+{
+    hub->shard->hub = NULL;
+    hub->is_ending = true;
+    end_observers(hub, -SKEIN_ECLOSED);
+    skein_wake_all(&hub->changed);
+    for (uint32_t id = 0; id < hub->follower.stream_count; id++)
+        if (hub->follower.streams[id])
+            skein_wake_all(&hub->follower.streams[id]->tickets.changed);
+    feed_follower_stop(&hub->follower);
+    skein_shield(true);
+    while (hub->user_count > 0)
+        (void)!skein_wait(&hub->follower.wake, SKEIN_NEVER);
+    skein_shield(false);
+    skein_assert(!hub->first && list_is_empty(&hub->observers));
+    feed_follower_deinit(&hub->follower);
+    mem_free(hub);
+}
+
+static void
+hub_main(void *arg)
+{
+    struct feed_hub *hub = arg;
+    uint64_t check_ns = skein_deadline_in(CHECK_NS);
+    while (!skein_cancelled() && !is_idle(hub)) {
+        if (skein_now_ns() >= check_ns) {
+            if (!list_is_empty(&hub->observers))
+                check_streams(hub);
+            check_ns = skein_deadline_in(CHECK_NS);
+        }
+        uint64_t until_ns = amount_min(check_ns, feed_follower_tend(&hub->follower));
+        (void)!skein_wait(&hub->follower.wake, until_ns);
+    }
+    finish(hub);
+}
+
+int
+hub_acquire(struct feed_shard *shard, struct partition_shard *partitions, struct feed_hub **out_hub)
+{
+    struct feed_hub *hub = shard->hub;
+    if (shard->is_over)
+        return -SKEIN_ECLOSED;
+    if (!hub) {
+        hub = mem_alloc(sizeof *hub);
+        *hub = (struct feed_hub){.shard = shard};
+        feed_follower_init(&hub->follower, &follower_ops);
+        hub->follower.partitions = partitions;
+        list_init(&hub->observers);
+        skein_waitq_init(&hub->changed);
+        /* It serves all callers, so it must not run in the scheduling group of the first. */
+        int rc = skein_spawn_at(SKEIN_PRIORITY_NORMAL, &shard->scope, "feed-hub", hub_main, hub,
+                                SKEIN_STACK_SMALL);
+        if (rc < 0) {
+            mem_free(hub);
+            return rc;
+        }
+        adopt_map(shard->hub = hub);
+    }
+    hub->user_count++;
+    *out_hub = hub;
+    return 0;
+}
+
+void
+hub_release(struct feed_hub *hub)
+{
+    hub->used_ns = skein_coarse_now_ns();
+    if (--hub->user_count == 0 && hub->is_ending)
+        skein_wake_one(&hub->follower.wake);
+}
+
+void
+feed_shard_drain(struct feed_shard *shard)
+{
+    shard->is_draining = true;
+    if (shard->hub)
+        end_observers(shard->hub, -SKEIN_ECLOSED);
+}
+
+void
+feed_shard_stop(struct feed_shard *shard)
+{
+    feed_shard_drain(shard);
+    shard->is_over = true;
+    skein_scope_cancel(&shard->scope);
+    skein_scope_join(&shard->scope);
+}
+
+/* ---- waiting ---- */
+
+/* Waits at @queue for news of @stream, which may be NULL. */
+static int
+await_news(struct feed_hub *hub, const struct hub_stream *stream, struct skein_waitq *queue,
+           uint64_t deadline_ns)
+{
+    int rc = hub->is_ending ? -SKEIN_ECLOSED : skein_wait(queue, deadline_ns);
+    if (rc != -SKEIN_ETIMEDOUT)
+        return hub->is_ending ? -SKEIN_ECLOSED : rc;
+    return stream && stream->is_off ? -SKEIN_EFORMAT : -SKEIN_ENOLEADER;
+}
+
+int
+hub_await_positions(struct feed_hub *hub, uint64_t deadline_ns)
+{
+    int rc = 0;
+    while (rc == 0 && hub->lineage == 0)
+        rc = await_news(hub, hub_stream_at(hub, 0), &hub->changed, deadline_ns);
+    for (uint32_t id = 1; id < hub->follower.stream_count && rc == 0; id++) {
+        const struct hub_stream *stream = hub_stream_at(hub, id);
+        if (!stream || stream->is_heard)
+            continue;
+        uint64_t until_ns =
+            amount_min(deadline_ns,
+                       stream->added_ns + timeouts_ns(timeouts_of(&hub->follower), TIMEOUT_ANSWER));
+        while (rc == 0 && !stream->is_heard)
+            rc = await_news(hub, stream, &hub->changed, until_ns);
+        if (rc == -SKEIN_ENOLEADER)
+            rc = 0;
+    }
+    return rc;
+}
+
+int
+hub_await_barrier(struct feed_hub *hub, uint64_t deadline_ns)
+{
+    int rc = hub_await_positions(hub, deadline_ns);
+    uint64_t ticket = ++hub->follower.ticket;
+    /* Streams are only ever added, and each may have taken writes before this call. */
+    for (uint32_t done = 0; rc == 0 && done < hub->follower.stream_count;) {
+        uint32_t count = hub->follower.stream_count;
+        for (uint32_t id = done; id < count; id++)
+            if (hub->follower.streams[id])
+                feed_tickets_want(&hub->follower, &hub->follower.streams[id]->tickets, ticket);
+        for (; done < count; done++) {
+            struct hub_stream *stream = hub_stream_at(hub, done);
+            while (rc == 0 && stream && stream->fetched.tickets.served < ticket)
+                rc = await_news(hub, stream, &stream->fetched.tickets.changed, deadline_ns);
+        }
+    }
+    return rc;
+}
+
+/* ---- cursors ---- */
+
+bool
+hub_parse_cursor(struct partition_shard *partitions, const char *text, struct feed_cursor *cursor)
+{
+    /* The cursor may be of a newer map, or of a cluster that had many more partitions. */
+    const struct partition_map *map = partition_shard_map(partitions);
+    return feed_cursor_parse(cursor, text,
+                             (map ? map->next_id : 0) + 4 * SKEIN_PARTITION_COUNT_MAX);
+}
+
+void
+hub_fill_cursor(const struct feed_hub *hub, const struct feed_place *place,
+                struct feed_cursor *cursor)
+{
+    uint32_t count = hub->follower.stream_count;
+    const struct hub_stream *own = place ? hub_stream_at(hub, place->partition) : NULL;
+    cursor->lineage = hub->lineage;
+    feed_cursor_reserve(cursor, count);
+    for (uint32_t id = 0; id < count; id++) {
+        struct hub_stream *stream = hub_stream_at(hub, id);
+        if (!stream)
+            continue;
+        /* What has been split from the place's partition since is wanted from its birth on. */
+        if (own && stream->parent == own)
+            stream->is_later = !stream->is_heard || stream->birth > place->position.generation;
+        else
+            stream->is_later = stream->parent && stream->parent->is_later;
+        if (!stream->is_later && stream->fetched.position.generation != FEED_UNKNOWN)
+            cursor->at[id] = stream->fetched.position;
+    }
+    if (own)
+        cursor->at[place->partition] = place->position;
+    /* A parent's records from before a split must not follow those of its children. */
+    for (uint32_t id = count; id-- > 0;) {
+        const struct hub_stream *stream = hub_stream_at(hub, id);
+        if (!stream || !stream->parent || cursor->at[id].generation == 0)
+            continue;
+        const struct feed_position fence = {stream->is_heard ? stream->birth
+                                                             : stream->parent->fetched.generation};
+        struct feed_position *parent_at = &cursor->at[stream->parent->fetched.id];
+        if (stream->parent != own && feed_precedes(*parent_at, fence))
+            *parent_at = fence;
+    }
+}
+
+void
+hub_complete_cursor(const struct feed_hub *hub, struct feed_cursor *cursor)
+{
+    for (uint32_t id = cursor->count; id-- > 0;) {
+        const struct hub_stream *stream = hub_stream_at(hub, id);
+        if (!stream || !stream->parent || cursor->at[id].generation == 0)
+            continue;
+        struct feed_position *parent_at = &cursor->at[stream->parent->fetched.id];
+        if (parent_at->generation == 0)
+            *parent_at = (struct feed_position){stream->parent->fetched.generation};
+    }
+}
