@@ -269,8 +269,9 @@ struct skein_node_stream_options {
  * `format`, its data is {"key":"K","value":"V"}, or {"key":"K","removed":true}. A key or a value
  * that is not UTF-8 comes as "key_base64" or "value_base64". A keep-alive is an id without data.
  *
- * A cursor that is too old gets the status 410, and a client that falls too far behind gets the
- * event "trimmed" and then that status. It must list the state again, and follow from there.
+ * A cursor that is too old gets the status 410. A client that falls too far behind, or that accepts
+ * text/event-stream as a browser does, first gets the event "trimmed". It must then list the state
+ * again, and follow from there. The stream also ends if this node loses touch with its cluster.
  * **Returns** 0; an error of skein_feed_open, skein_feed_next, skein_http_write or `format`.
  */
 int skein_node_stream_feed(struct skein_node *node, struct skein_http_exchange *x,

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "skein/core.h"
+#include "skein/feed.h"
 #include "skein/node.h"
 #include "skein/table.h"
 
@@ -94,6 +95,29 @@ post_command(struct skein_http_exchange *x, void *arg)
     return rc < 0 ? rc : skein_http_reply_text(x, 200, "");
 }
 
+/* Sends the value as it is, unless it is empty or long. The value "slow" takes ten seconds. */
+static int
+format_value(void *arg, const struct skein_feed_record *record, struct skein_bytes *out_data)
+{
+    if (skein_bytes_equal(record->value, skein_bytes_static("slow", 4)))
+        (void)skein_sleep(skein_deadline_in(10 * SKEIN_SECOND));
+    if (record->value.count > 1000)
+        return 0;
+    return skein_bytes_copy(record->value.data, record->value.count, out_data);
+}
+
+static int
+get_events(struct skein_http_exchange *x, void *arg)
+{
+    const char *prefix = skein_http_query(x, "prefix");
+    struct skein_node_stream_options options = SKEIN_NODE_STREAM_OPTIONS_INIT;
+    options.prefix = prefix;
+    options.prefix_bytes = prefix ? strlen(prefix) : 0;
+    options.cursor = skein_http_query(x, "after");
+    options.format = skein_http_query(x, "plain") ? format_value : NULL;
+    return skein_node_stream_feed(skein_node_current(), x, &options);
+}
+
 static int
 check_shard(void *site, char out_detail[256])
 {
@@ -139,9 +163,15 @@ web_options(struct web_site *site)
         {"high", "N", "5", "The highest.", skein_option_number, FIELD(high), 0, 9}};
 #undef FIELD
     static const struct skein_http_route_row routes[] = {
-        {"POST", "/", post_command}, {"GET", "/readyz", skein_http_serve_readyz}, {NULL}};
+        {"POST", "/", post_command},
+        {"GET", "/events", get_events},
+        {"GET", "/readyz", skein_http_serve_readyz},
+        {NULL}};
     static const struct skein_machine_ops machine = {"web", .apply = apply, .query = query};
+    static const struct skein_machine_extras extras = {
+        .replies_on_all_nodes = true, .feed_edition = 1, .feed_rows = "", .feed_bytes = 64 << 10};
     return (struct skein_node_options){.machine = &machine,
+                                       .extras = &extras,
                                        .arg = site,
                                        .options = rows,
                                        .option_count = sizeof rows / sizeof *rows,

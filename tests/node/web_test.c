@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Goal: a node serves routes on every shard and a messaging handler on every node, refuses to do so
- * in the open, reports the checks of all shards, and drains both ports when it stops or leaves. */
+ * in the open, reports the checks of all shards, and drains both ports when it stops or leaves.
+ * Its feed reaches a client as server-sent events, unchanged and without a gap. */
 #include <errno.h>
 #include <setjmp.h>
 #include <stdarg.h>
@@ -440,6 +441,237 @@ a_stop_and_a_removal_drain(void **state)
     simulate(NODE_COUNT, node_main, draining_workload);
 }
 
+/* ---- server-sent events ---- */
+
+struct follower {
+    struct skein_http_client *client;
+    struct skein_http_exchange *x;
+    bool is_browser, uses_http2;
+    char id[128];    /* the latest, which is sent as Last-Event-ID */
+    char text[4096]; /* of the last `listen`, without the ids */
+    unsigned id_count;
+};
+
+static void
+unfollow(struct follower *follower)
+{
+    skein_http_close(follower->x);
+    skein_http_client_close(follower->client);
+    follower->x = NULL;
+    follower->client = NULL;
+}
+
+/* **Returns** the status. */
+static int
+follow(struct follower *follower, uint32_t node, const char *query)
+{
+    struct skein_http_client_options options = SKEIN_HTTP_CLIENT_OPTIONS_INIT;
+    const struct skein_http_field fields[] = {
+        {"Accept", follower->is_browser ? "text/event-stream" : "*/*"},
+        {"Last-Event-ID", follower->id}};
+    char url[256];
+    unfollow(follower);
+    if (follower->uses_http2)
+        options.protocol = SKEIN_HTTP_2;
+    snprintf(url, sizeof url, "http://10.0.0.%u:80/events?%s", node, query);
+    const struct skein_http_request request = {"GET", url, fields, 2};
+    int rc = skein_http_client_open_why(&follower->client, &options, NULL);
+    if (rc == 0)
+        rc = skein_http_fetch(follower->client, &request, &follower->x, SKEIN_NEVER);
+    return rc < 0 ? rc : skein_http_status(follower->x);
+}
+
+/* Reads for @ms, and checks that the events are @expected, unless that is NULL.
+ * **Returns** 0 at the stream's orderly end; -SKEIN_ETIMEDOUT; another error. */
+static int
+listen_for(struct follower *follower, uint64_t ms, const char *expected)
+{
+    uint64_t deadline_ns = skein_deadline_in(ms * MS_NS);
+    char *text = follower->text;
+    size_t used = 0;
+    ssize_t count;
+    while ((count = skein_http_read(follower->x, text + used, sizeof follower->text - 1 - used,
+                                    deadline_ns)) > 0)
+        used += (size_t)count;
+    text[used] = '\0';
+    follower->id_count = 0;
+    for (char *line = text, *end; (end = strchr(line, '\n'));) {
+        if (strncmp(line, "id: ", 4) != 0) {
+            line = end + 1;
+            continue;
+        }
+        snprintf(follower->id, sizeof follower->id, "%.*s", (int)(end - line - 4), line + 4);
+        follower->id_count++;
+        memmove(line, end + 1, strlen(end));
+    }
+    if (expected && !CHECK(&check, strcmp(text, expected) == 0))
+        fprintf(stderr, "got [%s]\n", text);
+    return (int)count;
+}
+
+static void
+overrun_the_feed(void)
+{
+    static char command[20000] = "other=";
+    memset(command + 6, 'x', sizeof command - 7);
+    for (int i = 0; i < 40; i++)
+        post(1, command);
+}
+
+static void
+check_any_bytes_and_resuming(void)
+{
+    static const char odd[] = "a\n\nid: 1\r=\"\\\0\xc3\xa9";
+    struct follower json = {0}, plain = {.uses_http2 = true}, late = {.id = "nonsense"};
+    char query[160];
+    CHECK(&check, follow(&late, 1, "") == 400);
+    CHECK(&check, follow(&json, 1, "") == 200 && follow(&plain, 2, "plain=1") == 200);
+    CHECK(&check, strcmp(skein_http_header(json.x, "content-type"), "text/event-stream") == 0);
+    listen_for(&json, 100, "\n");
+    snprintf(query, sizeof query, "prefix=b&after=%s", json.id);
+    CHECK(&check, fetch(3, "80/", odd, sizeof odd - 1) == 200);
+    post(3, "\xff=\xfe\xfd");
+    post(3, "b=");
+    post(3, "b");
+    listen_for(&json, 500,
+               "data: {\"key\":\"a\\n\\nid: 1\\r\",\"value\":\"\\\"\\\\\\u0000\xc3\xa9\"}\n\n"
+               "data: {\"key_base64\":\"/w==\",\"value_base64\":\"/v0=\"}\n\n"
+               "data: {\"key\":\"b\",\"value\":\"\"}\n\n"
+               "data: {\"key\":\"b\",\"removed\":true}\n\n");
+    CHECK(&check, json.id_count == 4);
+
+    late.id[0] = '\0';
+    CHECK(&check, follow(&late, 3, query) == 200);
+    listen_for(&late, 500,
+               "\ndata: {\"key\":\"b\",\"value\":\"\"}\n\n"
+               "data: {\"key\":\"b\",\"removed\":true}\n\n");
+    /* The header beats the cursor in the URL, which a browser sends again. */
+    unfollow(&late);
+    CHECK(&check, follow(&plain, 2, "plain=1") == 200);
+    post(1, "b=1\r\n\nevent: x\r");
+    post(1, "b");
+    CHECK(&check, follow(&late, 2, query) == 200);
+    listen_for(&late, 500,
+               "\ndata: {\"key\":\"b\",\"value\":\"1\\r\\n\\nevent: x\\r\"}\n\n"
+               "data: {\"key\":\"b\",\"removed\":true}\n\n");
+    listen_for(&plain, 500, "\ndata: 1\ndata: \ndata: event: x\ndata: \n\n");
+    unfollow(&json);
+    unfollow(&plain);
+    unfollow(&late);
+}
+
+static void
+check_trimming(void)
+{
+    static const char trimmed[] = "event: trimmed\ndata: {}\n\n";
+    struct follower idle = {0}, gone = {0}, slow = {.is_browser = true};
+    CHECK(&check, follow(&idle, 1, "prefix=z") == 200 && follow(&slow, 2, "plain=1") == 200);
+    listen_for(&idle, 100, "\n");
+    memcpy(gone.id, idle.id, sizeof gone.id);
+    post(1, "a=slow");
+    overrun_the_feed();
+
+    /* A keep-alive moves the cursor of a client that wants none of those records. */
+    listen_for(&idle, 16000, "\n");
+    CHECK(&check, follow(&idle, 3, "prefix=z") == 200);
+    post(1, "z=1");
+    listen_for(&idle, 500, "\ndata: {\"key\":\"z\",\"value\":\"1\"}\n\n");
+
+    CHECK(&check, listen_for(&slow, 500, NULL) == 0);
+    CHECK(&check,
+          strncmp(slow.text, "\ndata: slow\n\n", 13) == 0 && strcmp(slow.text + 13, trimmed) == 0);
+    CHECK(&check, follow(&slow, 1, "") == 410);
+    CHECK(&check, follow(&gone, 2, "") == 410);
+    gone.is_browser = true;
+    CHECK(&check, follow(&gone, 2, "") == 200 && listen_for(&gone, 500, trimmed) == 0);
+    CHECK(&check, follow(&gone, 2, "") == 410);
+    unfollow(&idle);
+    unfollow(&gone);
+    unfollow(&slow);
+}
+
+/* Each write is one chunk of HTTP/1, and no event has a carriage return. */
+static void
+check_one_write(void)
+{
+    static char text[32768];
+    struct follower first = {0};
+    struct skein_endpoint endpoint;
+    struct skein_stream *stream;
+    size_t used = 0, event_count = 0, break_count = 0;
+    CHECK(&check, follow(&first, 1, "") == 200);
+    listen_for(&first, 100, "\n");
+    unfollow(&first);
+    for (int i = 0; i < 100; i++)
+        post(1, "n=1");
+    snprintf(text, sizeof text, "GET /events?after=%s HTTP/1.1\r\nHost: a\r\n\r\n", first.id);
+    if (!CHECK(&check, skein_net_parse("10.0.0.1:80", &endpoint, reply) == 0 &&
+                           skein_stream_connect(&stream, &endpoint, NULL, SKEIN_NEVER) == 0))
+        return;
+    CHECK(&check, skein_stream_write(stream, text, strlen(text), SKEIN_NEVER) == 0);
+    uint64_t deadline_ns = skein_deadline_in(SECOND_NS);
+    for (ssize_t count;
+         (count = skein_stream_read(stream, text + used, sizeof text - 1 - used, deadline_ns)) > 0;)
+        used += (size_t)count;
+    text[used] = '\0';
+    for (const char *at = strstr(text, "\r\n\r\n"); at && *at; at++) {
+        event_count += *at == '{';
+        break_count += *at == '\r';
+    }
+    CHECK(&check, event_count == 100 && break_count <= 2 + 2 * 2);
+    skein_stream_close(stream);
+}
+
+/* A browser that resumes must never get a 503, after which it would not try again. */
+static void
+check_outages(struct skein_sim *sim)
+{
+    struct follower followers[] = {{.is_browser = true}, {.uses_http2 = true}};
+    for (size_t i = 0; i < 2; i++)
+        CHECK(&check, follow(&followers[i], 1, "") == 200);
+    skein_sim_pause(sim, 2, 120 * SECOND_NS);
+    skein_sim_pause(sim, 3, 120 * SECOND_NS);
+    for (size_t i = 0; i < 2; i++)
+        CHECK(&check, listen_for(&followers[i], 30000, NULL) == 0);
+    CHECK(&check, follow(&followers[0], 1, "") == 200);
+    CHECK(&check, listen_for(&followers[0], 30000, NULL) == 0);
+    skein_sim_pause(sim, 2, 0);
+    skein_sim_pause(sim, 3, 0);
+    await_ready();
+    sleep_ms(2000);
+
+    /* Before a removal only the port closes, so its drain alone must wake the streams. */
+    for (size_t i = 0; i < 2; i++)
+        CHECK(&check, follow(&followers[i], 3, "") == 200);
+    remove_node_3(sim);
+    for (size_t i = 0; i < 2; i++)
+        CHECK(&check, listen_for(&followers[i], 500, NULL) == 0 && followers[i].id_count == 2);
+    for (size_t i = 0; i < 2; i++)
+        CHECK(&check, follow(&followers[i], 2, "") == 200);
+    stop_node_2(sim);
+    for (size_t i = 0; i < 2; i++) {
+        CHECK(&check, listen_for(&followers[i], 500, NULL) == 0);
+        unfollow(&followers[i]);
+    }
+}
+
+static int
+following_workload(struct skein_sim *sim, void *arg)
+{
+    await_ready();
+    check_any_bytes_and_resuming();
+    check_trimming();
+    check_one_write();
+    check_outages(sim);
+    return 0;
+}
+
+static void
+the_feed_as_events(void **state)
+{
+    simulate(NODE_COUNT, node_main, following_workload);
+}
+
 int
 main(void)
 {
@@ -448,6 +680,7 @@ main(void)
         cmocka_unit_test(spans_continue_the_clients_trace),
         cmocka_unit_test(routes_messages_and_probes),
         cmocka_unit_test(a_stop_and_a_removal_drain),
+        cmocka_unit_test(the_feed_as_events),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
