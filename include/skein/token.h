@@ -70,7 +70,8 @@ bool skein_token_allows(const struct skein_token *token, const char *scope, cons
  * That parameter is removed from skein_http_target, so that no log gets it.
  *
  * When the token ends, the response is aborted and the handler's fiber is cancelled. A request
- * whose response has not begun may still complete within its first second.
+ * whose response has not begun may still complete within its first second. A WebSocket, also one
+ * that has outlived its handler, sends a close frame and fails with -EACCES.
  */
 int skein_token_http(struct skein_http_exchange *x, void *scope);
 

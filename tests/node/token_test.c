@@ -18,6 +18,7 @@
 #include "skein/node_cluster.h"
 #include "skein/rpc.h"
 #include "skein/sim.h"
+#include "skein/websocket.h"
 #include "tests/support/scenario.h"
 
 #define NODE_COUNT 3
@@ -78,6 +79,25 @@ poll_for_ever(struct skein_http_exchange *x, void *arg)
     return wait_for_ever();
 }
 
+static void
+hold_socket(void *ws)
+{
+    struct skein_ws_message message;
+    waiting_count++;
+    EXPECT_IS(skein_ws_recv(ws, &message, SKEIN_NEVER), -EACCES);
+    skein_ws_close(ws, in_ms(100));
+    waiting_count--;
+}
+
+/* The WebSocket outlives its handler. */
+static int
+hand_socket_over(struct skein_http_exchange *x, void *arg)
+{
+    struct skein_ws *ws;
+    EXPECT_IS(skein_ws_accept(x, NULL, &ws), 0);
+    return skein_spawn(skein_shard_scope(), "socket", hold_socket, ws, SKEIN_STACK_SMALL);
+}
+
 static int
 log_out(struct skein_http_exchange *x, void *arg)
 {
@@ -127,6 +147,7 @@ open_routes(void)
     EXPECT_IS(skein_http_route(router, "GET", "/open", tell_token, NULL), 0);
     EXPECT_IS(skein_http_route(router, NULL, "/in/:any", tell_token, NULL), 0);
     EXPECT_IS(skein_http_route(router, "GET", "/in/follow/*prefix", follow, NULL), 0);
+    EXPECT_IS(skein_http_route(router, "GET", "/in/socket", hand_socket_over, NULL), 0);
     EXPECT_IS(skein_http_route(router, "GET", "/in/poll", poll_for_ever, NULL), 0);
     EXPECT_IS(skein_http_route(router, "GET", "/in/log-out", log_out, NULL), 0);
 }
@@ -358,6 +379,7 @@ is_answered(const struct worker *worker, uint64_t wait_ms)
 /* One open stream or connection of each kind. */
 struct streams {
     struct skein_http_exchange *events;
+    struct skein_ws *ws;
     struct skein_rpc_channel *channel;
     struct skein_rpc_call *call;
     struct worker worker;
@@ -368,8 +390,12 @@ struct streams {
 static void
 open_streams(struct streams *streams, uint32_t number, const char *token)
 {
-    char byte;
+    char byte, url[512];
     void *message;
+    snprintf(url, sizeof url, "ws://10.0.0.%u:8080/in/socket?access_token=%s", number, token);
+    EXPECT_IS(skein_ws_connect(client, &(struct skein_http_request){.url = url}, NULL, &streams->ws,
+                               NULL, in_ms(5000)),
+              0);
     EXPECT_IS(begin_request(number, "GET", "/in/follow/a", token, &streams->events), 0);
     EXPECT_IS(skein_http_read(streams->events, &byte, 1, in_ms(1000)), 1);
     streams->channel = open_channel(number);
@@ -383,8 +409,10 @@ open_streams(struct streams *streams, uint32_t number, const char *token)
 static void
 expect_open(const struct streams *streams)
 {
+    struct skein_ws_message message;
     char byte;
     EXPECT_IS(skein_http_read(streams->events, &byte, 1, in_ms(10)), -SKEIN_ETIMEDOUT);
+    EXPECT_IS(skein_ws_recv(streams->ws, &message, in_ms(10)), -SKEIN_ETIMEDOUT);
     EXPECT_IS(skein_rpc_status(streams->call), -SKEIN_EAGAIN);
     EXPECT(is_answered(&streams->worker, 1000));
 }
@@ -394,12 +422,19 @@ static void
 expect_ended(struct streams *streams, uint64_t wait_ms, enum skein_rpc_code status)
 {
     uint64_t begun_ns = skein_now_ns();
+    struct skein_ws_message message;
+    struct skein_ws_info info;
     char byte;
     ssize_t count = skein_http_read(streams->events, &byte, 1, in_ms(wait_ms));
     EXPECT(count < 0 && count != -SKEIN_ETIMEDOUT);
     EXPECT(skein_rpc_wait(streams->call) < 0);
     EXPECT_IS(skein_rpc_status(streams->call), status);
+    EXPECT_IS(skein_ws_recv(streams->ws, &message, in_ms(wait_ms)), -SKEIN_ECLOSED);
+    skein_ws_info(streams->ws, &info);
+    EXPECT_IS(info.close_code,
+              status == SKEIN_RPC_UNAVAILABLE ? SKEIN_WS_GOING_AWAY : SKEIN_WS_POLICY);
     EXPECT_IN(ms_since(begun_ns), 0, wait_ms);
+    skein_ws_close(streams->ws, 0);
     sleep_ms(10);
     EXPECT(!is_answered(&streams->worker, 2000));
     skein_http_close(streams->events);

@@ -68,6 +68,7 @@ struct skein_ws {
     int failure;
     struct hash_table memberships; /* by the address of the group (group.c) */
     struct ws_leaving leaving;
+    struct http_warrant *warrant; /* may be NULL */
 
     struct ws_decoder decoder;
     size_t allowed_bytes, first_allowed_bytes; /* of an unfinished message (stream.h), or 0 */
@@ -156,6 +157,8 @@ void ws_leaving_init(struct skein_ws *ws);
 void ws_leaving_subscribe(struct skein_ws *ws, struct skein_abort *server_stop);
 /* ws_leave_if_due - the user is idle, so send the close frame if it is due. */
 void ws_leave_if_due(struct skein_ws *ws);
+/* ws_leaving_share - also end with @warrant (http/warrant.h). */
+void ws_leaving_share(struct skein_ws *ws, struct http_warrant *warrant);
 void ws_leaving_deinit(struct skein_ws *ws);
 
 /* ws_leave_groups - remove the connection from all its groups. */

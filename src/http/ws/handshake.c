@@ -13,6 +13,7 @@
 #include "core/failure.h"
 #include "http/client/client.h"
 #include "http/server/server.h"
+#include "http/warrant.h"
 #include "http/ws/conn.h"
 #include "http/ws/deflate.h"
 #include "http/ws/extension.h"
@@ -155,6 +156,9 @@ skein_ws_accept(struct skein_http_exchange *x, const struct skein_ws_options *op
     *out_ws = ws_open(stream, options, &agreement);
     if (!options->ignore_server_stop)
         ws_leaving_subscribe(*out_ws, &x->front->leave);
+    struct http_warrant *warrant = skein_http_value(x, &http_warrant_key);
+    if (warrant)
+        ws_leaving_share(*out_ws, warrant);
     return 0;
 }
 

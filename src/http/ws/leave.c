@@ -1,12 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Going away: closing a connection that is too old, or whose server stops. */
+/* Going away: closing a connection that is too old, whose server stops, or whose client has lost
+ * its credentials. */
 #include <errno.h>
 
 #include "http/io.h"
+#include "http/warrant.h"
 #include "http/ws/conn.h"
 
 /* For the user to answer the message in hand, and again for the peer to answer our close frame. */
 #define GRACE_NS (3 * SECOND_NS)
+
+const struct skein_local http_warrant_key;
 
 void
 ws_leave_if_due(struct skein_ws *ws)
@@ -61,9 +65,29 @@ ws_leaving_subscribe(struct skein_ws *ws, struct skein_abort *server_stop)
         begin_leaving(ws);
 }
 
+static void
+on_warrant_end(void *socket, bool is_revoked)
+{
+    struct skein_ws *ws = socket;
+    ws_queue_close(ws, is_revoked ? SKEIN_WS_POLICY : SKEIN_WS_GOING_AWAY, NULL);
+    ws_fail(ws, -EACCES);
+}
+
+void
+ws_leaving_share(struct skein_ws *ws, struct http_warrant *warrant)
+{
+    skein_assert(!warrant->socket);
+    warrant->end = on_warrant_end;
+    warrant->socket = ws;
+    ws->warrant = warrant;
+}
+
 void
 ws_leaving_deinit(struct skein_ws *ws)
 {
+    if (ws->warrant)
+        ws->warrant->release(ws->warrant);
+    ws->warrant = NULL;
     ws->leaving.due = false;
     skein_timer_cancel(&ws->leaving.timer);
     skein_abort_unsubscribe(&ws->leaving.server_stop);

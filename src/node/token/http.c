@@ -5,6 +5,7 @@
 #include <errno.h>
 #include <string.h>
 
+#include "base/mem.h"
 #include "base/units.h"
 #include "base/usage.h"
 #include "core/sched/internal.h"
@@ -17,11 +18,28 @@
 /* ---- a request that holds a token ---- */
 
 static void
+free_if_unused(struct token_request *request)
+{
+    if (request->x || request->warrant.socket)
+        return;
+    token_release(&request->holder);
+    skein_timer_cancel(&request->grace);
+    mem_free(request);
+}
+
+static void
 destroy_request(void *value)
 {
     struct token_request *request = value;
-    token_release(&request->holder);
-    skein_timer_cancel(&request->grace);
+    request->x = NULL;
+    free_if_unused(request);
+}
+
+static void
+release_warrant(struct http_warrant *warrant)
+{
+    warrant->socket = NULL;
+    free_if_unused(BASE_CONTAINER_OF(warrant, struct token_request, warrant));
 }
 
 static const struct skein_local request_key = {destroy_request};
@@ -31,7 +49,9 @@ end_now(void *arg)
 {
     struct token_request *request = arg;
     struct skein_http_exchange *x = request->x;
-    if (x->out.ended && !x->upgraded)
+    if (request->warrant.socket)
+        request->warrant.end(request->warrant.socket, request->cause == -EACCES);
+    if (!x || (x->out.ended && !x->upgraded))
         return;
     /* The call's memory is gone once it has a status. */
     if (request->set_status && !x->rpc_status)
@@ -47,7 +67,7 @@ end_request(struct token_holder *holder, int cause)
     struct token_request *request = BASE_CONTAINER_OF(holder, struct token_request, holder);
     const struct skein_http_exchange *x = request->x;
     request->cause = cause;
-    if (x->out.head_sent || x->upgraded || skein_now_ns() >= request->grace_until_ns)
+    if (!x || x->out.head_sent || x->upgraded || skein_now_ns() >= request->grace_until_ns)
         end_now(request);
     else
         skein_timer_arm(&request->grace, request->grace_until_ns);
@@ -59,19 +79,22 @@ token_request_admit(struct skein_http_exchange *x, const char *text,
 {
     if ((*out_request = skein_http_value(x, &request_key)))
         return 0;
-    struct token_request *request = skein_http_alloc(x, sizeof *request);
-    if (!request)
-        return -SKEIN_ENOMEM;
-    *request =
-        (struct token_request){.holder.end = end_request, .x = x, .handler = skein_fiber_self()};
+    struct token_request *request = mem_alloc(sizeof *request);
+    *request = (struct token_request){.holder.end = end_request,
+                                      .warrant.release = release_warrant,
+                                      .x = x,
+                                      .handler = skein_fiber_self()};
     int rc = token_admit(text, &request->holder, &request->token);
     if (rc == -EACCES && text)
         http_count_failed_login(x, ACCESS_FAILED_LOGINS_MAX);
-    if (rc < 0)
+    if (rc < 0) {
+        mem_free(request);
         return rc == -EOPNOTSUPP ? -SKEIN_EAGAIN : rc; /* a witness, so another node may serve it */
+    }
     request->grace_until_ns = skein_coarse_now_ns() + GRACE_NS;
     skein_timer_init(&request->grace, end_now, request);
     skein_http_set_value(x, &request_key, request);
+    skein_http_set_value(x, &http_warrant_key, &request->warrant);
     *out_request = request;
     return 0;
 }
