@@ -541,7 +541,8 @@ struct skein_sim_program {
  * The report of a failure shows the end of the application's story. That has the requests and
  * replies of HTTP clients and messaging sockets, each command and query of a state machine once,
  * the log lines, and the starts and ends of processes. --story prints all of it, and --key KEY the
- * lines that mention KEY, with their requests and replies. A trace has the same lines.
+ * lines that mention KEY, with their requests and replies. A trace has the same lines. Lines with
+ * the same #N belong together, and [p2@140] is partition 2 at log index 140.
  *
  * It silently repeats each failure and a sample of the passing seeds, and a seed fails if the
  * traces differ, or if LeakSanitizer finds a leak. A seed in which one turn takes 10 s of processor

@@ -121,11 +121,17 @@ ask_once(const char *method, const char *name, const char *label)
     return skein_sim_fetch(&request, text, sizeof(text));
 }
 
+static void
+insist(const char *method, const char *name, const char *label)
+{
+    while (ask_once(method, name, label) != 200)
+        (void)!skein_sleep(skein_deadline_in(200 * SKEIN_MS));
+}
+
 static long
 ask(const char *method, const char *name)
 {
-    while (ask_once(method, name, "") != 200)
-        (void)!skein_sleep(skein_deadline_in(200 * SKEIN_MS));
+    insist(method, name, "");
     return strtol(text, NULL, 10);
 }
 
@@ -175,7 +181,8 @@ static void
 manage(void)
 {
     const char *answer;
-    CHECK(ask("POST", "a") == 1);
+    insist("POST", "whose", skein_sim_token(sim, "bob", ""));
+    CHECK(strcmp(text, "bob ") == 0);
     CHECK(skein_sim_manage(sim, "no-such-thing", NULL, &answer) == -SKEIN_EINVALID && answer[0]);
     CHECK(skein_sim_manage(sim, "get-cluster", NULL, &answer) == 0 && strstr(answer, "\"key\""));
     (void)!skein_sleep(skein_deadline_in(3 * SKEIN_SECOND)); /* for the first splits */
@@ -206,6 +213,7 @@ count_for(uint64_t ns)
 static void
 count_and_restore(void)
 {
+    const char *token = skein_sim_token(sim, "ann", "count,follow:k");
     long saved = ask("POST", "kept");
     count_for(2 * SKEIN_SECOND);
     CHECK(skein_sim_backup(sim) == 0);
@@ -213,6 +221,8 @@ count_and_restore(void)
     CHECK(skein_sim_restore(sim) == 0);
     CHECK(ask("GET", "kept") >= saved);
     CHECK(ask("GET", "lost") == 0);
+    insist("POST", "whose", token);
+    CHECK(strcmp(text, "ann count,follow:k") == 0);
     do
         count_for(SKEIN_SECOND);
     while (!skein_sim_calm(sim));

@@ -6,6 +6,7 @@
  *   POST /NAME, GET /NAME   add one, or read; the body is the label
  *   POST /events            send the body back as a stream of events, one byte at a time
  *   GET /resumed            send the event "after ID", where ID is the Last-Event-ID
+ *   POST /whose             the name and scopes of the token that is the body
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -15,6 +16,7 @@
 #include "skein/http.h"
 #include "skein/node.h"
 #include "skein/table.h"
+#include "skein/token.h"
 
 static size_t
 name_of(const void *bytes, size_t count, const void **out_key)
@@ -43,8 +45,8 @@ apply(void *table, const struct skein_command *command, struct skein_reply *repl
     size_t name_bytes = name_of(command->data, command->count, &name);
     skein_table_read(table, name, name_bytes, &count, sizeof(count));
     count++;
-    skein_table_write(table, name, name_bytes, &count, sizeof(count));
     skein_log(SKEIN_LOG_INFO, "tally", "counted", "count=%" PRIu64, count);
+    skein_table_write(table, name, name_bytes, &count, sizeof(count));
     query(table, command, reply);
 }
 
@@ -68,6 +70,16 @@ send_bytewise(struct skein_http_exchange *x, const char *text)
 }
 
 static int
+describe_token(struct skein_http_exchange *x, const char *secret)
+{
+    struct skein_token token;
+    char text[SKEIN_TOKEN_NAME_BYTES + SKEIN_TOKEN_SCOPES_BYTES];
+    int rc = skein_token_check(skein_node_current(), secret, &token, SKEIN_NEVER);
+    snprintf(text, sizeof(text), "%s %s", token.name, token.scopes);
+    return rc < 0 ? rc : skein_http_reply_text(x, 200, text);
+}
+
+static int
 handle(struct skein_http_exchange *x, void *unused)
 {
     const char *name = skein_http_path(x) + 1, *last_id = skein_http_header(x, "last-event-id");
@@ -79,6 +91,8 @@ handle(struct skein_http_exchange *x, void *unused)
         return rc;
     if (strcmp(name, "events") == 0)
         return send_bytewise(x, body);
+    if (strcmp(name, "whose") == 0)
+        return describe_token(x, body);
     if (strcmp(name, "resumed") == 0) {
         snprintf(text, sizeof(text), "after %s", last_id ? last_id : "nothing");
         return skein_http_send_event(x, NULL, NULL, text, SKEIN_NEVER);

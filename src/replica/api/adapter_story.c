@@ -95,7 +95,8 @@ adapter_story_reply(uint64_t line, const struct table_guard *guard, const struct
     struct story *story = stand_in->story;
     struct bytes reply = reply_of(out, reply_at);
     story->command = 0;
-    if (reply.count == 0 && !guard->refused)
+    /* A replica whose table has failed discards its reply, and stops. */
+    if (guard->failure != 0 || (reply.count == 0 && !guard->refused))
         return;
     /* The first replica to apply a command may build no reply, so any of them may tell it. */
     uint64_t *is_told = story->recall(hash_bytes(1, &line, sizeof(line)));
