@@ -68,7 +68,7 @@ ask_node(const void *command, size_t count, bool write, struct skein_bytes *out_
     return skein_node_request(skein_node_current(), &request, out_reply, SKEIN_NEVER);
 }
 
-/* The query "sleep" takes a second. */
+/* The query "sleep" takes a second, and "doze" lasts until it is cancelled. */
 static int
 on_message(struct skein_msg_socket *socket, const struct skein_msg *request,
            struct skein_bytes *out_reply, void *site)
@@ -77,6 +77,8 @@ on_message(struct skein_msg_socket *socket, const struct skein_msg *request,
     int rc = ((struct web_shard *)skein_http_main_state())->site == site ? 0 : -SKEIN_EINVALID;
     if (rc == 0 && skein_bytes_equal(body, skein_bytes_static("sleep", 5)))
         rc = skein_sleep(skein_deadline_in(SKEIN_SECOND));
+    if (rc == 0 && skein_bytes_equal(body, skein_bytes_static("doze", 4)))
+        rc = skein_sleep(SKEIN_NEVER);
     return rc < 0 ? rc : ask_node(body.data, body.count, false, out_reply);
 }
 

@@ -262,8 +262,8 @@ node_main(struct skein_sim *sim, uint32_t number, void *arg)
     snprintf(flags, sizeof flags,
              "--node %u --peers 1=10.0.0.1:7101,2=10.0.0.2:7101,3=10.0.0.3:7101 --data a "
              "--listen 10.0.0.%u:80 --http 0.0.0.0:81 --allow-anonymous-admin --zone CET "
-             "--skein-zone rack --preset testing --shutdown-timeout-ms 5000",
-             number, number);
+             "--skein-zone rack --preset testing --shutdown-timeout-ms 5000 --priority %u",
+             number, number, number == 3 ? 0 : 4);
     int rc = open_host(host, flags);
     if (!CHECK(&check, rc == 0))
         return rc;
@@ -420,6 +420,25 @@ remove_node_3(struct skein_sim *sim)
     CHECK(&check, status == 202 || status == -SKEIN_ETIMEDOUT);
 }
 
+/* The leader crashes while node 3 drains, and so forgets the removal. */
+static void
+abandon_a_removal(struct skein_sim *sim)
+{
+    struct skein_msg_socket *worker = dial(3, 3, &token);
+    CHECK(&check, skein_msg_send(worker, "doze", 4, SKEIN_NEVER) == 0);
+    remove_node_3(sim);
+    CHECK(&check, fetch(3, "80/readyz", NULL, 0) == -ECONNREFUSED);
+    for (uint32_t node = 1; node <= 2; node++) {
+        skein_sim_crash(sim, node);
+        skein_sim_restart(sim, node);
+    }
+    await_ready();
+    CHECK(&check,
+          skein_msg_wait_peers(worker, 1, SKEIN_NEVER) == 0 && answers(worker, "late", "1"));
+    CHECK(&check, hosts[3].leave_count == 1 && hosts[3].site.live_count == 2);
+    (void)skein_msg_close(worker, 0, NULL);
+}
+
 static int
 draining_workload(struct skein_sim *sim, void *arg)
 {
@@ -429,9 +448,11 @@ draining_workload(struct skein_sim *sim, void *arg)
     skein_sim_restart(sim, 2);
     await_ready();
     sleep_ms(2000);
+    abandon_a_removal(sim);
+    sleep_ms(2000);
     check_drain(sim, 3, remove_node_3);
     sleep_ms(3000);
-    CHECK(&check, hosts[3].leave_count == 1 && hosts[3].site.live_count == 0);
+    CHECK(&check, hosts[3].leave_count == 2 && hosts[3].site.live_count == 0);
     return 0;
 }
 

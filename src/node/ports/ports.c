@@ -138,7 +138,7 @@ on_leave(void *arg, bool is_leaving)
     int rc = 0;
     if (is_leaving)
         close_ports(ports, skein_deadline_in(LEAVE_DRAIN_NS));
-    else if (ports->readiness.phase != HTTP_SERVING && (rc = open_ports(node, why)) < 0)
+    else if (!ports->server && !ports->messaging.socket && (rc = open_ports(node, why)) < 0)
         skein_log(SKEIN_LOG_WARN, "serve", "cannot serve clients again", "why=\"%s\"", why);
     return rc == 0 && ports->on_leave ? ports->on_leave(ports->leave_arg, is_leaving) : rc;
 }
@@ -207,8 +207,9 @@ void
 node_ports_linger(struct skein_node *node)
 {
     uint64_t delay_ns = node->node.settings->ports.stop_delay_ns;
+    bool was_serving = node->ports.readiness.phase == HTTP_SERVING;
     node->ports.readiness.phase = HTTP_STOPPING;
-    if (delay_ns > 0)
+    if (was_serving && delay_ns > 0)
         (void)skein_sleep(skein_deadline_in(delay_ns));
 }
 
