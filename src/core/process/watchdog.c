@@ -48,7 +48,7 @@ struct watchdog {
     atomic_bool is_stopping;
 
     /* When the latest tick was due and when it came, and when the next one is due, on TICK_CLOCK.
-     * They are 0 while there is no thread. */
+     * No tick is due while there is no thread. */
     _Atomic uint64_t last_due_ns, last_tick_ns, next_due_ns;
 };
 
@@ -222,7 +222,8 @@ watchdog_main(void *unused)
 {
     pthread_mutex_lock(&watchdog.lock);
     while (!list_is_empty(&watchdog.entries)) {
-        uint64_t due_ns = watchdog.next_due_ns = tick_clock_ns() + TICK_NS;
+        uint64_t due_ns = tick_clock_ns() + TICK_NS;
+        watchdog.next_due_ns = due_ns;
         const struct timespec until = {(time_t)(due_ns / SECOND_NS), (long)(due_ns % SECOND_NS)};
         if (pthread_cond_timedwait(&watchdog.emptied, &watchdog.lock, &until) != ETIMEDOUT)
             continue;
@@ -230,7 +231,8 @@ watchdog_main(void *unused)
         watchdog.last_tick_ns = tick_clock_ns();
         tick();
     }
-    watchdog.last_due_ns = watchdog.last_tick_ns = watchdog.next_due_ns = 0;
+    watchdog.last_due_ns = 0;
+    watchdog.next_due_ns = 0;
     pthread_mutex_unlock(&watchdog.lock);
     return NULL;
 }
