@@ -88,7 +88,7 @@ issue_tokens(char out_why[SKEIN_WHY_BYTES_MAX])
     if (rc == 0)
         rc = skein_node_manage(node, "create-token", "{\"name\":\"ops\",\"role\":\"monitor\"}",
                                &result, out_why);
-    if (rc < 0)
+    if (rc != 0)
         return rc;
     const char *text = strstr(result, "skein1.");
     snprintf(operators_token, sizeof operators_token, "%.*s", (int)strcspn(text, "\""), text);

@@ -12,6 +12,7 @@
 #include "skein/memory.h"
 #include "skein/node_cluster.h"
 #include "skein/sim.h"
+#include "skein/token.h"
 #include "tests/support/node_calls.h"
 #include "tests/support/scenario.h"
 
@@ -381,6 +382,20 @@ NODE_SCENARIO(a_partition_without_the_root_admits_no_token)
     EXPECT_IS(token_role(token, false), -SKEIN_EAGAIN);
 }
 
+NODE_SCENARIO(a_partition_without_the_root_admits_no_applications_token)
+{
+    char text[SKEIN_TOKEN_TEXT_BYTES];
+    struct skein_token token;
+    form(2, " --partitions 2 --replicas 1");
+    EXPECT_IS(skein_token_create(sites[1].node, "app", "", 0, text, why), 0);
+    EXPECT_IS(manage(1, "drain", "{\"node\":1}"), 0);
+    sleep_ms(10000);
+    EXPECT_IS(skein_token_check(sites[2].node, text, &token, SKEIN_NEVER), 0);
+    close_site(1);
+    sleep_ms(8000);
+    EXPECT_IS(skein_token_check(sites[2].node, text, &token, SKEIN_NEVER), -SKEIN_EAGAIN);
+}
+
 NODE_SCENARIO(a_node_that_starts_admits_no_revoked_token)
 {
     static char ticket[SKEIN_TICKET_TEXT_BYTES];
@@ -501,4 +516,14 @@ NODE_SCENARIO(a_data_node_and_a_witness_take_part)
     expect_dials(1, 3);
     EXPECT_IS(key_role(3, &first_key), -EOPNOTSUPP);
     EXPECT_IS(manage(3, "invite", "{}"), -EOPNOTSUPP);
+
+    char text[SKEIN_TOKEN_TEXT_BYTES];
+    struct skein_token token;
+    EXPECT_IS(skein_token_create(sites[1].node, "app", "submit", 0, text, why), 0);
+    EXPECT_IS(skein_token_check(sites[3].node, text, &token, SKEIN_NEVER), -EOPNOTSUPP);
+    EXPECT_IS(skein_token_check(sites[4].node, text, &token, SKEIN_NEVER), 0);
+    EXPECT_IS(skein_token_revoke(sites[4].node, token.id, why), 0);
+    EXPECT_IS(skein_token_check(sites[4].node, text, &token, SKEIN_NEVER), -EACCES);
+    EXPECT_IS(skein_token_create(sites[4].node, "app", "submit", 0, text, why), 0);
+    EXPECT_IS(skein_token_check(sites[2].node, text, &token, SKEIN_NEVER), 0);
 }
