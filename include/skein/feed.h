@@ -33,6 +33,10 @@ extern "C" {
  * cursor that needs older ones, or is from before a restore or a recovery, gives -SKEIN_ETRIMMED.
  * Then read the state again, and follow from the cursor of that read.
  *
+ * A table emits the rows that commands, transactions and migrations change, but none that a split
+ * or an operator removes. Loading a backup into a running service ends all cursors, and so does a
+ * single command that emits more than 32 MiB.
+ *
  * See docs/library/services.md.
  */
 
@@ -60,12 +64,12 @@ int skein_feed_emit(const void *key, size_t key_bytes, const void *data, size_t 
 /*
  * skein_feed_open - follow the records whose keys begin with @prefix, which is copied and may be
  * empty. A slow follower delays nobody. **Runs on** any shard, in a fiber, and may suspend until
- * @deadline_ns, and for at most --command-timeout-ms. Close the feed before the node closes.
+ * @deadline_ns, and for at most --command-timeout-ms.
  * @cursor: where to continue. With NULL or "", the feed follows from now on, and delivers every
  * write that begins after the call has returned.
  * **Returns** 0; -SKEIN_EINVALID if @cursor is malformed; -SKEIN_ETRIMMED; -EOPNOTSUPP if the
- * machine has no `feed_edition`, or on a witness of an unpartitioned cluster; an error of
- * skein_replica_read.
+ * machine has no `feed_edition`, or on a witness of an unpartitioned cluster; -SKEIN_EFORMAT if
+ * that edition is not in force yet; -SKEIN_ENOLEADER; -SKEIN_ECANCELED; -SKEIN_ECLOSED.
  */
 int skein_feed_open(struct skein_feed **out_feed, struct skein_node *node, const void *prefix,
                     size_t prefix_bytes, const char *cursor, uint64_t deadline_ns) SKEIN_MUST_CHECK;
@@ -75,8 +79,8 @@ int skein_feed_open(struct skein_feed **out_feed, struct skein_node *node, const
  * polls.
  * **Returns** 0; -SKEIN_ETIMEDOUT or -SKEIN_ECANCELED, after which the feed stays usable;
  * -SKEIN_ETRIMMED if records that the follower needs are gone; -SKEIN_ENOLEADER if this node has
- * been out of touch with a partition for a while, so that the client should continue on another
- * node; -SKEIN_ECLOSED when the node stops.
+ * been out of touch with a partition for about 10 s, after which the feed stays usable too, but a
+ * client should continue on another node; -SKEIN_ECLOSED when the node stops.
  */
 int skein_feed_next(struct skein_feed *feed, struct skein_feed_record *out_record,
                     uint64_t deadline_ns) SKEIN_MUST_CHECK;
@@ -88,14 +92,15 @@ int skein_feed_next(struct skein_feed *feed, struct skein_feed_record *out_recor
  */
 const char *skein_feed_cursor(struct skein_feed *feed);
 
-/* skein_feed_close - free @feed, which may be NULL. It does not suspend. */
+/* skein_feed_close - free @feed, which may be NULL or outlive its node. It does not suspend. */
 void skein_feed_close(struct skein_feed *feed);
 
 /*
  * skein_feed_request - like skein_node_request, but also get the cursor of the state that a read
  * saw, or the cursor just after a write's own change. A feed that is opened there has every later
  * record of the request's partition, and every record that the other partitions emit after the call
- * has returned. It may begin with some of their earlier ones.
+ * has returned. It may begin with some of their earlier ones. A repeated write in a session gets
+ * the cursor of its first execution. Before `feed_edition` is in force, the cursor is too old.
  * @out_cursor: on success, text whose `data` is NUL-terminated. Release it with skein_bytes_unref.
  * **Returns** the same as skein_node_request; -EOPNOTSUPP if the machine has no `feed_edition`.
  */
@@ -106,16 +111,17 @@ int skein_feed_request(struct skein_node *node, const struct skein_partition_req
 /*
  * skein_feed_read_all - like skein_partitions_read_all, also in a service without partitions. A
  * feed that is opened at @out_cursor has exactly the changes that the replies lack.
- * **Returns** 0, or an error of skein_feed_request.
+ * **Returns** 0; -SKEIN_EFORMAT if `feed_edition` is not in force yet; an error of
+ * skein_feed_request.
  */
 int skein_feed_read_all(struct skein_node *node, const void *query, size_t count,
                         void (*visit)(void *arg, const void *reply, size_t reply_bytes), void *arg,
                         struct skein_bytes *out_cursor, uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
 /*
- * skein_feed_wait - suspend until this node has caught up with @cursor, so that its reads of any
- * level see a write that was made through another node. **Runs on** any shard, in a fiber, until
- * @deadline_ns, and for at most --command-timeout-ms.
+ * skein_feed_wait - suspend until this node's replicas have caught up with @cursor, so that their
+ * stale reads see a write that was made through another node. A cursor is never too old for that.
+ * **Runs on** any shard, in a fiber, until @deadline_ns, and for at most --command-timeout-ms.
  * **Returns** 0; -SKEIN_ETIMEDOUT; -SKEIN_ETRIMMED if @cursor is from before a restore or a
  * recovery; another error of skein_feed_open.
  */

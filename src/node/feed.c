@@ -4,10 +4,12 @@
 
 #include <errno.h>
 
+#include "base/amount.h"
 #include "base/callback.h"
 #include "base/usage.h"
 #include "cluster/partition/api/commands.h"
 #include "cluster/partition/feed/reader.h"
+#include "cluster/partition/timeouts.h"
 #include "core/failure.h"
 #include "node/service.h"
 #include "replica/feed/log.h"
@@ -221,6 +223,11 @@ fill_cursor(struct skein_node *node, const struct feed_place *place, struct feed
     }
     if (acquire_hub(node, &hub) < 0)
         return;
+    /* If no member of the root has answered for long, not every request must wait for it again. */
+    const struct hub_stream *root = hub_stream_at(hub, 0);
+    uint64_t patience_ns = timeouts_ns(partition_timeouts(partitions_of(node)), TIMEOUT_FAILOVER);
+    if (root && hub->lineage == 0)
+        deadline_ns = amount_min(deadline_ns, root->added_ns + patience_ns);
     if (hub_await_positions(hub, deadline_ns) == 0 && hub_stream_at(hub, place->partition))
         hub_fill_cursor(hub, place, cursor);
     if (place->partition == 0 && place->lineage != cursor->lineage)

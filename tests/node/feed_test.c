@@ -8,7 +8,7 @@
 #include <stddef.h>
 #include <cmocka.h>
 
-#include "cluster/partition/feed/cursor.h"
+#include "cluster/partition/feed/hub.h"
 #include "replica/api/adapter.h"
 #include "replica/feed/log.h"
 #include "replica/session/sessions.h"
@@ -434,6 +434,24 @@ a_data_node_follows_and_its_loss_ends_cursors(void **state)
     simulate(lose_data_node, 2, (struct service){1, 1});
 }
 
+/* The shard has heard of partition 1, but has not yet followed its parent up to the split. */
+static void
+a_cursor_puts_a_parent_after_its_split(void **state)
+{
+    struct feed_hub hub = {0};
+    struct feed_cursor cursor = {0};
+    struct hub_stream *parent = feed_stream_add(&hub.follower, 0, sizeof *parent);
+    struct hub_stream *child = feed_stream_add(&hub.follower, 1, sizeof *child);
+    parent->fetched.position = (struct feed_position){2, 50};
+    child->parent = parent;
+    child->is_heard = true;
+    child->birth = 3;
+    hub_fill_cursor(&hub, &(struct feed_place){1, 1, {3, 7}}, &cursor);
+    assert_true(cursor.at[0].generation == 3 && cursor.at[0].index == 0 && cursor.at[1].index == 7);
+    feed_cursor_deinit(&cursor);
+    feed_follower_deinit(&hub.follower);
+}
+
 /* ---- formats ---- */
 
 static void
@@ -570,6 +588,7 @@ main(void)
         cmocka_unit_test(a_feed_begins_at_its_edition),
         cmocka_unit_test(a_node_catches_up_or_says_that_it_cannot),
         cmocka_unit_test(a_data_node_follows_and_its_loss_ends_cursors),
+        cmocka_unit_test(a_cursor_puts_a_parent_after_its_split),
         cmocka_unit_test(a_cursor_of_all_partitions_fits_a_header),
         cmocka_unit_test(stored_samples_are_read)};
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -340,7 +340,7 @@ is_held_here(struct partition_shard *shard, uint32_t id)
     struct partition_map *map = partition_shard_map(shard);
     struct partition *partition = map ? partition_map_find(map, id) : NULL;
     if (id == 0)
-        return shard->host->options.root != NULL;
+        return shard->host->options.root && !shard->host->options.replica.witness;
     const struct partition_holder *holder =
         partition ? partition_holder(partition, shard->node) : NULL;
     return holder && holder->role != PARTITION_LEAVING;
