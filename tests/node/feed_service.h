@@ -78,9 +78,9 @@ apply(void *table, const struct skein_command *command, struct skein_reply *repl
 static void
 query(void *table, const struct skein_command *command, struct skein_reply *reply)
 {
-    for (char tag = 'A'; tag < 'A' + TAG_COUNT; tag++)
+    for (int tag = 'A'; tag < 'A' + TAG_COUNT; tag++)
         if (command->count != KEY_BYTES || ((const char *)command->data)[2] == tag)
-            skein_reply_put(reply, &(uint64_t){number_at(table, 'r', tag)}, 8);
+            skein_reply_put(reply, &(uint64_t){number_at(table, 'r', (char)tag)}, 8);
 }
 
 static bool

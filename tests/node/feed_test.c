@@ -28,7 +28,7 @@ static char why[SKEIN_WHY_BYTES_MAX];
 static struct {
     void (*script)(struct skein_sim *sim, uint32_t number);
     unsigned step;
-    bool is_done;
+    uint32_t running_count;
     struct answer answer;
 } run;
 
@@ -125,14 +125,14 @@ static int
 run_node(struct skein_sim *sim, uint32_t number, void *arg)
 {
     run.script(sim, number);
-    run.is_done |= number == 1;
+    run.running_count--;
     return skein_sleep(SKEIN_NEVER);
 }
 
 static int
 await_script(struct skein_sim *sim, void *arg)
 {
-    while (!run.is_done && skein_sleep(in_ms(100)) == 0)
+    while (run.running_count > 0 && skein_sleep(in_ms(100)) == 0)
         continue;
     return 0;
 }
@@ -145,6 +145,7 @@ simulate(void (*script)(struct skein_sim *, uint32_t), uint32_t node_count, stru
     struct skein_sim_result result;
     memset(&run, 0, sizeof run);
     run.script = script;
+    run.running_count = node_count;
     service = given;
     check.failed_count = 0;
     assert_int_equal(skein_sim_run(&options, &result), 0);
@@ -182,7 +183,8 @@ emit_all_kinds(struct skein_sim *sim, uint32_t number)
     EXPECT(skein_partitions_transact(all, write_two, &(int){-EDOM}, SKEIN_NEVER) == -EDOM);
     EXPECT(skein_partitions_transact(all, write_two, &(int){0}, SKEIN_NEVER) == 0);
     EXPECT(delivers(feed, "rB1 eB1 rB2 eB2"));
-    EXPECT(send_command(node, 'c', 0).number == 1 && send_command(node, 'c', 0).number == 0);
+    EXPECT(send_command(node, 'c', 0).number == 1);
+    EXPECT(send_command(node, 'c', 0).number == 0);
     EXPECT(skein_partitions_write(all, "", 0, "*", 1, NULL, 0, SKEIN_NEVER) == 0);
     EXPECT(delivers(feed, "rA- rB-"));
     skein_node_close(node);
@@ -200,14 +202,26 @@ records_follow_the_commands_that_are_kept(void **state)
 }
 
 static void
+make_noise(void *node)
+{
+    for (unsigned i = 0; i < 25; i++) {
+        EXPECT(skein_sleep(skein_deadline_in(skein_random() % SKEIN_MS)) == 0);
+        (void)send_command(node, 'n', i % TAG_COUNT);
+    }
+}
+
+static void
 flood(struct skein_sim *sim, uint32_t number)
 {
     struct skein_node *node = open_node(1, ALONE "--data=a");
     struct answer first = send_command(node, '+', 0);
     struct skein_feed *narrow = open_feed(node, "r", first.cursor), *slow = open_feed(node, "", "");
     struct skein_feed_record record;
-    for (unsigned i = 0; i < 1000; i++)
-        (void)send_command(node, 'n', 0);
+    struct skein_scope writers;
+    skein_scope_init(&writers);
+    for (unsigned i = 0; i < 100; i++)
+        EXPECT(skein_spawn(&writers, "noise", make_noise, node, SKEIN_STACK_LARGE) == 0);
+    skein_scope_join(&writers);
     EXPECT(error_at(node, first.cursor) == -SKEIN_ETRIMMED);
     EXPECT(skein_feed_wait(node, first.cursor, SKEIN_NEVER) == 0);
     (void)send_command(node, '+', 0);
@@ -219,10 +233,41 @@ flood(struct skein_sim *sim, uint32_t number)
     skein_node_close(node);
 }
 
+/* The leaders of some partitions are far away, and fill their feeds several times between two
+ * polls. */
+static void
+flood_from_afar(struct skein_sim *sim, uint32_t number)
+{
+    struct skein_node *node = open_node(number, THREE);
+    struct skein_scope writers;
+    settle(node, 3, 0);
+    if (number == 1) {
+        struct skein_feed *narrow = open_feed(node, "r", NULL);
+        for (uint32_t other = 2; other <= 3; other++)
+            skein_sim_slow(sim, 1, other, 50 * SKEIN_MS);
+        run.step = 1;
+        await_step(2);
+        EXPECT(delivers(narrow, "rA1"));
+        skein_feed_close(narrow);
+        run.step = 3;
+    } else if (number == 2) {
+        await_step(1);
+        skein_scope_init(&writers);
+        for (unsigned i = 0; i < 20; i++)
+            EXPECT(skein_spawn(&writers, "noise", make_noise, node, SKEIN_STACK_LARGE) == 0);
+        skein_scope_join(&writers);
+        (void)send_command(node, '+', 0);
+        run.step = 2;
+    }
+    await_step(3);
+    skein_node_close(node);
+}
+
 static void
 only_a_slow_follower_is_trimmed(void **state)
 {
     simulate(flood, 1, (struct service){1, 1, 4096});
+    simulate(flood_from_afar, 3, (struct service){1, 1, 1024});
 }
 
 static void
@@ -560,7 +605,7 @@ stored_samples_are_read(void **state)
     sample.in = wire_reader_of(FEED, sizeof FEED - 1);
     assert_int_equal(feed_log_load(log, &sample.source), 0);
     assert_true(log->lineage == 0x12345679 && log->partition == 5 && log->birth == 2 &&
-                log->count == 10 && log->ring.lacked[FEED_LOG_CLASS].index == 7 &&
+                log->count == 10 && log->floor.index == 7 &&
                 feed_ring_newest(&log->ring)->last.generation == 3);
     feed_log_close(log);
 

@@ -19,7 +19,8 @@ test('node/inventory_sim', inventory_sim, args: ['--seeds', '6', '--jobs', '1'],
   suite: ['unit', 'unsanitized'], timeout: 180)
 test('node/inventory_hunt', inventory_sim, args: ['--hunt', '1200'], suite: 'soak', timeout: 3600)
 feed_sim = executable('feed_sim', 'feed_sim.c', dependencies: [without_debug_info, node, sim_user])
-test('node/feed_sim', feed_sim, args: ['--seeds', '6', '--jobs', '1'], suite: 'unit', timeout: 300)
+test('node/feed_sim', feed_sim, args: ['--seeds', '6', '--jobs', '1'],
+  suite: ['unit', 'unsanitized'], timeout: 300)
 test('node/feed_hunt', feed_sim, args: ['--hunt', '600'], suite: 'soak', timeout: 3600)
 test('node/extras', executable('node_extras_test', 'extras_test.c',
   dependencies: [node, testkit, sim_user, cmocka]), suite: 'unit', timeout: 180,

@@ -507,7 +507,7 @@ adapter_apply_guarded(struct adapted *adapted, const struct replica_command *com
     guard_end(adapted, guard, command->time_ms);
     adapter_undo_end(adapted, guard, out, reply_at);
     if (adapted->emission.log)
-        adapter_feed_end(adapted, guard, command->index, out);
+        adapter_feed_end(adapted, guard, out);
     if (audit_is_on()) {
         struct bytes reply = {0};
         if (out && out->count > reply_at)
@@ -544,7 +544,7 @@ adapter_migrate(void *machine, const struct replica_command *step, struct wire_w
     adapter->extras.migrate(adapted->user, step->edition, &one, &(struct skein_reply){next});
     note_callback(NULL, NULL);
     guard_end(adapted, &guard, step->time_ms);
-    adapter_feed_end(adapted, &guard, step->index, NULL);
+    adapter_feed_end(adapted, &guard, NULL);
     owner_forbid_suspending(NULL);
     /* One entry may run a step for each of several editions. */
     if (audit_is_on())

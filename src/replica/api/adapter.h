@@ -66,7 +66,6 @@ struct adapter_emission {
     struct feed_log *log; /* NULL unless a command is running and the feed is on */
     struct wire_writer records;
     bool is_too_long;
-    uint64_t log_index; /* of the last command that has emitted */
 };
 
 /* What `ops.open` returns. */
@@ -176,7 +175,7 @@ struct feed_place {
 /* adapter_feed_begin, adapter_feed_end - enclose a command that runs under @guard. @out is its
  * finished reply, and may be NULL. */
 void adapter_feed_begin(struct adapted *adapted, struct table_guard *guard);
-void adapter_feed_end(struct adapted *adapted, const struct table_guard *guard, uint64_t log_index,
+void adapter_feed_end(struct adapted *adapted, const struct table_guard *guard,
                       struct wire_writer *out);
 /* adapter_feed_emit - as skein_feed_emit, for any machine. */
 int adapter_feed_emit(struct adapted *adapted, struct bytes key, struct bytes value);

@@ -128,13 +128,12 @@ adapter_feed_emit(struct adapted *adapted, struct bytes key, struct bytes value)
 /* ---- after it ---- */
 
 static void
-commit(struct adapted *adapted, uint64_t log_index)
+commit(struct adapted *adapted)
 {
     struct adapter_emission *emission = &adapted->emission;
     struct feed_log *log = emission->log;
     struct wire_reader in = wire_reader_of(emission->records.data, emission->records.count);
     uint32_t generation = fence_offline_generation(adapted->replica);
-    uint64_t bytes_max = adapted->adapter->ops.feed_bytes;
     struct feed_record record;
     if (emission->is_too_long) {
         feed_log_skip(log, generation);
@@ -142,18 +141,14 @@ commit(struct adapted *adapted, uint64_t log_index)
         log->count++;
         skein_wake_all(&log->ring.grown[1]); /* for skein_feed_wait */
     } else {
-        /* No follower can read between the commands of one log entry, so those are kept whole. */
-        feed_log_trim(log, log_index == emission->log_index ? bytes_max + FEED_LOG_BURST_BYTES_MAX
-                                                            : bytes_max);
-        emission->log_index = log_index;
+        feed_log_trim(log, adapted->adapter->ops.feed_bytes);
         while (feed_next_record(&in, &record, &(struct feed_position){0}))
             feed_log_add(log, generation, &record);
     }
 }
 
 void
-adapter_feed_end(struct adapted *adapted, const struct table_guard *guard, uint64_t log_index,
-                 struct wire_writer *out)
+adapter_feed_end(struct adapted *adapted, const struct table_guard *guard, struct wire_writer *out)
 {
     struct adapter_emission *emission = &adapted->emission;
     if (!emission->log)
@@ -162,7 +157,7 @@ adapter_feed_end(struct adapted *adapted, const struct table_guard *guard, uint6
         emission->records.count = 0;
         emission->is_too_long = false;
     }
-    commit(adapted, log_index);
+    commit(adapted);
     if (emission->records.capacity > KEPT_BUFFER_BYTES_MAX)
         wire_writer_deinit(&emission->records);
     emission->records.count = 0;

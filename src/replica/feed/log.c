@@ -3,9 +3,14 @@
 
 #include "base/amount.h"
 #include "base/mem.h"
+#include "base/units.h"
+#include "skein/shard.h"
+#include "skein/timer.h"
 
 #define HEAD_BYTES (3 * 4 + 2 * FEED_POSITION_BYTES + 8)
 #define CHUNK_BYTES_MIN 256u
+/* This covers a poll, and the next one at another leader. */
+#define RETIRED_NS (3 * SECOND_NS)
 
 struct feed_log *
 feed_log_open(uint64_t bytes_max)
@@ -18,9 +23,18 @@ feed_log_open(uint64_t bytes_max)
 }
 
 void
+feed_log_restart(struct feed_log *log, struct feed_position position)
+{
+    feed_ring_restart(&log->ring, position);
+    log->floor = position;
+    log->kept = NULL;
+    log->retired_bytes = 0;
+}
+
+void
 feed_log_clear(struct feed_log *log)
 {
-    feed_ring_restart(&log->ring, (struct feed_position){0});
+    feed_log_restart(log, (struct feed_position){0});
     log->is_on = false;
     log->lineage = log->partition = log->birth = 0;
     log->start = (struct feed_position){0};
@@ -47,17 +61,45 @@ feed_log_add(struct feed_log *log, uint32_t generation, const struct feed_record
 void
 feed_log_skip(struct feed_log *log, uint32_t generation)
 {
-    feed_ring_restart(&log->ring, (struct feed_position){generation, ++log->count});
+    feed_log_restart(log, (struct feed_position){generation, ++log->count});
     feed_ring_wake(&log->ring, true);
 }
 
-/* This counts the records instead of their memory, so that all replicas drop the same ones. */
+static void
+drop_retired(struct feed_log *log, uint64_t now_ns)
+{
+    bool is_followed = log->asked_ns != 0 && now_ns < log->asked_ns + RETIRED_NS;
+    while (log->retired_bytes > 0) {
+        struct feed_chunk *oldest = feed_pool_oldest(&log->pool);
+        if (is_followed && now_ns < oldest->retired_ns + RETIRED_NS &&
+            log->retired_bytes <= FEED_LOG_BURST_BYTES_MAX)
+            return;
+        log->retired_bytes -= oldest->records.count;
+        feed_chunk_drop(oldest);
+    }
+}
+
+/* This counts the records instead of their memory, so that all replicas retire the same ones. */
 void
 feed_log_trim(struct feed_log *log, uint64_t bytes_max)
 {
-    for (struct feed_chunk *oldest; (oldest = feed_pool_oldest(&log->pool)) &&
-                                    log->pool.used_bytes - oldest->records.count >= bytes_max;)
-        feed_chunk_drop(oldest);
+    struct feed_chunk *chunk = log->kept ? log->kept : feed_pool_oldest(&log->pool);
+    while (chunk && log->pool.used_bytes - log->retired_bytes - chunk->records.count >= bytes_max) {
+        skein_assert(chunk != feed_ring_newest(&log->ring));
+        chunk->retired_ns = skein_coarse_now_ns();
+        log->retired_bytes += chunk->records.count;
+        log->floor = chunk->last;
+        chunk = log->kept = LIST_ENTRY(chunk->link.next, struct feed_chunk, link);
+    }
+    if (log->retired_bytes > 0)
+        drop_retired(log, skein_coarse_now_ns());
+}
+
+void
+feed_log_note_request(struct feed_log *log)
+{
+    log->asked_ns = skein_coarse_now_ns();
+    drop_retired(log, log->asked_ns);
 }
 
 /* ---- saving ---- */
@@ -70,10 +112,12 @@ feed_capture_init(struct feed_capture *capture, const struct feed_log *log)
     wire_put_u32(&capture->head, log->partition);
     wire_put_u32(&capture->head, log->birth);
     feed_put_position(&capture->head, log->start);
-    feed_put_position(&capture->head, log->ring.lacked[FEED_LOG_CLASS]);
+    feed_put_position(&capture->head, log->floor);
     wire_put_u64(&capture->head, log->count);
     list_for_each (link, &log->ring.chunks) {
         struct feed_chunk *chunk = LIST_ENTRY(link, struct feed_chunk, link);
+        if (!feed_precedes(log->floor, chunk->last))
+            continue;
         if (chunk == feed_ring_newest(&log->ring)) {
             wire_put_raw(&capture->newest, chunk->records.data, chunk->records.count);
             break;
@@ -149,7 +193,7 @@ feed_log_load(struct feed_log *log, struct replica_source *source)
     log->start = feed_get_position(&in);
     struct feed_position last = feed_get_position(&in);
     log->count = wire_get_u64(&in);
-    feed_ring_restart(&log->ring, last);
+    feed_log_restart(log, last);
     struct wire_writer records = {0};
     while (rc == 0 && (rc = source->read(source, head, 4)) == 0 && wire_load(head, 4) > 0) {
         size_t count = wire_load(head, 4);

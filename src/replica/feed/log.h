@@ -9,11 +9,14 @@
  * A service's feed in one Raft group. It is replicated state, which a checkpoint holds between the
  * sessions and the state machine:
  *
- *   u32 lineage | u32 partition | u32 birth | position `start` | position lacked | u64 count |
+ *   u32 lineage | u32 partition | u32 birth | position `start` | position `floor` | u64 count |
  *   (u32 bytes | records)* | u32 0
  *
  * The index of a position counts records, and commands without any. A log index would not do,
  * because a child that begins as a whole copy repeats its parent's commands under other indexes.
+ *
+ * A chunk that no longer fits is *retired*, on all replicas alike. A replica that is being followed
+ * keeps it in memory for a moment, so that a burst between two polls does not look like a gap.
  */
 
 /* The kinds of records, whose name is the key. These numbers are stored. */
@@ -23,7 +26,7 @@ enum { FEED_VALUE = 1, FEED_REMOVAL };
 #define FEED_LOG_BYTES_DEFAULT (UINT64_C(4) << 20)
 /* A durable machine stores the feed in its note, together with the sessions. */
 #define FEED_LOG_BYTES_MAX (UINT64_C(64) << 20)
-/* The most that one command, or one log entry, may add without losing any of it. */
+/* The most that one command, may add, and the most that is kept of retired chunks. */
 #define FEED_LOG_BURST_BYTES_MAX (UINT64_C(32) << 20)
 
 struct feed_log {
@@ -36,6 +39,11 @@ struct feed_log {
     uint32_t birth; /* the generation of the split that has created the partition, or 0 */
     struct feed_position start; /* what precedes it may have been lost in a recovery */
     uint64_t count;
+
+    struct feed_position floor; /* the records up to here are retired */
+    struct feed_chunk *kept;    /* the oldest chunk that is not retired; NULL: the oldest of all */
+    uint64_t retired_bytes;
+    uint64_t asked_ns; /* when a node last asked for records, or 0 */
 };
 
 /* feed_log_open - an empty feed that is off, and will retain about @bytes_max. */
@@ -45,12 +53,17 @@ void feed_log_close(struct feed_log *log);
 /* feed_log_clear - make it as feed_log_open did. Requests may be waiting at its ring. */
 void feed_log_clear(struct feed_log *log);
 
+/* feed_log_restart - drop all records, and be complete after @position. */
+void feed_log_restart(struct feed_log *log, struct feed_position position);
+
 /* feed_log_add - add a record, after the last position. */
 void feed_log_add(struct feed_log *log, uint32_t generation, const struct feed_record *record);
 /* feed_log_skip - advance over changes that have no records, so that every cursor is too old. */
 void feed_log_skip(struct feed_log *log, uint32_t generation);
-/* feed_log_trim - drop old records, as long as @bytes_max remain. */
+/* feed_log_trim - retire old records, as long as @bytes_max remain. */
 void feed_log_trim(struct feed_log *log, uint64_t bytes_max);
+/* feed_log_note_request - a node is asking for records. */
+void feed_log_note_request(struct feed_log *log);
 
 /* The state of a feed at one moment, which shares its memory. */
 struct feed_capture {

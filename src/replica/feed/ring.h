@@ -22,6 +22,7 @@ struct feed_chunk {
     uint32_t refs;
     struct feed_position last, last_of[FEED_CLASSES];
     struct wire_writer records;
+    uint64_t retired_ns; /* for replica/feed/log.h */
 };
 
 /* The rings that share a memory limit. */

@@ -27,7 +27,7 @@ static void
 restart(const struct replica *replica, struct feed_position start, uint32_t birth)
 {
     struct feed_log *log = replica->sessions->feed;
-    feed_ring_restart(&log->ring, start);
+    feed_log_restart(log, start);
     log->is_on = true;
     log->lineage = lineage_of(replica);
     log->partition = replica_number(replica);

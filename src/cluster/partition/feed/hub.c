@@ -186,7 +186,7 @@ take(struct feed_stream *fetched, const struct feed_reply *reply, bool accepts_g
     if (is_first || !feed_precedes(head.end, fetched->position)) {
         stream->birth = head.birth;
         stream->start = head.start;
-        stream->lacked = head.lacked;
+        stream->floor = head.floor;
     }
     if (is_first || feed_precedes(fetched->position, head.end)) {
         struct feed_position from = reply->asked;

@@ -44,7 +44,7 @@ struct hub_stream {
     /* As of the last reply. */
     bool is_heard, is_off;
     uint32_t birth;
-    struct feed_position start, lacked;
+    struct feed_position start, floor;
 };
 
 /* What a hub calls in a reader. Neither callback suspends or detaches it. */

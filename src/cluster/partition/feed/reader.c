@@ -99,7 +99,7 @@ take_reply(const struct catch_up *catch_up, struct bytes reply)
     struct feed_head head;
     if (!feed_get_head(&in, &head) || head.lineage == 0)
         return false;
-    if (feed_precedes(*at_of(reader, catch_up->partition), head.lacked) ||
+    if (feed_precedes(*at_of(reader, catch_up->partition), head.floor) ||
         (catch_up->partition == 0 && head.lineage != reader->cursor.lineage))
         fail(reader, -SKEIN_ETRIMMED);
     else if (feed_precedes(catch_up->from, head.end))
@@ -283,7 +283,7 @@ is_trimmed(const struct feed_hub *hub, struct feed_cursor *cursor, bool needs_re
         /* A wait does not concern the partitions that the cursor leaves out. */
         if (!stream || (!needs_records && cursor->at[id].generation == 0))
             continue;
-        if (feed_precedes(cursor->at[id], needs_records ? stream->lacked : stream->start))
+        if (feed_precedes(cursor->at[id], needs_records ? stream->floor : stream->start))
             return true;
     }
     return cursor->lineage != hub->lineage;

@@ -8,7 +8,7 @@
 #include "replica/inspect.h"
 #include "replica/replica.h"
 
-#define HEAD_BYTES (1 + 4 + 4 + 3 * FEED_POSITION_BYTES)
+#define HEAD_BYTES (1 + 4 + 4 + 4 * FEED_POSITION_BYTES)
 
 bool
 feed_get_head(struct wire_reader *in, struct feed_head *out_head)
@@ -18,6 +18,7 @@ feed_get_head(struct wire_reader *in, struct feed_head *out_head)
     out_head->lineage = wire_get_u32(in);
     out_head->birth = wire_get_u32(in);
     out_head->start = feed_get_position(in);
+    out_head->floor = feed_get_position(in);
     out_head->lacked = feed_get_position(in);
     return !in->failed && out_head->end.generation != FEED_UNKNOWN;
 }
@@ -58,7 +59,9 @@ has_aged(const struct feed_ring *ring, struct feed_position position)
 static bool
 read_ring(struct feed_ring *ring, struct feed_request *request, struct wire_writer *out)
 {
-    const struct feed_log *log = BASE_CONTAINER_OF(ring, struct feed_log, ring);
+    struct feed_log *log = BASE_CONTAINER_OF(ring, struct feed_log, ring);
+    if (request->flags & FEED_RECORDS)
+        feed_log_note_request(log);
     const struct feed_position asked = request->position, lacked = ring->lacked[FEED_LOG_CLASS];
     const struct feed_position end = {fence_generation(ring->replica), log->count};
     size_t begin = out->count;
@@ -73,7 +76,8 @@ read_ring(struct feed_ring *ring, struct feed_request *request, struct wire_writ
     wire_store(head, log->is_on ? log->lineage : 0, 4);
     wire_store(head + 4, log->birth, 4);
     feed_store_position(head + 8, log->start);
-    feed_store_position(head + 8 + FEED_POSITION_BYTES, lacked);
+    feed_store_position(head += 8 + FEED_POSITION_BYTES, log->floor);
+    feed_store_position(head + FEED_POSITION_BYTES, lacked);
     if (!log->is_on || asked.generation == FEED_UNKNOWN)
         return true;
     if (request->flags & FEED_AWAITS)

@@ -15,7 +15,8 @@
  *
  * Its part of a reply is:
  *
- *   u32 lineage, or 0 if the feed is off | u32 birth | position `start` | position lacked | records
+ *   u32 lineage, or 0 if the feed is off | u32 birth |
+ *   the positions `start` and `floor` | the last position that the replica lacks | records
  */
 
 /* The first bytes of its requests. */
@@ -28,7 +29,7 @@ enum { FEED_SERVE_ONE = 1, FEED_SERVE_SHARED };
 struct feed_head {
     uint8_t flags;
     uint32_t lineage, birth;
-    struct feed_position end, start, lacked;
+    struct feed_position end, start, floor, lacked;
 };
 
 /* feed_get_head - read a reply up to its records. **Returns** false if it is too short. */
