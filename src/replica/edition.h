@@ -33,6 +33,7 @@
 #define REPLICA_EDITION_SERVICES 8u  /* docs/design/0111-partitioned-services.md */
 #define REPLICA_EDITION_UNDO 9u      /* replica/api/adapter_undo.c */
 #define REPLICA_EDITION_RENEWALS 9u  /* sessions_renew */
+#define REPLICA_EDITION_SERIAL 9u    /* SESSIONS_SERIAL */
 /* replica/registry.h */
 #define REPLICA_EDITION_APP_RECORDS 9u
 #define REPLICA_EDITION_FIRST ((struct replica_edition){1, 1})

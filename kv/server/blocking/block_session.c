@@ -9,6 +9,7 @@
 #include "kv/server/blocking/lag.h"
 #include "kv/server/server_edition.h"
 #include "kv/server/timeouts.h"
+#include "replica/session/sessions.h"
 #include "skein/error.h"
 #include "skein/timer.h"
 
@@ -59,7 +60,7 @@ kv_block_session_acquire(struct kv_server *server, struct kv_slots slots, uint64
         return rc == -SKEIN_EMOVED ? rc : 0;
     /* A split may have given the keys a new owner while the session was opened. */
     *out_session = (struct kv_block_session){kv_layout_owner(server->layout, slots.first)->id, id,
-                                             .used_ns = now_ns};
+                                             SESSIONS_SERIAL, now_ns};
     return 0;
 }
 

@@ -159,6 +159,8 @@ apply_one(struct replica *replica, struct replica_command *command, bool in_sess
         answer_inquiry(replica, command->data, waiter);
         return;
     }
+    if (in_session)
+        replica->sessions->knows_serial = replica->edition.log >= REPLICA_EDITION_SERIAL;
     if ((in_session || replica->sessions->locks.held_count || ops->is_keyless) &&
         apply_locking(replica, command, in_session, waiter)) {
         if (records && mutation_on(MUTATION_OUTCOME_OF_SKIPPED))

@@ -466,7 +466,8 @@ sessions_keep(struct sessions *sessions, const void *reply, size_t count)
     last_replies_release(sessions->last_replies, sessions->taken_id);
     uint32_t data_count =
         data_reply_count(&sessions->record) + (kept.reply.count > STATUS_BYTES_MAX);
-    sessions_record_add(&sessions->record, &kept);
+    bool is_serial = sessions->knows_serial && kept.sequence >= SESSIONS_SERIAL;
+    sessions_record_add(&sessions->record, &kept, is_serial ? 1 : SESSIONS_WINDOW);
     sessions->dropped_data_count += data_count - data_reply_count(&sessions->record);
     sessions->stats.reply_bytes += sessions_record_reply_bytes(&sessions->record) - before;
     write_back(sessions, sessions->taken_id);

@@ -48,6 +48,11 @@
 /* When there are SESSIONS_COUNT_MAX, one that was not used for so long makes room for another. */
 #define SESSIONS_IDLE_MS 60000u
 
+/* A client that has only one write in flight may count its sequences from here. From
+ * REPLICA_EDITION_SERIAL on, its session then remembers only the newest, so a write copies no
+ * earlier replies. */
+#define SESSIONS_SERIAL UINT64_C(0xffff000000000000)
+
 /* The sequences that are no write. */
 #define SESSIONS_OPEN UINT64_C(0)
 #define SESSIONS_CLOSE UINT64_MAX

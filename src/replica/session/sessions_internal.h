@@ -53,6 +53,7 @@ struct sessions {
     /* Transaction locks are kept here, because they are saved and loaded with the sessions. */
     struct txn_locks locks;
     struct feed_log *feed; /* a service's feed, for the same reason; may be NULL */
+    bool knows_serial;     /* the edition of the entry that is applied has SESSIONS_SERIAL */
 };
 
 /* sessions_look_up - decode session @id into sessions->record, whose replies then point into
@@ -79,8 +80,9 @@ uint64_t sessions_record_reply_bytes(const struct sessions_record *record);
 /* sessions_record_find - the record of the write with @sequence, or NULL. */
 const struct sessions_kept *sessions_record_find(const struct sessions_record *record,
                                                  uint64_t sequence);
-/* sessions_record_add - insert @kept in sequence order. Whatever exceeds the window or the byte
- * limit is dropped, lowest sequences first. */
-void sessions_record_add(struct sessions_record *record, const struct sessions_kept *kept);
+/* sessions_record_add - insert @kept in sequence order. Whatever exceeds @count_max writes or the
+ * byte limit is dropped, lowest sequences first. */
+void sessions_record_add(struct sessions_record *record, const struct sessions_kept *kept,
+                         uint32_t count_max);
 
 #endif

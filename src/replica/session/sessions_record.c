@@ -87,8 +87,10 @@ drop_lowest(struct sessions_record *record)
 }
 
 void
-sessions_record_add(struct sessions_record *record, const struct sessions_kept *kept)
+sessions_record_add(struct sessions_record *record, const struct sessions_kept *kept,
+                    uint32_t count_max)
 {
+    skein_assert(count_max > 0 && count_max <= SESSIONS_WINDOW);
     skein_assert(kept->sequence > record->floor && record->count <= SESSIONS_WINDOW);
     skein_assert(kept->reply.count <= SESSIONS_REPLY_BYTES_MAX);
     uint32_t at = record->count;
@@ -96,7 +98,7 @@ sessions_record_add(struct sessions_record *record, const struct sessions_kept *
         record->kept[at] = record->kept[at - 1];
     record->kept[at] = *kept;
     record->count++;
-    while (record->count > SESSIONS_WINDOW ||
+    while (record->count > count_max ||
            sessions_record_reply_bytes(record) > SESSIONS_REPLY_BYTES_MAX)
         drop_lowest(record);
 }

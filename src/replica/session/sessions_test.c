@@ -158,6 +158,27 @@ window(void **state)
     sessions_close(s);
 }
 
+/* A serial session keeps only its last reply, except in a log from before that edition. */
+static void
+serial_sessions(void **state)
+{
+    const uint64_t first = SESSIONS_SERIAL + 1;
+    for (int knows = 0; knows < 2; knows++) {
+        struct sessions *s;
+        struct sessions_stats stats;
+        assert_int_equal(sessions_open(&s), 0);
+        s->knows_serial = knows;
+        assert_int_equal(open_one(s, 7, TTL_MS, 1), 0);
+        assert_int_equal(write_one(s, 7, first, 100, 1), 1);
+        assert_int_equal(write_one(s, 7, first + 1, 10, 1), 1);
+        assert_int_equal(write_one(s, 7, first + 1, 10, 1), 0);
+        assert_int_equal(write_one(s, 7, first, 100, 1), knows ? -SKEIN_EREPEATED : 0);
+        sessions_stats(s, &stats);
+        assert_int_equal(stats.reply_bytes, knows ? 10 : 110);
+        sessions_close(s);
+    }
+}
+
 static void
 replies_are_bounded(void **state)
 {
@@ -594,6 +615,7 @@ main(void)
         cmocka_unit_test(another_command),
         cmocka_unit_test(nonsense),
         cmocka_unit_test(window),
+        cmocka_unit_test(serial_sessions),
         cmocka_unit_test(replies_are_bounded),
         cmocka_unit_test(expiry),
         cmocka_unit_test(expiry_in_steps),
