@@ -27,6 +27,9 @@
 #define ATTEMPT_COUNT_MAX 1000u
 #define WRITER_COUNT 20u
 #define PIPELINE_COUNT 16u
+/* So many writers of such values fill a wave while the previous one is in flight. */
+#define CROWD_COUNT 100u
+#define CROWD_VALUE_BYTES 400u
 #define BUSY_LATENCY_NS (2 * MS_NS)
 #define FLAT_GROWTH_MAX 3.0
 /* Below a request and its answer, a ratio would show only the noise of the background. */
@@ -62,6 +65,7 @@ struct cluster {
     uint32_t node_count, partition_count;
     double packets[BASE_COUNT_OF(commands)];
     double pipelined, spread; /* for each SET, with the writers on one node and on all */
+    double crowded;
     struct sim_world world;
     struct transcript client;
 };
@@ -215,7 +219,7 @@ measure(struct cluster *cluster, const struct command *command)
 /* ---- many clients with pipelines ---- */
 
 struct writer {
-    uint32_t node;
+    uint32_t node, value_bytes;
     uint64_t until_ns, write_count;
 };
 
@@ -226,13 +230,15 @@ writer_main(void *arg)
     struct skein_addr addr = sim_host_addr(writer->node, TRANSCRIPT_CLIENT_PORT);
     struct kv_client *client;
     struct kv_reply reply;
+    static const uint8_t zeros[CROWD_VALUE_BYTES];
+    const struct kv_arg value = {zeros, writer->value_bytes};
     int rc = kv_client_connect(&client, &addr, SKEIN_NEVER);
     skein_assert(rc == 0);
     for (; skein_now_ns() < writer->until_ns; writer->write_count += PIPELINE_COUNT) {
         for (uint32_t i = 0; i < PIPELINE_COUNT; i++) {
             uint16_t number = (uint16_t)skein_random();
             const struct kv_arg key = {(const uint8_t *)&number, sizeof number};
-            kv_client_send(client, (struct kv_arg[]){{(const uint8_t *)"SET", 3}, key, key}, 3);
+            kv_client_send(client, (struct kv_arg[]){{(const uint8_t *)"SET", 3}, key, value}, 3);
         }
         for (uint32_t i = 0; i < PIPELINE_COUNT; i++) {
             rc = kv_client_receive(client, &reply, SKEIN_NEVER);
@@ -245,20 +251,22 @@ writer_main(void *arg)
 
 /* Busy nodes take milliseconds for a message, which the simulator can only show as latency. */
 static double
-measure_pipelines(struct cluster *cluster, uint32_t node_count)
+measure_pipelines(struct cluster *cluster, uint32_t node_count, bool is_crowd)
 {
-    struct writer writers[WRITER_COUNT];
+    struct writer writers[CROWD_COUNT];
+    uint32_t count = is_crowd ? CROWD_COUNT : WRITER_COUNT;
     struct skein_scope scope;
     uint64_t before = packet_count(cluster), write_count = 0;
     sim_net_options(cluster->world.net)->latency_ns_max = BUSY_LATENCY_NS;
     skein_scope_init(&scope);
-    for (uint32_t i = 0; i < WRITER_COUNT; i++) {
-        writers[i] = (struct writer){1 + i % node_count, skein_deadline_in(SECOND_NS / 2)};
+    for (uint32_t i = 0; i < count; i++) {
+        writers[i] = (struct writer){1 + i % node_count, is_crowd ? CROWD_VALUE_BYTES : 2,
+                                     skein_deadline_in(SECOND_NS / (is_crowd ? 20 : 2))};
         int rc = skein_spawn(&scope, "writer", writer_main, &writers[i], SKEIN_STACK_LARGE);
         skein_assert(rc == 0);
     }
     skein_scope_join(&scope);
-    for (uint32_t i = 0; i < WRITER_COUNT; i++)
+    for (uint32_t i = 0; i < count; i++)
         write_count += writers[i].write_count;
     return (double)(packet_count(cluster) - before) / (double)write_count;
 }
@@ -274,8 +282,9 @@ client_main(void *arg)
         cluster->packets[i] = measure(cluster, &commands[i]);
     run(cluster, NULL, "a.");
     (void)!skein_sleep(skein_deadline_in(WINDOW_NS));
-    cluster->pipelined = measure_pipelines(cluster, 1);
-    cluster->spread = measure_pipelines(cluster, cluster->node_count);
+    cluster->pipelined = measure_pipelines(cluster, 1, false);
+    cluster->spread = measure_pipelines(cluster, cluster->node_count, false);
+    cluster->crowded = measure_pipelines(cluster, 1, true);
     sim_world_stop(&cluster->world);
     return skein_sleep(SKEIN_NEVER);
 }
@@ -363,6 +372,8 @@ main(int argc, char **argv)
                     WAVE_PACKETS_MAX * pair_count(cluster) + cluster->partition_count / 2.0;
         passed &= report("pipelined SET, one node", cluster->pipelined, fits);
         report("pipelined SET, all nodes", cluster->spread, true);
+        passed &= report("pipelined SET, full waves", cluster->crowded,
+                         cluster->crowded <= cluster->pipelined);
         fflush(stdout);
     }
     return !passed;

@@ -279,7 +279,8 @@ release_main(void *arg)
         uint64_t due_ns = group_commit_due_ns(&combiner->commit), now_ns = skein_now_ns();
         if (now_ns < due_ns) {
             (void)!skein_wait(&combiner->wake, due_ns);
-        } else if (!extend_wait(combiner, &flying_count, now_ns)) {
+        } else if (due_ns == 0 || !extend_wait(combiner, &flying_count, now_ns)) {
+            /* A full wave stays due whatever the end of its wait is, so it cannot be extended. */
             flying_count = UINT64_MAX;
             release(combiner, now_ns);
         }
