@@ -45,6 +45,15 @@ replies_with_time_left(const struct kv_command *command)
     return command->replies == KV_REPLIES_TIME_LEFT;
 }
 
+/* Whether @command is for one partition, or can be divided among several. */
+static bool
+is_divisible_command(const struct kv_layout *layout, const struct kv_command *command,
+                     const struct kv_arg *argv, uint32_t argc)
+{
+    return kv_routes_by_first_argument(command) || command->scatter != KV_SCATTER_REFUSED ||
+           kv_layout_find(layout, kv_route(command, argv, argc));
+}
+
 /* The commands of a sub-batch share the limit on its replies, so all of them must be brief. */
 static bool
 divides_in_group(const struct kv_txn_request *request)
@@ -58,8 +67,7 @@ divides_in_group(const struct kv_txn_request *request)
     while (divides && kv_batch_next(&reader, &argv, &capacity, &argc) == 0) {
         const struct kv_command *command = kv_data_command_find(argv[0]);
         divides = kv_command_replies_briefly(command, argv, argc) &&
-                  (command->scatter != KV_SCATTER_REFUSED ||
-                   kv_layout_find(layout, kv_route(command, argv, argc)));
+                  is_divisible_command(layout, command, argv, argc);
     }
     mem_free(argv);
     return divides;
@@ -101,8 +109,7 @@ kv_attempt_is_divisible(const struct kv_attempt *attempt)
         is_divisible = !command->script && command->special != KV_SPECIAL_WAITER &&
                        (command->special != KV_SPECIAL_SHARED || argc > 1) &&
                        (!needs_one_clock || !replies_with_time_left(command)) &&
-                       (command->scatter != KV_SCATTER_REFUSED ||
-                        kv_layout_find(layout, kv_route(command, argv, argc)));
+                       is_divisible_command(layout, command, argv, argc);
     }
     mem_free(argv);
     return is_divisible;
@@ -145,9 +152,12 @@ note_growth(struct kv_attempt *attempt, struct kv_sub_batch *sub, const struct k
 
 static void
 add_command(struct kv_attempt *attempt, struct kv_sub_batch *sub, struct kv_context context,
-            const struct kv_arg *argv, uint32_t argc)
+            const struct kv_command *command, const struct kv_arg *argv, uint32_t argc)
 {
-    const struct kv_command *command = kv_data_command_find(argv[0]);
+    /* Spare the writes of a long batch from being copied each time that their buffer doubles. */
+    if (attempt->writes && attempt->request->bulk)
+        txn_reserve(&sub->writes,
+                    attempt->request->call->command.count / attempt->layout->count / 4 * 5);
     kv_attempt_want(attempt, sub, command, argv, argc);
     kv_batch_add_in(attempt->writes ? kv_attempt_writes_of(attempt, sub, &attempt->units.current)
                                     : kv_attempt_begin(attempt, &sub->query),
@@ -173,8 +183,8 @@ add_pieces(struct division *division, struct kv_scatter_gather *scatter)
         const struct kv_part *part = kv_layout_find(attempt->layout, piece->slots);
         if ((rc = kv_batch_open(&reader, piece->call.command)) == 0 &&
             (rc = kv_batch_next(&reader, &division->argv, &division->argv_capacity, &argc)) == 0)
-            add_command(attempt, kv_attempt_sub(attempt, part), scatter->context, division->argv,
-                        argc);
+            add_command(attempt, kv_attempt_sub(attempt, part), scatter->context,
+                        kv_data_command_find(division->argv[0]), division->argv, argc);
         attempt->awaits_pruning |= piece->awaits_pruning && part->pruning;
     }
     return rc == 0 && attempt->awaits_pruning ? -SKEIN_EMOVED : rc;
@@ -186,6 +196,8 @@ static const struct kv_part *
 part_for(const struct kv_attempt *attempt, const struct kv_command *command,
          const struct kv_arg *argv, uint32_t argc)
 {
+    if (kv_routes_by_first_argument(command) && command->special != KV_SPECIAL_PUBLISH)
+        return kv_layout_owner(attempt->layout, kv_slot(argv[1]));
     bool is_sharded = command->special == KV_SPECIAL_PUBLISH && argc > 3 && argv[3].data[0];
     struct kv_slots slots = is_sharded ? kv_slots_of(argv[1]) : kv_route(command, argv, argc);
     const struct kv_part *part = kv_layout_find(attempt->layout, slots);
@@ -208,13 +220,13 @@ add_source(struct division *division, struct kv_sub_batch *sub)
 
 /* Each pair becomes an MSET of its own, which avoids the allocations of kv_scatter_divide. */
 static void
-add_pairs(struct division *division, struct kv_context context, const struct kv_arg *argv,
-          uint32_t argc)
+add_pairs(struct division *division, struct kv_context context, const struct kv_command *command,
+          const struct kv_arg *argv, uint32_t argc)
 {
     for (uint32_t i = 1; i < argc; i += 2) {
         struct kv_sub_batch *sub = kv_attempt_sub_of(division->attempt, argv[i]);
         add_source(division, sub)->continues = i > 1;
-        add_command(division->attempt, sub, context,
+        add_command(division->attempt, sub, context, command,
                     (const struct kv_arg[]){argv[0], argv[i], argv[i + 1]}, 3);
     }
 }
@@ -250,12 +262,12 @@ divide(struct division *division)
             break;
         kv_attempt_enter_unit(attempt, &reader, part ? KV_UNIT_PLAIN : KV_UNIT_PART, command);
         if (!part && command->special == KV_SPECIAL_MSET && argc <= SHORT_MSET_ARGC_MAX) {
-            add_pairs(division, reader.context, argv, argc);
+            add_pairs(division, reader.context, command, argv, argc);
             continue;
         }
         struct source *source = add_source(division, part ? kv_attempt_sub(attempt, part) : NULL);
         if (part) {
-            add_command(attempt, source->sub, reader.context, argv, argc);
+            add_command(attempt, source->sub, reader.context, command, argv, argc);
             continue;
         }
         source->scatter = mem_alloc(sizeof(*source->scatter));

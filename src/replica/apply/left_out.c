@@ -224,8 +224,7 @@ left_out_takes(struct replica *replica, uint32_t ordinal, struct bytes command, 
     /* Apply the commit without its writes, because the other participants have committed or will
      * commit. The client's session must not keep a reply that claims that the writes were made. */
     if (torn) {
-        replica->sessions->locks.stored_bytes -= torn->commands.count;
-        wire_writer_deinit(&torn->commands);
+        txn_record_drop_commands(&replica->sessions->locks, torn);
         wire_writer_deinit(&torn->once);
     }
     return is_taken;

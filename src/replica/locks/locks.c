@@ -7,6 +7,10 @@
 #define SLOTS_MIN 64u
 /* A table that a large transaction has grown beyond this is freed when it is empty. */
 #define SLOTS_KEPT_MAX 4096u
+/* Clearing so many slots costs about as much as finding and freeing one. */
+#define SLOTS_PER_SEARCH 16u
+/* A record keeps a buffer alive in place of a copy if that is at most so many times as large. */
+#define SHARED_BUFFER_FACTOR 8u
 
 void
 txn_locks_init(struct txn_locks *locks)
@@ -113,6 +117,15 @@ take(struct txn_locks *locks, const struct txn_record *record)
 static void
 release(struct txn_locks *locks, const struct txn_record *record)
 {
+    size_t count = record->locks.count / TXN_LOCK_BYTES;
+    /* No other record holds a lock. */
+    if (locks->slot_count > 0 && count == locks->held_count &&
+        locks->slot_capacity <= count * SLOTS_PER_SEARCH) {
+        memset(locks->slots, 0, locks->slot_capacity * sizeof(*locks->slots));
+        locks->all = (struct txn_slot){0};
+        locks->held_count = locks->exclusive_count = locks->slot_count = 0;
+        return;
+    }
     for (size_t at = 0; at < record->locks.count; at += TXN_LOCK_BYTES) {
         uint64_t hash = wire_load(record->locks.data + at, 8);
         bool is_exclusive = record->locks.data[at + 8];
@@ -150,6 +163,8 @@ uint64_t
 txn_locks_list_blocker(const struct txn_locks *locks, struct bytes list)
 {
     uint64_t blocker = 0;
+    if (locks->held_count == 0)
+        return 0;
     for (size_t at = 0; at < list.count && !blocker; at += TXN_LOCK_BYTES)
         blocker = txn_locks_blocker(locks, wire_load(list.data + at, 8), list.data[at + 8]);
     return blocker;
@@ -240,10 +255,10 @@ merge(struct wire_writer *out, struct bytes a, struct bytes b)
         if (of_b.hash <= of_a.hash)
             at_b += TXN_LOCK_BYTES;
     }
-    for (; at_a < a.count; at_a += TXN_LOCK_BYTES)
-        txn_put_lock(out, txn_lock_at(a, at_a));
-    for (; at_b < b.count; at_b += TXN_LOCK_BYTES)
-        txn_put_lock(out, txn_lock_at(b, at_b));
+    if (at_a < a.count)
+        wire_put_raw(out, a.data + at_a, a.count - at_a);
+    if (at_b < b.count)
+        wire_put_raw(out, b.data + at_b, b.count - at_b);
 }
 
 uint64_t
@@ -281,16 +296,34 @@ txn_record_unlock(struct txn_locks *locks, struct txn_record *record)
 void
 txn_record_store(struct txn_locks *locks, struct txn_record *record, struct bytes commands)
 {
-    txn_append(&record->commands, commands);
+    if (commands.count == 0)
+        return;
     locks->stored_bytes += commands.count;
+    if (record->commands.count == 0 && commands.buf &&
+        commands.buf->capacity_bytes / SHARED_BUFFER_FACTOR <= commands.count) {
+        record->commands = bytes_ref(commands);
+        return;
+    }
+    if (record->commands.buf)
+        txn_append(&record->copy, record->commands);
+    bytes_unref(&record->commands);
+    txn_append(&record->copy, commands);
+    record->commands = txn_view(&record->copy);
+}
+
+void
+txn_record_drop_commands(struct txn_locks *locks, struct txn_record *record)
+{
+    locks->stored_bytes -= record->commands.count;
+    bytes_unref(&record->commands);
+    wire_writer_deinit(&record->copy);
 }
 
 void
 txn_record_commit(struct txn_locks *locks, struct txn_record *record)
 {
     txn_record_unlock(locks, record);
-    locks->stored_bytes -= record->commands.count;
-    wire_writer_deinit(&record->commands);
+    txn_record_drop_commands(locks, record);
     wire_writer_deinit(&record->once);
     record->state = TXN_STATE_COMMITTED;
     list_remove(&record->link);

@@ -27,7 +27,7 @@ struct txn_record {
     uint32_t step, patience_ms; /* of the last LOCK that was granted */
     uint64_t time_ms;           /* of a timed commit; else 0 */
     struct wire_writer locks;
-    struct wire_writer commands;
+    struct bytes commands; /* a part of the log entry that brought them, or else a view of `copy` */
     struct wire_writer participants; /* empty until the final LOCK */
     struct wire_writer once;         /* empty without a session */
 
@@ -36,6 +36,7 @@ struct txn_record {
     bool has_replies;
     struct wire_writer replies; /* to the commands, after the commit */
     bool never_waits;           /* its first LOCK has shown that its attempt waits for no lock */
+    struct wire_writer copy;
 };
 
 struct txn_slot {
@@ -92,7 +93,9 @@ void txn_record_remove(struct txn_locks *locks, struct txn_record *record);
  * txn_locks_blocker. */
 uint64_t txn_record_lock(struct txn_locks *locks, struct txn_record *record, struct bytes list);
 void txn_record_unlock(struct txn_locks *locks, struct txn_record *record);
+/* txn_record_store - append @commands. It may take a reference to their buffer. */
 void txn_record_store(struct txn_locks *locks, struct txn_record *record, struct bytes commands);
+void txn_record_drop_commands(struct txn_locks *locks, struct txn_record *record);
 /* txn_record_commit - release its locks and commands, and keep only the decision. */
 void txn_record_commit(struct txn_locks *locks, struct txn_record *record);
 

@@ -142,6 +142,14 @@ commit_time_ms(const struct replica *replica, struct bytes command)
                : 0;
 }
 
+/* Commands have left the CPU caches since they were logged. Parsing would miss the cache for one
+ * after another, because each length locates the next command. */
+static void
+prefetch(struct bytes commands)
+{
+    mem_prefetch(commands.data, amount_min(commands.count, PREFETCH_BYTES_MAX));
+}
+
 /* Adds the entry's commands to the list for reading ahead. **Returns** the log time after the
  * entry, or 0. */
 static uint64_t
@@ -167,6 +175,7 @@ add_entry(struct replica *replica, const struct raft_entry *entry)
         if (in_session && txn_is_request(command)) {
             answers_parked |= may_answer_parked(replica, command);
             struct bytes stored = txn_stored_commands(replica, command);
+            prefetch(stored);
             if (stored.count > 0)
                 time_ms = amount_max(time_ms, commit_time_ms(replica, command));
             else if (!list_is_empty(&replica->proposals))
@@ -191,11 +200,7 @@ persist_prepare_entry(struct replica *replica, const struct raft_entry *entry)
 {
     if (!replica->host->options.machine_ops->prepare)
         return;
-    /* Prefetch the entry, which has left the CPU caches since it was logged. Parsing would
-     * otherwise miss the cache for one command after another, because each length locates the next
-     * command. */
-    size_t bytes = entry->data.count;
-    mem_prefetch(entry->data.data, bytes < PREFETCH_BYTES_MAX ? bytes : PREFETCH_BYTES_MAX);
+    prefetch(entry->data);
     prepare(replica, UPCOMING_APPLY, add_entry(replica, entry));
 }
 

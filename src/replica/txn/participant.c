@@ -238,7 +238,9 @@ take_step(struct applying *a)
     a->record->step = request->step;
     a->record->patience_ms = request->patience_ms;
     a->record->due_ns = 0;
-    txn_record_store(locks, a->record, request->commands);
+    txn_record_store(
+        locks, a->record,
+        (struct bytes){a->command.data.buf, request->commands.data, request->commands.count});
     txn_append(&a->record->participants, request->participants);
     if (request->flags & TXN_ONCE)
         txn_put_once(&a->record->once, &request->once);
@@ -376,7 +378,7 @@ apply_commit(struct applying *a)
     audit_act(AUDIT_ACT_COMMITS, a->replica, a->request, 0);
     adopt_time(a);
     /* The commands run before the locks are released, so that expiry cannot remove their keys. */
-    run_each(a, txn_view(&record->commands), a->replica->host->options.machine_ops->apply);
+    run_each(a, record->commands, a->replica->host->options.machine_ops->apply);
     keep_in_session(a);
     if (audit_is_on())
         audit_record(a, AUDIT_COMMIT);
@@ -498,5 +500,5 @@ txn_stored_commands(const struct replica *replica, struct bytes command)
     bool commits = txn_has_op(command, TXN_COMMIT) && txn_decode(replica, command, &request);
     const struct txn_record *record =
         commits ? txn_record_find(locks_of(replica), request.id) : NULL;
-    return record ? txn_view(&record->commands) : (struct bytes){0};
+    return record ? bytes_borrow(record->commands.data, record->commands.count) : (struct bytes){0};
 }

@@ -8,6 +8,11 @@
 #include "base/mem.h"
 #include "replica/locks/locks.h"
 
+#define SORT_SHIFT 57u
+#define SORT_BUCKET_COUNT (1u << (64 - SORT_SHIFT))
+/* Keys that are chosen to share a bucket take quadratic time, so longer lists go to qsort. */
+#define SORT_LOCKS_MAX 512u
+
 struct txn_part *
 txn_part(struct txn *txn, uint32_t partition, uint32_t generation)
 {
@@ -72,13 +77,38 @@ compare_locks(const void *a, const void *b)
     return (first > second) - (first < second);
 }
 
+/* Hashes are spread evenly, so dealing them out by their top bits nearly sorts them. */
+static void
+sort_locks(struct txn_lock *locks, size_t count)
+{
+    uint16_t ends[SORT_BUCKET_COUNT + 1] = {0};
+    if (count < SORT_BUCKET_COUNT / 16 || count > SORT_LOCKS_MAX) {
+        qsort(locks, count, sizeof(*locks), compare_locks);
+        return;
+    }
+    struct txn_lock *dealt = mem_alloc(count * sizeof(*dealt));
+    for (size_t i = 0; i < count; i++)
+        ends[(locks[i].hash >> SORT_SHIFT) + 1]++;
+    for (size_t i = 1; i < SORT_BUCKET_COUNT; i++)
+        ends[i] += ends[i - 1];
+    for (size_t i = 0; i < count; i++)
+        dealt[ends[locks[i].hash >> SORT_SHIFT]++] = locks[i];
+    for (size_t i = 0; i < count; i++) {
+        size_t at = i;
+        for (; at > 0 && locks[at - 1].hash > dealt[i].hash; at--)
+            locks[at] = locks[at - 1];
+        locks[at] = dealt[i];
+    }
+    mem_free(dealt);
+}
+
 void
 txn_sort_wanted(struct txn_part *part)
 {
     size_t count = part->held_count;
     if (part->lock_count == count)
         return;
-    qsort(part->locks + count, part->lock_count - count, sizeof(*part->locks), compare_locks);
+    sort_locks(part->locks + count, part->lock_count - count);
     for (size_t i = count; i < part->lock_count; i++) {
         if (count > part->held_count && part->locks[count - 1].hash == part->locks[i].hash)
             part->locks[count - 1].is_exclusive |= part->locks[i].is_exclusive;
