@@ -17,7 +17,6 @@
 #include "replica/request/wave.h"
 #include "replica/send/send.h"
 #include "replica/send/outbox.h"
-#include "replica/send/deferred_append.h"
 #include "replica/state/audit_raft.h"
 #include "replica/state/log.h"
 #include "replica/wire/entry.h"
@@ -229,9 +228,7 @@ take_one(struct replica *replica)
     raft_take_ready(replica->raft, &ready);
     if (audit_is_on())
         audit_raft_taken(replica, &ready);
-    uint32_t partner = ready.entry_count > 0 ? partner_on_entry(replica, ready.entries) : 0;
-    if (partner)
-        deferred_append_prefer(replica, partner);
+    bool has_partner = ready.entry_count > 0 && partner_on_entry(replica, ready.entries);
     for (size_t i = 0; i < ready.message_count; i++)
         if (!read_round_spares(replica, &ready.messages[i]))
             send_message(replica, &ready.messages[i]);
@@ -247,7 +244,7 @@ take_one(struct replica *replica)
     backlog_note_logged(replica, ready.entries, ready.entry_count);
     if (ready.has_append) {
         uint32_t linger_ns = ready.entry_count > 0 ? wave_on_entries(replica) : 0;
-        begin_write(replica, &ready, partner && !linger_ns ? PARTNER_LINGER_NS : linger_ns);
+        begin_write(replica, &ready, has_partner && !linger_ns ? PARTNER_LINGER_NS : linger_ns);
     }
     if (replica->phase == REPLICA_FAILED) {
         raft_ready_deinit(&ready);

@@ -75,10 +75,22 @@ wave_leave(struct wave *wave, struct request *request)
 
 /* Two nodes with one bit only end a wait early. */
 static uint64_t
+bit_of(uint32_t node)
+{
+    return UINT64_C(1) << node % 64;
+}
+
+static uint64_t
 bit_of_leader(const struct replica *replica)
 {
     uint32_t leader = replica->raft ? replica_raft_node(raft_leader(replica->raft)) : 0;
-    return leader && leader != replica->host->options.node ? UINT64_C(1) << leader % 64 : 0;
+    return leader && leader != replica->host->options.node ? bit_of(leader) : 0;
+}
+
+bool
+wave_has_asked(const struct host *host, uint32_t node)
+{
+    return host->driver->wave.asked & bit_of(node);
 }
 
 static void
