@@ -26,6 +26,7 @@ struct attempt {
     struct trace_stages *stages;
     uint32_t node; /* the target; before sending, the node whose answer to a probe is awaited */
     uint32_t count, message_count, lane; /* `count` is the number of attempts that have failed */
+    uint32_t slow_count;                 /* the attempts that have used much of their patience */
     const struct skein_trace_context *trace; /* the caller's trace context, or NULL */
     struct order_stamp stamp;                /* the stamp of the call's last message */
     bool is_question; /* the last message only asks for the term and index that the write needs */

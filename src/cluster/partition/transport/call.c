@@ -73,6 +73,7 @@ call_step(struct attempt *attempt, struct delivery_event event, struct bytes rep
         call_end_poll(attempt);
     if (action == DELIVERY_SEND) {
         attempt->count++;
+        attempt->slow_count += skein_now_ns() - attempt->sent_ns >= attempt->patience_ns / 4;
         attempt->retry_ns = skein_deadline_in(backoff_next(&attempt->backoff));
     }
     /* Unregister the call's id once no reply to an earlier message can be accepted any more, so
@@ -373,13 +374,14 @@ begin(struct partition_shard *shard, struct attempt *attempt, uint64_t now_ns, u
         return;
     }
     /* A call that is safe to repeat is retried, possibly on another node, after a timeout that
-     * doubles with every second attempt. A poll for the map instead gets the base timeout plus one
-     * second, because the root may delay its answer for that long. */
+     * doubles with every second slow attempt. The quick refusals during an outage do not count, or
+     * a message that is lost at its end would be awaited for minutes. A poll for the map instead
+     * gets the base timeout plus one second, because the root may delay its answer for that long.
+     */
     attempt->patience_ns = timeouts_ns(partition_timeouts(shard), TIMEOUT_BARRIER);
     uint64_t patience_ns = call->op == PARTITION_POLL
                                ? SECOND_NS + attempt->patience_ns
-                               : attempt->patience_ns
-                                     << (attempt->count < 16 ? attempt->count / 2 : 8);
+                               : attempt->patience_ns << amount_min(attempt->slow_count / 2, 8);
     patience_ns += call->call.command.count * PEER_PATH_NS_PER_BYTE +
                    slow_line_ms(partition_timeouts(shard), call->call.command.count) * MS_NS;
     bool is_brief = delivery_is_repeatable(&attempt->delivery) && call->op != PARTITION_SERVE;
