@@ -40,6 +40,8 @@ enum kv_feature {
     /* Added in release 0.10.0. */
     KV_FEATURE_MARKS = KV_EDITION_MARKS, /* kv/machine/keyspace/watched.h */
     KV_FEATURE_UNITS = KV_EDITION_UNITS, /* kv/machine/unit.h */
+    /* SESSIONS_UNSTORED, whose log edition comes into force together with this one. */
+    KV_FEATURE_UNSTORED_REPLIES = KV_EDITION_UNITS,
 };
 
 /* kv_server_has - whether every node is known to have @feature. */

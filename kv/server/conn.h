@@ -95,6 +95,7 @@ struct kv_conn {
     struct kv_conn_info info;
     struct skein_list id_link; /* in clients.by_id */
     bool is_popping;           /* its fiber submits a pop (blocking/pop.h) */
+    bool has_steady_replies;   /* the turn that it submits has no read with kv_pop_may_vary */
 };
 
 static inline size_t

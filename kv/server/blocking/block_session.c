@@ -9,7 +9,6 @@
 #include "kv/server/blocking/lag.h"
 #include "kv/server/server_edition.h"
 #include "kv/server/timeouts.h"
-#include "replica/session/sessions.h"
 #include "skein/error.h"
 #include "skein/timer.h"
 

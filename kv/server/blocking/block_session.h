@@ -4,6 +4,7 @@
 
 #include "kv/server/blocking/block.h"
 #include "kv/server/turn/submit.h"
+#include "replica/session/sessions.h"
 
 /* The sessions in which blocking commands make their attempts (conn_block.c), and in which the
  * other pops are submitted (pop.h). A server keeps them for the next pop of any client. */
@@ -13,6 +14,14 @@
  * **Returns** 0; -SKEIN_ENOLEADER, also if cancelled; -SKEIN_EMOVED. */
 int kv_block_session_acquire(struct kv_server *server, struct kv_slots slots, uint64_t deadline_ns,
                              struct kv_block_session *out_session) SKEIN_MUST_CHECK;
+/* kv_block_session_next - draw the sequence of the next write in @session. */
+static inline uint64_t
+kv_block_session_next(struct kv_block_session *session, bool stores_reply)
+{
+    session->sequence = (session->sequence | SESSIONS_UNSTORED) + 1;
+    return session->sequence |= stores_reply ? 0 : SESSIONS_UNSTORED;
+}
+
 /* kv_block_session_release - the write that began in @session at @begun_ns has ended with @status.
  * The session is kept unless it is gone, or that write may still be applied. */
 void kv_block_session_release(struct kv_server *server, const struct kv_block_session *session,

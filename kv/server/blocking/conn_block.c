@@ -339,7 +339,7 @@ submit_once(struct kv_block *block, struct bytes *out_reply)
     const struct kv_part first = *kv_layout_owner(server->layout, block->slots.first);
     struct replica_call call = {.kind = REPLICA_WRITE,
                                 .session = session.id,
-                                .sequence = ++session.sequence,
+                                .sequence = kv_block_session_next(&session, true),
                                 .command = block->batch};
     server->clients.waiting_count++;
     rc = submit_retractably(block, &call, deadline_ns);

@@ -4,6 +4,7 @@
 #include "base/mem.h"
 #include "base/sometimes.h"
 #include "kv/command/command.h"
+#include "kv/compat/features.h"
 #include "kv/machine/txn_commands.h"
 #include "kv/server/conn/session.h"
 #include "skein/error.h"
@@ -37,17 +38,6 @@ static bool
 takes(const struct kv_command *command)
 {
     return command->takes;
-}
-
-/* A session's replies are replicated state, so every replica must compute the same. A read such as
- * SRANDMEMBER, SCAN or MEMORY USAGE depends on more than the log. */
-static bool
-may_differ_between_replicas(const struct kv_command *command)
-{
-    if (command->kind != KV_READ || command->internal)
-        return false;
-    return !(command->flags & KV_FLAG_FAST) || !kv_command_has_keys(command) ||
-           command->replies == KV_REPLIES_TIME_LEFT;
 }
 
 bool
@@ -126,11 +116,14 @@ learn_outcome(struct kv_conn *conn, const struct pop *pop, uint64_t begun_ns)
 
 /* Gives a write its session. Returns false, with the call's status set, if it is not to be made. */
 static bool
-begin(struct kv_server *server, struct kv_call *call, struct pop *out_pop, uint64_t deadline_ns)
+begin(struct kv_conn *conn, struct kv_call *call, struct pop *out_pop, uint64_t deadline_ns)
 {
+    struct kv_server *server = conn->server;
     *out_pop = (struct pop){call};
-    if (call->call.kind != REPLICA_WRITE ||
-        has_command(call->call.command, may_differ_between_replicas))
+    if (call->call.kind != REPLICA_WRITE)
+        return true;
+    bool may_vary = !conn->has_steady_replies && has_command(call->call.command, kv_pop_may_vary);
+    if (may_vary && !kv_server_has(server, KV_FEATURE_UNSTORED_REPLIES))
         return true;
     skein_assert(call->call.session == 0);
     call->call.status =
@@ -139,7 +132,8 @@ begin(struct kv_server *server, struct kv_call *call, struct pop *out_pop, uint6
         return false;
     out_pop->first = *kv_layout_owner(server->layout, call->slots.first);
     call->call.session = out_pop->session.id;
-    call->call.sequence = out_pop->session.id ? ++out_pop->session.sequence : 0;
+    call->call.sequence =
+        out_pop->session.id ? kv_block_session_next(&out_pop->session, !may_vary) : 0;
     return true;
 }
 
@@ -166,13 +160,13 @@ submit_one(struct kv_conn *conn, struct kv_call *call, uint64_t deadline_ns)
 {
     struct pop pop;
     uint64_t begun_ns = skein_coarse_now_ns();
-    if (!begin(conn->server, call, &pop, deadline_ns))
+    if (!begin(conn, call, &pop, deadline_ns))
         return;
     /* On slow disks, the commit that opens a session must not make the pop fail. */
     deadline_ns += skein_coarse_now_ns() - begun_ns;
     do
         kv_submit_all(conn->server, call, 1, deadline_ns);
-    while (!end(conn, &pop, begun_ns, deadline_ns) && begin(conn->server, call, &pop, deadline_ns));
+    while (!end(conn, &pop, begun_ns, deadline_ns) && begin(conn, call, &pop, deadline_ns));
 }
 
 void
@@ -191,7 +185,7 @@ kv_pop_submit_all(struct kv_conn *conn, struct kv_call *calls, uint32_t count, u
     /* Each step has the whole time, so that a partition without a leader fails only its own call.
      */
     for (uint32_t i = 0; i < count; i++)
-        if (begin(conn->server, &calls[i], &pops[ready_count], skein_deadline_in(allowed_ns)))
+        if (begin(conn, &calls[i], &pops[ready_count], skein_deadline_in(allowed_ns)))
             ready[ready_count++] = calls[i];
     deadline_ns = skein_deadline_in(allowed_ns);
     if (ready_count > 0)

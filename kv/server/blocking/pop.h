@@ -2,6 +2,7 @@
 #ifndef KV_SERVER_POP_H
 #define KV_SERVER_POP_H
 
+#include "kv/command/command.h"
 #include "kv/server/blocking/block_session.h"
 
 /*
@@ -10,11 +11,23 @@
  * submitted in a borrowed session, as the attempts of blocking commands are, and waits for its
  * outcome for as long as its client is connected. Without a failure that takes no further commit.
  *
- * A batch with a read whose reply may differ between replicas cannot use a session.
+ * A session's replies are replicated state, so every replica must compute the same. The reply of a
+ * batch for which that is not certain is held only in memory, like a long one.
  *
  * The caller sets kv_conn.is_popping while it submits a pop, which also tells a transaction's
  * coordinator (kv/server/txn/request.c).
  */
+
+/* kv_pop_may_vary - whether @command is a read whose reply may differ between replicas. One such as
+ * SRANDMEMBER, SCAN or MEMORY USAGE depends on more than the log. */
+static inline bool
+kv_pop_may_vary(const struct kv_command *command)
+{
+    if (command->kind != KV_READ || command->internal)
+        return false;
+    return !(command->flags & KV_FLAG_FAST) || !kv_command_has_keys(command) ||
+           command->replies == KV_REPLIES_TIME_LEFT;
+}
 
 /* kv_pop_is_in - whether @batch, which this node has built, is a pop. */
 bool kv_pop_is_in(struct bytes batch);

@@ -8,6 +8,7 @@
 #include "kv/command/room.h"
 #include "kv/compat/features.h"
 #include "kv/lua/vm.h"
+#include "kv/server/blocking/pop.h"
 #include "kv/server/conn.h"
 #include "kv/machine/exec.h"
 #include "kv/server/conn/evict.h"
@@ -142,6 +143,7 @@ kv_multi_note(struct kv_conn_multi *multi, const struct kv_command *command,
     multi->grows |= kv_command_may_grow(command, argv);
     multi->has_script |= command->script;
     multi->has_pop |= command->takes;
+    multi->may_vary |= kv_pop_may_vary(command);
     multi->is_costly |= !kv_turn_suits_bulk(command);
     multi->long_count += !command->publishes && !kv_command_replies_briefly(command, argv, argc);
 }

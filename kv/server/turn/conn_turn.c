@@ -150,5 +150,6 @@ kv_turn_add_multi(struct kv_conn *conn, struct kv_turn *turn, const struct kv_co
     turn->commands_left -= multi->count;
     turn->traits |= KV_TRAITS_OF_MULTI | (multi->has_script ? KV_TRAIT_SCRIPT : 0);
     turn->traits |= multi->has_pop ? KV_TRAIT_POP : 0;
+    turn->traits |= multi->may_vary ? KV_TRAIT_VARYING : 0;
     return 0;
 }

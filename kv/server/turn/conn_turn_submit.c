@@ -166,6 +166,7 @@ kv_turn_submit(struct kv_turn_end *ending)
     ending->is_traced = !measure.begun_ns || measure.span.record;
     server->clients.waiting_count++;
     ending->conn->is_popping = turn->traits & KV_TRAIT_POP;
+    ending->conn->has_steady_replies = !(turn->traits & KV_TRAIT_VARYING);
     bool writes = begin_writes(ending, &abandon);
     if (ending->conn->has_dropped_write) {
         for (uint32_t i = 0; i < turn->batch_count; i++)
@@ -178,7 +179,7 @@ kv_turn_submit(struct kv_turn_end *ending)
     }
     if (writes)
         kv_abandon_end(&abandon);
-    ending->conn->is_popping = false;
+    ending->conn->is_popping = ending->conn->has_steady_replies = false;
     server->clients.waiting_count--;
     uint64_t ended_ns = skein_coarse_now_ns(), share_ns = (ended_ns - begun_ns) / turn->count;
     for (const struct kv_turn_entry *one = turn->entries; one < turn->entries + turn->count; one++)

@@ -4,6 +4,7 @@
 #include "kv/command/command.h"
 #include "kv/command/edition.h"
 #include "kv/machine/noop.h"
+#include "kv/server/blocking/pop.h"
 
 /* Batches with so many commands on average gain nothing from kv/server/turn/combine.h. */
 #define LONG_BATCH_COMMANDS 16u
@@ -19,6 +20,8 @@ kv_turn_traits_of(const struct kv_command *command, const struct kv_arg *argv, u
         traits |= KV_TRAIT_MESSAGE;
     if (command->takes)
         traits |= KV_TRAIT_POP;
+    if (kv_pop_may_vary(command))
+        traits |= KV_TRAIT_VARYING;
     /* Only an option can make a brief command reply at length. */
     if (!command->brief || (argc > 3 && !kv_command_replies_briefly(command, argv, argc)))
         traits |= KV_TRAIT_NOT_BRIEF;

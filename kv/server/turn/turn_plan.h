@@ -31,6 +31,7 @@ enum kv_trait {
     KV_TRAIT_TRACKING = 1 << 12,     /* its client caches keys */
     KV_TRAIT_STAMPED = 1 << 13, /* its batches are reads that must keep their order (stamps.h) */
     KV_TRAIT_POP = 1 << 14,     /* some entry is a pop (kv/server/blocking/pop.h) */
+    KV_TRAIT_VARYING = 1 << 15, /* some entry has a command with kv_pop_may_vary */
 };
 
 /* No shortcut for single commands applies to a MULTI. */

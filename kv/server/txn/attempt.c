@@ -25,10 +25,11 @@
 #include "kv/command/room.h"
 #include "kv/machine/scripting.h"
 #include "kv/machine/tap.h"
+#include "kv/server/blocking/block_session.h"
+#include "kv/server/turn/replies.h"
 #include "kv/server/turn/submit.h"
 #include "kv/server/timeouts.h"
 #include "replica/replica.h"
-#include "resp/resp_reply.h"
 #include "skein/shard.h"
 
 #define STACK_ARG_COUNT 4u
@@ -241,12 +242,12 @@ kv_attempt_fetch(struct kv_attempt *attempt)
 struct bytes
 kv_attempt_next_reply(struct kv_sub_batch *sub)
 {
-    struct kv_reply_scan scan = {.resp3 = true};
     struct bytes rest = sub->replies;
-    if (rest.count == 0 || kv_reply_scan(&scan, rest.data, rest.count, rest.count) != 1)
+    size_t bytes = kv_replies_bytes(rest, 1);
+    if (bytes == 0)
         return (struct bytes){0};
-    sub->replies = bytes_borrow(rest.data + scan.position, rest.count - scan.position);
-    return bytes_borrow(rest.data, scan.position);
+    sub->replies = bytes_borrow(rest.data + bytes, rest.count - bytes);
+    return bytes_borrow(rest.data, bytes);
 }
 
 static bool
@@ -593,7 +594,8 @@ kv_attempt_finish(struct kv_attempt *attempt)
     struct kv_txn_request *pop = commits ? kv_attempt_pop_of(attempt) : NULL;
     if (pop)
         txn_once(kv_attempt_sub(attempt, kv_layout_owner(attempt->layout, pop->pop_slot))->txn,
-                 &(struct txn_once){pop->pop_session.id, ++pop->pop_session.sequence,
+                 &(struct txn_once){pop->pop_session.id,
+                                    kv_block_session_next(&pop->pop_session, true),
                                     kv_batch_checksum(pop->call->command)});
     kv_attempt_extend(attempt);
     int rc = commits ? claim_room_for_writes(attempt) : 0;

@@ -5,7 +5,8 @@
     units_sample_test.py SKEIN [--write]
 
 They have a transaction with every kind of unit marker. They also have a session that only its renewals kept open
-in the partition of its last write. Never write the sample again once it is released.
+in the partition of its last write, and pops in a serial session, with and without a stored reply. Never write the
+sample again once it is released.
 """
 import pathlib
 import re
@@ -37,6 +38,9 @@ def write():
             assert client("SKEIN", "ONCE", session, sequence, "INCR", "{a}used") == sequence
             time.sleep(1.5 * TTL_S / USE_COUNT)
         assert client("SKEIN", "ONCE", session, USE_COUNT + 1, "INCR", "{b}renewed") == 1
+        assert client("RPUSH", "{a}jobs", 1, 2, 3, 4) == 4
+        assert [client("LPOP", "{a}jobs") for _ in range(2)] == ["1", "2"]
+        client.pipeline([("MULTI",), ("LPOP", "{a}jobs"), ("LRANGE", "{a}jobs", 0, -1), ("EXEC",)])
         client.pipeline(PLAIN)
         client.pipeline(MOVES)
         client.pipeline(PIPELINE)
@@ -52,10 +56,13 @@ with Cluster(sys.argv[1], 1, *FLAGS, started=False) as cluster:
     logs = b"".join(path.read_bytes() for path in cluster.data(1).rglob("*.wal"))
     kinds = {kind[0] for kind in re.findall(rb"\x01\0\0\0\x0f\x05\0\0\0(.)", logs, re.S)}
     assert kinds == {0, 1, 2, 3}, kinds
+    serials = {low[0] for low in re.findall(rb"([\x01-\x0f])\0{5}\xff\xff", logs)}
+    assert {2, 4, 7} <= serials, serials
     cluster.start(1)
     cluster.await_ready(1)
     cluster.check_keys(1, {"{a}used": str(USE_COUNT), "{b}renewed": "1", "{a}both": "1", "{b}both": "2", "{b}new": "3",
                            "{a}plain": str(ROUNDS), "{b}plain": str(ROUNDS), "{b}count": str(ROUNDS),
                            "{a}large": "x" * LARGE_BYTES + "y" * ROUNDS})
     with cluster.client(1) as client:
+        assert client("LRANGE", "{a}jobs", 0, -1) == ["4"]
         assert client("SMEMBERS", "{b}set") == ["1"] and client("EXISTS", "{a}set", "{a}old") == 0

@@ -457,7 +457,8 @@ sessions_keep(struct sessions *sessions, const void *reply, size_t count)
     int rc = sessions_look_up(sessions, sessions->taken_id, &value);
     skein_assert(rc == 0);
     uint64_t before = sessions_record_reply_bytes(&sessions->record);
-    if (count <= SESSIONS_REPLY_BYTES_MAX &&
+    bool is_serial = sessions->knows_serial && kept.sequence >= SESSIONS_SERIAL;
+    if (!(is_serial && kept.sequence & SESSIONS_UNSTORED) && count <= SESSIONS_REPLY_BYTES_MAX &&
         count <= SESSIONS_REPLY_BYTES_ALL_MAX - sessions->stats.reply_bytes) {
         kept.has_reply = true;
         kept.reply = bytes_borrow(reply, count);
@@ -466,7 +467,6 @@ sessions_keep(struct sessions *sessions, const void *reply, size_t count)
     last_replies_release(sessions->last_replies, sessions->taken_id);
     uint32_t data_count =
         data_reply_count(&sessions->record) + (kept.reply.count > STATUS_BYTES_MAX);
-    bool is_serial = sessions->knows_serial && kept.sequence >= SESSIONS_SERIAL;
     sessions_record_add(&sessions->record, &kept, is_serial ? 1 : SESSIONS_WINDOW);
     sessions->dropped_data_count += data_count - data_reply_count(&sessions->record);
     sessions->stats.reply_bytes += sessions_record_reply_bytes(&sessions->record) - before;

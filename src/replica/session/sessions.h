@@ -52,6 +52,9 @@
  * REPLICA_EDITION_SERIAL on, its session then remembers only the newest, so a write copies no
  * earlier replies. */
 #define SESSIONS_SERIAL UINT64_C(0xffff000000000000)
+/* With this bit in such a sequence, the session does not store the reply, which may therefore
+ * differ between replicas. They still hold it in memory (last_replies.h). */
+#define SESSIONS_UNSTORED UINT64_C(1)
 
 /* The sequences that are no write. */
 #define SESSIONS_OPEN UINT64_C(0)

@@ -162,7 +162,7 @@ window(void **state)
 static void
 serial_sessions(void **state)
 {
-    const uint64_t first = SESSIONS_SERIAL + 1;
+    const uint64_t first = SESSIONS_SERIAL + 2;
     for (int knows = 0; knows < 2; knows++) {
         struct sessions *s;
         struct sessions_stats stats;
@@ -170,11 +170,14 @@ serial_sessions(void **state)
         s->knows_serial = knows;
         assert_int_equal(open_one(s, 7, TTL_MS, 1), 0);
         assert_int_equal(write_one(s, 7, first, 100, 1), 1);
-        assert_int_equal(write_one(s, 7, first + 1, 10, 1), 1);
-        assert_int_equal(write_one(s, 7, first + 1, 10, 1), 0);
+        assert_int_equal(write_one(s, 7, first + 2, 10, 1), 1);
+        assert_int_equal(write_one(s, 7, first + 2, 10, 1), 0);
         assert_int_equal(write_one(s, 7, first, 100, 1), knows ? -SKEIN_EREPEATED : 0);
         sessions_stats(s, &stats);
         assert_int_equal(stats.reply_bytes, knows ? 10 : 110);
+        assert_int_equal(write_one(s, 7, first + 4 + SESSIONS_UNSTORED, 10, 1), 1);
+        assert_int_equal(write_one(s, 7, first + 4 + SESSIONS_UNSTORED, 10, 1),
+                         knows ? -SKEIN_EREPEATED : 0);
         sessions_close(s);
     }
 }
