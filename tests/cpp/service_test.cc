@@ -660,6 +660,92 @@ void sockets_carry_values(site &)
     EXPECT(has(THROWN(pull.recv<Event>(skein_deadline_in(SKEIN_MS))), "ETIMEDOUT"));
 }
 
+// ---- feeds ----
+
+// The data of the events that arrive within a second.
+string events_at(const string &path)
+{
+    const string url = "http://127.0.0.1" + path;
+    skein_http_request request{};
+    request.url = url.c_str();
+    string all;
+    char id[256] = "";
+    auto add = [](void *arg, const skein_http_event *event) {
+        *static_cast<string *>(arg) += event->data;
+    };
+    const int status =
+        skein_sim_follow(&request, id, sizeof id, add, &all, skein_deadline_in(SKEIN_SECOND));
+    return status == 200 ? all : std::to_string(status);
+}
+
+template <class Machine> int stream_queue(skein_http_exchange *x)
+{
+    return skein::node<Machine>().stream(x, skein::query(x, "cursor"), skein::param(x, "prefix"));
+}
+
+void records_follow_a_cursor(site &own)
+{
+    using machine = Queues<Event>;
+    skein::service<machine> service;
+    service.routes().route("GET", "/:prefix", stream_queue<machine>);
+    EXPECT(own.open(service.options, 1, "--listen=127.0.0.1:80 --partitions=2") == "");
+    await_partitions(own, 2);
+    const skein::node<machine> node(own.node);
+    string listed, read, written;
+    node.write(Add{"q", "early"});
+    EXPECT(node.read_all(Count{}, &listed).size() == 2);
+    skein::follower<machine> live = node.follow();
+    node.write(Add{"q", "a"}, {&written});
+    EXPECT(THROWN(node.write(Add{"q", "undone", 0, {}, "refuse"})) == "409 not today");
+    node.write(Add{"r", "other"});
+    EXPECT(node.read(List{"q"}, {&read}) == ids{"a", "early"});
+    node.write(Add{"q", "b", 2});
+    node.wait(written);
+
+    auto drain = [](skein::follower<machine> &&changes) {
+        ids found;
+        while (auto change = changes.next(skein_deadline_in(SKEIN_SECOND)))
+            found.push_back(change->key + " " + change->value.id);
+        return found;
+    };
+    EXPECT(drain(node.follow(listed, "q/")) == ids{"q/a a", "q/b b"});
+    EXPECT(drain(node.follow(written, "q/")) == ids{"q/b b"});
+    EXPECT(drain(node.follow(read, "q/")) == ids{"q/b b"});
+    EXPECT(live.next() && drain(node.follow(live.cursor())).size() == 2);
+    EXPECT(drain(skein::follower<machine>(std::move(live))).size() == 2);
+    EXPECT(has(THROWN(node.follow("?")), "EINVALID"));
+    EXPECT(events_at("/q?cursor=" + listed) == R"({"id":"a","rank":0}{"id":"b","rank":2})");
+    own.close();
+}
+
+struct WithRows : Queues<void> {
+    static constexpr auto feed_rows = &WithRows::jobs;
+};
+
+void a_table_emits_its_rows(site &own)
+{
+    skein::service<WithRows> service;
+    service.routes().route("GET", "/:prefix", stream_queue<WithRows>);
+    EXPECT(own.open(service.options, 1, "--listen=127.0.0.1:80") == "");
+    const skein::node<WithRows> node(own.node);
+    string cursor;
+    node.write(Add{"qq", "early"}, {&cursor});
+    node.write(Add{"qq", "other", 0, 60000});
+    node.write(Add{"q", "a", -3});
+    node.write(Take{"q"});
+    EXPECT(node.follow(cursor).next()->value.id == "other");
+    {
+        auto changes = node.follow(cursor, "q", -3);
+        auto added = changes.next(), removed = changes.next();
+        EXPECT(added->key == std::tuple("q", -3, "a") && added->value.rank == -3);
+        EXPECT(!added->is_removed && removed->is_removed && removed->key == added->key);
+    }
+    EXPECT(events_at("/q?cursor=" + cursor) ==
+           R"({"key":["q",-3,"a"],"value":{"id":"a","rank":-3,"due_ms":0}})"
+           R"({"key":["q",-3,"a"],"removed":true})");
+    own.close();
+}
+
 } // namespace
 
 int main(int, char **argv)
@@ -670,6 +756,8 @@ int main(int, char **argv)
     passes(a_snapshot_with_other_tables_is_refused);
     passes(routes_and_messages_reach_the_machine);
     passes(sockets_carry_values);
+    passes(records_follow_a_cursor);
+    passes(a_table_emits_its_rows);
     passes(new_names_wait_for_the_upgrade, 2);
     EXPECT(has(simulate(an_unknown_field_halts_the_replica), "has the unknown field flag"));
     return failure_count > 0;
