@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* What bindgen reads. tools/check-rust names the functions that it takes from these headers. */
+#include "skein/feed.h"
 #include "skein/process.h"
 #include "skein/table.h"
 #include "skein/unstable/binding.h"

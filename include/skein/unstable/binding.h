@@ -102,11 +102,15 @@ struct skein_binding_extras {
      * the process. */
     void (*merge_value)(const struct skein_bytes parts[3], struct skein_reply *out,
                         char out_why[SKEIN_WHY_BYTES_MAX]);
+    /* As in skein/machine.h. */
+    uint16_t feed_edition;
+    const char *feed_rows;
+    uint64_t feed_bytes;
 };
 
-#define SKEIN_BINDING_EXTRAS_INIT                   \
-    {                                               \
-        NULL, NULL, NULL, NULL, NULL, 0, 0, 0, NULL \
+#define SKEIN_BINDING_EXTRAS_INIT                               \
+    {                                                           \
+        NULL, NULL, NULL, NULL, NULL, 0, 0, 0, NULL, 0, NULL, 0 \
     }
 
 /* skein_binding_report_unreadable - in a callback that has stored a value in its table, report that
@@ -126,6 +130,7 @@ struct skein_gateway {
 };
 
 enum skein_gateway_kind {
+    /* If `number` is 1, the reply of these three begins with a cursor of skein/feed.h and a NUL. */
     SKEIN_GATEWAY_WRITE,
     SKEIN_GATEWAY_READ,
     /* The reply is, for each partition, a little-endian uint64_t length and that many bytes. */
@@ -169,7 +174,15 @@ enum skein_gateway_kind {
     SKEIN_GATEWAY_TRANSACTION_WRITE,
     /* The command is the body's result, as a little-endian uint16_t, and the reply is that of the
      * transaction, as a uint64_t. An empty command abandons the transaction. */
-    SKEIN_GATEWAY_TRANSACTION_END
+    SKEIN_GATEWAY_TRANSACTION_END,
+    /* Waits for records until the timeout. The command has the prefix, and the key has the
+     * cursor; with an empty cursor it does not wait. The reply has, for each record, a byte that is
+     * 1 for a removed row, and then the cursor after it, its key and its value, each after its
+     * length as a little-endian uint64_t. It ends with the byte 2 and, in the same form, the new
+     * cursor. */
+    SKEIN_GATEWAY_FEED,
+    /* skein_feed_wait. The key has the cursor. */
+    SKEIN_GATEWAY_FEED_WAIT
 };
 
 /* The caller owns a call and its bytes, and must not change them until `done`. */

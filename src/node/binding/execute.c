@@ -15,6 +15,7 @@
 #include "replica/replica.h"
 #include "replica/session/sessions.h"
 #include "replica/snapshot/backup.h"
+#include "skein/feed.h"
 #include "skein/memory.h"
 #include "skein/timer.h"
 
@@ -26,6 +27,9 @@
 #define STARTED_BYTES_MAX ((size_t)64 << 10)
 /* This limit is above any valid command_bytes_max. */
 #define REQUEST_BYTES_MAX ((size_t)64 << 20)
+/* A follower's call takes no further record once its reply has this size. */
+#define FEED_REPLY_BYTES_MAX ((size_t)256 << 10)
+#define FEED_REPLY_END 2
 
 static uint64_t
 binding_deadline_ns(void *node, uint64_t timeout_ns)
@@ -75,6 +79,19 @@ outcome_of_write(int rc)
     return rc < 0 ? -SKEIN_EUNKNOWN : 0;
 }
 
+/* Returns a copy of @reply after @cursor and its NUL, and releases @cursor. */
+static struct bytes
+join_cursor(struct skein_bytes *cursor, struct bytes reply)
+{
+    struct wire_writer both = {0};
+    wire_put_raw(&both, cursor->data, strlen((const char *)cursor->data) + 1);
+    wire_put_raw(&both, reply.data, reply.count);
+    struct bytes joined = bytes_copy(both.data, both.count);
+    wire_writer_deinit(&both);
+    skein_bytes_unref(cursor);
+    return joined;
+}
+
 struct submission {
     struct skein_node *node;
     const struct skein_gateway_call *call;
@@ -94,8 +111,16 @@ submit(void *arg, struct bytes command)
     binding_put_command(it->scratch, &request);
     request.command = it->scratch->data;
     request.command_bytes = it->scratch->count;
-    return partition_api_request(it->node->machine.partitions, &request, it->reply,
-                                 it->call->deadline_ns);
+    if (it->call->number == 0)
+        return partition_api_request(it->node->machine.partitions, &request, it->reply,
+                                     it->call->deadline_ns);
+    struct skein_bytes reply, cursor;
+    int rc = skein_feed_request(it->node, &request, &reply, &cursor, it->call->deadline_ns);
+    if (rc < 0)
+        return rc;
+    *it->reply = join_cursor(&cursor, bytes_borrow(reply.data, reply.count));
+    skein_bytes_unref(&reply);
+    return 0;
 }
 
 static int
@@ -160,7 +185,7 @@ binding_start(void *owner, struct skein_gateway_call *call, struct wire_writer *
     const struct node_versions *versions = &((struct skein_node *)owner)->versions;
     if (!versions->is_known || versions->is_mixed)
         return false;
-    if (call->kind != SKEIN_GATEWAY_WRITE || request->session || request->level ||
+    if (call->kind != SKEIN_GATEWAY_WRITE || call->number || request->session || request->level ||
         request->key_bytes + request->command_bytes > STARTED_BYTES_MAX || !root ||
         !replica_leads(root) || replica_check_unpartitioned(root) < 0 ||
         (call->edition > 1 && call->edition > replica_edition(root).machine))
@@ -197,11 +222,20 @@ read_all(struct skein_node *node, const struct skein_gateway_call *call,
          struct wire_writer *scratch, struct bytes *out_reply)
 {
     struct wire_writer replies = {0};
+    struct skein_bytes cursor;
+    int rc;
     binding_put_command(scratch, &call->request);
-    int rc = skein_partitions_read_all(node->machine.partitions, scratch->data, scratch->count,
+    if (call->number == 0) {
+        rc = skein_partitions_read_all(node->machine.partitions, scratch->data, scratch->count,
                                        collect, &replies, call->deadline_ns);
-    if (rc == 0)
-        *out_reply = bytes_copy(replies.data, replies.count);
+        if (rc == 0)
+            *out_reply = bytes_copy(replies.data, replies.count);
+    } else {
+        rc = skein_feed_read_all(node, scratch->data, scratch->count, collect, &replies, &cursor,
+                                 call->deadline_ns);
+        if (rc == 0)
+            *out_reply = join_cursor(&cursor, bytes_borrow(replies.data, replies.count));
+    }
     wire_writer_deinit(&replies);
     return rc;
 }
@@ -290,6 +324,55 @@ put_text(struct wire_writer *out, const void *data, size_t count)
     return count == 0 || !memchr(data, 0, count);
 }
 
+static void
+put_cursor(struct wire_writer *out, uint8_t kind, struct skein_feed *feed)
+{
+    const char *cursor = skein_feed_cursor(feed);
+    wire_put_u8(out, kind);
+    collect(out, cursor, strlen(cursor));
+}
+
+/* Each call opens the feed anew, so a follower that is dropped leaves nothing behind. */
+static int
+follow(struct skein_node *node, const struct skein_gateway_call *call, struct wire_writer *scratch,
+       struct bytes *out_reply)
+{
+    const struct skein_partition_request *request = &call->request;
+    struct skein_feed *feed;
+    struct skein_feed_record record;
+    if (!put_text(scratch, request->key, request->key_bytes))
+        return -SKEIN_EINVALID;
+    int rc = skein_feed_open(&feed, node, request->command, request->command_bytes,
+                             (const char *)scratch->data, call->deadline_ns);
+    if (rc < 0)
+        return rc;
+    scratch->count = 0;
+    while (request->key_bytes > 0 && scratch->count < FEED_REPLY_BYTES_MAX &&
+           (rc = skein_feed_next(feed, &record, scratch->count ? 0 : call->deadline_ns)) == 0) {
+        put_cursor(scratch, record.is_removed, feed);
+        collect(scratch, record.key.data, record.key.count);
+        collect(scratch, record.value.data, record.value.count);
+    }
+    /* An error that comes after some records is met again by the next call. */
+    if (scratch->count > 0 || rc == -SKEIN_ETIMEDOUT)
+        rc = 0;
+    if (rc == 0) {
+        put_cursor(scratch, FEED_REPLY_END, feed);
+        *out_reply = bytes_borrow(scratch->data, scratch->count);
+    }
+    skein_feed_close(feed);
+    return rc;
+}
+
+static int
+wait_for_cursor(struct skein_node *node, const struct skein_gateway_call *call,
+                struct wire_writer *scratch)
+{
+    if (!put_text(scratch, call->request.key, call->request.key_bytes))
+        return -SKEIN_EINVALID;
+    return skein_feed_wait(node, (const char *)scratch->data, call->deadline_ns);
+}
+
 static int
 manage(struct skein_node *node, const struct skein_partition_request *request,
        struct wire_writer *scratch, struct bytes *out_reply)
@@ -370,6 +453,10 @@ binding_execute(void *owner, const struct skein_gateway_call *call, struct wire_
         return wait_for_view(node, number, scratch, out_reply);
     case SKEIN_GATEWAY_EVENTS:
         return wait_for_events(node, &call->request, scratch, out_reply);
+    case SKEIN_GATEWAY_FEED:
+        return follow(node, call, scratch, out_reply);
+    case SKEIN_GATEWAY_FEED_WAIT:
+        return wait_for_cursor(node, call, scratch);
     case SKEIN_GATEWAY_MANAGE:
         return manage(node, &call->request, scratch, out_reply);
     case SKEIN_GATEWAY_READ_LOCAL:

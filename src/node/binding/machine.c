@@ -639,6 +639,9 @@ binding_init(struct binding *binding, const struct skein_binding_machine *machin
                                 .checks = checks};
     if (extras)
         binding->own = *extras;
+    binding->extras.feed_edition = binding->own.feed_edition;
+    binding->extras.feed_rows = binding->own.feed_rows;
+    binding->extras.feed_bytes = binding->own.feed_bytes;
     if (machine->next_timer_ms) {
         binding->extras.next_timer_ms = next_timer_ms;
         binding->extras.timer_command = &timer_command;

@@ -111,7 +111,7 @@ execute_in_upgrade(void *node, const struct skein_gateway_call *call, struct wir
     const struct bytes given = bytes_borrow(call->request.command, call->request.command_bytes);
     bool is_write =
         call->kind == SKEIN_GATEWAY_WRITE || call->kind == SKEIN_GATEWAY_TRANSACTION_WRITE;
-    if (run->fleet.has_only_new || given.count == 0 ||
+    if (run->fleet.has_only_new || given.count == 0 || call->kind == SKEIN_GATEWAY_FEED ||
         call->kind == SKEIN_GATEWAY_TRANSACTION_END || (is_write && port->binding != &run->old))
         return binding_node_ops.execute(node, call, scratch, out_reply);
     enum skein_binding_type type = is_write ? SKEIN_BINDING_COMMAND : SKEIN_BINDING_QUERY;

@@ -63,6 +63,9 @@ pub enum Reason {
     /// A step of a [transaction](crate::Node::transact) has met a conflict. Return this error from
     /// the body, which is then run again.
     Conflict,
+    /// The [cursor](crate::Cursor) is too old, or from before a restore. Read the state again, and
+    /// follow from the cursor of that read.
+    Trimmed,
 }
 
 impl Error {
@@ -80,6 +83,7 @@ impl Error {
     pub(crate) fn of(status: c_int, kind: sys::skein_gateway_kind, message: &[u8]) -> Self {
         let code = status.unsigned_abs();
         let is_operation = kind == sys::SKEIN_GATEWAY_MANAGE;
+        let is_feed = matches!(kind, sys::SKEIN_GATEWAY_FEED | sys::SKEIN_GATEWAY_FEED_WAIT);
         let is_write = is_operation
             || matches!(
                 kind,
@@ -93,7 +97,11 @@ impl Error {
             sys::SKEIN_EMOVED if kind == sys::SKEIN_GATEWAY_READ_LOCAL => {
                 Reason::Invalid("a partitioned cluster has no local state to read".into())
             }
-            sys::SKEIN_EAGAIN if kind >= sys::SKEIN_GATEWAY_TRANSACTION_BEGIN => Reason::Conflict,
+            sys::SKEIN_EINVALID if is_feed => Reason::Invalid("the cursor is malformed".into()),
+            sys::SKEIN_ETRIMMED => Reason::Trimmed,
+            sys::SKEIN_EAGAIN if kind >= sys::SKEIN_GATEWAY_TRANSACTION_BEGIN && !is_feed => {
+                Reason::Conflict
+            }
             sys::SKEIN_ENOLEADER => Reason::NoLeader,
             sys::SKEIN_EUNKNOWN | sys::SKEIN_ETIMEDOUT => Reason::NoAnswer,
             sys::SKEIN_EBUSY => Reason::Busy,
@@ -158,6 +166,7 @@ impl fmt::Display for Reason {
             Self::SessionExpired => "the session is closed or has expired",
             Self::Repeated => "the session has passed this sequence number, and kept no reply",
             Self::Conflict => "the transaction has met a conflict",
+            Self::Trimmed => "the cursor is too old, or from before a restore",
             Self::TooLarge => "the command is too large",
             Self::Invalid(text)
             | Self::Failed(text)

@@ -9,6 +9,7 @@
 //! | write the state machine | [`Service`], whose [`State`] is a value or a [`Table`] |
 //! | make it a program | [`run`] |
 //! | write, read and wait for changes | [`Node`], and [`Error`] for what became of a write |
+//! | follow every change from a cursor | [`Service::FEED_EDITION`] and [`Node::follow`] |
 //! | follow the leader, the members and events | [`Node::views`] and [`Node::events`] |
 //! | invite nodes, manage the cluster and check roles | [`Node::invite`], [`Node::manage`] and [`Node::token_role`] |
 //! | work while offline | [`Node::read_local`] and [`Node::link`] |
@@ -84,6 +85,7 @@
 mod cluster;
 pub mod encoding;
 mod error;
+mod feed;
 mod ffi;
 mod gateway;
 mod key;
@@ -103,6 +105,7 @@ mod versions;
 
 pub use cluster::{Event, Events, Member, View, Views};
 pub use error::{Error, Reason};
+pub use feed::{Change, Cursor, Follower};
 pub use gateway::Call;
 pub use key::{Key, Lookup, WriteKey};
 pub use manage::{Freshness, Link, Role};

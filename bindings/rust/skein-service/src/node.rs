@@ -126,15 +126,25 @@ impl<S: Service> Node<S> {
         sequence: u64,
         command: &S::Command,
     ) -> Call<S::Reply> {
-        let mut raw = self.call(sys::SKEIN_GATEWAY_WRITE);
+        let raw = self.call(sys::SKEIN_GATEWAY_WRITE);
+        self.send_once(raw, (session, sequence), command, decode_reply)
+    }
+
+    pub(crate) fn send_once<T>(
+        &self,
+        mut raw: sys::skein_gateway_call,
+        (session, sequence): (Session, u64),
+        command: &S::Command,
+        decode: fn(&[u8]) -> Result<T, Error>,
+    ) -> Call<T> {
         // The library takes this for "no session", and would apply every repeat.
         if session.0 == 0 {
             let error = Error::invalid("0 is no session; get one from open_session");
-            return Call::new(&self.gateway, raw, Err(error), decode_reply);
+            return Call::new(&self.gateway, raw, Err(error), decode);
         }
         raw.request.session = session.0;
         raw.request.sequence = sequence;
-        self.send(raw, command, decode_reply)
+        self.send(raw, command, decode)
     }
 
     /// Opens a session, which expires after `lifetime` without a write: from a second to a week.
@@ -176,15 +186,7 @@ impl<S: Service> Node<S> {
     pub fn read_all(&self, query: &S::Query) -> Call<Vec<S::Answer>> {
         let raw = self.call(sys::SKEIN_GATEWAY_READ_ALL);
         let request = encode(query, None).map(|(request, _)| request);
-        Call::new(&self.gateway, raw, request, |mut bytes| {
-            let mut answers = Vec::new();
-            while let Some((length, rest)) = bytes.split_first_chunk() {
-                let answer;
-                (answer, bytes) = rest.split_at(u64::from_le_bytes(*length) as usize);
-                answers.push(decode_answer(answer)?);
-            }
-            Ok(answers)
-        })
+        Call::new(&self.gateway, raw, request, decode_answers)
     }
 
     /// Follows the answer to a query as it changes.
@@ -339,7 +341,7 @@ pub(crate) fn nanos(duration: Duration) -> u64 {
 }
 
 /// Also returns the value as the replicas will see it, which is what decides its routing.
-fn encode<T>(value: &T, routing: Option<fn(&T) -> String>) -> Result<(Request, T), Error>
+pub(crate) fn encode<T>(value: &T, routing: Option<fn(&T) -> String>) -> Result<(Request, T), Error>
 where
     T: Serialize + DeserializeOwned,
 {
@@ -365,12 +367,28 @@ fn decode_value<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Reason> {
     }
 }
 
-fn decode_reply<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Error> {
+pub(crate) fn decode_reply<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Error> {
     decode_value(bytes).map_err(Error::ReplyLost)
 }
 
 pub(crate) fn decode_answer<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Error> {
     decode_value(bytes).map_err(Error::NotApplied)
+}
+
+/// Takes a part that follows its length from the front of a reply.
+pub(crate) fn take_part<'a>(bytes: &mut &'a [u8]) -> &'a [u8] {
+    let (length, rest) = bytes.split_first_chunk().expect("the reply has a length");
+    let part;
+    (part, *bytes) = rest.split_at(u64::from_le_bytes(*length) as usize);
+    part
+}
+
+pub(crate) fn decode_answers<T: DeserializeOwned>(mut bytes: &[u8]) -> Result<Vec<T>, Error> {
+    let mut answers = Vec::new();
+    while !bytes.is_empty() {
+        answers.push(decode_answer(take_part(&mut bytes))?);
+    }
+    Ok(answers)
 }
 
 pub(crate) fn decode_number(bytes: &[u8]) -> Result<u64, Error> {
@@ -397,7 +415,7 @@ impl<'de> Deserialize<'de> for Session {
 /// second. The node looks for that in at most a twentieth of its time, so a thousand idle watches
 /// delay an answer by up to 100 ms. In a partitioned cluster it asks every 50 ms, and less often if
 /// there are many watches. So it skips answers that were soon replaced. If you need every change,
-/// number the changes in the state, and query those after the last that you saw.
+/// use [`Node::follow`].
 pub struct Watch<S: Service> {
     node: Node<S>,
     request: Result<Request, Error>,

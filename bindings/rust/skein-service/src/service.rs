@@ -37,6 +37,17 @@ pub trait Service: Sized + 'static {
     /// raises its edition and gives that, so that they begin only when all nodes know them.
     const TRANSACTION_EDITION: u16 = 0;
 
+    /// The first [`EDITION`](Self::EDITION) that has a [feed](crate::Node::follow), or 0 for none. A
+    /// new program gives 1. A version that adds a feed raises its edition and gives that. Later
+    /// versions must keep this and [`FEED_ROWS`](Self::FEED_ROWS) as they are.
+    const FEED_EDITION: u16 = 0;
+
+    /// Whether a [`Table`] emits each entry that is inserted or removed, without [`Context::emit`].
+    const FEED_ROWS: bool = false;
+
+    /// How many bytes of records each partition retains, up to 64 MiB. 0 selects 4 MiB.
+    const FEED_BYTES: u64 = 0;
+
     /// For a state that was a value and is now a [`Table`]: fills the empty table from the value's
     /// bytes, which [`encoding::decode`] reads. It runs when a node loads a backup or a checkpoint
     /// of the earlier version. That cannot read a table, so the two must not run together.

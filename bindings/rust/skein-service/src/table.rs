@@ -40,6 +40,9 @@ pub enum Refused {
     NotEncodable,
     /// The entry has another [routing key](crate::Routing) than the command.
     OtherPartition,
+    /// A record was [emitted](crate::Context::emit) in a query, or without a
+    /// [`FEED_EDITION`](crate::Service::FEED_EDITION).
+    NoFeed,
 }
 
 impl<K, V> Table<K, V> {
@@ -331,6 +334,7 @@ impl fmt::Display for Refused {
             Self::TooLarge => "the key or the value is too large",
             Self::NotEncodable => "the value cannot be encoded",
             Self::OtherPartition => "the entry has another routing key than the command",
+            Self::NoFeed => "only a command of a service with a feed can emit",
         })
     }
 }
@@ -347,7 +351,12 @@ impl Serialize for Refused {
 impl<'de> Deserialize<'de> for Refused {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let name = String::deserialize(deserializer)?;
-        let all = [Self::TooLarge, Self::NotEncodable, Self::OtherPartition];
+        let all = [
+            Self::TooLarge,
+            Self::NotEncodable,
+            Self::OtherPartition,
+            Self::NoFeed,
+        ];
         let known = all.into_iter().find(|one| format!("{one:?}") == name);
         known.ok_or_else(|| D::Error::custom(format_args!("unknown refusal {name:?}")))
     }

@@ -53,6 +53,13 @@ pub(crate) fn extras<S: Service>(description: &[u8]) -> sys::skein_binding_extra
         state_tag: hash(&Schema::of::<Stored<S>>().encode(String::new)) as u16,
         transaction_edition: S::TRANSACTION_EDITION.into(),
         merge_value: S::MERGE.is_some().then_some(merge_value::<S>),
+        feed_edition: S::FEED_EDITION,
+        feed_rows: if S::FEED_ROWS {
+            c"".as_ptr()
+        } else {
+            std::ptr::null()
+        },
+        feed_bytes: S::FEED_BYTES,
     }
 }
 

@@ -31,30 +31,10 @@ pub const SKEIN_ESESSION: skein_error = 4118;
 pub const SKEIN_ESTALE: skein_error = 4119;
 pub const SKEIN_EREPEATED: skein_error = 4120;
 pub const SKEIN_EMOVED: skein_error = 4121;
+pub const SKEIN_ETRIMMED: skein_error = 4122;
 pub type skein_error = ::core::ffi::c_uint;
 extern "C" {
     pub fn skein_error_text(code: ::core::ffi::c_int) -> *const ::core::ffi::c_char;
-}
-#[repr(C)]
-#[derive(Debug, Copy, Clone)]
-pub struct skein_list {
-    pub next: *mut skein_list,
-    pub prev: *mut skein_list,
-}
-impl Default for skein_list {
-    fn default() -> Self {
-        let mut s = ::core::mem::MaybeUninit::<Self>::uninit();
-        unsafe {
-            ::core::ptr::write_bytes(s.as_mut_ptr(), 0, 1);
-            s.assume_init()
-        }
-    }
-}
-extern "C" {
-    pub fn skein_wall_ns() -> u64;
-}
-extern "C" {
-    pub fn skein_crash(message: *const ::core::ffi::c_char);
 }
 #[repr(C)]
 #[derive(Debug, Copy, Clone)]
@@ -79,6 +59,100 @@ impl Default for skein_bytes {
 }
 extern "C" {
     pub fn skein_bytes_unref(bytes: *mut skein_bytes);
+}
+#[repr(C)]
+pub struct skein_public_key {
+    pub bytes: [u8; 32usize],
+}
+impl Default for skein_public_key {
+    fn default() -> Self {
+        let mut s = ::core::mem::MaybeUninit::<Self>::uninit();
+        unsafe {
+            ::core::ptr::write_bytes(s.as_mut_ptr(), 0, 1);
+            s.assume_init()
+        }
+    }
+}
+extern "C" {
+    pub fn skein_wall_ns() -> u64;
+}
+#[repr(C)]
+pub struct skein_command {
+    pub index: u64,
+    pub time_ms: u64,
+    pub data: *const ::core::ffi::c_void,
+    pub count: usize,
+    pub reserved: [u64; 2usize],
+}
+impl Default for skein_command {
+    fn default() -> Self {
+        let mut s = ::core::mem::MaybeUninit::<Self>::uninit();
+        unsafe {
+            ::core::ptr::write_bytes(s.as_mut_ptr(), 0, 1);
+            s.assume_init()
+        }
+    }
+}
+#[repr(C)]
+#[derive(Debug, Copy, Clone)]
+pub struct skein_reply {
+    _unused: [u8; 0],
+}
+extern "C" {
+    pub fn skein_reply_put(reply: *mut skein_reply, data: *const ::core::ffi::c_void, count: usize);
+}
+pub const SKEIN_READ_LINEARIZABLE: skein_read_level = 0;
+pub const SKEIN_READ_LEASE: skein_read_level = 1;
+pub const SKEIN_READ_FOLLOWER: skein_read_level = 2;
+pub const SKEIN_READ_STALE: skein_read_level = 3;
+pub type skein_read_level = ::core::ffi::c_uint;
+#[repr(C)]
+pub struct skein_partition_request {
+    pub key: *const ::core::ffi::c_void,
+    pub command: *const ::core::ffi::c_void,
+    pub key_bytes: usize,
+    pub command_bytes: usize,
+    pub write: bool,
+    pub level: skein_read_level,
+    pub stale_ns: u64,
+    pub session: u64,
+    pub sequence: u64,
+    pub reserved: [u64; 2usize],
+}
+impl Default for skein_partition_request {
+    fn default() -> Self {
+        let mut s = ::core::mem::MaybeUninit::<Self>::uninit();
+        unsafe {
+            ::core::ptr::write_bytes(s.as_mut_ptr(), 0, 1);
+            s.assume_init()
+        }
+    }
+}
+extern "C" {
+    pub fn skein_feed_emit(
+        key: *const ::core::ffi::c_void,
+        key_bytes: usize,
+        data: *const ::core::ffi::c_void,
+        count: usize,
+    ) -> ::core::ffi::c_int;
+}
+#[repr(C)]
+#[derive(Debug, Copy, Clone)]
+pub struct skein_list {
+    pub next: *mut skein_list,
+    pub prev: *mut skein_list,
+}
+impl Default for skein_list {
+    fn default() -> Self {
+        let mut s = ::core::mem::MaybeUninit::<Self>::uninit();
+        unsafe {
+            ::core::ptr::write_bytes(s.as_mut_ptr(), 0, 1);
+            s.assume_init()
+        }
+    }
+}
+extern "C" {
+    pub fn skein_crash(message: *const ::core::ffi::c_char);
 }
 #[repr(C)]
 #[derive(Debug, Copy, Clone)]
@@ -158,49 +232,6 @@ pub const SKEIN_LOG_WARN: skein_log_level = 2;
 pub const SKEIN_LOG_ERROR: skein_log_level = 3;
 pub const SKEIN_LOG_OFF: skein_log_level = 4;
 pub type skein_log_level = ::core::ffi::c_uint;
-#[repr(C)]
-pub struct skein_public_key {
-    pub bytes: [u8; 32usize],
-}
-impl Default for skein_public_key {
-    fn default() -> Self {
-        let mut s = ::core::mem::MaybeUninit::<Self>::uninit();
-        unsafe {
-            ::core::ptr::write_bytes(s.as_mut_ptr(), 0, 1);
-            s.assume_init()
-        }
-    }
-}
-#[repr(C)]
-pub struct skein_command {
-    pub index: u64,
-    pub time_ms: u64,
-    pub data: *const ::core::ffi::c_void,
-    pub count: usize,
-    pub reserved: [u64; 2usize],
-}
-impl Default for skein_command {
-    fn default() -> Self {
-        let mut s = ::core::mem::MaybeUninit::<Self>::uninit();
-        unsafe {
-            ::core::ptr::write_bytes(s.as_mut_ptr(), 0, 1);
-            s.assume_init()
-        }
-    }
-}
-#[repr(C)]
-#[derive(Debug, Copy, Clone)]
-pub struct skein_reply {
-    _unused: [u8; 0],
-}
-extern "C" {
-    pub fn skein_reply_put(reply: *mut skein_reply, data: *const ::core::ffi::c_void, count: usize);
-}
-pub const SKEIN_READ_LINEARIZABLE: skein_read_level = 0;
-pub const SKEIN_READ_LEASE: skein_read_level = 1;
-pub const SKEIN_READ_FOLLOWER: skein_read_level = 2;
-pub const SKEIN_READ_STALE: skein_read_level = 3;
-pub type skein_read_level = ::core::ffi::c_uint;
 pub const SKEIN_ROLE_NONE: skein_role = 0;
 pub const SKEIN_ROLE_OBSERVER: skein_role = 1;
 pub const SKEIN_ROLE_MONITOR: skein_role = 2;
@@ -268,28 +299,6 @@ extern "C" {
         visit: skein_table_visit_fn,
         arg: *mut ::core::ffi::c_void,
     ) -> ::core::ffi::c_int;
-}
-#[repr(C)]
-pub struct skein_partition_request {
-    pub key: *const ::core::ffi::c_void,
-    pub command: *const ::core::ffi::c_void,
-    pub key_bytes: usize,
-    pub command_bytes: usize,
-    pub write: bool,
-    pub level: skein_read_level,
-    pub stale_ns: u64,
-    pub session: u64,
-    pub sequence: u64,
-    pub reserved: [u64; 2usize],
-}
-impl Default for skein_partition_request {
-    fn default() -> Self {
-        let mut s = ::core::mem::MaybeUninit::<Self>::uninit();
-        unsafe {
-            ::core::ptr::write_bytes(s.as_mut_ptr(), 0, 1);
-            s.assume_init()
-        }
-    }
 }
 #[repr(C)]
 pub struct skein_node_status {
@@ -597,6 +606,9 @@ pub struct skein_binding_extras {
             out_why: *mut ::core::ffi::c_char,
         ),
     >,
+    pub feed_edition: u16,
+    pub feed_rows: *const ::core::ffi::c_char,
+    pub feed_bytes: u64,
 }
 impl Default for skein_binding_extras {
     fn default() -> Self {
@@ -650,6 +662,8 @@ pub const SKEIN_GATEWAY_TRANSACTION_BEGIN: skein_gateway_kind = 15;
 pub const SKEIN_GATEWAY_TRANSACTION_READ: skein_gateway_kind = 16;
 pub const SKEIN_GATEWAY_TRANSACTION_WRITE: skein_gateway_kind = 17;
 pub const SKEIN_GATEWAY_TRANSACTION_END: skein_gateway_kind = 18;
+pub const SKEIN_GATEWAY_FEED: skein_gateway_kind = 19;
+pub const SKEIN_GATEWAY_FEED_WAIT: skein_gateway_kind = 20;
 pub type skein_gateway_kind = ::core::ffi::c_uint;
 #[repr(C)]
 pub struct skein_gateway_call {

@@ -8,6 +8,7 @@ mod cluster;
 mod determinism;
 mod encoding;
 mod faults;
+mod feeds;
 mod services;
 mod soundness;
 mod tables;
