@@ -334,6 +334,15 @@ test_damaged_value_is_a_failure(void **state)
     assert_int_equal(one.ops->failure(one.machine, why), 0);
     call(&one, "get key");
     assert_int_equal(one.ops->failure(one.machine, why), -SKEIN_ECORRUPT);
+    close_one(&one);
+    /* A script of release 0.1.0 ends, and does not read the reply that the error has cut short. */
+    one = open_one(dir, KV_STORE_LMDB);
+    call(&one, "eval return(redis.call('mget',KEYS[1],KEYS[2])) 2 a key");
+    assert_int_equal(one.ops->failure(one.machine, why), -SKEIN_ECORRUPT);
+    close_one(&one);
+    one = open_one(dir, KV_STORE_LMDB);
+    call(&one, "eval return(redis.call('incr',KEYS[1])) 1 key");
+    assert_int_equal(one.ops->failure(one.machine, why), -SKEIN_ECORRUPT);
     assert_int_equal(persist(&one, "n"), -SKEIN_ECORRUPT);
     close_one(&one);
 }

@@ -101,6 +101,9 @@ on_command(struct script *script, const struct kv_arg *argv, uint32_t argc,
         }
         exec->returned_bytes = inner.returned_bytes;
     }
+    /* After an error of the table, such as a miss in a dry run, the reply is cut short. */
+    if (exec->keys->failure)
+        return script_fail(script, "the data cannot be read");
     *out_reply = (struct kv_arg){host->reply.data, host->reply.count};
     return script_charge(script, (exec->keys->worked_bytes - worked_bytes) / SCRIPT_STEP_BYTES);
 }
