@@ -42,9 +42,27 @@
 /* Scripts run ahead of the entry in flight (resolve.h) only if a sync takes at least this long.
  * With faster syncs, replaying that entry costs more time than running ahead saves. */
 #define SLOW_SYNC_NS (4 * MS_NS)
+/* While the log is busy, a slow disk still gets an entry this often, up to so many in flight. */
+#define SLOW_ENTRY_NS (25 * MS_NS)
+#define SLOW_WRITES_AHEAD 16u
 /* The most bytes of requests that the leader executes (resolves) for one entry. This bounds the
  * time that it takes to read them. */
 #define RESOLVED_BYTES_MAX ((size_t)16 << 20)
+
+/* Whether @request is a script that waits for a transaction's lock, and so cannot run until that
+ * transaction's release has been applied. @released is the holder whose release was queued last. If
+ * the script shared that entry, it would be parked again, and lose its turn to the next LOCK. */
+static bool
+awaits_release(const struct request *request, uint64_t *released)
+{
+    if (request->in_session && txn_is_request(request->command)) {
+        if (txn_has_op(request->command, TXN_COMMIT) || txn_has_op(request->command, TXN_ABORT))
+            *released = request->wait.blocker;
+        return false;
+    }
+    return request->wait.blocker == *released &&
+           (request->resolve_need == RESOLVE_YES || request->resolve_need == RESOLVE_LONG);
+}
 
 /* Returns how many writes at the front of the queue may share one entry, and sets @out_bytes to
  * that entry's minimum size. The writes stay in the queue. A script is logged as its effects, whose
@@ -53,12 +71,15 @@ static uint32_t
 measure(struct replica *replica, bool classifies, size_t *out_bytes)
 {
     uint32_t count = 0;
+    uint64_t released = 0;
     size_t bytes = ENTRY_HEADER_BYTES, resolved_bytes = 0;
     list_for_each (link, &replica->queue) {
         struct request *request = LIST_ENTRY(link, struct request, link);
         if (request->kind != REPLICA_WRITE)
             continue;
         if (bytes >= FULL_ENTRY_BYTES || resolved_bytes >= RESOLVED_BYTES_MAX)
+            break;
+        if (request->wait.blocker && awaits_release(request, &released))
             break;
         if (classifies)
             resolve_classify(replica, request);
@@ -333,6 +354,20 @@ awaits_clocks(struct replica *replica, uint64_t now_ns)
     return now_ns - replica->leader_since_ns < CLOCKS_NS && trusted_time_ms(replica) == 0;
 }
 
+/* Returns whether the next entry should collect more requests, because REPLICA_WRITES_AHEAD log
+ * writes are in flight (group commit). An entry that waits for the first of them to end just misses
+ * the second one's sync, and so takes three syncs. Only fast disks can afford that. */
+static bool
+awaits_log(struct replica *replica, uint64_t now_ns)
+{
+    if (replica->writes.ahead < REPLICA_WRITES_AHEAD)
+        return false;
+    if (replica->writes.ahead >= SLOW_WRITES_AHEAD || list_is_empty(&replica->proposals))
+        return true;
+    const struct proposal *last = LIST_ENTRY(replica->proposals.prev, struct proposal, link);
+    return group_commit_until(replica, last->begun_ns + SLOW_ENTRY_NS, now_ns);
+}
+
 static void
 propose_or_forward(struct replica *replica, uint64_t now_ns)
 {
@@ -350,11 +385,8 @@ propose_or_forward(struct replica *replica, uint64_t now_ns)
     if (drains || !list_is_empty(&replica->parking.parked) || replica->parking.claim_count > 0)
         txn_arrange_queue(replica);
     request_admit_writes(replica);
-    /* Propose nothing while REPLICA_WRITES_AHEAD log writes are in flight, so that the next entry
-     * collects more requests (group commit). */
     int rc = 1;
-    for (uint32_t i = 0;
-         i < TURN_ENTRIES && rc == 1 && replica->writes.ahead < REPLICA_WRITES_AHEAD; i++) {
+    for (uint32_t i = 0; i < TURN_ENTRIES && rc == 1 && !awaits_log(replica, now_ns); i++) {
         /* Check the queue again, because making the previous entry may have suspended, and writes
          * that arrived meanwhile have not been admitted yet. */
         if (i > 0)

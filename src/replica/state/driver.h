@@ -91,7 +91,7 @@ struct replica_writes {
 };
 
 /* Once this many log writes with entries are in flight, new proposals are batched instead of
- * proposed at once. */
+ * proposed at once (propose.c). */
 #define REPLICA_WRITES_AHEAD 2u
 
 #endif
