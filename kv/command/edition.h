@@ -30,19 +30,20 @@
 
 #define KV_EDITION 9u
 #define KV_EDITION_REDIS_8 6u
-#define KV_EDITION_WEIGH 7u   /* KV_INTERNAL_WEIGH */
-#define KV_EDITION_TIMED 7u   /* a leader discards any batch that takes too long */
-#define KV_EDITION_RETRIES 7u /* what Redis 8.6 and 8.8 add */
-#define KV_EDITION_REPEATS 7u /* a write that repeats large keys is refused */
-#define KV_EDITION_TRACE 7u   /* kv_context.is_traced */
-#define KV_EDITION_JOINED 7u  /* kv_context.is_joined */
-#define KV_EDITION_ORDER 8u   /* a forwarded transaction names a view */
-#define KV_EDITION_BOUNDED 8u /* the rules above for repeated and expired keys */
-#define KV_EDITION_DIVIDED 8u /* a leader discards a pipeline that lacks memory */
-#define KV_EDITION_MARKS 9u   /* kv/machine/keyspace/watched.h */
-#define KV_EDITION_DRAWS 9u   /* SPOP counts its draws */
-#define KV_EDITION_UNITS 9u   /* kv/machine/unit.h */
-#define KV_EDITION_SINCE 9u   /* kv/machine/since.h */
+#define KV_EDITION_WEIGH 7u    /* KV_INTERNAL_WEIGH */
+#define KV_EDITION_TIMED 7u    /* a leader discards any batch that takes too long */
+#define KV_EDITION_RETRIES 7u  /* what Redis 8.6 and 8.8 add */
+#define KV_EDITION_REPEATS 7u  /* a write that repeats large keys is refused */
+#define KV_EDITION_TRACE 7u    /* kv_context.is_traced */
+#define KV_EDITION_JOINED 7u   /* kv_context.is_joined */
+#define KV_EDITION_ORDER 8u    /* a forwarded transaction names a view */
+#define KV_EDITION_BOUNDED 8u  /* the rules above for repeated and expired keys */
+#define KV_EDITION_DIVIDED 8u  /* a leader discards a pipeline that lacks memory */
+#define KV_EDITION_MARKS 9u    /* kv/machine/keyspace/watched.h */
+#define KV_EDITION_DRAWS 9u    /* SPOP counts its draws */
+#define KV_EDITION_UNITS 9u    /* kv/machine/unit.h */
+#define KV_EDITION_RECEIPTS 9u /* kv/server/txn/receipt.c */
+#define KV_EDITION_SINCE 9u    /* kv/machine/since.h */
 #define KV_EDITION_IFEQ 2u
 #define KV_EDITION_SCRIPT 2u
 #define KV_EDITION_WATCH 2u

@@ -28,6 +28,9 @@ struct kv_txn_views {
     /* The last views that other servers reported, indexed by partition id modulo the array's
      * size. */
     uint64_t told[KV_TXN_VIEW_COUNT];
+    uint64_t surveyed_ns; /* when the leaders were last asked for their versions */
+    bool is_surveying;
+    struct skein_waitq surveyed;
 };
 
 struct kv_server_txn {

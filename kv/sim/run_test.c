@@ -141,6 +141,8 @@ static void
 slow_disks_and_hot_keys_are_no_faults(void **state)
 {
     RUN("hot=on,sync-ms=100,accounts=12", .seed = 3, .seconds = 18, .client_count = 1);
+    RUN("hot=on,sync-ms=200,accounts=12", .seed = 4, .seconds = 18,
+        .client_count = 1); /* scripts */
     RUN("hot=on,sync-ms=300,accounts=100000", .seed = 4, .seconds = 18, .client_count = 1);
 }
 

@@ -16,14 +16,24 @@
  * 4. The answer is "void" (never applied) only if the replica has no record of the write, and
  *    cannot have missed or dropped that record.
  * 5. Only a void write is sent again, and then with a new number.
+ *
+ * A write that another node runs in a transaction is recorded by a *receipt* instead, when one
+ * participant commits (replica/locks/protocol.h).
  */
 
 #define OUTCOME_REPLY_BYTES_MAX ((size_t)1 << 20)
 #define OUTCOME_INQUIRY_BYTES 32u
 
 /* The first byte of an inquiry's answer, which is never OUTCOME_POISON. The write's reply follows
- * OUTCOME_APPLIED. */
-enum write_outcome { OUTCOME_UNDECIDED, OUTCOME_VOID, OUTCOME_APPLIED, OUTCOME_POISON };
+ * OUTCOME_APPLIED. OUTCOME_PENDING says that a transaction with the write's receipt has not ended.
+ */
+enum write_outcome {
+    OUTCOME_UNDECIDED,
+    OUTCOME_VOID,
+    OUTCOME_APPLIED,
+    OUTCOME_POISON,
+    OUTCOME_PENDING
+};
 
 struct peer_table;
 struct replica_options;
@@ -45,6 +55,10 @@ uint64_t outcome_index(const struct replica *replica);
  * write of @stamp. @index is an outcome_index from before that write was sent. */
 void outcome_inquire(struct order_origin *origin, struct order_stamp stamp, uint64_t index,
                      uint8_t out_body[OUTCOME_INQUIRY_BYTES]);
+
+/* outcome_fetch - make the body of a CONTROL_INQUIRY that only asks for the recorded reply of
+ * @stamp, which may be another origin's. It has the index 0, and its answer is never "void". */
+void outcome_fetch(struct order_stamp stamp, uint8_t out_body[OUTCOME_INQUIRY_BYTES]);
 
 /* outcome_read - return the outcome of @write according to @answer. A write that was never applied,
  * but may have crashed or hung its leader, is OUTCOME_POISON, because it would do the same to the

@@ -492,6 +492,20 @@ validate_sub_batch(struct kv_attempt *attempt, struct kv_sub_batch *sub, bool ch
     return rc;
 }
 
+/* An attempt that has its locks needs one commit to abort and two to succeed, so its deadline does
+ * not cut the final LOCK short. */
+static int
+prepare_in_time(struct txn *txn)
+{
+    uint64_t deadline_ns = txn->deadline_ns;
+    if (txn->phase == TXN_PHASE_LOCKING)
+        txn->deadline_ns =
+            amount_max(deadline_ns, skein_deadline_in(2 * txn->coordinator->commit_ns));
+    int rc = txn_prepare(txn);
+    txn->deadline_ns = deadline_ns;
+    return rc;
+}
+
 /* Runs the final LOCK, in which a partition may do a trial run of the writes. A trial blocks the
  * partition for a time that depends only on the data. So a trial that times out is repeated once
  * with ample time, and the commit gets enough time to do the same work again. */
@@ -500,7 +514,7 @@ prepare(struct kv_attempt *attempt)
 {
     uint64_t begun_ns = skein_now_ns();
     bool has_trial = false, is_trial_late = false, may_trial_be_long = false;
-    int rc = txn_prepare(attempt->txn);
+    int rc = prepare_in_time(attempt->txn);
     for (uint32_t i = 0; i < attempt->used_count; i++) {
         const struct kv_sub_batch *sub = attempt->used[i];
         has_trial |= is_weighed(sub);
@@ -598,7 +612,9 @@ kv_attempt_finish(struct kv_attempt *attempt)
                                     kv_block_session_next(&pop->pop_session, true),
                                     kv_batch_checksum(pop->call->command)});
     kv_attempt_extend(attempt);
-    int rc = commits ? claim_room_for_writes(attempt) : 0;
+    int rc = commits ? kv_attempt_add_receipts(attempt) : 0;
+    if (rc == 0 && commits)
+        rc = claim_room_for_writes(attempt);
     if (rc == 0 && commits)
         rc = kv_attempt_store_writes(attempt);
     if (rc < 0)
@@ -746,9 +762,9 @@ kv_attempt_run(struct kv_attempt *attempt)
     attempt->is_guard_broken = attempt->awaits_pruning = attempt->is_unconfirmed = false;
     attempt->has_peeked = attempt->advances_time = attempt->grows = false;
     attempt->valid_until_ms = UINT64_MAX;
-    bool is_divided = kv_attempt_is_divisible(attempt);
+    bool is_divided = attempt->pieces || kv_attempt_is_divisible(attempt);
     for (uint32_t i = 0; i < attempt->request_count; i++)
-        attempt->requests[i]->reply.count = 0;
+        attempt->requests[i]->reply.count = attempt->requests[i]->receipt.pieces.count = 0;
     rc = is_divided ? kv_attempt_divide(attempt) : kv_attempt_execute(attempt);
     if (rc == -SKEIN_EEXIST) {
         reply->count = 0;
@@ -807,6 +823,7 @@ kv_txn_init(struct kv_server *server)
     server->txn.coordinator =
         (struct txn_coordinator){call_all, await_map, kv_txn_timeouts, has_live_leader};
     skein_waitq_init(&server->txn.serving.ended);
+    skein_waitq_init(&server->txn.views.surveyed);
 }
 
 void

@@ -18,6 +18,7 @@
  *   divide.c    each partition executes its sub-batch of the commands
  *   execute.c   this node executes the commands, on the table of remote.c
  *   units.c     the markers that tell the clients' commands apart in the writes
+ *   receipt.c   what the commit records for the senders of forwarded requests
  *   large.c     the time and the writes of such an attempt, if its collections are large
  *
  * Functions that suspend return as those of replica/txn/coordinator.h.
@@ -43,6 +44,8 @@ struct kv_sub_batch {
     bool changes_version; /* the writes include KV_INSTALL_NEW_VERSION */
     struct bytes replies; /* the unread replies of the last round, as a view */
     struct kv_unit unit;  /* the unit of the last command in `writes` */
+    /* The commands of a divided attempt, and those of them that earlier requests have added. */
+    uint32_t command_count, earlier_count;
 };
 
 struct kv_units {
@@ -104,6 +107,8 @@ struct kv_attempt {
     bool awaits_pruning;
 
     struct kv_units units; /* each run of the commands begins them anew */
+    /* Set if another node has committed the request, so that only its replies are to be merged. */
+    const struct kv_pieces *pieces;
 };
 
 /* What a partition says about the time of an answer (kv/machine/txn_commands.h). */
@@ -246,6 +251,16 @@ void kv_attempt_ask_views(struct kv_attempt *attempt);
 /* kv_attempt_check_views - call this after txn_prepare with asks_order. **Returns** KV_TXN_RESTART
  * if the client of a forwarded request may have given up and written again, and else 0. */
 int kv_attempt_check_views(struct kv_attempt *attempt) SKEIN_MUST_CHECK;
+
+/* ---- receipt.c ---- */
+
+/* kv_attempt_note_pieces - call this after each request of a divided attempt has been added. */
+void kv_attempt_note_pieces(struct kv_attempt *attempt);
+/* kv_attempt_add_receipts - call this before txn_prepare. **Returns** 0 or KV_TXN_RESTART. */
+int kv_attempt_add_receipts(struct kv_attempt *attempt) SKEIN_MUST_CHECK;
+/* kv_attempt_take_pieces - give the sub-batches their replies from attempt->pieces. Returns false
+ * if the other node has divided the request differently. */
+bool kv_attempt_take_pieces(struct kv_attempt *attempt);
 
 /* ---- large.c; an error ends the attempt ---- */
 

@@ -158,6 +158,7 @@ add_command(struct kv_attempt *attempt, struct kv_sub_batch *sub, struct kv_cont
     if (attempt->writes && attempt->request->bulk)
         txn_reserve(&sub->writes,
                     attempt->request->call->command.count / attempt->layout->count / 4 * 5);
+    sub->command_count++;
     kv_attempt_want(attempt, sub, command, argv, argc);
     kv_batch_add_in(attempt->writes ? kv_attempt_writes_of(attempt, sub, &attempt->units.current)
                                     : kv_attempt_begin(attempt, &sub->query),
@@ -469,8 +470,11 @@ kv_attempt_divide(struct kv_attempt *attempt)
         attempt->request = attempt->requests[i];
         attempt->request->has_lost_reply = false;
         rc = divide(&division);
+        kv_attempt_note_pieces(attempt);
     }
-    if (rc == 0)
+    if (rc == 0 && attempt->pieces)
+        rc = kv_attempt_take_pieces(attempt) ? merge_reads(&division) : -SKEIN_EUNKNOWN;
+    else if (rc == 0)
         rc = attempt->writes ? run_writes(&division) : run_reads(&division);
     for (size_t i = 0; i < division.count; i++) {
         if (division.sources[i].scatter)

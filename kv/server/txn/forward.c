@@ -3,8 +3,8 @@
  * All groups form at the leader of the partition that has slot 0, so that the clients of all nodes
  * and shards share them, whichever of the contended keys they write.
  *
- * 1. A request is forwarded again only if it has come back undone. Without an answer its outcome is
- *    unknown, as that of a forwarded write in one partition.
+ * 1. A request is forwarded again only if it has come back undone, or if its receipt shows that it
+ *    will never be applied (receipt.c).
  * 2. The coordinator tries it in one group. If that applies nothing, the client's server runs the
  *    request itself, and so explains all errors.
  * 3. It commits only if no participant's order version (replica/order.h) has changed since before
@@ -17,7 +17,9 @@
  *   reply:   nothing if it was not applied; else u32 partitions | u32 conflicts |
  *            list: the keys that are still contended | the batch's reply
  *
- * If the edition has the bit HAS_VIEW, a u64 view follows it, and another precedes the reply.
+ * If the edition has the bit HAS_VIEW, a u64 view follows it, and another precedes the reply. From
+ * edition 9 on, the request's view is followed by its receipt (u64 origin | u64 number | u32
+ * partition), and by the u64 nanoseconds of the sender's commits if it has just met a conflict.
  */
 #include "base/amount.h"
 #include "base/audit_act.h"
@@ -26,6 +28,7 @@
 #include "base/sometimes.h"
 #include "base/units.h"
 #include "cluster/partition/node.h"
+#include "cluster/partition/transport/receipt.h"
 #include "cluster/partition/transport/router.h"
 #include "kv/command/command.h"
 #include "kv/command/edition.h"
@@ -44,13 +47,19 @@
  * and the coordinator one to learn the partitions' order versions. The other two tries are
  * spare. */
 #define FORWARDS_MAX 4u
-/* Up to this many partitions, one transaction asks all for their versions. */
+/* A group that finds its view outdated has paid for two LOCKs, a rival's commit and an ABORT. */
+#define LOST_COMMIT_COUNT 4u
+/* Up to this many partitions, all are asked for their versions at once. */
 #define SURVEYED_COUNT_MAX 64u
+#define SURVEY_PAUSE_NS SECOND_NS
+/* A version is surveyed again if no transaction has asked for it for this long. */
+#define IDLE_NS (5 * SECOND_NS)
 
 struct kv_txn_version {
     uint32_t partition;
     uint64_t version;
-    uint64_t view; /* the first in which the coordinator knew this version */
+    uint64_t view;       /* the first in which the coordinator knew this version */
+    uint64_t checked_ns; /* when a final LOCK or a survey has last asked for it */
 };
 
 /* Whether @batch may be forwarded: it must have only known commands with valid arities, and none
@@ -99,15 +108,30 @@ take_reply(struct kv_txn_request *request, struct bytes reply)
     return 0;
 }
 
+/* A new view costs a whole group its commits, although it has met no rival. Where commits are slow,
+ * a request gets that time back, up to half the command timeout in all. */
+static void
+give_time_back(struct kv_txn_request *request, uint64_t lost_ns)
+{
+    const struct kv_server *server = request->conn->server;
+    if (request->is_served || !kv_txn_has_slow_commits(server))
+        return;
+    lost_ns = amount_min(lost_ns, server->options.command_timeout_ns / 2 - request->given_back_ns);
+    request->given_back_ns += lost_ns;
+    request->deadline_ns += lost_ns;
+}
+
 static int
 take_view_and_reply(struct kv_txn_request *request, struct bytes reply, uint64_t named,
-                    uint64_t *out_view)
+                    uint64_t sent_ns, uint64_t *out_view)
 {
     if (reply.count < 8)
         return take_reply(request, reply);
     *out_view = wire_load(reply.data, 8);
     if (*out_view != named && ++request->forward_count < FORWARDS_MAX)
         request->was_forwarded = false;
+    if (*out_view != named && reply.count == 8)
+        give_time_back(request, skein_now_ns() - sent_ns);
     return take_reply(request, bytes_borrow(reply.data + 8, reply.count - 8));
 }
 
@@ -120,37 +144,85 @@ passes_gate(struct kv_server *server)
     return kv_shortcut_gate_await(server, skein_deadline_in(wait_ns));
 }
 
+/* How long a sender waits beyond its request's deadline for a coordinator that answers probes. A
+ * transaction that holds its locks by then takes no longer to commit than to abort. */
+static uint64_t
+overtime_ns(const struct kv_server *server, uint8_t edition)
+{
+    return edition >= KV_EDITION_RECEIPTS ? server->options.command_timeout_ns / 2 : 0;
+}
+
+static bool
+may_forward(const struct kv_txn_request *request)
+{
+    struct kv_server *server = request->conn->server;
+    /* A pop stays here, because a receipt can be lost, and the element with it. */
+    if (request->is_served || request->is_pop || request->was_forwarded || !server->layout->epoch ||
+        request->stopped.count > 0 ||
+        request->deadline_ns < skein_coarse_now_ns() + server->options.command_timeout_ns / 3)
+        return false;
+    /* The cause of a single conflict may be a lock that a failure has left behind, even the
+     * client's own, and forwarding makes a write depend on one more node. */
+    if (server->txn.contention.has_one_conflict && !kv_txn_has_slow_commits(server))
+        return false;
+    uint32_t id = kv_layout_owner(server->layout, 0)->id;
+    const struct replica *replica = partition_local(server->partitions, id);
+    return !(replica && replica_leads(replica)) &&
+           has_only_plain_commands(request->call->command) &&
+           !txn_is_silent(&server->txn.coordinator, id) &&
+           !partition_lacks_leader(server->partitions, id);
+}
+
+/* Handles a @call that has ended without an answer. **Returns** the request's status. */
+static int
+recover(struct kv_txn_request *request, const struct partition_receipt *receipt,
+        const struct partition_call *call, uint64_t sent_serial)
+{
+    struct partition_shard *shard = request->conn->server->partitions;
+    order_abandon_coordinated(partition_shard_options(shard)->replica.origin,
+                              sent_serial); /* invariant 3 */
+    if (call->call.status == -SKEIN_ECANCELED || receipt->stamp.number == 0)
+        return -SKEIN_EUNKNOWN;
+    int rc = kv_txn_learn_outcome(request, receipt, call);
+    if (rc == KV_TXN_RESTART && ++request->forward_count < FORWARDS_MAX)
+        request->was_forwarded = false;
+    return rc;
+}
+
 bool
 kv_txn_forward(struct kv_txn_request *request, struct kv_arg key)
 {
     struct kv_server *server = request->conn->server;
     struct bytes batch = request->call->command;
+    struct partition_receipt receipt = {0};
     struct wire_writer out = {0};
-    /* A pop stays here, because its reply would be lost with the coordinator's node. */
-    if (request->is_served || request->is_pop || request->was_forwarded || !server->layout->epoch ||
-        request->stopped.count > 0 ||
-        request->deadline_ns < skein_coarse_now_ns() + server->options.command_timeout_ns / 3)
+    uint8_t edition = (uint8_t)kv_server_edition(server);
+    if (!may_forward(request))
         return false;
-    /* Do not forward after a single conflict. Its cause may be a lock left behind by a failure,
-     * even the client's own, and forwarding risks an unknown outcome (invariant 1). */
-    if (server->txn.contention.has_one_conflict)
+    if (edition >= KV_EDITION_RECEIPTS &&
+        !partition_draw_receipt(server->partitions,
+                                kv_layout_owner(server->layout, kv_slot(key))->id, &receipt))
+        return false;
+    if (!passes_gate(server))
         return false;
     uint32_t id = kv_layout_owner(server->layout, 0)->id;
-    const struct replica *replica = partition_local(server->partitions, id);
-    if ((replica && replica_leads(replica)) || !has_only_plain_commands(batch) ||
-        txn_is_silent(&server->txn.coordinator, id) ||
-        partition_lacks_leader(server->partitions, id) || !passes_gate(server))
-        return false;
     uint64_t *told = &server->txn.views.told[id % KV_TXN_VIEW_COUNT], view = *told;
-    bool has_view = kv_server_edition(server) >= KV_EDITION_ORDER;
+    bool has_view = edition >= KV_EDITION_ORDER;
     request->was_forwarded = true;
     struct order_origin *origin = partition_shard_options(server->partitions)->replica.origin;
-    uint64_t serial = atomic_load(&origin->serial);
+    uint64_t serial = atomic_load(&origin->serial), sent_ns = skein_coarse_now_ns();
     audit_act(AUDIT_ACT_BYPASSES, NULL, origin, 0);
     wire_put_u8(&out, KV_SERVE_TRANSACTION);
-    wire_put_u8(&out, (uint8_t)(kv_server_edition(server) | (has_view ? HAS_VIEW : 0)));
+    wire_put_u8(&out, (uint8_t)(edition | (has_view ? HAS_VIEW : 0)));
     if (has_view)
         wire_put_u64(&out, view);
+    if (edition >= KV_EDITION_RECEIPTS) {
+        wire_put_u64(&out, receipt.stamp.origin);
+        wire_put_u64(&out, receipt.stamp.number);
+        wire_put_u32(&out, receipt.partition);
+        wire_put_u64(&out,
+                     request->measured.conflict_count ? server->txn.coordinator.commit_ns : 0);
+    }
     txn_put_list(&out, key.data, key.count);
     wire_put_raw(&out, batch.data, batch.count);
     struct partition_call call = {
@@ -158,18 +230,19 @@ kv_txn_forward(struct kv_txn_request *request, struct kv_arg key)
     call.command_at = (uint32_t)(out.count - batch.count);
     /* The request may not need that partition at all, and then runs here during its outage. */
     call.call.silent_after_ns = timeouts_deadline(kv_server_timeouts(server), TIMEOUT_EXCHANGE);
-    partition_call_all(server->partitions, &call, 1, request->deadline_ns);
+    partition_call_all(server->partitions, &call, 1,
+                       request->deadline_ns + overtime_ns(server, edition));
+    if (call.call.status == 0 && receipt.stamp.number && buggify("outcome.reply_lost"))
+        call.call.status = -SKEIN_EUNKNOWN;
     sometimes_if(call.call.status < 0, "txn.forwarded_request_failed");
     if (call.call.status == 0 && has_view)
-        request->status = take_view_and_reply(request, call.call.reply, view, told);
+        request->status = take_view_and_reply(request, call.call.reply, view, sent_ns, told);
     else if (call.call.status == 0)
         request->status = take_reply(request, call.call.reply);
     else if (call.call.status == -SKEIN_EUNKNOWN || call.call.status == -SKEIN_ECANCELED)
-        request->status = -SKEIN_EUNKNOWN;
+        request->status = recover(request, &receipt, &call, serial);
     else
         request->status = KV_TXN_RESTART;
-    if (call.call.status == -SKEIN_EUNKNOWN || call.call.status == -SKEIN_ECANCELED)
-        order_abandon_coordinated(origin, serial); /* invariant 3 */
     bytes_unref(&call.call.reply);
     wire_writer_deinit(&out);
     return true;
@@ -199,23 +272,75 @@ own_view(struct kv_server *server)
     return server->txn.views.own;
 }
 
+static void
+learn_version(struct kv_txn_views *views, uint32_t partition, uint64_t version)
+{
+    struct kv_txn_version *known = version_of(views, partition);
+    if (version <= known->version)
+        return;
+    known->version = version;
+    known->view = ++views->own;
+}
+
 /* Learning a version from a final LOCK costs the forwarded requests two commits, so the coordinator
  * assumes the usual version of each new term that it hears of. That is as safe as having seen it:
  * the term had begun before any sender is told the new view, a version never returns to an earlier
  * value, and the final LOCK must still show this one. */
-static void
-assume_versions(struct kv_server *server)
+void
+kv_txn_assume_versions(struct kv_server *server)
 {
     const struct kv_layout *layout = server->layout;
-    (void)own_view(server);
-    for (uint32_t i = 0; i < layout->count && layout->count <= SURVEYED_COUNT_MAX; i++) {
-        struct kv_txn_version *known = version_of(&server->txn.views, layout->parts[i].id);
-        uint64_t term = partition_known_term(server->partitions, known->partition);
-        if (term == 0 || known->version >= order_first_version(term))
-            continue;
-        known->version = order_first_version(term);
-        known->view = ++server->txn.views.own;
+    if (!server->txn.views.own || layout->count > SURVEYED_COUNT_MAX)
+        return;
+    for (uint32_t i = 0; i < layout->count; i++) {
+        uint64_t term = partition_known_term(server->partitions, layout->parts[i].id);
+        if (term != 0)
+            learn_version(&server->txn.views, layout->parts[i].id, order_first_version(term));
     }
+}
+
+/* Whether a version that @request needs may well have changed unseen. */
+static bool
+needs_survey(const struct kv_txn_request *request)
+{
+    struct kv_server *server = request->conn->server;
+    struct kv_txn_views *views = &server->txn.views;
+    struct wire_reader in = kv_txn_keys_of(request);
+    uint64_t now_ns = skein_coarse_now_ns();
+    if (now_ns < views->surveyed_ns + SURVEY_PAUSE_NS || server->layout->count > SURVEYED_COUNT_MAX)
+        return false;
+    for (struct kv_arg key; views->are_settled && kv_txn_next_key(&in, &key);)
+        if (now_ns >=
+            version_of(views, kv_layout_owner(server->layout, kv_slot(key))->id)->checked_ns +
+                IDLE_NS)
+            return true;
+    return !views->are_settled;
+}
+
+/* Asks the leaders for their versions. Requests that arrive meanwhile wait for the same answers. */
+static void
+survey_versions(struct kv_server *server, uint64_t deadline_ns)
+{
+    struct kv_txn_views *views = &server->txn.views;
+    uint32_t ids[SURVEYED_COUNT_MAX], count = 0;
+    uint64_t versions[SURVEYED_COUNT_MAX];
+    if (views->is_surveying) {
+        (void)!skein_wait(&views->surveyed, deadline_ns);
+        return;
+    }
+    for (uint32_t i = 0; i < server->layout->count; i++)
+        if (!txn_is_silent(&server->txn.coordinator, server->layout->parts[i].id))
+            ids[count++] = server->layout->parts[i].id;
+    views->is_surveying = true;
+    partition_survey_order(server->partitions, ids, count, versions);
+    views->is_surveying = false;
+    views->are_settled = true;
+    views->surveyed_ns = skein_coarse_now_ns();
+    for (uint32_t i = 0; i < count; i++) {
+        learn_version(views, ids[i], versions[i]);
+        version_of(views, ids[i])->checked_ns = views->surveyed_ns;
+    }
+    skein_wake_all(&views->surveyed);
 }
 
 static bool
@@ -268,6 +393,7 @@ kv_attempt_check_views(struct kv_attempt *attempt)
     views->are_settled = true;
     for (size_t i = 0; i < txn->part_count; i++) {
         struct kv_txn_version *known = version_of(views, txn->parts[i]->partition);
+        known->checked_ns = skein_coarse_now_ns();
         if (known->view && known->version == txn->parts[i]->order_version)
             continue;
         views->are_settled &= known->view == 0;
@@ -277,10 +403,12 @@ kv_attempt_check_views(struct kv_attempt *attempt)
     for (uint32_t i = 0; i < attempt->request_count; i++)
         if (attempt->requests[i]->view)
             oldest_view = amount_min(oldest_view, attempt->requests[i]->view);
-    for (uint32_t i = 0; i < attempt->used_count; i++)
-        if (is_outdated(server, oldest_view, attempt->used[i]->part->id))
-            return KV_TXN_RESTART;
-    return 0;
+    bool is_valid = true;
+    for (uint32_t i = 0; i < attempt->used_count && is_valid; i++)
+        is_valid = !is_outdated(server, oldest_view, attempt->used[i]->part->id);
+    for (uint32_t i = 0; i < attempt->request_count && !is_valid; i++)
+        give_time_back(attempt->requests[i], LOST_COMMIT_COUNT * txn->coordinator->commit_ns);
+    return is_valid ? 0 : KV_TXN_RESTART;
 }
 
 static bool
@@ -293,7 +421,7 @@ is_own_view(struct kv_server *server, uint64_t view)
 /* @view is NULL if the request has none. */
 static int
 serve(struct kv_server *server, struct kv_arg key, struct bytes batch, const uint64_t *view,
-      struct wire_writer *reply, uint64_t deadline_ns)
+      const struct partition_receipt *receipt, struct wire_writer *reply, uint64_t deadline_ns)
 {
     /* The batch has the client's database, protocol and rights. */
     struct kv_conn conn = {.server = server};
@@ -303,14 +431,24 @@ serve(struct kv_server *server, struct kv_arg key, struct bytes batch, const uin
     uint64_t spare_ns =
         amount_min(amount_less(deadline_ns, skein_now_ns()) / 2,
                    txn_timeout_ms(&server->txn.coordinator, TIMEOUT_ANSWER) * MS_NS);
-    struct kv_txn_request request = {&conn, &call, deadline_ns - spare_ns, spare_ns,
-                                     .is_served = true};
+    if (receipt->stamp.number) /* the call's transport has kept the rest of the overtime */
+        spare_ns = amount_min(amount_less(deadline_ns, skein_now_ns()) / 2,
+                              overtime_ns(server, KV_EDITION_RECEIPTS) / 4 * 3);
+    struct kv_txn_request request = {
+        &conn,
+        &call,
+        deadline_ns - spare_ns,
+        spare_ns,
+        .is_served = true,
+        .receipt = {receipt->stamp.origin, receipt->stamp.number, receipt->partition}};
     skein_waitq_init(&request.freed);
     request.may_group = kv_txn_list_keys(batch, &request.keys);
     request.named_bytes = request.keys.count;
     request.view = view ? *view : 0;
-    if (view && (!server->txn.views.are_settled || *view != server->txn.views.own))
-        assume_versions(server);
+    if (view && (*view != own_view(server) || !server->txn.views.are_settled))
+        kv_txn_assume_versions(server);
+    if (receipt->stamp.number && needs_survey(&request))
+        survey_versions(server, request.deadline_ns);
     bool may_run = request.may_group && (!view || is_own_view(server, *view)) &&
                    !kv_txn_has_old_view(&request);
     int rc = may_run ? kv_txn_run_served(&request, key) : KV_TXN_RESTART;
@@ -337,7 +475,15 @@ kv_txn_serve(struct kv_server *server, struct wire_reader *in, struct wire_write
     uint8_t edition = wire_get_u8(in);
     bool has_view = edition & HAS_VIEW;
     uint64_t view = has_view ? wire_get_u64(in) : 0;
+    struct partition_receipt receipt = {0};
+    uint64_t commit_ns = 0;
     edition &= (uint8_t)~HAS_VIEW;
+    if (has_view && edition >= KV_EDITION_RECEIPTS) {
+        receipt.stamp.origin = wire_get_u64(in);
+        receipt.stamp.number = wire_get_u64(in);
+        receipt.partition = wire_get_u32(in);
+        commit_ns = wire_get_u64(in);
+    }
     if (!kv_txn_next_key(in, &key) || in->failed || edition < KV_EDITION_TXN_TIME ||
         edition > KV_EDITION || (has_view && edition < KV_EDITION_ORDER))
         return -SKEIN_EPROTO;
@@ -352,9 +498,13 @@ kv_txn_serve(struct kv_server *server, struct wire_reader *in, struct wire_write
         server->edition.known = edition;
     if (kv_server_edition(server) < edition)
         return 0;
+    /* The first groups must already suit slow commits, which this server may not have seen. The
+     * sender's figure includes its distance, so it does not count in full. */
+    server->txn.coordinator.commit_ns =
+        amount_max(server->txn.coordinator.commit_ns, amount_min(commit_ns, SECOND_NS) / 4 * 3);
     struct skein_group *urgent = skein_group_switch(skein_group_preset(SKEIN_PRIORITY_NORMAL));
     server->txn.serving.count++;
-    int rc = serve(server, key, batch, has_view ? &view : NULL, reply, deadline_ns);
+    int rc = serve(server, key, batch, has_view ? &view : NULL, &receipt, reply, deadline_ns);
     if (--server->txn.serving.count == 0)
         skein_wake_all(&server->txn.serving.ended);
     skein_group_switch(urgent);

@@ -292,8 +292,10 @@ leave_group(struct kv_txn_group *group, struct kv_txn_request *request)
 static void
 leave_out_doomed(struct kv_txn_group *group)
 {
-    const struct kv_server *server = group->requests[0]->conn->server;
-    uint64_t committed_ns = skein_deadline_in(2 * server->txn.coordinator.commit_ns);
+    struct kv_server *server = group->requests[0]->conn->server;
+    uint64_t committed_ns = skein_deadline_in(server->txn.coordinator.commit_ns);
+    if (kv_txn_has_slow_commits(server))
+        kv_txn_assume_versions(server);
     for (uint32_t i = group->attempt.request_count; i-- > 0;) {
         struct kv_txn_request *request = group->requests[i];
         if (request->deadline_ns <= committed_ns && group->attempt.request_count > 1)

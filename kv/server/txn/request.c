@@ -588,5 +588,6 @@ kv_txn_request_deinit(struct kv_txn_request *request)
     wire_writer_deinit(&request->shared_keys);
     wire_writer_deinit(&request->stopped);
     wire_writer_deinit(&request->undone);
+    wire_writer_deinit(&request->receipt.pieces);
     wire_writer_deinit(&request->reply);
 }

@@ -55,6 +55,14 @@ struct kv_txn_request {
     bool is_pop;
     uint16_t pop_slot;
     struct kv_block_session pop_session; /* its id is 0 while there is none */
+
+    /* What the commit records for the sender of a served request (receipt.c). */
+    struct {
+        uint64_t origin, number; /* the number is 0 if the sender asks for none */
+        uint32_t partition;
+        struct wire_writer pieces; /* where its replies are, if the attempt is divided */
+    } receipt;
+    uint64_t given_back_ns; /* the part of deadline_ns that makes up for outdated views */
 };
 
 /* kv_txn_next_key - take the next of a list of keys. False at its end. */
@@ -100,6 +108,17 @@ int kv_txn_run_served(struct kv_txn_request *request, struct kv_arg key) SKEIN_M
  * **Returns** false if it is to run here, and else sets its status. */
 bool kv_txn_forward(struct kv_txn_request *request, struct kv_arg key);
 
+struct partition_call;
+struct partition_receipt;
+/* kv_txn_learn_outcome - find out what has become of a request whose forwarding @call has ended
+ * without an answer (receipt.c). Suspends. **Returns** 0 with its reply; KV_TXN_RESTART if it will
+ * never be applied; -SKEIN_EUNKNOWN. */
+int kv_txn_learn_outcome(struct kv_txn_request *request, const struct partition_receipt *receipt,
+                         const struct partition_call *call) SKEIN_MUST_CHECK;
+
+/* kv_txn_assume_versions - bring the view up to date with the terms that this server has heard of.
+ */
+void kv_txn_assume_versions(struct kv_server *server);
 /* kv_txn_has_old_view - whether it is a forwarded request that kv_attempt_check_views will refuse.
  */
 bool kv_txn_has_old_view(const struct kv_txn_request *request);

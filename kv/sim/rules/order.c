@@ -56,6 +56,8 @@ check_inquiry(const struct rules_act *act, const struct request *request)
     uint64_t number = wire_get_u64(&in);
     uint64_t index = wire_get_u64(&in);
     uint64_t next_index = rules_get(act, KEY(FACT_SENT_BEFORE, act->log->key, origin, number));
+    if (index == 0) /* it only fetches a reply, and order_on_void checks that it decides nothing */
+        return;
     if (request->stamp.origin != origin || request->stamp.serial <= serial)
         rules_broken(act, "the stamp of an inquiry does not shut out its write");
     if (next_index > 0 && index >= next_index && !rules_was_recovered(act, act->log->partition))
@@ -212,7 +214,7 @@ order_on_void(const struct rules_act *act)
 {
     uint64_t loaded =
         rules_get(act, KEY(FACT_LOADED, act->log->key, act->replica->host->raft_id, act->boot));
-    if (act->number < loaded)
+    if (act->number == 0 || act->number < loaded)
         rules_broken(act, "it declares a write void without having executed index %" PRIu64,
                      loaded);
 }

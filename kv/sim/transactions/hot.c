@@ -15,9 +15,6 @@
 #define HOT_SEED UINT64_C(0x686f74)
 #define WRITER_COUNT 16u
 #define OTHER_CLIENT_COUNT 3u
-/* A commit takes three syncs under load. The writers need about eight commits to find their rivals,
- * and each of the other clients that locks whole partitions meanwhile costs them up to four. */
-#define SYNCS_PER_COMMAND 75u
 #define AUDITED_COUNT_MAX 100u
 
 struct transfers {
@@ -49,8 +46,8 @@ sim_hot_fit(struct sim_plan *plan)
         plan->tick_ns = 100 * MS_NS;
         plan->election_ticks = 10;
     }
-    plan->command_timeout_ns = amount_max(
-        plan->command_timeout_ns, amount_max(5 * SECOND_NS, SYNCS_PER_COMMAND * plan->hot_sync_ns));
+    plan->command_timeout_ns =
+        amount_max(plan->command_timeout_ns, 5 * SECOND_NS); /* the default */
     plan->client_timeout_ns = 2 * plan->command_timeout_ns;
     /* The other runs checkpoint all the time, and each checkpoint takes several syncs. */
     plan->checkpoint_log_bytes = plan->segment_bytes = 1 << 20;

@@ -269,6 +269,7 @@ struct partition_call {
      * offset in the request. Otherwise it is 0.
      */
     uint32_t command_at;
+    uint32_t target; /* the library sets this to the node that it has called last, or 0 */
 };
 
 /*

@@ -319,12 +319,27 @@ txn_record_drop_commands(struct txn_locks *locks, struct txn_record *record)
     wire_writer_deinit(&record->copy);
 }
 
+bool
+txn_locks_await_receipt(const struct txn_locks *locks, uint64_t origin, uint64_t number)
+{
+    struct txn_receipt receipt;
+    list_for_each (link, &locks->holding) {
+        const struct wire_writer *receipts = &LIST_ENTRY(link, struct txn_record, link)->receipts;
+        struct wire_reader in = wire_reader_of(receipts->data, receipts->count);
+        while (txn_next_receipt(&in, &receipt))
+            if (receipt.origin == origin && receipt.number == number)
+                return true;
+    }
+    return false;
+}
+
 void
 txn_record_commit(struct txn_locks *locks, struct txn_record *record)
 {
     txn_record_unlock(locks, record);
     txn_record_drop_commands(locks, record);
     wire_writer_deinit(&record->once);
+    wire_writer_deinit(&record->receipts);
     record->state = TXN_STATE_COMMITTED;
     list_remove(&record->link);
     list_push_back(&locks->committed, &record->link);

@@ -37,6 +37,8 @@ struct txn_record {
     struct wire_writer replies; /* to the commands, after the commit */
     bool never_waits;           /* its first LOCK has shown that its attempt waits for no lock */
     struct wire_writer copy;
+    /* A checkpoint lacks these, because a replica that loads one decides no earlier inquiry. */
+    struct wire_writer receipts;
 };
 
 struct txn_slot {
@@ -81,6 +83,8 @@ bool txn_locks_collide(struct bytes a, struct bytes b, uint64_t *out_hash);
 /* txn_key_hash - the lock of a key, which is never TXN_ALL. Logs store it, so it must never change.
  */
 uint64_t txn_key_hash(const void *key, size_t count);
+/* txn_locks_await_receipt - whether a transaction that has not ended holds this receipt. */
+bool txn_locks_await_receipt(const struct txn_locks *locks, uint64_t origin, uint64_t number);
 /* txn_once_hash - the lock of a write in a session. */
 uint64_t txn_once_hash(uint64_t session, uint64_t sequence);
 

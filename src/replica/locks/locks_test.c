@@ -26,7 +26,34 @@ static const uint8_t lock_request[] = {
     TXN_LOCK, U64(4), U64(70), 1, 0, U64(2), U64(69), U32(3), U32(1), TXN_WAIT | TXN_ONCE, U32(200),
     U32(9), U64(6), 1, U32(5), U32(1), 'q', U32(5), U32(1), 'c', U32(12), U32(7), U64(0),
     U64(11), U64(12), U32(13), U32(1), 'r'};
+
+/* Log edition 9: a timed LOCK with one receipt that has a note, and one for the replies. */
+static const uint8_t lock_with_receipts[] = {
+    TXN_LOCK, U64(4), U64(70), 0, 0, U32(3), U32(1), TXN_TIMED | TXN_RECEIPTS, U32(200),
+    U32(0), U32(0), U32(0), U32(12), U32(7), U64(0),
+    U32(41), U64(21), U64(22), U32(1), 'n', U64(23), U64(24), U32(0), U64(0)};
 /* clang-format on */
+
+static void
+a_receipt_is_awaited_until_its_transaction_ends(void **state)
+{
+    struct txn_request request;
+    struct txn_locks locks;
+    assert_true(
+        txn_request_decode(bytes_borrow(lock_with_receipts, sizeof lock_with_receipts), &request));
+    struct bytes again = txn_request_encode(&request);
+    assert_int_equal(again.count, sizeof lock_with_receipts);
+    assert_memory_equal(again.data, lock_with_receipts, again.count);
+    bytes_unref(&again);
+    txn_locks_init(&locks);
+    struct txn_record *record = txn_record_add(&locks, request.id, 1);
+    txn_append(&record->receipts, request.receipts);
+    assert_true(txn_locks_await_receipt(&locks, 21, 22) && txn_locks_await_receipt(&locks, 23, 24));
+    assert_false(txn_locks_await_receipt(&locks, 21, 24));
+    txn_record_commit(&locks, record);
+    assert_false(txn_locks_await_receipt(&locks, 21, 22));
+    txn_locks_clear(&locks);
+}
 
 static void
 requests_are_checked(void **state)
@@ -152,10 +179,12 @@ a_large_table_is_freed_when_it_is_empty(void **state)
 int
 main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(requests_are_checked),
-                                       cmocka_unit_test(a_stored_state_loads),
-                                       cmocka_unit_test(a_commit_keeps_its_time),
-                                       cmocka_unit_test(a_large_table_is_freed_when_it_is_empty),
-                                       cmocka_unit_test(locks_exclude_each_other)};
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(requests_are_checked),
+        cmocka_unit_test(a_receipt_is_awaited_until_its_transaction_ends),
+        cmocka_unit_test(a_stored_state_loads),
+        cmocka_unit_test(a_commit_keeps_its_time),
+        cmocka_unit_test(a_large_table_is_freed_when_it_is_empty),
+        cmocka_unit_test(locks_exclude_each_other)};
     return cmocka_run_group_tests_name("locks", tests, NULL, NULL);
 }

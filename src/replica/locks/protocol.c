@@ -5,7 +5,7 @@
 #include "skein/error.h"
 
 /* The size of the largest request, a LOCK in a session, when its lists are empty. */
-#define REQUEST_FIXED_BYTES_MAX (1 + TXN_ID_BYTES + 2 + 13 + 4 * 4 + 24 + 8)
+#define REQUEST_FIXED_BYTES_MAX (1 + TXN_ID_BYTES + 2 + 13 + 5 * 4 + 24 + 8)
 
 static void
 put_view(struct wire_writer *out, struct bytes view)
@@ -32,12 +32,32 @@ txn_get_once(struct wire_reader *in)
     return once;
 }
 
+void
+txn_put_receipt(struct wire_writer *out, const struct txn_receipt *receipt)
+{
+    wire_put_u64(out, receipt->origin);
+    wire_put_u64(out, receipt->number);
+    put_view(out, receipt->note);
+}
+
+bool
+txn_next_receipt(struct wire_reader *in, struct txn_receipt *out_receipt)
+{
+    if (wire_left(in) == 0)
+        return false;
+    out_receipt->origin = wire_get_u64(in);
+    out_receipt->number = wire_get_u64(in);
+    out_receipt->note = txn_get_list(in);
+    return !in->failed && out_receipt->number != 0;
+}
+
 struct bytes
 txn_request_encode(const struct txn_request *request)
 {
     size_t bytes_max = REQUEST_FIXED_BYTES_MAX + request->forgotten.count + request->locks.count +
                        request->queries.count + request->commands.count +
-                       request->participants.count + request->once.reply.count;
+                       request->participants.count + request->once.reply.count +
+                       request->receipts.count;
     struct skein_bytes_buf *buf = bytes_new(bytes_max);
     struct wire_writer out = {buf->data, .capacity = bytes_max}; /* it never grows */
     skein_assert(request->forgotten.count / TXN_ID_BYTES <= UINT16_MAX);
@@ -56,6 +76,8 @@ txn_request_encode(const struct txn_request *request)
         put_view(&out, request->participants);
         if (request->flags & TXN_ONCE)
             txn_put_once(&out, &request->once);
+        if (request->flags & TXN_RECEIPTS)
+            put_view(&out, request->receipts);
     } else if (request->op == TXN_COMMIT) {
         wire_put_u8(&out, request->flags);
         wire_put_u64(&out, request->record_number);
@@ -99,6 +121,8 @@ txn_request_decode(struct bytes data, struct txn_request *out_request)
         request->participants = txn_get_list(&in);
         if (request->flags & TXN_ONCE)
             request->once = txn_get_once(&in);
+        if (request->flags & TXN_RECEIPTS)
+            request->receipts = txn_get_list(&in);
     } else if (op == TXN_COMMIT) {
         request->flags = wire_get_u8(&in);
         request->record_number = wire_get_u64(&in);

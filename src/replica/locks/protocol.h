@@ -12,7 +12,8 @@
  *
  *   request      u8 op | id | u16 count x id of a commit to forget | what the op adds
  *   LOCK         u32 generation | u32 step | u8 flags | u32 patience ms | list of locks | list of
- *                queries | list of commands | list of participants | with TXN_ONCE: once
+ *                queries | list of commands | list of participants | with TXN_ONCE: once |
+ *                with TXN_RECEIPTS: list of receipts
  *   COMMIT       u8 flags | u64 record number | list of participants
  *   reply        u8 verdict | u64 the verdict's field in struct txn_reply | list
  *
@@ -24,6 +25,7 @@
  *   lock         u64 hash | u8 exclusive, in ascending order of the hash
  *   participant  u32 partition | u64 record number, which is 0 in a LOCK
  *   once         u64 session | u64 sequence | u32 checksum of the command | its reply
+ *   receipt      u64 origin | u64 number, which is not 0 | its note
  */
 
 #define TXN_SESSION UINT64_MAX
@@ -48,7 +50,8 @@ enum {
     TXN_ASKS_ORDER = 16, /* for txn_reply.order_version */
     /* The leader lets the LOCK wait for older transactions (request/lock_queue.c). A leader of
      * release 0.9.0 ignores this, and refuses it. */
-    TXN_QUEUE = 32
+    TXN_QUEUE = 32,
+    TXN_RECEIPTS = 64 /* release 0.9.0 cannot read such a LOCK */
 };
 
 enum txn_verdict {
@@ -79,6 +82,13 @@ struct txn_once {
     struct bytes reply;
 };
 
+/* What every replica records at the commit, as the reply to the write with this origin and number
+ * (replica/outcome.h). An empty note stands for the list of replies to the commands. */
+struct txn_receipt {
+    uint64_t origin, number;
+    struct bytes note;
+};
+
 /* A decoded request, whose lists are views. */
 struct txn_request {
     enum txn_op op;
@@ -91,6 +101,7 @@ struct txn_request {
     uint64_t time_ms; /* of a COMMIT with TXN_TIMED; else 0 */
     struct bytes forgotten, locks, queries, commands, participants;
     struct txn_once once;
+    struct bytes receipts;
 };
 
 struct txn_reply {
@@ -121,6 +132,10 @@ bool txn_locks_are_sorted(struct bytes locks);
 
 void txn_put_once(struct wire_writer *out, const struct txn_once *once);
 struct txn_once txn_get_once(struct wire_reader *in);
+void txn_put_receipt(struct wire_writer *out, const struct txn_receipt *receipt);
+/* txn_next_receipt - take the next of a list of receipts. False at its end, or if it is malformed.
+ */
+bool txn_next_receipt(struct wire_reader *in, struct txn_receipt *out_receipt);
 
 static inline void
 txn_put_list(struct wire_writer *out, const void *data, size_t count)

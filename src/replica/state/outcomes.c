@@ -12,6 +12,7 @@
 #include "replica/audit.h"
 #include "replica/liveness/internal.h"
 #include "replica/liveness/peer_table.h"
+#include "replica/session/sessions_internal.h"
 #include "replica/state/log.h"
 #include "replica/state/replica.h"
 #include "skein/shard.h"
@@ -239,6 +240,15 @@ outcome_index(const struct replica *replica)
 }
 
 void
+outcome_fetch(struct order_stamp stamp, uint8_t out_body[OUTCOME_INQUIRY_BYTES])
+{
+    wire_store(out_body, stamp.origin, 8);
+    wire_store(out_body + 8, 0, 8); /* unused */
+    wire_store(out_body + 16, stamp.number, 8);
+    wire_store(out_body + 24, 0, 8);
+}
+
+void
 outcome_inquire(struct order_origin *origin, struct order_stamp stamp, uint64_t index,
                 uint8_t out_body[OUTCOME_INQUIRY_BYTES])
 {
@@ -246,9 +256,7 @@ outcome_inquire(struct order_origin *origin, struct order_stamp stamp, uint64_t 
     if (!mutation_on(MUTATION_OUTCOME_UNFENCED))
         order_abandon(origin, stamp);
     audit_act(AUDIT_ACT_DOUBTS, NULL, &stamp, origin->serial);
-    wire_store(out_body, stamp.origin, 8);
-    wire_store(out_body + 8, 0, 8); /* unused */
-    wire_store(out_body + 16, stamp.number, 8);
+    outcome_fetch(stamp, out_body);
     wire_store(out_body + 24, index, 8);
 }
 
@@ -282,6 +290,8 @@ is_complete(struct replica *replica, const struct inquiry *inquiry)
     const struct outcome_dropped *dropped =
         find_dropped(&replica->host->driver->outcomes, inquiry->origin);
     follow_epoch(replica);
+    if (inquiry->index == 0)
+        return false;
     if (inquiry->index < replica->outcomes.missed_index &&
         !mutation_on(MUTATION_OUTCOME_MISSED_IS_VOID))
         return false;
@@ -316,6 +326,11 @@ outcomes_answer(struct replica *replica, struct bytes body, struct wire_writer *
     const struct inquiry inquiry = {wire_load(body.data, 8), wire_load(body.data + 16, 8),
                                     wire_load(body.data + 24, 8)};
     const struct record *record = find(&outcomes->records, replica_number(replica), &inquiry);
+    if (!record &&
+        txn_locks_await_receipt(&replica->sessions->locks, inquiry.origin, inquiry.number)) {
+        wire_put_u8(out, OUTCOME_PENDING);
+        return;
+    }
     if (!record) {
         wire_put_u8(out, is_complete(replica, &inquiry) ? OUTCOME_VOID : OUTCOME_UNDECIDED);
         audit_act_if(out->data[out->count - 1] == OUTCOME_VOID, AUDIT_ACT_VOIDS, replica, NULL,

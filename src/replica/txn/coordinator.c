@@ -129,6 +129,9 @@ call_of(struct txn *txn, const struct round *round, struct txn_part *part)
             request.commands = txn_view(&part->commands);
             if (part->once.session)
                 request.flags |= TXN_ONCE;
+            request.receipts = txn_view(&part->receipts);
+            if (request.receipts.count > 0)
+                request.flags |= TXN_RECEIPTS;
             if (txn->asks_order)
                 request.flags |= TXN_ASKS_ORDER;
         }
@@ -169,7 +172,7 @@ can_spare_round(const struct txn *txn, size_t first, size_t count)
         const struct txn_part *part = txn->parts[i];
         if (part->is_chosen)
             bytes += part->queries.count + part->commands.count + part->stored.count +
-                     part->once.reply.count +
+                     part->once.reply.count + part->receipts.count +
                      (part->lock_count - part->held_count) * TXN_LOCK_BYTES;
     }
     return spare_allows(REQUEST_COPY_COUNT * bytes);
@@ -385,6 +388,25 @@ begin_locking(struct txn *txn)
     draw_id(txn, amount_min(ahead_ns, txn_first_round_ms(txn) * MS_NS) / 1000);
 }
 
+/* Returns how long the last round took. That is capped, so that an outage counts little. */
+static uint64_t
+round_ns(const struct txn *txn)
+{
+    uint64_t took_ns = amount_less(skein_coarse_now_ns(), txn->round_begun_ns);
+    return amount_min(took_ns, amount_max(2 * txn->coordinator->commit_ns, SECOND_NS));
+}
+
+/* Two slow rounds in a row raise commit_ns at once, because the first conflicts on a slow disk must
+ * already be handled differently. A single one may be due to a pause. */
+static void
+note_round(struct txn_coordinator *coordinator, uint64_t took_ns)
+{
+    uint64_t shorter_ns = amount_min(took_ns, coordinator->last_round_ns);
+    if (shorter_ns > 2 * coordinator->commit_ns)
+        coordinator->commit_ns = shorter_ns;
+    coordinator->last_round_ns = took_ns;
+}
+
 /* Sends LOCK with @flags to the chosen parts among the @count from index @first, all at once. */
 static int
 lock_parts(struct txn *txn, uint8_t flags, struct bytes participants, size_t first, size_t count)
@@ -405,6 +427,9 @@ lock_parts(struct txn *txn, uint8_t flags, struct bytes participants, size_t fir
         txn->phase = TXN_PHASE_LOCKING;
         rc = worse(rc, judge_lock(txn, txn->parts[i]));
     }
+    /* Such a LOCK waits for no other, but a leader may refuse it without a commit. */
+    if (flags == 0 && !txn_has_silent_part(txn) && round_ns(txn) > txn->coordinator->commit_ns)
+        note_round(txn->coordinator, round_ns(txn));
     return rc;
 }
 
@@ -580,13 +605,13 @@ was_interrupted(const struct txn_part *part)
 }
 
 /* COMMIT and ABORT wait for no lock, so they show how long a commit takes. This is an exponential
- * moving average with alpha 1/4. The samples are capped, so that an outage counts little. */
+ * moving average with alpha 1/4. */
 static void
 measure_commit(const struct txn *txn)
 {
     uint64_t *commit_ns = &txn->coordinator->commit_ns;
-    uint64_t took_ns = amount_less(skein_coarse_now_ns(), txn->round_begun_ns);
-    took_ns = amount_min(took_ns, amount_max(2 * *commit_ns, SECOND_NS));
+    uint64_t took_ns = round_ns(txn);
+    note_round(txn->coordinator, took_ns);
     *commit_ns = *commit_ns ? *commit_ns - *commit_ns / 4 + took_ns / 4 : took_ns;
 }
 
@@ -704,8 +729,8 @@ txn_commit(struct txn *txn)
     txn->phase = TXN_PHASE_COMMITTING;
     audit_act(AUDIT_ACT_DECIDES, NULL, txn, 0);
     struct wire_writer participants = {0};
-    uint64_t deadline_ns =
-        skein_deadline_in((txn_first_round_ms(txn) + txn_commands_ms(txn)) * MS_NS);
+    uint64_t deadline_ns = skein_deadline_in(
+        (txn_first_round_ms(txn) + txn_commands_ms(txn)) * MS_NS + txn->coordinator->commit_ns);
     bool are_frozen = true, are_committed = true;
     deadline_ns = deadline_ns > txn->deadline_ns ? deadline_ns : txn->deadline_ns;
     choose_all(txn, true, &participants);
@@ -749,6 +774,7 @@ end_attempt(struct txn *txn)
     for_each_part (part, txn) {
         wire_writer_deinit(&part->queries);
         wire_writer_deinit(&part->commands);
+        wire_writer_deinit(&part->receipts);
         bytes_unref(&part->answer);
         *part = (struct txn_part){part->partition,
                                   part->generation,

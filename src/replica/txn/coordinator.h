@@ -63,6 +63,7 @@ struct txn_coordinator {
     size_t finished_count, finished_capacity;
     uint32_t *silent; /* the partitions whose last call has found no leader that answers */
     size_t silent_count, silent_capacity;
+    uint64_t last_round_ns; /* the last sample for commit_ns */
 };
 
 void txn_coordinator_deinit(struct txn_coordinator *coordinator);
@@ -113,6 +114,7 @@ struct txn_part {
     struct txn_reply reply;
     struct wire_reader replies;
     int status;
+    struct wire_writer receipts;
 };
 
 struct txn {
@@ -227,6 +229,8 @@ int txn_release(struct txn *txn) SKEIN_MUST_CHECK;
  * replica_submit_once, or -SKEIN_EEXIST with the earlier reply in txn->repeated.
  */
 void txn_once(struct txn_part *part, const struct txn_once *once);
+/* txn_add_receipt - have @part record a copy of @receipt if the transaction commits. */
+void txn_add_receipt(struct txn_part *part, const struct txn_receipt *receipt);
 /* txn_prepare - send the final LOCK, with the commands, to all participants. It otherwise acts like
  * txn_lock. No further lock may be taken. */
 int txn_prepare(struct txn *txn) SKEIN_MUST_CHECK;

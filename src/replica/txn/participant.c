@@ -244,6 +244,7 @@ take_step(struct applying *a)
     txn_append(&a->record->participants, request->participants);
     if (request->flags & TXN_ONCE)
         txn_put_once(&a->record->once, &request->once);
+    txn_append(&a->record->receipts, request->receipts);
     audit_act(AUDIT_ACT_LOCKED, a->replica, request, 0);
     return TXN_HELD;
 }
@@ -335,6 +336,18 @@ keep_in_session(struct applying *a)
     bytes_unref(&kept);
 }
 
+static void
+record_receipts(struct applying *a)
+{
+    struct wire_reader in = wire_reader_of(a->record->receipts.data, a->record->receipts.count);
+    const struct bytes replies = txn_view(&a->list);
+    struct txn_receipt receipt;
+    /* A tool that replays the log has no Raft core, and records no outcomes. */
+    while (a->replica->raft && txn_next_receipt(&in, &receipt))
+        outcomes_record(a->replica, (struct order_stamp){receipt.origin, .number = receipt.number},
+                        0, receipt.note.count > 0 ? &receipt.note : &replies);
+}
+
 /* Log time catches up with the transaction's, so that no later command here has an earlier time. */
 static void
 adopt_time(struct applying *a)
@@ -380,6 +393,7 @@ apply_commit(struct applying *a)
     /* The commands run before the locks are released, so that expiry cannot remove their keys. */
     run_each(a, record->commands, a->replica->host->options.machine_ops->apply);
     keep_in_session(a);
+    record_receipts(a);
     if (audit_is_on())
         audit_record(a, AUDIT_COMMIT);
     txn_record_commit(locks, record);

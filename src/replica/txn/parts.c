@@ -61,6 +61,12 @@ txn_once(struct txn_part *part, const struct txn_once *once)
     txn_want(part, txn_once_hash(once->session, once->sequence), true);
 }
 
+void
+txn_add_receipt(struct txn_part *part, const struct txn_receipt *receipt)
+{
+    txn_put_receipt(&part->receipts, receipt);
+}
+
 struct bytes
 txn_take_reply(struct txn_part *part)
 {

@@ -10,6 +10,10 @@
 /* The calling side of the mesh. Each call has a delivery (replica/delivery.h), the state machine
  * that decides whether to wait, inquire or send again. */
 
+/* The log index cached in a partition's hint is used for at most this long. An inquiry about a
+ * write names that index, and a replica that has restarted since then could not answer it. */
+#define CALL_HINT_NS (30 * SECOND_NS)
+
 /* A call in progress, with the state of its latest attempt. */
 struct attempt {
     struct pending_call pending; /* in shard->calls */

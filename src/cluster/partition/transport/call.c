@@ -23,9 +23,6 @@
 /* An inquiry is retried sooner, because its client has already waited, and an election is likely to
  * end soon. */
 #define INQUIRY_PAUSE_NS_MAX (15 * MS_NS)
-/* The log index cached in a partition's hint is used for at most this long. An inquiry about a
- * write names that index, and a replica that has restarted since then could not answer it. */
-#define HINT_NS (30 * SECOND_NS)
 /* A hint without a log index expires sooner. The partition provides an index only from a certain
  * log edition on, and may soon be upgraded to that edition. */
 #define OLDER_HINT_NS SECOND_NS
@@ -228,7 +225,7 @@ put_stamp(struct partition_shard *shard, struct attempt *attempt, uint8_t *head,
      * forward it. */
     bool needs_index = !delivery_is_repeatable(&attempt->delivery) &&
                        attempt->node != shard->node && !attempt->call->node;
-    uint64_t valid_ns = hint->index ? HINT_NS : OLDER_HINT_NS;
+    uint64_t valid_ns = hint->index ? CALL_HINT_NS : OLDER_HINT_NS;
     attempt->is_question =
         needs_index && (!hint->learned_ns || now_ns >= hint->learned_ns + valid_ns);
     attempt->index = needs_index && !attempt->is_question ? hint->index : 0;
@@ -758,6 +755,7 @@ end_call(const struct partition_shard *shard, struct attempt *attempt, int rc)
     if (attempt->next != DELIVERY_FINISH)
         call_report(attempt, DELIVERY_ON_END, rc < 0 ? rc : attempt->delivery.status);
     skein_assert(!pending_is_open(&attempt->pending) && !attempt->pieces.buf && !attempt->polled);
+    attempt->call->target = attempt->node;
     call->status = attempt->delivery.status;
     call->is_doubtful |= delivery_is_doubtful(&attempt->delivery);
     if (!attempt->stamp.origin || call->session == TXN_SESSION)

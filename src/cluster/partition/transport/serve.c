@@ -4,6 +4,7 @@
 #include "cluster/partition/split/split_seed.h"
 #include "cluster/partition/timeouts.h"
 #include "cluster/partition/transport/ask.h"
+#include "cluster/partition/transport/receipt.h"
 #include "replica/control.h"
 #include "replica/inspect.h"
 #include "replica/outcome.h"
@@ -148,6 +149,8 @@ execute(struct served *served, struct wire_writer *out)
         return seeding_serve(served->part_replica, request, out, served->deadline_ns);
     if (served->call.op != PARTITION_GENERATION)
         return -SKEIN_EPROTO;
+    if (request.count > 0)
+        return partition_answer_question(replica, request, out);
     int rc = control_catch_up(replica, served->deadline_ns);
     wire_put_u32(out, fence_generation(replica));
     return rc == 0 && !replica_machine_is_whole(replica) ? -SKEIN_ENOLEADER : rc;
