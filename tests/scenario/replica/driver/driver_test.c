@@ -46,7 +46,8 @@ spawn_write(struct skein_scope *scope, struct writer *writer)
     EXPECT(skein_spawn(scope, "write", write_one, writer, SKEIN_STACK_SMALL) == 0);
 }
 
-/* While the log is busy with two entries, later writes share the third. */
+/* While the log is busy with two entries, later writes share the third. On a slow disk, that entry
+ * does not miss the second one's sync. */
 REPLICA_SCENARIO(group_commit, 1)
 {
     struct writer writer = {fixture_replica(cluster, fixture_start_all(cluster))};
@@ -54,9 +55,11 @@ REPLICA_SCENARIO(group_commit, 1)
     uint64_t before = last_index(cluster, 1);
     fixture_delay(BACKEND_WRITE, ".wal", 300);
     skein_scope_init(&scope);
-    for (uint32_t i = 0; i < 10; i++, sleep_ms(25))
+    for (uint32_t i = 0; i < 10; i++, sleep_ms(2))
         spawn_write(&scope, &writer);
     EXPECT(last_index(cluster, 1) == before + 2 && writer.count == 0);
+    sleep_ms(730);
+    EXPECT(writer.count == 10);
     skein_scope_join(&scope);
     EXPECT(last_index(cluster, 1) == before + 3 && writer.result == 0);
 }
