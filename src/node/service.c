@@ -10,6 +10,7 @@
 #include "config/program.h"
 #include "core/process/headroom.h"
 #include "net/addr.h"
+#include "node/binding/machine.h"
 #include "node/feed.h"
 #include "node/sim/cluster.h"
 #include "node/token/source.h"
@@ -394,6 +395,7 @@ node_service_init(struct skein_node *user, const struct skein_machine_extras *ex
         {SKEIN_SHUTDOWN_SHARDS, "replica", stop_replicas},
     };
     node_machine_init(&user->machine, &user->options, extras);
+    binding_tag_state(user);
     user->service = (struct node_service){.name = user->options.machine->name,
                                           .files = &user->machine.adapter->ops,
                                           .check_directory = check_directory,

@@ -6,6 +6,7 @@
 #include "base/hash/crc32c.h"
 #include "base/usage.h"
 #include "core/fiber/fiber.h"
+#include "node/service.h"
 #include "node/versions.h"
 #include "obs/log.h"
 #include "replica/api/adapter.h"
@@ -664,6 +665,16 @@ binding_init(struct binding *binding, const struct skein_binding_machine *machin
     } else if (binding->own.encode_again) {
         binding->extras.digest_value = digest_value;
     }
+}
+
+void
+binding_tag_state(struct skein_node *node)
+{
+    if (node->options.machine->apply != machine_apply)
+        return;
+    const struct binding *binding = BASE_CONTAINER_OF(node->options.machine, struct binding, ops);
+    node->machine.adapter->is_compared_by_binding = true;
+    node->machine.adapter->upgrade.state_tag = binding->own.state_tag;
 }
 
 void

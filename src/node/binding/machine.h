@@ -52,6 +52,10 @@ void binding_require_free_thread(const char *function);
 /* binding_options - the options of a node, without its port. @node matters only in a simulation. */
 struct skein_node_options binding_options(const struct binding *binding, uint32_t node);
 
+/* binding_tag_state - if @node runs a binding's machine, tell it how states are compared. That must
+ * precede the replay of the log, which begins before the service's `start`. */
+void binding_tag_state(struct skein_node *node);
+
 /* binding_close_values - close what a crash of the simulated @node has left. */
 void binding_close_values(struct binding_checks *checks, uint32_t node);
 

@@ -83,8 +83,6 @@ binding_attach(struct binding *binding, struct skein_node *node)
         bytes_borrow(binding->own.description, binding->own.description_bytes);
     node->versions.encode_again = encode_command_again;
     node->versions.arg = binding;
-    node->machine.adapter->is_compared_by_binding = true;
-    node->machine.adapter->upgrade.state_tag = binding->own.state_tag;
 }
 
 /* ---- forms of a command ---- */
