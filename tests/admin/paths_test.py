@@ -42,6 +42,8 @@ def required_words(operation):
     schemas = {one["name"]: one["schema"] for one in operation["parameters"] if one["required"]}
     if body:
         schemas |= {name: body["schema"]["properties"][name] for name in body["schema"]["required"]}
+    if operation["operationId"] == "create-token":  # it needs either a role or scopes
+        schemas["role"] = body["schema"]["properties"]["role"]
     return [example(name, schema) for name, schema in schemas.items()]
 
 
