@@ -20,11 +20,13 @@
 
 #include "skein/machine.hpp"
 #include "skein/msg.hpp"
+#include "skein/observe.hpp"
 #include "skein/rest.hpp"
 
 #pragma GCC diagnostic push
 #pragma GCC diagnostic ignored "-Wshadow"
 #include "skein/node.h"
+#include "skein/token.h"
 #pragma GCC diagnostic pop
 
 namespace skein {
@@ -102,6 +104,29 @@ template <class Machine> struct feed_codec<Machine, true> {
 };
 
 } // namespace detail
+
+// Throws an http_error with the status 403, unless `token` has `scope` for `key`, as
+// skein_token_allows judges it.
+inline void require_scope(const skein_token *token, const char *scope, std::string_view key = "")
+{
+    if (!skein_token_allows(token, scope, key.data(), key.size()))
+        throw http_error(403, std::string("the token lacks the scope ") + scope +
+                                  (key.empty() ? "" : " for ") + std::string(key));
+}
+
+// The same for the token that skein_token_http has accepted.
+inline void require_scope(const skein_http_exchange *x, const char *scope,
+                          std::string_view key = "")
+{
+    require_scope(skein_token_of_request(x), scope, key);
+}
+
+// The same for the token that skein_token_hook has accepted from the message's sender.
+inline void require_scope(const skein_msg &message, const char *scope, std::string_view key = "")
+{
+    skein_token token;
+    require_scope(skein_token_of_peer(message.identity, &token) ? &token : nullptr, scope, key);
+}
 
 // Owns a feed of skein/feed.h. It belongs to the shard that opened it.
 template <class Machine> class follower {

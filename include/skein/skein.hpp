@@ -180,7 +180,7 @@ code_of(F &&fn)
 
 // Runs fn() within a callback of the C library, which no exception may leave. After an exception it
 // returns -ENOTRECOVERABLE, which makes an HTTP server answer 500, or the code of a call_error. The
-// log names `place`.
+// log names `place`, but says nothing of -SKEIN_ECANCELED, which is how a cancelled fiber ends.
 template <class F>
 int
 guard(const char *place, F &&fn) noexcept
@@ -188,6 +188,8 @@ guard(const char *place, F &&fn) noexcept
     try {
         return detail::code_of(fn);
     } catch (const call_error &error) {
+        if (error.code() == -SKEIN_ECANCELED)
+            return error.code();
         char text[500];
         error.write_for_log(text, sizeof(text));
         detail::log_exception(place, text);

@@ -1,7 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 // Goal: with skein/skein.hpp no exception ends the process or leaks an object, wherever it is
 // thrown, and Google's messages arrive whole through every kind of method.
+#include "skein/observe.hpp"
 #include "skein/skein.hpp"
+#include "skein/telemetry.h"
 
 #include <csignal>
 #include <cstdio>
@@ -282,6 +284,64 @@ void methods_are_compared_with_their_file()
     EXPECT(warns("no such method") && warns("no such service"));
 }
 
+void a_cancelled_fiber_ends_quietly()
+{
+    skein::scope fibers;
+    fibers.spawn("quiet", [] { throw skein::call_error(skein_sleep(SKEIN_NEVER)); });
+    skein_yield();
+    fibers.cancel();
+    EXPECT(fibers.join() == -SKEIN_ECANCELED && !logged("quiet", "skein::call_error"));
+}
+
+void metrics_end_with_their_objects()
+{
+    const uint32_t before = skein_metrics_series(skein_shard_metrics());
+    EXPECT(throws([] { skein::metric("no spaces", "Malformed."); }));
+    EXPECT(throws([] { skein::metric("test_seconds", "Not a number.", SKEIN_HISTOGRAM); }));
+    {
+        skein::metric level("test_level", "A gauge.", SKEIN_GAUGE);
+        level.value = -3;
+        skein::handle<skein_snapshot, skein_snapshot_close> scrape(skein_metrics_snapshot_open());
+        EXPECT(skein_metrics_gather(scrape.get(), SKEIN_NEVER) == 0);
+        auto find = [](void *, const skein_series *series) {
+            return std::strcmp(series->metric->name, "test_level") ? 0 : int(series->value);
+        };
+        EXPECT(skein_snapshot_visit(scrape.get(), find, nullptr) == -3);
+    }
+    EXPECT(skein_metrics_series(skein_shard_metrics()) == before);
+}
+
+void spans_continue_a_stored_trace()
+{
+    std::string exported;
+    skein_telemetry_options options = SKEIN_TELEMETRY_OPTIONS_INIT;
+    options.exporter.arg = &exported;
+    options.exporter.export_spans = [](void *text, const skein_span_data *const *spans,
+                                       size_t count, uint64_t) {
+        for (size_t i = 0; i < count; i++)
+            *static_cast<std::string *>(text) +=
+                spans[i]->name + std::string(spans[i]->error ? "!" : ".");
+        return 0;
+    };
+    skein_telemetry *telemetry = nullptr;
+    char why[SKEIN_WHY_BYTES_MAX];
+    EXPECT(skein_telemetry_open_why(&telemetry, &options, why) == 0);
+    auto traceparent_in = [](const char *name, const std::string &parent) {
+        skein::span span(name, SKEIN_SPAN_INTERNAL, parent);
+        return skein::traceparent();
+    };
+    const size_t trace_bytes = 35; // the version and the trace's id
+    const std::string first = traceparent_in("first", "malformed");
+    EXPECT(first.size() > trace_bytes && skein::traceparent().empty());
+    EXPECT(traceparent_in("later", first).substr(0, trace_bytes) == first.substr(0, trace_bytes));
+    EXPECT(throws([] {
+        skein::span span("failed");
+        throw std::runtime_error("failure");
+    }));
+    skein_telemetry_close(telemetry, SKEIN_NEVER);
+    EXPECT(exported == "first.later.failed!");
+}
+
 void run_cases()
 {
     bool has_run = false;
@@ -291,6 +351,9 @@ void run_cases()
     methods_are_compared_with_their_file();
     fibers_report_failures();
     unwinding_joins_fibers();
+    a_cancelled_fiber_ends_quietly();
+    metrics_end_with_their_objects();
+    spans_continue_a_stored_trace();
     handlers_survive_exceptions(SKEIN_STACK_SMALL);
     handlers_survive_exceptions(SKEIN_STACK_HUGE);
 }
