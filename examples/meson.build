@@ -105,6 +105,8 @@ example_job_queue = executable('jobs', 'job_queue/main.c', job_queue_sources,
   kwargs: example, dependencies: node)
 example_job_queue_sim = executable('jobs_simulate', 'job_queue/simulate.c', job_queue_sources,
   kwargs: example, dependencies: [node, sim_user])
+# tests/cpp builds this one, because the library's own build needs no C++ compiler.
+install_subdir('jobs', install_dir: get_option('datadir') / 'doc/skein/examples')
 install_subdir('counters', install_dir: get_option('datadir') / 'doc/skein/examples')
 executable('counters', 'counters/counters.c', kwargs: example, dependencies: node)
 executable('counters_simulate', 'counters/simulate.c', kwargs: example,

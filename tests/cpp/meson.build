@@ -31,6 +31,26 @@ test('cpp/service', executable('cpp_service_test', 'service_test.cc',
   dependencies: [node, sim_user, without_debug_info], cpp_args: rest_test['cpp_args'],
   override_options: rest_test['override_options']), args: files('stored_sample.txt'), suite: 'unit',
   timeout: 180, env: {'LSAN_OPTIONS': 'detect_leaks=0'})
+
+# examples/jobs is compiled once, for the program and for the shared object that the simulator loads.
+if have_cluster and have_msg and have_quic and not link_static
+  jobs_build = {'cpp_args': ['-Wno-missing-field-initializers'],
+    'override_options': rest_test['override_options']}
+  jobs_module = shared_module('jobs', '../../examples/jobs/jobs.cc', name_prefix: '',
+    dependencies: [skein_dep, jansson, without_debug_info], kwargs: jobs_build)
+  test('cpp/jobs', find_program('jobs_test.py'), env: msg_python_env, depends: libskein_files,
+    args: [skein_exe, executable('cpp_jobs', objects: jobs_module.extract_all_objects(recursive: false),
+      dependencies: [skein_dep, jansson], link_language: 'cpp')],
+    suite: ['program', 'full', 'unsanitized'], timeout: 600)
+  jobs_sim = executable('cpp_jobs_simulate', '../../examples/jobs/simulate.cc',
+    dependencies: [skein_sim_dep, jansson, without_debug_info], kwargs: jobs_build)
+  foreach name, run : {'sim': ['6', 'long'], 'soak': ['1000', 'soak']}
+    test('cpp/jobs_' + name, jobs_sim, args: ['--seeds', run[0], '--jobs', '1'],
+      depends: [jobs_module, libskein_files], workdir: meson.current_build_dir(),
+      suite: [run[1], 'unsanitized'], timeout: 3600)
+  endforeach
+endif
+
 foreach name : db_drivers
   if name == 'sqlite'
     test('cpp/values', cpp_values_test, suite: 'unit', timeout: 120)

@@ -104,6 +104,7 @@ def install(build, root):
     packages = next(root.rglob("skein.pc")).parent
     return {"PATH": f"{prefix}/bin:{os.environ['PATH']}", "PREFIX": prefix, "TOP": TOP,
             "PKG_CONFIG_PATH": packages, "LD_LIBRARY_PATH": packages.parent,
+            "PYTHONPATH": TOP / "bindings/python", "PYTHONDONTWRITEBYTECODE": "1",
             "SKEIN_SEGMENT_BYTES": "1M", **ROOMY_DISK}
 
 
