@@ -24,8 +24,6 @@ fault() {
 port=$((base + 10))
 timeout 60 "$build/08_bank" "$dir/bank" "$port" >"$dir/out" 2>&1 || fault "08_bank: $(cat "$dir/out")"
 [ "$(grep -c ': 8000 in all' "$dir/out")" -eq 3 ] || fault "08_bank: $(cat "$dir/out")"
-port=$((base + 20))
-timeout 60 "$build/09_lock" "$dir/lock" "$port" >"$dir/out" 2>&1 || fault "09_lock: $(cat "$dir/out")"
 
 peers=1=127.0.0.1:$base,2=127.0.0.1:$((base + 1)),3=127.0.0.1:$((base + 2))
 start() {

@@ -12,7 +12,7 @@ foreach e : ['01_echo_server', '02_chat']
 endforeach
 
 example_machines = []
-foreach e : ['07_counter', '08_bank', '09_lock']
+foreach e : ['07_counter', '08_bank']
   example_machines += executable(e, e + '.c', kwargs: example, dependencies: [replica])
 endforeach
 
@@ -99,12 +99,6 @@ if build_tests
     timeout: 300)
 endif
 
-install_subdir('job_queue', install_dir: get_option('datadir') / 'doc/skein/examples')
-job_queue_sources = files('job_queue/queue.c', 'job_queue/service.c')
-example_job_queue = executable('jobs', 'job_queue/main.c', job_queue_sources,
-  kwargs: example, dependencies: node)
-example_job_queue_sim = executable('jobs_simulate', 'job_queue/simulate.c', job_queue_sources,
-  kwargs: example, dependencies: [node, sim_user])
 # tests/cpp builds this one, because the library's own build needs no C++ compiler.
 install_subdir('jobs', install_dir: get_option('datadir') / 'doc/skein/examples')
 install_subdir('counters', install_dir: get_option('datadir') / 'doc/skein/examples')

@@ -32,7 +32,7 @@ extern "C" {
  *     rc = skein_node_request(skein_node_current(), &request, &reply, SKEIN_NEVER);
  *
  * The machine is that of skein/replica.h. Its name, of 1 to 32 letters, digits, "-", "_" and ".",
- * is the service's. See docs/library/services.md and examples/job_queue.
+ * is the service's. See docs/library/services.md and examples/jobs.
  *
  * A partitioned cluster and its backups need a program that can be partitioned. At a restore,
  * snapshot_load gets the first partition's snapshot, and merge then gets each of the others. A

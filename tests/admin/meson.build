@@ -28,12 +28,12 @@ admin_paths_test = find_program('paths_test.py')
 test('admin/paths', admin_paths_test, args: [skein_exe, 'rows'], suite: 'program', timeout: 300)
 test('admin/actions', admin_paths_test, args: [skein_exe, 'replies', 'actions'],
   suite: ['program', 'full'], timeout: 600)
-test('admin/service', admin_paths_test, args: [skein_exe, 'service'], depends: example_job_queue,
-  env: {'SERVICE': example_job_queue.full_path()}, suite: ['program', 'long'], timeout: 600)
+test('admin/service', admin_paths_test, args: [skein_exe, 'service'], depends: job_queue,
+  env: {'SERVICE': job_queue.full_path()}, suite: ['program', 'long'], timeout: 600)
 test('admin/schemathesis', find_program('schema_test.py'), args: skein_exe, suite: 'soak',
   timeout: 1800)
-test('admin/browser', find_program('browser_test.py'), args: skein_exe, depends: example_job_queue,
-  env: {'SERVICE': example_job_queue.full_path()}, suite: 'soak', timeout: 600)
+test('admin/browser', find_program('browser_test.py'), args: skein_exe, depends: job_queue,
+  env: {'SERVICE': job_queue.full_path()}, suite: 'soak', timeout: 600)
 foreach browser : ['chromium', 'firefox']
   test('admin/browser_troubles_' + browser, find_program('browser_troubles_test.py'),
     args: [skein_exe, browser], suite: 'soak', timeout: 900)

@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The job queue of examples/ with bugs, for fatal_test.py. A job's text selects one, unless the
+/* The service of job_queue/ with bugs, for fatal_test.py. A job's text selects one, unless the
  * file that FIXED names exists. */
 #include <signal.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
-#include "examples/job_queue/queue.h"
+#include "tests/node/job_queue/queue.h"
 
 static const struct skein_machine_ops *sound;
 

@@ -1,6 +1,6 @@
 #!/usr/bin/python3
 # SPDX-License-Identifier: Apache-2.0
-"""Goal: the job queue of examples/ has what `skein serve` has, and `skein` manages it.
+"""Goal: the service in job_queue/ has what `skein serve` has, and `skein` manages it.
 
     job_queue_test.py SKEIN JOBS life|offline|data_node
 """
@@ -125,7 +125,7 @@ def check_restored(backup):
 
 
 def command_line():
-    glue = [HERE.parents[1] / "examples/job_queue" / name for name in ("queue.h", "service.c", "main.c")]
+    glue = [HERE / "job_queue" / name for name in ("queue.h", "service.c", "main.c")]
     assert sum(len(path.read_text().splitlines()) for path in glue) <= 60
     shown = jobs("--help")
     assert shown.returncode == 0 and "--discover" in shown.stdout and "JOBS_DATA" in shown.stdout

@@ -1,4 +1,10 @@
 # SPDX-License-Identifier: Apache-2.0
+# A service in C whose state is not a table. The tests of other folders use it too.
+job_queue_sources = files('job_queue/queue.c', 'job_queue/service.c')
+job_queue = executable('jobs', 'job_queue/main.c', job_queue_sources, dependencies: node)
+job_queue_sim = executable('job_queue_sim', 'job_queue/simulate.c', job_queue_sources,
+  dependencies: [node, sim_user])
+
 test('node/service', executable('node_service_test', 'service_test.c',
   dependencies: [node, sim_user, cmocka]), suite: 'unit', timeout: 180)
 test('node/session', executable('node_session_test', 'session_test.c',
@@ -11,7 +17,7 @@ test('node/transactions', executable('node_transactions_test', 'transactions_tes
   dependencies: [node, sim_user, cmocka]), suite: 'unit', timeout: 180)
 # A simulated crash cannot free what jansson has allocated, which a sanitizer reports as a leak
 # (docs/library/embedding.md).
-test('node/job_queue_sim', example_job_queue_sim, args: ['1', '2'], suite: ['unit', 'unsanitized'],
+test('node/job_queue_sim', job_queue_sim, args: ['1', '2'], suite: ['unit', 'unsanitized'],
   timeout: 180)
 inventory_sim = executable('inventory_sim', 'inventory_sim.c',
   dependencies: [without_debug_info, node, sim_user])
@@ -68,7 +74,7 @@ endif
 test('node/blocked', find_program('blocked_test.py'),
   args: executable('node_blocking', 'blocking.c', dependencies: [node, without_debug_info]),
   suite: 'program', timeout: 120)
-test('node/job_queue_soak', example_job_queue_sim, args: ['1', '300'], suite: 'soak', timeout: 3600)
+test('node/job_queue_soak', job_queue_sim, args: ['1', '300'], suite: 'soak', timeout: 3600)
 
 if have_cluster and have_quic and jansson.found()
   test('node/cluster', executable('node_cluster_test', 'cluster_test.c',
@@ -88,7 +94,7 @@ if have_cluster and have_quic and jansson.found()
     suite: ['program', 'full'], timeout: 300)
   foreach scenario : ['life', 'data_node', 'offline']
     test('node/job_queue_' + scenario, find_program('job_queue_test.py'),
-      args: [skein_exe, example_job_queue, scenario], suite: ['program', scenario in ['life', 'offline'] ? 'long' : 'full'], timeout: 600)
+      args: [skein_exe, job_queue, scenario], suite: ['program', scenario in ['life', 'offline'] ? 'long' : 'full'], timeout: 600)
   endforeach
 endif
 

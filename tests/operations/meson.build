@@ -33,7 +33,7 @@ operations_preloads = {'clock': shared_module('wrong_clock', 'wrong_clock.c'),
 foreach name, suites : operations_cases
   script = find_program(name + '_test.py')
   preload = name in operations_preloads ? [operations_preloads[name]] : []
-  service = name == 'resources' ? [example_job_queue] : []
+  service = name == 'resources' ? [job_queue] : []
   foreach suite, cases : suites
     test('operations/' + name + (suite == 'long' ? '' : '_' + suite), script, args: [skein_exe, cases],
       depends: preload + service,

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The example's job queue, whose `start` also reaches every shard, as services.md advises. */
+/* The job queue of tests/node, whose `start` also reaches every shard. */
 #include <skein/call.h>
 
-#include "examples/job_queue/queue.h"
+#include "tests/node/job_queue/queue.h"
 
 static struct skein_node_options example;
 

@@ -13,7 +13,7 @@ install_from "$1"
 docs=$prefix/share/doc/skein
 cd "$dir" || exit 1
 read -ra flags < <(pkg-config --cflags --libs skein)
-gcc -o jobs -I"$docs" "$here/shapes_main.c" "$docs"/examples/job_queue/{queue,service}.c "${flags[@]}" || exit 1
+gcc -o jobs -I"$here/../.." "$here/shapes_main.c" "$here"/../node/job_queue/{queue,service}.c "${flags[@]}" || exit 1
 gcc -o counters "$docs/examples/counters/counters.c" "${flags[@]}" || exit 1
 gcc -o journal "$docs"/examples/sqlite/{main,journal}.c "${flags[@]}" -lsqlite3 || exit 1
 ulimit -Sn 512

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A replicated job queue: the state machine and its HTTP handlers (docs/library/services.md).
+ * A replicated job queue: the state machine and its HTTP handlers.
  *
  *   cc -o job_queue main.c service.c queue.c $(pkg-config --cflags --libs skein)
  *   ./job_queue --node 1 --peers 1=127.0.0.1:7101 --data jobs --http 8080 &
