@@ -602,6 +602,10 @@ hosts_file_is_followed(void)
     expect_server_after(0, 0);
     write_hosts("10.0.0.2 a.test # moved\n");
     expect_server_after(1, 7000);
+    /* Both families are looked up at once, and neither may use the file as it was a minute ago. */
+    write_hosts("10.0.0.1 a.test\n");
+    pause_ms(60000);
+    expect_server_after(0, 0);
     names_stop();
 }
 

@@ -57,6 +57,7 @@ skein_dns_open_why(struct skein_dns **out_dns, const struct skein_dns_options *o
     dns_cache_init(dns);
     skein_semaphore_init(&dns->slots, options->query_count_max);
     skein_waitq_init(&dns->background_ended);
+    skein_waitq_init(&dns->followed);
     dns->options = *options;
     dns->options.hosts_path = options->hosts_path ? mem_strdup(options->hosts_path) : NULL;
     dns->options.resolv_conf_path =
@@ -369,7 +370,7 @@ lookup(struct skein_dns *dns, const char *name, enum skein_dns_family family, bo
     if (rc < 0)
         return rc;
     bool absolute = name[strlen(name) - 1] == '.', known = false;
-    dns_files_follow(dns);
+    dns_files_follow(dns, deadline_ns);
     look_at_home(dns, checked, family, &found, &known);
     rc = found.count > 0 ? 0 : -SKEIN_ENOTFOUND;
     struct search search = {checked, absolute};
@@ -543,7 +544,7 @@ look_up_services(struct skein_dns *dns, const char *name, bool uses_weights,
     int rc = dns_name_check(name, checked);
     if (rc < 0)
         return rc;
-    dns_files_follow(dns);
+    dns_files_follow(dns, deadline_ns);
     struct dns_answer *answer = mem_alloc(dns_answer_bytes(DNS_SRV));
     rc = search_services(dns, checked, name[strlen(name) - 1] == '.', answer, deadline_ns);
     uint32_t count = 0;
@@ -608,7 +609,7 @@ skein_dns_reverse(struct skein_dns *dns, const struct skein_addr *addr,
     OBJECT_CHECK(dns);
     OWNER_CHECK(dns->shard);
     char name[SKEIN_DNS_NAME_BYTES];
-    dns_files_follow(dns);
+    dns_files_follow(dns, deadline_ns);
     for (size_t i = 0; i < dns->config.host_count; i++) {
         const struct dns_host *host = &dns->config.hosts[i];
         if (memcmp(host->addr.ip, addr->ip, sizeof(addr->ip)) != 0)

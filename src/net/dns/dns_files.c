@@ -4,6 +4,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "base/amount.h"
 #include "base/mem.h"
 #include "base/units.h"
 #include "core/stand_in.h"
@@ -13,6 +14,8 @@
 #define FILE_BYTES_MAX ((uint64_t)1 << 20)
 /* The interval between checks of whether the files have changed. */
 #define FOLLOW_NS (5 * SECOND_NS)
+/* How long a stalled disk may hold up the lookups that wait for a check. */
+#define CHECK_WAIT_NS SECOND_NS
 
 static int
 read_file(const char *path, char **out_text, size_t *out_count)
@@ -134,19 +137,33 @@ dns_files_read(struct skein_dns *dns)
     return 0;
 }
 
+/* The hosts file's addresses may be of any age while a check runs, so other lookups wait for it. */
+static void
+await_check(struct skein_dns *dns, uint64_t deadline_ns)
+{
+    bool has_hosts_file = dns->stamps[0].modified_ns != 0;
+    uint64_t until_ns = amount_min(deadline_ns, dns->followed_ns + CHECK_WAIT_NS);
+    while (has_hosts_file && dns->following_count > 0 && skein_wait(&dns->followed, until_ns) == 0)
+        continue;
+}
+
 void
-dns_files_follow(struct skein_dns *dns)
+dns_files_follow(struct skein_dns *dns, uint64_t deadline_ns)
 {
     uint64_t now_ns = skein_now_ns();
     struct dns_stamp stamps[2];
-    if (now_ns - dns->followed_ns < FOLLOW_NS)
+    if (now_ns - dns->followed_ns < FOLLOW_NS) {
+        await_check(dns, deadline_ns);
         return;
+    }
     dns->followed_ns = now_ns;
+    dns->following_count++;
     /* Start from the previous sizes and modification times. A deleted file then appears unchanged,
      * so its settings stay in force. */
     memcpy(stamps, dns->stamps, sizeof(stamps));
     read_stamps(dns, stamps);
-    if (memcmp(stamps, dns->stamps, sizeof(stamps)) == 0 || dns_files_read(dns) < 0)
-        return;
-    dns_cache_forget(dns);
+    if (memcmp(stamps, dns->stamps, sizeof(stamps)) != 0 && dns_files_read(dns) == 0)
+        dns_cache_forget(dns);
+    dns->following_count--;
+    skein_wake_all(&dns->followed);
 }

@@ -30,7 +30,9 @@ struct skein_dns {
     struct dns_config config;
     size_t entry_count; /* hosts of the options: the first ones */
     struct dns_stamp stamps[2];
-    uint64_t followed_ns;      /* when the files were looked at last */
+    uint64_t followed_ns;     /* when the files were looked at last */
+    uint32_t following_count; /* the fibers that are looking at them */
+    struct skein_waitq followed;
     struct skein_list cached;  /* struct dns_cached, the one used last at the end */
     struct hash_table by_name; /* the same entries */
     uint32_t pending_count;
@@ -65,8 +67,9 @@ int dns_lookup_to_bind(struct skein_dns *dns, const char *name, enum skein_dns_f
  * **Returns** as skein_dns_open_why. */
 int dns_files_read(struct skein_dns *dns) SKEIN_MUST_CHECK;
 /* dns_files_follow - now and then: has one of them changed? Then they are read anew, and what the
- * servers have said is forgotten. What fails is tried again later. */
-void dns_files_follow(struct skein_dns *dns);
+ * servers have said is forgotten. What fails is tried again later. @deadline_ns limits only the
+ * wait for another fiber's check. */
+void dns_files_follow(struct skein_dns *dns, uint64_t deadline_ns);
 
 /* dns_ask - put the question to the servers. **Returns** 0 (also with a negative answer), else as
  * skein/dns.h says of all. */
