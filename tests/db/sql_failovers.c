@@ -187,11 +187,94 @@ cancel_behind_a_balancer(void)
     OK(skein_close(listener));
 }
 
+/* ---- a pooler whose mode is hard to learn ---- */
+
+#define SET_TENANT "SET app.tenant = 'ann'"
+
+static unsigned
+pooler_port(void)
+{
+    return (unsigned)strtoul(strrchr(url, ':') + 1, NULL, 10);
+}
+
+/* The pooler has one session for this database. Each @name makes a URL without a known verdict. */
+static struct skein_db *
+connect_narrow(unsigned port, const char *name)
+{
+    const char *whole = url_at(text("127.0.0.1:%u", port)), *end = strstr(whole, "/app?");
+    return connect_to(
+        text("%.*s/narrow%s&application_name=%s", (int)(end - whole), whole, end + 4, name));
+}
+
+static void
+admit_one_client(void *listener)
+{
+    struct skein_endpoint server = {.addr = loopback};
+    struct skein_scope scope;
+    server.addr.port = (uint16_t)pooler_port();
+    int client = skein_socket_accept(*(int *)listener, NULL, patient());
+    int handle = skein_net_connect(&server, NULL, patient());
+    MUST(client >= 0 && handle >= 0);
+    skein_close(*(int *)listener);
+    struct relay up = {skein_stream_from_socket(client), skein_stream_from_socket(handle)};
+    skein_scope_init(&scope);
+    OK(skein_spawn(&scope, "relay", copy_bytes, &(struct relay){up.to, up.from},
+                   SKEIN_STACK_SMALL));
+    copy_bytes(&up);
+    skein_scope_cancel(&scope);
+    skein_scope_join(&scope);
+    skein_stream_close(up.from);
+    skein_stream_close(up.to);
+}
+
+static void
+a_full_pooler_gets_no_setting(void)
+{
+    struct skein_scope scope;
+    unsigned port;
+    int listener = listen_anywhere(&port);
+    skein_scope_init(&scope);
+    OK(skein_spawn(&scope, "admit", admit_one_client, &listener, SKEIN_STACK_SMALL));
+    struct skein_db *db = connect_narrow(port, "full");
+    EQUAL(skein_db_script(db, SET_TENANT, patient()), -SKEIN_EINVALID);
+    EQUAL(number(db, "SELECT 1"), 1);
+    disconnect_db(db);
+    skein_scope_join(&scope);
+}
+
+static void
+hold_the_session(void *db)
+{
+    for (int i = 0; i < 3; i++)
+        run_sql(db, "SELECT pg_sleep(1.3)");
+}
+
+/* The second client of the trial waits for long, as it would in session mode. */
+static void
+a_busy_pooler_gets_no_setting(void)
+{
+    struct skein_scope scope;
+    struct skein_db *rival = connect_narrow(pooler_port(), "rival");
+    EQUAL(number(rival, "SELECT 1"), 1);
+    struct skein_db *db = connect_narrow(pooler_port(), "busy");
+    skein_scope_init(&scope);
+    OK(skein_spawn(&scope, "rival", hold_the_session, rival, SKEIN_STACK_LARGE));
+    pause_ms(200);
+    EQUAL(skein_db_script(db, SET_TENANT, patient()), -SKEIN_EINVALID);
+    skein_scope_join(&scope);
+    disconnect_db(db);
+    disconnect_db(rival);
+}
+
 void
 test_failovers(void)
 {
+    static const struct test_case pooler_cases[] = {CASE(a_full_pooler_gets_no_setting),
+                                                    CASE(a_busy_pooler_gets_no_setting)};
     static const struct test_case cases[] = {
         CASE(silent_first_host), CASE(pool_follows_the_primary), CASE(cancel_behind_a_balancer)};
+    if (pooled)
+        run_cases(pooler_cases, BASE_COUNT_OF(pooler_cases));
     if (kind == SKEIN_DB_SQLITE || pooled)
         return;
     struct skein_child *other = start_other_server(OTHER_PORT);

@@ -426,9 +426,10 @@ static int
 keep_house(struct postgres *pg)
 {
     struct skein_db *db = &pg->base;
-    if ((pg->probed && pg->deallocates.count == 0) || in_transaction(db))
+    bool must_probe = !pg->probed || (pg->retrial_ns && skein_now_ns() >= pg->retrial_ns);
+    if ((!must_probe && pg->deallocates.count == 0) || in_transaction(db))
         return 0;
-    int rc = pg->probed ? deallocate_evicted(pg) : postgres_probe_pooler(pg);
+    int rc = must_probe ? postgres_probe_pooler(pg) : deallocate_evicted(pg);
     if (db->broken || db->interruption) {
         db->exposed = false;
         return db->broken ? rc : db->interruption;

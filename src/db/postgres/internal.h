@@ -26,9 +26,10 @@ struct postgres {
     struct wire_writer scratch;     /* the parameters of one statement, as libpq wants them */
     struct postgres_zone zone;
     /* See pooler.c. */
-    bool loses_session; /* the pooler is in transaction mode */
-    bool is_tainted;    /* the session may have a change that must end with the transaction */
-    bool undo_is_apart; /* the undo follows a transaction that has ended by then */
+    uint64_t retrial_ns; /* when to try again to learn the pooler's mode; 0 if it is known */
+    bool loses_session;  /* the pooler is in transaction mode, or may be */
+    bool is_tainted;     /* the session may have a change that must end with the transaction */
+    bool undo_is_apart;  /* the undo follows a transaction that has ended by then */
     struct wire_writer undo;
 };
 

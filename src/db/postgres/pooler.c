@@ -7,69 +7,133 @@
  */
 #include <stdio.h>
 
+#include "base/amount.h"
 #include "base/hash/crc32c.h"
 #include "base/units.h"
 #include "core/failure.h"
+#include "db/number.h"
 #include "db/postgres/internal.h"
 #include "db/sql/pool.h"
 
 #define PID_SQL "SELECT pg_catalog.pg_backend_pid()"
 /* In session mode, a second client waits for as long as all of the pooler's sessions are taken. */
-#define TRIAL_NS SECOND_NS
+#define ANSWER_NS SECOND_NS
+#define TRIAL_NS (3 * SECOND_NS)
+/* Other clients' traffic can hide transaction mode in one round, by chance. */
+#define ROUND_COUNT_MIN 3
+#define ROUND_COUNT_MAX 20
 #define VERDICT_NS (60 * SECOND_NS)
+#define DOUBT_NS (10 * SECOND_NS)
 
 /* ---- detection ---- */
+
+enum mode { MODE_UNKNOWN, MODE_SESSION, MODE_TRANSACTION };
 
 /* The latest trial's verdict, which spares the other connections of a pool a second login. */
 static _Thread_local struct {
     uint32_t url_sum;
     uint64_t until_ns;
-    bool loses_session;
+    enum mode mode;
 } verdict;
 
-/* Whether a second client of the pooler gets the session @pid. */
-static bool
-is_given_away(struct postgres *pg, int64_t pid)
+/* Asks for the session of @other, unless an earlier question is still open, which is not awaited
+ * again. **Returns** its process id; 0 without an answer; -1 after a failure. */
+static int64_t
+poll_session(struct postgres *other, uint64_t until_ns)
 {
-    const struct skein_db *db = &pg->base;
-    uint64_t now_ns = skein_now_ns(), left_ns = 0;
-    if (db->deadline_ns > now_ns)
-        left_ns = db->deadline_ns - now_ns;
-    uint64_t until_ns = now_ns + (left_ns / 2 < TRIAL_NS ? left_ns / 2 : TRIAL_NS);
-    struct skein_db_options options = db->options;
-    options.cleanup_ns = 1; /* its query is not worth waiting for */
-    struct skein_db *other = db_create(db->driver, mem_strdup(db->url), &options);
-    if (db_connect(other, NULL, until_ns) < 0)
-        return false;
-    int64_t other_pid = -1;
-    db_resume(other, until_ns);
-    (void)postgres_ask_number(postgres_of(other), PID_SQL, &other_pid);
-    db_leave(other, 0);
-    skein_db_close(other);
-    return other_pid == pid;
+    if (PQtransactionStatus(other->conn) == PQTRANS_ACTIVE)
+        until_ns = 0;
+    else if (!PQsendQuery(other->conn, PID_SQL))
+        return -1;
+    if (!PQconsumeInput(other->conn))
+        return -1;
+    int64_t pid = -1;
+    while (PQtransactionStatus(other->conn) == PQTRANS_ACTIVE) {
+        if (PQisBusy(other->conn)) {
+            int rc = other->base.driver->read_notifications(&other->base, until_ns);
+            if (rc < 0)
+                return rc == -SKEIN_ETIMEDOUT ? 0 : -1;
+            continue;
+        }
+        PGresult *result = PQgetResult(other->conn);
+        if (PQntuples(result) == 1 && PQnfields(result) == 1)
+            (void)db_parse_int(PQgetvalue(result, 0, 0), (size_t)PQgetlength(result, 0, 0), &pid);
+        PQclear(result);
+    }
+    return pid;
 }
 
-/* A pooler does not tell its mode. One that takes its sessions in turn gives us another, and one
- * that takes the last used gives ours to a second client. Neither happens in session mode. */
+/*
+ * A pooler does not tell its mode, so we and a second client take turns at asking for our sessions.
+ * In transaction mode, the second client soon gets our session @pid, or we get another. In session
+ * mode neither happens, and we are served even while the second client waits for a session. If
+ * @other is NULL or fails, keeping our session proves nothing.
+ */
 static int
-try_mode(struct postgres *pg, int64_t pid)
+take_turns(struct postgres *pg, struct postgres *other, int64_t pid, uint64_t until_ns,
+           enum mode *out_mode)
 {
-    for (int i = 0; i < 3 && !pg->loses_session; i++) {
-        int64_t next_pid = pid;
-        int rc = postgres_ask_number(pg, PID_SQL, &next_pid);
-        if (rc < 0 || pg->base.interruption)
-            return rc;
-        pg->loses_session = next_pid != pid;
-        if (i == 0 && !pg->loses_session) {
+    *out_mode = MODE_UNKNOWN;
+    for (int i = 0; i < ROUND_COUNT_MAX; i++) {
+        if (i >= ROUND_COUNT_MIN && (!other || skein_now_ns() >= until_ns))
+            break;
+        int64_t other_pid = -1, own_pid = pid;
+        if (other) {
             struct failures *paused = failure_pause();
-            pg->loses_session = is_given_away(pg, pid);
+            other_pid = poll_session(other, amount_min(skein_deadline_in(ANSWER_NS), until_ns));
             failure_resume(paused);
         }
+        if (other_pid < 0)
+            other = NULL;
+        int rc = other_pid == pid ? 0 : postgres_ask_number(pg, PID_SQL, &own_pid);
+        if (rc < 0 || pg->base.interruption)
+            return rc;
+        if (other_pid == pid || own_pid != pid) {
+            *out_mode = MODE_TRANSACTION;
+            return 0;
+        }
     }
+    *out_mode = other ? MODE_SESSION : MODE_UNKNOWN;
     return 0;
 }
 
-/* A pooler reports a made-up process id at the login, because it has to route cancellations. */
+/* The trial leaves half of the caller's time to its statement. */
+static int
+try_mode(struct postgres *pg, int64_t pid, enum mode *out_mode)
+{
+    const struct skein_db *db = &pg->base;
+    uint64_t now_ns = skein_now_ns();
+    uint64_t left_ns = db->deadline_ns > now_ns ? db->deadline_ns - now_ns : 0;
+    uint64_t until_ns = now_ns + amount_min(left_ns / 2, TRIAL_NS);
+    struct skein_db *other = db_create(db->driver, mem_strdup(db->url), &db->options);
+    struct failures *paused = failure_pause();
+    if (db_connect(other, NULL, until_ns) < 0)
+        other = NULL;
+    failure_resume(paused);
+    int rc = take_turns(pg, other ? postgres_of(other) : NULL, pid, until_ns, out_mode);
+    skein_db_close(other);
+    return rc;
+}
+
+static int
+renew_verdict(struct postgres *pg, int64_t pid)
+{
+    uint32_t url_sum = crc32c(0, pg->base.url, strlen(pg->base.url));
+    if (verdict.url_sum == url_sum && skein_now_ns() < verdict.until_ns)
+        return 0;
+    enum mode mode;
+    int rc = try_mode(pg, pid, &mode);
+    if (rc < 0 || pg->base.interruption)
+        return rc;
+    if (mode != MODE_UNKNOWN || verdict.url_sum != url_sum)
+        verdict.mode = mode;
+    verdict.url_sum = url_sum;
+    verdict.until_ns = skein_deadline_in(mode == MODE_UNKNOWN ? DOUBT_NS : VERDICT_NS);
+    return 0;
+}
+
+/* A pooler reports a made-up process id at the login, because it has to route cancellations. Until
+ * a trial has shown session mode, we act as in transaction mode, which leaks nothing in either. */
 int
 postgres_probe_pooler(struct postgres *pg)
 {
@@ -77,16 +141,11 @@ postgres_probe_pooler(struct postgres *pg)
     int64_t pid = -1;
     int rc = postgres_ask_number(pg, PID_SQL, &pid);
     db->shares_sessions = pid == -1 || pid != PQbackendPID(pg->conn);
-    uint32_t url_sum = crc32c(0, db->url, strlen(db->url));
-    if (verdict.url_sum == url_sum && skein_now_ns() < verdict.until_ns) {
-        pg->loses_session = db->shares_sessions && verdict.loses_session;
-    } else if (db->shares_sessions && pid != -1 && !db->interruption) {
-        rc = try_mode(pg, pid);
-        if (rc == 0 && !db->interruption) {
-            verdict.url_sum = url_sum;
-            verdict.until_ns = skein_deadline_in(VERDICT_NS);
-            verdict.loses_session = pg->loses_session;
-        }
+    if (db->shares_sessions && pid != -1 && !db->interruption) {
+        rc = renew_verdict(pg, pid);
+        enum mode mode = rc < 0 || db->interruption ? MODE_UNKNOWN : verdict.mode;
+        pg->loses_session = mode != MODE_SESSION;
+        pg->retrial_ns = mode == MODE_UNKNOWN ? skein_deadline_in(DOUBT_NS) : 0;
     }
     pg->probed = !db->interruption;
     return rc;
@@ -177,9 +236,11 @@ postgres_plan_undo(struct postgres *pg, const char *sql)
                 continue;
             db->exposed = false;
             return db_fail(db, -SKEIN_EINVALID,
-                           "the pooler is in transaction mode, so this change of the session would "
+                           "the pooler %s transaction mode, so this change of the session would "
                            "reach another client instead of the next statement; make it within a "
-                           "transaction, or use ALTER ROLE ... SET or the pooler's session mode");
+                           "transaction, or use ALTER ROLE ... SET or the pooler's session mode",
+                           pg->retrial_ns ? "did not serve a second connection and may be in"
+                                          : "is in");
         }
         /* Other statements run no function, or would fail in a transaction with the undo. */
         is_tainted |=
