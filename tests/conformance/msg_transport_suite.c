@@ -168,6 +168,27 @@ count_silent_losses(const struct msg_transport_subject *subject, enum skein_msg_
     return lost_count > known_count ? lost_count - known_count : 0;
 }
 
+/* **Returns** whether the sender doubts the messages behind one that the receiver has refused. */
+static bool
+doubts_messages_after_a_refusal(const struct msg_transport_subject *subject,
+                                enum skein_msg_dialect dialect)
+{
+    static const uint8_t data[200];
+    struct skein_msg_socket *pull =
+        msg_test_open(SKEIN_MSG_PULL, &(struct skein_msg_options){.message_bytes_max = 100});
+    struct skein_msg_endpoint_options options = listening(subject);
+    const char *url = msg_test_listen(pull, subject->url, &options);
+    struct skein_msg_socket *push = dial(subject, SKEIN_MSG_PUSH, url, dialect);
+    const struct skein_msg batch[] = {skein_msg_of(data, sizeof(data)), skein_msg_of(data, 1)};
+    MUST_BE(skein_msg_send_batch(push, batch, 2, msg_test_soon()), 2);
+    EVENTUALLY(msg_test_stats(push).reconnect_count > 0);
+    struct skein_msg_close_report report;
+    skein_msg_close(push, SKEIN_MSG_NOW, &report);
+    msg_test_abort(pull);
+    return report.stats.unconfirmed_count + report.stats.traffic.drop_counts[SKEIN_MSG_DROP_LOST] >
+           0;
+}
+
 static void
 unread_messages_are_unconfirmed(const struct msg_transport_subject *subject)
 {
@@ -180,6 +201,8 @@ unread_messages_are_unconfirmed(const struct msg_transport_subject *subject)
         for (size_t i = 0; i < BASE_COUNT_OF(counts); i++)
             for (unsigned tries = 1; count_silent_losses(subject, dialect, counts[i]) > 0; tries++)
                 MUST(tries < 3);
+        for (unsigned tries = 1; !doubts_messages_after_a_refusal(subject, dialect); tries++)
+            MUST(tries < 3);
     }
 }
 

@@ -6,6 +6,7 @@
 #include "base/mem.h"
 #include "msg/pattern.h"
 #include "msg/peer/watch.h"
+#include "msg/transport/quic.h"
 #include "net/stream/socket.h"
 #include "skein/socket.h"
 
@@ -158,19 +159,23 @@ msg_control_on_eof(struct msg_peer *peer)
 
 /*
  * The kernel resets a connection only for the input that it still holds. Messages that wait in the
- * reader's buffer, or in a TLS or WebSocket layer, would pass for delivered without a reset. A side
- * that has written messages is never reset here, because that would discard their unsent part.
+ * reader's buffer, or in a TLS or WebSocket layer, would pass for delivered without a reset. So
+ * would a refused message, and those behind it. A side that has written messages is never reset
+ * here, because that would discard their unsent part.
  */
 void
 msg_control_reset_if_unread(struct msg_peer *peer)
 {
+    bool has_refused = peer->error == -SKEIN_EPROTO || peer->error == -SKEIN_ETOOBIG;
+    msg_quic_abort_if_unread(peer->stream, has_refused);
     int handle = skein_stream_socket(peer->stream);
-    if (handle < 0 || peer->error != -SKEIN_ECLOSED || peer->control.written_count > 0)
+    if (handle < 0 || (peer->error != -SKEIN_ECLOSED && !has_refused) ||
+        peer->control.written_count > 0)
         return;
     bool is_layered = socket_stream_plain_handle(peer->stream) < 0;
     uint8_t byte;
     skein_shield(true); /* msg_peer_fail has cancelled this fiber */
-    if (peer->input.at != peer->input.end ||
+    if (has_refused || peer->input.at != peer->input.end ||
         (is_layered && skein_stream_read(peer->stream, &byte, 1, 0) > 0))
         (void)!skein_net_set(handle, SKEIN_SOCKET_LINGER_S, 0);
     skein_shield(false);

@@ -48,8 +48,8 @@ void msg_control_on_behind(struct msg_peer *peer);
 /* msg_control_on_eof - the peer has closed its side. Runs in the reader and may suspend. */
 void msg_control_on_eof(struct msg_peer *peer);
 
-/* msg_control_reset_if_unread - make the close of an SP or ZMTP peer's stream reset its TCP
- * connection, if this side ends it with input that it has read ahead. May suspend. */
+/* msg_control_reset_if_unread - make the close of an SP or ZMTP peer's stream reset its
+ * connection, if this side ends it with input that it has read ahead or refused. May suspend. */
 void msg_control_reset_if_unread(struct msg_peer *peer);
 
 /* msg_control_start_heartbeats - start the heartbeats of a peer that has become ready. */

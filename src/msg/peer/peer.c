@@ -13,7 +13,6 @@
 #include "msg/pattern.h"
 #include "msg/peer/control.h"
 #include "msg/stats.h"
-#include "msg/transport/quic.h"
 
 /* A connection that lasted this long resets its dialer's backoff. */
 #define USEFUL_NS SECOND_NS
@@ -415,10 +414,8 @@ finish(struct msg_peer *peer)
     skein_assert(peer->traffic.send_queue_bytes == 0);
     msg_refusal_write_last(peer);
     /* In these dialects the sender takes an orderly end as proof that its messages were read. */
-    if (peer->id != 0 && peer->dialect != SKEIN_MSG_DIALECT_MSG) {
+    if (peer->id != 0 && peer->dialect != SKEIN_MSG_DIALECT_MSG)
         msg_control_reset_if_unread(peer);
-        msg_quic_abort_if_unread(peer->stream);
-    }
     skein_stream_close(peer->stream);
     msg_stats_remove_peer(peer);
     msg_send_queue_deinit(&peer->queue);

@@ -143,14 +143,14 @@ static const struct skein_stream_ops session_ops = {
 };
 
 void
-msg_quic_abort_if_unread(struct skein_stream *stream)
+msg_quic_abort_if_unread(struct skein_stream *stream, bool has_refused)
 {
     if (stream->ops != &session_ops)
         return;
     struct session *session = session_of(stream);
     uint8_t byte;
     if (session->inner && quic_stream_unacked_bytes(session->inner) == 0 &&
-        skein_stream_read(session->inner, &byte, 1, 0) > 0)
+        (has_refused || skein_stream_read(session->inner, &byte, 1, 0) > 0))
         skein_quic_conn_abort(session->conn, 0);
 }
 
