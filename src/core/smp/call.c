@@ -5,6 +5,7 @@
 
 #include "base/callback.h"
 #include "base/mem.h"
+#include "base/units.h"
 #include "core/failure.h"
 #include "core/rejection.h"
 #include "core/sched/internal.h"
@@ -228,6 +229,23 @@ call_own(unsigned shard, int64_t (*fn)(void *arg), void *arg, uint64_t deadline_
 {
     return call_one(&(struct call){.fn = fn, .arg = arg, .shard = shard, .is_own = true},
                     deadline_ns);
+}
+
+#define OWN_TURN_NS (5 * MS_NS)
+
+void
+call_yield_own(uint64_t *turn_end_ns)
+{
+    const struct shard_port *port = port_current();
+    /* Virtual time stands still while a fiber runs, so its turn would never end. */
+    if (port && port->waiting_call_count > 0 && !port->shard->backend->ops->virtual_time) {
+        if (*turn_end_ns == 0)
+            *turn_end_ns = skein_deadline_in(OWN_TURN_NS);
+        if (skein_now_ns() < *turn_end_ns)
+            return;
+    }
+    skein_yield();
+    *turn_end_ns = 0;
 }
 
 enum callees { ALL_SHARDS, OTHER_SHARDS, ALL_SHARDS_FOR_LIBRARY };

@@ -51,6 +51,13 @@ int call_own_service(struct skein_service *service, int64_t (*fn)(void *local, v
                      void *arg) SKEIN_MUST_CHECK;
 
 /*
+ * call_yield_own - skein_yield for a loop of the library's own work. While the shard has a backlog
+ * of calls, each yield waits for hundreds of them, so it then yields only every few milliseconds.
+ * *@turn_end_ns is the loop's state, and starts at 0.
+ */
+void call_yield_own(uint64_t *turn_end_ns);
+
+/*
  * call_post_surely - like skein_post, but waits if the mailbox is full. **Runs on** a fiber that is
  * shielded or not cancelled.
  */

@@ -20,10 +20,10 @@ struct gather {
 static void
 take_here(struct skein_snapshot *snapshot)
 {
-    uint64_t cursor = 0;
+    uint64_t cursor = 0, turn_end_ns = 0;
     while (skein_metrics_snapshot(skein_shard_metrics(), snapshot, &cursor, SERIES_AT_ONCE,
                                   skein_now_ns()))
-        skein_yield();
+        call_yield_own(&turn_end_ns);
 }
 
 static int64_t
@@ -47,8 +47,9 @@ skein_metrics_gather(struct skein_snapshot *snapshot, uint64_t deadline_ns)
     }
     struct gather gather = {.snapshots = mem_zalloc(count * sizeof(struct skein_snapshot *))};
     int rc = call_own_all(take_there, &gather, deadline_ns);
+    uint64_t turn_end_ns = 0;
     for (unsigned i = 0; i < count; i++) {
-        for (bool has_more = rc == 0; has_more; skein_yield())
+        for (bool has_more = rc == 0; has_more; call_yield_own(&turn_end_ns))
             has_more = snapshot_move(snapshot, gather.snapshots[i], SERIES_AT_ONCE);
         skein_snapshot_close(gather.snapshots[i]);
     }

@@ -7,6 +7,7 @@
 #include "base/mem.h"
 #include "base/options.h"
 #include "base/usage.h"
+#include "core/smp/call.h"
 #include "http/form/remote.h"
 #include "http/server/server.h"
 #include "http/trace.h"
@@ -248,13 +249,14 @@ skein_http_access_log_with(struct skein_http_exchange *x, void *access_log_optio
 struct page {
     struct skein_budget *budget;
     struct http_buffer text;
+    uint64_t turn_end_ns;
 };
 
 static int
 put(void *arg, const char *text, size_t bytes)
 {
     struct page *page = arg;
-    skein_yield();
+    call_yield_own(&page->turn_end_ns);
     return http_buffer_append(&page->text, page->budget, text, bytes);
 }
 
