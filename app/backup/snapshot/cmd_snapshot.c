@@ -538,7 +538,8 @@ find_replaced(const struct snapshot_options *options, uint8_t out_id[CLUSTER_ID_
                         "hexadecimal digits\n");
     else if (!snapshot_cluster_id(options->path, out_id))
         fprintf(stderr,
-                "skein snapshot: %s does not name its cluster; give --replaces the id that "
+                "skein snapshot: %s is unreadable or does not name its cluster; if skein snapshot "
+                "verify accepts it, give --replaces the id that "
                 "skein backup list shows as the owner\n",
                 options->path);
     else
