@@ -227,6 +227,20 @@ submit(struct kv_server *server, struct skein_admin_key_call *call, struct kv_sl
     return rc;
 }
 
+/* The server waits for this call before it closes. */
+static int
+check_following(struct kv_server *server, struct skein_admin_key_call *call)
+{
+    server->clients.api_call_count++;
+    int rc = kv_access_await_settings(server, call->deadline_ns);
+    server->clients.api_call_count--;
+    skein_wake_all(&server->clients.empty_q);
+    if (rc < 0 || !server->options.is_following)
+        return rc;
+    snprintf(call->why, sizeof(call->why), KV_REPLY_FOLLOWING);
+    return -SKEIN_EREFUSED;
+}
+
 static int
 call_keys(void *arg, struct skein_admin_key_call *call)
 {
@@ -241,18 +255,17 @@ call_keys(void *arg, struct skein_admin_key_call *call)
     struct bytes reply = {0};
     if (!server)
         return -SKEIN_ECLOSED;
-    if (server->options.is_following && call->action != SKEIN_ADMIN_GET) {
-        snprintf(call->why, sizeof(call->why), KV_REPLY_FOLLOWING);
-        return -SKEIN_EREFUSED;
-    }
+    int rc = call->action == SKEIN_ADMIN_GET ? 0 : check_following(server, call);
+    if (rc < 0)
+        return rc;
     kv_batch_begin(&batch, &server->options.limits);
     kv_batch_add(&batch, argv, call->action == SKEIN_ADMIN_PUT ? 3 : 2);
     struct bytes command = bytes_copy(batch.data, batch.count);
     wire_writer_deinit(&batch);
     admin->key_call_count++;
     uint64_t begun_ns = skein_now_ns();
-    int rc = !has_room(server, call) ? -SKEIN_EREFUSED
-                                     : submit(server, call, kv_slots_of(argv[1]), command, &reply);
+    rc = !has_room(server, call) ? -SKEIN_EREFUSED
+                                 : submit(server, call, kv_slots_of(argv[1]), command, &reply);
     if (rc == 0 && (server = kv_node_server(admin->node)))
         kv_server_metrics_batch(server, call->action != SKEIN_ADMIN_GET, skein_now_ns() - begun_ns);
     if (rc == 0)

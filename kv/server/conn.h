@@ -67,6 +67,8 @@ struct kv_conn {
     /* A write was dropped (conn/abandon.h), so the commands behind it must not run either. */
     bool has_dropped_write;
     bool killed;
+    /* It has begun stale reads under rules that are not fresh (kv_conn_note_stale_read). */
+    bool has_unconfirmed_reads;
     struct poll_entry *parked; /* it is receiving, but has no fiber; else NULL */
 
     /* The current command, and the context in which it runs. */

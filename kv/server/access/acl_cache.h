@@ -32,9 +32,14 @@ struct kv_acl_cache {
     int (*settle)(struct kv_acl_cache *cache, enum root_trust trust, uint64_t deadline_ns);
     enum skein_role (*role_without_user)(struct access_view view, struct bytes user);
     bool (*requires_login)(struct access_view view);
+    /* If the node has just regained touch with others, it waits briefly for their records, because
+     * a partition can catch up before the root does. */
+    void (*await_news)(struct kv_acl_cache *cache);
     /* The trust in the records by which the connections were last reviewed: they are known, and are
      * fresh until this time. It is 0 while they are unknown. */
     uint64_t fresh_until_ns;
+    /* Until this time they were fresh, or a partition served without them; 0 if neither was so. */
+    uint64_t in_touch_until_ns;
     /* As root_access_is_outrun. Only the node's own users then wait for messages or keys. */
     bool is_outrun;
 };

@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/amount.h"
 #include "kv/command/command.h"
 #include "kv/server/access/acl_cache.h"
 #include "kv/server/conn.h"
@@ -49,6 +50,36 @@ bool
 kv_access_may_deliver(const struct kv_server *server)
 {
     return kv_access_is_fresh(server) || server->options.acl_cache->is_outrun;
+}
+
+int
+kv_access_await_settings(struct kv_server *server, uint64_t deadline_ns)
+{
+    struct kv_acl_cache *cache = server->options.acl_cache;
+    /* Wait in steps, because a partition may turn out to serve without the root. */
+    while (!kv_access_may_deliver(server)) {
+        int rc = cache->settle(cache, ROOT_FRESH,
+                               amount_min(deadline_ns, skein_deadline_in(ROOT_LOOK_NS)));
+        if (rc < 0 && (rc != -SKEIN_ENOLEADER || skein_now_ns() >= deadline_ns))
+            return rc;
+    }
+    return 0;
+}
+
+void
+kv_conn_note_stale_read(struct kv_conn *conn)
+{
+    conn->has_unconfirmed_reads |=
+        kv_login_depends_on_cluster(&conn->user) && !kv_access_is_fresh(conn->server);
+}
+
+void
+kv_conn_confirm_reads(struct kv_conn *conn)
+{
+    struct kv_acl_cache *cache = conn->server->options.acl_cache;
+    if (!kv_access_is_fresh(conn->server))
+        cache->await_news(cache);
+    kv_access_follow(conn->server, false);
 }
 
 void
@@ -291,6 +322,8 @@ become(struct kv_conn *conn, struct kv_login login)
 void
 kv_conn_log_out(struct kv_conn *conn)
 {
+    if (conn->has_unconfirmed_reads)
+        kv_conn_confirm_reads(conn);
     become(conn, implicit_login(conn));
     if (conn->user.proof == KV_BY_NOTHING)
         kv_conn_track_unauthenticated(conn);
@@ -354,6 +387,8 @@ kv_conn_log_in(struct kv_conn *conn, const struct kv_arg *given_name, struct kv_
     struct kv_acl_cache *cache = server->options.acl_cache;
     struct kv_arg name = given_name ? *given_name : kv_arg_of(KV_USER_DEFAULT);
     struct kv_login login = {0};
+    if (conn->has_unconfirmed_reads)
+        kv_conn_confirm_reads(conn);
     bool is_token = cache && begins(password, ACCESS_TOKEN_PREFIX);
     bool needs_rules = cache && (is_token || !kv_users_named(&server->access.users, name));
     if (needs_rules && !kv_conn_await_rules(conn))
@@ -419,7 +454,9 @@ apply_new_rules(struct kv_conn *conn)
 {
     const struct kv_resp *parser = &conn->parser;
     struct kv_request request;
-    if (!kv_pubsub_is_allowed(conn))
+    if (conn->has_unconfirmed_reads)
+        kv_conn_kill(conn);
+    else if (!kv_pubsub_is_allowed(conn))
         kv_conn_end(conn);
     if (conn->multi.open)
         conn->multi.is_outdated = true;
@@ -446,7 +483,7 @@ static bool
 review(struct kv_conn *conn)
 {
     struct kv_login login = conn->user;
-    if (conn->closing)
+    if (conn->closing && !conn->has_unconfirmed_reads)
         return true;
     if (conn->migration.is_away &&
         !conn->migration.of_subscriber) { /* the other shard is reading the connection's rules */
@@ -459,7 +496,7 @@ review(struct kv_conn *conn)
         return true;
     if (login.proof == KV_BY_FILE || !look_up_again(conn, &login)) {
         bytes_unref(&login.rules);
-        (conn->block ? kv_conn_kill : kv_conn_end)(conn);
+        (conn->block || conn->has_unconfirmed_reads ? kv_conn_kill : kv_conn_end)(conn);
         return false;
     }
     bool has_changed = login.rules.count != conn->user.rules.count ||
@@ -500,7 +537,9 @@ kv_access_close_dependents(struct kv_server *server)
 {
     list_for_each (link, &server->clients.open) {
         struct kv_conn *conn = LIST_ENTRY(link, struct kv_conn, link);
-        if (!conn->closing && kv_login_depends_on_cluster(&conn->user))
+        if (conn->has_unconfirmed_reads)
+            kv_conn_kill(conn);
+        else if (!conn->closing && kv_login_depends_on_cluster(&conn->user))
             (conn->block && !conn->migration.is_away ? kv_conn_kill : kv_conn_end)(conn);
     }
 }

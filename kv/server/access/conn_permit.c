@@ -247,13 +247,38 @@ starts_tracking(const struct kv_conn *conn, const struct kv_command *command)
            kv_local_is(&conn->parser.argv[1], "tracking");
 }
 
+/* Whether the node has been out of touch for longer than a stale read allows. The read can then
+ * succeed only with data that the node has yet to get. */
+static bool
+has_outlived_bound(const struct kv_conn *conn, const struct kv_command *command)
+{
+    const struct kv_acl_cache *cache = conn->server->options.acl_cache;
+    bool reads = conn->multi.open ? kv_conn_is_exec(conn, command)
+                                  : command->kind == KV_READ || command->counts_keys;
+    if (!reads || conn->reads.level != REPLICA_STALE || cache->fresh_until_ns == 0)
+        return false;
+    return cache->in_touch_until_ns == 0 ||
+           amount_less(skein_coarse_now_ns(), cache->in_touch_until_ns) > conn->reads.stale_ns;
+}
+
+/* The node's own users do not depend on the rules, but a write depends on the setting "following",
+ * which arrives with them. */
+static bool
+lacks_settings(const struct kv_conn *conn, const struct kv_command *command)
+{
+    return conn->user.proof == KV_BY_FILE && !kv_access_may_deliver(conn->server) &&
+           (conn->multi.open ? kv_conn_is_exec(conn, command) && conn->multi.write
+                             : command->kind == KV_WRITE || command->local == kv_local_evalsha ||
+                                   inner_write(command, conn->parser.argv, conn->parser.argc));
+}
+
 /* Stale data is as old as the node's rules, unless they are outrun. Without any rules, a client may
  * still set its connection up and look at the node's status, which shows why the node is waiting.
  * That ends once another node has reported that the cluster is closed. */
 static enum root_trust
 trust_needed(const struct kv_conn *conn, const struct kv_command *command)
 {
-    if (reaches_current_data(conn, command))
+    if (reaches_current_data(conn, command) || has_outlived_bound(conn, command))
         return ROOT_FRESH;
     bool is_outrun = conn->server->options.acl_cache->is_outrun;
     enum root_trust for_stale_data = is_outrun ? ROOT_FRESH : ROOT_KNOWN;
@@ -273,9 +298,10 @@ bool
 kv_conn_must_settle(const struct kv_conn *conn, const struct kv_command *command)
 {
     const struct kv_acl_cache *cache = conn->server->options.acl_cache;
-    if (!cache || skein_coarse_now_ns() < cache->fresh_until_ns || !command ||
-        !kv_login_depends_on_cluster(&conn->user))
+    if (!cache || skein_coarse_now_ns() < cache->fresh_until_ns || !command)
         return false;
+    if (!kv_login_depends_on_cluster(&conn->user))
+        return lacks_settings(conn, command);
     return trust_needed(conn, command) > (cache->fresh_until_ns ? ROOT_KNOWN : ROOT_UNKNOWN);
 }
 
@@ -293,6 +319,8 @@ await_trust(struct kv_conn *conn, enum root_trust trust)
     struct kv_server *server = conn->server;
     struct kv_acl_cache *cache = server->options.acl_cache;
     uint64_t wait_ns = server->options.command_timeout_ns;
+    if (trust == ROOT_FRESH && conn->user.proof == KV_BY_FILE)
+        return kv_access_await_settings(server, conn->active_ns + wait_ns);
     if (trust == ROOT_KNOWN)
         wait_ns = amount_min(wait_ns, timeouts_ns(kv_server_timeouts(server), TIMEOUT_FAILOVER));
     return cache->settle(cache, trust, conn->active_ns + wait_ns);
@@ -313,10 +341,19 @@ kv_conn_settle(struct kv_conn *conn, const struct kv_command *command)
     struct kv_server *server = conn->server;
     const struct replica *root = server->options.replica;
     uint64_t timeout_ns = server->options.command_timeout_ns;
-    enum root_trust trust = trust_needed(conn, command);
+    enum root_trust trust =
+        conn->user.proof == KV_BY_FILE ? ROOT_FRESH : trust_needed(conn, command);
     int rc = await_trust(conn, trust);
+    /* Only a node that knows its rules can tell whether they suffice. */
+    if (rc == 0 && trust == ROOT_KNOWN && trust_needed(conn, command) == ROOT_FRESH) {
+        trust = ROOT_FRESH;
+        rc = await_trust(conn, trust);
+    }
     bool is_loading =
         rc == -SKEIN_ENOLEADER && (trust == ROOT_KNOWN || (root && control_figures(root).leader));
+    if (rc == -SKEIN_ENOLEADER && !reaches_current_data(conn, command) &&
+        has_outlived_bound(conn, command))
+        rc = -SKEIN_ESTALE;
     if (conn->closing)
         kv_reply_error(conn_buffer_out(conn), "NOAUTH Authentication required.");
     else if (is_loading)

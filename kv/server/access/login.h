@@ -66,6 +66,15 @@ enum skein_role kv_login_role(const struct kv_login *login);
 bool kv_access_is_fresh(const struct kv_server *server);
 /* kv_access_may_deliver - whether every client that waits for messages may get current ones. */
 bool kv_access_may_deliver(const struct kv_server *server);
+/* kv_access_await_settings - wait until the node knows the cluster's settings well enough to take a
+ * write from its own users, who do not wait for the rules. **Returns** as root_access_await. */
+int kv_access_await_settings(struct kv_server *server, uint64_t deadline_ns) SKEIN_MUST_CHECK;
+/* kv_conn_note_stale_read - call it before a command runs at the level STALE. Without fresh rules,
+ * such a read can wait until its node has caught up, and so get data that is newer than the rules.
+ * kv_conn_confirm_reads must then be called before its reply leaves or the identity changes. It
+ * kills the connection if its rules have changed meanwhile, and suspends. */
+void kv_conn_note_stale_read(struct kv_conn *conn);
+void kv_conn_confirm_reads(struct kv_conn *conn);
 /* kv_access_close_dependents - close the connections whose rights come from the cluster's rules. */
 void kv_access_close_dependents(struct kv_server *server);
 /* kv_access_follow - if the cluster's users or tokens have changed, apply that to every connection.

@@ -386,6 +386,25 @@ check_expiry(struct kv_conn *conn, struct kv_turn *turn, const struct kv_command
     return 1;
 }
 
+/* Returns 1 if it has refused the command, because only skein follow may write. */
+static int
+check_following(struct kv_conn *conn, struct kv_turn *turn, const struct kv_command *command)
+{
+    if (!kv_conn_is_read_only(conn, command))
+        return 0;
+    int rc = kv_turn_end(conn, turn);
+    if (rc < 0)
+        return rc;
+    size_t reply_start = conn_buffer_pending(conn);
+    kv_conn_refuse_read_only(conn);
+    if (command->local == kv_local_exec) {
+        kv_conn_multi_reset(conn);
+        kv_conn_unwatch(conn);
+    }
+    conn_buffer_count_reply(conn, command, reply_start, true);
+    return 1;
+}
+
 /* Redirects or refuses a data command if necessary, and then returns 1. */
 static int
 turn_away(struct kv_conn *conn, struct kv_turn *turn, const struct kv_command *command)
@@ -395,14 +414,8 @@ turn_away(struct kv_conn *conn, struct kv_turn *turn, const struct kv_command *c
         if ((rc = kv_turn_end(conn, turn)) < 0 || kv_conn_redirect(conn, command))
             return rc < 0 ? rc : 1;
     }
-    if (conn->server->options.is_following && kv_conn_is_read_only(conn, command)) {
-        if ((rc = kv_turn_end(conn, turn)) < 0)
-            return rc;
-        size_t reply_start = conn_buffer_pending(conn);
-        kv_conn_refuse_read_only(conn);
-        conn_buffer_count_reply(conn, command, reply_start, true);
-        return 1;
-    }
+    if (conn->server->options.is_following && (rc = check_following(conn, turn, command)) != 0)
+        return rc;
     if ((rc = check_expiry(conn, turn, command)) != 0)
         return rc;
     if (kv_conn_has_room(conn, turn, command, conn->parser.argv, conn->parser.argc))
@@ -462,6 +475,8 @@ handle_command(struct kv_conn *conn, struct kv_turn *turn)
         if (status < 0 || !kv_conn_await_fresh_rules(conn, command))
             return status;
     }
+    if (conn->reads.level == REPLICA_STALE)
+        kv_conn_note_stale_read(conn);
     bool permitted = needs_no_permit(conn, command) || kv_conn_permit(conn, &command);
     bool arity_ok = permitted && command && kv_command_arity_ok(command, parser->argc);
     if (arity_ok && conn->server->pubsub.monitors && !(command->flags & KV_FLAG_ADMIN))
@@ -487,7 +502,11 @@ handle_command(struct kv_conn *conn, struct kv_turn *turn)
     if (!is_plain(command))
         conn->migration.plain_count = 0;
     bool is_data = arity_ok && command->kind != KV_LOCAL;
-    int rc = is_data ? turn_away(conn, turn, command) : 0;
+    int rc = 0;
+    if (is_data)
+        rc = turn_away(conn, turn, command);
+    else if (arity_ok && conn->server->options.is_following)
+        rc = check_following(conn, turn, command);
     bool runs = rc == 0 && is_data && !conn->multi.open && !only_listens(conn);
     if (runs)
         rc = handle_data(conn, turn, command);

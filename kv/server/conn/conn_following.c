@@ -9,7 +9,11 @@
 bool
 kv_conn_is_read_only(const struct kv_conn *conn, const struct kv_command *command)
 {
-    return conn->server->options.is_following && command->kind == KV_WRITE && !command->publishes &&
+    /* The copy may have begun, or this node have learned of it, after the writes were queued. */
+    bool changes_data = kv_conn_is_exec(conn, command)
+                            ? conn->multi.changes_data
+                            : command->kind == KV_WRITE && !command->publishes;
+    return conn->server->options.is_following && changes_data &&
            strcmp(conn->info.name, KV_FOLLOWER_NAME) != 0;
 }
 

@@ -110,10 +110,12 @@ is_busy_with_data(const struct kv_conn *conn)
     bool is_busy = conn->migration.plain_count >= KV_MIGRATION_READS_MIN &&
                    (conn->migration.was_busy || server->clients.waiting_count >= WAITING_COUNT_MIN);
     return (is_busy || (conn->migration.plain_count > 1 && buggify("load.clients_migrate"))) &&
-           (kv_access_is_fresh(server) || conn->user.proof == KV_BY_FILE) && !conn->user.token_id &&
-           !conn->redirect.asking && !server->pubsub.monitors && !server->pause.until_ns &&
-           !server->options.is_following && allowance_for(server) >= ALLOWANCE_BYTES_MIN &&
-           !kv_server_awaits_txn(server) && is_saturated(conn->server);
+           (conn->user.proof == KV_BY_FILE ? kv_access_may_deliver(server)
+                                           : kv_access_is_fresh(server)) &&
+           !conn->user.token_id && !conn->redirect.asking && !server->pubsub.monitors &&
+           !server->pause.until_ns && !server->options.is_following &&
+           allowance_for(server) >= ALLOWANCE_BYTES_MIN && !kv_server_awaits_txn(server) &&
+           is_saturated(conn->server);
 }
 
 bool

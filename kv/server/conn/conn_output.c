@@ -292,6 +292,10 @@ offer_to_socket(struct kv_conn *conn)
 static int
 send_pending(struct kv_conn *conn, bool is_last)
 {
+    if (conn->has_unconfirmed_reads) {
+        kv_conn_confirm_reads(conn);
+        conn->has_unconfirmed_reads = !is_last;
+    }
     if (conn->sender.failure == 0 && !conn->killed) {
         conn_buffer_finish(conn);
         if (is_last)

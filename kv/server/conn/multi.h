@@ -20,6 +20,7 @@ struct kv_conn_multi {
     bool is_outdated; /* the user's rules have changed since its commands were checked */
     const struct kv_command *audited; /* the last audited command, such as a flush, or NULL */
     bool write;                       /* there is a WRITE among the commands */
+    bool changes_data;                /* and one of those is no PUBLISH */
     bool grows;                       /* a queued command may add data */
     bool has_multi_flag;              /* a command has kv_context.in_multi */
     bool has_script;

@@ -123,6 +123,18 @@ cluster_settings_load(struct skein_config *config, const char *data_dir)
     bytes_unref(&exported);
 }
 
+void
+cluster_settings_apply(struct skein_config *config, struct table *registry)
+{
+    struct wire_writer exported = {0};
+    char refusal[512]; /* ignored, as above */
+    if (!registry)
+        return;
+    cluster_settings_export(registry, &exported);
+    apply(config, bytes_borrow(exported.data, exported.count), refusal);
+    wire_writer_deinit(&exported);
+}
+
 static bool
 is_saved(const struct wire_writer *exported, struct bytes saved)
 {

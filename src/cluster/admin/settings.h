@@ -33,6 +33,8 @@ struct cluster_setting cluster_settings_find(struct bytes exported, const char *
 
 /* cluster_settings_load - apply the file, if there is one. Suspends. */
 void cluster_settings_load(struct skein_config *config, const char *data_dir);
+/* cluster_settings_apply - apply those of @registry, which must be current, or NULL. */
+void cluster_settings_apply(struct skein_config *config, struct table *registry);
 
 struct cluster_settings {
     struct root_access *root;
