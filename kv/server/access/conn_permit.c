@@ -335,6 +335,15 @@ kv_conn_await_rules(struct kv_conn *conn)
     return false;
 }
 
+/* Whether the next commands of a pipeline would do harm without @command: they would run one by
+ * one, unguarded or in another database. Redis accepts these commands even while it is loading. */
+static bool
+governs_next_commands(const struct kv_command *command)
+{
+    return command->local == kv_local_multi || command->local == kv_local_watch ||
+           command->local == kv_local_select;
+}
+
 bool
 kv_conn_settle(struct kv_conn *conn, const struct kv_command *command)
 {
@@ -369,6 +378,8 @@ kv_conn_settle(struct kv_conn *conn, const struct kv_command *command)
         kv_conn_unwatch(conn);
     } else if (rc < 0 && conn->multi.open) {
         kv_conn_multi_spoil(conn);
+    } else if (rc < 0 && governs_next_commands(command)) {
+        conn->closing = true;
     }
     return rc == 0 && !conn->closing;
 }

@@ -403,6 +403,8 @@ watched_keys(void)
     for (uint32_t excess = 0; excess < 2; excess++, conn.output.joined.count = 0) {
         kv_conn_watch(&conn, argv, 1 + KV_ARGC_MAX / 4 + excess);
         EXPECT((memcmp(conn.output.joined.data, too_many, strlen(too_many)) == 0) == excess);
+        EXPECT(conn.watch); /* which makes the next EXEC fail */
+        kv_conn_unwatch(&conn);
     }
 }
 

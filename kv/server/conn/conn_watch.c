@@ -18,6 +18,8 @@
  * 5. EXEC fails if the client has seen a watched key differ. Versions and marks ensure that by
  *    themselves. While a node of release 0.9.0 rules out marks, every other batch of a watching
  *    client has guards too, which report without ending the batch.
+ * 6. A WATCH that fails leaves the watch BROKEN, even if it has no keys. Redis' WATCH cannot fail,
+ *    so clients send their transaction without looking at its reply.
  *
  * Digests are part of the replicated state, so a watch survives a change of leader. If this node
  * crashes, the watch ends with its connection and leaves nothing to clean up.
@@ -123,7 +125,7 @@ kv_conn_guard(const struct kv_conn *conn, struct wire_writer *batch, struct kv_s
               uint8_t mode)
 {
     const struct kv_conn_watch *watch = conn->watch;
-    skein_assert(watch && watch->count > 0);
+    skein_assert(watch && (watch->count > 0 || watch->state == WATCH_BROKEN));
     skein_assert(mode == KV_GUARD_LOOK || mode == KV_GUARD_STOP);
     struct kv_arg *argv = mem_alloc((2 + 2 * (size_t)watch->count) * sizeof(*argv));
     uint32_t argc = 2;
@@ -181,11 +183,27 @@ kv_conn_exec_stopped(struct kv_conn *conn, struct bytes *reply)
     }
     if (conn->watch->state == WATCH_INTACT)
         return false;
-    wire_put_raw(conn_buffer_out(conn), "*-1\r\n", 5);
+    /* A pool may have passed the connection to a client that watches nothing, and that would take
+     * null for success. */
+    if (conn->watch->count == 0)
+        kv_reply_error(conn_buffer_out(conn), "TRYAGAIN an earlier WATCH on this connection has "
+                                              "failed, so the transaction was not applied");
+    else
+        wire_put_raw(conn_buffer_out(conn), "*-1\r\n", 5);
     return true;
 }
 
 /* ---- the set of watched keys ---- */
+
+static struct kv_conn_watch *
+open_watch(struct kv_conn *conn)
+{
+    if (!conn->watch) {
+        conn->watch = mem_alloc(sizeof(*conn->watch));
+        *conn->watch = (struct kv_conn_watch){WATCH_INTACT, .slots = KV_SLOTS_NONE};
+    }
+    return conn->watch;
+}
 
 /* The bucket that has @key, or the free one where it belongs. At most half are in use. */
 static uint32_t *
@@ -374,12 +392,8 @@ watch_keys(struct kv_conn *conn, const struct kv_arg *keys, uint32_t count)
     if (rc == 0)
         rc = mark_absent_keys(conn, &query, deadline_ns);
     kv_server_metrics_batch(server, false, skein_coarse_now_ns() - begun_ns);
-    if (rc == 0 && !conn->watch) {
-        conn->watch = mem_alloc(sizeof(*conn->watch));
-        *conn->watch = (struct kv_conn_watch){WATCH_INTACT, .slots = KV_SLOTS_NONE};
-    }
     if (rc == 0)
-        conn->watch->lacks_marks |= !has_marks;
+        open_watch(conn)->lacks_marks |= !has_marks;
     for (uint32_t i = 0; i < count && rc == 0; i++)
         remember(conn, keys[i], query.digests[i]);
     mem_free(query.slots);
@@ -433,13 +447,15 @@ kv_conn_watch(struct kv_conn *conn, const struct kv_arg *argv, uint32_t argc)
         kv_reply_error(conn_buffer_out(conn), kv_conn_crossslot(conn));
         return;
     }
-    if (!has_room(conn, argv + 1, argc - 1) || kv_conn_too_new(conn, &guard_name, 1))
-        return;
-    int rc = watch_keys(conn, argv + 1, argc - 1);
-    if (rc < 0)
+    if (has_room(conn, argv + 1, argc - 1) && !kv_conn_too_new(conn, &guard_name, 1)) {
+        int rc = watch_keys(conn, argv + 1, argc - 1);
+        if (rc == 0) {
+            kv_reply_simple(conn_buffer_out(conn), "OK");
+            return;
+        }
         kv_conn_error(conn_buffer_out(conn), rc, true, conn->server->options.command_timeout_ns);
-    else
-        kv_reply_simple(conn_buffer_out(conn), "OK");
+    }
+    open_watch(conn)->state = WATCH_BROKEN; /* invariant 6 */
 }
 
 void

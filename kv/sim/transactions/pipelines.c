@@ -226,7 +226,7 @@ static bool
 check_watched(struct pipeline *pipeline)
 {
     const struct kv_reply *reply = &pipeline->reply;
-    bool is_watching = reply->type == KV_REPLY_SIMPLE;
+    bool is_watching = reply->type == KV_REPLY_SIMPLE || begins_with(reply, "NOLEADER");
     if (!receive(pipeline))
         return false;
     count(pipeline, 0, reply, pipeline->place % 2);
