@@ -12,6 +12,7 @@
 #include "kv/machine/keyspace/keyspace.h"
 #include "kv/machine/keyspace/scan_cursor.h"
 #include "kv/server/turn/scatter.h"
+#include "skein/shard.h"
 #include "resp/resp.h"
 #include "resp/resp_reply.h"
 
@@ -137,13 +138,23 @@ put_walked(struct kv_scatter_gather *scatter, struct wire_writer *out)
     return put_keys(scatter, end_hash, out);
 }
 
+static uint64_t
+draw(const struct kv_scatter_gather *scatter)
+{
+    if (!scatter->drawn)
+        return skein_random();
+    uint8_t count[8];
+    wire_store(count, ++*scatter->drawn, sizeof count);
+    return kv_keyspace_hash((struct kv_arg){count, sizeof count});
+}
+
 /* Varies the piece whose reply is taken, so that RANDOMKEY covers all partitions. */
 static void
 put_any(const struct kv_scatter_gather *scatter, struct wire_writer *out)
 {
+    uint64_t first = draw(scatter);
     for (size_t i = 0; i < scatter->count; i++) {
-        const struct kv_call *call =
-            &scatter->calls[(scatter->conn->info.command_count + i) % scatter->count];
+        const struct kv_call *call = &scatter->calls[(first + i) % scatter->count];
         const struct bytes *reply = &call->call.reply;
         if (kv_scatter_counts(call) && reply->count > 1 && reply->data[1] != '-') {
             wire_put_raw(out, reply->data, reply->count);

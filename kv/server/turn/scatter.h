@@ -31,6 +31,7 @@ struct kv_scatter_gather {
     size_t count, capacity;
     uint32_t *call_of;  /* for each argument that is a key: 1 + the number of its call */
     uint64_t scan_base; /* added to SCAN's next hash */
+    uint64_t *drawn;    /* counts the random choices of a script, whose runs must repeat them */
 };
 
 static inline const struct kv_limits *

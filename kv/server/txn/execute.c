@@ -188,7 +188,8 @@ read_databases(struct execution *run, struct kv_exec *exec, const struct kv_comm
         argc,
         .context = {exec->keys->db, exec->resp3, .rules = exec->rules},
         .layout = attempt->layout,
-        .limits = &attempt->limits};
+        .limits = &attempt->limits,
+        .drawn = &run->remote->keys.drawn};
     kv_remote_emit(run->remote, false);
     if (!kv_remote_is_stopped(run->remote) && kv_attempt_peeks(attempt))
         lock_databases(run);
