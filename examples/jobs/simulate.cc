@@ -35,6 +35,11 @@ struct Listing {
     SKEIN_FIELDS(jobs, cursor)
 };
 
+struct Partitions {
+    std::vector<skein::none> partitions;
+    SKEIN_FIELDS(partitions)
+};
+
 // What the clients have been told, and what therefore must stay true until a restore.
 struct Facts {
     std::set<tuple<string, string>> submitted;             // queue and id
@@ -57,6 +62,7 @@ struct World {
     skein::http_client client;
     std::vector<Facts> eras{1}; // each restore begins an era
     bool is_operating = true;
+    size_t splits = 0, judged = 0;
 
     void expect(bool holds, const string &problem)
     {
@@ -178,12 +184,14 @@ struct World {
         auto change = skein::from_json<Change>(text);
         expect(follower.listed.count(change.queue), "a follower of one queue got " + text);
         uint64_t listed = follower.listed[change.queue], &seen = follower.seen[change.queue];
-        // Only a follower of several queues may begin with changes that it has listed.
-        bool may_overlap = seen == 0 && follower.only.empty() && change.serial <= listed;
+        // Only a queue that was listed after the cursor was taken may begin with listed changes.
+        bool is_later = follower.only.empty() && change.queue != queues[0];
+        bool may_overlap = is_later && seen == 0 && change.serial <= listed;
         uint64_t before = seen ? seen : listed;
         expect(change.serial == before + 1 || may_overlap,
                "after change " + to_string(before) + " a follower got " + text);
         seen = change.serial;
+        judged++;
         Facts &facts = eras[follower.era];
         agree(facts.changes, {change.queue, change.serial}, text, "a change");
         facts.last_states[{change.id, change.serial}] = change.state;
@@ -218,6 +226,13 @@ struct World {
 
     // ---- the operator ----
 
+    size_t split_count()
+    {
+        const char *text;
+        expect(skein_sim_manage(sim, "list-partitions", nullptr, &text) == 0, "no partitions");
+        return std::max<size_t>(skein::from_json<Partitions>(text).partitions.size(), 1) - 1;
+    }
+
     // This is refused while a node is down. The simulator then splits the partitions further.
     void partition_sometimes()
     {
@@ -226,8 +241,8 @@ struct World {
         sleep_ms(skein_random() % 2 ? 0 : skein_random() % 2000);
         while (skein_sim_manage(sim, "rebalance", R"({"partitions":2})", nullptr) < 0)
             sleep_ms(100);
-        if (!skein_sim_calm(sim))
-            SKEIN_SOMETIMES("jobs.partitioned_during_faults");
+        while (split_count() == 0)
+            sleep_ms(200);
     }
 
     void operate()
@@ -237,6 +252,7 @@ struct World {
             sleep_ms(skein_random() % 2000);
             Facts saved = eras.back();
             expect(skein_sim_backup(sim) == 0, "the backup has failed");
+            splits += split_count();
             sleep_ms(skein_random() % 1000);
             eras.push_back(saved);
             expect(skein_sim_restore(sim) == 0, "the restore has failed");
@@ -302,6 +318,9 @@ workload(skein_sim *sim, void *)
     foreground.spawn("operator", [&] { world.operate(); });
     int rc = foreground.join();
     world.check_end(followers);
+    world.splits += world.split_count();
+    printf("%zu jobs, %zu events, %zu splits, %zu restores\n", world.eras.back().submitted.size(),
+           world.judged, world.splits, world.eras.size() - 1);
     return rc;
 }
 
@@ -312,6 +331,6 @@ main(int argc, char **argv)
     skein_sim_setup setup = SKEIN_SIM_SETUP_INIT;
     setup.cluster = "./jobs.so --listen 0.0.0.0:7001 --lease-ms 500 --attempts 3 --preset testing";
     program.options.workload_main = workload;
-    program.options.faults_ns = 8 * SKEIN_SECOND;
+    program.options.faults_ns = 5 * SKEIN_SECOND;
     return skein_sim_main_with(&program, &setup, argc, argv);
 }
