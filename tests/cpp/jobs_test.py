@@ -1,9 +1,9 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """Goal: three real nodes of examples/jobs, with Python workers and browsers over TLS, match a model
-of the jobs through kills, pauses, splits into partitions, a rolling restart and a restore.
+of the jobs through kills, pauses, splits into partitions, a rolling upgrade and a restore.
 
-    jobs_test.py SKEIN JOBS
+    jobs_test.py SKEIN JOBS NEXT_JOBS
 """
 import concurrent.futures
 import contextlib
@@ -63,6 +63,7 @@ def run_worker(*words):
 class Jobs(Cluster):
     def __init__(self):
         super().__init__(sys.argv[1], 3, "--shards", 2, "--attempts", ATTEMPTS, "--lease-ms", 1000, keyed=True)
+        self.program = [os.path.abspath(sys.argv[2])]
         self.certificate, self.token = self.dir / "cert.pem", None
         self.is_submitting = self.is_following = True
         run("openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes",
@@ -71,7 +72,7 @@ class Jobs(Cluster):
         self.tls = ssl.create_default_context(cafile=self.certificate)
 
     def server(self):
-        return [os.path.abspath(sys.argv[2])]
+        return self.program
 
     def messaging(self, node):
         return f"tls://127.0.0.1:{self.base + 50 + node}"
@@ -228,6 +229,20 @@ def partition(cluster, count):
     cluster.api(1, "POST", "partitions/rebalance", {"partitions": count})
 
 
+def upgrade(cluster):
+    """Node 2 also goes back once. The last node's upgrade lets the migration begin."""
+    earlier = [f"/v1/jobs/{queue}/{job['id']}" for queue in QUEUES for job in cluster.list(queue)[0]]
+    old, new = ([os.path.abspath(path)] for path in sys.argv[2:])
+    for node, program in ((1, new), (2, new), (2, old), (2, new), (3, new)):
+        assert cluster.call("GET", earlier[0])[1]["trace"] != "migrated"
+        cluster.stop(node)
+        cluster.start(node, program=program)
+        cluster.await_ready(node)
+    cluster.program = new
+    for path in earlier:
+        until(lambda path=path: cluster.call("GET", path)[1]["trace"] == "migrated", f"{path} is migrated")
+
+
 def settle(cluster, model):
     """Each job, once it is done or dead."""
     def finished(queue, job_id):
@@ -238,18 +253,24 @@ def settle(cluster, model):
 
 
 def check_jobs(cluster, model, final, workers):
+    def outcomes():
+        return [(worker, *line.split()) for worker in workers
+                for line in (cluster.dir / f"{worker}.out").read_text().split("\n")[:-1]]
+
+    finished = {job["id"] for job in final.values() if job["state"] == "done"}
+    until(lambda: finished <= {job_id for _, what, job_id, _ in outcomes() if what == "done"},
+          "each result is acknowledged")
     took, done = {}, {}
-    for worker in workers:
-        for what, job_id, attempt in map(str.split, (cluster.dir / f"{worker}.out").read_text().splitlines()):
-            known, key = (took, (job_id, attempt)) if what == "took" else (done, job_id)
-            assert known.setdefault(key, (worker, attempt)) == (worker, attempt), f"two workers {what} {job_id}"
+    for worker, what, job_id, attempt in outcomes():
+        known, key = (took, (job_id, attempt)) if what == "took" else (done, job_id)
+        assert known.setdefault(key, (worker, attempt)) == (worker, attempt), f"two workers {what} {job_id}"
     for key, job in final.items():
         assert job["payload"] == model[key], job
         if job["state"] == "dead":
             assert job["attempt"] == ATTEMPTS and job["id"] not in done, job
         else:
             assert job["result"] == result_of(job) and not job["payload"].startswith("poison"), job
-            assert done.get(job["id"], took[job["id"], str(job["attempt"])])[1] == str(job["attempt"]), job
+            assert done[job["id"]] == took[job["id"], str(job["attempt"])], job
 
 
 def check_changes(changes, final):
@@ -304,10 +325,7 @@ def main():
         partition(cluster, 4)
         disturb(cluster)
         until(lambda: len(cluster.api(1, "GET", "partitions")["partitions"]) >= 4, "there are partitions")
-        for node in NODES:
-            cluster.stop(node)
-            cluster.start(node)
-            cluster.await_ready(node)
+        upgrade(cluster)
         cluster.is_submitting = False
         model = submitters[0].result() | submitters[1].result()
         final = settle(cluster, model)

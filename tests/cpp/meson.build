@@ -38,10 +38,12 @@ if have_cluster and have_msg and have_quic and not link_static
     'override_options': rest_test['override_options']}
   jobs_module = shared_module('jobs', '../../examples/jobs/jobs.cc', name_prefix: '',
     dependencies: [skein_dep, jansson, without_debug_info], kwargs: jobs_build)
+  jobs_program = executable('cpp_jobs', objects: jobs_module.extract_all_objects(recursive: false),
+    dependencies: [skein_dep, jansson], link_language: 'cpp')
+  jobs_next = executable('cpp_jobs_next', 'jobs_next.cc',
+    dependencies: [skein_dep, jansson, without_debug_info], kwargs: jobs_build)
   test('cpp/jobs', find_program('jobs_test.py'), env: msg_python_env, depends: libskein_files,
-    args: [skein_exe, executable('cpp_jobs', objects: jobs_module.extract_all_objects(recursive: false),
-      dependencies: [skein_dep, jansson], link_language: 'cpp')],
-    suite: ['program', 'full', 'unsanitized'], timeout: 600)
+    args: [skein_exe, jobs_program, jobs_next], suite: ['program', 'full', 'unsanitized'], timeout: 900)
   jobs_sim = executable('cpp_jobs_simulate', '../../examples/jobs/simulate.cc',
     dependencies: [skein_sim_dep, jansson, without_debug_info], kwargs: jobs_build)
   foreach name, run : {'sim': ['6', 'long'], 'soak': ['1000', 'soak']}
