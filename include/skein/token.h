@@ -88,7 +88,8 @@ const struct skein_token *skein_token_of_request(const struct skein_http_exchang
 
 /*
  * skein_token_hook - make the hook for a messaging endpoint that listens. Its clients use
- * skein_msg_token_hook. The token's name becomes the name of the peer's identity.
+ * skein_msg_token_hook. The token's name becomes the name of the peer's identity. A revocation also
+ * drops the peer's unread messages, which count as SKEIN_MSG_DROP_DENIED.
  */
 struct skein_msg_hook skein_token_hook(const char *scope);
 

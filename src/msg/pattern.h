@@ -276,7 +276,7 @@ void msg_balance_on_leave(struct msg_peer *peer);
  * is asking for more. */
 void msg_worker_on_return(struct skein_msg_socket *socket);
 /* msg_worker_on_taken - record that the application takes @message. **Returns** false if the
- * message has expired, in which case it has been released. */
+ * message has expired or is denied, in which case it has been released. */
 bool msg_worker_on_taken(struct skein_msg_socket *socket, struct skein_msg *message);
 /* msg_worker_skip - count and release a message that has expired. */
 void msg_worker_skip(struct skein_msg *message);

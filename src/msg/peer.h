@@ -161,6 +161,12 @@ struct msg_envelopes {
     uint64_t answered_ns;
 };
 
+/* What a hook keeps about the proof of a peer's identity, for as long as the connection or any of
+ * its messages exists. */
+struct msg_credential {
+    void (*release)(struct msg_credential *credential);
+};
+
 struct msg_peer {
     struct skein_msg_socket *socket;
     /* Unlike the pointer above, this id is never reused after the socket has closed. */
@@ -220,6 +226,7 @@ struct msg_peer {
     char *why;
     char address[SKEIN_ENDPOINT_TEXT_BYTES];
     struct skein_identity identity;
+    struct msg_credential *credential; /* may be NULL */
     struct msg_recent_refusals refusals;
     struct msg_asked asked;
     struct msg_source source;
@@ -250,6 +257,10 @@ int msg_peer_ready(struct msg_peer *peer) SKEIN_MUST_CHECK;
  * subscribed until its fiber runs. @format may be NULL. **Returns** the first error. */
 int msg_peer_fail(struct msg_peer *peer, int error, const char *format, ...)
     __attribute__((format(printf, 3, 4), cold));
+
+/* msg_peer_deny - drop the messages of @peer that the application has not taken yet. The connection
+ * must have ended, and its socket may have closed. */
+void msg_peer_deny(struct msg_peer *peer);
 
 /* msg_peer_check_count - fail the connection if the socket already has peer_count_max peers.
  * **Returns** as msg_peer_meet. */

@@ -53,6 +53,7 @@ struct msg_sender {
     /* The sender does not know WORK_LEAVE, so a leaving worker stops reading from it. */
     bool is_muted;
     bool report_due;
+    bool is_denied;       /* its credential was revoked, so its unread messages are dropped */
     uint64_t taken_count; /* messages that the application has taken since it last asked for more */
     uint64_t skipped_count;
     size_t discarded_bytes; /* by msg_inbox_discard_expired, since the application last received */

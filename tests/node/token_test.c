@@ -626,3 +626,57 @@ TOKEN_SCENARIO(streams_outlast_a_restart_of_another_node_which_admits_no_revoked
     revoke_token(&kept);
     expect_ended(&streams, 150, SKEIN_RPC_UNAUTHENTICATED);
 }
+
+static void
+push_three(const char *token, bool leaves, struct worker *pusher)
+{
+    pusher->secret = (struct skein_msg_token){.token = token};
+    const struct skein_msg_endpoint_options endpoint = {.hook =
+                                                            skein_msg_token_hook(&pusher->secret)};
+    EXPECT_IS(skein_msg_open(&pusher->socket, SKEIN_MSG_PUSH, NULL, why), 0);
+    EXPECT(skein_msg_connect(pusher->socket, "tcp://10.0.0.1:7600", &endpoint, why) >= 0);
+    for (size_t bytes = 0; bytes < 3; bytes++)
+        EXPECT_IS(skein_msg_send(pusher->socket, "??", bytes, in_ms(1000)), 0);
+    sleep_ms(100);
+    if (leaves)
+        skein_msg_close(pusher->socket, in_ms(1000), NULL);
+}
+
+/* What was sent before an expiry is still delivered, because its sender has been told so. */
+TOKEN_SCENARIO(a_revocation_drops_the_unread_messages_also_of_a_peer_that_has_left)
+{
+    const struct skein_msg_endpoint_options endpoint = {.hook = skein_token_hook(NULL)};
+    const struct issued stolen = issue("stolen", "", 0), brief = issue("brief", "", 3);
+    const struct issued late = issue("late", "", 0);
+    struct worker present, absent, expiring, last;
+    struct skein_msg_socket *pull;
+    struct skein_msg_stats stats;
+    struct skein_msg message;
+    EXPECT_IS(skein_msg_open(&pull, SKEIN_MSG_PULL, NULL, why), 0);
+    EXPECT(skein_msg_listen(pull, "tcp://0.0.0.0:7600", &endpoint, why) >= 0);
+    push_three(stolen.text, false, &present);
+    push_three(stolen.text, true, &absent);
+    push_three(brief.text, true, &expiring);
+    revoke_token(&stolen);
+    sleep_ms(4000);
+    for (int i = 0; i < 3; i++) {
+        EXPECT_IS(skein_msg_recv(pull, &message, in_ms(100)), 0);
+        EXPECT_HAS(message.identity->name, "brief");
+        skein_msg_release(&message, 1);
+    }
+    EXPECT_IS(skein_msg_recv(pull, &message, in_ms(100)), -SKEIN_ETIMEDOUT);
+    skein_msg_stats_read(pull, &stats);
+    EXPECT_IS(stats.traffic.drop_counts[SKEIN_MSG_DROP_DENIED], 6);
+    skein_msg_close(present.socket, 0, NULL);
+
+    /* A message may outlive its socket. */
+    struct skein_token token;
+    push_three(late.text, true, &last);
+    EXPECT_IS(skein_msg_recv(pull, &message, in_ms(100)), 0);
+    skein_msg_close(pull, 0, NULL);
+    EXPECT(skein_token_of_peer(message.identity, &token));
+    revoke_token(&late);
+    sleep_ms(100);
+    EXPECT(!skein_token_of_peer(message.identity, &token));
+    skein_msg_release(&message, 1);
+}

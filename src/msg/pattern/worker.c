@@ -76,12 +76,29 @@ msg_worker_skip(struct skein_msg *message)
     skein_msg_release(message, 1); /* this may free the peer */
 }
 
+void
+msg_peer_deny(struct msg_peer *peer)
+{
+    skein_assert(peer->state == PEER_FAILED);
+    /* Unread messages show that the socket still exists. Replies stay, because each of our own
+     * requests needs its outcome. */
+    if (peer->traffic.recv_queue_bytes == 0 || peer->role == ROLE_ASK)
+        return;
+    peer->sender.is_denied = true;
+    become_worker(peer->socket); /* only a worker looks at the sender of each message */
+}
+
 bool
 msg_worker_on_taken(struct skein_msg_socket *socket, struct skein_msg *message)
 {
     if (!message->identity)
         return true;
     struct msg_peer *peer = msg_peer_of(message);
+    if (peer->sender.is_denied) {
+        msg_peer_count_drop(peer, SKEIN_MSG_DROP_DENIED, 1);
+        skein_msg_release(message, 1);
+        return false;
+    }
     uint64_t grace_ns =
         socket->pool.owes_message && socket->inbox.count == 0 ? MSG_POLL_GRACE_NS : 0;
     peer->sender.discarded_bytes = 0;

@@ -382,6 +382,8 @@ msg_peer_own_routing_id(const struct msg_peer *peer)
 void
 msg_peer_free(struct msg_peer *peer)
 {
+    if (peer->credential)
+        peer->credential->release(peer->credential);
     mem_free(msg_writable(peer->routing_id));
     /* Freed this late because the envelopes of unread messages are parsed with it. */
     mem_free(peer->zmtp);

@@ -39,11 +39,23 @@ remove_entry(struct token_cache *cache, struct token_entry *entry, int cause)
     mem_free(entry);
 }
 
+static uint64_t
+cluster_time_ms(const struct token_source *source, uint64_t now_ns)
+{
+    return now_ns / MS_NS + source->time_offset_ms;
+}
+
+bool
+token_has_expired(const struct token_source *source, uint64_t expiry_s)
+{
+    return cluster_time_ms(source, skein_now_ns()) >= expiry_s * 1000;
+}
+
 static bool
 is_unchanged(const struct token_source *source, const struct token_entry *entry, uint64_t now_ns)
 {
     return entry->change_count == source->change_count &&
-           now_ns / MS_NS + source->time_offset_ms < entry->token.expiry_s * 1000;
+           cluster_time_ms(source, now_ns) < entry->token.expiry_s * 1000;
 }
 
 /* The lease is read first, because shard 0 counts a change before it extends the lease. */

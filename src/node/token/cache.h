@@ -57,6 +57,9 @@ int token_cache_check(struct token_cache *cache, const char *text, bool is_app,
 /* token_cache_find - the entry of the token @id, or NULL. It does not check the entry again. */
 struct token_entry *token_cache_find(const struct token_cache *cache, uint64_t id);
 
+/* token_has_expired - whether the cluster's time has reached @expiry_s. */
+bool token_has_expired(const struct token_source *source, uint64_t expiry_s);
+
 /*
  * token_admit - check an application's token with the runtime's node, copy it to @out_token, and
  * tie @holder to it. **Returns** as skein_token_check, or an error of skein_spawn.

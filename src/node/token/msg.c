@@ -11,32 +11,38 @@
 
 _Static_assert(SKEIN_TOKEN_NAME_BYTES <= SKEIN_IDENTITY_NAME_BYTES, "a name is copied whole");
 
-/* It is a value of the connection's fiber, and so lasts as long as the connection. */
+/* The peer owns it, so the token is watched until the peer's last message has been released. */
 struct token_connection {
     struct token_holder holder;
+    struct msg_credential credential;
     struct msg_peer *peer;
+    uint64_t expiry_s;
 };
 
 static void
-destroy_connection(void *value)
+release_connection(struct msg_credential *credential)
 {
-    struct token_connection *connection = value;
+    struct token_connection *connection =
+        BASE_CONTAINER_OF(credential, struct token_connection, credential);
     token_release(&connection->holder);
-    msg_peer_unref(connection->peer);
     mem_free(connection);
 }
-
-static const struct skein_local connection_key = {destroy_connection};
 
 static void
 end_connection(struct token_holder *holder, int cause)
 {
-    struct msg_peer *peer = BASE_CONTAINER_OF(holder, struct token_connection, holder)->peer;
+    const struct token_connection *connection =
+        BASE_CONTAINER_OF(holder, struct token_connection, holder);
+    struct msg_peer *peer = connection->peer;
     peer->dismissed = true;
     if (cause == -EACCES)
         msg_peer_fail(peer, -EACCES, "the peer's token has expired or was revoked");
     else
         msg_peer_fail(peer, -ECONNABORTED, "this node can no longer check the peer's token");
+    /* A revoked token may have been stolen. After any other end, the unread messages were sent
+     * rightfully, and their sender takes them to be delivered. */
+    if (cause == -EACCES && !token_has_expired(holder->cache->source, connection->expiry_s))
+        msg_peer_deny(peer);
 }
 
 struct admission {
@@ -58,6 +64,7 @@ admit(void *arg, const void *text, size_t count, char out_name[SKEIN_IDENTITY_NA
         admission->failure = "this node cannot check tokens now";
     if (rc < 0)
         return false;
+    admission->connection->expiry_s = admission->token.expiry_s;
     if (admission->scope && !skein_token_allows(&admission->token, admission->scope, NULL, 0)) {
         admission->failure = "the peer's token lacks the scope that this endpoint needs";
         return false;
@@ -75,9 +82,13 @@ run_hook(void *scope, struct skein_msg_handshake *handshake, uint64_t deadline_n
         return -SKEIN_EINVALID;
     }
     struct token_connection *connection = mem_alloc(sizeof *connection);
-    *connection = (struct token_connection){.holder.end = end_connection, handshake->internal};
-    connection->peer->refs++;
-    skein_local_set(&connection_key, connection);
+    *connection = (struct token_connection){.holder.end = end_connection,
+                                            .credential.release = release_connection,
+                                            .peer = handshake->internal};
+    /* A hook of the application may run this one a second time, as for another scope. */
+    if (connection->peer->credential)
+        release_connection(connection->peer->credential);
+    connection->peer->credential = &connection->credential;
 
     struct admission admission = {scope, connection};
     const struct skein_msg_token verifier = {.admit = admit, .arg = &admission};
