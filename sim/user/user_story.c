@@ -8,9 +8,11 @@
  * after the run.
  */
 #include <ctype.h>
+#include <dlfcn.h>
 #include <stdarg.h>
 #include <string.h>
 
+#include "obs/log_origin.h"
 #include "sim/runner/tail.h"
 #include "sim/user/user.h"
 #include "sim/world/story.h"
@@ -216,6 +218,22 @@ user_story_mark_restore(void)
     (void)add(process->sim, &line);
 }
 
+/* Whether the line in progress is the program's, which may use any name for its module. A static
+ * link cannot tell, because there Skein's strings lie in the same file. */
+static bool
+is_from_program(void)
+{
+    const char *module = log_module_in_progress();
+    Dl_info origin, simulator;
+    if (!module)
+        return false;
+    if (!dladdr(module, &origin) || !origin.dli_fname)
+        return true; /* Skein's modules are literals */
+    const char *slash = strrchr(origin.dli_fname, '/');
+    return strncmp(slash ? slash + 1 : origin.dli_fname, "libskein", 8) != 0 &&
+           dladdr((void *)is_from_program, &simulator) && origin.dli_fbase != simulator.dli_fbase;
+}
+
 /* Whether @line, which begins with its level, is about the inner workings of Skein's nodes. */
 static bool
 is_routine(const char *line)
@@ -227,7 +245,7 @@ is_routine(const char *line)
     size_t bytes = strcspn(module, " ");
     for (size_t i = 0; i < BASE_COUNT_OF(modules); i++)
         if (strlen(modules[i]) == bytes && memcmp(modules[i], module, bytes) == 0)
-            return strncmp(line, "error ", 6) != 0;
+            return strncmp(line, "error ", 6) != 0 && !is_from_program();
     return false;
 }
 

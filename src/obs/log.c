@@ -12,9 +12,11 @@
 #include "base/text/plain.h"
 #include "base/usage.h"
 #include "obs/log_fields.h"
+#include "obs/log_origin.h"
 #include "obs/log_thread.h"
 
 static __thread struct skein_log_sink *thread_sink;
+static __thread const char *module_in_progress;
 __thread uint8_t skein_log_threshold = SKEIN_LOG_OFF;
 
 static void
@@ -168,13 +170,21 @@ line_begin(struct log_text *line, enum skein_log_level level, const char *module
     return true;
 }
 
+const char *
+log_module_in_progress(void)
+{
+    return module_in_progress;
+}
+
 static void
-line_write(struct log_text *line, enum skein_log_level level)
+line_write(struct log_text *line, enum skein_log_level level, const char *module)
 {
     struct skein_log_sink *sink = thread_sink;
     line_end(line);
     sink->counts.lines[level]++;
+    module_in_progress = module;
     CALLBACK(sink->write(sink->owner, line->text, line->count));
+    module_in_progress = NULL;
 }
 
 void
@@ -192,7 +202,7 @@ skein_log_line(enum skein_log_level level, const char *module, const char *event
         log_vput_fields(&line, format, arguments);
         va_end(arguments);
     }
-    line_write(&line, level);
+    line_write(&line, level, module);
 }
 
 void
@@ -204,7 +214,7 @@ log_fields_line(enum skein_log_level level, const char *module, const char *even
         return;
     log_put_raw(&line, " ", 1);
     log_put_raw(&line, fields->text, fields->count);
-    line_write(&line, level);
+    line_write(&line, level, module);
 }
 
 size_t

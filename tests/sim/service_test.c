@@ -258,7 +258,7 @@ a_restore_survives_faults_and_each_command_is_told_once(void **state)
         acknowledged_count += is_acknowledged;
     }
     assert_true(acknowledged_count > 0);
-    expect_lines(count_lines(" apply ", ""), " log ", "tally counted");
+    expect_lines(count_lines(" apply ", ""), " log ", "service counted");
 }
 
 /* ---- events ---- */
@@ -384,7 +384,7 @@ a_story_is_filtered_and_changes_nothing(void **state)
     expect_lines(1, "seed 1: passed", passed);
     expect_lines(1, "workload request ", "j7 \\x01\\0é\\n");
     expect_lines(1, " apply ", "j7 \\x01\\0é\\n");
-    expect_lines(1, " log ", "info tally counted count=1");
+    expect_lines(1, " log ", "info service counted count=1");
     expect_lines(1, " query ", "] j7");
     expect_lines(1, "workload event ", "j7 is done");
     expect_lines(0, "j70", "");
