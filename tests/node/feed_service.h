@@ -58,6 +58,9 @@ apply(void *table, const struct skein_command *command, struct skein_reply *repl
         (void)!skein_table_remove(table, key, sizeof key);
     } else if (text[0] == 'n') {
         skein_feed_emit("noise", 5, noise, 300);
+    } else if (text[0] == 'N') { /* more than one command may emit */
+        for (int i = 0; i < 3; i++)
+            skein_feed_emit("noise", 5, noise, 11 << 20);
     } else if (text[0] == 'c') { /* the id is stored under a key that is not emitted */
         number = skein_command_cluster_id() != number_at(table, 'c', text[2]);
         skein_table_write(table, text, KEY_BYTES, &(uint64_t){skein_command_cluster_id()}, 8);

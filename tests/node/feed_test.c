@@ -230,6 +230,16 @@ flood(struct skein_sim *sim, uint32_t number)
     EXPECT(skein_feed_next(slow, &record, SKEIN_NEVER) == -SKEIN_ETRIMMED);
     skein_feed_close(narrow);
     skein_feed_close(slow);
+
+    /* A command that emits too much is kept, and no follower passes over it unawares. */
+    const struct answer before = send_command(node, '?', 0);
+    narrow = open_feed(node, "r", before.cursor);
+    const struct answer huge = send_command(node, 'N', 0);
+    (void)send_command(node, '+', 0);
+    EXPECT(skein_feed_next(narrow, &record, in_ms(3000)) == -SKEIN_ETRIMMED);
+    EXPECT(error_at(node, before.cursor) == -SKEIN_ETRIMMED);
+    EXPECT(leads_to(node, "r", huge.cursor, "rA3"));
+    skein_feed_close(narrow);
     skein_node_close(node);
 }
 
