@@ -26,11 +26,10 @@ rest_test = {'dependencies': [telemetry, db, without_debug_info],
   'cpp_args': ['-Wshadow', '-Wpedantic'], 'override_options': cpp_test['override_options']}
 cpp_rest_test = executable('cpp_rest_test', 'rest_test.cc', kwargs: rest_test)
 cpp_values_test = executable('cpp_values_test', 'values_test.cc', kwargs: rest_test)
-# A simulation ends without unwinding its machines' fibers.
 test('cpp/service', executable('cpp_service_test', 'service_test.cc',
   dependencies: [node, sim_user, without_debug_info], cpp_args: rest_test['cpp_args'],
   override_options: rest_test['override_options']), args: files('stored_sample.txt'), suite: 'unit',
-  timeout: 180, env: {'LSAN_OPTIONS': 'detect_leaks=0'})
+  timeout: 180)
 
 # examples/jobs is compiled once, for the program and for the shared object that the simulator loads.
 if have_cluster and have_msg and have_quic and not link_static

@@ -80,7 +80,7 @@ if have_cluster and have_quic and jansson.found()
   test('node/cluster', executable('node_cluster_test', 'cluster_test.c',
     dependencies: [scenario_runner, node, sim_user]), suite: 'unit', timeout: 180)
   test('node/web', executable('node_web_test', 'web_test.c', dependencies: [node, sim_user, cmocka]),
-    suite: 'unit', timeout: 180, env: {'LSAN_OPTIONS': 'detect_leaks=0'})
+    suite: 'unit', timeout: 180)
   node_web = executable('node_web', 'web.c', dependencies: [without_debug_info, node])
   test('node/web_program', find_program('web_test.py'), args: [skein_exe, node_web, make_certificates],
     suite: 'program', timeout: 300)
