@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "cluster/partition/node.h"
-#include "node/schema.h"
+#include "cluster/admin/schema.h"
 #include "obs/log.h"
 #include "replica/api/table_machine.h"
 #include "replica/replica.h"

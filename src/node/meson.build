@@ -17,7 +17,7 @@ node_lib = static_library('skein_node', 'api.c', 'backup.c', 'checks.c', 'discov
   'ports/stream.c',
   'binding/program.c', 'binding/sim.c', 'binding/sim_link.c',
   'binding/negotiate.c', 'binding/transaction.c', 'sim/cluster.c', 'sim/fleet.c', 'sim/splits.c',
-  'memory.c', 'schema.c', 'sim/upgrade.c', 'understood.c', 'versions.c', 'watches.c',
+  'memory.c', 'sim/upgrade.c', 'understood.c', 'versions.c', 'watches.c',
   c_args: have_cluster ? ['-DSKEIN_HAVE_CLUSTER'] : [], include_directories: inc)
 node = declare_dependency(link_with: node_lib,
   dependencies: [admin, partition, telemetry, config] + (have_msg ? [msg] : [])

@@ -2,7 +2,7 @@
 /* Holds a typed service's request back until every node would read it as its author does. */
 #include "base/usage.h"
 #include "core/failure.h"
-#include "node/schema.h"
+#include "cluster/admin/schema.h"
 #include "node/service.h"
 #include "replica/inspect.h"
 #include "replica/replica.h"

@@ -10,7 +10,7 @@
 #include "cluster/partition/transport/ask.h"
 #include "core/housekeeping.h"
 #include "disk/smallfile.h"
-#include "node/schema.h"
+#include "cluster/admin/schema.h"
 #include "node/service.h"
 #include "replica/control.h"
 #include "replica/inspect.h"

@@ -720,6 +720,15 @@ void records_follow_a_cursor(site &own)
 
 struct WithRows : Queues<void> {
     static constexpr auto feed_rows = &WithRows::jobs;
+    skein::table<string, skein::none> similar{this, "jobs_taken"};
+    skein::table<string, Tree> trees{this, "trees"};
+
+    using Queues::apply;
+    optional<Job> apply(const Take &take)
+    {
+        similar.put(take.queue);
+        return Queues::apply(take);
+    }
 };
 
 void a_table_emits_its_rows(site &own)
@@ -743,6 +752,71 @@ void a_table_emits_its_rows(site &own)
     EXPECT(events_at("/q?cursor=" + cursor) ==
            R"({"key":["q",-3,"a"],"value":{"id":"a","rank":-3,"due_ms":0}})"
            R"({"key":["q",-3,"a"],"removed":true})");
+
+    // No other table is emitted, although its name begins with that of the chosen one.
+    skein_feed *all = nullptr;
+    skein_feed_record record;
+    int count = 0;
+    EXPECT(skein_feed_open(&all, own.node, "", 0, cursor.c_str(), SKEIN_NEVER) == 0);
+    while (skein_feed_next(all, &record, skein_deadline_in(SKEIN_SECOND)) == 0)
+        count++;
+    skein_feed_close(all);
+    EXPECT(count == 3);
+    own.close();
+}
+
+// ---- loading a backup ----
+
+// Takes one step of `skein backup load`, with one entry or none, and returns the status and reply.
+string load(const char *step, const string &key = "", const string &value = "")
+{
+    const string url = string("http://127.0.0.1:81/api/v1/backup/") + step;
+    string body;
+    for (const string &part : {key, value})
+        if (!key.empty())
+            body += string{char(part.size()), char(part.size() >> 8), 0, 0} + part;
+    const skein_http_field type{"content-type", "application/octet-stream"};
+    skein_http_request request{};
+    request.method = "PUT";
+    request.url = url.c_str();
+    request.headers = &type;
+    request.header_count = 1;
+    request.body = body.data();
+    request.body_bytes = body.size();
+    char reply[500];
+    const int status = skein_sim_fetch(&request, reply, sizeof reply);
+    return std::to_string(status) + " " + reply;
+}
+
+void a_load_checks_the_rows_and_ends_all_cursors(site &own)
+{
+    skein::service<WithRows> service;
+    EXPECT(own.open(service.options, 1, "--partitions=2, --http=81") == "");
+    await_partitions(own, 2);
+    const skein::node<WithRows> node(own.node);
+    using codec = decltype(WithRows::jobs)::codec;
+    const string key = codec::write("jobs", {"q", 0, "a"}), row = R"({"id":"a","rank":-1})";
+    string cursor;
+    node.read_all(Count{}, &cursor);
+    EXPECT(load("begin")[0] == '2');
+    EXPECT(has(load("entries", codec::write("tasks", {"q", 0, "a"}), row), "misread"));
+    EXPECT(has(load("entries", codec::write("timers", {"q", 0, "a"}), "{}"), "misread"));
+    for (const char *other : {R"({"name":"a"})", R"({"id":7})", R"({"rank":"7"})",
+                              R"({"due_ms":-1})", R"({"id":["a"]})", "7", "{", ""})
+        expect(has(load("entries", key, other), "misread"), other, __LINE__);
+    EXPECT(node.read(List{"q"}).empty() && !node.follow(cursor).next(0));
+    Tree tree{true, -8, 0.1, 0, "é", {std::byte{255}}, {}, 0, {{"a", {1, {}}}}, {"[1]"}, {}};
+    tree.at += std::chrono::seconds(1);
+    for (int depth = 0; depth < 60; depth++) {
+        Tree parent;
+        parent.children.push_back(std::move(tree));
+        tree = std::move(parent);
+    }
+    EXPECT(load("entries", decltype(WithRows::trees)::codec::write("trees", "q"),
+                skein::detail::to_stored(tree))[0] == '2');
+    EXPECT(load("entries", key, row)[0] == '2' && load("end")[0] == '2');
+    EXPECT(has(THROWN(node.follow(cursor).next()), "ETRIMMED"));
+    EXPECT(node.write(Take{"q"})->rank == -1);
     own.close();
 }
 
@@ -758,6 +832,7 @@ int main(int, char **argv)
     passes(sockets_carry_values);
     passes(records_follow_a_cursor);
     passes(a_table_emits_its_rows);
+    passes(a_load_checks_the_rows_and_ends_all_cursors);
     passes(new_names_wait_for_the_upgrade, 2);
     EXPECT(has(simulate(an_unknown_field_halts_the_replica), "has the unknown field flag"));
     return failure_count > 0;

@@ -42,7 +42,8 @@ static bool
 is_emitted_row(const struct adapted *adapted, struct bytes key)
 {
     const char *prefix = adapted->adapter->extras.feed_rows;
-    size_t count = strlen(prefix);
+    /* A typed machine names a table, and a NUL ends that name in the keys of its rows. */
+    size_t count = strlen(prefix) + (adapted->adapter->extras.schema && prefix[0]);
     return key.count >= count && memcmp(key.data, prefix, count) == 0;
 }
 

@@ -3,11 +3,15 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/text/escape.h"
 #include "base/text/hex.h"
 #include "cluster/admin/internal.h"
+#include "cluster/admin/schema.h"
 #include "cluster/partition/api/api_entries.h"
 #include "cluster/partition/node.h"
 #include "replica/api/adapter.h"
+#include "replica/locks/protocol.h"
+#include "skein/group.h"
 
 /* A page of strays ends after this time. */
 #define PAGE_NS (500 * MS_NS)
@@ -114,6 +118,33 @@ report_load(struct admin_call *call, int rc, uint16_t edition)
         admin_fail_with(call, rc, "");
 }
 
+/* A row of an unknown table would seem absent, and no checkpoint that has it would load again. So a
+ * typed service checks each row before it enters the log. Returns false if @call has failed. */
+static bool
+check_rows(struct admin_call *call, const struct partition_entries *load)
+{
+    const char *schema = load->adapter->extras.schema;
+    struct wire_reader in = wire_reader_of(load->entries.data, load->entries.count);
+    if (!schema)
+        return true;
+    const struct bytes types = bytes_borrow(schema, strlen(schema));
+    while (wire_left(&in) > 0 && !in.failed) {
+        const struct bytes key = txn_get_list(&in), value = txn_get_list(&in);
+        if (!in.failed && !schema_reads_row(types, key, value)) {
+            char name[128];
+            (void)escape_name(key.data, key.count, name, sizeof name);
+            admin_fail(call, 409, "refused",
+                       "this program would misread the row \"%s\"; run the version that made the "
+                       "backup",
+                       name);
+            return false;
+        }
+        if (skein_should_yield())
+            skein_yield();
+    }
+    return true;
+}
+
 void
 admin_load_entries(struct admin_call *call)
 {
@@ -133,7 +164,7 @@ admin_load_entries(struct admin_call *call)
             call, 409, "refused",
             "the backup is of the service \"%s\", but this cluster runs \"%s\"; correct --connect",
             service, load.adapter->user.name);
-    else
+    else if (check_rows(call, &load))
         report_load(call,
                     partition_load_entries(call->subject.partitions, &load,
                                            call->admin->options.timeout_ns),

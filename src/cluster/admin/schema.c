@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "node/schema.h"
+#include "cluster/admin/schema.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -241,7 +241,7 @@ schema_check_tables(struct bytes schema, struct skein_table *table)
     return rc == -SKEIN_ENOTFOUND ? 0 : rc;
 }
 
-/* ---- requests ---- */
+/* ---- requests and rows ---- */
 
 struct pair {
     struct bytes own, other;
@@ -273,12 +273,29 @@ parts_fit(const struct pair *schemas, struct bytes path, struct skein_json_value
     return fits;
 }
 
+/* Whether a JSON value that begins with @first can have the @type. */
+static bool
+can_begin(struct bytes type, char first)
+{
+    if (first == 'n' || is_word(type, "json"))
+        return true;
+    if (first == '{')
+        return is_word(type, "struct") || is_word(type, "map") || take_prefix(&type, "like ");
+    if (first == '[')
+        return is_word(type, "list");
+    if (first == '"')
+        return is_word(type, "text") || is_word(type, "bytes") || take_prefix(&type, "time ");
+    if (first == 't' || first == 'f')
+        return is_word(type, "bool");
+    return range_of(type).above > 0 || take_prefix(&type, "float");
+}
+
 static bool
 value_fits(const struct pair *schemas, struct bytes path, struct skein_json_value value)
 {
     struct line own, other;
     if (!find(schemas->own, path, &own) || !find(schemas->other, path, &other) ||
-        !take_optional(&own.type, &other.type))
+        !take_optional(&own.type, &other.type) || !can_begin(other.type, value.text[0]))
         return false;
     if (range_of(own.type).above > 0 && range_of(other.type).above > 0)
         return value.text[0] == 'n' || is_in_range(value, range_of(other.type));
@@ -291,6 +308,25 @@ value_fits(const struct pair *schemas, struct bytes path, struct skein_json_valu
         return parts_fit(schemas, own.type, value, true);
     return is_word(own.type, "json") ||
            parts_fit(schemas, path, value, is_word(own.type, "struct"));
+}
+
+bool
+schema_reads_row(struct bytes schema, struct bytes key, struct bytes value)
+{
+    char path[128];
+    struct skein_json_value parsed;
+    if (key.count == 0 || value.count == 0)
+        return false;
+    const struct bytes name = take_until(&key, '\0');
+    /* Every lookup is a linear search, so skip the lines before those of this table. */
+    size_t path_bytes = (size_t)snprintf(path, sizeof path, "\ntable.%.*s.", SHOWN(name));
+    const uint8_t *before = memmem(schema.data, schema.count, path, path_bytes);
+    if (before)
+        schema = bytes_borrow(before + 1, schema.count - (size_t)(before + 1 - schema.data));
+    path_bytes = (size_t)snprintf(path, sizeof path, "table.%.*s.value", SHOWN(name));
+    return key_fits(schema, name, key) &&
+           skein_json_parse((const char *)value.data, value.count, &parsed) >= 0 &&
+           value_fits(&(struct pair){schema, schema}, bytes_borrow(path, path_bytes), parsed);
 }
 
 /* Skips the "LENGTH:KEY " with which a routed request begins. */

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#ifndef NODE_SCHEMA_H
-#define NODE_SCHEMA_H
+#ifndef ADMIN_SCHEMA_H
+#define ADMIN_SCHEMA_H
 
 #include "base/bytes.h"
 #include "skein/error.h"
@@ -21,6 +21,9 @@ struct skein_table;
  * at the first key of each typed table. **Returns** 0; -SKEIN_EFORMAT, which it logs; a storage
  * error. */
 int schema_check_tables(struct bytes schema, struct skein_table *table) SKEIN_MUST_CHECK;
+
+/* schema_reads_row - whether a program with @schema would find this row, and read all of it. */
+bool schema_reads_row(struct bytes schema, struct bytes key, struct bytes value);
 
 /* schema_understands - whether a program with the schema @other reads @request as its author does,
  * which has the schema @own. */
