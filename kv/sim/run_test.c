@@ -582,6 +582,18 @@ earlier_moments_are_restored(void **state)
     }
 }
 
+/* A hold stores no new base. If the log files since the old one were as short as usual, each fetch
+ * would take longer than the one before. */
+static void
+a_held_history_is_fetched_from_afar(void **state)
+{
+    const struct sim_run_result result =
+        RUN("hold=on,distant=on,round-trip-ms=400,transactions=off", .seed = 1439549017,
+            .seconds = SECONDS, .group_count = 3, .client_count = 2);
+    assert_true(result.tasks[SIM_TASK_UNDO] > 0);
+    assert_true(result.simulated_ns < 150 * SECOND_NS);
+}
+
 static void
 a_healed_cluster_passes_its_inspection(void **state)
 {
@@ -665,6 +677,7 @@ main(void)
         cmocka_unit_test(a_crowd_of_clients),
         cmocka_unit_test(a_healed_cluster_passes_its_inspection),
         cmocka_unit_test(earlier_moments_are_restored),
+        cmocka_unit_test(a_held_history_is_fetched_from_afar),
         cmocka_unit_test(a_run_is_drawn),
         cmocka_unit_test(every_line_is_drawn),
         cmocka_unit_test(faults_are_named),

@@ -378,7 +378,9 @@ steer_recorders(struct history_keeper *keeper)
                 "node=%u kept_bytes=%" PRIu64, keeper->replica->node, keeper->kept_bytes);
     folder->is_on = is_on;
     folder->file_bytes_max = file_bytes;
-    folder->file_ms_max = retention->window_ms / 8;
+    /* A file is closed by age only so that it can expire. Nothing expires during a hold, and a
+     * fetch takes a round trip for each file since the base from before the hold. */
+    folder->file_ms_max = retention->is_held ? UINT64_MAX : retention->window_ms / 8;
 }
 
 /* @files is NULL if the folder cannot be listed. */
