@@ -309,6 +309,29 @@ many_timeouts(void)
     EXPECT(write.is_released && clock() - begun < CLOCKS_PER_SEC);
 }
 
+/* Whether the leader releases the attempt @id while an earlier write is yet to be applied. */
+static bool
+is_released_behind_write(uint64_t id)
+{
+    struct replica_sequencer *sequencer = kv_blocking_sequencer(fixture.blocking);
+    struct sequenced_write write = {id, skein_now_ns()};
+    (void)sequencer->arrange(sequencer,
+                             &(struct sequencer_round){&write, 1, false, skein_now_ns()});
+    return write.is_released;
+}
+
+/* A follower can apply a push before its leader does, and so send an attempt that seems to find
+ * nothing. It must wait for its turn even if it has several keys, unless one has an element. */
+static void
+attempt_before_its_push(void)
+{
+    apply_attempt(wanting(ID(2, 1), KV_LIST, 1, 0));
+    apply_attempt(wanting(ID(3, 1), KV_LIST, 2, 0));
+    EXPECT(!is_released_behind_write(ID(3, 1)));
+    call("rpush r 1");
+    EXPECT(is_released_behind_write(ID(3, 1)));
+}
+
 static struct {
     const struct table_ops *real;
     uint32_t read_count;
@@ -394,6 +417,7 @@ turns(void **state)
                                            overlapping_requests,
                                            many_clients,
                                            many_timeouts,
+                                           attempt_before_its_push,
                                            cold_table};
     struct clock_world world;
     clock_world_open(&world);
