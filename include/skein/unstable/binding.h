@@ -130,7 +130,7 @@ struct skein_gateway {
 };
 
 enum skein_gateway_kind {
-    /* If `number` is 1, the reply of these three begins with a cursor of skein/feed.h and a NUL. */
+    /* With `wants_cursor`, the reply of these three begins with a feed's cursor and a NUL. */
     SKEIN_GATEWAY_WRITE,
     SKEIN_GATEWAY_READ,
     /* The reply is, for each partition, a little-endian uint64_t length and that many bytes. */
@@ -195,6 +195,7 @@ struct skein_gateway_call {
     uint64_t number;
     uint64_t timeout_ns; /* at most --command-timeout-ms, which 0 also selects */
     uint16_t edition;    /* a write waits until the cluster has this edition */
+    bool wants_cursor;
     /* done - called once, on the node's thread, with a borrowed reply. @status is 0 or an error of
      * skein_node_request; -SKEIN_EFORMAT if the edition did not come in time, or a node would
      * misread the command. Of a write's errors, only -SKEIN_EUNKNOWN, -SKEIN_ESESSION and

@@ -111,7 +111,7 @@ submit(void *arg, struct bytes command)
     binding_put_command(it->scratch, &request);
     request.command = it->scratch->data;
     request.command_bytes = it->scratch->count;
-    if (it->call->number == 0)
+    if (!it->call->wants_cursor)
         return partition_api_request(it->node->machine.partitions, &request, it->reply,
                                      it->call->deadline_ns);
     struct skein_bytes reply, cursor;
@@ -185,9 +185,9 @@ binding_start(void *owner, struct skein_gateway_call *call, struct wire_writer *
     const struct node_versions *versions = &((struct skein_node *)owner)->versions;
     if (!versions->is_known || versions->is_mixed)
         return false;
-    if (call->kind != SKEIN_GATEWAY_WRITE || call->number || request->session || request->level ||
-        request->key_bytes + request->command_bytes > STARTED_BYTES_MAX || !root ||
-        !replica_leads(root) || replica_check_unpartitioned(root) < 0 ||
+    if (call->kind != SKEIN_GATEWAY_WRITE || call->wants_cursor || request->session ||
+        request->level || request->key_bytes + request->command_bytes > STARTED_BYTES_MAX ||
+        !root || !replica_leads(root) || replica_check_unpartitioned(root) < 0 ||
         (call->edition > 1 && call->edition > replica_edition(root).machine))
         return false;
     if (partition_api_is_short(((struct skein_node *)owner)->machine.partitions, (struct bytes){0},
@@ -225,7 +225,7 @@ read_all(struct skein_node *node, const struct skein_gateway_call *call,
     struct skein_bytes cursor;
     int rc;
     binding_put_command(scratch, &call->request);
-    if (call->number == 0) {
+    if (!call->wants_cursor) {
         rc = skein_partitions_read_all(node->machine.partitions, scratch->data, scratch->count,
                                        collect, &replies, call->deadline_ns);
         if (rc == 0)

@@ -67,6 +67,7 @@ put_call(struct wire_writer *out, const struct skein_gateway_call *call)
     wire_put_u8(out, (uint8_t)call->kind);
     wire_put_u8(out, (uint8_t)request->level);
     wire_put_u16(out, call->edition);
+    wire_put_u8(out, call->wants_cursor);
     wire_put_u64(out, call->number);
     wire_put_u64(out, call->timeout_ns);
     wire_put_u64(out, request->stale_ns);
@@ -86,6 +87,7 @@ get_call(struct wire_reader *in)
     struct skein_partition_request *request = &call.request;
     request->level = (enum skein_read_level)wire_get_u8(in);
     call.edition = wire_get_u16(in);
+    call.wants_cursor = wire_get_u8(in) != 0;
     call.number = wire_get_u64(in);
     call.timeout_ns = wire_get_u64(in);
     request->stale_ns = wire_get_u64(in);

@@ -153,7 +153,7 @@ impl<S: Service> Node<S> {
 
     fn cursor_call(&self, kind: sys::skein_gateway_kind) -> sys::skein_gateway_call {
         sys::skein_gateway_call {
-            number: 1,
+            wants_cursor: true,
             ..self.call(kind)
         }
     }

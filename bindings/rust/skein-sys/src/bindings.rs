@@ -673,6 +673,7 @@ pub struct skein_gateway_call {
     pub number: u64,
     pub timeout_ns: u64,
     pub edition: u16,
+    pub wants_cursor: bool,
     pub done: ::core::option::Option<
         unsafe extern "C" fn(
             call: *mut skein_gateway_call,
