@@ -17,12 +17,10 @@
 #include "core/io/work.h"
 #include "core/sched/group.h"
 #include "skein/core.h"
-#include "skein/telemetry.h"
 #include "tests/support/check.h"
 
 #define READY_CALL_COUNT 3
 #define BACKLOG_COUNT 5000
-#define SERIES_COUNT 900
 #define MANY_GROUP_COUNT 1000
 #define APPEND_BYTES ((size_t)256 << 10)
 #define EXPECT(holds) CHECK(&check, holds)
@@ -180,38 +178,6 @@ note_started(void *local, struct skein_scope *own, void *out_count)
     return 0;
 }
 
-/* Each series shows how many calls had started when it was copied. */
-static int64_t
-add_series(void *arg)
-{
-    static const struct skein_metric row = {"t_total", "x", SKEIN_COUNTER, 0, sizeof(int)};
-    for (int i = 0; i < SERIES_COUNT; i++) {
-        char value[16];
-        snprintf(value, sizeof(value), "%d", i);
-        const struct skein_label label = {"n", value};
-        EXPECT(skein_metrics_add(skein_shard_metrics(), &started_count, &row, 1, &label, 1) == 0);
-    }
-    return 0;
-}
-
-static int64_t
-remove_series(void *arg)
-{
-    skein_metrics_remove(skein_shard_metrics(), &started_count);
-    return 0;
-}
-
-static int
-widen_range(void *arg, const struct skein_series *series)
-{
-    uint64_t *range = arg;
-    if (strcmp(series->metric->name, "t_total") == 0) {
-        range[0] = series->value < range[0] ? series->value : range[0];
-        range[1] = series->value > range[1] ? series->value : range[1];
-    }
-    return 0;
-}
-
 /* Starting a service and collecting metrics are calls of the library, in the caller's group. */
 static void
 the_librarys_calls_overtake_the_backlog_of_their_group(void)
@@ -220,15 +186,10 @@ the_librarys_calls_overtake_the_backlog_of_their_group(void)
     struct skein_snapshot *snapshot = skein_metrics_snapshot_open();
     struct skein_service *service = NULL;
     int next = 0, count = BACKLOG_COUNT;
-    EXPECT(skein_call(1, add_series, NULL, SKEIN_NEVER) == 0);
     spawn(SKEIN_PRIORITY_NORMAL, BACKLOG_COUNT, call_in_order, &next);
     await_started(2 * READY_CALL_COUNT);
     EXPECT(skein_sharded_service_start(&service, &ops, &count) == 0 && count < BACKLOG_COUNT / 2);
     EXPECT(skein_metrics_gather(snapshot, SKEIN_NEVER) == 0);
-    /* If the collection waited for the ready calls after every few series, more would have run. */
-    uint64_t range[2] = {BACKLOG_COUNT, 0};
-    EXPECT(skein_snapshot_visit(snapshot, widen_range, range) == 0);
-    EXPECT(range[0] <= range[1] && range[1] - range[0] < 20 * READY_CALL_COUNT);
     skein_service_stop(service);
     skein_snapshot_close(snapshot);
     skein_scope_cancel(&scope);
@@ -236,7 +197,6 @@ the_librarys_calls_overtake_the_backlog_of_their_group(void)
     EXPECT(started_count < BACKLOG_COUNT / 2);
     skein_scope_init(&scope);
     release_all();
-    EXPECT(skein_call(1, remove_series, NULL, SKEIN_NEVER) == 0);
 }
 
 static void

@@ -233,12 +233,22 @@ call_own(unsigned shard, int64_t (*fn)(void *arg), void *arg, uint64_t deadline_
 
 #define OWN_TURN_NS (5 * MS_NS)
 
+/* A backlog may wait at its callers, behind a full mailbox, so this counts the calls' fibers. */
+static bool
+is_crowded(const struct shard_port *port)
+{
+    for (const struct call_backlog *backlog = &port->backlog; backlog; backlog = backlog->next)
+        if (backlog->ready_count > port->group->call_count_max / 4)
+            return true;
+    return false;
+}
+
 void
 call_yield_own(uint64_t *turn_end_ns)
 {
     const struct shard_port *port = port_current();
     /* Virtual time stands still while a fiber runs, so its turn would never end. */
-    if (port && port->waiting_call_count > 0 && !port->shard->backend->ops->virtual_time) {
+    if (port && is_crowded(port) && !port->shard->backend->ops->virtual_time) {
         if (*turn_end_ns == 0)
             *turn_end_ns = skein_deadline_in(OWN_TURN_NS);
         if (skein_now_ns() < *turn_end_ns)

@@ -11,14 +11,17 @@
 
 #include <cmocka.h>
 
+#include "base/amount.h"
 #include "base/mem.h"
 #include "tests/support/check.h"
+#include "skein/call.h"
 #include "skein/fiber.h"
 #include "skein/metrics.h"
 #include "skein/runtime.h"
 #include "skein/telemetry.h"
 
 #define SHARDS 3
+#define BACKLOG_COUNT 3000
 
 static const struct skein_metric row = {"t_calls_total", "x", SKEIN_COUNTER, 0, sizeof(uint64_t)};
 
@@ -106,6 +109,69 @@ other_fibers_run_meanwhile(struct fixture *f)
     skein_snapshot_close(progress.snapshot);
 }
 
+static int64_t
+compute(void *arg)
+{
+    struct fixture *f = arg;
+    f->counts[1]++;
+    for (uint64_t end_ns = skein_deadline_in(1000000); skein_now_ns() < end_ns;)
+        continue;
+    return 0;
+}
+
+static void
+call_compute(void *arg)
+{
+    (void)skein_call(1, compute, arg, SKEIN_NEVER);
+}
+
+/* Each of these series shows how many calls had begun when it was copied. */
+static int64_t
+add_progress_series(void *arg)
+{
+    static const struct skein_metric begun = {"t_begun_total", "x", SKEIN_COUNTER, 0,
+                                              sizeof(uint64_t)};
+    struct fixture *f = arg;
+    int rc = 0;
+    for (int i = 0; i < 900 && rc == 0; i++) {
+        char value[16];
+        snprintf(value, sizeof(value), "%d", i);
+        struct skein_label label = {"n", value};
+        rc = skein_metrics_add(skein_shard_metrics(), &f->counts[1], &begun, 1, &label, 1);
+    }
+    return rc;
+}
+
+static int
+widen_range(void *arg, const struct skein_series *series)
+{
+    uint64_t *range = arg;
+    if (strcmp(series->metric->name, "t_begun_total") == 0) {
+        range[0] = amount_min(range[0], series->value);
+        range[1] = amount_max(range[1], series->value);
+    }
+    return 0;
+}
+
+static void
+a_backlog_of_calls_is_overtaken(struct fixture *f)
+{
+    struct skein_snapshot *snapshot = skein_metrics_snapshot_open();
+    struct skein_scope scope;
+    uint64_t range[2] = {UINT64_MAX, 0};
+    CHECK(&f->check, skein_call(1, add_progress_series, f, SKEIN_NEVER) == 0);
+    skein_scope_init(&scope);
+    for (int i = 0; i < BACKLOG_COUNT; i++)
+        CHECK(&f->check, skein_spawn(&scope, "caller", call_compute, f, SKEIN_STACK_SMALL) == 0);
+    skein_yield(); /* every caller makes its call */
+    CHECK(&f->check, skein_metrics_gather(snapshot, SKEIN_NEVER) == 0);
+    skein_scope_cancel(&scope);
+    skein_scope_join(&scope);
+    CHECK(&f->check, skein_snapshot_visit(snapshot, widen_range, range) == 0);
+    CHECK(&f->check, range[0] <= range[1] && range[1] - range[0] < BACKLOG_COUNT / 3);
+    skein_snapshot_close(snapshot);
+}
+
 static int
 gather_main(void *arg)
 {
@@ -128,6 +194,7 @@ gather_main(void *arg)
     CHECK(&f->check, strstr(f->text, "\nt_calls_total 66\n") != NULL);
     skein_snapshot_close(snapshot);
     other_fibers_run_meanwhile(f);
+    a_backlog_of_calls_is_overtaken(f);
     CHECK(&f->check, skein_call_all(forget_here, f, NULL, SKEIN_NEVER) == 0);
     return 7;
 }
