@@ -29,6 +29,8 @@
 #define READ_NS_MAX UINT64_C(250000000)
 #define SPARE_COUNT_MAX 64u
 #define SLOW_NS UINT64_C(500000000)
+/* A transaction is slow only if it also takes as long as this many commits. */
+#define SLOW_COMMIT_COUNT 8u
 /* Combining pauses for this many times the duration of a slow batch. */
 #define PAUSE_FACTOR 10u
 /* Fewer batches than this seldom share an entry or a packet, so waiting gains nothing. */
@@ -175,6 +177,28 @@ submit_bulk(const struct kv_combined *combined, struct replica_call *call)
     return status;
 }
 
+/* Pauses combining after a slow batch, because only some of its clients may be the cause. Ordered
+ * pipelines are far slower on their own, so a transaction that has committed is excused if commits
+ * are that slow, or if it is the first, which a stall of a node or a disk would explain. */
+static void
+pause_if_slow(const struct kv_combined *combined, int status, uint64_t begun_ns)
+{
+    uint64_t *until_ns = &combiner_of(combined->server, combined->kind)->paused_until_ns;
+    uint64_t now_ns = skein_coarse_now_ns(), took_ns = now_ns - begun_ns;
+    uint64_t pause_ns = PAUSE_FACTOR * took_ns;
+    if (took_ns < SLOW_NS)
+        return;
+    if (combined->is_bulk && status == 0) {
+        if (took_ns < SLOW_COMMIT_COUNT * combined->server->txn.coordinator.commit_ns ||
+            begun_ns < *until_ns) /* it has shared the delay of an earlier one */
+            return;
+        /* The first gets a pause of no length, by whose end the second knows of it. */
+        if (*until_ns == 0 || *until_ns + pause_ns < begun_ns)
+            pause_ns = 0;
+    }
+    *until_ns = amount_max(*until_ns, now_ns + pause_ns);
+}
+
 /* Each batch has a fiber, so that a partition without a leader holds up only its own clients. */
 static void
 submit_main(void *arg)
@@ -194,9 +218,7 @@ submit_main(void *arg)
     if (combined->is_stamped)
         status = kv_stamps_take(server, combined->slots, combined->epoch, &call);
     trace_watch_stages(NULL);
-    uint64_t now_ns = skein_coarse_now_ns(), took_ns = now_ns - begun_ns;
-    if (took_ns >= SLOW_NS)
-        combiner_of(server, call.kind)->paused_until_ns = now_ns + PAUSE_FACTOR * took_ns;
+    pause_if_slow(combined, status, begun_ns);
     answer(combined, status, call.reply, &measure.stages);
     bytes_unref(&call.reply);
 }
