@@ -134,11 +134,14 @@ namespace detail {
 // machine must behave alike on all.
 struct json_text {
     skein_json out;
+    char first[768]; // most texts need no other block
     std::unique_ptr<char[]> block, outgrown; // the writer copies from one to the other
 
     json_text()
     {
         skein_json_init(&out);
+        out.data = first;
+        out.capacity = sizeof first;
         out.owner = this;
         out.alloc = [](void *owner, size_t bytes) -> void * {
             json_text &own = *static_cast<json_text *>(owner);

@@ -64,10 +64,6 @@ template <class Machine, bool = callbacks<Machine>::has_rows> struct feed_codec 
                 parse_json<typename Machine::record>(view_of(record.value), json_source::reply),
                 false};
     }
-    static std::string event(const skein_feed_record &record)
-    {
-        return std::string(view_of(record.value));
-    }
 };
 
 template <class Machine> struct feed_codec<Machine, true> {
@@ -244,10 +240,15 @@ public:
         options.prefix_bytes = bytes.size();
         options.cursor = cursor.c_str();
         options.format = [](void *, const skein_feed_record *record, skein_bytes *out_data) {
-            return guard("stream", [&] {
-                const std::string text = detail::feed_codec<Machine>::event(*record);
-                return skein_bytes_copy(text.data(), text.size(), out_data);
-            });
+            if constexpr (detail::callbacks<Machine>::has_rows) {
+                return guard("stream", [&] {
+                    const std::string text = detail::feed_codec<Machine>::event(*record);
+                    return skein_bytes_copy(text.data(), text.size(), out_data);
+                });
+            } else {
+                *out_data = record->value; // a view, which outlasts the event
+                return 0;
+            }
         };
         return skein_node_stream_feed(node_, x, &options);
     }

@@ -203,6 +203,12 @@ void the_format_is_that_of_the_sample(const char *path)
         std::printf("%s", made.c_str());
     EXPECT(to_stored(parse_json<Tree>(value, json_source::stored)) == value);
     EXPECT(codec::read(key) == std::tuple(-2, string("a\0b", 3), 258u));
+    for (size_t count = 0; count < 1000; count++) {
+        string text(count, 'a');
+        EXPECT(to_stored(text) == '"' + text + '"');
+        if (count < 17)
+            EXPECT(has(THROWN(to_stored(text + "\xc3" + string(16 - count, 'a'))), "not UTF-8"));
+    }
     EXPECT(routing_key_of_row(key) == routing_key_of_part(string("a\0b", 3)));
     EXPECT(unframe("3:a b {}").key == "a b" && unframe("3:a b {}").json == "{}");
     EXPECT(!unframe("9:a {}").key.data() && !routing_key_of_part("").empty());

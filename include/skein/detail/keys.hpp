@@ -23,15 +23,17 @@ template <class T> void put_part(std::string &out, const T &part, bool routes)
     if constexpr (std::is_integral_v<T>) {
         const uint64_t bits = static_cast<uint64_t>(part);
         const bool is_negative = std::is_signed_v<T> && bits >> 63;
-        out += (is_negative ? "nN" : "pP")[routes];
-        for (int shift = 56; shift >= 0; shift -= 8)
-            out += static_cast<char>(bits >> shift);
+        char bytes[9] = {(is_negative ? "nN" : "pP")[routes]};
+        for (int i = 1; i < 9; i++)
+            bytes[i] = static_cast<char>(bits >> (64 - 8 * i));
+        out.append(bytes, sizeof bytes);
     } else {
         static_assert(is_text<T>, "a key consists of integers and strings");
         out += "sS"[routes];
-        for (char c : std::string_view(part))
-            out.append(c ? std::string_view(&c, 1) : std::string_view("\0\377", 2));
-        out += text_end;
+        std::string_view rest(part);
+        for (size_t nul; (nul = rest.find('\0')) != rest.npos; rest.remove_prefix(nul + 1))
+            out.append(rest.substr(0, nul + 1)) += '\377';
+        out.append(rest).append(text_end);
     }
 }
 
@@ -142,7 +144,9 @@ private:
         static_assert(((std::is_integral_v<std::tuple_element_t<Index, parts>> ==
                         std::is_integral_v<Leading>)&&...),
                       "a part of the prefix has another type than that of the key");
-        std::string bytes = table + std::string(1, '\0');
+        std::string bytes;
+        bytes.reserve(96); // most keys then need one allocation
+        bytes.append(table) += '\0';
         (put_part(bytes, part, Index == RoutingPart), ...);
         return bytes;
     }

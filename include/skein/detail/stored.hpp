@@ -8,6 +8,9 @@
 // A value is JSON whose fields are sorted by name, and left out if they are zero. So all versions
 // of a program write the same bytes for a value, until a new field is put to use.
 
+#include <cstring>
+#include <numeric>
+
 #include "skein/detail/errors.hpp"
 #include "skein/detail/names.hpp"
 
@@ -46,11 +49,22 @@ inline void require_storable(bool holds, const char *key, const char *problem)
         throw call_error(-SKEIN_EINVALID, std::string(key ? key : "a value") + " " + problem);
 }
 
+inline bool is_ascii(std::string_view text)
+{
+    uint64_t bits = 0;
+    for (uint64_t word; text.size() >= sizeof word; text.remove_prefix(sizeof word)) {
+        std::memcpy(&word, text.data(), sizeof word);
+        bits |= word;
+    }
+    for (unsigned char c : text)
+        bits |= c;
+    return (bits & 0x8080808080808080) == 0;
+}
+
 // The writer would replace what is not UTF-8.
 inline bool survives_json(const std::string &text)
 {
-    return std::all_of(text.begin(), text.end(), [](unsigned char c) { return c < 0x80; }) ||
-           from_json<std::string>(to_json(text)) == text;
+    return is_ascii(text) || from_json<std::string>(to_json(text)) == text;
 }
 
 // A record is also read by browsers, so it keeps its zeros.
@@ -71,13 +85,13 @@ template <class T> void write_field(skein_json *out, const char *key, const void
         write_stored(out, key, value, mode);
 }
 
-inline void write_fields(skein_json *out, stored_field *fields, size_t count, zeros mode)
+// The indexes of the first `count` names, in the order of those names.
+inline std::vector<size_t> order_of(const std::vector<std::string> &names, size_t count)
 {
-    std::sort(fields, fields + count, [](const stored_field &a, const stored_field &b) {
-        return std::string_view(a.name) < b.name;
-    });
-    for (size_t i = 0; i < count; i++)
-        fields[i].write(out, fields[i].name, fields[i].value, mode);
+    std::vector<size_t> order(count);
+    std::iota(order.begin(), order.end(), 0);
+    std::sort(order.begin(), order.end(), [&](size_t a, size_t b) { return names[a] < names[b]; });
+    return order;
 }
 
 template <class T>
@@ -89,8 +103,10 @@ void write_stored(skein_json *out, const char *key, const T &value, [[maybe_unus
         for_each_field(value, [&](const char *name, const auto &field) {
             fields[count++] = {name, &field, write_field<std::decay_t<decltype(field)>>};
         });
+        static const std::vector<size_t> order = order_of(field_names<T>(), count);
         skein_json_object(out, key);
-        write_fields(out, fields.data(), count, mode);
+        for (size_t i : order)
+            fields[i].write(out, fields[i].name, fields[i].value, mode);
         skein_json_end(out);
     } else if constexpr (is_optional<T>) {
         if (value)
