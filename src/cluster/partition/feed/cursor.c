@@ -7,6 +7,8 @@
 #define VERSION 28u /* the letter c */
 #define DIGIT_BITS 6u
 #define CHECKSUM_DIGITS 2u
+/* Three gamma codes of up to 67 bits, and an index. All the rest of a cursor also fits in this. */
+#define POSITION_DIGITS_MAX ((3 * 67 + 64) / DIGIT_BITS + 1)
 
 static const char digits[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
 
@@ -48,13 +50,13 @@ checksum_of(const void *text, size_t count)
 /* ---- writing ---- */
 
 struct bit_writer {
-    struct wire_writer *out;
+    uint8_t *to;
     uint64_t bits;
     unsigned count; /* of the low `bits` that are not written yet */
 };
 
 /* Writes the low @count bits of @number. */
-static void
+static inline void
 put_bits(struct bit_writer *writer, uint64_t number, unsigned count)
 {
     while (count > 0) {
@@ -62,22 +64,20 @@ put_bits(struct bit_writer *writer, uint64_t number, unsigned count)
         count -= taken;
         writer->bits = writer->bits << taken | (number >> count & ((UINT64_C(1) << taken) - 1));
         writer->count += taken;
-        for (uint8_t *to = wire_put_space(writer->out, writer->count / DIGIT_BITS);
-             writer->count >= DIGIT_BITS;) {
+        while (writer->count >= DIGIT_BITS) {
             writer->count -= DIGIT_BITS;
-            *to++ = (uint8_t)digits[writer->bits >> writer->count & 63];
+            *writer->to++ = (uint8_t)digits[writer->bits >> writer->count & 63];
         }
     }
 }
 
-static void
+static inline void
 put_gamma(struct bit_writer *writer, uint64_t number)
 {
-    put_bits(writer, 0, length_of(number) - 1);
-    put_bits(writer, number, length_of(number));
+    put_bits(writer, number, 2 * length_of(number) - 1); /* with leading zeros */
 }
 
-static void
+static inline void
 put_step(struct bit_writer *writer, uint64_t from, uint64_t to)
 {
     put_gamma(writer, to >= from ? 2 * (to - from) + 1 : 2 * (from - to));
@@ -86,12 +86,13 @@ put_step(struct bit_writer *writer, uint64_t from, uint64_t to)
 void
 feed_cursor_format(const struct feed_cursor *cursor, struct wire_writer *out)
 {
-    struct bit_writer writer = {out};
     struct feed_position previous = {0};
     uint32_t listed_count = 0, next_id = 0;
     for (uint32_t id = 0; id < cursor->count; id++)
         listed_count += is_listed(cursor->at[id]);
     out->count = 0;
+    size_t bytes_max = (listed_count + (size_t)1) * POSITION_DIGITS_MAX;
+    struct bit_writer writer = {wire_put_space(out, bytes_max)};
     put_bits(&writer, VERSION, DIGIT_BITS);
     put_bits(&writer, cursor->lineage, 32);
     put_gamma(&writer, listed_count + UINT64_C(1));
@@ -108,8 +109,11 @@ feed_cursor_format(const struct feed_cursor *cursor, struct wire_writer *out)
         next_id = id + 1;
     }
     put_bits(&writer, 0, (DIGIT_BITS - writer.count) % DIGIT_BITS);
-    put_bits(&writer, checksum_of(out->data, out->count), CHECKSUM_DIGITS * DIGIT_BITS);
-    wire_put_u8(out, 0);
+    uint32_t checksum = checksum_of(out->data, (size_t)(writer.to - out->data));
+    put_bits(&writer, checksum, CHECKSUM_DIGITS * DIGIT_BITS);
+    *writer.to++ = 0;
+    out->count = (size_t)(writer.to - out->data);
+    skein_assert(out->count <= bytes_max);
 }
 
 /* ---- reading ---- */
