@@ -308,13 +308,16 @@ send_events(struct skein_http_exchange *x, void *arg)
     EXPECT(skein_http_send_event(x, "a\nb", NULL, "", SKEIN_NEVER) == -SKEIN_EINVALID);
     EXPECT(skein_http_send_event(x, "tick", "1", "one\r\ntwo\rthree", SKEIN_NEVER) == 0);
     WAIT_UNTIL(rig.count == 1);
+    char text[1024];
+    snprintf(text, sizeof text, "%255d\r\n%256d\r%300d\n", 1, 2, 3);
+    EXPECT(skein_http_send_event(x, NULL, NULL, text, SKEIN_NEVER) == 0);
     return skein_http_send_event(x, NULL, NULL, NULL, SKEIN_NEVER);
 }
 
 static void
 events(void)
 {
-    char first;
+    char first, rest[1024];
     rig_route("GET", "/events", send_events);
     rig_start();
     struct skein_http_exchange *x = rig_fetch("GET", "/events", NULL, NULL);
@@ -322,7 +325,11 @@ events(void)
     EXPECT_TEXT(skein_http_header(x, "x-accel-buffering"), "no");
     EXPECT(skein_http_read(x, &first, 1, soon()) == 1 && first == 'e');
     rig.count = 1;
-    FINISH(x, 200, "vent: tick\nid: 1\ndata: one\ndata: two\ndata: three\n\n:\n\n");
+    snprintf(rest, sizeof rest,
+             "vent: tick\nid: 1\ndata: one\ndata: two\ndata: three\n\n"
+             "data: %255d\ndata: %256d\ndata: %300d\ndata: \n\n:\n\n",
+             1, 2, 3);
+    FINISH(x, 200, rest);
 }
 
 static int

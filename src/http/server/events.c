@@ -67,12 +67,26 @@ http_events_put_line(struct http_events *events, const char *lead, const char *v
     HTTP_EVENTS_PUT(events, "\n");
 }
 
+/* The length of the first line. The window bounds the search for an LF if the lines end in CR. */
+static size_t
+line_bytes(const char *text, size_t count)
+{
+    enum { WINDOW_BYTES = 256 };
+    for (size_t at = 0; at < count; at += WINDOW_BYTES) {
+        size_t window = count - at < WINDOW_BYTES ? count - at : WINDOW_BYTES;
+        const char *feed = memchr(text + at, '\n', window);
+        const char *carriage = memchr(text + at, '\r', feed ? (size_t)(feed - text) - at : window);
+        if (carriage || feed)
+            return (size_t)((carriage ? carriage : feed) - text);
+    }
+    return count;
+}
+
 void
 http_events_put_data(struct http_events *events, const char *data, size_t count)
 {
     for (size_t begin = 0, end; begin <= count; begin = end + 1) {
-        for (end = begin; end < count && data[end] != '\n' && data[end] != '\r';)
-            end++;
+        end = begin + line_bytes(data + begin, count - begin);
         HTTP_EVENTS_PUT(events, "data: ");
         http_events_put(events, data + begin, end - begin);
         HTTP_EVENTS_PUT(events, "\n");
