@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "base/amount.h"
+#include "cluster/partition/api/commands.h"
 #include "cluster/partition/node.h"
 #include "cluster/partition/timeouts.h"
 #include "disk/account.h"
@@ -61,6 +62,8 @@ skein_node_local(struct skein_node *node, bool linearizable, void **out_machine,
     struct replica *root = node->replicas.root;
     int rc = check_has_state(node);
     deadline_ns = node_command_deadline(node, deadline_ns);
+    if (rc == 0 && linearizable)
+        rc = partition_api_pass(node->machine.partitions, NULL, deadline_ns);
     if (rc == 0 && linearizable) {
         /* An empty query serves as a read barrier. It lacks the prefix of a user's command, so the
          * user's state machine does not see it. */

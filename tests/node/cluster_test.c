@@ -415,6 +415,71 @@ NODE_SCENARIO(a_node_that_starts_admits_no_revoked_token)
     EXPECT_IS(role, SKEIN_ROLE_NONE);
 }
 
+struct late_request {
+    const char *token;
+    struct skein_partition_request request;
+    int result;
+};
+
+/* As a handler does. */
+static void
+request_with_token(void *arg)
+{
+    struct late_request *late = arg;
+    struct skein_bytes reply = {0};
+    EXPECT_IS(token_role(late->token, false), SKEIN_ROLE_ADMIN);
+    late->result = skein_node_request(sites[2].node, &late->request, &reply, SKEIN_NEVER);
+    skein_bytes_unref(&reply);
+}
+
+/* Node 2 starts alone, and its requests wait until node 1 returns. */
+static void
+outwait_an_outage(bool revokes)
+{
+    static char ticket[SKEIN_TICKET_TEXT_BYTES];
+    char token[256];
+    struct skein_scope scope;
+    struct late_request late[] = {
+        {token, {.command = "k", .command_bytes = 1, .write = true}},
+        {token, {.command = "k", .command_bytes = 1}},
+        {token,
+         {.command = "k", .command_bytes = 1, .level = SKEIN_READ_STALE, .stale_ns = SECOND_NS}}};
+    form(3, "");
+    snprintf(ticket, sizeof ticket, "%s", sites[2].argv[5]);
+    EXPECT_IS(manage(1, "create-token", "{\"name\":\"ci\",\"role\":\"admin\"}"), 0);
+    snprintf(token, sizeof token, "%.255s", field("token"));
+    sleep_ms(1000);
+    close_site(2);
+    if (revokes)
+        EXPECT_IS(manage(1, "revoke-token", "{\"id\":\"%s\"}", field("id")), 0);
+    close_site(3);
+    close_site(1);
+    open_site(2, "--ticket %s", ticket);
+    sleep_ms(8000);
+    skein_scope_init(&scope);
+    for (size_t i = 0; i < BASE_COUNT_OF(late); i++)
+        EXPECT_IS(skein_spawn(&scope, "late", request_with_token, &late[i], SKEIN_STACK_LARGE), 0);
+    sleep_ms(100);
+    open_site(1, "--node 1 --key /key --peers %s", first_peer);
+    skein_scope_join(&scope);
+    EXPECT_IS(late[0].result, revokes ? -SKEIN_ENOLEADER : 0);
+    EXPECT_IS(late[1].result, revokes ? -SKEIN_ENOLEADER : 0);
+    EXPECT_IS(late[2].result, revokes ? -SKEIN_ESTALE : 0);
+    struct skein_bytes reply;
+    EXPECT_IS(skein_node_request(sites[2].node, &late[0].request, &reply, SKEIN_NEVER), 0);
+    skein_bytes_unref(&reply);
+}
+
+NODE_SCENARIO(a_revoked_tokens_request_does_not_outwait_an_outage)
+{
+    outwait_an_outage(true);
+}
+
+NODE_SCENARIO(a_valid_tokens_request_outwaits_an_outage)
+{
+    outwait_an_outage(false);
+}
+
 /* **Returns** the number that the handler was given, or the code with which the node has closed. */
 static uint64_t
 ask(struct skein_quic_conn *conn)

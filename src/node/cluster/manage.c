@@ -125,7 +125,7 @@ role_main(void *arg)
     if (call->linearizable)
         rc = root_access_sync(root, node_command_deadline(call->node, SKEIN_NEVER));
     else if (!root_access_is_members_key(root, call->key))
-        rc = token_await_rules(root, false);
+        rc = call->node->tokens ? token_await_rules(call->node->tokens, false) : -SKEIN_ECLOSED;
     if (rc < 0)
         return rc;
     *call->out_role = root_access_key_role(root, call->key);

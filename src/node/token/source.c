@@ -4,8 +4,10 @@
 #include <errno.h>
 
 #include "base/amount.h"
+#include "base/hash/crc32c.h"
 #include "base/mem.h"
 #include "base/units.h"
+#include "cluster/partition/api/commands.h"
 #include "cluster/partition/timeouts.h"
 #include "core/failure.h"
 #include "core/housekeeping.h"
@@ -13,6 +15,9 @@
 #include "node/service.h"
 #include "node/token/cache.h"
 #include "skein/call.h"
+
+/* A stale read that needs no other node is quicker than this. */
+#define STALE_READ_NS_MAX (50 * MS_NS)
 
 static void
 on_change(void *arg)
@@ -32,7 +37,90 @@ extend_lease(struct token_source *source)
     source->version = version;
     source->time_offset_ms = root_access_now_ms(root) - now_ns / MS_NS;
     bool is_fresh = version != 0 && root_access_trust(root) == ROOT_FRESH;
+    if (is_fresh)
+        source->doubt_until_ns = 0;
     source->lease_until_ns = is_fresh ? amount_min(root->fresh_until_ns, now_ns + ROOT_LOOK_NS) : 0;
+}
+
+static uint64_t
+deadline_for(const struct root_access *root, enum timeout kind)
+{
+    return timeouts_deadline(node_timeouts(root->replica, root->partitions), kind);
+}
+
+/* ---- requests of clients that old records have admitted ---- */
+
+/* It is never 0. The version would not do, because every audit record changes that too. */
+static uint64_t
+mark_of_records(struct token_source *source)
+{
+    const struct root_access *root = &source->node->replicas.access;
+    struct wire_writer records = {0};
+    if (source->mark && source->marked_version == root_access_version(root))
+        return source->mark;
+    if (root_access_view(root).registry)
+        registry_export(root_access_view(root).registry, &records);
+    source->marked_version = root_access_version(root);
+    source->mark = UINT64_C(1) << 32 | crc32c(0, records.data, records.count);
+    wire_writer_deinit(&records);
+    return source->mark;
+}
+
+/* Whether the node knows a leader or reaches a partition's majority, and so can get new data. */
+static bool
+is_served(const struct root_access *root)
+{
+    return (root->replica && control_figures(root->replica).leader) ||
+           skein_now_ns() < root->serving_until_ns;
+}
+
+struct confirmation {
+    struct token_source *source;
+    const struct partition_api_passage *passage;
+    uint64_t deadline_ns;
+};
+
+static int
+confirm_main(void *arg)
+{
+    const struct confirmation *call = arg;
+    const struct partition_api_passage *passage = call->passage;
+    struct root_access *root = &call->source->node->replicas.access;
+    /* A stale read that has had to wait has reached a leader, perhaps only that of a partition. */
+    bool has_waited = skein_now_ns() - passage->began_ns > STALE_READ_NS_MAX;
+    int rc = 0;
+    if (!passage->is_stale || has_waited || is_served(root)) {
+        /* Wait in steps, because a partition may turn out to serve without the root. */
+        do
+            rc = root_access_await(root, ROOT_FRESH,
+                                   amount_min(call->deadline_ns, skein_deadline_in(ROOT_LOOK_NS)));
+        while (rc == -SKEIN_ENOLEADER && skein_now_ns() >= root->serving_until_ns &&
+               skein_now_ns() < call->deadline_ns);
+        if (rc == 0 || skein_now_ns() < root->serving_until_ns)
+            call->source->doubt_until_ns = 0; /* no further client is admitted by old records */
+    }
+    if (rc == 0 && mark_of_records(call->source) != passage->mark)
+        rc = -SKEIN_ENOLEADER;
+    return rc == -SKEIN_ENOLEADER && passage->is_stale ? -SKEIN_ESTALE : rc;
+}
+
+static int
+gate(void *arg, struct partition_api_passage *passage, uint64_t deadline_ns)
+{
+    struct skein_node *node = arg;
+    struct token_source *source = node->tokens;
+    if (!source)
+        return 0;
+    if (!passage->mark) {
+        if (source->doubt_until_ns == 0 || skein_now_ns() >= source->doubt_until_ns)
+            return 0;
+        passage->mark = source->doubted_mark;
+        passage->began_ns = skein_now_ns();
+        if (passage->is_stale)
+            return 0;
+    }
+    return node_cluster_run(&node->cluster.calls, confirm_main,
+                            &(struct confirmation){source, passage, deadline_ns});
 }
 
 /* ---- the node's life ---- */
@@ -63,6 +151,7 @@ token_source_start(struct skein_node *node)
     root_access_watch(&node->replicas.access, on_change, source);
     partition_on_all(open_cache, source);
     node->tokens = source;
+    partition_api_set_gate(node->machine.partitions, gate, node);
 }
 
 void
@@ -81,23 +170,16 @@ token_source_stop(struct skein_node *node)
 
 /* ---- looking up ---- */
 
-static uint64_t
-deadline_for(const struct root_access *root, enum timeout kind)
-{
-    return timeouts_deadline(node_timeouts(root->replica, root->partitions), kind);
-}
-
 int
-token_await_rules(struct root_access *root, bool needs_majority)
+token_await_rules(struct token_source *source, bool needs_majority)
 {
-    /* A node that knows a leader or reaches a partition's majority can get current data, and so
-     * needs current rules. */
-    bool has_leader = root->replica && control_figures(root->replica).leader;
-    bool is_served = has_leader || skein_now_ns() < root->serving_until_ns;
-    enum root_trust trust = needs_majority || is_served ? ROOT_FRESH : ROOT_KNOWN;
-    if (root_access_trust(root) >= trust)
-        return 0;
+    struct root_access *root = &source->node->replicas.access;
+    enum root_trust trust = needs_majority || is_served(root) ? ROOT_FRESH : ROOT_KNOWN;
     int rc = root_access_await(root, trust, deadline_for(root, TIMEOUT_BARRIER));
+    if (rc == 0 && root_access_trust(root) < ROOT_FRESH) {
+        source->doubted_mark = mark_of_records(source);
+        source->doubt_until_ns = deadline_for(root, TIMEOUT_ABANDON);
+    }
     return rc == -SKEIN_ENOLEADER ? -SKEIN_EAGAIN : rc;
 }
 
@@ -140,7 +222,7 @@ look_up_main(void *arg)
      * use another node, and its handler might do more than read the replicated state. */
     int rc = call->need == TOKEN_LINEARIZABLE
                  ? root_access_sync(root, node_command_deadline(node, SKEIN_NEVER))
-                 : token_await_rules(root, call->claim.is_app);
+                 : token_await_rules(call->source, call->claim.is_app);
     if (rc < 0)
         return call->claim.is_app && rc != -SKEIN_ECANCELED ? -SKEIN_EAGAIN : rc;
     rc = find(call);

@@ -21,6 +21,10 @@
  *    change, so a revocation has reached every shard before this node acknowledges it.
  * 2. `lease_until_ns` has not passed. Shard 0 extends the lease only while its records are
  *    ROOT_FRESH, and only for ROOT_LOOK_NS, because a snapshot replaces them without notice.
+ *
+ * A node that reaches no data admits operators by its old records. Their requests could then wait
+ * for a leader, and get data from long after a revocation. The node cannot tell those requests from
+ * others, so for a while every request passes only if fresh records prove to be the same.
  */
 
 struct skein_node;
@@ -31,10 +35,14 @@ struct token_source {
     _Atomic uint64_t change_count;
     _Atomic uint64_t lease_until_ns;
     _Atomic uint64_t time_offset_ms; /* the cluster's time minus monotonic time, modulo 2^64 */
+    /* Until then a request may come from a client that records with this mark have admitted,
+     * although they were not fresh. It is 0 otherwise. */
+    _Atomic uint64_t doubt_until_ns, doubted_mark;
 
     struct skein_node *node;
-    struct token_cache *caches; /* one for each shard */
-    uint64_t version;           /* root_access_version, when the lease was last extended */
+    struct token_cache *caches;    /* one for each shard */
+    uint64_t version;              /* root_access_version, when the lease was last extended */
+    uint64_t mark, marked_version; /* a checksum of the records of that root_access_version */
     struct skein_waitq changed;
 };
 
@@ -69,7 +77,7 @@ int token_source_await_change(struct token_source *source, uint64_t seen_count) 
 /* token_await_rules - wait briefly until the node may judge clients by its records. Without
  * @needs_majority, a node that reaches no data may go by the newest that it has had.
  * **Returns** 0; -SKEIN_EAGAIN; another error of root_access_await. */
-int token_await_rules(struct root_access *root, bool needs_majority) SKEIN_MUST_CHECK;
+int token_await_rules(struct token_source *source, bool needs_majority) SKEIN_MUST_CHECK;
 
 /* token_explain - if @rc is -SKEIN_EAGAIN, record its cause for the request's log line. Returns
  * @rc. */

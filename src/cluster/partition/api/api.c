@@ -42,6 +42,8 @@ struct skein_partitions {
     bool is_lent;                    /* made by partition_api_create; its cluster may have no map */
     partition_api_observer *observe; /* may be NULL */
     void *observer_arg;
+    partition_api_gate *gate; /* may be NULL */
+    void *gate_arg;
     struct partition_shortage shortage;
 };
 
@@ -582,6 +584,21 @@ partition_api_observe(struct skein_partitions *node, partition_api_observer *obs
     node->observer_arg = arg;
 }
 
+void
+partition_api_set_gate(struct skein_partitions *node, partition_api_gate *gate, void *arg)
+{
+    node->gate = gate;
+    node->gate_arg = arg;
+}
+
+int
+partition_api_pass(struct skein_partitions *node, struct partition_api_passage *passage,
+                   uint64_t deadline_ns)
+{
+    struct partition_api_passage current = {0};
+    return node->gate ? node->gate(node->gate_arg, passage ? passage : &current, deadline_ns) : 0;
+}
+
 /* Makes the read @call. A version without a feed answers a placed query with nothing, or without a
  * place, and is asked again in the usual way. */
 static int
@@ -617,7 +634,10 @@ partition_api_placed_request(struct skein_partitions *node,
                                 .session = request->session,
                                 .sequence = request->session ? request->sequence : 0};
     uint64_t began_ns = skein_coarse_now_ns();
+    struct partition_api_passage passage = {.is_stale = request->level == SKEIN_READ_STALE};
     int rc = request->write ? check_write(node, &keys) : 0;
+    if (rc == 0)
+        rc = partition_api_pass(node, &passage, deadline_ns);
     if (rc == 0 && request->write)
         rc = partition_api_admit(
             node, keys.route, bytes_borrow(request->command, request->command_bytes), deadline_ns);
@@ -627,6 +647,8 @@ partition_api_placed_request(struct skein_partitions *node,
         call.command = partition_api_wrap(request->command, request->command_bytes);
         rc = partition_route(partition_host_shard(node->host), keys.route, &call, deadline_ns);
     }
+    if (rc == 0 && passage.is_stale && passage.mark)
+        rc = partition_api_pass(node, &passage, deadline_ns);
     if (request->session && (rc == 0 || rc == -SKEIN_EREPEATED))
         partition_session_used(partition_host_shard(node->host), request->session);
     if (rc == 0 && request->write)
@@ -713,7 +735,9 @@ skein_partitions_read_all(struct skein_partitions *node, const void *command, si
     OBJECT_CHECK(node);
     struct replica_call call = {.kind = REPLICA_READ,
                                 .command = partition_api_wrap(command, count)};
-    int rc = partition_route_all(partition_host_shard(node->host), &call, visit_reply,
+    int rc = partition_api_pass(node, NULL, deadline_ns);
+    if (rc == 0)
+        rc = partition_route_all(partition_host_shard(node->host), &call, visit_reply,
                                  &(struct visitor){visit, arg, &node->handle.adapter}, deadline_ns);
     bytes_unref(&call.command);
     return api_note_outage(rc);
@@ -747,7 +771,9 @@ partition_api_placed_read_all(struct skein_partitions *node, struct bytes query,
     struct placed_visitor visitor = {visit, arg, &node->handle.adapter};
     struct replica_call call = {.kind = REPLICA_READ,
                                 .command = wrap(COMMAND_PLACED, query.data, query.count)};
-    int rc = partition_route_all(partition_host_shard(node->host), &call, visit_placed_reply,
+    int rc = partition_api_pass(node, NULL, deadline_ns);
+    if (rc == 0)
+        rc = partition_route_all(partition_host_shard(node->host), &call, visit_placed_reply,
                                  &visitor, deadline_ns);
     bytes_unref(&call.command);
     return rc == 0 && visitor.lacks_feed ? -SKEIN_EFORMAT : api_note_outage(rc);

@@ -415,9 +415,12 @@ transact(struct skein_partitions *node, struct skein_transaction *transaction, u
     transaction->shard = partition_api_shard(node);
     if (!transaction->options->transaction_edition)
         return -EOPNOTSUPP;
+    int rc = partition_api_pass(node, NULL, deadline_ns);
+    if (rc < 0)
+        return rc;
     struct txn txn = {.coordinator = partition_coordinator(transaction->shard),
                       .deadline_ns = deadline_ns};
-    int rc = txn_run(&txn, attempt, transaction);
+    rc = txn_run(&txn, attempt, transaction);
     if (transaction->session && (rc >= 0 || rc == -SKEIN_EREPEATED))
         partition_session_used(transaction->shard, transaction->session);
     free_checks(transaction->checks, transaction->check_count);

@@ -111,4 +111,21 @@ struct partition_errand {
 int partition_route_slot(struct partition_shard *shard, uint32_t slot,
                          struct partition_errand *errand, uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
+/* ---- api.c: the gate ---- */
+
+/* A call that reaches the data. The caller sets `is_stale`, and the gate the other fields. */
+struct partition_api_passage {
+    bool is_stale;
+    uint64_t mark, began_ns;
+};
+/* A gate may delay or refuse a call before it begins. If it marks a stale read, it gets that
+ * passage again once the read has succeeded. It runs on the caller's shard. */
+typedef int partition_api_gate(void *arg, struct partition_api_passage *passage,
+                               uint64_t deadline_ns);
+void partition_api_set_gate(struct skein_partitions *node, partition_api_gate *gate, void *arg);
+/* partition_api_pass - ask the gate, if there is one. @passage is NULL unless the call may be a
+ * stale read. **Returns** 0; the gate's error. */
+int partition_api_pass(struct skein_partitions *node, struct partition_api_passage *passage,
+                       uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
 #endif
