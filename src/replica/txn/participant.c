@@ -322,17 +322,25 @@ audit_record(const struct applying *a, enum audit_kind kind)
     }
 }
 
-/* Records the reply in the client's session. A session that has expired since the LOCK needs none,
- * because it refuses every retry. */
+/* Records the reply in the client's session. A session that has been dropped since the LOCK needs
+ * none, because it refuses every retry. One whose time is merely over does, because a renewal can
+ * revive it. */
 static void
 keep_in_session(struct applying *a)
 {
+    struct sessions *sessions = a->replica->sessions;
     struct wire_reader in = wire_reader_of(a->record->once.data, a->record->once.count);
     struct txn_once once = txn_get_once(&in);
     struct bytes kept = {0};
-    if (!in.failed && sessions_take_checked(a->replica->sessions, once.session, once.sequence,
-                                            once.checksum, a->command.time_ms, &kept) == 1)
-        sessions_keep(a->replica->sessions, once.reply.data, once.reply.count);
+    if (in.failed)
+        return;
+    int rc = sessions_take_checked(sessions, once.session, once.sequence, once.checksum,
+                                   a->command.time_ms, &kept);
+    /* At time 0 no session has expired, and none is renewed. */
+    if (rc == -SKEIN_ESESSION && a->replica->edition.log >= REPLICA_EDITION_RENEWALS)
+        rc = sessions_take_checked(sessions, once.session, once.sequence, once.checksum, 0, &kept);
+    if (rc == 1)
+        sessions_keep(sessions, once.reply.data, once.reply.count);
     bytes_unref(&kept);
 }
 

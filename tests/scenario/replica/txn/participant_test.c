@@ -4,6 +4,7 @@
  * to one partition and to a model of it. */
 #include <stdlib.h>
 
+#include "replica/session/sessions.h"
 #include "replica/txn/participant.h"
 #include "tests/scenario/fixture/partitions.h"
 
@@ -352,4 +353,51 @@ PARTITION_SCENARIO(follow_the_model, {0})
         if (step % 300 == 0)
             restart(2 + below(2), step == 600 ? DAMAGE_WIPE : DAMAGE_NONE);
     }
+}
+
+/* Sends the opening or the renewal @body of session @id. */
+static void
+send_to_sessions(uint64_t id, struct bytes body)
+{
+    struct txn_call call = {model.partition,
+                            {.kind = REPLICA_WRITE, .session = id, .command = body}};
+    partition_call_each(partition_api_shard(t.node), &call, 1, soon());
+    EXPECT(call.call.status == 0);
+    bytes_unref(&call.call.reply);
+}
+
+/* The session's time runs out between the LOCK and the COMMIT, and a renewal then revives it. */
+PARTITION_SCENARIO(a_revived_session_knows_its_commit, {0})
+{
+    const uint64_t id = 7;
+    uint8_t word[8];
+    struct wire_writer participants = {0};
+    (void)settle(ROOT_COUNT);
+    await_leaders();
+    model = (struct model){owner_of(0)->id, owner_of(0)->generation};
+    wire_store(word, SESSIONS_TTL_MS_MIN, sizeof word);
+    send_to_sessions(id, bytes_borrow(word, sizeof word));
+    wire_put_u32(&participants, model.partition);
+    wire_put_u64(&participants, 0);
+    struct txn_request lock = {TXN_LOCK,
+                               {1, 1},
+                               .flags = TXN_ONCE,
+                               .generation = model.generation,
+                               .step = 1,
+                               .patience_ms = PATIENCE_MS,
+                               .participants = txn_view(&participants),
+                               .once = {id, 1, 1, bytes_borrow("done", 4)}};
+    const struct txn_reply granted = send_request(lock, NULL);
+    EXPECT(granted.verdict == TXN_HELD);
+    sleep_ms(2 * SESSIONS_TTL_MS_MIN);
+    const struct txn_request commit = {TXN_COMMIT, lock.id, .record_number = granted.record_number};
+    EXPECT(send_request(commit, NULL).verdict == TXN_COMMITTED);
+
+    wire_store(word, id, sizeof word);
+    struct bytes renewal = sessions_encode_renewal(bytes_borrow(word, sizeof word));
+    send_to_sessions(id, renewal);
+    lock.id = (struct txn_id){2, 2};
+    EXPECT(send_request(lock, NULL).verdict == TXN_REPEATED);
+    bytes_unref(&renewal);
+    wire_writer_deinit(&participants);
 }
