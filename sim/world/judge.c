@@ -9,6 +9,7 @@
 #include "base/assert.h"
 #include "base/mem.h"
 #include "base/units.h"
+#include "replica/session/sessions.h"
 #include "sim/world/raft_judge.h"
 
 #define FIRST_SLOT_COUNT 4096u
@@ -68,7 +69,9 @@ enum judge_table {
     KEYED,    /* key: a tag; present if a service's command has had it */
     NUMBERED, /* key: a write's number; says if it was executed (is_committed) or void */
     PLACED,   /* key: a write's number and Raft group; says where in the log it was executed */
-    RECORDED  /* key: a write's number and a reply; present if a replica has built that reply */
+    /* key: a write's number, or its place in a session that stores no reply, and a reply; present
+     * if a replica has built that reply */
+    RECORDED
 };
 
 /* The first time that any replica applied a given log entry. */
@@ -434,8 +437,11 @@ static void
 check_once(struct sim_judge *judge, const struct audit_event *event)
 {
     const struct audit_request *request = &event->request;
-    struct judge_slot *slot =
-        get(judge, EXECUTED, key_in_session(group_of(judge, &event->replica), request));
+    uint64_t key = key_in_session(group_of(judge, &event->replica), request);
+    /* Such a write has a read like SRANDMEMBER, so any replica's reply is right. */
+    if (request->sequence >= SESSIONS_SERIAL && request->sequence & SESSIONS_UNSTORED)
+        (void)get(judge, RECORDED, fold(key, request->reply));
+    struct judge_slot *slot = get(judge, EXECUTED, key);
     uint64_t index = event->replica.index + 1;
     if (slot->executed.index == 0) {
         slot->executed.index = index;
@@ -557,9 +563,10 @@ on_answer(struct sim_judge *judge, const struct audit_event *event)
     struct judge_group *group = group_of(judge, &event->replica);
     if (request->promise != AUDIT_WRITE)
         check_read(judge, event, group, find_begun(judge, request));
-    struct judge_slot *slot = find(judge, EXECUTED, key_in_session(group, request));
+    uint64_t key = key_in_session(group, request);
+    struct judge_slot *slot = find(judge, EXECUTED, key);
     if (request->may_repeat && slot && slot->executed.reply &&
-        slot->executed.reply != request->reply)
+        slot->executed.reply != request->reply && !find(judge, RECORDED, fold(key, request->reply)))
         complain(judge, event, "write %" PRIu64 " of a session got another reply than at first",
                  request->sequence);
     slot = get(judge, ANSWERED, key_of_reply(request));

@@ -8,6 +8,7 @@
 #include <cmocka.h>
 
 #include "base/units.h"
+#include "replica/session/sessions.h"
 #include "sim/world/judge.h"
 
 static struct sim_judge judge;
@@ -168,6 +169,22 @@ a_write_is_executed_too_often(void **state)
 }
 
 static void
+an_unstored_reply_is_that_of_some_replica(void **state)
+{
+    event.request.promise = AUDIT_WRITE;
+    event.request.session = event.request.may_repeat = 1;
+    event.request.sequence = SESSIONS_SERIAL | SESSIONS_UNSTORED;
+    event.request.reply = 1;
+    emit(AUDIT_BEGIN);
+    emit(AUDIT_EXECUTE);
+    event.request.reply++;
+    expect(AUDIT_EXECUTE, ""); /* by another replica */
+    expect(AUDIT_ANSWER, "");
+    event.request.reply++;
+    expect(AUDIT_ANSWER, "another reply");
+}
+
+static void
 log_time_goes_back(void **state)
 {
     event.replica.time_ms = 101;
@@ -206,6 +223,7 @@ main(void)
         cmocka_unit_test_setup_teardown(a_read_ignores_what_guards_it, start, stop),
         cmocka_unit_test_setup_teardown(a_reply_is_anothers_or_cached, start, stop),
         cmocka_unit_test_setup_teardown(a_write_is_executed_too_often, start, stop),
+        cmocka_unit_test_setup_teardown(an_unstored_reply_is_that_of_some_replica, start, stop),
         cmocka_unit_test_setup_teardown(log_time_goes_back, start, stop),
         cmocka_unit_test_setup_teardown(a_transaction_is_not_atomic, start, stop),
     };
