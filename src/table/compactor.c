@@ -19,6 +19,7 @@
 #include "base/arena.h"
 #include "base/units.h"
 #include "core/backend.h"
+#include "core/backoff.h"
 #include "core/sched/sanitizer.h"
 #include "skein/call.h"
 #include "skein/shard.h"
@@ -205,7 +206,7 @@ end_pass(struct compactor *compactor, bool has_tried_all, uint64_t now_ns)
         return;
     }
     compactor->retry_ns =
-        amount_min(amount_max(2 * compactor->retry_ns, RETRY_NS_MIN), RETRY_NS_MAX);
+        amount_max(backoff_doubled(compactor->retry_ns, 1, RETRY_NS_MAX), RETRY_NS_MIN);
     compactor->retry_at_ns = now_ns + compactor->retry_ns;
 }
 

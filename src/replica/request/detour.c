@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "replica/request/detour.h"
 
+#include "core/backoff.h"
 #include "replica/liveness/peer_table.h"
 #include "replica/membership/indexes.h"
 #include "replica/request/forward.h"
@@ -157,9 +158,12 @@ detour_refused(struct replica *replica, uint32_t node, uint64_t now_ns)
     if (!detour_goes_through(replica, node))
         return;
     bool is_first = !detour->pause_ns || now_ns > detour->after_ns + timeout_ns(replica);
-    detour->pause_ns = is_first ? replica->host->options.tick_ns : 2 * detour->pause_ns;
-    if (!may_guess(replica) || detour->pause_ns > timeout_ns(replica))
+    if (!may_guess(replica))
         detour->pause_ns = timeout_ns(replica);
+    else if (is_first)
+        detour->pause_ns = replica->host->options.tick_ns;
+    else
+        detour->pause_ns = backoff_doubled(detour->pause_ns, 1, timeout_ns(replica));
     detour->active = false;
     detour->after_ns = now_ns + detour->pause_ns;
 }
