@@ -4,6 +4,7 @@
 
 #include "base/surplus.h"
 #include "base/text/decimal.h"
+#include "base/text/host_port.h"
 #include "db/redis/internal.h"
 #include "net/dial.h"
 #include "skein/tls.h"
@@ -134,8 +135,7 @@ dial(struct skein_redis *redis, const struct redis_node *node, uint64_t deadline
     if (node->port == 0)
         snprintf(text, sizeof(text), "unix:%s", node->host);
     else
-        snprintf(text, sizeof(text), strchr(node->host, ':') ? "[%s]:%u" : "%s:%u", node->host,
-                 node->port);
+        host_port_join(text, sizeof(text), node->host, node->port);
     if (strcmp(node->host, "localhost") != 0 && skein_net_parse(text, &endpoint, why) == 0)
         return skein_net_connect(&endpoint, NULL, deadline_ns);
     int rc = node->port ? skein_once_run(&redis->dns_once, open_dns, redis, deadline_ns)

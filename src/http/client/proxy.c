@@ -192,8 +192,7 @@ http_proxy_tunnel(struct http_origin *origin, struct skein_stream **stream, uint
     struct skein_http_client *client = origin->client;
     const char *authorization = origin->proxy->authorization;
     char target[HTTP_AUTHORITY_BYTES + 2];
-    snprintf(target, sizeof(target), strchr(origin->host, ':') ? "[%s]:%u" : "%s:%u", origin->host,
-             (unsigned)origin->port);
+    host_port_join(target, sizeof(target), origin->host, origin->port);
     struct skein_http_exchange *x =
         h1_call_open(*stream, false, &client->budget, client->options.head_bytes_max);
     x->method = "CONNECT";

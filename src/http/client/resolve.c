@@ -9,6 +9,7 @@
 #include <stdio.h>
 
 #include "base/mem.h"
+#include "base/text/host_port.h"
 #include "core/fiber/fiber.h"
 #include "http/client/client.h"
 #include "net/dns/dns_internal.h"
@@ -44,7 +45,7 @@ static void
 set_host(struct http_backend *backend, const char *host, uint16_t port)
 {
     char text[HTTP_AUTHORITY_BYTES + 2], why[128];
-    snprintf(text, sizeof(text), strchr(host, ':') ? "[%s]:%u" : "%s:%u", host, (unsigned)port);
+    host_port_join(text, sizeof(text), host, port);
     *backend = (struct http_backend){.endpoint.addr.port = port};
     if (skein_net_parse(text, &backend->endpoint, why) < 0)
         memcpy(backend->host, host, strlen(host) + 1);

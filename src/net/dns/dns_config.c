@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "base/text/host_port.h"
 #include "base/units.h"
 #include "net/addr.h"
 #include "net/dns/dns_wire.h"
@@ -58,7 +59,7 @@ dns_parse_ip(const char *text, struct skein_addr *out_addr)
     char full[80], why[128];
     if (strlen(text) > 64 || strchr(text, '[') || strcmp(text, "localhost") == 0)
         return false;
-    snprintf(full, sizeof(full), strchr(text, ':') ? "[%s]:0" : "%s:0", text);
+    host_port_join(full, sizeof(full), text, 0);
     return net_addr_parse(full, out_addr, why) == 0;
 }
 
