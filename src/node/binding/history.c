@@ -13,7 +13,8 @@
 #define STATE_BYTES_PER_COMMAND 1024u
 
 struct history_record {
-    uint64_t place; /* 0: free */
+    struct skein_list link;
+    uint64_t place;
     uint64_t timer_ms;
     uint32_t reply_crc, state_crc;
     bool has_state;
@@ -22,7 +23,9 @@ struct history_record {
 void
 history_deinit(struct history *history)
 {
-    mem_free(history->records);
+    hash_table_for_each (struct history_record, record, &history->records)
+        mem_free(record);
+    hash_table_deinit(&history->records);
     *history = (struct history){0};
 }
 
@@ -63,27 +66,16 @@ find_place(void)
 }
 
 static struct history_record *
-find_record(const struct history *history, uint64_t place)
+add_record(struct history *history, struct history_record first)
 {
-    size_t at = place % history->capacity;
-    while (history->records[at].place != 0 && history->records[at].place != place)
-        at = (at + 1) % history->capacity;
-    return &history->records[at];
-}
-
-static void
-grow(struct history *history)
-{
-    struct history_record *old = history->records;
-    size_t old_capacity = history->capacity;
-    history->capacity = old_capacity ? 2 * old_capacity : 1024;
     struct mem_arena *arena = mem_arena_set_current(NULL);
-    history->records = mem_zalloc(history->capacity * sizeof *old);
+    struct history_record *record = mem_alloc(sizeof(*record));
+    *record = first;
+    if (history->records.count == 0)
+        history->records = HASH_TABLE_OF(struct history_record, link, place, 0);
+    hash_table_add(&history->records, record);
     mem_arena_set_current(arena);
-    for (size_t i = 0; i < old_capacity; i++)
-        if (old[i].place != 0)
-            *find_record(history, old[i].place) = old[i];
-    mem_free(old);
+    return record;
 }
 
 static bool
@@ -108,14 +100,11 @@ history_compare(struct history *history, uint32_t reply_crc, uint64_t timer_ms,
     uint64_t place = find_place();
     if (place == 0)
         return NULL;
-    if (2 * history->count >= history->capacity)
-        grow(history);
-    struct history_record *record = find_record(history, place);
-    if (record->place == 0) {
-        *record =
-            (struct history_record){.place = place, .timer_ms = timer_ms, .reply_crc = reply_crc};
-        history->count++;
-    }
+    struct history_record *record = hash_table_find(&history->records, place, NULL);
+    if (!record)
+        record = add_record(
+            history,
+            (struct history_record){.place = place, .timer_ms = timer_ms, .reply_crc = reply_crc});
     if (record->reply_crc != reply_crc)
         return "the reply";
     /* The state comes first, because another state explains another timer. */

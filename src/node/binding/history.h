@@ -6,11 +6,12 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "base/hash/table.h"
+
 /* What each command of a simulation gave on the replica that applied it first. Zeroed is empty. */
 struct history {
-    struct history_record *records; /* a hash table, outside the nodes' arenas */
-    size_t count, capacity;
-    unsigned stride_bits; /* one state in 2^this is read */
+    struct hash_table records; /* outside the nodes' arenas */
+    unsigned stride_bits;      /* one state in 2^this is read */
     uint64_t query_count;
 };
 
