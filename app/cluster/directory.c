@@ -188,8 +188,7 @@ cluster_inspect(struct cluster *cluster)
     add_restore(facts, dir);
     if (is_of_node(dir))
         add_space(facts, dir);
-    json_dumpf(facts, stdout, 0);
-    putchar('\n');
+    cluster_print_json(facts);
     json_decref(facts);
     return 0;
 }

@@ -43,7 +43,7 @@ inspect(const struct rebuild *rebuild, struct site *site, const char *variables)
     bool has_run = site_run(rebuild, site, (struct shell){command.text, .output = &output});
     const char *answer = has_run ? strstr(output.text, "{\"running\"") : NULL;
     json_decref(site->facts);
-    site->facts = answer ? json_loads(answer, JSON_DISABLE_EOF_CHECK, NULL) : NULL;
+    site->facts = answer ? admin_json_parse(answer, strcspn(answer, "\n"), NULL) : NULL;
     if (!site->facts)
         return folder_say(&rebuild->folder,
                           "cannot inspect %s, which must be up and have this version of skein. If "

@@ -51,7 +51,7 @@ print_value(json_t *value, int depth)
         }
         putchar('}');
     } else {
-        json_dumpf(value, stdout, JSON_ENCODE_ANY | JSON_COMPACT);
+        json_print_value(value, 0);
     }
 }
 

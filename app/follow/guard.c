@@ -5,6 +5,7 @@
 #include <jansson.h>
 
 #include "app/follow/follow.h"
+#include "cluster/admin/operation.h"
 #include "skein/shard.h"
 
 #define LOOK_NS (20 * MS_NS)
@@ -24,8 +25,7 @@ read_guard(struct follow *follow, struct guard *out_guard)
     *out_guard = (struct guard){0};
     int rc =
         follow_target_call(follow, (const char *[]){"SKEIN", "API", "list-settings", NULL}, &reply);
-    json_t *result =
-        rc == 0 ? json_loadb((const char *)reply.text.data, reply.text.count, 0, NULL) : NULL;
+    json_t *result = rc == 0 ? admin_json_parse(reply.text.data, reply.text.count, NULL) : NULL;
     const json_t *settings = json_object_get(result, "settings");
     for (size_t i = 0; i < json_array_size(settings); i++) {
         const json_t *setting = json_array_get(settings, i);

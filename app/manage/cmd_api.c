@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "app/commands.h"
+#include "app/json.h"
 #include "app/manage/call.h"
 #include "base/wire.h"
 #include "skein/shard.h"
@@ -121,7 +122,7 @@ api_main(void *arg)
     if (json_is_string(shown))
         manage_print_text(json_string_value(shown), 0);
     else
-        json_dumpf(shown ? shown : answer, stdout, JSON_INDENT(2) | JSON_ENCODE_ANY);
+        json_print_value(shown ? shown : answer, 2);
     putchar('\n');
     if (!shown)
         fprintf(stderr, "skein api: the result has no field \"%.64s\"\n", options->field);

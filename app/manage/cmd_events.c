@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "app/commands.h"
+#include "app/json.h"
 #include "app/manage/call.h"
 #include "skein/fiber.h"
 #include "skein/shard.h"
@@ -53,7 +54,7 @@ static bool
 print_event(struct events_options *options, const json_t *event)
 {
     if (options->json) {
-        json_dumpf(event, stdout, JSON_COMPACT);
+        json_print_value(event, 0);
     } else {
         manage_print_time("%F %T  ", admin_integer(event, "time_ms"));
         size_t count = strlen(admin_text(event, "type"));

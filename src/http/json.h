@@ -15,4 +15,9 @@ struct json_t;
  * read back as the same value. */
 void http_json_put(struct skein_json *json, const char *key, const struct json_t *value);
 
+/* http_json_format - write @value's compact text and a NUL to @out_text, or only the NUL if they
+ * exceed @size bytes. **Returns** the length of the text, even if it does not fit; 0 if @value
+ * is NULL. @value must nest no deeper than SKEIN_JSON_DEPTH_MAX. */
+size_t http_json_format(char *out_text, size_t size, const struct json_t *value);
+
 #endif

@@ -3,6 +3,8 @@
 #include <jansson.h>
 #include <string.h>
 
+#include "base/assert.h"
+#include "base/mem.h"
 #include "base/text/real.h"
 #include "http/json.h"
 #include "skein/json.h"
@@ -75,4 +77,23 @@ void
 http_json_put(struct skein_json *json, const char *key, const struct json_t *value)
 {
     put(json, key, value, 0);
+}
+
+size_t
+http_json_format(char *out_text, size_t size, const struct json_t *value)
+{
+    struct skein_json json = {0};
+    const char *text;
+    size_t bytes;
+    skein_assert(size > 0);
+    out_text[0] = '\0';
+    if (!value)
+        return 0;
+    put(&json, NULL, value, 0);
+    if (skein_json_finish(&json, &text, &bytes, NULL) < 0)
+        mem_exhausted("out of memory for a JSON text");
+    if (bytes < size)
+        memcpy(out_text, text, bytes + 1);
+    skein_json_deinit(&json);
+    return bytes;
 }

@@ -60,7 +60,7 @@ run_export(struct bucket *bucket, const char *path, const char *cursor,
                               .output = &output,
                               .errors = &errors};
     int status = tool_run(&tool), rc = -SKEIN_EAGAIN;
-    json_t *reply = json_loads(tool_text(&output), 0, NULL);
+    json_t *reply = admin_json_parse(tool_text(&output), output.count, NULL);
     if (status == HISTORY_EXIT_TIMELINE)
         rc = -SKEIN_EIDENTITY;
     else
@@ -162,7 +162,8 @@ tell(struct bucket *bucket, const char *operation, json_t *args, struct wire_wri
         count++;
     }
     errors->count = 0;
-    json_t *answer = tool_run(&tool) == 0 ? json_loads(tool_text(&output), 0, NULL) : NULL;
+    json_t *answer =
+        tool_run(&tool) == 0 ? admin_json_parse(tool_text(&output), output.count, NULL) : NULL;
     errors->count = strcspn(tool_text(errors), "\n");
     wire_writer_deinit(&output);
     return answer;
@@ -284,7 +285,8 @@ bucket_ask_cluster(void)
     struct wire_writer output = {0}, errors = {0};
     const struct tool tool = {
         {"skein", "history", "--json", "--timeout-ms=10s"}, .output = &output, .errors = &errors};
-    json_t *cluster = tool_run(&tool) == 0 ? json_loads(tool_text(&output), 0, NULL) : NULL;
+    json_t *cluster =
+        tool_run(&tool) == 0 ? admin_json_parse(tool_text(&output), output.count, NULL) : NULL;
     if (!manage_knows_timeline(cluster)) { /* that node cannot speak for the cluster */
         json_decref(cluster);
         cluster = NULL;
@@ -303,7 +305,7 @@ bucket_ask_cluster_id(uint8_t out_id[CLUSTER_ID_BYTES])
     struct wire_writer output = {0}, errors = {0};
     const struct tool tool = {{"skein", "status", "--json"}, .output = &output, .errors = &errors};
     (void)tool_run(&tool); /* its status is the cluster's health */
-    json_t *status = json_loads(tool_text(&output), 0, NULL);
+    json_t *status = admin_json_parse(tool_text(&output), output.count, NULL);
     const json_t *nodes = json_object_get(status, "nodes");
     bool is_known = false;
     for (size_t i = 0; !is_known && i < json_array_size(nodes); i++)

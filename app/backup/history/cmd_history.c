@@ -6,6 +6,7 @@
 #include "app/commands.h"
 #include "app/flags.h"
 #include "app/backup/history/history.h"
+#include "app/json.h"
 #include "app/manage/call.h"
 #include "app/output.h"
 #include "cluster/history/archive.h"
@@ -101,7 +102,7 @@ print_nodes(const json_t *described, bool json, bool is_erased)
 {
     const json_t *nodes = json_object_get(described, "nodes");
     if (json) {
-        json_dumpf(described, stdout, JSON_INDENT(1));
+        json_print_value(described, 1);
         putchar('\n');
         return;
     }
@@ -263,7 +264,7 @@ print_export(const struct history_export *export, bool json)
     if (export->gap_until_ms > 0)
         json_object_set_new(result, "gap_until_ms",
                             admin_json_count((int64_t) export->gap_until_ms));
-    json_dumpf(result, stdout, JSON_COMPACT);
+    json_print_value(result, 0);
     putchar('\n');
     json_decref(result);
 }

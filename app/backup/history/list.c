@@ -11,6 +11,7 @@
 
 #include "app/backup/history/list.h"
 #include "app/backup/history/writes.h"
+#include "app/json.h"
 #include "app/manage/call.h"
 #include "base/copy.h"
 #include "base/text/escape.h"
@@ -229,7 +230,7 @@ print_json(const struct lister *lister)
                             json_of_bursts(&lister->bursts.large, true), "routine_deletions",
                             json_of_bursts(&lister->bursts.routine, false), "more",
                             lister->before.is_cut || lister->after.is_cut);
-    json_dumpf(all, stdout, JSON_INDENT(1));
+    json_print_value(all, 1);
     putchar('\n');
     json_decref(all);
 }

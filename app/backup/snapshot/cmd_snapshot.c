@@ -14,6 +14,7 @@
 #include "app/commands.h"
 #include "app/flags.h"
 #include "app/backup/history/history.h"
+#include "app/json.h"
 #include "app/manage/call.h"
 #include "app/manage/manage.h"
 #include "app/output.h"
@@ -639,7 +640,7 @@ print_kept_json(uint8_t db, struct kv_arg key)
 {
     char *name = escape_key(key);
     json_t *line = json_pack("{s:s,s:i}", "key", name, "db", db);
-    json_dumpf(line, stdout, JSON_COMPACT);
+    json_print_value(line, 0);
     putchar('\n');
     json_decref(line);
     mem_free(name);

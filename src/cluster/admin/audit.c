@@ -7,6 +7,7 @@
 #include <stdio.h>
 
 #include "cluster/admin/internal.h"
+#include "http/json.h"
 #include "replica/edition.h"
 #include "replica/replica.h"
 
@@ -63,8 +64,7 @@ make_record(uint32_t node, const char *actor, const char *path, const char *oper
         char shown[160] = "";
         if (json_is_string(value))
             snprintf(shown, sizeof(shown), "%s", json_string_value(value));
-        else if (json_dumpb(value, shown, sizeof(shown) - 1, JSON_COMPACT | JSON_ENCODE_ANY) >=
-                 sizeof(shown))
+        else if (http_json_format(shown, sizeof(shown), value) >= sizeof(shown))
             snprintf(shown, sizeof(shown), "...");
         wire_put_u8(&text, ' ');
         wire_put_raw(&text, name, strlen(name));
@@ -74,7 +74,8 @@ make_record(uint32_t node, const char *actor, const char *path, const char *oper
     wire_put_u8(&text, '\0');
     json_t *message = admin_json_format("%s: %s%.400s", actor, operation, (const char *)text.data);
     wire_writer_deinit(&text);
-    bool fits = json_dumpb(args, NULL, 0, JSON_COMPACT) <= ARGUMENTS_BYTES_MAX;
+    char ignored[1];
+    bool fits = http_json_format(ignored, sizeof(ignored), args) <= ARGUMENTS_BYTES_MAX;
     if (!fits)
         json_decref(args);
     return admin_event("audit", node, message,

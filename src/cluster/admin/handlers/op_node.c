@@ -6,6 +6,7 @@
 #include "cluster/admin/internal.h"
 #include "cluster/partition/report/replica_reports.h"
 #include "cluster/partition/timeouts.h"
+#include "http/json.h"
 #include "http/server/main.h"
 #include "replica/inspect.h"
 #include "replica/replica.h"
@@ -276,7 +277,7 @@ admin_update_config(struct admin_call *call)
         const json_t *value = json_object_iter_value(at);
         changes[count] = (struct skein_setting){json_object_iter_key(at), json_string_value(value)};
         if (json_is_number(value) || json_is_boolean(value)) {
-            json_dumpb(value, texts[count], sizeof(texts[0]) - 1, JSON_ENCODE_ANY);
+            http_json_format(texts[count], sizeof(texts[0]), value);
             changes[count].value = texts[count];
         }
         count++;

@@ -7,6 +7,7 @@
 
 #include "base/text/base64.h"
 #include "base/wire.h"
+#include "http/json.h"
 #include "net/addr.h"
 #include "net/quic/relay.h"
 #include "replica/link/link_relay.h"
@@ -185,7 +186,7 @@ put_argument(struct wire_writer *url, const json_t *value)
 {
     char scalar[32] = "", escape[4];
     if (!json_is_string(value))
-        json_dumpb(value, scalar, sizeof(scalar) - 1, JSON_ENCODE_ANY);
+        http_json_format(scalar, sizeof(scalar), value);
     for (const char *c = json_is_string(value) ? json_string_value(value) : scalar; *c; c++) {
         snprintf(escape, sizeof(escape), isalnum((unsigned char)*c) ? "%c" : "%%%02X",
                  (unsigned char)*c);

@@ -6,6 +6,7 @@
 #include <strings.h>
 
 #include "cluster/admin/transport/command.h"
+#include "http/json.h"
 #include "replica/membership/peers.h"
 
 #define NAME_BYTES 32
@@ -289,7 +290,7 @@ add_word(json_t *words, const char *prefix, const json_t *value)
 {
     char scalar[32] = "";
     if (!json_is_string(value))
-        json_dumpb(value, scalar, sizeof(scalar) - 1, JSON_ENCODE_ANY);
+        http_json_format(scalar, sizeof(scalar), value);
     json_array_append_new(
         words, json_pack("s+", prefix, json_is_string(value) ? json_string_value(value) : scalar));
 }
