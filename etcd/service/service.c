@@ -186,6 +186,7 @@ start(void *arg, struct skein_node *node, const char *listen, char out_why[SKEIN
         etcd_server_stop(&service->server);
         return port < 0 ? port : rc;
     }
+    /* This program uses only public headers, and those have no splitter of addresses. */
     snprintf(service->listen, sizeof(service->listen), "%.*s:%d",
              (int)(strrchr(listen, ':') - listen), listen, port);
     return port;

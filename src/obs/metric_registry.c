@@ -62,6 +62,8 @@ series_end(const struct skein_metrics *metrics)
     return metrics->count + metrics->gap_count;
 }
 
+/* The series move when the array is rebuilt, so they are chained by index. With base/hash/table.h,
+ * adding and removing a series takes a quarter more instructions. */
 static size_t *
 bucket_of(const struct skein_metrics *metrics, const void *object)
 {

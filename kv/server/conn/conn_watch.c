@@ -205,7 +205,8 @@ open_watch(struct kv_conn *conn)
     return conn->watch;
 }
 
-/* The bucket that has @key, or the free one where it belongs. At most half are in use. */
+/* The bucket that has @key, or the free one where it belongs. At most half are in use. The link,
+ * key and bucket of base/hash/table.h would not fit in KEY_FRAME_BYTES. */
 static uint32_t *
 bucket_of(const struct kv_conn_watch *watch, uint8_t db, struct kv_arg key)
 {

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* A build without GnuTLS also needs SHA-1, for WebSocket handshakes, script names and digests. */
 #include "base/hash/sha1.h"
 
 #include <string.h>

@@ -120,7 +120,8 @@ ship_continuously(struct shipper *shipper)
                       "the history is not being shipped; trying again");
         shipper->is_failing = true;
         (void)skein_sleep(skein_deadline_in(pause_ns));
-        /* Without a chain, each attempt lists the whole place. */
+        /* Without a chain, each attempt lists the whole place. Unlike in core/backoff.h, the pause
+         * stays at its last doubling below the limit. */
         if (!shipper->chain.timeline[0] && 2 * pause_ns <= period_ns(shipper))
             pause_ns *= 2;
     }

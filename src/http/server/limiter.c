@@ -15,7 +15,8 @@
 #include "http/exchange.h"
 #include "skein/http_middleware.h"
 
-/* A client's hash chooses a set, and its bucket may be any in that set. */
+/* A client's hash chooses a set, and its bucket may be any in that set. This is a cache of fixed
+ * size instead of a hash table, so that a flood of new clients takes no memory. */
 #define SET_COUNT 4096
 #define SET_BUCKET_COUNT 16
 

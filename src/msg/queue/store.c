@@ -88,6 +88,8 @@ msg_store_hash(const struct msg_store *store, struct skein_bytes key)
     return hash_bytes(store->seed, key.data, key.count);
 }
 
+/* The chains are singly linked, because the link of base/hash/table.h would make every entry
+ * larger, and fewer messages would fit in each budget. */
 static struct msg_entry **
 bucket_of(const struct msg_store *store, uint64_t hash)
 {

@@ -28,6 +28,7 @@
 /* The round trip of a peer that has left is ignored after this long. */
 #define LEFT_NS (300 * SECOND_NS)
 
+/* Other shards read the chains without a lock, which base/hash/table.h does not allow. */
 struct peer_entry *
 peer_table_find(const struct peer_table *table, uint32_t node)
 {

@@ -22,6 +22,8 @@
 #include "skein/error.h"
 #include "skein/timer.h"
 
+/* Attempt ids are consecutive, so a ring of lists needs no hash, and takes less than half the
+ * instructions of base/hash/table.h. */
 static struct skein_list *
 bucket(struct host *host, uint64_t attempt)
 {

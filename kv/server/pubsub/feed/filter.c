@@ -38,7 +38,8 @@ hash_of(enum kv_topic_kind kind, struct kv_arg name)
     return crc32c(kind, name.data, name.count) | UINT32_C(1) << 31;
 }
 
-/* The place that has @hash, or else the free one where it belongs. */
+/* The place that has @hash, or else the free one where it belongs. The filter keeps only four bytes
+ * of each channel, so it has no objects for base/hash/table.h to link. */
 static uint32_t *
 place_of(const struct kv_feed_filter *filter, uint32_t hash)
 {
