@@ -52,8 +52,10 @@ if build_tests
     test('sim/replies_' + part, replies_test, args: part, suite: ['unit', 'long', 'unsanitized'], timeout: 600)
   endforeach
   if have_cluster
-    test('sim/commits', executable('sim_commits_test', 'commands/commits_test.c',
-      dependencies: [without_debug_info, sim]), suite: ['unit', 'long', 'unsanitized'], timeout: 600)
+    commits_test = executable('sim_commits_test', 'commands/commits_test.c',
+      dependencies: [without_debug_info, sim])
+    test('sim/commits', commits_test, suite: ['unit', 'long', 'unsanitized'], timeout: 600)
+    test('sim/commits_contended', commits_test, args: '--contended', suite: ['unit', 'long'], timeout: 600)
     traffic_test = executable('sim_traffic_test', 'traffic_test.c', dependencies: [without_debug_info, sim])
     test('sim/traffic', traffic_test, args: ['6', '32', '6', '256', '12', '64', '24', '256'],
       suite: ['unit', 'full', 'unsanitized'], timeout: 1800)

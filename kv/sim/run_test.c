@@ -144,6 +144,7 @@ slow_disks_and_hot_keys_are_no_faults(void **state)
     RUN("hot=on,sync-ms=200,accounts=12", .seed = 4, .seconds = 18,
         .client_count = 1); /* scripts */
     RUN("hot=on,sync-ms=300,accounts=100000", .seed = 4, .seconds = 18, .client_count = 1);
+    RUN("hot=on,sync-ms=100,accounts=12", .seed = 6, .seconds = 18, .client_count = 1); /* mixed */
 }
 
 static void

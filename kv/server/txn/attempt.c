@@ -144,16 +144,9 @@ kv_attempt_takes(struct kv_attempt *attempt, const struct kv_arg *argv, uint32_t
     if (name == KV_INTERNAL_SHARED && argc == 2 && argv[1].count == 2)
         attempt->message_part =
             kv_layout_owner(attempt->layout, (uint32_t)wire_load(argv[1].data, 2) % KV_SLOT_COUNT);
-    if (name != KV_INTERNAL_GUARD || attempt->guard_mode)
-        return name == KV_INTERNAL_GUARD || name == KV_INTERNAL_ORIGIN ||
-               name == KV_INTERNAL_SHARED;
-    attempt->guard_mode = argv[1].data[0];
-    for (uint32_t i = 2; i + 1 < argc; i += 2) {
-        struct kv_sub_batch *sub = kv_attempt_sub_of(attempt, argv[i]);
-        txn_want(sub->txn, txn_key_hash(argv[i].data, argv[i].count), false);
-        kv_attempt_add(attempt, &sub->guard, 0, KV_INTERNAL_GUARD, KV_GUARD_LOOK, &argv[i], 2);
-    }
-    return true;
+    if (name == KV_INTERNAL_GUARD)
+        kv_attempt_add_guard(attempt, argv, argc);
+    return name == KV_INTERNAL_GUARD || name == KV_INTERNAL_ORIGIN || name == KV_INTERNAL_SHARED;
 }
 
 /* ---- reading ---- */
@@ -226,8 +219,12 @@ read_round(struct kv_attempt *attempt, int (*round)(struct txn *txn), bool skips
 int
 kv_attempt_read(struct kv_attempt *attempt)
 {
+    bool asks_guards = attempt->read_count == 0 && kv_attempt_has_group_guards(attempt);
+    if (asks_guards)
+        kv_attempt_ask_first_verdicts(attempt);
     want_read_partitions(attempt);
-    return read_round(attempt, txn_read, may_skip_confirmation(attempt));
+    int rc = read_round(attempt, txn_read, may_skip_confirmation(attempt));
+    return rc == 0 && asks_guards ? kv_attempt_take_first_verdicts(attempt) : rc;
 }
 
 int
@@ -250,13 +247,6 @@ kv_attempt_next_reply(struct kv_sub_batch *sub)
     return bytes_borrow(rest.data, bytes);
 }
 
-static bool
-lacks_room(struct bytes reply)
-{
-    static const char error[] = "-" KV_REPLY_NO_ROOM "\r\n";
-    return reply.count == sizeof(error) - 1 && memcmp(reply.data, error, reply.count) == 0;
-}
-
 /* Decodes the head of the next reply, and appends its key versions to @out_versions. */
 static int
 take_fetched(struct kv_attempt *attempt, struct kv_sub_batch *sub, struct wire_writer *out_versions,
@@ -266,7 +256,7 @@ take_fetched(struct kv_attempt *attempt, struct kv_sub_batch *sub, struct wire_w
     const uint8_t *end = reply.count ? memchr(reply.data, '\n', reply.count) : NULL;
     if (kv_fetch_is_too_big(reply))
         return KV_TXN_TOO_LARGE;
-    if (lacks_room(reply))
+    if (kv_txn_lacks_room(reply))
         return KV_TXN_NO_ROOM;
     if (!end || reply.data[0] != '$' || end + 3 > reply.data + reply.count)
         return -SKEIN_EFORMAT; /* the partition's edition has no transactions */
@@ -406,7 +396,7 @@ claim_room_for_weights(struct kv_attempt *attempt)
             continue;
         struct bytes reply = kv_attempt_next_reply(attempt->used[i]);
         int64_t weight;
-        if (lacks_room(reply))
+        if (kv_txn_lacks_room(reply))
             return KV_TXN_NO_ROOM;
         if (kv_weigh_is_too_long(reply))
             return KV_TXN_TOO_BUSY;
@@ -468,15 +458,7 @@ validate_sub_batch(struct kv_attempt *attempt, struct kv_sub_batch *sub, bool ch
 {
     struct wire_writer versions = {0};
     struct wire_reader rest = {0};
-    int rc = 0;
-    for (uint32_t left = kv_batch_count(&sub->guard); left > 0; left--) {
-        struct bytes answer = kv_attempt_next_reply(sub);
-        if (lacks_room(answer))
-            return KV_TXN_NO_ROOM;
-        if (answer.count < 2 || answer.data[0] != ':')
-            return -SKEIN_EFORMAT;
-        attempt->is_guard_broken |= answer.data[1] != '1';
-    }
+    int rc = kv_attempt_take_verdicts(sub);
     for (uint32_t left = checks ? kv_batch_count(&sub->checks) : 0; left > 0 && rc == 0; left--)
         rc = take_fetched(attempt, sub, &versions, &rest);
     if (rc == 0 && checks && versions.count != sub->versions.count)
@@ -542,7 +524,7 @@ static int
 check(struct kv_attempt *attempt, bool commits)
 {
     bool checks = !attempt->txn->locks_first && (commits || attempt->read_count > 1 ||
-                                                 attempt->guard_mode || attempt->is_unconfirmed);
+                                                 attempt->has_guard || attempt->is_unconfirmed);
     checks |= attempt->has_peeked;
     skein_assert(checks || !attempt->is_unconfirmed);
     skein_assert(!attempt->txn->skips_confirmation); /* this round confirms the leaders */
@@ -583,6 +565,8 @@ check(struct kv_attempt *attempt, bool commits)
         sometimes("txn.expiry_before_lock");
         rc = -SKEIN_EAGAIN;
     }
+    if (rc == 0 && kv_attempt_has_group_guards(attempt))
+        rc = kv_attempt_compare_verdicts(attempt);
     if (kv_attempt_is_stopped(attempt))
         return 0;
     return rc < 0 ? rc : claim_room_for_weights(attempt);
@@ -655,6 +639,7 @@ close_sub_batches(struct kv_attempt *attempt)
         wire_writer_deinit(&sub->events);
         wire_writer_deinit(&sub->weighed);
         wire_writer_deinit(&sub->guard);
+        mem_free(sub->watchers);
         wire_writer_deinit(&sub->checks);
         wire_writer_deinit(&sub->versions);
         mem_free(sub);
@@ -664,22 +649,6 @@ close_sub_batches(struct kv_attempt *attempt)
     attempt->promised_bytes = 0;
     mem_free(attempt->subs);
     kv_layout_unref(attempt->layout);
-}
-
-/* Prepends the guard's own reply. If the guard stops the batch, that is the only reply. */
-static void
-add_guard_reply(struct kv_attempt *attempt)
-{
-    struct wire_writer out = {0}, *reply = &attempt->request->reply;
-    skein_assert(attempt->request_count == 1);
-    kv_reply_integer(&out, !attempt->is_guard_broken);
-    if (kv_attempt_is_stopped(attempt))
-        reply->count = 0;
-    /* Prepend in place, because the reply may be large and nothing may fail after the commit. */
-    (void)wire_put_space(reply, out.count);
-    memmove(reply->data + out.count, reply->data, reply->count - out.count);
-    memcpy(reply->data, out.data, out.count);
-    wire_writer_deinit(&out);
 }
 
 static void
@@ -757,22 +726,24 @@ kv_attempt_run(struct kv_attempt *attempt)
     attempt->subs = mem_zalloc(2 * (size_t)attempt->layout->count * sizeof(struct kv_sub_batch *));
     attempt->used = attempt->subs + attempt->layout->count;
     attempt->used_count = attempt->read_count = 0;
-    attempt->guard_mode = 0;
     attempt->message_part = NULL;
-    attempt->is_guard_broken = attempt->awaits_pruning = attempt->is_unconfirmed = false;
+    attempt->has_guard = attempt->awaits_pruning = attempt->is_unconfirmed = false;
     attempt->has_peeked = attempt->advances_time = attempt->grows = false;
     attempt->valid_until_ms = UINT64_MAX;
     bool is_divided = attempt->pieces || kv_attempt_is_divisible(attempt);
-    for (uint32_t i = 0; i < attempt->request_count; i++)
-        attempt->requests[i]->reply.count = attempt->requests[i]->receipt.pieces.count = 0;
+    for (uint32_t i = 0; i < attempt->request_count; i++) {
+        struct kv_txn_request *request = attempt->requests[i];
+        request->reply.count = request->receipt.pieces.count = 0;
+        request->guard = (struct kv_txn_guard){0};
+    }
     rc = is_divided ? kv_attempt_divide(attempt) : kv_attempt_execute(attempt);
     if (rc == -SKEIN_EEXIST) {
         reply->count = 0;
         wire_put_raw(reply, attempt->txn->repeated.data, attempt->txn->repeated.count);
         rc = 0;
     }
-    if (rc == 0 && attempt->guard_mode)
-        add_guard_reply(attempt);
+    if (rc == 0 && attempt->has_guard && !kv_attempt_serves_others(attempt))
+        kv_attempt_add_guard_reply(attempt);
     if (rc == 0 && !is_divided)
         tell_tap(attempt);
     if (rc == 0 && doubt_messages(attempt))

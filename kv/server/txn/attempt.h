@@ -3,6 +3,7 @@
 #define KV_TXN_ATTEMPT_H
 
 #include "base/spare.h"
+#include "kv/command/room.h"
 #include "kv/machine/txn_commands.h"
 #include "kv/machine/unit.h"
 #include "kv/server/txn/request.h"
@@ -17,6 +18,7 @@
  *   attempt.c   common to both paths: the partitions' sub-batches, the checks, and the commit
  *   divide.c    each partition executes its sub-batch of the commands
  *   execute.c   this node executes the commands, on the table of remote.c
+ *   watch.c     the guards of WATCH
  *   units.c     the markers that tell the clients' commands apart in the writes
  *   receipt.c   what the commit records for the senders of forwarded requests
  *   large.c     the time and the writes of such an attempt, if its collections are large
@@ -36,7 +38,9 @@ struct kv_sub_batch {
     /* If set, all writes are weighed, because the memory that one of them needs depends on the
      * others. */
     bool weighs_all;
-    struct wire_writer guard; /* the command that checks its watched keys */
+    struct wire_writer guard;         /* a query for each watched key */
+    struct kv_txn_request **watchers; /* the request of each of those queries */
+    size_t watcher_capacity;
     /* The queries that validate the reads, and the key versions that they must find. */
     struct wire_writer checks, versions;
     uint64_t partition_version, term; /* from the partition's first answer */
@@ -82,10 +86,8 @@ struct kv_attempt {
     bool grows;              /* its writes may add data */
     uint64_t promised_bytes; /* reserved from the node's memory until the attempt ends */
     bool is_unconfirmed;     /* a leader has answered a read without asking a majority */
-    /* The mode of the WATCH guard that begins the batch, or 0 without a guard. */
-    uint8_t guard_mode;
-    bool is_guard_broken;
-    bool is_shared; /* set by KV_INTERNAL_SHARED, as is message_part */
+    bool has_guard;          /* one of its requests has a guard of WATCH */
+    bool is_shared;          /* set by KV_INTERNAL_SHARED, as is message_part */
     /* The partition that sends messages, or NULL for any participant. */
     const struct kv_part *message_part;
     struct kv_arg origin;        /* KV_INTERNAL_ORIGIN; may be empty */
@@ -173,6 +175,22 @@ kv_attempt_peeks(const struct kv_attempt *attempt)
     return attempt->txn->phase == TXN_PHASE_LOCKING;
 }
 
+/* kv_attempt_serves_others - whether the attempt has several requests, or one of another server. No
+ * request may then decide for the whole transaction. */
+static inline bool
+kv_attempt_serves_others(const struct kv_attempt *attempt)
+{
+    return attempt->request_count > 1 || attempt->requests[0]->is_served;
+}
+
+/* kv_txn_lacks_room - whether a partition has refused a query for lack of memory. */
+static inline bool
+kv_txn_lacks_room(struct bytes reply)
+{
+    static const char error[] = "-" KV_REPLY_NO_ROOM "\r\n";
+    return reply.count == sizeof(error) - 1 && memcmp(reply.data, error, reply.count) == 0;
+}
+
 /* kv_attempt_sub - add the partition to the transaction, if necessary, and return its sub-batch. */
 struct kv_sub_batch *kv_attempt_sub(struct kv_attempt *attempt, const struct kv_part *part);
 struct kv_sub_batch *kv_attempt_sub_of(struct kv_attempt *attempt, struct kv_arg key);
@@ -219,14 +237,37 @@ int kv_attempt_take_fetched(struct kv_attempt *attempt, struct kv_sub_batch *sub
 int kv_attempt_take_unchecked(struct kv_attempt *attempt, struct kv_sub_batch *sub,
                               struct wire_reader *out_rest) SKEIN_MUST_CHECK;
 /* kv_attempt_finish - check that all that was read still holds, and commit any writes, whose
- * replies it then sets. If a watched key stops the batch, it returns 0 and commits nothing. */
+ * replies it then sets. If kv_attempt_is_stopped, it returns 0 and commits nothing. */
 int kv_attempt_finish(struct kv_attempt *attempt) SKEIN_MUST_CHECK;
 
+/* ---- watch.c ---- */
+
+/* kv_attempt_is_stopped - whether a watched key has stopped a request that runs alone. */
 static inline bool
 kv_attempt_is_stopped(const struct kv_attempt *attempt)
 {
-    return attempt->is_guard_broken && attempt->guard_mode == KV_GUARD_STOP;
+    const struct kv_txn_guard *guard = &attempt->requests[0]->guard;
+    return guard->is_broken && guard->mode == KV_GUARD_STOP && !kv_attempt_serves_others(attempt);
 }
+
+/* kv_attempt_has_group_guards - whether guards decide which of the requests run. */
+static inline bool
+kv_attempt_has_group_guards(const struct kv_attempt *attempt)
+{
+    return attempt->has_guard && kv_attempt_serves_others(attempt);
+}
+
+/* kv_attempt_add_guard - want the locks of the current request's guard, and build its queries. */
+void kv_attempt_add_guard(struct kv_attempt *attempt, const struct kv_arg *argv, uint32_t argc);
+/* kv_attempt_take_verdicts - take the replies to sub->guard. */
+int kv_attempt_take_verdicts(struct kv_sub_batch *sub) SKEIN_MUST_CHECK;
+/* kv_attempt_add_guard_reply - prepend the guard's own reply for a request that has run alone. If
+ * the guard has stopped the request, that is the only reply. */
+void kv_attempt_add_guard_reply(struct kv_attempt *attempt);
+/* With group guards, call these before and after the first round, and after the validation. */
+void kv_attempt_ask_first_verdicts(struct kv_attempt *attempt);
+int kv_attempt_take_first_verdicts(struct kv_attempt *attempt) SKEIN_MUST_CHECK;
+int kv_attempt_compare_verdicts(const struct kv_attempt *attempt) SKEIN_MUST_CHECK;
 
 /* ---- units.c ---- */
 

@@ -31,6 +31,7 @@ static struct {
     uint64_t read_bytes, written_bytes, round_ms, timeout_ms;
     void (*after_round)(struct txn_call *last);
     bool watches_x, is_bulk;
+    uint8_t digest[KV_DIGEST_BYTES]; /* of x, when it was watched */
     char reply[256];
 } fake;
 
@@ -142,8 +143,8 @@ submit(const char *text)
     kv_batch_begin(&batch, &bench_limits);
     if (fake.watches_x) {
         static const uint8_t name = KV_INTERNAL_GUARD, mode = KV_GUARD_STOP, key = 'x';
-        static const uint8_t digest[KV_DIGEST_BYTES];
-        const struct kv_arg guard[] = {{&name, 1}, {&mode, 1}, {&key, 1}, {digest, sizeof(digest)}};
+        const struct kv_arg guard[] = {
+            {&name, 1}, {&mode, 1}, {&key, 1}, {fake.digest, KV_DIGEST_BYTES}};
         kv_batch_add(&batch, guard, BASE_COUNT_OF(guard));
     }
     if (fake.is_bulk) {
@@ -298,6 +299,55 @@ guard_without_room(void)
     fake.watches_x = true;
     fake.after_round = refuse_validation;
     EXPECT(submit("get|x") == KV_TXN_NO_ROOM && fake.round_count == 2);
+}
+
+static void
+watch_x(void)
+{
+    static const uint8_t name = KV_INTERNAL_GUARD, mode = KV_GUARD_DIGEST, key = 'x';
+    struct wire_writer batch = {0};
+    kv_batch_begin(&batch, &bench_limits);
+    kv_batch_require(&batch, KV_EDITION_TXN);
+    kv_batch_add(&batch, (const struct kv_arg[]){{&name, 1}, {&mode, 1}, {&key, 1}}, 3);
+    struct bytes reply = execute(&fake.benches[3], txn_view(&batch), true);
+    memcpy(fake.digest, reply.data + reply.count - 2 - KV_DIGEST_BYTES, KV_DIGEST_BYTES);
+    wire_writer_deinit(&batch);
+}
+
+/* Watches x if it is told which reply to expect. */
+static void
+writer_main(void *reply)
+{
+    fake.watches_x = reply != NULL;
+    EXPECT(answers("incr|b;incr|c", reply ? reply : ":"));
+}
+
+/* The first writer runs at once, and the other two form a group behind it. */
+static void
+run_three_writers(const char *watchers_reply)
+{
+    struct skein_scope scope;
+    skein_scope_init(&scope);
+    watch_x();
+    kv_txn_note_contended(server, (struct kv_arg){(const uint8_t *)"b", 1}, 1);
+    for (int i = 0; i < 3; i++)
+        EXPECT(skein_spawn(&scope, "writer", writer_main, i == 1 ? (void *)watchers_reply : NULL,
+                           SKEIN_STACK_LARGE) == 0);
+    skein_scope_join(&scope);
+    fake.watches_x = false;
+}
+
+/* A group must notice a change of a watched key after its first round, although no command uses
+ * that key, and must then apply the other writes. */
+static void
+guard_in_group(void)
+{
+    EXPECT(answers("mset|x|old|y|0", "+OK"));
+    fake.round_ms = 1;
+    run_three_writers(":1\r\n:2\r\n:2\r\n");
+    fake.after_round = change_x_after_its_read;
+    run_three_writers(":0\r\n");
+    EXPECT(answers("get|b", "$1\r\n5\r\n"));
 }
 
 static void
@@ -750,6 +800,7 @@ main(void)
                                      fetching_ahead,
                                      time_under_locks,
                                      guard_without_room,
+                                     guard_in_group,
                                      unconfirmed_messages,
                                      late_trials,
                                      distant_locks,

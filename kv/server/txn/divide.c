@@ -54,7 +54,8 @@ is_divisible_command(const struct kv_layout *layout, const struct kv_command *co
            kv_layout_find(layout, kv_route(command, argv, argc));
 }
 
-/* The commands of a sub-batch share the limit on its replies, so all of them must be brief. */
+/* The commands of a sub-batch share the limit on its replies, so all of them must be brief. A
+ * guard depends on the writes before it, which only a coordinator that runs them knows. */
 static bool
 divides_in_group(const struct kv_txn_request *request)
 {
@@ -66,7 +67,8 @@ divides_in_group(const struct kv_txn_request *request)
     bool divides = kv_batch_open(&reader, request->call->command) == 0;
     while (divides && kv_batch_next(&reader, &argv, &capacity, &argc) == 0) {
         const struct kv_command *command = kv_data_command_find(argv[0]);
-        divides = kv_command_replies_briefly(command, argv, argc) &&
+        divides = !kv_txn_is_exec_guard(argv, argc) &&
+                  kv_command_replies_briefly(command, argv, argc) &&
                   is_divisible_command(layout, command, argv, argc);
     }
     mem_free(argv);
@@ -107,6 +109,7 @@ kv_attempt_is_divisible(const struct kv_attempt *attempt)
     while (is_divisible && kv_batch_next(&reader, &argv, &capacity, &argc) == 0) {
         const struct kv_command *command = kv_data_command_find(argv[0]);
         is_divisible = !command->script && command->special != KV_SPECIAL_WAITER &&
+                       (!request->is_served || !kv_txn_is_exec_guard(argv, argc)) &&
                        (command->special != KV_SPECIAL_SHARED || argc > 1) &&
                        (!needs_one_clock || !replies_with_time_left(command)) &&
                        is_divisible_command(layout, command, argv, argc);

@@ -302,8 +302,7 @@ run_command(void *owner, struct kv_exec *exec, const struct kv_command *command,
     kv_remote_begin_forecast(run->remote, command, argv, argc, is_alone);
     run->remote->reads_whole = command->reach == KV_REACH_WHOLE;
     bool has_keys = command->internal || command->script || kv_command_has_keys(command);
-    if (!has_keys && !command->publishes &&
-        (run->attempt->request_count > 1 || run->attempt->request->is_served)) {
+    if (!has_keys && !command->publishes && kv_attempt_serves_others(run->attempt)) {
         run->attempt->request->may_group = false; /* the command needs every partition */
         kv_remote_fail(run->remote, KV_TXN_RESTART);
     }
@@ -446,17 +445,18 @@ repeat_reply(const struct wire_writer *list, uint32_t place, struct wire_writer 
     return false;
 }
 
-/* If a script has reached a limit that discards the batch, the error becomes the whole reply. */
+/* If a script has reached a limit that discards the batch, the error becomes the whole reply
+ * from byte @reply_at on. */
 static bool
-repeat_discard(struct kv_txn_request *request)
+repeat_discard(struct kv_txn_request *request, size_t reply_at)
 {
     struct wire_writer *out = &request->reply;
-    out->count = 0;
+    out->count = reply_at;
     wire_put_u8(out, KV_DISCARDED);
     if (!repeat_reply(&request->undone, WHOLE_BATCH, out) &&
         !repeat_reply(&request->stopped, WHOLE_BATCH, out))
-        out->count = 0;
-    return out->count > 0;
+        out->count = reply_at;
+    return out->count > reply_at;
 }
 
 /* Removes a blocked client that has now been served from the wait queues in all partitions of its
@@ -521,6 +521,22 @@ enter_unit(struct execution *run, const struct kv_batch_reader *reader,
     kv_attempt_enter_unit(attempt, reader, is_plain ? KV_UNIT_RESULT : KV_UNIT_PART, command);
 }
 
+/* In a group, answers the guard with which the request begins, if it has one. Returns whether its
+ * commands are to run. */
+static bool
+answer_guard(struct execution *run, struct kv_batch_reader reader)
+{
+    struct kv_txn_request *request = run->attempt->request;
+    uint32_t argc;
+    if (!request->guard.mode || !kv_attempt_has_group_guards(run->attempt))
+        return true;
+    int rc = kv_batch_next(&reader, &run->argv, &run->argv_capacity, &argc);
+    skein_assert(rc == 0);
+    bool passes = kv_remote_passes_guard(run->remote, run->argv, argc);
+    kv_reply_integer(&request->reply, passes);
+    return passes;
+}
+
 /* Returns false if a script has failed after it wrote. The keyspace cannot undo those writes, so
  * the batch is run again without the script. */
 static bool
@@ -538,7 +554,7 @@ run_batch(struct execution *run, struct kv_batch_reader reader)
                            .out = out,
                            .out_bytes_max = run->attempt->limits.reply_bytes_max};
     uint32_t argc;
-    if (repeat_discard(request))
+    if (!answer_guard(run, reader) || repeat_discard(request, out->count))
         return true;
     remote->keys.room = request->conn->server->options.room;
     if (kv_room_is_limited(remote->keys.room))
@@ -689,7 +705,7 @@ run_until_valid(struct execution *run, bool has_script)
         bool is_answered = !is_complete && !kv_remote_has_guessed(remote) &&
                            attempt->request_count == 1 &&
                            (kv_batch_count_of(attempt->request->call->command) == 1 ||
-                            repeat_discard(attempt->request));
+                            repeat_discard(attempt->request, 0));
         /* A small transaction gets -SKEIN_EBUSY instead of being reported as too slow. Only locks
          * or faults can make it time out, so splitting it up would not help the client. */
         bool is_small = number < CHAINED_RUN && remote->fetched_count <= SMALL_KEY_COUNT &&
@@ -713,6 +729,8 @@ execute(struct execution *run)
         attempt->request->keys.count = attempt->request->named_bytes;
         attempt->request->undone.count = 0;
     }
+    if (kv_attempt_has_group_guards(attempt))
+        kv_remote_record_changes(run->remote);
     /* The first round comes before begin_scripts. So a script that has declared its keys never
      * suspends while it holds an interpreter, and any number of such scripts can share one
      * interpreter. */

@@ -63,11 +63,11 @@ struct kv_txn_version {
 };
 
 /* Whether @batch may be forwarded: it must have only known commands with valid arities, and none
- * that is internal or publishes. This excludes blocking commands, which must run on the node that
- * would notice their client disconnecting. It also validates a peer's batch, because an attempt
- * assumes a well-formed batch. */
+ * that publishes or is internal, apart from EXEC's guard. This excludes blocking commands, which
+ * must run on the node that would notice their client disconnecting. It also validates a peer's
+ * batch, because an attempt assumes a well-formed batch. */
 static bool
-has_only_plain_commands(struct bytes batch)
+has_only_plain_commands(struct bytes batch, uint32_t edition)
 {
     struct kv_batch_reader reader;
     struct kv_arg *argv = NULL;
@@ -76,6 +76,8 @@ has_only_plain_commands(struct bytes batch)
     int rc = kv_batch_open(&reader, batch);
     while (rc == 0 && (rc = kv_batch_next(&reader, &argv, &capacity, &argc)) == 0) {
         const struct kv_command *command = kv_data_command_find(argv[0]);
+        if (edition >= KV_EDITION_RECEIPTS && kv_txn_is_exec_guard(argv, argc))
+            continue; /* release 0.9.0 would refuse it */
         if (!command || command->internal || command->publishes ||
             !kv_command_arity_ok(command, argc))
             rc = -SKEIN_EPROTO;
@@ -168,7 +170,7 @@ may_forward(const struct kv_txn_request *request)
     uint32_t id = kv_layout_owner(server->layout, 0)->id;
     const struct replica *replica = partition_local(server->partitions, id);
     return !(replica && replica_leads(replica)) &&
-           has_only_plain_commands(request->call->command) &&
+           has_only_plain_commands(request->call->command, kv_server_edition(server)) &&
            !txn_is_silent(&server->txn.coordinator, id) &&
            !partition_lacks_leader(server->partitions, id);
 }
@@ -488,7 +490,7 @@ kv_txn_serve(struct kv_server *server, struct wire_reader *in, struct wire_write
         edition > KV_EDITION || (has_view && edition < KV_EDITION_ORDER))
         return -SKEIN_EPROTO;
     struct bytes batch = bytes_borrow(in->at, wire_left(in));
-    if (!has_only_plain_commands(batch))
+    if (!has_only_plain_commands(batch, edition))
         return -SKEIN_EPROTO;
     if (!server || server->txn.serving.is_stopped || !server->layout->epoch ||
         skein_now_ns() >= deadline_ns)

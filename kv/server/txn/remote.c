@@ -95,7 +95,7 @@ kv_remote_check_work(struct kv_remote *remote)
 void
 kv_remote_note(struct kv_remote *remote, struct table *set, struct bytes name)
 {
-    skein_assert(set == remote->known || set == remote->dirty);
+    skein_assert(set == remote->known || set == remote->dirty || set == remote->changed);
     kv_remote_fail(remote, set->ops->put(set, name.data, name.count, (struct bytes){0}));
 }
 
@@ -104,6 +104,22 @@ kv_remote_knows(const struct kv_remote *remote, struct bytes name)
 {
     struct bytes value = {0};
     int rc = remote->known->ops->get(remote->known, name.data, name.count, &value);
+    bytes_unref(&value);
+    return rc == 0;
+}
+
+void
+kv_remote_record_changes(struct kv_remote *remote)
+{
+    if (table_memtable_open(&remote->changed) < 0)
+        mem_exhausted("no memory for a transaction");
+}
+
+bool
+kv_remote_has_changed(const struct kv_remote *remote, struct bytes name)
+{
+    struct bytes value = {0};
+    int rc = remote->changed->ops->get(remote->changed, name.data, name.count, &value);
     bytes_unref(&value);
     return rc == 0;
 }
@@ -197,8 +213,8 @@ begin_change(struct kv_remote *remote, struct bytes name)
 {
     struct kv_arg key;
     uint64_t space;
-    bool is_kept =
-        kv_remote_split(name, &space, &key) || name.data[0] == ROW_PAGE || name.data[0] == ROW_META;
+    bool is_key = kv_remote_split(name, &space, &key);
+    bool is_kept = is_key || name.data[0] == ROW_PAGE || name.data[0] == ROW_META;
     if (!is_kept || kv_remote_is_stopped(remote))
         return false;
     count_use(remote);
@@ -207,6 +223,8 @@ begin_change(struct kv_remote *remote, struct bytes name)
         return true;
     kv_remote_note(remote, remote->known, name); /* invariant 2 */
     kv_remote_note(remote, remote->dirty, name);
+    if (is_key && remote->changed)
+        kv_remote_note(remote, remote->changed, name);
     return true;
 }
 
@@ -289,6 +307,8 @@ remote_close(struct table *table)
     remote->rows->ops->close(remote->rows);
     remote->known->ops->close(remote->known);
     remote->dirty->ops->close(remote->dirty);
+    if (remote->changed)
+        remote->changed->ops->close(remote->changed);
 }
 
 struct kv_remote *

@@ -81,8 +81,9 @@ struct kv_remote {
 
     /* The state of the current run. */
     struct table *rows;
-    struct table *known;          /* keys of rows that are in `rows`, absent, or wanted */
-    struct table *dirty;          /* keys of rows changed since the last kv_remote_emit */
+    struct table *known;   /* keys of rows that are in `rows`, absent, or wanted */
+    struct table *dirty;   /* keys of rows changed since the last kv_remote_emit */
+    struct table *changed; /* the rows of all keys that it has changed; NULL if not recorded */
     struct kv_remote_row *wanted; /* the keys to fetch in the next round */
     size_t wanted_count, wanted_capacity;
     uint32_t misses_left; /* how many more rounds this run may wait for missing keys */
@@ -131,6 +132,10 @@ void kv_remote_check_work(struct kv_remote *remote);
 /* kv_remote_note - add a row's key to the set `known` or `dirty`. */
 void kv_remote_note(struct kv_remote *remote, struct table *set, struct bytes name);
 bool kv_remote_knows(const struct kv_remote *remote, struct bytes name);
+/* kv_remote_record_changes - make kv_remote_has_changed available. Call it before the first run. */
+void kv_remote_record_changes(struct kv_remote *remote);
+/* kv_remote_has_changed - whether this run has written or removed the key whose row is @name. */
+bool kv_remote_has_changed(const struct kv_remote *remote, struct bytes name);
 /* kv_remote_show - let this run see a row. */
 void kv_remote_show(struct kv_remote *remote, struct bytes name, struct bytes value);
 /* kv_remote_keep - keep a fetched row for later runs. **Ownership**: takes its references. */
@@ -171,6 +176,11 @@ void kv_remote_sweep(struct kv_remote *remote, uint64_t id);
 /* kv_remote_fetch_meta - fetch one row of the function libraries, or all of them if @name is
  * NULL. */
 void kv_remote_fetch_meta(struct kv_remote *remote, const struct kv_arg *name);
+
+/* ---- watch.c ---- */
+
+/* kv_remote_passes_guard - whether the current request of a group may run, given its guard. */
+bool kv_remote_passes_guard(struct kv_remote *remote, const struct kv_arg *argv, uint32_t argc);
 
 /* ---- forecast.c ---- */
 

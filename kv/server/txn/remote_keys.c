@@ -426,6 +426,8 @@ kv_remote_rewind(struct kv_remote *remote, uint64_t time_ms)
     remote->rows->ops->clear(remote->rows);
     remote->known->ops->clear(remote->known);
     remote->dirty->ops->clear(remote->dirty);
+    if (remote->changed)
+        remote->changed->ops->clear(remote->changed);
     kv_row_reset_dbs(&remote->keys);
     remote->keys.object_count = object_count;
     kv_keyspace_advance(&remote->keys, time_ms);

@@ -56,8 +56,14 @@ kv_txn_list_keys(struct bytes batch, struct wire_writer *out_keys)
         if (command->special == KV_SPECIAL_PUBLISH || command->special == KV_SPECIAL_WAITER ||
             kv_shared_is_limit(argv, argc))
             continue;
-        /* A request with a WATCH guard, a tracking origin or a command on a whole database joins no
-         * group, because those would affect all requests of the group. */
+        if (kv_txn_is_exec_guard(argv, argc)) {
+            may_group &= reader.left + 1 == kv_batch_count_of(batch); /* it must come first */
+            for (uint32_t i = 2; i + 1 < argc; i += 2)
+                txn_put_list(out_keys, argv[i].data, argv[i].count);
+            continue;
+        }
+        /* A request with a tracking origin or a command on a whole database joins no group, because
+         * those would affect all requests of the group. */
         if (command->internal || !kv_command_has_keys(command)) {
             may_group = false;
             continue;

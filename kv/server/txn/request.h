@@ -15,6 +15,13 @@ enum kv_txn_state {
     KV_TXN_RUNNING  /* in a closed group, whose leader uses it */
 };
 
+/* The guard of WATCH that begins a batch, as the current attempt knows it (watch.c). */
+struct kv_txn_guard {
+    uint8_t mode;    /* 0 without a guard */
+    bool is_broken;  /* the verdict of the validation */
+    bool was_broken; /* in a group, the verdict of the first round */
+};
+
 struct kv_txn_request {
     struct kv_conn *conn;
     const struct replica_call *call;
@@ -62,6 +69,7 @@ struct kv_txn_request {
         uint32_t partition;
         struct wire_writer pieces; /* where its replies are, if the attempt is divided */
     } receipt;
+    struct kv_txn_guard guard;
     uint64_t given_back_ns; /* the part of deadline_ns that makes up for outdated views */
 };
 
@@ -123,8 +131,10 @@ void kv_txn_assume_versions(struct kv_server *server);
  */
 bool kv_txn_has_old_view(const struct kv_txn_request *request);
 
-/* kv_txn_list_keys - append the keys that the commands of @batch name. **Returns** whether these
- * commands may run in a group. */
+/* kv_txn_is_exec_guard - whether a command is the guard with which EXEC begins after WATCH. */
+bool kv_txn_is_exec_guard(const struct kv_arg *argv, uint32_t argc);
+/* kv_txn_list_keys - append the keys that the commands of @batch name or that its EXEC watches.
+ * **Returns** whether these commands may run in a group. */
 bool kv_txn_list_keys(struct bytes batch, struct wire_writer *out_keys);
 /* kv_txn_note_common_key - if two requests use the same key, note it as contended. */
 void kv_txn_note_common_key(const struct kv_txn_request *request,

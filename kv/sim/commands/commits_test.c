@@ -7,7 +7,10 @@
  *
  * The node has a memory limit, so that commands get their trials, and a slow disk.
  *
- *     sim_commits_test [NAME]
+ * With --contended, three nodes have eight partitions and very slow disks, and all clients send a
+ * transaction on one key. They must share commits too, and none may get an error.
+ *
+ *     sim_commits_test [NAME | --contended]
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -25,10 +28,15 @@
 #define CLIENT_COUNT 100u
 #define ENTRY_COUNT_MAX 8u
 #define FILL_COUNT 40u
+#define LINE_BYTES 512u
 #define PORT 7000
 #define SYNC_NS (2 * MS_NS)
 /* By then, each client of a blocking command has been answered or waits. */
 #define BLOCKED_NS SECOND_NS
+#define CONTENDED_NODE_COUNT 3u
+#define CONTENDED_SYNC_NS (100 * MS_NS)
+/* The first conflicts, which show that the key is contended, take most of these commits. */
+#define CONTENDED_COMMIT_COUNT_MAX 24u
 #define MEMORY_BYTES (UINT64_C(1) << 30)
 
 enum way { ALONE, IN_MULTI, IN_SCRIPT, IN_SESSION, SCRIPT_IN_SESSION, RETRIED, WAY_COUNT };
@@ -69,6 +77,8 @@ static struct {
     } clients[CLIENT_COUNT];
     uint64_t sequence;
     const char *only;
+    uint32_t node_count;
+    struct sim_host *hosts[CONTENDED_NODE_COUNT + 1];
     bool has_failed;
 } t;
 
@@ -84,9 +94,16 @@ find_resources(struct kv_node_options *options)
 static int
 node_main(void *arg)
 {
-    static char line[] = "--node 1 --data /data --listen 10.0.0.1:7000 --peers 1=10.0.0.1:7100 "
-                         "--allow-plaintext --allow-unauthenticated --segment-bytes 4M";
-    char *flags[16], *rest = line;
+    uint32_t number = ((const struct sim_host *)arg)->number;
+    char *line = mem_alloc(LINE_BYTES);
+    snprintf(line, LINE_BYTES,
+             "--node %u --data /data --listen 10.0.0.%u:7000 --allow-plaintext "
+             "--allow-unauthenticated --segment-bytes 4M --peers 1=10.0.0.1:7100%s",
+             number, number,
+             t.node_count == 1 ? ""
+                               : ",2=10.0.0.2:7100,3=10.0.0.3:7100 --partitions 8 --tick-ms 100 "
+                                 "--election-ticks 10");
+    char *flags[24], *rest = line;
     int count = 0;
     while (rest)
         flags[count++] = strsep(&rest, " ");
@@ -184,9 +201,9 @@ judge(const char *name, const char *way, uint64_t entry_count)
 }
 
 static struct kv_client *
-connect_to_node(void)
+connect_to_node(uint32_t number)
 {
-    struct skein_addr addr = sim_host_addr(1, PORT);
+    struct skein_addr addr = sim_host_addr(number, PORT);
     struct kv_client *client;
     while (kv_client_connect(&client, &addr, SKEIN_NEVER) < 0)
         (void)!skein_sleep(skein_deadline_in(SECOND_NS));
@@ -196,7 +213,7 @@ connect_to_node(void)
 static void
 open_client(struct client *client)
 {
-    client->connection = connect_to_node();
+    client->connection = connect_to_node(1 + (uint32_t)(client - t.clients) % t.node_count);
     send_line(client->connection, "client id", 0);
     send_line(client->connection, "skein session open 86400000", 0);
     struct kv_reply id = receive(client->connection), session = receive(client->connection);
@@ -315,11 +332,130 @@ check_waitings(const struct kv_command *command)
     t.has_failed |= !has_row;
 }
 
+/* ---- contended transactions ---- */
+
+/* Each client sends `before`, and waits for the replies. Then all send `lines` at once, which
+ * increment "total" unless EXEC replies null. A "?" is the client's number. */
+static const struct contest {
+    const char *name;
+    const char *before[3], *lines[5];
+    uint32_t applied_count;
+} contests[] = {
+    {"MULTI", {NULL}, {"multi", "incr own?", "incr total", "exec"}, CLIENT_COUNT},
+    {"WATCH of a key of its own",
+     {"watch own?"},
+     {"multi", "incr own?", "incr total", "exec"},
+     CLIENT_COUNT},
+    {"WATCH of an absent key",
+     {"watch absent?"},
+     {"multi", "incr own?", "incr total", "exec"},
+     CLIENT_COUNT},
+    {"WATCH of the contended key",
+     {"watch total own?"},
+     {"multi", "incr own?", "incr total", "exec"},
+     1},
+    {"WATCH in another database",
+     {"select 1", "watch total", "select 0"},
+     {"multi", "incr own?", "incr total", "exec"},
+     CLIENT_COUNT},
+    {"WATCH of a key that has changed",
+     {"watch own?", "incr own?"},
+     {"multi", "incr own?", "incr total", "exec"},
+     0},
+    {"WATCH of a key that a script deletes",
+     {"set flag 1", "watch flag"},
+     {"multi", "eval return(redis.call('del','flag')) 0", "incr own?", "incr total", "exec"},
+     1},
+};
+
+static int64_t
+read_total(void)
+{
+    send_line(t.admin, "incrby total 0", 0);
+    struct kv_reply reply = receive(t.admin);
+    skein_assert(reply.type == KV_REPLY_INTEGER);
+    int64_t total = reply.integer;
+    kv_reply_deinit(&reply);
+    return total;
+}
+
+/* Has all clients send those of @lines that are not NULL. **Returns** the number of lines. */
+static uint32_t
+send_to_all(const char *const *lines, size_t count_max)
+{
+    uint32_t count = 0;
+    while (count < count_max && lines[count])
+        count++;
+    for (uint32_t i = 0; i < CLIENT_COUNT; i++) {
+        for (uint32_t line = 0; line < count; line++)
+            send_line(t.clients[i].connection, lines[line], i);
+        flush(t.clients[i].connection);
+    }
+    return count;
+}
+
+static void
+delay_syncs(uint64_t delay_ns)
+{
+    for (uint32_t i = 0; i < t.node_count; i++)
+        sim_disk_faults(t.hosts[i]->disk)->sync_delay_ns = delay_ns;
+}
+
+static void
+check_contest(const struct contest *contest)
+{
+    uint32_t error_count = 0, applied_count = 0;
+    int64_t before = read_total();
+    for (size_t line = 0; line < BASE_COUNT_OF(contest->before); line++) {
+        uint32_t count = send_to_all(&contest->before[line], 1);
+        for (uint32_t i = 0; i < CLIENT_COUNT; i++)
+            error_count += skip_replies(t.clients[i].connection, count);
+    }
+    (void)!skein_sleep(skein_deadline_in(3 * SECOND_NS)); /* until no key is contended */
+    uint64_t begun_ns = skein_now_ns();
+    uint32_t count = send_to_all(contest->lines, BASE_COUNT_OF(contest->lines));
+    for (uint32_t i = 0; i < CLIENT_COUNT; i++) {
+        error_count += skip_replies(t.clients[i].connection, count - 1);
+        struct kv_reply reply = receive(t.clients[i].connection);
+        error_count += reply.type == KV_REPLY_ERROR;
+        applied_count += reply.type != KV_REPLY_ERROR && reply.type != KV_REPLY_NULL;
+        kv_reply_deinit(&reply);
+    }
+    uint64_t commit_count = (skein_now_ns() - begun_ns) / CONTENDED_SYNC_NS;
+    int64_t growth = read_total() - before;
+    bool is_right = error_count == 0 && applied_count == contest->applied_count &&
+                    growth == applied_count && commit_count <= CONTENDED_COMMIT_COUNT_MAX;
+    printf("%s%s: %u errors and %u successes in the time of %" PRIu64
+           " syncs, and the key has grown by %" PRId64 "\n",
+           is_right ? "" : "FAILED: ", contest->name, error_count, applied_count, commit_count,
+           growth);
+    t.has_failed |= !is_right;
+}
+
+static int
+contended_main(void *arg)
+{
+    (void)!skein_sleep(skein_deadline_in(15 * SECOND_NS)); /* until the partitions have settled */
+    t.admin = connect_to_node(1);
+    for (uint32_t i = 0; i < CLIENT_COUNT; i++) {
+        open_client(&t.clients[i]);
+        send_line(t.admin, "set own? 0", i);
+    }
+    skip_replies(t.admin, CLIENT_COUNT);
+    delay_syncs(CONTENDED_SYNC_NS);
+    for (size_t i = 0; i < BASE_COUNT_OF(contests); i++)
+        check_contest(&contests[i]);
+    sim_world_stop(&t.world);
+    return skein_sleep(SKEIN_NEVER);
+}
+
+/* ---- the world ---- */
+
 static int
 client_main(void *arg)
 {
     (void)!skein_sleep(skein_deadline_in(5 * SECOND_NS)); /* until the edition has risen */
-    t.admin = connect_to_node();
+    t.admin = connect_to_node(1);
     for (uint32_t i = 0; i < CLIENT_COUNT; i++)
         open_client(&t.clients[i]);
     sim_generator_init(&t.generator, 1);
@@ -344,7 +480,9 @@ int
 main(int argc, char **argv)
 {
     struct sim_world *world = &t.world;
+    bool is_contended = argc > 1 && strcmp(argv[1], "--contended") == 0;
     t.only = argc > 1 ? argv[1] : NULL;
+    t.node_count = is_contended ? CONTENDED_NODE_COUNT : 1;
     sim_world_open(world, 1, NULL);
     world->event_count_max = UINT64_MAX;
     struct sim_net_options *net = sim_net_options(world->net);
@@ -352,12 +490,15 @@ main(int argc, char **argv)
     net->latency_ns_max = 100000;
     net->tail_per_mille = 0;
     net->piece_bytes_max = UINT64_C(1) << 40;
-    for (uint32_t i = 0; i < 2; i++) {
-        struct sim_host *host = sim_host_add(world, sim_disk_open(world));
+    for (uint32_t i = 0; i <= t.node_count; i++) {
+        struct sim_host *host = t.hosts[i] = sim_host_add(world, sim_disk_open(world));
         sim_disk_faults(host->disk)->is_steady = true;
         sim_disk_faults(host->disk)->sync_delay_ns = SYNC_NS;
-        host->shard_count = i == 0;
-        host->main_fn = i == 0 ? node_main : client_main;
+        host->shard_count = i < t.node_count;
+        host->main_fn = is_contended ? contended_main : client_main;
+        if (i < t.node_count)
+            host->main_fn = node_main;
+        host->main_arg = host;
         sim_host_start(host);
     }
     bool has_ended = sim_world_run(world, UINT64_MAX);

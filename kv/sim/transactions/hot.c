@@ -3,9 +3,11 @@
  * Slow disks and hot keys, which are no faults. Once the operator has finished with the map, every
  * sync of a calm run becomes slow, and many clients move money among a few accounts without a
  * pause. None of them may get an error or wait in vain, and the accounts must add up in the end.
+ * In half of the seeds, the writers also use the other ways to make a transfer.
  */
 #include <inttypes.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "base/amount.h"
@@ -15,7 +17,10 @@
 #define HOT_SEED UINT64_C(0x686f74)
 #define WRITER_COUNT 16u
 #define OTHER_CLIENT_COUNT 3u
+#define TEXT_BYTES 24
 #define AUDITED_COUNT_MAX 100u
+
+enum way { IN_MULTI, IN_SCRIPT, WITH_WATCH, WAY_COUNT };
 
 struct transfers {
     struct sim_cluster *cluster;
@@ -72,9 +77,11 @@ send_words(struct kv_client *client, const char *const *words, uint32_t count)
     kv_client_send(client, argv, count);
 }
 
-/* Receives @count replies, none of which may be an error or be missing. */
+/* Receives @count replies, none of which may be an error or be missing. The caller frees the last,
+ * which is @out_last. */
 static bool
-receive(struct sim_cluster *cluster, struct kv_client *client, uint32_t count)
+receive(struct sim_cluster *cluster, struct kv_client *client, uint32_t count,
+        struct kv_reply *out_last)
 {
     uint64_t deadline_ns = skein_deadline_in(cluster->plan.client_timeout_ns);
     bool is_done = true;
@@ -88,12 +95,39 @@ receive(struct sim_cluster *cluster, struct kv_client *client, uint32_t count)
                           (uint64_t)(cluster->plan.hot_sync_ns / MS_NS),
                           cluster->plan.hot_account_count, rc < 0 ? "no reply" : "the error ",
                           (int)reply.text.count, rc < 0 ? "" : (const char *)reply.text.data);
-        kv_reply_deinit(&reply);
+        kv_reply_deinit(out_last);
+        *out_last = reply;
     }
     return is_done;
 }
 
-/* A third of the seeds use only MULTI, a third only scripts, and the others both. */
+/* The seeds that do not mix all ways use only MULTI, only scripts, or both. */
+static enum way
+draw_way(uint64_t seed)
+{
+    if (seed / 6 % 2)
+        return transactions_below(WAY_COUNT);
+    return seed % 3 == 2 ? transactions_below(2) : (enum way)(seed % 3);
+}
+
+/* Watches @name, and sets @out_text to one less than its balance. Only WATCH keeps the transfer
+ * that writes this value from undoing another. */
+static bool
+watch_balance(struct sim_cluster *cluster, struct kv_client *client, const char *name,
+              char out_text[TEXT_BYTES])
+{
+    struct kv_reply reply = {0};
+    char text[TEXT_BYTES] = "";
+    send_words(client, (const char *[]){"WATCH", name}, 2);
+    send_words(client, (const char *[]){"GET", name}, 2);
+    bool is_done = receive(cluster, client, 2, &reply);
+    if (is_done && reply.type == KV_REPLY_BULK && reply.text.count < sizeof text)
+        memcpy(text, reply.text.data, reply.text.count);
+    snprintf(out_text, TEXT_BYTES, "%lld", strtoll(text, NULL, 10) - 1);
+    kv_reply_deinit(&reply);
+    return is_done;
+}
+
 static bool
 transfer(struct transfers *transfers, struct kv_client *client)
 {
@@ -101,21 +135,30 @@ transfer(struct transfers *transfers, struct kv_client *client)
     struct sim_cluster *cluster = transfers->cluster;
     uint32_t count = cluster->plan.hot_account_count, from = transactions_below(count);
     uint32_t to = (from + 1 + transactions_below(count - 1)) % count;
-    bool is_script = cluster->plan.seed % 3 == 2 ? transactions_below(2) : cluster->plan.seed % 3;
-    char names[2][24];
+    enum way way = draw_way(cluster->plan.seed);
+    struct kv_reply reply = {0};
+    char names[2][TEXT_BYTES], balance[TEXT_BYTES];
     snprintf(names[0], sizeof names[0], "hot:%u", from);
     snprintf(names[1], sizeof names[1], "hot:%u", to);
-    if (is_script) {
+    if (way == WITH_WATCH && !watch_balance(cluster, client, names[0], balance))
+        return false;
+    if (way == IN_SCRIPT) {
         send_words(client, (const char *[]){"EVAL", script, "2", names[0], names[1]}, 5);
     } else {
         send_words(client, (const char *[]){"MULTI"}, 1);
-        send_words(client, (const char *[]){"DECR", names[0]}, 2);
+        if (way == WITH_WATCH)
+            send_words(client, (const char *[]){"SET", names[0], balance}, 3);
+        else
+            send_words(client, (const char *[]){"DECR", names[0]}, 2);
         send_words(client, (const char *[]){"INCR", names[1]}, 2);
         send_words(client, (const char *[]){"EXEC"}, 1);
     }
     uint64_t sent_ns = cluster->world.now_ns;
-    if (!receive(cluster, client, is_script ? 1 : 4))
-        return false;
+    bool is_done = receive(cluster, client, way == IN_SCRIPT ? 1 : 4, &reply);
+    bool is_applied = is_done && reply.type != KV_REPLY_NULL;
+    kv_reply_deinit(&reply);
+    if (!is_applied)
+        return is_done;
     transfers->count++;
     transfers->took_ns += cluster->world.now_ns - sent_ns;
     transfers->took_ns_max = amount_max(transfers->took_ns_max, cluster->world.now_ns - sent_ns);
