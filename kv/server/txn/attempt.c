@@ -93,9 +93,13 @@ struct wire_writer *
 kv_attempt_writes(const struct kv_attempt *attempt, struct kv_sub_batch *sub)
 {
     static const uint8_t name = KV_INTERNAL_ORIGIN;
-    if (sub->writes.count == 0 && attempt->origin.count > 0)
+    uint8_t id[8];
+    if (attempt->origin != (sub->writes.count > 0 ? sub->origin : 0)) {
+        wire_store(id, attempt->origin, sizeof(id));
         kv_batch_add(kv_attempt_begin(attempt, &sub->writes),
-                     (const struct kv_arg[]){{&name, 1}, attempt->origin}, 2);
+                     (const struct kv_arg[]){{&name, 1}, {id, sizeof(id)}}, 2);
+    }
+    sub->origin = attempt->origin;
     return kv_attempt_begin(attempt, &sub->writes);
 }
 
@@ -137,8 +141,8 @@ bool
 kv_attempt_takes(struct kv_attempt *attempt, const struct kv_arg *argv, uint32_t argc)
 {
     uint8_t name = argv[0].count == 1 ? argv[0].data[0] : UINT8_MAX;
-    if (name == KV_INTERNAL_ORIGIN)
-        attempt->origin = argv[1];
+    if (name == KV_INTERNAL_ORIGIN && argv[1].count == 8)
+        attempt->request->origin = wire_load(argv[1].data, 8);
     if (name == KV_INTERNAL_SHARED && argc == 1)
         attempt->is_shared = true;
     if (name == KV_INTERNAL_SHARED && argc == 2 && argv[1].count == 2)
@@ -545,7 +549,7 @@ check(struct kv_attempt *attempt, bool commits)
         if (is_weighed(sub))
             ask_weight(attempt, sub);
         if (commits && (sub->writes.count > 0 || attempt->extends || attempt->advances_time))
-            txn_write(sub->txn, txn_view(kv_attempt_writes(attempt, sub)));
+            txn_write(sub->txn, txn_view(kv_attempt_begin(attempt, &sub->writes)));
     }
     buggify_pause("txn.before_validation");
     if (!commits)
@@ -727,6 +731,7 @@ kv_attempt_run(struct kv_attempt *attempt)
     attempt->used = attempt->subs + attempt->layout->count;
     attempt->used_count = attempt->read_count = 0;
     attempt->message_part = NULL;
+    attempt->origin = 0;
     attempt->has_guard = attempt->awaits_pruning = attempt->is_unconfirmed = false;
     attempt->has_peeked = attempt->advances_time = attempt->grows = false;
     attempt->valid_until_ms = UINT64_MAX;

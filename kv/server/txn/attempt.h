@@ -48,6 +48,7 @@ struct kv_sub_batch {
     bool changes_version; /* the writes include KV_INSTALL_NEW_VERSION */
     struct bytes replies; /* the unread replies of the last round, as a view */
     struct kv_unit unit;  /* the unit of the last command in `writes` */
+    uint64_t origin;      /* and its origin */
     /* The commands of a divided attempt, and those of them that earlier requests have added. */
     uint32_t command_count, earlier_count;
 };
@@ -90,7 +91,7 @@ struct kv_attempt {
     bool is_shared;          /* set by KV_INTERNAL_SHARED, as is message_part */
     /* The partition that sends messages, or NULL for any participant. */
     const struct kv_part *message_part;
-    struct kv_arg origin;        /* KV_INTERNAL_ORIGIN; may be empty */
+    uint64_t origin; /* the client to which kv_attempt_writes attributes further writes, or 0 */
     struct wire_writer messages; /* recorded by kv_attempt_note_message */
     /* Some keys were read without their own locks while other locks were held, so they need
      * validation. */
@@ -203,7 +204,8 @@ void kv_attempt_add(const struct kv_attempt *attempt, struct wire_writer *batch,
  * says so. */
 void kv_attempt_add_fetch(const struct kv_attempt *attempt, struct kv_sub_batch *sub, uint8_t db,
                           enum kv_fetch_op op, const struct kv_arg *argv, uint32_t argc);
-/* kv_attempt_writes - the batch of writes that the commit applies in @sub's partition. */
+/* kv_attempt_writes - the batch of writes that the commit applies in @sub's partition. The
+ * commands that the caller adds to it will have attempt->origin. */
 struct wire_writer *kv_attempt_writes(const struct kv_attempt *attempt, struct kv_sub_batch *sub);
 /* kv_attempt_want - request the locks of a command whose keys are all in @sub's partition. */
 void kv_attempt_want(struct kv_attempt *attempt, struct kv_sub_batch *sub,

@@ -162,6 +162,7 @@ add_command(struct kv_attempt *attempt, struct kv_sub_batch *sub, struct kv_cont
         txn_reserve(&sub->writes,
                     attempt->request->call->command.count / attempt->layout->count / 4 * 5);
     sub->command_count++;
+    attempt->origin = attempt->request->origin;
     kv_attempt_want(attempt, sub, command, argv, argc);
     kv_batch_add_in(attempt->writes ? kv_attempt_writes_of(attempt, sub, &attempt->units.current)
                                     : kv_attempt_begin(attempt, &sub->query),

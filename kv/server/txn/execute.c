@@ -729,6 +729,8 @@ execute(struct execution *run)
         attempt->request->keys.count = attempt->request->named_bytes;
         attempt->request->undone.count = 0;
     }
+    if (!kv_attempt_serves_others(attempt)) /* otherwise each key has its own (remote.c) */
+        attempt->origin = attempt->request->origin;
     if (kv_attempt_has_group_guards(attempt))
         kv_remote_record_changes(run->remote);
     /* The first round comes before begin_scripts. So a script that has declared its keys never

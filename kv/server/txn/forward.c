@@ -63,9 +63,9 @@ struct kv_txn_version {
 };
 
 /* Whether @batch may be forwarded: it must have only known commands with valid arities, and none
- * that publishes or is internal, apart from EXEC's guard. This excludes blocking commands, which
- * must run on the node that would notice their client disconnecting. It also validates a peer's
- * batch, because an attempt assumes a well-formed batch. */
+ * that publishes or is internal, apart from EXEC's guard and an origin. This excludes blocking
+ * commands, which must run on the node that would notice their client disconnecting. It also
+ * validates a peer's batch, because an attempt assumes a well-formed batch. */
 static bool
 has_only_plain_commands(struct bytes batch, uint32_t edition)
 {
@@ -76,9 +76,10 @@ has_only_plain_commands(struct bytes batch, uint32_t edition)
     int rc = kv_batch_open(&reader, batch);
     while (rc == 0 && (rc = kv_batch_next(&reader, &argv, &capacity, &argc)) == 0) {
         const struct kv_command *command = kv_data_command_find(argv[0]);
-        if (edition >= KV_EDITION_RECEIPTS && kv_txn_is_exec_guard(argv, argc))
-            continue; /* release 0.9.0 would refuse it */
-        if (!command || command->internal || command->publishes ||
+        /* Release 0.9.0 would refuse these two. */
+        bool is_allowed = edition >= KV_EDITION_RECEIPTS &&
+                          (kv_txn_is_exec_guard(argv, argc) || kv_txn_is_origin(argv));
+        if (!command || (command->internal && !is_allowed) || command->publishes ||
             !kv_command_arity_ok(command, argc))
             rc = -SKEIN_EPROTO;
     }

@@ -207,6 +207,26 @@ fetch_if_unknown(struct kv_remote *remote, struct bytes name)
     }
 }
 
+/* A client with NOLOOP is not told of a write that has its origin. So in a group, a key gets the
+ * running request's origin only if nobody else has changed it since it was last emitted. */
+static void
+note_dirty_key(struct kv_remote *remote, struct bytes name)
+{
+    struct table *dirty = remote->dirty;
+    uint64_t origin = remote->attempt->request->origin;
+    struct bytes earlier = {0};
+    uint8_t id[8];
+    bool is_own = origin != 0 && kv_attempt_serves_others(remote->attempt);
+    if (is_own && dirty->ops->get(dirty, name.data, name.count, &earlier) == 0)
+        is_own = earlier.count == sizeof(id) && wire_load(earlier.data, sizeof(id)) == origin;
+    bytes_unref(&earlier);
+    wire_store(id, origin, sizeof(id));
+    struct bytes value = is_own ? bytes_borrow(id, sizeof(id)) : (struct bytes){0};
+    kv_remote_fail(remote, dirty->ops->put(dirty, name.data, name.count, value));
+    if (remote->changed)
+        kv_remote_note(remote, remote->changed, name);
+}
+
 /* Notes that a row is about to change. Returns false if the change is to be dropped. */
 static bool
 begin_change(struct kv_remote *remote, struct bytes name)
@@ -222,9 +242,10 @@ begin_change(struct kv_remote *remote, struct bytes name)
     if (is_own_page(remote, name))
         return true;
     kv_remote_note(remote, remote->known, name); /* invariant 2 */
-    kv_remote_note(remote, remote->dirty, name);
-    if (is_key && remote->changed)
-        kv_remote_note(remote, remote->changed, name);
+    if (is_key)
+        note_dirty_key(remote, name);
+    else
+        kv_remote_note(remote, remote->dirty, name);
     return true;
 }
 

@@ -81,8 +81,10 @@ struct kv_remote {
 
     /* The state of the current run. */
     struct table *rows;
-    struct table *known;   /* keys of rows that are in `rows`, absent, or wanted */
-    struct table *dirty;   /* keys of rows changed since the last kv_remote_emit */
+    struct table *known; /* keys of rows that are in `rows`, absent, or wanted */
+    /* The keys of rows changed since the last kv_remote_emit. In a group, the value is the u64
+     * origin of the client that alone has changed the key, and is otherwise empty. */
+    struct table *dirty;
     struct table *changed; /* the rows of all keys that it has changed; NULL if not recorded */
     struct kv_remote_row *wanted; /* the keys to fetch in the next round */
     size_t wanted_count, wanted_capacity;

@@ -252,14 +252,17 @@ emit_dirty(struct kv_remote *remote, bool is_last)
     struct table *dirty = remote->dirty;
     const struct emitting emitting = {remote, dirty, remote->attempt->units.current, is_last};
     struct table_cursor *cursor = dirty->ops->cursor_open(dirty, NULL, "", 0);
-    struct bytes name, unused;
+    struct bytes name, origin;
     struct kv_arg key;
-    uint64_t space;
+    uint64_t space, usual_origin = remote->attempt->origin;
     _Static_assert(ROW_KEY + 1 < ROW_PAGE, "keys come before pages");
-    while (!kv_remote_is_stopped(remote) && dirty->ops->cursor_next(cursor, &name, &unused) == 0) {
+    while (!kv_remote_is_stopped(remote) && dirty->ops->cursor_next(cursor, &name, &origin) == 0) {
         if (kv_remote_split(name, &space, &key)) {
+            if (origin.count > 0)
+                remote->attempt->origin = wire_load(origin.data, origin.count);
             if (!defer_key(remote, name))
                 emit_key(&emitting, name, space, key);
+            remote->attempt->origin = usual_origin;
         } else if (name.data[0] == ROW_META) {
             emit_meta(remote, name);
         } else if (remote->emitted.deferred) {

@@ -54,7 +54,7 @@ kv_txn_list_keys(struct bytes batch, struct wire_writer *out_keys)
     while (kv_batch_next(&reader, &argv, &capacity, &argc) == 0) {
         const struct kv_command *command = kv_data_command_find(argv[0]);
         if (command->special == KV_SPECIAL_PUBLISH || command->special == KV_SPECIAL_WAITER ||
-            kv_shared_is_limit(argv, argc))
+            kv_shared_is_limit(argv, argc) || kv_txn_is_origin(argv))
             continue;
         if (kv_txn_is_exec_guard(argv, argc)) {
             may_group &= reader.left + 1 == kv_batch_count_of(batch); /* it must come first */
@@ -62,8 +62,7 @@ kv_txn_list_keys(struct bytes batch, struct wire_writer *out_keys)
                 txn_put_list(out_keys, argv[i].data, argv[i].count);
             continue;
         }
-        /* A request with a tracking origin or a command on a whole database joins no group, because
-         * those would affect all requests of the group. */
+        /* A command on a whole database would affect all requests of a group. */
         if (command->internal || !kv_command_has_keys(command)) {
             may_group = false;
             continue;

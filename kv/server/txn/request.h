@@ -2,6 +2,7 @@
 #ifndef KV_TXN_REQUEST_H
 #define KV_TXN_REQUEST_H
 
+#include "kv/machine/exec.h"
 #include "kv/server/conn.h"
 #include "kv/server/txn/outcome.h"
 
@@ -70,6 +71,7 @@ struct kv_txn_request {
         struct wire_writer pieces; /* where its replies are, if the attempt is divided */
     } receipt;
     struct kv_txn_guard guard;
+    uint64_t origin;        /* of its KV_INTERNAL_ORIGIN, once an attempt has read that; else 0 */
     uint64_t given_back_ns; /* the part of deadline_ns that makes up for outdated views */
 };
 
@@ -130,6 +132,13 @@ void kv_txn_assume_versions(struct kv_server *server);
 /* kv_txn_has_old_view - whether it is a forwarded request that kv_attempt_check_views will refuse.
  */
 bool kv_txn_has_old_view(const struct kv_txn_request *request);
+
+/* kv_txn_is_origin - whether a command names the client that writes, for tracking's NOLOOP. */
+static inline bool
+kv_txn_is_origin(const struct kv_arg *argv)
+{
+    return argv[0].count == 1 && argv[0].data[0] == KV_INTERNAL_ORIGIN;
+}
 
 /* kv_txn_is_exec_guard - whether a command is the guard with which EXEC begins after WATCH. */
 bool kv_txn_is_exec_guard(const struct kv_arg *argv, uint32_t argc);

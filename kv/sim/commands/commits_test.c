@@ -124,17 +124,18 @@ node_main(void *arg)
 
 /* ---- talking ---- */
 
-/* Appends the words of @line, with @number for each "?". */
+/* Appends the words of @line, with @number for each "?", and the next client's for each "+". */
 static void
 add_words(struct sim_request *request, const char *line, int64_t number)
 {
     for (size_t bytes; (bytes = strcspn(line, " ")); line += bytes + (line[bytes] != '\0')) {
         char word[64];
-        if (line[bytes - 1] != '?') {
+        if (line[bytes - 1] != '?' && line[bytes - 1] != '+') {
             sim_request_add(request, line, bytes);
             continue;
         }
-        snprintf(word, sizeof word, "%.*s%" PRId64, (int)bytes - 1, line, number);
+        snprintf(word, sizeof word, "%.*s%" PRId64, (int)bytes - 1, line,
+                 line[bytes - 1] == '?' ? number : (number + 1) % CLIENT_COUNT);
         sim_request_word(request, word);
     }
 }
@@ -211,9 +212,9 @@ connect_to_node(uint32_t number)
 }
 
 static void
-open_client(struct client *client)
+open_client(struct client *client, uint32_t node)
 {
-    client->connection = connect_to_node(1 + (uint32_t)(client - t.clients) % t.node_count);
+    client->connection = connect_to_node(node);
     send_line(client->connection, "client id", 0);
     send_line(client->connection, "skein session open 86400000", 0);
     struct kv_reply id = receive(client->connection), session = receive(client->connection);
@@ -340,6 +341,7 @@ static const struct contest {
     const char *name;
     const char *before[3], *lines[5];
     uint32_t applied_count;
+    bool has_noloop; /* each client tracks own?, which it writes, and next?, which another does */
 } contests[] = {
     {"MULTI", {NULL}, {"multi", "incr own?", "incr total", "exec"}, CLIENT_COUNT},
     {"WATCH of a key of its own",
@@ -366,6 +368,22 @@ static const struct contest {
      {"set flag 1", "watch flag"},
      {"multi", "eval return(redis.call('del','flag')) 0", "incr own?", "incr total", "exec"},
      1},
+    {"NOLOOP",
+     {"mget own? next?"},
+     {"multi", "incr own?", "incr next+", "incr total", "exec"},
+     CLIENT_COUNT,
+     true},
+    {"NOLOOP in a script",
+     {"mget own? next?"},
+     {"eval "
+      "return({redis.call('incr',KEYS[1]),redis.call('incr',KEYS[2]),redis.call('incr',KEYS[3])}) "
+      "3 own? next+ total"},
+     CLIENT_COUNT,
+     true},
+    {"OPTIN",
+     {"client tracking on optin"},
+     {"multi", "incr own?", "incr total", "exec"},
+     CLIENT_COUNT},
 };
 
 static int64_t
@@ -401,11 +419,57 @@ delay_syncs(uint64_t delay_ns)
         sim_disk_faults(t.hosts[i]->disk)->sync_delay_ns = delay_ns;
 }
 
+/* Turns NOLOOP on. The invalidations go to one of @out_listeners, on the client's own node. */
+static void
+begin_tracking(struct client out_listeners[CONTENDED_NODE_COUNT])
+{
+    for (uint32_t i = 0; i < CONTENDED_NODE_COUNT; i++) {
+        open_client(&out_listeners[i], 1 + i);
+        send_line(out_listeners[i].connection, "subscribe __redis__:invalidate", 0);
+        skip_replies(out_listeners[i].connection, 1);
+    }
+    for (uint32_t i = 0; i < CLIENT_COUNT; i++) {
+        send_line(t.clients[i].connection, "client tracking on noloop redirect ?",
+                  out_listeners[i % CONTENDED_NODE_COUNT].id);
+        t.has_failed |= skip_replies(t.clients[i].connection, 1) > 0;
+    }
+}
+
+static void
+end_tracking(const struct contest *contest, struct client listeners[CONTENDED_NODE_COUNT])
+{
+    uint32_t own_count = 0, next_count = 0;
+    struct kv_reply reply;
+    for (uint32_t i = 0; i < CONTENDED_NODE_COUNT; i++) {
+        while (kv_client_receive(listeners[i].connection, &reply, skein_deadline_in(SECOND_NS)) ==
+               0) {
+            const struct kv_reply *keys = &reply.elements[2];
+            for (size_t key = 0; key < keys->element_count; key++) {
+                own_count += keys->elements[key].text.data[0] == 'o';
+                next_count += keys->elements[key].text.data[0] == 'n';
+            }
+            kv_reply_deinit(&reply);
+        }
+        kv_client_close(listeners[i].connection);
+    }
+    send_to_all((const char *[]){"client tracking off"}, 1);
+    for (uint32_t i = 0; i < CLIENT_COUNT; i++)
+        skip_replies(t.clients[i].connection, 1);
+    if (own_count == 0 && next_count == CLIENT_COUNT)
+        return;
+    printf("FAILED: %s: %u clients are told of their own write, and %u of another's\n",
+           contest->name, own_count, next_count);
+    t.has_failed = true;
+}
+
 static void
 check_contest(const struct contest *contest)
 {
     uint32_t error_count = 0, applied_count = 0;
     int64_t before = read_total();
+    struct client listeners[CONTENDED_NODE_COUNT];
+    if (contest->has_noloop)
+        begin_tracking(listeners);
     for (size_t line = 0; line < BASE_COUNT_OF(contest->before); line++) {
         uint32_t count = send_to_all(&contest->before[line], 1);
         for (uint32_t i = 0; i < CLIENT_COUNT; i++)
@@ -430,6 +494,8 @@ check_contest(const struct contest *contest)
            is_right ? "" : "FAILED: ", contest->name, error_count, applied_count, commit_count,
            growth);
     t.has_failed |= !is_right;
+    if (contest->has_noloop)
+        end_tracking(contest, listeners);
 }
 
 static int
@@ -438,7 +504,7 @@ contended_main(void *arg)
     (void)!skein_sleep(skein_deadline_in(15 * SECOND_NS)); /* until the partitions have settled */
     t.admin = connect_to_node(1);
     for (uint32_t i = 0; i < CLIENT_COUNT; i++) {
-        open_client(&t.clients[i]);
+        open_client(&t.clients[i], 1 + i % t.node_count);
         send_line(t.admin, "set own? 0", i);
     }
     skip_replies(t.admin, CLIENT_COUNT);
@@ -457,7 +523,7 @@ client_main(void *arg)
     (void)!skein_sleep(skein_deadline_in(5 * SECOND_NS)); /* until the edition has risen */
     t.admin = connect_to_node(1);
     for (uint32_t i = 0; i < CLIENT_COUNT; i++)
-        open_client(&t.clients[i]);
+        open_client(&t.clients[i], 1);
     sim_generator_init(&t.generator, 1);
     for (size_t i = 0; i < t.generator.command_count; i++) {
         const struct kv_command *command = t.generator.commands[i];

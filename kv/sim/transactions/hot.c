@@ -101,11 +101,17 @@ receive(struct sim_cluster *cluster, struct kv_client *client, uint32_t count,
     return is_done;
 }
 
+static bool
+mixes_ways(uint64_t seed)
+{
+    return seed / 6 % 2;
+}
+
 /* The seeds that do not mix all ways use only MULTI, only scripts, or both. */
 static enum way
 draw_way(uint64_t seed)
 {
-    if (seed / 6 % 2)
+    if (mixes_ways(seed))
         return transactions_below(WAY_COUNT);
     return seed % 3 == 2 ? transactions_below(2) : (enum way)(seed % 3);
 }
@@ -176,7 +182,14 @@ writer_main(void *arg)
     struct sim_cluster *cluster = transfers->cluster;
     struct kv_client *client =
         transactions_connect(cluster, 1 + transfers->writer_count++ % cluster->plan.founder_count);
-    while (client && cluster->faults_on && transfer(transfers, client))
+    struct kv_reply reply = {0};
+    bool is_ready = client != NULL;
+    if (is_ready && mixes_ways(cluster->plan.seed) && transactions_below(4) == 0) {
+        send_words(client, (const char *[]){"CLIENT", "TRACKING", "ON", "NOLOOP"}, 4);
+        is_ready = receive(cluster, client, 1, &reply);
+    }
+    kv_reply_deinit(&reply);
+    while (is_ready && cluster->faults_on && transfer(transfers, client))
         continue;
     if (client)
         kv_client_close(client);
