@@ -579,8 +579,10 @@ check(struct kv_attempt *attempt, bool commits)
 int
 kv_attempt_finish(struct kv_attempt *attempt)
 {
-    bool commits = attempt->request->call->session || attempt->advances_time ||
-                   (attempt->extends && attempt->txn->locks_first);
+    bool commits = attempt->advances_time || (attempt->extends && attempt->txn->locks_first);
+    for (uint32_t i = 0; i < attempt->request_count; i++)
+        commits |=
+            attempt->requests[i]->call->session && !kv_attempt_omits(attempt, attempt->requests[i]);
     for (uint32_t i = 0; i < attempt->used_count; i++)
         commits |= attempt->used[i]->writes.count > 0;
     /* A write that changes nothing may still have to commit, because its LOCKs prevent an abandoned

@@ -184,6 +184,17 @@ kv_attempt_serves_others(const struct kv_attempt *attempt)
     return attempt->request_count > 1 || attempt->requests[0]->is_served;
 }
 
+/* kv_attempt_omits - whether the session of @request has refused it in the first round. The attempt
+ * then runs without it, and its group gives it the session's answer. */
+static inline bool
+kv_attempt_omits(const struct kv_attempt *attempt, const struct kv_txn_request *request)
+{
+    struct txn_reply reply;
+    return request->call->session &&
+           txn_find_refusal(txn_view(&attempt->txn->refusals), request->call->session,
+                            request->call->sequence, &reply);
+}
+
 /* kv_txn_lacks_room - whether a partition has refused a query for lack of memory. */
 static inline bool
 kv_txn_lacks_room(struct bytes reply)

@@ -64,7 +64,7 @@ divides_in_group(const struct kv_txn_request *request)
     struct kv_arg *argv = NULL;
     size_t capacity = 0;
     uint32_t argc;
-    bool divides = kv_batch_open(&reader, request->call->command) == 0;
+    bool divides = !request->call->session && kv_batch_open(&reader, request->call->command) == 0;
     while (divides && kv_batch_next(&reader, &argv, &capacity, &argc) == 0) {
         const struct kv_command *command = kv_data_command_find(argv[0]);
         divides = !kv_txn_is_exec_guard(argv, argc) &&

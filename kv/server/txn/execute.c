@@ -625,6 +625,8 @@ run_requests(struct execution *run)
     kv_attempt_reset_units(attempt);
     for (uint32_t i = 0; i < attempt->request_count && is_complete; i++) {
         attempt->requests[i]->reply.count = 0;
+        if (kv_attempt_omits(attempt, attempt->requests[i]))
+            continue;
         if (run->scripting)
             kv_scripting_begin(run->scripting, KV_SCRIPT_COORDINATOR, &run->long_work, true);
         run->waited_ns = 0;
@@ -761,19 +763,64 @@ find_home(struct execution *run, struct kv_batch_reader reader)
         kv_layout_owner(run->attempt->layout, kv_slots_is_empty(slots) ? 0 : slots.first));
 }
 
+static struct txn_once
+once_of(const struct kv_txn_request *request)
+{
+    const struct replica_call *call = request->call;
+    return (struct txn_once){call->session, call->sequence, kv_batch_checksum(call->command),
+                             txn_view(&request->reply)};
+}
+
+/* A group that locks before it reads asks the sessions then. If only its final LOCK found a retry,
+ * that one client would double the commits of all. */
+static void
+ask_sessions(struct execution *run)
+{
+    struct kv_attempt *attempt = run->attempt;
+    for (uint32_t i = 0; i < attempt->request_count; i++) {
+        if (!attempt->requests[i]->call->session)
+            continue;
+        const struct txn_once once = once_of(attempt->requests[i]);
+        txn_ask_once(find_home(run, open_request(run, i))->txn, &once);
+    }
+}
+
+/* Has the commit record the reply of each write that is in a session. */
+static int
+add_sessions(struct execution *run)
+{
+    struct kv_attempt *attempt = run->attempt;
+    for (uint32_t i = 0; i < attempt->request_count; i++) {
+        const struct kv_txn_request *request = attempt->requests[i];
+        if (!request->call->session || kv_attempt_omits(attempt, request))
+            continue;
+        const struct txn_once once = once_of(request);
+        if (!kv_attempt_serves_others(attempt))
+            txn_once(run->home->txn, &once);
+        else if (kv_attempt_spend(attempt, once.reply.count) == 0)
+            txn_add_once(find_home(run, open_request(run, i))->txn, &once);
+        else
+            return KV_TXN_NO_ROOM;
+    }
+    return 0;
+}
+
 static void
 execution_main(void *arg)
 {
     struct execution *run = arg;
     run->home = find_home(run, open_request(run, 0));
+    if (run->attempt->txn->locks_first && kv_attempt_serves_others(run->attempt))
+        ask_sessions(run);
     run->status = execute(run);
+    if (run->status == 0)
+        run->status = add_sessions(run);
 }
 
 /* The commands run on their own fiber, because they need a larger stack than a connection has. */
 int
 kv_attempt_execute(struct kv_attempt *attempt)
 {
-    const struct replica_call *call = attempt->request->call;
     struct execution run = {attempt};
     struct skein_scope scope;
     skein_scope_init(&scope);
@@ -783,10 +830,6 @@ kv_attempt_execute(struct kv_attempt *attempt)
     mem_free(run.short_scripts);
     if (rc < 0 || run.status < 0)
         return rc < 0 ? -SKEIN_EBUSY : run.status;
-    if (call->session)
-        txn_once(run.home->txn,
-                 &(struct txn_once){call->session, call->sequence, kv_batch_checksum(call->command),
-                                    txn_view(&attempt->request->reply)});
     attempt->grows = true;
     return kv_attempt_finish(attempt);
 }

@@ -6,7 +6,7 @@
  * 1. A request is forwarded again only if it has come back undone, or if its receipt shows that it
  *    will never be applied (receipt.c).
  * 2. The coordinator tries it in one group. If that applies nothing, the client's server runs the
- *    request itself, and so explains all errors.
+ *    request itself, and so explains all errors but a session's refusal.
  * 3. It commits only if no participant's order version (replica/order.h) has changed since before
  *    it was sent, so it cannot follow a write that its client made after giving up. The
  *    coordinator's *view* is a number that grows whenever it learns of a new version.
@@ -19,7 +19,8 @@
  *
  * If the edition has the bit HAS_VIEW, a u64 view follows it, and another precedes the reply. From
  * edition 9 on, the request's view is followed by its receipt (u64 origin | u64 number | u32
- * partition), and by the u64 nanoseconds of the sender's commits if it has just met a conflict.
+ * partition), by the u64 nanoseconds of the sender's commits if it has just met a conflict, and by
+ * the u64 session and the u64 sequence of the write, or zeros.
  */
 #include "base/amount.h"
 #include "base/audit_act.h"
@@ -176,6 +177,14 @@ may_forward(const struct kv_txn_request *request)
            !partition_lacks_leader(server->partitions, id);
 }
 
+/* Whether @rc is a final refusal by the request's session, which another attempt would only repeat.
+ */
+static bool
+is_sessions_answer(const struct kv_txn_request *request, int rc)
+{
+    return request->call->session && (rc == -SKEIN_ESESSION || rc == -SKEIN_EREPEATED);
+}
+
 /* Handles a @call that has ended without an answer. **Returns** the request's status. */
 static int
 recover(struct kv_txn_request *request, const struct partition_receipt *receipt,
@@ -225,6 +234,8 @@ kv_txn_forward(struct kv_txn_request *request, struct kv_arg key)
         wire_put_u32(&out, receipt.partition);
         wire_put_u64(&out,
                      request->measured.conflict_count ? server->txn.coordinator.commit_ns : 0);
+        wire_put_u64(&out, request->call->session);
+        wire_put_u64(&out, request->call->sequence);
     }
     txn_put_list(&out, key.data, key.count);
     wire_put_raw(&out, batch.data, batch.count);
@@ -244,6 +255,8 @@ kv_txn_forward(struct kv_txn_request *request, struct kv_arg key)
         request->status = take_reply(request, call.call.reply);
     else if (call.call.status == -SKEIN_EUNKNOWN || call.call.status == -SKEIN_ECANCELED)
         request->status = recover(request, &receipt, &call, serial);
+    else if (is_sessions_answer(request, call.call.status))
+        request->status = call.call.status;
     else
         request->status = KV_TXN_RESTART;
     bytes_unref(&call.call.reply);
@@ -423,12 +436,12 @@ is_own_view(struct kv_server *server, uint64_t view)
 
 /* @view is NULL if the request has none. */
 static int
-serve(struct kv_server *server, struct kv_arg key, struct bytes batch, const uint64_t *view,
-      const struct partition_receipt *receipt, struct wire_writer *reply, uint64_t deadline_ns)
+serve(struct kv_server *server, struct kv_arg key, const struct replica_call *call,
+      const uint64_t *view, const struct partition_receipt *receipt, struct wire_writer *reply,
+      uint64_t deadline_ns)
 {
     /* The batch has the client's database, protocol and rights. */
     struct kv_conn conn = {.server = server};
-    const struct replica_call call = {.kind = REPLICA_WRITE, .command = batch};
     /* Until its commit, the request leaves the time that may be needed to abort it and to tell the
      * sender. */
     uint64_t spare_ns =
@@ -439,13 +452,13 @@ serve(struct kv_server *server, struct kv_arg key, struct bytes batch, const uin
                               overtime_ns(server, KV_EDITION_RECEIPTS) / 4 * 3);
     struct kv_txn_request request = {
         &conn,
-        &call,
+        call,
         deadline_ns - spare_ns,
         spare_ns,
         .is_served = true,
         .receipt = {receipt->stamp.origin, receipt->stamp.number, receipt->partition}};
     skein_waitq_init(&request.freed);
-    request.may_group = kv_txn_list_keys(batch, &request.keys);
+    request.may_group = kv_txn_list_keys(call->command, &request.keys);
     request.named_bytes = request.keys.count;
     request.view = view ? *view : 0;
     if (view && (*view != own_view(server) || !server->txn.views.are_settled))
@@ -467,7 +480,7 @@ serve(struct kv_server *server, struct kv_arg key, struct bytes batch, const uin
         wire_put_raw(reply, request.reply.data, request.reply.count);
     }
     kv_txn_request_deinit(&request);
-    return rc == -SKEIN_EUNKNOWN ? rc : 0;
+    return rc == -SKEIN_EUNKNOWN || is_sessions_answer(&request, rc) ? rc : 0;
 }
 
 int
@@ -479,6 +492,7 @@ kv_txn_serve(struct kv_server *server, struct wire_reader *in, struct wire_write
     bool has_view = edition & HAS_VIEW;
     uint64_t view = has_view ? wire_get_u64(in) : 0;
     struct partition_receipt receipt = {0};
+    struct replica_call call = {.kind = REPLICA_WRITE};
     uint64_t commit_ns = 0;
     edition &= (uint8_t)~HAS_VIEW;
     if (has_view && edition >= KV_EDITION_RECEIPTS) {
@@ -486,12 +500,14 @@ kv_txn_serve(struct kv_server *server, struct wire_reader *in, struct wire_write
         receipt.stamp.number = wire_get_u64(in);
         receipt.partition = wire_get_u32(in);
         commit_ns = wire_get_u64(in);
+        call.session = wire_get_u64(in);
+        call.sequence = wire_get_u64(in);
     }
     if (!kv_txn_next_key(in, &key) || in->failed || edition < KV_EDITION_TXN_TIME ||
         edition > KV_EDITION || (has_view && edition < KV_EDITION_ORDER))
         return -SKEIN_EPROTO;
-    struct bytes batch = bytes_borrow(in->at, wire_left(in));
-    if (!has_only_plain_commands(batch, edition))
+    call.command = bytes_borrow(in->at, wire_left(in));
+    if (!has_only_plain_commands(call.command, edition))
         return -SKEIN_EPROTO;
     if (!server || server->txn.serving.is_stopped || !server->layout->epoch ||
         skein_now_ns() >= deadline_ns)
@@ -507,7 +523,7 @@ kv_txn_serve(struct kv_server *server, struct wire_reader *in, struct wire_write
         amount_max(server->txn.coordinator.commit_ns, amount_min(commit_ns, SECOND_NS) / 4 * 3);
     struct skein_group *urgent = skein_group_switch(skein_group_preset(SKEIN_PRIORITY_NORMAL));
     server->txn.serving.count++;
-    int rc = serve(server, key, batch, has_view ? &view : NULL, &receipt, reply, deadline_ns);
+    int rc = serve(server, key, &call, has_view ? &view : NULL, &receipt, reply, deadline_ns);
     if (--server->txn.serving.count == 0)
         skein_wake_all(&server->txn.serving.ended);
     skein_group_switch(urgent);

@@ -14,6 +14,8 @@
  * 2. All requests of a group were waiting at once, so any order among them is linearizable.
  * 3. They share a success or an unknown outcome. After any other end nothing is applied, and each
  *    begins again, so that no client gets another's error.
+ * 4. A write that its session refuses, as a retry or otherwise, leaves the group with that answer.
+ *    No group has two copies of one write in a session.
  *
  * Groups are only in memory. To the participants and to recovery, a group is one transaction, so
  * lines affect only speed.
@@ -193,6 +195,29 @@ reads_without_locks(const struct kv_txn_group *group)
     return group->wary_count == 0 && !kv_txn_has_slow_commits(group->attempt.conn->server);
 }
 
+/* Ends the requests that their sessions have refused (invariant 4). The leader's fiber goes on with
+ * the others even if its own request is among those. */
+static void
+end_refused(struct kv_txn_group *group, struct bytes refusals)
+{
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < group->attempt.request_count; i++) {
+        struct kv_txn_request *request = group->requests[i];
+        struct txn_reply reply;
+        if (!txn_find_refusal(refusals, request->call->session, request->call->sequence, &reply)) {
+            group->requests[count++] = request;
+            continue;
+        }
+        sometimes("txn.group_answers_retry");
+        request->reply.count = 0;
+        wire_put_raw(&request->reply, reply.list.data, reply.list.count);
+        request->status = reply.verdict == TXN_REPEATED ? 0 : reply.session_error;
+        request->state = KV_TXN_FREE;
+        skein_wake_all(&request->freed);
+    }
+    group->attempt.request_count = count;
+}
+
 static int
 attempt_as_group(struct txn *txn, void *arg)
 {
@@ -201,6 +226,10 @@ attempt_as_group(struct txn *txn, void *arg)
     if (txn->locks_first && !kv_attempt_is_divisible(&group->attempt))
         want_hot_keys(txn, group); /* which scripts may use without declaring them */
     int rc = kv_attempt_run(&group->attempt);
+    if (txn->refusals.count > 0)
+        end_refused(group, txn_view(&txn->refusals));
+    if (group->attempt.request_count == 0)
+        return KV_TXN_RESTART;
     if (rc != -SKEIN_EAGAIN)
         return rc;
     group->wary_count = WARY_GROUP_COUNT;
@@ -220,11 +249,12 @@ attempt_as_group(struct txn *txn, void *arg)
     return KV_TXN_RESTART;
 }
 
+/* @was_alone: the group has never had more than one request, so any error is that request's. */
 static void
-end_requests(struct kv_txn_group *group, int rc)
+end_requests(struct kv_txn_group *group, int rc, bool was_alone)
 {
     uint32_t count = group->attempt.request_count;
-    bool is_shared = rc == 0 || rc == -SKEIN_EUNKNOWN || count == 1; /* invariant 3 */
+    bool is_shared = rc == 0 || rc == -SKEIN_EUNKNOWN || was_alone; /* invariant 3 */
     /* If only one request has timed out or was cancelled, the others may still be grouped. */
     bool is_ones =
         rc == -SKEIN_ECANCELED || skein_now_ns() >= kv_attempt_deadline_ns(&group->attempt);
@@ -301,6 +331,18 @@ leave_group(struct kv_txn_group *group, struct kv_txn_request *request)
         end_group(request->conn->server, group);
 }
 
+/* Whether an earlier request of @group is the same write in a session as the one at @index. */
+static bool
+is_second_copy(const struct kv_txn_group *group, uint32_t index)
+{
+    const struct replica_call *call = group->requests[index]->call;
+    for (uint32_t i = 0; call->session && i < index; i++)
+        if (group->requests[i]->call->session == call->session &&
+            group->requests[i]->call->sequence == call->sequence)
+            return true;
+    return false;
+}
+
 /* Removes the requests that would make the others fail with them. This may end the group. */
 static void
 leave_out_doomed(struct kv_txn_group *group)
@@ -313,6 +355,8 @@ leave_out_doomed(struct kv_txn_group *group)
         struct kv_txn_request *request = group->requests[i];
         if (request->deadline_ns <= committed_ns && group->attempt.request_count > 1)
             request->may_group = false;
+        else if (is_second_copy(group, i))
+            request->is_postponed = true;
         else if (!kv_txn_has_old_view(request))
             continue;
         leave_group(group, request);
@@ -329,8 +373,9 @@ run_group(struct kv_txn_group *group)
         skein_assert(group->requests[i]->state == KV_TXN_WAITING);
         group->requests[i]->state = KV_TXN_RUNNING;
     }
+    bool is_alone = group->attempt.request_count == 1;
     int rc = kv_attempt_transact(&group->attempt, attempt_as_group);
-    end_requests(group, rc);
+    end_requests(group, rc, is_alone);
     end_group(server, group);
 }
 
@@ -442,8 +487,8 @@ open_group(const struct kv_txn_request *request, struct kv_txn_group *last)
     return group;
 }
 
-int
-kv_txn_run_in_group(struct kv_txn_request *request, struct kv_arg hot_key)
+static void
+join_line(struct kv_txn_request *request, struct kv_arg hot_key)
 {
     const struct key_hashes hashes = hashes_of(request, hot_key);
     drop_ended(&request->conn->server->txn, skein_coarse_now_ns());
@@ -465,6 +510,15 @@ kv_txn_run_in_group(struct kv_txn_request *request, struct kv_arg hot_key)
     if (group->attempt.request_count == group->awaited_count)
         skein_wake_all(&group->requests[0]->freed);
     take_part(group, request);
+}
+
+int
+kv_txn_run_in_group(struct kv_txn_request *request, struct kv_arg hot_key)
+{
+    do {
+        request->is_postponed = false;
+        join_line(request, hot_key);
+    } while (request->is_postponed && !skein_cancelled());
     return request->status;
 }
 

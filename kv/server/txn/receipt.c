@@ -88,7 +88,7 @@ kv_attempt_add_receipts(struct kv_attempt *attempt)
         left_bytes = amount_min(left_bytes, command_bytes_max / 8);
     for (uint32_t i = 0; i < attempt->request_count && rc == 0; i++) {
         const struct kv_txn_request *request = attempt->requests[i];
-        if (request->receipt.number == 0)
+        if (request->receipt.number == 0 || kv_attempt_omits(attempt, request))
             continue;
         note.count = 0;
         if (request->receipt.pieces.count > 0) {

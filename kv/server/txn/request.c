@@ -376,12 +376,13 @@ yields(const struct kv_txn_request *request)
     return request->bulk && request->bulk->yields;
 }
 
-/* A write in a session joins no group, and would read a contended key in vain without its lock. */
+/* A write in a session that joins no group would read a contended key in vain without its lock. */
 static bool
 locks_first(const struct kv_attempt *attempt)
 {
     struct kv_arg key;
-    return attempt->requests[0]->call->session && find_hot_key(attempt->requests[0], &key);
+    return !attempt->is_group && attempt->requests[0]->call->session &&
+           find_hot_key(attempt->requests[0], &key);
 }
 
 uint64_t
@@ -551,10 +552,10 @@ submit(struct kv_conn *conn, struct replica_call *call, bool may_group,
     if (!spare_allows(BATCH_COPY_COUNT * call->command.count))
         return call->status = KV_TXN_NO_ROOM;
     skein_waitq_init(&request.freed);
-    /* A write with a session joins no group, because a participant's record holds only one
-     * session. */
+    /* Release 0.9.0 lets a participant's record hold only one session. */
+    may_group &= !call->session || kv_server_edition(conn->server) >= KV_EDITION_RECEIPTS;
     request.may_group = kv_txn_list_keys(call->command, &request.keys) && may_group &&
-                        call->kind == REPLICA_WRITE && !call->session &&
+                        call->kind == REPLICA_WRITE &&
                         call->command.count <= GROUPED_REQUEST_BYTES_MAX &&
                         kv_server_has(conn->server, KV_FEATURE_TXN_TIME);
     request.named_bytes = request.keys.count;

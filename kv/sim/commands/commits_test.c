@@ -36,7 +36,7 @@
 #define CONTENDED_NODE_COUNT 3u
 #define CONTENDED_SYNC_NS (100 * MS_NS)
 /* The first conflicts, which show that the key is contended, take most of these commits. */
-#define CONTENDED_COMMIT_COUNT_MAX 24u
+#define CONTENDED_COMMIT_COUNT_MAX 32u
 #define MEMORY_BYTES (UINT64_C(1) << 30)
 
 enum way { ALONE, IN_MULTI, IN_SCRIPT, IN_SESSION, SCRIPT_IN_SESSION, RETRIED, WAY_COUNT };
@@ -124,12 +124,17 @@ node_main(void *arg)
 
 /* ---- talking ---- */
 
-/* Appends the words of @line, with @number for each "?", and the next client's for each "+". */
+/* Appends the words of @line, with @number for each "?", and the next client's for each "+".
+ * The word "$" is the session of that client, and "%" one that it shares with a neighbour. */
 static void
 add_words(struct sim_request *request, const char *line, int64_t number)
 {
     for (size_t bytes; (bytes = strcspn(line, " ")); line += bytes + (line[bytes] != '\0')) {
         char word[64];
+        if (bytes == 1 && (*line == '$' || *line == '%')) {
+            sim_request_word(request, t.clients[*line == '$' ? number : number / 2 * 2].session);
+            continue;
+        }
         if (line[bytes - 1] != '?' && line[bytes - 1] != '+') {
             sim_request_add(request, line, bytes);
             continue;
@@ -335,13 +340,16 @@ check_waitings(const struct kv_command *command)
 
 /* ---- contended transactions ---- */
 
+#define PAIR_SCRIPT "eval return({redis.call('incr',KEYS[1]),redis.call('incr',KEYS[2])}) 2"
+
 /* Each client sends `before`, and waits for the replies. Then all send `lines` at once, which
- * increment "total" unless EXEC replies null. A "?" is the client's number. */
+ * increment "total" unless they get null or NOSESSION. A "?" is the client's number. */
 static const struct contest {
     const char *name;
     const char *before[3], *lines[5];
     uint32_t applied_count;
     bool has_noloop; /* each client tracks own?, which it writes, and next?, which another does */
+    uint32_t repeated_count; /* of the successes, those that are copies of a write in a session */
 } contests[] = {
     {"MULTI", {NULL}, {"multi", "incr own?", "incr total", "exec"}, CLIENT_COUNT},
     {"WATCH of a key of its own",
@@ -356,6 +364,10 @@ static const struct contest {
      {"watch total own?"},
      {"multi", "incr own?", "incr total", "exec"},
      1},
+    {"WATCH of a key of each pair",
+     {"watch %"},
+     {"multi", "incr %", "incr own?", "incr total", "exec"},
+     CLIENT_COUNT / 2},
     {"WATCH in another database",
      {"select 1", "watch total", "select 0"},
      {"multi", "incr own?", "incr total", "exec"},
@@ -384,6 +396,29 @@ static const struct contest {
      {"client tracking on optin"},
      {"multi", "incr own?", "incr total", "exec"},
      CLIENT_COUNT},
+    {"sessions",
+     {"client tracking off"},
+     {"skein once $ 1 " PAIR_SCRIPT " own? total"},
+     CLIENT_COUNT},
+    {"two copies of each write",
+     {NULL},
+     {"skein once % 2 " PAIR_SCRIPT " own1 total"},
+     CLIENT_COUNT,
+     .repeated_count = CLIENT_COUNT / 2},
+    {"retries among new writes",
+     {NULL},
+     {"skein once $ 2 " PAIR_SCRIPT " own1 total"},
+     CLIENT_COUNT,
+     .repeated_count = CLIENT_COUNT / 2},
+    {"only retries",
+     {NULL},
+     {"skein once $ 1 " PAIR_SCRIPT " own? total"},
+     CLIENT_COUNT,
+     .repeated_count = CLIENT_COUNT},
+    {"closed sessions among open ones",
+     {"skein session close %"},
+     {"skein once $ 3 " PAIR_SCRIPT " own? total"},
+     CLIENT_COUNT / 2},
 };
 
 static int64_t
@@ -481,14 +516,16 @@ check_contest(const struct contest *contest)
     for (uint32_t i = 0; i < CLIENT_COUNT; i++) {
         error_count += skip_replies(t.clients[i].connection, count - 1);
         struct kv_reply reply = receive(t.clients[i].connection);
-        error_count += reply.type == KV_REPLY_ERROR;
+        error_count += reply.type == KV_REPLY_ERROR &&
+                       !memmem(reply.text.data, reply.text.count, "NOSESSION", 9);
         applied_count += reply.type != KV_REPLY_ERROR && reply.type != KV_REPLY_NULL;
         kv_reply_deinit(&reply);
     }
     uint64_t commit_count = (skein_now_ns() - begun_ns) / CONTENDED_SYNC_NS;
     int64_t growth = read_total() - before;
     bool is_right = error_count == 0 && applied_count == contest->applied_count &&
-                    growth == applied_count && commit_count <= CONTENDED_COMMIT_COUNT_MAX;
+                    growth == applied_count - contest->repeated_count &&
+                    commit_count <= CONTENDED_COMMIT_COUNT_MAX;
     printf("%s%s: %u errors and %u successes in the time of %" PRIu64
            " syncs, and the key has grown by %" PRId64 "\n",
            is_right ? "" : "FAILED: ", contest->name, error_count, applied_count, commit_count,

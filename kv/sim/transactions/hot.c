@@ -20,7 +20,12 @@
 #define TEXT_BYTES 24
 #define AUDITED_COUNT_MAX 100u
 
-enum way { IN_MULTI, IN_SCRIPT, WITH_WATCH, WAY_COUNT };
+enum way { IN_MULTI, IN_SCRIPT, WITH_WATCH, IN_SESSION, WAY_COUNT };
+
+struct writer_session {
+    char id[TEXT_BYTES];
+    uint32_t sequence; /* of its last write */
+};
 
 struct transfers {
     struct sim_cluster *cluster;
@@ -70,7 +75,7 @@ delay_syncs(struct sim_cluster *cluster, uint64_t delay_ns)
 static void
 send_words(struct kv_client *client, const char *const *words, uint32_t count)
 {
-    struct kv_arg argv[5];
+    struct kv_arg argv[9];
     skein_assert(count <= BASE_COUNT_OF(argv));
     for (uint32_t i = 0; i < count; i++)
         argv[i] = (struct kv_arg){(const uint8_t *)words[i], strlen(words[i])};
@@ -135,7 +140,7 @@ watch_balance(struct sim_cluster *cluster, struct kv_client *client, const char 
 }
 
 static bool
-transfer(struct transfers *transfers, struct kv_client *client)
+transfer(struct transfers *transfers, struct kv_client *client, struct writer_session *session)
 {
     static const char script[] = "redis.call('DECR', KEYS[1]) return redis.call('INCR', KEYS[2])";
     struct sim_cluster *cluster = transfers->cluster;
@@ -143,12 +148,21 @@ transfer(struct transfers *transfers, struct kv_client *client)
     uint32_t to = (from + 1 + transactions_below(count - 1)) % count;
     enum way way = draw_way(cluster->plan.seed);
     struct kv_reply reply = {0};
-    char names[2][TEXT_BYTES], balance[TEXT_BYTES];
+    char names[2][TEXT_BYTES], balance[TEXT_BYTES], sequence[TEXT_BYTES];
+    uint32_t reply_count = 1;
     snprintf(names[0], sizeof names[0], "hot:%u", from);
     snprintf(names[1], sizeof names[1], "hot:%u", to);
     if (way == WITH_WATCH && !watch_balance(cluster, client, names[0], balance))
         return false;
-    if (way == IN_SCRIPT) {
+    if (way == IN_SESSION) {
+        snprintf(sequence, sizeof sequence, "%u", ++session->sequence);
+        reply_count += transactions_below(4) == 0; /* a retry, which must change nothing */
+        for (uint32_t i = 0; i < reply_count; i++)
+            send_words(client,
+                       (const char *[]){"SKEIN", "ONCE", session->id, sequence, "EVAL", script, "2",
+                                        names[0], names[1]},
+                       9);
+    } else if (way == IN_SCRIPT) {
         send_words(client, (const char *[]){"EVAL", script, "2", names[0], names[1]}, 5);
     } else {
         send_words(client, (const char *[]){"MULTI"}, 1);
@@ -158,9 +172,10 @@ transfer(struct transfers *transfers, struct kv_client *client)
             send_words(client, (const char *[]){"DECR", names[0]}, 2);
         send_words(client, (const char *[]){"INCR", names[1]}, 2);
         send_words(client, (const char *[]){"EXEC"}, 1);
+        reply_count = 4;
     }
     uint64_t sent_ns = cluster->world.now_ns;
-    bool is_done = receive(cluster, client, way == IN_SCRIPT ? 1 : 4, &reply);
+    bool is_done = receive(cluster, client, reply_count, &reply);
     bool is_applied = is_done && reply.type != KV_REPLY_NULL;
     kv_reply_deinit(&reply);
     if (!is_applied)
@@ -175,6 +190,24 @@ transfer(struct transfers *transfers, struct kv_client *client)
     return true;
 }
 
+/* Opens the writer's session, and for some writers turns tracking on. */
+static bool
+prepare_writer(struct sim_cluster *cluster, struct kv_client *client,
+               struct writer_session *out_session)
+{
+    struct kv_reply reply = {0};
+    bool tracks = transactions_below(4) == 0;
+    if (tracks)
+        send_words(client, (const char *[]){"CLIENT", "TRACKING", "ON", "NOLOOP"}, 4);
+    send_words(client, (const char *[]){"SKEIN", "SESSION", "OPEN"}, 3);
+    bool is_done = receive(cluster, client, 1 + tracks, &reply);
+    if (is_done)
+        snprintf(out_session->id, TEXT_BYTES, "%.*s", (int)reply.text.count,
+                 (const char *)reply.text.data);
+    kv_reply_deinit(&reply);
+    return is_done;
+}
+
 static void
 writer_main(void *arg)
 {
@@ -182,14 +215,10 @@ writer_main(void *arg)
     struct sim_cluster *cluster = transfers->cluster;
     struct kv_client *client =
         transactions_connect(cluster, 1 + transfers->writer_count++ % cluster->plan.founder_count);
-    struct kv_reply reply = {0};
-    bool is_ready = client != NULL;
-    if (is_ready && mixes_ways(cluster->plan.seed) && transactions_below(4) == 0) {
-        send_words(client, (const char *[]){"CLIENT", "TRACKING", "ON", "NOLOOP"}, 4);
-        is_ready = receive(cluster, client, 1, &reply);
-    }
-    kv_reply_deinit(&reply);
-    while (is_ready && cluster->faults_on && transfer(transfers, client))
+    struct writer_session session = {0};
+    bool is_ready =
+        client && (!mixes_ways(cluster->plan.seed) || prepare_writer(cluster, client, &session));
+    while (is_ready && cluster->faults_on && transfer(transfers, client, &session))
         continue;
     if (client)
         kv_client_close(client);

@@ -63,8 +63,8 @@ struct job {
 
 /* What the participants have answered. */
 struct tally {
-    size_t counts[TXN_NO_SESSION + 1]; /* by verdict */
-    bool is_complete;                  /* all have answered */
+    size_t counts[TXN_ONCE_REFUSED + 1]; /* by verdict */
+    bool is_complete;                    /* all have answered */
 };
 
 static uint64_t

@@ -32,7 +32,43 @@ static const uint8_t lock_with_receipts[] = {
     TXN_LOCK, U64(4), U64(70), 0, 0, U32(3), U32(1), TXN_TIMED | TXN_RECEIPTS, U32(200),
     U32(0), U32(0), U32(0), U32(12), U32(7), U64(0),
     U32(41), U64(21), U64(22), U32(1), 'n', U64(23), U64(24), U32(0), U64(0)};
+
+/* Log edition 9: a LOCK with the writes of two sessions. */
+static const uint8_t lock_with_sessions[] = {
+    TXN_LOCK, U64(4), U64(70), 0, 0, U32(3), U32(1), TXN_ONCE_LIST, U32(200),
+    U32(0), U32(0), U32(0), U32(12), U32(7), U64(0),
+    U32(49), U64(11), U64(12), U32(13), U32(1), 'r', U64(14), U64(15), U32(16), U32(0)};
 /* clang-format on */
+
+static void
+each_write_of_a_list_has_its_own_refusal(void **state)
+{
+    struct txn_request request;
+    struct txn_reply reply;
+    struct txn_once first, second;
+    struct wire_writer refusals = {0};
+    assert_true(
+        txn_request_decode(bytes_borrow(lock_with_sessions, sizeof lock_with_sessions), &request));
+    struct bytes again = txn_request_encode(&request);
+    assert_int_equal(again.count, sizeof lock_with_sessions);
+    assert_memory_equal(again.data, lock_with_sessions, again.count);
+    bytes_unref(&again);
+    struct wire_reader in = wire_reader_of(request.once_list.data, request.once_list.count);
+    assert_true(txn_next_once(&in, &first));
+    assert_true(txn_next_once(&in, &second));
+    assert_true(wire_done(&in));
+
+    txn_put_refusal(&refusals, &first, &(struct txn_reply){TXN_REPEATED, first.reply});
+    txn_put_refusal(&refusals, &second,
+                    &(struct txn_reply){TXN_NO_SESSION, .session_error = -SKEIN_EINVALID});
+    assert_true(txn_find_refusal(txn_view(&refusals), 11, 12, &reply));
+    assert_true(reply.verdict == TXN_REPEATED && reply.list.count == 1 && *reply.list.data == 'r');
+    assert_true(txn_find_refusal(txn_view(&refusals), 14, 15, &reply));
+    assert_int_equal(reply.session_error, -SKEIN_EINVALID);
+    assert_false(txn_find_refusal(txn_view(&refusals), 11, 15, &reply));
+    assert_false(txn_find_refusal(bytes_borrow(refusals.data, refusals.count - 1), 14, 15, &reply));
+    wire_writer_deinit(&refusals);
+}
 
 static void
 a_receipt_is_awaited_until_its_transaction_ends(void **state)
@@ -181,6 +217,7 @@ main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(requests_are_checked),
+        cmocka_unit_test(each_write_of_a_list_has_its_own_refusal),
         cmocka_unit_test(a_receipt_is_awaited_until_its_transaction_ends),
         cmocka_unit_test(a_stored_state_loads),
         cmocka_unit_test(a_commit_keeps_its_time),

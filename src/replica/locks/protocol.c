@@ -5,7 +5,7 @@
 #include "skein/error.h"
 
 /* The size of the largest request, a LOCK in a session, when its lists are empty. */
-#define REQUEST_FIXED_BYTES_MAX (1 + TXN_ID_BYTES + 2 + 13 + 5 * 4 + 24 + 8)
+#define REQUEST_FIXED_BYTES_MAX (1 + TXN_ID_BYTES + 2 + 13 + 6 * 4 + 24 + 8)
 
 static void
 put_view(struct wire_writer *out, struct bytes view)
@@ -30,6 +30,41 @@ txn_get_once(struct wire_reader *in)
     once.checksum = wire_get_u32(in);
     once.reply = txn_get_list(in);
     return once;
+}
+
+bool
+txn_next_once(struct wire_reader *in, struct txn_once *out_once)
+{
+    if (wire_left(in) == 0)
+        return false;
+    *out_once = txn_get_once(in);
+    return !in->failed;
+}
+
+void
+txn_put_refusal(struct wire_writer *out, const struct txn_once *once, const struct txn_reply *reply)
+{
+    wire_put_u64(out, once->session);
+    wire_put_u64(out, once->sequence);
+    size_t length_at = out->count;
+    wire_put_u32(out, 0);
+    txn_reply_encode(out, reply);
+    wire_store(out->data + length_at, out->count - length_at - 4, 4);
+}
+
+bool
+txn_find_refusal(struct bytes refusals, uint64_t session, uint64_t sequence,
+                 struct txn_reply *out_reply)
+{
+    struct wire_reader in = wire_reader_of(refusals.data, refusals.count);
+    while (wire_left(&in) > 0 && !in.failed) {
+        uint64_t its_session = wire_get_u64(&in), its_sequence = wire_get_u64(&in);
+        struct bytes reply = txn_get_list(&in);
+        if (its_session == session && its_sequence == sequence)
+            return txn_reply_decode(reply, out_reply) &&
+                   (out_reply->verdict == TXN_REPEATED || out_reply->verdict == TXN_NO_SESSION);
+    }
+    return false;
 }
 
 void
@@ -57,7 +92,7 @@ txn_request_encode(const struct txn_request *request)
     size_t bytes_max = REQUEST_FIXED_BYTES_MAX + request->forgotten.count + request->locks.count +
                        request->queries.count + request->commands.count +
                        request->participants.count + request->once.reply.count +
-                       request->receipts.count;
+                       request->receipts.count + request->once_list.count;
     struct skein_bytes_buf *buf = bytes_new(bytes_max);
     struct wire_writer out = {buf->data, .capacity = bytes_max}; /* it never grows */
     skein_assert(request->forgotten.count / TXN_ID_BYTES <= UINT16_MAX);
@@ -78,6 +113,8 @@ txn_request_encode(const struct txn_request *request)
             txn_put_once(&out, &request->once);
         if (request->flags & TXN_RECEIPTS)
             put_view(&out, request->receipts);
+        if (request->flags & TXN_ONCE_LIST)
+            put_view(&out, request->once_list);
     } else if (request->op == TXN_COMMIT) {
         wire_put_u8(&out, request->flags);
         wire_put_u64(&out, request->record_number);
@@ -123,6 +160,8 @@ txn_request_decode(struct bytes data, struct txn_request *out_request)
             request->once = txn_get_once(&in);
         if (request->flags & TXN_RECEIPTS)
             request->receipts = txn_get_list(&in);
+        if (request->flags & TXN_ONCE_LIST)
+            request->once_list = txn_get_list(&in);
     } else if (op == TXN_COMMIT) {
         request->flags = wire_get_u8(&in);
         request->record_number = wire_get_u64(&in);
@@ -200,12 +239,12 @@ txn_reply_decode(struct bytes data, struct txn_reply *out_reply)
 {
     struct wire_reader in = wire_reader_of(data.data, data.count);
     uint8_t verdict = wire_get_u8(&in);
-    *out_reply = (struct txn_reply){verdict <= TXN_NO_SESSION ? verdict : TXN_ABSENT};
+    *out_reply = (struct txn_reply){verdict <= TXN_ONCE_REFUSED ? verdict : TXN_ABSENT};
     set_field(out_reply, wire_get_u64(&in));
     out_reply->list = txn_get_list(&in);
     if (wire_left(&in) > 0)
         out_reply->time_ms = wire_get_u64(&in);
     if (wire_left(&in) > 0)
         out_reply->order_version = wire_get_u64(&in);
-    return wire_done(&in) && verdict <= TXN_NO_SESSION;
+    return wire_done(&in) && verdict <= TXN_ONCE_REFUSED;
 }

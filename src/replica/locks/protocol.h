@@ -13,18 +13,21 @@
  *   request      u8 op | id | u16 count x id of a commit to forget | what the op adds
  *   LOCK         u32 generation | u32 step | u8 flags | u32 patience ms | list of locks | list of
  *                queries | list of commands | list of participants | with TXN_ONCE: once |
- *                with TXN_RECEIPTS: list of receipts
+ *                with TXN_RECEIPTS: list of receipts | with TXN_ONCE_LIST: list of once
  *   COMMIT       u8 flags | u64 record number | list of participants
  *   reply        u8 verdict | u64 the verdict's field in struct txn_reply | list
  *
  * A request with TXN_TIMED ends with a u64 time, and so does a reply that has one.
  * The reply to a granted LOCK with TXN_ASKS_ORDER has a u64 order version after its time.
+ * Before the final LOCK, a TXN_ONCE_LIST only asks: the LOCK is granted nevertheless, and the list
+ * of refusals precedes the replies to its queries.
  *
  *   id           u64 timestamp | u64 random, which is not 0
  *   list         u32 bytes | its elements; a query, a command or a reply is a list of bytes
  *   lock         u64 hash | u8 exclusive, in ascending order of the hash
  *   participant  u32 partition | u64 record number, which is 0 in a LOCK
  *   once         u64 session | u64 sequence | u32 checksum of the command | its reply
+ *   refusal      u64 session | u64 sequence | list: the reply that TXN_ONCE would get
  *   receipt      u64 origin | u64 number, which is not 0 | its note
  */
 
@@ -51,18 +54,20 @@ enum {
     /* The leader lets the LOCK wait for older transactions (request/lock_queue.c). A leader of
      * release 0.9.0 ignores this, and refuses it. */
     TXN_QUEUE = 32,
-    TXN_RECEIPTS = 64 /* release 0.9.0 cannot read such a LOCK */
+    TXN_RECEIPTS = 64,  /* release 0.9.0 cannot read such a LOCK */
+    TXN_ONCE_LIST = 128 /* nor this: the transaction has writes of several sessions */
 };
 
 enum txn_verdict {
-    TXN_HELD,       /* a LOCK is granted, or an ABORT has found the locks still held */
-    TXN_FROZEN,     /* recovery has taken the record over, and has not decided yet */
-    TXN_COMMITTED,  /* the commands are applied */
-    TXN_ABSENT,     /* there is no record that this request may use */
-    TXN_CONFLICT,   /* another transaction has one of the locks */
-    TXN_MOVED,      /* the partition has another generation */
-    TXN_REPEATED,   /* the session has applied this write before */
-    TXN_NO_SESSION, /* the session refuses the write */
+    TXN_HELD,         /* a LOCK is granted, or an ABORT has found the locks still held */
+    TXN_FROZEN,       /* recovery has taken the record over, and has not decided yet */
+    TXN_COMMITTED,    /* the commands are applied */
+    TXN_ABSENT,       /* there is no record that this request may use */
+    TXN_CONFLICT,     /* another transaction has one of the locks */
+    TXN_MOVED,        /* the partition has another generation */
+    TXN_REPEATED,     /* the session has applied this write before */
+    TXN_NO_SESSION,   /* the session refuses the write */
+    TXN_ONCE_REFUSED, /* one of those two holds for some writes of a TXN_ONCE_LIST */
 };
 
 struct txn_lock {
@@ -101,13 +106,14 @@ struct txn_request {
     uint64_t time_ms; /* of a COMMIT with TXN_TIMED; else 0 */
     struct bytes forgotten, locks, queries, commands, participants;
     struct txn_once once;
-    struct bytes receipts;
+    struct bytes receipts, once_list;
 };
 
 struct txn_reply {
     enum txn_verdict verdict;
-    /* A LOCK gets the replies to its queries, or with TXN_REPEATED the session's reply. A COMMIT
-     * gets the replies to the commands, and a FREEZE gets the participants. */
+    /* A LOCK gets the replies to its queries, or with TXN_REPEATED the session's reply, or with
+     * TXN_ONCE_REFUSED the refusals. A COMMIT gets the replies to the commands, and a FREEZE gets
+     * the participants. */
     struct bytes list;
     uint64_t record_number; /* with TXN_HELD */
     uint64_t floor;         /* with TXN_ABSENT: a new transaction needs a later timestamp */
@@ -132,6 +138,14 @@ bool txn_locks_are_sorted(struct bytes locks);
 
 void txn_put_once(struct wire_writer *out, const struct txn_once *once);
 struct txn_once txn_get_once(struct wire_reader *in);
+/* txn_next_once - take the next of a list of once. False at its end, or if it is malformed. */
+bool txn_next_once(struct wire_reader *in, struct txn_once *out_once);
+/* txn_put_refusal - append the @reply that a LOCK with only @once would get. */
+void txn_put_refusal(struct wire_writer *out, const struct txn_once *once,
+                     const struct txn_reply *reply);
+/* txn_find_refusal - whether the list @refusals has that write. @out_reply points into the list. */
+bool txn_find_refusal(struct bytes refusals, uint64_t session, uint64_t sequence,
+                      struct txn_reply *out_reply);
 void txn_put_receipt(struct wire_writer *out, const struct txn_receipt *receipt);
 /* txn_next_receipt - take the next of a list of receipts. False at its end, or if it is malformed.
  */

@@ -125,17 +125,22 @@ call_of(struct txn *txn, const struct round *round, struct txn_part *part)
         request.locks = txn_view(&locks);
         request.queries = txn_view(&part->queries);
         request.commands = part->stored;
+        request.once_list = txn_view(&part->once_queries);
         if (request.participants.count > 0) { /* the final LOCK */
+            skein_assert(part->once_queries.count == 0);
             request.commands = txn_view(&part->commands);
             if (part->once.session)
                 request.flags |= TXN_ONCE;
             request.receipts = txn_view(&part->receipts);
             if (request.receipts.count > 0)
                 request.flags |= TXN_RECEIPTS;
+            request.once_list = txn_view(&part->once_list);
             if (txn->asks_order)
                 request.flags |= TXN_ASKS_ORDER;
         }
         request.once = part->once;
+        if (request.once_list.count > 0)
+            request.flags |= TXN_ONCE_LIST;
     }
     struct replica_call call = {.kind = REPLICA_WRITE,
                                 .session = TXN_SESSION,
@@ -172,7 +177,7 @@ can_spare_round(const struct txn *txn, size_t first, size_t count)
         const struct txn_part *part = txn->parts[i];
         if (part->is_chosen)
             bytes += part->queries.count + part->commands.count + part->stored.count +
-                     part->once.reply.count + part->receipts.count +
+                     part->once.reply.count + part->once_list.count + part->receipts.count +
                      (part->lock_count - part->held_count) * TXN_LOCK_BYTES;
     }
     return spare_allows(REQUEST_COPY_COUNT * bytes);
@@ -284,6 +289,9 @@ judge_lock(struct txn *txn, struct txn_part *part)
     switch (part->reply.verdict) {
     case TXN_HELD:
         txn_note_granted(part);
+        if (part->once_queries.count > 0)
+            txn_append(&txn->refusals, txn_get_list(&part->replies));
+        part->once_queries.count = 0;
         if (part->reply.time_ms > txn->locked_ms)
             txn->locked_ms = part->reply.time_ms;
         part->may_hold = part->has_replies = true;
@@ -298,6 +306,9 @@ judge_lock(struct txn *txn, struct txn_part *part)
         return -SKEIN_EEXIST;
     case TXN_NO_SESSION:
         return part->reply.session_error;
+    case TXN_ONCE_REFUSED:
+        wire_put_raw(&txn->refusals, part->replies.at, wire_left(&part->replies));
+        return -SKEIN_EAGAIN;
     case TXN_CONFLICT:
         note_refusal(txn, part);
         return -SKEIN_EAGAIN;
@@ -775,6 +786,8 @@ end_attempt(struct txn *txn)
         wire_writer_deinit(&part->queries);
         wire_writer_deinit(&part->commands);
         wire_writer_deinit(&part->receipts);
+        wire_writer_deinit(&part->once_list);
+        wire_writer_deinit(&part->once_queries);
         bytes_unref(&part->answer);
         *part = (struct txn_part){part->partition,
                                   part->generation,
@@ -786,6 +799,7 @@ end_attempt(struct txn *txn)
                                   .is_stuck = part->is_stuck};
     }
     bytes_unref(&txn->repeated);
+    wire_writer_deinit(&txn->refusals);
     txn->locked_ms = txn->time_ms = 0;
     txn->blocked_hash = TXN_ALL;
     txn->round_count = 0;

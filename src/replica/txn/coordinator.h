@@ -114,7 +114,7 @@ struct txn_part {
     struct txn_reply reply;
     struct wire_reader replies;
     int status;
-    struct wire_writer receipts;
+    struct wire_writer receipts, once_list, once_queries;
 };
 
 struct txn {
@@ -150,6 +150,7 @@ struct txn {
     struct txn_part **parts; /* in the order of their ids */
     size_t part_count;
     struct bytes repeated; /* the session's reply after -SKEIN_EEXIST; freed with the attempt */
+    struct wire_writer refusals; /* for txn_find_refusal; freed with the attempt too */
 
     /* The rest is private. */
     size_t part_capacity;
@@ -229,6 +230,13 @@ int txn_release(struct txn *txn) SKEIN_MUST_CHECK;
  * replica_submit_once, or -SKEIN_EEXIST with the earlier reply in txn->repeated.
  */
 void txn_once(struct txn_part *part, const struct txn_once *once);
+/* txn_add_once - like txn_once, for any number of writes with different sessions or sequences. It
+ * copies @once. If their sessions refuse some, txn_prepare fails and leaves them in txn->refusals,
+ * for txn_find_refusal. No node of release 0.9.0 may be in the cluster. */
+void txn_add_once(struct txn_part *part, const struct txn_once *once);
+/* txn_ask_once - have the next LOCK, which must not be the final one, lock that write and look it
+ * up. A refusal is added to txn->refusals, and does not fail the LOCK. */
+void txn_ask_once(struct txn_part *part, const struct txn_once *once);
 /* txn_add_receipt - have @part record a copy of @receipt if the transaction commits. */
 void txn_add_receipt(struct txn_part *part, const struct txn_receipt *receipt);
 /* txn_prepare - send the final LOCK, with the commands, to all participants. It otherwise acts like

@@ -191,21 +191,50 @@ run_each(struct applying *a, struct bytes list,
     }
 }
 
-static enum txn_verdict
-check_session(struct applying *a)
+/* Returns TXN_HELD if the write @once is new. **Ownership**: bytes_unref the reply's list. */
+static struct txn_reply
+check_once(const struct applying *a, const struct txn_once *once)
 {
-    const struct txn_once *once = &a->request->once;
-    struct bytes kept = {0};
+    struct txn_reply reply = {TXN_HELD};
     int rc = sessions_take_checked(a->replica->sessions, once->session, once->sequence,
-                                   once->checksum, a->command.time_ms, &kept);
-    wire_put_raw(&a->list, kept.data, kept.count);
-    bytes_unref(&kept);
-    if (rc < 0) {
-        a->reply.session_error = rc;
-        return TXN_NO_SESSION;
-    }
+                                   once->checksum, a->command.time_ms, &reply.list);
     sometimes_if(rc == 0, "txn.session_repeated");
-    return rc == 0 ? TXN_REPEATED : TXN_HELD;
+    if (rc <= 0)
+        reply.verdict = rc == 0 ? TXN_REPEATED : TXN_NO_SESSION;
+    if (rc < 0)
+        reply.session_error = rc;
+    return reply;
+}
+
+static void
+put_refusals(struct applying *a)
+{
+    struct bytes list = a->request->once_list;
+    struct wire_reader in = wire_reader_of(list.data, list.count);
+    for (struct txn_once once; txn_next_once(&in, &once);) {
+        struct txn_reply reply = check_once(a, &once);
+        if (reply.verdict != TXN_HELD)
+            txn_put_refusal(&a->list, &once, &reply);
+        bytes_unref(&reply.list);
+    }
+}
+
+/* All refusals of a list are reported at once, so that one more attempt suffices for the rest. */
+static enum txn_verdict
+check_sessions(struct applying *a)
+{
+    const struct txn_request *request = a->request;
+    if (request->flags & TXN_ONCE) {
+        struct txn_reply reply = check_once(a, &request->once);
+        wire_put_raw(&a->list, reply.list.data, reply.list.count);
+        bytes_unref(&reply.list);
+        a->reply.session_error = reply.session_error;
+        if (reply.verdict != TXN_HELD)
+            return reply.verdict;
+    }
+    if (request->participants.count > 0)
+        put_refusals(a);
+    return a->list.count > 0 ? TXN_ONCE_REFUSED : TXN_HELD;
 }
 
 /* Grants all locks of a new LOCK, or none. */
@@ -225,7 +254,7 @@ take_step(struct applying *a)
         return TXN_CONFLICT;
     if (!a->record && txn_locks_list_blocker(locks, request->locks))
         return TXN_CONFLICT;
-    enum txn_verdict verdict = request->flags & TXN_ONCE ? check_session(a) : TXN_HELD;
+    enum txn_verdict verdict = check_sessions(a);
     if (verdict != TXN_HELD)
         return verdict;
     if (!a->record) {
@@ -244,6 +273,8 @@ take_step(struct applying *a)
     txn_append(&a->record->participants, request->participants);
     if (request->flags & TXN_ONCE)
         txn_put_once(&a->record->once, &request->once);
+    if (request->participants.count > 0)
+        txn_append(&a->record->once, request->once_list);
     txn_append(&a->record->receipts, request->receipts);
     audit_act(AUDIT_ACT_LOCKED, a->replica, request, 0);
     return TXN_HELD;
@@ -285,6 +316,12 @@ apply_lock(struct applying *a)
     sometimes_if(is_copy && request->step > 0, "txn.lock_repeated");
     skein_assert(a->record && a->record->step >= request->step);
     a->reply.record_number = a->record->number;
+    /* Every replica asks the sessions, because that renews them. */
+    if (request->flags & TXN_ONCE_LIST && request->participants.count == 0) {
+        wire_put_u32(&a->list, 0);
+        put_refusals(a);
+        wire_store(a->list.data, a->list.count - 4, 4);
+    }
     if (a->is_awaited && request->queries.count > 0) {
         a->command.now_ms = replica_now_ms(replica);
         a->command.term = replica->applied_term;
@@ -308,12 +345,12 @@ audit_record(const struct applying *a, enum audit_kind kind)
     event.txn.time_ms = a->request->time_ms;
     event.txn.partition = event.replica.group;
     event.txn.record = a->record->number;
-    if (kind == AUDIT_COMMIT && a->record->once.count > 0) {
-        struct wire_reader in = wire_reader_of(a->record->once.data, a->record->once.count);
-        struct txn_once once = txn_get_once(&in);
-        event.request = (struct audit_request){.session = once.session, .sequence = once.sequence};
-    }
     (void)audit_hook(&event);
+    struct wire_reader in = wire_reader_of(a->record->once.data, a->record->once.count);
+    for (struct txn_once once; kind == AUDIT_COMMIT && txn_next_once(&in, &once);) {
+        event.request = (struct audit_request){.session = once.session, .sequence = once.sequence};
+        (void)audit_hook(&event);
+    }
     for (size_t i = 0; kind == AUDIT_COMMIT && i < participants.count / TXN_PARTICIPANT_BYTES;
          i++) {
         event.txn.partition = txn_participant_at(participants, i).partition;
@@ -326,14 +363,10 @@ audit_record(const struct applying *a, enum audit_kind kind)
  * none, because it refuses every retry. One whose time is merely over does, because a renewal can
  * revive it. */
 static void
-keep_in_session(struct applying *a)
+keep_in_session(struct applying *a, struct txn_once once)
 {
     struct sessions *sessions = a->replica->sessions;
-    struct wire_reader in = wire_reader_of(a->record->once.data, a->record->once.count);
-    struct txn_once once = txn_get_once(&in);
     struct bytes kept = {0};
-    if (in.failed)
-        return;
     int rc = sessions_take_checked(sessions, once.session, once.sequence, once.checksum,
                                    a->command.time_ms, &kept);
     /* At time 0 no session has expired, and none is renewed. */
@@ -400,7 +433,9 @@ apply_commit(struct applying *a)
     adopt_time(a);
     /* The commands run before the locks are released, so that expiry cannot remove their keys. */
     run_each(a, record->commands, a->replica->host->options.machine_ops->apply);
-    keep_in_session(a);
+    struct wire_reader in = wire_reader_of(record->once.data, record->once.count);
+    for (struct txn_once once; txn_next_once(&in, &once);)
+        keep_in_session(a, once);
     record_receipts(a);
     if (audit_is_on())
         audit_record(a, AUDIT_COMMIT);

@@ -62,6 +62,20 @@ txn_once(struct txn_part *part, const struct txn_once *once)
 }
 
 void
+txn_add_once(struct txn_part *part, const struct txn_once *once)
+{
+    txn_put_once(&part->once_list, once);
+    txn_want(part, txn_once_hash(once->session, once->sequence), true);
+}
+
+void
+txn_ask_once(struct txn_part *part, const struct txn_once *once)
+{
+    txn_put_once(&part->once_queries, once);
+    txn_want(part, txn_once_hash(once->session, once->sequence), true);
+}
+
+void
 txn_add_receipt(struct txn_part *part, const struct txn_receipt *receipt)
 {
     txn_put_receipt(&part->receipts, receipt);

@@ -8,7 +8,7 @@
 
 #define PATIENCE_MS 500
 #define LOOK_MS 100
-#define SILENT ((enum txn_verdict)(TXN_NO_SESSION + 1))
+#define SILENT ((enum txn_verdict)(TXN_ONCE_REFUSED + 1))
 
 static struct replica *replica;
 static struct skein_scope scope;
