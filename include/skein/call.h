@@ -41,7 +41,7 @@ extern "C" {
  * **Scheduling groups.** A call runs in the scheduling group with the same name as the caller's. A
  * missing preset is created, and any other unknown name maps to "normal". Posts and messages run
  * outside all groups. A call never waits for the calls of another group to begin, and the library's
- * own calls, which stop a server or collect metrics, wait for none of yours.
+ * own calls, which stop a server or collect metrics, overtake yours that have no fiber yet.
  *
  * Unless noted otherwise, call these functions on a shard of a runtime, with a shard number below
  * skein_shard_count.
