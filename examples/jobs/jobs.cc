@@ -6,7 +6,9 @@
 #include "jobs.hpp"
 
 #include <map>
+#include <memory>
 #include <mutex>
+#include <set>
 
 using Node = skein::node<Jobs>;
 
@@ -19,7 +21,7 @@ struct Shard {
     skein::metric submitted{"jobs_submitted_total", "Jobs that this node has accepted."};
     skein::metric results{"jobs_results_total", "Results that this node has accepted."};
     skein::metric followers{"jobs_followers", "Open streams of events.", SKEIN_GAUGE};
-    std::map<string, skein::mutex> idle_workers; // by queue
+    std::map<string, std::weak_ptr<struct Idle>> idle; // by queue
 };
 
 // ---- clients and browsers ----
@@ -95,20 +97,53 @@ events.onmessage = event => log.prepend(event.data + '\n');
 
 // ---- workers ----
 
-// Waits up to a second for a job. A node's idle workers take turns, so a new job wakes only one.
+// The idle workers of one queue on this node share a follower, so that a new job wakes only one.
+// It exists only while a worker waits.
+struct Idle {
+    string queue;
+    skein::mutex turn;
+    optional<skein::follower<Jobs>> changes;
+    std::set<string> ready_ids; // for which no worker has been woken
+
+    ~Idle()
+    {
+        skein::shard_state<Shard>().idle.erase(queue);
+    }
+};
+
+// Waits up to a second for a job that has become ready after `cursor`. The turn comes in time,
+// because the workers ahead have earlier deadlines.
+static bool
+await_job(const string &queue, const string &cursor)
+{
+    uint64_t deadline_ns = skein_deadline_in(SKEIN_SECOND);
+    std::weak_ptr<Idle> &shared = skein::shard_state<Shard>().idle[queue];
+    std::shared_ptr<Idle> idle = shared.lock();
+    if (!idle)
+        shared = idle = std::shared_ptr<Idle>(new Idle{queue});
+    std::lock_guard turn(idle->turn);
+    if (!idle->changes)
+        idle->changes = Node().follow(cursor, segment(queue));
+    // Read all changes that have arrived, since a busy worker may have taken the job already.
+    while (auto change = idle->changes->next(idle->ready_ids.empty() ? deadline_ns : 0)) {
+        if (change->value.state == "ready")
+            idle->ready_ids.insert(change->value.id);
+        else
+            idle->ready_ids.erase(change->value.id);
+    }
+    if (idle->ready_ids.empty())
+        return false;
+    idle->ready_ids.erase(idle->ready_ids.begin());
+    return true;
+}
+
 static Answer
 serve(const Take &take)
 {
-    uint64_t deadline_ns = skein_deadline_in(SKEIN_SECOND);
-    skein::deadline limit(deadline_ns + SKEIN_SECOND);
-    std::lock_guard turn(skein::shard_state<Shard>().idle_workers[take.queue]);
+    skein::deadline limit(skein_deadline_in(2 * SKEIN_SECOND));
     string cursor;
-    if (Node().read(take, {&cursor}))
+    if (Node().read(take, {&cursor}) || await_job(take.queue, cursor))
         return Node().write(take);
-    auto changes = Node().follow(cursor, segment(take.queue));
-    while (auto change = changes.next(deadline_ns))
-        if (change->value.state == "ready")
-            return Node().write(take);
     return {true, {}};
 }
 

@@ -24,7 +24,8 @@ struct Job {
                  progress, serial, due_ms)
 };
 
-// What followers see. The changes of each queue are numbered from 1.
+// What followers see. The changes of each queue are numbered from 1. A queue ends with the
+// retention of its last job, and the next job begins a new one.
 struct Change {
     string queue, id, state;
     uint32_t attempt, progress;
@@ -148,6 +149,8 @@ struct Jobs : skein::machine<Change> {
                 change(job, "ready", 0);
             else
                 jobs.remove({queue, id});
+            if (!jobs.first(queue))
+                serials.remove(queue);
         }
     }
 
