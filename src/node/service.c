@@ -133,7 +133,10 @@ open_replicas(struct skein_node *user, char out_why[512])
         node_replicas_open(&user->replicas, &settings->replica, &settings->partitions, out_why);
     if (rc < 0)
         return rc;
-    token_source_start(user);
+    if ((rc = token_source_start(user)) < 0) {
+        snprintf(out_why, SKEIN_WHY_BYTES_MAX, "cannot start a fiber: %s", skein_error_text(rc));
+        return rc;
+    }
     if (user->credentials.password_file)
         user->replicas.access.guard = ROOT_GUARDED;
     else if (settings->allow_open_node)

@@ -7,6 +7,7 @@
  *   POST /events            send the body back as a stream of events, one byte at a time
  *   GET /resumed            send the event "after ID", where ID is the Last-Event-ID
  *   POST /whose             the name and scopes of the token that is the body
+ *   POST /stale/NAME        read stale data, if the body is an operator's token
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -15,6 +16,7 @@
 #include "skein/core.h"
 #include "skein/http.h"
 #include "skein/node.h"
+#include "skein/node_cluster.h"
 #include "skein/table.h"
 #include "skein/token.h"
 
@@ -81,6 +83,25 @@ describe_token(struct skein_http_exchange *x, const char *secret)
 }
 
 static int
+read_stale(struct skein_http_exchange *x, const char *name, const char *secret)
+{
+    const struct skein_partition_request request = {.command = name,
+                                                    .command_bytes = strlen(name),
+                                                    .level = SKEIN_READ_STALE,
+                                                    .stale_ns = 3600 * SKEIN_SECOND};
+    struct skein_bytes reply;
+    enum skein_role role;
+    int rc = skein_node_token_role(skein_node_current(), secret, false, &role);
+    if (rc < 0 || role == SKEIN_ROLE_NONE)
+        return rc < 0 ? rc : skein_http_reply_error(x, 401);
+    if ((rc = skein_node_request(skein_node_current(), &request, &reply, SKEIN_NEVER)) < 0)
+        return rc;
+    rc = skein_http_reply(x, 200, "text/plain", reply.data, reply.count);
+    skein_bytes_unref(&reply);
+    return rc;
+}
+
+static int
 handle(struct skein_http_exchange *x, void *unused)
 {
     const char *name = skein_http_path(x) + 1, *last_id = skein_http_header(x, "last-event-id");
@@ -94,6 +115,8 @@ handle(struct skein_http_exchange *x, void *unused)
         return send_bytewise(x, body);
     if (strcmp(name, "whose") == 0)
         return describe_token(x, body);
+    if (strncmp(name, "stale/", 6) == 0)
+        return read_stale(x, name + 6, body);
     if (strcmp(name, "resumed") == 0) {
         snprintf(text, sizeof(text), "after %s", last_id ? last_id : "nothing");
         return skein_http_send_event(x, NULL, NULL, text, SKEIN_NEVER);

@@ -3,14 +3,11 @@
 
 #include "base/amount.h"
 #include "base/units.h"
+#include "cluster/admin/root_news.h"
 #include "cluster/admin/settings.h"
-#include "cluster/partition/timeouts.h"
-#include "cluster/partition/transport/ask.h"
-#include "cluster/partition/transport/router.h"
 #include "core/housekeeping.h"
 #include "kv/compat/features.h"
 #include "kv/server/server.h"
-#include "replica/liveness/peer_table.h"
 #include "skein/shard.h"
 
 struct cache {
@@ -18,8 +15,7 @@ struct cache {
     struct root_access *root;
     struct kv_server *server;
     uint64_t seen_version;
-    uint32_t contact_count; /* at the last look; UINT32_MAX while the records are fresh */
-    uint64_t news_until_ns; /* by then, the newest contact has brought any newer records */
+    struct root_news news;
 };
 
 static struct cache *
@@ -69,51 +65,13 @@ catch_up(struct kv_acl_cache *base, uint64_t deadline_ns)
     return root_access_sync(cache->root, deadline_ns);
 }
 
-/* Counts the nodes and the leaders from which this node could get data. */
-static uint32_t
-count_contacts(const struct cache *cache)
-{
-    const struct root_access *root = cache->root;
-    uint32_t count = root->replica && replica_has_live_leader(root->replica);
-    if (!root->partitions)
-        return count;
-    const struct partition_map *map = partition_shard_map(root->partitions);
-    struct node_list nodes = {0};
-    for (uint32_t i = 0; map && i < map->count; i++)
-        count += partition_has_live_leader(root->partitions, partition_at(map, i)->id);
-    node_list_add_cluster(&nodes, root->replica, map, 0);
-    for (uint32_t i = 0; i < nodes.count; i++) {
-        if (node_list_at(&nodes, i) == cache->server->options.node)
-            continue;
-        const struct peer_path path =
-            partition_peer_path(root->partitions, node_list_at(&nodes, i));
-        count += !peer_table_is_silent(path.table, path.node);
-    }
-    return count;
-}
-
-static void
-look_for_contacts(struct cache *cache)
-{
-    const struct root_access *root = cache->root;
-    if (root_access_trust(root) == ROOT_FRESH) {
-        cache->contact_count = UINT32_MAX;
-        return;
-    }
-    uint32_t count = count_contacts(cache);
-    if (count > cache->contact_count)
-        cache->news_until_ns =
-            timeouts_deadline(node_timeouts(root->replica, root->partitions), TIMEOUT_COMMIT);
-    cache->contact_count = count;
-}
-
 /* Reviews the connections, and only then lets them rely on the records. */
 static void
 review(struct cache *cache, bool checks_tokens)
 {
     struct root_access *root = cache->root;
     kv_access_follow(cache->server, checks_tokens);
-    look_for_contacts(cache);
+    root_news_look(&cache->news, cache->root);
     if (!root->is_known)
         return;
     if (version(&cache->base) != cache->seen_version) {
@@ -149,9 +107,9 @@ static void
 await_news(struct kv_acl_cache *base)
 {
     struct cache *cache = cache_of(base);
-    look_for_contacts(cache);
-    if (skein_now_ns() < cache->news_until_ns)
-        (void)settle(base, ROOT_FRESH, cache->news_until_ns);
+    root_news_look(&cache->news, cache->root);
+    if (skein_now_ns() < cache->news.until_ns)
+        (void)settle(base, ROOT_FRESH, cache->news.until_ns);
 }
 
 static void

@@ -2,7 +2,7 @@
 # The program always has the API. Without the `json` feature, only the library lacks it.
 admin_json = libs['jansson']
 admin_role_sources = files('access.c', 'access_log.c', 'role.c', 'root.c', 'root_file.c',
-  'root_follow.c', 'schema.c', 'settings.c')
+  'root_follow.c', 'root_news.c', 'schema.c', 'settings.c')
 admin_sources = admin_role_sources + files(
   'admin.c', 'arguments.c', 'audit.c', 'call.c', 'crashes.c', 'credentials.c', 'events.c',
   'relays.c',

@@ -86,9 +86,18 @@ confirm_main(void *arg)
     const struct confirmation *call = arg;
     const struct partition_api_passage *passage = call->passage;
     struct root_access *root = &call->source->node->replicas.access;
+    struct root_news *news = &call->source->news;
     /* A stale read that has had to wait has reached a leader, perhaps only that of a partition. */
     bool has_waited = skein_now_ns() - passage->began_ns > STALE_READ_NS_MAX;
     int rc = 0;
+    root_news_look(news, root);
+    if (passage->is_stale && skein_now_ns() < news->until_ns) {
+        rc = root_access_await(root, ROOT_FRESH, amount_min(call->deadline_ns, news->until_ns));
+        if (rc == -SKEIN_ENOLEADER && news->until_ns <= call->deadline_ns)
+            rc = 0; /* the new contacts have no newer records */
+        else if (rc < 0)
+            return rc == -SKEIN_ENOLEADER ? -SKEIN_ESTALE : rc;
+    }
     if (!passage->is_stale || has_waited || is_served(root)) {
         /* Wait in steps, because a partition may turn out to serve without the root. */
         do
@@ -125,6 +134,15 @@ gate(void *arg, struct partition_api_passage *passage, uint64_t deadline_ns)
 
 /* ---- the node's life ---- */
 
+static void
+follow_contacts(void *arg)
+{
+    struct token_source *source = arg;
+    do
+        root_news_look(&source->news, &source->node->replicas.access);
+    while (skein_sleep(housekeeping_deadline(ROOT_LOOK_NS)) == 0);
+}
+
 static int64_t
 open_cache(void *arg)
 {
@@ -141,7 +159,7 @@ close_cache(void *arg)
     return 0;
 }
 
-void
+int
 token_source_start(struct skein_node *node)
 {
     struct token_source *source = mem_zalloc(sizeof *source);
@@ -152,6 +170,7 @@ token_source_start(struct skein_node *node)
     partition_on_all(open_cache, source);
     node->tokens = source;
     partition_api_set_gate(node->machine.partitions, gate, node);
+    return skein_spawn(&node->scope, "token-contacts", follow_contacts, source, SKEIN_STACK_SMALL);
 }
 
 void

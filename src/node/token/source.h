@@ -5,6 +5,7 @@
 #include <stdatomic.h>
 
 #include "cluster/admin/root.h"
+#include "cluster/admin/root_news.h"
 
 /*
  * Checks of tokens (skein/token.h). The records are on shard 0, and each shard remembers the tokens
@@ -44,6 +45,7 @@ struct token_source {
     uint64_t version;              /* root_access_version, when the lease was last extended */
     uint64_t mark, marked_version; /* a checksum of the records of that root_access_version */
     struct skein_waitq changed;
+    struct root_news news;
 };
 
 enum token_need {
@@ -60,8 +62,8 @@ struct token_answer {
 
 /* token_source_start - set node->tokens, once the node's replicas are open. token_source_stop ends
  * all that depends on a token, after the node's calls were cancelled. Both run on shard 0 and
- * suspend. The second does nothing without the first. */
-void token_source_start(struct skein_node *node);
+ * suspend. The second does nothing without the first. **Returns** as skein_spawn. */
+int token_source_start(struct skein_node *node) SKEIN_MUST_CHECK;
 void token_source_stop(struct skein_node *node);
 
 /* token_source_look_up - get a token's record, from any shard. **Returns** 0; -EACCES if it is
