@@ -546,7 +546,9 @@ struct skein_sim_program {
  *
  * It silently repeats each failure and a sample of the passing seeds, and a seed fails if the
  * traces differ, or if LeakSanitizer finds a leak. A seed in which one turn takes 10 s of processor
- * time is stopped, with a backtrace.
+ * time is stopped, with a backtrace. With random faults and no time_ns_max, a seed also fails if
+ * the faults have been over for a minute, and it has since used 10 s of processor time and four
+ * times as much as before.
  * **Returns** the exit status: 0 if all seeds have passed, 1 if one has failed, 64 for a mistake in
  * the flags or the options, and 71 if no process could be started.
  */

@@ -3,6 +3,7 @@
 
 #include <signal.h>
 #include <sys/time.h>
+#include <time.h>
 
 #include "core/sched/stall.h"
 #include "core/stack/symbol.h"
@@ -71,6 +72,23 @@ sim_loop_watch(struct sim_loop *loop, uint32_t turn_seconds_max)
     action.sa_sigaction = on_tick;
     sigaction(SIGVTALRM, &action, NULL);
     setitimer(ITIMER_VIRTUAL, &(struct itimerval){{1}, {1}}, NULL);
+}
+
+uint64_t
+sim_loop_cpu_ns(void)
+{
+    struct timespec used;
+    clock_gettime(CLOCK_PROCESS_CPUTIME_ID, &used);
+    return (uint64_t)used.tv_sec * SECOND_NS + (uint64_t)used.tv_nsec;
+}
+
+bool
+sim_loop_gives_up(uint64_t now_ns, uint64_t cpu_ns_max)
+{
+    struct sim_loop *loop = watch.loop;
+    if (loop && !loop->is_repetition && sim_loop_cpu_ns() >= cpu_ns_max)
+        loop->given_up_ns = now_ns;
+    return loop && loop->given_up_ns == now_ns;
 }
 
 void

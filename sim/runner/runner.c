@@ -246,6 +246,8 @@ repeat(struct pool *pool, struct child *first)
     again.recording = first->recording;
     first->recording = NULL;
     again.recording->is_repeating = true;
+    again.shared->loop.is_repetition = true;
+    again.shared->loop.given_up_ns = first->shared->loop.given_up_ns;
     if (child_start(runner, &again) == 0 && await_any(&again, 1) == 0 && !again.was_killed)
         sim_repeat_compare(again.recording, job, &again.job);
     if (job->status != 0 && again.job.status == job->status && !job->difference[0] &&

@@ -5,8 +5,10 @@
 #include <stdarg.h>
 #include <string.h>
 
+#include "base/amount.h"
 #include "base/options.h"
 #include "base/usage.h"
+#include "sim/runner/loop.h"
 #include "sim/world/disk.h"
 #include "sim/world/net/net.h"
 #include "sim/world/raft_judge.h"
@@ -14,6 +16,13 @@
 #define UNEXCUSED_EXIT_COUNT 3
 
 #define EVENTS_PER_SECOND_MAX 200000
+
+/* A workload that retries for ever could take minutes of processor time to reach the default limit.
+ * So once the faults have been over for a minute, it fails if it has since used ten seconds, and
+ * several times as much as during the faults. */
+#define OVERTIME_NS_MIN (60 * SECOND_NS)
+#define OVERTIME_CPU_NS_MIN (10 * SECOND_NS)
+#define OVERTIME_CPU_FACTOR 4
 
 _Static_assert(SKEIN_SIM_SHARDS_MAX == SIM_SHARD_MAX, "what a host can have");
 
@@ -406,6 +415,34 @@ draw_shard_count(const struct skein_sim_options *options)
     return options->faults ? (uint32_t)prng_range(&random, 1, SKEIN_SIM_SHARDS_MAX) : 1;
 }
 
+/* Runs the world until it has a verdict. The steps do not change the order of its events. */
+static void
+run_world(struct skein_sim *sim, bool may_give_up)
+{
+    struct sim_world *world = &sim->world;
+    uint64_t calm_ns = SIM_TIME_START + sim->options.faults_ns;
+    uint64_t end_ns = SIM_TIME_START + sim->options.time_ns_max;
+    uint64_t begun_cpu_ns = sim_loop_cpu_ns();
+    bool within = sim_world_run(world, may_give_up ? calm_ns : end_ns), gives_up = false;
+    uint64_t calm_cpu_ns = sim_loop_cpu_ns();
+    uint64_t cpu_ns_max =
+        calm_cpu_ns +
+        amount_max(OVERTIME_CPU_NS_MIN, OVERTIME_CPU_FACTOR * (calm_cpu_ns - begun_cpu_ns));
+    while (within && !sim->failed && !sim->done && !gives_up && world->now_ns < end_ns) {
+        within = sim_world_run(world, amount_min(end_ns, world->now_ns + SECOND_NS));
+        gives_up = world->now_ns >= calm_ns + OVERTIME_NS_MIN && !sim->done &&
+                   sim_loop_gives_up(world->now_ns, cpu_ns_max);
+    }
+    if (sim->failed || sim->done)
+        return;
+    sim->result.verdict = SKEIN_SIM_LIVENESS;
+    snprintf(sim->result.why, sizeof(sim->result.why), "%s after %" PRIu64 " simulated seconds%s",
+             within ? "the workload has not ended" : "the run loops without making progress",
+             (uint64_t)((world->now_ns - SIM_TIME_START) / SECOND_NS),
+             gives_up ? ", and has used up its processor time; if it needs longer, set time_ns_max"
+                      : "");
+}
+
 int
 skein_sim_run(const struct skein_sim_options *options, struct skein_sim_result *out_result)
 {
@@ -456,14 +493,7 @@ skein_sim_run_with(const struct skein_sim_options *options, const struct skein_s
     struct sim_placeholders placeholders;
     sim_placeholders_open(&placeholders);
     open_world(&sim);
-    bool within = sim_world_run(&sim.world, SIM_TIME_START + sim.options.time_ns_max);
-    if (!sim.failed && !sim.done) {
-        sim.result.verdict = SKEIN_SIM_LIVENESS;
-        snprintf(sim.result.why, sizeof(sim.result.why),
-                 within ? "the workload has not ended after %llu simulated seconds"
-                        : "the run loops without making progress after %llu simulated seconds",
-                 (unsigned long long)(sim.world.now_ns - SIM_TIME_START) / SECOND_NS);
-    }
+    run_world(&sim, options->time_ns_max == 0 && sim.options.faults != 0);
     explain_exits(&sim);
     explain_programs(&sim);
     explain_loopback(&sim);

@@ -23,9 +23,12 @@ if not link_static
     workdir: meson.current_build_dir(), suite: ['unit', 'unsanitized'], timeout: 120)
   if have_tls and have_msg and jansson.found()
     tally = shared_module('tally', 'tally.c', name_prefix: '', dependencies: skein_dep)
-    test('sim/service', executable('sim_service_test', 'service_test.c', include_directories: inc,
-        dependencies: [skein_sim_dep, cmocka]), depends: [tally, libskein_files],
+    sim_service_test = executable('sim_service_test', 'service_test.c', include_directories: inc,
+      dependencies: [skein_sim_dep, cmocka])
+    test('sim/service', sim_service_test, depends: [tally, libskein_files],
       workdir: meson.current_build_dir(), suite: ['unit', 'unsanitized'], timeout: 300)
+    test('sim/service_endless', sim_service_test, args: 'slow', depends: [tally, libskein_files],
+      workdir: meson.current_build_dir(), suite: ['full', 'unsanitized'], timeout: 600)
   endif
   if have_http2 and have_cluster
     test('sim/examples', find_program('examples_test.sh'), args: meson.project_build_root(),

@@ -196,6 +196,79 @@ a_cluster_has_keys_and_can_be_managed(void **state)
     assert_string_equal(run(manage), "");
 }
 
+static void
+sleep_ms(uint64_t ms)
+{
+    (void)!skein_sleep(skein_deadline_in(ms * SKEIN_MS));
+}
+
+static void
+set_link(uint32_t one, uint32_t other, void (*set)(struct skein_sim *, uint32_t, uint32_t))
+{
+    set(sim, one, other);
+    set(sim, other, one);
+}
+
+static void
+create_operators_token(char out_token[256], char out_id_json[64])
+{
+    const char *answer;
+    char id[32] = "";
+    CHECK(skein_sim_manage(sim, "create-token", "{\"name\":\"ci\",\"role\":\"admin\"}", &answer) ==
+          0);
+    CHECK(sscanf(strstr(answer, "\"token\":"), "\"token\":\"%255[^\"]", out_token) == 1);
+    CHECK(sscanf(strstr(answer, "\"id\":"), "\"id\":\"%31[^\"]", id) == 1);
+    snprintf(out_id_json, 64, "{\"id\":\"%s\"}", id);
+}
+
+/* Returns the counter as @node has it, or -1 after a refusal. */
+static long
+read_stale(uint32_t node, char name, const char *token)
+{
+    char url[64];
+    struct skein_http_request request = {"POST", url, NULL, 0, token, strlen(token)};
+    snprintf(url, sizeof(url), "https://node%u:7001/stale/%c", node, name);
+    return skein_sim_fetch(&request, text, sizeof(text)) == 200 ? strtol(text, NULL, 10) : -1;
+}
+
+/* The node returns only to a peer that leads partitions, but not the root. */
+static void
+revoke_during_an_outage(void)
+{
+    char revoked[256], kept[256], id_json[64];
+    const char *answer;
+    create_operators_token(kept, id_json);
+    create_operators_token(revoked, id_json);
+    sleep_ms(15000); /* for the splits */
+    CHECK(skein_sim_manage(sim, "get-cluster", NULL, &answer) == 0);
+    uint32_t leader = (uint32_t)strtol(strstr(answer, "\"leader\":") + 9, NULL, 10);
+    uint32_t node = leader % 3 + 1, peer = node % 3 + 1;
+    set_link(node, leader, skein_sim_cut);
+    set_link(node, peer, skein_sim_cut);
+    CHECK(skein_sim_manage(sim, "revoke-token", id_json, NULL) == 0);
+    sleep_ms(8000);
+    for (char name[] = "a"; name[0] <= 'd'; name[0]++)
+        (void)ask("POST", name);
+    while (read_stale(node, 'a', kept) < 0) /* a node without a majority still serves them */
+        continue;
+    set_link(node, peer, skein_sim_heal);
+    char name = 'a';
+    for (uint64_t end_ns = skein_deadline_in(3 * SKEIN_SECOND); skein_now_ns() < end_ns;) {
+        CHECK(read_stale(node, name, revoked) < 1);
+        name = name == 'd' ? 'a' : (char)(name + 1);
+    }
+    set_link(node, leader, skein_sim_heal);
+    while (read_stale(node, 'a', kept) < 1)
+        continue;
+}
+
+static void
+a_partition_gives_a_revoked_token_no_new_data(void **state)
+{
+    setup.cluster = "./tally.so --partitions 4";
+    assert_string_equal(run(revoke_during_an_outage), "");
+}
+
 /* Each write has its own label, so that the story shows which have been applied. */
 static void
 count_for(uint64_t ns)
@@ -375,6 +448,32 @@ a_failure_ends_with_its_story(void **state)
 }
 
 static void
+ask_for_ever(void *unused)
+{
+    while (!skein_cancelled())
+        (void)ask_once("GET", "j7", "");
+}
+
+static void
+keep_asking(void)
+{
+    for (int i = 0; i < 3; i++)
+        CHECK(skein_spawn(skein_shard_scope(), "ask", ask_for_ever, NULL, SKEIN_STACK_LARGE) == 0);
+    ask_for_ever(NULL);
+}
+
+static void
+a_busy_workload_that_never_ends_fails_soon(void **state)
+{
+    options.faults = SKEIN_SIM_FAULTS_USUAL;
+    options.time_ns_max = 0;
+    assert_int_equal(run_main(keep_asking, "--seeds=2", "--first"), 1);
+    expect_lines(1, "FAILED: the workload has not ended", "set time_ns_max");
+    expect_lines(0, "not deterministic", "");
+    expect_lines(1, "the story ends with:", "");
+}
+
+static void
 a_story_is_filtered_and_changes_nothing(void **state)
 {
     char passed[80];
@@ -400,11 +499,15 @@ main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         TEST(a_bad_cluster_is_explained),
         TEST(a_cluster_has_keys_and_can_be_managed),
+        TEST(a_partition_gives_a_revoked_token_no_new_data),
         TEST(events_are_read_and_resumed),
         TEST(a_failure_ends_with_its_story),
         TEST(a_story_is_filtered_and_changes_nothing),
         TEST(a_restore_survives_faults_and_each_command_is_told_once),
     };
+    const struct CMUnitTest slow_tests[] = {TEST(a_busy_workload_that_never_ends_fails_soon)};
+    if (argc == 2 && strcmp(argv[1], "slow") == 0)
+        return cmocka_run_group_tests(slow_tests, NULL, NULL);
     if (argc == 1)
         return cmocka_run_group_tests(tests, NULL, NULL);
     prepare(NULL);
