@@ -38,9 +38,6 @@ executable('bench_overload', 'overload.c', 'overload_client.c', 'overload_server
 executable('bench_file', 'file.c', include_directories: inc, dependencies: core, build_by_default: false)
 executable('bench_wal_log', 'wal_log.c', include_directories: inc, dependencies: [disk, core],
   build_by_default: false)
-if have_tls
-  executable('bench_tls', 'tls.c', dependencies: tls, build_by_default: false)
-endif
 if have_msg
   foreach name, libraries : {'bare': [], 'skein': [msg],
       'zmq': [dependency('libzmq', required: false, disabler: true)],
@@ -59,6 +56,26 @@ endif
 executable('bench_proxy_bare', 'proxy_bare.c', build_by_default: false)
 executable('bench_gossip', 'gossip.c', dependencies: [gossip_net, gossip, cc.find_library('m')],
   build_by_default: false)
-if have_redis
-  executable('bench_db', 'db.c', dependencies: db, build_by_default: false)
+
+# A program of `bench/run wide` is left out if a library of its peers is missing.
+if have_tls and have_msg and have_redis and db_drivers.length() == 3
+  executable('bench_wide_web', 'wide/web.c', dependencies: [telemetry, rpc], build_by_default: false)
+  foreach source, needs : {
+      'db.c': [[db], []],
+      'runtime.c': [[quic], []],
+      'msg.c': [[msg], ['libzmq']],
+      'clients.c': [[db, rpc], ['hiredis', 'libcurl']],
+      'json.cc': [[core, jansson], ['simdjson', 'RapidJSON']],
+      'parts.cc': [[table, core], ['spdlog', 'prometheus-cpp-core', 'absl_btree']],
+    }
+    libraries = needs[0]
+    foreach name : needs[1]
+      libraries += dependency(name, method: 'pkg-config', include_type: 'system', required: false, disabler: true)
+    endforeach
+    if source.endswith('.c') or add_languages('cpp', native: false, required: false)
+      executable('bench_wide_' + fs.stem(source), 'wide/turns.c', 'wide' / source, include_directories: inc,
+        dependencies: libraries, cpp_args: ['-g0', '-Wno-missing-field-initializers'],
+        override_options: ['cpp_std=c++17'], build_by_default: false)
+    endif
+  endforeach
 endif

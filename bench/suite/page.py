@@ -14,7 +14,7 @@ from .session import MARGIN_MAX, Failed, Result, estimate, is_tie, margin
 PAGE, PLOT = "docs/performance.md", "docs/performance.svg"
 # The sections of `bench/run page`. The page has the first paragraph and the first table of each.
 SECTIONS = ["valkey", "secure-setup", "applications", "memory", "etcd", "failover", "home-line", "rust",
-            "fibers", "threads", "feed", "http"]
+            "fibers", "threads", "feed", "http", "wide"]
 BLOCK = re.compile(r"<!-- bench: (\S+) -->\n\n(.*?)\n\n<!-- end -->", re.DOTALL)
 AHEAD, BEHIND, TIE, INK = "#1b7f79", "#c2603f", "#9aa1ad", "#2c3340"
 ROW_HEIGHT, LABEL_WIDTH, PLOT_WIDTH, VALUE_WIDTH = 22, 370, 420, 110

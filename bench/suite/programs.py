@@ -108,26 +108,6 @@ def splice(session: Session) -> None:
         rows.append([f"{int(size):,}", first, second])
 
 
-def tls(session: Session) -> None:
-    """One process sends to another, each pinned to a core. A Skein TLS stream is compared with GnuTLS
-    on bare blocking sockets, with {cipher}."""
-    text = output(session.program("bench/bench_tls"), math.ceil(256 * session.form.scale))
-    rows = session.table("size of a write", "Skein, GB/s", "bare GnuTLS, GB/s", "ratio")
-    for size, cipher, *figures in matches(r"(\d+ KiB) writes, (\S+):  Skein (\S+) .* bare (\S+) .* ratio (\S+)", text):
-        rows.append([size, *figures])
-        session.result.values["cipher"] = cipher
-
-
-def databases(session: Session) -> None:
-    """Each client has one thread, and shares the cores with PostgreSQL or Redis. CPU is the client's,
-    for each operation."""
-    text = output(ROOT / "bench/db", env={"BUILD": str(session.build), "DB_REPEATS": str(session.form.long_repeats),
-                                         "DB_SECONDS": str(max(int(session.form.seconds), 1)), "TMPDIR": "/tmp"})
-    rows = session.table("client", "per second", "CPU us")
-    for name, rate, cost in matches(r"^(.*?) +(\d+) +\d+-\d+ +(\S+)$", text):
-        rows.append([name, number(float(rate)), number(float(cost))])
-
-
 def generator(session: Session) -> None:
     """The generator sends SET with 256 bytes to Redis over 50 connections, and each has one core. The
     open loop gets the rate that redis-benchmark reached. In the second table Redis is frozen for 1 s

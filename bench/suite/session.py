@@ -70,6 +70,7 @@ class Session:
     valkey: str | None
     result: Result = field(default_factory=Result)
     data_mb: int = 0  # 0: the form decides
+    rows: str = ""  # a pattern for the rows of the section `wide`
     finished: dict[str, str] = field(default_factory=dict)  # the paths of targets that need no building
 
     def program(self, target: str) -> str:
