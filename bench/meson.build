@@ -58,7 +58,7 @@ executable('bench_gossip', 'gossip.c', dependencies: [gossip_net, gossip, cc.fin
   build_by_default: false)
 
 # A program of `bench/run wide` is left out if a library of its peers is missing.
-if have_tls and have_msg and have_redis and db_drivers.length() == 3
+if have_tls and have_http2 and have_msg and have_redis and db_drivers.length() == 3
   executable('bench_wide_web', 'wide/web.c', dependencies: [telemetry, rpc], build_by_default: false)
   foreach source, needs : {
       'db.c': [[db], []],
