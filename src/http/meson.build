@@ -21,7 +21,7 @@ http_sources += files('form/cookie.c', 'form/multipart.c', 'form/multipart_write
   'form/remote.c', 'form/values.c')
 http_sources += files('blame.c', 'front/clients.c', 'server/value.c')
 http_sources += files('dashboard/dashboard.c', 'form/save.c', 'server/hooks.c', 'server/probes.c',
-  'server/events.c')
+  'server/events.c', 'server/park.c')
 http_sources += custom_target('dashboard-assets', output: 'dashboard_assets.h', capture: true,
   input: ['dashboard/service.html', 'dashboard/service.js', 'dashboard/dashboard.css',
     'dashboard/view.js', 'dashboard/icon.svg'],

@@ -26,6 +26,7 @@ struct skein_listener {
     struct skein_service *service;
     struct skein_listener_options options; /* the port filled in by the first shard */
     struct skein_socket_option socket_options[OPTION_COUNT_MAX + 1];
+    listener_serve_fn *serve_lasting; /* NULL: the options have the handler */
     unsigned count;
     bool claimed;              /* the port, by the first shard */
     struct board_cell *live;   /* connections each shard serves */
@@ -62,7 +63,7 @@ static const struct skein_metric rows[] = {
      SKEIN_COUNTER, SKEIN_FIELD(struct front, acceptor.pause_count)},
 };
 
-struct connection {
+struct listener_place {
     struct front *front;
     int handle;
     struct skein_addr peer;
@@ -97,12 +98,27 @@ publish(struct front *front)
 
 /* ---- serving ---- */
 
+void
+listener_release(struct listener_place *place)
+{
+    struct front *front = place->front;
+    mem_free(place);
+    front->stats.live_count--;
+    publish(front);
+    skein_acceptor_release(&front->acceptor);
+}
+
 static void
 serve(void *arg)
 {
-    struct connection *connection = arg;
+    struct listener_place *connection = arg;
     struct front *front = connection->front;
     const struct skein_listener_options *options = &front->listener->options;
+    if (front->listener->serve_lasting) {
+        front->listener->serve_lasting(options->arg, skein_stream_from_socket(connection->handle),
+                                       &connection->peer, connection);
+        return;
+    }
     if (options->serve_stream) {
         options->serve_stream(options->arg, skein_stream_from_socket(connection->handle),
                               &connection->peer);
@@ -110,20 +126,17 @@ serve(void *arg)
         options->serve(options->arg, connection->handle, &connection->peer);
         (void)skein_close(connection->handle);
     }
-    mem_free(connection);
-    front->stats.live_count--;
-    publish(front);
-    skein_acceptor_release(&front->acceptor);
+    listener_release(connection);
 }
 
 /* Does not suspend. **Returns** 0; -SKEIN_EAGAIN, -ENOMEM: the handle is still the caller's. */
 static int
 begin_serving(struct front *front, int handle, const struct skein_addr *peer)
 {
-    struct connection *connection = mem_try_alloc(sizeof(*connection));
+    struct listener_place *connection = mem_try_alloc(sizeof(*connection));
     if (!connection)
         return -SKEIN_ENOMEM;
-    *connection = (struct connection){front, handle, *peer};
+    *connection = (struct listener_place){front, handle, *peer};
     int rc = fiber_admit(front->serving, "connection", serve, connection,
                          front->listener->options.stack);
     if (rc < 0) {
@@ -381,16 +394,10 @@ explain_failure(const struct skein_listener_options *options, int rc,
                     skein_net_format(&options->endpoint, text), skein_error_text(rc));
 }
 
-int
-skein_listener_start_why(struct skein_listener **out_listener,
-                         const struct skein_listener_options *options,
-                         char out_why[SKEIN_WHY_BYTES_MAX])
+static int
+start(struct skein_listener **out_listener, const struct skein_listener_options *options,
+      listener_serve_fn *serve_lasting, char out_why[SKEIN_WHY_BYTES_MAX])
 {
-    OPTIONS_CHECK(listener_options, options, out_why);
-    USAGE_REQUIRE((options->serve != NULL) != (options->serve_stream != NULL),
-                  "the options need one handler; set either `serve` or `serve_stream`");
-    USAGE_REQUIRE(options->option_count >= 0,
-                  "`option_count` is negative; set it to the number of options");
     if (options->endpoint.is_unix)
         return why_fail(out_why, -SKEIN_EINVALID,
                         "a listener takes a TCP address; for a Unix socket, use skein_net_listen");
@@ -401,6 +408,7 @@ skein_listener_start_why(struct skein_listener **out_listener,
     OBJECT_OPEN(listener);
     listener->count = skein_shard_count();
     listener->options = *options;
+    listener->serve_lasting = serve_lasting;
     if (listener->options.backlog == 0)
         listener->options.backlog = BACKLOG_DEFAULT;
     if (listener->options.live_count_max == 0)
@@ -423,6 +431,27 @@ skein_listener_start_why(struct skein_listener **out_listener,
     }
     *out_listener = listener;
     return 0;
+}
+
+int
+skein_listener_start_why(struct skein_listener **out_listener,
+                         const struct skein_listener_options *options,
+                         char out_why[SKEIN_WHY_BYTES_MAX])
+{
+    OPTIONS_CHECK(listener_options, options, out_why);
+    USAGE_REQUIRE((options->serve != NULL) != (options->serve_stream != NULL),
+                  "the options need one handler; set either `serve` or `serve_stream`");
+    USAGE_REQUIRE(options->option_count >= 0,
+                  "`option_count` is negative; set it to the number of options");
+    return start(out_listener, options, NULL, out_why);
+}
+
+int
+listener_start_lasting(struct skein_listener **out_listener,
+                       const struct skein_listener_options *options,
+                       listener_serve_fn *serve_lasting)
+{
+    return start(out_listener, options, serve_lasting, NULL);
 }
 
 uint16_t

@@ -2,6 +2,7 @@
 /* Goal: both sides notice a vanished peer and keep a quiet one, within gRPC's ping policy; old
  * connections are replaced; and WebSockets are told to go away. */
 #include "skein/file.h"
+#include "skein/tls.h"
 #include "skein/websocket.h"
 #include "tests/http/fixture.h"
 
@@ -324,6 +325,101 @@ stop_server(void *arg)
 }
 
 static void
+count_connection_fiber(void *count, const struct skein_fiber_info *info)
+{
+    *(unsigned *)count += strcmp(info->name, "http-connection") == 0;
+}
+
+static bool
+connections_have_fibers(void)
+{
+    unsigned count = 0;
+    skein_fibers_visit(count_connection_fiber, &count);
+    return count > 0;
+}
+
+static void
+send_and_expect_hello(struct skein_stream *stream, const char *text)
+{
+    char answer[512] = "";
+    EXPECT(skein_stream_write(stream, text, strlen(text), soon()) == 0);
+    for (size_t count = 0; !strstr(answer, "hello");) {
+        ssize_t n = skein_stream_read(stream, answer + count, sizeof(answer) - 1 - count, soon());
+        REQUIRE(n > 0);
+        count += (size_t)n;
+    }
+}
+
+#define HELLO_REQUEST "GET / HTTP/1.1\r\nHost: a\r\n\r\n"
+
+static struct skein_stream *
+connect_and_idle(void)
+{
+    struct skein_stream *stream = rig_connect("");
+    send_and_expect_hello(stream, HELLO_REQUEST);
+    (void)skein_sleep(skein_deadline_in(5 * SECOND_NS));
+    EXPECT(!connections_have_fibers());
+    return stream;
+}
+
+/* A connection that waits without a fiber is served, timed out, replaced and drained as usual. */
+static void
+idle_without_a_fiber(void)
+{
+    rig.server_options.idle_ns = 20 * SECOND_NS;
+    rig.server_options.connection_count_max = 2;
+    rig_start();
+    struct skein_stream *first = connect_and_idle(), *second = connect_and_idle();
+    uint64_t second_ns = skein_now_ns();
+    send_and_expect_hello(first, HELLO_REQUEST);
+    uint64_t first_ns = skein_now_ns();
+    EXPECT_TEXT(rig_read_all(second), "");
+    expect_elapsed(second_ns, 14, 16);
+    EXPECT_TEXT(rig_read_all(first), "");
+    expect_elapsed(first_ns, 19, 21);
+
+    first = connect_and_idle();
+    second = connect_and_idle();
+    uint64_t begun_ns = skein_now_ns();
+    struct skein_stream *newcomer = rig_connect("");
+    send_and_expect_hello(newcomer, HELLO_REQUEST);
+    EXPECT_TEXT(rig_read_all(first), "");
+    skein_stream_close(newcomer);
+    rig_spawn(stop_server, NULL);
+    EXPECT_TEXT(rig_read_all(second), "");
+    skein_scope_join(&rig.fibers);
+    expect_elapsed(begun_ns, 0, 1);
+}
+
+static void
+idle_with_tls(void)
+{
+    rig.transport = TLS;
+    rig_start();
+    FINISH(rig_fetch("GET", "/", NULL, NULL), 200, "hello");
+    WAIT_UNTIL(!connections_have_fibers());
+    FINISH(rig_fetch("POST", "/echo", NULL, "again"), 200, "again");
+    struct skein_tls_stats stats;
+    skein_tls_stats_read(skein_http_server_tls(rig.server), &stats);
+    EXPECT(stats.handshake_count == 1);
+}
+
+/* The head of a WebSocket's request moves to a buffer of its own size, which later requests use if
+ * the handler does not upgrade. */
+static void
+websocket_that_is_not_accepted(void)
+{
+    char text[6000];
+    rig_start();
+    struct skein_stream *stream = rig_connect("");
+    send_and_expect_hello(stream, "GET /?websocket HTTP/1.1\r\nHost: a\r\n\r\nGET / HT");
+    snprintf(text, sizeof(text), "TP/1.1\r\nHost: a\r\nA: %05000d\r\n\r\n", 0);
+    send_and_expect_hello(stream, text);
+    send_and_expect_hello(stream, HELLO_REQUEST);
+    skein_stream_close(stream);
+}
+
+static void
 websockets_at_a_stop(void)
 {
     rig_route("GET", "/ws", slow_echo);
@@ -489,6 +585,9 @@ main(int argc, char **argv)
         {"age_on_the_server", age_on_the_server, IN_SIMULATOR},
         {"age_on_the_client", age_on_the_client, IN_SIMULATOR},
         {"grace_after_the_age", grace_after_the_age, ONLY_H2 | IN_SIMULATOR},
+        {"idle_without_a_fiber", idle_without_a_fiber, ONLY_H1 | IN_SIMULATOR},
+        {"idle_with_tls", idle_with_tls, ONLY_H1 | ON_KERNEL | NEEDS_TLS},
+        {"websocket_that_is_not_accepted", websocket_that_is_not_accepted, ONLY_H1},
         {"websockets_at_a_stop", websockets_at_a_stop, ONLY_H1 | IN_SIMULATOR},
         {"websocket_that_stays", websocket_that_stays, ONLY_H1 | IN_SIMULATOR},
         {"websocket_age", websocket_age, ONLY_H1 | IN_SIMULATOR},

@@ -213,6 +213,30 @@ def the_second_port_outlasts_a_full_first_one(box):
     box.await_exit("app")
 
 
+def idle_connections_keep_their_places_on_all_shards(box: Sandbox) -> None:
+    def total(metric: str) -> int:
+        text = ask_port(box, 1, "/metrics").body.decode()
+        return sum(int(value) for value in re.findall(rf"^{metric}(?:{{.*}})? (\d+)$", text, re.M))
+
+    def ask_on(connections: list[http.client.HTTPConnection]) -> None:
+        for connection in connections:
+            connection.request("GET", "/healthz")
+            response = connection.getresponse()
+            assert response.status == 200 and response.read()
+
+    process = start(box, "--admin-listen", f"127.0.0.1:{box.base + 1}")
+    crowd = [http.client.HTTPConnection("127.0.0.1", box.base, PATIENCE) for _ in range(100)]
+    ask_on(crowd)
+    until(lambda: total("skein_fibers") < len(crowd), "idle connections give up their fibers")
+    assert total("skein_listener_connections") == len(crowd)
+    ask_on(crowd[:50])
+    for connection in crowd[25:75]:
+        connection.close()
+    until(lambda: total("skein_listener_connections") == 50, "closed connections give up their places")
+    process.terminate()
+    box.await_exit("app")
+
+
 def the_second_port_answers_without_descriptors(box):
     box.spawn("app", ["prlimit", "--nofile=64", *command(box, "--admin-listen", f"127.0.0.1:{box.base + 1}", "--shards=2")])
     box.logged("app", "main listening")
@@ -279,5 +303,6 @@ run_cases([help_and_bad_options, failed_starts, a_signal_ends_a_start_that_hangs
            uploads_are_whole_or_absent, a_request_in_flight_ends_before_the_hooks, the_drain_has_a_limit,
            it_serves_but_is_not_ready_during_the_delay, all_ports_agree_on_readiness, grpc_health_follows_readiness,
            the_second_port_outlasts_a_full_first_one, the_second_port_answers_without_descriptors,
+           idle_connections_keep_their_places_on_all_shards,
            it_outlives_the_reader_of_its_log, the_metrics_of_the_last_requests_are_exported,
            the_access_log_has_the_client_and_the_trace], sys.argv[2:], Sandbox)

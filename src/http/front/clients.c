@@ -17,7 +17,7 @@
 #define TOUCHED_STACK_BYTES (UINT64_C(16) << 10)
 /* What nghttp2 and a handler keep for a request in small allocations. */
 #define REQUEST_STATE_BYTES (UINT64_C(4) << 10)
-/* The kernel's socket. An idle connection's input buffer is on its stack. */
+/* The kernel's socket. A connection is charged for its stack even while it is parked. */
 #define CONNECTION_STATE_BYTES (UINT64_C(4) << 10)
 /* nghttp2's session and its buffers. */
 #define HTTP2_STATE_BYTES (UINT64_C(60) << 10)
@@ -85,7 +85,10 @@ static void
 evict(struct http_conn *conn)
 {
     http_clients_leave(conn);
-    fiber_cancel(conn->share.fiber);
+    if (conn->share.fiber)
+        fiber_cancel(conn->share.fiber);
+    else if (conn->give_way)
+        conn->give_way(conn->drain_arg);
 }
 
 static void
@@ -173,7 +176,6 @@ http_clients_enter(struct http_conn *conn, const struct skein_addr *peer)
     clients->connection_count++;
     conn->share.fiber = skein_fiber_self();
     conn->share.standing = HTTP_SETTLED;
-    conn->share.is_accepted = peer != NULL;
     conn->share.idle_since_ns = SKEIN_NEVER;
     check_standing(conn);
     net_guard_enter(&clients->strangers, &conn->share.stranger, net_guard_host(peer));

@@ -43,7 +43,7 @@ struct http_client_share {
     enum http_standing standing;
     uint32_t request_count; /* counted only while it is provisional */
     struct skein_list idle_link;
-    struct skein_fiber *fiber;
+    struct skein_fiber *fiber; /* NULL while the connection is parked */
     struct net_guard_entry stranger;
     bool is_http2;
     bool is_accepted; /* by the server's listener, and not handed over by the program */

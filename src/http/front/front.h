@@ -2,6 +2,7 @@
 #ifndef HTTP_FRONT_H
 #define HTTP_FRONT_H
 
+#include "core/io/poll_set.h"
 #include "http/exchange.h"
 #include "http/front/blocks.h"
 #include "http/front/clients.h"
@@ -25,6 +26,22 @@ struct http_proxy_client {
     struct skein_http_client *client;
 };
 
+/* The idle connections that wait without a fiber (server/park.c). */
+struct http_parked {
+    struct poll_set set;
+    struct skein_list waiting; /* those that have not been woken, the longest idle first */
+    struct skein_waitq changed;
+    uint32_t count;
+    bool has_keeper;
+};
+
+/* One connection's part of that. */
+struct http_parking {
+    struct poll_entry *entry; /* NULL unless it is parked */
+    struct skein_list link;
+    struct skein_group *group; /* of its fiber */
+};
+
 struct http_front {
     struct skein_http_server *server;
     const struct skein_http_server_options *options;
@@ -38,6 +55,7 @@ struct http_front {
     struct skein_abort stop;     /* cancels the fibers of all connections */
     struct skein_scope accepted; /* the fibers of connections that no skein_listener serves */
     uint32_t accepted_count;
+    struct http_parked parked;
     bool draining;
     char date[HTTP_DATE_BYTES + 1];
     uint64_t date_until_ns;
@@ -67,6 +85,8 @@ struct http_conn {
     struct skein_endpoint peer;
     /* Ends a connection that is idle. It gets `drain_arg`. Does not suspend; may be NULL. */
     void (*give_way)(void *arg);
+    struct http_parking parking;
+    struct listener_place *place; /* NULL unless a skein_listener has accepted it */
 };
 
 /* http_front_adopt - attach the new exchange @x to the server's connection @conn, and give it the

@@ -124,8 +124,10 @@ ssize_t h1_splice(struct skein_http_exchange *to, struct skein_http_exchange *fr
 /* ---- serve.c ---- */
 
 struct http_conn;
-/* h1_serve - serve requests until the connection ends; hands over to HTTP/2 after its preface. */
-void h1_serve(struct http_conn *conn);
+/* h1_serve - serve requests, or hand over to HTTP/2 after its preface. Returns false at the
+ * connection's end. If the server has accepted the connection itself, it returns true once that has
+ * been idle for a while, and the next call passes @was_idle. */
+bool h1_serve(struct http_conn *conn, bool was_idle);
 /* h1_drop_spares - free the exchanges that a shard keeps for reuse. */
 void h1_drop_spares(struct http_front *front);
 

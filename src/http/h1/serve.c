@@ -9,7 +9,7 @@
 #include "net/progress.h"
 #include "skein/timer.h"
 
-/* This buffer and the stack frames above it are all the memory of an idle connection. */
+/* The input buffer on the stack, which most heads fit. */
 #define SMALL_BYTES 4096
 /* An unread body up to this size is skipped, to keep the connection. */
 #define SKIP_BYTES_MAX 262144
@@ -24,6 +24,8 @@ struct serving {
     const struct skein_http_server_options *options;
     struct h1_exchange *h1; /* NULL while the connection is idle */
     bool idle, is_drained;
+    bool is_to_park;
+    bool may_park; /* it is the server's own connection, and has had a request in this call */
     struct skein_scope checking; /* has a fiber while stall_ns is not 0 */
     uint64_t stall_ns;
 };
@@ -248,7 +250,7 @@ skein_http_wait_gone(struct skein_http_exchange *x, uint64_t deadline_ns)
 }
 
 /* Waits for the next request. After a while it drops the pages that the handshake and the handlers
- * have left on the stack. */
+ * have left on the stack, and gives up if the connection can wait without a fiber. */
 static int
 wait_while_idle(struct serving *serving, uint64_t now_ns, uint64_t deadline_ns)
 {
@@ -257,7 +259,8 @@ wait_while_idle(struct serving *serving, uint64_t now_ns, uint64_t deadline_ns)
     if (rc != -SKEIN_ETIMEDOUT || deadline_ns <= trim_ns || serving->is_drained)
         return rc;
     fiber_trim_stack();
-    return h1_fill(&serving->wire, deadline_ns);
+    serving->is_to_park = serving->may_park && serving->wire.begin == serving->wire.end;
+    return serving->is_to_park ? rc : h1_fill(&serving->wire, deadline_ns);
 }
 
 static bool
@@ -274,6 +277,21 @@ head_idle_since(const struct serving *serving, uint64_t now_ns, uint64_t deadlin
     if (deadline_ns == 0)
         return now_ns;
     return http_min(now_ns, deadline_ns - serving->options->head_ns / 4 * 3);
+}
+
+/* Goes on with the wait of a connection that was parked, and returns whether input has come. A
+ * request that has just arrived is answered even if the connection is to end. */
+static bool
+finish_waiting(struct serving *serving)
+{
+    struct http_conn *conn = serving->conn;
+    bool ends = conn->front->draining || is_evicted(serving);
+    uint64_t deadline_ns = http_after(conn->share.idle_since_ns, serving->options->idle_ns);
+    serving->idle = true;
+    int rc = h1_fill(&serving->wire, ends ? 0 : deadline_ns);
+    serving->idle = false;
+    conn->share.idle_since_ns = SKEIN_NEVER;
+    return rc == 0;
 }
 
 /* Returns the length of the next head; -SKEIN_ECLOSED if no request has begun; another error. */
@@ -304,7 +322,8 @@ wait_for_head(struct serving *serving, bool first)
         uint64_t until_ns = deadline_ns ? deadline_ns : http_after(now_ns, options->idle_ns);
         int rc =
             serving->idle ? wait_while_idle(serving, now_ns, until_ns) : h1_fill(wire, until_ns);
-        serving->conn->share.idle_since_ns = SKEIN_NEVER;
+        if (!serving->is_to_park)
+            serving->conn->share.idle_since_ns = SKEIN_NEVER;
         bool idle = serving->idle;
         serving->idle = false;
         if (rc < 0)
@@ -465,8 +484,8 @@ is_bad_preface(const struct h1_conn *wire, ssize_t bytes)
     return false;
 }
 
-void
-h1_serve(struct http_conn *conn)
+bool
+h1_serve(struct http_conn *conn, bool was_idle)
 {
     char small[SMALL_BYTES];
     struct serving serving = {.conn = conn, .options = conn->front->options};
@@ -478,21 +497,22 @@ h1_serve(struct http_conn *conn)
     conn->relieve = relieve;
     conn->give_way = give_way;
     conn->drain_arg = &serving;
-    enum next next = NEXT_REQUEST;
-    for (bool first = true; next == NEXT_REQUEST; first = false) {
+    enum next next = was_idle && !finish_waiting(&serving) ? NEXT_CLOSE : NEXT_REQUEST;
+    for (bool first = !was_idle; next == NEXT_REQUEST; first = false) {
         ssize_t bytes = wait_for_head(&serving, first);
         if (first && serving.options->http2 && is_h2_preface(wire, bytes)) {
             conn->drain = conn->give_way = NULL;
             conn->relieve = NULL;
             h2_serve(conn, wire->data, wire->end);
             h1_conn_deinit(wire);
-            return;
+            return false;
         }
         if (first && serving.options->http2 && is_bad_preface(wire, bytes))
             bytes = -SKEIN_ECLOSED;
         int refusal = bytes < 0 ? refusal_of(wire, bytes) : 0;
         next = bytes < 0 && refusal == 0 ? NEXT_CLOSE
                                          : serve_request(&serving, (size_t)bytes, refusal);
+        serving.may_park = conn->share.is_accepted;
     }
     conn->drain = conn->give_way = NULL;
     conn->relieve = NULL;
@@ -501,6 +521,7 @@ h1_serve(struct http_conn *conn)
     int rc = release_exchange(&serving);
     h1_conn_deinit(wire);
     conn->stream = wire->stream;
-    if (rc == 0 && next != NEXT_DROP && !wire->broken)
+    if (rc == 0 && next != NEXT_DROP && !serving.is_to_park && !wire->broken)
         http_clients_linger(conn, next == NEXT_LINGER ? serving.options->write_ns : 0);
+    return serving.is_to_park;
 }

@@ -31,15 +31,15 @@ has_place(struct http_front *front)
 
 /* The listener accepts one connection beyond the limit, which waits here. */
 static void
-serve_listened(void *arg, struct skein_stream *stream, const struct skein_addr *peer)
+serve_listened(void *arg, struct skein_stream *stream, const struct skein_addr *peer,
+               struct listener_place *place)
 {
     struct skein_http_server *server = arg;
     struct http_front *front = http_front_of(server);
     while (!front->draining && !has_place(front) && !skein_cancelled())
         (void)!skein_wait(&front->conn_ended, skein_deadline_in(PLACE_GAP_NS));
     front->accepted_count++;
-    http_front_serve(front, stream, peer, server->tls != NULL);
-    front->accepted_count--;
+    http_serve_accepted(front, stream, peer, place);
 }
 
 static int
@@ -100,9 +100,7 @@ serve_accepted(void *arg)
     struct accepted accepted = *(struct accepted *)arg;
     struct http_front *front = http_front_of(accepted.server);
     mem_free(arg);
-    http_front_serve(front, skein_stream_from_socket(accepted.handle), &accepted.peer,
-                     accepted.server->tls != NULL);
-    front->accepted_count--;
+    http_serve_accepted(front, skein_stream_from_socket(accepted.handle), &accepted.peer, NULL);
 }
 
 /* Runs on the shard that is to serve the connection. */
@@ -211,11 +209,10 @@ listen_everywhere(struct skein_http_server *server)
         .backlog = BACKLOG,
         .live_count_max =
             (uint32_t)http_min((uint64_t)server->options.connection_count_max + 1, UINT32_MAX),
-        .serve_stream = serve_listened,
         .arg = server,
         .stack = server->options.stack,
     };
-    int rc = skein_listener_start_why(&server->listener, &options, NULL);
+    int rc = listener_start_lasting(&server->listener, &options, serve_listened);
     if (rc == 0)
         server->endpoint.addr.port = skein_listener_port(server->listener);
     return rc;

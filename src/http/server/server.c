@@ -12,6 +12,7 @@
 #include "http/h1/h1.h"
 #include "http/h2/h2.h"
 #include "http/server/main.h"
+#include "net/listener.h"
 #include "skein/http_client.h"
 #include "skein/log.h"
 #include "skein/timer.h"
@@ -39,29 +40,84 @@ shake_hands(struct http_conn *conn)
     return rc;
 }
 
-void
-http_front_serve(struct http_front *front, struct skein_stream *stream,
-                 const struct skein_addr *peer, bool secure)
+/* Returns whether the connection is idle, and not at its end. */
+static bool
+begin_serving(struct http_conn *conn, const struct skein_addr *peer)
 {
-    struct http_conn conn = {
-        .front = front, .stream = stream, .aged_ns = http_age_deadline(front->options->age_ns_max)};
+    bool is_secure = peer && conn->front->server->tls;
+    if (!http_clients_enter(conn, peer) || (is_secure && shake_hands(conn) < 0))
+        return false;
+    const char *protocol = skein_stream_protocol(conn->stream);
+    if (!conn->front->options->http2 || !protocol || strcmp(protocol, "h2") != 0)
+        return h1_serve(conn, false);
+    h2_serve(conn, NULL, 0);
+    return false;
+}
+
+/* Parks an idle connection, or else serves it further. Returns false once it has ended. */
+static bool
+park_or_serve(struct http_conn *conn)
+{
+    while (!http_park(conn))
+        if (!h1_serve(conn, true))
+            return false;
+    return true;
+}
+
+static void
+close_conn(struct http_conn *conn)
+{
+    struct http_front *front = conn->front;
+    http_clients_leave(conn);
+    skein_stream_close(conn->stream);
+    front->stats.connection_count--;
+    front->accepted_count -= conn->share.is_accepted;
+    if (conn->place)
+        listener_release(conn->place);
+    list_remove(&conn->link);
+    mem_free(conn);
+    skein_wake_all(&front->conn_ended);
+}
+
+void
+http_conn_resume(void *arg)
+{
+    struct http_conn *conn = arg;
     struct skein_abort_subscription stop = {0};
-    list_push_back(&front->conns, &conn.link);
+    conn->share.fiber = skein_fiber_self();
+    skein_abort_attach(&conn->front->stop, &stop);
+    if (!h1_serve(conn, true) || !park_or_serve(conn))
+        close_conn(conn);
+    skein_abort_unsubscribe(&stop);
+}
+
+/* @peer is NULL for a stream that the program has handed over. */
+static void
+serve(struct http_front *front, struct skein_stream *stream, const struct skein_addr *peer,
+      struct listener_place *place)
+{
+    struct http_conn *conn = mem_alloc(sizeof(*conn));
+    *conn = (struct http_conn){.front = front,
+                               .stream = stream,
+                               .aged_ns = http_age_deadline(front->options->age_ns_max),
+                               .share.is_accepted = peer != NULL,
+                               .parking.group = skein_group_self(),
+                               .place = place};
+    struct skein_abort_subscription stop = {0};
+    list_push_back(&front->conns, &conn->link);
     front->stats.connection_count++;
     skein_abort_attach(&front->stop, &stop);
-    if (http_clients_enter(&conn, peer) && (!secure || shake_hands(&conn) == 0)) {
-        const char *protocol = skein_stream_protocol(conn.stream);
-        if (front->options->http2 && protocol && strcmp(protocol, "h2") == 0)
-            h2_serve(&conn, NULL, 0);
-        else
-            h1_serve(&conn);
-    }
-    http_clients_leave(&conn);
-    skein_stream_close(conn.stream);
+    if (!begin_serving(conn, peer) || !park_or_serve(conn))
+        close_conn(conn);
     skein_abort_unsubscribe(&stop);
-    front->stats.connection_count--;
-    list_remove(&conn.link);
-    skein_wake_all(&front->conn_ended);
+}
+
+void
+http_serve_accepted(struct http_front *front, struct skein_stream *stream,
+                    const struct skein_addr *peer, struct listener_place *place)
+{
+    skein_assert(peer != NULL);
+    serve(front, stream, peer, place);
 }
 
 void
@@ -69,7 +125,7 @@ skein_http_server_serve(struct skein_http_server *server, struct skein_stream *s
 {
     OBJECT_CHECK(server);
     USAGE_INITIALIZED(stream, ops, "skein_stream_connect or skein_stream_init");
-    http_front_serve(http_front_of(server), stream, NULL, false);
+    serve(http_front_of(server), stream, NULL, NULL);
 }
 
 /* ---- on every shard ---- */
@@ -93,6 +149,7 @@ front_open(void *arg)
     skein_abort_init(&front->leave);
     skein_abort_init(&front->stop);
     skein_scope_init(&front->accepted);
+    http_parked_init(&front->parked);
     http_clients_init(front);
     http_metrics_open(front);
     server->fronts[server->local ? 0 : skein_shard_index()] = front;

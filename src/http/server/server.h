@@ -46,10 +46,20 @@ struct skein_http_server {
 /* ---- server.c ---- */
 
 struct http_front *http_front_of(const struct skein_http_server *server);
-/* http_front_serve - like skein_http_server_serve; @secure runs the TLS handshake first. @peer may
- * be NULL. */
-void http_front_serve(struct http_front *front, struct skein_stream *stream,
-                      const struct skein_addr *peer, bool secure);
+/* http_serve_accepted - serve a connection of the server's own socket, which `accepted_count`
+ * includes. It may return early and leave the connection parked. @place may be NULL; it is released
+ * at the connection's end. */
+void http_serve_accepted(struct http_front *front, struct skein_stream *stream,
+                         const struct skein_addr *peer, struct listener_place *place);
+/* http_conn_resume - the function of the fiber that goes on with the parked connection @conn. */
+void http_conn_resume(void *conn);
+
+/* ---- park.c ---- */
+
+void http_parked_init(struct http_parked *parked);
+/* http_park - let the idle HTTP/1 connection @conn wait without the calling fiber, which must not
+ * use it again. Returns false if the fiber has to keep it. Does not suspend. */
+bool http_park(struct http_conn *conn);
 
 /* ---- auth.c ---- */
 

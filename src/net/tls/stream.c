@@ -13,7 +13,7 @@
 
 #define RECORD_BYTES ((size_t)16 << 10)
 #define RECORD_OVERHEAD_BYTES ((size_t)64)
-/* An idle connection keeps two small buffers; they grow only while bulk data flows. */
+/* The two buffers grow only while bulk data flows. */
 #define BUFFER_BYTES_MIN ((size_t)2 << 10)
 #define BATCH_BYTES ((size_t)128 << 10)
 #define WARNING_COUNT_MAX 8
@@ -174,6 +174,19 @@ decrypt(struct tls_stream *s, uint8_t *data, size_t count)
     return have;
 }
 
+/* A read has timed out, so the connection is probably idle. */
+static void
+drop_empty_buffers(struct tls_stream *s)
+{
+    skein_assert(s->in.begin == s->in.end);
+    mem_free(s->in.data);
+    s->in = (struct tls_buffer){0};
+    if (s->out.end > 0)
+        return;
+    mem_free(s->out.data);
+    s->out = (struct tls_buffer){0};
+}
+
 static ssize_t
 tls_read(struct skein_stream *stream, void *data, size_t count, uint64_t deadline_ns)
 {
@@ -191,6 +204,8 @@ tls_read(struct skein_stream *stream, void *data, size_t count, uint64_t deadlin
                 return -SKEIN_ETIMEDOUT;
         }
         int rc = tls_stream_fill(s, deadline_ns);
+        if (rc == -SKEIN_ETIMEDOUT)
+            drop_empty_buffers(s);
         if (rc < 0)
             return rc;
     }
