@@ -8,7 +8,7 @@ core_shards = files('smp/call.c', 'smp/call_post.c', 'smp/call_serve.c', 'smp/ma
   'mem/slice.c', 'mem/slice_chain.c', 'smp/slice_travel.c')
 
 # Backends and files.
-backend_sources = files('backend/descriptor.c', 'backend/io_storage.c', 'backend/kqueue.c', 'backend/io_backend.c', 'backend/io_helper.c', 'backend/io_plain.c', 'backend/io_plain_file.c', 'backend/io_plain_more.c',
+backend_sources = files('backend/descriptor.c', 'backend/io_storage.c', 'backend/send_cached.c', 'backend/kqueue.c', 'backend/io_backend.c', 'backend/io_helper.c', 'backend/io_plain.c', 'backend/io_plain_file.c', 'backend/io_plain_more.c',
   'io/io_file_map.c', 'io/io_file_reader.c', 'io/io_file_send.c', 'io/io_file_stream.c',
   features.get('HAVE_INOTIFY') == 1 ? 'io/io_file_watch.c' : 'io/io_file_poll.c',
   'io/io_file_tree.c', 'io/piece.c', 'backend/helper_queue.c', 'io/io_file_whole.c', 'io/io_file_writer.c', 'io/poll_set.c',

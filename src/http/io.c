@@ -53,13 +53,12 @@ http_io_splice(struct http_io *reading, struct http_io *writing, struct splice_c
 }
 
 int64_t
-http_io_send_file(struct http_io *io, int socket, int handle, uint64_t offset, uint64_t bytes,
-                  uint64_t deadline_ns)
+http_io_send_file(struct http_io *io, struct file_sending *sending, uint64_t deadline_ns)
 {
     struct skein_deadline deadline;
     skein_deadline_push(&deadline, DISTANT_NS);
     io->fiber = skein_fiber_self();
-    int64_t n = file_send_some(socket, handle, offset, bytes, true, deadline_ns);
+    int64_t n = file_send_some(sending, deadline_ns);
     io->fiber = NULL;
     skein_deadline_pop(&deadline);
     return n;

@@ -9,6 +9,7 @@
 /* A connection that has been idle for this long gives its spare memory back. */
 #define HTTP_TRIM_NS UINT64_C(1000000000)
 
+struct file_sending;
 struct splice_call;
 
 /* One direction of a stream, whose calls another fiber can interrupt. A zeroed struct is idle. */
@@ -23,9 +24,8 @@ int http_io_writev(struct http_io *io, struct skein_stream *stream, struct iovec
 /* http_io_splice - like splice_run, but it can be interrupted through either direction. */
 ssize_t http_io_splice(struct http_io *reading, struct http_io *writing,
                        struct splice_call *call) SKEIN_MUST_CHECK;
-/* http_io_send_file - file_send_some, in the middle of a transfer. */
-int64_t http_io_send_file(struct http_io *io, int socket, int handle, uint64_t offset,
-                          uint64_t bytes, uint64_t deadline_ns);
+/* http_io_send_file - like file_send_some, but it can be interrupted. */
+int64_t http_io_send_file(struct http_io *io, struct file_sending *sending, uint64_t deadline_ns);
 /* http_io_interrupt - make the call in progress, if any, time out now. Unlike a cancellation, this
  * leaves the fiber's later calls alone. */
 void http_io_interrupt(struct http_io *io);

@@ -14,7 +14,7 @@ http_sources = files('body.c', 'buffer.c', 'exchange.c', 'fields.c', 'gzip.c', '
   'client/proxy.c', 'client/resend.c', 'client/resolve.c', 'client/sessions.c')
 http_sources += files('ws/conn.c', 'ws/decoder.c', 'ws/deflate.c', 'ws/extension.c', 'ws/frame.c',
   'ws/group.c', 'ws/handshake.c', 'ws/leave.c', 'ws/read_ahead.c', 'ws/send.c', 'ws/stream.c')
-http_sources += files('front/verdicts.c', 'files/copy.c', 'files/lookup.c', 'files/send.c', 'server/media_type.c', 'proxy/head.c',
+http_sources += files('front/file_facts.c', 'files/copy.c', 'files/lookup.c', 'files/send.c', 'server/media_type.c', 'proxy/head.c',
   'proxy/pass.c', 'proxy/proxy.c', 'proxy/tunnel.c', 'proxy/watch.c', 'h1/splice.c',
   'client/events.c', 'client/verdict.c')
 http_sources += files('form/cookie.c', 'form/multipart.c', 'form/multipart_write.c',

@@ -173,10 +173,18 @@ http_format_date(char out[HTTP_DATE_BYTES + 1], uint64_t wall_ns)
     time_t seconds = (time_t)(wall_ns / 1000000000);
     struct tm tm;
     gmtime_r(&seconds, &tm);
-    snprintf(out, HTTP_DATE_BYTES + 1, "%.3s, %02u %.3s %04u %02u:%02u:%02u GMT",
-             days + 3 * (size_t)tm.tm_wday, (unsigned)tm.tm_mday % 100,
-             months + 3 * (size_t)tm.tm_mon, (unsigned)(tm.tm_year + 1900) % 10000,
-             (unsigned)tm.tm_hour % 100, (unsigned)tm.tm_min % 100, (unsigned)tm.tm_sec % 100);
+    const int year = tm.tm_year + 1900;
+    const struct {
+        int offset, value;
+    } pairs[] = {{5, tm.tm_mday},  {12, year / 100}, {14, year % 100},
+                 {17, tm.tm_hour}, {20, tm.tm_min},  {23, tm.tm_sec}};
+    memcpy(out, "Www, dd Mmm yyyy hh:mm:ss GMT", HTTP_DATE_BYTES + 1);
+    memcpy(out, days + 3 * (size_t)tm.tm_wday, 3);
+    memcpy(out + 8, months + 3 * (size_t)tm.tm_mon, 3);
+    for (size_t i = 0; i < sizeof(pairs) / sizeof(pairs[0]); i++) {
+        out[pairs[i].offset] = (char)('0' + pairs[i].value / 10);
+        out[pairs[i].offset + 1] = (char)('0' + pairs[i].value % 10);
+    }
 }
 
 bool

@@ -2,7 +2,7 @@
 http_fixture = static_library('http_fixture', 'fixture.c',
   c_args: have_tls ? ['-DHAVE_TLS'] : [], dependencies: [have_tls ? tls_fixture : [], http, sim])
 http_test_programs = []
-foreach t : ['exchange', 'wire', 'middleware', 'form', 'client', 'failover', 'keepalive']
+foreach t : ['exchange', 'wire', 'middleware', 'files', 'form', 'client', 'failover', 'keepalive']
   http_test_programs += executable('http_' + t + '_test', t + '_test.c', c_args: http_args,
     link_with: http_fixture, dependencies: [without_debug_info, http, sim])
   test('http/' + t, http_test_programs[-1], suite: 'unit', timeout: 300)

@@ -14,6 +14,7 @@
 
 #include "base/have.h"
 #include "core/backend/descriptor.h"
+#include "core/backend/io_storage.h"
 #include "core/backend/socket_call.h"
 
 static const uint8_t v4_mapped[12] = {[10] = 0xff, [11] = 0xff};
@@ -140,6 +141,10 @@ plain_at_once(struct backend_op *op)
         op->result = lock(op);
     else if (op->kind == BACKEND_SHUTDOWN)
         op->result = shutdown(op->handle, SHUT_WR) < 0 ? -errno : 0;
+    else if (op->kind == BACKEND_SEND_FILE && (op->flags & STORAGE_CACHED_ONLY))
+        op->result = plain_send_cached(op);
+    else if (op->kind == BACKEND_CLOSE && (op->flags & STORAGE_QUICK_CLOSE))
+        op->result = plain_run(op);
     else
         return plain_watch_now(op) || socket_call(op);
     return true;

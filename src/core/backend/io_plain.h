@@ -49,7 +49,7 @@ int plain_open_flags(uint32_t flags);
  * plain_at_once - if @op is of a kind that never waits, execute it, set op->result and return true.
  */
 bool plain_at_once(struct backend_op *op) SKEIN_MUST_CHECK;
-/* plain_moved_bytes - return how many bytes a finished socket op has transferred. */
+/* plain_moved_bytes - return how many bytes a finished op has transferred. */
 size_t plain_moved_bytes(const struct backend_op *op);
 
 int64_t plain_send_now(const struct backend_op *op) SKEIN_MUST_CHECK;
@@ -82,6 +82,8 @@ int plain_file_alignment(int fd, struct skein_file_alignment *out) SKEIN_MUST_CH
  * it accepts nothing.
  */
 int64_t plain_send_file(const struct backend_op *op) SKEIN_MUST_CHECK;
+/* plain_send_cached - a BACKEND_SEND_FILE with STORAGE_CACHED_ONLY. It never waits. */
+int64_t plain_send_cached(const struct backend_op *op) SKEIN_MUST_CHECK;
 int plain_map(struct backend_op *op) SKEIN_MUST_CHECK;
 int plain_watch_add(const struct backend_op *op) SKEIN_MUST_CHECK;
 

@@ -171,7 +171,8 @@ plain_moved_bytes(const struct backend_op *op)
     size_t bytes = 0;
     if (op->result <= 0)
         return 0;
-    if (op->kind == BACKEND_RECV || op->kind == BACKEND_SEND || op->kind == BACKEND_SPLICE)
+    if (op->kind == BACKEND_RECV || op->kind == BACKEND_SEND || op->kind == BACKEND_SPLICE ||
+        op->kind == BACKEND_SEND_FILE || op->kind == BACKEND_READ)
         return (size_t)op->result;
     if (op->kind == BACKEND_RECV_MESSAGES)
         for (int64_t i = 0; i < op->result; i++)

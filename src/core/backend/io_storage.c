@@ -19,8 +19,6 @@
 #endif
 
 #define DIRECT_ALIGN_BYTES 4096u
-/* Freeing a deleted file of up to this size takes much less than a time slice. */
-#define QUICK_CLOSE_BYTES_MAX ((uint64_t)1 << 20)
 
 int
 storage_sync(int fd, bool data_only)
@@ -81,7 +79,8 @@ storage_honours_dsync(int fd)
 static bool
 stat_local_file(int fd, struct statx *out_file)
 {
-    return stat_without_waiting(fd, STATX_TYPE | STATX_SIZE | STATX_MTIME, out_file) &&
+    return stat_without_waiting(fd, STATX_TYPE | STATX_SIZE | STATX_MTIME | STATX_CTIME | STATX_INO,
+                                out_file) &&
            is_on_ext4_or_xfs(fd, out_file);
 }
 
@@ -95,6 +94,13 @@ storage_stat_cached(struct backend_op *op)
     op->stat->is_directory = S_ISDIR(file.stx_mode);
     op->stat->modified_ns = (uint64_t)file.stx_mtime.tv_sec * 1000000000u + file.stx_mtime.tv_nsec;
     op->result = 0;
+    if (op->flags & STORAGE_VERSION) {
+        struct storage_version *version = BASE_CONTAINER_OF(op->stat, struct storage_version, stat);
+        version->device = (uint64_t)file.stx_dev_major << 32 | file.stx_dev_minor;
+        version->inode = file.stx_ino;
+        version->changed_ns =
+            (uint64_t)file.stx_ctime.tv_sec * 1000000000u + file.stx_ctime.tv_nsec;
+    }
     return true;
 }
 
@@ -111,7 +117,8 @@ storage_is_slow_to_close(int fd)
 {
     struct statx file;
     return stat_without_waiting(fd, STATX_TYPE | STATX_NLINK | STATX_SIZE, &file) &&
-           S_ISREG(file.stx_mode) && file.stx_nlink == 0 && file.stx_size > QUICK_CLOSE_BYTES_MAX;
+           S_ISREG(file.stx_mode) && file.stx_nlink == 0 &&
+           file.stx_size > STORAGE_QUICK_CLOSE_BYTES_MAX;
 }
 
 bool

@@ -13,6 +13,28 @@
 #define STORAGE_CALLER_POLLS (1u << 31)
 /* A flag of a BACKEND_WRITE that need not be aligned, even on a descriptor for direct I/O. */
 #define STORAGE_UNALIGNED (1u << 30)
+/*
+ * A flag of a BACKEND_SEND_FILE that needs no helper thread. It fails with -EOPNOTSUPP unless the
+ * range is known to be cached, and with -EAGAIN if the socket is full. If `iov` is not NULL, those
+ * bytes are sent first, and the op advances `iov` past them instead of counting them.
+ */
+#define STORAGE_CACHED_ONLY (1u << 29)
+/* A flag of a BACKEND_STAT whose `stat` is the first member of a struct storage_version. */
+#define STORAGE_VERSION (1u << 28)
+/* A flag of a short BACKEND_READ of a file without O_DIRECT, which is tried from the cache first.
+ */
+#define STORAGE_BUFFERED (1u << 27)
+/* A flag of a BACKEND_CLOSE of a small file on a local disk that was only read. That never waits.
+ */
+#define STORAGE_QUICK_CLOSE (1u << 26)
+/* Freeing a deleted file of up to this size takes much less than a time slice. */
+#define STORAGE_QUICK_CLOSE_BYTES_MAX ((uint64_t)1 << 20)
+
+struct storage_version {
+    struct skein_stat stat;
+    /* These stay 0 unless the file is on a local disk. No call can set the time of the change. */
+    uint64_t device, inode, changed_ns;
+};
 
 /* storage_sync - return once the data is on the medium, not merely in the drive's cache. */
 int storage_sync(int fd, bool data_only);

@@ -519,6 +519,14 @@ on_wait(struct skein_backend *backend, uint64_t deadline_ns)
 }
 
 static bool
+answer_from_cache(struct backend_op *op)
+{
+    if (op->kind == BACKEND_STAT)
+        return (op->flags & STORAGE_VERSION) && storage_stat_cached(op);
+    return op->kind == BACKEND_READ && (op->flags & STORAGE_BUFFERED) && storage_read_cached(op);
+}
+
+static bool
 on_try_now(struct skein_backend *backend, struct backend_op *op)
 {
     struct uring *uring = uring_of(backend);
@@ -537,7 +545,7 @@ on_try_now(struct skein_backend *backend, struct backend_op *op)
             return false;
     } else if (op->kind == BACKEND_SPLICE) {
         op->result = splice_streams(uring, op);
-    } else if (!plain_at_once(op)) {
+    } else if (!plain_at_once(op) && !answer_from_cache(op)) {
         return false;
     }
     uring->inline_count++;

@@ -229,20 +229,40 @@ skein_file_stat(const char *path, struct skein_stat *out_stat)
 }
 
 int
-file_stat_handle(int handle, struct skein_stat *out_stat)
+file_version_read(int handle, struct storage_version *out_version)
 {
-    *out_stat = (struct skein_stat){0};
-    struct backend_op op = {.kind = BACKEND_STAT, .handle = handle, .stat = out_stat};
+    *out_version = (struct storage_version){0};
+    struct backend_op op = {.kind = BACKEND_STAT,
+                            .handle = handle,
+                            .flags = STORAGE_VERSION,
+                            .stat = &out_version->stat};
     return (int)file_op(&op);
+}
+
+ssize_t
+file_read_buffered(int handle, void *data, size_t count, uint64_t offset)
+{
+    return transfer(BACKEND_READ, handle, &(struct iovec){data, count}, 1, offset,
+                    STORAGE_BUFFERED);
+}
+
+void
+file_close_read(int handle, const struct storage_version *version)
+{
+    bool is_quick =
+        version->inode != 0 && version->stat.size_bytes <= STORAGE_QUICK_CLOSE_BYTES_MAX;
+    struct backend_op op = {
+        .kind = BACKEND_CLOSE, .handle = handle, .flags = is_quick ? STORAGE_QUICK_CLOSE : 0};
+    (void)await_op_to_end(&op);
 }
 
 int
 skein_file_size(int handle, uint64_t *out_bytes)
 {
-    struct skein_stat stat;
-    int rc = file_stat_handle(handle, &stat);
+    struct storage_version version;
+    int rc = file_version_read(handle, &version);
     if (rc >= 0)
-        *out_bytes = stat.size_bytes;
+        *out_bytes = version.stat.size_bytes;
     return rc;
 }
 

@@ -15,6 +15,8 @@
 #define ALIGN_BYTES ((size_t)4096)
 /* The most bytes that one BACKEND_SEND_FILE op sends. */
 #define PIECE_BYTES ((uint64_t)512 << 10)
+/* Cached pages are only referenced, so this many take a fraction of a time slice. */
+#define CACHED_PIECE_BYTES ((uint64_t)2 << 20)
 
 /*
  * Reads the next bytes of a range through @block, which is aligned, and points *@out_data at them.
@@ -76,23 +78,40 @@ wait_writable(int socket, uint64_t deadline_ns)
     return (int)await_op(&op, deadline_ns);
 }
 
-int64_t
-file_send_some(int socket, int handle, uint64_t offset, uint64_t bytes, bool continues,
-               uint64_t deadline_ns)
+static int64_t
+send_piece(struct file_sending *sending, bool is_cached)
 {
-    for (bool is_short;; continues = true) {
-        int rc = wait_writable(socket, deadline_ns);
+    struct backend_op op = {
+        .kind = BACKEND_SEND_FILE,
+        .handle = sending->socket,
+        .flags = is_cached ? STORAGE_CACHED_ONLY : 0,
+        .iov = is_cached ? &sending->prefix : NULL,
+        .source = sending->handle,
+        .offset = sending->offset,
+        .bytes = amount_min(sending->bytes, is_cached ? CACHED_PIECE_BYTES : PIECE_BYTES)};
+    int64_t n = piece_await(&op, sending->continues, &sending->is_full);
+    sending->is_full &= n > 0;
+    sending->continues = true;
+    return n;
+}
+
+int64_t
+file_send_some(struct file_sending *sending, uint64_t deadline_ns)
+{
+    skein_assert(sending->is_cached_only || sending->prefix.iov_len == 0);
+    if (skein_cancelled())
+        return -SKEIN_ECANCELED;
+    bool is_cached = true;
+    for (bool waits = sending->is_full;; waits = true) {
+        int rc = waits ? wait_writable(sending->socket, deadline_ns) : 0;
         if (rc < 0)
             return rc;
-        struct backend_op op = {.kind = BACKEND_SEND_FILE,
-                                .handle = socket,
-                                .source = handle,
-                                .offset = offset,
-                                .bytes = bytes < PIECE_BYTES ? bytes : PIECE_BYTES};
-        int64_t n = piece_await(&op, continues, &is_short);
-        if (n != -EAGAIN)
+        int64_t n = send_piece(sending, is_cached);
+        if (n == -EOPNOTSUPP && is_cached && !sending->is_cached_only)
+            is_cached = false; /* a helper thread gets only a socket that has room */
+        else if (n != -EAGAIN)
             return n;
-        if (is_late(deadline_ns))
+        else if (waits && is_late(deadline_ns))
             return -SKEIN_ETIMEDOUT;
     }
 }
@@ -100,16 +119,17 @@ file_send_some(int socket, int handle, uint64_t offset, uint64_t bytes, bool con
 int
 skein_file_send(int socket, int handle, uint64_t offset, uint64_t bytes, uint64_t deadline_ns)
 {
-    for (bool continues = false; bytes > 0; continues = true) {
-        if (continues && is_late(deadline_ns))
+    struct file_sending sending = {socket, handle, offset, bytes};
+    while (sending.bytes > 0) {
+        if (sending.continues && is_late(deadline_ns))
             return -SKEIN_ETIMEDOUT;
-        int64_t n = file_send_some(socket, handle, offset, bytes, continues, deadline_ns);
+        int64_t n = file_send_some(&sending, deadline_ns);
         if (n == -EOPNOTSUPP)
-            return copy(socket, handle, offset, bytes, deadline_ns);
+            return copy(socket, handle, sending.offset, sending.bytes, deadline_ns);
         if (n <= 0)
             return n < 0 ? (int)n : -ENODATA;
-        offset += (uint64_t)n;
-        bytes -= (uint64_t)n;
+        sending.offset += (uint64_t)n;
+        sending.bytes -= (uint64_t)n;
     }
     return 0;
 }

@@ -20,8 +20,8 @@ struct pieces {
 
 /* Returns 1 if the contents are equal, 0 if they differ, or an error. */
 static int
-compare(struct flate *flate, struct pieces *pieces, int source, int copy,
-        const struct http_checked_copy *sizes)
+compare(struct flate *flate, struct pieces *pieces, int source, int copy, uint64_t source_bytes,
+        uint64_t copy_bytes)
 {
     uint64_t source_at = 0, copy_at = 0;
     for (int step = 0; step != FLATE_END;) {
@@ -50,12 +50,12 @@ compare(struct flate *flate, struct pieces *pieces, int source, int copy,
         source_at += bytes;
     }
     /* Trailing bytes make the copy inexact, because some clients would decode them too. */
-    return source_at == sizes->source_bytes && copy_at - flate->in_bytes == sizes->copy_bytes;
+    return source_at == source_bytes && copy_at - flate->in_bytes == copy_bytes;
 }
 
 static int
-verify(struct skein_http_exchange *x, const char *path, int copy,
-       const struct http_checked_copy *sizes)
+verify(struct skein_http_exchange *x, const char *path, int copy, uint64_t source_bytes,
+       uint64_t copy_bytes)
 {
     struct flate flate = {0};
     struct pieces *pieces = skein_http_alloc(x, sizeof(*pieces));
@@ -66,7 +66,7 @@ verify(struct skein_http_exchange *x, const char *path, int copy,
         return source;
     int rc = flate_decoder_init(&flate, FLATE_GZIP);
     if (rc == 0) {
-        rc = compare(&flate, pieces, source, copy, sizes);
+        rc = compare(&flate, pieces, source, copy, source_bytes, copy_bytes);
         flate_deinit(&flate);
     }
     skein_close(source);
@@ -77,17 +77,17 @@ bool
 http_copy_is_exact(struct skein_http_exchange *x, const char *path, const struct skein_stat *source,
                    int handle, const struct skein_stat *copy)
 {
-    struct http_checked_copy pair = {.source_ns = source->modified_ns,
-                                     .source_bytes = source->size_bytes,
-                                     .copy_ns = copy->modified_ns,
-                                     .copy_bytes = copy->size_bytes};
-    if (!x->front || pair.copy_bytes > pair.source_bytes + GROWTH_BYTES_MAX)
+    const struct http_fact_key key = {
+        HTTP_FACT_EXACT_COPY,
+        path,
+        {source->modified_ns, source->size_bytes, copy->modified_ns, copy->size_bytes}};
+    if (!x->front || copy->size_bytes > source->size_bytes + GROWTH_BYTES_MAX)
         return false;
-    bool is_exact;
-    if (http_verdicts_find(&x->front->verdicts, path, &pair, &is_exact))
+    uint32_t is_exact;
+    if (http_facts_find(&x->front->file_facts, &key, &is_exact))
         return is_exact;
-    int rc = verify(x, path, handle, &pair);
+    int rc = verify(x, path, handle, source->size_bytes, copy->size_bytes);
     if (rc >= 0)
-        http_verdicts_add(&x->front->verdicts, path, &pair, rc == 1, &x->front->budget);
+        http_facts_add(&x->front->file_facts, &key, rc == 1, &x->front->budget);
     return rc == 1;
 }

@@ -12,19 +12,23 @@
 #include "core/io/file.h"
 #include "http/exchange.h"
 #include "http/files/copy.h"
+#include "http/front/front.h"
 #include "http/h1/h1.h"
 #include "http/server/media_type.h"
 #include "skein/http_client.h"
 
-/* Less than this is copied, which is cheaper than a trip to a helper thread. */
-#define DIRECT_BYTES_MIN ((uint64_t)256 << 10)
+/* Less than this is copied, which takes fewer system calls than sendfile. */
+#define DIRECT_BYTES_MIN ((uint64_t)32 << 10)
+#define TICK_NS_MAX (50 * MS_NS)
 
 struct file {
     const char *path;
     const char *encoding; /* the encoding of the precompressed copy that is sent instead, or NULL */
-    struct skein_stat stat;
+    struct skein_stat stat; /* with the size of that copy */
+    const char *sent_path;  /* of the file or its copy, like `sent` */
+    struct storage_version sent;
     char tag[48], date[HTTP_DATE_BYTES + 1];
-    char *piece; /* room for the whole file, or for HTTP_PIECE_BYTES of it */
+    char *piece; /* NULL, or room for the whole file or for HTTP_PIECE_BYTES of it */
 };
 
 static bool
@@ -83,7 +87,9 @@ choose_range(struct skein_http_exchange *x, const struct file *file, uint64_t *b
 static int
 send_directly(struct skein_http_exchange *x, int handle, uint64_t *begin, uint64_t end)
 {
-    while (end - *begin >= DIRECT_BYTES_MIN) {
+    if (end - *begin < DIRECT_BYTES_MIN)
+        return 0;
+    while (*begin < end) {
         int64_t n = h1_send_file(x, handle, *begin, end - *begin);
         if (n <= 0)
             return (int)n;
@@ -92,28 +98,82 @@ send_directly(struct skein_http_exchange *x, int handle, uint64_t *begin, uint64
     return 0;
 }
 
-/* @piece holds the start of the file, which make_tag has read. */
+/* Fills `piece` with @bytes of the file from @offset. */
 static int
-send_range(struct skein_http_exchange *x, char *piece, int handle, uint64_t begin, uint64_t end)
+read_piece(struct skein_http_exchange *x, struct file *file, int handle, uint64_t offset,
+           size_t bytes)
 {
-    for (bool is_first = true; begin < end; is_first = false) {
+    if (!file->piece &&
+        !(file->piece = skein_http_alloc(x, http_min(file->stat.size_bytes, HTTP_PIECE_BYTES))))
+        return -SKEIN_ENOMEM;
+    ssize_t n = bytes > 0 ? file_read_buffered(handle, file->piece, bytes, offset) : 0;
+    if (n < 0)
+        return (int)n;
+    return (size_t)n == bytes ? 0 : -EIO; /* the file has shrunk */
+}
+
+static int
+send_range(struct skein_http_exchange *x, struct file *file, int handle, uint64_t begin,
+           uint64_t end)
+{
+    if (begin == end)
+        return 0;
+    bool has_start = file->piece && begin == 0; /* it was read for the ETag */
+    int rc = has_start ? 0 : send_directly(x, handle, &begin, end);
+    for (bool is_first = true; rc == 0 && begin < end; is_first = false) {
         size_t bytes = http_min(end - begin, HTTP_PIECE_BYTES);
-        ssize_t n = begin == 0 ? (ssize_t)bytes : skein_file_pread(handle, piece, bytes, begin);
-        if (n <= 0)
-            return n < 0 ? (int)n : -EIO; /* the file has shrunk */
-        begin += (uint64_t)n;
+        if (!(is_first && has_start) && (rc = read_piece(x, file, handle, begin, bytes)) < 0)
+            return rc;
+        begin += bytes;
         if (begin == end)
-            return skein_http_end(x, piece, (size_t)n, SKEIN_NEVER);
-        int rc = skein_http_write(x, piece, (size_t)n, SKEIN_NEVER);
+            return skein_http_end(x, file->piece, bytes, SKEIN_NEVER);
+        rc = skein_http_write(x, file->piece, bytes, SKEIN_NEVER);
         /* The first piece carries the head, and settles whether the body is compressed. */
         if (rc == 0 && is_first)
             rc = send_directly(x, handle, &begin, end);
-        if (rc < 0)
-            return rc;
-        if (begin == end)
-            return skein_http_end(x, "", 0, SKEIN_NEVER);
     }
+    return rc < 0 ? rc : skein_http_end(x, "", 0, SKEIN_NEVER);
+}
+
+/* Whether any further change would give the file another version. The clock of a file system moves
+ * in ticks, which on some are whole seconds. */
+static bool
+has_settled(const struct storage_version *version)
+{
+    uint64_t tick_ns = version->changed_ns % SECOND_NS == 0 ? 2 * SECOND_NS : TICK_NS_MAX;
+    return version->changed_ns + tick_ns < skein_wall_ns();
+}
+
+/* A short file is read for each request anyway, so its checksum is not remembered. */
+static int
+find_checksum(struct skein_http_exchange *x, struct file *file, int handle, uint32_t *out_checksum)
+{
+    const struct storage_version *version = &file->sent;
+    const struct http_fact_key key = {
+        HTTP_FACT_CHECKSUM,
+        file->sent_path,
+        {version->device, version->inode, version->changed_ns, version->stat.size_bytes}};
+    bool remembers = x->front && version->inode != 0 && file->stat.size_bytes >= DIRECT_BYTES_MIN;
+    if (remembers && http_facts_find(&x->front->file_facts, &key, out_checksum))
+        return 0;
+    remembers = remembers && has_settled(version);
+    size_t bytes = http_min(file->stat.size_bytes, HTTP_PIECE_BYTES);
+    int rc = read_piece(x, file, handle, 0, bytes);
+    if (rc < 0)
+        return rc;
+    *out_checksum = crc32c(0, file->piece, bytes);
+    if (remembers)
+        http_facts_add(&x->front->file_facts, &key, *out_checksum, &x->front->budget);
     return 0;
+}
+
+static char *
+put_hex(char *at, uint64_t number, char after)
+{
+    for (int shift = (63 - __builtin_clzll(number | 1)) / 4 * 4; shift >= 0; shift -= 4)
+        *at++ = "0123456789abcdef"[number >> shift & 15];
+    *at = after;
+    return at + 1;
 }
 
 /* Computes the ETag. It also covers the first piece of the content, because reproducible builds
@@ -122,17 +182,13 @@ send_range(struct skein_http_exchange *x, char *piece, int handle, uint64_t begi
 static int
 make_tag(struct skein_http_exchange *x, struct file *file, int handle)
 {
-    size_t bytes = http_min(file->stat.size_bytes, HTTP_PIECE_BYTES);
-    if (!(file->piece = skein_http_alloc(x, bytes)))
-        return -SKEIN_ENOMEM;
-    for (size_t done = 0; done < bytes;) {
-        ssize_t n = skein_file_pread(handle, file->piece + done, bytes - done, done);
-        if (n <= 0)
-            return n < 0 ? (int)n : -EIO; /* the file has shrunk */
-        done += (size_t)n;
-    }
-    snprintf(file->tag, sizeof(file->tag), "\"%" PRIx64 "-%" PRIx64 "-%" PRIx32 "\"",
-             file->stat.modified_ns, file->stat.size_bytes, crc32c(0, file->piece, bytes));
+    uint32_t checksum;
+    int rc = find_checksum(x, file, handle, &checksum);
+    if (rc < 0)
+        return rc;
+    file->tag[0] = '"';
+    char *at = put_hex(file->tag + 1, file->stat.modified_ns, '-');
+    *put_hex(put_hex(at, file->stat.size_bytes, '-'), checksum, '"') = '\0';
     return 0;
 }
 
@@ -171,7 +227,7 @@ describe_content(struct skein_http_exchange *x, const struct skein_http_send_fil
 
 static int
 answer(struct skein_http_exchange *x, const struct skein_http_send_file_options *options,
-       const struct file *file, int handle)
+       struct file *file, int handle)
 {
     char text[80];
     uint64_t size = file->stat.size_bytes, begin = 0, end = size;
@@ -205,7 +261,7 @@ answer(struct skein_http_exchange *x, const struct skein_http_send_file_options 
     if (rc < 0)
         return rc;
     x->out.length = end - begin;
-    return x->is_head ? 0 : send_range(x, file->piece, handle, begin, end);
+    return x->is_head ? 0 : send_range(x, file, handle, begin, end);
 }
 
 /* Whether @copy is at least as new as @source. Some compressors, such as brotli, give their output
@@ -222,7 +278,8 @@ static int
 open_copy(struct skein_http_exchange *x, struct file *file, const char *suffix,
           enum http_copies copies)
 {
-    struct skein_stat stat;
+    struct storage_version version;
+    const struct skein_stat *stat = &version.stat;
     if (copies == HTTP_COPIES_VERIFIED && strcmp(suffix, ".gz") != 0)
         return -ENOENT;
     char *path = skein_http_alloc(x, strlen(file->path) + strlen(suffix) + 1);
@@ -232,14 +289,16 @@ open_copy(struct skein_http_exchange *x, struct file *file, const char *suffix,
     int handle = skein_file_open(path, SKEIN_FILE_RDONLY, 0);
     if (handle < 0)
         return handle;
-    if (file_stat_handle(handle, &stat) == 0 && !stat.is_directory && stat.size_bytes > 0 &&
-        is_current(&stat, &file->stat) &&
+    if (file_version_read(handle, &version) == 0 && !stat->is_directory && stat->size_bytes > 0 &&
+        is_current(stat, &file->stat) &&
         (copies == HTTP_COPIES_TRUSTED ||
-         http_copy_is_exact(x, file->path, &file->stat, handle, &stat))) {
-        file->stat.size_bytes = stat.size_bytes;
+         http_copy_is_exact(x, file->path, &file->stat, handle, stat))) {
+        file->stat.size_bytes = stat->size_bytes;
+        file->sent_path = path;
+        file->sent = version;
         return handle;
     }
-    skein_close(handle);
+    file_close_read(handle, &version);
     return -ENOENT;
 }
 
@@ -289,9 +348,10 @@ open_source(struct file *file, bool *out_exists)
 {
     int handle = skein_file_open(file->path, SKEIN_FILE_RDONLY, 0);
     /* What cannot be opened may still be a directory, or have a compressed copy. */
-    int rc = handle >= 0         ? file_stat_handle(handle, &file->stat)
+    int rc = handle >= 0         ? file_version_read(handle, &file->sent)
              : handle == -ENOENT ? handle
-                                 : skein_file_stat(file->path, &file->stat);
+                                 : skein_file_stat(file->path, &file->sent.stat);
+    file->stat = file->sent.stat;
     if (rc == 0 && file->stat.is_directory)
         rc = -EISDIR;
     *out_exists = rc == 0;
@@ -304,14 +364,15 @@ int
 http_file_send(struct skein_http_exchange *x, const char *path,
                const struct skein_http_send_file_options *options, enum http_copies copies)
 {
-    struct file file = {.path = path};
+    struct file file = {.path = path, .sent_path = path};
     bool exists;
     int handle = open_source(&file, &exists);
+    const struct storage_version source = file.sent;
     int copy =
         exists && copies != HTTP_COPIES_NONE ? open_precompressed(x, &file, copies) : -ENOENT;
     if (copy >= 0) {
         if (handle >= 0)
-            skein_close(handle);
+            file_close_read(handle, &source);
         handle = copy;
     }
     if (handle < 0)
@@ -322,6 +383,6 @@ http_file_send(struct skein_http_exchange *x, const char *path,
     http_format_date(file.date, file.stat.modified_ns);
     if (rc == 0)
         rc = answer(x, options, &file, handle);
-    skein_close(handle);
+    file_close_read(handle, &file.sent);
     return rc;
 }

@@ -6,7 +6,7 @@
 #include "http/exchange.h"
 #include "http/front/blocks.h"
 #include "http/front/clients.h"
-#include "http/front/verdicts.h"
+#include "http/front/file_facts.h"
 #include "skein/sync.h"
 
 /* What HTTP/1 and HTTP/2 know of the server whose connections they serve. */
@@ -65,7 +65,7 @@ struct http_front {
     struct http_proxy_client *proxy_clients;
     struct http_front_stats stats;
     struct http_route_stats *route_stats; /* the counters of the metrics middleware */
-    struct http_verdicts verdicts;
+    struct http_file_facts file_facts;
 };
 
 struct http_conn {

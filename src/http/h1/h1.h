@@ -37,6 +37,8 @@ struct h1_exchange {
     bool peer_closes, sends_chunks;
     bool is_within_chunk;   /* the next piece continues a chunk whose size has been sent */
     bool sends_until_close; /* only the end of the connection ends the body */
+    bool is_socket_full;    /* after the last part of a file */
+    bool holds_head;        /* the head stays in the output, to leave with a file */
     uint8_t probe_bytes;    /* of the next status line or chunk size, which are already sent */
     /* Unsent output. On a server it outlasts the exchange, to collect a pipeline's responses. */
     struct http_buffer output;
@@ -108,9 +110,9 @@ void h1_reset_at_close(struct h1_exchange *h1, bool reset);
 
 /* ---- splice.c ---- */
 
-/* h1_send_file - send the next of @bytes of the response of @x from a file, within the kernel. @x
- * may have any version. Returns how many it has sent; 0 if the caller must read and write them; an
- * error of skein_http_write. */
+/* h1_send_file - send the next of @bytes of the response of @x from a file, within the kernel,
+ * after the head if that is still due. @x may have any version. Returns how many it has sent; 0 if
+ * the caller must read and write them; an error of skein_http_write. */
 int64_t h1_send_file(struct skein_http_exchange *x, int handle, uint64_t offset, uint64_t bytes);
 /* h1_may_splice - whether the next part of the response that the client's exchange @from reads can
  * go to the server's exchange @to within the kernel. Either may have any version. */

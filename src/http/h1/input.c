@@ -140,6 +140,7 @@ h1_exchange_init(struct h1_exchange *h1, const struct http_exchange_ops *ops, st
     h1->chunks = (struct h1_chunks){0};
     h1->read_failure = 0;
     h1->probe_bytes = 0;
+    h1->holds_head = h1->is_socket_full = false;
     h1->peer_closes = h1->sends_chunks = h1->is_within_chunk = h1->sends_until_close = false;
 }
 

@@ -149,7 +149,7 @@ serve_send(struct skein_http_exchange *x, const void *data, size_t count, bool l
         h1_reset_at_close(h1, true);
     bool pipelined = last && !lock && !x->out.close && h1->conn->begin < h1->conn->end;
     if (rc == 0)
-        rc = h1_put_body(h1, data, count, last, pipelined, deadline_ns);
+        rc = h1_put_body(h1, data, count, last, pipelined || h1->holds_head, deadline_ns);
     bool completes_size = h1->probe_bytes > 0 && (count > 0 || last);
     if (rc == 0 && (completes_size || (last && h1->sends_until_close))) {
         h1->probe_bytes = 0;

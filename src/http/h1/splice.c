@@ -4,6 +4,8 @@
 #include <errno.h>
 
 #include "core/backend/splice.h"
+#include "core/io/file.h"
+#include "core/io/send_retry.h"
 #include "core/io/splice.h"
 #include "http/blame.h"
 #include "http/h1/h1.h"
@@ -13,6 +15,8 @@
 /* Smaller bodies are not spliced, because copying them costs less than giving up the connection's
  * read-ahead. */
 #define BODY_BYTES_MIN 65536
+/* Less of a file is copied unless it is cached, which is cheaper than a trip to a helper thread. */
+#define HELPER_BYTES_MIN ((uint64_t)256 << 10)
 /* The number of pieces of HTTP_PIECE_BYTES in a full pipe. The write timeout applies to each piece,
  * so a splice gets this many times the timeout. */
 #define PIECE_COUNT (SPLICE_HELD_BYTES_MAX / HTTP_PIECE_BYTES)
@@ -26,33 +30,71 @@ is_plain_socket(struct skein_http_exchange *x)
 
 /* The request's body must have been read, because its reader may also write to the output. */
 static bool
+has_bare_body(struct skein_http_exchange *to)
+{
+    return !to->out.coding && to->out.failure == 0 && h1_of(to)->body == H1_BODY_DONE &&
+           http_sends_body(to) && to->out.length != HTTP_LENGTH_UNKNOWN;
+}
+
+static bool
 is_bare_sink(struct skein_http_exchange *to)
 {
-    const struct h1_exchange *sink = h1_of(to);
-    return to->out.head_sent && !to->out.coding && to->out.failure == 0 && sink->output.end == 0 &&
-           sink->body == H1_BODY_DONE && http_sends_body(to) &&
-           to->out.length != HTTP_LENGTH_UNKNOWN;
+    return to->out.head_sent && h1_of(to)->output.end == 0 && has_bare_body(to);
+}
+
+static int
+hold_head(struct skein_http_exchange *x)
+{
+    h1_of(x)->holds_head = true;
+    int rc = skein_http_write(x, "", 0, SKEIN_NEVER);
+    h1_of(x)->holds_head = false;
+    return rc;
+}
+
+/* Sends the output and then a part of the range. */
+static int64_t
+send_file(struct h1_exchange *h1, int handle, uint64_t offset, uint64_t bytes, uint64_t deadline_ns)
+{
+    struct http_buffer *output = &h1->output;
+    struct file_sending sending = {.socket = socket_stream_plain_handle(h1->conn->stream),
+                                   .handle = handle,
+                                   .offset = offset,
+                                   .bytes = bytes,
+                                   .continues = true,
+                                   .is_full = h1->is_socket_full,
+                                   .is_cached_only = output->end > 0 || bytes < HELPER_BYTES_MIN,
+                                   .prefix = {output->data, output->end}};
+    h1->conn->write_count++;
+    int64_t n = http_io_send_file(&h1->conn->writing, &sending, deadline_ns);
+    h1->is_socket_full = sending.is_full;
+    output->end = sending.prefix.iov_len;
+    memmove(output->data, sending.prefix.iov_base, output->end);
+    return n;
 }
 
 int64_t
 h1_send_file(struct skein_http_exchange *x, int handle, uint64_t offset, uint64_t bytes)
 {
-    if (!is_plain_socket(x) || !is_bare_sink(x))
+    if (!is_plain_socket(x) || !has_bare_body(x) || h1_of(x)->probe_bytes > 0)
         return 0;
     skein_assert(bytes <= x->out.length - x->out.bytes);
-    struct h1_conn *conn = h1_of(x)->conn;
-    conn->write_count++;
-    int64_t n =
-        http_io_send_file(&conn->writing, socket_stream_plain_handle(conn->stream), handle, offset,
-                          bytes, http_after(skein_coarse_now_ns(), x->out.piece_ns));
+    int rc = x->out.head_sent ? 0 : hold_head(x);
+    if (rc < 0 || h1_of(x)->conn->broken)
+        return rc;
+    uint64_t deadline_ns = http_after(skein_coarse_now_ns(), x->out.piece_ns);
+    uint64_t retry_ns = send_retry_at(deadline_ns);
+    int64_t n = send_file(h1_of(x), handle, offset, bytes, retry_ns);
     if (n > 0) {
         x->out.bytes += (uint64_t)n;
         return n;
     }
+    /* A slow client gets ordinary writes, which notice even a little progress. */
+    if (skein_now_ns() >= retry_ns && send_retry_is_due(n, retry_ns, deadline_ns))
+        return 0;
     /* Any other failure may concern the file or the socket, which a read and a write tell apart. */
     if (n != -SKEIN_ETIMEDOUT && n != -SKEIN_ECANCELED)
         return 0;
-    conn->broken = true;
+    h1_of(x)->conn->broken = true;
     x->out.failure = x->aborted ? -ECONNABORTED : (int)n;
     return http_blame_peer(x, x->out.failure, NULL);
 }

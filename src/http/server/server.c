@@ -195,7 +195,7 @@ front_close(void *arg)
     http_metrics_close(front);
     h1_drop_spares(front);
     h2_blocks_deinit(&front->h2_blocks);
-    http_verdicts_deinit(&front->verdicts);
+    http_facts_deinit(&front->file_facts);
     skein_budget_deinit(&front->budget);
     mem_free(front);
     return 0;
