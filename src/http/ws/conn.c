@@ -99,9 +99,14 @@ on_silence(struct skein_ws *ws)
     ws->silent_since_ns = skein_now_ns();
 }
 
-ssize_t
-ws_fill(struct skein_ws *ws, uint64_t deadline_ns)
+/* Sets `input_at` to the buffer for the next read, and returns its size. */
+static size_t
+choose_input(struct skein_ws *ws)
 {
+    size_t offered_bytes;
+    /* An allowance is checked after each read, which must therefore be short. */
+    if (ws->allowed_bytes == 0 && (ws->input_at = ws_decoder_offer(&ws->decoder, &offered_bytes)))
+        return offered_bytes;
     bool expects_more = ws->is_input_full || ws->decoder.in_payload;
     if (expects_more && !ws->large_input) {
         ws->large_input = mem_try_alloc(WS_INPUT_BYTES);
@@ -109,11 +114,18 @@ ws_fill(struct skein_ws *ws, uint64_t deadline_ns)
         mem_free(ws->large_input);
         ws->large_input = NULL;
     }
-    size_t capacity = ws->large_input ? WS_INPUT_BYTES : sizeof(ws->input);
     ws->input_at = ws->large_input ? ws->large_input : ws->input;
+    return ws->large_input ? WS_INPUT_BYTES : sizeof(ws->input);
+}
+
+ssize_t
+ws_fill(struct skein_ws *ws, uint64_t deadline_ns)
+{
+    size_t capacity = choose_input(ws);
     ssize_t n = skein_stream_read(ws->stream, ws->input_at, capacity, deadline_ns);
     ws->input_count = n > 0 ? (size_t)n : 0;
-    ws->is_input_full = ws->input_count == capacity;
+    bool is_own_buffer = ws->input_at == ws->input || ws->input_at == ws->large_input;
+    ws->is_input_full = is_own_buffer && ws->input_count == capacity;
     if (n > 0) {
         ws->silent_since_ns = skein_now_ns();
         ws->probed = ws->is_trimmed = false;

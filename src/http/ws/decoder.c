@@ -3,6 +3,7 @@
 
 #include <string.h>
 
+#include "base/amount.h"
 #include "base/mem.h"
 #include "base/surplus.h"
 #include "http/ws/deflate.h"
@@ -10,6 +11,9 @@
 
 /* A larger buffer is freed after its message. */
 #define KEPT_BYTES_MAX ((size_t)16 << 10)
+/* This exceeds any control frame. */
+#define OFFER_BYTES_MIN ((size_t)8 << 10)
+#define OFFER_STEP_BYTES ((size_t)128 << 10)
 #define INFLATE_STEP_BYTES ((size_t)4 << 10)
 
 static int
@@ -84,22 +88,28 @@ begin_frame(struct ws_decoder *d)
     return 0;
 }
 
-/* Room for @count more bytes and a NUL. */
-static int
-reserve(struct ws_decoder *d, size_t count)
+/* Makes room for @count more bytes and a NUL. */
+static bool
+grow(struct ws_decoder *d, size_t count)
 {
     size_t wanted = d->message_count + count + 1;
     if (d->message && wanted <= d->message_capacity)
-        return 0;
+        return true;
     size_t doubled = d->message_capacity * 2;
     if (wanted < doubled && wanted <= d->message_bytes_max)
         wanted = doubled <= d->message_bytes_max ? doubled : d->message_bytes_max + 1;
     uint8_t *grown = mem_try_realloc(d->message, wanted);
     if (!grown)
-        return fail(d, SKEIN_WS_INTERNAL_ERROR);
+        return false;
     d->message = grown;
     d->message_capacity = wanted;
-    return 0;
+    return true;
+}
+
+static int
+reserve(struct ws_decoder *d, size_t count)
+{
+    return grow(d, count) ? 0 : fail(d, SKEIN_WS_INTERNAL_ERROR);
 }
 
 /* @count bytes were written behind the message. */
@@ -132,24 +142,49 @@ inflate_into_message(struct ws_decoder *d, const uint8_t *data, size_t count)
     return 0;
 }
 
+static void
+unmask(const struct ws_decoder *d, uint8_t *to, const uint8_t *from, size_t count, uint64_t offset)
+{
+    if (d->masked)
+        ws_mask(to, from, count, d->header + 2 + length_bytes_of(d), offset);
+    else if (to != from)
+        memcpy(to, from, count);
+}
+
 static int
 take_payload(struct ws_decoder *d, uint8_t *data, size_t count)
 {
     uint64_t at = d->payload_at;
     d->payload_at += count;
-    if (d->masked)
-        ws_mask(data, data, count, d->header + 2 + length_bytes_of(d), at);
     if (opcode_of(d) >= WS_CLOSE) {
-        memcpy(d->control + at, data, count);
+        unmask(d, d->control + at, data, count, at);
         return 0;
     }
-    if (d->message_compressed)
+    if (d->message_compressed) {
+        unmask(d, data, data, count, at);
         return inflate_into_message(d, data, count);
+    }
     int rc = reserve(d, count);
     if (rc < 0)
         return rc;
-    memcpy(d->message + d->message_count, data, count);
+    unmask(d, d->message + d->message_count, data, count, at);
     return commit(d, count);
+}
+
+uint8_t *
+ws_decoder_offer(struct ws_decoder *d, size_t *out_bytes)
+{
+    uint64_t left = d->payload_bytes - d->payload_at;
+    if (!d->in_payload || d->close_code != 0 || d->message_compressed || left < OFFER_BYTES_MIN)
+        return NULL;
+    /* The buffer grows with the bytes that have come, and not with the length that is claimed. */
+    size_t bytes = amount_min(left, amount_max(d->message_count, OFFER_STEP_BYTES));
+    if (d->message_capacity > d->message_count + OFFER_BYTES_MIN)
+        bytes = amount_min(left, d->message_capacity - d->message_count - 1);
+    else if (!grow(d, bytes))
+        return NULL;
+    *out_bytes = bytes;
+    return d->message + d->message_count;
 }
 
 static int

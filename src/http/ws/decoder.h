@@ -49,6 +49,9 @@ int ws_decoder_feed(struct ws_decoder *decoder, uint8_t **data, size_t *count,
  * leave it alone. Returns NULL if there is none, or the next message has begun. */
 void *ws_decoder_detach(struct ws_decoder *decoder);
 
+/* ws_decoder_offer - within a long frame, where the next input can be read so that feeding it needs
+ * no copy; otherwise NULL. The previous input must have been fed. */
+uint8_t *ws_decoder_offer(struct ws_decoder *decoder, size_t *out_bytes);
 void ws_decoder_deinit(struct ws_decoder *decoder);
 
 #endif

@@ -15,6 +15,15 @@ ws_mask(uint8_t *to, const uint8_t *from, size_t count, const uint8_t mask[4], u
         turned[i] = mask[(offset + i) % 4];
     memcpy(&wide, turned, 8);
     size_t at = 0;
+    for (; at + 32 <= count; at += 32) {
+        uint64_t low __attribute__((vector_size(16))), high __attribute__((vector_size(16)));
+        memcpy(&low, from + at, 16);
+        memcpy(&high, from + at + 16, 16);
+        low ^= wide;
+        high ^= wide;
+        memcpy(to + at, &low, 16);
+        memcpy(to + at + 16, &high, 16);
+    }
     for (; at + 8 <= count; at += 8) {
         memcpy(&word, from + at, 8);
         word ^= wide;
