@@ -51,23 +51,6 @@ put_head(struct h1_exchange *h1)
     return 0;
 }
 
-/* Allocates the array for a response's fields. A response may have more fields than a request, and
- * only `head_bytes_max` limits them. */
-static int
-make_room_for_fields(struct skein_http_exchange *x, const char *text, size_t bytes)
-{
-    uint32_t count = 0;
-    for (const char *at = text; (at = memchr(at, '\n', (size_t)(text + bytes - at))); at++)
-        count++;
-    if (count <= x->in.headers.capacity)
-        return 0;
-    struct skein_http_field *fields = skein_http_alloc(x, count * sizeof(*fields));
-    if (!fields)
-        return -SKEIN_ENOMEM;
-    x->in.headers = (struct http_fields){fields, 0, count};
-    return 0;
-}
-
 static bool
 is_tunnel(const struct skein_http_exchange *x)
 {
@@ -82,7 +65,8 @@ take_head(struct call *call, size_t bytes)
     struct h1_head head = {0};
     char *text = h1_take_head(&call->conn, bytes);
     bool bodiless = x->is_head || is_tunnel(x);
-    int rc = make_room_for_fields(x, text, bytes);
+    /* A response may have more fields than a request, and only `head_bytes_max` limits them. */
+    int rc = h1_reserve_fields(x, text, bytes, UINT32_MAX);
     if (rc == 0 && h1_parse_response(text, bytes, bodiless, &x->in.headers, &head) != 0)
         rc = -SKEIN_EPROTO;
     if (rc == 0 && head.status < 200)

@@ -44,7 +44,7 @@ struct h1_exchange {
     struct http_buffer output;
     /* Needed because the reading fiber also flushes, and sends 100 Continue. */
     struct skein_mutex output_lock;
-    struct skein_http_field fields[HTTP_FIELD_COUNT_MAX];
+    struct skein_http_field fields[32]; /* a longer head has its own array */
     _Alignas(16) char memory[2048];
 };
 
@@ -73,6 +73,10 @@ struct skein_stream *h1_take_stream(struct h1_conn *conn);
 
 void h1_exchange_init(struct h1_exchange *h1, const struct http_exchange_ops *ops,
                       struct h1_conn *conn);
+/* h1_reserve_fields - make space for up to @count_max fields of the head @text. Returns 0 or
+ * -SKEIN_ENOMEM. */
+int h1_reserve_fields(struct skein_http_exchange *x, const char *text, size_t bytes,
+                      uint32_t count_max) SKEIN_MUST_CHECK;
 void h1_expect_body(struct h1_exchange *h1, const struct h1_head *head, enum h1_body unframed);
 ssize_t h1_read(struct skein_http_exchange *x, void *data, size_t count, uint64_t deadline_ns);
 void h1_abort(struct skein_http_exchange *x, uint32_t code);

@@ -134,7 +134,7 @@ void
 h1_exchange_init(struct h1_exchange *h1, const struct http_exchange_ops *ops, struct h1_conn *conn)
 {
     http_exchange_init(&h1->x, ops, conn->budget, h1->memory, sizeof(h1->memory));
-    h1->x.in.headers = (struct http_fields){h1->fields, 0, HTTP_FIELD_COUNT_MAX};
+    h1->x.in.headers = (struct http_fields){h1->fields, 0, BASE_COUNT_OF(h1->fields)};
     h1->conn = conn;
     h1->body = H1_BODY_DONE;
     h1->chunks = (struct h1_chunks){0};
@@ -142,6 +142,25 @@ h1_exchange_init(struct h1_exchange *h1, const struct http_exchange_ops *ops, st
     h1->probe_bytes = 0;
     h1->holds_head = h1->is_socket_full = false;
     h1->peer_closes = h1->sends_chunks = h1->is_within_chunk = h1->sends_until_close = false;
+}
+
+int
+h1_reserve_fields(struct skein_http_exchange *x, const char *text, size_t bytes, uint32_t count_max)
+{
+    const size_t line_bytes_min = sizeof("a:\n") - 1;
+    uint32_t count = 0;
+    if (bytes <= x->in.headers.capacity * line_bytes_min)
+        return 0;
+    for (const char *at = text; (at = memchr(at, '\n', (size_t)(text + bytes - at))); at++)
+        count++;
+    count = (uint32_t)http_min(count, count_max);
+    if (count <= x->in.headers.capacity)
+        return 0;
+    struct skein_http_field *fields = skein_http_alloc(x, count * sizeof(*fields));
+    if (!fields)
+        return -SKEIN_ENOMEM;
+    x->in.headers = (struct http_fields){fields, 0, count};
+    return 0;
 }
 
 void

@@ -23,6 +23,7 @@ struct serving {
     struct http_conn *conn;
     const struct skein_http_server_options *options;
     struct h1_exchange *h1; /* NULL while the connection is idle */
+    char *moved;            /* replaces the input buffer on the stack, or NULL */
     bool idle, is_drained;
     bool is_to_park;
     bool may_park; /* it is the server's own connection, and has had a request in this call */
@@ -84,7 +85,8 @@ release_exchange(struct serving *serving)
         return 0;
     int rc = h1->output.end > 0 ? h1_flush(h1, write_deadline(serving->options)) : 0;
     serving->h1 = NULL;
-    if (front->spare_count < HTTP_SPARE_COUNT_MAX && h1->output.capacity <= OUTPUT_KEPT_BYTES_MAX &&
+    if (front->spare_count < HTTP_SPARE_COUNT_MAX && h1->output.data &&
+        h1->output.capacity <= OUTPUT_KEPT_BYTES_MAX &&
         front->budget.used_bytes < front->budget.bytes_max / 2)
         front->spares[front->spare_count++] = h1;
     else
@@ -217,6 +219,7 @@ serve_upgrade(struct skein_http_exchange *x, struct skein_stream **out_stream, u
     if (rc < 0)
         return x->out.failure = rc;
     *out_stream = h1_take_stream(h1->conn);
+    http_buffer_deinit(&h1->output, x->budget);
     return 0;
 }
 
@@ -352,10 +355,11 @@ parse(struct serving *serving, size_t bytes)
     struct skein_http_exchange *x = &h1->x;
     struct h1_head head;
     char *text = h1_take_head(&serving->wire, bytes);
+    bool has_space = h1_reserve_fields(x, text, bytes, HTTP_FIELD_COUNT_MAX) == 0;
     int refusal = h1_parse_request(text, bytes, serving->options->lenient, &x->in.headers, &head);
     x->is_head = head.method && head.method[0] == 'H' && strcmp(head.method, "HEAD") == 0;
     if (refusal != 0)
-        return refusal;
+        return has_space ? refusal : 503;
     x->method = head.method;
     x->target = head.target;
     x->authority = head.host ? head.host : "";
@@ -484,42 +488,86 @@ is_bad_preface(const struct h1_conn *wire, ssize_t bytes)
     return false;
 }
 
+static bool
+asks_for_websocket(const struct h1_conn *wire, ssize_t bytes)
+{
+    static const char word[] = "websocket";
+    return bytes > 0 && wire->data == wire->small &&
+           memmem(wire->data + wire->begin, (size_t)bytes, word, sizeof(word) - 1);
+}
+
+/* Serves requests, beginning with the one for which wait_for_head has returned @bytes. */
+static enum next
+serve_requests(struct serving *serving, ssize_t bytes)
+{
+    for (;;) {
+        int refusal = bytes < 0 ? refusal_of(&serving->wire, bytes) : 0;
+        if (bytes < 0 && refusal == 0)
+            return NEXT_CLOSE;
+        enum next next = serve_request(serving, (size_t)bytes, refusal);
+        if (next != NEXT_REQUEST)
+            return next;
+        serving->may_park = serving->conn->share.is_accepted;
+        bytes = wait_for_head(serving, false);
+    }
+}
+
+static void
+clear_hooks(struct http_conn *conn)
+{
+    conn->drain = conn->give_way = NULL;
+    conn->relieve = NULL;
+}
+
+/* Serves the connection with its input on the stack. A WebSocket's handler lasts as long as its
+ * connection, and would keep that buffer's page. So its head moves to the heap, and this returns
+ * NEXT_REQUEST and the head's length. */
+static __attribute__((noinline)) enum next
+serve_from_stack(struct serving *serving, bool was_idle, ssize_t *out_bytes)
+{
+    char small[SMALL_BYTES];
+    struct http_conn *conn = serving->conn;
+    struct h1_conn *wire = &serving->wire;
+    h1_conn_init(wire, conn->stream, &conn->front->budget, small, sizeof(small),
+                 serving->options->head_bytes_max);
+    if (was_idle && !finish_waiting(serving))
+        return NEXT_CLOSE;
+    ssize_t bytes = wait_for_head(serving, !was_idle);
+    if (!was_idle && serving->options->http2 && is_h2_preface(wire, bytes)) {
+        clear_hooks(conn);
+        h2_serve(conn, wire->data, wire->end);
+        return NEXT_DROP;
+    }
+    if (!was_idle && serving->options->http2 && is_bad_preface(wire, bytes))
+        return NEXT_CLOSE;
+    if (!asks_for_websocket(wire, bytes) || !(serving->moved = mem_try_alloc(wire->end)))
+        return serve_requests(serving, bytes);
+    wire->data = wire->small = memcpy(serving->moved, small, wire->end);
+    wire->capacity = wire->small_bytes = wire->end;
+    *out_bytes = bytes;
+    return NEXT_REQUEST;
+}
+
 bool
 h1_serve(struct http_conn *conn, bool was_idle)
 {
-    char small[SMALL_BYTES];
     struct serving serving = {.conn = conn, .options = conn->front->options};
     struct h1_conn *wire = &serving.wire;
-    h1_conn_init(wire, conn->stream, &conn->front->budget, small, sizeof(small),
-                 serving.options->head_bytes_max);
+    ssize_t bytes = 0;
     skein_scope_init(&serving.checking);
     conn->drain = drain;
     conn->relieve = relieve;
     conn->give_way = give_way;
     conn->drain_arg = &serving;
-    enum next next = was_idle && !finish_waiting(&serving) ? NEXT_CLOSE : NEXT_REQUEST;
-    for (bool first = !was_idle; next == NEXT_REQUEST; first = false) {
-        ssize_t bytes = wait_for_head(&serving, first);
-        if (first && serving.options->http2 && is_h2_preface(wire, bytes)) {
-            conn->drain = conn->give_way = NULL;
-            conn->relieve = NULL;
-            h2_serve(conn, wire->data, wire->end);
-            h1_conn_deinit(wire);
-            return false;
-        }
-        if (first && serving.options->http2 && is_bad_preface(wire, bytes))
-            bytes = -SKEIN_ECLOSED;
-        int refusal = bytes < 0 ? refusal_of(wire, bytes) : 0;
-        next = bytes < 0 && refusal == 0 ? NEXT_CLOSE
-                                         : serve_request(&serving, (size_t)bytes, refusal);
-        serving.may_park = conn->share.is_accepted;
-    }
-    conn->drain = conn->give_way = NULL;
-    conn->relieve = NULL;
+    enum next next = serve_from_stack(&serving, was_idle, &bytes);
+    if (next == NEXT_REQUEST)
+        next = serve_requests(&serving, bytes);
+    clear_hooks(conn);
     skein_scope_cancel(&serving.checking);
     skein_scope_join(&serving.checking);
     int rc = release_exchange(&serving);
     h1_conn_deinit(wire);
+    mem_free(serving.moved);
     conn->stream = wire->stream;
     if (rc == 0 && next != NEXT_DROP && !serving.is_to_park && !wire->broken)
         http_clients_linger(conn, next == NEXT_LINGER ? serving.options->write_ns : 0);
