@@ -5,6 +5,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 
+#include "base/amount.h"
 #include "base/text/base64.h"
 #include "base/callback.h"
 #include "base/mem.h"
@@ -21,6 +22,8 @@
 #define TEXT_BYTES_MAX 1024
 #define IDLE_NS (2 * SECOND_NS)
 #define READ_STEP_BYTES ((size_t)64 << 10)
+#define ADVANCE_SHARE 8
+#define ADVANCE_BYTES_MAX ((uint64_t)32 << 20)
 #define KEPT_BYTES_MAX 4096
 #define METADATA_BYTES_MAX ((size_t)1 << 20)
 /* The largest header block that nghttp2 sends, and the part of it that Skein's own fields need. */
@@ -270,10 +273,25 @@ skein_rpc_send_piece(struct skein_rpc_call *call, const void *data, size_t count
 
 /* ---- receiving ---- */
 
-/* Appends @count bytes to call->in, which grows only as they arrive. Returns 0 at an early end. */
+/* A peer may announce a long message and never send it, so such messages together get only a small
+ * part of the budget in advance. */
+static bool
+may_reserve_whole(const struct skein_budget *budget, size_t count)
+{
+    for (; budget; budget = budget->parent)
+        if (budget->used_bytes + count >
+            amount_min(budget->bytes_max / ADVANCE_SHARE, ADVANCE_BYTES_MAX))
+            return false;
+    return true;
+}
+
+/* Appends @count bytes to call->in. While memory is ample, one allocation saves the copies of a
+ * growing buffer; otherwise it grows only as the bytes arrive. Returns 0 at an early end. */
 static int
 read_bytes(struct skein_rpc_call *call, size_t count)
 {
+    if (count > READ_STEP_BYTES && may_reserve_whole(call->out.budget, count))
+        (void)!http_buffer_reserve(&call->in, call->out.budget, count);
     while (count > 0) {
         size_t step = count < READ_STEP_BYTES ? count : READ_STEP_BYTES;
         ssize_t n = http_buffer_reserve(&call->in, call->out.budget, step);
