@@ -18,6 +18,7 @@
 #include "base/mem.h"
 #include "base/mutation.h"
 #include "base/sometimes.h"
+#include "core/backoff.h"
 #include "kv/command/command.h"
 #include "kv/machine/types/page.h"
 #include "kv/server/txn/remote.h"
@@ -305,7 +306,7 @@ run_round(struct kv_remote *remote)
 static void
 fetch_wanted(struct kv_remote *remote)
 {
-    uint64_t pause_ns = PEEK_PAUSE_NS_MIN;
+    uint32_t pause_count = 0;
     uint64_t pause_ns_max =
         amount_max(PEEK_PAUSE_NS_MAX, remote->attempt->txn->coordinator->commit_ns / 2);
     while (!kv_remote_is_stopped(remote) && remote->wanted_count > 0) {
@@ -313,13 +314,13 @@ fetch_wanted(struct kv_remote *remote)
         if (kv_remote_is_stopped(remote) || remote->wanted_count == 0)
             return;
         sometimes("txn.peek_meets_lock");
+        uint64_t pause_ns = backoff_doubled(PEEK_PAUSE_NS_MIN, pause_count++, SKEIN_NEVER);
         if (pause_ns > pause_ns_max) { /* invariant 3 */
             remote->attempt->txn->blocked_hash = place_of(remote, remote->wanted).hash;
             kv_remote_fail(remote, -SKEIN_EAGAIN);
             return;
         }
         kv_remote_fail(remote, skein_sleep(skein_deadline_in(pause_ns)));
-        pause_ns *= 2;
     }
 }
 
