@@ -271,9 +271,8 @@ keep_empty_deletions(struct kv_remote *remote, const struct kv_command *command,
         if (exists || argv[i].count > KV_KEY_BYTES_MAX || kv_remote_is_stopped(remote))
             continue;
         remote->change_count++;
-        kv_remote_note(
-            remote, remote->dirty,
-            kv_remote_name_key(remote, remote->keys.dbs[remote->keys.db].space, argv[i]));
+        kv_remote_note_deletion(
+            remote, kv_remote_name_key(remote, remote->keys.dbs[remote->keys.db].space, argv[i]));
     }
 }
 

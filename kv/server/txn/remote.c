@@ -223,8 +223,15 @@ note_dirty_key(struct kv_remote *remote, struct bytes name)
     wire_store(id, origin, sizeof(id));
     struct bytes value = is_own ? bytes_borrow(id, sizeof(id)) : (struct bytes){0};
     kv_remote_fail(remote, dirty->ops->put(dirty, name.data, name.count, value));
-    if (remote->changed)
-        kv_remote_note(remote, remote->changed, name);
+}
+
+void
+kv_remote_note_deletion(struct kv_remote *remote, struct bytes name)
+{
+    struct bytes origin = {0};
+    if (remote->dirty->ops->get(remote->dirty, name.data, name.count, &origin) < 0)
+        note_dirty_key(remote, name);
+    bytes_unref(&origin);
 }
 
 /* Notes that a row is about to change. Returns false if the change is to be dropped. */
@@ -246,6 +253,8 @@ begin_change(struct kv_remote *remote, struct bytes name)
         note_dirty_key(remote, name);
     else
         kv_remote_note(remote, remote->dirty, name);
+    if (is_key && remote->changed)
+        kv_remote_note(remote, remote->changed, name);
     return true;
 }
 

@@ -133,6 +133,9 @@ void kv_remote_check_work(struct kv_remote *remote);
 
 /* kv_remote_note - add a row's key to the set `known` or `dirty`. */
 void kv_remote_note(struct kv_remote *remote, struct table *set, struct bytes name);
+/* kv_remote_note_deletion - have the absent key @name emitted. This changes nothing, so it breaks
+ * no WATCH, and a key that is dirty already keeps its origin. */
+void kv_remote_note_deletion(struct kv_remote *remote, struct bytes name);
 bool kv_remote_knows(const struct kv_remote *remote, struct bytes name);
 /* kv_remote_record_changes - make kv_remote_has_changed available. Call it before the first run. */
 void kv_remote_record_changes(struct kv_remote *remote);
