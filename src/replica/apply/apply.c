@@ -451,6 +451,10 @@ edition_apply(struct replica *replica, const struct raft_entry *entry)
     const struct replica_edition before = replica->edition;
     if (edition_covers(next, replica->edition))
         replica->edition = next;
+    /* Earlier editions do not record a transaction's commit in a session whose time is over. A
+     * renewal would revive that session, and a retry would then be applied again. */
+    if (before.log < REPLICA_EDITION_RENEWALS && replica->edition.log >= REPLICA_EDITION_RENEWALS)
+        sessions_drop_expired(replica->sessions, replica->log_time_ms);
     replica_feed_begin(replica, before.machine);
     migration_step(replica, entry, before.machine);
     if (edition_covers(before, replica->edition))

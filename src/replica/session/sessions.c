@@ -204,6 +204,13 @@ expire(struct sessions *sessions, uint64_t time_ms)
     sessions->soonest_ms = expiry_ms;
 }
 
+void
+sessions_drop_expired(struct sessions *sessions, uint64_t time_ms)
+{
+    while (sessions->soonest_ms <= time_ms && sessions->stats.count > 0)
+        expire(sessions, time_ms);
+}
+
 /* Returns whether the session has been unused for SESSIONS_IDLE_MS. Its expiry shows the last use
  * only to within an eighth of the ttl, so this assumes the latest possible time. */
 static bool

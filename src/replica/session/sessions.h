@@ -75,6 +75,9 @@ int sessions_open(struct sessions **out_sessions) SKEIN_MUST_CHECK;
 /* sessions_close - @sessions may be NULL. */
 void sessions_close(struct sessions *sessions);
 
+/* sessions_drop_expired - remove all sessions whose time is over, so that none can be renewed. */
+void sessions_drop_expired(struct sessions *sessions, uint64_t time_ms);
+
 /* sessions_compare - prints are kept and compared from now on: of what is behind the first
  * @head_bytes of a command, which may differ when the same one comes by way of another node.
  * Members begin at the same entry (replica/edition.h). */
