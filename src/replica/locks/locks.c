@@ -15,7 +15,8 @@
 void
 txn_locks_init(struct txn_locks *locks)
 {
-    *locks = (struct txn_locks){0};
+    *locks =
+        (struct txn_locks){.records = HASH_TABLE_OF(struct txn_record, table_link, id.random, 0)};
     list_init(&locks->holding);
     list_init(&locks->committed);
 }
@@ -23,9 +24,9 @@ txn_locks_init(struct txn_locks *locks)
 void
 txn_locks_clear(struct txn_locks *locks)
 {
-    for (size_t i = 0; i < TXN_BUCKET_COUNT; i++)
-        while (locks->buckets[i])
-            txn_record_remove(locks, locks->buckets[i]);
+    hash_table_for_each (struct txn_record, record, &locks->records)
+        txn_record_remove(locks, record);
+    hash_table_deinit(&locks->records);
     skein_assert(locks->held_count == 0 && locks->stored_bytes == 0);
     skein_assert(locks->slot_count == 0 && locks->exclusive_count == 0);
     skein_assert(locks->record_count == 0 && list_is_empty(&locks->holding) &&
@@ -222,9 +223,9 @@ txn_locks_collide(struct bytes a, struct bytes b, uint64_t *out_hash)
 struct txn_record *
 txn_record_find(const struct txn_locks *locks, struct txn_id id)
 {
-    struct txn_record *record = locks->buckets[id.random % TXN_BUCKET_COUNT];
-    while (record && (record->id.random != id.random || record->id.timestamp != id.timestamp))
-        record = record->next;
+    struct txn_record *record = hash_table_find(&locks->records, id.random, NULL);
+    while (record && record->id.timestamp != id.timestamp)
+        record = hash_table_find(&locks->records, id.random, record);
     return record;
 }
 
@@ -232,9 +233,8 @@ struct txn_record *
 txn_record_add(struct txn_locks *locks, struct txn_id id, uint64_t record_number)
 {
     struct txn_record *record = mem_alloc(sizeof(*record));
-    struct txn_record **bucket = &locks->buckets[id.random % TXN_BUCKET_COUNT];
-    *record = (struct txn_record){.next = *bucket, .id = id, .number = record_number};
-    *bucket = record;
+    *record = (struct txn_record){.id = id, .number = record_number};
+    hash_table_add(&locks->records, record);
     list_push_back(&locks->holding, &record->link);
     locks->record_count++;
     return record;
@@ -348,10 +348,7 @@ txn_record_commit(struct txn_locks *locks, struct txn_record *record)
 void
 txn_record_remove(struct txn_locks *locks, struct txn_record *record)
 {
-    struct txn_record **place = &locks->buckets[record->id.random % TXN_BUCKET_COUNT];
-    while (*place != record)
-        place = &(*place)->next;
-    *place = record->next;
+    hash_table_remove(&locks->records, record);
     txn_record_commit(locks, record); /* only to release what it holds */
     list_remove(&record->link);
     locks->record_count--;

@@ -2,6 +2,7 @@
 #ifndef TXN_LOCKS_H
 #define TXN_LOCKS_H
 
+#include "base/hash/table.h"
 #include "base/list.h"
 #include "replica/locks/protocol.h"
 
@@ -10,7 +11,6 @@
  * replicated state, and is saved with the sessions (docs/design/0049-transactions.md).
  */
 
-#define TXN_BUCKET_COUNT 64u
 /* A LOCK that would exceed one of these limits gets TXN_CONFLICT. */
 #define TXN_RECORDS_MAX 65536u
 #define TXN_STORED_BYTES_MAX ((uint64_t)256 << 20)
@@ -19,8 +19,8 @@
 enum txn_state { TXN_STATE_OPEN, TXN_STATE_FROZEN, TXN_STATE_COMMITTED };
 
 struct txn_record {
-    struct skein_list link;  /* oldest first, among those that hold locks or the committed ones */
-    struct txn_record *next; /* in its bucket */
+    struct skein_list link; /* oldest first, among those that hold locks or the committed ones */
+    struct skein_list table_link;
     struct txn_id id;
     enum txn_state state;
     uint64_t number;            /* never reused, so it distinguishes two records with one id */
@@ -57,8 +57,8 @@ struct txn_locks {
     uint64_t last_record_number;
     uint64_t stored_bytes; /* of the commands that await a commit */
     uint32_t record_count;
-    struct skein_list holding, committed;
-    struct txn_record *buckets[TXN_BUCKET_COUNT];
+    struct skein_list holding, committed; /* their order is replicated */
+    struct hash_table records;            /* of both lists, by the random part of the id */
 };
 
 void txn_locks_init(struct txn_locks *locks);

@@ -212,6 +212,24 @@ a_large_table_is_freed_when_it_is_empty(void **state)
     txn_locks_clear(&locks);
 }
 
+/* Two ids may share their random part. */
+static void
+each_of_many_records_is_found(void **state)
+{
+    struct txn_locks locks;
+    txn_locks_init(&locks);
+    for (uint64_t i = 0; i < TXN_RECORDS_MAX; i++)
+        (void)txn_record_add(&locks, (struct txn_id){i % 2, 1 + i / 2}, i);
+    for (uint64_t i = 0; i < TXN_RECORDS_MAX; i += 3) {
+        const struct txn_id id = {i % 2, 1 + i / 2};
+        struct txn_record *record = txn_record_find(&locks, id);
+        assert_true(record && record->number == i);
+        txn_record_remove(&locks, record);
+        assert_null(txn_record_find(&locks, id));
+    }
+    txn_locks_clear(&locks);
+}
+
 int
 main(void)
 {
@@ -222,6 +240,7 @@ main(void)
         cmocka_unit_test(a_stored_state_loads),
         cmocka_unit_test(a_commit_keeps_its_time),
         cmocka_unit_test(a_large_table_is_freed_when_it_is_empty),
+        cmocka_unit_test(each_of_many_records_is_found),
         cmocka_unit_test(locks_exclude_each_other)};
     return cmocka_run_group_tests_name("locks", tests, NULL, NULL);
 }

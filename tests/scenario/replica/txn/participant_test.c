@@ -242,10 +242,10 @@ take_step(void)
     const struct record *forgotten = below(3) ? NULL : &copy;
     if (forgotten && other->state == COMMITTED)
         drop(other);
-    /* Few random parts, so that records share buckets and differ only in their timestamps. */
+    /* Few random parts, so that ids differ only in their timestamps. */
     if (record->id.random == 0 || (record->state == ABSENT && below(3)))
-        record->id = (struct txn_id){++model.timestamp,
-                                     1 + (uint64_t)(record - model.records) * TXN_BUCKET_COUNT};
+        record->id =
+            (struct txn_id){++model.timestamp, 1 + (uint64_t)(record - model.records) * 64};
     uint32_t dice = below(20);
     if (dice < 5 && (record->has_participants || record->state == ABSENT))
         commit(record, forgotten, bytes_borrow(decided, sizeof decided));
