@@ -34,6 +34,8 @@
 #define REPLICA_EDITION_UNDO 9u      /* replica/api/adapter_undo.c */
 #define REPLICA_EDITION_RENEWALS 9u  /* sessions_renew */
 #define REPLICA_EDITION_SERIAL 9u    /* SESSIONS_SERIAL */
+/* Every coordinator knows request/lock_queue.c. */
+#define REPLICA_EDITION_LOCK_QUEUE 9u
 /* replica/registry.h */
 #define REPLICA_EDITION_APP_RECORDS 9u
 #define REPLICA_EDITION_FIRST ((struct replica_edition){1, 1})

@@ -2,7 +2,9 @@
 # SPDX-License-Identifier: Apache-2.0
 """Goal: a cluster of a release is upgraded one node at a time, under load, and loses nothing.
     SKEIN=NEW-PROGRAM check-upgrade.py RELEASED-PROGRAM [--keys] [SERVE-FLAG...]
-Six clients count on keys of their own through all nodes. Exit status: 0 when all holds. The last line is the result."""
+Six clients count on keys of their own through all nodes. With partitions, others compete for a few accounts in each mix of
+versions, and none of them may get an error. Exit status: 0 when all holds. The last line is the result."""
+import random
 import signal
 import subprocess
 import sys
@@ -15,6 +17,8 @@ from nodes import SKEIN, Client, Cluster, Refused, harness
 old, flags = sys.argv[1], [flag for flag in sys.argv[2:] if flag != "--keys"]
 done, faults, connections = threading.Event(), [], {}
 last, unsure = [0] * 6, [0] * 6
+ACCOUNTS, RIVAL_COUNT, TRANSFER_COUNT = [f"account:{name}" for name in "abcd"], 18, 12
+Cluster.timeout_ms = 10000  # ample on a busy machine, but not for transactions that keep deadlocking
 
 
 def count(i):
@@ -44,6 +48,41 @@ def progress(stage):
     while any(now < then + 50 for now, then in zip(last, before)):
         assert time.time() < until, f"no progress {stage}"
         time.sleep(0.1)
+
+
+def transfer(i: int, amounts: list[int], stage: str) -> None:
+    """Every second client watches an account, and so may get null."""
+    draw = random.Random(i)
+    try:
+        c = Client(i % 3 + 1)
+        for _ in range(TRANSFER_COUNT):
+            if faults:
+                return
+            source, target = draw.sample(range(len(ACCOUNTS)), 2)
+            if i % 2:
+                c("WATCH", ACCOUNTS[source])
+            c("MULTI")
+            c("DECR", ACCOUNTS[source])
+            c("INCR", ACCOUNTS[target])
+            if c("EXEC") is not None:
+                amounts[source] -= 1
+                amounts[target] += 1
+    except (OSError, Refused) as error:
+        faults.append(f"a transfer through node {i % 3 + 1} {stage} failed: {error}")
+
+
+def compete(cluster: Cluster, stage: str) -> None:
+    for account in ACCOUNTS:
+        call(cluster, 1, "SET", account, 0)
+    amounts = [[0] * len(ACCOUNTS) for _ in range(RIVAL_COUNT)]
+    rivals = [threading.Thread(target=transfer, args=(i, amounts[i], stage), daemon=True) for i in range(RIVAL_COUNT)]
+    for t in rivals:
+        t.start()
+    for t in rivals:
+        t.join()
+    found, expected = [int(call(cluster, 1, "GET", account)) for account in ACCOUNTS], [sum(column) for column in zip(*amounts)]
+    if found != expected:
+        faults.append(f"{stage}, the accounts have {found} instead of {expected}")
 
 
 def released_cluster(root):
@@ -87,6 +126,8 @@ with tempfile.TemporaryDirectory() as root, released_cluster(root) as cluster:
         cluster.procs[n - 1] = cluster.start(n, SKEIN)
         cluster.client(n)
         progress(f"with {n} of 3 nodes upgraded")
+        if "--partitions" in flags:
+            compete(cluster, f"with {n} of 3 nodes upgraded")
     done.set()
     for t in threads:
         t.join()

@@ -18,6 +18,10 @@
 /* The states of a record (txn/participant.c). These numbers are stored. */
 enum txn_state { TXN_STATE_OPEN, TXN_STATE_FROZEN, TXN_STATE_COMMITTED };
 
+/* Which transactions a holder of locks may itself be waiting for, as its first LOCK has shown. A
+ * checkpoint does not tell, so a record that was loaded from one may wait for any. */
+enum txn_waits { TXN_WAITS_FOR_ANY, TXN_WAITS_FOR_OLDER, TXN_WAITS_FOR_NONE };
+
 struct txn_record {
     struct skein_list link; /* oldest first, among those that hold locks or the committed ones */
     struct skein_list table_link;
@@ -35,7 +39,7 @@ struct txn_record {
     uint64_t due_ns; /* when recovery begins; 0 after each change */
     bool has_replies;
     struct wire_writer replies; /* to the commands, after the commit */
-    bool never_waits;           /* its first LOCK has shown that its attempt waits for no lock */
+    enum txn_waits waits;
     struct wire_writer copy;
     /* A checkpoint lacks these, because a replica that loads one decides no earlier inquiry. */
     struct wire_writer receipts;

@@ -37,6 +37,10 @@
 #define TXN_ID_BYTES 16u
 /* The hash that stands for the whole partition. */
 #define TXN_ALL UINT64_C(0)
+/* Two values of txn_reply.rival_timestamp that name no rival. TXN_RIVAL_IN_ORDER is also what every
+ * leader of release 0.9.0 answers. */
+#define TXN_RIVAL_IN_ORDER UINT64_C(0) /* rivals lock in the order of the partitions */
+#define TXN_RIVAL_UNKNOWN UINT64_C(1)
 
 struct txn_id {
     uint64_t timestamp, random;
@@ -46,7 +50,9 @@ struct txn_id {
 enum txn_op { TXN_FORGET, TXN_LOCK, TXN_COMMIT, TXN_ABORT, TXN_FREEZE };
 
 enum {
-    TXN_WAIT = 1,        /* park the LOCK, whose transaction holds no lock anywhere */
+    /* The leader parks the LOCK behind any holder. Its transaction holds locks only in partitions
+     * with lower ids, and with TXN_QUEUE as well it holds none, and its further LOCKs queue. */
+    TXN_WAIT = 1,
     TXN_ONCE = 2,        /* the transaction is a write in a session */
     TXN_FORCED = 4,      /* another participant has committed, so a frozen record commits too */
     TXN_TIMED = 8,       /* a LOCK asks for the log time, and a COMMIT gives the transaction's */
@@ -120,7 +126,7 @@ struct txn_reply {
     uint64_t blocked_hash;  /* with TXN_CONFLICT: a lock that is taken, if that is known */
     union {
         uint64_t time_ms; /* the log time at a timed LOCK, or for FREEZE that of a timed commit */
-        uint64_t rival_timestamp; /* with TXN_CONFLICT: of the transaction in the way, or 0 */
+        uint64_t rival_timestamp; /* with TXN_CONFLICT: of the transaction in the way */
     };
     uint64_t order_version; /* of a LOCK with TXN_ASKS_ORDER (replica/order.h); else 0 */
     int session_error;      /* with TXN_NO_SESSION: a negative code */

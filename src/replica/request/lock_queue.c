@@ -10,6 +10,8 @@
  *    outage. The outage would otherwise spread to the other keys of all waiting transactions.
  * 3. A queueing LOCK *claims* its keys until it is answered, and no younger transaction takes them
  *    meanwhile. This only avoids refusals, so the search for claims may be cut short.
+ * 4. It never waits for a transaction that locks in the order of the partitions, as release 0.9.0
+ *    does. That one waits for younger transactions too, so the two could wait for each other.
  *
  * The queue is only in the leader's memory. The log has each LOCK like one that does not wait, so
  * members that know nothing of TXN_QUEUE reach the same state.
@@ -35,12 +37,19 @@ signature_of(struct bytes locks)
     return signature;
 }
 
+/* With TXN_WAIT, only the later LOCKs of the transaction queue. */
+static bool
+queues(const struct txn_request *lock)
+{
+    return (lock->flags & (TXN_QUEUE | TXN_WAIT)) == TXN_QUEUE;
+}
+
 void
 lock_queue_enter(struct replica *replica, struct request *request)
 {
     struct txn_request lock;
     if (!txn_has_op(request->command, TXN_LOCK) || request->claim ||
-        !txn_decode(replica, request->command, &lock) || !(lock.flags & TXN_QUEUE))
+        !txn_decode(replica, request->command, &lock) || !queues(&lock))
         return;
     request->claim = signature_of(lock.locks);
     replica->parking.claim_count += request->claim != 0;
@@ -120,8 +129,11 @@ is_release(struct search *search, const struct request *request)
 static bool
 may_wait_for(const struct txn_request *lock, const struct txn_record *holder)
 {
-    return holder->state == TXN_STATE_OPEN &&
-           (holder->never_waits || is_older(holder->id, lock->id)); /* invariants 1 and 2 */
+    if (holder->state != TXN_STATE_OPEN) /* invariant 2 */
+        return false;
+    if (holder->waits == TXN_WAITS_FOR_OLDER) /* invariant 1 */
+        return is_older(holder->id, lock->id);
+    return holder->waits == TXN_WAITS_FOR_NONE; /* invariant 4 */
 }
 
 /* With @looks_ahead, a holder whose release is on its way into the log does not count. */
@@ -142,6 +154,8 @@ judge_holders(struct replica *replica, const struct txn_request *lock, bool look
         ruling = search.ruling;
         if (!may_wait_for(lock, holder)) {
             ruling.turn = LOCK_IS_REFUSED;
+            ruling.is_unqueued =
+                holder->state == TXN_STATE_OPEN && holder->waits == TXN_WAITS_FOR_ANY;
             break;
         }
     }
@@ -156,7 +170,7 @@ lock_queue_judge(struct replica *replica, const struct txn_request *lock)
     /* A renewal, a copy and a LOCK whose record is lost take no lock. */
     if (own ? own->state != TXN_STATE_OPEN || lock->step <= own->step : lock->step != 1)
         return ruling;
-    if (lock->flags & TXN_QUEUE)
+    if (queues(lock))
         ruling = judge_holders(replica, lock, true);
     if (ruling.turn != LOCK_GOES || own || replica->parking.claim_count == 0)
         return ruling;
@@ -172,4 +186,19 @@ struct lock_ruling
 lock_queue_judge_applied(struct replica *replica, const struct txn_request *lock)
 {
     return judge_holders(replica, lock, false);
+}
+
+/* A transaction that queues would seldom find all its keys free of rivals that lock in order, so it
+ * is told to join that order. That spreads to its own rivals, and must therefore end with the last
+ * node of release 0.9.0. */
+struct txn_reply
+lock_queue_refusal(const struct replica *replica, struct lock_ruling ruling)
+{
+    struct txn_reply reply = {TXN_CONFLICT, .blocked_hash = ruling.hash,
+                              .rival_timestamp = TXN_RIVAL_UNKNOWN};
+    if (ruling.is_unqueued && replica->edition.log < REPLICA_EDITION_LOCK_QUEUE)
+        reply.rival_timestamp = TXN_RIVAL_IN_ORDER;
+    else if (!ruling.is_unqueued && ruling.rival.timestamp != 0)
+        reply.rival_timestamp = ruling.rival.timestamp;
+    return reply;
 }

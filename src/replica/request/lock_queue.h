@@ -16,7 +16,11 @@ struct lock_ruling {
     enum lock_turn turn;
     struct txn_id rival; /* the transaction in the way, unless the LOCK goes */
     uint64_t hash;       /* a lock that both need, or TXN_ALL */
+    bool is_unqueued;    /* the rival may wait for any transaction (invariant 4) */
 };
+
+/* lock_queue_refusal - the reply to a LOCK that is refused because of @ruling. */
+struct txn_reply lock_queue_refusal(const struct replica *replica, struct lock_ruling ruling);
 
 /* lock_queue_enter, lock_queue_leave - a request in a session begins, or one with a claim ends. */
 void lock_queue_enter(struct replica *replica, struct request *request);

@@ -91,8 +91,8 @@ static void
 refuse(struct replica *replica, struct request *request, struct lock_ruling ruling)
 {
     struct wire_writer out = {0};
-    txn_reply_encode(&out, &(struct txn_reply){TXN_CONFLICT, .blocked_hash = ruling.hash,
-                                               .rival_timestamp = ruling.rival.timestamp});
+    const struct txn_reply reply = lock_queue_refusal(replica, ruling);
+    txn_reply_encode(&out, &reply);
     request_finish(replica, request, 0, out.data, out.count);
     wire_writer_deinit(&out);
 }

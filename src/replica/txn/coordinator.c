@@ -10,7 +10,8 @@
  * 3. A participant may forget a commit only after all participants have confirmed it.
  * 4. An attempt's LOCKs either all queue, and then wait only for older transactions
  *    (request/lock_queue.c), or none does. Only a LOCK that is sent while no lock is held may wait
- *    for any transaction. There is thus no deadlock.
+ *    for any transaction. There is thus no deadlock. Beside release 0.9.0, an attempt may instead
+ *    take its first locks in the order of the partitions, and no queueing LOCK waits for it.
  * 5. A round ends before the deadline only with answers, or because the failure detector finds a
  *    partition without a live leader. Another attempt would not make a slow commit faster.
  *
@@ -36,9 +37,6 @@
 #define WHOLE_AFTER_CHASES 4u
 #define STACK_CALL_COUNT 4u
 #define MANY_ROUNDS 32u
-/* An attempt gets an id from the future once this many before it were overtaken. */
-#define POSTDATE_AFTER 2u
-#define POSTDATE_DOUBLINGS_MAX 8u
 /* A large request exists in three copies: encoded, wrapped for its session, and in a log entry. */
 #define REQUEST_COPY_COUNT 3u
 #define PAUSE_NS (5 * MS_NS)
@@ -255,30 +253,6 @@ judge_failure(struct txn *txn, struct txn_part *part)
     return -SKEIN_EAGAIN;
 }
 
-/* Notes why @part has refused a LOCK, which decides how the next attempt asks. */
-static void
-note_refusal(struct txn *txn, struct txn_part *part)
-{
-    struct txn_coordinator *coordinator = txn->coordinator;
-    uint64_t rival_us = part->reply.rival_timestamp;
-    txn->has_met_lock = true;
-    if (txn->blocked_hash == TXN_ALL)
-        txn->blocked_hash = part->reply.blocked_hash;
-    if (!txn->queues)
-        return;
-    if (rival_us < txn->id.timestamp) {
-        part->is_stuck = true;
-        txn->has_stuck_rival = rival_us != 0;
-        txn->blocked_hash = part->reply.blocked_hash;
-        return;
-    }
-    /* The queues go by the fastest clock, so this coordinator follows that clock from now on. */
-    sometimes("txn.lock_overtaken");
-    coordinator->lead_us =
-        amount_max(coordinator->lead_us, amount_less(rival_us, skein_wall_ns() / 1000));
-    txn->is_overtaken = true;
-}
-
 static int
 judge_lock(struct txn *txn, struct txn_part *part)
 {
@@ -310,7 +284,7 @@ judge_lock(struct txn *txn, struct txn_part *part)
         wire_put_raw(&txn->refusals, part->replies.at, wire_left(&part->replies));
         return -SKEIN_EAGAIN;
     case TXN_CONFLICT:
-        note_refusal(txn, part);
+        txn_note_refusal(txn, part);
         return -SKEIN_EAGAIN;
     default:
         /* Recovery has ended this transaction, or its id is too old for the participant's floor,
@@ -362,43 +336,6 @@ needs_silent_partition(struct txn *txn)
     return txn_has_silent_part(txn);
 }
 
-/* Gives the attempt a new id, which is @ahead_us later than the coordinator's clock. */
-static void
-draw_id(struct txn *txn, uint64_t ahead_us)
-{
-    struct txn_coordinator *coordinator = txn->coordinator;
-    /* Base the id on wall time, because a participant refuses LOCKs whose id is not above its
-     * floor, and wall time usually is. A wrong clock only costs one more attempt. */
-    uint64_t wall_us = skein_wall_ns() / 1000 + coordinator->lead_us;
-    if (!coordinator->is_seeded)
-        prng_init(&coordinator->prng, skein_random());
-    coordinator->is_seeded = true;
-    coordinator->timestamp =
-        wall_us > coordinator->timestamp ? wall_us : coordinator->timestamp + 1;
-    txn->id = (struct txn_id){coordinator->timestamp + ahead_us};
-    while (txn->id.random == 0)
-        txn->id.random = prng_next(&coordinator->prng);
-}
-
-/* Decides before an attempt's first LOCK whether it queues. The id is its place in the queues, so
- * it is drawn as late as possible. If rivals that are nearer to the leaders keep overtaking it, the
- * id names the time at which the LOCKs are likely to arrive. */
-static void
-begin_locking(struct txn *txn)
-{
-    skein_assert(txn->phase <= TXN_PHASE_LOCKING);
-    if (txn->phase != TXN_PHASE_READING)
-        return;
-    txn->queues = txn->locks_first || !txn->never_waits_first;
-    if (!txn->queues)
-        return;
-    uint64_t ahead_ns = 0;
-    if (txn->overtaken_count >= POSTDATE_AFTER)
-        ahead_ns = amount_max(txn->coordinator->commit_ns / 2, MS_NS)
-                   << amount_min(txn->overtaken_count - POSTDATE_AFTER, POSTDATE_DOUBLINGS_MAX);
-    draw_id(txn, amount_min(ahead_ns, txn_first_round_ms(txn) * MS_NS) / 1000);
-}
-
 /* Returns how long the last round took. That is capped, so that an outage counts little. */
 static uint64_t
 round_ns(const struct txn *txn)
@@ -430,8 +367,6 @@ lock_parts(struct txn *txn, uint8_t flags, struct bytes participants, size_t fir
         return -SKEIN_ENOMEM;
     txn_start_renewal(txn);
     call_chosen(txn, &round, first, count, txn->deadline_ns);
-    if (!txn->renews_locks)
-        txn_stop_renewal(txn);
     for (size_t i = first; i < first + count; i++) {
         if (!txn->parts[i]->is_chosen)
             continue;
@@ -444,21 +379,45 @@ lock_parts(struct txn *txn, uint8_t flags, struct bytes participants, size_t fir
     return rc;
 }
 
-/* Sends LOCK to the chosen parts. @participants is empty except in the final LOCK. A part that has
- * not let the last attempt queue comes first and alone, so that this wait blocks nobody. */
+/* Waits for the first locks at one chosen part after another, as release 0.9.0 does. */
 static int
-lock_chosen(struct txn *txn, struct bytes participants)
+lock_in_order(struct txn *txn, struct bytes participants)
 {
     int rc = 0;
+    for (size_t i = 0; i < txn->part_count && rc == 0; i++)
+        if (txn->parts[i]->is_chosen)
+            rc = lock_parts(txn, TXN_WAIT, participants, i, 1);
+    return rc;
+}
+
+/* A part that has not let the last attempt queue comes first and alone, so that this wait blocks
+ * nobody. */
+static int
+lock_at_once(struct txn *txn, struct bytes participants)
+{
     for (size_t i = 0; txn->queues && txn->phase == TXN_PHASE_READING && i < txn->part_count; i++) {
         if (!txn->parts[i]->is_chosen || !txn->parts[i]->is_stuck)
             continue;
-        if ((rc = lock_parts(txn, TXN_WAIT, participants, i, 1)) < 0)
+        int rc = lock_parts(txn, TXN_WAIT | TXN_QUEUE, participants, i, 1);
+        if (rc < 0)
             return rc;
         txn->parts[i]->is_chosen = false;
         buggify_pause("txn.between_locks");
     }
-    rc = lock_parts(txn, txn->queues ? TXN_QUEUE : 0, participants, 0, txn->part_count);
+    return lock_parts(txn, txn->queues ? TXN_QUEUE : 0, participants, 0, txn->part_count);
+}
+
+/* Sends LOCK to the chosen parts. @participants is empty except in the final LOCK. */
+static int
+lock_chosen(struct txn *txn, struct bytes participants)
+{
+    int rc;
+    if (txn->locks_in_order && txn->phase == TXN_PHASE_READING)
+        rc = lock_in_order(txn, participants);
+    else
+        rc = lock_at_once(txn, participants);
+    if (!txn->renews_locks)
+        txn_stop_renewal(txn);
     txn->has_first_locks |= rc == 0 && txn->phase == TXN_PHASE_LOCKING;
     return rc;
 }
@@ -466,7 +425,7 @@ lock_chosen(struct txn *txn, struct bytes participants)
 int
 txn_lock(struct txn *txn)
 {
-    begin_locking(txn);
+    txn_begin_locking(txn);
     for_each_part (part, txn)
         part->is_chosen = part->lock_count > part->held_count || part->queries.count > 0 ||
                           part->stored.count > 0;
@@ -575,7 +534,7 @@ int
 txn_prepare(struct txn *txn)
 {
     struct wire_writer participants = {0};
-    begin_locking(txn);
+    txn_begin_locking(txn);
     if (audit_is_on())
         audit_attempt(txn, AUDIT_PREPARE);
     txn->command_bytes = 0;
@@ -843,7 +802,7 @@ int
 txn_await_partition(struct txn_coordinator *coordinator, uint32_t partition, uint64_t deadline_ns)
 {
     struct txn txn = {coordinator, deadline_ns};
-    draw_id(&txn, 0);
+    txn_draw_id(&txn, 0);
     txn_part(&txn, partition, 0)->is_silent = true;
     int rc = await_silent(&txn);
     txn_free_parts(&txn);
@@ -896,7 +855,7 @@ txn_run(struct txn *txn, int (*body)(struct txn *txn, void *arg), void *arg)
     for (;;) {
         txn->phase = TXN_PHASE_READING;
         txn->is_overtaken = txn->has_first_locks = false;
-        draw_id(txn, 0);
+        txn_draw_id(txn, 0);
         rc = body(txn, arg);
         end_attempt(txn);
         if (txn->phase == TXN_PHASE_SUCCEEDED || (rc != -SKEIN_EAGAIN && rc != -SKEIN_EMOVED))

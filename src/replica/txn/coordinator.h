@@ -159,8 +159,9 @@ struct txn {
     uint64_t round_begun_ns, command_bytes;
     bool queues; /* this attempt's LOCKs have TXN_QUEUE */
     bool has_met_lock;
-    bool has_lost_locks;      /* recovery has aborted an earlier attempt */
-    uint32_t loss_count;      /* how often; each time doubles the participants' patience */
+    bool locks_in_order; /* it has met rivals or a leader of release 0.9.0, which have no queue */
+    bool has_lost_locks; /* recovery has aborted an earlier attempt */
+    uint32_t loss_count; /* how often; each time doubles the participants' patience */
     uint32_t overtaken_count; /* attempts that found a younger transaction in their way */
     uint32_t chase_count;     /* attempts that held all known locks, and failed on another key */
     bool is_overtaken;        /* this attempt is among them */

@@ -237,6 +237,14 @@ check_sessions(struct applying *a)
     return a->list.count > 0 ? TXN_ONCE_REFUSED : TXN_HELD;
 }
 
+static enum txn_waits
+waits_of(const struct txn_request *first_lock)
+{
+    if (first_lock->flags & TXN_QUEUE)
+        return TXN_WAITS_FOR_OLDER;
+    return first_lock->flags & TXN_WAIT ? TXN_WAITS_FOR_ANY : TXN_WAITS_FOR_NONE;
+}
+
 /* Grants all locks of a new LOCK, or none. */
 static enum txn_verdict
 take_step(struct applying *a)
@@ -259,7 +267,7 @@ take_step(struct applying *a)
         return verdict;
     if (!a->record) {
         a->record = txn_record_add(locks, request->id, ++locks->last_record_number);
-        a->record->never_waits = !(request->flags & (TXN_WAIT | TXN_QUEUE));
+        a->record->waits = waits_of(request);
         skein_wake_all(&a->replica->parking.begun);
     }
     if (txn_record_lock(locks, a->record, request->locks))
@@ -301,9 +309,12 @@ apply_lock(struct applying *a)
     /* A copy of a step that was granted only gets its answer again. */
     bool is_copy = a->record && request->step <= a->record->step;
     enum txn_verdict verdict = is_copy ? TXN_HELD : take_step(a);
-    if (verdict == TXN_CONFLICT && a->is_awaited)
+    if (verdict == TXN_CONFLICT && a->is_awaited) {
         a->reply.blocked_hash =
             txn_locks_first_blocked(locks_of(replica), a->record, request->locks);
+        if (request->flags & TXN_QUEUE)
+            a->reply.rival_timestamp = TXN_RIVAL_UNKNOWN;
+    }
     if (verdict != TXN_HELD)
         return verdict;
     if (request->step == 0 &&

@@ -47,4 +47,14 @@ uint32_t txn_asked_patience_ms(const struct txn *txn);
  * commands. It applies on any network, including a LAN. */
 uint32_t txn_commands_ms(const struct txn *txn);
 
+/* ---- queueing.c ---- */
+
+/* txn_draw_id - give the attempt a new id, which is @ahead_us later than the coordinator's clock.
+ */
+void txn_draw_id(struct txn *txn, uint64_t ahead_us);
+/* txn_begin_locking - decide before an attempt's first LOCK whether it queues. */
+void txn_begin_locking(struct txn *txn);
+/* txn_note_refusal - note why @part has refused a LOCK, which decides how the next attempt asks. */
+void txn_note_refusal(struct txn *txn, struct txn_part *part);
+
 #endif

@@ -201,8 +201,8 @@ REPLICA_SCENARIO(interruption_leaves_no_locks, 1)
 static struct far {
     uint64_t round_trip_ms;
     uint32_t refusal_count; /* the queueing LOCKs that are refused there */
-    int64_t rival_lead_us;  /* how much younger their rival is; 0: the leader does not say */
-    uint32_t round_count, wait_count, abort_count;
+    int64_t rival_lead_us;  /* how much younger their rival is; 0: the leader says rival_us */
+    uint32_t round_count, wait_count, ordered_count, abort_count;
     uint64_t rival_us, timestamp; /* the last of each */
     bool is_late;                 /* a round has ended after its deadline */
 } far;
@@ -217,7 +217,7 @@ far_timeouts(struct txn_coordinator *self)
 static void
 call_far(struct txn_coordinator *self, struct txn_call *calls, uint32_t count, uint64_t deadline_ns)
 {
-    struct txn_request request;
+    struct txn_request request = {0};
     for (struct txn_call *at = calls; at < calls + count; at++) {
         struct wire_writer out = {0};
         EXPECT(txn_request_decode(at->call.command, &request));
@@ -231,11 +231,12 @@ call_far(struct txn_coordinator *self, struct txn_call *calls, uint32_t count, u
         if (request.op == TXN_LOCK && !waits && at->partition == FAR_PARTITION &&
             far.refusal_count > 0) {
             far.refusal_count--;
-            far.rival_us =
-                far.rival_lead_us ? request.id.timestamp + (uint64_t)far.rival_lead_us : 0;
+            if (far.rival_lead_us)
+                far.rival_us = request.id.timestamp + (uint64_t)far.rival_lead_us;
             reply = (struct txn_reply){TXN_CONFLICT, .rival_timestamp = far.rival_us};
         }
-        EXPECT(request.op != TXN_LOCK || waits != !!(request.flags & TXN_QUEUE));
+        if (request.op == TXN_LOCK && !(request.flags & TXN_QUEUE))
+            EXPECT(waits && at->partition == far.ordered_count++);
         far.timestamp = request.id.timestamp;
         far.wait_count += waits;
         txn_reply_encode(&out, &reply);
@@ -266,11 +267,11 @@ read_under_locks(struct txn *txn, void *arg)
 }
 
 static int
-run_far(uint64_t round_trip_ms, uint32_t refusals, int64_t rival_lead_us)
+run_far(struct far setting)
 {
     struct txn txn = {&coordinator, skein_deadline_in(5 * SECOND_NS), .locks_first = true};
     coordinator = (struct txn_coordinator){call_far, .timeouts = far_timeouts};
-    far = (struct far){round_trip_ms, refusals, rival_lead_us};
+    far = setting;
     int rc = txn_run(&txn, read_under_locks, NULL);
     txn_coordinator_deinit(&coordinator);
     return rc;
@@ -280,21 +281,29 @@ run_far(uint64_t round_trip_ms, uint32_t refusals, int64_t rival_lead_us)
  * partitions all that time. */
 REPLICA_SCENARIO(many_distant_locks_are_taken_at_once, 1)
 {
-    EXPECT(run_far(190, 0, 0) == 0 && far.round_count == 2);
+    EXPECT(run_far((struct far){190}) == 0 && far.round_count == 2);
     /* A younger rival may be waiting for our locks, so we release them, and queue behind it even if
      * its clock is an hour ahead. */
-    EXPECT(run_far(190, 3, INT64_C(3600000000)) == 0 && far.abort_count == 4 &&
+    EXPECT(run_far((struct far){190, 3, INT64_C(3600000000)}) == 0 && far.abort_count == 4 &&
            far.wait_count == 0);
     EXPECT(far.timestamp > far.rival_us);
 }
 
-/* The leader finds the rival stuck, or is of release 0.9.0 and has no queue. */
+/* The leader finds the rival stuck, or does not name it. */
 REPLICA_SCENARIO(a_lasting_rival_is_awaited_without_locks, 1)
 {
     for (int64_t lead_us = -1; lead_us <= 0; lead_us++) {
-        EXPECT(run_far(150, UINT32_MAX, lead_us) == 0 && far.wait_count == 1);
+        EXPECT(run_far((struct far){150, UINT32_MAX, lead_us, .rival_us = TXN_RIVAL_UNKNOWN}) == 0);
+        EXPECT(far.wait_count == 1 && far.ordered_count == 0);
         EXPECT(far.round_count == 5 && far.abort_count == 2 && !far.is_late);
     }
+}
+
+/* The leader or the rival is of release 0.9.0, which has no queue. */
+REPLICA_SCENARIO(locks_are_taken_in_order_beside_release_0_9_0, 1)
+{
+    EXPECT(run_far((struct far){50, UINT32_MAX, .rival_us = TXN_RIVAL_IN_ORDER}) == 0);
+    EXPECT(far.ordered_count == FAR_PART_COUNT && far.abort_count == 2 && !far.is_late);
 }
 
 static bool

@@ -134,7 +134,7 @@ static void
 suffer(struct txn_coordinator *coordinator, struct txn_call *call, enum fault fault,
        uint64_t deadline_ns)
 {
-    static const uint8_t conflict[13] = {TXN_CONFLICT};
+    static const uint8_t conflict[21] = {TXN_CONFLICT, [13] = TXN_RIVAL_UNKNOWN};
     bool is_read = call->call.kind == REPLICA_READ;
     if (fault == FAULT_ECHO && !tap.now.echo.call.command.count) {
         tap.now.echo = *call;
@@ -148,7 +148,8 @@ suffer(struct txn_coordinator *coordinator, struct txn_call *call, enum fault fa
         deliver(coordinator, call, deadline_ns);
         bytes_unref(&call->call.reply);
     }
-    call->call.reply = fault == FAULT_LOCKED ? bytes_copy(conflict, 13) : (struct bytes){0};
+    call->call.reply =
+        fault == FAULT_LOCKED ? bytes_copy(conflict, sizeof conflict) : (struct bytes){0};
     call->call.status = fault == FAULT_LOCKED               ? 0
                         : fault == FAULT_BUSY               ? -SKEIN_EBUSY
                         : fault == FAULT_REFUSED || is_read ? -SKEIN_ENOLEADER

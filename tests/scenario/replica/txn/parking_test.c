@@ -17,7 +17,7 @@ static struct call {
     struct request *request; /* NULL once it has ended */
     uint32_t key;
     enum txn_verdict verdict;
-    uint64_t apply_ns;
+    uint64_t rival_timestamp, apply_ns;
 } calls[128];
 
 static uint64_t
@@ -67,6 +67,7 @@ on_done(void *arg, int status, struct bytes data, const struct trace_stages *sta
     if (call->request->in_session) {
         EXPECT(txn_reply_decode(data, &reply));
         call->verdict = reply.verdict;
+        call->rival_timestamp = reply.rival_timestamp;
     }
     call->apply_ns = stages->ns[TRACE_APPLY];
     call->request = NULL;
@@ -276,6 +277,40 @@ REPLICA_SCENARIO(locks_queue_by_age, 1)
     sleep_ms(2 * FIXTURE_TICK_MS);
     expect_parked("");
     EXPECT(calls['D'].verdict == TXN_CONFLICT && replica->parking.claim_count == 0);
+}
+
+/* A transaction of release 0.9.0 waits for any holder while it has locks elsewhere, so a LOCK that
+ * queued behind it could deadlock. Such a LOCK is told to lock in order too, but only while that
+ * release may be in the cluster. */
+REPLICA_SCENARIO(no_lock_queues_behind_release_0_9_0, 1)
+{
+    start(cluster);
+    replica->host->options.edition_max.log = replica->edition.log = REPLICA_EDITION_LOCK_QUEUE - 1;
+    lock('A', 1, 0);
+    lock('B', 1, TXN_WAIT);
+    lock('C', 1, TXN_QUEUE);
+    expect_parked("BC");
+    release('A'); /* C has waited for A, and now finds B in its way */
+    expect_parked("");
+    EXPECT(calls['B'].verdict == TXN_HELD && calls['C'].verdict == TXN_CONFLICT);
+    EXPECT_IS(calls['C'].rival_timestamp, TXN_RIVAL_IN_ORDER);
+
+    replica->host->options.edition_max.log = replica->edition.log = REPLICA_EDITION_LOCK_QUEUE;
+    lock('D', 1, TXN_QUEUE);
+    expect_parked("");
+    EXPECT(calls['D'].verdict == TXN_CONFLICT);
+    EXPECT_IS(calls['D'].rival_timestamp, TXN_RIVAL_UNKNOWN);
+
+    /* A transaction that holds nothing waits for anybody, and others then queue behind it. */
+    lock('E', 1, TXN_WAIT | TXN_QUEUE);
+    expect_parked("E");
+    release('B');
+    expect_parked("");
+    lock('F', 1, TXN_QUEUE);
+    expect_parked("F");
+    release('E');
+    expect_parked("");
+    EXPECT(calls['E'].verdict == TXN_HELD && calls['F'].verdict == TXN_HELD);
 }
 
 /* They need no second round, and the machine sees the locks that are left. */
