@@ -39,6 +39,12 @@ lowest_match(const struct raft *raft)
     return index;
 }
 
+bool
+raft_is_left_behind(const struct raft *raft)
+{
+    return raft->role != RAFT_LEADER && raft->is_left_behind;
+}
+
 uint64_t
 raft_replicated_index(struct raft *raft, uint64_t abandoned_index)
 {

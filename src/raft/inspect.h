@@ -55,4 +55,8 @@ void raft_drop_applied(struct raft *raft, uint64_t keep_from);
  * on, a leader leaves out the members that it knows to be below @abandoned_index. */
 uint64_t raft_replicated_index(struct raft *raft, uint64_t abandoned_index);
 
+/* raft_is_left_behind - whether the last heartbeat said that the leader has committed more than it
+ * knows this follower to have. The follower's own commit index cannot show that. */
+bool raft_is_left_behind(const struct raft *raft);
+
 #endif

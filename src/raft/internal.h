@@ -293,6 +293,7 @@ struct raft {
     uint64_t abandoned_index;
     /* Every member has had the log up to this index (see raft_drop_replicated). */
     uint64_t replicated_index;
+    bool is_left_behind; /* see raft_is_left_behind */
     struct prng prng;
 };
 

@@ -26,6 +26,7 @@
 #include "core/housekeeping.h"
 #include "obs/log.h"
 #include "replica/inspect.h"
+#include "replica/lag.h"
 #include "replica/replica.h"
 #include "skein/shard.h"
 
@@ -316,13 +317,14 @@ decide_logins(struct follower *follower)
 /* ---- the fibers ---- */
 
 /* Whether the registry is current without a question to the leader, which would keep an idle
- * cluster awake. A follower whose log grows must ask, because it may be far behind. */
+ * cluster awake. A follower whose log grows must ask, because it may be far behind. So must one
+ * that gets heartbeats but not the entries. */
 static bool
 is_evidently_current(const struct follower *follower, struct control_figures now)
 {
     const struct replica *replica = follower->root->replica;
     if (!now.leader || now.term != follower->seen.term || !replica_is_intact(replica) ||
-        replica_disk_stall_ns(replica))
+        replica_disk_stall_ns(replica) || replica_is_left_behind(replica))
         return false;
     return replica_leads(replica) || (now.applied_index == follower->seen.applied_index &&
                                       now.applied_index >= now.commit_index);

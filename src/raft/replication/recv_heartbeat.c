@@ -31,6 +31,7 @@ raft_follow_commit(struct raft *raft, const struct raft_message *m)
 int
 raft_on_heartbeat(struct raft *raft, const struct raft_message *m)
 {
+    raft->is_left_behind = m->reject;
     if (raft_quiesce_on_heartbeat(raft, m))
         return 0;
     raft->replicated_index = m->reject_hint;

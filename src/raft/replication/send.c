@@ -75,11 +75,14 @@ raft_send_heartbeats(struct raft *raft)
          * with the commit index, which would only lengthen the backlog. */
         if (commit > p->sent_commit || !raft_progress_has_backlog(p))
             p->sent_commit = commit;
+        /* Without this, a follower that gets no entries would take the group for idle. */
+        bool is_left_behind = commit < raft->log.commit && !raft->options.etcd_rules;
         raft_send(raft, (struct raft_message){.type = RAFT_HEARTBEAT,
                                               .to = p->id,
                                               .index = raft->options.lease_ns ? raft->now_ns : 0,
                                               .commit = commit,
                                               .reject_hint = raft->replicated_index,
+                                              .reject = is_left_behind,
                                               .context = raft_reads_seq(raft)});
     }
     raft->read_round_wanted = false;

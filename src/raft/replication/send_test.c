@@ -99,6 +99,25 @@ test_entries_stay_until_everybody_has_them(void **state)
     testnet_deinit(&net);
 }
 
+static void
+test_heartbeat_tells_who_is_left_behind(void **state)
+{
+    struct testnet net;
+    lead(&net, 3);
+    net.cut[3][1] = true; /* the leader does not hear node 3 */
+    testnet_tick(&net, 1);
+    assert_false(raft_is_left_behind(net.nodes[3].raft));
+    propose(&net, 1, "x");
+    testnet_tick(&net, 1);
+    assert_int_equal(testnet_commit(&net, 3), 1);
+    assert_true(raft_is_left_behind(net.nodes[3].raft));
+    assert_false(raft_is_left_behind(net.nodes[2].raft));
+    net.cut[3][1] = false;
+    testnet_tick(&net, 2);
+    assert_false(raft_is_left_behind(net.nodes[3].raft));
+    testnet_deinit(&net);
+}
+
 int
 main(void)
 {
@@ -108,6 +127,7 @@ main(void)
         cmocka_unit_test(test_configuration_is_told_at_once),
         cmocka_unit_test(test_eager_sends_tell_everybody),
         cmocka_unit_test(test_entries_stay_until_everybody_has_them),
+        cmocka_unit_test(test_heartbeat_tells_who_is_left_behind),
     };
     return cmocka_run_group_tests_name("raft send", tests, NULL, NULL);
 }

@@ -3,6 +3,7 @@
 #include "raft/unloaded.h"
 
 #include "replica/control.h"
+#include "replica/lag.h"
 #include "replica/link/link_relay.h"
 #include "replica/transport/link_secure.h"
 #include "replica/send/send.h"
@@ -24,6 +25,12 @@ control_figures(const struct replica *replica)
                                     .commit_index = raft ? raft_figures(raft).commit : 0,
                                     .applied_index = replica->applied_index,
                                     .leader = beat_leader(replica)};
+}
+
+bool
+replica_is_left_behind(const struct replica *replica)
+{
+    return replica->raft && raft_is_left_behind(replica->raft);
 }
 
 const struct raft_entry *
