@@ -76,3 +76,8 @@ foreach name, args : {
 }
   test('sim/' + name, skein_exe, args: ['sim', '--jobs', '1'] + args, suite: 'long', timeout: 300)
 endforeach
+
+# Rights that are removed during long outages, which the usual gaps between faults seldom give.
+test('sim/access', skein_exe, args: ['sim', '--jobs', '1', '--seeds', '90', '--nodes', '3', '--clients', '1',
+  '--seconds', '40', '--faults', 'split,isolate-leader', '--set', 'fault-gap-ms=14000'],
+  suite: ['full', 'unsanitized'], timeout: 900)

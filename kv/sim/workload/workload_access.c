@@ -2,8 +2,8 @@
 /*
  * Rights that are taken away. An admin keeps granting the right to read one key and removing it
  * again, and keeps writing the time to that key. A client of each node goes on using the removed
- * rights, on old connections and on new ones. It must never read a time that is well after the
- * removal, whatever has happened to its node.
+ * rights, on old connections and on new ones, and another does so with stale reads. They must never
+ * read a time that is well after the removal, whatever has happened to their node.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -47,6 +47,7 @@ struct access {
 struct user {
     struct access *access;
     uint32_t node;
+    bool reads_stale;
     struct kv_client *connections[RIGHT_COUNT_MAX];
     struct kv_reply reply;
 };
@@ -154,6 +155,22 @@ ask(struct user *user, struct kv_client **connection, const char *const *words)
            user->reply.type != KV_REPLY_ERROR;
 }
 
+static bool
+log_in(struct user *user, const struct right *right, struct kv_client **connection)
+{
+    /* An outage outlasts the first bound, and may or may not outlast the second. */
+    static const char *const bounds_ms[] = {"1000", "12000", "3600000"};
+    const char *name = right->kind == REVOKED_TOKEN ? "default" : right->name;
+    *connection = transactions_connect(user->access->cluster, user->node);
+    if (right->kind != LIMITED_DEFAULT &&
+        !ask(user, connection, WORKLOAD_WORDS("AUTH", name, right->secret)))
+        return false;
+    if (!user->reads_stale)
+        return true;
+    const char *bound_ms = bounds_ms[transactions_below(BASE_COUNT_OF(bounds_ms))];
+    return ask(user, connection, WORKLOAD_WORDS("SKEIN", "READ", "STALE", bound_ms));
+}
+
 static void
 use_right(struct user *user, const struct right *right, struct kv_client **connection)
 {
@@ -163,11 +180,7 @@ use_right(struct user *user, const struct right *right, struct kv_client **conne
     char text[24];
     if (!*connection || transactions_below(4) == 0) {
         workload_close(connection);
-        *connection = transactions_connect(cluster, user->node);
-        if (right->kind != LIMITED_DEFAULT &&
-            !ask(user, connection,
-                 WORKLOAD_WORDS("AUTH", right->kind == REVOKED_TOKEN ? "default" : right->name,
-                                right->secret))) {
+        if (!log_in(user, right, connection)) {
             workload_close(connection);
             return;
         }
@@ -184,14 +197,39 @@ use_right(struct user *user, const struct right *right, struct kv_client **conne
     if (written_ns > limit_ns && sent_ns > limit_ns)
         sim_violation(cluster, SIM_SAFETY,
                       "node %u let %s read what was written %" PRIu64
-                      " ms after it lost that right",
-                      user->node, names[right->kind], (written_ns - right->removed_ns) / MS_NS);
+                      " ms after it lost that right%s",
+                      user->node, names[right->kind], (written_ns - right->removed_ns) / MS_NS,
+                      user->reads_stale ? ", in a stale read" : "");
+}
+
+static bool
+was_denied(const struct user *user)
+{
+    struct bytes text = user->reply.text;
+    return user->reply.type == KV_REPLY_ERROR && text.count > 0 &&
+           (memmem(text.data, text.count, "NOPERM", 6) ||
+            memmem(text.data, text.count, "WRONGPASS", 9));
+}
+
+/* It keeps to each right until its node denies it, so that a read is waiting when an outage ends.
+ */
+static void
+read_stale(struct user *user)
+{
+    const struct access *access = user->access;
+    uint32_t at = 0;
+    while (skein_sleep(skein_deadline_in(LOOK_NS / 4)) == 0 && access->cluster->faults_on) {
+        if (at == access->right_count)
+            continue;
+        use_right(user, &access->rights[at], &user->connections[at]);
+        if (was_denied(user) && access->rights[at].removed_ns)
+            workload_close(&user->connections[at++]);
+    }
 }
 
 static void
-user_main(void *arg)
+read_current(struct user *user)
 {
-    struct user *user = arg;
     const struct access *access = user->access;
     while (skein_sleep(skein_deadline_in(LOOK_NS)) == 0 && access->cluster->faults_on) {
         if (access->right_count == 0)
@@ -202,6 +240,16 @@ user_main(void *arg)
             at = transactions_below(access->right_count);
         use_right(user, &access->rights[at], &user->connections[at]);
     }
+}
+
+static void
+user_main(void *arg)
+{
+    struct user *user = arg;
+    if (user->reads_stale)
+        read_stale(user);
+    else
+        read_current(user);
     for (uint32_t i = 0; i < RIGHT_COUNT_MAX; i++)
         workload_close(&user->connections[i]);
     kv_reply_deinit(&user->reply);
@@ -217,12 +265,12 @@ workload_access_main(void *arg)
         plan->seed % 3 != 1)
         return;
     struct access *self = mem_zalloc(sizeof *self);
-    struct user *users = mem_zalloc(plan->node_count * sizeof *users);
+    struct user *users = mem_zalloc(2 * plan->node_count * sizeof *users);
     struct skein_scope scope;
     self->cluster = cluster;
     skein_scope_init(&scope);
-    for (uint32_t i = 0; i < plan->node_count; i++) {
-        users[i] = (struct user){self, i + 1};
+    for (uint32_t i = 0; i < 2 * plan->node_count; i++) {
+        users[i] = (struct user){self, i / 2 + 1, .reads_stale = i % 2};
         int rc = skein_spawn(&scope, "reader", user_main, &users[i], SKEIN_STACK_SMALL);
         skein_assert(rc == 0);
     }
