@@ -159,7 +159,7 @@ skein_feed_cursor(struct skein_feed *feed)
 {
     OBJECT_CHECK(feed);
     OWNER_CHECK(feed->shard);
-    feed_cursor_format(&feed->reader.cursor, &feed->text);
+    feed_cursor_format(feed_reader_cursor(&feed->reader), &feed->text);
     return (const char *)feed->text.data;
 }
 

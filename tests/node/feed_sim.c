@@ -9,7 +9,8 @@
 #include "skein/call.h"
 #include "tests/node/feed_service.h"
 
-#define FOLLOWER_COUNT 6
+#define FOLLOWER_COUNT 8
+#define NARROW_FIRST 6
 #define FLAGS "--peers=1=10.0.0.1:7101,2=10.0.0.2:7101,3=10.0.0.3:7101 --keep-log-bytes=1 "
 
 struct follower {
@@ -84,7 +85,16 @@ take(struct follower *follower, const struct skein_feed_record *record)
     world.record_count++;
 }
 
-/* Continues one follower for a while. The odd ones want only the rows. */
+/* The odd followers want only the rows. The narrow ones want one row, and so are mostly idle. */
+static bool
+wants(unsigned index, unsigned kind, unsigned tag)
+{
+    if (index >= NARROW_FIRST)
+        return kind == 0 && tag == index;
+    return kind == 0 || index % 2 == 0;
+}
+
+/* Continues one follower for a while. */
 static void
 visit(struct skein_node *node, unsigned index)
 {
@@ -98,7 +108,8 @@ visit(struct skein_node *node, unsigned index)
     char cursor[sizeof follower->cursor];
     if (!*strcpy(cursor, follower->cursor))
         return;
-    int rc = skein_feed_open(&feed, node, "r", index % 2, cursor, SKEIN_NEVER);
+    int rc = skein_feed_open(&feed, node, (char[]){'r', '{', (char)('A' + index)},
+                             index >= NARROW_FIRST ? 3 : index % 2, cursor, SKEIN_NEVER);
     while (rc == 0 && follower->visit_count == visit) {
         REQUIRE(follower->era == world.era, "a cursor from before the restore is accepted");
         snprintf(follower->cursor, sizeof follower->cursor, "%s", skein_feed_cursor(feed));
@@ -108,6 +119,8 @@ visit(struct skein_node *node, unsigned index)
         if (rc == 0 && follower->visit_count == visit)
             take(follower, &record);
     }
+    if (rc == -SKEIN_ETIMEDOUT && feed && follower->visit_count == visit)
+        snprintf(follower->cursor, sizeof follower->cursor, "%s", skein_feed_cursor(feed));
     REQUIRE(rc != -SKEIN_EINVALID, "the cursor %s is refused", cursor);
     if (rc == -SKEIN_ETRIMMED && follower->visit_count == visit) {
         REQUIRE(service.feed_bytes || follower->era != world.era, "%s is trimmed", cursor);
@@ -240,10 +253,11 @@ have_caught_up(void)
 {
     for (unsigned i = 0; i < FOLLOWER_COUNT; i++)
         for (unsigned tag = 0; tag < TAG_COUNT; tag++)
-            if (world.followers[i].era != world.era ||
-                world.followers[i].numbers[0][tag] < world.acknowledged[tag] ||
-                (i % 2 == 0 && world.followers[i].numbers[1][tag] < world.acknowledged[tag]))
-                return false;
+            for (unsigned kind = 0; kind < 2; kind++)
+                if (world.followers[i].era != world.era ||
+                    (wants(i, kind, tag) &&
+                     world.followers[i].numbers[kind][tag] < world.acknowledged[tag]))
+                    return false;
     return true;
 }
 

@@ -280,6 +280,50 @@ only_a_slow_follower_is_trimmed(void **state)
     simulate(flood_from_afar, 3, (struct service){1, 1, 1024});
 }
 
+/* Followers of many prefixes are idle for most writes, and all of them are during the splits. */
+static void
+follow_own_prefixes(struct skein_sim *sim, uint32_t number)
+{
+    struct skein_node *node = open_node(1, ALONE "--data=a");
+    struct skein_feed *feeds[TAG_COUNT], *twins[TAG_COUNT];
+    char unused[300] = "";
+    const struct answer first = send_command(node, '?', 0);
+    struct skein_feed *idle = open_feed(node, memset(unused, 'r', sizeof unused - 1), first.cursor);
+    for (unsigned tag = 0; tag < TAG_COUNT; tag++) {
+        feeds[tag] = open_feed(node, (char[]){'r', '{', (char)('A' + tag), 0}, first.cursor);
+        twins[tag] = open_feed(node, (char[]){'r', '{', (char)('A' + tag), '}', 0}, first.cursor);
+    }
+    for (unsigned round = 1; round <= 3; round++) {
+        for (unsigned tag = 0; tag < TAG_COUNT; tag++) {
+            const char text[] = {'r', (char)('A' + tag), (char)('0' + round), 0};
+            char cursor[200];
+            snprintf(cursor, sizeof cursor, "%s", skein_feed_cursor(idle));
+            (void)send_command(node, '+', tag);
+            EXPECT(delivers(feeds[tag], text) && delivers(twins[tag], text));
+            /* An idle follower's cursor lies after what it has skipped. */
+            EXPECT(leads_to(node, "r", cursor, text));
+        }
+        settle(node, 1 + round, 0);
+    }
+    (void)send_command(node, '+', 0);
+    EXPECT(delivers(feeds[0], "rA4") && delivers(feeds[1], ""));
+    skein_node_close(node);
+    node = open_node(1, ALONE "--data=a");
+    EXPECT(leads_to(node, "", skein_feed_cursor(idle), ""));
+    for (unsigned tag = 0; tag < TAG_COUNT; tag++) {
+        skein_feed_close(feeds[tag]);
+        skein_feed_close(twins[tag]);
+    }
+    skein_feed_close(idle);
+    skein_node_close(node);
+}
+
+static void
+an_idle_follower_misses_nothing_and_its_cursor_moves(void **state)
+{
+    simulate(follow_own_prefixes, 1, (struct service){1, 1});
+}
+
 static void
 split_and_repeat(struct skein_sim *sim, uint32_t number)
 {
@@ -638,6 +682,7 @@ main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(records_follow_the_commands_that_are_kept),
         cmocka_unit_test(only_a_slow_follower_is_trimmed),
+        cmocka_unit_test(an_idle_follower_misses_nothing_and_its_cursor_moves),
         cmocka_unit_test(cursors_outlast_splits),
         cmocka_unit_test(a_restore_or_a_recovery_ends_all_cursors),
         cmocka_unit_test(a_feed_begins_at_its_edition),

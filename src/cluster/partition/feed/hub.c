@@ -25,6 +25,89 @@ observer_of(struct skein_list *link)
     return LIST_ENTRY(link, struct hub_observer, link);
 }
 
+static struct hub_observer *
+active_of(struct skein_list *link)
+{
+    return LIST_ENTRY(link, struct hub_observer, active_link);
+}
+
+/* ---- parked readers ---- */
+
+static size_t
+indexed_bytes(size_t count)
+{
+    return amount_min(count, HUB_PREFIX_BYTES_MAX);
+}
+
+void
+hub_park(struct feed_hub *hub, struct hub_observer *observer)
+{
+    struct hub_parking *parking = &hub->parking;
+    feed_cursor_reserve(&observer->cursor, hub->follower.stream_count);
+    for (uint32_t id = 0; id < hub->follower.stream_count; id++) {
+        const struct hub_stream *stream = hub_stream_at(hub, id);
+        if (stream && feed_precedes(observer->cursor.at[id], stream->logged))
+            return;
+    }
+    size_t bytes = indexed_bytes(observer->prefix.count);
+    observer->prefix_hash = hash_bytes(parking->by_prefix.seed, observer->prefix.data, bytes);
+    hash_table_add(&parking->by_prefix, observer);
+    parking->count_by_length[bytes]++;
+    list_remove(&observer->active_link);
+}
+
+void
+hub_update_cursor(const struct feed_hub *hub, struct hub_observer *observer)
+{
+    if (!list_is_linked(&observer->parked_link))
+        return;
+    feed_cursor_reserve(&observer->cursor, hub->follower.stream_count);
+    for (uint32_t id = 0; id < hub->follower.stream_count; id++) {
+        const struct hub_stream *stream = hub_stream_at(hub, id);
+        if (stream && feed_precedes(observer->cursor.at[id], stream->logged))
+            observer->cursor.at[id] = stream->logged;
+    }
+}
+
+static void
+unpark(struct feed_hub *hub, struct hub_observer *observer)
+{
+    if (!list_is_linked(&observer->parked_link))
+        return;
+    hub_update_cursor(hub, observer);
+    hash_table_remove(&hub->parking.by_prefix, observer);
+    hub->parking.count_by_length[indexed_bytes(observer->prefix.count)]--;
+    list_push_back(&hub->active, &observer->active_link);
+}
+
+/* A reader whose prefix only has the same hash skips the record by itself. */
+static void
+unpark_readers_of(struct feed_hub *hub, struct kv_arg key)
+{
+    struct hub_parking *parking = &hub->parking;
+    for (size_t bytes = 0; bytes <= indexed_bytes(key.count); bytes++) {
+        if (parking->count_by_length[bytes] == 0)
+            continue;
+        uint64_t hash = hash_bytes(parking->by_prefix.seed, key.data, bytes);
+        for (struct hub_observer *one; (one = hash_table_find(&parking->by_prefix, hash, NULL));)
+            unpark(hub, one);
+    }
+}
+
+static void
+unpark_for(struct feed_hub *hub, const struct feed_batch *batch)
+{
+    const struct hub_stream *stream = hub_stream_at(hub, batch->partition);
+    bool follows_gap = feed_precedes(stream->logged, batch->from);
+    bool awaits_parent = stream->parent && stream->parent->logged.generation < stream->birth;
+    if (hub->parking.by_prefix.count > 0 && (follows_gap || awaits_parent)) {
+        list_for_each (link, &hub->observers)
+            unpark(hub, observer_of(link));
+    }
+    for (size_t i = 0; i < batch->count && hub->parking.by_prefix.count > 0; i++)
+        unpark_readers_of(hub, batch->items[i].record.name);
+}
+
 /* ---- the log ---- */
 
 struct feed_batch *
@@ -41,7 +124,8 @@ feed_batch_open(uint32_t partition, struct feed_position from, struct feed_posit
         return NULL;
     size_t bytes = sizeof(struct feed_batch) + count * sizeof(struct feed_item) + record_bytes;
     struct feed_batch *batch = mem_alloc(bytes);
-    *batch = (struct feed_batch){NULL, 1, partition, from, to, bytes};
+    *batch = (struct feed_batch){
+        .refs = 1, .partition = partition, .from = from, .to = to, .bytes = bytes};
     if (count == 0)
         return batch;
     in = wire_reader_of(memcpy(batch->items + count, records.at, record_bytes), record_bytes);
@@ -66,11 +150,13 @@ drop_first(struct feed_hub *hub)
     if (feed_precedes(stream->base, batch->to))
         stream->base = batch->to;
     hub->first = batch->next;
-    if (!hub->first)
+    if (hub->first)
+        hub->first->previous = NULL;
+    else
         hub->last = NULL;
     hub->log_bytes -= batch->bytes;
-    list_for_each (link, &hub->observers)
-        observer_of(link)->on_batch(observer_of(link), batch, true);
+    list_for_each (link, &hub->active)
+        active_of(link)->on_batch(active_of(link), batch, true);
     feed_batch_unref(batch);
 }
 
@@ -86,15 +172,29 @@ trim(struct feed_hub *hub)
 static void
 append(struct feed_hub *hub, struct feed_batch *batch)
 {
+    unpark_for(hub, batch);
+    hub_stream_at(hub, batch->partition)->logged = batch->to;
+    batch->previous = hub->last;
+    batch->number = hub->last ? hub->last->number + 1 : 0;
     if (hub->last)
         hub->last->next = batch;
     else
         hub->first = batch;
     hub->last = batch;
     hub->log_bytes += batch->bytes;
-    list_for_each (link, &hub->observers)
-        observer_of(link)->on_batch(observer_of(link), batch, false);
+    list_for_each_safe (link, &hub->active)
+        active_of(link)->on_batch(active_of(link), batch, false);
     trim(hub);
+}
+
+struct feed_batch *
+hub_batch_after(const struct feed_hub *hub, uint32_t partition, struct feed_position position)
+{
+    struct feed_batch *batch = hub->last;
+    while (batch != hub->first &&
+           (batch->partition != partition || feed_precedes(position, batch->from)))
+        batch = batch->previous;
+    return batch;
 }
 
 /* ---- readers ---- */
@@ -105,12 +205,21 @@ hub_attach(struct feed_hub *hub, struct hub_observer *observer)
     if (list_is_empty(&hub->observers))
         skein_wake_one(&hub->follower.wake);
     list_push_back(&hub->observers, &observer->link);
+    list_push_back(&hub->active, &observer->active_link);
+}
+
+static void
+remove_observer(struct feed_hub *hub, struct hub_observer *observer)
+{
+    unpark(hub, observer);
+    list_remove(&observer->active_link);
+    list_remove(&observer->link);
 }
 
 void
 hub_detach(struct feed_hub *hub, struct hub_observer *observer)
 {
-    list_remove(&observer->link);
+    remove_observer(hub, observer);
     hub->used_ns = skein_now_ns();
     trim(hub);
 }
@@ -118,8 +227,11 @@ hub_detach(struct feed_hub *hub, struct hub_observer *observer)
 static void
 end_observers(struct feed_hub *hub, int error)
 {
-    for (struct skein_list *link; (link = list_pop_front(&hub->observers));)
-        observer_of(link)->on_error(observer_of(link), error);
+    while (!list_is_empty(&hub->observers)) {
+        struct hub_observer *observer = observer_of(hub->observers.next);
+        remove_observer(hub, observer);
+        observer->on_error(observer, error);
+    }
     trim(hub);
 }
 
@@ -316,6 +428,7 @@ finish(struct feed_hub *hub)
     skein_shield(false);
     skein_assert(!hub->first && list_is_empty(&hub->observers));
     feed_follower_deinit(&hub->follower);
+    hash_table_deinit(&hub->parking.by_prefix);
     mem_free(hub);
 }
 
@@ -348,6 +461,10 @@ hub_acquire(struct feed_shard *shard, struct partition_shard *partitions, struct
         feed_follower_init(&hub->follower, &follower_ops);
         hub->follower.partitions = partitions;
         list_init(&hub->observers);
+        list_init(&hub->active);
+        /* Clients may choose the prefixes. */
+        hub->parking.by_prefix =
+            HASH_TABLE_OF(struct hub_observer, parked_link, prefix_hash, skein_random());
         skein_waitq_init(&hub->changed);
         /* It serves all callers, so it must not run in the scheduling group of the first. */
         int rc = skein_spawn_at(SKEIN_PRIORITY_NORMAL, &shard->scope, "feed-hub", hub_main, hub,

@@ -13,9 +13,9 @@ static void advance(struct feed_reader *reader);
 static struct feed_position *
 at_of(struct feed_reader *reader, uint32_t id)
 {
-    if (id >= reader->cursor.count)
-        feed_cursor_reserve(&reader->cursor, id + 1);
-    return &reader->cursor.at[id];
+    if (id >= reader->observer.cursor.count)
+        feed_cursor_reserve(&reader->observer.cursor, id + 1);
+    return &reader->observer.cursor.at[id];
 }
 
 static void
@@ -100,7 +100,7 @@ take_reply(const struct catch_up *catch_up, struct bytes reply)
     if (!feed_get_head(&in, &head) || head.lineage == 0)
         return false;
     if (feed_precedes(*at_of(reader, catch_up->partition), head.floor) ||
-        (catch_up->partition == 0 && head.lineage != reader->cursor.lineage))
+        (catch_up->partition == 0 && head.lineage != reader->observer.cursor.lineage))
         fail(reader, -SKEIN_ETRIMMED);
     else if (feed_precedes(catch_up->from, head.end))
         reader->fetched = feed_batch_open(catch_up->partition, catch_up->from, head.end, in);
@@ -157,8 +157,11 @@ sweep(struct feed_reader *reader)
             return;
         }
         set_behind(reader, id, false);
-        if (feed_precedes(*at_of(reader, id), stream->fetched.position))
-            reader->next = reader->hub->first;
+        if (!feed_precedes(*at_of(reader, id), stream->logged))
+            continue;
+        struct feed_batch *batch = hub_batch_after(reader->hub, id, *at_of(reader, id));
+        if (batch && (!reader->next || batch->number < reader->next->number))
+            reader->next = batch;
     }
 }
 
@@ -169,8 +172,8 @@ static void
 scan(struct feed_reader *reader)
 {
     struct feed_batch *batch = reader->current;
-    struct feed_position *at = &reader->cursor.at[batch->partition];
-    const struct bytes prefix = reader->prefix;
+    struct feed_position *at = &reader->observer.cursor.at[batch->partition];
+    const struct bytes prefix = reader->observer.prefix;
     for (; reader->item < batch->count; reader->item++) {
         const struct feed_item *item = &batch->items[reader->item];
         if (!feed_precedes(*at, item->position))
@@ -224,6 +227,19 @@ advance(struct feed_reader *reader)
     skein_wake_all(&reader->ready);
 }
 
+/* Parking takes a step for each partition, so it waits until skipping has cost as much. */
+static void
+consider_parking(struct feed_reader *reader)
+{
+    if (reader->current || reader->behind_count > 0 || reader->catch_up) {
+        reader->skipped_count = 0;
+    } else if (++reader->skipped_count >= reader->hub->follower.stream_count) {
+        skein_assert(!reader->next && !reader->fetched);
+        reader->skipped_count = 0;
+        hub_park(reader->hub, &reader->observer);
+    }
+}
+
 static void
 on_batch(struct hub_observer *observer, struct feed_batch *batch, bool is_dropped)
 {
@@ -233,6 +249,7 @@ on_batch(struct hub_observer *observer, struct feed_batch *batch, bool is_droppe
     if (!is_dropped && !reader->next) {
         reader->next = batch;
         advance(reader);
+        consider_parking(reader);
     } else if (is_dropped && reader->next == batch) {
         reader->next = batch->next;
         set_behind(reader, batch->partition, true);
@@ -262,12 +279,20 @@ feed_reader_next(struct feed_reader *reader, const struct feed_record **out_reco
     struct feed_batch *batch = reader->returned = reader->current;
     const struct feed_item *item = &batch->items[reader->item++];
     batch->refs++;
-    reader->cursor.at[batch->partition] = item->position;
+    reader->observer.cursor.at[batch->partition] = item->position;
     *out_record = &item->record;
     scan(reader);
     if (!reader->current)
         advance(reader);
     return 0;
+}
+
+const struct feed_cursor *
+feed_reader_cursor(struct feed_reader *reader)
+{
+    if (reader->hub)
+        hub_update_cursor(reader->hub, &reader->observer);
+    return &reader->observer.cursor;
 }
 
 /* ---- opening ---- */
@@ -293,10 +318,10 @@ int
 feed_reader_init(struct feed_reader *reader, struct feed_hub *hub, struct bytes prefix,
                  const char *text, uint64_t deadline_ns)
 {
-    *reader = (struct feed_reader){.observer = {.on_batch = on_batch, .on_error = on_error},
-                                   .prefix = bytes_copy(prefix.data, prefix.count)};
+    *reader = (struct feed_reader){.observer = {.on_batch = on_batch, .on_error = on_error}};
+    reader->observer.prefix = bytes_copy(prefix.data, prefix.count);
     skein_waitq_init(&reader->ready);
-    if (text && !hub_parse_cursor(hub->follower.partitions, text, &reader->cursor))
+    if (text && !hub_parse_cursor(hub->follower.partitions, text, &reader->observer.cursor))
         return -SKEIN_EINVALID;
     if (hub->shard->is_draining)
         return -SKEIN_ECLOSED;
@@ -305,8 +330,8 @@ feed_reader_init(struct feed_reader *reader, struct feed_hub *hub, struct bytes 
     if (rc < 0 || reader->error < 0)
         return rc < 0 ? rc : reader->error;
     if (!text)
-        hub_fill_cursor(hub, NULL, &reader->cursor);
-    else if (is_trimmed(hub, &reader->cursor, true))
+        hub_fill_cursor(hub, NULL, &reader->observer.cursor);
+    else if (is_trimmed(hub, &reader->observer.cursor, true))
         return -SKEIN_ETRIMMED;
     for (uint32_t id = 0; id < hub->follower.stream_count; id++) {
         const struct feed_stream *stream = hub->follower.streams[id];
@@ -327,8 +352,8 @@ feed_reader_deinit(struct feed_reader *reader)
         hub_detach(reader->hub, &reader->observer);
     leave_hub(reader);
     feed_batch_unref(reader->returned);
-    feed_cursor_deinit(&reader->cursor);
-    bytes_unref(&reader->prefix);
+    feed_cursor_deinit(&reader->observer.cursor);
+    bytes_unref(&reader->observer.prefix);
     mem_free(reader->is_behind);
 }
 

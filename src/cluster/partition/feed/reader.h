@@ -9,7 +9,7 @@
  * only what it needs from before that log, one reply at a time.
  *
  * Invariants:
- * - `cursor` is after exactly the records that were returned, or that the prefix has skipped.
+ * - The cursor is after exactly the records that were returned, or that the prefix has skipped.
  * - For each partition, the log from `next` on continues the cursor, or `is_behind` is set.
  * - Unless a record is pending, the reader has passed all of the log. It does that for each new
  *   batch without waking its fiber, so that other keys' records can neither wake nor overtake it.
@@ -19,8 +19,7 @@ struct feed_reader {
     struct feed_hub *hub; /* NULL once it has an error */
     int error;
     bool is_open, is_out_of_touch;
-    struct bytes prefix;
-    struct feed_cursor cursor;
+    uint32_t skipped_count; /* of the batches since the last one that had a record for it */
 
     struct feed_batch *next;     /* in the log; NULL at its end */
     struct feed_batch *current;  /* if not NULL, its `item` is the pending record */
@@ -41,6 +40,7 @@ int feed_reader_init(struct feed_reader *reader, struct feed_hub *hub, struct by
 int feed_reader_next(struct feed_reader *reader, const struct feed_record **out_record,
                      uint64_t deadline_ns) SKEIN_MUST_CHECK;
 void feed_reader_deinit(struct feed_reader *reader);
+const struct feed_cursor *feed_reader_cursor(struct feed_reader *reader);
 
 /* feed_await_cursor - as skein_feed_wait. */
 int feed_await_cursor(struct feed_hub *hub, const char *text,
