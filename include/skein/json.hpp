@@ -256,27 +256,59 @@ inline std::string unquote(skein_json_value in)
     return std::string(in.text[0] == '"' ? unquote(in, buffer) : "");
 }
 
+// The value of each character as one of `digits`, or -1.
+constexpr std::array<int8_t, 256> digit_values(std::string_view digits)
+{
+    std::array<int8_t, 256> values{};
+    for (size_t c = 0; c < values.size(); c++)
+        values[c] = -1;
+    for (size_t i = 0; i < digits.size(); i++)
+        values[static_cast<unsigned char>(digits[i])] = static_cast<int8_t>(i);
+    return values;
+}
+
+// Reads digits of Width bits, four of which make whole bytes.
+template <size_t Width>
+bool parse_digits(std::string_view text, const std::array<int8_t, 256> &values,
+                  std::vector<std::byte> &out_bytes)
+{
+    out_bytes.resize(text.size() * Width / 8);
+    std::byte *out = out_bytes.data();
+    int all = 0; // negative after any other character
+    auto digit = [&](size_t index) {
+        const int8_t value = values[static_cast<unsigned char>(text[index])];
+        all |= value;
+        return static_cast<uint32_t>(value);
+    };
+    for (; text.size() >= 4; text.remove_prefix(4)) {
+        uint32_t bits = digit(0) << 3 * Width | digit(1) << 2 * Width | digit(2) << Width | digit(3);
+        if constexpr (Width == 6)
+            *out++ = static_cast<std::byte>(bits >> 16);
+        *out++ = static_cast<std::byte>(bits >> 8);
+        *out++ = static_cast<std::byte>(bits);
+    }
+    uint32_t bits = 0;
+    size_t bit_count = 0;
+    for (size_t i = 0; i < text.size(); i++) {
+        bits = bits << Width | digit(i);
+        bit_count += Width;
+        if (bit_count >= 8) {
+            bit_count -= 8;
+            *out++ = static_cast<std::byte>(bits >> bit_count);
+        }
+    }
+    return all >= 0 && bit_count < Width;
+}
+
 // Reads base64, or the form \x00ff that PostgreSQL gives to a bytea in JSON.
 inline bool parse_bytes(std::string_view text, std::vector<std::byte> &out_bytes)
 {
-    bool is_hex = text.substr(0, 2) == "\\x";
-    std::string_view digits =
-        is_hex ? "0123456789abcdef"
-               : "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    size_t width = is_hex ? 4 : 6, bits = 0, bit_count = 0;
-    out_bytes.clear();
-    for (char c : is_hex ? text.substr(2) : text.substr(0, text.find_last_not_of('=') + 1)) {
-        size_t digit = digits.find(c);
-        if (digit == digits.npos)
-            return false;
-        bits = bits << width | digit;
-        bit_count += width;
-        if (bit_count >= 8) {
-            bit_count -= 8;
-            out_bytes.push_back(static_cast<std::byte>(bits >> bit_count));
-        }
-    }
-    return bit_count < width;
+    static constexpr auto hex = digit_values("0123456789abcdef");
+    static constexpr auto base64 =
+        digit_values("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/");
+    if (text.substr(0, 2) == "\\x")
+        return parse_digits<4>(text.substr(2), hex, out_bytes);
+    return parse_digits<6>(text.substr(0, text.find_last_not_of('=') + 1), base64, out_bytes);
 }
 
 // A server breaks its base64 into lines, and always pads it. Text without the padding is the raw
@@ -337,7 +369,8 @@ bool read_scalar(skein_json_value in, [[maybe_unused]] json_source source, T &ou
     } else if constexpr (std::is_same_v<T, std::vector<std::byte>>) {
         if (source == json_source::column)
             return in.text[0] == '"' && parse_column_bytes(unquote(in), out_value);
-        return in.text[0] == '"' && parse_bytes(unquote(in), out_value);
+        std::string buffer;
+        return in.text[0] == '"' && parse_bytes(unquote(in, buffer), out_value);
     } else {
         if (source == json_source::column && is_number(in)) // a numeric, as a string
             return parse_text(text_of(in), out_value);

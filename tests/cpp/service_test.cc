@@ -209,6 +209,16 @@ void the_format_is_that_of_the_sample(const char *path)
         if (count < 17)
             EXPECT(has(THROWN(to_stored(text + "\xc3" + string(16 - count, 'a'))), "not UTF-8"));
     }
+    EXPECT(to_stored(string("\xef\xbf\xbd")) == "\"\xef\xbf\xbd\""); // U+FFFD itself is text
+    for (std::vector<std::byte> bytes, again; bytes.size() < 300;) {
+        string text = to_stored(bytes);
+        EXPECT(parse_json<decltype(bytes)>(text, json_source::stored) == bytes);
+        EXPECT(!parse_bytes(text.substr(1, text.size() - 2).insert(bytes.size() / 2, "\x80***"), again));
+        bytes.push_back(std::byte(bytes.size() * 37));
+    }
+    std::vector<std::byte> hex;
+    EXPECT(parse_bytes("\\x00ff7a", hex) && to_stored(hex) == "\"AP96\"");
+    EXPECT(!parse_bytes("\\x00f", hex) && !parse_bytes("\\x0g00", hex) && !parse_bytes("QUJDR", hex));
     EXPECT(routing_key_of_row(key) == routing_key_of_part(string("a\0b", 3)));
     EXPECT(unframe("3:a b {}").key == "a b" && unframe("3:a b {}").json == "{}");
     EXPECT(!unframe("9:a {}").key.data() && !routing_key_of_part("").empty());

@@ -126,11 +126,15 @@ void write_stored(skein_json *out, const char *key, const T &value, [[maybe_unus
         for (const typename T::value_type &item : value)
             write_stored(out, nullptr, item, mode);
         skein_json_end(out);
+    } else if constexpr (std::is_same_v<T, std::string>) {
+        const size_t start = out->bytes;
+        write_json(out, key, value);
+        // Only a text in which the writer may have put U+FFFD needs the check.
+        const bool is_suspect = std::memchr(out->data + start, 0xef, out->bytes - start);
+        require_storable(!is_suspect || survives_json(value), key,
+                         "is not UTF-8; keep other data in a std::vector<std::byte>");
     } else {
-        if constexpr (std::is_same_v<T, std::string>) {
-            require_storable(survives_json(value), key,
-                             "is not UTF-8; keep other data in a std::vector<std::byte>");
-        } else if constexpr (std::is_floating_point_v<T>) {
+        if constexpr (std::is_floating_point_v<T>) {
             require_storable(std::isfinite(value), key, "is not a finite number");
         } else if constexpr (is_time<T>) {
             T again{};

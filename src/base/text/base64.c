@@ -5,17 +5,27 @@
 
 static const char alphabet[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
 
+static inline void
+put_group(char *out_text, const uint8_t *bytes)
+{
+    uint32_t group = (uint32_t)bytes[0] << 16 | (uint32_t)bytes[1] << 8 | bytes[2];
+    out_text[0] = alphabet[group >> 18];
+    out_text[1] = alphabet[group >> 12 & 63];
+    out_text[2] = alphabet[group >> 6 & 63];
+    out_text[3] = alphabet[group & 63];
+}
+
 size_t
 base64_encode(const void *data, size_t count, char *out_text)
 {
     const uint8_t *bytes = data;
     size_t length = 0;
-    for (size_t at = 0; at < count; at += 3) {
-        uint32_t group = 0;
-        for (size_t i = 0; i < 3; i++)
-            group = group << 8 | (at + i < count ? bytes[at + i] : 0);
-        for (size_t i = 0; i < 4; i++)
-            out_text[length++] = at + i <= count ? alphabet[group >> (18 - 6 * i) & 63] : '=';
+    for (; count >= 3; count -= 3, bytes += 3, length += 4)
+        put_group(out_text + length, bytes);
+    if (count > 0) {
+        put_group(out_text + length, (uint8_t[]){bytes[0], count == 2 ? bytes[1] : 0, 0});
+        memset(out_text + length + count + 1, '=', 3 - count);
+        length += 4;
     }
     out_text[length] = '\0';
     return length;
