@@ -166,6 +166,21 @@ replies_in(unsigned protocol)
     OK(skein_redis_call(redis, set, 3, NULL, patient()));
     OK(DO(redis, "GET", "big"));
     MUST(last.bytes == sizeof(big) && memcmp(last.data, big, sizeof(big)) == 0);
+    MUST(last.data[sizeof(big)] == '\0');
+    /* Long replies keep the buffer that they arrived in, with the start of the next one cut off. */
+    const struct skein_redis_arg get[] = {WORD("MGET"), WORD("big"), WORD("none"), WORD("big")};
+    const struct skein_redis_step steps[] = {{get, 2}, {get, 4}, {get, 3}};
+    struct skein_redis_reply replies[BASE_COUNT_OF(steps)];
+    OK(skein_redis_pipeline(redis, steps, BASE_COUNT_OF(steps), replies, patient()));
+    for (size_t i = 0; i < BASE_COUNT_OF(steps); i++) {
+        EQUAL(replies[i].count, steps[i].argc - 1);
+        for (size_t k = 0; k < replies[i].count; k += 2) {
+            const struct skein_redis_reply *value = &replies[i].elements[k];
+            MUST(value->bytes == sizeof(big) && memcmp(value->data, big, sizeof(big)) == 0 &&
+                 value->data[sizeof(big)] == '\0');
+        }
+        skein_redis_reply_deinit(&replies[i]);
+    }
     MUST(DO(redis, "GET", "none") == 0 && last.type == SKEIN_REDIS_NULL);
     MUST(DO(redis, "HSET", "h", "f", "v") == 0 && last.type == SKEIN_REDIS_INTEGER);
     OK(DO(redis, "HGETALL", "h"));

@@ -3,6 +3,7 @@
 
 #include <stdarg.h>
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "base/mem.h"
 #include "base/surplus.h"
@@ -26,7 +27,7 @@ struct builder {
     const char *data;
     size_t position, end;
     struct skein_redis_reply *elements; /* the next free ones */
-    char *text;                         /* likewise */
+    char *text;                         /* likewise; NULL if the strings stay in `data` */
 };
 
 static struct kv_reply_token
@@ -63,6 +64,19 @@ type_of(const struct kv_reply_token *token)
     }
 }
 
+/* In place, the NUL replaces the line break of a token that has been read. */
+static const char *
+keep_text(struct builder *builder, const struct kv_reply_token *token)
+{
+    char *text = (char *)(uintptr_t)token->text;
+    if (builder->text) {
+        text = memcpy(builder->text, token->text, token->bytes);
+        builder->text += token->bytes + 1;
+    }
+    text[token->bytes] = '\0';
+    return text;
+}
+
 /* The recursion is bounded by KV_REPLY_DEPTH_MAX. */
 static void
 build_element(struct builder *builder, struct skein_redis_reply *reply)
@@ -82,10 +96,8 @@ build_element(struct builder *builder, struct skein_redis_reply *reply)
         for (size_t i = 0; i < reply->count; i++)
             build_element(builder, &elements[i]);
     } else if (!token.is_aggregate && reply->type != SKEIN_REDIS_NULL) {
-        reply->data = memcpy(builder->text, token.text, token.bytes);
+        reply->data = keep_text(builder, &token);
         reply->bytes = token.bytes;
-        builder->text += token.bytes;
-        *builder->text++ = 0;
         if (reply->type == SKEIN_REDIS_DOUBLE && !db_parse_real(reply->data, &reply->real))
             reply->type = SKEIN_REDIS_STRING;
     }
@@ -103,6 +115,29 @@ redis_build(const struct kv_reply_scan *scan, const char *data, struct skein_red
     build_element(&builder, out_reply);
     out_reply->owned = block;
     return 0;
+}
+
+bool
+redis_build_in_place(const struct kv_reply_scan *scan, char *block, size_t begin,
+                     size_t block_bytes, struct skein_redis_reply *out_reply)
+{
+    const size_t align = _Alignof(struct skein_redis_reply);
+    size_t offset = (begin + scan->position + align - 1) / align * align;
+    if (offset + scan->element_count * sizeof(*out_reply) > block_bytes)
+        return false;
+    struct builder builder = {block + begin, 0, scan->position, (void *)(block + offset), NULL};
+    build_element(&builder, out_reply);
+    out_reply->owned = block;
+    return true;
+}
+
+/* The scan stops before an incomplete string, but has checked its length if that line is whole. */
+size_t
+redis_bytes_needed(const struct kv_reply_scan *scan, const char *data, size_t bytes)
+{
+    if (scan->scanned <= scan->position || scan->scanned >= bytes || data[scan->position] != '$')
+        return 0;
+    return scan->scanned + 1 + strtoull(data + scan->position + 1, NULL, 10) + 2;
 }
 
 void

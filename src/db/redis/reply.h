@@ -18,6 +18,14 @@ int redis_scan(struct kv_reply_scan *scan, const char *data, size_t bytes,
 int redis_build(const struct kv_reply_scan *scan, const char *data,
                 struct skein_redis_reply *out_reply) SKEIN_MUST_CHECK;
 
+/* redis_build_in_place - like redis_build for the reply at @begin of the allocation @block, whose
+ * strings then need no copy. It overwrites what follows the reply. **Returns** whether the elements
+ * fit there. **Ownership**: only then does the reply take @block. */
+bool redis_build_in_place(const struct kv_reply_scan *scan, char *block, size_t begin,
+                          size_t block_bytes, struct skein_redis_reply *out_reply);
+/* redis_bytes_needed - how long the incomplete reply at @data is known to become, or 0. */
+size_t redis_bytes_needed(const struct kv_reply_scan *scan, const char *data, size_t bytes);
+
 /* redis_fail - replace @reply, which is valid or zeroed, by an error. **Returns** @code. */
 int redis_fail(struct skein_redis_reply *reply, int code, const char *format, ...)
     __attribute__((format(printf, 3, 4)));

@@ -2,6 +2,7 @@
 /* One connection: dialing, the handshake, and reading replies. */
 #include <stdio.h>
 
+#include "base/amount.h"
 #include "base/surplus.h"
 #include "base/text/decimal.h"
 #include "base/text/host_port.h"
@@ -11,6 +12,9 @@
 
 #define IN_BYTES_MIN ((size_t)16 << 10)
 #define IN_BYTES_KEPT ((size_t)256 << 10)
+#define HANDED_BYTES_MIN ((size_t)64 << 10)
+/* After a long string, for the rest of its reply and for the elements. */
+#define SPARE_BYTES ((size_t)4 << 10)
 
 static void
 put_header(struct wire_writer *out, char kind, size_t number)
@@ -67,6 +71,9 @@ make_room(struct redis_wire *wire)
         wire->begin = 0;
     }
     size_t wanted = wire->end == wire->capacity ? wire->capacity * 2 : wire->capacity;
+    size_t needed_bytes = redis_bytes_needed(&wire->scan, wire->in, wire->end);
+    if (needed_bytes > wanted)
+        wanted = amount_max(needed_bytes + SPARE_BYTES, 2 * wire->capacity);
     if (wire->end == 0 && wanted > IN_BYTES_KEPT)
         wanted = IN_BYTES_MIN;
     if (wanted == wire->capacity)
@@ -80,6 +87,28 @@ make_room(struct redis_wire *wire)
     wire->in = resized;
     wire->capacity = wanted;
     return 0;
+}
+
+/* Gives the input buffer to a long reply that fills most of it, and goes on with a new one. */
+static bool
+hand_over_input(struct redis_wire *wire, struct skein_redis_reply *out_reply)
+{
+    size_t bytes = wire->scan.position, rest_bytes = wire->end - wire->begin - bytes;
+    if (bytes < HANDED_BYTES_MIN || bytes < wire->capacity / 2 || rest_bytes > IN_BYTES_MIN)
+        return false;
+    char *in = mem_try_alloc(IN_BYTES_MIN);
+    if (in)
+        memcpy(in, wire->in + wire->begin + bytes, rest_bytes);
+    if (!in ||
+        !redis_build_in_place(&wire->scan, wire->in, wire->begin, wire->capacity, out_reply)) {
+        mem_free(in);
+        return false;
+    }
+    wire->in = in;
+    wire->capacity = IN_BYTES_MIN;
+    wire->begin = 0;
+    wire->end = rest_bytes;
+    return true;
 }
 
 int
@@ -99,8 +128,11 @@ redis_wire_read(struct redis_wire *wire, struct skein_redis_reply *out_reply, ui
     }
     if (rc < 0)
         return rc;
-    rc = redis_build(&wire->scan, wire->in + wire->begin, out_reply);
-    wire->begin += wire->scan.position;
+    rc = 0;
+    if (!hand_over_input(wire, out_reply)) {
+        rc = redis_build(&wire->scan, wire->in + wire->begin, out_reply);
+        wire->begin += wire->scan.position;
+    }
     wire->scan.position = wire->scan.scanned = wire->scan.element_count = 0;
     return rc;
 }
