@@ -122,10 +122,11 @@ open_service(struct skein_node **out_node, uint32_t number, const char *flags, c
 {
     struct skein_node_options options;
     struct skein_machine_extras extras;
-    char line[400], *argv[16], *rest = NULL;
+    static char lines[SKEIN_SIM_NODES_MAX + 1][400]; /* the flags must outlive the node */
+    char *line = lines[number], *argv[16], *rest = NULL;
     int argc = 0;
     describe(&options, &extras);
-    snprintf(line, sizeof line, "--allow-plaintext --preset=testing --node=%u %s", number, flags);
+    snprintf(line, sizeof *lines, "--allow-plaintext --preset=testing --node=%u %s", number, flags);
     for (char *flag = strtok_r(line, " ", &rest); flag; flag = strtok_r(NULL, " ", &rest))
         argv[argc++] = flag;
     return skein_node_open_with(out_node, &options, &extras, argc, argv, out_why);
