@@ -83,12 +83,10 @@ endif
 
 install_subdir('drop', install_dir: get_option('datadir') / 'doc/skein/examples')
 install_subdir('notes', install_dir: get_option('datadir') / 'doc/skein/examples')
-if jansson.found()
-  example_notes = executable('db_notes', 'notes/notes.c', kwargs: example,
-    dependencies: [telemetry, db])
-  example_drop = executable('web_drop', 'drop/drop.c', kwargs: example,
-    dependencies: [telemetry, config, db])
-endif
+example_notes = executable('db_notes', 'notes/notes.c', kwargs: example,
+  dependencies: [telemetry, db])
+example_drop = executable('web_drop', 'drop/drop.c', kwargs: example,
+  dependencies: [telemetry, config, db])
 
 install_subdir('blobs', install_dir: get_option('datadir') / 'doc/skein/examples')
 executable('blob_store', 'blobs/main.c', 'blobs/blobs.c', kwargs: example, dependencies: core)

@@ -6,13 +6,15 @@
  *     DROP_USERS=ann:secret ./drop        # in this folder; then open http://127.0.0.1:8080/
  */
 #include <inttypes.h>
-#include <jansson.h>
+#include <stdio.h>
+#include <string.h>
 
 #include "skein/db.h"
 #include "skein/file.h"
 #include "skein/http_form.h"
 #include "skein/http_main.h"
 #include "skein/http_middleware.h"
+#include "skein/json.h"
 #include "skein/websocket.h"
 
 #define SOON skein_deadline_in(5 * SKEIN_SECOND)
@@ -71,33 +73,15 @@ stop(void *state, void *arg)
     skein_db_pool_close(shard->db);
 }
 
-static json_t *
-describe(const struct skein_db_value file[4])
-{
-    return json_pack("{ss ss ss sI}", "id", file[0].data, "name", file[1].data, "owner",
-                     file[2].data, "bytes", (json_int_t)file[3].integer);
-}
-
-static void
-add_row(void *files, size_t step, const struct skein_db_row *row)
-{
-    json_array_append_new(files, describe(row->values));
-}
-
-/* Runs a statement, and appends any rows to @files. Returns their number, or an error. */
-static int
-query(json_t *files, const char *sql, const struct skein_db_value *params, size_t count)
-{
-    struct shard *shard = skein_http_main_state();
-    return (int)skein_db_pool_query(shard->db, sql, params, count, add_row, files, NULL, SOON);
-}
-
 static int
 list(struct skein_http_exchange *x, void *arg)
 {
-    json_auto_t *files = json_array();
-    int rc = query(files, "SELECT " COLUMNS " FROM files ORDER BY id DESC LIMIT 100", NULL, 0);
-    return rc < 0 ? rc : skein_http_reply_json(x, 200, json_incref(files));
+    struct shard *shard = skein_http_main_state();
+    const char *sql = "SELECT " COLUMNS " FROM files ORDER BY id DESC LIMIT 100";
+    struct skein_json json;
+    skein_http_begin_json(x, &json);
+    int64_t rc = skein_db_pool_json_rows(shard->db, &json, NULL, sql, NULL, 0, NULL, SOON);
+    return rc < 0 ? (int)rc : skein_http_end_json(x, 200, &json);
 }
 
 static int
@@ -137,12 +121,25 @@ call_webhook(const char *text)
     skein_http_close(call);
 }
 
+/* The JSON writer replaces bytes that are not UTF-8 with U+FFFD. */
+static bool
+is_utf8(const char *name)
+{
+    struct skein_json json;
+    const char *text;
+    skein_json_init(&json);
+    skein_json_text(&json, NULL, name);
+    bool is_valid = skein_json_finish(&json, &text, NULL, NULL) == 0 && !strstr(text, "\ufffd");
+    skein_json_deinit(&json);
+    return is_valid;
+}
+
 static int
 upload(struct skein_http_exchange *x, void *arg)
 {
-    const char *name = skein_http_query(x, "name");
-    json_auto_t *valid = json_string(name);
-    if (!valid || !name[0] || strlen(name) > 255)
+    struct shard *shard = skein_http_main_state();
+    const char *name = skein_http_query(x, "name"), *text;
+    if (!name || !name[0] || strlen(name) > 255 || !is_utf8(name))
         return skein_http_reply_text(x, 400, "Add ?name= with 1 to 255 bytes of UTF-8.\n");
 
     char id[33], path[512];
@@ -151,34 +148,45 @@ upload(struct skein_http_exchange *x, void *arg)
     int64_t bytes = skein_http_save_body(x, path, SKEIN_NEVER);
     if (bytes < 0)
         return (int)bytes;
+    const char *sql = "INSERT INTO files (" COLUMNS ") VALUES ($1, $2, $3, $4) RETURNING " COLUMNS;
     struct skein_db_value row[] = {skein_db_text(id), skein_db_text(name),
                                    skein_db_text(skein_http_user(x)), skein_db_int(bytes)};
-    int rc = query(NULL, "INSERT INTO files (" COLUMNS ") VALUES ($1, $2, $3, $4)", row, 4);
+    struct skein_json json;
+    skein_http_begin_json(x, &json);
+    int rc = skein_db_pool_json_row(shard->db, &json, NULL, sql, row, 4, NULL, SOON);
     if (rc == -SKEIN_EREFUSED || rc == -SKEIN_ECLOSED) /* after a timeout, the row may exist */
         (void)!skein_file_unlink(path, 0);
-    if (rc < 0)
+    if (rc < 0 || (rc = skein_json_finish(&json, &text, NULL, NULL)) < 0)
         return rc;
 
-    json_t *file = describe(row);
-    const char *text = skein_http_json_text(x, file);
-    if (text && skein_call_all(broadcast, (void *)text, NULL, SOON) < 0)
+    if (skein_call_all(broadcast, (void *)text, NULL, SOON) < 0)
         skein_log(SKEIN_LOG_WARN, "drop", "broadcast failed", "id=%s", id);
-    if (text && settings.webhook)
+    if (settings.webhook)
         call_webhook(text);
-    return skein_http_reply_json(x, 201, file);
+    return skein_http_end_json(x, 201, &json);
+}
+
+static void
+copy_name(void *name, size_t step, const struct skein_db_row *row)
+{
+    snprintf(name, 256, "%s", row->values[0].data);
 }
 
 static int
 download(struct skein_http_exchange *x, void *arg)
 {
+    struct shard *shard = skein_http_main_state();
     struct skein_db_value id = skein_db_text(skein_http_param(x, "id"));
-    json_auto_t *files = json_array(), *valid = json_string(id.data);
-    int rc = valid ? query(files, "SELECT " COLUMNS " FROM files WHERE id = $1", &id, 1) : 0;
+    char name[256];
+    if (!id.data || strspn(id.data, "0123456789abcdef") != id.bytes)
+        return -SKEIN_ENOTFOUND;
+    int64_t rc = skein_db_pool_query(shard->db, "SELECT name FROM files WHERE id = $1", &id, 1,
+                                     copy_name, name, NULL, SOON);
     if (rc <= 0)
-        return rc < 0 ? rc : -SKEIN_ENOTFOUND;
+        return rc < 0 ? (int)rc : -SKEIN_ENOTFOUND;
     struct skein_http_send_file_options how = SKEIN_HTTP_SEND_FILE_OPTIONS_INIT;
     how.root = settings.folder;
-    how.download_name = json_string_value(json_object_get(json_array_get(files, 0), "name"));
+    how.download_name = name;
     return skein_http_send_file(x, id.data, &how);
 }
 

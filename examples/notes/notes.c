@@ -10,9 +10,9 @@
  *     curl 'localhost:8080/notes?after=0'
  *     curl -X DELETE localhost:8080/notes/1
  */
-#include <jansson.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include "skein/db.h"
 #include "skein/http_main.h"
@@ -67,15 +67,43 @@ with_id(struct skein_http_exchange *x, void *sql)
                                                     : -SKEIN_ENOTFOUND;
 }
 
+/* Gets the string under @key, or NULL if there is no such key. Returns 0; -SKEIN_EINVALID for a
+ * value of another kind; -SKEIN_ENOMEM. */
+static int
+get_text(struct skein_http_exchange *x, struct skein_json_value object, const char *key,
+         const char **out_text)
+{
+    char *text = skein_http_alloc(x, object.bytes);
+    *out_text = NULL;
+    if (!text)
+        return -SKEIN_ENOMEM;
+    for (struct skein_json_value at = {0}; skein_json_next(object, &at);) {
+        text[skein_json_unquote(at, text)] = 0;
+        skein_json_next(object, &at); /* the key's value */
+        if (strcmp(text, key) != 0)
+            continue;
+        if (at.text[0] != '"')
+            return -SKEIN_EINVALID;
+        text[skein_json_unquote(at, text)] = 0;
+        *out_text = text;
+        break;
+    }
+    return 0;
+}
+
 static int
 create_note(struct skein_http_exchange *x, void *sql)
 {
-    json_auto_t *note = NULL;
-    const char *title, *body = NULL;
-    int rc = skein_http_json(x, &note, SKEIN_NEVER);
+    struct skein_json_value note;
+    const char *title = NULL, *body = NULL;
+    int rc = skein_http_parse_json(x, &note, SKEIN_NEVER);
     if (rc < 0)
         return rc;
-    if (json_unpack(note, "{ss s?s}", "title", &title, "body", &body) < 0 || strlen(title) > 200)
+    if (note.text[0] == '{' && (rc = get_text(x, note, "title", &title)) == 0)
+        rc = get_text(x, note, "body", &body);
+    if (rc == -SKEIN_ENOMEM)
+        return rc;
+    if (rc < 0 || !title || strlen(title) > 200)
         return skein_http_reply_problem(
             x, 400, "a note has a title of at most 200 bytes, and may have a body");
     struct skein_db_value params[] = {skein_db_text(title), skein_db_text(body)};

@@ -43,7 +43,7 @@ if have_redis
       suite: ['program', tier], timeout: 600)
   endforeach
 endif
-if 'postgres' in db_drivers and jansson.found()
+if 'postgres' in db_drivers
   test('db/notes', bash, args: [files('notes_test.sh'), example_notes], suite: ['program', 'full'],
     timeout: 300)
 endif

@@ -36,7 +36,9 @@ service=$!
 await answers '\[\]* 200' /notes
 expect '{"id":1,"title":"it'"'"'s","body":null}* 201' /notes --json '{"title": "it'"'"'s"}'
 expect '*title exists* 409' /notes --json '{"title": "it'"'"'s", "body": "again"}'
-expect '* 400' /notes --json '{"title": 7}'
+for bad in '{"title": 7}' '{}' '["title", "a"]' '{"title": "a", "body": 7}' '{"title": "a\u0000"}'; do
+    expect '* 400' /notes --json "$bad"
+done
 expect '*"body":"Grüße"}* 201' /notes --json '{"title": "second", "body": "Grüße"}'
 expect '\[{"id":3,*\]* 200' '/notes?after=1'
 expect '{"id":1,* 200' /notes/1 -X DELETE

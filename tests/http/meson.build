@@ -31,7 +31,7 @@ test('http/main', find_program('main_test.py'),
   suite: 'program', timeout: 300)
 foreach kind, row : {'sqlite': ['sqlite', []], 'postgres': ['postgres', ['long']],
     'browser': ['sqlite', ['soak']]}
-  if jansson.found() and row[0] in db_drivers
+  if row[0] in db_drivers
     test('http/drop_' + kind, find_program('drop_test.py'), args: [example_drop, kind],
       suite: ['program'] + row[1], timeout: 300)
   endif
