@@ -15,6 +15,8 @@
 #include "obs/log_origin.h"
 #include "obs/log_thread.h"
 
+#define SECONDS_BYTES (sizeof("2026-01-31T23:59:59.") - 1)
+
 static __thread struct skein_log_sink *thread_sink;
 static __thread const char *module_in_progress;
 __thread uint8_t skein_log_threshold = SKEIN_LOG_OFF;
@@ -87,14 +89,14 @@ skein_log_get_levels(struct skein_log_levels *out_levels)
 }
 
 /*
- * Begins the line with @wall_ns as a UTC timestamp in the proleptic Gregorian calendar. The
+ * Writes @seconds as a UTC timestamp in the proleptic Gregorian calendar. The
  * calculation begins years in March, so that the leap day is the last of its year (Hinnant,
  * "chrono-compatible low-level date algorithms").
  */
 static void
-line_put_time(struct log_text *line, uint64_t wall_ns)
+format_seconds(char out[SECONDS_BYTES], uint64_t seconds)
 {
-    uint64_t seconds = wall_ns / 1000000000, of_day = seconds % 86400;
+    uint64_t of_day = seconds % 86400;
     uint64_t days = seconds / 86400 + 719468;
     uint64_t era = days / 146097, of_era = days % 146097;
     uint64_t year_of_era = (of_era - of_era / 1460 + of_era / 36524 - of_era / 146096) / 365;
@@ -103,21 +105,28 @@ line_put_time(struct log_text *line, uint64_t wall_ns)
     uint64_t day = of_year - (153 * month_from_march + 2) / 5 + 1;
     uint64_t month = month_from_march < 10 ? month_from_march + 3 : month_from_march - 9;
     uint64_t year = year_of_era + era * 400 + (month <= 2);
-    char *at = decimal_put_padded(line->text, year, 4);
+    char *at = decimal_put_padded(out, year, 4);
     const uint64_t parts[] = {month, day, of_day / 3600, of_day / 60 % 60, of_day % 60};
     for (size_t i = 0; i < BASE_COUNT_OF(parts); i++) {
         *at++ = "--T::"[i];
         at = decimal_put_padded(at, parts[i], 2);
     }
-    *at++ = '.';
-    at = decimal_put_padded(at, wall_ns % 1000000000 / 1000, 6);
-    line->count = (size_t)(stpcpy(at, "Z") - line->text);
+    *at = '.';
 }
 
 static void
-line_put_event(struct log_text *line, const char *event)
+line_put_time(struct log_text *line, uint64_t wall_ns)
 {
-    log_put_fields(line, event[0] ? " %s" : " \"%s\"", event);
+    static __thread struct {
+        uint64_t seconds;
+        char text[SECONDS_BYTES];
+    } latest;
+    uint64_t seconds = wall_ns / 1000000000;
+    if (seconds != latest.seconds || !latest.text[0])
+        format_seconds(latest.text, latest.seconds = seconds);
+    char *at = mempcpy(line->text, latest.text, SECONDS_BYTES);
+    at = decimal_put_padded(at, wall_ns % 1000000000 / 1000, 6);
+    line->count = (size_t)(stpcpy(at, "Z") - line->text);
 }
 
 /* Returns how many of the first @count bytes remain if no escape such as \x1b may be split. */
@@ -163,8 +172,12 @@ line_begin(struct log_text *line, enum skein_log_level level, const char *module
         return false;
     line->cut = false;
     line_put_time(line, wall_ns);
-    log_put_fields(line, " %s %s", skein_log_level_name(level), module);
-    line_put_event(line, event);
+    log_put_word(line, skein_log_level_name(level));
+    log_put_word(line, module);
+    if (event[0])
+        log_put_word(line, event);
+    else
+        log_put_raw(line, " \"\"", 3);
     if (suppressed > 0)
         log_put_fields(line, " suppressed=%" PRIu32, suppressed);
     return true;

@@ -123,6 +123,19 @@ end_name(struct log_text *out, struct word *word)
     *word = (struct word){.value_at = out->count, .has_name = true};
 }
 
+/* Appends the characters of the format at @at that mean nothing here, and returns the next. */
+static inline const char *
+put_ordinary(struct log_text *out, const char *at)
+{
+    static const bool has_meaning[256] = {
+        ['\0'] = true, ['%'] = true, [' '] = true, ['='] = true, ['"'] = true, ['\\'] = true};
+    size_t count = out->count;
+    while (!has_meaning[(uint8_t)*at] && count + 1 < sizeof(out->text))
+        out->text[count++] = *at++;
+    out->text[out->count = count] = '\0';
+    return at;
+}
+
 /* Appends the character of the format at @at, and returns the next. */
 static const char *
 put_literal(struct log_text *out, struct word *word, const char *at)
@@ -224,6 +237,8 @@ log_vput_fields(struct log_text *out, const char *format, va_list given)
     va_list arguments;
     va_copy(arguments, given);
     for (const char *at = format; *at;) {
+        if (!*(at = put_ordinary(out, at)))
+            break;
         const char *plain = *at == '%' ? convert_plain(&at, &arguments, text) : NULL;
         if (plain) {
             put_argument(out, &word, plain,
@@ -249,6 +264,15 @@ log_vput_fields(struct log_text *out, const char *format, va_list given)
     }
     quote_value(out, &word, SIZE_MAX);
     va_end(arguments);
+}
+
+void
+log_put_word(struct log_text *out, const char *text)
+{
+    put_char(out, ' ');
+    struct word word = {.value_at = out->count};
+    put_argument(out, &word, text ? text : "(null)", LOG_LINE_BYTES_MAX);
+    quote_value(out, &word, SIZE_MAX);
 }
 
 void

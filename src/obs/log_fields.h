@@ -19,6 +19,8 @@ struct log_text {
 
 /* log_put_raw - append @count bytes as they are. */
 void log_put_raw(struct log_text *out, const char *text, size_t count);
+/* log_put_word - like log_put_fields with the format " %s". */
+void log_put_word(struct log_text *out, const char *text);
 /* log_put_fields - append fields as skein_log does, with each argument confined to its value. */
 void log_put_fields(struct log_text *out, const char *format, ...)
     __attribute__((format(printf, 2, 3)));

@@ -5,10 +5,12 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <sys/uio.h>
 #include <syslog.h>
 #include <unistd.h>
 
 #include "base/assert.h"
+#include "base/have.h"
 #include "core/backend/io_plain.h"
 #include "core/backend/quiet.h"
 #include "obs/log_fields.h"
@@ -18,6 +20,10 @@
 
 #define LINES_PER_SECOND 100
 #define PREFIX_BYTES 3
+
+#if HAVE_PWRITEV2 && defined(__linux__) && !defined(RWF_NOSIGNAL)
+#define RWF_NOSIGNAL 0x100 /* since Linux 6.18 */
+#endif
 
 struct style {
     bool is_json;
@@ -34,23 +40,41 @@ wall_ns(void *owner)
     return plain_wall_ns();
 }
 
-/* Returns how many bytes were written. A service must outlive the reader of its log, so SIGPIPE is
- * suppressed. */
+/* Like write, but a service must outlive the reader of its log, so it raises no SIGPIPE. Blocking
+ * that signal takes two more system calls, which cost as much as the rest of a line. */
+static ssize_t
+write_quietly(const char *text, size_t bytes)
+{
+    ssize_t count;
+#if HAVE_PWRITEV2 && defined(RWF_NOSIGNAL)
+    static _Atomic bool lacks_flag;
+    if (!atomic_load_explicit(&lacks_flag, memory_order_relaxed)) {
+        count = pwritev2(STDERR_FILENO, &(struct iovec){(void *)text, bytes}, 1, -1, RWF_NOSIGNAL);
+        if (count >= 0 || errno == EINTR || errno == EAGAIN || errno == EPIPE)
+            return count;
+        lacks_flag = true;
+    }
+#endif
+    struct quiet quiet;
+    quiet_begin(&quiet);
+    count = write(STDERR_FILENO, text, bytes);
+    quiet_end(&quiet, count != (ssize_t)bytes);
+    return count;
+}
+
+/* Returns how many bytes were written. */
 static size_t
 write_out(const char *text, size_t bytes)
 {
-    struct quiet quiet;
     size_t done = 0;
-    quiet_begin(&quiet);
     while (done < bytes) {
-        ssize_t count = write(STDERR_FILENO, text + done, bytes - done);
+        ssize_t count = write_quietly(text + done, bytes - done);
         if (count < 0 && errno == EINTR)
             continue;
         if (count <= 0)
             break;
         done += (size_t)count;
     }
-    quiet_end(&quiet, done < bytes);
     return done;
 }
 

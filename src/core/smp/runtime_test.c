@@ -8,6 +8,7 @@
 #include <stddef.h>
 #include <stdint.h>
 #include <fcntl.h>
+#include <signal.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -130,6 +131,26 @@ warnings_need_no_sink(void **state)
 }
 
 static void
+a_program_outlives_the_reader_of_its_log(void **state)
+{
+    char text[4096];
+    struct skein_log_sink sink = skein_log_stderr(SKEIN_LOG_WARN);
+    int ends[2], saved = capture_errors(ends);
+    signal(SIGPIPE, SIG_DFL);
+    close(ends[0]);
+    skein_log_set_sink(&sink);
+    skein_log(SKEIN_LOG_WARN, "test", "lost", NULL);
+    dup2(saved, STDERR_FILENO);
+    close(saved);
+    close(ends[1]);
+    saved = capture_errors(ends);
+    skein_log(SKEIN_LOG_WARN, "test", "kept", NULL);
+    skein_log_set_sink(NULL);
+    end_capture(saved, ends, text);
+    assert_non_null(strstr(text, " warn log \"lines were lost\" count=1\n"));
+}
+
+static void
 lost_lines_are_reported(void **state)
 {
     char text[4096] = "";
@@ -174,6 +195,7 @@ main(void)
         cmocka_unit_test(shards_log_as_their_caller_does),
         cmocka_unit_test(warnings_need_no_sink),
         cmocka_unit_test(lost_lines_are_reported),
+        cmocka_unit_test(a_program_outlives_the_reader_of_its_log),
         cmocka_unit_test(stacks_are_measured_when_asked_for),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
