@@ -382,6 +382,15 @@ bool read_scalar(skein_json_value in, [[maybe_unused]] json_source source, T &ou
 template <class T>
 void read_json(skein_json_value in, json_source source, const json_path *path, T &out_value);
 
+// Whether the names differ from each other, and none looks like a key with an escape.
+inline bool are_plain_names(const std::vector<std::string> &names)
+{
+    for (const std::string &name : names)
+        if (name.find('\\') != name.npos || std::count(names.begin(), names.end(), name) > 1)
+            return false;
+    return true;
+}
+
 // Of a repeated key the last value counts, as in PostgreSQL.
 template <class T>
 void read_object(skein_json_value in, json_source source, const json_path *path, T &out_value)
@@ -401,8 +410,17 @@ void read_object(skein_json_value in, json_source source, const json_path *path,
         const std::vector<std::string> &names = field_names<T>();
         std::array<skein_json_value, std::tuple_size_v<decltype(out_value.skein_fields())>> found{};
         const size_t count = std::min(found.size(), names.size());
+        static const bool is_plain = are_plain_names(names);
         std::string buffer;
+        size_t expected = 0;
         for (skein_json_value at{}; skein_json_next(in, &at);) {
+            // Most keys come in the order of the fields, and have no escapes.
+            if (is_plain && expected < count &&
+                names[expected] == std::string_view(at.text + 1, at.bytes - 2)) {
+                skein_json_next(in, &at);
+                found[expected++] = at;
+                continue;
+            }
             std::string_view key = unquote(at, buffer);
             skein_json_next(in, &at);
             bool is_known = false;
@@ -410,6 +428,7 @@ void read_object(skein_json_value in, json_source source, const json_path *path,
                 if (names[i] == key) {
                     found[i] = at;
                     is_known = true;
+                    expected = i + 1;
                 }
             }
             if (!is_known && source == json_source::stored)
@@ -439,9 +458,13 @@ bool read_present(skein_json_value in, json_source source, [[maybe_unused]] cons
         out_value.clear();
         for (skein_json_value at{}; skein_json_next(in, &at);) {
             json_path inner{path, nullptr, out_value.size()};
-            typename T::value_type item{};
-            read_json(at, source, &inner, item);
-            out_value.push_back(std::move(item));
+            if constexpr (std::is_same_v<typename T::value_type, std::string>) {
+                read_json(at, source, &inner, out_value.emplace_back());
+            } else {
+                typename T::value_type item{};
+                read_json(at, source, &inner, item);
+                out_value.push_back(std::move(item));
+            }
         }
     } else if constexpr (is_map<T> || has_fields<T>) {
         if (in.text[0] != '{')

@@ -116,6 +116,26 @@ continues_word(char c)
     return c > ' ' && c != ',' && c != ']' && c != '}';
 }
 
+/* @at begins such a word, and a bracket follows before @end. **Returns** the position after it. */
+static inline const char *
+skip_word(const char *at, const char *end)
+{
+#ifdef __SSE2__
+    for (; end - at >= 16; at += 16) {
+        __m128i block = _mm_loadu_si128((const void *)at);
+        __m128i folded = _mm_or_si128(block, _mm_set1_epi8('}' ^ ']'));
+        __m128i ends = _mm_or_si128(_mm_cmplt_epi8(block, _mm_set1_epi8(' ' + 1)),
+                                    _mm_cmpeq_epi8(block, _mm_set1_epi8(',')));
+        unsigned found = (unsigned)_mm_movemask_epi8(ends) | positions_of(folded, '}');
+        if (found)
+            return at + __builtin_ctz(found);
+    }
+#endif
+    while (continues_word(*at))
+        at++;
+    return at;
+}
+
 bool
 skein_json_next(struct skein_json_value outer, struct skein_json_value *item)
 {
@@ -134,8 +154,7 @@ skein_json_next(struct skein_json_value outer, struct skein_json_value *item)
     } else if (*at == '[' || *at == '{') {
         at = skip_brackets(at, end);
     } else {
-        while (continues_word(*at))
-            at++;
+        at = skip_word(at, end);
     }
     skein_assert(at < end); /* the outer closing bracket is still to come */
     *item = (struct skein_json_value){begin, (size_t)(at - begin)};
