@@ -78,7 +78,7 @@ endif
 msg_sources += files(
   'thread/background.c', 'thread/calls.c', 'thread/condition.c', 'thread/handoff.c',
   'thread/inbox.c', 'thread/job.c', 'thread/mailbox.c', 'thread/outbox.c', 'thread/poll.c',
-  'thread/proxy.c', 'thread/request.c', 'thread/socket.c')
+  'thread/proxy.c', 'thread/request.c', 'thread/socket.c', 'thread/subscribe.c')
 msg_lib = static_library('skein_msg', msg_sources, include_directories: inc,
   dependencies: msg_libraries)
 msg_ws_lib = static_library('skein_msg_ws', 'transport/ws.c', include_directories: inc)

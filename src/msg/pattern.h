@@ -323,6 +323,8 @@ void msg_leftovers_deinit(struct skein_msg_socket *socket);
 
 /* ---- subscribe.c: SUB ---- */
 
+/* msg_filter_is_valid - whether a socket with that option takes @filter. */
+bool msg_filter_is_valid(bool has_prefix_topics, const void *filter, size_t filter_bytes);
 /* msg_filters_add - the core of skein_msg_subscribe. **Returns** 1 for a new filter; 0 for a known
  * filter; an error. */
 int msg_filters_add(struct skein_msg_socket *socket, const void *filter, size_t filter_bytes);

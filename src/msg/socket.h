@@ -158,7 +158,11 @@ struct msg_filters {
     /* The text of each filter up to its first wildcard, which is all that SP and ZMTP can use. */
     struct topic_index prefix_index;
     struct topic_subscriber prefixes;
+    bool has_prefixes; /* they are indexed only once such a peer has connected */
     int error; /* the error of a refused subscription since the last skein_msg_wait_subscribed */
+    /* Adds the filters that threads have queued, before a message is matched. May be NULL. */
+    void (*catch_up)(void *arg);
+    void *catch_up_arg;
 };
 
 /* An index of the topics in a PUB's `cache`, so that a filter need not be tested against every

@@ -407,6 +407,85 @@ a_review_frees_only_requests_that_do_not_run(void **state)
     skein_msgt_close(dealer);
 }
 
+static void
+subscribe_to_many(struct skein_msgt *sub, const char *format, char out_last[32])
+{
+    for (int i = 0; i < MESSAGE_COUNT; i++)
+        assert_int_equal(skein_msgt_subscribe(sub, out_last, snprintf(out_last, 32, format, i)), 0);
+}
+
+static void
+expect_publication(struct skein_msgt *pub, struct skein_msgt *sub, const char *topic)
+{
+    struct skein_msg *message;
+    assert_int_equal(skein_msgt_publish(pub, topic, "", 0, WAIT_MS), 0);
+    assert_int_equal(skein_msgt_recv(sub, &message, WAIT_MS), 0);
+    assert_true(skein_bytes_equal(message->topic, skein_bytes_static(topic, strlen(topic))));
+    skein_msgt_release(message);
+}
+
+static void
+many_subscriptions_precede_what_follows_them(void **state)
+{
+    struct skein_msgt *pub = open_socket(SKEIN_MSG_PUB), *sub = open_socket(SKEIN_MSG_SUB);
+    char last[32];
+    link_sockets(pub, (struct skein_msg_hook){0}, sub, (struct skein_msg_endpoint_options){0});
+    subscribe_to_many(sub, "a.%d", last);
+    assert_int_equal(skein_msgt_subscribe(sub, "a.>.c", 5), -SKEIN_EINVALID);
+    assert_int_equal(skein_msgt_subscribe(sub, "b", 1), 0);
+    assert_int_equal(skein_msgt_unsubscribe(sub, "b", 1), 0);
+    assert_int_equal(skein_msgt_unsubscribe(sub, "b", 1), -SKEIN_ENOTFOUND);
+    subscribe_to_many(sub, "c.%d", last);
+    assert_int_equal(skein_msgt_wait_subscribed(sub, WAIT_MS), 0);
+    assert_int_equal(skein_msgt_publish(pub, "b", "", 0, WAIT_MS), 0);
+    expect_publication(pub, sub, last);
+    expect_publication(pub, sub, "a.2500");
+    subscribe_to_many(sub, "d.%d", last);
+    assert_int_equal(skein_msgt_shutdown(sub, 0, NULL), 0);
+    assert_int_equal(skein_msgt_subscribe(sub, "e", 1), -SKEIN_ECLOSED);
+    skein_msgt_close(sub);
+    skein_msgt_close(pub);
+}
+
+/* A publisher of SP sends everything, so a subscription is in effect when its call returns. */
+static void
+a_subscriber_filters_by_its_latest_subscription(void **state)
+{
+    const struct skein_msg_endpoint_options sp = {.dialect = SKEIN_MSG_DIALECT_SP};
+    struct skein_msgt *pub = open_socket(SKEIN_MSG_PUB), *sub = open_socket(SKEIN_MSG_SUB);
+    char url[SKEIN_MSG_URL_BYTES], last[32];
+    int endpoint = skein_msgt_listen(pub, "tcp://127.0.0.1:0", &sp, NULL);
+    assert_int_equal(skein_msgt_endpoint_url(pub, endpoint, url), 0);
+    assert_true(skein_msgt_connect(sub, url, &sp, NULL) >= 0);
+    assert_int_equal(skein_msgt_wait_peers(pub, 1, WAIT_MS), 0);
+    subscribe_to_many(sub, "%05d", last);
+    expect_publication(pub, sub, last);
+    skein_msgt_close(sub);
+    skein_msgt_close(pub);
+}
+
+static void
+a_large_message_outlives_its_sender_in_the_process(void **state)
+{
+    static uint8_t body[300000];
+    struct skein_msgt *push = open_socket(SKEIN_MSG_PUSH), *pull = open_socket(SKEIN_MSG_PULL);
+    struct skein_msg message = skein_msg_of(body, sizeof(body)), *received[3];
+    assert_true(skein_msgt_listen(push, "inproc://large", NULL, NULL) >= 0);
+    assert_true(skein_msgt_connect(pull, "inproc://large", NULL, NULL) >= 0);
+    for (int i = 0; i < 3; i++) {
+        memset(body, i, sizeof(body));
+        assert_int_equal(skein_msgt_send(push, &message, WAIT_MS), 0);
+        assert_int_equal(skein_msgt_recv(pull, &received[i], WAIT_MS), 0);
+    }
+    skein_msgt_close(push);
+    skein_msgt_close(pull);
+    for (int i = 0; i < 3; i++) {
+        memset(body, i, sizeof(body));
+        assert_true(skein_bytes_equal(received[i]->body, message.body));
+        skein_msgt_release(received[i]);
+    }
+}
+
 int
 main(void)
 {
@@ -422,6 +501,9 @@ main(void)
         cmocka_unit_test(a_mailbox_gets_events_and_releases),
         cmocka_unit_test(a_full_mailbox_counts_the_events_that_it_drops),
         cmocka_unit_test(a_retired_socket_holds_no_descriptor),
+        cmocka_unit_test(many_subscriptions_precede_what_follows_them),
+        cmocka_unit_test(a_subscriber_filters_by_its_latest_subscription),
+        cmocka_unit_test(a_large_message_outlives_its_sender_in_the_process),
         cmocka_unit_test(hooks_name_the_peer)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -37,13 +37,28 @@ tell(struct msg_peer *peer, bool add, struct filter filter)
     msg_peer_wake_writer(peer);
 }
 
+static void
+index_prefix(struct msg_filters *filters, struct filter filter)
+{
+    int rc = topic_subscribe(&filters->prefix_index, &filters->prefixes, TOPIC_PREFIX, filter.text,
+                             filter.prefix_bytes);
+    skein_assert(rc >= 0);
+}
+
 void
 msg_filters_send(struct msg_peer *peer)
 {
-    const struct topic_list *list = &peer->socket->filters.own.subscriptions;
-    for (uint32_t i = 0; i < list->count; i++)
-        tell(peer, true,
-             filter_of(peer->socket, list->items[i]->pattern, list->items[i]->pattern_bytes));
+    struct msg_filters *filters = &peer->socket->filters;
+    const struct topic_list *list = &filters->own.subscriptions;
+    bool needs_prefixes = peer->dialect != SKEIN_MSG_DIALECT_MSG && !filters->has_prefixes;
+    filters->has_prefixes |= needs_prefixes;
+    for (uint32_t i = 0; i < list->count; i++) {
+        struct filter filter =
+            filter_of(peer->socket, list->items[i]->pattern, list->items[i]->pattern_bytes);
+        if (needs_prefixes)
+            index_prefix(filters, filter);
+        tell(peer, true, filter);
+    }
 }
 
 /* At a proxy, makes the next fetch of last values (fetch.c) include the latest subscription.
@@ -78,21 +93,25 @@ msg_filters_deinit(struct skein_msg_socket *socket)
     topic_index_deinit(&filters->prefix_index);
 }
 
+bool
+msg_filter_is_valid(bool has_prefix_topics, const void *filter, size_t filter_bytes)
+{
+    return filter_bytes <= SKEIN_MSG_TOPIC_BYTES_MAX &&
+           (has_prefix_topics || topic_pattern_valid(TOPIC_DOTTED, filter, filter_bytes));
+}
+
 int
 msg_filters_add(struct skein_msg_socket *socket, const void *filter, size_t filter_bytes)
 {
-    if (filter_bytes > SKEIN_MSG_TOPIC_BYTES_MAX ||
-        (!socket->options.prefix_topics && filter_bytes > 0 &&
-         !topic_pattern_valid(TOPIC_DOTTED, filter, filter_bytes)))
+    if (!msg_filter_is_valid(socket->options.prefix_topics, filter, filter_bytes))
         return -SKEIN_EINVALID;
     struct msg_filters *filters = &socket->filters;
     struct filter added = filter_of(socket, filter, filter_bytes);
     int rc = topic_subscribe(&socket->topics, &filters->own, added.kind, filter, filter_bytes);
     if (rc <= 0)
         return rc;
-    rc = topic_subscribe(&filters->prefix_index, &filters->prefixes, TOPIC_PREFIX, filter,
-                         added.prefix_bytes);
-    skein_assert(rc >= 0);
+    if (filters->has_prefixes)
+        index_prefix(filters, added);
     topic_renew(&socket->topics,
                 topic_find(&socket->topics, &filters->own, added.kind, filter, filter_bytes),
                 note_serial(socket), 0);
@@ -188,6 +207,8 @@ msg_subscriber_on_unfiltered(struct msg_peer *peer, struct skein_msg *message, b
 {
     struct skein_msg_socket *socket = peer->socket;
     struct skein_bytes topic = has_topic ? message->topic : message->body;
+    if (socket->filters.catch_up)
+        socket->filters.catch_up(socket->filters.catch_up_arg);
     topic_restrict(&socket->topics, 0, UINT64_MAX);
     /* If the topic is not delimited from the body, wildcards cannot be matched, and only the
      * filters' prefixes are compared. */

@@ -177,21 +177,6 @@ skein_msgt_tls_reload(struct skein_msgt *socket, struct skein_tls *tls,
 }
 
 static int
-do_subscribe(struct skein_msg_socket *core, void *arg)
-{
-    struct arguments *a = arg;
-    return skein_msg_subscribe(core, a->data, a->bytes);
-}
-
-int
-skein_msgt_subscribe(struct skein_msgt *socket, const void *filter, size_t filter_bytes)
-{
-    OBJECT_CHECK(socket);
-    return skein_msgt_call(socket, do_subscribe,
-                           &(struct arguments){.data = filter, .bytes = filter_bytes});
-}
-
-static int
 do_unsubscribe(struct skein_msg_socket *core, void *arg)
 {
     struct arguments *a = arg;

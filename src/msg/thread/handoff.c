@@ -4,11 +4,13 @@
 #include <stdatomic.h>
 #include <string.h>
 
+#include "base/bytes.h"
 #include "base/mem.h"
 #include "core/sched/sanitizer.h"
 #include "msg/queue/buffer.h"
 #include "msg/queue/spare.h"
 #include "msg/codec/trace.h"
+#include "skein/memory.h"
 
 #define CHUNK_BYTES_MIN 1024
 #define CHUNK_BYTES_MAX (64 << 10)
@@ -26,6 +28,7 @@ struct handoff_chunk {
     uint64_t identity_peer;
     /* Set if the chunk's only record has lent bytes; otherwise zero. */
     struct handoff_lender lender;
+    bool has_lent_bytes;
     _Alignas(8) uint8_t data[];
 };
 
@@ -187,6 +190,7 @@ push_alone(struct handoff *queue, const struct skein_msg *message, const bool *l
     if (!chunk)
         return NULL;
     chunk->lender = lender;
+    chunk->has_lent_bytes = true;
     return push_into(queue, chunk, message, lent, lent_bytes / divisor);
 }
 
@@ -201,10 +205,10 @@ handoff_push_lent(struct handoff *queue, const struct skein_msg *message,
     return push_alone(queue, message, lent, lender, divisor);
 }
 
-/* The receive buffers in which a message lies. */
+/* The receive buffers in which a message lies, or the records of a sender in this process. */
 struct loans {
     size_t count;
-    struct msg_loan *items[];
+    struct handoff_lender items[];
 };
 
 static void
@@ -212,8 +216,33 @@ loans_release(void *arg)
 {
     struct loans *loans = arg;
     for (size_t i = 0; i < loans->count; i++)
-        msg_loan_release(loans->items[i]);
+        loans->items[i].release(loans->items[i].arg);
     mem_free(loans);
+}
+
+static void
+drop_share(struct bytes_owned *share)
+{
+    handoff_release(share->context);
+    skein_free(share);
+}
+
+/* Borrows @buf, of which a message uses @bytes. **Returns** a lender without `arg` if those bytes
+ * have to be copied. */
+static struct handoff_lender
+borrow(struct skein_bytes_buf *buf, size_t bytes)
+{
+    if (!buf || bytes < HANDOFF_LEND_BYTES_MIN)
+        return (struct handoff_lender){0};
+    struct bytes_owned *share = BASE_CONTAINER_OF(buf, struct bytes_owned, buf);
+    if (buf->capacity_bytes != BYTES_OWNED || share->drop != drop_share)
+        return (struct handoff_lender){msg_loan_release, msg_loan_open(buf, bytes)};
+    /* A sender gets its lent bytes back without waiting for the receiver's release. */
+    struct handoff_record *record = share->context;
+    if (record->chunk->has_lent_bytes || record->chunk->capacity_bytes / 4 > bytes)
+        return (struct handoff_lender){0};
+    handoff_ref(record);
+    return (struct handoff_lender){handoff_release, record};
 }
 
 static __attribute__((noinline)) struct handoff_record *
@@ -221,18 +250,18 @@ push_with_loans(struct handoff *queue, const struct skein_msg *message)
 {
     size_t count = 1 + (size_t)message->part_count;
     struct loans *loans =
-        mem_zalloc(sizeof(*loans) + count * (sizeof(struct msg_loan *) + sizeof(bool)));
+        mem_zalloc(sizeof(*loans) + count * (sizeof(loans->items[0]) + sizeof(bool)));
     bool *lent = (bool *)(loans->items + count);
     for (size_t first = 0, end = 0; first < count; first = end) {
         struct skein_bytes_buf *buf = msg_part_at(message, first).buf;
         size_t bytes = 0;
         for (; end < count && msg_part_at(message, end).buf == buf; end++)
             bytes += msg_part_at(message, end).count;
-        struct msg_loan *loan = bytes >= HANDOFF_LEND_BYTES_MIN ? msg_loan_open(buf, bytes) : NULL;
-        if (loan)
+        struct handoff_lender loan = borrow(buf, bytes);
+        if (loan.arg)
             loans->items[loans->count++] = loan;
         for (size_t i = first; i < end; i++)
-            lent[i] = loan != NULL;
+            lent[i] = loan.arg != NULL;
     }
     struct handoff_record *record =
         push_alone(queue, message, lent, (struct handoff_lender){loans_release, loans}, 1);
@@ -261,12 +290,13 @@ set_buf(struct skein_msg *message, struct skein_bytes_buf *buf)
 void
 handoff_share(struct handoff_record *record, struct skein_msg *message)
 {
-    struct skein_bytes counted;
-    if (msg_payload_bytes(message) < SKEIN_MSG_NO_COPY_BYTES ||
-        skein_bytes_wrap(record, sizeof(*record), handoff_release, record, &counted) < 0)
+    struct bytes_owned *share =
+        msg_payload_bytes(message) < SKEIN_MSG_NO_COPY_BYTES ? NULL : skein_alloc(sizeof(*share));
+    if (!share)
         return;
+    *share = (struct bytes_owned){{.refs = 1, .capacity_bytes = BYTES_OWNED}, drop_share, record};
     handoff_ref(record);
-    set_buf(message, counted.buf);
+    set_buf(message, &share->buf);
     message->flags |= SKEIN_MSG_SHARE_PARTS;
 }
 

@@ -296,6 +296,7 @@ skein_msgt_recv(struct skein_msgt *socket, struct skein_msg **out_message, int t
         return -EOPNOTSUPP;
     if (!msgt_enter(socket))
         return -SKEIN_ECLOSED;
+    socket->subscriptions.series_count = 0;
     int rc = pump->queue.first ? 0 : await_message(socket, timeout_ms);
     if (socket->closing)
         rc = -SKEIN_ECLOSED;

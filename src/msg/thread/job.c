@@ -25,6 +25,7 @@ job_main(void *arg)
     job->fiber = skein_fiber_self();
     if (job->cancelled)
         fiber_cancel(job->fiber);
+    msgt_subscriptions_apply(job->socket);
     finish(job, job->socket->core ? job->fn(job->socket, job->arg) : -SKEIN_ECLOSED);
 }
 

@@ -128,6 +128,9 @@ open_on_shard(void *arg)
     socket->core->on_error = on_error;
     socket->core->on_error_arg = socket;
     socket->core->pool.is_pumped = true;
+    socket->core->filters.catch_up = msgt_subscriptions_apply;
+    socket->core->filters.catch_up_arg = socket;
+    socket->has_prefix_topics = socket->core->options.prefix_topics;
     socket->raw = socket->core->options.raw;
     socket->window.conflates = socket->core->inbox.common.conflates;
     if ((rc = pumps_start(socket)) < 0) {

@@ -5,6 +5,7 @@
 #include <errno.h>
 #include <pthread.h>
 
+#include "base/wire.h"
 #include "core/backend/descriptor.h"
 #include "msg/thread/background.h"
 #include "msg/thread/handoff.h"
@@ -74,6 +75,13 @@ struct msgt_window {
     bool caught_up; /* the socket had no more messages, and its next message will wake the pump */
 };
 
+/* The subscriptions that the shard has not applied yet (subscribe.c). */
+struct msgt_subscriptions {
+    struct wire_writer queue; /* each filter follows its size */
+    atomic_bool is_pending;   /* the queue is not empty; the shard reads this without the lock */
+    size_t series_count;      /* of the subscriptions since a thread last received */
+};
+
 struct msgt_closing {
     struct msgt_job job;
     uint64_t deadline_ns;
@@ -86,12 +94,13 @@ struct skein_msgt {
     struct background *background;
     enum skein_msg_pattern pattern;
     size_t message_bytes_max;
-    bool raw;
+    bool raw, has_prefix_topics;
 
     pthread_mutex_t lock; /* protects the fields down to `close` */
     struct msgt_pump out, in;
     struct msgt_spills spills;
     struct msgt_window window;
+    struct msgt_subscriptions subscriptions;
     unsigned call_count; /* jobs, and threads that are inside a function */
     struct condition calls_ended;
     bool closing;
@@ -171,6 +180,11 @@ bool msgt_inbox_claim(struct skein_msgt *socket);
 /* msgt_copy_out - copy a received message into the form that skein_msgt_release frees. **Returns**
  * NULL without memory. */
 struct skein_msg *msgt_copy_out(const struct skein_msg *message);
+
+/* ---- subscribe.c ---- */
+
+/* msgt_subscriptions_apply - apply the queued subscriptions, on the shard and without the lock. */
+void msgt_subscriptions_apply(void *socket);
 
 /* ---- poll.c ---- */
 

@@ -71,20 +71,33 @@ child_slot(const struct topic_node *node, char byte)
     return at ? node->children + (at - bytes) : NULL;
 }
 
-/* Resize the table of children to its first @count entries, of which the last is @added if that
- * is not NULL. */
-static void
-children_resize(struct topic_node *node, uint32_t count, struct topic_node *added)
+static char *
+child_bytes(const struct topic_node *node, uint32_t count)
 {
+    return (char *)(node->children + count);
+}
+
+static void
+child_add(struct topic_node *node, struct topic_node *added)
+{
+    uint32_t count = node->child_count++;
+    node->children = mem_realloc(node->children, (count + 1) * (sizeof(*node->children) + 1));
+    memmove(child_bytes(node, count + 1), child_bytes(node, count), count);
+    child_bytes(node, count + 1)[count] = added->key[node->key_bytes];
+    node->children[count] = added;
+    added->parent = node;
+}
+
+/* The last child takes the place of the one in @slot. */
+static void
+child_remove(struct topic_node *node, struct topic_node **slot)
+{
+    uint32_t count = --node->child_count;
+    char *bytes = child_bytes(node, count + 1);
+    bytes[slot - node->children] = bytes[count];
+    *slot = node->children[count];
+    memmove(child_bytes(node, count), bytes, count);
     node->children = mem_realloc(node->children, count * (sizeof(*node->children) + 1));
-    node->child_count = count;
-    if (added) {
-        node->children[count - 1] = added;
-        added->parent = node;
-    }
-    char *bytes = (char *)(node->children + count);
-    for (uint32_t i = 0; i < count; i++)
-        bytes[i] = node->children[i]->key[node->key_bytes];
 }
 
 static struct topic_node *
@@ -104,7 +117,7 @@ node_insert(struct topic_node *node, const char *key, size_t count)
         struct topic_node **slot = child_slot(node, key[node->key_bytes]);
         if (!slot) {
             struct topic_node *leaf = node_new(key, count);
-            children_resize(node, node->child_count + 1, leaf);
+            child_add(node, leaf);
             return leaf;
         }
         struct topic_node *child = *slot;
@@ -114,7 +127,7 @@ node_insert(struct topic_node *node, const char *key, size_t count)
         if (same < child->key_bytes) {
             *slot = node_new(key, same);
             (*slot)->parent = node;
-            children_resize(*slot, 1, child);
+            child_add(*slot, child);
         }
         node = *slot;
     }
@@ -132,8 +145,7 @@ node_prune(struct topic_node *node)
             *slot = node->children[0];
             (*slot)->parent = parent;
         } else {
-            *slot = parent->children[parent->child_count - 1];
-            children_resize(parent, parent->child_count - 1, NULL);
+            child_remove(parent, slot);
         }
         mem_free(node->children);
         mem_free(node);
