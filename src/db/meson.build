@@ -16,13 +16,14 @@ db_clients = {}
 db_libs = []
 foreach name, driver : {
     'postgres': ['libpq',
-      ['connect.c', 'copy.c', 'date_style.c', 'driver.c', 'hosts.c', 'param_types.c',
-        'pooler.c', 'shared_call.c', 'shared_conn.c', 'values.c', 'zone.c']],
+      ['connect.c', 'copy.c', 'current_types.c', 'date_style.c', 'driver.c', 'hosts.c',
+        'param_types.c', 'pooler.c', 'shared_call.c', 'shared_conn.c', 'values.c', 'zone.c']],
     'mysql': ['libmariadb',
       ['connect.c', 'delimiter.c', 'driver.c', 'error_names.c', 'placeholders.c', 'server.c',
         'merge.c', 'shapes.c', 'tls.c', 'values.c']],
     'sqlite': ['sqlite3',
-      ['driver.c', 'error_names.c', 'recovered_log.c', 'rounding.c', 'simulated.c']],
+      ['driver.c', 'error_names.c', 'recovered_log.c', 'rounding.c', 'run.c', 'simulated.c',
+        'task.c', 'vfs.c']],
   }
   client = libs[driver[0]]
   if client.found()

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "db/number.h"
 
+#include <float.h>
 #include <locale.h>
 #include <math.h>
 #include <pthread.h>
@@ -61,9 +62,30 @@ enter_c_locale(void)
     return uselocale(c_locale);
 }
 
+/* Reads a plain decimal of up to DBL_DIG digits. Those digits and their power of ten are exact as
+ * doubles, so one division rounds as strtod does (Clinger, "How to read floating point numbers
+ * accurately"). */
+static bool
+parse_short_real(const char *text, double *out_value)
+{
+    const char *at = text + (*text == '-');
+    int64_t digits = 0, divisor = 1;
+    int count = 0;
+    for (; *at >= '0' && *at <= '9' && count < DBL_DIG; at++, count++)
+        digits = digits * 10 + (*at - '0');
+    if (*at == '.')
+        for (at++; *at >= '0' && *at <= '9' && count < DBL_DIG; at++, count++, divisor *= 10)
+            digits = digits * 10 + (*at - '0');
+    double magnitude = (double)digits / (double)divisor;
+    *out_value = *text == '-' ? -magnitude : magnitude;
+    return FLT_EVAL_METHOD == 0 && count > 0 && !*at;
+}
+
 bool
 db_parse_real(const char *text, double *out_value)
 {
+    if (parse_short_real(text, out_value))
+        return true;
     char *end;
     locale_t before = enter_c_locale();
     *out_value = strtod(text, &end);

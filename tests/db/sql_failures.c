@@ -39,6 +39,101 @@ timeout(void)
     disconnect_db(db);
 }
 
+/* On SQLite, a statement that has been quick begins on the shard. */
+static const char counting_sql[] =
+    "WITH RECURSIVE r(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM r WHERE i <> $1) "
+    "INSERT INTO t (n) SELECT max(i) FROM r";
+
+static struct skein_db *
+connect_counter(void)
+{
+    struct skein_db *db = connect_db();
+    OK(skein_db_begin(db, 0, patient()));
+    for (int i = 0; i < 20; i++)
+        EQUAL(skein_db_exec(db, counting_sql, PARAMS(skein_db_int(3)), patient()), 1);
+    return db;
+}
+
+static void
+count_endlessly(void *db)
+{
+    EQUAL(skein_db_exec(db, counting_sql, PARAMS(skein_db_int(0)), SKEIN_NEVER), -SKEIN_ECANCELED);
+}
+
+static void
+occupy_helper(void *db)
+{
+    EQUAL(skein_db_exec(db, endless_sql, NULL, 0, SKEIN_NEVER), -SKEIN_ECANCELED);
+}
+
+static void
+quick_statement_may_turn_slow(void)
+{
+    if (kind != SKEIN_DB_SQLITE)
+        return;
+    struct skein_db *others[] = {fresh_table(), connect_db()}, *db = connect_counter();
+    struct skein_scope scope;
+    EQUAL(skein_db_exec(db, counting_sql, PARAMS(skein_db_int(100000)), patient()), 1);
+    EQUAL(number(db, "SELECT sum(n) FROM t"), 100060);
+    disconnect_db(db);
+
+    /* Only another fiber can end this statement. With busy helper threads, it never gets one. */
+    for (size_t busy_count = 0; busy_count <= BASE_COUNT_OF(others); busy_count++) {
+        db = connect_counter();
+        skein_scope_init(&scope);
+        for (size_t i = 0; i < busy_count; i++)
+            OK(skein_spawn(&scope, "busy", occupy_helper, others[i], SKEIN_STACK_SMALL));
+        OK(skein_spawn(&scope, "counter", count_endlessly, db, SKEIN_STACK_SMALL));
+        pause_ms(10);
+        skein_scope_cancel(&scope);
+        skein_scope_join(&scope);
+        skein_db_rollback(db);
+        EQUAL(number(db, "SELECT count(*) FROM t"), 0);
+        disconnect_db(db);
+    }
+    disconnect_db(others[0]);
+    disconnect_db(others[1]);
+}
+
+static void
+set_flag(void *flag)
+{
+    *(bool *)flag = true;
+}
+
+/* The rows exceed SQLite's cache, and another connection changes them between the reads. */
+static void
+quick_statements_take_turns_and_see_commits(void)
+{
+    if (kind != SKEIN_DB_SQLITE)
+        return;
+    struct skein_db *db = fresh_table(), *writer = connect_db();
+    struct skein_db_row row;
+    struct skein_scope scope;
+    bool has_run = false;
+    run_sql(db, "ALTER TABLE t ADD filler; WITH RECURSIVE r(i) AS (SELECT 0 UNION ALL SELECT i + 1 "
+                "FROM r LIMIT 2000) INSERT INTO t SELECT i, i, zeroblob(2000) FROM r");
+    for (int64_t round = 0; round < 4; round++) {
+        for (int64_t i = 0; i < 2000; i++) {
+            struct skein_db_value id = skein_db_int(i * 7 % 2000);
+            EQUAL(skein_db_get(db, "SELECT n FROM t WHERE id = $1", &id, 1, &row, patient()), 1);
+            EQUAL(row.values[0].integer, id.integer + round);
+        }
+        run_sql(writer, round == 1
+                            ? "UPDATE t SET n = n + 1; PRAGMA wal_checkpoint(TRUNCATE)"
+                            : "UPDATE t SET n = n + 1; CREATE INDEX IF NOT EXISTS n ON t (n)");
+    }
+    for (int i = 0; i < 20; i++)
+        EQUAL(number(db, "SELECT 1"), 1);
+    skein_scope_init(&scope);
+    OK(skein_spawn(&scope, "other", set_flag, &has_run, SKEIN_STACK_SMALL));
+    for (uint64_t until_ns = patient(); !has_run;)
+        MUST(number(db, "SELECT 1") == 1 && skein_now_ns() < until_ns);
+    skein_scope_join(&scope);
+    disconnect_db(writer);
+    disconnect_db(db);
+}
+
 enum { WAITER_COUNT = 100 };
 static struct skein_db *waiters[WAITER_COUNT];
 static unsigned waiting_count;
@@ -227,8 +322,13 @@ void
 test_failures(void)
 {
     static const struct test_case cases[] = {
-        CASE(timeout),       CASE(timer_fires_among_100_slow_queries), CASE(silent_server),
-        CASE(frozen_server), CASE(restart_in_mid_transaction),
+        CASE(timeout),
+        CASE(quick_statement_may_turn_slow),
+        CASE(quick_statements_take_turns_and_see_commits),
+        CASE(timer_fires_among_100_slow_queries),
+        CASE(silent_server),
+        CASE(frozen_server),
+        CASE(restart_in_mid_transaction),
     };
     run_cases(cases, BASE_COUNT_OF(cases));
 }

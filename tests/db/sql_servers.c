@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Goal: calls behave alike whatever the server's maker, language and time zone, with or without
  * TLS. No call blocks its shard, and no host hides the next. */
+#include <math.h>
 #include <signal.h>
 
 #include "core/failure.h"
@@ -351,16 +352,102 @@ no_parameter_reaches_the_log(void)
     disconnect_db(db);
 }
 
+static void
+large_row_can_be_the_next_parameter(void)
+{
+    static char data[700000];
+    const char *sql = kind == SKEIN_DB_POSTGRES ? "SELECT 7, $1::bytea" : "SELECT 7, $1";
+    struct skein_db *db = connect_db();
+    for (size_t i = 0; i < sizeof(data); i++)
+        data[i] = (char)('a' + i % 23);
+    struct skein_db_value value = skein_db_blob(data, sizeof(data));
+    for (size_t skipped = 0; skipped < sizeof(data); skipped += 99999) {
+        struct skein_db_row row;
+        EQUAL(skein_db_get(db, sql, &value, 1, &row, patient()), 1);
+        value = row.values[1];
+        MUST(row.values[0].integer == 7 && value.bytes == sizeof(data) - skipped);
+        MUST(memcmp(value.data, data + skipped, value.bytes) == 0 && !value.data[value.bytes]);
+        value = skein_db_blob(value.data + 99999 % value.bytes, value.bytes - 99999 % value.bytes);
+    }
+    disconnect_db(db);
+}
+
+static void
+reals_are_rounded_once(void)
+{
+    if (kind != SKEIN_DB_POSTGRES)
+        return;
+    struct skein_db *db = connect_db();
+    struct skein_db_row row;
+    OK(skein_db_query(
+        db,
+        "SELECT x, x::text FROM (SELECT round((random() - 0.5)::numeric * 10.0 ^ (i % "
+        "17), i % 19)::float8 AS x FROM generate_series(1, 3000) i UNION ALL SELECT "
+        "'-0') r",
+        NULL, 0, patient()));
+    while (skein_db_next(db, &row, patient()) == 1) {
+        double real = row.values[0].real, wanted = strtod(row.values[1].data, NULL);
+        failure_context = row.values[1].data;
+        MUST(real == wanted && signbit(real) == signbit(wanted));
+        failure_context = NULL;
+    }
+    disconnect_db(db);
+}
+
+static int64_t
+count_at_noon(struct skein_db *db)
+{
+    return skein_db_exec(db, "SELECT 1 FROM days WHERE at = $1; -- noon",
+                         PARAMS(skein_db_text("2020-01-01 12:00:00")), patient());
+}
+
+/* As a date, the parameter loses its time. A frequent query has a shorter way to check its type. */
+static void
+frequent_query_follows_its_types(void)
+{
+    if (kind != SKEIN_DB_POSTGRES || pooled)
+        return;
+    const char *stamps = "SELECT count(*) FROM pg_prepared_statements WHERE name LIKE '%stamp'";
+    struct skein_db *db = connect_db(), *other = connect_db();
+    for (int round = 0; round < 4; round++) {
+        run_sql(db, "CREATE TABLE days AS SELECT '2020-01-01'::date AS at");
+        for (int i = 0; i < 150; i++)
+            EQUAL(count_at_noon(db), 1);
+        MUST(number(db, stamps) <= 1);
+        if (round == 1)
+            OK(skein_db_begin(db, 0, patient()));
+        if (round == 2) {
+            run_sql(other, "ANALYZE days");
+            EQUAL(count_at_noon(db), 1);
+        }
+        run_sql(round == 1 ? db : other,
+                text("ALTER TABLE days ALTER at TYPE %s", round == 3 ? "text" : "timestamp"));
+        EQUAL(count_at_noon(db), 0);
+        skein_db_rollback(db);
+        run_sql(db, "DROP TABLE days");
+    }
+    disconnect_db(other);
+    disconnect_db(db);
+}
+
 void
 test_servers(void)
 {
     static const struct test_case cases[] = {
-        CASE(no_call_blocks_its_shard),           CASE(a_lost_connection_spares_the_others),
-        CASE(an_interrupted_wait_writes_nothing), CASE(tls_is_used_where_offered),
-        CASE(refused_logins_are_told_apart),      CASE(no_host_hides_the_next),
-        CASE(a_silent_host_is_left_in_any_order), CASE(a_timestamp_is_in_utc),
-        CASE(a_vector_is_read_or_explained),      CASE(temporary_errors_are_retry_safe),
+        CASE(no_call_blocks_its_shard),
+        CASE(a_lost_connection_spares_the_others),
+        CASE(an_interrupted_wait_writes_nothing),
+        CASE(tls_is_used_where_offered),
+        CASE(refused_logins_are_told_apart),
+        CASE(no_host_hides_the_next),
+        CASE(a_silent_host_is_left_in_any_order),
+        CASE(a_timestamp_is_in_utc),
+        CASE(a_vector_is_read_or_explained),
+        CASE(temporary_errors_are_retry_safe),
         CASE(no_parameter_reaches_the_log),
+        CASE(reals_are_rounded_once),
+        CASE(large_row_can_be_the_next_parameter),
+        CASE(frequent_query_follows_its_types),
     };
     run_cases(cases, BASE_COUNT_OF(cases));
 }

@@ -545,7 +545,7 @@ long_batches_keep_their_steps_apart(void)
     values[BAD][1] = skein_db_int(BAD);
     int64_t before = kind == SKEIN_DB_MYSQL ? sent_statement_count(db) : 0;
     OK(skein_db_batch(db, steps, COUNT, NULL, NULL, patient()));
-    MUST(kind != SKEIN_DB_MYSQL || sent_statement_count(db) - before == 4);
+    MUST(kind != SKEIN_DB_MYSQL || sent_statement_count(db) - before == 3);
     EQUAL(number(db, "SELECT count(*) FROM t WHERE (n IS NULL) = (id % 3 = 0)"), COUNT);
 
     /* The rows exceed what SQLite's helper thread copies at once. */
@@ -568,6 +568,18 @@ long_batches_keep_their_steps_apart(void)
         EQUAL(skein_db_batch(db, steps, 20, NULL, NULL, patient()), -SKEIN_EREFUSED);
         EQUAL(number(db, "SELECT count(*) FROM loose"), round ? 0 : 2);
         run_sql(db, "DROP TABLE loose");
+    }
+    if (kind == SKEIN_DB_MYSQL) {
+        run_sql(db, "SET sql_mode = DEFAULT; CREATE TEMPORARY TABLE counted "
+                    "(id INT AUTO_INCREMENT PRIMARY KEY, a INT, b INT) ENGINE = InnoDB");
+        for (int i = 0; i < 20; i++)
+            steps[i].sql = "INSERT INTO counted (a, b) VALUES ($2, $1)";
+        OK(skein_db_batch(db, steps, 20, NULL, NULL, patient()));
+        EQUAL(number(db, "SELECT LAST_INSERT_ID() = max(id) FROM counted"), 1);
+        run_sql(db, "DROP TABLE counted");
+        EQUAL(skein_db_batch(db, steps, 20, NULL, NULL, patient()), -SKEIN_EREFUSED);
+        EQUAL(skein_db_depth(db), 0);
+        EQUAL(number(db, "SELECT count(*) FROM t"), COUNT);
     }
     disconnect_db(db);
 }

@@ -262,6 +262,10 @@ static void
 note_session_change(struct skein_db *db, const char *sql)
 {
     struct mariadb *my = mariadb_of(db);
+    /* A trigger or a function gets a sql_mode of its own. */
+    if (db_text_begins(db, sql, "SELECT INSERT UPDATE DELETE COMMIT START ROLLBACK"))
+        return;
+    my->mode.is_known = false;
     if (db_text_begins(db, sql, "LOCK FLUSH UNLOCK"))
         my->locks_tables = !db_text_begins(db, sql, "UNLOCK");
     if (db_text_begins(db, sql, "USE") ||
@@ -395,9 +399,9 @@ execute(struct mariadb *my, struct db_statement *base, const struct skein_db_val
 {
     struct skein_db *db = &my->base;
     MYSQL_STMT *stmt = statement_of(base)->stmt;
-    MYSQL_BIND *binds = db_mysql_bind_params(statement_of(base), params);
+    void *bound = db_mysql_bind_params(statement_of(base), params);
     my->write = db_text_begins(db, base->sql, "SELECT WITH") ? NULL : base;
-    int failed = mysql_stmt_bind_param(stmt, binds) != 0;
+    int failed = mysql_stmt_bind_param(stmt, NULL) != 0;
     /*
      * After a schema change, the server describes the result's columns anew. libmariadb takes that
      * description only for a statement without columns. Otherwise it keeps the old names, and fails
@@ -407,7 +411,7 @@ execute(struct mariadb *my, struct db_statement *base, const struct skein_db_val
     stmt->field_count = 0;
     if (!failed)
         CALL(my, mysql_stmt_execute, &failed, stmt);
-    mem_free(binds);
+    mem_free(bound);
     if (failed || !db_mysql_bind_columns(my, stmt))
         return fail_statement(my, stmt);
     db->changed_count = my->column_count ? 0 : (int64_t)mysql_stmt_affected_rows(stmt);
@@ -471,7 +475,7 @@ reset_session(struct skein_db *db)
     CALL(my, mysql_reset_connection, &failed, my->conn);
     if (failed)
         return fail_connection(my);
-    my->locks_tables = false;
+    my->locks_tables = my->mode.is_known = false;
     return my->has_init_connect ? -SKEIN_ECLOSED : db_mysql_set_up(my);
 }
 
@@ -511,6 +515,7 @@ const struct db_driver db_mysql_driver = {
     .start = start,
     .fetch = fetch,
     .script = script,
+    .begin_batch = db_mysql_begin_batch,
     .run_steps = db_mysql_run_steps,
     .in_transaction = in_transaction,
     .cancel = db_mysql_cancel,

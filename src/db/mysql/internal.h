@@ -37,6 +37,10 @@ struct mariadb {
     bool has_init_connect;
     bool is_translated; /* its messages are not in English by default */
     bool locks_tables;  /* a LOCK TABLES may be in force */
+    /* What merge.c has learned about sql_mode, until a statement may have changed that. */
+    struct mariadb_mode {
+        bool is_known, is_strict, hides_ids;
+    } mode;
     /* The driver has begun a transaction around the running statement. */
     bool is_wrapped;
     /*
@@ -102,6 +106,7 @@ int db_mysql_set_tls(struct mariadb *my, const struct db_url *url,
 void db_mysql_clear_tls_errors(void);
 
 /* merge.c */
+int db_mysql_begin_batch(struct skein_db *db, struct db_batch *batch);
 int db_mysql_run_steps(struct skein_db *db, struct db_batch *batch);
 
 /* shapes.c */
@@ -148,12 +153,10 @@ int64_t db_mysql_param_number(const char *token, size_t bytes);
 char *db_mysql_rewrite(struct skein_db *db, struct mariadb_statement *statement);
 
 /* values.c */
-/*
- * db_mysql_bind_params - convert @params to libmariadb's bindings. **Returns** an array that points
- * into @params, and that the caller frees with mem_free.
- */
-MYSQL_BIND *db_mysql_bind_params(const struct mariadb_statement *statement,
-                                 const struct skein_db_value *params);
+/* db_mysql_bind_params - point the statement's bindings into @params. **Returns** further memory
+ * that they need, for mem_free after the execution; or NULL. */
+void *db_mysql_bind_params(const struct mariadb_statement *statement,
+                           const struct skein_db_value *params);
 /* db_mysql_execute_bytes - the size of the packet that executes @statement with @params. */
 size_t db_mysql_execute_bytes(const struct mariadb_statement *statement,
                               const struct skein_db_value *params);

@@ -4,6 +4,7 @@
  * first row that fails, so nothing runs after a failed step, as it would in a pipeline. Each row of
  * such a statement counts 1.
  */
+#include "base/surplus.h"
 #include "db/mysql/internal.h"
 
 /* A shorter run does not repay the questions about its table, and preparing the statement. */
@@ -36,9 +37,9 @@ skip_list(struct skein_db *db, const char *at)
 }
 
 static bool
-parse_insert(struct skein_db *db, struct insert *insert)
+parse_insert(struct skein_db *db, const char *sql, struct insert *insert)
 {
-    const char *at = db_text_skip(db, insert->statement->base.sql);
+    const char *at = db_text_skip(db, sql);
     if (!db_text_is_among(at, "INSERT") || !db_text_is_among(at = db_text_next(db, at), "INTO"))
         return false;
     insert->table = at = db_text_next(db, at);
@@ -58,35 +59,69 @@ parse_insert(struct skein_db *db, struct insert *insert)
 }
 
 struct findings {
-    bool is_innodb, is_strict;
+    struct mariadb_mode *mode;
+    bool is_innodb, counts_ids;
 };
 
 static void
 take_finding(void *arg, MYSQL_ROW row, unsigned count)
 {
     struct findings *findings = arg;
-    if (count == 2 && row[1])
+    if (count == 2 && row[1]) {
         findings->is_innodb = strstr(row[1], "\n) ENGINE=InnoDB") != NULL;
-    else if (count == 1 && row[0])
-        findings->is_strict = strstr(row[0], "STRICT_") != NULL;
+        findings->counts_ids = strstr(row[1], "AUTO_INCREMENT") != NULL;
+    } else if (count == 1 && row[0]) {
+        findings->mode->is_known = true;
+        findings->mode->is_strict = strstr(row[0], "STRICT_") != NULL;
+        /* This mode hides AUTO_INCREMENT, but not the engine. */
+        findings->mode->hides_ids = strstr(row[0], "NO_FIELD_OPTIONS") != NULL;
+    }
 }
 
-/* Without a strict mode and a table with transactions, the server would adjust a bad value in a
- * statement with several rows, where it refuses a single row. **Returns** 1 if it has both; 0. */
+/* Sets `may_merge` and `counts_ids`, after the statements of @lead. Without a strict mode and a
+ * table with transactions, the server would adjust a bad value in a statement with several rows,
+ * where it refuses a single row. */
 static int
-check_table(struct mariadb *my, const struct insert *insert)
+check_table(struct mariadb *my, const char *lead, const struct insert *insert,
+            struct db_batch *batch)
 {
-    static const char lead[] = "SELECT @@sql_mode; SHOW CREATE TABLE ";
-    struct findings findings = {0};
+    const char *questions =
+        my->mode.is_known ? "SHOW CREATE TABLE " : "SELECT @@sql_mode; SHOW CREATE TABLE ";
+    struct findings findings = {&my->mode};
     struct wire_writer sql = {0};
     wire_put_raw(&sql, lead, strlen(lead));
+    wire_put_raw(&sql, questions, strlen(questions));
     wire_put_raw(&sql, insert->table, (size_t)(insert->table_end - insert->table));
     my->write = NULL;
     int rc = db_mysql_run(my, (const char *)sql.data, sql.count, take_finding, &findings);
     wire_writer_deinit(&sql);
-    if (rc == -SKEIN_EREFUSED && !my->base.broken)
+    if (rc == -SKEIN_EREFUSED && !my->base.broken && my->base.driver->in_transaction(&my->base))
         rc = my->base.error.code = 0;
-    return rc < 0 ? rc : findings.is_innodb && findings.is_strict;
+    batch->may_merge = findings.is_innodb && my->mode.is_known && my->mode.is_strict;
+    batch->counts_ids = findings.counts_ids || my->mode.hides_ids;
+    return rc;
+}
+
+/* **Returns** the end of the steps that have the same text as the next one. */
+static size_t
+run_end(const struct db_batch *batch)
+{
+    const char *sql = batch->steps[batch->index].sql;
+    size_t end = batch->index + 1;
+    while (end < batch->count &&
+           (batch->steps[end].sql == sql || strcmp(batch->steps[end].sql, sql) == 0))
+        end++;
+    return end;
+}
+
+int
+db_mysql_begin_batch(struct skein_db *db, struct db_batch *batch)
+{
+    struct insert insert;
+    if (batch->count <= ROW_COUNT_MIN || run_end(batch) <= ROW_COUNT_MIN ||
+        !parse_insert(db, batch->steps[0].sql, &insert))
+        return db->driver->script(db, db->driver->begin_sql[0]);
+    return check_table(mariadb_of(db), "START TRANSACTION; ", &insert, batch);
 }
 
 static char *
@@ -147,7 +182,7 @@ insert_rows(struct skein_db *db, const struct insert *insert, const struct skein
     if (rc == 0)
         rc = db->driver->fetch(db);
     db->running = NULL;
-    mem_free(params);
+    surplus_give(params, (size_t)(next - params) * sizeof(*params));
     return rc;
 }
 
@@ -188,20 +223,19 @@ db_mysql_run_steps(struct skein_db *db, struct db_batch *batch)
 {
     struct mariadb *my = mariadb_of(db);
     const char *sql = batch->steps[batch->index].sql;
-    size_t end = batch->index + 1;
-    while (end < batch->count &&
-           (batch->steps[end].sql == sql || strcmp(batch->steps[end].sql, sql) == 0))
-        end++;
-    batch->single_end = end;
-    /* The last step runs singly, so that LAST_INSERT_ID() is that of its row. */
-    end--;
+    size_t end = batch->single_end = run_end(batch);
     struct db_statement *cached = db_statement_lookup(db, sql);
-    if (end - batch->index < ROW_COUNT_MIN || !cached || cached->param_count == 0)
+    if (end - batch->index <= ROW_COUNT_MIN || !cached || cached->param_count == 0)
         return 0;
     struct insert insert = {.statement = statement_of(cached)};
-    int rc = parse_insert(db, &insert) ? check_table(my, &insert) : 0;
-    if (rc <= 0)
+    if (!parse_insert(db, cached->sql, &insert))
+        return 0;
+    int rc = batch->index == 0 && batch->may_merge ? 0 : check_table(my, "", &insert, batch);
+    if (rc < 0 || !batch->may_merge)
         return rc;
+    /* The last step runs singly if anything could ask for its LAST_INSERT_ID() or ROW_COUNT(). */
+    if (batch->counts_ids || end < batch->count || !batch->commits)
+        end--;
     while (end - batch->index >= ROW_COUNT_MIN && !db->interruption) {
         struct skein_db_step *steps = &batch->steps[batch->index];
         size_t row_count = count_fitting(my, &insert, steps, end - batch->index);

@@ -1,12 +1,21 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Values to and from MySQL's binary protocol. */
+#include "base/surplus.h"
 #include "base/text/decimal.h"
 #include "db/mysql/internal.h"
 
 #define CHARSET_BINARY 63
 #define BUFFER_BYTES_MIN 64
 
-MYSQL_BIND *
+static inline uint64_t
+large_uint(const struct skein_db_value *value)
+{
+    return value->is_large_uint ? db_value_large_uint(value) : 0;
+}
+
+/* The bindings are written straight into the statement, and completed as mysql_stmt_bind_param
+ * would do it. Its copy of them would be a third of the cost of a batch. */
+void *
 db_mysql_bind_params(const struct mariadb_statement *statement, const struct skein_db_value *params)
 {
     static const enum enum_field_types types[] = {
@@ -15,27 +24,33 @@ db_mysql_bind_params(const struct mariadb_statement *statement, const struct ske
         [SKEIN_DB_BLOB] = MYSQL_TYPE_LONG_BLOB,
     };
     size_t count = statement->placeholder_count;
-    MYSQL_BIND *binds = mem_zalloc(count * (sizeof(*binds) + sizeof(uint64_t)));
+    static my_bool flags[2] = {false, true};
+    uint64_t *larges = NULL;
     for (size_t i = 0; i < count; i++) {
         const struct skein_db_value *value = &params[statement->numbers[i]];
-        binds[i].buffer_type = types[value->type];
-        uint64_t *large = (uint64_t *)(binds + count) + i;
-        *large = db_value_large_uint(value);
-        if (*large) {
+        MYSQL_BIND *bind = &statement->stmt->params[i];
+        uint64_t large = large_uint(value);
+        bind->buffer_type = types[value->type];
+        bind->length = &bind->buffer_length;
+        bind->buffer_length = sizeof(uint64_t);
+        bind->is_null = &flags[value->type == SKEIN_DB_NULL];
+        bind->is_unsigned = large > 0;
+        if (large) {
             /* The server would compute with the digits as a double, and refuse them for a BIT. */
-            binds[i].buffer_type = MYSQL_TYPE_LONGLONG;
-            binds[i].is_unsigned = true;
-            binds[i].buffer = large;
+            larges = larges ? larges : mem_alloc(count * sizeof(*larges));
+            larges[i] = large;
+            bind->buffer_type = MYSQL_TYPE_LONGLONG;
+            bind->buffer = &larges[i];
         } else if (value->type == SKEIN_DB_INT) {
-            binds[i].buffer = (void *)&value->integer;
+            bind->buffer = (void *)&value->integer;
         } else if (value->type == SKEIN_DB_REAL) {
-            binds[i].buffer = (void *)&value->real;
-        } else if (value->type != SKEIN_DB_NULL) {
-            binds[i].buffer = (void *)(value->bytes ? value->data : "");
-            binds[i].buffer_length = value->bytes;
+            bind->buffer = (void *)&value->real;
+        } else {
+            bind->buffer_length = value->type == SKEIN_DB_NULL ? 0 : value->bytes;
+            bind->buffer = (void *)(bind->buffer_length ? value->data : "");
         }
     }
-    return binds;
+    return larges;
 }
 
 size_t
@@ -49,8 +64,7 @@ db_mysql_execute_bytes(const struct mariadb_statement *statement,
     for (size_t i = 0; i < count; i++) {
         const struct skein_db_value *value = &params[statement->numbers[i]];
         size_t bytes = value->bytes;
-        if ((value->type == SKEIN_DB_TEXT && !db_value_large_uint(value)) ||
-            value->type == SKEIN_DB_BLOB)
+        if ((value->type == SKEIN_DB_TEXT && !large_uint(value)) || value->type == SKEIN_DB_BLOB)
             total += bytes + (bytes < 251 ? 1 : bytes < 1u << 16 ? 3 : bytes < 1u << 24 ? 4 : 9);
         else if (value->type != SKEIN_DB_NULL)
             total += 8;
@@ -104,7 +118,7 @@ void
 db_mysql_free_columns(struct mariadb *my)
 {
     for (size_t i = 0; i < my->column_count; i++)
-        mem_free(my->columns[i].buffer);
+        surplus_give(my->columns[i].buffer, my->columns[i].capacity);
     mem_free(my->columns);
     mem_free(my->binds);
     my->columns = NULL;

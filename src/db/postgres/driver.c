@@ -198,10 +198,9 @@ read_notifications(struct skein_db *db, uint64_t deadline_ns)
     return rc;
 }
 
-/* Sends what is queued and waits for the next result, which is NULL after a statement's last. It
- * reads while it sends, because the server may be blocked in sending to us. */
-static int
-next_result(struct postgres *pg, PGresult **out_result)
+/* It reads while it sends, because the server may be blocked in sending to us. */
+int
+postgres_next_result(struct postgres *pg, PGresult **out_result)
 {
     if (pg->base.broken)
         return -SKEIN_ECLOSED;
@@ -233,13 +232,12 @@ postgres_changed_count(PGresult *result)
     return db_parse_int(text, strlen(text), &count) ? count : 0;
 }
 
-/* Reads to the end of the statement or script. @rc is its first failure so far, or 0. */
-static int
-drain(struct postgres *pg, int rc)
+int
+postgres_drain(struct postgres *pg, int rc)
 {
     while (!pg->base.broken) {
         PGresult *result = NULL;
-        int lost = next_result(pg, &result);
+        int lost = postgres_next_result(pg, &result);
         if (lost < 0)
             return lost;
         if (!result)
@@ -258,15 +256,15 @@ fetch_row(struct postgres *pg)
     struct skein_db *db = &pg->base;
     PQclear(pg->row);
     pg->row = NULL;
-    int rc = next_result(pg, &pg->row);
+    int rc = postgres_next_result(pg, &pg->row);
     if (rc < 0 || !pg->row)
         return rc;
     if (PQresultStatus(pg->row) == PGRES_SINGLE_TUPLE) {
         rc = postgres_decode(pg, pg->row, 0, db);
-        return rc < 0 ? drain(pg, rc) : 1;
+        return rc < 0 ? postgres_drain(pg, rc) : 1;
     }
     db->changed_count = postgres_changed_count(pg->row);
-    return drain(pg, postgres_check_result(pg, pg->row));
+    return postgres_drain(pg, postgres_check_result(pg, pg->row));
 }
 
 /* Reads up to a pipeline's Sync, and leaves that mode. It only discards the results unless @rc is
@@ -279,7 +277,7 @@ read_to_sync(struct postgres *pg, int rc,
         PGresult *result = NULL;
         if (pg->base.broken)
             return rc < 0 ? rc : -SKEIN_ECLOSED;
-        int lost = next_result(pg, &result);
+        int lost = postgres_next_result(pg, &result);
         if (lost < 0)
             return lost;
         if (!result && PQstatus(pg->conn) == CONNECTION_BAD)
@@ -302,6 +300,13 @@ postgres_read_pipeline(struct postgres *pg,
                        int (*take)(struct postgres *pg, PGresult *result, void *arg), void *arg)
 {
     return read_to_sync(pg, PQpipelineSync(pg->conn) ? 0 : postgres_lose(pg), take, arg);
+}
+
+int
+postgres_discard_pipeline(struct postgres *pg, int rc)
+{
+    skein_assert(rc < 0);
+    return read_to_sync(pg, rc, NULL, NULL);
 }
 
 /* Reads what follows a statement that has ended with @rc, if it was sent in a pipeline. */
@@ -353,14 +358,14 @@ int
 postgres_ask_number(struct postgres *pg, const char *sql, int64_t *out_number)
 {
     PGresult *result = NULL;
-    int rc = PQsendQuery(pg->conn, sql) ? next_result(pg, &result) : postgres_lose(pg);
+    int rc = PQsendQuery(pg->conn, sql) ? postgres_next_result(pg, &result) : postgres_lose(pg);
     if (rc < 0 || !result)
         return rc;
     if (PQntuples(result) == 1 && PQnfields(result) == 1)
         (void)db_parse_int(PQgetvalue(result, 0, 0), (size_t)PQgetlength(result, 0, 0), out_number);
     rc = postgres_check_result(pg, result);
     PQclear(result);
-    return drain(pg, rc);
+    return postgres_drain(pg, rc);
 }
 
 static bool
@@ -405,7 +410,7 @@ run_script(struct postgres *pg, const char *sql)
     if (!PQsendQuery(pg->conn, sql))
         return postgres_lose(pg);
     PQsetSingleRowMode(pg->conn);
-    return drain(pg, 0);
+    return postgres_drain(pg, 0);
 }
 
 static int
@@ -443,9 +448,9 @@ int
 postgres_start_copy(struct postgres *pg, const char *sql, ExecStatusType direction)
 {
     PGresult *result = NULL;
-    int rc = PQsendQuery(pg->conn, sql) ? next_result(pg, &result) : postgres_lose(pg);
+    int rc = PQsendQuery(pg->conn, sql) ? postgres_next_result(pg, &result) : postgres_lose(pg);
     if (rc == 0 && PQresultStatus(result) != direction) {
-        rc = drain(pg, postgres_check_result(pg, result));
+        rc = postgres_drain(pg, postgres_check_result(pg, result));
         if (rc == 0)
             rc = db_fail(&pg->base, -SKEIN_EINVALID,
                          "the COPY has run, but it transferred no data to or from the client");
@@ -508,7 +513,7 @@ run_script_with_undo(struct postgres *pg, const char *sql)
             !PQpipelineSync(pg->conn))
             return postgres_lose(pg);
         PQsetSingleRowMode(pg->conn);
-        return end_statement(pg, drain(pg, 0));
+        return end_statement(pg, postgres_drain(pg, 0));
     }
     struct wire_writer joined = {0};
     wire_put_raw(&joined, sql, strlen(sql));
@@ -607,10 +612,12 @@ static void
 unprepare(struct skein_db *db, struct db_statement *base)
 {
     struct postgres_statement *statement = postgres_statement_of(base);
-    char sql[80];
-    int bytes = snprintf(sql, sizeof(sql), "DEALLOCATE %s;", statement->name);
-    if (statement->exists)
+    const char *names[] = {statement->name, statement->stamp_name};
+    for (int i = 0; statement->exists && i < 1 + statement->stamp_exists; i++) {
+        char sql[80];
+        int bytes = snprintf(sql, sizeof(sql), "DEALLOCATE %s;", names[i]);
         wire_put_raw(&postgres_of(db)->deallocates, sql, (size_t)bytes);
+    }
     mem_free(statement->param_types);
     mem_free(statement->base_types);
 }
@@ -627,62 +634,6 @@ check_params(struct postgres *pg, struct db_statement *base, const struct skein_
     return rc;
 }
 
-/* Reads the answers to a Parse and a Describe. **Returns** 1 if the parameters now have other types
- * than those of @statement; 0. */
-static int
-compare_types(struct postgres *pg, const struct postgres_statement *statement)
-{
-    PGresult *result = NULL;
-    int rc = drain(pg, 0);
-    if (rc == 0)
-        rc = next_result(pg, &result);
-    if (rc < 0)
-        return rc;
-    bool differs = (size_t)PQnparams(result) != statement->base.param_count;
-    for (int i = 0; i < PQnparams(result) && !differs; i++)
-        differs = PQparamtype(result, i) != statement->param_types[i];
-    rc = postgres_check_result(pg, result);
-    PQclear(result);
-    /* Unlike drain, this lets libpq parse nothing of the next result, whose mode is not yet set. */
-    if (rc == 0)
-        rc = next_result(pg, &result);
-    return rc < 0 ? rc : differs;
-}
-
-/*
- * Starts a query with its cached plan, although an outdated type could alter a parameter. In the
- * same round trip, the server first parses the text anew, which costs much less than planning it,
- * and locks its tables. The rows are used only if that gives the same types.
- * **Returns** 0; 1 if the types have changed, so that the query must be sent as text.
- */
-static int
-start_with_plan(struct postgres *pg, struct postgres_statement *statement,
-                const struct skein_db_value *params)
-{
-    if (!PQenterPipelineMode(pg->conn) ||
-        !PQsendPrepare(pg->conn, "", statement->base.sql, 0, NULL) ||
-        !PQsendDescribePrepared(pg->conn, "") || !postgres_send_by_name(pg, statement, params) ||
-        !PQpipelineSync(pg->conn))
-        return postgres_lose(pg);
-    int rc = compare_types(pg, statement);
-    if (rc == 0)
-        return PQsetSingleRowMode(pg->conn) ? 0
-                                            : db_lose(&pg->base, "libpq cannot stream the rows");
-    if (rc < 0)
-        return read_to_sync(pg, rc, NULL, NULL);
-    statement->base.outdated = true;
-    rc = read_to_sync(pg, -SKEIN_EREFUSED, NULL, NULL);
-    if (pg->base.broken)
-        return -SKEIN_ECLOSED;
-    if (pg->base.interruption)
-        return pg->base.interruption;
-    if (PQtransactionStatus(pg->conn) != PQTRANS_INERROR)
-        return 1;
-    pg->base.stale = true;
-    return db_fail_server(&pg->base, rc, "42804", 0,
-                          "the type of a parameter has changed since the statement was prepared");
-}
-
 static int
 start(struct skein_db *db, struct db_statement *base, const struct skein_db_value *params)
 {
@@ -697,7 +648,7 @@ start(struct skein_db *db, struct db_statement *base, const struct skein_db_valu
     statement->run_count++;
     note_doomed_commit(pg, base->sql);
     if (statement->is_repeatable && postgres_needs_current_types(pg, statement, params) &&
-        (rc = start_with_plan(pg, statement, params)) <= 0)
+        (rc = postgres_start_with_plan(pg, statement, params)) <= 0)
         return rc;
     if ((needs_undo && !PQenterPipelineMode(pg->conn)) || !postgres_send(pg, statement, params))
         return postgres_lose(pg);

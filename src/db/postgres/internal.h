@@ -46,6 +46,11 @@ struct postgres_statement {
     Oid *base_types;
     bool has_binary_rows; /* it has a bytea column, and all of its columns can come in binary */
     bool is_repeatable;   /* running it twice does no harm */
+    /* See current_types.c. */
+    char stamp_name[56]; /* empty until a stamp has been tried */
+    bool stamp_exists;
+    uint64_t stamp;                    /* 0 if there is none */
+    uint64_t counted_ns, recent_count; /* the runs since that time */
 };
 
 static inline struct postgres *
@@ -94,6 +99,15 @@ int postgres_flush(struct postgres *pg) SKEIN_MUST_CHECK;
 int postgres_read_pipeline(struct postgres *pg,
                            int (*take)(struct postgres *pg, PGresult *result, void *arg),
                            void *arg) SKEIN_MUST_CHECK;
+/* postgres_discard_pipeline - read up to the Sync after the failure @rc. **Returns** @rc, unless
+ * the connection is lost. */
+int postgres_discard_pipeline(struct postgres *pg, int rc);
+/* postgres_next_result - send what is queued, and wait for the next result, which is NULL after a
+ * statement's last. */
+int postgres_next_result(struct postgres *pg, PGresult **out_result) SKEIN_MUST_CHECK;
+/* postgres_drain - read to the end of the statement or script. @rc is its first failure so far, or
+ * 0. */
+int postgres_drain(struct postgres *pg, int rc) SKEIN_MUST_CHECK;
 /* postgres_send_text - queue one statement without parameters. **Returns** success. */
 bool postgres_send_text(struct postgres *pg, const char *sql) SKEIN_MUST_CHECK;
 /* postgres_ask_number - run a query for one integer. Without such a result, *@out_number is
@@ -113,6 +127,12 @@ bool postgres_send_prepare(struct postgres *pg,
                            struct postgres_statement *statement) SKEIN_MUST_CHECK;
 /* postgres_describe - store the description that postgres_send_prepare has asked for. */
 void postgres_describe(struct postgres_statement *statement, const PGresult *result);
+
+/* current_types.c */
+/* postgres_start_with_plan - start a repeatable query for which postgres_needs_current_types holds.
+ * **Returns** 0; 1 if its types may have changed, so that it must be sent as text. */
+int postgres_start_with_plan(struct postgres *pg, struct postgres_statement *statement,
+                             const struct skein_db_value *params) SKEIN_MUST_CHECK;
 
 /* param_types.c */
 /* postgres_param_count - the highest N of the placeholders $N in @sql. */

@@ -93,6 +93,7 @@ destroy(struct skein_stream *stream)
     db_span_end(db, 0); /* end the span of a query whose rows were not all read */
     db_free_columns(db);
     mem_free(db->kept);
+    mem_free(db->detached);
     mem_free(db->url);
     OBJECT_CLOSE(db);
     mem_free(db);

@@ -63,6 +63,9 @@ struct db_batch {
     void *arg;
     size_t index;      /* of the next step */
     size_t single_end; /* the steps before this one run singly */
+    bool commits;      /* the batch has its own transaction, so no statement follows its last */
+    /* What MySQL's driver has learned about the table of the next step (mysql/merge.c). */
+    bool may_merge, counts_ids;
 };
 
 struct db_driver {
@@ -123,6 +126,12 @@ struct db_driver {
     /* Asks whether the schema lets a statement change its session without showing that in its text,
      * as through a trigger. */
     bool (*hides_changes)(struct skein_db *db);
+    /* Gives up the block with the bytes of the fetched row, if that is cheaper than copying them.
+     * **Returns** it, for mem_free; or NULL. */
+    void *(*detach_row)(struct skein_db *db);
+    /* Takes the place of begin_sql[0] if the transaction is only for @batch, so that the driver can
+     * ask about the steps in the same round trip. */
+    int (*begin_batch)(struct skein_db *db, struct db_batch *batch);
 };
 
 struct db_counts {
@@ -179,6 +188,8 @@ struct skein_db {
     const char **names;
     uint8_t *forms; /* enum db_form; a driver that never sets them has only plain columns */
     char *kept;     /* the strings of the row that skein_db_get returned */
+    size_t kept_bytes;
+    void *detached; /* the bytes of that row's values, if the driver has given them up */
 
     struct skein_list statements;
     uint32_t statement_count;
@@ -284,6 +295,9 @@ uint64_t db_value_large_uint(const struct skein_db_value *param);
 
 /* ---- within src/db/sql ---- */
 
+/* db_begin - skein_db_begin. @batch is the only work of the transaction, or NULL. */
+int db_begin(struct skein_db *db, uint32_t flags, struct db_batch *batch,
+             uint64_t deadline_ns) SKEIN_MUST_CHECK;
 /* db_value_bytes - how many bytes at `data` belong to a row's @value. */
 size_t db_value_bytes(const struct skein_db_value *value);
 /* db_error_set - fill in @error, which may be NULL. **Returns** @code. */

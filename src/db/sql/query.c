@@ -3,6 +3,7 @@
 #include <errno.h>
 
 #include "base/callback.h"
+#include "base/surplus.h"
 #include "core/owner.h"
 #include "db/sql/driver.h"
 #include "skein/shard.h"
@@ -193,9 +194,12 @@ keep_row(struct skein_db *db, struct skein_db_row *out_row)
 {
     size_t count = db->column_count;
     size_t bytes = count * (sizeof(struct skein_db_value) + sizeof(char *));
+    surplus_give(db->kept, db->kept_bytes);
+    surplus_give(db->detached, SIZE_MAX);
+    db->detached = db->driver->detach_row ? db->driver->detach_row(db) : NULL;
     for (size_t i = 0; i < count; i++)
-        bytes += strlen(db->names[i]) + 1 + db_value_bytes(&db->values[i]);
-    char *block = mem_try_alloc(bytes);
+        bytes += strlen(db->names[i]) + 1 + (db->detached ? 0 : db_value_bytes(&db->values[i]));
+    char *block = db->kept = mem_try_alloc(db->kept_bytes = bytes);
     if (!block)
         return -SKEIN_ENOMEM;
     struct skein_db_value *values = (void *)block;
@@ -205,13 +209,11 @@ keep_row(struct skein_db *db, struct skein_db_row *out_row)
         names[i] = at;
         at = stpcpy(at, db->names[i]) + 1;
         values[i] = db->values[i];
-        if (values[i].data) {
+        if (values[i].data && !db->detached) {
             values[i].data = memcpy(at, values[i].data, db_value_bytes(&values[i]));
             at += db_value_bytes(&values[i]);
         }
     }
-    mem_free(db->kept);
-    db->kept = block;
     *out_row = (struct skein_db_row){count, values, names};
     return 1;
 }
@@ -485,7 +487,8 @@ skein_db_batch(struct skein_db *db, struct skein_db_step *steps, size_t count,
     struct db_batch batch = {steps, count, on_row, arg};
     if (db->driver->pipeline || db->depth > 0 || db->driver->in_transaction(db))
         return run_batch(db, &batch, deadline_ns);
-    int rc = skein_db_begin(db, 0, deadline_ns);
+    batch.commits = true;
+    int rc = db_begin(db, 0, &batch, deadline_ns);
     if (rc < 0)
         return rc;
     rc = run_batch(db, &batch, deadline_ns);

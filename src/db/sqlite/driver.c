@@ -1,71 +1,37 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * The SQLite driver, which runs SQLite on the shard's helper threads. Each call to a helper thread
- * copies a chunk of rows. If the database is locked, the statement's fiber sleeps and tries again.
- * It does not wait on the helper thread, because the lock's holder may need that thread to finish.
- */
+/* The SQLite driver. Each call into SQLite (run.c) copies a chunk of rows. */
 #include <math.h>
 #include <sqlite3.h>
 #include <stdatomic.h>
 #include <stdio.h>
 
 #include "base/callback.h"
-#include "core/backoff.h"
+#include "base/surplus.h"
 #include "core/io/work.h"
 #include "core/stand_in.h"
 #include "db/number.h"
 #include "db/sql/driver.h"
-#include "db/sqlite/internal.h"
+#include "db/sqlite/connection.h"
 #include "skein/file.h"
 #include "skein/shard.h"
 
 #define CHUNK_BYTES ((size_t)64 << 10)
-#define PAUSE_NS_MIN UINT64_C(250000)
-#define PAUSE_NS_MAX UINT64_C(32000000)
+#define CHUNK_BYTES_KEPT (4 * CHUNK_BYTES)
 #define INSTRUCTIONS_PER_CHECK 1000
 
-struct sqlite_statement {
-    struct db_statement base;
-    sqlite3_stmt *stmt; /* NULL if the text has no statement */
-    /* The param_number of each of SQLite's parameters. They are kept because SQLite searches all
-     * names to find one, which would make every execution quadratic. */
-    size_t *numbers;
-    bool is_plain; /* it only reads or writes rows */
-};
-
-/* A run of a batch's steps, which a helper thread executes without returning after each. */
-struct sqlite_run {
-    struct db_batch *batch;
-    struct sqlite_statement *statement; /* of the batch's next step; or NULL */
-    bool has_begun;                     /* that step is bound, and may have given rows */
-    int64_t row_count;                  /* of that step */
+/* Precedes the bytes of each value in a chunk. */
+struct sqlite_cell {
+    uint32_t type, bytes;
+    union {
+        int64_t integer;
+        double real;
+    };
 };
 
 /* Precedes the values of each row in the chunk of a run. */
 struct sqlite_run_row {
     size_t step;
     sqlite3_stmt *stmt;
-};
-
-struct sqlite {
-    struct skein_db base;
-    sqlite3 *conn;
-    atomic_bool stop;
-    bool may_wait; /* SQLite called the busy handler, so waiting cannot deadlock */
-    enum { LOG_UNOPENED, LOG_DOUBTFUL, LOG_SECURE } log; /* see recovered_log.c */
-
-    /* The remaining fields are the input and output of a helper thread. */
-    struct sqlite_statement *statement;
-    const char *sql;           /* the rest of a script */
-    sqlite3_stmt *script_stmt; /* the script's current statement */
-
-    /* The copied rows. Each value is a struct, followed by its bytes and a NUL. */
-    struct wire_writer chunk;
-    size_t chunk_read;
-    int status; /* what follows the chunk: SQLITE_ROW, SQLITE_DONE or an error */
-    int64_t total_changes_before;
-    struct sqlite_rounding rounding;
-    struct sqlite_run run;
 };
 
 static struct sqlite *
@@ -80,11 +46,12 @@ statement_of(struct db_statement *statement)
     return BASE_CONTAINER_OF(statement, struct sqlite_statement, base);
 }
 
-/* ---- trips to a helper ---- */
+/* ---- callbacks and errors ---- */
 
 static int
 on_progress(void *arg)
 {
+    db_sqlite_leave_shard_if_late();
     return atomic_load_explicit(&((struct sqlite *)arg)->stop, memory_order_relaxed);
 }
 
@@ -95,41 +62,25 @@ on_busy(void *arg, int attempt_count)
     return 0;
 }
 
-static void
-ask_to_stop(void *arg)
+/* SQLite calls this while it compiles, also for the triggers and views of a statement. */
+static int
+on_action(void *arg, int action, const char *first, const char *second, const char *schema,
+          const char *trigger)
 {
-    atomic_store_explicit(&((struct sqlite *)arg)->stop, true, memory_order_relaxed);
+    struct sqlite *lite = arg;
+    db_sqlite_leave_shard();
+    /* A URI may choose another VFS. There is no name here if it is computed. */
+    if (action == SQLITE_ATTACH && (!first || strchr(first, '?')))
+        lite->has_own_vfs = false;
+    if (action == SQLITE_FUNCTION && db_text_is_among(second, "RANDOMBLOB ZEROBLOB PRINTF FORMAT"))
+        lite->has_seen_unbounded = true;
+    return SQLITE_OK;
 }
 
 static bool
 in_transaction(struct skein_db *db)
 {
     return !sqlite3_get_autocommit(sqlite_of(db)->conn);
-}
-
-/* Runs @work until it is not blocked by a lock. **Returns** its SQLite code, or a negative code. */
-static int
-run(struct sqlite *lite, int64_t (*work)(void *arg))
-{
-    struct skein_db *db = &lite->base;
-    for (struct backoff backoff = backoff_of(PAUSE_NS_MIN, PAUSE_NS_MAX);;) {
-        int reason;
-        lite->may_wait = false;
-        int status = (int)work_statement(work, ask_to_stop, lite, &reason, db->deadline_ns);
-        atomic_store_explicit(&lite->stop, false, memory_order_relaxed);
-        /* A statement starts over after it was blocked, so it would repeat the delivered rows. */
-        bool may_repeat = !db->running || db->row_count == 0;
-        bool blocked = status > 0 && (status & 0xff) == SQLITE_BUSY && may_repeat &&
-                       (lite->may_wait || !in_transaction(db));
-        if (blocked && !reason)
-            reason = backoff_sleep(&backoff, SKEIN_NEVER);
-        if (blocked && !reason)
-            reason = db_due(db);
-        if (reason)
-            db_interrupt(db, reason);
-        if (!blocked || reason)
-            return status;
-    }
 }
 
 static int
@@ -218,7 +169,7 @@ script(struct skein_db *db, const char *sql)
 {
     struct sqlite *lite = sqlite_of(db);
     lite->sql = sql;
-    int status = run(lite, continue_script);
+    int status = db_sqlite_run(lite, continue_script);
     int rc = status == SQLITE_OK ? 0 : fail(lite, status);
     sqlite3_finalize(lite->script_stmt);
     lite->script_stmt = NULL;
@@ -249,6 +200,7 @@ compile(void *arg)
     struct sqlite *lite = arg;
     struct sqlite_statement *statement = lite->statement;
     const char *rest;
+    lite->has_seen_unbounded = false;
     int status = sqlite3_prepare_v3(lite->conn, statement->base.sql, -1, SQLITE_PREPARE_PERSISTENT,
                                     &statement->stmt, &rest);
     if (status != SQLITE_OK)
@@ -259,6 +211,7 @@ compile(void *arg)
         return SQLITE_DONE;
     statement->is_plain = db_text_begins(&lite->base, statement->base.sql,
                                          "SELECT INSERT UPDATE DELETE REPLACE WITH VALUES");
+    statement->is_unbounded = lite->has_seen_unbounded;
     int count = sqlite3_bind_parameter_count(statement->stmt);
     statement->numbers = mem_try_alloc((size_t)count * sizeof(statement->numbers[0]));
     if (!statement->numbers)
@@ -276,7 +229,7 @@ prepare(struct skein_db *db, struct db_statement *base)
 {
     struct sqlite *lite = sqlite_of(db);
     lite->statement = statement_of(base);
-    int status = run(lite, compile);
+    int status = db_sqlite_run(lite, compile);
     if (status == SQLITE_DONE)
         return db_fail(db, -SKEIN_EREFUSED, "there are several statements; use skein_db_script");
     return status == SQLITE_OK ? 0 : fail(lite, status);
@@ -290,8 +243,8 @@ unprepare(struct skein_db *db, struct db_statement *statement)
 }
 
 static int
-bind(sqlite3_stmt *stmt, int index, const struct skein_db_value *value,
-     sqlite3_destructor_type lifetime)
+bind_value(sqlite3_stmt *stmt, int index, const struct skein_db_value *value,
+           sqlite3_destructor_type lifetime)
 {
     /* A NULL pointer would bind SQL's NULL instead of an empty value. */
     const char *data = value->bytes ? value->data : "";
@@ -316,21 +269,25 @@ start(struct skein_db *db, struct db_statement *base, const struct skein_db_valu
     sqlite3_stmt *stmt = statement_of(base)->stmt;
     if (is_forbidden_write(lite, stmt))
         return fail(lite, SQLITE_READONLY);
-    for (int i = 1; i <= sqlite3_bind_parameter_count(stmt); i++) {
+    size_t param_bytes = 0;
+    for (int i = 1, count = sqlite3_bind_parameter_count(stmt); i <= count; i++) {
         const struct skein_db_value *value = &params[statement_of(base)->numbers[i - 1] - 1];
         if (value->type == SKEIN_DB_REAL && isnan(value->real))
             return db_fail(db, -SKEIN_EINVALID,
                            "parameter $%td is NaN, which SQLite would turn into NULL; pass "
                            "skein_db_null() if that is meant",
                            value - params + 1);
-        int status = bind(stmt, i, value, SQLITE_TRANSIENT);
+        int status = bind_value(stmt, i, value, SQLITE_TRANSIENT);
         if (status != SQLITE_OK)
             return fail(lite, status);
+        param_bytes += value->bytes;
     }
     /* A transaction of plain SQL goes on after a failure, so it would keep a refused row. */
     if (db->depth > 0 || !in_transaction(db))
         db_sqlite_rounding_watch(&lite->rounding, lite->conn, params, base->param_count);
     lite->statement = statement_of(base);
+    lite->begins_on_shard = lite->statement->was_quick && param_bytes <= CHUNK_BYTES;
+    lite->statement->was_quick = lite->statement->is_plain && !lite->statement->is_unbounded;
     lite->status = stmt ? SQLITE_ROW : SQLITE_DONE;
     lite->chunk.count = lite->chunk_read = 0;
     lite->total_changes_before = sqlite3_total_changes64(lite->conn);
@@ -340,23 +297,31 @@ start(struct skein_db *db, struct db_statement *base, const struct skein_db_valu
 static bool
 copy_column(struct sqlite *lite, sqlite3_stmt *stmt, int i)
 {
-    struct skein_db_value value = skein_db_null();
-    int type = sqlite3_column_type(stmt, i);
-    if (type == SQLITE_INTEGER) {
-        value = skein_db_int(sqlite3_column_int64(stmt, i));
-    } else if (type == SQLITE_FLOAT) {
-        value = skein_db_real(sqlite3_column_double(stmt, i));
-    } else if (type != SQLITE_NULL) {
-        value.type = type == SQLITE_TEXT ? SKEIN_DB_TEXT : SKEIN_DB_BLOB;
-        value.data =
-            type == SQLITE_TEXT ? sqlite3_column_text(stmt, i) : sqlite3_column_blob(stmt, i);
-        value.bytes = (size_t)sqlite3_column_bytes(stmt, i);
-        if (!value.data && sqlite3_errcode(lite->conn) == SQLITE_NOMEM)
+    sqlite3_value *column = sqlite3_column_value(stmt, i);
+    int type = sqlite3_value_type(column);
+    const void *data = NULL;
+    size_t bytes = 0;
+    if (type == SQLITE_TEXT || type == SQLITE_BLOB) {
+        data = type == SQLITE_TEXT ? sqlite3_column_text(stmt, i) : sqlite3_column_blob(stmt, i);
+        bytes = (size_t)sqlite3_value_bytes(column);
+        if (!data && (bytes > 0 || sqlite3_errcode(lite->conn) == SQLITE_NOMEM))
             return false;
     }
-    wire_put_raw(&lite->chunk, &value, sizeof(value));
-    wire_put_raw(&lite->chunk, value.data ? value.data : "", value.bytes);
-    wire_put_u8(&lite->chunk, 0);
+    struct sqlite_cell cell = {.type = SKEIN_DB_NULL, .bytes = (uint32_t)bytes};
+    if (type == SQLITE_INTEGER) {
+        cell.type = SKEIN_DB_INT;
+        cell.integer = sqlite3_value_int64(column);
+    } else if (type == SQLITE_FLOAT) {
+        cell.type = SKEIN_DB_REAL;
+        cell.real = sqlite3_value_double(column);
+    } else if (type != SQLITE_NULL) {
+        cell.type = type == SQLITE_TEXT ? SKEIN_DB_TEXT : SKEIN_DB_BLOB;
+    }
+    uint8_t *at = wire_put_space(&lite->chunk, sizeof(cell) + bytes + 1);
+    memcpy(at, &cell, sizeof(cell));
+    if (bytes > 0)
+        memcpy(at + sizeof(cell), data, bytes);
+    at[sizeof(cell) + bytes] = 0;
     return true;
 }
 
@@ -368,7 +333,7 @@ fill_chunk(void *arg)
     int status = SQLITE_ROW;
     while (lite->chunk.count < CHUNK_BYTES && (status = step(lite, stmt)) == SQLITE_ROW) {
         size_t row_begin = lite->chunk.count;
-        for (int i = 0; i < sqlite3_column_count(stmt); i++)
+        for (int i = 0, count = sqlite3_column_count(stmt); i < count; i++)
             if (!copy_column(lite, stmt, i)) {
                 lite->chunk.count = row_begin;
                 return SQLITE_NOMEM;
@@ -393,7 +358,7 @@ static int64_t
 abandon(void *arg)
 {
     struct sqlite *lite = arg;
-    ask_to_stop(lite);
+    db_sqlite_ask_to_stop(lite);
     sqlite3_progress_handler(lite->conn, 1, on_progress, lite);
     int status = SQLITE_INTERRUPT;
     if (sqlite3_stmt_busy(lite->statement->stmt))
@@ -420,8 +385,10 @@ set_columns(struct sqlite *lite, sqlite3_stmt *stmt)
 static void
 empty_chunk(struct sqlite *lite)
 {
-    if (lite->chunk.capacity > 4 * CHUNK_BYTES)
-        wire_writer_deinit(&lite->chunk);
+    if (lite->chunk.capacity > CHUNK_BYTES_KEPT) {
+        surplus_give(lite->chunk.data, lite->chunk.capacity);
+        lite->chunk = (struct wire_writer){0};
+    }
     lite->chunk.count = lite->chunk_read = 0;
 }
 
@@ -430,7 +397,16 @@ refill(struct sqlite *lite)
 {
     sqlite3_stmt *stmt = lite->statement->stmt;
     empty_chunk(lite);
-    lite->status = lite->base.interruption ? -1 : run(lite, fill_chunk);
+    /* Only the shard has a surplus, from which a large row gets memory without page faults. */
+    size_t bytes = lite->statement->chunk_bytes;
+    void *block = bytes > CHUNK_BYTES_KEPT && !stand_in ? surplus_take(bytes) : NULL;
+    if (block) {
+        wire_writer_deinit(&lite->chunk);
+        lite->chunk = (struct wire_writer){block, 0, bytes};
+    }
+    lite->status = lite->base.interruption ? -1 : db_sqlite_run_chunk(lite, fill_chunk);
+    if (lite->chunk.count > 0)
+        lite->statement->chunk_bytes = lite->chunk.count;
     if (lite->status < 0 && !lite->base.interruption) { /* no helper thread could be started */
         abandon(lite);
         return;
@@ -452,10 +428,16 @@ take_row(struct sqlite *lite)
     for (size_t i = 0; i < lite->base.column_count; i++) {
         struct skein_db_value *value = &lite->base.values[i];
         const char *at = (const char *)lite->chunk.data + lite->chunk_read;
-        memcpy(value, at, sizeof(*value));
-        if (value->type == SKEIN_DB_TEXT || value->type == SKEIN_DB_BLOB)
-            value->data = at + sizeof(*value);
-        lite->chunk_read += sizeof(*value) + value->bytes + 1;
+        struct sqlite_cell cell;
+        memcpy(&cell, at, sizeof(cell));
+        *value = (struct skein_db_value){.type = cell.type, .bytes = cell.bytes};
+        if (cell.type == SKEIN_DB_INT)
+            value->integer = cell.integer;
+        else if (cell.type == SKEIN_DB_REAL)
+            value->real = cell.real;
+        else if (cell.type != SKEIN_DB_NULL)
+            value->data = at + sizeof(cell);
+        lite->chunk_read += sizeof(cell) + cell.bytes + 1;
     }
 }
 
@@ -469,6 +451,7 @@ fetch(struct skein_db *db)
         take_row(lite);
         return 1;
     }
+    empty_chunk(lite);
     int rc = lite->status == SQLITE_DONE ? 0 : fail(lite, lite->status);
     /* Use sqlite3_changes64 only if this statement has changed rows and is not DDL. That function
      * keeps its old value after a statement without changes, and also counts the internal writes of
@@ -481,6 +464,19 @@ fetch(struct skein_db *db)
         sqlite3_clear_bindings(lite->statement->stmt);
     }
     return db_sqlite_rounding_end(&lite->rounding, lite->conn, db, rc);
+}
+
+/* A row that has outgrown the chunk is its last. */
+static void *
+detach_row(struct skein_db *db)
+{
+    struct sqlite *lite = sqlite_of(db);
+    void *block = lite->chunk.data;
+    if (lite->chunk_read < lite->chunk.count || lite->chunk.count <= CHUNK_BYTES_KEPT)
+        return NULL;
+    lite->chunk = (struct wire_writer){0};
+    lite->chunk_read = 0;
+    return block;
 }
 
 /* ---- batches ---- */
@@ -500,7 +496,7 @@ begin_step(struct sqlite *lite)
     for (int i = 0, count = sqlite3_bind_parameter_count(stmt); i < count; i++) {
         const struct skein_db_value *value = &next->params[run->statement->numbers[i] - 1];
         if ((value->type == SKEIN_DB_REAL && isnan(value->real)) || value->is_large_uint ||
-            bind(stmt, i + 1, value, SQLITE_STATIC) != SQLITE_OK) {
+            bind_value(stmt, i + 1, value, SQLITE_STATIC) != SQLITE_OK) {
             sqlite3_clear_bindings(stmt);
             return false;
         }
@@ -595,7 +591,7 @@ run_steps(struct skein_db *db, struct db_batch *batch)
     lite->run = (struct sqlite_run){.batch = batch};
     empty_chunk(lite);
     do {
-        status = run(lite, continue_run);
+        status = db_sqlite_run(lite, continue_run);
         deliver_run_rows(lite);
     } while (status == SQLITE_ROW && !db->interruption);
     if (status == SQLITE_ROW)
@@ -617,7 +613,10 @@ open_file(void *arg)
                 SQLITE_OPEN_EXRESCODE;
     if (stand_in)
         return sqlite_simulated_open(lite->sql, &lite->conn, flags);
-    return sqlite3_open_v2(lite->sql, &lite->conn, flags, NULL);
+    const char *vfs = db_sqlite_vfs_for(lite->sql);
+    lite->has_own_vfs = vfs != NULL;
+    return sqlite3_open_v2(lite->sql, &lite->conn, vfs ? flags | SQLITE_OPEN_PRIVATECACHE : flags,
+                           vfs);
 }
 
 /* Refuses a path with a # if its file does not exist, but a file named like the part before the #
@@ -674,7 +673,7 @@ open_log(struct sqlite *lite)
     int rc = script(&lite->base, "PRAGMA journal_mode = WAL");
     if (rc < 0)
         return rc;
-    int status = run(lite, settle_log);
+    int status = db_sqlite_run(lite, settle_log);
     return status == SQLITE_OK ? lite->base.interruption : fail(lite, status);
 }
 
@@ -694,10 +693,12 @@ open_connection(struct skein_db *db)
     if (!uri)
         return -SKEIN_ENOMEM;
     lite->sql = uri;
-    int status = run(lite, open_file);
+    int status = db_sqlite_run(lite, open_file);
     sqlite3_free(uri);
     rc = status == SQLITE_OK ? db->interruption : fail(lite, status);
     if (rc == 0) {
+        if (lite->has_own_vfs && (lite->task = db_sqlite_task_open()))
+            sqlite3_set_authorizer(lite->conn, on_action, lite);
         sqlite3_busy_handler(lite->conn, on_busy, lite);
         sqlite3_progress_handler(lite->conn, INSTRUCTIONS_PER_CHECK, on_progress, lite);
         rc = script(db,
@@ -734,6 +735,7 @@ close_connection(struct skein_db *db)
     struct sqlite *lite = sqlite_of(db);
     if (lite->conn && work_own(close_file, lite) < 0)
         close_file(lite);
+    db_sqlite_task_close(lite->task);
     wire_writer_deinit(&lite->chunk);
     wire_writer_deinit(&lite->rounding.watched);
 }
@@ -748,6 +750,7 @@ const struct db_driver db_sqlite_driver = {
     .unprepare = unprepare,
     .start = start,
     .fetch = fetch,
+    .detach_row = detach_row,
     .script = script,
     .run_steps = run_steps,
     .in_transaction = in_transaction,

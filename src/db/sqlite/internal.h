@@ -29,6 +29,34 @@ int db_sqlite_secure_log(sqlite3 *conn);
  * the machine closes the connection, until forget_crash of core/stand_in.h is called for it. */
 int sqlite_simulated_open(const char *uri, sqlite3 **out_conn, int flags);
 
+/* ---- task.c ---- */
+
+struct sqlite_task;
+
+/* db_sqlite_task_open - **Returns** NULL if this process cannot have tasks. */
+struct sqlite_task *db_sqlite_task_open(void);
+/* db_sqlite_task_close - @task may be NULL. */
+void db_sqlite_task_close(struct sqlite_task *task);
+/* db_sqlite_task_begin - run @work on the shard, until about @until_ns. **Returns** true if it has
+ * ended. Otherwise db_sqlite_task_finish must follow. */
+bool db_sqlite_task_begin(struct sqlite_task *task, int64_t (*work)(void *arg), void *arg,
+                          int64_t *out_result, uint64_t until_ns);
+/* db_sqlite_task_finish - run the rest of the work, on any thread. **Returns** its result. */
+int64_t db_sqlite_task_finish(struct sqlite_task *task);
+
+/* db_sqlite_is_on_shard - whether the caller is a task that has not left the shard. */
+bool db_sqlite_is_on_shard(void);
+/* db_sqlite_leave_shard - in such a task, return on the thread that finishes it. */
+void db_sqlite_leave_shard(void);
+/* db_sqlite_leave_shard_if_late - the same, if the task's time on the shard is over. */
+void db_sqlite_leave_shard_if_late(void);
+
+/* ---- vfs.c ---- */
+
+/* db_sqlite_vfs_for - **Returns** the name of the VFS that tasks need; NULL if @uri or the program
+ * chooses another VFS, or if @uri may share a cache. It blocks. */
+const char *db_sqlite_vfs_for(const char *uri);
+
 /* ---- rounding.c ---- */
 
 struct sqlite_rounding {
