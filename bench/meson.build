@@ -67,6 +67,7 @@ if have_tls and have_http2 and have_msg and have_redis and db_drivers.length() =
       'clients.c': [[db, rpc], ['hiredis', 'libcurl']],
       'json.cc': [[core, jansson], ['simdjson', 'RapidJSON']],
       'parts.cc': [[table, core], ['spdlog', 'prometheus-cpp-core', 'absl_btree']],
+      'service.cc': [[node], []],
     }
     libraries = needs[0]
     foreach name : needs[1]

@@ -56,24 +56,22 @@ wide_next(size_t units)
 }
 
 static int
-run_on_shard(void *arg)
+run_on_shard(void *fn)
 {
-    const struct wide_case *chosen = arg;
-    chosen->skein();
+    (*(void (**)(void))fn)();
     return 0;
 }
 
 static void
-run_skein(const struct wide_case *chosen)
+run(void (*fn)(void), unsigned shard_count)
 {
     /* Neither pinned nor polling, like the peers. Waiting for the next turn is no stall. */
-    const struct skein_runtime_options options = {.shard_count = chosen->shard_count,
-                                                  .fiber_count_max = FIBER_COUNT_MAX,
-                                                  .stall_ns = SKEIN_NEVER};
-    if (chosen->shard_count == 0)
-        chosen->skein();
+    const struct skein_runtime_options options = {
+        .shard_count = shard_count, .fiber_count_max = FIBER_COUNT_MAX, .stall_ns = SKEIN_NEVER};
+    if (shard_count == 0)
+        fn();
     else
-        wide_check(skein_runtime_run(&options, run_on_shard, (void *)chosen, NULL, NULL));
+        wide_check(skein_runtime_run(&options, run_on_shard, &fn, NULL, NULL));
 }
 
 int
@@ -86,9 +84,9 @@ main(int argc, char **argv)
         wide_size = strtoul(argv[3], NULL, 10);
         wide_words = argv + 4;
         if (strcmp(argv[1], "skein") == 0)
-            run_skein(each);
+            run(each->skein, each->shard_count);
         else if (each->peer)
-            each->peer();
+            run(each->peer, each->is_peer_ours ? each->shard_count : 0);
         return 0;
     }
     fprintf(stderr, "usage: %s skein|peer CASE SIZE [WORD...]\n", argv[0]);

@@ -24,6 +24,7 @@ struct wide_case {
     void (*skein)(void);
     void (*peer)(void);   /* NULL if go/ has the peer, or if there is none */
     unsigned shard_count; /* for `skein`; 0 runs it on a plain thread */
+    bool is_peer_ours;    /* then `peer` gets the shards too */
 };
 
 /* Defined by each program; ends with a NULL name. */

@@ -12,15 +12,15 @@ from dataclasses import dataclass
 
 from ..servers import peers
 from ..session import Failed, Runs, Session, Skipped, number, ratios, spread
-from . import databases, libraries, protocols, stores
+from . import databases, libraries, protocols, services, stores
 from .sides import Bench, Row, in_units
 
 AREAS = [protocols.http, protocols.connections, protocols.messages, libraries.json, libraries.parts, libraries.runtime,
-         libraries.messaging, databases.sql, databases.redis, stores.store, stores.etcd_calls]
+         libraries.messaging, databases.sql, databases.redis, stores.store, stores.etcd_calls,
+         services.service, services.python, services.three_nodes, services.tools]
 TURN_SHARE = 0.06  # of the form's turn
 NAMED_RATIO, NAMED_COUNT = 1.5, 10
-# Their time is spent in other libraries.
-UNCOUNTED = "jansson|RSA"
+UNCOUNTED = r"jansson|RSA|C\+\+"
 # The worst row that matches a pattern is held to its floor and its goal.
 TARGETS = [
     ("SQLite.* batch", 2, 1.1), ("MariaDB.* batch", 3, 1.2), ("SQLite, (reading one|inserting)", None, 2),
@@ -50,7 +50,7 @@ class Measured:
         both = self.ours, self.theirs
         return [self.row.title(), self.row.peer, *(in_units(cost(runs), self.row.unit) if runs else "" for runs in both),
                 spread(self.ratios()) if self.theirs else "",
-                *(in_units(max(run["peak"] for run in runs), "B") if runs else "" for runs in both)]
+                *(in_units(max(run["peak"] for run in runs), "B") if runs and runs[0]["peak"] else "" for runs in both)]
 
 
 def cost(runs: Runs) -> float:
@@ -112,7 +112,8 @@ def wide(session: Session) -> None:
     otherwise the client's. Programs that could use more have one shard or one thread, and none is pinned
     or polls. The store has one node, which like Valkey syncs every write, and skein-etcd and etcd have
     three. Memory is the growth of the resident size, 2.5 s after the last request. The counts leave out
-    jansson's tree and RSA, whose time is spent in other libraries. `--rows PATTERN` measures only some rows."""
+    jansson's tree and RSA, whose time is spent in other libraries, and the service in C++, whose peer encodes
+    nothing. Rows without a peer show only how a cost grows. `--rows PATTERN` measures only some rows."""
     if not shutil.which("go"):
         raise Skipped("Go is not installed")
     most = resource.getrlimit(resource.RLIMIT_NOFILE)[1]

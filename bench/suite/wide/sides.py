@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
+from ..messaging import python_with_pyzmq
 from ..servers import peers
 from ..session import ROOT, Failed, Run, Session, cpu_seconds, output, status_bytes
 from ..web import built_peer
@@ -155,6 +156,13 @@ class Bench:
         sources = sorted(str(path.relative_to(ROOT)) for path in (ROOT / "bench/wide/go").iterdir())
         return str(built_peer("wide", GO_BUILD, *sources))
 
+    def launcher(self, name: str) -> Command:
+        if name != "python":
+            return [self.program(name)]
+        self.session.program("_speedups.abi3.so")
+        return ["env", f"SKEIN_LIBRARY={self.session.program('libskein.so.2')}", f"PYTHONPATH={ROOT}/bindings/python",
+                python_with_pyzmq(), "-B", ROOT / "bench/wide/python.py"]
+
     def write_certificates(self) -> None:
         output("env", "-C", self.session.folder, self.program("go"), "certificates", SITE_COUNT)
 
@@ -186,7 +194,7 @@ class Bench:
     def worker(self, program: str, *words: object, threads: int = 1) -> Iterator[tuple[int, Work]]:
         """Yields the process id and the turns of a program that follows bench/wide/turns.h. {port} is a free one."""
         def command(port: int) -> Command:
-            return [self.program(program), *(str(word).replace("{port}", str(port)) for word in words)]
+            return [*self.launcher(program), *(str(word).replace("{port}", str(port)) for word in words)]
 
         with self.running(command, {"GOMAXPROCS": str(threads)}, stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0) as (_, process):
             def units() -> float:
