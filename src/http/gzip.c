@@ -189,6 +189,9 @@ encoder_send(struct skein_http_exchange *x, const void *data, size_t count, bool
         int rc = flate_step(z, count > 0 ? FLATE_MORE : last ? FLATE_FINISH : FLATE_SYNC);
         size_t made = sizeof(gzip->buffer) - z->out_bytes;
         bool done = last ? rc == FLATE_END : count == 0 && z->out_bytes > 0;
+        /* The write may suspend, and other responses can use zlib's memory meanwhile. */
+        if (last && done)
+            flate_deinit(z);
         rc = made > 0 || done ? http_send_raw(x, gzip->buffer, made, last && done, deadline_ns) : 0;
         if (rc < 0)
             return x->out.failure = rc;
