@@ -8,6 +8,7 @@
 
 #include "base/list.h"
 #include "base/mem.h"
+#include "core/fiber/fiber.h"
 #include "http/front/front.h"
 #include "skein/timer.h"
 
@@ -377,6 +378,7 @@ static void
 read_until_end(struct h2_session *session)
 {
     char *input = mem_alloc(INPUT_BYTES);
+    bool is_trimmed = false;
     while (session->failure == 0) {
         uint64_t now_ns = skein_coarse_now_ns();
         if (now_ns >= session->check_ns) {
@@ -391,6 +393,11 @@ read_until_end(struct h2_session *session)
             fail(session, n < 0 ? (int)n : -SKEIN_EEOF);
         if (session->refusal)
             h2_log_refusal(session);
+        /* Once is enough, because only the TLS handshake goes deep into this stack. */
+        if (n == -SKEIN_ETIMEDOUT && !is_trimmed) {
+            fiber_trim_stack();
+            is_trimmed = true;
+        }
         /* Yield, because a pipe or a TLS stream can keep returning input without suspending. */
         if (n == INPUT_BYTES || n == -SKEIN_ETIMEDOUT)
             skein_yield();
