@@ -30,8 +30,8 @@ HELM = conda(HELM_4) / "helm"
 SECRETS = pathlib.Path("/run/secrets/skein")
 
 
-def render(values, release="skein", verb="install"):
-    text = run(HELM, "template", release, CHART, "--values=-", *["--is-upgrade"] * (verb != "install"),
+def render(values, release="skein", verb="install", chart=CHART):
+    text = run(HELM, "template", release, chart, "--values=-", *["--is-upgrade"] * (verb != "install"),
                input=json.dumps({"image": {"repository": "skein"}} | values |
                                 {"auth": {"existingSecret": "skein"} | values.get("auth", {})}))
     return {f"{one['kind']}/{one['metadata']['name']}": one for one in yaml.safe_load_all(text) if one}
@@ -94,11 +94,11 @@ def test_values():
 
 
 class Release:
-    def __init__(self, **values):
+    def __init__(self, chart=CHART, image=skein, **values):
+        self.use(chart, image)
         self.values, self.pods, self.machines, self.terminating = values, {}, {}, set()
         self.bootstraps = False
         self.dns = name_server(f"--addn-hosts={os.getcwd()}/hosts")
-        self.path = f"{os.path.dirname(skein)}:{os.environ['PATH']}"
         until(lambda: ":0035 " in pathlib.Path("/proc/net/udp").read_text(), "DNS")
         SECRETS.mkdir(parents=True)
         (SECRETS / "cluster").write_text(serve_test.SECRET)
@@ -108,6 +108,9 @@ class Release:
             for kind in ("crt", "key"):
                 shutil.copy(SECRETS / f"tls.{kind}", SECRETS / f"client.{kind}")
         self.apply("install")
+
+    def use(self, chart, image):
+        self.chart, self.path = chart, f"{os.path.dirname(image)}:{os.environ['PATH']}"
 
     def publish(self):
         replace_file("hosts", "10.9.0.1 kubernetes.default.test\n" + "10.9.0.2 skein-bootstrap.test\n" * self.bootstraps + "".join(
@@ -186,10 +189,10 @@ class Release:
                 until(lambda job=job: self.supervise() and job.poll() is not None, event)
                 assert job.returncode == 0
 
-    def apply(self, verb="upgrade", **values):
+    def apply(self, verb="upgrade", restarts=False, **values):
         print(f"-- {verb} {values}", flush=True)
         self.values |= values
-        self.objects = render(self.values, verb=verb)
+        self.objects = render(self.values, verb=verb, chart=self.chart)
         self.bootstraps = "Job/skein-bootstrap" in self.objects
         self.hooks(f"pre-{verb}")
         wanted = set(range(self.objects["StatefulSet/skein"]["spec"]["replicas"]))
@@ -200,6 +203,10 @@ class Release:
             self.lose(i)
         for i in sorted(wanted - self.pods.keys()):
             self.start(i)
+        for i in sorted(wanted, reverse=True) * restarts:
+            self.delete(i)
+            self.start(i)
+            self.await_ready()
         if self.bootstraps:
             assert self.job(self.objects["Job/skein-bootstrap"]).wait(120) == 0
             self.bootstraps = False
@@ -337,6 +344,39 @@ def test_history():
     shutil.rmtree(release.machines[0].dir / "skein-node")
     release.apply("install", restore={"from": "history", "at": moment})
     assert [release.skein("get", f"key{i}") for i in range(8)] == list("01234567")
+
+
+def test_released():
+    """The values of a release of chart 0.9.0 upgrade it, and its bucket goes on working."""
+    commit = (TOP / "tests/compat/0.9.0/commit").read_text().strip()
+    run("sh", "-c", 'git -C "$0" archive "$1" deploy/helm/skein | tar -xf -', TOP, commit)
+    old_chart = pathlib.Path("deploy/helm/skein").resolve()
+    # helm upgrade --reuse-values keeps the old defaults too.
+    defaults = yaml.safe_load((old_chart / "values.yaml").read_text())
+    assert render(defaults | {"image": {"repository": "skein"}, "auth": {}}, verb="upgrade").keys() == \
+        render({}, verb="upgrade").keys()
+    assert render(EVERYTHING, verb="upgrade").keys() == render(EVERYTHING, verb="upgrade", chart=old_chart).keys()
+
+    os.mkdir("bucket")
+    backup = {"enabled": True, "to": f":local:{os.getcwd()}/bucket"}
+    release = Release(old_chart, os.environ["RELEASED_SKEIN"], backup=backup, monitoring={"enabled": True})
+    release.fill()
+    assert release.job(release.objects["CronJob/skein-backup"]).wait(120) == 0
+    [saved] = os.listdir("bucket")
+
+    release.use(CHART, skein)
+    release.apply(restarts=True, backup=backup | {"unencrypted": True})
+    release.expect(3)
+    assert "skein_version" in run("curl", "-s", "--noproxy", "*", f"http://{release.pods[0].ip}:7401/metrics")
+    release.skein("set", "newer", "yes")
+    assert release.job(release.objects["CronJob/skein-backup"]).wait(120) == 0
+
+    for i in range(3):
+        release.lose(i)
+        shutil.rmtree(release.machines[i].dir / "skein-node")
+    release.apply("install", restore={"from": saved})
+    release.expect(3)
+    assert run("redis-cli", "-h", release.pods[0].ip, "-p", "7001", "-a", "sesame", "EXISTS", "newer").strip() == "0"
 
 
 def test_etcd():

@@ -19,6 +19,9 @@ if jansson.found() and have_quic
     test('cluster/shipping_' + case, find_program('shipping_test.py'), args: [skein_exe, case],
       suite: ['program', case in ['pieces', 'keys', 'health', 'promise', 'owner', 'undo'] ? 'long' : 'full'], timeout: 600)
   endforeach
+  test('cluster/shipping_released', find_program('../../../tests/compat/run.sh'), depends: skein_exe,
+    args: [meson.project_build_root(), 'with', '0.9.0', files('shipping_test.py'), skein_exe.full_path(), 'released'],
+    suite: ['program', 'full', 'unsanitized'], timeout: 600)
   test('partition/bank', find_program('bank_test.py'), args: [skein_exe, '3', '2'],
     suite: ['program', 'long'], timeout: 600)
   test('history/bank', find_program('undo_test.py'), args: [skein_exe, 'bank'],

@@ -208,6 +208,40 @@ def case_owner():
             place.run(action, status=2, says="older than its name", SKEIN_CONNECT=copy.address(1))
 
 
+def case_released():
+    """A destination that release 0.9.0 has written serves its upgraded cluster, and no other."""
+    released = pathlib.Path(os.environ["RELEASED_SKEIN"])
+    with Store(released, 3, *SMALL) as store, Store(SKEIN, 1, *SMALL) as stranger:
+        place = Place(store)
+        # As in production, what writes backups cannot read them.
+        identity = {"BACKUP_IDENTITY": place.variables.pop("BACKUP_IDENTITY")}
+        place.command = [released.with_name("skein-backup")]
+        place.run("ship", "once")
+        moments = {"value-old": mark(store, "value-old")}
+        place.run()
+        place.run("ship", "once")
+        [saved], stored = place.folder.glob("*.snap*"), place.pieces()
+
+        place.command = [SKEIN, "backup"]
+        for words in (["save"], ["ship", "once"]):
+            place.run(*words, status=1, says="--adopt-from", SKEIN_CONNECT=stranger.address(1))
+        for node in store.founders():
+            store.stop(node)
+            store.start(node, program=[SKEIN, "serve"])
+            store.await_ready(*store.founders())
+            moments[f"value-up{node}"] = mark(store, f"value-up{node}")
+            place.run("ship", "once", says="continuing")
+        place.run("save")
+        assert (place.folder / ".skein-owner").exists() and set(stored) < set(place.pieces())
+
+        place.variables |= identity
+        assert saved.name.encode() in place.run("list")
+        assert b"value-old" in place.run("fetch", saved.name) and b"value-up3" in place.run("fetch")
+        assert {value: state_at(place, moment) for value, moment in moments.items()} == {one: one for one in moments}
+        place.run("verify")
+        place.run("rehearse")
+
+
 def case_retention():
     with Store(SKEIN, 1, *SMALL) as store:
         place = Place(store, KEEP_DAYS="3", KEEP_COUNT="1")
