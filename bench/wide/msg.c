@@ -19,7 +19,8 @@
 #include "skein/msg_tls.h"
 
 #define BURST_COUNT 500
-#define BURST_BYTES 2000000
+/* After a larger burst the C library would trim its heap, which slows libzmq several times. */
+#define BURST_BYTES 500000
 #define FAN_OUT_BURST_COUNT 50
 #define TOPIC_BYTES 12
 #define PUBLICATION_BYTES 64

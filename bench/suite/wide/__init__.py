@@ -19,7 +19,7 @@ AREAS = [protocols.http, protocols.connections, protocols.messages, libraries.js
          libraries.messaging, databases.sql, databases.redis, stores.store, stores.etcd_calls,
          services.service, services.python, services.three_nodes, services.tools]
 TURN_SHARE = 0.06  # of the form's turn
-NAMED_RATIO, NAMED_COUNT = 1.5, 10
+NAMED_RATIO, NAMED_COUNT, GROWTH_COUNT = 1.5, 6, 10
 UNCOUNTED = r"jansson|RSA|C\+\+"
 # The worst row that matches a pattern is held to its floor and its goal.
 TARGETS = [
@@ -98,15 +98,14 @@ def report_growth(session: Session, results: list[Measured]) -> None:
             theirs = cost(large.theirs) / cost(small.theirs) / job if large.theirs else 0
             steps.append((ours / max(theirs, 1), [large.row.title(), f"{small.row.size:,}", number(ours), number(theirs) if theirs else ""]))
     steps.sort(reverse=True)
-    session.table("row", "smaller size", "growth of the cost beyond the job's", "the peer's").extend(cells for _, cells in steps[:NAMED_COUNT])
+    session.table("row", "smaller size", "growth of the cost beyond the job's", "the peer's").extend(cells for _, cells in steps[:GROWTH_COUNT])
     for growth, cells in steps[:1]:
         session.target(f"growth: {cells[0]}", [growth], None, GROWTH_GOAL, at_most=True)
 
 
 def wide(session: Session) -> None:
-    """These {count} rows compare CPU time or memory with that of nginx, Go, simdjson, libzmq, Valkey and
-    other peers, mostly at a small and a large size. Skein costs at most half as much in {cheap}, and at
-    least twice as much in {dear}. The table has the features that fall furthest behind.
+    """In {count} comparisons of CPU time or memory, Skein costs at most half as much as its peer in
+    {cheap}, and at least twice as much in {dear}. These features are furthest behind.
 
     CPU time includes the kernel and all threads. It is the server's where there is a load, and
     otherwise the client's. Programs that could use more have one shard or one thread, and none is pinned

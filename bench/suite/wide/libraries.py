@@ -23,7 +23,7 @@ def parts(bench: Bench) -> Iterator[Row]:
             ("a line of the log, as text", "spdlog", "log-text", [1]),
             ("a line of the log, as JSON", "spdlog", "log-json", [1]),
             ("metrics, recording in a histogram", "prometheus-cpp", "record", [1]),
-            ("metrics, adding and removing each of {count} series", "prometheus-cpp", "series", [1000, 10_000]),
+            ("metrics, adding and removing each of {count} series", "prometheus-cpp", "series", [300, 3000]),
             ("metrics, scraping each of {count} counters", "prometheus-cpp", "counters", [10_000, 100_000]),
             ("metrics, scraping each of {count} histograms", "prometheus-cpp", "histograms", [300, 3000]),
             ("a table of {count} keys, write", "Abseil's B-tree", "table-write", [10_000, 100_000]),

@@ -128,7 +128,7 @@ def http(bench: Bench) -> Iterator[Row]:
     both = with_nginx(bench)
 
     def hello(path: str, *flags: str) -> Load:
-        return h2load(bench, "http://{}" + path, 4000, "--h1", "-c16", *flags)
+        return h2load(bench, "http://{}" + path, 2500, "--h1", "-c16", *flags)
 
     for size in bench.sizes(*FILE_SIZES):
         yield served("a static file of {bytes}", size, "nginx", both,
@@ -158,7 +158,7 @@ def http(bench: Bench) -> Iterator[Row]:
 
     secure = with_nginx(bench, "ecdsa")
     for version, flags in VERSIONS.items():
-        yield served(f"HTTPS hello, {version}", 1, "nginx", secure, h2load(bench, "https://{}/hello", 8000, "-c8", *flags))
+        yield served(f"HTTPS hello, {version}", 1, "nginx", secure, h2load(bench, "https://{}/hello", 3000, "-c4", *flags))
         for size in bench.sizes(KB, 100 * KB, 100 * MB):
             yield served(f"HTTPS file of {{bytes}}, {version}", size, "nginx", secure,
                          h2load(bench, f"https://{{}}/site/{size}", max(1, downloads(size) // 2), *flags))
