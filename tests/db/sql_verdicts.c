@@ -115,6 +115,29 @@ mysql_commits_implicitly(void)
     disconnect_db(db);
 }
 
+/* The statement has no loop, so SQLite asks whether to stop only after it has ended. */
+static void
+late_write_has_a_true_verdict(void)
+{
+    if (kind != SKEIN_DB_SQLITE)
+        return;
+    char sql[8192], *at = stpcpy(sql, "UPDATE t SET n = n + 1 + 0 * length(randomblob(4000000))");
+    for (int i = 0; i < 400; i++)
+        at = stpcpy(at, " + (n - n)");
+    strcpy(at, " WHERE id = 1");
+    struct skein_db *db = fresh_table();
+    int64_t count = 0;
+    run_sql(db, "INSERT INTO t VALUES (1, 0)");
+    OK(skein_db_prepare(db, sql, patient()));
+    for (int i = 0; i < 5; i++) {
+        int64_t rc = skein_db_exec(db, sql, NULL, 0, skein_deadline_in(SKEIN_SECOND / 500));
+        MUST(rc == 1 || (rc == -SKEIN_ETIMEDOUT && retry_safe(db)));
+        count += rc == 1;
+        EQUAL(number(db, "SELECT n FROM t"), count);
+    }
+    disconnect_db(db);
+}
+
 static void
 script_stops_at_its_deadline(void)
 {
@@ -417,6 +440,7 @@ test_verdicts(void)
         CASE(commit_within_a_transaction),
         CASE(procedure_commits),
         CASE(mysql_commits_implicitly),
+        CASE(late_write_has_a_true_verdict),
         CASE(script_stops_at_its_deadline),
         CASE(column_is_widened),
         CASE(replica_is_absent),

@@ -43,6 +43,7 @@ struct sqlite {
     struct sqlite_statement *statement;
     const char *sql;           /* the rest of a script */
     sqlite3_stmt *script_stmt; /* the script's current statement */
+    sqlite3_stmt *stepping;    /* the statement that sqlite3_step is running, or NULL */
 
     /* The copied rows. Each value is a cell, followed by its bytes and a NUL. */
     struct wire_writer chunk;

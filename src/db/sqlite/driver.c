@@ -48,11 +48,15 @@ statement_of(struct db_statement *statement)
 
 /* ---- callbacks and errors ---- */
 
+/* SQLite may also call this after a statement has ended and committed. It would then report an
+ * interruption, although it undoes nothing. */
 static int
 on_progress(void *arg)
 {
+    struct sqlite *lite = arg;
     db_sqlite_leave_shard_if_late();
-    return atomic_load_explicit(&((struct sqlite *)arg)->stop, memory_order_relaxed);
+    return atomic_load_explicit(&lite->stop, memory_order_relaxed) &&
+           (!lite->stepping || sqlite3_stmt_busy(lite->stepping));
 }
 
 static int
@@ -116,6 +120,15 @@ secure_log(struct sqlite *lite)
     return status;
 }
 
+static int
+advance(struct sqlite *lite, sqlite3_stmt *stmt)
+{
+    lite->stepping = stmt;
+    int status = sqlite3_step(stmt);
+    lite->stepping = NULL;
+    return status;
+}
+
 /* Like sqlite3_step. If a full disk kept the connection from securing the log when it was opened,
  * that is made up for before the first write. */
 static int
@@ -123,7 +136,7 @@ step(struct sqlite *lite, sqlite3_stmt *stmt)
 {
     bool is_early = lite->log == LOG_DOUBTFUL && !sqlite3_stmt_readonly(stmt);
     int status = is_early ? secure_log(lite) : SQLITE_OK;
-    return status == SQLITE_OK ? sqlite3_step(stmt) : status;
+    return status == SQLITE_OK ? advance(lite, stmt) : status;
 }
 
 /* ---- scripts ---- */
@@ -346,7 +359,7 @@ fill_chunk(void *arg)
     if (lite->rounding.param_number) {
         lite->chunk.count = 0;
         while (status == SQLITE_ROW)
-            status = sqlite3_step(stmt);
+            status = advance(lite, stmt);
         db_sqlite_rounding_name(&lite->rounding, lite->conn);
     }
     return status;
@@ -362,7 +375,7 @@ abandon(void *arg)
     sqlite3_progress_handler(lite->conn, 1, on_progress, lite);
     int status = SQLITE_INTERRUPT;
     if (sqlite3_stmt_busy(lite->statement->stmt))
-        while ((status = sqlite3_step(lite->statement->stmt)) == SQLITE_ROW)
+        while ((status = advance(lite, lite->statement->stmt)) == SQLITE_ROW)
             continue;
     sqlite3_progress_handler(lite->conn, INSTRUCTIONS_PER_CHECK, on_progress, lite);
     atomic_store_explicit(&lite->stop, false, memory_order_relaxed);
