@@ -121,17 +121,21 @@ call_webhook(const char *text)
     skein_http_close(call);
 }
 
-/* The JSON writer replaces bytes that are not UTF-8 with U+FFFD. */
+/* The JSON writer replaces bytes that are not UTF-8, so only a valid name is read back unchanged.
+ */
 static bool
 is_utf8(const char *name)
 {
     struct skein_json json;
-    const char *text;
+    struct skein_json_value written = {0};
+    char again[6 * 255 + 3] = ""; /* the writer needs up to six bytes for one */
     skein_json_init(&json);
     skein_json_text(&json, NULL, name);
-    bool is_valid = skein_json_finish(&json, &text, NULL, NULL) == 0 && !strstr(text, "\ufffd");
+    if (skein_json_finish(&json, &written.text, &written.bytes, NULL) == 0 &&
+        written.bytes < sizeof(again))
+        again[skein_json_unquote(written, again)] = 0;
     skein_json_deinit(&json);
-    return is_valid;
+    return strcmp(again, name) == 0;
 }
 
 static int

@@ -135,8 +135,10 @@ def users_share_a_connection(site):
 
 
 def text_stays_text(site):
-    for name in "", "n" * 256, b"\xff":
+    for name in "", "n" * 256, b"\xff", b"\xef\xbf\xbd\xef\xbf":
         assert site.put(name).status == 400
+    for name in "a\ufffd.txt", "\x01" * 255:
+        assert site.put(name).json["name"] == name
     for path in "/files/0", "/files/%ff", "/files/'--", '/files/","level":"error':
         assert site.get(path).status == 404, path
         until(lambda path=path: path in [line["path"] for line in site.events("request")], "it is logged")
