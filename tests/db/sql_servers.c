@@ -430,6 +430,30 @@ frequent_query_follows_its_types(void)
     disconnect_db(db);
 }
 
+static void
+append_row(void *seen, size_t step, const struct skein_db_row *row)
+{
+    int64_t *digits = seen;
+    *digits = *digits * 100 + (int64_t)step * 10 + row->values[0].integer;
+}
+
+/* From the second round on, the batch has nothing to prepare, so it directly follows the query. */
+static void
+batch_inherits_nothing_from_a_query(void)
+{
+    struct skein_db *db = connect_db();
+    for (int round = 0; round < 3; round++) {
+        struct skein_db_step steps[] = {{"SELECT 1 UNION ALL SELECT 2 UNION ALL SELECT 3"},
+                                        {"SELECT 9"}};
+        int64_t seen = 0;
+        EQUAL(number(db, "SELECT 7"), 7);
+        OK(skein_db_batch(db, steps, 2, append_row, &seen, patient()));
+        EQUAL(seen, 1020319);
+        MUST(steps[0].row_count == 3 && steps[1].row_count == 1);
+    }
+    disconnect_db(db);
+}
+
 void
 test_servers(void)
 {
@@ -447,6 +471,7 @@ test_servers(void)
         CASE(no_parameter_reaches_the_log),
         CASE(reals_are_rounded_once),
         CASE(large_row_can_be_the_next_parameter),
+        CASE(batch_inherits_nothing_from_a_query),
         CASE(frequent_query_follows_its_types),
     };
     run_cases(cases, BASE_COUNT_OF(cases));

@@ -94,7 +94,7 @@ make_stamp(struct postgres *pg, struct postgres_statement *statement)
     wire_put_raw(&text, sql, (size_t)(end - sql) - (end[-1] == ';'));
     wire_put_raw(&text, rest, sizeof(rest));
     snprintf(statement->stamp_name, sizeof(statement->stamp_name), "%s_stamp", statement->name);
-    bool is_queued = PQenterPipelineMode(pg->conn) &&
+    bool is_queued = postgres_enter_pipeline(pg) &&
                      PQsendPrepare(pg->conn, statement->stamp_name, (const char *)text.data,
                                    (int)statement->base.param_count, statement->param_types) &&
                      send_stamp(pg, statement) && send_parse(pg, statement);
@@ -153,7 +153,7 @@ postgres_start_with_plan(struct postgres *pg, struct postgres_statement *stateme
     int rc = needs_stamp(pg, statement) ? make_stamp(pg, statement) : 0;
     if (rc < 0)
         return rc;
-    if (!PQenterPipelineMode(pg->conn) ||
+    if (!postgres_enter_pipeline(pg) ||
         !(statement->stamp ? send_stamp(pg, statement) : send_parse(pg, statement)) ||
         !postgres_send_by_name(pg, statement, params) || !PQpipelineSync(pg->conn))
         return postgres_lose(pg);

@@ -267,6 +267,15 @@ fetch_row(struct postgres *pg)
     return postgres_drain(pg, postgres_check_result(pg, pg->row));
 }
 
+/* libpq would leave the previous statement's single-row mode on for the first one of a pipeline. It
+ * has no call to turn that mode off, but does so before it refuses a query without a text. */
+bool
+postgres_enter_pipeline(struct postgres *pg)
+{
+    (void)PQsendQuery(pg->conn, NULL);
+    return PQenterPipelineMode(pg->conn);
+}
+
 /* Reads up to a pipeline's Sync, and leaves that mode. It only discards the results unless @rc is
  * 0. @take may be NULL. */
 static int
@@ -509,7 +518,7 @@ run_script_with_undo(struct postgres *pg, const char *sql)
     struct skein_db *db = &pg->base;
     if (!*db_text_skip(db, db_text_end(db, sql))) {
         note_doomed_commit(pg, sql);
-        if (!PQenterPipelineMode(pg->conn) || !postgres_send_text(pg, sql) || !send_undo(pg) ||
+        if (!postgres_enter_pipeline(pg) || !postgres_send_text(pg, sql) || !send_undo(pg) ||
             !PQpipelineSync(pg->conn))
             return postgres_lose(pg);
         PQsetSingleRowMode(pg->conn);
@@ -603,7 +612,7 @@ prepare(struct skein_db *db, struct db_statement *base)
         return rc;
     if (postgres_param_count(db, base->sql) > POSTGRES_DESCRIBED_COUNT_MAX)
         return postgres_describe_wide(pg, statement);
-    if (!PQenterPipelineMode(pg->conn) || !postgres_send_prepare(pg, statement))
+    if (!postgres_enter_pipeline(pg) || !postgres_send_prepare(pg, statement))
         return postgres_lose(pg);
     return postgres_read_pipeline(pg, take_description, statement);
 }
@@ -650,7 +659,7 @@ start(struct skein_db *db, struct db_statement *base, const struct skein_db_valu
     if (statement->is_repeatable && postgres_needs_current_types(pg, statement, params) &&
         (rc = postgres_start_with_plan(pg, statement, params)) <= 0)
         return rc;
-    if ((needs_undo && !PQenterPipelineMode(pg->conn)) || !postgres_send(pg, statement, params))
+    if ((needs_undo && !postgres_enter_pipeline(pg)) || !postgres_send(pg, statement, params))
         return postgres_lose(pg);
     PQsetSingleRowMode(pg->conn);
     return !needs_undo || (send_undo(pg) && PQpipelineSync(pg->conn)) ? 0 : postgres_lose(pg);
@@ -744,7 +753,7 @@ pipeline(struct skein_db *db, struct db_statement **statements, struct skein_db_
     }
     for (size_t i = 0; i < count; i++)
         postgres_statement_of(statements[i])->run_count++;
-    if (!PQenterPipelineMode(pg->conn))
+    if (!postgres_enter_pipeline(pg))
         return postgres_lose(pg);
     ssize_t sent_count = send_steps(pg, statements, steps, count);
     if (sent_count < 0)

@@ -99,6 +99,8 @@ int postgres_flush(struct postgres *pg) SKEIN_MUST_CHECK;
 int postgres_read_pipeline(struct postgres *pg,
                            int (*take)(struct postgres *pg, PGresult *result, void *arg),
                            void *arg) SKEIN_MUST_CHECK;
+/* postgres_enter_pipeline - use this instead of PQenterPipelineMode. **Returns** success. */
+bool postgres_enter_pipeline(struct postgres *pg) SKEIN_MUST_CHECK;
 /* postgres_discard_pipeline - read up to the Sync after the failure @rc. **Returns** @rc, unless
  * the connection is lost. */
 int postgres_discard_pipeline(struct postgres *pg, int rc);

@@ -72,7 +72,7 @@ postgres_describe_wide(struct postgres *pg, struct postgres_statement *statement
     size_t bytes = sizeof("PREPARE  AS ") + strlen(name) + statement->base.sql_bytes;
     char *prepare = mem_alloc(bytes);
     snprintf(prepare, bytes, "PREPARE %s AS %s", name, statement->base.sql);
-    bool is_queued = PQenterPipelineMode(pg->conn) && postgres_send_text(pg, prepare) &&
+    bool is_queued = postgres_enter_pipeline(pg) && postgres_send_text(pg, prepare) &&
                      postgres_send_text(pg, select) && postgres_send_text(pg, deallocate);
     mem_free(prepare);
     return is_queued ? postgres_read_pipeline(pg, take_types, statement) : postgres_lose(pg);
@@ -102,7 +102,7 @@ static int
 resolve(struct postgres *pg, struct postgres_statement *statement, Oid type)
 {
     Oid base_type = type;
-    if (!PQenterPipelineMode(pg->conn) || !PQsendPrepare(pg->conn, "", "SELECT $1", 1, &type) ||
+    if (!postgres_enter_pipeline(pg) || !PQsendPrepare(pg->conn, "", "SELECT $1", 1, &type) ||
         !PQsendDescribePrepared(pg->conn, ""))
         return postgres_lose(pg);
     int rc = postgres_read_pipeline(pg, take_column_type, &base_type);

@@ -422,7 +422,7 @@ enter_pipeline(struct shared_conn *conn, uint64_t deadline_ns)
     db_resume(db, deadline_ns);
     int rc = db->driver->script(db, "SELECT 1");
     db_leave(db, 0);
-    if (rc < 0 || db->broken || !conn->pg->probed || !PQenterPipelineMode(conn->pg->conn))
+    if (rc < 0 || db->broken || !conn->pg->probed || !postgres_enter_pipeline(conn->pg))
         return -SKEIN_ECLOSED;
     conn->round_trip_ns = skein_now_ns() - begun_ns;
     conn->socket = fcntl(db->socket, F_DUPFD_CLOEXEC, 0);
