@@ -454,6 +454,40 @@ batch_inherits_nothing_from_a_query(void)
     disconnect_db(db);
 }
 
+/* ANALYZE makes the server parse a statement again, although no type has changed. */
+static void
+frequent_query_runs_once_after_analyze(void)
+{
+    if (kind != SKEIN_DB_POSTGRES || pooled)
+        return;
+    struct skein_db *db = fresh_table();
+    run_sql(db, "CREATE FUNCTION audit() RETURNS int LANGUAGE sql AS "
+                "'INSERT INTO t SELECT count(*), 0 FROM t RETURNING 1';"
+                "CREATE TABLE noons AS SELECT '2020-01-01 12:00:00'::timestamp AS at, 1 AS divisor;"
+                "CREATE VIEW days AS SELECT at FROM noons WHERE audit() / divisor = 1");
+    for (int round = 0; round < 3; round++) {
+        run_sql(db, "DELETE FROM t");
+        for (int i = 0; i < 150; i++) {
+            EQUAL(number(db, "SELECT count(*) FROM t"), i);
+            EQUAL(count_at_noon(db), 1);
+        }
+        run_sql(db, "ANALYZE noons");
+        if (round > 0)
+            OK(skein_db_begin(db, 0, patient()));
+        if (round < 2) {
+            EQUAL(count_at_noon(db), 1);
+            EQUAL(number(db, "SELECT count(*) FROM t"), 151);
+        } else {
+            run_sql(db, "UPDATE noons SET divisor = 0");
+            EQUAL(count_at_noon(db), -SKEIN_EREFUSED);
+            MUST(strcmp(skein_db_last_error(db)->state, "22012") == 0);
+        }
+        skein_db_rollback(db);
+    }
+    run_sql(db, "DROP VIEW days; DROP TABLE noons; DROP FUNCTION audit");
+    disconnect_db(db);
+}
+
 void
 test_servers(void)
 {
@@ -473,6 +507,7 @@ test_servers(void)
         CASE(large_row_can_be_the_next_parameter),
         CASE(batch_inherits_nothing_from_a_query),
         CASE(frequent_query_follows_its_types),
+        CASE(frequent_query_runs_once_after_analyze),
     };
     run_cases(cases, BASE_COUNT_OF(cases));
 }

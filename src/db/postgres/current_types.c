@@ -8,6 +8,10 @@
  * - A frequent query gets a stamp, which is cheaper still. That is a second prepared statement,
  *   which depends on the same tables but does not read them, and returns the time at which it was
  *   parsed. The server parses it again after any change of those tables or of search_path.
+ *
+ * A stamp also changes for no reason, as after an ANALYZE, and the query then runs a second time.
+ * A view or a policy may hide a write in it. So a changed stamp makes its transaction read-only,
+ * which is why no stamp is used within the caller's transaction.
  */
 #include <stdio.h>
 
@@ -86,7 +90,9 @@ static int
 make_stamp(struct postgres *pg, struct postgres_statement *statement)
 {
     static const char lead[] = "WITH skein AS (";
-    static const char rest[] = "\n) SELECT 'now'::pg_catalog.timestamptz";
+    static const char rest[] =
+        "\n) SELECT 'now'::pg_catalog.timestamptz, CASE WHEN 'now' OPERATOR(pg_catalog.=) "
+        "pg_catalog.now() THEN pg_catalog.set_config('transaction_read_only', 'on', true) END";
     struct skein_db *db = &pg->base;
     const char *sql = statement->base.sql, *end = db_text_end(db, sql);
     struct wire_writer text = {0};
@@ -128,16 +134,16 @@ needs_stamp(struct postgres *pg, struct postgres_statement *statement)
 
 /* Reads the results that precede the query's. **Returns** 1 if its types may be outdated; 0. */
 static int
-read_check(struct postgres *pg, const struct postgres_statement *statement)
+read_check(struct postgres *pg, const struct postgres_statement *statement, bool uses_stamp)
 {
     PGresult *result = NULL;
-    int rc = statement->stamp ? 0 : postgres_drain(pg, 0);
+    int rc = uses_stamp ? 0 : postgres_drain(pg, 0);
     if (rc == 0)
         rc = postgres_next_result(pg, &result);
     if (rc < 0)
         return rc;
-    bool differs = statement->stamp ? stamp_of(result) != statement->stamp
-                                    : has_other_types(result, statement);
+    bool differs =
+        uses_stamp ? stamp_of(result) != statement->stamp : has_other_types(result, statement);
     rc = postgres_check_result(pg, result);
     PQclear(result);
     /* Unlike a drain, this lets libpq parse nothing of the next result, whose mode is not set. */
@@ -153,16 +159,17 @@ postgres_start_with_plan(struct postgres *pg, struct postgres_statement *stateme
     int rc = needs_stamp(pg, statement) ? make_stamp(pg, statement) : 0;
     if (rc < 0)
         return rc;
+    bool uses_stamp = statement->stamp && PQtransactionStatus(pg->conn) == PQTRANS_IDLE;
     if (!postgres_enter_pipeline(pg) ||
-        !(statement->stamp ? send_stamp(pg, statement) : send_parse(pg, statement)) ||
+        !(uses_stamp ? send_stamp(pg, statement) : send_parse(pg, statement)) ||
         !postgres_send_by_name(pg, statement, params) || !PQpipelineSync(pg->conn))
         return postgres_lose(pg);
-    rc = read_check(pg, statement);
+    rc = read_check(pg, statement, uses_stamp);
     if (rc == 0)
         return PQsetSingleRowMode(pg->conn) ? 0
                                             : db_lose(&pg->base, "libpq cannot stream the rows");
     /* The old types may be why the server refuses a stamp. */
-    bool is_stamp_refused = rc == -SKEIN_EREFUSED && statement->stamp;
+    bool is_stamp_refused = rc == -SKEIN_EREFUSED && uses_stamp;
     if (rc < 0 && !is_stamp_refused)
         return postgres_discard_pipeline(pg, rc);
     statement->base.outdated = true;
@@ -175,8 +182,6 @@ postgres_start_with_plan(struct postgres *pg, struct postgres_statement *stateme
         forget_failure(&pg->base);
         return 1;
     }
-    if (is_stamp_refused)
-        return rc;
     pg->base.stale = true;
     return db_fail_server(&pg->base, rc, "42804", 0,
                           "the type of a parameter has changed since the statement was prepared");
