@@ -104,21 +104,24 @@ class PoolTest(Fixture):
         self.assertEqual(pull.recv(timeout=WAIT).body, b"in time")
 
     def test_a_held_request_keeps_its_place_and_an_ignored_one_does_not(self):
-        async def work():
+        async def work(url, waits_first):
             async with skein.asyncio.Socket("rep") as worker:
-                worker.connect(url)
+                if waits_first:
+                    asyncio.get_running_loop().call_soon(worker.connect, url)
+                else:
+                    worker.connect(url)
+                    while worker.stats().received == 0:
+                        await asyncio.sleep(0.01)
                 request = await worker.recv(timeout=WAIT)
-                await asyncio.sleep(0.3)
+                await asyncio.sleep(0.5)
                 self.assertEqual(worker.stats().received, 1)
                 for _ in range(2):  # the variable still refers to the ignored request
                     request = await worker.recv(timeout=WAIT)
                 self.assertEqual(request.json(), 2)
 
-        dealer = self.open("dealer", peer_outstanding_max=1, timeout=0.02)
-        url = dealer.listen(ANY)
-        for number in range(3):
-            dealer.send_json(number)
-        asyncio.run(work())
+        for waits_first in True, False:
+            with self.subTest(waits_first=waits_first):
+                asyncio.run(work(self.overdue_requests(), waits_first))
 
     def overdue_requests(self):
         """A dealer with a limit of one, and three requests that outlast its timeout."""

@@ -108,6 +108,9 @@ class _Watch:
         else:
             self.stop()
 
+    def has_waiters(self) -> bool:
+        return bool(self._waiters)
+
     def wake(self) -> None:
         for waiter in self._waiters:
             _settle(waiter)
@@ -354,16 +357,17 @@ class Socket(BaseSocket):
     def _on_review_due(reference: weakref.ref[Socket]) -> None:
         if socket := reference():
             socket._reviewing_loop = None
-            if not socket._is_closing:
+            # A program that is not asking for more may be at work on a request in a local variable.
+            if socket._watches[POLLIN].has_waiters() and not socket._is_closing:
                 socket._review()
                 if socket._held_count > 0 and not socket._has_fileno:
                     socket._plan_review()
 
     async def _await_message(self, form: int, timeout: float | None, copy: bool) -> Any:
-        if self._review_at < math.inf:
-            self._plan_review()
         end = end_of(timeout)
         while True:
+            if self._review_at < math.inf:
+                self._plan_review()
             if not self._set_aside:
                 await self._ready(POLLIN, end)
             if message := self._set_aside.popleft() if self._set_aside else self._take(form, copy):
