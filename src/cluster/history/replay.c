@@ -10,7 +10,8 @@
  *    write in between away from the keys, so nothing else is needed.
  * 2. That includes a transaction that a base contains but has already forgotten. The other
  *    participants had committed it before, so they continue to their COMMIT, which a lookahead
- *    finds. A lookahead that finds nothing counts only if their entries go far enough.
+ *    finds. A lookahead that finds nothing counts only if their entries go far enough. One of them
+ *    may be the child of a split that has its fence, so the root continues to that split's end.
  * 3. Each partition of the root's map has one track, and both agree on the completed splits.
  * 4. No track goes back before its base, or skips an entry.
  *
@@ -256,6 +257,44 @@ is_ahead_of_map(const struct replaying *replaying, const struct track *track)
            offline_index(track->replica) == track->start.base->block.index;
 }
 
+/*
+ * Whether a base may contain a transaction that another track has not reached yet. This can happen
+ * when a transaction is left out, because each participant then stops at its own COMMIT, which may
+ * be long before the restored moment.
+ */
+static bool
+may_have_late_base(const struct replaying *replaying)
+{
+    bool may_stop_early =
+        replaying->left_out.random != 0 && !mutation_on(MUTATION_UNDO_TRUSTS_OLD_BASE);
+    for (size_t i = 0; i < replaying->track_count; i++) {
+        const struct track *track = replaying->tracks[i];
+        bool is_recent =
+            track->start.base->block.time_ms + HISTORY_SKEW_MS > replaying->result->time_ms;
+        if (track->base_number > 0 && (is_recent || may_stop_early))
+            return true;
+    }
+    return false;
+}
+
+/*
+ * Whether the root must go on to the end of the split that @track has fenced. The child has no
+ * track until then, but a late base may already contain a transaction with it (invariant 2 above).
+ */
+static bool
+awaits_child(struct replaying *replaying, const struct track *track)
+{
+    const struct track *root = replaying->tracks[0];
+    if (track->generation <= track->map_generation || !may_have_late_base(replaying))
+        return false;
+    if (root->state != TRACK_AT_END)
+        return true;
+    for (size_t i = 0; i < replaying->track_count; i++)
+        if (replaying->tracks[i]->base_number > 0)
+            require_entries_before(replaying, root, replaying->tracks[i]);
+    return false;
+}
+
 /* Extends the tracks that must continue. **Returns** a track that is not yet consistent with the
  * others, or NULL. */
 static const struct track *
@@ -270,7 +309,7 @@ extend_lagging(struct replaying *replaying)
         if (track->required_index || is_behind_map(track)) {
             track_extend(replaying, track);
             behind = track;
-        } else if (is_ahead_of_map(replaying, track)) {
+        } else if (is_ahead_of_map(replaying, track) || awaits_child(replaying, track)) {
             track_extend(replaying, NULL);
             behind = track;
         }
@@ -293,26 +332,6 @@ run_tracks(struct replaying *replaying)
         for (size_t i = 0; i < replaying->track_count && !replaying->failure; i++)
             track_run(replaying, replaying->tracks[i]);
     } while (replaying->has_moved && !replaying->failure);
-}
-
-/*
- * Whether a base may contain a transaction that another track has not reached yet. This can happen
- * when a transaction is left out, because each participant then stops at its own COMMIT, which may
- * be long before the restored moment.
- */
-static bool
-may_have_late_base(const struct replaying *replaying)
-{
-    bool may_stop_early =
-        replaying->left_out.random != 0 && !mutation_on(MUTATION_UNDO_TRUSTS_OLD_BASE);
-    for (size_t i = 0; i < replaying->track_count; i++) {
-        const struct track *track = replaying->tracks[i];
-        bool is_recent =
-            track->start.base->block.time_ms + HISTORY_SKEW_MS > replaying->result->time_ms;
-        if (track->base_number > 0 && (is_recent || may_stop_early))
-            return true;
-    }
-    return false;
 }
 
 static void
