@@ -32,6 +32,7 @@ static struct {
     struct sim_contention *contention;
     uint32_t begun_number, contended_number; /* of the marks around a transaction */
     uint64_t fault_count;
+    uint64_t txn_failed_ns;
     struct transaction transactions[TRANSACTION_COUNT];
 } run;
 
@@ -100,6 +101,12 @@ fires(const struct sometimes_site *site)
 }
 
 static bool
+fails_transactions(const char *name)
+{
+    return strcmp(name, "txn.recovery_impatient") == 0 || strncmp(name, "txn_loss.", 9) == 0;
+}
+
+static bool
 on_visit(struct sometimes_site *site)
 {
     struct sim_cluster *cluster = run.cluster;
@@ -112,6 +119,8 @@ on_visit(struct sometimes_site *site)
         return false;
     sim_mark_set_add(run.reached, site->number);
     sim_coverage_mark(site->name, cluster->world.now_ns);
+    if (is_point && fails_transactions(site->name))
+        run.txn_failed_ns = cluster->world.now_ns;
     if (node)
         count_transaction(site->number, is_point && !run.points.points[site->number].is_loaded);
     if (is_troubled &&
@@ -123,6 +132,12 @@ on_visit(struct sometimes_site *site)
     if (site->kind == SOMETIMES_PAUSE)
         sim_point_pause(&run.points, &cluster->world, site->number);
     return true;
+}
+
+uint64_t
+sim_sites_txn_failed_ns(void)
+{
+    return run.txn_failed_ns;
 }
 
 void

@@ -21,6 +21,8 @@ const struct sim_mark_table *sim_sites_table(void);
 void sim_sites_start(struct sim_cluster *cluster, struct sim_mark_set *reached,
                      struct sim_contention *contention);
 void sim_sites_stop(void);
+/* sim_sites_txn_failed_ns - when a fault point last made a healthy transaction fail, or 0. */
+uint64_t sim_sites_txn_failed_ns(void);
 /* sim_sites_on_fault - the fault @name has just begun. */
 void sim_sites_on_fault(const char *name);
 

@@ -7,12 +7,14 @@
  * 1. The consumer gets the job whole, or the job stays in the queue. Only UNKNOWN, which needs a
  *    cause of its own (oracle_excuses.c), or a connection that a failure has broken excuses a loss.
  * 2. The consumer does not stay blocked with its job queued while its node serves those keys.
+ *    A pop across partitions is excused while the simulator keeps making transactions fail.
  */
 #include <stdio.h>
 #include <string.h>
 
 #include "base/spare.h"
 #include "kv/command/room.h"
+#include "kv/sim/sites.h"
 #include "kv/sim/transactions/transactions.h"
 #include "replica/outcome.h"
 #include "replica/session/sessions.h"
@@ -161,10 +163,11 @@ await_reply(struct consumer *self)
 {
     uint64_t since_ns = skein_now_ns();
     while (!self->has_ended && self->helper && !self->cluster->workload_stopping) {
+        uint64_t failed_ns = sim_sites_txn_failed_ns();
         if (skein_wait(&self->ended, skein_deadline_in(sim_stretch_ns(
                                          &self->cluster->plan, LOOK_NS))) != -SKEIN_ETIMEDOUT)
             return;
-        if (!could_serve(self))
+        if (!could_serve(self) || (self->form->spans && sim_sites_txn_failed_ns() != failed_ns))
             since_ns = skein_now_ns();
         else if (!self->has_ended &&
                  skein_now_ns() - since_ns >= sim_stretch_ns(&self->cluster->plan, SLEEP_NS_MAX))
