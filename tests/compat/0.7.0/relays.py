@@ -63,7 +63,7 @@ def check(name, root):
         for n in (1, 2, 3, 9):  # the last is the client port of node 4
             compare(f"port {PORT + n}", listing(cluster.client(n)), expected)
         assert [addresses().get(n) for n in (2, 3)] == ["relay", "relay"], f"the voters are {addresses()}"
-        skein("cluster", "can-stop", "2")
+        skein("cluster", "can-stop", "2", "--wait")  # nodes that serve reads may still be finding each other
         assert cluster.client(9)("INCR", "{old}a") == 6, "it takes no writes"
     nothing_is_damaged(root)
     return f"{len(expected)} lines through each of 4 nodes, of which 3 have no address"
