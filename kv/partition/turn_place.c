@@ -281,7 +281,6 @@ extend_to_bulk(struct kv_conn *conn, struct kv_turn *turn, const struct kv_turn_
     batch->data = (struct wire_writer){0};
     kv_batch_begin(&batch->data, &server->options.limits);
     kv_tracking_tag(conn, &batch->data);
-    /* Only where it is needed, because a wave with this marker cannot be merged (txn/merge.h). */
     if (turn->traits & (ORDERED_TRAITS | KV_TRAIT_MESSAGE))
         direct_messages(&batch->data, batch->slots);
     kv_batch_append(&batch->data, bytes_borrow(earlier.data, earlier.count));

@@ -6,7 +6,7 @@
  *
  * Each cluster runs `skein serve` with one shard per node. A client of a data node repeats each
  * command, and the test counts the nodes' sends to each other, less those of an equally long idle
- * time. Every cluster is compared with the first. A small cluster shows that waves are merged.
+ * time. Every cluster is compared with the first.
  */
 #include <stdarg.h>
 #include <stdlib.h>
@@ -38,9 +38,6 @@
 #define PAIR_PACKETS_MAX 4.0
 /* Likewise, for one pipeline of each writer. Half a packet for each partition is added. */
 #define WAVE_PACKETS_MAX 5.0
-/* Relative to one node's waves. Three nodes' need more than three times as many packets if apart.
- */
-#define MERGED_GROWTH_MAX 2.25
 
 enum growth { GROWS_NOT, GROWS_WITH_NODES, GROWS_WITH_PAIRS };
 
@@ -69,7 +66,6 @@ struct cluster {
     double packets[BASE_COUNT_OF(commands)];
     double pipelined, spread; /* for each SET, with the writers on one node and on all */
     double crowded;
-    bool tests_merging; /* only `pipelined` and `spread` are measured, with colliding writers */
     struct sim_world world;
     struct transcript client;
 };
@@ -87,18 +83,9 @@ split(char *line)
 
 /* ---- nodes ---- */
 
-/* The cores are never idle, so waves that collide are merged. */
-static uint64_t
-measure_idle_us(void)
-{
-    return 1;
-}
-
 static void
 find_resources(struct kv_node_options *options)
 {
-    options->resources.is_watched = true;
-    options->resources.measure_idle_us = measure_idle_us;
 }
 
 /* The last node speaks for the whole cluster, and the one before it serves cluster clients. */
@@ -267,16 +254,14 @@ static double
 measure_pipelines(struct cluster *cluster, uint32_t node_count, bool is_crowd)
 {
     struct writer writers[CROWD_COUNT];
-    uint32_t count = is_crowd || cluster->tests_merging ? CROWD_COUNT : WRITER_COUNT;
+    uint32_t count = is_crowd ? CROWD_COUNT : WRITER_COUNT;
     struct skein_scope scope;
     uint64_t before = packet_count(cluster), write_count = 0;
-    if (!cluster->tests_merging) /* only fast commits are merged */
-        sim_net_options(cluster->world.net)->latency_ns_max = BUSY_LATENCY_NS;
+    sim_net_options(cluster->world.net)->latency_ns_max = BUSY_LATENCY_NS;
     skein_scope_init(&scope);
     for (uint32_t i = 0; i < count; i++) {
-        writers[i] =
-            (struct writer){1 + i % node_count, is_crowd ? CROWD_VALUE_BYTES : 2,
-                            skein_deadline_in(SECOND_NS / (count == CROWD_COUNT ? 20 : 2))};
+        writers[i] = (struct writer){1 + i % node_count, is_crowd ? CROWD_VALUE_BYTES : 2,
+                                     skein_deadline_in(SECOND_NS / (is_crowd ? 20 : 2))};
         int rc = skein_spawn(&scope, "writer", writer_main, &writers[i], SKEIN_STACK_LARGE);
         skein_assert(rc == 0);
     }
@@ -293,18 +278,13 @@ client_main(void *arg)
     cluster->client =
         (struct transcript){"traffic", .world = &cluster->world, .within_ns = 60 * SECOND_NS};
     form(cluster);
-    for (size_t i = 0; i < BASE_COUNT_OF(commands) && !cluster->tests_merging; i++)
+    for (size_t i = 0; i < BASE_COUNT_OF(commands); i++)
         cluster->packets[i] = measure(cluster, &commands[i]);
     run(cluster, NULL, "a.");
     (void)!skein_sleep(skein_deadline_in(WINDOW_NS));
     cluster->pipelined = measure_pipelines(cluster, 1, false);
-    if (cluster->tests_merging) { /* the nodes must first have sampled their idle time */
-        (void)measure_pipelines(cluster, cluster->node_count, false);
-        (void)!skein_sleep(skein_deadline_in(SECOND_NS / 2));
-    }
     cluster->spread = measure_pipelines(cluster, cluster->node_count, false);
-    if (!cluster->tests_merging)
-        cluster->crowded = measure_pipelines(cluster, 1, true);
+    cluster->crowded = measure_pipelines(cluster, 1, true);
     sim_world_stop(&cluster->world);
     return skein_sleep(SKEIN_NEVER);
 }
@@ -365,16 +345,6 @@ report(const char *name, double packets, bool fits)
     return fits;
 }
 
-static bool
-merges_waves(void)
-{
-    static struct cluster cluster = {MEMBER_COUNT, 8, .tests_merging = true};
-    simulate(&cluster);
-    double growth = cluster.spread / cluster.pipelined;
-    printf("packets for each SET on colliding keys, relative to one node's clients:\n");
-    return report("pipelined SET, all nodes", growth, growth <= MERGED_GROWTH_MAX);
-}
-
 int
 main(int argc, char **argv)
 {
@@ -391,7 +361,6 @@ main(int argc, char **argv)
         fprintf(stderr, "usage: %s NODES PARTITIONS [NODES PARTITIONS]...\n", argv[0]);
         return 64;
     }
-    passed &= merges_waves();
     for (struct cluster *cluster = clusters; cluster < clusters + count; cluster++) {
         simulate(cluster);
         printf("packets for each command, with %u nodes and %u partitions:\n", cluster->node_count,

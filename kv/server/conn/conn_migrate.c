@@ -11,7 +11,6 @@
 #include "cluster/partition/node.h"
 #include "kv/command/command.h"
 #include "kv/server/conn.h"
-#include "kv/server/conn/load.h"
 #include "kv/server/conn/migrate.h"
 #include "kv/server/conn/watch.h"
 #include "kv/server/local.h"
@@ -29,7 +28,6 @@
 /* A migration for commands is short, so that CLIENT LIST and the room for writes stay current. */
 #define MIGRATION_NS UINT64_C(1000000000)
 #define LOAD_SPAN_NS UINT64_C(200000000)
-#define BUSY_SPAN_NS (50 * LOAD_SPAN_NS)
 /* Of one core: what the process uses, and what it could get with the idle time of its cores. */
 #define SATURATED_PERCENT 85u
 #define AVAILABLE_PERCENT_MIN 150u
@@ -84,37 +82,6 @@ kv_load_wants_shards(const struct kv_server_load *before, const struct kv_server
     return (used_us + idle_us) * 100 >= span_us * AVAILABLE_PERCENT_MIN;
 }
 
-static struct kv_server_load
-measure_load(const struct kv_server *server, uint64_t now_ns)
-{
-    const struct kv_resources *resources = &server->options.shortage->resources;
-    struct kv_process process = {0};
-    if (resources->measure_process)
-        resources->measure_process(&process);
-    struct kv_server_load now = {now_ns, process.user_us + process.system_us};
-    if (resources->measure_idle_us)
-        now.idle_us = resources->measure_idle_us();
-    now.is_saturated = kv_load_wants_shards(&server->workers.load, &now);
-    return now;
-}
-
-/* It shares the samples of is_saturated, and so looks before that would replace one. While the
- * cores are busy it keeps its sample for longer, because a new one gives no answer at first. */
-bool
-kv_server_lacks_idle_core(struct kv_server *server)
-{
-    struct kv_server_load *load = &server->workers.load;
-    uint64_t now_ns = skein_coarse_now_ns(), span_ns = now_ns - load->measured_ns;
-    if (server->worker.main || !server->options.shortage || span_ns < LOAD_SPAN_NS / 4 * 3)
-        return false;
-    struct kv_server_load now = measure_load(server, now_ns);
-    bool lacks =
-        load->idle_us != 0 && now.idle_us != 0 && now.idle_us < load->idle_us + span_ns / 1000;
-    if (span_ns >= (lacks ? BUSY_SPAN_NS : LOAD_SPAN_NS))
-        *load = now;
-    return lacks;
-}
-
 static bool
 is_saturated(struct kv_server *server)
 {
@@ -126,7 +93,13 @@ is_saturated(struct kv_server *server)
     uint64_t now_ns = skein_coarse_now_ns(), span_ns = now_ns - load->measured_ns;
     if (span_ns < LOAD_SPAN_NS)
         return load->is_saturated;
-    *load = measure_load(server, now_ns);
+    struct kv_process process;
+    shortage->resources.measure_process(&process);
+    struct kv_server_load now = {now_ns, process.user_us + process.system_us};
+    if (shortage->resources.measure_idle_us)
+        now.idle_us = shortage->resources.measure_idle_us();
+    now.is_saturated = kv_load_wants_shards(load, &now);
+    *load = now;
     return load->is_saturated;
 }
 

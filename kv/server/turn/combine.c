@@ -7,14 +7,12 @@
 #include "base/mem.h"
 #include "base/sometimes.h"
 #include "core/trace/trace.h"
-#include "kv/command/edition.h"
 #include "kv/command/reply.h"
 #include "kv/server/conn.h"
 #include "kv/server/stats/slowlog.h"
 #include "kv/server/turn/replies.h"
 #include "kv/server/turn/submit.h"
 #include "kv/server/turn/turn_partitions.h"
-#include "kv/server/txn/merge.h"
 #include "skein/shard.h"
 #include "skein/timer.h"
 
@@ -169,16 +167,12 @@ answer(struct kv_combined *combined, int status, struct bytes replies,
 static int
 submit_bulk(const struct kv_combined *combined, struct replica_call *call)
 {
-    const struct skein_list *sent = &combiner_of(combined->server, combined->kind)->sent;
-    const struct kv_txn_wave wave = {.fetched_bytes_max =
-                                         call->command.count +
-                                         KV_BULK_FETCHED_BYTES * kv_batch_count_of(call->command),
-                                     .number = combined->wave,
-                                     .is_alone = sent->next == sent->prev};
+    const struct kv_txn_bulk bulk = {call->command.count +
+                                     KV_BULK_FETCHED_BYTES * kv_batch_count_of(call->command)};
     /* The batch has the clients' databases, protocols and rights. */
     struct kv_conn *conn = mem_zalloc(sizeof(*conn));
     conn->server = combined->server;
-    int status = kv_txn_submit_wave(conn, call, &wave, combined->deadline_ns);
+    int status = kv_txn_submit_bulk(conn, call, &bulk, combined->deadline_ns);
     mem_free(conn);
     return status;
 }
@@ -379,8 +373,6 @@ open_combined(struct kv_server *server, const struct kv_call *call, bool is_bulk
         combined->limits.reply_bytes_max = (is_bulk ? BULK_FACTOR : 1) * READ_REPLY_BYTES_MAX;
     }
     kv_batch_begin(&combined->batch, &combined->limits);
-    if (is_bulk) /* its sub-batches have this edition anyway, and only equal editions are merged */
-        kv_batch_require(&combined->batch, KV_EDITION_TXN);
     combined->epoch = server->layout->epoch;
     /* A wave leaves at once, so all its batches have their stamps before any is sent. */
     combined->is_stamped =

@@ -26,7 +26,6 @@
 #include "base/units.h"
 #include "kv/server/timeouts.h"
 #include "kv/server/txn/attempt.h"
-#include "kv/server/txn/merge.h"
 #include "skein/shard.h"
 #include "skein/timer.h"
 
@@ -59,9 +58,6 @@ struct kv_txn_group {
     enum group_state state;
     /* Forwarded requests carry the size limits of their own nodes, and a group has only one set. */
     uint8_t limits[KV_BATCH_LIMITS_BYTES - 1];
-    /* The edition of its merged waves (merge.h), or 0. Waves keep to lines of their own, because a
-     * group with a script or with two editions could not be divided. */
-    uint8_t wave_edition;
     size_t bytes;
     /* Once the previous group has ended, this one waits until returned_ns for that one's clients,
      * which would bring it to awaited_count requests. An ended group has both for its successor. */
@@ -101,7 +97,6 @@ filter_add(struct key_filter *filter, uint64_t hash)
 struct key_hashes {
     uint64_t at[FILTERED_KEYS_MAX + 1];
     uint32_t count;
-    uint8_t wave_edition; /* as in a group */
 };
 
 static struct key_hashes
@@ -109,10 +104,6 @@ hashes_of(const struct kv_txn_request *request, struct kv_arg hot_key)
 {
     struct key_hashes hashes = {{hash_of(hot_key)}, 1};
     struct wire_reader in = kv_txn_keys_of(request);
-    if (kv_txn_is_wave_key(hot_key)) {
-        hashes.wave_edition = request->call->command.data[0];
-        return hashes;
-    }
     for (struct kv_arg key; hashes.count <= FILTERED_KEYS_MAX && kv_txn_next_key(&in, &key);)
         hashes.at[hashes.count++] = hash_of(key);
     return hashes;
@@ -160,14 +151,11 @@ want_hot_keys(struct txn *txn, const struct kv_txn_group *group)
 /* ---- the leader ---- */
 
 /* How long the clients of a group that has just ended may take to come back. Without this wait,
- * they and the next group's clients would alternate, and each would wait for two transactions. A
- * wave takes longer, because it returns only with the last of its own clients. */
+ * they and the next group's clients would alternate, and each would wait for two transactions. */
 static uint64_t
-return_ns(const struct kv_server *server, const struct kv_txn_group *group)
+return_ns(const struct kv_server *server)
 {
     uint64_t commit_ns = server->txn.coordinator.commit_ns;
-    if (group->wave_edition)
-        return RETURN_NS + commit_ns;
     uint64_t work_ns = amount_min(2 * commit_ns, amount_max(RETURN_NS, commit_ns / 4));
     return work_ns + amount_min(kv_server_timeouts(server).round_trip_ns, commit_ns) / 4 * 5;
 }
@@ -259,7 +247,6 @@ end_requests(struct kv_txn_group *group, int rc, bool was_alone)
     bool is_ones =
         rc == -SKEIN_ECANCELED || skein_now_ns() >= kv_attempt_deadline_ns(&group->attempt);
     sometimes_if(count > 1 && rc == 0, "txn.group_committed");
-    sometimes_if(count > 1 && rc == 0 && group->wave_edition, "txn.waves_merged");
     sometimes_if(!is_shared, "txn.group_dissolved");
     sometimes_if(count > 1 && rc == -SKEIN_EUNKNOWN, "txn.group_outcome_unknown");
     for (uint32_t i = 0; i < count; i++) {
@@ -296,7 +283,7 @@ end_group(struct kv_server *server, struct kv_txn_group *group)
     group->state = GROUP_ENDED;
     group->previous = NULL;
     group->awaited_count = group->attempt.request_count;
-    group->returned_ns = skein_deadline_in(return_ns(server, group));
+    group->returned_ns = skein_deadline_in(return_ns(server));
     group->wary_count -= group->wary_count > 0;
     if (!next)
         return;
@@ -445,8 +432,7 @@ find_line(const struct kv_txn_request *request, const struct key_hashes *hashes)
     struct kv_txn_group *groups = request->conn->server->txn.groups;
     uint64_t line = UINT64_MAX, oldest_line = UINT64_MAX;
     for (const struct kv_txn_group *group = groups; group; group = group->next) {
-        if (memcmp(group->limits, request->call->command.data + 1, sizeof group->limits) != 0 ||
-            group->wave_edition != hashes->wave_edition)
+        if (memcmp(group->limits, request->call->command.data + 1, sizeof group->limits) != 0)
             continue;
         oldest_line = amount_min(oldest_line, group->line);
         for (uint32_t i = 0; i < hashes->count && group->line < line; i++)
@@ -494,13 +480,12 @@ join_line(struct kv_txn_request *request, struct kv_arg hot_key)
     drop_ended(&request->conn->server->txn, skein_coarse_now_ns());
     struct kv_txn_group *group = find_line(request, &hashes);
     /* A client that follows only its own last request has no rival. */
-    if (group && !group->wave_edition && (group->state != GROUP_ENDED || group->awaited_count > 1))
+    if (group && (group->state != GROUP_ENDED || group->awaited_count > 1))
         note_shared_keys(group, request);
     if (!group || group->state != GROUP_OPEN ||
         group->attempt.request_count == GROUP_REQUESTS_MAX ||
         group->bytes >= KV_TXN_GROUP_BYTES_MAX)
         group = open_group(request, group);
-    group->wave_edition = hashes.wave_edition;
     for (uint32_t i = 0; i < hashes.count; i++)
         filter_add(&group->keys, hashes.at[i]);
     skein_assert(request->state == KV_TXN_FREE);

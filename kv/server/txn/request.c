@@ -14,10 +14,8 @@
 #include "kv/compat/features.h"
 #include "kv/machine/cost/shared.h"
 #include "kv/server/blocking/pop.h"
-#include "kv/server/conn/load.h"
 #include "kv/server/turn/submit.h"
 #include "kv/server/txn/attempt.h"
-#include "kv/server/txn/merge.h"
 #include "skein/shard.h"
 #include "skein/timer.h"
 
@@ -30,12 +28,6 @@
 #define AMPLE_COMMIT_COUNT 32u
 /* Copies of a batch to budget for: the list of its keys, and one command's argument array. */
 #define BATCH_COPY_COUNT 4u
-/* One in this many waves may probe for collisions. */
-#define PROBE_PERIOD 4u
-/* One shard coordinates all merged waves, which would limit a larger cluster. */
-#define MERGING_PARTITIONS_MAX 16u
-/* Longer commits show that the disks or the network are the limit. */
-#define MERGING_COMMIT_NS_MAX (3 * MS_NS)
 #define POP_COMMIT_NS UINT64_C(30000000000)
 #define STOP_LOOK_NS UINT64_C(100000000)
 
@@ -134,10 +126,6 @@ static bool
 needs_group(const struct kv_txn_request *request, struct kv_arg *out_key)
 {
     struct wire_reader in = kv_txn_keys_of(request);
-    if (request->may_group && request->bulk) { /* no bulk transaction but a merged wave may */
-        *out_key = KV_TXN_WAVE_KEY;
-        return true;
-    }
     return request->may_group &&
            (find_hot_key(request, out_key) ||
             (kv_txn_groups_all(request->conn->server) && kv_txn_next_key(&in, out_key)));
@@ -481,8 +469,7 @@ static int
 run_contended(struct kv_txn_request *request, struct kv_arg key)
 {
     request->conflict_key.count = 0;
-    if (!request->bulk) /* an error must not name a merged wave's key */
-        txn_put_list(&request->conflict_key, key.data, key.count);
+    txn_put_list(&request->conflict_key, key.data, key.count);
     return kv_txn_forward(request, key) ? request->status : kv_txn_run_in_group(request, key);
 }
 
@@ -574,7 +561,7 @@ submit(struct kv_conn *conn, struct replica_call *call, bool may_group,
         stats->aborted++;
     kv_measure_note_transaction(request.measured);
     kv_block_session_release(conn->server, &request.pop_session, rc, request.pop_session.used_ns);
-    if (rc == 0 || (rc == -SKEIN_EUNKNOWN && request.has_succeeded && (bulk || !may_group)))
+    if (rc == 0 || (rc == -SKEIN_EUNKNOWN && request.has_succeeded && !may_group))
         call->reply = spare_take(&request.reply);
     kv_txn_request_deinit(&request);
     return call->status = rc;
@@ -597,39 +584,6 @@ kv_txn_submit_bulk(struct kv_conn *conn, struct replica_call *call, const struct
                    uint64_t deadline_ns)
 {
     return submit(conn, call, false, bulk, deadline_ns);
-}
-
-/* Merging saves processor time, but adds a round trip and leaves all work to one coordinator. So it
- * pays only where the processors are the limit, and not for a shard that collides with itself. */
-static bool
-merging_may_pay(struct kv_server *server, const struct kv_txn_wave *wave)
-{
-    return wave->is_alone && server->txn.coordinator.commit_ns <= MERGING_COMMIT_NS_MAX &&
-           kv_server_lacks_idle_core(server);
-}
-
-/* A coordinator cannot see that a LOCK has waited, so some waves probe by giving way at their first
- * conflict. An outage would look like a conflict. */
-int
-kv_txn_submit_wave(struct kv_conn *conn, struct replica_call *call, const struct kv_txn_wave *wave,
-                   uint64_t deadline_ns)
-{
-    struct kv_server *server = conn->server;
-    struct kv_txn_bulk bulk = {wave->fetched_bytes_max};
-    if (call->kind != REPLICA_WRITE || !server->layout->epoch ||
-        server->layout->count > MERGING_PARTITIONS_MAX || server->txn.coordinator.silent_count > 0)
-        return submit(conn, call, false, &bulk, deadline_ns);
-    if (buggify("load.waves_collide"))
-        kv_txn_note_contended(server, KV_TXN_WAVE_KEY, 0);
-    if (kv_txn_is_hot(server, KV_TXN_WAVE_KEY))
-        return submit(conn, call, true, &bulk, deadline_ns);
-    bulk.yields = (wave->number % PROBE_PERIOD == 0 && merging_may_pay(server, wave)) ||
-                  buggify("load.conflicts_persist");
-    if (submit(conn, call, false, &bulk, deadline_ns) != -SKEIN_EBUSY || !bulk.yields)
-        return call->status;
-    kv_txn_note_contended(server, KV_TXN_WAVE_KEY, 0);
-    bulk.yields = false;
-    return submit(conn, call, true, &bulk, deadline_ns);
 }
 
 void
