@@ -131,6 +131,8 @@ typedef void kv_machine_key_fn(void *owner, const struct keyspace *keys, struct 
 void kv_machine_each_key(struct machine *machine, const struct bytes *commands, size_t count,
                          kv_machine_key_fn *visit, void *owner);
 bool kv_machine_prepare(void *opaque, const struct bytes *commands, size_t count);
+/* kv_machine_prefetch - prefetch the first of the keys that one command is about to read. */
+void kv_machine_prefetch(const struct keyspace *keys, const struct kv_arg *names, uint32_t count);
 /* kv_machine_is_long_batch - whether kv_machine_prepare leaves the batch to
  * kv_machine_prepare_long. */
 bool kv_machine_is_long_batch(const struct machine *machine, const struct kv_batch_reader *reader);

@@ -25,6 +25,10 @@ visit_command(const struct keyspace *space, const struct kv_arg *argv, uint32_t 
         visit(owner, space, argv[1]);
         return;
     }
+    if (argc > 2 && argv[0].count == 1 && argv[0].data[0] == KV_INTERNAL_INSTALL) {
+        visit(owner, space, argv[2]);
+        return;
+    }
     const struct kv_command *command = kv_data_command_find(argv[0]);
     if (!command || !kv_command_arity_ok(command, argc))
         return;
@@ -116,6 +120,20 @@ add_key(void *owner, const struct keyspace *keys, struct kv_arg key)
     prefetching->keys[prefetching->count++] = bytes_borrow(room, bytes);
     if (prefetching->count == PREFETCH_KEYS_MAX)
         prefetch(prefetching);
+}
+
+void
+kv_machine_prefetch(const struct keyspace *keys, const struct kv_arg *names, uint32_t count)
+{
+    struct prefetching prefetching;
+    if (count < 2 || !keys->table->ops->prefetch)
+        return;
+    prefetching.table = keys->table;
+    prefetching.count = 0;
+    for (uint32_t i = 0; i < count && i < PREFETCH_KEYS_MAX; i++)
+        add_key(&prefetching, keys, names[i]);
+    if (prefetching.count > 0)
+        prefetch(&prefetching);
 }
 
 bool

@@ -13,6 +13,7 @@
 #include "kv/machine/cost/long_work.h"
 #include "table/overlay.h"
 #include "kv/machine/types/page.h"
+#include "kv/machine/machine_internal.h"
 #include "kv/machine/scripting.h"
 #include "kv/machine/cost/trial.h"
 #include "kv/machine/txn_commands.h"
@@ -83,6 +84,7 @@ put_versions(struct keyspace *keys, const struct kv_arg *names, uint32_t count,
 {
     struct keyspace_entry entry;
     uint64_t next_ms = UINT64_MAX;
+    kv_machine_prefetch(keys, names, count);
     wire_put_u32(out, count);
     for (uint32_t i = 0; i < count; i++) {
         wire_put_u64(out, key_version(keys, names[i], &entry));
