@@ -21,15 +21,27 @@
 
 /* ---- transactions ---- */
 
+/* Returns NULL if the turn's route combines no clients. */
+static struct kv_combiner *
+combiner_of(const struct kv_turn_end *ending)
+{
+    struct kv_server *server = ending->conn->server;
+    if (ending->plan.route != KV_ROUTE_BULK_COMBINED && ending->plan.route != KV_ROUTE_BULK_MIXED)
+        return NULL;
+    if (ending->calls->call.kind == REPLICA_READ)
+        return &server->read_combiner;
+    return ending->plan.route == KV_ROUTE_BULK_MIXED ? &server->mixed_combiner : &server->combiner;
+}
+
 /* A client that is alone gains nothing, unless it is only the first of the last wave to return. A
  * trace would cover the commands of other clients. Commands across partitions may need the
  * coordinator to execute them, which would then have to execute the others' commands too. Without
  * markers, skein undo could not tell the clients apart. */
 static bool
-may_combine(const struct kv_turn_end *ending)
+may_combine(const struct kv_turn_end *ending, const struct kv_combiner *combiner)
 {
     const struct kv_server *server = ending->conn->server;
-    return (server->clients.waiting_count > 1 || server->combiner.commit.client_count > 1) &&
+    return (server->clients.waiting_count > 1 || combiner->commit.client_count > 1) &&
            !ending->is_traced && ending->turn->spread.spanning_count == 0 &&
            kv_server_has(server, KV_FEATURE_UNITS);
 }
@@ -57,10 +69,11 @@ call_coordinator(const struct kv_turn_end *ending, struct replica_call *call)
     uint64_t deadline_ns = skein_coarse_now_ns() + conn->server->options.command_timeout_ns;
     if (ending->plan.sharing != KV_SHARING_MIXED)
         return kv_txn_submit(conn, call, deadline_ns);
-    if (ending->plan.route == KV_ROUTE_BULK_COMBINED && may_combine(ending) &&
-        kv_combine_bulk(conn->server, ending->calls, turn->count, deadline_ns))
+    struct kv_combiner *combiner = combiner_of(ending);
+    if (combiner && may_combine(ending, combiner) &&
+        kv_combine_bulk(conn->server, combiner, ending->calls, turn->count, deadline_ns))
         return call->status;
-    if (ending->plan.route != KV_ROUTE_BULK && ending->plan.route != KV_ROUTE_BULK_COMBINED)
+    if (ending->plan.route != KV_ROUTE_BULK && !combiner)
         return kv_txn_submit_alone(conn, call, deadline_ns);
     struct kv_txn_bulk bulk = {.fetched_bytes_max =
                                    call->command.count +

@@ -334,6 +334,7 @@ kv_server_create(const struct kv_server_options *options)
     kv_shortcut_gate_init(&server->shortcuts);
     kv_combiner_init(&server->combiner);
     kv_combiner_init(&server->read_combiner);
+    kv_combiner_init(&server->mixed_combiner);
     kv_server_metrics_open(server);
     return server;
 }
@@ -354,6 +355,7 @@ kv_server_free(struct kv_server *server)
     kv_shortcut_gate_deinit(&server->shortcuts);
     kv_combiner_deinit(&server->combiner);
     kv_combiner_deinit(&server->read_combiner);
+    kv_combiner_deinit(&server->mixed_combiner);
     kv_stamps_deinit(&server->stamps);
     if (server->options.on_close)
         server->options.on_close(server->options.owner);

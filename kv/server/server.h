@@ -150,7 +150,7 @@ struct kv_server {
     struct kv_worker worker;
     struct kv_server_edition edition;
     struct kv_turn_batches turn;
-    struct kv_combiner combiner, read_combiner;
+    struct kv_combiner combiner, read_combiner, mixed_combiner;
     struct kv_shortcut_gate shortcuts;
     struct kv_server_txn txn;
     struct kv_blocked blocked;

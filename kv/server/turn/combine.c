@@ -8,11 +8,13 @@
 #include "base/sometimes.h"
 #include "core/trace/trace.h"
 #include "kv/command/reply.h"
+#include "kv/machine/cost/shared.h"
 #include "kv/server/conn.h"
 #include "kv/server/stats/slowlog.h"
 #include "kv/server/turn/replies.h"
 #include "kv/server/turn/submit.h"
 #include "kv/server/turn/turn_partitions.h"
+#include "kv/server/txn/outcome.h"
 #include "skein/shard.h"
 #include "skein/timer.h"
 
@@ -58,6 +60,7 @@ struct share {
 struct kv_combined {
     struct skein_list link;
     struct kv_server *server;
+    struct kv_combiner *combiner;
     struct kv_slots slots;
     bool is_bulk;    /* it runs as a transaction */
     bool is_stamped; /* stamps.h */
@@ -76,6 +79,12 @@ static struct kv_combiner *
 combiner_of(struct kv_server *server, enum replica_kind kind)
 {
     return kind == REPLICA_READ ? &server->read_combiner : &server->combiner;
+}
+
+static bool
+is_mixed(const struct kv_combined *combined)
+{
+    return combined->combiner == &combined->server->mixed_combiner;
 }
 
 static void
@@ -121,7 +130,9 @@ static void
 answer(struct kv_combined *combined, int status, struct bytes replies,
        const struct trace_stages *stages)
 {
-    struct kv_combiner *combiner = combiner_of(combined->server, combined->kind);
+    struct kv_combiner *combiner = combined->combiner;
+    sometimes_if(combined->share_count > 1 && status == 0 && is_mixed(combined),
+                 "pipeline.mixed_clients_combined");
     sometimes_if(combined->share_count > 1 && status == 0, "pipeline.clients_combined");
     sometimes_if(status < 0 && combined->kind == REPLICA_WRITE, "pipeline.combined_write_failed");
     /* A transaction that has committed may lack only some of its replies (kv_txn_submit_bulk). */
@@ -183,9 +194,12 @@ submit_bulk(const struct kv_combined *combined, struct replica_call *call)
 static void
 pause_if_slow(const struct kv_combined *combined, int status, uint64_t begun_ns)
 {
-    uint64_t *until_ns = &combiner_of(combined->server, combined->kind)->paused_until_ns;
+    uint64_t *until_ns = &combined->combiner->paused_until_ns;
     uint64_t now_ns = skein_coarse_now_ns(), took_ns = now_ns - begun_ns;
     uint64_t pause_ns = PAUSE_FACTOR * took_ns;
+    /* One client's long values have refused the others' commands too. */
+    if (is_mixed(combined) && (status == KV_TXN_TOO_LARGE || status == KV_TXN_NO_ROOM))
+        *until_ns = amount_max(*until_ns, now_ns + PAUSE_FACTOR * READ_NS_MAX);
     if (took_ns < SLOW_NS)
         return;
     if (combined->is_bulk && status == 0) {
@@ -350,16 +364,16 @@ fits(const struct kv_combined *combined, const struct kv_call *call, uint32_t co
 }
 
 static struct kv_combined *
-open_combined(struct kv_server *server, const struct kv_call *call, bool is_bulk,
-              uint64_t deadline_ns)
+open_combined(struct kv_server *server, struct kv_combiner *combiner, const struct kv_call *call,
+              bool is_bulk, uint64_t deadline_ns)
 {
-    struct kv_combiner *combiner = combiner_of(server, call->call.kind);
     struct skein_list *spare = list_pop_front(&combiner->spare);
     struct kv_combined *combined =
         spare ? LIST_ENTRY(spare, struct kv_combined, link) : mem_zalloc(sizeof(*combined));
     skein_assert((spare != NULL) == (combiner->spare_count > 0));
     combiner->spare_count -= spare != NULL;
     combined->server = server;
+    combined->combiner = combiner;
     combined->slots = call->slots;
     combined->is_bulk = is_bulk;
     combined->kind = call->call.kind;
@@ -373,6 +387,9 @@ open_combined(struct kv_server *server, const struct kv_call *call, bool is_bulk
         combined->limits.reply_bytes_max = (is_bulk ? BULK_FACTOR : 1) * READ_REPLY_BYTES_MAX;
     }
     kv_batch_begin(&combined->batch, &combined->limits);
+    /* Only a coordinator that runs the commands can refuse long replies before the commit. */
+    if (is_mixed(combined))
+        kv_shared_put_markers(&combined->batch, (struct kv_shared){.is_strict = true});
     combined->epoch = server->layout->epoch;
     /* A wave leaves at once, so all its batches have their stamps before any is sent. */
     combined->is_stamped =
@@ -385,16 +402,16 @@ open_combined(struct kv_server *server, const struct kv_call *call, bool is_bulk
 
 /* @bulk_count is the number of a bulk turn's replies, and 0 for a batch of one partition. */
 static void
-join(struct kv_server *server, struct waiter *waiter, struct kv_call *call, uint32_t bulk_count,
-     uint64_t deadline_ns)
+join(struct kv_server *server, struct kv_combiner *combiner, struct waiter *waiter,
+     struct kv_call *call, uint32_t bulk_count, uint64_t deadline_ns)
 {
     size_t part =
         (size_t)(kv_layout_owner(server->layout, call->slots.first) - server->layout->parts);
     size_t at = bulk_count ? KV_COMBINE_OPEN_COUNT : part % KV_COMBINE_OPEN_COUNT;
-    struct kv_combined **open = &combiner_of(server, call->call.kind)->open_of_part[at];
+    struct kv_combined **open = &combiner->open_of_part[at];
     uint32_t command_count = bulk_count ? bulk_count : kv_batch_count_of(call->call.command);
     if (!fits(*open, call, command_count))
-        *open = open_combined(server, call, bulk_count > 0, deadline_ns);
+        *open = open_combined(server, combiner, call, bulk_count > 0, deadline_ns);
     struct kv_combined *combined = *open;
     kv_batch_append(&combined->batch, call->call.command);
     mem_grow(&combined->shares, &combined->share_capacity, combined->share_count,
@@ -420,12 +437,12 @@ give_up(struct kv_combiner *combiner, const struct waiter *waiter)
 
 /* Returns 0 if the calls are not to be combined. */
 static size_t
-measure(struct kv_server *server, const struct kv_call *calls, uint32_t count)
+measure(const struct kv_server *server, const struct kv_combiner *combiner,
+        const struct kv_call *calls, uint32_t count)
 {
     const struct kv_limits *limits = &server->options.limits;
     size_t bytes = 0;
-    if (skein_coarse_now_ns() < combiner_of(server, calls->call.kind)->paused_until_ns &&
-        !buggify("load.combining_goes_on"))
+    if (skein_coarse_now_ns() < combiner->paused_until_ns && !buggify("load.combining_goes_on"))
         return 0;
     /* A replica takes a command of the size of the largest value. */
     if (calls->call.level == REPLICA_STALE || limits->value_bytes_max < COMBINED_BYTES_MAX ||
@@ -458,11 +475,10 @@ keep_reads(struct kv_combiner *combiner, struct kv_call *calls, uint32_t count)
 }
 
 static bool
-combine(struct kv_server *server, struct kv_call *calls, uint32_t count, uint32_t bulk_count,
-        uint64_t deadline_ns)
+combine(struct kv_server *server, struct kv_combiner *combiner, struct kv_call *calls,
+        uint32_t count, uint32_t bulk_count, uint64_t deadline_ns)
 {
-    struct kv_combiner *combiner = combiner_of(server, calls->call.kind);
-    size_t bytes = measure(server, calls, count);
+    size_t bytes = measure(server, combiner, calls, count);
     if (bytes && !combiner->is_running)
         combiner->is_running = skein_spawn(&combiner->fibers, "combiner", release_main, combiner,
                                            SKEIN_STACK_SMALL) == 0;
@@ -471,7 +487,7 @@ combine(struct kv_server *server, struct kv_call *calls, uint32_t count, uint32_
     struct waiter waiter = {.pending_count = count, .stages = trace_watched_stages()};
     skein_waitq_init(&waiter.answered);
     for (uint32_t i = 0; i < count; i++)
-        join(server, &waiter, &calls[i], bulk_count, deadline_ns);
+        join(server, combiner, &waiter, &calls[i], bulk_count, deadline_ns);
     if (group_commit_hold(&combiner->commit, &waiter.write, bytes))
         skein_wake_all(&combiner->wake);
     /* Each combined batch ends by the deadline of its first client. */
@@ -488,18 +504,19 @@ bool
 kv_combine_all(struct kv_server *server, struct kv_call *calls, uint32_t count,
                uint64_t deadline_ns)
 {
-    return combine(server, calls, count, 0, deadline_ns);
+    return combine(server, combiner_of(server, calls->call.kind), calls, count, 0, deadline_ns);
 }
 
 bool
-kv_combine_bulk(struct kv_server *server, struct kv_call *call, uint32_t reply_count,
-                uint64_t deadline_ns)
+kv_combine_bulk(struct kv_server *server, struct kv_combiner *combiner, struct kv_call *call,
+                uint32_t reply_count, uint64_t deadline_ns)
 {
     const struct kv_limits *limits = &server->options.limits;
     skein_assert(reply_count > 0);
+    skein_assert((combiner == &server->read_combiner) == (call->call.kind == REPLICA_READ));
     if (limits->value_bytes_max < BULK_FACTOR * COMBINED_BYTES_MAX ||
         limits->reply_bytes_max < (uint64_t)BULK_FACTOR * REPLY_LIMIT_BYTES_MIN)
         return false;
     call->slots = KV_SLOTS_ALL;
-    return combine(server, call, 1, reply_count, deadline_ns);
+    return combine(server, combiner, call, 1, reply_count, deadline_ns);
 }

@@ -16,7 +16,8 @@
  * a batch of reads is slow, fails or has long replies, each client repeats its own.
  *
  * Pipelines of writes that keep their order are joined whole, into one transaction for each wave.
- * Batches of reads then carry stamps (stamps.h).
+ * Batches of reads then carry stamps (stamps.h). Pipelines that mix writes and reads have a third
+ * combiner, because the coordinator must run their commands, which costs those of writes more.
  */
 
 #define KV_COMBINE_OPEN_COUNT 256u
@@ -48,8 +49,8 @@ void kv_combiner_deinit(struct kv_combiner *combiner);
 bool kv_combine_all(struct kv_server *server, struct kv_call *calls, uint32_t count,
                     uint64_t deadline_ns) SKEIN_MUST_CHECK;
 /* kv_combine_bulk - the same for a bulk turn's only @call, which has @reply_count replies. Its
- * status and reply are then as of kv_txn_submit_bulk. */
-bool kv_combine_bulk(struct kv_server *server, struct kv_call *call, uint32_t reply_count,
-                     uint64_t deadline_ns) SKEIN_MUST_CHECK;
+ * status and reply are then as of kv_txn_submit_bulk. @combiner is the server's for its kind. */
+bool kv_combine_bulk(struct kv_server *server, struct kv_combiner *combiner, struct kv_call *call,
+                     uint32_t reply_count, uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
 #endif

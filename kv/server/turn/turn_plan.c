@@ -27,6 +27,8 @@ kv_turn_traits_of(const struct kv_command *command, const struct kv_arg *argv, u
         traits |= KV_TRAIT_NOT_BRIEF;
     if (command->kind != KV_READ || !(command->flags & KV_FLAG_FAST))
         traits |= KV_TRAIT_NOT_FAST_READ;
+    if (traits & KV_TRAIT_NOT_BRIEF && traits & KV_TRAIT_NOT_FAST_READ)
+        traits |= KV_TRAIT_COSTLY;
     if (command->kind != KV_WRITE || !kv_noop_is_known(command))
         traits |= KV_TRAIT_NEVER_NOOP;
     return traits;
@@ -70,6 +72,14 @@ may_combine(const struct kv_turn_summary *turn)
            (!has_any(turn, KV_TRAIT_REPEATED) || has_any(turn, KV_TRAIT_STAMPED));
 }
 
+/* A pop needs its own connection, to learn whether its client still waits. */
+static bool
+may_combine_mixed(const struct kv_turn_summary *turn)
+{
+    return !has_any(turn, KV_TRAIT_COSTLY | KV_TRAIT_POP | KV_TRAIT_TRACKING |
+                              KV_TRAIT_LIMITS_GROWTH | KV_TRAIT_REPEATED);
+}
+
 static enum kv_turn_route
 route_of(const struct kv_turn_summary *turn)
 {
@@ -82,10 +92,11 @@ route_of(const struct kv_turn_summary *turn)
     }
     if (turn->kind != KV_TURN_BULK || turn->entry_count == 1)
         return KV_ROUTE_TRANSACTION;
-    if (turn->entry_count < LONG_BULK_COMMANDS && may_combine(turn) &&
-        !has_any(turn, KV_TRAIT_MESSAGE))
+    if (turn->entry_count >= LONG_BULK_COMMANDS || has_any(turn, KV_TRAIT_MESSAGE))
+        return KV_ROUTE_BULK;
+    if (may_combine(turn))
         return KV_ROUTE_BULK_COMBINED;
-    return KV_ROUTE_BULK;
+    return may_combine_mixed(turn) ? KV_ROUTE_BULK_MIXED : KV_ROUTE_BULK;
 }
 
 struct kv_turn_plan

@@ -32,11 +32,13 @@ enum kv_trait {
     KV_TRAIT_STAMPED = 1 << 13, /* its batches are reads that must keep their order (stamps.h) */
     KV_TRAIT_POP = 1 << 14,     /* some entry is a pop (kv/server/blocking/pop.h) */
     KV_TRAIT_VARYING = 1 << 15, /* some entry has a command with kv_pop_may_vary */
+    KV_TRAIT_COSTLY = 1 << 16,  /* some entry is neither brief nor a fast read */
 };
 
 /* No shortcut for single commands applies to a MULTI. */
-#define KV_TRAITS_OF_MULTI \
-    (KV_TRAIT_MULTI | KV_TRAIT_NOT_BRIEF | KV_TRAIT_NOT_FAST_READ | KV_TRAIT_NEVER_NOOP)
+#define KV_TRAITS_OF_MULTI                                                            \
+    (KV_TRAIT_MULTI | KV_TRAIT_NOT_BRIEF | KV_TRAIT_NOT_FAST_READ | KV_TRAIT_COSTLY | \
+     KV_TRAIT_NEVER_NOOP)
 
 /* Where the entries are collected. A cluster with one partition has only plain turns. */
 enum kv_turn_kind {
@@ -55,12 +57,13 @@ struct kv_turn_summary {
 };
 
 enum kv_turn_route {
-    KV_ROUTE_PLAIN,        /* the batch goes to the only Raft group */
-    KV_ROUTE_PARALLEL,     /* each batch goes to its partition */
-    KV_ROUTE_COMBINED,     /* the same, together with other clients' batches (combine.h) */
-    KV_ROUTE_TRANSACTION,  /* the batch goes to a coordinator */
-    KV_ROUTE_BULK,         /* the same, but it gives way to conflicts and large values */
-    KV_ROUTE_BULK_COMBINED /* the same, together with other clients' bulk turns */
+    KV_ROUTE_PLAIN,         /* the batch goes to the only Raft group */
+    KV_ROUTE_PARALLEL,      /* each batch goes to its partition */
+    KV_ROUTE_COMBINED,      /* the same, together with other clients' batches (combine.h) */
+    KV_ROUTE_TRANSACTION,   /* the batch goes to a coordinator */
+    KV_ROUTE_BULK,          /* the same, but it gives way to conflicts and large values */
+    KV_ROUTE_BULK_COMBINED, /* the same, together with other clients' bulk turns */
+    KV_ROUTE_BULK_MIXED     /* the same, for turns that have both brief writes and fast reads */
 };
 
 /* What keeps an entry from failing because of its neighbours. */

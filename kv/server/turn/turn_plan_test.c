@@ -80,7 +80,12 @@ static const struct row {
     ROW(BULK, "get,hget", BULK_COMBINED, MIXED, NOTHING),
     ROW(BULK, "set,publish", BULK, MIXED, NOTHING),
     ROW(BULK, "set", BULK, MIXED, NOTHING, .times = 1000),
-    ROW(BULK, "set,get,get", BULK, MIXED, STRICT),
+    ROW(BULK, "set,get,get", BULK_MIXED, MIXED, STRICT),
+    ROW(BULK, "incr,get", BULK_MIXED, MIXED, NOTHING),
+    ROW(BULK, "set,get,get", BULK, MIXED, STRICT, KV_TRAIT_TRACKING),
+    ROW(BULK, "set,get,get", BULK, MIXED, STRICT, KV_TRAITS_OF_MULTI),
+    ROW(BULK, "set,get,hgetall", BULK, MIXED, STRICT),
+    ROW(BULK, "set,get,lpop", BULK, MIXED, STRICT),
     ROW(BULK, "get,eval_ro", BULK, MIXED, STRICT),
 };
 

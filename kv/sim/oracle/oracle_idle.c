@@ -69,6 +69,8 @@ look_at_server(struct finding *finding, const struct kv_server *server)
     EXPECT_EMPTY(server->tracking.trackers);
     EXPECT_EMPTY(server->combiner.open);
     EXPECT_EMPTY(server->combiner.sent);
+    EXPECT_EMPTY(server->mixed_combiner.open);
+    EXPECT_EMPTY(server->mixed_combiner.sent);
     EXPECT_ZERO(server->combiner.spare_count - length_of(&server->combiner.spare));
     for (size_t i = 0; i < KV_COMBINE_OPEN_COUNT; i++)
         EXPECT_ZERO(server->combiner.open_of_part[i] != NULL);

@@ -82,22 +82,24 @@ check(struct member *member, uint32_t key, bool writes, const struct kv_reply *r
     counter->least = value / step;
 }
 
-/* False if the connection has broken. */
+/* Bit i of @writes says whether command i writes. A mixed pipeline names each key twice, so that it
+ * also reads its own writes. False if the connection has broken. */
 static bool
-run_round(struct member *member, bool writes)
+run_round(struct member *member, uint32_t writes)
 {
+    uint32_t repeats = writes == 0 || writes == UINT32_MAX ? 1 : 2;
     uint32_t first = transactions_below(KEY_COUNT), count = 2 + transactions_below(KEY_COUNT - 1);
     uint64_t deadline_ns = skein_deadline_in(member->cluster->plan.client_timeout_ns);
     /* A client that leaves early must not take the others' replies with it. */
     if (transactions_below(40) == 0)
         deadline_ns = skein_deadline_in(MS_NS);
     for (uint32_t i = 0; i < count; i++)
-        send_one(member, (first + i) % KEY_COUNT, writes);
+        send_one(member, (first + i / repeats) % KEY_COUNT, writes >> i & 1);
     for (uint32_t i = 0; i < count; i++) {
         struct kv_reply reply = {0};
         if (kv_client_receive(member->client, &reply, deadline_ns) < 0)
             return false;
-        check(member, (first + i) % KEY_COUNT, writes, &reply);
+        check(member, (first + i / repeats) % KEY_COUNT, writes >> i & 1, &reply);
         kv_reply_deinit(&reply);
     }
     return true;
@@ -127,8 +129,10 @@ member_main(void *arg)
     if (!member->client)
         return;
     bool goes_on = set_up(member);
-    for (uint32_t i = 0; i < member->round_count && goes_on && member->cluster->faults_on; i++)
-        goes_on = run_round(member, i % 3 != 2);
+    for (uint32_t i = 0; i < member->round_count && goes_on && member->cluster->faults_on; i++) {
+        const uint32_t writes[] = {UINT32_MAX, transactions_below(1u << KEY_COUNT), 0};
+        goes_on = run_round(member, writes[i % BASE_COUNT_OF(writes)]);
+    }
     kv_client_close(member->client);
 }
 
