@@ -69,7 +69,8 @@ struct memtable {
     uint64_t cursor_count;
     /* Incremented when the current tree changes, to invalidate the cursors on it. */
     uint64_t version;
-    struct memtable_hint *hints;  /* NULL while the table is small */
+    struct memtable_hint *hints;    /* NULL while the table is small */
+    struct memtable_hint last_hint; /* used while there is no array of hints */
     struct skein_bytes_buf *loan; /* the last copy of a packed value, reused once it is released */
     /* The table whose records this table shares, and the record that table_lend_row currently
      * offers (table/lend.h). Both are usually NULL. */

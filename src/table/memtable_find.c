@@ -3,7 +3,8 @@
  * Looking up a key. A large table remembers the positions that recent lookups took on each level,
  * because a write usually follows a read of its key, and the upper pages of a collection are used
  * all the time. Such a *hint* is used only if it leads to the key, or to a leaf with keys on both
- * sides of the key, so changes never have to invalidate hints.
+ * sides of the key, so changes never have to invalidate hints. A small table remembers only its
+ * last lookup, because the array of hints would outweigh its rows.
  */
 #include "base/wire.h"
 #include "table/memtable.h"
@@ -17,7 +18,7 @@
 /* Returns the hint slot for @key. If @back is 1, it returns the slot for the preceding page, whose
  * key ends in the previous number. */
 static inline struct memtable_hint *
-hint_of(const struct memtable *table, const uint8_t *key, size_t key_bytes, unsigned back,
+hint_of(struct memtable *table, const uint8_t *key, size_t key_bytes, unsigned back,
         uint16_t *out_tag)
 {
     uint64_t first = key_bytes, last = 0;
@@ -28,7 +29,7 @@ hint_of(const struct memtable *table, const uint8_t *key, size_t key_bytes, unsi
     uint64_t hash = (first * UINT64_C(0x9e3779b97f4a7c15)) ^ (__builtin_bswap64(last) - back);
     hash *= UINT64_C(0x9e3779b97f4a7c15);
     *out_tag = (uint16_t)(hash >> 32);
-    return &table->hints[hash >> (64 - HINT_BITS)];
+    return table->hints ? &table->hints[hash >> (64 - HINT_BITS)] : &table->last_hint;
 }
 
 static inline bool
@@ -83,21 +84,13 @@ follow(struct memtable *table, struct memtable_hint *hint, const uint8_t *key, s
     return out_place->found || (out_place->at > 0 && out_place->at < node->count);
 }
 
-static bool
-has_hints(struct memtable *table)
-{
-    if (!table->hints &&
-        (table->key_count >= HINTED_KEY_COUNT_MIN || table->data_bytes >= HINTED_BYTES_MIN))
-        table->hints = mem_zalloc(sizeof(*table->hints) << HINT_BITS);
-    return table->hints;
-}
-
 void
 memtable_suggest(struct memtable *table, const void *key, size_t key_bytes,
                  struct memtable_hint path)
 {
-    if (!has_hints(table))
-        return;
+    if (!table->hints &&
+        (table->key_count >= HINTED_KEY_COUNT_MIN || table->data_bytes >= HINTED_BYTES_MIN))
+        table->hints = mem_zalloc(sizeof(*table->hints) << HINT_BITS);
     struct memtable_hint *hint = hint_of(table, key, key_bytes, 0, &path.tag);
     *hint = path;
 }
@@ -171,12 +164,10 @@ struct record *
 memtable_find(struct memtable *table, const void *key, size_t key_bytes, bool is_page,
               struct memtable_place *out_place)
 {
-    if (table->hints) {
-        uint16_t tag;
-        struct memtable_hint *hint = hint_of(table, key, key_bytes, 0, &tag);
-        if (hint->tag == tag && follow(table, hint, key, key_bytes, is_page, out_place))
-            return out_place->found ? node_records(*out_place->leaf)[out_place->at] : NULL;
-    }
+    uint16_t tag;
+    struct memtable_hint *hint = hint_of(table, key, key_bytes, 0, &tag);
+    if (hint->tag == tag && follow(table, hint, key, key_bytes, is_page, out_place))
+        return out_place->found ? node_records(*out_place->leaf)[out_place->at] : NULL;
     return search(table, key, key_bytes, is_page, out_place);
 }
 
