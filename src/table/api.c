@@ -116,10 +116,10 @@ note_failure(const struct skein_table *table, int rc)
 /* A row that a query finds is the true one. A command's verdict must not depend on whether the row
  * is there, because no lock keeps that the same from a transaction's trial to its commit. */
 static void
-note_lookup(struct table_guard *guard, struct bytes key, bool is_found)
+note_lookup(struct table_guard *guard, const void *key, size_t key_bytes, bool is_found)
 {
     if (!is_found || guard->undo)
-        guard->has_read_foreign |= guard->is_foreign(guard->arg, key.data, key.count);
+        guard->has_read_foreign |= guard->is_foreign(guard->arg, key ? key : "", key_bytes);
 }
 
 static int
@@ -178,7 +178,7 @@ ask_mask(struct skein_table *table, struct bytes key)
 int
 table_remove_any(struct skein_table *table, struct bytes key, size_t value_bytes)
 {
-    if (table->mask.is_counted && table_hides(table, key)) {
+    if (table->mask.is_counted && table_hides(table, key.data, key.count)) {
         table->mask.hidden_count--;
         table->mask.hidden_bytes -= key.count + value_bytes;
     }
@@ -220,18 +220,17 @@ skein_table_get(struct skein_table *table, const void *key, size_t key_bytes,
         return -SKEIN_ENOTFOUND;
     int rc = table->origin ? ops->snapshot_get(table->snapshot, key, key_bytes, &value)
                            : ops->get(table->inner, key, key_bytes, &value);
-    const struct bytes row = bytes_borrow(key ? key : "", key_bytes);
-    if (rc == 0 && table_hides(table, row)) {
+    if (rc == 0 && table_hides(table, key, key_bytes)) {
         bytes_unref(&value);
         rc = -SKEIN_ENOTFOUND;
     }
     struct table_guard *guard = guard_of(table);
     if (guard && guard->is_foreign)
-        note_lookup(guard, row, rc == 0);
+        note_lookup(guard, key, key_bytes, rc == 0);
     if (rc < 0 && rc != -SKEIN_ENOTFOUND)
         return note_failure(table, rc);
     if (guard && guard->undo && !table->origin)
-        table_undo_note_read(guard->undo, row, rc == 0 ? &value : NULL);
+        table_undo_note_read(guard->undo, key, key_bytes, rc == 0 ? &value : NULL);
     if (rc == 0)
         *out_value = bytes_to_public(value);
     return rc;
@@ -270,7 +269,7 @@ skein_table_put(struct skein_table *table, const void *key, size_t key_bytes,
     if (key_bytes > SKEIN_TABLE_KEY_BYTES_MAX || value.count > SKEIN_TABLE_VALUE_BYTES_MAX)
         return refuse(table, -SKEIN_ETOOBIG, "a key has at most 64 KiB, and a value 512 MiB");
     const struct bytes row = bytes_borrow(key ? key : "", key_bytes);
-    bool was_hidden = table_hides(table, row);
+    bool was_hidden = table_hides(table, key, key_bytes);
     int rc = ask_guard(table, row.data, key_bytes);
     if (rc == 0 && was_hidden && table->guard && table->guard->is_trial) {
         table->guard->has_skipped_write = true;
@@ -298,7 +297,7 @@ skein_table_remove(struct skein_table *table, const void *key, size_t key_bytes)
     int rc = ask_guard(table, row.data, key_bytes);
     if (rc < 0)
         return rc;
-    if (table_hides(table, row))
+    if (table_hides(table, key, key_bytes))
         return -SKEIN_ENOTFOUND;
     if ((rc = note_change(table, row, NULL, false)) < 0)
         return rc;
@@ -356,7 +355,7 @@ count_hidden(struct skein_table *table)
     int rc;
     mask->hidden_count = mask->hidden_bytes = 0;
     while ((rc = ops->cursor_next(cursor, &key, &value)) == 0) {
-        if (!table_hides(table, key))
+        if (!table_hides(table, key.data, key.count))
             continue;
         mask->hidden_count++;
         mask->hidden_bytes += key.count + value.count;
@@ -449,7 +448,7 @@ next_visible(struct skein_table_cursor *cursor, struct bytes *out_key, struct by
     int rc;
     do
         rc = cursor->table->inner->ops->cursor_next(cursor->inner, out_key, out_value);
-    while (rc == 0 && table_hides(cursor->table, *out_key));
+    while (rc == 0 && table_hides(cursor->table, out_key->data, out_key->count));
     return rc;
 }
 

@@ -89,9 +89,10 @@ void table_collect(struct skein_list *tables);
 void table_set_mask(struct skein_table *table, struct table_mask mask);
 
 static inline bool
-table_hides(const struct skein_table *table, struct bytes key)
+table_hides(const struct skein_table *table, const void *key, size_t key_bytes)
 {
-    return table->mask.hides && table->mask.hides(&table->mask, key);
+    return table->mask.hides &&
+           table->mask.hides(&table->mask, bytes_borrow(key ? key : "", key_bytes));
 }
 
 /* table_remove_any - remove a row, even a hidden one, whose value has @value_bytes. */

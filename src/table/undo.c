@@ -29,16 +29,17 @@ forget_read(struct table_undo *undo)
 }
 
 void
-table_undo_note_read(struct table_undo *undo, struct bytes key, const struct bytes *value)
+table_undo_note_read(struct table_undo *undo, const void *key, size_t key_bytes,
+                     const struct bytes *value)
 {
     forget_read(undo);
     mem_grow(&undo->steps, &undo->capacity, undo->count, sizeof *undo->steps);
     undo->steps[undo->count] =
         (struct undo_step){.key_at = undo->keys.count,
-                           .key_bytes = key.count,
+                           .key_bytes = key_bytes,
                            .value = value ? bytes_ref(*value) : (struct bytes){0},
                            .was_present = value != NULL};
-    wire_put_raw(&undo->keys, key.data, key.count);
+    wire_put_raw(&undo->keys, key, key_bytes);
     undo->has_read = true;
 }
 
@@ -61,7 +62,7 @@ table_undo_note_row(struct table_undo *undo, struct table *table, struct bytes k
         int rc = is_hidden ? -SKEIN_ENOTFOUND : table->ops->get(table, key.data, key.count, &value);
         if (rc < 0 && rc != -SKEIN_ENOTFOUND)
             return rc;
-        table_undo_note_read(undo, key, rc == 0 ? &value : NULL);
+        table_undo_note_read(undo, key.data, key.count, rc == 0 ? &value : NULL);
         bytes_unref(&value);
     }
     undo->has_read = false;

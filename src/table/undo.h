@@ -24,7 +24,8 @@ int table_undo_note_row(struct table_undo *undo, struct table *table, struct byt
                         bool is_hidden) SKEIN_MUST_CHECK;
 /* table_undo_note_read - the row @key has @value, or is missing if that is NULL. This saves the
  * lookup of table_undo_note_row if the same row changes next. */
-void table_undo_note_read(struct table_undo *undo, struct bytes key, const struct bytes *value);
+void table_undo_note_read(struct table_undo *undo, const void *key, size_t key_bytes,
+                          const struct bytes *value);
 /* table_undo_note_clear - call this before the table is cleared. */
 void table_undo_note_clear(struct table_undo *undo, struct table *table);
 

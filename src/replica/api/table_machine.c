@@ -24,7 +24,7 @@ static bool
 is_hidden(void *arg, struct bytes key)
 {
     const struct saving *saving = arg;
-    if (!table_hides(saving->frozen, key))
+    if (!table_hides(saving->frozen, key.data, key.count))
         return false;
     /* A long run of hidden rows writes nothing, so nothing else would let other fibers run. */
     if (skein_should_yield())

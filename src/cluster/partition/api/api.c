@@ -515,20 +515,20 @@ struct request_keys {
     struct bytes route, own; /* own.data is NULL if there is none */
 };
 
-static struct request_keys
-keys_of(const struct skein_partitions *node, const struct skein_partition_request *request)
+static void
+find_keys(const struct skein_partitions *node, const struct skein_partition_request *request,
+          struct request_keys *out_keys)
 {
-    struct request_keys keys = {bytes_borrow(request->key, request->key_bytes)};
     const void *key = NULL;
+    *out_keys = (struct request_keys){.route = {.data = request->key, .count = request->key_bytes}};
     if (!node->options.key_of)
-        return keys;
+        return;
     size_t key_bytes =
         CALLBACK(node->options.key_of(request->command, request->command_bytes, &key));
     if (key)
-        keys.own = bytes_borrow(key, key_bytes);
+        out_keys->own = bytes_borrow(key, key_bytes);
     if (key && request->key_bytes == 0)
-        keys.route = keys.own;
-    return keys;
+        out_keys->route = bytes_borrow(key, key_bytes);
 }
 
 static bool
@@ -627,7 +627,8 @@ partition_api_placed_request(struct skein_partitions *node,
     if ((unsigned)request->level > SKEIN_READ_STALE || (request->write && request->level) ||
         (request->session && (!request->write || bad_sequence)))
         return -SKEIN_EINVALID;
-    const struct request_keys keys = keys_of(node, request);
+    struct request_keys keys;
+    find_keys(node, request, &keys);
     struct replica_call call = {.kind = request->write ? REPLICA_WRITE : REPLICA_READ,
                                 .level = (enum replica_level)request->level,
                                 .stale_ns = request->stale_ns,

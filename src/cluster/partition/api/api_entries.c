@@ -62,7 +62,7 @@ partition_run_strays(struct adapted *adapted, struct bytes body, bool removes,
         previous.count = 0;
         wire_put_raw(&previous, key.data, shortened(key).count);
         if (!partition_table_is_stray(own, partition_table_routing_key(adapted->adapter, key)) ||
-            table_hides(adapted->user, key))
+            table_hides(adapted->user, key.data, key.count))
             continue;
         if (stray_count++ == 0)
             wire_put_raw(&first, previous.data, previous.count);
