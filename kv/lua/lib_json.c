@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/text/decimal.h"
 #include "base/text/escape.h"
 #include "kv/lua/vm_internal.h"
 
@@ -57,6 +58,14 @@ encode_number(lua_State *state, int index)
     if (!isfinite(number) && !settings->encode_invalid)
         refuse(state, index, "must not be NaN or Inf");
     vm_charge(state, 30);
+    /* Most numbers are whole, and those that the precision covers need no printf. */
+    if (number >= 1 && number < 1e14 && floor(number) == number) {
+        size_t count = decimal_put(text, (uint64_t)number);
+        if (count <= (size_t)settings->precision) {
+            vm_put(state, text, count);
+            return;
+        }
+    }
     snprintf(text, sizeof(text), "%.*g", settings->precision, number);
     put_text(state, isnan(number) ? "nan" : text);
 }

@@ -106,10 +106,9 @@ on_count(lua_State *state, lua_Debug *debug)
 }
 
 void
-vm_charge(lua_State *state, uint64_t steps)
+vm_check_steps(lua_State *state)
 {
     struct kv_lua *vm = vm_of(state);
-    vm->run->steps += steps;
     if (vm->run->steps > vm->run->steps_max && !vm->abort_reason)
         vm->abort_reason = "it took too many steps";
     if (vm->run->steps >= vm->clock_steps)

@@ -17,6 +17,7 @@
 
 struct matcher {
     lua_State *state;
+    struct kv_lua *vm;
     const uint8_t *subject;
     ptrdiff_t length;
     int depth, capture_count;
@@ -25,16 +26,50 @@ struct matcher {
     } captures[CAPTURES_MAX];
 };
 
+static inline void
+charge(struct matcher *m, uint64_t steps)
+{
+    vm_charge_known(m->vm, m->state, steps);
+}
+
 static bool
 in_class(int byte, int letter)
 {
-    static const char letters[] = "acdlpsuwx";
-    static int (*const tests[])(int) = {isalpha, iscntrl, isdigit, islower, ispunct,
-                                        isspace, isupper, isalnum, isxdigit};
-    const char *known = letter ? strchr(letters, tolower(letter)) : NULL;
-    if (!known && tolower(letter) != 'z')
+    bool member;
+    switch (tolower(letter)) {
+    case 'a':
+        member = isalpha(byte);
+        break;
+    case 'c':
+        member = iscntrl(byte);
+        break;
+    case 'd':
+        member = isdigit(byte);
+        break;
+    case 'l':
+        member = islower(byte);
+        break;
+    case 'p':
+        member = ispunct(byte);
+        break;
+    case 's':
+        member = isspace(byte);
+        break;
+    case 'u':
+        member = isupper(byte);
+        break;
+    case 'w':
+        member = isalnum(byte);
+        break;
+    case 'x':
+        member = isxdigit(byte);
+        break;
+    case 'z':
+        member = byte == 0;
+        break;
+    default:
         return byte == letter;
-    bool member = known ? tests[known - letters](byte) != 0 : byte == 0;
+    }
     return isupper(letter) ? !member : member;
 }
 
@@ -70,14 +105,14 @@ item_end(struct matcher *m, const uint8_t *item)
             luaL_error(m->state, "malformed pattern (missing ']')");
         at += *at == '%' && at[1] ? 2 : 1;
     } while (*at != ']');
-    vm_charge(m->state, (uint64_t)(at - item) / 4);
+    charge(m, (uint64_t)(at - item) / 4);
     return at + 1;
 }
 
 static bool
 item_matches(struct matcher *m, ptrdiff_t at, const uint8_t *item, const uint8_t *end)
 {
-    vm_charge(m->state, 1 + (uint64_t)(end - item) / 4);
+    charge(m, 1 + (uint64_t)(end - item) / 4);
     if (at >= m->length)
         return false;
     int byte = m->subject[at];
@@ -126,7 +161,7 @@ match_balanced(struct matcher *m, ptrdiff_t at, const uint8_t *pair)
     ptrdiff_t open = 1, end = at + 1;
     for (; end < m->length && open; end++)
         open += m->subject[end] == pair[1] ? -1 : m->subject[end] == pair[0];
-    vm_charge(m->state, (uint64_t)(end - at) / 4);
+    charge(m, (uint64_t)(end - at) / 4);
     return open ? NO_MATCH : end;
 }
 
@@ -138,7 +173,7 @@ match_earlier(struct matcher *m, ptrdiff_t at, int index)
     ptrdiff_t length = m->captures[index].length;
     if (length < 0 || length > m->length - at)
         return NO_MATCH;
-    vm_charge(m->state, 1 + (uint64_t)length / KV_LUA_STEP_BYTES);
+    charge(m, 1 + (uint64_t)length / KV_LUA_STEP_BYTES);
     bool same = memcmp(m->subject + m->captures[index].begin, m->subject + at, (size_t)length) == 0;
     return same ? at + length : NO_MATCH;
 }
@@ -194,7 +229,7 @@ match_items(struct matcher *m, ptrdiff_t at, const uint8_t *pattern)
         if (*pattern == '$' && !pattern[1])
             return at == m->length ? at : NO_MATCH;
         if (*pattern == '%' && (pattern[1] == 'b' || pattern[1] == 'f' || isdigit(pattern[1]))) {
-            vm_charge(m->state, 1);
+            charge(m, 1);
             at = match_escape(m, at, &pattern);
             continue;
         }
@@ -213,7 +248,7 @@ match(struct matcher *m, ptrdiff_t at, const uint8_t *pattern)
 {
     if (++m->depth > DEPTH_MAX)
         luaL_error(m->state, "pattern too complex");
-    vm_charge(m->state, 1);
+    charge(m, 1);
     ptrdiff_t end = match_items(m, at, pattern);
     m->depth--;
     return end;
@@ -231,6 +266,7 @@ init_matcher(struct matcher *m, lua_State *state, int subject)
 {
     size_t length;
     m->state = state;
+    m->vm = vm_of(state);
     m->subject = (const uint8_t *)luaL_checklstring(state, subject, &length);
     m->length = (ptrdiff_t)length;
 }
@@ -269,7 +305,7 @@ find_plain(struct matcher *m, ptrdiff_t at, const char *text, size_t count)
 {
     const uint8_t *found = memmem(m->subject + at, (size_t)(m->length - at), text, count);
     ptrdiff_t end = found ? found - m->subject : m->length;
-    vm_charge(m->state, ((size_t)(end - at) + count) / KV_LUA_STEP_BYTES);
+    charge(m, ((size_t)(end - at) + count) / KV_LUA_STEP_BYTES);
     if (!found) {
         lua_pushnil(m->state);
         return 1;
@@ -384,7 +420,7 @@ put_replacement(struct matcher *m, ptrdiff_t begin, ptrdiff_t end)
         return;
     }
     /* The callback may catch an error that left text of its own behind. */
-    size_t text_count = vm_of(state)->text.count;
+    size_t text_count = m->vm->text.count;
     if (lua_istable(state, 3)) {
         push_capture(m, 0, begin, end);
         lua_gettable(state, 3);
@@ -392,7 +428,7 @@ put_replacement(struct matcher *m, ptrdiff_t begin, ptrdiff_t end)
         lua_pushvalue(state, 3);
         lua_call(state, push_captures(m, begin, end, true), 1);
     }
-    vm_of(state)->text.count = text_count;
+    m->vm->text.count = text_count;
     if (!lua_toboolean(state, -1)) {
         lua_pop(state, 1);
         vm_put(state, m->subject + begin, (size_t)(end - begin));
@@ -414,7 +450,7 @@ string_gsub(lua_State *state)
                   lua_isstring(state, 3) || lua_istable(state, 3) || lua_isfunction(state, 3), 3,
                   "string/function/table expected");
     bool anchored = *pattern == '^';
-    size_t begin = vm_of(state)->text.count;
+    size_t begin = m.vm->text.count;
     int top = lua_gettop(state);
     while (count < count_max && at <= (anchored ? 0 : m.length)) {
         ptrdiff_t end = try_at(&m, at, pattern + anchored);

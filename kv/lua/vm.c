@@ -14,21 +14,13 @@
 const char *const kv_lua_flag_names[KV_LUA_FLAG_COUNT] = {"no-writes", "allow-oom", "allow-stale",
                                                           "no-cluster", "allow-cross-slot-keys"};
 
-struct kv_lua *
-vm_of(lua_State *state)
-{
-    void *vm;
-    lua_getallocf(state, &vm);
-    return vm;
-}
-
 void
 vm_put(lua_State *state, const void *data, size_t count)
 {
     struct kv_lua *vm = vm_of(state);
     if (count > TEXT_BYTES_MAX - vm->text.count)
         vm_abandon(vm, KV_LUA_OUT_OF_MEMORY);
-    vm_charge(state, 1 + count / KV_LUA_STEP_BYTES);
+    vm_charge_known(vm, state, 1 + count / KV_LUA_STEP_BYTES);
     vm_reserve(vm, &vm->text, count);
     wire_put_raw(&vm->text, data, count);
 }

@@ -72,7 +72,13 @@ struct kv_lua {
     int error_line; /* 0: unknown */
 };
 
-struct kv_lua *vm_of(lua_State *state);
+static inline struct kv_lua *
+vm_of(lua_State *state)
+{
+    void *vm;
+    lua_getallocf(state, &vm);
+    return vm;
+}
 
 /* vm_abandon - end the run at once. @reason becomes its abort_reason, unless one is already set. */
 _Noreturn void vm_abandon(struct kv_lua *vm, const char *reason);
@@ -107,8 +113,26 @@ bool vm_heap_is_large(const struct kv_lua *vm);
 /* vm_heap_free - free every block, whatever state Lua is in. */
 void vm_heap_free(struct kv_lua *vm);
 
+/* vm_check_steps - read the clock if that is due, and raise an error if the run has hit a limit. */
+void vm_check_steps(lua_State *state);
+
+/* vm_charge_known - like vm_charge, for inner loops, where vm_of would cost more than the work. */
+static inline void
+vm_charge_known(struct kv_lua *vm, lua_State *state, uint64_t steps)
+{
+    struct kv_lua_run *run = vm->run;
+    run->steps += steps;
+    if (run->steps > run->steps_max || run->steps >= vm->clock_steps || vm->abort_reason)
+        vm_check_steps(state);
+}
+
 /* vm_charge - account for @steps of work. Raises an error once the run has hit a limit. */
-void vm_charge(lua_State *state, uint64_t steps);
+static inline void
+vm_charge(lua_State *state, uint64_t steps)
+{
+    vm_charge_known(vm_of(state), state, steps);
+}
+
 /* vm_charge_arguments - charge steps for the length of every string argument. Converting a string
  * to a number reads all of it, and one long string can be passed thousands of times. */
 void vm_charge_arguments(lua_State *state);
