@@ -541,6 +541,7 @@ txn_prepare(struct txn *txn)
     for_each_part (part, txn)
         txn->command_bytes += part->commands.count;
     choose_all(txn, false, &participants);
+    txn->lapse_ns = skein_deadline_in(txn_asked_patience_ms(txn) * MS_NS);
     int rc = lock_chosen(txn, txn_view(&participants));
     if (rc == 0)
         txn->phase = TXN_PHASE_PREPARED;
@@ -690,24 +691,37 @@ commit_chosen(struct txn *txn, struct round *round, uint64_t deadline_ns)
     round->request.flags = txn->phase == TXN_PHASE_SUCCEEDED ? TXN_FORCED : 0;
 }
 
+static uint64_t
+commit_deadline_ns(const struct txn *txn)
+{
+    uint64_t wait_ns =
+        (txn_first_round_ms(txn) + txn_commands_ms(txn)) * MS_NS + txn->coordinator->commit_ns;
+    return amount_max(skein_deadline_in(wait_ns), txn->deadline_ns);
+}
+
 int
 txn_commit(struct txn *txn)
 {
     skein_assert(txn->phase == TXN_PHASE_PREPARED); /* invariant 1 */
     txn_stop_renewal(txn);
+    /* A COMMIT that finds no record cannot tell an abort from a forgotten commit. So after a pause
+     * of this node or its links, the attempt first asks, while it can still be repeated. */
+    if (skein_now_ns() >= txn->lapse_ns && !txn_renew(txn, commit_deadline_ns(txn))) {
+        sometimes("txn.locks_lapsed_before_commit");
+        note_lost_locks(txn);
+        return -SKEIN_EAGAIN;
+    }
+    txn->lapse_ns = SKEIN_NEVER; /* a caller that repeats the COMMIT must not abort (invariant 2) */
     buggify_pause("txn.before_commit");
     txn->phase = TXN_PHASE_COMMITTING;
     audit_act(AUDIT_ACT_DECIDES, NULL, txn, 0);
     struct wire_writer participants = {0};
-    uint64_t deadline_ns = skein_deadline_in(
-        (txn_first_round_ms(txn) + txn_commands_ms(txn)) * MS_NS + txn->coordinator->commit_ns);
     bool are_frozen = true, are_committed = true;
-    deadline_ns = deadline_ns > txn->deadline_ns ? deadline_ns : txn->deadline_ns;
     choose_all(txn, true, &participants);
     struct round round = {{TXN_COMMIT, .participants = txn_view(&participants)},
                           .outlasts_silence = true};
     round.request.time_ms = txn->time_ms ? txn->time_ms : txn->locked_ms;
-    end_chosen(&(struct ending){txn, commit_chosen, round, deadline_ns});
+    end_chosen(&(struct ending){txn, commit_chosen, round, commit_deadline_ns(txn)});
     wire_writer_deinit(&participants);
     for_each_part (part, txn) {
         are_frozen &= part->status == 0 && part->reply.verdict == TXN_FROZEN;

@@ -157,7 +157,8 @@ struct txn {
     struct txn_id id;
     uint32_t round_count; /* of this attempt */
     uint64_t round_begun_ns, command_bytes;
-    bool queues; /* this attempt's LOCKs have TXN_QUEUE */
+    uint64_t lapse_ns; /* from then on, recovery may have ended the prepared attempt */
+    bool queues;       /* this attempt's LOCKs have TXN_QUEUE */
     bool has_met_lock;
     bool locks_in_order; /* it has met rivals or a leader of release 0.9.0, which have no queue */
     bool has_lost_locks; /* recovery has aborted an earlier attempt */

@@ -81,8 +81,8 @@ renewal_deadline(const struct txn *txn)
     return skein_deadline_in(txn_timeout_ms(txn->coordinator, TIMEOUT_BARRIER) * MS_NS);
 }
 
-static void
-renew(struct txn *txn, uint64_t deadline_ns)
+bool
+txn_renew(struct txn *txn, uint64_t deadline_ns)
 {
     struct bytes command = txn_request_encode(&(struct txn_request){TXN_LOCK, txn->id, .step = 0});
     struct txn_call *calls = mem_alloc((txn->part_count + 1) * sizeof(*calls));
@@ -97,11 +97,18 @@ renew(struct txn *txn, uint64_t deadline_ns)
     sometimes("txn.locks_renewed");
     if (count > 0)
         txn->coordinator->call_all(txn->coordinator, calls, count, deadline_ns);
-    for (uint32_t i = 0; i < count; i++)
-        if (calls[i].call.status == 0)
-            bytes_unref(&calls[i].call.reply);
+    bool are_held = true;
+    for (uint32_t i = 0; i < count; i++) {
+        struct replica_call *call = &calls[i].call;
+        struct txn_reply reply;
+        are_held &=
+            call->status == 0 && txn_reply_decode(call->reply, &reply) && reply.verdict == TXN_HELD;
+        if (call->status == 0)
+            bytes_unref(&call->reply);
+    }
     mem_free(calls);
     bytes_unref(&command);
+    return are_held;
 }
 
 /* A renewal that is not answered in its period is still applied, so a slow disk keeps the pace. */
@@ -110,7 +117,7 @@ renewal_main(void *arg)
 {
     for (int rc = 0; rc == 0 && !skein_cancelled() && !buggify("txn.renewals_lost");) {
         uint64_t next_ns = renewal_deadline(arg);
-        renew(arg, next_ns);
+        (void)txn_renew(arg, next_ns);
         rc = skein_sleep(next_ns);
     }
 }

@@ -28,6 +28,8 @@ void txn_set_silent(struct txn_coordinator *coordinator, uint32_t partition, boo
  * recovery does not abort it. Both functions are idempotent, and txn_stop_renewal suspends. */
 void txn_start_renewal(struct txn *txn);
 void txn_stop_renewal(struct txn *txn);
+/* txn_renew - renew the locks once. **Returns** whether every participant still holds them. */
+bool txn_renew(struct txn *txn, uint64_t deadline_ns);
 
 /* ---- patience.c ---- */
 
