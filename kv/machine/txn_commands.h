@@ -37,6 +37,7 @@
  *   PUT key head value pages   head: u8 type | u64 expiry | u8 keeps the old value's other pages
  *                              pages: (u64 number | u8 exists | list)*
  *   DELETE key
+ *   DELETE key ""              a deletion that has found no key; only skein undo acts on it
  *   EVENT key text             its letter, its name and a zero byte
  *   NEW_VERSION                changes the partition version
  *

@@ -217,7 +217,8 @@ note_dirty_key(struct kv_remote *remote, struct bytes name)
     struct bytes earlier = {0};
     uint8_t id[8];
     bool is_own = origin != 0 && kv_attempt_serves_others(remote->attempt);
-    if (is_own && dirty->ops->get(dirty, name.data, name.count, &earlier) == 0)
+    if (is_own && dirty->ops->get(dirty, name.data, name.count, &earlier) == 0 &&
+        earlier.count != KV_REMOTE_UNCHANGED_BYTES)
         is_own = earlier.count == sizeof(id) && wire_load(earlier.data, sizeof(id)) == origin;
     bytes_unref(&earlier);
     wire_store(id, origin, sizeof(id));
@@ -228,9 +229,10 @@ note_dirty_key(struct kv_remote *remote, struct bytes name)
 void
 kv_remote_note_deletion(struct kv_remote *remote, struct bytes name)
 {
-    struct bytes origin = {0};
-    if (remote->dirty->ops->get(remote->dirty, name.data, name.count, &origin) < 0)
-        note_dirty_key(remote, name);
+    struct table *dirty = remote->dirty;
+    struct bytes origin = {0}, unchanged = bytes_borrow("", KV_REMOTE_UNCHANGED_BYTES);
+    if (dirty->ops->get(dirty, name.data, name.count, &origin) < 0)
+        kv_remote_fail(remote, dirty->ops->put(dirty, name.data, name.count, unchanged));
     bytes_unref(&origin);
 }
 

@@ -56,6 +56,8 @@ struct kv_emitted {
     uint64_t repeated_bytes; /* the writes for keys that had been emitted before */
 };
 
+#define KV_REMOTE_UNCHANGED_BYTES 1u
+
 struct kv_remote {
     struct table table;
     struct table_ops ops;
@@ -83,7 +85,8 @@ struct kv_remote {
     struct table *rows;
     struct table *known; /* keys of rows that are in `rows`, absent, or wanted */
     /* The keys of rows changed since the last kv_remote_emit. In a group, the value is the u64
-     * origin of the client that alone has changed the key, and is otherwise empty. */
+     * origin of the client that alone has changed the key, and is otherwise empty. A key that has
+     * only kv_remote_note_deletion has KV_REMOTE_UNCHANGED_BYTES instead. */
     struct table *dirty;
     struct table *changed; /* the rows of all keys that it has changed; NULL if not recorded */
     struct kv_remote_row *wanted; /* the keys to fetch in the next round */

@@ -167,7 +167,8 @@ struct emitting {
     struct kv_remote *remote;
     struct table *changed;
     struct kv_unit unit;
-    bool is_last; /* no command runs after it */
+    bool is_last;      /* no command runs after it */
+    bool is_unchanged; /* the current key was only deleted while it was absent */
 };
 
 /* All changes are emitted before a database is flushed, so every changed space still belongs to a
@@ -193,8 +194,8 @@ emit_key(const struct emitting *emitting, struct bytes name, uint64_t space, str
         own.was_replaced = !emit_value(remote, writes, db, key, &entry,
                                        earlier.was_replaced ? NULL : emitting->changed);
     else
-        kv_attempt_add(remote->attempt, writes, db, KV_INTERNAL_INSTALL, KV_INSTALL_DELETE, &key,
-                       1);
+        kv_attempt_add(remote->attempt, writes, db, KV_INTERNAL_INSTALL, KV_INSTALL_DELETE,
+                       (const struct kv_arg[]){key, {key.data, 0}}, 1u + emitting->is_unchanged);
     bytes_unref(&row);
     own.bytes = writes->count - begin;
     if (is_repeated)
@@ -250,7 +251,7 @@ static void
 emit_dirty(struct kv_remote *remote, bool is_last)
 {
     struct table *dirty = remote->dirty;
-    const struct emitting emitting = {remote, dirty, remote->attempt->units.current, is_last};
+    struct emitting emitting = {remote, dirty, remote->attempt->units.current, is_last};
     struct table_cursor *cursor = dirty->ops->cursor_open(dirty, NULL, "", 0);
     struct bytes name, origin;
     struct kv_arg key;
@@ -258,7 +259,8 @@ emit_dirty(struct kv_remote *remote, bool is_last)
     _Static_assert(ROW_KEY + 1 < ROW_PAGE, "keys come before pages");
     while (!kv_remote_is_stopped(remote) && dirty->ops->cursor_next(cursor, &name, &origin) == 0) {
         if (kv_remote_split(name, &space, &key)) {
-            if (origin.count > 0)
+            emitting.is_unchanged = origin.count == KV_REMOTE_UNCHANGED_BYTES;
+            if (origin.count > 0 && !emitting.is_unchanged)
                 remote->attempt->origin = wire_load(origin.data, origin.count);
             if (!defer_key(remote, name))
                 emit_key(&emitting, name, space, key);
