@@ -256,7 +256,8 @@ write_file(struct backup *backup, struct root_access *root)
                                        .group_count = 1,
                                        .edition = backup->edition,
                                        .time_ms = backup->time_ms,
-                                       .registry = registry};
+                                       .registry = registry,
+                                       .log_edition = partition_root_edition(root->partitions).log};
     rc = backup_send(backup->sink, &state, cluster_id);
     state.registry->ops->close(state.registry);
     return rc;

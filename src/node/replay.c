@@ -101,6 +101,7 @@ save_partitions(const struct replay *replay, const char *dir, const char *path, 
     struct parts parts = {replay, {write_to_file}};
     struct backup_state state = {&ops, (void *[]){&parts}, 1,
                                  .registry = offline_registry(replay_replica(replay, 0))};
+    state.log_edition = replica_edition(replay_replica(replay, 0)).log;
     for (uint32_t i = 0; i < replay->count; i++) {
         const struct replica *replica = replay->parts[i].replica;
         if (replica_log_time_ms(replica) > state.time_ms)

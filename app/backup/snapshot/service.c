@@ -264,7 +264,8 @@ found_cluster(void *arg, const struct checkpoint_info *info, struct table *regis
                                  .edition = edition_unpack(info->edition).machine,
                                  .time_ms = info->time_ms,
                                  .registry = registry,
-                                 .original = info->cluster};
+                                 .original = info->cluster,
+                                 .log_edition = edition_unpack(info->edition).log};
     uint64_t now_ms = skein_wall_ns() / 1000000;
     if (founding->target->resets_clock && state.time_ms > now_ms)
         state.time_ms = now_ms;

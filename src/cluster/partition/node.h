@@ -175,6 +175,8 @@ void partition_on_all(int64_t (*fn)(void *arg), void *arg); /* on each shard in 
  */
 struct partition_shard *partition_host_shard(struct partition_host *host);
 struct partition_host *partition_shard_host(const struct partition_shard *shard);
+/* partition_root_edition - the root's edition, as far as this node has heard of it. */
+struct replica_edition partition_root_edition(const struct partition_shard *shard);
 
 /*
  * partition_shard_map - this shard's partition map, or NULL if it has none yet. Take a reference to

@@ -187,6 +187,9 @@ struct backup_state {
      * machine, named by its number. The tables are moved from there. */
     const char *tables_dir;
     const uint8_t *original; /* for backup_create: the backup's cluster id; may be NULL */
+    /* The log edition of the cluster that the state comes from, or 0. A restored service would
+     * otherwise apply its first commands by the rules of an older release. */
+    uint16_t log_edition;
 };
 /* backup_create - as backup_restore, from @state in place of restore->path. */
 int backup_create(const struct backup_restore *restore, const struct backup_state *state,

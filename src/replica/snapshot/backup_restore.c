@@ -518,6 +518,8 @@ describe_group(const struct backup_state *state, uint32_t group, const struct id
 {
     bool has_registry = group == 0 && state->registry;
     struct replica_edition edition = {has_registry ? REPLICA_EDITION_CONTROL : 1, state->edition};
+    if (state->log_edition > edition.log)
+        edition.log = state->log_edition;
     *out_info = (struct checkpoint_info){
         .snapshot = {.index = 1, .term = 1, .config = raft_config_of(identity->map.ids, 1)},
         .time_ms = state->time_ms,

@@ -125,6 +125,12 @@ wake_replicas_here(void *arg)
     return 0;
 }
 
+struct replica_edition
+partition_root_edition(const struct partition_shard *shard)
+{
+    return edition_unpack(atomic_load(&shard->host->root_edition));
+}
+
 /* Lets the partitions raise their editions up to the root's. Quiescent ones are woken for that. */
 static void
 note_root_edition(struct partition_host *host, struct replica_edition edition)
