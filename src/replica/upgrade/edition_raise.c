@@ -109,8 +109,9 @@ read_by(const struct replica *replica, const struct replica_peer *member)
     const struct replica_keys *keys = replica->host->keys.own;
     if (peer && peer->edition.log)
         return peer->edition;
-    /* A restored node must be manageable without its peers, and they have no state to keep. */
-    if (replica->config.count == 1 && !replica->host->options.is_partition &&
+    /* A restored or imported cluster must reach this release's rules without the peers that have
+     * not joined it, and they have no state to keep. */
+    if (members_find(replica, member->node) < 0 && !replica->host->options.is_partition &&
         cluster_id_is_restored(replica->host->identity.map.cluster) &&
         skein_now_ns() - replica->host->started_ns >= AWAIT_NS)
         return edition_known(replica->host);

@@ -11,6 +11,7 @@
 #include "replica/control.h"
 #include "replica/upgrade/edition_raise.h"
 #include "replica/control/internal.h"
+#include "replica/membership/cluster_id.h"
 #include "replica/reconfig/members.h"
 #include "replica/replica.h"
 #include "replica/request/request.h"
@@ -287,6 +288,21 @@ SCENARIO(names_wait_for_every_member)
         replica->change.status.state = REPLICA_CHANGE_RUNNING;
         EXPECT_IS(edition_bars_names(replica), heard < keys);
     }
+}
+
+REPLICA_SCENARIO(a_restored_cluster_waits_only_for_members_that_have_joined, 1)
+{
+    const uint64_t ids[] = {bootstrap_raft_id(1, 1), bootstrap_raft_id(3, 1),
+                            bootstrap_raft_id(2, 1)};
+    struct replica *replica = replica_at(EDITION(1, 1), EDITION(0, 0));
+    cluster_id_draw_copy(replica->host->identity.map.cluster, (uint8_t[CLUSTER_ID_BYTES]){0});
+    replica->host->started_ns = skein_now_ns();
+    replica->config = raft_config_of(ids, 2);
+    EXPECT(edition_bars_names(replica));
+    EXPECT(skein_sleep(skein_deadline_in(3 * SECOND_NS)) == 0);
+    EXPECT(!edition_bars_names(replica));
+    replica->config = raft_config_of(ids, 3);
+    EXPECT(edition_bars_names(replica));
 }
 
 /* Otherwise a founder that was lost before it said anything could never be removed. */
