@@ -359,6 +359,7 @@ kv_ask_or_assume(struct machine *machine, bool (*question)(struct machine *, str
      * the keyspace's caches. */
     struct machine *copy = mem_alloc(sizeof(*copy));
     *copy = *machine;
+    copy->keys.usage = NULL;
     cold->on_miss(table, NULL, TABLE_MISS_FAILS);
     bool answer = question(copy, batch) || copy->keys.failure == -SKEIN_EAGAIN;
     cold->on_miss(table, NULL, TABLE_MISS_BLOCKS);

@@ -466,6 +466,7 @@ dry_run_checks(void *context, struct table *view)
     const struct loading *loading = context;
     struct keyspace keys = loading->machine->keys;
     keys.table = view;
+    keys.usage = NULL;
     keys.scratch = mem_alloc(TABLE_KEY_BYTES_MAX);
     check_rows(&keys, &loading->deferred, &(struct keyspace_tally){0}, &(int){0});
     mem_free(keys.scratch);

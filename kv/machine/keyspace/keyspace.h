@@ -180,8 +180,10 @@ struct keyspace {
     uint64_t origin;                    /* the current batch's origin (KV_INTERNAL_ORIGIN), or 0 */
     /* The locks of transactions, during the current batch. May be NULL. */
     const struct txn_locks *locks;
-    struct keyspace_usage *usage; /* for eviction (evict.h); may be NULL */
-    struct kv_room *room;         /* the node's memory budget (trial.h); may be NULL */
+    /* For eviction (evict.h), or NULL. A copy of the keyspace must clear it, because a use of a key
+     * may reallocate it. */
+    struct keyspace_usage *usage;
+    struct kv_room *room; /* the node's memory budget (trial.h); may be NULL */
     /* The running command's working memory, and its limit. The limit is 0, meaning none, while the
      * log is applied. */
     uint64_t work_bytes, work_bytes_max;

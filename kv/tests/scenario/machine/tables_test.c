@@ -8,6 +8,7 @@
 
 #include "kv/machine/machine_internal.h"
 #include "kv/machine/dry_run.h"
+#include "kv/machine/evict.h"
 #include "table/cold.h"
 #include "tests/scenario/fixture/store.h"
 
@@ -380,6 +381,12 @@ ignore_misses(struct table *table, struct table_snapshot *snapshot, enum table_m
 {
 }
 
+static int
+relieve_nothing(struct table *table)
+{
+    return 0;
+}
+
 static size_t
 fetch_one_page(struct table_snapshot *snapshot)
 {
@@ -387,13 +394,14 @@ fetch_one_page(struct table_snapshot *snapshot)
     return 1;
 }
 
+static const struct table_cold_ops cold = {
+    .disk = {.is_cold = is_cold, .warm_from = warm_nothing, .relieve = relieve_nothing},
+    .on_miss = ignore_misses,
+    .fetch = fetch_one_page};
+
 /* A replica may begin to close whenever a dry run waits for the disk. */
 STORE_SCENARIO(check_closing_during_dry_run)
 {
-    static const struct table_cold_ops cold = {
-        .disk = {.is_cold = is_cold, .warm_from = warm_nothing},
-        .on_miss = ignore_misses,
-        .fetch = fetch_one_page};
     struct rig rig;
     open_filled(&rig, 1);
     spy.disk = &cold.disk;
@@ -404,5 +412,66 @@ STORE_SCENARIO(check_closing_during_dry_run)
     kv_dry_run(kv_machine_of(rig.machine), &(struct upcoming){UPCOMING_RESOLVE, &command.data, 1});
     EXPECT(calls.fetches == 1);
     bytes_unref(&command.data);
+    close_rig(&rig);
+}
+
+static struct wire_writer tape;
+static size_t tape_at;
+
+static int
+write_tape(struct replica_sink *sink, const void *data, size_t count)
+{
+    wire_put_raw(&tape, data, count);
+    return 0;
+}
+
+static int
+read_tape(struct replica_source *source, void *data, size_t count)
+{
+    skein_assert(count <= tape.count - tape_at);
+    memcpy(data, tape.data + tape_at, count);
+    tape_at += count;
+    return 0;
+}
+
+static bool
+reads_key(struct machine *machine, struct bytes batch)
+{
+    struct keyspace_entry entry = {0};
+    bool exists = kv_keyspace_get(&machine->keys, RIG_TEXT("k"), &entry);
+    kv_keyspace_entry_deinit(&entry);
+    return exists;
+}
+
+/* By LRU, the worth of a key that was never used falls with each use of another. */
+static uint64_t
+use_count(struct rig *rig)
+{
+    const struct keyspace_item unused = {.hash = kv_keyspace_hash(RIG_TEXT("k")) + 1};
+    return UINT32_MAX - (kv_usage_worth(rig->keys, &unused) >> 32);
+}
+
+/* A use may reallocate the record of uses, so a copy of the keyspace must not share it. */
+STORE_SCENARIO(check_cold_copies_record_no_use)
+{
+    struct rig rig;
+    uint64_t counts[2];
+    rig_open(&rig);
+    RIG_CALL(&rig, "SET k 1 EX 1000");
+    EXPECT(kv_machine_ops.snapshot_save(rig.machine, &(struct replica_sink){write_tape}) == 0);
+    watch(&rig);
+    spy.disk = &cold.disk;
+    for (int i = 0; i < 2; i++) {
+        calls.is_cold = i;
+        tape_at = 0;
+        kv_usage_track(rig.keys, KV_EVICT_NONE);
+        kv_usage_track(rig.keys, KV_EVICT_ALLKEYS_LRU);
+        EXPECT(kv_machine_ops.snapshot_load(rig.machine, &(struct replica_source){read_tape}) == 0);
+        counts[i] = use_count(&rig);
+    }
+    EXPECT(calls.fetches > 0 && counts[1] == counts[0]);
+    EXPECT(kv_ask_or_assume(kv_machine_of(rig.machine), reads_key, (struct bytes){0}));
+    EXPECT(use_count(&rig) == counts[1]);
+    wire_writer_deinit(&tape);
     close_rig(&rig);
 }
