@@ -14,7 +14,6 @@
 #include <cmocka.h>
 
 #include "base/units.h"
-#include "replica/edition.h"
 #include "replica/snapshot/backup.h"
 #include "replica/snapshot/state_stream.h"
 #include "node/service.h"
@@ -472,8 +471,6 @@ gives_no_part_for_the_whole(struct site *site)
     struct checkpoint_info info;
     struct backup_restore restore = {"a.backup", "b", "skein", 1};
     CHECK(&check, backup_restore(&restore, &info, &(uint32_t){0}, site->why) == 0);
-    /* A member that is down would otherwise keep the restored cluster from undoing commands. */
-    CHECK(&check, edition_unpack(info.edition).log == REPLICA_EDITION_LOG);
     CHECK(&check, open_site(site, ALONE "--data b") == -SKEIN_EFORMAT);
     site->extras.merge_value = add_values;
     must_open(site, ALONE "--data b");

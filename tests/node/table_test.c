@@ -13,6 +13,7 @@
 #include <cmocka.h>
 
 #include "base/units.h"
+#include "replica/edition.h"
 #include "replica/snapshot/backup.h"
 #include "skein/core.h"
 #include "skein/node.h"
@@ -180,6 +181,8 @@ live(struct site *site, const char *store)
     if ((rc = backup_restore(&restore, &info, &(uint32_t){0}, site->why)) < 0 ||
         (rc = open_site(site, store, "--data b")) < 0)
         return rc;
+    /* The restored cluster must undo a failing command from its first entry on. */
+    CHECK(&check, edition_unpack(info.edition).log == REPLICA_EDITION_LOG);
     await_all_rows(site, 1);
     skein_node_close(site->node);
     return 0;

@@ -317,12 +317,8 @@ static void
 commit_slowly(struct txn_coordinator *self, struct txn_call *calls, uint32_t count,
               uint64_t deadline_ns)
 {
-    struct txn_request request;
-    EXPECT(txn_request_decode(calls->call.command, &request));
     uint64_t due_ns = skein_deadline_in(slow.answer_ms * MS_NS);
-    bool is_renewal = request.op == TXN_LOCK && request.step == 0;
-    if (skein_sleep(due_ns < deadline_ns ? due_ns : deadline_ns) == 0 && due_ns < deadline_ns &&
-        !is_renewal) {
+    if (skein_sleep(due_ns < deadline_ns ? due_ns : deadline_ns) == 0 && due_ns < deadline_ns) {
         call_all(self, calls, count, deadline_ns);
         return;
     }
@@ -337,7 +333,8 @@ REPLICA_SCENARIO(slow_commits_are_awaited, 1)
     coordinator = (struct txn_coordinator){commit_slowly, .has_live_leader = has_leader};
     slow = (struct slow_end){2000};
     requests[0] = '\0';
-    EXPECT(txn_run(&txn, write_two, NULL) == 0 && strcmp(requests, " L1X5 L2X5 C1 C2 C2!") == 0);
+    EXPECT(txn_run(&txn, write_two, NULL) == 0);
+    EXPECT(strcmp(requests, " L1X5 L2X5 L1 L2 C1 C2 C2!") == 0); /* the locks may have lapsed */
     txn = (struct txn){&coordinator, skein_deadline_in(SECOND_NS)};
     EXPECT(txn_run(&txn, write_two, NULL) == -SKEIN_ETIMEDOUT && txn.conflict_count == 0);
     EXPECT(!txn_is_silent(&coordinator, 1) && !txn_is_silent(&coordinator, 2));
