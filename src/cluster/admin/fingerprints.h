@@ -3,6 +3,7 @@
 #define ADMIN_FINGERPRINTS_H
 
 #include <jansson.h>
+#include <stdint.h>
 
 struct table;
 

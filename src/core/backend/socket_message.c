@@ -92,7 +92,7 @@ is_broadcast(const struct skein_addr *addr)
     memcpy(&to.sin_addr, addr->ip + 12, 4);
     if (to.sin_addr.s_addr == INADDR_BROADCAST)
         return true;
-    int fd = socket(AF_INET, SOCK_DGRAM | SOCK_CLOEXEC, 0);
+    int fd = descriptor_socket(AF_INET, SOCK_DGRAM, false);
     if (fd < 0)
         return false;
     bool is_refused = connect(fd, (struct sockaddr *)&to, sizeof(to)) < 0 && errno == EACCES;

@@ -21,7 +21,7 @@
 #define KEPT_BUFFER_BYTES_MAX ((size_t)64 << 10)
 
 /* Sessions store these bytes. */
-static const uint8_t marker[8] = "\376feed\347\261\001";
+static const uint8_t marker[] = {0xfe, 'f', 'e', 'e', 'd', 0xe7, 0xb1, 1};
 #define PLACE_BYTES (4 + 4 + FEED_POSITION_BYTES + sizeof marker)
 
 /* ---- during a command ---- */

@@ -18,7 +18,8 @@
 #include "table/api.h"
 
 /* Sessions store these bytes and the numbers of the causes. */
-static const uint8_t marker[16] = "\377skein\0undone\351\267\001";
+static const uint8_t marker[] = {0xff, 's', 'k', 'e', 'i', 'n',  0,    'u',
+                                 'n',  'd', 'o', 'n', 'e', 0xe9, 0xb7, 1};
 #define HEAD_BYTES (sizeof marker + 1)
 
 bool

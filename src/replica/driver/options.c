@@ -15,18 +15,18 @@
 
 int
 replica_parse_segment(const struct skein_option *option, const char *text, void *field,
-                      char out_why[256])
+                      char out_why[SKEIN_WHY_BYTES_MAX])
 {
     int rc = skein_option_bytes(option, text, field, out_why);
     if (rc < 0 || *(uint64_t *)field % 4096 == 0)
         return rc;
-    snprintf(out_why, 256, "a multiple of 4K");
+    snprintf(out_why, SKEIN_WHY_BYTES_MAX, "a multiple of 4K");
     return -SKEIN_EINVALID;
 }
 
 int
 replica_parse_priority(const struct skein_option *row, const char *text, void *field,
-                       char out_why[256])
+                       char out_why[SKEIN_WHY_BYTES_MAX])
 {
     uint32_t *rank = field;
     int rc = skein_option_number(row, text, field, out_why);
@@ -37,13 +37,13 @@ replica_parse_priority(const struct skein_option *row, const char *text, void *f
 
 int
 replica_parse_transport(const struct skein_option *row, const char *text, void *field,
-                        char out_why[256])
+                        char out_why[SKEIN_WHY_BYTES_MAX])
 {
     bool tls = strcmp(text, "tls") == 0;
     *(enum skein_peer_transport *)field = tls ? SKEIN_PEER_TLS : SKEIN_PEER_QUIC;
     if (tls || strcmp(text, "quic") == 0)
         return 0;
-    snprintf(out_why, 256, "one of quic, tls");
+    snprintf(out_why, SKEIN_WHY_BYTES_MAX, "one of quic, tls");
     return -SKEIN_EINVALID;
 }
 
@@ -85,7 +85,8 @@ replica_update(struct replica *replica, const struct replica_options *options)
 }
 
 static int
-parse_peers(const struct skein_option *option, const char *text, void *field, char out_why[256])
+parse_peers(const struct skein_option *option, const char *text, void *field,
+            char out_why[SKEIN_WHY_BYTES_MAX])
 {
     struct replica_peers peers;
     *(const char **)field = text;
@@ -93,14 +94,15 @@ parse_peers(const struct skein_option *option, const char *text, void *field, ch
 }
 
 static int
-parse_place(const struct skein_option *option, const char *text, void *field, char out_why[256])
+parse_place(const struct skein_option *option, const char *text, void *field,
+            char out_why[SKEIN_WHY_BYTES_MAX])
 {
     struct replica_peer place = {0};
     char reason[128];
     *(const char **)field = text;
     if (replica_place_parse(text, &place, reason) == 0)
         return 0;
-    snprintf(out_why, 256, "an address or host name, and a port");
+    snprintf(out_why, SKEIN_WHY_BYTES_MAX, "an address or host name, and a port");
     return -SKEIN_EINVALID;
 }
 
