@@ -4,6 +4,7 @@
 #include <string.h>
 #include <sys/mman.h>
 
+#include "base/amount.h"
 #include "base/mem.h"
 #include "base/options.h"
 #include "base/surplus.h"
@@ -18,9 +19,10 @@
 #define STACK_POOL_MAGIC OBJECT_MAGIC(OBJECT_stack_pool)
 #define FREE_COUNT_MAX_DEFAULT 1024
 #define FREE_COUNT_TRIMMED 64
-#define SURPLUS_COUNT_MAX 65536
-/* Releasing this many stacks takes about a millisecond. */
-#define SWEPT_COUNT_MAX 512
+/* Releasing this many stacks takes about a millisecond. A sweep releases more only if so many are
+ * free that returning them would otherwise take minutes. */
+#define SWEPT_COUNT_MIN 512
+#define SWEPT_SHARE 256
 /*
  * stack_trim does not release this many bytes below its frame address, because its own frame and
  * its call of madvise still use them.
@@ -52,7 +54,7 @@ skein_stack_pool_open_with(const struct skein_stack_pool_options *options)
         pool->options.free_count_max = FREE_COUNT_MAX_DEFAULT;
     stack_budget_init(&pool->budget, pool->options.free_count_max);
     if (options->free_count_max == 0)
-        pool->budget.surplus_count_max = SURPLUS_COUNT_MAX;
+        pool->budget.surplus_count_max = SIZE_MAX;
     for (int i = 0; i < SKEIN_STACK_CLASS_COUNT; i++) {
         pool->classes[i].class = (enum skein_stack_class)i;
         list_init(&pool->classes[i].free);
@@ -225,7 +227,8 @@ bool
 stack_pool_sweep(struct skein_stack_pool *pool)
 {
     struct stack_class_state *state = &pool->classes[SKEIN_STACK_SMALL];
-    release_oldest(state, SWEPT_COUNT_MAX, pool->budget.free_count_max);
+    size_t count = amount_max(SWEPT_COUNT_MIN, state->free_count / SWEPT_SHARE);
+    release_oldest(state, count, pool->budget.free_count_max);
     return state->free_count > pool->budget.free_count_max;
 }
 
