@@ -132,6 +132,11 @@ bool skein_json_next(struct skein_json_value outer, struct skein_json_value *ite
  * string.bytes. Half a surrogate pair becomes U+FFFD. **Returns** the length. */
 size_t skein_json_unquote(struct skein_json_value string, char *out_text);
 
+/* skein_json_decode_base64 - read what skein_json_base64 writes, given the string's @text, with or
+ * without padding. @out_data must hold @bytes * 3 / 4.
+ * **Returns** the length; -SKEIN_EINVALID if the text is malformed. */
+int64_t skein_json_decode_base64(const char *text, size_t bytes, void *out_data) SKEIN_MUST_CHECK;
+
 /* skein_json_compact - copy @value, without white space between its tokens and without a NUL, to
  * @out_text, which must hold value.bytes. **Returns** the length. */
 size_t skein_json_compact(struct skein_json_value value, char *out_text);

@@ -256,59 +256,35 @@ inline std::string unquote(skein_json_value in)
     return std::string(in.text[0] == '"' ? unquote(in, buffer) : "");
 }
 
-// The value of each character as one of `digits`, or -1.
-constexpr std::array<int8_t, 256> digit_values(std::string_view digits)
+inline bool parse_hex(std::string_view text, std::vector<std::byte> &out_bytes)
 {
-    std::array<int8_t, 256> values{};
-    for (size_t c = 0; c < values.size(); c++)
-        values[c] = -1;
-    for (size_t i = 0; i < digits.size(); i++)
-        values[static_cast<unsigned char>(digits[i])] = static_cast<int8_t>(i);
-    return values;
-}
-
-// Reads digits of Width bits, four of which make whole bytes.
-template <size_t Width>
-bool parse_digits(std::string_view text, const std::array<int8_t, 256> &values,
-                  std::vector<std::byte> &out_bytes)
-{
-    out_bytes.resize(text.size() * Width / 8);
+    static constexpr auto values = [] {
+        std::array<int8_t, 256> table{};
+        for (size_t c = 0; c < table.size(); c++)
+            table[c] = static_cast<int8_t>(
+                std::string_view("0123456789abcdef").find(static_cast<char>(c)));
+        return table;
+    }();
+    out_bytes.resize(text.size() / 2);
     std::byte *out = out_bytes.data();
     int all = 0; // negative after any other character
-    auto digit = [&](size_t index) {
-        const int8_t value = values[static_cast<unsigned char>(text[index])];
-        all |= value;
-        return static_cast<uint32_t>(value);
-    };
-    for (; text.size() >= 4; text.remove_prefix(4)) {
-        uint32_t bits = digit(0) << 3 * Width | digit(1) << 2 * Width | digit(2) << Width | digit(3);
-        if constexpr (Width == 6)
-            *out++ = static_cast<std::byte>(bits >> 16);
-        *out++ = static_cast<std::byte>(bits >> 8);
-        *out++ = static_cast<std::byte>(bits);
+    for (; text.size() >= 2; text.remove_prefix(2)) {
+        const int8_t high = values[static_cast<unsigned char>(text[0])];
+        const int8_t low = values[static_cast<unsigned char>(text[1])];
+        all |= high | low;
+        *out++ = static_cast<std::byte>(high * 16 + low);
     }
-    uint32_t bits = 0;
-    size_t bit_count = 0;
-    for (size_t i = 0; i < text.size(); i++) {
-        bits = bits << Width | digit(i);
-        bit_count += Width;
-        if (bit_count >= 8) {
-            bit_count -= 8;
-            *out++ = static_cast<std::byte>(bits >> bit_count);
-        }
-    }
-    return all >= 0 && bit_count < Width;
+    return all >= 0 && text.empty();
 }
 
 // Reads base64, or the form \x00ff that PostgreSQL gives to a bytea in JSON.
 inline bool parse_bytes(std::string_view text, std::vector<std::byte> &out_bytes)
 {
-    static constexpr auto hex = digit_values("0123456789abcdef");
-    static constexpr auto base64 =
-        digit_values("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/");
     if (text.substr(0, 2) == "\\x")
-        return parse_digits<4>(text.substr(2), hex, out_bytes);
-    return parse_digits<6>(text.substr(0, text.find_last_not_of('=') + 1), base64, out_bytes);
+        return parse_hex(text.substr(2), out_bytes);
+    text = text.substr(0, text.find_last_not_of('=') + 1);
+    out_bytes.resize(text.size() * 3 / 4);
+    return skein_json_decode_base64(text.data(), text.size(), out_bytes.data()) >= 0;
 }
 
 // A server breaks its base64 into lines, and always pads it. Text without the padding is the raw

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Goal: base64, UTF-8, escapes and URLs agree with their RFCs, and refuse malformed text. */
+#include <ctype.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -7,6 +8,7 @@
 #include <cmocka.h>
 
 #include "base/assert.h"
+#include "base/prng.h"
 #include "base/text/base64.h"
 #include "base/text/escape.h"
 #include "base/text/host_port.h"
@@ -26,6 +28,35 @@ base64(void **state)
         assert_int_equal(base64_decode(text, strcspn(text, "="), bytes, sizeof(bytes)), i);
         assert_int_equal(strncmp(bytes, "foobar", i), 0);
         assert_int_equal(base64_decode(malformed[i], strlen(malformed[i]), bytes, 6), -1);
+    }
+}
+
+/* Long texts take the vector path, which must agree with the groups converted one at a time. */
+static void
+long_base64(void **state)
+{
+    uint8_t data[100], bytes[sizeof(data)];
+    char text[BASE64_TEXT_BYTES(sizeof(data))], expected[sizeof(text)] = "";
+    struct prng prng;
+    prng_init(&prng, 1);
+    for (size_t count = 0; count <= sizeof(data); count++) {
+        prng_fill(&prng, data, count);
+        for (size_t at = 0; at < count; at += 3)
+            base64_encode(data + at, count - at < 3 ? count - at : 3, expected + at / 3 * 4);
+        size_t length = base64_encode(data, count, text);
+        assert_string_equal(text, expected);
+        assert_int_equal(base64_decode(text, length, bytes, count), count);
+        assert_memory_equal(bytes, data, count);
+    }
+    for (size_t at = 0; at < 64; at++) {
+        for (int c = 0; c < 256; c++) {
+            memset(text, 'Q', 68);
+            text[at] = (char)c;
+            bool is_digit = (c < 128 && isalnum(c)) || c == '+' || c == '/';
+            assert_int_equal(base64_decode(text, 68, bytes, sizeof(bytes)), is_digit ? 51 : -1);
+            base64_encode(bytes, 51, expected);
+            assert_true(!is_digit || memcmp(expected, text, 68) == 0);
+        }
     }
 }
 
@@ -151,8 +182,8 @@ hosts_and_ports(void **state)
 int
 main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(base64), cmocka_unit_test(utf8),
-                                       cmocka_unit_test(escapes), cmocka_unit_test(urls),
-                                       cmocka_unit_test(hosts_and_ports)};
+    const struct CMUnitTest tests[] = {cmocka_unit_test(base64), cmocka_unit_test(long_base64),
+                                       cmocka_unit_test(utf8),   cmocka_unit_test(escapes),
+                                       cmocka_unit_test(urls),   cmocka_unit_test(hosts_and_ports)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -8,6 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/text/base64.h"
 #include "base/text/hex.h"
 #include "base/text/plain.h"
 #include "base/mem.h"
@@ -159,6 +160,13 @@ skein_json_next(struct skein_json_value outer, struct skein_json_value *item)
     skein_assert(at < end); /* the outer closing bracket is still to come */
     *item = (struct skein_json_value){begin, (size_t)(at - begin)};
     return true;
+}
+
+int64_t
+skein_json_decode_base64(const char *text, size_t bytes, void *out_data)
+{
+    ssize_t count = base64_decode(text, bytes, out_data, SIZE_MAX);
+    return count < 0 ? -SKEIN_EINVALID : count;
 }
 
 size_t
