@@ -11,11 +11,16 @@
 #include "base/have.h"
 #include "core/backend/descriptor.h"
 #include "core/backend/io_plain.h"
+#include "core/backend/under_valgrind.h"
 
 #if HAVE_PWRITEV2 && defined(STATX_TYPE) && __has_include(<linux/magic.h>)
 #define HAVE_DSYNC_FLAG 1
 #include <linux/magic.h>
+#include <sys/syscall.h>
 #include <sys/vfs.h>
+#if __has_include(<linux/openat2.h>)
+#include <linux/openat2.h>
+#endif
 #endif
 
 #define DIRECT_ALIGN_BYTES 4096u
@@ -84,11 +89,28 @@ stat_local_file(int fd, struct statx *out_file)
            is_on_ext4_or_xfs(fd, out_file);
 }
 
+/* RESOLVE_CACHED makes the kernel fail instead of reading a directory or asking a server. */
+static bool
+stat_local_path(const char *path, struct statx *out_file)
+{
+#if defined(RESOLVE_CACHED) && defined(SYS_openat2)
+    struct open_how how = {.flags = O_PATH | O_CLOEXEC, .resolve = RESOLVE_CACHED};
+    int fd =
+        RUNNING_ON_VALGRIND ? -1 : (int)syscall(SYS_openat2, AT_FDCWD, path, &how, sizeof(how));
+    bool is_found = stat_local_file(fd, out_file);
+    if (fd >= 0)
+        close(fd);
+    return is_found;
+#else
+    return false;
+#endif
+}
+
 bool
 storage_stat_cached(struct backend_op *op)
 {
     struct statx file;
-    if (op->path || !stat_local_file(op->handle, &file))
+    if (op->path ? !stat_local_path(op->path, &file) : !stat_local_file(op->handle, &file))
         return false;
     op->stat->size_bytes = file.stx_size;
     op->stat->is_directory = S_ISDIR(file.stx_mode);

@@ -11,6 +11,13 @@
  * thread. */
 int file_version_read(int handle, struct storage_version *out_version) SKEIN_MUST_CHECK;
 
+/* file_version_of - the same for the file at @path. Its version is known only while the kernel has
+ * the path in its cache. */
+int file_version_of(const char *path, struct storage_version *out_version) SKEIN_MUST_CHECK;
+/* file_version_has_settled - whether @version is known, and any further change would give the file
+ * another. */
+bool file_version_has_settled(const struct storage_version *version);
+
 /* file_read_buffered - like skein_file_pread for a file that was opened without SKEIN_FILE_DIRECT.
  * It need not suspend if the data is cached. */
 ssize_t file_read_buffered(int handle, void *data, size_t count, uint64_t offset) SKEIN_MUST_CHECK;

@@ -22,6 +22,9 @@
 /* The most I/O vector elements in one transfer, which is the kernel's limit (UIO_MAXIOV). */
 #define IOV_COUNT_MAX 1024
 
+/* The longest tick of a file system's clock, unless it counts whole seconds. */
+#define TICK_NS_MAX (50 * MS_NS)
+
 /*
  * A cancelled fiber starts no file operation, but an operation that has started runs to completion.
  */
@@ -228,15 +231,36 @@ skein_file_stat(const char *path, struct skein_stat *out_stat)
     return rc;
 }
 
-int
-file_version_read(int handle, struct storage_version *out_version)
+static int
+read_version(int handle, const char *path, struct storage_version *out_version)
 {
     *out_version = (struct storage_version){0};
     struct backend_op op = {.kind = BACKEND_STAT,
                             .handle = handle,
+                            .path = path,
                             .flags = STORAGE_VERSION,
                             .stat = &out_version->stat};
     return (int)file_op(&op);
+}
+
+int
+file_version_read(int handle, struct storage_version *out_version)
+{
+    return read_version(handle, NULL, out_version);
+}
+
+int
+file_version_of(const char *path, struct storage_version *out_version)
+{
+    return read_version(0, path, out_version);
+}
+
+/* The clock of a file system moves in ticks, which on some are whole seconds. */
+bool
+file_version_has_settled(const struct storage_version *version)
+{
+    uint64_t tick_ns = version->changed_ns % SECOND_NS == 0 ? 2 * SECOND_NS : TICK_NS_MAX;
+    return version->inode != 0 && version->changed_ns + tick_ns < skein_wall_ns();
 }
 
 ssize_t

@@ -19,7 +19,8 @@
 
 /* Less than this is copied, which takes fewer system calls than sendfile. */
 #define DIRECT_BYTES_MIN ((uint64_t)32 << 10)
-#define TICK_NS_MAX (50 * MS_NS)
+/* The checksum of a shorter file is computed as quickly as it is looked up. */
+#define REMEMBERED_BYTES_MIN ((uint64_t)4 << 10)
 
 struct file {
     const char *path;
@@ -135,16 +136,6 @@ send_range(struct skein_http_exchange *x, struct file *file, int handle, uint64_
     return rc < 0 ? rc : skein_http_end(x, "", 0, SKEIN_NEVER);
 }
 
-/* Whether any further change would give the file another version. The clock of a file system moves
- * in ticks, which on some are whole seconds. */
-static bool
-has_settled(const struct storage_version *version)
-{
-    uint64_t tick_ns = version->changed_ns % SECOND_NS == 0 ? 2 * SECOND_NS : TICK_NS_MAX;
-    return version->changed_ns + tick_ns < skein_wall_ns();
-}
-
-/* A short file is read for each request anyway, so its checksum is not remembered. */
 static int
 find_checksum(struct skein_http_exchange *x, struct file *file, int handle, uint32_t *out_checksum)
 {
@@ -153,10 +144,11 @@ find_checksum(struct skein_http_exchange *x, struct file *file, int handle, uint
         HTTP_FACT_CHECKSUM,
         file->sent_path,
         {version->device, version->inode, version->changed_ns, version->stat.size_bytes}};
-    bool remembers = x->front && version->inode != 0 && file->stat.size_bytes >= DIRECT_BYTES_MIN;
+    bool remembers =
+        x->front && version->inode != 0 && file->stat.size_bytes >= REMEMBERED_BYTES_MIN;
     if (remembers && http_facts_find(&x->front->file_facts, &key, out_checksum))
         return 0;
-    remembers = remembers && has_settled(version);
+    remembers = remembers && file_version_has_settled(version);
     size_t bytes = http_min(file->stat.size_bytes, HTTP_PIECE_BYTES);
     int rc = read_piece(x, file, handle, 0, bytes);
     if (rc < 0)
@@ -273,12 +265,12 @@ is_current(const struct skein_stat *copy, const struct skein_stat *source)
            copy->modified_ns == source->modified_ns / SECOND_NS * SECOND_NS;
 }
 
-/* Returns the handle of a usable copy, whose size then replaces that of @file. */
+/* Returns the handle of a usable copy, and then describes it in @file. The source is not opened. */
 static int
 open_copy(struct skein_http_exchange *x, struct file *file, const char *suffix,
           enum http_copies copies)
 {
-    struct storage_version version;
+    struct storage_version version, source;
     const struct skein_stat *stat = &version.stat;
     if (copies == HTTP_COPIES_VERIFIED && strcmp(suffix, ".gz") != 0)
         return -ENOENT;
@@ -290,9 +282,11 @@ open_copy(struct skein_http_exchange *x, struct file *file, const char *suffix,
     if (handle < 0)
         return handle;
     if (file_version_read(handle, &version) == 0 && !stat->is_directory && stat->size_bytes > 0 &&
-        is_current(stat, &file->stat) &&
+        file_version_of(file->path, &source) == 0 && !source.stat.is_directory &&
+        is_current(stat, &source.stat) &&
         (copies == HTTP_COPIES_TRUSTED ||
-         http_copy_is_exact(x, file->path, &file->stat, handle, stat))) {
+         http_copy_is_exact(x, file->path, &source.stat, handle, stat))) {
+        file->stat = source.stat;
         file->stat.size_bytes = stat->size_bytes;
         file->sent_path = path;
         file->sent = version;
@@ -344,17 +338,16 @@ vary_by_encoding(struct skein_http_exchange *x)
 /* Returns the handle of the file, -EISDIR or another error. It opens first, because the attributes
  * of an open file are at hand, and are those of the content that is sent. */
 static int
-open_source(struct file *file, bool *out_exists)
+open_source(struct file *file)
 {
     int handle = skein_file_open(file->path, SKEIN_FILE_RDONLY, 0);
-    /* What cannot be opened may still be a directory, or have a compressed copy. */
+    /* What cannot be opened may still be a directory. */
     int rc = handle >= 0         ? file_version_read(handle, &file->sent)
              : handle == -ENOENT ? handle
                                  : skein_file_stat(file->path, &file->sent.stat);
     file->stat = file->sent.stat;
     if (rc == 0 && file->stat.is_directory)
         rc = -EISDIR;
-    *out_exists = rc == 0;
     if (rc < 0 && handle >= 0)
         skein_close(handle);
     return rc < 0 ? rc : handle;
@@ -365,16 +358,9 @@ http_file_send(struct skein_http_exchange *x, const char *path,
                const struct skein_http_send_file_options *options, enum http_copies copies)
 {
     struct file file = {.path = path, .sent_path = path};
-    bool exists;
-    int handle = open_source(&file, &exists);
-    const struct storage_version source = file.sent;
-    int copy =
-        exists && copies != HTTP_COPIES_NONE ? open_precompressed(x, &file, copies) : -ENOENT;
-    if (copy >= 0) {
-        if (handle >= 0)
-            file_close_read(handle, &source);
-        handle = copy;
-    }
+    int handle = copies != HTTP_COPIES_NONE ? open_precompressed(x, &file, copies) : -ENOENT;
+    if (handle < 0)
+        handle = open_source(&file);
     if (handle < 0)
         return handle;
     if (copies != HTTP_COPIES_NONE)

@@ -50,6 +50,8 @@ struct tls_credentials {
     uint8_t raw_key_secret[DIGEST_BYTES]; /* see tls_lasting_secret */
     struct tls_input *inputs; /* a copy for each source, so that a reload can keep some of them */
     size_t input_count;
+    /* A hash of the files' versions when they were last found to hold `inputs`, or 0. */
+    _Atomic uint64_t confirmed_stamp;
     struct tls_period *authority_periods, crl_period;
     size_t authority_count;
     uint64_t expiry_wall_ns;
@@ -105,7 +107,7 @@ int tls_session_fail(struct tls_session *session, enum skein_tls_failure failure
 /* tls_credentials_load - read and parse the context's sources. *@out is NULL if the files are the
  * same as those of @current, which may be NULL. After an error it may still be set, to credentials
  * with the usable half of the changes. Suspends. */
-int tls_credentials_load(const struct skein_tls *tls, const struct tls_credentials *current,
+int tls_credentials_load(const struct skein_tls *tls, struct tls_credentials *current,
                          struct tls_credentials **out, struct skein_tls_error *error);
 /* tls_credentials_from_key - NULL if memory ran out. */
 struct tls_credentials *tls_credentials_from_key(const struct skein_key *key);

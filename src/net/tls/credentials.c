@@ -2,9 +2,11 @@
 /* Reading certificates, keys and authorities into one generation of credentials. */
 #include <string.h>
 
+#include "base/hash/table.h"
 #include "base/mem.h"
 #include "base/units.h"
 #include "net/identity/key_der.h"
+#include "core/io/file.h"
 #include "core/sched/sanitizer.h"
 #include "net/tls/context.h"
 #include "net/tls/steady.h"
@@ -270,21 +272,45 @@ read_sources(const struct skein_tls *tls, struct tls_input *inputs, size_t begin
     return rc;
 }
 
+/* Returns a hash of the files' versions, or 0 if a file could change without changing the hash. */
+static uint64_t
+stamp_sources(const struct skein_tls *tls)
+{
+    uint64_t stamp = 1;
+    for (size_t i = 0; i < tls->source_count; i++) {
+        struct storage_version version;
+        if (!tls->sources[i].path)
+            continue;
+        if (file_version_of(tls->sources[i].path, &version) < 0 ||
+            !file_version_has_settled(&version))
+            return 0;
+        const uint64_t parts[] = {version.device, version.inode, version.changed_ns};
+        stamp = hash_bytes(stamp, parts, sizeof(parts));
+    }
+    return stamp;
+}
+
 int
-tls_credentials_load(const struct skein_tls *tls, const struct tls_credentials *current,
+tls_credentials_load(const struct skein_tls *tls, struct tls_credentials *current,
                      struct tls_credentials **out, struct skein_tls_error *error)
 {
+    /* The stamp is taken before the files are read, so a change in between shows next time. */
+    uint64_t stamp = current ? stamp_sources(tls) : 0;
+    *out = NULL;
+    if (stamp != 0 && stamp == current->confirmed_stamp)
+        return 0;
     /* Read everything first: no GnuTLS object is then held across a suspension. */
     struct tls_input *inputs = mem_zalloc(tls->source_count * sizeof(*inputs));
     int trust_rc = read_sources(tls, inputs, 0, TLS_SOURCE_CHAINS, error);
     int own_rc = read_sources(tls, inputs, TLS_SOURCE_CHAINS, tls->source_count,
                               trust_rc < 0 ? NULL : error);
     int rc = trust_rc < 0 ? trust_rc : own_rc;
-    *out = NULL;
     if (current) {
         int rebuilt = rebuild(tls, current, trust_rc < 0 ? NULL : inputs,
                               own_rc < 0 ? NULL : inputs, out, rc < 0 ? NULL : error);
         rc = rc < 0 ? rc : rebuilt;
+        if (rc == 0 && !*out)
+            current->confirmed_stamp = stamp;
     } else if (rc == 0) {
         rc = build(tls, NULL, inputs, inputs, out, error);
     }

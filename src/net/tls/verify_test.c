@@ -1,9 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Goal: every check on a peer refuses what it should and says that it was the one. */
 #include <errno.h>
+#include <fcntl.h>
 #include <gnutls/x509.h>
 #include <string.h>
+#include <sys/stat.h>
 
+#include "base/units.h"
 #include "tests/support/net_fixture.h"
 #include "tests/support/tls_fixture.h"
 #include "tests/support/tls_pair.h"
@@ -351,7 +354,14 @@ reload(void *check)
     skein_stream_identity(pair.ends[CLIENT], &identity);
     CHECK(check, !memcmp(identity.key, next.pin.bytes, sizeof(identity.key)));
 
+    /* Files that have rested are no longer read, but a rewrite shows even with the old time. */
+    struct stat before;
+    CHECK(check, skein_sleep(skein_deadline_in(60 * MS_NS)) == 0 && stat(paths[3], &before) == 0);
+    CHECK(check, skein_tls_reload(tls, &error) == 0 && skein_tls_reload(tls, &error) == 0);
     tls_fixture_write_file(directory, "crl.pem", crls[1]);
+    CHECK(check,
+          !utimensat(AT_FDCWD, paths[3], (struct timespec[]){before.st_atim, before.st_mtim}, 0));
+    CHECK(check, skein_sleep(skein_deadline_in(60 * MS_NS)) == 0);
     CHECK(check, skein_tls_reload(tls, &error) == 1);
     CHECK(check, fails(&pair, SERVER, SKEIN_TLS_UNTRUSTED, "revoked"));
     tls_pair_close(&pair);
