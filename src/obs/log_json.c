@@ -101,20 +101,48 @@ name_bytes(const char *at, const char *end)
     return next < end && *next == '=' ? (size_t)(next - at) : 0;
 }
 
-/* Copies a word, or with @is_value all up to the next field, which keeps unquoted spaces. */
+/* Whether the text that is being copied ends before @at. A value keeps its unquoted spaces. */
+static bool
+ends_before(const struct rewriter *r, const char *at, bool is_value)
+{
+    return at == r->end || (*at == ' ' && (!is_value || name_bytes(at + 1, r->end) > 0));
+}
+
+/* Most texts need no escape, and are copied in one pass. Returns false for any other. */
+static bool
+copy_plain(struct rewriter *r, bool is_value)
+{
+    bool is_quoted = r->at < r->end && *r->at == '"';
+    const char *at = r->at + is_quoted;
+    char *out = r->out + r->out_bytes;
+    if (r->out_bytes + (size_t)(r->end - at) + 2 > LOG_JSON_BYTES)
+        return false;
+    *out++ = '"';
+    while (at < r->end && plain_byte((uint8_t)*at, PLAIN_ASCII) && (is_quoted || *at != ' '))
+        *out++ = *at++;
+    *out++ = '"';
+    if (is_quoted && (at == r->end || *at++ != '"'))
+        return false;
+    if (!ends_before(r, at, is_value))
+        return false;
+    r->at = at + (at < r->end);
+    r->out_bytes = (size_t)(out - r->out);
+    return true;
+}
+
+/* Copies a word, or with @is_value all up to the next field. */
 static void
 copy_text(struct rewriter *r, bool is_value)
 {
+    if (copy_plain(r, is_value))
+        return;
     char text[WORD_BYTES_MAX];
     size_t count = 0;
     bool is_quoted = false;
     while (r->at < r->end) {
-        const char *at = r->at;
-        while (at + 1 < r->end && (uint8_t)*at > '"' && *at != '\\')
-            text[count++] = *at++;
-        r->at = at;
+        bool ends = !is_quoted && ends_before(r, r->at, is_value);
         char byte = *r->at++;
-        if (!is_quoted && byte == ' ' && (!is_value || name_bytes(r->at, r->end) > 0))
+        if (ends)
             break;
         if (byte == '"')
             is_quoted = !is_quoted;
@@ -137,16 +165,18 @@ log_json(const char *line, size_t line_bytes, char out[LOG_JSON_BYTES])
         copy_text(&r, false);
     }
     put(&r, ",\"fields\":{");
-    for (const char *comma = ""; r.at < r.end; comma = ",") {
+    for (bool is_first = true; r.at < r.end; is_first = false) {
         size_t count = name_bytes(r.at, r.end);
-        put(&r, comma);
+        if (!is_first)
+            put(&r, ",");
+        put(&r, "\"");
         if (count > 0) {
-            put_string(&r, r.at, count);
+            put_bytes(&r, r.at, count);
             r.at += count + 1;
         } else {
-            put(&r, "\"text\"");
+            put(&r, "text");
         }
-        put(&r, ":");
+        put(&r, "\":");
         copy_text(&r, true);
     }
     put(&r, "}}\n");
