@@ -3,7 +3,7 @@
 #include <stdlib.h>
 
 #include "bench/echo.h"
-#include "core/backend/uring.h"
+#include "core/backend/uring/uring.h"
 #include "skein/fiber.h"
 #include "skein/file.h"
 #include "skein/shard.h"

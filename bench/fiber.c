@@ -21,7 +21,7 @@
 #include "base/assert.h"
 #include "bench/series.h"
 #include "core/stack/context.h"
-#include "core/backend/uring.h"
+#include "core/backend/uring/uring.h"
 #include "skein/fiber.h"
 
 #define REPEATS SERIES_REPEATS

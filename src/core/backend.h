@@ -81,7 +81,7 @@ enum backend_op_kind {
      */
     BACKEND_RELEASE,
     BACKEND_SPLICE, /* source, bytes, passage -> bytes sent to handle; see backend_passage */
-    /* Socket ops that never wait. Real backends run them in core/backend/socket_call.h. */
+    /* Socket ops that never wait. Real backends run them in core/backend/socket/socket_call.h. */
     BACKEND_SET_OPTIONS,   /* handle, options */
     BACKEND_GET_OPTION,    /* handle, options[0].name -> options[0].value */
     BACKEND_PEER,          /* handle -> addr */

@@ -8,17 +8,17 @@ core_shards = files('smp/call.c', 'smp/call_post.c', 'smp/call_serve.c', 'smp/ma
   'mem/slice.c', 'mem/slice_chain.c', 'smp/slice_travel.c')
 
 # Backends and files.
-backend_sources = files('backend/descriptor.c', 'backend/io_storage.c', 'backend/send_cached.c', 'backend/kqueue.c', 'backend/io_backend.c', 'backend/io_helper.c', 'backend/io_plain.c', 'backend/io_plain_file.c', 'backend/io_plain_more.c',
+backend_sources = files('backend/descriptor.c', 'backend/io_storage.c', 'backend/send_cached.c', 'backend/ready/kqueue.c', 'backend/io_backend.c', 'backend/io_helper.c', 'backend/io_plain.c', 'backend/io_plain_file.c', 'backend/io_plain_more.c',
   'io/io_file_map.c', 'io/io_file_reader.c', 'io/io_file_send.c', 'io/io_file_stream.c',
   features.get('HAVE_INOTIFY') == 1 ? 'io/io_file_watch.c' : 'io/io_file_poll.c',
   'io/io_file_tree.c', 'io/piece.c', 'backend/helper_queue.c', 'io/io_file_whole.c', 'io/io_file_writer.c', 'io/poll_set.c',
-  'backend/io_ready.c', 'backend/io_ready_try.c', 'backend/poll.c', 'backend/quiet.c', 'backend/thread.c', 'io/echo.c', 'io/io_socket_splice.c', 'backend/splice.c', 'backend/socket_call.c', 'backend/socket_message.c', 'backend/socket_option.c')
+  'backend/ready/io_ready.c', 'backend/ready/io_ready_try.c', 'backend/ready/poll.c', 'backend/quiet.c', 'backend/thread.c', 'io/echo.c', 'io/io_socket_splice.c', 'backend/splice.c', 'backend/socket/socket_call.c', 'backend/socket/socket_message.c', 'backend/socket/socket_option.c')
 if liburing.found()
-  backend_sources += files('backend/uring.c', 'backend/uring_buffers.c', 'backend/uring_gather.c',
-    'backend/uring_prepare.c', 'backend/uring_stream.c')
+  backend_sources += files('backend/uring/uring.c', 'backend/uring/uring_buffers.c', 'backend/uring/uring_gather.c',
+    'backend/uring/uring_prepare.c', 'backend/uring/uring_stream.c')
 endif
 if features.get('HAVE_EPOLL') == 1
-  backend_sources += files('backend/epoll.c')
+  backend_sources += files('backend/ready/epoll.c')
 endif
 # valgrind is told where stacks are, when its header is there.
 core_args = cc.has_header('valgrind/valgrind.h') ? ['-DSKEIN_VALGRIND=1'] : []
@@ -55,7 +55,7 @@ core = declare_dependency(link_with: core_lib, include_directories: inc,
 if build_tests
   core_tests_shards = ['smp/call', 'smp/runtime', 'smp/mailbox', 'smp/placement', 'smp/poll_budget',
     'mem/heap', 'mem/slice']
-  core_tests_sched = liburing.found() ? ['backend/uring_gather', 'backend/uring_prepare', 'backend/splice'] : []
+  core_tests_sched = liburing.found() ? ['backend/uring/uring_gather', 'backend/uring/uring_prepare', 'backend/splice'] : []
   core_tests_sched += ['backend/io_helper', 'io/io_file_stream', 'sched/group', 'sched/group_queues', 'sched/group_shards', 'sched/io_class', 'smp/metrics_gather', 'process/process', 'process/shutdown', 'shard/guest', 'sched/watch']
   core_tests_threads = ['sync/future_shards', 'sched/group_queues', 'sched/group_shards', 'mem/heap', 'fiber/fiber', 'sched/timer']
   foreach t : core_tests_shards + core_tests_sched + core_tests_fibers

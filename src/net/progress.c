@@ -5,8 +5,8 @@
 
 #include "base/amount.h"
 #include "base/units.h"
-#include "core/backend/socket_health.h"
-#include "core/backend/socket_unacked.h"
+#include "core/backend/socket/socket_health.h"
+#include "core/backend/socket/socket_unacked.h"
 #include "skein/shard.h"
 
 /* The peer's machine counts as gone only if at least this many TCP retransmissions or probes are

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include <errno.h>
 
-#include "core/backend/socket_call.h"
-#include "core/backend/socket_unacked.h"
+#include "core/backend/socket/socket_call.h"
+#include "core/backend/socket/socket_unacked.h"
 #include "sim/world/net/net_internal.h"
 
 /* Whether the option belongs to a protocol of this socket. */

@@ -10,11 +10,11 @@
 #include "base/options.h"
 #include "base/usage.h"
 #include "core/backend/descriptor.h"
-#include "core/backend/epoll.h"
-#include "core/backend/kqueue.h"
-#include "core/backend/poll.h"
+#include "core/backend/ready/epoll.h"
+#include "core/backend/ready/kqueue.h"
+#include "core/backend/ready/poll.h"
 #include "core/backend/under_valgrind.h"
-#include "core/backend/uring.h"
+#include "core/backend/uring/uring.h"
 
 #define HELPER_COUNT_DEFAULT 2
 #define CLOSED_MARKER 0x636c6f73u

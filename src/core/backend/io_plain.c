@@ -15,7 +15,7 @@
 #include "base/have.h"
 #include "core/backend/descriptor.h"
 #include "core/backend/io_storage.h"
-#include "core/backend/socket_call.h"
+#include "core/backend/socket/socket_call.h"
 
 static const uint8_t v4_mapped[12] = {[10] = 0xff, [11] = 0xff};
 

@@ -11,10 +11,10 @@
 /*
  * Ops implemented as plain system calls, which all the real backends share.
  *
- *   plain_at_once  calls that never wait (lock, shutdown and core/backend/socket_call.h); they run
- *                  on the shard's thread
- *   plain_..._now  socket calls that return -EAGAIN instead of waiting; on the shard's thread
- *   plain_run      file calls, which may block for any time; on a helper thread
+ *   plain_at_once  calls that never wait (lock, shutdown and core/backend/socket/socket_call.h);
+ * they run on the shard's thread plain_..._now  socket calls that return -EAGAIN instead of
+ * waiting; on the shard's thread plain_run      file calls, which may block for any time; on a
+ * helper thread
  *
  * The results are those of an op: a count, a handle or 0, or else -errno. An interrupted call is
  * retried.
@@ -39,7 +39,7 @@ void plain_from_sockaddr(const union plain_sockaddr *from, struct skein_addr *ou
 /*
  * plain_open_socket - create a stream socket. A TCP socket gets TCP_NODELAY, which accepted
  * connections inherit from their listener. To connect, use socket_connecting
- * (core/backend/socket_call.h).
+ * (core/backend/socket/socket_call.h).
  */
 int plain_open_socket(int family, bool nonblocking) SKEIN_MUST_CHECK;
 /* plain_open_flags - convert an op's SKEIN_FILE_... flags to those of open(2). */

@@ -5,7 +5,7 @@
 #include "base/mem.h"
 #include "base/usage.h"
 #include "base/units.h"
-#include "core/backend/socket_linger.h"
+#include "core/backend/socket/socket_linger.h"
 #include "core/backoff.h"
 #include "core/io/await.h"
 #include "core/io/file.h"

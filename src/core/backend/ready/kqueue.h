@@ -6,7 +6,7 @@
 
 /*
  * The kqueue backend, for macOS and the BSDs. Like epoll, it watches sockets edge-triggered until
- * they are closed, and gives files to helper threads. See core/backend/io_ready.h.
+ * they are closed, and gives files to helper threads. See core/backend/ready/io_ready.h.
  */
 
 /* kqueue_open - like epoll_open. */

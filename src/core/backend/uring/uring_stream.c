@@ -10,7 +10,7 @@
 #include <unistd.h>
 
 #include "base/mem.h"
-#include "core/backend/uring_internal.h"
+#include "core/backend/uring/uring_internal.h"
 #include "skein/error.h"
 
 /* A stream stops receiving once this many bytes are unread, and resumes when its queue is empty. */

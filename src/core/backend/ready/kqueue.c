@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "core/backend/kqueue.h"
+#include "core/backend/ready/kqueue.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -9,7 +9,7 @@
 
 #include "base/have.h"
 #include "base/mem.h"
-#include "core/backend/io_ready.h"
+#include "core/backend/ready/io_ready.h"
 #include "skein/shard.h"
 
 #if HAVE_KQUEUE

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "core/backend/uring.h"
+#include "core/backend/uring/uring.h"
 
 #include <errno.h>
 #include <poll.h>
@@ -12,7 +12,7 @@
 #include "core/fiber/fiber.h"
 #include "core/backend/descriptor.h"
 #include "core/backend/io_storage.h"
-#include "core/backend/uring_internal.h"
+#include "core/backend/uring/uring_internal.h"
 #include "core/sched/internal.h"
 #include "skein/error.h"
 #include "skein/file.h"

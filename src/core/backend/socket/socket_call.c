@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "base/have.h"
 #include "core/backend/descriptor.h"
-#include "core/backend/socket_call.h"
+#include "core/backend/socket/socket_call.h"
 
 #include <errno.h>
 #include <netinet/tcp.h>

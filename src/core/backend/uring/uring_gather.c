@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include <sys/prctl.h>
 
-#include "core/backend/uring_internal.h"
+#include "core/backend/uring/uring_internal.h"
 #include "skein/backend.h"
 
 /* A stream counts as busy if it received something in the last window of this length. */

@@ -6,8 +6,8 @@
 
 #include "core/backend/io_plain.h"
 #include "core/backend/io_storage.h"
-#include "core/backend/socket_call.h"
-#include "core/backend/uring_internal.h"
+#include "core/backend/socket/socket_call.h"
+#include "core/backend/uring/uring_internal.h"
 #include "skein/error.h"
 
 /* The most bytes that the kernel transfers in one call. It also fits an entry's 32-bit length. */

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "core/backend/poll.h"
+#include "core/backend/ready/poll.h"
 
 #include <errno.h>
 #include <poll.h>
@@ -11,7 +11,7 @@
 
 #include "base/have.h"
 #include "base/mem.h"
-#include "core/backend/io_ready.h"
+#include "core/backend/ready/io_ready.h"
 #include "skein/shard.h"
 
 struct poll_backend {

@@ -7,7 +7,7 @@
 
 #include "base/have.h"
 #include "core/backend/descriptor.h"
-#include "core/backend/socket_call.h"
+#include "core/backend/socket/socket_call.h"
 
 #if HAVE_ERROR_QUEUE
 #include <linux/errqueue.h>

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "core/backend/io_ready.h"
+#include "core/backend/ready/io_ready.h"
 
 #include <errno.h>
 #include <poll.h>
@@ -9,7 +9,7 @@
 #include "base/have.h"
 #include "base/mem.h"
 #include "core/backend/io_plain.h"
-#include "core/backend/io_ready_try.h"
+#include "core/backend/ready/io_ready_try.h"
 #include "core/backend/io_storage.h"
 #include "core/fiber/fiber.h"
 #include "skein/error.h"

@@ -2,7 +2,7 @@
 #ifndef CORE_IO_READY_TRY_H
 #define CORE_IO_READY_TRY_H
 
-#include "core/backend/io_ready.h"
+#include "core/backend/ready/io_ready.h"
 
 /* The state of one op in a readiness-based backend, and the functions that attempt it once. */
 

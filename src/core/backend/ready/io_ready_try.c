@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "core/backend/io_ready_try.h"
+#include "core/backend/ready/io_ready_try.h"
 
 #include <errno.h>
 #include <fcntl.h>
 #include <unistd.h>
 
 #include "core/backend/io_plain.h"
-#include "core/backend/socket_call.h"
+#include "core/backend/socket/socket_call.h"
 
 bool
 ready_waits(enum backend_op_kind kind)

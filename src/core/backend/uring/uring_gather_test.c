@@ -9,8 +9,8 @@
 #include <cmocka.h>
 
 #include "base/units.h"
-#include "core/backend/uring.h"
-#include "core/backend/uring_internal.h"
+#include "core/backend/uring/uring.h"
+#include "core/backend/uring/uring_internal.h"
 #include "skein/backend.h"
 #include "skein/shard.h"
 

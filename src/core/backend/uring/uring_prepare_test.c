@@ -12,7 +12,7 @@
 
 #include <cmocka.h>
 
-#include "core/backend/uring_internal.h"
+#include "core/backend/uring/uring_internal.h"
 
 static void
 an_unasked_cancellation_is_retried(void **state)

@@ -3,7 +3,7 @@
 #include <string.h>
 #include <sys/mman.h>
 
-#include "core/backend/uring_internal.h"
+#include "core/backend/uring/uring_internal.h"
 
 #define BUFFER_COUNT_FIRST 64u
 #define GROUP 0

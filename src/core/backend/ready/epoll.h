@@ -7,7 +7,7 @@
 /*
  * The epoll backend, for systems that refuse io_uring. Sockets are watched edge-triggered from
  * their first wait until they are closed, and file operations go to helper threads. See
- * core/backend/io_ready.h.
+ * core/backend/ready/io_ready.h.
  */
 
 /*

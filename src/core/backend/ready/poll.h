@@ -7,7 +7,7 @@
 /*
  * The poll backend needs only poll(2), but scans all the awaited descriptors on every turn. It
  * suits a handful of connections, and helps to find out whether a bug lies in the epoll backend or
- * in a higher layer. See core/backend/io_ready.h.
+ * in a higher layer. See core/backend/ready/io_ready.h.
  */
 
 /* poll_open - as epoll_open. */

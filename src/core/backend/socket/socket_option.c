@@ -11,10 +11,10 @@
 
 #include "base/have.h"
 #include "core/backend/descriptor.h"
-#include "core/backend/socket_call.h"
-#include "core/backend/socket_health.h"
-#include "core/backend/socket_linger.h"
-#include "core/backend/socket_unacked.h"
+#include "core/backend/socket/socket_call.h"
+#include "core/backend/socket/socket_health.h"
+#include "core/backend/socket/socket_linger.h"
+#include "core/backend/socket/socket_unacked.h"
 
 /* An option that this system lacks fails with -EOPNOTSUPP. */
 #define ABSENT (-1)
