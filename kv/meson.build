@@ -63,8 +63,8 @@ kv_folders = {
     'watch'],
 }
 if not have_redis # caller.c needs the client even if the library leaves it out
-  kv_folders += {'../src/db/redis': ['call', 'commands', 'link', 'node', 'open', 'reply', 'scripts',
-    'session', 'wait', 'wire']}
+  kv_folders += {'../src/db/redis': ['call', 'commands', 'fan_out', 'link', 'node', 'open', 'reply',
+    'role', 'scripts', 'session', 'wait', 'wire']}
 endif
 kv_sources = []
 foreach folder, stems : kv_folders

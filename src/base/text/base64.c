@@ -161,7 +161,9 @@ base64_decode(const char *text, size_t length, void *out_data, size_t capacity)
         bytes[done++] = (uint8_t)group;
     }
     if (at < length) {
-        uint32_t group = take_group(memcpy((char[]){'A', 'A', 'A', 'A'}, text + at, length - at));
+        char last[] = "AAAA";
+        memcpy(last, text + at, length - at);
+        uint32_t group = take_group(last);
         all |= group;
         for (int shift = 16; done < count; shift -= 8)
             bytes[done++] = (uint8_t)(group >> shift);
