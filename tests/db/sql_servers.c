@@ -454,6 +454,101 @@ batch_inherits_nothing_from_a_query(void)
     disconnect_db(db);
 }
 
+/* A prepared statement would keep the time at which the server has parsed the string. */
+static void
+the_present_does_not_freeze(void)
+{
+    if (kind != SKEIN_DB_POSTGRES)
+        return;
+    struct skein_db *db = connect_db();
+    struct skein_db_row row;
+    run_sql(db, "CREATE TABLE moments (at timestamptz)");
+    for (int i = 1; i <= 3; i++) {
+        run_sql(db, "INSERT INTO moments VALUES (clock_timestamp())");
+        EQUAL(number(db, "SELECT count(*) FROM moments WHERE at <= 'Now'"), i);
+        EQUAL(skein_db_get(db, "SELECT count(*) FROM moments WHERE at BETWEEN $1 AND 'now'",
+                           PARAMS(skein_db_text("2020-01-01 00:00:00+00")), &row, patient()),
+              1);
+        EQUAL(row.values[0].integer, i);
+    }
+    run_sql(db, "DROP TABLE moments");
+    disconnect_db(db);
+}
+
+enum { LOADED_COUNT = 3000 };
+static struct skein_db_step loaded[LOADED_COUNT];
+static struct skein_db_value loaded_values[LOADED_COUNT][2];
+
+static int
+load_rows(struct skein_db *db, const char *sql, size_t count, size_t odd, struct skein_db_value id,
+          struct skein_db_value n)
+{
+    for (size_t i = 0; i < count; i++) {
+        loaded_values[i][0] = i == odd ? id : skein_db_int((int64_t)i);
+        loaded_values[i][1] = i == odd ? n : skein_db_int(1);
+        loaded[i] = (struct skein_db_step){sql, loaded_values[i], 2};
+    }
+    return skein_db_batch(db, loaded, count, NULL, NULL, patient());
+}
+
+static int64_t
+status_of(struct skein_db *db, const char *name)
+{
+    struct skein_db_row row;
+    EQUAL(skein_db_get(db, text("SHOW STATUS LIKE '%s'", name), NULL, 0, &row, patient()), 1);
+    return strtoll(row.values[1].data, NULL, 10);
+}
+
+/* In each of these, a statement with several rows acts otherwise than its rows would singly. */
+static void
+merged_rows_act_like_single_ones(void)
+{
+    static const char sql[] = "INSERT INTO loaded VALUES ($1, $2)";
+    static const char trigger[] = "CREATE TRIGGER noted AFTER INSERT ON loaded FOR EACH ROW "
+                                  "INSERT INTO notes VALUES (NEW.id)";
+    const struct skein_db_value one = skein_db_int(1), null = skein_db_null();
+    if (kind != SKEIN_DB_MYSQL || is_oracle) /* which refuses such a trigger */
+        return;
+    struct skein_db *db = connect_db(), *other = connect_db();
+    run_sql(db, "CREATE TABLE loaded (id INT PRIMARY KEY, n INT NOT NULL) ENGINE = InnoDB;"
+                "CREATE TABLE notes (id INT) ENGINE = MyISAM;"
+                "SET unique_checks = 0, foreign_key_checks = 0");
+    EQUAL(load_rows(db, sql, LOADED_COUNT, 1500, one, one), -SKEIN_EEXIST);
+    EQUAL(number(db, "SELECT count(*) FROM loaded"), 0);
+
+    /* The first connection has not seen the trigger yet. */
+    run_sql(db, "SET unique_checks = 1, foreign_key_checks = 1");
+    OK(load_rows(db, sql, 30, 1, one, one));
+    struct skein_db *admin = connect_admin(setting.port);
+    run_sql(admin, text("DELETE FROM loaded; %s", trigger));
+    disconnect_db(admin);
+    EQUAL(load_rows(db, sql, 30, 17, skein_db_int(17), null), -SKEIN_EREFUSED);
+    run_sql(other, "DELETE FROM notes");
+    EQUAL(load_rows(other, sql, 30, 17, skein_db_int(17), null), -SKEIN_EREFUSED);
+    MUST(loaded[16].row_count == 1 && loaded[17].row_count == 0);
+    EQUAL(number(db, "SELECT count(*) FROM loaded"), 0);
+    EQUAL(number(db, "SELECT count(*) FROM notes"), 17);
+    run_sql(db, "DROP TABLE loaded, notes");
+    disconnect_db(other);
+    disconnect_db(db);
+}
+
+static void
+few_merged_statements_are_kept(void)
+{
+    if (kind != SKEIN_DB_MYSQL)
+        return;
+    struct skein_db *db = fresh_table();
+    for (int i = 0; i < 6; i++) {
+        const char *sql = text("INSERT INTO t VALUES ($1 + %d, $2)", i * LOADED_COUNT);
+        OK(load_rows(db, sql, 2000, 1, skein_db_int(1), skein_db_int(1)));
+    }
+    EQUAL(number(db, "SELECT count(*) FROM t"), 12000);
+    int64_t closed_count = status_of(db, "Com_stmt_close");
+    MUST(closed_count >= 6 && status_of(db, "Com_insert") < 20);
+    disconnect_db(db);
+}
+
 /* ANALYZE makes the server parse a statement again, although no type has changed. */
 static void
 frequent_query_runs_once_after_analyze(void)
@@ -506,6 +601,9 @@ test_servers(void)
         CASE(reals_are_rounded_once),
         CASE(large_row_can_be_the_next_parameter),
         CASE(batch_inherits_nothing_from_a_query),
+        CASE(the_present_does_not_freeze),
+        CASE(merged_rows_act_like_single_ones),
+        CASE(few_merged_statements_are_kept),
         CASE(frequent_query_follows_its_types),
         CASE(frequent_query_runs_once_after_analyze),
     };

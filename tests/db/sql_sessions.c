@@ -145,10 +145,12 @@ a_trigger_leaves_nothing_behind(void)
     EQUAL(skein_db_pool_query(pool, is_clean, NULL, 0, NULL, NULL, NULL, patient()), 1);
     struct skein_db *db = acquire();
     if (kind == SKEIN_DB_POSTGRES)
-        run_sql(db, "CREATE FUNCTION choose() RETURNS void LANGUAGE plpgsql AS 'BEGIN SET "
-                    "app.tenant = 1; END'; CREATE FUNCTION mark() RETURNS trigger LANGUAGE plpgsql "
-                    "AS 'BEGIN PERFORM choose(); RETURN NEW; END'; CREATE TRIGGER mark BEFORE "
-                    "INSERT ON t FOR EACH ROW EXECUTE FUNCTION mark()");
+        run_sql(db,
+                "CREATE OR REPLACE FUNCTION choose() RETURNS void LANGUAGE plpgsql AS 'BEGIN SET "
+                "app.tenant = 1; END'; CREATE OR REPLACE FUNCTION mark() RETURNS trigger LANGUAGE "
+                "plpgsql "
+                "AS 'BEGIN PERFORM choose(); RETURN NEW; END'; CREATE TRIGGER mark BEFORE "
+                "INSERT ON t FOR EACH ROW EXECUTE FUNCTION mark()");
     release(db);
     for (int i = 0; i < 2; i++) {
         EQUAL(skein_db_pool_query(pool, "INSERT INTO t VALUES ($1, 0)", PARAMS(skein_db_int(i)),
@@ -161,6 +163,18 @@ a_trigger_leaves_nothing_behind(void)
     EQUAL(stats().pool.connect_count, 1);
     skein_db_pool_close(pool);
     disconnect_db(fresh_table());
+}
+
+static void
+an_unreadable_catalog_hides_no_trigger(void)
+{
+    if (kind != SKEIN_DB_POSTGRES || pooled)
+        return;
+    struct skein_db *admin = connect_admin(setting.port);
+    run_sql(admin, "REVOKE SELECT ON pg_rewrite FROM PUBLIC");
+    a_trigger_leaves_nothing_behind();
+    run_sql(admin, "GRANT SELECT ON pg_rewrite TO PUBLIC");
+    disconnect_db(admin);
 }
 
 static void
@@ -492,6 +506,7 @@ test_sessions(void)
     static const struct test_case cases[] = {
         CASE(nothing_reaches_the_next_holder),
         CASE(a_trigger_leaves_nothing_behind),
+        CASE(an_unreadable_catalog_hides_no_trigger),
         CASE(a_reset_keeps_the_collation),
         CASE(nothing_reaches_another_client_of_a_pooler),
         CASE(queries_follow_their_columns),

@@ -369,9 +369,7 @@ unprepare(struct skein_db *db, struct db_statement *base)
         CALL(mariadb_of(db), mysql_stmt_close, &failed, statement->stmt);
     else if (statement->stmt)
         mysql_stmt_close(statement->stmt);
-    for (size_t i = 0; i < BASE_COUNT_OF(statement->merged); i++)
-        if (statement->merged[i])
-            db_statement_free(db, statement->merged[i]);
+    db_mysql_forget_merged(mariadb_of(db), statement);
     mem_free(statement->numbers);
     mem_free(statement->shapes);
 }
@@ -423,17 +421,18 @@ start(struct skein_db *db, struct db_statement *base, const struct skein_db_valu
 {
     struct mariadb *my = mariadb_of(db);
     struct mariadb_statement *statement = statement_of(base);
+    const char *sql = base->sql + statement->lead_bytes;
     int rc = check_packet(my, db_mysql_execute_bytes(statement, params));
     if (rc == 0 && my->is_oracle && base->param_count && db_mysql_note_shapes(statement, params))
         rc = prepare_again(db, statement);
     if (rc == 0)
-        rc = begin_statement(my, base->sql);
+        rc = begin_statement(my, sql);
     if (rc < 0)
         return rc;
-    note_session_change(db, base->sql);
+    note_session_change(db, sql);
     my->write = NULL;
     rc = statement->is_text ? run_own(my, base->sql) : execute(my, base, params);
-    return rc < 0 ? end_statement(my, base->sql, rc) : 0;
+    return rc < 0 ? end_statement(my, sql, rc) : 0;
 }
 
 /* A stored procedure's results are read as one sequence of rows. */
@@ -462,7 +461,8 @@ fetch(struct skein_db *db)
 {
     const struct mariadb_statement *statement = statement_of(db->running);
     int rc = statement->is_text ? 0 : fetch_row(mariadb_of(db), statement->stmt);
-    return rc > 0 ? rc : end_statement(mariadb_of(db), statement->base.sql, rc);
+    return rc > 0 ? rc
+                  : end_statement(mariadb_of(db), statement->base.sql + statement->lead_bytes, rc);
 }
 
 /* The server drops the prepared statements too. */

@@ -26,6 +26,8 @@ struct mariadb_column {
 };
 
 #define MARIADB_IDENTITY_BYTES 400
+#define MARIADB_MODE_BYTES 512
+#define MARIADB_MERGED_COUNT 4
 
 struct mariadb {
     struct skein_db base;
@@ -37,10 +39,19 @@ struct mariadb {
     bool has_init_connect;
     bool is_translated; /* its messages are not in English by default */
     bool locks_tables;  /* a LOCK TABLES may be in force */
-    /* What merge.c has learned about sql_mode, until a statement may have changed that. */
+    /* What merge.c has learned about the session, until a statement may have changed that. */
     struct mariadb_mode {
-        bool is_known, is_strict, hides_ids;
+        bool is_known, allows_merging, hides_ids;
+        uint64_t learned_count;
+        char sql_mode[MARIADB_MODE_BYTES];
     } mode;
+    char table[4 * 64 + 1]; /* the name of the table that merge.c has checked last */
+    /* Statements with several rows, most recently used first. Each can take megabytes in the
+     * server, so the connection keeps only a few. */
+    struct mariadb_merged {
+        const struct mariadb_statement *single; /* NULL if the slot is free */
+        struct db_statement *statement;
+    } merged[MARIADB_MERGED_COUNT];
     /* The driver has begun a transaction around the running statement. */
     bool is_wrapped;
     /*
@@ -73,8 +84,13 @@ struct mariadb_statement {
     uint8_t *shapes;   /* on Oracle's MySQL, those of the parameters so far (shapes.c); or NULL */
     uint32_t *numbers; /* for each ? that the server sees, the index of its parameter */
     size_t placeholder_count;
-    /* For an INSERT, the same with several rows (merge.c), most recently used first; or NULL. */
-    struct db_statement *merged[2];
+    size_t lead_bytes; /* of a SET STATEMENT that the driver has put before the text */
+    /* For an INSERT, what merge.c has found. It holds until that time or the next `learned_count`.
+     */
+    struct mariadb_triggers {
+        bool exist;
+        uint64_t until_ns, learned_count;
+    } triggers;
 };
 
 static inline struct mariadb *
@@ -108,6 +124,8 @@ void db_mysql_clear_tls_errors(void);
 /* merge.c */
 int db_mysql_begin_batch(struct skein_db *db, struct db_batch *batch);
 int db_mysql_run_steps(struct skein_db *db, struct db_batch *batch);
+/* db_mysql_forget_merged - free the statements with several rows that were made from @single. */
+void db_mysql_forget_merged(struct mariadb *my, const struct mariadb_statement *single);
 
 /* shapes.c */
 /* db_mysql_note_shapes - record the shapes of @params. **Returns** whether the server may have

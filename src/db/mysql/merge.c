@@ -3,20 +3,31 @@
  * Sends a batch's run of one plain INSERT as a statement with many rows. The server stops at the
  * first row that fails, so nothing runs after a failed step, as it would in a pipeline. Each row of
  * such a statement counts 1.
+ *
+ * Rows are merged only where the result is that of single statements. That takes a strict mode,
+ * unique_checks, and a table of InnoDB without triggers.
  */
+#include <ctype.h>
+#include <stdio.h>
+
 #include "base/surplus.h"
+#include "base/units.h"
 #include "db/mysql/internal.h"
+#include "skein/shard.h"
 
 /* A shorter run does not repay the questions about its table, and preparing the statement. */
 #define ROW_COUNT_MIN 8
 #define ROW_COUNT_MAX 1024
 #define PARAM_COUNT_MAX 8192
 #define PACKET_BYTES_MAX ((size_t)1 << 20)
+/* Asking for triggers is slow in the server, so the answer is trusted for this long. */
+#define TRIGGERS_NS SECOND_NS
 
 /* The parts of INSERT INTO table (columns) VALUES (row). */
 struct insert {
     struct mariadb_statement *statement;
-    const char *table, *table_end, *row, *row_end;
+    const char *into, *table, *table_end, *row, *row_end;
+    const char *schema_end; /* NULL unless the table's name is qualified */
 };
 
 static struct mariadb_statement *
@@ -42,8 +53,10 @@ parse_insert(struct skein_db *db, const char *sql, struct insert *insert)
     const char *at = db_text_skip(db, sql);
     if (!db_text_is_among(at, "INSERT") || !db_text_is_among(at = db_text_next(db, at), "INTO"))
         return false;
+    insert->into = at;
     insert->table = at = db_text_next(db, at);
-    if (*db_text_next(db, at) == '.')
+    insert->schema_end = *db_text_next(db, at) == '.' ? at + db_text_token(db, at) : NULL;
+    if (insert->schema_end)
         at = db_text_next(db, db_text_next(db, at));
     insert->table_end = at + db_text_token(db, at);
     at = db_text_next(db, at);
@@ -58,23 +71,53 @@ parse_insert(struct skein_db *db, const char *sql, struct insert *insert)
     return !*at || (*at == ';' && !*db_text_next(db, at));
 }
 
+/* Asks a question that the server may refuse, which leaves the answer unknown. */
+static int
+ask(struct mariadb *my, struct wire_writer *sql, db_mysql_row_fn *on_row, void *arg)
+{
+    my->write = NULL;
+    int rc = db_mysql_run(my, (const char *)sql->data, sql->count, on_row, arg);
+    wire_writer_deinit(sql);
+    if (rc == -SKEIN_EREFUSED && !my->base.broken && my->base.driver->in_transaction(&my->base))
+        rc = my->base.error.code = 0;
+    return rc;
+}
+
+static void
+put_text(struct wire_writer *out, const char *text)
+{
+    wire_put_raw(out, text, strlen(text));
+}
+
 struct findings {
-    struct mariadb_mode *mode;
+    struct mariadb *my;
     bool is_innodb, counts_ids;
 };
+
+static void
+learn_mode(struct mariadb_mode *mode, const char *sql_mode, const char *unique_checks)
+{
+    mode->is_known = true;
+    mode->learned_count++;
+    /* Without unique_checks, MariaDB loads an empty table in a way that reports a duplicate only at
+     * the commit, or that silently undoes the whole transaction. */
+    mode->allows_merging = strstr(sql_mode, "STRICT_") && strcmp(unique_checks, "1") == 0 &&
+                           strlen(sql_mode) < sizeof(mode->sql_mode);
+    /* This mode hides AUTO_INCREMENT, but not the engine. */
+    mode->hides_ids = strstr(sql_mode, "NO_FIELD_OPTIONS") != NULL;
+    snprintf(mode->sql_mode, sizeof(mode->sql_mode), "%s", sql_mode);
+}
 
 static void
 take_finding(void *arg, MYSQL_ROW row, unsigned count)
 {
     struct findings *findings = arg;
-    if (count == 2 && row[1]) {
+    if (count == 2 && row[0] && row[1]) {
         findings->is_innodb = strstr(row[1], "\n) ENGINE=InnoDB") != NULL;
         findings->counts_ids = strstr(row[1], "AUTO_INCREMENT") != NULL;
-    } else if (count == 1 && row[0]) {
-        findings->mode->is_known = true;
-        findings->mode->is_strict = strstr(row[0], "STRICT_") != NULL;
-        /* This mode hides AUTO_INCREMENT, but not the engine. */
-        findings->mode->hides_ids = strstr(row[0], "NO_FIELD_OPTIONS") != NULL;
+        snprintf(findings->my->table, sizeof(findings->my->table), "%s", row[0]);
+    } else if (count == 3 && row[0] && row[1]) {
+        learn_mode(&findings->my->mode, row[0], row[1]);
     }
 }
 
@@ -85,21 +128,57 @@ static int
 check_table(struct mariadb *my, const char *lead, const struct insert *insert,
             struct db_batch *batch)
 {
-    const char *questions =
-        my->mode.is_known ? "SHOW CREATE TABLE " : "SELECT @@sql_mode; SHOW CREATE TABLE ";
-    struct findings findings = {&my->mode};
+    struct findings findings = {my};
     struct wire_writer sql = {0};
-    wire_put_raw(&sql, lead, strlen(lead));
-    wire_put_raw(&sql, questions, strlen(questions));
+    put_text(&sql, lead);
+    /* The number of columns tells the two answers apart. */
+    if (!my->mode.is_known)
+        put_text(&sql, "SELECT @@sql_mode, @@unique_checks + 0, 0; ");
+    put_text(&sql, "SHOW CREATE TABLE ");
     wire_put_raw(&sql, insert->table, (size_t)(insert->table_end - insert->table));
-    my->write = NULL;
-    int rc = db_mysql_run(my, (const char *)sql.data, sql.count, take_finding, &findings);
-    wire_writer_deinit(&sql);
-    if (rc == -SKEIN_EREFUSED && !my->base.broken && my->base.driver->in_transaction(&my->base))
-        rc = my->base.error.code = 0;
-    batch->may_merge = findings.is_innodb && my->mode.is_known && my->mode.is_strict;
+    int rc = ask(my, &sql, take_finding, &findings);
+    batch->may_merge = findings.is_innodb && my->mode.is_known && my->mode.allows_merging;
     batch->counts_ids = findings.counts_ids || my->mode.hides_ids;
     return rc;
+}
+
+struct trigger_search {
+    const char *table;
+    bool is_found;
+};
+
+static void
+take_trigger(void *arg, MYSQL_ROW row, unsigned count)
+{
+    struct trigger_search *search = arg;
+    if (count > 2 && row[1] && row[2] && strstr(row[1], "INSERT"))
+        search->is_found |= strcasecmp(row[2], search->table) == 0;
+}
+
+/* A trigger would see other values of LAST_INSERT_ID(), and run twice if its rows are sent again.
+ * This follows check_table, which has found the table's name. */
+static int
+check_triggers(struct mariadb *my, const struct insert *insert, struct db_batch *batch)
+{
+    struct mariadb_triggers *triggers = &insert->statement->triggers;
+    if (triggers->learned_count != my->mode.learned_count || skein_now_ns() >= triggers->until_ns) {
+        struct trigger_search search = {my->table};
+        struct wire_writer sql = {0};
+        put_text(&sql, insert->schema_end ? "SHOW TRIGGERS FROM " : "SHOW TRIGGERS");
+        if (insert->schema_end)
+            wire_put_raw(&sql, insert->table, (size_t)(insert->schema_end - insert->table));
+        put_text(&sql, " LIKE '");
+        for (const char *at = my->table; *at; at++) /* a wildcard needs no escape */
+            wire_put_u8(&sql, isascii(*at) && isalnum((uint8_t)*at) ? (uint8_t)*at : '%');
+        put_text(&sql, "'");
+        int rc = ask(my, &sql, take_trigger, &search);
+        if (rc < 0)
+            return rc;
+        *triggers = (struct mariadb_triggers){search.is_found, skein_deadline_in(TRIGGERS_NS),
+                                              my->mode.learned_count};
+    }
+    batch->may_merge = !triggers->exist;
+    return 0;
 }
 
 /* **Returns** the end of the steps that have the same text as the next one. */
@@ -124,12 +203,27 @@ db_mysql_begin_batch(struct skein_db *db, struct db_batch *batch)
     return check_table(mariadb_of(db), "START TRANSACTION; ", &insert, batch);
 }
 
-static char *
-write_merged(struct skein_db *db, const struct insert *insert, size_t row_count)
+/* The user may lack the right to see a trigger. If that wrote to a table without transactions,
+ * STRICT_TRANS_TABLES would let the server adjust the bad values of the remaining rows. So the
+ * statement gets STRICT_ALL_TABLES, for which each server has its own syntax. */
+static void
+put_verb(const struct mariadb *my, struct wire_writer *out, size_t *out_lead_bytes)
 {
-    const char *sql = insert->statement->base.sql;
+    put_text(out, my->is_oracle ? "INSERT /*+ SET_VAR(" : "SET STATEMENT ");
+    put_text(out, "sql_mode = '");
+    put_text(out, my->mode.sql_mode);
+    put_text(out, my->is_oracle ? ",STRICT_ALL_TABLES') */ " : ",STRICT_ALL_TABLES' FOR ");
+    *out_lead_bytes = my->is_oracle ? 0 : out->count;
+    put_text(out, my->is_oracle ? "" : "INSERT ");
+}
+
+static struct db_statement *
+create_merged(struct skein_db *db, const struct insert *insert, size_t row_count)
+{
     struct wire_writer out = {0};
-    wire_put_raw(&out, sql, (size_t)(insert->row - sql));
+    size_t lead_bytes;
+    put_verb(mariadb_of(db), &out, &lead_bytes);
+    wire_put_raw(&out, insert->into, (size_t)(insert->row - insert->into));
     for (size_t i = 0; i < row_count; i++) {
         for (const char *at = insert->row; at < insert->row_end; at += db_text_token(db, at))
             if (db_mysql_param_number(at, db_text_token(db, at)) > 0)
@@ -138,29 +232,52 @@ write_merged(struct skein_db *db, const struct insert *insert, size_t row_count)
                 wire_put_raw(&out, at, db_text_token(db, at));
         wire_put_u8(&out, i + 1 < row_count ? ',' : 0);
     }
-    return (char *)out.data;
+    struct db_statement *merged = db_statement_create(db, (const char *)out.data);
+    const struct db_statement *single = &insert->statement->base;
+    wire_writer_deinit(&out);
+    merged->change = single->change;
+    memcpy(merged->may_commit, single->may_commit, sizeof(merged->may_commit));
+    statement_of(merged)->lead_bytes = lead_bytes;
+    return merged;
+}
+
+static void
+free_slot(struct mariadb *my, struct mariadb_merged *slot)
+{
+    struct db_statement *statement = slot->statement;
+    *slot = (struct mariadb_merged){0};
+    if (statement)
+        db_statement_free(&my->base, statement);
+}
+
+void
+db_mysql_forget_merged(struct mariadb *my, const struct mariadb_statement *single)
+{
+    for (size_t i = 0; i < MARIADB_MERGED_COUNT; i++)
+        if (my->merged[i].single == single)
+            free_slot(my, &my->merged[i]);
 }
 
 /* Makes the statement for @row_count rows the first in `merged`. */
 static int
 find_merged(struct skein_db *db, const struct insert *insert, size_t row_count)
 {
-    struct db_statement **merged = insert->statement->merged;
-    size_t param_count = row_count * insert->statement->placeholder_count;
-    if (merged[0] && merged[0]->param_count == param_count && !merged[0]->outdated)
+    struct mariadb_merged *slots = mariadb_of(db)->merged;
+    size_t param_count = row_count * insert->statement->placeholder_count, at = 0;
+    bool is_found = false;
+    for (; at < MARIADB_MERGED_COUNT && !is_found; at++)
+        is_found = slots[at].single == insert->statement && !slots[at].statement->outdated &&
+                   slots[at].statement->param_count == param_count;
+    const struct mariadb_merged chosen = slots[--at]; /* else the least recently used */
+    memmove(slots + 1, slots, at * sizeof(*slots));
+    slots[0] = chosen;
+    if (is_found)
         return 0;
-    struct db_statement *other = merged[1];
-    merged[1] = merged[0];
-    merged[0] = other;
-    if (other && other->param_count == param_count && !other->outdated)
-        return 0;
-    if (other)
-        db_statement_free(db, other);
-    char *sql = write_merged(db, insert, row_count);
-    merged[0] = db_statement_create(db, sql);
-    mem_free(sql);
-    int rc = db->driver->prepare(db, merged[0]);
-    merged[0]->outdated = rc < 0;
+    free_slot(mariadb_of(db), &slots[0]);
+    struct db_statement *merged = create_merged(db, insert, row_count);
+    slots[0] = (struct mariadb_merged){insert->statement, merged};
+    int rc = db->driver->prepare(db, merged);
+    merged->outdated = rc < 0;
     return rc < 0 ? rc : db->interruption;
 }
 
@@ -169,16 +286,14 @@ insert_rows(struct skein_db *db, const struct insert *insert, const struct skein
             size_t row_count)
 {
     const struct mariadb_statement *single = insert->statement;
-    int rc = find_merged(db, insert, row_count);
-    if (rc < 0)
-        return rc;
-    struct skein_db_value *params = mem_alloc(single->merged[0]->param_count * sizeof(*params));
+    struct db_statement *merged = mariadb_of(db)->merged[0].statement;
+    struct skein_db_value *params = mem_alloc(merged->param_count * sizeof(*params));
     struct skein_db_value *next = params;
     for (size_t i = 0; i < row_count; i++)
         for (size_t k = 0; k < single->placeholder_count; k++)
             *next++ = steps[i].params[single->numbers[k]];
-    db->running = single->merged[0];
-    rc = db->driver->start(db, db->running, params);
+    db->running = merged;
+    int rc = db->driver->start(db, db->running, params);
     if (rc == 0)
         rc = db->driver->fetch(db);
     db->running = NULL;
@@ -204,7 +319,7 @@ count_fitting(const struct mariadb *my, const struct insert *insert,
     return row_count;
 }
 
-/* Whether the server has undone just the statement that failed with @rc. Its rows are then sent
+/* Whether the transaction has outlasted the statement that failed with @rc. Its rows are then sent
  * again singly, so that each step gets its own count and error. */
 static bool
 may_send_singly(struct skein_db *db, int rc)
@@ -231,6 +346,8 @@ db_mysql_run_steps(struct skein_db *db, struct db_batch *batch)
     if (!parse_insert(db, cached->sql, &insert))
         return 0;
     int rc = batch->index == 0 && batch->may_merge ? 0 : check_table(my, "", &insert, batch);
+    if (rc == 0 && batch->may_merge)
+        rc = check_triggers(my, &insert, batch);
     if (rc < 0 || !batch->may_merge)
         return rc;
     /* The last step runs singly if anything could ask for its LAST_INSERT_ID() or ROW_COUNT(). */
@@ -243,9 +360,17 @@ db_mysql_run_steps(struct skein_db *db, struct db_batch *batch)
             batch->single_end = batch->index + ROW_COUNT_MIN;
             break;
         }
-        rc = insert_rows(db, &insert, steps, row_count);
+        bool is_prepared = (rc = find_merged(db, &insert, row_count)) == 0;
+        if (is_prepared)
+            rc = insert_rows(db, &insert, steps, row_count);
         if (rc < 0 && !may_send_singly(db, rc))
             return rc;
+        if (rc < 0 && is_prepared) {
+            batch->refusal = mem_alloc(sizeof(*batch->refusal));
+            *batch->refusal = db->error;
+            batch->refusal->code = rc;
+            batch->refused_end = batch->index + row_count;
+        }
         if (rc < 0) {
             db->error.code = 0;
             db->stale = db->misplaced = false;

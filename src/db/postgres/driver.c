@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Statements on PostgreSQL, through libpq in non-blocking mode. */
+#include <ctype.h>
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -407,7 +408,7 @@ hides_changes(struct skein_db *db)
         "AND oid < 16384) OR EXISTS (SELECT FROM pg_depend WHERE refclassid = 'pg_proc'::regclass "
         "AND refobjid = c.oid AND classid <> refclassid)) OR EXISTS (SELECT FROM pg_rewrite WHERE "
         "ev_class >= 16384 AND ev_action::text LIKE '%:funcid 2078 %'))::int";
-    int64_t found = 0;
+    int64_t found = 1; /* without an answer, sessions must be reset */
     (void)postgres_ask_number(postgres_of(db), sql, &found);
     return found > 0;
 }
@@ -583,6 +584,24 @@ take_description(struct postgres *pg, PGresult *result, void *statement)
     return 0;
 }
 
+/* Whether @sql has a string such as 'now' or 'today 12:00', which the server turns into a fixed
+ * time when it parses the text. */
+static bool
+names_present(struct skein_db *db, const char *sql)
+{
+    static const char *const words[] = {"now", "today", "tomorrow", "yesterday"};
+    for (const char *at = db_text_skip(db, sql); *at; at = db_text_next(db, at)) {
+        if (*at != '\'')
+            continue;
+        const char *word = at + 1 + strspn(at + 1, " [(,0123456789:");
+        for (size_t i = 0; i < BASE_COUNT_OF(words); i++)
+            if (strncasecmp(word, words[i], strlen(words[i])) == 0 &&
+                !isalpha((unsigned char)word[strlen(words[i])]))
+                return true;
+    }
+    return false;
+}
+
 bool
 postgres_send_prepare(struct postgres *pg, struct postgres_statement *statement)
 {
@@ -596,6 +615,7 @@ postgres_send_prepare(struct postgres *pg, struct postgres_statement *statement)
                                !strcasestr(statement->base.sql, "pg_");
     if (strchr(statement->base.sql, '\''))
         statement->literal_settings = postgres_literal_settings(pg);
+    statement->names_present = names_present(&pg->base, statement->base.sql);
     return PQsendPrepare(pg->conn, statement->name, statement->base.sql, 0, NULL) &&
            PQsendDescribePrepared(pg->conn, statement->name);
 }

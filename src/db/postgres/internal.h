@@ -40,6 +40,7 @@ struct postgres_statement {
     bool is_query;
     /* If the text has a string, postgres_literal_settings at the time of parsing; otherwise 0. */
     uint32_t literal_settings;
+    bool names_present; /* it has a string such as 'now', so each run needs a plan of its own */
     uint64_t run_count;
     Oid *param_types;
     /* For each parameter, the type beneath its domain, or 0 until a blob has needed it. */

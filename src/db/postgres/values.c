@@ -174,8 +174,9 @@ type_to_send(Oid described, const struct skein_db_value *value)
 static bool
 has_usable_plan(const struct postgres *pg, const struct postgres_statement *statement)
 {
-    return statement->exists && (!statement->literal_settings ||
-                                 statement->literal_settings == postgres_literal_settings(pg));
+    return statement->exists && !statement->names_present &&
+           (!statement->literal_settings ||
+            statement->literal_settings == postgres_literal_settings(pg));
 }
 
 static bool

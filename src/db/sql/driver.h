@@ -66,6 +66,11 @@ struct db_batch {
     bool commits;      /* the batch has its own transaction, so no statement follows its last */
     /* What MySQL's driver has learned about the table of the next step (mysql/merge.c). */
     bool may_merge, counts_ids;
+    /* The steps before `refused_end` have been refused together, and run singly to find the one at
+     * fault. The batch fails even if none does, because the refusal may have undone earlier work.
+     */
+    size_t refused_end;
+    struct skein_db_error *refusal; /* for mem_free */
 };
 
 struct db_driver {

@@ -457,6 +457,11 @@ run_prepared(struct skein_db *db, struct db_batch *batch, struct db_statement **
             return db->interruption;
         bool is_single = batch->index < batch->single_end || !db->driver->in_transaction(db);
         rc = is_single ? run_step(db, batch) : run_steps(db, batch);
+        if (rc == 0 && batch->refusal && batch->index >= batch->refused_end) {
+            db->error = *batch->refusal;
+            batch->steps[batch->index - 1].row_count = 0;
+            rc = note_verdict(db, db->error.code);
+        }
     }
     return rc;
 }
@@ -470,6 +475,7 @@ run_batch(struct skein_db *db, struct db_batch *batch, uint64_t deadline_ns)
     struct db_statement **statements = mem_try_alloc(batch->count * sizeof(struct db_statement *));
     rc = statements ? run_prepared(db, batch, statements) : -SKEIN_ENOMEM;
     mem_free(statements);
+    mem_free(batch->refusal);
     /* Drop the stale statements, but leave the retry to the caller, because on_row may already have
      * seen rows. */
     if (db->stale)
