@@ -19,7 +19,9 @@
 #define TLS_CHAIN_COUNT_MAX 10
 #define TLS_TICKET_COUNT 64
 
+/* A reload shares each chain whose files are unchanged with the generation before. */
 struct tls_chain {
+    atomic_uint *copy_count;
     gnutls_pcert_st certificates[TLS_CHAIN_COUNT_MAX];
     unsigned count;
     gnutls_x509_crt_t leaf;

@@ -107,15 +107,32 @@ parse_chain(struct tls_chain *chain, const struct tls_input *certificates,
     return rc < 0 ? unusable(key, "a private key", rc, error) : 0;
 }
 
+static void
+release_chain(struct tls_chain *chain)
+{
+    sanitizer_release(chain->copy_count);
+    if (--*chain->copy_count > 0)
+        return;
+    sanitizer_acquire(chain->copy_count);
+    for (unsigned i = 0; i < chain->count; i++)
+        gnutls_pcert_deinit(&chain->certificates[i]);
+    gnutls_x509_crt_deinit(chain->leaf);
+    gnutls_privkey_deinit(chain->key);
+    mem_free(chain->copy_count);
+}
+
+/* @same is a chain that was parsed from the same contents, or NULL. */
 static int
 add_chain(struct tls_credentials *c, const struct tls_input *certificates,
-          const struct tls_input *key, struct skein_tls_error *error)
+          const struct tls_input *key, const struct tls_chain *same, struct skein_tls_error *error)
 {
     struct tls_chain *chain = &c->chains[c->chain_count++];
-    int rc = parse_chain(chain, certificates, key, error);
+    *chain = same ? *same : (struct tls_chain){.copy_count = mem_zalloc(sizeof(atomic_uint))};
+    ++*chain->copy_count;
+    int rc = same ? 0 : parse_chain(chain, certificates, key, error);
     if (rc < 0)
         return rc;
-    uint64_t expiry_s = (uint64_t)gnutls_x509_crt_get_expiration_time(chain->leaf);
+    uint64_t expiry_s = chain->leaf_period.end_s;
     uint64_t expiry_ns = expiry_s < UINT64_MAX / SECOND_NS ? expiry_s * SECOND_NS : UINT64_MAX;
     if (c->chain_count == 1 || expiry_ns < c->expiry_wall_ns)
         c->expiry_wall_ns = expiry_ns;
@@ -129,7 +146,7 @@ add_self_signed(struct tls_credentials *c, const char *name, struct skein_tls_er
     int rc = tls_self_sign(name, &certificate.data, &key.data);
     rc = rc < 0 ? TLS_CONFIG_ERROR(error, "cannot make a certificate for \"%s\": %s", name,
                                    gnutls_strerror(rc))
-                : add_chain(c, &certificate, &key, error);
+                : add_chain(c, &certificate, &key, NULL, error);
     if (key.data.data)
         explicit_bzero(key.data.data, key.data.size);
     gnutls_free(key.data.data);
@@ -174,15 +191,29 @@ credentials_open(void)
     return c;
 }
 
+static bool
+inputs_differ(const struct tls_input *a, const struct tls_input *b, size_t begin, size_t end)
+{
+    for (size_t i = begin; i < end; i++)
+        if (a[i].data.size != b[i].data.size ||
+            (a[i].data.size && memcmp(a[i].data.data, b[i].data.data, a[i].data.size) != 0))
+            return true;
+    return false;
+}
+
 static int
-parse_inputs(struct tls_credentials *c, const struct skein_tls *tls, bool trust_is_old,
+parse_inputs(struct tls_credentials *c, const struct skein_tls *tls,
+             const struct tls_credentials *current, bool trust_is_old,
              struct skein_tls_error *error)
 {
     const struct tls_input *inputs = c->inputs;
     c->chains = mem_zalloc((tls->source_count / 2) * sizeof(*c->chains));
     int rc = tls->self_signed_name ? add_self_signed(c, tls->self_signed_name, error) : 0;
-    for (size_t i = TLS_SOURCE_CHAINS; i < tls->source_count && rc == 0; i += 2)
-        rc = add_chain(c, &inputs[i], &inputs[i + 1], error);
+    for (size_t i = TLS_SOURCE_CHAINS; i < tls->source_count && rc == 0; i += 2) {
+        bool is_same = current && !inputs_differ(inputs, current->inputs, i, i + 2);
+        rc = add_chain(c, &inputs[i], &inputs[i + 1],
+                       is_same ? &current->chains[c->chain_count] : NULL, error);
+    }
     if (rc == 0 && inputs[TLS_SOURCE_CA].name)
         rc = add_authorities(c, &inputs[TLS_SOURCE_CA], &inputs[TLS_SOURCE_CRL], trust_is_old,
                              error);
@@ -209,16 +240,6 @@ read_source(const struct tls_source *source, struct tls_input *out_input,
     return rc;
 }
 
-static bool
-inputs_differ(const struct tls_input *a, const struct tls_input *b, size_t begin, size_t end)
-{
-    for (size_t i = begin; i < end; i++)
-        if (a[i].data.size != b[i].data.size ||
-            (a[i].data.size && memcmp(a[i].data.data, b[i].data.data, a[i].data.size) != 0))
-            return true;
-    return false;
-}
-
 /* A generation from the authorities and revocation list in @trust and the certificates in @own. */
 static int
 build(const struct skein_tls *tls, const struct tls_credentials *current,
@@ -234,7 +255,7 @@ build(const struct skein_tls *tls, const struct tls_credentials *current,
             memcpy(copy, input.data.data, input.data.size);
         c->inputs[c->input_count] = (struct tls_input){input.name, {copy, input.data.size}};
     }
-    int rc = parse_inputs(c, tls, current && trust == current->inputs, error);
+    int rc = parse_inputs(c, tls, current, current && trust == current->inputs, error);
     if (rc == 0 && current)
         rc = tls_check_successor(c, current, skein_wall_ns() / SECOND_NS, error);
     if (rc < 0)
@@ -380,12 +401,8 @@ tls_credentials_release(struct tls_credentials *c)
     if (--c->reference_count > 0)
         return;
     sanitizer_acquire(&c->reference_count);
-    for (size_t i = 0; i < c->chain_count; i++) {
-        for (unsigned j = 0; j < c->chains[i].count; j++)
-            gnutls_pcert_deinit(&c->chains[i].certificates[j]);
-        gnutls_x509_crt_deinit(c->chains[i].leaf);
-        gnutls_privkey_deinit(c->chains[i].key);
-    }
+    for (size_t i = 0; i < c->chain_count; i++)
+        release_chain(&c->chains[i]);
     for (size_t i = 0; i < TLS_TICKET_COUNT; i++)
         forget(&c->tickets[i].data);
     forget(&c->ticket_key);
