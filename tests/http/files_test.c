@@ -6,10 +6,12 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "skein/file.h"
+#include "core/io/file.h"
+#include "core/sched/internal.h"
 #include "tests/http/fixture.h"
 
 #define GET(target, headers) rig_fetch("GET", target, headers, NULL)
+#define OPEN_COUNT (skein_shard_current()->stats.ops[BACKEND_OPEN])
 
 static void
 store(const char *root, const char *name, const char *text)
@@ -175,22 +177,38 @@ store_numbered(const char *root, int number, const char *suffix, const char *dat
     REQUIRE(utimensat(AT_FDCWD, path, (struct timespec[]){{2000, 0}, {2000, 0}}, 0) == 0);
 }
 
-/* The second round replaces the copies but keeps their sizes and times. They are then sent only if
- * the server remembers its verdicts, and does not decompress them again. */
-static void
-remembered_copies(const char *root, const char *same, const char *other, size_t bytes)
+/* **Returns** how many files the server has opened to send the 400 files or their copies. */
+static uint64_t
+fetch_numbered(const char *encoding)
 {
-    for (int round = 0; round < 2; round++) {
-        for (int i = 0; i < 400; i++) {
-            char target[32];
-            store_numbered(root, i, ".js", "a.js", 4);
-            store_numbered(root, i, ".js.gz", round == 0 ? same : other, bytes);
-            snprintf(target, sizeof(target), "/s/%d.js", i * 7919);
-            struct skein_http_exchange *x = GET(target, HEADERS("Accept-Encoding", "gzip"));
-            EXPECT_TEXT(skein_http_header(x, "content-encoding"), "gzip");
-            FINISH(x, 200, NULL);
-        }
+    uint64_t before = OPEN_COUNT;
+    for (int i = 0; i < 400; i++) {
+        char target[32];
+        snprintf(target, sizeof(target), "/s/%d.js", i * 7919);
+        struct skein_http_exchange *x = GET(target, HEADERS("Accept-Encoding", "gzip"));
+        EXPECT_TEXT(skein_http_header(x, "content-encoding"), encoding);
+        FINISH(x, 200, NULL);
     }
+    return OPEN_COUNT - before;
+}
+
+/* Verdicts are remembered once the files have rested. A local disk also shows a change that keeps
+ * the size and the time of modification. */
+static void
+remembered_copies(const char *root, const char *same, size_t bytes)
+{
+    struct storage_version version;
+    for (int i = 0; i < 400; i++) {
+        store_numbered(root, i, ".js", "a.js", 4);
+        store_numbered(root, i, ".js.gz", same, bytes);
+    }
+    REQUIRE(skein_sleep(skein_deadline_in(60 * MS_NS)) == 0);
+    EXPECT(fetch_numbered("gzip") == 800);
+    EXPECT(fetch_numbered("gzip") == 400);
+    for (int i = 0; i < 400; i++)
+        store_numbered(root, i, ".js", "b.js", 4);
+    if (file_version_of(root, &version) == 0 && version.inode != 0)
+        fetch_numbered(NULL);
 }
 
 /* These are the gzip forms of "a.js", which the file contains, of "b.js" and of "a.j". */
@@ -209,7 +227,7 @@ verified_copies(const char *root)
     expect_copy(root, same, sizeof(same) - 2, false);
     expect_copy(root, same, sizeof(same), false);
     expect_copy(root, same, sizeof(same) - 1, true);
-    remembered_copies(root, same, other, sizeof(same) - 1);
+    remembered_copies(root, same, sizeof(same) - 1);
 }
 
 static int

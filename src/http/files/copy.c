@@ -73,21 +73,37 @@ verify(struct skein_http_exchange *x, const char *path, int copy, uint64_t sourc
     return rc;
 }
 
+/* The time of the change also shows a new content with the old size and time of modification. */
+static uint64_t
+stamp_of(const struct storage_version *version)
+{
+    const uint64_t parts[] = {version->stat.modified_ns, version->stat.size_bytes, version->device,
+                              version->changed_ns};
+    return hash_bytes(0, parts, sizeof(parts));
+}
+
+static bool
+is_changing(const struct storage_version *version)
+{
+    return version->inode != 0 && !file_version_has_settled(version);
+}
+
 bool
-http_copy_is_exact(struct skein_http_exchange *x, const char *path, const struct skein_stat *source,
-                   int handle, const struct skein_stat *copy)
+http_copy_is_exact(struct skein_http_exchange *x, const char *path,
+                   const struct storage_version *source, int handle,
+                   const struct storage_version *copy)
 {
     const struct http_fact_key key = {
-        HTTP_FACT_EXACT_COPY,
-        path,
-        {source->modified_ns, source->size_bytes, copy->modified_ns, copy->size_bytes}};
-    if (!x->front || copy->size_bytes > source->size_bytes + GROWTH_BYTES_MAX)
+        HTTP_FACT_EXACT_COPY, path, {stamp_of(source), source->inode, stamp_of(copy), copy->inode}};
+    uint64_t source_bytes = source->stat.size_bytes, copy_bytes = copy->stat.size_bytes;
+    if (!x->front || copy_bytes > source_bytes + GROWTH_BYTES_MAX)
         return false;
     uint32_t is_exact;
     if (http_facts_find(&x->front->file_facts, &key, &is_exact))
         return is_exact;
-    int rc = verify(x, path, handle, source->size_bytes, copy->size_bytes);
-    if (rc >= 0)
+    bool remembers = !is_changing(source) && !is_changing(copy);
+    int rc = verify(x, path, handle, source_bytes, copy_bytes);
+    if (rc >= 0 && remembers)
         http_facts_add(&x->front->file_facts, &key, rc == 1, &x->front->budget);
     return rc == 1;
 }

@@ -2,7 +2,7 @@
 #ifndef HTTP_FILES_COPY_H
 #define HTTP_FILES_COPY_H
 
-#include "skein/file.h"
+#include "core/io/file.h"
 #include "skein/http.h"
 
 /*
@@ -11,6 +11,7 @@
  * answer until the size or time of either file changes. It suspends. An error counts as false.
  */
 bool http_copy_is_exact(struct skein_http_exchange *x, const char *path,
-                        const struct skein_stat *source, int handle, const struct skein_stat *copy);
+                        const struct storage_version *source, int handle,
+                        const struct storage_version *copy);
 
 #endif

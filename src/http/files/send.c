@@ -285,7 +285,7 @@ open_copy(struct skein_http_exchange *x, struct file *file, const char *suffix,
         file_version_of(file->path, &source) == 0 && !source.stat.is_directory &&
         is_current(stat, &source.stat) &&
         (copies == HTTP_COPIES_TRUSTED ||
-         http_copy_is_exact(x, file->path, &source.stat, handle, stat))) {
+         http_copy_is_exact(x, file->path, &source, handle, &version))) {
         file->stat = source.stat;
         file->stat.size_bytes = stat->size_bytes;
         file->sent_path = path;
