@@ -77,6 +77,12 @@ serve_backend(struct skein_http_exchange *x, void *arg)
         return echo_stream(x);
     if (skein_http_query(x, "ws"))
         return echo_websocket(x);
+    if (skein_http_query(x, "trailer")) {
+        skein_http_set_header(x, "Content-Length", "2");
+        skein_http_set_header(x, "Trailer", "sum");
+        skein_http_add_trailer(x, "sum", "7");
+        return skein_http_end(x, "ab", 2, soon());
+    }
     if (skein_http_query(x, "refuse"))
         return skein_http_reply_text(x, 403, "no");
     if (skein_http_query(x, "events"))
@@ -269,6 +275,20 @@ streams(void)
 }
 
 static void
+trailers_beside_a_length(void)
+{
+    static const struct skein_http_client_options http2 = {.protocol = SKEIN_HTTP_2};
+    const char *body;
+    start("", (struct skein_http_proxy_options){.client = &http2});
+    struct skein_http_exchange *x = rig_fetch("GET", "/api/?trailer", NULL, NULL);
+    EXPECT(skein_http_body(x, &body, NULL, soon()) == 0);
+    EXPECT_TEXT(body, "ab");
+    EXPECT_TEXT(skein_http_trailer(x, "sum"), "7");
+    skein_http_close(x);
+    stop();
+}
+
+static void
 failures(void)
 {
     rig.server_options.body_bytes_max = 8;
@@ -423,6 +443,7 @@ main(int argc, char **argv)
         {"trusted_proxy", trusted_proxy, 0},
         {"one_traceparent", one_traceparent, 0},
         {"streams", streams, ALL_TRANSPORTS},
+        {"trailers_beside_a_length", trailers_beside_a_length, ALL_TRANSPORTS},
         {"failures", failures, IN_SIMULATOR},
         {"refused_request_is_sent_again", refused_request_is_sent_again, IN_SIMULATOR | ONLY_H2},
         {"many_event_streams", many_event_streams, IN_SIMULATOR | ONLY_H1},

@@ -320,6 +320,9 @@ adopt_head(struct pass *pass)
         return rc;
     }
     const char *length = skein_http_header(upstream, "content-length");
+    /* HTTP/2 can have both a length and trailers, but HTTP/1 has trailers only after chunks. */
+    if (upstream->version >= 20 && x->version == 11 && skein_http_header(upstream, "trailer"))
+        length = NULL;
     if (!length || !http_parse_digits(length, &x->out.length))
         x->out.length = HTTP_LENGTH_UNKNOWN;
     return 0;
