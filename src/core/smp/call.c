@@ -267,8 +267,11 @@ call_each(enum callees callees, int64_t (*fn)(void *arg), void *arg, int64_t *ou
     struct shard_port *port = port_current();
     if (!port)
         owner_needs_runtime();
-    if (skein_cancelled())
+    if (skein_cancelled()) {
+        for (unsigned i = 0; out_results && i < port->group->count; i++)
+            out_results[i] = callees == OTHER_SHARDS && i == port->index ? 0 : -SKEIN_ECANCELED;
         return -SKEIN_ECANCELED;
+    }
     struct call *calls = mem_alloc(port->group->count * sizeof(calls[0]));
     unsigned count = 0;
     for (unsigned i = 0; i < port->group->count; i++)

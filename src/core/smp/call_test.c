@@ -107,8 +107,9 @@ call_cancelled(void *arg)
     int64_t results[SHARDS] = {7, 7, 7};
     CHECK(arg, skein_call(1, count_up, &count, SKEIN_NEVER) == -SKEIN_ECANCELED);
     CHECK(arg, skein_call_all(count_up, &count, results, SKEIN_NEVER) == -SKEIN_ECANCELED);
+    CHECK(arg, results[0] == -SKEIN_ECANCELED && results[2] == -SKEIN_ECANCELED);
     CHECK(arg, skein_call_others(count_up, &count, results, SKEIN_NEVER) == -SKEIN_ECANCELED);
-    CHECK(arg, count == 0 && results[0] == 7 && results[1] == 7);
+    CHECK(arg, count == 0 && results[0] == 0 && results[1] == -SKEIN_ECANCELED);
 }
 
 static int
