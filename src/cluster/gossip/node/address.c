@@ -20,6 +20,13 @@ reach_of(const struct skein_addr *local, const struct skein_addr *remote)
     return CLUSTER_REACH_NETWORK;
 }
 
+static bool
+is_v4(const struct skein_addr *addr)
+{
+    static const uint8_t mapped[12] = {[10] = 0xff, 0xff};
+    return memcmp(addr->ip, mapped, sizeof mapped) == 0;
+}
+
 /* A node that listens on a wildcard learns its address from its connections. It keeps the address
  * until a connection shows a better one or the host loses it, so two networks do not take turns. */
 void
@@ -29,7 +36,8 @@ cluster_learn_address(struct skein_cluster *cluster, const struct skein_addr *lo
     struct skein_addr *addr = &cluster->self.member.addr;
     enum cluster_reach reach = reach_of(local, remote);
     bool is_new = memcmp(addr->ip, local->ip, sizeof addr->ip) != 0;
-    if (cluster->reach == CLUSTER_REACH_CONFIGURED)
+    /* A node that listens only on IPv4 may still dial a seed over IPv6. */
+    if (cluster->reach == CLUSTER_REACH_CONFIGURED || (is_v4(&cluster->bound) && !is_v4(local)))
         return;
     if (reach <= cluster->reach) {
         const struct skein_addr old = *addr;
@@ -56,13 +64,6 @@ cluster_learn_route(struct skein_cluster *cluster, const struct skein_addr *remo
         return;
     if (net_host_source_toward(*remote, &local) == 0 && !net_addr_is_unspecified(&local))
         cluster_learn_address(cluster, &local, remote);
-}
-
-static bool
-is_v4(const struct skein_addr *addr)
-{
-    static const uint8_t mapped[12] = {[10] = 0xff, 0xff};
-    return memcmp(addr->ip, mapped, sizeof mapped) == 0;
 }
 
 /* Asks the kernel for its routes to some members, and takes the best of their source addresses. The

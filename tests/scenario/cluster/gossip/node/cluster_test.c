@@ -303,6 +303,9 @@ HOST_SCENARIO(tickets)
     EXPECT_IS(skein_cluster_invite(a.cluster, SECOND_NS, ticket), -SKEIN_EINVALID);
     /* A wildcard learns its address from its first connection. */
     OPEN(&c, 3, .listen = "0.0.0.0:7303");
+    cluster_learn_address(c.cluster, &(struct skein_addr){{0xfd, [15] = 3}},
+                          &(struct skein_addr){{0xfd, [15] = 1}});
+    EXPECT(c.cluster->self.member.addr.ip[0] == 0); /* but it does not listen on IPv6 */
     a.self.addr = skein_sim_addr(1, 7301);
     c.self.addr = skein_sim_addr(1, 7303);
     peer_join(&c, &a);
