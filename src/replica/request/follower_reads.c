@@ -35,7 +35,8 @@ has_preferring(const struct skein_list *requests)
 static bool
 has_usable_state(const struct replica *replica)
 {
-    return !replica->load && !replica->repairing && !replica_is_halted(replica);
+    return !replica->load && !replica->repairing && !replica_is_halted(replica) &&
+           !quarantine_is_unfit(replica);
 }
 
 /* Whether this node's clock is close to the leader's. A follower may answer reads only then,
