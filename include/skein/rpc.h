@@ -160,7 +160,7 @@ struct skein_rpc_method {
  * method without `server_streams` leaves when the handler returns SKEIN_RPC_OK.
  * **Returns** 0; -SKEIN_EINVALID for a second message where only one is allowed; the codec's error;
  * else the call has ended, and a client gets the result from skein_rpc_wait. It fails as soon as a
- * failed status has arrived, but only the status OK shows that the messages were taken.
+ * status has arrived, and with -SKEIN_ECLOSED if the handler has returned OK without the message.
  */
 int skein_rpc_send(struct skein_rpc_call *call, const void *message) SKEIN_MUST_CHECK;
 

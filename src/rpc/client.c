@@ -6,6 +6,7 @@
 #include "base/callback.h"
 #include "base/mem.h"
 #include "base/options.h"
+#include "base/text/url.h"
 #include "base/usage.h"
 #include "core/failure.h"
 #include "core/trace/trace.h"
@@ -53,7 +54,10 @@ skein_rpc_channel_open_why(struct skein_rpc_channel **out_channel, const char *t
     const char *backend = address, *host = http_skip_prefix(target, "dns:///");
     bool is_unix = unix_address_of(target, address, sizeof(address));
     host = is_unix ? "localhost" : host ? host : target;
-    if (!host[0] || strlen(target) > RPC_TARGET_BYTES_MAX || strpbrk(host, "/?#@ \t\r\n"))
+    struct url_span name;
+    uint16_t port;
+    if (url_split_host((struct url_span){host, strlen(host)}, &name, &port) ||
+        strlen(target) > RPC_TARGET_BYTES_MAX || strpbrk(host, "/?#@ \t\r\n"))
         return why_fail(out_why, -SKEIN_EINVALID,
                         "the target must be HOST:PORT, dns:///HOST:PORT, unix:PATH or "
                         "unix-abstract:NAME, not \"%.100s\"",
@@ -197,8 +201,6 @@ count_end(struct skein_rpc_call *call)
  * Returns an error if further messages can no longer reach a handler. Writes do not show that,
  * because a server may discard the rest of a request, and a write that need not wait has no use for
  * the deadline. The call stays undecided, so that its responses and its status can still be read.
- *
- * A sender may go on after the status OK, because the handler then did not need the rest.
  */
 static int
 check_receiver(struct skein_rpc_call *call)
@@ -207,7 +209,7 @@ check_receiver(struct skein_rpc_call *call)
         return 0;
     const char *status = h2_grpc_status(call->x);
     if (status && rpc_code_parse(status) == SKEIN_RPC_OK)
-        return 0;
+        return call->method->client_streams ? -SKEIN_ECLOSED : 0;
     if (call->deadline_ns != SKEIN_NEVER && skein_now_ns() >= call->deadline_ns)
         return -SKEIN_ETIMEDOUT;
     return status ? skein_rpc_code_error(rpc_code_parse(status)) : 0;

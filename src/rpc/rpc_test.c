@@ -502,12 +502,13 @@ slow_senders(void)
     CHECK(&check, wait_status(call) == SKEIN_RPC_DEADLINE_EXCEEDED);
     skein_rpc_close(call);
 
-    /* This handler returns OK after one message, and its client may still send the rest. */
+    /* This handler returns OK after one message, so further ones would be lost. */
     s.has_news = false;
     skein_waitq_init(&s.news);
     call = skein_rpc_open(s.channel, &feed_method, SKEIN_NEVER);
     CHECK(&check, skein_rpc_recv(call, &message) == 1);
-    CHECK(&check, send_slowly(call) == 50 && wait_status(call) == SKEIN_RPC_OK);
+    CHECK(&check, send_slowly(call) < 50 && skein_rpc_send(call, BYTES("x")) < 0 &&
+                      wait_status(call) == SKEIN_RPC_OK);
     skein_rpc_close(call);
 }
 
@@ -595,6 +596,9 @@ waiting_for_ready(void)
     skein_scope_init(&scope);
     CHECK(&check,
           skein_rpc_channel_open_why(&channel, "unix:/a", &options, NULL) == -SKEIN_EINVALID);
+    CHECK(&check, skein_rpc_channel_open_why(&channel, "t:99999", NULL, NULL) == -SKEIN_EINVALID);
+    CHECK(&check, skein_rpc_channel_open_why(&channel, "[::1", NULL, NULL) == -SKEIN_EINVALID);
+    CHECK(&check, skein_rpc_channel_open_why(&channel, "dns:t:1", NULL, NULL) == -SKEIN_EINVALID);
     CHECK(&check, skein_rpc_channel_open_why(&channel, "unix:", NULL, NULL) == -SKEIN_EINVALID);
     skein_assert(skein_rpc_channel_open_why(&channel, "unix:1", &options, NULL) == 0);
     for (size_t i = 0; i < BASE_COUNT_OF(rows); i++) {
