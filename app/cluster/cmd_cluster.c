@@ -186,8 +186,7 @@ static const struct flags_command cluster_command = {
         "all Raft groups. Exit status: 0 done, or started without --wait; 1 refused or\n"
         "failed. In a folder of skein setup, a machine's name can stand for its node.\n\n"
         "Changes of the partition map wait until it has settled, unless --no-wait is given.\n"
-        "The cluster remembers the flags of rebalance. Partitioning cannot be undone, and\n"
-        "older versions can no longer join.",
+        "The cluster remembers the flags of rebalance. Partitioning cannot be undone.",
     .rows = rows,
     .row_count = BASE_COUNT_OF(rows),
     .argument_min = 1,

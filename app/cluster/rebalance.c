@@ -361,8 +361,7 @@ warn(const struct cluster *cluster, bool partitioned, uint32_t count)
 {
     uint64_t asked = cluster->options.policy[CLUSTER_PARTITIONS];
     if (!partitioned)
-        fprintf(stderr, "skein cluster: this partitions the cluster, which cannot be undone.\n"
-                        "  Older versions of Skein can no longer join.\n");
+        fprintf(stderr, "skein cluster: this partitions the cluster, which cannot be undone.\n");
     else if (asked > 1 && asked - 1 < count)
         fprintf(stderr, "skein cluster: partitions never merge, so the cluster keeps its %u\n",
                 count);

@@ -62,7 +62,7 @@ kv_conn_error(struct wire_writer *out, int rc, bool read, uint64_t timeout_ns)
         kv_reply_errorf(out,
                         "BUSY the partitions did not commit the transaction within %" PRIu64
                         " ms, although they have leaders; it was not applied; try again, and check "
-                        "their disks or raise --command-timeout-ms",
+                        "for slow disks and competing writers, or raise --command-timeout-ms",
                         ms);
         return;
     case KV_TXN_TOO_LARGE:

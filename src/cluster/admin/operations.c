@@ -117,8 +117,7 @@ const struct admin_operation admin_operations[] = {
        "Report only this partition's replicas, and which is best for a recovery.", 0, INT32_MAX}},
      .syntax = {"PARTITIONS [<partition>]"}},
     {"rebalance", "POST", V1 "/partitions/rebalance", MANAGER, 202, "Map", admin_rebalance,
-     "Even out the nodes' shares. The first use partitions the cluster, which cannot be undone, "
-     "and older versions cannot join.", 0,
+     "Even out the nodes' shares. The first use partitions the cluster, which cannot be undone.", 0,
      {{"partitions", ADMIN_INTEGER, false, "The minimum number of partitions.", 0,
        SKEIN_PARTITION_COUNT_MAX},
       {"replicas", ADMIN_INTEGER, false, "Voters of each partition; 0 means every node, up to 7.",
