@@ -534,6 +534,28 @@ merged_rows_act_like_single_ones(void)
 }
 
 static void
+mixed_ids_leave_no_gaps(void)
+{
+    static const char *const texts[] = {"INSERT INTO counted VALUES ($2, $1)",
+                                        "INSERT INTO counted (`ID`, n) VALUES (?, ?)"};
+    if (kind != SKEIN_DB_MYSQL)
+        return;
+    struct skein_db *db = connect_db();
+    for (size_t i = 0; i < BASE_COUNT_OF(texts); i++) {
+        run_sql(db, "CREATE TABLE counted (n INT, id INT AUTO_INCREMENT PRIMARY KEY)");
+        for (size_t k = 0; k < 30; k++) {
+            loaded_values[k][0] = k == 0 ? skein_db_int(500) : skein_db_null();
+            loaded_values[k][1] = skein_db_int(1);
+            loaded[k] = (struct skein_db_step){texts[i], loaded_values[k], 2};
+        }
+        OK(skein_db_batch(db, loaded, 30, NULL, NULL, patient()));
+        EQUAL(number(db, "SELECT max(id) FROM counted"), 529);
+        run_sql(db, "DROP TABLE counted");
+    }
+    disconnect_db(db);
+}
+
+static void
 few_merged_statements_are_kept(void)
 {
     if (kind != SKEIN_DB_MYSQL)
@@ -603,6 +625,7 @@ test_servers(void)
         CASE(batch_inherits_nothing_from_a_query),
         CASE(the_present_does_not_freeze),
         CASE(merged_rows_act_like_single_ones),
+        CASE(mixed_ids_leave_no_gaps),
         CASE(few_merged_statements_are_kept),
         CASE(frequent_query_follows_its_types),
         CASE(frequent_query_runs_once_after_analyze),

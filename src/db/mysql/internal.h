@@ -45,7 +45,11 @@ struct mariadb {
         uint64_t learned_count;
         char sql_mode[MARIADB_MODE_BYTES];
     } mode;
-    char table[4 * 64 + 1]; /* the name of the table that merge.c has checked last */
+    /* The table that merge.c has checked last, and its AUTO_INCREMENT column, if it has one. */
+    struct mariadb_table {
+        char name[4 * 64 + 1], id_name[4 * 64 + 1];
+        size_t id_index;
+    } table;
     /* Statements with several rows, most recently used first. Each can take megabytes in the
      * server, so the connection keeps only a few. */
     struct mariadb_merged {

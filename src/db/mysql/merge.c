@@ -28,6 +28,7 @@ struct insert {
     struct mariadb_statement *statement;
     const char *into, *table, *table_end, *row, *row_end;
     const char *schema_end; /* NULL unless the table's name is qualified */
+    const char *columns;    /* NULL if they are not listed */
 };
 
 static struct mariadb_statement *
@@ -60,7 +61,8 @@ parse_insert(struct skein_db *db, const char *sql, struct insert *insert)
         at = db_text_next(db, db_text_next(db, at));
     insert->table_end = at + db_text_token(db, at);
     at = db_text_next(db, at);
-    if (*at == '(' && !(at = skip_list(db, at)))
+    insert->columns = *at == '(' ? at : NULL;
+    if (insert->columns && !(at = skip_list(db, at)))
         return false;
     if (!db_text_is_among(db_text_skip(db, at), "VALUES VALUE"))
         return false;
@@ -108,14 +110,34 @@ learn_mode(struct mariadb_mode *mode, const char *sql_mode, const char *unique_c
     snprintf(mode->sql_mode, sizeof(mode->sql_mode), "%s", sql_mode);
 }
 
+/* After its first line, the @definition of a table has a line for each column. */
+static void
+find_id_column(const char *definition, struct mariadb_table *table)
+{
+    table->id_name[0] = '\0';
+    table->id_index = 0;
+    for (const char *line = strchr(definition, '\n'); line; line = strchr(line + 1, '\n')) {
+        const char *name = line + strspn(line, "\n `\"");
+        size_t bytes = strcspn(name, "\n");
+        if (memmem(name, bytes, " AUTO_INCREMENT", 15)) {
+            snprintf(table->id_name, sizeof(table->id_name), "%.*s",
+                     (int)strcspn(name, name[-1] == ' ' ? " " : "`\""), name);
+            return;
+        }
+        table->id_index += !memmem(name, bytes, " INVISIBLE", 10);
+    }
+}
+
 static void
 take_finding(void *arg, MYSQL_ROW row, unsigned count)
 {
     struct findings *findings = arg;
+    struct mariadb_table *table = &findings->my->table;
     if (count == 2 && row[0] && row[1]) {
         findings->is_innodb = strstr(row[1], "\n) ENGINE=InnoDB") != NULL;
         findings->counts_ids = strstr(row[1], "AUTO_INCREMENT") != NULL;
-        snprintf(findings->my->table, sizeof(findings->my->table), "%s", row[0]);
+        snprintf(table->name, sizeof(table->name), "%s", row[0]);
+        find_id_column(row[1], table);
     } else if (count == 3 && row[0] && row[1]) {
         learn_mode(&findings->my->mode, row[0], row[1]);
     }
@@ -162,13 +184,13 @@ check_triggers(struct mariadb *my, const struct insert *insert, struct db_batch 
 {
     struct mariadb_triggers *triggers = &insert->statement->triggers;
     if (triggers->learned_count != my->mode.learned_count || skein_now_ns() >= triggers->until_ns) {
-        struct trigger_search search = {my->table};
+        struct trigger_search search = {my->table.name};
         struct wire_writer sql = {0};
         put_text(&sql, insert->schema_end ? "SHOW TRIGGERS FROM " : "SHOW TRIGGERS");
         if (insert->schema_end)
             wire_put_raw(&sql, insert->table, (size_t)(insert->schema_end - insert->table));
         put_text(&sql, " LIKE '");
-        for (const char *at = my->table; *at; at++) /* a wildcard needs no escape */
+        for (const char *at = my->table.name; *at; at++) /* a wildcard needs no escape */
             wire_put_u8(&sql, isascii(*at) && isalnum((uint8_t)*at) ? (uint8_t)*at : '%');
         put_text(&sql, "'");
         int rc = ask(my, &sql, take_trigger, &search);
@@ -179,6 +201,50 @@ check_triggers(struct mariadb *my, const struct insert *insert, struct db_batch 
     }
     batch->may_merge = !triggers->exist;
     return 0;
+}
+
+/* **Returns** the position of the AUTO_INCREMENT column in the row, or SIZE_MAX. */
+static size_t
+id_position(struct mariadb *my, const struct insert *insert)
+{
+    size_t position = 0, bytes = strlen(my->table.id_name);
+    if (!insert->columns)
+        return my->table.id_index;
+    for (const char *at = insert->columns; *at != ')'; at = db_text_next(&my->base, at)) {
+        size_t quote_bytes = *at == '`' || *at == '"';
+        if (db_text_token(&my->base, at) == bytes + 2 * quote_bytes &&
+            strncasecmp(at + quote_bytes, my->table.id_name, bytes) == 0)
+            return position;
+        position += *at == ',';
+    }
+    return SIZE_MAX;
+}
+
+static bool
+asks_for_id(const struct skein_db_value *value)
+{
+    if (value->type == SKEIN_DB_TEXT)
+        return value->bytes == 1 && value->data[0] == '0';
+    return value->type == SKEIN_DB_NULL || (value->type == SKEIN_DB_INT && value->integer == 0);
+}
+
+/* Whether only some of the @count steps give their own id. One statement would reserve an id for
+ * each of its rows, which leaves gaps and changes LAST_INSERT_ID(). */
+static bool
+mixes_ids(struct mariadb *my, const struct insert *insert, const struct skein_db_step *steps,
+          size_t count)
+{
+    size_t wanted = id_position(my, insert), position = 0, placeholder = 0;
+    for (const char *at = insert->row; *at != ')'; at = db_text_next(&my->base, at)) {
+        position += *at == ',';
+        if (*at != '?' && db_mysql_param_number(at, db_text_token(&my->base, at)) <= 0)
+            continue;
+        size_t param = insert->statement->numbers[placeholder++];
+        for (size_t i = 1; position == wanted && i < count; i++)
+            if (asks_for_id(&steps[i].params[param]) != asks_for_id(&steps[0].params[param]))
+                return true;
+    }
+    return false;
 }
 
 /* **Returns** the end of the steps that have the same text as the next one. */
@@ -350,6 +416,9 @@ db_mysql_run_steps(struct skein_db *db, struct db_batch *batch)
         rc = check_triggers(my, &insert, batch);
     if (rc < 0 || !batch->may_merge)
         return rc;
+    if (batch->counts_ids &&
+        mixes_ids(my, &insert, &batch->steps[batch->index], end - batch->index))
+        return 0;
     /* The last step runs singly if anything could ask for its LAST_INSERT_ID() or ROW_COUNT(). */
     if (batch->counts_ids || end < batch->count || !batch->commits)
         end--;
