@@ -312,6 +312,8 @@ struct kv_key_range kv_command_keys(const struct kv_command *command, const stru
 unsigned kv_command_key_use(const struct kv_command *command, const struct kv_arg *argv,
                             uint32_t argc, uint32_t n);
 
+/* kv_command_changes_data - whether the command may change a key or a library. */
+bool kv_command_changes_data(const struct kv_command *command, const struct kv_arg *argv);
 /* kv_command_may_grow - whether the command may add data, and so is refused while memory or disk
  * space is short. A script itself is not refused, but the commands that it calls may be. */
 bool kv_command_may_grow(const struct kv_command *command, const struct kv_arg *argv);

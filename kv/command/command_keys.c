@@ -125,6 +125,15 @@ kv_command_replies_briefly(const struct kv_command *command, const struct kv_arg
 }
 
 bool
+kv_command_changes_data(const struct kv_command *command, const struct kv_arg *argv)
+{
+    if (command->kind == KV_WRITE && command->subcommands) /* XGROUP and FUNCTION */
+        return !is(argv[1], "list") && !is(argv[1], "dump") && !is(argv[1], "stats") &&
+               !is(argv[1], "kill") && !is(argv[1], "help");
+    return command->kind == KV_WRITE && !command->publishes;
+}
+
+bool
 kv_command_may_grow(const struct kv_command *command, const struct kv_arg *argv)
 {
     if (command->kind == KV_WRITE && command->subcommands) /* XGROUP and FUNCTION */

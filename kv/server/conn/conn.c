@@ -390,7 +390,7 @@ check_expiry(struct kv_conn *conn, struct kv_turn *turn, const struct kv_command
 static int
 check_following(struct kv_conn *conn, struct kv_turn *turn, const struct kv_command *command)
 {
-    if (!kv_conn_is_read_only(conn, command))
+    if (!kv_conn_is_read_only(conn, command, conn->parser.argv))
         return 0;
     int rc = kv_turn_end(conn, turn);
     if (rc < 0)

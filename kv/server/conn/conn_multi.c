@@ -140,7 +140,7 @@ kv_multi_note(struct kv_conn_multi *multi, const struct kv_command *command,
               const struct kv_arg *argv, uint32_t argc)
 {
     multi->write |= command->kind == KV_WRITE;
-    multi->changes_data |= command->kind == KV_WRITE && !command->publishes;
+    multi->changes_data |= kv_command_changes_data(command, argv);
     multi->grows |= kv_command_may_grow(command, argv);
     multi->has_script |= command->script;
     multi->has_pop |= command->takes;

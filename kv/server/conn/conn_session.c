@@ -244,7 +244,8 @@ once(struct kv_conn *conn, const struct kv_arg *argv, uint32_t argc)
     argv += 2;
     argc -= 2;
     const struct kv_command *command = find_write(conn, argv, argc);
-    if (command && conn->server->options.is_following && kv_conn_is_read_only(conn, command)) {
+    if (command && conn->server->options.is_following &&
+        kv_conn_is_read_only(conn, command, argv)) {
         kv_conn_refuse_read_only(conn);
         return;
     }

@@ -12,11 +12,13 @@
 
 #define KV_FOLLOWER_NAME "skein-follow"
 
+struct kv_arg;
 struct kv_command;
 struct kv_conn;
 
 /* kv_conn_is_read_only - whether @command must be refused for that reason. */
-bool kv_conn_is_read_only(const struct kv_conn *conn, const struct kv_command *command);
+bool kv_conn_is_read_only(const struct kv_conn *conn, const struct kv_command *command,
+                          const struct kv_arg *argv);
 /* kv_conn_restrict_script - turn an EVAL or FCALL that would be refused into its read-only form, so
  * that it fails only if it writes. **Returns** the command to run. */
 const struct kv_command *kv_conn_restrict_script(struct kv_conn *conn,
