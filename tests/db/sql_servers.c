@@ -528,6 +528,13 @@ merged_rows_act_like_single_ones(void)
     MUST(loaded[16].row_count == 1 && loaded[17].row_count == 0);
     EQUAL(number(db, "SELECT count(*) FROM loaded"), 0);
     EQUAL(number(db, "SELECT count(*) FROM notes"), 17);
+
+    /* Nor has it seen that the table has lost its transactions. */
+    run_sql(db, "DROP TABLE loaded; CREATE TABLE loaded (id INT, n INT NOT NULL) ENGINE = InnoDB");
+    OK(load_rows(db, sql, 30, 1, one, one));
+    run_sql(other, "DELETE FROM loaded; ALTER TABLE loaded ENGINE = MyISAM");
+    EQUAL(load_rows(db, sql, 30, 17, skein_db_int(17), null), -SKEIN_EREFUSED);
+    EQUAL(number(db, "SELECT count(*) FROM loaded"), 17);
     run_sql(db, "DROP TABLE loaded, notes");
     disconnect_db(other);
     disconnect_db(db);

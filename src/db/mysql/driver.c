@@ -515,7 +515,6 @@ const struct db_driver db_mysql_driver = {
     .start = start,
     .fetch = fetch,
     .script = script,
-    .begin_batch = db_mysql_begin_batch,
     .run_steps = db_mysql_run_steps,
     .in_transaction = in_transaction,
     .cancel = db_mysql_cancel,

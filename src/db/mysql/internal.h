@@ -45,11 +45,6 @@ struct mariadb {
         uint64_t learned_count;
         char sql_mode[MARIADB_MODE_BYTES];
     } mode;
-    /* The table that merge.c has checked last, and its AUTO_INCREMENT column, if it has one. */
-    struct mariadb_table {
-        char name[4 * 64 + 1], id_name[4 * 64 + 1];
-        size_t id_index;
-    } table;
     /* Statements with several rows, most recently used first. Each can take megabytes in the
      * server, so the connection keeps only a few. */
     struct mariadb_merged {
@@ -91,10 +86,11 @@ struct mariadb_statement {
     size_t lead_bytes; /* of a SET STATEMENT that the driver has put before the text */
     /* For an INSERT, what merge.c has found. It holds until that time or the next `learned_count`.
      */
-    struct mariadb_triggers {
-        bool exist;
+    struct mariadb_table {
+        bool allows_merging, counts_ids;
+        size_t id_position; /* of the AUTO_INCREMENT column in the statement's row, or SIZE_MAX */
         uint64_t until_ns, learned_count;
-    } triggers;
+    } table;
 };
 
 static inline struct mariadb *
@@ -126,7 +122,6 @@ int db_mysql_set_tls(struct mariadb *my, const struct db_url *url,
 void db_mysql_clear_tls_errors(void);
 
 /* merge.c */
-int db_mysql_begin_batch(struct skein_db *db, struct db_batch *batch);
 int db_mysql_run_steps(struct skein_db *db, struct db_batch *batch);
 /* db_mysql_forget_merged - free the statements with several rows that were made from @single. */
 void db_mysql_forget_merged(struct mariadb *my, const struct mariadb_statement *single);

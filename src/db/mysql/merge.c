@@ -20,8 +20,10 @@
 #define ROW_COUNT_MAX 1024
 #define PARAM_COUNT_MAX 8192
 #define PACKET_BYTES_MAX ((size_t)1 << 20)
-/* Asking for triggers is slow in the server, so the answer is trusted for this long. */
-#define TRIGGERS_NS SECOND_NS
+#define NAME_BYTES (4 * 64 + 1)
+/* The questions about a table cost more than a small batch, so their answers are trusted for this
+ * long. Meanwhile put_verb and may_send_singly keep the data right if another client alters it. */
+#define TRUSTED_NS SECOND_NS
 
 /* The parts of INSERT INTO table (columns) VALUES (row). */
 struct insert {
@@ -92,8 +94,10 @@ put_text(struct wire_writer *out, const char *text)
 }
 
 struct findings {
-    struct mariadb *my;
-    bool is_innodb, counts_ids;
+    struct mariadb_mode *mode;
+    bool is_innodb, counts_ids, has_triggers;
+    char name[NAME_BYTES], id_name[NAME_BYTES]; /* of the table, and of its AUTO_INCREMENT column */
+    size_t id_index;
 };
 
 static void
@@ -112,19 +116,17 @@ learn_mode(struct mariadb_mode *mode, const char *sql_mode, const char *unique_c
 
 /* After its first line, the @definition of a table has a line for each column. */
 static void
-find_id_column(const char *definition, struct mariadb_table *table)
+find_id_column(const char *definition, struct findings *findings)
 {
-    table->id_name[0] = '\0';
-    table->id_index = 0;
     for (const char *line = strchr(definition, '\n'); line; line = strchr(line + 1, '\n')) {
         const char *name = line + strspn(line, "\n `\"");
         size_t bytes = strcspn(name, "\n");
         if (memmem(name, bytes, " AUTO_INCREMENT", 15)) {
-            snprintf(table->id_name, sizeof(table->id_name), "%.*s",
+            snprintf(findings->id_name, sizeof(findings->id_name), "%.*s",
                      (int)strcspn(name, name[-1] == ' ' ? " " : "`\""), name);
             return;
         }
-        table->id_index += !memmem(name, bytes, " INVISIBLE", 10);
+        findings->id_index += !memmem(name, bytes, " INVISIBLE", 10);
     }
 }
 
@@ -132,92 +134,84 @@ static void
 take_finding(void *arg, MYSQL_ROW row, unsigned count)
 {
     struct findings *findings = arg;
-    struct mariadb_table *table = &findings->my->table;
     if (count == 2 && row[0] && row[1]) {
         findings->is_innodb = strstr(row[1], "\n) ENGINE=InnoDB") != NULL;
         findings->counts_ids = strstr(row[1], "AUTO_INCREMENT") != NULL;
-        snprintf(table->name, sizeof(table->name), "%s", row[0]);
-        find_id_column(row[1], table);
+        snprintf(findings->name, sizeof(findings->name), "%s", row[0]);
+        find_id_column(row[1], findings);
     } else if (count == 3 && row[0] && row[1]) {
-        learn_mode(&findings->my->mode, row[0], row[1]);
+        learn_mode(findings->mode, row[0], row[1]);
     }
 }
 
-/* Sets `may_merge` and `counts_ids`, after the statements of @lead. Without a strict mode and a
- * table with transactions, the server would adjust a bad value in a statement with several rows,
- * where it refuses a single row. */
-static int
-check_table(struct mariadb *my, const char *lead, const struct insert *insert,
-            struct db_batch *batch)
+/* **Returns** the position of the AUTO_INCREMENT column in the row, or SIZE_MAX. */
+static size_t
+id_position(struct mariadb *my, const struct insert *insert, const struct findings *findings)
 {
-    struct findings findings = {my};
+    size_t position = 0, bytes = strlen(findings->id_name);
+    if (!insert->columns)
+        return findings->id_index;
+    for (const char *at = insert->columns; *at != ')'; at = db_text_next(&my->base, at)) {
+        size_t quote_bytes = *at == '`' || *at == '"';
+        if (db_text_token(&my->base, at) == bytes + 2 * quote_bytes &&
+            strncasecmp(at + quote_bytes, findings->id_name, bytes) == 0)
+            return position;
+        position += *at == ',';
+    }
+    return SIZE_MAX;
+}
+
+static void
+take_trigger(void *arg, MYSQL_ROW row, unsigned count)
+{
+    struct findings *findings = arg;
+    if (count > 2 && row[1] && row[2] && strstr(row[1], "INSERT"))
+        findings->has_triggers |= strcasecmp(row[2], findings->name) == 0;
+}
+
+static int
+find_triggers(struct mariadb *my, const struct insert *insert, struct findings *findings)
+{
     struct wire_writer sql = {0};
-    put_text(&sql, lead);
+    put_text(&sql, insert->schema_end ? "SHOW TRIGGERS FROM " : "SHOW TRIGGERS");
+    if (insert->schema_end)
+        wire_put_raw(&sql, insert->table, (size_t)(insert->schema_end - insert->table));
+    put_text(&sql, " LIKE '");
+    for (const char *at = findings->name; *at; at++) /* a wildcard needs no escape */
+        wire_put_u8(&sql, isascii(*at) && isalnum((uint8_t)*at) ? (uint8_t)*at : '%');
+    put_text(&sql, "'");
+    return ask(my, &sql, take_trigger, findings);
+}
+
+/* Brings the statement's `table` up to date. Without a strict mode and a table with transactions,
+ * the server would adjust a bad value in a statement with several rows, where it refuses a single
+ * row. A trigger would see other values of LAST_INSERT_ID(), and run twice if its rows are sent
+ * again. */
+static int
+check_table(struct mariadb *my, const struct insert *insert)
+{
+    struct mariadb_table *table = &insert->statement->table;
+    struct findings findings = {&my->mode};
+    struct wire_writer sql = {0};
+    if (my->mode.is_known && table->learned_count == my->mode.learned_count &&
+        skein_now_ns() < table->until_ns)
+        return 0;
     /* The number of columns tells the two answers apart. */
     if (!my->mode.is_known)
         put_text(&sql, "SELECT @@sql_mode, @@unique_checks + 0, 0; ");
     put_text(&sql, "SHOW CREATE TABLE ");
     wire_put_raw(&sql, insert->table, (size_t)(insert->table_end - insert->table));
     int rc = ask(my, &sql, take_finding, &findings);
-    batch->may_merge = findings.is_innodb && my->mode.is_known && my->mode.allows_merging;
-    batch->counts_ids = findings.counts_ids || my->mode.hides_ids;
+    bool allows_merging = findings.is_innodb && my->mode.is_known && my->mode.allows_merging;
+    if (rc == 0 && allows_merging)
+        rc = find_triggers(my, insert, &findings);
+    if (rc == 0)
+        *table = (struct mariadb_table){.allows_merging = allows_merging && !findings.has_triggers,
+                                        .counts_ids = findings.counts_ids || my->mode.hides_ids,
+                                        .id_position = id_position(my, insert, &findings),
+                                        .until_ns = skein_deadline_in(TRUSTED_NS),
+                                        .learned_count = my->mode.learned_count};
     return rc;
-}
-
-struct trigger_search {
-    const char *table;
-    bool is_found;
-};
-
-static void
-take_trigger(void *arg, MYSQL_ROW row, unsigned count)
-{
-    struct trigger_search *search = arg;
-    if (count > 2 && row[1] && row[2] && strstr(row[1], "INSERT"))
-        search->is_found |= strcasecmp(row[2], search->table) == 0;
-}
-
-/* A trigger would see other values of LAST_INSERT_ID(), and run twice if its rows are sent again.
- * This follows check_table, which has found the table's name. */
-static int
-check_triggers(struct mariadb *my, const struct insert *insert, struct db_batch *batch)
-{
-    struct mariadb_triggers *triggers = &insert->statement->triggers;
-    if (triggers->learned_count != my->mode.learned_count || skein_now_ns() >= triggers->until_ns) {
-        struct trigger_search search = {my->table.name};
-        struct wire_writer sql = {0};
-        put_text(&sql, insert->schema_end ? "SHOW TRIGGERS FROM " : "SHOW TRIGGERS");
-        if (insert->schema_end)
-            wire_put_raw(&sql, insert->table, (size_t)(insert->schema_end - insert->table));
-        put_text(&sql, " LIKE '");
-        for (const char *at = my->table.name; *at; at++) /* a wildcard needs no escape */
-            wire_put_u8(&sql, isascii(*at) && isalnum((uint8_t)*at) ? (uint8_t)*at : '%');
-        put_text(&sql, "'");
-        int rc = ask(my, &sql, take_trigger, &search);
-        if (rc < 0)
-            return rc;
-        *triggers = (struct mariadb_triggers){search.is_found, skein_deadline_in(TRIGGERS_NS),
-                                              my->mode.learned_count};
-    }
-    batch->may_merge = !triggers->exist;
-    return 0;
-}
-
-/* **Returns** the position of the AUTO_INCREMENT column in the row, or SIZE_MAX. */
-static size_t
-id_position(struct mariadb *my, const struct insert *insert)
-{
-    size_t position = 0, bytes = strlen(my->table.id_name);
-    if (!insert->columns)
-        return my->table.id_index;
-    for (const char *at = insert->columns; *at != ')'; at = db_text_next(&my->base, at)) {
-        size_t quote_bytes = *at == '`' || *at == '"';
-        if (db_text_token(&my->base, at) == bytes + 2 * quote_bytes &&
-            strncasecmp(at + quote_bytes, my->table.id_name, bytes) == 0)
-            return position;
-        position += *at == ',';
-    }
-    return SIZE_MAX;
 }
 
 static bool
@@ -234,7 +228,7 @@ static bool
 mixes_ids(struct mariadb *my, const struct insert *insert, const struct skein_db_step *steps,
           size_t count)
 {
-    size_t wanted = id_position(my, insert), position = 0, placeholder = 0;
+    size_t wanted = insert->statement->table.id_position, position = 0, placeholder = 0;
     for (const char *at = insert->row; *at != ')'; at = db_text_next(&my->base, at)) {
         position += *at == ',';
         if (*at != '?' && db_mysql_param_number(at, db_text_token(&my->base, at)) <= 0)
@@ -257,16 +251,6 @@ run_end(const struct db_batch *batch)
            (batch->steps[end].sql == sql || strcmp(batch->steps[end].sql, sql) == 0))
         end++;
     return end;
-}
-
-int
-db_mysql_begin_batch(struct skein_db *db, struct db_batch *batch)
-{
-    struct insert insert;
-    if (batch->count <= ROW_COUNT_MIN || run_end(batch) <= ROW_COUNT_MIN ||
-        !parse_insert(db, batch->steps[0].sql, &insert))
-        return db->driver->script(db, db->driver->begin_sql[0]);
-    return check_table(mariadb_of(db), "START TRANSACTION; ", &insert, batch);
 }
 
 /* The user may lack the right to see a trigger. If that wrote to a table without transactions,
@@ -411,16 +395,15 @@ db_mysql_run_steps(struct skein_db *db, struct db_batch *batch)
     struct insert insert = {.statement = statement_of(cached)};
     if (!parse_insert(db, cached->sql, &insert))
         return 0;
-    int rc = batch->index == 0 && batch->may_merge ? 0 : check_table(my, "", &insert, batch);
-    if (rc == 0 && batch->may_merge)
-        rc = check_triggers(my, &insert, batch);
-    if (rc < 0 || !batch->may_merge)
+    const struct mariadb_table *table = &insert.statement->table;
+    int rc = check_table(my, &insert);
+    if (rc < 0 || !table->allows_merging)
         return rc;
-    if (batch->counts_ids &&
+    if (table->counts_ids &&
         mixes_ids(my, &insert, &batch->steps[batch->index], end - batch->index))
         return 0;
     /* The last step runs singly if anything could ask for its LAST_INSERT_ID() or ROW_COUNT(). */
-    if (batch->counts_ids || end < batch->count || !batch->commits)
+    if (table->counts_ids || end < batch->count || !batch->commits)
         end--;
     while (end - batch->index >= ROW_COUNT_MIN && !db->interruption) {
         struct skein_db_step *steps = &batch->steps[batch->index];

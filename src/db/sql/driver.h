@@ -64,8 +64,6 @@ struct db_batch {
     size_t index;      /* of the next step */
     size_t single_end; /* the steps before this one run singly */
     bool commits;      /* the batch has its own transaction, so no statement follows its last */
-    /* What MySQL's driver has learned about the table of the next step (mysql/merge.c). */
-    bool may_merge, counts_ids;
     /* The steps before `refused_end` have been refused together, and run singly to find the one at
      * fault. The batch fails even if none does, because the refusal may have undone earlier work.
      */
@@ -134,9 +132,6 @@ struct db_driver {
     /* Gives up the block with the bytes of the fetched row, if that is cheaper than copying them.
      * **Returns** it, for mem_free; or NULL. */
     void *(*detach_row)(struct skein_db *db);
-    /* Takes the place of begin_sql[0] if the transaction is only for @batch, so that the driver can
-     * ask about the steps in the same round trip. */
-    int (*begin_batch)(struct skein_db *db, struct db_batch *batch);
 };
 
 struct db_counts {
@@ -300,9 +295,6 @@ uint64_t db_value_large_uint(const struct skein_db_value *param);
 
 /* ---- within src/db/sql ---- */
 
-/* db_begin - skein_db_begin. @batch is the only work of the transaction, or NULL. */
-int db_begin(struct skein_db *db, uint32_t flags, struct db_batch *batch,
-             uint64_t deadline_ns) SKEIN_MUST_CHECK;
 /* db_value_bytes - how many bytes at `data` belong to a row's @value. */
 size_t db_value_bytes(const struct skein_db_value *value);
 /* db_error_set - fill in @error, which may be NULL. **Returns** @code. */

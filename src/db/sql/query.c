@@ -494,7 +494,7 @@ skein_db_batch(struct skein_db *db, struct skein_db_step *steps, size_t count,
     if (db->driver->pipeline || db->depth > 0 || db->driver->in_transaction(db))
         return run_batch(db, &batch, deadline_ns);
     batch.commits = true;
-    int rc = db_begin(db, 0, &batch, deadline_ns);
+    int rc = skein_db_begin(db, 0, deadline_ns);
     if (rc < 0)
         return rc;
     rc = run_batch(db, &batch, deadline_ns);

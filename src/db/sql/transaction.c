@@ -54,8 +54,11 @@ abort_on_server(struct skein_db *db)
 }
 
 int
-db_begin(struct skein_db *db, uint32_t flags, struct db_batch *batch, uint64_t deadline_ns)
+skein_db_begin(struct skein_db *db, uint32_t flags, uint64_t deadline_ns)
 {
+    OBJECT_CHECK(db);
+    DB_CHECK_HELD(db);
+    OWNER_CHECK(db->stream.shard);
     if (flags >= BASE_COUNT_OF(db->driver->begin_sql) || (flags && db->depth > 0))
         return db_fail(db, -SKEIN_EINVALID, "unknown flags, or flags for a savepoint");
     int rc = db_enter(db, "BEGIN", NULL, deadline_ns);
@@ -67,25 +70,13 @@ db_begin(struct skein_db *db, uint32_t flags, struct db_batch *batch, uint64_t d
         return db_leave(db, db_fail(db, -SKEIN_EINVALID,
                                     "a transaction that was begun with plain SQL is open"));
     } else {
-        if (batch && db->driver->begin_batch)
-            rc = db_leave(db, db->driver->begin_batch(db, batch));
-        else
-            rc = db_leave(db, db->driver->script(db, db->driver->begin_sql[flags]));
+        rc = db_leave(db, db->driver->script(db, db->driver->begin_sql[flags]));
         db->read_only = rc == 0 && (flags & SKEIN_DB_READ_ONLY);
         if (rc < 0)
             abort_on_server(db);
     }
     db->depth += rc == 0;
     return rc;
-}
-
-int
-skein_db_begin(struct skein_db *db, uint32_t flags, uint64_t deadline_ns)
-{
-    OBJECT_CHECK(db);
-    DB_CHECK_HELD(db);
-    OWNER_CHECK(db->stream.shard);
-    return db_begin(db, flags, NULL, deadline_ns);
 }
 
 int
