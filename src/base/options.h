@@ -4,6 +4,7 @@
 
 #include <stddef.h>
 #include <stdio.h>
+#include <string.h>
 
 #include "base/usage.h"
 #include "skein/error.h"
@@ -47,9 +48,12 @@
 static inline const char *
 options_fault(const void *options, size_t reserved_offset, size_t bytes, const char *text)
 {
-    for (size_t at = reserved_offset; options && at < bytes; at += sizeof(uint64_t))
-        if (*(const uint64_t *)((const char *)options + at) != 0)
+    for (size_t at = reserved_offset; options && at < bytes; at += sizeof(uint64_t)) {
+        uint64_t word;
+        memcpy(&word, (const char *)options + at, sizeof(word));
+        if (word != 0)
             return text;
+    }
     return NULL;
 }
 

@@ -166,6 +166,7 @@ read_body(struct skein_http_exchange *x, uint64_t deadline_ns)
         rc = http_buffer_reserve(body, x->budget, 1);
         if (rc < 0)
             break;
+        skein_assert(body->data);
         ssize_t n =
             read_decoded(x, body->data + body->end, body->capacity - body->end, deadline_ns);
         if (n < 0)

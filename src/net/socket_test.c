@@ -284,7 +284,7 @@ packet_info(void *arg)
 static void
 expect_reply(struct check *check, const char *any, const char *to)
 {
-    struct skein_endpoint at, group;
+    struct skein_endpoint at, group = {0};
     char why[128], byte = '?';
     struct iovec iov = {&byte, 1};
     CHECK(check, skein_net_parse(any, &at, why) == 0 && skein_net_parse(to, &group, why) == 0);

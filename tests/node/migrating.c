@@ -72,7 +72,7 @@ key_of(const void *data, size_t count, const void **out_key)
 static void
 report(void *node)
 {
-    struct state state;
+    struct state state = {0};
     size_t count = getenv("FINISH") ? 2 : 1;
     while (skein_sleep(skein_deadline_in(50000000)) == 0)
         if (write_at_node(node, "k", 1, "k!", count, &state, sizeof state) == sizeof state)

@@ -230,6 +230,7 @@ kv_tracker_next_prefix(struct wire_reader *in, struct kv_arg *out_prefix)
         return false;
     out_prefix->count = wire_get_u32(in);
     out_prefix->data = wire_get_raw(in, out_prefix->count);
+    skein_assert(out_prefix->data); /* the list is of our own making */
     return true;
 }
 
