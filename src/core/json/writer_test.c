@@ -123,6 +123,10 @@ text_is_escaped(void **state)
     skein_json_base64(&json, "b", "\xff\0a!", 4);
     skein_json_end(&json);
     expect_text("{\"\\\"" REPLACED "\":null,\"\":\"\",\"b\":\"/wBhIQ==\"}");
+    char data[6];
+    assert_int_equal(skein_json_decode_base64("/wBhIQ==", 8, data), 4);
+    assert_memory_equal(data, "\xff\0a!", 4);
+    assert_int_equal(skein_json_decode_base64("/wB IQ==", 8, data), -SKEIN_EINVALID);
 }
 
 static void
