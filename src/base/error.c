@@ -69,7 +69,8 @@ errno_name(int code)
         NAMED(ENOTCONN),     NAMED(ENOTDIR),      NAMED(ENOTEMPTY),     NAMED(ENOTSOCK),
         NAMED(EOPNOTSUPP),   NAMED(EPERM),        NAMED(EPIPE),         NAMED(ERANGE),
         NAMED(EROFS),        NAMED(ESPIPE),       NAMED(ESRCH),         NAMED(ETIMEDOUT),
-        NAMED(EXDEV),
+        NAMED(EXDEV),        NAMED(ECANCELED),    NAMED(EDEADLK),       NAMED(ENOTRECOVERABLE),
+        NAMED(EOVERFLOW),    NAMED(EPROTO),       NAMED(EREMOTEIO),
     };
     for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++)
         if (names[i].code == code)
