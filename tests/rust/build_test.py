@@ -16,7 +16,7 @@ MAJOR, MINOR = map(int, re.search(r'\nversion = "(\d+)\.(\d+)', (RUST / "Cargo.t
 HOST = re.search("host: (.*)", run("rustc", "-vV").stdout)[1]
 
 
-def build(name, refusal, version=f"{MAJOR}.{MINOR}.0", soname=1, **variables):
+def build(name, refusal, version=f"{MAJOR}.{MINOR}.0", soname=2, **variables):
     folder = box.dir / name
     folder.mkdir()
     (folder / f"libskein-cluster.so.{soname}").touch()
@@ -33,7 +33,7 @@ def build(name, refusal, version=f"{MAJOR}.{MINOR}.0", soname=1, **variables):
 with Sandbox() as box:
     build("earlier", "version 0.5.0", version="0.5.0")
     build("major", f"version {MAJOR + 1}.{MINOR}.0", version=f"{MAJOR + 1}.{MINOR}.0")
-    build("layout", "libskein-cluster.so.2", version=f"{MAJOR}.{MINOR + 1}.0", soname=2)
+    build("layout", "libskein-cluster.so.3", version=f"{MAJOR}.{MINOR + 1}.0", soname=3)
     build("archive", "has no static libraries", SKEIN_STATIC=1)
     build("später&co", "", version=f"{MAJOR}.{MINOR + 10}.1")
     build("static", "would crash", RUSTFLAGS="-C target-feature=+crt-static")
