@@ -68,6 +68,9 @@ test('redis_random', find_program('redis_random.py'), args: [skein_exe, '1', '30
 
 # A leader that leaves a single voter behind has no lease.
 test('sim/lease_of_leaving_leader', skein_exe, args: ['sim', '--world', 'raft', '--seed', '8675071049'])
+# A Raft group runs out of work during the pause of a group commit.
+test('sim/sleep_during_a_pause', skein_exe, suite: 'long', args: ['sim', '--seed', '4346696121', '--everything',
+  '--set', 'strike=25%,buggify=on,aimed=30%,link=60'])
 
 # Every command and every management operation, in the simulator.
 foreach name, args : {

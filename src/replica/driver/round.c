@@ -45,12 +45,13 @@
 #define CLOCK_LOOK_NS (10000 * MS_NS)
 #define CLOCK_AHEAD_MS 10000u
 
-/* Returns whether the replica has no waiting work and its Raft core needs no ticks. */
+/* Returns whether the replica has no waiting work and its Raft core needs no ticks. A pause counts
+ * as work even if its requests are gone, because end_batching finds only the awake groups. */
 static bool
 may_sleep(struct replica *replica, uint64_t now_ns)
 {
     return (!replica->raft || raft_asleep(replica->raft)) && !replica->ready &&
-           list_is_empty(&replica->queue) && list_is_empty(&replica->reads.batches) &&
+           !replica->is_batching && list_is_empty(&replica->queue) && list_is_empty(&replica->reads.batches) &&
            list_is_empty(&replica->forwarded) && list_is_empty(&replica->remotes) &&
            list_is_empty(&replica->parking.parked) && list_is_empty(&replica->sequence.held) &&
            replica->change.status.state != REPLICA_CHANGE_RUNNING && !replica->load &&
