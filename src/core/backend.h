@@ -181,7 +181,7 @@ struct backend_op {
     void *waiter; /* for the submitter's use */
     /* The backend uses these two fields from submission to completion. */
     struct skein_list link;
-    uint64_t scratch[32];
+    uint64_t scratch[26];
 
     int source;
     uint32_t mode;

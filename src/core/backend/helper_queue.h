@@ -15,7 +15,7 @@
  */
 
 /* The word of op->scratch that the queue uses. The backends have those before it. */
-#define HELPER_SCRATCH_WORD 31
+#define HELPER_SCRATCH_WORD 25
 
 struct helper_queue {
     struct skein_list classes; /* one for each group that has had work, ordered by id */

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "http/front/front.h"
 
+#include "base/mem.h"
+
 #include <errno.h>
 
 #include "skein/timer.h"
@@ -22,11 +24,9 @@ http_front_peer(struct skein_http_exchange *x)
 {
     struct http_conn *conn = x->conn;
     struct skein_endpoint peer;
-    if (!conn->knows_peer && skein_http_peer(x, &peer) == 0) {
-        conn->peer = peer;
-        conn->knows_peer = true;
-    }
-    return conn->knows_peer ? &conn->peer : NULL;
+    if (!conn->peer && skein_http_peer(x, &peer) == 0)
+        conn->peer = memcpy(mem_alloc(sizeof(peer)), &peer, sizeof(peer));
+    return conn->peer;
 }
 
 const char *

@@ -81,8 +81,7 @@ struct http_conn {
     void *drain_arg;
     struct http_client_share share;
     uint32_t failed_login_count;
-    bool knows_peer; /* whether http_front_peer has cached the address in `peer` */
-    struct skein_endpoint peer;
+    struct skein_endpoint *peer; /* NULL until http_front_peer has cached it */
     /* Ends a connection that is idle. It gets `drain_arg`. Does not suspend; may be NULL. */
     void (*give_way)(void *arg);
     struct http_parking parking;

@@ -75,6 +75,7 @@ close_conn(struct http_conn *conn)
     if (conn->place)
         listener_release(conn->place);
     list_remove(&conn->link);
+    mem_free(conn->peer);
     mem_free(conn);
     skein_wake_all(&front->conn_ended);
 }

@@ -45,6 +45,10 @@ provide(struct uring_buffers *buffers, uint16_t id)
 void
 buffers_grow(struct uring_buffers *buffers)
 {
+    /* One shortage ends the receives of many streams, and each of them reports it. */
+    if (buffers->has_just_grown)
+        return;
+    buffers->has_just_grown = true;
     unsigned count = buffers->count ? 2 * buffers->count : BUFFER_COUNT_FIRST;
     if (count > URING_BUFFER_COUNT_MAX)
         count = URING_BUFFER_COUNT_MAX;
@@ -105,6 +109,7 @@ buffers_push(struct uring_buffers *buffers, struct uring_queue *queue, uint16_t 
     queue->count++;
     queue->bytes += bytes;
     buffers->held_count++;
+    buffers->has_just_grown = false;
 }
 
 static void

@@ -107,6 +107,7 @@ struct uring_buffers {
     char *memory;
     unsigned count;
     unsigned held_count; /* buffers that hold unread data in streams' queues */
+    bool has_just_grown; /* nothing has been received since */
     struct uring_part parts[URING_BUFFER_COUNT_MAX];
 };
 
