@@ -358,22 +358,46 @@ bool read_scalar(skein_json_value in, [[maybe_unused]] json_source source, T &ou
 template <class T>
 void read_json(skein_json_value in, json_source source, const json_path *path, T &out_value);
 
-// Whether the names differ from each other, and none looks like a key with an escape.
+// Whether the names differ from each other, and none has a character that JSON escapes.
 inline bool are_plain_names(const std::vector<std::string> &names)
 {
     for (const std::string &name : names)
-        if (name.find('\\') != name.npos || std::count(names.begin(), names.end(), name) > 1)
+        if (name.find_first_of("\\\"") != name.npos ||
+            std::count(names.begin(), names.end(), name) > 1)
             return false;
     return true;
 }
 
-// Of a repeated key the last value counts, as in PostgreSQL.
-template <class T>
-void read_object(skein_json_value in, json_source source, const json_path *path, T &out_value)
+// Where the item after `at` begins, or else the bracket that closes `outer`.
+inline const char *next_token(skein_json_value outer, skein_json_value at)
 {
+    const char *next = at.text ? at.text + at.bytes : outer.text + 1;
+    while (*next == ',' || *next <= ' ')
+        next++;
+    return next;
+}
+
+// Like skein_json_next, but only if the next key is spelled exactly like `name`.
+inline bool take_key(skein_json_value outer, const std::string &name, skein_json_value &at)
+{
+    const char *next = next_token(outer, at);
+    const size_t bytes = name.size() + 2;
+    if (static_cast<size_t>(outer.text + outer.bytes - next) < bytes || next[0] != '"' ||
+        next[bytes - 1] != '"' || !std::equal(name.begin(), name.end(), next + 1, [](char a, char b) { return a == b; }))
+        return false;
+    at = {next, bytes};
+    return true;
+}
+
+// Of a repeated key the last value counts, as in PostgreSQL. `in` may reach beyond the object,
+// and is cut to it.
+template <class T>
+void read_object(skein_json_value &in, json_source source, const json_path *path, T &out_value)
+{
+    skein_json_value at{};
     if constexpr (is_map<T>) {
         out_value.clear();
-        for (skein_json_value at{}; skein_json_next(in, &at);) {
+        while (skein_json_next(in, &at)) {
             const std::string key = unquote(at);
             json_path inner{path, key.c_str(), 0};
             skein_json_next(in, &at);
@@ -388,15 +412,15 @@ void read_object(skein_json_value in, json_source source, const json_path *path,
         const size_t count = std::min(found.size(), names.size());
         static const bool is_plain = are_plain_names(names);
         std::string buffer;
-        size_t expected = 0;
-        for (skein_json_value at{}; skein_json_next(in, &at);) {
+        for (size_t expected = 0;;) {
             // Most keys come in the order of the fields, and have no escapes.
-            if (is_plain && expected < count &&
-                names[expected] == std::string_view(at.text + 1, at.bytes - 2)) {
+            if (is_plain && expected < count && take_key(in, names[expected], at)) {
                 skein_json_next(in, &at);
                 found[expected++] = at;
                 continue;
             }
+            if (!skein_json_next(in, &at))
+                break;
             std::string_view key = unquote(at, buffer);
             skein_json_next(in, &at);
             bool is_known = false;
@@ -416,6 +440,36 @@ void read_object(skein_json_value in, json_source source, const json_path *path,
             read_json(found[index++], source, &inner, field);
         });
     }
+    in.bytes = static_cast<size_t>(next_token(in, at) + 1 - in.text);
+}
+
+// Reads the item after `at`, and returns false if there is none. Reading an object finds its end,
+// which saves a pass over it.
+template <class T>
+bool read_element(skein_json_value in, skein_json_value &at, json_source source, const json_path *path,
+               T &out_items)
+{
+    using Item = typename T::value_type;
+    const json_path inner{path, nullptr, out_items.size()};
+    if constexpr (is_map<Item> || has_fields<Item>) {
+        if (const char *next = next_token(in, at); *next == '{') {
+            Item item{};
+            at = {next, static_cast<size_t>(in.text + in.bytes - next)};
+            read_object(at, source, &inner, item);
+            out_items.push_back(std::move(item));
+            return true;
+        }
+    }
+    if (!skein_json_next(in, &at))
+        return false;
+    if constexpr (std::is_same_v<Item, std::string>) {
+        read_json(at, source, &inner, out_items.emplace_back());
+    } else {
+        Item item{};
+        read_json(at, source, &inner, item);
+        out_items.push_back(std::move(item));
+    }
+    return true;
 }
 
 // Returns like read_scalar.
@@ -432,16 +486,8 @@ bool read_present(skein_json_value in, json_source source, [[maybe_unused]] cons
         if (in.text[0] != '[')
             return false;
         out_value.clear();
-        for (skein_json_value at{}; skein_json_next(in, &at);) {
-            json_path inner{path, nullptr, out_value.size()};
-            if constexpr (std::is_same_v<typename T::value_type, std::string>) {
-                read_json(at, source, &inner, out_value.emplace_back());
-            } else {
-                typename T::value_type item{};
-                read_json(at, source, &inner, item);
-                out_value.push_back(std::move(item));
-            }
-        }
+        for (skein_json_value at{}; read_element(in, at, source, path, out_value);)
+            continue;
     } else if constexpr (is_map<T> || has_fields<T>) {
         if (in.text[0] != '{')
             return false;

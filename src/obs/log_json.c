@@ -118,7 +118,9 @@ copy_plain(struct rewriter *r, bool is_value)
     if (r->out_bytes + (size_t)(r->end - at) + 2 > LOG_JSON_BYTES)
         return false;
     *out++ = '"';
-    while (at < r->end && plain_byte((uint8_t)*at, PLAIN_ASCII) && (is_quoted || *at != ' '))
+    static const bool is_in_word[256] = {['!'] = true, ['#' ... '['] = true, [']' ... 0x7f] = true};
+    for (const char *end = r->end;
+         at < end && (is_in_word[(uint8_t)*at] || (is_quoted && *at == ' '));)
         *out++ = *at++;
     *out++ = '"';
     if (is_quoted && (at == r->end || *at++ != '"'))

@@ -88,6 +88,16 @@ void json_keeps_types()
     EXPECT(skein::to_json(skein::from_json<time_point>("\"1969-12-31 23:00:00.5-00:30\"")) ==
            "\"1969-12-31T23:30:00.500000Z\"");
 
+    const char *authors = R"( [ { "name" : "}" , "default" : true , "names" : [ { } ] } ,)"
+                          R"({"default":false,"nam":"","n\u0061me":"a","name":"b"} ] )";
+    EXPECT(skein::to_json(skein::from_json<std::vector<author>>(authors)) ==
+           R"([{"name":"}","default":true},{"name":"b","default":false}])");
+    using maps = std::vector<std::vector<std::map<std::string, int>>>;
+    EXPECT(skein::to_json(skein::from_json<maps>(R"([[{ },{"]":1 }],[],[{}]])")) ==
+           R"([[{},{"]":1}],[],[{}]])");
+    EXPECT(thrown_by<skein::json_error>([] { skein::from_json<std::vector<patch>>("[{},7]"); }) ==
+           "[1] must be an object");
+
     EXPECT(!skein::from_json<patch>(R"({"unknown":1})").size.has_value());
     for (const char *text :
          {R"({"prices":null,"extra":[1,{}]})", R"({"size":null,"prices":{"a":0.1},"extra":null})"})

@@ -114,7 +114,10 @@ template <class T, class F> void for_each_field(T &object, F &&fn)
 template <class T> bool parse_text(std::string_view text, T &out_value)
 {
     if constexpr (std::is_same_v<T, std::string>) {
-        out_value = text;
+        if (text.size() > out_value.capacity())
+            out_value = std::string(text); // quicker than growing
+        else
+            out_value = text;
         return true;
     } else if constexpr (std::is_same_v<T, bool>) {
         out_value = text == "true" || text == "t" || text == "1";

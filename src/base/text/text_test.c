@@ -77,6 +77,29 @@ utf8(void **state)
     }
 }
 
+/* Long texts are checked in blocks, which must agree with the check of one byte at a time. */
+static void
+utf8_in_blocks(void **state)
+{
+    static const uint8_t edges[] = {'a',  0x80, 0x8f, 0x90, 0x9f, 0xa0, 0xbf, 0xc0, 0xc1,
+                                    0xc2, 0xdf, 0xe0, 0xe1, 0xed, 0xf0, 0xf4, 0xf5};
+    const size_t count = sizeof(edges);
+    uint8_t text[56];
+    for (size_t n = 0; n < count * count * count * count; n++) {
+        for (size_t at = 14; at < 21; at++) {
+            for (size_t i = 0; i < sizeof(text); i++)
+                text[i] = i < 8 || i >= 28 ? (uint8_t) "\xd0\xb6"[i % 2] : 'a';
+            for (size_t i = 0, rest = n; i < 4; i++, rest /= count)
+                text[at + i] = edges[rest % count];
+            struct utf8_state single = {0};
+            bool is_valid = true;
+            for (size_t i = 0; i < 30 && is_valid; i++)
+                is_valid = utf8_feed(&single, text + i, 1);
+            assert_int_equal(utf8_valid(text, sizeof(text)), is_valid);
+        }
+    }
+}
+
 static void
 escapes(void **state)
 {
@@ -182,8 +205,9 @@ hosts_and_ports(void **state)
 int
 main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(base64), cmocka_unit_test(long_base64),
-                                       cmocka_unit_test(utf8),   cmocka_unit_test(escapes),
-                                       cmocka_unit_test(urls),   cmocka_unit_test(hosts_and_ports)};
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(base64),         cmocka_unit_test(long_base64), cmocka_unit_test(utf8),
+        cmocka_unit_test(utf8_in_blocks), cmocka_unit_test(escapes),     cmocka_unit_test(urls),
+        cmocka_unit_test(hosts_and_ports)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

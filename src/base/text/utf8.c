@@ -68,10 +68,14 @@ is_valid_block(const uint8_t *at)
     block byte = block_at(at), third = block_at(at - 3);
     if (!has_top_bit(byte | third))
         return true;
-    block first = block_at(at - 1), second = block_at(at - 2);
-    block must_continue = (block)((first >= 0xc0) | (second >= 0xe0) | (third >= 0xf0));
-    block wrong = must_continue ^ (block)((byte & 0xc0) == 0x80);
-    wrong |= (block)((byte > 0xf4) | ((byte & 0xfe) == 0xc0));
+    block first = block_at(at - 1);
+    block must_continue = (block)(first >= 0xc0), continues = (block)((byte & 0xc0) == 0x80);
+    block wrong = (block)((byte & 0xfe) == 0xc0);
+    /* Most alphabets have only characters of two bytes, for which that is all. */
+    if (!has_top_bit((block)((byte >= 0xe0) | (third >= 0xe0))))
+        return !has_top_bit(wrong | (must_continue ^ continues));
+    must_continue |= (block)((block_at(at - 2) >= 0xe0) | (third >= 0xf0));
+    wrong |= (must_continue ^ continues) | (block)(byte > 0xf4);
     wrong |= (block)(((first == 0xe0) & (byte < 0xa0)) | ((first == 0xed) & (byte >= 0xa0)));
     wrong |= (block)(((first == 0xf0) & (byte < 0x90)) | ((first == 0xf4) & (byte >= 0x90)));
     return !has_top_bit(wrong);
