@@ -96,6 +96,36 @@ quick_statement_may_turn_slow(void)
 }
 
 static void
+batch_endlessly(void *db)
+{
+    struct skein_db_step steps[] = {{counting_sql, PARAMS(skein_db_int(3))},
+                                    {counting_sql, PARAMS(skein_db_int(0))}};
+    EQUAL(skein_db_batch(db, steps, 2, NULL, NULL, SKEIN_NEVER), -SKEIN_ECANCELED);
+}
+
+static void
+quick_batch_may_turn_slow(void)
+{
+    if (kind != SKEIN_DB_SQLITE)
+        return;
+    disconnect_db(fresh_table());
+    struct skein_db *db = connect_counter();
+    struct skein_scope scope;
+    skein_scope_init(&scope);
+    OK(skein_spawn(&scope, "counter", batch_endlessly, db, SKEIN_STACK_SMALL));
+    pause_ms(10);
+    skein_scope_cancel(&scope);
+    skein_scope_join(&scope);
+    skein_db_rollback(db);
+    EQUAL(number(db, "SELECT count(*) FROM t"), 0);
+
+    struct skein_db_step partial = {"INSERT OR FAIL INTO t (id) VALUES (1), (2), (1)"};
+    EQUAL(skein_db_batch(db, &partial, 1, NULL, NULL, patient()), -SKEIN_EEXIST);
+    EQUAL(partial.row_count, 2);
+    disconnect_db(db);
+}
+
+static void
 set_flag(void *flag)
 {
     *(bool *)flag = true;
@@ -324,6 +354,7 @@ test_failures(void)
     static const struct test_case cases[] = {
         CASE(timeout),
         CASE(quick_statement_may_turn_slow),
+        CASE(quick_batch_may_turn_slow),
         CASE(quick_statements_take_turns_and_see_commits),
         CASE(timer_fires_among_100_slow_queries),
         CASE(silent_server),

@@ -17,7 +17,8 @@
 
 #define CHUNK_BYTES ((size_t)64 << 10)
 #define CHUNK_BYTES_KEPT (4 * CHUNK_BYTES)
-#define INSTRUCTIONS_PER_CHECK 1000
+/* One instruction can take milliseconds, as when a function parses a large value. */
+#define INSTRUCTIONS_PER_CHECK 32
 
 /* Precedes the bytes of each value in a chunk. */
 struct sqlite_cell {
@@ -506,16 +507,21 @@ begin_step(struct sqlite *lite)
     sqlite3_stmt *stmt = run->statement->stmt;
     if (!run->statement->is_plain || is_forbidden_write(lite, stmt))
         return false;
+    size_t param_bytes = 0;
     for (int i = 0, count = sqlite3_bind_parameter_count(stmt); i < count; i++) {
         const struct skein_db_value *value = &next->params[run->statement->numbers[i] - 1];
+        param_bytes += value->bytes;
         if ((value->type == SKEIN_DB_REAL && isnan(value->real)) || value->is_large_uint ||
             bind_value(stmt, i + 1, value, SQLITE_STATIC) != SQLITE_OK) {
             sqlite3_clear_bindings(stmt);
             return false;
         }
     }
+    if (!run->statement->was_quick || param_bytes > CHUNK_BYTES)
+        db_sqlite_leave_shard();
     run->has_begun = true;
     run->row_count = 0;
+    lite->total_changes_before = sqlite3_total_changes64(lite->conn);
     return true;
 }
 
@@ -564,8 +570,12 @@ continue_run(void *arg)
             if (lite->chunk.count >= CHUNK_BYTES)
                 return SQLITE_ROW;
         }
-        if (status != SQLITE_DONE)
+        if (status != SQLITE_DONE) {
+            /* OR FAIL keeps the rows before the failure. */
+            if (sqlite3_total_changes64(lite->conn) != lite->total_changes_before)
+                batch->steps[batch->index].row_count = sqlite3_changes64(lite->conn);
             return status;
+        }
         if (run->row_count == 0 && !sqlite3_stmt_readonly(stmt))
             run->row_count = sqlite3_changes64(lite->conn);
         batch->steps[batch->index].row_count = run->row_count;
@@ -602,9 +612,13 @@ run_steps(struct skein_db *db, struct db_batch *batch)
     struct sqlite *lite = sqlite_of(db);
     int status;
     lite->run = (struct sqlite_run){.batch = batch};
+    lite->statement = statement_of(db_statement_lookup(db, batch->steps[batch->index].sql));
+    lite->begins_on_shard = lite->statement->was_quick;
+    /* The first statement gets the verdict on the whole run. */
+    lite->statement->was_quick = lite->statement->is_plain && !lite->statement->is_unbounded;
     empty_chunk(lite);
     do {
-        status = db_sqlite_run(lite, continue_run);
+        status = db_sqlite_run_chunk(lite, continue_run);
         deliver_run_rows(lite);
     } while (status == SQLITE_ROW && !db->interruption);
     if (status == SQLITE_ROW)
