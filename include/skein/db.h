@@ -195,7 +195,8 @@ void skein_db_array_init(struct skein_db_array *array, char *text);
 
 /*
  * skein_db_array_next - get the next item, which is NULL or text within the array's text.
- * **Returns** 1; 0 after the last; -SKEIN_EFORMAT unless the text is an array of one dimension.
+ * **Returns** 1; 0 after the last; -SKEIN_EFORMAT unless the text is an array of one dimension with
+ * commas between its items, so cast a box[] to text[].
  */
 int skein_db_array_next(struct skein_db_array *array,
                         struct skein_db_value *out_item) SKEIN_MUST_CHECK;

@@ -155,9 +155,21 @@ values_as_text(void)
 static void
 malformed_arrays(void)
 {
-    static const char *const bad[] = {"",      "1",     "{",    "{1",       "{1,}",
-                                      "{,1}",  "{\"a}", "{a\\", "{\"a\"b}", "{1}{2}",
-                                      "{{1}}", "}",     "[1]"};
+    static const char *const bad[] = {"",
+                                      "1",
+                                      "{",
+                                      "{1",
+                                      "{1,}",
+                                      "{,1}",
+                                      "{\"a}",
+                                      "{a\\",
+                                      "{\"a\"b}",
+                                      "{1}{2}",
+                                      "{{1}}",
+                                      "}",
+                                      "[1]",
+                                      "{(1,1),(0,0)}",
+                                      "{NULL;(1e+20,-0.5),(0,-1);NULL}"};
     for (size_t i = 0; i < BASE_COUNT_OF(bad); i++) {
         struct skein_db_array array;
         struct skein_db_value item;

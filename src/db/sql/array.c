@@ -124,10 +124,27 @@ db_array_step(struct skein_db_array *array, struct skein_db_value *out_item)
     return DB_ARRAY_OPEN;
 }
 
+/* Only an array of boxes has semicolons between its items, and commas within them. */
+static bool
+has_boxes(const char *text)
+{
+    const char *at = text + (*text == '{');
+    while (strncmp(at, "NULL;", 5) == 0)
+        at += 5;
+    for (const char *mark = "(,),(,)"; *mark; mark++) {
+        if (*at++ != *mark)
+            return false;
+        at += strspn(at, "0123456789+-.eInfityNa");
+    }
+    return *at == ';' || *at == '}';
+}
+
 int
 skein_db_array_next(struct skein_db_array *array, struct skein_db_value *out_item)
 {
     USAGE_INITIALIZED(array, at, "skein_db_array_init");
+    if (array->depth == 0 && has_boxes(array->at))
+        return -SKEIN_EFORMAT;
     for (;;) {
         enum db_array_token token = db_array_step(array, out_item);
         if (token == DB_ARRAY_BAD || array->depth > 1)
