@@ -142,8 +142,9 @@ void skein_http_set_status(struct skein_http_exchange *x, int status);
 int skein_http_add_header(struct skein_http_exchange *x, const char *name, const char *value);
 /* skein_http_set_header - the same, replacing headers of that name. A NULL @value removes them. */
 int skein_http_set_header(struct skein_http_exchange *x, const char *name, const char *value);
-/* skein_http_add_trailer - append a trailer, at any time before skein_http_end. HTTP/1 drops the
- * trailers of a body that has a Content-Length. **Returns** as skein_http_add_header. */
+/* skein_http_add_trailer - append a trailer, at any time before skein_http_end. HTTP/1.1 then sends
+ * chunks instead of a Content-Length, and HTTP/1.0 has no trailers. **Returns** as
+ * skein_http_add_header; -SKEIN_ECLOSED only if HTTP/1 has already sent a Content-Length. */
 int skein_http_add_trailer(struct skein_http_exchange *x, const char *name, const char *value);
 
 /*

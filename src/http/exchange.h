@@ -79,8 +79,9 @@ struct http_outgoing {
     struct http_coding *coding;
     int failure;
     bool head_sent, ended, close, has_date;
-    bool refused;         /* a field was invalid, so sending fails instead of omitting the field */
-    bool has_cors_policy; /* middleware has decided on CORS, even if it added no header */
+    bool refused;          /* a field was invalid, so sending fails instead of omitting the field */
+    bool refuses_trailers; /* the head that was sent leaves no place for them */
+    bool has_cors_policy;  /* middleware has decided on CORS, even if it added no header */
     /* Middleware has added these to Vary, and a handler that sets that header keeps them. */
     bool varies_by_encoding, varies_by_origin;
 };

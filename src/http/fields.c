@@ -215,5 +215,7 @@ skein_http_add_trailer(struct skein_http_exchange *x, const char *name, const ch
 {
     OBJECT_CHECK(x);
     OWNER_CHECK(x->shard);
-    return x->out.ended ? -SKEIN_ECLOSED : add(x, &x->out.trailers, name, value);
+    if (x->out.ended || x->out.refuses_trailers)
+        return -SKEIN_ECLOSED;
+    return add(x, &x->out.trailers, name, value);
 }

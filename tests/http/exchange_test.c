@@ -115,6 +115,32 @@ duplex_with_trailers(void)
 }
 
 static int
+send_sized(struct skein_http_exchange *x, void *arg)
+{
+    bool is_late = skein_http_param(x, "when")[0] == 'l';
+    EXPECT(is_late || skein_http_add_trailer(x, "Sum", "42") == 0);
+    EXPECT(skein_http_set_header(x, "Content-Length", "5") == 0);
+    EXPECT(skein_http_write(x, "hel", 3, soon()) == 0);
+    EXPECT(!is_late || skein_http_add_trailer(x, "Sum", "42") ==
+                           (skein_http_version(x) == 20 ? 0 : -SKEIN_ECLOSED));
+    return skein_http_end(x, "lo", 2, soon());
+}
+
+static void
+trailers_with_a_length_arrive_or_are_refused(void)
+{
+    const char *body;
+    rig_route("GET", "/sized/:when", send_sized);
+    rig_start();
+    struct skein_http_exchange *x = rig_fetch("GET", "/sized/early", NULL, NULL);
+    REQUIRE(x && skein_http_body(x, &body, NULL, soon()) == 0);
+    EXPECT_TEXT(body, "hello");
+    EXPECT_TEXT(skein_http_trailer(x, "sum"), "42");
+    skein_http_close(x);
+    FINISH(rig_fetch("GET", "/sized/late", NULL, NULL), 200, "hello");
+}
+
+static int
 endless(struct skein_http_exchange *x, void *arg)
 {
     static const char piece[16384];
@@ -497,6 +523,8 @@ main(int argc, char **argv)
         {"simple", simple, ALL_TRANSPORTS},
         {"head_has_no_body", head_has_no_body, 0},
         {"duplex_with_trailers", duplex_with_trailers, ALL_TRANSPORTS},
+        {"trailers_with_a_length_arrive_or_are_refused",
+         trailers_with_a_length_arrive_or_are_refused, 0},
         {"slow_reader", slow_reader, IN_SIMULATOR},
         {"reset_cancels_the_handler", reset_cancels_the_handler, ONLY_H2 | ALL_TRANSPORTS},
         {"abort_wakes_the_reader", abort_wakes_the_reader, ALL_TRANSPORTS},

@@ -44,7 +44,9 @@ h1_put_headers(struct h1_exchange *h1, bool framed)
 {
     struct http_buffer *output = &h1->output;
     struct http_outgoing *out = &h1->x.out;
-    if (framed && out->length != HTTP_LENGTH_UNKNOWN) {
+    /* Trailers can only follow chunks. The length is enforced all the same. */
+    bool needs_chunks = out->trailers.count > 0 && h1->x.version == 11 && http_sends_body(&h1->x);
+    if (framed && out->length != HTTP_LENGTH_UNKNOWN && !needs_chunks) {
         HTTP_PUT_LITERAL(output, "Content-Length: ");
         output->end += http_format_number(output->data + output->end, out->length);
         HTTP_PUT_LITERAL(output, "\r\n");
@@ -56,6 +58,8 @@ h1_put_headers(struct h1_exchange *h1, bool framed)
         else
             out->close = true;
     }
+    out->refuses_trailers =
+        !h1->sends_chunks && out->length != HTTP_LENGTH_UNKNOWN && http_sends_body(&h1->x);
     if (out->close)
         HTTP_PUT_LITERAL(output, "Connection: close\r\n");
     else if (h1->x.version == 10)

@@ -33,7 +33,8 @@ static bool
 has_bare_body(struct skein_http_exchange *to)
 {
     return !to->out.coding && to->out.failure == 0 && h1_of(to)->body == H1_BODY_DONE &&
-           http_sends_body(to) && to->out.length != HTTP_LENGTH_UNKNOWN;
+           http_sends_body(to) && to->out.length != HTTP_LENGTH_UNKNOWN &&
+           to->out.trailers.count == 0;
 }
 
 static bool
