@@ -117,7 +117,7 @@ void skein_rpc_run_deep(void (*fn)(void *arg), void *arg);
 
 /* What a field of a protobuf message holds. Both members are NULL for any other field. */
 struct skein_rpc_field {
-    const char *string_name;  /* the field's name, if it becomes a C string */
+    const char *string_name;  /* its name, if it becomes a C string or one unrepeated message */
     const void *message_type; /* if it is a message */
 };
 
@@ -126,7 +126,8 @@ struct skein_rpc_field {
  * large enough for it. @field_of describes the fields of @type and of the types within it.
  * Generated stubs decode in this way.
  * **Returns** the result of @decode; NULL if the bytes are malformed, messages are nested more than
- * 100 levels deep, or a string contains a NUL byte. The call's status then names the cause.
+ * 100 levels deep, a string contains a NUL byte, or an unrepeated message occurs twice. The call's
+ * status then names the cause.
  */
 void *skein_rpc_decode_protobuf(const void *type, const void *data, size_t count,
                                 struct skein_rpc_field (*field_of)(const void *type,

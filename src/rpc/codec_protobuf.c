@@ -2,6 +2,7 @@
 /*
  * The checks that come before protobuf-c decodes a message. That library recurses into nested
  * messages without a limit, and stores a string without its length, so a NUL byte would shorten it.
+ * It also loses numbers when it merges two occurrences of a message.
  */
 #include "core/failure.h"
 #include "core/fiber/fiber.h"
@@ -23,6 +24,15 @@ struct decoding {
     void *(*decode)(const void *type, const void *data, size_t count);
     void *message;
 };
+
+static bool
+has_field(struct pb_bytes rest, uint32_t number)
+{
+    for (struct pb_field field; rest.count > 0 && pb_next(&rest, &field);)
+        if (field.number == number)
+            return true;
+    return false;
+}
 
 /* Returns how deeply messages are nested, or a negative code. It is out of line, so that its array
  * has left the stack when the decoder runs. */
@@ -50,7 +60,13 @@ check(const void *type, struct pb_bytes rest,
         if (!field.bytes.data) /* a number */
             continue;
         struct skein_rpc_field kind = field_of(type, field.number);
-        if (kind.string_name && memchr(field.bytes.data, '\0', field.bytes.count))
+        if (kind.string_name && kind.message_type && has_field(rest, field.number))
+            return why_fail(rpc_decoder_why, -SKEIN_EPROTO,
+                            "the message \"%.100s\" (field %u) occurs twice; merge the parts "
+                            "before sending them",
+                            kind.string_name, field.number);
+        if (kind.string_name && !kind.message_type &&
+            memchr(field.bytes.data, '\0', field.bytes.count))
             return why_fail(
                 rpc_decoder_why, -SKEIN_EPROTO,
                 "the string \"%.100s\" (field %u) contains a NUL byte, which a C string "

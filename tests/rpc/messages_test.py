@@ -94,6 +94,9 @@ def check_refusals(mirror):
         assert "100 levels" in refusal(nested(depth))
     for data in b"\xff", b"\x12\x05ab", nested(3, b"\x12\x05ab") + b"\x12\x01x", b"\x10\x01":
         assert "malformed" in refusal(data)
+    halves = Sample(next={"base": 7}, words=["a"]).SerializeToString() + Sample(next={"text": "b"}).SerializeToString()
+    for depth in 0, 90:
+        assert '"next" (field 1) occurs twice' in refusal(nested(depth, halves))
     for name, fields in {"text": {"next": {}, "text": "admin\0x"}, "words": {"words": ["a", "\0"]},
                          "key": {"children": {"a\0": Sample()}}, "value": {"linux": {1: "\0"}},
                          "restrict": {"restrict": "a\0"}, "name": {"other": {"name": "\0a"}}}.items():
