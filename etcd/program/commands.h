@@ -23,8 +23,10 @@ int etcd_import_main(int argc, char **argv);
 /* ---- import_users.c ---- */
 
 /* etcd_import_users - copy all roles and users, and say which users need a password. It may be
- * repeated, and keeps the passwords that the target has. Returns false after printing why. */
-bool etcd_import_users(struct etcd_remote *from, struct etcd_remote *to);
+ * repeated, and keeps the passwords that the target has. With a NULL @to it only reads them.
+ * It appends all that it has read to @record. Returns false after printing why. */
+bool etcd_import_users(struct etcd_remote *from, struct etcd_remote *to,
+                       struct etcd_buffer *record);
 /* etcd_import_protect - enable authentication in @to if @from has it, and log in there as in @from.
  * Returns false after printing why. */
 bool etcd_import_protect(struct etcd_remote *from, struct etcd_remote *to);

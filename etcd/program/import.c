@@ -47,6 +47,7 @@ struct import {
     struct etcd_buffer lease_ids;  /* int64_t, sorted: the leases that the source has listed */
     struct etcd_buffer copied_ids; /* int64_t, with repeats: the leases sent to the target */
     int64_t key_count;
+    struct etcd_buffer users; /* the users and roles that were copied */
     bool needs_small_batches; /* the target has refused a larger one */
 };
 
@@ -428,6 +429,22 @@ check_unchanged(struct import *import)
     return true;
 }
 
+/* Users and roles have no revision in etcd 3.4, so they are read again. */
+static bool
+check_users_unchanged(struct import *import)
+{
+    struct etcd_buffer now = {0};
+    bool ok = etcd_import_users(&import->from, NULL, &now);
+    bool is_same = ok && now.count == import->users.count &&
+                   memcmp(now.data, import->users.data, now.count) == 0;
+    etcd_buffer_deinit(&now);
+    if (!ok || is_same)
+        return ok;
+    return etcd_remote_fail(&import->from,
+                            "a client has changed its users or roles; stop etcd's clients and "
+                            "import into a new cluster, or accept the loss with --allow-changes");
+}
+
 static bool
 run(struct import *import)
 {
@@ -449,8 +466,9 @@ run(struct import *import)
            lease_count, import->revision);
     fflush(stdout);
     if (!copy_leases(import, (const void *)import->lease_ids.data, lease_count) ||
-        !copy_keys(import, key_count) || !etcd_import_users(&import->from, &import->to) ||
-        !(settings->allows_changes || check_unchanged(import)) ||
+        !copy_keys(import, key_count) ||
+        !etcd_import_users(&import->from, &import->to, &import->users) ||
+        !(settings->allows_changes || (check_unchanged(import) && check_users_unchanged(import))) ||
         !etcd_import_protect(&import->from, &import->to) ||
         !load(import, (Skeinetcd__LoadRequest){.last = true}))
         return etcd_remote_fail(&import->to,
@@ -473,6 +491,7 @@ import_main(void *arg)
     etcd_remote_deinit(&import->to);
     etcd_buffer_deinit(&import->lease_ids);
     etcd_buffer_deinit(&import->copied_ids);
+    etcd_buffer_deinit(&import->users);
     return ok ? 0 : 1;
 }
 

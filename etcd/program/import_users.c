@@ -14,7 +14,8 @@
     "JDJiJDEwJC4uLi4uLi4uLi4uLi4uLi4uLi4uLi4uLi4uLi4uLi4uLi4uLi4uLi4uLi4uLi4uLi4uLi4u"
 
 struct copy {
-    struct etcd_remote *from, *to;
+    struct etcd_remote *from, *to; /* `to` is NULL if nothing is to be copied */
+    struct etcd_buffer *record;
     struct etcd_arena arena;
     bool is_enabled; /* authentication, in the source */
 };
@@ -24,10 +25,19 @@ static void *
 ask(struct copy *copy, const char *path, const ProtobufCMessage *request,
     const ProtobufCMessageDescriptor *type)
 {
+    enum { HEADER = 1 };
     void *response = NULL;
     if (etcd_remote_call(copy->from, path, request) != SKEIN_RPC_OK) {
         etcd_remote_fail_call(copy->from);
         return NULL;
+    }
+    struct etcd_field field;
+    etcd_put_raw(copy->record, path, strlen(path));
+    for (struct etcd_span rest = copy->from->response; etcd_take_field(&rest, &field);) {
+        if (field.number == HEADER)
+            continue;
+        etcd_put_raw(copy->record, &field.bytes.count, sizeof(field.bytes.count));
+        etcd_put_raw(copy->record, field.bytes.data, field.bytes.count);
     }
     enum etcd_error error = etcd_decode(&copy->arena, type, copy->from->response, &response);
     if (error)
@@ -45,7 +55,7 @@ has_failed_with(const struct etcd_remote *remote, enum etcd_error error)
 static bool
 tell(struct copy *copy, const char *path, const ProtobufCMessage *request, enum etcd_error harmless)
 {
-    return etcd_remote_call(copy->to, path, request) == SKEIN_RPC_OK ||
+    return !copy->to || etcd_remote_call(copy->to, path, request) == SKEIN_RPC_OK ||
            (harmless && has_failed_with(copy->to, harmless)) || etcd_remote_fail_call(copy->to);
 }
 
@@ -138,7 +148,7 @@ copy_user(struct copy *copy, char *name)
     get.name = grant.user = name;
     const Etcdserverpb__AuthUserGetResponse *user =
         ask(copy, AUTH "UserGet", &get.base, &etcdserverpb__auth_user_get_response__descriptor);
-    bool ok = user && add_user(copy, name);
+    bool ok = user && (!copy->to || add_user(copy, name));
     for (size_t i = 0; ok && i < user->n_roles; i++) {
         grant.role = user->roles[i];
         ok = tell(copy, AUTH "UserGrantRole", &grant.base, ETCD_OK);
@@ -173,9 +183,11 @@ copy_all(struct copy *copy)
         return false;
     if (roles->n_roles + users->n_users == 0)
         return true;
-    printf("copying %zu roles and %zu users\n", roles->n_roles, users->n_users);
-    fflush(stdout);
-    copy->is_enabled = is_enabled(copy->from);
+    if (copy->to) {
+        printf("copying %zu roles and %zu users\n", roles->n_roles, users->n_users);
+        fflush(stdout);
+        copy->is_enabled = is_enabled(copy->from);
+    }
     for (size_t i = 0; i < roles->n_roles; i++)
         if (!copy_role(copy, roles->roles[i]))
             return false;
@@ -186,13 +198,13 @@ copy_all(struct copy *copy)
 }
 
 bool
-etcd_import_users(struct etcd_remote *from, struct etcd_remote *to)
+etcd_import_users(struct etcd_remote *from, struct etcd_remote *to, struct etcd_buffer *record)
 {
-    struct copy copy = {.from = from, .to = to};
+    struct copy copy = {.from = from, .to = to, .record = record};
     etcd_arena_init(&copy.arena);
     bool ok = copy_all(&copy);
     etcd_arena_deinit(&copy.arena);
-    return ok;
+    return ok && (!record->failed || etcd_remote_fail(from, "out of memory for its users"));
 }
 
 bool

@@ -2,6 +2,8 @@
 # SPDX-License-Identifier: Apache-2.0
 """Goal: `skein-etcd import` copies keys, revisions, leases and users, and never finishes a copy that
 lacks a write. The source is etcd 3.7, or another skein-etcd.   import_test.py SKEIN-ETCD etcd|self [CASE...]"""
+import fcntl
+import os
 import re
 import subprocess
 import sys
@@ -116,6 +118,23 @@ class Import(Case):
         self.imports(1, "another revision")
         self.imports(0, "done", "--revision=2", "--allow-changes")
         self.assertEqual(new.Range(key=b"k").count, 1)
+
+    def test_a_change_of_rights_meanwhile_is_not_lost_silently(self):
+        old, new = self.pair()
+        old.RoleAdd(name="reader")
+        old.UserAdd(name="app", password="secret")
+        old.UserGrantRole(user="app", role="reader")
+        # A full pipe stops the import at its remark on the password, when it has read the roles.
+        remarks, pipe = os.pipe()
+        os.write(pipe, b"." * fcntl.fcntl(pipe, fcntl.F_GETPIPE_SZ))
+        with subprocess.Popen([PROGRAM, "import", *self.addresses], stdout=subprocess.PIPE, stderr=pipe, text=True) as process:
+            os.close(pipe)
+            with open(remarks) as errors:
+                self.assertTrue(any("1 roles and 1 users" in line for line in process.stdout))
+                old.RoleAdd(name="writer")
+                self.assertIn("has changed its users or roles", errors.read().lstrip("."))
+        self.assertEqual(process.returncode, 1)
+        self.assertRaisesRegex(grpc.RpcError, "import has not finished", new.Range, key=b"k")
 
     def test_going_on_after_a_failure(self):
         old, new = self.pair("--max-request-bytes=1K")
