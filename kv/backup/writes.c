@@ -24,12 +24,20 @@
  * cheap. */
 #define SUMMED_BYTES_MAX ((size_t)16 << 10)
 #define EFFECTS_ARGC 4u
+#define NAMED_COUNT_MAX 64 /* they are searched one by one */
 #define CHECKSUM_STEP_BYTES ((size_t)256 << 10)
 
 struct touched_key {
     uint8_t db;
     size_t offset; /* the name's offset in `names`, whose buffer moves as it grows */
     struct kv_arg name;
+};
+
+/* A key that a write names, with its state before that write. The name lies in the batch. */
+struct named_key {
+    uint8_t db;
+    struct kv_arg name;
+    struct kv_key_state before;
 };
 
 struct watching {
@@ -44,14 +52,14 @@ struct watching {
     struct kv_unit unit;
     uint32_t unit_position;
 
-    /* The write that is being applied. The state before it is in `view`, or in `only_before` if the
-     * write touches a single key and no view was opened. */
+    /* The write that is being applied. The state before it is in `view`, or in `named` if no view
+     * was opened. */
     bool is_open;
     struct kv_write write;
     const char *running_name;
     struct keyspace view;
-    uint8_t only_db;
-    struct kv_key_state only_before;
+    struct named_key *named; /* all keys of the write, if named_count is not 0 */
+    size_t named_count;
     struct wire_writer names;
     struct touched_key *touched;
     size_t touched_count, touched_capacity;
@@ -77,6 +85,18 @@ state_of(struct keyspace *keys, uint8_t db, struct kv_arg key)
     return state;
 }
 
+static const struct named_key *
+find_named(const struct watching *watching, uint8_t db, struct kv_arg key)
+{
+    for (size_t i = 0; i < watching->named_count; i++) {
+        const struct named_key *named = &watching->named[i];
+        if (named->db == db && named->name.count == key.count &&
+            (key.count == 0 || memcmp(named->name.data, key.data, key.count) == 0))
+            return named;
+    }
+    return NULL;
+}
+
 struct comparing {
     struct watching *watching;
     kv_change_fn *visit;
@@ -90,10 +110,11 @@ compare_key(const struct comparing *comparing, uint8_t db, struct kv_arg key)
     struct kv_change change = {db, key, .after = state_of(watching->write.after, db, key)};
     /* MOVE is the only single-key command that reaches another database. It never overwrites a
      * key there, so the earlier state in that database is "absent". */
+    const struct named_key *named = find_named(watching, db, key);
     if (watching->view.table)
         change.before = state_of(&watching->view, db, key);
-    else if (db == watching->only_db)
-        change.before = watching->only_before;
+    else if (named)
+        change.before = named->before;
     if (!kv_change_keeps_row(&change) || !change.after.is_summed_whole ||
         change.before.expiry_ms != change.after.expiry_ms)
         comparing->visit(comparing->arg, &watching->write, &change);
@@ -309,14 +330,76 @@ has_plain_commands(const struct watching *watching)
     return watching->command.transaction == 0 || watching->unit.kind == KV_UNIT_PLAIN;
 }
 
-/* Saves the state before a write. If the write can touch only one key, @only_key is that key, and
- * otherwise NULL. Saving just that key's checksum avoids opening a view, which would make the table
- * copy a large value for each small change. */
+static bool
+is_internal(struct kv_arg name, uint8_t kind)
+{
+    return name.count == 1 && name.data[0] == kind;
+}
+
+/* Notes the key of a command, and returns false unless it has exactly one. */
+static bool
+name_key(struct watching *watching, uint8_t db, const struct kv_arg *argv, uint32_t argc)
+{
+    const struct kv_command *command = kv_data_command_find(argv[0]);
+    if (!command || command->internal || argc < 2 || !kv_routes_by_first_argument(command))
+        return false;
+    if (find_named(watching, db, argv[1]))
+        return true;
+    if (watching->named_count == NAMED_COUNT_MAX)
+        return false;
+    watching->named[watching->named_count++] = (struct named_key){db, argv[1]};
+    return true;
+}
+
+/* The same for a command that may be a script's effects. */
+static bool
+name_keys(struct watching *watching, uint8_t db, const struct kv_arg *argv, uint32_t argc)
+{
+    struct kv_batch_reader effects;
+    struct kv_arg head[2];
+    if (!is_internal(argv[0], KV_INTERNAL_EFFECTS) || argc != EFFECTS_ARGC)
+        return name_key(watching, db, argv, argc);
+    int rc = kv_batch_open(&effects, bytes_borrow(argv[3].data, argv[3].count));
+    while (rc == 0 && (rc = kv_batch_skim(&effects, head, 2, &argc)) == 0)
+        if (!name_key(watching, effects.context.db, head, argc))
+            return false;
+    return rc == -SKEIN_ENOTFOUND;
+}
+
+/* The same for the command that @reader has just read, and for the rest of its MULTI. */
+static bool
+name_all_keys(struct watching *watching, struct kv_batch_reader reader, const struct kv_arg *argv,
+              uint32_t argc)
+{
+    struct kv_arg head[EFFECTS_ARGC];
+    for (; name_keys(watching, reader.context.db, argv, argc); argv = head) {
+        int rc = kv_batch_skim(&reader, head, EFFECTS_ARGC, &argc);
+        if (rc < 0 || !reader.context.is_joined)
+            return rc == 0 || rc == -SKEIN_ENOTFOUND;
+    }
+    return false;
+}
+
+static bool
+needs_before(const struct watching *watching)
+{
+    struct kv_write_visitor *visitor = watching->visitor;
+    uint64_t time_ms = watching->write.time_ms;
+    if (!visitor->needs_before)
+        return false;
+    for (size_t i = 0; i < watching->named_count; i++)
+        if (visitor->needs_before(visitor, time_ms, watching->named[i].db,
+                                  &watching->named[i].name))
+            return true;
+    return watching->named_count == 0 && visitor->needs_before(visitor, time_ms, 0, NULL);
+}
+
+/* Saves the state before a write. If its keys are named, their checksums are often enough. That
+ * avoids opening a view, which would make the table copy a large value for each small change. */
 static void
-begin_write(struct watching *watching, const struct kv_arg *only_key, uint8_t db, bool is_multi)
+begin_write(struct watching *watching, bool is_multi)
 {
     const struct replay_step *command = &watching->command;
-    struct kv_write_visitor *visitor = watching->visitor;
     struct kv_write *write = &watching->write;
     *write = (struct kv_write){command->time_ms, command->id, .within = is_multi ? "MULTI" : NULL,
                                .after = kv_machine_keys(replica_machine(command->replica))};
@@ -333,22 +416,18 @@ begin_write(struct watching *watching, const struct kv_arg *only_key, uint8_t db
         write->within = write->is_transaction ? "transaction" : NULL;
         write->name = unit->command ? unit->command->name : NULL;
     }
-    if (visitor->needs_before && visitor->needs_before(visitor, write->time_ms, db, only_key))
+    if (needs_before(watching)) {
         write->before = &watching->view;
-    if (write->before || !only_key)
+        watching->named_count = 0;
+    }
+    if (watching->named_count == 0)
         kv_keyspace_open_view(&watching->view, write->after);
-    else
-        watching->only_before = state_of(write->after, db, *only_key);
+    for (size_t i = 0; i < watching->named_count; i++)
+        watching->named[i].before =
+            state_of(write->after, watching->named[i].db, watching->named[i].name);
     if (write->before)
         table_watch_init(&watching->rows, write->after->table);
-    watching->only_db = db;
     watching->is_open = true;
-}
-
-static bool
-is_internal(struct kv_arg name, uint8_t kind)
-{
-    return name.count == 1 && name.data[0] == kind;
 }
 
 static const char *
@@ -450,9 +529,10 @@ before_command(struct kv_watcher *watcher, const struct kv_batch_reader *reader,
         bool was_open = watching->is_open;
         if (!was_open) {
             bool is_multi = reader->context.is_joined || kv_batch_next_continues(reader);
-            bool has_one_key = !is_multi && !is_transaction && !command->internal &&
-                               kv_routes_by_first_argument(command);
-            begin_write(watching, has_one_key ? &argv[1] : NULL, reader->context.db, is_multi);
+            watching->named_count = 0;
+            if (is_transaction || !name_all_keys(watching, *reader, argv, argc))
+                watching->named_count = 0;
+            begin_write(watching, is_multi);
         }
         /* Without markers, only their different names tell the commands of a pipeline apart. */
         watching->write.is_mixed |= is_transaction && was_open && !reader->context.is_joined &&
@@ -542,7 +622,8 @@ kv_writes_replay(const char *history, const struct moment *until, const char *di
     struct watching watching = {{visitor->from_ms, on_begin, on_command, on_end},
                                 {before_command, after_batch},
                                 {on_changed, on_blocked, on_unblocked},
-                                visitor};
+                                visitor,
+                                .named = mem_alloc(NAMED_COUNT_MAX * sizeof(struct named_key))};
     const struct replay_job job = {&kv_past_machine,
                                    history,
                                    *until,
@@ -552,5 +633,6 @@ kv_writes_replay(const char *history, const struct moment *until, const char *di
     int rc = replay_backup(&job, &(struct replay_report){0}, out_why);
     wire_writer_deinit(&watching.names);
     mem_free(watching.touched);
+    mem_free(watching.named);
     return rc;
 }

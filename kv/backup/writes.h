@@ -67,9 +67,10 @@ bool kv_write_keeps_value(const struct kv_write *write, const struct kv_change *
 struct kv_write_visitor {
     uint64_t from_ms; /* earlier writes need not be reported */
     /* Optional. Whether the next write needs `before`, which costs a copy of each row that it
-     * changes. @only_key is the write's key in @db, or NULL if it may have several. */
+     * changes. It is asked for each @key of the write, or once with NULL if its keys are unknown.
+     */
     bool (*needs_before)(struct kv_write_visitor *visitor, uint64_t time_ms, uint8_t db,
-                         const struct kv_arg *only_key);
+                         const struct kv_arg *key);
     /* The visitor must reset its state, because a replay restarts on disk if memory runs out. */
     void (*on_begin)(struct kv_write_visitor *visitor);
     void (*on_write)(struct kv_write_visitor *visitor, const struct kv_write *write);

@@ -199,16 +199,16 @@ was_recreated(const struct record *record)
 /* Once a key's old value is saved, most later writes to it need no earlier state. */
 static bool
 needs_before(struct kv_write_visitor *visitor, uint64_t time_ms, uint8_t db,
-             const struct kv_arg *only_key)
+             const struct kv_arg *key)
 {
     struct damage *damage = BASE_CONTAINER_OF(visitor, struct damage, visitor);
     struct record record;
     if (!may_be_wrong(damage, time_ms))
         return false;
-    if (!only_key)
+    if (!key)
         return true;
-    return mistake_selects(damage->search, db, *only_key) &&
-           (!get_record(damage, db, *only_key, &record) || was_recreated(&record) ||
+    return mistake_selects(damage->search, db, *key) &&
+           (!get_record(damage, db, *key, &record) || was_recreated(&record) ||
             record.early_count != 0 || record.guard.has_only_expiry);
 }
 

@@ -667,6 +667,16 @@ def case_growth():
         limited_undo(*span, "--match", "gone", "--replace")
         assert client("LINDEX gone 0") == "later"
 
+    script = "redis.call('INCR', KEYS[2]) return redis.call('SETBIT', KEYS[1], ARGV[1], 1)"
+    with started() as (store, client):
+        client.pipeline(["SETRANGE bits 8000000 x", "SET count 0"])
+        begin = moment()
+        client.pipeline([command for n in range(5000) for command in
+                         ("MULTI", "GET count", f"SETBIT bits {n} 1", "INCR count", "EXEC")])
+        client.pipeline([["EVAL", script, 2, "bits", "count", 5000 + n] for n in range(5000)])
+        assert "2 of 2 keys: added 0, replaced 2" in limited_undo("--at", begin, "--until", moment())
+        assert client.pipeline(["BITCOUNT bits 0 9999", "GET count"]) == [0, "0"]
+
 
 def case_memory():
     with started() as (store, client):
