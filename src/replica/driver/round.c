@@ -51,9 +51,10 @@ static bool
 may_sleep(struct replica *replica, uint64_t now_ns)
 {
     return (!replica->raft || raft_asleep(replica->raft)) && !replica->ready &&
-           !replica->is_batching && list_is_empty(&replica->queue) && list_is_empty(&replica->reads.batches) &&
-           list_is_empty(&replica->forwarded) && list_is_empty(&replica->remotes) &&
-           list_is_empty(&replica->parking.parked) && list_is_empty(&replica->sequence.held) &&
+           !replica->is_batching && list_is_empty(&replica->queue) &&
+           list_is_empty(&replica->reads.batches) && list_is_empty(&replica->forwarded) &&
+           list_is_empty(&replica->remotes) && list_is_empty(&replica->parking.parked) &&
+           list_is_empty(&replica->sequence.held) &&
            replica->change.status.state != REPLICA_CHANGE_RUNNING && !replica->load &&
            replica->backlog.count == 0 && !members_must_follow(replica) &&
            !state_copy_is_busy(replica, now_ns) && !migration_is_pending(replica);
