@@ -122,6 +122,9 @@ quick_batch_may_turn_slow(void)
     struct skein_db_step partial = {"INSERT OR FAIL INTO t (id) VALUES (1), (2), (1)"};
     EQUAL(skein_db_batch(db, &partial, 1, NULL, NULL, patient()), -SKEIN_EEXIST);
     EQUAL(partial.row_count, 2);
+    partial.sql = "INSERT INTO t (id) VALUES (1), (2), (1)";
+    EQUAL(skein_db_batch(db, &partial, 1, NULL, NULL, patient()), -SKEIN_EEXIST);
+    EQUAL(partial.row_count, 0);
     disconnect_db(db);
 }
 
@@ -129,6 +132,27 @@ static void
 set_flag(void *flag)
 {
     *(bool *)flag = true;
+}
+
+/* Nothing can interrupt a function, so one whose time its caller can choose stays off the shard. */
+static void
+searches_never_begin_on_the_shard(void)
+{
+    static const char *const searches[] = {"SELECT $1 LIKE $1", "SELECT instr($1, $1)",
+                                           "SELECT replace($1, 'a', $1)", "SELECT trim($1, $1)"};
+    if (kind != SKEIN_DB_SQLITE)
+        return;
+    struct skein_db *db = connect_db();
+    struct skein_scope scope;
+    for (size_t i = 0; i < 10 * BASE_COUNT_OF(searches); i++) {
+        bool has_run = false;
+        skein_scope_init(&scope);
+        OK(skein_spawn(&scope, "other", set_flag, &has_run, SKEIN_STACK_SMALL));
+        EQUAL(skein_db_exec(db, searches[i / 10], PARAMS(skein_db_text("a")), patient()), 1);
+        MUST(has_run);
+        skein_scope_join(&scope);
+    }
+    disconnect_db(db);
 }
 
 /* The rows exceed SQLite's cache, and another connection changes them between the reads. */
@@ -355,6 +379,7 @@ test_failures(void)
         CASE(timeout),
         CASE(quick_statement_may_turn_slow),
         CASE(quick_batch_may_turn_slow),
+        CASE(searches_never_begin_on_the_shard),
         CASE(quick_statements_take_turns_and_see_commits),
         CASE(timer_fires_among_100_slow_queries),
         CASE(silent_server),

@@ -169,6 +169,7 @@ malformed_arrays(void)
                                       "}",
                                       "[1]",
                                       "{(1,1),(0,0)}",
+                                      "{NULL;NULL}",
                                       "{NULL;(1e+20,-0.5),(0,-1);NULL}"};
     for (size_t i = 0; i < BASE_COUNT_OF(bad); i++) {
         struct skein_db_array array;

@@ -131,10 +131,13 @@ has_boxes(const char *text)
     const char *at = text + (*text == '{');
     while (strncmp(at, "NULL;", 5) == 0)
         at += 5;
-    for (const char *mark = "(,),(,)"; *mark; mark++) {
-        if (*at++ != *mark)
+    if (at > text + 1 && strcmp(at, "NULL}") == 0)
+        return true;
+    for (const char *mark = "(0,0),(0,0)"; *mark; mark++) {
+        size_t bytes = *mark == '0' ? strspn(at, "0123456789+-.eInfityNa") : *at == *mark;
+        if (bytes == 0)
             return false;
-        at += strspn(at, "0123456789+-.eInfityNa");
+        at += bytes;
     }
     return *at == ';' || *at == '}';
 }

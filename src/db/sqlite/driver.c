@@ -19,6 +19,10 @@
 #define CHUNK_BYTES_KEPT (4 * CHUNK_BYTES)
 /* One instruction can take milliseconds, as when a function parses a large value. */
 #define INSTRUCTIONS_PER_CHECK 32
+/* Their time depends on a number, or on the product of their arguments' lengths. */
+#define UNBOUNDED_FUNCTIONS                                                                   \
+    "RANDOMBLOB ZEROBLOB PRINTF FORMAT LIKE GLOB MATCH INSTR REPLACE TRIM LTRIM RTRIM UNHEX " \
+    "JSON_PATCH JSONB_PATCH"
 
 /* Precedes the bytes of each value in a chunk. */
 struct sqlite_cell {
@@ -77,7 +81,7 @@ on_action(void *arg, int action, const char *first, const char *second, const ch
     /* A URI may choose another VFS. There is no name here if it is computed. */
     if (action == SQLITE_ATTACH && (!first || strchr(first, '?')))
         lite->has_own_vfs = false;
-    if (action == SQLITE_FUNCTION && db_text_is_among(second, "RANDOMBLOB ZEROBLOB PRINTF FORMAT"))
+    if (action == SQLITE_FUNCTION && db_text_is_among(second, UNBOUNDED_FUNCTIONS))
         lite->has_seen_unbounded = true;
     return SQLITE_OK;
 }
@@ -555,6 +559,7 @@ continue_run(void *arg)
     struct sqlite_run *run = &lite->run;
     struct db_batch *batch = run->batch;
     for (; batch->index < batch->count; batch->index++) {
+        batch->steps[batch->index].row_count = 0;
         if (on_progress(lite))
             return SQLITE_INTERRUPT;
         if (!run->has_begun && !begin_step(lite)) {
