@@ -50,8 +50,8 @@ def secure_setup(session: Session) -> None:
 
 def applications(session: Session) -> None:
     """200 connections use the same servers as in the first comparison. The rate limiter runs a script on one
-    of 100 keys. A job is pushed, moved to a second list, and removed in a `MULTI`. A request for sessions
-    reads two values, prolongs one and replaces one. Each job or request is one pipeline.
+    of 100 keys. A job is pushed, moved to a second list, and removed in a `MULTI`. In the row on sessions,
+    a request reads two values, extends one TTL and replaces one value. Each job or request is one pipeline.
 
     The peer is {peer}. The rate limiter sends four calls at a time, a job has 200 bytes, and there are 20,000
     sessions of 500 bytes. The second table has the CPU time of the busiest process for one request, in
