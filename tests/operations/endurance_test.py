@@ -28,7 +28,8 @@ STEP_KEYS_MAX = 400
 TOLERANCES = {"memory": (0.05, 6), "descriptors": (0, 4), "files": (0.15, 6), "disk": (0.2, 8), "series": (0.02, 0)}
 
 Form = collections.namedtuple("Form", "cycles steps_per_size step_bytes step_seconds limit_bytes flags")
-SHORT = Form(12, 1, 600_000, 0, None,
+# Both loads are paced. A node keeps more memory at a higher rate, so a machine that frees up would look like growth.
+SHORT = Form(12, 1, 600_000, 0.75, None,
              ("--maxmemory", "3M", "--checkpoint-log-bytes", "1M", "--keep-log-bytes", "256K", "--history-ms", 0))
 HOUR = Form(12, 25, 1_500_000, 3, 256 * MIB, ("--segment-bytes", "8M", "--history-ms", 200000))
 
