@@ -17,7 +17,8 @@ struct copy {
     struct etcd_remote *from, *to; /* `to` is NULL if nothing is to be copied */
     struct etcd_buffer *record;
     struct etcd_arena arena;
-    bool is_enabled; /* authentication, in the source */
+    bool is_enabled;   /* authentication, in the source */
+    bool is_protected; /* the target requires logins, so the import needs the role root there */
 };
 
 /* Returns the source's response, which lives in the arena, or NULL after printing why. */
@@ -88,10 +89,15 @@ copy_role(struct copy *copy, char *name)
 {
     Etcdserverpb__AuthRoleGetRequest get = ETCDSERVERPB__AUTH_ROLE_GET_REQUEST__INIT;
     Etcdserverpb__AuthRoleAddRequest add = ETCDSERVERPB__AUTH_ROLE_ADD_REQUEST__INIT;
-    get.role = add.name = name;
+    Etcdserverpb__AuthRoleDeleteRequest delete = ETCDSERVERPB__AUTH_ROLE_DELETE_REQUEST__INIT;
+    get.role = add.name = delete.role = name;
     const Etcdserverpb__AuthRoleGetResponse *role =
         ask(copy, AUTH "RoleGet", &get.base, &etcdserverpb__auth_role_get_response__descriptor);
-    bool ok = role && tell(copy, AUTH "RoleAdd", &add.base, ETCD_ROLE_EXISTS);
+    /* An earlier attempt may have copied permissions that were revoked since. */
+    bool ok = role &&
+              (strcmp(name, ETCD_ROOT) == 0 ||
+               tell(copy, AUTH "RoleDelete", &delete.base, ETCD_ROLE_NOT_FOUND)) &&
+              tell(copy, AUTH "RoleAdd", &add.base, ETCD_ROLE_EXISTS);
     /* The role root has all rights by its name. */
     for (size_t i = 0; ok && i < role->n_perm && strcmp(name, ETCD_ROOT) != 0; i++)
         ok = copy_permission(copy, name, role, i);
@@ -140,6 +146,29 @@ add_user(struct copy *copy, char *name)
     return true;
 }
 
+/* Takes back the roles that an earlier attempt has granted, unless the import needs them itself. */
+static bool
+revoke_roles(struct copy *copy, const Etcdserverpb__AuthUserGetRequest *get)
+{
+    Etcdserverpb__AuthUserRevokeRoleRequest revoke =
+        ETCDSERVERPB__AUTH_USER_REVOKE_ROLE_REQUEST__INIT;
+    Etcdserverpb__AuthUserGetResponse *user;
+    if (!tell(copy, AUTH "UserGet", &get->base, ETCD_OK))
+        return false;
+    enum etcd_error error = etcd_decode(
+        &copy->arena, &etcdserverpb__auth_user_get_response__descriptor, copy->to->response, &user);
+    if (error)
+        return etcd_remote_fail(copy->to, "cannot decode its users: %s", etcd_error_text(error));
+    revoke.name = get->name;
+    for (size_t i = 0; i < user->n_roles; i++) {
+        revoke.role = user->roles[i];
+        bool is_needed = copy->is_protected && strcmp(revoke.role, ETCD_ROOT) == 0;
+        if (!is_needed && !tell(copy, AUTH "UserRevokeRole", &revoke.base, ETCD_OK))
+            return false;
+    }
+    return true;
+}
+
 static bool
 copy_user(struct copy *copy, char *name)
 {
@@ -148,7 +177,7 @@ copy_user(struct copy *copy, char *name)
     get.name = grant.user = name;
     const Etcdserverpb__AuthUserGetResponse *user =
         ask(copy, AUTH "UserGet", &get.base, &etcdserverpb__auth_user_get_response__descriptor);
-    bool ok = user && (!copy->to || add_user(copy, name));
+    bool ok = user && (!copy->to || (add_user(copy, name) && revoke_roles(copy, &get)));
     for (size_t i = 0; ok && i < user->n_roles; i++) {
         grant.role = user->roles[i];
         ok = tell(copy, AUTH "UserGrantRole", &grant.base, ETCD_OK);
@@ -187,6 +216,7 @@ copy_all(struct copy *copy)
         printf("copying %zu roles and %zu users\n", roles->n_roles, users->n_users);
         fflush(stdout);
         copy->is_enabled = is_enabled(copy->from);
+        copy->is_protected = is_enabled(copy->to);
     }
     for (size_t i = 0; i < roles->n_roles; i++)
         if (!copy_role(copy, roles->roles[i]))

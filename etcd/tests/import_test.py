@@ -123,7 +123,9 @@ class Import(Case):
         old, new = self.pair()
         old.RoleAdd(name="reader")
         old.UserAdd(name="app", password="secret")
-        old.UserGrantRole(user="app", role="reader")
+        old.RoleGrantPermission(name="reader", perm={"key": b"k"})
+        for role in "reader", "root":
+            old.UserGrantRole(user="app", role=role)
         # A full pipe stops the import at its remark on the password, when it has read the roles.
         remarks, pipe = os.pipe()
         os.write(pipe, b"." * fcntl.fcntl(pipe, fcntl.F_GETPIPE_SZ))
@@ -135,6 +137,10 @@ class Import(Case):
                 self.assertIn("has changed its users or roles", errors.read().lstrip("."))
         self.assertEqual(process.returncode, 1)
         self.assertRaisesRegex(grpc.RpcError, "import has not finished", new.Range, key=b"k")
+        old.RoleRevokePermission(role="reader", key=b"k")
+        old.UserRevokeRole(name="app", role="root")
+        self.imports(0, "done")
+        self.assertEqual((list(new.UserGet(name="app").roles), list(new.RoleGet(role="reader").perm)), (["reader"], []))
 
     def test_going_on_after_a_failure(self):
         old, new = self.pair("--max-request-bytes=1K")
