@@ -174,7 +174,7 @@ static uint32_t
 choose(struct partition_shard *shard, const struct choices *choices, const struct attempt *attempt,
        uint64_t now_ns)
 {
-    uint32_t suspect = 0, silent = 0, attempt_count = attempt->count;
+    uint32_t suspect = 0, leaderless = 0, silent = 0, attempt_count = attempt->count;
     bool is_cut = false;
     /* Even attempts start at the best choice, and odd attempts at each other choice in turn. */
     uint32_t first = attempt_count % 2 ? attempt_count / 2 + 1 : 0;
@@ -189,6 +189,12 @@ choose(struct partition_shard *shard, const struct choices *choices, const struc
             silent = silent ? silent : node;
             continue;
         }
+        /* This node's own replica refuses every call while it lacks a leader, so even an unreliable
+         * node is a better choice. */
+        if (node == shard->node && partition_lacks_leader(shard, attempt->call->partition)) {
+            leaderless = node;
+            continue;
+        }
         /* If the best choice is unreachable, avoid this node's own replica too, because it has no
          * better path there. */
         bool is_suspect = node == shard->node ? is_cut && first == 0 : is_avoided(shard, node);
@@ -196,6 +202,7 @@ choose(struct partition_shard *shard, const struct choices *choices, const struc
             return node;
         suspect = suspect ? suspect : node;
     }
+    suspect = suspect ? suspect : leaderless;
     return suspect || !delivery_is_repeatable(&attempt->delivery) ? suspect : silent;
 }
 
