@@ -68,13 +68,14 @@ def load(server: Server, writes: bool, outstanding: int) -> Run:
 
 
 def etcd(session: Session) -> None:
-    """Skein and etcd {version} have three nodes each, and sync every write on a majority. Values have 256
-    bytes and reads are linearizable. Skein gets 100,000 random keys, and etcd one repeated key from `h2load`.
+    """Skein and etcd {version} have three nodes each, and sync every write on a majority. Values
+    have 256 bytes and reads are linearizable. Skein's clients use 100,000 random keys, while
+    `h2load` sends etcd one repeated key.
 
     Reads come first, because etcd reads more slowly after a burst of writes."""
     with servers.skein(session, 3, ()) as ours, cluster(session) as peer:
         ours.warm()
-        rows = session.table("command", "etcd, per second", "Skein's rate, to etcd's", "etcd, CPU us")
+        rows = session.table("command", "etcd, per second", "rate, Skein/etcd", "etcd, CPU us/command")
         for words, outstanding in (GET, 1), (SET, 1), (SET, 16):
             def measure(name: str) -> Run:
                 if name == "peer":

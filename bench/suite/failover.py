@@ -193,7 +193,8 @@ def compare_pauses(session: Session) -> None:
     with etcd.cluster(session, OnLan) as server:
         theirs = {fault: turns(server, fault, ETCD_TURNS) for fault in (KILL, HANG, CUT)}
     session.result.runs += [ours, production, theirs]
-    rows = session.table("fault", "Skein's pause, ms", "turns with an error", "etcd's pause, ms", "turns with an error")
+    rows = session.table("fault", "Skein's pause, ms", "runs with failed writes",
+                         "etcd's pause, ms", "runs with failed writes")
     for fault, runs in ours.items():
         rows.append([fault, *cells(runs), *cells(theirs.get(fault))])
         if fault in production:
@@ -221,10 +222,11 @@ def measure_idle(session: Session) -> None:
 
 
 def failover(session: Session) -> None:
-    """One connection writes through a healthy follower. It has no timeout and never reconnects, and its pause
-    is the longest time between two successful writes. Skein and etcd {version} have three nodes each, but the
-    last row has four nodes and 8 partitions. The election timeout is {default_ms:,} ms for Skein,
-    {production_ms:,} ms with the preset `production`, and {etcd_ms:,} ms for etcd.
+    """One client writes through a healthy follower. The client has no timeout and never reconnects,
+    and its pause is the longest time between two successful writes. Skein and etcd {version} have
+    three nodes each, but the last row has four nodes and 8 partitions. The election timeout is
+    {default_ms:,} ms for Skein, {production_ms:,} ms with the preset `production`, and {etcd_ms:,}
+    ms for etcd.
 
     Each node has its own network namespace, and a turn ends after a pause of 8 s."""
     session.program("skein")

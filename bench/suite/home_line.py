@@ -91,7 +91,8 @@ def measure(session: Session) -> None:
     with cluster(session, PUNCHED, hosts) as server:
         fill(server, VALUE_COUNT if session.form.is_real else VALUE_COUNT // 4)
         run = refill(server, hosts)
-    rows = session.table("snapshot, MB", "seconds", "bytes sent, to its size", "elections", "longest pause, s")
+    rows = session.table("snapshot, MB", "transfer, s", "traffic/snapshot size", "elections",
+                         "longest write pause, s")
     rows.append([number(run["mb"]), number(run["seconds"]), number(run["sent"]), f"{run['elections']:g}",
                  number(run["pause"])])
     session.target("a refill at 1 Mbit/s: bytes sent, to the snapshot's size", [run["sent"]], 1.3, 1.1)
@@ -100,9 +101,10 @@ def measure(session: Session) -> None:
 
 
 def home_line(session: Session) -> None:
-    """Three nodes behind NATs talk QUIC, and each uplink has 1 Mbit/s with a queue of 2 s. One follower
-    is emptied and refilled while a client writes every 50 ms. The bytes are those of all IP packets that
-    the follower gets, less what the other follower gets meanwhile."""
+    """Three nodes behind NATs communicate over QUIC, and each uplink has 1 Mbit/s and buffers 2 s
+    of traffic. One follower loses its data and receives a snapshot while a client writes every 50
+    ms. Traffic counts the IP bytes that this follower receives, minus those that the other follower
+    receives."""
     session.program("skein")
     with ProcessPoolExecutor(1, multiprocessing.get_context("fork")) as child:
         session.result = child.submit(on_ethernet, measure, session).result()

@@ -29,13 +29,13 @@ FEED_SUBSCRIBERS = 10
 FEED_COUNT = 100_000
 # The title, the program, whether gathering is off in the publisher and in the proxy, and the subscribers.
 FEEDS = {
-    "prompt": ("Skein's threads, by default", "skein", True, True, "feed-sub"),
-    "threads": ("gathering for 1 ms", "skein", False, False, "feed-sub"),
-    "skein": ("gathering, with subscribers in fibers", "skein", False, False, "fiber-feed-sub"),
-    "proxy": ("gathering only in the proxy", "skein", True, False, "feed-sub"),
+    "prompt": ("Skein from threads, default settings", "skein", True, True, "feed-sub"),
+    "threads": ("Skein, batching for 1 ms", "skein", False, False, "feed-sub"),
+    "skein": ("Skein, batching, subscribers in fibers", "skein", False, False, "fiber-feed-sub"),
+    "proxy": ("Skein, batching only in the proxy", "skein", True, False, "feed-sub"),
     "libzmq": ("libzmq", "zmq", False, False, "feed-sub"),
     "bare": ("bare sockets", "bare", True, True, "feed-sub"),
-    "gathering": ("bare sockets that gather for 1 ms", "bare", False, False, "feed-sub"),
+    "gathering": ("bare sockets, batching for 1 ms", "bare", False, False, "feed-sub"),
 }
 RR, PP, PS = ("rep", "req"), ("push", "pull"), ("pub", "sub")
 
@@ -178,9 +178,10 @@ def idle_peer_bytes(session: Session) -> float:
 
 def fibers(session: Session) -> None:
     """Two processes talk over TCP, each pinned to one core. Skein runs in fibers with its default
-    options. The bare sockets only move the bytes. Up to 2,048 requests are outstanding, and
-    publishers block instead of dropping. libzmq cannot poll, so it sleeps in both round trips. An
-    idle peer adds {idle} KiB to the resident memory of a server."""
+    options. "Bare" means plain sockets without a messaging library. Up to 2,048 requests are
+    outstanding, and publishers block instead of dropping messages. libzmq cannot busy-poll, so it
+    blocks in both round-trip rows. An idle peer adds {idle} KiB to a Skein server's resident
+    memory."""
     hard = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
     others = ["nng", *["msg-rs"] * MSGPEER.exists(), "bare"]
@@ -193,7 +194,7 @@ def fibers(session: Session) -> None:
         (Case("publications of 64 B, per second", PS, 64, 4_000_000), ("bare",)),
         (Case("inproc between two cores, per second", ("inproc",), 64, 4_000_000), ("nng",)),
         (TRIP, ("nng", "msg-rs", "bare")),
-        (Case("the same with polling, us", RR, 64, 10_000, "p50_us", poll=True), ("bare",)),
+        (Case("the same with busy-polling, us", RR, 64, 10_000, "p50_us", poll=True), ("bare",)),
         (Case("CPU per publication to 10 of 1,000 subscribers, ns", ("fanout-pub", "fanout-sub"),
               64, 100_000, "cpu_ns"), ()),
     ]:
@@ -207,9 +208,11 @@ def fibers(session: Session) -> None:
 
 
 def threads(session: Session) -> None:
-    """The same cases through `skein/msg_thread.h`, with one call for each message. Each process has
-    its one core for both its threads. Both libraries send bodies of 64 KiB without copying them."""
-    rows = session.table("case", "Skein", "to libzmq", "to bare sockets", "CPU of both ends, to libzmq")
+    """The same cases run through `skein/msg_thread.h`, with one call for each message. Each
+    process's application thread and I/O thread share one core. Both libraries send bodies of 64 KiB
+    without copying them."""
+    rows = session.table("case", "Skein", "Skein/libzmq", "Skein/bare sockets",
+                         "CPU of both ends, Skein/libzmq")
     for case in REQUESTS_64, REQUESTS_64K, PUSH_64, PUSH_64K, TRIP:
         runs = compare(session, case, "threads", "libzmq", "bare")
         factors = ratios(runs["threads"], runs["libzmq"], case.figure)
@@ -249,15 +252,15 @@ def measure_feed(session: Session, system: str) -> Run:
 
 
 def feed(session: Session) -> None:
-    """A publisher sends 20,000 messages of 64 bytes a second through a proxy to ten subscribers. The table
-    has the CPU time for one publication and its delay, in microseconds. With `gather_ns`, Skein lets such
-    a feed gather, for which libzmq has no option.
+    """A publisher sends 20,000 messages of 64 bytes a second through a proxy to ten subscribers.
+    The table shows CPU time and delivery delay per message, in microseconds. With `gather_ns`,
+    Skein delays messages to send them in batches. libzmq has no such option.
 
     The messages are evenly spaced. All twelve parties are processes, and the subscribers have a core of their
     own. The bare sockets only move the bytes, with one thread in each process."""
     runs = session.turns(list(FEEDS), lambda system: measure_feed(session, system))
     parts = "publisher", "proxy", "subscribers"
-    rows = session.table("", *parts, "all, to libzmq", "median delay", "p99")
+    rows = session.table("", *parts, "total CPU, this row/libzmq", "median delay", "p99")
     for system, (title, *_) in FEEDS.items():
         factors = ratios(runs[system], runs["libzmq"], "cpu_us")
         rows.append([title, *(mean(runs[system], part) for part in parts),

@@ -100,9 +100,9 @@ def summary(headlines: list[dict[str, Any]]) -> str:
     by_peer: dict[str, list[dict[str, Any]]] = {}
     for headline in sorted(headlines, key=lambda headline: statistics.geometric_mean(headline["ratios"])):
         by_peer.setdefault(headline["peer"], []).append(headline)
-    rows = [["Skein's rate, divided by that of", "lowest", "highest"]]
+    rows = [["Skein's rate, divided by that of", "worst workload", "best workload"]]
     for peer in dict.fromkeys(headline["peer"] for headline in headlines):
-        cells = [f"{estimate(case['ratios'])} for {case['what']}" for case in by_peer[peer]]
+        cells = [f"{case['what']}: {estimate(case['ratios'])}" for case in by_peer[peer]]
         rows.append([peer, cells[0], cells[-1] if len(cells) > 1 else ""])
     return markdown(rows)
 

@@ -31,12 +31,13 @@ def take_turns(session: Session, setups: dict[str, Server], *words: str) -> dict
 
 
 def secure_setup(session: Session) -> None:
-    """The same load runs on three nodes from `skein setup`, with TLS for clients and peers, the preset
-    `production` and the user `app`, but without shipping backups. The one {peer} has TLS and such a user
-    too."""
+    """The same load runs on three nodes configured by `skein setup`, with TLS for clients and
+    peers, the preset `production` and a login as user `app`. No backups are uploaded. A single
+    {peer} also uses TLS and a login."""
     release = session.release(LAST_RELEASE)
     with secure.skein(session) as ours, secure.valkey(session) as peer, secure.skein(session, release) as old:
-        rows = session.table("command", "Skein, per second", peer.name, "ratio", "busiest node, CPU us", peer.name)
+        rows = session.table("command", "Skein, per second", peer.name, "ratio",
+                             "busiest node, CPU us/command", peer.name)
         setups = {"ours": ours.warm(), "peer": peer.warm(), "old": old.warm()}
         for clients, outstanding, goal in (1, 1, 0.7), (50, 1, 0.9), (50, 16, 1.1):
             runs = session.precise_turns(list(setups), lambda name: setups[name].load(*SET, *shape(clients, outstanding)))
@@ -49,9 +50,10 @@ def secure_setup(session: Session) -> None:
 
 
 def applications(session: Session) -> None:
-    """200 connections use the same servers as in the first comparison. The rate limiter runs a script on one
-    of 100 keys. A job is pushed, moved to a second list, and removed in a `MULTI`. In the row on sessions,
-    a request reads two values, extends one TTL and replaces one value. Each job or request is one pipeline.
+    """200 connections use the same servers as in the first comparison. The rate limiter runs a
+    script on one of 100 keys. A job is pushed, moved to a second list, and removed in a `MULTI`. A
+    session request reads two values, extends one TTL and replaces one value. Each job or request is
+    one pipeline.
 
     The peer is {peer}. The rate limiter sends four calls at a time, a job has 200 bytes, and there are 20,000
     sessions of 500 bytes. The second table has the CPU time of the busiest process for one request, in

@@ -18,7 +18,7 @@ NODES = 1, 2, 3
 OPENRAFT_RUST_MIN = 1, 88
 RUST, C = "Skein, in Rust", "Skein, in C"
 # How long raft-log lets a sync wait for more entries: its default, and not at all.
-WAIT_US = {"openraft, syncs wait 1 ms": 1000, "openraft, syncs do not wait": 0}
+WAIT_US = {"openraft, 1 ms sync delay": 1000, "openraft, no sync delay": 0}
 
 
 def build_programs(session: Session) -> Path:
@@ -67,9 +67,10 @@ def write_on_leader(group: Any, seconds: float) -> Run | None:
 
 
 def rust(session: Session) -> None:
-    """Three nodes keep counters and sync every write. The 256 writers run in the leader's process, so that no
-    network hides the cost of the binding. openraft 0.10.2 has the log store raft-log 0.4.6, pipelined appends
-    over TCP, and no snapshots. CPU is that of all three nodes.
+    """Three nodes keep counters and sync every write. The 256 writers run in the leader's process,
+    so that no network hides the cost of the Rust binding. openraft 0.10.2 uses pipelined appends
+    over TCP, no snapshots, and the log store raft-log 0.4.6, which can delay syncs to batch writes.
+    CPU time covers all three nodes.
 
     Each writer waits for its own counter, whose name has 16 bytes. The writers are fibers in C, and tokio
     tasks in Rust. Each node has one shard, or one tokio worker, or both."""
@@ -91,7 +92,7 @@ def rust(session: Session) -> None:
         for name in groups:
             measure(name)
         runs = session.turns(list(groups), measure)
-    rows = session.table("service", "writes per second", "CPU us", "Rust's rate, to this")
+    rows = session.table("service", "writes per second", "CPU us/write", "rate, Skein in Rust/this row")
     for name, own in runs.items():
         rows.append([name, mean(own), mean(own, "cpu_us"), "" if name == RUST else estimate(ratios(runs[RUST], own))])
     faster = max(WAIT_US, key=lambda name: sum(run["per_sec"] for run in runs[name]))

@@ -39,10 +39,11 @@ def bare_chain(session: Session) -> Run:
 
 
 def valkey(session: Session) -> None:
-    """Three nodes with default settings run beside one {peer} with `appendfsync always`, and beside a primary
-    with two replicas, whose clients wait for two disks with `WAITAOF`. The clients use the leader, and
-    100,000 random keys with random values of 256 bytes. Skein's reads are linearizable. The bare loop answers
-    without parsing or storing anything, which shows the limit of the machine.
+    """Three nodes with default settings are compared with one {peer} with `appendfsync always`, and
+    with three Valkeys: a primary and two replicas, whose clients wait for two disk syncs with
+    `WAITAOF`. Clients connect to the leader and use 100,000 random keys with random 256-byte
+    values. Skein's reads are linearizable. The "bare loop", a minimal server that answers without
+    parsing or storing anything, shows the machine's limit.
 
     For one client the bare loop is a chain of four processes that only sync and forward, and its rate is that
     of its median. The clients of the three Valkeys end each pipeline with `WAIT 1 0` and `WAITAOF 1 1 0`.
@@ -136,10 +137,10 @@ def restart_peak(session: Session, key_count: int, has_checkpoint: bool) -> tupl
 
 
 def memory(session: Session) -> None:
-    """A new node and a new {peer} get {keys:,} keys of 16 bytes with values of 20 bytes, in random order.
-    The peak is the most that the process had resident, without the child that Valkey forks. The
-    other figures are the growth of `used_memory`, and each collection has {elements:,} elements of
-    20 bytes. The last column is the size of the data alone.
+    """A new node and a new {peer} are loaded with {keys:,} keys of 16 bytes with values of 20
+    bytes, in random order. The peak is the maximum resident memory, excluding Valkey's forked
+    child. The other figures are the growth of `used_memory`, and each collection has {elements:,}
+    elements of 20 bytes. The last column is the size of the data alone.
 
     The restarts follow a crash of a node with values of 300 bytes, whose log holds either all of
     them, or two fifths after a checkpoint."""

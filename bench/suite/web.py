@@ -93,11 +93,12 @@ def measure(session: Session, system: str, shape: str, folder: Path) -> Run:
 
 
 def http(session: Session) -> None:
-    """Each server answers "hello" on one core, and `wrk` or `h2load` has the other. The bare loop
-    answers every empty line with fixed bytes. CPU is the server's, with the kernel. Where the
-    generator is nearly always busy, it limits the rate, and the CPU time says more."""
-    rows = session.table("case", "server", "requests per second", "Skein's, to it", "CPU us",
-                         "Skein's, to it", "generator busy, %")
+    """Each server answers "hello" on one core, and the load generator (`wrk` or `h2load`) uses the
+    other. The bare loop sends a fixed response without parsing the request. CPU time is the
+    server's, including kernel time. Where the generator is nearly always busy, it limits the rate,
+    so compare CPU times instead."""
+    rows = session.table("case", "server", "requests per second", "rate, Skein/this row",
+                         "CPU us/request", "CPU, Skein/this row", "generator busy, %")
     with tempfile.TemporaryDirectory(dir="/tmp") as name:
         folder = Path(name)
         folder.chmod(0o755)  # h2o gives up root

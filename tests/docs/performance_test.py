@@ -56,8 +56,8 @@ class Pages(unittest.TestCase):
 
     def test_the_readme_has_margins_ties_and_pauses(self):
         _, readme, plot = written(made_up_run())
-        self.assertIn("| one Valkey | 0.50 ±2 % for SET | 2.00 ±4 % for GET |\n"
-                      "| h2o | 1.02 ±7 % (tie) for HTTP/2 | |", readme)
+        self.assertIn("| one Valkey | SET: 0.50 ±2 % | GET: 2.00 ±4 % |\n"
+                      "| h2o | HTTP/2: 1.02 ±7 % (tie) | |", readme)
         self.assertIn("| etcd 7 | 1,234 |", readme)
         self.assertEqual(plot.count("(tie)"), 1)
 

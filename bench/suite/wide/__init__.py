@@ -104,8 +104,9 @@ def report_growth(session: Session, results: list[Measured]) -> None:
 
 
 def wide(session: Session) -> None:
-    """In {count} comparisons of CPU time or memory, Skein costs at most half as much as its peer in
-    {cheap}, and at least twice as much in {dear}. These features are furthest behind.
+    """In {count} comparisons of CPU time or memory, Skein costs at most half as much as the
+    compared system in {cheap}, and at least twice as much in {dear}. These features are furthest
+    behind.
 
     CPU time includes the kernel and all threads. It is the server's where there is a load, and
     otherwise the client's. Programs that could use more have one shard or one thread, and none is pinned
@@ -127,7 +128,7 @@ def wide(session: Session) -> None:
     for result in counted:
         if result.ratio() >= NAMED_RATIO:
             worst.setdefault(result.row.feature, result)
-    session.table("feature", "peer", "Skein's cost, to it").extend(
+    session.table("feature", "compared with", "cost, Skein/other").extend(
         [result.row.title(), result.row.peer, number(result.ratio())] for result in list(worst.values())[:NAMED_COUNT])
     session.table("row", "peer", "Skein's cost", "the peer's", "ratio", "Skein's peak memory", "the peer's").extend(
         result.cells() for result in [*ranked, *(result for result in results if not result.theirs)])

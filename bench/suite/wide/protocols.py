@@ -190,7 +190,7 @@ def connections(bench: Bench) -> Iterator[Row]:
     def idle_second(server: Listener) -> Iterator[Turn]:
         yield cpu_of([server.pid], repeating(partial(time.sleep, 1)))
 
-    yield served("an idle second with {count} certificates", SITE_COUNT, "Skein with one",
+    yield served("idle server CPU with {count} certificates", SITE_COUNT, "Skein with one certificate",
                  [partial(skein, bench, "ecdsa", sites=SITE_COUNT), partial(skein, bench, "ecdsa")], idle_second, is_long=True)
     sockets: list[Start] = [partial(skein, bench), partial(go, bench, "web")]
     for count in bench.sizes(1000, 10_000):

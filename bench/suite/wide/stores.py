@@ -154,7 +154,7 @@ def store(bench: Bench) -> Iterator[Row]:
         yield row("memory of each of {count} idle connections", count, crowd(count, memory_of), "B")
     yield row("GET from each of {count} connections", count, crowd(count, cpu_of))
     yield row("GET on a new connection", 1, reconnecting)
-    yield Row("the store's start", 1, "Valkey", start_of(ours), start_of(theirs))
+    yield Row("starting the store", 1, "Valkey", start_of(ours), start_of(theirs))
 
 
 def varint(value: int) -> bytes:
