@@ -694,8 +694,8 @@ static const struct skein_metric rows[] = {
     {"skein_kv_shortage_refused_total", "Writes refused for lack of memory or disk space.",
      SKEIN_COUNTER, offsetof(struct kv_shortage, refused_total), sizeof(uint64_t)},
     {"skein_kv_maxmemory_bytes",
-     "The limit of the table's memory: --maxmemory, or less if the process can hold no more; 0 if "
-     "there is none.",
+     "The memory limit for keys and values: --maxmemory, or less if the process can hold no more; "
+     "0 if there is none.",
      SKEIN_GAUGE, .read = read_limit},
     {"skein_kv_memory_room_bytes",
      "Memory available to large writes, on the voter that has the least of it.", SKEIN_GAUGE,

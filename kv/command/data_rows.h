@@ -107,7 +107,7 @@ ROW("flushdb", flushdb, -1, WRITE, F_WRITE, NO_KEYS, SERVER, "[ASYNC|SYNC]",
     "Delete the keys of the database.", .scatter = KV_SCATTER_OK,
     .categories = DANGEROUS | WRITES_ALL | AUDITED | KEYSPACE, .special = KV_SPECIAL_FLUSHDB)
 ROW("function", function, -2, WRITE, F_WRITE | F_NOSCRIPT, NO_KEYS, SCRIPTING,
-    "<LOAD|LIST|DELETE|FLUSH|DUMP|RESTORE|STATS> [arg]+", "Manage libraries of functions.",
+    "<LOAD|LIST|DELETE|FLUSH|DUMP|RESTORE|STATS|KILL> [arg]+", "Manage libraries of functions.",
     .scatter = KV_SCATTER_ANY, .edition = 3, .script = true, .categories = EVERYTHING,
     .manages_functions = true,
     SUBCOMMANDS({"dump/2 help/2 list stats/2", READ_ONLY},
@@ -316,7 +316,7 @@ ROW("pfadd", pfadd, -2, WRITE, F_WRITE | F_DENYOOM | F_FAST, ONE, HYPERLOGLOG, "
 ROW("pfcount", pfcount, -2, READ, F_READONLY, ALL, HYPERLOGLOG, "key+",
     "Estimate the number of distinct elements.", .edition = 3, .reach = KV_REACH_SKETCHES)
 ROW("pfmerge", pfmerge, -2, WRITE, F_WRITE | F_DENYOOM, ALL, HYPERLOGLOG, "destination [source]+",
-    "Merge estimates.", .edition = 3, .uses = {RW | ACCESS | INSERT, RO | ACCESS},
+    "Merge HyperLogLogs.", .edition = 3, .uses = {RW | ACCESS | INSERT, RO | ACCESS},
     .reach = KV_REACH_SKETCHES)
 ROW("psetex", psetex, 4, WRITE, F_WRITE | F_DENYOOM, ONE, STRING, "key ms value",
     "Set a string that expires after milliseconds.", .uses = {OW | UPDATE}, .brief = true)
@@ -429,8 +429,9 @@ ROW("sscan", sscan, -3, READ, F_READONLY, ONE, SET, "key cursor [MATCH pattern] 
 ROW("strlen", strlen, 2, READ, F_READONLY | F_FAST, ONE, STRING, "key",
     "Get the length of a string.", .uses = {RO})
 ROW("substr", getrange, 4, READ, F_READONLY, ONE, STRING, "key start end", "Get part of a string.")
-ROW("sunion", sunion, -2, READ, F_READONLY, ALL, SET, "key+", "Unite sets.", .edition = 3,
-    .reach = KV_REACH_WHOLE, .growth = KV_GROWS_UNKNOWN, .combines = KV_COMBINES_UNION)
+ROW("sunion", sunion, -2, READ, F_READONLY, ALL, SET, "key+", "Get the union of sets.",
+    .edition = 3, .reach = KV_REACH_WHOLE, .growth = KV_GROWS_UNKNOWN,
+    .combines = KV_COMBINES_UNION)
 ROW("sunionstore", sunion, -3, WRITE, F_WRITE | F_DENYOOM, ALL, SET, "destination key+",
     "Store the union of sets.", .edition = 3, .uses = {OW | UPDATE, RO | ACCESS},
     .reach = KV_REACH_WHOLE, .revised = 8, .growth = KV_GROWS_UNKNOWN,
@@ -604,7 +605,7 @@ ROW("zscore", zscore, 3, READ, F_READONLY | F_FAST, ONE, SORTED_SET, "key member
     .edition = 3)
 ROW("zunion", zunion, -3, READ, F_READONLY | F_MOVABLEKEYS, NO_KEYS, SORTED_SET,
     "numkeys key+ [WEIGHTS weight+] [AGGREGATE <SUM|MIN|MAX|COUNT>] [WITHSCORES]",
-    "Unite sorted sets.",
+    "Get the union of sorted sets.",
     .edition = 3, .find_keys = kv_keys_counted, .reach = KV_REACH_WHOLE,
     .revised = 8, .has_new_options = true,
     .growth = KV_GROWS_UNKNOWN, .combines = KV_COMBINES_UNION, .has_weights = true)

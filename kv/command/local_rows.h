@@ -22,7 +22,7 @@ ROW("asking", asking, 1, F_FAST, NO_KEYS, CLUSTER, "",
 ROW("auth", auth, -2, F_NOSCRIPT | F_LOADING | F_STALE | F_FAST | F_NO_AUTH | F_ALLOW_BUSY, NO_KEYS,
     CONNECTION, "[username] password", "Authenticate.")
 ROW("bgsave", bgsave, -1, F_ADMIN | F_NOSCRIPT, NO_KEYS, SERVER, "[SCHEDULE]",
-    "Fail, and name the commands that make a backup.")
+    "Return an error that names the backup commands.")
 ROW("client", client, -2, F_NOSCRIPT | F_LOADING | F_STALE, NO_KEYS, CONNECTION,
     "<ID|INFO|LIST|KILL|REPLY|UNBLOCK|PAUSE|UNPAUSE|GETNAME|SETNAME|SETINFO|TRACKING|CACHING> "
     "[arg]+", "Manage connections.", .passive_subcommands = "caching getname id setinfo setname",
@@ -98,19 +98,22 @@ ROW("punsubscribe", unsubscribe, -1, F_PUBSUB | F_NOSCRIPT | F_LOADING | F_STALE
 ROW("quit", quit, -1, F_NOSCRIPT | F_LOADING | F_STALE | F_FAST | F_NO_AUTH | F_ALLOW_BUSY, NO_KEYS,
     CONNECTION, "", "Close the connection.", .for_subscribers = true)
 ROW("readonly", readonly, 1, F_LOADING | F_STALE | F_FAST, NO_KEYS, CLUSTER, "",
-    "Accepted for cluster clients.", .categories = KV_ACL_CONNECTION | READ_ONLY, .passive = true)
+    "Let followers answer this connection's reads.",
+    .categories = KV_ACL_CONNECTION | READ_ONLY, .passive = true)
 ROW("readwrite", readwrite, 1, F_LOADING | F_STALE | F_FAST, NO_KEYS, CLUSTER, "",
-    "Accepted for cluster clients.", .categories = KV_ACL_CONNECTION | READ_ONLY, .passive = true)
+    "Restore this connection's default read level.",
+    .categories = KV_ACL_CONNECTION | READ_ONLY, .passive = true)
 ROW("replconf", replconf, -1, F_ADMIN | F_NOSCRIPT | F_LOADING | F_STALE, NO_KEYS, SERVER,
     "[option value]+", "Prepare a connection for SYNC.")
 ROW("reset", reset, 1, F_NOSCRIPT | F_LOADING | F_STALE | F_FAST | F_NO_AUTH | F_ALLOW_BUSY,
     NO_KEYS, CONNECTION, "", "Reset the connection to its initial state.", .for_subscribers = true)
 ROW("role", role, 1, F_NOSCRIPT | F_LOADING | F_STALE | F_FAST, NO_KEYS, SERVER, "",
-    "Report that this node takes writes.", .categories = ADMIN | READ_ONLY, .needs = KV_NEEDS_DATA)
+    "Report the role, which is always master.",
+    .categories = ADMIN | READ_ONLY, .needs = KV_NEEDS_DATA)
 ROW("save", save, 1, F_ADMIN | F_NOSCRIPT | F_NO_MULTI, NO_KEYS, SERVER, "",
     "Write a checkpoint of this node, and wait for it.",
     .categories = READS_ALL | MANAGEMENT | AUDITED, .needs = KV_NEEDS_DATA)
-ROW("script", script, -2, F_NOSCRIPT, NO_KEYS, SCRIPTING, "<LOAD|EXISTS|FLUSH> [arg]+",
+ROW("script", script, -2, F_NOSCRIPT, NO_KEYS, SCRIPTING, "<LOAD|EXISTS|FLUSH|KILL> [arg]+",
     "Manage the cached scripts.", .needs = KV_NEEDS_SCRIPTS,
     SUBCOMMANDS({"exists/-3 help/2 load/3", READ_ONLY},
                 {"flush kill/2"}))

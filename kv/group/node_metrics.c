@@ -86,14 +86,15 @@ read_slow(const void *object)
 /* The metrics of a table on disk (table/table.h). */
 static const struct skein_metric disk_rows[] = {
     {"skein_kv_table_file_bytes", "Size of the LMDB file.", SKEIN_GAUGE, .read = read_file},
-    {"skein_kv_table_unwritten_bytes", "Memory of changes that are not in the file yet.",
+    {"skein_kv_table_unwritten_bytes", "Memory used by changes not yet written to the LMDB file.",
      SKEIN_GAUGE, .read = read_unwritten},
-    {"skein_kv_table_flushes_total", "Transactions that wrote changes to the file.", SKEIN_COUNTER,
+    {"skein_kv_table_flushes_total", "LMDB transactions that wrote changes to disk.", SKEIN_COUNTER,
      .read = read_flushes},
-    {"skein_kv_table_warmed_total", "Pages and large values that a helper thread fetched.",
-     SKEIN_COUNTER, .read = read_warmed},
-    {"skein_kv_table_slow_reads_total", "Reads of the file that blocked the shard.", SKEIN_COUNTER,
-     .read = read_slow},
+    {"skein_kv_table_warmed_total",
+     "LMDB pages and large values prefetched by a background thread.", SKEIN_COUNTER,
+     .read = read_warmed},
+    {"skein_kv_table_slow_reads_total", "LMDB reads that blocked an event loop on disk I/O.",
+     SKEIN_COUNTER, .read = read_slow},
 };
 
 static const struct skein_metric rows[] = {
@@ -103,7 +104,8 @@ static const struct skein_metric rows[] = {
      .read = read_expired},
     {"skein_kv_commands_applied_total", "Commands executed by the state machine.", SKEIN_COUNTER,
      .read = read_applied},
-    {"skein_kv_memory_bytes", "Memory used by the table.", SKEIN_GAUGE, .read = read_memory},
+    {"skein_kv_memory_bytes", "Memory used by keys and values, including overhead.", SKEIN_GAUGE,
+     .read = read_memory},
     {"skein_kv_data_bytes", "Size of all keys and values.", SKEIN_GAUGE, .read = read_data},
 };
 

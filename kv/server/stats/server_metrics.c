@@ -15,8 +15,9 @@ read_migrated_commands(const void *object)
 }
 
 static const struct skein_metric rows[] = {
-    {"skein_kv_commands_lent_total", "Commands served by a shard other than the first.",
-     SKEIN_COUNTER, .read = read_migrated_commands},
+    {"skein_kv_commands_lent_total",
+     "Commands served off the main thread, for busy clients that were moved.", SKEIN_COUNTER,
+     .read = read_migrated_commands},
     {"skein_kv_connections", "Clients connected.", SKEIN_GAUGE,
      SKEIN_FIELD(struct kv_server, clients.count)},
     {"skein_kv_connections_accepted_total", "Clients accepted.", SKEIN_COUNTER,
@@ -24,7 +25,7 @@ static const struct skein_metric rows[] = {
     {"skein_kv_connections_refused_total",
      "Clients refused at --clients-max or for lack of memory.", SKEIN_COUNTER,
      SKEIN_FIELD(struct kv_server, stats.rejected)},
-    {"skein_kv_connections_lent_total", "Times that a busy client migrated to another shard.",
+    {"skein_kv_connections_lent_total", "Times that a busy client was moved to another thread.",
      SKEIN_COUNTER, SKEIN_FIELD(struct kv_server, stats.migrations)},
     {"skein_kv_accept_pauses_total",
      "Times that a client could not be accepted for lack of a file descriptor or of memory.",
@@ -41,7 +42,7 @@ static const struct skein_metric rows[] = {
      SKEIN_FIELD(struct kv_server, stats.protocol_errors)},
     {"skein_kv_query_buffer_bytes", "Memory for commands being received.", SKEIN_GAUGE,
      SKEIN_FIELD(struct kv_server, buffers.query_bytes)},
-    {"skein_kv_reply_buffer_bytes", "Replies being sent.", SKEIN_GAUGE,
+    {"skein_kv_reply_buffer_bytes", "Memory for replies being sent.", SKEIN_GAUGE,
      SKEIN_FIELD(struct kv_server, buffers.reply_bytes)},
     {"skein_kv_subscribers", "Clients with a subscription.", SKEIN_GAUGE,
      SKEIN_FIELD(struct kv_server, pubsub.client_count)},

@@ -28,8 +28,9 @@ static const struct skein_metric metrics[] = {
     {"skein_admin_auth_failures_total", "Management requests with wrong credentials.",
      SKEIN_COUNTER, SKEIN_FIELD(struct skein_admin, credentials.login_failure_count)},
     {"skein_admin_token_expiry_seconds",
-     "When the first token expires, in Unix time; 0 if there is none.", SKEIN_GAUGE,
-     SKEIN_FIELD(struct skein_admin, credentials.token_expiry_s)},
+     "The earliest expiry among access tokens, except short-lived application tokens, in Unix "
+     "time; 0 if none expires.",
+     SKEIN_GAUGE, SKEIN_FIELD(struct skein_admin, credentials.token_expiry_s)},
 };
 
 static const struct skein_metric tls_metrics[] = {

@@ -50,7 +50,7 @@ static const struct skein_metric rows[] = {
      SKEIN_FIELD(struct skein_group, io.waited)},
     {"skein_io_class_wait_seconds_total", "Time that disk operations waited for capacity.",
      SKEIN_COUNTER, SKEIN_FIELD(struct skein_group, io.wait_ns), .decimals = 9},
-    {"skein_group_shares", "The group's shares.", SKEIN_GAUGE,
+    {"skein_group_shares", "The group's scheduling weight.", SKEIN_GAUGE,
      SKEIN_FIELD(struct skein_group, stats.shares), .merge = SKEIN_MERGE_MAX},
 };
 

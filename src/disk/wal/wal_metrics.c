@@ -36,7 +36,7 @@ static const struct skein_metric rows[] = {
      SKEIN_FIELD(struct wal, stats.submits)},
     {"skein_wal_queued_bytes", "Bytes that wait to become durable.", SKEIN_GAUGE,
      SKEIN_FIELD(struct wal, queue.bytes)},
-    {"skein_wal_segments", "Files of the log.", SKEIN_GAUGE, .read = read_segments},
+    {"skein_wal_segments", "Segment files of the log.", SKEIN_GAUGE, .read = read_segments},
     {"skein_wal_latched", "1 if a disk failure has stopped the log permanently.", SKEIN_GAUGE,
      .read = read_latched},
     {"skein_wal_sync_seconds", "Time of one durable write.", SKEIN_HISTOGRAM,

@@ -37,7 +37,7 @@ read_refused(const void *object)
 }
 
 static const struct skein_metric refused_row = {
-    "skein_scrape_refused_total", "Stalled connections for metrics that were closed to make room.",
+    "skein_scrape_refused_total", "Stalled scrape connections closed to admit new ones.",
     SKEIN_COUNTER, .read = read_refused};
 static const struct skein_metric responses_row = {
     "skein_scrape_responses_total", "Answers to requests for metrics, by status.", SKEIN_COUNTER};

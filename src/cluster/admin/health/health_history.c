@@ -11,11 +11,13 @@
 
 static const struct skein_metric metrics[] = {
     {"skein_history_reach_seconds",
-     "The age of the earliest time that this node's history can restore; 0 if there is none.",
+     "How far back a point-in-time restore from this node's history can go; 0 if none is possible.",
      FIGURE(reach_s)},
-    {"skein_history_stopped", "1 while this node fails to record its history.", FIGURE(is_stopped)},
+    {"skein_history_stopped", "1 while this node fails to record its history of writes.",
+     FIGURE(is_stopped)},
     {"skein_history_without_undo",
-     "1 while this node cannot keep a checkpoint to undo from, and no history is shipped.",
+     "1 while this node cannot keep the checkpoint that undoing writes requires, and no history is "
+     "uploaded.",
      FIGURE(lacks_undo)},
 };
 

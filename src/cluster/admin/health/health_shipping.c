@@ -10,14 +10,15 @@
 
 /* Each has the value of the worst place. */
 static const struct skein_metric metrics[] = {
-    {"skein_cluster_shipping_lag_seconds", "The age of the end of the shipped history.",
+    {"skein_cluster_shipping_lag_seconds", "How far the uploaded history lags behind the present.",
      FIGURE(lag_s)},
     {"skein_cluster_shipping_max_lag_seconds", "The lag at which shipping counts as stalled.",
      FIGURE(lag_s_max)},
     {"skein_cluster_shipping_gap_seconds",
-     "The length of the last gap in the shipped history, for a day after its end.", FIGURE(gap_s)},
+     "The duration of the last gap in the uploaded history; 0 a day after the gap ends.",
+     FIGURE(gap_s)},
     {"skein_cluster_shipping_reach_seconds",
-     "The age of the earliest time that the shipped history can restore.", FIGURE(reach_s)},
+     "How far back a point-in-time restore from the uploaded history can go.", FIGURE(reach_s)},
     {"skein_cluster_shipping_damaged_places",
      "Buckets or folders that have lost pieces of the history.", FIGURE(damaged_count)},
 };

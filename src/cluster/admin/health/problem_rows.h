@@ -33,8 +33,8 @@ ROW(RELAY_DOWN, "relay_down", WARNING, "relays.md#when-a-relay-is-down",
 ROW(LOADING, "loading", WARNING, "health.md#a-node-that-is-loading",
     "A node is loading its data.")
 ROW(UNDIALABLE, "undialable", WARNING, "recovery.md#a-node-is-down",
-    "A node runs, but for 4 s another node could not open a TCP connection to its peer address, so "
-    "it cannot prove that it is current.")
+    "A node is running, but for 4 s another node could not open a TCP connection to its peer "
+    "address. The cluster therefore cannot confirm that the node is up to date.")
 ROW(BEHIND, "behind", WARNING, "recovery.md#a-node-stays-behind",
     "A replica cannot confirm that it has every committed write, or a member is over 5,000 log "
     "entries behind.")
@@ -109,8 +109,8 @@ ROW(HISTORY_STOPPED, "history_stopped", WARNING, "history.md#what-is-kept",
 ROW(HOLD_SHORTENED, "hold_shortened", NOTICE, "history.md#what-is-kept",
     "A node has deleted the oldest part of its held history, so that it can record new writes.")
 ROW(NO_UNDO, "no_undo", NOTICE, "sizing.md#disk",
-    "A node cannot keep a checkpoint to undo from, and no history is shipped. A history that is "
-    "merely short is no problem.")
+    "A node cannot keep the checkpoint that undoing writes requires, and no history is uploaded. A "
+    "short history alone does not raise this notice.")
 
 /* ---- With partitions ---- */
 ROW(MISSING_COPIES, "missing_copies", WARNING, "scaling.md#growing-and-shrinking-a-cluster",
@@ -127,8 +127,8 @@ ROW(LEARNER_VOTES, "learner_votes", WARNING, "scaling.md#learners",
 ROW(QUARANTINED, "quarantined", WARNING, "partitions-recovery.md#recovering-a-partition",
     "A node keeps quarantined replicas, because a recovery continued from another replica.")
 ROW(PARTIAL_VIEW, "partial_view", NOTICE, "witnesses.md",
-    "The node has no partition map, as is true of any witness. Its `CLUSTER` replies also describe "
-    "only the root. Ask another node.")
+    "The answering node has no partition map (a witness never has one), so its health verdict and "
+    "`CLUSTER` replies omit the partitions. Ask a node that holds data.")
 
 /* ---- With discovery ---- */
 ROW(WRONG_SECRET, "wrong_secret", WARNING, "cluster.md#discovery",
@@ -147,8 +147,8 @@ ROW(RECOVERY_WAITS, "recovery_waits", WARNING, "cluster.md#spares-and-automatic-
 ROW(SERVICE_FULL, "service_full", WARNING, "../library/services.md#memory-and-disk",
     "A service's node is short of memory or disk space, so writes that add data are refused.")
 ROW(OLD_EDITION, "old_edition", NOTICE, "../library/upgrades.md#a-changed-rule",
-    "A service's new version has applied commands of an older version without checking their "
-    "edition.")
+    "An upgraded service has applied commands from an older edition (version of its rules) without "
+    "checking the edition, so replicas may diverge.")
 ROW(SLOW_CALLBACK, "slow_callback", NOTICE, "../library/tables.md",
     "A service's callback has blocked its node for over 500 ms within the last day. The message "
     "names the callback.")

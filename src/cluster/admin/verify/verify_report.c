@@ -13,7 +13,7 @@
 
 static const struct skein_metric metrics[] = {
     {"skein_cluster_diverged_replicas",
-     "Replicas whose state differs from their peers' or is damaged, as two digests have shown.",
+     "Replicas whose data is damaged or differs from their peers', confirmed by a second checksum.",
      FIGURE(SKEIN_GAUGE, finding_count)},
     {"skein_cluster_replaced_replicas_total",
      "Replicas that differed and were given a peer's state.",

@@ -15,7 +15,7 @@
     }
 
 static const struct skein_metric metrics[] = {
-    ROW("skein_cluster_queue_bytes", "Messages for other nodes that await their outcome.",
+    ROW("skein_cluster_queue_bytes", "Size of outgoing messages not yet acknowledged or abandoned.",
         SKEIN_GAUGE, bytes),
     ROW("skein_cluster_delivered_total", "Messages that their addressee acknowledged.",
         SKEIN_COUNTER, delivered_count),
