@@ -67,14 +67,14 @@ enum backend_op_kind {
     BACKEND_LOCK,
     /* sockets */
     /* If unix_addr is not NULL, it is used instead of addr, also for results. */
-    BACKEND_LISTEN,   /* addr, backlog, options, flags (BACKEND_REPLACE_STALE) -> handle; port 0
-                       * picks a free one
-                       */
-    BACKEND_LOCAL,    /* handle -> addr: the local address of a socket */
-    BACKEND_ACCEPT,   /* handle -> handle; addr: the peer's */
-    BACKEND_CONNECT,  /* addr, options -> handle */
-    BACKEND_RECV,     /* handle, iov, iov_count -> bytes, 0 at the end */
-    BACKEND_SEND,     /* handle, iov, iov_count -> bytes, may be short */
+    BACKEND_LISTEN,  /* addr, backlog, options, flags (BACKEND_REPLACE_STALE) -> handle; port 0
+                      * picks a free one
+                      */
+    BACKEND_LOCAL,   /* handle -> addr: the local address of a socket */
+    BACKEND_ACCEPT,  /* handle -> handle; addr: the peer's */
+    BACKEND_CONNECT, /* addr, options -> handle */
+    BACKEND_RECV,    /* handle, iov, iov_count -> bytes, 0 at the end */
+    BACKEND_SEND,    /* handle, iov, iov_count, flags (BACKEND_SAVES_COPY) -> bytes, may be short */
     BACKEND_SHUTDOWN, /* handle: stops sending, so the peer reads end of stream */
     /* handle, iov, iov_count -> the bytes that were read ahead; -SKEIN_ETOOBIG if they do not fit;
      * -EBUSY if a receive is waiting
@@ -124,6 +124,9 @@ enum backend_op_kind {
 
 /* Flag of LISTEN: replace the file of a Unix socket if no process listens on it. */
 #define BACKEND_REPLACE_STALE 1u
+/* Flag of SEND for try_now: the caller would otherwise have to copy the bytes, so it is worth a
+ * system call of its own even if the backend collects this turn's other sends. */
+#define BACKEND_SAVES_COPY 1u
 
 /*
  * Gives access to a UDP socket's error queue.

@@ -40,7 +40,7 @@ if cc.has_header('elfutils/libdwfl.h')
   core_args += ['-DSKEIN_LIBDW=1']
 endif
 core_lib = static_library('skein_core', core_sync, core_future, core_shards, core_sched,
-  'sched/failure.c', 'sched/owner.c', 'sched/preempt.c', 'sched/why.c', 'stack/exceptions.c', 'stack/stand_in.c', 'io/await.c', 'sched/chaos.c', 'stack/context.c', 'fiber/each.c', 'fiber/fiber.c', 'io/io_file.c', 'io/io_socket.c', 'fiber/local.c',
+  'sched/failure.c', 'sched/owner.c', 'sched/preempt.c', 'sched/why.c', 'stack/exceptions.c', 'stack/stand_in.c', 'io/await.c', 'io/bulk.c', 'sched/chaos.c', 'stack/context.c', 'fiber/each.c', 'fiber/fiber.c', 'io/io_file.c', 'io/io_socket.c', 'fiber/local.c',
   'process/health_watch.c', 'process/log_stderr.c', 'fiber/crash.c', 'fiber/deep_stack.c', 'fiber/overflow.c', 'sched/sanitizer.c', 'fiber/scope.c', 'shard/shard.c', 'shard/shard_metrics.c', 'stack/stack.c',
   'stack/stack_budget.c', 'stack/stack_metrics.c', 'stack/stack_slab.c', 'fiber/task.c', 'sched/timer.c', 'sched/timer_public.c', 'fiber/wait.c',
   'backend/entropy.c', 'json/check.c', 'json/reader.c', 'json/writer.c',

@@ -6,6 +6,7 @@
 
 #include "base/assert.h"
 #include "base/units.h"
+#include "core/io/bulk.h"
 #include "tests/support/check.h"
 #include "skein/fiber.h"
 #include "skein/file.h"
@@ -248,6 +249,51 @@ any_pieces(struct check *check)
     close_pair(check, &pair);
 }
 
+struct owed {
+    int handle;
+    ssize_t n;
+    char data[1 << 20];
+};
+
+static void
+receive_owed(void *arg)
+{
+    struct owed *owed = arg;
+    owed->n = socket_recv_owed(owed->handle, owed->data, sizeof(owed->data), sizeof(owed->data),
+                               SKEIN_NEVER);
+}
+
+static void
+send_late(void *handle)
+{
+    (void)skein_sleep(skein_deadline_in(MS_NS));
+    skein_assert(skein_socket_send(*(int *)handle, "ab", 2, SKEIN_NEVER) == 0);
+}
+
+/* Neither a peer that sends less than it owes nor a cancelled wait may hide what arrives. */
+static void
+owed_bytes_come_slowly(struct check *check)
+{
+    static struct owed owed;
+    struct pair pair = open_pair(check);
+    struct skein_scope scope;
+    owed.handle = pair.far;
+    skein_scope_init(&scope);
+    CHECK(check, skein_spawn(&scope, "sender", send_late, &pair.near, SKEIN_STACK_SMALL) == 0);
+    CHECK(check,
+          socket_recv_owed(pair.far, owed.data, sizeof(owed.data), sizeof(owed.data), soon()) == 2);
+    CHECK(check, skein_spawn(&scope, "reader", receive_owed, &owed, SKEIN_STACK_SMALL) == 0);
+    (void)skein_sleep(skein_deadline_in(SOCKET_OWED_WAIT_NS / 4));
+    skein_scope_cancel(&scope);
+    skein_scope_join(&scope);
+    CHECK(check, owed.n == -SKEIN_ECANCELED);
+    skein_scope_init(&scope);
+    CHECK(check, skein_spawn(&scope, "sender", send_late, &pair.near, SKEIN_STACK_SMALL) == 0);
+    CHECK(check, skein_socket_recv(pair.far, owed.data, sizeof(owed.data), soon()) == 2);
+    skein_scope_join(&scope);
+    close_pair(check, &pair);
+}
+
 int
 stream_cases(void *arg)
 {
@@ -256,5 +302,6 @@ stream_cases(void *arg)
     records(arg);
     text_is_gathered(arg);
     any_pieces(arg);
+    owed_bytes_come_slowly(arg);
     return 0;
 }

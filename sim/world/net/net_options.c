@@ -2,6 +2,7 @@
 #include <errno.h>
 
 #include "core/backend/socket/socket_call.h"
+#include "core/backend/socket/socket_low_water.h"
 #include "core/backend/socket/socket_unacked.h"
 #include "sim/world/net/net_internal.h"
 
@@ -42,6 +43,8 @@ static int
 set(struct sim_socket_options *options, const struct backend_op *op)
 {
     for (int i = 0; i < op->option_count; i++) {
+        if (op->options[i].name == SOCKET_LOW_WATER_BYTES)
+            continue; /* a receive may always return sooner */
         if (!socket_option_check(&op->options[i]))
             return -SKEIN_EINVALID;
         if (!has_option(options, (int)op->options[i].name))

@@ -36,6 +36,25 @@ interrupted(struct skein_fiber *fiber, int reason)
         wait->stop(wait->op->work_arg);
 }
 
+static inline bool
+try_on(struct skein_shard *shard, struct backend_op *op)
+{
+    struct skein_backend *backend = shard->backend;
+    if (!backend->ops->try_now || !backend->ops->try_now(backend, op))
+        return false;
+    shard_count_result(shard, op);
+    return true;
+}
+
+bool
+op_try_now(struct backend_op *op)
+{
+    struct skein_shard *shard = skein_shard_current();
+    bool is_done = try_on(shard, op);
+    shard->stats.ops[op->kind] += is_done;
+    return is_done;
+}
+
 static int64_t
 submit_and_park(struct await *wait, uint64_t deadline_ns, bool to_end)
 {
@@ -44,10 +63,8 @@ submit_and_park(struct await *wait, uint64_t deadline_ns, bool to_end)
     struct skein_shard *shard = fiber->shard;
     struct skein_backend *backend = shard->backend;
     shard->stats.ops[op->kind]++;
-    if (backend->ops->try_now && backend->ops->try_now(backend, op)) {
-        shard_count_result(shard, op);
+    if (try_on(shard, op))
         return op->result;
-    }
     op->waiter = fiber;
     op->complete = completed;
     backend->ops->submit(backend, op);

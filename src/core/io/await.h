@@ -16,6 +16,8 @@ int64_t await_op(struct backend_op *op, uint64_t deadline_ns) SKEIN_MUST_CHECK;
  * op's result.
  */
 int64_t await_op_to_end(struct backend_op *op);
+/* op_try_now - execute @op if the backend can do so at once. **Returns** whether it has. */
+bool op_try_now(struct backend_op *op) SKEIN_MUST_CHECK;
 
 /*
  * iov_advance - consume @bytes from the vector, starting at element @first. Returns the index of

@@ -6,8 +6,10 @@
 #include "base/surplus.h"
 #include "base/text/decimal.h"
 #include "base/text/host_port.h"
+#include "core/io/bulk.h"
 #include "db/redis/internal.h"
 #include "net/dial.h"
+#include "net/stream/socket.h"
 #include "skein/tls.h"
 
 #define IN_BYTES_MIN ((size_t)16 << 10)
@@ -63,7 +65,7 @@ redis_wire_send(struct redis_wire *wire, const char *const *words, uint64_t dead
 }
 
 static int
-make_room(struct redis_wire *wire)
+make_room(struct redis_wire *wire, size_t needed_bytes)
 {
     if (wire->begin > 0) {
         memmove(wire->in, wire->in + wire->begin, wire->end - wire->begin);
@@ -71,7 +73,6 @@ make_room(struct redis_wire *wire)
         wire->begin = 0;
     }
     size_t wanted = wire->end == wire->capacity ? wire->capacity * 2 : wire->capacity;
-    size_t needed_bytes = redis_bytes_needed(&wire->scan, wire->in, wire->end);
     if (needed_bytes > wanted)
         wanted = amount_max(needed_bytes + SPARE_BYTES, 2 * wire->capacity);
     if (wire->end == 0 && wanted > IN_BYTES_KEPT)
@@ -87,6 +88,23 @@ make_room(struct redis_wire *wire)
     wire->in = resized;
     wire->capacity = wanted;
     return 0;
+}
+
+static ssize_t
+read_more(struct redis_wire *wire, uint64_t deadline_ns)
+{
+    size_t count = wire->end - wire->begin;
+    size_t needed_bytes = redis_bytes_needed(&wire->scan, wire->in + wire->begin, count);
+    int rc = make_room(wire, needed_bytes);
+    if (rc < 0)
+        return rc;
+    char *at = wire->in + wire->end;
+    size_t free_bytes = wire->capacity - wire->end;
+    /* TLS may already hold some of the missing bytes, so its socket owes an unknown number. */
+    int handle = needed_bytes > count ? socket_stream_plain_handle(wire->stream) : -1;
+    if (handle < 0)
+        return skein_stream_read(wire->stream, at, free_bytes, deadline_ns);
+    return socket_recv_owed(handle, at, free_bytes, needed_bytes - count, deadline_ns);
 }
 
 /* Gives the input buffer to a long reply that fills most of it, and goes on with a new one. */
@@ -117,10 +135,7 @@ redis_wire_read(struct redis_wire *wire, struct skein_redis_reply *out_reply, ui
     int rc;
     while ((rc = redis_scan(&wire->scan, wire->in + wire->begin, wire->end - wire->begin,
                             wire->reply_bytes_max)) == 0) {
-        ssize_t n = make_room(wire);
-        if (n == 0)
-            n = skein_stream_read(wire->stream, wire->in + wire->end, wire->capacity - wire->end,
-                                  deadline_ns);
+        ssize_t n = read_more(wire, deadline_ns);
         if (n <= 0)
             return n < 0 ? (int)n : -SKEIN_EEOF;
         wire->end += (size_t)n;

@@ -14,6 +14,7 @@
 #include "core/backend/socket/socket_call.h"
 #include "core/backend/socket/socket_health.h"
 #include "core/backend/socket/socket_linger.h"
+#include "core/backend/socket/socket_low_water.h"
 #include "core/backend/socket/socket_unacked.h"
 
 /* An option that this system lacks fails with -EOPNOTSUPP. */
@@ -127,9 +128,21 @@ set_linger(int fd, int64_t seconds)
 }
 
 static int
+set_low_water(int fd, int bytes)
+{
+#ifdef __linux__
+    if (setsockopt(fd, SOL_SOCKET, SO_RCVLOWAT, &bytes, sizeof(bytes)) < 0)
+        return -errno;
+#endif
+    return 0;
+}
+
+static int
 set_one(int fd, const struct skein_socket_option *option)
 {
     int level, name;
+    if (option->name == SOCKET_LOW_WATER_BYTES)
+        return set_low_water(fd, (int)option->value);
     if (!socket_option_check(option))
         return -SKEIN_EINVALID;
     int rc = find(fd, option->name, &level, &name);

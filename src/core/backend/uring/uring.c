@@ -537,7 +537,7 @@ on_try_now(struct skein_backend *backend, struct backend_op *op)
             return false;
         op->result = stream_take_of(uring, op);
     } else if (op->kind == BACKEND_SEND) {
-        if (uring->has_sent)
+        if (uring->has_sent && !(op->flags & BACKEND_SAVES_COPY))
             return false;
         uring->has_sent = true;
         op->result = plain_send_now(op);

@@ -1,0 +1,25 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef CORE_IO_BULK_H
+#define CORE_IO_BULK_H
+
+#include "skein/socket.h"
+
+/* Cheaper ways to move a long message over a stream socket. */
+
+/*
+ * socket_send_now - send what the socket takes of @iov without waiting, so that the caller need
+ * only copy the rest. No other send may be in progress. It never suspends.
+ * **Returns** the number of bytes, which may be 0; an error of the connection.
+ */
+ssize_t socket_send_now(int handle, struct iovec *iov, int iov_count) SKEIN_MUST_CHECK;
+
+/*
+ * socket_recv_owed - like skein_socket_recv, if the peer has announced at least @owed_bytes more.
+ * The shard is then not woken for each packet. If the bytes come slowly, those that have arrived
+ * are returned after at most SOCKET_OWED_WAIT_NS, so that the caller still sees the progress.
+ */
+#define SOCKET_OWED_WAIT_NS UINT64_C(2000000)
+ssize_t socket_recv_owed(int handle, void *data, size_t count, size_t owed_bytes,
+                         uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+#endif
