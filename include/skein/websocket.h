@@ -125,8 +125,9 @@ int skein_ws_recv(struct skein_ws *ws, struct skein_ws_message *out_message,
                   uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
 /*
- * skein_ws_send - queue a copy of one message, waiting while the queue is full. It is sent as soon
- * as the caller suspends. After a timeout nothing was queued; a deadline of 0 never waits.
+ * skein_ws_send - queue a copy of one message, waiting while the queue is full. Sending begins
+ * no later than when the caller suspends. After a timeout nothing was queued; a deadline of 0 never
+ * waits.
  * **Returns** 0; -SKEIN_EINVALID for text that is not UTF-8; -SKEIN_ECLOSED after our close frame.
  */
 int skein_ws_send(struct skein_ws *ws, enum skein_ws_type type, const void *data, size_t count,

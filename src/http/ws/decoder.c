@@ -177,8 +177,10 @@ ws_decoder_offer(struct ws_decoder *d, size_t *out_bytes)
     uint64_t left = d->payload_bytes - d->payload_at;
     if (!d->in_payload || d->close_code != 0 || d->message_compressed || left < OFFER_BYTES_MIN)
         return NULL;
-    /* The buffer grows with the bytes that have come, and not with the length that is claimed. */
-    size_t bytes = amount_min(left, amount_max(d->message_count, OFFER_STEP_BYTES));
+    /* The buffer grows with the bytes that have come, in this message or in the one before it, and
+     * not with the length that is claimed. */
+    size_t proven_bytes = amount_max(d->message_count, d->last_message_count);
+    size_t bytes = amount_min(left, amount_max(proven_bytes, OFFER_STEP_BYTES));
     if (d->message_capacity > d->message_count + OFFER_BYTES_MIN)
         bytes = amount_min(left, d->message_capacity - d->message_count - 1);
     else if (!grow(d, bytes))
@@ -219,6 +221,7 @@ end_message(struct ws_decoder *d, struct ws_event *out_event)
     }
     d->message[d->message_count] = '\0';
     *out_event = (struct ws_event){d->message_opcode, d->message, d->message_count};
+    d->last_message_count = d->message_compressed ? 0 : d->message_count;
     d->message_opcode = 0;
     d->message_count = 0;
     return 1;

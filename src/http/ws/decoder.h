@@ -25,6 +25,7 @@ struct ws_decoder {
     uint64_t message_wire_bytes;
     uint8_t *message;
     size_t message_count, message_capacity;
+    size_t last_message_count; /* 0 if that message was compressed */
     struct utf8_state utf8;
     struct ws_inflater *inflater;
     int close_code; /* after an error: what to tell the peer */

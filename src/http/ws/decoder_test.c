@@ -142,10 +142,38 @@ offers(void **state)
     assert_true(e.server_bits == 10 && e.client_bits == -1 && !e.server_no_context && !*text);
 }
 
+static size_t
+offer_after_header(struct ws_decoder *d, size_t payload_bytes)
+{
+    uint8_t space[WS_HEADER_BYTES_MAX], *end = space + sizeof(space);
+    uint8_t *header = ws_put_header(end, WS_FINAL | WS_BINARY, payload_bytes, NULL);
+    size_t count = (size_t)(end - header), offered_bytes = 0;
+    struct ws_event event;
+    assert_int_equal(ws_decoder_feed(d, &header, &count, &event), 0);
+    assert_non_null(ws_decoder_offer(d, &offered_bytes));
+    return offered_bytes;
+}
+
+static void
+memory_follows_real_bytes(void **state)
+{
+    static uint8_t payload[1 << 20];
+    struct ws_decoder d = {.message_bytes_max = 64 * sizeof(payload)};
+    struct ws_event event;
+    uint8_t *data = payload;
+    size_t count = sizeof(payload);
+    assert_true(offer_after_header(&d, count) <= count / 4);
+    assert_int_equal(ws_decoder_feed(&d, &data, &count, &event), 1);
+    assert_int_equal(offer_after_header(&d, d.message_bytes_max), sizeof(payload));
+    assert_true(d.message_capacity <= 2 * sizeof(payload));
+    ws_decoder_deinit(&d);
+}
+
 int
 main(void)
 {
     const struct CMUnitTest tests[] = {cmocka_unit_test(frames), cmocka_unit_test(round_trips),
-                                       cmocka_unit_test(compression), cmocka_unit_test(offers)};
+                                       cmocka_unit_test(compression), cmocka_unit_test(offers),
+                                       cmocka_unit_test(memory_follows_real_bytes)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -33,6 +33,22 @@ ws_mask(uint8_t *to, const uint8_t *from, size_t count, const uint8_t mask[4], u
         to[at] = from[at] ^ turned[at % 8];
 }
 
+uint8_t *
+ws_put_header(uint8_t *end, uint8_t first, size_t count, const uint8_t *mask)
+{
+    size_t length_bytes = count < 126 ? 0 : count <= UINT16_MAX ? 2 : 8;
+    uint8_t *header = end - (mask ? 4 : 0) - length_bytes - 2;
+    header[0] = first;
+    header[1] = (uint8_t)((mask ? 0x80 : 0) | (length_bytes == 0   ? count
+                                               : length_bytes == 2 ? 126
+                                                                   : 127));
+    for (size_t i = 0; i < length_bytes; i++)
+        header[2 + i] = (uint8_t)((uint64_t)count >> (8 * (length_bytes - 1 - i)));
+    if (mask)
+        memcpy(end - 4, mask, 4);
+    return header;
+}
+
 static struct bytes
 make_frame(uint8_t first, const void *data, size_t count, const uint8_t *mask)
 {
@@ -44,16 +60,7 @@ make_frame(uint8_t first, const void *data, size_t count, const uint8_t *mask)
         ws_mask(payload, data, count, mask, 0);
     else if (count > 0)
         memcpy(payload, data, count);
-    size_t length_bytes = count < 126 ? 0 : count <= UINT16_MAX ? 2 : 8;
-    uint8_t *header = payload - (mask ? 4 : 0) - length_bytes - 2;
-    header[0] = first;
-    header[1] = (uint8_t)((mask ? 0x80 : 0) | (length_bytes == 0   ? count
-                                               : length_bytes == 2 ? 126
-                                                                   : 127));
-    for (size_t i = 0; i < length_bytes; i++)
-        header[2 + i] = (uint8_t)((uint64_t)count >> (8 * (length_bytes - 1 - i)));
-    if (mask)
-        memcpy(payload - 4, mask, 4);
+    uint8_t *header = ws_put_header(payload, first, count, mask);
     return (struct bytes){.buf = buf, .data = header, .count = (size_t)(payload - header) + count};
 }
 

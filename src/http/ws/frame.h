@@ -25,6 +25,10 @@ enum ws_opcode {
 void ws_mask(uint8_t *to, const uint8_t *from, size_t count, const uint8_t mask[4],
              uint64_t offset);
 
+/* ws_put_header - write the header for a payload of @count bytes so that it ends at @end, which has
+ * WS_HEADER_BYTES_MAX before it. **Returns** where it begins. */
+uint8_t *ws_put_header(uint8_t *end, uint8_t first, size_t count, const uint8_t *mask);
+
 /*
  * ws_frame_encode - a complete frame that begins with the byte @first. @mask is NULL on a server.
  * With @window_bits from 9 to 15 the payload is compressed, if that makes it smaller.

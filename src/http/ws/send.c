@@ -6,7 +6,9 @@
 #include "base/mem.h"
 #include "base/surplus.h"
 #include "base/usage.h"
+#include "core/io/bulk.h"
 #include "http/ws/conn.h"
+#include "net/stream/socket.h"
 
 #define WRITE_FRAMES_MAX 64
 #define WRITE_BYTES_MAX ((size_t)256 << 10)
@@ -14,6 +16,8 @@
 #define JOINED_BYTES_MAX (2 * WS_BURST_BYTES)
 /* Control frames may exceed the limit of the queue by this much. */
 #define CONTROL_SLACK_BYTES ((size_t)64 << 10)
+/* Shorter messages are cheaper to copy, and to write together. */
+#define DIRECT_BYTES_MIN ((size_t)32 << 10)
 
 struct ws_queued {
     struct skein_list link;
@@ -105,6 +109,16 @@ write_some(struct skein_ws *ws)
 }
 
 static void
+fail_writing(struct skein_ws *ws, int rc)
+{
+    ws->write_failed = true;
+    ws_queue_clear(&ws->queue);
+    /* The peer's last messages and its close frame may still be waiting to be read. */
+    if (rc != -EPIPE && rc != -ECONNRESET)
+        ws_fail(ws, rc == -SKEIN_ETIMEDOUT ? -ETIMEDOUT : rc);
+}
+
+static void
 write_queue(void *arg)
 {
     struct skein_ws *ws = arg;
@@ -114,13 +128,8 @@ write_queue(void *arg)
         skein_wake_all(&ws->drained);
     }
     ws->writing = false;
-    if (rc == 0)
-        return;
-    ws->write_failed = true;
-    ws_queue_clear(&ws->queue);
-    /* The peer's last messages and its close frame may still be waiting to be read. */
-    if (rc != -EPIPE && rc != -ECONNRESET)
-        ws_fail(ws, rc == -SKEIN_ETIMEDOUT ? -ETIMEDOUT : rc);
+    if (rc < 0)
+        fail_writing(ws, rc);
 }
 
 static int
@@ -229,6 +238,44 @@ wait_for_room(struct skein_ws *ws, size_t count, bool is_fragment, uint64_t dead
     }
 }
 
+/* The socket, if the caller's bytes can go to it unchanged and nothing must precede them; or -1. */
+static int
+direct_handle(const struct skein_ws *ws, size_t count)
+{
+    if (count < DIRECT_BYTES_MIN || ws->is_client || ws->window_bits || ws->writing ||
+        ws->fragment_opcode)
+        return -1;
+    skein_assert(ws->queue.bytes == 0 && ws->held.bytes == 0);
+    return socket_stream_plain_handle(ws->stream);
+}
+
+/* Writes a message from the caller's memory, and queues a copy of only what the socket leaves. */
+static int
+send_directly(struct skein_ws *ws, int handle, uint8_t first, const uint8_t *data, size_t count)
+{
+    uint8_t space[WS_HEADER_BYTES_MAX], *end = space + sizeof(space);
+    uint8_t *header = ws_put_header(end, first, count, NULL);
+    size_t header_bytes = (size_t)(end - header);
+    struct iovec iov[] = {{header, header_bytes}, {(void *)(uintptr_t)data, count}};
+    ssize_t n = socket_send_now(handle, iov, 2);
+    if (n < 0) {
+        fail_writing(ws, (int)n);
+        return ws->failure < 0 ? ws->failure : -EPIPE;
+    }
+    ws->backlog.behind_bytes += (size_t)n;
+    size_t rest_bytes = header_bytes + count - (size_t)n;
+    if (rest_bytes == 0)
+        return 0;
+    /* The rest is the end of a frame whose header is either the same or skipped entirely. */
+    size_t copied = rest_bytes < count ? rest_bytes : count;
+    struct bytes rest = ws_encode(ws, first, data + count - copied, copied, 0);
+    if (rest.buf) {
+        rest.data += rest.count - rest_bytes;
+        rest.count = rest_bytes;
+    }
+    return push(ws, &ws->queue, rest);
+}
+
 bool
 ws_message_valid(enum skein_ws_type type, const void *data, size_t count)
 {
@@ -244,9 +291,12 @@ skein_ws_send(struct skein_ws *ws, enum skein_ws_type type, const void *data, si
     if (!ws_message_valid(type, data, count))
         return -SKEIN_EINVALID;
     int rc = wait_for_room(ws, count, false, deadline_ns);
-    return rc < 0
-               ? rc
-               : ws_queue_message(ws, ws_encode(ws, WS_FINAL | type, data, count, ws->window_bits));
+    if (rc < 0)
+        return rc;
+    int handle = direct_handle(ws, count);
+    if (handle >= 0)
+        return send_directly(ws, handle, WS_FINAL | type, data, count);
+    return ws_queue_message(ws, ws_encode(ws, WS_FINAL | type, data, count, ws->window_bits));
 }
 
 int
