@@ -178,8 +178,8 @@ ws_decoder_offer(struct ws_decoder *d, size_t *out_bytes)
     if (!d->in_payload || d->close_code != 0 || d->message_compressed || left < OFFER_BYTES_MIN)
         return NULL;
     /* The buffer grows with the bytes that have come, in this message or in the one before it, and
-     * not with the length that is claimed. */
-    size_t proven_bytes = amount_max(d->message_count, d->last_message_count);
+     * not with the length that is claimed. In both cases it is at most twice as large. */
+    size_t proven_bytes = amount_max(d->message_count, 2 * d->last_message_count);
     size_t bytes = amount_min(left, amount_max(proven_bytes, OFFER_STEP_BYTES));
     if (d->message_capacity > d->message_count + OFFER_BYTES_MIN)
         bytes = amount_min(left, d->message_capacity - d->message_count - 1);
