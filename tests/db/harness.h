@@ -67,6 +67,7 @@ void test_sqlite_crash(void);
 void test_redis(void);
 void test_redis_cluster(void);
 void test_redis_codec(void);
+void test_redis_trickle(void);
 void test_leader_kills(void);
 
 #endif

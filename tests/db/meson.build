@@ -2,7 +2,7 @@
 db_test = executable('db_test', 'main.c', 'sql.c', 'sql_failovers.c', 'sql_failures.c',
   'sql_migrations.c', 'sql_pools.c', 'sql_statements.c', 'sql_streams.c', 'sql_verdicts.c',
   'sql_json.c', 'sql_sharing.c', 'sql_sharing_random.c', 'sql_sessions.c', 'sql_servers.c',
-  have_redis ? ['redis.c', 'redis_cluster.c', 'redis_codec.c'] : [],
+  have_redis ? ['redis.c', 'redis_cluster.c', 'redis_codec.c', 'redis_trickle.c'] : [],
   c_args: (have_redis ? ['-DHAVE_REDIS'] : []) +
     (get_option('b_sanitize') == 'none' ? [] : ['-DSANITIZED']),
   dependencies: db)

@@ -838,6 +838,7 @@ test_redis(void)
 {
     static const struct test_case cases[] = {
         CASE(test_redis_codec),
+        CASE(test_redis_trickle),
         CASE(urls),
         CASE(replies),
         CASE(blame_and_spans),

@@ -259,8 +259,10 @@ static void
 receive_owed(void *arg)
 {
     struct owed *owed = arg;
-    owed->n = socket_recv_owed(owed->handle, owed->data, sizeof(owed->data), sizeof(owed->data),
-                               SKEIN_NEVER);
+    do {
+        owed->n = socket_recv_owed(owed->handle, owed->data, sizeof(owed->data), sizeof(owed->data),
+                                   SKEIN_NEVER);
+    } while (owed->n == -SKEIN_EAGAIN);
 }
 
 static void
@@ -280,8 +282,8 @@ owed_bytes_come_slowly(struct check *check)
     owed.handle = pair.far;
     skein_scope_init(&scope);
     CHECK(check, skein_spawn(&scope, "sender", send_late, &pair.near, SKEIN_STACK_SMALL) == 0);
-    CHECK(check,
-          socket_recv_owed(pair.far, owed.data, sizeof(owed.data), sizeof(owed.data), soon()) == 2);
+    receive_owed(&owed);
+    CHECK(check, owed.n == 2);
     CHECK(check, skein_spawn(&scope, "reader", receive_owed, &owed, SKEIN_STACK_SMALL) == 0);
     (void)skein_sleep(skein_deadline_in(SOCKET_OWED_WAIT_NS / 4));
     skein_scope_cancel(&scope);

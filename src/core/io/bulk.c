@@ -38,14 +38,16 @@ ssize_t
 socket_recv_owed(int handle, void *data, size_t count, size_t owed_bytes, uint64_t deadline_ns)
 {
     size_t bytes = amount_min(amount_min(owed_bytes, count), LOW_WATER_BYTES_MAX);
-    if (bytes < LOW_WATER_BYTES_MIN)
-        return skein_socket_recv(handle, data, count, deadline_ns);
-    uint64_t until_ns = skein_deadline_in(SOCKET_OWED_WAIT_NS);
-    if (until_ns >= skein_deadline_nearest(deadline_ns) || set_low_water(handle, bytes) < 0)
-        return skein_socket_recv(handle, data, count, deadline_ns);
-    ssize_t n = skein_socket_recv(handle, data, count, until_ns);
+    if (bytes < LOW_WATER_BYTES_MIN ||
+        skein_deadline_nearest(deadline_ns) <= skein_deadline_in(2 * SOCKET_OWED_WAIT_NS) ||
+        set_low_water(handle, bytes) < 0)
+        return -SKEIN_EAGAIN;
+    ssize_t n = skein_socket_recv(handle, data, count, skein_deadline_in(SOCKET_OWED_WAIT_NS));
     int rc = set_low_water(handle, 1);
     if (rc < 0)
         return rc;
-    return n == -SKEIN_ETIMEDOUT ? skein_socket_recv(handle, data, count, deadline_ns) : n;
+    /* Even if a stall has used up the caller's time, it must learn of the bytes below the mark. */
+    if (n == -SKEIN_ETIMEDOUT)
+        n = skein_socket_recv(handle, data, count, skein_deadline_in(SOCKET_OWED_WAIT_NS));
+    return n == -SKEIN_ETIMEDOUT ? -SKEIN_EAGAIN : n;
 }

@@ -14,9 +14,11 @@
 ssize_t socket_send_now(int handle, struct iovec *iov, int iov_count) SKEIN_MUST_CHECK;
 
 /*
- * socket_recv_owed - like skein_socket_recv, if the peer has announced at least @owed_bytes more.
- * The shard is then not woken for each packet. If the bytes come slowly, those that have arrived
- * are returned after at most SOCKET_OWED_WAIT_NS, so that the caller still sees the progress.
+ * socket_recv_owed - receive from a peer that has announced at least @owed_bytes more, without
+ * waking the shard for each packet. If the bytes come slowly, those that have arrived are returned
+ * after SOCKET_OWED_WAIT_NS. Until it returns, the caller cannot know whether the peer is silent.
+ * **Returns** like skein_socket_recv; -SKEIN_EAGAIN if nothing has arrived in twice that time, or
+ * if too few bytes or too little time are left. The caller then receives in the ordinary way.
  */
 #define SOCKET_OWED_WAIT_NS UINT64_C(2000000)
 ssize_t socket_recv_owed(int handle, void *data, size_t count, size_t owed_bytes,

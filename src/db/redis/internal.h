@@ -135,6 +135,7 @@ struct redis_wire {
     char *in;
     size_t begin, end, capacity, reply_bytes_max;
     uint64_t received_ns; /* when bytes last arrived */
+    bool is_gathering;    /* more may have arrived unnoticed (socket_recv_owed) */
     struct kv_reply_scan scan;
     bool replica;         /* see redis_node */
     uint64_t role_due_ns; /* when to ask for the role again */

@@ -285,6 +285,8 @@ silence_deadline(const struct redis_link *link)
 {
     uint64_t since_ns =
         link->busy_since_ns > link->wire.received_ns ? link->busy_since_ns : link->wire.received_ns;
+    if (link->wire.is_gathering)
+        since_ns = skein_now_ns();
     uint64_t at_ns;
     if (link->blocks || __builtin_add_overflow(since_ns, link->redis->options.silence_ns, &at_ns))
         return SKEIN_NEVER;

@@ -102,9 +102,14 @@ read_more(struct redis_wire *wire, uint64_t deadline_ns)
     size_t free_bytes = wire->capacity - wire->end;
     /* TLS may already hold some of the missing bytes, so its socket owes an unknown number. */
     int handle = needed_bytes > count ? socket_stream_plain_handle(wire->stream) : -1;
-    if (handle < 0)
-        return skein_stream_read(wire->stream, at, free_bytes, deadline_ns);
-    return socket_recv_owed(handle, at, free_bytes, needed_bytes - count, deadline_ns);
+    if (handle >= 0) {
+        wire->is_gathering = true;
+        ssize_t n = socket_recv_owed(handle, at, free_bytes, needed_bytes - count, deadline_ns);
+        wire->is_gathering = false;
+        if (n != -SKEIN_EAGAIN)
+            return n;
+    }
+    return skein_stream_read(wire->stream, at, free_bytes, deadline_ns);
 }
 
 /* Gives the input buffer to a long reply that fills most of it, and goes on with a new one. */
