@@ -201,7 +201,7 @@ void skein_ws_group_leave(struct skein_ws_group *group, struct skein_ws *ws);
  * If members are far behind, a fiber suspends after queueing, until they catch up or stall.
  *
  * A member stalls if its queue is full and it takes more than 3 s to read 256 KiB. A burst may fill
- * a queue to four times its limit.
+ * a queue to four times its limit before senders wait. At 64 times, the member fails at once.
  *
  * **Returns** the number of members that got it; -SKEIN_EINVALID for text that is not UTF-8.
  */
