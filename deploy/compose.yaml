@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 # Three nodes on one machine, with identical command lines. See docs/store/deployment.md.
 x-node: &node
-  image: skein:0.10.0
+  image: skein:0.11.0
   command:
     - serve
     - --discover=seeds:db1,db2,db3

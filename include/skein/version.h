@@ -15,9 +15,9 @@ extern "C" {
  */
 
 #define SKEIN_VERSION_MAJOR 0
-#define SKEIN_VERSION_MINOR 10
+#define SKEIN_VERSION_MINOR 11
 #define SKEIN_VERSION_PATCH 0
-#define SKEIN_VERSION_STRING "0.10.0"
+#define SKEIN_VERSION_STRING "0.11.0"
 
 /* One number that grows with every release, for comparisons in #if. Version 1.2.3 is 10203. */
 #define SKEIN_VERSION_NUMBER \

@@ -5,7 +5,7 @@ pub enum FILE {}
 pub const SKEIN_WHY_BYTES_MAX: u32 = 512;
 pub const SKEIN_TABLE_KEY_BYTES_MAX: u32 = 65600;
 pub const SKEIN_VERSION_MAJOR: u32 = 0;
-pub const SKEIN_VERSION_MINOR: u32 = 10;
+pub const SKEIN_VERSION_MINOR: u32 = 11;
 pub const SKEIN_ECANCELED: skein_error = 4097;
 pub const SKEIN_ETIMEDOUT: skein_error = 4098;
 pub const SKEIN_EAGAIN: skein_error = 4099;
