@@ -67,6 +67,6 @@ struct replica_edition
 sim_upgrade_edition(const struct sim_node *node)
 {
     /* An older node lacks the newest log edition, so that the edition rises during the run. */
-    static const struct replica_edition former = {REPLICA_EDITION_LOG - 1, KV_EDITION_BOUNDED};
+    static const struct replica_edition former = {REPLICA_EDITION_LOG - 1, KV_EDITION_SINCE};
     return node->older ? former : (struct replica_edition){0};
 }

@@ -21,7 +21,7 @@
  */
 
 /* The newest that this build's replica reads; the machine says its own (replica/machine.h). */
-#define REPLICA_EDITION_LOG 9u
+#define REPLICA_EDITION_LOG 10u
 #define REPLICA_EDITION_COMPARES 2u  /* sessions_compare */
 #define REPLICA_EDITION_KEYS 3u      /* rosters of version 2; in force only where they are needed */
 #define REPLICA_EDITION_CONTROL 4u   /* replica/control.h; in force from its first use */

@@ -32,7 +32,7 @@ PLAIN = [("INCR", key) for _ in range(ROUNDS) for key in ("{a}plain", "{b}plain"
 def write():
     with Cluster(sys.argv[1], 1, *FLAGS) as cluster, cluster.client(1) as client:
         until(lambda: [part["state"] for part in cluster.api(1, "GET", "partitions")["partitions"]] == ["stable"] * 2)
-        until(lambda: cluster.info(1)["edition"] == "9.9", "the editions have risen")
+        until(lambda: min(map(int, cluster.info(1)["edition"].split("."))) >= 9, "the editions have risen")
         session = client("SKEIN", "SESSION", "OPEN", TTL_S * 1000)
         for sequence in range(1, USE_COUNT + 1):
             assert client("SKEIN", "ONCE", session, sequence, "INCR", "{a}used") == sequence

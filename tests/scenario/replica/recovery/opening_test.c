@@ -222,7 +222,7 @@ REPLICA_SCENARIO(foreign_checkpoint, 1)
             ".skc is intact, but the state machine does not accept the stored state");
     REFUSES(cluster->machine_ops[0].snapshot_load = load_never, -SKEIN_EFORMAT,
             ".skc: the state machine does not accept the stored state");
-    REFUSES(o.edition_max.machine = 2, -SKEIN_EFORMAT, "this one reads them up to 9.2");
+    REFUSES(o.edition_max.machine = 2, -SKEIN_EFORMAT, "this one reads them up to 10.2");
     REFUSES(o.edition_max.log = 1, -SKEIN_EFORMAT, "this one reads them up to 1.3");
     EXPECT(checkpoint_open(&reader, path, NULL, &info, fixture_why) == 0);
     checkpoint_close(reader);
