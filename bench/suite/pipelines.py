@@ -79,14 +79,14 @@ def mixes(session: Session) -> None:
 
 def ordered_pipelines(session: Session) -> None:
     """Three nodes with one shard each have 8 partitions, and their clients send pipelines of 16 commands
-    on 100,000 random keys with 256 bytes each. Those keep their order, as they do not in release 0.9.0
-    or with `--unordered-pipelines`. A mixed pipeline alternates between SET and GET."""
+    on 100,000 random keys with 256 bytes each. Those keep their order, as they do not with
+    `--unordered-pipelines`. A mixed pipeline alternates between SET and GET."""
     mixed = (*SET[:3], "{then}", *GET[:2], *SET[3:])
     rows = session.table("load", "per second", f"rate, to {LAST_RELEASE}", f"CPU per command, to {LAST_RELEASE}")
     with (partitioned(session, session.program("skein")) as ours,
           partitioned(session, session.release(LAST_RELEASE)) as old):
         setups = {"ours": ours.warm(), "old": old.warm()}
-        for what, words, width, floor in ("SET", SET, 1, 0.8), ("GET", GET, 1, 0.8), ("mixed", mixed, 2, None):
+        for what, words, width in ("SET", SET, 1), ("GET", GET, 1), ("mixed", mixed, 2):
             for where, is_spread, clients in ("one node", False, 50), ("all nodes", True, 60):
                 runs = session.precise_turns(list(setups), lambda name: replace(setups[name], is_spread=is_spread).load(
                     *words, *shape(clients, 16 // width)))
@@ -95,8 +95,7 @@ def ordered_pipelines(session: Session) -> None:
                 name = f"{what} {clients}x16 through {where}"
                 rows.append([name, mean(commands), estimate(rates),
                              estimate(ratios(runs["ours"], runs["old"], "cpu_us"))])
-                if floor:
-                    session.target(f"{name} on 8 partitions, to {LAST_RELEASE}", rates, floor, 1)
+                session.target(f"{name} on 8 partitions, to {LAST_RELEASE}", rates, 0.9, 1)
 
 
 def stream_sets(nodes: long_link.Cluster) -> Run:

@@ -22,7 +22,7 @@ sys.path.insert(0, str(ROOT / "tests"))
 peers: Any = __import__("harness")
 
 VALKEY_PACKAGE = "valkey-server=9.1.0"
-LAST_RELEASE = "0.9.0"
+LAST_RELEASE = "0.10.0"
 # Equal programs differ by this much between runs.
 AS_RELEASED = 0.95
 NODES = 1, 2, 3

@@ -18,5 +18,5 @@ endforeach
 cluster_peer = executable('cluster_peer', 'peer.c', dependencies: [cluster, without_debug_info])
 test('cluster/addresses', find_program('addresses_test.py'), args: cluster_peer,
   suite: ['program', 'long'], timeout: 300)
-test('cluster/beside_release', find_program('releases_test.py'), args: [cluster_peer, '0.9.0'],
+test('cluster/beside_release', find_program('releases_test.py'), args: [cluster_peer, '0.10.0'],
   suite: ['program', 'full', 'unsanitized'], timeout: 3600)

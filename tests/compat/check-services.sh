@@ -12,9 +12,11 @@ dir=$(mktemp -d)
 trap 'rm -rf "$dir"' EXIT
 read -ra flags < <(pkg-config --cflags --libs skein) || exit 1
 status=0
-for source in "$here"/*/services/*.c; do
-    if (cd "$(mktemp -d -p "$dir")" && tar -xJf "${source%.c}.tar.xz" &&
-        cc -std=gnu11 -Werror -o program "$source" "${flags[@]}" &&
+for source in "$here"/*/services/*.{c,cc}; do
+    compiler=(cc -std=gnu11)
+    [[ $source == *.c ]] || compiler=(c++ -std=c++17)
+    if (cd "$(mktemp -d -p "$dir")" && tar -xJf "${source%.*}.tar.xz" &&
+        "${compiler[@]}" -Werror -o program "$source" "${flags[@]}" &&
         timeout -s KILL 200 ./program) >"$dir/out" 2>&1; then
         echo "ok    ${source#"$here"/}"
     else

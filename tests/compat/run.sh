@@ -13,7 +13,8 @@ set -uo pipefail
 here=${BASH_SOURCE%/*}
 # shellcheck source=tests/packaging/consumer.bash
 . "$here/../packaging/consumer.bash"
-export COMPAT_PORT=$base SKEIN=$1/skein
+SKEIN=$(realpath "$1/skein")
+export COMPAT_PORT=$base SKEIN
 case $2 in
 services) install_from "$1" && bash "$here/check-services.sh" ;;
 abi)

@@ -19,6 +19,6 @@ alerts_test = find_program('alerts_test.py')
 test('deploy/alerts', alerts_test, args: [skein_exe, 'short'], suite: ['program', 'long'],
   timeout: 900)
 test('deploy/alerts_whole', find_program('../compat/run.sh'), depends: skein_exe,
-  args: [meson.project_build_root(), 'with', '0.9.0', alerts_test.full_path(),
+  args: [meson.project_build_root(), 'with', '0.10.0', alerts_test.full_path(),
     skein_exe.full_path(), 'whole'],
   suite: ['program', 'soak'], timeout: 3600)

@@ -29,16 +29,16 @@ test('wrap', bash, args: files('wrap_test.sh'),
   suite: ['program', 'soak', 'unsanitized'], timeout: 1200)
 # What every release stored, and the running clusters of the last one.
 foreach name, arguments : {
-    'data': ['data'], 'services': ['services'], 'abi': ['abi', '0.9.0'],
+    'data': ['data'], 'services': ['services'], 'abi': ['abi', '0.10.0'],
     'stopped': ['stopped', 'whole'], 'stopped_one_lost': ['stopped', 'one-lost'],
-    'upgrade': ['upgrade', '0.9.0'],
-    'upgrade_lmdb': ['upgrade', '0.9.0', '--store', 'lmdb'],
-    'upgrade_keys_partitions': ['upgrade', '0.9.0', '--keys', '--partitions', '4'],
-    'upgrade_setup': ['upgrade-setup', '0.9.0'],
-    'upgrade_etcd': ['upgrade-etcd', '0.9.0'],
+    'upgrade': ['upgrade', '0.10.0'],
+    'upgrade_lmdb': ['upgrade', '0.10.0', '--store', 'lmdb'],
+    'upgrade_keys_partitions': ['upgrade', '0.10.0', '--keys', '--partitions', '4'],
+    'upgrade_setup': ['upgrade-setup', '0.10.0'],
+    'upgrade_etcd': ['upgrade-etcd', '0.10.0'],
     'refusal': ['refusal', '0.8.0', '--keys', '--partitions', '4']}
   # The gate builds only the last release.
-  is_gated = name in ['data', 'services'] or ('0.9.0' in arguments and name != 'upgrade_setup')
+  is_gated = name in ['data', 'services'] or ('0.10.0' in arguments and name != 'upgrade_setup')
   tier = is_gated ? 'long' : 'full'
   test('compat_' + name, bash, args: [files('../compat/run.sh'), build_root, arguments],
     depends: installable, suite: ['program', tier, 'unsanitized'], timeout: 600,
