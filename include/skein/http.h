@@ -298,16 +298,17 @@ int skein_http_wait_gone(struct skein_http_exchange *x, uint64_t deadline_ns) SK
  *     400  -SKEIN_EINVALID, _EPROTO, _EEOF               410  -SKEIN_ESESSION, _ETRIMMED
  *     404  -SKEIN_ENOTFOUND                              413  -SKEIN_ETOOBIG
  *     408  -SKEIN_ETIMEDOUT while reading the request    415  -SKEIN_EFORMAT
- *     409  -SKEIN_EEXIST, _EREFUSED, _EREPEATED          504  any other -SKEIN_ETIMEDOUT
+ *     409  -SKEIN_EEXIST, _EREFUSED, _EREPEATED
  *     502  -ECONNREFUSED, -EHOSTUNREACH, -ENETUNREACH
  *     503  -SKEIN_EBUSY, _EAGAIN, _ENOMEM, _ENOLEADER, _ENOTLEADER, _ESTALE, _EMOVED, _ECLOSED,
  *          _ELATCHED, _EREMOVED: the call had no effect, and may succeed later or on another node
- *     500  -SKEIN_EUNKNOWN, all others, and a refused header
+ *     504  -SKEIN_EUNKNOWN, any other -SKEIN_ETIMEDOUT: the call may or may not have had an effect
+ *     500  all others, and a refused header
  *
  * That table is for the handler's own codes, and for errors in the request. The error of a call to
- * a database or another service becomes a 5xx instead, and its cause is logged: 504 for a timeout,
- * 503 only if the call had no effect, 502 for another service, and else 500. A violated constraint
- * stays 409. See "Errors" in docs/library/http.md.
+ * a database or another service becomes a 5xx instead, and its cause is logged: 504 for a timeout
+ * or an unknown outcome, 503 only if the call had no effect, 502 for another service, and else 500.
+ * A violated constraint stays 409. See "Errors" in docs/library/http.md.
  */
 typedef int skein_http_handler(struct skein_http_exchange *x, void *arg);
 

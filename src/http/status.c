@@ -109,6 +109,7 @@ http_status_of_error(int rc)
     case SKEIN_EREMOVED:
         return 503;
     case SKEIN_ETIMEDOUT:
+    case SKEIN_EUNKNOWN:
         return 504;
     default:
         return 500;
@@ -119,7 +120,7 @@ int
 http_status_of_failure(const struct failure *failure)
 {
     int status = http_status_of_error(failure->code);
-    if (status == 504 || failure->code == -SKEIN_EUNKNOWN)
+    if (status == 504)
         return status;
     if (failure->flags & FAILURE_TEMPORARY)
         status = 503;

@@ -70,7 +70,7 @@ errors(void)
     static const int statuses[][2] = {
         {SKEIN_ENOLEADER, 503}, {SKEIN_ENOTLEADER, 503}, {SKEIN_ESTALE, 503},
         {SKEIN_EMOVED, 503},    {SKEIN_ECLOSED, 503},    {SKEIN_ELATCHED, 503},
-        {SKEIN_EREMOVED, 503},  {ECONNREFUSED, 502},     {SKEIN_EUNKNOWN, 500},
+        {SKEIN_EREMOVED, 503},  {ECONNREFUSED, 502},     {SKEIN_EUNKNOWN, 504},
         {SKEIN_ETIMEDOUT, 504}, {SKEIN_EEXIST, 409},     {SKEIN_EREFUSED, 409},
         {SKEIN_EREPEATED, 409}, {SKEIN_ESESSION, 410}};
     rig_route("GET", "/fail", fail_as_told);

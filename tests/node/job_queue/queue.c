@@ -220,7 +220,7 @@ read_command(struct skein_http_exchange *x, struct command *command)
     return rc < 0 || copy_text(job->body, sizeof job->body, body) ? rc : -SKEIN_EINVALID;
 }
 
-/* The server turns an error into a status: 503 if nothing was applied, 500 if that is unknown. */
+/* The server turns an error into a status: 503 if nothing was applied, 504 if that is unknown. */
 int
 queue_handle(struct skein_http_exchange *x, void *node)
 {
