@@ -4,10 +4,12 @@
 import asyncio
 import contextlib
 import ctypes
+import errno
 import gc
 import io
 import math
 import os
+import pickle
 import queue
 import signal
 import subprocess
@@ -117,13 +119,22 @@ class SkeinTest(Fixture):
 
         def serve():
             for request in server:
-                server.reply(request, request.body.upper(), error=request.body == b"bad")
+                errors = {b"bad": True, b"busy": errno.EBUSY, b"wrong": errno.ERANGE}
+                server.reply(request, request.body.upper(), error=errors.get(request.body, False))
 
         thread = threading.Thread(target=serve)
         thread.start()
         self.assertEqual(client.request(bytearray(b"a\0b")).body, b"A\0B")
-        with self.assertRaisesRegex(skein.RemoteError, "BAD"):
-            client.request("bad")
+        for text, expected in (
+            ("bad", (None, None, False)),
+            ("busy", (errno.EBUSY, "EBUSY", True)),
+            ("wrong", (errno.ERANGE, "ERANGE", False)),
+        ):
+            with self.assertRaisesRegex(skein.RemoteError, text.upper()) as caught:
+                client.request(text)
+            error = pickle.loads(pickle.dumps(caught.exception))
+            self.assertEqual(error.code, errno.EREMOTEIO)
+            self.assertEqual((error.remote_code, error.remote_name, error.is_temporary), expected)
         client.send("tagged", tag=7)
         self.assertEqual(client.recv(timeout=WAIT).tag, 7)
         server.close()

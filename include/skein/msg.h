@@ -177,6 +177,20 @@ struct skein_trace_context;
  */
 const struct skein_trace_context *skein_msg_trace(const struct skein_msg *message);
 
+/*
+ * skein_msg_error - get the negative code that the replier gave an error reply, such as the result
+ * of its handler. An errno value is that of the replier's system. **Runs on** any thread.
+ * **Returns** that code; -EREMOTEIO if the reply came without one; the status of any other message.
+ */
+int skein_msg_error(const struct skein_msg *message);
+
+/*
+ * skein_msg_error_is_temporary - whether the code of skein_msg_error says that the same request may
+ * succeed later or at another replier, as after an overload, a timeout, a lost connection or a
+ * change of leader. The failed request may have taken effect. **Runs on** any thread.
+ */
+bool skein_msg_error_is_temporary(const struct skein_msg *message);
+
 /* skein_msg_release - drop the references of @count received messages, on the shard that received
  * them. Releasing the same struct again, or a zeroed one, does nothing. Does not suspend. */
 void skein_msg_release(struct skein_msg *messages, size_t count);
@@ -609,8 +623,9 @@ int skein_msg_request(struct skein_msg_socket *socket, const struct skein_msg *r
 /*
  * skein_msg_reply - answer a message that REP, RESPONDENT or ROUTER received and has not released.
  * To echo, pass it as @reply too. A ROUTER must answer a REQ this way if that has several
- * requests outstanding. A negative reply->status makes it an error reply with the body as its text;
- * peers other than Skein have no error replies and get "ERROR: " and the text as an ordinary reply.
+ * requests outstanding. A negative reply->status makes it an error reply with the body as its text,
+ * and a status down to -65535 reaches skein_msg_error. Peers other than Skein have no error replies
+ * and get "ERROR: " and the text as an ordinary reply.
  * A ROUTER's reply follows a DEALER that has reconnected with the same routing id.
  * **Returns** 0, also if the peer is gone or stuck, which is counted as a drop; -SKEIN_EINVALID if
  * @request was not received on this socket; -SKEIN_ETOOBIG; -SKEIN_ENOMEM.
@@ -647,7 +662,7 @@ int skein_msg_leave(struct skein_msg_socket *socket);
  * @out_reply: begins empty. The handler stores its answer there, as skein_bytes_copy and
  * skein_node_request do, and the library sends and releases it.
  * **Returns** 0, or a negative code for an error reply, whose text is @out_reply or else the
- * code's.
+ * code's. The client reads the code with skein_msg_error.
  */
 typedef int skein_msg_handler(struct skein_msg_socket *socket, const struct skein_msg *request,
                               struct skein_bytes *out_reply, void *arg);

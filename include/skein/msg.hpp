@@ -27,7 +27,32 @@ template <class Message> auto named(Message message)
     return object(std::string(detail::name_of<Message>()), std::move(message));
 }
 
+// An error reply. Its code() is -EREMOTEIO, and what() is the replier's text.
+class remote_error : public call_error {
+public:
+    explicit remote_error(const skein_msg &reply)
+        : call_error(-EREMOTEIO, std::string(reply.body.data, reply.body.data + reply.body.count)),
+          remote_code_(skein_msg_error(&reply)), is_temporary_(skein_msg_error_is_temporary(&reply))
+    {
+    }
+    // As skein_msg_error and skein_msg_error_is_temporary.
+    int remote_code() const { return remote_code_; }
+    bool is_temporary() const { return is_temporary_; }
+
+private:
+    int remote_code_;
+    bool is_temporary_;
+};
+
 namespace detail {
+
+// A status that invites a retry must not reach a messaging client as a refusal.
+inline int code_of_status(int status)
+{
+    if (status == 429 || status == 502 || status == 503)
+        return -SKEIN_EBUSY;
+    return status == 408 || status == 504 ? -SKEIN_ETIMEDOUT : -SKEIN_EREFUSED;
+}
 
 inline std::string_view body_of(const skein_msg &message)
 {
@@ -82,7 +107,7 @@ int answer(const F &fn, const skein_msg &received, skein_bytes *out_reply) noexc
             return -SKEIN_EINVALID;
         } catch (const http_error &error) {
             reply = std::to_string(error.status()) + " " + error.what();
-            return -SKEIN_EREFUSED;
+            return code_of_status(error.status());
         } catch (const call_error &error) {
             return error.code();
         }
@@ -143,7 +168,7 @@ public:
         return read<Message>(received.message.status, received.message);
     }
 
-    // Reply may be void. An error reply gives -EREMOTEIO, with the replier's text.
+    // Reply may be void. An error reply throws a remote_error.
     template <class Reply, class Message>
     Reply request(const Message &message, uint64_t deadline_ns = SKEIN_NEVER)
     {
@@ -158,8 +183,9 @@ public:
     // skein_msg &). The handler returns its reply, or nothing. Message is a type, or one_of several
     // structs that arrive as {"NAME": {...}}.
     //
-    // A wrong message and an exception get an error reply. Its text names the wrong field, or is
-    // the status and the text of an http_error. Other exceptions are logged.
+    // A wrong message and an exception get an error reply. A wrong message gives -SKEIN_EINVALID
+    // and names the field. An http_error gives its status and text, with -SKEIN_EREFUSED or, if the
+    // status invites a retry, a temporary code. A call_error gives its code. Others are logged.
     template <class Message, class F> [[nodiscard]] int serve(F fn)
     {
         auto handler = [](skein_msg_socket *, const skein_msg *received, skein_bytes *out_reply,
@@ -175,7 +201,7 @@ private:
     template <class Message> static Message read(int rc, const skein_msg &received)
     {
         if (rc == -EREMOTEIO)
-            throw call_error(rc, std::string(detail::body_of(received)));
+            throw remote_error(received);
         detail::check(rc);
         if constexpr (!std::is_void_v<Message>)
             return from_json<Message>(detail::body_of(received));

@@ -52,7 +52,7 @@ msg_sources = files(
   'api/send.c',
   'api/serve.c',
   'api/socket.c',
-  'stats.c', 'story.c', 'codec/trace.c',
+  'stats.c', 'story.c', 'codec/error.c', 'codec/trace.c',
   'transport/address.c',
   'transport/builtin.c',
   'transport/fork.c',

@@ -91,6 +91,8 @@ struct msg_control {
     bool takes_last_word;
     /* A bit (1 << reason) for each kind of refusal that has been sent to the peer. */
     unsigned told_mask;
+    /* The code for the next error reply, from the ERROR frame that precedes it. */
+    uint32_t error_code;
     int filter_error;   /* why the publisher last refused a subscription */
     bool status_due;    /* the writer sends a status frame first */
     bool farewell_sent; /* the socket is closing and nothing more will be queued */

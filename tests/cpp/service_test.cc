@@ -655,12 +655,25 @@ void sockets_carry_values(site &)
         return server.serve<Event>([](const Event &event, const skein_msg &message) {
             if (event.rank < 0)
                 throw std::runtime_error("a secret");
+            if (event.rank >= 400)
+                throw skein::http_error(event.rank, "no");
             return Event{event.id, event.rank + (message.peer != 0)};
         });
     });
     EXPECT(client.request<Event>(Event{"a", 1}).rank == 2);
     const string thrown = THROWN(client.request<Event>(Event{"a", -1}));
     EXPECT(has(thrown, "EREMOTEIO") && !has(thrown, "secret"));
+    auto code_of = [&](const auto &message) {
+        try {
+            client.request<void>(message);
+        } catch (const skein::remote_error &error) {
+            return std::pair(error.remote_code(), error.is_temporary());
+        }
+        return std::pair(0, false);
+    };
+    EXPECT(code_of(7) == std::pair(-SKEIN_EINVALID, false));
+    EXPECT(code_of(Event{"a", 403}) == std::pair(-SKEIN_EREFUSED, false));
+    EXPECT(code_of(Event{"a", 503}) == std::pair(-SKEIN_EBUSY, true));
 
     pub.listen("tcp://127.0.0.1:72");
     sub.connect("tcp://127.0.0.1:72");

@@ -264,7 +264,10 @@ zmtp_admit_fn = CFUNCTYPE(c_bool, c_void_p, c_char_p, c_char_p)
 tls_admit_fn = CFUNCTYPE(c_bool, c_void_p, POINTER(skein_identity))
 
 _PROTOTYPES: dict[str, list[Any]] = {  # the result, then the arguments
+    "skein_error_name": [c_char_p, c_int],
     "skein_error_text": [c_char_p, c_int],
+    "skein_msg_error": [c_int, c_void_p],
+    "skein_msg_error_is_temporary": [c_bool, c_void_p],
     "skein_msg_drop_name": [c_char_p, c_int],
     "skein_msg_token_hook": [skein_msg_hook, c_void_p],
     "skein_msg_challenge_hook": [skein_msg_hook, c_void_p],

@@ -682,13 +682,13 @@ class BaseSocket:
         message.flags = 0 if message.buffers[0] else _abi.MSG_TOPIC_EMPTY
         return message
 
-    def _answer(self, request: Message, body: Data, parts: Sequence[Data], error: bool) -> Outgoing:
+    def _answer(self, request: Message, body: Data, parts: Sequence[Data], error: int) -> Outgoing:
         if request._pointer is None and request._token:
             raise Error(_abi.EINVALID, "this copy has outlived its request; keep the original")
         if request._pointer is None:
             raise Error(_abi.EINVALID, "only a rep, a respondent or a router receives requests")
         message = Outgoing(body, parts=parts)
-        message.status = -errno.EREMOTEIO if error else 0
+        message.status = -errno.EREMOTEIO if error is True else -abs(error or 0)
         message.request = request
         return message
 

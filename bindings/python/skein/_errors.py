@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Exceptions and warnings."""
 
+import ctypes
 import errno
 import threading
 
@@ -31,7 +32,15 @@ class Left(Error, EOFError):
 
 
 class RemoteError(Error):
-    """The peer answered a request with an error reply."""
+    """The peer answered a request with an error reply, so `code` is EREMOTEIO.
+
+    `remote_code` is the code that the replier gave, or None, and `remote_name` is its name, such as
+    "EINVALID". `is_temporary` says that by this code the same request may succeed later.
+    """
+
+    remote_code: int | None = None
+    remote_name: str | None = None
+    is_temporary = False
 
 
 class UnsentWarning(RuntimeWarning):
@@ -71,3 +80,13 @@ def error_of(rc: int, text: bytes = b"") -> Error:
         end_daemon_at_exit()
     text = text or _TEXTS.get(-rc) or _abi.lib.skein_error_text(rc)
     return _KINDS.get(-rc, Error)(-rc, text.decode(errors="replace"))
+
+
+def error_of_outcome(pointer: ctypes.c_void_p, status: int, text: bytes) -> Error:
+    """The exception for the C message at `pointer`, which is the outcome of a failed request."""
+    error = error_of(status, text)
+    if isinstance(error, RemoteError) and (rc := _abi.lib.skein_msg_error(pointer)) != status:
+        error.remote_code = -rc
+        error.remote_name = _abi.lib.skein_error_name(rc).decode()
+        error.is_temporary = _abi.lib.skein_msg_error_is_temporary(pointer)
+    return error

@@ -15,7 +15,7 @@ from . import _abi
 from ._abi import lib
 from ._buffers import Loan, Received, c_view, pinned
 from ._convert import Data, as_bytes, as_text, name_of, nanoseconds, read
-from ._errors import Error, error_of
+from ._errors import Error, error_of_outcome
 
 ANSWERING = ("rep", "respondent")
 # The requests that were pickled or copied, by the tokens that their copies carry.
@@ -110,7 +110,7 @@ class Message:
         self.reconnected = bool(c.flags & _abi.MSG_RECONNECTED)
         self.last = c.status == -_abi.EEOF
         if c.status < 0 and not self.last:
-            self.error = error_of(c.status, bytes(self.body))
+            self.error = error_of_outcome(pointer, c.status, bytes(self.body))
         self._flags = c.flags
         if answerable:
             self._pointer, self._owner = pointer.value, owner

@@ -130,11 +130,12 @@ class Socket(BaseSocket):
         body: Data,
         *,
         parts: Sequence[Data] = (),
-        error: bool = False,
+        error: bool | int = False,
         timeout: float | None = None,
         copy: bool = True,
     ) -> Loan | None:
-        """Answer a request or a survey. With `error`, the body is the text of an error reply."""
+        """Answer a request or a survey. With `error`, which is True or a code such as errno.EBUSY,
+        the body is the text of an error reply."""
         if self._address and copy and not error and self._replied(request, body, parts, timeout):
             return None
         return self._send(self._answer(request, body, parts, error), timeout, copy)

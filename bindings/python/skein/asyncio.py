@@ -305,11 +305,12 @@ class Socket(BaseSocket):
         body: Data,
         *,
         parts: Sequence[Data] = (),
-        error: bool = False,
+        error: bool | int = False,
         timeout: float | None = None,
         copy: bool = True,
     ) -> Loan | None:
-        """Answer a request or a survey. With `error`, the body is the text of an error reply."""
+        """Answer a request or a survey. With `error`, which is True or a code such as errno.EBUSY,
+        the body is the text of an error reply."""
         if next(self._send_turns):
             await self._end_turn()
         if self._address and copy and not (self._lines or error):

@@ -91,7 +91,10 @@ forwards_requests(enum skein_msg_dialect front, enum skein_msg_dialect back)
     MUST_BE(skein_msg_reply(worker, &first, &error, SKEIN_MSG_NOW), 0);
     skein_msg_release(&first, 1);
     bool native = front == SKEIN_MSG_DIALECT_MSG && back == SKEIN_MSG_DIALECT_MSG;
-    msg_test_expect_text(clients[0], native ? "no" : "ERROR: no");
+    error = msg_test_recv(clients[0]);
+    MUST(msg_test_is(error.body, native ? "no" : "ERROR: no"));
+    MUST_BE(skein_msg_error(&error), native ? -ENOENT : 0);
+    skein_msg_release(&error, 1);
     msg_test_close(worker);
     EVENTUALLY(msg_test_stats(proxy.back).peer_count == 0);
 

@@ -30,6 +30,12 @@ handle(struct skein_msg_socket *socket, const struct skein_msg *request,
     EXPECT(socket == test.server && arg == &test && out_reply->count == 0);
     if (has_body(request, "missing"))
         return -SKEIN_ENOTFOUND;
+    if (has_body(request, "later"))
+        return -SKEIN_ENOLEADER;
+    if (has_body(request, "odd")) {
+        *out_reply = skein_bytes_static("odd", 3);
+        return -70000;
+    }
     if (has_body(request, "explain")) {
         *out_reply = skein_bytes_static("because", 7);
         return -SKEIN_EINVALID;
@@ -83,12 +89,15 @@ send_many(unsigned count, const char *text)
 }
 
 static void
-expect_replies(unsigned count, int status, const char *text)
+expect_replies(unsigned count, int code, const char *text)
 {
     for (unsigned i = 0; i < count; i++) {
         struct skein_msg reply;
         MUST_BE(skein_msg_recv(test.client, &reply, SKEIN_NEVER), 0);
-        EXPECT(reply.status == status && has_body(&reply, text));
+        EXPECT(reply.status == (code < 0 ? -EREMOTEIO : 0) && has_body(&reply, text));
+        EXPECT(skein_msg_error(&reply) == code);
+        EXPECT(skein_msg_error_is_temporary(&reply) ==
+               (code == -SKEIN_ECANCELED || code == -SKEIN_ENOLEADER));
         skein_msg_release(&reply, 1);
     }
 }
@@ -114,11 +123,16 @@ errors_become_replies_and_overtake_slow_requests(void)
     send_many(1, "missing");
     send_many(1, "explain");
     send_many(1, "large");
-    expect_replies(1, -EREMOTEIO, skein_error_text(-SKEIN_ENOTFOUND));
-    expect_replies(1, -EREMOTEIO, "because");
-    expect_replies(1, -EREMOTEIO, skein_error_text(-SKEIN_ETOOBIG));
+    expect_replies(1, -SKEIN_ENOTFOUND, skein_error_text(-SKEIN_ENOTFOUND));
+    expect_replies(1, -SKEIN_EINVALID, "because");
+    expect_replies(1, -SKEIN_ETOOBIG, skein_error_text(-SKEIN_ETOOBIG));
     expect_replies(1, 0, "slow");
     EXPECT(take_warnings() == 1); /* only the large reply is the server's fault */
+    send_many(1, "later");
+    send_many(1, "odd");
+    expect_replies(1, -SKEIN_ENOLEADER, skein_error_text(-SKEIN_ENOLEADER));
+    expect_replies(1, -EREMOTEIO, "odd"); /* a code that is out of range is left out */
+    EXPECT(take_warnings() == 2);
 }
 
 static void
@@ -165,7 +179,7 @@ cancelling_answers_the_handlers_clients(void)
     sleep_ms(1);
     skein_task_cancel(&test.task);
     MUST_BE(result_of_serving(), -SKEIN_ECANCELED);
-    expect_replies(2, -EREMOTEIO, skein_error_text(-SKEIN_ECANCELED));
+    expect_replies(2, -SKEIN_ECANCELED, skein_error_text(-SKEIN_ECANCELED));
 }
 
 static void

@@ -70,6 +70,7 @@ replies_in_any_order(const struct setting *setting)
     error = msg_test_recv(c.b);
     bool native = setting->dialect == SKEIN_MSG_DIALECT_MSG;
     MUST_BE(error.status, native ? -EREMOTEIO : 0);
+    MUST_BE(skein_msg_error(&error), native ? -ENOENT : 0);
     MUST(msg_test_is(error.body, native ? "no" : "ERROR: no"));
     skein_msg_release(&error, 1);
     couple_close(c);

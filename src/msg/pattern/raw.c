@@ -25,7 +25,7 @@ rest_of(const struct skein_msg *message, uint32_t count)
     return (struct skein_msg){.body = msg_part_at(message, count),
                               .parts = count > 0 ? message->parts + count : message->parts,
                               .part_count = message->part_count - count,
-                              .status = message->status,
+                              .status = skein_msg_error(message),
                               .deadline_ns = message->deadline_ns,
                               .flags =
                                   message->flags & (MSG_TRACE_TO_SEND | SKEIN_MSG_SHARE_PARTS)};

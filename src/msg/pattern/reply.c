@@ -78,7 +78,7 @@ remember_reply(struct skein_msg_socket *socket, uint64_t asker_id, uint64_t peer
     uint8_t key[KEY_BYTES];
     struct skein_msg reply = *out->message;
     reply.topic = key_of(asker_id, out->id, key);
-    reply.status = out->is_error ? -EREMOTEIO : 0;
+    reply.status = out->is_error ? skein_msg_error(out->message) : 0;
     struct msg_entry *entry = msg_store_find(&socket->cache, reply.topic);
     if (entry) {
         peer_id = entry->message.peer;

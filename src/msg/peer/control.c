@@ -550,6 +550,8 @@ msg_control_on_frame(struct msg_peer *peer, const struct frame *frame, const uin
         on_work(peer, frame, body);
     } else if (frame->flags == CONTROL_DEADLINE && frame->body_bytes >= DEADLINE_BYTES) {
         msg_worker_on_deadline(peer, body);
+    } else if (frame->flags == CONTROL_ERROR) {
+        peer->control.error_code = frame->id;
     } else if (frame->flags <= CONTROL_SETTLE) { /* the types of later versions are ignored */
         msg_peer_fail(peer, -SKEIN_EPROTO, "the peer sent a malformed control frame");
     }

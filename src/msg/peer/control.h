@@ -13,7 +13,8 @@ enum control_type {
     CONTROL_REFUSAL,
     CONTROL_FEED,
     CONTROL_WORK,
-    CONTROL_DEADLINE
+    CONTROL_DEADLINE,
+    CONTROL_ERROR
 };
 
 /* msg_control_put - queue a control frame. **Returns** its body, or NULL as msg_peer_reserve does.

@@ -482,7 +482,7 @@ reply_to(struct skein_msgt *socket, const struct skein_msg *request, const struc
     both.body = reply->body;
     both.parts = reply->parts;
     both.part_count = reply->part_count;
-    both.status = reply->status;
+    both.status = skein_msg_error(reply);
     if (both.topic.count == 0)
         both.identity = NULL;
     if (lender || (reply->part_count > 0 && handoff_contains(record, reply->parts)))

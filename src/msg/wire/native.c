@@ -5,6 +5,7 @@
 #include "msg/pattern.h"
 #include "msg/peer/control.h"
 #include "msg/stats.h"
+#include "msg/codec/error.h"
 #include "msg/codec/trace.h"
 #include "msg/transport/inproc.h"
 #include "msg/codec/compress.h"
@@ -150,18 +151,27 @@ changes_audience(const struct msg_peer *peer, const struct msg_outgoing *out)
     return peer->feed.is_proxy && out->id != peer->feed.audience;
 }
 
-/* Queues a FEED frame that tells a proxy which subscriptions the following publications are for.
- * Without memory it returns an error, whereas other control frames fail the peer. */
+/* Queues a control frame that describes what follows it. Without memory it returns an error,
+ * whereas other control frames fail the peer. */
 static __attribute__((noinline)) int
-put_audience(struct msg_peer *peer, uint32_t audience)
+put_description(struct msg_peer *peer, enum control_type type, uint32_t flags)
 {
     uint8_t *frame =
         msg_peer_append(peer, FRAME_DATA_HEADER_BYTES, &(struct skein_bytes){0}, false);
     if (!frame)
         return -SKEIN_ENOMEM;
-    frame_put_data(frame, FRAME_CONTROL, CONTROL_FEED, FEED_AUDIENCE | audience, 0);
-    peer->feed.audience = (uint8_t)audience;
+    frame_put_data(frame, FRAME_CONTROL, type, flags, 0);
     return 0;
+}
+
+/* Tells a proxy which subscriptions the following publications are for. */
+static int
+put_audience(struct msg_peer *peer, uint32_t audience)
+{
+    int rc = put_description(peer, CONTROL_FEED, FEED_AUDIENCE | audience);
+    if (rc == 0)
+        peer->feed.audience = (uint8_t)audience;
+    return rc;
 }
 
 static __attribute__((noinline)) int
@@ -174,6 +184,9 @@ put_unusual(struct msg_peer *peer, struct msg_outgoing *out)
     struct skein_bytes body = message->body, joined = {0};
     struct skein_msg traced;
     if (changes_audience(peer, out) && put_audience(peer, out->id) < 0)
+        return -SKEIN_ENOMEM;
+    if ((flags & FRAME_FLAG_ERROR) &&
+        put_description(peer, CONTROL_ERROR, 0u - (uint32_t)skein_msg_error(message)) < 0)
         return -SKEIN_ENOMEM;
     /* Pass on how the topic was framed, so that a later proxy gives ZeroMQ peers the same parts
      * that were published. */
@@ -509,7 +522,7 @@ decode(struct msg_peer *peer, unsigned flags, struct skein_msg *message)
         message->internal.queued_bytes = (uint32_t)(sizeof(*message) + plain.count);
     }
     if ((flags & FRAME_FLAG_ERROR) && (peer->role == ROLE_ASK || peer->role == ROLE_PLAIN))
-        message->status = -EREMOTEIO;
+        msg_error_attach(message, peer->control.error_code);
     if (peer->role == ROLE_SUBSCRIBE)
         message->flags |= (flags & FRAME_FLAG_IN_BODY ? SKEIN_MSG_TOPIC_IN_BODY : 0) |
                           (flags & FRAME_FLAG_EMPTY ? SKEIN_MSG_TOPIC_EMPTY : 0);

@@ -137,6 +137,36 @@ dials_msg_rs(void *arg)
     return 0;
 }
 
+/* The first error reply is that of an older Skein, which sends no code. */
+static int
+reads_error_codes(void *arg)
+{
+    struct skein_endpoint local;
+    char address[SKEIN_ENDPOINT_TEXT_BYTES], url[SKEIN_MSG_URL_BYTES];
+    int listener = skein_net_listen(&net_test_loopback, NULL);
+    MUST_BE(skein_net_local(listener, &local), 0);
+    snprintf(url, sizeof(url), "tcp://%s", skein_net_format(&local, address));
+    struct skein_msg_socket *req = msg_test_open(SKEIN_MSG_REQ, NULL);
+    MUST(skein_msg_connect(req, url, NULL, NULL) >= 0);
+    msg_test_send(req, "a");
+    msg_test_send(req, "b");
+    struct skein_stream *stream =
+        skein_stream_from_socket(skein_socket_accept(listener, NULL, msg_test_soon()));
+    expect(stream, PING_OFFER "02 00 00000001 00000001 61 02 00 00000002 00000001 62");
+    put(stream, HELLO "01" HELLO_REST "02 40 00000001 00000002 6e6f");
+    put(stream, "04 08 0000100f 00000000 02 40 00000002 00000002 6e6f");
+    for (int i = 0; i < 2; i++) {
+        struct skein_msg reply = msg_test_recv(req);
+        MUST(reply.status == -EREMOTEIO && msg_test_is(reply.body, "no"));
+        MUST_BE(skein_msg_error(&reply), i == 0 ? -EREMOTEIO : -SKEIN_ENOLEADER);
+        skein_msg_release(&reply, 1);
+    }
+    skein_stream_close(stream);
+    msg_test_abort(req);
+    skein_close(listener);
+    return 0;
+}
+
 static int
 speaks_version_1(void *arg)
 {
@@ -155,6 +185,7 @@ speaks_version_1(void *arg)
     reply.status = -EINVAL;
     MUST_BE(skein_msg_reply(rep, &request, &reply, SKEIN_MSG_NOW), 0);
     skein_msg_release(&request, 1);
+    expect(stream, "04 08 00000016 00000000"); /* its code, which an older peer skips */
     expect(stream, "02 40 00000007 00000002 6e6f");
     put(stream, "04 02 00000001 00000014 0000000000000001 00000000 00000000 00000000");
     expect(stream, "04 02 00000000 00000014 0000000000000001 00000000 00000000 00000000");
@@ -234,6 +265,7 @@ run_cases(void **state)
         net_test_run(idle_peers_are_small);
     net_test_run(serves_msg_rs);
     net_test_run(dials_msg_rs);
+    net_test_run(reads_error_codes);
     net_test_run(speaks_version_1);
     net_test_run(notices_a_silent_peer);
 }
