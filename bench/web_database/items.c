@@ -2,13 +2,18 @@
 /*
  * A JSON service as the manual teaches it: /one returns a random row, and /page twenty rows.
  *
- *     bench_items ADDRESS:PORT DATABASE_URL
+ *     bench_items ADDRESS:PORT DATABASE_URL [reset]
+ *
+ * With `reset`, the pool has its default options. Without, it skips the reset and shares
+ * connections.
  */
 #include "skein/db.h"
 #include "skein/http_main.h"
 #include "skein/json.h"
 
 #define TIMEOUT_NS UINT64_C(5000000000)
+
+static bool resets;
 
 static int
 get_one(struct skein_http_exchange *x, void *arg)
@@ -40,8 +45,10 @@ static int
 start(void *state, struct skein_scope *scope, void *url, char why[SKEIN_WHY_BYTES_MAX])
 {
     struct skein_db_pool **pool = state;
-    int rc = skein_db_pool_open_why(pool, url, NULL, why);
-    return rc < 0 ? rc : skein_db_pool_share(*pool, NULL);
+    struct skein_db_pool_options options = SKEIN_DB_POOL_OPTIONS_INIT;
+    options.db.skips_reset = !resets;
+    int rc = skein_db_pool_open_why(pool, url, &options, why);
+    return rc < 0 || resets ? rc : skein_db_pool_share(*pool, NULL);
 }
 
 static void
@@ -56,7 +63,8 @@ main(int argc, char **argv)
     static const struct skein_http_route_row routes[] = {
         {"GET", "/one", get_one}, {"GET", "/page", get_page}, {NULL}};
     struct skein_http_main_options options = SKEIN_HTTP_MAIN_OPTIONS_INIT;
-    if (argc != 3)
+    resets = argc == 4 && strcmp(argv[3], "reset") == 0;
+    if (argc != 3 && !resets)
         return 2;
     options.server.listen = argv[1];
     options.routes = routes;

@@ -251,28 +251,27 @@ mariadb_read(void)
     }
 }
 
-/* All rows go in one execution, as arrays. */
+/* Each row is a statement of its own, because an execution with arrays gives all rows one time. */
 static void
 mariadb_write(void)
 {
     MYSQL_STMT *statement = prepare_mariadb();
-    unsigned count = (unsigned)wide_size;
-    int64_t *ids = calloc(count, sizeof *ids);
-    const char **titles = calloc(count, sizeof *titles);
-    unsigned long *lengths = calloc(count, sizeof *lengths);
-    double *prices = calloc(count, sizeof *prices);
-    MYSQL_BIND columns[] = {{.buffer_type = MYSQL_TYPE_LONGLONG, .buffer = ids},
-                            {.buffer_type = MYSQL_TYPE_STRING, .buffer = titles, .length = lengths},
-                            {.buffer_type = MYSQL_TYPE_DOUBLE, .buffer = prices}};
-    wide_require(!mysql_stmt_attr_set(statement, STMT_ATTR_ARRAY_SIZE, &count));
-    while (wide_next(count)) {
-        for (unsigned i = 0; i < count; i++) {
-            ids[i] = i;
-            titles[i] = title;
-            lengths[i] = sizeof title - 1;
-            prices[i] = price_of(i);
+    int64_t id;
+    double price;
+    MYSQL_BIND columns[] = {{.buffer_type = MYSQL_TYPE_LONGLONG, .buffer = &id},
+                            {.buffer_type = MYSQL_TYPE_STRING,
+                             .buffer = (void *)title,
+                             .buffer_length = sizeof title - 1},
+                            {.buffer_type = MYSQL_TYPE_DOUBLE, .buffer = &price}};
+    wide_require(!mysql_stmt_bind_param(statement, columns));
+    while (wide_next(wide_size)) {
+        wide_require(!mysql_query(statement->mysql, "START TRANSACTION"));
+        for (size_t i = 0; i < wide_size; i++) {
+            id = (int64_t)i;
+            price = price_of(i);
+            wide_require(!mysql_stmt_execute(statement));
         }
-        wide_require(!mysql_stmt_bind_param(statement, columns) && !mysql_stmt_execute(statement));
+        wide_require(!mysql_query(statement->mysql, "COMMIT"));
     }
 }
 

@@ -125,8 +125,6 @@ start(void *state, struct skein_scope *scope, void *migrations, char why[SKEIN_W
 {
     struct skein_db_pool **pool = state;
     int rc = skein_db_pool_open_why(pool, getenv("DATABASE_URL"), NULL, why);
-    if (rc == 0)
-        rc = skein_db_pool_share(*pool, NULL);
     if (rc == 0 && skein_shard_index() == 0)
         rc = skein_db_pool_migrate(*pool, migrations, why, skein_deadline_in(60 * SKEIN_SECOND));
     return rc;

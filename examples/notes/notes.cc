@@ -22,7 +22,6 @@ struct note {
 struct state {
     state(const char *url, const char *migrations) : db(url)
     {
-        db.share();
         if (skein_shard_index() == 0)
             db.migrate(migrations);
     }

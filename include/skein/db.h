@@ -213,12 +213,16 @@ struct skein_db_options {
     uint32_t statement_count_max; /* cached prepared statements */
     /* The wait for a cancellation or a rollback, after which the connection is dropped. */
     uint64_t cleanup_ns;
-    uint64_t reserved[4];
+    /* Promises that no statement, function or trigger leaves anything in its session, such as a
+     * setting, a lock or a temporary table. A pool then passes sessions on without a reset, and so
+     * does a pooler in transaction mode. skein_db_pool_share takes effect only with this. */
+    bool skips_reset;
+    uint64_t reserved[3];
 };
 
-#define SKEIN_DB_OPTIONS_INIT             \
-    {                                     \
-        128, 5000000000ull, SKEIN_ZEROED, \
+#define SKEIN_DB_OPTIONS_INIT                    \
+    {                                            \
+        128, 5000000000ull, false, SKEIN_ZEROED, \
     }
 
 /*
@@ -228,9 +232,10 @@ struct skein_db_options {
  *     mysql://user:password@host:3306/name?sslmode=verify-full&sslrootcert=ca.pem
  *     sqlite:data/app.db
  *
- * sslmode=require refuses a server without TLS, and sslmode=disable turns TLS off. Percent-encode ?
- * and % in an SQLite path. Several hosts are tried in order, and a silent one is given up after
- * connect_timeout seconds, or after half the time until the deadline if that is shorter.
+ * sslmode=require refuses a server without TLS, and sslmode=disable turns TLS off. With
+ * sslrootcert, the default is verify-full. Percent-encode ? and % in an SQLite path. Several hosts
+ * are tried in order, and a silent one is given up after connect_timeout seconds, or after half the
+ * time until the deadline if that is shorter.
  *
  * @out_why: NULL, or receives the cause of an error and its fix.
  * **Returns** 0; -SKEIN_EINVALID for a malformed URL or option; -EOPNOTSUPP if the build lacks that
@@ -308,7 +313,7 @@ typedef void skein_db_row_fn(void *arg, size_t step, const struct skein_db_row *
 /*
  * skein_db_batch - run @count statements atomically: in the open transaction, or else in one of
  * their own. PostgreSQL gets them in one round trip (pipeline mode), and each step's rows are
- * buffered. MySQL gets a run of one plain INSERT together. No step runs after one that has failed.
+ * buffered. MySQL gets them one by one. No step runs after one that has failed.
  * @on_row may be NULL, and its rows count only if the call succeeds.
  * All statements are prepared before the first runs, so none can use a table that another creates.
  * **Returns** 0; -SKEIN_ETOOBIG if there are more than statement_count_max different statements.
@@ -409,9 +414,10 @@ int skein_db_acquire(struct skein_db_pool *pool, struct skein_db **out_db,
 
 /*
  * skein_db_release - return a connection to its pool, also in a cancelled fiber. An unfinished
- * query is ended and an open transaction is rolled back, even one that was begun with plain SQL. If
- * a statement may have changed the session, such as its settings, locks or temporary tables, the
- * session is reset and gets setup_sql again, or the connection is closed. @db may be NULL.
+ * query is ended and an open transaction is rolled back, even one that was begun with plain SQL.
+ * Unless skips_reset is set, the session is reset and gets setup_sql again before its next use, or
+ * the connection is replaced. The call does not wait for the reset, so the server may free the
+ * session's locks a moment later. @db may be NULL.
  */
 void skein_db_release(struct skein_db *db);
 
@@ -455,13 +461,13 @@ struct skein_db_share_options {
 /*
  * skein_db_pool_share - let skein_db_pool_query and the pool's JSON calls send the statements of
  * many fibers down one PostgreSQL connection, in a pipeline. That suits short statements with small
- * results, which are buffered. On other databases it changes nothing. @options may be NULL.
+ * results, which are buffered. A shared session cannot be reset between its callers, so the call
+ * changes nothing unless the pool has db.skips_reset, or on other databases. @options may be NULL.
  *
  * Each statement is still a transaction of its own, but waits for those before it. Only queries,
- * INSERT, UPDATE, DELETE and MERGE are shared. Other statements, large ones, those that may change
- * the session, and those that find every shared connection slow or full get a connection to
- * themselves. Behind a pooler such as PgBouncer, a shared connection carries one statement at a
- * time.
+ * INSERT, UPDATE, DELETE and MERGE are shared. Other statements, large ones, and those that find
+ * every shared connection slow or full get a connection to themselves. Behind a pooler such as
+ * PgBouncer, a shared connection carries one statement at a time.
  *
  * At its deadline or a cancellation the call returns at once, and a statement that was sent may
  * still run. The error is then not retry_safe, and for a write it is -SKEIN_EUNKNOWN.

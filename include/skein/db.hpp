@@ -310,7 +310,8 @@ class database : public statements
         timeout_ns_ = timeout_ns;
     }
 
-    // skein_db_pool_share, which applies to all calls except each() and transact().
+    // skein_db_pool_share, which applies to all calls except each() and transact(). It takes
+    // effect only if the pool's options have db.skips_reset.
     void share(const skein_db_share_options &options = SKEIN_DB_SHARE_OPTIONS_INIT)
     {
         detail::require(skein_db_pool_share(pool_, &options), "share", "the connections");

@@ -222,7 +222,13 @@ inline std::string path_text(const json_path *path)
 // Where JSON comes from. A client can correct its request, so that is read strictly. A column is
 // read in every form that a database gives to a value. A service's stored values and replies
 // leave out the fields that are zero, and only a reply may have fields that the type lacks.
-enum class json_source { request, text, column, stored, reply };
+// A raw column is JSON into which the server has put the unencoded content of blobs.
+enum class json_source { request, text, column, raw_column, stored, reply };
+
+inline bool is_column(json_source source)
+{
+    return source == json_source::column || source == json_source::raw_column;
+}
 
 template <class T> void set_zero(T &value)
 {
@@ -288,7 +294,7 @@ inline bool parse_bytes(std::string_view text, std::vector<std::byte> &out_bytes
 }
 
 // A server breaks its base64 into lines, and always pads it. Text without the padding is the raw
-// content of a blob, as in MariaDB's JSON_OBJECT, and would be decoded to other bytes.
+// content of a blob, and would be decoded to other bytes.
 inline bool parse_column_bytes(std::string text, std::vector<std::byte> &out_bytes)
 {
     const size_t line_bytes = 76;
@@ -317,8 +323,7 @@ template <class T> bool read_real(skein_json_value in, json_source source, T &ou
     bool is_valid = false;
     if (is_number(in))
         is_valid = parse_number(text_of(in), real);
-    else if (source ==
-             json_source::column) // our writer stores NaN as null, and PostgreSQL as "NaN"
+    else if (is_column(source)) // our writer stores NaN as null, and PostgreSQL as "NaN"
         is_valid = text_of(in) == "null" || (parse_all(unquote(in), real) && !std::isfinite(real));
     out_value = real;
     return is_valid;
@@ -329,7 +334,7 @@ template <class T>
 bool read_scalar(skein_json_value in, [[maybe_unused]] json_source source, T &out_value)
 {
     if constexpr (std::is_same_v<T, bool>) {
-        return (source == json_source::column || !is_number(in)) &&
+        return (is_column(source) || !is_number(in)) &&
                parse_text(text_of(in), out_value);
     } else if constexpr (std::is_integral_v<T>) {
         // The standard library parses no digits into a character type, such as char32_t.
@@ -343,12 +348,14 @@ bool read_scalar(skein_json_value in, [[maybe_unused]] json_source source, T &ou
     } else if constexpr (std::is_floating_point_v<T>) {
         return read_real(in, source, out_value);
     } else if constexpr (std::is_same_v<T, std::vector<std::byte>>) {
+        if (source == json_source::raw_column)
+            throw json_error("", "is binary, so its blobs are not encoded; wrap each in TO_BASE64");
         if (source == json_source::column)
             return in.text[0] == '"' && parse_column_bytes(unquote(in), out_value);
         std::string buffer;
         return in.text[0] == '"' && parse_bytes(unquote(in, buffer), out_value);
     } else {
-        if (source == json_source::column && is_number(in)) // a numeric, as a string
+        if (is_column(source) && is_number(in)) // a numeric, as a string
             return parse_text(text_of(in), out_value);
         std::string buffer;
         return in.text[0] == '"' && parse_text(unquote(in, buffer), out_value);

@@ -8,7 +8,7 @@ db_sources = files('number.c', 'url.c', 'sql/call.c', 'sql/connection.c', 'sql/m
   'sql/array.c', 'sql/error_names.c', 'sql/json.c', 'sql/pool_calls.c',
   'sql/migrate_lock.c', 'sql/migrate_session.c', 'sql/pool.c', 'sql/query.c', 'sql/text.c',
   'sql/listener.c', 'sql/span.c', 'sql/transaction.c', 'sql/value.c', 'sql/md5.c',
-  'sql/migrate_settings.c', 'sql/session.c')
+  'sql/migrate_settings.c')
 db_args = []
 db_deps = []
 db_drivers = []
@@ -17,10 +17,11 @@ db_libs = []
 foreach name, driver : {
     'postgres': ['libpq',
       ['connect.c', 'copy.c', 'current_types.c', 'date_style.c', 'driver.c', 'hosts.c',
-        'param_types.c', 'pooler.c', 'shared_call.c', 'shared_conn.c', 'values.c', 'zone.c']],
+        'param_types.c', 'pooler.c', 'reset.c', 'shared_call.c', 'shared_conn.c', 'values.c',
+        'zone.c']],
     'mysql': ['libmariadb',
       ['connect.c', 'delimiter.c', 'driver.c', 'error_names.c', 'placeholders.c', 'server.c',
-        'merge.c', 'shapes.c', 'tls.c', 'values.c']],
+        'reset.c', 'shapes.c', 'tls.c', 'values.c']],
     'sqlite': ['sqlite3',
       ['driver.c', 'error_names.c', 'recovered_log.c', 'rounding.c', 'run.c', 'simulated.c',
         'task.c', 'vfs.c']],

@@ -384,6 +384,7 @@ int main(int argc, char **argv)
                           "URL"));
                skein_db_pool_options options = SKEIN_DB_POOL_OPTIONS_INIT;
                options.conn_count_max = 1;
+               options.db.skips_reset = true;
                skein::database db(url, options);
                db.set_timeout(100'000'000'000);
                db.share();

@@ -347,6 +347,9 @@ servers_put_bytes_in_json()
         EXPECT(db->one<std::vector<blob>>(sql, sent).at(0) == sent);
     }
     EXPECT(has(selected<std::vector<blob>>("'[\"00\"]'"), "must be bytes in base64"));
+    if (kind == SKEIN_DB_MYSQL)
+        EXPECT(has(selected<std::vector<blob>>("JSON_ARRAY(BINARY 'abcd')"),
+                   "wrap each in TO_BASE64"));
 }
 
 void

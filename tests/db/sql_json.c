@@ -25,7 +25,9 @@ rows_as_json(void)
     struct skein_db_error error;
     struct skein_json json;
     run_sql(db, "INSERT INTO t VALUES (1, NULL), (2, -7)");
-    OK(skein_db_pool_open_why(&pool, url, NULL, NULL));
+    struct skein_db_pool_options options = SKEIN_DB_POOL_OPTIONS_INIT;
+    options.db.skips_reset = true;
+    OK(skein_db_pool_open_why(&pool, url, &options, NULL));
     OK(skein_db_pool_share(pool, NULL));
     skein_json_init(&json);
     skein_json_object(&json, NULL);

@@ -109,6 +109,39 @@ start_over(const char *name)
     return db;
 }
 
+static void
+files_of_other_editors(void)
+{
+    struct skein_db *db = start_over("editors");
+    put_file("1_cr.sql", "-- rows\rINSERT INTO t VALUES (1, 0);\r");
+    EQUAL(skein_db_migrate(db, directory, patient()), 1);
+    EQUAL(number(db, "SELECT count(*) FROM t"), 1);
+    EQUAL(number(db, "SELECT count(*) FROM skein_migrations WHERE checksum = "
+                     "'778a00bc443af1131114396d68e2eb3dc1042bf2'"),
+          1);
+    put_file("1_cr.sql", "-- rows\nINSERT INTO t VALUES (1, 0);\n");
+    OK(skein_db_migrate(db, directory, patient()));
+
+    const char *old = "SELECT 1;\r\nSELECT 'caf\xe9 \x80\x9f'";
+    refused(db, "2_old.sql", old, -SKEIN_EINVALID, "line 2 is not UTF-8");
+    refused(db, "2_wide.sql", "\xff\xfeS", -SKEIN_EINVALID, "UTF-16");
+    refused(db, "2_lines.sql",
+            "-- a\xe2\x80\xa8"
+            "DELETE FROM t",
+            -SKEIN_EINVALID, "line end");
+    if (kind != SKEIN_DB_POSTGRES)
+        refused(db, "2_mixed.sql", "-- a\rDELETE FROM t\n", -SKEIN_EINVALID, "line end");
+    /* Release 0.10.0 has applied the file, which is recognized before and after its conversion. */
+    run_sql(db, "INSERT INTO skein_migrations VALUES (2, '2_old.sql', "
+                "'9fdbe6029900f86e8578669e0521634dbc40d727', 0, 1)");
+    put_file("2_old.sql", old);
+    OK(skein_db_migrate(db, directory, patient()));
+    put_file("2_old.sql", "SELECT 1;\nSELECT 'café €Ÿ'");
+    OK(skein_db_migrate(db, directory, patient()));
+    refused(db, "2_old.sql", "SELECT 1;\nSELECT 'cafè €Ÿ'", -SKEIN_ECORRUPT, "has changed");
+    disconnect_db(db);
+}
+
 /* What the next start of a program applies. */
 static int
 migrate_at(const char *address)
@@ -308,6 +341,7 @@ test_migrations(void)
 {
     static const struct test_case cases[] = {
         CASE(migrations),
+        CASE(files_of_other_editors),
         CASE(migration_changes_its_session),
         CASE(migration_without_transaction),
         CASE(migration_from_a_dump),

@@ -17,6 +17,7 @@ open_pool(uint32_t conn_count_max)
     struct skein_db_pool *pool;
     options.conn_count_max = conn_count_max;
     options.connect_ns_max = options.db.cleanup_ns = 60000 * MS_NS;
+    options.db.skips_reset = is_shared;
     options.setup_sql = pooled ? NULL : "CREATE TEMPORARY TABLE set_up (i INT)";
     OK(skein_db_pool_open_why(&pool, url, &options, NULL));
     if (is_shared)
@@ -289,8 +290,9 @@ table_locks_are_released(void)
             run_sql(db, "SELECT 1; LOCK TABLES t WRITE");
         else
             OK(skein_db_exec(db, "LOCK TABLES t READ", NULL, 0, patient()));
+        EQUAL(insert(other, i), -SKEIN_EBUSY);
         skein_db_release(db);
-        EQUAL(insert(other, i), 1);
+        EVENTUALLY(insert(other, i) == 1);
     }
     skein_db_pool_close(pool);
     disconnect_db(other);

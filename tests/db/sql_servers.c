@@ -159,6 +159,19 @@ tls_is_used_where_offered(void)
 }
 
 static void
+an_authority_is_always_checked(void)
+{
+    if (kind == SKEIN_DB_SQLITE || !setting.has_certificates)
+        return;
+    struct skein_db *db;
+    const char *address = login_at("app:p%40ss%2Fword", own_host());
+    EQUAL(skein_db_open_why(&db, text("%s?sslrootcert=%s/client.pem", address, setting.folder),
+                            NULL, NULL, patient()),
+          -SKEIN_EIDENTITY);
+    disconnect_db(connect_to(text("%s?sslrootcert=%s/ca.pem", address, setting.folder)));
+}
+
+static void
 refused_logins_are_told_apart(void)
 {
     if (kind == SKEIN_DB_SQLITE)
@@ -491,17 +504,9 @@ load_rows(struct skein_db *db, const char *sql, size_t count, size_t odd, struct
     return skein_db_batch(db, loaded, count, NULL, NULL, patient());
 }
 
-static int64_t
-status_of(struct skein_db *db, const char *name)
-{
-    struct skein_db_row row;
-    EQUAL(skein_db_get(db, text("SHOW STATUS LIKE '%s'", name), NULL, 0, &row, patient()), 1);
-    return strtoll(row.values[1].data, NULL, 10);
-}
-
 /* In each of these, a statement with several rows acts otherwise than its rows would singly. */
 static void
-merged_rows_act_like_single_ones(void)
+batched_rows_act_like_single_ones(void)
 {
     static const char sql[] = "INSERT INTO loaded VALUES ($1, $2)";
     static const char trigger[] = "CREATE TRIGGER noted AFTER INSERT ON loaded FOR EACH ROW "
@@ -563,18 +568,18 @@ mixed_ids_leave_no_gaps(void)
 }
 
 static void
-few_merged_statements_are_kept(void)
+each_step_has_its_own_time(void)
 {
-    if (kind != SKEIN_DB_MYSQL)
+    if (kind == SKEIN_DB_SQLITE) /* whose clock counts milliseconds */
         return;
-    struct skein_db *db = fresh_table();
-    for (int i = 0; i < 6; i++) {
-        const char *sql = text("INSERT INTO t VALUES ($1 + %d, $2)", i * LOADED_COUNT);
-        OK(load_rows(db, sql, 2000, 1, skein_db_int(1), skein_db_int(1)));
-    }
-    EQUAL(number(db, "SELECT count(*) FROM t"), 12000);
-    int64_t closed_count = status_of(db, "Com_stmt_close");
-    MUST(closed_count >= 6 && status_of(db, "Com_insert") < 20);
+    struct skein_db *db = connect_db();
+    run_sql(db,
+            text("CREATE TABLE readings (id INT, n INT, at TIMESTAMP(6) DEFAULT %s PRIMARY KEY)",
+                 kind == SKEIN_DB_MYSQL ? "CURRENT_TIMESTAMP(6)" : "statement_timestamp()"));
+    OK(load_rows(db, "INSERT INTO readings (id, n) VALUES ($1, $2)", 20, 1, skein_db_int(1),
+                 skein_db_int(1)));
+    EQUAL(number(db, "SELECT count(*) FROM readings"), 20);
+    run_sql(db, "DROP TABLE readings");
     disconnect_db(db);
 }
 
@@ -620,6 +625,7 @@ test_servers(void)
         CASE(a_lost_connection_spares_the_others),
         CASE(an_interrupted_wait_writes_nothing),
         CASE(tls_is_used_where_offered),
+        CASE(an_authority_is_always_checked),
         CASE(refused_logins_are_told_apart),
         CASE(no_host_hides_the_next),
         CASE(a_silent_host_is_left_in_any_order),
@@ -631,9 +637,9 @@ test_servers(void)
         CASE(large_row_can_be_the_next_parameter),
         CASE(batch_inherits_nothing_from_a_query),
         CASE(the_present_does_not_freeze),
-        CASE(merged_rows_act_like_single_ones),
+        CASE(batched_rows_act_like_single_ones),
         CASE(mixed_ids_leave_no_gaps),
-        CASE(few_merged_statements_are_kept),
+        CASE(each_step_has_its_own_time),
         CASE(frequent_query_follows_its_types),
         CASE(frequent_query_runs_once_after_analyze),
     };

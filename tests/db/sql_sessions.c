@@ -9,13 +9,20 @@
 static struct skein_db_pool *pool;
 
 static void
-open_pool_of_one(const char *setup_sql)
+open_pool_at(const char *address, const char *setup_sql, bool skips_reset)
 {
     struct skein_db_pool_options options = SKEIN_DB_POOL_OPTIONS_INIT;
+    options.db.skips_reset = skips_reset;
     options.conn_count_max = 1;
     options.connect_ns_max = options.db.cleanup_ns = 60000 * MS_NS;
     options.setup_sql = setup_sql;
-    OK(skein_db_pool_open_why(&pool, url, &options, NULL));
+    OK(skein_db_pool_open_why(&pool, address, &options, NULL));
+}
+
+static void
+open_pool_of_one(const char *setup_sql)
+{
+    open_pool_at(url, setup_sql, false);
 }
 
 static struct skein_db *
@@ -75,6 +82,12 @@ nothing_reaches_the_next_holder(void)
          "SELECT count(*) = 0 FROM pg_cursors WHERE name = 'c'"},
         {SKEIN_DB_POSTGRES, "PREPARE p AS SELECT 1",
          "SELECT count(*) = 0 FROM pg_prepared_statements WHERE from_sql"},
+        {SKEIN_DB_POSTGRES, "SELECT prepare_own()",
+         "SELECT count(*) = 0 FROM pg_prepared_statements WHERE from_sql"},
+        {SKEIN_DB_POSTGRES, "SET default_transaction_read_only = on",
+         "SELECT current_setting('transaction_read_only') = 'off'"},
+        {SKEIN_DB_POSTGRES, "DISCARD ALL", "SELECT current_setting('work_mem') = '77kB'"},
+        {SKEIN_DB_MYSQL, "SELECT LAST_INSERT_ID(5)", "SELECT LAST_INSERT_ID() = 0"},
         {SKEIN_DB_MYSQL, "SET @tenant = 1", "SELECT @tenant IS NULL"},
         {SKEIN_DB_MYSQL, "SELECT @tenant := 1", "SELECT @tenant IS NULL"},
         {SKEIN_DB_MYSQL, "SELECT 1 INTO @tenant", "SELECT @tenant IS NULL"},
@@ -89,12 +102,18 @@ nothing_reaches_the_next_holder(void)
         {SKEIN_DB_SQLITE, "PRAGMA foreign_keys = OFF", "PRAGMA foreign_keys"},
         {SKEIN_DB_SQLITE, "PRAGMA cache_size(5)", "SELECT cache_size = 77 FROM pragma_cache_size"},
         {SKEIN_DB_SQLITE, "CREATE TEMP TABLE t AS SELECT 1", "SELECT count(*) = 0 FROM t"},
+        {SKEIN_DB_SQLITE, "CREATE TABLE \"temp\".t AS SELECT 1", "SELECT count(*) = 0 FROM t"},
+        {SKEIN_DB_SQLITE, "INSERT INTO scratch VALUES (1)", "SELECT count(*) = 0 FROM scratch"},
+        {SKEIN_DB_SQLITE, "INSERT INTO kept VALUES (1)",
+         "SELECT last_insert_rowid() + changes() + total_changes() = 0"},
         {SKEIN_DB_SQLITE, "ATTACH ':memory:' AS own",
          "SELECT count(*) = 0 FROM pragma_database_list WHERE name = 'own'"},
     };
     static const char *const setups[] = {[SKEIN_DB_POSTGRES] = "SET work_mem = 77",
                                          [SKEIN_DB_MYSQL] = "SET @set_up = 77",
-                                         [SKEIN_DB_SQLITE] = "PRAGMA cache_size = 77"};
+                                         [SKEIN_DB_SQLITE] =
+                                             "PRAGMA cache_size = 77; CREATE TEMP TABLE scratch "
+                                             "(i); CREATE TABLE IF NOT EXISTS kept (i)"};
     if (pooled)
         return;
     struct skein_db *db = fresh_table();
@@ -102,6 +121,9 @@ nothing_reaches_the_next_holder(void)
         run_sql(db, kind == SKEIN_DB_MYSQL ? "CREATE PROCEDURE set_tenant() SET @tenant = 1"
                                            : "CREATE FUNCTION set_tenant(bool) RETURNS int RETURN "
                                              "length(set_config('app.tenant', 'ann', false))");
+    if (kind == SKEIN_DB_POSTGRES)
+        run_sql(db, "CREATE FUNCTION prepare_own() RETURNS void LANGUAGE plpgsql AS "
+                    "'BEGIN EXECUTE ''PREPARE p AS SELECT 1''; END'");
     disconnect_db(db);
     open_pool_of_one(setups[kind]);
     OK(skein_db_pool_share(pool, NULL));
@@ -122,7 +144,7 @@ nothing_reaches_the_next_holder(void)
         EQUAL(number(db, is_clean), 1);
         release(db);
     }
-    MUST(kind == SKEIN_DB_SQLITE || stats().pool.connect_count == 3);
+    MUST(kind == SKEIN_DB_SQLITE || stats().pool.connect_count == (kind == SKEIN_DB_MYSQL ? 3 : 1));
     skein_db_pool_close(pool);
 }
 
@@ -143,15 +165,16 @@ a_trigger_leaves_nothing_behind(void)
     open_pool_of_one(NULL);
     OK(skein_db_pool_share(pool, NULL));
     EQUAL(skein_db_pool_query(pool, is_clean, NULL, 0, NULL, NULL, NULL, patient()), 1);
-    struct skein_db *db = acquire();
+    struct skein_db *db = connect_db();
     if (kind == SKEIN_DB_POSTGRES)
-        run_sql(db,
-                "CREATE OR REPLACE FUNCTION choose() RETURNS void LANGUAGE plpgsql AS 'BEGIN SET "
-                "app.tenant = 1; END'; CREATE OR REPLACE FUNCTION mark() RETURNS trigger LANGUAGE "
-                "plpgsql "
-                "AS 'BEGIN PERFORM choose(); RETURN NEW; END'; CREATE TRIGGER mark BEFORE "
-                "INSERT ON t FOR EACH ROW EXECUTE FUNCTION mark()");
-    release(db);
+        run_sql(
+            db,
+            "CREATE OR REPLACE FUNCTION choose() RETURNS void LANGUAGE plpgsql AS 'BEGIN /**/ SET "
+            "app.tenant = 1; END'; CREATE OR REPLACE FUNCTION mark() RETURNS trigger LANGUAGE "
+            "plpgsql "
+            "AS 'BEGIN PERFORM choose(); RETURN NEW; END'; CREATE TRIGGER mark BEFORE "
+            "INSERT ON t FOR EACH ROW EXECUTE FUNCTION mark()");
+    disconnect_db(db);
     for (int i = 0; i < 2; i++) {
         EQUAL(skein_db_pool_query(pool, "INSERT INTO t VALUES ($1, 0)", PARAMS(skein_db_int(i)),
                                   NULL, NULL, NULL, patient()),
@@ -165,16 +188,104 @@ a_trigger_leaves_nothing_behind(void)
     disconnect_db(fresh_table());
 }
 
+/* Neither a failure nor a rollback frees such a lock, and nobody takes the connection again. */
 static void
-an_unreadable_catalog_hides_no_trigger(void)
+a_release_frees_the_locks(void)
+{
+    const char *take = kind == SKEIN_DB_MYSQL ? "SELECT GET_LOCK('own', 0)"
+                                              : "SELECT 1 / length(pg_advisory_lock(7)::text)";
+    const char *is_free = kind == SKEIN_DB_MYSQL ? "SELECT IS_FREE_LOCK('own')" : NO_LOCK;
+    const int result = kind == SKEIN_DB_MYSQL ? 1 : -SKEIN_EREFUSED;
+    if (kind == SKEIN_DB_SQLITE || pooled)
+        return;
+    struct skein_db *other = connect_db();
+    open_pool_of_one(NULL);
+    struct skein_db *db = acquire();
+    EQUAL(skein_db_exec(db, take, NULL, 0, patient()), result);
+    EQUAL(number(other, is_free), 0);
+    release(db);
+    EVENTUALLY(number(other, is_free) == 1);
+    EQUAL(skein_db_pool_query(pool, take, NULL, 0, NULL, NULL, NULL, patient()), result);
+    EVENTUALLY(number(other, is_free) == 1);
+    EQUAL(stats().pool.connect_count, 1);
+    skein_db_pool_close(pool);
+    disconnect_db(other);
+}
+
+/* The second run of this setup waits for the other connection's lock, and then fails. */
+static void
+nobody_gets_a_session_before_its_reset(void)
 {
     if (kind != SKEIN_DB_POSTGRES || pooled)
         return;
+    struct skein_db *other = fresh_table(), *db;
+    open_pool_of_one("SELECT 1 / (1 - count(*)) FROM t");
+    db = acquire();
+    run_sql(db, "SET app.tenant = 'ann'");
+    run_sql(other, "BEGIN; LOCK t; INSERT INTO t VALUES (1, 0)");
+    release(db);
+    EQUAL(skein_db_acquire(pool, &db, NULL, skein_deadline_in(20 * MS_NS)), -SKEIN_ETIMEDOUT);
+    run_sql(other, "COMMIT");
+    EQUAL(skein_db_acquire(pool, &db, NULL, patient()), -SKEIN_EREFUSED);
+    run_sql(other, "DELETE FROM t");
+    db = acquire();
+    EQUAL(number(db, NO_TENANT), 1);
+    release(db);
+    skein_db_pool_close(pool);
+    disconnect_db(other);
+}
+
+/* The server's reset keeps the role, and does not run init_connect. */
+static void
+the_server_is_asked_what_its_reset_leaves(void)
+{
+    if (kind != SKEIN_DB_MYSQL)
+        return;
     struct skein_db *admin = connect_admin(setting.port);
-    run_sql(admin, "REVOKE SELECT ON pg_rewrite FROM PUBLIC");
-    a_trigger_leaves_nothing_behind();
-    run_sql(admin, "GRANT SELECT ON pg_rewrite TO PUBLIC");
+    run_sql(admin, "CREATE ROLE auditor; GRANT auditor TO app@'%'; "
+                   "SET GLOBAL init_connect = 'SET @initial = 77'");
+    run_sql(admin, "CREATE PROCEDURE audit() SQL SECURITY INVOKER SET ROLE auditor");
+    open_pool_of_one(NULL);
+    for (int i = 0; i < 4; i++) {
+        struct skein_db *db = acquire();
+        EQUAL(number(db, "SELECT @initial = 77 AND coalesce(CURRENT_ROLE(), 'NONE') = 'NONE'"), 1);
+        run_sql(db, i == 2 ? "CALL audit()" : "SET @initial = 0");
+        release(db);
+        EQUAL(stats().pool.connect_count, i < 3 ? 1 : 2);
+    }
+    skein_db_pool_close(pool);
+    open_pool_at(login_at("admin:word", text("127.0.0.1:%u", setting.port)), NULL, false);
+    for (int i = 0; i < 2; i++) {
+        struct skein_db *db = acquire();
+        EQUAL(number(db, "SELECT @initial IS NULL"), 1);
+        release(db);
+    }
+    skein_db_pool_close(pool);
+    run_sql(admin, "SET GLOBAL init_connect = ''; DROP ROLE auditor; DROP PROCEDURE audit");
     disconnect_db(admin);
+}
+
+static void
+a_pooler_keeps_the_settings_of_the_login(void)
+{
+    if (!pooled)
+        return;
+    const char *end = strstr(url, "/app?");
+    for (int i = 0; i < 2; i++) {
+        open_pool_at(text("%.*s/%s%s&application_name=own", (int)(end - url), url,
+                          i ? "session" : "app", end + 4),
+                     "SET TIME ZONE 'America/Lima'; SELECT 1", false);
+        for (int k = 0; k < 3; k++) {
+            struct skein_db *db = acquire();
+            MUST(strcmp(first_text(db, "SHOW TimeZone"), "America/Lima") == 0);
+            MUST(strcmp(first_text(db, "SHOW application_name"), "own") == 0);
+            run_sql(db, "SET TIME ZONE 'Europe/Rome'; SET application_name = other");
+            MUST(strcmp(first_text(db, "SHOW TimeZone"), "Europe/Rome") == 0);
+            release(db);
+        }
+        EQUAL(stats().pool.connect_count, 1);
+        skein_db_pool_close(pool);
+    }
 }
 
 static void
@@ -190,6 +301,16 @@ a_reset_keeps_the_collation(void)
         release(db);
     }
     skein_db_pool_close(pool);
+}
+
+static ssize_t
+give_one_line(void *is_given, void *out_data, size_t capacity, uint64_t deadline_ns)
+{
+    if (*(bool *)is_given)
+        return 0;
+    *(bool *)is_given = true;
+    memcpy(out_data, "1\n", 2);
+    return 2;
 }
 
 /* The database "narrow" has one session, which the other client gets while the first holds on. */
@@ -236,6 +357,19 @@ nothing_reaches_another_client_of_a_pooler(void)
         EQUAL(number(other, is_clean), 1);
         MUST(strcmp(first_text(db, "SHOW TimeZone"), "America/Lima") == 0);
     }
+    const char *fails = "SELECT 1 / length(take_tenant()::text)";
+    EQUAL(skein_db_exec(db, fails, NULL, 0, patient()), -SKEIN_EREFUSED);
+    EQUAL(number(other, is_clean), 1);
+    EQUAL(skein_db_batch(db, &(struct skein_db_step){fails}, 1, NULL, NULL, patient()),
+          -SKEIN_EREFUSED);
+    EQUAL(number(other, is_clean), 1);
+    run_sql(db, "EXPLAIN ANALYZE SELECT take_tenant()");
+    EQUAL(number(other, is_clean), 1);
+    run_sql(db, "CREATE TABLE copied (i int, taken text DEFAULT take_tenant()::text)");
+    EQUAL(skein_db_copy_in(db, "COPY copied (i) FROM STDIN", give_one_line, &(bool){false},
+                           patient()),
+          1);
+    EQUAL(number(other, is_clean), 1);
     disconnect_db(other);
     disconnect_db(db);
 
@@ -288,19 +422,25 @@ use_local_settings(struct skein_db *db, void *arg)
                               SKEIN_NEVER);
 }
 
-/* A reset would run the setup again, and so count as a statement. */
+/* Each run of the setup leaves a row. SQLite has nothing to set up again. */
 static void
-an_unchanged_session_costs_nothing(void)
+only_the_option_skips_the_reset(void)
 {
-    disconnect_db(fresh_table());
-    open_pool_of_one("SELECT 1");
-    for (int i = 0; i < 3; i++)
-        EQUAL(skein_db_transact(pool, i ? SKEIN_DB_SERIALIZABLE : 0, use_local_settings, NULL, NULL,
-                                patient()),
-              1);
-    EQUAL(stats().statement_count, kind == SKEIN_DB_POSTGRES ? 9 : 6);
-    EQUAL(stats().pool.connect_count, 1);
-    skein_db_pool_close(pool);
+    for (int skips = 0; skips < 2; skips++) {
+        struct skein_db *db = fresh_table();
+        open_pool_at(url, "INSERT INTO t SELECT -1 - count(*), 0 FROM t", skips);
+        for (int i = 0; i < 3; i++)
+            EQUAL(skein_db_transact(pool, i ? SKEIN_DB_SERIALIZABLE : 0, use_local_settings, NULL,
+                                    NULL, patient()),
+                  1);
+        release(acquire());
+        release(acquire());
+        EQUAL(number(db, "SELECT count(*) FROM t WHERE id < 0"),
+              skips || pooled || kind == SKEIN_DB_SQLITE ? 1 : 4);
+        EQUAL(stats().pool.connect_count, 1);
+        skein_db_pool_close(pool);
+        disconnect_db(db);
+    }
 }
 
 static const char *
@@ -506,11 +646,14 @@ test_sessions(void)
     static const struct test_case cases[] = {
         CASE(nothing_reaches_the_next_holder),
         CASE(a_trigger_leaves_nothing_behind),
-        CASE(an_unreadable_catalog_hides_no_trigger),
+        CASE(a_release_frees_the_locks),
+        CASE(nobody_gets_a_session_before_its_reset),
+        CASE(the_server_is_asked_what_its_reset_leaves),
+        CASE(a_pooler_keeps_the_settings_of_the_login),
         CASE(a_reset_keeps_the_collation),
         CASE(nothing_reaches_another_client_of_a_pooler),
         CASE(queries_follow_their_columns),
-        CASE(an_unchanged_session_costs_nothing),
+        CASE(only_the_option_skips_the_reset),
         CASE(a_migration_leaves_nothing_behind),
         CASE(the_migration_lock_keeps_its_name),
         CASE(parameters_forget_earlier_types),

@@ -14,6 +14,7 @@ open_shared(const char *address, const char *setup_sql, uint32_t conn_count_max,
     struct skein_db_share_options share = SKEIN_DB_SHARE_OPTIONS_INIT;
     options.connect_ns_max = options.db.cleanup_ns = 60000 * MS_NS;
     options.db.statement_count_max = 4;
+    options.db.skips_reset = true;
     options.setup_sql = setup_sql;
     share.conn_count_max = conn_count_max;
     share.slow_ns = slow_ns;
@@ -82,7 +83,9 @@ result_of(struct call *call)
 static void
 share_options_are_checked(void)
 {
-    OK(skein_db_pool_open_why(&pool, url, NULL, NULL));
+    struct skein_db_pool_options options = SKEIN_DB_POOL_OPTIONS_INIT;
+    options.db.skips_reset = true;
+    OK(skein_db_pool_open_why(&pool, url, &options, NULL));
     EQUAL(skein_db_pool_share(pool, &(struct skein_db_share_options){.reserved = {1}}),
           -SKEIN_EINVALID);
     OK(skein_db_pool_share(pool, NULL));
@@ -141,18 +144,14 @@ each_shared_statement_is_a_transaction(void)
 }
 
 static void
-sessions_are_not_shared(void)
+only_reads_and_writes_are_shared(void)
 {
     static const char *const statements[] = {
         "BEGIN",
         "START TRANSACTION",
         "/* SELECT */ SET work_mem = '77kB'",
         "COPY t TO '/dev/null'",
-        "SELECT pg_catalog.set_config('work_mem', '77kB', false)",
-        "SELECT \"pg_catalog\".\"set_config\"('work_mem', '77kB', false)",
         "-- a line may end like this\rSET work_mem = '77kB' /*\nSELECT */",
-        "SELECT pg_advisory_lock(1)",
-        "SELECT 1 INTO TEMP own",
         "DO 'BEGIN END'"};
     if (pooled)
         return;
@@ -330,6 +329,7 @@ a_shared_connection_is_replaced(void)
 
     struct skein_db_pool_options options = SKEIN_DB_POOL_OPTIONS_INIT;
     options.check_ns = options.idle_ns_max = 20 * MS_NS;
+    options.db.skips_reset = true;
     OK(skein_db_pool_open_why(&pool, url, &options, NULL));
     OK(skein_db_pool_share(pool, NULL));
     pid = ask("SELECT pg_backend_pid()");
@@ -355,7 +355,7 @@ test_sharing(void)
     static const struct test_case cases[] = {
         CASE(share_options_are_checked),
         CASE(each_shared_statement_is_a_transaction),
-        CASE(sessions_are_not_shared),
+        CASE(only_reads_and_writes_are_shared),
         CASE(a_shared_cancellation_spares_others),
         CASE(nothing_is_pipelined_through_a_pooler),
         CASE(a_slow_shared_connection_is_avoided),

@@ -186,6 +186,7 @@ run_seed(uint64_t seed)
     options.conn_count_max = 2;
     options.connect_ns_max = options.db.cleanup_ns = 60000 * MS_NS;
     options.db.statement_count_max = 12;
+    options.db.skips_reset = true;
     share.slow_ns = (seed % 2 ? 100 : 10) * MS_NS;
     OK(skein_db_pool_open_why(&run.pool, url, &options, NULL));
     OK(skein_db_pool_share(run.pool, &share));

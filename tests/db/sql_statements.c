@@ -545,7 +545,7 @@ long_batches_keep_their_steps_apart(void)
     values[BAD][1] = skein_db_int(BAD);
     int64_t before = kind == SKEIN_DB_MYSQL ? sent_statement_count(db) : 0;
     OK(skein_db_batch(db, steps, COUNT, NULL, NULL, patient()));
-    MUST(kind != SKEIN_DB_MYSQL || sent_statement_count(db) - before == 3);
+    MUST(kind != SKEIN_DB_MYSQL || sent_statement_count(db) - before == COUNT);
     EQUAL(number(db, "SELECT count(*) FROM t WHERE (n IS NULL) = (id % 3 = 0)"), COUNT);
 
     /* The rows exceed what SQLite's helper thread copies at once. */
@@ -740,7 +740,9 @@ blobs_in_domains(void)
                 "CREATE DOMAIN title AS TEXT; CREATE TABLE pictures (p picture, t title)");
     OK(skein_db_batch(db, &(struct skein_db_step){sql, blobs, 2}, 1, NULL, NULL, patient()));
     EQUAL(skein_db_exec(db, sql, PARAMS(skein_db_text("\\x5c783431"), blobs[1]), patient()), 1);
-    OK(skein_db_pool_open_why(&pool, url, NULL, NULL));
+    struct skein_db_pool_options options = SKEIN_DB_POOL_OPTIONS_INIT;
+    options.db.skips_reset = true;
+    OK(skein_db_pool_open_why(&pool, url, &options, NULL));
     OK(skein_db_pool_share(pool, NULL));
     EQUAL(skein_db_pool_query(pool, sql, blobs, 2, NULL, NULL, NULL, patient()), 1);
     skein_db_pool_close(pool);

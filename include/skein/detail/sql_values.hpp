@@ -135,7 +135,9 @@ refuse_column(const char *name, const std::string &problem)
     throw std::logic_error(std::string("the column \"") + name + "\" " + problem);
 }
 
-template <class T> void read_column(const skein_db_value &in, const char *name, T &out_value);
+template <class T>
+void read_column(const skein_db_value &in, const char *name, T &out_value,
+                 json_source source = json_source::column);
 
 template <class T>
 bool
@@ -162,7 +164,7 @@ read_array(std::string text, const char *name, T &out_items)
 // Returns false if the value is of the wrong kind or out of range.
 template <class T>
 bool
-read_bytes(std::string_view in, const char *name, T &out_value)
+read_bytes(std::string_view in, const char *name, T &out_value, [[maybe_unused]] json_source source)
 {
     (void)name;
     if constexpr (is_blob<T>) {
@@ -171,11 +173,11 @@ read_bytes(std::string_view in, const char *name, T &out_value)
     } else if constexpr (std::is_same_v<T, raw_json>) {
         out_value.text = in;
     } else if constexpr (is_document<T>) {
-        out_value = parse_json<T>(in, json_source::column);
+        out_value = parse_json<T>(in, source);
     } else if constexpr (is_vector<T>) {
         if (in.empty() || in.back() != ']')
             return read_array(std::string(in), name, out_value);
-        out_value = parse_json<T>(in, json_source::column);
+        out_value = parse_json<T>(in, source);
     } else if constexpr (std::is_arithmetic_v<T> && !std::is_same_v<T, bool>) {
         return parse_number(in, out_value);
     } else {
@@ -207,19 +209,19 @@ read_number(const skein_db_value &in, T &out_value)
 
 template <class T>
 void
-read_column(const skein_db_value &in, const char *name, T &out_value)
+read_column(const skein_db_value &in, const char *name, T &out_value, json_source source)
 {
     if constexpr (is_optional<T>) {
         out_value = in.type == SKEIN_DB_NULL ? T() : T(std::in_place);
         if (out_value)
-            read_column(in, name, *out_value);
+            read_column(in, name, *out_value, source);
     } else {
         if (in.type == SKEIN_DB_NULL)
             refuse_column(name, "has a NULL; read it as a std::optional");
         bool is_number = in.type == SKEIN_DB_INT || in.type == SKEIN_DB_REAL;
         try {
             if (is_number ? read_number(in, out_value)
-                          : read_bytes({in.data, in.bytes}, name, out_value))
+                          : read_bytes({in.data, in.bytes}, name, out_value, source))
                 return;
         } catch (const json_error &error) {
             refuse_column(name, std::string("does not fit its type: ") + error.what());
@@ -310,7 +312,10 @@ template <class T> class row_reader
                 return read_column(skein_db_text(text.c_str()), name, out_part);
             }
         }
-        read_column(is_time<item> ? skein_db_as_iso(&in) : in, name, out_part);
+        // MariaDB copies a blob into JSON as it is, and shows that by making the result binary.
+        bool is_raw = dialect_ == SKEIN_DB_MYSQL && in.type == SKEIN_DB_BLOB;
+        read_column(is_time<item> ? skein_db_as_iso(&in) : in, name, out_part,
+                    is_raw ? json_source::raw_column : json_source::column);
     }
 
     skein_db_kind dialect_;

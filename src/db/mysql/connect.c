@@ -291,25 +291,6 @@ log_in(struct attempt *attempt)
     return rc == 0 && !attempt->result ? fail_login(my) : rc;
 }
 
-/* In UTC, a TIMESTAMP means the same as a time that Skein sends. The names of an error can be found
- * only in its English message. Some servers fall back to their own character set and
- * collation at a reset. */
-int
-db_mysql_set_up(struct mariadb *my)
-{
-    static const char tracking[] = ", session_track_state_change = 1";
-    char names[SKEIN_DB_NAME_BYTES + 32] = "", sql[256];
-    if (my->cancellable)
-        snprintf(names, sizeof(names), "NAMES utf8mb4%s%s, ", *my->collation ? " COLLATE " : "",
-                 my->collation);
-    size_t bytes =
-        (size_t)snprintf(sql, sizeof(sql), "SET %stime_zone = '+00:00', autocommit = 1%s%s", names,
-                         my->is_translated ? ", lc_messages = 'en_US'" : "", tracking);
-    int rc = db_mysql_run(my, sql, bytes, NULL, NULL);
-    /* A server that cannot track the session's changes is still usable. */
-    return rc == -SKEIN_EREFUSED ? db_mysql_run(my, sql, bytes - strlen(tracking), NULL, NULL) : rc;
-}
-
 /* A Galera node that is cut off from its cluster accepts logins, and does not call itself
  * read-only. It also answers a SELECT without tables, but refuses other statements. */
 static int

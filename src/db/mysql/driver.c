@@ -129,13 +129,10 @@ read_rows(struct mariadb *my, db_mysql_row_fn *on_row, void *arg)
     return rc;
 }
 
-int
-db_mysql_run(struct mariadb *my, const char *sql, size_t bytes, db_mysql_row_fn *on_row, void *arg)
+/* Reads the results of a text whose first reply has been read. */
+static int
+read_results(struct mariadb *my, int failed, db_mysql_row_fn *on_row, void *arg)
 {
-    int failed = check_packet(my, 1 + bytes);
-    if (failed)
-        return failed;
-    CALL(my, mysql_real_query, &failed, my->conn, sql, bytes);
     while (!failed) {
         int rc = mysql_field_count(my->conn) ? read_rows(my, on_row, arg) : 0;
         if (rc < 0 || !mysql_more_results(my->conn))
@@ -143,6 +140,36 @@ db_mysql_run(struct mariadb *my, const char *sql, size_t bytes, db_mysql_row_fn 
         CALL(my, mysql_next_result, &failed, my->conn);
     }
     return fail_connection(my);
+}
+
+int
+db_mysql_run(struct mariadb *my, const char *sql, size_t bytes, db_mysql_row_fn *on_row, void *arg)
+{
+    int failed = check_packet(my, 1 + bytes);
+    if (failed)
+        return failed;
+    CALL(my, mysql_real_query, &failed, my->conn, sql, bytes);
+    return read_results(my, failed, on_row, arg);
+}
+
+/* The library has no function that sends a reset without reading its reply, but its table of
+ * methods has. The command fits the socket's empty buffer, so the write does not block. */
+bool
+db_mysql_post(struct mariadb *my, enum enum_server_command command, const char *text)
+{
+    struct quiet quiet;
+    guard(my, &quiet);
+    int failed = my->conn->methods->db_command(my->conn, command, text, strlen(text), true, NULL);
+    resume(my, &quiet, 0);
+    return !failed;
+}
+
+int
+db_mysql_collect(struct mariadb *my, db_mysql_row_fn *on_row, void *arg)
+{
+    my_bool failed;
+    CALL(my, mysql_read_query_result, &failed, my->conn);
+    return read_results(my, failed, on_row, arg);
 }
 
 /*
@@ -215,26 +242,11 @@ begin_statement(struct mariadb *my, const char *sql)
     return rc;
 }
 
-/* The server reports a change of the session that no text shows, such as a trigger's variable. It
- * also reports the SET with which skein_db_begin chooses an isolation level, which does not last.
- */
-static void
-note_reported_change(struct mariadb *my, const char *sql)
-{
-    const char *data;
-    size_t bytes;
-    if ((server_status(my) & SERVER_SESSION_STATE_CHANGED) &&
-        mysql_session_track_get_first(my->conn, SESSION_TRACK_STATE_CHANGE, &data, &bytes) == 0 &&
-        !db_text_begins(&my->base, sql, "SET"))
-        db_session_note(&my->base, DB_CHANGE_RESETTABLE);
-}
-
 /* **Returns** the result of the statement @sql, for which the server has reported @rc. */
 static int
 end_statement(struct mariadb *my, const char *sql, int rc)
 {
     struct skein_db *db = &my->base;
-    note_reported_change(my, sql);
     bool is_cut_short = rc == 0 && db->interruption && hides_interruption(db, sql);
     if (!my->is_wrapped && is_cut_short && !in_transaction(db) &&
         db_text_begins(db, sql, "INSERT UPDATE DELETE REPLACE"))
@@ -265,7 +277,6 @@ note_session_change(struct skein_db *db, const char *sql)
     /* A trigger or a function gets a sql_mode of its own. */
     if (db_text_begins(db, sql, "SELECT INSERT UPDATE DELETE COMMIT START ROLLBACK"))
         return;
-    my->mode.is_known = false;
     if (db_text_begins(db, sql, "LOCK FLUSH UNLOCK"))
         my->locks_tables = !db_text_begins(db, sql, "UNLOCK");
     if (db_text_begins(db, sql, "USE") ||
@@ -369,7 +380,6 @@ unprepare(struct skein_db *db, struct db_statement *base)
         CALL(mariadb_of(db), mysql_stmt_close, &failed, statement->stmt);
     else if (statement->stmt)
         mysql_stmt_close(statement->stmt);
-    db_mysql_forget_merged(mariadb_of(db), statement);
     mem_free(statement->numbers);
     mem_free(statement->shapes);
 }
@@ -421,7 +431,7 @@ start(struct skein_db *db, struct db_statement *base, const struct skein_db_valu
 {
     struct mariadb *my = mariadb_of(db);
     struct mariadb_statement *statement = statement_of(base);
-    const char *sql = base->sql + statement->lead_bytes;
+    const char *sql = base->sql;
     int rc = check_packet(my, db_mysql_execute_bytes(statement, params));
     if (rc == 0 && my->is_oracle && base->param_count && db_mysql_note_shapes(statement, params))
         rc = prepare_again(db, statement);
@@ -461,22 +471,7 @@ fetch(struct skein_db *db)
 {
     const struct mariadb_statement *statement = statement_of(db->running);
     int rc = statement->is_text ? 0 : fetch_row(mariadb_of(db), statement->stmt);
-    return rc > 0 ? rc
-                  : end_statement(mariadb_of(db), statement->base.sql + statement->lead_bytes, rc);
-}
-
-/* The server drops the prepared statements too. */
-static int
-reset_session(struct skein_db *db)
-{
-    struct mariadb *my = mariadb_of(db);
-    int failed;
-    db_forget_statements(db);
-    CALL(my, mysql_reset_connection, &failed, my->conn);
-    if (failed)
-        return fail_connection(my);
-    my->locks_tables = my->mode.is_known = false;
-    return my->has_init_connect ? -SKEIN_ECLOSED : db_mysql_set_up(my);
+    return rc > 0 ? rc : end_statement(mariadb_of(db), statement->base.sql, rc);
 }
 
 void
@@ -502,6 +497,8 @@ close_connection(struct skein_db *db)
     db_mysql_disconnect(mariadb_of(db));
     db_forget_statements(db);
     db_mysql_free_columns(mariadb_of(db));
+    wire_writer_deinit(&mariadb_of(db)->clean_login);
+    wire_writer_deinit(&mariadb_of(db)->init_connect);
 }
 
 const struct db_driver db_mysql_driver = {
@@ -515,13 +512,14 @@ const struct db_driver db_mysql_driver = {
     .start = start,
     .fetch = fetch,
     .script = script,
-    .run_steps = db_mysql_run_steps,
     .in_transaction = in_transaction,
     .cancel = db_mysql_cancel,
     .escapes = escapes,
     .commits_wait = db_mysql_commits_wait,
     .keeps_changes = db_mysql_keeps_changes,
-    .reset_session = reset_session,
+    .note_session = db_mysql_note_session,
+    .begin_reset = db_mysql_begin_reset,
+    .end_reset = db_mysql_end_reset,
     .refresh_status = db_mysql_refresh_status,
     .begin_sql = {"START TRANSACTION", "START TRANSACTION READ ONLY",
                   "SET TRANSACTION ISOLATION LEVEL SERIALIZABLE; START TRANSACTION",

@@ -26,8 +26,6 @@ struct mariadb_column {
 };
 
 #define MARIADB_IDENTITY_BYTES 400
-#define MARIADB_MODE_BYTES 512
-#define MARIADB_MERGED_COUNT 4
 
 struct mariadb {
     struct skein_db base;
@@ -39,18 +37,9 @@ struct mariadb {
     bool has_init_connect;
     bool is_translated; /* its messages are not in English by default */
     bool locks_tables;  /* a LOCK TABLES may be in force */
-    /* What merge.c has learned about the session, until a statement may have changed that. */
-    struct mariadb_mode {
-        bool is_known, allows_merging, hides_ids;
-        uint64_t learned_count;
-        char sql_mode[MARIADB_MODE_BYTES];
-    } mode;
-    /* Statements with several rows, most recently used first. Each can take megabytes in the
-     * server, so the connection keeps only a few. */
-    struct mariadb_merged {
-        const struct mariadb_statement *single; /* NULL if the slot is free */
-        struct db_statement *statement;
-    } merged[MARIADB_MERGED_COUNT];
+    /* See reset.c. Both are empty unless a pool resets the session. */
+    struct wire_writer clean_login;  /* the user, the role and the database */
+    struct wire_writer init_connect; /* with its NUL; empty if the server runs none for this user */
     /* The driver has begun a transaction around the running statement. */
     bool is_wrapped;
     /*
@@ -83,14 +72,6 @@ struct mariadb_statement {
     uint8_t *shapes;   /* on Oracle's MySQL, those of the parameters so far (shapes.c); or NULL */
     uint32_t *numbers; /* for each ? that the server sees, the index of its parameter */
     size_t placeholder_count;
-    size_t lead_bytes; /* of a SET STATEMENT that the driver has put before the text */
-    /* For an INSERT, what merge.c has found. It holds until that time or the next `learned_count`.
-     */
-    struct mariadb_table {
-        bool allows_merging, counts_ids;
-        size_t id_position; /* of the AUTO_INCREMENT column in the statement's row, or SIZE_MAX */
-        uint64_t until_ns, learned_count;
-    } table;
 };
 
 static inline struct mariadb *
@@ -109,8 +90,6 @@ void db_mysql_set_names(struct skein_db_error *error, bool is_oracle, unsigned n
 
 /* connect.c */
 int db_mysql_connect(struct skein_db *db);
-/* db_mysql_set_up - give a new or reset session the settings that the driver relies on. */
-int db_mysql_set_up(struct mariadb *my) SKEIN_MUST_CHECK;
 /* db_mysql_fail - record an error of the library or the server. */
 int db_mysql_fail(struct mariadb *my, unsigned number, const char *state, const char *text);
 
@@ -121,10 +100,12 @@ int db_mysql_set_tls(struct mariadb *my, const struct db_url *url,
 /* db_mysql_clear_tls_errors - call this before the library uses TLS on the current thread. */
 void db_mysql_clear_tls_errors(void);
 
-/* merge.c */
-int db_mysql_run_steps(struct skein_db *db, struct db_batch *batch);
-/* db_mysql_forget_merged - free the statements with several rows that were made from @single. */
-void db_mysql_forget_merged(struct mariadb *my, const struct mariadb_statement *single);
+/* reset.c */
+/* db_mysql_set_up - give a new session the settings that the driver relies on. */
+int db_mysql_set_up(struct mariadb *my) SKEIN_MUST_CHECK;
+int db_mysql_note_session(struct skein_db *db, const char *setup_sql);
+enum db_session db_mysql_begin_reset(struct skein_db *db);
+int db_mysql_end_reset(struct skein_db *db);
 
 /* shapes.c */
 /* db_mysql_note_shapes - record the shapes of @params. **Returns** whether the server may have
@@ -136,6 +117,12 @@ typedef void db_mysql_row_fn(void *arg, MYSQL_ROW row, unsigned count);
 /* db_mysql_run - send @bytes of text, and pass the rows to @on_row, which may be NULL. */
 int db_mysql_run(struct mariadb *my, const char *sql, size_t bytes, db_mysql_row_fn *on_row,
                  void *arg) SKEIN_MUST_CHECK;
+/* db_mysql_post - send a short command while the server has nothing else to read, without waiting
+ * for the reply. **Returns** success. */
+bool db_mysql_post(struct mariadb *my, enum enum_server_command command,
+                   const char *text) SKEIN_MUST_CHECK;
+/* db_mysql_collect - read the reply to the oldest posted command, like db_mysql_run. */
+int db_mysql_collect(struct mariadb *my, db_mysql_row_fn *on_row, void *arg) SKEIN_MUST_CHECK;
 /* db_mysql_disconnect - close the library's connection, if there is one. */
 void db_mysql_disconnect(struct mariadb *my);
 
@@ -160,8 +147,6 @@ struct mariadb_parts {
 char *db_mysql_next_part(struct skein_db *db, struct mariadb_parts *parts);
 
 /* placeholders.c */
-/* db_mysql_param_number - N if the @token is $N, and otherwise 0. */
-int64_t db_mysql_param_number(const char *token, size_t bytes);
 /*
  * db_mysql_rewrite - replace each $N of the statement's text by ?, and set numbers,
  * placeholder_count and param_count.

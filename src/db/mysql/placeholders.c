@@ -6,8 +6,8 @@
 #include "db/mysql/internal.h"
 #include "db/number.h"
 
-int64_t
-db_mysql_param_number(const char *token, size_t bytes)
+static int64_t
+param_number(const char *token, size_t bytes)
 {
     int64_t number;
     if (*token != '$' || !db_parse_int(token + 1, bytes - 1, &number) || number > UINT16_MAX)
@@ -22,7 +22,7 @@ db_mysql_rewrite(struct skein_db *db, struct mariadb_statement *statement)
     size_t capacity = 0, plain_count = 0;
     for (const char *from = statement->base.sql; *from;) {
         size_t bytes = db_text_token(db, from);
-        int64_t number = *from == '?' ? (int64_t)++plain_count : db_mysql_param_number(from, bytes);
+        int64_t number = *from == '?' ? (int64_t)++plain_count : param_number(from, bytes);
         if (number > 0) {
             mem_grow(&statement->numbers, &capacity, statement->placeholder_count,
                      sizeof(uint32_t));

@@ -27,6 +27,7 @@ on_notice(void *arg, const PGresult *notice)
 struct attempt {
     struct postgres *pg;
     struct postgres_hosts hosts;
+    const char *sslmode;           /* in place of libpq's default; or NULL */
     struct skein_db_error refusal; /* see db_keep_refusal */
     bool stalled;                  /* the current host has used up its time, or has failed */
     char current[512];             /* its name, address and port */
@@ -49,10 +50,12 @@ connect_step(void *arg)
     PQfinish(pg->conn);
     attempt->stalled = false;
     /* Later entries win, so the URL can override the encoding. */
-    const char *const keys[] = {
-        "client_encoding", "fallback_application_name", "dbname", "host", "hostaddr", "port", NULL};
-    const char *const values[] = {"UTF8",           "skein",      pg->base.url, hosts->names,
-                                  hosts->addresses, hosts->ports, NULL};
+    const char *const keys[] = {"client_encoding", "fallback_application_name",
+                                "dbname",          "host",
+                                "hostaddr",        "port",
+                                "sslmode",         NULL};
+    const char *const values[] = {"UTF8",           "skein",      pg->base.url,     hosts->names,
+                                  hosts->addresses, hosts->ports, attempt->sslmode, NULL};
     pg->conn = PQconnectStartParams(keys, values, 1);
     if (!pg->conn)
         return -SKEIN_ENOMEM;
@@ -79,16 +82,29 @@ has_raw_password(const char *url)
     return at < path || at[strcspn(at, ":/?")] == ':' || at[strcspn(at, "/?")] == '/';
 }
 
+static bool
+has_option(const PQconninfoOption *options, const char *keyword)
+{
+    for (; options && options->keyword; options++)
+        if (strcmp(options->keyword, keyword) == 0)
+            return options->val && *options->val;
+    return false;
+}
+
 /* libpq quotes the offending text, which may be the password or the whole URL. */
 static int
-check_url(struct skein_db *db)
+read_url(struct attempt *attempt)
 {
+    struct skein_db *db = &attempt->pg->base;
     if (has_raw_password(db->url))
         return db_fail(
             db, -SKEIN_EINVALID,
             "malformed PostgreSQL URL: in a name or password, write @ as %%40 and / as %%2F");
     char *why = NULL;
     PQconninfoOption *parsed = PQconninfoParse(db->url, &why);
+    /* libpq's default mode would go on in plaintext if the certificate failed the check. */
+    if (has_option(parsed, "sslrootcert") && !has_option(parsed, "sslmode"))
+        attempt->sslmode = "verify-full";
     PQconninfoFree(parsed);
     if (parsed)
         return 0;
@@ -208,7 +224,7 @@ postgres_connect(struct skein_db *db)
 {
     struct postgres *pg = postgres_of(db);
     struct attempt attempt = {.pg = pg};
-    int rc = check_url(db);
+    int rc = read_url(&attempt);
     if (rc == 0)
         rc = log_in(&attempt);
     postgres_hosts_deinit(&attempt.hosts);
@@ -219,8 +235,6 @@ postgres_connect(struct skein_db *db)
     if (rc < 0)
         return rc;
     db->error.code = 0;
-    const char *encoding = PQparameterStatus(pg->conn, "client_encoding");
-    snprintf(pg->encoding, sizeof(pg->encoding), "%s", encoding ? encoding : "");
     db->socket = PQsocket(pg->conn);
     pg->name_prefix = skein_random();
     if (PQsslInUse(pg->conn))

@@ -23,6 +23,25 @@
  * twice when its stamp changes for no reason, as after an ANALYZE. */
 #define FREQUENT_COUNT 64
 
+/* A function may have effects, so any name before a parenthesis counts against the query, apart
+ * from a few keywords and built-in functions. Such a query is merely planned for each run. */
+bool
+postgres_is_repeatable(struct skein_db *db, const char *sql)
+{
+    static const char pure[] =
+        "SELECT FROM JOIN ON USING WHERE AND OR NOT IN ANY ALL EXISTS BETWEEN AS BY OVER FILTER "
+        "HAVING WHEN THEN ELSE UNION LATERAL VALUES CAST COALESCE NULLIF GREATEST LEAST EXTRACT "
+        "COUNT SUM MIN MAX AVG NOW LOWER UPPER LENGTH ABS ROUND DATE_TRUNC";
+    const char *previous = "";
+    for (const char *at = db_text_skip(db, sql), *next; *at; previous = at, at = next) {
+        next = db_text_next(db, at);
+        bool is_call = *next == '(' && !strchr("(,=<>+-*/|", *at);
+        if (is_call && (*previous == '.' || !db_text_is_among(at, pure)))
+            return false;
+    }
+    return db_text_is_query(db, sql) && !db_text_has(db, sql, "INTO");
+}
+
 static bool
 has_other_types(const PGresult *description, const struct postgres_statement *statement)
 {
@@ -157,12 +176,15 @@ postgres_start_with_plan(struct postgres *pg, struct postgres_statement *stateme
                          const struct skein_db_value *params)
 {
     int rc = needs_stamp(pg, statement) ? make_stamp(pg, statement) : 0;
+    if (rc == 0)
+        rc = postgres_plan_flight(pg, statement->base.sql, true);
     if (rc < 0)
         return rc;
+    skein_assert(!pg->flight.has_undo); /* no plan is kept behind a pooler */
     bool uses_stamp = statement->stamp && PQtransactionStatus(pg->conn) == PQTRANS_IDLE;
     if (!postgres_enter_pipeline(pg) ||
         !(uses_stamp ? send_stamp(pg, statement) : send_parse(pg, statement)) ||
-        !postgres_send_by_name(pg, statement, params) || !PQpipelineSync(pg->conn))
+        !postgres_send_by_name(pg, statement, params) || !postgres_close_flight(pg))
         return postgres_lose(pg);
     rc = read_check(pg, statement, uses_stamp);
     if (rc == 0)

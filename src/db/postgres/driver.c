@@ -75,27 +75,21 @@ note_outdated(struct skein_db *db, const PGresult *result, const char *state)
 /*
  * After DISCARD ALL or DEALLOCATE ALL, flags all cached statements as no longer prepared. Waiting
  * for the error at their next use would be too late, because that error aborts the whole
- * transaction.
+ * transaction. No reset unloads a module.
  */
-static void
-note_deallocation(struct postgres *pg, PGresult *result)
+void
+postgres_note_tag(struct postgres *pg, PGresult *result)
 {
     const char *tag = PQcmdStatus(result);
+    if (tag && strcmp(tag, "LOAD") == 0)
+        pg->has_loaded = true;
     if (!tag || (strcmp(tag, "DISCARD ALL") != 0 && strcmp(tag, "DEALLOCATE ALL") != 0))
         return;
     list_for_each (link, &pg->base.statements)
         postgres_statement_of(LIST_ENTRY(link, struct db_statement, link))->exists = false;
     db_outdate_statements(&pg->base);
     pg->deallocates.count = 0;
-}
-
-static void
-note_definition(struct skein_db *db, PGresult *result)
-{
-    const char *tag = PQcmdStatus(result);
-    if (tag && strncmp(tag, "CREATE ", strlen("CREATE ")) == 0)
-        db->has_defined_code |=
-            db_text_is_among(tag + strlen("CREATE "), "FUNCTION TRIGGER VIEW RULE POLICY OPERATOR");
+    pg->is_reset_prepared = false;
 }
 
 int
@@ -107,8 +101,7 @@ postgres_check_result(struct postgres *pg, PGresult *result)
         db_break(db);
         return db_fail(db, -SKEIN_EINVALID, COPY_ADVICE "; the connection was closed");
     }
-    note_deallocation(pg, result);
-    note_definition(db, result);
+    postgres_note_tag(pg, result);
     bool doomed_commit = pg->doomed_commit;
     pg->doomed_commit = false;
     if (status != PGRES_FATAL_ERROR && status != PGRES_BAD_RESPONSE)
@@ -301,15 +294,16 @@ read_to_sync(struct postgres *pg, int rc,
             rc = take(pg, result, arg);
         PQclear(result);
     }
+    postgres_end_flight(pg);
     take_notifications(pg);
-    return PQexitPipelineMode(pg->conn) ? rc : postgres_lose(pg);
+    return pg->base.broken || PQexitPipelineMode(pg->conn) ? rc : postgres_lose(pg);
 }
 
 int
 postgres_read_pipeline(struct postgres *pg,
                        int (*take)(struct postgres *pg, PGresult *result, void *arg), void *arg)
 {
-    return read_to_sync(pg, PQpipelineSync(pg->conn) ? 0 : postgres_lose(pg), take, arg);
+    return read_to_sync(pg, postgres_close_flight(pg) ? 0 : postgres_lose(pg), take, arg);
 }
 
 int
@@ -325,7 +319,7 @@ end_statement(struct postgres *pg, int rc)
 {
     if (PQpipelineStatus(pg->conn) == PQ_PIPELINE_OFF)
         return rc;
-    if (rc < 0 || !pg->undo_is_apart)
+    if (rc < 0 || !pg->flight.has_undo || !pg->undo_is_apart)
         return read_to_sync(pg, rc, NULL, NULL);
     /* The commit stands, whatever happens to the undo. */
     (void)read_to_sync(pg, -SKEIN_ECANCELED, NULL, NULL);
@@ -388,36 +382,28 @@ commits_wait(struct skein_db *db)
     return bytes > 0;
 }
 
-/* Looks for a function whose source changes the session, or that calls such a function, and that a
- * statement can reach without naming it, or by the name of a built-in one. Views that call
- * set_config, whose OID is 2078, count too. Extensions are trusted. */
+/* Sends @sql as one text, which ends with the undo if the flight has one. **Returns** success. */
 static bool
-hides_changes(struct skein_db *db)
+send_joined(struct postgres *pg, const char *sql)
 {
-    static const char sql[] =
-        "WITH RECURSIVE own AS (SELECT oid, proname, lower(CASE prosrc WHEN '' THEN "
-        "pg_get_functiondef(oid) ELSE prosrc END) AS source FROM pg_proc p WHERE oid >= 16384 AND "
-        "NOT EXISTS (SELECT FROM pg_depend WHERE classid = p.tableoid AND objid = p.oid AND "
-        "deptype = 'e')), changing AS (SELECT oid, proname FROM own WHERE source ~ "
-        "$$set_config\\s*\\((?![^;]*true\\s*\\))|advisory_lock|create\\s+temp(?![^;]*commit\\s+"
-        "drop)"
-        "|(^|;|\\m(begin|then|else|loop|execute))[\\s']*set\\s+\\m(?!(local|constraints)\\M)$$ "
-        "UNION SELECT own.oid, own.proname FROM own JOIN changing c ON strpos(source, "
-        "lower(c.proname) || '(') > 0) SELECT (EXISTS (SELECT FROM changing c WHERE proname ~ "
-        "'^(pg|jsonb?|array|regexp|st)_' OR EXISTS (SELECT FROM pg_proc WHERE proname = c.proname "
-        "AND oid < 16384) OR EXISTS (SELECT FROM pg_depend WHERE refclassid = 'pg_proc'::regclass "
-        "AND refobjid = c.oid AND classid <> refclassid)) OR EXISTS (SELECT FROM pg_rewrite WHERE "
-        "ev_class >= 16384 AND ev_action::text LIKE '%:funcid 2078 %'))::int";
-    int64_t found = 1; /* without an answer, sessions must be reset */
-    (void)postgres_ask_number(postgres_of(db), sql, &found);
-    return found > 0;
+    bool has_undo = pg->flight.has_undo;
+    pg->flight = (struct postgres_flight){0};
+    if (!has_undo)
+        return PQsendQuery(pg->conn, sql);
+    struct wire_writer joined = {0};
+    wire_put_raw(&joined, sql, strlen(sql));
+    wire_put_raw(&joined, "\n;", 2);
+    wire_put_raw(&joined, pg->undo.data, pg->undo.count);
+    bool is_sent = PQsendQuery(pg->conn, (const char *)joined.data);
+    wire_writer_deinit(&joined);
+    return is_sent;
 }
 
 static int
 run_script(struct postgres *pg, const char *sql)
 {
     note_doomed_commit(pg, sql);
-    if (!PQsendQuery(pg->conn, sql))
+    if (!send_joined(pg, sql))
         return postgres_lose(pg);
     PQsetSingleRowMode(pg->conn);
     return postgres_drain(pg, 0);
@@ -458,7 +444,12 @@ int
 postgres_start_copy(struct postgres *pg, const char *sql, ExecStatusType direction)
 {
     PGresult *result = NULL;
-    int rc = PQsendQuery(pg->conn, sql) ? postgres_next_result(pg, &result) : postgres_lose(pg);
+    int rc = keep_house(pg);
+    if (rc == 0)
+        rc = postgres_plan_flight(pg, sql, true);
+    if (rc < 0)
+        return rc;
+    rc = send_joined(pg, sql) ? postgres_next_result(pg, &result) : postgres_lose(pg);
     if (rc == 0 && PQresultStatus(result) != direction) {
         rc = postgres_drain(pg, postgres_check_result(pg, result));
         if (rc == 0)
@@ -505,35 +496,29 @@ postgres_send_text(struct postgres *pg, const char *sql)
     return PQsendQueryParams(pg->conn, sql, 0, NULL, NULL, NULL, NULL, 0);
 }
 
-static bool
-send_undo(struct postgres *pg)
+/* Sends the rest of a flight of one statement, and reads up to that statement's rows. */
+static int
+launch(struct postgres *pg)
 {
-    return postgres_send_text(pg, (const char *)pg->undo.data);
+    if (!postgres_close_flight(pg))
+        return postgres_lose(pg);
+    int rc = 0;
+    /* Unlike a drain, this lets libpq parse nothing of the next result, whose mode is not set. */
+    for (int i = 0; pg->flight.is_wrapped && i < 2 && rc == 0; i++) {
+        PGresult *result = NULL;
+        rc = postgres_next_result(pg, &result);
+        if (result)
+            rc = postgres_check_result(pg, result);
+        PQclear(result);
+    }
+    if (rc < 0)
+        return postgres_discard_pipeline(pg, rc);
+    PQsetSingleRowMode(pg->conn);
+    return 0;
 }
 
 /* One statement is not joined with the undo, because a procedure in a text of several statements
  * cannot commit, and the outcome of a COMMIT must be told apart. */
-static int
-run_script_with_undo(struct postgres *pg, const char *sql)
-{
-    struct skein_db *db = &pg->base;
-    if (!*db_text_skip(db, db_text_end(db, sql))) {
-        note_doomed_commit(pg, sql);
-        if (!postgres_enter_pipeline(pg) || !postgres_send_text(pg, sql) || !send_undo(pg) ||
-            !PQpipelineSync(pg->conn))
-            return postgres_lose(pg);
-        PQsetSingleRowMode(pg->conn);
-        return end_statement(pg, postgres_drain(pg, 0));
-    }
-    struct wire_writer joined = {0};
-    wire_put_raw(&joined, sql, strlen(sql));
-    wire_put_raw(&joined, "\n;", 2);
-    wire_put_raw(&joined, pg->undo.data, pg->undo.count);
-    int rc = run_script(pg, (const char *)joined.data);
-    wire_writer_deinit(&joined);
-    return rc;
-}
-
 static int
 script(struct skein_db *db, const char *sql)
 {
@@ -541,24 +526,17 @@ script(struct skein_db *db, const char *sql)
     int rc = refuse_streams(db, sql);
     if (rc == 0)
         rc = keep_house(pg);
-    if (rc == 0 && pg->loses_session)
-        rc = postgres_plan_undo(pg, sql);
+    if (rc == 0)
+        rc = postgres_plan_flight(pg, sql, true);
     if (rc < 0)
         return rc;
-    return rc > 0 ? run_script_with_undo(pg, sql) : run_script(pg, sql);
-}
-
-/* This is DISCARD ALL, except that it keeps the prepared statements and their plans. */
-static int
-reset_session(struct skein_db *db)
-{
-    struct postgres *pg = postgres_of(db);
-    int rc = run_script(pg, "SET SESSION AUTHORIZATION DEFAULT; RESET ROLE; RESET ALL; CLOSE ALL; "
-                            "UNLISTEN *; SELECT pg_catalog.pg_advisory_unlock_all(); "
-                            "DISCARD TEMP; DISCARD SEQUENCES");
-    /* A pooler applies our login's settings with SET, so the reset has undone those too. */
-    const char *encoding = PQparameterStatus(pg->conn, "client_encoding");
-    return rc == 0 && strcmp(pg->encoding, encoding ? encoding : "") != 0 ? -SKEIN_ECLOSED : rc;
+    if (rc == 0 || *db_text_skip(db, db_text_end(db, sql)))
+        return run_script(pg, sql);
+    note_doomed_commit(pg, sql);
+    if (!postgres_open_flight(pg) || !postgres_send_text(pg, sql))
+        return postgres_lose(pg);
+    rc = launch(pg);
+    return rc < 0 ? rc : end_statement(pg, postgres_drain(pg, 0));
 }
 
 void
@@ -610,9 +588,7 @@ postgres_send_prepare(struct postgres *pg, struct postgres_statement *statement)
         snprintf(statement->name, sizeof(statement->name), "skein_%" PRIx64 "_%" PRIu64,
                  pg->name_prefix, ++pg->prepared_count);
     statement->is_query = db_text_is_query(&pg->base, statement->base.sql);
-    /* Some built-in functions, such as pg_notify, have effects. */
-    statement->is_repeatable = statement->is_query && statement->base.change == DB_CHANGE_NONE &&
-                               !strcasestr(statement->base.sql, "pg_");
+    statement->is_repeatable = postgres_is_repeatable(&pg->base, statement->base.sql);
     if (strchr(statement->base.sql, '\''))
         statement->literal_settings = postgres_literal_settings(pg);
     statement->names_present = names_present(&pg->base, statement->base.sql);
@@ -669,20 +645,22 @@ start(struct skein_db *db, struct db_statement *base, const struct skein_db_valu
     struct postgres *pg = postgres_of(db);
     struct postgres_statement *statement = postgres_statement_of(base);
     int rc = check_params(pg, base, params);
-    if (rc == 0 && pg->loses_session)
-        rc = postgres_plan_undo(pg, base->sql);
     if (rc < 0)
         return rc;
-    bool needs_undo = rc > 0;
     statement->run_count++;
     note_doomed_commit(pg, base->sql);
     if (statement->is_repeatable && postgres_needs_current_types(pg, statement, params) &&
         (rc = postgres_start_with_plan(pg, statement, params)) <= 0)
         return rc;
-    if ((needs_undo && !postgres_enter_pipeline(pg)) || !postgres_send(pg, statement, params))
+    rc = postgres_plan_flight(pg, base->sql, true);
+    if (rc < 0)
+        return rc;
+    if ((rc > 0 && !postgres_open_flight(pg)) || !postgres_send(pg, statement, params))
         return postgres_lose(pg);
+    if (rc > 0)
+        return launch(pg);
     PQsetSingleRowMode(pg->conn);
-    return !needs_undo || (send_undo(pg) && PQpipelineSync(pg->conn)) ? 0 : postgres_lose(pg);
+    return 0;
 }
 
 struct progress {
@@ -691,6 +669,7 @@ struct progress {
     skein_db_row_fn *on_row;
     void *arg;
     size_t count;
+    bool awaits_begin;  /* the first result is that of the driver's BEGIN */
     size_t taken_count; /* of steps and rows */
 };
 
@@ -706,8 +685,10 @@ static int
 take_step(struct postgres *pg, PGresult *result, void *arg)
 {
     struct progress *progress = arg;
-    if (progress->index == progress->count) /* the result of the undo */
+    if (progress->awaits_begin || progress->index == progress->count) { /* not a step's result */
+        progress->awaits_begin = false;
         return 0;
+    }
     size_t index = progress->index++;
     int row_count = PQntuples(result);
     count_taken(progress);
@@ -762,18 +743,17 @@ pipeline(struct skein_db *db, struct db_statement **statements, struct skein_db_
          size_t count, skein_db_row_fn *on_row, void *arg)
 {
     struct postgres *pg = postgres_of(db);
-    bool needs_undo = false;
-    for (size_t i = 0; i < count; i++) {
-        int rc = check_params(pg, statements[i], steps[i].params);
-        if (rc == 0 && pg->loses_session && (i == 0 || statements[i] != statements[i - 1]))
-            rc = postgres_plan_undo(pg, statements[i]->sql);
-        if (rc < 0)
-            return rc;
-        needs_undo |= rc > 0;
-    }
+    int rc = 0;
+    for (size_t i = 0; i < count && rc >= 0; i++)
+        rc = check_params(pg, statements[i], steps[i].params);
+    for (size_t i = 0; i < count && rc >= 0; i++)
+        if (i == 0 || statements[i] != statements[i - 1])
+            rc = postgres_plan_flight(pg, statements[i]->sql, i == 0);
+    if (rc < 0)
+        return rc;
     for (size_t i = 0; i < count; i++)
         postgres_statement_of(statements[i])->run_count++;
-    if (!postgres_enter_pipeline(pg))
+    if (!postgres_open_flight(pg))
         return postgres_lose(pg);
     ssize_t sent_count = send_steps(pg, statements, steps, count);
     if (sent_count < 0)
@@ -781,11 +761,10 @@ pipeline(struct skein_db *db, struct db_statement **statements, struct skein_db_
     /* The Sync would commit the steps of an incomplete batch, and the server may ignore a
      * cancellation. So a statement that is certain to fail takes the place of the missing steps. */
     bool is_cut = (size_t)sent_count < count;
-    if ((is_cut && !postgres_send_text(pg, "the_batch_was_interrupted")) ||
-        (needs_undo && !send_undo(pg)))
+    if (is_cut && !postgres_send_text(pg, "the_batch_was_interrupted"))
         return postgres_lose(pg);
-    struct progress progress = {steps, 0, on_row, arg, count};
-    int rc = postgres_read_pipeline(pg, take_step, &progress);
+    struct progress progress = {steps, 0, on_row, arg, count, pg->flight.is_wrapped};
+    rc = postgres_read_pipeline(pg, take_step, &progress);
     if (is_cut && rc == -SKEIN_EREFUSED && progress.index == (size_t)sent_count)
         return db_fail_server(db, db->interruption, "57014", 0, "the batch was interrupted");
     /*
@@ -808,6 +787,8 @@ close_connection(struct skein_db *db)
     wire_writer_deinit(&pg->deallocates);
     wire_writer_deinit(&pg->scratch);
     wire_writer_deinit(&pg->undo);
+    wire_writer_deinit(&pg->setup);
+    wire_writer_deinit(&pg->clean_carried);
 }
 
 const struct db_driver db_postgres_driver = {
@@ -826,8 +807,9 @@ const struct db_driver db_postgres_driver = {
     .cancel = postgres_cancel,
     .escapes = escapes,
     .commits_wait = commits_wait,
-    .reset_session = reset_session,
-    .hides_changes = hides_changes,
+    .note_session = postgres_note_session,
+    .begin_reset = postgres_begin_reset,
+    .end_reset = postgres_end_reset,
     .copy = postgres_copy,
     .read_notifications = read_notifications,
     .share_open = postgres_share_open,

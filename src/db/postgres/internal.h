@@ -20,7 +20,6 @@ struct postgres {
     /* A prepared statement's name consists of this random prefix and this counter. */
     uint64_t name_prefix, prepared_count;
     bool probed;        /* the probe for a pooler has run, so base.shares_sessions is known */
-    char encoding[24];  /* client_encoding at the login */
     bool doomed_commit; /* the running statement is a COMMIT of a transaction that has failed */
     struct wire_writer deallocates; /* a script that drops evicted statements */
     struct wire_writer scratch;     /* the parameters of one statement, as libpq wants them */
@@ -28,9 +27,18 @@ struct postgres {
     /* See pooler.c. */
     uint64_t retrial_ns; /* when to try again to learn the pooler's mode; 0 if it is known */
     bool loses_session;  /* the pooler is in transaction mode, or may be */
-    bool is_tainted;     /* the session may have a change that must end with the transaction */
     bool undo_is_apart;  /* the undo follows a transaction that has ended by then */
     struct wire_writer undo;
+    /* What surrounds the statements of the current pipeline; see reset.c. */
+    struct postgres_flight {
+        bool has_undo, has_reset;
+        bool is_wrapped; /* in a BEGIN and a COMMIT of the driver's */
+    } flight;
+    bool is_reset_prepared;
+    bool has_loaded;          /* LOAD has run since the login and setup_sql */
+    struct wire_writer setup; /* the statements of setup_sql, each with a NUL */
+    struct wire_writer
+        clean_carried; /* postgres_put_carried after setup_sql; empty without a pool */
 };
 
 struct postgres_statement {
@@ -95,8 +103,8 @@ int postgres_receive(struct postgres *pg, uint32_t what) SKEIN_MUST_CHECK;
 /* postgres_flush - wait until libpq has sent its output, which it would otherwise buffer without
  * limit. It reads meanwhile, because the server may be blocked in sending to us. */
 int postgres_flush(struct postgres *pg) SKEIN_MUST_CHECK;
-/* postgres_read_pipeline - end a pipeline with a Sync, and read up to it. @take gets each
- * statement's successful result. */
+/* postgres_read_pipeline - end a pipeline with postgres_close_flight, and read up to its Sync.
+ * @take gets each statement's successful result. */
 int postgres_read_pipeline(struct postgres *pg,
                            int (*take)(struct postgres *pg, PGresult *result, void *arg),
                            void *arg) SKEIN_MUST_CHECK;
@@ -120,6 +128,8 @@ int postgres_ask_number(struct postgres *pg, const char *sql, int64_t *out_numbe
 int postgres_start_copy(struct postgres *pg, const char *sql,
                         ExecStatusType direction) SKEIN_MUST_CHECK;
 int postgres_fetch(struct skein_db *db);
+/* postgres_note_tag - take note of a successful statement that has effects beyond a reset's. */
+void postgres_note_tag(struct postgres *pg, PGresult *result);
 /* postgres_check_result - record and return the error that @result stands for, or 0. */
 int postgres_check_result(struct postgres *pg, PGresult *result) SKEIN_MUST_CHECK;
 int64_t postgres_changed_count(PGresult *result);
@@ -132,6 +142,8 @@ bool postgres_send_prepare(struct postgres *pg,
 void postgres_describe(struct postgres_statement *statement, const PGresult *result);
 
 /* current_types.c */
+/* postgres_is_repeatable - whether running the query @sql twice does no harm. */
+bool postgres_is_repeatable(struct skein_db *db, const char *sql);
 /* postgres_start_with_plan - start a repeatable query for which postgres_needs_current_types holds.
  * **Returns** 0; 1 if its types may have changed, so that it must be sent as text. */
 int postgres_start_with_plan(struct postgres *pg, struct postgres_statement *statement,
@@ -159,6 +171,26 @@ int postgres_probe_pooler(struct postgres *pg);
  * **Returns** 1 if the text of `undo` must follow them before the server is ready again; 0;
  * -SKEIN_EINVALID if one of them is of no use without a lasting session. */
 int postgres_plan_undo(struct postgres *pg, const char *sql) SKEIN_MUST_CHECK;
+
+/* postgres_put_carried - append a list of calls that give the settings which a pooler carries from
+ * session to session their present values. */
+void postgres_put_carried(struct postgres *pg, struct wire_writer *out);
+
+/* reset.c */
+int postgres_note_session(struct skein_db *db, const char *setup_sql);
+enum db_session postgres_begin_reset(struct skein_db *db);
+int postgres_end_reset(struct skein_db *db);
+/* postgres_plan_flight - set `flight` for @sql. A batch calls this for each of its texts, and sets
+ * @is_first for the first. **Returns** 1 if the flight needs a pipeline; 0; an error of
+ * postgres_plan_undo. */
+int postgres_plan_flight(struct postgres *pg, const char *sql, bool is_first) SKEIN_MUST_CHECK;
+/* postgres_open_flight, postgres_close_flight - queue what precedes the statements in their
+ * pipeline, and what follows them, with the Sync. **Return** success. */
+bool postgres_open_flight(struct postgres *pg) SKEIN_MUST_CHECK;
+bool postgres_close_flight(struct postgres *pg) SKEIN_MUST_CHECK;
+/* postgres_end_flight - do what remains after the statements' Sync has been read. A failure there
+ * does not change their outcome. */
+void postgres_end_flight(struct postgres *pg);
 
 /* shared_call.c */
 struct db_sharing *postgres_share_open(struct skein_db_pool *pool,

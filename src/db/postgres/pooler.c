@@ -2,8 +2,9 @@
 /*
  * Connection poolers such as PgBouncer. In transaction mode, a pooler gives our session to another
  * client as soon as the server is ready outside a transaction, so a later reset would come too late
- * and might reach another session. A change is therefore undone before the server says that it is
- * ready, and a statement whose only purpose is such a change is refused outside a transaction.
+ * and might reach another session. Each transaction is therefore followed by an undo before the
+ * server says that it is ready. A statement whose only purpose is a change of the session would be
+ * useless outside a transaction, and is refused there.
  */
 #include <stdio.h>
 
@@ -13,7 +14,6 @@
 #include "core/failure.h"
 #include "db/number.h"
 #include "db/postgres/internal.h"
-#include "db/sql/pool.h"
 
 #define PID_SQL "SELECT pg_catalog.pg_backend_pid()"
 /* In session mode, a second client waits for as long as all of the pooler's sessions are taken. */
@@ -159,46 +159,102 @@ put(struct wire_writer *out, const char *text)
     wire_put_raw(out, text, strlen(text));
 }
 
-/* The pooler carries these settings from session to session, so the undo keeps them. It is written
- * outside a transaction, where no SET LOCAL is in force. Deferred triggers run first, because they
- * may read a setting. */
-static void
-write_undo(struct postgres *pg)
+void
+postgres_put_carried(struct postgres *pg, struct wire_writer *out)
 {
     static const char *const carried[] = {"client_encoding", "DateStyle", "TimeZone",
                                           "standard_conforming_strings", "application_name"};
-    pg->undo.count = 0;
-    put(&pg->undo, "DO $skein_undo$ BEGIN SET CONSTRAINTS ALL IMMEDIATE; "
-                   "SET SESSION AUTHORIZATION DEFAULT; RESET ROLE; RESET ALL; EXECUTE 'CLOSE ALL'; "
-                   "DISCARD TEMP; PERFORM pg_catalog.pg_advisory_unlock_all()");
+    put(out, "NULL");
     for (size_t i = 0; i < BASE_COUNT_OF(carried); i++) {
         const char *value = PQparameterStatus(pg->conn, carried[i]);
         if (!value)
             continue;
-        put(&pg->undo, ", pg_catalog.set_config('");
-        put(&pg->undo, carried[i]);
-        put(&pg->undo, "', E'");
+        put(out, ", pg_catalog.set_config('");
+        put(out, carried[i]);
+        put(out, "', E'");
         for (char escape[8]; *value; value++) {
             snprintf(escape, sizeof(escape), "\\%03o", (unsigned char)*value);
-            put(&pg->undo, escape);
+            put(out, escape);
         }
-        put(&pg->undo, "', false)");
+        put(out, "', false)");
     }
-    put(&pg->undo, "; END $skein_undo$");
+}
+
+/* Whether the statement at @at sets or resets one of those settings. */
+static bool
+changes_carried(struct skein_db *db, const char *at)
+{
+    const char *name = db_text_next(db, at);
+    if (db_text_is_among(name, "SESSION"))
+        name = db_text_next(db, name);
+    return db_text_is_among(at, "SET RESET") &&
+           db_text_is_among(name, "TIME TIMEZONE DATESTYLE NAMES CLIENT_ENCODING "
+                                  "STANDARD_CONFORMING_STRINGS APPLICATION_NAME ALL");
+}
+
+static bool
+ends_transaction(struct skein_db *db, const char *at)
+{
+    if (db_text_is_among(at, "PREPARE"))
+        return db_text_is_among(db_text_next(db, at), "TRANSACTION");
+    return db_text_is_among(at, "COMMIT END ROLLBACK ABORT") &&
+           !db_text_has(db, at, "TO PREPARED") &&
+           (!db_text_has(db, at, "CHAIN") || db_text_has(db, at, "NO"));
+}
+
+/* The undo keeps the settings that the pooler carries, and repeats the statements of @sql that
+ * change them. It is written outside a transaction, where no SET LOCAL is in force. Deferred
+ * triggers run first, because they may read a setting. */
+static void
+write_undo(struct postgres *pg, const char *sql)
+{
+    struct skein_db *db = &pg->base;
+    pg->undo.count = 0;
+    put(&pg->undo,
+        "DO $skein_undo$ DECLARE own pg_catalog.text; BEGIN SET CONSTRAINTS ALL IMMEDIATE; "
+        "SET SESSION AUTHORIZATION DEFAULT; RESET ROLE; RESET ALL; EXECUTE 'CLOSE ALL'; "
+        "UNLISTEN *; DISCARD TEMP; DISCARD SEQUENCES; FOR own IN SELECT name FROM "
+        "pg_catalog.pg_prepared_statement() WHERE from_sql LOOP EXECUTE "
+        "pg_catalog.format('DEALLOCATE %I', own); END LOOP; "
+        "PERFORM pg_catalog.pg_advisory_unlock_all(), ");
+    postgres_put_carried(pg, &pg->undo);
+    for (const char *at = sql, *end; *(at = db_text_skip(db, at)); at = end) {
+        end = db_text_end(db, at);
+        if (db_text_is_among(at, "BEGIN START"))
+            break;
+        if (changes_carried(db, at)) {
+            put(&pg->undo, "\n;");
+            wire_put_raw(&pg->undo, at, (size_t)(end - at) - (end[-1] == ';'));
+        }
+    }
+    put(&pg->undo, "\n; END $skein_undo$");
     wire_put_u8(&pg->undo, 0);
 }
 
-/* Whether the statement at @at, which may change the session, certainly does. */
+/* Whether the statement at @at calls set_config, and has FALSE as a last argument after that. */
+static bool
+sets_config_for_session(struct skein_db *db, const char *at)
+{
+    bool is_called = false;
+    const char *previous = "", *end = db_text_end(db, at);
+    for (; at < end; previous = at, at = db_text_next(db, at)) {
+        is_called |= db_text_is_among(at, "SET_CONFIG");
+        if (is_called && *previous == ',' && db_text_is_among(at, "FALSE") &&
+            *db_text_next(db, at) == ')')
+            return true;
+    }
+    return false;
+}
+
+/* Whether the statement at @at is meant to change the session. This only gives its author an error
+ * in place of a statement without effect. The undo does not depend on it. */
 static bool
 leaves_state(struct skein_db *db, const char *at)
 {
     const char *second = db_text_next(db, at);
-    if (db_text_is_among(at, "SET")) {
-        if (db_text_is_among(second, "SESSION"))
-            second = db_text_next(db, second);
-        return !db_text_is_among(second, "TIME TIMEZONE DATESTYLE NAMES CLIENT_ENCODING "
-                                         "STANDARD_CONFORMING_STRINGS APPLICATION_NAME");
-    }
+    if (db_text_is_among(at, "SET"))
+        return !changes_carried(db, at) &&
+               !db_text_is_among(second, "LOCAL TRANSACTION CONSTRAINTS");
     if (db_text_is_among(at, "CREATE"))
         return db_text_is_among(second, "TEMP TEMPORARY LOCAL GLOBAL");
     if (db_text_is_among(at, "PREPARE"))
@@ -209,15 +265,7 @@ leaves_state(struct skein_db *db, const char *at)
            (db_text_has(db, at,
                         "PG_ADVISORY_LOCK PG_ADVISORY_LOCK_SHARED PG_TRY_ADVISORY_LOCK "
                         "PG_TRY_ADVISORY_LOCK_SHARED") ||
-            (db_text_has(db, at, "SET_CONFIG") && db_text_has(db, at, "FALSE")));
-}
-
-static bool
-ends_transaction(struct skein_db *db, const char *at)
-{
-    return db_text_is_among(at, "COMMIT END ROLLBACK ABORT") &&
-           !db_text_has(db, at, "TO PREPARED") &&
-           (!db_text_has(db, at, "CHAIN") || db_text_has(db, at, "NO"));
+            sets_config_for_session(db, at));
 }
 
 int
@@ -225,15 +273,8 @@ postgres_plan_undo(struct postgres *pg, const char *sql)
 {
     struct skein_db *db = &pg->base;
     bool was_inside = db->driver->in_transaction(db), is_inside = was_inside;
-    bool is_tainted = pg->is_tainted && was_inside;
-    bool is_doubtful = db->pool && db->pool->hides_changes;
-    for (const char *at = sql, *end; *(at = db_text_skip(db, at)); at = end) {
-        end = db_text_end(db, at);
-        bool may_change = *at != ';' && db_statement_change(db, at, end) != DB_CHANGE_NONE;
-        if (may_change && leaves_state(db, at)) {
-            is_tainted = true;
-            if (is_inside || db->is_migrating)
-                continue;
+    for (const char *at = sql; *(at = db_text_skip(db, at)); at = db_text_end(db, at)) {
+        if (!is_inside && !db->is_migrating && leaves_state(db, at)) {
             db->exposed = false;
             return db_fail(db, -SKEIN_EINVALID,
                            "the pooler %s transaction mode, so this change of the session would "
@@ -242,15 +283,12 @@ postgres_plan_undo(struct postgres *pg, const char *sql)
                            pg->retrial_ns ? "did not serve a second connection and may be in"
                                           : "is in");
         }
-        /* Other statements run no function, or would fail in a transaction with the undo. */
-        is_tainted |=
-            (may_change || is_doubtful) &&
-            db_text_begins(db, at, "SELECT INSERT UPDATE DELETE MERGE WITH VALUES TABLE CALL DO");
         is_inside = db_text_is_among(at, "BEGIN START") || (is_inside && !ends_transaction(db, at));
     }
-    if ((!was_inside || pg->undo.count == 0) && (is_inside || is_tainted))
-        write_undo(pg);
-    pg->is_tainted = is_tainted;
+    if (db->options.skips_reset && !db->is_migrating)
+        return 0;
+    if (!was_inside || pg->undo.count == 0)
+        write_undo(pg, sql);
     pg->undo_is_apart = was_inside;
-    return is_tainted && !is_inside;
+    return !is_inside && *db_text_skip(db, sql);
 }

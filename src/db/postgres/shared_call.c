@@ -101,12 +101,11 @@ choose(struct call *call, struct shared_conn **out_conn)
     return wait_for_opening(call);
 }
 
-/* Whether @sql is one transaction and leaves the session as it was, as far as its text shows. */
+/* Whether @sql is one transaction. */
 static bool
 is_shareable(struct skein_db *db, const char *sql)
 {
     return db_text_begins(db, sql, "SELECT INSERT UPDATE DELETE MERGE WITH VALUES TABLE") &&
-           db_session_change(db, sql) == DB_CHANGE_NONE &&
            postgres_param_count(db, sql) <= POSTGRES_DESCRIBED_COUNT_MAX;
 }
 
@@ -292,7 +291,7 @@ run_on(struct call *call, struct shared_conn *conn)
     struct skein_db *db = &call->own.base;
     const char *sql = call->request->sql;
     struct db_statement *statement = db_statement_lookup(&conn->pg->base, sql);
-    if (conn->sharing->pool->hides_changes || (!statement && !is_shareable(db, sql)))
+    if (!statement && !is_shareable(db, sql))
         return DECLINED;
     if (!skein_span_is_recording(&db->span))
         db_span_begin(db, NULL, sql);

@@ -227,6 +227,9 @@ db_enter(struct skein_db *db, const char *operation, const char *sql, uint64_t d
     }
     db_resume(db, db_limit(db, deadline_ns));
     db_span_begin(db, operation, sql);
+    skein_assert(db->session != DB_SESSION_RESETTING);
+    if (db->session == DB_SESSION_CLEAN)
+        db->session = DB_SESSION_USED;
     db->exposed = db->unconfirmed = false;
     db->partial = db->partial && db->depth > 0;
     if (db->has_values && db->depth == 0 && !db->broken)

@@ -308,7 +308,6 @@ db_statement_create(struct skein_db *db, const char *sql)
     statement->sql_bytes = strlen(sql);
     statement->may_commit[false] = db_text_may_commit(db, sql, false);
     statement->may_commit[true] = db_text_may_commit(db, sql, true);
-    statement->change = db_session_change(db, sql);
     return statement;
 }
 

@@ -4,7 +4,6 @@
 
 #include "base/list.h"
 #include "base/wire.h"
-#include "db/sql/session.h"
 #include "db/sql/text.h"
 #include "skein/db.h"
 #include "skein/trace.h"
@@ -42,9 +41,8 @@ struct db_statement {
     size_t sql_bytes;
     uint64_t batch_number; /* the number of the last batch that used the statement */
     size_t param_count;
-    bool may_commit[2];    /* db_text_may_commit, outside and inside a transaction */
-    enum db_change change; /* what running it may do to the session */
-    bool outdated;         /* set by the driver: prepare it anew before its next use */
+    bool may_commit[2]; /* db_text_may_commit, outside and inside a transaction */
+    bool outdated;      /* set by the driver: prepare it anew before its next use */
 };
 
 /* The arguments of a COPY. `source` is set for FROM STDIN, and `sink` for TO STDOUT. */
@@ -63,12 +61,14 @@ struct db_batch {
     void *arg;
     size_t index;      /* of the next step */
     size_t single_end; /* the steps before this one run singly */
-    bool commits;      /* the batch has its own transaction, so no statement follows its last */
-    /* The steps before `refused_end` have been refused together, and run singly to find the one at
-     * fault. The batch fails even if none does, because the refusal may have undone earlier work.
-     */
-    size_t refused_end;
-    struct skein_db_error *refusal; /* for mem_free */
+};
+
+/* The state of a pooled connection's session. */
+enum db_session {
+    DB_SESSION_CLEAN,     /* it is as a new connection's is after setup_sql */
+    DB_SESSION_USED,      /* a holder has made a call, which may have changed anything */
+    DB_SESSION_RESETTING, /* the reset has been sent, and its reply is unread */
+    DB_SESSION_SPENT,     /* only a new connection is clean again */
 };
 
 struct db_driver {
@@ -97,6 +97,14 @@ struct db_driver {
     /* Asks the server to stop the running statement, by db->deadline_ns. **Returns** 0 once the
      * request cannot hit a later statement any more. Only for drivers that call db_wait. */
     int (*cancel)(struct skein_db *db);
+    /* Records what a reset has to restore. A pool calls this after its @setup_sql, or NULL. */
+    int (*note_session)(struct skein_db *db, const char *setup_sql);
+    /* Begins to reset a used session outside a transaction, and waits for no reply. **Returns** the
+     * session's new state. */
+    enum db_session (*begin_reset)(struct skein_db *db);
+    /* Reads the reply to a reset. **Returns** 0 if the session is clean; 1 if it still needs
+     * setup_sql; an error if the connection has to be replaced. */
+    int (*end_reset)(struct skein_db *db);
     /* The remaining functions may be NULL. `escapes` tells whether a backslash is an escape
      * character in an ordinary string. */
     bool (*escapes)(struct skein_db *db);
@@ -108,9 +116,6 @@ struct db_driver {
     /* Brings `in_transaction` up to date after a failure, if the server's error replies do not.
      * **Returns** success. */
     bool (*refresh_status)(struct skein_db *db);
-    /* Undoes a change of the kind DB_CHANGE_RESETTABLE, outside a transaction. If this is NULL or
-     * fails, the connection is replaced. */
-    int (*reset_session)(struct skein_db *db);
     /* Runs a COPY to its end, and sets db->changed_count. */
     int (*copy)(struct skein_db *db, const struct db_copy *copy);
     /* Waits for input on an idle connection, and passes what came to db->on_notification. */
@@ -124,11 +129,8 @@ struct db_driver {
     void (*share_close)(struct db_sharing *sharing);
     const char *begin_sql[4]; /* indexed by the flags of skein_db_begin */
     /* Without `pipeline`: runs several of the next steps at once, in the open transaction. It takes
-     * only steps that neither commit nor change the session, and raises `index` or `single_end`. */
+     * only steps that read or write rows, and raises `index` or `single_end`. */
     int (*run_steps)(struct skein_db *db, struct db_batch *batch);
-    /* Asks whether the schema lets a statement change its session without showing that in its text,
-     * as through a trigger. */
-    bool (*hides_changes)(struct skein_db *db);
     /* Gives up the block with the bytes of the fetched row, if that is cheaper than copying them.
      * **Returns** it, for mem_free; or NULL. */
     void *(*detach_row)(struct skein_db *db);
@@ -153,7 +155,10 @@ struct skein_db {
     bool shares_sessions;
     /* The server has refused a write as read-only, as a former primary does after a failover. */
     bool demoted;
-    enum db_change change; /* of the session, since a pool last set it up */
+    enum db_session session;
+    uint64_t reset_due_ns; /* when to give up waiting for the reply to a reset */
+    /* The holder releases the connection after this statement, so the reset may travel with it. */
+    bool is_last;
     /* The deadline of skein_db_transact, which a shielded fiber would not inherit; or 0. */
     uint64_t limit_ns;
     /* While connecting: the deadline of a caller that waits for this attempt; or 0. */
@@ -211,7 +216,6 @@ struct skein_db {
     struct db_counts *counts, own_counts;
 
     bool is_migrating;
-    bool has_defined_code; /* set by the driver: the answer of `hides_changes` may be outdated */
 };
 
 extern const struct db_driver db_postgres_driver, db_mysql_driver, db_sqlite_driver;

@@ -10,11 +10,11 @@
 #include <strings.h>
 
 #include "base/hash/sha1.h"
+#include "core/io/text_file.h"
 #include "core/owner.h"
 #include "db/number.h"
 #include "db/sql/migrate.h"
 #include "skein/file.h"
-#include "skein/memory.h"
 #include "skein/shard.h"
 
 #define FILE_BYTES_MAX ((size_t)64 << 20)
@@ -24,8 +24,11 @@
 struct migration {
     int64_t version;
     const char *name;
-    void *text;
-    char checksum[2 * SHA1_BYTES + 1];
+    char *text;
+    /* The file's own comes first. The others are those that it may have had when it was applied,
+     * with other line ends or in Windows-1252. */
+    char checksums[4][2 * SHA1_BYTES + 1];
+    uint32_t foreign_line; /* the first that is not UTF-8, or 0 */
     bool applied;
 };
 
@@ -43,18 +46,68 @@ struct run {
 
 /* ---- the files ---- */
 
-/* A byte order mark, CRLF and white space at the end depend on the editor or the checkout, so they
- * do not count. */
-static void
-normalize(char *text)
+/* Converts the UTF-8 character at *@at, and moves on. **Returns** its byte in Windows-1252, or 0.
+ */
+static char
+to_windows_1252(const char **at)
 {
-    char *to = text;
-    for (const char *c = text + (strncmp(text, "\xef\xbb\xbf", 3) == 0 ? 3 : 0); *c; c++)
-        if (c[0] != '\r' || c[1] != '\n')
-            *to++ = *c;
-    while (to > text && strchr(" \t\r\n", to[-1]))
-        to--;
-    *to = 0;
+    static const uint16_t from_0x80[] = {
+        0x20ac, 0x81,   0x201a, 0x192,  0x201e, 0x2026, 0x2020, 0x2021, 0x2c6,  0x2030, 0x160,
+        0x2039, 0x152,  0x8d,   0x17d,  0x8f,   0x90,   0x2018, 0x2019, 0x201c, 0x201d, 0x2022,
+        0x2013, 0x2014, 0x2dc,  0x2122, 0x161,  0x203a, 0x153,  0x9d,   0x17e,  0x178};
+    const unsigned char *c = (const unsigned char *)*at;
+    if (c[0] >= 0xf0)
+        return 0;
+    unsigned point = (c[0] & 0x1fu) << 6 | (c[1] & 0x3fu);
+    if (c[0] >= 0xe0)
+        point = point << 6 | (c[2] & 0x3fu);
+    *at += c[0] >= 0xe0 ? 3 : 2;
+    if (point >= 0xa0 && point <= 0xff)
+        return (char)point;
+    for (size_t i = 0; i < BASE_COUNT_OF(from_0x80); i++)
+        if (from_0x80[i] == point)
+            return (char)(0x80 + i);
+    return 0;
+}
+
+/* Sums @text as it would be saved. @out_checksum stays empty if the encoding lacks a character. */
+static void
+sum_as(const char *text, char line_end, bool is_windows_1252, char *out_checksum)
+{
+    char *copy = mem_strdup(text), *to = copy;
+    bool is_possible = true;
+    while (*text && is_possible) {
+        char c = is_windows_1252 && (*text & 0x80) ? to_windows_1252(&text) : *text++;
+        *to++ = c == '\n' ? line_end : c;
+        is_possible = c != 0;
+    }
+    uint8_t digest[SHA1_BYTES];
+    sha1(copy, (size_t)(to - copy), digest);
+    for (size_t i = 0; i < SHA1_BYTES && is_possible; i++)
+        snprintf(out_checksum + 2 * i, 3, "%02x", digest[i]);
+    mem_free(copy);
+}
+
+/* A byte order mark, CRLF and white space at the end depend on the editor or the checkout, so they
+ * do not count. A file whose lines end in CR is recorded with those, as every release has done. */
+static void
+sum(struct migration *file, struct text_file *source)
+{
+    while (source->bytes > 0 && strchr(" \t\r\n", source->text[source->bytes - 1]))
+        source->text[--source->bytes] = 0;
+    file->foreign_line = text_file_require_utf8(source) < 0 ? source->line : 0;
+    const char *line_ends = source->had_cr_lines ? "\r\n" : "\n\r";
+    for (size_t i = 0; i < (file->foreign_line ? 2 : 4); i++)
+        sum_as(source->text, line_ends[i % 2], i >= 2, file->checksums[i]);
+}
+
+static bool
+has_checksum(const struct migration *file, const char *checksum)
+{
+    for (size_t i = 0; i < BASE_COUNT_OF(file->checksums) && checksum && *checksum; i++)
+        if (strcmp(file->checksums[i], checksum) == 0)
+            return true;
+    return false;
 }
 
 static bool
@@ -113,21 +166,17 @@ load(struct run *run, struct migration *file)
     size_t bytes = strlen(run->directory) + strlen(file->name) + 2;
     char *path = mem_alloc(bytes);
     snprintf(path, bytes, "%s/%s", run->directory, file->name);
-    int rc = skein_file_load(path, FILE_BYTES_MAX, &file->text, &bytes);
+    struct text_file source;
+    int rc = text_file_load(&source, path, FILE_BYTES_MAX, TEXT_FILE_SOURCE);
     if (rc < 0)
-        db_fail(run->db, rc, "%s: %s", path,
-                rc == -SKEIN_ETOOBIG ? "larger than 64 MiB" : skein_error_text(rc));
-    else if (strlen(file->text) != bytes)
-        rc = db_fail(run->db, -SKEIN_EINVALID, "%s has NUL bytes; save it as UTF-8, not UTF-16",
-                     path);
+        rc = db_fail(run->db, rc == -SKEIN_EFORMAT ? -SKEIN_EINVALID : rc, "%s: %s", path,
+                     source.why);
     mem_free(path);
     if (rc < 0)
         return rc;
-    uint8_t digest[SHA1_BYTES];
-    normalize(file->text);
-    sha1(file->text, strlen(file->text), digest);
-    for (size_t i = 0; i < SHA1_BYTES; i++)
-        snprintf(file->checksum + 2 * i, 3, "%02x", digest[i]);
+    sum(file, &source);
+    file->text = mem_strdup(source.text);
+    text_file_deinit(&source);
     if (!is_bare(file))
         unwrap(run->db, file->text);
     return 0;
@@ -182,7 +231,7 @@ check_record(struct run *run, const struct skein_db_value *record, struct skein_
     if (!file && run->count > 0 && key.version < run->list[run->count - 1].version)
         return db_error_set(error, -SKEIN_ECORRUPT, "%s was applied, but is not in %s", name,
                             run->directory);
-    if (file && (!record[2].data || strcmp(file->checksum, record[2].data) != 0))
+    if (file && !has_checksum(file, record[2].data))
         return db_error_set(error, -SKEIN_ECORRUPT,
                             "%s has changed since it was applied; restore it, and put the change "
                             "in a new file",
@@ -248,6 +297,35 @@ line_of(const char *text, const char *at)
     for (; text < at; text++)
         line += *text == '\n';
     return line;
+}
+
+/* Whether an editor shows a line's end within the @bytes of @comment, and more text after it. */
+static bool
+hides_line(const char *comment, size_t bytes)
+{
+    static const char *const ends[] = {"\r", "\xc2\x85", "\xe2\x80\xa8", "\xe2\x80\xa9"};
+    while (bytes > 0 && strchr(" \t\r", comment[bytes - 1]))
+        bytes--;
+    for (size_t i = 0; i < BASE_COUNT_OF(ends); i++)
+        if (memmem(comment, bytes, ends[i], strlen(ends[i])))
+            return true;
+    return false;
+}
+
+/* Only a new file is refused for this, because an applied one must still be recognized. */
+static int
+refuse_misreading(struct skein_db *db, const struct migration *file)
+{
+    if (file->foreign_line)
+        return db_fail(db, -SKEIN_EINVALID, "line %" PRIu32 " is not UTF-8; save the file as UTF-8",
+                       file->foreign_line);
+    for (const char *at = file->text; *at; at += db_text_token(db, at))
+        if ((*at == '#' || *at == '-') && hides_line(at, db_text_token(db, at)))
+            return db_fail(db, -SKEIN_EINVALID,
+                           "line %zu has a comment that ends in neither LF nor CRLF, so the text "
+                           "after it would not run; save the file with one kind of line end",
+                           line_of(file->text, at));
+    return 0;
 }
 
 /* Whether @comment is where another migration tool begins the undoing half of a file. */
@@ -343,7 +421,7 @@ static int
 insert_record(struct run *run, const struct migration *file)
 {
     const struct skein_db_value record[] = {skein_db_int(file->version), skein_db_text(file->name),
-                                            skein_db_text(file->checksum),
+                                            skein_db_text(file->checksums[0]),
                                             skein_db_int((int64_t)(skein_wall_ns() / 1000000000))};
     char sql[SQL_BYTES];
     snprintf(sql, sizeof(sql), "INSERT INTO %s VALUES ($1, $2, $3, $4, 0)", run->session.table);
@@ -373,8 +451,10 @@ apply(struct run *run, const struct migration *file)
 {
     struct skein_db *db = run->db;
     /* A file can leave more in its session than settings, so a pool replaces the connection. */
-    db_session_note(db, DB_CHANGE_LASTING);
-    int rc = refuse_undo(db, file);
+    db->session = DB_SESSION_SPENT;
+    int rc = refuse_misreading(db, file);
+    if (rc == 0)
+        rc = refuse_undo(db, file);
     if (rc == 0 && db->driver->kind == SKEIN_DB_POSTGRES)
         rc = adapt_dump(db, file->text);
     if (rc == 0 && !is_bare(file) && has_rollback(db, file->text))
@@ -495,7 +575,7 @@ skein_db_migrate(struct skein_db *db, const char *directory, uint64_t deadline_n
     }
     migrate_session_deinit(&run.session);
     for (size_t i = 0; i < run.count; i++)
-        skein_free(run.list[i].text);
+        mem_free(run.list[i].text);
     mem_free(run.list);
     skein_names_deinit(&run.names);
     return rc;

@@ -18,8 +18,6 @@
 
 #define ATTEMPT_COUNT_MAX 10
 #define BACKOFF_NS UINT64_C(8000000)
-/* Another process may migrate the schema, so a busy pool looks at it again after this long. */
-#define INSPECTION_INTERVAL_NS UINT64_C(60000000000)
 #define LOGIN_PAUSE_NS_MAX UINT64_C(250000000)
 
 static const struct skein_metric metric_rows[] = {
@@ -50,24 +48,12 @@ set_up(struct skein_db_pool *pool, struct skein_db *db, uint64_t deadline_ns)
     int rc = pool->setup_sql ? skein_db_script(db, pool->setup_sql, deadline_ns) : 0;
     if (rc == 0 && db->driver->in_transaction(db))
         rc = db_fail(db, -SKEIN_EINVALID, "it leaves a transaction open, or autocommit off");
-    db->change = DB_CHANGE_NONE;
+    if (rc == 0 && !db->options.skips_reset) {
+        db_resume(db, deadline_ns);
+        rc = db_leave(db, db->driver->note_session(db, pool->setup_sql));
+    }
+    db->session = DB_SESSION_CLEAN;
     return rc;
-}
-
-static void
-inspect_schema(struct skein_db_pool *pool, struct skein_db *db, uint64_t deadline_ns)
-{
-    if (!db->driver->hides_changes)
-        return;
-    pool->inspection_due_ns = skein_deadline_in(INSPECTION_INTERVAL_NS);
-    db->has_defined_code = false;
-    db_resume(db, deadline_ns);
-    bool hides_changes = db->driver->hides_changes(db);
-    if (db->broken || db->interruption)
-        pool->inspection_due_ns = 0;
-    else
-        pool->hides_changes = hides_changes;
-    db_leave(db, 0);
 }
 
 int
@@ -82,8 +68,8 @@ db_pool_connect(struct skein_db_pool *pool, struct skein_db **out_db,
     *out_db = db;
     rc = set_up(pool, db, deadline_ns);
     if (rc < 0)
-        return db_error_set(out_error, rc, "setup_sql failed: %s", db->error.text);
-    inspect_schema(pool, db, deadline_ns);
+        return db_error_set(out_error, rc, "%s failed: %s",
+                            pool->setup_sql ? "setup_sql" : "the login", db->error.text);
     db->counts = &pool->counts;
     db->pool = pool;
     db->pool_generation = pool->generation;
@@ -168,6 +154,65 @@ trace(void *arg, struct skein_span *span)
     db_span_begin_for(((struct skein_db_pool *)arg)->driver, span, "CONNECT");
 }
 
+/* ---- resetting sessions ----
+ *
+ * A release sends the reset at once, which frees the session's locks, and does not wait. The reply
+ * is read when the connection is next needed, so no holder gets a session whose reset has failed.
+ */
+
+static void
+begin_reset(struct skein_db *db)
+{
+    struct failures *paused = failure_pause();
+    skein_shield(true);
+    db->reset_due_ns = skein_deadline_in(db->options.cleanup_ns);
+    db_resume(db, db->reset_due_ns);
+    db->session = db->driver->begin_reset(db);
+    db_leave(db, 0);
+    skein_shield(false);
+    failure_resume(paused);
+}
+
+/* Call this once the reply has begun to arrive. The rest is not held to the caller's deadline,
+ * or impatient callers would use up the connections. **Returns** whether the session is clean. */
+static bool
+end_reset(struct skein_db *db)
+{
+    /* A failure here is no fault of the caller's request. */
+    struct failures *paused = failure_pause();
+    skein_shield(true);
+    uint64_t deadline_ns = skein_deadline_in(db->options.cleanup_ns);
+    db_resume(db, deadline_ns);
+    int rc = db->driver->end_reset(db);
+    if (db->interruption || db->broken)
+        rc = -SKEIN_ECLOSED;
+    db_leave(db, 0);
+    db->session = DB_SESSION_CLEAN;
+    if (rc > 0) {
+        db->counts = &db->own_counts; /* as at a login */
+        rc = set_up(db->pool, db, deadline_ns);
+        db->counts = &db->pool->counts;
+    }
+    skein_shield(false);
+    failure_resume(paused);
+    return rc == 0;
+}
+
+static bool
+is_readable(const struct skein_db *db)
+{
+    return db->socket >= 0 && poll(&(struct pollfd){db->socket, POLLIN, 0}, 1, 0) != 0;
+}
+
+/* **Returns** 0 once the reply to the reset has begun to arrive. */
+static int
+await_reply(const struct skein_db *db, uint64_t deadline_ns)
+{
+    if (is_readable(db))
+        return 0;
+    return skein_net_wait(db->socket, SKEIN_READABLE, amount_min(deadline_ns, db->reset_due_ns));
+}
+
 /* Whether an idle connection is still usable. A readable socket means that the server has either
  * closed the connection or sent a notice, so "SELECT 1" is run to find out which. @check forces
  * that query. */
@@ -175,10 +220,15 @@ static bool
 lives(void *arg, struct skein_stream *stream, bool check, uint64_t deadline_ns)
 {
     struct skein_db *db = db_of(stream);
-    struct pollfd entry = {.fd = db->socket, .events = POLLIN};
     if (db->pool_generation != db->pool->generation)
         return false;
-    if (db->socket < 0 || (!check && poll(&entry, 1, 0) == 0))
+    if (db->session == DB_SESSION_RESETTING) {
+        if (!check) /* skein_db_acquire waits for the reply, with its caller's deadline */
+            return true;
+        if (await_reply(db, deadline_ns) < 0 || !end_reset(db))
+            return false;
+    }
+    if (db->socket < 0 || (!check && !is_readable(db)))
         return true;
     db_resume(db, deadline_ns);
     int rc = db->driver->script(db, "SELECT 1");
@@ -319,14 +369,53 @@ skein_db_pool_share(struct skein_db_pool *pool, const struct skein_db_share_opti
     OBJECT_CHECK(pool);
     OWNER_CHECK(pool->pool->shard);
     OPTIONS_CHECK(db_share_options, options, NULL);
-    if (pool->sharing)
+    if (pool->wants_sharing)
         return -SKEIN_EEXIST;
+    pool->wants_sharing = true;
     struct skein_db_share_options own = options ? *options : usual;
     OPTION_DEFAULT(conn_count_max);
     OPTION_DEFAULT(slow_ns);
-    if (pool->driver->share_open)
+    /* A shared statement is sent before the outcome of the previous one's reset could be known. */
+    if (pool->driver->share_open && pool->options.db.skips_reset)
         pool->sharing = pool->driver->share_open(pool, &own);
     return 0;
+}
+
+static void
+give_back(struct skein_db *db, bool is_usable)
+{
+    struct skein_pool_conn lease = db->lease;
+    db->lease.owned = NULL;
+    skein_pool_release(db->pool->pool, &lease, is_usable ? SKEIN_OUTCOME_OK : SKEIN_OUTCOME_NONE);
+}
+
+/* Takes a connection whose session is clean, and closes those whose reset has failed. */
+static int
+take_clean(struct skein_db_pool *pool, struct skein_db **out_db, uint64_t deadline_ns)
+{
+    for (;;) {
+        struct skein_pool_conn lease;
+        int rc = skein_pool_acquire(pool->pool, NULL, &lease, deadline_ns);
+        if (rc < 0)
+            return rc;
+        struct skein_db *db = db_of(lease.stream);
+        db->lease = lease;
+        if (db->session == DB_SESSION_RESETTING) {
+            rc = await_reply(db, deadline_ns);
+            if (rc < 0 && skein_now_ns() < db->reset_due_ns) {
+                give_back(db, true);
+                return rc;
+            }
+            if (rc < 0 || !end_reset(db) || !lives(pool, lease.stream, false, deadline_ns)) {
+                give_back(db, false);
+                continue;
+            }
+        }
+        skein_assert(db->session == DB_SESSION_CLEAN || db->options.skips_reset);
+        db->error.code = 0;
+        *out_db = db;
+        return 0;
+    }
 }
 
 int
@@ -334,16 +423,11 @@ skein_db_acquire(struct skein_db_pool *pool, struct skein_db **out_db,
                  struct skein_db_error *out_error, uint64_t deadline_ns)
 {
     OBJECT_CHECK(pool);
-    struct skein_pool_conn lease;
     uint64_t failed_count = pool->pool->stats.connect_failed_count;
     uint64_t left_count = pool->pool->left_count;
-    int rc = skein_pool_acquire(pool->pool, NULL, &lease, deadline_ns);
-    if (rc == 0) {
-        *out_db = db_of(lease.stream);
-        (*out_db)->lease = lease;
-        (*out_db)->error.code = 0;
+    int rc = take_clean(pool, out_db, deadline_ns);
+    if (rc == 0)
         return 0;
-    }
     struct skein_db_error error = pool->connect_error;
     if (failed_count == pool->pool->stats.connect_failed_count || error.code != rc) {
         if (left_count != pool->pool->left_count)
@@ -360,37 +444,6 @@ skein_db_acquire(struct skein_db_pool *pool, struct skein_db **out_db,
     return rc;
 }
 
-/* Gives the next holder the session that a new connection would have. **Returns** success. */
-static bool
-renew_session(struct skein_db *db)
-{
-    if (db->driver->hides_changes &&
-        (db->has_defined_code || skein_coarse_now_ns() >= db->pool->inspection_due_ns)) {
-        skein_shield(true);
-        inspect_schema(db->pool, db, skein_deadline_in(db->options.cleanup_ns));
-        skein_shield(false);
-    }
-    if (db->broken || (db->change == DB_CHANGE_NONE && !db->pool->hides_changes))
-        return !db->broken;
-    if (!db->driver->reset_session)
-        return false;
-    /* A failure here is no fault of the holder's request. */
-    struct failures *paused = failure_pause();
-    skein_shield(true);
-    uint64_t deadline_ns = skein_deadline_in(db->options.cleanup_ns);
-    db_resume(db, deadline_ns);
-    /* A connection that has to be replaced is reset too, which frees its locks at once. */
-    int rc = db->driver->reset_session(db);
-    if (rc == 0)
-        rc = db->change == DB_CHANGE_LASTING ? -SKEIN_ECLOSED : db->interruption;
-    db_leave(db, 0);
-    if (rc == 0)
-        rc = set_up(db->pool, db, deadline_ns);
-    skein_shield(false);
-    failure_resume(paused);
-    return rc == 0 && !db->broken;
-}
-
 void
 skein_db_release(struct skein_db *db)
 {
@@ -403,10 +456,11 @@ skein_db_release(struct skein_db *db)
                  "skein_db_release: the connection was not acquired, or is released twice; a "
                  "connection from skein_db_open_why needs skein_db_close");
     db->pool->generation += db->demoted && db->pool_generation == db->pool->generation;
-    bool clean = db_reset(db) && db->pool_generation == db->pool->generation && renew_session(db);
-    struct skein_pool_conn lease = db->lease;
-    db->lease.owned = NULL;
-    skein_pool_release(db->pool->pool, &lease, clean ? SKEIN_OUTCOME_OK : SKEIN_OUTCOME_NONE);
+    db->is_last = false;
+    bool is_usable = db_reset(db) && db->pool_generation == db->pool->generation;
+    if (is_usable && db->session == DB_SESSION_USED && !db->options.skips_reset)
+        begin_reset(db);
+    give_back(db, is_usable && !db->broken && db->session != DB_SESSION_SPENT);
 }
 
 static int
@@ -428,6 +482,7 @@ transact_once(struct skein_db_pool *pool, uint32_t flags, int (*fn)(struct skein
     }
     if (rc >= 0 && db->depth != 1)
         rc = db_fail(db, -SKEIN_EINVALID, "the function's begins and commits are not paired");
+    db->is_last = rc >= 0;
     int committed = rc >= 0 ? skein_db_commit(db, deadline_ns) : 0;
     rc = committed < 0 ? committed : rc;
     if (rc < 0 && db->error.code == rc)

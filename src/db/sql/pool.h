@@ -26,11 +26,8 @@ struct skein_db_pool {
     /* The generation rises when a connection finds its server demoted. The other connections of the
      * old generation probably lead to the same server, so they are closed too. */
     uint64_t generation;
-    struct db_sharing *sharing; /* the driver's; NULL unless skein_db_pool_share was called */
-    /* The latest answer of the driver's `hides_changes`. If it is true, every holder counts as
-     * having changed its session. */
-    bool hides_changes;
-    uint64_t inspection_due_ns;
+    struct db_sharing *sharing; /* the driver's; NULL unless connections are shared */
+    bool wants_sharing;         /* skein_db_pool_share was called */
     struct db_pacing pacing;
 };
 

@@ -33,6 +33,7 @@ db_pool_run_request(struct skein_db_pool *pool, const struct db_request *request
     rc = skein_db_acquire(pool, &db, out_error, deadline_ns);
     if (rc < 0)
         return rc;
+    db->is_last = true;
     rc = db_run_request(db, request, deadline_ns);
     if (rc < 0 && out_error)
         *out_error = *skein_db_last_error(db);

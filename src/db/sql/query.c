@@ -35,7 +35,6 @@ expose(struct skein_db *db, const struct db_statement *statement)
     bool inside = db->depth > 0 || db->driver->in_transaction(db);
     db->exposed = db->depth == 0;
     db->has_values |= statement->param_count > 0;
-    db_session_note(db, statement->change);
     if (statement->may_commit[inside])
         db->partial = db->depth > 0 || !db_text_begins(db, statement->sql, "COMMIT END");
 }
@@ -302,7 +301,6 @@ skein_db_script(struct skein_db *db, const char *sql, uint64_t deadline_ns)
     db->counts->statement_count++;
     db->exposed = db->depth == 0;
     db->partial = db->partial || (db->depth > 0 && db_text_may_commit(db, sql, true));
-    db_session_note(db, db_session_change(db, sql));
     rc = db->driver->script(db, sql);
     return db_leave(db, rc < 0 ? rc : check_success(db));
 }
@@ -334,7 +332,6 @@ run_copy(struct skein_db *db, const struct db_copy *copy, uint64_t deadline_ns)
         db->counts->statement_count++;
         db->exposed = db->depth == 0;
         db->has_values = true;
-        db_session_note(db, db_session_change(db, copy->sql));
         rc = note_verdict(db, db->driver->copy(db, copy));
     }
     if (rc < 0 && copy->sink && db->interruption && db->exposed && !db->broken)
@@ -453,15 +450,12 @@ run_prepared(struct skein_db *db, struct db_batch *batch, struct db_statement **
         return rc < 0 ? note_verdict(db, rc) : check_success(db);
     }
     while (batch->index < batch->count && rc == 0) {
-        if (db->interruption)
-            return db->interruption;
-        bool is_single = batch->index < batch->single_end || !db->driver->in_transaction(db);
+        rc = db->interruption ? db->interruption : db_due(db);
+        if (rc < 0)
+            return rc;
+        bool is_single = !db->driver->run_steps || batch->index < batch->single_end ||
+                         !db->driver->in_transaction(db);
         rc = is_single ? run_step(db, batch) : run_steps(db, batch);
-        if (rc == 0 && batch->refusal && batch->index >= batch->refused_end) {
-            db->error = *batch->refusal;
-            batch->steps[batch->index - 1].row_count = 0;
-            rc = note_verdict(db, db->error.code);
-        }
     }
     return rc;
 }
@@ -475,7 +469,6 @@ run_batch(struct skein_db *db, struct db_batch *batch, uint64_t deadline_ns)
     struct db_statement **statements = mem_try_alloc(batch->count * sizeof(struct db_statement *));
     rc = statements ? run_prepared(db, batch, statements) : -SKEIN_ENOMEM;
     mem_free(statements);
-    mem_free(batch->refusal);
     /* Drop the stale statements, but leave the retry to the caller, because on_row may already have
      * seen rows. */
     if (db->stale)
@@ -493,7 +486,6 @@ skein_db_batch(struct skein_db *db, struct skein_db_step *steps, size_t count,
     struct db_batch batch = {steps, count, on_row, arg};
     if (db->driver->pipeline || db->depth > 0 || db->driver->in_transaction(db))
         return run_batch(db, &batch, deadline_ns);
-    batch.commits = true;
     int rc = skein_db_begin(db, 0, deadline_ns);
     if (rc < 0)
         return rc;

@@ -39,6 +39,11 @@ struct sqlite {
     bool has_own_vfs;         /* all of its files use vfs.c, as a task needs */
     bool begins_on_shard;     /* the next chunk does */
 
+    /* What a pool has to undo. SQLite has no reset, so an altered connection is replaced. */
+    bool is_altered;
+    int64_t clean_rowid;   /* last_insert_rowid() after setup_sql */
+    int64_t earlier_count; /* the rows that earlier holders have changed */
+
     /* The remaining fields are the input and output of a helper thread. */
     struct sqlite_statement *statement;
     const char *sql;           /* the rest of a script */

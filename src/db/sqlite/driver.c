@@ -71,6 +71,21 @@ on_busy(void *arg, int attempt_count)
     return 0;
 }
 
+/* Whether @action changes what belongs to the connection instead of a database's file. Creating a
+ * temporary object is among these, because it inserts into the temporary schema. */
+static bool
+alters_session(sqlite3 *conn, int action, const char *argument, const char *schema)
+{
+    if (action == SQLITE_PRAGMA)
+        return argument != NULL;
+    if (action != SQLITE_INSERT && action != SQLITE_UPDATE && action != SQLITE_DELETE)
+        return action == SQLITE_ATTACH || action == SQLITE_DETACH;
+    if (!schema || strcmp(schema, "main") == 0)
+        return false;
+    const char *file = sqlite3_db_filename(conn, schema);
+    return !file || !*file;
+}
+
 /* SQLite calls this while it compiles, also for the triggers and views of a statement. */
 static int
 on_action(void *arg, int action, const char *first, const char *second, const char *schema,
@@ -78,6 +93,7 @@ on_action(void *arg, int action, const char *first, const char *second, const ch
 {
     struct sqlite *lite = arg;
     db_sqlite_leave_shard();
+    lite->is_altered |= alters_session(lite->conn, action, second, schema);
     /* A URI may choose another VFS. There is no name here if it is computed. */
     if (action == SQLITE_ATTACH && (!first || strchr(first, '?')))
         lite->has_own_vfs = false;
@@ -635,6 +651,49 @@ run_steps(struct skein_db *db, struct db_batch *batch)
     return rc;
 }
 
+/* ---- pooled sessions ---- */
+
+static void
+count_total_changes(sqlite3_context *call, int count, sqlite3_value **arguments)
+{
+    const struct sqlite *lite = sqlite3_user_data(call);
+    sqlite3_result_int64(call, sqlite3_total_changes64(lite->conn) - lite->earlier_count);
+}
+
+static void
+count_changes(sqlite3_context *call, int count, sqlite3_value **arguments)
+{
+    const struct sqlite *lite = sqlite3_user_data(call);
+    bool is_own = sqlite3_total_changes64(lite->conn) != lite->earlier_count;
+    sqlite3_result_int64(call, is_own ? sqlite3_changes64(lite->conn) : 0);
+}
+
+/* SQLite cannot set its counts of changes back, so the functions that read them are replaced. */
+static int
+note_session(struct skein_db *db, const char *setup_sql)
+{
+    struct sqlite *lite = sqlite_of(db);
+    const int flags = SQLITE_UTF8 | SQLITE_INNOCUOUS;
+    lite->is_altered = false;
+    lite->clean_rowid = sqlite3_last_insert_rowid(lite->conn);
+    lite->earlier_count = sqlite3_total_changes64(lite->conn);
+    int status =
+        sqlite3_create_function(lite->conn, "changes", 0, flags, lite, count_changes, NULL, NULL);
+    if (status == SQLITE_OK)
+        status = sqlite3_create_function(lite->conn, "total_changes", 0, flags, lite,
+                                         count_total_changes, NULL, NULL);
+    return status == SQLITE_OK ? 0 : fail(lite, status);
+}
+
+static enum db_session
+begin_reset(struct skein_db *db)
+{
+    struct sqlite *lite = sqlite_of(db);
+    sqlite3_set_last_insert_rowid(lite->conn, lite->clean_rowid);
+    lite->earlier_count = sqlite3_total_changes64(lite->conn);
+    return lite->is_altered ? DB_SESSION_SPENT : DB_SESSION_CLEAN;
+}
+
 /* ---- connections ---- */
 
 static int64_t
@@ -729,8 +788,8 @@ open_connection(struct skein_db *db)
     sqlite3_free(uri);
     rc = status == SQLITE_OK ? db->interruption : fail(lite, status);
     if (rc == 0) {
-        if (lite->has_own_vfs && (lite->task = db_sqlite_task_open()))
-            sqlite3_set_authorizer(lite->conn, on_action, lite);
+        lite->task = lite->has_own_vfs ? db_sqlite_task_open() : NULL;
+        sqlite3_set_authorizer(lite->conn, on_action, lite);
         sqlite3_busy_handler(lite->conn, on_busy, lite);
         sqlite3_progress_handler(lite->conn, INSTRUCTIONS_PER_CHECK, on_progress, lite);
         rc = script(db,
@@ -786,6 +845,8 @@ const struct db_driver db_sqlite_driver = {
     .script = script,
     .run_steps = run_steps,
     .in_transaction = in_transaction,
+    .note_session = note_session,
+    .begin_reset = begin_reset,
     /* Taking the write lock at once avoids the conflicts of upgrading a read transaction. */
     .begin_sql = {"BEGIN IMMEDIATE", "BEGIN", "BEGIN IMMEDIATE", "BEGIN"},
 };
