@@ -211,11 +211,12 @@ queue(struct kv_conn *conn, const struct kv_command *command, const struct kv_ar
 }
 
 /* Whether @command may be queued. Some commands are excluded because they would change how EXEC's
- * reply is sent, in the middle of that reply. */
+ * reply is sent, in the middle of that reply. A subscription would begin only after the
+ * transaction, and so would miss its messages and those that follow its reads. */
 static bool
 may_queue(const struct kv_command *command, const struct kv_arg *argv)
 {
-    return !(command->flags & KV_FLAG_NO_MULTI) &&
+    return !(command->flags & KV_FLAG_NO_MULTI) && command->local != kv_local_subscribe &&
            !(command->local == kv_local_client && kv_local_is(&argv[1], "reply"));
 }
 
