@@ -21,6 +21,9 @@ struct kv_part {
     /* In a fixed layout on shard 0, this node's replica, which sees every write and answers every
      * request. NULL: the partition library finds a replica for each request. */
     struct replica *replica;
+    /* Partitions that have the same voters have the same placement, counted from 0. They lose their
+     * majority together. A partition that is moving has a placement of its own. */
+    uint32_t placement;
 };
 
 struct kv_layout {
@@ -28,7 +31,8 @@ struct kv_layout {
     uint32_t epoch;       /* of the map; 0 in a fixed layout */
     uint32_t group_count; /* of the root */
     uint32_t count;
-    struct kv_part parts[]; /* in the order of their slots */
+    uint32_t last_placement; /* 0 if all partitions have the same voters */
+    struct kv_part parts[];  /* in the order of their slots */
 };
 
 struct partition;

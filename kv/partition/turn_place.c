@@ -106,22 +106,34 @@ kv_turn_suits_bulk(const struct kv_command *command)
             command->reach != KV_REACH_SORTED && command->reach != KV_REACH_PRODUCT);
 }
 
+/* A partition that has a live leader again is worth trying, however long ago it was silent. */
+static bool
+is_silent(struct kv_server *server, const struct kv_part *part)
+{
+    struct txn_coordinator *coordinator = &server->txn.coordinator;
+    return txn_is_silent(coordinator, part->id) &&
+           !(coordinator->has_live_leader && coordinator->has_live_leader(coordinator, part->id));
+}
+
 /* Whether @unit may need a partition that has stopped answering. Such a unit is kept out of shared
  * transactions, because all their other commands would have to wait with it. */
 static bool
 may_need_silent(const struct kv_conn *conn, const struct kv_turn_unit *unit,
                 const struct kv_part *part)
 {
-    const struct kv_server *server = conn->server;
-    const struct txn_coordinator *coordinator = &server->txn.coordinator;
-    if (coordinator->silent_count == 0 || part)
-        return part && txn_is_silent(coordinator, part->id);
-    if (!unit->command)
-        return true;
+    struct kv_server *server = conn->server;
+    if (server->txn.coordinator.silent_count == 0 || part)
+        return part && is_silent(server, part);
+    if (!unit->command) {
+        for (uint32_t i = 0; i < server->layout->count; i++)
+            if (is_silent(server, &server->layout->parts[i]))
+                return true;
+        return false;
+    }
     struct kv_key_range keys = kv_command_keys(unit->command, unit->argv, unit->argc);
     for (uint32_t n = 0, count = kv_key_count(keys); n < count; n++) {
         uint32_t slot = kv_slot(unit->argv[kv_key_at(keys, n)]);
-        if (txn_is_silent(coordinator, kv_layout_owner(server->layout, slot)->id))
+        if (is_silent(server, kv_layout_owner(server->layout, slot)))
             return true;
     }
     return false;
@@ -177,7 +189,7 @@ bulk_pays(const struct kv_conn *conn, const struct kv_part *part)
     uint64_t cuts_min = 0;
     if (history->cut_count < BULK_CUTS_MIN && !history->follows_bulk)
         return false;
-    if (skein_coarse_now_ns() < server->turn.contended_until_ns)
+    if (skein_coarse_now_ns() < history->contended_until_ns)
         cuts_min = part ? KV_BULK_LONG_ENTRIES : KV_BULK_LONG_SPANNING;
     else if (part && server->clients.waiting_count > 0)
         cuts_min = BULK_CUTS_AMONG_CLIENTS;
@@ -194,7 +206,7 @@ is_in_ordered_run(const struct kv_conn *conn, const struct kv_turn_unit *unit,
     const struct kv_server *server = conn->server;
     return !server->options.reorders_pipelines && part && unit->command && !unit->command->script &&
            conn->input.end - conn->input.begin >= BULK_ORDERED_REST_MIN * unit->bytes &&
-           skein_coarse_now_ns() >= server->turn.contended_until_ns;
+           skein_coarse_now_ns() >= conn->turns.contended_until_ns;
 }
 
 /* Whether to start a bulk turn with @unit. This is asked when a turn had to end before @unit to
@@ -269,7 +281,7 @@ extend_to_bulk(struct kv_conn *conn, struct kv_turn *turn, const struct kv_turn_
         turn->spread.has_costly_multi || turn->traits & KV_TRAIT_LIMITS_GROWTH ||
         batch->data.count + unit->bytes > KV_WINDOW_BYTES_MIN ||
         !kv_turn_has_room(conn, turn, unit, 1) ||
-        txn_is_silent(&server->txn.coordinator, server->layout->parts[batch->part].id) ||
+        is_silent(server, &server->layout->parts[batch->part]) ||
         !begins_bulk(conn, turn, unit, part_of(conn, unit)))
         return false;
     for (uint32_t i = 0; i < turn->count; i++)

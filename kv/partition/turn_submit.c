@@ -8,6 +8,7 @@
 #include "kv/machine/txn_commands.h"
 #include "kv/server/turn/turn_partitions.h"
 #include "kv/server/conn/watch.h"
+#include "kv/server/txn/outcome.h"
 #include "skein/shard.h"
 #include "skein/timer.h"
 
@@ -18,6 +19,68 @@
 /* A conflict weighs as much as three successes, so they are frequent above a quarter. */
 #define CONFLICT_WEIGHT 3u
 #define CONFLICT_SCORE_MAX 48u
+/* How long a connection shares nothing after a turn that was too large or had long replies. */
+#define ALONE_NS UINT64_C(2500000000)
+#define SLOW_NS UINT64_C(500000000)
+/* A turn is slow only if it also takes as long as this many commits. */
+#define SLOW_COMMIT_COUNT 8u
+/* While a connection's turns are slow, it shares only this many in each cycle. */
+#define SLOW_SHARED_COUNT 2u
+#define SLOW_CYCLE_COUNT 16u
+
+/* ---- keeping trouble to the connection that causes it ---- */
+
+/* A shared batch does not show whose key has made it wait. After slow turns each client therefore
+ * runs alone, and is back once a turn is quick. A single slow turn is excused, as by a stall. Slow
+ * clients retry now and then, because an overloaded node may be slow for the lack of sharing. */
+static bool
+may_share(const struct kv_conn *conn)
+{
+    return buggify("load.combining_goes_on") ||
+           (conn->turns.slow_count < SLOW_SHARED_COUNT &&
+            skein_coarse_now_ns() >= conn->turns.alone_until_ns);
+}
+
+static void
+note_pace(struct kv_conn *conn, uint64_t begun_ns)
+{
+    uint64_t took_ns = skein_coarse_now_ns() - begun_ns;
+    bool is_slow = took_ns >= SLOW_NS &&
+                   took_ns >= SLOW_COMMIT_COUNT * conn->server->txn.coordinator.commit_ns;
+    conn->turns.slow_count = is_slow ? (conn->turns.slow_count + 1) % SLOW_CYCLE_COUNT : 0;
+}
+
+/* Judges @calls, which the connection has made by itself, so that it alone is the cause of their
+ * results. */
+static void
+note_own_calls(const struct kv_turn_end *ending, const struct kv_call *calls, uint32_t count)
+{
+    size_t reply_bytes = 0;
+    bool is_too_large = false;
+    for (uint32_t i = 0; i < count; i++) {
+        const struct replica_call *call = &calls[i].call;
+        is_too_large |= call->status == KV_TXN_TOO_LARGE || call->status == KV_TXN_NO_ROOM;
+        reply_bytes += call->reply.count;
+    }
+    if (is_too_large || reply_bytes > ending->turn->count * KV_COMBINE_REPLY_BYTES)
+        ending->conn->turns.alone_until_ns = skein_coarse_now_ns() + ALONE_NS;
+}
+
+/* Pauses the connection's bulk turns after its own transaction has ended with @rc in @took_ns. */
+static void
+pause_bulk_turns(struct kv_turn_history *history, int rc, uint64_t took_ns)
+{
+    uint64_t now_ns = skein_coarse_now_ns(), pause_ns = BULK_PAUSE_FACTOR * took_ns;
+    /* These come from an outage. Separate turns would wait for it just as long. */
+    if (rc == -SKEIN_ENOLEADER || rc == KV_TXN_LATE || rc == KV_TXN_LOCKED)
+        return;
+    /* A wait for a lock or for a new map says nothing about the cost of the commands. */
+    if (rc == -SKEIN_EBUSY || rc == -SKEIN_EMOVED || rc == KV_TXN_PRUNING)
+        pause_ns = amount_min(pause_ns, CONTENDED_NS);
+    history->bulk_paused_until_ns = now_ns + pause_ns;
+    if (rc == -SKEIN_EBUSY)
+        history->contended_until_ns = now_ns + CONTENDED_NS;
+}
 
 /* ---- transactions ---- */
 
@@ -43,7 +106,7 @@ may_combine(const struct kv_turn_end *ending, const struct kv_combiner *combiner
     const struct kv_server *server = ending->conn->server;
     return (server->clients.waiting_count > 1 || combiner->commit.client_count > 1) &&
            !ending->is_traced && ending->turn->spread.spanning_count == 0 &&
-           kv_server_has(server, KV_FEATURE_UNITS);
+           kv_server_has(server, KV_FEATURE_UNITS) && may_share(ending->conn);
 }
 
 /* Counts the end of a bulk turn that yields, and returns whether it has met a conflict that is an
@@ -61,6 +124,7 @@ is_rare_conflict(struct kv_server *server, int rc)
     return *score < CONFLICT_SCORE_MAX;
 }
 
+/* Runs the turn as a transaction of this connection alone. */
 static int
 call_coordinator(const struct kv_turn_end *ending, struct replica_call *call)
 {
@@ -69,11 +133,7 @@ call_coordinator(const struct kv_turn_end *ending, struct replica_call *call)
     uint64_t deadline_ns = skein_coarse_now_ns() + conn->server->options.command_timeout_ns;
     if (ending->plan.sharing != KV_SHARING_MIXED)
         return kv_txn_submit(conn, call, deadline_ns);
-    struct kv_combiner *combiner = combiner_of(ending);
-    if (combiner && may_combine(ending, combiner) &&
-        kv_combine_bulk(conn->server, combiner, ending->calls, turn->count, deadline_ns))
-        return call->status;
-    if (ending->plan.route != KV_ROUTE_BULK && !combiner)
+    if (ending->plan.route != KV_ROUTE_BULK && !combiner_of(ending))
         return kv_txn_submit_alone(conn, call, deadline_ns);
     struct kv_txn_bulk bulk = {.fetched_bytes_max =
                                    call->command.count +
@@ -98,7 +158,18 @@ submit_transaction(struct kv_turn_end *ending)
     struct replica_call *call = &ending->calls->call;
     skein_assert(ending->turn->batch_count == 1);
     bytes_unref(&call->reply);
-    int rc = call_coordinator(ending, call);
+    struct kv_combiner *combiner = combiner_of(ending);
+    uint64_t begun_ns = skein_coarse_now_ns();
+    if (!combiner || ending->plan.sharing != KV_SHARING_MIXED || !may_combine(ending, combiner) ||
+        !kv_combine_bulk(conn->server, combiner, ending->calls, ending->turn->count,
+                         begun_ns + conn->server->options.command_timeout_ns)) {
+        begun_ns = skein_coarse_now_ns();
+        call->status = call_coordinator(ending, call);
+        note_own_calls(ending, ending->calls, 1);
+    }
+    if (combiner)
+        note_pace(conn, begun_ns);
+    int rc = call->status;
     if (rc == -SKEIN_EUNKNOWN && call->reply.count > 0) {
         ending->has_lost_replies = true;
         call->status = 0;
@@ -110,10 +181,7 @@ submit_transaction(struct kv_turn_end *ending)
     if (rc != -SKEIN_EMOVED && !(may_spare && ending->turn->count > 1))
         return;
     sometimes("pipeline.transaction_taken_apart");
-    uint64_t now_ns = skein_coarse_now_ns();
-    conn->turns.bulk_paused_until_ns = now_ns + BULK_PAUSE_FACTOR * (now_ns - ending->begun_ns);
-    if (rc == -SKEIN_EBUSY)
-        conn->server->turn.contended_until_ns = now_ns + CONTENDED_NS;
+    pause_bulk_turns(&conn->turns, rc, skein_coarse_now_ns() - begun_ns);
     if (ending->turn->kind == KV_TURN_BULK) /* the order among partitions divides it */
         kv_turn_divide(ending, 0, 1);
     else
@@ -191,14 +259,26 @@ kv_turn_call_partitions(const struct kv_turn_end *ending, struct kv_call *calls,
 {
     struct kv_server *server = ending->conn->server;
     bool is_reversed = count > 1 && buggify("pipeline.batches_in_reverse");
+    bool is_combinable = ending->plan.route == KV_ROUTE_COMBINED;
+    bool writes = calls->call.kind == REPLICA_WRITE;
+    uint64_t begun_ns = skein_coarse_now_ns();
     /* A trace would cover the commands of other clients. */
-    if (ending->plan.route == KV_ROUTE_COMBINED && !ending->is_traced && !is_reversed &&
-        kv_combine_all(server, calls, count, deadline_ns))
+    if (!is_combinable || ending->is_traced || is_reversed || !may_share(ending->conn) ||
+        (writes && begun_ns < server->turn.stuck_until_ns) ||
+        !kv_combine_all(server, calls, count, deadline_ns)) {
+        if (ending->plan.is_stamped)
+            submit_stamped(server, calls, count, is_reversed, deadline_ns);
+        else
+            submit_all(server, calls, count, is_reversed, deadline_ns);
+        if (is_combinable)
+            note_own_calls(ending, calls, count);
+    }
+    if (!is_combinable)
         return;
-    if (ending->plan.is_stamped)
-        submit_stamped(server, calls, count, is_reversed, deadline_ns);
-    else
-        submit_all(server, calls, count, is_reversed, deadline_ns);
+    note_pace(ending->conn, begun_ns);
+    for (uint32_t i = 0; writes && i < count; i++)
+        if (calls[i].call.status == -SKEIN_EBUSY && skein_coarse_now_ns() - begun_ns >= SLOW_NS)
+            server->turn.stuck_until_ns = skein_deadline_in(2 * server->options.command_timeout_ns);
 }
 
 /* Bulk turns avoid a silent partition, so none of them would learn that it is back. */

@@ -97,6 +97,9 @@ int kv_txn_submit_alone(struct kv_conn *conn, struct replica_call *call,
 struct kv_txn_bulk {
     uint64_t fetched_bytes_max; /* above this it ends with KV_TXN_TOO_LARGE */
     bool yields;                /* it ends with -SKEIN_EBUSY at its first conflict */
+    /* It has the commands of several clients, so it ends with -SKEIN_EBUSY instead of waiting for a
+     * stuck lock or a silent partition, which only some of them may need. */
+    bool is_shared;
     /* It contains a MULTI across partitions, whose reads must all use the same time. */
     bool needs_one_clock;
 };

@@ -7,6 +7,7 @@
 #include "base/mem.h"
 #include "base/sometimes.h"
 #include "core/trace/trace.h"
+#include "kv/command/command.h"
 #include "kv/command/reply.h"
 #include "kv/machine/cost/shared.h"
 #include "kv/server/conn.h"
@@ -25,16 +26,11 @@
 /* A transaction takes as much as so many batches, because two of one wave could conflict. */
 #define BULK_FACTOR 16u
 /* No client may be refused for the length of the others' replies, of which errors are longest. */
-#define REPLY_LIMIT_BYTES_MIN (COMBINED_COMMANDS_MAX * 1024u)
+#define REPLY_LIMIT_BYTES_MIN (COMBINED_COMMANDS_MAX * KV_COMBINE_REPLY_BYTES)
 /* Of a combined batch of reads. */
 #define READ_REPLY_BYTES_MAX REPLY_LIMIT_BYTES_MIN
 #define READ_NS_MAX UINT64_C(250000000)
 #define SPARE_COUNT_MAX 64u
-#define SLOW_NS UINT64_C(500000000)
-/* A transaction is slow only if it also takes as long as this many commits. */
-#define SLOW_COMMIT_COUNT 8u
-/* Combining pauses for this many times the duration of a slow batch. */
-#define PAUSE_FACTOR 10u
 /* Fewer batches than this seldom share an entry or a packet, so waiting gains nothing. */
 #define CROWD_SHARE_COUNT UINT64_C(64)
 /* How much longer a wave waits for the last one, and for each of its batches that is in flight. */
@@ -62,9 +58,11 @@ struct kv_combined {
     struct kv_server *server;
     struct kv_combiner *combiner;
     struct kv_slots slots;
-    bool is_bulk;    /* it runs as a transaction */
-    bool is_stamped; /* stamps.h */
-    uint32_t epoch;  /* of the layout when it was opened */
+    bool is_bulk;        /* it runs as a transaction */
+    bool is_stamped;     /* stamps.h */
+    bool yields;         /* it is one of several transactions in its wave */
+    uint64_t placements; /* of a transaction: a bit for each kv_part.placement that it uses */
+    uint32_t epoch;      /* of the layout when it was opened */
     enum replica_kind kind;
     enum replica_level level;
     struct kv_limits limits;
@@ -147,7 +145,7 @@ answer(struct kv_combined *combined, int status, struct bytes replies,
         struct share *share = &combined->shares[i];
         struct waiter *waiter = share->waiter;
         struct bytes own = {0};
-        if (status == 0 && is_discarded) /* each client divides its own commands */
+        if (status == 0 && is_discarded) /* each client repeats its own commands */
             own = bytes_ref(replies);
         else if (has_replies)
             has_replies = take_replies(combined, &replies, share->command_count, &own);
@@ -174,43 +172,20 @@ answer(struct kv_combined *combined, int status, struct bytes replies,
     combiner->spare_count++;
 }
 
-/* It waits for its locks, because giving way would cost each of its commands a commit. */
+/* It waits for its locks, because giving way would cost each of its commands a commit. But many
+ * transactions that queued for the same hot keys would take longer still. */
 static int
 submit_bulk(const struct kv_combined *combined, struct replica_call *call)
 {
     const struct kv_txn_bulk bulk = {call->command.count +
-                                     KV_BULK_FETCHED_BYTES * kv_batch_count_of(call->command)};
+                                         KV_BULK_FETCHED_BYTES * kv_batch_count_of(call->command),
+                                     .yields = combined->yields, .is_shared = true};
     /* The batch has the clients' databases, protocols and rights. */
     struct kv_conn *conn = mem_zalloc(sizeof(*conn));
     conn->server = combined->server;
     int status = kv_txn_submit_bulk(conn, call, &bulk, combined->deadline_ns);
     mem_free(conn);
     return status;
-}
-
-/* Pauses combining after a slow batch, because only some of its clients may be the cause. Ordered
- * pipelines are far slower on their own, so a transaction that has committed is excused if commits
- * are that slow, or if it is the first, which a stall of a node or a disk would explain. */
-static void
-pause_if_slow(const struct kv_combined *combined, int status, uint64_t begun_ns)
-{
-    uint64_t *until_ns = &combined->combiner->paused_until_ns;
-    uint64_t now_ns = skein_coarse_now_ns(), took_ns = now_ns - begun_ns;
-    uint64_t pause_ns = PAUSE_FACTOR * took_ns;
-    /* One client's long values have refused the others' commands too. */
-    if (is_mixed(combined) && (status == KV_TXN_TOO_LARGE || status == KV_TXN_NO_ROOM))
-        *until_ns = amount_max(*until_ns, now_ns + PAUSE_FACTOR * READ_NS_MAX);
-    if (took_ns < SLOW_NS)
-        return;
-    if (combined->is_bulk && status == 0) {
-        if (took_ns < SLOW_COMMIT_COUNT * combined->server->txn.coordinator.commit_ns ||
-            begun_ns < *until_ns) /* it has shared the delay of an earlier one */
-            return;
-        /* The first gets a pause of no length, by whose end the second knows of it. */
-        if (*until_ns == 0 || *until_ns + pause_ns < begun_ns)
-            pause_ns = 0;
-    }
-    *until_ns = amount_max(*until_ns, now_ns + pause_ns);
 }
 
 /* Each batch has a fiber, so that a partition without a leader holds up only its own clients. */
@@ -224,7 +199,6 @@ submit_main(void *arg)
                                 .level = combined->level,
                                 .command =
                                     bytes_borrow(combined->batch.data, combined->batch.count)};
-    uint64_t begun_ns = skein_coarse_now_ns();
     trace_watch_stages(&measure.stages);
     int status = combined->is_bulk
                      ? submit_bulk(combined, &call)
@@ -232,7 +206,6 @@ submit_main(void *arg)
     if (combined->is_stamped)
         status = kv_stamps_take(server, combined->slots, combined->epoch, &call);
     trace_watch_stages(NULL);
-    pause_if_slow(combined, status, begun_ns);
     answer(combined, status, call.reply, &measure.stages);
     bytes_unref(&call.reply);
 }
@@ -244,9 +217,13 @@ release(struct kv_combiner *combiner, uint64_t now_ns)
 {
     group_commit_release(&combiner->commit, now_ns, NULL);
     memset(combiner->open_of_part, 0, sizeof(combiner->open_of_part));
+    memset(combiner->open_of_placements, 0, sizeof(combiner->open_of_placements));
+    bool has_rivals = combiner->placements_count > 1;
+    combiner->placements_count = 0;
     for (struct skein_list *link; (link = list_pop_front(&combiner->open));) {
         struct kv_combined *combined = LIST_ENTRY(link, struct kv_combined, link);
         combined->wave = combiner->commit.number;
+        combined->yields = has_rivals && combined->kind == REPLICA_WRITE;
         list_push_back(&combiner->sent, link);
         if (skein_spawn(&combiner->fibers, "combined", submit_main, combined, SKEIN_STACK_SMALL) <
             0)
@@ -400,19 +377,69 @@ open_combined(struct kv_server *server, struct kv_combiner *combiner, const stru
     return combined;
 }
 
-/* @bulk_count is the number of a bulk turn's replies, and 0 for a batch of one partition. */
+/* Returns a bit for the placement of each partition that @batch uses, or 0 if it cannot tell. */
+static uint64_t
+placements_of(const struct kv_layout *layout, struct bytes batch)
+{
+    struct kv_batch_reader reader;
+    struct kv_arg *argv = NULL;
+    size_t capacity = 0;
+    uint32_t argc;
+    uint64_t placements = 0;
+    if (layout->last_placement == 0)
+        return 1;
+    bool is_known = kv_batch_open(&reader, batch) == 0;
+    while (is_known && kv_batch_next(&reader, &argv, &capacity, &argc) == 0) {
+        const struct kv_command *command = kv_data_command_find(argv[0]);
+        if (command->special == KV_SPECIAL_SHARED) /* a marker needs no partition */
+            continue;
+        const struct kv_part *part = kv_layout_find(layout, kv_route(command, argv, argc));
+        is_known = part && part->placement < 64;
+        if (is_known)
+            placements |= UINT64_C(1) << part->placement;
+    }
+    mem_free(argv);
+    return is_known ? placements : 0;
+}
+
+/* Returns the entry of the open transaction that uses exactly @placements. If there is none, it
+ * returns an empty entry, which is taken from another transaction if the table is full. */
+static struct kv_combined **
+find_transaction(struct kv_combiner *combiner, uint64_t placements)
+{
+    struct kv_combined **open = NULL;
+    for (uint32_t i = 0; i < KV_COMBINE_OPEN_COUNT; i++) {
+        open = &combiner->open_of_placements[(placements % 251 + i) % KV_COMBINE_OPEN_COUNT];
+        if (!*open)
+            break;
+        if ((*open)->placements == placements)
+            return open;
+    }
+    *open = NULL;
+    combiner->placements_count++;
+    return open;
+}
+
+/* What a bulk turn brings to a transaction. It is zeroed for the batch of one partition. */
+struct bulk_share {
+    uint32_t reply_count;
+    uint64_t placements;
+};
+
 static void
 join(struct kv_server *server, struct kv_combiner *combiner, struct waiter *waiter,
-     struct kv_call *call, uint32_t bulk_count, uint64_t deadline_ns)
+     struct kv_call *call, struct bulk_share bulk, uint64_t deadline_ns)
 {
     size_t part =
         (size_t)(kv_layout_owner(server->layout, call->slots.first) - server->layout->parts);
-    size_t at = bulk_count ? KV_COMBINE_OPEN_COUNT : part % KV_COMBINE_OPEN_COUNT;
-    struct kv_combined **open = &combiner->open_of_part[at];
-    uint32_t command_count = bulk_count ? bulk_count : kv_batch_count_of(call->call.command);
+    bool is_bulk = bulk.reply_count > 0;
+    struct kv_combined **open = is_bulk ? find_transaction(combiner, bulk.placements)
+                                        : &combiner->open_of_part[part % KV_COMBINE_OPEN_COUNT];
+    uint32_t command_count = is_bulk ? bulk.reply_count : kv_batch_count_of(call->call.command);
     if (!fits(*open, call, command_count))
-        *open = open_combined(server, combiner, call, bulk_count > 0, deadline_ns);
+        *open = open_combined(server, combiner, call, is_bulk, deadline_ns);
     struct kv_combined *combined = *open;
+    combined->placements = bulk.placements;
     kv_batch_append(&combined->batch, call->call.command);
     mem_grow(&combined->shares, &combined->share_capacity, combined->share_count,
              sizeof(*combined->shares));
@@ -437,13 +464,10 @@ give_up(struct kv_combiner *combiner, const struct waiter *waiter)
 
 /* Returns 0 if the calls are not to be combined. */
 static size_t
-measure(const struct kv_server *server, const struct kv_combiner *combiner,
-        const struct kv_call *calls, uint32_t count)
+measure(const struct kv_server *server, const struct kv_call *calls, uint32_t count)
 {
     const struct kv_limits *limits = &server->options.limits;
     size_t bytes = 0;
-    if (skein_coarse_now_ns() < combiner->paused_until_ns && !buggify("load.combining_goes_on"))
-        return 0;
     /* A replica takes a command of the size of the largest value. */
     if (calls->call.level == REPLICA_STALE || limits->value_bytes_max < COMBINED_BYTES_MAX ||
         limits->reply_bytes_max < REPLY_LIMIT_BYTES_MIN)
@@ -460,7 +484,7 @@ measure(const struct kv_server *server, const struct kv_combiner *combiner,
 
 /* The failure of a read may be another client's fault. All replies are then dropped. */
 static bool
-keep_reads(struct kv_combiner *combiner, struct kv_call *calls, uint32_t count)
+keep_reads(struct kv_call *calls, uint32_t count)
 {
     bool has_failed = false;
     for (uint32_t i = 0; i < count; i++)
@@ -468,7 +492,6 @@ keep_reads(struct kv_combiner *combiner, struct kv_call *calls, uint32_t count)
     if (!has_failed)
         return true;
     sometimes("pipeline.combined_read_repeated");
-    combiner->paused_until_ns = skein_coarse_now_ns() + PAUSE_FACTOR * READ_NS_MAX;
     for (uint32_t i = 0; i < count; i++)
         bytes_unref(&calls[i].call.reply);
     return false;
@@ -476,9 +499,9 @@ keep_reads(struct kv_combiner *combiner, struct kv_call *calls, uint32_t count)
 
 static bool
 combine(struct kv_server *server, struct kv_combiner *combiner, struct kv_call *calls,
-        uint32_t count, uint32_t bulk_count, uint64_t deadline_ns)
+        uint32_t count, struct bulk_share bulk, uint64_t deadline_ns)
 {
-    size_t bytes = measure(server, combiner, calls, count);
+    size_t bytes = measure(server, calls, count);
     if (bytes && !combiner->is_running)
         combiner->is_running = skein_spawn(&combiner->fibers, "combiner", release_main, combiner,
                                            SKEIN_STACK_SMALL) == 0;
@@ -487,7 +510,7 @@ combine(struct kv_server *server, struct kv_combiner *combiner, struct kv_call *
     struct waiter waiter = {.pending_count = count, .stages = trace_watched_stages()};
     skein_waitq_init(&waiter.answered);
     for (uint32_t i = 0; i < count; i++)
-        join(server, combiner, &waiter, &calls[i], bulk_count, deadline_ns);
+        join(server, combiner, &waiter, &calls[i], bulk, deadline_ns);
     if (group_commit_hold(&combiner->commit, &waiter.write, bytes))
         skein_wake_all(&combiner->wake);
     /* Each combined batch ends by the deadline of its first client. */
@@ -497,14 +520,23 @@ combine(struct kv_server *server, struct kv_combiner *combiner, struct kv_call *
         give_up(combiner, &waiter);
     if (group_commit_end(&combiner->commit, &waiter.write))
         skein_wake_all(&combiner->wake);
-    return calls->call.kind == REPLICA_WRITE || keep_reads(combiner, calls, count);
+    return calls->call.kind == REPLICA_WRITE || keep_reads(calls, count);
 }
 
 bool
 kv_combine_all(struct kv_server *server, struct kv_call *calls, uint32_t count,
                uint64_t deadline_ns)
 {
-    return combine(server, combiner_of(server, calls->call.kind), calls, count, 0, deadline_ns);
+    return combine(server, combiner_of(server, calls->call.kind), calls, count,
+                   (struct bulk_share){0}, deadline_ns);
+}
+
+static bool
+has_applied_nothing(const struct replica_call *call)
+{
+    if (call->status == 0)
+        return call->reply.count > 0 && call->reply.data[0] == KV_DISCARDED;
+    return call->status != -SKEIN_EUNKNOWN && call->status != -SKEIN_ECANCELED;
 }
 
 bool
@@ -517,6 +549,13 @@ kv_combine_bulk(struct kv_server *server, struct kv_combiner *combiner, struct k
     if (limits->value_bytes_max < BULK_FACTOR * COMBINED_BYTES_MAX ||
         limits->reply_bytes_max < (uint64_t)BULK_FACTOR * REPLY_LIMIT_BYTES_MIN)
         return false;
+    const struct bulk_share bulk = {reply_count, placements_of(server->layout, call->call.command)};
     call->slots = KV_SLOTS_ALL;
-    return combine(server, combiner, call, 1, reply_count, deadline_ns);
+    if (bulk.placements == 0 || !combine(server, combiner, call, 1, bulk, deadline_ns))
+        return false;
+    if (!has_applied_nothing(&call->call))
+        return true;
+    sometimes("pipeline.shared_transaction_failed");
+    bytes_unref(&call->call.reply);
+    return false;
 }

@@ -11,16 +11,23 @@
  * are joined, into one for each partition and wave (core/group_commit.h). A combined batch is one
  * that a single client could have sent, so the log and the other nodes see nothing new.
  *
- * The clients of a combined batch share its fate: if one key is locked by a transaction, all wait.
- * Combining therefore pauses after a batch that was slow. Reads have a combiner of their own. If
- * a batch of reads is slow, fails or has long replies, each client repeats its own.
+ * Pipelines of writes that keep their order are joined whole, into transactions. Batches of reads
+ * then carry stamps (stamps.h). Reads have a combiner of their own. Pipelines that mix writes and
+ * reads have a third, because the coordinator must run their commands, which costs writes more.
  *
- * Pipelines of writes that keep their order are joined whole, into one transaction for each wave.
- * Batches of reads then carry stamps (stamps.h). Pipelines that mix writes and reads have a third
- * combiner, because the coordinator must run their commands, which costs those of writes more.
+ * Invariants:
+ * 1. Pipelines share a transaction only if their partitions have the same placements
+ *    (kv/group/layout.h). A transaction in doubt keeps its locks until all its partitions answer,
+ *    so whichever nodes fail, it waits only if each client's own transaction would.
+ * 2. No client gets the refusal of a shared transaction or of shared reads, because another client
+ *    may be the cause. Each runs its own commands instead.
+ * 3. A combiner remembers no failure. The connection that has caused one stays away for a while
+ *    (kv/partition/turn_submit.c).
  */
 
 #define KV_COMBINE_OPEN_COUNT 256u
+/* Shared reads may fail if their replies are longer than this on average. */
+#define KV_COMBINE_REPLY_BYTES 1024u
 
 struct kv_call;
 struct kv_server;
@@ -30,11 +37,12 @@ struct kv_combiner {
     struct skein_scope fibers;
     struct skein_waitq wake;
     bool is_running;
-    uint64_t paused_until_ns;
     struct skein_list open, sent, spare; /* of struct kv_combined */
     uint32_t spare_count;
-    /* The last one is the open transaction. */
-    struct kv_combined *open_of_part[KV_COMBINE_OPEN_COUNT + 1];
+    struct kv_combined *open_of_part[KV_COMBINE_OPEN_COUNT];
+    /* The open transactions as a hash table, and how many sets of placements they have. */
+    struct kv_combined *open_of_placements[KV_COMBINE_OPEN_COUNT];
+    uint32_t placements_count;
 };
 
 void kv_combiner_init(struct kv_combiner *combiner);

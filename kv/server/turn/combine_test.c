@@ -211,12 +211,12 @@ slow_body(struct fake *fake)
     start(fake, clients, 1, skein_deadline_in(UINT64_C(1500000000)));
     for (uint32_t i = 0; i < CLIENTS; i++)
         expect(&clients[i], unknown);
+    /* The outage is over, and leaves no trace. */
+    fake->closed = false;
     start(fake, clients, 1, SKEIN_NEVER);
-    for (uint32_t i = 0; i < CLIENTS; i++) {
-        skein_scope_join(&clients[i].scope);
-        CHECK(&fake->check, !clients[i].was_combined);
-    }
-    CHECK(&fake->check, fake->batch_count == 0);
+    for (uint32_t i = 0; i < CLIENTS; i++)
+        expect(&clients[i], all_ok);
+    CHECK(&fake->check, fake->batch_count == GROUPS);
 }
 
 static void
@@ -248,7 +248,7 @@ cancelled(void **state)
 }
 
 static void
-slow_batch_pauses(void **state)
+outage_pauses_nothing(void **state)
 {
     (void)state;
     assert_int_equal(fake_run(slow_body, configure), 0);
@@ -259,6 +259,6 @@ main(void)
 {
     const struct CMUnitTest tests[] = {cmocka_unit_test(replies), cmocka_unit_test(limits_hold),
                                        cmocka_unit_test(cancelled),
-                                       cmocka_unit_test(slow_batch_pauses)};
+                                       cmocka_unit_test(outage_pauses_nothing)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -53,9 +53,9 @@ struct kv_turn_batches {
      * of each partition's batch, or 0. */
     uint8_t batch_of_part[KV_PHASE_COUNT][SKEIN_PARTITION_COUNT_MAX + KV_GROUPS_MAX];
     struct kv_turn_order order;
-    /* Until this time, bulk turns are used only for long pipelines, because a short bulk turn has
-     * met a conflict. */
-    uint64_t contended_until_ns;
+    /* Until this time, parallel batches of writes are not combined, because a key has stayed locked
+     * for a whole timeout, and a batch that has it makes all its clients wait. */
+    uint64_t stuck_until_ns;
 };
 
 struct kv_turn_entry {
@@ -93,6 +93,7 @@ struct kv_turn {
 /* What a connection remembers of its earlier turns. */
 struct kv_turn_history {
     uint8_t noop_count; /* turns in a row that have changed nothing (kv/machine/noop.h) */
+    uint8_t slow_count; /* slow turns in a row among those that could have been combined */
     /* Whether the current window of input, and the previous one, had a bulk turn of some length. */
     bool had_bulk, follows_bulk;
     uint32_t cut_count;  /* turns that were ended early to keep the order among partitions */
@@ -100,6 +101,12 @@ struct kv_turn_history {
     /* No bulk turn starts before this time. It is set after a bulk turn had to be repeated, or
      * after a command on a long string. */
     uint64_t bulk_paused_until_ns;
+    /* Until this time, bulk turns are used only for long pipelines, because a short bulk turn has
+     * met a conflict. */
+    uint64_t contended_until_ns;
+    /* Until this time, no turn is combined with those of other clients, which it could make fail.
+     */
+    uint64_t alone_until_ns;
     /* The entry limit of the next turn, if the last turn has read long values. Otherwise 0. */
     uint16_t entries_max;
     /* Until this time, pipelines of reads run as transactions, because their keys keep changing. */

@@ -112,8 +112,13 @@ explain_deadline(struct kv_txn_request *request, int rc)
 }
 
 int
-kv_txn_explain_request(struct kv_txn_request *request, int rc)
+kv_txn_explain_request(struct kv_txn_request *request, int rc, uint64_t begun_ns)
 {
+    uint64_t now_ns = skein_now_ns();
+    /* A full queue refuses at once. A wait for a lock or for an answer can end with the same code
+     * before the request's deadline, because a call may have an earlier deadline. */
+    bool has_waited = now_ns - begun_ns >= request->conn->server->options.command_timeout_ns / 8 &&
+                      !(request->bulk && (request->bulk->yields || request->bulk->is_shared));
     switch (rc) {
     case -SKEIN_ETIMEDOUT:
         return KV_TXN_TOO_SLOW;
@@ -126,8 +131,9 @@ kv_txn_explain_request(struct kv_txn_request *request, int rc)
     case KV_TXN_LATE:
         return explain_deadline(request, rc);
     case -SKEIN_EBUSY:
+        return now_ns < request->deadline_ns && !has_waited ? rc : explain_deadline(request, rc);
     case -SKEIN_ENOLEADER:
-        return skein_now_ns() < request->deadline_ns ? rc : explain_deadline(request, rc);
+        return now_ns < request->deadline_ns ? rc : explain_deadline(request, rc);
     default:
         return rc;
     }
@@ -148,7 +154,11 @@ kv_txn_explain(struct kv_conn *conn, struct replica_call *call, uint64_t begun_n
     if (!spare_allows(2 * call->command.count))
         return;
     (void)kv_txn_list_keys(call->command, &keys);
-    if (ask_about_keys(conn, call, txn_view(&keys)) == FOUND_LOCK)
+    enum finding finding = ask_about_keys(conn, call, txn_view(&keys));
+    if (finding == FOUND_LOCK)
         call->status = KV_TXN_LOCKED;
+    else if (finding == FOUND_NOTHING && call->status == -SKEIN_EBUSY &&
+             call->kind == REPLICA_WRITE)
+        call->status = KV_TXN_LATE; /* it has waited, perhaps for locks that are gone by now */
     wire_writer_deinit(&keys);
 }

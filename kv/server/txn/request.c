@@ -425,6 +425,9 @@ attempt_alone(struct txn *txn, void *arg)
     if (rc != -SKEIN_EAGAIN)
         return rc;
     kv_attempt_note_conflict(attempt);
+    const struct kv_txn_bulk *bulk = attempt->request->bulk;
+    if (bulk && bulk->is_shared && (txn->has_stuck_rival || txn_has_silent_part(txn)))
+        return -SKEIN_EBUSY;
     if (!kv_attempt_should_join(attempt) && !yields(attempt->request))
         return rc;
     txn->coordinator->stats.conflicts++;
@@ -551,7 +554,8 @@ submit(struct kv_conn *conn, struct replica_call *call, bool may_group,
     request.is_pop = conn->is_popping;
     stats->started++;
     sometimes("txn.begun");
-    int rc = kv_txn_explain_request(&request, run_request(&request));
+    uint64_t begun_ns = skein_coarse_now_ns();
+    int rc = kv_txn_explain_request(&request, run_request(&request), begun_ns);
     sometimes_if(request.measured.conflict_count > 0 || request.has_shared, "txn.contended");
     if (request.has_succeeded)
         stats->committed++;

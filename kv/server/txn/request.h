@@ -151,6 +151,7 @@ void kv_txn_note_common_key(const struct kv_txn_request *request,
                             const struct kv_txn_request *other);
 /* kv_txn_explain_request - translate the coordinator's code @rc into one of kv_txn_submit. Suspends
  * briefly (explain.c). */
-int kv_txn_explain_request(struct kv_txn_request *request, int rc) SKEIN_MUST_CHECK;
+int kv_txn_explain_request(struct kv_txn_request *request, int rc,
+                           uint64_t begun_ns) SKEIN_MUST_CHECK;
 
 #endif
