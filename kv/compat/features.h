@@ -51,6 +51,12 @@ bool kv_server_await(const struct kv_server *server, enum kv_feature feature, ui
 /* kv_conn_refuse_without - wait like kv_server_await. If @feature is still absent, reply NOTYET
  * and return true. */
 bool kv_conn_refuse_without(struct kv_conn *conn, enum kv_feature feature);
+/* kv_server_awaits_rules - whether a batch of writes that was built now would name older rules than
+ * this release's, only because the cluster has just been restored or imported. */
+bool kv_server_awaits_rules(struct kv_server *server);
+/* kv_conn_refuse_old_rules - wait while that holds. If it outlasts the command's timeout, reply
+ * with an error and return true. */
+bool kv_conn_refuse_old_rules(struct kv_conn *conn);
 /* kv_replica_has - whether one Raft group has @feature, as of its last applied entry. */
 bool kv_replica_has(const struct replica *replica, enum kv_feature feature);
 

@@ -133,6 +133,11 @@ struct replica_edition replica_edition(const struct replica *replica);
 /* replica_edition_comes - no node has said that it reads less than @machine: it is in force soon,
  * if the others are there. */
 bool replica_edition_comes(const struct replica *replica, uint32_t machine);
+/* replica_is_restored - whether this is a Raft group of a root that began with a backup. */
+bool replica_is_restored(const struct replica *replica);
+/* replica_awaits_edition - whether clients' writes must wait, because the edition in force is still
+ * that of the backup from which the cluster was restored, or this node cannot know that yet. */
+bool replica_awaits_edition(const struct replica *replica);
 /* replica_log_time_ms - of the last applied entry. */
 uint64_t replica_log_time_ms(const struct replica *replica);
 /* replica_stamp - the log time that an entry gets which is proposed now (log_clock.h). */

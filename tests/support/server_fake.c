@@ -256,6 +256,18 @@ replica_edition_comes(const struct replica *replica, uint32_t machine)
     return false;
 }
 
+bool
+replica_awaits_edition(const struct replica *replica)
+{
+    return false;
+}
+
+bool
+replica_is_restored(const struct replica *replica)
+{
+    return false;
+}
+
 struct replica_edition
 replica_edition(const struct replica *replica)
 {

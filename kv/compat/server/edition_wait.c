@@ -2,6 +2,7 @@
 /* Handles commands that need a later edition than the edition in force. */
 #include "kv/compat/features.h"
 #include "kv/server/conn.h"
+#include "replica/inspect.h"
 #include "replica/replica.h"
 #include "skein/timer.h"
 
@@ -32,6 +33,52 @@ bool
 kv_conn_too_new(struct kv_conn *conn, const struct kv_arg *argv, uint32_t argc)
 {
     return refuse_below(conn, kv_edition_of(argv, argc));
+}
+
+/* The partitions raise their editions just after the root. One of them may be down, so that wait is
+ * limited, as in any upgrade. */
+static bool
+awaits_rules(struct kv_server *server)
+{
+    const struct replica *root = server->options.replica;
+    if (!root || server->worker.main)
+        return false;
+    if (replica_awaits_edition(root))
+        return true;
+    if (!replica_is_restored(root) || kv_server_edition(server) >= replica_edition(root).machine)
+        return false;
+    if (server->edition.partitions_raised_ns == 0)
+        server->edition.partitions_raised_ns = skein_deadline_in(KV_EDITION_RAISED_NS);
+    return skein_now_ns() < server->edition.partitions_raised_ns;
+}
+
+bool
+kv_server_awaits_rules(struct kv_server *server)
+{
+    server->edition.is_newest = kv_server_edition(server) >= KV_EDITION;
+    return !server->edition.is_newest && awaits_rules(server);
+}
+
+bool
+kv_conn_refuse_old_rules(struct kv_conn *conn)
+{
+    struct kv_server *server = conn->server;
+    /* The commands that have arrived together share one timeout. */
+    uint64_t deadline_ns = conn->active_ns + server->options.command_timeout_ns;
+    int rc = 0;
+    while (rc == 0 && kv_server_awaits_rules(server)) {
+        if (server->stopping)
+            rc = -SKEIN_ECLOSED;
+        else if (skein_now_ns() >= deadline_ns || skein_sleep(skein_deadline_in(LOOK_NS)) < 0)
+            rc = -SKEIN_ENOLEADER;
+    }
+    if (rc == -SKEIN_ENOLEADER && replica_leader(server->options.replica) != 0)
+        kv_reply_error(conn_buffer_out(conn),
+                       "LOADING the restored data is not yet under this release's rules; the "
+                       "command was not applied, try again");
+    else if (rc < 0)
+        kv_conn_fail(conn, rc, false);
+    return rc < 0;
 }
 
 bool

@@ -20,8 +20,6 @@
 #include "skein/shard.h"
 #include "skein/timer.h"
 
-/* A cluster that has just formed or been upgraded raises its edition within this time. */
-#define RAISED_NS UINT64_C(2500000000)
 #define PAUSE_NS_MIN UINT64_C(10000000)
 #define PAUSE_NS_MAX UINT64_C(1000000000)
 
@@ -71,7 +69,7 @@ begin_wait(struct kv_server *server)
     const struct replica *root = server->options.replica;
     bool is_raised = root && replica_edition(root).machine >= KV_EDITION_TXN_TIME;
     if (server->edition.awaited_until_ns == 0 || is_raised != server->edition.is_root_raised)
-        server->edition.awaited_until_ns = skein_deadline_in(RAISED_NS);
+        server->edition.awaited_until_ns = skein_deadline_in(KV_EDITION_RAISED_NS);
     server->edition.is_root_raised = is_raised;
 }
 

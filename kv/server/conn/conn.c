@@ -14,6 +14,7 @@
 #include "skein/file.h"
 #include "skein/socket.h"
 #include "kv/command/command.h"
+#include "kv/compat/features.h"
 #include "kv/command/edition.h"
 #include "kv/machine/txn_commands.h"
 #include "kv/server/blocking/pop.h"
@@ -405,11 +406,29 @@ check_following(struct kv_conn *conn, struct kv_turn *turn, const struct kv_comm
     return 1;
 }
 
+/* Returns 1 if it has refused the command, because it might write under a backup's old rules. */
+static int
+check_rules(struct kv_conn *conn, struct kv_turn *turn, const struct kv_command *command)
+{
+    if (command->kind != KV_WRITE || !kv_server_awaits_rules(conn->server))
+        return 0;
+    int rc = kv_turn_end(conn, turn);
+    size_t reply_start = conn_buffer_pending(conn);
+    if (rc < 0 || !kv_conn_refuse_old_rules(conn))
+        return rc;
+    if (conn->multi.open)
+        kv_conn_multi_spoil(conn);
+    conn_buffer_count_reply(conn, command, reply_start, true);
+    return 1;
+}
+
 /* Redirects or refuses a data command if necessary, and then returns 1. */
 static int
 turn_away(struct kv_conn *conn, struct kv_turn *turn, const struct kv_command *command)
 {
     int rc;
+    if (!conn->server->edition.is_newest && (rc = check_rules(conn, turn, command)) != 0)
+        return rc;
     if (kv_conn_wants_redirects(conn) && kv_conn_is_misplaced(conn, command)) {
         if ((rc = kv_turn_end(conn, turn)) < 0 || kv_conn_redirect(conn, command))
             return rc < 0 ? rc : 1;

@@ -10,6 +10,7 @@
 #include "base/sometimes.h"
 #include "cluster/partition/node.h"
 #include "kv/command/command.h"
+#include "kv/compat/features.h"
 #include "kv/server/conn.h"
 #include "kv/server/conn/migrate.h"
 #include "kv/server/conn/watch.h"
@@ -115,7 +116,7 @@ is_busy_with_data(const struct kv_conn *conn)
            !conn->user.token_id && !conn->redirect.asking && !server->pubsub.monitors &&
            !server->pause.until_ns && !server->options.is_following &&
            allowance_for(server) >= ALLOWANCE_BYTES_MIN && !kv_server_awaits_txn(server) &&
-           is_saturated(conn->server);
+           !kv_server_awaits_rules(conn->server) && is_saturated(conn->server);
 }
 
 bool

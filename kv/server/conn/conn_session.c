@@ -132,7 +132,7 @@ find_write(struct kv_conn *conn, const struct kv_arg *argv, uint32_t argc)
         kv_reply_error(out, "ERR SKEIN ONCE cannot run EVALSHA; send the script with EVAL");
     else if (command->kind != KV_WRITE)
         kv_reply_errorf(out, "ERR '%s' writes nothing: it needs no session", command->name);
-    else if (!kv_conn_too_new(conn, argv, argc))
+    else if (!kv_conn_refuse_old_rules(conn) && !kv_conn_too_new(conn, argv, argc))
         return command;
     return NULL;
 }

@@ -3,7 +3,7 @@
  * A restored cluster begins with one voter. If that node was given further peers, or expects to
  * discover some, its clients expect a write to survive the loss of a disk. It therefore takes none
  * until a majority of those peers has joined. Control commands go on, and so the operator can add,
- * replace or remove the peers.
+ * replace or remove the peers. Writes also wait until the edition has risen from the backup's.
  */
 #include "replica/propose/propose.h"
 
@@ -12,8 +12,8 @@
 #include "base/amount.h"
 #include "replica/control.h"
 #include "replica/log_timer.h"
-#include "replica/membership/cluster_id.h"
 #include "replica/membership/indexes.h"
+#include "replica/replica.h"
 #include "replica/request/request.h"
 #include "replica/state/log.h"
 #include "replica/state/replica.h"
@@ -63,12 +63,6 @@ count_peers(const struct replica *replica)
             census.is_anyone_joining = true;
     }
     return census;
-}
-
-static bool
-is_restored(const struct host *host)
-{
-    return !host->options.is_partition && cluster_id_is_restored(host->identity.map.cluster);
 }
 
 /* Reads wait until the timer's command has expired the keys that are due. It is recognized by its
@@ -124,13 +118,29 @@ log_refusal(struct replica *replica, struct census census, uint64_t now_ns)
                 replica->host->options.expect_count ? "set voters 1" : "remove NODE...");
 }
 
+/* Holds the clients' writes while the rules of the backup's edition would apply to them. */
+static bool
+hold_for_edition(struct replica *replica, struct skein_list *held)
+{
+    if (!replica_is_leader(replica) || !replica_awaits_edition(replica))
+        return false;
+    list_for_each_safe (link, &replica->queue) {
+        if (!is_clients_write(replica, LIST_ENTRY(link, struct request, link)))
+            continue;
+        list_remove(link);
+        list_push_front(held, link);
+    }
+    return true;
+}
+
 void
 lone_disk_hold_writes(struct replica *replica, struct skein_list *held, uint64_t now_ns)
 {
     /* A node that has yet to be admitted does not know who has joined. */
-    if (replica->has_enough_peers || replica->phase != REPLICA_RUNNING)
+    if (replica->phase != REPLICA_RUNNING || hold_for_edition(replica, held) ||
+        replica->has_enough_peers)
         return;
-    struct census census = is_restored(replica->host) ? count_peers(replica) : (struct census){0};
+    struct census census = replica_is_restored(replica) ? count_peers(replica) : (struct census){0};
     if (census.named_count == 0 || 2 * census.joined_count > census.named_count) {
         replica->has_enough_peers = true;
         return;

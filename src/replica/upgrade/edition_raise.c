@@ -376,6 +376,50 @@ awaits_first_rules(const struct replica *replica)
     return true;
 }
 
+/* A cluster counts as restored for good, so this must not hold for long in its later upgrades. It
+ * is therefore false whenever something other than a report that is about to come delays the rise.
+ */
+static bool
+is_rise_after_restore_due(const struct replica *replica)
+{
+    const struct host *host = replica->host;
+    const struct replica_upgrade_ops *upgrade = host->options.machine_ops->upgrade;
+    if (replica->applied_index == 0) /* a new member has yet to learn the edition */
+        return true;
+    struct replica_edition next = wanted(replica);
+    if (upgrade)
+        next.machine = smaller(next.machine, upgrade->edition_allowed(replica->machine));
+    if (edition_covers(replica->edition, next) || migration_is_pending(replica) ||
+        awaits_end_of_split(replica) || pruning_holds_keyless(replica) ||
+        (upgrade && txn_held_locks(replica)))
+        return false;
+    const struct roster *roster = members_roster(replica);
+    for (uint32_t i = 0; i < roster->count; i++) {
+        if (roster_at(roster, i)->node == host->options.node)
+            continue;
+        struct replica_edition read = read_by(replica, roster_at(roster, i));
+        if (read.log ? !edition_covers(read, next) : skein_now_ns() - host->started_ns >= AWAIT_NS)
+            return false;
+    }
+    return true;
+}
+
+bool
+replica_is_restored(const struct replica *replica)
+{
+    const struct host *host = replica->host;
+    return !host->options.is_partition && cluster_id_is_restored(host->identity.map.cluster);
+}
+
+bool
+replica_awaits_edition(const struct replica *replica)
+{
+    if (witness_is_self(replica) || replica->phase == REPLICA_FAILED)
+        return false;
+    return replica->phase == REPLICA_FORMING ||
+           (replica_is_restored(replica) && is_rise_after_restore_due(replica));
+}
+
 bool
 edition_holds_sessions(struct replica *replica, uint64_t now_ns)
 {
