@@ -73,6 +73,10 @@ void
 admin_list_slow_commands(struct admin_call *call)
 {
     struct node_list nodes;
+    if (!call->admin->insight.store) {
+        admin_fail(call, 409, "unsupported", "this service keeps no list of slow commands");
+        return;
+    }
     json_t *all = json_array();
     admin_nodes(call->admin, &nodes);
     for (uint32_t m = 0; m < nodes.count; m++) {
@@ -143,6 +147,10 @@ admin_list_contended_keys(struct admin_call *call)
     const struct admin_store *store = call->admin->insight.store;
     const struct admin_caller *caller = &call->caller;
     struct node_list nodes;
+    if (!store) {
+        admin_fail(call, 409, "unsupported", "this service keeps no list of contended keys");
+        return;
+    }
     json_t *all = json_array();
     struct admin_browse browse = {
         .args = all, .client = call->client, .deadline_ns = call->deadline_ns};
@@ -158,13 +166,12 @@ admin_list_contended_keys(struct admin_call *call)
         browse.user = admin_caller_user(call, holder);
     }
     admin_nodes(call->admin, &nodes);
-    for (uint32_t i = 0; store && may_browse && i < nodes.count; i++) {
+    for (uint32_t i = 0; may_browse && i < nodes.count; i++) {
         const json_t *report = admin_report_of(call->admin, node_list_at(&nodes, i), true);
         json_array_extend(all, json_object_get(report, "contended_keys"));
     }
-    int rc = store && json_array_size(all) > 0
-                 ? store->browse_contended(call->admin->options.arg, &browse)
-                 : 0;
+    int rc =
+        json_array_size(all) > 0 ? store->browse_contended(call->admin->options.arg, &browse) : 0;
     json_decref(all);
     if (rc < 0 && rc != -EACCES)
         admin_fail_with(call, rc, browse.why);

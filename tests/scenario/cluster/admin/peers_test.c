@@ -3,6 +3,7 @@
  * and which the scenario plays. It judges that node's reports at their exact thresholds. */
 #include <inttypes.h>
 
+#include "cluster/admin/insight.h"
 #include "replica/api/api.h"
 #include "tests/scenario/fixture/admin.h"
 
@@ -168,9 +169,18 @@ HOST_SCENARIO(thresholds)
     stop();
 }
 
+static void
+describe_nothing(void *arg, json_t *report)
+{
+}
+
 HOST_SCENARIO(reports)
 {
+    static const struct admin_store store = {describe_nothing};
     start();
+    SAYS(admin, "list-slow-commands", "unsupported");
+    SAYS(admin, "list-contended-keys", "unsupported");
+    admin_use_store(admin, &store);
     /* Commands of one millisecond keep their order. */
     tell(admins_json("{'report':{'slow_commands':[{'time_ms':5,'n':1},{'time_ms':5,'n':2}]}}"));
     sleep_ns(MS_NS);
