@@ -59,6 +59,9 @@ with Cluster(WEB, 1, started=False) as box:
         return connection.getresponse().status
 
     until(lambda: status_of(port, "/readyz") == status_of(admin, "/readyz") == 200, "readiness")
+    plain = subprocess.run([SKEIN, "api", "take-snapshot", "--connect", f"http://127.0.0.1:{admin}"],
+                           capture_output=True, text=True)
+    assert plain.returncode and "use https://" in plain.stderr and "may not" not in plain.stderr, plain
     node.terminate()
     until(lambda: status_of(port, "/readyz") == status_of(admin, "/readyz") == 503, "the stop delay")
     until(lambda: status_of(port, "/", "fig=ripe") == 200, "a write during the delay")

@@ -26,6 +26,17 @@ http_front_of(const struct skein_http_server *server)
     return server->fronts[server->local ? 0 : skein_shard_index()];
 }
 
+/* Without an answer, a client that has used http:// could not know that nothing was done. */
+static void
+refuse_plaintext(struct http_conn *conn)
+{
+    static const char response[] =
+        "HTTP/1.1 400 Bad Request\r\nContent-Type: application/json\r\nConnection: close\r\n\r\n"
+        "{\"error\":\"tls_required\",\"message\":\"this port requires TLS; use https://\"}\n";
+    (void)!skein_stream_write(conn->stream, response, sizeof response - 1,
+                              skein_deadline_in(conn->front->options->head_ns));
+}
+
 /* Out of line, so that its error text is not on the stack of every connection. */
 static __attribute__((noinline)) int
 shake_hands(struct http_conn *conn)
@@ -36,6 +47,8 @@ shake_hands(struct http_conn *conn)
     if (rc < 0) {
         conn->front->stats.handshake_failed_count++;
         skein_log(SKEIN_LOG_INFO, "http", "TLS handshake failed", "error=\"%s\"", error.text);
+        if (error.failure == SKEIN_TLS_NOT_TLS)
+            refuse_plaintext(conn);
     }
     return rc;
 }
