@@ -140,6 +140,7 @@ def totals():
         assert try_load().returncode == 0
         cluster.manage("cluster", "rebalance", "--partitions", 2)
         until(lambda: try_load().returncode != 0, "both partitions have their total")
+        assert cluster.manage("snapshot", "verify", cluster.backup).stdout.startswith("partitions 2, log time ")
         refusal = cluster.manage("backup", "load", cluster.backup, "--replace", status=1).stderr
         assert 'have the entry "total"' in refusal and "merge_value" in refusal, refusal
 

@@ -276,12 +276,24 @@ print_info(const struct snapshot_options *options, const struct checkpoint_info 
     offline_origin(info, origin);
     cluster_id_format(origin, cluster);
     (void)!skein_file_stat(options->path, &stat);
-    printf(options->json ? "{\"index\":%" PRIu64 ",\"term\":%" PRIu64 ",\"time_ms\":%" PRIu64
-                           ",\"bytes\":%" PRIu64 ",\"cluster\":\"%s\",\"groups\":%" PRIu32 "}\n"
-                         : "index %" PRIu64 ", term %" PRIu64 ", log time %" PRIu64 " ms, %" PRIu64
-                           " bytes, cluster %s, groups %" PRIu32 "\n",
-           info->snapshot.index, info->snapshot.term, info->time_ms, stat.size_bytes, cluster,
-           group_count);
+    uint32_t partition_count = snapshot_origin(options->path).partition_count;
+    if (options->json) {
+        printf("{\"index\":%" PRIu64 ",\"term\":%" PRIu64 ",\"time_ms\":%" PRIu64
+               ",\"bytes\":%" PRIu64 ",\"cluster\":\"%s\",\"groups\":%" PRIu32,
+               info->snapshot.index, info->snapshot.term, info->time_ms, stat.size_bytes, cluster,
+               group_count);
+        if (partition_count > 0)
+            printf(",\"partitions\":%" PRIu32, partition_count);
+        printf("}\n");
+    } else if (partition_count > 0) { /* the index and the term are those of no partition's log */
+        printf("partitions %" PRIu32 ", log time %" PRIu64 " ms, %" PRIu64 " bytes, cluster %s\n",
+               partition_count, info->time_ms, stat.size_bytes, cluster);
+    } else {
+        printf("index %" PRIu64 ", term %" PRIu64 ", log time %" PRIu64 " ms, %" PRIu64
+               " bytes, cluster %s, groups %" PRIu32 "\n",
+               info->snapshot.index, info->snapshot.term, info->time_ms, stat.size_bytes, cluster,
+               group_count);
+    }
 }
 
 static const char remedy_of_backup[] =

@@ -41,7 +41,7 @@ look(void *arg, const struct checkpoint_info *info, struct checkpoint_reader *re
     char name[NODE_NAME_BYTES_MAX + 1];
     if (rc < 0 && rc != -SKEIN_EEOF) {
         origin->kind = SNAPSHOT_UNREADABLE;
-    } else if (node_snapshot_get_head(&source.base, name, &(uint32_t){0}) == 0) {
+    } else if (node_snapshot_get_head(&source.base, name, &origin->partition_count) == 0) {
         origin->kind = SNAPSHOT_SERVICE;
         snprintf(origin->machine, sizeof origin->machine, NODE_MACHINE_PREFIX "%s", name);
     } else {

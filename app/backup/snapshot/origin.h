@@ -18,6 +18,7 @@ enum snapshot_kind {
 struct snapshot_origin {
     enum snapshot_kind kind;
     char machine[sizeof NODE_MACHINE_PREFIX + NODE_NAME_BYTES_MAX]; /* of a service */
+    uint32_t partition_count; /* that a service's backup has joined; 0 if it has a single state */
 };
 
 /* snapshot_origin - look at the start of the state in the checkpoint @path. Suspends. */
