@@ -88,7 +88,8 @@ struct owned_bytes : immovable {
 // What a machine's tables share during one call.
 class machine_base : immovable {
 public:
-    // Log time, in milliseconds since 1970. It is 0 in next_timer_ms.
+    // Log time, in milliseconds since 1970. In a query it is that of the last write, which can be
+    // of any age. It is 0 in next_timer_ms.
     uint64_t now_ms() const { return command_.time_ms; }
     // As skein_command_edition. A version that changes a rule keeps the old one for lower editions.
     uint16_t edition_in_force() const { return skein_command_edition(); }

@@ -83,7 +83,10 @@ struct skein_node_options {
     /* "JOBS_" gives --data the variable JOBS_DATA; NULL ignores the environment */
     const char *env_prefix;
 
-    /* For transactions on skein_node_partitions, as in skein/partition.h. */
+    /* As in skein/partition.h. key_of finds the key of a command or a query, whereas the
+     * routing_key of skein/machine.h finds that of a table's row. transaction_edition is the
+     * machine's first `edition` that has transactions, as feed_edition is the first that has a
+     * feed. */
     size_t (*key_of)(const void *command, size_t count, const void **out_key);
     uint16_t transaction_edition;
 
@@ -191,10 +194,11 @@ int skein_node_request(struct skein_node *node, const struct skein_partition_req
                        struct skein_bytes *out_reply, uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
 /*
- * skein_node_wait_understood - for a machine with a `schema`, suspend until @edition is in force,
- * and until no node runs a version that would misread @request. It returns at once unless the
- * cluster is starting or being upgraded. It waits until @deadline_ns, and for at most
- * --command-timeout-ms. **Runs on** any shard, in a fiber.
+ * skein_node_wait_understood - suspend until @edition is in force, so that a command of that
+ * edition may be written. For a machine with a `schema`, also wait until no node runs a version
+ * that would misread @request. It returns at once unless the cluster is starting or being upgraded.
+ * It waits until @deadline_ns, and for at most --command-timeout-ms. **Runs on** any shard, in a
+ * fiber.
  * **Returns** 0; -SKEIN_EFORMAT if the upgrade has not ended by then; -SKEIN_ENOLEADER; an error of
  * skein_call.
  */

@@ -41,7 +41,7 @@ extern "C" {
 
 struct skein_command {
     uint64_t index;   /* the log entry's index; several commands may share one */
-    uint64_t time_ms; /* log time: milliseconds since 1970, never decreasing */
+    uint64_t time_ms; /* log time: milliseconds since 1970, never decreasing; see `query` */
     const void *data; /* borrowed for the call */
     size_t count;
     uint64_t reserved[2];
@@ -90,7 +90,8 @@ struct skein_machine_ops {
      * which is NULL where no caller can need it. Every node builds the reply to a write that was
      * forwarded, or that belongs to a session or a transaction. */
     void (*apply)(void *machine, const struct skein_command *command, struct skein_reply *reply);
-    /* query - answer a read without changing the state. */
+    /* query - answer a read without changing the state. Its `index` and `time_ms` are those of the
+     * last applied entry, so on an idle cluster that time can be of any age. */
     void (*query)(void *machine, const struct skein_command *command, struct skein_reply *reply);
     /* snapshot_save - write the state. No command is applied until it returns or calls
      * skein_sink_captured, but queries may run while it is suspended. */

@@ -150,7 +150,8 @@ impl Context {
     }
 
     /// Log time: the leader's clock when it took the command, in whole milliseconds. It is the same
-    /// on every replica and never goes back.
+    /// on every replica and never goes back. In a query it is that of the last write, which can be
+    /// of any age.
     pub fn now(&self) -> SystemTime {
         self.now
     }
