@@ -169,7 +169,7 @@ struct skein_bytes skein_command_keep(const void *data, size_t count);
 /*
  * skein_command_undo - in `apply` of a machine that is a table, have all the command's changes and
  * records undone when it returns. Its caller still gets the reply. A transaction with such a
- * command fails with -SKEIN_EREFUSED.
+ * command in its trial (see skein_transaction_write) fails with -SKEIN_EREFUSED.
  * **Returns** 0; -SKEIN_EINVALID anywhere else; -SKEIN_EFORMAT if the machine has no `schema`, and
  * a node may still run release 0.9.0.
  */

@@ -215,8 +215,10 @@ typedef int skein_transaction_fn(struct skein_transaction *transaction, void *ar
  * **Returns** the result of @body; -SKEIN_EUNKNOWN: all its writes are applied, or none;
  * -SKEIN_EBUSY: other transactions held its keys until the deadline; -SKEIN_ETIMEDOUT: it was still
  * reading then; -SKEIN_EFORMAT: transaction_edition is not in force yet; -EOPNOTSUPP: that option
- * is not set; an error of the two functions below or of skein_node_request. Only -SKEIN_EUNKNOWN
- * leaves open whether anything was applied.
+ * is not set; -SKEIN_EREFUSED: a command has undone itself; -SKEIN_ECORRUPT: a node still runs
+ * release 0.10.0, and the writes are applied only in part; an error of the two functions below or
+ * of skein_node_request. Apart from -SKEIN_EUNKNOWN and -SKEIN_ECORRUPT, an error means that
+ * nothing was applied.
  */
 int skein_partitions_transact(struct skein_partitions *node, skein_transaction_fn *body, void *arg,
                               uint64_t deadline_ns) SKEIN_MUST_CHECK;
@@ -242,7 +244,11 @@ ssize_t skein_transaction_read(struct skein_transaction *transaction, const void
 
 /*
  * skein_transaction_write - add a command that the commit applies, in the order of these calls
- * within each partition. Its reply is dropped, so read and check its preconditions first.
+ * within each partition. Its reply is dropped. If the state is a table, the commands first have a
+ * trial, and the transaction fails if one is rejected or calls skein_command_undo. After the trial
+ * the transaction commits whole: if a command is undone in the commit, its partition makes the
+ * changes of the trial instead. Any other state has no trial, so read and check preconditions
+ * first.
  * **Returns** 0, or an error as skein_transaction_read. It does not suspend.
  */
 int skein_transaction_write(struct skein_transaction *transaction, const void *command,

@@ -16,8 +16,6 @@
 /* The judge never frees a slot. To bound its memory, it stops checking once this many are used. */
 #define USED_COUNT_MAX (1u << 21)
 #define LISTENERS_MAX 32u
-#define QUERY_COUNT 16u
-#define QUERY_BYTES_MAX 1024u
 #define IDLE_NS (200 * MS_NS)
 
 /* What is known of a request, a reply, a command or a transaction. */
@@ -46,9 +44,11 @@ struct judge_slot {
             uint32_t loss_count; /* the judge's loss_count when the transaction was prepared */
         } outcome;
         struct {
-            uint64_t reply;         /* 0 if no replica has built one */
-            uint32_t changes, node; /* of the first replica, which is never node 0 */
-        } effect;
+            uint64_t reply;
+            uint32_t node; /* of the first replica, which is never node 0 */
+            uint16_t version;
+        } state;
+        struct judge_effect *effect;
     };
 };
 
@@ -63,9 +63,9 @@ enum judge_table {
     EXECUTED,
     COMMITTED,
     OUTCOME,
-    EFFECT,   /* key: a command, its place in a log, and the program's version */
-    STATE,    /* key: a place in a log, the version, and a query unless it is for a digest */
-    PROBED,   /* key: as for STATE, and a node; present if that node has been asked */
+    EFFECT,   /* key: a command, its place in a log, and perhaps the program's version */
+    STATE,    /* key: a place in a log, and a query or, for a digest, the version */
+    PROBED,   /* key: as for STATE, a node and its version; present if that has been asked */
     KEYED,    /* key: a tag; present if a service's command has had it */
     NUMBERED, /* key: a write's number; says if it was executed (is_committed) or void */
     PLACED,   /* key: a write's number and Raft group; says where in the log it was executed */
@@ -78,13 +78,6 @@ enum judge_table {
 struct milestone {
     uint64_t at_ns, index, time_ms;
     uint64_t index_term, term; /* the entry's term, and that of the replica that applied it */
-};
-
-struct judge_query {
-    uint64_t hash; /* 0 if there is no query */
-    uint32_t bytes;
-    uint16_t version; /* of the program that has answered it */
-    uint8_t data[QUERY_BYTES_MAX];
 };
 
 struct judge_group {
@@ -110,7 +103,7 @@ static __thread struct sim_judge *current;
 static __attribute__((format(printf, 3, 4))) void
 complain(struct sim_judge *judge, const struct audit_event *event, const char *format, ...)
 {
-    char text[256], why[320];
+    char text[JUDGE_WHY_BYTES], why[384];
     va_list args;
     va_start(args, format);
     vsnprintf(text, sizeof(text), format, args);
@@ -696,51 +689,31 @@ check_owner(struct sim_judge *judge, const struct audit_event *event)
                  "must reach a key only through entries with the same routing_key");
 }
 
+static const struct judge_effect *
+compare_effect(struct sim_judge *judge, const struct audit_event *event, uint64_t key)
+{
+    char why[JUDGE_WHY_BYTES];
+    struct judge_slot *slot = get(judge, EFFECT, key);
+    if (!judge_effect_agrees(&judge->effects, &slot->effect, event, why))
+        complain(judge, event, "%s", why);
+    return slot->effect;
+}
+
+/* The place in the log determines the edition in force, under which all versions must agree. */
 static void
 compare_effects(struct sim_judge *judge, const struct audit_event *event)
 {
-    const uint64_t parts[] = {event->replica.group, event->replica.index,   event->replica.time_ms,
-                              event->ordinal,       event->request.command, event->effect.version};
-    uint64_t key = event->replica.cluster, reply = event->request.reply;
+    const uint64_t parts[] = {event->replica.group, event->replica.index, event->replica.time_ms,
+                              event->ordinal, event->request.command};
+    uint64_t key = event->replica.cluster;
     for (size_t i = 0; i < sizeof(parts) / sizeof(parts[0]); i++)
         key = fold(key, parts[i]);
-    struct judge_slot *first = get(judge, EFFECT, key);
-    const char *what = NULL;
-    if (first->effect.node == 0) {
-        first->effect.node = event->replica.node;
-        first->effect.changes = event->effect.changes;
-    }
-    if (first->effect.changes != event->effect.changes)
-        what = "changed the table in another way than before on node";
-    else if (first->effect.reply && reply && first->effect.reply != reply)
-        what = "got another reply than before; it was first applied on node";
-    if (reply)
-        first->effect.reply = reply;
-    if (what)
-        complain(judge, event,
-                 "the replicas differ: a command of log entry %" PRIu64
-                 " %s %u; apply may use only "
-                 "the command and what snapshots save",
-                 event->replica.index, what, first->effect.node);
+    /* A version that cannot judge the first one's values is also compared with itself. */
+    if (!judge_effect_is_comparable(compare_effect(judge, event, key), event))
+        (void)compare_effect(judge, event, fold(key, event->version));
 }
 
 /* ---- the states of machines that are not tables ---- */
-
-static void
-on_query(struct sim_judge *judge, const struct audit_event *event)
-{
-    const struct audit_probe *probe = event->request.address;
-    struct judge_group *group = group_of(judge, &event->replica);
-    if (probe->query_bytes > QUERY_BYTES_MAX)
-        return;
-    if (!group->queries)
-        group->queries = mem_zalloc(QUERY_COUNT * sizeof(*group->queries));
-    uint64_t hash = fold(audit_hash(probe->query, probe->query_bytes), 0);
-    struct judge_query *query = &group->queries[hash % QUERY_COUNT];
-    *query = (struct judge_query){hash, (uint32_t)probe->query_bytes, event->effect.version};
-    if (probe->query_bytes > 0)
-        memcpy(query->data, probe->query, probe->query_bytes);
-}
 
 static uint64_t
 key_of_state(const struct audit_event *event, uint64_t query_hash)
@@ -748,35 +721,40 @@ key_of_state(const struct audit_event *event, uint64_t query_hash)
     const struct audit_replica *replica = &event->replica;
     uint64_t key =
         fold(fold(fold(replica->cluster, replica->group), replica->index), replica->index_term);
-    return fold(fold(fold(key, replica->time_ms), event->effect.version), query_hash);
+    /* All versions must give the same answers, but each may take its digests in its own way. */
+    return fold(fold(key, replica->time_ms), query_hash ? query_hash : event->version);
 }
 
 static void
 compare_states(struct sim_judge *judge, const struct audit_event *event, uint64_t query_hash)
 {
     struct judge_slot *first = get(judge, STATE, key_of_state(event, query_hash));
-    if (first->effect.node == 0) {
-        first->effect.node = event->replica.node;
-        first->effect.reply = event->request.reply;
+    if (first->state.node == 0) {
+        first->state.node = event->replica.node;
+        first->state.reply = event->request.reply;
+        first->state.version = event->version;
     }
-    if (first->effect.reply != event->request.reply)
-        complain(judge, event,
-                 "the replicas differ: after log entry %" PRIu64 ", %s than before on node %u; "
-                 "apply may use only the command and what snapshots save",
-                 event->replica.index,
-                 query_hash ? "a query gets another answer" : "the state has another digest",
-                 first->effect.node);
+    if (first->state.reply == event->request.reply)
+        return;
+    char why[JUDGE_WHY_BYTES];
+    judge_explain_difference(
+        event, query_hash ? "a query gets another answer" : "the state has another digest",
+        first->state.node, first->state.version, why);
+    complain(judge, event, "%s", why);
 }
 
-/* Returns a query that the replica has not answered in its present state, or NULL. */
+/* Returns a query that the replica has not answered in its present state, or NULL. A version knows
+ * the queries of the earlier ones, but perhaps not those of the later ones. */
 static const struct judge_query *
 choose_query(struct sim_judge *judge, const struct audit_event *event,
              const struct judge_group *group)
 {
-    for (uint32_t i = 0; group->queries && i < QUERY_COUNT; i++) {
-        const struct judge_query *query = &group->queries[(event->replica.index + i) % QUERY_COUNT];
-        uint64_t key = fold(key_of_state(event, query->hash), event->replica.node);
-        if (query->hash && query->version == event->effect.version && !find(judge, PROBED, key)) {
+    for (uint32_t i = 0; group->queries && i < JUDGE_QUERY_COUNT; i++) {
+        const struct judge_query *query =
+            &group->queries[(event->replica.index + i) % JUDGE_QUERY_COUNT];
+        uint64_t key =
+            fold(fold(key_of_state(event, query->hash), event->replica.node), event->version);
+        if (query->hash && query->version <= event->version && !find(judge, PROBED, key)) {
             (void)get(judge, PROBED, key);
             return query;
         }
@@ -857,6 +835,12 @@ dispatch(struct sim_judge *judge, const struct audit_event *event)
     case AUDIT_RETRY:
         on_abort(judge, event);
         break;
+    case AUDIT_TORN:
+        complain(judge, event,
+                 "a transaction commits only in part: one of its commands was undone in the commit "
+                 "at log entry %" PRIu64,
+                 event->replica.index);
+        break;
     case AUDIT_DAMAGE:
     case AUDIT_QUARANTINE:
         on_damage(judge, event);
@@ -870,7 +854,7 @@ dispatch(struct sim_judge *judge, const struct audit_event *event)
             compare_effects(judge, event);
         break;
     case AUDIT_QUERY:
-        on_query(judge, event);
+        judge_remember_query(&group_of(judge, &event->replica)->queries, event);
         break;
     case AUDIT_PROBE:
         on_probe(judge, event);
@@ -929,6 +913,7 @@ sim_judge_stop(struct sim_judge *judge)
         mem_free(judge->groups[i]->queries);
         mem_free(judge->groups[i]);
     }
+    judge_effects_deinit(&judge->effects);
     mem_free(judge->groups);
     mem_free(judge->slots);
 }

@@ -4,6 +4,7 @@
 
 #include "base/audit.h"
 #include "base/prng.h"
+#include "sim/world/judge_effects.h"
 
 #include <stddef.h>
 
@@ -21,9 +22,9 @@
  *                 refused; in a session once, and each repetition gets the first reply
  *   log time      never goes back, and is the same on all replicas
  *   commands      of a user's machine make the same changes to its table on all replicas, and get
- *                 the same reply
+ *                 the same reply, in every version of the program
  *   states        of any other machine have the same digest, and answer recent queries alike
- *   transactions  commit everywhere or nowhere, once, and at one time
+ *   transactions  commit everywhere or nowhere, with all their commands, once, and at one time
  *
  * It also drops some replies to writes in sessions, so that answered writes are submitted again.
  */
@@ -48,6 +49,7 @@ struct sim_judge {
     size_t used_count, slot_count;
     struct judge_group **groups;
     size_t group_count, group_capacity;
+    struct judge_effects effects;
     bool follows_shortcut;
     /* How often a Raft group was founded again, as by a recovery that may lose writes. */
     uint32_t loss_count;

@@ -28,6 +28,7 @@ enum audit_kind {
     AUDIT_PREPARE,  /* a coordinator sends the final LOCKs of an attempt */
     AUDIT_COMMIT,   /* a replica has committed a transaction's record */
     AUDIT_ABORT,    /* it has dropped a record that was not committed */
+    AUDIT_TORN,     /* it has undone one command of a commit */
     AUDIT_RETRY,    /* a coordinator concludes that an attempt was not applied, and retries */
     AUDIT_SHORTCUT, /* a machine has answered a write without executing it */
 
@@ -58,6 +59,18 @@ struct audit_probe {
     /* The hook sets these. */
     bool compares;
     bool is_idle; /* the Raft group has applied nothing for a while */
+};
+
+/* What a command has done to a table. It is the request.address of AUDIT_EFFECT, whose
+ * request.reply is 0 without a reply. */
+struct audit_changes {
+    uint64_t key_sum, sum; /* of the net changes, without their values and with them */
+    const void *list;
+    uint64_t list_bytes;
+    /* is_equivalent - whether another replica's list has the same effect, although its sum differs.
+     * It is NULL unless the program can store one value as different bytes. */
+    bool (*is_equivalent)(const struct audit_changes *own, const void *list, uint64_t list_bytes);
+    const void *owner;
 };
 
 enum audit_promise {
@@ -103,10 +116,7 @@ struct audit_event {
         uint64_t record; /* its number in `partition` */
         uint32_t partition;
     } txn;
-    struct {
-        uint32_t changes; /* a checksum of those to its table; request.reply is 0 without a reply */
-        uint16_t version; /* of the program */
-    } effect;
+    uint16_t version; /* of a user's program: the newest edition that it knows */
     /* For AUDIT_SHORTCUT: the write that was not executed, in a form that only the state machine's
      * own checker in the simulator understands. */
     const void *shortcut;

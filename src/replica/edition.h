@@ -38,6 +38,7 @@
 #define REPLICA_EDITION_LOCK_QUEUE 9u
 /* replica/registry.h */
 #define REPLICA_EDITION_APP_RECORDS 9u
+#define REPLICA_EDITION_TRIALS 10u /* replica/api/adapter_trial.c */
 #define REPLICA_EDITION_FIRST ((struct replica_edition){1, 1})
 
 /* edition_covers - @edition reads all that @other does. */

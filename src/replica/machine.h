@@ -40,6 +40,7 @@ struct replica_divide_ops;
 struct table_size;
 struct table_range;
 struct txn_locks;
+struct txn_record;
 
 #define REPLICA_USAGE_BYTES_MAX ((size_t)256 << 10)
 
@@ -71,6 +72,8 @@ struct replica_command {
     uint64_t term; /* only for query: the term of the last applied entry */
     /* Only for apply: the time of the command's transaction, which is not after time_ms; or 0. */
     uint64_t txn_time_ms;
+    /* The transaction that this command of a commit, or this query of a LOCK, belongs to. */
+    const struct txn_record *record;
     /*
      * A buffer for usage records, which is set only for a query on a follower. The machine may
      * append which data the query used, up to REPLICA_USAGE_BYTES_MAX in total. The leader
@@ -191,6 +194,22 @@ struct replica_upgrade_ops {
     void (*audit_state)(void *machine, struct replica *replica, bool has_applied);
 };
 
+/* The callbacks of a machine that can undo a command, and must therefore try a transaction before
+ * it may commit. They are used from REPLICA_EDITION_TRIALS on, and must be deterministic. */
+struct replica_trial_ops {
+    /* prepare - try the commands of @record at its final @lock, and fill in record->trial. It may
+     * give the record further locks. */
+    void (*prepare)(void *machine, const struct replica_command *lock, struct txn_locks *locks,
+                    struct txn_record *record);
+    /* commit - apply the commands of @record, which get no replies. Returns false if it leaves them
+     * to `apply`. */
+    bool (*commit)(void *machine, const struct replica_command *commit, struct txn_locks *locks,
+                   struct txn_record *record);
+    /* blocker - as replica_machine_ops.blocker, for the further locks. It may run @command and undo
+     * it, and so is called only when that command is about to be applied. */
+    uint64_t (*blocker)(void *machine, const struct replica_command *command);
+};
+
 struct replica_machine_ops {
     const char *name; /* recorded in the data directory (replica/recovery/machine_name.h) */
     /* The newest edition of commands that apply can read; 0 means 1. A command of edition N is
@@ -266,6 +285,7 @@ struct replica_machine_ops {
      */
     uint64_t (*blocker)(void *machine, const struct txn_locks *locks, struct bytes command,
                         bool writes);
+    const struct replica_trial_ops *trial;
     /* is_keyless - whether @command, which may be any bytes, could see the entries that a split is
      * removing. Only a machine with this callback gets the records of replica/pruning.h. */
     bool (*is_keyless)(void *machine, struct bytes command, bool writes);

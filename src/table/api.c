@@ -9,13 +9,13 @@
 
 #include "base/amount.h"
 #include "base/callback.h"
-#include "base/hash/crc32c.h"
 #include "base/mem.h"
 #include "base/options.h"
 #include "core/fiber/fiber.h"
 #include "core/process/plugin.h"
 #include "core/why.h"
 #include "skein/fiber.h"
+#include "table/changes.h"
 #include "table/cold.h"
 #include "table/compactor.h"
 #include "table/lmdb/lmdb_table.h"
@@ -141,6 +141,23 @@ ask_guard(const struct skein_table *table, const void *key, size_t key_bytes)
     return why ? refuse(table, -SKEIN_EINVALID, why) : 0;
 }
 
+static __attribute__((noinline)) void
+list_change(struct skein_table *table, struct bytes key, const struct skein_bytes *value,
+            bool was_hidden)
+{
+    struct table_guard *guard = table->guard;
+    struct bytes old;
+    if (guard->lists_replaced && !was_hidden &&
+        note_failure(table, table->inner->ops->get(table->inner, key.data, key.count, &old)) == 0) {
+        table_change_put(guard->changes, (struct table_change){TABLE_CHANGE_BEFORE, key, old});
+        bytes_unref(&old);
+    }
+    struct table_change change = {TABLE_CHANGE_REMOVAL, key};
+    if (value)
+        change = (struct table_change){TABLE_CHANGE_PUT, key, bytes_of_public(*value)};
+    table_change_put(guard->changes, change);
+}
+
 /* Lets the guard record a change that is about to be made. @value is NULL for a removal. */
 static int
 note_change(struct skein_table *table, struct bytes key, const struct skein_bytes *value,
@@ -149,9 +166,8 @@ note_change(struct skein_table *table, struct bytes key, const struct skein_byte
     struct table_guard *guard = table->guard;
     if (!guard)
         return 0;
-    if (guard->sums_keys)
-        guard->checksum += crc32c(value ? 1 : 2, key.data, key.count) ^
-                           (value && guard->sums_values ? crc32c(3, value->data, value->count) : 0);
+    if (guard->changes)
+        list_change(table, key, value, was_hidden);
     if (guard->before_change) {
         const struct bytes inner = value ? bytes_of_public(*value) : (struct bytes){0};
         guard->before_change(guard->observer, &key, value ? &inner : NULL);
@@ -316,6 +332,8 @@ skein_table_clear(struct skein_table *table)
         table->guard->has_skipped_clear = true;
         return;
     }
+    if (table->guard && table->guard->changes)
+        table_change_put(table->guard->changes, (struct table_change){TABLE_CHANGE_CLEAR});
     if (table->guard && table->guard->before_change)
         table->guard->before_change(table->guard->observer, NULL, NULL);
     if (table->guard && table->guard->undo)

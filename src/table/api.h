@@ -21,9 +21,10 @@ struct table_guard {
     /* The changes will be undone on this replica alone. So the rows that a mask hides stay as they
      * are, and a clear, which would be costly to undo, is only noted. */
     bool is_trial, has_skipped_write, has_skipped_clear;
-    /* For the simulator, which compares the changes of all replicas by their checksum. */
-    bool sums_keys, sums_values;
-    uint32_t checksum;
+    /* Receives the changes (table/changes.h), and may be NULL. They include the rows that are
+     * replaced if lists_replaced is set. */
+    struct wire_writer *changes;
+    bool lists_replaced;
     /* The first storage error. A replica that continued after it would diverge from the others. */
     int failure;
     /* is_foreign - whether the row with @key may lie in another table, so that a lookup in this one

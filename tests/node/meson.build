@@ -13,6 +13,13 @@ test('node/session', executable('node_session_test', 'session_test.c',
 test('node/safety', executable('node_safety_test', 'safety_test.c',
   dependencies: [node, sim_user, dependency('cmocka')]), suite: 'unit', timeout: 180,
   env: {'LSAN_OPTIONS': 'detect_leaks=0'})
+# So does this one.
+test('node/divergence', executable('node_divergence_test', 'divergence_test.c',
+  dependencies: [node, sim_user, dependency('cmocka')]), suite: 'unit', timeout: 180,
+  env: {'LSAN_OPTIONS': 'detect_leaks=0'})
+test('node/commit', executable('node_commit_test', 'commit_test.c',
+  dependencies: [node, sim_user, cmocka]), suite: 'unit', timeout: 180,
+  env: {'LSAN_OPTIONS': 'detect_leaks=0'})
 test('node/transactions', executable('node_transactions_test', 'transactions_test.c',
   dependencies: [node, sim_user, cmocka]), suite: 'unit', timeout: 180)
 # A simulated crash cannot free what jansson has allocated, which a sanitizer reports as a leak

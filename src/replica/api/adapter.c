@@ -275,6 +275,7 @@ free_adapted(struct adapted *adapted)
     while (list_pop_front(&adapted->tables))
         continue;
     table_undo_deinit(&adapted->undo);
+    wire_writer_deinit(&adapted->audited_changes);
     wire_writer_deinit(&adapted->emission.records);
     mem_free(adapted);
 }
@@ -425,66 +426,105 @@ run_apply(struct adapted *adapted, const struct replica_command *command, struct
     owner_forbid_suspending(NULL);
 }
 
-static void
-sum_changes(const struct adapted *adapted, struct table_guard *guard)
+bool
+adapter_may_go_on(const struct table_guard *guard)
 {
-    guard->sums_keys = audit_is_on();
-    /* With digest_value, versions may store one value as different bytes. */
-    guard->sums_values = !adapted->adapter->extras.digest_value;
+    return guard->failure == 0 && adapter_undo_cause(guard) == UNDO_NONE;
 }
 
-/* Lets the simulator compare the effect of a command or a step with its effect on the other
- * replicas. @ordinal tells it from the others of its entry. */
-static __attribute__((cold, noinline)) void
-audit_effect(const struct adapted *adapted, const struct replica_command *command, uint64_t ordinal,
-             const struct table_guard *guard, const struct bytes *reply)
+bool
+adapter_next_command(struct wire_reader *in, size_t prefix_bytes, struct bytes *out_command)
 {
-    char why[512] = "";
-    const struct replica *replica = adapted->replica;
-    if (!replica || !replica->raft || adapted->adapter->is_compared_by_binding ||
-        adapter_failure((void *)adapted, why) < 0)
-        return;
-    struct audit_event event = {AUDIT_EFFECT, audit_replica_of(replica),
-                                .ordinal = (uint32_t)ordinal};
-    event.replica.index = command->index;
-    event.replica.time_ms = command->time_ms;
-    event.request.command = audit_hash(command->data.data, command->data.count);
-    event.effect.changes = guard->checksum;
-    event.effect.version = adapter_upgrade_ops.digest_tag((void *)adapted);
-    if (reply)
-        event.request.reply = audit_hash(reply->data, reply->count) | 1;
-    (void)audit_hook(&event);
+    if (wire_left(in) == 0)
+        return false;
+    struct bytes whole = txn_get_list(in);
+    if (in->failed || whole.count < prefix_bytes)
+        return false;
+    *out_command = bytes_borrow(whole.data + prefix_bytes, whole.count - prefix_bytes);
+    return true;
+}
+
+bool
+adapter_dry_run(struct adapted *adapted, const struct replica_command *at, struct bytes commands,
+                size_t prefix_bytes, struct table_guard *guard, adapter_aim_fn *aim)
+{
+    struct wire_reader in = wire_reader_of(commands.data, commands.count);
+    struct replica_command command = *at;
+    uint64_t before_bytes = table_machine_count_bytes(adapted->user);
+    guard->undo = &adapted->undo;
+    adapted->is_in_trial = true;
+    guard_begin(adapted, guard);
+    while (adapter_may_go_on(guard) && adapter_next_command(&in, prefix_bytes, &command.data)) {
+        if (aim)
+            aim(adapted, command.data, guard);
+        run_apply(adapted, &command, NULL);
+    }
+    guard_end(adapted, guard, at->time_ms);
+    adapted->is_in_trial = false;
+    bool grows =
+        guard->has_skipped_write || table_machine_count_bytes(adapted->user) > before_bytes;
+    adapter_undo_revert(adapted);
+    return grows && !guard->has_skipped_clear;
 }
 
 enum undo_cause
 adapter_try(struct adapted *adapted, const struct replica_command *query, struct bytes commands,
             bool must_not_grow, struct table_guard *guard, adapter_aim_fn *aim)
 {
-    struct wire_reader in = wire_reader_of(commands.data, commands.count);
-    struct replica_command command = *query;
     if (!adapted->adapter->is_table)
         return must_not_grow ? UNDO_SHORTAGE : UNDO_NONE;
-    uint64_t before_bytes = table_machine_count_bytes(adapted->user);
-    guard->undo = &adapted->undo;
     guard->is_trial = true;
-    adapted->is_in_trial = true;
-    guard_begin(adapted, guard);
-    while (wire_left(&in) > 0 && !guard->refused && guard->failure == 0) {
-        command.data = txn_get_list(&in);
-        if (in.failed)
-            break;
-        if (aim)
-            aim(adapted, command.data, guard);
-        run_apply(adapted, &command, NULL);
-    }
-    guard_end(adapted, guard, query->time_ms);
-    adapted->is_in_trial = false;
-    bool grows =
-        guard->has_skipped_write || table_machine_count_bytes(adapted->user) > before_bytes;
-    adapter_undo_revert(adapted);
+    bool grows = adapter_dry_run(adapted, query, commands, 0, guard, aim);
     if (adapter_undo_cause(guard) != UNDO_NONE)
         return adapter_undo_cause(guard);
-    return must_not_grow && grows && !guard->has_skipped_clear ? UNDO_SHORTAGE : UNDO_NONE;
+    return must_not_grow && grows ? UNDO_SHORTAGE : UNDO_NONE;
+}
+
+void
+adapter_begin_unit(struct adapted *adapted, struct table_guard *guard)
+{
+    if (audit_is_on())
+        adapter_audit_begin(adapted, guard);
+    adapter_undo_begin(adapted, guard);
+    if (adapted->adapter->extras.feed_edition)
+        adapter_feed_begin(adapted, guard);
+    guard_begin(adapted, guard);
+}
+
+uint64_t
+adapter_count_command(struct adapted *adapted, const struct replica_command *command)
+{
+    adapted->command_count =
+        command->index == adapted->entry_index ? adapted->command_count + 1 : 1;
+    adapted->entry_index = command->index;
+    return story_is_on() ? adapter_story_command(adapted, command) : 0;
+}
+
+void
+adapter_run_command(struct adapted *adapted, const struct replica_command *command,
+                    const struct table_guard *guard, struct wire_writer *out)
+{
+    size_t reply_at = out ? out->count : 0;
+    uint64_t line = adapter_count_command(adapted, command);
+    run_apply(adapted, command, out);
+    if (line)
+        adapter_story_reply(line, guard, out, reply_at);
+}
+
+void
+adapter_end_unit(struct adapted *adapted, const struct replica_command *command,
+                 struct table_guard *guard, struct wire_writer *out, size_t reply_at)
+{
+    guard_end(adapted, guard, command->time_ms);
+    adapter_undo_end(adapted, command, guard, out, reply_at);
+    if (adapted->emission.log)
+        adapter_feed_end(adapted, guard, out);
+    if (audit_is_on())
+        adapter_audit_effect(adapted, command, adapted->command_count, guard, out, reply_at);
+    note_change(adapted);
+    check_alarm(adapted, command->time_ms);
+    if (adapted->adapter->user.edition > 1 && !adapted->adapter->upgrade.has_asked)
+        adapter_note_unasked(adapted);
 }
 
 void
@@ -492,32 +532,9 @@ adapter_apply_guarded(struct adapted *adapted, const struct replica_command *com
                       struct table_guard *guard, struct wire_writer *out)
 {
     size_t reply_at = out ? out->count : 0;
-    adapted->command_count =
-        command->index == adapted->entry_index ? adapted->command_count + 1 : 1;
-    adapted->entry_index = command->index;
-    sum_changes(adapted, guard);
-    adapter_undo_begin(adapted, guard);
-    if (adapted->adapter->extras.feed_edition)
-        adapter_feed_begin(adapted, guard);
-    guard_begin(adapted, guard);
-    uint64_t line = story_is_on() ? adapter_story_command(adapted, command) : 0;
-    run_apply(adapted, command, out);
-    if (line)
-        adapter_story_reply(line, guard, out, reply_at);
-    guard_end(adapted, guard, command->time_ms);
-    adapter_undo_end(adapted, guard, out, reply_at);
-    if (adapted->emission.log)
-        adapter_feed_end(adapted, guard, out);
-    if (audit_is_on()) {
-        struct bytes reply = {0};
-        if (out && out->count > reply_at)
-            reply = bytes_borrow(out->data + reply_at, out->count - reply_at);
-        audit_effect(adapted, command, adapted->command_count, guard, out ? &reply : NULL);
-    }
-    note_change(adapted);
-    check_alarm(adapted, command->time_ms);
-    if (adapted->adapter->user.edition > 1 && !adapted->adapter->upgrade.has_asked)
-        adapter_note_unasked(adapted);
+    adapter_begin_unit(adapted, guard);
+    adapter_run_command(adapted, command, guard, out);
+    adapter_end_unit(adapted, command, guard, out, reply_at);
 }
 
 void
@@ -537,7 +554,8 @@ adapter_migrate(void *machine, const struct replica_command *step, struct wire_w
     uint64_t begun_ns = skein_now_ns();
     owner_forbid_suspending("a state machine's migrate callback suspended; do not sleep, wait or "
                             "do I/O in it, and divide long work into steps");
-    sum_changes(adapted, &guard);
+    if (audit_is_on())
+        adapter_audit_begin(adapted, &guard);
     adapter_feed_begin(adapted, &guard);
     guard_begin(adapted, &guard);
     note_callback("migrate", (void (*)(void))adapter->extras.migrate);
@@ -548,7 +566,7 @@ adapter_migrate(void *machine, const struct replica_command *step, struct wire_w
     owner_forbid_suspending(NULL);
     /* One entry may run a step for each of several editions. */
     if (audit_is_on())
-        audit_effect(adapted, step, UINT32_MAX - step->edition, &guard, NULL);
+        adapter_audit_effect(adapted, step, UINT32_MAX - step->edition, &guard, NULL, 0);
     if (next->count > CURSOR_BYTES_MAX)
         skein_crash("migrate has put a cursor of more than 128 KiB; keep such data in the state");
     adapter_note_duration(adapted, "migrate", skein_now_ns() - begun_ns);

@@ -44,6 +44,9 @@ struct adapter_upgrade {
     const char *_Atomic shortage;     /* what the node is short of, or NULL (shortage.c) */
     const char *_Atomic slow_callback;
     _Atomic uint64_t slow_ms, slow_at_ns;
+    /* When a command was last undone in a commit, or 0, and where in the logs. */
+    _Atomic uint64_t torn_ns, torn_index;
+    _Atomic uint32_t torn_group;
 };
 
 struct adapter {
@@ -95,6 +98,7 @@ struct adapted {
         uint64_t shortage_number, change_count, bytes;
     } compacted;
     struct adapter_emission emission;
+    struct wire_writer audited_changes; /* of the running command, in a simulation */
 };
 
 /* adapter_extras - a copy of @extras, or the defaults for NULL. */
@@ -115,6 +119,21 @@ void adapter_apply(void *machine, const struct replica_command *command, struct 
  */
 void adapter_apply_guarded(struct adapted *adapted, const struct replica_command *command,
                            struct table_guard *guard, struct wire_writer *out);
+/* The steps of adapter_apply_guarded. The commands between the first and the last are one unit,
+ * which is kept or undone as a whole, and whose replies begin at @reply_at of @out. */
+void adapter_begin_unit(struct adapted *adapted, struct table_guard *guard);
+void adapter_run_command(struct adapted *adapted, const struct replica_command *command,
+                         const struct table_guard *guard, struct wire_writer *out);
+void adapter_end_unit(struct adapted *adapted, const struct replica_command *command,
+                      struct table_guard *guard, struct wire_writer *out, size_t reply_at);
+/* adapter_count_command - in place of adapter_run_command, if the caller makes the changes itself.
+ * **Returns** as adapter_story_command. */
+uint64_t adapter_count_command(struct adapted *adapted, const struct replica_command *command);
+/* adapter_may_go_on - whether the commands that have run under @guard can still be kept. */
+bool adapter_may_go_on(const struct table_guard *guard);
+/* adapter_next_command - take a command with its u32 length, and skip its first @prefix_bytes.
+ * False at the end of the list. */
+bool adapter_next_command(struct wire_reader *in, size_t prefix_bytes, struct bytes *out_command);
 void adapter_query(void *machine, const struct replica_command *command, struct wire_writer *out);
 /* adapter_query_guarded - adapter_query, with a rule for the lookups of a machine that is a table.
  */
@@ -158,6 +177,17 @@ __attribute__((cold)) void adapter_story_reply(uint64_t line, const struct table
 
 /* ---- adapter_audit.c, only if audit_is_on ---- */
 
+/* adapter_audit_begin, adapter_audit_effect - enclose a command or a step, whose effect the
+ * simulator compares with that on the other replicas. @ordinal tells it from the others of its
+ * entry, and its reply is what @out, which may be NULL, has from @reply_at on. */
+__attribute__((cold)) void adapter_audit_begin(struct adapted *adapted, struct table_guard *guard);
+__attribute__((cold)) void adapter_audit_effect(struct adapted *adapted,
+                                                const struct replica_command *command,
+                                                uint64_t ordinal, const struct table_guard *guard,
+                                                const struct wire_writer *out, size_t reply_at);
+/* adapter_audit_torn - tell the simulator that @command was undone in a commit. */
+__attribute__((cold)) void adapter_audit_torn(struct adapted *adapted,
+                                              const struct replica_command *command);
 /* adapter_audit_query - tell the simulator of a client's @query. */
 __attribute__((cold)) void adapter_audit_query(struct adapted *adapted, struct bytes query);
 /* adapter_audit_state - as in struct replica_upgrade_ops. */
@@ -202,7 +232,8 @@ enum undo_cause {
     UNDO_TOO_BIG,
     UNDO_SHORTAGE,
     UNDO_FOREIGN_READ,
-    UNDO_WANTED
+    UNDO_WANTED,
+    UNDO_LOCKED_ROW /* the trial has changed a row that another transaction has locked */
 };
 
 /* adapter_has_undo - whether the machine is a table, and its edition reports causes to callers. */
@@ -214,8 +245,10 @@ enum undo_cause adapter_undo_cause(const struct table_guard *guard);
 void adapter_undo_revert(struct adapted *adapted);
 /* adapter_undo_end - keep or undo a command. Its reply begins at @reply_at of @out, which may be
  * NULL. */
-void adapter_undo_end(struct adapted *adapted, const struct table_guard *guard,
-                      struct wire_writer *out, size_t reply_at);
+void adapter_undo_end(struct adapted *adapted, const struct replica_command *command,
+                      const struct table_guard *guard, struct wire_writer *out, size_t reply_at);
+/* adapter_was_undone - whether @reply, to a command of a commit, says that it was undone. */
+bool adapter_was_undone(struct bytes reply);
 /* adapter_undo_error - the error that a caller gets, which is also recorded for its request. */
 int adapter_undo_error(enum undo_cause cause);
 /* adapter_take_reply - turn a write's @reply into what the machine has put.
@@ -238,6 +271,30 @@ typedef void adapter_aim_fn(struct adapted *adapted, struct bytes command,
 enum undo_cause adapter_try(struct adapted *adapted, const struct replica_command *query,
                             struct bytes commands, bool must_not_grow, struct table_guard *guard,
                             adapter_aim_fn *aim);
+
+/* adapter_dry_run - the core of adapter_try, for a table and at the place in the log of @at. Each
+ * command has a prefix of @prefix_bytes. **Returns** whether they add data. */
+bool adapter_dry_run(struct adapted *adapted, const struct replica_command *at,
+                     struct bytes commands, size_t prefix_bytes, struct table_guard *guard,
+                     adapter_aim_fn *aim);
+
+/* ---- adapter_trial.c, only for a table ---- */
+
+/* These three are the functions of replica_trial_ops. @guard is zeroed, and @aim prepares it for
+ * each command. */
+void adapter_prepare_record(struct adapted *adapted, const struct replica_command *lock,
+                            struct txn_locks *locks, struct txn_record *record,
+                            struct table_guard *guard, adapter_aim_fn *aim);
+bool adapter_commit_record(struct adapted *adapted, const struct replica_command *commit,
+                           struct txn_locks *locks, struct txn_record *record,
+                           struct table_guard *guard, adapter_aim_fn *aim);
+uint64_t adapter_row_blocker(struct adapted *adapted, const struct replica_command *command);
+/* adapter_recall_trial - get what adapter_try would have returned for the trial of @record, which
+ * may be NULL. False if it has had none. */
+bool adapter_recall_trial(const struct txn_record *record, bool must_not_grow,
+                          enum undo_cause *out_cause);
+/* adapter_note_torn - @command was undone in a commit, whose other commands stand. */
+void adapter_note_torn(struct adapted *adapted, const struct replica_command *command);
 
 /* ---- adapter_upgrade.c ---- */
 
@@ -269,7 +326,7 @@ struct adapter_problem {
     const char *code, *fix;
     char message[160];
 };
-#define ADAPTER_PROBLEM_COUNT_MAX 6
+#define ADAPTER_PROBLEM_COUNT_MAX 7
 /* adapter_problems - list what the operator should know of the user's code. **Returns** the count.
  */
 size_t adapter_problems(const struct adapter *adapter,

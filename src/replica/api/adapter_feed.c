@@ -9,13 +9,13 @@
  */
 #include <string.h>
 
-#include "base/hash/crc32c.h"
 #include "replica/api/adapter.h"
 #include "replica/feed.h"
 #include "replica/feed/log.h"
 #include "replica/fence.h"
 #include "replica/state/replica.h"
 #include "table/api.h"
+#include "table/changes.h"
 
 #define EMITTED_BYTES_MAX ((size_t)16 << 20)
 #define KEPT_BUFFER_BYTES_MAX ((size_t)64 << 10)
@@ -115,10 +115,9 @@ adapter_feed_emit(struct adapted *adapted, struct bytes key, struct bytes value)
         rc = -SKEIN_ETOOBIG;
     } else if (adapted->emission.log) {
         stage(adapted, FEED_VALUE, key, value);
-        if (guard && guard->sums_keys)
-            guard->checksum += crc32c(4, key.data, key.count) ^
-                               (guard->sums_values ? crc32c(5, value.data, value.count) : 0);
     }
+    if (!why && guard && guard->changes && (adapted->emission.log || adapted->is_in_trial))
+        table_change_put(guard->changes, (struct table_change){TABLE_CHANGE_RECORD, key, value});
     if (why && guard) {
         guard->refused = why;
         guard->refused_code = rc;

@@ -90,8 +90,8 @@ take_head(struct bytes *reply)
 }
 
 void
-adapter_undo_end(struct adapted *adapted, const struct table_guard *guard, struct wire_writer *out,
-                 size_t reply_at)
+adapter_undo_end(struct adapted *adapted, const struct replica_command *command,
+                 const struct table_guard *guard, struct wire_writer *out, size_t reply_at)
 {
     if (!guard->undo)
         return;
@@ -100,15 +100,24 @@ adapter_undo_end(struct adapted *adapted, const struct table_guard *guard, struc
         table_undo_forget(&adapted->undo, ((struct skein_table *)adapted->user)->inner);
     else
         adapter_undo_revert(adapted);
+    if (cause != UNDO_NONE && command->record && adapted->failure == 0)
+        adapter_note_torn(adapted, command);
     if (!out)
         return;
-    if (cause == UNDO_WANTED) /* the machine's own reply says why */
+    /* The machine's own reply says why, but a transaction's caller never sees that. */
+    if (cause == UNDO_WANTED && !command->record)
         cause = UNDO_NONE;
     if (cause != UNDO_NONE)
         out->count = reply_at;
     else if (out->count - reply_at < sizeof marker)
         return;
     put_head(out, reply_at, cause);
+}
+
+bool
+adapter_was_undone(struct bytes reply)
+{
+    return take_head(&reply) != UNDO_NONE;
 }
 
 void
@@ -143,6 +152,8 @@ adapter_undo_error(enum undo_cause cause)
             "use one {tag}, a transaction or skein_partitions_read_all");
     case UNDO_WANTED:
         return -SKEIN_EREFUSED;
+    case UNDO_LOCKED_ROW:
+        return -SKEIN_EAGAIN;
     case UNDO_FORBIDDEN:
         break;
     }

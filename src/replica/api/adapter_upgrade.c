@@ -207,6 +207,14 @@ adapter_problems(const struct adapter *adapter,
         out[count++] = (struct adapter_problem){"unreadable_value",
                                                 "run a version whose type reads all stored values",
                                                 "its program cannot decode a value of the table"};
+    if (is_recent(upgrade->torn_ns)) {
+        out[count] = (struct adapter_problem){
+            "partial_transaction", "upgrade every node, and repair that transaction's data"};
+        snprintf(out[count++].message, sizeof out->message,
+                 "a command was undone in the commit at entry %" PRIu64
+                 " of Raft group %u, so a transaction is applied only in part",
+                 (uint64_t)upgrade->torn_index, (unsigned)upgrade->torn_group);
+    }
     if (upgrade->loading_count > 0)
         out[count++] = (struct adapter_problem){
             "unfinished_load", "if skein backup load no longer runs, repeat it with --replace",

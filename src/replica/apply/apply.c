@@ -110,8 +110,8 @@ apply_locking(struct replica *replica, struct replica_command *command, bool in_
 {
     struct wire_writer *out = &replica->host->reply;
     struct txn_request request;
-    uint64_t blocker = txn_write_blocker(replica, command->data, in_session);
     command->locks = txn_held_locks(replica);
+    uint64_t blocker = txn_apply_blocker(replica, command, in_session);
     if (blocker && waiter)
         txn_park(replica, waiter, blocker);
     if (blocker || !in_session || !txn_decode(replica, command->data, &request))

@@ -183,8 +183,7 @@ take(struct replica *replica)
     struct audit_event sample = {AUDIT_DIGEST};
     if (job->is_sample) {
         sample.replica = audit_replica_of(replica);
-        sample.effect.version =
-            replica->host->options.machine_ops->upgrade->digest_tag(replica->machine);
+        sample.version = replica->host->options.machine_ops->upgrade->digest_tag(replica->machine);
     }
     sink.piece = mem_zalloc(SHA1_BYTES + PIECE_BYTES);
     replica_progress_begin(replica, &sink.task, PROGRESS_VERIFY, 0);

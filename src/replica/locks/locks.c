@@ -317,6 +317,7 @@ txn_record_drop_commands(struct txn_locks *locks, struct txn_record *record)
     locks->stored_bytes -= record->commands.count;
     bytes_unref(&record->commands);
     wire_writer_deinit(&record->copy);
+    wire_writer_deinit(&record->trial);
 }
 
 bool

@@ -34,6 +34,7 @@ struct txn_record {
     struct bytes commands; /* a part of the log entry that brought them, or else a view of `copy` */
     struct wire_writer participants; /* empty until the final LOCK */
     struct wire_writer once;         /* empty without a session */
+    struct wire_writer trial;        /* of the commands, if replica_trial_ops has made one */
 
     /* The rest is not replicated. */
     uint64_t due_ns; /* when recovery begins; 0 after each change */

@@ -5,17 +5,21 @@
  *   u8 version | u64 floor | u64 last record number | records
  *   record: id | u8 state | u64 number | u32 step | u32 patience ms |
  *           list of locks | list of commands | list of participants | list with its once
- *           | in version 2: u64 time of the commit
+ *           | from version 2 on: u64 time of the commit | from version 3 on: list with its trial
  *
- * Release 0.3.0 reads only version 1, which is written unless a commit has a time.
+ * The lowest version that holds the state is written, so that the releases of the edition in force
+ * can read it.
  */
 #include "replica/locks/locks.h"
 
-enum version { VERSION_PLAIN = 1, VERSION_TIMED };
+enum version { VERSION_PLAIN = 1, VERSION_TIMED, VERSION_TRIED };
 
 static enum version
 version_for(const struct txn_locks *locks)
 {
+    list_for_each (link, &locks->holding)
+        if (LIST_ENTRY(link, struct txn_record, link)->trial.count > 0)
+            return VERSION_TRIED;
     list_for_each (link, &locks->committed)
         if (LIST_ENTRY(link, struct txn_record, link)->time_ms)
             return VERSION_TIMED;
@@ -36,8 +40,10 @@ save_records(const struct skein_list *head, enum version version, struct wire_wr
         txn_put_list(out, record->commands.data, record->commands.count);
         txn_put_list(out, record->participants.data, record->participants.count);
         txn_put_list(out, record->once.data, record->once.count);
-        if (version == VERSION_TIMED)
+        if (version >= VERSION_TIMED)
             wire_put_u64(out, record->time_ms);
+        if (version >= VERSION_TRIED)
+            txn_put_list(out, record->trial.data, record->trial.count);
     }
 }
 
@@ -74,8 +80,10 @@ load_record(struct txn_locks *locks, enum version version, struct wire_reader *i
     struct bytes participants = txn_get_list(in), once = txn_get_list(in);
     wire_put_raw(&record->participants, participants.data, participants.count);
     wire_put_raw(&record->once, once.data, once.count);
-    if (version == VERSION_TIMED)
+    if (version >= VERSION_TIMED)
         record->time_ms = wire_get_u64(in);
+    if (version >= VERSION_TRIED)
+        txn_append(&record->trial, txn_get_list(in));
     return !in->failed && participants.count % TXN_PARTICIPANT_BYTES == 0;
 }
 
@@ -86,7 +94,7 @@ txn_locks_load(struct txn_locks *locks, struct bytes data)
     if (data.count == 0)
         return true;
     uint8_t version = wire_get_u8(&in);
-    bool is_valid = version == VERSION_PLAIN || version == VERSION_TIMED;
+    bool is_valid = version >= VERSION_PLAIN && version <= VERSION_TRIED;
     locks->floor = wire_get_u64(&in);
     locks->last_record_number = wire_get_u64(&in);
     while (is_valid && !in.failed && wire_left(&in) > 0)

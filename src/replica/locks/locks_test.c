@@ -8,6 +8,8 @@
 
 #include <cmocka.h>
 
+#include "table/changes.h"
+
 #define U32(n) (n), 0, 0, 0
 #define U64(n) U32(n), U32(0)
 
@@ -21,6 +23,13 @@ static const uint8_t sample[] = {
     /* Committed. */
     U64(5), U64(71), TXN_STATE_COMMITTED, U64(9), U32(1), U32(200),
     U32(0), U32(0), U32(12), U32(7), U64(9), U32(0)};
+
+/* Log edition 10: a prepared record whose trial has put the row "k". */
+static const uint8_t sample_with_trial[] = {
+    3, U64(3), U64(9),
+    U64(4), U64(70), TXN_STATE_OPEN, U64(8), U32(1), U32(200),
+    U32(9), U64(6), 1, U32(5), U32(1), 'c', U32(12), U32(7), U64(0), U32(0), U64(0),
+    U32(13), 0, 1, 0, U32(1), 'k', U32(1), 'v'};
 
 static const uint8_t lock_request[] = {
     TXN_LOCK, U64(4), U64(70), 1, 0, U64(2), U64(69), U32(3), U32(1), TXN_WAIT | TXN_ONCE, U32(200),
@@ -159,6 +168,28 @@ a_commit_keeps_its_time(void **state)
     txn_locks_clear(&locks);
 }
 
+static void
+a_prepared_record_keeps_its_trial(void **state)
+{
+    const struct bytes stored = bytes_borrow(sample_with_trial, sizeof sample_with_trial);
+    struct txn_locks locks;
+    struct wire_writer out = {0};
+    struct table_change change;
+    txn_locks_init(&locks);
+    assert_false(txn_locks_load(&locks, bytes_borrow(stored.data, stored.count - 1)));
+    txn_locks_clear(&locks);
+    assert_true(txn_locks_load(&locks, stored));
+    const struct wire_writer *trial = &txn_record_find(&locks, (struct txn_id){4, 70})->trial;
+    struct wire_reader in = wire_reader_of(trial->data + 2, trial->count - 2);
+    assert_true(table_change_next(&in, &change) && wire_done(&in));
+    assert_true(change.kind == TABLE_CHANGE_PUT && change.key.data[0] == 'k');
+    txn_locks_save(&locks, &out);
+    assert_int_equal(out.count, stored.count);
+    assert_memory_equal(out.data, stored.data, stored.count);
+    wire_writer_deinit(&out);
+    txn_locks_clear(&locks);
+}
+
 static uint64_t
 lock_one(struct txn_locks *locks, struct txn_record *record, uint64_t hash, bool is_exclusive)
 {
@@ -239,6 +270,7 @@ main(void)
         cmocka_unit_test(a_receipt_is_awaited_until_its_transaction_ends),
         cmocka_unit_test(a_stored_state_loads),
         cmocka_unit_test(a_commit_keeps_its_time),
+        cmocka_unit_test(a_prepared_record_keeps_its_trial),
         cmocka_unit_test(a_large_table_is_freed_when_it_is_empty),
         cmocka_unit_test(each_of_many_records_is_found),
         cmocka_unit_test(locks_exclude_each_other)};

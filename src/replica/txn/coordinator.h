@@ -209,6 +209,8 @@ bool txn_has_silent_part(const struct txn *txn);
 void txn_ask(struct txn_part *part, struct bytes query);
 /* txn_write - add a copy of @command, which the commit will apply. */
 void txn_write(struct txn_part *part, struct bytes command);
+/* txn_has_reply - whether the last round has a reply that is not taken yet. */
+bool txn_has_reply(const struct txn_part *part);
 /* txn_take_reply - the next reply of the last round, as a view that lasts until the next round. */
 struct bytes txn_take_reply(struct txn_part *part);
 

@@ -25,6 +25,7 @@
 #include "base/spare.h"
 #include "replica/audit.h"
 #include "replica/control.h"
+#include "replica/edition.h"
 #include "replica/fence.h"
 #include "replica/pruning.h"
 #include "replica/replica.h"
@@ -162,6 +163,33 @@ txn_write_blocker(struct replica *replica, struct bytes command, bool in_session
     return blocker ? blocker : machine_blocker(replica, body_of(command), true);
 }
 
+/* Returns NULL unless the machine tries transactions under the edition in force. */
+static const struct replica_trial_ops *
+trial_ops(const struct replica *replica)
+{
+    if (replica->edition.log < REPLICA_EDITION_TRIALS)
+        return NULL;
+    return replica->host->options.machine_ops->trial;
+}
+
+uint64_t
+txn_apply_blocker(struct replica *replica, const struct replica_command *command, bool in_session)
+{
+    uint64_t blocker = txn_write_blocker(replica, command->data, in_session);
+    if (blocker || !command->locks || command->locks->stored_bytes == 0 || !trial_ops(replica))
+        return blocker;
+    struct replica_command own = *command;
+    if (in_session) {
+        if (own.data.count < SESSIONS_HEAD_BYTES || control_is(own.data))
+            return 0;
+        uint64_t sequence = wire_load(own.data.data + 8, 8);
+        if (sequence == SESSIONS_OPEN || sequence == SESSIONS_CLOSE)
+            return 0;
+        own.data = body_of(own.data);
+    }
+    return trial_ops(replica)->blocker(replica->machine, &own);
+}
+
 /* ---- applying ---- */
 
 struct applying {
@@ -181,6 +209,7 @@ run_each(struct applying *a, struct bytes list,
 {
     struct wire_reader in = wire_reader_of(list.data, list.count);
     a->command.locks = txn_held_locks(a->replica);
+    a->command.record = a->record;
     while (wire_left(&in) > 0 && !in.failed) {
         size_t length_at = a->list.count;
         a->command.data = txn_get_list(&in);
@@ -284,6 +313,10 @@ take_step(struct applying *a)
     if (request->participants.count > 0)
         txn_append(&a->record->once, request->once_list);
     txn_append(&a->record->receipts, request->receipts);
+    const struct replica_trial_ops *trial = trial_ops(a->replica);
+    bool is_prepared = request->participants.count > 0 && a->record->commands.count > 0;
+    if (trial && is_prepared && a->record->trial.count == 0)
+        trial->prepare(a->replica->machine, &a->command, locks, a->record);
     audit_act(AUDIT_ACT_LOCKED, a->replica, request, 0);
     return TXN_HELD;
 }
@@ -415,6 +448,15 @@ adopt_time(struct applying *a)
     log_clock_see(&a->replica->clock, time_ms, skein_now_ns());
 }
 
+static void
+run_commands(struct applying *a)
+{
+    const struct replica_trial_ops *trial = trial_ops(a->replica);
+    a->command.record = a->record;
+    if (!trial || !trial->commit(a->replica->machine, &a->command, locks_of(a->replica), a->record))
+        run_each(a, a->record->commands, a->replica->host->options.machine_ops->apply);
+}
+
 static enum txn_verdict
 apply_commit(struct applying *a)
 {
@@ -443,7 +485,7 @@ apply_commit(struct applying *a)
     audit_act(AUDIT_ACT_COMMITS, a->replica, a->request, 0);
     adopt_time(a);
     /* The commands run before the locks are released, so that expiry cannot remove their keys. */
-    run_each(a, record->commands, a->replica->host->options.machine_ops->apply);
+    run_commands(a);
     struct wire_reader in = wire_reader_of(record->once.data, record->once.count);
     for (struct txn_once once; txn_next_once(&in, &once);)
         keep_in_session(a, once);

@@ -55,6 +55,10 @@ const struct txn_locks *txn_held_locks(const struct replica *replica);
  * member. */
 uint64_t txn_write_blocker(struct replica *replica, struct bytes command, bool in_session);
 uint64_t txn_read_blocker(struct replica *replica, struct bytes query);
+/* txn_apply_blocker - txn_write_blocker for a command that is about to be applied. It also finds
+ * the locks that only running the command reveals. */
+uint64_t txn_apply_blocker(struct replica *replica, const struct replica_command *command,
+                           bool in_session);
 /* txn_apply - apply a committed request that has no blocker. @out is NULL where nobody waits. */
 enum txn_verdict txn_apply(struct replica *replica, const struct txn_request *request,
                            const struct replica_command *command, struct wire_writer *out);

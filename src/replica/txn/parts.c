@@ -81,6 +81,12 @@ txn_add_receipt(struct txn_part *part, const struct txn_receipt *receipt)
     txn_put_receipt(&part->receipts, receipt);
 }
 
+bool
+txn_has_reply(const struct txn_part *part)
+{
+    return part->reply.list.count > 0 || (!part->replies.failed && wire_left(&part->replies) > 0);
+}
+
 struct bytes
 txn_take_reply(struct txn_part *part)
 {

@@ -146,6 +146,9 @@ ROW(RECOVERY_WAITS, "recovery_waits", WARNING, "cluster.md#spares-and-automatic-
 /* ---- A service of your own ---- */
 ROW(SERVICE_FULL, "service_full", WARNING, "../library/services.md#memory-and-disk",
     "A service's node is short of memory or disk space, so writes that add data are refused.")
+ROW(PARTIAL_TRANSACTION, "partial_transaction", WARNING, "../library/partitions.md#transactions",
+    "Within the last day, a service has undone a command in the commit of a transaction, whose "
+    "other commands stand. The message names the log entry.")
 ROW(OLD_EDITION, "old_edition", NOTICE, "../library/upgrades.md#a-changed-rule",
     "An upgraded service has applied commands from an older edition (version of its rules) without "
     "checking the edition, so replicas may diverge.")

@@ -142,6 +142,11 @@ machine_blocker(void *machine, const struct txn_locks *locks, struct bytes comma
     const void *key = NULL;
     if (has_scopes && writes && has_kind(command, COMMAND_LOAD))
         return txn_locks_blocker(locks, TXN_ALL, true);
+    /* The user's `drop` may change any row, such as a total that a trial has changed too. */
+    if (writes && has_kind(command, COMMAND_DROP) && adapted->adapter->is_table &&
+        !adapted->adapter->extras.routing_key && locks->stored_bytes > 0 &&
+        replica_edition(adapted->replica).log >= REPLICA_EDITION_TRIALS)
+        return txn_locks_blocker(locks, TXN_ALL, true);
     if (!unwrap_any(command, writes, &command))
         return 0;
     size_t key_bytes = partition_api_options_of(machine)->key_of(command.data, command.count, &key);
@@ -299,6 +304,8 @@ create(const struct skein_partitions_options *options, const struct skein_machin
     adapter->ops.query = machine_query;
     adapter->ops.txn_edition = options->transaction_edition;
     adapter->ops.blocker = machine_blocker;
+    if (adapter->is_table)
+        adapter->ops.trial = &partition_table_trial_ops;
     if (options->drop || adapter->extras.routing_key)
         adapter->ops.is_keyless = machine_is_keyless;
     if (adapter->extras.routing_key) {

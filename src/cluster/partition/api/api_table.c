@@ -9,6 +9,7 @@
 #include "replica/audit.h"
 #include "replica/divide.h"
 #include "replica/fence.h"
+#include "replica/locks/locks.h"
 #include "replica/replica.h"
 #include "table/api.h"
 
@@ -169,9 +170,54 @@ partition_table_try(struct adapted *adapted, const struct replica_command *query
     struct slot_rule rule = {0};
     const struct bytes commands = bytes_borrow(query->data.data + 2, query->data.count - 2);
     bool must_not_grow = query->data.data[1] != 0;
-    wire_put_u8(reply, (uint8_t)adapter_try(adapted, query, commands, must_not_grow, &rule.guard,
-                                            aim_write));
+    enum undo_cause cause;
+    if (!adapter_recall_trial(query->record, must_not_grow, &cause))
+        cause = adapter_try(adapted, query, commands, must_not_grow, &rule.guard, aim_write);
+    wire_put_u8(reply, (uint8_t)cause);
 }
+
+/* ---- transactions ---- */
+
+static bool
+is_users(struct bytes command)
+{
+    return command.count > 0 && command.data[0] == COMMAND_USER;
+}
+
+static void
+prepare_record(void *machine, const struct replica_command *lock, struct txn_locks *locks,
+               struct txn_record *record)
+{
+    struct wire_reader in = wire_reader_of(record->commands.data, record->commands.count);
+    struct slot_rule rule = {0};
+    while (wire_left(&in) > 0)
+        if (!is_users(txn_get_list(&in)))
+            return;
+    adapter_prepare_record(machine, lock, locks, record, &rule.guard, aim_write);
+}
+
+static bool
+commit_record(void *machine, const struct replica_command *commit, struct txn_locks *locks,
+              struct txn_record *record)
+{
+    struct slot_rule rule = {0};
+    return adapter_commit_record(machine, commit, locks, record, &rule.guard, aim_write);
+}
+
+static uint64_t
+row_blocker(void *machine, const struct replica_command *command)
+{
+    struct replica_command own = *command;
+    if (!is_users(own.data))
+        return 0;
+    own.data = bytes_borrow(own.data.data + 1, own.data.count - 1);
+    return adapter_row_blocker(machine, &own);
+}
+
+const struct replica_trial_ops partition_table_trial_ops = {prepare_record, commit_record,
+                                                            row_blocker};
+
+/* ---- strays ---- */
 
 bool
 partition_table_is_stray(struct partition_slots own, struct bytes routing_key)

@@ -32,6 +32,7 @@ bool partition_table_is_stray(struct partition_slots own, struct bytes routing_k
 /* partition_table_audit - tell the simulator's judge of a write with @key. */
 void partition_table_audit(const struct adapted *adapted, enum audit_kind kind, struct bytes key);
 
+extern const struct replica_trial_ops partition_table_trial_ops;
 extern const struct replica_divide_ops partition_table_divide_ops;
 
 #endif

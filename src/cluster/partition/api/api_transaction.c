@@ -243,10 +243,29 @@ judge_trials(struct skein_transaction *transaction)
         enum undo_cause cause = trial->query.data[1] ? UNDO_SHORTAGE : UNDO_NONE;
         if (reply.count == 1)
             cause = reply.data[0];
+        /* Only a trial shows which rows it needs, so the next attempt queues for all of them. */
+        if (cause == UNDO_LOCKED_ROW)
+            txn_want(trial->part, TXN_ALL, true);
         if (cause != UNDO_NONE)
             return adapter_undo_error(cause);
     }
     return 0;
+}
+
+/* A partition below REPLICA_EDITION_TRIALS keeps no trial, so its commit may undo a command. */
+static int
+commit(struct skein_transaction *transaction)
+{
+    int rc = txn_commit(transaction->txn);
+    for (size_t i = 0; rc == 0 && i < transaction->trial_count; i++) {
+        struct txn_part *part = transaction->trials[i].part;
+        while (rc == 0 && txn_has_reply(part))
+            if (adapter_was_undone(txn_take_reply(part)))
+                rc = failure_record(-SKEIN_ECORRUPT, 0,
+                                    "the transaction is applied only in part, because one of its "
+                                    "commands was undone in the commit; upgrade every node");
+    }
+    return rc;
 }
 
 /* Takes the checks' new replies. **Returns** -SKEIN_EAGAIN if any has changed. */
@@ -324,7 +343,7 @@ finish(struct skein_transaction *transaction)
     if (rc == 0)
         rc = judge_trials(transaction);
     if (rc == 0)
-        return commits ? txn_commit(txn) : txn_release(txn);
+        return commits ? commit(transaction) : txn_release(txn);
     if (rc != -SKEIN_EEXIST)
         return rc;
     /* The session has already applied this transaction, so return the stored result. */
