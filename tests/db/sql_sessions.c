@@ -363,12 +363,24 @@ nothing_reaches_another_client_of_a_pooler(void)
     EQUAL(skein_db_batch(db, &(struct skein_db_step){fails}, 1, NULL, NULL, patient()),
           -SKEIN_EREFUSED);
     EQUAL(number(other, is_clean), 1);
+    EQUAL(skein_db_script(db, text("SELECT 1; %s", fails), patient()), -SKEIN_EREFUSED);
+    EQUAL(number(other, is_clean), 1);
+    EQUAL(skein_db_script(db, "DO 'BEGIN PERFORM take_tenant(); RAISE ''no''; END'", patient()),
+          -SKEIN_EREFUSED);
+    EQUAL(number(other, is_clean), 1);
     run_sql(db, "EXPLAIN ANALYZE SELECT take_tenant()");
     EQUAL(number(other, is_clean), 1);
-    run_sql(db, "CREATE TABLE copied (i int, taken text DEFAULT take_tenant()::text)");
-    EQUAL(skein_db_copy_in(db, "COPY copied (i) FROM STDIN", give_one_line, &(bool){false},
-                           patient()),
-          1);
+    run_sql(db, "CREATE TABLE copied (i int UNIQUE INITIALLY DEFERRED, taken text DEFAULT "
+                "take_tenant()::text)");
+    for (int i = 0; i < 2; i++) {
+        EQUAL(skein_db_copy_in(db, "COPY copied (i) FROM STDIN", give_one_line, &(bool){false},
+                               patient()),
+              i ? -SKEIN_EEXIST : 1);
+        EQUAL(number(other, is_clean), 1);
+    }
+    OK(skein_db_begin(db, 0, patient()));
+    run_sql(db, "INSERT INTO copied VALUES (1)");
+    EQUAL(skein_db_commit(db, patient()), -SKEIN_EEXIST);
     EQUAL(number(other, is_clean), 1);
     disconnect_db(other);
     disconnect_db(db);

@@ -294,9 +294,9 @@ read_to_sync(struct postgres *pg, int rc,
             rc = take(pg, result, arg);
         PQclear(result);
     }
-    postgres_end_flight(pg);
     take_notifications(pg);
-    return pg->base.broken || PQexitPipelineMode(pg->conn) ? rc : postgres_lose(pg);
+    postgres_end_flight(pg);
+    return rc;
 }
 
 int
@@ -313,12 +313,14 @@ postgres_discard_pipeline(struct postgres *pg, int rc)
     return read_to_sync(pg, rc, NULL, NULL);
 }
 
-/* Reads what follows a statement that has ended with @rc, if it was sent in a pipeline. */
+/* Reads what follows a statement that has ended with @rc. */
 static int
 end_statement(struct postgres *pg, int rc)
 {
-    if (PQpipelineStatus(pg->conn) == PQ_PIPELINE_OFF)
+    if (PQpipelineStatus(pg->conn) == PQ_PIPELINE_OFF) {
+        postgres_end_flight(pg);
         return rc;
+    }
     if (rc < 0 || !pg->flight.has_undo || !pg->undo_is_apart)
         return read_to_sync(pg, rc, NULL, NULL);
     /* The commit stands, whatever happens to the undo. */
@@ -382,31 +384,14 @@ commits_wait(struct skein_db *db)
     return bytes > 0;
 }
 
-/* Sends @sql as one text, which ends with the undo if the flight has one. **Returns** success. */
-static bool
-send_joined(struct postgres *pg, const char *sql)
-{
-    bool has_undo = pg->flight.has_undo;
-    pg->flight = (struct postgres_flight){0};
-    if (!has_undo)
-        return PQsendQuery(pg->conn, sql);
-    struct wire_writer joined = {0};
-    wire_put_raw(&joined, sql, strlen(sql));
-    wire_put_raw(&joined, "\n;", 2);
-    wire_put_raw(&joined, pg->undo.data, pg->undo.count);
-    bool is_sent = PQsendQuery(pg->conn, (const char *)joined.data);
-    wire_writer_deinit(&joined);
-    return is_sent;
-}
-
 static int
 run_script(struct postgres *pg, const char *sql)
 {
     note_doomed_commit(pg, sql);
-    if (!send_joined(pg, sql))
+    if (!postgres_send_joined(pg, sql))
         return postgres_lose(pg);
     PQsetSingleRowMode(pg->conn);
-    return postgres_drain(pg, 0);
+    return end_statement(pg, postgres_drain(pg, 0));
 }
 
 static int
@@ -449,9 +434,14 @@ postgres_start_copy(struct postgres *pg, const char *sql, ExecStatusType directi
         rc = postgres_plan_flight(pg, sql, true);
     if (rc < 0)
         return rc;
-    rc = send_joined(pg, sql) ? postgres_next_result(pg, &result) : postgres_lose(pg);
+    rc = postgres_send_joined(pg, sql) ? postgres_next_result(pg, &result) : postgres_lose(pg);
+    if (rc == 0 && pg->flight.is_wrapped && PQresultStatus(result) == PGRES_COMMAND_OK) {
+        PQclear(result); /* that of the BEGIN */
+        result = NULL;
+        rc = postgres_next_result(pg, &result);
+    }
     if (rc == 0 && PQresultStatus(result) != direction) {
-        rc = postgres_drain(pg, postgres_check_result(pg, result));
+        rc = end_statement(pg, postgres_drain(pg, postgres_check_result(pg, result)));
         if (rc == 0)
             rc = db_fail(&pg->base, -SKEIN_EINVALID,
                          "the COPY has run, but it transferred no data to or from the client");
@@ -504,7 +494,7 @@ launch(struct postgres *pg)
         return postgres_lose(pg);
     int rc = 0;
     /* Unlike a drain, this lets libpq parse nothing of the next result, whose mode is not set. */
-    for (int i = 0; pg->flight.is_wrapped && i < 2 && rc == 0; i++) {
+    for (int i = 0; pg->flight.guard && i < 2 && rc == 0; i++) {
         PGresult *result = NULL;
         rc = postgres_next_result(pg, &result);
         if (result)
@@ -669,7 +659,7 @@ struct progress {
     skein_db_row_fn *on_row;
     void *arg;
     size_t count;
-    bool awaits_begin;  /* the first result is that of the driver's BEGIN */
+    bool awaits_guard;  /* the first result is that of the flight's guard */
     size_t taken_count; /* of steps and rows */
 };
 
@@ -685,8 +675,8 @@ static int
 take_step(struct postgres *pg, PGresult *result, void *arg)
 {
     struct progress *progress = arg;
-    if (progress->awaits_begin || progress->index == progress->count) { /* not a step's result */
-        progress->awaits_begin = false;
+    if (progress->awaits_guard || progress->index == progress->count) { /* not a step's result */
+        progress->awaits_guard = false;
         return 0;
     }
     size_t index = progress->index++;
@@ -763,7 +753,7 @@ pipeline(struct skein_db *db, struct db_statement **statements, struct skein_db_
     bool is_cut = (size_t)sent_count < count;
     if (is_cut && !postgres_send_text(pg, "the_batch_was_interrupted"))
         return postgres_lose(pg);
-    struct progress progress = {steps, 0, on_row, arg, count, pg->flight.is_wrapped};
+    struct progress progress = {steps, 0, on_row, arg, count, pg->flight.guard != NULL};
     rc = postgres_read_pipeline(pg, take_step, &progress);
     if (is_cut && rc == -SKEIN_EREFUSED && progress.index == (size_t)sent_count)
         return db_fail_server(db, db->interruption, "57014", 0, "the batch was interrupted");

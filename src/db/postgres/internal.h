@@ -32,7 +32,10 @@ struct postgres {
     /* What surrounds the statements of the current pipeline; see reset.c. */
     struct postgres_flight {
         bool has_undo, has_reset;
-        bool is_wrapped; /* in a BEGIN and a COMMIT of the driver's */
+        /* A statement before the caller's, after which a failure leaves a transaction open; or NULL
+         */
+        const char *guard;
+        bool is_wrapped; /* the guard is a BEGIN, so a COMMIT follows the undo */
     } flight;
     bool is_reset_prepared;
     bool has_loaded;          /* LOAD has run since the login and setup_sql */
@@ -188,9 +191,14 @@ int postgres_plan_flight(struct postgres *pg, const char *sql, bool is_first) SK
  * pipeline, and what follows them, with the Sync. **Return** success. */
 bool postgres_open_flight(struct postgres *pg) SKEIN_MUST_CHECK;
 bool postgres_close_flight(struct postgres *pg) SKEIN_MUST_CHECK;
-/* postgres_end_flight - do what remains after the statements' Sync has been read. A failure there
- * does not change their outcome. */
+/* postgres_end_flight - do what remains after the statements' results have been read, and leave
+ * pipeline mode. A failure there does not change their outcome. */
 void postgres_end_flight(struct postgres *pg);
+/* postgres_send_joined - send @sql and its flight as one text, without a pipeline. **Returns**
+ * success. */
+bool postgres_send_joined(struct postgres *pg, const char *sql) SKEIN_MUST_CHECK;
+/* postgres_cork - have the kernel gather the writes to a TCP @socket, or send them. */
+void postgres_cork(int socket, bool on);
 
 /* shared_call.c */
 struct db_sharing *postgres_share_open(struct skein_db_pool *pool,

@@ -9,9 +9,11 @@
  *     the holder's last statement:      statement, Sync, reset, Sync
  *     a pooler in transaction mode:     statements, undo, Sync
  *     the same for reads and writes:    BEGIN, statements, undo, COMMIT, Sync
+ *     the same for a COMMIT:            SET CONSTRAINTS, COMMIT, undo, Sync
  *
- * A failure skips the undo, and does not free the session's advisory locks. The BEGIN then keeps
- * the session from the pooler's other clients until a ROLLBACK and the undo have followed.
+ * A failure skips the undo, and does not free the session's advisory locks. The first statement of
+ * the last two, the guard, makes the failure happen within a transaction. That keeps the session
+ * from the pooler's other clients until a ROLLBACK and the undo have followed.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -144,38 +146,83 @@ postgres_end_reset(struct skein_db *db)
 
 /* ---- flights ---- */
 
+/* Whether the statements of @sql act within a transaction as they do outside one. */
+static bool
+may_wrap(struct skein_db *db, const char *sql)
+{
+    bool may_commit =
+        strcasestr(sql, "COMMIT") || strcasestr(sql, "ROLLBACK") || strcasestr(sql, "CALL");
+    for (const char *at = sql; *(at = db_text_skip(db, at)); at = db_text_end(db, at))
+        if (!db_text_begins(db, at,
+                            "SELECT INSERT UPDATE DELETE MERGE WITH VALUES TABLE COPY EXPLAIN "
+                            "TRUNCATE REFRESH") &&
+            (may_commit || !db_text_begins(db, at, "DO")))
+            return false;
+    return true;
+}
+
 int
 postgres_plan_flight(struct postgres *pg, const char *sql, bool is_first)
 {
     struct skein_db *db = &pg->base;
+    struct postgres_flight *flight = &pg->flight;
     int rc = pg->loses_session ? postgres_plan_undo(pg, sql) : 0;
-    bool may_wrap = is_first || pg->flight.is_wrapped;
-    pg->flight = (struct postgres_flight){0};
+    bool was_wrapped = is_first || flight->is_wrapped;
+    *flight = (struct postgres_flight){.has_undo = rc > 0};
     if (rc < 0)
         return rc;
-    pg->flight.has_undo = rc > 0;
-    pg->flight.is_wrapped =
-        rc > 0 && may_wrap && !pg->undo_is_apart &&
-        db_text_begins(db, sql, "SELECT INSERT UPDATE DELETE MERGE WITH VALUES TABLE");
+    flight->is_wrapped = rc > 0 && was_wrapped && !pg->undo_is_apart && may_wrap(db, sql);
+    if (flight->is_wrapped)
+        flight->guard = "BEGIN";
+    else if (rc > 0 && is_first && PQtransactionStatus(pg->conn) == PQTRANS_INTRANS &&
+             db_text_begins(db, sql, "COMMIT END"))
+        flight->guard = "SET CONSTRAINTS ALL IMMEDIATE";
     /* Nothing is pipelined behind a Sync through a pooler; see shared.h. */
-    pg->flight.has_reset = db->is_last && !db->options.skips_reset && !db->shares_sessions;
-    return pg->flight.has_undo || pg->flight.has_reset;
+    flight->has_reset = db->is_last && !db->options.skips_reset && !db->shares_sessions;
+    return flight->has_undo || flight->has_reset;
 }
 
 bool
 postgres_open_flight(struct postgres *pg)
 {
     return postgres_enter_pipeline(pg) &&
-           (!pg->flight.is_wrapped || postgres_send_text(pg, "BEGIN"));
+           (!pg->flight.guard || postgres_send_text(pg, pg->flight.guard));
 }
 
+/* libpq writes at each Sync, and a second packet would cost more than the reset's statements. */
 bool
 postgres_close_flight(struct postgres *pg)
 {
     const struct postgres_flight *flight = &pg->flight;
-    return (!flight->has_undo || postgres_send_text(pg, (const char *)pg->undo.data)) &&
-           (!flight->is_wrapped || postgres_send_text(pg, "COMMIT")) && PQpipelineSync(pg->conn) &&
-           (!flight->has_reset || queue_reset(pg));
+    if (!flight->has_reset)
+        return (!flight->has_undo || postgres_send_text(pg, (const char *)pg->undo.data)) &&
+               (!flight->is_wrapped || postgres_send_text(pg, "COMMIT")) &&
+               PQpipelineSync(pg->conn);
+    skein_assert(!flight->has_undo);
+    postgres_cork(PQsocket(pg->conn), true);
+    bool is_sent = PQpipelineSync(pg->conn) && queue_reset(pg);
+    postgres_cork(PQsocket(pg->conn), false);
+    return is_sent;
+}
+
+bool
+postgres_send_joined(struct postgres *pg, const char *sql)
+{
+    const struct postgres_flight *flight = &pg->flight;
+    pg->flight.has_reset = false;
+    if (!flight->has_undo)
+        return PQsendQuery(pg->conn, sql);
+    const char *parts[] = {flight->guard ? flight->guard : "", sql, (const char *)pg->undo.data,
+                           flight->is_wrapped ? "COMMIT" : ""};
+    struct wire_writer joined = {0};
+    for (size_t i = 0; i < BASE_COUNT_OF(parts); i++) {
+        wire_put_raw(&joined, parts[i], strlen(parts[i]));
+        wire_put_raw(&joined, "\n;", 2);
+    }
+    wire_put_u8(&joined, 0);
+    bool is_sent = PQsendQuery(pg->conn, (const char *)joined.data);
+    wire_writer_deinit(&joined);
+    return is_sent;
 }
 
 void
@@ -188,10 +235,11 @@ postgres_end_flight(struct postgres *pg)
         skein_assert(db->session != DB_SESSION_SPENT);
         db->session = read_own(pg) ? DB_SESSION_CLEAN : DB_SESSION_USED;
     }
-    if (!flight.is_wrapped || !db->driver->in_transaction(db))
-        return;
-    if (!postgres_send_text(pg, "ROLLBACK") ||
-        !postgres_send_text(pg, (const char *)pg->undo.data) || !PQpipelineSync(pg->conn) ||
-        !read_own(pg))
+    if (!db->broken && !PQexitPipelineMode(pg->conn))
+        db_break(db);
+    if (flight.guard && !db->broken && db->driver->in_transaction(db) &&
+        !(postgres_enter_pipeline(pg) && postgres_send_text(pg, "ROLLBACK") &&
+          postgres_send_text(pg, (const char *)pg->undo.data) && PQpipelineSync(pg->conn) &&
+          read_own(pg) && PQexitPipelineMode(pg->conn)))
         db_break(db);
 }

@@ -161,13 +161,19 @@ run_reader(void *arg)
 
 /* ---- sending ---- */
 
-static void
-set_cork(struct shared_conn *conn, bool on)
+void
+postgres_cork(int socket, bool on)
 {
 #ifdef TCP_CORK
     int value = on;
-    (void)setsockopt(conn->socket, IPPROTO_TCP, TCP_CORK, &value, sizeof(value));
+    (void)setsockopt(socket, IPPROTO_TCP, TCP_CORK, &value, sizeof(value));
 #endif
+}
+
+static void
+set_cork(struct shared_conn *conn, bool on)
+{
+    postgres_cork(conn->socket, on);
     conn->is_corked = on;
 }
 
