@@ -174,7 +174,7 @@ a_prepared_record_keeps_its_trial(void **state)
     const struct bytes stored = bytes_borrow(sample_with_trial, sizeof sample_with_trial);
     struct txn_locks locks;
     struct wire_writer out = {0};
-    struct table_change change;
+    struct table_change change = {TABLE_CHANGE_CLEAR};
     txn_locks_init(&locks);
     assert_false(txn_locks_load(&locks, bytes_borrow(stored.data, stored.count - 1)));
     txn_locks_clear(&locks);
@@ -182,7 +182,8 @@ a_prepared_record_keeps_its_trial(void **state)
     const struct wire_writer *trial = &txn_record_find(&locks, (struct txn_id){4, 70})->trial;
     struct wire_reader in = wire_reader_of(trial->data + 2, trial->count - 2);
     assert_true(table_change_next(&in, &change) && wire_done(&in));
-    assert_true(change.kind == TABLE_CHANGE_PUT && change.key.data[0] == 'k');
+    assert_true(change.kind == TABLE_CHANGE_PUT && change.key.count == 1);
+    assert_memory_equal(change.key.data, "k", 1);
     txn_locks_save(&locks, &out);
     assert_int_equal(out.count, stored.count);
     assert_memory_equal(out.data, stored.data, stored.count);
