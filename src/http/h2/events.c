@@ -112,9 +112,7 @@ on_header(nghttp2_session *ng, const nghttp2_frame *frame, const uint8_t *name, 
     if (!stream)
         return NGHTTP2_ERR_TEMPORAL_CALLBACK_FAILURE;
     stream->head_bytes += name_bytes + value_bytes + FIELD_OVERHEAD_BYTES;
-    /* Stop decoding at four times the head limit, because a few bytes can repeat a large HPACK
-     * table entry many times. */
-    if (stream->head_bytes / 4 > session->limits.head_bytes_max) {
+    if (stream->head_bytes / H2_DECODED_HEAD_FACTOR > session->limits.head_bytes_max) {
         h2_note_refusal(session, "its headers are far larger than head_bytes_max");
         h2_stream_reset(stream, NGHTTP2_ENHANCE_YOUR_CALM, -SKEIN_ETOOBIG);
         return NGHTTP2_ERR_TEMPORAL_CALLBACK_FAILURE;

@@ -31,20 +31,52 @@ typedef void set_limit_fn(nghttp2_option *option, uint64_t burst, uint64_t rate)
 set_limit_fn nghttp2_option_set_stream_reset_rate_limit __attribute__((weak));
 #endif
 
+/* Stores the function @name at @out_function if the loaded library, which may be newer than its
+ * headers, has at least @version. */
+__attribute__((unused)) static void
+find_function(int version, const char *name, void *out_function)
+{
+    if (nghttp2_version(0)->version_num < version)
+        return;
+    void *symbol = dlsym(RTLD_DEFAULT, name);
+    memcpy(out_function, &symbol, sizeof(symbol));
+}
+
 static set_limit_fn *
 find_glitch_limit(void)
 {
 #if NGHTTP2_VERSION_NUM >= 0x014300
     return nghttp2_option_set_glitch_rate_limit;
 #else
-    /* The loaded library may be newer than its headers. */
-    if (nghttp2_version(0)->version_num < 0x014300)
-        return NULL;
-    set_limit_fn *found;
-    void *symbol = dlsym(RTLD_DEFAULT, "nghttp2_option_set_glitch_rate_limit");
-    memcpy(&found, &symbol, sizeof(found));
+    set_limit_fn *found = NULL;
+    find_function(0x014300, "nghttp2_option_set_glitch_rate_limit", &found);
     return found;
 #endif
+}
+
+/* From version 1.71, nghttp2 ends a connection with over 5,000 queued frames, which a few thousand
+ * streams need. flood.c has a limit that follows their number. */
+static void
+disable_queue_limit(nghttp2_option *option)
+{
+#if NGHTTP2_VERSION_NUM >= 0x014700
+    nghttp2_option_set_max_outbound_queue_size(option, SIZE_MAX);
+#else
+    void (*set_limit)(nghttp2_option * option, size_t count) = NULL;
+    find_function(0x014700, "nghttp2_option_set_max_outbound_queue_size", &set_limit);
+    if (set_limit)
+        set_limit(option, SIZE_MAX);
+#endif
+}
+
+/* From version 1.72, nghttp2 resets a stream whose headers exceed the announced size. So this is
+ * the size at which we reset too, and headers between our limit and that size get the status 431.
+ */
+static uint32_t
+announced_head_bytes(const struct h2_session *session)
+{
+    uint64_t bytes = (uint64_t)session->limits.head_bytes_max * H2_DECODED_HEAD_FACTOR;
+    return bytes < UINT32_MAX ? (uint32_t)bytes : UINT32_MAX;
 }
 
 /* nghttp2's limits on resets and on ignored frames read the real clock and punish busy peers.
@@ -80,6 +112,7 @@ open_nghttp2(struct h2_session *session)
     nghttp2_option_set_peer_max_concurrent_streams(option, ASSUMED_STREAM_COUNT);
     nghttp2_option_set_no_http_messaging(option, 1); /* validate.c does that */
     disable_rate_limits(option);
+    disable_queue_limit(option);
     int rc = session->front
                  ? nghttp2_session_server_new3(&session->ng, callbacks, session, option, &mem)
                  : nghttp2_session_client_new3(&session->ng, callbacks, session, option, &mem);
@@ -88,7 +121,7 @@ open_nghttp2(struct h2_session *session)
     nghttp2_session_callbacks_del(callbacks);
     nghttp2_settings_entry settings[] = {
         {NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE, H2_STREAM_WINDOW_BYTES},
-        {NGHTTP2_SETTINGS_MAX_HEADER_LIST_SIZE, session->limits.head_bytes_max},
+        {NGHTTP2_SETTINGS_MAX_HEADER_LIST_SIZE, announced_head_bytes(session)},
         {NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS, session->limits.stream_count_max},
         {NGHTTP2_SETTINGS_ENABLE_PUSH, 0},
     };

@@ -20,6 +20,10 @@
  * a stream that nobody reads holds up no other; the memory budget bounds the total.
  */
 
+/* Decoding stops at this multiple of head_bytes_max, because a few bytes can repeat a large HPACK
+ * table entry many times. */
+#define H2_DECODED_HEAD_FACTOR 4
+
 /* The initial flow control windows. Both grow on links with high latency (window.c). */
 #define H2_STREAM_WINDOW_BYTES (256 << 10)
 #define H2_CONNECTION_WINDOW_BYTES (4 << 20)
