@@ -30,6 +30,9 @@ compat_is_safe(void)
 
 #if NGTCP2_VERSION_NUM >= 0x010000
 
+/* From version 1.27, ngtcp2 keeps the connection IDs of up to four paths that it has left. One more
+ * is in use and one is the fallback, so a seventh is needed for the next move. */
+#define COMPAT_ID_COUNT 7
 #define COMPAT_RETIRES_TWICE 0
 #define COMPAT_TOKEN(header) ((header)->token)
 #define COMPAT_TOKEN_BYTES(header) ((header)->tokenlen)
@@ -70,6 +73,7 @@ compat_find_retirements(ngtcp2_conn *conn, const ngtcp2_mem *allocator)
 
 #else
 
+#define COMPAT_ID_COUNT 4
 #define COMPAT_RETIRES_TWICE 1
 #define COMPAT_TOKEN(header) ((header)->token.base)
 #define COMPAT_TOKEN_BYTES(header) ((header)->token.len)
@@ -160,13 +164,15 @@ compat_reset_stream(ngtcp2_conn *conn, int64_t id)
 /*
  * When a peer migrates while its NAT's new port is being validated, ngtcp2 goes on counting a
  * connection ID that it has retired, and closes the connection when the replacement arrives. So
- * after the handshake it is made to accept more IDs than it has announced. It has room for 8.
+ * after the handshake it is made to accept more IDs than it has announced. It has room for 8
+ * beside the one in use.
  */
 static inline void
 compat_tolerate_retired_ids(ngtcp2_conn *conn)
 {
     const ngtcp2_transport_params *announced = ngtcp2_conn_get_local_transport_params(conn);
-    ((ngtcp2_transport_params *)(uintptr_t)announced)->active_connection_id_limit = 6;
+    ((ngtcp2_transport_params *)(uintptr_t)announced)->active_connection_id_limit =
+        COMPAT_ID_COUNT + 2;
 }
 
 /*

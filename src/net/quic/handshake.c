@@ -286,7 +286,7 @@ prepare(struct skein_quic_conn *conn, uint32_t packet_bytes_min, struct setup *s
     params->initial_max_streams_bidi = options->stream_count_max;
     params->max_idle_timeout = conn->idle_timeout_ns;
     params->max_datagram_frame_size = DATAGRAM_FRAME_BYTES_MAX;
-    params->active_connection_id_limit = 4;
+    params->active_connection_id_limit = COMPAT_ID_COUNT;
 }
 
 static int
