@@ -103,8 +103,8 @@ int64_t skein_stream_copy(struct skein_stream *to, struct skein_stream *from,
 
 /*
  * skein_stream_close - close and free the stream, also in a cancelled fiber. It never waits for the
- * peer, unless SKEIN_SOCKET_LINGER_S asks for that. No other call on the stream may be in progress.
- * @stream may be NULL.
+ * peer, unless SKEIN_SOCKET_LINGER_S asks for that, or a TLS client has only written (skein/tls.h).
+ * No other call on the stream may be in progress. @stream may be NULL.
  */
 void skein_stream_close(struct skein_stream *stream);
 

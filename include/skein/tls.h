@@ -47,7 +47,8 @@ extern "C" {
  * connection whose peer updates its keys more than eight times in a second.
  *
  * skein_stream_close sends close_notify. To show that the data is incomplete instead, first set
- * SKEIN_SOCKET_LINGER_S to 0 on the handle from skein_stream_socket.
+ * SKEIN_SOCKET_LINGER_S to 0 on the handle from skein_stream_socket. If a client has written and
+ * has read nothing, its close waits until the server has taken the data, or has taken none for 5 s.
  */
 
 struct skein_tls;

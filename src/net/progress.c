@@ -22,12 +22,12 @@ net_unacked_bytes(struct skein_stream *stream)
     return rc < 0 ? rc : bytes;
 }
 
-/* Returns 0 if the system cannot tell. */
-static uint64_t
-acked_bytes_of(struct skein_stream *stream)
+uint64_t
+net_acked_bytes(struct skein_stream *stream)
 {
+    int handle = skein_stream_socket(stream);
     int64_t bytes = 0;
-    int rc = skein_net_get(skein_stream_socket(stream), SOCKET_ACKED_BYTES, &bytes);
+    int rc = handle < 0 ? -EOPNOTSUPP : skein_net_get(handle, SOCKET_ACKED_BYTES, &bytes);
     return rc < 0 ? 0 : (uint64_t)bytes;
 }
 
@@ -37,7 +37,7 @@ net_progress_mark(struct net_progress *progress, struct skein_stream *stream)
     int64_t bytes = net_unacked_bytes(stream);
     *progress = (struct net_progress){.ahead_bytes = bytes < 0 ? 0 : (uint64_t)bytes};
     if (bytes >= NET_PROGRESS_BYTES_MIN)
-        progress->acked_bytes = acked_bytes_of(stream);
+        progress->acked_bytes = net_acked_bytes(stream);
 }
 
 bool
@@ -51,7 +51,7 @@ net_progress_moves(struct net_progress *progress, struct skein_stream *stream)
         return false;
     /* A write that is blocked refills the queue without having been counted, so the queue's length
      * alone would hide the progress. */
-    uint64_t acked_bytes = acked_bytes_of(stream);
+    uint64_t acked_bytes = net_acked_bytes(stream);
     uint64_t taken_bytes =
         progress->acked_bytes ? amount_less(acked_bytes, progress->acked_bytes) : 0;
     progress->acked_bytes = acked_bytes;

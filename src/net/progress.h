@@ -13,6 +13,8 @@
 /* net_unacked_bytes - count the bytes written to @stream that the peer has not taken yet.
  * **Returns** an error for a stream without a TCP socket, and on systems that cannot tell. */
 int64_t net_unacked_bytes(struct skein_stream *stream);
+/* net_acked_bytes - count the bytes that the peer has taken in all; 0 where that is unknown. */
+uint64_t net_acked_bytes(struct skein_stream *stream);
 
 /*
  * The data that waits in the kernel at some moment, such as ahead of a ping. On a slow link it can

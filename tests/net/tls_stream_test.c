@@ -394,6 +394,51 @@ pools_see_buffered_bytes(void *check)
     return skein_close(pooled.listener);
 }
 
+struct late_reader {
+    struct skein_stream *stream;
+    size_t count;
+    ssize_t last_result;
+};
+
+/* A Skein server sends its session tickets with its first write. */
+static void
+read_late(void *arg)
+{
+    struct late_reader *reader = arg;
+    char data[4096];
+    (void)!skein_stream_write(reader->stream, "hello", 5, SKEIN_NEVER);
+    while ((reader->last_result =
+                skein_stream_read(reader->stream, data, sizeof(data), net_test_soon())) > 0)
+        reader->count += (size_t)reader->last_result;
+    (void)!skein_stream_shutdown(reader->stream, net_test_soon());
+}
+
+/* The server's records arrive only once the client is closing, while most of its data is unsent. */
+static int
+a_client_that_only_writes_loses_nothing(void *check)
+{
+    enum { BYTES = 150000 };
+    static const char data[BYTES];
+    struct tls_pair pair;
+    struct skein_scope scope;
+    open_pair(&pair, false);
+    pair.over_tcp = true;
+    skein_scope_init(&scope);
+    if (CHECK(check, tls_pair_connect(&pair))) {
+        struct late_reader reader = {.stream = pair.ends[1]};
+        CHECK(check, skein_net_set(skein_stream_socket(pair.ends[0]),
+                                   SKEIN_SOCKET_SEND_BUFFER_BYTES, 2 * BYTES) == 0);
+        CHECK(check, skein_stream_write(pair.ends[0], data, BYTES, net_test_soon()) == 0);
+        CHECK(check, skein_spawn(&scope, "reader", read_late, &reader, SKEIN_STACK_LARGE) == 0);
+        skein_stream_close(pair.ends[0]);
+        pair.ends[0] = NULL;
+        skein_scope_join(&scope);
+        CHECK(check, reader.count == BYTES && reader.last_result == 0);
+    }
+    tls_pair_close(&pair);
+    return 0;
+}
+
 static int (*cases[])(void *) = {contract,
                                  vectors,
                                  tampering,
@@ -402,6 +447,7 @@ static int (*cases[])(void *) = {contract,
                                  handshakes_take_turns,
                                  prompt_clients_are_not_dropped,
                                  full_unix_socket_ends_cleanly,
+                                 a_client_that_only_writes_loses_nothing,
                                  pools_see_buffered_bytes};
 
 static void

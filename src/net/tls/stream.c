@@ -7,6 +7,8 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "base/units.h"
+#include "net/progress.h"
 #include "net/tls/transport.h"
 #include "skein/fiber.h"
 #include "skein/shard.h"
@@ -19,6 +21,11 @@
 #define WARNING_COUNT_MAX 8
 #define FILLS_PER_YIELD 32
 #define LAST_ALERT_NS UINT64_C(2000000)
+/* For a client that has only written: how long its close waits for session tickets, how long for
+ * a server that takes nothing, and how often it looks. */
+#define TICKET_WAIT_NS (250 * MS_NS)
+#define DELIVERY_STALL_NS (5 * SECOND_NS)
+#define DELIVERY_CHECK_NS (25 * MS_NS)
 
 static struct tls_stream *
 tls_of(struct skein_stream *stream)
@@ -188,9 +195,8 @@ drop_empty_buffers(struct tls_stream *s)
 }
 
 static ssize_t
-tls_read(struct skein_stream *stream, void *data, size_t count, uint64_t deadline_ns)
+receive(struct tls_stream *s, void *data, size_t count, uint64_t deadline_ns)
 {
-    struct tls_stream *s = tls_of(stream);
     for (unsigned fills = 1;; fills++) {
         size_t have = decrypt(s, data, count);
         if (have > 0 || s->ended)
@@ -209,6 +215,16 @@ tls_read(struct skein_stream *stream, void *data, size_t count, uint64_t deadlin
         if (rc < 0)
             return rc;
     }
+}
+
+static ssize_t
+tls_read(struct skein_stream *stream, void *data, size_t count, uint64_t deadline_ns)
+{
+    struct tls_stream *s = tls_of(stream);
+    ssize_t n = receive(s, data, count, deadline_ns);
+    s->has_received |= n > 0;
+    s->wrote_last = false;
+    return n;
 }
 
 static int
@@ -286,6 +302,7 @@ tls_writev(struct skein_stream *stream, struct iovec *iov, int iov_count, uint64
         if (rc == 0 && left > 0)
             rc = s->write_rc; /* another fiber may have shut the stream down */
     }
+    s->wrote_last = rc == 0;
     return rc;
 }
 
@@ -334,21 +351,83 @@ make_room_for_alert(struct skein_stream *transport)
         (void)!skein_net_set(handle, SKEIN_SOCKET_SEND_BUFFER_BYTES, 2 * bytes);
 }
 
+/*
+ * A socket that is closed with unread input, or gets input afterwards, is reset, and its unsent
+ * data is lost. TLS sends records that no program asks for. A server's session tickets can arrive
+ * at any time before its first data, so a client that has only written must go on reading until the
+ * server has taken everything. It does so before the close returns, because the process may then
+ * exit.
+ */
+static void
+await_delivery(struct tls_stream *s, uint64_t stalled_ns)
+{
+    uint64_t quiet_ns = skein_deadline_in(TICKET_WAIT_NS);
+    int64_t before_bytes = net_unacked_bytes(s->transport);
+    uint8_t *waste = mem_alloc(RECORD_BYTES);
+    for (;;) {
+        ssize_t n = receive(s, waste, RECORD_BYTES, skein_deadline_in(DELIVERY_CHECK_NS));
+        if (n == 0 || (n < 0 && n != -SKEIN_ETIMEDOUT))
+            break; /* the server sends nothing more */
+        int64_t bytes = net_unacked_bytes(s->transport);
+        uint64_t now_ns = skein_now_ns();
+        if (bytes < before_bytes)
+            stalled_ns = now_ns + DELIVERY_STALL_NS;
+        before_bytes = bytes;
+        if (now_ns >= (bytes > 0 ? stalled_ns : quiet_ns))
+            break;
+    }
+    mem_free(waste);
+}
+
+/* Reads the records of TLS itself that have arrived, such as a close_notify, so that only unread
+ * data resets the connection, as without TLS. */
+static void
+absorb_records(struct tls_stream *s)
+{
+    uint8_t byte;
+    if (!s->ended && net_unacked_bytes(s->transport) > 0)
+        (void)receive(s, &byte, 1, 0);
+}
+
+static void
+send_last_alert(struct tls_stream *s, bool resets, uint64_t deadline_ns)
+{
+    /* Without an alert, nginx takes even a reset for the end of the data. */
+    int rc = resets ? gnutls_alert_send(s->session.gnutls, GNUTLS_AL_FATAL, GNUTLS_A_INTERNAL_ERROR)
+                    : gnutls_bye(s->session.gnutls, GNUTLS_SHUT_WR);
+    if (rc < 0 || s->flushing)
+        return;
+    make_room_for_alert(s->transport);
+    tls_stream_flush(s, deadline_ns);
+}
+
+/* Ends a stream whose last write has succeeded, and whose application awaits no answer. */
+static void
+finish_delivery(struct tls_stream *s)
+{
+    bool has_only_written = !(s->session.flags & TLS_SESSION_SERVER) && !s->has_received;
+    skein_shield(true);
+    if (!has_only_written)
+        absorb_records(s);
+    uint64_t alert_ns = skein_deadline_in(has_only_written ? DELIVERY_STALL_NS : LAST_ALERT_NS);
+    if (s->write_rc == 0 && s->read_rc == 0)
+        send_last_alert(s, false, alert_ns);
+    if (has_only_written)
+        await_delivery(s, alert_ns);
+    skein_shield(false);
+}
+
 static void
 tls_close(struct skein_stream *stream)
 {
     STREAM_CLOSE(stream);
     struct tls_stream *s = tls_of(stream);
-    if (s->write_rc == 0 && s->read_rc == 0) {
-        /* Without an alert, nginx takes even a reset for the end of the data. */
-        int rc =
-            resets_at_close(s->transport)
-                ? gnutls_alert_send(s->session.gnutls, GNUTLS_AL_FATAL, GNUTLS_A_INTERNAL_ERROR)
-                : gnutls_bye(s->session.gnutls, GNUTLS_SHUT_WR);
-        if (rc == 0) {
-            make_room_for_alert(s->transport);
-            tls_stream_flush_briefly(s);
-        }
+    if (s->read_rc == 0 && (s->write_rc == 0 || s->wrote_last)) {
+        bool resets = resets_at_close(s->transport);
+        if (s->wrote_last && !resets && skein_stream_socket(s->transport) >= 0)
+            finish_delivery(s);
+        else if (s->write_rc == 0)
+            send_last_alert(s, resets, skein_deadline_in(LAST_ALERT_NS));
     }
     skein_stream_close(s->transport);
     tls_stream_free(s);

@@ -25,6 +25,8 @@ struct tls_stream {
     bool ended;            /* close_notify has arrived */
     bool flushing;
     bool ticket_arrived;
+    bool has_received; /* the application has read data */
+    bool wrote_last;   /* the application has written data since its last read */
     unsigned warning_count;
     uint8_t server[DIGEST_BYTES]; /* where a client files its tickets */
     char protocol[SKEIN_TLS_PROTOCOL_BYTES_MAX + 1];
