@@ -127,6 +127,9 @@ unanswered_envelopes_are_given_up(void)
     msg_test_send(dealer, "next");
     msg_test_echo(rep);
     msg_test_echo(rep);
+    struct skein_msg error = msg_test_recv(dealer);
+    MUST(error.status == -EREMOTEIO && skein_msg_error_is_temporary(&error));
+    skein_msg_release(&error, 1);
     msg_test_expect_text(dealer, "next");
     MUST_BE(msg_test_drops(dealer, SKEIN_MSG_DROP_LATE), 1);
     msg_test_close(dealer);

@@ -7,6 +7,7 @@
  */
 #include "base/mem.h"
 #include "msg/pattern.h"
+#include "msg/codec/error.h"
 #include "msg/codec/trace.h"
 
 /* A generated routing id consists of a zero byte and the peer's number. */
@@ -14,8 +15,8 @@
 #define ID_BYTES 4
 #define KEY_BYTES 12
 #define SWEEP_NS (100 * MS_NS)
-/* How far the envelopes may exceed the default of request_count_max before a sender waits. */
-#define DEFAULT_COUNT_FACTOR 4
+/* The flag of an error reply that a proxy has made itself. */
+#define MSG_GIVEN_UP 0x20000000u
 
 /* **Returns** a view of @message without its first @count parts. */
 static struct skein_msg
@@ -142,13 +143,23 @@ msg_raw_route(struct skein_msg_socket *socket, const struct skein_msg *message,
     uint32_t skipped = answers ? envelope_end(message, 1) : 1;
     if (skipped == 0)
         return -SKEIN_EINVALID;
+    /* A client that expects no replies reads none, and a queue full of errors would throttle it. */
+    if (MSG_UNLIKELY(message->flags & MSG_GIVEN_UP) &&
+        peer->traffic.send_queue_bytes > socket->options.peer_send_bytes_max / 2) {
+        msg_peer_count_sent(peer);
+        msg_peer_count_drop(peer, SKEIN_MSG_DROP_NEWEST, 1);
+        return 0;
+    }
     struct skein_msg rest = rest_of(message, skipped), request = {.peer = peer->id};
     struct msg_outgoing out;
     rest.peer = peer->id;
     int rc = msg_outgoing_init(&out, socket, &rest);
     if (rc < 0)
         return rc;
-    if (!answers)
+    /* An error reaches a DEALER as an error too, or else with the prefix that marks its text. */
+    if (!answers && rest.status < 0 && (peer->extended || rest.part_count == 0))
+        rc = msg_replies_send(socket, &request, &out, deadline_ns);
+    else if (!answers)
         rc = msg_router_send(socket, &out, deadline_ns);
     else if ((rc = restore_request(peer, message->parts, skipped - 1, &request, &buffer)) == 0)
         rc = msg_replies_send(socket, &request, &out, deadline_ns);
@@ -167,9 +178,9 @@ key_of(const struct msg_peer *peer, uint32_t id, uint8_t key[KEY_BYTES])
 }
 
 static bool
-has_room_for_envelope(const struct skein_msg_socket *socket, size_t factor)
+has_room_for_envelope(const struct skein_msg_socket *socket)
 {
-    return socket->cache.count < factor * socket->options.request_count_max &&
+    return socket->cache.count < socket->options.request_count_max &&
            socket->cache.bytes <= socket->options.send_bytes_max / 2;
 }
 
@@ -206,31 +217,74 @@ sweep_expired_envelopes(struct skein_msg_socket *socket)
     return msg_max(next_ns, now_ns + SWEEP_NS);
 }
 
+/* Puts the envelope of @entry in front of its reply, and forgets it. */
+static void
+return_envelope(struct msg_peer *peer, struct skein_msg *reply, struct msg_entry *entry)
+{
+    struct skein_bytes heads[MSG_ENVELOPE_PART_COUNT_MAX];
+    for (uint32_t i = 0; i < entry->id; i++)
+        heads[i] = msg_part_at(&entry->message, i);
+    if (entry->id > 0)
+        prepend(peer, reply, heads, entry->id);
+    forget_envelope(peer->socket, entry);
+}
+
+/* Answers the request of @entry with an error, in the name of @worker. */
+static void
+give_up(struct msg_peer *worker, struct msg_entry *entry)
+{
+    static const char text[] = "the proxy has too many unanswered requests, and gave this one up";
+    struct skein_msg *reply =
+        msg_inbox_begin(worker->lane, skein_bytes_static(text, sizeof(text) - 1));
+    reply->flags = worker->socket->is_proxied ? MSG_GIVEN_UP : 0;
+    msg_error_attach(reply, SKEIN_ETIMEDOUT);
+    return_envelope(worker, reply, entry);
+    msg_peer_commit(worker, reply);
+}
+
+/* Whether requests queue at @worker, so that one more would only wait there. */
+static bool
+has_backlog(const struct msg_peer *worker, uint64_t now_ns)
+{
+    return worker->control.peer_is_busy ||
+           (worker->traffic.send_queue_bytes > 0 && worker->wrote_ns + SWEEP_NS <= now_ns);
+}
+
 /*
- * A REP need not answer, so envelopes pile up, and at their limit the oldest is forgotten. But the
- * limit is also reached when requests merely queue at the workers, and those replies must not be
- * lost. So the oldest envelope goes at once only if its worker has passed over most of its
- * unanswered requests by answering a later one. Otherwise it goes when the worker has answered
- * nothing for timeout_ns. **Returns** 0 if another envelope can be kept, or else when to try again.
+ * A REP need not answer, so envelopes pile up, and at their limit the oldest request gets an error.
+ * But the limit is also reached when requests merely queue at the workers, and then the sender has
+ * to wait. So the oldest request is given up at once only if its worker has passed over most of its
+ * unanswered requests by answering a later one. Otherwise its worker must have answered nothing for
+ * timeout_ns, and @next, which is to get the new request, must be ready for more work.
+ * **Returns** 0 if another envelope can be kept, or else when to try again.
  */
 static uint64_t
-make_room_for_envelope(struct skein_msg_socket *socket)
+make_room_for_envelope(struct skein_msg_socket *socket, const struct msg_peer *next)
 {
-    if (!has_room_for_envelope(socket, 1) && socket->sweep_ns <= skein_now_ns())
+    if (has_room_for_envelope(socket))
+        return 0;
+    uint64_t now_ns = skein_now_ns();
+    if (socket->sweep_ns <= now_ns)
         socket->sweep_ns = sweep_expired_envelopes(socket);
-    while (!has_room_for_envelope(socket, 1)) {
+    while (!has_room_for_envelope(socket)) {
         struct msg_entry *oldest = msg_store_oldest(&socket->cache);
-        const struct msg_peer *peer = msg_peer_find(socket, oldest->message.peer);
-        if (peer && count_after(peer, peer->envelopes.answered_id) > peer->envelopes.count / 2) {
-            if (!socket->request_count_chosen &&
-                has_room_for_envelope(socket, DEFAULT_COUNT_FACTOR))
-                return 0;
-            uint64_t since_ns = msg_max(oldest->stamp_us * 1000, peer->envelopes.answered_ns);
-            uint64_t until_ns = msg_after(since_ns, socket->options.timeout_ns);
-            if (until_ns > skein_now_ns())
-                return msg_min(until_ns, socket->sweep_ns);
+        struct msg_peer *worker = msg_peer_find(socket, oldest->message.peer);
+        if (!worker) { /* its connection is ending, which ends all its requests */
+            forget_envelope(socket, oldest);
+            continue;
         }
-        forget_envelope(socket, oldest);
+        if (count_after(worker, worker->envelopes.answered_id) > worker->envelopes.count / 2) {
+            uint64_t since_ns = msg_max(oldest->stamp_us * 1000, worker->envelopes.answered_ns);
+            uint64_t until_ns = msg_after(since_ns, socket->options.timeout_ns);
+            if (until_ns > now_ns)
+                return msg_min(until_ns, socket->sweep_ns);
+            if (has_backlog(next, now_ns))
+                return now_ns + SWEEP_NS;
+        }
+        /* The errors count against the budget for received messages, as replies do. */
+        if (worker->traffic.recv_queue_bytes >= worker->recv_bytes_max)
+            return now_ns + MS_NS;
+        give_up(worker, oldest);
     }
     return 0;
 }
@@ -293,7 +347,7 @@ msg_raw_deal(struct skein_msg_socket *socket, struct msg_outgoing *out, uint64_t
             return rc;
         if (peer->role != ROLE_ASK)
             return msg_peer_send_work(peer, out, out->message->deadline_ns);
-        uint64_t until_ns = make_room_for_envelope(socket);
+        uint64_t until_ns = make_room_for_envelope(socket, peer);
         if (until_ns == 0)
             return ask(peer, out->message);
         rc = msg_socket_wait(socket, &socket->room, msg_min(until_ns, deadline_ns));
@@ -316,12 +370,7 @@ msg_raw_on_reply(struct msg_peer *peer, struct skein_msg *message, uint32_t id)
         return;
     }
     if (entry) {
-        struct skein_bytes heads[MSG_ENVELOPE_PART_COUNT_MAX];
-        for (uint32_t i = 0; i < entry->id; i++)
-            heads[i] = msg_part_at(&entry->message, i);
-        if (entry->id > 0)
-            prepend(peer, message, heads, entry->id);
-        forget_envelope(socket, entry);
+        return_envelope(peer, message, entry);
         msg_wake_all(&socket->room);
     }
     msg_peer_commit(peer, message);
