@@ -286,6 +286,26 @@ class SkeinTest(Fixture):
             ended = subprocess.run(words, cwd=HERE, capture_output=True, text=True, check=True)
             self.assertEqual(ended.stderr.count("1 messages unsent"), 1, script)
 
+    def test_a_failing_program_does_not_wait_for_a_stalled_peer(self):
+        start = "s = skein.Socket('push'); s.connect(url); [s.send(b'x' * 10000) for _ in range(50)]"
+        pull = self.open("pull", peer_recv_bytes_max=65536)
+        head = f"import skein\nurl = '{pull.listen(ANY)}'\n"
+        endings = [
+            f"{start}\nwith s: 1 / 0",
+            f"{start}\ntry: 1 / 0\nfinally: s.close()",
+            f"{start}; 1 / 0",
+            f"{start}; del s",
+        ]
+        children = [
+            subprocess.Popen([sys.executable, "-Bc", head + ending], cwd=HERE, stderr=-1, text=True)
+            for ending in endings
+        ]
+        for child, ending in zip(children, endings):
+            self.addCleanup(child.kill)
+            said = child.communicate(timeout=WAIT)[1]
+            self.assertIn("UnsentWarning", said, ending)
+            self.assertEqual("ZeroDivisionError" in said, "1 / 0" in ending, ending)
+
     def test_a_complete_close_is_silent(self):
         pull, push = self.linked("pull", "push")
         push.send_json({"a": [1, "é"]})

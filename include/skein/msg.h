@@ -458,7 +458,10 @@ enum skein_msg_option_name {
      */
     SKEIN_MSG_GATHER_NS,
     /* REP and ROUTER: a value of enum skein_msg_hold. It may be set at any time. */
-    SKEIN_MSG_HOLD
+    SKEIN_MSG_HOLD,
+    /* With 1, skein_msg_close waits for no peer that has made no progress for 5 s, unless
+     * linger_ns is set. It is for a close on the way out of an error. It may be set at any time. */
+    SKEIN_MSG_CLOSE_GIVES_UP
 };
 
 /* How long an unanswered request stays outstanding at a worker of a pool, beyond its deadline. */
@@ -564,8 +567,10 @@ struct skein_msg_close_report;
  * ZeroMQ and nng confirm by closing their side once they have read everything. The sp dialect over
  * WebSocket has no confirmation, so there every written message counts as delivered.
  * It gives up at @deadline_ns, after linger_ns or on cancellation, and frees the socket in every
- * case. Without linger_ns, a PUSH, PAIR or DEALER, or a socket whose overflow is BLOCK, waits for
- * as long as its peers are connected; otherwise the limit is 5 s without a write.
+ * case. Without linger_ns, it goes on while a peer makes progress, and gives up after 5 s without
+ * any. A PUSH, PAIR or DEALER, or a socket whose overflow is BLOCK, also waits for as long as its
+ * peers are connected, except for peers in this process that speak the msg dialect, which may be
+ * waiting for this call. A close that takes more than 10 s logs what it waits for.
  * A quic:// peer that does not answer adds 250 ms.
  * @socket and @out_report may be NULL. It must run in a fiber, whatever the deadline.
  * **Returns** 0; -SKEIN_ETIMEDOUT if closing left messages unsent or unconfirmed.

@@ -119,7 +119,7 @@ int answer(const F &fn, const skein_msg &received, skein_bytes *out_reply) noexc
 } // namespace detail
 
 // Owns a socket of skein/msg.h. Like any handle, it belongs to one shard. Its destructor waits for
-// queued messages as skein_msg_close does.
+// queued messages as skein_msg_close does, and during an exception with SKEIN_MSG_CLOSE_GIVES_UP.
 class msg_socket {
 public:
     explicit msg_socket(skein_msg_pattern pattern, const skein_msg_options *options = nullptr)
@@ -207,7 +207,12 @@ private:
             return from_json<Message>(detail::body_of(received));
     }
 
-    static void close(skein_msg_socket *socket) { skein_msg_close(socket, SKEIN_NEVER, nullptr); }
+    static void close(skein_msg_socket *socket)
+    {
+        if (std::uncaught_exceptions() > 0)
+            (void)!skein_msg_set(socket, SKEIN_MSG_CLOSE_GIVES_UP, 1, nullptr);
+        skein_msg_close(socket, SKEIN_NEVER, nullptr);
+    }
 
     handle<skein_msg_socket, close> socket_;
 };

@@ -93,9 +93,10 @@ struct msg_control {
     unsigned told_mask;
     /* The code for the next error reply, from the ERROR frame that precedes it. */
     uint32_t error_code;
-    int filter_error;   /* why the publisher last refused a subscription */
-    bool status_due;    /* the writer sends a status frame first */
-    bool farewell_sent; /* the socket is closing and nothing more will be queued */
+    int filter_error;      /* why the publisher last refused a subscription */
+    bool status_due;       /* the writer sends a status frame first */
+    bool farewell_sent;    /* the socket is closing and nothing more will be queued */
+    uint64_t announced_id; /* the peer's socket id; remote_id also depends on its identity */
     uint64_t remote_id, connection_id;
     uint64_t written_count, confirmed_count, read_count; /* messages */
     uint32_t filter_count;     /* the number of subscription changes that were sent or read */
@@ -161,6 +162,11 @@ struct msg_envelopes {
     size_t count;
     uint32_t answered_id; /* the latest request that was answered */
     uint64_t answered_ns;
+};
+
+/* How far a peer had come at its last progress, while the socket closes (api/linger.c). */
+struct msg_progress {
+    uint64_t count, bytes;
 };
 
 /* What a hook keeps about the proof of a peer's identity, for as long as the connection or any of
@@ -238,6 +244,7 @@ struct msg_peer {
     struct msg_throttle throttle;
     struct msg_stall stall;
     struct msg_envelopes envelopes;
+    struct msg_progress progress;
     struct skein_list requests; /* at a REQ: the requests that this peer has not answered */
 };
 

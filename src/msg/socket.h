@@ -32,6 +32,7 @@ struct msg_request;
 
 /* What the sockets of one shard share. It exists while one of them is open. */
 struct msg_shard {
+    struct skein_list neighbours; /* the sockets of a simulated shard (peer/neighbour.c) */
     size_t socket_count;
     uint64_t opened_count;
     uint64_t serial; /* the serial of the latest subscription at a proxy (pattern/fetch.c) */
@@ -123,8 +124,17 @@ struct msg_leftovers {
 
 /* The state of waiting for peers while closing. All zeros means that the wait has not begun. */
 struct msg_linger {
-    uint64_t until_ns;
-    uint64_t written_count; /* the socket's written_count when until_ns was set */
+    uint64_t begun_ns, until_ns;
+    uint64_t written_count;     /* the socket's written_count at the last check */
+    uint64_t sample_ns, log_ns; /* when to look at each peer, and to log the wait */
+    bool has_sampled, has_logged_loss;
+};
+
+/* What other threads of this process can see of a socket (peer/neighbour.h). */
+struct msg_neighbour {
+    struct skein_list link;
+    uint64_t taken_count;                /* messages that have left the inbox */
+    const uint64_t *threads_taken_count; /* NULL unless the socket serves threads */
 };
 
 /* The message counts of a connection that has ended. After a reconnect, both sides compare them to
@@ -188,7 +198,7 @@ struct msg_settings {
     size_t subscription_bytes_max;
     uint64_t outstanding_max, gather_ns;
     enum skein_msg_hold hold;
-    bool send_deadlines;
+    bool send_deadlines, close_gives_up;
 };
 
 struct skein_msg_socket {
@@ -212,6 +222,7 @@ struct skein_msg_socket {
     struct msg_settings given, settings;
     struct skein_msg_stats stats;
     struct msg_inbox inbox;
+    struct msg_neighbour neighbour;
     struct msg_partials partials;
     struct msg_peers peers;
     struct hash_table routes; /* a ROUTER's ready peers, by their routing ids */
@@ -303,9 +314,8 @@ int msg_socket_wait(struct skein_msg_socket *socket, struct skein_waitq *queue,
                     uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
 /* msg_linger_next - **Returns** the deadline of a closing socket's next wait, after which it calls
- * this again; 0 if it should give up. The default linger time starts over whenever a message has
- * been written. */
-uint64_t msg_linger_next(const struct skein_msg_socket *socket, struct msg_linger *linger,
+ * this again; 0 if it should give up. It may suspend briefly. api/linger.c has the rules. */
+uint64_t msg_linger_next(struct skein_msg_socket *socket, struct msg_linger *linger,
                          uint64_t deadline_ns);
 
 /* msg_listener_report - count and report a connection that the listener at @place has turned away

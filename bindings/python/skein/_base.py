@@ -165,7 +165,10 @@ class _Resources:
         self.event_tickets: list[int] = []  # at most one
         self.descriptors: list[int] = []  # the first is that of fileno()
 
-    def shut_down(self, timeout: float | None, warn: bool) -> CloseReport:
+    def shut_down(self, timeout: float | None, warn: bool, gives_up: bool) -> CloseReport:
+        """With `gives_up`, a peer that makes no progress is not awaited."""
+        if gives_up:  # this fails only where the shutdown does too
+            retried(lib.skein_msgt_set, self.handle, _abi.MSG_CLOSE_GIVES_UP, 1, None)
         c = _abi.skein_msg_close_report()
         end, rc = end_of(timeout), -errno.EINTR
         try:
@@ -217,13 +220,20 @@ class _Resources:
             threading.Thread(target=self.free).start()
             return
         try:
-            self.shut_down(None, True)
+            self.shut_down(None, True, gives_up=True)
         finally:
             lib.skein_msgt_close(self.handle)
             while self.descriptors and self.pid == os.getpid():  # a child may have closed them
                 os.close(self.descriptors.pop())
             if self.pid == os.getpid():
                 self.end_events()
+
+
+def is_failure(error: BaseException | None) -> bool:
+    """Whether `error` reports trouble, unlike sys.exit(0) and the end of a generator."""
+    if isinstance(error, SystemExit):
+        return bool(error.code)
+    return error is not None and not isinstance(error, GeneratorExit)
 
 
 _open_sockets: weakref.WeakSet[BaseSocket] = weakref.WeakSet()
@@ -235,10 +245,12 @@ def _close_all() -> None:
     # Daemon threads may still use these sockets, so they are shut down but not freed. Receivers go
     # last, because a sender in this process may still have messages for them.
     exiting.set()
+    # An exception may have ended the program, or be passing through a child of multiprocessing.
+    has_failed = is_failure(getattr(sys, "last_value", None) or sys.exc_info()[1])
     sockets = sorted(_open_sockets, key=lambda s: s.pattern in ("pull", "sub", "xsub"))
     with contextlib.ExitStack() as stack:  # each is closed even if a warning is an error
         for socket in reversed(sockets):
-            stack.callback(socket._resources.shut_down, None, True)
+            stack.callback(socket._resources.shut_down, None, True, has_failed)
 
 
 def _watch_exit() -> None:

@@ -6,6 +6,7 @@ from __future__ import annotations
 import ctypes
 import errno
 import signal
+import sys
 import threading
 from collections.abc import Callable, Iterator, Sequence
 from ctypes import byref
@@ -13,7 +14,7 @@ from typing import Any
 
 from . import _abi, _mailbox
 from ._abi import lib
-from ._base import BaseSocket, CloseReport, checked, fitted
+from ._base import BaseSocket, CloseReport, checked, fitted, is_failure
 from ._buffers import Loan, c_view, writable
 from ._convert import SLICE_MS, Data, as_bytes, milliseconds, retried, sliced
 from ._errors import Closed, Error, Left, error_of
@@ -31,8 +32,8 @@ class Socket(BaseSocket):
     def __enter__(self) -> Socket:
         return self
 
-    def __exit__(self, *_: object) -> None:
-        self.close()
+    def __exit__(self, _kind: object, error: BaseException | None, _trace: object) -> None:
+        self._resources.shut_down(None, True, is_failure(error))
 
     def __iter__(self) -> Iterator[Message]:
         """Receive messages until the socket is closed or has left its pool."""
@@ -260,8 +261,9 @@ class Socket(BaseSocket):
 
     def close(self, *, timeout: float | None = None, warn: bool = True) -> CloseReport:
         """Send what is queued, for at most the linger time, and wake every waiting thread. Messages
-        that are left cause an UnsentWarning, unless `warn` is false."""
-        return self._resources.shut_down(timeout, warn)
+        that are left cause an UnsentWarning, unless `warn` is false. During an exception, the
+        default linger time is 5 s without progress."""
+        return self._resources.shut_down(timeout, warn, is_failure(sys.exc_info()[1]))
 
 
 def proxy(front: Socket, back: Socket, capture: Socket | None = None) -> None:

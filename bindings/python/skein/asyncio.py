@@ -20,6 +20,7 @@ import errno
 import itertools
 import math
 import os
+import sys
 import time
 import weakref
 from collections import OrderedDict, deque
@@ -30,7 +31,7 @@ from typing import Any
 
 from . import _abi, _mailbox
 from ._abi import lib
-from ._base import REVIEW_INTERVAL, BaseSocket, CloseReport, checked, fitted
+from ._base import REVIEW_INTERVAL, BaseSocket, CloseReport, checked, fitted, is_failure
 from ._buffers import Loan, c_view, writable
 from ._convert import Data, as_bytes, end_of, nanoseconds, retried
 from ._errors import Closed, Error, Left, error_of
@@ -146,8 +147,8 @@ class Socket(BaseSocket):
     async def __aenter__(self) -> Socket:
         return self
 
-    async def __aexit__(self, *_: object) -> None:
-        await self.close()
+    async def __aexit__(self, _kind: object, error: BaseException | None, _trace: object) -> None:
+        await self._close(None, True, is_failure(error))
 
     async def __aiter__(self) -> AsyncIterator[Message]:
         """Receive messages until the socket is closed or has left its pool."""
@@ -499,14 +500,16 @@ class Socket(BaseSocket):
 
     async def close(self, *, timeout: float | None = None, warn: bool = True) -> CloseReport:
         """As skein.Socket.close. If this is cancelled, closing goes on in the background."""
-        # The bound method keeps the socket from being freed meanwhile.
-        closing = asyncio.get_running_loop().run_in_executor(None, self._close, timeout, warn)
+        return await self._close(timeout, warn, is_failure(sys.exc_info()[1]))
+
+    async def _close(self, timeout: float | None, warn: bool, gives_up: bool) -> CloseReport:
+        # The closure keeps the socket from being freed meanwhile.
+        closing = asyncio.get_running_loop().run_in_executor(
+            None, lambda: self._resources.shut_down(timeout, warn, gives_up)
+        )
         self._is_closing = True
         self._fail_requests(error_of(-_abi.ECLOSED))
         for watch in self._watches.values():
             watch.stop()
             watch.wake()
         return await asyncio.shield(closing)
-
-    def _close(self, timeout: float | None, warn: bool) -> CloseReport:
-        return self._resources.shut_down(timeout, warn)

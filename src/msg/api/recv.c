@@ -5,6 +5,7 @@
 #include "base/mem.h"
 #include "base/usage.h"
 #include "msg/pattern.h"
+#include "msg/peer/neighbour.h"
 #include "msg/story.h"
 
 #define CAPACITY_MIN 4
@@ -206,6 +207,7 @@ take(struct skein_msg_socket *socket, struct skein_msg *out_messages, size_t cou
             msg_lane_shrink(inbox, lane);
     }
     inbox->count -= count;
+    msg_neighbour_count(&socket->neighbour.taken_count, count);
     while (MSG_UNLIKELY(inbox->latest.count > inbox->count))
         msg_store_delete(&inbox->latest, msg_store_oldest(&inbox->latest));
     socket->stats.traffic.recv_queue_bytes -= bytes;

@@ -10,6 +10,7 @@
 #include "base/options.h"
 #include "core/sched/internal.h"
 #include "msg/pattern.h"
+#include "msg/peer/neighbour.h"
 #include "msg/stats.h"
 #include "msg/transport/inproc.h"
 #include "skein/dns.h"
@@ -19,7 +20,6 @@
 #define MIB ((size_t)1 << 20)
 #define MESSAGE_BYTES_MAX (1024 * MIB)
 #define DRAIN_GRACE_NS (250 * MS_NS)
-#define LINGER_CHECK_NS (100 * MS_NS)
 #define REQUEST_COUNT_MAX (UINT32_C(1) << 28)
 
 static const struct {
@@ -99,6 +99,7 @@ shared_acquire(struct skein_shard *shard)
         shard->msg->buffers = msg_buffers_open();
         shard->msg->inproc_listeners = msg_inproc_listeners();
         skein_waitq_init(&shard->msg->gathering);
+        list_init(&shard->msg->neighbours);
     }
     shard->msg->socket_count++;
     shard->msg->opened_count++;
@@ -314,6 +315,7 @@ skein_msg_open(struct skein_msg_socket **out_socket, enum skein_msg_pattern patt
     msg_requests_init(socket);
     owner_hold_acquire(&socket->hold, "skein_msg_close");
     msg_stats_add_socket(socket);
+    msg_neighbour_add(socket);
     if (filled.profile == SKEIN_MSG_LATENCY)
         skein_hurry(true);
     *out_socket = socket;
@@ -333,6 +335,12 @@ skein_msg_set(struct skein_msg_socket *socket, enum skein_msg_option_name name, 
             return msg_explain(-SKEIN_EINVALID, out_why, "hold must be an enum skein_msg_hold");
         socket->given.hold = socket->settings.hold = (enum skein_msg_hold)value;
         socket->pool.ask_serial++; /* the program may be about to poll unnoticed */
+        return 0;
+    }
+    if (name == SKEIN_MSG_CLOSE_GIVES_UP) {
+        if (value > 1)
+            return msg_explain(-SKEIN_EINVALID, out_why, "close_gives_up is 0 or 1");
+        socket->given.close_gives_up = value;
         return 0;
     }
     if (!list_is_empty(&socket->endpoints))
@@ -469,44 +477,6 @@ dismiss_callers(struct skein_msg_socket *socket)
     skein_shield(false);
 }
 
-/* Whether a peer is still connected that lacks messages which the socket would never drop. A peer
- * whose machine has vanished is disconnected by the heartbeats, or by TCP. */
-static bool
-owes_live_peer(const struct skein_msg_socket *socket)
-{
-    enum skein_msg_pattern pattern = socket->pattern;
-    bool blocks = socket->options.overflow == SKEIN_MSG_OVERFLOW_BLOCK &&
-                  (pattern == SKEIN_MSG_PUB || pattern == SKEIN_MSG_BUS);
-    if (!blocks && pattern != SKEIN_MSG_PUSH && pattern != SKEIN_MSG_PAIR &&
-        pattern != SKEIN_MSG_DEALER)
-        return false;
-    for (size_t i = 0; i < socket->peers.count; i++) {
-        const struct msg_peer *peer = socket->peers.ready[i];
-        /* A worker at its limit has confirmed everything, while further jobs wait for it. */
-        if (peer->traffic.send_queue_bytes > 0 ||
-            (!peer->control.farewell_sent && !peer->worker.is_leaving) ||
-            peer->control.confirmed_count < peer->control.written_count)
-            return true;
-    }
-    return false;
-}
-
-uint64_t
-msg_linger_next(const struct skein_msg_socket *socket, struct msg_linger *linger,
-                uint64_t deadline_ns)
-{
-    uint64_t now_ns = skein_now_ns(), count = socket->written_count;
-    bool starts_over =
-        !socket->linger_chosen &&
-        (count != linger->written_count || (linger->until_ns <= now_ns && owes_live_peer(socket)));
-    if (linger->until_ns == 0 || starts_over)
-        *linger = (struct msg_linger){msg_after(now_ns, socket->options.linger_ns), count};
-    deadline_ns = msg_min(skein_deadline_nearest(deadline_ns), linger->until_ns);
-    return deadline_ns <= now_ns || skein_cancelled()
-               ? 0
-               : msg_min(deadline_ns, now_ns + LINGER_CHECK_NS);
-}
-
 /* Waits until the connections have ended. Each peer's writer ends its connection once the other
  * side has received everything (peer/control.c). */
 static void
@@ -572,6 +542,7 @@ skein_msg_close(struct skein_msg_socket *socket, uint64_t deadline_ns,
     if (socket->options.profile == SKEIN_MSG_LATENCY)
         skein_hurry(false);
     msg_stats_remove_socket(socket);
+    msg_neighbour_remove(socket);
     msg_filters_deinit(socket);
     msg_last_values_deinit(socket);
     topic_index_deinit(&socket->topics);

@@ -1,7 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Goal: a pool keeps its limit and its fairness through a proxy and in mixed company. A proxy
- * forgets only requests that will not be answered, and loses nothing if it is stopped at a deadline
- * and started again. Time is virtual. */
+ * leaves no request without a reply or an error, and loses nothing if it is stopped at a deadline
+ * and started again. A close neither hangs nor loses. Time is virtual. */
+#include <errno.h>
+
 #include "tests/support/clock_cases.h"
 #include "tests/support/msg_fixture.h"
 
@@ -165,20 +167,136 @@ late_worker_main(void *socket)
     worker_main(socket);
 }
 
+/* **Returns** a PUSH with 300 jobs that fill the queues to a PULL, which runs @worker. */
+static struct skein_msg_socket *
+queue_jobs(void (*worker)(void *socket), enum skein_msg_dialect dialect, uint64_t linger_ns)
+{
+    static const char job[10000];
+    struct skein_msg_socket *pull = listen_at(SKEIN_MSG_PULL, BACK, 0, 0), *push;
+    struct skein_msg_options options = {.linger_ns = linger_ns};
+    struct skein_msg_endpoint_options link = {.dialect = dialect};
+    MUST_BE(skein_msg_open(&push, SKEIN_MSG_PUSH, &options, NULL), 0);
+    MUST(skein_msg_connect(push, BACK, &link, NULL) >= 0);
+    spawn(worker, pull);
+    for (int i = 0; i < 300; i++)
+        MUST_BE(skein_msg_send(push, job, sizeof(job), SKEIN_NEVER), 0);
+    return push;
+}
+
+static void
+expect_all_jobs_after_closing(struct skein_msg_socket *push)
+{
+    MUST_BE(skein_msg_close(push, SKEIN_NEVER, NULL), 0);
+    EXPECT(take_warnings() > 0); /* a long close says what it waits for */
+    sleep_ms(300 * test.job_ms);
+    EXPECT(test.done_count == 300);
+}
+
+static void
+expect_closing_to_give_up(struct skein_msg_socket *push)
+{
+    struct skein_msg_close_report report;
+    (void)lap_ms();
+    MUST_BE(skein_msg_close(push, SKEIN_NEVER, &report), -SKEIN_ETIMEDOUT);
+    uint64_t waited_ms = lap_ms();
+    EXPECT(waited_ms >= 5000 && waited_ms < 7000 && report.unsent_count > 0);
+    EXPECT(take_warnings() == 1);
+}
+
+/* A peer in ZeroMQ's dialect does not say who it is, and so stands for another process. */
 static void
 closing_waits_for_a_busy_worker(void)
 {
-    static const char job[10000];
-    struct skein_msg_socket *pull = listen_at(SKEIN_MSG_PULL, BACK, 0, 0);
-    struct skein_msg_socket *push;
-    MUST_BE(skein_msg_open(&push, SKEIN_MSG_PUSH, NULL, NULL), 0);
-    MUST(skein_msg_connect(push, BACK, NULL, NULL) >= 0);
-    spawn(late_worker_main, pull);
-    for (int i = 0; i < 300; i++)
-        MUST_BE(skein_msg_send(push, job, sizeof(job), SKEIN_NEVER), 0);
-    MUST_BE(skein_msg_close(push, SKEIN_NEVER, NULL), 0);
-    sleep_ms(300 * test.job_ms);
-    EXPECT(test.done_count == 300);
+    expect_all_jobs_after_closing(queue_jobs(late_worker_main, SKEIN_MSG_DIALECT_ZMTP, 0));
+}
+
+static void
+closing_after_an_error_gives_a_busy_worker_up(void)
+{
+    struct skein_msg_socket *push = queue_jobs(late_worker_main, SKEIN_MSG_DIALECT_ZMTP, 0);
+    MUST_BE(skein_msg_set(push, SKEIN_MSG_CLOSE_GIVES_UP, 2, NULL), -SKEIN_EINVALID);
+    MUST_BE(skein_msg_set(push, SKEIN_MSG_CLOSE_GIVES_UP, 1, NULL), 0);
+    expect_closing_to_give_up(push);
+}
+
+static void
+closing_gives_a_stalled_neighbour_up(void)
+{
+    expect_closing_to_give_up(queue_jobs(late_worker_main, 0, 0));
+}
+
+/* The connection stands still for minutes, because the PULL reads it only in large batches. */
+static void
+closing_waits_for_a_slow_neighbour(void)
+{
+    test.job_ms = 3000;
+    expect_all_jobs_after_closing(queue_jobs(worker_main, 0, 0));
+}
+
+static void
+a_chosen_linger_outlasts_a_stall(void)
+{
+    struct skein_msg_socket *push = queue_jobs(late_worker_main, 0, 120 * SECOND_NS);
+    MUST_BE(skein_msg_set(push, SKEIN_MSG_CLOSE_GIVES_UP, 1, NULL), 0);
+    expect_all_jobs_after_closing(push);
+}
+
+/* Receives replies up to @text. **Returns** how many errors came before it. */
+static unsigned
+count_errors_before(struct skein_msg_socket *client, const char *text)
+{
+    for (unsigned count = 0;; count++) {
+        struct skein_msg reply;
+        MUST_BE(skein_msg_recv_batch(client, &reply, 1, skein_deadline_in(100 * SECOND_NS)), 1);
+        bool is_error = reply.status == -EREMOTEIO;
+        MUST(is_error || msg_test_is(reply.body, text));
+        skein_msg_release(&reply, 1);
+        if (!is_error)
+            return count;
+    }
+}
+
+static void
+a_paused_worker_makes_the_clients_of_a_proxy_wait(void)
+{
+    static const char question[100000];
+    start_proxy(0, 32);
+    spawn(late_worker_main, dial(SKEIN_MSG_REP, BACK, 0));
+    struct skein_msg_socket *client = dial(SKEIN_MSG_DEALER, FRONT, 0);
+    for (int i = 0; i < 50; i++)
+        MUST_BE(skein_msg_send(client, question, sizeof(question), SKEIN_NEVER), 0);
+    sleep_ms(60000);
+    for (int i = 0; i < 50; i++) {
+        struct skein_msg reply = msg_test_recv(client);
+        EXPECT(reply.body.count == sizeof(question));
+        skein_msg_release(&reply, 1);
+    }
+}
+
+static void
+a_hung_worker_does_not_block_a_proxy(void)
+{
+    start_proxy(0, 32);
+    dial(SKEIN_MSG_REP, BACK, 0);
+    struct skein_msg_socket *first = dial(SKEIN_MSG_DEALER, FRONT, 0);
+    send_many(first, "lost", 32);
+    sleep_ms(100);
+    spawn(worker_main, dial(SKEIN_MSG_REP, BACK, 0));
+    send_many(first, "question", 2); /* the hung worker may get its turn too */
+    EXPECT(count_errors_before(first, "question") == 2);
+}
+
+/* The errors for its notes are far more than the queues to this client hold. */
+static void
+a_client_that_reads_no_replies_is_not_blocked(void)
+{
+    start_proxy(0, 20000);
+    spawn(worker_main, dial(SKEIN_MSG_REP, BACK, 0));
+    struct skein_msg_socket *client = dial(SKEIN_MSG_DEALER, FRONT, 0);
+    for (int i = 0; i < 200000; i++)
+        MUST_BE(skein_msg_send(client, "note", 4, skein_deadline_in(60 * SECOND_NS)), 0);
+    sleep_ms(60000);
+    EXPECT(test.done_count == 200000);
 }
 
 static void
@@ -187,12 +305,14 @@ unanswered_requests_delay_nobody(void)
     start_proxy(0, 32);
     spawn(worker_main, dial(SKEIN_MSG_REP, BACK, 0));
     struct skein_msg_socket *client = dial(SKEIN_MSG_DEALER, FRONT, 0);
+    unsigned error_count = 0;
     for (int i = 0; i < 50; i++) {
         send_many(client, "note", 5);
         msg_test_send(client, "question");
-        msg_test_expect_text(client, "question");
+        error_count += count_errors_before(client, "question");
         EXPECT(lap_ms() < 2 * test.job_ms);
     }
+    EXPECT(error_count >= 50 * 5 - 32);
 }
 
 static void
@@ -323,6 +443,13 @@ main(void)
                               a_worker_may_keep_an_ignored_request,
                               requests_avoid_a_paused_server,
                               closing_waits_for_a_busy_worker,
+                              closing_after_an_error_gives_a_busy_worker_up,
+                              closing_gives_a_stalled_neighbour_up,
+                              closing_waits_for_a_slow_neighbour,
+                              a_chosen_linger_outlasts_a_stall,
+                              a_paused_worker_makes_the_clients_of_a_proxy_wait,
+                              a_hung_worker_does_not_block_a_proxy,
+                              a_client_that_reads_no_replies_is_not_blocked,
                               unanswered_requests_delay_nobody,
                               queued_requests_are_not_forgotten,
                               a_deadline_counts_the_wait_behind_a_proxy,

@@ -406,7 +406,8 @@ on_hello(struct msg_peer *peer, const uint8_t *body, size_t body_bytes)
     /* Mix the peer's id with its authenticated identity, so that no client can get another client's
      * replies by claiming that client's id. */
     struct skein_bytes name = skein_bytes_static(peer->identity.name, strlen(peer->identity.name));
-    control->remote_id = frame_load(body + 8, 8) ^ msg_store_hash(&peer->socket->cache, name);
+    control->announced_id = frame_load(body + 8, 8);
+    control->remote_id = control->announced_id ^ msg_store_hash(&peer->socket->cache, name);
     if (heartbeat_ms != UINT32_MAX) {
         uint64_t asked_ns = heartbeat_ms * MS_NS;
         control->heartbeat_ns = msg_min(control->heartbeat_ns,

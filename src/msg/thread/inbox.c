@@ -6,6 +6,7 @@
 #include "base/mem.h"
 #include "base/usage.h"
 #include "msg/pattern.h"
+#include "msg/peer/neighbour.h"
 #include "msg/peer/target.h"
 #include "msg/thread/socket.h"
 #include "skein/unstable/msg_thread.h"
@@ -305,6 +306,7 @@ skein_msgt_recv(struct skein_msgt *socket, struct skein_msg **out_message, int t
         record->receiver = socket;
         *out_message = &record->message;
         window->taken_count++;
+        msg_neighbour_count(&window->total_count, 1);
         msgt_lamps_update(socket);
         if (pump->asleep && window->open && pump->queue.bytes < MSGT_QUEUE_BYTES / 2 &&
             pump->queue.count <= window->count_max / 2)

@@ -10,6 +10,7 @@
 #include "obs/log.h"
 #include "core/backend.h"
 #include "base/usage.h"
+#include "msg/peer/neighbour.h"
 #include "msg/socket.h"
 #include "skein/unstable/msg_thread.h"
 
@@ -128,6 +129,7 @@ open_on_shard(void *arg)
     socket->core->on_error = on_error;
     socket->core->on_error_arg = socket;
     socket->core->pool.is_pumped = true;
+    msg_neighbour_watch(socket->core, &socket->window.total_count);
     socket->core->filters.catch_up = msgt_subscriptions_apply;
     socket->core->filters.catch_up_arg = socket;
     socket->has_prefix_topics = socket->core->options.prefix_topics;

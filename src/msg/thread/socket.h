@@ -55,6 +55,7 @@ struct msgt_window {
     size_t count_max;
     size_t taken_count; /* the messages that the threads have taken since period_ns */
     uint64_t period_ns;
+    uint64_t total_count; /* all that they have ever taken (peer/neighbour.h) */
     /* Whether the pump reads ahead. If not, it takes a message only for a waiting thread. This is
      * false before the first skein_msgt_recv, while a proxy runs, and for a socket that conflates
      * or is a worker. */
