@@ -203,6 +203,8 @@ static const struct {
      "",
      "SKEIN SESSION OPEN 5000|SKEIN ONCE 00000000000000aa 1 SET k v|"
      "SKEIN ONCE 00000000000000aa 1 SET k v|SKEIN SESSION CLOSE 00000000000000aa|"},
+    /* A server that cannot open a session at the moment gets no write without one. */
+    {{"-OOM x\r\n", "+OK\r\n"}, 0, "OOM x", "SKEIN SESSION OPEN 5000|"},
     /* Without sessions, a write is sent once. */
     {{"-ERR unknown command\r\n", ""}, -SKEIN_EUNKNOWN, "", "SKEIN SESSION OPEN 5000|SET k v|"},
 };

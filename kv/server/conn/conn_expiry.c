@@ -14,6 +14,8 @@
 #include "skein/timer.h"
 
 #define VALID_NS SECOND_NS
+/* Long enough for the rest of a pipeline to be refused without waiting again. */
+#define UNKNOWN_NS (100 * MS_NS)
 #define LEAD_COUNT 256u
 /* The reply ends with the present log time and a line break. */
 #define PRESENT_FROM_END 10u
@@ -22,6 +24,7 @@ struct lead {
     uint32_t partition;
     uint64_t ahead_ms; /* of the wall clock */
     uint64_t valid_until_ns;
+    bool is_unknown; /* no replica has answered, so that writes which need this are refused */
 };
 
 struct kv_log_leads {
@@ -46,12 +49,13 @@ lead_of(struct kv_server *server, uint16_t slot)
     return lead;
 }
 
-/* Without an answer the write goes ahead, and meets the same outage. */
+/* Any replica can answer, even without a leader. */
 static void
 measure(struct kv_server *server, uint16_t slot)
 {
     static const uint8_t name = KV_INTERNAL_FETCH, op = KV_FETCH_KEYS | KV_FETCH_PEEK;
     uint64_t deadline_ns = timeouts_deadline(kv_server_timeouts(server), TIMEOUT_EXCHANGE);
+    int rc = 0;
     struct replica_call call = {
         .kind = REPLICA_READ, .level = REPLICA_STALE, .stale_ns = UINT64_MAX};
     struct wire_writer batch = {0};
@@ -59,14 +63,16 @@ measure(struct kv_server *server, uint16_t slot)
         kv_batch_begin(&batch, &server->options.limits);
         kv_batch_add(&batch, (const struct kv_arg[]){{&name, 1}, {&op, 1}}, 2);
         call.command = spare_take(&batch);
-        (void)kv_submit(server, (struct kv_slots){slot, slot}, &call, deadline_ns);
+        rc = kv_submit(server, (struct kv_slots){slot, slot}, &call,
+                       skein_deadline_in(server->options.command_timeout_ns));
     }
     struct lead *lead = lead_of(server, slot);
     struct bytes reply = call.reply;
     if (reply.count > PRESENT_FROM_END && reply.data[0] == '$')
         lead->ahead_ms =
             amount_less(wire_load(reply.data + reply.count - PRESENT_FROM_END, 8), wall_ms());
-    lead->valid_until_ns = skein_coarse_now_ns() + VALID_NS;
+    lead->is_unknown = rc < 0;
+    lead->valid_until_ns = skein_coarse_now_ns() + (rc < 0 ? UNKNOWN_NS : VALID_NS);
     bytes_unref(&call.reply);
     bytes_unref(&call.command);
     wire_writer_deinit(&batch);
@@ -88,7 +94,7 @@ kv_conn_doubts_expiry(struct kv_conn *conn, const struct kv_command *command,
         return false;
     const struct lead *lead = lead_of(conn->server, slot_of(command, argv, argc));
     uint64_t now_ms = wall_ms();
-    if (skein_coarse_now_ns() >= lead->valid_until_ns)
+    if (skein_coarse_now_ns() >= lead->valid_until_ns || lead->is_unknown)
         return expiry_ms > now_ms;
     return kv_expiry_is_early(expiry_ms, now_ms + lead->ahead_ms, now_ms);
 }
@@ -100,10 +106,15 @@ kv_conn_refuse_expiry(struct kv_conn *conn, const struct kv_command *command,
     uint16_t slot = slot_of(command, argv, argc);
     if (skein_coarse_now_ns() >= lead_of(conn->server, slot)->valid_until_ns)
         measure(conn->server, slot);
-    uint64_t now_ms = wall_ms(), log_ms = now_ms + lead_of(conn->server, slot)->ahead_ms;
-    if (!kv_expiry_is_early(kv_command_expiry_ms(command, argv, argc), log_ms, now_ms))
+    const struct lead *lead = lead_of(conn->server, slot);
+    uint64_t now_ms = wall_ms(), log_ms = now_ms + lead->ahead_ms;
+    if (lead->is_unknown)
+        kv_conn_error(conn_buffer_out(conn), -SKEIN_ENOLEADER, false,
+                      conn->server->options.command_timeout_ns);
+    else if (kv_expiry_is_early(kv_command_expiry_ms(command, argv, argc), log_ms, now_ms))
+        kv_reply_early_expiry(conn_buffer_out(conn), log_ms, now_ms);
+    else
         return false;
-    kv_reply_early_expiry(conn_buffer_out(conn), log_ms, now_ms);
     if (conn->multi.open)
         kv_conn_multi_spoil(conn);
     return true;

@@ -31,6 +31,19 @@ redis_session_resolve(struct redis_session *session, uint64_t sequence)
     }
 }
 
+/* Whether @reply comes from a server that has sessions, and only cannot open one at the moment. Any
+ * other error may be a proxy's way to say that it does not know the command. */
+static bool
+is_failure_of_skein(const struct redis_session *session, const struct skein_redis_reply *reply)
+{
+    static const char *const prefixes[] = {"OOM", "NOSPACE", "NOTYET", "NOREPLICAS", "READONLY"};
+    for (size_t i = 0; i < BASE_COUNT_OF(prefixes); i++)
+        if (redis_is_error(reply, prefixes[i]))
+            return true;
+    return session->was_open && reply->type == SKEIN_REDIS_ERROR &&
+           !redis_is_error(reply, "ERR unknown command");
+}
+
 /* The session has to outlive the retries of a write. */
 static int
 open_session(struct skein_redis *redis, struct redis_link *link, struct skein_redis_reply *reply,
@@ -54,10 +67,15 @@ open_session(struct skein_redis *redis, struct redis_link *link, struct skein_re
     session->close_count = 0;
     if (redis_is_transient(reply) || redis_is_error(reply, "UNKNOWN"))
         return -SKEIN_EAGAIN;
+    /* This user has no sessions, or may not write at all. Another login may differ. */
+    if (redis_is_error(reply, "NOPERM") || redis_is_error(reply, "NOAUTH"))
+        return 0;
+    if (is_failure_of_skein(session, reply))
+        return -SKEIN_EREFUSED;
     if (reply->type == SKEIN_REDIS_STRING && reply->bytes == sizeof(session->id) - 1)
         memcpy(session->id, reply->data, sizeof(session->id));
     else
-        session->absent = !redis_is_error(reply, "NOPERM");
+        session->absent = true;
     session->was_open |= session->id[0] != 0;
     return 0;
 }

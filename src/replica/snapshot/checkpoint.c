@@ -175,11 +175,12 @@ prune(struct replica *replica)
                                              host->options.checkpoint_spare_bytes_min};
     /* Sync the history's directory before old files are recycled. Otherwise a crash could bring
      * back a deleted base file of the history after its bytes have been overwritten. */
-    if (host->options.history)
-        (void)!skein_file_sync_directory(host->options.history->dir);
+    int rc = host->options.history ? skein_file_sync_directory(host->options.history->dir) : 0;
+    bool may_return = rc < 0 && rc != -ENOENT;
     /* A file that is being read may be unlinked, but must not be truncated or recycled. */
     bool is_read = host->sends.active > 0 || host->checkpoints.backups_open > 0;
-    (void)!checkpoint_prune(replica->dir, host->options.checkpoints_kept, is_read ? NULL : &gently);
+    (void)!checkpoint_prune(replica->dir, host->options.checkpoints_kept,
+                            is_read || may_return ? NULL : &gently);
     uint64_t spare_bytes = checkpoint_spare_bytes(replica->dir);
     if (spare_bytes > 2 * replica->checkpoint.file_bytes + SPARE_SLACK_BYTES)
         checkpoint_remove_spare(replica->dir, &gently);
