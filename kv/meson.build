@@ -41,7 +41,7 @@ kv_folders = {
   'server': ['capacity', 'server', 'server_workers', 'write_target'],
   'server/access': ['access', 'acl_cache', 'acl_log', 'conn_access', 'conn_login', 'conn_permit',
     'conn_witness', 'users'],
-  'server/blocking': ['block_session', 'blocking', 'blocking_order', 'conn_block', 'lag', 'moves',
+  'server/blocking': ['block_session', 'session_pool', 'blocking', 'blocking_order', 'conn_block', 'lag', 'moves',
     'pop', 'wait', 'wait_serve'],
   'server/conn': ['conn', 'conn_abandon', 'conn_buffer', 'conn_crash', 'conn_error', 'conn_evict',
     'conn_expiry', 'conn_following', 'conn_input', 'conn_migrate', 'conn_migrate_push',

@@ -23,6 +23,7 @@ static const struct share {
     [KV_BUDGET_SCRIPT_HEAP] = {8, 8 * MIB, 256 * MIB},
     [KV_BUDGET_SCRIPT_OUTPUT] = {32, 2 * MIB, 32 * MIB},
     [KV_BUDGET_SCRIPT_CACHE] = {64, 2 * MIB, 32 * MIB},
+    [KV_BUDGET_KEPT_REPLIES] = {64, 2 * MIB, 16 * MIB},
 };
 
 uint64_t

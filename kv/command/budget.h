@@ -24,6 +24,7 @@ enum kv_budget_use {
     KV_BUDGET_SCRIPT_HEAP,   /* the Lua interpreter */
     KV_BUDGET_SCRIPT_OUTPUT, /* the writes and results of one batch's scripts */
     KV_BUDGET_SCRIPT_CACHE,  /* the cached texts of scripts */
+    KV_BUDGET_KEPT_REPLIES,  /* the replies that replicas keep for this node's pops in flight */
     KV_BUDGET_USE_COUNT
 };
 

@@ -170,6 +170,13 @@ kv_reply_has_too_large(struct bytes replies, const struct kv_limits *limits)
 }
 
 bool
+kv_reply_is_shortage(struct bytes reply)
+{
+    return (reply.count > 5 && memcmp(reply.data, "-OOM ", 5) == 0) ||
+           (reply.count > 9 && memcmp(reply.data, "-NOSPACE ", 9) == 0);
+}
+
+bool
 kv_reply_has_no_room(struct bytes replies, const struct kv_limits *limits)
 {
     static const char error[] = "-" KV_REPLY_NO_ROOM;

@@ -63,6 +63,8 @@ void kv_reply_too_large(struct wire_writer *out, const struct kv_limits *limits)
  * KV_REPLY_NO_ROOM. A command gets these errors when earlier commands of its batch have used up
  * the space for replies. The match may be false, because a value may contain the same text. */
 bool kv_reply_has_no_room(struct bytes replies, const struct kv_limits *limits);
+/* kv_reply_is_shortage - whether @reply is an error for lack of memory or disk space. */
+bool kv_reply_is_shortage(struct bytes reply);
 /* kv_reply_has_too_large - whether the error of kv_reply_too_large occurs in @replies, possibly
  * within a value. */
 bool kv_reply_has_too_large(struct bytes replies, const struct kv_limits *limits);

@@ -381,7 +381,7 @@ effects_make_followers_alike(void **state)
     add_script(&batch, "return 1");
     resolve(&leader, &batch, REPLICA_RESOLVE_IN_SESSION, &entry);
     assert_true(kv_machine_ops.resolver->original_checksum(bytes_borrow(entry.data, entry.count),
-                                                           &checksum));
+                                                           false, &checksum));
     assert_int_equal(checksum, crc32c(0, batch.data + KV_BATCH_LIMITS_BYTES,
                                       batch.count - KV_BATCH_LIMITS_BYTES));
 

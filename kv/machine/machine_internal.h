@@ -113,8 +113,10 @@ bool kv_trial_leave(struct kv_trial *trial, struct keyspace *keys,
 bool kv_trial_goes_on(const struct kv_trial *trial);
 /* kv_trial_refuse_all - append the reply to a batch that stays out of the log. */
 void kv_trial_refuse_all(const struct kv_trial *trial, struct bytes batch, struct wire_writer *out);
-/* kv_trial_rewrite - append @batch, with an error in place of each refused command. */
-void kv_trial_rewrite(const struct kv_trial *trial, struct bytes batch, struct wire_writer *out);
+/* kv_trial_rewrite - append @batch, with an error in place of each refused command. The error
+ * carries the @checksum by which a session recognizes a retry. */
+void kv_trial_rewrite(const struct kv_trial *trial, struct bytes batch, uint32_t checksum,
+                      struct wire_writer *out);
 /* kv_trial_promise - reserve @bytes of memory for the entry @index, in place of the machine's
  * previous reservation. */
 void kv_trial_promise(struct machine *machine, uint64_t index, uint64_t bytes);

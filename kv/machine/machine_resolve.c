@@ -42,6 +42,7 @@ struct kv_fork {
         uint32_t count, finished_count;
         bool in_multi;
         bool is_crowded;   /* a script ran out of space that earlier scripts had used */
+        bool is_short;     /* a script has failed for a shortage before it wrote anything */
         bool is_discarded; /* a script in a MULTI has reached a limit, which `reply` names */
     } scripts;
     struct wire_writer batch, reply;
@@ -239,6 +240,9 @@ kv_machine_replace(struct machine *machine, struct kv_exec *exec,
     scripting->room_bytes = taken < bytes_max ? bytes_max - taken : 0;
     exec->lack = reader->context.lack;
     run_script(fork, exec, command, reader, argc);
+    fork->scripts.is_short |=
+        reader->context.lack && kv_batch_count(&scripting->writes) == 0 &&
+        kv_reply_is_shortage(bytes_borrow(fork->reply.data, fork->reply.count));
     fork->scripts.count++;
     fork->scripts.finished_count += !scripting->ran_out;
     fork->scripts.in_multi |= reader->context.in_multi;
@@ -326,7 +330,7 @@ admit(struct kv_fork *fork, const struct replica_command *command, struct wire_w
         batch = bytes_borrow(fork->batch.data, fork->batch.count);
     }
     if (fork->trial.refused.count > 0)
-        kv_trial_rewrite(&fork->trial, batch, out);
+        kv_trial_rewrite(&fork->trial, batch, fork->checksum, out);
     else if (fork->machine.replaces)
         wire_put_raw(out, batch.data, batch.count);
     fork->batch_count++;
@@ -408,12 +412,13 @@ begin_batch(struct kv_fork *fork, const struct replica_command *command, unsigne
                    fork->machine.intercepts ? batch : (struct bytes){0}, command->edition,
                    fork->batch_count == 0);
     limit_time(fork, command, flags & REPLICA_RESOLVE_LONG);
+    if (fork->machine.intercepts)
+        fork->checksum = flags & REPLICA_RESOLVE_IN_SESSION ? kv_batch_checksum(batch) : 0;
     if (!fork->machine.replaces)
         return;
     kv_batch_begin(&fork->batch, &out_reader->limits);
     fork->machine.replacement_edition = kv_script_edition(out_reader->edition, command->edition);
     kv_batch_require(&fork->batch, fork->machine.replacement_edition);
-    fork->checksum = flags & REPLICA_RESOLVE_IN_SESSION ? kv_batch_checksum(batch) : 0;
 }
 
 static enum replica_resolved
@@ -448,6 +453,12 @@ resolve(void *opaque, const struct replica_command *command, unsigned flags,
         kv_machine_apply(&fork->machine, command, NULL);
     if (scripting->is_elsewhere) {
         kv_reply_elsewhere(out, batch);
+        return REPLICA_RESOLVED_REFUSED;
+    }
+    /* A session must not record this refusal, so that a retry can succeed once there is room. */
+    if (fork->scripts.is_short && (flags & REPLICA_RESOLVE_IN_SESSION) &&
+        kv_batch_count_of(batch) == 1) {
+        wire_put_raw(out, fork->reply.data, fork->reply.count);
         return REPLICA_RESOLVED_REFUSED;
     }
     if (fork->trial.is_late)
@@ -501,21 +512,27 @@ gave_up(void *opaque)
     return kv_machine_of(opaque)->scripting->ran_out;
 }
 
-/* Finds the checksum that a session's batch had when the client sent it. Such a batch has one
- * command. If that is a script's effects, the original checksum is stored in their header. */
+/* Finds the checksum that a session's batch had when the client sent it. If the leader has replaced
+ * a command by its effects, their header has that checksum. An application's batch has one command,
+ * but in a borrowed session any command of a pipeline or a MULTI may have been replaced. */
 static bool
-original_checksum(struct bytes batch, uint32_t *out_checksum)
+original_checksum(struct bytes batch, bool is_borrowed, uint32_t *out_checksum)
 {
     struct kv_batch_reader reader;
+    struct kv_arg argv[2];
+    uint32_t argc;
     if (kv_batch_open(&reader, batch) < 0 || !kv_compat_may_hold_effects(reader.edition))
         return false;
-    struct wire_reader *in = &reader.in;
-    wire_get_u32(in); /* argc */
-    if (wire_get_u32(in) != 1 || wire_get_u8(in) != KV_INTERNAL_EFFECTS ||
-        wire_get_u32(in) != KV_EFFECTS_HEAD_BYTES)
-        *out_checksum = kv_batch_checksum(batch);
-    else
-        *out_checksum = wire_get_u32(in);
+    while (kv_batch_skim(&reader, argv, BASE_COUNT_OF(argv), &argc) == 0) {
+        if (argc > 1 && argv[0].count == 1 && argv[0].data[0] == KV_INTERNAL_EFFECTS &&
+            argv[1].count == KV_EFFECTS_HEAD_BYTES) {
+            *out_checksum = (uint32_t)wire_load(argv[1].data, 4);
+            return true;
+        }
+        if (!is_borrowed)
+            break;
+    }
+    *out_checksum = kv_batch_checksum(batch);
     return true;
 }
 

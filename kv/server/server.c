@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/amount.h"
 #include "base/units.h"
 #include "core/fiber/fiber.h"
 #include "kv/compat/features.h"
@@ -31,6 +32,8 @@
 #define BACKLOG 1024
 /* Client ids are unique in the cluster, and small enough to be exact as doubles in JavaScript and
  * Lua. */
+/* How long a stop waits to close the sessions of pops, which otherwise expire. */
+#define CLOSING_SESSIONS_NS (500 * MS_NS)
 #define CLIENT_IDS_PER_NODE UINT64_C(100000000000)
 #define REFUSE_NS (100 * MS_NS)
 #define UNPARK_RETRY_NS (10 * MS_NS)
@@ -329,6 +332,7 @@ kv_server_create(const struct kv_server_options *options)
     poll_set_init(&server->clients.parked, &server->clients.reaper_q);
     list_init(&server->slowlog.entries);
     draw_run_id(server);
+    kv_session_pools_init(&server->blocked.pools);
     kv_tracking_init(server);
     kv_txn_init(server);
     kv_shortcut_gate_init(&server->shortcuts);
@@ -369,7 +373,8 @@ kv_server_free(struct kv_server *server)
     kv_settings_close(server);
     kv_fanout_close(server);
     kv_pubsub_remote_close(&server->pubsub);
-    mem_free(server->blocked.sessions);
+    skein_assert(server->blocked.pools.by_partition.count == 0);
+    hash_table_deinit(&server->blocked.pools.by_partition);
     kv_scripts_clear(&server->scripts.cache);
     kv_slowlog_trim(&server->slowlog, 0);
     skein_assert(list_is_empty(&server->slowlog.entries));
@@ -464,8 +469,10 @@ kv_server_stop(struct kv_server *server, uint64_t deadline_ns)
     wait_empty(server, SKEIN_NEVER);
     skein_assert(list_is_empty(&server->clients.open) && server->clients.api_call_count == 0);
     kv_txn_stop_serving(server);
+    deadline_ns = amount_min(deadline_ns, skein_deadline_in(CLOSING_SESSIONS_NS));
+    kv_session_pools_close(&server->blocked.pools, deadline_ns);
     end_fibers(server);
-    kv_server_close_workers(server);
+    kv_server_close_workers(server, deadline_ns);
     for (uint32_t i = 0; i < server->group_count; i++) {
         replica_set_sequencer(kv_server_group(server, i), NULL);
         kv_blocking_close(server->blocked.groups[i]);

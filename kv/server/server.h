@@ -109,9 +109,10 @@ struct kv_server_options {
     bool migrates_when_saturated;
     /* Borrowed. If it is NULL, no write is refused for lack of memory or disk space. */
     struct kv_shortage *shortage;
-    struct kv_room *room;            /* kv/command/room.h; borrowed, may be NULL */
-    uint64_t process_bytes_max;      /* for kv/command/budget.h; 0: no limit */
-    struct kv_lua_pool *script_pool; /* borrowed; may be NULL */
+    struct kv_room *room;                   /* kv/command/room.h; borrowed, may be NULL */
+    uint64_t process_bytes_max;             /* for kv/command/budget.h; 0: no limit */
+    struct kv_lua_pool *script_pool;        /* borrowed; may be NULL */
+    const struct kv_pop_limits *pop_limits; /* borrowed; NULL: the usual ones */
     uint64_t query_bytes_max;
     uint64_t command_bytes_max; /* the replica's limit on the size of a command */
     struct kv_machine_tap *tap; /* kv/machine/tap.h; may be NULL */

@@ -29,6 +29,7 @@ open_worker(void *arg)
                                     .send_timeout_ns = given->send_timeout_ns,
                                     .room = given->room,
                                     .process_bytes_max = given->process_bytes_max,
+                                    .pop_limits = given->pop_limits,
                                     .script_pool = given->script_pool,
                                     .query_bytes_max = given->query_bytes_max});
     server->worker.main = main_server;
@@ -51,20 +52,28 @@ kv_server_open_workers(struct kv_server *server)
     server->workers.count = count;
 }
 
+struct closing {
+    struct kv_server *worker;
+    uint64_t deadline_ns;
+};
+
 static int64_t
-close_worker(void *server)
+close_worker(void *arg)
 {
-    kv_txn_stop_serving(server);
-    kv_server_free(server);
+    const struct closing *closing = arg;
+    kv_txn_stop_serving(closing->worker);
+    kv_session_pools_close(&closing->worker->blocked.pools, closing->deadline_ns);
+    kv_server_free(closing->worker);
     return 0;
 }
 
 void
-kv_server_close_workers(struct kv_server *server)
+kv_server_close_workers(struct kv_server *server, uint64_t deadline_ns)
 {
     for (uint32_t i = 0; i < server->workers.count; i++) {
         skein_assert(!server->workers.push_forwarders[i].is_running);
-        partition_on_shard(i + 1, close_worker, server->workers.servers[i]);
+        partition_on_shard(i + 1, close_worker,
+                           &(struct closing){server->workers.servers[i], deadline_ns});
     }
     mem_free(server->workers.servers);
     mem_free(server->workers.push_forwarders);

@@ -62,7 +62,7 @@ struct kv_conn_migration {
 void kv_server_open_workers(struct kv_server *server);
 /* kv_server_recall - bring every migrated connection back before its next command. */
 void kv_server_recall(struct kv_server *server);
-void kv_server_close_workers(struct kv_server *server);
+void kv_server_close_workers(struct kv_server *server, uint64_t deadline_ns);
 void kv_push_forwarder_start(struct kv_server *server, unsigned shard);
 
 #endif

@@ -100,6 +100,8 @@ enum mutation {
     MUTATION_SHIP_EXPIRES_NEEDED,   /* the backup needed for the oldest retained time is removed */
 
     MUTATION_WAITERS_RACE, /* a leader logs the attempts of blocked clients as they arrive */
+    MUTATION_POP_SESSION_ABANDONED, /* a node forgets a spare session without closing it */
+    MUTATION_POP_UNPROTECTED,       /* a pop that gets no session runs without one */
     MUTATION_APPLIED_POP_WITHDRAWN, /* a pop that has been applied counts as withdrawn */
     MUTATION_TEXT_MISTAKEN, /* a node that lacks a script's text runs another in its place */
 

@@ -142,8 +142,9 @@ struct replica_resolver_ops {
      * original_checksum - get the checksum by which a session recognizes a retry of @command. If
      * @command is a replacement that `resolve` made, get the checksum of the client's original
      * command. If this returns false, the checksum is the CRC-32C of the bytes after head_bytes.
+     * @is_borrowed is the kind of the session (session/sessions.h).
      */
-    bool (*original_checksum)(struct bytes command, uint32_t *out_checksum);
+    bool (*original_checksum)(struct bytes command, bool is_borrowed, uint32_t *out_checksum);
     /*
      * classify - return REPLICA_RESOLVE_NEEDED if @command must be resolved; REPLICA_RESOLVE_TRIAL
      * if @command is to run on the scratch copy only so that it can be refused; else 0. A leader

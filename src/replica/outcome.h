@@ -67,4 +67,10 @@ enum write_outcome outcome_read(const struct asked_write *write, struct bytes an
                                 const struct peer_table *table,
                                 const struct replica_options *options);
 
+/* outcome_is_suspect - whether @write, whose attempt in a session is in doubt, must not be sent
+ * again. That holds for a script that may have crashed or hung its leader, if its @sequence is
+ * serial. The node that has borrowed the session learns the outcome without running the script. */
+bool outcome_is_suspect(const struct asked_write *write, uint64_t sequence,
+                        const struct peer_table *table, const struct replica_options *options);
+
 #endif

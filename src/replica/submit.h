@@ -134,6 +134,8 @@ struct replica_call {
     /* Set, never cleared: an earlier copy of this write in a session may still be applied. A reply
      * with which the leader refuses it then speaks only of the last copy. */
     bool is_doubtful;
+    /* Set with -SKEIN_EUNKNOWN: this write may have crashed its leader (outcome_is_suspect). */
+    bool is_suspect;
     /* Of a write whose caller waits on another shard or node, and else NULL. Such a write can end
      * with -SKEIN_ESTALE (replica/order.h). */
     const struct order_stamp *stamp;

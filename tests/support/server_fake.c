@@ -543,12 +543,14 @@ partition_call_all(struct partition_shard *shard, struct partition_call *calls, 
     for (struct partition_call *one = calls; one < calls + count; one++) {
         one->call.replica = replica_group(NULL, one->partition);
         one->call.status = -SKEIN_EMOVED;
-        if (one->home || !the_fake->map)
+        if (one->call.session && one->call.sequence == SESSIONS_OPEN)
+            open_session(one);
+        else if (one->call.session && one->call.sequence == SESSIONS_CLOSE)
+            one->call.status = 0;
+        else if (one->home || !the_fake->map)
             submit_home(&one->call, deadline_ns);
         else if (asks_for_edition(one->call.command))
             tell_edition(&one->call);
-        else if (one->call.session && one->call.sequence == SESSIONS_OPEN)
-            open_session(one);
         else if (one->call.generation ==
                  partition_map_find(the_fake->map, one->partition)->generation)
             replica_submit_all(&one->call, 1, deadline_ns);

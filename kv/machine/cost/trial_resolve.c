@@ -128,9 +128,12 @@ kv_trial_refuse_all(const struct kv_trial *trial, struct bytes batch, struct wir
 }
 
 void
-kv_trial_rewrite(const struct kv_trial *trial, struct bytes batch, struct wire_writer *out)
+kv_trial_rewrite(const struct kv_trial *trial, struct bytes batch, uint32_t checksum,
+                 struct wire_writer *out)
 {
-    static const uint8_t name = KV_INTERNAL_EFFECTS, head[KV_EFFECTS_HEAD_BYTES];
+    static const uint8_t name = KV_INTERNAL_EFFECTS;
+    uint8_t head[KV_EFFECTS_HEAD_BYTES] = {0};
+    wire_store(head, checksum, 4);
     static const char error[] = "-" KV_REPLY_NO_ROOM "\r\n";
     const struct kv_arg refusal[] = {
         {&name, 1}, {head, sizeof(head)}, {(const uint8_t *)error, sizeof(error) - 1}, {head, 0}};

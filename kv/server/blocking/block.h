@@ -5,21 +5,15 @@
 #include "base/bytes.h"
 #include "kv/group/layout.h"
 #include "kv/server/blocking/blocking.h"
+#include "kv/server/blocking/session_pool.h"
 
 struct kv_conn;
-
-/* A session in one partition, so that an attempt survives a change of leader with its reply. */
-struct kv_block_session {
-    uint32_t partition;
-    uint64_t id, sequence, used_ns;
-};
 
 /* The clients that wait in a blocking command. */
 struct kv_blocked {
     uint32_t count;
-    uint32_t node, entered_count;      /* the two halves of a waiter's id */
-    struct kv_block_session *sessions; /* spare */
-    size_t session_count, session_capacity;
+    uint32_t node, entered_count; /* the two halves of a waiter's id */
+    struct kv_session_pools pools;
     struct kv_moves *moves;                    /* moves.h; NULL while no client waits in one */
     uint64_t move_count;                       /* so far */
     struct kv_blocking *groups[KV_GROUPS_MAX]; /* the queues at the root's Raft groups */

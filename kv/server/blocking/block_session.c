@@ -1,13 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "kv/server/blocking/block_session.h"
 
-#include "base/mem.h"
 #include "base/mutation.h"
 #include "base/units.h"
 #include "cluster/partition/node.h"
-#include "kv/compat/features.h"
 #include "kv/server/blocking/lag.h"
-#include "kv/server/server_edition.h"
 #include "kv/server/timeouts.h"
 #include "skein/error.h"
 #include "skein/timer.h"
@@ -18,67 +15,6 @@
 #define DOUBT_NS (60 * SECOND_NS)
 /* The pause between retries, which can fail at once, as when there is no memory for the reply. */
 #define DOUBT_PAUSE_NS (100 * MS_NS)
-/* A session that was idle for longer than this is abandoned, so that no session expires while it is
- * in use. */
-#define SESSION_IDLE_NS (30000 * MS_NS)
-#define SPARE_SESSIONS_MAX 1024u
-/* The outcome of an attempt can be learned after an outage of this length. */
-#define SESSION_TTL_MS 3600000
-
-static bool
-borrow(struct kv_blocked *blocked, struct kv_block_session *session, uint64_t now_ns)
-{
-    for (size_t i = blocked->session_count; i-- > 0;) {
-        struct kv_block_session spare = blocked->sessions[i];
-        bool is_old = now_ns - spare.used_ns > SESSION_IDLE_NS;
-        if (!is_old && spare.partition != session->partition)
-            continue;
-        blocked->sessions[i] = blocked->sessions[--blocked->session_count];
-        if (is_old)
-            continue;
-        *session = spare;
-        return true;
-    }
-    return false;
-}
-
-int
-kv_block_session_acquire(struct kv_server *server, struct kv_slots slots, uint64_t deadline_ns,
-                         struct kv_block_session *out_session)
-{
-    uint64_t now_ns = skein_coarse_now_ns(), id;
-    *out_session = (struct kv_block_session){kv_layout_owner(server->layout, slots.first)->id};
-    /* An older log keeps no checksums in its sessions, so it cannot tell a rival from a retry. */
-    if (borrow(&server->blocked, out_session, now_ns) ||
-        !kv_server_has(server, KV_FEATURE_SETTLED_POPS))
-        return 0;
-    int rc = kv_submit_session(server, slots, SESSION_TTL_MS, deadline_ns, &id);
-    if (rc == -SKEIN_EUNKNOWN || rc == -SKEIN_ECANCELED || rc == -SKEIN_ENOLEADER)
-        return -SKEIN_ENOLEADER;
-    if (rc < 0) /* the pop itself may fare better, or else reports the same error */
-        return rc == -SKEIN_EMOVED ? rc : 0;
-    /* A split may have given the keys a new owner while the session was opened. */
-    *out_session = (struct kv_block_session){kv_layout_owner(server->layout, slots.first)->id, id,
-                                             SESSIONS_SERIAL, now_ns};
-    return 0;
-}
-
-void
-kv_block_session_release(struct kv_server *server, const struct kv_block_session *session,
-                         int status, uint64_t begun_ns)
-{
-    struct kv_blocked *blocked = &server->blocked;
-    if (session->id == 0 || blocked->session_count == SPARE_SESSIONS_MAX ||
-        status == -SKEIN_EUNKNOWN || status == -SKEIN_ECANCELED || status == -SKEIN_EREPEATED ||
-        status == -SKEIN_ESESSION)
-        return;
-    mem_grow(&blocked->sessions, &blocked->session_capacity, blocked->session_count,
-             sizeof(*session));
-    struct kv_block_session *spare = &blocked->sessions[blocked->session_count++];
-    *spare = *session;
-    if (status == 0) /* a refused write has not renewed the session */
-        spare->used_ns = begun_ns;
-}
 
 bool
 kv_block_may_learn_outcome(struct kv_server *server, uint16_t slot, uint64_t begun_ns,
@@ -157,8 +93,10 @@ kv_block_session_settle(struct kv_server *server, struct kv_slots slots,
     skein_shield(true);
     rc = kv_submit(server, slots, attempt, skein_deadline_in(server->options.command_timeout_ns));
     skein_shield(false);
+    /* A session that is not borrowed may fail to recognize a batch that the leader has rewritten.
+     */
     if (rc < 0)
-        return explain_failure(rc);
+        return rc == -SKEIN_EINVALID ? -SKEIN_EREPEATED : explain_failure(rc);
     if (mutation_on(MUTATION_APPLIED_POP_WITHDRAWN)) {
         bytes_unref(&attempt->reply);
         return -SKEIN_ECANCELED;

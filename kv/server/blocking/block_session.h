@@ -6,14 +6,9 @@
 #include "kv/server/turn/submit.h"
 #include "replica/session/sessions.h"
 
-/* The sessions in which blocking commands make their attempts (conn_block.c), and in which the
- * other pops are submitted (pop.h). A server keeps them for the next pop of any client. */
+/* Writes in the sessions of session_pool.h, and how to learn their outcomes. Blocking commands make
+ * their attempts in these (conn_block.c), and the other pops are submitted in them (pop.h). */
 
-/* kv_block_session_acquire - take a spare session of the partition of @slots, or open one, which
- * suspends. The session's id is 0 if the partition can have none, and the pop must do without.
- * **Returns** 0; -SKEIN_ENOLEADER, also if cancelled; -SKEIN_EMOVED. */
-int kv_block_session_acquire(struct kv_server *server, struct kv_slots slots, uint64_t deadline_ns,
-                             struct kv_block_session *out_session) SKEIN_MUST_CHECK;
 /* kv_block_session_next - draw the sequence of the next write in @session. */
 static inline uint64_t
 kv_block_session_next(struct kv_block_session *session, bool stores_reply)
@@ -21,11 +16,6 @@ kv_block_session_next(struct kv_block_session *session, bool stores_reply)
     session->sequence = (session->sequence | SESSIONS_UNSTORED) + 1;
     return session->sequence |= stores_reply ? 0 : SESSIONS_UNSTORED;
 }
-
-/* kv_block_session_release - the write that began in @session at @begun_ns has ended with @status.
- * The session is kept unless it is gone, or that write may still be applied. */
-void kv_block_session_release(struct kv_server *server, const struct kv_block_session *session,
-                              int status, uint64_t begun_ns);
 
 /* kv_block_may_learn_outcome - whether it is worth asking again about an attempt that began at
  * @begun_ns, and whose outcome in the partition of @slot is unknown at its deadline. It waits for a

@@ -331,11 +331,12 @@ submit_once(struct kv_block *block, struct bytes *out_reply)
     struct kv_block_session session;
     uint64_t now_ns = skein_coarse_now_ns(),
              deadline_ns = now_ns + server->options.command_timeout_ns;
-    int rc = kv_block_session_acquire(server, block->slots, deadline_ns, &session);
+    int rc = kv_block_session_acquire(server, block->slots, false, deadline_ns, &session);
     if (rc < 0)
         return rc == -SKEIN_ENOLEADER && skein_cancelled() ? -SKEIN_ECANCELED : rc;
     if (session.id == 0)
         return kv_conn_submit(block->conn, block->slots, true, block->batch, out_reply);
+    deadline_ns += skein_coarse_now_ns() - now_ns; /* the wait for a session does not count */
     const struct kv_part first = *kv_layout_owner(server->layout, block->slots.first);
     struct replica_call call = {.kind = REPLICA_WRITE,
                                 .session = session.id,
@@ -360,7 +361,7 @@ submit_once(struct kv_block *block, struct bytes *out_reply)
     server->clients.waiting_count--;
     *out_reply = call.reply;
     kv_server_metrics_batch(server, true, skein_coarse_now_ns() - now_ns);
-    kv_block_session_release(server, &session, rc, now_ns);
+    kv_block_session_release(&session, rc, call.reply.count);
     return rc == -SKEIN_EREPEATED ? -SKEIN_EUNKNOWN : rc;
 }
 

@@ -23,8 +23,10 @@ static struct {
     /* A letter for each attempt: w says to wait, r is a reply, and n is a missing leader. */
     const char *script;
     uint64_t timeout_ms, turn_ms;
-    uint32_t session_count;
-    bool could_unblock; /* while the client left the queues */
+    uint64_t session; /* the one that was opened last */
+    uint32_t session_count, closed_count;
+    bool is_table_full, lacks_leader; /* for openings, and for closings */
+    bool could_unblock;               /* while the client left the queues */
     struct keyspace_waiter wanted;
     void (*meanwhile)(void); /* it runs 10 ms after the command has begun */
 } fake;
@@ -33,10 +35,24 @@ static struct kv_conn *const conn = &fake.conn;
 static struct kv_server *server;
 
 int
-kv_submit_session(struct kv_server *own, struct kv_slots slots, uint64_t ttl_ms,
-                  uint64_t deadline_ns, uint64_t *out_session)
+kv_submit_opening(struct kv_server *own, struct kv_slots slots, uint64_t session, struct bytes body,
+                  bool *may_exist, uint64_t deadline_ns)
 {
-    *out_session = ++fake.session_count;
+    if (fake.is_table_full)
+        return -SKEIN_EBUSY;
+    fake.session = session;
+    fake.session_count++;
+    *may_exist = true;
+    return 0;
+}
+
+int
+kv_submit_closings(struct kv_server *own, uint32_t partition, struct kv_slots slots,
+                   const uint64_t *sessions, uint32_t count, uint64_t deadline_ns)
+{
+    if (fake.lacks_leader)
+        return -SKEIN_ENOLEADER;
+    fake.closed_count += count;
     return 0;
 }
 
@@ -47,7 +63,7 @@ kv_submit(struct kv_server *own, struct kv_slots slots, struct replica_call *cal
     uint8_t blocked[KV_BLOCKED_BYTES] = {KV_BLOCKED};
     char step = *fake.script;
     fake.script += EXPECT(step != '\0');
-    EXPECT(call->session == fake.session_count);
+    EXPECT(call->session == fake.session);
     wire_store(blocked + 1, fake.timeout_ms, 8);
     sleep_ms(1);
     if (step == 'n')
@@ -119,9 +135,30 @@ wanted_turns(void)
 static void
 sessions(void)
 {
-    EXPECT(blocks("blpop a 0", "r", "+R") && sleep_ms(29999));
-    EXPECT(blocks("blpop a 0", "r", "+R") && fake.session_count == 1 && sleep_ms(30000));
+    EXPECT(blocks("blpop a 0", "r", "+R") && sleep_ms(5000));
+    EXPECT(blocks("blpop a 0", "r", "+R") && fake.session_count == 1 && fake.closed_count == 0);
+    fake.lacks_leader = true;
+    EXPECT(sleep_ms(15000) && fake.closed_count == 0);
+    fake.lacks_leader = false;
+    EXPECT(sleep_ms(2000) && fake.closed_count == 1);
     EXPECT(blocks("blpop a 0", "r", "+R") && fake.session_count == 2);
+}
+
+static void
+free_a_place(void)
+{
+    fake.is_table_full = false;
+}
+
+/* The empty script shows that no attempt is made without a session. */
+static void
+full_table(void)
+{
+    server->options.command_timeout_ns = SECOND_NS;
+    fake.is_table_full = true;
+    EXPECT(blocks("blpop a 0", "", "-BUSY") && lap_ms() >= 1000);
+    fake.meanwhile = free_a_place;
+    EXPECT(blocks("blpop a 0", "r", "+R"));
 }
 
 /* A client that has waited keeps its turn while there is no leader, and tries every 20 ms. */
@@ -225,6 +262,8 @@ with_conn(clock_case_fn *body)
     conn_buffer_deinit(conn);
     skein_stream_close(ends[0]);
     skein_stream_close(ends[1]);
+    kv_session_pools_close(&server->blocked.pools, SKEIN_NEVER);
+    EXPECT(fake.closed_count == fake.session_count);
     kv_server_free(server);
 }
 
@@ -232,6 +271,6 @@ int
 main(void)
 {
     static clock_case_fn *cases[] = {wanted_turns, sessions,  lost_leader, endings,
-                                     new_maps,     first_map, migrated};
+                                     new_maps,     first_map, migrated,    full_table};
     return CLOCK_CASES_RUN(cases, with_conn);
 }

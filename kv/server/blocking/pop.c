@@ -41,9 +41,46 @@ takes(const struct kv_command *command)
 }
 
 bool
-kv_pop_is_in(struct bytes batch)
+kv_pop_surely_takes(struct bytes batch)
 {
     return has_command(batch, takes);
+}
+
+static bool
+is_script(const struct kv_command *command)
+{
+    return command->script;
+}
+
+bool
+kv_pop_is_in(struct bytes batch)
+{
+    struct kv_batch_reader reader;
+    struct kv_arg name;
+    uint32_t argc;
+    uint8_t roles = 0;
+    if (kv_batch_open(&reader, batch) < 0)
+        return false;
+    while (roles != KV_POP_TAKES && kv_batch_skim(&reader, &name, 1, &argc) == 0) {
+        const struct kv_command *command = kv_data_command_find(name);
+        roles |= command ? kv_pop_role_of(command) : 0;
+    }
+    return roles == KV_POP_TAKES;
+}
+
+/* Before REPLICA_EDITION_BORROWED, a session recognizes the retry of a batch with scripts only if a
+ * script comes first. Such a batch relies on an inquiry instead, as other writes do. */
+static bool
+needs_borrowed_session(struct bytes batch)
+{
+    struct kv_batch_reader reader;
+    struct kv_arg name;
+    uint32_t argc;
+    if (kv_batch_open(&reader, batch) < 0 || kv_batch_skim(&reader, &name, 1, &argc) < 0)
+        return false;
+    const struct kv_command *first = kv_data_command_find(name);
+    return !(first && first->script) && has_command(batch, is_script) &&
+           !kv_pop_surely_takes(batch);
 }
 
 bool
@@ -56,8 +93,8 @@ kv_pop_is_awaited(const struct kv_conn *conn)
 
 /* The end of the client's input can cancel the fiber (kv/server/conn/abandon.h). The reply is still
  * owed then, because a client that has closed only its sending side looks the same. */
-static bool
-may_learn_outcome(struct kv_conn *conn, uint16_t slot, uint64_t begun_ns)
+bool
+kv_pop_may_learn_outcome(struct kv_conn *conn, uint16_t slot, uint64_t begun_ns)
 {
     const bool *has_ended = &conn->input.has_ended;
     if (conn->killed)
@@ -105,7 +142,7 @@ learn_outcome(struct kv_conn *conn, const struct pop *pop, uint64_t begun_ns)
     for (;;) {
         if (rc == -SKEIN_EREPEATED)
             rc = kv_block_session_recover(server, slots.first, &pop->first, call);
-        if (rc != -SKEIN_EUNKNOWN || !may_learn_outcome(conn, slots.first, begun_ns))
+        if (rc != -SKEIN_EUNKNOWN || !kv_pop_may_learn_outcome(conn, slots.first, begun_ns))
             return rc == -SKEIN_EREPEATED ? -SKEIN_EUNKNOWN : rc;
         rc = kv_block_session_settle(server, slots, call, (struct bytes){0},
                                      skein_deadline_in(server->options.command_timeout_ns));
@@ -116,20 +153,29 @@ learn_outcome(struct kv_conn *conn, const struct pop *pop, uint64_t begun_ns)
 
 /* Gives a write its session. Returns false, with the call's status set, if it is not to be made. */
 static bool
-begin(struct kv_conn *conn, struct kv_call *call, struct pop *out_pop, uint64_t deadline_ns)
+begin(struct kv_conn *conn, struct kv_call *call, struct pop *out_pop, bool holds_others,
+      uint64_t deadline_ns)
 {
     struct kv_server *server = conn->server;
     *out_pop = (struct pop){call};
     if (call->call.kind != REPLICA_WRITE)
         return true;
     bool may_vary = !conn->has_steady_replies && has_command(call->call.command, kv_pop_may_vary);
-    if (may_vary && !kv_server_has(server, KV_FEATURE_UNSTORED_REPLIES))
-        return true;
+    /* A node that has just started may not know the edition in force yet. */
+    if (may_vary && !kv_server_await(server, KV_FEATURE_UNSTORED_REPLIES, deadline_ns)) {
+        call->call.status = -SKEIN_ENOLEADER;
+        return !kv_server_edition_comes(server, KV_FEATURE_UNSTORED_REPLIES);
+    }
     skein_assert(call->call.session == 0);
+    /* A script without keys goes to the first partition, and must stay with its session. */
+    if (kv_slots_is_empty(call->slots))
+        call->slots = (struct kv_slots){0, 0};
     call->call.status =
-        kv_block_session_acquire(server, call->slots, deadline_ns, &out_pop->session);
+        kv_block_session_acquire(server, call->slots, holds_others, deadline_ns, &out_pop->session);
     if (call->call.status < 0)
         return false;
+    if (!out_pop->session.is_borrowed && needs_borrowed_session(call->call.command))
+        kv_block_session_release(&out_pop->session, -SKEIN_EAGAIN, 0);
     out_pop->first = *kv_layout_owner(server->layout, call->slots.first);
     call->call.session = out_pop->session.id;
     call->call.sequence =
@@ -145,28 +191,30 @@ end(struct kv_conn *conn, struct pop *pop, uint64_t begun_ns, uint64_t deadline_
     struct replica_call *call = &pop->call->call;
     if (pop->session.id == 0)
         return true;
+    bool is_suspect = call->is_suspect; /* it would crash the next leader too */
     int rc = learn_outcome(conn, pop, begun_ns);
-    kv_block_session_release(conn->server, &pop->session, rc, begun_ns);
+    kv_block_session_release(&pop->session, rc, call->reply.count);
     call->session = call->sequence = 0;
     call->is_doubtful = false;
     /* A session is missing after it has expired, or after a recovery by force. */
     bool is_void = rc == -SKEIN_EAGAIN || rc == -SKEIN_ESESSION;
     call->status = is_void ? -SKEIN_ENOLEADER : rc;
-    return !is_void || skein_cancelled() || skein_now_ns() >= deadline_ns;
+    return !is_void || is_suspect || skein_cancelled() || skein_now_ns() >= deadline_ns;
 }
 
 static void
-submit_one(struct kv_conn *conn, struct kv_call *call, uint64_t deadline_ns)
+submit_one(struct kv_conn *conn, struct kv_call *call, bool holds_others, uint64_t deadline_ns)
 {
     struct pop pop;
     uint64_t begun_ns = skein_coarse_now_ns();
-    if (!begin(conn, call, &pop, deadline_ns))
+    if (!begin(conn, call, &pop, holds_others, deadline_ns))
         return;
     /* On slow disks, the commit that opens a session must not make the pop fail. */
     deadline_ns += skein_coarse_now_ns() - begun_ns;
     do
         kv_submit_all(conn->server, call, 1, deadline_ns);
-    while (!end(conn, &pop, begun_ns, deadline_ns) && begin(conn, call, &pop, deadline_ns));
+    while (!end(conn, &pop, begun_ns, deadline_ns) &&
+           begin(conn, call, &pop, holds_others, deadline_ns));
 }
 
 void
@@ -174,7 +222,7 @@ kv_pop_submit_all(struct kv_conn *conn, struct kv_call *calls, uint32_t count, u
 {
     skein_assert(conn->is_popping && !conn->block);
     if (count == 1) {
-        submit_one(conn, calls, deadline_ns);
+        submit_one(conn, calls, false, deadline_ns);
         return;
     }
     struct pop *pops = mem_alloc(count * sizeof(*pops));
@@ -185,7 +233,7 @@ kv_pop_submit_all(struct kv_conn *conn, struct kv_call *calls, uint32_t count, u
     /* Each step has the whole time, so that a partition without a leader fails only its own call.
      */
     for (uint32_t i = 0; i < count; i++)
-        if (begin(conn, &calls[i], &pops[ready_count], skein_deadline_in(allowed_ns)))
+        if (begin(conn, &calls[i], &pops[ready_count], i > 0, skein_deadline_in(allowed_ns)))
             ready[ready_count++] = calls[i];
     deadline_ns = skein_deadline_in(allowed_ns);
     if (ready_count > 0)
@@ -193,7 +241,7 @@ kv_pop_submit_all(struct kv_conn *conn, struct kv_call *calls, uint32_t count, u
     for (uint32_t i = 0; i < ready_count; i++) {
         *pops[i].call = ready[i];
         if (!end(conn, &pops[i], begun_ns, deadline_ns))
-            submit_one(conn, pops[i].call, deadline_ns);
+            submit_one(conn, pops[i].call, true, deadline_ns);
     }
     mem_free(ready);
     mem_free(pops);

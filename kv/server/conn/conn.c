@@ -38,7 +38,8 @@
 #define IDLE_NS SECOND_NS
 #define LINGER_BYTES_MAX ((size_t)1 << 20)
 
-/* A blocking command has its own session, and comes here only if it could get none. */
+/* A blocking command has its own session, and comes here only if the edition has none, or if it
+ * needs a transaction. */
 static int
 submit_to_partition(struct kv_conn *conn, struct kv_slots slots, struct replica_call *call,
                     uint64_t deadline_ns)

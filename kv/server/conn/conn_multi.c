@@ -143,7 +143,7 @@ kv_multi_note(struct kv_conn_multi *multi, const struct kv_command *command,
     multi->changes_data |= kv_command_changes_data(command, argv);
     multi->grows |= kv_command_may_grow(command, argv);
     multi->has_script |= command->script;
-    multi->has_pop |= command->takes;
+    multi->pop_roles |= kv_pop_role_of(command);
     multi->may_vary |= kv_pop_may_vary(command);
     multi->is_costly |= !kv_turn_suits_bulk(command);
     multi->long_count += !command->publishes && !kv_command_replies_briefly(command, argv, argc);

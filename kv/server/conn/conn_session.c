@@ -3,6 +3,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/amount.h"
 #include "base/spare.h"
 #include "cluster/partition/node.h"
 #include "kv/compat/commands.h"
@@ -140,13 +141,12 @@ find_write(struct kv_conn *conn, const struct kv_arg *argv, uint32_t argc)
 bool
 kv_session_is_refusal(int rc, struct bytes reply)
 {
-    static const char *const starts[] = {"-OOM ", "-ERR the commands "};
+    static const char limit[] = "-ERR the commands ";
     if (rc < 0)
         return rc != -SKEIN_EREPEATED && rc != -SKEIN_ECANCELED;
-    for (size_t i = 0; i < BASE_COUNT_OF(starts); i++)
-        if (reply.count > strlen(starts[i]) &&
-            memcmp(reply.data, starts[i], strlen(starts[i])) == 0)
-            return true;
+    if (kv_reply_is_shortage(reply) ||
+        (reply.count > strlen(limit) && memcmp(reply.data, limit, strlen(limit)) == 0))
+        return true;
     return reply.count > 0 && reply.data[0] == KV_DISCARDED;
 }
 
@@ -183,42 +183,88 @@ submit_batch(struct kv_conn *conn, struct kv_slots slots, bool may_span,
     return -SKEIN_EUNKNOWN;
 }
 
-/* Submits the write as a batch of its own. Returns false, without a reply, if it spans several
- * partitions and cannot be a transaction. */
-static bool
-submit_once(struct kv_conn *conn, struct kv_slots slots, uint64_t id, uint64_t sequence,
-            const struct kv_arg *argv, uint32_t argc)
+/* A write of SKEIN ONCE. */
+struct once_write {
+    uint64_t id, sequence;
+    const struct kv_command *command;
+    const struct kv_arg *argv;
+    uint32_t argc;
+    struct kv_slots slots;
+};
+
+/* Submits @write in each encoding that a batch with the shortage @lack may have had. */
+static int
+submit_forms(struct kv_conn *conn, const struct once_write *write, enum kv_lack lack,
+             struct replica_call *out_call)
 {
     struct kv_server *server = conn->server;
     struct wire_writer out = {0};
-    bool may_span =
-        !conn->redirect.is_wanted || kv_data_command_find(argv[0])->scatter != KV_SCATTER_REFUSED;
-    uint64_t begun_ns = skein_now_ns();
-    const struct kv_command *command = kv_data_command_find(argv[0]);
-    if (kv_conn_doubts_expiry(conn, command, argv, argc) &&
-        kv_conn_refuse_expiry(conn, command, argv, argc))
-        return true;
-    kv_batch_begin(&out, &server->options.limits);
+    bool may_span = !conn->redirect.is_wanted || write->command->scatter != KV_SCATTER_REFUSED;
     struct kv_context context = kv_conn_context(conn);
-    if (command->revised)
-        kv_compat_raise(&out, command, kv_server_edition(server));
-    kv_batch_add_in(&out, &context, argv, argc);
-    const struct replica_call blank = {.kind = REPLICA_WRITE, .session = id, .sequence = sequence};
-    struct replica_call call = blank;
+    context.lack = (uint8_t)lack;
+    kv_batch_begin(&out, &server->options.limits);
+    if (write->command->revised)
+        kv_compat_raise(&out, write->command, kv_server_edition(server));
+    if (lack != KV_LACKS_NOTHING) {
+        /* The higher edition must not change the protocol of the reply. */
+        context.resp3 &=
+            context.db || context.rules.count > 0 ||
+            amount_max(out.data[0], kv_edition_of(write->argv, write->argc)) >= KV_EDITION_TYPES;
+        kv_batch_require(&out, KV_FEATURE_SCRIPT_SHORTAGE);
+    }
+    kv_batch_add_in(&out, &context, write->argv, write->argc);
     int rc = -SKEIN_EINVALID;
-    /* -SKEIN_EINVALID can mean that this sequence number was first used with another encoding of
-     * the batch, so try the other encoding. That is safe, because a write with a used sequence
-     * number applies nothing. */
-    for (uint32_t form = 0; rc == -SKEIN_EINVALID && kv_compat_session_form(conn, &out, form);
+    /* The second form is of an edition that records no shortage. */
+    for (uint32_t form = 0; rc == -SKEIN_EINVALID && (form == 0 || lack == KV_LACKS_NOTHING) &&
+                            kv_compat_session_form(conn, &out, form);
          form++) {
-        call = blank;
-        rc = submit_batch(conn, slots, may_span, &out, &call);
+        *out_call = (struct replica_call){
+            .kind = REPLICA_WRITE, .session = write->id, .sequence = write->sequence};
+        rc = submit_batch(conn, write->slots, may_span, &out, out_call);
     }
     wire_writer_deinit(&out);
+    return rc;
+}
+
+/* -SKEIN_EINVALID can mean that the sequence number was first used with another encoding of the
+ * batch, as when a script's first attempt met another shortage. So the other encodings are tried
+ * too. That is safe, because a write with a used sequence number applies nothing. */
+static int
+submit_encodings(struct kv_conn *conn, const struct once_write *write,
+                 struct replica_call *out_call)
+{
+    static const enum kv_lack lacks[] = {KV_LACKS_NOTHING, KV_LACKS_MEMORY, KV_LACKS_DISK};
+    const struct kv_write_target target = {write->command, write->argv, write->argc};
+    bool is_script = write->command->counts_keys;
+    enum kv_lack lack = KV_LACKS_NOTHING;
+    if (is_script && kv_server_has(conn->server, KV_FEATURE_SCRIPT_SHORTAGE))
+        lack = kv_conn_lack(conn, &target);
+    int rc = submit_forms(conn, write, lack, out_call);
+    if (rc != -SKEIN_EINVALID || !is_script ||
+        !kv_server_await(conn->server, KV_FEATURE_SCRIPT_SHORTAGE, deadline(conn)))
+        return rc;
+    for (size_t i = 0; i < BASE_COUNT_OF(lacks) && rc == -SKEIN_EINVALID; i++)
+        if (lacks[i] != lack)
+            rc = submit_forms(conn, write, lacks[i], out_call);
+    return rc;
+}
+
+/* Submits the write as a batch of its own. Returns false, without a reply, if it spans several
+ * partitions and cannot be a transaction. */
+static bool
+submit_once(struct kv_conn *conn, const struct once_write *write)
+{
+    struct kv_server *server = conn->server;
+    struct replica_call call = {0};
+    uint64_t begun_ns = skein_now_ns();
+    if (kv_conn_doubts_expiry(conn, write->command, write->argv, write->argc) &&
+        kv_conn_refuse_expiry(conn, write->command, write->argv, write->argc))
+        return true;
+    int rc = submit_encodings(conn, write, &call);
     if (rc == -SKEIN_EMOVED)
         return false;
     if (server->partitions && (rc == 0 || rc == -SKEIN_EREPEATED))
-        partition_session_used(server->partitions, id);
+        partition_session_used(server->partitions, write->id);
     kv_server_metrics_batch(server, true, skein_now_ns() - begun_ns);
     server->stats.batches++;
     server->stats.failed_batches += rc < 0;
@@ -249,22 +295,20 @@ once(struct kv_conn *conn, const struct kv_arg *argv, uint32_t argc)
         kv_conn_refuse_read_only(conn);
         return;
     }
-    /* Unlike elsewhere, a script's batch does not record a shortage of memory or disk, because a
-     * retry in a session must have the same bytes as the first attempt. */
-    if (!command ||
-        (!kv_conn_has_room(conn, NULL, command, argv, argc) &&
-         kv_conn_refuse_growth(conn, &(struct kv_write_target){command, argv, argc}, false)))
+    if (!command || (!kv_conn_has_room(conn, NULL, command, argv, argc) &&
+                     kv_conn_refuse_growth(conn, &(struct kv_write_target){command, argv, argc},
+                                           command->counts_keys)))
         return;
     kv_server_metrics_command(conn->server, command);
     if (conn->tracker)
         kv_tracking_note(conn, command, argv, argc);
-    const struct kv_slots slots = kv_route(command, argv, argc);
-    if (submit_once(conn, slots, id, (uint64_t)sequence, argv, argc))
+    const struct once_write write = {id,   (uint64_t)sequence,           command, argv,
+                                     argc, kv_route(command, argv, argc)};
+    if (submit_once(conn, &write))
         return;
     if (command->scatter == KV_SCATTER_REFUSED)
         kv_reply_error(conn_buffer_out(conn), kv_conn_crossslot(conn));
-    else if (!kv_conn_refuse_without(conn, KV_FEATURE_TXN_TIME) &&
-             !submit_once(conn, slots, id, (uint64_t)sequence, argv, argc))
+    else if (!kv_conn_refuse_without(conn, KV_FEATURE_TXN_TIME) && !submit_once(conn, &write))
         kv_reply_error(conn_buffer_out(conn), KV_REPLY_NOTYET);
 }
 

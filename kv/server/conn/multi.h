@@ -35,8 +35,8 @@ struct kv_conn_multi {
     /* The LOCAL commands as a batch, and for each a u32: how many commands of `batch` precede it.
      */
     struct wire_writer locals, places;
-    bool has_pop;  /* a queued command has kv_command.takes */
-    bool may_vary; /* likewise for kv_pop_may_vary */
+    uint8_t pop_roles; /* kv_pop_role_of all queued commands */
+    bool may_vary;     /* a queued command has kv_pop_may_vary */
 };
 
 #define KV_EXECABORT "EXECABORT Transaction discarded because of: "

@@ -5,6 +5,7 @@
 #include "base/mem.h"
 #include "kv/command/command.h"
 #include "kv/machine/exec.h"
+#include "kv/server/blocking/pop.h"
 #include "kv/server/turn/turn_partitions.h"
 #include "kv/server/conn/watch.h"
 
@@ -149,7 +150,7 @@ kv_turn_add_multi(struct kv_conn *conn, struct kv_turn *turn, const struct kv_co
     batch->long_count += multi->long_count;
     turn->commands_left -= multi->count;
     turn->traits |= KV_TRAITS_OF_MULTI | (multi->has_script ? KV_TRAIT_SCRIPT : 0);
-    turn->traits |= multi->has_pop ? KV_TRAIT_POP : 0;
+    turn->traits |= multi->pop_roles == KV_POP_TAKES ? KV_TRAIT_POP : 0;
     turn->traits |= multi->may_vary ? KV_TRAIT_VARYING : 0;
     return 0;
 }

@@ -197,13 +197,15 @@ static void
 session(struct fake *fake)
 {
     const struct kv_slots foo = {12182, 12182}, both = {866, 5061};
-    uint64_t id;
+    const struct bytes ttl = bytes_borrow((const uint8_t[8]){0xe8, 3}, 8);
+    bool may_exist = false;
     split_at(fake, 8000);
-    CHECK(&fake->check, kv_submit_session(fake->server, foo, 1000, fake_soon(), &id) == 0);
+    CHECK(&fake->check,
+          kv_submit_opening(fake->server, foo, 7, ttl, &may_exist, fake_soon()) == 0 && may_exist);
     CHECK(&fake->check, fake->opened_mask == (1u << 0 | 1u << 2));
     split_at(fake, 4000);
     CHECK(&fake->check,
-          kv_submit_session(fake->server, both, 1000, fake_soon(), &id) == -SKEIN_EMOVED);
+          kv_submit_opening(fake->server, both, 8, ttl, &may_exist, fake_soon()) == -SKEIN_EMOVED);
 }
 
 static void

@@ -3,12 +3,14 @@
 
 #include <errno.h>
 
+#include "base/amount.h"
 #include "base/mem.h"
 #include "cluster/partition/node.h"
 #include "kv/group/long_read.h"
 #include "replica/audit.h"
 #include "replica/session/sessions.h"
 #include "skein/shard.h"
+#include "skein/timer.h"
 
 #define STACK_CALL_COUNT 4u
 
@@ -61,6 +63,7 @@ dispatch(struct kv_server *server, struct kv_call *calls, uint32_t count, uint64
         if (calls[i].is_pending) {
             calls[i].call.status = inner[at].call.status;
             calls[i].call.is_doubtful = inner[at].call.is_doubtful;
+            calls[i].call.is_suspect = inner[at].call.is_suspect;
             calls[i].call.reply = inner[at++].call.reply;
         }
     }
@@ -123,7 +126,7 @@ judge(const struct kv_server *server, struct kv_call *calls, uint32_t count)
         if (!call->is_pending)
             continue;
         /* A write in a session reports a refusal after an attempt in doubt as unknown. */
-        bool in_doubt = status == -SKEIN_EUNKNOWN && call->call.session;
+        bool in_doubt = status == -SKEIN_EUNKNOWN && call->call.session && !call->call.is_suspect;
         if (server->partitions && (status == -SKEIN_EMOVED || in_doubt))
             call->call.is_doubtful |= in_doubt;
         else
@@ -139,7 +142,7 @@ kv_submit_all(struct kv_server *server, struct kv_call *calls, uint32_t count, u
     int rc = 0;
     for (uint32_t i = 0; i < count; i++) {
         calls[i].is_pending = true;
-        calls[i].call.is_doubtful = false;
+        calls[i].call.is_doubtful = calls[i].call.is_suspect = false;
         if (audit_is_on())
             audit_offer(&calls[i].call, false);
         calls[i].call.reply = (struct bytes){0};
@@ -173,9 +176,10 @@ kv_submit(struct kv_server *server, struct kv_slots slots, struct replica_call *
     return call->status = outer.call.status;
 }
 
-/* A fence does not refuse the opening of a session, so a partition that has just split would have
- * the session while the child with @slots lacks it. A read is refused in that case, and routed
- * again. **Returns** 0 if @opened_in still has @slots, -SKEIN_EMOVED, or why the read failed. */
+/* A fence refuses the opening of a session only if that is borrowed. Otherwise a partition that has
+ * just split would have the session while the child with @slots lacks it. A read is refused in that
+ * case, and routed again. **Returns** 0 if @opened_in still has @slots, -SKEIN_EMOVED, or why the
+ * read failed. */
 static int
 confirm_owner(struct kv_server *server, struct kv_slots slots, const struct kv_part *opened_in,
               uint64_t deadline_ns)
@@ -193,25 +197,86 @@ confirm_owner(struct kv_server *server, struct kv_slots slots, const struct kv_p
 }
 
 int
-kv_submit_session(struct kv_server *server, struct kv_slots slots, uint64_t ttl_ms,
-                  uint64_t deadline_ns, uint64_t *out_session)
+kv_submit_opening(struct kv_server *server, struct kv_slots slots, uint64_t session,
+                  struct bytes body, bool *may_exist, uint64_t deadline_ns)
 {
-    uint8_t ttl[8] = {0};
-    struct replica_call call = {.kind = REPLICA_WRITE,
-                                .sequence = SESSIONS_OPEN,
-                                .command = bytes_borrow(ttl, sizeof(ttl))};
-    wire_store(ttl, ttl_ms, sizeof(ttl));
-    while (call.session == 0)
-        skein_entropy(&call.session, sizeof(call.session));
-    *out_session = call.session;
+    const struct replica_call call = {
+        .kind = REPLICA_WRITE, .session = session, .sequence = SESSIONS_OPEN, .command = body};
     for (;;) {
         struct kv_call opening = {slots, call};
         kv_submit_all(server, &opening, 1, deadline_ns);
         bytes_unref(&opening.call.reply);
-        if (opening.call.status < 0 || !server->partitions)
+        *may_exist |= opening.call.status == 0 || opening.call.status == -SKEIN_EUNKNOWN ||
+                      opening.call.status == -SKEIN_ECANCELED;
+        if (opening.call.status < 0 || !server->partitions ||
+            body.count == SESSIONS_BORROWING_BYTES)
             return opening.call.status;
         int rc = confirm_owner(server, slots, &opening.part, deadline_ns);
         if (rc != -SKEIN_EMOVED || !kv_layout_find(server->layout, slots))
             return rc;
     }
+}
+
+/* As with an opening, a child may have copied the sessions before they were closed. */
+static int
+close_in(struct kv_server *server, const struct kv_part *part, const uint64_t *sessions,
+         uint32_t count, uint64_t deadline_ns)
+{
+    struct kv_call *calls = mem_alloc(count * sizeof(*calls));
+    int rc = 0;
+    for (uint32_t i = 0; i < count; i++)
+        calls[i] = (struct kv_call){
+            part->slots,
+            {.kind = REPLICA_WRITE, .session = sessions[i], .sequence = SESSIONS_CLOSE}};
+    kv_submit_all(server, calls, count, deadline_ns);
+    for (uint32_t i = 0; i < count; i++) {
+        bytes_unref(&calls[i].call.reply);
+        rc = rc < 0 ? rc : calls[i].call.status;
+    }
+    mem_free(calls);
+    return rc == 0 && server->partitions ? confirm_owner(server, part->slots, part, deadline_ns)
+                                         : rc;
+}
+
+/* No slot leads to a partition that has given all its keys away, as the root does. */
+static int
+close_in_empty(struct kv_server *server, uint32_t partition, const uint64_t *sessions,
+               uint32_t count, uint64_t deadline_ns)
+{
+    struct partition_call *calls = mem_alloc(count * sizeof(*calls));
+    int rc = 0;
+    for (uint32_t i = 0; i < count; i++)
+        calls[i] = (struct partition_call){
+            PARTITION_SUBMIT,
+            partition,
+            0,
+            {.kind = REPLICA_WRITE, .session = sessions[i], .sequence = SESSIONS_CLOSE}};
+    partition_call_all(server->partitions, calls, count, deadline_ns);
+    for (uint32_t i = 0; i < count; i++) {
+        bytes_unref(&calls[i].call.reply);
+        rc = rc < 0 ? rc : calls[i].call.status;
+    }
+    mem_free(calls);
+    return rc;
+}
+
+int
+kv_submit_closings(struct kv_server *server, uint32_t partition, struct kv_slots slots,
+                   const uint64_t *sessions, uint32_t count, uint64_t deadline_ns)
+{
+    uint64_t allowed_ns = amount_less(deadline_ns, skein_now_ns());
+    int first_rc = 0;
+    bool has_slots = false;
+    /* Each partition has the whole time, so that one which is down holds up no other. */
+    for (uint32_t slot = slots.first; slot <= slots.last && !skein_cancelled();) {
+        const struct kv_part part = *kv_layout_owner(server->layout, (uint16_t)slot);
+        int rc = close_in(server, &part, sessions, count, skein_deadline_in(allowed_ns));
+        first_rc = first_rc < 0 ? first_rc : rc;
+        has_slots |= part.id == partition;
+        slot = part.slots.last + 1u;
+    }
+    if (first_rc == 0 && !has_slots && !skein_cancelled())
+        first_rc =
+            close_in_empty(server, partition, sessions, count, skein_deadline_in(allowed_ns));
+    return skein_cancelled() ? -SKEIN_ECANCELED : first_rc;
 }

@@ -31,9 +31,19 @@ void kv_submit_all(struct kv_server *server, struct kv_call *calls, uint32_t cou
 int kv_submit(struct kv_server *server, struct kv_slots slots, struct replica_call *call,
               uint64_t deadline_ns);
 
-/* kv_submit_session - open a session in the partition of @slots. Every later owner of @slots
- * inherits it, even if that partition is splitting meanwhile. **Returns** as kv_submit. */
-int kv_submit_session(struct kv_server *server, struct kv_slots slots, uint64_t ttl_ms,
-                      uint64_t deadline_ns, uint64_t *out_session) SKEIN_MUST_CHECK;
+/* kv_submit_opening - open @session in the partition of @slots, with the @body that sessions.h
+ * describes. Every later owner of @slots inherits it, even if that partition is splitting
+ * meanwhile. It sets *@may_exist, and never clears it, unless the opening is certain to have no
+ * effect.
+ * **Returns** as kv_submit. */
+int kv_submit_opening(struct kv_server *server, struct kv_slots slots, uint64_t session,
+                      struct bytes body, bool *may_exist, uint64_t deadline_ns) SKEIN_MUST_CHECK;
+/* kv_submit_closings - close @count @sessions, which were opened in @partition while it had @slots.
+ * It closes them there and in every later owner of those slots, even one that is splitting
+ * meanwhile.
+ * **Returns** 0, or the first failure of kv_submit. */
+int kv_submit_closings(struct kv_server *server, uint32_t partition, struct kv_slots slots,
+                       const uint64_t *sessions, uint32_t count,
+                       uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
 #endif

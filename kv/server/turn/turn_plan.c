@@ -18,7 +18,7 @@ kv_turn_traits_of(const struct kv_command *command, const struct kv_arg *argv, u
         traits |= KV_TRAIT_SCRIPT;
     if (command->publishes)
         traits |= KV_TRAIT_MESSAGE;
-    if (command->takes)
+    if (kv_pop_role_of(command) == KV_POP_TAKES)
         traits |= KV_TRAIT_POP;
     if (kv_pop_may_vary(command))
         traits |= KV_TRAIT_VARYING;

@@ -611,13 +611,11 @@ kv_attempt_finish(struct kv_attempt *attempt)
         return rc;
     rc = check(attempt, commits);
     if (rc == -SKEIN_ESESSION && pop) { /* it has expired, so the request gets another */
-        pop->pop_session.id = 0;
+        kv_block_session_release(&pop->pop_session, rc, 0);
         return KV_TXN_RESTART;
     }
     if (rc < 0 || kv_attempt_is_stopped(attempt))
         return rc;
-    if (pop)
-        pop->pop_session.used_ns = skein_coarse_now_ns();
     /* Restart if a client has gone, because a pop for it would lose the element. */
     for (uint32_t i = 0; i < attempt->request_count; i++)
         if (attempt->requests[i]->is_withdrawn)

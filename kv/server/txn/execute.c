@@ -15,6 +15,7 @@
 #include "kv/server/turn/scatter.h"
 #include "kv/server/txn/remote.h"
 #include "kv/server/write_target.h"
+#include "replica/session/sessions.h"
 #include "skein/shard.h"
 
 /* A script pauses every 10 ms. SCRIPT KILL affects only scripts that have paused more often than
@@ -746,20 +747,21 @@ execute(struct execution *run)
     return rc;
 }
 
-/* Finds the home partition, which owns the batch's first key and records the write for the client's
- * session. The same batch also goes there when it needs no transaction, so that partition sees
- * every retry of the write. */
-static struct kv_sub_batch *
-find_home(struct execution *run, struct kv_batch_reader reader)
+uint16_t
+kv_txn_home_slot(struct kv_batch_reader batch, struct kv_arg **argv, size_t *argv_capacity)
 {
     struct kv_slots slots = KV_SLOTS_NONE;
     uint32_t argc;
-    while (kv_slots_is_empty(slots) &&
-           kv_batch_next(&reader, &run->argv, &run->argv_capacity, &argc) == 0)
-        slots = kv_route(kv_data_command_find(run->argv[0]), run->argv, argc);
-    return kv_attempt_sub(
-        run->attempt,
-        kv_layout_owner(run->attempt->layout, kv_slots_is_empty(slots) ? 0 : slots.first));
+    while (kv_slots_is_empty(slots) && kv_batch_next(&batch, argv, argv_capacity, &argc) == 0)
+        slots = kv_route(kv_data_command_find((*argv)[0]), *argv, argc);
+    return kv_slots_is_empty(slots) ? 0 : slots.first;
+}
+
+static struct kv_sub_batch *
+find_home(struct execution *run, struct kv_batch_reader reader)
+{
+    uint16_t slot = kv_txn_home_slot(reader, &run->argv, &run->argv_capacity);
+    return kv_attempt_sub(run->attempt, kv_layout_owner(run->attempt->layout, slot));
 }
 
 static struct txn_once
@@ -794,6 +796,10 @@ add_sessions(struct execution *run)
         if (!request->call->session || kv_attempt_omits(attempt, request))
             continue;
         const struct txn_once once = once_of(request);
+        /* A session would not keep this reply of a forwarded pop, so its own server must run it. */
+        if (request->is_served && once.sequence >= SESSIONS_SERIAL &&
+            once.reply.count > SESSIONS_REPLY_BYTES_MAX)
+            return KV_TXN_NO_ROOM;
         if (!kv_attempt_serves_others(attempt))
             txn_once(run->home->txn, &once);
         else if (kv_attempt_spend(attempt, once.reply.count) == 0)

@@ -12,6 +12,8 @@
  *    coordinator's *view* is a number that grows whenever it learns of a new version.
  *    A request names the last view that its sender was told, and the coordinator must have known
  *    the versions of the request's partitions by then.
+ * 4. A receipt can be lost, and a popped element with it. So a script or a MULTI that may pop is
+ *    forwarded in its borrowed session, which keeps the reply.
  *
  *   request: u8 KV_SERVE_TRANSACTION | u8 the edition of all partitions | list: the key | the batch
  *   reply:   nothing if it was not applied; else u32 partitions | u32 conflicts |
@@ -34,6 +36,7 @@
 #include "kv/command/command.h"
 #include "kv/command/edition.h"
 #include "kv/command/service.h"
+#include "kv/server/blocking/pop.h"
 #include "kv/server/timeouts.h"
 #include "kv/server/txn/attempt.h"
 #include "replica/inspect.h"
@@ -160,8 +163,12 @@ static bool
 may_forward(const struct kv_txn_request *request)
 {
     struct kv_server *server = request->conn->server;
-    /* A pop stays here, because a receipt can be lost, and the element with it. */
-    if (request->is_served || request->is_pop || request->was_forwarded || !server->layout->epoch ||
+    /* A command that takes stays here, where its reply is known before the commit. */
+    if (request->is_pop &&
+        (request->pop_session.id == 0 || kv_pop_surely_takes(request->call->command) ||
+         kv_server_edition(server) < KV_EDITION_RECEIPTS))
+        return false;
+    if (request->is_served || request->was_forwarded || !server->layout->epoch ||
         request->stopped.count > 0 ||
         request->deadline_ns < skein_coarse_now_ns() + server->options.command_timeout_ns / 3)
         return false;
@@ -201,6 +208,31 @@ recover(struct kv_txn_request *request, const struct partition_receipt *receipt,
     return rc;
 }
 
+/* Asks the session of a pop for the outcome that its receipt has not told (invariant 4). A pop that
+ * was not applied is not run again, because it may have crashed the coordinator. */
+static int
+settle_pop(struct kv_txn_request *request)
+{
+    struct kv_server *server = request->conn->server;
+    struct replica_call attempt = {.kind = REPLICA_WRITE,
+                                   .session = request->pop_session.id,
+                                   .sequence = request->pop_session.sequence,
+                                   .command = request->call->command};
+    int rc = -SKEIN_EUNKNOWN;
+    while (rc == -SKEIN_EUNKNOWN &&
+           kv_pop_may_learn_outcome(request->conn, request->pop_slot, request->deadline_ns))
+        rc = kv_block_session_settle(
+            server, (struct kv_slots){request->pop_slot, request->pop_slot}, &attempt,
+            (struct bytes){0}, skein_deadline_in(server->options.command_timeout_ns));
+    if (rc < 0)
+        return rc == -SKEIN_ECANCELED ? -SKEIN_ENOLEADER : -SKEIN_EUNKNOWN;
+    request->reply.count = 0;
+    wire_put_raw(&request->reply, attempt.reply.data, attempt.reply.count);
+    request->has_succeeded = true;
+    bytes_unref(&attempt.reply);
+    return 0;
+}
+
 bool
 kv_txn_forward(struct kv_txn_request *request, struct kv_arg key)
 {
@@ -234,8 +266,9 @@ kv_txn_forward(struct kv_txn_request *request, struct kv_arg key)
         wire_put_u32(&out, receipt.partition);
         wire_put_u64(&out,
                      request->measured.conflict_count ? server->txn.coordinator.commit_ns : 0);
-        wire_put_u64(&out, request->call->session);
-        wire_put_u64(&out, request->call->sequence);
+        wire_put_u64(&out, request->is_pop ? request->pop_session.id : request->call->session);
+        wire_put_u64(&out, request->is_pop ? kv_block_session_next(&request->pop_session, true)
+                                           : request->call->sequence);
     }
     txn_put_list(&out, key.data, key.count);
     wire_put_raw(&out, batch.data, batch.count);
@@ -259,6 +292,9 @@ kv_txn_forward(struct kv_txn_request *request, struct kv_arg key)
         request->status = call.call.status;
     else
         request->status = KV_TXN_RESTART;
+    if (request->is_pop &&
+        (request->status == -SKEIN_EUNKNOWN || call.call.status == -SKEIN_EREPEATED))
+        request->status = settle_pop(request);
     bytes_unref(&call.call.reply);
     wire_writer_deinit(&out);
     return true;

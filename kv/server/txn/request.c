@@ -266,7 +266,8 @@ kv_attempt_commit(struct kv_attempt *attempt)
     for (uint32_t i = 0; i < attempt->request_count; i++) {
         const struct kv_txn_request *request = attempt->requests[i];
         spared_until_ns = amount_min(spared_until_ns, request->deadline_ns + request->spare_ns);
-        if (request->is_pop)
+        /* A script needs the longer time only if the loop below finds its outcome unknown. */
+        if (request->is_pop && kv_pop_surely_takes(request->call->command))
             txn->deadline_ns = amount_max(deadline_ns, skein_deadline_in(POP_COMMIT_NS));
     }
     txn->deadline_ns = amount_max(txn->deadline_ns, spared_until_ns);
@@ -480,15 +481,19 @@ run_contended(struct kv_txn_request *request, struct kv_arg key)
 static int
 acquire_session(struct kv_txn_request *request)
 {
-    struct wire_reader in = kv_txn_keys_of(request);
-    struct kv_arg key;
-    if (!request->is_pop || request->pop_session.id != 0 || !kv_txn_next_key(&in, &key))
+    struct kv_batch_reader batch;
+    struct kv_arg *argv = NULL;
+    size_t capacity = 0;
+    if (!request->is_pop || request->pop_session.id != 0)
         return 0;
     uint64_t begun_ns = skein_now_ns();
-    request->pop_slot = (uint16_t)kv_slot(key);
-    int rc = kv_block_session_acquire(request->conn->server,
-                                      (struct kv_slots){request->pop_slot, request->pop_slot},
-                                      request->deadline_ns, &request->pop_session);
+    int rc = kv_batch_open(&batch, request->call->command);
+    skein_assert(rc == 0);
+    request->pop_slot = kv_txn_home_slot(batch, &argv, &capacity);
+    mem_free(argv);
+    rc = kv_block_session_acquire(request->conn->server,
+                                  (struct kv_slots){request->pop_slot, request->pop_slot}, false,
+                                  request->deadline_ns, &request->pop_session);
     if (rc == 0) /* on slow disks, the commit that opens a session must not make the pop fail */
         request->deadline_ns += skein_now_ns() - begun_ns;
     return rc < 0 && skein_cancelled() ? -SKEIN_ECANCELED : rc;
@@ -564,7 +569,8 @@ submit(struct kv_conn *conn, struct replica_call *call, bool may_group,
     else
         stats->aborted++;
     kv_measure_note_transaction(request.measured);
-    kv_block_session_release(conn->server, &request.pop_session, rc, request.pop_session.used_ns);
+    kv_block_session_release(&request.pop_session, rc,
+                             request.was_forwarded ? request.reply.count : 0);
     if (rc == 0 || (rc == -SKEIN_EUNKNOWN && request.has_succeeded && !may_group))
         call->reply = spare_take(&request.reply);
     kv_txn_request_deinit(&request);

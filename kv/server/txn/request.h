@@ -59,7 +59,7 @@ struct kv_txn_request {
     struct wire_writer reply;
     struct kv_slow_transaction measured;
 
-    /* A pop's attempts leave a mark in a session of the partition of its first key, because the
+    /* A pop's attempts leave a mark in a session of its home partition, because the
      * participants may finish and forget a transaction while its coordinator is cut off. */
     bool is_pop;
     uint16_t pop_slot;
@@ -75,6 +75,11 @@ struct kv_txn_request {
     uint64_t origin;        /* of its KV_INTERNAL_ORIGIN, once an attempt has read that; else 0 */
     uint64_t given_back_ns; /* the part of deadline_ns that makes up for outdated views */
 };
+
+/* kv_txn_home_slot - a slot of the partition that records @batch for its session. The same batch
+ * also goes there when it needs no transaction, so that partition sees every retry of the write. */
+uint16_t kv_txn_home_slot(struct kv_batch_reader batch, struct kv_arg **argv,
+                          size_t *argv_capacity);
 
 /* kv_txn_next_key - take the next of a list of keys. False at its end. */
 static inline bool

@@ -64,11 +64,12 @@ check_inquiry(const struct rules_act *act, const struct request *request)
         rules_broken(act, "an inquiry skips index %" PRIu64 ", which could hold its write", index);
 }
 
-enum foresight { FORESEEN = 1, FORESEEN_IN_ITS_ENTRY, UNFORESEEN };
+enum foresight { FORESEEN = 1, FORESEEN_BRIEFLY, UNFORESEEN };
 
 /* How well the leader can predict this request's effect by running it on its scratch copy of the
  * state. That copy executes neither a transaction's request nor a write with metadata. A write in a
- * session is skipped if it is a retry, which the leader can tell only from the applied sessions. */
+ * session is skipped if it is a retry, which the leader can tell only from the applied sessions and
+ * from the one entry in flight that it replays. */
 static enum foresight
 foresight_of(const struct request *request)
 {
@@ -80,7 +81,7 @@ foresight_of(const struct request *request)
         return UNFORESEEN;
     if (session == 0 || sequence == SESSIONS_OPEN || sequence == SESSIONS_CLOSE)
         return FORESEEN;
-    return FORESEEN_IN_ITS_ENTRY;
+    return FORESEEN_BRIEFLY;
 }
 
 /* Checks that the leader runs a script only if it can predict the effect of every entry that it has
@@ -96,7 +97,7 @@ check_resolved(const struct rules_act *act, const struct request *request)
     rules_raise(act, own, FORESEEN);
     for (uint64_t i = act->replica->applied_index + 1; is_resolved && i <= proposal->index; i++) {
         uint64_t foresight = rules_get(act, KEY(FACT_FORESIGHT, act->log->key, proposal->term, i));
-        if (foresight != FORESEEN && !(foresight == FORESEEN_IN_ITS_ENTRY && i == proposal->index))
+        if (foresight != FORESEEN && !(foresight == FORESEEN_BRIEFLY && i + 1 >= proposal->index))
             rules_broken(act, "it resolves a write without knowing the effect of entry %" PRIu64,
                          i);
     }

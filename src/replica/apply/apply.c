@@ -159,8 +159,10 @@ apply_one(struct replica *replica, struct replica_command *command, bool in_sess
         answer_inquiry(replica, command->data, waiter);
         return;
     }
-    if (in_session)
+    if (in_session) {
         replica->sessions->knows_serial = replica->edition.log >= REPLICA_EDITION_SERIAL;
+        replica->sessions->knows_borrowed = replica->edition.log >= REPLICA_EDITION_BORROWED;
+    }
     if ((in_session || replica->sessions->locks.held_count || ops->is_keyless) &&
         apply_locking(replica, command, in_session, waiter)) {
         if (records && mutation_on(MUTATION_OUTCOME_OF_SKIPPED))
@@ -244,6 +246,8 @@ apply_commands(struct replica *replica, const struct raft_entry *entry, struct p
      * restart. */
     if (reader.time_ms > replica->clock.time_ms)
         log_clock_see(&replica->clock, reader.time_ms, skein_now_ns());
+    if (replica->sessions->stats.borrowed_count > 0)
+        sessions_sweep(replica->sessions, replica->log_time_ms);
     const struct replica_upgrade_ops *upgrade = replica->host->options.machine_ops->upgrade;
     uint64_t begun_ns = upgrade ? skein_now_ns() : 0;
     for (uint32_t ordinal = 0; reader.left > 0 && !replica_is_halted(replica); ordinal++) {
@@ -455,6 +459,8 @@ edition_apply(struct replica *replica, const struct raft_entry *entry)
      * renewal would revive that session, and a retry would then be applied again. */
     if (before.log < REPLICA_EDITION_RENEWALS && replica->edition.log >= REPLICA_EDITION_RENEWALS)
         sessions_drop_expired(replica->sessions, replica->log_time_ms);
+    if (before.log < REPLICA_EDITION_BORROWED && replica->edition.log >= REPLICA_EDITION_BORROWED)
+        sessions_adopt_serial(replica->sessions);
     replica_feed_begin(replica, before.machine);
     migration_step(replica, entry, before.machine);
     if (edition_covers(before, replica->edition))

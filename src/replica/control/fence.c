@@ -198,6 +198,9 @@ is_for_machine(const struct request *request)
     uint64_t sequence = sequence_of(request);
     if (request->is_control)
         return sequence == CONTROL_TAGGED;
+    /* A borrowed session is opened for the keys of one generation, so that no child can lack it. */
+    if (request->in_session && sessions_is_borrowing(request->command))
+        return true;
     return !request->in_session || (sequence != SESSIONS_OPEN && sequence != SESSIONS_CLOSE);
 }
 

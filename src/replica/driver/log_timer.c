@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "replica/log_timer.h"
 
+#include "base/amount.h"
 #include "base/mem.h"
 #include "base/units.h"
 #include "core/housekeeping.h"
@@ -8,6 +9,7 @@
 #include "replica/control.h"
 #include "replica/fence.h"
 #include "replica/replica.h"
+#include "replica/session/sessions.h"
 #include "replica/state/replica.h"
 #include "replica/submit.h"
 #include "replica/timeouts.h"
@@ -77,11 +79,14 @@ submit(struct log_timer *timer, struct replica **groups, uint32_t group_count, u
     return rc;
 }
 
+/* Any entry removes expired borrowed sessions, so the machine's timer command serves them too. */
 static uint64_t
 next_ms_of(const struct log_timer *timer, struct replica *replica)
 {
-    return fence_is_unfinished(replica) ? UINT64_MAX
-                                        : timer->ops->next_ms(replica_machine(replica));
+    if (fence_is_unfinished(replica))
+        return UINT64_MAX;
+    return amount_min(timer->ops->next_ms(replica_machine(replica)),
+                      sessions_sweep_ms(replica->sessions));
 }
 
 /* Returns whether work remains that was already due at the last applied entry. It is false while a

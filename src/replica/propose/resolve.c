@@ -151,6 +151,13 @@ last_proposal(const struct replica *replica)
     return LIST_ENTRY(replica->proposals.prev, struct proposal, link);
 }
 
+/* Whether the scratch copy and the sessions' forecast together know all that @request changes. */
+static bool
+can_replay(const struct request *request)
+{
+    return !request->in_session || resolve_body(request).count > 0;
+}
+
 /* A machine on disk reads ahead for its applied state alone, and a lock may turn a write away. */
 bool
 resolve_may_go_ahead(const struct replica *replica)
@@ -173,7 +180,7 @@ resolve_count_ahead(struct replica *replica, uint32_t count)
         struct request *request = LIST_ENTRY(link, struct request, link);
         if (request->kind != REPLICA_WRITE)
             continue;
-        if (seen == count || request->in_session || request->resolve_need == RESOLVE_LONG)
+        if (seen == count || !can_replay(request) || request->resolve_need == RESOLVE_LONG)
             break;
         if (!keeps_verdict(request, false))
             (void)find_need(replica, resolver, request, REPLICA_AFTER_UNKNOWN);
@@ -184,7 +191,7 @@ resolve_count_ahead(struct replica *replica, uint32_t count)
 
 /* Each entry is replayed at most once, so a write that cannot go ahead is not tried again. */
 static bool
-replay_last_entry(struct replica *replica, uint64_t *time_ms)
+replay_last_entry(struct replica *replica, struct building *b, uint64_t *time_ms)
 {
     const struct replica_resolver_ops *resolver = replica->host->options.machine_ops->resolver;
     struct proposal *last = last_proposal(replica);
@@ -195,11 +202,16 @@ replay_last_entry(struct replica *replica, uint64_t *time_ms)
     bool is_exact = true;
     while (is_exact && reader.left > 0 && !mutation_on(MUTATION_SCRIPT_MISSES_LAST_ENTRY)) {
         bool in_session;
-        const struct replica_command command = {.index = last->index,
-                                                .time_ms = reader.time_ms,
-                                                .data = entry_next(&reader, &in_session)};
-        skein_assert(!in_session);
-        is_exact = resolver->replay(replica->machine, &command);
+        struct replica_command command = {.index = last->index,
+                                          .time_ms = reader.time_ms,
+                                          .data = entry_next(&reader, &in_session)};
+        if (in_session) {
+            is_exact = sessions_forecast_next(&b->forecast, replica->sessions, command.data,
+                                              command.time_ms) == SESSIONS_EXECUTES;
+            command.data.data += SESSIONS_HEAD_BYTES;
+            command.data.count -= SESSIONS_HEAD_BYTES;
+        }
+        is_exact = is_exact && resolver->replay(replica->machine, &command);
     }
     bytes_unref(&last->replayable);
     sometimes_if(is_exact, "script.resolved_ahead");
@@ -248,6 +260,8 @@ execute_unless_skipped(struct replica *replica, struct building *b, struct part 
     if (part->request->in_session)
         fate = sessions_forecast_next(&b->forecast, replica->sessions, part->request->command,
                                       command->time_ms);
+    if (b->is_ahead && fate != SESSIONS_EXECUTES) /* it waits until the log is applied */
+        return REPLICA_RESOLVED_TOO_LONG;
     if (fate == SESSIONS_SKIPS)
         return REPLICA_RESOLVED;
     enum replica_resolved resolved = execute(replica, part, command, &b->replacements);
@@ -343,7 +357,7 @@ add_part(struct replica *replica, struct building *b, struct request *request,
     if (resolved == REPLICA_RESOLVED_REFUSED || resolved == REPLICA_RESOLVED_TOO_LONG)
         return resolved;
     b->parts[b->count++] = part;
-    b->is_replayable &= resolved == REPLICA_RESOLVED && !request->in_session;
+    b->is_replayable &= resolved == REPLICA_RESOLVED && can_replay(request);
     b->entry_bytes +=
         entry_command_bytes(part.bytes ? part.bytes : request->command.count, &request->stamp);
     return resolved;
@@ -466,7 +480,7 @@ resolve_build(struct replica *replica, uint32_t resolved_count, uint32_t count, 
     struct bytes entry = {0};
     uint64_t begun_ns = skein_now_ns();
     resolver->begin(replica->machine);
-    if (!is_ahead || replay_last_entry(replica, &time_ms))
+    if (!is_ahead || replay_last_entry(replica, &b, &time_ms))
         collect_parts(replica, &b, resolved_count, count, time_ms);
     resolver->end(replica->machine);
     uint64_t took_us = (skein_now_ns() - begun_ns) / 1000;

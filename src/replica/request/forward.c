@@ -182,6 +182,26 @@ recall_reply(const struct request *request, struct bytes *out_reply)
                            out_reply) == 0;
 }
 
+static bool
+is_suspect(const struct request *request)
+{
+    const struct replica *replica = request->replica;
+    struct host *host = replica->host;
+    struct bytes command = request->command;
+    if (!delivery_is_doubtful(&request->delivery) || command.count < SESSIONS_HEAD_BYTES)
+        return false;
+    const struct peer *target = host_peer(host, request->attempt.target);
+    const struct asked_write asked = {
+        .command =
+            bytes_borrow(command.data + SESSIONS_HEAD_BYTES, command.count - SESSIONS_HEAD_BYTES),
+        .sent_ns = request->timing.sent_ns,
+        .target = request->attempt.target,
+        .leader = replica_raft_node(raft_leader(replica->raft)),
+        .unanswered_count = target ? target->path.unanswered_count : 0};
+    return outcome_is_suspect(&asked, wire_load(command.data + 8, 8), host->driver->peer_table,
+                              &host->options);
+}
+
 void
 forward_step(struct request *request, struct delivery_event event, struct bytes reply)
 {
@@ -193,7 +213,13 @@ forward_step(struct request *request, struct delivery_event event, struct bytes 
         event = (struct delivery_event){DELIVERY_ON_REPLY, request->attempt.id};
         reply = recalled;
     }
-    switch (delivery_step(&request->delivery, event)) {
+    enum delivery_action action = delivery_step(&request->delivery, event);
+    if (action == DELIVERY_SEND && event.type != DELIVERY_ON_REDIRECT && is_suspect(request)) {
+        request->is_suspect = true;
+        action = delivery_step(&request->delivery,
+                               (struct delivery_event){DELIVERY_ON_END, 0, -SKEIN_EUNKNOWN});
+    }
+    switch (action) {
     case DELIVERY_WAIT:
         break;
     case DELIVERY_SEND:

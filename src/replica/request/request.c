@@ -545,6 +545,7 @@ replica_submit_any(struct replica_call *calls, uint32_t count, uint64_t deadline
             continue;
         calls[i].status = await(&requests[i], rc, &calls[i].reply);
         calls[i].is_doubtful |= delivery_is_doubtful(&requests[i].delivery);
+        calls[i].is_suspect |= requests[i].is_suspect;
         /* A fiber's cancellation is reported to only one wait, so remember it and give up the
          * remaining calls too. */
         if (calls[i].status == -SKEIN_ECANCELED)

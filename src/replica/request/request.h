@@ -75,7 +75,8 @@ struct request {
     bool keeps_stamp;
     uint32_t generation; /* of the partition's key range (replica/fence.h) */
     enum resolve_need resolve_need;
-    bool is_trial; /* it was classified as REPLICA_RESOLVE_TRIAL */
+    bool is_suspect; /* as in struct replica_call */
+    bool is_trial;   /* it was classified as REPLICA_RESOLVE_TRIAL */
     struct bytes command;
     uint64_t deadline_ns;
     uint32_t ordinal;                /* its position among the commands of its entry */

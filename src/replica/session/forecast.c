@@ -11,6 +11,13 @@ sessions_forecast_deinit(struct sessions_forecast *forecast)
     *forecast = (struct sessions_forecast){0};
 }
 
+static uint64_t
+bit_of(const struct sessions_forecast *forecast, uint64_t id, size_t *out_word)
+{
+    *out_word = id / 64 % BASE_COUNT_OF(forecast->id_bits);
+    return UINT64_C(1) << id % 64;
+}
+
 /* The fate of a write whose session is open and has @record before the entry. */
 static enum sessions_fate
 fate_in_open_session(const struct sessions_forecast *forecast, const struct sessions_record *record,
@@ -20,7 +27,9 @@ fate_in_open_session(const struct sessions_forecast *forecast, const struct sess
     bool is_highest =
         record->count == 0 || record->kept[record->count - 1].sequence < write.sequence;
     bool is_first = true;
-    for (size_t i = 0; i < forecast->count; i++) {
+    size_t word;
+    uint64_t bit = bit_of(forecast, write.id, &word);
+    for (size_t i = 0; (forecast->id_bits[word] & bit) && i < forecast->count; i++) {
         const struct sessions_earlier *earlier = &forecast->earlier[i];
         if (earlier->id != write.id)
             continue;
@@ -45,8 +54,10 @@ fate_of_write(const struct sessions_forecast *forecast, struct sessions *session
     bool is_open =
         sessions_look_up(sessions, write.id, &value) == 0 && sessions->record.expiry_ms > time_ms;
     /* A new session can evict an idle one from a full table. */
-    bool may_be_evicted = forecast->opening_count > 0 &&
-                          sessions->stats.count + forecast->opening_count > SESSIONS_COUNT_MAX;
+    bool may_be_evicted =
+        is_open && !sessions->record.is_borrowed && forecast->opening_count > 0 &&
+        sessions->stats.count - sessions->stats.borrowed_count + forecast->opening_count >
+            SESSIONS_COUNT_MAX;
     if (is_open && !may_be_evicted)
         fate = fate_in_open_session(forecast, &sessions->record, write);
     else if (forecast->opening_count == 0)
@@ -71,5 +82,8 @@ sessions_forecast_next(struct sessions_forecast *forecast, struct sessions *sess
         fate = fate_of_write(forecast, sessions, command, time_ms);
     mem_grow(&forecast->earlier, &forecast->capacity, forecast->count, sizeof(command));
     forecast->earlier[forecast->count++] = command;
+    size_t word;
+    uint64_t bit = bit_of(forecast, command.id, &word);
+    forecast->id_bits[word] |= bit;
     return fate;
 }

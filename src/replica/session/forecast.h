@@ -24,13 +24,15 @@ struct sessions_forecast {
         uint64_t id, sequence;
     } * earlier;
     size_t count, capacity;
+    uint64_t id_bits[128];  /* a Bloom filter of their ids, because few sessions occur twice */
     uint32_t opening_count; /* the commands that may open or renew a session */
 };
 
 void sessions_forecast_deinit(struct sessions_forecast *forecast);
 
 /* sessions_forecast_next - the fate of @data, the entry's next command in a session, if the entry
- * is applied to @sessions as they are now, at log time @time_ms. */
+ * is applied to @sessions as they are now, at log time @time_ms. If @forecast also has the commands
+ * of an earlier entry, which may renew a session, only SESSIONS_EXECUTES is certain. */
 enum sessions_fate sessions_forecast_next(struct sessions_forecast *forecast,
                                           struct sessions *sessions, struct bytes data,
                                           uint64_t time_ms);

@@ -5,9 +5,11 @@
 #include <endian.h>
 #include <string.h>
 
+#include "base/amount.h"
 #include "base/hash/crc32c.h"
 #include "base/mem.h"
 #include "base/sometimes.h"
+#include "replica/locks/protocol.h"
 #include "replica/registry.h"
 #include "replica/session/fence_record.h"
 #include "replica/session/sessions_internal.h"
@@ -16,10 +18,12 @@
 /* One command removes at most this many expired sessions, so that a mass expiry is spread over many
  * commands. */
 #define EXPIRE_COUNT_MAX 16
+#define SWEEP_COUNT_MAX 256 /* likewise for one entry, and borrowed sessions */
 /* A reply up to this size counts as a mere status, because it holds only a tag and a number and no
  * user data. An example is the reply to a pop that found nothing. */
 #define STATUS_BYTES_MAX 9u
 #define RENEWAL_TAG 'r'
+#define BORROWING_TAG 'b'
 
 static size_t
 key_of(uint8_t key[SESSIONS_KEY_BYTES_MAX], uint64_t id)
@@ -31,10 +35,10 @@ key_of(uint8_t key[SESSIONS_KEY_BYTES_MAX], uint64_t id)
 }
 
 static size_t
-index_key_of(uint8_t key[SESSIONS_KEY_BYTES_MAX], uint64_t expiry_ms, uint64_t id)
+index_key_of(uint8_t key[SESSIONS_KEY_BYTES_MAX], const struct sessions_record *record, uint64_t id)
 {
-    uint64_t big = htobe64(expiry_ms);
-    key[0] = 'x';
+    uint64_t big = htobe64(record->expiry_ms);
+    key[0] = sessions_index_tag(record->is_borrowed);
     memcpy(key + 1, &big, 8);
     big = htobe64(id);
     memcpy(key + 9, &big, 8);
@@ -75,6 +79,24 @@ sessions_encode_renewal(struct bytes ids)
     return bytes_of(buf, 1 + ids.count);
 }
 
+void
+sessions_encode_borrowing(uint64_t ttl_ms, uint32_t count_max,
+                          uint8_t out_body[SESSIONS_BORROWING_BYTES])
+{
+    out_body[0] = BORROWING_TAG;
+    wire_store(out_body + 1, ttl_ms, 8);
+    wire_store(out_body + 9, count_max, 4);
+}
+
+bool
+sessions_is_borrowing(struct bytes data)
+{
+    return data.count == SESSIONS_HEAD_BYTES + SESSIONS_BORROWING_BYTES &&
+           wire_load(data.data, 8) != 0 && wire_load(data.data, 8) != TXN_SESSION &&
+           wire_load(data.data + 8, 8) == SESSIONS_OPEN &&
+           data.data[SESSIONS_HEAD_BYTES] == BORROWING_TAG;
+}
+
 const struct sessions_summary *
 sessions_summary(struct sessions *sessions)
 {
@@ -95,6 +117,7 @@ sessions_open(struct sessions **out_sessions)
     struct sessions *sessions = mem_zalloc(sizeof(*sessions));
     int rc = table_memtable_open(&sessions->table);
     txn_locks_init(&sessions->locks);
+    sessions->borrowed_soonest_ms = UINT64_MAX;
     if (rc < 0)
         mem_free(sessions);
     else
@@ -147,26 +170,51 @@ data_reply_count(const struct sessions_record *record)
     return count;
 }
 
+void
+sessions_count_in(struct sessions *sessions)
+{
+    uint64_t reply_bytes = sessions_record_reply_bytes(&sessions->record);
+    sessions->stats.count++;
+    sessions->stats.reply_bytes += reply_bytes;
+    if (!sessions->record.is_borrowed)
+        return;
+    sessions->stats.borrowed_count++;
+    sessions->stats.borrowed_reply_bytes += reply_bytes;
+}
+
+void
+sessions_count_out(struct sessions *sessions)
+{
+    uint64_t reply_bytes = sessions_record_reply_bytes(&sessions->record);
+    skein_assert(sessions->stats.count > 0 && sessions->stats.reply_bytes >= reply_bytes);
+    sessions->stats.count--;
+    sessions->stats.reply_bytes -= reply_bytes;
+    if (!sessions->record.is_borrowed)
+        return;
+    sessions->stats.borrowed_count--;
+    sessions->stats.borrowed_reply_bytes -= reply_bytes;
+}
+
 /* Removes session @id, whose record must be in sessions->record. */
 static void
 drop(struct sessions *sessions, uint64_t id)
 {
     uint8_t key[SESSIONS_KEY_BYTES_MAX];
-    take_out(sessions, key, index_key_of(key, sessions->record.expiry_ms, id));
+    take_out(sessions, key, index_key_of(key, &sessions->record, id));
     take_out(sessions, key, key_of(key, id));
-    sessions->stats.reply_bytes -= sessions_record_reply_bytes(&sessions->record);
     sessions->dropped_data_count += data_reply_count(&sessions->record);
-    sessions->stats.count--;
+    sessions_count_out(sessions);
     last_replies_release(sessions->last_replies, id);
 }
 
-/* Finds the session that expires first. Returns false if there is no session. */
+/* Finds the session of one kind that expires first. Returns false if there is none. */
 static bool
-first_to_go(struct sessions *sessions, uint64_t *out_expiry_ms, uint64_t *out_id)
+first_to_go(struct sessions *sessions, bool is_borrowed, uint64_t *out_expiry_ms, uint64_t *out_id)
 {
-    struct table_cursor *cursor = sessions->table->ops->cursor_open(sessions->table, NULL, "x", 1);
+    const uint8_t tag = sessions_index_tag(is_borrowed);
+    struct table_cursor *cursor = sessions->table->ops->cursor_open(sessions->table, NULL, &tag, 1);
     struct bytes key, value;
-    bool found = sessions->table->ops->cursor_next(cursor, &key, &value) == 0;
+    bool found = sessions->table->ops->cursor_next(cursor, &key, &value) == 0 && key.data[0] == tag;
     if (found) {
         memcpy(out_expiry_ms, key.data + 1, 8);
         memcpy(out_id, key.data + 9, 8);
@@ -189,19 +237,31 @@ drop_first(struct sessions *sessions, uint64_t id)
     sessions->stats.expired++;
 }
 
+static uint64_t *
+soonest_of(struct sessions *sessions, bool is_borrowed)
+{
+    return is_borrowed ? &sessions->borrowed_soonest_ms : &sessions->soonest_ms;
+}
+
 static void
-expire(struct sessions *sessions, uint64_t time_ms)
+expire_kind(struct sessions *sessions, bool is_borrowed, uint32_t count_max, uint64_t time_ms)
 {
     uint64_t expiry_ms = 0, id;
-    if (time_ms < sessions->soonest_ms)
+    if (time_ms < *soonest_of(sessions, is_borrowed))
         return;
-    for (uint32_t i = 0; i < EXPIRE_COUNT_MAX && expiry_ms <= time_ms; i++) {
-        if (!first_to_go(sessions, &expiry_ms, &id))
+    for (uint32_t i = 0; i < count_max && expiry_ms <= time_ms; i++) {
+        if (!first_to_go(sessions, is_borrowed, &expiry_ms, &id))
             expiry_ms = UINT64_MAX;
         else if (expiry_ms <= time_ms)
             drop_first(sessions, id);
     }
-    sessions->soonest_ms = expiry_ms;
+    *soonest_of(sessions, is_borrowed) = expiry_ms;
+}
+
+static void
+expire(struct sessions *sessions, uint64_t time_ms)
+{
+    expire_kind(sessions, false, EXPIRE_COUNT_MAX, time_ms);
 }
 
 void
@@ -209,6 +269,18 @@ sessions_drop_expired(struct sessions *sessions, uint64_t time_ms)
 {
     while (sessions->soonest_ms <= time_ms && sessions->stats.count > 0)
         expire(sessions, time_ms);
+}
+
+void
+sessions_sweep(struct sessions *sessions, uint64_t time_ms)
+{
+    expire_kind(sessions, true, SWEEP_COUNT_MAX, time_ms);
+}
+
+uint64_t
+sessions_sweep_ms(const struct sessions *sessions)
+{
+    return sessions->stats.borrowed_count > 0 ? sessions->borrowed_soonest_ms : UINT64_MAX;
 }
 
 /* Returns whether the session has been unused for SESSIONS_IDLE_MS. Its expiry shows the last use
@@ -225,9 +297,9 @@ make_room(struct sessions *sessions, uint64_t time_ms)
 {
     uint64_t expiry_ms, id;
     struct bytes value = {0};
-    if (sessions->stats.count < SESSIONS_COUNT_MAX)
+    if (sessions->stats.count - sessions->stats.borrowed_count < SESSIONS_COUNT_MAX)
         return 0;
-    bool found = first_to_go(sessions, &expiry_ms, &id);
+    bool found = first_to_go(sessions, false, &expiry_ms, &id);
     skein_assert(found);
     int rc = sessions_look_up(sessions, id, &value);
     skein_assert(rc == 0);
@@ -240,16 +312,54 @@ make_room(struct sessions *sessions, uint64_t time_ms)
 }
 
 static void
+add_to_index(struct sessions *sessions, uint64_t id)
+{
+    const struct sessions_record *record = &sessions->record;
+    uint64_t *soonest_ms = soonest_of(sessions, record->is_borrowed);
+    uint8_t key[SESSIONS_KEY_BYTES_MAX];
+    if (record->expiry_ms < *soonest_ms)
+        *soonest_ms = record->expiry_ms;
+    put(sessions, key, index_key_of(key, record, id), (struct bytes){0});
+}
+
+static void
 move_expiry(struct sessions *sessions, uint64_t id, uint64_t time_ms)
 {
     struct sessions_record *record = &sessions->record;
     uint8_t key[SESSIONS_KEY_BYTES_MAX];
     if (record->expiry_ms)
-        take_out(sessions, key, index_key_of(key, record->expiry_ms, id));
+        take_out(sessions, key, index_key_of(key, record, id));
     record->expiry_ms = time_ms + record->ttl_ms + record->ttl_ms / 8;
-    if (record->expiry_ms < sessions->soonest_ms)
-        sessions->soonest_ms = record->expiry_ms;
-    put(sessions, key, index_key_of(key, record->expiry_ms, id), (struct bytes){0});
+    add_to_index(sessions, id);
+}
+
+void
+sessions_adopt_serial(struct sessions *sessions)
+{
+    struct table *table = sessions->table;
+    struct sessions_record *record = &sessions->record;
+    struct table_cursor *cursor = table->ops->cursor_open(table, NULL, "x", 1);
+    struct wire_writer ids = {0};
+    struct bytes key, value;
+    while (table->ops->cursor_next(cursor, &key, &value) == 0)
+        wire_put_u64(&ids, __builtin_bswap64(wire_load(key.data + 9, 8)));
+    table->ops->cursor_close(cursor);
+    for (struct wire_reader in = wire_reader_of(ids.data, ids.count); wire_left(&in) > 0;) {
+        uint8_t index_key[SESSIONS_KEY_BYTES_MAX];
+        uint64_t id = wire_get_u64(&in);
+        int rc = sessions_look_up(sessions, id, &value);
+        skein_assert(rc == 0);
+        if (record->count == 1 && record->kept[0].sequence >= SESSIONS_SERIAL) {
+            take_out(sessions, index_key, index_key_of(index_key, record, id));
+            sessions_count_out(sessions);
+            record->is_borrowed = true;
+            sessions_count_in(sessions);
+            add_to_index(sessions, id);
+            write_back(sessions, id);
+        }
+        bytes_unref(&value);
+    }
+    wire_writer_deinit(&ids);
 }
 
 /* Opens session @id. If it already exists, an earlier copy of the same command opened it, which
@@ -258,20 +368,24 @@ static int
 open_one(struct sessions *sessions, uint64_t id, struct bytes body, uint64_t time_ms)
 {
     struct bytes value = {0};
-    uint64_t ttl_ms = body.count == 8 ? wire_load(body.data, 8) : 0;
+    bool borrows = sessions->knows_borrowed && body.count == SESSIONS_BORROWING_BYTES &&
+                   body.data[0] == BORROWING_TAG;
+    uint64_t ttl_ms = borrows || body.count == 8 ? wire_load(body.data + borrows, 8) : 0;
     if (ttl_ms < SESSIONS_TTL_MS_MIN || ttl_ms > SESSIONS_TTL_MS_MAX)
         return -SKEIN_EINVALID;
     int rc = sessions_look_up(sessions, id, &value);
     bytes_unref(&value);
     if (rc == 0)
         return 0;
-    rc = make_room(sessions, time_ms);
-    if (rc < 0)
+    if (borrows && sessions->stats.borrowed_count >=
+                       amount_min(wire_load(body.data + 9, 4), SESSIONS_BORROWED_COUNT_MAX))
+        return -SKEIN_EBUSY;
+    if (!borrows && (rc = make_room(sessions, time_ms)) < 0)
         return rc;
-    sessions->record = (struct sessions_record){.ttl_ms = ttl_ms};
+    sessions->record = (struct sessions_record){.ttl_ms = ttl_ms, .is_borrowed = borrows};
     move_expiry(sessions, id, time_ms);
     write_back(sessions, id);
-    sessions->stats.count++;
+    sessions_count_in(sessions);
     sessions->stats.opened++;
     return 0;
 }
@@ -334,11 +448,12 @@ sessions_set_resolver(struct sessions *sessions, const struct replica_resolver_o
 }
 
 static uint32_t
-print_of(const struct replica_resolver_ops *resolver, uint32_t head_bytes, struct bytes body)
+print_of(const struct replica_resolver_ops *resolver, uint32_t head_bytes, struct bytes body,
+         const struct sessions_record *record)
 {
     size_t head = head_bytes < body.count ? head_bytes : body.count;
     uint32_t print;
-    if (!resolver || !resolver->original_checksum(body, &print))
+    if (!resolver || !resolver->original_checksum(body, record->is_borrowed, &print))
         print = crc32c(0, body.data + head, body.count - head);
     return print ? print : 1;
 }
@@ -371,10 +486,12 @@ add_last_reply(struct sessions *sessions, struct bytes data, int rc, struct byte
     return 0;
 }
 
-/* Checks a write against its session, and renews the session. @out_kept is as in sessions_take. */
+/* Checks a write against its session, and renews the session. @body is NULL if taken_print is set
+ * already.
+ * @out_kept is as in sessions_take. */
 static int
-take_write(struct sessions *sessions, uint64_t id, uint64_t sequence, uint64_t time_ms,
-           struct bytes *out_kept)
+take_write(struct sessions *sessions, uint64_t id, uint64_t sequence, const struct bytes *body,
+           uint64_t time_ms, struct bytes *out_kept)
 {
     struct sessions_record *record = &sessions->record;
     struct bytes value = {0};
@@ -383,6 +500,10 @@ take_write(struct sessions *sessions, uint64_t id, uint64_t sequence, uint64_t t
         bytes_unref(&value);
         return -SKEIN_ESESSION;
     }
+    if (body)
+        sessions->taken_print =
+            sessions->compares ? print_of(sessions->resolver, sessions->head_bytes, *body, record)
+                               : 0;
     rc = find_reply(record, sequence, sessions->taken_print, out_kept);
     if (rc == -SKEIN_EINVALID) {
         bytes_unref(&value);
@@ -413,8 +534,9 @@ sessions_recall(struct sessions *sessions, const struct replica_machine_ops *ops
     /* Always compare checksums here, because `compares` is not set yet on a replica that has just
      * started. */
     if (sessions_look_up(sessions, wire_load(data.data, 8), &value) == 0)
-        rc = find_reply(&sessions->record, wire_load(data.data + 8, 8),
-                        print_of(ops->resolver, ops->head_bytes, body), out_kept);
+        rc =
+            find_reply(&sessions->record, wire_load(data.data + 8, 8),
+                       print_of(ops->resolver, ops->head_bytes, body, &sessions->record), out_kept);
     bytes_unref(&value);
     return add_last_reply(sessions, data, rc, out_kept);
 }
@@ -438,9 +560,7 @@ sessions_take(struct sessions *sessions, struct bytes data, uint64_t time_ms,
         return open_one(sessions, id, body, time_ms);
     if (sequence == SESSIONS_CLOSE)
         return close_one(sessions, id);
-    sessions->taken_print =
-        sessions->compares ? print_of(sessions->resolver, sessions->head_bytes, body) : 0;
-    int rc = take_write(sessions, id, sequence, time_ms, out_kept);
+    int rc = take_write(sessions, id, sequence, &body, time_ms, out_kept);
     return add_last_reply(sessions, data, rc, out_kept);
 }
 
@@ -452,7 +572,7 @@ sessions_take_checked(struct sessions *sessions, uint64_t id, uint64_t sequence,
     if (sequence == SESSIONS_OPEN || sequence == SESSIONS_CLOSE)
         return -SKEIN_EINVALID;
     sessions->taken_print = checksum ? checksum : 1;
-    return take_write(sessions, id, sequence, time_ms, out_kept);
+    return take_write(sessions, id, sequence, NULL, time_ms, out_kept);
 }
 
 void
@@ -463,10 +583,13 @@ sessions_keep(struct sessions *sessions, const void *reply, size_t count)
                                  .print = sessions->taken_print};
     int rc = sessions_look_up(sessions, sessions->taken_id, &value);
     skein_assert(rc == 0);
-    uint64_t before = sessions_record_reply_bytes(&sessions->record);
+    const struct sessions_stats *stats = &sessions->stats;
+    uint64_t kind_bytes = sessions->record.is_borrowed
+                              ? stats->borrowed_reply_bytes
+                              : stats->reply_bytes - stats->borrowed_reply_bytes;
     bool is_serial = sessions->knows_serial && kept.sequence >= SESSIONS_SERIAL;
     if (!(is_serial && kept.sequence & SESSIONS_UNSTORED) && count <= SESSIONS_REPLY_BYTES_MAX &&
-        count <= SESSIONS_REPLY_BYTES_ALL_MAX - sessions->stats.reply_bytes) {
+        count <= SESSIONS_REPLY_BYTES_ALL_MAX - kind_bytes) {
         kept.has_reply = true;
         kept.reply = bytes_borrow(reply, count);
     }
@@ -474,9 +597,10 @@ sessions_keep(struct sessions *sessions, const void *reply, size_t count)
     last_replies_release(sessions->last_replies, sessions->taken_id);
     uint32_t data_count =
         data_reply_count(&sessions->record) + (kept.reply.count > STATUS_BYTES_MAX);
+    sessions_count_out(sessions);
     sessions_record_add(&sessions->record, &kept, is_serial ? 1 : SESSIONS_WINDOW);
     sessions->dropped_data_count += data_count - data_reply_count(&sessions->record);
-    sessions->stats.reply_bytes += sessions_record_reply_bytes(&sessions->record) - before;
+    sessions_count_in(sessions);
     write_back(sessions, sessions->taken_id);
     bytes_unref(&value);
 }

@@ -26,9 +26,14 @@
  * eighth of that, so that not every use moves it). Members see the same log time at the same index,
  * and so drop the same sessions at the same entry.
  *
+ * A *borrowed* session is one that a node opens for its own clients' writes, and closes itself.
+ * From REPLICA_EDITION_BORROWED on, these are counted apart from the applications' sessions, so
+ * neither kind takes the other's places or room for replies. A borrowed session is never evicted.
+ *
  * The table, in table/table.h's order, so that a snapshot costs O(1):
  *
  *   's' id                -> u64 expiry | u64 ttl | u64 floor | u32 count | count x kept
+ *   'w' expiry id                               -> empty; as 'x', for a borrowed session
  *   'x' expiry id (big-endian, log time in ms)  -> empty
  *   kept: u64 sequence, ascending, above the floor | u32 bytes (UINT32_MAX: not kept) | reply
  *
@@ -36,13 +41,17 @@
  * a checkpoint, rows 't' u32 (big-endian) hold the pieces of txn_locks_save.
  *
  * With the highest bit of count each kept has, behind its sequence, u32 the print of its command: a
- * checksum, by which another command under the same sequence is refused; 0: not known.
+ * checksum, by which another command under the same sequence is refused; 0: not known. The next bit
+ * of count marks a borrowed session.
  */
 
 #define SESSIONS_WINDOW 32u
-#define SESSIONS_COUNT_MAX 16384u
+#define SESSIONS_COUNT_MAX 16384u /* of applications */
+/* A node borrows one for each write in flight, so this suffices for a million clients on each of
+ * many nodes. An opening may name a lower limit. */
+#define SESSIONS_BORROWED_COUNT_MAX (UINT32_C(1) << 26)
 #define SESSIONS_REPLY_BYTES_MAX ((uint64_t)64 << 10)     /* of one session */
-#define SESSIONS_REPLY_BYTES_ALL_MAX ((uint64_t)64 << 20) /* of all */
+#define SESSIONS_REPLY_BYTES_ALL_MAX ((uint64_t)64 << 20) /* of all sessions of one kind */
 #define SESSIONS_TTL_MS_MIN 1000u
 #define SESSIONS_TTL_MS_MAX (7u * 24 * 3600 * 1000)
 /* When there are SESSIONS_COUNT_MAX, one that was not used for so long makes room for another. */
@@ -69,6 +78,14 @@ struct bytes sessions_encode(uint64_t id, uint64_t sequence, const void *command
  * an opening without a valid ttl. */
 struct bytes sessions_encode_renewal(struct bytes ids);
 bool sessions_is_renewal(struct bytes data);
+/* sessions_encode_borrowing - what follows SESSIONS_OPEN to open a borrowed session, unless there
+ * are @count_max already: u8 'b' | u64 ttl in ms | u32 count_max. Before REPLICA_EDITION_BORROWED,
+ * it is refused as an opening without a valid ttl. */
+#define SESSIONS_BORROWING_BYTES 13u
+void sessions_encode_borrowing(uint64_t ttl_ms, uint32_t count_max,
+                               uint8_t out_body[SESSIONS_BORROWING_BYTES]);
+/* sessions_is_borrowing - whether @data, with its head, is such an opening. */
+bool sessions_is_borrowing(struct bytes data);
 
 struct sessions;
 int sessions_open(struct sessions **out_sessions) SKEIN_MUST_CHECK;
@@ -77,6 +94,13 @@ void sessions_close(struct sessions *sessions);
 
 /* sessions_drop_expired - remove all sessions whose time is over, so that none can be renewed. */
 void sessions_drop_expired(struct sessions *sessions, uint64_t time_ms);
+/* sessions_adopt_serial - count every session with a serial write as borrowed. Before
+ * REPLICA_EDITION_BORROWED, a node's own sessions differ from others only by those writes. */
+void sessions_adopt_serial(struct sessions *sessions);
+/* sessions_sweep - remove some borrowed sessions whose time is over, as those of a dead node. */
+void sessions_sweep(struct sessions *sessions, uint64_t time_ms);
+/* sessions_sweep_ms - the log time before which sessions_sweep finds nothing, or UINT64_MAX. */
+uint64_t sessions_sweep_ms(const struct sessions *sessions);
 
 /* sessions_compare - prints are kept and compared from now on: of what is behind the first
  * @head_bytes of a command, which may differ when the same one comes by way of another node.
@@ -114,7 +138,8 @@ void sessions_keep(struct sessions *sessions, const void *reply, size_t count);
 struct sessions_stats {
     uint64_t count;
     uint64_t reply_bytes;
-    uint64_t opened, expired, repeated; /* by this process */
+    uint64_t borrowed_count, borrowed_reply_bytes; /* the borrowed sessions' part of those */
+    uint64_t opened, expired, repeated;            /* by this process */
 };
 void sessions_stats(const struct sessions *sessions, struct sessions_stats *out_stats);
 /* sessions_checksum - over all of them, in order, for the simulator's oracles. */

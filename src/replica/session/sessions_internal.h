@@ -23,6 +23,7 @@ struct sessions_kept {
 /* One session, decoded. */
 struct sessions_record {
     uint64_t expiry_ms, ttl_ms, floor;
+    bool is_borrowed;
     uint32_t count;
     struct sessions_kept kept[SESSIONS_WINDOW + 1];
 };
@@ -39,7 +40,8 @@ struct sessions {
     struct sessions_summary summary;
     struct sessions_stats stats;
     uint64_t dropped_data_count; /* how many dropped replies may have contained data */
-    uint64_t soonest_ms;         /* no session expires before this time */
+    /* No application's session, and no borrowed one, expires before this time. */
+    uint64_t soonest_ms, borrowed_soonest_ms;
     /* The last command that sessions_take accepted, for sessions_keep to store its reply. */
     uint64_t taken_id, taken_sequence;
     uint32_t taken_print;
@@ -54,7 +56,19 @@ struct sessions {
     struct txn_locks locks;
     struct feed_log *feed; /* a service's feed, for the same reason; may be NULL */
     bool knows_serial;     /* the edition of the entry that is applied has SESSIONS_SERIAL */
+    bool knows_borrowed;   /* and likewise borrowed sessions */
 };
+
+/* sessions_index_tag - the first byte of the keys in the expiry index of one kind of sessions. */
+static inline uint8_t
+sessions_index_tag(bool is_borrowed)
+{
+    return is_borrowed ? 'w' : 'x';
+}
+
+/* sessions_count_in, sessions_count_out - add sessions->record to the totals, or subtract it. */
+void sessions_count_in(struct sessions *sessions);
+void sessions_count_out(struct sessions *sessions);
 
 /* sessions_look_up - decode session @id into sessions->record, whose replies then point into
  * @out_value. **Returns** 0 or -SKEIN_ENOTFOUND. */

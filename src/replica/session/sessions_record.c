@@ -6,6 +6,7 @@
 
 #define NOT_KEPT UINT32_MAX
 #define WITH_PRINTS (UINT32_C(1) << 31)
+#define BORROWED (UINT32_C(1) << 30)
 
 int
 sessions_record_decode(struct bytes value, struct sessions_record *out_record)
@@ -16,7 +17,8 @@ sessions_record_decode(struct bytes value, struct sessions_record *out_record)
     out_record->floor = wire_get_u64(&in);
     uint32_t count_word = wire_get_u32(&in);
     bool prints = count_word & WITH_PRINTS;
-    out_record->count = count_word & ~WITH_PRINTS;
+    out_record->is_borrowed = count_word & BORROWED;
+    out_record->count = count_word & ~(WITH_PRINTS | BORROWED);
     if (in.failed || out_record->count > SESSIONS_WINDOW ||
         out_record->ttl_ms < SESSIONS_TTL_MS_MIN || out_record->ttl_ms > SESSIONS_TTL_MS_MAX)
         return -SKEIN_ECORRUPT;
@@ -48,7 +50,8 @@ sessions_record_encode(struct wire_writer *out, const struct sessions_record *re
     wire_put_u64(out, record->expiry_ms);
     wire_put_u64(out, record->ttl_ms);
     wire_put_u64(out, record->floor);
-    wire_put_u32(out, record->count | (prints ? WITH_PRINTS : 0));
+    wire_put_u32(out,
+                 record->count | (prints ? WITH_PRINTS : 0) | (record->is_borrowed ? BORROWED : 0));
     for (uint32_t i = 0; i < record->count; i++) {
         const struct sessions_kept *kept = &record->kept[i];
         wire_put_u64(out, kept->sequence);

@@ -135,6 +135,15 @@ read_source(void *context, void *data, size_t count)
     return loading->source->read(loading->source, data, count);
 }
 
+static bool
+is_within_limits(const struct sessions_stats *stats)
+{
+    return stats->count - stats->borrowed_count <= SESSIONS_COUNT_MAX &&
+           stats->borrowed_count <= SESSIONS_BORROWED_COUNT_MAX &&
+           stats->reply_bytes - stats->borrowed_reply_bytes <= SESSIONS_REPLY_BYTES_ALL_MAX &&
+           stats->borrowed_reply_bytes <= SESSIONS_REPLY_BYTES_ALL_MAX;
+}
+
 /* Checks one loaded row. The sessions come before the expiry index, which must have exactly one
  * entry for each session. */
 static int
@@ -153,16 +162,13 @@ check_entry(void *context, struct bytes key, struct bytes value)
     if (key.count == 9 && key.data[0] == 's') {
         if (sessions_record_decode(value, &sessions->record) < 0)
             return -SKEIN_ECORRUPT;
-        sessions->stats.count++;
-        sessions->stats.reply_bytes += sessions_record_reply_bytes(&sessions->record);
-        bool fits = sessions->stats.count <= SESSIONS_COUNT_MAX &&
-                    sessions->stats.reply_bytes <= SESSIONS_REPLY_BYTES_ALL_MAX;
-        return fits ? 0 : -SKEIN_ECORRUPT;
+        sessions_count_in(sessions);
+        return is_within_limits(&sessions->stats) ? 0 : -SKEIN_ECORRUPT;
     }
     uint8_t session_key[9] = {'s'};
     struct bytes record = {0};
     uint64_t expiry_ms;
-    if (key.count != 17 || key.data[0] != 'x' || value.count)
+    if (key.count != 17 || value.count)
         return -SKEIN_ECORRUPT;
     memcpy(&expiry_ms, key.data + 1, 8);
     memcpy(session_key + 1, key.data + 9, 8);
@@ -170,7 +176,10 @@ check_entry(void *context, struct bytes key, struct bytes value)
     int rc = sessions->table->ops->get(sessions->table, session_key, 9, &record);
     if (rc == 0)
         rc = sessions_record_decode(record, &sessions->record);
-    bool fits = rc == 0 && sessions->record.expiry_ms == be64toh(expiry_ms);
+    bool fits = rc == 0 && sessions->record.expiry_ms == be64toh(expiry_ms) &&
+                key.data[0] == sessions_index_tag(sessions->record.is_borrowed);
+    if (fits && sessions->record.is_borrowed && be64toh(expiry_ms) < sessions->borrowed_soonest_ms)
+        sessions->borrowed_soonest_ms = be64toh(expiry_ms);
     bytes_unref(&record);
     return fits ? 0 : -SKEIN_ECORRUPT;
 }
@@ -183,6 +192,8 @@ empty_all(struct sessions *sessions)
     if (sessions->feed)
         feed_log_clear(sessions->feed);
     sessions->stats.count = sessions->stats.reply_bytes = sessions->soonest_ms = 0;
+    sessions->stats.borrowed_count = sessions->stats.borrowed_reply_bytes = 0;
+    sessions->borrowed_soonest_ms = UINT64_MAX;
 }
 
 static int

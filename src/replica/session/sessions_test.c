@@ -610,6 +610,97 @@ forecasts_come_true(void **state)
     sessions_close(s);
 }
 
+static int
+borrow(struct sessions *sessions, uint64_t id, uint32_t count_max, uint64_t time_ms)
+{
+    uint8_t body[SESSIONS_BORROWING_BYTES];
+    struct bytes kept;
+    sessions_encode_borrowing(TTL_MS, count_max, body);
+    return send(sessions, id, SESSIONS_OPEN, body, sizeof body, time_ms, &kept);
+}
+
+static struct sessions_stats
+stats_of(const struct sessions *sessions)
+{
+    struct sessions_stats stats;
+    sessions_stats(sessions, &stats);
+    return stats;
+}
+
+/* Neither kind takes the other's places or its room for replies, also after a checkpoint. */
+static void
+borrowed_sessions(void **state)
+{
+    const uint64_t first = 100000, count = SESSIONS_COUNT_MAX + 1, later_ms = 10 * SESSIONS_IDLE_MS;
+    struct wire_writer saved = {0};
+    struct sessions *s;
+    assert_int_equal(sessions_open(&s), 0);
+    assert_int_equal(borrow(s, first, UINT32_MAX, 1), -SKEIN_EINVALID);
+    s->knows_serial = s->knows_borrowed = true;
+    for (uint64_t id = 1; id <= SESSIONS_COUNT_MAX; id++)
+        assert_int_equal(open_one(s, id, SESSIONS_TTL_MS_MAX, 1), 0);
+    for (uint64_t id = first; id < first + count; id++) {
+        assert_int_equal(borrow(s, id, UINT32_MAX, later_ms), 0);
+        assert_int_equal(write_one(s, id, SESSIONS_SERIAL + 2, 4096, later_ms), 1);
+    }
+    assert_int_equal(borrow(s, first + count, (uint32_t)count, later_ms), -SKEIN_EBUSY);
+    assert_int_equal(stats_of(s).borrowed_reply_bytes, SESSIONS_REPLY_BYTES_ALL_MAX);
+    assert_int_equal(write_one(s, 1, 1, 100, later_ms), 1);
+    assert_int_equal(sessions_save_alone(s, &saved), 0);
+    assert_int_equal(sessions_load_alone(s, bytes_borrow(saved.data, saved.count)), 0);
+    assert_int_equal(write_one(s, 1, 1, 100, later_ms), 0);
+    assert_int_equal(stats_of(s).count, SESSIONS_COUNT_MAX + count);
+
+    uint64_t sweep_ms = sessions_sweep_ms(s);
+    assert_in_range(sweep_ms, later_ms + TTL_MS, later_ms + 2 * TTL_MS);
+    sessions_sweep(s, sweep_ms - 1);
+    assert_int_equal(stats_of(s).borrowed_count, count);
+    while (sessions_sweep_ms(s) != UINT64_MAX)
+        sessions_sweep(s, sweep_ms);
+    assert_int_equal(stats_of(s).count, SESSIONS_COUNT_MAX);
+    assert_int_equal(stats_of(s).reply_bytes, 100);
+    wire_writer_deinit(&saved);
+    sessions_close(s);
+}
+
+/* What the pops of an earlier edition have left behind stops counting against applications. */
+static void
+serial_sessions_are_adopted(void **state)
+{
+    struct sessions *s;
+    assert_int_equal(sessions_open(&s), 0);
+    s->knows_serial = true;
+    for (uint64_t id = 1; id <= SESSIONS_COUNT_MAX; id++) {
+        assert_int_equal(open_one(s, id, TTL_MS, 1), 0);
+        assert_int_equal(write_one(s, id, id == 1 ? 1 : SESSIONS_SERIAL + 2, 5, 1), 1);
+    }
+    assert_int_equal(open_one(s, 100000, TTL_MS, 1), -SKEIN_EBUSY);
+    sessions_adopt_serial(s);
+    assert_int_equal(stats_of(s).borrowed_count, SESSIONS_COUNT_MAX - 1);
+    assert_int_equal(open_one(s, 100000, TTL_MS, 1), 0);
+    assert_int_equal(write_one(s, 2, SESSIONS_SERIAL + 2, 5, 1), 0);
+    sessions_close(s);
+}
+
+/* The stored samples of log edition 10: the opening of a borrowed session, and its record. */
+static void
+borrowed_samples(void **state)
+{
+    static const char opening[] = "b\x10\x27\0\0\0\0\0\0\2\0\0\0";
+    static const char record[] =
+        "\xf3\x2b\0\0\0\0\0\0\x10\x27\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\x40";
+    struct sessions *s;
+    struct bytes value;
+    assert_int_equal(sessions_open(&s), 0);
+    s->knows_borrowed = true;
+    assert_int_equal(send(s, 7, SESSIONS_OPEN, opening, sizeof opening - 1, 1, &value), 0);
+    assert_int_equal(sessions_look_up(s, 7, &value), 0);
+    assert_true(s->record.is_borrowed && value.count == sizeof record - 1);
+    assert_memory_equal(value.data, record, value.count);
+    bytes_unref(&value);
+    sessions_close(s);
+}
+
 int
 main(void)
 {
@@ -624,6 +715,9 @@ main(void)
         cmocka_unit_test(expiry_in_steps),
         cmocka_unit_test(checked_writes),
         cmocka_unit_test(full),
+        cmocka_unit_test(borrowed_sessions),
+        cmocka_unit_test(serial_sessions_are_adopted),
+        cmocka_unit_test(borrowed_samples),
         cmocka_unit_test(renewal),
         cmocka_unit_test(forecasts_come_true),
         cmocka_unit_test(largest_state),

@@ -363,6 +363,16 @@ may_be_poison(const struct asked_write *write, const struct peer_table *table,
            ops->resolver->is_needed(write->command, ops->edition);
 }
 
+bool
+outcome_is_suspect(const struct asked_write *write, uint64_t sequence,
+                   const struct peer_table *table, const struct replica_options *options)
+{
+    const struct replica_machine_ops *ops = options->machine_ops;
+    return sequence >= SESSIONS_SERIAL && sequence != SESSIONS_CLOSE && ops && ops->resolver &&
+           may_be_poison(write, table, options) &&
+           ops->resolver->is_needed(write->command, ops->edition);
+}
+
 enum write_outcome
 outcome_read(const struct asked_write *write, struct bytes answer, const struct peer_table *table,
              const struct replica_options *options)

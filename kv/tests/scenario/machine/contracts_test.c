@@ -147,7 +147,8 @@ KEYSPACE_SCENARIO(check_effects)
                              REPLICA_RESOLVE_NEEDED | REPLICA_RESOLVE_IN_SESSION,
                              &rig.batch) == REPLICA_RESOLVED);
     resolver->end(rig.machine);
-    EXPECT(resolver->original_checksum(bytes_borrow(rig.batch.data, rig.batch.count), &checksum));
+    EXPECT(resolver->original_checksum(bytes_borrow(rig.batch.data, rig.batch.count), false,
+                                       &checksum));
     EXPECT(checksum == crc32c(0, command.data.data + KV_BATCH_LIMITS_BYTES,
                               command.data.count - KV_BATCH_LIMITS_BYTES));
     bytes_unref(&command.data);

@@ -8,6 +8,8 @@
 #include "base/sometimes.h"
 #include "cluster/partition/timeouts.h"
 #include "cluster/partition/transport/attempt.h"
+#include "replica/session/sessions.h"
+#include "replica/liveness/peer_table.h"
 #include "replica/audit.h"
 #include "replica/control.h"
 #include "replica/inspect.h"
@@ -103,13 +105,17 @@ note_sent(struct attempt *attempt, uint64_t id, enum delivery_form form)
 /* Whether to retry a write that was refused as busy. It is retried only if the refusal came late,
  * which suggests that the write was waiting for a lock. A full queue refuses at once, and that is
  * not retried. There must also be enough time before the deadline for another whole attempt,
- * including its refusal. */
+ * including its refusal, unless the caller of a serial write learns its outcome afterwards. */
 static bool
 may_wait_again(const struct attempt *attempt)
 {
     uint64_t now_ns = skein_now_ns();
-    return attempt->call->call.session && now_ns - attempt->sent_ns >= attempt->patience_ns / 4 &&
-           attempt->until_ns < attempt->deadline_ns &&
+    const struct replica_call *call = &attempt->call->call;
+    if (!call->session || now_ns - attempt->sent_ns < attempt->patience_ns / 4)
+        return false;
+    if (call->sequence >= SESSIONS_SERIAL)
+        return now_ns < attempt->deadline_ns;
+    return attempt->until_ns < attempt->deadline_ns &&
            now_ns + attempt->patience_ns < attempt->deadline_ns;
 }
 
@@ -608,11 +614,30 @@ submit_local(const struct partition_shard *shard, struct attempt *attempts, uint
             continue;
         attempts[i].is_local = false;
         attempts[i].call->call.is_doubtful = calls[at].is_doubtful;
+        attempts[i].call->call.is_suspect = calls[at].is_suspect;
         take_status(shard, &attempts[i], 0, calls[at].status, calls[at].reply);
         at++;
     }
     if (calls != on_stack)
         mem_free(calls);
+}
+
+/* Whether the call must not be sent again, because its last attempt may have crashed a leader. */
+static bool
+is_suspect(struct partition_shard *shard, const struct attempt *attempt)
+{
+    struct replica_call *call = &attempt->call->call;
+    if (call->is_suspect || !delivery_is_doubtful(&attempt->delivery))
+        return call->is_suspect;
+    struct asked_write asked = {.command = call->command, .sent_ns = attempt->sent_ns};
+    if (attempt->node != 0 && attempt->node != shard->node) {
+        asked.target = attempt->node;
+        asked.leader = call_hint(shard, attempt->call->partition)->leader;
+        asked.unanswered_count = mesh_peer(shard, attempt->node)->path.unanswered_count;
+    }
+    return call->is_suspect = outcome_is_suspect(&asked, call->sequence,
+                                                 link_peer_table(shard->host->options.link),
+                                                 &shard->part_replica_options);
 }
 
 /* **Returns** 0, or a node that must answer a probe before its call can begin. */
@@ -625,7 +650,10 @@ begin_due(struct partition_shard *shard, struct attempt *attempts, uint32_t coun
         attempt->is_local = false; /* its replica may have closed during a wait for a probe */
         if (attempt->next != DELIVERY_SEND || now_ns < attempt->retry_ns || now_ns >= deadline_ns)
             continue;
-        begin(shard, attempt, now_ns, deadline_ns);
+        if (is_suspect(shard, attempt))
+            call_report(attempt, DELIVERY_ON_END, -SKEIN_EUNKNOWN);
+        else
+            begin(shard, attempt, now_ns, deadline_ns);
         if (attempt->next == DELIVERY_SEND && now_ns >= attempt->retry_ns && !attempt->is_local)
             awaited = attempt->node;
     }

@@ -93,7 +93,7 @@ take(struct sessions *sessions, uint64_t id, uint64_t sequence, uint64_t body, u
 }
 
 static bool
-has_one_original(struct bytes command, uint32_t *out_checksum)
+has_one_original(struct bytes command, bool is_borrowed, uint32_t *out_checksum)
 {
     *out_checksum = 7;
     return true;

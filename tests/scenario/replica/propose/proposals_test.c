@@ -283,7 +283,7 @@ resolve_anew(void *machine, const struct replica_command *command, unsigned flag
 }
 
 static bool
-original_checksum(struct bytes command, uint32_t *out_checksum)
+original_checksum(struct bytes command, bool is_borrowed, uint32_t *out_checksum)
 {
     *out_checksum = NEEDED;
     return true;

@@ -42,7 +42,7 @@ is_never_needed(struct bytes command, uint16_t edition)
 }
 
 static bool
-has_no_original(struct bytes command, uint32_t *out_checksum)
+has_no_original(struct bytes command, bool is_borrowed, uint32_t *out_checksum)
 {
     return false;
 }
