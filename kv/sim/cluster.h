@@ -167,6 +167,8 @@ struct sim_plan {
     uint64_t round_trip_ns_max;
     /* The largest job of workload_consumers.c, or 0 if there are no such jobs. */
     uint32_t job_bytes_max;
+    bool small_tables; /* the nodes have the small `pop_limits` (tables.h) */
+    struct kv_pop_limits pop_limits;
     uint32_t loaded_per_mille; /* the share of high-load code paths that are always on */
     uint32_t strike_per_mille; /* the share of coverage marks at which faults are aimed */
     /* A fault strikes after this many contended transactions, or never if this is 0. */

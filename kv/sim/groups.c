@@ -32,6 +32,7 @@ serve(struct sim_groups *groups, const struct kv_node_options *options, struct r
         .command_timeout_ns = options->command_timeout_ns,
         .send_timeout_ns = SEND_TIMEOUT_NS,
         .client_count_max = options->server.client_count_max,
+        .pop_limits = options->server.pop_limits,
         .query_bytes_max = options->server.query_bytes_max,
         .allow_plaintext = options->allow_plaintext,
     };

@@ -88,6 +88,8 @@ const struct sim_kind sim_kinds[] = {
     {"history", 25, 1800, "--everything history=on", general, BRIEF},
     {"held-history", 20, 400, "--clients 2 --seconds 10 hold=on", held},
     {"lost-pops", 20, 200, "--clients 3 --seconds 10 --faults transfer lost-pops=on", pops},
+    {"small-tables", 20, 300, "--seconds 12 small-tables=on", general},
+    {"gentle-small-tables", 15, 500, "gentle=on stranded=off small-tables=on", gentle},
     {"mixed", 80, 600, "--seconds 12", mixed},
     {"lmdb", 15, 2000, "--everything lmdb=on", general, BRIEF},
     {"discovery", 10, 2000, "--everything discovery=on", general, BRIEF},

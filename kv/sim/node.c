@@ -143,6 +143,7 @@ sim_node_options(struct sim_node *node, struct kv_node_options *options)
     options->replica.balance_load = plan->balance_load;
     options->replica.edition_max = sim_upgrade_edition(node);
     options->command_timeout_ns = plan->command_timeout_ns;
+    options->server.pop_limits = plan->small_tables ? &plan->pop_limits : NULL;
     options->listen = sim_host_addr(node->host->number, SIM_CLIENT_PORT);
     options->shutdown_timeout_ns = 2 * SECOND_NS;
     options->allow_plaintext = true; /* the simulated addresses are not loopback addresses */

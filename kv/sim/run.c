@@ -11,6 +11,7 @@
 #include "kv/sim/inspection.h"
 #include "kv/sim/lines.h"
 #include "kv/sim/routers.h"
+#include "kv/sim/tables.h"
 #include "sim/small/small.h"
 #include "kv/sim/transactions/transactions.h"
 
@@ -327,9 +328,11 @@ draw_plan(struct sim_plan *plan, const struct sim_run_options *options, struct p
     draw_features(plan, options);
     sim_spells_draw(plan, options->everything);
     sim_distances_draw(plan, options);
+    sim_tables_draw(plan);
     apply_options(plan, options);
     sim_distances_fit(plan);
     sim_hot_fit(plan);
+    sim_tables_fit(plan);
 }
 
 /* Draws the Raft groups from a separate random stream, so that a run with one group is unaffected.
@@ -713,6 +716,7 @@ run_cluster(const struct sim_run_options *options, struct sim_run_result *out_re
     sim_faults_start(&cluster);
     run_safety(&cluster);
     sim_dense_calm_down(&cluster.plan);
+    sim_tables_widen(&cluster.plan);
     if (cluster.verdict == SIM_PASSED &&
         (cluster.admin || cluster.plan.copies || cluster.plan.calm || cluster.plan.gentle))
         run_calm(&cluster);
@@ -725,6 +729,8 @@ run_cluster(const struct sim_run_options *options, struct sim_run_result *out_re
     collect(&cluster, out_result);
     if (cluster.verdict == SIM_PASSED && cluster.plan.api)
         sim_inspect(&cluster, options->log ? stderr : NULL);
+    if (cluster.plan.leaks || cluster.plan.small_tables)
+        sim_tables_check_baseline(&cluster);
     if (cluster.plan.leaks) {
         sim_oracle_idle(&cluster);
         run_shutdown(&cluster);

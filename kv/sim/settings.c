@@ -117,6 +117,10 @@ static const struct row rows[] = {
      "with it"},
     {"lost-pops", KIND_SWITCH, IN_PLAN(lost_pops), 0, 1, 1,
      "replies of applied blocking pops are lost, and their repetitions refused"},
+    {"small-tables", KIND_SWITCH, IN_PLAN(small_tables), 0, 1, 1,
+     "a few pops use up the sessions and the budget for replies, which must be given back"},
+    {"pop-sessions", KIND_NUMBER, IN_PLAN(pop_limits.session_count_max), 1, 1000, 1,
+     "with small-tables: of each partition, at most"},
     {"members", KIND_SWITCH, IN_PLAN(members), 0, 1, 1, "an operator changes the members"},
     {"careless", KIND_SWITCH, IN_PLAN(careless), 0, 1, 1,
      "two more operators make mistakes and stop nodes; members goes with it; ends upkeep, "

@@ -8,6 +8,7 @@
 
 #include "cluster/partition/map/map.h"
 #include "kv/command/command.h"
+#include "kv/server/blocking/pop.h"
 #include "kv/sim/oracle/oracle.h"
 #include "replica/replica.h"
 
@@ -48,11 +49,13 @@ sim_oracle_has_failure(const struct sim_cluster *cluster)
     return has_one;
 }
 
+/* A pop outlasts the command timeout, so that is no excuse for it. */
 static bool
-is_blocking(struct kv_arg name)
+awaits_outcome(struct kv_arg name)
 {
     const struct kv_command *command = kv_command_find(name);
-    return command && command->blocks != KV_BLOCKS_NEVER;
+    return command &&
+           (command->blocks != KV_BLOCKS_NEVER || kv_pop_role_of(command) == KV_POP_TAKES);
 }
 
 void
@@ -66,7 +69,7 @@ oracle_excuse_unknown(struct sim_cluster *cluster, struct kv_arg command, uint64
         return;
     /* Allow a margin, because a node that serves another node's call gives up an eighth of the
      * timeout earlier. */
-    if (!is_blocking(command) && took_ns >= timeout_ns - timeout_ns / 4)
+    if (!awaits_outcome(command) && took_ns >= timeout_ns - timeout_ns / 4)
         return;
     sim_violation(cluster, SIM_SAFETY,
                   "%.*s gets UNKNOWN after %" PRIu64

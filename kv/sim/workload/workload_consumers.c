@@ -57,7 +57,11 @@ static const struct form {
               {"XADD", "K", "*", "f", "J"},
               "XLEN",
               .is_stream = true},
-             {{"LPOP", "K"}, {"RPUSH", "K", "J"}, "LLEN", .never_waits = true}};
+             {{"LPOP", "K"}, {"RPUSH", "K", "J"}, "LLEN", .never_waits = true},
+             {{"EVAL", "return redis.call('LPOP', KEYS[1])", "1", "K"},
+              {"RPUSH", "K", "J"},
+              "LLEN",
+              .never_waits = true}};
 
 struct consumer {
     struct sim_cluster *cluster;
