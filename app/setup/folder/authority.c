@@ -9,6 +9,7 @@
 
 #include "base/mem.h"
 #include "base/units.h"
+#include "net/tls/file_form.h"
 #include "skein/shard.h"
 
 #define ROOT_DAYS 3650
@@ -69,10 +70,9 @@ static bool
 refuse_input(const struct folder *folder, const struct input *input, const char *wanted)
 {
     const char *cause = "it has no intact PEM block of that kind";
-    if (input->data.size == 0)
-        cause = "it is empty";
-    else if (input->data.data[0] >= 0xfe || memmem(input->data.data, input->data.size, "-\0-\0", 4))
-        cause = "it is UTF-16; save it as UTF-8";
+    char form[TLS_FORM_CAUSE_BYTES];
+    if (tls_form_explain(&input->data, input->path, form))
+        cause = form;
     else if (input->format == GNUTLS_X509_FMT_DER)
         cause = "it is neither PEM nor DER of that kind";
     return folder_say(folder, "cannot read %s from %s: %s", wanted, input->path, cause);
@@ -167,7 +167,9 @@ load_chain(struct authority *authority, const struct input *input, const char *k
 {
     gnutls_x509_crt_t *list = NULL;
     unsigned count = 0;
-    if (gnutls_x509_crt_list_import2(&list, &count, &input->data, input->format, 0) < 0)
+    char cause[TLS_FORM_CAUSE_BYTES];
+    if (tls_form_hides_block(&input->data, input->path, cause) ||
+        gnutls_x509_crt_list_import2(&list, &count, &input->data, input->format, 0) < 0)
         return refuse_input(authority->folder, input, "a certificate");
     while (extend_chain(authority, list, count))
         continue;

@@ -11,6 +11,7 @@
 #include "skein/file.h"
 #include "skein/memory.h"
 #include "skein/shard.h"
+#include "skein/unstable/files.h"
 
 #define FIRST_READ_BYTES 4096
 
@@ -205,4 +206,19 @@ text_file_deinit(struct text_file *file)
     mem_free(file->text);
     file->text = NULL;
     file->bytes = 0;
+}
+
+int
+skein_file_first_line(const char *path, char *out_line, size_t capacity, bool *out_had_mark,
+                      char out_why[SKEIN_WHY_BYTES_MAX])
+{
+    struct text_file file;
+    skein_assert(capacity > 0);
+    int rc = text_file_load(&file, path, capacity - 1, TEXT_FILE_LINES);
+    const char *line = text_file_next_line(&file);
+    snprintf(out_line, capacity, "%s", line ? line : "");
+    snprintf(out_why, SKEIN_WHY_BYTES_MAX, "%s", file.why);
+    *out_had_mark = file.had_mark;
+    text_file_deinit(&file);
+    return rc;
 }

@@ -4,11 +4,14 @@
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
+#include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 #include <cmocka.h>
 
 #include "core/io/text_file.h"
 #include "skein/error.h"
+#include "skein/unstable/files.h"
 
 #define MARK "\xef\xbb\xbf"
 
@@ -80,10 +83,28 @@ lines_of_a_long_stream(void **state)
     text_file_deinit(&file);
 }
 
+static void
+first_line(void **state)
+{
+    (void)state;
+    static const char text[] = MARK "x \r\ny";
+    char path[] = "/tmp/skein-text-XXXXXX", line[16], why[SKEIN_WHY_BYTES_MAX];
+    bool had_mark = false;
+    int handle = mkstemp(path);
+    assert_int_equal(write(handle, text, strlen(text)), strlen(text));
+    close(handle);
+    int short_rc = skein_file_first_line(path, line, 4, &had_mark, why);
+    int rc = skein_file_first_line(path, line, sizeof(line), &had_mark, why);
+    unlink(path);
+    assert_int_equal(short_rc, -SKEIN_ETOOBIG);
+    assert_true(rc == 0 && had_mark);
+    assert_string_equal(line, "x ");
+}
+
 int
 main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(refusals),
+    const struct CMUnitTest tests[] = {cmocka_unit_test(refusals), cmocka_unit_test(first_line),
                                        cmocka_unit_test(marks_and_line_ends),
                                        cmocka_unit_test(lines_of_a_long_stream)};
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -9,11 +9,13 @@
 #include "core/io/file.h"
 #include "core/sched/sanitizer.h"
 #include "net/tls/context.h"
+#include "net/tls/file_form.h"
 #include "net/tls/steady.h"
 #include "net/tls/secret.h"
 #include "skein/file.h"
 #include "skein/memory.h"
 #include "skein/shard.h"
+#include "skein/unstable/files.h"
 
 #define FILE_BYTES_MAX ((size_t)16 << 20)
 
@@ -34,18 +36,27 @@ unusable(const struct tls_input *input, const char *wanted, int gnutls_code,
          struct skein_tls_error *error)
 {
     const char *cause = gnutls_code < 0 ? gnutls_strerror(gnutls_code) : "it contains none";
-    if (input->data.size == 0)
-        cause = "it is empty";
-    else if (input->data.data[0] >= 0xfe)
-        cause = "it is UTF-16; save it as UTF-8";
-    else if (strstr(wanted, "key") && contains(input, "ENCRYPTED"))
+    char form[TLS_FORM_CAUSE_BYTES];
+    if (strstr(wanted, "key") && contains(input, "ENCRYPTED"))
         cause = "it is encrypted; decrypt it with `openssl pkey`";
+    else if (tls_form_explain(&input->data, input->name, form))
+        cause = form;
     else if (format_of(input) == GNUTLS_X509_FMT_DER)
         cause = "it is neither PEM nor DER";
     else if (gnutls_code == GNUTLS_E_REQUESTED_DATA_NOT_AVAILABLE ||
              gnutls_code == GNUTLS_E_BASE64_UNEXPECTED_HEADER_ERROR ||
              gnutls_code == GNUTLS_E_BASE64_DECODING_ERROR)
         cause = "it has no intact PEM block of that kind";
+    return TLS_CONFIG_ERROR(error, "cannot read %s from %s: %s", wanted, input->name, cause);
+}
+
+/* A chain that lacks a link, or a list that lacks a revocation, would fail later or not at all. */
+static int
+check_blocks(const struct tls_input *input, const char *wanted, struct skein_tls_error *error)
+{
+    char cause[TLS_FORM_CAUSE_BYTES];
+    if (!input->name || !tls_form_hides_block(&input->data, input->name, cause))
+        return 0;
     return TLS_CONFIG_ERROR(error, "cannot read %s from %s: %s", wanted, input->name, cause);
 }
 
@@ -71,8 +82,11 @@ parse_chain(struct tls_chain *chain, const struct tls_input *certificates,
 {
     gnutls_x509_crt_t *list;
     unsigned count;
-    int rc = gnutls_x509_crt_list_import2(&list, &count, &certificates->data,
-                                          format_of(certificates), 0);
+    int rc = check_blocks(certificates, "a certificate", error);
+    if (rc < 0)
+        return rc;
+    rc = gnutls_x509_crt_list_import2(&list, &count, &certificates->data, format_of(certificates),
+                                      0);
     if (rc < 0)
         return unusable(certificates, "a certificate", rc, error);
     rc = count > 0 && count <= TLS_CHAIN_COUNT_MAX ? 0 : GNUTLS_E_CONSTRAINT_ERROR;
@@ -158,7 +172,10 @@ static int
 add_authorities(struct tls_credentials *c, const struct tls_input *ca, const struct tls_input *crl,
                 bool checked_before, struct skein_tls_error *error)
 {
-    int rc = gnutls_x509_trust_list_init(&c->authorities, 0);
+    int rc = check_blocks(ca, "an authority's certificate", error);
+    if (rc < 0 || (rc = check_blocks(crl, "a revocation list", error)) < 0)
+        return rc;
+    rc = gnutls_x509_trust_list_init(&c->authorities, 0);
     if (rc == 0)
         rc = gnutls_x509_trust_list_add_trust_mem(c->authorities, &ca->data, NULL, format_of(ca), 0,
                                                   0);
@@ -238,6 +255,26 @@ read_source(const struct tls_source *source, struct tls_input *out_input,
         *out_input = (struct tls_input){.name = source->path ? source->path : "the PEM text",
                                         .data = {data, (unsigned)count}};
     return rc;
+}
+
+int
+skein_certificate_common_name(const char *path, char *out_name, size_t capacity)
+{
+    void *data;
+    size_t count;
+    int rc = skein_file_load(path, FILE_BYTES_MAX, &data, &count);
+    if (rc < 0)
+        return rc;
+    struct tls_input input = {path, {data, (unsigned)count}};
+    gnutls_x509_crt_t certificate = NULL;
+    bool is_found = gnutls_x509_crt_init(&certificate) == 0 &&
+                    gnutls_x509_crt_import(certificate, &input.data, format_of(&input)) == 0 &&
+                    gnutls_x509_crt_get_dn_by_oid(certificate, GNUTLS_OID_X520_COMMON_NAME, 0, 0,
+                                                  out_name, &capacity) == 0;
+    gnutls_x509_crt_deinit(certificate);
+    explicit_bzero(data, count); /* the file may also hold the key */
+    skein_free(data);
+    return is_found ? 0 : -SKEIN_EFORMAT;
 }
 
 /* A generation from the authorities and revocation list in @trust and the certificates in @own. */

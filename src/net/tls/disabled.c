@@ -14,6 +14,7 @@
 #include "net/tls/simulated.h"
 #include "net/tls/transport.h"
 #include "skein/tls.h"
+#include "skein/unstable/files.h"
 
 bool
 digest_available(void)
@@ -175,6 +176,12 @@ tls_simulated_key(uint32_t node, struct skein_key *out_key)
 
 int
 tls_simulated_node(uint32_t node, struct tls_simulated_node *out_node)
+{
+    return -EOPNOTSUPP;
+}
+
+int
+skein_certificate_common_name(const char *path, char *out_name, size_t capacity)
 {
     return -EOPNOTSUPP;
 }

@@ -7,6 +7,7 @@
 #include <sys/stat.h>
 
 #include "base/units.h"
+#include "skein/unstable/files.h"
 #include "tests/support/net_fixture.h"
 #include "tests/support/tls_fixture.h"
 #include "tests/support/tls_pair.h"
@@ -341,6 +342,11 @@ reload(void *check)
                      tls_fixture_revoke(&fixture.ca, &fixture.client)};
     tls_fixture_issue(&next, &(struct tls_fixture_spec){"localhost", &fixture.ca});
     tls_fixture_write(&fixture, directory);
+    char own_path[64], name[16];
+    snprintf(own_path, sizeof(own_path), "%s/server.pem", directory);
+    CHECK(check, skein_certificate_common_name(own_path, name, 4) == -SKEIN_EFORMAT);
+    CHECK(check, skein_certificate_common_name(own_path, name, sizeof(name)) == 0 &&
+                     strcmp(name, "localhost") == 0);
     tls_fixture_write_file(directory, "crl.pem", crls[0]);
     tls_pair_open(&pair, &client, &server);
     struct skein_tls *tls = pair.contexts[SERVER];
@@ -379,6 +385,9 @@ configuration(void *check)
 {
     static const char *const empty[] = {""};
     const char *pem = fixture.server.pem, *key = fixture.server.key_pem;
+    char trusted[4096], damaged[4096];
+    snprintf(trusted, sizeof(trusted), "%.2000s-----BEGIN TRUSTED CERTIFICATE-----\n", pem);
+    snprintf(damaged, sizeof(damaged), "%.2000s%.2000s", pem, pem + 1);
     const struct {
         struct skein_tls_options options;
         const char *words;
@@ -390,6 +399,13 @@ configuration(void *check)
         {{.ca_pem = ""}, "empty"},
         {{.ca_pem = "hello"}, "neither PEM nor DER"},
         {{.ca_pem = "\xff\xfe-"}, "UTF-16"},
+        {{.ca_pem = "\xfe\xed\xfe\xed"}, "keytool -list"},
+        {{.ca_pem = "MIIB"}, "base64 -di FILE"},
+        {{.ca_pem = "-----BEGIN PKCS7-----"}, "openssl pkcs7 -print_certs"},
+        {{.ca_pem = "-----BEGIN CERTIFICATE REQUEST-----"}, "(CSR)"},
+        {{.ca_pem = trusted}, "TRUSTED CERTIFICATE block; convert it with: openssl"},
+        {{.ca_pem = damaged}, "is damaged"},
+        {{.certificate = {.chain_pem = damaged, .key_pem = key}}, "is damaged"},
         {{.ca_pem = key}, "authority's certificate"},
         {{.ca_pem = pem, .insecure_skip_verify = true}, "cannot be combined"},
         {{.crl_file = "crl.pem"}, "authorities"},
