@@ -239,7 +239,7 @@ def users():
     replace_file("users", "root admin pass\n")
     with Cluster(SKEIN, 1, "--users-file=users") as cluster, cluster.resp(1) as session:
         assert session("AUTH", "root", "pass") == "+OK"
-        replace_file("users", "")
+        replace_file("users", "# nobody\n")
         assert session.is_closed()
         with cluster.resp(1) as resp:  # a node without users must not become an open one
             assert resp("GET", "k").startswith("-NOAUTH") and resp("AUTH", "default", "x").startswith("-WRONGPASS")

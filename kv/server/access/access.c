@@ -169,6 +169,13 @@ reread(struct kv_access *access, struct kv_users *users, const char *path, bool 
     int rc = path ? read_file(users, path, lists_users, why) : 0;
     if (rc == -SKEIN_ECANCELED)
         return false;
+    /* A program that fetches the file leaves it empty while it works, or after it has failed. */
+    if (path && rc == 0 && lists_users && users->had_blank_file && begin < end) {
+        snprintf(why, sizeof(why),
+                 "--users-file %.200s: it is empty; to remove all users, leave a comment in it",
+                 path);
+        rc = -SKEIN_EINVALID;
+    }
     report(access, lists_users ? access->users_failure : access->password_failure, why);
     if (path && rc == 0)
         return true;

@@ -8,12 +8,12 @@
 #include <strings.h>
 
 #include "base/mem.h"
+#include "core/io/text_file.h"
 #include "net/identity/key_error.h"
 #include "skein/key.h"
 
 #define HASH_PREFIX "sha256:"
 #define HASH_DIGITS (2 * (size_t)DIGEST_BYTES)
-#define BYTE_ORDER_MARK "\xef\xbb\xbf"
 #define IF_LITERAL "; if it really is the password, give its digest as sha256:DIGITS"
 
 static int
@@ -59,17 +59,6 @@ trim(struct kv_arg *text)
 }
 
 static struct kv_arg
-take_line(struct kv_arg *text)
-{
-    size_t count = 0;
-    while (count < text->count && text->data[count] != '\n' && text->data[count] != '\r')
-        count++;
-    struct kv_arg line = take(text, count);
-    take(text, begins_with(*text, "\r\n") ? 2 : text->count > 0);
-    return line;
-}
-
-static struct kv_arg
 take_word(struct kv_arg *line)
 {
     size_t count = 0;
@@ -78,16 +67,6 @@ take_word(struct kv_arg *line)
     struct kv_arg word = take(line, count);
     trim(line);
     return word;
-}
-
-static int
-open_text(struct kv_arg *text, char out_why[256])
-{
-    if (text->count > 0 && memchr(text->data, 0, text->count))
-        return refuse(out_why, "it is UTF-16 or binary; save it as UTF-8");
-    if (begins_with(*text, BYTE_ORDER_MARK))
-        take(text, 3);
-    return 0;
 }
 
 static int
@@ -102,14 +81,19 @@ check_password(struct kv_arg password, char out_why[256])
 int
 kv_password_parse(struct kv_arg text, struct kv_arg *out_password, char out_why[256])
 {
-    int rc = open_text(&text, out_why);
-    if (rc < 0)
-        return rc;
-    trim(&text);
-    *out_password = take_line(&text);
-    if (text.count > 0)
-        return refuse(out_why, "it has several lines; it must hold only the password");
-    return check_password(*out_password, out_why);
+    struct text_file file;
+    if (text_file_from(&file, text.data, text.count, TEXT_FILE_LINES) < 0)
+        return refuse(out_why, file.why);
+    text_file_trim(&file);
+    int rc = strchr(file.text, '\n')
+                 ? refuse(out_why, "it has several lines; it must hold only the password")
+                 : check_password((struct kv_arg){(const uint8_t *)file.text, file.bytes}, out_why);
+    /* The loader changes nothing within a line, so @text holds the same bytes. */
+    if (rc == 0)
+        *out_password =
+            (struct kv_arg){memmem(text.data, text.count, file.text, file.bytes), file.bytes};
+    text_file_deinit(&file);
+    return rc;
 }
 
 static int
@@ -305,17 +289,22 @@ parse_line(struct kv_users *users, struct kv_arg line, char out_why[256])
 int
 kv_users_parse(struct kv_users *users, struct kv_arg text, char out_why[256])
 {
-    int rc = open_text(&text, out_why);
-    for (size_t number = 1; rc == 0 && text.count > 0; number++) {
+    struct text_file file;
+    if (text_file_from(&file, text.data, text.count, TEXT_FILE_LINES) < 0)
+        return refuse(out_why, file.why);
+    int rc = 0;
+    bool has_text = false;
+    for (const char *next; rc == 0 && (next = text_file_next_line(&file));) {
         char why[256];
-        struct kv_arg line = take_line(&text);
-        if (begins_with(line, BYTE_ORDER_MARK)) /* of a file that was appended */
-            take(&line, strlen(BYTE_ORDER_MARK));
+        struct kv_arg line = {(const uint8_t *)next, strlen(next)};
         trim(&line);
+        has_text |= line.count > 0;
         if (line.count > 0 && comment_mark_bytes(line) == 0 &&
             (rc = parse_line(users, line, why)) < 0)
-            snprintf(out_why, 256, "line %zu: %.200s", number, why);
+            snprintf(out_why, 256, "line %u: %.200s", (unsigned)file.line, why);
     }
+    text_file_deinit(&file);
+    users->had_blank_file = !has_text;
     return rc;
 }
 

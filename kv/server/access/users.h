@@ -30,6 +30,7 @@ struct kv_user {
 struct kv_users {
     struct kv_user *list;
     size_t count, capacity;
+    bool had_blank_file; /* the last file parsed had no text, not even a comment */
 };
 
 /* The functions that take @out_why return 0, or -SKEIN_EINVALID with a reason that never quotes a
