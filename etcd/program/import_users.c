@@ -7,6 +7,7 @@
 #include "etcd/proto/auth.pb-c.h"
 #include "etcd/state/access.h"
 #include "skein/shard.h"
+#include "skein/unstable/files.h"
 
 #define AUTH "/etcdserverpb.Auth/"
 /* In base64, bcrypt's text "$2b$10$" and 53 dots: a hash of zeros, which no password has. */
@@ -17,8 +18,9 @@ struct copy {
     struct etcd_remote *from, *to; /* `to` is NULL if nothing is to be copied */
     struct etcd_buffer *record;
     struct etcd_arena arena;
-    bool is_enabled;   /* authentication, in the source */
-    bool is_protected; /* the target requires logins, so the import needs the role root there */
+    bool is_enabled;    /* authentication, in the source */
+    bool is_protected;  /* the target requires logins, so the import needs the role root there */
+    char own_name[256]; /* the import's user in a protected target, from its certificate */
 };
 
 /* Returns the source's response, which lives in the arena, or NULL after printing why. */
@@ -58,6 +60,37 @@ tell(struct copy *copy, const char *path, const ProtobufCMessage *request, enum 
 {
     return !copy->to || etcd_remote_call(copy->to, path, request) == SKEIN_RPC_OK ||
            (harmless && has_failed_with(copy->to, harmless)) || etcd_remote_fail_call(copy->to);
+}
+
+/* Like ask, for the target. */
+static void *
+ask_target(struct copy *copy, const char *path, const ProtobufCMessage *request,
+           const ProtobufCMessageDescriptor *type)
+{
+    void *response = NULL;
+    if (!tell(copy, path, request, ETCD_OK))
+        return NULL;
+    enum etcd_error error = etcd_decode(&copy->arena, type, copy->to->response, &response);
+    if (error)
+        etcd_remote_fail(copy->to, "cannot decode its users: %s", etcd_error_text(error));
+    return error ? NULL : response;
+}
+
+/* Whether the user @name must stay, with the role root, or the operator would be locked out. */
+static bool
+is_indispensable(const struct copy *copy, const char *name)
+{
+    return copy->is_protected &&
+           (strcmp(name, ETCD_ROOT) == 0 || strcmp(name, copy->own_name) == 0);
+}
+
+static bool
+is_among(const char *name, char *const *names, size_t count)
+{
+    for (size_t i = 0; i < count; i++)
+        if (strcmp(names[i], name) == 0)
+            return true;
+    return false;
 }
 
 /* ---- roles ---- */
@@ -104,7 +137,49 @@ copy_role(struct copy *copy, char *name)
     return ok;
 }
 
+/* An earlier attempt may have copied roles that the source has deleted since. */
+static bool
+delete_other_roles(struct copy *copy, const Etcdserverpb__AuthRoleListResponse *wanted)
+{
+    Etcdserverpb__AuthRoleListRequest list = ETCDSERVERPB__AUTH_ROLE_LIST_REQUEST__INIT;
+    Etcdserverpb__AuthRoleDeleteRequest delete = ETCDSERVERPB__AUTH_ROLE_DELETE_REQUEST__INIT;
+    const Etcdserverpb__AuthRoleListResponse *present = ask_target(
+        copy, AUTH "RoleList", &list.base, &etcdserverpb__auth_role_list_response__descriptor);
+    for (size_t i = 0; present && i < present->n_roles; i++) {
+        delete.role = present->roles[i];
+        if (is_among(delete.role, wanted->roles, wanted->n_roles) ||
+            (copy->is_protected && strcmp(delete.role, ETCD_ROOT) == 0))
+            continue;
+        if (!tell(copy, AUTH "RoleDelete", &delete.base, ETCD_ROLE_NOT_FOUND))
+            return false;
+        etcd_remote_fail(copy->to, "deleted the role \"%s\", which etcd does not have",
+                         delete.role);
+    }
+    return present != NULL;
+}
+
 /* ---- users ---- */
+
+static bool
+delete_other_users(struct copy *copy, const Etcdserverpb__AuthUserListResponse *wanted)
+{
+    Etcdserverpb__AuthUserListRequest list = ETCDSERVERPB__AUTH_USER_LIST_REQUEST__INIT;
+    Etcdserverpb__AuthUserDeleteRequest delete = ETCDSERVERPB__AUTH_USER_DELETE_REQUEST__INIT;
+    const Etcdserverpb__AuthUserListResponse *present = ask_target(
+        copy, AUTH "UserList", &list.base, &etcdserverpb__auth_user_list_response__descriptor);
+    for (size_t i = 0; present && i < present->n_users; i++) {
+        delete.name = present->users[i];
+        if (is_among(delete.name, wanted->users, wanted->n_users))
+            continue;
+        bool is_kept = is_indispensable(copy, delete.name);
+        if (!is_kept && !tell(copy, AUTH "UserDelete", &delete.base, ETCD_USER_NOT_FOUND))
+            return false;
+        etcd_remote_fail(copy->to, "%s the user \"%s\", which etcd does not have%s",
+                         is_kept ? "kept" : "deleted", delete.name,
+                         is_kept ? ", so that you can still log in" : "");
+    }
+    return present != NULL;
+}
 
 /* Only the error of a failed login tells, and only while authentication is on. */
 static bool
@@ -138,6 +213,14 @@ add_user(struct copy *copy, char *name)
     }
     if (!tell(copy, AUTH "UserAdd", &add.base, ETCD_USER_EXISTS))
         return false;
+    /* An earlier attempt may have copied a password that has been changed since. */
+    if (add.password[0] && has_failed_with(copy->to, ETCD_USER_EXISTS)) {
+        Etcdserverpb__AuthUserChangePasswordRequest change =
+            ETCDSERVERPB__AUTH_USER_CHANGE_PASSWORD_REQUEST__INIT;
+        change.name = name;
+        change.password = add.password;
+        return tell(copy, AUTH "UserChangePassword", &change.base, ETCD_OK);
+    }
     if (needs_password)
         etcd_remote_fail(copy->to,
                          "the user \"%s\" needs a password; unless it already has one in the new "
@@ -152,17 +235,14 @@ revoke_roles(struct copy *copy, const Etcdserverpb__AuthUserGetRequest *get)
 {
     Etcdserverpb__AuthUserRevokeRoleRequest revoke =
         ETCDSERVERPB__AUTH_USER_REVOKE_ROLE_REQUEST__INIT;
-    Etcdserverpb__AuthUserGetResponse *user;
-    if (!tell(copy, AUTH "UserGet", &get->base, ETCD_OK))
+    const Etcdserverpb__AuthUserGetResponse *user = ask_target(
+        copy, AUTH "UserGet", &get->base, &etcdserverpb__auth_user_get_response__descriptor);
+    if (!user)
         return false;
-    enum etcd_error error = etcd_decode(
-        &copy->arena, &etcdserverpb__auth_user_get_response__descriptor, copy->to->response, &user);
-    if (error)
-        return etcd_remote_fail(copy->to, "cannot decode its users: %s", etcd_error_text(error));
     revoke.name = get->name;
     for (size_t i = 0; i < user->n_roles; i++) {
         revoke.role = user->roles[i];
-        bool is_needed = copy->is_protected && strcmp(revoke.role, ETCD_ROOT) == 0;
+        bool is_needed = is_indispensable(copy, get->name) && strcmp(revoke.role, ETCD_ROOT) == 0;
         if (!is_needed && !tell(copy, AUTH "UserRevokeRole", &revoke.base, ETCD_OK))
             return false;
     }
@@ -195,6 +275,18 @@ is_enabled(struct etcd_remote *remote)
            !has_failed_with(remote, ETCD_AUTH_NOT_ENABLED);
 }
 
+/* A protected target knows the import only by its certificate. */
+static bool
+find_own_name(struct copy *copy)
+{
+    const char *path = copy->to->tls.certificate.chain_file;
+    if (!copy->is_protected || !path)
+        return true;
+    int rc = skein_certificate_common_name(path, copy->own_name, sizeof(copy->own_name));
+    return rc == 0 || etcd_remote_fail(copy->to, "cannot read the common name in %s: %s", path,
+                                       skein_error_text(rc));
+}
+
 static bool
 copy_all(struct copy *copy)
 {
@@ -210,13 +302,15 @@ copy_all(struct copy *copy)
             &etcdserverpb__auth_user_list_response__descriptor);
     if (!users)
         return false;
-    if (roles->n_roles + users->n_users == 0)
-        return true;
     if (copy->to) {
-        printf("copying %zu roles and %zu users\n", roles->n_roles, users->n_users);
+        if (roles->n_roles + users->n_users > 0)
+            printf("copying %zu roles and %zu users\n", roles->n_roles, users->n_users);
         fflush(stdout);
         copy->is_enabled = is_enabled(copy->from);
         copy->is_protected = is_enabled(copy->to);
+        if (!find_own_name(copy) || !delete_other_users(copy, users) ||
+            !delete_other_roles(copy, roles))
+            return false;
     }
     for (size_t i = 0; i < roles->n_roles; i++)
         if (!copy_role(copy, roles->roles[i]))
@@ -245,9 +339,8 @@ etcd_import_protect(struct etcd_remote *from, struct etcd_remote *to)
         return true;
     /* All passwords but that of --from-user are unknown, so nobody could log in. */
     if (!from->user && !to->tls.certificate.chain_file)
-        return etcd_remote_fail(to, "etcd requires logins, but no user could log in here; run "
-                                    "etcdctl user passwd root and etcdctl auth enable, and give "
-                                    "--to-user");
+        return etcd_remote_fail(to, "etcd requires logins, but no user could log in here; give "
+                                    "--from-user with --from-password-file, or --to-cert");
     if (etcd_remote_call(to, AUTH "AuthEnable", &request.base) != SKEIN_RPC_OK)
         return etcd_remote_fail_call(to);
     printf("authentication is on, as in etcd\n");

@@ -7,14 +7,12 @@
 #include "etcd/proto/auth.pb-c.h"
 #include "etcd/wire/units.h"
 #include "skein/fiber.h"
-#include "skein/file.h"
-#include "skein/memory.h"
 #include "skein/timer.h"
+#include "skein/unstable/files.h"
 
 #define CALL_NS (60 * SECOND_NS)
 #define ATTEMPT_COUNT_MAX 15
 #define RESPONSE_BYTES_MAX ((size_t)32 << 20)
-#define PASSWORD_BYTES_MAX 4096
 
 static const struct {
     const char *cause, *fix;
@@ -147,15 +145,20 @@ etcd_remote_next(struct etcd_remote *remote)
 
 /* ---- connecting ---- */
 
-bool
-etcd_remote_log_in(struct etcd_remote *remote, const char *user, char *password)
+static int
+authenticate(struct etcd_remote *remote, const char *user, char *password)
 {
-    enum { TOKEN = 2 };
     Etcdserverpb__AuthenticateRequest request = ETCDSERVERPB__AUTHENTICATE_REQUEST__INIT;
     remote->user = user;
     request.name = (char *)user;
     request.password = password;
-    int status = etcd_remote_call(remote, "/etcdserverpb.Auth/Authenticate", &request.base);
+    return etcd_remote_call(remote, "/etcdserverpb.Auth/Authenticate", &request.base);
+}
+
+static bool
+take_token(struct etcd_remote *remote, int status)
+{
+    enum { TOKEN = 2 };
     if (status != SKEIN_RPC_OK)
         return etcd_remote_fail_call(remote);
     struct etcd_span token = etcd_find_field(remote->response, TOKEN).bytes;
@@ -163,18 +166,39 @@ etcd_remote_log_in(struct etcd_remote *remote, const char *user, char *password)
     return true;
 }
 
+bool
+etcd_remote_log_in(struct etcd_remote *remote, const char *user, char *password)
+{
+    return take_token(remote, authenticate(remote, user, password));
+}
+
+/* White space and a byte order mark usually come from the editor. However, a password that was set
+ * from the same file includes them, so they are tried too. */
 static bool
 log_in(struct etcd_remote *remote, const struct etcd_remote_options *options)
 {
-    void *password;
-    size_t count;
-    int rc = skein_file_load(options->password_file, PASSWORD_BYTES_MAX, &password, &count);
-    if (rc < 0)
+    static const char mark[] = "\xef\xbb\xbf";
+    char line[ETCD_PASSWORD_BYTES_MAX + 1], why[SKEIN_WHY_BYTES_MAX], *password = remote->password;
+    bool had_mark;
+    if (skein_file_first_line(options->password_file, line, sizeof(line), &had_mark, why) < 0)
         return etcd_remote_fail(remote, "cannot read the password from %s: %s",
-                                options->password_file, skein_error_text(rc));
-    remote->password = password;
-    remote->password[strcspn(password, "\r\n")] = '\0';
-    return etcd_remote_log_in(remote, options->user, remote->password);
+                                options->password_file, why);
+    const char *trimmed = line + strspn(line, " \t");
+    size_t count = strlen(trimmed);
+    while (count > 0 && strchr(" \t", trimmed[count - 1]))
+        count--;
+    snprintf(password, sizeof(remote->password), "%.*s", (int)count, trimmed);
+    int status = authenticate(remote, options->user, password);
+    if (status == SKEIN_RPC_INVALID_ARGUMENT && count < strlen(line)) {
+        snprintf(password, sizeof(remote->password), "%s", line);
+        status = authenticate(remote, options->user, password);
+    }
+    if (status == SKEIN_RPC_INVALID_ARGUMENT && had_mark) {
+        snprintf(password, sizeof(remote->password), "%s%s", mark, line);
+        status = authenticate(remote, options->user, password);
+    }
+    explicit_bzero(line, sizeof(line));
+    return take_token(remote, status);
 }
 
 static bool
@@ -213,5 +237,5 @@ etcd_remote_deinit(struct etcd_remote *remote)
     skein_rpc_close(remote->call);
     skein_rpc_channel_close(remote->channel);
     etcd_buffer_deinit(&remote->token);
-    skein_free(remote->password);
+    explicit_bzero(remote->password, sizeof(remote->password));
 }

@@ -8,6 +8,8 @@
 
 /* The importer's connection to one server of the etcd API. It has one call at a time. */
 
+#define ETCD_PASSWORD_BYTES_MAX 4096
+
 struct etcd_remote_options {
     const char *address; /* HOST:PORT, perhaps after http:// or https:// */
     const char *ca_file, *cert_file, *key_file;
@@ -22,8 +24,8 @@ struct etcd_remote {
     struct skein_rpc_call *call; /* the latest, which owns `response` */
     struct etcd_span response;
     struct etcd_buffer token;
-    const char *user; /* NULL without a login */
-    char *password;
+    const char *user;                           /* NULL without a login */
+    char password[ETCD_PASSWORD_BYTES_MAX + 4]; /* with space for a byte order mark */
     bool has_answered;
 };
 

@@ -139,8 +139,24 @@ class Import(Case):
         self.assertRaisesRegex(grpc.RpcError, "import has not finished", new.Range, key=b"k")
         old.RoleRevokePermission(role="reader", key=b"k")
         old.UserRevokeRole(name="app", role="root")
-        self.imports(0, "done")
+        new.UserAdd(name="gone", options={"no_password": True})
+        new.RoleAdd(name="former")
+        self.imports(0, 'deleted the user "gone"')
+        self.assertEqual((list(new.UserList().users), list(new.RoleList().roles)), (["app"], ["reader", "writer"]))
         self.assertEqual((list(new.UserGet(name="app").roles), list(new.RoleGet(role="reader").perm)), (["reader"], []))
+
+    def test_only_the_operator_keeps_the_role_root(self):
+        tls = Certificates(self.folder)
+        old, new = self.pair(*tls.flags(), tls=tls)
+        self.addresses += [flag for side in ("from", "to") for flag in tls.flags(f"{side}-ca", f"{side}-cert", f"{side}-key")]
+        old.UserAdd(name="demoted", password="secret")
+        for name in "root", "app", "demoted", "gone":  # the certificate's name is app
+            new.UserAdd(name=name, password="secret")
+            new.UserGrantRole(user=name, role="root")
+        new.AuthEnable()
+        self.imports(0, 'kept the user "app"')
+        self.assertEqual({name: list(new.UserGet(name=name).roles) for name in new.UserList().users},
+                         {"app": ["root"], "demoted": [], "root": ["root"]})
 
     def test_going_on_after_a_failure(self):
         old, new = self.pair("--max-request-bytes=1K")
@@ -168,7 +184,8 @@ class Import(Case):
         self.imports(1, "certificate")
         self.addresses += tls.flags("from-ca", "from-cert", "from-key") + tls.flags("to-ca", "to-cert", "to-key")
         self.imports(1, "needs the role root")
-        (self.folder / "password").write_bytes(b"two words\r\n")
+        (self.folder / "password").write_bytes(b"\xef\xbb\xbftwo words \r\n")
+        new.UserAdd(name="root", password="of an earlier attempt")
         text = self.imports(0, "authentication is on", "--from-user=root", f"--from-password-file={self.folder}/password")
         self.assertEqual(re.findall(r'"(.*)" needs a password', text), ["app"])
         self.assertRaisesRegex(grpc.RpcError, "permission denied", new.UserList)

@@ -139,7 +139,7 @@ class Operations(Case):
         for text, why in ("\n", "it is empty"), ("# the admin\nold", "it has a comment"):
             passwords.write_text(text)
             self.assertIn(why, run(*cluster.commands[0]).stdout)
-        passwords.write_text("old\r\nnew\n")
+        passwords.write_text("\ufeffold\r\nnew\n")
         a, = cluster.start()
 
         def ask(password, *words):
