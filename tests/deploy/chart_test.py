@@ -32,7 +32,7 @@ SECRETS = pathlib.Path("/run/secrets/skein")
 
 def render(values, release="skein", verb="install", chart=CHART):
     text = run(HELM, "template", release, chart, "--values=-", *["--is-upgrade"] * (verb != "install"),
-               input=json.dumps({"image": {"repository": "skein"}} | values |
+               input=json.dumps({"image": {"repository": "skein"}} | ({"bootstrap": True} if verb == "install" else {}) | values |
                                 {"auth": {"existingSecret": "skein"} | values.get("auth", {})}))
     return {f"{one['kind']}/{one['metadata']['name']}": one for one in yaml.safe_load_all(text) if one}
 
@@ -44,6 +44,7 @@ def pod_of(workload):
 def test_values():
     for values, why in [
             ({"image": {}}, "image.repository is missing"), ({"replicaCount": 5}, "replicaCount"),
+            ({"bootstrap": None}, "bootstrap is missing"),
             ({"replicas": 2}, "two pods"), ({"replicas": 0}, "replicas"), ({"voters": 4}, "voters"),
             ({"partitions": {"count": 2, "copies": 5}}, "each copy needs a pod"),
             ({"backup": {"enabled": True}}, "one place"), ({"backup": {"to": "/tmp"}}, "rclone path"),
@@ -74,6 +75,7 @@ def test_values():
     assert pod == pod_of(render({"replicas": 9, "partitions": {"count": 8}})["StatefulSet/skein"]), \
         "scaling restarts the pods"
     assert "--join" in pod["containers"][0]["args"] and "Job/skein-bootstrap" in render({})
+    assert "Job/skein-bootstrap" not in render({"bootstrap": False})
     upgraded = render({}, verb="upgrade")
     assert "Job/skein-bootstrap" not in upgraded and pod == pod_of(upgraded["StatefulSet/skein"])
     assert "Job/skein-bootstrap" in render({"bootstrap": True}, verb="upgrade")

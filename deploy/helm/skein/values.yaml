@@ -85,7 +85,7 @@ backup:
   maxLossSeconds: 60
 
 # Whether pods with empty volumes may found an empty cluster, once. By default they may only when the
-# release is installed.
+# release is installed. helm template and Argo CD need true at first, and false once it has formed.
 bootstrap: null
 
 restore:

@@ -5,7 +5,13 @@ has a DNS record. The job ends once the cluster runs, and only an installation c
 hook, because Helm would run that only after the pods were ready.
 */}}
 {{- $founds := .Values.bootstrap }}
-{{- if not (kindIs "bool" $founds) }}{{ $founds = .Release.IsInstall }}{{ end }}
+{{- if not (kindIs "bool" $founds) }}
+{{- $founds = .Release.IsInstall }}
+{{- /* Every rendering without access to the cluster, where look-ups are empty, counts as an installation. */}}
+{{- if and $founds (not .Values.restore.from) (not (lookup "v1" "Secret" .Release.Namespace "")) }}
+{{- fail "bootstrap is missing: without access to the cluster, as under helm template or Argo CD, the chart cannot tell a first installation from lost volumes; set bootstrap to true to found an empty cluster, and to false once it has formed" }}
+{{- end }}
+{{- end }}
 {{- if and $founds (not .Values.restore.from) }}
 apiVersion: v1
 kind: Service
