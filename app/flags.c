@@ -41,15 +41,17 @@ is_api_url(const char *text)
     return false;
 }
 
-/* Some commands read --connect from a variable of their own, because SKEIN_CONNECT may name RESP
- * ports. If that is unset and SKEIN_CONNECT names the management API, they use SKEIN_CONNECT. */
+/* Some commands read --connect from a variable of their own, and from SKEIN_CONNECT if that is
+ * unset. Metrics are not served on RESP ports, so that command takes only URLs of the API. */
 static void
 share_connect(struct skein_option *row)
 {
-    if (strcmp(row->name, "connect") != 0 || !row->env || !is_api_url(getenv("SKEIN_CONNECT")))
+    const char *shared = getenv("SKEIN_CONNECT");
+    if (strcmp(row->name, "connect") != 0 || !row->env || !shared || !shared[0])
         return;
     bool is_api = strcmp(row->env, "api") == 0;
-    if (!is_api && strcmp(row->env, "metrics") != 0) /* skein msg does not talk to nodes */
+    bool is_metrics = strcmp(row->env, "metrics") == 0; /* skein msg does not talk to nodes */
+    if (!is_api && !(is_metrics && is_api_url(shared)))
         return;
     const char *own = getenv(is_api ? "SKEIN_API" : "SKEIN_METRICS");
     if (!own || !own[0])

@@ -5,6 +5,7 @@
 
 #include <errno.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <time.h>
 
@@ -35,7 +36,10 @@ manage_parse_nodes(const struct flags_row *row, const char *text, void *field,
 {
     struct nodes *nodes = field;
     int rc = nodes_parse(row, text, field, out_why);
-    if (rc == 0 && nodes->path == NODES_RESP && !strstr(text, "://"))
+    /* The addresses of SKEIN_CONNECT mean the same to every command. */
+    const char *shared = getenv("SKEIN_CONNECT");
+    bool is_shared = shared && strcmp(shared, text) == 0;
+    if (rc == 0 && nodes->path == NODES_RESP && !strstr(text, "://") && !is_shared)
         nodes->path = NODES_HTTP;
     return rc;
 }

@@ -10,8 +10,8 @@
 #include "app/progress.h"
 #include "cluster/admin/transport/client.h"
 
-/* The flag definitions for a command that speaks HTTP by default. The variable SKEIN_CONNECT may
- * name RESP ports, so these commands use it only if it holds URLs of the API (flags.c). */
+/* The flag definitions for a command that speaks HTTP by default. Without SKEIN_API, it uses
+ * SKEIN_CONNECT as the other commands do (flags.c). */
 /* clang-format off */
 #define MANAGE_ROWS(type) \
     {"connect", "LIST", "http://127.0.0.1:7201,127.0.0.1:7202,127.0.0.1:7203", \

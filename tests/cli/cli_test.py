@@ -137,6 +137,8 @@ def clients(cluster):
         says("skein_wal_syncs", f"metrics --connect {metrics} --format {form}")
     says(r'^skein_kv_commands_total\{command="set"\} 2$', f"metrics --connect {metrics}")
     skein("metrics", env={"SKEIN_CONNECT": cluster.address(8, 9), "SKEIN_METRICS": metrics})
+    for line, text in ("api get-cluster --field leader", "^1$"), ("events --no-follow", "leader.elected"), ("top --once", "leader"):
+        says(text, line, env={"SKEIN_CONNECT": cluster.address(1)})
     refused(1, "skein serve --metrics", f"metrics --connect {cluster.peer(1)}")
 
     assert cluster.ask(1, "CONFIG SET loglevel info,kv=debug") == "OK"
