@@ -16,6 +16,7 @@
 #include "kv/admin/admin.h"
 #include "kv/command/command.h"
 #include "kv/server/conn.h"
+#include "kv/server/turn/scatter.h"
 #include "resp/resp.h"
 #include "skein/shard.h"
 
@@ -49,7 +50,9 @@ static const struct type {
 struct reader {
     struct admin_browse *browse;
     struct kv_client *client;
-    uint64_t conn_id;      /* of the server's end */
+    struct kv_admin *admin;
+    uint64_t conn_id; /* of the server's end */
+    struct kv_scan_gaps gaps;
     struct kv_reply reply; /* the latest */
     int rc;
 };
@@ -137,6 +140,7 @@ connect_pipe(struct reader *reader, struct kv_server *server)
     /* Its fiber has not run yet. */
     struct kv_conn *conn = LIST_ENTRY(server->clients.open.prev, struct kv_conn, link);
     conn->is_internal = true;
+    conn->scan_gaps = &reader->gaps;
     reader->conn_id = conn->id;
     conn->redirect.is_wanted = false;
     snprintf(conn->info.name, sizeof(conn->info.name), "key-browser");
@@ -149,7 +153,7 @@ static void
 reader_init(struct reader *reader, struct kv_admin *admin, struct admin_browse *browse)
 {
     char db[24];
-    *reader = (struct reader){.browse = browse};
+    *reader = (struct reader){.browse = browse, .admin = admin};
     reader->rc = connect_pipe(reader, kv_node_server(admin->node));
     if (browse->secret) {
         SEND(reader, kv_arg_of("AUTH"),
@@ -164,10 +168,28 @@ reader_init(struct reader *reader, struct kv_admin *admin, struct admin_browse *
     }
 }
 
+/* NULL once the server has closed its end. */
+static struct kv_conn *
+server_end(const struct reader *reader)
+{
+    struct kv_server *server = kv_node_server(reader->admin->node);
+    if (!server)
+        return NULL;
+    list_for_each (link, &server->clients.open)
+        if (LIST_ENTRY(link, struct kv_conn, link)->id == reader->conn_id)
+            return LIST_ENTRY(link, struct kv_conn, link);
+    return NULL;
+}
+
 /* Takes @result. */
 static int
 reader_finish(struct reader *reader, json_t *result)
 {
+    /* After a timeout, the server's end outlives the reader. */
+    struct kv_conn *conn = server_end(reader);
+    if (conn)
+        conn->scan_gaps = NULL;
+    mem_free(reader->gaps.partitions);
     kv_reply_deinit(&reader->reply);
     kv_client_close(reader->client);
     if (reader->rc == 0)
@@ -309,7 +331,11 @@ kv_browse_keys(void *arg, struct admin_browse *browse)
         if (json_array_size(list) - before < PAGE_COUNT / 4 && count < SCAN_COUNT_MAX)
             count *= 2;
     }
-    return reader_finish(&reader, json_pack("{s:o,s:o}", "cursor", cursor, "keys", list));
+    json_t *missing = json_array();
+    for (size_t i = 0; i < reader.gaps.count; i++)
+        json_array_append_new(missing, json_integer(reader.gaps.partitions[i]));
+    return reader_finish(&reader, json_pack("{s:o,s:o,s:o}", "cursor", cursor, "keys", list,
+                                            "missing_partitions", missing));
 }
 
 /* ---- values ---- */
@@ -500,9 +526,9 @@ kv_browse_contended(void *arg, struct admin_browse *browse)
         return reader_finish(&reader, NULL);
     struct kv_contention *sum = mem_zalloc(2 * sizeof(*sum)), *sorted = sum + 1;
     json_t *keys = json_array();
-    list_for_each (link, &server->clients.open)
-        if (LIST_ENTRY(link, struct kv_conn, link)->id == reader.conn_id)
-            sum_contended(LIST_ENTRY(link, struct kv_conn, link), browse->args, sum);
+    struct kv_conn *conn = server_end(&reader);
+    if (conn)
+        sum_contended(conn, browse->args, sum);
     kv_contention_add(sorted, sum, skein_now_ns());
     for (uint32_t i = 0; i < sorted->count && i < CONTENDED_COUNT; i++)
         json_array_append_new(keys, json_pack("{s:s,s:I}", "key",

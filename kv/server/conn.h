@@ -58,6 +58,8 @@ struct kv_conn {
     struct skein_stream *stream;
     bool tls;
     bool is_internal; /* its stream is a pipe to the key browser */
+    /* The key browser's list of the partitions that SCAN has left out, or NULL. */
+    struct kv_scan_gaps *scan_gaps;
 
     /* What its fiber is doing. */
     bool receiving;  /* it waits for a command, and may be cancelled without harm */

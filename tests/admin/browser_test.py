@@ -206,7 +206,7 @@ with Cluster(sys.argv[1], 3, "--cluster", "<i>shop</i>", keyed=True) as cluster,
     page.press("#token", "Enter")
     expect(page.locator("#verdict")).to_have_text("Healthy")
     page.get_by_role("link", name="Keys").click()
-    expect(page.locator("#key-list-note")).to_contain_text("needs the role admin")
+    expect(page.locator("#key-list-note")).to_contain_text("You may not browse keys")
     expect(page.locator("#key-list")).to_be_hidden()
     expect(page.locator("#value")).to_be_hidden()
     page.get_by_role("link", name="Overview").click()

@@ -7,6 +7,7 @@ while its user signs in and out.
 
 With SCREENSHOTS=DIRECTORY, it saves a picture of each situation.
 """
+import binascii
 import contextlib
 import os
 import pathlib
@@ -18,14 +19,14 @@ import sys
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
 from harness import PATIENCE, Cluster, Sandbox, bearer, enter_namespaces, lan, need, run, run_cases, until
 from harness.nats import inside
-from harness.peer_tools import ADMIN_PACKAGES, require_module
+from harness.peer_tools import PLAYWRIGHT, require_module
 from harness.store import Store
 
 SKEIN, BROWSER = os.path.abspath(sys.argv[1]), sys.argv[2]
 PROGRAM = {"chromium": "chromium", "firefox": "firefox-esr"}[BROWSER]
 need(PROGRAM)
 # Later versions of Playwright send commands that Debian's Firefox does not know.
-require_module("playwright", *ADMIN_PACKAGES if BROWSER == "chromium" else ["playwright==1.60.0"])
+require_module("playwright", PLAYWRIGHT if BROWSER == "chromium" else "playwright==1.60.0")
 enter_namespaces()
 need("nft", "nsenter")
 from playwright.sync_api import expect, sync_playwright
@@ -36,6 +37,22 @@ RECORD = """selector => {
     const seen = (window.seen ??= {})[selector] = new Set();
     const look = () => document.querySelectorAll(selector).forEach((one) => seen.add(one.textContent));
     new MutationObserver(look).observe(document.body, { subtree: true, childList: true, characterData: true });
+}"""
+
+# The lowest contrast of these elements' text against what lies behind it, by the formula of WCAG 2.
+CONTRAST = """elements => {
+    const canvas = new OffscreenCanvas(1, 1).getContext("2d");
+    const luminance = (colors) => {
+        for (const color of colors) { canvas.fillStyle = color; canvas.fillRect(0, 0, 1, 1); }
+        const [r, g, b] = [...canvas.getImageData(0, 0, 1, 1).data].map((part) => part / 255)
+            .map((part) => (part <= 0.04045 ? part / 12.92 : ((part + 0.055) / 1.055) ** 2.4));
+        return 0.2126 * r + 0.7152 * g + 0.0722 * b + 0.05;
+    };
+    const layers = (one) => (one ? [...layers(one.parentElement), getComputedStyle(one).backgroundColor] : []);
+    return Math.min(...elements.map((one) => {
+        const ratio = luminance(layers(one)) / luminance([getComputedStyle(one).color]);
+        return Math.max(ratio, 1 / ratio);
+    }));
 }"""
 
 
@@ -175,7 +192,7 @@ def a_mistyped_token_locks_nothing():
         page.click("secret")
         page.shows("#value", "value")
         page.click("Sign out")
-        page.shows("#key-list-note", "needs the role admin")
+        page.shows("#key-list-note", "You may not browse keys")
         assert "secret" not in page("#keys-view").text_content() and not page("#who").text_content()
 
         page.sign_in(other["token"])
@@ -184,6 +201,70 @@ def a_mistyped_token_locks_nothing():
         page.shows("#login-note", re.compile("signed out.*revoked"))
         page.verdict("Healthy")
         expect(page("#key-list")).to_be_hidden()
+
+
+def a_change_of_user_leaves_nothing():
+    with Cluster(SKEIN, keyed=True) as cluster:
+        admin, observer = (cluster.api(1, "POST", "access/tokens", {"name": role, "role": role})["token"]
+                           for role in ("admin", "observer"))
+        cluster.api(1, "PUT", "keys/payroll", "salaries")
+        cluster.api(1, "PUT", "access/anonymous", {"role": "none"}, bearer(admin))
+        with opened(cluster.url(1)) as page:
+            page.sign_in(admin, "ann")
+            page.shows("#login-note", "A token needs no user name")
+            expect(page("#user")).to_be_focused()
+            page.sign_in(admin)
+            page.shows("#events", "payroll")
+            page.click("Keys", "link")
+            page("#search input").fill("payroll")
+            page.click("payroll")
+            page.shows("#value", "salaries")
+            page.click("Overview", "link")
+
+            # The answer to the admin's last request for events arrives after the change of user.
+            page.page.evaluate("""() => new Promise((asked) => {
+                const quickly = fetch;
+                window.fetch = (url, options) => {
+                    if (!url.includes("events?")) return quickly(url, options);
+                    window.fetch = quickly;
+                    return quickly("api/v1/events", options).then((answer) => new Promise((go) => {
+                        window.deliver = () => go(answer);
+                        asked();
+                    }));
+                };
+            })""")
+            page("#sign-out").press("Enter")
+            assert not re.search("payroll|salaries|audit", page.page.content())
+            expect(page("#user")).to_be_focused()
+            events = page.record("#events")
+            page.sign_in(observer)
+            page.shows("#who", "observer")
+            page.page.evaluate("deliver()")
+            page.shows("#events", "leader.elected")
+            assert not re.search("payroll|salaries|audit", page.page.content() + "".join(events()))
+            page.click("Keys", "link")
+            page.shows("#key-list-note", "You may not browse keys")
+            expect(page("#search input")).to_have_value("")
+
+
+def the_page_can_be_read():
+    with Cluster(SKEIN, keyed=True) as cluster, opened(cluster.url(1), width=320) as page:
+        expect(page("#events time").first).to_have_text(re.compile(r"^\d{4}-\d\d-\d\d \d\d:\d\d:\d\d$"))
+        for scheme in "dark", "light":
+            page.page.emulate_media(color_scheme=scheme)
+            assert page("nav a[aria-current], .badge, #verdict").evaluate_all(CONTRAST) >= 4.5
+
+        page("#nodes [data-label='Peer address']").select_text()
+        address, uptime = page.page.evaluate("String(getSelection())"), page("#nodes [data-label='Up for']")
+        expect(uptime).not_to_have_text(uptime.text_content())
+        assert address and page.page.evaluate("String(getSelection())") == address
+
+        page.page.route("**/api/v1/cluster", lambda route: route.fulfill(
+            json=cluster.api(1, "GET", "cluster") | {"commit_index": 9876543210}))
+        page.shows("#commit", "9,876,543,210")
+        assert page("#commit").evaluate("figure => figure.scrollWidth <= figure.clientWidth")
+        page.shoot("phone")
+        page.page.unroute_all(behavior="wait")
 
 
 def signing_in_outlives_the_shown_node():
@@ -294,6 +375,33 @@ def data_nodes_and_drains_are_counted():
             page.shoot("data-node-down")
 
 
+def a_search_names_the_missing_partitions():
+    with Store(SKEIN, 3, "--shards", 1, "--partitions", 3, "--replicas", 1, keyed=True, graceful=False) as store:
+        ranges = store.settled(condition=lambda now: len({one["leader"] for one in now["partitions"]}) == 3)["partitions"]
+        slot = binascii.crc_hqx(b"apple", 0) % 16384
+        [own] = next(one["voters"] for one in ranges if one["first_slot"] <= slot <= one["last_slot"])
+        store.set_keys(own, {"apple": "red"})
+        victim = own % 3 + 1
+        store.kill(victim)
+        with opened(f"{store.url(own)}/#keys") as page:
+            page.shows("#key-list", "apple")
+            named = re.findall(r"\d+", page("#key-list-note").text_content())
+            assert list(map(int, named)) == sorted(one["id"] for one in ranges if one["voters"] == [victim]), named
+            page.shoot("missing-partitions")
+
+
+def the_lag_is_that_of_all_replicas():
+    with Store(SKEIN, 3, "--shards", 1, "--partitions", 2, "--replicas", 3, keyed=True) as store:
+        report = store.settled(condition=lambda now: len(now["partitions"]) > 1)
+        for replica in report["replicas"]:
+            is_behind = replica["node"] == 3 and not replica["root"]
+            replica.update(state="behind" if is_behind else "current", lag_entries=913 * is_behind)
+        with opened(store.url(1)) as page:
+            page.page.route("**/api/v1/partitions", lambda route: route.fulfill(json=report))
+            page.shows("#ranges", "3: behind by 913")
+            expect(page("#nodes [data-label='Log lag']")).to_have_text(["0", "0", f"{913 * len(report['partitions']):,}"])
+
+
 # ---- the page's own node ----
 
 def the_page_leaves_a_removed_node():
@@ -370,6 +478,21 @@ def frozen_nodes_make_the_figures_old():
         expect(page("#content")).not_to_have_class("stale")
 
 
+def a_paused_node_blames_itself():
+    with three() as cluster:
+        leader = cluster.leader()
+        other = leader % 3 + 1
+        cluster.processes[leader].send_signal(signal.SIGSTOP)
+        until(lambda: cluster.api(other, "GET", f"events?types=member.unhealthy&node={leader}")["events"], "it is missed")
+        cluster.processes[leader].send_signal(signal.SIGCONT)
+        with opened(cluster.url(leader)) as page:
+            page.shows("#events", f"node {leader} stalled for")
+            expect(page("#throughput-chart path")).to_have_attribute("d", re.compile("^M.*M"))
+            page.verdict("Healthy")
+            assert "does not answer" not in page("#events").text_content()
+            page.shoot("paused")
+
+
 def a_dead_leader_is_no_follower():
     with three() as cluster:
         leader = cluster.leader()
@@ -382,14 +505,16 @@ def a_dead_leader_is_no_follower():
             assert not [text for text in problems() if "disk" in text], problems()
 
 
+ON_LAN = ["--allow-plaintext", "--allow-unauthenticated", "--http", "0.0.0.0:7201", "--shards", 1]
+
+
+class Machines(lan.on_lan(Cluster)):
+    def is_ready(self, node):
+        return self.serves(node)
+
+
 def a_cut_off_node_advises_no_recovery():
-    flags = ["--allow-plaintext", "--allow-unauthenticated", "--http", "0.0.0.0:7201", "--shards", 1]
-
-    class Machines(lan.on_lan(Cluster)):
-        def is_ready(self, node):
-            return self.serves(node)
-
-    with Machines(SKEIN, 3, *flags, keyed=True, graceful=False) as cluster:
+    with Machines(SKEIN, 3, *ON_LAN, keyed=True, graceful=False) as cluster:
         own = cluster.leading()
         others = sorted({1, 2, 3} - {own})
         with opened(f"http://{cluster.host_of(own)}:7201/") as page:
@@ -409,8 +534,68 @@ def a_cut_off_node_advises_no_recovery():
             page.verdict("Healthy")
 
 
+def the_page_follows_when_the_browser_is_cut_off():
+    with Machines(SKEIN, 3, *ON_LAN, keyed=True, graceful=False) as cluster:
+        with opened(f"http://{cluster.host_of(1)}:7201/") as page:
+            expect(page("#nodes .meter")).to_have_count(6)
+            run("nft", "add table ip desk; add chain ip desk out { type filter hook output priority 0; };"
+                       "add rule ip desk out oifname to1 drop")
+            page.shows("#source", re.compile("as node [23]"))
+            page.verdict("Healthy")
+            run("nft", "add rule ip desk out oifname { to2, to3 } drop")
+            page.verdict("No node answers")
+            page.shows("#problems", "what is shown is from")
+            run("nft", "delete table ip desk")
+            page.verdict("Healthy")
+
+
+# ---- behind a proxy ----
+
+NGINX = """
+daemon off; master_process off; user root; pid nginx.pid; error_log stderr; events {{}}
+http {{
+    access_log off;
+    {folders}
+    upstream nodes {{ {servers} }}
+    server {{
+        listen 127.0.0.1:{port} ssl; ssl_certificate proxy.crt; ssl_certificate_key proxy.key;
+        location /skein/ {{ proxy_pass http://nodes/; proxy_set_header Host $http_host; }}
+    }}
+}}
+"""
+
+
+def https_through_a_reverse_proxy():
+    need("nginx", "openssl")
+    with three() as cluster:
+        token = cluster.api(1, "POST", "access/tokens", {"name": "ann", "role": "admin"})["token"]
+        cluster.set_keys(1, {"first": "apple"})
+        port = cluster.base + 50
+        run("openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes",
+            "-subj", "/CN=proxy", "-keyout", "proxy.key", "-out", "proxy.crt", cwd=cluster.dir)
+        (cluster.dir / "nginx.conf").write_text(NGINX.format(
+            port=port, folders=" ".join(f"{kind}_temp_path .;" for kind in ("client_body", "proxy", "fastcgi", "uwsgi", "scgi")),
+            servers=" ".join(f"server {cluster.url(n).removeprefix('http://')}{' backup' * (n > 1)};" for n in (1, 2))))
+        cluster.spawn("nginx", ["nginx", "-p", cluster.dir, "-e", "stderr", "-c", "nginx.conf"])
+        url = f"https://proxy:{port}/skein/"
+        until(lambda: run("curl", "-sk", "--noproxy", "*", url, status=None).returncode == 0, "the proxy listens")
+        with opened(url) as page:
+            # The nodes see a client on loopback, which must not get the anonymous role for that.
+            page.verdict("Sign in")
+            page.sign_in(token)
+            page.verdict("Healthy")
+            page.click("Keys", "link")
+            page.click("first")
+            page.shows("#value", "apple")
+            page.click("Overview", "link")
+            cluster.kill(1)
+            page.shows("#problems", "node 1 has not answered")
+            page.shoot("proxy")
+            assert page.page.url.startswith(url)
+
+
 def name_the_machines(folder):
-    (folder / "hosts").write_text("127.0.0.1 localhost\n" + "".join(f"10.1.{n}.1 db{n}\n" for n in (1, 2, 3)))
+    (folder / "hosts").write_text("127.0.0.1 localhost proxy\n" + "".join(f"10.1.{n}.1 db{n}\n" for n in (1, 2, 3)))
     run("mount", "--bind", folder / "hosts", "/etc/hosts")
 
 
@@ -426,5 +611,8 @@ with sync_playwright() as playwright:
                data_nodes_and_drains_are_counted, the_page_leaves_a_removed_node,
                the_page_finds_members_that_have_forgotten_its_node, frozen_nodes_make_the_figures_old,
                signing_in_outlives_the_shown_node, the_page_goes_to_no_other_cluster, a_slow_node_is_not_dead,
-               a_dead_leader_is_no_follower, a_cut_off_node_advises_no_recovery], sys.argv[3:])
+               a_dead_leader_is_no_follower, a_cut_off_node_advises_no_recovery,
+               a_change_of_user_leaves_nothing, the_page_can_be_read, a_search_names_the_missing_partitions,
+               the_lag_is_that_of_all_replicas, a_paused_node_blames_itself,
+               the_page_follows_when_the_browser_is_cut_off, https_through_a_reverse_proxy], sys.argv[3:])
     browser.close()

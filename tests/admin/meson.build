@@ -34,8 +34,15 @@ test('admin/schemathesis', find_program('schema_test.py'), args: skein_exe, suit
   timeout: 1800)
 test('admin/browser', find_program('browser_test.py'), args: skein_exe, depends: job_queue,
   env: {'SERVICE': job_queue.full_path()}, suite: 'soak', timeout: 600)
+browser_troubles = find_program('browser_troubles_test.py')
+test('admin/browser_users', browser_troubles, suite: ['program', 'long'], timeout: 600,
+  args: [skein_exe, 'chromium', 'a_change_of_user_leaves_nothing', 'the_page_can_be_read'])
+test('admin/browser_networks', browser_troubles, suite: ['program', 'full'], timeout: 600,
+  args: [skein_exe, 'chromium', 'https_through_a_reverse_proxy', 'a_cut_off_node_advises_no_recovery',
+    'the_page_follows_when_the_browser_is_cut_off', 'a_paused_node_blames_itself',
+    'a_search_names_the_missing_partitions', 'the_lag_is_that_of_all_replicas'])
 foreach browser : ['chromium', 'firefox']
-  test('admin/browser_troubles_' + browser, find_program('browser_troubles_test.py'),
+  test('admin/browser_troubles_' + browser, browser_troubles,
     args: [skein_exe, browser], suite: 'soak', timeout: 900)
 endforeach
 foreach case : ['certificates', 'http_servers', 'users', 'logins', 'audits']

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Finds or installs the tools that Debian does not package, for tests of the soak suite."""
+"""Finds or installs the tools that Debian does not package, for tests beyond the quick tier."""
 import importlib.util
 import os
 import pathlib
@@ -8,8 +8,9 @@ import subprocess
 import sys
 
 TOOLS = pathlib.Path(__file__).resolve().parents[2] / "tools"
-# The tests of the management API and its dashboard share one environment.
-ADMIN_PACKAGES = ["schemathesis==4.32.5", "playwright==1.66.1"]
+PLAYWRIGHT = "playwright==1.66.1"
+# The soak tests of the management API and its dashboard share one environment.
+ADMIN_PACKAGES = ["schemathesis==4.32.5", PLAYWRIGHT]
 
 
 def program(name, *conda_packages):

@@ -4,8 +4,10 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/amount.h"
 #include "base/mem.h"
 #include "base/spare.h"
+#include "base/units.h"
 #include "kv/command/command.h"
 #include "kv/command/edition.h"
 #include "kv/compat/features.h"
@@ -14,6 +16,9 @@
 #include "kv/server/conn/watch.h"
 #include "kv/server/monitor.h"
 #include "skein/shard.h"
+
+/* A person waits for the key browser, and an election is usually over by then. */
+#define GAP_TIMEOUT_NS (3 * SECOND_NS)
 
 static const struct kv_layout *
 layout_of(const struct kv_scatter_gather *scatter)
@@ -87,6 +92,22 @@ divide_keys(struct kv_scatter_gather *scatter)
     return 0;
 }
 
+static struct kv_scan_gaps *
+gaps_of(const struct kv_scatter_gather *scatter)
+{
+    bool is_scan = scatter->command->scatter == KV_SCATTER_WALK;
+    return is_scan && layout_of(scatter)->epoch ? scatter->conn->scan_gaps : NULL;
+}
+
+static bool
+is_gap(const struct kv_scan_gaps *gaps, uint32_t partition)
+{
+    for (size_t i = 0; gaps && i < gaps->count; i++)
+        if (gaps->partitions[i] == partition)
+            return true;
+    return false;
+}
+
 /* Partitions never merge, so each partition of a newer layout lies entirely inside @slots or
  * entirely outside. */
 static void
@@ -97,7 +118,7 @@ divide_slots(struct kv_scatter_gather *scatter, struct kv_slots slots, const str
     bool own_only =
         !scatter->layout && scatter->command->kind == KV_READ && kv_conn_sees_own_keys(conn);
     for (const struct kv_part *part = layout->parts; part < layout->parts + layout->count; part++)
-        if (kv_slots_cover(slots, part->slots) &&
+        if (kv_slots_cover(slots, part->slots) && !is_gap(gaps_of(scatter), part->id) &&
             (!own_only || kv_server_holds(conn->server, part)))
             add_piece(scatter, part->slots, argv, scatter->argc);
 }
@@ -191,6 +212,23 @@ outcome(const struct kv_scatter_gather *scatter)
     return 0;
 }
 
+/* Turns the failed pieces into gaps, unless all have failed. */
+static void
+leave_gaps(struct kv_scatter_gather *scatter, struct kv_scan_gaps *gaps)
+{
+    bool has_answer = false;
+    for (size_t i = 0; i < scatter->count; i++)
+        has_answer |= scatter->calls[i].call.status == 0;
+    for (size_t i = 0; has_answer && i < scatter->count; i++) {
+        struct kv_call *call = &scatter->calls[i];
+        if (call->call.status == 0 || !kv_scatter_counts(call))
+            continue;
+        mem_grow(&gaps->partitions, &gaps->capacity, gaps->count, sizeof(*gaps->partitions));
+        gaps->partitions[gaps->count++] = call->part.id;
+        call->call.status = -SKEIN_EMOVED;
+    }
+}
+
 static int
 submit(struct kv_scatter_gather *scatter, uint64_t deadline_ns)
 {
@@ -207,6 +245,8 @@ submit(struct kv_scatter_gather *scatter, uint64_t deadline_ns)
         for (size_t i = begun; i < scatter->count; i++)
             moved |= !kv_scatter_counts(&scatter->calls[i]);
     }
+    if (rc == 0 && gaps_of(scatter))
+        leave_gaps(scatter, gaps_of(scatter));
     return rc < 0 ? rc : outcome(scatter);
 }
 
@@ -229,6 +269,8 @@ read_in_pieces(struct kv_scatter_gather *scatter)
     struct kv_server *server = conn->server;
     uint64_t begun_ns = skein_now_ns(), timeout_ns = server->options.command_timeout_ns;
     skein_assert(scatter->command->kind == KV_READ);
+    if (gaps_of(scatter))
+        timeout_ns = amount_min(timeout_ns, GAP_TIMEOUT_NS);
     int rc = kv_server_is_congested(server) ? -SKEIN_EBUSY : 0;
     if (rc == 0) {
         struct kv_measure measure;

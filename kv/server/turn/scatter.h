@@ -34,6 +34,13 @@ struct kv_scatter_gather {
     uint64_t *drawn;    /* counts the random choices of a script, whose runs must repeat them */
 };
 
+/* The key browser shows what it can, so its SCAN goes on without the partitions that do not answer.
+ * It lists them here, and does not ask them again. Any other client's SCAN fails instead. */
+struct kv_scan_gaps {
+    uint32_t *partitions; /* owned by the browser */
+    size_t count, capacity;
+};
+
 static inline const struct kv_limits *
 kv_scatter_limits(const struct kv_scatter_gather *scatter)
 {

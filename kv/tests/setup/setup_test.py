@@ -129,6 +129,10 @@ def edited_values():
         output = skein("setup", "add", "db3", "--offline", cwd="edited", status=1)
         assert place + "NOTE: " in output and cause in output, (value, output)
         assert read("edited/issued") == issued and not list(pathlib.Path("edited").glob("3.*"))
+    append("skein_store=lmdb\nSTORE=lmdb\nhttps_proxy=a\nTZ=UTC")
+    output = skein("setup", "show", "--offline", cwd="edited")
+    assert set(re.findall(r"ignores (\w+); did you mean SKEIN_STORE", output)) == {"skein_store", "STORE"}, output
+    assert "https_proxy" not in output and "TZ" not in output, output
     kept = ["A='a # b'", r"B=a\ \#b", r'C="a\" # b"', "D='a' 'b'"]
     append("\n".join(["NOTE=NODE # why", *kept, "E=a#b", "F=1\\\nG=2"]))
     assert place + "warning: NOTE: " in skein("setup", "show", "--offline", cwd="edited")

@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/text/utf8.h"
 #include "base/wire.h"
 #include "cluster/admin/operation.h"
 
@@ -22,11 +23,9 @@ json_t *
 admin_json_parse(const void *text, size_t count, json_error_t *out_error)
 {
     json_error_t ignored, *error = out_error ? out_error : &ignored;
-    const char *at = text;
-    if (count >= 3 && memcmp(at, "\xef\xbb\xbf", 3) == 0) {
-        at += 3;
-        count -= 3;
-    }
+    size_t mark_bytes = utf8_mark_bytes(text, count);
+    const char *at = mark_bytes ? (const char *)text + mark_bytes : text;
+    count -= mark_bytes;
     struct skein_json_value checked;
     bool shallow = skein_json_parse(at, count, &checked) >= 0 || has_few_brackets(at, count);
     json_t *value = shallow ? json_loadb(at, count, JSON_REJECT_DUPLICATES, error) : NULL;

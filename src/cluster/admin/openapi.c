@@ -84,8 +84,10 @@ static const struct {
      "node:integer time_ms:integer command:string more:integer total_us:integer cause:string "
      "queue_us:integer sync_us:integer replicate_us:integer apply_us:integer forward_us:integer "
      "other_us:integer partitions:integer conflicts:integer"},
-    {"KeyPage", "The last page has no `cursor`. Any other page may be empty.",
-     "cursor:string? keys:KeySummary[]"},
+    {"KeyPage",
+     "The last page has no `cursor`. Any other page may be empty. The page lacks the keys of "
+     "`missing_partitions`, which did not answer.",
+     "cursor:string? keys:KeySummary[] missing_partitions:integer[]"},
     {"KeySummary",
      "`id` is null for a key of over 2,048 bytes. `size` is in bytes for a string, and otherwise "
      "in elements.",

@@ -92,6 +92,23 @@ state_of(const struct health_node *node, const struct replica_member *member, bo
     return member->roles & RAFT_LEARNER ? "learner" : "follower";
 }
 
+/* With partitions, it is the sum over the node's replicas, as in list-partitions. The leaders'
+ * reports cover only the root's Raft groups. */
+static int64_t
+lag_of(const struct health *health, uint32_t node)
+{
+    const struct replica_reports *all = &health->map.replica_reports;
+    int64_t total = -1;
+    if (health->map.count == 0)
+        return health_lag(health, node);
+    for (size_t i = 0; i < all->count; i++) {
+        const struct replica_report *replica = replica_reports_at(all, i);
+        if (replica->node == node && replica_report_is_listed(replica) && replica->lag_entries >= 0)
+            total = (total < 0 ? 0 : total) + replica->lag_entries;
+    }
+    return total;
+}
+
 static json_t *
 describe_members(const struct health *health)
 {
@@ -106,7 +123,7 @@ describe_members(const struct health *health)
             json_pack("{s:s,s:b,s:o,s:o}", "state",
                       state_of(node, member, admin_integer(described, "groups_led") > 0),
                       "reachable", node->is_reachable, "lag_entries",
-                      admin_json_count(health_lag(health, node->number)), "applied_index",
+                      admin_json_count(lag_of(health, node->number)), "applied_index",
                       admin_json_count(admin_integer_or(node->report, "applied_index", -1))));
         add_reported(health->admin, described, node->number, node->report);
         json_array_append_new(list, described);

@@ -13,6 +13,8 @@
 #include "skein/config.h"
 
 #define LOOK_NS (100 * MS_NS)
+/* A poll that comes this long after the last one shows that this node has stalled. */
+#define STALL_NS (2 * SECOND_NS)
 /* The most partition changes that one poll handles. More would crowd reports and calls out of the
  * inboxes of the other members. */
 #define NEWS_COUNT_MAX 16u
@@ -33,6 +35,8 @@ struct admin_watch {
     /* Whether the node has caught up with the log. Until then, membership changes emit no events,
      * because they are old changes that are being replayed. */
     bool caught_up;
+    uint64_t looked_ns;
+    uint64_t resumed_ns; /* when this node's last stall ended; 0: it has had none */
     uint64_t last_note;
     json_t *settings;
     struct crash_news crashes;
@@ -148,6 +152,33 @@ find_member(const struct watched_members *members, uint32_t node)
 }
 
 static void
+watch_stall(struct skein_admin *admin, struct admin_watch *watch)
+{
+    uint64_t now_ns = skein_now_ns(), gap_ns = now_ns - watch->looked_ns;
+    watch->looked_ns = now_ns;
+    if (gap_ns < STALL_NS)
+        return;
+    watch->resumed_ns = now_ns;
+    admin_emit(admin,
+               admin_event("node.stalled", admin->node,
+                           admin_json_format("node %u stalled for %" PRIu64 " s", admin->node,
+                                             (gap_ns + SECOND_NS / 2) / SECOND_NS),
+                           json_pack("{s:I}", "duration_ms", (json_int_t)(gap_ns / MS_NS))));
+}
+
+/* This node could hear nobody while it stalled, so that silence counts against no member. */
+static bool
+is_silent(const struct skein_admin *admin, const struct admin_watch *watch,
+          const struct watched_member *member)
+{
+    if (detector_hears(admin->replica, member->node))
+        return false;
+    uint64_t silent_ns = detector_silent_ns(admin->replica, member->node);
+    return member->unhealthy || !watch->resumed_ns ||
+           skein_now_ns() - watch->resumed_ns > silent_ns;
+}
+
+static void
 watch_members(struct skein_admin *admin, struct admin_watch *watch)
 {
     const struct roster *roster = replica_roster(admin->replica);
@@ -158,7 +189,7 @@ watch_members(struct skein_admin *admin, struct admin_watch *watch)
         struct watched_member *member = &now.items[i];
         *member = (struct watched_member){
             listed->node, !(replica_assignment(admin->replica, listed->node).roles & RAFT_LEARNER)};
-        member->unhealthy = before && !detector_hears(admin->replica, member->node);
+        member->unhealthy = before && is_silent(admin, watch, before);
         if (watch->caught_up && !before)
             emit_member(admin, "member.added", member, "was added");
         else if (watch->caught_up && member->votes != before->votes)
@@ -221,12 +252,13 @@ void
 admin_watch_main(void *arg)
 {
     struct skein_admin *admin = arg;
-    struct admin_watch watch = {.settings = json_object()};
+    struct admin_watch watch = {.settings = json_object(), .looked_ns = skein_now_ns()};
     struct admin_meter *meter = admin_meter_open();
     uint64_t report_ns = 0, warning_ns = 0;
     watch.groups = mem_zalloc(admin->group_count * sizeof(*watch.groups));
     admin->watch = &watch;
     do {
+        watch_stall(admin, &watch);
         if (admin->replica)
             look(admin, &watch);
         if (admin->partitions)

@@ -93,8 +93,8 @@ function showHealth({ name, checks }) {
 }
 
 function showCharts() {
-  showChart("throughput-chart", state.samples, ["requests", "failures"], short);
-  showChart("latency-chart", state.samples, ["p50", "p99"], micros);
+  showChart("throughput-chart", state.samples, ["requests", "failures"], short, POLL_MS);
+  showChart("latency-chart", state.samples, ["p50", "p99"], micros, POLL_MS);
 }
 
 function showTraffic() {

@@ -25,10 +25,35 @@ export function setText(id, text, className = "") {
   byId(id).className = className;
 }
 
+function copyAttributes(old, wanted) {
+  for (const name of old.getAttributeNames()) if (!wanted.hasAttribute(name)) old.removeAttribute(name);
+  for (const { name, value } of wanted.attributes) {
+    if (old.getAttribute(name) === value) continue;
+    // The page's security policy forbids setting a style as an attribute.
+    if (name === "style") old.style.cssText = value;
+    else old.setAttribute(name, value);
+  }
+}
+
+// Changes only the nodes that differ, so a selection or the focus survives a change next to it.
 export function fill(parent, children) {
-  const same = parent.children.length === children.length &&
-    children.every((child, i) => child.isEqualNode(parent.children[i]));
-  if (!same) parent.replaceChildren(...children);
+  const wanted = children.map((child) => (child instanceof Node ? child : new Text(child)));
+  const isWanted = (old, from) => wanted.some((child, i) => i >= from && child.isEqualNode(old));
+  wanted.forEach((child, i) => {
+    while (parent.childNodes.length > wanted.length && !isWanted(parent.childNodes[i], i) &&
+      isWanted(parent.childNodes[i + 1], i)) parent.childNodes[i].remove();
+    const old = parent.childNodes[i];
+    if (old?.isEqualNode(child)) return;
+    if (!old || old.nodeName !== child.nodeName || isWanted(old, i + 1)) {
+      parent.insertBefore(child, old ?? null);
+    } else if (old instanceof Text) {
+      old.data = child.data;
+    } else {
+      copyAttributes(old, child);
+      fill(old, [...child.childNodes]);
+    }
+  });
+  while (parent.childNodes.length > wanted.length) parent.lastChild.remove();
 }
 
 // ---- numbers ----
@@ -41,10 +66,12 @@ export function scaled(value, step, units) {
 }
 
 export const count = (value) => (value === null ? DASH : value.toLocaleString("en-US"));
-export const short = (value) => scaled(value, 1000, ["", "k", "M"]);
+export const short = (value) => scaled(value, 1000, ["", "k", "M", "G"]);
 export const bytes = (value) => scaled(value, 1024, [" B", " KiB", " MiB", " GiB", " TiB"]);
 export const micros = (value) => scaled(value, 1000, [" µs", " ms", " s"]);
 export const clock = (time) => new Date(time).toLocaleTimeString("en-GB");
+// The Swedish form is ISO 8601 in local time, such as 2026-03-09 14:05:00.
+export const dated = (time) => new Date(time).toLocaleString("sv-SE");
 
 export function age(seconds) {
   if (seconds === null) return DASH;
@@ -58,6 +85,8 @@ export const badge = (tone, text) => element("span", `badge ${tone}`, text);
 // ---- charts ----
 
 export const HISTORY_MS = 300000;
+// Samples that are more than so many intervals apart have a gap between them.
+const GAP_INTERVALS = 2.5;
 
 // The smallest of 1, 2 and 5 times a power of ten that is at least `value`.
 function roundUp(value) {
@@ -65,7 +94,7 @@ function roundUp(value) {
   return power * [1, 2, 5, 10].find((factor) => factor * power >= value);
 }
 
-export function showChart(id, samples, fields, format) {
+export function showChart(id, samples, fields, format, intervalMs) {
   const chart = byId(id);
   const { width, height } = chart.getBoundingClientRect();
   const [left, right, top, bottom] = [52, width - 4, 8, height - 20];
@@ -88,10 +117,12 @@ export function showChart(id, samples, fields, format) {
     parts.push(label({ x: (left + right) / 2, y: y(max * 0.7), "text-anchor": "middle" },
       "no requests were timed"));
   }
+  const follows = (i, field) => i > 0 && shown[i - 1][field] !== null &&
+    shown[i].time_ms - shown[i - 1].time_ms <= GAP_INTERVALS * intervalMs;
   fields.forEach((field, series) => {
     // A second without requests has no latency, and breaks the line. "h0" makes a lone point a dot.
     const d = shown.map((sample, i) => (sample[field] === null ? "" :
-      `${i && shown[i - 1][field] !== null ? "L" : "M"}${x(sample.time_ms)} ${y(sample[field])}h0`));
+      `${follows(i, field) ? "L" : "M"}${x(sample.time_ms)} ${y(sample[field])}h0`));
     parts.push(svgElement("path", { class: `series-${series}`, d: d.join("") }));
   });
   chart.replaceChildren(...parts);

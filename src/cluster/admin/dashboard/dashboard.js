@@ -3,9 +3,9 @@
 // no other panel, and each panel says when it is loading, old or failed.
 
 import { ask, findCluster, shownBase } from "./api.js";
-import { openKeys } from "./keys.js";
+import { forgetKeys, openKeys } from "./keys.js";
 import { login, onDenied } from "./login.js";
-import { showCharts, showContended, showEvents, showMoves, showOverview, showSlow, state } from "./overview.js";
+import { forget, showCharts, showContended, showEvents, showMoves, showOverview, showSlow, state } from "./overview.js";
 import { byId, clock, element, fill, poll, setText, sleep } from "./view.js";
 
 const POLL_MS = 1000;
@@ -31,7 +31,11 @@ const pointTo = (base) => element("li", "", "another node runs, but does not ans
   Object.assign(element("a", "", base), { href: base }), ".");
 
 async function loadCluster() {
-  const { cluster, refusing } = await findCluster();
+  const { turn } = login;
+  const { cluster, refusing, error } = await findCluster().catch((thrown) => ({ error: thrown }));
+  // An answer or a refusal was meant for the previous user.
+  if (turn !== login.turn) return loadCluster();
+  if (error) throw error;
   Object.assign(state, { cluster, seenAt: Date.now() });
   const problems = cluster.problems.map(({ severity, message, fix }) => element("li", severity, fix ? `${message}. Fix: ${fix}.` : message));
   showBanner(...VERDICTS[cluster.health], [...problems, ...cluster.health === "unavailable" ? refusing.map(pointTo) : []],
@@ -41,14 +45,20 @@ async function loadCluster() {
   // The slow log and the key browser are the store's; another service has only the overview.
   for (const link of document.querySelectorAll("nav a")) link.hidden = !cluster.is_store && link.hash !== "#overview";
   byId("content").hidden = false;
-  showOverview();
+  return showOverview();
+}
+
+function hideContent() {
+  byId("content").hidden = true;
+  forget();
+  forgetKeys();
 }
 
 function markPage(trouble) {
   byId("content").classList.toggle("stale", Boolean(trouble));
   if (!trouble) return;
   if (trouble.denied) {
-    byId("content").hidden = true;
+    hideContent();
     showBanner("warning", "Sign in", []);
     onDenied(trouble);
   } else if (trouble.isOwnNodeDown && trouble.refusing.length) {
@@ -69,11 +79,14 @@ function follow(name, isWanted, load, draw) {
   const panels = document.querySelectorAll(`[data-source=${name}]`);
   const notes = [...panels].map((panel) => panel.querySelector("h2").insertAdjacentElement("afterend", element("p", "note", "Loading…")));
   const attempt = async () => {
-    const base = shownBase();
-    // An answer is not awaited once the page shows another node.
+    await until(() => state.cluster);
+    const [base, { turn }] = [shownBase(), login];
+    // An answer is not awaited once the page shows another node, or has another user.
+    const isOutdated = () => shownBase() !== base || login.turn !== turn || !state.cluster;
     let isOver = false;
-    const fields = await Promise.race([load(base), until(() => isOver || shownBase() !== base)]).finally(() => { isOver = true; });
-    if (!fields) return attempt();
+    const fields = await Promise.race([load(base), until(() => isOver || isOutdated())])
+      .catch((error) => (isOutdated() ? null : Promise.reject(error))).finally(() => { isOver = true; });
+    if (!fields || isOutdated()) return attempt();
     Object.assign(state, fields);
     return draw();
   };
@@ -122,10 +135,11 @@ function showView() {
 
 // What the previous user could see must not stay on the page.
 login.onChange = () => {
-  state.contended = [];
-  showContended();
+  hideContent();
+  showBanner("", "Connecting…", []);
   showView();
 };
+forget();
 addEventListener("resize", showCharts);
 addEventListener("hashchange", showView);
 showView();

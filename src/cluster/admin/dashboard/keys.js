@@ -4,7 +4,7 @@
 
 import { ask, otherBases, runs } from "./api.js";
 import { offerLogin } from "./login.js";
-import { DASH, SLOW_MS, age, badge, byId, bytes, count, element, sleep } from "./view.js";
+import { DASH, SLOW_MS, age, badge, byId, bytes, count, element, fill, sleep } from "./view.js";
 
 const TIMEOUT_MS = 30000;
 const RETRY_MS = 2000;
@@ -57,10 +57,21 @@ async function browse(path) {
   }
 }
 
+// The API words a refusal for programs, with the names of operations, headers and error codes.
+function describeRefusal({ message }) {
+  if (message.includes("needs the role")) {
+    return "You may not browse keys. Sign in as a user who may read them, or with an admin's token.";
+  }
+  const command = message.match(/^NOPERM .* run the '(\w+)' command/)?.[1].toUpperCase();
+  if (command) return `You may not run ${command}, which this page needs. Sign in as a user who may.`;
+  return message.startsWith("NOPERM") ? "You may not read these keys. Sign in as a user who may." : `${message}.`;
+}
+
 function explain(error) {
+  if (error.denied) return [describeRefusal(error)];
   if (error.status < 500) return [error.message];
   const links = otherBases().flatMap((base) => [" ", Object.assign(element("a", "", base), { href: `${base}#keys` })]);
-  return [`${error.message}. Trying again.`,
+  return [`${error.message.replace(/^[A-Z]{4,} /, "")}. Trying again.`,
     ...links.length ? [" Keys come only from the node that served the page, so you can also open another node's page:", ...links] : []];
 }
 
@@ -70,7 +81,9 @@ function pager(id, operation, show) {
   let [query, cursors, following, turn] = [{}, [], null, 0];
   function say(tone, ...words) {
     byId(`${id}-note`).className = `note ${tone}`;
-    byId(`${id}-note`).replaceChildren(...words);
+    const hadFocus = byId(`${id}-note`).contains(document.activeElement);
+    fill(byId(`${id}-note`), words);
+    if (hadFocus && document.activeElement === document.body) byId("search").querySelector("button").focus();
   }
   // A button that is really disabled would lose the keyboard's focus.
   function offer(goesBack, goesOn) {
@@ -91,7 +104,7 @@ function pager(id, operation, show) {
     if (cursors.length || following) byId(`${id}-pager`).hidden = false;
     byId(`${id}-page`).textContent = `page ${cursors.length + 1}`;
     Object.assign(byId(id), { hidden: Boolean(page.error), className: "sheet", scrollTop: 0 });
-    if (!page.error) return say("", show(page, query));
+    if (!page.error) return say(page.missing_partitions?.length ? "warning" : "", show(page, query));
     say("critical", ...explain(page.error));
     if (page.error.denied && operation === "keys") offerLogin();
     if (page.error.status < 500) return;
@@ -156,17 +169,34 @@ function keyRow(key, db) {
   return row;
 }
 
-const showKeys = pager("key-list", "keys", ({ keys, cursor }, { db }) => {
+const showKeys = pager("key-list", "keys", ({ keys, cursor, missing_partitions: missing = [] }, { db }) => {
   keys.sort((a, b) => (a.name.text ?? "").localeCompare(b.name.text ?? "", "en", { numeric: true }));
   byId("key-list").replaceChildren(table(["Key", "Type", "Size", "Expires in"], keys.map((key) => keyRow(key, db))));
   byId("key-list").hidden = !keys.length;
+  if (missing.length) {
+    const names = new Intl.ListFormat("en").format(missing.sort((a, b) => a - b).map(String));
+    const gap = missing.length > 1 ? `Partitions ${names} do not answer, so their keys are missing.` :
+      `Partition ${names} does not answer, so its keys are missing.`;
+    return keys.length ? gap : `${gap} No other key ${cursor ? "has matched so far" : "matches"}.`;
+  }
   if (keys.length) return "";
   return cursor ? "No key has matched so far. The next page searches on." : "No keys match.";
 });
 
-export function openKeys() {
+function closeValue() {
   byId("value-name").textContent = "Value";
   showValue(null, "Choose a key.");
+}
+
+// The pattern goes too, because it may be the name of a key.
+export function forgetKeys() {
+  byId("search").reset();
+  closeValue();
+  showKeys(null, "");
+}
+
+export function openKeys() {
+  closeValue();
   return showKeys(Object.fromEntries([...new FormData(byId("search"))].filter(([, value]) => value)));
 }
 

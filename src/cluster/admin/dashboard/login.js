@@ -8,7 +8,14 @@ import { byId, setText } from "./view.js";
 const form = byId("login");
 
 // While the page may see nothing, it asks for nothing, because each refusal is counted.
-export const login = { isRequired: false, onChange: () => {} };
+// `turn` counts the changes of user.
+export const login = { isRequired: false, turn: 0, onChange: () => {} };
+
+// Gives the keyboard's focus to the first control that is shown, if its holder has just been hidden.
+function keepFocus() {
+  const isShown = (control) => control !== document.body && !control.closest("[hidden]");
+  if (!isShown(document.activeElement)) ["user", "sign-out", "sign-in"].map(byId).find(isShown)?.focus();
+}
 
 function show(isOpen, reason = "") {
   const who = sessionStorage.getItem("who");
@@ -21,9 +28,10 @@ function show(isOpen, reason = "") {
 }
 
 function change(reason) {
-  login.isRequired = false;
-  show(Boolean(reason), reason);
+  Object.assign(login, { isRequired: false, turn: login.turn + 1 });
   login.onChange();
+  show(Boolean(reason), reason);
+  keepFocus();
 }
 
 function signOut(reason) {
@@ -31,23 +39,31 @@ function signOut(reason) {
   change(reason);
 }
 
-export const offerLogin = () => form.hidden && show(true);
+export function offerLogin() {
+  if (!form.hidden) return;
+  show(true);
+  keepFocus();
+}
 
 // Credentials that have stopped working are dropped, so that the page shows what anybody may see.
 export function onDenied(error) {
   if (sessionStorage.getItem("who")) return signOut(`You were signed out, because ${error.message}.`);
   login.isRequired = true;
-  return show(true, byId("login-note").textContent);
+  show(true, byId("login-note").textContent);
+  return keepFocus();
 }
 
+const isToken = (secret) => secret.trim().startsWith("skein1.");
+
 function authorizationOf(user, secret) {
-  if (!user && secret.trim().startsWith("skein1.")) return `Bearer ${secret.replace(/[^\x21-\x7e]/g, "")}`;
+  if (!user && isToken(secret)) return `Bearer ${secret.replace(/[^\x21-\x7e]/g, "")}`;
   return `Basic ${btoa(String.fromCharCode(...new TextEncoder().encode(`${user || "default"}:${secret}`)))}`;
 }
 
 form.addEventListener("submit", async (event) => {
   event.preventDefault();
-  const authorization = authorizationOf(byId("user").value.trim(), byId("token").value);
+  const [user, secret] = [byId("user").value.trim(), byId("token").value];
+  const authorization = authorizationOf(user, secret);
   setText("login-note", "Signing in…", "note");
   try {
     const { name, role } = await askAny("access/self", { authorization });
@@ -60,8 +76,13 @@ form.addEventListener("submit", async (event) => {
     change();
     byId("sign-out").focus();
   } catch (error) {
-    if (!form.hidden) show(true, `Signing in failed, because ${error.message}.`);
-    byId("token").select();
+    if (form.hidden) return;
+    const isMixedUp = error.denied && user && isToken(secret);
+    show(true, isMixedUp ? "A token needs no user name. Leave the field User empty, and sign in again." :
+      `Signing in failed, because ${error.message}.`);
+    const field = byId(isMixedUp ? "user" : "token");
+    field.focus();
+    field.select();
   }
 });
 byId("sign-in").addEventListener("click", () => {

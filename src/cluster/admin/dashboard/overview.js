@@ -3,10 +3,11 @@
 // page agrees with the command line. Text from the cluster reaches the page only as text nodes.
 
 import {
-  DASH, age, badge, byId, bytes, clock, count, element, fill, micros, setText, short, showTable, showChart,
+  DASH, age, badge, byId, bytes, count, dated, element, fill, micros, setText, short, showTable, showChart,
 } from "./view.js";
 
 const DAY_S = 86400;
+const SAMPLE_MS = 1000;
 const STAGES = {
   queue: "waiting for a leader or a place in the log",
   sync: "the leader's disk",
@@ -17,9 +18,18 @@ const STAGES = {
 };
 
 // The newest answer to each request. The answers arrive separately, so the map can be missing.
-export const state = {
-  cluster: null, seenAt: null, map: null, change: null, slow: [], contended: [], samples: [], events: [],
-};
+export const state = {};
+
+// Forgets every answer, and removes from the page what was drawn from them.
+export function forget() {
+  Object.assign(state, {
+    cluster: null, seenAt: null, map: null, change: null, slow: [], contended: [], samples: [], events: [], eventsFrom: null,
+  });
+  for (const part of document.querySelectorAll("table[id] tbody, #tiles dd, #partitions, #events, #map-state, #content svg")) {
+    part.replaceChildren();
+  }
+  byId("contention").hidden = true;
+}
 
 const allNodes = () => [...state.cluster.members, ...state.cluster.data_nodes];
 const isUp = (node) => node.reachable && node.state !== "unknown";
@@ -66,11 +76,19 @@ function version(node) {
   return [same ? node.version : badge("warning", node.version)];
 }
 
+// With partitions, it is the sum of what the map shows for the node's replicas, as in skein status.
+function lagOf(node) {
+  if (!state.map?.partitioned || !node.reachable) return node.lag_entries;
+  const lags = state.map.replicas.filter((replica) => replica.node === node.node && replica.lag_entries !== null &&
+    !["unlisted", "quarantined"].includes(replica.state));
+  return lags.length ? lags.reduce((sum, replica) => sum + replica.lag_entries, 0) : null;
+}
+
 const COLUMNS = {
   "Node": (node) => [`node ${node.node}`],
   "Role": stateBadge,
   "Peer address": (node) => [node.address],
-  "Log lag": (node) => [count(node.lag_entries) + (node.copy_lag_seconds ? ` (under ${node.copy_lag_seconds} s)` : "")],
+  "Log lag": (node) => [count(lagOf(node)) + (node.copy_lag_seconds ? ` (under ${node.copy_lag_seconds} s)` : "")],
   "Requests/s": (node) => [count(node.requests_per_second)],
   "p99": (node) => [micros(node.p99_us)],
   "Keys": (node) => [count(node.keys)],
@@ -156,7 +174,7 @@ const SLOW_COLUMNS = {
   "Cause": (command) => [badge(command.cause, command.cause)],
   "Look at": (command) => [STAGES[command.cause] ?? DASH],
   "Node": (command) => [`node ${command.node}`],
-  "At": (command) => [clock(command.time_ms)],
+  "At": (command) => [dated(command.time_ms)],
   "Took": (command) => [micros(command.total_us)],
   "Stages": (command) => [stageBar(command)],
 };
@@ -263,8 +281,8 @@ function showMap(map) {
 }
 
 export function showCharts() {
-  showChart("throughput-chart", state.samples, ["requests_per_second"], short);
-  showChart("latency-chart", state.samples, ["p50_us", "p99_us", "p999_us"], micros);
+  showChart("throughput-chart", state.samples, ["requests_per_second"], short, SAMPLE_MS);
+  showChart("latency-chart", state.samples, ["p50_us", "p99_us", "p999_us"], micros, SAMPLE_MS);
 }
 
 // A node goes on naming its leader for a moment after that has stopped answering.
@@ -283,13 +301,13 @@ function showGroups(groups) {
 
 function eventTone(type) {
   if (["member.unhealthy", "snapshot.failed", "replica.diverged"].includes(type)) return "critical";
-  if (["leader.lost", "events.lost"].includes(type)) return "warning";
+  if (["leader.lost", "node.stalled", "events.lost"].includes(type)) return "warning";
   return { "leader.elected": "leader", "member.healthy": "ok" }[type] ?? "plain";
 }
 
 export function showEvents() {
   fill(byId("events"), state.events.map((event) => element("li", eventTone(event.type),
-    element("time", "", clock(event.time_ms)), element("b", "", event.type),
+    element("time", "", dated(event.time_ms)), element("b", "", event.type),
     element("span", "", event.message))).reverse());
 }
 
