@@ -65,8 +65,7 @@ next_line(struct tool *tool, struct skein_bytes *out_line)
     /* Text from Windows: CRLF, and a byte order mark before the first line. */
     if (end && count > 0 && line[count - 1] == '\r')
         count--;
-    size_t skipped =
-        tool->next_count == 0 && count >= 3 && !memcmp(line, "\xef\xbb\xbf", 3) ? 3 : 0;
+    size_t skipped = tool->next_count == 0 ? utf8_mark_bytes(line, count) : 0;
     *out_line = skein_bytes_static(line + skipped, count - skipped);
     return 1;
 }

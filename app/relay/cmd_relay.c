@@ -11,6 +11,7 @@
 #include "app/flags.h"
 #include "app/world.h"
 #include "base/mem.h"
+#include "core/io/text_file.h"
 #include "core/process/limits.h"
 #include "net/addr.h"
 #include "net/identity/key_error.h"
@@ -96,11 +97,10 @@ admit(void *arg, const struct skein_identity *peer, const char *protocol)
 }
 
 static bool
-add_key(struct key_list *list, const char *line, size_t bytes)
+add_key(struct key_list *list, const char *line)
 {
-    const char *comment = memchr(line, '#', bytes);
-    bytes = comment ? (size_t)(comment - line) : bytes;
-    while (bytes > 0 && line[bytes - 1] && strchr(" \t\r", line[bytes - 1]))
+    size_t bytes = strcspn(line, "#");
+    while (bytes > 0 && strchr(" \t", line[bytes - 1]))
         bytes--;
     if (bytes == 0)
         return true;
@@ -109,21 +109,16 @@ add_key(struct key_list *list, const char *line, size_t bytes)
 }
 
 static bool
-parse_keys(struct key_list *list, const char *path, const char *text, size_t bytes,
-           char out_why[WHY_BYTES])
+parse_keys(struct key_list *list, const char *path, struct text_file *file, char out_why[WHY_BYTES])
 {
-    size_t at = bytes >= 3 && memcmp(text, "\xef\xbb\xbf", 3) == 0 ? 3 : 0;
-    for (unsigned number = 1; at < bytes; number++) {
-        const char *end = memchr(text + at, '\n', bytes - at);
-        size_t line_bytes = end ? (size_t)(end - text) - at : bytes - at;
-        if (!add_key(list, text + at, line_bytes)) {
+    for (const char *line; (line = text_file_next_line(file));) {
+        if (!add_key(list, line)) {
             snprintf(out_why, WHY_BYTES,
                      "%.800s:%u: expected one public key in UTF-8, the 64 hexadecimal digits that "
                      "skein key show prints",
-                     path, number);
+                     path, (unsigned)file->line);
             return false;
         }
-        at += line_bytes + 1;
     }
     if (list->count == 0) {
         snprintf(out_why, WHY_BYTES, "%.800s lists no key, so nobody could use the relay", path);
@@ -139,15 +134,13 @@ load_keys(struct relay_command *relay, char out_why[WHY_BYTES])
 {
     const char *path = relay->options.allow_file;
     struct key_list list = {0};
-    void *text;
-    size_t bytes;
-    int rc = skein_file_load(path, ALLOW_FILE_BYTES_MAX, &text, &bytes);
-    if (rc < 0) {
-        snprintf(out_why, WHY_BYTES, "--allow %.800s: %s", path, skein_error_text(rc));
+    struct text_file file;
+    if (text_file_load(&file, path, ALLOW_FILE_BYTES_MAX, TEXT_FILE_LINES) < 0) {
+        snprintf(out_why, WHY_BYTES, "--allow %.800s: %s", path, file.why);
         return false;
     }
-    bool parsed = parse_keys(&list, path, text, bytes, out_why);
-    skein_free(text);
+    bool parsed = parse_keys(&list, path, &file, out_why);
+    text_file_deinit(&file);
     mem_free(parsed ? relay->allowed.keys : list.keys);
     if (parsed)
         relay->allowed = list;

@@ -6,8 +6,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/text/utf8.h"
+#include "core/io/text_file.h"
 
+#define FILE_BYTES_MAX ((size_t)64 << 20)
 #define LINE_BYTES 256
 
 int
@@ -63,27 +64,24 @@ setting_list(const char *list, setting_take_fn *take, void *owner, char out_why[
 int
 setting_lines(FILE *file, setting_take_fn *take, void *owner, char out_why[SETTING_WHY_BYTES])
 {
-    char line[LINE_BYTES], why[SETTING_WHY_BYTES];
-    for (unsigned number = 1; fgets(line, sizeof(line), file); number++) {
-        bool whole = strchr(line, '\n') || feof(file);
-        if (number == 1 && utf16_marked(line, strlen(line))) {
-            snprintf(out_why, SETTING_WHY_BYTES, UTF16_ADVICE);
-            return -SKEIN_EINVALID;
-        }
-        size_t mark = number == 1 ? utf8_mark_bytes(line, strlen(line)) : 0;
-        memmove(line, line + mark, strlen(line + mark) + 1);
-        line[strcspn(line, "#\n")] = '\0';
-        if (whole && line[strspn(line, " \t\r")] == '\0')
+    struct text_file text;
+    int rc = text_file_read(&text, file, FILE_BYTES_MAX, TEXT_FILE_LINES);
+    if (rc < 0) {
+        snprintf(out_why, SETTING_WHY_BYTES, "%s", text.why);
+        return rc == -SKEIN_EFORMAT ? -SKEIN_EINVALID : -EIO;
+    }
+    for (char *line; rc == 0 && (line = text_file_next_line(&text));) {
+        char why[SETTING_WHY_BYTES];
+        bool fits = strlen(line) <= LINE_BYTES - 2;
+        line[strcspn(line, "#")] = '\0';
+        if (fits && line[strspn(line, " \t")] == '\0')
             continue;
         snprintf(why, sizeof(why), "longer than %d bytes", LINE_BYTES - 2);
-        if (!whole || take(owner, line, why) < 0) {
-            snprintf(out_why, SETTING_WHY_BYTES, "line %u: %.200s", number, why);
-            return -SKEIN_EINVALID;
+        if (!fits || take(owner, line, why) < 0) {
+            snprintf(out_why, SETTING_WHY_BYTES, "line %u: %.200s", (unsigned)text.line, why);
+            rc = -SKEIN_EINVALID;
         }
     }
-    if (ferror(file)) {
-        snprintf(out_why, SETTING_WHY_BYTES, "it cannot be read");
-        return -EIO;
-    }
-    return 0;
+    text_file_deinit(&text);
+    return rc;
 }

@@ -5,8 +5,8 @@
 #include <stdio.h>
 #include <strings.h>
 
-#include "base/text/utf8.h"
 #include "config/document.h"
+#include "core/io/text_file.h"
 #include "skein/error.h"
 #include "skein/file.h"
 #include "skein/memory.h"
@@ -47,25 +47,6 @@ guess_format(const char *at, const char *end)
     return bracket ? DOCUMENT_JSON : DOCUMENT_YAML;
 }
 
-static bool
-check_encoding(struct document *document, const char *data, size_t count)
-{
-    struct utf8_state state = {0};
-    uint32_t line = 1;
-    if (utf16_marked(data, count))
-        return document_fail(document, 0, UTF16_ADVICE);
-    for (size_t i = 0; i < count; i++) {
-        if (!data[i])
-            return document_fail(document, line,
-                                 "a NUL byte: the file is binary or UTF-16; save it as UTF-8 text");
-        if ((data[i] & 0x80 || state.missing_count) && !utf8_feed(&state, data + i, 1))
-            return document_fail(document, line, "the text is not UTF-8; save the file as UTF-8");
-        line += data[i] == '\n';
-    }
-    return state.missing_count == 0 ||
-           document_fail(document, line, "the file ends within a UTF-8 character");
-}
-
 static int
 refuse_size(struct document *document)
 {
@@ -103,11 +84,15 @@ document_parse(struct document *document, const char *data, size_t count,
 {
     if (count > DOCUMENT_FILE_BYTES_MAX)
         return refuse_size(document);
-    if (!check_encoding(document, data, count))
+    struct text_file file;
+    if (text_file_from(&file, data, count, TEXT_FILE_SOURCE) < 0 ||
+        text_file_require_utf8(&file) < 0) {
+        text_file_deinit(&file);
+        document_fail(document, file.line, "%s", file.why);
         return -SKEIN_EINVALID;
-    size_t mark_bytes = utf8_mark_bytes(data, count);
-    data += mark_bytes;
-    count -= mark_bytes;
+    }
+    data = file.text;
+    count = file.bytes;
     for (size_t i = 0; i < count && !document->has_text; i++)
         document->has_text = (uint8_t)data[i] > ' ';
     if (format == DOCUMENT_UNKNOWN)
@@ -118,6 +103,7 @@ document_parse(struct document *document, const char *data, size_t count,
     skein_assert(parsed == !document->error[0] && (!parsed || document->root));
     if (!parsed)
         explain_lookalikes(document, data, data + count);
+    text_file_deinit(&file);
     return parsed ? 0 : -SKEIN_EINVALID;
 }
 

@@ -5,25 +5,23 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/text/utf8.h"
 #include "cluster/admin/insight.h"
 #include "core/housekeeping.h"
+#include "core/io/text_file.h"
 #include "obs/log.h"
-#include "skein/file.h"
-#include "skein/memory.h"
 
 #define RELOAD_NS UINT64_C(1000000000)
 #define FILE_BYTES_MAX 4096
-#define SPACES " \t\r\n"
+#define SPACES " \t\n"
 
 /* Returns what is wrong with @text, or NULL. */
 static const char *
-parse_passwords(const char *text, size_t bytes, struct node_passwords *out_passwords)
+parse_passwords(const char *text, struct node_passwords *out_passwords)
 {
     *out_passwords = (struct node_passwords){0};
-    if (strlen(text) != bytes)
-        return "it is UTF-16 or binary; save it as UTF-8";
     for (text += strspn(text, SPACES); *text; text += strspn(text, SPACES)) {
-        size_t count = strcspn(text, "\r\n");
+        size_t count = strcspn(text, "\n");
         while (strchr(SPACES, text[count - 1]))
             count--;
         /* A comment would be a password that anybody who has seen the template knows. */
@@ -42,19 +40,20 @@ static int
 load_passwords(struct node_credentials *credentials, char out_why[512])
 {
     struct node_passwords passwords;
-    void *text = NULL;
-    size_t bytes;
-    int rc = digest_available()
-                 ? skein_file_load(credentials->password_file, FILE_BYTES_MAX, &text, &bytes)
-                 : -EOPNOTSUPP;
-    const char *problem = rc < 0 ? skein_error_text(rc) : parse_passwords(text, bytes, &passwords);
-    skein_free(text);
+    struct text_file file = {0};
+    int rc = -EOPNOTSUPP;
+    const char *problem = skein_error_text(rc);
+    if (digest_available()) {
+        rc = text_file_load(&file, credentials->password_file, FILE_BYTES_MAX, TEXT_FILE_LINES);
+        problem = rc < 0 ? file.why : parse_passwords(file.text, &passwords);
+    }
+    text_file_deinit(&file);
     if (!problem) {
         credentials->passwords = passwords;
         return 0;
     }
     snprintf(out_why, 512, "--http-password-file %.300s: %s", credentials->password_file, problem);
-    return rc < 0 ? rc : -SKEIN_EINVALID;
+    return rc < 0 && rc != -SKEIN_EFORMAT ? rc : -SKEIN_EINVALID;
 }
 
 static void
@@ -137,6 +136,8 @@ is_password(void *arg, const char *password)
     const struct node_passwords *passwords = &((struct node_credentials *)arg)->passwords;
     uint8_t digest[DIGEST_BYTES];
     bool is_known = false;
+    /* A script that sends "$(cat FILE)" sends the file's byte order mark too. */
+    password += utf8_mark_bytes(password, strlen(password));
     if (passwords->count > 0)
         digest_sha256(password, strlen(password), digest);
     for (size_t i = 0; i < passwords->count; i++)

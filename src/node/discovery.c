@@ -6,48 +6,39 @@
 #include <string.h>
 
 #include "cluster/admin/insight.h"
+#include "core/io/text_file.h"
 #include "node/node.h"
-#include "base/text/utf8.h"
 #include "cluster/recovery/reconciler.h"
 #include "cluster/partition/replica/owner.h"
 #include "net/addr.h"
 #include "obs/log.h"
 #include "replica/membership/member_change.h"
 #include "skein/file.h"
-#include "skein/memory.h"
 
 #ifdef SKEIN_HAVE_CLUSTER
 
 #define SECRET_FILE_BYTES_MAX 4096
 #define PEER_PORT_BELOW 200
 
-/* Reads and trims the secret. Editors and shells add a byte order mark or a line ending, which must
- * not change the secret. */
+/* The secret may be random bytes, but white space around it comes from an editor or a shell. */
 static int
-read_secret(const char *path, void **out_file, struct skein_cluster_options *options,
+read_secret(const char *path, struct text_file *out_file, struct skein_cluster_options *options,
             char out_why[512])
 {
-    size_t count;
-    int rc = skein_file_load(path, SECRET_FILE_BYTES_MAX, out_file, &count);
+    int rc = text_file_load(out_file, path, SECRET_FILE_BYTES_MAX, TEXT_FILE_OPAQUE);
     if (rc < 0) {
-        snprintf(out_why, 512, "--secret-file %.300s: %s", path,
-                 rc == -SKEIN_ETOOBIG ? "larger than 4096 bytes" : skein_error_text(rc));
-        return rc;
+        snprintf(out_why, 512, "--secret-file %.300s: %s", path, out_file->why);
+        return rc == -SKEIN_EFORMAT ? -SKEIN_EINVALID : rc;
     }
-    const char *at = *out_file, *end = at + count;
-    bool is_utf16 = utf16_marked(at, count);
-    at += utf8_mark_bytes(at, count);
-    while (at < end && *at && strchr(" \t\r\n", *at))
-        at++;
-    while (end > at && end[-1] && strchr(" \t\r\n", end[-1]))
-        end--;
-    options->secret = at;
-    options->secret_bytes = (size_t)(end - at);
-    if (!is_utf16 && options->secret_bytes >= SKEIN_CLUSTER_SECRET_BYTES_MIN)
+    text_file_trim(out_file);
+    options->secret = out_file->text;
+    options->secret_bytes = out_file->bytes;
+    if (options->secret_bytes >= SKEIN_CLUSTER_SECRET_BYTES_MIN)
         return 0;
-    snprintf(out_why, 512, "--secret-file %.300s: %s", path,
-             is_utf16 ? "it is UTF-16; save it as UTF-8"
-                      : "a secret needs at least 16 bytes; make one with: openssl rand -hex 32");
+    snprintf(out_why, 512,
+             "--secret-file %.300s: a secret needs at least 16 bytes; make one with: openssl rand "
+             "-hex 32",
+             path);
     return -SKEIN_EINVALID;
 }
 
@@ -77,7 +68,7 @@ node_discovery_open(struct node *node, char out_why[512])
     struct node_discovery *cluster = &settings->discovery;
     const struct replica_options *replica = &settings->replica;
     char listen[NET_ADDR_TEXT_BYTES];
-    void *secret_file = NULL;
+    struct text_file secret_file = {0};
     fill_defaults(settings);
     struct reconciler_options options = {
         .cluster = {.cluster_name = replica->cluster_name,
@@ -102,7 +93,7 @@ node_discovery_open(struct node *node, char out_why[512])
         rc = read_secret(cluster->secret_path, &secret_file, &options.cluster, out_why);
     if (rc == 0)
         rc = reconciler_open(&cluster->reconciler, &options, out_why);
-    skein_free(secret_file);
+    text_file_deinit(&secret_file);
     if (rc == 0)
         out_why[0] = '\0';
     return rc;

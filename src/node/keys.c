@@ -7,6 +7,7 @@
 
 #include "base/units.h"
 #include "config/origin.h"
+#include "core/io/text_file.h"
 #include "net/identity/key_error.h"
 #include "node/node.h"
 #include "obs/log.h"
@@ -55,18 +56,17 @@ load_or_make_key(const char *dir, struct skein_key *out_key, char out_why[512])
 static int
 read_ticket(struct node_keys *keys, struct ticket *out_ticket, char out_why[512])
 {
-    void *text;
-    size_t bytes;
+    struct text_file file;
     if (keys->ticket_text)
         return ticket_parse(keys->ticket_text, strlen(keys->ticket_text), out_ticket, &keys->ticket,
                             out_why);
-    int rc = skein_file_load(keys->ticket_path, TICKET_FILE_BYTES_MAX, &text, &bytes);
+    int rc = text_file_load(&file, keys->ticket_path, TICKET_FILE_BYTES_MAX, TEXT_FILE_LINES);
     if (rc < 0) {
-        snprintf(out_why, 512, "--ticket-file %.300s: %s", keys->ticket_path, skein_error_text(rc));
-        return rc;
+        snprintf(out_why, 512, "--ticket-file %.300s: %s", keys->ticket_path, file.why);
+        return rc == -SKEIN_EFORMAT ? -SKEIN_EINVALID : rc;
     }
-    rc = ticket_parse(text, bytes, out_ticket, &keys->ticket, out_why);
-    skein_free(text);
+    rc = ticket_parse(file.text, file.bytes, out_ticket, &keys->ticket, out_why);
+    text_file_deinit(&file);
     return rc;
 }
 

@@ -138,7 +138,7 @@ mistakes_name_their_cause(void **state)
         {"a.toml", "cache-bytes = 64MB", "a.toml:1: cache-bytes: the value is not a number"},
         {"a.toml", "```toml\nlow = 1\n```", "Markdown fence"},
         {"a.toml", "low: 1", "is this file YAML?"},
-        {"a.toml", "low = 1\rhigh = 2\r", "carriage return"},
+        {"a.toml", "low = 1\rhigh = 2\n", "carriage return"},
         {"a.toml", "name = \xe2\x80\x9cx\xe2\x80\x9d", "curly quotes"},
         {"a.toml", "tick-ms = 1\ntick_ms = 2", "a.toml:2: tick_ms: already set on line 1"},
         {"a.toml", "preset = 'slow'", "a.toml:1: preset: \"slow\" is not one of fast"},

@@ -6,6 +6,7 @@
 
 #include "app/backup/bucket/bucket.h"
 #include "app/flags.h"
+#include "core/io/text_file.h"
 
 #define IDENTITY_BYTES_MAX ((size_t)1 << 20)
 
@@ -62,11 +63,16 @@ read_identity(const char *path, struct wire_writer *out)
     FILE *file = strcmp(path, "-") == 0 ? stdin : fopen(path, "re");
     if (!file)
         return false;
-    void *space = wire_put_space(out, IDENTITY_BYTES_MAX);
-    out->count = fread(space, 1, IDENTITY_BYTES_MAX, file);
+    struct text_file text; /* binary if it has a passphrase */
+    int rc = text_file_read(&text, file, IDENTITY_BYTES_MAX, TEXT_FILE_OPAQUE);
     if (file != stdin)
         fclose(file);
-    return out->count > 0 && out->count < IDENTITY_BYTES_MAX;
+    if (rc < 0)
+        fprintf(stderr, "skein backup: BACKUP_IDENTITY: %s\n", text.why);
+    else
+        wire_put_raw(out, text.text, text.bytes);
+    text_file_deinit(&text);
+    return out->count > 0;
 }
 
 /* age asks for the passphrase on the terminal. */

@@ -200,16 +200,6 @@ judge_line(const struct lines *env, const char *line)
                : NULL;
 }
 
-static bool
-has_byte_order_mark(const char *path)
-{
-    char *data = NULL;
-    size_t bytes;
-    bool has = lines_read_file(path, &data, &bytes) == 0 && data && data[0] == '\xef';
-    mem_free(data);
-    return has;
-}
-
 /* A message has no value, which may be a secret. */
 void
 backups_find_ignored(const char *path, struct lines *messages)
@@ -226,7 +216,7 @@ backups_find_ignored(const char *path, struct lines *messages)
     for (size_t i = 0; i < env.count; i++) {
         const char *line = env.list[i] + strspn(env.list[i], " \t");
         const char *why = line[0] ? judge_line(&env, line) : NULL;
-        if (i == 0 && !strchr("#;", line[0]) && has_byte_order_mark(path))
+        if (i == 0 && !strchr("#;", line[0]) && env.had_mark)
             why = "systemd ignores a line that begins with a byte order mark";
         size_t shown = strncmp(line, "export ", strlen("export ")) == 0 ? strlen("export ") : 0;
         shown += strcspn(line + shown, "=:- \t");

@@ -3,9 +3,11 @@
 
 #include <stdlib.h>
 #include <string.h>
+#include <strings.h>
 #include <sysexits.h>
 #include <unistd.h>
 
+#include "app/flags.h"
 #include "app/setup/folder/remote.h"
 #include "app/serve/serve.h"
 #include "base/mem.h"
@@ -35,6 +37,32 @@ check_values(const struct folder *folder, const char *file, const struct lines *
     return ok;
 }
 
+static bool
+is_store_option(const struct folder *folder, const char *variable)
+{
+    const struct flags_command *serve = serve_command();
+    for (size_t i = 0; i < serve->row_count; i++)
+        if (strcmp(folder_variable(folder, serve->rows[i].name).text, variable) == 0)
+            return true;
+    return false;
+}
+
+/* Warns if @name, which lacks the program's prefix, was probably meant as an option. The options of
+ * a service are not known here, but of other programs' variables only those for proxies are usually
+ * in lower case. */
+static void
+warn_of_misspelling(const struct folder *folder, const char *file, size_t line, const char *name)
+{
+    size_t prefix_bytes = strlen(folder->env_prefix);
+    bool has_prefix = strncasecmp(name, folder->env_prefix, prefix_bytes) == 0;
+    struct folder_text meant = folder_variable(folder, has_prefix ? name + prefix_bytes : name);
+    bool is_lower = name[0] >= 'a' && name[0] <= 'z' && !strstr(name, "_proxy");
+    if (has_prefix || is_lower ||
+        (folder->kind == FOLDER_STORE && is_store_option(folder, meant.text)))
+        folder_say(folder, "%s:%zu: warning: the node ignores %s; did you mean %s?", file, line,
+                   name, meant.text);
+}
+
 /* What the node's unit would give it, with the folder's paths for its secrets. */
 static bool
 make_environment(const struct folder *folder, uint32_t node, struct lines *out_variables)
@@ -59,8 +87,15 @@ make_environment(const struct folder *folder, uint32_t node, struct lines *out_v
             continue;
         }
         /* The rest, such as LD_PRELOAD, is meant for the machine and must have no effect here. */
-        if (strncmp(variable.name, folder->env_prefix, strlen(folder->env_prefix)) != 0 ||
-            lines_get(out_variables, variable.name, &later))
+        if (strncmp(variable.name, folder->env_prefix, strlen(folder->env_prefix)) != 0) {
+            warn_of_misspelling(folder, file.text, i + 1, variable.name);
+            continue;
+        }
+        if (i == 0 && env.had_mark)
+            folder_say(folder,
+                       "%s:1: warning: systemd ignores a line that begins with a byte order mark",
+                       file.text);
+        if (lines_get(out_variables, variable.name, &later))
             continue;
         struct folder_text path = folder_local_path(folder, node, variable.value);
         if (path.text[0] && access(path.text, R_OK) < 0)

@@ -9,10 +9,10 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "core/io/text_file.h"
 #include "skein/error.h"
 
 #define FILE_BYTES_MAX ((size_t)1 << 20)
-#define BYTE_ORDER_MARK "\xef\xbb\xbf"
 #define NAME_CHARACTERS "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789_"
 
 int
@@ -46,17 +46,13 @@ lines_load(struct lines *out_lines, const char *path)
     int rc = lines_read_file(path, &data, &bytes);
     if (rc < 0 || !data)
         return rc;
-    if (strlen(data) != bytes)
-        rc = -SKEIN_EFORMAT;
-    const char *at = data + (strncmp(data, BYTE_ORDER_MARK, 3) == 0 ? 3 : 0);
-    while (rc == 0 && *at) {
-        size_t count = strcspn(at, "\r\n");
-        lines_add(out_lines, "%.*s", (int)count, at);
-        at += count;
-        at += *at == '\r';
-        at += *at == '\n';
-    }
+    struct text_file file;
+    rc = text_file_from(&file, data, bytes, TEXT_FILE_LINES);
     mem_free(data);
+    for (const char *line; rc == 0 && (line = text_file_next_line(&file));)
+        lines_add(out_lines, "%s", line);
+    out_lines->had_mark = file.had_mark;
+    text_file_deinit(&file);
     return rc;
 }
 

@@ -20,6 +20,7 @@
 struct lines {
     char **list;
     size_t count, capacity;
+    bool had_mark; /* the file began with a byte order mark, which systemd does not skip */
 };
 
 struct lines_variable {

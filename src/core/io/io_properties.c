@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "base/assert.h"
-#include "base/text/utf8.h"
+#include "core/io/text_file.h"
 #include "skein/io.h"
 
 static const struct {
@@ -85,27 +85,22 @@ skein_io_properties_parse(const char *text, size_t bytes,
 {
     struct skein_io_properties properties = {0};
     bool seen[BASE_COUNT_OF(fields)] = {false};
-    const char *end = text + bytes;
     if (bytes > SKEIN_IO_TEXT_BYTES_MAX) {
         snprintf(out_why, SKEIN_WHY_BYTES_MAX, "longer than %d bytes", SKEIN_IO_TEXT_BYTES_MAX);
         return -SKEIN_EFORMAT;
     }
-    if (utf16_marked(text, bytes)) {
-        snprintf(out_why, SKEIN_WHY_BYTES_MAX, UTF16_ADVICE);
+    struct text_file file;
+    if (text_file_from(&file, text, bytes, TEXT_FILE_LINES) < 0) {
+        snprintf(out_why, SKEIN_WHY_BYTES_MAX, "%s", file.why);
         return -SKEIN_EFORMAT;
     }
-    text += utf8_mark_bytes(text, bytes);
-    for (int line = 1; text < end; line++) {
-        const char *stop = memchr(text, '\n', (size_t)(end - text));
-        stop = stop ? stop : end;
-        const char *comment = memchr(text, '#', (size_t)(stop - text));
-        const char *why =
-            parse_line(text, (size_t)((comment ? comment : stop) - text), &properties, seen);
-        if (why) {
-            snprintf(out_why, SKEIN_WHY_BYTES_MAX, "line %d: %s", line, why);
-            return -SKEIN_EFORMAT;
-        }
-        text = stop + 1;
+    const char *why = NULL;
+    for (const char *line; !why && (line = text_file_next_line(&file));)
+        why = parse_line(line, strcspn(line, "#"), &properties, seen);
+    text_file_deinit(&file);
+    if (why) {
+        snprintf(out_why, SKEIN_WHY_BYTES_MAX, "line %u: %s", (unsigned)file.line, why);
+        return -SKEIN_EFORMAT;
     }
     for (size_t i = 0; i < BASE_COUNT_OF(fields); i++) {
         if (!seen[i]) {

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "core/io/text_file.h"
 #include "net/identity/key_error.h"
 #include "replica/api/api.h"
 #include "replica/keys/ticket.h"
@@ -27,18 +28,14 @@ load_key(const char *path, struct skein_key *key, const struct skein_key **optio
 static int
 load_ticket(struct api_files *files, struct skein_replica_options *options, char out_why[512])
 {
-    void *data;
-    size_t bytes;
-    int rc = skein_file_load(options->ticket_file, 4 * TICKET_TEXT_BYTES, &data, &bytes);
+    struct text_file file;
+    int rc = text_file_load(&file, options->ticket_file, 4 * TICKET_TEXT_BYTES, TEXT_FILE_LINES);
     if (rc < 0) {
-        snprintf(out_why, 512, "the ticket file %.300s: %s", options->ticket_file,
-                 skein_error_text(rc));
-        return rc;
+        snprintf(out_why, 512, "the ticket file %.300s: %s", options->ticket_file, file.why);
+        return rc == -SKEIN_EFORMAT ? -SKEIN_EINVALID : rc;
     }
-    options->ticket = files->ticket = mem_zalloc(bytes + 1);
-    if (bytes)
-        memcpy(files->ticket, data, bytes);
-    skein_free(data);
+    options->ticket = files->ticket = memcpy(mem_alloc(file.bytes + 1), file.text, file.bytes + 1);
+    text_file_deinit(&file);
     return 0;
 }
 

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/text/base64.h"
+#include "base/text/utf8.h"
 #include "base/units.h"
 #include "replica/membership/peers.h"
 #include "replica/options.h"
@@ -203,7 +204,7 @@ read_text(const char *text, size_t count, struct wire_writer *out)
 {
     char digits[TICKET_TEXT_BYTES];
     size_t length = 0, begin = sizeof prefix - 1;
-    for (size_t i = count >= 3 && memcmp(text, "\xef\xbb\xbf", 3) == 0 ? 3 : 0; i < count; i++) {
+    for (size_t i = utf8_mark_bytes(text, count); i < count; i++) {
         if (length == sizeof digits)
             return "it is too long";
         if (!memchr(" \t\r\n", text[i], 4))
