@@ -269,6 +269,18 @@ check_demotion(struct partition_shard *shard, const struct partition_map *map,
     return -SKEIN_EREFUSED;
 }
 
+/* After a recovery, the map still names the lost nodes, which are no members any more. A change
+ * that keeps every member takes nothing from the partitions, however damaged they are. */
+static bool
+keeps_all_members(const struct replica *root, const struct replica_change *change)
+{
+    const struct roster *members = replica_roster(root);
+    for (uint32_t i = 0; i < members->count; i++)
+        if (is_leaving(change, members->peers[i].node))
+            return false;
+    return true;
+}
+
 int
 partition_check_members(struct partition_shard *shard, const struct replica_change *change,
                         char out_why[512])
@@ -296,6 +308,8 @@ partition_check_members(struct partition_shard *shard, const struct replica_chan
     bool removes = change->kind == REPLICA_REMOVE || change->kind == REPLICA_REPLACE ||
                    change->kind == REPLICA_SET;
     if (!map || !removes || change->force || !replica_leads(shard->host->options.root))
+        return 0;
+    if (change->kind == REPLICA_SET && keeps_all_members(shard->host->options.root, change))
         return 0;
     int rc = check_returning(map, change, out_why);
     return rc < 0 ? rc : check_replicas(shard, change, out_why);
