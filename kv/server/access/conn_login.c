@@ -154,6 +154,16 @@ kv_access_is_open(const struct kv_server *server)
 }
 
 bool
+kv_access_lacks_password(const struct kv_server *server)
+{
+    struct kv_account account = {0};
+    bool lacks = !server->access.has_passwords && cluster_requires_login(server) &&
+                 !kv_access_find(server, kv_arg_of(KV_USER_DEFAULT), &account);
+    bytes_unref(&account.record);
+    return lacks;
+}
+
+bool
 kv_access_is_unlimited(const struct kv_server *server)
 {
     struct kv_account account;

@@ -606,7 +606,12 @@ kv_conn_deny(struct kv_conn *conn, const struct kv_command *command)
     }
     conn->server->access.denied_count++;
     if (conn->user.proof == KV_BY_NOTHING) {
-        kv_reply_error(conn_buffer_out(conn), "NOAUTH Authentication required.");
+        kv_reply_errorf(conn_buffer_out(conn), "NOAUTH Authentication required.%s",
+                        kv_access_lacks_password(conn->server)
+                            ? " This node has no password, but its cluster requires logins. Log in "
+                              "as a user of the cluster, or start the node with --requirepass-file "
+                              "or --allow-open-node."
+                            : "");
         kv_conn_count_refusal(conn);
         return;
     }

@@ -57,6 +57,9 @@ bool kv_access_check_password(const struct kv_server *server, struct kv_arg name
 bool kv_access_is_open(const struct kv_server *server);
 /* kv_access_is_unlimited - whether such a client also has all rights. */
 bool kv_access_is_unlimited(const struct kv_server *server);
+/* kv_access_lacks_password - whether the cluster requires logins, but "default" has no password
+ * here, as on a test copy that was started without one. */
+bool kv_access_lacks_password(const struct kv_server *server);
 /* kv_login_depends_on_cluster - whether a change of the cluster's rules could remove its rights. */
 bool kv_login_depends_on_cluster(const struct kv_login *login);
 /* kv_login_role - of a user on the management ports. */
