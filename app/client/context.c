@@ -8,7 +8,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "app/setup/folder/folder.h"
+#include "app/setup/folder/record.h"
 #include "app/manage/call.h"
 #include "skein/shard.h"
 
@@ -163,18 +163,34 @@ add_members(struct nodes *nodes, const json_t *members)
     }
 }
 
-void
+static bool
+is_own_cluster(const struct nodes *nodes, uint32_t at)
+{
+    struct manage_result result;
+    json_t *view = manage_ask_within(at, "get-cluster", NULL, &result, ASK_NS, SKEIN_NEVER);
+    const char *id = admin_text(view, "id");
+    bool is_own = record_meet(nodes->folder, id) || nodes->use == NODES_REBUILDS ||
+                  record_name_difference(nodes->folder, nodes->hosts[at], id);
+    json_decref(view);
+    return is_own;
+}
+
+bool
 nodes_ask_members(struct nodes *nodes)
 {
     const struct admin_request request = {admin_operation_find("list-members"), .own_syntax = true};
     json_t *members = NULL, *view = NULL;
-    for (uint32_t i = 0; i < nodes->count && json_array_size(members) == 0; i++) {
+    uint32_t at = 0;
+    for (; at < nodes->count && json_array_size(members) == 0; at++) {
         struct manage_result result;
         json_decref(view);
-        uint64_t deadline_ns = manage_send_within(i, &request, &result, ASK_NS, SKEIN_NEVER);
+        uint64_t deadline_ns = manage_send_within(at, &request, &result, ASK_NS, SKEIN_NEVER);
         view = manage_take_json(&result, deadline_ns);
         members = json_object_get(view, "members");
     }
-    add_members(nodes, members);
+    bool is_own = json_array_size(members) == 0 || is_own_cluster(nodes, at - 1);
+    if (is_own)
+        add_members(nodes, members);
     json_decref(view);
+    return is_own || nodes->use == NODES_LOOKS;
 }

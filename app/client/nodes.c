@@ -122,6 +122,7 @@ nodes_parse(const struct flags_row *row, const char *text, void *field,
             char out_why[SKEIN_WHY_BYTES_MAX])
 {
     struct nodes nodes = {.access = ((struct nodes *)field)->access,
+                          .use = ((struct nodes *)field)->use,
                           .is_default = row && text == row->fallback};
     for (;;) {
         char entry[2048];

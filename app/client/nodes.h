@@ -32,6 +32,14 @@ struct nodes_access {
 /* How --connect says to reach the nodes. The last two lead to the management API. */
 enum nodes_path { NODES_RESP, NODES_HTTP, NODES_QUIC };
 
+/* What a command does to the cluster. It decides what happens if the nodes belong to another
+ * cluster than the folder has recorded. */
+enum nodes_use {
+    NODES_LOOKS,   /* the command warns */
+    NODES_CHANGES, /* the command stops */
+    NODES_REBUILDS /* the command inspects the machines, and decides itself */
+};
+
 struct nodes {
     struct skein_addr list[NODES_MAX];
     uint32_t count;
@@ -42,6 +50,7 @@ struct nodes {
     enum nodes_path path;
     struct skein_public_key keys[NODES_MAX]; /* with NODES_QUIC */
     struct nodes_access access;
+    enum nodes_use use;
     bool is_default; /* nobody has given --connect */
     /* nodes_use_context sets these. */
     bool has_sought_context;
@@ -109,8 +118,10 @@ flags_parse_fn nodes_parse_relay;
  * **Returns** 0, or the exit status after printing why.
  */
 int nodes_use_context(const char *command, struct nodes *nodes) SKEIN_MUST_CHECK;
-/* nodes_ask_members - add the members that the folder does not list. Suspends. */
-void nodes_ask_members(struct nodes *nodes);
+/* nodes_ask_members - add the members that the folder does not list, and compare the cluster with
+ * the folder's record. **Returns** false, after printing why, if the command must stop. Suspends.
+ */
+bool nodes_ask_members(struct nodes *nodes);
 
 /*
  * nodes_run - like world_run, after resolving the names of @nodes and reading its password and TLS
@@ -118,6 +129,23 @@ void nodes_ask_members(struct nodes *nodes);
  * each other, they print why, once, and return -EACCES.
  */
 int nodes_run(const char *command, struct nodes *nodes, int (*main_fn)(void *arg), void *arg);
+/* nodes_switch - inside nodes_run, use @nodes and their login from now on. **Returns** 0, or a
+ * negative code after printing why. Suspends. */
+int nodes_switch(struct nodes *nodes) SKEIN_MUST_CHECK;
+/*
+ * nodes_visit - like nodes_run for one step of a command that has a shard already, and may run for
+ * years or without a cluster. Each visit resolves the names and reads the credentials again, unless
+ * it overlaps another, or is inside nodes_run.
+ * @out_complaint: gets what the functions below would print, or ""; NULL: they print it.
+ * **Returns** as @visit, or -EACCES without calling it.
+ */
+#define NODES_COMPLAINT_BYTES 1024
+int nodes_visit(const char *command, const struct nodes *nodes, int (*visit)(void *arg), void *arg,
+                char out_complaint[NODES_COMPLAINT_BYTES]);
+/* nodes_in_use - the nodes of the current run or visit, with their names resolved. */
+struct nodes *nodes_in_use(void);
+/* nodes_secret - the password or the token with which the command logs in, or "". */
+const char *nodes_secret(void);
 /* nodes_extend - append the addresses in @list that are new, as far as there is room. Suspends. */
 void nodes_extend(struct nodes *nodes, const char *list);
 /* The error of connecting to a witness with credentials that only the other nodes can check. */

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Connecting to nodes with TLS and a password. A process runs one command, so the settings that
- * nodes_run has prepared are static. */
+/* Connecting to nodes with TLS and a password. A process has one session with the nodes at a
+ * time, so its settings are static. */
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
@@ -9,29 +9,44 @@
 #include "app/client/nodes.h"
 #include "app/world.h"
 #include "net/addr.h"
+#include "skein/fiber.h"
 #include "skein/file.h"
 #include "skein/memory.h"
 #include "skein/shard.h"
+#include "skein/sync.h"
 #include "skein/tls.h"
 
+#define NO_PASSWORD "has no password" /* in NOAUTH */
 #define LOOKUP_NS UINT64_C(5000000000)
 #define PASSWORD_FILE_BYTES_MAX 65536
 
 static struct {
     const char *command;
-    struct nodes *nodes; /* NULL outside nodes_run */
-    int (*main_fn)(void *arg);
+    struct nodes *nodes; /* NULL outside a session */
     struct skein_tls *tls;
     char password[KV_PASSWORD_BYTES_MAX + 1];
     bool denied, tolerates_denials;
     bool withholds_password;
     char loading[128]; /* the last such error */
+    char complaint[NODES_COMPLAINT_BYTES];
 } run;
+
+static int (*whole_command)(void *arg); /* NULL outside nodes_run */
+
+/* The fibers inside nodes_visit, which share one session. */
+static struct {
+    struct skein_mutex lock;
+    uint32_t count, loud_count;
+    int failure; /* of opening the session */
+    struct nodes nodes;
+} visits;
 
 static int
 fail(const char *what, const char *why)
 {
-    fprintf(stderr, "skein %s: %s: %s\n", run.command, what, why);
+    snprintf(run.complaint, sizeof run.complaint, "%.500s: %.500s", what, why);
+    if (whole_command || visits.loud_count > 0)
+        fprintf(stderr, "skein %s: %s\n", run.command, run.complaint);
     return -EACCES;
 }
 
@@ -85,6 +100,12 @@ nodes_error_text(int rc)
                                 : skein_error_text(rc);
 }
 
+const char *
+nodes_secret(void)
+{
+    return run.password;
+}
+
 bool
 nodes_denied(void)
 {
@@ -102,7 +123,13 @@ nodes_check_reply(const struct skein_addr *addr, const struct kv_reply *reply)
 {
     if (reply->type != KV_REPLY_ERROR)
         return 0;
-    if (reply->text.count >= 6 && memcmp(reply->text.data, "NOAUTH", 6) == 0)
+    bool needs_login = reply->text.count >= 6 && memcmp(reply->text.data, "NOAUTH", 6) == 0;
+    if (needs_login &&
+        memmem(reply->text.data, reply->text.count, NO_PASSWORD, strlen(NO_PASSWORD)))
+        return nodes_deny(addr, "the node has no password, but its cluster requires logins; give a "
+                                "user or a token of the cluster, or restart the node with "
+                                "--requirepass-file or --allow-open-node");
+    if (needs_login)
         return nodes_deny(addr, "the node requires a password; give --password-file or --password");
     if (reply->text.count >= 5 && memcmp(reply->text.data, "NOTLS", 5) == 0)
         return nodes_deny(addr, "this port requires TLS; give --tls");
@@ -287,8 +314,9 @@ resolve(struct nodes *nodes)
             rc = skein_dns_lookup(dns, nodes->hosts[i], SKEIN_DNS_ANY, &found,
                                   skein_deadline_in(LOOKUP_NS));
         if (rc < 0) {
-            fprintf(stderr, "skein %s: cannot resolve %s: %s\n", run.command, nodes->hosts[i],
-                    skein_dns_error_text(rc));
+            char what[SKEIN_DNS_NAME_BYTES + 16];
+            snprintf(what, sizeof what, "cannot resolve %s", nodes->hosts[i]);
+            fail(what, skein_dns_error_text(rc));
             continue;
         }
         if (nodes->unresolved[i])
@@ -322,27 +350,6 @@ nodes_extend(struct nodes *nodes, const char *list)
     }
 }
 
-static int
-prepare_and_run(void *arg)
-{
-    const struct nodes_access *access = &run.nodes->access;
-    int rc = access->password_file ? read_password(access->password_file) : 0;
-    if (access->password)
-        snprintf(run.password, sizeof(run.password), "%s", access->password);
-    if (rc == 0 && access->tls)
-        rc = open_tls(access);
-    if (rc == 0)
-        rc = resolve(run.nodes);
-    if (rc == 0)
-        rc = manage_open(run.command, run.nodes, run.password, run.tls);
-    if (rc == 0 && run.nodes->asks_members)
-        nodes_ask_members(run.nodes);
-    int status = rc < 0 ? 1 : run.main_fn(arg);
-    manage_close();
-    skein_tls_close(run.tls);
-    return status;
-}
-
 /* Completes the flags from the URLs in --connect. Returns what contradicts itself, or NULL. */
 static const char *
 settle(struct nodes *nodes)
@@ -374,8 +381,38 @@ settle(struct nodes *nodes)
     return NULL;
 }
 
-int
-nodes_run(const char *command, struct nodes *nodes, int (*main_fn)(void *arg), void *arg)
+/* ---- sessions ---- */
+
+/* Reads the credentials and resolves the names. Call close_session in either case. */
+static int
+open_session(void)
+{
+    const struct nodes_access *access = &run.nodes->access;
+    int rc = access->password_file ? read_password(access->password_file) : 0;
+    if (access->password)
+        snprintf(run.password, sizeof(run.password), "%s", access->password);
+    if (rc == 0 && access->tls)
+        rc = open_tls(access);
+    if (rc == 0)
+        rc = resolve(run.nodes);
+    if (rc == 0)
+        rc = manage_open(run.command, run.nodes, run.password, run.tls);
+    if (rc == 0 && run.nodes->asks_members && !nodes_ask_members(run.nodes))
+        rc = -SKEIN_EIDENTITY;
+    return rc;
+}
+
+static void
+close_session(void)
+{
+    manage_close();
+    skein_tls_close(run.tls);
+    explicit_bzero(&run, sizeof(run));
+}
+
+/* **Returns** 0 or the exit status. */
+static int
+choose_nodes(const char *command, struct nodes *nodes)
 {
     int status = nodes_use_context(command, nodes);
     if (status != 0)
@@ -387,8 +424,80 @@ nodes_run(const char *command, struct nodes *nodes, int (*main_fn)(void *arg), v
     }
     run.command = command;
     run.nodes = nodes;
-    run.main_fn = main_fn;
-    status = world_run(command, prepare_and_run, arg);
+    return 0;
+}
+
+static int
+run_in_session(void *arg)
+{
+    int status = open_session() < 0 ? 1 : whole_command(arg);
+    close_session();
+    return status;
+}
+
+int
+nodes_run(const char *command, struct nodes *nodes, int (*main_fn)(void *arg), void *arg)
+{
+    int status = choose_nodes(command, nodes);
+    if (status != 0)
+        return status;
+    whole_command = main_fn;
+    status = world_run(command, run_in_session, arg);
+    whole_command = NULL;
     explicit_bzero(&run, sizeof(run));
     return status;
+}
+
+int
+nodes_switch(struct nodes *nodes)
+{
+    const char *command = run.command;
+    skein_assert(whole_command);
+    close_session();
+    return choose_nodes(command, nodes) == 0 ? open_session() : -SKEIN_EINVALID;
+}
+
+struct nodes *
+nodes_in_use(void)
+{
+    skein_assert(run.nodes);
+    return run.nodes;
+}
+
+/* The lock keeps a fiber out of a session that another is still opening or closing. */
+static void
+lock_visits(void)
+{
+    static bool is_initialized;
+    if (!is_initialized)
+        skein_mutex_init(&visits.lock);
+    is_initialized = true;
+    skein_shield(true);
+    int rc = skein_mutex_lock(&visits.lock, SKEIN_NEVER);
+    skein_shield(false);
+    skein_assert(rc == 0);
+}
+
+int
+nodes_visit(const char *command, const struct nodes *nodes, int (*visit)(void *arg), void *arg,
+            char out_complaint[NODES_COMPLAINT_BYTES])
+{
+    if (whole_command)
+        return visit(arg);
+    lock_visits();
+    visits.loud_count += !out_complaint;
+    if (visits.count++ == 0) {
+        visits.nodes = *nodes;
+        visits.failure = choose_nodes(command, &visits.nodes) == 0 ? open_session() : -EACCES;
+    }
+    skein_mutex_unlock(&visits.lock);
+    int rc = visits.failure < 0 ? -EACCES : visit(arg);
+    if (out_complaint)
+        memcpy(out_complaint, run.complaint, NODES_COMPLAINT_BYTES);
+    lock_visits();
+    visits.loud_count -= !out_complaint;
+    if (--visits.count == 0)
+        close_session();
+    skein_mutex_unlock(&visits.lock);
+    return rc;
 }

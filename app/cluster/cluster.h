@@ -44,9 +44,27 @@ struct cluster_options {
     const char *lost; /* this field and the next two are for restore and recover */
     bool yes;
     uint32_t attempt;
+    const char *replaces; /* this field and the next two are for restore */
+    bool makes_copy, reverts_access;
     bool removes_replaced; /* restore and set-aside */
     uint64_t free_bytes;   /* set-aside */
 };
+
+/* The flags that say what a restore does, for a command whose options @type has a struct
+ * cluster_options at the member path @in, which ends with a dot unless it is empty. */
+/* clang-format off */
+#define CLUSTER_RESTORE_ROWS(type, in) \
+    {"replaces", "ID", NULL, "restore: take the place of the backup's cluster with \"original\", " \
+        "or of the cluster with this id, and take over its buckets. By default the new cluster " \
+        "replaces the one that the folder has recorded.", \
+        flags_parse_text, FLAGS_FIELD(type, in replaces), .env = "restore-replaces"}, \
+    {"copy", NULL, NULL, "restore: make a copy of the backup's cluster, which cannot store " \
+        "anything in that cluster's buckets.", \
+        flags_parse_switch, FLAGS_FIELD(type, in makes_copy), .env = "restore-copy"}, \
+    {"revert-access", NULL, NULL, "restore: also bring back the tokens, users, passwords and " \
+        "rights that were revoked or changed after the backup.", \
+        flags_parse_switch, FLAGS_FIELD(type, in reverts_access), .env = "restore-revert-access"}
+/* clang-format on */
 
 /* How a request that is sent to a client port reaches the leader. Over HTTP and QUIC, the nodes
  * always forward it. */
@@ -126,6 +144,10 @@ cluster_action_fn cluster_release_stop, cluster_restart;
 cluster_action_fn cluster_rebuild, cluster_inspect, cluster_set_aside; /* see rebuild.h */
 cluster_action_fn cluster_remove_replaced, cluster_remove_strays;
 
+/* cluster_run_step - inside nodes_run, switch to the nodes of @options, and run a change of members
+ * or "recover-partition all". @words are the action and its arguments. */
+int cluster_run_step(const struct cluster_options *options, char **words, int count);
+
 /* cluster_make_parent - create the parent of @data_dir, if no higher directory is missing too. */
 void cluster_make_parent(const char *data_dir);
 
@@ -135,8 +157,10 @@ void cluster_make_parent(const char *data_dir);
 #define CLUSTER_REBUILD_VARIABLE "SKEIN_REBUILD"
 /* cluster_claim_directory - lock @dir for the restore with the marker @mark, and record in @dir
  * that it receives the backup. It fails if another restore or a node has taken @dir meanwhile.
+ * @out_amendments gets that restore's changes of the registry. **Ownership**: bytes_unref.
  * **Returns** a handle to close, or a negative code after printing why. */
-int cluster_claim_directory(const char *dir, const char *mark) SKEIN_MUST_CHECK;
+int cluster_claim_directory(const char *dir, const char *mark,
+                            struct bytes *out_amendments) SKEIN_MUST_CHECK;
 
 /* cluster_ask_can_stop - ask once whether the node in `args` can stop safely, and reserve its stop
  * if the options say so. **Returns** 0 if it can stop; -SKEIN_EAGAIN if not; -SKEIN_EREFUSED if

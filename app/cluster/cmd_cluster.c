@@ -78,6 +78,7 @@ static const struct flags_row rows[] = {
      "restore: the attempt number. Repeating a number only finishes that earlier run, and a higher "
      "number restores the same backup again.",
      flags_parse_number, FLAGS_FIELD(struct cluster_options, attempt), 1, 1000000},
+    CLUSTER_RESTORE_ROWS(struct cluster_options, ),
     {"remove-replaced", NULL, NULL,
      "restore and set-aside: delete the old data instead of keeping it.", flags_parse_switch,
      FLAGS_FIELD(struct cluster_options, removes_replaced)},
@@ -499,6 +500,12 @@ static bool
 rebuild_fits(const struct cluster *cluster)
 {
     const struct cluster_options *options = &cluster->options;
+    if (!cluster->argument &&
+        (options->replaces || options->makes_copy || options->reverts_access)) {
+        fprintf(stderr,
+                "skein cluster: only restore takes --replaces, --copy and --revert-access\n");
+        return false;
+    }
     if (options->nodes.folder && !options->json && !options->accept_loss &&
         (!options->data_dir || getenv("SKEIN_DATA")))
         return true;
@@ -547,6 +554,25 @@ cluster_main(void *arg)
     return job->run(&job->cluster);
 }
 
+int
+cluster_run_step(const struct cluster_options *options, char **words, int count)
+{
+    static struct job job; /* the session goes on pointing to its nodes */
+    struct cluster *cluster = &job.cluster;
+    job = (struct job){.cluster = {.options = *options, .args = json_object()}};
+    job.run = find_action(cluster, words[0], count - 1);
+    skein_assert(job.run);
+    int status = 0;
+    if (strcmp(words[0], "recover-partition") == 0)
+        job.run = cluster_recover_all;
+    else
+        status = read_arguments(cluster, words + 1, count - 1);
+    if (status == 0)
+        status = nodes_switch(&cluster->options.nodes) < 0 ? 1 : cluster_main(&job);
+    json_decref(cluster->args);
+    return status;
+}
+
 static int
 run_job(struct job *job)
 {
@@ -560,6 +586,10 @@ run_job(struct job *job)
         fprintf(stderr, "skein cluster: cannot wait for signals: %s\n", skein_error_text(rc));
         return 1;
     }
+    if (job->run == cluster_rebuild || job->run == cluster_remove_replaced)
+        cluster->options.nodes.use = NODES_REBUILDS;
+    else if (cluster->operation && strcmp(cluster->operation->method, "GET") != 0)
+        cluster->options.nodes.use = NODES_CHANGES;
     int status = nodes_run("cluster", &cluster->options.nodes, cluster_main, job);
     skein_signals_close(cluster->signals);
     if (job->run == cluster_rebuild || job->run == cluster_inspect ||

@@ -9,6 +9,7 @@
 #include "app/setup/folder/folder.h"
 #include "app/log/check.h"
 #include "cluster/admin/health/health.h"
+#include "cluster/admin/root.h"
 #include "cluster/partition/replica/owner.h"
 #include "replica/edition.h"
 #include "replica/membership/cluster_id.h"
@@ -16,6 +17,7 @@
 #include "replica/membership/witness.h"
 #include "replica/recovery/quorum_rescue.h"
 #include "skein/file.h"
+#include "skein/memory.h"
 #include "skein/shard.h"
 
 /* The old files stay inside the directory, which may be a disk of its own. */
@@ -25,6 +27,7 @@
 /* Exists in the one directory that has got the backup of that restore. */
 #define FOUNDER_MARK "restored-here"
 #define DIR_BYTES_MAX 400
+#define ACCESS_BYTES_MAX ((size_t)64 << 20)
 
 static struct folder_text
 path_of(const char *dir, const char *name)
@@ -79,6 +82,76 @@ static bool
 is_old(const char *name)
 {
     return replaced_is_name(name) || !stays(name, false);
+}
+
+/* ---- the access records, which a restore keeps (rebuild_access.c) ---- */
+
+/* Appends the line REBUILD_ACCESS_LINE "CLUSTER RECORDS", in hexadecimal, if the node has saved any
+ * records. */
+static void
+describe_own_access(const char *dir, struct wire_writer *line)
+{
+    struct identity identity;
+    struct bytes records = {0};
+    char why[512], text[CLUSTER_ID_TEXT_BYTES];
+    if (identity_read(dir, &identity, why) < 0 || identity.state == BOOTSTRAP_UNINITIALIZED ||
+        root_file_read(dir, &records, why) < 0)
+        return;
+    const struct folder_text head =
+        folder_format(REBUILD_ACCESS_LINE "%s ", cluster_id_format(identity.map.cluster, text));
+    wire_put_raw(line, head.text, strlen(head.text));
+    for (size_t i = 0; i < records.count; i++) {
+        snprintf(text, sizeof text, "%02x", records.data[i]);
+        wire_put_raw(line, text, 2);
+    }
+    wire_put_u8(line, '\n');
+    bytes_unref(&records);
+}
+
+static void
+print_access(const char *dir)
+{
+    struct wire_writer line = {0};
+    void *former = NULL;
+    size_t bytes = 0;
+    describe_own_access(dir, &line);
+    if (line.count > 0)
+        fwrite(line.data, 1, line.count, stdout);
+    else if (skein_file_load(path_of(dir, REBUILD_FORMER_ACCESS).text, ACCESS_BYTES_MAX, &former,
+                             &bytes) == 0)
+        fwrite(former, 1, bytes, stdout);
+    skein_free(former);
+    wire_writer_deinit(&line);
+}
+
+/* A restore that is interrupted after set-aside would otherwise forget the revocations. */
+static int
+keep_access(const char *dir)
+{
+    struct wire_writer line = {0};
+    int rc = 0;
+    describe_own_access(dir, &line);
+    if (line.count > 0)
+        rc =
+            skein_file_store(path_of(dir, REBUILD_FORMER_ACCESS).text, line.data, line.count, 0600);
+    wire_writer_deinit(&line);
+    return rc;
+}
+
+/* The tool of an earlier release sends no amendments. */
+static int
+take_amendments(const char *dir, struct bytes *out_amendments)
+{
+    const struct folder_text path = path_of(dir, REBUILD_AMENDMENTS);
+    void *data;
+    size_t bytes;
+    int rc = skein_file_load(path.text, ACCESS_BYTES_MAX, &data, &bytes);
+    if (rc < 0)
+        return rc == -ENOENT ? 0 : rc;
+    if ((rc = skein_file_unlink(path.text, 0)) == 0 && bytes > 0)
+        *out_amendments = bytes_copy(data, bytes);
+    skein_free(data);
+    return rc;
 }
 
 /* ---- inspect ---- */
@@ -169,6 +242,11 @@ cluster_inspect(struct cluster *cluster)
     const char *dir = cluster->options.data_dir;
     struct identity identity;
     char why[512];
+    const char *purpose = getenv(CLUSTER_REBUILD_VARIABLE);
+    if (purpose && strcmp(purpose, REBUILD_ACCESS) == 0) {
+        print_access(dir);
+        return 0;
+    }
     int handle = lock(dir, 0);
     if (handle >= 0)
         skein_close(handle);
@@ -179,6 +257,7 @@ cluster_inspect(struct cluster *cluster)
                   "recovering", rescue_check(dir, why) == -SKEIN_EIDENTITY, "free_bytes",
                   (json_int_t)cluster_free_bytes(dir));
     json_object_set_new(facts, "log_edition", json_integer(REPLICA_EDITION_LOG));
+    json_object_set_new(facts, "keeps_access", json_true());
     json_object_set_new(facts, "partitioned",
                         json_boolean(log_check_exists(dir, PARTITION_FOLDER)));
     if (identity_read(dir, &identity, why) == 0) {
@@ -260,7 +339,9 @@ cluster_set_aside(struct cluster *cluster)
     int handle = lock(dir, 0), rc = 0;
     if (handle < 0 && handle != -ENOENT)
         return complain(dir, handle);
-    if (is_of_node(dir) && (rc = move_all(dir, !mark)) == 0) {
+    if (mark)
+        rc = keep_access(dir);
+    if (rc == 0 && is_of_node(dir) && (rc = move_all(dir, !mark)) == 0) {
         if (options->removes_replaced)
             rc = remove_replaced(dir);
         cluster_give_up_spare(dir, options->free_bytes);
@@ -278,7 +359,7 @@ cluster_set_aside(struct cluster *cluster)
 
 /* The lock keeps another restore from changing the mark while this one's backup is written. */
 int
-cluster_claim_directory(const char *dir, const char *mark)
+cluster_claim_directory(const char *dir, const char *mark, struct bytes *out_amendments)
 {
     struct lines stored = {0};
     int handle = lock(dir, SKEIN_FILE_CREATE), rc = handle;
@@ -288,6 +369,8 @@ cluster_claim_directory(const char *dir, const char *mark)
         rc = -EWOULDBLOCK;
     if (rc == 0)
         rc = skein_file_store(path_of(dir, FOUNDER_MARK).text, mark, strlen(mark), 0644);
+    if (rc == 0)
+        rc = take_amendments(dir, out_amendments);
     lines_deinit(&stored);
     if (rc == 0)
         return handle;

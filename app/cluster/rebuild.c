@@ -5,7 +5,6 @@
 #include <sys/mman.h>
 #include <unistd.h>
 
-#include "app/backup/snapshot/rdb.h"
 #include "app/setup/folder/revision.h"
 #include "base/mem.h"
 
@@ -51,6 +50,11 @@ static bool
 hand_out_files(struct rebuild *rebuild)
 {
     struct folder *folder = &rebuild->folder;
+    const struct site *heir = rebuild_heir_of_backups(rebuild);
+    if (heir) {
+        memcpy(folder->backup_host, heir->machine.host, sizeof folder->backup_host);
+        rebuild->has_new_backup_host = true;
+    }
     folder->machines.count = 0;
     rebuild_for_each (site, rebuild) {
         site->machine.is_awaited = site->is_data_node;
@@ -59,6 +63,9 @@ hand_out_files(struct rebuild *rebuild)
         folder->machines.list[folder->machines.count++] = site->machine;
     }
     if (!folder_delete(folder, FOLDER_UNFINISHED) || !folder_save(folder))
+        return false;
+    /* What the machines have taught us is gone once they are emptied. */
+    if (cluster_id_is_set(rebuild->record.cluster) && !record_store(folder, &rebuild->record))
         return false;
     rebuild_for_each (site, rebuild)
         if (!site->is_kept && !site_do(rebuild, site, REMOTE_COPY))
@@ -104,16 +111,16 @@ restore_founder(const struct rebuild *rebuild)
     const struct site *site = rebuild->founder;
     struct folder_text dir = remote_quote(site->dir.text);
     struct folder_list command = {""}, advice;
+    char replaced[CLUSTER_ID_TEXT_BYTES];
     folder_append(
         &command, "",
         folder_format(CLUSTER_REBUILD_VARIABLE "=%s", remote_quote(rebuild->marker.text).text)
             .text);
     /* A variable, because an older release would refuse the flag. */
-    if (rebuild->replaces[0] || !rebuild->is_rdb ||
-        snapshot_rdb_cluster_id(rebuild->backup, (uint8_t[16]){0}))
+    if (cluster_id_is_set(rebuild->replaced))
         folder_append(&command, " ",
                       folder_format("SKEIN_RESTORE_REPLACES=%s",
-                                    rebuild->replaces[0] ? rebuild->replaces : "original")
+                                    cluster_id_format(rebuild->replaced, replaced))
                           .text);
     /* Put temporary files in the data directory, because free space was checked on that disk. */
     folder_append(&command, " ",
@@ -193,8 +200,11 @@ found(struct rebuild *rebuild)
 {
     if (rebuild->is_founded)
         return set_aside(rebuild);
-    return rebuild->backup ? set_aside(rebuild) && restore_founder(rebuild)
-                           : recover_founder(rebuild) && set_aside(rebuild);
+    if (!rebuild->backup)
+        return recover_founder(rebuild) && set_aside(rebuild);
+    /* Read the access records again, because the nodes have run while the operator was asked. */
+    return rebuild_read_access(rebuild) && set_aside(rebuild) && rebuild_send_access(rebuild) &&
+           restore_founder(rebuild);
 }
 
 static bool
@@ -209,8 +219,25 @@ start(const struct rebuild *rebuild, const struct site *site)
 static bool
 recover_partitions(const struct rebuild *rebuild)
 {
-    return rebuild->backup ||
-           rebuild_run_here(rebuild, "cluster recover-partition all --accept-loss");
+    struct lines words = {0};
+    lines_add(&words, "recover-partition");
+    lines_add(&words, "all");
+    bool ok = rebuild->backup || rebuild_run_here(rebuild, &words);
+    lines_deinit(&words);
+    return ok;
+}
+
+static bool
+set_members(struct rebuild *rebuild)
+{
+    struct lines words = {0};
+    lines_add(&words, "set");
+    rebuild_for_each (site, rebuild)
+        if (!site->is_data_node)
+            lines_add(&words, "%s", folder_entry(&site->machine).text);
+    bool ok = rebuild_run_here(rebuild, &words);
+    lines_deinit(&words);
+    return ok;
 }
 
 static bool
@@ -225,7 +252,6 @@ only_founder_has_partitions(struct rebuild *rebuild)
 static bool
 start_and_admit(struct rebuild *rebuild)
 {
-    struct folder_list set = {"cluster set --wait"};
     if (!start(rebuild, rebuild->founder))
         return false;
     /* Recover the partitions before the other machines join, because their empty replicas would
@@ -233,12 +259,9 @@ start_and_admit(struct rebuild *rebuild)
      * The second attempt below reports it. */
     if (only_founder_has_partitions(rebuild))
         (void)recover_partitions(rebuild);
-    rebuild_for_each (site, rebuild) {
+    rebuild_for_each (site, rebuild)
         if (site != rebuild->founder && !start(rebuild, site))
             return false;
-        if (!site->is_data_node)
-            folder_append(&set, " ", remote_quote(folder_entry(&site->machine).text).text);
-    }
     /* Do not set the members if an earlier run has completed the cluster, because that would undo
      * the operator's changes since then. */
     bool is_complete = rebuild->has_majority;
@@ -247,7 +270,7 @@ start_and_admit(struct rebuild *rebuild)
                        (site->is_data_node || admin_is_true(site->facts, "admitted"));
     /* Recover the partitions last, when all survivors are back, so that each partition is recovered
      * from its most advanced replica. */
-    return (is_complete || rebuild_run_here(rebuild, set.text)) && recover_partitions(rebuild);
+    return (is_complete || set_members(rebuild)) && recover_partitions(rebuild);
 }
 
 /* Checks that a node runs in the founder's data directory. If the folder's DATA setting names the
@@ -281,7 +304,8 @@ has_own_backup(struct rebuild *rebuild)
                           "started it before you repeat yours");
     rebuild_for_each (site, rebuild) {
         struct folder_text dir = remote_quote(site->dir.text);
-        struct folder_text command = folder_format("touch %s/" REBUILD_DONE, dir.text);
+        struct folder_text command = folder_format(
+            "touch %s/" REBUILD_DONE " && rm -f %s/" REBUILD_FORMER_ACCESS, dir.text, dir.text);
         if (admin_is_true(site->facts, "used") &&
             !json_object_get(site->facts, "restored_seconds_ago") &&
             !site_run(rebuild, site, (struct shell){command.text}))
@@ -290,22 +314,28 @@ has_own_backup(struct rebuild *rebuild)
     return true;
 }
 
+/* The shipper has the old machines' names and passwords, or runs nowhere yet. A copy's shipper is
+ * not started, because the original's bucket would only refuse it. */
 static void
-print_next_steps(const struct rebuild *rebuild)
+resume_backups(const struct rebuild *rebuild, bool was_resumed)
 {
     const struct folder *folder = &rebuild->folder;
-    struct folder_text host = folder_bare_host(folder->backup_host);
-    if (rebuild->was_partitioned)
-        printf("To partition the cluster again, run skein cluster rebalance; then start and attach "
-               "any data nodes.\n");
-    if (folder_find_host(&folder->machines, folder->backup_host))
+    const struct folder_text host = folder_bare_host(folder->backup_host);
+    bool is_refused = cluster_id_is_set(rebuild->owner) &&
+                      !cluster_id_shares_line(rebuild->owner, rebuild->record.cluster);
+    if (!host.text[0])
+        return;
+    if (is_refused) {
+        printf(
+            "To back up this copy, give it a destination of its own with skein setup backups.\n");
+        return;
+    }
+    remote_refresh_shipper(&rebuild->remote, folder, rebuild->has_new_backup_host, stdout);
+    /* An earlier run has copied the files, so nothing shows any more whether the machine is new. */
+    if (was_resumed && !rebuild->has_new_backup_host)
         printf("If %s is a new machine, start shipping: ssh root@%s systemctl enable --now "
                "skein-ship\n",
                host.text, host.text);
-    else if (host.text[0])
-        printf("The backup job ran on %s. To set it up for the current machines, run skein setup "
-               "backups again.\n",
-               host.text);
 }
 
 static bool
@@ -314,7 +344,8 @@ run(struct rebuild *rebuild)
     const struct folder *folder = &rebuild->folder;
     printf("The machines are reached with these commands (see skein setup commands):\n");
     remote_print(&rebuild->remote, REMOTE_COUNT, stdout);
-    if (!rebuild_check(rebuild) || !rebuild_choose(rebuild) || !rebuild_ask(rebuild))
+    if (!rebuild_check(rebuild) || !rebuild_choose(rebuild) ||
+        (rebuild->backup && !rebuild_check_access(rebuild)) || !rebuild_ask(rebuild))
         return folder_say(folder, "nothing was changed");
     bool was_founded = rebuild->is_founded;
     /* Choose the founder again after the nodes have stopped, because their logs may have grown. */
@@ -322,10 +353,13 @@ run(struct rebuild *rebuild)
         return folder_say(
             folder,
             "no data was changed, but nodes may be stopped; start them, or repeat the command");
-    if (!hand_out_files(rebuild) || !found(rebuild) || !start_and_admit(rebuild) ||
-        !founder_runs(rebuild) || !has_own_backup(rebuild))
+    if (!hand_out_files(rebuild) || !found(rebuild) || !rebuild_record_founder(rebuild) ||
+        !start_and_admit(rebuild) || !founder_runs(rebuild) || !has_own_backup(rebuild))
         return folder_say(folder, "not finished; remove the cause, and repeat the same command");
-    print_next_steps(rebuild);
+    resume_backups(rebuild, was_founded);
+    if (rebuild->was_partitioned)
+        printf("To partition the cluster again, run skein cluster rebalance; then start and attach "
+               "any data nodes.\n");
     printf("done: the cluster %s %s\n", was_founded ? "was already" : "is",
            rebuild->backup ? "restored" : "recovered");
     return true;
@@ -338,9 +372,14 @@ remove_replaced(struct rebuild *rebuild)
     rebuild_for_each (site, rebuild) {
         if (!site_survey(rebuild, site))
             return false;
+        site->has_own_files =
+            !revision_is_foreign(&rebuild->folder, site->machine.node,
+                                 site_revision(rebuild, site, site->machine.node).text);
         printf("%s keeps %.1f MiB of old files in %s\n", site->machine.host,
                (double)admin_integer(site->facts, "replaced_bytes") / (1 << 20), site->dir.text);
     }
+    if (!rebuild_check_clusters(rebuild))
+        return false;
     printf("This DELETES the state from before every restore and recovery.\n");
     if (!rebuild_is_confirmed(rebuild))
         return false;
@@ -369,6 +408,9 @@ run_locked(struct cluster *cluster, struct rebuild_source *source,
         close(lock);
     rebuild_for_each (site, rebuild)
         json_decref(site->facts);
+    rebuild_records_deinit(&rebuild->contents.records);
+    rebuild_records_deinit(&rebuild->present);
+    wire_writer_deinit(&rebuild->amendments);
     json_decref(rebuild->view);
     json_decref(rebuild->fingerprints);
     mem_free(rebuild);

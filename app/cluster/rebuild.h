@@ -3,6 +3,7 @@
 #define APP_CLUSTER_REBUILD_H
 
 #include "app/cluster/cluster.h"
+#include "app/setup/folder/record.h"
 #include "app/setup/folder/remote.h"
 
 /*
@@ -17,6 +18,7 @@
  *   older checkpoints are deleted if the disk lacks space.
  * - A restore writes its backup only into a directory that has its marker, and reports "done" only
  *   if the founder has that marker. So two concurrent restores cannot be confused.
+ * - No machine is stopped that holds an unrelated cluster, or a node that the folder does not know.
  * - Progress is recorded on the machines, and not in the folder. So a repeated run, from any copy
  *   of the folder, finds the new cluster and leaves its directories alone.
  *
@@ -28,15 +30,23 @@
 /* With this value of CLUSTER_REBUILD_VARIABLE, skein cluster inspect also looks for corruption. An
  * older release ignores it, whereas it would refuse a flag. */
 #define REBUILD_VERIFY "verify"
+/* With this value it prints the node's access records instead, on a line that begins so. */
+#define REBUILD_ACCESS "access"
+#define REBUILD_ACCESS_LINE "skein-access "
+/* Files in a data directory during a restore: that line from before set-aside, and on the founder
+ * the changes of the backup's registry. */
+#define REBUILD_FORMER_ACCESS ".former-access"
+#define REBUILD_AMENDMENTS ".amendments"
 
 /* A backup that has yet to be chosen and fetched. */
 struct rebuild;
 struct rebuild_source {
     /* Writes the backup to the path rebuild->backup. If rebuild->backup_id is set, an earlier run
      * has chosen that backup. Otherwise the function may set an id that begins with `request`, so
-     * that a repeated run gets the same backup. It may also set rebuild->replaces. */
+     * that a repeated run gets the same backup. It may also set rebuild->owner. */
     bool (*provide)(struct rebuild_source *source, struct rebuild *rebuild);
     char request[9]; /* a checksum of the request, so a repeated command has the same value */
+    bool is_named;   /* the operator has chosen a backup or a timeline, and so its cluster */
 };
 
 /* rebuild_from - cluster_rebuild with a @source, which may be NULL. */
@@ -53,8 +63,21 @@ struct site {
     bool answers;                            /* its node answered when the command began */
     bool has_damaged_log, has_damaged_state; /* known only after site_verify */
     bool serves;                             /* its node had a majority when the command began */
-    bool has_new_key; /* some node lists another key for this machine than the folder does */
-    bool is_kept;     /* its directory belongs to the new cluster already */
+    bool has_new_key;   /* some node lists another key for this machine than the folder does */
+    bool is_kept;       /* its directory belongs to the new cluster already */
+    bool has_own_files; /* nothing shows that its files came from another folder */
+};
+
+/* A copy of a cluster's registry. */
+struct rebuild_records {
+    uint8_t cluster[CLUSTER_ID_BYTES];
+    struct table *table; /* NULL if the records are unknown */
+};
+
+struct rebuild_contents {
+    struct rebuild_records records;
+    uint64_t last_write_ms;
+    uint32_t partition_count;
 };
 
 struct rebuild {
@@ -69,7 +92,14 @@ struct rebuild {
     uint64_t backup_bytes;
     uint64_t backup_ms; /* the time of the backup's state; 0 if only the file can tell */
     char backup_id[33];
-    char replaces[33]; /* the id of the cluster whose place a restore takes; empty if unknown */
+    struct rebuild_contents contents; /* of the backup */
+    struct folder_record record;      /* the folder's, with what the machines have added */
+    /* The backup's cluster, the bucket's owner, and the cluster whose place a restore takes. Each
+     * is all zero if there is none. */
+    uint8_t origin[CLUSTER_ID_BYTES], owner[CLUSTER_ID_BYTES], replaced[CLUSTER_ID_BYTES];
+    struct rebuild_records present; /* the newest access records that are known */
+    struct wire_writer amendments;  /* for registry_amend */
+    bool has_new_backup_host;       /* the backups' machine has never had their files */
     bool is_rdb, was_partitioned;
     struct folder_text marker;
     /* Replies of a running cluster that has a majority. Either may be NULL. */
@@ -88,6 +118,8 @@ struct rebuild {
 bool site_do(const struct rebuild *rebuild, const struct site *site, enum remote_command command);
 /* site_run - run @shell's command on the machine. */
 bool site_run(const struct rebuild *rebuild, const struct site *site, struct shell shell);
+/* site_parse_facts - find the result of skein cluster inspect in a machine's @output, or NULL. */
+json_t *site_parse_facts(const char *output);
 /* site_survey - inspect the machine again, and update site->facts. */
 bool site_survey(const struct rebuild *rebuild, struct site *site);
 /* site_verify - site_survey, which also reads the log and the state to find corruption. */
@@ -95,10 +127,46 @@ bool site_verify(const struct rebuild *rebuild, struct site *site);
 /* site_revision - the revision of @node's configuration files on the machine, or "". */
 struct folder_text site_revision(const struct rebuild *rebuild, const struct site *site,
                                  uint32_t node);
-/* rebuild_run_here - run this program locally with @arguments, which a shell parses. */
-bool rebuild_run_here(const struct rebuild *rebuild, const char *arguments);
+/* rebuild_run_here - cluster_run_step, with the new cluster's machines and the folder's login. */
+bool rebuild_run_here(const struct rebuild *rebuild, const struct lines *words);
+
+/* ---- rebuild_cluster.c ---- */
+
+/* site_cluster - **Returns** false if the machine's directory holds no cluster. */
+bool site_cluster(const struct site *site, uint8_t out_id[CLUSTER_ID_BYTES]);
+/* rebuild_check_clusters - compare the folder's record with the surveyed machines. */
+bool rebuild_check_clusters(struct rebuild *rebuild);
+/* rebuild_check_intent - whether the folder or a flag says what a restore is meant to make. */
+bool rebuild_check_intent(const struct rebuild *rebuild);
+/* rebuild_check_origin - find the backup's cluster, and check that the operator means it. */
+bool rebuild_check_origin(struct rebuild *rebuild);
+/* rebuild_knows_origin - whether the folder's cluster continues the backup's, or has copied it. */
+bool rebuild_knows_origin(const struct rebuild *rebuild);
+void rebuild_choose_replaced(struct rebuild *rebuild);
+void rebuild_print_replaced(const struct rebuild *rebuild);
+/* rebuild_record_founder - make the founder's cluster the folder's. */
+bool rebuild_record_founder(struct rebuild *rebuild);
+
+/* ---- rebuild_access.c ---- */
+
+/* rebuild_copy_records - a table with the rows of @registry, which may be NULL. */
+struct table *rebuild_copy_records(struct table *registry);
+void rebuild_records_deinit(struct rebuild_records *records);
+/* rebuild_read_access - update `present` from the machines' directories. */
+bool rebuild_read_access(struct rebuild *rebuild);
+/* rebuild_learn_access - the same from the backup at @path. */
+void rebuild_learn_access(struct rebuild *rebuild, const char *path);
+/* rebuild_amended_fingerprints - those of the records that the new cluster would begin with. */
+json_t *rebuild_amended_fingerprints(struct rebuild *rebuild);
+/* rebuild_check_access - whether the restore can keep the revocations that are known. */
+bool rebuild_check_access(struct rebuild *rebuild);
+/* rebuild_send_access - put REBUILD_AMENDMENTS into the founder's emptied directory. */
+bool rebuild_send_access(struct rebuild *rebuild);
 
 /* ---- rebuild_backup.c: these change nothing ---- */
+
+/* rebuild_read_contents - **Ownership**: rebuild_records_deinit its records. */
+struct rebuild_contents rebuild_read_contents(const char *path);
 
 /* rebuild_check_backup - fetch the backup if there is a source, then identify and verify it. */
 bool rebuild_check_backup(struct rebuild *rebuild);
@@ -127,5 +195,8 @@ bool rebuild_ask(struct rebuild *rebuild);
 bool rebuild_is_confirmed(const struct rebuild *rebuild);
 /* rebuild_list_sites - fill `sites` and `lost` from the folder, without contacting any machine. */
 void rebuild_list_sites(struct rebuild *rebuild);
+/* rebuild_heir_of_backups - the site to which the backup job moves because its machine is lost, or
+ * NULL. */
+const struct site *rebuild_heir_of_backups(const struct rebuild *rebuild);
 
 #endif

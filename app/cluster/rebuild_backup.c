@@ -8,6 +8,7 @@
 #include "app/setup/folder/revision.h"
 #include "app/backup/snapshot/origin.h"
 #include "app/backup/snapshot/rdb.h"
+#include "app/backup/snapshot/snapshot.h"
 #include "base/mem.h"
 #include "cluster/admin/fingerprints.h"
 #include "cluster/history/moment.h"
@@ -134,9 +135,8 @@ static bool
 check_file(struct rebuild *rebuild)
 {
     const struct folder *folder = &rebuild->folder;
-    if (!identify_backup(rebuild) ||
-        !rebuild_run_here(
-            rebuild, folder_format("snapshot verify %s", remote_quote(rebuild->backup).text).text))
+    const struct snapshot_options options = snapshot_defaults(rebuild->backup);
+    if (!identify_backup(rebuild) || snapshot_verify(&options) != 0)
         return false;
     struct snapshot_origin origin = snapshot_origin(rebuild->backup);
     enum folder_kind kind = FOLDER_SERVICE;
@@ -155,7 +155,14 @@ rebuild_check_backup(struct rebuild *rebuild)
     struct rebuild_source *source = rebuild->source;
     if (source && recall_choice(rebuild) && rebuild_find_restored(rebuild))
         return true; /* the founding node already has the backup */
-    return (!source || source->provide(source, rebuild)) && check_file(rebuild);
+    if (!rebuild_check_intent(rebuild) || !rebuild_read_access(rebuild) ||
+        (source && !source->provide(source, rebuild)) || !check_file(rebuild))
+        return false;
+    rebuild->contents = rebuild_read_contents(rebuild->backup);
+    if (!rebuild->contents.records.table)
+        return folder_say(&rebuild->folder, "cannot read the users and tokens in %s",
+                          rebuild->backup);
+    return rebuild_check_origin(rebuild);
 }
 
 /* ---- disk space ---- */
@@ -242,36 +249,34 @@ print_space(struct rebuild *rebuild)
 
 /* ---- what will differ ---- */
 
-struct contents {
-    json_t *fingerprints; /* NULL if the backup's records cannot be read */
-    uint64_t last_write_ms;
-    uint32_t partition_count;
-};
-
 static void
-take_registry(void *contents, const struct checkpoint_info *info, struct table *registry)
+take_registry(void *arg, const struct checkpoint_info *info, struct table *registry)
 {
-    *(struct contents *)contents = (struct contents){admin_fingerprints(registry), info->time_ms};
+    struct rebuild_contents *contents = arg;
+    contents->records.table = rebuild_copy_records(registry);
+    contents->last_write_ms = info->time_ms;
 }
 
-static struct contents
-read_contents(const struct rebuild *rebuild)
+struct rebuild_contents
+rebuild_read_contents(const char *path)
 {
-    struct contents contents = {0};
+    struct rebuild_contents contents = {0};
     struct kv_import import = {0};
     struct kv_import_visitor visitor = {.yield = snapshot_yield};
     char why[512];
-    if (!rebuild->is_rdb)
-        (void)!backup_read_registry(rebuild->backup, take_registry, &contents, why);
-    else if (snapshot_read_rdb(rebuild->backup, 1, &visitor, &import, why) == 0)
-        contents =
-            (struct contents){admin_fingerprints(import.registry), 0, import.partition_count};
+    (void)snapshot_cluster_id(path, contents.records.cluster);
+    if (!snapshot_is_rdb(path)) {
+        (void)!backup_read_registry(path, take_registry, &contents, why);
+    } else if (snapshot_read_rdb(path, 1, &visitor, &import, why) == 0) {
+        contents.records.table = rebuild_copy_records(import.registry);
+        contents.partition_count = import.partition_count;
+    }
     kv_import_close(&import);
     return contents;
 }
 
 static void
-print_date(const struct rebuild *rebuild, const struct contents *contents)
+print_date(const struct rebuild *rebuild, const struct rebuild_contents *contents)
 {
     char text[MOMENT_TEXT_BYTES];
     struct skein_stat file = {0};
@@ -308,7 +313,7 @@ compare_records(json_t *restored, json_t *present, struct lines *differences)
 }
 
 static void
-compare_topology(struct rebuild *rebuild, const struct contents *contents,
+compare_topology(struct rebuild *rebuild, const struct rebuild_contents *contents,
                  struct lines *differences)
 {
     rebuild->was_partitioned = contents->partition_count > 0;
@@ -321,24 +326,55 @@ compare_topology(struct rebuild *rebuild, const struct contents *contents,
         lines_add(differences, "every member has all keys, until the cluster is partitioned again");
 }
 
+/* Lists the records that the restore does not take as the backup has them. */
+static void
+list_kept(json_t *stored, json_t *amended, struct lines *differences)
+{
+    for (void *at = json_object_iter(stored); at; at = json_object_iter_next(stored, at))
+        if (!json_object_get(amended, json_object_iter_key(at)))
+            lines_add(differences, "%s stays deleted", json_object_iter_key(at));
+    for (void *at = json_object_iter(amended); at; at = json_object_iter_next(amended, at))
+        if (!json_equal(json_object_get(stored, json_object_iter_key(at)),
+                        json_object_iter_value(at)))
+            lines_add(differences, "%s has changed since the backup, and stays as it is now",
+                      json_object_iter_key(at));
+}
+
+static void
+compare_access(struct rebuild *rebuild, struct lines *differences)
+{
+    json_t *present = json_incref(json_object_get(rebuild->fingerprints, "records"));
+    json_t *stored = admin_fingerprints(rebuild->contents.records.table);
+    json_t *amended = rebuild_amended_fingerprints(rebuild);
+    if (!present && rebuild->present.table)
+        present = admin_fingerprints(rebuild->present.table);
+    list_kept(stored, amended, differences);
+    if (differences->count > 0 && !rebuild->cluster->options.reverts_access)
+        printf("Revocations and other changes of access stay in force, unless you give "
+               "--revert-access.\n");
+    compare_records(amended, present, differences);
+    if (!present)
+        printf("No machine knows the present users, tokens and settings. Any that you have\n"
+               "deleted or changed since the backup come back as they were.\n");
+    else if (differences->count == 0)
+        printf("Its access rights and settings are the same as the cluster's.\n");
+    if (rebuild->folder.kind == FOLDER_ETCD)
+        printf("The users and roles of etcd's API are data, and come back as in the backup.\n");
+    json_decref(amended);
+    json_decref(stored);
+    json_decref(present);
+}
+
 void
 rebuild_print_backup(struct rebuild *rebuild)
 {
-    struct contents contents = read_contents(rebuild);
-    json_t *present = json_object_get(rebuild->fingerprints, "records");
     struct lines differences = {0};
-    print_date(rebuild, &contents);
+    print_date(rebuild, &rebuild->contents);
+    rebuild_print_replaced(rebuild);
     printf("All nodes stop, and THE BACKUP REPLACES ALL DATA%s.\n",
            rebuild->folder.kind == FOLDER_STORE ? ", functions included" : "");
-    if (contents.fingerprints)
-        compare_records(contents.fingerprints, present, &differences);
-    if (!present || !contents.fingerprints)
-        printf(
-            "Users, tokens and settings cannot be compared with a running cluster. Any that you\n"
-            "have deleted or changed since the backup come back as they were.\n");
-    else if (differences.count == 0)
-        printf("Its access rights and settings are the same as the running cluster's.\n");
-    compare_topology(rebuild, &contents, &differences);
+    compare_access(rebuild, &differences);
+    compare_topology(rebuild, &rebuild->contents, &differences);
     for (size_t i = 0; i < differences.count; i++) {
         printf("%s  - ", i == 0 ? "After the restore:\n" : "");
         manage_print_text(differences.list[i], 0);
@@ -346,5 +382,4 @@ rebuild_print_backup(struct rebuild *rebuild)
     }
     print_space(rebuild);
     lines_deinit(&differences);
-    json_decref(contents.fingerprints);
 }

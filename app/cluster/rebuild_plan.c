@@ -45,12 +45,24 @@ rebuild_list_sites(struct rebuild *rebuild)
     }
 }
 
-static bool
-is_current(const struct rebuild *rebuild, const struct site *site, uint32_t node)
+const struct site *
+rebuild_heir_of_backups(const struct rebuild *rebuild)
 {
-    return rebuild->cluster->options.force ||
-           !revision_is_lacking(&rebuild->folder, node, site_revision(rebuild, site, node).text) ||
-           revision_refuse(&rebuild->folder, node);
+    bool moves = rebuild->folder.backup_host[0] && is_lost(rebuild, rebuild->folder.backup_host);
+    return moves && rebuild->count > 0 ? &rebuild->sites[rebuild->count - 1] : NULL;
+}
+
+static bool
+is_current(struct rebuild *rebuild, struct site *site, uint32_t node)
+{
+    const struct folder *folder = &rebuild->folder;
+    const struct folder_text revision = site_revision(rebuild, site, node);
+    if (node == FOLDER_BACKUPS)
+        rebuild->has_new_backup_host = !revision.text[0] && !admin_is_true(site->facts, "used");
+    else
+        site->has_own_files = !revision_is_foreign(folder, node, revision.text);
+    return rebuild->cluster->options.force || !revision_is_lacking(folder, node, revision.text) ||
+           revision_refuse(folder, node);
 }
 
 static bool
@@ -102,6 +114,20 @@ agrees_with_node(struct rebuild *rebuild, const char *host, const json_t *view)
     return !lacking || rebuild->cluster->options.force || revision_refuse(folder, lacking);
 }
 
+/* The machine's files name no other node, but they may give it another host name. */
+static bool
+has_no_stranger(struct rebuild *rebuild, const char *host, const struct manage_result *result)
+{
+    rebuild_for_each (site, rebuild)
+        if (result->status == -EACCES && strcasecmp(site->machine.host, host) == 0 &&
+            !admin_is_true(site->facts, "running"))
+            return folder_say(&rebuild->folder,
+                              "node %u does not run on %s, but another node or program answers on "
+                              "its port; stop that, or use the folder that knows its number",
+                              site->machine.node, host);
+    return true;
+}
+
 static bool
 agrees_with_nodes(struct rebuild *rebuild)
 {
@@ -110,7 +136,8 @@ agrees_with_nodes(struct rebuild *rebuild)
     for (uint32_t at = 0; ok && at < nodes->count; at++) {
         struct manage_result result;
         json_t *view = manage_ask_within(at, "get-cluster", NULL, &result, ASK_NS, SKEIN_NEVER);
-        ok = !view || agrees_with_node(rebuild, nodes->hosts[at], view);
+        ok = view ? agrees_with_node(rebuild, nodes->hosts[at], view)
+                  : has_no_stranger(rebuild, nodes->hosts[at], &result);
         rebuild_for_each (site, rebuild)
             site->answers |= view && strcasecmp(site->machine.host, nodes->hosts[at]) == 0;
         /* Confirm the majority with get-access, a read that succeeds only with a majority. A leader
@@ -159,7 +186,7 @@ verify_survivors(struct rebuild *rebuild)
 bool
 rebuild_check(struct rebuild *rebuild)
 {
-    if (!find_sites(rebuild) || !agrees_with_nodes(rebuild))
+    if (!find_sites(rebuild) || !rebuild_check_clusters(rebuild) || !agrees_with_nodes(rebuild))
         return false;
     return rebuild->backup ? rebuild_check_backup(rebuild) : verify_survivors(rebuild);
 }
@@ -181,22 +208,6 @@ refuse_two_clusters(const struct rebuild *rebuild, const struct site *site)
                       site->machine.host, rebuild->founder->machine.host);
 }
 
-/* A restore takes the place of the cluster on the folder's machines, and of the latest one if they
- * differ. So a restore into a test cluster's folder replaces only that test cluster. */
-static void
-choose_replaced(struct rebuild *rebuild)
-{
-    uint8_t latest[CLUSTER_ID_BYTES] = {0}, id[CLUSTER_ID_BYTES], owner[CLUSTER_ID_BYTES];
-    rebuild_for_each (site, rebuild)
-        if (cluster_id_parse(cluster_of(site), id) &&
-            (!cluster_id_is_set(latest) || cluster_id_replaces(id, latest)))
-            memcpy(latest, id, sizeof id);
-    bool is_outdated =
-        cluster_id_parse(rebuild->replaces, owner) && cluster_id_replaces(owner, latest);
-    if (cluster_id_is_set(latest) && !is_outdated)
-        cluster_id_format(latest, rebuild->replaces);
-}
-
 static bool
 choose_for_restore(struct rebuild *rebuild)
 {
@@ -210,7 +221,7 @@ choose_for_restore(struct rebuild *rebuild)
                           rebuild_attempt_of(rebuild, rebuild->founder) + 1);
     if (rebuild->is_founded)
         return true;
-    choose_replaced(rebuild);
+    rebuild_choose_replaced(rebuild);
     rebuild_for_each (site, rebuild) {
         if (site->is_data_node || folder_is_on(folder, site->machine.node, "witness"))
             continue;
@@ -430,6 +441,9 @@ rebuild_ask(struct rebuild *rebuild)
     warn_about_sites(rebuild);
     if (rebuild->lost.text[0])
         printf("Lost, and never to be started again: %s\n", rebuild->lost.text);
+    if (rebuild_heir_of_backups(rebuild))
+        printf("The backup job moves from %s to %s, which needs rclone and age.\n",
+               rebuild->folder.backup_host, rebuild_heir_of_backups(rebuild)->machine.host);
     if (rebuild->is_founded)
         printf("An earlier run has founded the new cluster. What was written since is kept.\n");
     else if (rebuild->backup)

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Running the steps of a restore or a recovery on the machines. */
 #include <stdlib.h>
-#include <unistd.h>
 
 #include "app/cluster/rebuild.h"
 #include "app/setup/folder/revision.h"
@@ -34,6 +33,13 @@ site_run(const struct rebuild *rebuild, const struct site *site, struct shell sh
     return run_for(rebuild, site, shell, text);
 }
 
+json_t *
+site_parse_facts(const char *output)
+{
+    const char *answer = strstr(output, "{\"running\"");
+    return answer ? admin_json_parse(answer, strcspn(answer, "\n"), NULL) : NULL;
+}
+
 static bool
 inspect(const struct rebuild *rebuild, struct site *site, const char *variables)
 {
@@ -41,9 +47,8 @@ inspect(const struct rebuild *rebuild, struct site *site, const char *variables)
                                                remote_quote(site->dir.text).text);
     struct folder_list output = {""};
     bool has_run = site_run(rebuild, site, (struct shell){command.text, .output = &output});
-    const char *answer = has_run ? strstr(output.text, "{\"running\"") : NULL;
     json_decref(site->facts);
-    site->facts = answer ? admin_json_parse(answer, strcspn(answer, "\n"), NULL) : NULL;
+    site->facts = has_run ? site_parse_facts(output.text) : NULL;
     if (!site->facts)
         return folder_say(&rebuild->folder,
                           "cannot inspect %s, which must be up and have this version of skein. If "
@@ -84,17 +89,27 @@ site_revision(const struct rebuild *rebuild, const struct site *site, uint32_t n
 }
 
 bool
-rebuild_run_here(const struct rebuild *rebuild, const char *arguments)
+rebuild_run_here(const struct rebuild *rebuild, const struct lines *words)
 {
-    struct folder_text self = {""};
-    struct lines command = {0};
-    if (readlink("/proc/self/exe", self.text, sizeof(self.text) - 1) < 0)
-        self = folder_format("skein");
-    /* With --connect, it does not try to update the folder, which is locked. */
-    lines_add(&command, "%s %s --context %s --connect '%s'", remote_quote(self.text).text,
-              arguments, remote_quote(rebuild->folder.dir).text,
-              folder_connect(&rebuild->folder, false).text);
-    bool ok = shell_run(&(struct shell){command.list[0], "/dev/null"});
-    lines_deinit(&command);
-    return ok;
+    const struct cluster_options *given = &rebuild->cluster->options;
+    const struct folder *folder = &rebuild->folder;
+    static struct folder_text dir, password;
+    char why[SKEIN_WHY_BYTES_MAX];
+    dir = folder_format("%s", folder->dir);
+    password = folder_path(folder, folder_password_name(folder));
+    /* Every node has the folder's password, whatever the backup says about the operator's login. */
+    struct cluster_options options = {
+        .nodes.access = {.context = dir.text,
+                         .password_file = password.text,
+                         .tls_ca_file = given->nodes.access.tls_ca_file,
+                         .tls_name = given->nodes.access.tls_name,
+                         .tls_certificate_file = given->nodes.access.tls_certificate_file,
+                         .tls_key_file = given->nodes.access.tls_key_file},
+        .timeout_ns = given->timeout_ns,
+        .wait = strcmp(words->list[0], "set") == 0,
+        .accept_loss = !rebuild->backup};
+    int rc = nodes_parse(NULL, folder_connect(folder, false).text, &options.nodes, why);
+    skein_assert(rc == 0); /* folder_open has checked the hosts and the ports */
+    fflush(stdout);
+    return cluster_run_step(&options, words->list, (int)words->count) == 0;
 }

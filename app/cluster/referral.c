@@ -46,7 +46,7 @@ ask(struct cluster *cluster, uint32_t at, const char *operation, struct manage_r
 static struct referral
 ask_client_port(struct cluster *cluster, uint32_t at)
 {
-    const struct nodes *nodes = &cluster->options.nodes;
+    const struct nodes *nodes = nodes_in_use();
     struct referral referral = {0};
     struct bytes info;
     if (nodes_probe_info(&nodes->list[at], &info, deadline_in(cluster, patience_ns(ASK_NS))) < 0)
@@ -67,7 +67,7 @@ ask_client_port(struct cluster *cluster, uint32_t at)
 static struct referral
 ask_referral(struct cluster *cluster, uint32_t at)
 {
-    enum nodes_path path = cluster->options.nodes.path;
+    enum nodes_path path = nodes_in_use()->path;
     struct referral referral = {0};
     struct manage_result result;
     if (path == NODES_RESP)
@@ -87,7 +87,7 @@ ask_referral(struct cluster *cluster, uint32_t at)
 int
 cluster_add_leader(struct cluster *cluster, uint32_t at)
 {
-    struct nodes *nodes = &cluster->options.nodes;
+    struct nodes *nodes = nodes_in_use();
     const uint32_t count = nodes->count;
     const struct referral referral = ask_referral(cluster, at);
     if (!referral.cluster_id[0])
@@ -107,7 +107,7 @@ cluster_is_witness(struct cluster *cluster, uint32_t at)
 {
     struct manage_result result;
     /* Over HTTP and QUIC, use get-cluster, because the leader would answer list-members. */
-    bool is_resp = cluster->options.nodes.path == NODES_RESP;
+    bool is_resp = nodes_in_use()->path == NODES_RESP;
     json_t *view = ask(cluster, at, is_resp ? "list-members" : "get-cluster", &result);
     bool is_witness = result.status == NODES_EWITNESS || strcmp(result.code, "witness") == 0;
     cluster_for_each (member, view, "members")
@@ -120,7 +120,7 @@ cluster_is_witness(struct cluster *cluster, uint32_t at)
 bool
 cluster_leave_witness(struct cluster *cluster)
 {
-    struct nodes *nodes = &cluster->options.nodes;
+    struct nodes *nodes = nodes_in_use();
     if (nodes->count != 1 || !cluster_is_witness(cluster, 0))
         return true;
     bool reads = strcmp(cluster->operation->method, "GET") == 0;

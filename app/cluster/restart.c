@@ -415,6 +415,7 @@ cluster_restart(struct cluster *cluster)
     while (ok && (ok = reserve_next(&restart, &remaining_count)) && remaining_count > 0)
         ok = restart_node(&restart, remaining_count);
     if (ok) {
+        restart_refresh_shipper(&restart);
         size_t count = json_array_size(restart.done);
         cluster_print_result(
             cluster, "done",

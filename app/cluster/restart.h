@@ -44,6 +44,9 @@ bool restart_check_folder(struct restart *restart);
  * the nodes' files. A node that has lost its disk knows its peers' keys only from there. A failure
  * is only printed, because the other nodes do not need this. */
 void restart_follow_keys(struct restart *restart);
+/* restart_refresh_shipper - after the last node, if the restart has handed out the folder's files.
+ */
+void restart_refresh_shipper(const struct restart *restart);
 /* restart_check_login - whether clients can use the node that is back. */
 bool restart_check_login(struct restart *restart);
 

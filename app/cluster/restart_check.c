@@ -2,11 +2,13 @@
 /* The checks that keep a rolling restart from spreading bad or outdated files over the cluster. */
 #include <inttypes.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <unistd.h>
 
 #include "app/cluster/restart.h"
+#include "app/cluster/rebuild.h"
 #include "app/setup/folder/backups.h"
-#include "app/setup/folder/folder.h"
+#include "app/setup/folder/record.h"
 #include "app/setup/folder/remote.h"
 #include "skein/shard.h"
 
@@ -94,7 +96,20 @@ hands_out_backups(const struct restart *restart)
 {
     const struct folder *folder = folder_of(restart);
     const struct folder_machine *machine = folder_find_host(&folder->machines, folder->backup_host);
-    return machine && restart_wants(restart, machine->node);
+    if (machine)
+        return restart_wants(restart, machine->node);
+    /* A machine without a node gets its files when all nodes get theirs. No node has the number 0.
+     */
+    return folder->backup_host[0] && restart->checks.names_files && restart_wants(restart, 0);
+}
+
+void
+restart_refresh_shipper(const struct restart *restart)
+{
+    struct remote remote;
+    if (folder_of(restart) && restart->checks.names_files && hands_out_backups(restart) &&
+        remote_load(&remote, folder_of(restart)))
+        remote_refresh_shipper(&remote, folder_of(restart), false, output_of(restart));
 }
 
 static void
@@ -103,7 +118,7 @@ show_differences(const struct restart *restart, uint32_t node, const char *host)
     struct lines differences = served_compare(folder_of(restart), node, restart->view);
     for (size_t i = 0; i < differences.count; i++)
         fprintf(output_of(restart), "%s: %s\n", host, differences.list[i]);
-    if (node == FOLDER_BACKUPS && differences.count > 0)
+    if (node == FOLDER_BACKUPS && differences.count > 0 && !restart->checks.names_files)
         fprintf(output_of(restart),
                 "%s: restart skein-ship afterwards, so that it reads this file\n", host);
     lines_deinit(&differences);
@@ -197,6 +212,44 @@ record_revisions(struct restart *restart)
     return ok || restart_fail(restart, "the folder cannot be written");
 }
 
+/* A node that seems to be down may have given way to another cluster's, whose files the restart
+ * would overwrite. A machine that cannot be inspected passes, because its restart then fails by
+ * itself. */
+static bool
+holds_no_other_cluster(struct restart *restart, const struct remote *remote,
+                       const struct folder_machine *machine)
+{
+    const struct folder *folder = folder_of(restart);
+    const struct folder_record record = record_load(folder);
+    const struct folder_text dir = remote_quote(remote_data_dir(remote, machine->node).text);
+    struct folder_list output = {""};
+    struct shell shell = {remote->commands[REMOTE_RUN].text, "/dev/null", &output,
+                          .dir = folder->dir};
+    uint8_t id[CLUSTER_ID_BYTES];
+    remote_export_inside(folder, machine->node, machine->host);
+    setenv("COMMAND", folder_format("skein cluster inspect --data %s", dir.text).text, 1);
+    json_t *facts = shell_run(&shell) ? site_parse_facts(output.text) : NULL;
+    const char *cluster = admin_text(facts, "cluster");
+    bool ok = !cluster_id_is_set(record.cluster) || !cluster_id_parse(cluster, id) ||
+              !cluster_id_is_set(id) || record_is_related(&record, id, false) ||
+              record_name_difference(folder, machine->host, cluster);
+    json_decref(facts);
+    return ok || restart_fail(restart, "nothing was copied or restarted; empty or replace %s first",
+                              machine->host);
+}
+
+static bool
+check_silent_machines(struct restart *restart, const struct remote *remote)
+{
+    folder_for_each (machine, folder_of(restart)->machines) {
+        const json_t *node = served_node(restart->view, machine->node);
+        if (node && !admin_is_true(node, "reachable") && restart_wants(restart, machine->node) &&
+            !holds_no_other_cluster(restart, remote, machine))
+            return false;
+    }
+    return true;
+}
+
 static bool
 choose_command(struct restart *restart)
 {
@@ -212,7 +265,7 @@ choose_command(struct restart *restart)
     for (size_t i = 0; i < REMOTE_RUN; i++)
         folder_append(&restart->checks.command, " && ",
                       folder_format("( %s\n)", remote.commands[i].text).text);
-    return true;
+    return check_silent_machines(restart, &remote);
 }
 
 /* ---- logins ---- */

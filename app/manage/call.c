@@ -96,6 +96,7 @@ manage_close(void)
     admin_client_close(run.client);
     skein_tls_close(run.quic_tls);
     memset(&run, 0, sizeof(run));
+    patience_forget();
 }
 
 static const char *

@@ -104,6 +104,8 @@ void manage_print_time(const char *format, int64_t time_ms);
 
 /* patience_ns - @lan_ns, lengthened according to the latency that is known so far. */
 uint64_t patience_ns(uint64_t lan_ns);
+/* patience_forget - the next session measures the latency again. */
+void patience_forget(void);
 /* patience_ask_ns - like patience_ns, but it first asks @node for the cluster's timeout unit if no
  * node has answered that question yet. Suspends. */
 uint64_t patience_ask_ns(uint32_t node, uint64_t lan_ns);

@@ -27,6 +27,13 @@ patience_ns(uint64_t lan_ns)
     return amount_max(lan_ns, lan_ns / 1000 * known.unit_ms);
 }
 
+void
+patience_forget(void)
+{
+    known.unit_ms = 0;
+    known.has_answer = false;
+}
+
 static void
 note_unit(uint64_t unit_ms)
 {

@@ -4,6 +4,7 @@
 
 #include <stdio.h>
 #include <string.h>
+#include <strings.h>
 
 #include "app/setup/folder/revision.h"
 #include "app/manage/call.h"
@@ -154,7 +155,7 @@ setup_backups(struct setup *setup)
     struct folder *folder = &setup->folder;
     struct folder_list recipient = backups_own_recipient(folder);
     struct folder_text dir = folder_path(folder, FOLDER_BACKUP_SECRETS);
-    bool is_first = !folder_has(folder, FOLDER_BACKUP_ENV);
+    const struct folder_text former_host = folder_format("%s", folder->backup_host);
     if (!check_arguments(setup))
         return false;
     if (!recipient.text[0])
@@ -173,9 +174,13 @@ setup_backups(struct setup *setup)
     for (size_t i = 0; i < differences.count; i++)
         printf("%s\n", differences.list[i]);
     lines_deinit(&differences);
-    setup_print_next(folder, "To ship the history, with a backup every day");
+    bool has_job = strcasecmp(former_host.text, folder->backup_host) == 0;
+    setup->refreshes_shipper = has_job && !setup->options.offline;
+    setup_print_next(folder, setup->refreshes_shipper
+                                 ? "If the shipper does not run yet, start it"
+                                 : "To ship the history, with a backup every day");
     setup_print_backup_steps(folder);
-    if (!is_first) /* a shipper reads its files when it starts */
+    if (former_host.text[0] && !setup->refreshes_shipper) /* it reads its files when it starts */
         printf("  ssh root@%s systemctl restart skein-ship\n",
                folder_bare_host(folder->backup_host).text);
     return true;

@@ -7,7 +7,9 @@
 #include <unistd.h>
 
 #include "app/commands.h"
+#include "app/manage/call.h"
 #include "app/setup/folder/backups.h"
+#include "app/setup/folder/record.h"
 #include "app/setup/folder/remote.h"
 #include "app/setup/folder/revision.h"
 #include "app/setup/setup.h"
@@ -106,7 +108,7 @@ static const struct flags_command setup_command = {
         "backups HOST PLACE     make the files with which HOST backs up to REMOTE:PATH\n"
         "\n"
         "A new HOST may be NODE=HOST, which chooses its number. An action first asks the\n"
-        "cluster for its members, changes only the folder, and prints the commands that\n"
+        "cluster for its members, changes the folder, and prints the commands that\n"
         "copy the files. In the folder, the other commands of skein need no flags to connect.\n"
         "\n"
         "Exit status: 0 done; 1 failure; 64 usage error.",
@@ -194,9 +196,14 @@ static bool
 follow_cluster(struct setup *setup)
 {
     struct folder *folder = &setup->folder;
+    /* Asking has named the difference. */
+    if (!record_meet(folder, admin_text(setup->view, "id")))
+        return folder_say(folder, "nothing was changed");
     uint32_t lacking = served_find_lacking(folder, setup->view);
     if (lacking && !setup->options.force)
         return revision_refuse(folder, lacking);
+    if (!machine_recover_passwords(folder))
+        return false;
     if (setup->members.count == 0)
         return revision_stamp(folder);
     return folder_adopt(folder, &setup->members) && folder_save(folder) &&
@@ -214,6 +221,9 @@ setup_main(void *arg)
               (!setup->options.renews_authority || authority_renew(&setup->folder)) &&
               (!(job->action->traits & ISSUES) || setup_open_authority(setup)) &&
               job->action->run(setup) && (!writes || revision_stamp(&setup->folder));
+    struct remote remote;
+    if (ok && setup->refreshes_shipper && remote_load(&remote, &setup->folder))
+        remote_refresh_shipper(&remote, &setup->folder, false, stdout);
     authority_deinit(&setup->authority);
     json_decref(setup->view);
     return !ok;

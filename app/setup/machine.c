@@ -256,6 +256,66 @@ name_unshared_users(const struct folder *folder, const struct folder_machines *m
     lines_deinit(&named);
 }
 
+static bool
+is_missing_or_empty(const struct folder *folder, const char *name)
+{
+    struct skein_stat stat;
+    int rc = skein_file_stat(folder_path(folder, name).text, &stat);
+    return rc == -ENOENT || (rc == 0 && stat.size_bytes == 0);
+}
+
+static bool
+recover_password(const struct folder *folder, const char *name, const char *password)
+{
+    if (!password || !is_missing_or_empty(folder, name))
+        return true;
+    folder_say(folder, "%s was missing or empty, and is written again from the machines' files",
+               folder_path(folder, name).text);
+    struct lines text = {0};
+    lines_add(&text, "%s", password);
+    bool ok = folder_write_lines(folder, name, &text);
+    lines_deinit(&text);
+    return ok;
+}
+
+bool
+machine_recover_passwords(const struct folder *folder)
+{
+    static const char app_prefix[] = "app read-write ", admin_prefix[] = KV_USER_DEFAULT " admin ";
+    const char *app = NULL, *old_app = NULL, *old_admin = NULL;
+    struct lines users = {0};
+    bool ok = folder->kind != FOLDER_STORE ||
+              find_shared(folder, &folder->machines, "secrets/users", &users, &(uint32_t){0});
+    /* write_users puts the old password before the new one. */
+    for (size_t i = 0; ok && i < users.count; i++) {
+        if (strncmp(users.list[i], app_prefix, strlen(app_prefix)) == 0) {
+            old_app = app;
+            app = users.list[i] + strlen(app_prefix);
+        } else if (strncmp(users.list[i], admin_prefix, strlen(admin_prefix)) == 0) {
+            old_admin = users.list[i] + strlen(admin_prefix);
+        }
+    }
+    ok = ok && recover_password(folder, FOLDER_APP_PASSWORD, app) &&
+         recover_password(folder, FOLDER_OLD_APP_PASSWORD, old_app) &&
+         recover_password(folder, FOLDER_OLD_PASSWORD, old_admin);
+    lines_deinit(&users);
+    return ok;
+}
+
+bool
+machine_has_users(const struct folder *folder, uint32_t node)
+{
+    const struct folder_text name = folder_secret(folder, node, "users");
+    bool is_named = strcmp(folder_path_for(folder, node, "users-file").text,
+                           folder_path(folder, name.text).text) == 0;
+    bool may_be_empty = !folder_has(folder, FOLDER_APP_PASSWORD) && folder_has(folder, name.text);
+    return !is_named || may_be_empty || !is_missing_or_empty(folder, name.text) ||
+           folder_say(folder,
+                      "%s is missing or empty, and a new one would lack that node's users; copy it "
+                      "from /etc/skein on the machine",
+                      folder_path(folder, name.text).text);
+}
+
 /* The authorities for clients are the same everywhere, and are no secret. */
 static bool
 inherit_client_authority(const struct setup *setup, const struct folder_machines *models,

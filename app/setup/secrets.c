@@ -38,7 +38,7 @@ print_plain_restart(const struct folder *folder, const char *why)
 }
 
 static void
-print_restart(const struct setup *setup)
+print_restart(struct setup *setup)
 {
     const struct folder *folder = &setup->folder;
     bool is_rolling = false;
@@ -50,14 +50,14 @@ print_restart(const struct setup *setup)
         is_rolling = true;
     if (is_rolling)
         print_rolling_restart(folder);
-    /* Only $FILES of a rolling restart includes these, and only on a node's machine. */
-    if (folder->backup_host[0] &&
-        !(is_rolling && folder_find_host(&folder->machines, folder->backup_host)))
-        printf("  rsync -rc snapshot.* root@%s:/etc/skein/\n", folder->backup_host);
-    /* systemd copies a unit's password when it starts. */
-    if (folder->backup_host[0])
-        printf("  ssh root@%s systemctl try-restart skein-ship\n",
-               folder_bare_host(folder->backup_host).text);
+    /* A rolling restart does this itself. systemd copies a unit's secrets only when it starts. */
+    if (is_rolling || !folder->backup_host[0])
+        return;
+    setup->refreshes_shipper = !setup->options.offline;
+    if (setup->options.offline)
+        printf("  rsync -rc snapshot.* root@%s:/etc/skein/\n"
+               "  ssh root@%s systemctl try-restart skein-ship\n",
+               folder->backup_host, folder_bare_host(folder->backup_host).text);
 }
 
 /* The machines that the arguments name, or else all that have files here. */
@@ -314,6 +314,9 @@ bool
 setup_passwords(struct setup *setup)
 {
     const struct folder *folder = &setup->folder;
+    folder_for_each (machine, folder->machines)
+        if (!machine_has_users(folder, machine->node))
+            return folder_say(folder, "no password was changed");
     bool ok = setup->options.finish
                   ? folder_delete(folder, FOLDER_OLD_PASSWORD) &&
                         folder_delete(folder, FOLDER_OLD_APP_PASSWORD)

@@ -37,6 +37,7 @@ struct setup {
     struct authority authority;
     struct folder_machines members; /* empty unless the cluster has answered */
     json_t *view;                   /* of revision.h, or NULL */
+    bool refreshes_shipper;         /* no rolling restart will give the shipper its new files */
 };
 
 /* ---- machine.c: one machine's files ---- */
@@ -54,6 +55,11 @@ bool machine_issue(const struct setup *setup, const struct folder_machine *machi
 /* machine_write_revoked - give it the folder's revocation list, if there is one. */
 bool machine_write_revoked(const struct folder *folder, uint32_t node);
 bool machine_write_key(const struct folder *folder, uint32_t node);
+/* machine_recover_passwords - write each password file that the folder has lost, but whose password
+ * the machines' files still have. A missing file must not lock anybody out. */
+bool machine_recover_passwords(const struct folder *folder);
+/* machine_has_users - whether the node's list of users, if it needs one, is in the folder. */
+bool machine_has_users(const struct folder *folder, uint32_t node);
 /* machine_write_passwords - make it accept the folder's passwords, the old ones included. */
 bool machine_write_passwords(const struct folder *folder, uint32_t node);
 

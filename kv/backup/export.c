@@ -81,11 +81,15 @@ write_partitions(struct run *run)
     char text[16];
     do {
         /* Every partition has the same functions. */
-        int rc = send_part(run, keys | (slot == 0 ? KV_SOURCE_FUNCTIONS : 0), &slot);
+        int rc = send_part(run, keys | (count == 0 ? KV_SOURCE_FUNCTIONS : 0), &slot);
         if (rc < 0)
             return rc;
-        count++;
+        count += rc != TRANSFER_SKIPPED;
     } while (keys && slot < KV_SLOT_COUNT);
+    if (run->fetch.missing_slot_count > 0)
+        rdb_write_aux(
+            &run->writer, KV_BACKUP_AUX_MISSING, text,
+            (size_t)snprintf(text, sizeof text, "%" PRIu32, run->fetch.missing_slot_count));
     if (content == KV_EXPORT_BACKUP)
         rdb_write_aux(&run->writer, KV_BACKUP_AUX_PARTITIONS, text,
                       (size_t)snprintf(text, sizeof text, "%" PRIu32, count));
@@ -119,6 +123,7 @@ kv_export_run(struct kv_export *export, char out_why[512])
                                 .timeout_ns = export->timeout_ns,
                                 .has_spares = true,
                                 .is_stale = export->is_stale,
+                                .sink = export->sink,
                                 .tick = tick,
                                 .pass = pass,
                                 .why = out_why},
@@ -147,8 +152,8 @@ int
 kv_export_backup(struct partition_shard *shard, uint64_t timeout_ns, struct backup_sink *sink,
                  char out_why[512])
 {
-    struct sending sending = {{shard, KV_EXPORT_BACKUP, timeout_ns, write_to_sink, sink->is_stale},
-                              sink};
+    struct sending sending = {
+        {shard, KV_EXPORT_BACKUP, timeout_ns, write_to_sink, sink->is_stale, sink}, sink};
     sink->expected_bytes = 0;
     return kv_export_run(&sending.export, out_why);
 }

@@ -28,6 +28,7 @@ struct kv_export {
     int (*write)(struct kv_export *export, const void *data, size_t count);
     /* Read each partition from its most up-to-date replica, without needing a leader or a lock. */
     bool is_stale;
+    struct backup_sink *sink; /* as in struct transfer_fetch */
 };
 
 /* kv_export_run - write the whole file. Suspends. **Returns** 0, or an error with @out_why. What

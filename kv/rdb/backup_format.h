@@ -8,6 +8,9 @@
 #define KV_BACKUP_AUX_CLUSTER "skein-cluster"       /* the id in hexadecimal; before the registry */
 #define KV_BACKUP_AUX_REGISTRY "skein-registry"     /* one row: u8 key bytes | key | value */
 #define KV_BACKUP_AUX_PARTITIONS "skein-partitions" /* their number, in decimal */
+#define KV_BACKUP_AUX_MISSING                                          \
+    "skein-missing" /* the slots that a partial backup lacks, likewise \
+                     */
 
 #define KV_BACKUP_VERSION "1"
 

@@ -21,7 +21,8 @@ struct kv_import {
     uint32_t stream_db; /* the database that the replication stream after the file has selected */
     /* These two come from the backup of a partitioned store, and are zero otherwise. */
     uint32_t partition_count;
-    struct table *registry; /* see replica/registry.h */
+    uint32_t missing_slot_count; /* of a partial backup */
+    struct table *registry;      /* see replica/registry.h */
 };
 
 /* kv_import_is_backup - whether @data begins like the backup of a partitioned store. */

@@ -178,6 +178,8 @@ fetch_all(struct backup *backup)
     for (uint32_t slot = 0; slot < SKEIN_PARTITION_SLOT_COUNT; fetch->begin += fetch->bytes) {
         uint8_t head[HEAD_BYTES];
         rc = transfer_fetch_one(fetch, PARTS_STATE, slot, &slot);
+        if (rc == TRANSFER_SKIPPED)
+            continue;
         if (rc == 0 && (fetch->bytes < HEAD_BYTES || backup->count == SKEIN_PARTITION_COUNT_MAX))
             rc = -SKEIN_EPROTO;
         if (rc < 0 || (rc = transfer_fetch_read(fetch, head, sizeof head, fetch->begin)) < 0)
@@ -276,6 +278,7 @@ node_backup_send(struct root_access *root, const char *name, uint64_t timeout_ns
                                             .timeout_ns = timeout_ns,
                                             .awaits_pruning = true,
                                             .is_stale = sink->is_stale,
+                                            .sink = sink,
                                             .tick = tick,
                                             .why = out_why};
     int rc = transfer_fetch_open(&backup->fetch);

@@ -86,6 +86,15 @@ void registry_export_all(struct table *table, struct wire_writer *out);
  * **Returns** 0, or -SKEIN_ECORRUPT. */
 int registry_import(struct table *table, struct bytes records) SKEIN_MUST_CHECK;
 
+/* registry_each_name - visit the name of every record. */
+void registry_each_name(struct table *table, void (*visit)(void *arg, const char *name), void *arg);
+/* registry_export_change - append the record @name as registry_export does, or with an empty value
+ * if it does not exist. */
+void registry_export_change(struct table *table, const char *name, struct wire_writer *out);
+/* registry_amend - put or delete the records that registry_export_change has written to @changes.
+ * It is for a state that no cluster has yet. **Returns** 0, or -SKEIN_ECORRUPT. */
+int registry_amend(struct table *table, struct bytes changes) SKEIN_MUST_CHECK;
+
 struct registry_positions {
     uint64_t last;
     struct {

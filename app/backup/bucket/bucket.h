@@ -11,9 +11,9 @@
 
 /*
  * The part of skein backup that works on a bucket or folder. src/cluster/shipping decides, and
- * these files run rclone, age and skein for it.
+ * these files run rclone and age for it.
  *
- * Each request to the cluster is a process of its own, so a shipper that runs for years resolves
+ * Each request to the cluster is a nodes_visit, so a shipper that runs for years resolves
  * the nodes' names and reads its credentials anew each time.
  */
 
@@ -21,6 +21,9 @@
 #define BUCKET_EXIT_NOT_REMOVED 3
 
 struct bucket {
+    const struct nodes
+        *nodes; /* as the flags give them; set this and the next before bucket_open */
+    uint64_t timeout_ns;
     struct place place;
     struct ship_cluster cluster;
     char root[sizeof(struct bucket_text)]; /* BACKUP_TO, to which a file's name is appended */
@@ -82,9 +85,9 @@ void bucket_tell_refusal(struct bucket *bucket, const char *owner);
 void bucket_tell_settings(struct bucket *bucket);
 /* bucket_ask_cluster - a new result of describe-history, or NULL if the cluster does not give it.
  */
-json_t *bucket_ask_cluster(void);
+json_t *bucket_ask_cluster(const struct bucket *bucket);
 /* bucket_ask_cluster_id - a smaller question, which any user may ask. */
-bool bucket_ask_cluster_id(uint8_t out_id[CLUSTER_ID_BYTES]);
+bool bucket_ask_cluster_id(const struct bucket *bucket, uint8_t out_id[CLUSTER_ID_BYTES]);
 /* bucket_recorded_backup_ms - the time in the name of the last backup that @cluster was told of, or
  * 0 unless that is a nightly backup of this destination. */
 uint64_t bucket_recorded_backup_ms(const struct bucket *bucket, const json_t *cluster);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The command skein backup. Its actions either work on the files in the bucket, or run skein
- * snapshot or skein cluster. */
+/* The command skein backup. Its actions either work on the files in the bucket, or are those of
+ * skein snapshot, skein history and skein cluster. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -11,7 +11,9 @@
 #include "app/cluster/cluster.h"
 #include "app/commands.h"
 #include "app/backup/history/history.h"
+#include "app/backup/snapshot/snapshot.h"
 #include "app/world.h"
+#include "core/process/limits.h"
 
 /* The timeout of one call of rclone. A shipper retries the call. */
 #define SHIPPING_PATIENCE_S 20u
@@ -20,10 +22,10 @@ struct job {
     struct nodes nodes;
     struct cluster cluster; /* used only by a restore */
     struct bucket_restore restore;
-    bool stale;
+    bool stale, partial;
     const char *history, *adopts_from;
-    /* These are passed to skein snapshot load, which validates them. */
-    const char *pattern, *db;
+    const char *pattern;
+    uint32_t db; /* KV_DB_COUNT: not given */
     bool keep, replace, dry_run;
     const char *argument;
     const struct action *action;
@@ -55,6 +57,9 @@ static const struct flags_row rows[] = {
     {"stale", NULL, NULL,
      "save FILE: save even if no majority is available. The backup may lack acknowledged writes.",
      flags_parse_switch, FIELD(stale), .env = "backup-stale"},
+    {"partial", NULL, NULL,
+     "save FILE --stale: leave out the partitions of which no replica answers, and name them.",
+     flags_parse_switch, FIELD(partial), .env = "backup-partial"},
     {"history", "PATH", NULL,
      "save FILE --at: read this stopped node's directory, instead of asking a cluster.",
      flags_parse_text, FIELD(history), .env = "backup-history"},
@@ -64,8 +69,8 @@ static const struct flags_row rows[] = {
      flags_parse_switch, FIELD(replace), .env = "backup-replace"},
     {"match", "PATTERN", NULL, "load: take only the keys that match, as in KEYS.", flags_parse_text,
      FIELD(pattern), .env = "backup-match"},
-    {"db", "N", NULL, "load: take only the keys of this database.", flags_parse_text, FIELD(db),
-     .env = "backup-db"},
+    {"db", "N", NULL, "load: take only the keys of this database.", flags_parse_number, FIELD(db),
+     0, KV_DB_COUNT - 1, .env = "backup-db"},
     {"dry-run", NULL, NULL, "load: count what would change, and write nothing.", flags_parse_switch,
      FIELD(dry_run), .env = "backup-dry-run"},
     {"adopt-from", "ID", NULL,
@@ -78,6 +83,7 @@ static const struct flags_row rows[] = {
      "restore: the attempt number. Repeating a number only finishes that earlier run, and a higher "
      "number starts a new restore.",
      flags_parse_number, FIELD(cluster.options.attempt), 1, 1000000},
+    CLUSTER_RESTORE_ROWS(struct job, cluster.options.),
     {"remove-replaced", NULL, NULL, "restore: delete the machines' old data instead of keeping it.",
      flags_parse_switch, FIELD(cluster.options.removes_replaced)},
     {"force", NULL, NULL,
@@ -87,7 +93,7 @@ static const struct flags_row rows[] = {
      flags_parse_switch, FIELD(cluster.options.yes)},
     {"connect", "LIST", NODES_DEFAULT,
      "The nodes, separated by commas: client addresses, or URLs of the management API.",
-     tool_parse_nodes, FIELD(nodes)},
+     nodes_parse, FIELD(nodes)},
     {"timeout-ms", "MS", "60000", "Give up on the cluster after this long without progress.",
      flags_parse_number, FIELD(cluster.options.timeout_ns), 1, 86400000, 1000000},
     NODES_API_ROWS(struct job),
@@ -161,7 +167,7 @@ ship(struct job *job)
     bucket_set_default("RCLONE_RETRIES", "1");
     bucket_set_default("RCLONE_LOW_LEVEL_RETRIES", "3");
     bucket->place.patience_ns = (SHIPPING_PATIENCE_S + 2 * settings->loss_s) * SECOND_NS;
-    json_t *cluster = settings->revision[0] ? bucket_ask_cluster() : NULL;
+    json_t *cluster = settings->revision[0] ? bucket_ask_cluster(bucket) : NULL;
     bucket_announce_settings(bucket, cluster);
     json_decref(cluster);
     return statuses[ship_run(&options)];
@@ -229,40 +235,48 @@ remove_stored(struct job *job)
 /* ---- the actions on a local file ---- */
 
 static int
+run_snapshot(struct job *job, enum snapshot_action action)
+{
+    static struct snapshot_options options;
+    options = snapshot_defaults(job->argument);
+    options.action = action;
+    options.nodes = job->nodes;
+    options.timeout_ns = job->cluster.options.timeout_ns;
+    options.stale = job->stale;
+    options.partial = job->partial;
+    options.at = job->restore.at;
+    options.past.program = job->restore.program;
+    options.past.history = job->history;
+    options.keep = job->keep;
+    options.replace = job->replace;
+    options.dry_run = job->dry_run;
+    options.pattern = job->pattern;
+    options.db = job->db;
+    return snapshot_run(&options);
+}
+
+static int
 save_file(struct job *job)
 {
-    struct tool tool = {{"skein", "snapshot", "save", job->stale ? "--stale" : NULL}};
-    tool_add(&tool, "--at", job->restore.at);
-    tool_add(&tool, "--program", job->restore.program);
-    tool_add(&tool, "--history", job->history);
-    tool_add(&tool, "--", job->argument);
-    return tool_become(&tool);
+    return run_snapshot(job, SNAPSHOT_SAVE);
 }
 
 static int
 verify_file(struct job *job)
 {
-    return tool_become(&(struct tool){{"skein", "snapshot", "verify", "--", job->argument}});
+    return run_snapshot(job, SNAPSHOT_VERIFY);
 }
 
 static int
 load_file(struct job *job)
 {
-    struct tool tool = {{"skein", "snapshot", "load"}};
-    tool_add(&tool, NULL, job->keep ? "--keep" : NULL);
-    tool_add(&tool, NULL, job->replace ? "--replace" : NULL);
-    tool_add(&tool, NULL, job->dry_run ? "--dry-run" : NULL);
-    tool_add(&tool, "--match", job->pattern);
-    tool_add(&tool, "--db", job->db);
-    tool_add(&tool, "--", job->argument);
-    return tool_become(&tool);
+    return run_snapshot(job, SNAPSHOT_LOAD);
 }
 
 static int
 erase(struct job *job)
 {
-    return tool_become(
-        &(struct tool){{"skein", "history", "erase", job->cluster.options.yes ? "--yes" : NULL}});
+    return history_erase(&job->nodes, job->cluster.options.timeout_ns, job->cluster.options.yes);
 }
 
 static int
@@ -331,8 +345,8 @@ find_mistake(const struct job *job)
         return "that action takes no argument";
     if (job->argument && action->run == ship && strcmp(job->argument, "once") != 0)
         return "the only argument that ship takes is \"once\"";
-    if (job->stale && !saves_file)
-        return "only save FILE takes --stale";
+    if ((job->stale || job->partial) && !saves_file)
+        return "only save FILE takes --stale and --partial";
     if (job->adopts_from && (saves_file || !(action->traits & STORES)))
         return "only save to the bucket and ship take --adopt-from";
     if (job->history && !saves_file)
@@ -340,12 +354,16 @@ find_mistake(const struct job *job)
     if (action->run_on_file == load_file && !job->argument)
         return "load takes a FILE, or - for standard input";
     if (action->run_on_file != load_file &&
-        (job->keep || job->replace || job->pattern || job->db || job->dry_run))
+        (job->keep || job->replace || job->pattern || job->db < KV_DB_COUNT || job->dry_run))
         return "only load takes --keep, --replace, --match, --db and --dry-run";
     if (action->run != restore &&
         (job->cluster.options.lost || job->cluster.options.removes_replaced ||
          job->cluster.options.attempt > 1))
         return "only restore takes --lost, --remove-replaced and --attempt";
+    if (action->run != restore &&
+        (job->cluster.options.replaces || job->cluster.options.makes_copy ||
+         job->cluster.options.reverts_access))
+        return "only restore takes --replaces, --copy and --revert-access";
     if (wanted->at && !saves_file && !(action->traits & FETCHES))
         return "only save FILE, verify, rehearse, restore and fetch take --at";
     if (wanted->timeline[0] && !(action->traits & FETCHES) && action->run != remove_stored)
@@ -379,6 +397,7 @@ use_folder(struct job *job)
     if (job->action->run != restore && !folder_is_at(dir ? dir : "."))
         return 0;
     int status = nodes_use_context("backup", nodes);
+    nodes->use = NODES_REBUILDS;
     if (nodes->folder && nodes->folder->kind != FOLDER_STORE && !job->restore.program)
         job->restore.program = nodes->folder->program;
     if (job->action->run != restore || nodes->folder)
@@ -421,6 +440,9 @@ static int
 run_on_bucket(struct job *job)
 {
     struct bucket *bucket = &job->bucket;
+    bucket->nodes = &job->nodes;
+    bucket->timeout_ns = job->cluster.options.timeout_ns;
+    limits_raise_descriptors(); /* each partition that is replayed on disk keeps files open */
     int status = bucket_open(bucket, job->action->traits & STORES);
     /* An unencrypted backup to a folder is written there directly, to save space and a copy. */
     bool works_in_place =
@@ -438,14 +460,14 @@ run_on_bucket(struct job *job)
 int
 cmd_backup(int argc, char **argv)
 {
-    static struct job job;
+    static struct job job = {.db = KV_DB_COUNT};
     char **arguments;
     int count;
     enum flags_outcome outcome =
         flags_parse(&backup_command, argc - 1, argv + 1, &job, &arguments, &count);
     if (outcome != FLAGS_RUN)
         return flags_exit(outcome);
-    tool_begin("skein backup", &job.nodes, job.cluster.options.timeout_ns);
+    tool_begin("skein backup");
     for (size_t i = 0; !job.action && i < BASE_COUNT_OF(actions); i++)
         if (strcmp(arguments[0], actions[i].name) == 0)
             job.action = &actions[i];

@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "app/backup/bucket/bucket.h"
+#include "app/backup/snapshot/snapshot.h"
 #include "app/manage/call.h"
 #include "cluster/history/archive.h"
 #include "skein/file.h"
@@ -257,19 +258,19 @@ static int
 replay(struct bucket *bucket, const struct bucket_restore *restore, size_t piece_count)
 {
     const struct bucket_text folder = pieces_folder(bucket);
-    struct bucket_text at = bucket_text("%s", restore->at);
-    /* Pass an absolute time, because a relative time such as "10 minutes ago" would mean a later
-     * moment now than before the download. */
+    const struct bucket_text own = bucket_text("%s/replayed.snap", bucket->work);
+    struct snapshot_options options = snapshot_defaults(restore->to ? restore->to : own.text);
+    options.at = restore->at;
+    options.past = (struct history_save){restore->moment, folder.text, restore->program};
+    options.is_quiet = true;
     if (restore->moment.kind == MOMENT_TIME)
-        at = tool_time(restore->time_ms);
+        options.past.moment.time_ms = restore->time_ms;
     place_say(&bucket->place, PLACE_INFO, "replaying %s up to %s; pieces: %zu", restore->source,
               ship_time(restore->time_ms).text, piece_count);
-    const struct tool tool = {{"skein", "snapshot", "save", restore->to ? restore->to : "-", "--at",
-                               at.text, "--history", folder.text,
-                               restore->program ? "--program" : NULL, restore->program},
-                              .shares_output = !restore->to};
-    int status = tool_run(&tool);
+    int status = snapshot_save(&options);
     (void)!skein_file_remove_tree(folder.text);
+    if (status == 0 && !restore->to)
+        status = tool_run(&(struct tool){{"cat", own.text}, .shares_output = true});
     return status < 0 ? 1 : status;
 }
 
@@ -358,7 +359,7 @@ remove_timeline(struct bucket *bucket, const struct ship_inventory *inventory, c
                 bool is_confirmed)
 {
     struct place_files paths = {0};
-    json_t *cluster = bucket_ask_cluster();
+    json_t *cluster = bucket_ask_cluster(bucket);
     bool is_spare = cluster && strcmp(admin_text(cluster, "timeline"), id) != 0;
     json_decref(cluster);
     if (!is_spare)

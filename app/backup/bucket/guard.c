@@ -33,7 +33,7 @@ bucket_is_foreign(struct bucket *bucket)
 {
     uint8_t owner[CLUSTER_ID_BYTES], id[CLUSTER_ID_BYTES];
     char owner_text[CLUSTER_ID_TEXT_BYTES], own_text[CLUSTER_ID_TEXT_BYTES];
-    if (ship_owner_read(&bucket->place, owner) < 0 || !bucket_ask_cluster_id(id) ||
+    if (ship_owner_read(&bucket->place, owner) < 0 || !bucket_ask_cluster_id(bucket, id) ||
         memcmp(id, owner, sizeof id) == 0 || cluster_id_replaces(id, owner))
         return false;
     place_say(&bucket->place, PLACE_ERROR,

@@ -5,6 +5,7 @@
 
 #include "app/backup/bucket/bucket.h"
 #include "app/backup/snapshot/origin.h"
+#include "app/backup/snapshot/snapshot.h"
 #include "app/manage/call.h"
 #include "skein/file.h"
 #include "skein/shard.h"
@@ -158,10 +159,16 @@ may_store(struct bucket *bucket, const char *plain, const json_t *cluster)
 {
     uint8_t id[CLUSTER_ID_BYTES];
     if (snapshot_cluster_id(plain, id) || cluster_id_parse(admin_text(cluster, "timeline"), id) ||
-        bucket_ask_cluster_id(id))
+        bucket_ask_cluster_id(bucket, id))
         return bucket_claim(bucket, id, cluster);
     tool_error(0, "the cluster does not tell its id, which must be that of BACKUP_TO's owner");
     return false;
+}
+
+static int
+visit_for_backup(void *options)
+{
+    return snapshot_save(options);
 }
 
 /* The whole file exists before the upload begins. At the end of a pipe, rclone could not tell a
@@ -172,10 +179,11 @@ bucket_save(struct bucket *bucket)
     const struct bucket_text plain = bucket_text("%s/backup", bucket->work);
     struct place *place = &bucket->place;
     uint64_t begun_ms = skein_wall_ns() / MS_NS;
-    if (tool_run(
-            &(struct tool){{"skein", "snapshot", "save", plain.text}, .shares_output = true}) != 0)
+    struct snapshot_options options = snapshot_defaults(plain.text);
+    options.timeout_ns = bucket->timeout_ns;
+    if (nodes_visit("backup", bucket->nodes, visit_for_backup, &options, NULL) != 0)
         return tool_error(1, "no backup was saved, and none was removed");
-    json_t *cluster = bucket_ask_cluster();
+    json_t *cluster = bucket_ask_cluster(bucket);
     int64_t clock_error_ms = bucket_clock_error_ms(cluster);
     const struct bucket_text name = choose_name(bucket, begun_ms, clock_error_ms);
     int status = 0;
@@ -201,8 +209,9 @@ static bool
 is_damaged(struct bucket *bucket, const char *name, const char *path)
 {
     uint64_t time_ms;
-    return ship_backup_parse(name, &time_ms) &&
-           tool_run(&(struct tool){{"skein", "snapshot", "verify", path}}) == BUCKET_EXIT_DAMAGED;
+    struct snapshot_options options = snapshot_defaults(path);
+    options.is_quiet = true;
+    return ship_backup_parse(name, &time_ms) && snapshot_verify(&options) == BUCKET_EXIT_DAMAGED;
 }
 
 /* Nothing is written before the whole file has arrived. */
@@ -283,7 +292,7 @@ bucket_newest_backup(struct bucket *bucket, const struct place_files *backups)
         return last;
     /* This machine's clock may be the wrong one. Only the nodes can tell, and not even they if
      * their own last backup lies in their future. */
-    json_t *cluster = bucket_ask_cluster();
+    json_t *cluster = bucket_ask_cluster(bucket);
     limit_ms += (uint64_t)bucket_clock_error_ms(cluster);
     bool is_confirmed = admin_integer(cluster, "now_ms") > 0 &&
                         bucket_recorded_backup_ms(bucket, cluster) <= limit_ms;

@@ -5,9 +5,11 @@
 
 #include "app/backup/bucket/bucket.h"
 #include "app/backup/snapshot/rdb.h"
+#include "app/backup/snapshot/snapshot.h"
 #include "app/cluster/rebuild.h"
 #include "base/hash/crc32c.h"
 #include "cluster/admin/fingerprints.h"
+#include "skein/file.h"
 #include "skein/shard.h"
 
 /* ---- the newest state ---- */
@@ -118,7 +120,17 @@ bucket_fetch(struct bucket *bucket, struct bucket_restore *restore)
 static int
 verify_file(const char *path)
 {
-    return tool_run(&(struct tool){{"skein", "snapshot", "verify", path}, .shares_output = true});
+    const struct snapshot_options options = snapshot_defaults(path);
+    return snapshot_verify(&options);
+}
+
+static int
+restore_file(const char *path, const char *data_dir)
+{
+    struct snapshot_options options = snapshot_defaults(path);
+    options.data_dir = data_dir;
+    options.is_quiet = true;
+    return snapshot_restore(&options, (struct bytes){0});
 }
 
 /* What the cluster believes that this destination has, or NULL. */
@@ -237,7 +249,7 @@ int
 bucket_verify(struct bucket *bucket, struct bucket_restore *restore)
 {
     bool wants_backups = names_nothing(restore);
-    json_t *cluster = bucket_ask_cluster();
+    json_t *cluster = bucket_ask_cluster(bucket);
     int status = bucket_fetch(bucket, restore);
     if (status == 0)
         status = compare_with_record(bucket, restore, cluster, wants_backups);
@@ -253,7 +265,7 @@ bucket_rehearse(struct bucket *bucket, struct bucket_restore *restore)
     bool wants_present =
         !restore->name && !restore->timeline[0] && restore->moment.kind == MOMENT_LATEST;
     /* The record is read first, because a shipper stores a piece before it reports that. */
-    json_t *cluster = bucket_ask_cluster();
+    json_t *cluster = bucket_ask_cluster(bucket);
     if (!cluster)
         place_say(&bucket->place, PLACE_WARNING,
                   "warning: the cluster does not answer, so the result is not compared with the "
@@ -270,8 +282,7 @@ bucket_rehearse(struct bucket *bucket, struct bucket_restore *restore)
     if (status == 0)
         status = verify_file(restore->to);
     if (status == 0)
-        status = tool_run(
-            &(struct tool){{"skein", "snapshot", "restore", restore->to, "--data", data.text}});
+        status = restore_file(restore->to, data.text);
     uint64_t seconds = (skein_now_ns() - begun_ns) / SECOND_NS + 1;
     if (status == 0)
         place_say(&bucket->place, PLACE_INFO, "the rehearsal has restored %s in %" PRIu64 " s",
@@ -311,6 +322,28 @@ adopt_choice(struct source *source, const char *id)
            "the state again.\n");
 }
 
+/* Without a running cluster, only the bucket's newest state knows what was revoked after an earlier
+ * one. That state may be the damaged one, so the restore goes on without it. */
+static void
+learn_access(const struct source *source, struct rebuild *rebuild)
+{
+    const struct bucket_restore *wanted = &source->restore;
+    struct bucket_restore newest = {
+        .moment.kind = MOMENT_LATEST, .timeline = "", .program = wanted->program, .to = wanted->to};
+    struct bucket_restore named = newest;
+    named.timeline = wanted->timeline;
+    if (rebuild->has_majority || rebuild->cluster->options.reverts_access || names_nothing(wanted))
+        return;
+    printf("Reading the newest state first, for the access rights that were revoked since; "
+           "--revert-access skips this.\n");
+    if (bucket_fetch(source->bucket, &newest) == 0 ||
+        (named.timeline[0] && bucket_fetch(source->bucket, &named) == 0))
+        rebuild_learn_access(rebuild, wanted->to);
+    else
+        tool_error(0, "warning: the revocations in the newest state cannot be kept");
+    (void)!skein_file_unlink(wanted->to, 0);
+}
+
 static bool
 provide(struct rebuild_source *base, struct rebuild *rebuild)
 {
@@ -318,10 +351,11 @@ provide(struct rebuild_source *base, struct rebuild *rebuild)
     struct bucket_restore *restore = &source->restore;
     bool wants_backups = names_nothing(restore);
     json_t *cluster = NULL;
+    learn_access(source, rebuild);
     if (rebuild->backup_id[0])
         adopt_choice(source, rebuild->backup_id);
     else if (rebuild->has_majority)
-        cluster = bucket_ask_cluster();
+        cluster = bucket_ask_cluster(source->bucket);
     source->status = bucket_fetch(source->bucket, restore);
     if (source->status == 0)
         source->status = compare_with_record(source->bucket, restore, cluster, wants_backups);
@@ -329,9 +363,8 @@ provide(struct rebuild_source *base, struct rebuild *rebuild)
     if (source->status != 0)
         return false;
     rebuild->backup_ms = restore->time_ms;
-    uint8_t owner[CLUSTER_ID_BYTES];
-    if (ship_owner_read(&source->bucket->place, owner) == 0)
-        cluster_id_format(owner, rebuild->replaces);
+    if (ship_owner_read(&source->bucket->place, rebuild->owner) < 0)
+        memset(rebuild->owner, 0, sizeof rebuild->owner);
     if (!restore->name)
         snprintf(rebuild->backup_id, sizeof rebuild->backup_id, "%.8s%.12s%012" PRIx64,
                  base->request,
@@ -350,6 +383,7 @@ bucket_restore_cluster(struct bucket *bucket, struct bucket_restore *restore,
                     restore->at ? restore->at : "", restore->timeline);
     snprintf(source.base.request, sizeof source.base.request, "%08" PRIx32,
              crc32c(0, request.text, strlen(request.text)));
+    source.base.is_named = restore->name || restore->timeline[0];
     cluster->argument = restore->to;
     int status = rebuild_from(cluster, &source.base);
     return source.status != 0 ? source.status : status;

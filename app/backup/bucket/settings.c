@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The settings of skein backup come from its environment, and in the administrator's folder from
- * the files there. They end up in the environment, where rclone and the other children read them.
+ * the files there. They end up in the environment, where rclone reads them.
  */
 #include <fnmatch.h>
 #include <stdlib.h>
@@ -64,23 +64,23 @@ adopt_credentials(void)
 }
 
 static struct bucket_text
-context_path(const char *name)
+context_path(const struct bucket *bucket, const char *name)
 {
-    const char *dir = variable("SKEIN_CONTEXT");
-    return bucket_text("%s/%s", dir[0] ? dir : ".", name);
+    const char *dir = bucket->nodes->access.context;
+    return bucket_text("%s/%s", dir ? dir : ".", name);
 }
 
 static bool
-context_has(const char *name)
+context_has(const struct bucket *bucket, const char *name)
 {
-    return access(context_path(name).text, F_OK) == 0;
+    return access(context_path(bucket, name).text, F_OK) == 0;
 }
 
 /* That includes KEEP_DAYS, or a run by hand would remove what the service keeps. */
 static int
-read_context(void)
+read_context(const struct bucket *bucket)
 {
-    const struct bucket_text path = context_path(FOLDER_BACKUP_ENV);
+    const struct bucket_text path = context_path(bucket, FOLDER_BACKUP_ENV);
     struct lines_variable setting;
     struct lines env;
     int rc = lines_load(&env, path.text);
@@ -97,10 +97,10 @@ read_context(void)
         return tool_error(FLAGS_EXIT_USAGE, "%s: %s", path.text, skein_error_text(rc));
     if (!variable("BACKUP_TO")[0])
         return tool_error(FLAGS_EXIT_USAGE, "%s has no line BACKUP_TO=..., in UTF-8", path.text);
-    if (context_has(BACKUPS_KEY))
-        bucket_set_default("BACKUP_IDENTITY", context_path(BACKUPS_KEY).text);
-    if (context_has(BACKUPS_RCLONE_CONFIG))
-        bucket_set_default("RCLONE_CONFIG", context_path(BACKUPS_RCLONE_CONFIG).text);
+    if (context_has(bucket, BACKUPS_KEY))
+        bucket_set_default("BACKUP_IDENTITY", context_path(bucket, BACKUPS_KEY).text);
+    if (context_has(bucket, BACKUPS_RCLONE_CONFIG))
+        bucket_set_default("RCLONE_CONFIG", context_path(bucket, BACKUPS_RCLONE_CONFIG).text);
     return 0;
 }
 
@@ -164,7 +164,7 @@ read_file(struct bucket *bucket)
 {
     struct bucket_text path = bucket_text("%s/settings", variable("CREDENTIALS_DIRECTORY"));
     if (bucket->is_by_hand)
-        path = context_path(FOLDER_BACKUP_ENV);
+        path = context_path(bucket, FOLDER_BACKUP_ENV);
     else if (!variable("CREDENTIALS_DIRECTORY")[0] || access(path.text, R_OK) < 0)
         path = bucket_text("%s", variable("BACKUP_SETTINGS"));
     backups_find_ignored(path.text, &bucket->ignored);
@@ -205,9 +205,9 @@ bucket_open(struct bucket *bucket, bool stores)
     struct folder_text why;
     adopt_credentials();
     bucket_use_cluster(bucket);
-    bucket->is_by_hand =
-        !variable("BACKUP_TO")[0] && context_has(FOLDER_PEERS) && context_has(FOLDER_BACKUP_ENV);
-    int status = bucket->is_by_hand ? read_context() : 0;
+    bucket->is_by_hand = !variable("BACKUP_TO")[0] && context_has(bucket, FOLDER_PEERS) &&
+                         context_has(bucket, FOLDER_BACKUP_ENV);
+    int status = bucket->is_by_hand ? read_context(bucket) : 0;
     if (status == 0)
         status = choose_destination(bucket);
     if (status != 0)

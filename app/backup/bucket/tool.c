@@ -12,8 +12,6 @@
 #include <unistd.h>
 
 #include "app/setup/folder/lines.h"
-#include "base/units.h"
-#include "replica/membership/peers.h"
 #include "skein/process.h"
 
 #define READ_BYTES ((size_t)16 << 10)
@@ -22,8 +20,6 @@
 /* This state can be global, because a process runs only one command. */
 static struct {
     const char *name;
-    struct bucket_text connect;
-    struct bucket_text path; /* this program's path, where an upgrade installs the new version */
     bool has_journal;
 } own;
 
@@ -50,14 +46,6 @@ tool_time(uint64_t time_ms)
     return bucket_text("@%" PRIu64 ".%03" PRIu64, time_ms / 1000, time_ms % 1000);
 }
 
-int
-tool_parse_nodes(const struct flags_row *row, const char *text, void *field,
-                 char out_why[SKEIN_WHY_BYTES_MAX])
-{
-    own.connect = bucket_text("%s", text);
-    return nodes_parse(row, text, field, out_why);
-}
-
 static bool
 is_journal(int file)
 {
@@ -70,49 +58,11 @@ is_journal(int file)
                0;
 }
 
-static struct bucket_text
-relays_text(const struct replica_relays *relays)
-{
-    struct bucket_text list = {""};
-    char key[SKEIN_PUBLIC_KEY_TEXT_BYTES], address[REPLICA_RELAY_PLACE_BYTES];
-    for (uint32_t i = 0; i < relays->count; i++)
-        list = bucket_text("%s%s%s@%s", list.text, i > 0 ? "," : "",
-                           skein_public_key_format(&relays->list[i].key, key),
-                           replica_relays_format_place(relays, i, address));
-    return list;
-}
-
 void
-tool_begin(const char *name, const struct nodes *nodes, uint64_t timeout_ns)
+tool_begin(const char *name)
 {
-    const struct nodes_access *access = &nodes->access;
-    const struct bucket_text timeout = bucket_text("%" PRIu64, timeout_ns / MS_NS);
-    const struct bucket_text relays = relays_text(&access->relays);
-    const char *const variables[][2] = {
-        {"SKEIN_CONNECT", nodes->is_default ? NULL : own.connect.text},
-        {"SKEIN_TIMEOUT_MS", flags_was_given("timeout-ms") ? timeout.text : NULL},
-        {"SKEIN_RELAY", relays.text[0] ? relays.text : NULL},
-        {"SKEIN_CONTEXT", access->context},
-        {"SKEIN_USER", access->user},
-        {"SKEIN_PASSWORD", access->password},
-        {"SKEIN_PASSWORD_FILE", access->password_file},
-        {"SKEIN_TLS", access->tls ? "yes" : NULL},
-        {"SKEIN_TLS_CA", access->tls_ca_file},
-        {"SKEIN_TLS_NAME", access->tls_name},
-        {"SKEIN_CLIENT_TLS_CERT", access->tls_certificate_file},
-        {"SKEIN_CLIENT_TLS_KEY", access->tls_key_file},
-        {"SKEIN_TOKEN", access->token},
-        {"SKEIN_TOKEN_FILE", access->token_file},
-        {"SKEIN_CLIENT_KEY", access->client_key_file}};
-    for (size_t i = 0; i < BASE_COUNT_OF(variables); i++)
-        if (variables[i][1])
-            setenv(variables[i][0], variables[i][1], 1);
     own.name = name;
     own.has_journal = is_journal(STDERR_FILENO);
-    /* Avoid a path with an equals sign, because env(1) would treat it as a variable assignment. */
-    if (readlink("/proc/self/exe", own.path.text, sizeof own.path.text - 1) < 0 ||
-        strchr(own.path.text, '='))
-        own.path = bucket_text("skein");
 }
 
 /* Prints a message. The systemd journal reads a line's priority from its prefix. */
@@ -165,31 +115,6 @@ tool_find(const char *program, struct bucket_text *out_path)
     return false;
 }
 
-void
-tool_add(struct tool *tool, const char *flag, const char *value)
-{
-    size_t count = 0;
-    while (tool->argv[count])
-        count++;
-    skein_assert(count + 2 < BASE_COUNT_OF(tool->argv));
-    if (flag && value)
-        tool->argv[count++] = flag;
-    tool->argv[count] = value;
-}
-
-static const char *
-program_of(const struct tool *tool)
-{
-    return strcmp(tool->argv[0], "skein") == 0 ? own.path.text : tool->argv[0];
-}
-
-int
-tool_become(const struct tool *tool)
-{
-    execvp(program_of(tool), (char *const *)tool->argv);
-    return tool_error(1, "cannot run %s: %s", program_of(tool), strerror(errno));
-}
-
 char *
 tool_text(struct wire_writer *collected)
 {
@@ -238,7 +163,6 @@ tool_run(const struct tool *tool)
     /* Run the program through env(1), which searches PATH and reports a missing program by name. */
     const char *argv[BASE_COUNT_OF(tool->argv) + 2] = {"env"};
     memcpy((void *)(argv + 1), (const void *)tool->argv, sizeof tool->argv);
-    argv[1] = program_of(tool);
     fflush(stdout);
     struct skein_child_options options = {"/usr/bin/env", argv, .parent_death_signal = SIGTERM};
     struct run run = {tool, .deadline_ns = tool->deadline_ns ? tool->deadline_ns : SKEIN_NEVER};

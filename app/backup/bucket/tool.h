@@ -5,7 +5,7 @@
 #include "app/client/nodes.h"
 #include "cluster/shipping/place.h"
 
-/* For skein backup and skein undo, which do their work by running other commands. */
+/* For skein backup and skein undo: messages, questions, and other programs such as rclone. */
 
 struct bucket_text {
     char text[4096];
@@ -14,11 +14,8 @@ struct bucket_text bucket_text(const char *format, ...) __attribute__((format(pr
 
 /* ---- tool.c ---- */
 
-/* tool_parse_nodes - nodes_parse, for a command whose children need its --connect. */
-flags_parse_fn tool_parse_nodes;
-/* tool_begin - after flags_parse: set the @name with which messages begin, and pass the flags for
- * connecting on to all children. They go in variables, which other users cannot see. */
-void tool_begin(const char *name, const struct nodes *nodes, uint64_t timeout_ns);
+/* tool_begin - set the @name with which messages begin. */
+void tool_begin(const char *name);
 /* tool_say - the `say` of a place, which may be NULL. */
 void tool_say(struct place *place, enum place_priority priority, const char *text);
 /* tool_error - say that as an error. **Returns** @status. */
@@ -31,7 +28,7 @@ bool tool_find(const char *program, struct bucket_text *out_path);
 struct bucket_text tool_time(uint64_t time_ms);
 
 struct tool {
-    const char *argv[24]; /* "skein" is this very program */
+    const char *argv[24];
     struct bytes input;
     struct wire_writer *output; /* gets standard output */
     bool shares_output;         /* with neither, standard output is dropped */
@@ -39,12 +36,8 @@ struct tool {
     uint64_t deadline_ns;       /* 0: none */
 };
 
-/* tool_add - append @flag and @value, unless @value is NULL. @flag may be NULL. */
-void tool_add(struct tool *tool, const char *flag, const char *value);
 /* tool_run - **Returns** the exit status; or, after saying why, a negative code. */
 int tool_run(const struct tool *tool);
-/* tool_become - replace this process with its `argv`. **Returns** the exit status of a failure. */
-int tool_become(const struct tool *tool);
 /* tool_text - what tool_run has collected. */
 char *tool_text(struct wire_writer *collected);
 

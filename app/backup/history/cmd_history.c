@@ -16,6 +16,8 @@
 #include "skein/shard.h"
 
 #define EXIT_DAMAGED 2
+#define HISTORY_EXIT_GAP 3
+#define HISTORY_EXIT_TIMELINE 4
 #define CURSOR_BYTES_MAX ((size_t)1 << 20)
 #define MIB (1024.0 * 1024.0)
 /* Each side of --around. */
@@ -278,31 +280,40 @@ has_base_advanced(void *arg)
     return wait->deadline_ns != before_ns;
 }
 
+int
+history_export_from_nodes(struct history_export *export, uint64_t timeout_ns, char out_why[512])
+{
+    struct api_source source = api_source_of(timeout_ns);
+    struct progress_wait wait;
+    progress_wait_begin(&wait, PROGRESS_PATIENCE_NS, false);
+    source.waits_for_majority = true; /* without one, no piece could end later than the last */
+    export->source = &source.base;
+    export->patience_ns = PROGRESS_PATIENCE_NS;
+    export->has_advanced = has_base_advanced;
+    export->arg = &wait;
+    int rc = history_export(export, out_why);
+    progress_bar_clear(&wait.bar);
+    export->source = NULL;
+    export->arg = NULL;
+    return rc;
+}
+
 static int
 export_piece(void *arg)
 {
     const struct history_options *options = arg;
-    struct api_source source = api_source_of(options->listing.timeout_ns);
     struct history_cursor after = {0};
     char part[4096], why[512] = "";
-    struct progress_wait wait;
-    progress_wait_begin(&wait, PROGRESS_PATIENCE_NS, false);
-    struct history_export export = {&source.base,
-                                    part,
-                                    options->after ? &after : NULL,
-                                    options->base,
-                                    options->bytes_max,
-                                    PROGRESS_PATIENCE_NS,
-                                    has_base_advanced,
-                                    &wait};
-    source.waits_for_majority = true; /* without one, no piece could end later than the last */
+    struct history_export export = {.path = part,
+                                    .after = options->after ? &after : NULL,
+                                    .wants_base = options->base,
+                                    .bytes_max = options->bytes_max};
     if (!output_may_replace("history", options->argument))
         return 1;
     snprintf(part, sizeof part, "%.4000s.%08x.part", options->argument, (unsigned)skein_random());
     int rc = options->after ? read_cursor(options->after, &after, why) : 0;
     if (rc == 0)
-        rc = history_export(&export, why);
-    progress_bar_clear(&wait.bar);
+        rc = history_export_from_nodes(&export, options->listing.timeout_ns, why);
     if (rc == 0 && (rc = skein_file_rename_durable(part, options->argument)) < 0)
         disk_explain(rc, "cannot rename to", options->argument, why);
     if (rc == 0 && options->cursor)
@@ -359,6 +370,22 @@ refuse(const char *why)
     return FLAGS_EXIT_USAGE;
 }
 
+static int
+run_erase(struct history_options *options)
+{
+    if (!options->yes)
+        return refuse("after erase, no earlier moment can be restored; to go ahead, add --yes");
+    options->nodes.use = NODES_CHANGES;
+    return nodes_run("history", &options->nodes, erase, options);
+}
+
+int
+history_erase(const struct nodes *nodes, uint64_t timeout_ns, bool is_confirmed)
+{
+    return run_erase(&(struct history_options){
+        .nodes = *nodes, .listing.timeout_ns = timeout_ns, .yes = is_confirmed});
+}
+
 int
 cmd_history(int argc, char **argv)
 {
@@ -384,8 +411,8 @@ cmd_history(int argc, char **argv)
     options.argument = count > 1 ? arguments[1] : NULL;
     if (options.listing.key && options.listing.pattern)
         return refuse("give --key or --match, not both");
-    if (actions[at].run == erase && !options.yes)
-        return refuse("after erase, no earlier moment can be restored; to go ahead, add --yes");
+    if (actions[at].run == erase)
+        return run_erase(&options);
     if (!prepare_listing(&options))
         return FLAGS_EXIT_USAGE;
     if (actions[at].run)

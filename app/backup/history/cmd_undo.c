@@ -5,8 +5,9 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "app/backup/bucket/tool.h"
+#include "app/backup/bucket/bucket.h"
 #include "app/backup/snapshot/clock.h"
+#include "app/backup/snapshot/snapshot.h"
 #include "app/commands.h"
 #include "app/backup/history/left_out.h"
 #include "app/manage/call.h"
@@ -31,7 +32,8 @@ struct undo {
     uint32_t db, target_db; /* KV_DB_COUNT means that the flag was not given */
     bool exact, goes_back, keep, replace, dry_run, lists_kept, shipped, yes;
 
-    struct moment given;       /* the parsed value of `at` */
+    struct bucket bucket;      /* with `shipped` */
+    struct moment given, end;  /* the parsed values of `at` and `until` */
     struct bucket_text moment; /* the moment to go back to, as --at takes it */
     struct bucket_text pieces, backup, replay;
     struct mistake_search search;
@@ -43,6 +45,17 @@ struct undo {
 };
 
 #define FIELD(member) FLAGS_FIELD(struct undo, member)
+
+/* As it was given, for the commands that the operator is advised to run. */
+static struct bucket_text connect_text;
+
+static int
+parse_connect(const struct flags_row *row, const char *text, void *field,
+              char out_why[SKEIN_WHY_BYTES_MAX])
+{
+    connect_text = bucket_text("%s", text);
+    return nodes_parse(row, text, field, out_why);
+}
 
 static const struct flags_row rows[] = {
     {"exact", NULL, NULL,
@@ -90,7 +103,7 @@ static const struct flags_row rows[] = {
      FIELD(dry_run)},
     {"yes", NULL, NULL, "Do not ask.", flags_parse_switch, FIELD(yes)},
     {"connect", "LIST", NODES_DEFAULT, "Client addresses of the nodes, separated by commas.",
-     tool_parse_nodes, FIELD(nodes)},
+     parse_connect, FIELD(nodes)},
     {"timeout-ms", "MS", "60000", "Give up after this long without progress.", flags_parse_number,
      FIELD(listing.timeout_ns), 1, 86400000, 1000000},
     NODES_API_ROWS(struct undo),
@@ -209,7 +222,7 @@ advise(const struct undo *undo, FILE *to, const char *text, const char *at, cons
         fprintf(to, " --to-db %" PRIu32, undo->target_db);
     print_option(to, "--timeline", undo->timeline);
     print_option(to, "--context", undo->nodes.access.context);
-    print_option(to, "--connect", flags_was_given("connect") ? getenv("SKEIN_CONNECT") : NULL);
+    print_option(to, "--connect", flags_was_given("connect") ? connect_text.text : NULL);
     fputc('\n', to);
 }
 
@@ -325,18 +338,36 @@ history_failed(const struct undo *undo, int rc, const char *why)
 }
 
 static int
+fetch_from_bucket(struct undo *undo, bool takes_later)
+{
+    const struct bucket_text work =
+        bucket_text("%s.%s", undo->pieces.text, takes_later ? "all" : "early");
+    struct bucket_restore restore = {.moment.kind = MOMENT_LATEST,
+                                     .timeline = undo->timeline ? undo->timeline : "",
+                                     .into = undo->pieces.text,
+                                     .takes_later = takes_later};
+    if (undo->until || undo->at) {
+        restore.at = undo->until ? undo->until : undo->moment.text;
+        restore.moment = undo->until ? undo->end : undo->given;
+    }
+    int rc = skein_file_mkdir(work.text, 0700);
+    if (rc < 0)
+        return tool_error(1, "cannot create %s: %s", work.text, skein_error_text(rc));
+    undo->bucket.work = work.text;
+    int status = bucket_fetch(&undo->bucket, &restore);
+    undo->bucket.work = NULL;
+    (void)!skein_file_remove_tree(work.text);
+    return status;
+}
+
+static int
 fetch_shipped(struct undo *undo)
 {
-    struct tool tool = {{"skein", "backup", "fetch", "--into", undo->pieces.text}};
     if (!undo->shipped)
         return 0;
-    tool_add(&tool, "--at", undo->until ? undo->until : undo->at ? undo->moment.text : NULL);
-    tool_add(&tool, "--timeline", undo->timeline);
-    struct tool whole = tool;
-    tool_add(&whole, NULL, "--with-later");
     /* If a later piece is damaged, the undo goes on without it, and names the keys in doubt. */
-    int status = undo->exact ? tool_run(&whole) : 2;
-    return status == 2 ? tool_run(&tool) : status;
+    int status = undo->exact ? fetch_from_bucket(undo, true) : BUCKET_EXIT_DAMAGED;
+    return status == BUCKET_EXIT_DAMAGED ? fetch_from_bucket(undo, false) : status;
 }
 
 static int
@@ -448,15 +479,19 @@ find_damage(struct undo *undo)
 static int
 save(struct undo *undo)
 {
-    struct tool tool = {
-        {"skein", "snapshot", "save", undo->backup.text, "--at", undo->moment.text}};
+    struct snapshot_options options = snapshot_defaults(undo->backup.text);
     if (undo->is_by_key)
         return 0;
+    options.timeout_ns = undo->listing.timeout_ns;
+    options.at = undo->moment.text;
+    options.is_quiet = true;
+    if (!history_parse_moment("undo", options.at, &options.past.moment))
+        return 1;
     if (undo->shipped)
-        tool_add(&tool, "--history", undo->pieces.text);
-    else /* skein snapshot fetches its own piece, with the latest suitable base */
+        options.past.history = undo->pieces.text;
+    else /* the save fetches its own piece, with the latest suitable base */
         (void)!skein_file_unlink(undo->pieces.text, 0);
-    int status = tool_run(&tool);
+    int status = snapshot_save(&options);
     if (status == 0)
         return 0;
     return tool_error(status, "nothing was changed%s", shipped_hint(undo));
@@ -659,6 +694,7 @@ read_times(struct undo *undo)
     struct moment moment = {.time_ms = INT64_MAX};
     if (undo->until && !history_parse_moment("undo", undo->until, &moment))
         return false;
+    undo->end = moment;
     undo->listing.until_ms = moment.kind == MOMENT_LATEST ? INT64_MAX : moment.time_ms;
     if (!undo->at)
         return true;
@@ -709,13 +745,22 @@ cmd_undo(int argc, char **argv)
         flags_parse(&undo_command, argc - 1, argv + 1, &undo, &arguments, &count);
     if (outcome != FLAGS_RUN)
         return flags_exit(outcome);
-    tool_begin("skein undo", &undo.nodes, undo.listing.timeout_ns);
+    tool_begin("skein undo");
     if (nodes_use_context("undo", &undo.nodes) != 0)
         return FLAGS_EXIT_USAGE;
+    undo.nodes.use = NODES_CHANGES;
     undo.exact |= !undo.goes_back;
     if (find_wrong_usage(&undo, count))
         return tool_error(FLAGS_EXIT_USAGE, "%s", find_wrong_usage(&undo, count));
     if (count > 0)
         undo.at = arguments[0];
-    return read_times(&undo) ? work_run(NULL, run_in, &undo) : FLAGS_EXIT_USAGE;
+    if (!read_times(&undo))
+        return FLAGS_EXIT_USAGE;
+    undo.bucket.nodes = &undo.nodes;
+    undo.bucket.timeout_ns = undo.listing.timeout_ns;
+    int status = undo.shipped ? bucket_open(&undo.bucket, false) : 0;
+    if (status == 0)
+        status = work_run(NULL, run_in, &undo);
+    bucket_close(&undo.bucket);
+    return status;
 }

@@ -8,9 +8,13 @@
 /* The command-line side of the history (docs/design/0086-history.md). The functions run inside
  * nodes_run. */
 
-/* Exit statuses of skein history export. */
-#define HISTORY_EXIT_GAP 3
-#define HISTORY_EXIT_TIMELINE 4
+/* ---- cmd_history.c ---- */
+
+/* history_export_from_nodes - history_export, with the nodes as its source. */
+int history_export_from_nodes(struct history_export *export, uint64_t timeout_ns,
+                              char out_why[512]) SKEIN_MUST_CHECK;
+/* history_erase - the whole command, with a shard of its own. **Returns** the exit status. */
+int history_erase(const struct nodes *nodes, uint64_t timeout_ns, bool is_confirmed);
 
 /* ---- source.c ---- */
 

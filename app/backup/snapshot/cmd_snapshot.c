@@ -23,6 +23,7 @@
 #include "app/backup/snapshot/origin.h"
 #include "app/backup/snapshot/pipe.h"
 #include "app/backup/snapshot/rdb.h"
+#include "app/backup/snapshot/snapshot.h"
 #include "app/world.h"
 #include "base/text/escape.h"
 #include "base/mem.h"
@@ -46,27 +47,8 @@
 #include "kv/command/route.h"
 #include "skein/socket.h"
 
-/* Between two lines of a log. */
 /* A cluster that has a majority has a leader again by then. */
 #define ELECTION_NS (10 * SECOND_NS)
-
-struct snapshot_options {
-    struct skein_signals *signals; /* save: NULL for the others */
-    struct nodes nodes;
-    uint64_t timeout_ns;
-    const char *data_dir, *cluster_name, *replaces;
-    uint32_t node, group_count;
-    bool json, reset_clock, without_keys, replace, stale, skip_modules;
-    enum kv_store store;
-    const char *pattern, *prefix;
-    uint32_t db, target_db; /* KV_DB_COUNT: not given */
-    bool keep, dry_run, lists_kept;
-    const char *at;
-    struct history_save past; /* with `at` */
-    const char *path;
-    bool is_temporary; /* save: `path` is the temporary file for standard output */
-    int (*action)(const struct snapshot_options *options);
-};
 
 static const struct flags_row rows[] = {
     NODES_CONNECT_ROW(struct snapshot_options,
@@ -76,6 +58,9 @@ static const struct flags_row rows[] = {
     {"stale", NULL, NULL,
      "save: save even if no majority is available. The backup may lack acknowledged writes.",
      flags_parse_switch, FLAGS_FIELD(struct snapshot_options, stale)},
+    {"partial", NULL, NULL,
+     "save --stale: leave out the partitions of which no replica answers, and name them.",
+     flags_parse_switch, FLAGS_FIELD(struct snapshot_options, partial), .env = "snapshot-partial"},
     {"at", "TIME", NULL,
      "save: take the state at an earlier moment, such as \"2027-01-31 14:03:00\", \"10 minutes "
      "ago\", \"latest\", or \"before ID\" with an ID from skein history list.",
@@ -163,8 +148,6 @@ static const struct flags_command snapshot_command = {
     .argument_max = 2,
 };
 
-/* ---- how far it is, on standard error ---- */
-
 /* ---- save ---- */
 
 /* Any node with data can send a backup, because it catches up first. The leader has to wait for
@@ -242,7 +225,7 @@ find_source(const struct snapshot_options *options, struct skein_addr *out_addr,
 {
     bool brief = options->timeout_ns < ELECTION_NS;
     uint64_t until_ns = skein_deadline_in(brief ? options->timeout_ns : ELECTION_NS);
-    int rc = choose_source(&options->nodes, options->stale, until_ns, out_addr);
+    int rc = choose_source(nodes_in_use(), options->stale, until_ns, out_addr);
     if (rc == -SKEIN_ENOLEADER && options->stale)
         snprintf(why, 512, "no node that was asked has any data; name others with --connect");
     else if (rc == -SKEIN_ENOLEADER)
@@ -259,7 +242,7 @@ static int
 fetch(const struct snapshot_options *options, const struct skein_addr *addr, const char *part,
       char why[512])
 {
-    struct snapshot_download job = {addr, options->timeout_ns, options->stale};
+    struct snapshot_download job = {addr, options->timeout_ns, options->stale, options->partial};
     char place[400];
     snprintf(place, sizeof place, "to a temporary file in TMPDIR, %.300s", snapshot_pipe_dir());
     return backup_fill_file(part, options->is_temporary ? place : options->path, snapshot_download,
@@ -273,6 +256,8 @@ print_info(const struct snapshot_options *options, const struct checkpoint_info 
     struct skein_stat stat = {0};
     uint8_t origin[CLUSTER_ID_BYTES];
     char cluster[CLUSTER_ID_TEXT_BYTES];
+    if (options->is_quiet)
+        return;
     offline_origin(info, origin);
     cluster_id_format(origin, cluster);
     (void)!skein_file_stat(options->path, &stat);
@@ -342,8 +327,8 @@ save_past(const struct snapshot_options *options, const char *part, char why[512
     return history_save(&past, why);
 }
 
-static int
-save_whole(const struct snapshot_options *options)
+int
+snapshot_save(const struct snapshot_options *options)
 {
     struct checkpoint_info info = {0};
     uint32_t group_count = 0;
@@ -358,7 +343,7 @@ save_whole(const struct snapshot_options *options)
         snprintf(part, sizeof part, "%s", options->path);
     else if (!output_may_replace("snapshot", options->path))
         return 1;
-    bool by_api = options->nodes.path != NODES_RESP;
+    bool by_api = !options->at && nodes_in_use()->path != NODES_RESP;
     int rc = by_api || options->at ? 0 : find_source(options, &addr, why);
     if (rc < 0)
         return failed(rc, why, "");
@@ -392,9 +377,9 @@ save_whole(const struct snapshot_options *options)
                 "acknowledged writes, including changes of users%s.\n",
                 is_rdb || group_count > 1 || by_api ? ", and may hold only part of a transaction"
                                                     : "");
-    if (is_rdb)
+    if (is_rdb && !options->is_quiet)
         snapshot_print_rdb(&import, options->json);
-    else
+    else if (!is_rdb)
         print_info(options, &info, group_count);
     return 0;
 }
@@ -410,7 +395,7 @@ static void
 save_fiber(void *arg)
 {
     struct saving *saving = arg;
-    saving->status = save_whole(saving->options);
+    saving->status = snapshot_save(saving->options);
 }
 
 static void
@@ -455,6 +440,26 @@ skipper_of(const struct snapshot_options *options)
     return options->skip_modules ? &lister : NULL;
 }
 
+static enum snapshot_output
+output_of(const struct snapshot_options *options)
+{
+    if (options->is_quiet)
+        return SNAPSHOT_QUIET;
+    return options->json ? SNAPSHOT_JSON : SNAPSHOT_TEXT;
+}
+
+static bool
+is_wrapped(const char *path)
+{
+    const char *command = snapshot_unwrap_command(path);
+    if (command)
+        fprintf(stderr,
+                "skein snapshot: %s is encrypted or compressed; pipe it through \"%s\", and give - "
+                "as the file\n",
+                path, command);
+    return command != NULL;
+}
+
 static int
 verify_contents(const struct snapshot_options *options)
 {
@@ -465,7 +470,7 @@ verify_contents(const struct snapshot_options *options)
     struct backup_progress report = {progress_bar_show, &progress};
     struct backup_restore target = {.path = options->path, .progress = &report};
     if (snapshot_is_rdb(options->path))
-        return snapshot_import_rdb(&target, 1, false, skipper_of(options), options->json);
+        return snapshot_import_rdb(&target, 1, false, skipper_of(options), output_of(options));
     int rc = check_file(options->path, &info, &group_count, why);
     if (rc < 0)
         return failed(rc, why, remedy_of_backup);
@@ -474,10 +479,12 @@ verify_contents(const struct snapshot_options *options)
 }
 
 /* The file is opened several times, so the verdict is about its name only if it stayed the same. */
-static int
-verify(const struct snapshot_options *options)
+int
+snapshot_verify(const struct snapshot_options *options)
 {
     struct stat before = {0}, after = {0};
+    if (is_wrapped(options->path))
+        return 1;
     (void)stat(options->path, &before);
     int status = verify_contents(options);
     (void)stat(options->path, &after);
@@ -560,8 +567,8 @@ find_replaced(const struct snapshot_options *options, uint8_t out_id[CLUSTER_ID_
     return false;
 }
 
-static int
-make_directory(const struct snapshot_options *options)
+int
+snapshot_restore(const struct snapshot_options *options, struct bytes amendments)
 {
     struct checkpoint_info info = {0};
     uint32_t group_count = 1;
@@ -574,6 +581,7 @@ make_directory(const struct snapshot_options *options)
     if (options->replaces && !find_replaced(options, replaced))
         return FLAGS_EXIT_USAGE;
     target.replaces = options->replaces ? replaced : NULL;
+    target.amendments = amendments;
     struct replica_machine_ops table_ops = kv_machine_disk_ops;
     table_ops.open = kv_scratch_open_machine;
     if (options->store == KV_STORE_LMDB)
@@ -582,7 +590,7 @@ make_directory(const struct snapshot_options *options)
         if (!options->without_keys && !snapshot_has_room(&target, &progress))
             return 1;
         return snapshot_import_rdb(&target, options->group_count, options->without_keys,
-                                   skipper_of(options), options->json);
+                                   skipper_of(options), output_of(options));
     }
     struct snapshot_origin origin = snapshot_origin(options->path);
     if (options->without_keys && origin.kind != SNAPSHOT_SERVICE)
@@ -606,7 +614,7 @@ make_directory(const struct snapshot_options *options)
         machine_name_write(options->data_dir, origin.machine);
     if (options->json)
         print_info(options, &info, group_count);
-    else
+    else if (!options->is_quiet)
         snapshot_print_start(&origin, &target, info.snapshot.index, group_count);
     if (options->without_keys && !options->json)
         printf("the table is empty; once the cluster is partitioned, fill it with: skein backup "
@@ -620,11 +628,13 @@ restore(const struct snapshot_options *options)
     const char *mark = getenv(CLUSTER_REBUILD_VARIABLE);
     cluster_make_parent(options->data_dir);
     if (!mark)
-        return make_directory(options);
-    int lock = cluster_claim_directory(options->data_dir, mark);
+        return snapshot_restore(options, (struct bytes){0});
+    struct bytes amendments = {0};
+    int lock = cluster_claim_directory(options->data_dir, mark, &amendments);
     if (lock < 0)
         return 1;
-    int status = make_directory(options);
+    int status = snapshot_restore(options, amendments);
+    bytes_unref(&amendments);
     skein_close(lock);
     return status;
 }
@@ -719,11 +729,19 @@ load(const struct snapshot_options *options)
     return rc < 0 ? failed(rc, why, "nothing was loaded") : 0;
 }
 
+static const struct {
+    const char *name;
+    int (*run)(const struct snapshot_options *options);
+} actions[] = {[SNAPSHOT_SAVE] = {"save", save},
+               [SNAPSHOT_VERIFY] = {"verify", snapshot_verify},
+               [SNAPSHOT_RESTORE] = {"restore", restore},
+               [SNAPSHOT_LOAD] = {"load", load}};
+
 static int
 snapshot_main(void *arg)
 {
     const struct snapshot_options *options = arg;
-    return options->action(options);
+    return actions[options->action].run(options);
 }
 
 static int
@@ -757,18 +775,14 @@ run_reader(struct snapshot_options *options)
     options->path = snapshot_pipe_read(options->path);
     if (!options->path)
         return 1;
-    const char *command = snapshot_unwrap_command(options->path);
-    if (command) {
-        fprintf(stderr,
-                "skein snapshot: %s is encrypted or compressed; pipe it through \"%s\", and give - "
-                "as the file\n",
-                options->path, command);
+    if (is_wrapped(options->path))
         return 1;
-    }
-    if (options->action == load)
+    if (options->action == SNAPSHOT_LOAD) {
+        options->nodes.use = NODES_CHANGES;
         return nodes_run("snapshot", &options->nodes, snapshot_main, options);
+    }
     int status = world_run("snapshot", snapshot_main, options);
-    if (options->action == restore)
+    if (options->action == SNAPSHOT_RESTORE)
         status = node_restore_owner("skein snapshot", options->data_dir, status);
     return status;
 }
@@ -780,7 +794,7 @@ load_flags_fit(const struct snapshot_options *options)
     bool has_load_flag = options->keep || options->dry_run || options->pattern ||
                          options->db < KV_DB_COUNT || options->prefix ||
                          options->target_db < KV_DB_COUNT || options->lists_kept;
-    if (has_load_flag && options->action != load)
+    if (has_load_flag && options->action != SNAPSHOT_LOAD)
         fprintf(stderr, "skein snapshot: --prefix, --to-db, --list-kept, --match, --db, --keep and "
                         "--dry-run are only for load\n");
     else if (options->keep && options->replace)
@@ -792,36 +806,62 @@ load_flags_fit(const struct snapshot_options *options)
     return false;
 }
 
+struct snapshot_options
+snapshot_defaults(const char *path)
+{
+    return (struct snapshot_options){.timeout_ns = 60 * SECOND_NS,
+                                     .cluster_name = "skein",
+                                     .node = 1,
+                                     .group_count = 1,
+                                     .store = KV_STORE_MEMORY,
+                                     .db = KV_DB_COUNT,
+                                     .target_db = KV_DB_COUNT,
+                                     .path = path};
+}
+
+static const char *
+find_mistake(const struct snapshot_options *options)
+{
+    if (options->action == SNAPSHOT_RESTORE && !options->data_dir)
+        return "restore needs --data DIR";
+    /* --program may stand in the environment of all commands, as it does in the chart. */
+    if ((options->at && options->action != SNAPSHOT_SAVE) ||
+        (options->past.history && !options->at))
+        return "--at is only for save, and --history needs --at";
+    if (options->partial && (!options->stale || options->at || options->action != SNAPSHOT_SAVE))
+        return "--partial is only for save --stale, without --at";
+    return NULL;
+}
+
+int
+snapshot_run(struct snapshot_options *options)
+{
+    if (!load_flags_fit(options))
+        return FLAGS_EXIT_USAGE;
+    if (find_mistake(options)) {
+        fprintf(stderr, "skein snapshot: %s\n", find_mistake(options));
+        return FLAGS_EXIT_USAGE;
+    }
+    limits_raise_descriptors(); /* each partition that is replayed on disk keeps files open */
+    return options->action == SNAPSHOT_SAVE ? run_save(options) : run_reader(options);
+}
+
 int
 cmd_snapshot(int argc, char **argv)
 {
-    static const struct {
-        const char *name;
-        int (*action)(const struct snapshot_options *options);
-    } actions[] = {{"save", save}, {"verify", verify}, {"restore", restore}, {"load", load}};
-    struct snapshot_options options = {.db = KV_DB_COUNT, .target_db = KV_DB_COUNT};
+    struct snapshot_options options = snapshot_defaults(NULL);
     char **arguments;
     int count;
     enum flags_outcome outcome =
         flags_parse(&snapshot_command, argc - 1, argv + 1, &options, &arguments, &count);
     if (outcome != FLAGS_RUN)
         return flags_exit(outcome);
-    for (size_t i = 0; i < BASE_COUNT_OF(actions); i++)
-        if (strcmp(arguments[0], actions[i].name) == 0)
-            options.action = actions[i].action;
     options.path = arguments[1];
-    if (!options.action || (options.action == restore && !options.data_dir)) {
-        fprintf(stderr, "skein snapshot: %s\n",
-                options.action ? "restore needs --data DIR" : "save, verify, restore or load FILE");
-        return FLAGS_EXIT_USAGE;
+    for (size_t i = 0; i < BASE_COUNT_OF(actions); i++) {
+        options.action = (enum snapshot_action)i;
+        if (strcmp(arguments[0], actions[i].name) == 0)
+            return snapshot_run(&options);
     }
-    if (!load_flags_fit(&options))
-        return FLAGS_EXIT_USAGE;
-    /* --program may stand in the environment of all commands, as it does in the chart. */
-    if ((options.at && options.action != save) || (options.past.history && !options.at)) {
-        fprintf(stderr, "skein snapshot: --at is only for save, and --history needs --at\n");
-        return FLAGS_EXIT_USAGE;
-    }
-    limits_raise_descriptors(); /* each partition that is replayed on disk keeps files open */
-    return options.action == save ? run_save(&options) : run_reader(&options);
+    fprintf(stderr, "skein snapshot: save, verify, restore or load FILE\n");
+    return FLAGS_EXIT_USAGE;
 }

@@ -112,12 +112,20 @@ receive_string(struct download *download)
 static int
 receive(struct download *download)
 {
-    static const char announcement[] = "+" BACKUP_ANNOUNCEMENT;
+    static const char announcement[] = "+" BACKUP_ANNOUNCEMENT, missing[] = "+" BACKUP_MISSING " ";
     if (!begins(download->line, announcement))
         return fail_with_line(download);
     download->expected_bytes = strtoull(download->line + strlen(announcement), NULL, 10);
     int rc;
     while ((rc = read_line(download)) == 0 && strcmp(download->line, "+OK") != 0) {
+        if (begins(download->line, missing)) {
+            progress_bar_clear(&download->bar);
+            fprintf(stderr,
+                    "skein snapshot: warning: the backup LACKS %s, which has no replica on "
+                    "any node that answers\n",
+                    download->line + strlen(missing));
+            continue;
+        }
         if ((rc = receive_string(download)) < 0 || (rc = read_line(download)) < 0)
             break;
         if (download->bytes == 0)
@@ -131,10 +139,12 @@ receive(struct download *download)
 static int
 ask(struct download *download)
 {
-    char command[80];
-    bool is_stale = download->job->is_stale;
-    snprintf(command, sizeof command, "*%d\r\n$5\r\nSKEIN\r\n$8\r\nSNAPSHOT\r\n%s$6\r\nPIECES\r\n",
-             3 + is_stale, is_stale ? "$5\r\nSTALE\r\n" : "");
+    char command[96];
+    bool is_stale = download->job->is_stale, is_partial = download->job->is_partial;
+    snprintf(command, sizeof command,
+             "*%d\r\n$5\r\nSKEIN\r\n$8\r\nSNAPSHOT\r\n%s$6\r\nPIECES\r\n%s",
+             3 + is_stale + is_partial, is_stale ? "$5\r\nSTALE\r\n" : "",
+             is_partial ? "$7\r\nPARTIAL\r\n" : "");
     int rc = skein_stream_write(download->stream, command, strlen(command), deadline_ns(download));
     return rc < 0 ? rc : read_line(download);
 }
@@ -162,6 +172,8 @@ fetch_by_api(struct download *download)
         admin_operation_find("stream-backup"),
         json_pack("{s:b,s:b}", "pieces", true, "stale", download->job->is_stale)};
     int rc;
+    if (download->job->is_partial) /* an older node would refuse the argument */
+        json_object_set_new(request.args, "partial", json_true());
     if (manage_send(&request, &result, deadline_ns(download))) {
         download->response = result.response;
         if ((rc = read_line(download)) == 0)

@@ -17,7 +17,7 @@
 struct snapshot_download {
     const struct skein_addr *addr; /* a client address; NULL: use the management API */
     uint64_t timeout_ns;           /* without progress */
-    bool is_stale;
+    bool is_stale, is_partial;
 };
 
 /* snapshot_download - fetch a new backup from a node of any release, and show the progress. The

@@ -17,11 +17,13 @@
 #include "core/process/headroom.h"
 #include "kv/machine/machine.h"
 #include "kv/rdb/rdb.h"
+#include "replica/registry.h"
 #include "skein/error.h"
 #include "skein/fiber.h"
 #include "skein/file.h"
 #include "skein/group.h"
 #include "skein/shard.h"
+#include "table/table.h"
 
 #define HEAD_BYTES KV_IMPORT_HEAD_BYTES
 /* How much larger than an RDB file its data can be, through LZF. */
@@ -180,6 +182,10 @@ snapshot_print_rdb(const struct kv_import *import, bool json)
     if (import->left_out_count)
         printf(json ? ",\"left_out_of_modules\":%" PRIu64 : ", data of modules left out %" PRIu64,
                import->left_out_count);
+    if (import->missing_slot_count)
+        printf(json ? ",\"missing_slots\":%" PRIu32
+                    : "; it is PARTIAL, and lacks the keys of %" PRIu32 " slots",
+               import->missing_slot_count);
     puts(json ? "}" : "");
 }
 
@@ -238,9 +244,20 @@ open_tables(const struct backup_restore *target, uint32_t group_count, struct kv
     return 0;
 }
 
+static int
+amend(struct kv_import *import, struct bytes amendments, char out_why[512])
+{
+    int rc = import->registry ? 0 : table_memtable_open(&import->registry);
+    if (rc == 0)
+        rc = registry_amend(import->registry, amendments);
+    if (rc < 0)
+        snprintf(out_why, 512, "cannot keep the present access rights: %s", skein_error_text(rc));
+    return rc;
+}
+
 int
 snapshot_import_rdb(const struct backup_restore *target, uint32_t group_count, bool without_keys,
-                    const struct rdb_module_skipper *skipper, bool json)
+                    const struct rdb_module_skipper *skipper, enum snapshot_output output)
 {
     struct kv_import import = {0};
     char why[512] = "";
@@ -256,6 +273,8 @@ snapshot_import_rdb(const struct backup_restore *target, uint32_t group_count, b
         rc = keeps_keys ? snapshot_read_rdb(target->path, group_count, &keeper, &import, why)
                         : snapshot_check_rdb(target->path, group_count, target->progress, skipper,
                                              &import, why);
+    if (rc == 0 && target->amendments.count > 0)
+        rc = amend(&import, target->amendments, why);
     uint8_t original[16];
     bool has_original = snapshot_rdb_cluster_id(target->path, original);
     const struct backup_state state = {.ops =
@@ -272,9 +291,9 @@ snapshot_import_rdb(const struct backup_restore *target, uint32_t group_count, b
                 target->data_dir ? "; nothing was imported" : "");
     else if (target->data_dir && (rc = backup_create(target, &state, why)) < 0)
         fprintf(stderr, "skein snapshot: %s\n", why);
-    else
-        snapshot_print_rdb(&import, json);
-    if (rc == 0 && target->data_dir && !json)
+    else if (output != SNAPSHOT_QUIET)
+        snapshot_print_rdb(&import, output == SNAPSHOT_JSON);
+    if (rc == 0 && target->data_dir && output == SNAPSHOT_TEXT)
         print_next_step(target, &import, without_keys);
     kv_import_close(&import);
     kv_scratch_close(&scratch);

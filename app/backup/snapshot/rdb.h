@@ -41,11 +41,14 @@ void snapshot_print_rdb(const struct kv_import *import, bool json);
 int snapshot_open_scratch(struct kv_scratch *scratch, uint32_t count,
                           char out_why[512]) SKEIN_MUST_CHECK;
 
+enum snapshot_output { SNAPSHOT_TEXT, SNAPSHOT_JSON, SNAPSHOT_QUIET };
+
 /* snapshot_import_rdb - check the file target->path, and unless target->data_dir is NULL create a
  * cluster from it, with no keys if @without_keys. Prints the outcome and returns the exit status.
  */
 int snapshot_import_rdb(const struct backup_restore *target, uint32_t group_count,
-                        bool without_keys, const struct rdb_module_skipper *skipper, bool json);
+                        bool without_keys, const struct rdb_module_skipper *skipper,
+                        enum snapshot_output output);
 
 /* What a load does with a key that already exists in the cluster. */
 enum snapshot_existing {

@@ -13,6 +13,7 @@
 
 #define PAUSE_NS UINT64_C(200000000)
 #define COMMAND_BYTES_MAX 700
+#define OUTPUT_BYTES_MAX ((size_t)128 << 20)
 
 static const char *const names[REMOTE_COUNT] = {"COPY", "STOP", "START", "RUN", "DATA"};
 
@@ -149,6 +150,16 @@ read_output(struct skein_child *child, struct folder_list *output)
     output->text[used] = '\0';
 }
 
+static void
+read_whole_output(struct skein_child *child, struct wire_writer *output)
+{
+    char piece[4096];
+    for (ssize_t count; (count = skein_child_read(child, SKEIN_CHILD_STDOUT, piece, sizeof piece,
+                                                  SKEIN_NEVER)) > 0;)
+        if (output->count < OUTPUT_BYTES_MAX)
+            wire_put_raw(output, piece, (size_t)count);
+}
+
 static bool
 await_child(struct shell *shell, struct skein_child *child)
 {
@@ -158,6 +169,8 @@ await_child(struct shell *shell, struct skein_child *child)
     int rc;
     if (shell->output)
         read_output(child, shell->output);
+    else if (shell->whole_output)
+        read_whole_output(child, shell->whole_output);
     while ((rc = skein_child_wait(child, &status, skein_deadline_in(PAUSE_NS))) ==
            -SKEIN_ETIMEDOUT) {
         is_interrupted |=
@@ -195,8 +208,10 @@ shell_run(struct shell *shell)
         shell->why = folder_format("cannot read %s: %s", shell->input, strerror(errno));
         return false;
     }
-    if (shell->output || shell->shows_as_error)
-        options.streams[SKEIN_CHILD_STDOUT] = shell->output ? SKEIN_CHILD_PIPE : SKEIN_CHILD_HANDLE;
+    if (shell->output || shell->whole_output)
+        options.streams[SKEIN_CHILD_STDOUT] = SKEIN_CHILD_PIPE;
+    else if (shell->shows_as_error)
+        options.streams[SKEIN_CHILD_STDOUT] = SKEIN_CHILD_HANDLE;
     fflush(stdout);
     int rc = skein_child_open_why(&child, &options, why);
     if (input >= 0)
@@ -204,4 +219,31 @@ shell_run(struct shell *shell)
     if (rc < 0)
         shell->why = folder_format("cannot start: %s", why);
     return rc == 0 && await_child(shell, child);
+}
+
+void
+remote_refresh_shipper(const struct remote *remote, const struct folder *folder, bool enables,
+                       FILE *progress)
+{
+    const struct folder_machine *machine = folder_find_host(&folder->machines, folder->backup_host);
+    const char *command =
+        enables ? "systemctl enable --now skein-ship" : "systemctl try-restart skein-ship";
+    struct shell shell = {remote->commands[REMOTE_COPY].text, "/dev/null",
+                          .shows_as_error = progress == stderr, .dir = folder->dir};
+    if (!folder->backup_host[0] || !folder_has(folder, FOLDER_BACKUP_ENV))
+        return;
+    fprintf(progress, "%s the shipper on %s\n", enables ? "starting" : "restarting",
+            folder->backup_host);
+    remote_export(folder, machine ? machine->node : FOLDER_BACKUPS, folder->backup_host);
+    setenv("FILES", FOLDER_BACKUP_ENV " " FOLDER_BACKUP_SECRETS, 1);
+    setenv("COMMAND", command, 1);
+    if (shell_run(&shell)) {
+        shell.command = remote->commands[REMOTE_RUN].text;
+        if (shell_run(&shell))
+            return;
+    }
+    folder_say(folder,
+               "warning: SHIPPING MAY STOP, because this command %s: %s\n"
+               "  Copy snapshot.* to /etc/skein on %s, and run there: %s",
+               shell.why.text, shell.command, folder->backup_host, command);
 }

@@ -3,6 +3,7 @@
 #define APP_FOLDER_REMOTE_H
 
 #include "app/setup/folder/folder.h"
+#include "base/wire.h"
 #include "skein/process.h"
 
 /* The operator's own commands for reaching a machine, which the folder remembers, and running them.
@@ -41,13 +42,20 @@ void remote_export(const struct folder *folder, uint32_t node, const char *host)
  * the same from anywhere, and the spaces of the folder's path do not split $FILES. */
 void remote_export_inside(const struct folder *folder, uint32_t node, const char *host);
 
+/* remote_refresh_shipper - give the backups' machine its files, and restart skein-ship if it runs,
+ * because systemd copies a unit's secrets only when it starts. @enables: start it in any case.
+ * The nodes serve whatever happens here, so a failure is only reported. */
+void remote_refresh_shipper(const struct remote *remote, const struct folder *folder, bool enables,
+                            FILE *progress);
+
 struct shell {
     const char *command;
-    const char *input;             /* a file for standard input; NULL: our own */
-    struct folder_list *output;    /* gets the end of standard output; NULL: it is shown */
-    bool shows_as_error;           /* because our standard output is for JSON */
-    struct skein_signals *signals; /* any of these ends the command; may be NULL */
-    const char *dir;               /* where it runs; NULL: here */
+    const char *input;                /* a file for standard input; NULL: our own */
+    struct folder_list *output;       /* gets the end of standard output; NULL: it is shown */
+    struct wire_writer *whole_output; /* instead: gets all of standard output */
+    bool shows_as_error;              /* because our standard output is for JSON */
+    struct skein_signals *signals;    /* any of these ends the command; may be NULL */
+    const char *dir;                  /* where it runs; NULL: here */
     /* After shell_run. */
     int status;             /* -1 unless it has exited */
     struct folder_text why; /* such as "exited with 3" */

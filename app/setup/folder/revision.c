@@ -185,13 +185,18 @@ has_had(const struct folder *folder, uint32_t node, const char *revision)
 }
 
 bool
-revision_is_lacking(const struct folder *folder, uint32_t node, const char *running)
+revision_is_foreign(const struct folder *folder, uint32_t node, const char *running)
 {
     struct folder_text theirs = revision_in(running);
-    /* A first revision is no change. Each copy of a folder from before revisions makes its own. */
-    return strtoul(theirs.text, NULL, 10) > 1 &&
-           !has_digest(theirs.text, digest_of(folder, node).text) &&
+    return theirs.text[0] && !has_digest(theirs.text, digest_of(folder, node).text) &&
            !has_had(folder, node, theirs.text);
+}
+
+bool
+revision_is_lacking(const struct folder *folder, uint32_t node, const char *running)
+{
+    /* A first revision is no change. Each copy of a folder from before revisions makes its own. */
+    return strtoul(running, NULL, 10) > 1 && revision_is_foreign(folder, node, running);
 }
 
 bool

@@ -24,6 +24,8 @@ bool revision_stamp(const struct folder *folder);
  * whatever its revision says, because they were edited and copied by hand. */
 bool revision_prepare(const struct folder *folder, uint32_t node, const char *running,
                       bool differs);
+/* revision_is_foreign - whether the node runs a revision that this folder has never had. */
+bool revision_is_foreign(const struct folder *folder, uint32_t node, const char *running);
 /* revision_is_lacking - whether it is proven that the folder lacks a change of this node. */
 bool revision_is_lacking(const struct folder *folder, uint32_t node, const char *running);
 /* revision_lacks_edit - the same for files that are known to differ from the folder's. That is an

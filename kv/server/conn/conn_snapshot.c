@@ -12,7 +12,8 @@
 #include "replica/snapshot/backup.h"
 #include "skein/error.h"
 
-/* Whether the command is SKEIN SNAPSHOT [STALE] [PIECES]. */
+/* Whether the command is SKEIN SNAPSHOT [STALE] [PIECES], or SKEIN SNAPSHOT STALE PIECES PARTIAL.
+ */
 bool
 kv_conn_is_snapshot(const struct kv_arg *argv, uint32_t argc)
 {
@@ -21,6 +22,7 @@ kv_conn_is_snapshot(const struct kv_arg *argv, uint32_t argc)
     uint32_t at = 2;
     at += at < argc && kv_local_is(&argv[at], "stale");
     at += at < argc && kv_local_is(&argv[at], "pieces");
+    at += at == 4 && at < argc && kv_local_is(&argv[at], "partial");
     return at == argc;
 }
 
@@ -94,6 +96,8 @@ send_pieces(struct kv_conn *conn, bool is_stale, bool is_announced)
                                    .arg = &download,
                                    .is_announced = is_announced};
     char why[512] = "";
+    if (conn->parser.argc == 5) /* PARTIAL */
+        pieces.sink.leave_out = backup_pieces_leave_out;
     int rc = conn_output_flush(conn);
     if (rc < 0)
         return rc;

@@ -28,8 +28,9 @@ static const char *const help[] = {
     "SLOT <key> [<key> ...]",
     "    Return the slot of each key, its group or partition, and the node that leads it (0: "
     "nobody).",
-    "SNAPSHOT [STALE] [PIECES]",
+    "SNAPSHOT [STALE] [PIECES] [PARTIAL]",
     "    Return this node's state as a file, for skein snapshot save. STALE needs no majority.",
+    "    With both STALE and PIECES, PARTIAL leaves out the partitions that have no replica.",
     "HELP",
     "    Print this help.",
 };

@@ -557,7 +557,7 @@ def case_outage():
         place = Place(store, BACKUP_MAX_LOSS_SECONDS="5", SKEIN_TIMEOUT_MS="2000")
         with place.shipping():
             store.processes[1].send_signal(signal.SIGSTOP)
-            until(lambda: store.log("ship").count("skein history:") >= 6, "the shipper has failed for long")
+            until(lambda: store.log("ship").count("cannot export the history:") >= 6, "the shipper has failed for long")
             store.processes[1].send_signal(signal.SIGCONT)
             place.await_time(mark(store, "value-end"))
         assert sum(".start" in piece.name for piece in place.pieces()) == 1

@@ -23,7 +23,8 @@ if have_tls and have_quic
   endforeach
   foreach case, tier : {'copies': 'long', 'restore': 'long', 'recover': 'full', 'guards': 'full',
                         'bucket': 'full', 'certificates': 'full', 'race': 'full', 'files': 'long',
-      'overtaken': 'full', 'revoked': 'long', 'emptied': 'full', 'damaged': 'full'}
+      'overtaken': 'full', 'revoked': 'long', 'emptied': 'full', 'damaged': 'full',
+      'unrelated': 'long', 'copy': 'full', 'access': 'long', 'lost_passwords': 'full', 'partitions': 'full'}
     test('cluster/stale_folder_' + case, find_program('stale_folder_test.py'), args: [skein_exe, case],
       suite: ['program', tier], timeout: 600)
   endforeach

@@ -4,27 +4,31 @@
 reach no node, and a restore or a recovery that is repeated keeps what was written since.
 
     stale_folder_test.py SKEIN copies|restore|recover|overtaken|revoked|guards|files|certificates|bucket|race
-    stale_folder_test.py SKEIN emptied|damaged
+    stale_folder_test.py SKEIN emptied|damaged|unrelated|copy|access|lost_passwords|partitions
 
 The machines are loopback addresses, and procedures_test.py has the ordinary course of events.
 """
 import base64
+import json
 import os
 import pathlib
 import shutil
+import ssl
 import subprocess
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[3] / "tests"))
-from harness import ENVIRONMENT, Cluster, Sandbox, free_port, until
+from harness import ENVIRONMENT, Client, Cluster, Sandbox, free_port, until
 
 SKEIN = os.path.abspath(sys.argv[1])
+SAMPLE = pathlib.Path(__file__).resolve().with_name("record_sample.txt")
 # unit.sh start|stop|copy|run: what systemd, rsync and ssh would do. A file fail-ACTION-NODE breaks it.
 UNIT = """set -e
 [ ! -e "$TOP/fail-$1-$NODE" ]
 [ $1 != copy ] || exec cp -r $FILES "$TOP/etc"
 cd "$TOP"
-[ $1 != run ] || exec sh -c "$(echo "$COMMAND" | sed 's|/etc/skein|etc|')"
+[ $1 != run ] || exec sh -c "systemctl() { echo $HOST \\$* >>systemctl.log; }
+    $(echo "$COMMAND" | sed 's|/etc/skein|etc|')"
 if [ $1 = stop ]; then
     flock --nonblock $NODE.lock true || { kill ${2:-} $(cat $NODE.pid); flock $NODE.lock true; }
     exit
@@ -121,7 +125,8 @@ def test_restore():
     restore = "skein cluster restore ../backup"
     refused("head -c 100 ../backup >../torn; skein cluster restore ../torn --yes", "nothing was changed")
     refused(f"echo no | {restore}", "REPLACES ALL DATA", "not confirmed", "its last write was at",
-            f"leaked ({token}) RETURNS", "clients-max is not in the backup")
+            f"leaked ({token}) stays deleted", "clients-max is not in the backup")
+    refused(f"{restore} --revert-access", f"leaked ({token}) RETURNS")
     refused(f"touch ../fail-run-3; {restore} --yes", "--lost 127.0.0.3")
     refused(f"rm ../fail-run-3; {restore} --yes --lost 127.0.0.3", "its node answers")
     refused(f"cp -r . ../bad; cd ../bad; skein setup commands stop=true; {restore} --yes", "still runs")
@@ -394,7 +399,7 @@ def test_bucket():
           skein setup commands run='case $COMMAND in *"snapshot restore"*) exit 1; esac; sh ../unit.sh run'""")
     assert "repeat the same" in sh(restore, 1, "bad")
     assert "an earlier run has chosen" in sh(f"rm -r ../bucket; mv ../later ../bucket; {restore}")
-    assert sh("skein get greeting") == "hello\n"
+    assert sh("skein get greeting; cat ../systemctl.log") == "hello\n127.0.0.4 enable --now skein-ship\n"
     assert "--attempt 2" in sh(f"skein set greeting shipped; skein backup ship once; skein set greeting kept; {restore}", 1)
     assert sh("skein get greeting") == "kept\n"
 
@@ -414,6 +419,158 @@ def test_race():
         assert "ANOTHER RESTORE" in sh("skein backup restore ../a.snap --yes", 1)
         sh(other, None)  # it fails if it has finished already
         await_value("who", "b")
+
+
+def recorded(folder="admin"):
+    return sh("sed -n s/^CLUSTER=//p cluster", cwd=folder).strip()
+
+
+def second_folder(name, *machines):
+    """A new folder whose machines have the first one's ports, and are reached in the same way."""
+    ports = " ".join(f"--{kind}-port $(sed -n s/{kind.upper()}_PORT=//p admin/setup.conf)" for kind in ("client", "peer", "http"))
+    sh(f"skein setup new {' '.join(machines)} --context {name} {ports}; cp admin/commands {name}", cwd=".")
+
+
+def test_unrelated():
+    """The folder acts only on its own cluster, and on nodes that it knows."""
+    found(1)
+    own = recorded()
+    sh("skein set greeting hello; skein backup save ../backup")
+    refused(f"cp {SAMPLE} cluster; skein setup keys", "this folder's (5c1e07a2b94d30f1536bfeffffffff07)")
+    sh("rm cluster; skein setup show")
+    assert recorded() == own
+    second_folder("other", "127.0.0.1")
+    refused("skein backup restore ../backup --yes", own, "another folder", cwd="other")
+    second_folder("renumbered", "2=127.0.0.1")
+    refused("skein backup restore ../backup --yes --force", "has node 1 (skein@1)", "1=127.0.0.1", cwd="renumbered")
+    refused("mv ../etc/1.env ..; skein backup restore ../backup --yes --force || { mv ../1.env ../etc; exit 1; }",
+            "another node or program", cwd="renumbered")
+
+    # Somebody founds a new cluster with the folder's files.
+    empty(1)
+    sh("skein cluster init --data ../data1")
+    unit("start", 1)
+    until(lambda: "holds another cluster" in sh("skein status", None), "the difference is named")
+    for command in "cluster restart", "setup passwords", "backup load ../backup", "backup restore ../backup --yes":
+        refused(f"skein {command}", "holds another cluster", own)
+    assert recorded() == own and not pathlib.Path("admin/admin-old.password").exists()
+
+    # A descendant is no disagreement, also for a copy of the folder that has not seen it yet.
+    assert f"replaces {own}" in sh("cp -r . ../copy; skein backup restore ../backup --yes --force")
+    assert sh("skein get greeting", cwd="copy") == "hello\n" and recorded("copy") == recorded() != own
+
+
+def test_copy():
+    """A test copy never takes the original's bucket, and a replacement does."""
+    found(1)
+    set_up_backups()
+    sh("skein set who original; skein backup ship once; skein backup save ../early.snap")
+    second_folder("staging", "2=127.0.0.2")
+    sh("cp ../admin/backup.key .; skein setup backups 127.0.0.2 $TOP/bucket --offline", cwd="staging")
+    refused("skein backup restore --yes", "--replaces original", "--copy", cwd="staging")
+    assert "is a COPY" in sh("skein backup restore --yes --copy; skein set who copy", cwd="staging")
+    assert "belongs to another cluster" in sh("skein backup ship once", 1, "staging")
+    sh("skein backup ship once")
+    assert "is a COPY" in sh("skein backup restore --yes --attempt 2", cwd="staging")
+    assert sh("skein get who", cwd="staging") == "original\n" and not pathlib.Path("systemctl.log").exists()
+
+    # A copy that was made as a replacement does not supply the restore of a cluster that still serves.
+    sh("skein backup restore --yes --attempt 3 --replaces original; skein set who rival; skein backup ship once", cwd="staging")
+    refused("skein backup restore --yes", recorded("staging"), "--timeline")
+    unit("stop", 2)
+    sh(f"skein backup restore --yes --timeline {recorded()}; skein backup ship once")
+    assert sh("skein get who") == "original\n"
+
+    # A file from before that restore goes onto an empty machine, and the bucket accepts the new cluster.
+    empty(1)
+    sh("skein backup restore ../early.snap --yes; skein backup ship once")
+
+
+def ask(*commands, login=None):
+    address = sh("sed -n s/.*ADVERTISE=//p 1.env").strip()
+    with Client(int(address.split(":")[1]), seconds=60, tls=ssl.create_default_context(cafile="admin/ca.pem"),
+                tls_name="127.0.0.1") as client:
+        reply = client("AUTH", *(login or [sh("cat admin.password").strip()]))
+        return client.pipeline(commands) if reply == "OK" else reply.split()[0]
+
+
+def expect_present_access():
+    assert sh("skein get greeting") == "hello\n" and "WRONGPASS" in sh("skein get greeting --token-file ../leaked", 1)
+    for login in ("leaver", "old"), ("shop", "old"), ("intruder", "new"):
+        assert ask(login=login) == "WRONGPASS", login
+    read, written = ask("GET greeting", "SET greeting changed", login=("shop", "new"))
+    assert read == "hello" and written.startswith("NOPERM")
+
+
+def test_access():
+    """A restore keeps the revocations that the running cluster, a stopped node or the bucket knows."""
+    found(1)
+    set_up_backups()
+    sh("skein api create-token name=leaked role=admin --field token >../leaked; skein set greeting hello")
+    assert ask(*(f"ACL SETUSER {user} on >old ~* +@all" for user in ("leaver", "shop"))) == ["OK", "OK"]
+    sh("skein backup save ../backup; skein backup save; skein api revoke-token id=$(cut -d. -f2 ../leaked)")
+    [name] = (file.name for file in pathlib.Path("bucket").glob("*.snap.age"))
+    assert ask("ACL DELUSER leaver", "ACL SETUSER shop resetpass >new -@write", "ACL SETUSER intruder on >new") == [1, "OK", "OK"]
+    sh("skein api create-token name=operator role=admin --field token >../own; skein backup ship once")
+
+    # The first run fails after the old files are gone, and the operator's token is younger than the backup.
+    restore = "skein backup restore ../backup --yes --remove-replaced --token-file ../own"
+    sh("""cp -r . ../bad; cd ../bad
+          skein setup commands run='case $COMMAND in *"snapshot restore"*) exit 1; esac; sh ../unit.sh run'""")
+    assert "the user leaver stays deleted" in sh(restore, 1, "bad")
+    sh(f"{restore}; skein get greeting --token-file ../own")
+    expect_present_access()
+
+    empty(1)
+    sh(f"skein backup restore {name} --yes")
+    expect_present_access()
+
+    sh("skein backup restore ../backup --yes --revert-access; skein get greeting --token-file ../leaked")
+    assert ask("GET greeting", login=("leaver", "old")) == ["hello"]
+
+
+def test_lost_passwords():
+    """A file that the folder has lost locks nobody out, and the shipper gets the new password."""
+    found()
+    set_up_backups()
+    former = sh("cat app.password; rm app.password").strip()
+    assert "app.password was missing" in sh("skein setup passwords")
+    sh("rm app-old.password; : >app.password; skein setup add 127.0.0.4; cmp 1.secrets/users 4.secrets/users")
+    refused("mv 2.secrets/users ..; skein setup passwords", "2.secrets/users is missing")
+    sh("mv ../users 2.secrets; skein cluster restart")
+    latest = sh("cat app.password").strip()
+    assert former != latest and all(ask("PING", login=("app", word)) == ["PONG"] for word in (former, latest))
+    assert sh("cat ../systemctl.log") == "127.0.0.1 try-restart skein-ship\n"
+
+    empty(3)
+    sh("skein cluster init --data ../data3 --node 3")
+    until(lambda: "tolerated: 0" in sh("skein status", None), "node 3 is missed")
+    refused("skein cluster restart", "127.0.0.3 holds another cluster")
+
+    # Without a rolling restart, as when the certificates have expired, the renewal looks after the shipper.
+    unit("stop", 1, 2, 3)
+    sh("skein setup client ann; skein setup renew; diff -r snapshot.secrets ../etc/snapshot.secrets")
+    set_up_backups()
+    assert sh("cat ../systemctl.log").count("try-restart") == 3
+
+
+def test_partitions():
+    """Three of five partitioned nodes are lost, and among them all replicas of a partition."""
+    found(5)
+    keys = [f"key-{i}" for i in range(20)]
+    assert ask(["MSET", *(word for key in keys for word in (key, key))]) == ["OK"]
+    sh("skein cluster rebalance --partitions 4 --replicas 3")
+    voters = [one["voters"] for one in json.loads(sh("skein cluster partitions --json"))["partitions"]]
+    lost = voters[0]
+    for node in lost:
+        empty(node)
+    assert "--partial" in sh("skein backup save ../rescue --stale", 1)
+    assert sh("skein backup save ../rescue --stale --partial").count("the backup LACKS partition") == voters.count(lost)
+    assert "it is PARTIAL" in sh("skein backup verify ../rescue")
+    sh("skein setup add --offline 127.0.0.6 127.0.0.7 127.0.0.8")
+    output = sh(f"skein cluster recover --yes --lost {','.join(f'127.0.0.{node}' for node in lost)}", None)
+    assert "refused" not in output and f"{voters.count(lost)} of " in output, output
+    assert sh("skein cluster members").count(" voter ") == 5
 
 
 def full_member_returns_as_witness():

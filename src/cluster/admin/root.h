@@ -162,6 +162,9 @@ int root_catch_up(struct root_access *root, uint64_t deadline_ns) SKEIN_MUST_CHE
  * unless they change. **Returns** as root_ask. */
 int root_fetch(struct root_access *root, bool waits, uint64_t deadline_ns) SKEIN_MUST_CHECK;
 int root_serve_rules(struct root_access *root, struct wire_reader *in, struct wire_writer *reply);
+/* root_file_read - the records that the node in @dir has saved, for registry_import.
+ * **Returns** as smallfile_read. */
+int root_file_read(const char *dir, struct bytes *out_records, char out_why[512]) SKEIN_MUST_CHECK;
 void root_file_load(struct root_access *root);
 void root_file_main(void *root);
 

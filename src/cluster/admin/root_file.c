@@ -19,13 +19,19 @@
 /* The second half is more than an application's records can take. */
 #define FILE_BYTES_MAX (2 * (size_t)REGISTRY_RECORD_COUNT_MAX * REGISTRY_SWAP_BYTES_MAX)
 
+int
+root_file_read(const char *dir, struct bytes *out_records, char out_why[512])
+{
+    return smallfile_read(dir, FILE_NAME, FILE_MAGIC, FILE_VERSION, FILE_BYTES_MAX, out_records,
+                          out_why);
+}
+
 void
 root_file_load(struct root_access *root)
 {
     struct bytes content = {0};
     char why[512];
-    int rc = smallfile_read(root->file.dir, FILE_NAME, FILE_MAGIC, FILE_VERSION, FILE_BYTES_MAX,
-                            &content, why);
+    int rc = root_file_read(root->file.dir, &content, why);
     if (rc == 0 && root_set_copy(root, content, 0)) {
         struct wire_writer records = {0};
         registry_export(root->copy, &records);

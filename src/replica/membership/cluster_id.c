@@ -127,6 +127,12 @@ cluster_id_replaces(const uint8_t id[CLUSTER_ID_BYTES], const uint8_t other[CLUS
 }
 
 bool
+cluster_id_shares_line(const uint8_t id[CLUSTER_ID_BYTES], const uint8_t other[CLUSTER_ID_BYTES])
+{
+    return line_of(id) == line_of(other);
+}
+
+bool
 cluster_id_copies(const uint8_t id[CLUSTER_ID_BYTES], const uint8_t other[CLUSTER_ID_BYTES])
 {
     return field_of(id) == COPY_FIELD && wire_load(id + LINE_AT, TAG_BYTES) == line_of(other);

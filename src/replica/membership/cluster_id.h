@@ -51,6 +51,9 @@ enum cluster_origin cluster_id_origin(const uint8_t id[CLUSTER_ID_BYTES]);
 bool cluster_id_is_restored(const uint8_t id[CLUSTER_ID_BYTES]);
 /* cluster_id_replaces - whether @id has replaced @other, directly or through other successors. */
 bool cluster_id_replaces(const uint8_t id[CLUSTER_ID_BYTES], const uint8_t other[CLUSTER_ID_BYTES]);
+/* cluster_id_shares_line - whether both are of one line. Either may have replaced the other. */
+bool cluster_id_shares_line(const uint8_t id[CLUSTER_ID_BYTES],
+                            const uint8_t other[CLUSTER_ID_BYTES]);
 /* cluster_id_copies - whether @id is a copy of @other, or of another cluster of that line. */
 bool cluster_id_copies(const uint8_t id[CLUSTER_ID_BYTES], const uint8_t other[CLUSTER_ID_BYTES]);
 /* cluster_id_was_recovered_on - whether @id may have been recovered on @node. The id keeps only the

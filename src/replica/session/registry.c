@@ -301,6 +301,50 @@ registry_import(struct table *table, struct bytes records)
     return 0;
 }
 
+void
+registry_each_name(struct table *table, void (*visit)(void *arg, const char *name), void *arg)
+{
+    struct table_cursor *cursor = table->ops->cursor_open(table, NULL, &(char){RECORD}, 1);
+    struct bytes key, value;
+    while (table->ops->cursor_next(cursor, &key, &value) == 0 && key.data[0] == RECORD) {
+        char name[REGISTRY_KEY_BYTES_MAX] = "";
+        skein_assert(key.count <= sizeof name);
+        memcpy(name, key.data + 1, key.count - 1);
+        visit(arg, name);
+    }
+    table->ops->cursor_close(cursor);
+}
+
+void
+registry_export_change(struct table *table, const char *name, struct wire_writer *out)
+{
+    uint8_t key[REGISTRY_KEY_BYTES_MAX] = {RECORD};
+    size_t key_bytes = 1 + strlen(name);
+    struct bytes value = {0};
+    skein_assert(key_bytes <= sizeof key);
+    memcpy(key + 1, name, key_bytes - 1);
+    (void)!table->ops->get(table, key, key_bytes, &value);
+    put_text(out, bytes_borrow(key, key_bytes));
+    put_text(out, value);
+    bytes_unref(&value);
+}
+
+int
+registry_amend(struct table *table, struct bytes changes)
+{
+    for (struct wire_reader in = wire_reader_of(changes.data, changes.count); wire_left(&in);) {
+        struct bytes key = get_text(&in), value = get_text(&in);
+        if (in.failed || key.count == 0 || key.data[0] != RECORD ||
+            (value.count > 0 && !registry_owns(key, value)))
+            return -SKEIN_ECORRUPT;
+        if (value.count > 0)
+            put(table, key.data, key.count, bytes_copy(value.data, value.count));
+        else
+            (void)!table->ops->remove(table, key.data, key.count);
+    }
+    return 0;
+}
+
 struct registry_positions
 registry_positions(struct table *table)
 {

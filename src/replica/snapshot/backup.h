@@ -151,6 +151,7 @@ struct backup_restore {
     /* The id of the cluster that the new one replaces. If it is NULL, the new cluster is a copy,
      * which stops no other cluster and inherits no destination of backups. */
     const uint8_t *replaces;
+    struct bytes amendments; /* for registry_amend, which changes the backup's registry */
 };
 #define BACKUP_HEAD_BYTES 9
 

@@ -40,6 +40,16 @@ backup_pieces_write(struct backup_sink *sink, const void *data, size_t count)
 }
 
 int
+backup_pieces_leave_out(struct backup_sink *sink, const char *partition)
+{
+    struct backup_pieces *pieces = BASE_CONTAINER_OF(sink, struct backup_pieces, sink);
+    char line[128];
+    announce(pieces);
+    snprintf(line, sizeof line, "+" BACKUP_MISSING " %.100s\r\n", partition);
+    return put(pieces, line, strlen(line));
+}
+
+int
 backup_pieces_end(struct backup_pieces *pieces, int result, const char *why)
 {
     char line[600] = "+OK\r\n";

@@ -230,20 +230,35 @@ save_nothing(void *machine, struct replica_sink *sink)
     return 0;
 }
 
-/* Copies the sessions without the records of transactions. Those records are not needed: the backup
- * held a lock on every Raft group while it captured them, so no other transaction was partly
- * applied. */
+/* How a Raft group's sessions differ from the backup's. */
+struct edits {
+    /* The records of transactions are not needed: the backup held a lock on every Raft group while
+     * it captured them, so no other transaction was partly applied. */
+    bool drops_locks;
+    struct bytes amendments;
+};
+
 static int
-drop_transactions(struct rewind *copy)
+edit_sessions(struct sessions *sessions, struct edits edits)
+{
+    if (edits.drops_locks)
+        txn_locks_clear(&sessions->locks);
+    return registry_amend(sessions->table, edits.amendments);
+}
+
+static int
+copy_edited(struct rewind *copy, struct edits edits)
 {
     static const struct replica_machine_ops ops = {.snapshot_save = save_nothing,
                                                    .snapshot_load = load_nothing};
     struct sessions *sessions = NULL;
     int rc = sessions_open(&sessions);
-    if (rc == 0 && (rc = sessions_load(sessions, &ops, NULL, &copy->base)) == 0) {
-        txn_locks_clear(&sessions->locks);
+    if (rc == 0)
+        rc = sessions_load(sessions, &ops, NULL, &copy->base);
+    if (rc == 0)
+        rc = edit_sessions(sessions, edits);
+    if (rc == 0)
         rc = sessions_save(sessions, &ops, NULL, &copy->sink);
-    }
     sessions_close(sessions);
     return rc;
 }
@@ -295,7 +310,7 @@ load_table(void *arg, struct replica_source *source)
 }
 
 static int
-fill_table(struct filling *filling, bool drops_locks, const struct checkpoint_info *info,
+fill_table(struct filling *filling, struct edits edits, const struct checkpoint_info *info,
            const char *dir)
 {
     static const struct replica_machine_ops loader = {.snapshot_load = load_table};
@@ -310,8 +325,8 @@ fill_table(struct filling *filling, bool drops_locks, const struct checkpoint_in
         rc = sessions_load(sessions, &loader, filling, &filling->base);
     if (rc == 0)
         rc = checkpoint_finish(filling->reader);
-    if (rc == 0 && drops_locks)
-        txn_locks_clear(&sessions->locks);
+    if (rc == 0)
+        rc = edit_sessions(sessions, edits);
     if (rc == 0)
         rc = persist_write(ops, filling->machine, sessions, info);
     sessions_close(sessions);
@@ -325,7 +340,7 @@ fill_table(struct filling *filling, bool drops_locks, const struct checkpoint_in
 }
 
 static int
-write_group(const struct backup_restore *restore, struct walk *walk, bool is_one_of_several,
+write_group(const struct backup_restore *restore, struct walk *walk, struct edits edits,
             struct checkpoint_reader *reader, struct checkpoint_info info, const char *dir,
             const struct identity *identity)
 {
@@ -341,21 +356,18 @@ write_group(const struct backup_restore *restore, struct walk *walk, bool is_one
     if (restore->table_ops) {
         struct filling filling = {
             {read_for_table}, restore, walk, reader, .rewound_ms = rewinds ? now_ms : 0};
-        return fill_table(&filling, is_one_of_several, &info, dir);
+        return fill_table(&filling, edits, &info, dir);
     }
     int rc = checkpoint_create(&writer, dir, &info);
     if (rc < 0)
         return rc;
-    struct rewind copy = {{is_one_of_several ? read_only : copy_through},
-                          reader,
-                          writer,
-                          restore,
-                          now_ms,
-                          {write_only}};
-    if (is_one_of_several)
-        rc = drop_transactions(&copy);
+    bool is_edited = edits.drops_locks || edits.amendments.count > 0;
+    struct rewind copy = {
+        {is_edited ? read_only : copy_through}, reader, writer, restore, now_ms, {write_only}};
+    if (is_edited)
+        rc = copy_edited(&copy, edits);
     if (rc == 0 && rewinds && restore->set_time)
-        rc = is_one_of_several ? rewind_machine(&copy, NULL) : rewind_time(&copy);
+        rc = is_edited ? rewind_machine(&copy, NULL) : rewind_time(&copy);
     if (rc == 0)
         rc = walk_content(walk, reader, writer);
     if (rc < 0) {
@@ -412,7 +424,10 @@ write_all(const struct backup_restore *restore, const struct identity *identity,
             checkpoint_close(reader);
             return refuse_replaced(restore->path, out_why);
         }
-        rc = write_group(restore, walk, set->count > 1, reader, info, dir, identity);
+        struct edits edits = {.drops_locks = set->count > 1};
+        if (i == 0)
+            edits.amendments = restore->amendments;
+        rc = write_group(restore, walk, edits, reader, info, dir, identity);
         if (rc == -SKEIN_ECORRUPT)
             snprintf(out_why, 512, "%s", checkpoint_reader_why(reader));
         checkpoint_close(reader);

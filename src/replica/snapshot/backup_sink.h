@@ -14,6 +14,9 @@ struct backup_sink {
     /* Takes the next bytes, and may suspend. A @count of 0 says that the work advances. An error,
      * such as a reader that has left, cancels the backup. */
     int (*write)(struct backup_sink *sink, const void *data, size_t count);
+    /* If this is set, a stale backup leaves out the partitions of which no replica answers, and
+     * names each in a call, which returns as `write` does. */
+    int (*leave_out)(struct backup_sink *sink, const char *partition);
     bool is_stale;           /* take what is applied here, which needs no leader */
     bool needs_length;       /* expected_bytes must be exact, which takes a checkpoint file */
     bool is_local;           /* the node's rate limit for sending does not apply */
@@ -40,6 +43,8 @@ int backup_save(const char *path, backup_make_fn *make, void *arg,
 #define BACKUP_ANNOUNCEMENT "PIECES"
 /* The first word of the error for -SKEIN_EAGAIN. */
 #define BACKUP_AGAIN "TRYAGAIN"
+/* The first word of a status between the pieces, which names a partition that is left out. */
+#define BACKUP_MISSING "MISSING"
 
 struct backup_pieces {
     struct backup_sink sink; /* whose `write` is backup_pieces_write */
@@ -49,6 +54,7 @@ struct backup_pieces {
     int failure; /* of `put` */
 };
 int backup_pieces_write(struct backup_sink *sink, const void *data, size_t count);
+int backup_pieces_leave_out(struct backup_sink *sink, const char *partition);
 /* backup_pieces_end - send the maker's result. **Returns** 0, or the first error of `put`. */
 int backup_pieces_end(struct backup_pieces *pieces, int result, const char *why) SKEIN_MUST_CHECK;
 

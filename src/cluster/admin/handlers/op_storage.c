@@ -409,6 +409,8 @@ produce_backup(struct admin_call *call, admin_put_fn *put, void *arg)
         .arg = arg};
     char why[512] = "this node makes no backups";
     int rc = -SKEIN_EMOVED;
+    if (is_framed && admin_is_true(call->args, "partial"))
+        out.sink.leave_out = backup_pieces_leave_out;
     admin->backup_stream_count++;
     if (admin->replica && replica_check_unpartitioned(admin->replica) != -SKEIN_EMOVED)
         rc = replica_backup_send(admin->replica, &out.sink, SKEIN_NEVER, why);

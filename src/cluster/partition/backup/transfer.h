@@ -111,6 +111,9 @@ int transfer_offer(struct transfer_source *source, const void *data, size_t coun
 
 /* ---- the asking node ---- */
 
+#define TRANSFER_SKIPPED 1
+
+struct backup_sink;
 struct transfer_fetch {
     struct partition_shard *shard;
     uint8_t service;     /* the first byte of each request */
@@ -119,6 +122,9 @@ struct transfer_fetch {
     bool has_spares;     /* a second replica captures each partition, in case the first is lost */
     /* Read without leaders and without a consistent snapshot; only on shard 0. */
     bool is_stale;
+    /* If its `leave_out` is set, a stale fetch skips partitions that are lost. May be NULL. */
+    struct backup_sink *sink;
+    uint32_t missing_slot_count; /* of the partitions that were skipped */
     /* Called between requests; an error, which must set `why`, ends the fetch. It may be NULL. */
     int (*tick)(struct transfer_fetch *fetch);
     /* If this is set, it receives the partitions of a snapshot as they arrive, and the temporary
@@ -151,7 +157,8 @@ int transfer_fetch_snapshot(struct transfer_fetch *fetch, uint8_t parts,
 /*
  * transfer_fetch_one - fetch the partition that begins at @slot, even if it splits, moves or loses
  * a replica. @out_next_slot gets the first slot of the next partition, or
- * SKEIN_PARTITION_SLOT_COUNT. **Returns** -SKEIN_EAGAIN, with `why` set, if the snapshot is lost
+ * SKEIN_PARTITION_SLOT_COUNT. **Returns** TRANSFER_SKIPPED, with no bytes, for a partition that is
+ * left out; -SKEIN_EAGAIN, with `why` set, if the snapshot is lost
  * and the backup must start again.
  */
 int transfer_fetch_one(struct transfer_fetch *fetch, uint8_t parts, uint32_t slot,

@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "cluster/partition/backup/transfer_part.h"
+#include "replica/snapshot/backup_sink.h"
 #include "skein/shard.h"
 
 #define PAUSE_NS UINT64_C(200000000)
@@ -40,22 +41,51 @@ try_fetch(struct transfer_fetch *fetch, uint8_t parts, uint32_t slot,
         out_part->node ? transfer_open(fetch, out_part, TRANSFER_OPEN_STALE) : -SKEIN_ENOTFOUND;
     if (rc == 0)
         rc = transfer_read_all(fetch, out_part, fetch->timeout_ns);
-    if (rc < 0) {
-        replica_reports_deinit(&fetch->reports);
-        fetch->reports = (struct replica_reports){0};
-    }
     return rc;
+}
+
+static void
+name_part(const struct transfer_part *part, char out_name[64])
+{
+    if (part->request.parts == TRANSFER_ROOT)
+        snprintf(out_name, 64, "the root");
+    else
+        snprintf(out_name, 64, "partition %" PRIu32 " (slots %u-%u)", part->id,
+                 part->request.first_slot, part->request.last_slot);
+}
+
+/* Only a partition without any replica is skipped, and never one whose transfer has failed. A
+ * backup must have some data, or it would only look like a rescue. */
+static bool
+may_skip(const struct transfer_fetch *fetch, const struct transfer_part *part)
+{
+    uint32_t slot_count = part->request.last_slot + 1u - part->request.first_slot;
+    return fetch->sink && fetch->sink->leave_out && !part->node &&
+           part->request.parts != TRANSFER_ROOT &&
+           fetch->missing_slot_count + slot_count < SKEIN_PARTITION_SLOT_COUNT;
+}
+
+static int
+skip(struct transfer_fetch *fetch, const struct transfer_part *part)
+{
+    char name[64];
+    name_part(part, name);
+    fetch->missing_slot_count += part->request.last_slot + 1u - part->request.first_slot;
+    fetch->bytes = 0;
+    int rc = fetch->sink->leave_out(fetch->sink, name);
+    return rc < 0 ? rc : TRANSFER_SKIPPED;
 }
 
 static int
 give_up(struct transfer_fetch *fetch, const struct transfer_part *part, int rc)
 {
     const char *cause = skein_error_text(rc);
-    char name[64] = "the root";
-    if (part->request.parts != TRANSFER_ROOT)
-        snprintf(name, sizeof name, "partition %" PRIu32 " (slots %u-%u)", part->id,
-                 part->request.first_slot, part->request.last_slot);
-    if (!part->node)
+    char name[64];
+    name_part(part, name);
+    if (!part->node && part->request.parts != TRANSFER_ROOT && fetch->missing_slot_count == 0)
+        cause = "no node that answers has its data; start a node that has the data, or give "
+                "--partial to save the other partitions";
+    else if (!part->node)
         cause = "no node that answers has its data; start a node that has the data";
     else if (rc == -SKEIN_EMOVED)
         cause = "its most recent replica has other slots than this node's map shows; ask another "
@@ -83,8 +113,14 @@ transfer_stale_fetch(struct transfer_fetch *fetch, uint8_t parts, uint32_t slot,
         *out_next_slot = part.request.last_slot + 1u;
         if (rc == 0 || fetch->why[0] || skein_cancelled())
             return rc;
-        if (skein_now_ns() >= until_ns)
+        /* The nodes that are down have been waited for at the first partition that was skipped. */
+        bool is_late = skein_now_ns() >= until_ns;
+        if (may_skip(fetch, &part) && (is_late || fetch->missing_slot_count > 0))
+            return skip(fetch, &part);
+        if (is_late)
             return give_up(fetch, &part, rc);
+        replica_reports_deinit(&fetch->reports);
+        fetch->reports = (struct replica_reports){0};
         if ((rc = transfer_tick(fetch)) < 0 || (rc = skein_sleep(skein_deadline_in(PAUSE_NS))) < 0)
             return rc;
     }
