@@ -114,8 +114,8 @@ transfer_stale_fetch(struct transfer_fetch *fetch, uint8_t parts, uint32_t slot,
         if (rc == 0 || fetch->why[0] || skein_cancelled())
             return rc;
         /* The nodes that are down have been waited for at the first partition that was skipped. */
-        bool is_late = skein_now_ns() >= until_ns;
-        if (may_skip(fetch, &part) && (is_late || fetch->missing_slot_count > 0))
+        bool is_late = skein_now_ns() >= until_ns || (!part.node && fetch->missing_slot_count > 0);
+        if (is_late && may_skip(fetch, &part))
             return skip(fetch, &part);
         if (is_late)
             return give_up(fetch, &part, rc);
