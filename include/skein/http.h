@@ -240,10 +240,16 @@ int skein_http_reply_error(struct skein_http_exchange *x, int status);
 /*
  * skein_http_send_event - send a server-sent event; the first call sends the head. @event and @id
  * may be NULL, and @data may have several lines. A NULL @data sends a comment as a keep-alive.
+ * Firefox ignores an @id without @data, so give it a name and some data.
  * **Returns** as skein_http_write; -SKEIN_EINVALID if @event or @id has a line break.
  */
 int skein_http_send_event(struct skein_http_exchange *x, const char *event, const char *id,
                           const char *data, uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/* skein_http_send_retry - tell the client of a stream of events to wait @retry_ns before it
+ * reconnects. It is rounded up to milliseconds. **Returns** as skein_http_write. */
+int skein_http_send_retry(struct skein_http_exchange *x, uint64_t retry_ns,
+                          uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
 /* skein_http_draining - whether the server is stopping, so that an endless response should end. */
 bool skein_http_draining(const struct skein_http_exchange *x);

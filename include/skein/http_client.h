@@ -161,16 +161,18 @@ int skein_http_await(struct skein_http_exchange *x, uint64_t deadline_ns) SKEIN_
 /* A server-sent event. The texts are valid until the next call on the exchange. */
 struct skein_http_event {
     const char *event; /* its name, which is "message" unless the server gave another */
-    const char *id;    /* the stream's latest id, for Last-Event-ID; "" if it has had none */
+    const char *id;    /* the stream's latest id, or else the request's Last-Event-ID, or "" */
     const char *data;  /* several lines are joined by "\n" */
-    uint64_t reserved[4];
+    uint64_t retry_ns; /* how long the server wants its client to wait before it reconnects, or 0 */
+    uint64_t reserved[3];
 };
 
 /*
  * skein_http_read_event - read the next server-sent event of a response. Comments and events
- * without data are skipped. The limit on the body's size applies to each event instead. The call
- * can be repeated after a timeout, but do not mix it with other reads.
- * @out_event: its `id` is also set after an error, because a keep-alive may have advanced it.
+ * without data are skipped, and so are the keep-alives of skein_node_stream_feed. The limit on the
+ * body's size applies to each event instead. The call can be repeated after a timeout, but do not
+ * mix it with other reads.
+ * @out_event: its `id` and `retry_ns` are also set after an error, because they may have changed.
  * **Returns** 0; -SKEIN_EEOF at the end of the stream; -SKEIN_EFORMAT if the response is not of the
  * type text/event-stream; an error of skein_http_read.
  */

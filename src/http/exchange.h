@@ -124,8 +124,12 @@ struct http_event_reader {
     uint64_t bytes_max;                     /* of one event */
     struct http_buffer name, data, next_id; /* of the event that is being read */
     struct http_buffer id;                  /* as of the last complete event */
-    bool has_begun, was_cr, is_delivered;
+    uint64_t retry_ns;
+    bool has_begun, has_id, was_cr, is_delivered;
 };
+
+/* The name of a server-sent event that only carries an id. skein_http_read_event skips it. */
+#define HTTP_EVENT_CURSOR "skein-cursor"
 
 struct skein_http_exchange {
     uint64_t magic; /* base/usage.h */

@@ -380,6 +380,26 @@ poll_small_events(void)
     skein_http_client_close(client);
 }
 
+/* The last event tells a client where and when to resume, whatever the stream had. */
+static void
+check_last_event(const char *path, const char *stream, const char *id, uint64_t retry_ms)
+{
+    char url[64];
+    const struct skein_http_field field = {"Last-Event-ID", "7"};
+    struct skein_http_request request = {"POST", url, &field, 1, stream, strlen(stream)};
+    struct skein_http_client *client;
+    struct skein_http_exchange *x;
+    struct skein_http_event event;
+    snprintf(url, sizeof(url), "https://node1:7001/%s", path);
+    CHECK(skein_http_client_open_why(&client, NULL, NULL) == 0);
+    CHECK(skein_http_fetch(client, &request, &x, SKEIN_NEVER) == 0);
+    while (skein_http_read_event(x, &event, SKEIN_NEVER) == 0)
+        continue;
+    CHECK(strcmp(event.id, id) == 0 && event.retry_ns == retry_ms * SKEIN_MS);
+    skein_http_close(x);
+    skein_http_client_close(client);
+}
+
 static void
 read_events(void)
 {
@@ -391,6 +411,7 @@ read_events(void)
         {": comment\nretry: 5\nevent: x\nid: 1\ndata: a\n\ndata: b\n\n", "[x|1|a][message|1|b]",
          "1"},
         {"event: x\nid: 2\n\ndata: a\n\nid: 3\n\n", "[message|2|a]", "3"},
+        {"event: skein-cursor\ndata: {}\nid: 6\n\ndata: a\n\n", "[message|6|a]", "6"},
         {"id: 4\n\nid: 5\ndata: unfinished\n", "", "4"},
     };
     char id[8];
@@ -401,10 +422,14 @@ read_events(void)
         CHECK(strcmp(text, rows[i][1]) == 0 && strcmp(id, rows[i][2]) == 0);
     }
     CHECK(follow("resumed", "", id, sizeof(id)) == 200 && strcmp(id, "4") == 0);
-    CHECK(strcmp(text, "[message||after 4]") == 0);
+    CHECK(strcmp(text, "[message|4|after 4]") == 0);
     CHECK(follow("events", "id: 12345678\ndata:\n\n", id, sizeof(id)) == -SKEIN_ETOOBIG);
     CHECK(follow("a", "", id, sizeof(id)) == -SKEIN_EFORMAT);
     poll_small_events();
+    check_last_event("events", ": nothing\n\n", "7", 0);
+    check_last_event("events", "retry: 20\nretry: 3s\nid\n\n", "", 20);
+    check_last_event("resumed", "", "7", 2);
+    check_last_event("a", "", "7", 0);
 }
 
 static void

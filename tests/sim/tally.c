@@ -119,7 +119,8 @@ handle(struct skein_http_exchange *x, void *unused)
         return read_stale(x, name + 6, body);
     if (strcmp(name, "resumed") == 0) {
         snprintf(text, sizeof(text), "after %s", last_id ? last_id : "nothing");
-        return skein_http_send_event(x, NULL, NULL, text, SKEIN_NEVER);
+        rc = skein_http_send_retry(x, SKEIN_MS + 1, SKEIN_NEVER);
+        return rc < 0 ? rc : skein_http_send_event(x, NULL, NULL, text, SKEIN_NEVER);
     }
     snprintf(text, sizeof(text), "%s %s", name, body);
     if ((rc = submit(text, strlen(text), strcmp(skein_http_method(x), "POST") == 0, &reply)) < 0)

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Reads server-sent events (HTML Living Standard, "Interpreting an event stream"). */
+#include "base/units.h"
 #include "core/owner.h"
 #include "http/blame.h"
 #include "http/story.h"
@@ -42,6 +43,22 @@ text_of(const struct http_buffer *buffer, const char *otherwise)
     return buffer->end > 0 ? buffer->data : otherwise;
 }
 
+/* The standard ignores a value that is not a number. */
+static void
+take_retry(struct http_event_reader *events, const char *value, size_t count)
+{
+    uint64_t ms = 0;
+    for (size_t i = 0; i < count; i++) {
+        if (value[i] < '0' || value[i] > '9')
+            return;
+        ms = ms * 10 + (uint64_t)(value[i] - '0');
+        if (ms > UINT32_MAX)
+            ms = UINT32_MAX;
+    }
+    if (count > 0)
+        events->retry_ns = ms * MS_NS;
+}
+
 /* **Returns** 1 if the line completes an event that has data; 0; -SKEIN_ENOMEM. */
 static int
 take_line(struct skein_http_exchange *x, struct http_event_reader *events, const char *line,
@@ -52,8 +69,10 @@ take_line(struct skein_http_exchange *x, struct http_event_reader *events, const
         int rc = replace(x, &events->id, text_of(&events->next_id, ""), events->next_id.end);
         if (rc < 0)
             return rc;
-        if (events->data.end == 0) {
-            events->name.end = 0;
+        events->has_id = events->next_id.data != NULL;
+        if (events->data.end == 0 ||
+            is_field(events->name.data, events->name.end, HTTP_EVENT_CURSOR)) {
+            events->name.end = events->data.end = 0;
             return 0;
         }
         events->data.data[events->data.end - 1] = '\0'; /* in place of the last line break */
@@ -68,8 +87,11 @@ take_line(struct skein_http_exchange *x, struct http_event_reader *events, const
         return replace(x, &events->name, value, value_bytes);
     if (is_field(line, name_bytes, "id") && !memchr(value, '\0', value_bytes))
         return replace(x, &events->next_id, value, value_bytes);
-    if (!is_field(line, name_bytes, "data"))
+    if (!is_field(line, name_bytes, "data")) {
+        if (is_field(line, name_bytes, "retry"))
+            take_retry(events, value, value_bytes);
         return 0;
+    }
     int rc = http_buffer_reserve(&events->data, x->budget, value_bytes + 2);
     if (rc == 0) {
         http_buffer_put(&events->data, value, value_bytes);
@@ -121,6 +143,14 @@ read_more(struct skein_http_exchange *x, struct http_event_reader *events, uint6
     return n == 0 ? -SKEIN_EEOF : n < 0 ? (int)n : 0;
 }
 
+/* A stream without ids leaves the client where it was. */
+static const char *
+requested_id(struct skein_http_exchange *x)
+{
+    const char *id = http_fields_find(&x->out.headers, "last-event-id");
+    return id ? id : "";
+}
+
 static int
 begin(struct skein_http_exchange *x, uint64_t deadline_ns)
 {
@@ -149,15 +179,18 @@ skein_http_read_event(struct skein_http_exchange *x, struct skein_http_event *ou
     USAGE_REQUIRE(x->call != NULL, "the exchange belongs to a server; use skein_http_send_event");
     *out_event = (struct skein_http_event){"", "", ""};
     int rc = x->events ? 0 : begin(x, deadline_ns);
-    if (rc < 0)
+    if (rc < 0) {
+        out_event->id = requested_id(x);
         return rc;
+    }
     struct http_event_reader *events = x->events;
     if (events->is_delivered)
         events->name.end = events->data.end = 0;
     while ((rc = take_lines(x, events)) == 0 && (rc = read_more(x, events, deadline_ns)) == 0)
         continue;
     events->is_delivered = rc > 0;
-    out_event->id = text_of(&events->id, "");
+    out_event->id = events->has_id ? text_of(&events->id, "") : requested_id(x);
+    out_event->retry_ns = events->retry_ns;
     if (rc < 0) {
         if (story_is_on())
             http_story_receive(x, rc, NULL, 0);

@@ -2,6 +2,10 @@
 /* Server-sent events. */
 #include "http/server/events.h"
 
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "base/units.h"
 #include "core/failure.h"
 #include "core/owner.h"
 #include "http/exchange.h"
@@ -67,6 +71,14 @@ http_events_put_line(struct http_events *events, const char *lead, const char *v
     HTTP_EVENTS_PUT(events, "\n");
 }
 
+void
+http_events_put_retry(struct http_events *events, uint64_t retry_ns)
+{
+    char text[24];
+    snprintf(text, sizeof text, "%" PRIu64, (uint64_t)(retry_ns / MS_NS + (retry_ns % MS_NS != 0)));
+    http_events_put_line(events, "retry: ", text);
+}
+
 /* The length of the first line. The window bounds the search for an LF if the lines end in CR. */
 static size_t
 line_bytes(const char *text, size_t count)
@@ -113,6 +125,20 @@ skein_http_send_event(struct skein_http_exchange *x, const char *event, const ch
         http_events_put_data(&events, data, strlen(data));
     else
         HTTP_EVENTS_PUT(&events, ":\n");
+    HTTP_EVENTS_PUT(&events, "\n");
+    int rc = http_events_flush(&events);
+    http_events_deinit(&events);
+    return rc;
+}
+
+int
+skein_http_send_retry(struct skein_http_exchange *x, uint64_t retry_ns, uint64_t deadline_ns)
+{
+    OBJECT_CHECK(x);
+    OWNER_CHECK(x->shard);
+    struct http_events events;
+    http_events_init(&events, x, deadline_ns);
+    http_events_put_retry(&events, retry_ns);
     HTTP_EVENTS_PUT(&events, "\n");
     int rc = http_events_flush(&events);
     http_events_deinit(&events);

@@ -45,6 +45,9 @@ void http_events_put_line(struct http_events *events, const char *lead, const ch
 /* http_events_put_data - add a line of the field `data` for each line of @data. */
 void http_events_put_data(struct http_events *events, const char *data, size_t count);
 
+/* http_events_put_retry - add the field `retry`, which takes effect without an event. */
+void http_events_put_retry(struct http_events *events, uint64_t retry_ns);
+
 /* http_events_flush - write what has been collected. **Returns** 0, or the first error. */
 int http_events_flush(struct http_events *events);
 
