@@ -135,6 +135,8 @@ class SkeinTest(Fixture):
             error = pickle.loads(pickle.dumps(caught.exception))
             self.assertEqual(error.code, errno.EREMOTEIO)
             self.assertEqual((error.remote_code, error.remote_name, error.is_temporary), expected)
+        self.assertTrue(skein.Timeout(_abi.ETIMEDOUT, "").is_temporary)
+        self.assertFalse(skein.Error(_abi.ETOOBIG, "").is_temporary)
         client.send("tagged", tag=7)
         self.assertEqual(client.recv(timeout=WAIT).tag, 7)
         server.close()

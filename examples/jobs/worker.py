@@ -8,6 +8,7 @@ import json
 import os
 import sys
 import time
+import traceback
 import uuid
 from collections.abc import Callable
 from typing import Any
@@ -15,6 +16,7 @@ from typing import Any
 import skein
 
 Job = dict[str, Any]
+Work = Callable[[Job], str | None]
 
 
 class Worker:
@@ -26,11 +28,14 @@ class Worker:
             self.socket.connect(url, tls=tls, security=skein.Token(os.environ["JOBS_TOKEN"]))
 
     def call(self, name: str, **fields: Any) -> Any:
-        """Every request is safe to repeat, so this asks until some node has answered."""
+        """Every request is safe to repeat, so this asks for a minute, unless it is refused."""
+        request, deadline = json.dumps({name: self.sender | fields}), time.monotonic() + 60
         while True:
             try:
-                return self.socket.request(json.dumps({name: self.sender | fields}), timeout=2).json()
+                return self.socket.request(request, timeout=2).json()
             except skein.Error as error:
+                if not error.is_temporary or time.monotonic() > deadline:
+                    raise
                 print(f"repeating a {name}: {error}", file=sys.stderr)
                 time.sleep(0.1)
 
@@ -38,16 +43,28 @@ class Worker:
         """A long job calls this with progress=N, to keep its lease."""
         return self.call("Report", id=job["id"], attempt=job["attempt"], trace=job["trace"], **fields)
 
-    def run(self, work: Callable[[Job], str]) -> None:
+    def finish(self, job: Job, work: Work) -> Any:
+        """An exception fails the attempt, and so does a result that the service does not take."""
+        try:
+            result = work(dict(job))
+            return self.report(job, take_next=True, result="" if result is None else result)
+        except KeyboardInterrupt:
+            raise
+        except BaseException as error:
+            text = "".join(traceback.format_exception_only(error)).strip()[:1000]
+        text = text.replace("\0", "").encode(errors="replace").decode()
+        print(f"job {job['id']} has failed: {text}", file=sys.stderr)
+        return self.report(job, take_next=True, error=text)
+
+    def run(self, work: Work) -> None:
         job = None
         while True:
-            while not job:
-                job = self.call("Take")["job"]
             try:
-                outcome = {"result": work(job)}
-            except Exception as error:
-                outcome = {"error": str(error)}
-            job = self.report(job, take_next=True, **outcome)["job"]
+                job = (self.finish(job, work) if job else self.call("Take"))["job"]
+            except skein.Error as error:
+                print(f"the service is unavailable: {error}", file=sys.stderr)
+                job = None
+                time.sleep(1)
 
 
 if __name__ == "__main__":

@@ -31,6 +31,17 @@ LEGAL = {(None, "ready"), ("ready", "leased"), ("waiting", "ready"),
          *(("leased", state) for state in ("leased", "waiting", "done", "dead"))}
 
 
+def fail(error):
+    raise error
+
+
+# What a work function may do, and how its job ends.
+ODD = {"nothing": (lambda: None, "done"), "number": (lambda: 7, "dead"), "bytes": (lambda: b"a", "dead"),
+       "huge": (lambda: "x" * (17 << 20), "dead"), "surrogate": (lambda: "\ud800", "dead"),
+       "exit": (sys.exit, "dead"), "text": (lambda: fail(OSError("\0\ud800" * (9 << 20))), "dead"),
+       "plain": (lambda: "fine", "done")}
+
+
 def result_of(job):
     return f"{hashlib.sha256(job['payload'].encode()).hexdigest()[:8]}/{job['attempt']}"
 
@@ -48,6 +59,8 @@ def run_worker(*words):
 
     def work(job):
         print("took", job["id"], job["attempt"], flush=True)
+        if job["queue"] == "odd":
+            return ODD[job["id"]][0]()
         kind = job["payload"].split()[0]
         while kind == "slow" and job["attempt"] == 1 and time.time() * 1000 < job["due_ms"] + 200:
             time.sleep(0.1)
@@ -212,6 +225,16 @@ def check_requests(cluster):
     until(lambda: cluster.call("GET", "/v1/jobs/other/a", token=other["token"])[0] == 401, "the token is refused")
 
 
+def check_odd_jobs(cluster):
+    """One worker survives them all."""
+    for name in ODD:
+        cluster.call("PUT", f"/v1/jobs/odd/{name}", {"payload": name})
+    cluster.start_worker("odd", "odd", cluster.token)
+    expected = {name: state for name, (_, state) in ODD.items()}
+    until(lambda: {job["id"]: job["state"] for job in cluster.list("odd")[0]} == expected, "the odd jobs end")
+    cluster.kill("odd")
+
+
 def disturb(cluster):
     """Each fault lasts for a while, so that the clients meet it."""
     for fault in random.sample(["kill", "kill", "pause", "pause", "kill-all"], 5):
@@ -314,6 +337,7 @@ def main():
 
         cluster.token = cluster.create_token("test", "submit,read,work")["token"]
         check_requests(cluster)
+        check_odd_jobs(cluster)
         cursor, running = cluster.list("mail")[1], []
         followers = [start(Follower(cluster, cursor, query)) for query in ("", "", "&queue=mail")]
         workers = [f"worker{n}" for n in range(6)]

@@ -8,6 +8,10 @@ import threading
 from . import _abi
 
 
+def _is_temporary(code: int) -> bool:
+    return bool(_abi.lib.skein_msg_error_is_temporary(ctypes.byref(_abi.skein_msg(status=-code))))
+
+
 class Error(Exception):
     """A failed call. `code` is an errno, or a code of skein/error.h."""
 
@@ -17,6 +21,11 @@ class Error(Exception):
 
     def __str__(self) -> str:
         return str(self.args[1])
+
+    @property
+    def is_temporary(self) -> bool:
+        """Whether the code says that the same request may succeed later, or at another peer."""
+        return _is_temporary(self.code)
 
 
 class Timeout(Error, TimeoutError):
@@ -35,12 +44,15 @@ class RemoteError(Error):
     """The peer answered a request with an error reply, so `code` is EREMOTEIO.
 
     `remote_code` is the code that the replier gave, or None, and `remote_name` is its name, such as
-    "EINVALID". `is_temporary` says that by this code the same request may succeed later.
+    "EINVALID". `is_temporary` judges that code, and is false without one.
     """
 
     remote_code: int | None = None
     remote_name: str | None = None
-    is_temporary = False
+
+    @property
+    def is_temporary(self) -> bool:
+        return self.remote_code is not None and _is_temporary(self.remote_code)
 
 
 class UnsentWarning(RuntimeWarning):
@@ -88,5 +100,4 @@ def error_of_outcome(pointer: ctypes.c_void_p, status: int, text: bytes) -> Erro
     if isinstance(error, RemoteError) and (rc := _abi.lib.skein_msg_error(pointer)) != status:
         error.remote_code = -rc
         error.remote_name = _abi.lib.skein_error_name(rc).decode()
-        error.is_temporary = _abi.lib.skein_msg_error_is_temporary(pointer)
     return error
