@@ -91,8 +91,16 @@ follow(skein_http_exchange *x)
 
 // A browser opens /#TOKEN.
 static const char page[] = R"(<!doctype html><title>Jobs</title><pre id=log></pre><script>
-const events = new EventSource('/v1/events?access_token=' + location.hash.slice(1));
-events.onmessage = event => log.prepend(event.data + '\n');
+function follow() {
+    const events = new EventSource('/v1/events?access_token=' + location.hash.slice(1));
+    events.onmessage = event => log.prepend(event.data + '\n');
+    events.addEventListener('trimmed', () => {
+        events.close();
+        log.prepend('Some changes are missing here, because the page was away for too long.\n');
+        follow();
+    });
+}
+follow();
 </script>)";
 
 // ---- workers ----

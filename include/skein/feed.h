@@ -30,8 +30,8 @@ extern "C" {
  * **A cursor** says how far a follower has come in all partitions. It is NUL-terminated text that
  * is safe in URLs and HTTP headers, and is valid on every node, across failovers, restarts and
  * splits. Each partition retains its latest records, up to `feed_bytes` of skein_machine_extras. A
- * cursor that needs older ones, or is from before a restore or a recovery, gives -SKEIN_ETRIMMED.
- * Then read the state again, and follow from the cursor of that read.
+ * cursor that needs older ones, is from before a restore or a recovery, or lies beyond the end of
+ * the feed gives -SKEIN_ETRIMMED. Then read the state again, and follow from that read's cursor.
  *
  * A table emits the rows that commands, transactions and migrations change, but none that a split
  * or an operator removes. Loading a backup into a running service ends all cursors, and so does a
@@ -63,8 +63,8 @@ int skein_feed_emit(const void *key, size_t key_bytes, const void *data, size_t 
 
 /*
  * skein_feed_open - follow the records whose keys begin with @prefix, which is copied and may be
- * empty. A slow follower delays nobody. **Runs on** any shard, in a fiber, and may suspend until
- * @deadline_ns, and for at most --command-timeout-ms.
+ * empty. A slow follower delays nobody, and holds no more than its last record. **Runs on** any
+ * shard, in a fiber, and may suspend until @deadline_ns, and for at most --command-timeout-ms.
  * @cursor: where to continue. With NULL or "", the feed follows from now on, and delivers every
  * write that begins after the call has returned.
  * **Returns** 0; -SKEIN_EINVALID if @cursor is malformed; -SKEIN_ETRIMMED; -EOPNOTSUPP if the
@@ -77,6 +77,10 @@ int skein_feed_open(struct skein_feed **out_feed, struct skein_node *node, const
 /*
  * skein_feed_next - get the next record, and suspend until there is one. A @deadline_ns of 0 only
  * polls.
+ *
+ * Other keys' records age the cursor that you last got from skein_feed_cursor. After about a
+ * quarter of `feed_bytes`, a call with a deadline therefore times out early, once, so that you can
+ * pass a new cursor on. That never happens with SKEIN_NEVER, or if you do not ask for cursors.
  * **Returns** 0; -SKEIN_ETIMEDOUT or -SKEIN_ECANCELED, after which the feed stays usable;
  * -SKEIN_ETRIMMED if records that the follower needs are gone; -SKEIN_ENOLEADER if this node has
  * been out of touch with a partition for about 10 s, after which the feed stays usable too, but a
@@ -123,7 +127,7 @@ int skein_feed_read_all(struct skein_node *node, const void *query, size_t count
  * stale reads see a write that was made through another node. A cursor is never too old for that.
  * **Runs on** any shard, in a fiber, until @deadline_ns, and for at most --command-timeout-ms.
  * **Returns** 0; -SKEIN_ETIMEDOUT; -SKEIN_ETRIMMED if @cursor is from before a restore or a
- * recovery; another error of skein_feed_open.
+ * recovery, or lies beyond the end of the feed; another error of skein_feed_open.
  */
 int skein_feed_wait(struct skein_node *node, const char *cursor,
                     uint64_t deadline_ns) SKEIN_MUST_CHECK;

@@ -259,7 +259,8 @@ struct skein_node_stream_options {
     int (*format)(void *arg, const struct skein_feed_record *record, struct skein_bytes *out_data);
     void *arg;
     uint64_t keep_alive_ns; /* the longest silence; 15 s */
-    uint64_t reserved[8];
+    uint64_t retry_ns;      /* how long a browser waits before it reconnects; its own choice */
+    uint64_t reserved[7];
 };
 
 #define SKEIN_NODE_STREAM_OPTIONS_INIT SKEIN_ZEROED
@@ -271,11 +272,16 @@ struct skein_node_stream_options {
  *
  * Each event has its cursor as its id, so a client resumes on any node with Last-Event-ID. Without
  * `format`, its data is {"key":"K","value":"V"}, or {"key":"K","removed":true}. A key or a value
- * that is not UTF-8 comes as "key_base64" or "value_base64". A keep-alive is an id without data.
+ * that is not UTF-8 comes as "key_base64" or "value_base64".
  *
- * A cursor that is too old gets the status 410. A client that falls too far behind, or that accepts
- * text/event-stream as a browser does, first gets the event "trimmed". It must then list the state
- * again, and follow from there. The stream also ends if this node loses touch with its cluster.
+ * A keep-alive renews the cursor at the start, after a silence, and before other keys' records make
+ * it too old. A *browser*, which is a client that accepts text/event-stream, gets it as the event
+ * "skein-cursor". Other clients get an id without data.
+ *
+ * A cursor that is too old gets the status 410. A browser, or a client that falls too far behind,
+ * first gets the event "trimmed". It must then list the state again, and follow from there. The
+ * stream also ends if this node loses touch with its cluster. A browser gets such an empty stream
+ * instead of 503, so that it tries again. A malformed cursor is answered with 400.
  * **Returns** 0; an error of skein_feed_open, skein_feed_next, skein_http_write or `format`.
  */
 int skein_node_stream_feed(struct skein_node *node, struct skein_http_exchange *x,

@@ -130,8 +130,9 @@ public:
     explicit follower(skein_feed *opened) : feed_(opened) {}
     skein_feed *get() const { return feed_.get(); }
 
-    // Waits for the next skein::change, and returns nothing at the deadline. If the follower has
-    // fallen too far behind, the call_error has the code -SKEIN_ETRIMMED.
+    // Waits for the next skein::change, and returns nothing at the deadline, or earlier if the last
+    // cursor() should be renewed (skein_feed_next). If the follower has fallen too far behind, the
+    // call_error has the code -SKEIN_ETRIMMED.
     std::optional<typename detail::feed_codec<Machine>::item>
     next(uint64_t deadline_ns = SKEIN_NEVER)
     {

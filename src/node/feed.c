@@ -164,6 +164,13 @@ skein_feed_cursor(struct skein_feed *feed)
 }
 
 void
+node_feed_on_overstay(struct skein_feed *feed, void (*fn)(void *arg), void *arg)
+{
+    feed->reader.observer.on_overstay = fn;
+    feed->reader.observer.overstay_arg = arg;
+}
+
+void
 skein_feed_close(struct skein_feed *feed)
 {
     OBJECT_CHECK_OR_NULL(feed);
@@ -204,6 +211,22 @@ text_of(struct feed_cursor *cursor)
     wire_writer_deinit(&text);
     feed_cursor_deinit(cursor);
     return bytes_to_public(copy);
+}
+
+struct skein_bytes
+node_feed_known_cursor(struct skein_node *node)
+{
+    struct feed_hub *hub = NULL;
+    struct feed_cursor cursor = {0};
+    if (acquire_hub(node, &hub) < 0)
+        return (struct skein_bytes){0};
+    bool is_known = hub->lineage != 0;
+    for (uint32_t id = 0; id < hub->follower.stream_count; id++)
+        is_known &= !hub_stream_at(hub, id) || hub_stream_at(hub, id)->is_heard;
+    if (is_known)
+        hub_fill_cursor(hub, NULL, &cursor);
+    hub_release(hub);
+    return is_known ? text_of(&cursor) : (struct skein_bytes){0};
 }
 
 /* The request has succeeded, so this cannot fail. If the other partitions are unknown, the cursor

@@ -58,6 +58,11 @@ apply(void *table, const struct skein_command *command, struct skein_reply *repl
         (void)!skein_table_remove(table, key, sizeof key);
     } else if (text[0] == 'n') {
         skein_feed_emit("noise", 5, noise, 300);
+    } else if (text[0] == 'b' || text[0] == 'B') {
+        skein_feed_emit(text, KEY_BYTES, noise, text[0] == 'b' ? 100 << 10 : 5 << 20);
+    } else if (text[0] == 'm') { /* many small records */
+        for (int i = 0; i < 500; i++)
+            skein_feed_emit(&i, sizeof i, noise, 100);
     } else if (text[0] == 'N') { /* more than one command may emit */
         for (int i = 0; i < 3; i++)
             skein_feed_emit("noise", 5, noise, 11 << 20);
@@ -132,7 +137,7 @@ open_service(struct skein_node **out_node, uint32_t number, const char *flags, c
     return skein_node_open_with(out_node, &options, &extras, argc, argv, out_why);
 }
 
-static int
+static inline int
 restore_service(const char *backup, const char *dir)
 {
     const struct backup_restore restore = {backup, dir, "skein", 1};

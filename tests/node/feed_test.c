@@ -3,155 +3,13 @@
  * Goal: skein/feed.h keeps each of its promises in a situation that is arranged for it, and the
  * stored forms of a feed stay readable. feed_sim.c judges followers under random faults.
  */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <cmocka.h>
-
 #include "cluster/partition/feed/hub.h"
 #include "replica/api/adapter.h"
 #include "replica/feed/log.h"
 #include "replica/session/sessions.h"
 #include "skein/memory.h"
 #include "skein/node_cluster.h"
-#include "tests/node/feed_service.h"
-#include "tests/support/check.h"
-
-#define ALONE "--peers=1=10.0.0.1:7101 "
-#define THREE "--peers=1=10.0.0.1:7101,2=10.0.0.2:7101,3=10.0.0.3:7101 --data=a "
-#define EXPECT(condition) CHECK(&check, condition)
-
-static struct check check;
-static char why[SKEIN_WHY_BYTES_MAX];
-
-/* What the machines of one run tell each other. */
-static struct {
-    void (*script)(struct skein_sim *sim, uint32_t number);
-    unsigned step;
-    uint32_t running_count;
-    struct answer answer;
-} run;
-
-static uint64_t
-in_ms(uint64_t ms)
-{
-    return skein_deadline_in(ms * SKEIN_MS);
-}
-
-static void
-await_step(unsigned step)
-{
-    while (run.step < step && skein_sleep(in_ms(1)) == 0)
-        continue;
-}
-
-static struct skein_node *
-open_node(uint32_t number, const char *flags)
-{
-    struct skein_node *node = NULL;
-    if (!EXPECT(open_service(&node, number, flags, why) == 0))
-        fprintf(stderr, "%s\n", why);
-    return node;
-}
-
-static struct answer
-send_command(struct skein_node *node, char action, unsigned tag)
-{
-    struct answer answer = {0};
-    EXPECT(ask(node, (struct skein_partition_request){0}, action, tag, &answer) == 0);
-    return answer;
-}
-
-static struct skein_feed *
-open_feed(struct skein_node *node, const char *prefix, const char *cursor)
-{
-    struct skein_feed *feed = NULL;
-    EXPECT(skein_feed_open(&feed, node, prefix, strlen(prefix), cursor, SKEIN_NEVER) == 0);
-    return feed;
-}
-
-/* Whether the records that come next are @text, as in "rA1 eA1 rA-". */
-static bool
-delivers(struct skein_feed *feed, const char *text)
-{
-    struct skein_feed_record record;
-    char seen[200] = "";
-    int rc;
-    while ((rc = skein_feed_next(feed, &record, in_ms(1500))) == 0) {
-        char *end = seen + strlen(seen);
-        sprintf(end, record.is_removed ? " %c%c-" : " %c%c%u", record.key.data[0],
-                record.key.data[2], (unsigned)number_of(&record));
-    }
-    if (rc != -SKEIN_ETIMEDOUT || strcmp(seen + !!seen[0], text) != 0)
-        fprintf(stderr, "the feed has delivered \"%s\" and %s\n", seen, skein_error_name(rc));
-    return rc == -SKEIN_ETIMEDOUT && strcmp(seen + !!seen[0], text) == 0;
-}
-
-static bool
-leads_to(struct skein_node *node, const char *prefix, const char *cursor, const char *text)
-{
-    struct skein_feed *feed = open_feed(node, prefix, cursor);
-    bool is_right = feed && delivers(feed, text);
-    skein_feed_close(feed);
-    return is_right;
-}
-
-/* The error that a follower at @cursor meets first. */
-static int
-error_at(struct skein_node *node, const char *cursor)
-{
-    struct skein_feed *feed = NULL;
-    int rc = skein_feed_open(&feed, node, "", 0, cursor, SKEIN_NEVER);
-    if (rc == 0)
-        rc = skein_feed_next(feed, &(struct skein_feed_record){0}, in_ms(3000));
-    skein_feed_close(feed);
-    return rc;
-}
-
-static void
-settle(struct skein_node *node, uint32_t partition_count, uint32_t replica_count)
-{
-    const struct skein_partition_policy policy = {replica_count, 0, partition_count};
-    struct skein_partitions *all = skein_node_partitions(node);
-    while (skein_partitions_set_policy(all, &policy, in_ms(5000), why) < 0 &&
-           skein_sleep(in_ms(100)) == 0)
-        continue;
-    for (struct skein_partitions_status status = {0}; !status.settled;)
-        EXPECT(skein_sleep(in_ms(50)) == 0 &&
-               skein_partitions_list(all, &status, NULL, 0, in_ms(5000)) == 0);
-}
-
-static int
-run_node(struct skein_sim *sim, uint32_t number, void *arg)
-{
-    run.script(sim, number);
-    run.running_count--;
-    return skein_sleep(SKEIN_NEVER);
-}
-
-static int
-await_script(struct skein_sim *sim, void *arg)
-{
-    while (run.running_count > 0 && skein_sleep(in_ms(100)) == 0)
-        continue;
-    return 0;
-}
-
-static void
-simulate(void (*script)(struct skein_sim *, uint32_t), uint32_t node_count, struct service given)
-{
-    const struct skein_sim_options options = {1,        node_count,   2,
-                                              run_node, await_script, .faults_ns = 1};
-    struct skein_sim_result result;
-    memset(&run, 0, sizeof run);
-    run.script = script;
-    run.running_count = node_count;
-    service = given;
-    check.failed_count = 0;
-    assert_int_equal(skein_sim_run(&options, &result), 0);
-    assert_string_equal(result.why, "");
-    assert_int_equal(check.failed_count, 0);
-}
+#include "tests/node/feed_cases.h"
 
 /* ---- one node ---- */
 
@@ -533,52 +391,7 @@ a_data_node_follows_and_its_loss_ends_cursors(void **state)
     simulate(lose_data_node, 2, (struct service){1, 1});
 }
 
-/* The shard has heard of partition 1, but has not yet followed its parent up to the split. */
-static void
-a_cursor_puts_a_parent_after_its_split(void **state)
-{
-    struct feed_hub hub = {0};
-    struct feed_cursor cursor = {0};
-    struct hub_stream *parent = feed_stream_add(&hub.follower, 0, sizeof *parent);
-    struct hub_stream *child = feed_stream_add(&hub.follower, 1, sizeof *child);
-    parent->fetched.position = (struct feed_position){2, 50};
-    child->parent = parent;
-    child->is_heard = true;
-    child->birth = 3;
-    hub_fill_cursor(&hub, &(struct feed_place){1, 1, {3, 7}}, &cursor);
-    assert_true(cursor.at[0].generation == 3 && cursor.at[0].index == 0 && cursor.at[1].index == 7);
-    feed_cursor_deinit(&cursor);
-    feed_follower_deinit(&hub.follower);
-}
-
 /* ---- formats ---- */
-
-static void
-a_cursor_of_all_partitions_fits_a_header(void **state)
-{
-    struct feed_cursor cursor = {UINT32_MAX}, parsed = {0};
-    struct wire_writer text = {0};
-    feed_cursor_reserve(&cursor, 1100);
-    for (uint32_t id = 1100 - SKEIN_PARTITION_COUNT_MAX; id < 1100; id++)
-        cursor.at[id] =
-            (struct feed_position){3 + id % 5, (id * UINT64_C(2654435761)) % (1ull << 34)};
-    cursor.at[99].index = 0;
-    cursor.at[100] = (struct feed_position){FEED_UNKNOWN - 1, UINT64_MAX};
-    feed_cursor_format(&cursor, &text);
-    assert_in_range(text.count, 1, 8000);
-    assert_true(feed_cursor_parse(&parsed, (char *)text.data, 1100));
-    assert_true(parsed.lineage == cursor.lineage && parsed.count == cursor.count);
-    for (uint32_t id = 0; id < cursor.count; id++)
-        assert_true(parsed.at[id].generation == cursor.at[id].generation &&
-                    parsed.at[id].index == cursor.at[id].index);
-    feed_cursor_deinit(&parsed);
-    assert_false(feed_cursor_parse(&parsed, (char *)text.data, 1099));
-    feed_cursor_deinit(&parsed);
-    text.data[50] ^= 1;
-    assert_false(feed_cursor_parse(&parsed, (char *)text.data, 1100));
-    feed_cursor_deinit(&cursor);
-    wire_writer_deinit(&text);
-}
 
 struct sample {
     struct replica_source source;
@@ -688,8 +501,6 @@ main(void)
         cmocka_unit_test(a_feed_begins_at_its_edition),
         cmocka_unit_test(a_node_catches_up_or_says_that_it_cannot),
         cmocka_unit_test(a_data_node_follows_and_its_loss_ends_cursors),
-        cmocka_unit_test(a_cursor_puts_a_parent_after_its_split),
-        cmocka_unit_test(a_cursor_of_all_partitions_fits_a_header),
         cmocka_unit_test(stored_samples_are_read)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

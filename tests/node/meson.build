@@ -52,6 +52,8 @@ if jansson.found()
     dependencies: [node, sim_user, cmocka]), suite: ['unit', 'unsanitized'], timeout: 180)
   test('node/feed', executable('node_feed_test', 'feed_test.c',
     dependencies: [node, sim_user, cmocka]), suite: 'unit', timeout: 180)
+  test('node/feed_resume', executable('node_feed_resume_test', 'feed_resume_test.c',
+    dependencies: [node, sim_user, cmocka]), suite: 'unit', timeout: 180)
   test('node/pruning', executable('node_pruning_test', 'pruning_test.c',
     dependencies: [node, sim_user, cmocka]), suite: 'unit', timeout: 180)
   foreach scenario : ['rescue', 'sample', 'full', 'upgrade', 'large']

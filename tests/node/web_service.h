@@ -116,6 +116,7 @@ get_events(struct skein_http_exchange *x, void *arg)
     options.prefix = prefix;
     options.prefix_bytes = prefix ? strlen(prefix) : 0;
     options.cursor = skein_http_query(x, "after");
+    options.retry_ns = skein_http_query(x, "retry") ? 250 * SKEIN_MS : 0;
     options.format = skein_http_query(x, "plain") ? format_value : NULL;
     return skein_node_stream_feed(skein_node_current(), x, &options);
 }

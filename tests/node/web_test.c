@@ -464,6 +464,8 @@ a_stop_and_a_removal_drain(void **state)
 
 /* ---- server-sent events ---- */
 
+#define KEEP_ALIVE "event: skein-cursor\ndata: {}\n\n"
+
 struct follower {
     struct skein_http_client *client;
     struct skein_http_exchange *x;
@@ -546,6 +548,7 @@ check_any_bytes_and_resuming(void)
     struct follower json = {0}, plain = {.uses_http2 = true}, late = {.id = "nonsense"};
     char query[160];
     CHECK(&check, follow(&late, 1, "") == 400);
+    CHECK(&check, listen_for(&late, 100, NULL) == 0 && strstr(late.text, "Last-Event-ID is not"));
     CHECK(&check, follow(&json, 1, "") == 200 && follow(&plain, 2, "plain=1") == 200);
     CHECK(&check, strcmp(skein_http_header(json.x, "content-type"), "text/event-stream") == 0);
     listen_for(&json, 100, "\n");
@@ -592,15 +595,18 @@ check_trimming(void)
     post(1, "a=slow");
     overrun_the_feed();
 
-    /* A keep-alive moves the cursor of a client that wants none of those records. */
-    listen_for(&idle, 16000, "\n");
+    /* Keep-alives move the cursor of a client that wants none of those records, without delay. */
+    listen_for(&idle, 100, NULL);
+    CHECK(&check, idle.id_count > 0 && strspn(idle.text, "\n") == strlen(idle.text));
     CHECK(&check, follow(&idle, 3, "prefix=z") == 200);
     post(1, "z=1");
     listen_for(&idle, 500, "\ndata: {\"key\":\"z\",\"value\":\"1\"}\n\n");
+    listen_for(&idle, 16000, "\n");
 
     CHECK(&check, listen_for(&slow, 500, NULL) == 0);
-    CHECK(&check,
-          strncmp(slow.text, "\ndata: slow\n\n", 13) == 0 && strcmp(slow.text + 13, trimmed) == 0);
+    const char *end = strstr(slow.text, trimmed);
+    CHECK(&check, strstr(slow.text, KEEP_ALIVE "data: slow\n\n") == slow.text);
+    CHECK(&check, end && strcmp(end, trimmed) == 0);
     CHECK(&check, follow(&slow, 1, "") == 410);
     CHECK(&check, follow(&gone, 2, "") == 410);
     gone.is_browser = true;
@@ -643,7 +649,7 @@ check_one_write(void)
     skein_stream_close(stream);
 }
 
-/* A browser that resumes must never get a 503, after which it would not try again. */
+/* A browser must never get a 503, after which it would not try again. */
 static void
 check_outages(struct skein_sim *sim)
 {
@@ -656,17 +662,30 @@ check_outages(struct skein_sim *sim)
         CHECK(&check, listen_for(&followers[i], 30000, NULL) == 0);
     CHECK(&check, follow(&followers[0], 1, "") == 200);
     CHECK(&check, listen_for(&followers[0], 30000, NULL) == 0);
+    struct follower fresh = {.is_browser = true};
+    CHECK(&check, follow(&fresh, 1, "retry=1") == 200 && listen_for(&fresh, 30000, NULL) == 0);
+    CHECK(&check, strstr(fresh.text, "retry: 250\n" KEEP_ALIVE) == fresh.text);
     skein_sim_pause(sim, 2, 0);
     skein_sim_pause(sim, 3, 0);
     await_ready();
     sleep_ms(2000);
+
+    /* Its stream has looked open, so it gets what was written since, or learns that it cannot. */
+    post(1, "y=1");
+    CHECK(&check, follow(&fresh, 2, "prefix=y&plain=1") == 200);
+    listen_for(&fresh, 500, KEEP_ALIVE "data: 1\n\n");
+    strcpy(fresh.id, "unplaced");
+    CHECK(&check, follow(&fresh, 2, "prefix=y&plain=1") == 200);
+    post(1, "y=2");
+    listen_for(&fresh, 500, "event: trimmed\ndata: {}\n\ndata: 2\n\n");
+    unfollow(&fresh);
 
     /* Before a removal only the port closes, so its drain alone must wake the streams. */
     for (size_t i = 0; i < 2; i++)
         CHECK(&check, follow(&followers[i], 3, "") == 200);
     remove_node_3(sim);
     for (size_t i = 0; i < 2; i++)
-        CHECK(&check, listen_for(&followers[i], 500, NULL) == 0 && followers[i].id_count == 2);
+        CHECK(&check, listen_for(&followers[i], 500, NULL) == 0 && followers[i].id_count == 4);
     for (size_t i = 0; i < 2; i++)
         CHECK(&check, follow(&followers[i], 2, "") == 200);
     stop_node_2(sim);

@@ -5,6 +5,7 @@ partition_lib = static_library('skein_partition',
   'replica/part_replica.c', 'replica/part_replica_dir.c', 'replica/part_replica_lead.c', 'report/redundancy.c',
   'report/replica_reports.c', 'reserve.c', 'replica/retire.c', 'replica/shard_log.c', 'split/split.c', 'report/verify_call.c',
   'report/news.c', 'split/split_copy.c', 'split/split_seed.c',
+  'feed/backlog.c', 'feed/batch.c',
   'feed/cursor.c', 'feed/fetch.c', 'feed/hub.c', 'feed/reader.c', 'feed/serve.c', 'feed/service.c',
   'map/agent.c', 'map/change.c', 'map/directory.c', 'map/drain.c', 'map/map.c', 'map/map_codec.c',
   'map/map_status.c', 'map/scheme.c',
@@ -27,6 +28,8 @@ if build_tests
   test('partition/map', executable('partition_map_test', 'map/map_test.c',
     dependencies: [partition, cmocka]), suite: 'unit', protocol: 'exitcode', timeout: 300)
   test('partition/map_fields', executable('partition_map_fields_test', 'map/map_fields_test.c',
+    dependencies: [partition, cmocka]), suite: 'unit', protocol: 'exitcode')
+  test('partition/feed_hub', executable('partition_feed_hub_test', 'feed/hub_test.c',
     dependencies: [partition, cmocka]), suite: 'unit', protocol: 'exitcode')
   test('partition/plan_room', executable('partition_plan_room_test', 'planner/plan_room_test.c',
     dependencies: [partition, cmocka]), suite: 'unit', protocol: 'exitcode')

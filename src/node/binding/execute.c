@@ -346,6 +346,7 @@ follow(struct skein_node *node, const struct skein_gateway_call *call, struct wi
                              (const char *)scratch->data, call->deadline_ns);
     if (rc < 0)
         return rc;
+    (void)skein_feed_cursor(feed); /* so that the wait ends before the caller's cursor is too old */
     scratch->count = 0;
     while (request->key_bytes > 0 && scratch->count < FEED_REPLY_BYTES_MAX &&
            (rc = skein_feed_next(feed, &record, scratch->count ? 0 : call->deadline_ns)) == 0) {

@@ -21,8 +21,8 @@ feed_put_record(struct wire_writer *out, const struct feed_record *record)
              record->text.count);
 }
 
-static void
-put_entry(struct wire_writer *out, struct feed_position position)
+void
+feed_put_entry(struct wire_writer *out, struct feed_position position)
 {
     uint8_t name[FEED_POSITION_BYTES];
     feed_store_position(name, position);
@@ -156,7 +156,7 @@ feed_ring_begin_entry(struct feed_ring *ring, struct feed_position position)
         list_remove(&chunk->pool_link);
     list_push_back(&ring->pool->chunks, &chunk->pool_link);
     const struct wire_writer before = chunk->records;
-    put_entry(&chunk->records, chunk->last = position);
+    feed_put_entry(&chunk->records, chunk->last = position);
     count_growth(ring, chunk, before);
 }
 
@@ -199,7 +199,7 @@ feed_ring_collect(const struct feed_ring *ring, struct feed_request *request,
                 (is_wanted && !is_wanted(request, &record)))
                 continue;
             if (announced.index != at.index)
-                put_entry(out, announced = at);
+                feed_put_entry(out, announced = at);
             feed_put_record(out, &record);
         }
         request->position = chunk->last.index <= end.index ? chunk->last : end;

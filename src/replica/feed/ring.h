@@ -100,5 +100,7 @@ bool feed_ring_collect(const struct feed_ring *ring, struct feed_request *reques
                        struct wire_writer *out);
 
 void feed_put_record(struct wire_writer *out, const struct feed_record *record);
+/* feed_put_entry - append the record that gives those after it their @position. */
+void feed_put_entry(struct wire_writer *out, struct feed_position position);
 
 #endif

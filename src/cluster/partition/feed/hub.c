@@ -11,6 +11,9 @@
 #define IDLE_NS (10 * SECOND_NS)
 /* A deposed leader may go on answering polls, so only a barrier shows that a stream is current. */
 #define CHECK_NS (3 * SECOND_NS)
+/* A cursor that is ahead is usually just newer than the last poll, which is cheaper to wait for
+ * than a barrier. */
+#define POLL_GRACE_NS (5 * MS_NS)
 #define LOG_BYTES_MIN ((uint64_t)256 << 10)
 
 static struct feed_hub *
@@ -110,38 +113,6 @@ unpark_for(struct feed_hub *hub, const struct feed_batch *batch)
 
 /* ---- the log ---- */
 
-struct feed_batch *
-feed_batch_open(uint32_t partition, struct feed_position from, struct feed_position to,
-                struct wire_reader records)
-{
-    struct wire_reader in = records;
-    struct feed_position at = from;
-    struct feed_record record;
-    size_t count = 0, record_bytes = wire_left(&records);
-    while (feed_next_record(&in, &record, &at))
-        count += record.kind != FEED_ENTRY;
-    if (in.failed || feed_precedes(to, at))
-        return NULL;
-    size_t bytes = sizeof(struct feed_batch) + count * sizeof(struct feed_item) + record_bytes;
-    struct feed_batch *batch = mem_alloc(bytes);
-    *batch = (struct feed_batch){
-        .refs = 1, .partition = partition, .from = from, .to = to, .bytes = bytes};
-    if (count == 0)
-        return batch;
-    in = wire_reader_of(memcpy(batch->items + count, records.at, record_bytes), record_bytes);
-    while (feed_next_record(&in, &record, &at))
-        if (record.kind != FEED_ENTRY)
-            batch->items[batch->count++] = (struct feed_item){at, record};
-    return batch;
-}
-
-void
-feed_batch_unref(struct feed_batch *batch)
-{
-    if (batch && --batch->refs == 0)
-        mem_free(batch);
-}
-
 static void
 drop_first(struct feed_hub *hub)
 {
@@ -156,8 +127,8 @@ drop_first(struct feed_hub *hub)
         hub->last = NULL;
     hub->log_bytes -= batch->bytes;
     list_for_each (link, &hub->active)
-        active_of(link)->on_batch(active_of(link), batch, true);
-    feed_batch_unref(batch);
+        active_of(link)->ops->on_batch(active_of(link), batch, true);
+    backlog_adopt(hub, batch);
 }
 
 static void
@@ -167,6 +138,21 @@ trim(struct feed_hub *hub)
     while (hub->first &&
            (list_is_empty(&hub->observers) || hub->log_bytes - hub->first->bytes > bytes_max))
         drop_first(hub);
+}
+
+/* All cursors are renewed together, so each partition's count begins again. */
+static void
+note_age(struct feed_hub *hub, const struct feed_batch *batch)
+{
+    struct hub_stream *stream = hub_stream_at(hub, batch->partition);
+    stream->aged_bytes += batch->record_bytes;
+    if (stream->aged_bytes <= hub_aged_bytes(hub))
+        return;
+    for (uint32_t id = 0; id < hub->follower.stream_count; id++)
+        if ((stream = hub_stream_at(hub, id)))
+            stream->aged_bytes = 0;
+    list_for_each (link, &hub->observers)
+        observer_of(link)->ops->on_aged(observer_of(link));
 }
 
 static void
@@ -183,17 +169,22 @@ append(struct feed_hub *hub, struct feed_batch *batch)
     hub->last = batch;
     hub->log_bytes += batch->bytes;
     list_for_each_safe (link, &hub->active)
-        active_of(link)->on_batch(active_of(link), batch, false);
+        active_of(link)->ops->on_batch(active_of(link), batch, false);
+    note_age(hub, batch);
     trim(hub);
 }
 
 struct feed_batch *
-hub_batch_after(const struct feed_hub *hub, uint32_t partition, struct feed_position position)
+hub_batch_after(const struct feed_hub *hub, uint32_t partition, struct feed_position position,
+                size_t step_count_max)
 {
     struct feed_batch *batch = hub->last;
     while (batch != hub->first &&
-           (batch->partition != partition || feed_precedes(position, batch->from)))
+           (batch->partition != partition || feed_precedes(position, batch->from))) {
+        if (step_count_max-- == 0)
+            return NULL;
         batch = batch->previous;
+    }
     return batch;
 }
 
@@ -213,6 +204,8 @@ remove_observer(struct feed_hub *hub, struct hub_observer *observer)
 {
     unpark(hub, observer);
     list_remove(&observer->active_link);
+    list_remove(&observer->waiting_link);
+    list_remove(&observer->doubted_link);
     list_remove(&observer->link);
 }
 
@@ -224,15 +217,23 @@ hub_detach(struct feed_hub *hub, struct hub_observer *observer)
     trim(hub);
 }
 
+void
+hub_end_observer(struct feed_hub *hub, struct hub_observer *observer, int error)
+{
+    hub_detach(hub, observer);
+    observer->ops->on_error(observer, error);
+}
+
 static void
 end_observers(struct feed_hub *hub, int error)
 {
     while (!list_is_empty(&hub->observers)) {
         struct hub_observer *observer = observer_of(hub->observers.next);
         remove_observer(hub, observer);
-        observer->on_error(observer, error);
+        observer->ops->on_error(observer, error);
     }
     trim(hub);
+    backlog_clear(hub);
 }
 
 /* ---- fetching ---- */
@@ -318,6 +319,7 @@ take(struct feed_stream *fetched, const struct feed_reply *reply, bool accepts_g
         if (batch->count > 0)
             stream->progress_ns = skein_now_ns();
         append(hub, batch);
+        skein_wake_all(&fetched->tickets.changed);
     }
     return head.flags & FEED_MORE ? FEED_BEHIND : FEED_CURRENT;
 }
@@ -340,10 +342,11 @@ add_stream(struct feed_hub *hub, uint32_t id, uint32_t first_slot)
             parent = one;
     }
     struct hub_stream *stream = feed_stream_add(&hub->follower, id, sizeof *stream);
+    list_init(&stream->shelf.waiters);
     stream->parent = parent;
     stream->first_slot = first_slot;
     stream->added_ns = skein_now_ns();
-    /* The readers need a new child from its birth on, and would otherwise each fetch that. */
+    /* The readers need a new child from its birth on, and would otherwise fall behind. */
     if (parent && parent->fetched.position.generation != FEED_UNKNOWN &&
         !list_is_empty(&hub->observers))
         stream->fetched.position = (struct feed_position){0};
@@ -377,6 +380,81 @@ feed_shard_on_map(struct feed_shard *shard)
         adopt_map(shard->hub);
 }
 
+/* ---- cursors that are ahead ---- */
+
+/* A position without an index only names a fence of the map, and has passed no record. */
+static bool
+is_ahead(const struct feed_hub *hub, const struct feed_cursor *cursor, uint32_t id)
+{
+    const struct hub_stream *stream = hub_stream_at(hub, id);
+    if (id >= cursor->count || cursor->at[id].index == 0)
+        return false;
+    return !stream || stream->fetched.position.generation == FEED_UNKNOWN ||
+           feed_precedes(stream->fetched.position, cursor->at[id]);
+}
+
+/*
+ * Judges @cursor by the barriers that have served @ticket, and with @may_ask asks for the missing
+ * ones. A partition that the hub does not know could be the child of any other, and needs them all.
+ * **Returns** 0 or -SKEIN_ETRIMMED; 1 if the verdict depends on @out_stream.
+ */
+static int
+judge_cursor(struct feed_hub *hub, const struct feed_cursor *cursor, uint64_t ticket, bool may_ask,
+             struct hub_stream **out_stream)
+{
+    bool names_unknown = false;
+    *out_stream = NULL;
+    for (uint32_t id = 0; id < cursor->count; id++)
+        names_unknown |= !hub_stream_at(hub, id) && is_ahead(hub, cursor, id);
+    for (uint32_t id = 0; id < hub->follower.stream_count; id++) {
+        struct hub_stream *stream = hub_stream_at(hub, id);
+        if (!stream || !(names_unknown || is_ahead(hub, cursor, id)))
+            continue;
+        if (stream->fetched.tickets.served < ticket) {
+            *out_stream = stream;
+            if (may_ask)
+                feed_tickets_want(&hub->follower, &stream->fetched.tickets, ticket);
+        } else if (is_ahead(hub, cursor, id)) {
+            return -SKEIN_ETRIMMED;
+        }
+    }
+    if (*out_stream)
+        return 1;
+    return names_unknown ? -SKEIN_ETRIMMED : 0;
+}
+
+void
+hub_doubt(struct feed_hub *hub, struct hub_observer *observer)
+{
+    struct hub_stream *stream;
+    observer->ticket = ++hub->follower.ticket;
+    if (judge_cursor(hub, &observer->cursor, observer->ticket, true, &stream) != 0)
+        list_push_back(&hub->doubted, &observer->doubted_link);
+}
+
+static void
+judge_doubted(struct feed_hub *hub)
+{
+    uint64_t served_sum = 0;
+    if (list_is_empty(&hub->doubted))
+        return;
+    for (uint32_t id = 0; id < hub->follower.stream_count; id++)
+        if (hub->follower.streams[id])
+            served_sum += hub->follower.streams[id]->tickets.served;
+    if (served_sum == hub->served_sum)
+        return;
+    hub->served_sum = served_sum;
+    list_for_each_safe (link, &hub->doubted) {
+        struct hub_observer *observer = LIST_ENTRY(link, struct hub_observer, doubted_link);
+        struct hub_stream *stream;
+        int rc = judge_cursor(hub, &observer->cursor, observer->ticket, true, &stream);
+        if (rc < 0)
+            hub_end_observer(hub, observer, rc);
+        else if (rc == 0)
+            list_remove(link);
+    }
+}
+
 /* ---- the fiber ---- */
 
 /* Asks for a barrier on every stream, and warns the readers if one has long been without. */
@@ -400,7 +478,7 @@ check_streams(struct feed_hub *hub)
     if (!is_out_of_touch)
         return;
     list_for_each (link, &hub->observers)
-        observer_of(link)->on_error(observer_of(link), -SKEIN_ENOLEADER);
+        observer_of(link)->ops->on_error(observer_of(link), -SKEIN_ENOLEADER);
 }
 
 static bool
@@ -427,6 +505,11 @@ finish(struct feed_hub *hub)
         (void)!skein_wait(&hub->follower.wake, SKEIN_NEVER);
     skein_shield(false);
     skein_assert(!hub->first && list_is_empty(&hub->observers));
+    skein_assert(hub->backlog.fetcher_count == 0);
+    backlog_clear(hub);
+    for (uint32_t id = 0; id < hub->follower.stream_count; id++)
+        if (hub_stream_at(hub, id))
+            mem_free((void *)hub_stream_at(hub, id)->shelf.batches);
     feed_follower_deinit(&hub->follower);
     hash_table_deinit(&hub->parking.by_prefix);
     mem_free(hub);
@@ -441,9 +524,12 @@ hub_main(void *arg)
         if (skein_now_ns() >= check_ns) {
             if (!list_is_empty(&hub->observers))
                 check_streams(hub);
+            backlog_expire(hub);
             check_ns = skein_deadline_in(CHECK_NS);
         }
+        judge_doubted(hub);
         uint64_t until_ns = amount_min(check_ns, feed_follower_tend(&hub->follower));
+        until_ns = amount_min(until_ns, backlog_tend(hub));
         (void)!skein_wait(&hub->follower.wake, until_ns);
     }
     finish(hub);
@@ -462,6 +548,8 @@ hub_acquire(struct feed_shard *shard, struct partition_shard *partitions, struct
         hub->follower.partitions = partitions;
         list_init(&hub->observers);
         list_init(&hub->active);
+        list_init(&hub->doubted);
+        backlog_init(&hub->backlog);
         /* Clients may choose the prefixes. */
         hub->parking.by_prefix =
             HASH_TABLE_OF(struct hub_observer, parked_link, prefix_hash, skein_random());
@@ -555,6 +643,23 @@ hub_await_barrier(struct feed_hub *hub, uint64_t deadline_ns)
             while (rc == 0 && stream && stream->fetched.tickets.served < ticket)
                 rc = await_news(hub, stream, &stream->fetched.tickets.changed, deadline_ns);
         }
+    }
+    return rc;
+}
+
+int
+hub_check_cursor(struct feed_hub *hub, const struct feed_cursor *cursor, uint64_t deadline_ns)
+{
+    struct hub_stream *stream;
+    uint64_t ticket = ++hub->follower.ticket;
+    uint64_t until_ns = amount_min(deadline_ns, skein_deadline_in(POLL_GRACE_NS));
+    int rc;
+    while ((rc = judge_cursor(hub, cursor, ticket, until_ns == deadline_ns, &stream)) == 1) {
+        rc = await_news(hub, NULL, &stream->fetched.tickets.changed, until_ns);
+        if (rc == -SKEIN_ENOLEADER && until_ns != deadline_ns)
+            until_ns = deadline_ns;
+        else if (rc < 0)
+            break;
     }
     return rc;
 }

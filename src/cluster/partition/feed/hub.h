@@ -3,6 +3,7 @@
 #define PARTITION_FEED_HUB_H
 
 #include "base/hash/table.h"
+#include "cluster/partition/feed/backlog.h"
 #include "cluster/partition/feed/cursor.h"
 #include "cluster/partition/feed/fetch.h"
 #include "cluster/partition/feed/service.h"
@@ -26,21 +27,6 @@
 
 struct feed_place;
 
-struct feed_item {
-    struct feed_position position;
-    struct feed_record record;
-};
-
-/* All the records of one partition after `from`, and up to `to`. */
-struct feed_batch {
-    struct feed_batch *next, *previous; /* in the log */
-    uint64_t number;                    /* rises along the log */
-    uint32_t refs, partition;
-    struct feed_position from, to;
-    size_t bytes, count;
-    struct feed_item items[];
-};
-
 struct hub_stream {
     struct feed_stream fetched;
     /* The partition that it was split from, or its predecessor among the children of that split. */
@@ -48,24 +34,40 @@ struct hub_stream {
     uint32_t first_slot;
     uint64_t added_ns, progress_ns;
     struct feed_position base, logged; /* `logged` is the end of its last batch */
-    bool is_later;                     /* used only within hub_fill_cursor */
+    uint64_t aged_bytes;               /* logged since the readers' last `on_aged` */
+    struct backlog_shelf shelf;
+    bool is_later; /* used only within hub_fill_cursor */
     /* As of the last reply. */
     bool is_heard, is_off;
     uint32_t birth;
     struct feed_position start, floor;
 };
 
-/* What a hub calls in a reader. Neither callback suspends or detaches it, but on_batch may park it.
- */
-struct hub_observer {
-    struct skein_list link, active_link, parked_link;
-    struct bytes prefix;
-    struct feed_cursor cursor;
-    uint64_t prefix_hash; /* while it is parked */
+/* What a hub calls in a reader. No callback suspends or detaches it, but on_batch may park it. */
+struct hub_observer_ops {
     /* on_batch - @batch has joined the log; or, with @is_dropped, it is leaving. */
     void (*on_batch)(struct hub_observer *observer, struct feed_batch *batch, bool is_dropped);
+    /* on_fetched - see backlog_await. on_evicted - give up any reference to @batch. */
+    void (*on_fetched)(struct hub_observer *observer, bool has_failed);
+    void (*on_evicted)(struct hub_observer *observer, struct feed_batch *batch);
+    /* on_aged - a partition has logged hub_aged_bytes since the last such call. */
+    void (*on_aged)(struct hub_observer *observer);
     /* on_error - -SKEIN_ENOLEADER is a warning. After any other error, the hub has detached it. */
     void (*on_error)(struct hub_observer *observer, int error);
+};
+
+struct hub_observer {
+    const struct hub_observer_ops *ops;
+    struct skein_list link, active_link, parked_link, waiting_link, doubted_link;
+    struct bytes prefix;
+    struct feed_cursor cursor;
+    uint64_t prefix_hash;    /* while it is parked */
+    uint64_t ticket;         /* of the barrier that judges its cursor, while that is doubted */
+    struct feed_block *held; /* of the last record that it has returned, if that is large */
+    /* on_overstay - too many readers hold large records that the hub has dropped, so stop using
+     * `held` soon. It may be NULL, and may neither suspend nor close the reader. */
+    void (*on_overstay)(void *arg);
+    void *overstay_arg;
 };
 
 struct hub_parking {
@@ -81,6 +83,9 @@ struct feed_hub {
     uint64_t log_bytes;
     struct skein_list observers, active; /* all, and those that are not parked */
     struct hub_parking parking;
+    struct backlog backlog;
+    struct skein_list doubted;  /* the readers whose cursors may be ahead of the feed */
+    uint64_t served_sum;        /* of the streams' tickets, when those were last judged */
     struct skein_waitq changed; /* a stream was added, or heard for the first time */
     uint32_t user_count;
     uint64_t used_ns;
@@ -100,12 +105,31 @@ hub_stream_at(const struct feed_hub *hub, uint32_t id)
     return id < hub->follower.stream_count ? (struct hub_stream *)hub->follower.streams[id] : NULL;
 }
 
+/* hub_aged_bytes - how far a follower may pass on before it should renew its client's cursor. The
+ * rest of what a partition retains is left for the time that the client takes to reconnect. */
+static inline uint64_t
+hub_aged_bytes(const struct feed_hub *hub)
+{
+    return hub->shard->feed_bytes / 4;
+}
+
 /* hub_await_positions - wait for the lineage, and a short while for the other partitions.
  * hub_await_barrier - wait until the positions include all writes that have been acknowledged.
  * **Returns** 0; -SKEIN_ENOLEADER; -SKEIN_EFORMAT if a feed is still off; -SKEIN_ECANCELED;
  * -SKEIN_ECLOSED. */
 int hub_await_positions(struct feed_hub *hub, uint64_t deadline_ns) SKEIN_MUST_CHECK;
 int hub_await_barrier(struct feed_hub *hub, uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/*
+ * hub_check_cursor - wait until the hub has reached @cursor, or a barrier has shown that the feed
+ * ends before it, as it does after the data has been put back from a copy.
+ * **Returns** 0; -SKEIN_ETRIMMED; -SKEIN_ECANCELED; -SKEIN_ECLOSED; -SKEIN_ENOLEADER if a partition
+ * does not answer.
+ */
+int hub_check_cursor(struct feed_hub *hub, const struct feed_cursor *cursor,
+                     uint64_t deadline_ns) SKEIN_MUST_CHECK;
+/* hub_doubt - go on with that check for @observer, which is ended if it fails. */
+void hub_doubt(struct feed_hub *hub, struct hub_observer *observer);
 
 /* hub_parse_cursor - like feed_cursor_parse. */
 bool hub_parse_cursor(struct partition_shard *partitions, const char *text,
@@ -120,6 +144,8 @@ void hub_complete_cursor(const struct feed_hub *hub, struct feed_cursor *cursor)
 /* hub_attach - make the hub fetch records, until hub_detach. */
 void hub_attach(struct feed_hub *hub, struct hub_observer *observer);
 void hub_detach(struct feed_hub *hub, struct hub_observer *observer);
+/* hub_end_observer - detach @observer, and give it @error. */
+void hub_end_observer(struct feed_hub *hub, struct hub_observer *observer, int error);
 
 /* hub_park - park @observer, which has nothing left to read, unless its cursor is behind the log's
  * end. This and unparking take a step for each partition.
@@ -128,14 +154,9 @@ void hub_park(struct feed_hub *hub, struct hub_observer *observer);
 void hub_update_cursor(const struct feed_hub *hub, struct hub_observer *observer);
 
 /* hub_batch_after - the batch from which the log continues @position of @partition, which must lie
- * between that stream's `base` and `logged`. It takes a step for each later batch. */
+ * between that stream's `base` and `logged`. It takes a step for each later batch.
+ * **Returns** NULL if that would be more than @step_count_max. */
 struct feed_batch *hub_batch_after(const struct feed_hub *hub, uint32_t partition,
-                                   struct feed_position position);
-
-/* feed_batch_open - copy the records of a reply. **Returns** NULL if they are malformed. */
-struct feed_batch *feed_batch_open(uint32_t partition, struct feed_position from,
-                                   struct feed_position to, struct wire_reader records);
-/* feed_batch_unref - @batch may be NULL. */
-void feed_batch_unref(struct feed_batch *batch);
+                                   struct feed_position position, size_t step_count_max);
 
 #endif

@@ -92,6 +92,7 @@ feed_shard_init(struct feed_shard *shard, uint64_t feed_bytes)
     static const struct feed_server_ops ops = {prepare, find, is_readable, read_ring};
     *shard = (struct feed_shard){.feed_bytes = feed_bytes};
     feed_server_init(&shard->server, &ops);
+    skein_semaphore_init(&shard->copies, FEED_COPIES_BYTES_MAX);
     skein_scope_init(&shard->scope);
 }
 

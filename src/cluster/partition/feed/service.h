@@ -4,13 +4,16 @@
 
 #include "base/bytes.h"
 #include "cluster/partition/feed/serve.h"
+#include "skein/sync.h"
 
 /*
  * The feed of a service (skein/feed.h) on one shard, as an owner of protocol.h.
  *
  *   service.c  answers the requests for this shard's replicas
  *   hub.c      fetches from all partitions, once for all the followers on this shard
- *   reader.c   one such follower
+ *   backlog.c  fetches and keeps older records, once for those of them that are behind
+ *   batch.c    the records of a reply
+ *   reader.c   one follower
  *   cursor.c   its position
  *
  * Its part of a reply is:
@@ -26,6 +29,8 @@ enum { FEED_SERVE_ONE = 1, FEED_SERVE_SHARED };
 #define FEED_AWAITS 1u  /* reply as soon as the replica has reached the position */
 #define FEED_RECORDS 2u /* include the records */
 
+#define FEED_COPIES_BYTES_MAX (UINT64_C(32) << 20)
+
 struct feed_head {
     uint8_t flags;
     uint32_t lineage, birth;
@@ -38,7 +43,9 @@ bool feed_get_head(struct wire_reader *in, struct feed_head *out_head);
 struct feed_shard {
     struct feed_server server;
     uint64_t feed_bytes;
-    struct feed_hub *hub;      /* NULL while nothing needs it */
+    struct feed_hub *hub; /* NULL while nothing needs it */
+    /* The bytes of the private copies that streams may make of large records. */
+    struct skein_semaphore copies;
     struct skein_scope scope;  /* of the hubs' fibers */
     bool is_draining, is_over; /* the followers have been ended; so has the hub */
 };
