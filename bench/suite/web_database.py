@@ -111,5 +111,5 @@ def web_database(session: Session) -> None:
             bare_rate, bare_cost = (round(statistics.median(own[BARE]), 2) for own in (rates, costs))
             session.target(f"JSON from PostgreSQL, {case}: rate to axum", rates[SKEIN], min(floor, bare_rate), goal)
             session.target(f"JSON from PostgreSQL, {case}: CPU to axum", costs[SKEIN], max(CPU_FLOOR, bare_cost), CPU_GOAL)
-            session.target(f"JSON from PostgreSQL with resets, {case}: CPU to axum, with the server's",
+            session.target(f"JSON from PostgreSQL with resets, {case}: total CPU to axum",
                            totals[SKEIN_RESETTING], RESETTING_FLOOR, RESETTING_GOAL)

@@ -142,8 +142,8 @@ read_results(struct mariadb *my, int failed, db_mysql_row_fn *on_row, void *arg)
     return fail_connection(my);
 }
 
-int
-db_mysql_run(struct mariadb *my, const char *sql, size_t bytes, db_mysql_row_fn *on_row, void *arg)
+static int
+run_text(struct mariadb *my, const char *sql, size_t bytes, db_mysql_row_fn *on_row, void *arg)
 {
     int failed = check_packet(my, 1 + bytes);
     if (failed)
@@ -213,10 +213,10 @@ hides_interruption(struct skein_db *db, const char *sql)
                        "WAIT_FOR_EXECUTED_GTID_SET");
 }
 
-static int
-run_own(struct mariadb *my, const char *sql)
+int
+db_mysql_ask(struct mariadb *my, const char *sql, db_mysql_row_fn *on_row, void *arg)
 {
-    return db_mysql_run(my, sql, strlen(sql), NULL, NULL);
+    return run_text(my, sql, strlen(sql), on_row, arg);
 }
 
 /* Does what must precede the statement @sql. Unless it fails, it is paired with end_statement. */
@@ -237,7 +237,7 @@ begin_statement(struct mariadb *my, const char *sql)
     if (my->in_script || my->locks_tables ||
         !db_text_begins(db, sql, "INSERT UPDATE DELETE REPLACE") || !hides_interruption(db, sql))
         return 0;
-    int rc = run_own(my, "START TRANSACTION");
+    int rc = db_mysql_ask(my, "START TRANSACTION", NULL, NULL);
     my->is_wrapped = rc == 0;
     return rc;
 }
@@ -255,11 +255,11 @@ end_statement(struct mariadb *my, const char *sql, int rc)
         return is_cut_short ? db->interruption : rc;
     my->is_wrapped = false;
     if (rc == 0 && !is_cut_short)
-        return run_own(my, "COMMIT AND NO CHAIN NO RELEASE");
+        return db_mysql_ask(my, "COMMIT AND NO CHAIN NO RELEASE", NULL, NULL);
     if (is_cut_short)
         rc = db_mysql_fail(my, ER_QUERY_INTERRUPTED, "70100", "the statement was interrupted");
     struct skein_db_error cause = db->error;
-    if (!db->broken && run_own(my, "ROLLBACK AND NO CHAIN NO RELEASE") < 0)
+    if (!db->broken && db_mysql_ask(my, "ROLLBACK AND NO CHAIN NO RELEASE", NULL, NULL) < 0)
         db_break(db);
     db->error = cause;
     return rc;
@@ -307,7 +307,7 @@ run_statements(struct skein_db *db, const char *sql)
             note_session_change(db, at);
         int rc = begin_statement(my, sql);
         if (rc == 0)
-            rc = end_statement(my, sql, db_mysql_run(my, sql, (size_t)(end - sql), NULL, NULL));
+            rc = end_statement(my, sql, run_text(my, sql, (size_t)(end - sql), NULL, NULL));
         my->in_script = false;
         if (rc < 0 || !*rest)
             return rc;
@@ -441,7 +441,7 @@ start(struct skein_db *db, struct db_statement *base, const struct skein_db_valu
         return rc;
     note_session_change(db, sql);
     my->write = NULL;
-    rc = statement->is_text ? run_own(my, base->sql) : execute(my, base, params);
+    rc = statement->is_text ? db_mysql_ask(my, base->sql, NULL, NULL) : execute(my, base, params);
     return rc < 0 ? end_statement(my, sql, rc) : 0;
 }
 

@@ -114,14 +114,14 @@ bool db_mysql_note_shapes(struct mariadb_statement *statement, const struct skei
 
 /* driver.c */
 typedef void db_mysql_row_fn(void *arg, MYSQL_ROW row, unsigned count);
-/* db_mysql_run - send @bytes of text, and pass the rows to @on_row, which may be NULL. */
-int db_mysql_run(struct mariadb *my, const char *sql, size_t bytes, db_mysql_row_fn *on_row,
+/* db_mysql_ask - send @sql as text, and pass the rows to @on_row, which may be NULL. */
+int db_mysql_ask(struct mariadb *my, const char *sql, db_mysql_row_fn *on_row,
                  void *arg) SKEIN_MUST_CHECK;
 /* db_mysql_post - send a short command while the server has nothing else to read, without waiting
  * for the reply. **Returns** success. */
 bool db_mysql_post(struct mariadb *my, enum enum_server_command command,
                    const char *text) SKEIN_MUST_CHECK;
-/* db_mysql_collect - read the reply to the oldest posted command, like db_mysql_run. */
+/* db_mysql_collect - read the reply to the oldest posted command, like db_mysql_ask. */
 int db_mysql_collect(struct mariadb *my, db_mysql_row_fn *on_row, void *arg) SKEIN_MUST_CHECK;
 /* db_mysql_disconnect - close the library's connection, if there is one. */
 void db_mysql_disconnect(struct mariadb *my);

@@ -17,12 +17,6 @@ static const char init_connect_sql[] =
     "information_schema.user_privileges WHERE privilege_type IN ('SUPER', 'CONNECTION ADMIN', "
     "'CONNECTION_ADMIN') AND BINARY REPLACE(grantee, '''', '') = BINARY CURRENT_USER())";
 
-static int
-ask(struct mariadb *my, const char *sql, db_mysql_row_fn *on_row, void *arg)
-{
-    return db_mysql_run(my, sql, strlen(sql), on_row, arg);
-}
-
 /* Appends each value with its NUL to the wire_writer @out. */
 static void
 take_values(void *out, MYSQL_ROW row, unsigned count)
@@ -60,7 +54,7 @@ db_mysql_set_up(struct mariadb *my)
 {
     char sql[SQL_BYTES];
     format_settings(my, false, sql);
-    return ask(my, sql, NULL, NULL);
+    return db_mysql_ask(my, sql, NULL, NULL);
 }
 
 /* If the server refuses a question, `clean_login` stays empty, and no session is used twice. */
@@ -71,9 +65,11 @@ db_mysql_note_session(struct skein_db *db, const char *setup_sql)
     if (my->clean_login.count > 0)
         return 0;
     my->init_connect.count = 0;
-    int rc = my->has_init_connect ? ask(my, init_connect_sql, take_values, &my->init_connect) : 0;
+    int rc = my->has_init_connect
+                 ? db_mysql_ask(my, init_connect_sql, take_values, &my->init_connect)
+                 : 0;
     if (rc == 0)
-        rc = ask(my, login_sql(my), take_values, &my->clean_login);
+        rc = db_mysql_ask(my, login_sql(my), take_values, &my->clean_login);
     return rc == -SKEIN_EREFUSED ? 0 : rc;
 }
 
@@ -110,10 +106,10 @@ db_mysql_end_reset(struct skein_db *db)
     format_settings(my, true, sql);
     int rc = db_mysql_collect(my, NULL, NULL);
     if (rc == 0 && my->init_connect.count > 1)
-        rc = ask(my, (const char *)my->init_connect.data, NULL, NULL);
+        rc = db_mysql_ask(my, (const char *)my->init_connect.data, NULL, NULL);
     if (rc == 0)
         rc = posts_settings(my) ? db_mysql_collect(my, take_values, &login)
-                                : ask(my, sql, take_values, &login);
+                                : db_mysql_ask(my, sql, take_values, &login);
     bool is_same = rc == 0 && login.count == my->clean_login.count &&
                    memcmp(login.data, my->clean_login.data, login.count) == 0;
     wire_writer_deinit(&login);

@@ -10,12 +10,6 @@
 #define KILL_ATTEMPT_COUNT 16
 #define INCOMPLETE_ROLLBACK "1196" /* ER_WARNING_NOT_COMPLETE_ROLLBACK */
 
-static int
-ask(struct mariadb *my, const char *sql, db_mysql_row_fn *on_row, void *arg)
-{
-    return db_mysql_run(my, sql, strlen(sql), on_row, arg);
-}
-
 static bool
 is_on(const char *value)
 {
@@ -50,11 +44,12 @@ db_mysql_identify(struct mariadb *my, bool *out_read_only)
 {
     my->identity[0] = my->collation[0] = 0;
     my->packet_bytes_max = 0;
-    int rc = ask(my,
-                 "SELECT CONCAT_WS(' ', SUBSTRING(UUID(), 20), @@server_id, @@port, @@hostname), "
-                 "@@read_only, GREATEST(@@max_allowed_packet, @@net_buffer_length), "
-                 "LENGTH(@@init_connect), @@lc_messages NOT LIKE 'en%', @@collation_connection",
-                 take_description, &(struct description){my, out_read_only});
+    int rc = db_mysql_ask(
+        my,
+        "SELECT CONCAT_WS(' ', SUBSTRING(UUID(), 20), @@server_id, @@port, @@hostname), "
+        "@@read_only, GREATEST(@@max_allowed_packet, @@net_buffer_length), "
+        "LENGTH(@@init_connect), @@lc_messages NOT LIKE 'en%', @@collation_connection",
+        take_description, &(struct description){my, out_read_only});
     return rc == -SKEIN_EREFUSED ? 0 : rc;
 }
 
@@ -166,10 +161,10 @@ bool
 db_mysql_commits_wait(struct skein_db *db)
 {
     bool found = false;
-    return ask(mariadb_of(db),
-               "SHOW VARIABLES WHERE variable_name IN "
-               "('rpl_semi_sync_master_enabled', 'rpl_semi_sync_source_enabled')",
-               find_switch, &found) < 0 ||
+    return db_mysql_ask(mariadb_of(db),
+                        "SHOW VARIABLES WHERE variable_name IN "
+                        "('rpl_semi_sync_master_enabled', 'rpl_semi_sync_source_enabled')",
+                        find_switch, &found) < 0 ||
            found;
 }
 
@@ -177,7 +172,7 @@ db_mysql_commits_wait(struct skein_db *db)
 bool
 db_mysql_refresh_status(struct skein_db *db)
 {
-    return ask(mariadb_of(db), "DO 0", NULL, NULL) == 0;
+    return db_mysql_ask(mariadb_of(db), "DO 0", NULL, NULL) == 0;
 }
 
 /* ---- tables without transactions, such as MyISAM's and Aria's ---- */
@@ -194,11 +189,12 @@ static bool
 transaction_keeps_changes(struct mariadb *my)
 {
     bool found = false;
-    int rc = ask(my, "SHOW WARNINGS", find_warning, &found);
+    int rc = db_mysql_ask(my, "SHOW WARNINGS", find_warning, &found);
     if (rc == 0 && !found)
-        rc = ask(my, "SAVEPOINT skein_probe", NULL, NULL);
+        rc = db_mysql_ask(my, "SAVEPOINT skein_probe", NULL, NULL);
     if (rc == 0 && !found && my->base.driver->in_transaction(&my->base))
-        rc = ask(my, "ROLLBACK TO SAVEPOINT skein_probe; SHOW WARNINGS", find_warning, &found);
+        rc = db_mysql_ask(my, "ROLLBACK TO SAVEPOINT skein_probe; SHOW WARNINGS", find_warning,
+                          &found);
     return rc < 0 || found;
 }
 
@@ -233,7 +229,8 @@ db_mysql_keeps_changes(struct skein_db *db)
     if (!my->write || !db->error.server_code || db->misplaced || db->stale)
         return false;
     struct search search = {my->write->sql, false};
-    return ask(my,
+    return db_mysql_ask(
+               my,
                "SELECT table_name FROM information_schema.tables JOIN information_schema.engines "
                "USING (engine) WHERE table_schema = DATABASE() AND savepoints <> 'YES'",
                find_table, &search) < 0 ||
