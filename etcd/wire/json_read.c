@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* JSON to protobuf. jansson parses, after a scan has bounded its recursion and its memory.
- * skein_json_parse can neither find the end of a request in a stream, nor name a mistake's
- * place. */
+ * skein_json_parse cannot find the end of a request in a stream. */
 #include <errno.h>
 #include <jansson.h>
 #include <stdio.h>

@@ -117,12 +117,36 @@ struct skein_json_value {
 };
 
 /*
- * skein_json_parse - check that @text is one value. It accepts all that the writer can produce.
+ * skein_json_parse - check that @text is one value. It accepts all that the writer can produce, and
+ * skips a byte order mark.
  * **Returns** how many levels deep it is nested; -SKEIN_EINVALID if it is malformed, or deeper than
  * SKEIN_JSON_DEPTH_MAX.
  */
 int skein_json_parse(const char *text, size_t bytes,
                      struct skein_json_value *out_value) SKEIN_MUST_CHECK;
+
+#define SKEIN_JSON_FIELD_BYTES 160
+
+/* Where JSON is wrong, and why. */
+struct skein_json_error {
+    /* A sentence for the sender, such as "tags[2] must be a string (line 3, column 17)". */
+    char text[512];
+    /* The path to the wrong value, such as "user.tags[2]", or "" for the whole text. */
+    char field[SKEIN_JSON_FIELD_BYTES];
+    /* Both count from 1, and a column counts characters. They are 0 if there is no position. */
+    uint32_t line, column;
+    uint64_t reserved[3];
+};
+
+/* skein_json_parse_why - like skein_json_parse, and explain a failure in @out_error, unless that is
+ * NULL. */
+int skein_json_parse_why(const char *text, size_t bytes, struct skein_json_value *out_value,
+                         struct skein_json_error *out_error) SKEIN_MUST_CHECK;
+
+/* skein_json_explain - describe the value that begins at @at within the checked @text, and that has
+ * a @problem such as "must be a string". **Returns** -SKEIN_EINVALID. */
+int skein_json_explain(const char *text, const char *at, const char *problem,
+                       struct skein_json_error *out_error);
 
 /* skein_json_next - advance @item, which starts zeroed, within the array or object @outer. An
  * object gives its keys and values in turn. **Returns** false if no item is left. */
@@ -141,16 +165,42 @@ int64_t skein_json_decode_base64(const char *text, size_t bytes, void *out_data)
  * @out_text, which must hold value.bytes. **Returns** the length. */
 size_t skein_json_compact(struct skein_json_value value, char *out_text);
 
+/* ---- times and booleans, as strings and parameters have them ---- */
+
+#define SKEIN_JSON_TIME_BYTES 48
+
+/* skein_json_format_time - write the moment @seconds and @us after 1970 began, as in
+ * 2026-11-20T21:00:00.000000Z, with a NUL. **Returns** the length. */
+size_t skein_json_format_time(int64_t seconds, uint32_t us, char out_text[SKEIN_JSON_TIME_BYTES]);
+
+/*
+ * skein_json_parse_time - read a time of RFC 3339, or a date alone. A space may stand for the T,
+ * the seconds may be left out, and an offset may look like +01:00, +0100 or +01. A time without a
+ * zone is in UTC. @text has no quotes.
+ * **Returns** 0; -SKEIN_EINVALID.
+ */
+int skein_json_parse_time(const char *text, size_t bytes, int64_t *out_seconds,
+                          uint32_t *out_us) SKEIN_MUST_CHECK;
+
+/* skein_json_parse_bool - read true, t, 1, on or yes, or their opposites, in any case.
+ * **Returns** 1; 0; -SKEIN_EINVALID. */
+int skein_json_parse_bool(const char *text, size_t bytes) SKEIN_MUST_CHECK;
+
 /* ---- HTTP ---- */
 
 /*
  * skein_http_parse_json - read and check the JSON body of @x, which owns the value's text. Unlike
- * skein_json_parse, it refuses a repeated key, an escaped NUL and half a surrogate pair.
+ * skein_json_parse, it refuses a repeated key, an escaped NUL and half a surrogate pair. A handler
+ * that returns its -SKEIN_EINVALID answers 400, with an explanation.
  * **Returns** as skein_json_parse and skein_http_body; -SKEIN_EFORMAT for another content type;
  * -SKEIN_ETOOBIG if so many values would not fit the server's budget; -SKEIN_ENOMEM.
  */
 int skein_http_parse_json(struct skein_http_exchange *x, struct skein_json_value *out_value,
                           uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/* skein_http_json_error - get the explanation of the last -SKEIN_EINVALID from reading the JSON of
+ * @x, which owns it, for an `on_error` of your own. **Returns** NULL if there is none. */
+const struct skein_json_error *skein_http_json_error(const struct skein_http_exchange *x);
 
 /* skein_http_begin_json - begin a text in the memory of @x, which counts against the server's
  * budget and is freed with the exchange. A handler may return at any point without cleaning up. */
@@ -167,7 +217,8 @@ int skein_http_end_json(struct skein_http_exchange *x, int status, struct skein_
  * **Returns** as skein_http_reply. */
 int skein_http_reply_problem(struct skein_http_exchange *x, int status, const char *text);
 
-/* skein_http_errors_as_json - a server's `on_error`, which answers as in {"error": "Not Found"}. */
+/* skein_http_errors_as_json - a server's `on_error`, which answers as in {"error": "Not Found"}.
+ * For bad JSON, "error" is the explanation, and "field" names the wrong value. */
 int skein_http_errors_as_json(struct skein_http_exchange *x, int status, void *unused);
 
 #ifdef __cplusplus

@@ -21,16 +21,42 @@ namespace skein {
 // JSON does not fit the type into which it is read.
 class json_error : public std::runtime_error {
 public:
-    json_error(std::string path, const std::string &problem)
+    // `at` is where the wrong value begins, if that is known.
+    json_error(std::string path, const std::string &problem, const char *at = nullptr)
         : std::runtime_error((path.empty() ? "the JSON" : path) + " " + problem),
-          field_(std::move(path))
+          field_(std::move(path)), at_(at)
+    {
+    }
+    explicit json_error(const skein_json_error &error)
+        : std::runtime_error(error.text), field_(error.field), line_(error.line),
+          column_(error.column)
     {
     }
     // The path to the wrong value, such as "user.tags[2]", or "" for the whole text.
     const std::string &field() const { return field_; }
+    // Where that value is, as in skein_json_error.
+    uint32_t line() const { return line_; }
+    uint32_t column() const { return column_; }
+
+    // This error with its position in `text`, from which the value was being read.
+    json_error within(const char *text) const
+    {
+        if (!at_)
+            return *this;
+        skein_json_error place;
+        skein_json_explain(text, at_, "", &place);
+        json_error found(place);
+        found.std::runtime_error::operator=(
+            std::runtime_error(what() + (" (line " + std::to_string(place.line)) + ", column " +
+                               std::to_string(place.column) + ")"));
+        found.field_ = field_;
+        return found;
+    }
 
 private:
     std::string field_;
+    const char *at_ = nullptr;
+    uint32_t line_ = 0, column_ = 0;
 };
 
 namespace detail {
@@ -207,6 +233,7 @@ struct json_path {
     const json_path *outer;
     const char *key; // or else the index
     size_t index;
+    const char *object = nullptr; // where a struct begins, since its field may be missing
 };
 
 inline std::string path_text(const json_path *path)
@@ -334,8 +361,7 @@ template <class T>
 bool read_scalar(skein_json_value in, [[maybe_unused]] json_source source, T &out_value)
 {
     if constexpr (std::is_same_v<T, bool>) {
-        return (is_column(source) || !is_number(in)) &&
-               parse_text(text_of(in), out_value);
+        return (is_column(source) || !is_number(in)) && parse_text(text_of(in), out_value);
     } else if constexpr (std::is_integral_v<T>) {
         // The standard library parses no digits into a character type, such as char32_t.
         std::conditional_t<std::is_signed_v<T>, int64_t, uint64_t> wide = 0;
@@ -390,7 +416,8 @@ inline bool take_key(skein_json_value outer, const std::string &name, skein_json
     const char *next = next_token(outer, at);
     const size_t bytes = name.size() + 2;
     if (static_cast<size_t>(outer.text + outer.bytes - next) < bytes || next[0] != '"' ||
-        next[bytes - 1] != '"' || !std::equal(name.begin(), name.end(), next + 1, [](char a, char b) { return a == b; }))
+        next[bytes - 1] != '"' ||
+        !std::equal(name.begin(), name.end(), next + 1, [](char a, char b) { return a == b; }))
         return false;
     at = {next, bytes};
     return true;
@@ -439,11 +466,12 @@ void read_object(skein_json_value &in, json_source source, const json_path *path
                 }
             }
             if (!is_known && source == json_source::stored)
-                throw json_error(path_text(path), "has the unknown field " + std::string(key));
+                throw json_error(path_text(path), "has the unknown field " + std::string(key),
+                                 in.text);
         }
         size_t index = 0;
         for_each_field(out_value, [&](const char *name, auto &field) {
-            json_path inner{path, name, 0};
+            json_path inner{path, name, 0, in.text};
             read_json(found[index++], source, &inner, field);
         });
     }
@@ -453,8 +481,8 @@ void read_object(skein_json_value &in, json_source source, const json_path *path
 // Reads the item after `at`, and returns false if there is none. Reading an object finds its end,
 // which saves a pass over it.
 template <class T>
-bool read_element(skein_json_value in, skein_json_value &at, json_source source, const json_path *path,
-               T &out_items)
+bool read_element(skein_json_value in, skein_json_value &at, json_source source,
+                  const json_path *path, T &out_items)
 {
     using Item = typename T::value_type;
     const json_path inner{path, nullptr, out_items.size()};
@@ -486,7 +514,8 @@ bool read_present(skein_json_value in, json_source source, [[maybe_unused]] cons
 {
     if constexpr (std::is_same_v<T, raw_json>) {
         if (source == json_source::request && has_huge_number(in))
-            throw json_error(path_text(path), "must have no number with an exponent above 1000");
+            throw json_error(path_text(path), "must have no number with an exponent above 1000",
+                             in.text);
         out_value.text.resize(in.bytes);
         out_value.text.resize(skein_json_compact(in, out_value.text.data()));
     } else if constexpr (is_vector<T> && !std::is_same_v<T, std::vector<std::byte>>) {
@@ -519,20 +548,39 @@ void read_json(skein_json_value in, json_source source, const json_path *path, T
             out_value.reset();
         }
     } else if (!in.text) {
-        throw json_error(path_text(path), "is missing");
+        throw json_error(path_text(path), "is missing", path ? path->object : nullptr);
     } else if (!read_present(in, source, path, out_value)) {
-        throw json_error(path_text(path), "must be " + describe_type<T>(unquote(in)));
+        const std::string refused = is_number(in) ? std::string(text_of(in)) : unquote(in);
+        throw json_error(path_text(path), "must be " + describe_type<T>(refused), in.text);
     }
+}
+
+inline skein_json_value parse_value(std::string_view text)
+{
+    skein_json_value in;
+    skein_json_error error;
+    if (skein_json_parse_why(text.data(), text.size(), &in, &error) < 0)
+        throw json_error(error);
+    return in;
+}
+
+// Reads `in`, which lies within `text`.
+template <class T>
+T read_within(const char *text, skein_json_value in, json_source source,
+              const json_path *path = nullptr)
+{
+    T value{};
+    try {
+        read_json(in, source, path, value);
+    } catch (const json_error &error) {
+        throw error.within(text);
+    }
+    return value;
 }
 
 template <class T> T parse_json(std::string_view text, json_source source)
 {
-    skein_json_value in;
-    if (skein_json_parse(text.data(), text.size(), &in) < 0)
-        throw json_error("", "is malformed, or nested too deeply");
-    T value{};
-    read_json(in, source, nullptr, value);
-    return value;
+    return read_within<T>(text.data(), parse_value(text), source);
 }
 
 } // namespace detail

@@ -29,14 +29,17 @@ inline bool is_utf8(const char *text)
 template <class T> T read_parameter(const char *name, const char *text)
 {
     if constexpr (is_optional<T>) {
-        return text ? T(read_parameter<typename T::value_type>(name, text)) : T();
+        // A form sends a field that was left empty, and only a string can be empty.
+        using Value = typename T::value_type;
+        const bool is_given = text && (text[0] || std::is_same_v<Value, std::string>);
+        return is_given ? T(read_parameter<Value>(name, text)) : T();
     } else {
         T value{};
         if (!text)
             throw http_error(400, std::string(name) + " is missing", name);
         bool is_valid = parse_text(text, value);
         if constexpr (std::is_floating_point_v<T>)
-            is_valid = is_valid && std::isfinite(value);
+            is_valid = (is_valid || parse_number(text, value)) && std::isfinite(value);
         if (!is_valid)
             throw http_error(400, name + (" must be " + describe_type<T>(text)), name);
         if constexpr (std::is_same_v<T, std::string>)
@@ -57,8 +60,8 @@ template <class T> T body(skein_http_exchange *x)
 {
     skein_json_value parsed;
     int rc = skein_http_parse_json(x, &parsed, SKEIN_NEVER);
-    if (rc == -SKEIN_EINVALID)
-        throw http_error(400, "the body is not valid JSON");
+    if (const skein_json_error *error = skein_http_json_error(x); error && rc == -SKEIN_EINVALID)
+        throw http_error(400, error->text, error->field);
     if (rc == -SKEIN_EFORMAT)
         throw http_error(415, "the body must have the type application/json");
     if (rc < 0)
@@ -66,10 +69,10 @@ template <class T> T body(skein_http_exchange *x)
     if (rc > detail::body_depth_max)
         throw http_error(400, "the body is nested more than " +
                                   std::to_string(detail::body_depth_max) + " levels deep");
+    const char *text = nullptr;
+    detail::check(skein_http_body(x, &text, nullptr, SKEIN_NEVER));
     try {
-        T value{};
-        detail::read_json(parsed, detail::json_source::request, nullptr, value);
-        return value;
+        return detail::read_within<T>(text, parsed, detail::json_source::request);
     } catch (const json_error &error) {
         throw http_error(400, error.what(), error.field());
     }

@@ -2,7 +2,6 @@
 /*
  * JSON, parsed by jansson. Jansson knows neither comments nor the lines of values, so a scanner
  * blanks the comments first, and then follows the text token by token while the tree is copied.
- * skein_json_parse cannot replace jansson here, because it does not say where a mistake is.
  */
 #include "config/document.h"
 

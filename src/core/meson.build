@@ -43,7 +43,7 @@ core_lib = static_library('skein_core', core_sync, core_future, core_shards, cor
   'sched/failure.c', 'sched/owner.c', 'sched/preempt.c', 'sched/why.c', 'stack/exceptions.c', 'stack/stand_in.c', 'io/await.c', 'io/bulk.c', 'sched/chaos.c', 'stack/context.c', 'fiber/each.c', 'fiber/fiber.c', 'io/io_file.c', 'io/io_socket.c', 'fiber/local.c',
   'process/health_watch.c', 'process/log_stderr.c', 'fiber/crash.c', 'fiber/deep_stack.c', 'fiber/overflow.c', 'sched/sanitizer.c', 'fiber/scope.c', 'shard/shard.c', 'shard/shard_metrics.c', 'stack/stack.c',
   'stack/stack_budget.c', 'stack/stack_metrics.c', 'stack/stack_slab.c', 'fiber/task.c', 'sched/timer.c', 'sched/timer_public.c', 'fiber/wait.c',
-  'backend/entropy.c', 'json/check.c', 'json/reader.c', 'json/writer.c',
+  'backend/entropy.c', 'json/check.c', 'json/explain.c', 'json/reader.c', 'json/words.c', 'json/writer.c',
   backend_sources, 'trace/span.c', 'trace/traceparent.c',
   'stack/switch_aarch64.S', 'stack/switch_x86_64.S',
   # Files are named by their folder; a bare <sched.h> is the C library's.
@@ -64,7 +64,7 @@ if build_tests
         implicit_include_directories: false),
       suite: ['unit'] + (t in core_tests_threads ? ['threads'] : []), protocol: 'exitcode')
   endforeach
-  foreach t : ['backend/entropy', 'json/reader', 'json/writer']
+  foreach t : ['backend/entropy', 'json/explain', 'json/reader', 'json/words', 'json/writer']
     test('core/' + t, executable('core_' + t.underscorify() + '_test', t + '_test.c',
         dependencies: [core, cmocka], implicit_include_directories: false),
       suite: 'unit', protocol: 'exitcode')

@@ -154,6 +154,7 @@ struct skein_http_exchange {
     bool is_head, aborted, finished, upgraded;
     bool failing; /* on_error was called */
     enum http_blame blame;
+    const struct skein_json_error *json_error; /* see skein_http_json_error */
     /* The name of the gRPC status, for the access log; NULL for other calls. */
     const char *rpc_status;
     struct http_incoming in;

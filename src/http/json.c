@@ -31,9 +31,26 @@ tree_bytes(const char *text, size_t bytes)
     return values * EXPANSION + bytes;
 }
 
+int
+http_json_refuse(struct skein_http_exchange *x, const struct skein_json_error *error)
+{
+    /* Without memory for the copy, the response has only its status. */
+    struct skein_json_error *copy = skein_http_alloc(x, sizeof(*copy));
+    x->json_error = copy ? memcpy(copy, error, sizeof(*copy)) : NULL;
+    return http_blame_peer(x, -SKEIN_EINVALID, error->text);
+}
+
+const struct skein_json_error *
+skein_http_json_error(const struct skein_http_exchange *x)
+{
+    OBJECT_CHECK(x);
+    return x->json_error;
+}
+
 /* **Returns** as skein_json_parse and skein_http_body. */
 static int
-read_body(struct skein_http_exchange *x, struct skein_json_value *out_value, uint64_t deadline_ns)
+read_body(struct skein_http_exchange *x, const char **out_text, struct skein_json_value *out_value,
+          uint64_t deadline_ns)
 {
     const char *text;
     size_t bytes;
@@ -42,19 +59,23 @@ read_body(struct skein_http_exchange *x, struct skein_json_value *out_value, uin
         return rc;
     if (!is_json(skein_http_header(x, "content-type")))
         return http_blame_peer(x, -SKEIN_EFORMAT, "the content type is not JSON");
-    if (strncmp(text, "\xef\xbb\xbf", 3) == 0) {
-        text += 3;
-        bytes -= 3;
-    }
+    *out_text = text;
     /* Count the values only if the text could be too large with a bracket in every byte. */
     uint64_t available_bytes = x->budget->bytes_max - x->budget->used_bytes;
     if ((uint64_t)bytes * (2 * EXPANSION + 1) + EXPANSION > available_bytes &&
         tree_bytes(text, bytes) > available_bytes)
         return http_blame_peer(x, -SKEIN_ETOOBIG, "the JSON is too large");
-    int depth = skein_json_parse(text, bytes, out_value);
-    if (depth < 0)
-        return http_blame_peer(x, depth, "the JSON is malformed, or nested too deeply");
-    return depth;
+    struct skein_json_error error;
+    int depth = skein_json_parse_why(text, bytes, out_value, &error);
+    return depth < 0 ? http_json_refuse(x, &error) : depth;
+}
+
+static int
+check_strictly(struct skein_http_exchange *x, const char *text, struct skein_json_value value)
+{
+    struct skein_json_error error;
+    int rc = json_check_strict(text, value, &error);
+    return rc == -SKEIN_EINVALID ? http_json_refuse(x, &error) : rc;
 }
 
 int
@@ -62,12 +83,11 @@ skein_http_parse_json(struct skein_http_exchange *x, struct skein_json_value *ou
                       uint64_t deadline_ns)
 {
     OBJECT_CHECK(x);
-    int depth = read_body(x, out_value, deadline_ns);
+    const char *text = NULL;
+    int depth = read_body(x, &text, out_value, deadline_ns);
     if (depth < 0)
         return depth;
-    int rc = json_check_strict(*out_value);
-    if (rc == -SKEIN_EINVALID)
-        return http_blame_peer(x, rc, "the JSON is malformed");
+    int rc = check_strictly(x, text, *out_value);
     return rc < 0 ? rc : depth;
 }
 
@@ -79,11 +99,20 @@ skein_http_json(struct skein_http_exchange *x, struct json_t **out_value, uint64
 {
     OBJECT_CHECK(x);
     struct skein_json_value body = {0};
-    int rc = read_body(x, &body, deadline_ns);
+    const char *text = NULL;
+    int rc = read_body(x, &text, &body, deadline_ns);
     if (rc < 0)
         return rc;
-    *out_value = json_loadb(body.text, body.bytes, JSON_DECODE_ANY | JSON_REJECT_DUPLICATES, NULL);
-    return *out_value ? 0 : http_blame_peer(x, -SKEIN_EINVALID, "the JSON is malformed");
+    json_error_t refusal;
+    *out_value =
+        json_loadb(body.text, body.bytes, JSON_DECODE_ANY | JSON_REJECT_DUPLICATES, &refusal);
+    if (*out_value || (rc = check_strictly(x, text, body)) < 0)
+        return *out_value ? 0 : rc;
+    if (json_error_code(&refusal) != json_error_numeric_overflow)
+        return -SKEIN_ENOMEM; /* the text is valid */
+    struct skein_json_error error;
+    skein_json_explain(text, body.text + refusal.position - 1, "is too large a number", &error);
+    return http_json_refuse(x, &error);
 }
 
 static bool

@@ -11,6 +11,10 @@
 
 struct json_t;
 
+/* http_json_refuse - blame the peer of @x for @error, and keep a copy for the response.
+ * **Returns** -SKEIN_EINVALID. */
+int http_json_refuse(struct skein_http_exchange *x, const struct skein_json_error *error);
+
 /* http_json_put - write @value, or nothing if it is NULL. A real number has the fewest digits that
  * read back as the same value. */
 void http_json_put(struct skein_json *json, const char *key, const struct json_t *value);

@@ -74,13 +74,15 @@ std::string complaint(const std::string &part, const char *replacement)
 
 void json_keeps_types()
 {
-    EXPECT(complaint("\"id\":1,", "") == "id is missing");
+    EXPECT(complaint("\"id\":1,", "") == "id is missing (line 1, column 1)");
     EXPECT(complaint(":1,", ":2147483648,") ==
-           "id must be an integer from -2147483648 to 2147483647");
+           "id must be an integer from -2147483648 to 2147483647 (line 1, column 7)");
     EXPECT(has(complaint(":1,", ":1.5,"), "id must be an integer"));
-    EXPECT(complaint("\"NULL\"", "7") == "tags[2] must be a string");
-    EXPECT(complaint("true", "null") == "by.default must be true or false");
-    EXPECT(complaint(sample, "[]") == "the JSON must be an object");
+    EXPECT(has(complaint("\"NULL\"", "\r\n  7"), "tags[2] must be a string (line 2, column 3)"));
+    EXPECT(has(complaint("\"NULL\"", "'a'"), "tags[2] is malformed: a string must be in"));
+    EXPECT(has(complaint("true", "null"), "by.default must be true or false (line 1, "));
+    EXPECT(complaint(sample, "[]") == "the JSON must be an object (line 1, column 1)");
+    EXPECT(skein::to_json(skein::from_json<post>("\xef\xbb\xbf" + sample)) == sample);
     EXPECT(has(complaint(sample, std::string(100000, '[').c_str()), "nested too deeply"));
     for (const char *date : {"2026-02-30", "2026-00-10", "9999-01-01", "2026-1-1", "-026-11-20"})
         EXPECT(has(complaint("2026-11-20", date), "createdAt must be a time"));
@@ -96,7 +98,7 @@ void json_keeps_types()
     EXPECT(skein::to_json(skein::from_json<maps>(R"([[{ },{"]":1 }],[],[{}]])")) ==
            R"([[{},{"]":1}],[],[{}]])");
     EXPECT(thrown_by<skein::json_error>([] { skein::from_json<std::vector<patch>>("[{},7]"); }) ==
-           "[1] must be an object");
+           "[1] must be an object (line 1, column 5)");
 
     EXPECT(!skein::from_json<patch>(R"({"unknown":1})").size.has_value());
     for (const char *text :
@@ -274,11 +276,14 @@ void handlers_answer_for_exceptions(skein::database &db)
     EXPECT(skein_http_server_start(&server, &options, nullptr) == 0);
     std::string site = "http://127.0.0.1:" + std::to_string(skein_http_server_port(server));
     EXPECT(fetch(site + "/posts", R"({"id":9,"tags":[1]})") ==
-           R"(400 {"error":"tags[0] must be a string","field":"tags[0]"})");
+           R"-(400 {"error":"tags[0] must be a string (line 1, column 17)","field":"tags[0]"})-");
+    EXPECT(fetch(site + "/posts", "\n{\"id\":9,\"id\":9}") ==
+           R"-(400 {"error":"id is repeated (line 2, column 14)","field":"id"})-");
     EXPECT(has(fetch(site + "/posts", "{"), "400 ") &&
            has(fetch(site + "/posts", "{}", "text/plain"), "415 "));
     EXPECT(has(fetch(site + "/posts/x"), "\"field\":\"id\"") &&
-           has(fetch(site + "/posts/1?add="), "\"add\""));
+           has(fetch(site + "/posts/1?add=x"), "\"add\""));
+    EXPECT(fetch(site + "/posts/1?add=") == "200 " + sample);
     EXPECT(has(fetch(site + "/title/a"), "how is missing") &&
            has(fetch(site + "/title/%ff?how"), "UTF-8"));
     EXPECT(fetch(site + "/posts", R"({"id":9,"tags":[],"createdAt":"2026-11-20"})") == "204 ");
@@ -296,7 +301,8 @@ void handlers_answer_for_exceptions(skein::database &db)
     EXPECT(has(log_text, "uncaught exception") && !has(log_text, "secret"));
     EXPECT(fetch(site + "/title/secret?how=recover") == "200 true" && log_text.empty());
 
-    EXPECT(fetch(site + "/by-hand?send=true").size() == 200006);
+    for (std::string yes : {"true", "True", "on"})
+        EXPECT(fetch(site + "/by-hand?send=" + yes).size() == 200006);
     EXPECT(fetch(site + "/by-hand?send=0") == R"(403 {"error":"no"})");
     for (size_t depth : {63, 64, 127}) {
         std::string sent = "{\"extra\":" + std::string(depth, '[') + std::string(depth, ']') + "}";

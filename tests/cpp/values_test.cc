@@ -239,9 +239,13 @@ connect(const std::string &url, const std::string &setup)
 void
 json_keeps_its_digits()
 {
-    for (const char *bad : {R"({"a":1,"b":{},"\u0061":2})", R"([{"b":{"a":1,"a":1}}])",
-                            R"("\u0000")", R"("\ud83e")", "01", ""})
-        SAME(post("/echo", bad), R"(400 {"error":"the body is not valid JSON"})");
+    for (auto [bad, cause] : {std::pair{R"({"a":1,"b":{},"\u0061":2})", "is repeated"},
+                              {R"([{"b":{"a":1,"a":1}}])", "[0].b.a is repeated"},
+                              {R"("\u0000")", "must not contain"},
+                              {R"("\ud83e")", "surrogate"},
+                              {"01", "leading zero"},
+                              {"", "is empty"}})
+        EXPECT(has(post("/echo", bad), "400 ") && has(post("/echo", bad), cause));
     SAME(post("/depth", std::string(128, '[') + std::string(128, ']')), "200 128");
     SAME(post("/depth", std::string(129, '[') + std::string(129, ']')).substr(0, 3), "400");
     EXPECT(has(post("/echo", "[1e99999999999]"), "exponent"));
@@ -252,10 +256,11 @@ json_keeps_its_digits()
                    R"("field":"whole")"));
     for (const char *bad : {"1.5", "1e-1", "-1", "18446744073709551616", "1e99999999999", "null"})
         EXPECT(has(reread<uint64_t>(bad), "must be an integer"));
-    for (const char *bad : {"[1e39]", "[null]", "[\"1\"]"})
-        SAME(reread<std::vector<float>>(bad), "[0] must be a number");
+    for (const char *bad : {"[null]", "[\"1\"]"})
+        SAME(reread<std::vector<float>>(bad), "[0] must be a number (line 1, column 2)");
+    EXPECT(has(reread<std::vector<float>>("[1e39]"), "must be a number from -3.4e38 to 3.4e38"));
     for (const char *bad : {"\"a\"", "\"a=b\"", "[]"})
-        SAME(reread<blob>(bad), "the JSON must be bytes in base64");
+        SAME(reread<blob>(bad), "the JSON must be bytes in base64 (line 1, column 1)");
     EXPECT(has(reread<near_time>("\"9999-12-31\""), "in the years 1678 to 2261"));
     SAME(reread<uint64_t>("1844674407370955161.50E+1"), "18446744073709551615");
     SAME(reread<char32_t>("65"), "65");
@@ -399,6 +404,7 @@ run_cases(const std::string &url)
     router.route("POST", "/depth", [](auto *x) {
         skein_json_value value;
         int depth = skein_http_parse_json(x, &value, SKEIN_NEVER);
+        EXPECT((depth == -SKEIN_EINVALID) == (skein_http_json_error(x) != nullptr));
         return depth < 0 ? depth : skein::reply(x, 200, depth);
     });
     skein_http_server_options options = router.options("127.0.0.1:0");

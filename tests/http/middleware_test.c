@@ -131,7 +131,10 @@ json(void)
     FINISH(rig_fetch("POST", "/json", type, "\xef\xbb\xbf[1, \"[\\\"\"]\r\n"), 200,
            "{\"got\":[1,\"[\\\"\"]}");
     FINISH(rig_fetch("POST", "/json", HEADERS("Content-Type", "a/b+json"), "1"), 200, NULL);
-    FINISH(rig_fetch("POST", "/json", type, "{\"a\":1,\"a\":2}"), 400, NULL);
+    FINISH(rig_fetch("POST", "/json", type, "{\"a\":1,\"a\":2}"), 400,
+           "a is repeated (line 1, column 12)\n");
+    FINISH(rig_fetch("POST", "/json", type, "\n[1e999]"), 400,
+           "[0] is too large a number (line 2, column 6)\n");
     FINISH(rig_fetch("POST", "/json", type, deep), 400, NULL);
     deep[2128] = '\0';
     FINISH(rig_fetch("POST", "/json", type, deep + 2000 - 128), 200, NULL);

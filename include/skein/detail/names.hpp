@@ -45,9 +45,7 @@ template <class T> constexpr std::string_view name_of()
 template <class Result, class... Structs, class F>
 Result visit_named(one_of<Structs...>, std::string_view text, json_source source, F fn)
 {
-    skein_json_value in, at{}, more{};
-    if (skein_json_parse(text.data(), text.size(), &in) < 0)
-        throw json_error("", "is malformed, or nested too deeply");
+    skein_json_value in = parse_value(text), at{}, more{};
     std::string name;
     if (in.text[0] == '{' && skein_json_next(in, &at)) {
         name = unquote(at);
@@ -60,8 +58,7 @@ Result visit_named(one_of<Structs...>, std::string_view text, json_source source
         if (result || name != name_of<T>())
             return;
         const json_path path{nullptr, name.c_str(), 0};
-        T value{};
-        read_json(at, source, &path, value);
+        T value = read_within<T>(text.data(), at, source, &path);
         result = fn(value);
     };
     if (!name.empty() && !skein_json_next(in, &more))

@@ -7,6 +7,7 @@
 #include <algorithm>
 #include <charconv>
 #include <cstdint>
+#include <limits>
 #include <string>
 #include <string_view>
 #include <type_traits>
@@ -101,6 +102,15 @@ template <class T> bool parse_number(std::string_view text, T &out_value)
         return parse_all((number.is_negative && number.exponent > 0 ? "-" : "0") + number.digits,
                          out_value);
     }
+}
+
+// The end of a message about the text `refused`, if that is a number which a T cannot hold.
+template <class T> std::string describe_reals(std::string_view refused)
+{
+    decimal number;
+    if (!number.parse(refused) || number.exponent <= std::numeric_limits<T>::max_exponent10)
+        return "";
+    return std::is_same_v<T, float> ? " from -3.4e38 to 3.4e38" : " from -1.7e308 to 1.7e308";
 }
 
 } // namespace skein::detail

@@ -6,12 +6,12 @@
 // smallest value of a time_point stand for PostgreSQL's infinity and -infinity.
 
 #include <algorithm>
-#include <charconv>
 #include <chrono>
 #include <cstdio>
-#include <ctime>
 #include <string>
 #include <string_view>
+
+#include "skein/json.h"
 
 namespace skein::detail {
 
@@ -31,16 +31,15 @@ template <class Time> std::string format_date(Time time, bool has_eras = false)
     // Round towards 1970 first, since the second before the smallest time would overflow.
     auto whole = duration_cast<seconds>(time.time_since_epoch());
     auto us = static_cast<int>(floor<microseconds>(time.time_since_epoch() - whole).count());
-    std::time_t since_1970 = whole.count() - (us < 0);
-    std::tm parts{};
-    gmtime_r(&since_1970, &parts);
-    long long years = parts.tm_year + 1900LL;
-    bool is_bc = has_eras && years < 1;
-    char text[112];
-    std::snprintf(text, sizeof(text), "%.4lld-%02d-%02dT%02d:%02d:%02d.%06dZ%s",
-                  is_bc ? 1 - years : years, parts.tm_mon + 1, parts.tm_mday, parts.tm_hour,
-                  parts.tm_min, parts.tm_sec, us < 0 ? us + 1'000'000 : us, is_bc ? " BC" : "");
-    return text;
+    char text[SKEIN_JSON_TIME_BYTES], era[2 * SKEIN_JSON_TIME_BYTES];
+    skein_json_format_time(whole.count() - (us < 0),
+                           static_cast<uint32_t>(us < 0 ? us + 1'000'000 : us), text);
+    size_t year_bytes = 0;
+    const long long years = has_eras ? std::stoll(text, &year_bytes) : 1;
+    if (years >= 1)
+        return text;
+    std::snprintf(era, sizeof(era), "%.4lld%s BC", 1 - years, text + year_bytes);
+    return era;
 }
 
 template <class Time> bool is_infinite(Time time)
@@ -54,59 +53,6 @@ template <class Time> std::string format_time(Time time, bool has_eras = false)
         return time == Time::max() ? "infinity" : "-infinity";
     return format_date(time, has_eras);
 }
-
-// Reads the fields of a time from the front of `rest`.
-struct time_text {
-    std::string_view rest;
-
-    bool skip(std::string_view choices)
-    {
-        bool found = !rest.empty() && choices.find(rest[0]) != choices.npos;
-        rest.remove_prefix(found);
-        return found;
-    }
-    bool digits(size_t count, int most, int &out_number)
-    {
-        if (std::min(rest.find_first_not_of("0123456789"), rest.size()) < count)
-            return false;
-        std::from_chars(rest.data(), rest.data() + count, out_number);
-        rest.remove_prefix(count);
-        return out_number <= most;
-    }
-    bool date(std::tm &out_parts, bool is_bc)
-    {
-        bool is_negative = !is_bc && skip("-");
-        int years = 0, months = 0;
-        if (!digits(std::clamp<size_t>(rest.find('-'), 4, 9), 999'999'999, years) || !skip("-") ||
-            !digits(2, 12, months) || !skip("-") || !digits(2, 31, out_parts.tm_mday))
-            return false;
-        if (is_bc)
-            years = 1 - years;
-        out_parts.tm_year = (is_negative ? -years : years) - 1900;
-        out_parts.tm_mon = months - 1;
-        return true;
-    }
-    bool time_of_day(std::tm &out_parts, int &out_us)
-    {
-        if (!digits(2, 23, out_parts.tm_hour) || !skip(":") || !digits(2, 59, out_parts.tm_min) ||
-            !skip(":") || !digits(2, 59, out_parts.tm_sec))
-            return false;
-        if (skip("."))
-            for (int digit, scale = 100000; digits(1, 9, digit); scale /= 10)
-                out_us += digit * scale;
-        return true;
-    }
-    bool zone(int &out_seconds)
-    {
-        int sign = skip("+") ? 1 : -static_cast<int>(skip("-")), hour = 0, minute = 0, second = 0;
-        if (sign == 0)
-            return rest.empty() || skip("Zz");
-        bool is_valid = digits(2, 23, hour) && (!skip(":") || digits(2, 59, minute)) &&
-                        (!skip(":") || digits(2, 59, second));
-        out_seconds = sign * (hour * 3600 + minute * 60 + second);
-        return is_valid;
-    }
-};
 
 // Returns false if a Time cannot hold that moment.
 template <class Time>
@@ -135,24 +81,17 @@ bool make_time(std::chrono::seconds whole, std::chrono::microseconds part, Time 
     }
 }
 
-// It also takes a date, and the forms that databases write. A time without a zone is in UTC.
+// It takes the forms of skein_json_parse_time.
 template <class Time> bool parse_time(std::string_view text, Time &out_time)
 {
     if (text == "infinity" || text == "-infinity") {
         out_time = text[0] == '-' ? Time::min() : Time::max();
         return true;
     }
-    bool is_bc = text.size() > 3 && text.substr(text.size() - 3) == " BC";
-    time_text in{text.substr(0, is_bc ? text.size() - 3 : text.size())};
-    std::tm parts{};
-    int us = 0, offset = 0;
-    if (!in.date(parts, is_bc) ||
-        (in.skip("Tt ") && !(in.time_of_day(parts, us) && in.zone(offset))) || !in.rest.empty())
-        return false;
-    int written_month = parts.tm_mon;
-    std::chrono::seconds whole(timegm(&parts) - offset); // this turns February 30 into March
-    return parts.tm_mon == written_month &&
-           make_time(whole, std::chrono::microseconds(us), out_time);
+    int64_t whole = 0;
+    uint32_t us = 0;
+    return skein_json_parse_time(text.data(), text.size(), &whole, &us) == 0 &&
+           make_time(std::chrono::seconds(whole), std::chrono::microseconds(us), out_time);
 }
 
 // The end of a message about the text `refused`, if that is a time which a Time cannot hold.

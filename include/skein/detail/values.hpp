@@ -120,8 +120,9 @@ template <class T> bool parse_text(std::string_view text, T &out_value)
             out_value = text;
         return true;
     } else if constexpr (std::is_same_v<T, bool>) {
-        out_value = text == "true" || text == "t" || text == "1";
-        return out_value || text == "false" || text == "f" || text == "0";
+        const int truth = skein_json_parse_bool(text.data(), text.size());
+        out_value = truth > 0;
+        return truth >= 0;
     } else if constexpr (std::is_arithmetic_v<T>) {
         return parse_all(text, out_value);
     } else if constexpr (is_time<T>) {
@@ -142,7 +143,7 @@ template <class T> std::string describe_type([[maybe_unused]] std::string_view r
                    : "an integer from " + std::to_string(std::numeric_limits<T>::min()) + " to " +
                          std::to_string(std::numeric_limits<T>::max());
     else if constexpr (std::is_floating_point_v<T>)
-        return "a number";
+        return "a number" + describe_reals<T>(refused);
     else if constexpr (is_time<T>)
         return "a time such as 2026-11-20T21:00:00Z" + describe_years<T>(refused);
     else if constexpr (std::is_same_v<T, std::vector<std::byte>>)

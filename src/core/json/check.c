@@ -135,37 +135,53 @@ take_scalar(const char *at, const char *end)
     }
 }
 
+static int
+refuse(struct json_fault *out_fault, const char *at, enum json_expected expected)
+{
+    *out_fault = (struct json_fault){at, expected};
+    return -SKEIN_EINVALID;
+}
+
 int
-json_check(const char *text, size_t bytes, unsigned depth_max)
+json_check_where(const char *text, size_t bytes, unsigned depth_max, struct json_fault *out_fault)
 {
     skein_assert(depth_max <= SKEIN_JSON_DEPTH_MAX);
     if (bytes == 0)
-        return -SKEIN_EINVALID;
+        return refuse(out_fault, text, JSON_EXPECTED_VALUE);
     const char *at = text, *end = text + bytes;
     char closers[1 + SKEIN_JSON_DEPTH_MAX]; /* of each open level; level 0 has none */
     closers[0] = '\0';
     for (unsigned depth = 0, deepest = 0;; at++) {
+        const char *token = at;
         if (closers[depth] == '}' && !(at = take_key(at, end)))
-            return -SKEIN_EINVALID;
-        at = skip_space(at, end);
+            return refuse(out_fault, token, JSON_EXPECTED_KEY);
+        token = at = skip_space(at, end);
         char first = peek(at, end);
         if (first == '{' || first == '[') {
             if (depth == depth_max)
-                return -SKEIN_EINVALID;
+                return refuse(out_fault, at, JSON_EXPECTED_LESS_DEPTH);
             closers[++depth] = first == '{' ? '}' : ']';
             deepest = depth > deepest ? depth : deepest;
             if (peek(skip_space(at + 1, end), end) != closers[depth])
                 continue;
             at++;
         } else if (!(at = take_scalar(at, end))) {
-            return -SKEIN_EINVALID;
+            return refuse(out_fault, token, JSON_EXPECTED_VALUE);
         }
         /* A value has ended. Consume the closing brackets that follow it. */
         for (at = skip_space(at, end); depth > 0 && peek(at, end) == closers[depth]; depth--)
             at = skip_space(at + 1, end);
         if (depth == 0)
-            return at == end ? (int)deepest : -SKEIN_EINVALID;
+            return at == end ? (int)deepest : refuse(out_fault, at, JSON_EXPECTED_END);
         if (peek(at, end) != ',')
-            return -SKEIN_EINVALID;
+            return refuse(out_fault, at,
+                          closers[depth] == '}' ? JSON_EXPECTED_BRACE : JSON_EXPECTED_BRACKET);
     }
+}
+
+int
+json_check(const char *text, size_t bytes, unsigned depth_max)
+{
+    struct json_fault ignored;
+    return json_check_where(text, bytes, depth_max, &ignored);
 }

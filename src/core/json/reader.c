@@ -97,10 +97,21 @@ skip_brackets(const char *at, const char *end)
 int
 skein_json_parse(const char *text, size_t bytes, struct skein_json_value *out_value)
 {
+    return skein_json_parse_why(text, bytes, out_value, NULL);
+}
+
+int
+skein_json_parse_why(const char *text, size_t bytes, struct skein_json_value *out_value,
+                     struct skein_json_error *out_error)
+{
     USAGE_NOT_NULL(out_value);
-    int depth = json_check(text, bytes, SKEIN_JSON_DEPTH_MAX);
+    size_t mark_bytes = utf8_mark_bytes(text, bytes);
+    text = bytes > 0 ? text + mark_bytes : "";
+    bytes -= mark_bytes;
+    struct json_fault fault;
+    int depth = json_check_where(text, bytes, SKEIN_JSON_DEPTH_MAX, &fault);
     if (depth < 0)
-        return depth;
+        return out_error ? json_explain_fault(text, bytes, fault, out_error) : depth;
     const char *end = text + bytes;
     while (json_is_space(*text))
         text++;
@@ -246,44 +257,53 @@ skein_json_unquote(struct skein_json_value string, char *out_text)
 
 /* ---- the limits of a request's body ---- */
 
-static bool
-has_bad_escape(struct skein_json_value value)
+static int
+check_escapes(const char *text, struct skein_json_value value, struct skein_json_error *out_error)
 {
     const char *at = value.text, *end = at + value.bytes;
     while ((at = memchr(at, '\\', (size_t)(end - at)))) {
+        const char *escape = at;
         uint32_t code = take_escape(&at);
-        if (code == 0 || is_surrogate(code))
-            return true;
+        if (code == 0)
+            return skein_json_explain(text, escape, "must not contain \\u0000", out_error);
+        if (is_surrogate(code))
+            return skein_json_explain(text, escape, "has half of a surrogate pair", out_error);
     }
-    return false;
+    return 0;
 }
+
+struct key {
+    const char *text;  /* without escapes */
+    const char *colon; /* in the document */
+};
 
 static int
 compare_keys(const void *a, const void *b)
 {
-    return strcmp(*(const char *const *)a, *(const char *const *)b);
+    return strcmp(((const struct key *)a)->text, ((const struct key *)b)->text);
 }
 
-static bool
-has_duplicate(const char **keys, size_t count)
+/* **Returns** the colon after the later one of two equal keys, or NULL. */
+static const char *
+find_duplicate(struct key *keys, size_t count)
 {
     if (count <= FEW_KEY_COUNT) {
         for (size_t i = 1; i < count; i++)
             for (size_t j = 0; j < i; j++)
-                if (keys[i][0] == keys[j][0] && strcmp(keys[i], keys[j]) == 0)
-                    return true;
-        return false;
+                if (keys[i].text[0] == keys[j].text[0] && compare_keys(&keys[i], &keys[j]) == 0)
+                    return keys[i].colon;
+        return NULL;
     }
     qsort(keys, count, sizeof(*keys), compare_keys);
     for (size_t i = 1; i < count; i++)
-        if (strcmp(keys[i - 1], keys[i]) == 0)
-            return true;
-    return false;
+        if (compare_keys(&keys[i - 1], &keys[i]) == 0)
+            return keys[i].colon > keys[i - 1].colon ? keys[i].colon : keys[i - 1].colon;
+    return NULL;
 }
 
 /* @keys is a stack of the keys of all open objects, and @texts receives their unescaped text. */
-static bool
-repeats_key(struct skein_json_value value, const char **keys, char *texts)
+static const char *
+find_repeated_key(struct skein_json_value value, struct key *keys, char *texts)
 {
     size_t firsts[SKEIN_JSON_DEPTH_MAX], depth = 0, count = 0;
     struct skein_json_value key = {0}; /* the latest string */
@@ -292,7 +312,7 @@ repeats_key(struct skein_json_value value, const char **keys, char *texts)
         if (*at == '"') {
             key = (struct skein_json_value){at, (size_t)(next - at)};
         } else if (*at == ':') {
-            keys[count++] = texts;
+            keys[count++] = (struct key){texts, at};
             texts += skein_json_unquote(key, texts);
             *texts++ = 0;
         } else if (*at == '{') {
@@ -300,18 +320,20 @@ repeats_key(struct skein_json_value value, const char **keys, char *texts)
         } else if (*at == '}') {
             skein_assert(depth > 0);
             size_t first = firsts[--depth];
-            if (has_duplicate(keys + first, count - first))
-                return true;
+            const char *colon = find_duplicate(keys + first, count - first);
+            if (colon)
+                return colon;
             count = first;
         }
     }
-    return false;
+    return NULL;
 }
 
 int
-json_check_strict(struct skein_json_value value)
+json_check_strict(const char *text, struct skein_json_value value,
+                  struct skein_json_error *out_error)
 {
-    if (has_bad_escape(value))
+    if (check_escapes(text, value, out_error) < 0)
         return -SKEIN_EINVALID;
     const char *end = value.text + value.bytes;
     size_t key_count = 0;
@@ -319,10 +341,10 @@ json_check_strict(struct skein_json_value value)
         key_count += *at == ':';
     if (key_count < 2)
         return 0;
-    const char **keys = mem_try_alloc(key_count * sizeof(*keys) + value.bytes);
+    struct key *keys = mem_try_alloc(key_count * sizeof(*keys) + value.bytes);
     if (!keys)
         return -SKEIN_ENOMEM;
-    bool is_bad = repeats_key(value, keys, (char *)(keys + key_count));
+    const char *colon = find_repeated_key(value, keys, (char *)(keys + key_count));
     mem_free(keys);
-    return is_bad ? -SKEIN_EINVALID : 0;
+    return colon ? skein_json_explain(text, colon + 1, "is repeated", out_error) : 0;
 }

@@ -50,5 +50,14 @@ int
 skein_http_errors_as_json(struct skein_http_exchange *x, int status, void *unused)
 {
     OBJECT_CHECK(x);
-    return skein_http_reply_problem(x, status, skein_http_reason(status));
+    if (status != 400 || !x->json_error)
+        return skein_http_reply_problem(x, status, skein_http_reason(status));
+    struct skein_json json;
+    skein_http_begin_json(x, &json);
+    skein_json_object(&json, NULL);
+    skein_json_text(&json, "error", x->json_error->text);
+    if (x->json_error->field[0])
+        skein_json_text(&json, "field", x->json_error->field);
+    skein_json_end(&json);
+    return skein_http_end_json(x, status, &json);
 }

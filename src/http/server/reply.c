@@ -12,6 +12,7 @@
 #include "http/status.h"
 #include "http/trace.h"
 #include "http/url.h"
+#include "skein/json.h"
 #include "skein/log.h"
 #include "obs/log_fields.h"
 
@@ -47,13 +48,14 @@ int
 skein_http_reply_error(struct skein_http_exchange *x, int status)
 {
     OBJECT_CHECK(x);
-    char text[64];
+    char text[sizeof(x->json_error->text) + 1];
     if (x->front && x->front->options->on_error && !x->failing) {
         x->failing = true;
         skein_http_set_status(x, status);
         return CALLBACK(x->front->options->on_error(x, status, x->front->options->arg));
     }
-    snprintf(text, sizeof(text), "%s\n", skein_http_reason(status));
+    snprintf(text, sizeof(text), "%s\n",
+             status == 400 && x->json_error ? x->json_error->text : skein_http_reason(status));
     return skein_http_reply_text(x, status, text);
 }
 
