@@ -8,18 +8,16 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/mman.h>
 #include <sys/resource.h>
 #include <unistd.h>
+#ifdef __linux__
+#include <sys/auxv.h>
+#endif
 
 #include "base/amount.h"
 #include "base/assert.h"
 #include "base/have.h"
 #include "skein/memory.h"
-
-#ifndef MAP_NORESERVE
-#define MAP_NORESERVE 0
-#endif
 
 /* cgroup v1 reports "no limit" as a number near 2^63. */
 #define NONE_FROM (UINT64_C(1) << 60)
@@ -239,23 +237,48 @@ skein_memory_limit_bytes(void)
     return limits_memory();
 }
 
-uint64_t
-limits_address_space(void)
+/*
+ * Returns the largest range below the main thread's stack in which nothing is mapped. That stack
+ * lies at the top of the address space, whose size depends on the processor and on the kernel. A
+ * trial mapping would tell the same, but an emulator needs gigabytes to keep track of one.
+ */
+static uint64_t
+largest_unmapped_bytes(const char *root, uint64_t top)
 {
-    /* If there is a limit, use it instead of probing, because a trial mapping could take the last
-     * address space from another thread.
-     */
+    char line[600];
+    snprintf(line, sizeof line, "%.400s/proc/self/maps", root);
+    FILE *file = fopen(line, "re");
+    if (!file)
+        return top / 2;
+    uint64_t largest = 0, previous_end = 0;
+    for (bool is_start = true; fgets(line, sizeof line, file); is_start = strchr(line, '\n')) {
+        char *at;
+        uint64_t begin = strtoull(line, &at, 16);
+        if (!is_start || *at != '-' || begin > top)
+            continue;
+        largest = amount_max(largest, amount_less(begin, previous_end));
+        previous_end = strtoull(at + 1, NULL, 16);
+    }
+    fclose(file);
+    return largest;
+}
+
+uint64_t
+limits_address_space(const char *root)
+{
     struct rlimit limit;
     if (getrlimit(RLIMIT_AS, &limit) == 0 && limit.rlim_cur != RLIM_INFINITY)
         return limit.rlim_cur / 2;
-    for (uint64_t bytes = UINT64_C(1) << (sizeof(size_t) < 8 ? 30 : 46); bytes > 0; bytes /= 2) {
-        void *at = mmap(NULL, bytes, PROT_NONE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
-        if (at == MAP_FAILED)
-            continue;
-        munmap(at, bytes);
-        return bytes;
-    }
-    return 0;
+    uint64_t bytes = UINT64_C(1) << (sizeof(size_t) < 8 ? 30 : 46);
+#ifdef __linux__
+    /* The kernel puts these random bytes on the main thread's stack. */
+    uint64_t unmapped_bytes = largest_unmapped_bytes(root, getauxval(AT_RANDOM));
+#else
+    uint64_t unmapped_bytes = largest_unmapped_bytes(root, 2 * bytes);
+#endif
+    while (bytes > unmapped_bytes)
+        bytes /= 2;
+    return bytes;
 }
 
 uint32_t

@@ -42,9 +42,9 @@ bool limits_cgroup_read(const char *root, struct limits_cgroup *out_cgroup);
 unsigned limits_shard_count(const char *root, const char **out_limit);
 /*
  * limits_address_space - return the total address space that mapped files may use, which is about
- * half of what the process has.
+ * half of what the process has. It maps nothing to find that out.
  */
-uint64_t limits_address_space(void);
+uint64_t limits_address_space(const char *root);
 /* limits_raise_descriptors - raise the soft limit of open files to the hard one.
  * **Returns** the limit; 0 if there is none. */
 uint32_t limits_raise_descriptors(void);

@@ -312,3 +312,37 @@ placement_quota(const char *root)
     }
     return least;
 }
+
+bool
+placement_is_virtual(const char *root)
+{
+    static const char *const paths[] = {
+        "/sys/class/dmi/id/product_name", "/sys/class/dmi/id/sys_vendor",
+        "/sys/firmware/devicetree/base/compatible",
+        "/sys/firmware/devicetree/base/hypervisor/compatible", "/sys/hypervisor/type"};
+    static const char *const names[] = {"Virtual",
+                                        "KVM",
+                                        "QEMU",
+                                        "VMware",
+                                        "Parallels",
+                                        "xen",
+                                        "dummy-virt",
+                                        "OpenStack",
+                                        "Alibaba Cloud",
+                                        "Google Compute Engine",
+                                        "Amazon EC2",
+                                        "Hetzner",
+                                        "Cloud Hypervisor"};
+    for (size_t i = 0; i < BASE_COUNT_OF(paths); i++) {
+        char text[256];
+        if (read_text(root, paths[i], text, sizeof(text)) <= 0)
+            continue;
+        /* A cloud also rents out whole machines, with names such as "c7g.metal". */
+        if (strstr(text, ".metal"))
+            return false;
+        for (size_t k = 0; k < BASE_COUNT_OF(names); k++)
+            if (strstr(text, names[k]))
+                return true;
+    }
+    return false;
+}

@@ -55,6 +55,10 @@ int placement_read(struct placement *out_placement, const char *root, const char
  * UINT_MAX if there is no quota or it cannot be read. */
 unsigned placement_quota(const char *root);
 
+/* placement_is_virtual - whether the firmware's description of the machine names a hypervisor or a
+ * cloud. Only x86 has an instruction that tells. */
+bool placement_is_virtual(const char *root);
+
 /*
  * placement_order - sort the processors by hardware thread, then by NUMA node, and then by number.
  * The first hardware threads of all cores thus come before the second ones. With @spread, the nodes

@@ -244,6 +244,44 @@ the_limit_of_the_address_space_counts(void **state)
 }
 
 static void
+the_address_space_is_the_largest_gap(void **state)
+{
+    struct fake fake;
+    struct rlimit limit;
+    assert_int_equal(getrlimit(RLIMIT_AS, &limit), 0);
+    if (limit.rlim_cur != RLIM_INFINITY)
+        skip();
+    two_nodes(&fake, "0-7");
+    assert_in_range(limits_address_space(fake.root), 1 << 30, UINT64_C(1) << 46);
+    put(&fake, "/proc/self/maps",
+        "00400000-00500000 r-xp 00000000 fe:00 1 /a-program\n"
+        "60000000-70000000 rw-p 00000000 00:00 0\n"
+        "80000000-80001000 rw-p 00000000 00:00 0 [stack]\n"
+        "ffffffffff600000-ffffffffff601000 --xp 00000000 00:00 0 [vsyscall]\n");
+    assert_int_equal(limits_address_space(fake.root), 1 << 30);
+    remove_fake(&fake);
+}
+
+static void
+the_firmware_tells_a_virtual_machine(void **state)
+{
+    struct fake fake;
+    two_nodes(&fake, "0-7");
+    assert_false(placement_is_virtual(fake.root));
+    put(&fake, "/sys/firmware/devicetree/base/compatible", "raspberrypi,5-model-b");
+    assert_false(placement_is_virtual(fake.root));
+    put(&fake, "/sys/firmware/devicetree/base/compatible", "linux,dummy-virt");
+    assert_true(placement_is_virtual(fake.root));
+    put(&fake, "/sys/firmware/devicetree/base/compatible", "");
+    put(&fake, "/sys/class/dmi/id/sys_vendor", "Amazon EC2\n");
+    put(&fake, "/sys/class/dmi/id/product_name", "c7g.large\n");
+    assert_true(placement_is_virtual(fake.root));
+    put(&fake, "/sys/class/dmi/id/product_name", "c7g.metal\n");
+    assert_false(placement_is_virtual(fake.root));
+    remove_fake(&fake);
+}
+
+static void
 the_smallest_memory_limit_counts(void **state)
 {
     struct fake fake;
@@ -351,6 +389,8 @@ main(void)
         cmocka_unit_test(shards_fit_the_limits_of_the_cgroup),
         cmocka_unit_test(the_smallest_quota_counts),
         cmocka_unit_test(the_limit_of_the_address_space_counts),
+        cmocka_unit_test(the_address_space_is_the_largest_gap),
+        cmocka_unit_test(the_firmware_tells_a_virtual_machine),
         cmocka_unit_test(the_smallest_memory_limit_counts),
         cmocka_unit_test(the_soft_limit_and_the_kernels_memory_count),
         cmocka_unit_test(only_allowed_processors_count_as_idle),

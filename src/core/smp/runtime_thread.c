@@ -74,7 +74,7 @@ is_virtual(void)
     unsigned d;
     return __get_cpuid(1, &a, &b, &c, &d) && (c & 1u << 31);
 #else
-    return false;
+    return placement_is_virtual("");
 #endif
 }
 

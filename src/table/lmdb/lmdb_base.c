@@ -197,7 +197,7 @@ take_share(struct lmdb_table *table)
 {
     static _Atomic uint64_t space_bytes;
     if (space_bytes == 0)
-        space_bytes = limits_address_space();
+        space_bytes = limits_address_space("");
     table->has_share = true;
     uint64_t bytes = space_bytes / (4 + 12 * (uint64_t)atomic_fetch_add(&share_count, 1));
     bytes -= bytes % MAP_BYTES_MIN;

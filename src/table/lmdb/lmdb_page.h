@@ -59,6 +59,12 @@ page_at(const struct lmdb_pages *pages, uint64_t number)
     return number <= pages->last ? (const void *)(pages->map + number * pages->page_bytes) : NULL;
 }
 
+static inline uint64_t
+child_number_of(const struct page_node *node)
+{
+    return node->words[0] | (uint64_t)node->words[1] << 16 | (uint64_t)node->words[2] << 32;
+}
+
 /* Returns the child page at @index, or NULL if there is none. It does not touch the child. */
 static inline const struct page *
 child_at(const struct lmdb_pages *pages, const struct page *page, size_t index)
@@ -66,8 +72,7 @@ child_at(const struct lmdb_pages *pages, const struct page *page, size_t index)
     const struct page_node *node = node_at(pages, page, index);
     if (!node || !(page->flags & PAGE_IS_BRANCH))
         return NULL;
-    return page_at(pages, node->words[0] | (uint64_t)node->words[1] << 16 |
-                              (uint64_t)node->words[2] << 32);
+    return page_at(pages, child_number_of(node));
 }
 
 static inline int

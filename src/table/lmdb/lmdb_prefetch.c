@@ -27,6 +27,42 @@ struct meta {
     size_t last_page, transaction;
 };
 
+/* Returns the offset in @file of the first key of @meta's tree, or 0 if the pages are damaged. */
+static uint64_t
+offset_of_first_key(int file, const struct meta *meta, size_t page_bytes)
+{
+    uint64_t number = meta->tree.root;
+    for (unsigned depth = 1; depth <= meta->tree.depth && number <= meta->last_page; depth++) {
+        uint64_t at = number * page_bytes;
+        uint16_t offset;
+        struct page_node node;
+        if (pread(file, &offset, sizeof(offset), (off_t)(at + sizeof(struct page))) !=
+            sizeof(offset))
+            break;
+        if (depth == meta->tree.depth)
+            return at + offset + sizeof(node);
+        if (pread(file, &node, sizeof(node), (off_t)(at + offset)) != sizeof(node))
+            break;
+        number = child_number_of(&node);
+    }
+    return 0;
+}
+
+/* Returns the start of the map in which the tree's first key lies at @key, or NULL. */
+static const uint8_t *
+find_map(int file, const struct meta *meta, size_t page_bytes, const uint8_t *key)
+{
+    /* A file from a machine with larger pages is mapped at no multiple of its own page size. */
+    if (page_bytes > (size_t)getpagesize()) {
+        uint64_t offset = offset_of_first_key(file, meta, page_bytes);
+        return offset && ((uintptr_t)key - offset) % (size_t)getpagesize() == 0 ? key - offset
+                                                                                : NULL;
+    }
+    const uint8_t *leaf = key - (uintptr_t)key % page_bytes;
+    size_t number = ((const struct page *)leaf)->number;
+    return number <= meta->last_page ? leaf - number * page_bytes : NULL;
+}
+
 struct lmdb_pages
 lmdb_pages_of(MDB_txn *txn, MDB_dbi dbi)
 {
@@ -37,7 +73,7 @@ lmdb_pages_of(MDB_txn *txn, MDB_dbi dbi)
     MDB_val key;
     int file;
     if (__BYTE_ORDER__ != __ORDER_LITTLE_ENDIAN__ || mdb_stat(txn, dbi, &tree) != 0 ||
-        tree.ms_psize != (unsigned)getpagesize() || mdb_env_get_fd(mdb_txn_env(txn), &file) != 0)
+        mdb_env_get_fd(mdb_txn_env(txn), &file) != 0)
         return unknown;
     size_t page_bytes = tree.ms_psize, id = mdb_txn_id(txn);
     if (pread(file, &meta, sizeof(meta), (off_t)(id % 2 * page_bytes + sizeof(struct page))) !=
@@ -49,12 +85,10 @@ lmdb_pages_of(MDB_txn *txn, MDB_dbi dbi)
     mdb_cursor_close(cursor);
     if (rc != 0)
         return unknown;
-    /* Any page's address and number give the start of the map. */
-    const uint8_t *leaf = (uint8_t *)key.mv_data - (uintptr_t)key.mv_data % page_bytes;
-    size_t number = ((const struct page *)leaf)->number;
-    if (number > meta.last_page)
+    const uint8_t *map = find_map(file, &meta, page_bytes, key.mv_data);
+    if (!map)
         return unknown;
-    return (struct lmdb_pages){.map = leaf - number * page_bytes,
+    return (struct lmdb_pages){.map = map,
                                .page_bytes = page_bytes,
                                .root = meta.tree.root,
                                .last = meta.last_page,

@@ -132,6 +132,14 @@ has_journal(struct table *base)
     return record.journal != 0;
 }
 
+/* This takes the place of the C library's function. LMDB itself asks sysconf. */
+static bool has_small_pages;
+int
+getpagesize(void)
+{
+    return has_small_pages ? 1024 : (int)sysconf(_SC_PAGESIZE);
+}
+
 /* After a whole flush, earlier releases can open the file, and it has no garbage. */
 static void
 check_flushed(struct table *base)
@@ -143,6 +151,10 @@ check_flushed(struct table *base)
     skein_assert(!has_journal(base));
     skein_assert(mdb_stat(view->txn, table->dbi, &tree) == 0 &&
                  tree.ms_entries == table->key_count + 2);
+    /* Prefetching also finds the pages of a file from a machine whose pages are larger. */
+    has_small_pages = true;
+    skein_assert(lmdb_pages_of(view->txn, table->dbi).map == view->pages.map);
+    has_small_pages = false;
     for (uint32_t i = 0; i < KEY_COUNT; i++) {
         uint8_t bytes[KEY_BYTES] = {(uint8_t)i};
         struct bytes key = bytes_borrow(bytes, KEY_BYTES);
