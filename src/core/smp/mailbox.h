@@ -30,8 +30,10 @@
  * mailbox_reclaim.
  */
 
+#ifndef MAILBOX_SLOT_COUNT /* tests/interleavings needs a ring that is soon full */
 #define MAILBOX_SLOT_COUNT 128u
 #define MAILBOX_BATCH_COUNT 16u
+#endif
 /* mailbox_take prefetches the argument of the item that is this many places ahead. */
 #define MAILBOX_PREFETCH_COUNT 2u
 
@@ -56,7 +58,8 @@ struct mailbox_ring {
     _Alignas(128) struct mailbox_item slots[MAILBOX_SLOT_COUNT];
     /* The number of items that the reader has finished. Only the reader writes it. */
     _Alignas(128) uint64_t head;
-    /* Set by a writer that goes to sleep and must be woken when `head` advances. */
+    /* Set by a writer that goes to sleep and must be woken when `head` advances. Only the writer
+     * changes it. */
     uint32_t wanted;
 };
 

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+#include <sched.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -128,6 +129,9 @@ port_close(struct shard_port *port)
     if (!port)
         return;
     skein_assert(port->served_scope.live_count == 0);
+    /* A thread that has handed something back may still be waking this shard. */
+    while (!inbox_is_quiet(&port->inbox))
+        sched_yield();
     for (unsigned i = 0; i < port->group->count; i++) {
         struct port_peer *peer = &port->peers[i];
         skein_assert(list_is_empty(&peer->calls));

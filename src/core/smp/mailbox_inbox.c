@@ -24,10 +24,16 @@ inbox_deinit(struct inbox *inbox)
     inbox->cells = NULL;
 }
 
+void
+inbox_hold(struct inbox *inbox)
+{
+    __atomic_fetch_add(&inbox->writer_count, 1, __ATOMIC_SEQ_CST);
+}
+
 int
 inbox_enter(struct inbox *inbox)
 {
-    __atomic_fetch_add(&inbox->writer_count, 1, __ATOMIC_SEQ_CST);
+    inbox_hold(inbox);
     if (!__atomic_load_n(&inbox->closed, __ATOMIC_SEQ_CST))
         return 0;
     inbox_leave(inbox);

@@ -43,6 +43,8 @@ void inbox_deinit(struct inbox *inbox);
  */
 int inbox_enter(struct inbox *inbox) SKEIN_MUST_CHECK;
 void inbox_leave(struct inbox *inbox);
+/* inbox_hold - like inbox_enter, also for a closed inbox. The caller must not push. */
+void inbox_hold(struct inbox *inbox);
 /*
  * inbox_push - queue @fn(@arg), from any thread that has called inbox_enter. **Returns** 0;
  * -SKEIN_EAGAIN if the inbox is full.

@@ -75,6 +75,12 @@ port_wake(struct shard_port *from, struct shard_port *to)
 void
 port_give_back(struct shard_port *home, struct port_return *node)
 {
+    /* Once the node is home, the runtime may end. It waits for its own shards, but not for other
+     * threads unless they count as writers of the inbox. */
+    const struct skein_shard *shard = shard_current;
+    bool is_outside = !shard || !shard->port || shard->port->group != home->group;
+    if (is_outside)
+        inbox_hold(&home->inbox);
     sanitizer_release(&home->returned);
     node->next = __atomic_load_n(&home->returned, __ATOMIC_RELAXED);
     while (!__atomic_compare_exchange_n(&home->returned, &node->next, node, true, __ATOMIC_RELEASE,
@@ -82,6 +88,8 @@ port_give_back(struct shard_port *home, struct port_return *node)
         ;
     full_fence();
     wake_if_asleep(home);
+    if (is_outside)
+        inbox_leave(&home->inbox);
 }
 
 int
@@ -176,10 +184,8 @@ receive(struct shard_port *port, unsigned from)
     if (from == port->index)
         return count;
     light_fence(port->group);
-    if (__atomic_load_n(&in->ring->wanted, __ATOMIC_RELAXED)) {
-        __atomic_store_n(&in->ring->wanted, 0, __ATOMIC_RELAXED);
+    if (__atomic_load_n(&in->ring->wanted, __ATOMIC_RELAXED))
         port_wake(port, port->group->ports[from]);
-    }
     return count;
 }
 

@@ -23,10 +23,12 @@
  *
  * The same handshake covers the return of slots. A shard sets `wanted` in the ring if it sleeps
  * while its messages are outstanding, or while it has more to send than fits. The reader then wakes
- * it when it returns slots.
+ * it when it returns slots. Only the sleeper clears that flag, once it is awake. A reader cannot
+ * know whether the flag refers to the slots that it has just returned or to later ones.
  *
  * Memory ordering: `sleeping` pairs port_rest with port_wake, `wanted` pairs port_rest with
- * receive, and `returned` pairs port_give_back with port_take_returned.
+ * receive, and `returned` pairs port_give_back with port_take_returned. The tests in
+ * tests/interleavings run these handshakes in every order.
  */
 
 #define SHARD_COUNT_MAX 256u
