@@ -19,6 +19,10 @@ add_project_arguments(cc.get_supported_arguments([
   '-fno-semantic-interposition', '-ftls-model=initial-exec',
   '-fstack-clash-protection', # a large frame touches the guard below its stack, never what is under it
 ]), language: 'c')
+# A plain char is unsigned on ARM, which would make comparisons of text differ between processors.
+if host_machine.cpu_family() != 'x86_64'
+  add_project_arguments('-fsigned-char', language: 'c')
+endif
 if host_machine.system() != 'linux'
   add_project_arguments('-include', meson.current_source_dir() / 'src/base/compat.h',
     cc.get_supported_arguments('-Wno-implicit-fallthrough'), '-I' + meson.current_build_dir() / 'src',
@@ -196,7 +200,7 @@ subdir('examples')
 python_speedups = []
 python_headers = dependency('python3', version: '>=3.10', required: false, method: 'pkg-config',
   include_type: 'system')
-if python_headers.found() and have_msg and not meson.is_cross_build()
+if python_headers.found() and have_msg
   python_speedups = shared_module('_speedups.abi3', 'bindings/python/speedups.c', name_prefix: '',
     include_directories: inc, dependencies: python_headers.partial_dependency(compile_args: true),
     build_by_default: build_tests)

@@ -16,6 +16,19 @@
 
 /* ---- code for the signal handler: it must not lock, allocate, or call libc except write ---- */
 
+/* With pointer authentication, a saved return address has a signature in its upper bits. */
+static uintptr_t
+without_signature(uintptr_t address)
+{
+#ifdef __aarch64__
+    register uintptr_t link __asm__("x30") = address;
+    __asm__("hint #7" : "+r"(link)); /* xpaclri, which older processors ignore */
+    return link;
+#else
+    return address;
+#endif
+}
+
 /*
  * Follows the chain of frame pointers: fp[0] is the caller's frame pointer, and fp[1] the return
  * address. The walk ends at code that was compiled without frame pointers, or at a pointer outside
@@ -32,7 +45,7 @@ stall_walk(uintptr_t fp, const char *low, const char *high, void **out_frames,
         const uintptr_t *frame = (const uintptr_t *)fp;
         if (frame[1] == 0)
             break;
-        out_frames[count++] = (void *)frame[1];
+        out_frames[count++] = (void *)without_signature(frame[1]);
         if (frame[0] <= fp)
             break;
         fp = frame[0];

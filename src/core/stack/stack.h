@@ -35,7 +35,15 @@
  * limits the number of stacks.
  */
 
+/*
+ * -fstack-clash-protection probes only frames that are larger than the guard which the compiler
+ * assumes. That is 4 KiB on x86-64 and 64 KiB on aarch64, also in the distribution's libraries.
+ */
+#ifdef __aarch64__
+#define STACK_GUARD_BYTES page_round_up(65536)
+#else
 #define STACK_GUARD_BYTES page_round_up(16384)
+#endif
 /* Bytes above the usable stack, for the fiber's own record. */
 #ifdef CONTEXT_UCONTEXT
 #define STACK_ROOM_BYTES ((size_t)2048)

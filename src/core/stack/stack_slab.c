@@ -116,6 +116,17 @@ slab_close(struct stack_slab *slab)
     mem_free(slab);
 }
 
+/* An emulator accepts any advice and does nothing, even advice that no kernel knows. */
+static bool
+is_advice_heeded(void *address)
+{
+    static int verdict;
+    if (__atomic_load_n(&verdict, __ATOMIC_RELAXED) == 0)
+        __atomic_store_n(&verdict, madvise(address, page_bytes(), -1) < 0 ? 1 : -1,
+                         __ATOMIC_RELAXED);
+    return __atomic_load_n(&verdict, __ATOMIC_RELAXED) > 0;
+}
+
 static bool
 guard(struct stack_slab *slab, uint32_t index)
 {
@@ -124,7 +135,7 @@ guard(struct stack_slab *slab, uint32_t index)
     if (slab->guarded >> index & 1)
         return true;
     if (pool->options.guard == SKEIN_STACK_GUARD_SPLIT || !HAVE_LINUX_MADVISE ||
-        madvise(low, STACK_GUARD_BYTES, MADVISE_GUARD_INSTALL) < 0) {
+        madvise(low, STACK_GUARD_BYTES, MADVISE_GUARD_INSTALL) < 0 || !is_advice_heeded(low)) {
         if (!stack_budget_protect(&pool->budget, low, STACK_GUARD_BYTES))
             return false;
         slab->split |= 1ull << index;

@@ -5,8 +5,9 @@
 #if defined(__aarch64__)
 
     .text
-    BEGIN context_stack_switch /* x0: where to save sp, x1: the sp to load */
+    BEGIN context_stack_switch, shared /* x0: where to save sp, x1: the sp to load */
     .cfi_startproc
+    hint #34 /* "bti c": another library calls this indirectly */
     sub sp, sp, #160
     stp x19, x20, [sp, #0]
     stp x21, x22, [sp, #16]

@@ -14,7 +14,7 @@
 #include "skein/log.h"
 
 /* The pages that a stack usually touches, with their page tables. */
-#define TOUCHED_STACK_BYTES (UINT64_C(16) << 10)
+#define TOUCHED_STACK_BYTES page_round_up(16 << 10)
 /* What nghttp2 and a handler keep for a request in small allocations. */
 #define REQUEST_STATE_BYTES (UINT64_C(4) << 10)
 /* The kernel's socket. A connection is charged for its stack even while it is parked. */
