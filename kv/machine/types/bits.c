@@ -5,6 +5,9 @@
 
 #ifdef __x86_64__
 #include <immintrin.h>
+#elif defined(__aarch64__) && defined(__ARM_NEON)
+#include <arm_neon.h>
+#define HAVE_NEON 1
 #endif
 
 #define INLINE static inline __attribute__((always_inline))
@@ -85,7 +88,13 @@ kv_bits_count(const uint8_t *data, size_t bytes)
     if (__builtin_cpu_supports("popcnt"))
         return count_with_popcnt(data, bytes);
 #endif
-    return count_words(data, bytes);
+    uint64_t count = 0;
+#ifdef HAVE_NEON
+    for (; bytes >= 64; data += 64, bytes -= 64)
+        count += vaddlvq_u8(vcntq_u8(vld1q_u8(data)) + vcntq_u8(vld1q_u8(data + 16)) +
+                            vcntq_u8(vld1q_u8(data + 32)) + vcntq_u8(vld1q_u8(data + 48)));
+#endif
+    return count + count_words(data, bytes);
 }
 
 size_t
@@ -186,7 +195,7 @@ sum_portably(const uint8_t *data, bool is_packed, struct kv_register_sum *out_su
 
 const struct kv_register_ops kv_registers_portable = {merge_portably, pack_portably, sum_portably};
 
-/* ---- registers, 32 at a time ---- */
+/* ---- registers, 32 or 64 at a time ---- */
 
 #ifdef __x86_64__
 INLINE AVX2 __m256i
@@ -258,6 +267,32 @@ sum_with_avx2(const uint8_t *data, bool is_packed, struct kv_register_sum *out_s
                       (out_sum->zero_count << KV_SUMMED_RANK_MAX);
     return true;
 }
+#elif defined(HAVE_NEON)
+/* NEON's loads and stores sort 64 registers by their places in a group of three bytes. */
+static void
+merge_with_neon(uint8_t *registers, const uint8_t *packed)
+{
+    for (size_t i = 0; i < KV_REGISTER_COUNT; i += 64) {
+        uint8x16x3_t in = vld3q_u8(packed + i / 4 * 3);
+        uint8x16x4_t own = vld4q_u8(registers + i);
+        own.val[0] = vmaxq_u8(own.val[0], in.val[0] & 63);
+        own.val[1] = vmaxq_u8(own.val[1], (in.val[0] >> 6 | in.val[1] << 2) & 63);
+        own.val[2] = vmaxq_u8(own.val[2], (in.val[1] >> 4 | in.val[2] << 4) & 63);
+        own.val[3] = vmaxq_u8(own.val[3], in.val[2] >> 2);
+        vst4q_u8(registers + i, own);
+    }
+}
+
+static void
+pack_with_neon(uint8_t *packed, const uint8_t *registers)
+{
+    for (size_t i = 0; i < KV_REGISTER_COUNT; i += 64) {
+        uint8x16x4_t in = vld4q_u8(registers + i);
+        uint8x16x3_t bytes = {{in.val[0] | in.val[1] << 6, in.val[1] >> 2 | in.val[2] << 4,
+                               in.val[2] >> 4 | in.val[3] << 2}};
+        vst3q_u8(packed + i / 4 * 3, bytes);
+    }
+}
 #endif
 
 const struct kv_register_ops *
@@ -268,5 +303,10 @@ kv_registers(void)
     if (__builtin_cpu_supports("avx2"))
         return &avx2;
 #endif
+#ifdef HAVE_NEON
+    static const struct kv_register_ops neon = {merge_with_neon, pack_with_neon, sum_portably};
+    return &neon;
+#else
     return &kv_registers_portable;
+#endif
 }

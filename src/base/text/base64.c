@@ -5,6 +5,10 @@
 
 #ifdef __x86_64__
 #include <tmmintrin.h>
+#define HAS_BLOCKS __builtin_cpu_supports("ssse3")
+#elif defined(__aarch64__) && defined(__ARM_NEON)
+#include <arm_neon.h>
+#define HAS_BLOCKS 1
 #endif
 
 static const char alphabet[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
@@ -93,6 +97,44 @@ decode_blocks(const char *text, size_t length, uint8_t *out_bytes, size_t count)
     }
     return done;
 }
+#elif defined(HAS_BLOCKS)
+/* The same with NEON, which converts four blocks at a time. Its loads and stores sort the bytes by
+ * their places in a group, and one instruction looks up a table of 64 bytes. */
+
+static size_t
+encode_blocks(const uint8_t *bytes, size_t count, char *out_text)
+{
+    const uint8x16x4_t digits = vld1q_u8_x4((const uint8_t *)alphabet);
+    size_t done = 0;
+    for (; 12 * done + 48 <= count; done += 4) {
+        uint8x16x3_t in = vld3q_u8(bytes + 12 * done);
+        uint8x16x4_t text = {{vqtbl4q_u8(digits, in.val[0] >> 2),
+                              vqtbl4q_u8(digits, (in.val[0] << 4 | in.val[1] >> 4) & 63),
+                              vqtbl4q_u8(digits, (in.val[1] << 2 | in.val[2] >> 6) & 63),
+                              vqtbl4q_u8(digits, in.val[2] & 63)}};
+        vst4q_u8((uint8_t *)out_text + 16 * done, text);
+    }
+    return done;
+}
+
+static size_t
+decode_blocks(const char *text, size_t length, uint8_t *out_bytes, size_t count)
+{
+    const uint8x16x4_t low = vld1q_u8_x4(successors), high = vld1q_u8_x4(successors + 64);
+    size_t done = 0;
+    for (; 16 * done + 64 <= length && 12 * done + 48 <= count; done += 4) {
+        uint8x16x4_t in = vld4q_u8((const uint8_t *)text + 16 * done);
+        /* An index beyond a table gives 0, so any other character becomes 255. */
+        for (int i = 0; i < 4; i++)
+            in.val[i] = (vqtbl4q_u8(low, in.val[i]) | vqtbl4q_u8(high, in.val[i] - 64)) - 1;
+        if (vmaxvq_u8(in.val[0] | in.val[1] | in.val[2] | in.val[3]) > 63)
+            break;
+        uint8x16x3_t bytes = {{in.val[0] << 2 | in.val[1] >> 4, in.val[1] << 4 | in.val[2] >> 2,
+                               in.val[2] << 6 | in.val[3]}};
+        vst3q_u8(out_bytes + 12 * done, bytes);
+    }
+    return done;
+}
 #endif
 
 static inline void
@@ -110,8 +152,8 @@ base64_encode(const void *data, size_t count, char *out_text)
 {
     const uint8_t *bytes = data;
     size_t at = 0, length = 0;
-#ifdef __x86_64__
-    if (__builtin_cpu_supports("ssse3")) {
+#ifdef HAS_BLOCKS
+    if (HAS_BLOCKS) {
         at = 12 * encode_blocks(bytes, count, out_text);
         length = at / 3 * 4;
     }
@@ -146,8 +188,8 @@ base64_decode(const char *text, size_t length, void *out_data, size_t capacity)
     size_t count = length / 4 * 3 + length % 4 * 3 / 4, at = 0, done = 0;
     if (length % 4 == 1 || count > capacity)
         return -1;
-#ifdef __x86_64__
-    if (__builtin_cpu_supports("ssse3")) {
+#ifdef HAS_BLOCKS
+    if (HAS_BLOCKS) {
         at = 16 * decode_blocks(text, length, bytes, count);
         done = at / 4 * 3;
     }

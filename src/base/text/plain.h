@@ -6,9 +6,7 @@
 #include <stdint.h>
 #include <string.h>
 
-#ifdef __SSE2__
-#include <emmintrin.h>
-#endif
+#include "base/text/lanes.h"
 
 /* Finding the end of plain text, which can stand between quotes as it is: text without quotes,
  * backslashes and bytes below the space. */
@@ -52,18 +50,14 @@ plain_end_portable(const char *at, const char *end, enum plain_kind kind)
 static inline __attribute__((always_inline)) const char *
 plain_end(const char *at, const char *end, enum plain_kind kind)
 {
-#ifdef __SSE2__
+#if HAVE_LANES
     for (; end - at >= 16; at += 16) {
-        __m128i block = _mm_loadu_si128((const void *)at);
-        /* The comparison is signed, so the bytes above 127 are below the space too. */
-        __m128i low = kind == PLAIN_ASCII
-                          ? _mm_cmplt_epi8(block, _mm_set1_epi8(' '))
-                          : _mm_cmpeq_epi8(_mm_min_epu8(block, _mm_set1_epi8(' ' - 1)), block);
-        __m128i marks = _mm_or_si128(_mm_cmpeq_epi8(block, _mm_set1_epi8('"')),
-                                     _mm_cmpeq_epi8(block, _mm_set1_epi8('\\')));
-        unsigned found = (unsigned)_mm_movemask_epi8(_mm_or_si128(low, marks));
+        lanes block = lanes_load(at);
+        /* The first comparison is signed, so the bytes above 127 are below the space too. */
+        lanes low = kind == PLAIN_ASCII ? block < ' ' : (lanes)((unsigned_lanes)block < ' ');
+        uint64_t found = lanes_found(low | (block == '"') | (block == '\\'));
         if (found)
-            return at + __builtin_ctz(found);
+            return at + lanes_first(found);
     }
 #endif
     return plain_end_portable(at, end, kind);

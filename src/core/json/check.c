@@ -39,13 +39,13 @@ static inline const char *
 take_digits(const char *at, const char *end)
 {
     const char *begin = at;
-#ifdef __SSE2__
+#if HAVE_LANES
     for (; end - at >= 16; at += 16) {
         /* The addition turns the digits into the ten lowest signed bytes. */
-        __m128i block = _mm_add_epi8(_mm_loadu_si128((const void *)at), _mm_set1_epi8(0x80 - '0'));
-        unsigned others = (unsigned)_mm_movemask_epi8(_mm_cmpgt_epi8(block, _mm_set1_epi8(-119)));
+        lanes block = (lanes)((unsigned_lanes)lanes_load(at) + (0x80 - '0'));
+        uint64_t others = lanes_found(block > -119);
         if (others)
-            return at > begin || !(others & 1) ? at + __builtin_ctz(others) : NULL;
+            return at > begin || !(others & 1) ? at + lanes_first(others) : NULL;
     }
 #endif
     while (at < end && *at >= '0' && *at <= '9')

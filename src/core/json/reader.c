@@ -41,13 +41,7 @@ depth_change(char c)
     return (c == '[' || c == '{') - (c == ']' || c == '}');
 }
 
-#ifdef __SSE2__
-static inline unsigned
-positions_of(__m128i block, char c)
-{
-    return (unsigned)_mm_movemask_epi8(_mm_cmpeq_epi8(block, _mm_set1_epi8(c)));
-}
-
+#if HAVE_LANES
 /* Skips blocks of 16 bytes until *@depth reaches 0, a block has a backslash, or too few bytes are
  * left. It begins and ends outside of strings. */
 static inline const char *
@@ -55,18 +49,18 @@ skip_blocks(const char *at, const char *end, int *depth)
 {
     unsigned in_string = 0; /* has a bit for each byte of the block */
     for (; end - at >= 16; at += 16) {
-        __m128i block = _mm_loadu_si128((const void *)at);
-        if (positions_of(block, '\\'))
+        lanes block = lanes_load(at);
+        if (lanes_found(block == '\\'))
             break;
         /* A byte is within a string if an odd number of quotes precede it. */
-        unsigned parity = positions_of(block, '"') ^ (in_string >> 15 & 1);
+        unsigned parity = lanes_positions(block == '"') ^ (in_string >> 15 & 1);
         parity ^= parity << 1;
         parity ^= parity << 2;
         parity ^= parity << 4;
         in_string = parity ^ parity << 8;
-        __m128i folded = _mm_or_si128(block, _mm_set1_epi8('{' ^ '['));
-        unsigned opening = positions_of(folded, '{');
-        for (unsigned left = (opening | positions_of(folded, '}')) & ~in_string; left;
+        lanes folded = block | ('{' ^ '[');
+        unsigned opening = lanes_positions(folded == '{');
+        for (unsigned left = (opening | lanes_positions(folded == '}')) & ~in_string; left;
              left &= left - 1) {
             int position = __builtin_ctz(left);
             *depth += opening >> position & 1 ? 1 : -1;
@@ -84,7 +78,7 @@ skip_brackets(const char *at, const char *end)
 {
     at++;
     for (int depth = 1; depth > 0; at = skip_token(at, end)) {
-#ifdef __SSE2__
+#if HAVE_LANES
         at = skip_blocks(at, end, &depth);
         if (depth == 0)
             break;
@@ -132,15 +126,12 @@ continues_word(char c)
 static inline const char *
 skip_word(const char *at, const char *end)
 {
-#ifdef __SSE2__
+#if HAVE_LANES
     for (; end - at >= 16; at += 16) {
-        __m128i block = _mm_loadu_si128((const void *)at);
-        __m128i folded = _mm_or_si128(block, _mm_set1_epi8('}' ^ ']'));
-        __m128i ends = _mm_or_si128(_mm_cmplt_epi8(block, _mm_set1_epi8(' ' + 1)),
-                                    _mm_cmpeq_epi8(block, _mm_set1_epi8(',')));
-        unsigned found = (unsigned)_mm_movemask_epi8(ends) | positions_of(folded, '}');
+        lanes block = lanes_load(at), folded = block | ('}' ^ ']');
+        uint64_t found = lanes_found((block < ' ' + 1) | (block == ',') | (folded == '}'));
         if (found)
-            return at + __builtin_ctz(found);
+            return at + lanes_first(found);
     }
 #endif
     while (continues_word(*at))
