@@ -15,7 +15,7 @@ kv_folders = {
   'daemon': ['daemon'],
   'group': ['expire', 'group_stats', 'layout', 'long_read', 'node_metrics'],
   'lua': ['heap', 'lib_bit', 'lib_json', 'lib_json_decode', 'lib_msgpack', 'lib_redis',
-    'lib_struct', 'library', 'limits', 'pattern', 'reply', 'sandbox', 'script_cache', 'vm'],
+    'lib_struct', 'library', 'limits', 'numbers', 'pattern', 'reply', 'sandbox', 'script_cache', 'vm'],
   'machine': ['changes', 'classify', 'dry_run', 'locking', 'machine', 'machine_disk',
     'machine_divide', 'machine_open', 'machine_prepare', 'machine_resolve', 'noop', 'scratch',
     'script_report', 'since', 'summary', 'unit'],

@@ -169,7 +169,7 @@ static int
 integer_setting(lua_State *state, int index, int *setting, int low, int high)
 {
     if (!lua_isnoneornil(state, index)) {
-        lua_Integer value = luaL_checkinteger(state, index);
+        lua_Integer value = vm_check_integer(state, index);
         if (value < low || value > high)
             luaL_argerror(state, index,
                           lua_pushfstring(state, "expected integer between %d and %d", low, high));

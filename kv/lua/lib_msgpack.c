@@ -90,7 +90,7 @@ pack_value(lua_State *state, int depth)
         put_count(state, lua_objlen(state, -1), 0xa0, 32, 0xda);
         vm_put(state, lua_tostring(state, -1), lua_objlen(state, -1));
     } else if (type == LUA_TNUMBER) {
-        pack_number(state, lua_tonumber(state, -1));
+        pack_number(state, vm_portable_number(lua_tonumber(state, -1)));
     } else if (type == LUA_TTABLE && depth < PACK_DEPTH_MAX) {
         pack_table(state, depth);
     } else {
@@ -233,13 +233,14 @@ msgpack_unpack(lua_State *state)
 static int
 msgpack_unpack_one(lua_State *state)
 {
-    return unpack_some(state, 1, luaL_optint(state, 2, 0), true);
+    return unpack_some(state, 1, (int)vm_opt_integer(state, 2, 0), true);
 }
 
 static int
 msgpack_unpack_limit(lua_State *state)
 {
-    return unpack_some(state, luaL_checkint(state, 2), luaL_optint(state, 3, 0), true);
+    return unpack_some(state, (int)vm_check_integer(state, 2), (int)vm_opt_integer(state, 3, 0),
+                       true);
 }
 
 void

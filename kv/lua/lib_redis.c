@@ -31,7 +31,7 @@ static void
 replace_number(lua_State *state, int index)
 {
     char text[40];
-    double number = lua_tonumber(state, index);
+    double number = vm_portable_number(lua_tonumber(state, index));
     int64_t whole = vm_to_int64(number);
     if ((double)whole == number) {
         snprintf(text, sizeof(text), "%" PRId64, whole);
@@ -188,7 +188,7 @@ redis_log(lua_State *state)
         return raise_error(state, "ERR redis.log() requires two arguments or more.");
     if (!lua_isnumber(state, 1))
         return raise_error(state, "ERR First argument must be a number (log level).");
-    lua_Integer level = lua_tointeger(state, 1);
+    lua_Integer level = vm_to_int64(lua_tonumber(state, 1));
     if (level < 0 || level > 3)
         return raise_error(state, "ERR Invalid debug level.");
     char line[400];

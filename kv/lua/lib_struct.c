@@ -116,7 +116,7 @@ struct_pack(lua_State *state)
             luaL_argcheck(state, count >= format.bytes, index, "string too short");
             vm_put(state, string, format.bytes ? format.bytes : count + (format.type == 's'));
         } else {
-            pack_number(&format, luaL_checknumber(state, index++));
+            pack_number(&format, vm_portable_number(luaL_checknumber(state, index++)));
         }
     }
     vm_push_text(state, begin);
@@ -170,7 +170,7 @@ struct_unpack(lua_State *state)
     struct format format = format_of(state);
     size_t count;
     const char *data = luaL_checklstring(state, 2, &count);
-    lua_Integer first = luaL_optinteger(state, 3, 1);
+    lua_Integer first = vm_opt_integer(state, 3, 1);
     luaL_argcheck(state, first > 0, 3, "offset must be 1 or greater");
     size_t at = (size_t)first - 1;
     lua_settop(state, 2);

@@ -322,7 +322,7 @@ search(lua_State *state, bool find)
     size_t count;
     init_matcher(&m, state, 1);
     const char *pattern = luaL_checklstring(state, 2, &count);
-    ptrdiff_t at = luaL_optinteger(state, 3, 1);
+    ptrdiff_t at = vm_opt_integer(state, 3, 1);
     at = at < 0 ? at + m.length : at - 1;
     at = at < 0 ? 0 : at > m.length ? m.length : at;
     if (find && (lua_toboolean(state, 4) || !strpbrk(pattern, "^$*+?.([%-")))
@@ -445,7 +445,7 @@ string_gsub(lua_State *state)
     struct matcher m;
     init_matcher(&m, state, 1);
     const char *pattern = luaL_checkstring(state, 2);
-    ptrdiff_t count_max = luaL_optinteger(state, 4, m.length + 1), count = 0, at = 0, copied = 0;
+    ptrdiff_t count_max = vm_opt_integer(state, 4, m.length + 1), count = 0, at = 0, copied = 0;
     luaL_argcheck(state,
                   lua_isstring(state, 3) || lua_istable(state, 3) || lua_isfunction(state, 3), 3,
                   "string/function/table expected");

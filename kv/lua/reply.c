@@ -255,7 +255,7 @@ put_table(struct result *result, int depth)
     } else if (push_typed(state, "ok", LUA_TSTRING)) {
         put_line(result, '+', lua_tostring(state, -1));
     } else if (push_typed(state, "double", LUA_TNUMBER)) {
-        put_double(result, lua_tonumber(state, -1));
+        put_double(result, vm_portable_number(lua_tonumber(state, -1)));
     } else if (push_typed(state, "big_number", LUA_TSTRING)) {
         put_big_number(result);
     } else if (push_typed(state, "map", LUA_TTABLE)) {

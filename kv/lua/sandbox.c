@@ -101,7 +101,8 @@ safe_pairs(lua_State *state)
 static void
 charge_shift(lua_State *state)
 {
-    int64_t moved = (int64_t)lua_objlen(state, 1) - luaL_checkint(state, 2);
+    vm_make_integers_portable(state, 2, 2);
+    int64_t moved = (int64_t)lua_objlen(state, 1) - (int)vm_check_integer(state, 2);
     vm_charge(state, moved > 0 ? (uint64_t)moved : 0);
 }
 
@@ -118,7 +119,8 @@ static int
 guard_remove(lua_State *state)
 {
     luaL_checktype(state, 1, LUA_TTABLE);
-    if (!lua_isnoneornil(state, 2) && luaL_checkint(state, 2) >= 1)
+    vm_make_integers_portable(state, 2, 2);
+    if (!lua_isnoneornil(state, 2) && (int)vm_check_integer(state, 2) >= 1)
         charge_shift(state);
     return call_original(state);
 }
@@ -166,6 +168,51 @@ guard_arguments(lua_State *state)
 }
 
 static int
+guard_char(lua_State *state)
+{
+    vm_charge_arguments(state);
+    vm_make_integers_portable(state, 1, INT_MAX);
+    return call_original(state);
+}
+
+static int
+guard_format(lua_State *state)
+{
+    vm_charge_arguments(state);
+    vm_make_format_portable(state);
+    return call_original(state);
+}
+
+/* For the functions that take a value, and then up to two integers. */
+static int
+guard_integers(lua_State *state)
+{
+    vm_make_integers_portable(state, 2, 3);
+    return call_original(state);
+}
+
+static int
+guard_concat(lua_State *state)
+{
+    vm_make_integers_portable(state, 3, 4);
+    return call_original(state);
+}
+
+static int
+guard_select(lua_State *state)
+{
+    vm_make_integers_portable(state, 1, 1);
+    return call_original(state);
+}
+
+static int
+guard_tostring(lua_State *state)
+{
+    vm_make_nan_portable(state, 1);
+    return call_original(state);
+}
+
+static int
 guard_coroutine(lua_State *state)
 {
     vm_charge(state, COROUTINE_STEPS);
@@ -177,7 +224,7 @@ safe_rep(lua_State *state)
 {
     size_t count, begin = vm_of(state)->text.count;
     const char *text = luaL_checklstring(state, 1, &count);
-    int64_t times = vm_to_int64(luaL_checknumber(state, 2));
+    int64_t times = vm_check_integer(state, 2);
     char block[256];
     if (count && count <= sizeof(block) / 2 && times > (int64_t)sizeof(block)) {
         size_t per_block = sizeof(block) / count;
@@ -196,8 +243,8 @@ static int
 safe_unpack(lua_State *state)
 {
     luaL_checktype(state, 1, LUA_TTABLE);
-    int64_t first = luaL_optint(state, 2, 1);
-    int64_t last = luaL_opt(state, luaL_checkint, 3, (int)lua_objlen(state, 1));
+    int64_t first = (int)vm_opt_integer(state, 2, 1);
+    int64_t last = (int)vm_opt_integer(state, 3, (int)lua_objlen(state, 1));
     int64_t count = last < first ? 0 : last - first + 1;
     if (count >= INT_MAX / 2 || !lua_checkstack(state, (int)count))
         return luaL_error(state, "too many results to unpack");
@@ -313,7 +360,8 @@ safe_random(lua_State *state)
     if (count > 2)
         return luaL_error(state, "wrong number of arguments");
     if (count > 0) {
-        int64_t low = count == 2 ? luaL_checkint(state, 1) : 1, high = luaL_checkint(state, count);
+        int64_t low = count == 2 ? (int)vm_check_integer(state, 1) : 1,
+                high = (int)vm_check_integer(state, count);
         luaL_argcheck(state, low <= high, count, "interval is empty");
         fraction = (double)(low + (int64_t)(fraction * (double)(high - low + 1)));
     }
@@ -324,7 +372,7 @@ safe_random(lua_State *state)
 static int
 safe_randomseed(lua_State *state)
 {
-    vm_of(state)->random = (uint64_t)vm_to_int64(luaL_checknumber(state, 1)) << 16 | 0x330e;
+    vm_of(state)->random = (uint64_t)vm_check_integer(state, 1) << 16 | 0x330e;
     return 0;
 }
 
@@ -394,6 +442,10 @@ open_base(lua_State *state)
     guard(state, "rawset", guard_write);
     guard(state, "rawget", guard_read);
     guard(state, "next", guard_read);
+    guard(state, "error", guard_integers);
+    guard(state, "select", guard_select);
+    guard(state, "tonumber", guard_integers);
+    guard(state, "tostring", guard_tostring);
     lua_getglobal(state, "next");
     lua_getfield(state, 1, "next");
     lua_pushcclosure(state, safe_pairs, 2);
@@ -408,6 +460,7 @@ static void
 open_standard(lua_State *state)
 {
     open_stock(state, luaopen_table);
+    guard(state, "concat", guard_concat);
     guard(state, "insert", guard_insert);
     guard(state, "remove", guard_remove);
     guard(state, "sort", guard_sort);
@@ -416,6 +469,7 @@ open_standard(lua_State *state)
     install(state, "table");
 
     open_stock(state, luaopen_math);
+    guard(state, "ldexp", guard_integers);
     guard(state, "max", guard_arguments);
     guard(state, "min", guard_arguments);
     guard(state, "random", safe_random);
@@ -423,8 +477,10 @@ open_standard(lua_State *state)
     install(state, "math");
 
     open_stock(state, luaopen_string);
-    guard(state, "char", guard_arguments);
-    guard(state, "format", guard_arguments);
+    guard(state, "byte", guard_integers);
+    guard(state, "sub", guard_integers);
+    guard(state, "char", guard_char);
+    guard(state, "format", guard_format);
     guard(state, "rep", safe_rep);
     lua_pushnil(state);
     lua_setfield(state, -2, "dump");

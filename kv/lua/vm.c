@@ -40,12 +40,6 @@ vm_push_text(lua_State *state, size_t begin)
     lua_pushlstring(state, count ? (const char *)text->data + begin : "", count);
 }
 
-int64_t
-vm_to_int64(double number)
-{
-    return number >= -0x1p63 && number < 0x1p63 ? (int64_t)number : INT64_MIN;
-}
-
 int
 vm_fail(lua_State *state, const char *format, ...)
 {

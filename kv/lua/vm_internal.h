@@ -144,8 +144,19 @@ void vm_check_time(lua_State *state);
 void vm_put(lua_State *state, const void *data, size_t count);
 void vm_put_byte(lua_State *state, uint8_t byte);
 void vm_push_text(lua_State *state, size_t begin);
-/* vm_to_int64 - truncate; INT64_MIN if @number is out of range, as x86 converts it. */
+
+/* numbers.c. vm_to_int64 - truncate; INT64_MIN if @number is out of range, as x86 converts it. */
 int64_t vm_to_int64(double number);
+/* These replace luaL_checkinteger and luaL_optinteger, whose results depend on the processor. */
+int64_t vm_check_integer(lua_State *state, int index);
+int64_t vm_opt_integer(lua_State *state, int index, int64_t otherwise);
+/* vm_portable_number - give a NaN the sign that it has on x86. Call it before that sign can show.
+ */
+double vm_portable_number(double number);
+/* These change the arguments of one of Lua's own functions, so that its result is x86's. */
+void vm_make_integers_portable(lua_State *state, int first, int last);
+void vm_make_nan_portable(lua_State *state, int index);
+void vm_make_format_portable(lua_State *state);
 
 /* vm_enter - run @body in protected mode for @run, with @arg as a light userdata at index 1.
  * Returns false, with an error reply appended, if it raised an error or hit a limit. */

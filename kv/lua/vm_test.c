@@ -99,6 +99,39 @@ time_and_memory_are_limited(void **state)
     kv_lua_close(vm);
 }
 
+/* These are the results of Redis on x86-64. tools/aarch64 runs this test too. */
+static void
+numbers_do_not_depend_on_the_processor(void **state)
+{
+    static const char *const rows[][2] = {
+        {"return string.format('%x %5s %%%-4X|%u', -1, 'a', 255, '-2.5')",
+         "\nffffffffffffffff     a %FF  |18446744073709551614\r"},
+        {"return string.format('%x %#x %o', 2^64, 0/0, -2^70)",
+         "\n0 0x8000000000000000 1000000000000000000000\r"},
+        {"return string.format('%d %i', 2^63, 0/0)", "-9223372036854775808 -9223372036854775808"},
+        {"return string.format('[%c]', 2^31)", "\n[]\r"},
+        {"return string.format('%x %', -1)", "bad argument"},
+        {"return string.format('%xx%100x', -1, -1)", "too long"},
+        {"return string.format('%f %s %g', 0/0, 0/0, 0/0) .. tostring(0/0)", "-nan -nan -nan-nan"},
+        {"return struct.pack('>d', 0/0):byte()", ":255"},
+        {"return cmsgpack.pack(0/0):byte(2)", ":255"},
+        {"return '[' .. ('abc'):sub(1, 1/0) .. ']'", "[]"},
+        {"return select('#', ('abc'):byte(1, '1e99'))", ":0"},
+        {"return string.char(2^63):byte()", ":0"},
+        {"return ('abc'):find('a', 2^63)", ":1"},
+        {"return (('aaa'):gsub('a', 'b', 2^63))", "aaa"},
+        {"return math.ldexp(4, 2^63)", ":4"},
+        {"return table.concat({[0] = 'a', 'b'}, '1e99', 2^63)", "a1e99b"},
+        {"local t = {} table.insert(t, 2^63, 7) return t[0]", ":7"},
+        {"return select('#', unpack({}, 0, 2^63))", ":1"},
+        {"return select(2^63, 1)", "index out of range"},
+    };
+    struct kv_lua *vm = kv_lua_open(NULL);
+    for (size_t i = 0; i < BASE_COUNT_OF(rows); i++)
+        check(vm, rows[i][0], 100000, rows[i][1]);
+    kv_lua_close(vm);
+}
+
 static void
 the_sandbox_holds(void **state)
 {
@@ -424,6 +457,7 @@ main(void)
     const struct CMUnitTest tests[] = {cmocka_unit_test(endless_scripts_are_stopped),
                                        cmocka_unit_test(time_and_memory_are_limited),
                                        cmocka_unit_test(the_sandbox_holds),
+                                       cmocka_unit_test(numbers_do_not_depend_on_the_processor),
                                        cmocka_unit_test(the_stack_suffices),
                                        cmocka_unit_test(an_overlay_is_a_table),
                                        cmocka_unit_test(an_overlay_skips_removed_rows),
