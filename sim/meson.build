@@ -18,7 +18,7 @@ sim_world = declare_dependency(link_with: sim_world_lib, include_directories: in
 
 if cc.has_header_symbol('stdlib.h', '__GLIBC__')
   sim_loader_sources = files('libc/clock.c', 'libc/entropy.c', 'libc/escape.c', 'libc/handles.c', 'libc/hooks.c', 'libc/life.c',
-    'program/elf_file.c', 'program/image.c', 'program/output.c')
+    'libc/tls_descriptor.S', 'program/elf_file.c', 'program/image.c', 'program/output.c')
 else
   sim_loader_sources = files('program/without_glibc.c')
 endif

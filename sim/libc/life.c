@@ -235,6 +235,12 @@ HOOK(void *, dlsym, void *library, const char *name)
 /* All shards run on one thread, but each must have its own thread-local variables. */
 HOOK(void *, __tls_get_addr, const struct sim_tls_index *index)
 {
+    return sim_tls_address(index);
+}
+
+void *
+sim_tls_address(const struct sim_tls_index *index)
+{
     const struct sim_process *process = current_program();
     unsigned shard = 0;
     if (process && shard_current)

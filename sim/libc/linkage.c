@@ -101,6 +101,9 @@ classify(uint64_t info, enum sim_reference_kind *out_kind)
     case RELOCATION(DTPOFF64, TLS_DTPREL):
         *out_kind = SIM_REFERENCE_TLS_OFFSET;
         return true;
+    case RELOCATION(TLSDESC, TLSDESC):
+        *out_kind = SIM_REFERENCE_TLS_FUNCTION;
+        return true;
     default:
         break;
     }
@@ -137,12 +140,19 @@ sim_object_rebind(const struct sim_object *object,
             struct sim_reference reference = {.addend = (uintptr_t)rows[i].r_addend};
             uintptr_t address = object->base + rows[i].r_offset;
             uint64_t number = ELF64_R_SYM((uint64_t)rows[i].r_info);
-            if (number == 0 || !classify(rows[i].r_info, &reference.kind))
+            if (!classify(rows[i].r_info, &reference.kind))
+                continue;
+            bool is_descriptor = reference.kind == SIM_REFERENCE_TLS_FUNCTION;
+            if (number == 0 && !is_descriptor)
                 continue;
             const ElfW(Phdr) *segment = find_loaded(object, address);
             if (!segment || !(segment->p_flags & PF_W) || address % sizeof(address) != 0)
                 continue;
             reference.name = strings + symbols[number].st_name;
+            if (is_descriptor && ELF64_ST_BIND(symbols[number].st_info) == STB_LOCAL) {
+                reference.name = "";
+                reference.addend += symbols[number].st_value;
+            }
             reference.value = *(volatile uintptr_t *)address;
             uintptr_t value = choose(arg, &reference);
             if (value == reference.value)
@@ -151,6 +161,10 @@ sim_object_rebind(const struct sim_object *object,
                 return;
             is_unprotected = true;
             *(volatile uintptr_t *)address = value;
+            if (is_descriptor) {
+                reference.kind = SIM_REFERENCE_TLS_ARGUMENT;
+                ((volatile uintptr_t *)address)[1] = choose(arg, &reference);
+            }
         }
     }
     if (is_unprotected)

@@ -19,7 +19,11 @@ enum sim_reference_kind {
     SIM_REFERENCE_TABLE,      /* an entry of the global offset table */
     SIM_REFERENCE_DATA,       /* a variable's initial value, which the program may have changed */
     SIM_REFERENCE_TLS_MODULE, /* the module of a thread-local variable */
-    SIM_REFERENCE_TLS_OFFSET  /* the variable's offset in that module */
+    SIM_REFERENCE_TLS_OFFSET, /* the variable's offset in that module */
+    /* The two words of a TLS descriptor, which takes the place of those on aarch64 and with
+     * -mtls-dialect=gnu2. Their name is empty for a variable that the object does not export. */
+    SIM_REFERENCE_TLS_FUNCTION,
+    SIM_REFERENCE_TLS_ARGUMENT
 };
 
 struct sim_reference {
@@ -28,7 +32,8 @@ struct sim_reference {
     uintptr_t value, addend;
 };
 
-/* sim_object_rebind - call @choose for each reference, and store the value that it returns. */
+/* sim_object_rebind - call @choose for each reference, and store the value that it returns. It
+ * asks for a descriptor's argument only after it has replaced the function. */
 void sim_object_rebind(const struct sim_object *object,
                        uintptr_t (*choose)(void *arg, const struct sim_reference *reference),
                        void *arg);

@@ -46,7 +46,9 @@ struct sim_image {
     int (*main_fn)(int argc, char **argv, char **variables);
     uint64_t start_count;
     bool is_constructing;
-    char *why; /* gets the reason for a failure during loading */
+    const struct copy *binding;   /* the copy whose references are being bound */
+    struct sim_array tls_indexes; /* the arguments of its TLS descriptors, as pointers */
+    char *why;                    /* gets the reason for a failure during loading */
 };
 
 static struct sim_image *images;
@@ -230,31 +232,63 @@ is_allocator(const char *name)
            strncmp(name, "_Zdl", 4) == 0 || strncmp(name, "_Zda", 4) == 0;
 }
 
+/* Finds the thread-local variable that @reference names, if it is the image's own. */
+static bool
+find_tls(const struct sim_image *image, const struct sim_reference *reference,
+         struct sim_tls_index *out_index)
+{
+    *out_index = (struct sim_tls_index){image->binding->tls_module, reference->addend};
+    if (!reference->name[0])
+        return true;
+    void *program = copy_at(image, image->copies.count - 1)->library;
+    uintptr_t found = (uintptr_t)dlsym(program, reference->name);
+    for (size_t i = 0; found && i < image->copies.count; i++) {
+        const struct copy *copy = copy_at(image, i);
+        if (!copy->tls_module)
+            continue;
+        uintptr_t offset = found - (uintptr_t)tls_of_thread(copy);
+        if (offset < sim_object_segment(&copy->object, PT_TLS)->p_memsz) {
+            *out_index = (struct sim_tls_index){copy->tls_module, offset + reference->addend};
+            return true;
+        }
+    }
+    return false;
+}
+
+static uintptr_t
+choose_tls(struct sim_image *image, const struct sim_reference *reference)
+{
+    struct sim_tls_index index;
+    if (!find_tls(image, reference, &index))
+        return reference->value;
+    if (reference->kind == SIM_REFERENCE_TLS_MODULE)
+        return index.module;
+    if (reference->kind == SIM_REFERENCE_TLS_OFFSET)
+        return index.offset;
+#if defined(__x86_64__) || defined(__aarch64__)
+    if (reference->kind == SIM_REFERENCE_TLS_FUNCTION)
+        return (uintptr_t)sim_tls_resolve;
+#endif
+    void **kept = sim_array_push(&image->tls_indexes, sizeof(*kept));
+    *kept = memcpy(mem_alloc(sizeof(index)), &index, sizeof(index));
+    return (uintptr_t)*kept;
+}
+
 /* Binds a reference to the program's own definition of the symbol, as in an executable. The loader
  * has instead bound it to the test's or the C library's definition, which is wrong if, for example,
  * the test has its own copy of protobuf. */
 static uintptr_t
 choose_definition(void *arg, const struct sim_reference *reference)
 {
-    const struct sim_image *image = arg;
+    struct sim_image *image = arg;
+    if (reference->kind != SIM_REFERENCE_TABLE && reference->kind != SIM_REFERENCE_DATA)
+        return choose_tls(image, reference);
     void *program = copy_at(image, image->copies.count - 1)->library;
     uintptr_t found =
         is_allocator(reference->name) ? 0 : (uintptr_t)dlsym(program, reference->name);
-    bool is_tls =
-        reference->kind == SIM_REFERENCE_TLS_MODULE || reference->kind == SIM_REFERENCE_TLS_OFFSET;
-    for (size_t i = 0; found && i < image->copies.count; i++) {
-        const struct copy *copy = copy_at(image, i);
-        if (!is_tls && sim_object_contains(&copy->object, found))
+    for (size_t i = 0; found && i < image->copies.count; i++)
+        if (sim_object_contains(&copy_at(image, i)->object, found))
             return found + reference->addend;
-        if (!is_tls || !copy->tls_module)
-            continue;
-        uintptr_t offset = found - (uintptr_t)tls_of_thread(copy);
-        if (offset >= sim_object_segment(&copy->object, PT_TLS)->p_memsz)
-            continue;
-        if (reference->kind == SIM_REFERENCE_TLS_MODULE)
-            return copy->tls_module;
-        return offset + reference->addend;
-    }
     return sim_hooks_choose(SIM_LIBRARY_COPY, reference);
 }
 
@@ -306,6 +340,7 @@ load_image(struct sim_image *image, const char *path)
                       "it and the test each have their own Skein; link both to the shared library");
     sim_hooks_install();
     for (size_t i = 0; i < image->copies.count; i++) {
+        image->binding = copy_at(image, i);
         sim_object_rebind(&copy_at(image, i)->object, choose_definition, image);
         save_regions(copy_at(image, i));
     }

@@ -19,6 +19,11 @@ struct sim_tls_index {
     unsigned long module, offset;
 };
 
+/* sim_tls_address - the address of a thread-local variable for the running shard. */
+void *sim_tls_address(const struct sim_tls_index *index);
+/* sim_tls_resolve - the same as the function of a TLS descriptor, which C cannot call. */
+void sim_tls_resolve(void);
+
 /* sim_image_get - the image of the shared object @path for machine @number. Call it with no arena
  * current. **Returns** NULL if it cannot be loaded, with the cause in @out_why. */
 struct sim_image *sim_image_get(const char *path, uint32_t number,

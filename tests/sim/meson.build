@@ -3,10 +3,12 @@
 # shared libraries.
 if not link_static
   subjects = []
+  # The first finds its thread-local variables through descriptors, which are the default on aarch64.
+  tls_dialects = {'1': ['-mtls-dialect=gnu2'], '2': ['-mtls-dialect=trad']}
   foreach version : ['1', '2']
     subjects += shared_module('subject' + version, 'subject.c', name_prefix: '',
       c_args: ['-DVERSION=' + version, '-fsemantic-interposition', '-ftls-model=global-dynamic',
-        '-fno-optimize-sibling-calls'],
+        '-fno-optimize-sibling-calls'] + cc.get_supported_arguments(tls_dialects[version]),
       dependencies: skein_dep)
   endforeach
   program_test = executable('sim_program_test', 'program_test.c', include_directories: inc,
