@@ -35,6 +35,7 @@ if build_tests
   subdir('formats')
   subdir('gdb')
   subdir('inject')
+  subdir('interleavings')
   subdir('kit')
   subdir('misuse')
   subdir('node')
