@@ -21,6 +21,7 @@
 
 #define STEP_COUNT_MAX 20000
 #define SHOWN_STEP_COUNT 120
+#define SLOW_DETOUR_COUNT 3 /* what --slow adds */
 #define STACK_BYTES (512 << 10)
 
 enum state { UNUSED, READY, BLOCKED, DELAYED, SETTLING, ENDED };
@@ -62,6 +63,7 @@ static struct {
     /* A delayed read has waited in vain, so this execution repeats another. It still runs to its
      * end, because the case has to free what it has opened. */
     bool is_repeat;
+    unsigned detour_count_max;
     uint64_t execution_count;
 } search;
 
@@ -153,8 +155,14 @@ checker_allow_delay(int choice)
 static bool
 advance(void)
 {
+    unsigned detour_count = 0;
+    for (int i = 0; i < search.count; i++)
+        detour_count += search.choices[i].taken > 0;
     for (; search.count > 0; search.count--) {
         struct choice *last = &search.choices[search.count - 1];
+        detour_count -= last->taken > 0;
+        if (search.detour_count_max > 0 && detour_count == search.detour_count_max)
+            continue;
         if (++last->taken < last->count + last->may_delay)
             return true;
     }
@@ -317,13 +325,21 @@ checker_main(const struct checker_case *cases, size_t count, int argc, char **ar
         argv += 2;
     size_t run_count = 0;
     for (const struct checker_case *one = cases; one < cases + count; one++) {
-        bool is_wanted = !*argv && one->is_slow == is_slow;
+        bool is_wanted = !*argv && (!is_slow || one->detour_count_max > 0);
         for (char **name = argv; *name; name++)
             is_wanted |= strcmp(*name, one->name) == 0;
         if (!is_wanted)
             continue;
         case_name = one->name;
-        printf("ok %s: %" PRIu64 " executions\n", one->name, checker_explore(one->run, true));
+        search.detour_count_max = one->detour_count_max;
+        if (is_slow && search.detour_count_max > 0)
+            search.detour_count_max += SLOW_DETOUR_COUNT;
+        uint64_t execution_count = checker_explore(one->run, true);
+        printf("ok %s: %" PRIu64 " executions, ", one->name, execution_count);
+        if (search.detour_count_max > 0)
+            printf("with up to %u detours\n", search.detour_count_max);
+        else
+            puts("which are all");
         fflush(stdout);
         run_count++;
     }

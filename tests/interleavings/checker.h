@@ -24,12 +24,17 @@
 struct checker_case {
     const char *name;
     void (*run)(void);
-    bool is_slow; /* it runs only if it is named, or with --slow */
+    /*
+     * A case that has too many orders tries all those with at most this many detours from the
+     * plainest one. A detour is a stale or delayed read, or a reordered store. 0 means no limit.
+     */
+    unsigned detour_count_max;
 };
 
 /*
- * checker_main - run the cases that the arguments name, or else the quick or the slow ones. After
- * `--expect TEXT`, it succeeds only if a case fails with that text in its message.
+ * checker_main - run the cases that the arguments name, or else all. `--slow` takes those with a
+ * limit of detours, and raises it. After `--expect TEXT`, it succeeds only if a case fails with
+ * that text in its message.
  */
 int checker_main(const struct checker_case *cases, size_t count, int argc, char **argv);
 /*

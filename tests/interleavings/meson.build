@@ -43,10 +43,14 @@ foreach name : checked_subjects + 'model'
 endforeach
 
 # Faults that the checker must find: a file, sed's edit of it, and the case with what it reports.
+clear_wanted = '/if (__atomic_load_n(&in->ring->wanted/a __atomic_store_n(&in->ring->wanted, 0, __ATOMIC_RELAXED),'
 checked_faults = {
-  'reader_clears_wanted': ['core/smp/mailbox_port.c', # as in 0.10.0
-    '/if (__atomic_load_n(&in->ring->wanted/a __atomic_store_n(&in->ring->wanted, 0, __ATOMIC_RELAXED),',
+  'reader_clears_wanted': ['core/smp/mailbox_port.c', clear_wanted, # as in 0.10.0
     'shards', 'message_comes_home', 'deadlock'],
+  # A sleeper that ignores the flag in its last look is still lost, if a second message follows.
+  'reader_clears_wanted_later': ['core/smp/mailbox_port.c',
+    '/ring->wanted, __ATOMIC_RELAXED) &&/s/__atomic_load_n([^)]*)/peer->out.home_count/;' + clear_wanted,
+    'shards', 'two_messages_come_home', 'deadlock'],
   'sleeper_lacks_fence': ['core/smp/mailbox_port.c', 's/^    heavy_fence(port->group);/(void)heavy_fence;/',
     'shards', 'message_comes_home_with_membarrier', 'deadlock'],
   'reader_lacks_fence': ['core/smp/mailbox_port.c', '/^    light_fence(port->group);/d',
@@ -67,5 +71,5 @@ foreach name, fault : checked_faults
     command: ['sed', fault[1], '@INPUT@'])
   test('interleavings/' + name, executable('interleavings_' + name, edited, dependencies: checker,
       objects: checked_programs[fault[2]].extract_all_objects(recursive: false), implicit_include_directories: false),
-    args: ['--expect', fault[4], fault[3]], suite: 'unsanitized')
+    args: ['--slow', '--expect', fault[4], fault[3]], suite: 'unsanitized')
 endforeach

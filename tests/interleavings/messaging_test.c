@@ -301,11 +301,11 @@ main(int argc, char **argv)
     static const struct checker_case cases[] = {
         {CASE(thread_sends_twice)},
         {CASE(thread_receives)},
-        {CASE(thread_receives_twice), .is_slow = true},
+        {CASE(thread_receives_twice)},
         {CASE(call_returns)},
         {CASE(shutdown_ends_receive)},
         {CASE(broadcast_wakes_waiter)},
-        {CASE(broadcast_wakes_two_waiters), .is_slow = true},
+        {CASE(broadcast_wakes_two_waiters), .detour_count_max = 3},
         {CASE(last_user_frees_chunk)},
     };
     return checker_main(cases, BASE_COUNT_OF(cases), argc, argv);

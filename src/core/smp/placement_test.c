@@ -236,6 +236,9 @@ the_limit_of_the_address_space_counts(void **state)
     if (before.rlim_cur < limit_bytes)
         skip();
     assert_int_equal(setrlimit(RLIMIT_AS, &(struct rlimit){limit_bytes, before.rlim_max}), 0);
+    struct rlimit now;
+    if (getrlimit(RLIMIT_AS, &now) == 0 && now.rlim_cur != limit_bytes)
+        skip(); /* an emulator ignores the limit */
     uint64_t found_bytes = skein_memory_limit_bytes();
     uint64_t current_bytes = skein_memory_current_limit_bytes();
     assert_int_equal(setrlimit(RLIMIT_AS, &before), 0);
