@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 # Runs the gate on every change. Each night, on request and on a version's tag it also runs the full
-# checks. Except for a pull request, it then builds the release's files. Two more jobs run the
-# libraries' tests on macOS and FreeBSD.
+# checks. Except for a pull request, it then builds the release's files. An ARM runner does the quick
+# tests and builds the files for aarch64. Two more jobs run the libraries' tests on macOS and FreeBSD.
 name: gate
 on:
   push:
@@ -38,12 +38,43 @@ jobs:
       - if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch' || github.ref_type == 'tag'
         run: .ci/run full
       - if: github.event_name != 'pull_request'
-        run: make release
+        run: make release CROSS_RELEASE=no
       - if: github.event_name != 'pull_request'
         uses: actions/upload-artifact@v4
         with:
           name: release
           path: build/release
+          if-no-files-found: error
+  # Only a real processor has ARM's memory ordering and io_uring. The gate needs earlier releases, which
+  # do not build here.
+  aarch64:
+    runs-on: ubuntu-24.04-arm
+    timeout-minutes: 240
+    container:
+      image: debian:12
+      options: --privileged --init
+    steps:
+      - run: apt-get update && apt-get install -y --no-install-recommends bzip2 ca-certificates git make
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      - run: make test
+      - if: github.event_name != 'pull_request'
+        run: make release
+      # The sources, the chart and the crates are the same for every processor.
+      - if: github.event_name != 'pull_request'
+        run: grep -E 'aarch64|arm64' build/release/SHA256SUMS >build/release/SHA256SUMS-aarch64
+      - if: github.event_name != 'pull_request'
+        uses: actions/upload-artifact@v4
+        with:
+          name: release-aarch64
+          path: |
+            build/release/*aarch64*
+            build/release/*arm64*
           if-no-files-found: error
   # The libraries have never run on these two systems, so a failure there does not fail the workflow yet.
   macos:
