@@ -29,8 +29,9 @@ sim_oracle_history(struct sim_cluster *cluster, FILE *report)
         lost_ns = cluster->write_gap_ns_max;
     uint64_t seconds = (lost_ns < whole_ns ? whole_ns - lost_ns : 0) / SECOND_NS;
     uint64_t least = SIM_CHECKED_PER_SECOND * seconds;
-    /* With an operator only the calm phase counts, because each partition has its own outages. */
-    if (sim_plan_has_operator(&cluster->plan))
+    /* With an operator only the calm phase counts, because each partition has its own outages.
+     * The same holds with small tables, which keep clients waiting. */
+    if (sim_plan_has_operator(&cluster->plan) || cluster->plan.small_tables)
         least = SIM_CALM_OPS * cluster->plan.client_count / 2;
     if (cluster->plan.copies) /* the clients begin after the copy */
         least = SIM_CALM_OPS * cluster->plan.client_count / 2;

@@ -7,7 +7,8 @@
  * 1. The consumer gets the job whole, or the job stays in the queue. Only UNKNOWN, which needs a
  *    cause of its own (oracle_excuses.c), or a connection that a failure has broken excuses a loss.
  * 2. The consumer does not stay blocked with its job queued while its node serves those keys.
- *    A pop across partitions is excused while the simulator keeps making transactions fail.
+ *    A pop across partitions is excused while the simulator keeps making transactions fail,
+ *    and any pop while other nodes may hold all sessions of a small table.
  */
 #include <stdio.h>
 #include <string.h>
@@ -171,7 +172,9 @@ await_reply(struct consumer *self)
         if (skein_wait(&self->ended, skein_deadline_in(sim_stretch_ns(
                                          &self->cluster->plan, LOOK_NS))) != -SKEIN_ETIMEDOUT)
             return;
-        if (!could_serve(self) || (self->form->spans && sim_sites_txn_failed_ns() != failed_ns))
+        bool may_lack_session = self->cluster->plan.small_tables && self->cluster->faults_on;
+        if (may_lack_session || !could_serve(self) ||
+            (self->form->spans && sim_sites_txn_failed_ns() != failed_ns))
             since_ns = skein_now_ns();
         else if (!self->has_ended &&
                  skein_now_ns() - since_ns >= sim_stretch_ns(&self->cluster->plan, SLEEP_NS_MAX))
