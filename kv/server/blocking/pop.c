@@ -191,15 +191,18 @@ end(struct kv_conn *conn, struct pop *pop, uint64_t begun_ns, uint64_t deadline_
     struct replica_call *call = &pop->call->call;
     if (pop->session.id == 0)
         return true;
-    bool is_suspect = call->is_suspect; /* it would crash the next leader too */
+    bool is_suspect = call->is_suspect;
     int rc = learn_outcome(conn, pop, begun_ns);
     kv_block_session_release(&pop->session, rc, call->reply.count);
     call->session = call->sequence = 0;
     call->is_doubtful = false;
+    /* It would crash the next leader too, so its client is not told to try again either. */
+    if (is_suspect && rc == -SKEIN_EAGAIN)
+        rc = -SKEIN_EUNKNOWN;
     /* A session is missing after it has expired, or after a recovery by force. */
     bool is_void = rc == -SKEIN_EAGAIN || rc == -SKEIN_ESESSION;
     call->status = is_void ? -SKEIN_ENOLEADER : rc;
-    return !is_void || is_suspect || skein_cancelled() || skein_now_ns() >= deadline_ns;
+    return !is_void || skein_cancelled() || skein_now_ns() >= deadline_ns;
 }
 
 static void

@@ -368,8 +368,13 @@ outcome_is_suspect(const struct asked_write *write, uint64_t sequence,
                    const struct peer_table *table, const struct replica_options *options)
 {
     const struct replica_machine_ops *ops = options->machine_ops;
-    return sequence >= SESSIONS_SERIAL && sequence != SESSIONS_CLOSE && ops && ops->resolver &&
-           may_be_poison(write, table, options) &&
+    if (sequence < SESSIONS_SERIAL || sequence == SESSIONS_CLOSE || !ops || !ops->resolver)
+        return false;
+    /* Unlike an inquiry, another attempt would not wait for a hung leader's successor. It would
+     * wait in a queue, and reach that successor unchecked. */
+    bool has_hung_shard = write->unanswered_count >= peer_path_patience_ticks(options) &&
+                          peer_table_has_kept_answering(table, write->target, write->sent_ns);
+    return (has_hung_shard || may_be_poison(write, table, options)) &&
            ops->resolver->is_needed(write->command, ops->edition);
 }
 
