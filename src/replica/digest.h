@@ -35,6 +35,12 @@ struct digest_result {
     uint64_t hash;    /* valid only in the state DIGEST_DONE */
     uint16_t edition; /* the newest edition that this node's state machine knows */
     uint32_t range;   /* the number of the last range that has begun */
+    bool
+        is_hashing; /* bytes of that range have arrived, so its capture blocks the thread no more */
+    bool is_captured; /* entries do not wait for that range any more */
+    bool has_held;    /* they have waited for so long that a leader's clients would notice */
+    bool is_behind;   /* committed entries are waiting to be applied */
+    bool leads;       /* the replica is its Raft group's leader */
 };
 
 /* If this bit is set in digest_result.edition, the other bits are not an edition, but the
@@ -51,6 +57,13 @@ bool digest_is_offered(const struct replica *replica);
  * its peers meanwhile. */
 bool digest_may_block(const struct replica *replica);
 
+/* digest_needs_rounds - whether a digest may keep entries waiting for long, and the members know
+ * how to take turns. */
+bool digest_needs_rounds(const struct replica *replica);
+
+/* digest_bars_leading - whether entries wait for this replica's turn in a round, or its digest. */
+bool digest_bars_leading(const struct replica *replica);
+
 /* digest_begin - have every replica take a digest, reading at most @bytes_per_second unless that is
  * 0. Suspends. **Returns** 0, with the index of the state; -SKEIN_EFORMAT if some member has not
  * shown that it knows digests; as replica_submit. */
@@ -61,9 +74,23 @@ int digest_begin(struct replica *replica, uint64_t bytes_per_second, uint64_t de
  * half a second's worth, so that the table need not keep old row versions for long. The call for
  * @range 0 starts a digest and sets *@index. Request each further range with that *@index, once
  * every replica reports DIGEST_PARTIAL; those calls may be repeated. Until all members support
- * ranges, range 0 covers the whole state. */
+ * ranges, range 0 covers the whole state.
+ *
+ * Unless @spared_node is 0, the digest is a *round*. That node takes no part, so that it can serve,
+ * and each other replica waits for digest_give_turn. One that becomes the leader gives up. */
 int digest_begin_range(struct replica *replica, uint64_t bytes_per_second, uint32_t range,
-                       uint64_t deadline_ns, uint64_t *index) SKEIN_MUST_CHECK;
+                       uint16_t spared_node, uint64_t deadline_ns,
+                       uint64_t *index) SKEIN_MUST_CHECK;
+
+/* digest_give_turn - let this replica capture its state for the round at @index. */
+void digest_give_turn(struct replica *replica, uint64_t index);
+
+/* digest_lend - note whether this replica is to lead for a round, after which the former leader
+ * takes over again. The note lapses unless it is renewed every few seconds. */
+void digest_lend(struct replica *replica, bool is_lent);
+/* digest_is_lent - whether that holds, so that this node must keep the leadership, and must not act
+ * as the verifier. */
+bool digest_is_lent(const struct replica *replica);
 
 /* digest_sample - take a digest of the applied state, and report it to the simulator. It does
  * nothing while another digest is in use. */

@@ -40,6 +40,7 @@
 /* replica/registry.h */
 #define REPLICA_EDITION_APP_RECORDS 9u
 #define REPLICA_EDITION_TRIALS 10u /* replica/api/adapter_trial.c */
+#define REPLICA_EDITION_ROUNDS 10u /* digest_begin_range with a spared node */
 #define REPLICA_EDITION_FIRST ((struct replica_edition){1, 1})
 
 /* edition_covers - @edition reads all that @other does. */

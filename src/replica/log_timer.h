@@ -9,8 +9,8 @@
  *
  * For each Raft group that the node leads and whose earliest timer has passed, one fiber submits a
  * command. It carries the new log time, and makes every member do a bounded amount of the work that
- * is due. While work remains, the fiber doubles the commands of a round and does not pause.
- * Otherwise rounds are LOG_TIMER_GAP_NS apart.
+ * is due. While work remains, the fiber does not pause, and doubles the commands of a round for as
+ * long as they are applied quickly. Otherwise rounds are LOG_TIMER_GAP_NS apart.
  *
  * The fiber looks every LOG_TIMER_CHECK_NS, and the machine wakes it for a timer that comes sooner.
  * A timer therefore fires one commit after its time, or LOG_TIMER_GAP_NS later if there are many,
@@ -34,6 +34,8 @@ struct log_timer_ops {
     /* Reads wait for a timer that is overdue (replica/request/internal.h). Any member may then
      * submit the command, and it may come early. */
     bool holds_reads;
+    /* on_look - called before each round, also if this node does not lead. It may be NULL. */
+    void (*on_look)(void *machine);
 };
 
 struct log_timer {
@@ -43,6 +45,7 @@ struct log_timer {
     uint64_t command_timeout_ns;
     uint32_t effort;    /* a round has 2^effort commands for each group; starts at 0 */
     uint64_t commit_ns; /* that the last round took */
+    uint64_t work_ns;   /* the part of it in which this node applied the commands */
     struct skein_waitq alarm;
 };
 

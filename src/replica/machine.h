@@ -88,6 +88,9 @@ struct replica_sink {
     struct table_range *range; /* only for a digest: the rows to write; NULL: all */
     bool is_backup;            /* of one partition, so it omits the rows that a split is removing */
     bool has_reader;           /* a write waits until a peer or a client has taken the bytes */
+    /* on_captured - tell the sink that entries need no longer wait for it (holds_entries). It may
+     * be NULL. */
+    void (*on_captured)(struct replica_sink *sink);
 };
 struct replica_source {
     /* Reads exactly @count bytes. Returns 0; -SKEIN_EEOF at the end; -SKEIN_ECORRUPT if the data is
@@ -250,6 +253,7 @@ struct replica_machine_ops {
     /* holds_entries - whether a snapshot_save or a digest is reading the live state. No entry is
      * applied meanwhile, and their sinks make no pauses. */
     bool (*holds_entries)(void *machine);
+    bool digest_may_hold; /* a digest may do so for long; it then calls on_captured */
     /*
      * If set, apply gets a reply buffer only if a caller waits on this node, or in a session. A
      * write whose reply is lost with its leader then ends with an unknown outcome

@@ -136,6 +136,7 @@ struct replica_call {
     bool is_doubtful;
     /* Set with -SKEIN_EUNKNOWN: this write may have crashed its leader (outcome_is_suspect). */
     bool is_suspect;
+    bool is_timer; /* a write of replica/log_timer.h */
     /* Of a write whose caller waits on another shard or node, and else NULL. Such a write can end
      * with -SKEIN_ESTALE (replica/order.h). */
     const struct order_stamp *stamp;

@@ -158,6 +158,20 @@ list_change(struct skein_table *table, struct bytes key, const struct skein_byte
     table_change_put(guard->changes, change);
 }
 
+/* Whether the row with @key is certain to have @value already, or to be absent if that is NULL. */
+static __attribute__((noinline)) bool
+is_already(struct skein_table *table, struct bytes key, const struct skein_bytes *value)
+{
+    struct bytes old;
+    int rc = table->inner->ops->get(table->inner, key.data, key.count, &old);
+    if (rc < 0)
+        return rc == -SKEIN_ENOTFOUND && !value;
+    bool is_same = value && old.count == value->count &&
+                   (old.count == 0 || memcmp(old.data, value->data, old.count) == 0);
+    bytes_unref(&old);
+    return is_same;
+}
+
 /* Lets the guard record a change that is about to be made. @value is NULL for a removal. */
 static int
 note_change(struct skein_table *table, struct bytes key, const struct skein_bytes *value,
@@ -168,6 +182,8 @@ note_change(struct skein_table *table, struct bytes key, const struct skein_byte
         return 0;
     if (guard->changes)
         list_change(table, key, value, was_hidden);
+    if (guard->compares && !guard->has_changed)
+        guard->has_changed = was_hidden || !is_already(table, key, value);
     if (guard->before_change) {
         const struct bytes inner = value ? bytes_of_public(*value) : (struct bytes){0};
         guard->before_change(guard->observer, &key, value ? &inner : NULL);
@@ -334,6 +350,8 @@ skein_table_clear(struct skein_table *table)
     }
     if (table->guard && table->guard->changes)
         table_change_put(table->guard->changes, (struct table_change){TABLE_CHANGE_CLEAR});
+    if (table->guard)
+        table->guard->has_changed = true;
     if (table->guard && table->guard->before_change)
         table->guard->before_change(table->guard->observer, NULL, NULL);
     if (table->guard && table->guard->undo)

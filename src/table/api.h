@@ -39,6 +39,8 @@ struct table_guard {
         bool is_withheld;
     } overview;
     bool wants_undo; /* the machine has called skein_command_undo */
+    /* If `compares` is set, has_changed tells whether any row got another value or was removed. */
+    bool compares, has_changed;
     /* before_change - see each change that is not refused. @value is NULL for a removal, whose row
      * need not exist, and @key is NULL too if the table is cleared. It may be NULL. */
     void (*before_change)(void *observer, const struct bytes *key, const struct bytes *value);

@@ -66,6 +66,9 @@ if jansson.found()
   test('node/undone_sample', find_program('undone_sample_test.py'), timeout: 180,
     args: executable('node_undone', 'undone.c', dependencies: [without_debug_info, node]),
     suite: ['program', 'long'])
+  test('node/upkeep', executable('node_upkeep_test', 'upkeep_test.c',
+    dependencies: [node, sim_user, cmocka]), suite: 'unit', timeout: 180,
+    env: {'LSAN_OPTIONS': 'detect_leaks=0'})
   test('node/slow_digest', executable('node_slow_digest_test', 'slow_digest_test.c',
     dependencies: [node, sim_user, cmocka]), suite: 'unit', timeout: 180,
     env: {'LSAN_OPTIONS': 'detect_leaks=0'})

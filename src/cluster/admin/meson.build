@@ -17,7 +17,7 @@ admin_sources = admin_role_sources + files(
   'health/storage_risk.c', 'transport/client.c', 'transport/command.c', 'transport/command_text.c',
   'transport/command_words.c', 'transport/http.c', 'transport/http_origin.c',
   'transport/http_stream.c', 'transport/quic.c', 'verify/verify.c', 'verify/verify_compare.c',
-  'verify/verify_record.c', 'verify/verify_report.c')
+  'verify/verify_record.c', 'verify/verify_report.c', 'verify/verify_rounds.c')
 admin_sources += files('health/health_access.c')
 admin_sources += files('health/health_joining.c', 'health/health_zones.c', 'transport/library.c')
 admin_sources += custom_target('admin-assets', output: 'assets.h', capture: true,

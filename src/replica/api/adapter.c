@@ -19,6 +19,7 @@
 #include "replica/state/log.h"
 #include "replica/api/table_machine.h"
 #include "replica/locks/protocol.h"
+#include "replica/fence.h"
 #include "replica/log_timer.h"
 #include "replica/pruning.h"
 #include "replica/state/replica.h"
@@ -150,6 +151,8 @@ skein_feed_emit(const void *key, size_t key_bytes, const void *data, size_t coun
 {
     if (!applying)
         return -SKEIN_EINVALID;
+    if (running->adapter->is_table) /* a timer's command that only emits is not idle */
+        ((struct skein_table *)running->user)->guard->has_changed = true;
     return adapter_feed_emit(running, bytes_borrow(key, key_bytes), bytes_borrow(data, count));
 }
 
@@ -212,9 +215,25 @@ next_timer_ms(void *machine)
     return adapted->timer_ms;
 }
 
+static uint64_t
+timer_fires_ms(void *machine)
+{
+    return adapter_timer_fires_ms(machine, next_timer_ms(machine));
+}
+
+static void
+look_at_timer(void *machine)
+{
+    struct adapted *adapted = machine;
+    bool fires = replica_leads(adapted->replica) && !fence_is_unfinished(adapted->replica);
+    adapter_timer_look(adapted, fires ? next_timer_ms(adapted) : UINT64_MAX);
+}
+
 static void
 set_alarm(void *machine, struct skein_waitq *alarm)
 {
+    if (!alarm)
+        adapter_timer_look(machine, UINT64_MAX);
     ((struct adapted *)machine)->alarm = alarm;
 }
 
@@ -226,7 +245,8 @@ put_timer_command(struct log_timer *timer, struct wire_writer *out)
     wire_put_raw(out, adapter->extras.timer_command, adapter->extras.timer_command_bytes);
 }
 
-static const struct log_timer_ops timer_ops = {next_timer_ms, set_alarm, put_timer_command};
+static const struct log_timer_ops timer_ops = {timer_fires_ms, set_alarm, put_timer_command,
+                                               .on_look = look_at_timer};
 
 /* Wakes the timer fiber if a new timer is due before that fiber would wake by itself. Timers fire
  * only on the leader. */
@@ -238,6 +258,22 @@ check_alarm(struct adapted *adapted, uint64_t time_ms)
     uint64_t known_ms = adapted->timer_ms, next_ms = next_timer_ms(adapted);
     if (next_ms < known_ms && next_ms <= time_ms + LOG_TIMER_CHECK_NS / 1000000)
         skein_wake_one(adapted->alarm);
+}
+
+/* Whether @command is the timer's, and this replica is to find out if it changes anything. */
+static bool
+watches_command(const struct adapted *adapted, struct bytes command)
+{
+    return adapted->alarm && adapted->adapter->is_table && adapter_is_timer(adapted, command) &&
+           replica_leads(adapted->replica);
+}
+
+static void
+note_timer_command(struct adapted *adapted, const struct table_guard *guard, uint64_t time_ms)
+{
+    bool is_undone = guard->undo && adapter_undo_cause(guard) != UNDO_NONE;
+    adapter_timer_note_command(adapted, time_ms, next_timer_ms(adapted),
+                               is_undone || !guard->has_changed);
 }
 
 /* ---- opening and closing ---- */
@@ -532,9 +568,12 @@ adapter_apply_guarded(struct adapted *adapted, const struct replica_command *com
                       struct table_guard *guard, struct wire_writer *out)
 {
     size_t reply_at = out ? out->count : 0;
+    guard->compares = watches_command(adapted, command->data);
     adapter_begin_unit(adapted, guard);
     adapter_run_command(adapted, command, guard, out);
     adapter_end_unit(adapted, command, guard, out, reply_at);
+    if (guard->compares)
+        note_timer_command(adapted, guard, command->time_ms);
 }
 
 void
@@ -822,6 +861,7 @@ adapter_init(struct adapter *adapter, const struct skein_machine_ops *ops,
     adapter->ops.saves_overlap =
         adapter->is_table || adapter->extras.digest == adapter->user.snapshot_save;
     adapter->ops.digest = adapter->extras.digest ? adapter_digest : NULL;
+    adapter->ops.digest_may_hold = !adapter->is_table;
     adapter->ops.timer = adapter->extras.next_timer_ms ? &timer_ops : NULL;
     adapter->ops.directory = adapter->extras.persist ? ADAPTER_DIR : NULL;
 }

@@ -40,6 +40,8 @@ struct adapter_upgrade {
     _Atomic bool has_asked;           /* for skein_command_edition */
     _Atomic uint64_t unreadable_ns;   /* when a value last failed to decode; or 0 */
     _Atomic uint32_t loading_count;   /* of the machines with is_loading */
+    _Atomic uint32_t overdue_count;   /* of the machines with timer_watch.is_overdue */
+    _Atomic uint32_t overdue_group;   /* the last of them */
     _Atomic uint64_t long_drop_ns;    /* when an overdue `drop` last returned false; or 0 */
     const char *_Atomic shortage;     /* what the node is short of, or NULL (shortage.c) */
     const char *_Atomic slow_callback;
@@ -71,6 +73,15 @@ struct adapter_emission {
     bool is_too_long;
 };
 
+/* What the leader has noticed of a timer that stays due (adapter_timer.c). */
+struct adapter_timer_watch {
+    /* The timer's commands have changed nothing since the log time idle_since_ms, or it is 0. While
+     * the timer stays at idle_timer_ms, the next command waits until retry_ms. */
+    uint64_t idle_since_ms, idle_timer_ms, retry_ms;
+    uint64_t due_since_ns; /* 0 unless the timer was due at the last look */
+    bool is_overdue;
+};
+
 /* What `ops.open` returns. */
 struct adapted {
     struct adapter *adapter;
@@ -97,6 +108,7 @@ struct adapted {
     struct {
         uint64_t shortage_number, change_count, bytes;
     } compacted;
+    struct adapter_timer_watch timer_watch;
     struct adapter_emission emission;
     struct wire_writer audited_changes; /* of the running command, in a simulation */
 };
@@ -296,6 +308,20 @@ bool adapter_recall_trial(const struct txn_record *record, bool must_not_grow,
 /* adapter_note_torn - @command was undone in a commit, whose other commands stand. */
 void adapter_note_torn(struct adapted *adapted, const struct replica_command *command);
 
+/* ---- adapter_timer.c ---- */
+
+/* adapter_is_timer - whether @command is the machine's timer_command. */
+bool adapter_is_timer(const struct adapted *adapted, struct bytes command);
+/* adapter_timer_note_command - a timer's command has run at @time_ms, and left the timer at
+ * @next_ms. @is_idle: it is certain to have changed nothing. */
+void adapter_timer_note_command(struct adapted *adapted, uint64_t time_ms, uint64_t next_ms,
+                                bool is_idle);
+/* adapter_timer_fires_ms - when to write the command for a timer that is at @next_ms. */
+uint64_t adapter_timer_fires_ms(const struct adapted *adapted, uint64_t next_ms);
+/* adapter_timer_look - judge whether the timer at @next_ms is overdue. A replica that does not lead
+ * passes UINT64_MAX. */
+void adapter_timer_look(struct adapted *adapted, uint64_t next_ms);
+
 /* ---- adapter_upgrade.c ---- */
 
 extern const struct replica_upgrade_ops adapter_upgrade_ops;
@@ -326,7 +352,7 @@ struct adapter_problem {
     const char *code, *fix;
     char message[160];
 };
-#define ADAPTER_PROBLEM_COUNT_MAX 7
+#define ADAPTER_PROBLEM_COUNT_MAX 8
 /* adapter_problems - list what the operator should know of the user's code. **Returns** the count.
  */
 size_t adapter_problems(const struct adapter *adapter,

@@ -214,9 +214,12 @@ void
 skein_sink_captured(struct skein_sink *sink)
 {
     OBJECT_CHECK_LENT(sink);
-    if (!sink->is_captured)
-        sink->adapted->holding_save_count--;
+    if (sink->is_captured)
+        return;
+    sink->adapted->holding_save_count--;
     sink->is_captured = true;
+    if (sink->inner->on_captured)
+        sink->inner->on_captured(sink->inner);
 }
 
 uint64_t

@@ -11,14 +11,6 @@
 #include "replica/state/replica.h"
 #include "table/api.h"
 
-static bool
-is_timer(const struct adapted *adapted, struct bytes command)
-{
-    const struct skein_machine_extras *extras = &adapted->adapter->extras;
-    return command.count > 0 && command.count == extras->timer_command_bytes &&
-           memcmp(command.data, extras->timer_command, command.count) == 0;
-}
-
 /*
  * Returns what identifies @command on all replicas and in all replays, or 0 if another Raft group
  * has applied it. The copy that a split makes applies its parent's commands again, at the same log
@@ -34,7 +26,7 @@ identity_of(const struct adapted *adapted, const struct replica_command *command
     uint64_t *first_group = stand_in->story->recall(hash_bytes(0, content, sizeof(content)));
     if (*first_group == 0)
         *first_group = group;
-    if (*first_group != group && !is_timer(adapted, command->data))
+    if (*first_group != group && !adapter_is_timer(adapted, command->data))
         return 0;
     return hash_bytes(group + command->index, content, sizeof(content)) | 1;
 }

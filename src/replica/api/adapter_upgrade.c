@@ -223,6 +223,14 @@ adapter_problems(const struct adapter *adapter,
         out[count++] = (struct adapter_problem){
             "unfinished_drop", "check that drop makes progress, and returns true at its end",
             "the callback drop has run for over a minute, and its partition's timers wait for it"};
+    if (upgrade->overdue_count > 0) {
+        out[count] = (struct adapter_problem){
+            "timer_overdue",
+            "if it lasts, check that timer_command removes what next_timer_ms reports"};
+        snprintf(out[count++].message, sizeof out->message,
+                 "the service's timer has been due for over 10 s in Raft group %u",
+                 (unsigned)upgrade->overdue_group);
+    }
     const char *shortage = upgrade->shortage;
     if (shortage) {
         out[count] = (struct adapter_problem){

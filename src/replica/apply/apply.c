@@ -249,7 +249,8 @@ apply_commands(struct replica *replica, const struct raft_entry *entry, struct p
     if (replica->sessions->stats.borrowed_count > 0)
         sessions_sweep(replica->sessions, replica->log_time_ms);
     const struct replica_upgrade_ops *upgrade = replica->host->options.machine_ops->upgrade;
-    uint64_t begun_ns = upgrade ? skein_now_ns() : 0;
+    bool has_timer = proposal && proposal->has_timer;
+    uint64_t begun_ns = upgrade || has_timer ? skein_now_ns() : 0;
     for (uint32_t ordinal = 0; reader.left > 0 && !replica_is_halted(replica); ordinal++) {
         bool in_session;
         struct bytes data = entry_next(&reader, &in_session);
@@ -263,6 +264,8 @@ apply_commands(struct replica *replica, const struct raft_entry *entry, struct p
         if (!replica->fatal.leaving || !left_out_takes(replica, ordinal, data, in_session))
             apply_one(replica, &command, in_session, ordinal, &stamp, waiter);
     }
+    if (has_timer)
+        replica->timer_work_ns += skein_now_ns() - begun_ns;
     if (upgrade)
         upgrade->on_applied(replica->machine, skein_now_ns() - begun_ns);
 }

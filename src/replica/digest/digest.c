@@ -37,6 +37,15 @@
 #define RANGE_BYTES_MAX (UINT64_C(64) << 20)
 #define WHOLE_BODY_BYTES 8u
 #define RANGE_BODY_BYTES 28u
+#define ROUND_BODY_BYTES 30u
+/* A replica takes its turn unasked if the verifier has not polled it for this long. The first wait
+ * is short, because the entry may only be replayed. */
+#define FIRST_TURN_NS UINT64_C(1000000000)
+#define TURN_NS UINT64_C(10000000000)
+#define LENT_NS UINT64_C(30000000000)
+/* Entries have waited long after this time, or for this many bytes on a fast machine. */
+#define LONG_HOLD_NS UINT64_C(100000000)
+#define LONG_HOLD_BYTES (UINT64_C(8) << 20)
 
 struct digest_sink {
     struct replica_sink base;
@@ -48,6 +57,7 @@ struct digest_sink {
     struct table_range range;
     /* The bytes other than rows that the state machine wrote for the last range. */
     uint64_t repeated_bytes;
+    uint64_t range_begun_ns, range_begun_bytes;
     struct replica_pin pin;
     struct progress_task task;
 };
@@ -60,6 +70,7 @@ is_wanted(const struct digest_sink *sink)
     const struct replica *replica = sink->replica;
     return replica->digest.index == sink->index && !replica->load && !replica->host->ending &&
            replica->quarantine.cause == QUARANTINE_NONE &&
+           !(digest_bars_leading(replica) && replica_is_leader(replica)) &&
            skein_now_ns() - replica->digest.asked_ns < ABANDONED_NS;
 }
 
@@ -67,6 +78,8 @@ static int
 pause_after_piece(struct digest_sink *sink)
 {
     uint64_t until_ns = 0;
+    if (sink->replica->digest.index == sink->index)
+        sink->replica->digest.result.is_hashing = true;
     if (!replica_is_held(sink->replica))
         until_ns = skein_deadline_in(throttle_take(&sink->throttle, PIECE_BYTES, skein_now_ns()));
     skein_yield();
@@ -113,6 +126,31 @@ add_bytes(struct replica_sink *base, const void *data, size_t count)
 }
 
 static void
+note_captured(struct replica_sink *base)
+{
+    struct digest_sink *sink = BASE_CONTAINER_OF(base, struct digest_sink, base);
+    struct digest_job *job = &sink->replica->digest;
+    if (job->index != sink->index)
+        return;
+    job->result.is_captured = true;
+    job->result.has_held = skein_now_ns() - sink->range_begun_ns >= LONG_HOLD_NS ||
+                           sink->bytes - sink->range_begun_bytes >= LONG_HOLD_BYTES;
+}
+
+/* A capture may block the thread, and a leader needs a majority that answers. So the replicas of a
+ * round begin one at a time, and the others keep their state meanwhile. */
+static void
+await_turn(struct replica *replica)
+{
+    struct digest_job *job = &replica->digest;
+    while (job->is_round && job->index != 0 && skein_now_ns() < job->turn_ns &&
+           !replica_is_leader(replica) && !replica->host->ending &&
+           skein_wait(&job->changed, skein_deadline_in(replica->host->options.tick_ns)) !=
+               -SKEIN_ECANCELED)
+        continue;
+}
+
+static void
 await_entry(struct replica *replica)
 {
     /* Wait until the entry that requested the digest is fully applied. The driver may be paused in
@@ -121,6 +159,7 @@ await_entry(struct replica *replica)
            !replica_is_halted(replica) && !replica->load &&
            skein_sleep(skein_deadline_in(replica->host->options.tick_ns)) == 0)
         continue;
+    await_turn(replica);
     /* The peers need no warning if the previous range has shown that the capture is quick. */
     if (replica->digest.result.range > 0 && busy_capture_ms(replica) < QUICK_CAPTURE_MS)
         return;
@@ -149,6 +188,9 @@ read_range(struct digest_sink *sink, uint32_t number)
     sink->range.bytes_max = amount_max(job->range_bytes, sink->repeated_bytes);
     sink->range.table_count = 0;
     sink->range.has_more = false;
+    sink->base.on_captured = note_captured;
+    sink->range_begun_ns = skein_now_ns();
+    sink->range_begun_bytes = sink->bytes;
     pin_begin(&sink->pin, replica, "comparison");
     sink->pin.is_optional = true;
     int rc = replica->host->options.machine_ops->digest(replica->machine, &sink->base);
@@ -201,10 +243,12 @@ take(struct replica *replica)
     sample.request.reply = hash | 1;
     if (rc == 0 && job->is_sample)
         (void)audit_hook(&sample);
-    if (rc == 0)
-        job->result = (struct digest_result){DIGEST_DONE, hash, .range = job->result.range};
-    else
+    if (rc == 0) {
+        job->result.state = DIGEST_DONE;
+        job->result.hash = hash;
+    } else {
         job->result.state = rc == -SKEIN_ECORRUPT ? DIGEST_DAMAGED : DIGEST_MISSED;
+    }
     replica_log(replica, rc == 0 || rc == -SKEIN_ECANCELED ? OBS_DEBUG : OBS_ERROR, "digest taken",
                 "index=%" PRIu64 " bytes=%" PRIu64 " hash=%016" PRIx64 " result=%s", sink.index,
                 sink.bytes, hash, rc < 0 ? skein_error_name(rc) : "whole");
@@ -262,6 +306,7 @@ digest_sample(struct replica *replica)
         job->index == replica->applied_index || replica->host->ending || !start_fiber(replica))
         return;
     job->is_sample = true;
+    job->is_round = false;
     job->index = job->range_index = replica->applied_index;
     job->range_bytes = job->bytes_per_second = 0;
     job->result = (struct digest_result){DIGEST_RUNNING};
@@ -272,8 +317,10 @@ digest_take(struct replica *replica, uint64_t index, struct bytes body, struct b
 {
     struct digest_job *job = &replica->digest;
     uint8_t reply[8];
-    bool has_range =
-        replica->edition.log >= REPLICA_EDITION_RANGES && body.count == RANGE_BODY_BYTES;
+    bool is_round =
+        replica->edition.log >= REPLICA_EDITION_ROUNDS && body.count == ROUND_BODY_BYTES;
+    bool has_range = is_round || (replica->edition.log >= REPLICA_EDITION_RANGES &&
+                                  body.count == RANGE_BODY_BYTES);
     if (replica->edition.log < REPLICA_EDITION_DIGESTS ||
         (body.count != WHOLE_BODY_BYTES && !has_range))
         return -SKEIN_EINVALID;
@@ -282,12 +329,16 @@ digest_take(struct replica *replica, uint64_t index, struct bytes body, struct b
     /* Without a Raft core, a tool is replaying the log of a stopped node. */
     if (!digest_is_offered(replica) || !replica->raft)
         return 0;
+    if (is_round && wire_load(body.data + RANGE_BODY_BYTES, 2) == replica->host->options.node)
+        return 0;
     uint32_t range = has_range ? (uint32_t)wire_load(body.data + 24, 4) : 0;
     if (range > 0 && !continues(job, wire_load(body.data + 16, 8), range))
         return 0;
     if (!start_fiber(replica))
         return 0;
     job->is_sample = false;
+    job->is_round = is_round;
+    job->turn_ns = skein_deadline_in(FIRST_TURN_NS);
     job->index = range > 0 ? job->index : index;
     job->range_index = index;
     job->range_bytes = has_range ? wire_load(body.data + 8, 8) : 0;
@@ -323,6 +374,43 @@ digest_may_block(const struct replica *replica)
     return busy_capture_ms(replica) > 0;
 }
 
+bool
+digest_needs_rounds(const struct replica *replica)
+{
+    return replica->host->options.machine_ops->digest_may_hold &&
+           replica->edition.log >= REPLICA_EDITION_ROUNDS;
+}
+
+bool
+digest_bars_leading(const struct replica *replica)
+{
+    const struct digest_job *job = &replica->digest;
+    return job->is_round && job->is_running && job->index != 0 &&
+           job->result.state == DIGEST_RUNNING && !job->result.is_captured;
+}
+
+void
+digest_give_turn(struct replica *replica, uint64_t index)
+{
+    struct digest_job *job = &replica->digest;
+    if (index == 0 || job->index != index)
+        return;
+    job->turn_ns = 0;
+    skein_wake_all(&job->changed);
+}
+
+void
+digest_lend(struct replica *replica, bool is_lent)
+{
+    replica->digest.lent_until_ns = is_lent ? skein_deadline_in(LENT_NS) : 0;
+}
+
+bool
+digest_is_lent(const struct replica *replica)
+{
+    return skein_now_ns() < replica->digest.lent_until_ns;
+}
+
 static int
 submit(struct replica *replica, struct bytes body, uint64_t deadline_ns, uint64_t *out_index)
 {
@@ -351,18 +439,20 @@ digest_begin(struct replica *replica, uint64_t bytes_per_second, uint64_t deadli
 
 int
 digest_begin_range(struct replica *replica, uint64_t bytes_per_second, uint32_t range,
-                   uint64_t deadline_ns, uint64_t *index)
+                   uint16_t spared_node, uint64_t deadline_ns, uint64_t *index)
 {
-    uint8_t body[RANGE_BODY_BYTES];
+    uint8_t body[ROUND_BODY_BYTES];
     uint64_t bytes = bytes_per_second ? bytes_per_second / 2 : RANGE_BYTES_MAX, entry_index;
-    if (range > 0 && replica->edition.log < REPLICA_EDITION_RANGES)
+    if ((range > 0 && replica->edition.log < REPLICA_EDITION_RANGES) ||
+        (spared_node && replica->edition.log < REPLICA_EDITION_ROUNDS))
         return -SKEIN_EFORMAT;
     wire_store(body, bytes_per_second, 8);
     wire_store(body + 8, amount_min(amount_max(bytes, RANGE_BYTES_MIN), RANGE_BYTES_MAX), 8);
     wire_store(body + 16, range > 0 ? *index : 0, 8);
     wire_store(body + 24, range, 4);
-    return submit(replica, bytes_borrow(body, sizeof body), deadline_ns,
-                  range > 0 ? &entry_index : index);
+    wire_store(body + RANGE_BODY_BYTES, spared_node, 2);
+    return submit(replica, bytes_borrow(body, spared_node ? ROUND_BODY_BYTES : RANGE_BODY_BYTES),
+                  deadline_ns, range > 0 ? &entry_index : index);
 }
 
 struct digest_result
@@ -374,10 +464,14 @@ digest_result(struct replica *replica, uint64_t index)
         result.state = DIGEST_QUARANTINED;
     } else if (index != 0 && job->index == index) {
         job->asked_ns = skein_now_ns();
+        if (job->turn_ns != 0)
+            job->turn_ns = job->asked_ns + TURN_NS;
         result = job->result;
     } else if (replica->applied_index < index && digest_is_offered(replica)) {
         result.state = DIGEST_WAITING;
     }
+    result.is_behind = replica->backlog.count > 0;
+    result.leads = replica_leads(replica);
     result.edition = edition_known(replica->host).machine;
     const struct replica_upgrade_ops *upgrade = replica->host->options.machine_ops->upgrade;
     if (upgrade)

@@ -4,6 +4,7 @@
 #include "base/mutation.h"
 #include "raft/catch_up.h"
 #include "raft/codec.h"
+#include "replica/digest.h"
 #include "replica/apply/internal.h"
 #include "replica/audit.h"
 #include "replica/control.h"
@@ -169,8 +170,8 @@ has_room_for_entries(const struct replica *replica)
 
 /*
  * Returns whether Raft may process @message now. A snapshot needs its file to have arrived. A
- * replica that is loading or unfit does not take over leadership, and a replica that is far behind
- * in applying accepts no more entries.
+ * replica that is loading, unfit or being compared does not take over leadership, and a replica
+ * that is far behind in applying accepts no more entries.
  */
 static bool
 may_step(const struct replica *replica, const struct raft_message *message)
@@ -179,7 +180,8 @@ may_step(const struct replica *replica, const struct raft_message *message)
         return snapshot_receive_may_step(replica, message->snapshot);
     if (message->type == RAFT_APPEND && message->entry_count > 0 && !has_room_for_entries(replica))
         return false;
-    return message->type != RAFT_TIMEOUT_NOW || (!replica->load && !quarantine_is_unfit(replica));
+    return message->type != RAFT_TIMEOUT_NOW ||
+           (!replica->load && !quarantine_is_unfit(replica) && !digest_bars_leading(replica));
 }
 
 /* The fast path for an idle Raft group: after a heartbeat or its response, send any messages

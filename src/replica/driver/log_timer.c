@@ -65,10 +65,16 @@ submit(struct log_timer *timer, struct replica **groups, uint32_t group_count, u
         calls[i] = (struct replica_call){.replica = groups[i / each],
                                          .kind = REPLICA_WRITE,
                                          .generation = fence_generation(groups[i / each]),
-                                         .command = command};
+                                         .command = command,
+                                         .is_timer = true};
+    for (uint32_t i = 0; i < group_count; i++)
+        groups[i]->timer_work_ns = 0;
     uint64_t begun_ns = skein_now_ns(), deadline_ns = skein_deadline_in(timeout_ns);
     replica_submit_all(calls, count, deadline_ns);
     timer->commit_ns = skein_now_ns() - begun_ns;
+    timer->work_ns = 0;
+    for (uint32_t i = 0; i < group_count; i++)
+        timer->work_ns += groups[i]->timer_work_ns;
     for (uint32_t i = 0; i < count; i++) {
         bytes_unref(&calls[i].reply);
         int status = release_reads(calls[i].replica, calls[i].status, begun_ns, deadline_ns);
@@ -114,14 +120,24 @@ group_of(const struct log_timer *timer, uint32_t index)
     return timer->group_count > 1 ? timer->replica->host->groups[index] : timer->replica;
 }
 
-/* Returns whether the last round did too much work. *@least_ns tracks the fastest recent round, as
- * an estimate of the time for the commit alone. */
+/* Returns whether the last round has waited too long for a table on disk. *@least_ns tracks the
+ * fastest recent round, as an estimate of the time for the commit alone. */
 static bool
 was_slow(const struct log_timer *timer, uint64_t *least_ns)
 {
     if (timer->effort == 0 || timer->commit_ns < *least_ns)
         *least_ns = timer->commit_ns;
     return persist_is_machines(timer->replica) && timer->commit_ns > 2 * *least_ns + ROUND_WORK_NS;
+}
+
+/* Returns the effort at which the next round is expected to stay within ROUND_WORK_NS. */
+static uint32_t
+next_effort(const struct log_timer *timer, bool is_slow)
+{
+    uint32_t effort = is_slow ? timer->effort - 1 : timer->effort + 1;
+    while (effort > 0 && (timer->work_ns << effort >> timer->effort) > ROUND_WORK_NS)
+        effort--;
+    return effort;
 }
 
 /* Fires what is due in every group that this node leads or whose reads wait, and returns how
@@ -134,6 +150,8 @@ fire_due(struct log_timer *timer, uint64_t *least_ns)
     uint32_t due = 0;
     for (uint32_t i = 0; i < timer->group_count && due < ROUND_COMMANDS_MAX; i++) {
         struct replica *replica = group_of(timer, i);
+        if (timer->ops->on_look)
+            timer->ops->on_look(replica_machine(replica));
         /* If no reads are waiting any more, drop their request for a timer command. Another entry
          * may have advanced log time and released them. */
         if (list_is_empty(&replica->reads.batches))
@@ -172,7 +190,7 @@ fire_due(struct log_timer *timer, uint64_t *least_ns)
     skein_assert(!is_slow || timer->effort > 0);
     for (uint32_t i = 0; i < due; i++) {
         if (is_behind(timer, groups[i])) {
-            timer->effort = is_slow ? timer->effort - 1 : timer->effort + 1;
+            timer->effort = next_effort(timer, is_slow);
             return 0;
         }
     }

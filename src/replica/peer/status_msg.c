@@ -8,6 +8,7 @@
 #include "base/hash/crc32c.h"
 #include "base/units.h"
 #include "obs/log.h"
+#include "replica/digest.h"
 #include "replica/upgrade/edition_raise.h"
 #include "replica/upgrade/upgrade.h"
 #include "replica/liveness/peer_table.h"
@@ -440,6 +441,8 @@ timeout_ns(const struct replica *replica)
 bool
 status_msg_may_yield(const struct replica *replica)
 {
+    if (digest_is_lent(replica)) /* the others are being compared */
+        return false;
     return replica_is_leader(replica) && replica->applied_term == raft_term(replica->raft) &&
            replica->change.status.state != REPLICA_CHANGE_RUNNING &&
            !raft_config_joint(&replica->config);

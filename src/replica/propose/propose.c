@@ -48,6 +48,8 @@
 /* The most bytes of requests that the leader executes (resolves) for one entry. This bounds the
  * time that it takes to read them. */
 #define RESOLVED_BYTES_MAX ((size_t)16 << 20)
+/* A replica pauses only between entries, and a timer's commands may suddenly become costly. */
+#define ENTRY_TIMERS_MAX 8u
 
 /* Whether @request is a script that waits for a transaction's lock, and so cannot run until that
  * transaction's release has been applied. @released is the holder whose release was queued last. If
@@ -70,7 +72,7 @@ awaits_release(const struct request *request, uint64_t *released)
 static uint32_t
 measure(struct replica *replica, bool classifies, size_t *out_bytes)
 {
-    uint32_t count = 0;
+    uint32_t count = 0, timer_count = 0;
     uint64_t released = 0;
     size_t bytes = ENTRY_HEADER_BYTES, resolved_bytes = 0;
     list_for_each (link, &replica->queue) {
@@ -92,7 +94,7 @@ measure(struct replica *replica, bool classifies, size_t *out_bytes)
             break;
         bytes += more;
         count++;
-        if (fence_is_request(request))
+        if (fence_is_request(request) || (request->is_timer && ++timer_count == ENTRY_TIMERS_MAX))
             break;
         /* Stop at twice the number of writes that filled the last resolved entry. Further writes
          * would probably not fit, so prefetching their data would be wasted. */
@@ -153,6 +155,7 @@ move_to_proposal(struct replica *replica, struct proposal *proposal, uint32_t co
             replica->fence.proposed_index = proposal->index;
             replica->fence.proposed_term = proposal->term;
         }
+        proposal->has_timer |= request->is_timer;
         list_push_back(&proposal->requests, &request->link);
     }
     skein_assert(ordinal == count);
@@ -180,7 +183,10 @@ is_early(struct replica *replica, uint32_t count, size_t bytes, uint64_t now_ns)
 {
     if (wave_is_on(replica->host))
         return has_only_held_writes(replica);
-    if (bytes >= GROUP_COMMIT_BYTES)
+    /* An entry that is full of timers' commands can collect nothing more. */
+    if (bytes >= GROUP_COMMIT_BYTES ||
+        (count >= ENTRY_TIMERS_MAX &&
+         LIST_ENTRY(replica->queue.next, struct request, link)->is_timer))
         return false;
     if (list_is_empty(&replica->proposals))
         return count < replica->writers.count &&

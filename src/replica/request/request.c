@@ -452,6 +452,7 @@ request_init(struct request *request, const struct replica_call *call, uint64_t 
     request->stale_ns = call->stale_ns;
     request->is_unconfirmed = call->is_unconfirmed;
     request->prefers_local = call->prefers_local;
+    request->is_timer = call->is_timer;
     request->generation = call->generation;
     request->silent_after_ns = call->silent_after_ns;
     request->keeps_stamp = call->stamp != NULL;

@@ -69,6 +69,7 @@ struct request {
     bool is_inquiry;     /* a control command that changes nothing (replica/outcome.h) */
     bool is_barrier;     /* a read barrier, which does not query the state machine */
     bool is_unconfirmed; /* as in replica_call */
+    bool is_timer;       /* as in replica_call */
     bool prefers_local;  /* as in replica_call; cleared when the request is requeued */
     /* The request arrived with an order stamp (replica/order.h), which must not be replaced. Its
      * caller waits on another node or shard, and may have given up. */
@@ -127,6 +128,7 @@ struct proposal {
     uint64_t term;
     uint64_t begun_ns, synced_ns, committed_ns; /* for the last two, see request/timing.h */
     uint32_t write_count;
+    bool has_timer; /* one of its writes is a timer's command */
     /* The entry's data, kept while later commands may be resolved before it is applied
      * (resolve.h). */
     struct bytes replayable;

@@ -16,6 +16,11 @@ struct digest_job {
     bool awaits_capture;  /* no further entry is applied until the fiber has captured the state */
     bool is_running;      /* the fiber exists, and may be reading the machine */
     bool is_sample;       /* only the simulator has asked for it */
+    /* In a round, the leader takes no digest, and the others capture one after another. */
+    bool is_round;
+    uint64_t turn_ns; /* it captures at this time, or earlier if the verifier says so */
+    uint64_t
+        lent_until_ns; /* until then it leads only in place of a replica that is being compared */
     struct skein_waitq changed;
 };
 

@@ -155,6 +155,8 @@ ROW(OLD_EDITION, "old_edition", NOTICE, "../library/upgrades.md#a-changed-rule",
 ROW(SLOW_CALLBACK, "slow_callback", NOTICE, "../library/tables.md",
     "A service's callback has blocked its node for over 500 ms within the last day. The message "
     "names the callback.")
+ROW(TIMER_OVERDUE, "timer_overdue", WARNING, "../library/machines.md#timers",
+    "A service's timer has been due for over 10 s, because its commands are stuck or far behind.")
 ROW(UNFINISHED_LOAD, "unfinished_load", NOTICE, "../library/partitions.md#backups",
     "A backup is being loaded into a service, or its load was interrupted, so its timers wait.")
 ROW(UNFINISHED_DROP, "unfinished_drop", WARNING,

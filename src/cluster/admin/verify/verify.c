@@ -43,6 +43,9 @@ struct verifier {
     uint64_t started_ns;
     uint64_t term; /* the term in which `record` was read; 0 if `record` is invalid */
     struct verify_record record;
+    /* Another node leads in its place for a round, and the registry had `lent_record` before. */
+    bool is_lent;
+    struct wire_writer lent_record;
     uint64_t saved_ns, next_flag_ns;
     uint64_t retry_ns;      /* no finding is checked again before this time */
     uint32_t attempt_count; /* the attempts since the findings last changed */
@@ -66,6 +69,12 @@ leads(const struct verifier *verifier)
 {
     return verifier->term != 0 && !skein_cancelled() &&
            replica_leading_term(verifier->admin->replica) == verifier->term;
+}
+
+static bool
+is_in_charge(const struct verifier *verifier)
+{
+    return verifier->is_lent ? !skein_cancelled() : leads(verifier);
 }
 
 static bool
@@ -126,23 +135,49 @@ is_same(const struct verify_finding *a, const struct verify_finding *b)
 }
 
 /* Renews the flag on each replica that differs from its peers, because the flag expires and does
- * not survive a restart. In identifiers, such a replica is "odd". Returns whether this node still
- * leads. */
+ * not survive a restart. In identifiers, such a replica is "odd". Returns whether this node is
+ * still the verifier. */
 static bool
 keep_flagging(void *arg)
 {
     struct verifier *verifier = arg;
     const struct verify_record *record = &verifier->record;
     if (skein_now_ns() < verifier->next_flag_ns)
-        return leads(verifier);
-    for (uint32_t i = 0; i < record->finding_count && leads(verifier); i++) {
+        return is_in_charge(verifier);
+    for (uint32_t i = 0; i < record->finding_count && is_in_charge(verifier); i++) {
         const struct verify_finding *finding = &record->findings[i];
         if (finding->node && !(record->is_replacing && is_same(finding, &record->last_ordered)))
             (void)tell(verifier, &(struct verify_request){VERIFY_FLAG_ODD, finding->group},
                        finding->node);
     }
     verifier->next_flag_ns = skein_deadline_in(FLAG_NS);
-    return leads(verifier);
+    return is_in_charge(verifier);
+}
+
+static void
+encode_stored_record(const struct verifier *verifier, struct wire_writer *out)
+{
+    struct verify_record stored;
+    verify_record_read(verifier->admin, &stored);
+    verify_record_encode(out, &stored);
+}
+
+/* After a loan, the verifier keeps its copy for the new term unless another node has written the
+ * record meanwhile. */
+static void
+on_lend(void *arg, bool is_lent)
+{
+    struct verifier *verifier = arg;
+    struct wire_writer *before = &verifier->lent_record, now = {0};
+    verifier->is_lent = is_lent;
+    encode_stored_record(verifier, is_lent ? before : &now);
+    if (is_lent)
+        return;
+    bool is_unchanged =
+        now.count == before->count && memcmp(now.data, before->data, now.count) == 0;
+    verifier->term = is_unchanged ? replica_leading_term(verifier->admin->replica) : 0;
+    wire_writer_deinit(before);
+    wire_writer_deinit(&now);
 }
 
 /* ---- findings ---- */
@@ -162,10 +197,11 @@ compare(struct verifier *verifier, uint32_t group)
 {
     struct comparison found = {verify_list_replicas(verifier->admin, group)};
     uint32_t all = (uint32_t)((UINT64_C(1) << found.replicas.count) - 1);
-    found.last = verify_compare(verifier->admin, &found.replicas, keep_flagging, verifier);
+    const struct verify_caller caller = {keep_flagging, on_lend, verifier};
+    found.last = verify_compare(verifier->admin, &found.replicas, &caller);
     const struct verify_outcome first = found.last;
     if (first.odd || first.lacks_majority) {
-        found.last = verify_compare(verifier->admin, &found.replicas, keep_flagging, verifier);
+        found.last = verify_compare(verifier->admin, &found.replicas, &caller);
         found.odd = first.odd & found.last.odd;
         found.lacks_majority = first.lacks_majority && found.last.lacks_majority;
     }
@@ -468,7 +504,8 @@ static bool
 step(struct verifier *verifier)
 {
     uint64_t term = replica_leading_term(verifier->admin->replica);
-    if (term == 0 || !replica_machine_is_whole(verifier->admin->replica))
+    if (term == 0 || !replica_machine_is_whole(verifier->admin->replica) ||
+        digest_is_lent(verifier->admin->replica))
         return false;
     if (term != verifier->term) {
         verify_record_read(verifier->admin, &verifier->record);

@@ -10,6 +10,7 @@
  *
  *   verify.c          on the root's leader: passes, and the replacement of odd replicas
  *   verify_compare.c  one digest of one Raft group, and who differs in it
+ *   verify_rounds.c   two digests instead, if a digest would stop the leader from serving
  *   verify_record.c   the replicated record of the passes and their findings
  *   verify_report.c   on every member: the operations, the problems and the metrics
  */
@@ -86,12 +87,38 @@ struct verify_replicas verify_list_replicas(const struct skein_admin *admin, uin
 bool verify_node_is_up(const struct skein_admin *admin, uint32_t node);
 bool verify_has_one_version(const struct skein_admin *admin);
 struct verify_outcome verify_judge(const struct digest_result *results, uint32_t count);
-/* verify_compare - take a digest on all @replicas, and judge it. It suspends, and now and then
- * calls
- * @goes_on, which may too. If that returns false, nothing is compared. */
+
+/* What one digest is to do. */
+struct verify_order {
+    const struct verify_replicas *replicas;
+    /* It is called now and then, and may suspend. If it returns false, nothing is compared. */
+    bool (*goes_on)(void *arg);
+    void *arg;
+    uint16_t spared_node; /* unless 0, the digest is a round without that node's replica */
+    bool is_probe;        /* the round ends as soon as a replica turns out not to hold entries */
+};
+
+/* verify_digest - take a digest, and fill in a result for each replica. Suspends. **Returns** its
+ * index; VERIFY_NO_ROUNDS if a probe has shown that rounds are needless; or 0. */
+#define VERIFY_NO_ROUNDS UINT64_MAX
+uint64_t verify_digest(struct skein_admin *admin, const struct verify_order *order,
+                       struct digest_result out_results[RAFT_MEMBERS_MAX]);
+
+/* ---- verify_rounds.c ---- */
+
+/* The verifier, as a comparison sees it. */
+struct verify_caller {
+    bool (*goes_on)(void *arg); /* as in verify_order */
+    /* on_lend - the leadership of the root's first Raft group is about to be lent to another node,
+     * or that loan is over. */
+    void (*on_lend)(void *arg, bool is_lent);
+    void *arg;
+};
+
+/* verify_compare - compare all @replicas. Suspends. */
 struct verify_outcome verify_compare(struct skein_admin *admin,
                                      const struct verify_replicas *replicas,
-                                     bool (*goes_on)(void *arg), void *arg);
+                                     const struct verify_caller *caller);
 
 /* ---- verify_report.c ---- */
 

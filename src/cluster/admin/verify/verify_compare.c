@@ -130,9 +130,12 @@ ask_any(struct skein_admin *admin, const struct verify_replicas *replicas,
     request.group = replicas->group;
     request.number = admin->verification->bytes_per_second;
     struct verify_reply reply = {0};
+    if (request.spared_node) /* the others may stop applying before they have replied */
+        verify_call(admin->partitions, &request, &request.spared_node, 1, &reply);
     /* If taking the digest may block this node, ask the local replica first. Otherwise this node
      * could block before it has read another node's reply, and would start the digest again. */
-    for (uint32_t i = 0; i < replicas->count && digest_may_block(admin->replica); i++)
+    for (uint32_t i = 0;
+         i < replicas->count && !reply.is_answered && digest_may_block(admin->replica); i++)
         if (replicas->nodes[i] == admin->node)
             verify_call(admin->partitions, &request, &replicas->nodes[i], 1, &reply);
     for (uint32_t i = 0; i < replicas->count && !reply.is_answered && !skein_cancelled(); i++)
@@ -145,9 +148,14 @@ ask_any(struct skein_admin *admin, const struct verify_replicas *replicas,
  * differ, it starts a digest of the whole state instead, because data nodes may be older than the
  * root's members. **Returns** the digest's log index, or 0. */
 static uint64_t
-begin(struct skein_admin *admin, const struct verify_replicas *replicas)
+begin(struct skein_admin *admin, const struct verify_order *order)
 {
+    const struct verify_replicas *replicas = order->replicas;
     uint64_t index = 0;
+    if (order->spared_node)
+        return ask_any(
+            admin, replicas,
+            (struct verify_request){VERIFY_BEGIN_ROUND, .spared_node = order->spared_node});
     if (replica_edition(admin->replica).log >= REPLICA_EDITION_RANGES)
         index = ask_any(admin, replicas, (struct verify_request){VERIFY_BEGIN_RANGE});
     if (index == 0 && (replica_edition(admin->replica).log < REPLICA_EDITION_RANGES ||
@@ -212,20 +220,79 @@ poll_results(struct skein_admin *admin, const struct verify_replicas *replicas, 
     return has_open;
 }
 
-/* **Returns** false if the verifier is to stop. */
+/* Whether a replica of a round waits for its turn, or may be blocked by its capture. */
 static bool
-await_results(struct skein_admin *admin, const struct verify_replicas *replicas, uint64_t index,
-              struct digest_result *results, bool (*goes_on)(void *arg), void *arg)
+may_block(const struct digest_result *result)
 {
+    return is_open(result) && !result->is_captured && !result->is_hashing;
+}
+
+/* Lets the first replica of a round that has yet to capture its state do so. This node comes last,
+ * because it cannot poll the others while a capture blocks it. */
+static void
+give_turn(struct skein_admin *admin, const struct verify_replicas *replicas, uint64_t index,
+          const struct digest_result *results)
+{
+    struct verify_reply reply;
+    uint16_t node = 0;
+    for (uint32_t i = 0; i < replicas->count; i++)
+        if (may_block(&results[i]) && (node == 0 || node == admin->node))
+            node = replicas->nodes[i];
+    if (node != 0)
+        verify_call(admin->partitions,
+                    &(struct verify_request){VERIFY_GIVE_TURN, replicas->group, index}, &node, 1,
+                    &reply);
+}
+
+/* Whether some replica has captured its state quickly, and none has needed long. */
+static bool
+is_quick(const struct digest_result *results, uint32_t count)
+{
+    bool has_captured = false;
+    for (uint32_t i = 0; i < count; i++) {
+        if (results[i].has_held)
+            return false;
+        has_captured |= results[i].is_captured;
+    }
+    return has_captured;
+}
+
+/* Ends a round early. The replicas that wait for their turn must apply entries again. */
+static void
+give_all_turns(struct skein_admin *admin, const struct verify_replicas *replicas, uint64_t index,
+               const struct digest_result *results)
+{
+    struct verify_reply reply;
+    for (uint32_t i = 0; i < replicas->count && !skein_cancelled(); i++)
+        if (may_block(&results[i]))
+            verify_call(admin->partitions,
+                        &(struct verify_request){VERIFY_GIVE_TURN, replicas->group, index},
+                        &replicas->nodes[i], 1, &reply);
+}
+
+/* **Returns** @index, or else as verify_digest. */
+static uint64_t
+await_results(struct skein_admin *admin, const struct verify_order *order, uint64_t index,
+              uint32_t range, struct digest_result *results)
+{
+    const struct verify_replicas *replicas = order->replicas;
     uint64_t until_ns[RAFT_MEMBERS_MAX], begun_ns = skein_now_ns();
     for (uint32_t i = 0; i < replicas->count; i++)
         until_ns[i] = begun_ns + patience_ns(admin);
-    while (poll_results(admin, replicas, index, results, until_ns)) {
+    for (;;) {
+        bool has_open = poll_results(admin, replicas, index, results, until_ns);
+        if (order->is_probe && range == 0 && is_quick(results, replicas->count)) {
+            give_all_turns(admin, replicas, index, results);
+            return VERIFY_NO_ROUNDS;
+        }
+        if (!has_open)
+            return index;
+        if (order->spared_node)
+            give_turn(admin, replicas, index, results);
         uint64_t pause_ns = backoff_since(begun_ns, POLL_NS_MIN, POLL_NS_MAX);
-        if (skein_sleep(skein_deadline_in(pause_ns)) < 0 || !goes_on(arg))
-            return false;
+        if (skein_sleep(skein_deadline_in(pause_ns)) < 0 || !order->goes_on(order->arg))
+            return 0;
     }
-    return true;
 }
 
 /* Prepares the results for the next range. **Returns** whether some replica has more rows. A
@@ -243,31 +310,33 @@ reopen_partial(struct digest_result *results, uint32_t count, uint32_t range)
     return has_more;
 }
 
-struct verify_outcome
-verify_compare(struct skein_admin *admin, const struct verify_replicas *replicas,
-               bool (*goes_on)(void *arg), void *arg)
+uint64_t
+verify_digest(struct skein_admin *admin, const struct verify_order *order,
+              struct digest_result out_results[RAFT_MEMBERS_MAX])
 {
-    struct digest_result results[RAFT_MEMBERS_MAX];
+    const struct verify_replicas *replicas = order->replicas;
     for (uint32_t i = 0; i < replicas->count; i++) {
-        bool is_up = verify_node_is_up(admin, replicas->nodes[i]);
-        results[i] = (struct digest_result){is_up ? DIGEST_WAITING : DIGEST_MISSED};
+        bool takes_part = replicas->nodes[i] != order->spared_node &&
+                          verify_node_is_up(admin, replicas->nodes[i]);
+        out_results[i] = (struct digest_result){takes_part ? DIGEST_WAITING : DIGEST_MISSED};
     }
-    uint64_t index = goes_on(arg) ? begin(admin, replicas) : 0;
-    if (index == 0 || !await_results(admin, replicas, index, results, goes_on, arg))
-        return (struct verify_outcome){0};
-    for (uint32_t range = 1; reopen_partial(results, replicas->count, range); range++) {
-        const struct verify_request next = {VERIFY_BEGIN_RANGE, .index = index, .range = range};
+    uint64_t index = order->goes_on(order->arg) ? begin(admin, order) : 0;
+    if (index != 0)
+        index = await_results(admin, order, index, 0, out_results);
+    for (uint32_t range = 1; index != 0 && index != VERIFY_NO_ROUNDS &&
+                             reopen_partial(out_results, replicas->count, range);
+         range++) {
+        const struct verify_request next = {
+            order->spared_node ? VERIFY_BEGIN_ROUND : VERIFY_BEGIN_RANGE, .index = index,
+            .range = range, .spared_node = order->spared_node};
         /* Retry for a while, so that an election does not waste hours of work. */
         uint64_t until_ns =
             timeouts_deadline(node_timeouts(admin->replica, admin->partitions), TIMEOUT_ABANDON);
-        while (!goes_on(arg) || ask_any(admin, replicas, next) == 0)
-            if (!goes_on(arg) || skein_now_ns() >= until_ns ||
+        while (!order->goes_on(order->arg) || ask_any(admin, replicas, next) == 0)
+            if (!order->goes_on(order->arg) || skein_now_ns() >= until_ns ||
                 skein_sleep(skein_deadline_in(POLL_NS_MAX)) < 0)
-                return (struct verify_outcome){0};
-        if (!await_results(admin, replicas, index, results, goes_on, arg))
-            return (struct verify_outcome){0};
+                return 0;
+        index = await_results(admin, order, index, range, out_results);
     }
-    struct verify_outcome outcome = verify_judge(results, replicas->count);
-    outcome.index = index;
-    return outcome;
+    return index;
 }

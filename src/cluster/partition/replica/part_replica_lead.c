@@ -8,6 +8,7 @@
 #include "cluster/partition/timeouts.h"
 #include "obs/log.h"
 #include "replica/control.h"
+#include "replica/digest.h"
 #include "replica/inspect.h"
 #include "replica/membership/member_change.h"
 #include "replica/peer/sickness.h"
@@ -127,7 +128,7 @@ part_replica_lead(struct part_replica *part_replica)
             move_step(part_replica, map, partition);
         if (partition->pruning)
             more = prune(part_replica, map, partition);
-        else if (!partition->moving && !part_replica->is_home &&
+        else if (!partition->moving && !part_replica->is_home && !digest_is_lent(replica) &&
                  partition->holders[0].node != part_replica->shard->node &&
                  !replica_peer_declines(replica, partition->holders[0].node))
             (void)part_replica_transfer(part_replica, partition->holders[0].node);

@@ -3,16 +3,25 @@
  * The service ASK_DIGEST.
  *
  *   request: u8 action | u32 group | u64 number | u8 count x u16 node
- *            | only to begin a range: u64 index | u32 range
- *   reply:   u8 state | u64 index | u64 hash | u16 machine edition | u32 range
+ *            | only to begin a range: u64 index | u32 range | only in a round: u16 spared node
+ *   reply:   u8 state | u64 index | u64 hash | u16 machine edition | u32 range | u8 flags
  */
 #include "cluster/partition/report/verify_call.h"
 
 #include "cluster/partition/internal.h"
 #include "cluster/partition/timeouts.h"
 #include "cluster/partition/transport/ask.h"
+#include "replica/membership/member_change.h"
 #include "replica/replica.h"
 #include "replica/timeouts.h"
+
+enum { FLAG_CAPTURED = 1, FLAG_HELD = 2, FLAG_LEADS = 4, FLAG_BEHIND = 8, FLAG_HASHING = 16 };
+
+static bool
+begins_range(const struct verify_request *request)
+{
+    return request->action == VERIFY_BEGIN_RANGE || request->action == VERIFY_BEGIN_ROUND;
+}
 
 /* ---- asking ---- */
 
@@ -25,6 +34,12 @@ decode_reply(struct bytes data)
     reply.result.hash = wire_get_u64(&in);
     reply.result.edition = wire_get_u16(&in);
     reply.result.range = wire_left(&in) > 0 ? wire_get_u32(&in) : 0;
+    uint8_t flags = wire_left(&in) > 0 ? wire_get_u8(&in) : 0;
+    reply.result.is_captured = flags & FLAG_CAPTURED;
+    reply.result.has_held = flags & FLAG_HELD;
+    reply.result.is_behind = flags & FLAG_BEHIND;
+    reply.result.is_hashing = flags & FLAG_HASHING;
+    reply.result.leads = flags & FLAG_LEADS;
     reply.is_answered = true;
     return in.failed || reply.result.state >= DIGEST_STATE_END ? (struct verify_reply){0} : reply;
 }
@@ -42,10 +57,12 @@ verify_call(struct partition_shard *shard, const struct verify_request *request,
     wire_put_u8(&out, (uint8_t)request->distrusted_count);
     for (uint32_t i = 0; i < request->distrusted_count; i++)
         wire_put_u16(&out, request->distrusted[i]);
-    if (request->action == VERIFY_BEGIN_RANGE) {
+    if (begins_range(request)) {
         wire_put_u64(&out, request->index);
         wire_put_u32(&out, request->range);
     }
+    if (request->action == VERIFY_BEGIN_ROUND)
+        wire_put_u16(&out, request->spared_node);
     for (uint32_t i = 0; i < count; i++)
         node_list_add(&asked, nodes[i]);
     struct ask_replies replies =
@@ -76,10 +93,12 @@ decode_request(struct bytes data, struct verify_request *out_request)
         return false;
     for (uint32_t i = 0; i < out_request->distrusted_count; i++)
         out_request->distrusted[i] = wire_get_u16(&in);
-    if (out_request->action == VERIFY_BEGIN_RANGE) {
+    if (begins_range(out_request)) {
         out_request->index = wire_get_u64(&in);
         out_request->range = wire_get_u32(&in);
     }
+    if (out_request->action == VERIFY_BEGIN_ROUND)
+        out_request->spared_node = wire_get_u16(&in);
     return wire_done(&in) && out_request->action < VERIFY_ACTION_END;
 }
 
@@ -95,18 +114,35 @@ run_job(void *arg, struct replica *replica)
                          &job->reply.index) == 0;
         return;
     }
-    if (request->action == VERIFY_BEGIN_RANGE) {
+    if (begins_range(request)) {
         job->reply.index = request->index;
         job->reply.is_answered =
-            digest_begin_range(replica, request->number, request->range,
+            digest_begin_range(replica, request->number, request->range, request->spared_node,
                                timeouts_deadline(replica_timeouts(replica), TIMEOUT_COMMIT),
                                &job->reply.index) == 0;
         return;
     }
-    if (request->action == VERIFY_REPLACE)
+    char why[512];
+    switch (request->action) {
+    case VERIFY_REPLACE:
         digest_replace(replica, request->number, request->distrusted, request->distrusted_count);
-    else if (request->action != VERIFY_RESULT)
+        break;
+    case VERIFY_FLAG_ODD:
+    case VERIFY_UNFLAG:
         digest_flag_odd(replica, request->action == VERIFY_FLAG_ODD);
+        break;
+    case VERIFY_GIVE_TURN:
+        digest_give_turn(replica, request->number);
+        break;
+    case VERIFY_LEND:
+        digest_lend(replica, request->number != 0);
+        break;
+    case VERIFY_TRANSFER: /* the verifier sees from the next replies whether it has worked */
+        (void)!replica_transfer(replica, (uint16_t)request->number, why);
+        break;
+    default:
+        break;
+    }
     job->reply.result = digest_result(replica, request->number);
     job->reply.is_answered = true;
 }
@@ -130,5 +166,10 @@ verify_serve(const struct ask_request *request, struct wire_writer *reply)
     wire_put_u64(reply, job.reply.result.hash);
     wire_put_u16(reply, job.reply.result.edition);
     wire_put_u32(reply, job.reply.result.range);
+    wire_put_u8(reply, (job.reply.result.is_captured ? FLAG_CAPTURED : 0) |
+                           (job.reply.result.has_held ? FLAG_HELD : 0) |
+                           (job.reply.result.is_behind ? FLAG_BEHIND : 0) |
+                           (job.reply.result.is_hashing ? FLAG_HASHING : 0) |
+                           (job.reply.result.leads ? FLAG_LEADS : 0));
     return 0;
 }

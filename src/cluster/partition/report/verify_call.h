@@ -16,6 +16,11 @@ enum verify_action {
     VERIFY_UNFLAG,
     VERIFY_REPLACE,
     VERIFY_BEGIN_RANGE, /* like VERIFY_BEGIN, for one range of the data */
+    /* The rest needs REPLICA_EDITION_ROUNDS. */
+    VERIFY_BEGIN_ROUND, /* like VERIFY_BEGIN_RANGE, without spared_node */
+    VERIFY_GIVE_TURN,   /* like VERIFY_RESULT, with digest_give_turn */
+    VERIFY_LEND,        /* digest_lend; `number` is 1 or 0 */
+    VERIFY_TRANSFER,    /* if it leads, hand the leadership to the node `number` */
     VERIFY_ACTION_END
 };
 
@@ -25,8 +30,9 @@ struct verify_request {
     uint64_t number;
     uint32_t distrusted_count; /* for VERIFY_REPLACE */
     uint16_t distrusted[RAFT_MEMBERS_MAX];
-    uint64_t index; /* this and `range` are the arguments of digest_begin_range */
+    uint64_t index; /* from here on, the arguments of digest_begin_range */
     uint32_t range;
+    uint16_t spared_node;
 };
 
 struct verify_reply {
