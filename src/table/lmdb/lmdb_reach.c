@@ -297,7 +297,8 @@ bool
 lmdb_has_own_pages(const struct lmdb_view *view, MDB_val stored)
 {
     return view->pages.depth > 0 && stored.mv_size > ENTRY_CRC_BYTES &&
-           ((uintptr_t)stored.mv_data & (view->pages.page_bytes - 1)) == sizeof(struct page);
+           ((size_t)((const uint8_t *)stored.mv_data - view->pages.map) &
+            (view->pages.page_bytes - 1)) == sizeof(struct page);
 }
 
 static MDB_val

@@ -5,30 +5,39 @@
 
 #include "base/amount.h"
 #include "base/mem.h"
+#include "base/page.h"
 #include "base/units.h"
 #include "skein/timer.h"
 #include "table/lmdb/lmdb_int.h"
 
 #define SEEN_COUNT 2048u
+#define STEP_BYTES ((size_t)1 << 20)
 #define SAMPLE_GAP_NS (250 * MS_NS)
 #define SAMPLE_RUNS 64u
 #define SAMPLE_RUN_PAGES 64u
 /* LMDB leaves a few free pages unwritten, and those are never in memory. */
 #define SAMPLE_ABSENT_MIN 24u
 
-/* If the kernel does not say, the pages count as present. */
+/* If the kernel does not say, the pages count as present. Its own pages may have another size. */
 static uint64_t
 count_absent(const struct lmdb_pages *pages, struct lmdb_run run)
 {
-    unsigned char states[256];
-    uint64_t absent_count = 0;
-    for (uint64_t done = 0; done < run.count; done += sizeof states) {
-        size_t count = amount_min(run.count - done, sizeof states);
-        void *begin = (void *)(pages->map + (run.first + done) * pages->page_bytes);
-        if (mincore(begin, count * pages->page_bytes, states) < 0)
+    /* An emulator answers for every 4 KiB, and the first page may begin inside one of 64 KiB. */
+    unsigned char states[STEP_BYTES / 4096 + 16];
+    uint64_t absent_count = 0, step_count = STEP_BYTES / pages->page_bytes;
+    size_t kernel_bytes = page_bytes();
+    for (uint64_t done = 0; done < run.count; done += step_count) {
+        const uint8_t *begin = pages->map + (run.first + done) * pages->page_bytes;
+        size_t before = (uintptr_t)begin % kernel_bytes;
+        size_t end = before + amount_min(run.count - done, step_count) * pages->page_bytes;
+        if (mincore((void *)(begin - before), end, states) < 0)
             break;
-        for (size_t i = 0; i < count; i++)
-            absent_count += !(states[i] & 1);
+        for (size_t at = before; at < end; at += pages->page_bytes) {
+            unsigned char state = 1;
+            for (size_t part = at; part < at + pages->page_bytes; part += kernel_bytes)
+                state &= states[part / kernel_bytes];
+            absent_count += !state;
+        }
     }
     return absent_count;
 }
