@@ -11,12 +11,12 @@ import time
 import traceback
 import uuid
 from collections.abc import Callable
-from typing import Any
+from typing import Any, Optional
 
 import skein
 
 Job = dict[str, Any]
-Work = Callable[[Job], str | None]
+Work = Callable[[Job], Optional[str]]
 
 
 class Worker:
@@ -51,13 +51,13 @@ class Worker:
         except KeyboardInterrupt:
             raise
         except BaseException as error:
-            text = "".join(traceback.format_exception_only(error)).strip()[:1000]
+            text = "".join(traceback.format_exception_only(type(error), error)).strip()[:1000]
         text = text.replace("\0", "").encode(errors="replace").decode()
         print(f"job {job['id']} has failed: {text}", file=sys.stderr)
         return self.report(job, take_next=True, error=text)
 
     def run(self, work: Work) -> None:
-        job = None
+        job: Optional[Job] = None
         while True:
             try:
                 job = (self.finish(job, work) if job else self.call("Take"))["job"]
