@@ -274,15 +274,14 @@ respond(struct stream *stream, struct skein_http_exchange *x, int end)
     return rc;
 }
 
+/* The reply has the form of a service's other errors. */
 static int
 refuse_cursor(struct skein_http_exchange *x, bool is_in_header)
 {
-    return skein_http_reply_text(
-        x, 400,
-        is_in_header
-            ? "Last-Event-ID is not a cursor of this feed. Send the id of an event unchanged.\n"
-            : "The cursor is malformed. Send the cursor of a reply or the id of an event "
-              "unchanged.\n");
+    const char *text = "{\"error\":\"the cursor is malformed; pass it on unchanged\"}";
+    if (is_in_header)
+        text = "{\"error\":\"Last-Event-ID is not a cursor; send the id of an event unchanged\"}";
+    return skein_http_reply(x, 400, "application/json", text, strlen(text));
 }
 
 int
