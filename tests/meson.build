@@ -46,6 +46,7 @@ if build_tests
   subdir('packaging')
   subdir('scenario')
   subdir('sim')
+  subdir('struct')
   subdir('telemetry')
   subdir('websocket')
   subdir('admin')

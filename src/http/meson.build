@@ -34,7 +34,7 @@ if have_http2
 else
   http_sources += files('h2/off.c')
 endif
-http_sources += files('server/json_reply.c')
+http_sources += files('server/json_reply.c', 'server/struct.c')
 http_json_dump = files('json_dump.c')
 if jansson.found()
   http_sources += http_json_dump

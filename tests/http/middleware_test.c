@@ -6,6 +6,7 @@
 #include "skein/file.h"
 #include "skein/http_main.h"
 #include "skein/log.h"
+#include "skein/struct.h"
 #include "tests/http/fixture.h"
 #ifdef HAVE_JANSSON
 #include <jansson.h>
@@ -152,6 +153,55 @@ json(void)
     FINISH(x, 200, NULL);
 }
 #endif
+
+struct search {
+    uint32_t id, limit;
+    bool is_open, has_since;
+    uint64_t since_ms;
+    const char *text;
+};
+SKEIN_STRUCT(search, SKEIN_MEMBER(id), SKEIN_MEMBER(limit, SKEIN_OR_ZERO),
+             SKEIN_MEMBER(is_open, SKEIN_NAMED("open"), SKEIN_OR_ZERO), SKEIN_MEMBER(text),
+             SKEIN_TIME(since_ms, SKEIN_MS, SKEIN_NAMED("since"), SKEIN_IF(has_since)))
+
+static int
+echo_search(struct skein_http_exchange *x, void *arg)
+{
+    struct search search;
+    int rc = strcmp(skein_http_method(x), "GET") == 0
+                 ? skein_http_read_params(x, SKEIN_AS(search, &search))
+                 : skein_http_read_struct(x, SKEIN_AS(search, &search), SKEIN_NEVER);
+    struct skein_arena arena = skein_http_arena(x);
+    EXPECT(skein_arena_alloc(&arena, 100) != NULL);
+    if (rc < 0 && skein_http_query(x, "json"))
+        return skein_http_errors_as_json(x, 400, NULL);
+    return rc < 0 ? rc : skein_http_reply_struct(x, 200, SKEIN_AS(search, &search));
+}
+
+static void
+structs(void)
+{
+    const char *const *type = HEADERS("Content-Type", "application/json");
+    char deep[256] = "{\"id\":1,\"text\":\"\",\"extra\":";
+    strcpy((char *)memset((char *)memset(deep + strlen(deep), '[', 64) + 64, ']', 64) + 64, "}");
+    rig_route("GET", "/s/:id", echo_search);
+    rig_route("POST", "/s", echo_search);
+    rig_start();
+    FINISH(GET("/s/1", NULL), 400, "text is missing\n");
+    FINISH(GET("/s/x?text", NULL), 400, "id must be an integer from 0 to 4294967295\n");
+    FINISH(GET("/s/1?text=%E9&json", NULL), 400,
+           "{\"error\":\"text must be UTF-8\",\"field\":\"text\"}");
+    FINISH(GET("/s/1?id=2&text=&limit=&open=on&since=2026-11-20T21%3A00", NULL), 200,
+           "{\"id\":1,\"limit\":0,\"open\":true,\"text\":\"\","
+           "\"since\":\"2026-11-20T21:00:00.000000Z\"}");
+    FINISH(rig_fetch("POST", "/s", NULL, "{}"), 415, NULL);
+    FINISH(rig_fetch("POST", "/s", type, deep), 400,
+           "the JSON is nested more than 64 levels deep (line 1, column 1)\n");
+    FINISH(rig_fetch("POST", "/s", type, "\n{\"text\":7}"), 400,
+           "text must be a string (line 2, column 9)\n");
+    FINISH(rig_fetch("POST", "/s", type, "{\"id\":1,\"text\":\"a\\n\"}"), 200,
+           "{\"id\":1,\"limit\":0,\"open\":false,\"text\":\"a\\n\",\"since\":null}");
+}
 
 static void
 authentication(void)
@@ -589,6 +639,7 @@ main(int argc, char **argv)
 #ifdef HAVE_JANSSON
         {"json", json, ON_KERNEL},
 #endif
+        {"structs", structs, 0},
         {"authentication", authentication, 0},
         {"probes_under_an_own_runtime", probes_under_an_own_runtime, IN_SIMULATOR},
         {"stuck_check", a_stuck_check_fails, IN_SIMULATOR},

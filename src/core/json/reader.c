@@ -106,6 +106,7 @@ skein_json_parse_why(const char *text, size_t bytes, struct skein_json_value *ou
     int depth = json_check_where(text, bytes, SKEIN_JSON_DEPTH_MAX, &fault);
     if (depth < 0)
         return out_error ? json_explain_fault(text, bytes, fault, out_error) : depth;
+    skein_assert(bytes > 0);
     const char *end = text + bytes;
     while (json_is_space(*text))
         text++;

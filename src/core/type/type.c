@@ -1,0 +1,188 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The checks of a description that need more than the compiler, and access to fields. */
+#include "core/type/type.h"
+
+#include <pthread.h>
+
+#include "base/mem.h"
+#include "base/usage.h"
+
+#define NAME_CHARACTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-"
+
+/* ---- fields ---- */
+
+static const struct skein_field *
+wrapped_field(const struct skein_field *field)
+{
+    bool is_one_struct = field->kind == SKEIN_KIND_STRUCT && field->count_bytes == 0;
+    return is_one_struct && field->type()->is_wrapper ? field->type()->fields : NULL;
+}
+
+bool
+field_is_optional(const struct skein_field *field)
+{
+    while (field && field->flag_end == 0)
+        field = wrapped_field(field);
+    return field != NULL;
+}
+
+size_t
+field_capacity(const struct skein_field *field)
+{
+    skein_assert(field->count_bytes > 0);
+    uint64_t count_max = UINT64_MAX >> (64 - 8 * field->count_bytes);
+    uint64_t room = field->is_pointer ? SIZE_MAX : field->bytes / field->item_bytes;
+    return (size_t)(room < count_max ? room : count_max);
+}
+
+/* The member may be a long or a long long, or an enum. */
+#define ANY(type) __attribute__((may_alias)) type
+typedef ANY(uint16_t) any16;
+typedef ANY(uint32_t) any32;
+typedef ANY(uint64_t) any64;
+
+uint64_t
+field_load(const void *item, size_t bytes, bool is_signed)
+{
+    uint64_t value;
+    if (bytes == 8)
+        return *(const any64 *)item;
+    if (bytes == 4)
+        value = *(const any32 *)item;
+    else if (bytes == 2)
+        value = *(const any16 *)item;
+    else
+        value = *(const uint8_t *)item;
+    uint64_t sign = (uint64_t)is_signed << (8 * bytes - 1);
+    return (value ^ sign) - sign;
+}
+
+void
+field_store(void *item, size_t bytes, uint64_t value)
+{
+    if (bytes == 8)
+        *(any64 *)item = value;
+    else if (bytes == 4)
+        *(any32 *)item = (uint32_t)value;
+    else if (bytes == 2)
+        *(any16 *)item = (uint16_t)value;
+    else
+        *(uint8_t *)item = (uint8_t)value;
+}
+
+const char *
+field_text(const struct skein_field *field, const void *item, size_t *out_bytes)
+{
+    if (field->kind == SKEIN_KIND_CHARS) {
+        *out_bytes = strnlen(item, field->item_bytes);
+        return *out_bytes < field->item_bytes ? item : NULL;
+    }
+    const char *text = *(const char *const *)item;
+    *out_bytes = text ? strlen(text) : 0;
+    return text ? text : "";
+}
+
+/* ---- checks ---- */
+
+/* A name needs no escapes in JSON, and cannot be confused with a path in a schema. */
+static void
+check_name(const struct skein_type *type, const char *name)
+{
+    if (!name[0] || name[strspn(name, NAME_CHARACTERS)] || strlen(name) > TYPE_NAME_BYTES_MAX)
+        usage_fail("SKEIN_STRUCT", "the name \"%s\" in %s needs 1 to 100 letters, digits, _ or -",
+                   name, type->name);
+}
+
+static void
+check_enum(const struct skein_type *type)
+{
+    if (!type->enumerators[0])
+        usage_fail("SKEIN_ENUM", "the value 0 of enum %s needs a name, since absent fields have it",
+                   type->name);
+    for (size_t i = 0; i < type->count; i++) {
+        const char *name = type->enumerators[i];
+        if (!name)
+            continue;
+        check_name(type, name);
+        for (size_t j = 0; j < i; j++)
+            if (type->enumerators[j] && strcmp(type->enumerators[j], name) == 0)
+                usage_fail("SKEIN_ENUM", "enum %s has the name %s twice", type->name, name);
+    }
+}
+
+/* Marks the @count bytes at @offset as described. */
+static void
+claim(const struct skein_type *type, const struct skein_field *field, uint8_t *unclaimed,
+      size_t offset, size_t count)
+{
+    if (memchr(unclaimed + offset, 0, count))
+        usage_fail("SKEIN_STRUCT", "the field %s of %s shares a member with another field",
+                   field->member_name, type->name);
+    memset(unclaimed + offset, 0, count);
+}
+
+static bool
+omits_member(const struct skein_type *type)
+{
+    uint8_t *unclaimed = memset(mem_alloc_aligned(64, type->bytes), 0xff, type->bytes);
+    for (const struct skein_field *field = type->fields; field < type->fields + type->count;
+         field++) {
+        claim(type, field, unclaimed, field->offset, field->bytes);
+        claim(type, field, unclaimed, field->count_offset, field->count_bytes);
+        if (field->flag_end > 0)
+            claim(type, field, unclaimed, field->flag_end - 1, 1);
+    }
+    if (type->clear_padding)
+        type->clear_padding(unclaimed);
+    /* Without the compiler's help, a gap counts as padding if an alignment could explain it. */
+    bool omits = false;
+    for (size_t end = 1, gap_bytes = 0; end <= type->bytes && !omits; end++) {
+        gap_bytes = unclaimed[end - 1] ? gap_bytes + 1 : 0;
+        size_t alignment = type->clear_padding ? 1 : (end | 8) & -(end | 8);
+        omits = (end == type->bytes || !unclaimed[end]) && gap_bytes >= alignment;
+    }
+    mem_free(unclaimed);
+    return omits;
+}
+
+static void
+sort_fields(const struct skein_type *type)
+{
+    for (size_t i = 0; i < type->count; i++) {
+        const char *name = field_name(&type->fields[i]);
+        size_t rank = 0;
+        for (size_t j = 0; j < type->count; j++) {
+            int order = strcmp(field_name(&type->fields[j]), name);
+            if (order == 0 && i != j)
+                usage_fail("SKEIN_STRUCT", "%s has the field %s twice", type->name, name);
+            rank += order < 0;
+        }
+        type->cache[rank] = (uint8_t)i;
+    }
+}
+
+void
+type_check_now(const struct skein_type *type)
+{
+    for (const struct skein_field *field = type->fields; field < type->fields + type->count;
+         field++) {
+        check_name(type, field_name(field));
+        if (field->kind == SKEIN_KIND_ENUM)
+            check_enum(field->type());
+        if (field->flag_end > 0 && field_is_optional(wrapped_field(field)))
+            usage_fail("SKEIN_IF", "the field %s of %s is optional twice", field->member_name,
+                       type->name);
+    }
+    if (type->is_wrapper && type->fields->kind == SKEIN_KIND_NONE)
+        usage_fail("SKEIN_WRAPPER", "the field of %s must be stored", type->name);
+    uint8_t flags = TYPE_IS_CHECKED | (omits_member(type) ? TYPE_OMITS_MEMBER : 0);
+
+    /* Shards share a description, and may all meet it at once. */
+    static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
+    pthread_mutex_lock(&lock);
+    if (!__atomic_load_n(&type->cache[type->count], __ATOMIC_RELAXED)) {
+        sort_fields(type);
+        __atomic_store_n(&type->cache[type->count], flags, __ATOMIC_RELEASE);
+    }
+    pthread_mutex_unlock(&lock);
+}
