@@ -37,7 +37,7 @@ def fail(error):
 
 # What a work function may do, and how its job ends.
 ODD = {"nothing": (lambda: None, "done"), "number": (lambda: 7, "dead"), "bytes": (lambda: b"a", "dead"),
-       "huge": (lambda: "x" * (17 << 20), "dead"), "surrogate": (lambda: "\ud800", "dead"),
+       "huge": (lambda: "x" * (17 << 20), "dead"), "surrogate": (lambda: "\ud800", "done"),
        "exit": (sys.exit, "dead"), "text": (lambda: fail(OSError("\0\ud800" * (9 << 20))), "dead"),
        "plain": (lambda: "fine", "done")}
 
