@@ -43,6 +43,9 @@ struct bucket {
 
 /* ---- settings.c ---- */
 
+/* bucket_adopt_credentials - point the variables at this unit's own secrets. Call it before the
+ * flags are parsed, which take their defaults from those variables. */
+void bucket_adopt_credentials(void);
 /* bucket_open - read and check the settings, outside a shard. @stores: also those for storing.
  * **Returns** 0 or the exit status. Close it in either case. */
 int bucket_open(struct bucket *bucket, bool stores) SKEIN_MUST_CHECK;

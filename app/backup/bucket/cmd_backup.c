@@ -463,6 +463,7 @@ cmd_backup(int argc, char **argv)
     static struct job job = {.db = KV_DB_COUNT};
     char **arguments;
     int count;
+    bucket_adopt_credentials();
     enum flags_outcome outcome =
         flags_parse(&backup_command, argc - 1, argv + 1, &job, &arguments, &count);
     if (outcome != FLAGS_RUN)

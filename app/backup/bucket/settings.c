@@ -49,8 +49,8 @@ variable_names(void)
 
 /* Both units read one file of settings, but systemd gives each its secrets in a folder of its own.
  */
-static void
-adopt_credentials(void)
+void
+bucket_adopt_credentials(void)
 {
     const struct bucket_text own = bucket_text("%s", variable("CREDENTIALS_DIRECTORY"));
     struct lines names = variable_names();
@@ -203,7 +203,6 @@ int
 bucket_open(struct bucket *bucket, bool stores)
 {
     struct folder_text why;
-    adopt_credentials();
     bucket_use_cluster(bucket);
     bucket->is_by_hand = !variable("BACKUP_TO")[0] && context_has(bucket, FOLDER_PEERS) &&
                          context_has(bucket, FOLDER_BACKUP_ENV);
