@@ -186,9 +186,12 @@ def printed_commands():
         openssl(f"verify -CAfile one/ca.pem {check} one/1.secrets/tls.pem")
     pathlib.Path("one/backup.key").write_text("# public key: age1x\n")
     skein("setup", "backups", "vault", "/backups", "--offline", cwd="one")
-    for words, cause in (["passwords", "--offline"], "three machines"), (["renew"], "valid certificates"):
+    # Offline, the shipper's steps are printed. Otherwise they are run.
+    skein("setup", "commands", 'copy=echo "copied $FILES to $HOST"', 'run=echo "ran $COMMAND"', cwd="one")
+    for words, *texts in ((["passwords", "--offline"], "three machines", "snapshot.* root@vault:"),
+                          (["renew"], "valid certificates", "snapshot.secrets to vault", "ran systemctl try-restart")):
         output = skein("setup", *words, cwd="one")
-        assert cause in output and "systemctl restart skein@1" in output and "snapshot.* root@vault:" in output, output
+        assert all(text in output for text in (*texts, "systemctl restart skein@1")), output
 
 
 def service():

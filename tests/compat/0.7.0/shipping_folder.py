@@ -55,6 +55,7 @@ def check(name, root):
         wait(is_formed, "the three nodes form a cluster", pause=0.5)
         # The next action is refused unless the folder knows that it has had the revision which the cluster has recorded.
         in_folder("api", "record-backup-files", "place=kept:second", f"revision={revisions[1]}")
+        in_folder("setup", "commands", "copy=true", "run=true")  # no shipper runs here
         in_folder("setup", "backups", "127.0.0.3", PLACE), in_folder("setup", "renew"), in_folder("setup", "show")
         assert int(setting(folder, "BACKUP_REVISION").split("-")[0]) > 3, "the backups' revision has not risen"
         assert setting(folder, "BACKUP_RECIPIENTS") == recipient, "the backups have another key"
