@@ -158,6 +158,10 @@ serve(const Take &take)
 static Answer
 serve(const Report &report)
 {
+    // Every node stores the text in `apply`, during which it does nothing else.
+    for (const optional<string> *text : {&report.result, &report.error})
+        if (*text && (*text)->size() > 2 << 20)
+            throw skein::http_error(413, "a result or an error has at most 2 MiB");
     skein::span span("report", SKEIN_SPAN_CONSUMER, report.trace.value_or(""));
     Answer answer = Node().write(report);
     skein::shard_state<Shard>().results.value += answer.accepted && report.result;

@@ -32,7 +32,7 @@ class Worker:
         request, deadline = json.dumps({name: self.sender | fields}), time.monotonic() + 60
         while True:
             try:
-                return self.socket.request(request, timeout=2).json()
+                return self.socket.request(request, timeout=2 + len(request) / 1e6).json()
             except skein.Error as error:
                 if not error.is_temporary or time.monotonic() > deadline:
                     raise

@@ -39,7 +39,7 @@ def fail(error):
 ODD = {"nothing": (lambda: None, "done"), "number": (lambda: 7, "dead"), "bytes": (lambda: b"a", "dead"),
        "huge": (lambda: "x" * (17 << 20), "dead"), "surrogate": (lambda: "\ud800", "done"),
        "exit": (sys.exit, "dead"), "text": (lambda: fail(OSError("\0\ud800" * (9 << 20))), "dead"),
-       "plain": (lambda: "fine", "done")}
+       "large": (lambda: "x" * (3 << 20), "dead"), "plain": (lambda: "fine", "done")}
 
 
 def result_of(job):
