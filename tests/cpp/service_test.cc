@@ -635,7 +635,7 @@ void routes_and_messages_reach_the_machine(site &own)
     EXPECT(ask(R"({"Take": {"queue": "q", "later": 1}})") == "nothing");
     EXPECT(!socket.request<optional<Job>>(skein::named(Take{"q"})));
     EXPECT(skein::shard_state<Served>().count == 104);
-    EXPECT(ask(R"({"Take": {}})") == "EREMOTEIO Take.queue is missing");
+    EXPECT(ask(R"({"Take": {}})") == "EREMOTEIO Take.queue is missing (line 1, column 10)");
     EXPECT(has(ask(R"({"List": {"queue": "q"}})"), "one of: Take Add"));
     EXPECT(has(ask(R"({"Take": {"queue": "q"}, "Add": {}})"), "whose only key"));
     EXPECT(THROWN(socket.request<void>(skein::named(Add{"q", "d", 0, {}, "refuse"}))) ==
@@ -685,7 +685,7 @@ void sockets_carry_values(site &)
     pull.listen("tcp://127.0.0.1:73");
     push.connect("tcp://127.0.0.1:73");
     push.send(Take{"q"});
-    EXPECT(THROWN(pull.recv<Event>()) == "id is missing");
+    EXPECT(THROWN(pull.recv<Event>()) == "id is missing (line 1, column 1)");
     EXPECT(has(THROWN(pull.recv<Event>(skein_deadline_in(SKEIN_MS))), "ETIMEDOUT"));
 }
 
