@@ -198,8 +198,9 @@ int skein_json_parse_bool(const char *text, size_t bytes) SKEIN_MUST_CHECK;
 int skein_http_parse_json(struct skein_http_exchange *x, struct skein_json_value *out_value,
                           uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
-/* skein_http_json_error - get the explanation of the last -SKEIN_EINVALID from reading the JSON of
- * @x, which owns it, for an `on_error` of your own. **Returns** NULL if there is none. */
+/* skein_http_json_error - for an `on_error` of your own, get the explanation of the last bad JSON
+ * or parameter of @x, or of a refusal from skein/typed.h. @x owns it. **Returns** NULL without one.
+ */
 const struct skein_json_error *skein_http_json_error(const struct skein_http_exchange *x);
 
 /* skein_http_begin_json - begin a text in the memory of @x, which counts against the server's

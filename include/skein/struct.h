@@ -95,7 +95,8 @@ struct skein_type;
 
 /* Memory that is freed all at once. A zeroed arena is empty. Do not copy it once it is in use. */
 struct skein_arena {
-    size_t bytes_max; /* 0 selects 64 MiB */
+    /* 0 selects 64 MiB. With SIZE_MAX, a lack of memory ends the process instead of failing. */
+    size_t bytes_max;
     /* The other fields are internal. */
     size_t taken_bytes, free_bytes;
     char *free;
@@ -218,6 +219,7 @@ struct skein_type {
     const struct skein_field *fields;
     const char *const *enumerators;
     uint32_t count, bytes; /* of either; of the struct */
+    uint32_t alignment;
     bool is_wrapper;
     void (*clear_padding)(void *value); /* NULL if the compiler cannot do that */
     uint8_t *cache;                     /* count + 1 bytes for the library */
@@ -252,7 +254,8 @@ struct skein_type {
         _Static_assert(sizeof(cache) <= 256, "a struct has at most 255 fields");                   \
         static const struct skein_type type = {                                                    \
             .name = #tag, .fields = fields, .count = sizeof(cache) - 1,                            \
-            .bytes = sizeof(struct tag), .is_wrapper = (wraps), .cache = cache,                    \
+            .bytes = sizeof(struct tag), .alignment = _Alignof(struct tag),                        \
+            .is_wrapper = (wraps), .cache = cache,                                                 \
             .clear_padding = SKEIN_KNOWS_PADDING_ ? skein_padding_of_##tag : NULL};                \
         return &type;                                                                              \
     }

@@ -154,7 +154,10 @@ struct skein_http_exchange {
     bool is_head, aborted, finished, upgraded;
     bool failing; /* on_error was called */
     enum http_blame blame;
-    const struct skein_json_error *json_error; /* see skein_http_json_error */
+    /* The text for a response with the status explained_status, or NULL (http/json.h). */
+    const struct skein_json_error *json_error;
+    int explained_status;
+    bool is_refused; /* that status is the meaning of -SKEIN_EREFUSED */
     /* The name of the gRPC status, for the access log; NULL for other calls. */
     const char *rpc_status;
     struct http_incoming in;

@@ -3,6 +3,7 @@
 #include "http/json.h"
 
 #include <errno.h>
+#include <stdio.h>
 
 #include "base/usage.h"
 #include "base/text/utf8.h"
@@ -31,13 +32,35 @@ tree_bytes(const char *text, size_t bytes)
     return values * EXPANSION + bytes;
 }
 
-int
-http_json_refuse(struct skein_http_exchange *x, const struct skein_json_error *error)
+static void
+explain(struct skein_http_exchange *x, int status, const struct skein_json_error *error)
 {
     /* Without memory for the copy, the response has only its status. */
     struct skein_json_error *copy = skein_http_alloc(x, sizeof(*copy));
     x->json_error = copy ? memcpy(copy, error, sizeof(*copy)) : NULL;
+    x->explained_status = status;
+}
+
+int
+http_json_refuse(struct skein_http_exchange *x, const struct skein_json_error *error)
+{
+    explain(x, 400, error);
+    x->is_refused = false;
     return http_blame_peer(x, -SKEIN_EINVALID, error->text);
+}
+
+void
+http_explain_refusal(struct skein_http_exchange *x, int status, const char *text, const char *field)
+{
+    if (x->is_refused)
+        x->json_error = NULL;
+    x->is_refused = x->front && status != 0;
+    if (!x->is_refused)
+        return;
+    struct skein_json_error error = {0};
+    snprintf(error.text, sizeof(error.text), "%s", text);
+    snprintf(error.field, sizeof(error.field), "%s", field);
+    explain(x, status, &error);
 }
 
 const struct skein_json_error *

@@ -15,6 +15,11 @@ struct json_t;
  * **Returns** -SKEIN_EINVALID. */
 int http_json_refuse(struct skein_http_exchange *x, const struct skein_json_error *error);
 
+/* http_explain_refusal - have a handler's -SKEIN_EREFUSED answered with @status, and with a copy of
+ * @text and @field. A @status of 0 withdraws that. On a client it does nothing. */
+void http_explain_refusal(struct skein_http_exchange *x, int status, const char *text,
+                          const char *field);
+
 /* http_json_put - write @value, or nothing if it is NULL. A real number has the fewest digits that
  * read back as the same value. */
 void http_json_put(struct skein_json *json, const char *key, const struct json_t *value);

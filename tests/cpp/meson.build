@@ -31,7 +31,7 @@ test('cpp/service', executable('cpp_service_test', 'service_test.cc',
   override_options: rest_test['override_options']), args: files('stored_sample.txt'), suite: 'unit',
   timeout: 180)
 test('cpp/languages', executable('cpp_languages_test', 'languages_test.cc', 'languages.c',
-  dependencies: [core, without_debug_info], cpp_args: rest_test['cpp_args'],
+  dependencies: [node, sim_user, without_debug_info], cpp_args: rest_test['cpp_args'],
   override_options: rest_test['override_options']), suite: 'unit', timeout: 180)
 
 # examples/jobs is compiled once, for the program and for the shared object that the simulator loads.

@@ -146,6 +146,18 @@ struct forgetful {
 };
 SKEIN_STRUCT(forgetful, SKEIN_MEMBER(listed), SKEIN_MEMBER(last))
 
+struct padded {
+    struct point points[9];
+    uint8_t count;
+};
+SKEIN_STRUCT(padded, SKEIN_ARRAY_OF(points, count, point))
+
+struct hidden {
+    bool listed, forgotten;
+    uint32_t last;
+};
+SKEIN_STRUCT(hidden, SKEIN_MEMBER(listed), SKEIN_MEMBER(last))
+
 struct instant {
     int64_t ns;
 };
@@ -172,6 +184,9 @@ what_would_be_lost_is_not_written(void **state)
     struct tree loop = {.children = &loop, .child_count = 1};
     expect_part(written(SKEIN_AS(tree, &loop), STORED), "128 levels");
 
+    assert_string_equal(written(SKEIN_AS(padded, &(struct padded){0}), STORED), "{}");
+    if (SKEIN_TYPE(hidden)->clear_padding)
+        expect_part(written(SKEIN_AS(hidden, &(struct hidden){0}), STORED), "omits");
     struct outer outer = {{.forgotten = 1}};
     expect_part(written(SKEIN_AS(outer, &outer), STORED), "its description omits");
     assert_string_equal(written(SKEIN_AS(outer, &outer), JSON),

@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/mem.h"
 #include "base/wire.h"
 #include "obs/log.h"
 #include "skein/json.h"
@@ -14,7 +15,9 @@
 
 struct line {
     struct bytes path, type;
-    bool has_initializer; /* the line ends in " =": the member does not begin as zero */
+    struct bytes declared; /* the type with its capacity, as in "text[23]" */
+    uint64_t capacity;     /* in bytes or items; UINT64_MAX if there is no limit */
+    bool has_initializer;  /* the line ends in " =": the member does not begin as zero */
 };
 
 static bool
@@ -60,7 +63,16 @@ take_line(struct bytes *schema, struct line *out_line)
     struct bytes type = take_until(schema, '\n');
     out_line->path = take_until(&type, ' ');
     out_line->has_initializer = type.count >= 2 && memcmp(type.data + type.count - 2, " =", 2) == 0;
-    out_line->type = bytes_borrow(type.data, type.count - (out_line->has_initializer ? 2 : 0));
+    type = out_line->declared =
+        bytes_borrow(type.data, type.count - (out_line->has_initializer ? 2 : 0));
+    out_line->capacity = UINT64_MAX;
+    out_line->type = type;
+    if (type.count > 0 && type.data[type.count - 1] == ']' && memchr(type.data, '[', type.count)) {
+        out_line->type = take_until(&type, '[');
+        out_line->capacity = 0;
+        for (size_t i = 0; i + 1 < type.count; i++)
+            out_line->capacity = out_line->capacity * 10 + (uint8_t)(type.data[i] - '0');
+    }
     return true;
 }
 
@@ -156,10 +168,10 @@ schema_reads(struct bytes own, struct bytes earlier, char out_why[SKEIN_WHY_BYTE
                      "it lacks %.*s; run a version that has it under that name", SHOWN(old.path));
             return false;
         }
-        if (!type_reads(new.type, old.type)) {
+        if (!type_reads(new.type, old.type) || new.capacity < old.capacity) {
             snprintf(out_why, SKEIN_WHY_BYTES_MAX,
                      "%.*s was \"%.*s\" and is now \"%.*s\"; keep the type, and add a new name",
-                     SHOWN(old.path), SHOWN(old.type), SHOWN(new.type));
+                     SHOWN(old.path), SHOWN(old.declared), SHOWN(new.declared));
             return false;
         }
     }
@@ -202,10 +214,12 @@ key_fits(struct bytes schema, struct bytes name, struct bytes parts)
     unsigned count = 0, routing_part = 0;
     size_t root_bytes = (size_t)snprintf(path, sizeof path, "table.%.*s.key", SHOWN(name));
     for (; parts.count > 0; count++) {
+        size_t before_bytes = parts.count; /* a text has a letter, and two bytes at its end */
         uint8_t letter = take_key_part(&parts);
         snprintf(path + root_bytes, sizeof path - root_bytes, ".%u", count);
         if (letter == 0 || !find(schema, bytes_borrow(path, strlen(path)), &line) ||
-            is_word(line.type, "text") != ((letter | 0x20) == 's'))
+            is_word(line.type, "text") != ((letter | 0x20) == 's') ||
+            ((letter | 0x20) == 's' && before_bytes - parts.count - 3 > line.capacity))
             return false;
         if (!(letter & 0x20))
             routing_part = count;
@@ -284,10 +298,44 @@ can_begin(struct bytes type, char first)
     if (first == '[')
         return is_word(type, "list");
     if (first == '"')
-        return is_word(type, "text") || is_word(type, "bytes") || take_prefix(&type, "time ");
+        return is_word(type, "text") || is_word(type, "bytes") || take_prefix(&type, "time ") ||
+               take_prefix(&type, "unsigned time ") || take_prefix(&type, "enum ");
     if (first == 't' || first == 'f')
         return is_word(type, "bool");
     return range_of(type).above > 0 || take_prefix(&type, "float");
+}
+
+/* Whether the text, the bytes or the list @value is within the capacity of @line. */
+static bool
+has_room(const struct line *line, struct skein_json_value value)
+{
+    uint64_t count = 0;
+    if (value.bytes <= line->capacity)
+        return true;
+    for (struct skein_json_value item = {0}; skein_json_next(value, &item);)
+        count++;
+    if (value.text[0] == '"') {
+        char *text = mem_alloc(value.bytes);
+        count = skein_json_unquote(value, text);
+        while (is_word(line->type, "bytes") && count > 0 && text[count - 1] == '=')
+            count--;
+        count = is_word(line->type, "bytes") ? count * 3 / 4 : count;
+        mem_free(text);
+    }
+    return count <= line->capacity;
+}
+
+static bool
+has_enumerator(struct bytes schema, struct bytes path, struct skein_json_value name)
+{
+    struct wire_writer inner = {0};
+    struct line line;
+    wire_put_raw(&inner, path.data, path.count);
+    wire_put_u8(&inner, '.');
+    wire_put_raw(&inner, name.text + 1, name.bytes - 2);
+    bool is_found = find(schema, bytes_borrow(inner.data, inner.count), &line);
+    wire_writer_deinit(&inner);
+    return is_found;
 }
 
 static bool
@@ -299,8 +347,10 @@ value_fits(const struct pair *schemas, struct bytes path, struct skein_json_valu
         return false;
     if (range_of(own.type).above > 0 && range_of(other.type).above > 0)
         return value.text[0] == 'n' || is_in_range(value, range_of(other.type));
-    if (!is_equal(own.type, other.type))
+    if (!is_equal(own.type, other.type) || !has_room(&other, value))
         return false;
+    if (value.text[0] == '"' && take_prefix(&other.type, "enum "))
+        return has_enumerator(schemas->other, path, value);
     if (value.text[0] != '{' && value.text[0] != '[')
         return true;
     /* A struct that contains itself names the path of its description. */

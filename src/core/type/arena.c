@@ -10,6 +10,12 @@
 #define DEFAULT_BYTES_MAX ((size_t)64 << 20)
 
 void *
+type_alloc_block(const struct skein_arena *arena, size_t bytes)
+{
+    return arena && arena->bytes_max == SIZE_MAX ? mem_alloc(bytes) : mem_try_alloc(bytes);
+}
+
+void *
 skein_arena_alloc(struct skein_arena *arena, size_t bytes)
 {
     USAGE_NOT_NULL(arena);
@@ -23,7 +29,7 @@ skein_arena_alloc(struct skein_arena *arena, size_t bytes)
         return NULL;
     if (bytes > arena->free_bytes) {
         size_t room = bytes > BLOCK_BYTES ? bytes : BLOCK_BYTES;
-        void **block = mem_try_alloc(ALIGNMENT + room);
+        void **block = type_alloc_block(arena, ALIGNMENT + room);
         if (!block)
             return NULL;
         *block = arena->blocks;

@@ -113,7 +113,7 @@ struct unquoted {
 };
 
 static int
-unquote(struct skein_json_value string, struct unquoted *out)
+unquote(const struct reader *reader, struct skein_json_value string, struct unquoted *out)
 {
     out->text = string.text + 1;
     out->bytes = string.bytes - 2;
@@ -121,7 +121,8 @@ unquote(struct skein_json_value string, struct unquoted *out)
     if (!memchr(out->text, '\\', out->bytes))
         return 0;
     char *copy = out->small;
-    if (string.bytes > sizeof(out->small) && !(copy = out->block = mem_try_alloc(string.bytes)))
+    if (string.bytes > sizeof(out->small) &&
+        !(copy = out->block = type_alloc_block(reader->arena, string.bytes)))
         return -SKEIN_ENOMEM;
     out->bytes = skein_json_unquote(string, copy);
     out->text = copy;
@@ -154,7 +155,7 @@ read_scalar(const struct reader *reader, const struct skein_field *field, void *
     if (field->unit_ns == 0 && field->kind >= SKEIN_KIND_INT && field->kind <= SKEIN_KIND_REAL) {
         /* A bare number may end the text, and then nothing may be read after it. */
         bool is_bare = field->kind == SKEIN_KIND_REAL && value.text == reader->root.text;
-        if (is_bare && !(plain.block = mem_try_alloc(value.bytes + 1)))
+        if (is_bare && !(plain.block = type_alloc_block(reader->arena, value.bytes + 1)))
             return -SKEIN_ENOMEM;
         if (is_bare)
             *(char *)mempcpy(plain.block, value.text, value.bytes) = '\0';
@@ -162,7 +163,7 @@ read_scalar(const struct reader *reader, const struct skein_field *field, void *
         plain.bytes = value.bytes;
     } else if (first != '"') {
         return refuse_item(reader, value, field, NULL, 0);
-    } else if (unquote(value, &plain) < 0) {
+    } else if (unquote(reader, value, &plain) < 0) {
         return -SKEIN_ENOMEM;
     }
     int rc = scalar_read(field, item, plain.text, plain.bytes, reader->arena);
@@ -209,7 +210,7 @@ read_bytes(const struct reader *reader, const struct skein_field *field, char *b
     struct unquoted plain;
     if (value.text[0] != '"')
         return refuse_item(reader, value, field, NULL, 0);
-    if (unquote(value, &plain) < 0)
+    if (unquote(reader, value, &plain) < 0)
         return -SKEIN_ENOMEM;
     while (plain.bytes > 0 && plain.text[plain.bytes - 1] == '=')
         plain.bytes--;

@@ -7,6 +7,7 @@
 #include "base/mem.h"
 #include "base/usage.h"
 
+#define SHORT_BYTES 64
 #define NAME_CHARACTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-"
 
 /* ---- fields ---- */
@@ -84,13 +85,17 @@ field_text(const struct skein_field *field, const void *item, size_t *out_bytes)
 
 /* ---- checks ---- */
 
-/* A name needs no escapes in JSON, and cannot be confused with a path in a schema. */
+bool
+type_is_name(const char *name)
+{
+    return name[0] && !name[strspn(name, NAME_CHARACTERS)] && strlen(name) <= TYPE_NAME_BYTES_MAX;
+}
+
 static void
 check_name(const struct skein_type *type, const char *name)
 {
-    if (!name[0] || name[strspn(name, NAME_CHARACTERS)] || strlen(name) > TYPE_NAME_BYTES_MAX)
-        usage_fail("SKEIN_STRUCT", "the name \"%s\" in %s needs 1 to 100 letters, digits, _ or -",
-                   name, type->name);
+    if (!type_is_name(name))
+        usage_fail("SKEIN_STRUCT", "the name \"%s\" in %s needs " TYPE_NAME_RULE, name, type->name);
 }
 
 static void
@@ -121,10 +126,41 @@ claim(const struct skein_type *type, const struct skein_field *field, uint8_t *u
     memset(unclaimed + offset, 0, count);
 }
 
+/* Whether a run of unclaimed bytes is too long to be padding for an alignment up to @alignment. */
+static bool
+has_gap(const uint8_t *unclaimed, size_t bytes, size_t alignment)
+{
+    for (size_t end = 1, gap_bytes = 0; end <= bytes; end++) {
+        gap_bytes = unclaimed[end - 1] ? gap_bytes + 1 : 0;
+        size_t next_alignment = (end | alignment) & -(end | alignment);
+        if ((end == bytes || !unclaimed[end]) && gap_bytes >= next_alignment)
+            return true;
+    }
+    return false;
+}
+
+/* GCC 12 clears the wrong bytes after a long array whose items have padding. */
+static bool
+can_clear_padding(const struct skein_type *type)
+{
+    for (const struct skein_field *field = type->fields; field < type->fields + type->count;
+         field++) {
+        if (field->kind != SKEIN_KIND_NONE &&
+            (field->kind != SKEIN_KIND_STRUCT || field->is_pointer))
+            continue;
+        if (field->bytes <= SHORT_BYTES)
+            continue;
+        if (field->kind == SKEIN_KIND_NONE || field->count_bytes > 0 ||
+            type_check(field->type()) & TYPE_OMITS_MEMBER || !can_clear_padding(field->type()))
+            return false;
+    }
+    return type->clear_padding && type->alignment <= SHORT_BYTES;
+}
+
 static bool
 omits_member(const struct skein_type *type)
 {
-    uint8_t *unclaimed = memset(mem_alloc_aligned(64, type->bytes), 0xff, type->bytes);
+    uint8_t *unclaimed = memset(mem_alloc_aligned(SHORT_BYTES, type->bytes), 0xff, type->bytes);
     for (const struct skein_field *field = type->fields; field < type->fields + type->count;
          field++) {
         claim(type, field, unclaimed, field->offset, field->bytes);
@@ -132,14 +168,11 @@ omits_member(const struct skein_type *type)
         if (field->flag_end > 0)
             claim(type, field, unclaimed, field->flag_end - 1, 1);
     }
-    if (type->clear_padding)
+    bool omits = has_gap(unclaimed, type->bytes, type->alignment);
+    /* Only the compiler can tell a small member from padding. */
+    if (!omits && can_clear_padding(type)) {
         type->clear_padding(unclaimed);
-    /* Without the compiler's help, a gap counts as padding if an alignment could explain it. */
-    bool omits = false;
-    for (size_t end = 1, gap_bytes = 0; end <= type->bytes && !omits; end++) {
-        gap_bytes = unclaimed[end - 1] ? gap_bytes + 1 : 0;
-        size_t alignment = type->clear_padding ? 1 : (end | 8) & -(end | 8);
-        omits = (end == type->bytes || !unclaimed[end]) && gap_bytes >= alignment;
+        omits = has_gap(unclaimed, type->bytes, 1);
     }
     mem_free(unclaimed);
     return omits;

@@ -15,6 +15,7 @@
 /* ---- type.c ---- */
 
 #define TYPE_NAME_BYTES_MAX 100
+#define TYPE_NAME_RULE "1 to 100 letters, digits, _ or -"
 
 /* The check of a public function's arguments. */
 #define TYPE_REQUIRE_STRUCT(type, value) \
@@ -24,6 +25,9 @@
 
 #define TYPE_IS_CHECKED 1
 #define TYPE_OMITS_MEMBER 2
+
+/* type_is_name - whether @name needs no escapes in JSON, and cannot pass for a path in a schema. */
+bool type_is_name(const char *name);
 
 void type_check_now(const struct skein_type *type);
 
@@ -117,6 +121,9 @@ int type_finish(struct skein_json *json, const struct skein_field *wrong,
                 struct skein_bytes *out_text, char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 
 /* ---- arena.c ---- */
+
+/* type_alloc_block - memory for mem_free, which fails only if @arena may. @arena may be NULL. */
+void *type_alloc_block(const struct skein_arena *arena, size_t bytes) SKEIN_MUST_CHECK;
 
 /* type_begin_json - begin a text in the memory of @arena. */
 void type_begin_json(struct skein_arena *arena, struct skein_json *json);

@@ -50,7 +50,7 @@ int
 skein_http_errors_as_json(struct skein_http_exchange *x, int status, void *unused)
 {
     OBJECT_CHECK(x);
-    if (status != 400 || !x->json_error)
+    if (status != x->explained_status || !x->json_error)
         return skein_http_reply_problem(x, status, skein_http_reason(status));
     struct skein_json json;
     skein_http_begin_json(x, &json);

@@ -55,7 +55,8 @@ skein_http_reply_error(struct skein_http_exchange *x, int status)
         return CALLBACK(x->front->options->on_error(x, status, x->front->options->arg));
     }
     snprintf(text, sizeof(text), "%s\n",
-             status == 400 && x->json_error ? x->json_error->text : skein_http_reason(status));
+             status == x->explained_status && x->json_error ? x->json_error->text
+                                                            : skein_http_reason(status));
     return skein_http_reply_text(x, status, text);
 }
 
@@ -64,6 +65,8 @@ status_of(const struct skein_http_exchange *x, int result)
 {
     if (x->out.refused)
         return 500;
+    if (result == -SKEIN_EREFUSED && x->is_refused)
+        return x->explained_status;
     const struct failure *failure = failure_find(result);
     if (failure)
         return http_status_of_failure(failure);

@@ -117,6 +117,13 @@ static _Thread_local const struct bytes *applying;
  * this thread, or NULL. */
 static _Thread_local struct adapted *running;
 
+void *
+adapter_running_config(void)
+{
+    skein_assert(running);
+    return running->adapter->config;
+}
+
 uint16_t
 skein_command_edition(void)
 {

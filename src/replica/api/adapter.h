@@ -121,6 +121,8 @@ const char *adapter_objection(const struct skein_machine_ops *ops,
 /* adapter_init - for a machine without objection. @adapter must outlive its machines. */
 void adapter_init(struct adapter *adapter, const struct skein_machine_ops *ops,
                   const struct skein_machine_extras *extras, void *config);
+/* adapter_running_config - the config of the machine whose callback runs on this thread. */
+void *adapter_running_config(void);
 /* adapter_choose_storage - make `ops` durable if the machine wants that. Call it once the user's
  * config is complete, and not for a witness. */
 void adapter_choose_storage(struct adapter *adapter);

@@ -1,0 +1,298 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef SKEIN_TYPED_H
+#define SKEIN_TYPED_H
+
+#include "skein/node.h"
+#include "skein/struct.h"
+
+#ifdef __cplusplus
+extern "C" {
+#endif
+
+/*
+ * A replicated service whose commands, replies, rows and records are the structs of skein/struct.h.
+ *
+ *     SKEIN_TABLE(balances, account, balance)
+ *
+ *     static int
+ *     deposit(struct skein_step *step, const struct deposit *command, struct balance *reply)
+ *     {
+ *         struct account key = {command->account};
+ *         balances_get(step, key, reply);
+ *         reply->cents += command->cents;
+ *         balances_put(step, key, reply);
+ *         return 0;
+ *     }
+ *
+ *     static const struct skein_typed_machine bank = {
+ *         .name = "bank",
+ *         .requests = SKEIN_REQUESTS(SKEIN_COMMAND(deposit, balance, deposit)),
+ *         .tables = SKEIN_TABLES(&balances),
+ *         .routed_by = "account"};
+ *
+ * Its data, its requests and its rules for upgrades are those of skein/machine.hpp, so nodes in C
+ * and in C++ can form one cluster. The macros are for C. See docs/library/typed.md.
+ */
+
+/* ---- within the machine ---- */
+
+/*
+ * One call of a machine's function, which must be deterministic and must not wait. The function
+ * never meets a local failure: a replica that lacks memory, or cannot read a command or a row,
+ * stops. If a change is invalid, such as a row that cannot be stored, the step finds no more rows,
+ * the command is undone, and its caller gets the error.
+ */
+struct skein_step {
+    /* Log time, in milliseconds since 1970. In a query it is that of the last write, which can be
+     * of any age. It is 0 in next_timer_ms. */
+    uint64_t now_ms;
+    /* Owns what the request and the rows point to, and never fails. It lasts until the reply has
+     * been written, so use it for a reply's arrays too. */
+    struct skein_arena *arena;
+    uint64_t reserved[4];
+};
+
+/*
+ * SKEIN_TABLE(name, key_tag, value_tag) declares ordered rows. The fields of the key are its parts,
+ * in their order, and are integers or text. The name is stored with each row. It defines:
+ *
+ *   bool name_get(step, key, &value)       false, and a zero value, if there is no such row
+ *   void name_put(step, key, &value)
+ *   bool name_remove(step, key)            whether there was such a row
+ *   struct name_row                        which has `key` and `value`
+ *   bool name_first(step, key, n, &row)    the first row whose first n parts are those of `key`
+ *   bool name_next(step, key, n, &row)     the next such row, or the first if `row` is zeroed
+ *   struct name_row name_after(step, key)  a row from which name_next continues after `key`
+ *   bool name_migrating(step, &row)        in `migrate`, the next row of this step
+ *
+ * The table may be changed between any two of these calls.
+ */
+#define SKEIN_TABLE(name, key_tag, value_tag) SKEIN_TABLE_(name, key_tag, value_tag)
+
+/* skein_step_refuse - give the reason for a refusal with the HTTP @status, from 400 to 599.
+ * **Returns** @status, for the function to return. */
+int skein_step_refuse(struct skein_step *step, int status, const char *format, ...)
+    __attribute__((format(printf, 3, 4)));
+
+/* skein_step_emit - in a command or on_timer, add the machine's `record` to the feed. Followers
+ * select by a prefix of @key, and read it with SKEIN_ENCODING_RECORD. */
+void skein_step_emit(struct skein_step *step, const char *key, const struct skein_type *type,
+                     const void *value);
+
+/* ---- the machine ---- */
+
+/*
+ * SKEIN_COMMAND(tag, reply_tag, function) and SKEIN_QUERY(tag, reply_tag, function) name an
+ *
+ *     int function(struct skein_step *step, const struct tag *request, struct reply_tag *reply);
+ *
+ * whose reply begins as zero. SKEIN_ACTION(tag, function) is a command without that argument. The
+ * function returns 0, or else refuses with an HTTP status from 400 to 599 or a negative code. A
+ * refused command is undone with its records.
+ *
+ * A request is stored under its tag, or under the option SKEIN_NAMED. With the option `.edition =
+ * 2` it waits until that edition is in force.
+ */
+#define SKEIN_COMMAND(...) SKEIN_REQUEST_(true, __VA_ARGS__, )
+#define SKEIN_QUERY(...) SKEIN_REQUEST_(false, __VA_ARGS__, )
+#define SKEIN_ACTION(...) SKEIN_ACTION_(__VA_ARGS__, )
+
+/* The values of a machine's fields, in an initializer outside of functions. */
+#define SKEIN_REQUESTS(...) ((const struct skein_typed_handler[]){__VA_ARGS__, SKEIN_ZEROED})
+#define SKEIN_TABLES(...) ((const struct skein_typed_table *const[]){__VA_ARGS__, NULL})
+#define SKEIN_RECORD(tag) skein_type_of_##tag
+
+/* Use these two only through the macros. */
+struct skein_typed_handler {
+    const struct skein_type *(*type)(void), *(*reply)(void);
+    void (*function)(void);
+    const char *name;
+    uint16_t edition;
+    bool is_command;
+    uint64_t reserved[4];
+};
+
+struct skein_typed_table {
+    const char *name;
+    const struct skein_type *(*key)(void), *(*value)(void);
+    uint64_t reserved[4];
+};
+
+/* Only `name` and `requests` are required. */
+struct skein_typed_machine {
+    const char *name; /* as in skein_machine_ops, like `edition` */
+    const struct skein_typed_handler *requests;
+    const struct skein_typed_table *const *tables;
+    /* The name of a field, of text or an integer, that every command and every table's key has.
+     * With it the service can be partitioned, and a request may use only the rows with its own
+     * value there. A query for skein_typed_list does not need the field. */
+    const char *routed_by;
+    /* The type of the feed's records. Its first edition is 1, or the extras' `feed_edition`. */
+    const struct skein_type *(*record)(void);
+    /* The log time at which on_timer next has work, or UINT64_MAX. on_timer runs like a command on
+     * all rows of a partition, and is repeated until that time lies in the future. */
+    uint64_t (*next_timer_ms)(struct skein_step *step);
+    void (*on_timer)(struct skein_step *step);
+    /* Changes the rows for @edition, as in skein/machine.h. If it calls name_migrating, further
+     * steps follow until it has been offered all rows. An invalid change stops the replica. */
+    void (*migrate)(struct skein_step *step, uint16_t edition);
+    uint16_t edition;
+    uint64_t reserved[8];
+};
+
+/*
+ * skein_typed_main - skein_node_main for @machine. @options may be NULL. Their `machine`,
+ * `machine_config` and `key_of` are ignored, and so are the extras that @machine supplies. Without
+ * `http`, the errors of `routes` are sent as by skein_http_errors_as_json.
+ */
+int skein_typed_main(const struct skein_typed_machine *machine,
+                     const struct skein_node_options *options, int argc, char **argv);
+
+/* What the options of a node point to. It must outlive the node, and must not be moved. */
+struct skein_typed_setup {
+    struct skein_node_options options; /* for skein_node_open */
+    struct skein_machine_ops ops;
+    struct skein_machine_extras extras;
+    struct skein_http_server_options http;
+    struct skein_arena arena;
+    uint64_t reserved[8];
+};
+
+/* skein_typed_init - the first half of skein_typed_main, for a runtime of your own or a test.
+ * **Returns** 0; -SKEIN_EINVALID if @machine breaks a rule above. */
+int skein_typed_init(struct skein_typed_setup *setup, const struct skein_typed_machine *machine,
+                     const struct skein_node_options *options,
+                     char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
+
+/* skein_typed_deinit - free @setup, after its node has been closed. */
+void skein_typed_deinit(struct skein_typed_setup *setup);
+
+/* ---- making requests ---- */
+
+/* A handler needs only `struct skein_caller caller = {&machine, x};`. */
+struct skein_caller {
+    const struct skein_typed_machine *machine;
+    /* One of these two owns what replies point to. With @x, a handler that returns the error of a
+     * refusal answers with its status and its text. */
+    struct skein_http_exchange *x;
+    struct skein_arena *arena;
+    struct skein_node *node; /* NULL: skein_node_current */
+
+    /* As in skein_partition_request. */
+    enum skein_read_level level;
+    uint64_t stale_ns, session, sequence;
+    /* Have `cursor` set, as by skein_feed_request and skein_feed_read_all. */
+    bool wants_cursor;
+
+    /* The results of the last call, whose texts belong to the owner above. */
+    const char *cursor;
+    int status;          /* of a refusal with a status, and otherwise 0 */
+    const char *refusal; /* its reason, or NULL if the machine has not refused */
+
+    struct skein_transaction *transaction; /* set by skein_typed_transact */
+    uint64_t reserved[4];
+};
+
+/* In place of SKEIN_AS, for a reply that does not exist or is not wanted. */
+#define SKEIN_NO_REPLY NULL, NULL
+
+/*
+ * skein_typed_call - run the command or the query that has this @type. While a node runs a version
+ * that lacks a name in @request, or has too little room for it, the call waits. **Runs on** any
+ * shard, in a fiber, until @deadline_ns and for at most --command-timeout-ms.
+ * **Returns** 0; -SKEIN_EREFUSED for a refusal with a status; the code of another refusal; an error
+ * of skein_struct_write, skein_node_wait_understood or skein_node_request. If this version cannot
+ * read the reply, a command gives -SKEIN_EUNKNOWN and a query -ENOTRECOVERABLE.
+ */
+int skein_typed_call(struct skein_caller *caller, const struct skein_type *type,
+                     const void *request, const struct skein_type *reply_type, void *out_reply,
+                     uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/*
+ * skein_typed_list - run a query on every partition, and merge the answers into one page. The page
+ * has one field, an array of structs. It gets the first @limit of all items, ordered like keys by
+ * their first @part_count fields. So each partition must answer with its own first @limit items.
+ * For the next page, put the last item's key into the query. Without a deadline, the call waits for
+ * ten times skein_node_peer_timeout_ns.
+ * **Returns** as skein_typed_call and skein_partitions_read_all.
+ */
+int skein_typed_list(struct skein_caller *caller, const struct skein_type *type, const void *query,
+                     const struct skein_type *page_type, void *out_page, size_t part_count,
+                     size_t limit, uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/*
+ * skein_typed_transact - run @body as skein_partitions_transact does, or with the caller's session
+ * as skein_partitions_transact_once. Within it, skein_typed_call adds to the transaction, and a
+ * command takes SKEIN_NO_REPLY. The machine needs `routed_by`, and the node `transaction_edition`.
+ * Without a deadline, the call waits as skein_typed_list does.
+ * **Returns** as those functions.
+ */
+int skein_typed_transact(struct skein_caller *caller,
+                         int (*body)(struct skein_caller *caller, void *arg), void *arg,
+                         uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/*
+ * skein_typed_stream - answer the caller's `x` with the records whose keys begin with @prefix, each
+ * as the data of a server-sent event. @cursor may be NULL.
+ * **Returns** as skein_node_stream_feed, which describes the stream.
+ */
+int skein_typed_stream(struct skein_caller *caller, const char *prefix,
+                       const char *cursor) SKEIN_MUST_CHECK;
+
+/* ---- what the macros are made of; do not use any of it directly ---- */
+
+/* skein_rows_get, skein_rows_put, skein_rows_remove, skein_rows_next, skein_rows_after,
+ * skein_rows_migrating - the functions of SKEIN_TABLE, without their checks of types. */
+bool skein_rows_get(struct skein_step *step, const struct skein_typed_table *table, const void *key,
+                    void *out_value);
+void skein_rows_put(struct skein_step *step, const struct skein_typed_table *table, const void *key,
+                    const void *value);
+bool skein_rows_remove(struct skein_step *step, const struct skein_typed_table *table,
+                       const void *key);
+bool skein_rows_next(struct skein_step *step, const struct skein_typed_table *table,
+                     const void *prefix, size_t part_count, struct skein_bytes *position,
+                     void *out_key, void *out_value);
+struct skein_bytes skein_rows_after(struct skein_step *step, const struct skein_typed_table *table,
+                                    const void *key);
+bool skein_rows_migrating(struct skein_step *step, const struct skein_typed_table *table,
+                          struct skein_bytes *position, void *out_key, void *out_value);
+
+/* clang-format off */
+#define SKEIN_REQUEST_(writes, tag, reply_tag, fn, ...)                                            \
+    {.type = skein_type_of_##tag, .reply = skein_type_of_##reply_tag, .is_command = (writes),      \
+     .function = _Generic(&(fn),                                                                   \
+         int (*)(struct skein_step *, const struct tag *, struct reply_tag *):                     \
+         (void (*)(void))(fn)), __VA_ARGS__}
+#define SKEIN_ACTION_(tag, fn, ...)                                                                \
+    {.type = skein_type_of_##tag, .is_command = true,                                              \
+     .function = _Generic(&(fn),                                                                   \
+         int (*)(struct skein_step *, const struct tag *): (void (*)(void))(fn)), __VA_ARGS__}
+
+#define SKEIN_INLINE_ __attribute__((unused)) static inline
+#define SKEIN_TABLE_(table, K, V)                                                                  \
+    static const struct skein_typed_table table = {                                                \
+        .name = #table, .key = skein_type_of_##K, .value = skein_type_of_##V};                     \
+    struct table##_row { struct K key; struct V value; struct skein_bytes position; };             \
+    SKEIN_INLINE_ bool table##_get(struct skein_step *s_, struct K k_, struct V *v_)               \
+    { return skein_rows_get(s_, &(table), &k_, v_); }                                              \
+    SKEIN_INLINE_ void table##_put(struct skein_step *s_, struct K k_, const struct V *v_)         \
+    { skein_rows_put(s_, &(table), &k_, v_); }                                                     \
+    SKEIN_INLINE_ bool table##_remove(struct skein_step *s_, struct K k_)                          \
+    { return skein_rows_remove(s_, &(table), &k_); }                                               \
+    SKEIN_INLINE_ bool table##_next(struct skein_step *s_, struct K k_, size_t n_,                 \
+                                    struct table##_row *r_)                                        \
+    { return skein_rows_next(s_, &(table), &k_, n_, &r_->position, &r_->key, &r_->value); }        \
+    SKEIN_INLINE_ bool table##_first(struct skein_step *s_, struct K k_, size_t n_,                \
+                                     struct table##_row *r_)                                       \
+    { r_->position.count = 0; return table##_next(s_, k_, n_, r_); }                               \
+    SKEIN_INLINE_ struct table##_row table##_after(struct skein_step *s_, struct K k_)             \
+    { return (struct table##_row){.position = skein_rows_after(s_, &(table), &k_)}; }              \
+    SKEIN_INLINE_ bool table##_migrating(struct skein_step *s_, struct table##_row *r_)            \
+    { return skein_rows_migrating(s_, &(table), &r_->position, &r_->key, &r_->value); }
+/* clang-format on */
+
+#ifdef __cplusplus
+}
+#endif
+
+#endif

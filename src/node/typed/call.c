@@ -1,0 +1,470 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The caller's side of a typed machine: single requests, merged listings and transactions. */
+#include "node/typed/typed.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "base/text/decimal.h"
+#include "core/failure.h"
+#include "http/json.h"
+#include "skein/feed.h"
+#include "skein/timer.h"
+
+#define READ_BYTES 1024 /* the first guess at the length of an answer in a transaction */
+
+struct call {
+    struct skein_caller *caller;
+    struct skein_node *node;
+    const struct skein_typed_handler *handler;
+    struct skein_partition_request request;
+    struct skein_arena *arena; /* the caller's, or of_exchange */
+    struct skein_arena of_exchange, scratch;
+    struct wire_writer frame;
+};
+
+static struct skein_node *
+node_of(const struct skein_caller *caller)
+{
+    struct skein_node *node = caller->node ? caller->node : skein_node_current();
+    if (!node)
+        usage_fail("skein_caller", "no node serves this shard; set the caller's `node`");
+    return node;
+}
+
+/* Some calls have no limit of their own. This one outlasts several elections. */
+static uint64_t
+limited(struct skein_node *node, uint64_t deadline_ns)
+{
+    if (deadline_ns != SKEIN_NEVER)
+        return deadline_ns;
+    return skein_deadline_in(10 * skein_node_peer_timeout_ns(node));
+}
+
+/* Each source file has its own copy of a description, so types are compared by their tags. */
+static const struct skein_typed_handler *
+find_handler(const struct skein_typed_machine *machine, const struct skein_type *type,
+             const struct skein_type *reply_type)
+{
+    for (const struct skein_typed_handler *at = machine->requests; at->type; at++) {
+        if (at->type() != type && strcmp(at->type()->name, type->name) != 0)
+            continue;
+        if (reply_type && (!at->reply || strcmp(at->reply()->name, reply_type->name) != 0))
+            usage_fail("skein_typed_call", "the reply to %s is no %s", type->name,
+                       reply_type->name);
+        return at;
+    }
+    usage_fail("skein_typed_call", "add struct %s to the machine's `requests`", type->name);
+}
+
+static void
+forget_refusal(struct skein_caller *caller)
+{
+    caller->status = 0;
+    caller->refusal = NULL;
+    if (caller->x)
+        http_explain_refusal(caller->x, 0, NULL, NULL);
+}
+
+static void
+call_begin(struct call *call, struct skein_caller *caller, const struct skein_type *type,
+           const struct skein_type *reply_type)
+{
+    if (!caller || !caller->machine || !(caller->x || caller->arena))
+        usage_fail("skein_caller", "it needs a `machine`, and either `x` or `arena`");
+    *call = (struct call){.caller = caller,
+                          .node = node_of(caller),
+                          .handler = find_handler(caller->machine, type, reply_type),
+                          .arena = caller->arena ? caller->arena : &call->of_exchange};
+    if (!caller->arena)
+        call->of_exchange = skein_http_arena(caller->x);
+    caller->cursor = NULL;
+    forget_refusal(caller);
+}
+
+static int
+call_end(struct call *call, int rc)
+{
+    skein_arena_deinit(&call->scratch);
+    wire_writer_deinit(&call->frame);
+    return rc;
+}
+
+/* ---- requests ---- */
+
+static void
+put_routing(struct call *call, const struct skein_field *field, const void *value)
+{
+    struct wire_writer *frame = &call->frame;
+    char digits[DECIMAL_BYTES_MAX];
+    key_put_routing(frame, field, value); /* only to learn its length */
+    call->request.key_bytes = frame->count;
+    frame->count = 0;
+    wire_put_raw(frame, digits, decimal_put(digits, call->request.key_bytes));
+    wire_put_u8(frame, ':');
+    key_put_routing(frame, field, value);
+    wire_put_u8(frame, ' ');
+}
+
+/* Writes the request, and waits until every node would understand it. */
+static int
+prepare(struct call *call, const struct skein_type *type, const void *value, bool is_routed,
+        uint64_t deadline_ns)
+{
+    struct skein_json json;
+    struct skein_bytes text;
+    char why[SKEIN_WHY_BYTES_MAX], first[512];
+    type_begin_json(&call->scratch, &json);
+    json.data = first;
+    json.capacity = sizeof(first);
+    skein_json_object(&json, NULL);
+    const struct skein_field *wrong =
+        type_write(&json, handler_name(call->handler), type, value, SKEIN_ENCODING_STORED);
+    skein_json_end(&json);
+    int rc = type_finish(&json, wrong, &text, why);
+    if (rc < 0)
+        return failure_record(rc, 0, "%s", why);
+    if (is_routed) {
+        const struct skein_field *field = key_routing_field(call->caller->machine, type);
+        if (!field)
+            usage_fail("skein_typed_call", "the query %s has no field %s; use skein_typed_list",
+                       type->name, call->caller->machine->routed_by);
+        put_routing(call, field, value);
+    }
+    wire_put_raw(&call->frame, text.data, text.count);
+    call->request.command = call->frame.data;
+    call->request.command_bytes = call->frame.count;
+    call->request.write = call->handler->is_command;
+    key_of_request(call->frame.data, call->frame.count, &call->request.key);
+    return skein_node_wait_understood(call->node, &call->request,
+                                      call->handler->edition ? call->handler->edition : 1,
+                                      deadline_ns);
+}
+
+/* ---- replies ---- */
+
+/* The request has been served, so no status may invite the client to repeat a write. */
+static int
+fail_to_read(const struct call *call, int rc, const char *why)
+{
+    if (call->handler->is_command)
+        rc = -SKEIN_EUNKNOWN;
+    else if (rc != -SKEIN_ENOMEM)
+        rc = -ENOTRECOVERABLE;
+    return failure_record(rc, call->handler->is_command ? FAILURE_MAY_HAVE_ACTED : 0,
+                          "cannot read the reply to %s: %s", handler_name(call->handler), why);
+}
+
+static int
+pass_on(const struct call *call, const struct refusal *refusal)
+{
+    struct skein_caller *caller = call->caller;
+    caller->status = refusal->status;
+    caller->refusal = refusal->text;
+    if (refusal->status < 400 || refusal->status > 599) {
+        int rc = refusal->code < 0 ? refusal->code : -SKEIN_EREFUSED;
+        return rc == -ENOTRECOVERABLE ? failure_record(rc, 0, "%s", refusal->text) : rc;
+    }
+    if (caller->x)
+        http_explain_refusal(caller->x, refusal->status, refusal->text, refusal->field);
+    return -SKEIN_EREFUSED;
+}
+
+/* A reply may come from a newer version, so it is read like a record. */
+static int
+read_reply(const struct call *call, struct skein_bytes text, const struct skein_type *type,
+           void *out_value)
+{
+    struct skein_json_error error;
+    struct refusal refusal;
+    int rc = 0;
+    if (text.count > 0 && text.data[0] == '!') {
+        rc = skein_struct_read(SKEIN_AS(refusal, &refusal), SKEIN_ENCODING_RECORD, text.data + 1,
+                               text.count - 1, call->arena, &error);
+        if (rc == 0)
+            return pass_on(call, &refusal);
+    } else if (type) {
+        rc = skein_struct_read(type, out_value, SKEIN_ENCODING_RECORD, text.data, text.count,
+                               call->arena, &error);
+    }
+    return rc < 0 ? fail_to_read(call, rc, error.text) : 0;
+}
+
+static int
+keep_cursor(const struct call *call, struct skein_bytes *cursor)
+{
+    const char *text = (const char *)cursor->data;
+    char *copy = text ? skein_arena_alloc(call->arena, strlen(text) + 1) : NULL;
+    call->caller->cursor = copy ? strcpy(copy, text) : NULL;
+    skein_bytes_unref(cursor);
+    return text && !copy ? fail_to_read(call, -SKEIN_ENOMEM, "no memory for its cursor") : 0;
+}
+
+/* ---- one request ---- */
+
+static int
+read_in_transaction(struct call *call, struct skein_bytes *out_reply)
+{
+    for (size_t capacity = READ_BYTES;;) {
+        void *buffer = skein_arena_alloc(&call->scratch, capacity);
+        if (!buffer)
+            return -SKEIN_ENOMEM;
+        ssize_t count = skein_transaction_read(call->caller->transaction, call->request.command,
+                                               call->request.command_bytes, buffer, capacity);
+        if (count < 0)
+            return (int)count;
+        if ((size_t)count <= capacity) {
+            *out_reply = skein_bytes_static(buffer, (size_t)count);
+            return 0;
+        }
+        capacity = (size_t)count;
+    }
+}
+
+static int
+submit(struct call *call, struct skein_bytes *out_reply, uint64_t deadline_ns)
+{
+    const struct skein_caller *caller = call->caller;
+    struct skein_partition_request *request = &call->request;
+    if (caller->transaction && request->write)
+        return skein_transaction_write(caller->transaction, request->command,
+                                       request->command_bytes);
+    if (caller->transaction)
+        return read_in_transaction(call, out_reply);
+    if (request->write) {
+        request->session = caller->session;
+        request->sequence = caller->sequence;
+    } else {
+        request->level = caller->level;
+        request->stale_ns = caller->stale_ns;
+    }
+    if (!caller->wants_cursor)
+        return skein_node_request(call->node, request, out_reply, deadline_ns);
+    struct skein_bytes cursor = {0};
+    int rc = skein_feed_request(call->node, request, out_reply, &cursor, deadline_ns);
+    return rc < 0 ? rc : keep_cursor(call, &cursor);
+}
+
+int
+skein_typed_call(struct skein_caller *caller, const struct skein_type *type, const void *request,
+                 const struct skein_type *reply_type, void *out_reply, uint64_t deadline_ns)
+{
+    TYPE_REQUIRE_STRUCT(type, request);
+    USAGE_REQUIRE(!reply_type == !out_reply, "pass SKEIN_AS or SKEIN_NO_REPLY for the reply");
+    struct call call;
+    call_begin(&call, caller, type, reply_type);
+    USAGE_REQUIRE(!(caller->transaction && call.handler->is_command && reply_type),
+                  "a command in a transaction has no reply yet; pass SKEIN_NO_REPLY");
+    struct skein_bytes reply = {0};
+    int rc = prepare(&call, type, request, caller->machine->routed_by != NULL, deadline_ns);
+    if (rc == 0)
+        rc = submit(&call, &reply, deadline_ns);
+    if (rc == 0)
+        rc = read_reply(&call, reply, reply_type, out_reply);
+    skein_bytes_unref(&reply);
+    return call_end(&call, rc);
+}
+
+/* ---- listings ---- */
+
+struct entry {
+    const uint8_t *key;
+    size_t key_bytes;
+    const void *item;
+};
+
+struct listing {
+    struct call call;
+    const struct skein_type *page_type;
+    size_t part_count;
+    struct entry *entries; /* the first items so far, in order */
+    size_t count, limit;
+    int rc;
+};
+
+static int
+compare_entries(const void *a, const void *b)
+{
+    const struct entry *first = a, *second = b;
+    size_t common = first->key_bytes < second->key_bytes ? first->key_bytes : second->key_bytes;
+    /* Parts mark their own ends, so no key is the beginning of another. */
+    return memcmp(first->key, second->key, common);
+}
+
+static int
+set_entry(struct listing *listing, const void *item, struct wire_writer *key,
+          struct entry *out_entry)
+{
+    key->count = 0;
+    bool is_whole =
+        key_put_parts(key, listing->page_type->fields->type(), item, listing->part_count, SIZE_MAX);
+    skein_assert(is_whole); /* it was just read */
+    void *copy = skein_arena_alloc(&listing->call.scratch, key->count);
+    if (!copy)
+        return -SKEIN_ENOMEM;
+    *out_entry = (struct entry){memcpy(copy, key->data, key->count), key->count, item};
+    return 0;
+}
+
+static int
+merge_page(struct listing *listing, struct skein_bytes text)
+{
+    const struct skein_field *array = listing->page_type->fields;
+    struct skein_arena *scratch = &listing->call.scratch;
+    char *page = skein_arena_alloc(scratch, listing->page_type->bytes);
+    int rc = page ? read_reply(&listing->call, text, listing->page_type, page) : -SKEIN_ENOMEM;
+    if (rc < 0)
+        return rc;
+    const char *items = page + array->offset;
+    if (array->is_pointer)
+        memcpy(&items, page + array->offset, sizeof(items));
+    size_t count = field_load(page + array->count_offset, array->count_bytes, false);
+    size_t total = listing->count + count;
+    struct entry *entries = skein_arena_alloc(scratch, total * sizeof(*entries));
+    if (!entries)
+        return -SKEIN_ENOMEM;
+    if (listing->count > 0)
+        memcpy(entries, listing->entries, listing->count * sizeof(*entries));
+    struct wire_writer key = {0};
+    for (size_t i = 0; i < count && rc == 0; i++)
+        rc = set_entry(listing, items + i * array->item_bytes, &key, &entries[listing->count + i]);
+    wire_writer_deinit(&key);
+    if (rc < 0)
+        return rc;
+    qsort(entries, total, sizeof(*entries), compare_entries);
+    listing->entries = entries;
+    listing->count = total < listing->limit ? total : listing->limit;
+    return 0;
+}
+
+static void
+on_answer(void *arg, const void *reply, size_t bytes)
+{
+    struct listing *listing = arg;
+    if (listing->rc == 0)
+        listing->rc = merge_page(listing, skein_bytes_static(reply, bytes));
+}
+
+static int
+fill_page(const struct listing *listing, char *page)
+{
+    const struct skein_field *array = listing->page_type->fields;
+    char *items = page + array->offset;
+    memset(page, 0, listing->page_type->bytes);
+    if (array->is_pointer) {
+        if (!(items = skein_arena_alloc(listing->call.arena, listing->count * array->item_bytes)))
+            return -SKEIN_ENOMEM;
+        memcpy(page + array->offset, &items, sizeof(items));
+    }
+    for (size_t i = 0; i < listing->count; i++)
+        memcpy(items + i * array->item_bytes, listing->entries[i].item, array->item_bytes);
+    field_store(page + array->count_offset, array->count_bytes, listing->count);
+    return 0;
+}
+
+static bool
+is_page(const struct skein_type *type, size_t part_count)
+{
+    const struct skein_field *array = type->fields;
+    if (type->count != 1 || array->kind != SKEIN_KIND_STRUCT || array->count_bytes == 0 ||
+        array->flag_end > 0 || part_count == 0 || part_count > array->type()->count)
+        return false;
+    for (size_t i = 0; i < part_count; i++)
+        if (!key_is_part(&array->type()->fields[i]))
+            return false;
+    return true;
+}
+
+int
+skein_typed_list(struct skein_caller *caller, const struct skein_type *type, const void *query,
+                 const struct skein_type *page_type, void *out_page, size_t part_count,
+                 size_t limit, uint64_t deadline_ns)
+{
+    TYPE_REQUIRE_STRUCT(type, query);
+    TYPE_REQUIRE_STRUCT(page_type, out_page);
+    USAGE_REQUIRE(is_page(page_type, part_count),
+                  "a page is one array of structs, whose first `part_count` fields are integers "
+                  "or text");
+    size_t capacity = field_capacity(page_type->fields);
+    struct listing listing = {.page_type = page_type,
+                              .part_count = part_count,
+                              .limit = limit < capacity ? limit : capacity};
+    struct call *call = &listing.call;
+    call_begin(call, caller, type, page_type);
+    USAGE_REQUIRE(!call->handler->is_command && !caller->transaction,
+                  "a listing is a query, outside of transactions");
+    struct skein_bytes cursor = {0};
+    int rc = prepare(call, type, query, false, deadline_ns);
+    if (rc == 0 && caller->wants_cursor)
+        rc = skein_feed_read_all(call->node, call->frame.data, call->frame.count, on_answer,
+                                 &listing, &cursor, deadline_ns);
+    else if (rc == 0)
+        rc = skein_partitions_read_all(skein_node_partitions(call->node), call->frame.data,
+                                       call->frame.count, on_answer, &listing,
+                                       limited(call->node, deadline_ns));
+    if (rc == 0)
+        rc = keep_cursor(call, &cursor);
+    if (rc == 0)
+        rc = listing.rc < 0 ? listing.rc : fill_page(&listing, out_page);
+    return call_end(call, rc);
+}
+
+/* ---- transactions ---- */
+
+struct transaction {
+    struct skein_caller *caller;
+    int (*body)(struct skein_caller *caller, void *arg);
+    void *arg;
+};
+
+static int
+run_body(struct skein_transaction *attempt, void *arg)
+{
+    const struct transaction *transaction = arg;
+    struct skein_caller *caller = transaction->caller;
+    caller->transaction = attempt;
+    int rc = transaction->body(caller, transaction->arg);
+    caller->transaction = NULL;
+    /* The body has dealt with any refusal, which must not pass for the reason of a later one. */
+    if (rc != -SKEIN_EREFUSED)
+        forget_refusal(caller);
+    return rc;
+}
+
+int
+skein_typed_transact(struct skein_caller *caller,
+                     int (*body)(struct skein_caller *caller, void *arg), void *arg,
+                     uint64_t deadline_ns)
+{
+    USAGE_NOT_NULL(caller);
+    USAGE_REQUIRE(body && !caller->transaction, "it needs a body, and cannot be nested");
+    struct transaction transaction = {caller, body, arg};
+    struct skein_node *node = node_of(caller);
+    struct skein_partitions *partitions = skein_node_partitions(node);
+    deadline_ns = limited(node, deadline_ns);
+    if (caller->session == 0)
+        return skein_partitions_transact(partitions, run_body, &transaction, deadline_ns);
+    return skein_partitions_transact_once(partitions, caller->session, caller->sequence, run_body,
+                                          &transaction, deadline_ns);
+}
+
+/* ---- the feed ---- */
+
+static int
+format_record(void *unused, const struct skein_feed_record *record, struct skein_bytes *out_data)
+{
+    *out_data = skein_bytes_ref(record->value);
+    return 0;
+}
+
+int
+skein_typed_stream(struct skein_caller *caller, const char *prefix, const char *cursor)
+{
+    USAGE_REQUIRE(caller && caller->x && prefix, "it needs a caller with `x`, and a prefix");
+    const struct skein_node_stream_options options = {.prefix = prefix,
+                                                      .prefix_bytes = strlen(prefix),
+                                                      .cursor = cursor,
+                                                      .format = format_record};
+    return skein_node_stream_feed(node_of(caller), caller->x, &options);
+}

@@ -1,0 +1,112 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef NODE_TYPED_TYPED_H
+#define NODE_TYPED_TYPED_H
+
+#include "base/bytes.h"
+#include "base/wire.h"
+#include "core/type/type.h"
+#include "skein/typed.h"
+
+/*
+ * The parts of skein/typed.h. Requests, replies, rows and the schema have the formats of
+ * docs/design/0093-service-upgrades.md, which skein/machine.hpp writes too.
+ */
+
+/* A refusal on its way to the caller, after a "!". It has either a code or a status. */
+struct refusal {
+    int code, status;
+    const char *text, *field;
+};
+SKEIN_STRUCT(refusal, SKEIN_MEMBER(code), SKEIN_MEMBER(status), SKEIN_MEMBER(text),
+             SKEIN_MEMBER(field))
+
+static inline const char *
+handler_name(const struct skein_typed_handler *handler)
+{
+    return handler->name ? handler->name : handler->type()->name;
+}
+
+/* ---- keys.c ---- */
+
+/* key_is_part - whether @field can be a part of a key. */
+bool key_is_part(const struct skein_field *field);
+
+/* key_routing_field - the field of @type that routes it in @machine, or NULL. */
+const struct skein_field *key_routing_field(const struct skein_typed_machine *machine,
+                                            const struct skein_type *type);
+
+/* key_routing_part - the index of the part that routes a row with the key @type. */
+size_t key_routing_part(const struct skein_typed_machine *machine, const struct skein_type *type);
+
+/* key_put_parts - append the first @count fields of @value.
+ * **Returns** false if a char array lacks its NUL. */
+bool key_put_parts(struct wire_writer *out, const struct skein_type *type, const void *value,
+                   size_t count, size_t routing_part) SKEIN_MUST_CHECK;
+
+/* key_read_parts - the reverse. **Returns** false unless @parts fit @type exactly. */
+bool key_read_parts(struct bytes parts, const struct skein_type *type, void *out_value,
+                    struct skein_arena *arena) SKEIN_MUST_CHECK;
+
+/* key_put_routing - append the routing key of the rows that have this @field of @value. */
+void key_put_routing(struct wire_writer *out, const struct skein_field *field, const void *value);
+
+/* key_of_row, key_of_request - the callbacks `routing_key` and `key_of`. */
+size_t key_of_row(const void *row_key, size_t count, const void **out_key);
+size_t key_of_request(const void *request, size_t count, const void **out_key);
+
+/* ---- schema.c ---- */
+
+/* typed_describe - check @machine, and write its schema, with a NUL.
+ * **Returns** 0; -SKEIN_EINVALID. */
+int typed_describe(const struct skein_typed_machine *machine, struct wire_writer *out,
+                   char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
+
+/* ---- step.c ---- */
+
+struct step {
+    struct skein_step user; /* the first member */
+    const struct skein_typed_machine *machine;
+    struct skein_table *table;
+    bool writes;
+    struct skein_arena arena;
+    struct wire_writer key; /* of the row at hand */
+    struct refusal reason;  /* of skein_step_refuse */
+    struct refusal failure; /* the first invalid change, if `code` is not 0 */
+    struct migration *migration;
+};
+
+/* The keys that a step of `migrate` visits, which are listed when they are first needed. */
+struct migration {
+    const struct skein_command *command;
+    struct skein_reply *next;
+    struct skein_bytes *keys;
+    size_t key_count, key_capacity;
+    bool is_listed;
+};
+
+/* step_begin, step_end - surround a call of the running machine on its @table. */
+void step_begin(struct step *step, void *table, uint64_t now_ms, bool writes);
+void step_end(struct step *step);
+
+/* step_fail - remember the first failure, which every replica meets alike. */
+void step_fail(struct step *step, int code, const char *text);
+
+/* step_cannot_read - stop the replica in a write, and otherwise fail the step. */
+void step_cannot_read(struct step *step, const char *what, const char *name, const char *why);
+
+/* step_copy - copy bytes to the step's arena, with a NUL after them. */
+struct skein_bytes step_copy(struct step *step, const void *data, size_t count);
+
+/* A text that is on the stack if it is short, and that cannot run out of memory. */
+struct step_text {
+    struct skein_bytes bytes;
+    struct skein_arena arena;
+    char why[SKEIN_WHY_BYTES_MAX], first[768];
+};
+
+/* step_write - write @value to @out, whose arena the caller frees in any case.
+ * **Returns** 0; -SKEIN_EINVALID. */
+int step_write(struct step_text *out, const struct skein_type *type, const void *value,
+               enum skein_encoding encoding) SKEIN_MUST_CHECK;
+
+#endif

@@ -1,0 +1,411 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Goal: a typed machine in C leaves nothing of a refused command behind, tells the client why,
+ * lists in order across partitions, and never sends an older node what that has no room for. */
+#include <errno.h>
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <cmocka.h>
+
+#define IS_NEW 1
+#include "base/assert.h"
+#include "skein/feed.h"
+#include "skein/sim_http.h"
+#include "tests/node/sites.h"
+#include "tests/node/typed_shop.h"
+
+#define EXPECT(condition) CHECK(&check, condition)
+#define STOCK(caller, ...) stock_item(caller, (struct item){__VA_ARGS__})
+
+static unsigned phase, done_count;
+
+struct shop {
+    struct site site;
+    struct skein_typed_setup setup;
+    struct skein_arena arena;
+    struct skein_caller caller;
+};
+
+static int
+open_shop(struct shop *shop, const struct skein_typed_machine *machine,
+          const struct skein_node_options *options, const char *flags)
+{
+    EXPECT(skein_typed_init(&shop->setup, machine, options, shop->site.why) == 0);
+    shop->site.options = shop->setup.options;
+    shop->site.extras = shop->setup.extras;
+    shop->site.node = NULL;
+    int rc = open_site(&shop->site, flags);
+    shop->caller = (struct skein_caller){machine, .arena = &shop->arena, .node = shop->site.node};
+    return rc;
+}
+
+static void
+close_shop(struct shop *shop)
+{
+    skein_node_close(shop->site.node);
+    skein_typed_deinit(&shop->setup);
+    skein_arena_deinit(&shop->arena);
+}
+
+static int
+stock_item(struct skein_caller *caller, struct item item)
+{
+    return skein_typed_call(caller, SKEIN_AS(item, &item), SKEIN_NO_REPLY, SOON);
+}
+
+/* **Returns** the item's name, or "none". It lasts until the next call. */
+static const char *
+name_at(struct skein_caller *caller, const char *shelf, int32_t rank)
+{
+    static struct item item;
+    struct place place = {shelf, rank};
+    int rc = skein_typed_call(caller, SKEIN_AS(place, &place), SKEIN_AS(item, &item), SOON);
+    EXPECT(rc == 0 || (rc == -SKEIN_EREFUSED && caller->status == 404));
+    return rc == 0 ? item.name : "none";
+}
+
+static bool
+is(const char *text, const char *wanted)
+{
+    if (strcmp(text, wanted) != 0)
+        fprintf(stderr, "got \"%s\"\n", text);
+    return strcmp(text, wanted) == 0;
+}
+
+/* ---- one node ---- */
+
+static void
+refusals_leave_nothing(struct skein_caller *caller)
+{
+    caller->wants_cursor = true;
+    EXPECT(STOCK(caller, "a", 1, "old") == 0 && caller->cursor);
+    caller->wants_cursor = false;
+    struct skein_feed *feed = NULL;
+    EXPECT(skein_feed_open(&feed, caller->node, "a", 1, caller->cursor, SOON) == 0);
+
+    EXPECT(STOCK(caller, "a", 1, "pay") == -SKEIN_EREFUSED && caller->status == 402);
+    EXPECT(is(caller->refusal, "shelf a costs money"));
+    EXPECT(STOCK(caller, "a", 1, "busy") == -SKEIN_EBUSY && caller->status == 0);
+    EXPECT(STOCK(caller, "a", 1, "bad") == -SKEIN_EINVALID && strstr(caller->refusal, "UTF-8"));
+    EXPECT(STOCK(caller, "a", 1, "far") == -SKEIN_EINVALID);
+    EXPECT(STOCK(caller, "a", 1, "\xff") == -SKEIN_EINVALID && !caller->refusal);
+    EXPECT(is(name_at(caller, "a", 1), "old"));
+
+    /* A reply that cannot be written does not undo its command. */
+    EXPECT(STOCK(caller, "a", 0, "mute") == -SKEIN_EUNKNOWN && is(name_at(caller, "a", 0), "mute"));
+    struct skein_feed_record record;
+    const char *wanted = "{\"rank\":0,\"shelf\":\"a\"}";
+    EXPECT(skein_feed_next(feed, &record, SOON) == 0 &&
+           skein_bytes_equal(record.value, skein_bytes_static(wanted, strlen(wanted))));
+    skein_feed_close(feed);
+}
+
+static int
+put_item(struct skein_http_exchange *x, void *arg)
+{
+    struct skein_caller caller = {&new_shop, x};
+    struct item item = {"web"}, before;
+    snprintf(item.name, sizeof(item.name), "%s", skein_http_param(x, "name"));
+    int rc = skein_typed_call(&caller, SKEIN_AS(item, &item), SKEIN_AS(item, &before), SKEIN_NEVER);
+    return rc < 0 ? rc : skein_http_reply_text(x, 200, before.name);
+}
+
+static int
+follow(struct skein_http_exchange *x, void *arg)
+{
+    struct skein_caller caller = {&new_shop, x};
+    return skein_typed_stream(&caller, "web", skein_http_query(x, "cursor"));
+}
+
+static void
+add_event(void *all, const struct skein_http_event *event)
+{
+    strcat(all, event->data);
+}
+
+static void
+the_client_gets_the_status(const char *cursor)
+{
+    char reply[100];
+    struct skein_http_request request = {"PUT", "http://127.0.0.1/one"};
+    EXPECT(skein_sim_fetch(&request, reply, sizeof(reply)) == 200 && is(reply, ""));
+    request.url = "http://127.0.0.1/pay";
+    EXPECT(skein_sim_fetch(&request, reply, sizeof(reply)) == 402);
+    EXPECT(is(reply, "{\"error\":\"shelf web costs money\"}"));
+    request.url = "http://127.0.0.1/two";
+    EXPECT(skein_sim_fetch(&request, reply, sizeof(reply)) == 200 && is(reply, "one"));
+
+    char url[256], id[256] = "", events[256] = "";
+    snprintf(url, sizeof(url), "http://127.0.0.1/?cursor=%s", cursor);
+    request = (struct skein_http_request){"GET", url};
+    EXPECT(skein_sim_follow(&request, id, sizeof(id), add_event, events, SOON) == 200);
+    EXPECT(is(events, "{\"rank\":0,\"shelf\":\"web\"}{\"rank\":0,\"shelf\":\"web\"}"));
+}
+
+static void
+listings_come_merged(struct skein_caller *caller)
+{
+    static const char *const shelves[] = {"b", "", "ab", "e", "d", "c"};
+    for (size_t i = 0; i < BASE_COUNT_OF(shelves); i++) {
+        for (int32_t rank = 256; rank >= -256; rank -= 256) {
+            struct item item = {.rank = rank};
+            strcpy(item.shelf, shelves[i]);
+            EXPECT(stock_item(caller, item) == 0);
+        }
+    }
+    struct clear clear = {"a"};
+    EXPECT(skein_typed_call(caller, SKEIN_AS(clear, &clear), SKEIN_NO_REPLY, SOON) == 0);
+
+    char all[256] = "";
+    struct list list = {{"", INT32_MIN}};
+    struct page page;
+    while (EXPECT(skein_typed_list(caller, SKEIN_AS(list, &list), SKEIN_AS(page, &page), 2, 100,
+                                   SKEIN_NEVER) == 0) &&
+           page.count > 0) {
+        for (uint32_t i = 0; i < page.count; i++)
+            sprintf(all + strlen(all), "%s%d ", page.items[i].shelf, page.items[i].rank / 256);
+        strcat(all, "| ");
+        list.after =
+            (struct place){page.items[page.count - 1].shelf, page.items[page.count - 1].rank};
+        caller->wants_cursor = !caller->wants_cursor;
+    }
+    caller->wants_cursor = false;
+    EXPECT(is(all, "-1 0 1 ab-1 | ab0 ab1 b-1 b0 | b1 c-1 c0 c1 | d-1 d0 d1 e-1 | e0 e1 web0 | "));
+}
+
+static int
+copy_twice(struct skein_caller *caller, void *second_name)
+{
+    struct place from = {"web", 0};
+    struct item item;
+    int rc = skein_typed_call(caller, SKEIN_AS(place, &from), SKEIN_AS(item, &item), SKEIN_NEVER);
+    strcpy(item.shelf, "x");
+    if (rc == 0)
+        rc = stock_item(caller, item);
+    strcpy(item.shelf, "y");
+    strcpy(item.name, second_name);
+    return rc < 0 ? rc : stock_item(caller, item);
+}
+
+static void
+transactions_sessions_and_timers(struct skein_caller *caller)
+{
+    EXPECT(skein_typed_transact(caller, copy_twice, (char[]){"pay"}, SKEIN_NEVER) ==
+           -SKEIN_EREFUSED);
+    EXPECT(is(name_at(caller, "x", 0), "none"));
+    EXPECT(skein_typed_transact(caller, copy_twice, (char[]){"ok"}, SKEIN_NEVER) == 0);
+    EXPECT(is(name_at(caller, "x", 0), "two") && is(name_at(caller, "y", 0), "ok"));
+
+    struct skein_caller once = *caller;
+    once.sequence = 1;
+    EXPECT(skein_node_session_open(caller->node, 60000, &once.session, SOON) == 0);
+    EXPECT(STOCK(&once, "s", 0, "first") == 0 && STOCK(caller, "s", 0, "later") == 0);
+    EXPECT(STOCK(&once, "s", 0, "first") == 0 && is(name_at(caller, "s", 0), "later"));
+
+    struct skein_node_status status;
+    skein_node_status(caller->node, &status);
+    EXPECT(STOCK(caller, "t", 0, "brief", .due_ms = status.now_ms + 2000) == 0);
+    EXPECT(is(name_at(caller, "t", 0), "brief"));
+    pause_ms(3000);
+    EXPECT(is(name_at(caller, "t", 0), "none"));
+}
+
+static int
+run_alone(struct skein_sim *sim, uint32_t number, void *arg)
+{
+    static const struct skein_http_route_row routes[] = {
+        {"PUT", "/:name", put_item}, {"GET", "/", follow}, {0}};
+    const struct skein_node_options options = {.routes = routes, .transaction_edition = 1};
+    struct shop shop = {{sim, number}};
+    if (open_shop(&shop, &new_shop, &options,
+                  ALONE "--data a --partitions 4 --listen 127.0.0.1:80"))
+        skein_sim_fail(sim, "%s", shop.site.why);
+    await_partitions(&shop.site, 4);
+    EXPECT(skein_node_wait_understood(shop.site.node, &(struct skein_partition_request){0}, 2,
+                                      SKEIN_NEVER) == 0);
+    refusals_leave_nothing(&shop.caller);
+    shop.caller.wants_cursor = true;
+    EXPECT(STOCK(&shop.caller, "a") == 0);
+    the_client_gets_the_status(shop.caller.cursor);
+    listings_come_merged(&shop.caller);
+    transactions_sessions_and_timers(&shop.caller);
+    close_shop(&shop);
+    done_count++;
+    return skein_sleep(SKEIN_NEVER);
+}
+
+/* ---- an upgrade ---- */
+
+static void
+await_phase(unsigned wanted)
+{
+    while (phase < wanted)
+        pause_ms(100);
+}
+
+/* Fills the old version's fields to the brim, or exceeds them in one way. */
+static void
+use_new_version(struct skein_caller *caller, int result)
+{
+    struct clear clear = {"none"};
+    EXPECT(STOCK(caller, "a", 1, "é\n\"", LARGE, {1, 2}, {100, 200}, 2, 2) == 0);
+    EXPECT(STOCK(caller, "a", 2, "abcde") == result);
+    EXPECT(STOCK(caller, "a", 2, .size = HUGE_SIZE) == result);
+    EXPECT(STOCK(caller, "a", 2, .code_bytes = 3) == result);
+    EXPECT(STOCK(caller, "a", 2, .tag_count = 3) == result);
+    EXPECT(STOCK(caller, "a", 2, .cents = 1) == result);
+    EXPECT(skein_typed_call(caller, SKEIN_AS(clear, &clear), SKEIN_NO_REPLY, SOON) == result);
+}
+
+static void
+lead_upgrade(struct shop *shop)
+{
+    enum { ROW_COUNT = 300 }; /* more than one step of a migration */
+    while (STOCK(&shop->caller, "m") != 0)
+        pause_ms(100);
+    for (int32_t rank = 1; rank < ROW_COUNT; rank++)
+        EXPECT(STOCK(&shop->caller, "m", rank) == 0);
+    use_new_version(&shop->caller, -SKEIN_EFORMAT);
+    phase = 1;
+    pause_ms(30000);
+    use_new_version(&shop->caller, 0);
+    for (struct place place = {"m", 0}; place.rank < ROW_COUNT; place.rank += 13) {
+        struct item item = {0};
+        EXPECT(skein_typed_call(&shop->caller, SKEIN_AS(place, &place), SKEIN_AS(item, &item),
+                                SOON) == 0 &&
+               item.cents == 100);
+    }
+    phase = 2;
+}
+
+static int
+run_upgrade(struct skein_sim *sim, uint32_t number, void *arg)
+{
+    struct shop shop = {{sim, number}};
+    EXPECT(open_shop(&shop, number == 3 ? &old_shop : &new_shop, NULL, THREE "--data a") == 0);
+    if (number == 1)
+        lead_upgrade(&shop);
+    if (number == 3) {
+        await_phase(1);
+        close_shop(&shop);
+        EXPECT(open_shop(&shop, &new_shop, NULL, THREE "--data a") == 0);
+    }
+    await_phase(2);
+    close_shop(&shop);
+
+    struct skein_typed_machine smaller = old_shop;
+    smaller.edition = 2;
+    EXPECT(open_shop(&shop, &smaller, NULL, THREE "--data a") == -SKEIN_EFORMAT);
+    EXPECT(strstr(shop.site.why, "command.item.name was \"text[8]\" and is now \"text[4]\""));
+    close_shop(&shop);
+    done_count++;
+    return skein_sleep(SKEIN_NEVER);
+}
+
+/* ---- the runs ---- */
+
+static int
+await_nodes(struct skein_sim *sim, void *node_count)
+{
+    while (done_count < *(uint32_t *)node_count)
+        pause_ms(100);
+    return 0;
+}
+
+static void
+simulate(uint32_t node_count, int (*node_main)(struct skein_sim *, uint32_t, void *))
+{
+    struct skein_sim_result result;
+    const struct skein_sim_options options = {.seed = 1,
+                                              .node_count = node_count,
+                                              .node_main = node_main,
+                                              .workload_main = await_nodes,
+                                              .arg = &node_count,
+                                              .faults_ns = 1};
+    phase = done_count = check.failed_count = 0;
+    assert_int_equal(skein_sim_run(&options, &result), 0);
+    assert_string_equal(result.why, "");
+    assert_int_equal(check.failed_count, 0);
+}
+
+static void
+one_node_serves_requests(void **state)
+{
+    simulate(1, run_alone);
+}
+
+static void
+requests_wait_for_an_older_node(void **state)
+{
+    simulate(3, run_upgrade);
+}
+
+struct partial {
+    uint64_t listed, forgotten;
+};
+SKEIN_STRUCT(partial, SKEIN_MEMBER(listed))
+SKEIN_TABLE(forgetful, place, partial)
+SKEIN_TABLE(badly_keyed, item, item)
+
+static void
+expect_refused(struct skein_typed_machine machine, const char *cause)
+{
+    struct skein_typed_setup setup;
+    char why[SKEIN_WHY_BYTES_MAX];
+    assert_int_equal(skein_typed_init(&setup, &machine, NULL, why), -SKEIN_EINVALID);
+    if (!strstr(why, cause))
+        fail_msg("%s", why);
+}
+
+static void
+a_wrong_machine_does_not_start(void **state)
+{
+    const struct skein_typed_handler *requests = new_shop.requests;
+    expect_refused((struct skein_typed_machine){"a", requests, .routed_by = "size"},
+                   "struct item cannot be routed");
+    expect_refused((struct skein_typed_machine){"a", requests, SKEIN_TABLES(&forgetful)},
+                   "struct partial has a member that its description omits");
+    expect_refused((struct skein_typed_machine){"a", requests, SKEIN_TABLES(&badly_keyed)},
+                   "the part size of the key");
+    expect_refused((struct skein_typed_machine){"a", requests, SKEIN_TABLES(&items, &items)},
+                   "listed twice");
+    expect_refused((struct skein_typed_machine){"a", SKEIN_REQUESTS(OLD_REQUESTS, OLD_REQUESTS)},
+                   "listed twice");
+    expect_refused((struct skein_typed_machine){"a", SKEIN_REQUESTS(SKEIN_ACTION(clear, clear_shelf,
+                                                                                 .edition = 2))},
+                   "raise the machine's edition");
+    expect_refused((struct skein_typed_machine){"a", requests, .on_timer = on_timer}, "both");
+    assert_int_equal(skein_typed_main(&(struct skein_typed_machine){0}, NULL, 0, NULL), 1);
+}
+
+/* Nodes keep each other's schemas on disk, so these lines must never change. */
+static void
+the_schema_has_capacities_and_enumerators(void **state)
+{
+    static const char sample[] = "command.item struct\n"
+                                 "command.item.shelf text[7]\n"
+                                 "command.item.rank int32\n"
+                                 "command.item.name text[4]\n"
+                                 "command.item.size enum small\n"
+                                 "command.item.size.small enumerator\n"
+                                 "command.item.size.large enumerator\n"
+                                 "command.item.code bytes[2]\n"
+                                 "command.item.tags list[2]\n"
+                                 "command.item.tags.* uint8\n"
+                                 "command.item.due_ms unsigned time in 1/1000\n";
+    struct skein_typed_setup setup;
+    char why[SKEIN_WHY_BYTES_MAX];
+    assert_int_equal(skein_typed_init(&setup, &old_shop, NULL, why), 0);
+    assert_memory_equal(setup.extras.schema, sample, strlen(sample));
+    skein_typed_deinit(&setup);
+}
+
+int
+main(void)
+{
+    const struct CMUnitTest tests[] = {cmocka_unit_test(a_wrong_machine_does_not_start),
+                                       cmocka_unit_test(the_schema_has_capacities_and_enumerators),
+                                       cmocka_unit_test(one_node_serves_requests),
+                                       cmocka_unit_test(requests_wait_for_an_older_node)};
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
