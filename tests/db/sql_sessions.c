@@ -265,6 +265,25 @@ the_server_is_asked_what_its_reset_leaves(void)
     disconnect_db(admin);
 }
 
+/* RESET ALL leaves both of these. The login's own role must come back too. */
+static void
+a_reset_restores_the_user_and_the_role(void)
+{
+    if (kind != SKEIN_DB_POSTGRES || pooled)
+        return;
+    const char *login = login_at("admin:word", text("127.0.0.1:%u", setting.port));
+    open_pool_at(text("%s%coptions=-crole%%3Dscram", login, strchr(login, '?') ? '&' : '?'), NULL,
+                 false);
+    for (int i = 0; i < 3; i++) {
+        struct skein_db *db = acquire();
+        EQUAL(number(db, "SELECT session_user = 'admin' AND current_user = 'scram'"), 1);
+        run_sql(db, i ? "SET ROLE NONE" : "SET SESSION AUTHORIZATION app");
+        release(db);
+    }
+    EQUAL(stats().pool.connect_count, 1);
+    skein_db_pool_close(pool);
+}
+
 static void
 a_pooler_keeps_the_settings_of_the_login(void)
 {
@@ -311,6 +330,17 @@ give_one_line(void *is_given, void *out_data, size_t capacity, uint64_t deadline
     *(bool *)is_given = true;
     memcpy(out_data, "1\n", 2);
     return 2;
+}
+
+/* The locks of a session that the pooler has closed end a moment later, and nobody inherits them.
+ */
+static void
+is_left_clean(struct skein_db *other)
+{
+    EQUAL(number(other, "SELECT (" NO_TENANT ") AND (" NO_TEMP ") AND (" NO_LOCK
+                        " AND pid = pg_backend_pid())"),
+          1);
+    EVENTUALLY(number(other, NO_LOCK) == 1);
 }
 
 /* The database "narrow" has one session, which the other client gets while the first holds on. */
@@ -365,8 +395,31 @@ nothing_reaches_another_client_of_a_pooler(void)
     EQUAL(number(other, is_clean), 1);
     EQUAL(skein_db_script(db, text("SELECT 1; %s", fails), patient()), -SKEIN_EREFUSED);
     EQUAL(number(other, is_clean), 1);
-    EQUAL(skein_db_script(db, "DO 'BEGIN PERFORM take_tenant(); RAISE ''no''; END'", patient()),
+    run_sql(db, "CREATE PROCEDURE half() LANGUAGE plpgsql AS 'BEGIN PERFORM take_tenant(); COMMIT; "
+                "RAISE ''no''; END'");
+    static const char *const unwrapped[] = {
+        "DO 'BEGIN PERFORM take_tenant(); RAISE ''no''; END'", "CALL half()",
+        "CREATE TABLE made AS SELECT 1 / length(take_tenant()::text)",
+        "BEGIN; SELECT take_tenant(); COMMIT; SELECT 1 / 0",
+        "SELECT take_tenant(); COMMIT; SELECT 1 / 0; BEGIN"};
+    for (size_t i = 0; i < BASE_COUNT_OF(unwrapped) + 2 * 3; i++) {
+        struct skein_db_step step = {unwrapped[i < 6 ? i / 2 : i - 6]};
+        EQUAL(i >= 6  ? skein_db_script(db, step.sql, patient())
+              : i % 2 ? skein_db_batch(db, &step, 1, NULL, NULL, patient())
+                      : skein_db_exec(db, step.sql, NULL, 0, patient()),
+              -SKEIN_EREFUSED);
+        is_left_clean(other);
+        MUST(strcmp(first_text(db, "SHOW TimeZone"), "America/Lima") == 0);
+    }
+    EQUAL(skein_db_exec(db, "DO 'BEGIN PERFORM take_tenant(); COMMIT; PERFORM pg_sleep(60); END'",
+                        NULL, 0, skein_deadline_in(500 * MS_NS)),
+          -SKEIN_ETIMEDOUT);
+    is_left_clean(other);
+    /* A failure within a script's own transaction leaves that open, as on a direct connection. */
+    EQUAL(skein_db_script(db, text("BEGIN; SAVEPOINT s; %s; COMMIT", fails), patient()),
           -SKEIN_EREFUSED);
+    run_sql(db, "ROLLBACK TO s; COMMIT");
+    run_sql(db, "VACUUM pg_am");
     EQUAL(number(other, is_clean), 1);
     run_sql(db, "EXPLAIN ANALYZE SELECT take_tenant()");
     EQUAL(number(other, is_clean), 1);
@@ -381,7 +434,21 @@ nothing_reaches_another_client_of_a_pooler(void)
     OK(skein_db_begin(db, 0, patient()));
     run_sql(db, "INSERT INTO copied VALUES (1)");
     EQUAL(skein_db_commit(db, patient()), -SKEIN_EEXIST);
-    EQUAL(number(other, is_clean), 1);
+    is_left_clean(other);
+    /* Each transaction writes what the other has read, so the second commit fails. */
+    struct skein_db *rival = connect_db();
+    for (int i = 0; i < 2; i++) {
+        OK(skein_db_begin(i ? db : rival, SKEIN_DB_SERIALIZABLE, patient()));
+        run_sql(i ? db : rival,
+                text("INSERT INTO copied SELECT count(*) + %d, '' FROM copied", i + 1));
+    }
+    run_sql(db, "SET LOCAL TIME ZONE 'Europe/Rome'; SELECT take_tenant()");
+    OK(skein_db_commit(rival, patient()));
+    EQUAL(skein_db_commit(db, patient()), -SKEIN_EBUSY);
+    MUST(skein_db_last_error(db)->retry_safe);
+    is_left_clean(other);
+    MUST(strcmp(first_text(db, "SHOW TimeZone"), "America/Lima") == 0);
+    disconnect_db(rival);
     disconnect_db(other);
     disconnect_db(db);
 
@@ -389,6 +456,31 @@ nothing_reaches_another_client_of_a_pooler(void)
     run_sql(db, useless[0]);
     EQUAL(number(db, NO_TENANT), 0);
     disconnect_db(db);
+}
+
+/* The escape form of these bytes would pass for base64. The URL's own options must stay. */
+static void
+bytes_in_json_are_in_hex(void)
+{
+    const char *sql = "SELECT to_json('abcd'::bytea)";
+    if (kind != SKEIN_DB_POSTGRES)
+        return;
+    if (pooled) {
+        const char *end = strstr(url, "/app?");
+        struct skein_db *db = connect_to(text("%.*s/escape%s", (int)(end - url), url, end + 4));
+        for (int i = 0; i < 2; i++)
+            EQUAL(skein_db_exec(db, sql, NULL, 0, patient()), -SKEIN_EINVALID);
+        disconnect_db(db);
+        return;
+    }
+    open_pool_at(text("%s&options=-cbytea_output%%3Descape%%20-cwork_mem%%3D77", url), NULL, false);
+    for (int i = 0; i < 2; i++) {
+        struct skein_db *db = acquire();
+        MUST(strcmp(first_text(db, sql), "\"\\\\x61626364\"") == 0);
+        MUST(strcmp(first_text(db, "SHOW work_mem"), "77kB") == 0);
+        release(db);
+    }
+    skein_db_pool_close(pool);
 }
 
 /* The old types would give other answers without an error. */
@@ -661,9 +753,11 @@ test_sessions(void)
         CASE(a_release_frees_the_locks),
         CASE(nobody_gets_a_session_before_its_reset),
         CASE(the_server_is_asked_what_its_reset_leaves),
+        CASE(a_reset_restores_the_user_and_the_role),
         CASE(a_pooler_keeps_the_settings_of_the_login),
         CASE(a_reset_keeps_the_collation),
         CASE(nothing_reaches_another_client_of_a_pooler),
+        CASE(bytes_in_json_are_in_hex),
         CASE(queries_follow_their_columns),
         CASE(only_the_option_skips_the_reset),
         CASE(a_migration_leaves_nothing_behind),

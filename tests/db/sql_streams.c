@@ -225,6 +225,19 @@ listen_unsupported(void)
     char why[SKEIN_WHY_BYTES_MAX];
     EQUAL(skein_db_listener_open(&listener, url, &options, why, patient()), -EOPNOTSUPP);
     MUST(strstr(why, pooled ? "session mode" : "only PostgreSQL"));
+    if (!pooled)
+        return;
+    const char *end = strstr(url, "/app?");
+    struct skein_db_notification event;
+    OK(skein_db_listener_open(&listener, text("%.*s/session%s", (int)(end - url), url, end + 4),
+                              NULL, why, patient()));
+    OK(skein_db_listen(listener, "news", patient()));
+    struct skein_db *db = connect_db();
+    run_sql(db, "NOTIFY news, 'late'");
+    OK(skein_db_listener_recv(listener, &event, patient()));
+    MUST(strcmp(event.payload, "late") == 0);
+    disconnect_db(db);
+    skein_db_listener_close(listener);
 }
 
 static void

@@ -50,12 +50,18 @@ connect_step(void *arg)
     PQfinish(pg->conn);
     attempt->stalled = false;
     /* Later entries win, so the URL can override the encoding. */
-    const char *const keys[] = {"client_encoding", "fallback_application_name",
-                                "dbname",          "host",
-                                "hostaddr",        "port",
-                                "sslmode",         NULL};
-    const char *const values[] = {"UTF8",           "skein",      pg->base.url,     hosts->names,
-                                  hosts->addresses, hosts->ports, attempt->sslmode, NULL};
+    const char *const keys[] = {"fallback_application_name",
+                                "client_encoding",
+                                "dbname",
+                                "host",
+                                "hostaddr",
+                                "port",
+                                "sslmode",
+                                "options",
+                                NULL};
+    const char *const values[] = {
+        "skein",      "UTF8",           pg->base.url,      hosts->names, hosts->addresses,
+        hosts->ports, attempt->sslmode, pg->login_options, NULL};
     pg->conn = PQconnectStartParams(keys, values, 1);
     if (!pg->conn)
         return -SKEIN_ENOMEM;
@@ -241,6 +247,19 @@ postgres_connect(struct skein_db *db)
         pg->ssl_pending = (int (*)(const void *))dlsym(RTLD_DEFAULT, "SSL_pending");
     PQsetErrorVerbosity(pg->conn, PQERRORS_DEFAULT);
     return PQsetnonblocking(pg->conn, 1) == 0 ? 0 : db_lose(db, PQerrorMessage(pg->conn));
+}
+
+int
+postgres_reconnect(struct postgres *pg)
+{
+    PQfinish(pg->conn);
+    pg->conn = NULL;
+    pg->ssl_pending = NULL;
+    pg->base.socket = -1;
+    int rc = postgres_connect(&pg->base);
+    if (rc < 0)
+        db_break(&pg->base);
+    return rc;
 }
 
 /* ---- cancelling ---- */

@@ -276,7 +276,7 @@ static int
 read_to_sync(struct postgres *pg, int rc,
              int (*take)(struct postgres *pg, PGresult *result, void *arg), void *arg)
 {
-    for (bool synced = false; !synced;) {
+    for (bool synced = false, had_result = true; !synced;) {
         PGresult *result = NULL;
         if (pg->base.broken)
             return rc < 0 ? rc : -SKEIN_ECLOSED;
@@ -285,6 +285,15 @@ read_to_sync(struct postgres *pg, int rc,
             return lost;
         if (!result && PQstatus(pg->conn) == CONNECTION_BAD)
             return postgres_lose(pg);
+        /* A NULL follows each statement's results, so a second one ends a held flight. */
+        if (!result && !had_result && pg->flight.is_held) {
+            if (PQpipelineStatus(pg->conn) == PQ_PIPELINE_ABORTED && !pg->flight.fails_inside)
+                break;
+            pg->flight.is_held = false;
+            if (!PQpipelineSync(pg->conn))
+                return postgres_lose(pg);
+        }
+        had_result = result != NULL;
         if (!result)
             continue;
         synced = PQresultStatus(result) == PGRES_PIPELINE_SYNC;
@@ -321,7 +330,7 @@ end_statement(struct postgres *pg, int rc)
         postgres_end_flight(pg);
         return rc;
     }
-    if (rc < 0 || !pg->flight.has_undo || !pg->undo_is_apart)
+    if (rc < 0 || !pg->flight.ends_transaction)
         return read_to_sync(pg, rc, NULL, NULL);
     /* The commit stands, whatever happens to the undo. */
     (void)read_to_sync(pg, -SKEIN_ECANCELED, NULL, NULL);
@@ -387,7 +396,6 @@ commits_wait(struct skein_db *db)
 static int
 run_script(struct postgres *pg, const char *sql)
 {
-    note_doomed_commit(pg, sql);
     if (!postgres_send_joined(pg, sql))
         return postgres_lose(pg);
     PQsetSingleRowMode(pg->conn);
@@ -416,9 +424,9 @@ keep_house(struct postgres *pg)
     if ((!must_probe && pg->deallocates.count == 0) || in_transaction(db))
         return 0;
     int rc = must_probe ? postgres_probe_pooler(pg) : deallocate_evicted(pg);
-    if (db->broken || db->interruption) {
+    if (db->broken || db->interruption || !pg->probed) {
         db->exposed = false;
-        return db->broken ? rc : db->interruption;
+        return db->interruption && !db->broken ? db->interruption : rc;
     }
     db->stale = false;
     db->error.code = 0;
@@ -486,29 +494,38 @@ postgres_send_text(struct postgres *pg, const char *sql)
     return PQsendQueryParams(pg->conn, sql, 0, NULL, NULL, NULL, NULL, 0);
 }
 
-/* Sends the rest of a flight of one statement, and reads up to that statement's rows. */
-static int
-launch(struct postgres *pg)
+bool
+postgres_send_singly(struct postgres *pg, const char *sql)
 {
-    if (!postgres_close_flight(pg))
-        return postgres_lose(pg);
-    int rc = 0;
-    /* Unlike a drain, this lets libpq parse nothing of the next result, whose mode is not set. */
-    for (int i = 0; pg->flight.guard && i < 2 && rc == 0; i++) {
-        PGresult *result = NULL;
-        rc = postgres_next_result(pg, &result);
-        if (result)
-            rc = postgres_check_result(pg, result);
-        PQclear(result);
+    for (const char *at = sql, *end; *(at = db_text_skip(&pg->base, at)); at = end) {
+        end = db_text_end(&pg->base, at);
+        pg->scratch.count = 0;
+        wire_put_raw(&pg->scratch, at, (size_t)(end - at));
+        wire_put_u8(&pg->scratch, 0);
+        if (!postgres_send_text(pg, (const char *)pg->scratch.data))
+            return false;
     }
-    if (rc < 0)
-        return postgres_discard_pipeline(pg, rc);
-    PQsetSingleRowMode(pg->conn);
+    return true;
+}
+
+struct position {
+    const char *at;
+    bool is_inside;
+};
+
+static int
+pass_statement(struct postgres *pg, PGresult *result, void *arg)
+{
+    struct position *next = arg;
+    if (result) {
+        next->is_inside = postgres_is_inside_after(&pg->base, next->at, next->is_inside);
+        next->at = db_text_skip(&pg->base, db_text_end(&pg->base, next->at));
+    }
+    pg->flight.fails_inside = next->is_inside && !db_text_is_among(next->at, "COMMIT END PREPARE");
     return 0;
 }
 
-/* One statement is not joined with the undo, because a procedure in a text of several statements
- * cannot commit, and the outcome of a COMMIT must be told apart. */
+/* A held script goes in single statements, because the server ends a text with its own Sync. */
 static int
 script(struct skein_db *db, const char *sql)
 {
@@ -520,13 +537,16 @@ script(struct skein_db *db, const char *sql)
         rc = postgres_plan_flight(pg, sql, true);
     if (rc < 0)
         return rc;
-    if (rc == 0 || *db_text_skip(db, db_text_end(db, sql)))
-        return run_script(pg, sql);
     note_doomed_commit(pg, sql);
-    if (!postgres_open_flight(pg) || !postgres_send_text(pg, sql))
+    if (rc == 0 || pg->flight.is_wrapped)
+        return run_script(pg, sql);
+    struct position next = {db_text_skip(db, sql), in_transaction(db)};
+    bool only_ends = pg->flight.ends_transaction && !*db_text_skip(db, db_text_end(db, sql));
+    if (!postgres_open_flight(pg) || !postgres_send_singly(pg, sql))
         return postgres_lose(pg);
-    rc = launch(pg);
-    return rc < 0 ? rc : end_statement(pg, postgres_drain(pg, 0));
+    pass_statement(pg, NULL, &next);
+    rc = postgres_read_pipeline(pg, pass_statement, &next);
+    return only_ends && !*next.at ? 0 : rc; /* the commit stands, whatever happens to the undo */
 }
 
 void
@@ -645,10 +665,19 @@ start(struct skein_db *db, struct db_statement *base, const struct skein_db_valu
     rc = postgres_plan_flight(pg, base->sql, true);
     if (rc < 0)
         return rc;
-    if ((rc > 0 && !postgres_open_flight(pg)) || !postgres_send(pg, statement, params))
+    if ((rc > 0 && !postgres_open_flight(pg)) || !postgres_send(pg, statement, params) ||
+        (rc > 0 && !postgres_close_flight(pg)))
         return postgres_lose(pg);
-    if (rc > 0)
-        return launch(pg);
+    /* Unlike a drain, this lets libpq parse nothing of the next result, whose mode is not set. */
+    for (int i = 0; pg->flight.is_wrapped && i < 2; i++) {
+        PGresult *result = NULL;
+        rc = postgres_next_result(pg, &result);
+        if (result)
+            rc = postgres_check_result(pg, result);
+        PQclear(result);
+        if (rc < 0)
+            return postgres_discard_pipeline(pg, rc);
+    }
     PQsetSingleRowMode(pg->conn);
     return 0;
 }
@@ -659,7 +688,7 @@ struct progress {
     skein_db_row_fn *on_row;
     void *arg;
     size_t count;
-    bool awaits_guard;  /* the first result is that of the flight's guard */
+    bool awaits_begin;  /* the first result is that of a wrapped flight's BEGIN */
     size_t taken_count; /* of steps and rows */
 };
 
@@ -675,8 +704,8 @@ static int
 take_step(struct postgres *pg, PGresult *result, void *arg)
 {
     struct progress *progress = arg;
-    if (progress->awaits_guard || progress->index == progress->count) { /* not a step's result */
-        progress->awaits_guard = false;
+    if (progress->awaits_begin || progress->index == progress->count) { /* not a step's result */
+        progress->awaits_begin = false;
         return 0;
     }
     size_t index = progress->index++;
@@ -753,7 +782,7 @@ pipeline(struct skein_db *db, struct db_statement **statements, struct skein_db_
     bool is_cut = (size_t)sent_count < count;
     if (is_cut && !postgres_send_text(pg, "the_batch_was_interrupted"))
         return postgres_lose(pg);
-    struct progress progress = {steps, 0, on_row, arg, count, pg->flight.guard != NULL};
+    struct progress progress = {steps, 0, on_row, arg, count, pg->flight.is_wrapped};
     rc = postgres_read_pipeline(pg, take_step, &progress);
     if (is_cut && rc == -SKEIN_EREFUSED && progress.index == (size_t)sent_count)
         return db_fail_server(db, db->interruption, "57014", 0, "the batch was interrupted");
@@ -777,7 +806,8 @@ close_connection(struct skein_db *db)
     wire_writer_deinit(&pg->deallocates);
     wire_writer_deinit(&pg->scratch);
     wire_writer_deinit(&pg->undo);
-    wire_writer_deinit(&pg->setup);
+    wire_writer_deinit(&pg->carried);
+    mem_free(pg->login_options);
     wire_writer_deinit(&pg->clean_carried);
 }
 

@@ -26,22 +26,20 @@ struct postgres {
     struct postgres_zone zone;
     /* See pooler.c. */
     uint64_t retrial_ns; /* when to try again to learn the pooler's mode; 0 if it is known */
-    bool loses_session;  /* the pooler is in transaction mode, or may be */
-    bool undo_is_apart;  /* the undo follows a transaction that has ended by then */
-    struct wire_writer undo;
+    struct wire_writer undo, carried; /* both were written before the current transaction */
     /* What surrounds the statements of the current pipeline; see reset.c. */
     struct postgres_flight {
-        bool has_undo, has_reset;
-        /* A statement before the caller's, after which a failure leaves a transaction open; or NULL
-         */
-        const char *guard;
-        bool is_wrapped; /* the guard is a BEGIN, so a COMMIT follows the undo */
+        bool has_undo, has_reset, is_wrapped;
+        bool is_inside;        /* a transaction is open after its statements */
+        bool is_held;          /* its Sync has not been sent */
+        bool ends_transaction; /* which was open before the flight */
+        bool fails_inside;     /* a failure of the current statement leaves a transaction open */
     } flight;
+    char *login_options; /* in place of the URL's `options`; or NULL */
     bool is_reset_prepared;
-    bool has_loaded;          /* LOAD has run since the login and setup_sql */
-    struct wire_writer setup; /* the statements of setup_sql, each with a NUL */
-    struct wire_writer
-        clean_carried; /* postgres_put_carried after setup_sql; empty without a pool */
+    bool has_loaded;                  /* LOAD has run since the login and setup_sql */
+    const char *setup_sql;            /* the pool's, or NULL */
+    struct wire_writer clean_carried; /* postgres_write_carried after setup_sql */
 };
 
 struct postgres_statement {
@@ -96,6 +94,7 @@ void postgres_hosts_deinit(struct postgres_hosts *hosts);
 
 /* connect.c */
 int postgres_connect(struct skein_db *db);
+int postgres_reconnect(struct postgres *pg) SKEIN_MUST_CHECK;
 int postgres_cancel(struct skein_db *db);
 
 /* driver.c */
@@ -124,6 +123,8 @@ int postgres_next_result(struct postgres *pg, PGresult **out_result) SKEIN_MUST_
 int postgres_drain(struct postgres *pg, int rc) SKEIN_MUST_CHECK;
 /* postgres_send_text - queue one statement without parameters. **Returns** success. */
 bool postgres_send_text(struct postgres *pg, const char *sql) SKEIN_MUST_CHECK;
+/* postgres_send_singly - queue each statement of the script @sql. **Returns** success. */
+bool postgres_send_singly(struct postgres *pg, const char *sql) SKEIN_MUST_CHECK;
 /* postgres_ask_number - run a query for one integer. Without such a result, *@out_number is
  * unchanged. */
 int postgres_ask_number(struct postgres *pg, const char *sql, int64_t *out_number);
@@ -171,13 +172,14 @@ int postgres_resolve_domains(struct postgres *pg, struct postgres_statement *sta
 /* postgres_probe_pooler - set `probed`, `shares_sessions` and `loses_session`. */
 int postgres_probe_pooler(struct postgres *pg);
 /* postgres_plan_undo - call this before the statements of @sql are sent, if `loses_session` is set.
- * **Returns** 1 if the text of `undo` must follow them before the server is ready again; 0;
- * -SKEIN_EINVALID if one of them is of no use without a lasting session. */
+ * **Returns** 1 if they may leave the session idle; 0; -SKEIN_EINVALID if one of them is of no use
+ * without a lasting session. */
 int postgres_plan_undo(struct postgres *pg, const char *sql) SKEIN_MUST_CHECK;
-
-/* postgres_put_carried - append a list of calls that give the settings which a pooler carries from
+/* postgres_is_inside_after - whether a transaction is open once the statement at @at succeeds. */
+bool postgres_is_inside_after(struct skein_db *db, const char *at, bool is_inside);
+/* postgres_write_carried - write a query that gives the settings which a pooler carries from
  * session to session their present values. */
-void postgres_put_carried(struct postgres *pg, struct wire_writer *out);
+void postgres_write_carried(struct postgres *pg, struct wire_writer *out);
 
 /* reset.c */
 int postgres_note_session(struct skein_db *db, const char *setup_sql);

@@ -16,6 +16,7 @@
 #include "db/postgres/internal.h"
 
 #define PID_SQL "SELECT pg_catalog.pg_backend_pid()"
+#define HEX_SQL "SELECT (pg_catalog.current_setting('bytea_output') = 'hex')::int"
 /* In session mode, a second client waits for as long as all of the pooler's sessions are taken. */
 #define ANSWER_NS SECOND_NS
 #define TRIAL_NS (3 * SECOND_NS)
@@ -132,6 +133,26 @@ renew_verdict(struct postgres *pg, int64_t pid)
     return 0;
 }
 
+/* In JSON, the escape form of a bytea such as "abcd" cannot be told from base64. A setting of the
+ * login outlasts every reset, but a pooler does not pass it on. */
+static int
+require_hex(struct postgres *pg)
+{
+    static const char option[] = " -c bytea_output=hex";
+    struct skein_db *db = &pg->base;
+    int64_t is_hex = 1;
+    int rc = postgres_ask_number(pg, HEX_SQL, &is_hex);
+    if (rc < 0 || is_hex || db->interruption)
+        return rc;
+    if (db->shares_sessions || pg->login_options)
+        return db_fail(db, -SKEIN_EINVALID,
+                       "with bytea_output = escape, bytes in JSON would be misread; behind a "
+                       "pooler, use ALTER ROLE ... SET bytea_output = hex");
+    pg->login_options = mem_alloc(strlen(PQoptions(pg->conn)) + sizeof(option));
+    memcpy(stpcpy(pg->login_options, PQoptions(pg->conn)), option, sizeof(option));
+    return postgres_reconnect(pg);
+}
+
 /* A pooler reports a made-up process id at the login, because it has to route cancellations. Until
  * a trial has shown session mode, we act as in transaction mode, which leaks nothing in either. */
 int
@@ -144,10 +165,12 @@ postgres_probe_pooler(struct postgres *pg)
     if (db->shares_sessions && pid != -1 && !db->interruption) {
         rc = renew_verdict(pg, pid);
         enum mode mode = rc < 0 || db->interruption ? MODE_UNKNOWN : verdict.mode;
-        pg->loses_session = mode != MODE_SESSION;
+        db->loses_session = mode != MODE_SESSION;
         pg->retrial_ns = mode == MODE_UNKNOWN ? skein_deadline_in(DOUBT_NS) : 0;
     }
-    pg->probed = !db->interruption;
+    if (!db->broken && !db->interruption)
+        rc = require_hex(pg);
+    pg->probed = !db->interruption && rc != -SKEIN_EINVALID;
     return rc;
 }
 
@@ -160,11 +183,12 @@ put(struct wire_writer *out, const char *text)
 }
 
 void
-postgres_put_carried(struct postgres *pg, struct wire_writer *out)
+postgres_write_carried(struct postgres *pg, struct wire_writer *out)
 {
     static const char *const carried[] = {"client_encoding", "DateStyle", "TimeZone",
                                           "standard_conforming_strings", "application_name"};
-    put(out, "NULL");
+    out->count = 0;
+    put(out, "SELECT NULL"); /* in place of the answer to the reset's question */
     for (size_t i = 0; i < BASE_COUNT_OF(carried); i++) {
         const char *value = PQparameterStatus(pg->conn, carried[i]);
         if (!value)
@@ -178,6 +202,7 @@ postgres_put_carried(struct postgres *pg, struct wire_writer *out)
         }
         put(out, "', false)");
     }
+    wire_put_u8(out, 0);
 }
 
 /* Whether the statement at @at sets or resets one of those settings. */
@@ -192,14 +217,15 @@ changes_carried(struct skein_db *db, const char *at)
                                   "STANDARD_CONFORMING_STRINGS APPLICATION_NAME ALL");
 }
 
-static bool
-ends_transaction(struct skein_db *db, const char *at)
+bool
+postgres_is_inside_after(struct skein_db *db, const char *at, bool is_inside)
 {
     if (db_text_is_among(at, "PREPARE"))
-        return db_text_is_among(db_text_next(db, at), "TRANSACTION");
-    return db_text_is_among(at, "COMMIT END ROLLBACK ABORT") &&
-           !db_text_has(db, at, "TO PREPARED") &&
-           (!db_text_has(db, at, "CHAIN") || db_text_has(db, at, "NO"));
+        return is_inside && !db_text_is_among(db_text_next(db, at), "TRANSACTION");
+    if (!db_text_is_among(at, "COMMIT END ROLLBACK ABORT"))
+        return is_inside || db_text_is_among(at, "BEGIN START");
+    return is_inside && (db_text_has(db, at, "TO PREPARED") ||
+                         (db_text_has(db, at, "CHAIN") && !db_text_has(db, at, "NO")));
 }
 
 /* The undo keeps the settings that the pooler carries, and repeats the statements of @sql that
@@ -217,7 +243,8 @@ write_undo(struct postgres *pg, const char *sql)
         "pg_catalog.pg_prepared_statement() WHERE from_sql LOOP EXECUTE "
         "pg_catalog.format('DEALLOCATE %I', own); END LOOP; "
         "PERFORM pg_catalog.pg_advisory_unlock_all(), ");
-    postgres_put_carried(pg, &pg->undo);
+    postgres_write_carried(pg, &pg->carried);
+    put(&pg->undo, (const char *)pg->carried.data + strlen("SELECT "));
     for (const char *at = sql, *end; *(at = db_text_skip(db, at)); at = end) {
         end = db_text_end(db, at);
         if (db_text_is_among(at, "BEGIN START"))
@@ -272,7 +299,7 @@ int
 postgres_plan_undo(struct postgres *pg, const char *sql)
 {
     struct skein_db *db = &pg->base;
-    bool was_inside = db->driver->in_transaction(db), is_inside = was_inside;
+    bool is_inside = pg->flight.is_inside, may_idle = false;
     for (const char *at = sql; *(at = db_text_skip(db, at)); at = db_text_end(db, at)) {
         if (!is_inside && !db->is_migrating && leaves_state(db, at)) {
             db->exposed = false;
@@ -283,12 +310,13 @@ postgres_plan_undo(struct postgres *pg, const char *sql)
                            pg->retrial_ns ? "did not serve a second connection and may be in"
                                           : "is in");
         }
-        is_inside = db_text_is_among(at, "BEGIN START") || (is_inside && !ends_transaction(db, at));
+        is_inside = postgres_is_inside_after(db, at, is_inside);
+        may_idle |= !is_inside || db_text_is_among(at, "COMMIT END");
     }
     if (db->options.skips_reset && !db->is_migrating)
         return 0;
-    if (!was_inside || pg->undo.count == 0)
+    if (!db->driver->in_transaction(db) || pg->undo.count == 0)
         write_undo(pg, sql);
-    pg->undo_is_apart = was_inside;
-    return !is_inside && *db_text_skip(db, sql);
+    pg->flight.is_inside = is_inside;
+    return may_idle;
 }

@@ -7,55 +7,41 @@
  * A flight is what is sent together with a caller's statements:
  *
  *     the holder's last statement:      statement, Sync, reset, Sync
- *     a pooler in transaction mode:     statements, undo, Sync
- *     the same for reads and writes:    BEGIN, statements, undo, COMMIT, Sync
- *     the same for a COMMIT:            SET CONSTRAINTS, COMMIT, undo, Sync
+ *     wrapped, behind a pooler:         BEGIN, statements, undo, COMMIT, Sync
+ *     held, behind a pooler:            statements, BEGIN, undo, COMMIT, Flush ... Sync
  *
- * A failure skips the undo, and does not free the session's advisory locks. The first statement of
- * the last two, the guard, makes the failure happen within a transaction. That keeps the session
- * from the pooler's other clients until a ROLLBACK and the undo have followed.
+ * A failure skips the undo, and leaves advisory locks and whatever was committed before it. So the
+ * pooler must not see the session become idle then. A wrapped flight fails within its transaction,
+ * which stays open until the undo has run. A held flight works for any statements, but takes two
+ * round trips: its Sync waits for their success. After a failure the driver logs in again instead,
+ * and the pooler closes the session that was left unfinished.
  */
 #include <inttypes.h>
 #include <stdio.h>
 
 #include "db/postgres/internal.h"
 
-/* RESET ALL comes first, because it ends the holder's statement_timeout. The last one also asks
- * whether the holder has left statements of SQL's PREPARE. */
+/* RESET ALL comes first, because it ends the holder's statement_timeout. Each statement has a fixed
+ * cost, so the last does all that functions can do. It also asks for statements of SQL's PREPARE.
+ */
 static const char *const reset_sql[] = {
     "RESET ALL",
-    "SET SESSION AUTHORIZATION DEFAULT",
-    "RESET ROLE",
     "CLOSE ALL",
     "UNLISTEN *",
     "DISCARD TEMP",
     "DISCARD SEQUENCES",
     ("SELECT EXISTS (SELECT FROM pg_catalog.pg_prepared_statement() WHERE from_sql), "
-     "pg_catalog.pg_advisory_unlock_all()"),
+     "pg_catalog.set_config('session_authorization', NULL, false), "
+     "pg_catalog.set_config('role', NULL, false), pg_catalog.pg_advisory_unlock_all()"),
 };
-
-/* The first column stands for the answer to the reset's question, in a flight without that. */
-static void
-write_carried(struct postgres *pg, struct wire_writer *out)
-{
-    out->count = 0;
-    wire_put_raw(out, "SELECT ", strlen("SELECT "));
-    postgres_put_carried(pg, out);
-    wire_put_u8(out, 0);
-}
 
 int
 postgres_note_session(struct skein_db *db, const char *setup_sql)
 {
     struct postgres *pg = postgres_of(db);
     pg->has_loaded = false;
-    pg->setup.count = 0;
-    for (const char *at = setup_sql, *end; at && *(at = db_text_skip(db, at)); at = end) {
-        end = db_text_end(db, at);
-        wire_put_raw(&pg->setup, at, (size_t)(end - at));
-        wire_put_u8(&pg->setup, 0);
-    }
-    write_carried(pg, &pg->clean_carried);
+    pg->setup_sql = setup_sql;
+    postgres_write_carried(pg, &pg->clean_carried);
     return 0;
 }
 
@@ -76,15 +62,15 @@ queue_fixed(struct postgres *pg, size_t index)
 static bool
 queue_reset(struct postgres *pg)
 {
-    const char *setup = (const char *)pg->setup.data;
+    const struct skein_db *db = &pg->base;
     bool is_queued = true;
-    for (size_t i = 0; i < BASE_COUNT_OF(reset_sql) && !pg->loses_session; i++)
+    for (size_t i = 0; i < BASE_COUNT_OF(reset_sql) && !db->loses_session; i++)
         is_queued = is_queued && queue_fixed(pg, i);
     pg->is_reset_prepared = !pg->base.shares_sessions;
     if (pg->base.shares_sessions)
         is_queued = is_queued && postgres_send_text(pg, (const char *)pg->clean_carried.data);
-    for (size_t at = 0; at < pg->setup.count && !pg->loses_session; at += strlen(setup + at) + 1)
-        is_queued = is_queued && postgres_send_text(pg, setup + at);
+    if (pg->setup_sql && !db->loses_session)
+        is_queued = is_queued && postgres_send_singly(pg, pg->setup_sql);
     return is_queued && PQpipelineSync(pg->conn);
 }
 
@@ -120,8 +106,8 @@ postgres_begin_reset(struct skein_db *db)
     struct postgres *pg = postgres_of(db);
     if (!pg->probed) /* the probe precedes every statement */
         return DB_SESSION_CLEAN;
-    if (pg->loses_session) {
-        write_carried(pg, &pg->scratch);
+    if (db->loses_session) {
+        postgres_write_carried(pg, &pg->scratch);
         if (strcmp((const char *)pg->scratch.data, (const char *)pg->clean_carried.data) == 0)
             return DB_SESSION_CLEAN;
     }
@@ -146,17 +132,12 @@ postgres_end_reset(struct skein_db *db)
 
 /* ---- flights ---- */
 
-/* Whether the statements of @sql act within a transaction as they do outside one. */
+/* Whether the statements of @sql are sure to act within a transaction as they do outside one. */
 static bool
 may_wrap(struct skein_db *db, const char *sql)
 {
-    bool may_commit =
-        strcasestr(sql, "COMMIT") || strcasestr(sql, "ROLLBACK") || strcasestr(sql, "CALL");
     for (const char *at = sql; *(at = db_text_skip(db, at)); at = db_text_end(db, at))
-        if (!db_text_begins(db, at,
-                            "SELECT INSERT UPDATE DELETE MERGE WITH VALUES TABLE COPY EXPLAIN "
-                            "TRUNCATE REFRESH") &&
-            (may_commit || !db_text_begins(db, at, "DO")))
+        if (!db_text_begins(db, at, "SELECT INSERT UPDATE DELETE MERGE WITH VALUES TABLE COPY"))
             return false;
     return true;
 }
@@ -166,27 +147,36 @@ postgres_plan_flight(struct postgres *pg, const char *sql, bool is_first)
 {
     struct skein_db *db = &pg->base;
     struct postgres_flight *flight = &pg->flight;
-    int rc = pg->loses_session ? postgres_plan_undo(pg, sql) : 0;
-    bool was_wrapped = is_first || flight->is_wrapped;
-    *flight = (struct postgres_flight){.has_undo = rc > 0};
-    if (rc < 0)
+    if (is_first)
+        *flight = (struct postgres_flight){.is_inside = db->driver->in_transaction(db)};
+    int rc = db->loses_session ? postgres_plan_undo(pg, sql) : 0;
+    if (rc < 0) {
+        *flight = (struct postgres_flight){0};
         return rc;
-    flight->is_wrapped = rc > 0 && was_wrapped && !pg->undo_is_apart && may_wrap(db, sql);
-    if (flight->is_wrapped)
-        flight->guard = "BEGIN";
-    else if (rc > 0 && is_first && PQtransactionStatus(pg->conn) == PQTRANS_INTRANS &&
-             db_text_begins(db, sql, "COMMIT END"))
-        flight->guard = "SET CONSTRAINTS ALL IMMEDIATE";
+    }
+    bool may_idle = rc > 0 || flight->is_wrapped || flight->is_held;
+    flight->has_undo = may_idle && !flight->is_inside;
+    flight->is_wrapped = flight->has_undo && (is_first || flight->is_wrapped) && may_wrap(db, sql);
+    flight->is_held = may_idle && !flight->is_wrapped;
+    flight->ends_transaction = flight->has_undo && db->driver->in_transaction(db);
     /* Nothing is pipelined behind a Sync through a pooler; see shared.h. */
     flight->has_reset = db->is_last && !db->options.skips_reset && !db->shares_sessions;
-    return flight->has_undo || flight->has_reset;
+    return may_idle || flight->has_reset;
 }
 
 bool
 postgres_open_flight(struct postgres *pg)
 {
     return postgres_enter_pipeline(pg) &&
-           (!pg->flight.guard || postgres_send_text(pg, pg->flight.guard));
+           (!pg->flight.is_wrapped || postgres_send_text(pg, "BEGIN"));
+}
+
+/* The transaction that @first begins stays open if the undo fails. */
+static bool
+queue_undo(struct postgres *pg, const char *first)
+{
+    return (!first || postgres_send_text(pg, first)) &&
+           postgres_send_text(pg, (const char *)pg->undo.data) && postgres_send_text(pg, "COMMIT");
 }
 
 /* libpq writes at each Sync, and a second packet would cost more than the reset's statements. */
@@ -195,9 +185,8 @@ postgres_close_flight(struct postgres *pg)
 {
     const struct postgres_flight *flight = &pg->flight;
     if (!flight->has_reset)
-        return (!flight->has_undo || postgres_send_text(pg, (const char *)pg->undo.data)) &&
-               (!flight->is_wrapped || postgres_send_text(pg, "COMMIT")) &&
-               PQpipelineSync(pg->conn);
+        return (!flight->has_undo || queue_undo(pg, flight->is_held ? "BEGIN" : NULL)) &&
+               (flight->is_held ? PQsendFlushRequest(pg->conn) : PQpipelineSync(pg->conn));
     skein_assert(!flight->has_undo);
     postgres_cork(PQsocket(pg->conn), true);
     bool is_sent = PQpipelineSync(pg->conn) && queue_reset(pg);
@@ -208,21 +197,25 @@ postgres_close_flight(struct postgres *pg)
 bool
 postgres_send_joined(struct postgres *pg, const char *sql)
 {
-    const struct postgres_flight *flight = &pg->flight;
+    skein_assert(!pg->flight.is_held);
     pg->flight.has_reset = false;
-    if (!flight->has_undo)
+    if (!pg->flight.is_wrapped)
         return PQsendQuery(pg->conn, sql);
-    const char *parts[] = {flight->guard ? flight->guard : "", sql, (const char *)pg->undo.data,
-                           flight->is_wrapped ? "COMMIT" : ""};
-    struct wire_writer joined = {0};
-    for (size_t i = 0; i < BASE_COUNT_OF(parts); i++) {
-        wire_put_raw(&joined, parts[i], strlen(parts[i]));
-        wire_put_raw(&joined, "\n;", 2);
-    }
-    wire_put_u8(&joined, 0);
-    bool is_sent = PQsendQuery(pg->conn, (const char *)joined.data);
-    wire_writer_deinit(&joined);
+    size_t bytes = strlen(sql) + pg->undo.count + sizeof("BEGIN;\n;;COMMIT");
+    char *joined = mem_alloc(bytes);
+    snprintf(joined, bytes, "BEGIN;%s\n;%s;COMMIT", sql, (const char *)pg->undo.data);
+    bool is_sent = PQsendQuery(pg->conn, joined);
+    mem_free(joined);
     return is_sent;
+}
+
+static bool
+replace_session(struct skein_db *db)
+{
+    struct postgres *pg = postgres_of(db);
+    int64_t ignored;
+    return postgres_reconnect(pg) == 0 &&
+           postgres_ask_number(pg, (const char *)pg->carried.data, &ignored) == 0;
 }
 
 void
@@ -235,11 +228,13 @@ postgres_end_flight(struct postgres *pg)
         skein_assert(db->session != DB_SESSION_SPENT);
         db->session = read_own(pg) ? DB_SESSION_CLEAN : DB_SESSION_USED;
     }
-    if (!db->broken && !PQexitPipelineMode(pg->conn))
-        db_break(db);
-    if (flight.guard && !db->broken && db->driver->in_transaction(db) &&
-        !(postgres_enter_pipeline(pg) && postgres_send_text(pg, "ROLLBACK") &&
-          postgres_send_text(pg, (const char *)pg->undo.data) && PQpipelineSync(pg->conn) &&
-          read_own(pg) && PQexitPipelineMode(pg->conn)))
+    if (db->broken)
+        return;
+    bool is_usable =
+        flight.is_held ? db_ask_aside(db, replace_session) : PQexitPipelineMode(pg->conn);
+    if (is_usable && flight.is_wrapped && db->driver->in_transaction(db))
+        is_usable = postgres_enter_pipeline(pg) && queue_undo(pg, "ROLLBACK AND CHAIN") &&
+                    PQpipelineSync(pg->conn) && read_own(pg) && PQexitPipelineMode(pg->conn);
+    if (!is_usable)
         db_break(db);
 }

@@ -88,8 +88,11 @@ record_failure(const struct skein_db *db)
     /* The source or the sink of a COPY has failed, and has recorded that failure itself. */
     if (rc == db->interruption && db->callback_failed)
         return;
-    if (is_refusal && (db->error.state[0] || db->error.server_code))
-        db_error_note_rejection(&db->error);
+    char fields[REJECTION_BYTES];
+    if (is_refusal && (db->error.state[0] || db->error.server_code)) {
+        db_error_format_fields(&db->error, fields);
+        rejection_note(fields);
+    }
     const struct skein_db_error *cause = db->failed ? &db->failure : &db->error;
     if (is_refusal && rejects_values(db, cause)) {
         failure_forget(rc);
@@ -104,7 +107,6 @@ record_failure(const struct skein_db *db)
      * then wrong. */
     if (is_answer(&db->error))
         flags |= FAILURE_ANSWER;
-    char fields[REJECTION_BYTES];
     if (db->error.may_quote_values) {
         db_error_format_fields(cause, fields);
         failure_record(rc, flags, "database: the statement was refused: %s", fields);
@@ -240,11 +242,8 @@ db_enter(struct skein_db *db, const char *operation, const char *sql, uint64_t d
     return rc < 0 ? db_leave(db, rc) : 0;
 }
 
-/* Calls @question, a driver function that queries the server, in the middle of another call. The
- * query cannot be cancelled, and gets `cleanup_ns` to finish. The other call's deadline and error
- * are restored afterwards. */
-static bool
-ask_aside(struct skein_db *db, bool (*question)(struct skein_db *db))
+bool
+db_ask_aside(struct skein_db *db, bool (*question)(struct skein_db *db))
 {
     const struct skein_db before = *db;
     skein_shield(true);
@@ -270,7 +269,7 @@ db_confirm(struct skein_db *db)
 {
     bool cancelled_commit = db->interruption && db->exposed && db->driver->commits_wait &&
                             !db->driver->in_transaction(db);
-    if (!db->unconfirmed && !(cancelled_commit && ask_aside(db, db->driver->commits_wait)))
+    if (!db->unconfirmed && !(cancelled_commit && db_ask_aside(db, db->driver->commits_wait)))
         return 0;
     return db_fail(db, -SKEIN_EUNKNOWN,
                    "the server committed, but was cancelled while it may have been waiting for a "
@@ -326,7 +325,7 @@ classify(struct skein_db *db, int rc)
     bool may_pass =
         late || rc == -SKEIN_EBUSY || rc == -SKEIN_ECLOSED || db->stale || db->misplaced;
     if (may_pass && !db->exposed && !db->partial && !db->broken && db->driver->keeps_changes)
-        db->partial = ask_aside(db, db->driver->keeps_changes);
+        db->partial = db_ask_aside(db, db->driver->keeps_changes);
     if (may_pass && (db->partial || db->exposed))
         add_to_error(db, "part of the work may be committed");
     error->retry_safe = may_pass && !db->exposed && !db->partial;
@@ -343,7 +342,7 @@ refresh_status(struct skein_db *db)
         return;
     bool may_have_changed =
         db->partial || db->exposed || (db->depth == 0 && db->driver->in_transaction(db));
-    if (may_have_changed && !ask_aside(db, db->driver->refresh_status))
+    if (may_have_changed && !db_ask_aside(db, db->driver->refresh_status))
         db_break(db);
 }
 

@@ -153,6 +153,7 @@ struct skein_db {
     /* Whether the connection may lead through a pooler such as PgBouncer, which can run each
      * transaction in a different session of the server. */
     bool shares_sessions;
+    bool loses_session; /* that pooler is in transaction mode, or may be */
     /* The server has refused a write as read-only, as a former primary does after a failover. */
     bool demoted;
     enum db_session session;
@@ -307,8 +308,6 @@ int db_error_set(struct skein_db_error *error, int code, const char *format, ...
 /* db_error_format_fields - write the codes and names of @error as the fields of a log line, in up
  * to REJECTION_BYTES. */
 void db_error_format_fields(const struct skein_db_error *error, char *out_fields);
-/* db_error_note_rejection - have @error logged, without its message, if the request fails. */
-void db_error_note_rejection(const struct skein_db_error *error);
 /* db_check_target - find the driver for a trimmed @url, and check @options. */
 int db_check_target(const char *url, const struct db_driver **out_driver,
                     struct skein_db_error *out_error) SKEIN_MUST_CHECK;
@@ -339,6 +338,9 @@ db_limit(const struct skein_db *db, uint64_t deadline_ns)
 void db_resume(struct skein_db *db, uint64_t deadline_ns);
 /* db_leave - end a call, and classify its failure. **Returns** the code for the caller. */
 int db_leave(struct skein_db *db, int rc);
+/* db_ask_aside - call @question, which queries the server, in the middle of another call. It cannot
+ * be cancelled, and gets `cleanup_ns`. The other call's deadline and error are restored. */
+bool db_ask_aside(struct skein_db *db, bool (*question)(struct skein_db *db));
 /* db_confirm - check a statement or commit that the server has reported as successful.
  * **Returns** 0; -SKEIN_EUNKNOWN if a cancellation may have ended its wait for a replica. */
 int db_confirm(struct skein_db *db) SKEIN_MUST_CHECK;

@@ -68,11 +68,3 @@ db_error_format_fields(const struct skein_db_error *error, char *out_fields)
                    error->column, error->constraint);
     snprintf(out_fields, REJECTION_BYTES, "%.*s", REJECTION_BYTES - 1, fields.text);
 }
-
-void
-db_error_note_rejection(const struct skein_db_error *error)
-{
-    char fields[REJECTION_BYTES];
-    db_error_format_fields(error, fields);
-    rejection_note(fields);
-}

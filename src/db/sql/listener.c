@@ -8,8 +8,6 @@
  * database misses no change.
  */
 #include <errno.h>
-#include <inttypes.h>
-#include <stdio.h>
 
 #include "base/options.h"
 #include "base/text/utf8.h"
@@ -122,17 +120,11 @@ put_statement(struct wire_writer *out, const char *verb, const char *channel)
 }
 
 static int
-open_connection(struct skein_db_listener *listener, struct skein_db **out_db, uint64_t deadline_ns)
+connect_listener(struct skein_db_listener *listener, uint64_t deadline_ns)
 {
     /* A connection is closed after any failure, so a cancellation is not worth waiting for. */
     const struct skein_db_options options = {.cleanup_ns = 1};
-    return db_open(out_db, listener->url, &options, &listener->error, deadline_ns);
-}
-
-static int
-connect_listener(struct skein_db_listener *listener, uint64_t deadline_ns)
-{
-    int rc = open_connection(listener, &listener->db, deadline_ns);
+    int rc = db_open(&listener->db, listener->url, &options, &listener->error, deadline_ns);
     if (rc < 0)
         return rc;
     listener->db->on_notification = on_notification;
@@ -145,15 +137,18 @@ connect_listener(struct skein_db_listener *listener, uint64_t deadline_ns)
 
 /* Without changes this is a ping. */
 static int
-send_changes(struct skein_db_listener *listener)
+send_changes(struct skein_db_listener *listener, uint64_t deadline_ns)
 {
     struct wire_writer script = listener->changes;
     uint64_t change_count = listener->change_count;
     listener->changes = (struct wire_writer){0};
     wire_put_raw(&script, "SELECT 1", sizeof("SELECT 1"));
-    int rc = skein_db_script(listener->db, (const char *)script.data,
-                             skein_deadline_in(listener->options.timeout_ns));
+    int rc = skein_db_script(listener->db, (const char *)script.data, deadline_ns);
     wire_writer_deinit(&script);
+    if (rc == 0 && listener->db->loses_session)
+        rc = db_fail(listener->db, -EOPNOTSUPP,
+                     "the connection pooler would not keep the session that listens; connect to "
+                     "PostgreSQL itself, or use the pooler's session mode");
     if (rc == 0) {
         listener->confirmed_count = change_count;
         skein_wake_all(&listener->changed);
@@ -177,7 +172,7 @@ serve(struct skein_db_listener *listener)
             if (rc != -SKEIN_ETIMEDOUT)
                 continue;
         }
-        rc = send_changes(listener);
+        rc = send_changes(listener, skein_deadline_in(listener->options.timeout_ns));
     }
 }
 
@@ -205,7 +200,7 @@ reconnect(struct skein_db_listener *listener)
         if (skein_cancelled())
             return false;
         if (connect_listener(listener, skein_deadline_in(listener->options.timeout_ns)) == 0 &&
-            send_changes(listener) == 0)
+            send_changes(listener, skein_deadline_in(listener->options.timeout_ns)) == 0)
             return true;
     }
 }
@@ -225,54 +220,15 @@ listener_main(void *arg)
 /* ---- opening ---- */
 
 static int
-run_probe(struct skein_db_listener *listener, struct skein_db *db, const char *verb, uint64_t id,
-          uint64_t deadline_ns)
-{
-    char sql[64];
-    snprintf(sql, sizeof(sql), "%s skein_probe_%" PRIx64, verb, id);
-    int rc = skein_db_script(db, sql, deadline_ns);
-    if (rc < 0)
-        listener->error = db->error;
-    return rc;
-}
-
-/* A pooler in transaction mode accepts LISTEN and delivers nothing, and only a trial tells it from
- * a pooler in session mode. */
-static int
-probe_pooler(struct skein_db_listener *listener, uint64_t id, uint64_t deadline_ns)
-{
-    struct skein_db *db = listener->db, *sender = NULL;
-    int rc = open_connection(listener, &sender, deadline_ns);
-    if (rc == 0)
-        rc = run_probe(listener, sender, "NOTIFY", id, deadline_ns);
-    skein_db_close(sender);
-    if (rc < 0)
-        return rc;
-    uint64_t until_ns = skein_deadline_in(listener->options.timeout_ns);
-    while (rc == 0 && list_is_empty(&listener->queue))
-        rc = db->driver->read_notifications(db, until_ns < deadline_ns ? until_ns : deadline_ns);
-    if (rc == 0) {
-        pop(listener);
-        return 0;
-    }
-    return db_error_set(&listener->error, skein_now_ns() >= until_ns ? -EOPNOTSUPP : rc,
-                        "a trial notification did not pass the connection pooler; connect to "
-                        "PostgreSQL itself, or use the pooler's session mode");
-}
-
-static int
 start(struct skein_db_listener *listener, char out_why[SKEIN_WHY_BYTES_MAX], uint64_t deadline_ns)
 {
-    uint64_t id = skein_random();
     int rc = connect_listener(listener, deadline_ns);
     if (rc == 0 && !listener->db->driver->read_notifications)
         rc = db_error_set(&listener->error, -EOPNOTSUPP, "only PostgreSQL has LISTEN");
-    if (rc == 0)
-        rc = run_probe(listener, listener->db, "LISTEN", id, deadline_ns);
-    if (rc == 0 && listener->db->shares_sessions)
-        rc = probe_pooler(listener, id, deadline_ns);
-    if (rc == 0)
-        rc = run_probe(listener, listener->db, "UNLISTEN", id, deadline_ns);
+    put_statement(&listener->changes, "LISTEN", "skein"); /* which a standby refuses */
+    put_statement(&listener->changes, "UNLISTEN", "skein");
+    if (rc == 0 && (rc = send_changes(listener, deadline_ns)) < 0)
+        listener->error = listener->db->error;
     if (rc < 0)
         return why_fail(out_why, rc, "%s", listener->error.text);
     rc = skein_spawn(&listener->scope, "db-listener", listener_main, listener, SKEIN_STACK_LARGE);
