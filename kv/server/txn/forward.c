@@ -115,30 +115,15 @@ take_reply(struct kv_txn_request *request, struct bytes reply)
     return 0;
 }
 
-/* A new view costs a whole group its commits, although it has met no rival. Where commits are slow,
- * a request gets that time back, up to half the command timeout in all. */
-static void
-give_time_back(struct kv_txn_request *request, uint64_t lost_ns)
-{
-    const struct kv_server *server = request->conn->server;
-    if (request->is_served || !kv_txn_has_slow_commits(server))
-        return;
-    lost_ns = amount_min(lost_ns, server->options.command_timeout_ns / 2 - request->given_back_ns);
-    request->given_back_ns += lost_ns;
-    request->deadline_ns += lost_ns;
-}
-
 static int
 take_view_and_reply(struct kv_txn_request *request, struct bytes reply, uint64_t named,
-                    uint64_t sent_ns, uint64_t *out_view)
+                    uint64_t *out_view)
 {
     if (reply.count < 8)
         return take_reply(request, reply);
     *out_view = wire_load(reply.data, 8);
     if (*out_view != named && ++request->forward_count < FORWARDS_MAX)
         request->was_forwarded = false;
-    if (*out_view != named && reply.count == 8)
-        give_time_back(request, skein_now_ns() - sent_ns);
     return take_reply(request, bytes_borrow(reply.data + 8, reply.count - 8));
 }
 
@@ -254,7 +239,7 @@ kv_txn_forward(struct kv_txn_request *request, struct kv_arg key)
     bool has_view = edition >= KV_EDITION_ORDER;
     request->was_forwarded = true;
     struct order_origin *origin = partition_shard_options(server->partitions)->replica.origin;
-    uint64_t serial = atomic_load(&origin->serial), sent_ns = skein_coarse_now_ns();
+    uint64_t serial = atomic_load(&origin->serial);
     audit_act(AUDIT_ACT_BYPASSES, NULL, origin, 0);
     wire_put_u8(&out, KV_SERVE_TRANSACTION);
     wire_put_u8(&out, (uint8_t)(edition | (has_view ? HAS_VIEW : 0)));
@@ -283,7 +268,7 @@ kv_txn_forward(struct kv_txn_request *request, struct kv_arg key)
         call.call.status = -SKEIN_EUNKNOWN;
     sometimes_if(call.call.status < 0, "txn.forwarded_request_failed");
     if (call.call.status == 0 && has_view)
-        request->status = take_view_and_reply(request, call.call.reply, view, sent_ns, told);
+        request->status = take_view_and_reply(request, call.call.reply, view, told);
     else if (call.call.status == 0)
         request->status = take_reply(request, call.call.reply);
     else if (call.call.status == -SKEIN_EUNKNOWN || call.call.status == -SKEIN_ECANCELED)
@@ -459,7 +444,8 @@ kv_attempt_check_views(struct kv_attempt *attempt)
     for (uint32_t i = 0; i < attempt->used_count && is_valid; i++)
         is_valid = !is_outdated(server, oldest_view, attempt->used[i]->part->id);
     for (uint32_t i = 0; i < attempt->request_count && !is_valid; i++)
-        give_time_back(attempt->requests[i], LOST_COMMIT_COUNT * txn->coordinator->commit_ns);
+        kv_txn_give_time_back(attempt->requests[i],
+                              LOST_COMMIT_COUNT * txn->coordinator->commit_ns);
     return is_valid ? 0 : KV_TXN_RESTART;
 }
 

@@ -499,6 +499,17 @@ acquire_session(struct kv_txn_request *request)
     return rc < 0 && skein_cancelled() ? -SKEIN_ECANCELED : rc;
 }
 
+void
+kv_txn_give_time_back(struct kv_txn_request *request, uint64_t lost_ns)
+{
+    const struct kv_server *server = request->conn->server;
+    if (request->is_served || !kv_txn_has_slow_commits(server))
+        return;
+    lost_ns = amount_min(lost_ns, server->options.command_timeout_ns / 2 - request->given_back_ns);
+    request->given_back_ns += lost_ns;
+    request->deadline_ns += lost_ns;
+}
+
 static int
 run_request(struct kv_txn_request *request)
 {
@@ -509,6 +520,7 @@ run_request(struct kv_txn_request *request)
             rc = acquire_session(request);
         if (rc < 0)
             return rc;
+        uint64_t begun_ns = skein_coarse_now_ns();
         if (needs_group(request, &key))
             rc = run_contended(request, key);
         else
@@ -517,6 +529,7 @@ run_request(struct kv_txn_request *request)
             return rc;
         if (request->is_withdrawn || skein_cancelled())
             return -SKEIN_ECANCELED;
+        kv_txn_give_time_back(request, skein_now_ns() - begun_ns);
         if (skein_now_ns() >= request->deadline_ns)
             return await_partitions(request) < 0 ? -SKEIN_ENOLEADER : -SKEIN_EBUSY;
     }

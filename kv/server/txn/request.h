@@ -73,8 +73,13 @@ struct kv_txn_request {
     } receipt;
     struct kv_txn_guard guard;
     uint64_t origin;        /* of its KV_INTERNAL_ORIGIN, once an attempt has read that; else 0 */
-    uint64_t given_back_ns; /* the part of deadline_ns that makes up for outdated views */
+    uint64_t given_back_ns; /* the part of deadline_ns that makes up for lost attempts */
 };
+
+/* kv_txn_give_time_back - an attempt that meets a rival or an outdated view pays for its commits
+ * and applies nothing. Where commits are slow, this moves the deadline on by @lost_ns, up to half
+ * the command timeout in all. */
+void kv_txn_give_time_back(struct kv_txn_request *request, uint64_t lost_ns);
 
 /* kv_txn_home_slot - a slot of the partition that records @batch for its session. The same batch
  * also goes there when it needs no transaction, so that partition sees every retry of the write. */
