@@ -84,6 +84,14 @@ namespace detail {
 inline const char *key_text(const char *key) { return key; }
 inline const char *key_text(const std::string &key) { return key.c_str(); }
 
+// The key under which a struct is an alternative of a variant.
+template <class T> const char *name_text(const T &)
+{
+    static_assert(has_fields<T>, "the alternatives of a variant are structs with SKEIN_FIELDS");
+    static const std::string name(name_of<T>());
+    return name.c_str();
+}
+
 inline bool has_nul(const char *) { return false; }
 inline bool has_nul(const std::string &key) { return key.find('\0') != std::string::npos; }
 
@@ -141,7 +149,16 @@ template <class T> void write_json(skein_json *out, const char *key, const T &va
         skein_json_raw(out, key, value.text.data(), value.text.size());
     } else if constexpr (std::is_same_v<T, std::vector<std::byte>>) {
         skein_json_base64(out, key, value.data(), value.size());
-    } else if constexpr (detail::is_vector<T>) {
+    } else if constexpr (std::is_enum_v<T>) {
+        const char *name = detail::enumerator_name(value);
+        if (!name)
+            throw std::invalid_argument("a value of an enum is not among its SKEIN_ENUMERATORS");
+        skein_json_text(out, key, name);
+    } else if constexpr (detail::is_variant<T>) {
+        skein_json_object(out, key);
+        std::visit([&](const auto &one) { write_json(out, detail::name_text(one), one); }, value);
+        skein_json_end(out);
+    } else if constexpr (detail::is_vector<T> || detail::is_set<T> || detail::is_array<T>) {
         skein_json_array(out, key);
         for (const typename T::value_type &item : value)
             write_json(out, nullptr, item);
@@ -259,10 +276,16 @@ inline bool is_column(json_source source)
 
 template <class T> void set_zero(T &value)
 {
-    if constexpr (has_fields<T>)
+    if constexpr (has_fields<T>) {
         for_each_field(value, [](const char *, auto &field) { set_zero(field); });
-    else
+    } else if constexpr (is_variant<T>) {
+        set_zero(value.template emplace<0>());
+    } else if constexpr (is_array<T>) {
+        for (auto &item : value)
+            set_zero(item);
+    } else {
         value = T{};
+    }
 }
 
 inline std::string_view text_of(skein_json_value in) { return {in.text, in.bytes}; }
@@ -507,6 +530,39 @@ bool read_element(skein_json_value in, skein_json_value &at, json_source source,
     return true;
 }
 
+// Reads a set, which drops repeated items, or an array of exactly its size.
+template <class T>
+bool read_collection(skein_json_value in, json_source source, const json_path *path, T &out_value)
+{
+    std::vector<typename T::value_type> items;
+    if (in.text[0] != '[')
+        return false;
+    for (skein_json_value at{}; read_element(in, at, source, path, items);)
+        continue;
+    if constexpr (is_set<T>)
+        out_value = T(std::make_move_iterator(items.begin()), std::make_move_iterator(items.end()));
+    else if (items.size() == out_value.size())
+        std::move(items.begin(), items.end(), out_value.begin());
+    return is_set<T> || items.size() == out_value.size();
+}
+
+template <class... Structs>
+bool read_variant(skein_json_value in, json_source source, const json_path *path,
+                  std::variant<Structs...> &out_value)
+{
+    skein_json_value at{};
+    if (in.text[0] != '{' || !skein_json_next(in, &at))
+        return false;
+    const std::string name = unquote(at);
+    const json_path inner{path, name.c_str(), 0};
+    skein_json_next(in, &at);
+    skein_json_value more = at;
+    return !skein_json_next(in, &more) &&
+           ((name == name_of<Structs>() &&
+             (read_json(at, source, &inner, out_value.template emplace<Structs>()), true)) ||
+            ...);
+}
+
 // Returns like read_scalar.
 template <class T>
 bool read_present(skein_json_value in, json_source source, [[maybe_unused]] const json_path *path,
@@ -524,6 +580,10 @@ bool read_present(skein_json_value in, json_source source, [[maybe_unused]] cons
         out_value.clear();
         for (skein_json_value at{}; read_element(in, at, source, path, out_value);)
             continue;
+    } else if constexpr (is_set<T> || is_array<T>) {
+        return read_collection(in, source, path, out_value);
+    } else if constexpr (is_variant<T>) {
+        return read_variant(in, source, path, out_value);
     } else if constexpr (is_map<T> || has_fields<T>) {
         if (in.text[0] != '{')
             return false;

@@ -32,10 +32,11 @@
 // is logged, and becomes a call_error with -ENOTRECOVERABLE. An exception in `migrate`, and a
 // std::bad_alloc in any function that changes the state, end the process as skein_crash does.
 //
-// **Changing the types.** Names are stored, so fields, commands and tables may be reordered and
-// added, and an integer may be widened. Older data has zero or no value in a new field. A node
-// refuses to start after any other change, such as a renamed, removed or retyped field. To rename
-// only the C++ name, use SKEIN_NAMED_FIELDS or `skein_name`.
+// **Changing the types.** Names are stored, so fields, enumerators, alternatives, commands and
+// tables may be reordered and added, and an integer may be widened. Older data has zero or no value
+// in a new field, so an enum's value 0 and a variant's first alternative must stay. A node refuses
+// to start after any other change, such as a renamed, removed or retyped field. To rename only the
+// C++ name, use SKEIN_NAMED_FIELDS, SKEIN_NAMED_ENUMERATORS or `skein_name`.
 //
 // While a node runs an older version, a request that uses a new name waits. Put a new field of a
 // row to use only because of such a command, or under a new edition. A replica that still meets a

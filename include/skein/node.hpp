@@ -151,6 +151,8 @@ private:
     handle<skein_feed, skein_feed_close> feed_;
 };
 
+template <class Machine> class node_transaction;
+
 // Makes requests, in any fiber on any shard. It owns nothing, and is cheap to create.
 template <class Machine> class node {
 public:
@@ -203,6 +205,57 @@ public:
              ask_all(encode(query), detail::edition_of<Query>, out_cursor))
             answers.push_back(detail::read_reply<detail::answer_of<Machine, Query>>(text));
         return answers;
+    }
+
+    // Runs body(skein::node_transaction<Machine> &) as skein_partitions_transact does, and returns
+    // its result. It is run again after a conflict, so it must have no other effects, and must let
+    // a call_error pass. An exception drops the writes. Set the service's transaction_edition.
+    template <class F> auto transact(F body, uint64_t deadline_ns = SKEIN_NEVER) const
+    {
+        using Result = std::decay_t<std::invoke_result_t<F &, node_transaction<Machine> &>>;
+        if constexpr (std::is_void_v<Result>) {
+            transact_once(0, 0, body, deadline_ns);
+        } else {
+            std::optional<Result> result;
+            auto keep = [&](auto &attempt) { result.emplace(body(attempt)); };
+            transact_once(0, 0, keep, deadline_ns);
+            return std::move(*result);
+        }
+    }
+
+    // The same in a session, where it is safe to repeat. A repeat has no result to return.
+    template <class F>
+    void transact_once(uint64_t session, uint64_t sequence, F body,
+                       uint64_t deadline_ns = SKEIN_NEVER) const
+    {
+        static_assert(detail::callbacks<Machine>::is_routed, "transactions need a routing_key");
+        std::exception_ptr thrown;
+        int thrown_code = 0;
+        auto run = [&](skein_transaction *object) noexcept {
+            node_transaction<Machine> attempt(*this, object);
+            try {
+                body(attempt);
+                return thrown_code = 0;
+            } catch (const call_error &error) {
+                thrown = std::current_exception();
+                return thrown_code = error.code();
+            } catch (...) {
+                thrown = std::current_exception();
+                return thrown_code = -SKEIN_EREFUSED;
+            }
+        };
+        auto call = [](skein_transaction *object, void *arg) {
+            return (*static_cast<decltype(run) *>(arg))(object);
+        };
+        skein_partitions *all = skein_node_partitions(node_);
+        if (deadline_ns == SKEIN_NEVER)
+            deadline_ns = long_deadline();
+        const int rc = session == 0 ? skein_partitions_transact(all, call, &run, deadline_ns)
+                                    : skein_partitions_transact_once(all, session, sequence, call,
+                                                                     &run, deadline_ns);
+        if (rc < 0 && rc == thrown_code)
+            std::rethrow_exception(thrown);
+        detail::check(rc);
     }
 
     uint64_t open_session(uint64_t ttl_ms) const
@@ -261,6 +314,8 @@ public:
     }
 
 private:
+    friend class node_transaction<Machine>;
+
     static constexpr bool has_feed =
         detail::callbacks<Machine>::has_records || detail::callbacks<Machine>::has_rows;
 
@@ -270,11 +325,18 @@ private:
         return detail::to_stored(value, detail::zeros::omitted, name.c_str());
     }
 
-    template <class Reply, class Request>
-    Reply submit(const Request &value, skein_partition_request &request,
-                 std::string *out_cursor) const
+    // For the calls that have no limit of their own. It outlasts several elections.
+    uint64_t long_deadline() const
     {
-        std::string key, bytes = encode(value);
+        return skein_deadline_in(10 * skein_node_peer_timeout_ns(node_));
+    }
+
+    // Points `request` at `key` and `bytes`, and waits until every node would understand it.
+    template <class Request>
+    void prepare(const Request &value, skein_partition_request &request, std::string &key,
+                 std::string &bytes) const
+    {
+        bytes = encode(value);
         if constexpr (detail::callbacks<Machine>::is_routed) {
             key = detail::routing_key_of_part(Machine::routing_key(value));
             bytes = std::to_string(key.size()) + ":" + key + " " + bytes;
@@ -285,6 +347,14 @@ private:
         request.command_bytes = bytes.size();
         detail::check(
             skein_node_wait_understood(node_, &request, detail::edition_of<Request>, SKEIN_NEVER));
+    }
+
+    template <class Reply, class Request>
+    Reply submit(const Request &value, skein_partition_request &request,
+                 std::string *out_cursor) const
+    {
+        std::string key, bytes;
+        prepare(value, request, key, bytes);
         detail::owned_bytes reply, cursor;
         if (!out_cursor) {
             detail::check(skein_node_request(node_, &request, &reply.bytes, SKEIN_NEVER));
@@ -312,10 +382,8 @@ private:
         detail::check(skein_node_wait_understood(node_, &request, edition, SKEIN_NEVER));
         detail::owned_bytes cursor;
         if (!out_cursor) {
-            // This call has no limit of its own. The one here outlasts several elections.
-            uint64_t deadline_ns = skein_deadline_in(10 * skein_node_peer_timeout_ns(node_));
             detail::check(skein_partitions_read_all(skein_node_partitions(node_), query.data(),
-                                                    query.size(), add, &replies, deadline_ns));
+                                                    query.size(), add, &replies, long_deadline()));
         } else if constexpr (has_feed) {
             detail::check(skein_feed_read_all(node_, query.data(), query.size(), add, &replies,
                                               &cursor.bytes, SKEIN_NEVER));
@@ -327,6 +395,52 @@ private:
     }
 
     skein_node *node_;
+};
+
+// One attempt of node::transact, which is valid within its body.
+template <class Machine> class node_transaction : detail::immovable {
+public:
+    // Returns what `query` has returned. It does not see the transaction's own writes.
+    template <class Query> auto read(const Query &query)
+    {
+        static_assert(detail::is_among<Query, typename Machine::queries>,
+                      "the type is not among the machine's queries");
+        skein_partition_request request{};
+        std::string key, bytes, reply;
+        node_.prepare(query, request, key, bytes);
+        for (size_t count = 1024; count > reply.size();) {
+            reply.resize(count);
+            const ssize_t rc =
+                skein_transaction_read(object_, bytes.data(), bytes.size(), reply.data(), count);
+            count = static_cast<size_t>(rc < 0 ? detail::check(static_cast<int>(rc)) : rc);
+            reply.resize(std::min(count, reply.size()));
+        }
+        return detail::read_reply<detail::answer_of<Machine, Query>>(reply);
+    }
+
+    // Adds a command to the commit. If its `apply` throws, the transaction fails with a call_error
+    // that has the code -SKEIN_EREFUSED.
+    template <class Command> void write(const Command &command)
+    {
+        static_assert(detail::is_among<Command, typename Machine::commands>,
+                      "the type is not among the machine's commands");
+        skein_partition_request request{};
+        request.write = true;
+        std::string key, bytes;
+        node_.prepare(command, request, key, bytes);
+        detail::check(skein_transaction_write(object_, bytes.data(), bytes.size()));
+    }
+
+private:
+    friend class node<Machine>;
+
+    node_transaction(const node<Machine> &owner, skein_transaction *object)
+        : node_(owner), object_(object)
+    {
+    }
+
+    const node<Machine> &node_;
+    skein_transaction *object_;
 };
 
 // The description of a program, which must outlive its node. It fills in the three structs below,

@@ -3,10 +3,12 @@
 #include <string.h>
 
 #include "../support/shapes.h"
+#include "cluster/admin/schema.h"
 #include "skein/typed.h"
 
 const char *rewrite_in_c(const char *stored, enum skein_encoding encoding,
                          struct skein_arena *arena);
+bool understands_in_c(struct skein_bytes other, struct skein_bytes own, struct skein_bytes request);
 int describe_in_c(struct skein_typed_setup *setup);
 int64_t deposit_in_c(struct skein_node *node, const char *account, int32_t cents);
 
@@ -23,13 +25,22 @@ rewrite_in_c(const char *stored, enum skein_encoding encoding, struct skein_aren
     return (const char *)text.data;
 }
 
+bool
+understands_in_c(struct skein_bytes other, struct skein_bytes own, struct skein_bytes request)
+{
+    return schema_understands(bytes_borrow(other.data, other.count),
+                              bytes_borrow(own.data, own.count),
+                              bytes_borrow(request.data, request.count), true);
+}
+
 /* ---- the machine Bank ---- */
 
 struct deposit {
     const char *account;
     int32_t cents;
+    enum colour colour;
 };
-SKEIN_STRUCT(deposit, SKEIN_MEMBER(account), SKEIN_MEMBER(cents))
+SKEIN_STRUCT(deposit, SKEIN_MEMBER(account), SKEIN_MEMBER(cents), SKEIN_MEMBER_OF(colour, colour))
 
 struct statement {
     const char *account;
@@ -92,7 +103,8 @@ int
 describe_in_c(struct skein_typed_setup *setup)
 {
     char why[SKEIN_WHY_BYTES_MAX];
-    return skein_typed_init(setup, &bank, NULL, why);
+    const struct skein_node_options options = {.transaction_edition = 1};
+    return skein_typed_init(setup, &bank, &options, why);
 }
 
 /* **Returns** the new total, or minus the status of a refusal. */
@@ -101,7 +113,7 @@ deposit_in_c(struct skein_node *node, const char *account, int32_t cents)
 {
     SKEIN_LOCAL_ARENA(arena);
     struct skein_caller caller = {.machine = &bank, .arena = &arena, .node = node};
-    struct deposit deposit = {account, cents};
+    struct deposit deposit = {account, cents, cents > 0 ? COLOUR_BLUE : COLOUR_RED};
     struct total total;
     int rc = skein_typed_call(&caller, SKEIN_AS(deposit, &deposit), SKEIN_AS(total, &total),
                               SKEIN_NEVER);

@@ -12,9 +12,11 @@
 #pragma GCC diagnostic pop
 
 #include <random>
+#include <set>
 
 extern "C" const char *rewrite_in_c(const char *stored, skein_encoding encoding,
                                     skein_arena *arena);
+extern "C" bool understands_in_c(skein_bytes other, skein_bytes own, skein_bytes request);
 extern "C" int describe_in_c(skein_typed_setup *setup);
 extern "C" int64_t deposit_in_c(skein_node *node, const char *account, int32_t cents);
 
@@ -127,12 +129,107 @@ void values_have_the_same_bytes()
     }
 }
 
+// ---- what only C++ has ----
+
+enum class Colour { red, green, blue = 9 };
+SKEIN_ENUMERATORS(Colour::red, Colour::green, Colour::blue)
+
+struct Cash {
+    int32_t cents = 7;
+    SKEIN_FIELDS(cents)
+};
+
+struct Kinds {
+    Colour colour;
+    std::variant<Cash, Point> either;
+    std::set<Colour> colours;
+    std::array<bool, 2> pair;
+    SKEIN_FIELDS(colour, either, colours, pair)
+};
+
+struct Forgetful {
+    optional<int> first;
+    optional<string> second;
+    Kinds third;
+    optional<Point> fourth;
+    vector<bool> fifth;
+    string sixth;
+    bool forgotten;
+    SKEIN_FIELDS(first, second, third, fourth, fifth, sixth)
+};
+
+struct Deliberate {
+    string stored;
+    char scratch[3];
+    void *cache;
+    SKEIN_FIELDS(stored)
+    SKEIN_UNSTORED_FIELDS(scratch, cache)
+};
+
+struct Derived : std::monostate {
+    string stored;
+    SKEIN_FIELDS(stored)
+};
+
+using skein::detail::omits_member;
+static_assert(omits_member<Forgetful>() && !omits_member<Deliberate>());
+static_assert(!omits_member<Derived>() && !omits_member<Tree>() && !omits_member<skein::none>());
+
+string restored(const string &text)
+{
+    using namespace skein::detail;
+    try {
+        return to_stored(parse_json<Kinds>(text, json_source::stored));
+    } catch (const skein::json_error &error) {
+        return string(error.what()).substr(0, string(error.what()).find(" (line"));
+    }
+}
+
+void further_kinds_are_stored_by_name()
+{
+    expect_same(restored(R"({"colour":9})"), "colour must be one of: red green blue");
+    expect_same(restored(R"({"pair":[true]})"), "pair must be an array of 2 items");
+    expect_same(restored(R"({"colours":{}})"), "colours must be an array");
+    expect_same(restored(R"({"either":{"Point":{"x":""}}})"),
+                "either.Point.x must be an integer from -128 to 127");
+    for (string bad : {"{}", "[]", R"({"Card":{}})", R"({"Cash":{},"Point":{}})"})
+        expect_same(restored("{\"either\":" + bad + "}"),
+                    "either must be an object whose only key is one of: Cash Point");
+    expect_same(restored(R"({"colours":["blue","red","blue"]})"), R"({"colours":["red","blue"]})");
+    for (string same : {"{}", R"({"colour":"blue","either":{"Point":{}},"pair":[false,true]})"})
+        expect_same(restored(same), same);
+    expect_same(skein::to_json(Kinds{}),
+                R"({"colour":"red","either":{"Cash":{"cents":7}},"colours":[],)"
+                R"("pair":[false,false]})");
+
+    // Nodes keep each other's schemas on disk, so these lines must never change.
+    skein::detail::schema schema;
+    schema.add<Kinds>("k");
+    expect_same(schema.text().substr(schema.text().find("k.either")),
+                "k.either variant Cash =\nk.either.Cash struct\nk.either.Cash.cents int32 =\n"
+                "k.either.Point struct\nk.either.Point.x int8\nk.either.Point.label text\n"
+                "k.colours set\nk.colours.* enum red\nk.colours.*.red enumerator\n"
+                "k.colours.*.green enumerator\nk.colours.*.blue enumerator\n"
+                "k.pair array of 2\nk.pair.* bool\n");
+
+    const string own = "command.K struct\ncommand.K.e variant A\ncommand.K.e.A struct\n"
+                       "command.K.s set\ncommand.K.s.* array of 1\ncommand.K.s.*.* bool\n";
+    auto understands = [&](const string &other, const string &request) {
+        auto view = [](const string &text) { return skein_bytes_static(text.data(), text.size()); };
+        return understands_in_c(view(other), view(own + "command.K.e.B struct\n"), view(request));
+    };
+    expect_same(skein::to_json(vector{understands(own, R"({"K":{"e":{"A":{}},"s":[[true]]}})"),
+                                      understands(own, R"({"K":{"e":{"B":{}}}})")}),
+                "[true,false]");
+}
+
 // ---- one service in both languages ----
 
 struct Deposit {
     string account;
     int32_t cents;
-    SKEIN_FIELDS(account, cents)
+    Colour colour = Colour::red;
+    SKEIN_FIELDS(account, cents, colour)
 };
 
 struct Statement {
@@ -183,11 +280,37 @@ void meet(unsigned &nth)
 int64_t deposit_in_cpp(skein_node *node, const char *account, int32_t cents)
 {
     try {
-        return skein::node<Bank>(node).write(Deposit{account, cents});
+        return skein::node<Bank>(node).write(Deposit{account, cents, Colour::green});
     } catch (const skein::http_error &error) {
         expect_same(error.what(), "too little");
         return -error.status();
     }
+}
+
+void transactions_are_whole(const skein::node<Bank> &node)
+{
+    const string payer = "payer";
+    auto move = [&](int32_t cents) -> string {
+        try {
+            return node.transact([&](auto &attempt) {
+                const string before = skein::to_json(attempt.read(Statement{"payee"}));
+                attempt.write(Deposit{"payee", cents});
+                attempt.write(Deposit{payer, -cents});
+                return cents == 3 ? throw std::logic_error("not three") : before;
+            });
+        } catch (const skein::call_error &error) {
+            return skein_error_name(error.code());
+        } catch (const std::logic_error &error) {
+            return error.what();
+        }
+    };
+    const uint64_t session = node.open_session(60000);
+    for (int repeat = 0; repeat < 2; repeat++)
+        node.transact_once(session, 1, [&](auto &attempt) { attempt.write(Deposit{payer, 5}); });
+    expect_same(move(6), "EREFUSED");
+    expect_same(move(3), "not three");
+    expect_same(move(4), "[]");
+    expect_same(move(1), "[4]");
 }
 
 // The simulator compares the replicas' changes, records and replies after each command.
@@ -210,6 +333,7 @@ void use_bank(skein_node *node, bool is_c, const char *account, int life)
 int node_main(skein_sim *, uint32_t number, void *)
 {
     skein::service<Bank> in_cpp;
+    in_cpp.options.transaction_edition = 1;
     skein_typed_setup in_c;
     if (describe_in_c(&in_c) < 0)
         return 1;
@@ -229,6 +353,8 @@ int node_main(skein_sim *, uint32_t number, void *)
                             static_cast<int>(argv.size()), argv.data(), why) < 0)
             return expect_same(why, ""), 1;
         use_bank(node, is_c, std::array{"", "ann", "é"}[number - 1], life);
+        if (number == 2 && life == 0)
+            transactions_are_whole(skein::node<Bank>(node));
         meet(nth);
         skein_node_close(node);
         meet(nth);
@@ -261,6 +387,7 @@ void both_languages_form_one_cluster()
 int main()
 {
     values_have_the_same_bytes();
+    further_kinds_are_stored_by_name();
     both_languages_form_one_cluster();
     return failure_count > 0;
 }

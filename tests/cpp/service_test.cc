@@ -80,6 +80,7 @@ struct List {
 struct Count {
     string queue = "";
     SKEIN_FIELDS()
+    SKEIN_UNSTORED_FIELDS(queue)
 };
 
 struct Event {

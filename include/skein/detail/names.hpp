@@ -20,27 +20,6 @@ template <class T, class List> inline constexpr bool is_among = false;
 template <class T, class... Structs>
 inline constexpr bool is_among<T, one_of<Structs...>> = (std::is_same_v<T, Structs> || ...);
 
-template <class T, class = void> inline constexpr bool has_name = false;
-template <class T> inline constexpr bool has_name<T, std::void_t<decltype(T::skein_name)>> = true;
-
-// With GCC and with Clang, this function's signature ends in "T = a::Name]".
-template <class T> constexpr auto declared_name()
-{
-    std::string_view text = __PRETTY_FUNCTION__;
-    text.remove_suffix(1);
-    return text.substr(text.find_last_of(": ") + 1);
-}
-
-template <class T> constexpr std::string_view name_of()
-{
-    if constexpr (has_name<T>) {
-        return T::skein_name;
-    } else {
-        static_assert(declared_name<T>().back() != '>', "give this template a skein_name");
-        return declared_name<T>();
-    }
-}
-
 // Returns fn(value) for the struct that `text` names. Throws json_error.
 template <class Result, class... Structs, class F>
 Result visit_named(one_of<Structs...>, std::string_view text, json_source source, F fn)

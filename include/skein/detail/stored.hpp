@@ -33,8 +33,12 @@ template <class T> bool is_zero(const T &value)
         return !value;
     else if constexpr (std::is_floating_point_v<T>)
         return value == 0 && !std::signbit(value);
-    else if constexpr (std::is_integral_v<T> || is_time<T>)
+    else if constexpr (std::is_integral_v<T> || std::is_enum_v<T> || is_time<T>)
         return value == T{};
+    else if constexpr (is_variant<T>)
+        return value.index() == 0 && is_zero(std::get<0>(value));
+    else if constexpr (is_array<T>)
+        return std::all_of(value.begin(), value.end(), is_zero<typename T::value_type>);
     else if constexpr (std::is_same_v<T, raw_json>)
         return value.text.empty();
     else
@@ -121,7 +125,11 @@ void write_stored(skein_json *out, const char *key, const T &value, [[maybe_unus
             write_stored(out, name.c_str(), item, mode);
         }
         skein_json_end(out);
-    } else if constexpr (is_vector<T> && !is_bytes<T>) {
+    } else if constexpr (is_variant<T>) {
+        skein_json_object(out, key);
+        std::visit([&](const auto &one) { write_stored(out, name_text(one), one, mode); }, value);
+        skein_json_end(out);
+    } else if constexpr ((is_vector<T> && !is_bytes<T>) || is_set<T> || is_array<T>) {
         skein_json_array(out, key);
         for (const typename T::value_type &item : value)
             write_stored(out, nullptr, item, mode);
@@ -136,6 +144,8 @@ void write_stored(skein_json *out, const char *key, const T &value, [[maybe_unus
     } else {
         if constexpr (std::is_floating_point_v<T>) {
             require_storable(std::isfinite(value), key, "is not a finite number");
+        } else if constexpr (std::is_enum_v<T>) {
+            require_storable(enumerator_name(value), key, "is not among its SKEIN_ENUMERATORS");
         } else if constexpr (is_time<T>) {
             T again{};
             require_storable(parse_time(format_time(value), again) && again == value, key,
@@ -156,6 +166,56 @@ std::string to_stored(const T &value, zeros mode = zeros::omitted, const char *n
     if (name)
         skein_json_end(&text.out);
     return text.finish();
+}
+
+// ---- members that would be lost ----
+
+// An aggregate has as many members as it takes initializers. These stand for any of them.
+template <size_t> struct any_member {
+    template <class T> operator T() const { std::abort(); }
+};
+template <class Derived> struct any_base {
+    template <class T, std::enable_if_t<std::is_base_of_v<T, Derived>, int> = 0,
+              std::enable_if_t<!std::is_same_v<T, Derived>, int> = 0>
+    operator T() const
+    {
+        std::abort();
+    }
+};
+
+#pragma GCC diagnostic push
+#pragma GCC diagnostic ignored "-Wmissing-field-initializers"
+#pragma GCC diagnostic ignored "-Wconversion"
+template <class T, class Indexes, class = void> inline constexpr bool takes_members = false;
+template <class T, size_t... Index>
+inline constexpr bool takes_members<T, std::index_sequence<Index...>,
+                                    std::void_t<decltype(T{any_member<Index>{}...})>> = true;
+
+template <class T, class = void> inline constexpr bool has_base = false;
+template <class T>
+inline constexpr bool has_base<T, std::void_t<decltype(T{any_base<T>{}})>> = true;
+#pragma GCC diagnostic pop
+
+// A plain array takes an initializer for each of its items.
+template <class Tie> inline constexpr size_t initializer_count = 0;
+template <class... T>
+inline constexpr size_t initializer_count<std::tuple<T &...>> =
+    (0 + ... + (sizeof(T) / sizeof(std::remove_all_extents_t<T>)));
+
+template <class T, class = void> inline constexpr size_t unstored_count = 0;
+template <class T>
+inline constexpr size_t unstored_count<T, std::void_t<decltype(&T::skein_unstored_fields)>> =
+    initializer_count<decltype(std::declval<T &>().skein_unstored_fields())>;
+
+// The members of a class with constructors, private members or a base cannot be counted.
+template <class T> constexpr bool omits_member()
+{
+    constexpr size_t count =
+        std::tuple_size_v<decltype(std::declval<T &>().skein_fields())> + unstored_count<T>;
+    if constexpr (std::is_aggregate_v<T>)
+        return takes_members<T, std::make_index_sequence<count + 1>> && !has_base<T>;
+    else
+        return false;
 }
 
 // ---- the schema ----
@@ -213,6 +273,16 @@ public:
         } else if constexpr (is_vector<T> && !is_bytes<T>) {
             add_line(path, before + "list" + after);
             add<typename T::value_type>(path + ".*");
+        } else if constexpr (is_set<T>) {
+            add_line(path, before + "set" + after);
+            add<typename T::value_type>(path + ".*");
+        } else if constexpr (is_array<T>) {
+            add_line(path, before + "array of " + std::to_string(std::tuple_size_v<T>) + after);
+            add<typename T::value_type>(path + ".*");
+        } else if constexpr (is_variant<T>) {
+            add_variant(static_cast<T *>(nullptr), path, before, after);
+        } else if constexpr (std::is_enum_v<T>) {
+            add_enum<T>(path, before, after);
         } else {
             add_line(path, before + scalar_type<T>() + after);
         }
@@ -226,9 +296,32 @@ private:
         const open_struct *outer;
     };
 
+    // An absent field stands for the value 0 or the first alternative, so these lines fix its name.
+    template <class T>
+    void add_enum(const std::string &path, const std::string &before, const char *after)
+    {
+        const char *zero = enumerator_name(T{});
+        if (!zero)
+            throw std::invalid_argument("the enum of " + path + " needs a name for the value 0");
+        add_line(path, before + "enum " + zero + after);
+        for (const auto &one : enumerators_of<T>())
+            add_line(path + "." + one.first, "enumerator");
+    }
+
+    template <class First, class... Rest>
+    void add_variant(const std::variant<First, Rest...> *, const std::string &path,
+                     const std::string &before, const char *after)
+    {
+        add_line(path, before + "variant " + std::string(name_of<First>()) + after);
+        add<First>(path + "." + std::string(name_of<First>()));
+        (add<Rest>(path + "." + std::string(name_of<Rest>())), ...);
+    }
+
     template <class T>
     void add_struct(const std::string &path, const std::string &before, const char *after)
     {
+        static_assert(!omits_member<T>(), "a member of this struct would not be stored; add it to "
+                                          "SKEIN_FIELDS or to SKEIN_UNSTORED_FIELDS");
         for (const open_struct *at = open_; at; at = at->outer)
             if (at->names == &field_names<T>())
                 return add_line(path, before + "like " + at->path + after);

@@ -6,6 +6,7 @@
 // instead of this file.
 
 #include <algorithm>
+#include <array>
 #include <charconv>
 #include <chrono>
 #include <cstddef>
@@ -18,6 +19,7 @@
 #include <string_view>
 #include <tuple>
 #include <type_traits>
+#include <variant>
 #include <vector>
 
 #include "skein/detail/numbers.hpp"
@@ -39,6 +41,26 @@
     [[maybe_unused]] auto skein_fields() const { return std::tie(__VA_ARGS__); } \
     [[maybe_unused]] static const char *skein_field_names() { return names; }
 
+// Lists the members that a replicated service deliberately does not store. It refuses to compile
+// with a struct that has a member in neither list.
+#define SKEIN_UNSTORED_FIELDS(...) \
+    [[maybe_unused]] auto skein_unstored_fields() { return std::tie(__VA_ARGS__); }
+
+// Lists the values of an enum, after its declaration and in its namespace. They are written by
+// their names, and the value 0 must be among them if the enum is stored.
+//
+//     enum class state { held, sold };
+//     SKEIN_ENUMERATORS(state::held, state::sold)
+#define SKEIN_ENUMERATORS(...) SKEIN_NAMED_ENUMERATORS(#__VA_ARGS__, __VA_ARGS__)
+
+// The same with other names, as in SKEIN_NAMED_ENUMERATORS("new, sold", state::fresh, state::sold).
+#define SKEIN_NAMED_ENUMERATORS(names, ...)                 \
+    [[maybe_unused]] inline auto skein_enumerators(         \
+        decltype(std::array{__VA_ARGS__})::value_type)      \
+    {                                                       \
+        return std::pair(names, std::array{__VA_ARGS__});   \
+    }
+
 namespace skein {
 
 // A value that is JSON text already.
@@ -56,6 +78,12 @@ template <class T> inline constexpr bool is_optional<std::optional<T>> = true;
 template <class T> inline constexpr bool is_vector = false;
 template <class T> inline constexpr bool is_vector<std::vector<T>> = true;
 
+template <class T> inline constexpr bool is_array = false;
+template <class T, size_t Count> inline constexpr bool is_array<std::array<T, Count>> = true;
+
+template <class T> inline constexpr bool is_variant = false;
+template <class... T> inline constexpr bool is_variant<std::variant<T...>> = true;
+
 template <class T> inline constexpr bool is_tuple = false;
 template <class... T> inline constexpr bool is_tuple<std::tuple<T...>> = true;
 
@@ -65,6 +93,16 @@ inline constexpr bool is_time<std::chrono::time_point<std::chrono::system_clock,
 
 template <class T, class = void> inline constexpr bool is_map = false;
 template <class T> inline constexpr bool is_map<T, std::void_t<typename T::mapped_type>> = true;
+
+// An ordered set, such as std::set.
+template <class T, class = void> inline constexpr bool is_set = false;
+template <class T>
+inline constexpr bool
+    is_set<T, std::void_t<typename T::key_compare, typename T::insert_return_type>> = !is_map<T>;
+
+template <class T, class = void> inline constexpr bool has_enumerators = false;
+template <class T>
+inline constexpr bool has_enumerators<T, std::void_t<decltype(skein_enumerators(T{}))>> = true;
 
 template <class T, class = void> inline constexpr bool has_fields = false;
 template <class T>
@@ -109,6 +147,68 @@ template <class T, class F> void for_each_field(T &object, F &&fn)
                object.skein_fields());
 }
 
+// ---- the names of structs and enumerators ----
+
+template <class T, class = void> inline constexpr bool has_name = false;
+template <class T> inline constexpr bool has_name<T, std::void_t<decltype(T::skein_name)>> = true;
+
+// With GCC and with Clang, this function's signature ends in "T = a::Name]".
+template <class T> constexpr auto declared_name()
+{
+    std::string_view text = __PRETTY_FUNCTION__;
+    text.remove_suffix(1);
+    return text.substr(text.find_last_of(": ") + 1);
+}
+
+template <class T> constexpr std::string_view name_of()
+{
+    if constexpr (has_name<T>) {
+        return T::skein_name;
+    } else {
+        static_assert(declared_name<T>().back() != '>', "give this template a skein_name");
+        return declared_name<T>();
+    }
+}
+
+template <class T> const std::vector<std::pair<std::string, T>> &enumerators_of()
+{
+    static_assert(has_enumerators<T>, "an enum needs SKEIN_ENUMERATORS, in its own namespace");
+    static const auto all = [] {
+        std::vector<std::pair<std::string, T>> named;
+        if constexpr (has_enumerators<T>) {
+            const auto [list, values] = skein_enumerators(T{});
+            for (const std::string &name : split_names(list))
+                named.emplace_back(name.substr(name.rfind(':') + 1), values.at(named.size()));
+        }
+        return named;
+    }();
+    return all;
+}
+
+// Returns null if `value` has no name.
+template <class T> const char *enumerator_name(T value)
+{
+    for (const auto &[name, own] : enumerators_of<T>())
+        if (own == value)
+            return name.c_str();
+    return nullptr;
+}
+
+template <class T> std::string list_enumerators()
+{
+    std::string names;
+    for (const auto &one : enumerators_of<T>())
+        names += " " + one.first;
+    return names;
+}
+
+template <class... Structs> std::string list_alternatives(const std::variant<Structs...> *)
+{
+    static_assert((has_fields<Structs> && ...),
+                  "the alternatives of a variant are structs with SKEIN_FIELDS");
+    return ((" " + std::string(name_of<Structs>())) + ...);
+}
+
 // ---- values as plain text ----
 
 template <class T> bool parse_text(std::string_view text, T &out_value)
@@ -125,6 +225,14 @@ template <class T> bool parse_text(std::string_view text, T &out_value)
         return truth >= 0;
     } else if constexpr (std::is_arithmetic_v<T>) {
         return parse_all(text, out_value);
+    } else if constexpr (std::is_enum_v<T>) {
+        for (const auto &[name, value] : enumerators_of<T>()) {
+            if (name == text) {
+                out_value = value;
+                return true;
+            }
+        }
+        return false;
     } else if constexpr (is_time<T>) {
         return parse_time(text, out_value);
     } else {
@@ -148,7 +256,13 @@ template <class T> std::string describe_type([[maybe_unused]] std::string_view r
         return "a time such as 2026-11-20T21:00:00Z" + describe_years<T>(refused);
     else if constexpr (std::is_same_v<T, std::vector<std::byte>>)
         return "bytes in base64";
-    else if constexpr (is_vector<T>)
+    else if constexpr (std::is_enum_v<T>)
+        return "one of:" + list_enumerators<T>();
+    else if constexpr (is_variant<T>)
+        return "an object whose only key is one of:" + list_alternatives(static_cast<T *>(nullptr));
+    else if constexpr (is_array<T>)
+        return "an array of " + std::to_string(std::tuple_size_v<T>) + " items";
+    else if constexpr (is_vector<T> || is_set<T>)
         return "an array";
     else if constexpr (is_map<T> || has_fields<T>)
         return "an object";

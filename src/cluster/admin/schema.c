@@ -264,7 +264,7 @@ struct pair {
 static bool value_fits(const struct pair *schemas, struct bytes path,
                        struct skein_json_value value);
 
-/* Checks what the struct, map or list @outer holds. */
+/* Checks what the object or array @outer holds. The keys of a struct or a variant are in paths. */
 static bool
 parts_fit(const struct pair *schemas, struct bytes path, struct skein_json_value outer,
           bool is_struct)
@@ -294,9 +294,10 @@ can_begin(struct bytes type, char first)
     if (first == 'n' || is_word(type, "json"))
         return true;
     if (first == '{')
-        return is_word(type, "struct") || is_word(type, "map") || take_prefix(&type, "like ");
+        return is_word(type, "struct") || is_word(type, "map") || take_prefix(&type, "like ") ||
+               take_prefix(&type, "variant ");
     if (first == '[')
-        return is_word(type, "list");
+        return is_word(type, "list") || is_word(type, "set") || take_prefix(&type, "array of ");
     if (first == '"')
         return is_word(type, "text") || is_word(type, "bytes") || take_prefix(&type, "time ") ||
                take_prefix(&type, "unsigned time ") || take_prefix(&type, "enum ");
@@ -357,7 +358,8 @@ value_fits(const struct pair *schemas, struct bytes path, struct skein_json_valu
     if (take_prefix(&own.type, "like "))
         return parts_fit(schemas, own.type, value, true);
     return is_word(own.type, "json") ||
-           parts_fit(schemas, path, value, is_word(own.type, "struct"));
+           parts_fit(schemas, path, value,
+                     is_word(own.type, "struct") || take_prefix(&own.type, "variant "));
 }
 
 bool
