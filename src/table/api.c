@@ -259,6 +259,10 @@ skein_table_get(struct skein_table *table, const void *key, size_t key_bytes,
     struct table_guard *guard = guard_of(table);
     if (guard && guard->is_foreign)
         note_lookup(guard, key, key_bytes, rc == 0);
+    if (guard && guard->lookups) {
+        wire_put_u32(guard->lookups, (uint32_t)key_bytes);
+        wire_put_raw(guard->lookups, key, key_bytes);
+    }
     if (rc < 0 && rc != -SKEIN_ENOTFOUND)
         return note_failure(table, rc);
     if (guard && guard->undo && !table->origin)

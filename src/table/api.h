@@ -25,6 +25,8 @@ struct table_guard {
      * replaced if lists_replaced is set. */
     struct wire_writer *changes;
     bool lists_replaced;
+    /* Receives the key of each lookup, after its length as a u32, and may be NULL. */
+    struct wire_writer *lookups;
     /* The first storage error. A replica that continued after it would diverge from the others. */
     int failure;
     /* is_foreign - whether the row with @key may lie in another table, so that a lookup in this one

@@ -2,7 +2,8 @@
 /*
  * Goal: a transaction on a table commits whole or not at all, although the time and the rows that
  * its commands read change between its trial and its commit. Time never goes back, and no other
- * command's change is lost. Under an edition that keeps no trials, a torn commit is never silent.
+ * command's change is lost or overruled. The locks of rows starve no write. Under an edition that
+ * keeps no trials, a torn commit is never silent.
  */
 #include <setjmp.h>
 #include <stdarg.h>
@@ -20,18 +21,23 @@
 #define SELLER_COUNT 3u
 #define SALE_COUNT 60u
 #define SYNC_MS 4u
+#define BIN_COUNT 4
 
 /* ---- a shop: a sale pays for a seat, and grants a ticket under another key ---- */
 
 enum verb {
     PAY,      /* unless the hold has ended */
-    PAY_OPEN, /* unless the row "shut" has certain values */
-    ADD       /* adds one to the row */
+    PAY_OPEN, /* unless a scan finds certain values in the row "shut" */
+    ADD,      /* adds one to the row */
+    CLAIM,    /* the same, unless the row `other` exists */
+    FILL,     /* adds one to the row, and to the row `other` */
+    FILL_ALL  /* adds one to the rows "bin0", "bin1" and so on */
 };
 
 struct command {
     char key[16];
     uint64_t verb, due_ms;
+    char other[16];
 };
 
 static struct world {
@@ -68,12 +74,39 @@ set_row(void *table, const char *name, uint64_t number)
     skein_table_write(table, name, strlen(name), &number, sizeof number);
 }
 
+static uint64_t
+scan_shut(void *table)
+{
+    struct skein_table_cursor *cursor = skein_table_cursor_open(table, "shut", 4);
+    struct skein_bytes key, value;
+    uint64_t number = 0;
+    if (skein_table_cursor_next(cursor, &key, &value) == 0 && key.data[0] == 's')
+        memcpy(&number, value.data, sizeof number);
+    skein_table_cursor_close(cursor);
+    return number;
+}
+
+static void
+apply_to_other_rows(void *table, const struct command *command)
+{
+    if (command->verb == CLAIM && row(table, command->other) > 0)
+        CHECK(&check, skein_command_undo() == 0);
+    if (command->verb == FILL)
+        set_row(table, command->other, row(table, command->other) + 1);
+    for (char bin[] = "bin0"; command->verb == FILL_ALL && bin[3] < '0' + BIN_COUNT; bin[3]++)
+        set_row(table, bin, row(table, bin) + 1);
+}
+
 static void
 apply(void *table, const struct skein_command *given, struct skein_reply *reply)
 {
     struct command command;
     memcpy(&command, given->data, sizeof command);
     set_row(table, command.key, row(table, command.key) + 1);
+    if (command.verb >= CLAIM) {
+        apply_to_other_rows(table, &command);
+        return;
+    }
     if (!world.is_routed) {
         CHECK(&check, given->time_ms >= row(table, "time"));
         set_row(table, "time", given->time_ms);
@@ -82,7 +115,7 @@ apply(void *table, const struct skein_command *given, struct skein_reply *reply)
     if (command.verb == ADD)
         return;
     CHECK(&check, skein_feed_emit("paid", 4, command.key, sizeof command.key) == 0);
-    if (command.verb == PAY ? given->time_ms <= command.due_ms : row(table, "shut") % 7 < 4)
+    if (command.verb == PAY ? given->time_ms <= command.due_ms : scan_shut(table) % 7 < 4)
         return;
     CHECK(&check, skein_command_undo() == 0);
     world.late_undo_count += reply != NULL; /* a trial has no reply */
@@ -216,6 +249,90 @@ sales_are_whole(struct site *site)
     CHECK(&check, total == 2 * sold_count + world.add_count);
 }
 
+/* ---- ordinary commands beside transactions ---- */
+
+static int
+write_command(struct skein_transaction *transaction, void *command)
+{
+    return skein_transaction_write(transaction, command, sizeof(struct command));
+}
+
+static int
+transact(struct site *site, struct command command)
+{
+    return skein_partitions_transact(skein_node_partitions(site->node), write_command, &command,
+                                     SOON);
+}
+
+static int64_t
+write_alone(struct site *site, struct command command)
+{
+    return submit(site, (struct skein_partition_request){
+                            .command = &command, .command_bytes = sizeof command, .write = true});
+}
+
+static struct command
+claim_of(const char *own, const char *other, unsigned number)
+{
+    struct command claim = {.verb = CLAIM};
+    snprintf(claim.key, sizeof claim.key, "%s%u", own, number);
+    snprintf(claim.other, sizeof claim.other, "%s%u", other, number);
+    return claim;
+}
+
+static void
+withdraw_seat(void *site)
+{
+    pause_ms(world.sale_count % 6 * SYNC_MS);
+    CHECK(&check, write_alone(site, claim_of("off", "seat", world.sale_count)) >= 0);
+}
+
+/* A seat is sold unless it is withdrawn, and withdrawn unless it is sold. */
+static void
+one_claim_wins(struct site *site)
+{
+    for (uint32_t number = 1; number <= world.node_count; number++)
+        skein_sim_slow_disk(site->sim, number, SYNC_MS * MS_NS);
+    for (; world.sale_count < 12; world.sale_count++) {
+        struct skein_scope scope;
+        skein_scope_init(&scope);
+        CHECK(&check, skein_spawn(&scope, "rival", withdraw_seat, site, SKEIN_STACK_LARGE) == 0);
+        int rc = transact(site, claim_of("seat", "off", world.sale_count));
+        skein_scope_join(&scope);
+        bool is_sold = has_row(site, "seat", world.sale_count);
+        CHECK(&check, rc == (is_sold ? 0 : -SKEIN_EREFUSED));
+        CHECK(&check, is_sold != has_row(site, "off", world.sale_count));
+    }
+}
+
+static void
+keep_filling(void *site)
+{
+    struct command fill = claim_of("filler", "bin", world.sale_count++);
+    fill.verb = FILL;
+    while (!world.sellers_are_done)
+        CHECK(&check, transact(site, fill) == 0);
+}
+
+/* At almost any moment, one of the bins is locked. */
+static void
+a_write_gets_its_turn(struct site *site)
+{
+    struct skein_scope fillers;
+    skein_scope_init(&fillers);
+    for (unsigned i = 0; i < BIN_COUNT; i++) {
+        CHECK(&check, skein_spawn(&fillers, "filler", keep_filling, site, SKEIN_STACK_LARGE) == 0);
+        pause_ms(3);
+    }
+    uint64_t until_ns = skein_deadline_in(SECOND_NS);
+    for (unsigned i = 0; i < 5 && skein_now_ns() < until_ns; i++)
+        CHECK(&check, write_alone(site, (struct command){"all", FILL_ALL}) == 0);
+    world.sellers_are_done = true;
+    CHECK(&check, skein_now_ns() < until_ns);
+    skein_scope_join(&fillers);
+    CHECK(&check, read_row(site, "bin0") == read_row(site, "filler0") + 5);
+}
+
 /* ---- an edition that keeps no trials ---- */
 
 static bool (*judge)(const struct audit_event *event);
@@ -272,7 +389,7 @@ node_main(struct skein_sim *sim, uint32_t number, void *arg)
         site.options.merge = merge_nothing;
     }
     must_open(&site, world.flags);
-    if (world.run != sales_are_whole)
+    if (world.run == tears_are_reported || world.run == sell_all)
         site.node->replicas.root->host->options.edition_max.log = REPLICA_EDITION_TRIALS - 1;
     if (number == 1) {
         if (strstr(world.flags, "--partitions"))
@@ -340,6 +457,21 @@ shared_rows_lose_no_change(void **state)
 }
 
 static void
+no_change_is_overruled(void **state)
+{
+    const char *flags = THREE "--data a";
+    assert_string_equal(simulate((struct world){one_claim_wins, flags, 3, true}), "");
+    assert_string_equal(simulate((struct world){one_claim_wins, flags, 3, false}), "");
+}
+
+static void
+locked_rows_starve_no_write(void **state)
+{
+    const char *flags = THREE "--data a";
+    assert_string_equal(simulate((struct world){a_write_gets_its_turn, flags, 3, false}), "");
+}
+
+static void
 a_trial_outlasts_a_restart(void **state)
 {
     const char *flags = THREE "--data a --checkpoint-entries 3";
@@ -361,6 +493,8 @@ main(void)
     const struct CMUnitTest tests[] = {cmocka_unit_test(a_hold_ends_before_the_commit),
                                        cmocka_unit_test(another_key_changes_before_the_commit),
                                        cmocka_unit_test(shared_rows_lose_no_change),
+                                       cmocka_unit_test(no_change_is_overruled),
+                                       cmocka_unit_test(locked_rows_starve_no_write),
                                        cmocka_unit_test(a_trial_outlasts_a_restart),
                                        cmocka_unit_test(an_older_edition_reports_a_tear)};
     return cmocka_run_group_tests(tests, NULL, NULL);

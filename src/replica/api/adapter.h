@@ -294,11 +294,15 @@ bool adapter_dry_run(struct adapted *adapted, const struct replica_command *at,
 
 /* ---- adapter_trial.c, only for a table ---- */
 
+/* Gets the hash of the lock that keeps other commands from changing the row with @key. */
+typedef uint64_t adapter_row_lock_fn(const struct adapted *adapted, struct bytes key);
+
 /* These three are the functions of replica_trial_ops. @guard is zeroed, and @aim prepares it for
  * each command. */
 void adapter_prepare_record(struct adapted *adapted, const struct replica_command *lock,
                             struct txn_locks *locks, struct txn_record *record,
-                            struct table_guard *guard, adapter_aim_fn *aim);
+                            struct table_guard *guard, adapter_aim_fn *aim,
+                            adapter_row_lock_fn *lock_of);
 bool adapter_commit_record(struct adapted *adapted, const struct replica_command *commit,
                            struct txn_locks *locks, struct txn_record *record,
                            struct table_guard *guard, adapter_aim_fn *aim);

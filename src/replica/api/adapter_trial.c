@@ -7,11 +7,11 @@
  *   u8 enum undo_cause | u8 whether they add data | for UNDO_NONE, their changes (table/changes.h)
  *
  * 1. The coordinator commits only if the trial has passed in every partition.
- * 2. Until the commit, nothing else changes a row that the trial has changed. With a routing_key
- *    those rows lie in locked hash slots, and without one each row gets a lock of its own.
+ * 2. Until the commit, nothing else changes a row that the trial has changed or looked up. With a
+ *    routing_key the row's hash slot is locked, and without one each row gets a lock of its own.
  * 3. The commit runs the commands again, at its own log time and on the present state. If one of
  *    them is undone, all are, and the commit makes the trial's changes instead. By invariant 2,
- *    that loses no other command's change.
+ *    that loses no other command's change, and overrules none that the trial should have seen.
  */
 #include <inttypes.h>
 #include <stdlib.h>
@@ -53,34 +53,75 @@ next_lock(struct wire_reader *in, uint64_t *out_hash)
     return false;
 }
 
-static int
-compare_hashes(const void *a, const void *b)
+/* Locks in any order, and with repetitions. */
+struct wanted_locks {
+    struct txn_lock *list;
+    size_t count, capacity;
+};
+
+static void
+want(struct wanted_locks *wanted, uint64_t hash, bool is_exclusive)
 {
-    uint64_t first = *(const uint64_t *)a, second = *(const uint64_t *)b;
-    return (first > second) - (first < second);
+    mem_grow(&wanted->list, &wanted->capacity, wanted->count, sizeof *wanted->list);
+    wanted->list[wanted->count++] = (struct txn_lock){hash, is_exclusive};
 }
 
-/* **Returns** false if another transaction holds the lock of a row in @changes. */
-static bool
-lock_rows(struct txn_locks *locks, struct txn_record *record, const struct wire_writer *changes)
+static void
+want_changed_rows(struct wanted_locks *wanted, const struct wire_writer *changes)
 {
     struct wire_reader in = wire_reader_of(changes->data, changes->count);
+    for (uint64_t hash; next_lock(&in, &hash);)
+        want(wanted, hash, true);
+}
+
+/* Orders locks by their hash, and the exclusive one first. */
+static int
+compare_locks(const void *a, const void *b)
+{
+    const struct txn_lock *first = a, *second = b;
+    if (first->hash != second->hash)
+        return first->hash < second->hash ? -1 : 1;
+    return second->is_exclusive - first->is_exclusive;
+}
+
+/* Gives @record all the @wanted locks or none, and frees their list.
+ * **Returns** false if another transaction is in the way. */
+static bool
+take_locks(struct txn_locks *locks, struct txn_record *record, struct wanted_locks wanted)
+{
     struct wire_writer list = {0};
-    uint64_t *hashes = NULL;
-    size_t count = 0, capacity = 0;
-    for (uint64_t hash; next_lock(&in, &hash); count++) {
-        mem_grow(&hashes, &capacity, count, sizeof *hashes);
-        hashes[count] = hash;
-    }
-    if (count > 1)
-        qsort(hashes, count, sizeof *hashes, compare_hashes);
-    for (size_t i = 0; i < count; i++)
-        if (i == 0 || hashes[i] != hashes[i - 1])
-            txn_put_lock(&list, (struct txn_lock){hashes[i], true});
+    if (wanted.count > 1)
+        qsort(wanted.list, wanted.count, sizeof *wanted.list, compare_locks);
+    for (size_t i = 0; i < wanted.count; i++)
+        if (i == 0 || wanted.list[i].hash != wanted.list[i - 1].hash)
+            txn_put_lock(&list, wanted.list[i]);
     bool is_granted = txn_record_lock(locks, record, txn_view(&list)) == 0;
     wire_writer_deinit(&list);
-    mem_free(hashes);
+    mem_free(wanted.list);
     return is_granted;
+}
+
+static bool
+lock_changed_rows(struct txn_locks *locks, struct txn_record *record,
+                  const struct wire_writer *changes)
+{
+    struct wanted_locks wanted = {0};
+    want_changed_rows(&wanted, changes);
+    return take_locks(locks, record, wanted);
+}
+
+/* Locks the rows that the trial under @guard has used. **Returns** as take_locks. */
+static bool
+lock_trial_rows(struct adapted *adapted, struct txn_locks *locks, struct txn_record *record,
+                const struct table_guard *guard, adapter_row_lock_fn *lock_of)
+{
+    struct wanted_locks wanted = {0};
+    struct wire_reader in = wire_reader_of(guard->lookups->data, guard->lookups->count);
+    while (wire_left(&in) > 0)
+        want(&wanted, lock_of(adapted, txn_get_list(&in)), false);
+    if (needs_row_locks(adapted))
+        want_changed_rows(&wanted, guard->changes);
+    return take_locks(locks, record, wanted);
 }
 
 uint64_t
@@ -92,10 +133,11 @@ adapter_row_blocker(struct adapted *adapted, const struct replica_command *comma
     if (!needs_row_locks(adapted))
         return 0;
     txn_put_list(&list, command->data.data, command->data.count);
-    if (adapter_try(adapted, command, txn_view(&list), false, &guard, NULL) == UNDO_NONE) {
+    enum undo_cause cause = adapter_try(adapted, command, txn_view(&list), false, &guard, NULL);
+    if (guard.has_skipped_clear) { /* what the command did after that proves nothing */
+        blocker = txn_locks_blocker(command->locks, TXN_ALL, true);
+    } else if (cause == UNDO_NONE) {
         struct wire_reader in = wire_reader_of(changes.data, changes.count);
-        if (guard.has_skipped_clear)
-            blocker = txn_locks_blocker(command->locks, TXN_ALL, true);
         for (uint64_t hash; !blocker && next_lock(&in, &hash);)
             blocker = txn_locks_blocker(command->locks, hash, true);
     }
@@ -109,17 +151,19 @@ adapter_row_blocker(struct adapted *adapted, const struct replica_command *comma
 void
 adapter_prepare_record(struct adapted *adapted, const struct replica_command *lock,
                        struct txn_locks *locks, struct txn_record *record,
-                       struct table_guard *guard, adapter_aim_fn *aim)
+                       struct table_guard *guard, adapter_aim_fn *aim, adapter_row_lock_fn *lock_of)
 {
-    struct wire_writer changes = {0};
+    struct wire_writer changes = {0}, lookups = {0};
     skein_assert(adapted->adapter->is_table && record->trial.count == 0);
     guard->changes = &changes;
+    guard->lookups = &lookups;
     bool grows = adapter_dry_run(adapted, lock, record->commands,
                                  adapted->adapter->command_prefix.count, guard, aim);
-    guard->changes = NULL;
     enum undo_cause cause = adapter_undo_cause(guard);
-    if (cause == UNDO_NONE && needs_row_locks(adapted) && !lock_rows(locks, record, &changes))
+    if (cause == UNDO_NONE && !lock_trial_rows(adapted, locks, record, guard, lock_of))
         cause = UNDO_LOCKED_ROW;
+    guard->changes = guard->lookups = NULL;
+    wire_writer_deinit(&lookups);
     if (cause != UNDO_NONE)
         changes.count = 0;
     txn_reserve(&record->trial, TRIAL_HEAD_BYTES + changes.count);
@@ -159,7 +203,8 @@ run_again(struct adapted *adapted, struct replica_command command, struct txn_lo
         adapter_run_command(adapted, &command, guard, &replies);
     }
     /* The commands may have changed other rows than in their trial. */
-    if (adapter_may_go_on(guard) && needs_row_locks(adapted) && !lock_rows(locks, record, &changes))
+    if (adapter_may_go_on(guard) && needs_row_locks(adapted) &&
+        !lock_changed_rows(locks, record, &changes))
         guard->wants_undo = true;
     adapter_end_unit(adapted, &command, guard, &replies, 0);
     guard->changes = NULL;

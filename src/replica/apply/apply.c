@@ -112,8 +112,10 @@ apply_locking(struct replica *replica, struct replica_command *command, bool in_
     struct txn_request request;
     command->locks = txn_held_locks(replica);
     uint64_t blocker = txn_apply_blocker(replica, command, in_session);
-    if (blocker && waiter)
+    if (blocker && waiter) {
+        waiter->wait.is_for_rows |= !txn_write_blocker(replica, command->data, in_session);
         txn_park(replica, waiter, blocker);
+    }
     if (blocker || !in_session || !txn_decode(replica, command->data, &request))
         return blocker != 0;
     enum txn_verdict verdict = txn_apply(replica, &request, command, waiter ? out : NULL);

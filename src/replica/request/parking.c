@@ -171,6 +171,20 @@ note_oldest(struct replica *replica, struct request *request, uint64_t blocker)
             skein_deadline_in(timeouts_ns(replica_timeouts(replica), TIMEOUT_LOCKS) << doublings);
 }
 
+/* Only applying a write shows which rows it needs, and that costs a log entry. So it waits for the
+ * transaction that was in its way, and after several such attempts for all of them. */
+static uint64_t
+row_blocker(const struct replica *replica, const struct request *request)
+{
+    const struct txn_locks *locks = txn_held_locks(replica);
+    if (!locks)
+        return 0;
+    if (is_nearly_starving(request))
+        return txn_locks_blocker(locks, TXN_ALL, true);
+    const struct txn_record *record = hash_table_find(&locks->records, request->wait.blocker, NULL);
+    return record && record->locks.count > 0 ? request->wait.blocker : 0;
+}
+
 void
 txn_unpark(struct replica *replica)
 {
@@ -192,6 +206,8 @@ txn_unpark(struct replica *replica)
         uint64_t blocker = reads
                                ? txn_read_blocker(replica, request->command)
                                : txn_write_blocker(replica, request->command, request->in_session);
+        if (!blocker && request->wait.is_for_rows)
+            blocker = row_blocker(replica, request);
         sometimes_if(!leads, "txn.parked_at_follower");
         /* Requeue on a node that no longer leads, because it may never see the lock's release. */
         if ((!leads && !(reads && reads_is_local(request))) ||

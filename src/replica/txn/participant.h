@@ -34,6 +34,7 @@ struct txn_wait {
     uint64_t blocker;
     uint64_t until_ns; /* a little before its deadline */
     uint32_t overtaken_count;
+    bool is_for_rows; /* it has met a lock that only txn_apply_blocker finds */
 };
 
 /* txn_is_request - whether a command with a session's header is a request of a transaction. */

@@ -184,6 +184,15 @@ is_users(struct bytes command)
     return command.count > 0 && command.data[0] == COMMAND_USER;
 }
 
+static uint64_t
+row_lock(const struct adapted *adapted, struct bytes row_key)
+{
+    if (!adapted->adapter->extras.routing_key)
+        return txn_key_hash(row_key.data, row_key.count);
+    const struct bytes key = partition_table_routing_key(adapted->adapter, row_key);
+    return partition_scope_hash(adapted->adapter, key.data, key.count);
+}
+
 static void
 prepare_record(void *machine, const struct replica_command *lock, struct txn_locks *locks,
                struct txn_record *record)
@@ -193,7 +202,7 @@ prepare_record(void *machine, const struct replica_command *lock, struct txn_loc
     while (wire_left(&in) > 0)
         if (!is_users(txn_get_list(&in)))
             return;
-    adapter_prepare_record(machine, lock, locks, record, &rule.guard, aim_write);
+    adapter_prepare_record(machine, lock, locks, record, &rule.guard, aim_write, row_lock);
 }
 
 static bool
