@@ -156,6 +156,11 @@ list_change(struct skein_table *table, struct bytes key, const struct skein_byte
     if (value)
         change = (struct table_change){TABLE_CHANGE_PUT, key, bytes_of_public(*value)};
     table_change_put(guard->changes, change);
+    if (!guard->lists_replaced &&
+        table_is_condensing_due(guard->changes->count, guard->condensed_bytes)) {
+        table_changes_condense(guard->changes);
+        guard->condensed_bytes = guard->changes->count;
+    }
 }
 
 /* Whether the row with @key is certain to have @value already, or to be absent if that is NULL. */

@@ -22,9 +22,10 @@ struct table_guard {
      * are, and a clear, which would be costly to undo, is only noted. */
     bool is_trial, has_skipped_write, has_skipped_clear;
     /* Receives the changes (table/changes.h), and may be NULL. They include the rows that are
-     * replaced if lists_replaced is set. */
+     * replaced if lists_replaced is set, and are otherwise condensed from time to time. */
     struct wire_writer *changes;
     bool lists_replaced;
+    size_t condensed_bytes;
     /* Receives the key of each lookup, after its length as a u32, and may be NULL. */
     struct wire_writer *lookups;
     /* The first storage error. A replica that continued after it would diverge from the others. */

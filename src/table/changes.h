@@ -50,4 +50,24 @@ table_change_next(struct wire_reader *in, struct table_change *out_change)
     return !in->failed;
 }
 
+/* table_changes_condense - drop each change of a row that a later change replaces. */
+void table_changes_condense(struct wire_writer *changes);
+
+/* Whether a list of @bytes is due to be condensed, which last left it with @condensed_bytes. Its
+ * size then follows the rows that it concerns, however often each of them changes. */
+static inline bool
+table_is_condensing_due(size_t bytes, size_t condensed_bytes)
+{
+    return bytes > 2 * condensed_bytes + ((size_t)1 << 20);
+}
+
+struct table_row_use {
+    struct bytes key;
+    size_t rank;
+};
+
+/* table_find_repeats - reorder @uses, and set @out_is_repeat[rank] for each whose key also occurs
+ * with a lower rank. That array must begin zeroed. */
+void table_find_repeats(struct table_row_use *uses, size_t count, bool *out_is_repeat);
+
 #endif

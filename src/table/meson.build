@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 table_lib = static_library('skein_table',
-  'api.c', 'api_wrap.c', 'undo.c', 'compactor.c', 'gaps.c', 'heap.c', 'memtable_move.c', 'disk_size.c',
+  'api.c', 'api_wrap.c', 'undo.c', 'changes.c', 'compactor.c', 'gaps.c', 'heap.c',
+  'memtable_move.c', 'disk_size.c',
   'cold.c', 'overlay.c',
   'memtable.c', 'memtable_change.c', 'memtable_cursor.c', 'memtable_find.c',
   'memtable_prefetch.c', 'node.c', 'record.c', 'slab.c', 'table_stream.c', 'view.c', 'watch.c',
@@ -25,7 +26,7 @@ libskein_parts += table_lmdb_lib
 libskein_deps += lmdb
 
 if build_tests
-  foreach t : ['heap', 'memtable', 'table_stream']
+  foreach t : ['heap', 'memtable', 'table_stream', 'undo']
     test('table/' + fs.name(t), executable('table_' + fs.name(t) + '_test', t + '_test.c', dependencies: [table, cmocka]),
       suite: 'unit', protocol: 'exitcode')
   endforeach

@@ -6,6 +6,7 @@
 #include "base/assert.h"
 #include "base/mem.h"
 #include "skein/error.h"
+#include "table/changes.h"
 
 /* A log that one large command has grown beyond these sizes is not kept for the next command. */
 #define KEPT_STEP_COUNT_MAX 1024u
@@ -17,6 +18,12 @@ struct undo_step {
     struct bytes value;
     bool was_present;
 };
+
+static const void *
+key_of(const struct table_undo *undo, const struct undo_step *step)
+{
+    return step->key_bytes ? undo->keys.data + step->key_at : (const void *)"";
+}
 
 static inline void
 forget_read(struct table_undo *undo)
@@ -53,6 +60,46 @@ was_read_last(const struct table_undo *undo, struct bytes key)
            (key.count == 0 || memcmp(undo->keys.data + step->key_at, key.data, key.count) == 0);
 }
 
+static size_t
+held_bytes(const struct undo_step *step)
+{
+    return sizeof *step + step->key_bytes + step->value.count;
+}
+
+/* Keeps only the first step of each row, because that one is reverted last. */
+static __attribute__((noinline)) void
+condense(struct table_undo *undo)
+{
+    struct table_row_use *uses = mem_alloc(undo->count * sizeof *uses);
+    bool *is_repeat = mem_zalloc(undo->count * sizeof *is_repeat);
+    size_t count = undo->count, use_count = 0;
+    skein_assert(!undo->has_read);
+    for (size_t i = 0; i < count; i++) {
+        const struct undo_step *step = &undo->steps[i];
+        if (!step->cleared)
+            uses[use_count++] =
+                (struct table_row_use){bytes_borrow(key_of(undo, step), step->key_bytes), i};
+    }
+    table_find_repeats(uses, use_count, is_repeat);
+    undo->count = undo->keys.count = undo->bytes = 0;
+    for (size_t i = 0; i < count; i++) {
+        struct undo_step step = undo->steps[i];
+        if (is_repeat[i]) {
+            bytes_unref(&step.value);
+            continue;
+        }
+        if (step.key_bytes > 0)
+            memmove(undo->keys.data + undo->keys.count, key_of(undo, &step), step.key_bytes);
+        step.key_at = undo->keys.count;
+        undo->keys.count += step.key_bytes;
+        undo->bytes += held_bytes(&step);
+        undo->steps[undo->count++] = step;
+    }
+    undo->condensed_bytes = undo->bytes;
+    mem_free(is_repeat);
+    mem_free(uses);
+}
+
 int
 table_undo_note_row(struct table_undo *undo, struct table *table, struct bytes key, bool is_hidden)
 {
@@ -66,7 +113,9 @@ table_undo_note_row(struct table_undo *undo, struct table *table, struct bytes k
         bytes_unref(&value);
     }
     undo->has_read = false;
-    undo->count++;
+    undo->bytes += held_bytes(&undo->steps[undo->count++]);
+    if (table_is_condensing_due(undo->bytes, undo->condensed_bytes))
+        condense(undo);
     return 0;
 }
 
@@ -94,7 +143,7 @@ restore_all(struct table *table, struct table_snapshot *snapshot)
 static int
 revert_step(const struct table_undo *undo, struct table *table, const struct undo_step *step)
 {
-    const void *key = step->key_bytes ? undo->keys.data + step->key_at : (const void *)"";
+    const void *key = key_of(undo, step);
     int rc;
     if (step->cleared)
         rc = restore_all(table, step->cleared);
@@ -124,7 +173,7 @@ table_undo_forget(struct table_undo *undo, struct table *table)
         if (undo->steps[i].cleared)
             table->ops->snapshot_release(undo->steps[i].cleared);
     }
-    undo->count = undo->keys.count = 0;
+    undo->count = undo->keys.count = undo->bytes = undo->condensed_bytes = 0;
     if (undo->capacity > KEPT_STEP_COUNT_MAX || undo->keys.capacity > KEPT_KEY_BYTES_MAX)
         table_undo_deinit(undo);
 }

@@ -16,6 +16,7 @@ struct table_undo {
     struct wire_writer keys;
     /* steps[count] is the row that was read last, and its key follows the others. */
     bool has_read;
+    size_t bytes, condensed_bytes; /* that the steps hold, and held when last condensed */
 };
 
 /* table_undo_note_row - call this before the row @key changes. With @is_hidden, the row counts as

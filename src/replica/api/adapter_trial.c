@@ -166,6 +166,7 @@ adapter_prepare_record(struct adapted *adapted, const struct replica_command *lo
     wire_writer_deinit(&lookups);
     if (cause != UNDO_NONE)
         changes.count = 0;
+    table_changes_condense(&changes);
     txn_reserve(&record->trial, TRIAL_HEAD_BYTES + changes.count);
     wire_put_u8(&record->trial, (uint8_t)cause);
     wire_put_u8(&record->trial, grows);

@@ -1,0 +1,120 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Goal: however often a few rows change, the undo log and the list of changes stay about as large
+ * as those rows. The log still restores the first state, and the list still leads to the last.
+ */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <string.h>
+#include <cmocka.h>
+
+#include "table/changes.h"
+#include "table/memtable.h"
+#include "table/undo.h"
+
+#define ROW_COUNT 7u
+#define STEP_COUNT 1000u
+#define VALUE_BYTES 20000u
+
+/* The key of row @number has that many bytes, so one key is empty. */
+static struct bytes
+key_of(unsigned number)
+{
+    return bytes_borrow("abcdefg", number);
+}
+
+static struct table_change
+put_of(unsigned number, uint8_t filler)
+{
+    static uint8_t value[VALUE_BYTES];
+    memset(value, filler, sizeof value);
+    return (struct table_change){TABLE_CHANGE_PUT, key_of(number),
+                                 bytes_borrow(value, sizeof value)};
+}
+
+static void
+make(struct table *table, struct table_change change)
+{
+    if (change.kind == TABLE_CHANGE_PUT)
+        assert_int_equal(table->ops->put(table, change.key.data, change.key.count, change.value),
+                         0);
+    else if (change.kind == TABLE_CHANGE_REMOVAL)
+        (void)!table->ops->remove(table, change.key.data, change.key.count);
+    else if (change.kind == TABLE_CHANGE_CLEAR)
+        table->ops->clear(table);
+}
+
+/* Gets the filler of each row, or -1 for a missing row. */
+static void
+read_rows(struct table *table, int out_rows[ROW_COUNT])
+{
+    for (unsigned number = 0; number < ROW_COUNT; number++) {
+        struct bytes value = {0};
+        int rc = table->ops->get(table, key_of(number).data, number, &value);
+        out_rows[number] = rc == 0 ? value.data[0] : -1;
+        bytes_unref(&value);
+    }
+}
+
+static struct table_change
+change_at(unsigned step)
+{
+    unsigned number = step * step / 3 % ROW_COUNT;
+    if (step == 400)
+        return (struct table_change){TABLE_CHANGE_CLEAR};
+    if (step % 100 == 0)
+        return (struct table_change){TABLE_CHANGE_RECORD, key_of(1)};
+    if (step % 9 == 0)
+        return (struct table_change){TABLE_CHANGE_REMOVAL, key_of(number)};
+    return put_of(number, (uint8_t)step);
+}
+
+static void
+repeated_changes_are_condensed(void **state)
+{
+    struct table *table;
+    struct table_undo undo = {0};
+    struct wire_writer changes = {0};
+    int first[ROW_COUNT], last[ROW_COUNT], rows[ROW_COUNT];
+    unsigned record_count = 0;
+    assert_int_equal(table_memtable_open(&table), 0);
+    for (unsigned number = 0; number < ROW_COUNT; number += 2)
+        make(table, put_of(number, (uint8_t)number));
+    read_rows(table, first);
+    for (unsigned step = 0; step < STEP_COUNT; step++) {
+        const struct table_change change = change_at(step);
+        if (change.kind == TABLE_CHANGE_CLEAR)
+            table_undo_note_clear(&undo, table);
+        else if (change.kind != TABLE_CHANGE_RECORD)
+            assert_int_equal(table_undo_note_row(&undo, table, change.key, false), 0);
+        table_change_put(&changes, change);
+        make(table, change);
+        assert_true(undo.count < STEP_COUNT / 8);
+    }
+    read_rows(table, last);
+    assert_int_equal(table_undo_revert(&undo, table), 0);
+    read_rows(table, rows);
+    assert_memory_equal(rows, first, sizeof rows);
+
+    table_changes_condense(&changes);
+    assert_true(changes.count < (size_t)(ROW_COUNT + 1) * VALUE_BYTES);
+    struct wire_reader in = wire_reader_of(changes.data, changes.count);
+    for (struct table_change change; table_change_next(&in, &change);) {
+        record_count += change.kind == TABLE_CHANGE_RECORD;
+        make(table, change);
+    }
+    read_rows(table, rows);
+    assert_memory_equal(rows, last, sizeof rows);
+    assert_int_equal(record_count, 9);
+    wire_writer_deinit(&changes);
+    table_undo_deinit(&undo);
+    table->ops->close(table);
+}
+
+int
+main(void)
+{
+    const struct CMUnitTest tests[] = {cmocka_unit_test(repeated_changes_are_condensed)};
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
