@@ -4,6 +4,7 @@
 
 #include "skein/node.h"
 #include "skein/struct.h"
+#include "skein/timer.h"
 
 #ifdef __cplusplus
 extern "C" {

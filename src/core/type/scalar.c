@@ -8,6 +8,9 @@
 #include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
+#ifdef __APPLE__
+#include <xlocale.h>
+#endif
 
 #include "base/mem.h"
 #include "base/usage.h"
@@ -114,7 +117,9 @@ parse_real(const char *text, size_t bytes, bool is_float)
     if (bytes == 0 || strspn(text, "0123456789+-.eE") != bytes)
         return NAN;
     char *end;
-    double value = is_float ? strtof_l(text, &end, c_locale) : strtod_l(text, &end, c_locale);
+    locale_t own = uselocale(c_locale);
+    double value = is_float ? strtof(text, &end) : strtod(text, &end);
+    uselocale(own);
     return end == text + bytes ? value : NAN;
 }
 
