@@ -264,7 +264,7 @@ kv_turn_call_partitions(const struct kv_turn_end *ending, struct kv_call *calls,
     uint64_t begun_ns = skein_coarse_now_ns();
     /* A trace would cover the commands of other clients. */
     if (!is_combinable || ending->is_traced || is_reversed || !may_share(ending->conn) ||
-        (writes && begun_ns < server->turn.stuck_until_ns) ||
+        (writes && server->txn.has_stuck_lock) ||
         !kv_combine_all(server, calls, count, deadline_ns)) {
         if (ending->plan.is_stamped)
             submit_stamped(server, calls, count, is_reversed, deadline_ns);
@@ -273,12 +273,8 @@ kv_turn_call_partitions(const struct kv_turn_end *ending, struct kv_call *calls,
         if (is_combinable)
             note_own_calls(ending, calls, count);
     }
-    if (!is_combinable)
-        return;
-    note_pace(ending->conn, begun_ns);
-    for (uint32_t i = 0; writes && i < count; i++)
-        if (calls[i].call.status == -SKEIN_EBUSY && skein_coarse_now_ns() - begun_ns >= SLOW_NS)
-            server->turn.stuck_until_ns = skein_deadline_in(2 * server->options.command_timeout_ns);
+    if (is_combinable)
+        note_pace(ending->conn, begun_ns);
 }
 
 /* Bulk turns avoid a silent partition, so none of them would learn that it is back. */

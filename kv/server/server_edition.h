@@ -4,9 +4,6 @@
 
 #include "base/bytes.h"
 
-/* A cluster that has just formed or been upgraded raises its edition within this time. */
-#define KV_EDITION_RAISED_NS UINT64_C(2500000000)
-
 struct kv_server;
 
 /* What this server knows about the partitions' edition, which is the feature level of their log
@@ -14,11 +11,9 @@ struct kv_server;
 struct kv_server_edition {
     uint32_t known; /* every partition has at least this edition */
     bool is_followed;
-    bool is_newest; /* kv_server_awaits_rules has seen this release's edition in force */
-    /* After a restore, writes wait until this time for the partitions to follow the root; 0 before
-     * the root has its edition. */
-    uint64_t partitions_raised_ns;
-    bool lacks_txn; /* a partition was seen whose edition lacks transactions */
+    bool is_newest;   /* kv_server_awaits_rules has seen this release's edition in force */
+    bool has_answers; /* the partitions have been asked, so `known` is more than a first guess */
+    bool lacks_txn;   /* a partition was seen whose edition lacks transactions */
     /* The deadline of the wait in kv_server_transacts, or 0 before that wait. */
     uint64_t awaited_until_ns;
     bool is_root_raised; /* the root had raised its edition when that wait began */

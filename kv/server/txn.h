@@ -42,6 +42,10 @@ struct kv_server_txn {
     /* The transaction groups, latest first, and the number of their lines so far (txn/group.c). */
     struct kv_txn_group *groups;
     uint64_t line_count;
+    /* A write has timed out at a lock that is still held (txn/explain.c). Parallel batches of
+     * writes are not combined meanwhile, because one with that key would make all its clients wait.
+     */
+    bool has_stuck_lock;
     /* Spare interpreters. A script may suspend in a transaction, so each running script needs its
      * own. */
     struct kv_scripting *spares[KV_TXN_SPARE_MAX];

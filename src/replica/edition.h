@@ -54,4 +54,8 @@ edition_covers(struct replica_edition edition, struct replica_edition other)
 uint32_t edition_pack(struct replica_edition edition);
 struct replica_edition edition_unpack(uint32_t packed);
 
+/* edition_bars_first_map - whether a restored cluster must not be partitioned yet. A split keeps
+ * the edition from rising, so its partitions would take writes under the backup's rules. */
+bool edition_bars_first_map(const struct replica *root);
+
 #endif

@@ -35,21 +35,21 @@ kv_conn_too_new(struct kv_conn *conn, const struct kv_arg *argv, uint32_t argc)
     return refuse_below(conn, kv_edition_of(argv, argc));
 }
 
-/* The partitions raise their editions just after the root. One of them may be down, so that wait is
- * limited, as in any upgrade. */
+/* A restored cluster gets no partition map before its edition has risen, so its partitions inherit
+ * this release's rules, and a node has only to learn that. A data node cannot tell whether its
+ * cluster was restored. */
 static bool
 awaits_rules(struct kv_server *server)
 {
     const struct replica *root = server->options.replica;
-    if (!root || server->worker.main)
+    if (server->worker.main)
         return false;
-    if (replica_awaits_edition(root))
-        return true;
-    if (!replica_is_restored(root) || kv_server_edition(server) >= replica_edition(root).machine)
-        return false;
-    if (server->edition.partitions_raised_ns == 0)
-        server->edition.partitions_raised_ns = skein_deadline_in(KV_EDITION_RAISED_NS);
-    return skein_now_ns() < server->edition.partitions_raised_ns;
+    if (!root)
+        return server->partitions && !server->edition.has_answers;
+    for (uint32_t i = 0; i < server->group_count; i++)
+        if (replica_awaits_edition(kv_server_group(server, i)))
+            return true;
+    return replica_is_restored(root) && server->layout->epoch && !server->edition.has_answers;
 }
 
 bool
@@ -72,7 +72,8 @@ kv_conn_refuse_old_rules(struct kv_conn *conn)
         else if (skein_now_ns() >= deadline_ns || skein_sleep(skein_deadline_in(LOOK_NS)) < 0)
             rc = -SKEIN_ENOLEADER;
     }
-    if (rc == -SKEIN_ENOLEADER && replica_leader(server->options.replica) != 0)
+    if (rc == -SKEIN_ENOLEADER && !server->layout->epoch && server->options.replica &&
+        replica_leader(server->options.replica) != 0)
         kv_reply_error(conn_buffer_out(conn),
                        "LOADING the restored data is not yet under this release's rules; the "
                        "command was not applied, try again");

@@ -20,6 +20,8 @@
 #include "skein/shard.h"
 #include "skein/timer.h"
 
+/* A cluster that has just formed or been upgraded raises its edition within this time. */
+#define RAISED_NS UINT64_C(2500000000)
 #define PAUSE_NS_MIN UINT64_C(10000000)
 #define PAUSE_NS_MAX UINT64_C(1000000000)
 
@@ -69,7 +71,7 @@ begin_wait(struct kv_server *server)
     const struct replica *root = server->options.replica;
     bool is_raised = root && replica_edition(root).machine >= KV_EDITION_TXN_TIME;
     if (server->edition.awaited_until_ns == 0 || is_raised != server->edition.is_root_raised)
-        server->edition.awaited_until_ns = skein_deadline_in(KV_EDITION_RAISED_NS);
+        server->edition.awaited_until_ns = skein_deadline_in(RAISED_NS);
     server->edition.is_root_raised = is_raised;
 }
 
@@ -179,6 +181,7 @@ ask_partitions(struct kv_server *server)
     learn(server, lowest);
     if (silent_count > 0 && server->edition.known < KV_EDITION)
         kv_fanout_ask(server, KV_FANOUT_EDITION, (struct bytes){0}, take_edition, server);
+    server->edition.has_answers |= silent_count < count;
 }
 
 static void

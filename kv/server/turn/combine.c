@@ -9,6 +9,7 @@
 #include "core/trace/trace.h"
 #include "kv/command/command.h"
 #include "kv/command/reply.h"
+#include "kv/group/placements.h"
 #include "kv/machine/cost/shared.h"
 #include "kv/server/conn.h"
 #include "kv/server/stats/slowlog.h"
@@ -58,11 +59,10 @@ struct kv_combined {
     struct kv_server *server;
     struct kv_combiner *combiner;
     struct kv_slots slots;
-    bool is_bulk;        /* it runs as a transaction */
-    bool is_stamped;     /* stamps.h */
-    bool yields;         /* it is one of several transactions in its wave */
-    uint64_t placements; /* of a transaction: a bit for each kv_part.placement that it uses */
-    uint32_t epoch;      /* of the layout when it was opened */
+    bool is_bulk;    /* it runs as a transaction */
+    bool is_stamped; /* stamps.h */
+    bool yields;     /* it is one of several transactions in its wave */
+    uint32_t epoch;  /* of the layout when it was opened */
     enum replica_kind kind;
     enum replica_level level;
     struct kv_limits limits;
@@ -71,6 +71,7 @@ struct kv_combined {
     struct wire_writer batch;
     struct share *shares;
     size_t share_count, share_capacity;
+    struct kv_placements placements; /* of a transaction */
 };
 
 static struct kv_combiner *
@@ -377,42 +378,46 @@ open_combined(struct kv_server *server, struct kv_combiner *combiner, const stru
     return combined;
 }
 
-/* Returns a bit for the placement of each partition that @batch uses, or 0 if it cannot tell. */
-static uint64_t
-placements_of(const struct kv_layout *layout, struct bytes batch)
+/* Adds the placement of each partition that @batch uses. Returns false if it cannot tell. */
+static bool
+add_placements(const struct kv_layout *layout, struct bytes batch, struct kv_placements *placements)
 {
     struct kv_batch_reader reader;
     struct kv_arg *argv = NULL;
     size_t capacity = 0;
     uint32_t argc;
-    uint64_t placements = 0;
-    if (layout->last_placement == 0)
-        return 1;
+    if (layout->last_placement == 0) {
+        kv_placements_add(placements, layout->parts);
+        return true;
+    }
     bool is_known = kv_batch_open(&reader, batch) == 0;
     while (is_known && kv_batch_next(&reader, &argv, &capacity, &argc) == 0) {
         const struct kv_command *command = kv_data_command_find(argv[0]);
         if (command->special == KV_SPECIAL_SHARED) /* a marker needs no partition */
             continue;
         const struct kv_part *part = kv_layout_find(layout, kv_route(command, argv, argc));
-        is_known = part && part->placement < 64;
+        is_known = part != NULL;
         if (is_known)
-            placements |= UINT64_C(1) << part->placement;
+            kv_placements_add(placements, part);
     }
     mem_free(argv);
-    return is_known ? placements : 0;
+    return is_known;
 }
 
 /* Returns the entry of the open transaction that uses exactly @placements. If there is none, it
  * returns an empty entry, which is taken from another transaction if the table is full. */
 static struct kv_combined **
-find_transaction(struct kv_combiner *combiner, uint64_t placements)
+find_transaction(struct kv_combiner *combiner, const struct kv_placements *placements)
 {
     struct kv_combined **open = NULL;
+    uint64_t hash = 0;
+    for (size_t i = 0; i < BASE_COUNT_OF(placements->words); i++)
+        hash += placements->words[i];
     for (uint32_t i = 0; i < KV_COMBINE_OPEN_COUNT; i++) {
-        open = &combiner->open_of_placements[(placements % 251 + i) % KV_COMBINE_OPEN_COUNT];
+        open = &combiner->open_of_placements[(hash % 251 + i) % KV_COMBINE_OPEN_COUNT];
         if (!*open)
             break;
-        if ((*open)->placements == placements)
+        if (kv_placements_equal(&(*open)->placements, placements))
             return open;
     }
     *open = NULL;
@@ -423,7 +428,7 @@ find_transaction(struct kv_combiner *combiner, uint64_t placements)
 /* What a bulk turn brings to a transaction. It is zeroed for the batch of one partition. */
 struct bulk_share {
     uint32_t reply_count;
-    uint64_t placements;
+    const struct kv_placements *placements;
 };
 
 static void
@@ -439,7 +444,8 @@ join(struct kv_server *server, struct kv_combiner *combiner, struct waiter *wait
     if (!fits(*open, call, command_count))
         *open = open_combined(server, combiner, call, is_bulk, deadline_ns);
     struct kv_combined *combined = *open;
-    combined->placements = bulk.placements;
+    if (is_bulk)
+        combined->placements = *bulk.placements;
     kv_batch_append(&combined->batch, call->call.command);
     mem_grow(&combined->shares, &combined->share_capacity, combined->share_count,
              sizeof(*combined->shares));
@@ -549,9 +555,11 @@ kv_combine_bulk(struct kv_server *server, struct kv_combiner *combiner, struct k
     if (limits->value_bytes_max < BULK_FACTOR * COMBINED_BYTES_MAX ||
         limits->reply_bytes_max < (uint64_t)BULK_FACTOR * REPLY_LIMIT_BYTES_MIN)
         return false;
-    const struct bulk_share bulk = {reply_count, placements_of(server->layout, call->call.command)};
+    struct kv_placements placements = {0};
+    const struct bulk_share bulk = {reply_count, &placements};
     call->slots = KV_SLOTS_ALL;
-    if (bulk.placements == 0 || !combine(server, combiner, call, 1, bulk, deadline_ns))
+    if (!add_placements(server->layout, call->call.command, &placements) ||
+        !combine(server, combiner, call, 1, bulk, deadline_ns))
         return false;
     if (!has_applied_nothing(&call->call))
         return true;

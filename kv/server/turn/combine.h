@@ -17,8 +17,7 @@
  *
  * Invariants:
  * 1. Pipelines share a transaction only if their partitions have the same placements
- *    (kv/group/layout.h). A transaction in doubt keeps its locks until all its partitions answer,
- *    so whichever nodes fail, it waits only if each client's own transaction would.
+ *    (kv/group/placements.h).
  * 2. No client gets the refusal of a shared transaction or of shared reads, because another client
  *    may be the cause. Each runs its own commands instead.
  * 3. A combiner remembers no failure. The connection that has caused one stays away for a while

@@ -53,9 +53,6 @@ struct kv_turn_batches {
      * of each partition's batch, or 0. */
     uint8_t batch_of_part[KV_PHASE_COUNT][SKEIN_PARTITION_COUNT_MAX + KV_GROUPS_MAX];
     struct kv_turn_order order;
-    /* Until this time, parallel batches of writes are not combined, because a key has stayed locked
-     * for a whole timeout, and a batch that has it makes all its clients wait. */
-    uint64_t stuck_until_ns;
 };
 
 struct kv_turn_entry {

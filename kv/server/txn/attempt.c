@@ -42,6 +42,7 @@ kv_attempt_sub(struct kv_attempt *attempt, const struct kv_part *part)
     skein_assert((size_t)(part - attempt->layout->parts) < attempt->layout->count);
     struct kv_sub_batch **sub = &attempt->subs[part - attempt->layout->parts];
     if (!*sub) {
+        kv_attempt_note_placement(attempt, part);
         attempt->used[attempt->used_count++] = *sub = mem_zalloc(sizeof(**sub));
         (*sub)->part = part;
         (*sub)->txn = txn_part(attempt->txn, part->id, part->generation);
@@ -589,6 +590,8 @@ kv_attempt_finish(struct kv_attempt *attempt)
      * earlier write from being applied later. */
     if (!commits && attempt->writes && attempt->used_count > 0)
         commits = !kv_shortcut_gate_is_open(attempt->conn->server);
+    if (kv_attempt_must_regroup(attempt))
+        return KV_TXN_RESTART;
     if (commits)
         kv_attempt_ask_views(attempt);
     /* Restart and join a transaction group, because taking these locks separately would only

@@ -4,6 +4,7 @@
 
 #include "base/spare.h"
 #include "kv/command/room.h"
+#include "kv/group/placements.h"
 #include "kv/machine/txn_commands.h"
 #include "kv/machine/unit.h"
 #include "kv/server/txn/request.h"
@@ -76,6 +77,10 @@ struct kv_attempt {
     struct kv_txn_request **requests;
     uint32_t request_count;
     bool is_group; /* other requests were allowed to join, even if none has */
+    /* The placements that a group's requests have in common, or NULL if they may use any, and the
+     * first request that has gone beyond them. */
+    const struct kv_placements *placements;
+    struct kv_txn_request *stray;
     struct kv_limits limits;
     struct kv_txn_request *request; /* the request whose commands are running */
     struct kv_layout *layout;
@@ -133,6 +138,21 @@ void kv_attempt_note_conflict(struct kv_attempt *attempt);
 /* kv_attempt_use_key - note that the running request needs a key that it has not named. **Returns**
  * 0, or KV_TXN_RESTART if the request should join a group or leave its group. */
 int kv_attempt_use_key(struct kv_attempt *attempt, struct kv_arg key) SKEIN_MUST_CHECK;
+
+/* kv_attempt_note_placement - record that the running request uses @part. */
+static inline void
+kv_attempt_note_placement(struct kv_attempt *attempt, const struct kv_part *part)
+{
+    if (attempt->placements && !attempt->stray && !kv_placements_has(attempt->placements, part))
+        attempt->stray = attempt->request;
+}
+
+/* kv_attempt_must_regroup - whether a commit would make requests depend on another's partition. */
+static inline bool
+kv_attempt_must_regroup(const struct kv_attempt *attempt)
+{
+    return attempt->stray && attempt->request_count > 1;
+}
 
 /* kv_attempt_return_served - call this when the running request takes long. Forwarded requests are
  * then sent back, because only the client's own node can wait for a long request. **Returns**

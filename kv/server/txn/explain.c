@@ -2,6 +2,7 @@
 /* Finds out why a command has timed out. A replica knows only the hashes of locks, so the client's
  * node asks afterwards which of the command's keys are locked. */
 #include "base/mem.h"
+#include "base/units.h"
 #include "kv/compat/features.h"
 #include "kv/server/turn/submit.h"
 #include "kv/server/timeouts.h"
@@ -12,6 +13,7 @@
 #define ASKED_KEYS_MAX 64u
 /* The most rounds of queries. It is enough to ask about all keys of the longest pipelined batch. */
 #define ROUNDS_MAX 256u
+#define STUCK_LOOK_NS (100 * MS_NS)
 
 enum finding {
     FOUND_NOTHING, /* all partitions have answered, and no key is locked */
@@ -44,6 +46,45 @@ is_blocked(struct bytes reply, bool writes)
     return state == KV_LOCKED_EXCLUSIVE || (writes && state == KV_LOCKED_SHARED);
 }
 
+struct stuck_lock {
+    struct kv_server *server;
+    struct kv_call query;
+};
+
+static void
+stuck_lock_main(void *arg)
+{
+    struct stuck_lock *stuck = arg;
+    struct kv_server *server = stuck->server;
+    bool is_locked = true;
+    while (is_locked && !server->stopping && skein_sleep(skein_deadline_in(STUCK_LOOK_NS)) == 0) {
+        struct kv_call query = stuck->query;
+        kv_submit_all(server, &query, 1,
+                      timeouts_deadline(kv_server_timeouts(server), TIMEOUT_EXCHANGE));
+        is_locked = is_blocked(query.call.reply, true);
+        bytes_unref(&query.call.reply);
+    }
+    server->txn.has_stuck_lock = false;
+    bytes_unref(&stuck->query.call.command);
+    mem_free(stuck);
+}
+
+/* Keeps kv_server_txn.has_stuck_lock set for as long as @key is locked. */
+static void
+watch_stuck_lock(struct kv_server *server, struct kv_arg key)
+{
+    if (!server->options.reorders_pipelines || server->txn.has_stuck_lock || server->stopping)
+        return;
+    struct stuck_lock *stuck = mem_alloc(sizeof(*stuck));
+    *stuck = (struct stuck_lock){server, ask_about(server, key)};
+    server->txn.has_stuck_lock = true;
+    if (skein_spawn(&server->scope, "stuck lock", stuck_lock_main, stuck, SKEIN_STACK_SMALL) == 0)
+        return;
+    server->txn.has_stuck_lock = false;
+    bytes_unref(&stuck->query.call.command);
+    mem_free(stuck);
+}
+
 /* Asks about the next keys of @in. */
 static enum finding
 ask_round(struct kv_conn *conn, const struct replica_call *call, struct wire_reader *in)
@@ -71,6 +112,7 @@ ask_round(struct kv_conn *conn, const struct replica_call *call, struct wire_rea
         return FOUND_NOTHING;
     conn->txn.locked_key = kv_key_name_of(names[locked]);
     kv_txn_note_contended(server, names[locked], 1);
+    watch_stuck_lock(server, names[locked]);
     return FOUND_LOCK;
 }
 

@@ -401,7 +401,8 @@ kv_txn_has_old_view(const struct kv_txn_request *request)
 }
 
 /* Each new version costs the forwarded requests an attempt. Versions tend to change together, so
- * the attempt that follows a change, and the very first, include all partitions. */
+ * the attempt that follows a change, and the very first, include all partitions that have the same
+ * voters as its own. Any other would be a further partition whose loss keeps the keys locked. */
 void
 kv_attempt_ask_views(struct kv_attempt *attempt)
 {
@@ -413,8 +414,11 @@ kv_attempt_ask_views(struct kv_attempt *attempt)
     if (!txn->asks_order || attempt->conn->server->txn.views.are_settled ||
         layout->count > SURVEYED_COUNT_MAX)
         return;
+    struct kv_placements used = {0};
+    for (uint32_t i = 0; i < attempt->used_count; i++)
+        kv_placements_add(&used, attempt->used[i]->part);
     for (const struct kv_part *part = layout->parts; part < layout->parts + layout->count; part++)
-        if (!txn_is_silent(coordinator, part->id) &&
+        if (kv_placements_has(&used, part) && !txn_is_silent(coordinator, part->id) &&
             coordinator->has_live_leader(coordinator, part->id))
             (void)txn_part(txn, part->id, part->generation);
 }

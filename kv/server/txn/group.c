@@ -16,6 +16,9 @@
  *    begins again, so that no client gets another's error.
  * 4. A write that its session refuses, as a retry or otherwise, leaves the group with that answer.
  *    No group has two copies of one write in a session.
+ * 5. All requests of a group use the same placements (kv/group/placements.h), so a line may have
+ *    an open group for each such set. A script that *strays* beyond the placements of its declared
+ *    keys counts as using all, and shares a group only with others that stray.
  *
  * Groups are only in memory. To the participants and to recovery, a group is one transaction, so
  * lines affect only speed.
@@ -24,6 +27,7 @@
 #include "base/mem.h"
 #include "base/sometimes.h"
 #include "base/units.h"
+#include "kv/command/command.h"
 #include "kv/server/timeouts.h"
 #include "kv/server/txn/attempt.h"
 #include "skein/shard.h"
@@ -39,10 +43,27 @@
 #define RETURN_NS (3 * MS_NS)
 /* After a conflict, this many groups of the line lock their keys before they read them. */
 #define WARY_GROUP_COUNT 16u
+/* The most commits that a group without rivals takes. */
+#define GROUP_COMMIT_COUNT 3u
+#define STRAY_SCRIPTS_MAX 16u
 
 /* A set of keys as a Bloom filter. A false match only makes a key count as contended. */
 struct key_filter {
     uint64_t words[FILTER_BITS / 64];
+};
+
+/* What a request needs of the cluster. Only requests with equal needs share a group. */
+struct needs {
+    uint32_t epoch; /* of the layout; 0 while all its partitions have the same voters */
+    bool strays;
+    struct kv_placements placements; /* empty if it strays, or if the epoch is 0 */
+};
+
+/* The hashes of the scripts that have lately strayed in a line. Each would otherwise have to find
+ * that out anew, at the cost of an attempt of its whole group. */
+struct stray_scripts {
+    uint64_t hashes[STRAY_SCRIPTS_MAX];
+    uint32_t next;
 };
 
 enum group_state {
@@ -66,6 +87,9 @@ struct kv_txn_group {
     uint64_t overdue_ns; /* when it stops waiting for the previous group */
     uint32_t wary_count; /* the groups of the line, from this one on, that lock before they read */
     struct key_filter keys, previous_keys;
+    struct needs needs;
+    struct stray_scripts stray_scripts;
+    bool regroups; /* its requests have turned out to have different needs */
     struct kv_attempt attempt;
     struct kv_txn_request *requests[GROUP_REQUESTS_MAX];
 };
@@ -148,6 +172,78 @@ want_hot_keys(struct txn *txn, const struct kv_txn_group *group)
     }
 }
 
+/* ---- placements (invariant 5) ---- */
+
+/* Returns a hash of the scripts that @request runs, or 0 if it has none. */
+static uint64_t
+scripts_of(const struct kv_txn_request *request)
+{
+    struct kv_batch_reader reader;
+    struct kv_arg argv[2];
+    uint32_t argc;
+    uint64_t hash = 0;
+    int rc = kv_batch_open(&reader, request->call->command);
+    while (rc == 0 && (rc = kv_batch_skim(&reader, argv, 2, &argc)) == 0)
+        if (argc > 1 && kv_data_command_find(argv[0])->script)
+            hash = 31 * hash + hash_of(argv[1]);
+    return hash;
+}
+
+static bool
+has_strayed(const struct stray_scripts *scripts, uint64_t hash)
+{
+    for (uint32_t i = 0; hash && i < STRAY_SCRIPTS_MAX; i++)
+        if (scripts->hashes[i] == hash)
+            return true;
+    return false;
+}
+
+static void
+note_stray(const struct kv_txn_group *group, struct kv_txn_request *request)
+{
+    uint64_t hash = scripts_of(request);
+    request->strays = true;
+    for (struct kv_txn_group *other = request->conn->server->txn.groups; other;
+         other = other->next) {
+        struct stray_scripts *scripts = &other->stray_scripts;
+        if (other->line == group->line && hash && !has_strayed(scripts, hash))
+            scripts->hashes[scripts->next++ % STRAY_SCRIPTS_MAX] = hash;
+    }
+}
+
+static uint32_t
+epoch_of(const struct kv_layout *layout)
+{
+    return layout->last_placement == 0 ? 0 : layout->epoch;
+}
+
+/* @last is the latest group of the request's line, or NULL. */
+static struct needs
+needs_of(const struct kv_txn_request *request, const struct kv_txn_group *last)
+{
+    const struct kv_layout *layout = request->conn->server->layout;
+    struct needs needs = {.epoch = epoch_of(layout)};
+    if (needs.epoch == 0)
+        return needs;
+    bool strays = request->strays || (last && last->stray_scripts.next > 0 &&
+                                      has_strayed(&last->stray_scripts, scripts_of(request)));
+    struct wire_reader in = kv_txn_keys_of(request);
+    for (struct kv_arg key; !strays && kv_txn_next_key(&in, &key);) {
+        const struct kv_part *owner = kv_layout_owner(layout, kv_slot(key));
+        if (request->keys.count - wire_left(&in) <= request->named_bytes)
+            kv_placements_add(&needs.placements, owner);
+        strays = !kv_placements_has(&needs.placements, owner);
+    }
+    return strays ? (struct needs){needs.epoch, .strays = true} : needs;
+}
+
+static bool
+are_equal(const struct needs *a, const struct needs *b)
+{
+    return a->epoch == b->epoch && a->strays == b->strays &&
+           (a->epoch == 0 || kv_placements_equal(&a->placements, &b->placements));
+}
+
 /* ---- the leader ---- */
 
 /* How long the clients of a group that has just ended may take to come back. Without this wait,
@@ -210,10 +306,22 @@ static int
 attempt_as_group(struct txn *txn, void *arg)
 {
     struct kv_txn_group *group = BASE_CONTAINER_OF(arg, struct kv_txn_group, attempt);
+    struct kv_attempt *attempt = &group->attempt;
+    uint32_t epoch = epoch_of(attempt->conn->server->layout);
+    /* A new map may have moved the partitions apart. */
+    group->regroups = epoch != 0 && epoch != group->needs.epoch && attempt->request_count > 1;
+    if (group->regroups)
+        return KV_TXN_RESTART;
+    bool is_bounded = epoch != 0 && epoch == group->needs.epoch && !group->needs.strays;
+    attempt->placements = is_bounded ? &group->needs.placements : NULL;
+    attempt->stray = NULL;
     txn->locks_first |= !reads_without_locks(group);
     if (txn->locks_first && !kv_attempt_is_divisible(&group->attempt))
         want_hot_keys(txn, group); /* which scripts may use without declaring them */
     int rc = kv_attempt_run(&group->attempt);
+    if (attempt->stray)
+        note_stray(group, attempt->stray);
+    group->regroups = kv_attempt_must_regroup(attempt);
     if (txn->refusals.count > 0)
         end_refused(group, txn_view(&txn->refusals));
     if (group->attempt.request_count == 0)
@@ -258,6 +366,7 @@ end_requests(struct kv_txn_group *group, int rc, bool was_alone)
             request->status = -SKEIN_EUNKNOWN;
         if (rc != KV_TXN_RESTART && !is_ones)
             request->may_group = false;
+        request->is_postponed = rc == KV_TXN_RESTART && group->regroups && request->may_group;
         request->state = KV_TXN_FREE;
         skein_wake_all(&request->freed);
     }
@@ -289,8 +398,9 @@ end_group(struct kv_server *server, struct kv_txn_group *group)
         return;
     next->previous = NULL;
     next->wary_count = group->wary_count;
-    next->awaited_count =
-        amount_min(next->attempt.request_count + group->awaited_count, GROUP_REQUESTS_MAX);
+    if (are_equal(&next->needs, &group->needs)) /* otherwise those clients join another group */
+        next->awaited_count =
+            amount_min(next->attempt.request_count + group->awaited_count, GROUP_REQUESTS_MAX);
     next->returned_ns = group->returned_ns;
     skein_wake_all(&next->requests[0]->freed);
     free_group(&server->txn, group);
@@ -425,29 +535,48 @@ last_of_line(struct kv_txn_group *groups, uint64_t line)
 }
 
 /* Returns the latest group of the oldest line that has one of @hashes, or NULL. While all writes
- * are grouped, the oldest line of all takes the request if it has the space. */
+ * are grouped, the oldest line with the same needs takes the request if it has the space. */
 static struct kv_txn_group *
 find_line(const struct kv_txn_request *request, const struct key_hashes *hashes)
 {
     struct kv_txn_group *groups = request->conn->server->txn.groups;
     uint64_t line = UINT64_MAX, oldest_line = UINT64_MAX;
+    bool groups_all = kv_txn_groups_all(request->conn->server);
     for (const struct kv_txn_group *group = groups; group; group = group->next) {
         if (memcmp(group->limits, request->call->command.data + 1, sizeof group->limits) != 0)
             continue;
-        oldest_line = amount_min(oldest_line, group->line);
+        if (groups_all && group->line < oldest_line) {
+            const struct needs needs = needs_of(request, group);
+            if (are_equal(&needs, &group->needs))
+                oldest_line = group->line;
+        }
         for (uint32_t i = 0; i < hashes->count && group->line < line; i++)
             if (line_has(group, hashes->at[i]))
                 line = group->line;
     }
-    if (oldest_line < line && kv_txn_groups_all(request->conn->server) &&
-        has_ample_space(last_of_line(groups, oldest_line)))
+    if (oldest_line < line && has_ample_space(last_of_line(groups, oldest_line)))
         line = oldest_line;
     return last_of_line(groups, line);
 }
 
+/* Returns the open group of @last's line that can take a request with @needs, or NULL. */
+static struct kv_txn_group *
+find_open_group(struct kv_txn_group *last, const struct needs *needs)
+{
+    for (struct kv_txn_group *group = last; group; group = group->next) {
+        if (group->line != last->line || !are_equal(&group->needs, needs))
+            continue;
+        bool has_space = group->attempt.request_count < GROUP_REQUESTS_MAX &&
+                         group->bytes < KV_TXN_GROUP_BYTES_MAX;
+        return group->state == GROUP_OPEN && has_space ? group : NULL;
+    }
+    return NULL;
+}
+
 /* Opens the group that follows @last in its line, or without @last the first of a new line. */
 static struct kv_txn_group *
-open_group(const struct kv_txn_request *request, struct kv_txn_group *last)
+open_group(const struct kv_txn_request *request, struct kv_txn_group *last,
+           const struct needs *needs)
 {
     struct kv_server_txn *own = &request->conn->server->txn;
     struct kv_txn_group *group = mem_zalloc(sizeof(*group));
@@ -457,17 +586,24 @@ open_group(const struct kv_txn_request *request, struct kv_txn_group *last)
     group->attempt = (struct kv_attempt){.requests = group->requests, .is_group = true};
     memcpy(group->limits, request->call->command.data + 1, sizeof group->limits);
     group->wary_count = last ? last->wary_count : 1; /* a new line has just met a rival */
+    group->needs = *needs;
     if (!last)
         return group;
+    bool is_alike = are_equal(needs, &last->needs);
+    group->stray_scripts = last->stray_scripts;
     group->previous_keys = last->keys;
     if (last->state != GROUP_ENDED) {
         group->previous = last;
         group->overdue_ns =
             timeouts_deadline(kv_server_timeouts(request->conn->server), TIMEOUT_ROUND) +
             8 * own->coordinator.commit_ns;
+        if (!is_alike && last->previous) /* the line's sets of placements take turns */
+            group->overdue_ns =
+                amount_max(group->overdue_ns,
+                           last->overdue_ns + GROUP_COMMIT_COUNT * own->coordinator.commit_ns);
         return group;
     }
-    group->awaited_count = last->awaited_count;
+    group->awaited_count = is_alike ? last->awaited_count : 0;
     group->returned_ns = last->returned_ns;
     free_group(own, last);
     return group;
@@ -478,14 +614,14 @@ join_line(struct kv_txn_request *request, struct kv_arg hot_key)
 {
     const struct key_hashes hashes = hashes_of(request, hot_key);
     drop_ended(&request->conn->server->txn, skein_coarse_now_ns());
-    struct kv_txn_group *group = find_line(request, &hashes);
+    struct kv_txn_group *last = find_line(request, &hashes);
     /* A client that follows only its own last request has no rival. */
-    if (group && (group->state != GROUP_ENDED || group->awaited_count > 1))
-        note_shared_keys(group, request);
-    if (!group || group->state != GROUP_OPEN ||
-        group->attempt.request_count == GROUP_REQUESTS_MAX ||
-        group->bytes >= KV_TXN_GROUP_BYTES_MAX)
-        group = open_group(request, group);
+    if (last && (last->state != GROUP_ENDED || last->awaited_count > 1))
+        note_shared_keys(last, request);
+    const struct needs needs = needs_of(request, last);
+    struct kv_txn_group *group = find_open_group(last, &needs);
+    if (!group)
+        group = open_group(request, last, &needs);
     for (uint32_t i = 0; i < hashes.count; i++)
         filter_add(&group->keys, hashes.at[i]);
     skein_assert(request->state == KV_TXN_FREE);

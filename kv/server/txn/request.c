@@ -137,10 +137,13 @@ kv_attempt_use_key(struct kv_attempt *attempt, struct kv_arg key)
     const struct kv_server *server = attempt->conn->server;
     struct kv_txn_request *request = attempt->request;
     txn_put_list(&request->keys, key.data, key.count);
-    if (attempt->is_group)
-        return txn_is_silent(&server->txn.coordinator, owner_of(server, key)->id) ? KV_TXN_RESTART
-                                                                                  : 0;
-    return request->may_group && kv_txn_is_hot(server, key) ? KV_TXN_RESTART : 0;
+    if (!attempt->is_group)
+        return request->may_group && kv_txn_is_hot(server, key) ? KV_TXN_RESTART : 0;
+    if (attempt->placements)
+        kv_attempt_note_placement(attempt, kv_layout_owner(attempt->layout, kv_slot(key)));
+    if (kv_attempt_must_regroup(attempt))
+        return KV_TXN_RESTART;
+    return txn_is_silent(&server->txn.coordinator, owner_of(server, key)->id) ? KV_TXN_RESTART : 0;
 }
 
 int

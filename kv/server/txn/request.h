@@ -47,7 +47,8 @@ struct kv_txn_request {
     struct wire_writer undone;  /* failed at another limit, in this attempt */
 
     enum kv_txn_state state;
-    bool is_postponed; /* it has left a group that has a copy of it, and joins the next */
+    bool is_postponed; /* it has left a group that it cannot share, and joins another */
+    bool strays;       /* it has used a placement that its keys do not name (group.c) */
     bool is_withdrawn; /* its client has gone, so its group must not commit it */
     struct skein_waitq freed;
 

@@ -421,6 +421,15 @@ replica_awaits_edition(const struct replica *replica)
 }
 
 bool
+edition_bars_first_map(const struct replica *root)
+{
+    for (uint32_t i = 0; i < root->host->group_count; i++)
+        if (replica_awaits_edition(root->host->groups[i]))
+            return true;
+    return false;
+}
+
+bool
 edition_holds_sessions(struct replica *replica, uint64_t now_ns)
 {
     uint64_t *until_ns = &replica->edition_awaited_until_ns;

@@ -11,6 +11,7 @@
 #include "cluster/partition/planner/plan.h"
 #include "cluster/partition/timeouts.h"
 #include "replica/control.h"
+#include "replica/edition.h"
 #include "replica/membership/roster.h"
 #include "replica/timeouts.h"
 
@@ -220,7 +221,10 @@ ask_owner(void *arg)
 {
     struct edit *edit = arg;
     const struct partition_options *options = &edit->host->options;
-    if (!options->hooks->may_partition(options->owner, true, edit->text))
+    if (options->root && edition_bars_first_map(options->root))
+        edit->objection = "the restored data is not yet under this release's rules; try again";
+    else if (options->hooks->may_partition &&
+             !options->hooks->may_partition(options->owner, true, edit->text))
         edit->objection = edit->text;
     return 0;
 }
@@ -235,7 +239,7 @@ apply(struct partition_map *map, void *arg)
         partition_on_shard(0, read_reservations, edit);
     if (edit->read_status < 0)
         return edit->tried ? -SKEIN_EUNKNOWN : -SKEIN_ENOLEADER;
-    if (map->epoch == 0 && edit->host->options.hooks->may_partition)
+    if (map->epoch == 0)
         partition_on_shard(0, ask_owner, edit);
     if (edit->objection)
         return -SKEIN_EREFUSED;

@@ -15,6 +15,7 @@
 #include "obs/log.h"
 #include "replica/oldest.h"
 #include "replica/control.h"
+#include "replica/edition.h"
 #include "replica/membership/member_change.h"
 #include "replica/reconfig/steer.h"
 #include "replica/replica.h"
@@ -485,7 +486,7 @@ may_create_map(struct partition_host *host)
 {
     const struct partition_options *options = &host->options;
     char why[256];
-    if (!options->creates_map)
+    if (!options->creates_map || edition_bars_first_map(options->root))
         return false;
     if (!options->hooks->may_partition || options->hooks->may_partition(options->owner, false, why))
         return true;
