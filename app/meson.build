@@ -8,7 +8,8 @@ app_sources += files('client/cmd_client.c', 'client/cmd_metrics.c', 'client/node
   'client/nodes_access.c', 'client/context.c', 'client/tour.c')
 app_sources += files('cluster/names.c', 'cluster/restart.c', 'cluster/restart_check.c',
   'cluster/directory.c', 'cluster/rebuild.c', 'cluster/rebuild_plan.c', 'cluster/rebuild_site.c',
-  'cluster/rebuild_access.c', 'cluster/rebuild_backup.c', 'cluster/rebuild_cluster.c', 'cluster/spare.c')
+  'cluster/rebuild_access.c', 'cluster/rebuild_backup.c', 'cluster/rebuild_cluster.c',
+  'cluster/rebuild_etcd.c', 'cluster/spare.c')
 app_sources += files('setup/folder/folder.c', 'setup/folder/lines.c', 'setup/folder/sync.c', 'setup/folder/check.c',
   'setup/folder/login.c', 'setup/folder/record.c', 'setup/folder/remote.c', 'setup/folder/revision.c', 'setup/folder/served.c', 'setup/folder/backups.c')
 app_sources += files('cluster/ask.c', 'cluster/cmd_cluster.c', 'cluster/cmd_status.c',

@@ -135,7 +135,8 @@ restore_founder(const struct rebuild *rebuild)
                           folder_format("--%s %s", flags[i], remote_quote(value.text).text).text);
     }
     printf("restoring on %s\n", site->machine.host);
-    return site_run(rebuild, site, (struct shell){command.text, rebuild->backup, &advice});
+    const char *input = rebuild->amended.text[0] ? rebuild->amended.text : rebuild->backup;
+    return site_run(rebuild, site, (struct shell){command.text, input, &advice});
 }
 
 /* Writes the node's environment file as quoted shell commands into an in-memory file. A shell would
@@ -217,14 +218,21 @@ start(const struct rebuild *rebuild, const struct site *site)
 }
 
 static bool
-recover_partitions(const struct rebuild *rebuild)
+run_words(const struct rebuild *rebuild, const char *action, const char *argument)
 {
     struct lines words = {0};
-    lines_add(&words, "recover-partition");
-    lines_add(&words, "all");
-    bool ok = rebuild->backup || rebuild_run_here(rebuild, &words);
+    lines_add(&words, "%s", action);
+    if (argument)
+        lines_add(&words, "%s", argument);
+    bool ok = rebuild_run_here(rebuild, &words);
     lines_deinit(&words);
     return ok;
+}
+
+static bool
+recover_partitions(const struct rebuild *rebuild)
+{
+    return rebuild->backup || run_words(rebuild, "recover-partition", "all");
 }
 
 static bool
@@ -314,6 +322,29 @@ has_own_backup(struct rebuild *rebuild)
     return true;
 }
 
+/* A restored cluster has no partitions, and so no data nodes either. */
+static bool
+partition_again(struct rebuild *rebuild)
+{
+    bool has_new_nodes = false;
+    if (!rebuild->backup || !rebuild_was_partitioned(rebuild))
+        return true;
+    /* If an earlier run has partitioned the cluster, the numbers are the operator's by now. */
+    if (!admin_is_true(rebuild->founder->facts, "partitioned") &&
+        !run_words(rebuild, "rebalance", NULL))
+        return false;
+    rebuild_for_each (site, rebuild) {
+        if (!site->is_data_node || admin_is_true(site->facts, "running"))
+            continue;
+        printf("starting %s\n", site->machine.host);
+        if (!run_words(rebuild, "attach", folder_entry(&site->machine).text) ||
+            !site_do(rebuild, site, REMOTE_START))
+            return false;
+        has_new_nodes = true;
+    }
+    return !has_new_nodes || run_words(rebuild, "rebalance", NULL);
+}
+
 /* The shipper has the old machines' names and passwords, or runs nowhere yet. A copy's shipper is
  * not started, because the original's bucket would only refuse it. */
 static void
@@ -345,7 +376,8 @@ run(struct rebuild *rebuild)
     printf("The machines are reached with these commands (see skein setup commands):\n");
     remote_print(&rebuild->remote, REMOTE_COUNT, stdout);
     if (!rebuild_check(rebuild) || !rebuild_choose(rebuild) ||
-        (rebuild->backup && !rebuild_check_access(rebuild)) || !rebuild_ask(rebuild))
+        (rebuild->backup && !rebuild_check_access(rebuild)) || !rebuild_ask(rebuild) ||
+        !rebuild_etcd_amend(rebuild))
         return folder_say(folder, "nothing was changed");
     bool was_founded = rebuild->is_founded;
     /* Choose the founder again after the nodes have stopped, because their logs may have grown. */
@@ -354,12 +386,14 @@ run(struct rebuild *rebuild)
             folder,
             "no data was changed, but nodes may be stopped; start them, or repeat the command");
     if (!hand_out_files(rebuild) || !found(rebuild) || !rebuild_record_founder(rebuild) ||
-        !start_and_admit(rebuild) || !founder_runs(rebuild) || !has_own_backup(rebuild))
+        !start_and_admit(rebuild) || !founder_runs(rebuild) || !has_own_backup(rebuild) ||
+        !rebuild_etcd_forget(rebuild))
         return folder_say(folder, "not finished; remove the cause, and repeat the same command");
     resume_backups(rebuild, was_founded);
-    if (rebuild->was_partitioned)
-        printf("To partition the cluster again, run skein cluster rebalance; then start and attach "
-               "any data nodes.\n");
+    if (!partition_again(rebuild))
+        return folder_say(folder,
+                          "the data is restored and served, but not yet spread; finish with "
+                          "skein cluster rebalance, and start and attach any data nodes");
     printf("done: the cluster %s %s\n", was_founded ? "was already" : "is",
            rebuild->backup ? "restored" : "recovered");
     return true;
@@ -411,6 +445,10 @@ run_locked(struct cluster *cluster, struct rebuild_source *source,
     rebuild_records_deinit(&rebuild->contents.records);
     rebuild_records_deinit(&rebuild->present);
     wire_writer_deinit(&rebuild->amendments);
+    rebuild_records_deinit(&rebuild->etcd_present);
+    if (rebuild->amended.text[0])
+        close(rebuild->amended_file);
+    json_decref(rebuild->map);
     json_decref(rebuild->view);
     json_decref(rebuild->fingerprints);
     mem_free(rebuild);

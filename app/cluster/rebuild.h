@@ -68,16 +68,17 @@ struct site {
     bool has_own_files; /* nothing shows that its files came from another folder */
 };
 
-/* A copy of a cluster's registry. */
+/* A copy of a cluster's registry, or of the users and roles of skein-etcd. */
 struct rebuild_records {
     uint8_t cluster[CLUSTER_ID_BYTES];
     struct table *table; /* NULL if the records are unknown */
+    uint64_t time_ms;    /* the log time of skein-etcd's rows */
 };
 
 struct rebuild_contents {
     struct rebuild_records records;
     uint64_t last_write_ms;
-    uint32_t partition_count;
+    uint32_t partition_count, missing_slot_count;
 };
 
 struct rebuild {
@@ -100,10 +101,14 @@ struct rebuild {
     struct rebuild_records present; /* the newest access records that are known */
     struct wire_writer amendments;  /* for registry_amend */
     bool has_new_backup_host;       /* the backups' machine has never had their files */
-    bool is_rdb, was_partitioned;
+    bool is_rdb;
+    /* For skein-etcd: its newest users, and the backup with those; "" if there is no such copy. */
+    struct rebuild_records etcd_present;
+    struct folder_text amended;
+    int amended_file;
     struct folder_text marker;
-    /* Replies of a running cluster that has a majority. Either may be NULL. */
-    json_t *view, *fingerprints;
+    /* Replies of a running cluster that has a majority. Each may be NULL. */
+    json_t *view, *fingerprints, *map;
     bool has_majority; /* some cluster had a majority when the command began */
     struct site *founder;
     bool is_founded; /* an earlier run has founded the new cluster */
@@ -163,11 +168,22 @@ bool rebuild_check_access(struct rebuild *rebuild);
 /* rebuild_send_access - put REBUILD_AMENDMENTS into the founder's emptied directory. */
 bool rebuild_send_access(struct rebuild *rebuild);
 
+/* ---- rebuild_etcd.c ---- */
+
+/* rebuild_etcd_learn - update `etcd_present` from the backup at @path, if that can be read. */
+bool rebuild_etcd_learn(struct rebuild *rebuild, const char *path);
+/* rebuild_etcd_amend - ask the cluster, which still runs, for its users, and make `amended`. */
+bool rebuild_etcd_amend(struct rebuild *rebuild);
+/* rebuild_etcd_forget - delete the users that the folder has kept for a repeated run. */
+bool rebuild_etcd_forget(const struct rebuild *rebuild);
+
 /* ---- rebuild_backup.c: these change nothing ---- */
 
 /* rebuild_read_contents - **Ownership**: rebuild_records_deinit its records. */
 struct rebuild_contents rebuild_read_contents(const char *path);
 
+/* rebuild_was_partitioned - whether the backup's cluster, or the one that ran, has partitions. */
+bool rebuild_was_partitioned(const struct rebuild *rebuild);
 /* rebuild_check_backup - fetch the backup if there is a source, then identify and verify it. */
 bool rebuild_check_backup(struct rebuild *rebuild);
 /* rebuild_find_restored - a member of the cluster that was founded from this backup, or NULL. */

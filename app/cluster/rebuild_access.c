@@ -126,10 +126,13 @@ rebuild_learn_access(struct rebuild *rebuild, const char *path)
     struct rebuild_contents contents = rebuild_read_contents(path);
     /* The bucket's newest state may be another cluster's, which has revoked nothing of ours. */
     if (!cluster_id_is_set(rebuild->record.cluster) || rebuild->cluster->options.replaces ||
-        cluster_id_shares_line(contents.records.cluster, rebuild->record.cluster))
+        cluster_id_shares_line(contents.records.cluster, rebuild->record.cluster)) {
         offer(rebuild, contents.records);
-    else
+        if (rebuild->folder.kind == FOLDER_ETCD)
+            (void)rebuild_etcd_learn(rebuild, path);
+    } else {
         rebuild_records_deinit(&contents.records);
+    }
 }
 
 /* ---- deciding ---- */

@@ -13,6 +13,7 @@
 #include "cluster/admin/fingerprints.h"
 #include "cluster/history/moment.h"
 #include "skein/file.h"
+#include "skein/partition.h"
 
 #define PIECE_BYTES ((size_t)1 << 20)
 /* The disk space that loading needs beyond the backup's size. The backup's temporary copy is freed
@@ -267,9 +268,13 @@ rebuild_read_contents(const char *path)
     (void)snapshot_cluster_id(path, contents.records.cluster);
     if (!snapshot_is_rdb(path)) {
         (void)!backup_read_registry(path, take_registry, &contents, why);
+        const struct snapshot_origin origin = snapshot_origin(path);
+        contents.partition_count = origin.partition_count;
+        contents.missing_slot_count = origin.missing_slot_count;
     } else if (snapshot_read_rdb(path, 1, &visitor, &import, why) == 0) {
         contents.records.table = rebuild_copy_records(import.registry);
         contents.partition_count = import.partition_count;
+        contents.missing_slot_count = import.missing_slot_count;
     }
     kv_import_close(&import);
     return contents;
@@ -312,18 +317,32 @@ compare_records(json_t *restored, json_t *present, struct lines *differences)
     lines_sort(differences);
 }
 
+bool
+rebuild_was_partitioned(const struct rebuild *rebuild)
+{
+    return rebuild->contents.partition_count > 0 || admin_is_true(rebuild->map, "partitioned");
+}
+
 static void
 compare_topology(struct rebuild *rebuild, const struct rebuild_contents *contents,
                  struct lines *differences)
 {
-    rebuild->was_partitioned = contents->partition_count > 0;
+    if (contents->missing_slot_count > 0)
+        lines_add(differences,
+                  "the backup is PARTIAL, so the keys of %" PRIu32 " of the %u slots ARE MISSING",
+                  contents->missing_slot_count, (unsigned)SKEIN_PARTITION_SLOT_COUNT);
+    bool has_partitions = false;
     rebuild_for_each (site, rebuild) {
-        rebuild->was_partitioned |= admin_is_true(site->facts, "partitioned");
+        has_partitions |= admin_is_true(site->facts, "partitioned");
         if (cluster_field_is(served_node(rebuild->view, site->machine.node), "role", "learner"))
             lines_add(differences, "the learner on %s becomes a voter", site->machine.host);
     }
-    if (rebuild->was_partitioned)
-        lines_add(differences, "every member has all keys, until the cluster is partitioned again");
+    if (rebuild_was_partitioned(rebuild))
+        lines_add(
+            differences,
+            "every member has all keys, until this command has partitioned the cluster again");
+    else if (has_partitions)
+        lines_add(differences, "the cluster has no partitions, as at the time of the backup");
 }
 
 /* Lists the records that the restore does not take as the backup has them. */
@@ -359,7 +378,11 @@ compare_access(struct rebuild *rebuild, struct lines *differences)
     else if (differences->count == 0)
         printf("Its access rights and settings are the same as the cluster's.\n");
     if (rebuild->folder.kind == FOLDER_ETCD)
-        printf("The users and roles of etcd's API are data, and come back as in the backup.\n");
+        printf("The users and roles of etcd's API %s.\n",
+               rebuild->cluster->options.reverts_access
+                   ? "come back as in the backup"
+                   : "keep their changes since the backup, if a node\nthat answers or the bucket "
+                     "knows them; otherwise they come back as in the backup");
     json_decref(amended);
     json_decref(stored);
     json_decref(present);

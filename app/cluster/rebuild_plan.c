@@ -155,6 +155,9 @@ agrees_with_nodes(struct rebuild *rebuild)
             if (proof && !rebuild->fingerprints)
                 rebuild->fingerprints =
                     manage_ask_within(at, "list-fingerprints", NULL, &result, ASK_NS, SKEIN_NEVER);
+            if (proof && rebuild->backup && !rebuild->map)
+                rebuild->map =
+                    manage_ask_within(at, "list-partitions", NULL, &result, ASK_NS, SKEIN_NEVER);
             json_decref(proof);
         }
         json_decref(view);

@@ -88,6 +88,26 @@ site_revision(const struct rebuild *rebuild, const struct site *site, uint32_t n
     return folder_format("%s", line ? line + strlen(name.text) : "");
 }
 
+/* A backup records only the number of its partitions. The other numbers are known if the old
+ * cluster has answered, and have their defaults otherwise. */
+static void
+take_former_policy(const struct rebuild *rebuild, struct cluster_options *options)
+{
+    const json_t *policy = json_object_get(rebuild->map, "policy");
+    options->force = true; /* the operator has accepted a witness when first partitioning */
+    if (!admin_is_true(rebuild->map, "partitioned")) {
+        options->policy[CLUSTER_PARTITIONS] = rebuild->contents.partition_count + 1;
+        return;
+    }
+    options->policy[CLUSTER_PARTITIONS] =
+        json_array_size(json_object_get(rebuild->map, "partitions")) + 1;
+    options->policy[CLUSTER_REPLICAS] = (uint64_t)admin_integer(policy, "replicas") + 1;
+    options->policy[CLUSTER_READ_REPLICAS] = (uint64_t)admin_integer(policy, "read_replicas") + 1;
+    options->policy[CLUSTER_BYTES_PER_SECOND] =
+        (uint64_t)admin_integer(policy, "bytes_per_second") + 1;
+    options->policy[CLUSTER_MOVES] = (uint64_t)admin_integer(policy, "moves") + 1;
+}
+
 bool
 rebuild_run_here(const struct rebuild *rebuild, const struct lines *words)
 {
@@ -108,6 +128,8 @@ rebuild_run_here(const struct rebuild *rebuild, const struct lines *words)
         .timeout_ns = given->timeout_ns,
         .wait = strcmp(words->list[0], "set") == 0,
         .accept_loss = !rebuild->backup};
+    if (strcmp(words->list[0], "rebalance") == 0)
+        take_former_policy(rebuild, &options);
     int rc = nodes_parse(NULL, folder_connect(folder, false).text, &options.nodes, why);
     skein_assert(rc == 0); /* folder_open has checked the hosts and the ports */
     fflush(stdout);

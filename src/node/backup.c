@@ -208,7 +208,8 @@ save_parts(void *arg, struct replica_sink *sink)
 {
     struct backup *backup = arg;
     uint64_t at = 0;
-    int rc = node_snapshot_put_head(sink, backup->name, backup->count);
+    int rc =
+        node_snapshot_put_head(sink, backup->name, backup->count, backup->fetch.missing_slot_count);
     for (uint32_t i = 0; i < backup->count && rc == 0; i++) {
         uint64_t left = backup->bytes[i];
         wire_store(backup->piece, left, 8);

@@ -26,13 +26,16 @@ is_name(const char *name, size_t count)
 /* ---- the head of a snapshot ---- */
 
 int
-node_snapshot_put_head(struct replica_sink *sink, const char *name, uint32_t part_count)
+node_snapshot_put_head(struct replica_sink *sink, const char *name, uint32_t part_count,
+                       uint32_t missing_slot_count)
 {
     struct wire_writer head = {0};
     wire_put_raw(&head, MAGIC, MAGIC_BYTES);
     wire_put_u8(&head, (uint8_t)strlen(name));
     wire_put_raw(&head, name, strlen(name));
-    wire_put_u32(&head, part_count);
+    /* Earlier releases read both as one count of parts, and so refuse a partial backup. */
+    skein_assert(part_count <= UINT16_MAX && missing_slot_count <= UINT16_MAX);
+    wire_put_u32(&head, part_count | missing_slot_count << 16);
     int rc = sink->write(sink, head.data, head.count);
     wire_writer_deinit(&head);
     return rc;
@@ -40,7 +43,7 @@ node_snapshot_put_head(struct replica_sink *sink, const char *name, uint32_t par
 
 int
 node_snapshot_get_head(struct replica_source *source, char out_name[NODE_NAME_BYTES_MAX + 1],
-                       uint32_t *out_part_count)
+                       uint32_t *out_part_count, uint32_t *out_missing_slot_count)
 {
     uint8_t head[MAGIC_BYTES + 1], parts[4];
     int rc = source->read(source, head, sizeof head);
@@ -53,7 +56,9 @@ node_snapshot_get_head(struct replica_source *source, char out_name[NODE_NAME_BY
         (rc = source->read(source, parts, sizeof parts)) < 0)
         return rc;
     out_name[count] = '\0';
-    *out_part_count = (uint32_t)wire_load(parts, sizeof parts);
+    *out_part_count = (uint32_t)wire_load(parts, 2);
+    if (out_missing_slot_count)
+        *out_missing_slot_count = (uint32_t)wire_load(parts + 2, 2);
     return is_name(out_name, count) ? 0 : -SKEIN_EFORMAT;
 }
 
@@ -70,7 +75,7 @@ static int
 write_after_head(struct replica_sink *sink, const void *data, size_t count)
 {
     struct saving *saving = BASE_CONTAINER_OF(sink, struct saving, base);
-    int rc = saving->name ? node_snapshot_put_head(saving->out, saving->name, 0) : 0;
+    int rc = saving->name ? node_snapshot_put_head(saving->out, saving->name, 0, 0) : 0;
     saving->name = NULL;
     return rc < 0 || count == 0 ? rc : saving->out->write(saving->out, data, count);
 }
@@ -128,7 +133,8 @@ load(struct adapted *instance, struct replica_source *source, unsigned depth, bo
 {
     char name[NODE_NAME_BYTES_MAX + 1];
     uint32_t part_count = 0;
-    int rc = depth < DEPTH_MAX ? node_snapshot_get_head(source, name, &part_count) : -SKEIN_EFORMAT;
+    int rc = depth < DEPTH_MAX ? node_snapshot_get_head(source, name, &part_count, NULL)
+                               : -SKEIN_EFORMAT;
     if (rc < 0 || part_count == 0)
         return rc < 0 ? rc : load_one(instance, source, has_state);
     for (uint32_t i = 0; i < part_count && rc == 0; i++) {

@@ -11,7 +11,8 @@
  * those of several partitions (docs/design/0048-one-node.md):
  *
  *   "SKEINND1" | u8 count | the service's name | u32 0 | the user's bytes, to the end
- *   "SKEINND1" | u8 count | the service's name | u32 parts | (u64 bytes | a snapshot) for each
+ *   "SKEINND1" | u8 count | the service's name | u16 parts | u16 slots that a partial backup lacks
+ * | (u64 bytes | a snapshot) for each part
  */
 
 #define NODE_NAME_BYTES_MAX 32
@@ -39,12 +40,14 @@ void node_machine_deinit(struct node_machine *machine);
 /* node_machine_count_bytes - the hook of partition_hooks. */
 uint64_t node_machine_count_bytes(struct replica *replica);
 
-/* node_snapshot_put_head - begin a snapshot. @name is without NODE_MACHINE_PREFIX. */
-int node_snapshot_put_head(struct replica_sink *sink, const char *name,
-                           uint32_t part_count) SKEIN_MUST_CHECK;
+/* node_snapshot_put_head - begin a snapshot. @name is without NODE_MACHINE_PREFIX.
+ * @missing_slot_count is 0 except in a partial backup. */
+int node_snapshot_put_head(struct replica_sink *sink, const char *name, uint32_t part_count,
+                           uint32_t missing_slot_count) SKEIN_MUST_CHECK;
 /* node_snapshot_get_head - **Returns** 0; -SKEIN_EFORMAT if it is no service's; the source's error.
- */
+ * @out_missing_slot_count may be NULL. */
 int node_snapshot_get_head(struct replica_source *source, char out_name[NODE_NAME_BYTES_MAX + 1],
-                           uint32_t *out_part_count) SKEIN_MUST_CHECK;
+                           uint32_t *out_part_count,
+                           uint32_t *out_missing_slot_count) SKEIN_MUST_CHECK;
 
 #endif

@@ -79,7 +79,7 @@ save_parts(void *arg, struct replica_sink *sink)
     const struct partition_map *map = parts->replay->map;
     const char *name = adapter_of(parts->replay->parts[0].replica)->ops.name;
     int rc = node_snapshot_put_head(sink, name + strlen(NODE_MACHINE_PREFIX),
-                                    partition_map_owning_count(map));
+                                    partition_map_owning_count(map), 0);
     for (uint32_t i = 0; i < map->count && rc == 0; i++) {
         const struct partition *partition = partition_at(map, i);
         struct replica *replica = replay_replica(parts->replay, partition->id);

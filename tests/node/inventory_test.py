@@ -5,6 +5,7 @@
     inventory_test.py SKEIN INVENTORY SCENARIO
 
 rescue        a stale backup is loaded into a new cluster, whose timers wait until that has ended
+partial       a backup without a lost partition says so wherever it is used, as does a stored one
 totals        with the program totals.c, a load refuses a backup whose partitions share an entry
 sample        a directory of log edition 8, which was stored in the middle of pruning, opens whole
 write_sample  stores that directory; never do so again once it is released
@@ -33,6 +34,7 @@ SKEIN, INVENTORY = (os.path.abspath(path) for path in sys.argv[1:3])
 TOP = pathlib.Path(__file__).resolve().parents[2]
 SAMPLE = TOP / "tests/node/pruning_sample.tar.xz"
 FULL_SAMPLE = TOP / "tests/node/full_sample.tar.xz"
+PARTIAL_SAMPLE = TOP / "tests/node/partial_sample.backup"
 
 
 class Inventory(Cluster):
@@ -128,6 +130,28 @@ def rescue():
         cluster.await_ready(3)
         row = json.loads(cluster.manage("status", "--json").stdout)["nodes"][2]
         assert (row["node"], row["role"]) == (3, "data"), row
+
+
+def partial():
+    with Inventory(1) as cluster:
+        cluster.start_all()
+        cluster.load_shops(range(20))
+        cluster.api(1, "PUT", "backup/end")
+        cluster.expect(shops_with_tea(20))
+        cluster.manage("cluster", "rebalance", "--partitions", 2, "--replicas", 1)
+        cluster.manage("cluster", "attach", cluster.peers(2))
+        cluster.start(2, "--data-node")
+        cluster.await_ready(2)
+        cluster.manage("cluster", "rebalance")
+        cluster.kill(2)
+        assert "LACKS partition" in cluster.manage("backup", "save", cluster.backup, "--stale", "--partial").stderr
+        for path in cluster.backup, PARTIAL_SAMPLE:
+            assert json.loads(cluster.run("snapshot", "verify", path, "--json").stdout)["missing_slots"] == 8192
+            assert "PARTIAL" in cluster.run("snapshot", "verify", path).stdout
+        assert "PARTIAL" in cluster.run("snapshot", "restore", cluster.backup, "--data", cluster.dir / "other").stdout
+        cluster.restore()
+        assert set() < set(cluster.stock()) < set(shops_with_tea(20))
+        assert "PARTIAL" in cluster.manage("backup", "load", cluster.backup, "--replace", "--dry-run").stderr
 
 
 def totals():
@@ -286,4 +310,4 @@ def large():
         assert cluster.stock() == dict.fromkeys(shops_with_tea(count), (9, 1))
 
 
-{scenario.__name__: scenario for scenario in (rescue, totals, sample, write_sample, full, write_full, upgrade, large)}[sys.argv[3]]()
+{scenario.__name__: scenario for scenario in (rescue, partial, totals, sample, write_sample, full, write_full, upgrade, large)}[sys.argv[3]]()

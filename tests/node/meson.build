@@ -58,7 +58,7 @@ if jansson.found()
     dependencies: [node, sim_user, cmocka]), suite: 'unit', timeout: 180)
   test('node/pruning', executable('node_pruning_test', 'pruning_test.c',
     dependencies: [node, sim_user, cmocka]), suite: 'unit', timeout: 180)
-  foreach scenario : ['rescue', 'sample', 'full', 'upgrade', 'large']
+  foreach scenario : ['rescue', 'partial', 'sample', 'full', 'upgrade', 'large']
     test('node/inventory_' + scenario, find_program('inventory_test.py'),
       args: [skein_exe, example_transactions, scenario], timeout: 900,
       suite: ['program', 'unsanitized', scenario in ['rescue', 'sample', 'full'] ? 'long' : 'full'])

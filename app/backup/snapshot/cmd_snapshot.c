@@ -253,32 +253,8 @@ static void
 print_info(const struct snapshot_options *options, const struct checkpoint_info *info,
            uint32_t group_count)
 {
-    struct skein_stat stat = {0};
-    uint8_t origin[CLUSTER_ID_BYTES];
-    char cluster[CLUSTER_ID_TEXT_BYTES];
-    if (options->is_quiet)
-        return;
-    offline_origin(info, origin);
-    cluster_id_format(origin, cluster);
-    (void)!skein_file_stat(options->path, &stat);
-    uint32_t partition_count = snapshot_origin(options->path).partition_count;
-    if (options->json) {
-        printf("{\"index\":%" PRIu64 ",\"term\":%" PRIu64 ",\"time_ms\":%" PRIu64
-               ",\"bytes\":%" PRIu64 ",\"cluster\":\"%s\",\"groups\":%" PRIu32,
-               info->snapshot.index, info->snapshot.term, info->time_ms, stat.size_bytes, cluster,
-               group_count);
-        if (partition_count > 0)
-            printf(",\"partitions\":%" PRIu32, partition_count);
-        printf("}\n");
-    } else if (partition_count > 0) { /* the index and the term are those of no partition's log */
-        printf("partitions %" PRIu32 ", log time %" PRIu64 " ms, %" PRIu64 " bytes, cluster %s\n",
-               partition_count, info->time_ms, stat.size_bytes, cluster);
-    } else {
-        printf("index %" PRIu64 ", term %" PRIu64 ", log time %" PRIu64 " ms, %" PRIu64
-               " bytes, cluster %s, groups %" PRIu32 "\n",
-               info->snapshot.index, info->snapshot.term, info->time_ms, stat.size_bytes, cluster,
-               group_count);
-    }
+    if (!options->is_quiet)
+        snapshot_print_info(options->path, options->json, info, group_count);
 }
 
 static const char remedy_of_backup[] =
@@ -711,7 +687,13 @@ load(const struct snapshot_options *options)
         job.existing = SNAPSHOT_REPLACE;
     struct snapshot_changes changes;
     char why[512] = "";
-    enum snapshot_kind kind = snapshot_origin(options->path).kind;
+    const struct snapshot_origin origin = snapshot_origin(options->path);
+    enum snapshot_kind kind = origin.kind;
+    if (origin.missing_slot_count > 0)
+        fprintf(stderr,
+                "skein snapshot: warning: the backup is PARTIAL, and lacks the keys of %" PRIu32
+                " slots\n",
+                origin.missing_slot_count);
     if (kind == SNAPSHOT_SERVICE)
         return load_service(&job, &progress, options->json);
     if (kind == SNAPSHOT_OTHER)

@@ -8,6 +8,8 @@
 #include "app/backup/snapshot/rdb.h"
 #include "base/mem.h"
 #include "kv/machine/machine.h"
+#include "replica/driver/offline.h"
+#include "skein/file.h"
 
 /* Enough for the store's head and the first entries of its table. */
 #define LOOK_BYTES ((size_t)64 << 10)
@@ -41,7 +43,8 @@ look(void *arg, const struct checkpoint_info *info, struct checkpoint_reader *re
     char name[NODE_NAME_BYTES_MAX + 1];
     if (rc < 0 && rc != -SKEIN_EEOF) {
         origin->kind = SNAPSHOT_UNREADABLE;
-    } else if (node_snapshot_get_head(&source.base, name, &origin->partition_count) == 0) {
+    } else if (node_snapshot_get_head(&source.base, name, &origin->partition_count,
+                                      &origin->missing_slot_count) == 0) {
         origin->kind = SNAPSHOT_SERVICE;
         snprintf(origin->machine, sizeof origin->machine, NODE_MACHINE_PREFIX "%s", name);
     } else {
@@ -62,12 +65,51 @@ snapshot_origin(const char *path)
 }
 
 void
+snapshot_print_info(const char *path, bool json, const struct checkpoint_info *info,
+                    uint32_t group_count)
+{
+    struct skein_stat stat = {0};
+    uint8_t origin[CLUSTER_ID_BYTES];
+    char cluster[CLUSTER_ID_TEXT_BYTES];
+    offline_origin(info, origin);
+    cluster_id_format(origin, cluster);
+    (void)!skein_file_stat(path, &stat);
+    const struct snapshot_origin state = snapshot_origin(path);
+    uint32_t partition_count = state.partition_count;
+    if (json) {
+        printf("{\"index\":%" PRIu64 ",\"term\":%" PRIu64 ",\"time_ms\":%" PRIu64
+               ",\"bytes\":%" PRIu64 ",\"cluster\":\"%s\",\"groups\":%" PRIu32,
+               info->snapshot.index, info->snapshot.term, info->time_ms, stat.size_bytes, cluster,
+               group_count);
+        if (partition_count > 0)
+            printf(",\"partitions\":%" PRIu32, partition_count);
+        if (state.missing_slot_count > 0)
+            printf(",\"missing_slots\":%" PRIu32, state.missing_slot_count);
+        printf("}\n");
+    } else if (partition_count > 0) { /* the index and the term are those of no partition's log */
+        printf("partitions %" PRIu32 ", log time %" PRIu64 " ms, %" PRIu64 " bytes, cluster %s\n",
+               partition_count, info->time_ms, stat.size_bytes, cluster);
+        if (state.missing_slot_count > 0)
+            printf("it is PARTIAL, and lacks the keys of %" PRIu32 " slots\n",
+                   state.missing_slot_count);
+    } else {
+        printf("index %" PRIu64 ", term %" PRIu64 ", log time %" PRIu64 " ms, %" PRIu64
+               " bytes, cluster %s, groups %" PRIu32 "\n",
+               info->snapshot.index, info->snapshot.term, info->time_ms, stat.size_bytes, cluster,
+               group_count);
+    }
+}
+
+void
 snapshot_print_start(const struct snapshot_origin *origin, const struct backup_restore *target,
                      uint64_t index, uint32_t group_count)
 {
     char groups[32] = "";
     if (group_count > 1)
         snprintf(groups, sizeof groups, " --groups %" PRIu32, group_count);
+    if (origin->missing_slot_count > 0)
+        printf("the backup is PARTIAL, and lacks the keys of %" PRIu32 " slots\n",
+               origin->missing_slot_count);
     printf("restored index %" PRIu64 " to %s; ", index, target->data_dir);
     if (origin->kind == SNAPSHOT_STORE)
         printf("start it with: skein serve%s", target->table_ops ? " --store lmdb" : "");

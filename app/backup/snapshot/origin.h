@@ -19,6 +19,7 @@ struct snapshot_origin {
     enum snapshot_kind kind;
     char machine[sizeof NODE_MACHINE_PREFIX + NODE_NAME_BYTES_MAX]; /* of a service */
     uint32_t partition_count; /* that a service's backup has joined; 0 if it has a single state */
+    uint32_t missing_slot_count; /* of a service's partial backup */
 };
 
 /* snapshot_origin - look at the start of the state in the checkpoint @path. Suspends. */
@@ -27,6 +28,10 @@ struct snapshot_origin snapshot_origin(const char *path);
 /* snapshot_cluster_id - the cluster from which the backup @path was saved. **Returns** false if the
  * file cannot be read, or does not say, as an RDB file of Redis. Suspends. */
 bool snapshot_cluster_id(const char *path, uint8_t out_id[CLUSTER_ID_BYTES]);
+
+/* snapshot_print_info - describe the verified backup @path. Suspends. */
+void snapshot_print_info(const char *path, bool json, const struct checkpoint_info *info,
+                         uint32_t group_count);
 
 /* snapshot_print_start - say how to start the node that was restored to @target. */
 void snapshot_print_start(const struct snapshot_origin *origin, const struct backup_restore *target,

@@ -130,7 +130,7 @@ read_snapshot(struct reading *reading, unsigned depth)
     const struct table_stream_limits limits = {TABLE_KEY_BYTES_MAX, TABLE_VALUE_BYTES_MAX};
     uint32_t part_count = 0;
     int rc = depth < DEPTH_MAX
-                 ? node_snapshot_get_head(&reading->source, reading->name, &part_count)
+                 ? node_snapshot_get_head(&reading->source, reading->name, &part_count, NULL)
                  : -SKEIN_EFORMAT;
     reading->table_count += part_count == 0;
     if (rc == 0 && part_count == 0)
@@ -249,7 +249,7 @@ static int
 save_empty_table(void *name, struct replica_sink *sink)
 {
     static const uint8_t end[12]; /* no chunk, and no key */
-    int rc = node_snapshot_put_head(sink, name, 0);
+    int rc = node_snapshot_put_head(sink, name, 0, 0);
     return rc < 0 ? rc : sink->write(sink, end, sizeof end);
 }
 

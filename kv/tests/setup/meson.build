@@ -24,10 +24,15 @@ if have_tls and have_quic
   foreach case, tier : {'copies': 'long', 'restore': 'long', 'recover': 'full', 'guards': 'full',
                         'bucket': 'full', 'certificates': 'full', 'race': 'full', 'files': 'long',
       'overtaken': 'full', 'revoked': 'long', 'emptied': 'full', 'damaged': 'full',
-      'unrelated': 'long', 'copy': 'full', 'access': 'long', 'lost_passwords': 'full', 'partitions': 'full'}
+      'unrelated': 'long', 'copy': 'full', 'access': 'long', 'lost_passwords': 'full', 'partitions': 'full',
+      'former_access': 'full', 'repartition': 'full'}
     test('cluster/stale_folder_' + case, find_program('stale_folder_test.py'), args: [skein_exe, case],
       suite: ['program', tier], timeout: 600)
   endforeach
+  if is_variable('skein_etcd_exe')
+    test('cluster/stale_folder_etcd', find_program('stale_folder_test.py'),
+      args: [skein_exe, 'etcd', skein_etcd_exe], suite: ['program', 'full'], timeout: 600)
+  endif
   test('cluster/setup_interrupted', find_program('setup_test.py'),
     args: [skein_exe, 'interrupted',
       shared_module('failing_disk', 'failing_disk.c', override_options: ['b_sanitize=none'])],

@@ -5,10 +5,13 @@ reach no node, and a restore or a recovery that is repeated keeps what was writt
 
     stale_folder_test.py SKEIN copies|restore|recover|overtaken|revoked|guards|files|certificates|bucket|race
     stale_folder_test.py SKEIN emptied|damaged|unrelated|copy|access|lost_passwords|partitions
+    stale_folder_test.py SKEIN former_access|repartition
+    stale_folder_test.py SKEIN etcd SKEIN_ETCD
 
 The machines are loopback addresses, and procedures_test.py has the ordinary course of events.
 """
 import base64
+import http.client
 import json
 import os
 import pathlib
@@ -22,6 +25,7 @@ from harness import ENVIRONMENT, Client, Cluster, Sandbox, free_port, until
 
 SKEIN = os.path.abspath(sys.argv[1])
 SAMPLE = pathlib.Path(__file__).resolve().with_name("record_sample.txt")
+ACCESS_SAMPLE = SAMPLE.with_name("former_access_sample.txt")
 # unit.sh start|stop|copy|run: what systemd, rsync and ssh would do. A file fail-ACTION-NODE breaks it.
 UNIT = """set -e
 [ ! -e "$TOP/fail-$1-$NODE" ]
@@ -527,6 +531,99 @@ def test_access():
 
     sh("skein backup restore ../backup --yes --revert-access; skein get greeting --token-file ../leaked")
     assert ask("GET greeting", login=("leaver", "old")) == ["hello"]
+
+
+def interrupt(restore):
+    """The restore fails after the old files are gone."""
+    return sh(f"""cp commands ../commands
+        skein setup commands run='case $COMMAND in *"snapshot restore"*) exit 1; esac; sh ../unit.sh run'
+        {restore} || {{ cp ../commands .; exit 1; }}""", 1)
+
+
+def test_former_access():
+    """A restore is finished with the records that release 0.11.0 has kept in test_access."""
+    found(1)
+    assert ask(*(f"ACL SETUSER {user} on >old ~* +@all" for user in ("leaver", "shop")), "SET greeting hello") == ["OK"] * 3
+    sh("skein backup save ../backup")
+    interrupt("skein backup restore ../backup --yes")
+    word, _, records = ACCESS_SAMPLE.read_text().split(" ")
+    pathlib.Path("data1/.former-access").write_text(f"{word} {recorded()} {records}")
+    sh("skein backup restore ../backup --yes")
+    assert ask(login=("leaver", "old")) == ask(login=("shop", "old")) == "WRONGPASS"
+    assert ask("GET greeting", login=("shop", "new")) == ["hello"]
+
+
+def test_etcd():
+    """The users of skein-etcd are rows of its table, and a restore keeps their changes too."""
+    script = UNIT.replace("skein serve", os.path.abspath(sys.argv[3])).replace("etc/$NODE", "etc/etcd-$NODE")
+    pathlib.Path("unit.sh").write_text(script.replace(" --segment-bytes 1M --disk-reserve-bytes 0", ""))
+    port = free_port()
+    sh("mkdir etc; skein cluster init --data data1; skein setup new 127.0.0.1 --program skein-etcd "
+       f"--context admin --client-port {port} --peer-port {free_port()} --http-port {free_port()}", cwd=".")
+    sh("skein setup commands data=$TOP/data'$NODE' " +
+       " ".join(f"{name}='sh ../unit.sh {name}'" for name in ("copy", "stop", "start", "run")))
+    sh("cp -r etcd-1.* ../etc")
+    unit("start", 1)
+    context = ssl.create_default_context(cafile="admin/ca.pem")
+    context.load_cert_chain(*(sh(f"ls $PWD/client-root.{kind}").strip() for kind in ("pem", "key")))
+
+    def call(path, token=None, **fields):
+        connection = http.client.HTTPSConnection("127.0.0.1", port, context=context, timeout=60)
+        try:
+            connection.request("POST", f"/v3/{path}", json.dumps(fields), {"Authorization": token} if token else {})
+            response = connection.getresponse()
+            return response.status == 200 and json.loads(response.read())
+        except OSError:
+            return False
+        finally:
+            connection.close()
+
+    def log_in(name, password):
+        return (call("auth/authenticate", name=name, password=password) or {}).get("token")
+
+    until(lambda: call("kv/put", key="YQ==", value="b2xk"), "the node serves")
+    assert call("auth/role/add", name="all") and call("auth/role/grant", name="all", perm={"permType": "READWRITE", "key": "YQ=="})
+    for name, role in ("root", "root"), ("leaver", "all"), ("shop", "all"):
+        assert call("auth/user/add", name=name, password="old") and call("auth/user/grant", user=name, role=role)
+    sh("skein backup save ../backup")
+    assert call("auth/enable")
+    root, ended = log_in("root", "old"), log_in("shop", "old")
+    assert call("auth/user/delete", root, name="leaver") and call("auth/user/changepw", root, name="shop", password="new")
+    assert call("auth/role/grant", root, name="all", perm={"permType": "READ", "key": "YQ=="})
+    assert call("auth/user/add", root, name="intruder", password="new") and call("kv/put", root, key="YQ==", value="bmV3")
+
+    assert "the user leaver stays deleted" in interrupt("skein backup restore ../backup --yes --remove-replaced")
+    sh("skein backup restore ../backup --yes; test ! -e etcd-users.snap")
+    shop = until(lambda: log_in("shop", "new"), "the new password works")
+    assert not any(log_in(*login) for login in (("leaver", "old"), ("shop", "old"), ("intruder", "new")))
+    assert call("kv/range", shop, key="YQ==")["kvs"][0]["value"] == "b2xk" and log_in("root", "old")
+    assert not call("kv/put", shop, key="YQ==") and not call("kv/range", ended, key="YQ==")
+
+    sh("skein backup restore ../backup --yes --revert-access --attempt 2")
+    assert "leaver" in until(lambda: call("auth/user/list"), "the node serves")["users"]
+
+
+def test_repartition():
+    """A restore partitions the cluster as it was, and starts its data node."""
+    def layout():
+        now = json.loads(sh("skein cluster partitions --json"))
+        return [len(one["voters"]) for one in now["partitions"]], {node for one in now["partitions"] for node in one["voters"]}
+
+    found(1)
+    sh("skein set greeting hello; skein cluster rebalance --partitions 2 --replicas 1; skein setup add 127.0.0.2 --set data-node=yes")
+    unit("copy", 2)
+    unit("start", 2)
+    sh("skein cluster attach 127.0.0.2; skein cluster rebalance; skein backup save ../backup")
+    before = layout()
+    sh("skein backup restore ../backup --yes")
+    assert layout() == before == ([1, 1], {1, 2}), (before, layout())
+    assert sh("skein get greeting") == "hello\n"
+
+    # The backup alone knows the number of partitions.
+    empty(1)
+    empty(2)
+    sh("skein backup restore ../backup --yes")
+    assert len(layout()[0]) == 2 and layout()[1] == {1, 2} and sh("skein get greeting") == "hello\n"
 
 
 def test_lost_passwords():
