@@ -426,7 +426,8 @@ rebuild_etcd_amend(struct rebuild *rebuild)
     if (folder->kind != FOLDER_ETCD || !rebuild->backup || rebuild->is_founded ||
         rebuild->cluster->options.reverts_access)
         return true;
-    if (folder_has(folder, PRESENT_FILE))
+    /* A cluster with a majority knows better than a file, which an abandoned run may have left. */
+    if (!rebuild->has_majority && folder_has(folder, PRESENT_FILE))
         (void)rebuild_etcd_learn(rebuild, folder_path(folder, PRESENT_FILE).text);
     if (!ask_cluster(rebuild))
         return false;

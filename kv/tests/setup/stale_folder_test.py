@@ -610,20 +610,20 @@ def test_repartition():
         return [len(one["voters"]) for one in now["partitions"]], {node for one in now["partitions"] for node in one["voters"]}
 
     found(1)
-    sh("skein set greeting hello; skein cluster rebalance --partitions 2 --replicas 1; skein setup add 127.0.0.2 --set data-node=yes")
+    sh("skein set greeting hello; skein cluster rebalance --partitions 10 --replicas 1; skein setup add 127.0.0.2 --set data-node=yes")
     unit("copy", 2)
     unit("start", 2)
     sh("skein cluster attach 127.0.0.2; skein cluster rebalance; skein backup save ../backup")
     before = layout()
     sh("skein backup restore ../backup --yes")
-    assert layout() == before == ([1, 1], {1, 2}), (before, layout())
+    assert layout() == before == ([1] * 10, {1, 2}), (before, layout())
     assert sh("skein get greeting") == "hello\n"
 
     # The backup alone knows the number of partitions.
     empty(1)
     empty(2)
     sh("skein backup restore ../backup --yes")
-    assert len(layout()[0]) == 2 and layout()[1] == {1, 2} and sh("skein get greeting") == "hello\n"
+    assert len(layout()[0]) == 10 and layout()[1] == {1, 2} and sh("skein get greeting") == "hello\n"
 
 
 def test_lost_passwords():
