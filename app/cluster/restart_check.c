@@ -243,7 +243,10 @@ check_silent_machines(struct restart *restart, const struct remote *remote)
 {
     folder_for_each (machine, folder_of(restart)->machines) {
         const json_t *node = served_node(restart->view, machine->node);
-        if (node && !admin_is_true(node, "reachable") && restart_wants(restart, machine->node) &&
+        /* A node that has just gone counts as reachable for a moment, but has no state. */
+        bool is_silent =
+            !admin_is_true(node, "reachable") || cluster_field_is(node, "state", "unknown");
+        if (node && is_silent && restart_wants(restart, machine->node) &&
             !holds_no_other_cluster(restart, remote, machine))
             return false;
     }
