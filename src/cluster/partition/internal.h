@@ -450,6 +450,9 @@ enum part_replica_content {
 };
 enum part_replica_content part_replica_dir_content(const struct partition_host *host,
                                                    const char *dir, uint64_t *out_lineage);
+/* part_replica_dir_is_empty - whether the closed @dir still waits to be admitted to its Raft
+ * cluster, and has neither a checkpoint nor an entry. */
+bool part_replica_dir_is_empty(struct partition_host *host, const struct part_replica_dir *dir);
 /* part_replicas_sweep - when the node starts, finish the directory operations that a crash has
  * interrupted. */
 void part_replicas_sweep(struct partition_host *host, struct partition_map *map);

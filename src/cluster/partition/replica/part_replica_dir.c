@@ -212,6 +212,17 @@ read_position(const struct partition_host *host, const char *dir,
     return obstacle;
 }
 
+bool
+part_replica_dir_is_empty(struct partition_host *host, const struct part_replica_dir *dir)
+{
+    struct identity identity;
+    struct replica_report position = {0};
+    char why[512];
+    return identity_read(dir->path, &identity, why) == 0 && identity.state == BOOTSTRAP_JOINING &&
+           !identity.let_in_index && !damage_is_known(host, dir) &&
+           read_position(host, dir->path, &position) == 0 && position.last_index == 0;
+}
+
 static bool
 is_open(const struct replica_reports *found, const struct part_replica_dir *dir)
 {

@@ -108,6 +108,11 @@ judge(struct partition_host *host, struct partition_map *map, const struct part_
     enum verdict verdict = content == PART_REPLICA_NOTHING
                                ? VERDICT_DELETE
                                : ask_successors(shard, map, partition, lineage);
+    /* A node that replaces a lost one opens that node's replicas, and gets nothing for them. */
+    if (verdict == VERDICT_QUARANTINE && part_replica_dir_is_empty(host, dir)) {
+        content = PART_REPLICA_NOTHING;
+        verdict = VERDICT_DELETE;
+    }
     skein_assert(shard->map->epoch >= map->epoch);
     /* A recovery that has begun meanwhile may have chosen this directory. */
     if (skein_cancelled() || partition_map_find(shard->map, dir->id)->recovering)
