@@ -80,9 +80,10 @@ static const struct page pages[] = {
      "  $ skein backup restore --at '10 minutes ago'\n",
      {COMMON({"at", "use the state as of this moment"},
              {"lost", "restore: the machines that are permanently lost"}, CONNECT),
-      SECTIONS({"Choosing a state", "timeline program into with-later stale history"},
+      SECTIONS({"Choosing a state", "timeline program into with-later stale partial history"},
                {"Loading", "keep replace match db dry-run"},
-               {"Restoring", "attempt remove-replaced adopt-from force yes"})}},
+               {"Restoring",
+                "replaces copy revert-access attempt remove-replaced adopt-from force yes"})}},
     {"undo",
      "  $ skein undo\n"
      "  $ skein undo --key greeting\n"
@@ -116,8 +117,8 @@ static const struct page pages[] = {
       SECTIONS(
           {"Members", "force valid-seconds learner"}, {"Stopping a node", "reserve*"},
           {"Partitions", "partitions replicas read-replicas bytes-per-second moves no-wait"},
-          {"Founding and recovering",
-           "data node cluster groups accept-loss lost yes attempt remove-replaced free-bytes"})}},
+          {"Founding and recovering", "data node cluster groups accept-loss lost yes attempt "
+                                      "remove-replaced free-bytes replaces copy revert-access"})}},
     {"status",
      "  $ skein status --connect db1:7001,db2:7001,db3:7001\n",
      {COMMON(CONNECT, JSON, LOGIN)}},
@@ -156,7 +157,8 @@ static const struct page pages[] = {
      "  $ skein snapshot load today.snap --match 'user:*' --keep --dry-run\n",
      {COMMON(CONNECT, {"data", "restore: the new node's data directory"},
              {"replace", "load: accept a cluster that has keys"}),
-      SECTIONS({"Saving", "stale at history program"}, {"Input and output", "skip-modules json"},
+      SECTIONS({"Saving", "stale partial at history program"},
+               {"Input and output", "skip-modules json"},
                {"Restoring", "node cluster replaces groups store reset-clock without-keys"},
                {"Loading", "match db prefix to-db keep list-kept replace dry-run"})}},
     {"follow",
