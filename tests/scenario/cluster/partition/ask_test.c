@@ -42,7 +42,7 @@ PARTITION_SCENARIO(first_bytes, {3, .manual = true}, SKEIN_PARTITION_RANGES)
         EXPECT_IS(send_raw(first, 1), -SKEIN_EPROTO);
 
     EXPECT(SEND("\x01\xff\xff\xff\xff") > 0);
-    EXPECT_IS(SEND("\x80\x01\0\0\0\0\0\0\0\0\0\0\0\0\0"), 23);
+    EXPECT_IS(SEND("\x80\x01\0\0\0\0\0\0\0\0\0\0\0\0\0"), 24);
     EXPECT_IS(SEND("\x81\x01"), 17);
     EXPECT(SEND("\x82") > 0);
     EXPECT_IS(SEND("\x90\xff\xff\xff\xff"), 0);
