@@ -50,6 +50,7 @@ summary:
 ^    type '.*' of '.*::reserved' changed:$
 ^      +(type name|array type)\b
 ^    and offset changed\b
+^    type 'struct [^']*' of '[^']*' changed, as reported earlier$
 LINES
 while read -r old; do
     new=$(find "$PREFIX" -name "${old##*/}")
