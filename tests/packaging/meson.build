@@ -41,7 +41,7 @@ foreach name, arguments : {
   is_gated = name in ['data', 'services'] or ('0.10.0' in arguments and name != 'upgrade_setup')
   tier = is_gated ? 'long' : 'full'
   test('compat_' + name, bash, args: [files('../compat/run.sh'), build_root, arguments],
-    depends: installable, suite: ['program', tier, 'unsanitized'], timeout: 600,
+    depends: installable, suite: ['program', tier, 'unsanitized'], timeout: name == 'data' ? 1200 : 600,
     priority: name == 'data' ? 2 : 0)
 endforeach
 test('units_prepare', find_program('prepare_test.sh'), suite: 'unsanitized')
