@@ -9,6 +9,7 @@
 #include "base/arena.h"
 #include "base/have.h"
 #include "base/mem_cache.h"
+#include "base/mem_faults.h"
 #include "base/mem_trim.h"
 #include "base/surplus.h"
 
@@ -36,6 +37,7 @@ mem_arena_set_current(struct mem_arena *arena)
  */
 static __thread uint64_t try_count;
 static __thread uint64_t fail_at;
+static __thread uint64_t fault_count;
 
 uint64_t
 mem_fail_at(uint64_t nth)
@@ -157,7 +159,16 @@ take(size_t bytes)
 bool
 mem_try_fails(void)
 {
-    return ++try_count == fail_at;
+    if (++try_count != fail_at)
+        return false;
+    fault_count++;
+    return true;
+}
+
+uint64_t
+mem_fault_count(void)
+{
+    return fault_count;
 }
 
 void *

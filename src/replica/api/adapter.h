@@ -111,6 +111,7 @@ struct adapted {
     struct adapter_timer_watch timer_watch;
     struct adapter_emission emission;
     struct wire_writer audited_changes; /* of the running command, in a simulation */
+    uint64_t audited_fault_count;       /* mem_fault_count when that command began */
 };
 
 /* adapter_extras - a copy of @extras, or the defaults for NULL. */

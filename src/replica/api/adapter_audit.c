@@ -9,6 +9,7 @@
  * takes some digests unasked, and answers the queries that clients have sent to any of them.
  */
 #include "base/hash/table.h"
+#include "base/mem_faults.h"
 #include "core/stand_in.h"
 #include "replica/api/adapter.h"
 #include "replica/audit.h"
@@ -28,6 +29,7 @@ void
 adapter_audit_begin(struct adapted *adapted, struct table_guard *guard)
 {
     adapted->audited_changes.count = 0;
+    adapted->audited_fault_count = mem_fault_count();
     if (!guard->changes)
         guard->changes = &adapted->audited_changes;
     guard->lists_replaced = true;
@@ -110,7 +112,9 @@ adapter_audit_effect(struct adapted *adapted, const struct replica_command *comm
     event.ordinal = (uint32_t)ordinal;
     event.request.address = &changes;
     event.request.command = audit_hash(command->data.data, command->data.count);
-    if (out) {
+    /* A replica that lacked the memory for its reply may answer with an error, as skein-etcd does.
+     * Its changes must still equal those of the others. */
+    if (out && mem_fault_count() == adapted->audited_fault_count) {
         size_t count = out->count - reply_at;
         event.request.reply = audit_hash(count ? out->data + reply_at : NULL, count) | 1;
     }
