@@ -58,7 +58,7 @@ send_job(struct watched *client, bool is_quiet)
     int rc;
     do
         rc = skein_msg_send_batch(client->socket, &message, 1, SKEIN_NEVER);
-    while (rc == -SKEIN_ENOMEM && run.has_faults && nap(20 * MS_NS));
+    while (lacked_memory(rc));
     JUDGE(rc == 1 || skein_cancelled(), "sending failed with %s", skein_error_name(rc));
     return id;
 }
@@ -173,9 +173,7 @@ work(struct watched *worker, const struct actor *actor, bool is_concurrent)
             JUDGE(run.has_faults || company.limit == 0 || count <= company.limit,
                   "a worker runs %zu requests, above the limit", count);
         } else if (count > 0 && skein_sleep(due_ns) == 0) {
-            JUDGE(!company.has_replies ||
-                      skein_msg_reply(worker->socket, running, running, SKEIN_NEVER) == 0 ||
-                      skein_cancelled(),
+            JUDGE(!company.has_replies || echo(worker->socket, running) == 0 || skein_cancelled(),
                   "a reply failed");
             skein_msg_release(running, 1);
             memmove(running, running + 1, --count * sizeof(running[0]));

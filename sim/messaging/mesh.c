@@ -107,9 +107,12 @@ spoke_main(struct actor *actor)
             JUDGE(run.has_faults || !mesh.is_lossless || last == 0 || id == last + 1,
                   "the messages between %u and %u are missing", last, id);
             last = id;
-            int rc = mesh.spoke == SKEIN_MSG_RESPONDENT
-                         ? skein_msg_reply(spoke.socket, &message, &message, SKEIN_NEVER)
+            int rc;
+            do
+                rc = mesh.spoke == SKEIN_MSG_RESPONDENT
+                         ? echo(spoke.socket, &message)
                          : skein_msg_send_batch(spoke.socket, &message, 1, SKEIN_NEVER);
+            while (lacked_memory(rc));
             JUDGE(rc >= 0 || skein_cancelled(), "answering failed with %s", skein_error_name(rc));
             skein_msg_release(&message, 1);
             if (run.phase == PHASE_BUSY && below(150) == 0)

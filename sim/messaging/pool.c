@@ -153,9 +153,7 @@ work(struct watched *worker, const struct skein_msg *message)
     job->is_done = true;
     nap(run.phase == PHASE_BUSY && below(40) == 0 ? 800 * MS_NS : 10 * MS_NS);
     if (pool.worker == SKEIN_MSG_REP)
-        JUDGE(skein_msg_reply(worker->socket, message, message, SKEIN_NEVER) == 0 ||
-                  skein_cancelled(),
-              "a reply failed");
+        JUDGE(echo(worker->socket, message) == 0 || skein_cancelled(), "a reply failed");
 }
 
 static void

@@ -142,6 +142,24 @@ nap(uint64_t ns_max)
     return skein_sleep(skein_deadline_in(1 + below(ns_max))) == 0;
 }
 
+/* Whether a call that has returned @rc met an injected lack of memory, and is to be repeated. */
+static inline bool
+lacked_memory(int rc)
+{
+    return rc == -SKEIN_ENOMEM && run.has_faults && nap(20 * MS_NS);
+}
+
+/* Answers @request with itself. **Returns** as skein_msg_reply. */
+static inline int
+echo(struct skein_msg_socket *socket, const struct skein_msg *request)
+{
+    int rc;
+    do
+        rc = skein_msg_reply(socket, request, request, SKEIN_NEVER);
+    while (lacked_memory(rc));
+    return rc;
+}
+
 static inline bool
 await_phase(enum phase phase)
 {
