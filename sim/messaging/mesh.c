@@ -6,6 +6,7 @@
  */
 #include <string.h>
 
+#include "base/mem_faults.h"
 #include "base/assert.h"
 #include "sim/messaging/topology.h"
 
@@ -46,8 +47,10 @@ send_to_all(struct watched *hub, size_t count)
     for (size_t i = 0; i < list.count; i++) {
         for (size_t j = 0; j < count; j++)
             messages[j].peer = list.peers[i];
+        uint64_t fault_count = mem_fault_count();
         int rc = skein_msg_send_batch(hub->socket, messages, count, SKEIN_NEVER);
-        JUDGE(rc == (int)count || mesh.hub == SKEIN_MSG_ROUTER || skein_cancelled(),
+        JUDGE(rc == (int)count || mesh.hub == SKEIN_MSG_ROUTER || skein_cancelled() ||
+                  mem_fault_count() != fault_count,
               "sending %zu messages returned %d", count, rc);
     }
 }
