@@ -131,8 +131,9 @@ post_reporter_run(void *arg)
     }
 }
 
-/* A process sends a second batch only after it has lost the connection of the first. Going on with
- * the first would repeat messages, and nobody would hear their verdicts. */
+/* A process sends a second batch only after it has given up the first, for a lost connection or a
+ * poll that it could not send. Going on with the first would repeat messages, and nobody would hear
+ * their verdicts. */
 static void
 supersede(struct post *post, const struct post_batch *newer)
 {
@@ -183,7 +184,8 @@ take_poll(struct post *post, struct skein_msg *poll)
 {
     list_for_each (link, &post->inbox.batches) {
         struct post_batch *batch = LIST_ENTRY(link, struct post_batch, link);
-        if (batch->peer != poll->peer || batch->unanswered)
+        /* A sender takes whatever it hears for the verdicts on its newest batch. */
+        if (batch->peer != poll->peer || batch->unanswered || batch->is_superseded)
             continue;
         batch->poll = *poll;
         batch->unanswered = &batch->poll;

@@ -643,3 +643,51 @@ HOST_SCENARIO(every_send_gets_its_turn)
     expect_turn(6, 1, "first", 10 * STREAM_BYTES); /* at the limit of all queues */
     expect_turn(6, 1, "all", 5 * STREAM_BYTES);
 }
+
+/* Sends @request on the idle channel to b. **Returns** the one verdict of the report on it. */
+static enum post_verdict
+exchange(struct wire_writer *request)
+{
+    struct skein_msg_socket *socket = channel_find(a.cluster->post, &b.self.id)->socket;
+    struct skein_msg reply;
+    EXPECT_IS(skein_msg_send(socket, request->data, request->count, SKEIN_NEVER), 0);
+    wire_writer_deinit(request);
+    EXPECT_IS(skein_msg_recv(socket, &reply, skein_deadline_in(SECOND_NS)), 0);
+    EXPECT_IS(reply.body.count, 6);
+    enum post_verdict verdict = ((const uint8_t *)reply.body.data)[5];
+    skein_msg_release(&reply, 1);
+    return verdict;
+}
+
+static enum post_verdict
+begin_batch(const char *letters)
+{
+    struct post *post = a.cluster->post;
+    struct wire_writer out = {0};
+    for (const char *at = letters; *at; at++)
+        mailbox_msg_encode(&out, &(struct mailbox_msg){.guarantee = SKEIN_CLUSTER_ORDERED,
+                                                       .stream = post->stream,
+                                                       .id = ++post->last_id,
+                                                       .body = bytes_borrow(at, 1)});
+    wire_put_u8(&out, POST_TRAILER);
+    wire_put_u64(&out, post->stream);
+    return exchange(&out);
+}
+
+/* A sender that lacks the memory for a poll gives up its batch, but keeps the connection. */
+HOST_SCENARIO(a_poll_hears_nothing_of_an_abandoned_batch)
+{
+    open_sender(NULL, 0);
+    open_receiver();
+    SEND("0", SKEIN_CLUSTER_ORDERED);
+    FLUSH(SECOND_NS);
+    b.handling_ns = 50 * MS_NS;
+    EXPECT_IS(begin_batch("12"), POST_ACCEPTED);
+    sleep_ns(2 * b.handling_ns);
+    EXPECT_IS(begin_batch("3?"), POST_ACCEPTED);
+    struct wire_writer poll = {0};
+    wire_put_u8(&poll, POST_POLL);
+    EXPECT_IS(exchange(&poll), POST_REFUSED);
+    close_sender();
+    close_receiver();
+}
