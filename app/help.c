@@ -114,11 +114,11 @@ static const struct page pages[] = {
      "  $ skein cluster rebalance --replicas 3\n",
      {COMMON(CONNECT, {"wait", "wait until the change is complete"},
              {"timeout-ms", "how long to keep trying and waiting"}, JSON),
-      SECTIONS(
-          {"Members", "force valid-seconds learner"}, {"Stopping a node", "reserve*"},
-          {"Partitions", "partitions replicas read-replicas bytes-per-second moves no-wait"},
-          {"Founding and recovering", "data node cluster groups accept-loss lost yes attempt "
-                                      "remove-replaced free-bytes replaces copy revert-access"})}},
+      SECTIONS({"Members", "force valid-seconds learner"}, {"Stopping a node", "reserve*"},
+               {"Partitions", "partitions replicas read-replicas bytes-per-second moves no-wait"},
+               {"Founding and recovering",
+                "data node cluster groups accept-loss lost yes attempt "
+                "remove-replaced free-bytes replaces copy revert-access"})}},
     {"status",
      "  $ skein status --connect db1:7001,db2:7001,db3:7001\n",
      {COMMON(CONNECT, JSON, LOGIN)}},
