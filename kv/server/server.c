@@ -30,10 +30,10 @@
 #include "skein/error.h"
 
 #define BACKLOG 1024
-/* Client ids are unique in the cluster, and small enough to be exact as doubles in JavaScript and
- * Lua. */
 /* How long a stop waits to close the sessions of pops, which otherwise expire. */
 #define CLOSING_SESSIONS_NS (500 * MS_NS)
+/* Client ids are unique in the cluster, and small enough to be exact as doubles in JavaScript and
+ * Lua. */
 #define CLIENT_IDS_PER_NODE UINT64_C(100000000000)
 #define REFUSE_NS (100 * MS_NS)
 #define UNPARK_RETRY_NS (10 * MS_NS)
