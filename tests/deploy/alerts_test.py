@@ -155,7 +155,8 @@ def dashboard(drill):
     # An "or" would hide a misspelt name. The rest exist only with TLS or LMDB.
     manual = (TOP / "docs/store/metrics.md").read_text()
     for name in set(re.findall(r"(\w+)\{", " ".join(queries + [rule["expr"] for rule in RULES]))):
-        assert drill.query(name) or (re.search("_tls_|_table_", name) and re.search(f"`{name}[`{{]", manual)), name
+        if not (re.search("_tls_|_table_", name) and re.search(f"`{name}[`{{]", manual)):
+            until(lambda name=name: drill.query(name), f"Prometheus has scraped {name}", VERDICT_SECONDS)
 
 
 def rolling_restart(drill):
