@@ -129,6 +129,27 @@ enum mutation {
     MUTATION_OUTCOME_CALL_UNASKED,      /* a write is sent again whatever its inquiry finds */
     /* undo assumes that a base long before the target time is early enough */
     MUTATION_UNDO_TRUSTS_OLD_BASE,
+
+    /* Liveness and slow lines (docs/design/0098-silence.md). */
+    MUTATION_HEARTBEAT_QUEUED,      /* a heartbeat waits behind long messages */
+    MUTATION_BULK_UNPACED,          /* bulk data fills a slow line's queue */
+    MUTATION_SILENCE_UNNOTICED,     /* unanswered pings never make a peer silent */
+    MUTATION_SILENCE_IGNORES_PATHS, /* a peer is silent although another path answers */
+    MUTATION_DOUBT_UNPROBED,        /* an overdue ping causes no probe on the other paths */
+    MUTATION_HEARD_IS_ANSWER,       /* a peer that sends but cannot receive counts as answering */
+    MUTATION_QUEUE_IS_OUTAGE,       /* time in a slow line's queue counts as silence */
+    MUTATION_OWN_STALL_COUNTS,      /* the observer's own stall counts as the peer's silence */
+    MUTATION_DELAYS_FORGOTTEN,      /* recent delays do not raise the threshold of silence */
+    MUTATION_BUSY_UNEXCUSED,        /* a peer that has announced long work gets no more time */
+    MUTATION_UNRELIABLE_UNNOTICED,  /* repeated outages never make a peer unreliable */
+    MUTATION_MUTE_UNNOTICED,        /* unanswered probes never make a path mute */
+    MUTATION_SLOW_IS_MUTE,          /* a path's distance and queue earn its probes no more time */
+    MUTATION_HANG_UP_IGNORED,       /* a closed connection is no sign that the peer has ended */
+    MUTATION_DEAD_CONNECTION_KEPT,  /* a connection that delivers nothing is kept for minutes */
+    MUTATION_PINGS_NOT_REDIALLED,   /* pings stay on a connection that has long been unanswered */
+    MUTATION_REDIAL_UNBOUNDED,      /* the pause between attempts to connect keeps doubling */
+    MUTATION_TIMEOUTS_OF_LAN,       /* timeouts do not follow the round trip */
+    MUTATION_SLOW_LINE_UNALLOWED,   /* long commands get no extra time on a slow line */
     MUTATION_COUNT
 };
 

@@ -2,6 +2,7 @@
 #include "net/dialer.h"
 
 #include "base/assert.h"
+#include "base/mutation.h"
 #include "core/failure.h"
 #include "core/fiber/fiber.h"
 #include "skein/group.h"
@@ -60,5 +61,7 @@ net_redial_at(struct net_redial *redial, bool was_useful)
 {
     if (was_useful)
         backoff_reset(&redial->backoff);
+    if (mutation_on(MUTATION_REDIAL_UNBOUNDED))
+        redial->backoff.max_ns = 3600 * SKEIN_SECOND;
     return skein_deadline_in(backoff_jitter(backoff_next(&redial->backoff)));
 }

@@ -3,6 +3,7 @@
 
 #include "base/amount.h"
 #include "base/assert.h"
+#include "base/mutation.h"
 #include "base/units.h"
 #include "skein/shard.h"
 
@@ -57,6 +58,8 @@ timeout_for(enum timeout kind, uint64_t election_ns, uint64_t round_trip_ns)
         [TIMEOUT_COMMIT] = 8,   [TIMEOUT_FAILOVER] = 12, [TIMEOUT_OPERATION] = 20,
         [TIMEOUT_ABANDON] = 40};
     uint64_t outage_ns = amount_max(election_ns, OUTAGE_NS_MIN);
+    if (mutation_on(MUTATION_TIMEOUTS_OF_LAN))
+        round_trip_ns = 1;
     /* Cap the sample. No leader could be elected over a longer round trip, so a longer sample must
      * include a stall. */
     round_trip_ns = amount_min(round_trip_ns, near_unit_ns(election_ns));

@@ -2,6 +2,7 @@
 #include "replica/link/bulk.h"
 
 #include "base/amount.h"
+#include "base/mutation.h"
 #include "base/units.h"
 #include "net/progress.h"
 #include "net/quic/unacked.h"
@@ -73,7 +74,7 @@ bulk_writer_await(struct bulk_writer *writer, struct skein_stream *stream, size_
     uint64_t begun_ns = skein_now_ns();
     for (;;) {
         int64_t unacked = unacked_bytes(stream);
-        if (unacked < 0)
+        if (unacked < 0 || mutation_on(MUTATION_BULK_UNPACED))
             return (ssize_t)count; /* if the stream has failed, the write reports that */
         uint64_t now_ns = skein_now_ns(), waited_ns = now_ns - begun_ns;
         link_flow_ack(&writer->flow, amount_less(writer->written_bytes, (uint64_t)unacked),

@@ -2,6 +2,7 @@
 #include "replica/liveness/peer_path.h"
 
 #include "base/amount.h"
+#include "base/mutation.h"
 #include "base/units.h"
 #include "replica/liveness/internal.h"
 #include "replica/options.h"
@@ -165,7 +166,7 @@ peer_path_check(const struct peer_path *path, uint64_t now_ns)
                           ? now_ns >= earliest_check_ns(path)
                           : now_ns >= peer_path_check_ns(path);
     bool is_timed = !is_doubted && needs_round_trip(path, now_ns) && can_time_probe(path, now_ns);
-    if (!is_doubted && !is_timed)
+    if (!is_timed && (!is_doubted || mutation_on(MUTATION_DOUBT_UNPROBED)))
         return;
     path->evidence->checked_ns = now_ns;
     path->evidence->is_timed = is_timed;
@@ -179,8 +180,11 @@ is_mute(const struct peer_path *path, uint64_t now_ns)
 {
     const struct replica_options *options = path->options;
     const struct path_evidence *evidence = path->evidence;
-    if (evidence->unanswered_count == 0 || has_lapsed(path, now_ns))
+    if (evidence->unanswered_count == 0 || has_lapsed(path, now_ns) ||
+        mutation_on(MUTATION_MUTE_UNNOTICED))
         return false;
+    if (mutation_on(MUTATION_SLOW_IS_MUTE))
+        return evidence->unanswered_count > peer_path_patience_ticks(options);
     uint64_t patience_ticks = now_ns < evidence->slow_until_ns ? options->election_ticks
                                                                : peer_path_patience_ticks(options);
     return evidence->unanswered_count > patience_ticks + 2 * round_trip_ns(path) / options->tick_ns;

@@ -10,6 +10,7 @@
 
 #include "base/amount.h"
 #include "base/mem.h"
+#include "base/mutation.h"
 #include "base/units.h"
 #include "obs/log.h"
 #include "replica/liveness/internal.h"
@@ -262,6 +263,8 @@ peer_table_on_heard(struct peer_table *table, uint32_t node, uint64_t now_ns)
     struct peer_entry *peer = peer_table_find(table, node);
     if (peer)
         renew(&peer->heard_ns, now_ns);
+    if (mutation_on(MUTATION_HEARD_IS_ANSWER))
+        peer_table_on_answer(table, node, now_ns);
 }
 
 void

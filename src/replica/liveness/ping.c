@@ -15,6 +15,7 @@
 
 #include "base/amount.h"
 #include "base/audit_act.h"
+#include "base/mutation.h"
 #include "base/sometimes.h"
 #include "base/units.h"
 #include "obs/log.h"
@@ -90,7 +91,7 @@ static uint64_t
 outage_ns(const struct line *line)
 {
     const struct peer_entry *peer = line->peer;
-    if (ping_meter_is_near(&peer->meter))
+    if (ping_meter_is_near(&peer->meter) || mutation_on(MUTATION_QUEUE_IS_OUTAGE))
         return line->waited_ns;
     uint64_t queue_ns = peer_table_timeout_ns(peer->table, peer->node, TIMEOUT_FAILOVER);
     uint64_t heard_ns = amount_min(atomic_load(&peer->heard_ns), line->begun_ns + queue_ns);
@@ -102,6 +103,8 @@ outage_ns(const struct line *line)
 static uint64_t
 unanswered_ns(const struct line *line)
 {
+    if (mutation_on(MUTATION_SILENCE_IGNORES_PATHS))
+        return outage_ns(line);
     uint64_t answered_ns = atomic_load(&line->peer->answered_ns);
     return amount_min(outage_ns(line), amount_less(skein_now_ns(), answered_ns));
 }
@@ -141,6 +144,8 @@ await_echoes(struct line *line, uint64_t count, uint64_t wait_ns)
             rc = n == 0 ? -SKEIN_EEOF : (int)n;
     }
     uint64_t elapsed_ns = skein_now_ns() - begun_ns;
+    if (mutation_on(MUTATION_OWN_STALL_COUNTS))
+        wait_ns = elapsed_ns;
     line->waited_ns += amount_min(elapsed_ns, wait_ns);
     /* Restart the wait after a local stall, because its cause may have stalled the peer too, as on
      * a shared machine. */
@@ -186,7 +191,8 @@ judge(const struct line *line)
     skein_assert(atomic_load(&peer->is_connected) && line->echoed_count < line->sent_count);
     ping_meter_on_wait(&peer->meter, outage_ns(line), now_ns);
     publish_meter(peer);
-    if (silent_ns >= line->threshold_ns && !is_silent(peer)) {
+    if (silent_ns >= line->threshold_ns && !is_silent(peer) &&
+        !mutation_on(MUTATION_SILENCE_UNNOTICED)) {
         atomic_store(&peer->silent_since_ns, amount_max(now_ns - silent_ns, 1));
         obs_log(OBS_INFO, "link", "peer is silent", "node=%u peer=%u ms=%" PRIu64,
                 peer->table->node, peer->node, silent_ns / MS_NS);
@@ -211,7 +217,8 @@ ping_until_answered(struct line *line)
         /* Dial again after a long outage. Once the network recovers, TCP's retransmission backoff
          * on the old connection could double the length of the outage. */
         if (outage_ns(line) >=
-            amount_max(PING_TIMEOUTS_MAX * table->timeout_ns, line->threshold_ns))
+                amount_max(PING_TIMEOUTS_MAX * table->timeout_ns, line->threshold_ns) &&
+            !mutation_on(MUTATION_PINGS_NOT_REDIALLED))
             return rc;
     }
     if (rc < 0)

@@ -2,6 +2,7 @@
 #include "replica/liveness/ping_meter.h"
 
 #include "base/amount.h"
+#include "base/mutation.h"
 #include "base/units.h"
 #include "replica/timeouts.h"
 
@@ -114,7 +115,7 @@ ping_meter_on_answer(struct ping_meter *meter, uint64_t waited_ns, uint64_t roun
                      uint64_t now_ns)
 {
     advance_window(meter, now_ns);
-    if (waited_ns < meter->timeout_ns)
+    if (waited_ns < meter->timeout_ns && !mutation_on(MUTATION_DELAYS_FORGOTTEN))
         note_delay(meter, waited_ns, now_ns);
     meter->round_trip_ns[1] = meter->round_trip_ns[0];
     meter->round_trip_ns[0] = round_trip_ns;
@@ -126,7 +127,8 @@ ping_meter_on_answer(struct ping_meter *meter, uint64_t waited_ns, uint64_t roun
 uint64_t
 ping_meter_unreliable_until_ns(const struct ping_meter *meter)
 {
-    if (meter->bucket_ns < LIMIT_TIMEOUTS * meter->timeout_ns)
+    if (meter->bucket_ns < LIMIT_TIMEOUTS * meter->timeout_ns ||
+        mutation_on(MUTATION_UNRELIABLE_UNNOTICED))
         return 0;
     return meter->outage_ns + UNRELIABLE_TIMEOUTS * meter->timeout_ns;
 }

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "replica/send/busy.h"
 
+#include "base/mutation.h"
 #include "base/units.h"
 #include "replica/membership/indexes.h"
 #include "replica/replica.h"
@@ -132,7 +133,7 @@ void
 busy_on_beat(struct host *host, uint32_t from, struct bytes message)
 {
     struct peer *peer = message.count == 3 ? host_peer(host, from) : NULL;
-    if (!peer)
+    if (!peer || mutation_on(MUTATION_BUSY_UNEXCUSED))
         return;
     uint64_t ms = wire_load(message.data + 1, 2);
     peer->busy_until_ns = skein_deadline_in((ms < BUSY_MS_MAX ? ms : BUSY_MS_MAX) * MS_NS);

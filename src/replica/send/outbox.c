@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "replica/send/outbox.h"
 
+#include "base/mutation.h"
 #include "base/spare.h"
 #include "replica/link/bulk.h"
 #include "replica/membership/indexes.h"
@@ -41,6 +42,8 @@ outbox_send_writer(struct host *host, uint32_t node, struct wire_writer *out)
 int
 outbox_send_ahead(struct host *host, uint32_t node, struct wire_writer *out)
 {
+    if (mutation_on(MUTATION_HEARTBEAT_QUEUED))
+        return outbox_send_writer(host, node, out);
     return send_message(host, node, out, host->link->ops->send_ahead);
 }
 

@@ -5,6 +5,7 @@
 #include <errno.h>
 
 #include "base/assert.h"
+#include "base/mutation.h"
 #include "skein/error.h"
 #include "skein/net.h"
 
@@ -21,6 +22,8 @@ link_watch(int handle)
         {SKEIN_SOCKET_KEEPALIVE_IDLE_S, 5},
         {SKEIN_SOCKET_KEEPALIVE_INTERVAL_S, 2},
         {SKEIN_SOCKET_KEEPALIVE, 1}};
+    if (mutation_on(MUTATION_DEAD_CONNECTION_KEPT))
+        return;
     for (size_t i = 0; handle >= 0 && i < BASE_COUNT_OF(options); i++)
         (void)!skein_net_set(handle, options[i].name, options[i].value);
 }
@@ -28,6 +31,8 @@ link_watch(int handle)
 bool
 link_is_hang_up(int error)
 {
+    if (mutation_on(MUTATION_HANG_UP_IGNORED))
+        return false;
     return error == -SKEIN_EEOF || error == -ECONNRESET || error == -EPIPE ||
            error == -ECONNREFUSED;
 }

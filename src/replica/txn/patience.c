@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* How long a coordinator asks its participants to wait, and how long work moves its deadline. */
 #include "base/amount.h"
+#include "base/mutation.h"
 #include "base/units.h"
 #include "replica/slow_line.h"
 #include "replica/txn/parts.h"
@@ -15,7 +16,8 @@ static uint32_t
 transit_ms(const struct txn *txn)
 {
     struct txn_coordinator *coordinator = txn->coordinator;
-    if (txn->command_bytes <= SLOW_LINE_FREE_BYTES || !coordinator->timeouts)
+    if (txn->command_bytes <= SLOW_LINE_FREE_BYTES || !coordinator->timeouts ||
+        mutation_on(MUTATION_SLOW_LINE_UNALLOWED))
         return 0;
     uint64_t ms = slow_line_ms(coordinator->timeouts(coordinator), txn->command_bytes);
     return (uint32_t)amount_min(ms, amount_less(txn->deadline_ns, skein_now_ns()) / MS_NS);
