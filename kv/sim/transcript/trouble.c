@@ -57,6 +57,24 @@ reset(struct transcript *transcript, const struct transcript_words *words)
                   host_of(transcript, words, 2)->number);
 }
 
+/* The arguments are NODE NODE, and `tcp` or `udp`. */
+static void
+filter(struct transcript *transcript, const struct transcript_words *words)
+{
+    bool is_tcp = strcmp(words->at[3], "tcp") == 0;
+    if (!is_tcp && strcmp(words->at[3], "udp") != 0)
+        transcript_fail(transcript, "filter drops tcp or udp, and not %s", words->at[3]);
+    sim_net_filter(transcript->world->net, host_of(transcript, words, 1)->number,
+                   host_of(transcript, words, 2)->number, is_tcp);
+}
+
+static void
+forget(struct transcript *transcript, const struct transcript_words *words)
+{
+    sim_net_forget(transcript->world->net, host_of(transcript, words, 1)->number,
+                   host_of(transcript, words, 2)->number);
+}
+
 static void
 firewall(struct transcript *transcript, const struct transcript_words *words)
 {
@@ -370,6 +388,8 @@ const struct transcript_verb transcript_trouble_verbs[] = {{"isolate", 2, isolat
                                                            {"cut", 3, cut},
                                                            {"mute", 3, cut_one_way},
                                                            {"reset", 3, reset},
+                                                           {"filter", 4, filter},
+                                                           {"forget", 3, forget},
                                                            {"firewall", 3, firewall},
                                                            {"router", 3, set_router},
                                                            {"line", 3, set_line},

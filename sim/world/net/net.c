@@ -85,8 +85,17 @@ sim_net_refuse(struct sim_net *net, uint32_t host, uint16_t port)
 }
 
 void
+sim_net_filter(struct sim_net *net, uint32_t a, uint32_t b, bool is_tcp)
+{
+    net->filtered[a][b][is_tcp] = net->filtered[b][a][is_tcp] = a != b;
+}
+
+void
 sim_net_heal(struct sim_net *net)
 {
+    list_for_each (link, &net->conns)
+        LIST_ENTRY(link, struct sim_conn, link)->is_forgotten = false;
+    memset(net->filtered, 0, sizeof net->filtered);
     memset(net->refused_ports, 0, sizeof net->refused_ports);
     memset(net->blocked, 0, sizeof(net->blocked));
     memset(net->clogged_until_ns, 0, sizeof(net->clogged_until_ns));
@@ -113,7 +122,7 @@ sim_net_blocked(const struct sim_net *net, uint32_t from, uint32_t to)
 bool
 net_drops(const struct sim_net *net, uint32_t from, uint32_t to, bool is_tcp)
 {
-    if (sim_net_blocked(net, from, to))
+    if (sim_net_blocked(net, from, to) || net->filtered[from][to][is_tcp])
         return true;
     if (!net->has_rules)
         return false;

@@ -65,9 +65,16 @@ struct sim_net_rule *sim_net_rule(struct sim_net *net, uint32_t from, uint32_t t
 void sim_net_clog(struct sim_net *net, uint32_t from, uint32_t to, uint64_t until_ns);
 /* sim_net_reset - break all connections between two hosts at both ends, as a firewall may. */
 void sim_net_reset(struct sim_net *net, uint32_t a, uint32_t b);
+/* sim_net_filter - until sim_net_heal, a firewall between two hosts silently drops their TCP if
+ * @is_tcp, and else their UDP. */
+void sim_net_filter(struct sim_net *net, uint32_t a, uint32_t b, bool is_tcp);
+/* sim_net_forget - until sim_net_heal, the open connections between two hosts deliver nothing, as
+ * when a firewall has lost its state. New connections work. An end finds out only by its own
+ * keepalives and user timeout, or else after TCP's quarter of an hour. */
+void sim_net_forget(struct sim_net *net, uint32_t a, uint32_t b);
 /* sim_net_refuse - until sim_net_heal, @host refuses new connections to @port. */
 void sim_net_refuse(struct sim_net *net, uint32_t host, uint16_t port);
-/* sim_net_heal - nothing is blocked or clogged any more. */
+/* sim_net_heal - nothing is blocked, filtered or clogged any more. */
 void sim_net_heal(struct sim_net *net);
 bool sim_net_clogged(const struct sim_net *net, uint32_t from, uint32_t to);
 bool sim_net_blocked(const struct sim_net *net, uint32_t from, uint32_t to);

@@ -11,6 +11,7 @@
 #define LOOPBACK_NS 10000
 #define RETRY_NS (200 * MS_NS)
 #define RESET_AFTER_NS (6 * SECOND_NS)
+#define FORGOTTEN_RESET_AFTER_NS (900 * SECOND_NS) /* without a user timeout */
 #define BACKLOG_MAX 128
 
 enum segment_kind { SEGMENT_DATA, SEGMENT_END, SEGMENT_RESET };
@@ -23,8 +24,9 @@ struct segment {
     uint8_t data[];
 };
 
-/* The options of a socket. All are stored and can be read back, but only LINGER_S 0, the buffer
- * sizes of datagram sockets and PACKET_INFO have an effect. */
+/* The options of a socket. All are stored and can be read back, but only LINGER_S 0, keepalives,
+ * the user timeout of a forgotten connection, the buffer sizes of datagram sockets and PACKET_INFO
+ * have an effect. */
 struct sim_socket_options {
     int64_t values[SKEIN_SOCKET_OPTION_COUNT];
     bool is_stream, is_unix, is_ipv4; /* these decide which options it has */
@@ -61,6 +63,7 @@ struct sim_conn {
     struct skein_list link;
     struct sim_net *net;
     struct sim_end ends[2];
+    bool is_forgotten; /* see sim_net_forget */
 };
 
 struct sim_listener {
@@ -109,6 +112,7 @@ struct sim_net {
     uint16_t next_port;
     uint16_t mistaken_port, hidden_port; /* see sim_net_mistaken_port */
     bool blocked[SIM_MACHINE_MAX + 1][SIM_MACHINE_MAX + 1];
+    bool filtered[SIM_MACHINE_MAX + 1][SIM_MACHINE_MAX + 1][2]; /* the last index is 1 for TCP */
     bool has_rules;
     struct sim_net_rule rules[SIM_HOST_MAX][SIM_HOST_MAX];
     uint16_t refused_ports[SIM_MACHINE_MAX + 1];

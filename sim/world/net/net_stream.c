@@ -69,11 +69,12 @@ push_segment(struct sim_end *end, enum segment_kind kind, struct segment *segmen
 }
 
 /* Sends an empty segment, like TCP's window and keepalive probes, so that @end finds out that its
- * peer has vanished. A live peer is not probed, because that would have no effect. */
+ * peer has vanished. A peer that it reaches is not probed, because that would have no effect. */
 static void
 probe(struct sim_end *end)
 {
-    if (end->peer->gone && !end->gone && !end->reset && list_is_empty(&end->out))
+    if ((end->peer->gone || end->conn->is_forgotten) && !end->gone && !end->reset &&
+        list_is_empty(&end->out))
         push_segment(end, SEGMENT_DATA, NULL);
 }
 
@@ -233,6 +234,16 @@ deliver(struct sim_end *from, struct segment *segment)
     }
 }
 
+/* How long @end retransmits before it gives its connection up. */
+static uint64_t
+patience_ns(const struct sim_end *end)
+{
+    uint64_t timeout_ms = (uint64_t)end->options.values[SKEIN_SOCKET_USER_TIMEOUT_MS];
+    if (!end->conn->is_forgotten)
+        return RESET_AFTER_NS;
+    return timeout_ms != 0 ? timeout_ms * MS_NS : FORGOTTEN_RESET_AFTER_NS;
+}
+
 /* Whether the first segment of @from's queue cannot arrive now. If so, it is retried later, or the
  * connection breaks. */
 static bool
@@ -241,12 +252,13 @@ stalled(struct sim_end *from)
     struct sim_end *to = from->peer;
     struct sim_net *net = from->conn->net;
     uint32_t a = from->host->number, b = to->host->number;
-    bool no_way = net_drops(net, a, b, true) || net_drops(net, b, a, true);
+    bool is_lost = from->conn->is_forgotten || net_drops(net, a, b, true);
+    bool no_way = is_lost || net_drops(net, b, a, true);
     if (to->gone && to->host->state == SIM_HOST_UP && !no_way) {
         break_end(from); /* the other side knows nothing of this connection */
         return true;
     }
-    bool passes = net->options.delivers_one_way ? !net_drops(net, a, b, true) : !no_way;
+    bool passes = net->options.delivers_one_way ? !is_lost : !no_way;
     if (passes && !to->gone) {
         from->stalled_since_ns = 0;
         return false;
@@ -254,7 +266,7 @@ stalled(struct sim_end *from)
     uint64_t now_ns = net->world->now_ns;
     if (from->stalled_since_ns == 0)
         from->stalled_since_ns = now_ns;
-    if (now_ns - from->stalled_since_ns < RESET_AFTER_NS) {
+    if (now_ns - from->stalled_since_ns < patience_ns(from)) {
         sim_event_at(net->world, &from->arrival, now_ns + RETRY_NS);
         return true;
     }
@@ -376,15 +388,34 @@ end_leave(struct sim_end *end, bool silent)
         discover_later(end->peer);
 }
 
+static bool
+joins(const struct sim_conn *conn, uint32_t a, uint32_t b)
+{
+    uint32_t client = conn->ends[0].host->number, server = conn->ends[1].host->number;
+    return (client == a && server == b) || (client == b && server == a);
+}
+
 void
 sim_net_reset(struct sim_net *net, uint32_t a, uint32_t b)
 {
     list_for_each (link, &net->conns) {
-        struct sim_end *ends = LIST_ENTRY(link, struct sim_conn, link)->ends;
-        uint32_t client = ends[0].host->number, server = ends[1].host->number;
-        if ((client == a && server == b) || (client == b && server == a)) {
-            break_end(&ends[0]);
-            break_end(&ends[1]);
-        }
+        struct sim_conn *conn = LIST_ENTRY(link, struct sim_conn, link);
+        if (!joins(conn, a, b))
+            continue;
+        break_end(&conn->ends[0]);
+        break_end(&conn->ends[1]);
+    }
+}
+
+void
+sim_net_forget(struct sim_net *net, uint32_t a, uint32_t b)
+{
+    list_for_each (link, &net->conns) {
+        struct sim_conn *conn = LIST_ENTRY(link, struct sim_conn, link);
+        if (a == b || !joins(conn, a, b))
+            continue;
+        conn->is_forgotten = true;
+        discover_later(&conn->ends[0]);
+        discover_later(&conn->ends[1]);
     }
 }
