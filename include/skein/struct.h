@@ -187,6 +187,38 @@ int skein_http_read_params(struct skein_http_exchange *x, const struct skein_typ
 int skein_http_reply_struct(struct skein_http_exchange *x, int status,
                             const struct skein_type *type, const void *value);
 
+/* ---- the keys of a typed service, for skein/typed.h, the C++ headers and tools ---- */
+
+struct skein_key_part {
+    const char *text; /* NULL if the part is a number */
+    size_t bytes;
+    uint64_t number; /* in two's complement if it is negative */
+    bool is_negative, routes;
+};
+
+/* skein_key_write - write the key, or the prefix of keys, that has @count @parts in @table.
+ * **Returns** its length. If that exceeds @capacity, @out is incomplete. */
+size_t skein_key_write(const char *table, const struct skein_key_part *parts, size_t count,
+                       void *out, size_t capacity);
+
+/* skein_key_parts - get a view of what follows the table's name in @row_key. */
+struct skein_bytes skein_key_parts(struct skein_bytes row_key);
+
+/* skein_key_next - remove the first part from the view @parts. Its text goes to @out_text, which
+ * must be as long as @parts. If that is NULL, the text is a view in which 255 follows each NUL.
+ * **Returns** false if @parts does not begin with a whole part. */
+bool skein_key_next(struct skein_bytes *parts, struct skein_key_part *out_part, char *out_text);
+
+/* skein_json_key - write the parts of @row_key as an array. */
+void skein_json_key(struct skein_json *json, const char *key, struct skein_bytes row_key);
+
+/* skein_key_of_row, skein_key_of_request - a typed service's `routing_key` and `key_of`. */
+size_t skein_key_of_row(const void *row_key, size_t count, const void **out_key);
+size_t skein_key_of_request(const void *request, size_t count, const void **out_key);
+
+/* skein_key_skip - get a view of the JSON that follows the routing key in @request. */
+struct skein_bytes skein_key_skip(const void *request, size_t count);
+
 /* ---- what the macros are made of; do not use any of it directly ---- */
 
 enum skein_field_kind {

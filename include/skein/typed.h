@@ -2,6 +2,7 @@
 #ifndef SKEIN_TYPED_H
 #define SKEIN_TYPED_H
 
+#include "skein/feed.h"
 #include "skein/node.h"
 #include "skein/struct.h"
 #include "skein/timer.h"
@@ -66,7 +67,13 @@ struct skein_step {
  *   struct name_row name_after(step, key)  a row from which name_next continues after `key`
  *   bool name_migrating(step, &row)        in `migrate`, the next row of this step
  *
- * The table may be changed between any two of these calls.
+ * The table may be changed between any two of these calls. For the machine's `feed_rows`, these
+ * follow the rows whose first n parts are those of `key`, from outside of the machine:
+ *
+ *   int name_stream(caller, key, n, cursor)       as skein_typed_stream, with the events
+ *       {"key": [PARTS], "value": VALUE} and {"key": [PARTS], "removed": true}
+ *   int name_follow(caller, key, n, cursor, &feed, deadline_ns)       as skein_feed_open
+ *   int name_changed(&record, arena, &row)        read such a feed's record, as skein_struct_read
  */
 #define SKEIN_TABLE(name, key_tag, value_tag) SKEIN_TABLE_(name, key_tag, value_tag)
 
@@ -128,8 +135,10 @@ struct skein_typed_machine {
      * With it the service can be partitioned, and a request may use only the rows with its own
      * value there. A query for skein_typed_list does not need the field. */
     const char *routed_by;
-    /* The type of the feed's records. Its first edition is 1, or the extras' `feed_edition`. */
+    /* The type of the feed's records, or else the table whose changed rows are the feed. The feed's
+     * first edition is 1, or the extras' `feed_edition`. */
     const struct skein_type *(*record)(void);
+    const struct skein_typed_table *feed_rows;
     /* The log time at which on_timer next has work, or UINT64_MAX. on_timer runs like a command on
      * all rows of a partition, and is repeated until that time lies in the future. */
     uint64_t (*next_timer_ms)(struct skein_step *step);
@@ -240,10 +249,28 @@ int skein_typed_transact(struct skein_caller *caller,
 int skein_typed_stream(struct skein_caller *caller, const char *prefix,
                        const char *cursor) SKEIN_MUST_CHECK;
 
-/* ---- what the macros are made of; do not use any of it directly ---- */
+/* ---- what the macros and skein/node.hpp are made of; do not use any of it directly ---- */
+
+struct skein_typed_request {
+    struct skein_bytes text;              /* {"NAME": VALUE} */
+    const struct skein_key_part *routing; /* NULL unless it is routed */
+    uint16_t edition;
+    bool is_command;
+    /* If this is set, all partitions are asked, as by skein_partitions_read_all. */
+    void (*visit)(void *arg, const void *reply, size_t reply_bytes);
+    void *arg;
+    struct skein_bytes reply, cursor; /* the results, which the caller releases */
+    uint64_t reserved[4];
+};
+
+/* skein_typed_submit - send an encoded request once every node would understand it. @caller needs
+ * no machine and no memory. **Returns** as skein_typed_call, but leaves a refusal in the reply. */
+int skein_typed_submit(const struct skein_caller *caller, struct skein_typed_request *request,
+                       uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
 /* skein_rows_get, skein_rows_put, skein_rows_remove, skein_rows_next, skein_rows_after,
- * skein_rows_migrating - the functions of SKEIN_TABLE, without their checks of types. */
+ * skein_rows_migrating, skein_rows_follow, skein_rows_changed - the functions of SKEIN_TABLE,
+ * without their checks of types. */
 bool skein_rows_get(struct skein_step *step, const struct skein_typed_table *table, const void *key,
                     void *out_value);
 void skein_rows_put(struct skein_step *step, const struct skein_typed_table *table, const void *key,
@@ -257,6 +284,12 @@ struct skein_bytes skein_rows_after(struct skein_step *step, const struct skein_
                                     const void *key);
 bool skein_rows_migrating(struct skein_step *step, const struct skein_typed_table *table,
                           struct skein_bytes *position, void *out_key, void *out_value);
+int skein_rows_follow(struct skein_caller *caller, const struct skein_typed_table *table,
+                      const void *prefix, size_t part_count, const char *cursor,
+                      struct skein_feed **out_feed, uint64_t deadline_ns) SKEIN_MUST_CHECK;
+int skein_rows_changed(const struct skein_typed_table *table,
+                       const struct skein_feed_record *record, struct skein_arena *arena,
+                       void *out_key, void *out_value) SKEIN_MUST_CHECK;
 
 /* clang-format off */
 #define SKEIN_REQUEST_(writes, tag, reply_tag, fn, ...)                                            \
@@ -289,7 +322,16 @@ bool skein_rows_migrating(struct skein_step *step, const struct skein_typed_tabl
     SKEIN_INLINE_ struct table##_row table##_after(struct skein_step *s_, struct K k_)             \
     { return (struct table##_row){.position = skein_rows_after(s_, &(table), &k_)}; }              \
     SKEIN_INLINE_ bool table##_migrating(struct skein_step *s_, struct table##_row *r_)            \
-    { return skein_rows_migrating(s_, &(table), &r_->position, &r_->key, &r_->value); }
+    { return skein_rows_migrating(s_, &(table), &r_->position, &r_->key, &r_->value); }           \
+    SKEIN_INLINE_ int table##_stream(struct skein_caller *c_, struct K k_, size_t n_,              \
+                                     const char *at_)                                              \
+    { return skein_rows_follow(c_, &(table), &k_, n_, at_, NULL, SKEIN_NEVER); }                   \
+    SKEIN_INLINE_ int table##_follow(struct skein_caller *c_, struct K k_, size_t n_,              \
+                                     const char *at_, struct skein_feed **f_, uint64_t d_)         \
+    { return skein_rows_follow(c_, &(table), &k_, n_, at_, f_, d_); }                              \
+    SKEIN_INLINE_ int table##_changed(const struct skein_feed_record *e_, struct skein_arena *a_,  \
+                                      struct table##_row *r_)                                      \
+    { return skein_rows_changed(&(table), e_, a_, &r_->key, &r_->value); }
 /* clang-format on */
 
 #ifdef __cplusplus

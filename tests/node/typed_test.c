@@ -234,6 +234,74 @@ run_alone(struct skein_sim *sim, uint32_t number, void *arg)
     return skein_sleep(SKEIN_NEVER);
 }
 
+/* ---- a feed of rows ---- */
+
+static int
+stock_quietly(struct skein_step *step, const struct item *item)
+{
+    items_put(step, (struct place){item->shelf, item->rank}, item);
+    return 0;
+}
+
+static const struct skein_typed_machine shop_with_rows = {
+    .name = "shop",
+    .requests = SKEIN_REQUESTS(SKEIN_ACTION(item, stock_quietly), SKEIN_ACTION(clear, clear_shelf)),
+    .tables = SKEIN_TABLES(&items),
+    .feed_rows = &items};
+
+static int
+follow_rows(struct skein_http_exchange *x, void *arg)
+{
+    struct skein_caller caller = {&shop_with_rows, x};
+    return items_stream(&caller, (struct place){"a"}, 1, skein_http_query(x, "cursor"));
+}
+
+static int
+run_rows(struct skein_sim *sim, uint32_t number, void *arg)
+{
+    static const struct skein_http_route_row routes[] = {{"GET", "/", follow_rows}, {0}};
+    struct shop shop = {{sim, number}};
+    struct skein_caller *caller = &shop.caller;
+    EXPECT(open_shop(&shop, &shop_with_rows, &(struct skein_node_options){.routes = routes},
+                     ALONE "--data a --listen 127.0.0.1:80") == 0);
+    EXPECT(strstr(shop.setup.extras.schema, "\nfeed rows of items\n"));
+
+    /* This is how C++ sends a request. */
+    const char *text = "{\"clear\":{}}";
+    struct skein_typed_request raw = {skein_bytes_static(text, strlen(text)), .is_command = true};
+    EXPECT(skein_typed_submit(&(struct skein_caller){.node = caller->node, .wants_cursor = true},
+                              &raw, SOON) == 0);
+    const char *cursor = (const char *)raw.cursor.data;
+    struct clear clear = {"a"};
+    EXPECT(STOCK(caller, "ab", 1) == 0 && STOCK(caller, "a", -2, "pen") == 0);
+    EXPECT(skein_typed_call(caller, SKEIN_AS(clear, &clear), SKEIN_NO_REPLY, SOON) == 0);
+
+    struct skein_feed *feed = NULL;
+    struct skein_feed_record record;
+    struct items_row row = {0};
+    EXPECT(items_follow(caller, (struct place){"a"}, 1, cursor, &feed, SOON) == 0);
+    for (int is_removed = 0; is_removed < 2; is_removed++) {
+        EXPECT(skein_feed_next(feed, &record, SOON) == 0 && record.is_removed == is_removed);
+        EXPECT(items_changed(&record, &shop.arena, &row) == 0 && row.key.rank == -2);
+        EXPECT(is(row.key.shelf, "a") && is(row.value.name, is_removed ? "" : "pen"));
+    }
+    skein_feed_close(feed);
+
+    char url[256], id[256] = "", events[512] = "";
+    snprintf(url, sizeof(url), "http://127.0.0.1/?cursor=%s", cursor);
+    struct skein_http_request request = {"GET", url};
+    EXPECT(skein_sim_follow(&request, id, sizeof(id), add_event, events, SOON) == 200);
+    EXPECT(is(events, "{\"key\":[\"a\",-2],\"value\":{\"shelf\":\"a\",\"rank\":-2,\"name\":\"pen\","
+                      "\"size\":\"small\",\"code\":\"\",\"tags\":[],"
+                      "\"due_ms\":\"1970-01-01T00:00:00.000000Z\",\"cents\":0}}"
+                      "{\"key\":[\"a\",-2],\"removed\":true}"));
+    skein_bytes_unref(&raw.reply);
+    skein_bytes_unref(&raw.cursor);
+    close_shop(&shop);
+    done_count++;
+    return skein_sleep(SKEIN_NEVER);
+}
+
 /* ---- an upgrade ---- */
 
 static void
@@ -340,6 +408,49 @@ requests_wait_for_an_older_node(void **state)
     simulate(3, run_upgrade);
 }
 
+static void
+a_feed_has_the_changed_rows(void **state)
+{
+    simulate(1, run_rows);
+}
+
+/* These bytes are stored, and C++ uses the same functions. */
+static void
+keys_have_fixed_bytes(void **state)
+{
+    static const char sample[] = "t\0n\377\377\377\377\377\377\377\376Sa\0\377b\0\1";
+    const size_t count = sizeof(sample) - 1;
+    const struct skein_key_part parts[] = {{.number = (uint64_t)-2, .is_negative = true},
+                                           {"a\0b", 3, .routes = true}};
+    char key[sizeof(sample)], text[sizeof(sample)];
+    const void *routing;
+    for (size_t capacity = 0; capacity <= count; capacity++) {
+        key[capacity] = '?';
+        assert_int_equal(skein_key_write("t", parts, 2, key, capacity), count);
+        assert_int_equal(key[capacity], '?');
+        assert_int_equal(skein_key_of_row(sample, capacity, &routing), capacity == count ? 4 : 0);
+    }
+    assert_memory_equal(key, sample, count);
+    assert_memory_equal(routing, "a\0\377b", 4);
+
+    struct skein_bytes rest = skein_key_parts(skein_bytes_static(key, count));
+    struct skein_key_part part;
+    assert_true(skein_key_next(&rest, &part, text) && !part.text && part.is_negative);
+    assert_true(skein_key_next(&rest, &part, text) && part.routes && part.bytes == 3);
+    assert_memory_equal(part.text, "a\0b", 3);
+    assert_false(skein_key_next(&rest, &part, text));
+
+    struct skein_json json;
+    skein_json_init(&json);
+    skein_json_key(&json, NULL, skein_bytes_static(key, count));
+    assert_memory_equal(json.data, "[-2,\"a\\u0000b\"]", json.bytes);
+    skein_json_deinit(&json);
+
+    assert_int_equal(skein_key_of_request("2:ab {}", 7, &routing), 2);
+    assert_int_equal(skein_key_skip("2:ab {}", 7).count, 2);
+    assert_int_equal(skein_key_skip("6:ab {}", 7).count, 7);
+}
+
 struct partial {
     uint64_t listed, forgotten;
 };
@@ -375,6 +486,7 @@ a_wrong_machine_does_not_start(void **state)
                                                                                  .edition = 2))},
                    "raise the machine's edition");
     expect_refused((struct skein_typed_machine){"a", requests, .on_timer = on_timer}, "both");
+    expect_refused((struct skein_typed_machine){"a", requests, .feed_rows = &items}, "`tables`");
     assert_int_equal(skein_typed_main(&(struct skein_typed_machine){0}, NULL, 0, NULL), 1);
 }
 
@@ -405,7 +517,9 @@ main(void)
 {
     const struct CMUnitTest tests[] = {cmocka_unit_test(a_wrong_machine_does_not_start),
                                        cmocka_unit_test(the_schema_has_capacities_and_enumerators),
+                                       cmocka_unit_test(keys_have_fixed_bytes),
                                        cmocka_unit_test(one_node_serves_requests),
+                                       cmocka_unit_test(a_feed_has_the_changed_rows),
                                        cmocka_unit_test(requests_wait_for_an_older_node)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -7,7 +7,7 @@
 #include "base/mem.h"
 #include "base/wire.h"
 #include "obs/log.h"
-#include "skein/json.h"
+#include "skein/struct.h"
 #include "skein/table.h"
 
 /* The arguments of "%.*s" for a part of a message. */
@@ -190,38 +190,22 @@ schema_reads(struct bytes own, struct bytes earlier, char out_why[SKEIN_WHY_BYTE
 
 /* ---- the keys of rows ---- */
 
-/* Removes the first part from @key, and returns its letter, or 0 if it is malformed. */
-static uint8_t
-take_key_part(struct bytes *key)
-{
-    uint8_t letter = key->data[0];
-    size_t count = 9;
-    if ((letter | 0x20) == 's') {
-        const uint8_t *end = memmem(key->data, key->count, "\0\1", 2);
-        count = end ? (size_t)(end - key->data) + 2 : SIZE_MAX;
-    }
-    if (count > key->count)
-        return 0;
-    *key = bytes_borrow(key->data + count, key->count - count);
-    return letter;
-}
-
 static bool
-key_fits(struct bytes schema, struct bytes name, struct bytes parts)
+key_fits(struct bytes schema, struct bytes name, struct bytes rest)
 {
+    struct skein_bytes parts = skein_bytes_static(rest.data, rest.count);
     char path[256], shape[48];
     struct line line;
     unsigned count = 0, routing_part = 0;
     size_t root_bytes = (size_t)snprintf(path, sizeof path, "table.%.*s.key", SHOWN(name));
     for (; parts.count > 0; count++) {
-        size_t before_bytes = parts.count; /* a text has a letter, and two bytes at its end */
-        uint8_t letter = take_key_part(&parts);
+        struct skein_key_part part;
         snprintf(path + root_bytes, sizeof path - root_bytes, ".%u", count);
-        if (letter == 0 || !find(schema, bytes_borrow(path, strlen(path)), &line) ||
-            is_word(line.type, "text") != ((letter | 0x20) == 's') ||
-            ((letter | 0x20) == 's' && before_bytes - parts.count - 3 > line.capacity))
+        if (!skein_key_next(&parts, &part, NULL) ||
+            !find(schema, bytes_borrow(path, strlen(path)), &line) ||
+            is_word(line.type, "text") != (part.text != NULL) || part.bytes > line.capacity)
             return false;
-        if (!(letter & 0x20))
+        if (part.routes)
             routing_part = count;
     }
     snprintf(shape, sizeof shape, "%u parts, by part %u", count, routing_part);
@@ -381,24 +365,12 @@ schema_reads_row(struct bytes schema, struct bytes key, struct bytes value)
            value_fits(&(struct pair){schema, schema}, bytes_borrow(path, path_bytes), parsed);
 }
 
-/* Skips the "LENGTH:KEY " with which a routed request begins. */
-static struct bytes
-without_key(struct bytes request)
-{
-    size_t at = 0, key_bytes = 0;
-    for (; at < request.count && request.data[at] >= '0' && request.data[at] <= '9'; at++)
-        key_bytes = key_bytes * 10 + (size_t)(request.data[at] - '0');
-    if (at == 0 || key_bytes > request.count || at + key_bytes + 2 > request.count)
-        return request;
-    return bytes_borrow(request.data + at + key_bytes + 2, request.count - at - key_bytes - 2);
-}
-
 bool
 schema_understands(struct bytes other, struct bytes own, struct bytes request, bool is_write)
 {
     const char *root = is_write ? "command" : "query";
     struct skein_json_value value;
-    request = without_key(request);
+    request = bytes_of_public(skein_key_skip(request.data, request.count));
     return skein_json_parse((const char *)request.data, request.count, &value) >= 0 &&
            parts_fit(&(struct pair){own, other}, bytes_borrow(root, strlen(root)), value, true);
 }

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/usage.h"
+#include "base/wire.h"
 #include "skein/struct.h"
 
 /*
@@ -119,6 +120,10 @@ const struct skein_field *type_write(struct skein_json *json, const char *key,
 /* type_finish - skein_json_finish, whose message names the field from type_write. */
 int type_finish(struct skein_json *json, const struct skein_field *wrong,
                 struct skein_bytes *out_text, char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
+
+/* ---- key.c ---- */
+
+void key_put_part(struct wire_writer *out, const struct skein_key_part *part);
 
 /* ---- arena.c ---- */
 

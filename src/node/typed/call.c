@@ -7,25 +7,21 @@
 #include <stdlib.h>
 
 #include "base/text/decimal.h"
+#include "cluster/partition/api/commands.h"
 #include "core/failure.h"
 #include "http/json.h"
 #include "skein/feed.h"
 #include "skein/timer.h"
 
-#define READ_BYTES 1024 /* the first guess at the length of an answer in a transaction */
-
 struct call {
     struct skein_caller *caller;
-    struct skein_node *node;
     const struct skein_typed_handler *handler;
-    struct skein_partition_request request;
     struct skein_arena *arena; /* the caller's, or of_exchange */
     struct skein_arena of_exchange, scratch;
-    struct wire_writer frame;
 };
 
-static struct skein_node *
-node_of(const struct skein_caller *caller)
+struct skein_node *
+caller_node(const struct skein_caller *caller)
 {
     struct skein_node *node = caller->node ? caller->node : skein_node_current();
     if (!node)
@@ -74,7 +70,6 @@ call_begin(struct call *call, struct skein_caller *caller, const struct skein_ty
     if (!caller || !caller->machine || !(caller->x || caller->arena))
         usage_fail("skein_caller", "it needs a `machine`, and either `x` or `arena`");
     *call = (struct call){.caller = caller,
-                          .node = node_of(caller),
                           .handler = find_handler(caller->machine, type, reply_type),
                           .arena = caller->arena ? caller->arena : &call->of_exchange};
     if (!caller->arena)
@@ -87,33 +82,99 @@ static int
 call_end(struct call *call, int rc)
 {
     skein_arena_deinit(&call->scratch);
-    wire_writer_deinit(&call->frame);
     return rc;
 }
 
-/* ---- requests ---- */
+/* ---- requests, also those of C++ ---- */
 
 static void
-put_routing(struct call *call, const struct skein_field *field, const void *value)
+put_frame(struct wire_writer *frame, const struct skein_typed_request *request)
 {
-    struct wire_writer *frame = &call->frame;
-    char digits[DECIMAL_BYTES_MAX];
-    key_put_routing(frame, field, value); /* only to learn its length */
-    call->request.key_bytes = frame->count;
-    frame->count = 0;
-    wire_put_raw(frame, digits, decimal_put(digits, call->request.key_bytes));
-    wire_put_u8(frame, ':');
-    key_put_routing(frame, field, value);
-    wire_put_u8(frame, ' ');
+    if (request->routing) {
+        struct skein_key_part part = *request->routing;
+        struct wire_writer row = {0};
+        char digits[DECIMAL_BYTES_MAX];
+        const void *key;
+        part.routes = true;
+        wire_put_u8(&row, 0);
+        key_put_part(&row, &part);
+        size_t key_bytes = skein_key_of_row(row.data, row.count, &key);
+        wire_put_raw(frame, digits, decimal_put(digits, key_bytes));
+        wire_put_u8(frame, ':');
+        wire_put_raw(frame, key, key_bytes);
+        wire_put_u8(frame, ' ');
+        wire_writer_deinit(&row);
+    }
+    wire_put_raw(frame, request->text.data, request->text.count);
 }
 
-/* Writes the request, and waits until every node would understand it. */
 static int
-prepare(struct call *call, const struct skein_type *type, const void *value, bool is_routed,
-        uint64_t deadline_ns)
+add_to_transaction(struct skein_transaction *transaction,
+                   const struct skein_partition_request *framed, struct skein_bytes *out_reply)
 {
+    if (framed->write)
+        return skein_transaction_write(transaction, framed->command, framed->command_bytes);
+    ssize_t rc =
+        skein_transaction_read(transaction, framed->command, framed->command_bytes, NULL, 0);
+    if (rc < 0)
+        return (int)rc;
+    const struct bytes reply = partition_transaction_reply(transaction);
+    *out_reply = skein_bytes_static(reply.data, reply.count);
+    return 0;
+}
+
+static int
+send_frame(const struct skein_caller *caller, struct skein_typed_request *request,
+           const struct skein_partition_request *framed, uint64_t deadline_ns)
+{
+    struct skein_node *node = caller_node(caller);
+    if (caller->transaction)
+        return add_to_transaction(caller->transaction, framed, &request->reply);
+    if (request->visit && caller->wants_cursor)
+        return skein_feed_read_all(node, framed->command, framed->command_bytes, request->visit,
+                                   request->arg, &request->cursor, deadline_ns);
+    if (request->visit)
+        return skein_partitions_read_all(skein_node_partitions(node), framed->command,
+                                         framed->command_bytes, request->visit, request->arg,
+                                         limited(node, deadline_ns));
+    if (caller->wants_cursor)
+        return skein_feed_request(node, framed, &request->reply, &request->cursor, deadline_ns);
+    return skein_node_request(node, framed, &request->reply, deadline_ns);
+}
+
+int
+skein_typed_submit(const struct skein_caller *caller, struct skein_typed_request *request,
+                   uint64_t deadline_ns)
+{
+    USAGE_REQUIRE(caller && request, "it needs a caller and a request");
+    struct wire_writer frame = {0};
+    put_frame(&frame, request);
+    struct skein_partition_request framed = {
+        .command = frame.data, .command_bytes = frame.count, .write = request->is_command};
+    framed.key_bytes = skein_key_of_request(frame.data, frame.count, &framed.key);
+    if (framed.write) {
+        framed.session = caller->session;
+        framed.sequence = caller->sequence;
+    } else {
+        framed.level = caller->level;
+        framed.stale_ns = caller->stale_ns;
+    }
+    int rc = skein_node_wait_understood(caller_node(caller), &framed,
+                                        request->edition ? request->edition : 1, deadline_ns);
+    if (rc == 0)
+        rc = send_frame(caller, request, &framed, deadline_ns);
+    wire_writer_deinit(&frame);
+    return rc;
+}
+
+/* Completes @request with @value, and submits it. */
+static int
+submit(struct call *call, const struct skein_type *type, const void *value,
+       struct skein_typed_request *request, uint64_t deadline_ns)
+{
+    const struct skein_typed_machine *machine = call->caller->machine;
     struct skein_json json;
-    struct skein_bytes text;
+    struct skein_key_part routing;
     char why[SKEIN_WHY_BYTES_MAX], first[512];
     type_begin_json(&call->scratch, &json);
     json.data = first;
@@ -122,24 +183,24 @@ prepare(struct call *call, const struct skein_type *type, const void *value, boo
     const struct skein_field *wrong =
         type_write(&json, handler_name(call->handler), type, value, SKEIN_ENCODING_STORED);
     skein_json_end(&json);
-    int rc = type_finish(&json, wrong, &text, why);
+    int rc = type_finish(&json, wrong, &request->text, why);
     if (rc < 0)
         return failure_record(rc, 0, "%s", why);
-    if (is_routed) {
-        const struct skein_field *field = key_routing_field(call->caller->machine, type);
+    if (machine->routed_by && !request->visit) {
+        const struct skein_field *field = key_routing_field(machine, type);
         if (!field)
             usage_fail("skein_typed_call", "the query %s has no field %s; use skein_typed_list",
-                       type->name, call->caller->machine->routed_by);
-        put_routing(call, field, value);
+                       type->name, machine->routed_by);
+        bool is_whole = key_part_of(field, value, &routing);
+        skein_assert(is_whole); /* it was just written */
+        request->routing = &routing;
     }
-    wire_put_raw(&call->frame, text.data, text.count);
-    call->request.command = call->frame.data;
-    call->request.command_bytes = call->frame.count;
-    call->request.write = call->handler->is_command;
-    key_of_request(call->frame.data, call->frame.count, &call->request.key);
-    return skein_node_wait_understood(call->node, &call->request,
-                                      call->handler->edition ? call->handler->edition : 1,
-                                      deadline_ns);
+    request->is_command = call->handler->is_command;
+    request->edition = call->handler->edition;
+    rc = skein_typed_submit(call->caller, request, deadline_ns);
+    request->routing = NULL;
+    request->text = (struct skein_bytes){0};
+    return rc;
 }
 
 /* ---- replies ---- */
@@ -203,49 +264,6 @@ keep_cursor(const struct call *call, struct skein_bytes *cursor)
 
 /* ---- one request ---- */
 
-static int
-read_in_transaction(struct call *call, struct skein_bytes *out_reply)
-{
-    for (size_t capacity = READ_BYTES;;) {
-        void *buffer = skein_arena_alloc(&call->scratch, capacity);
-        if (!buffer)
-            return -SKEIN_ENOMEM;
-        ssize_t count = skein_transaction_read(call->caller->transaction, call->request.command,
-                                               call->request.command_bytes, buffer, capacity);
-        if (count < 0)
-            return (int)count;
-        if ((size_t)count <= capacity) {
-            *out_reply = skein_bytes_static(buffer, (size_t)count);
-            return 0;
-        }
-        capacity = (size_t)count;
-    }
-}
-
-static int
-submit(struct call *call, struct skein_bytes *out_reply, uint64_t deadline_ns)
-{
-    const struct skein_caller *caller = call->caller;
-    struct skein_partition_request *request = &call->request;
-    if (caller->transaction && request->write)
-        return skein_transaction_write(caller->transaction, request->command,
-                                       request->command_bytes);
-    if (caller->transaction)
-        return read_in_transaction(call, out_reply);
-    if (request->write) {
-        request->session = caller->session;
-        request->sequence = caller->sequence;
-    } else {
-        request->level = caller->level;
-        request->stale_ns = caller->stale_ns;
-    }
-    if (!caller->wants_cursor)
-        return skein_node_request(call->node, request, out_reply, deadline_ns);
-    struct skein_bytes cursor = {0};
-    int rc = skein_feed_request(call->node, request, out_reply, &cursor, deadline_ns);
-    return rc < 0 ? rc : keep_cursor(call, &cursor);
-}
-
 int
 skein_typed_call(struct skein_caller *caller, const struct skein_type *type, const void *request,
                  const struct skein_type *reply_type, void *out_reply, uint64_t deadline_ns)
@@ -256,13 +274,13 @@ skein_typed_call(struct skein_caller *caller, const struct skein_type *type, con
     call_begin(&call, caller, type, reply_type);
     USAGE_REQUIRE(!(caller->transaction && call.handler->is_command && reply_type),
                   "a command in a transaction has no reply yet; pass SKEIN_NO_REPLY");
-    struct skein_bytes reply = {0};
-    int rc = prepare(&call, type, request, caller->machine->routed_by != NULL, deadline_ns);
+    struct skein_typed_request sent = {0};
+    int rc = submit(&call, type, request, &sent, deadline_ns);
     if (rc == 0)
-        rc = submit(&call, &reply, deadline_ns);
+        rc = keep_cursor(&call, &sent.cursor);
     if (rc == 0)
-        rc = read_reply(&call, reply, reply_type, out_reply);
-    skein_bytes_unref(&reply);
+        rc = read_reply(&call, sent.reply, reply_type, out_reply);
+    skein_bytes_unref(&sent.reply);
     return call_end(&call, rc);
 }
 
@@ -394,17 +412,10 @@ skein_typed_list(struct skein_caller *caller, const struct skein_type *type, con
     call_begin(call, caller, type, page_type);
     USAGE_REQUIRE(!call->handler->is_command && !caller->transaction,
                   "a listing is a query, outside of transactions");
-    struct skein_bytes cursor = {0};
-    int rc = prepare(call, type, query, false, deadline_ns);
-    if (rc == 0 && caller->wants_cursor)
-        rc = skein_feed_read_all(call->node, call->frame.data, call->frame.count, on_answer,
-                                 &listing, &cursor, deadline_ns);
-    else if (rc == 0)
-        rc = skein_partitions_read_all(skein_node_partitions(call->node), call->frame.data,
-                                       call->frame.count, on_answer, &listing,
-                                       limited(call->node, deadline_ns));
+    struct skein_typed_request sent = {.visit = on_answer, .arg = &listing};
+    int rc = submit(call, type, query, &sent, deadline_ns);
     if (rc == 0)
-        rc = keep_cursor(call, &cursor);
+        rc = keep_cursor(call, &sent.cursor);
     if (rc == 0)
         rc = listing.rc < 0 ? listing.rc : fill_page(&listing, out_page);
     return call_end(call, rc);
@@ -440,31 +451,11 @@ skein_typed_transact(struct skein_caller *caller,
     USAGE_NOT_NULL(caller);
     USAGE_REQUIRE(body && !caller->transaction, "it needs a body, and cannot be nested");
     struct transaction transaction = {caller, body, arg};
-    struct skein_node *node = node_of(caller);
+    struct skein_node *node = caller_node(caller);
     struct skein_partitions *partitions = skein_node_partitions(node);
     deadline_ns = limited(node, deadline_ns);
     if (caller->session == 0)
         return skein_partitions_transact(partitions, run_body, &transaction, deadline_ns);
     return skein_partitions_transact_once(partitions, caller->session, caller->sequence, run_body,
                                           &transaction, deadline_ns);
-}
-
-/* ---- the feed ---- */
-
-static int
-format_record(void *unused, const struct skein_feed_record *record, struct skein_bytes *out_data)
-{
-    *out_data = skein_bytes_ref(record->value);
-    return 0;
-}
-
-int
-skein_typed_stream(struct skein_caller *caller, const char *prefix, const char *cursor)
-{
-    USAGE_REQUIRE(caller && caller->x && prefix, "it needs a caller with `x`, and a prefix");
-    const struct skein_node_stream_options options = {.prefix = prefix,
-                                                      .prefix_bytes = strlen(prefix),
-                                                      .cursor = cursor,
-                                                      .format = format_record};
-    return skein_node_stream_feed(node_of(caller), caller->x, &options);
 }

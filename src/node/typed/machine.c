@@ -34,16 +34,13 @@ find_handler(const struct step *step, struct skein_json_value key)
 static __attribute__((noinline)) const struct skein_typed_handler *
 read_request(struct step *step, const struct skein_command *command, void **out_request)
 {
-    const void *key;
-    size_t key_bytes = key_of_request(command->data, command->count, &key);
-    const char *text = key ? (const char *)key + key_bytes + 1 : command->data;
-    size_t bytes =
-        key ? command->count - (size_t)(text - (const char *)command->data) : command->count;
+    const struct skein_bytes json = skein_key_skip(command->data, command->count);
+    const char *text = (const char *)json.data;
     const struct skein_typed_handler *handler = NULL;
     struct skein_json_value outer, at = {0}, more;
     struct skein_json_error error;
     strcpy(error.text, "its name is unknown");
-    if (skein_json_parse_why(text, bytes, &outer, &error) >= 0 && outer.text[0] == '{' &&
+    if (skein_json_parse_why(text, json.count, &outer, &error) >= 0 && outer.text[0] == '{' &&
         skein_json_next(outer, &at) && (handler = find_handler(step, at))) {
         skein_json_next(outer, &at);
         more = at;
@@ -219,12 +216,13 @@ migrate(void *table, uint16_t edition, const struct skein_command *command,
 static void
 set_extras(struct skein_machine_extras *extras, const struct skein_typed_machine *machine)
 {
-    extras->routing_key = machine->routed_by ? key_of_row : NULL;
+    extras->routing_key = machine->routed_by ? skein_key_of_row : NULL;
     extras->migrate = machine->migrate ? migrate : NULL;
     extras->next_timer_ms = machine->on_timer ? next_timer_ms : NULL;
     extras->timer_command = machine->on_timer ? timer_command : NULL;
     extras->timer_command_bytes = machine->on_timer ? sizeof(timer_command) : 0;
-    if (machine->record && extras->feed_edition == 0)
+    extras->feed_rows = machine->feed_rows ? machine->feed_rows->name : NULL;
+    if ((machine->record || machine->feed_rows) && extras->feed_edition == 0)
         extras->feed_edition = 1;
 }
 
@@ -247,7 +245,7 @@ skein_typed_init(struct skein_typed_setup *setup, const struct skein_typed_machi
     setup->options.machine = &setup->ops;
     setup->options.machine_config = (void *)machine;
     setup->options.extras = &setup->extras;
-    setup->options.key_of = machine->routed_by ? key_of_request : NULL;
+    setup->options.key_of = machine->routed_by ? skein_key_of_request : NULL;
     setup->http.name = machine->name;
     setup->http.on_error = skein_http_errors_as_json;
     if (setup->options.routes && !setup->options.http)

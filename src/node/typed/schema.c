@@ -250,12 +250,16 @@ add_tables(struct schema *schema)
     size_t count = 0;
     while (tables && tables[count])
         count++;
+    const struct skein_typed_table *rows = schema->machine->feed_rows;
+    bool has_rows = !rows;
     while (count-- > 0) {
+        has_rows |= rows && strcmp(rows->name, tables[count]->name) == 0;
         for (size_t i = 0; i < count; i++)
             require(schema, strcmp(tables[i]->name, tables[count]->name) != 0,
                     "the table %.100s is listed twice", tables[i]->name);
         add_table(schema, tables[count]);
     }
+    require(schema, has_rows, "add the `feed_rows` to the machine's `tables`");
 }
 
 int
@@ -267,6 +271,7 @@ typed_describe(const struct skein_typed_machine *machine, struct wire_writer *ou
     require(&schema, machine->name && machine->requests, "a machine needs `name` and `requests`");
     require(&schema, !machine->next_timer_ms == !machine->on_timer,
             "timers need both next_timer_ms and on_timer");
+    require(&schema, !machine->record || !machine->feed_rows, "a feed has either records or rows");
     for (size_t i = 0; i < BASE_COUNT_OF(machine->reserved); i++)
         require(&schema, machine->reserved[i] == 0, "the machine has a field of a later release");
     if (out_why[0])
@@ -277,10 +282,11 @@ typed_describe(const struct skein_typed_machine *machine, struct wire_writer *ou
     add_handlers(&schema, "query", false, false);
     add_handlers(&schema, "answer", false, true);
     add_tables(&schema);
-    if (machine->record) {
-        enter(&schema, 0, "feed");
+    enter(&schema, 0, "feed");
+    if (machine->record)
         add_struct(&schema, machine->record(), false, NULL);
-    }
+    if (machine->feed_rows)
+        add_line(&schema, false, "rows of %.100s", machine->feed_rows->name);
     wire_put_u8(out, 0);
     wire_writer_deinit(&schema.path);
     return out_why[0] ? -SKEIN_EINVALID : 0;

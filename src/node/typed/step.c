@@ -140,14 +140,9 @@ require_listed(const struct step *step, const struct skein_typed_table *table)
 static bool
 set_key(struct step *step, const struct skein_typed_table *table, const void *key, size_t count)
 {
-    const struct skein_type *type = table->key();
     require_listed(step, table);
-    if (count > type->count && count != SIZE_MAX)
-        usage_fail("SKEIN_TABLE", "the key of %s has only %u parts", table->name, type->count);
     step->key.count = 0;
-    wire_put_raw(&step->key, table->name, strlen(table->name) + 1);
-    if (!key_put_parts(&step->key, type, key, count == SIZE_MAX ? type->count : count,
-                       key_routing_part(step->machine, type)))
+    if (!key_put_row(&step->key, step->machine, table, key, count))
         step_fail(step, -SKEIN_EINVALID, "a key has a char array without a NUL");
     return step->failure.code == 0;
 }
@@ -174,9 +169,7 @@ static bool
 read_key(struct step *step, const struct skein_typed_table *table, struct skein_bytes key,
          void *out_key)
 {
-    size_t name_bytes = strlen(table->name) + 1;
-    if (key_read_parts(bytes_borrow(key.data + name_bytes, key.count - name_bytes), table->key(),
-                       out_key, &step->arena))
+    if (key_read_row(key, table->key(), out_key, &step->arena) == 0)
         return true;
     step_cannot_read(step, "a row of ", table->name, "its key does not fit");
     return false;

@@ -26,6 +26,10 @@ handler_name(const struct skein_typed_handler *handler)
     return handler->name ? handler->name : handler->type()->name;
 }
 
+/* ---- call.c ---- */
+
+struct skein_node *caller_node(const struct skein_caller *caller);
+
 /* ---- keys.c ---- */
 
 /* key_is_part - whether @field can be a part of a key. */
@@ -38,21 +42,23 @@ const struct skein_field *key_routing_field(const struct skein_typed_machine *ma
 /* key_routing_part - the index of the part that routes a row with the key @type. */
 size_t key_routing_part(const struct skein_typed_machine *machine, const struct skein_type *type);
 
-/* key_put_parts - append the first @count fields of @value.
- * **Returns** false if a char array lacks its NUL. */
+/* key_part_of - get @field of @value. **Returns** false if a char array lacks its NUL. */
+bool key_part_of(const struct skein_field *field, const void *value,
+                 struct skein_key_part *out_part) SKEIN_MUST_CHECK;
+
+/* key_put_parts - append the first @count fields of @value. **Returns** as key_part_of. */
 bool key_put_parts(struct wire_writer *out, const struct skein_type *type, const void *value,
                    size_t count, size_t routing_part) SKEIN_MUST_CHECK;
 
-/* key_read_parts - the reverse. **Returns** false unless @parts fit @type exactly. */
-bool key_read_parts(struct bytes parts, const struct skein_type *type, void *out_value,
-                    struct skein_arena *arena) SKEIN_MUST_CHECK;
+/* key_put_row - the same after the name of @table. A @count of SIZE_MAX selects all parts. */
+bool key_put_row(struct wire_writer *out, const struct skein_typed_machine *machine,
+                 const struct skein_typed_table *table, const void *key,
+                 size_t count) SKEIN_MUST_CHECK;
 
-/* key_put_routing - append the routing key of the rows that have this @field of @value. */
-void key_put_routing(struct wire_writer *out, const struct skein_field *field, const void *value);
-
-/* key_of_row, key_of_request - the callbacks `routing_key` and `key_of`. */
-size_t key_of_row(const void *row_key, size_t count, const void **out_key);
-size_t key_of_request(const void *request, size_t count, const void **out_key);
+/* key_read_row - the reverse. **Returns** 0; -SKEIN_EINVALID unless @row_key fits @type exactly;
+ * -SKEIN_ENOMEM. */
+int key_read_row(struct skein_bytes row_key, const struct skein_type *type, void *out_value,
+                 struct skein_arena *arena) SKEIN_MUST_CHECK;
 
 /* ---- schema.c ---- */
 

@@ -1,0 +1,170 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The keys of a typed service's rows and requests, for C, for C++ and for the operator's tools.
+ *
+ *     a row:      its table's name | 0 | parts, whose bytes sort as their values do
+ *     a part:     'n' (negative) or 'p' | 8 bytes, big-endian
+ *                 's' | text, with 0 as 0 255 | 0 1
+ *     a request:  "LENGTH:KEY " if it is routed | {"NAME": VALUE}
+ *
+ * The part that routes a row has its letter in upper case. Its routing key is the part's content.
+ * An empty routing key would give the row to every partition, so an empty text is routed by the 0
+ * that ends it.
+ */
+#include "core/type/type.h"
+
+#include <endian.h>
+
+#include "base/mem.h"
+
+#define LOWER_CASE 0x20
+#define NUMBER_BYTES 8
+
+static const uint8_t text_end[] = {0, 1};
+
+static size_t
+part_bytes(const struct skein_key_part *part)
+{
+    if (!part->text)
+        return 1 + NUMBER_BYTES;
+    size_t count = 1 + part->bytes + sizeof(text_end);
+    const char *end = part->text + part->bytes;
+    for (const char *at = part->text; (at = memchr(at, 0, (size_t)(end - at))); at++)
+        count++;
+    return count;
+}
+
+static void
+store_part(uint8_t *out, size_t count, const struct skein_key_part *part)
+{
+    const uint8_t letter = part->text ? 's' : part->is_negative ? 'n' : 'p';
+    *out++ = part->routes ? letter ^ LOWER_CASE : letter;
+    if (!part->text) {
+        memcpy(out, &(uint64_t){htobe64(part->number)}, NUMBER_BYTES);
+        return;
+    }
+    if (count == 1 + part->bytes + sizeof(text_end)) {
+        out = mempcpy(out, part->text, part->bytes);
+    } else {
+        for (size_t i = 0; i < part->bytes; i++)
+            if ((*out++ = (uint8_t)part->text[i]) == 0)
+                *out++ = 255;
+    }
+    memcpy(out, text_end, sizeof(text_end));
+}
+
+void
+key_put_part(struct wire_writer *out, const struct skein_key_part *part)
+{
+    size_t count = part_bytes(part);
+    store_part(wire_put_space(out, count), count, part);
+}
+
+size_t
+skein_key_write(const char *table, const struct skein_key_part *parts, size_t count, void *out,
+                size_t capacity)
+{
+    size_t total = strlen(table) + 1;
+    if (total <= capacity)
+        memcpy(out, table, total);
+    for (size_t i = 0; i < count; i++) {
+        size_t bytes = part_bytes(&parts[i]);
+        if (total + bytes <= capacity)
+            store_part((uint8_t *)out + total, bytes, &parts[i]);
+        total += bytes;
+    }
+    return total;
+}
+
+struct skein_bytes
+skein_key_parts(struct skein_bytes row_key)
+{
+    const uint8_t *end = row_key.count > 0 ? memchr(row_key.data, 0, row_key.count) : NULL;
+    if (!end)
+        return (struct skein_bytes){0};
+    return (struct skein_bytes){NULL, end + 1, row_key.count - (size_t)(end + 1 - row_key.data)};
+}
+
+bool
+skein_key_next(struct skein_bytes *parts, struct skein_key_part *out_part, char *out_text)
+{
+    if (parts->count == 0)
+        return false;
+    const uint8_t letter = parts->data[0] | LOWER_CASE, *begin = parts->data + 1, *end;
+    *out_part = (struct skein_key_part){.routes = letter != parts->data[0]};
+    if (letter == 's') {
+        if (!(end = memmem(begin, parts->count - 1, text_end, sizeof(text_end))))
+            return false;
+        out_part->text = out_text ? out_text : (const char *)begin;
+        out_part->bytes = out_text ? 0 : (size_t)(end - begin);
+        for (const uint8_t *at = begin; out_text && at < end; at += *at ? 1 : 2)
+            out_text[out_part->bytes++] = (char)*at;
+        end += sizeof(text_end);
+    } else if ((letter == 'n' || letter == 'p') && parts->count > NUMBER_BYTES) {
+        memcpy(&out_part->number, begin, NUMBER_BYTES);
+        out_part->number = be64toh(out_part->number);
+        out_part->is_negative = letter == 'n';
+        end = begin + NUMBER_BYTES;
+    } else {
+        return false;
+    }
+    *parts = (struct skein_bytes){NULL, end, parts->count - (size_t)(end - parts->data)};
+    return true;
+}
+
+void
+skein_json_key(struct skein_json *json, const char *key, struct skein_bytes row_key)
+{
+    struct skein_bytes parts = skein_key_parts(row_key);
+    char *text = mem_alloc(row_key.count + 1);
+    skein_json_array(json, key);
+    for (struct skein_key_part part; skein_key_next(&parts, &part, text);) {
+        if (part.text)
+            skein_json_text_bytes(json, NULL, part.text, part.bytes);
+        else if (part.is_negative)
+            skein_json_int(json, NULL, (int64_t)part.number);
+        else
+            skein_json_uint(json, NULL, part.number);
+    }
+    skein_json_end(json);
+    mem_free(text);
+}
+
+size_t
+skein_key_of_row(const void *row_key, size_t count, const void **out_key)
+{
+    struct skein_bytes parts = skein_key_parts((struct skein_bytes){NULL, row_key, count});
+    for (struct skein_key_part part; skein_key_next(&parts, &part, NULL);) {
+        if (!part.routes)
+            continue;
+        if (!part.text) {
+            *out_key = parts.data - NUMBER_BYTES;
+            return NUMBER_BYTES;
+        }
+        *out_key = part.text;
+        return part.bytes > 0 ? part.bytes : 1;
+    }
+    *out_key = "";
+    return 0;
+}
+
+size_t
+skein_key_of_request(const void *request, size_t count, const void **out_key)
+{
+    const char *text = request;
+    size_t at = 0, key_bytes = 0;
+    for (; at < count && key_bytes <= count && text[at] >= '0' && text[at] <= '9'; at++)
+        key_bytes = key_bytes * 10 + (size_t)(text[at] - '0');
+    bool is_routed = at > 0 && at + key_bytes + 2 <= count;
+    *out_key = is_routed ? text + at + 1 : NULL;
+    return is_routed ? key_bytes : 0;
+}
+
+struct skein_bytes
+skein_key_skip(const void *request, size_t count)
+{
+    const void *key;
+    size_t key_bytes = skein_key_of_request(request, count, &key);
+    const uint8_t *text = key ? (const uint8_t *)key + key_bytes + 1 : request;
+    return (struct skein_bytes){NULL, text, count - (size_t)(text - (const uint8_t *)request)};
+}
