@@ -96,7 +96,8 @@ libskein_sim_parts = []
 libskein_deps = []
 subdir('tests/support')
 subdir('src')
-libskein_parts += [base_lib, raft_lib, obs_lib, core_lib, net_lib, disk_lib, table_lib, replica_lib]
+libskein_parts += [base_lib, raft_lib, obs_lib, core_lib, net_lib, disk_lib, table_lib, peer_lib,
+  replica_lib]
 libskein_deps += [threads, liburing, cc.find_library('m')]
 if libraries_only
   subdir('packaging/portable')

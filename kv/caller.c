@@ -11,7 +11,7 @@
 #include "core/backoff.h"
 #include "db/redis/internal.h"
 #include "net/addr.h"
-#include "replica/timeouts.h"
+#include "peer/timeouts.h"
 
 /* The first attempt to connect is short, so that a node which is down costs little. The limit
  * doubles after each timeout, because the nodes may be far away instead. */

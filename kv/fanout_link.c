@@ -6,7 +6,7 @@
 #include "cluster/partition/transport/ask.h"
 #include "kv/server/server.h"
 #include "replica/control.h"
-#include "replica/liveness/peer_table.h"
+#include "peer/liveness/peer_table.h"
 #include "replica/replica.h"
 
 _Static_assert(KV_FANOUT_TAG == CONTROL_SIDE_SERVICE, "the root passes these frames to the server");

@@ -17,6 +17,7 @@ if not libraries_only
   subdir('telemetry')
 endif
 subdir('db')
+subdir('peer')
 subdir('replica')
 if not libraries_only
   subdir('cluster')

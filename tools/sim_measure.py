@@ -7,7 +7,7 @@ import subprocess
 import sys
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent
-FOLDERS = ("src/raft", "src/disk", "src/replica", "src/cluster", "kv")
+FOLDERS = ("src/raft", "src/disk", "src/peer", "src/replica", "src/cluster", "kv")
 
 
 def lines_of(name: str) -> list[str]:

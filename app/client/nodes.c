@@ -10,6 +10,7 @@
 #include "base/text/host_port.h"
 #include "net/addr.h"
 #include "skein/error.h"
+#include "replica/membership/relays.h"
 
 /* Undoes the percent-encoding of a part of a URL. */
 static bool

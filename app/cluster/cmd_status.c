@@ -10,6 +10,7 @@
 #include "skein/shard.h"
 #include "net/addr.h"
 #include "skein/error.h"
+#include "replica/membership/relays.h"
 
 /* Extra time for get-cluster, because the node that is asked waits for the other nodes. */
 #define VERDICT_NS (3000 * MS_NS)

@@ -9,7 +9,7 @@
 #include "skein/fiber.h"
 #include "skein/process.h"
 #include "kv/machine/machine.h"
-#include "replica/link.h"
+#include "peer/link.h"
 
 /*
  * A local cluster under one foreground process.

@@ -1,13 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* How long a command waits for a node. The node may be far away, or may itself wait for distant
  * nodes. So commands state their timeouts for a LAN, and those are scaled by the cluster's timeout
- * unit (replica/timeouts.h), which is a second on a LAN and grows with the latency. A command asks
+ * unit (peer/timeouts.h), which is a second on a LAN and grows with the latency. A command asks
  * for the unit only when it is kept waiting, so a prompt node gets no additional request. */
 #include "app/manage/call.h"
 
 #include "base/amount.h"
 #include "base/units.h"
-#include "replica/timeouts.h"
+#include "peer/timeouts.h"
 #include "skein/fiber.h"
 #include "skein/file.h"
 #include "skein/net.h"

@@ -6,7 +6,7 @@
 
 /*
  * The features that a server cannot use while the edition in force is old. No running peer is that
- * old (replica/oldest.h), but stored data can be, and so is a new log. The edition rises once
+ * old (peer/oldest.h), but stored data can be, and so is a new log. The edition rises once
  * every member has reported, and until then an entry of a later edition must not be logged.
  */
 

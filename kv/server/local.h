@@ -8,7 +8,7 @@
 #include "kv/server/server.h"
 #include "kv/command/version.h"
 #include "raft/raft.h"
-#include "replica/link.h"
+#include "peer/link.h"
 #include "skein/admin.h"
 
 /*

@@ -5,7 +5,7 @@
 #include "cluster/admin/admin.h"
 #include "skein/fiber.h"
 #include "kv/node.h"
-#include "replica/link_frame.h"
+#include "peer/link_frame.h"
 #include "sim/world/disk.h"
 #include "kv/sim/distances.h"
 #include "kv/sim/faults/faults.h"

@@ -9,7 +9,7 @@
 #include "net/addr.h"
 #include "replica/reconfig/invite.h"
 #include "replica/replica.h"
-#include "replica/transport/link_tcp.h"
+#include "peer/transport/link_tcp.h"
 #include "replica/white_box.h"
 #include "kv/sim/routers.h"
 

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/hash/crc32c.h"
+#include "peer/node.h"
 #include "skein/fiber.h"
 #include "replica/wire/envelope.h"
 #include "sim/world/net/net_line.h"
@@ -522,6 +523,7 @@ static void
 stop(struct replica_link *base)
 {
     struct sim_link *link = (struct sim_link *)base;
+    peer_node_stop(base->node);
     if (link->handler) {
         link->host->link = NULL;
         skein_scope_cancel(&link->scope);
@@ -530,6 +532,7 @@ stop(struct replica_link *base)
     struct skein_list *first;
     while ((first = list_pop_front(&link->inbox)))
         free_arrived(LIST_ENTRY(first, struct arrived, link));
+    peer_node_close(base->node);
     mem_free(link->keys);
     mem_free(link);
 }
@@ -583,6 +586,7 @@ sim_link_open(struct sim_links *links, struct sim_host *host, uint32_t peer_coun
     link->strangers = ~0u << (peer_count + 1);
     list_init(&link->inbox);
     skein_waitq_init(&link->waiting);
+    peer_node_open(&link->base, host->number);
     return &link->base;
 }
 

@@ -2,13 +2,13 @@
 #ifndef SIM_LINK_H
 #define SIM_LINK_H
 
-#include "replica/link.h"
+#include "peer/link.h"
 #include "kv/sim/link_keys.h"
 #include "sim/world/rarity.h"
 #include "sim/world/world.h"
 
 /*
- * replica/link.h between simulated hosts: whole messages that are delayed, lost, repeated,
+ * peer/link.h between simulated hosts: whole messages that are delayed, lost, repeated,
  * overtaken, cut off by partitions (sim/world/net/net.h), and now and then forged:
  *
  *   node 1 -- message that claims to be from 1 --> node 3

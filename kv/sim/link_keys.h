@@ -2,7 +2,7 @@
 #ifndef SIM_LINK_KEYS_H
 #define SIM_LINK_KEYS_H
 
-#include "replica/link.h"
+#include "peer/link.h"
 #include "sim/world/world.h"
 
 /*

@@ -7,7 +7,7 @@
 #include "core/sched/internal.h"
 #include "kv/machine/evict.h"
 #include "replica/replica.h"
-#include "replica/transport/link_tcp.h"
+#include "peer/transport/link_tcp.h"
 #include "replica/white_box.h"
 #include "kv/sim/cluster.h"
 #include "kv/sim/commands/commands.h"

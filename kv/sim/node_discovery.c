@@ -4,7 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "replica/transport/link_tcp.h"
+#include "peer/transport/link_tcp.h"
 #include "kv/sim/cluster.h"
 
 #ifdef SKEIN_HAVE_CLUSTER

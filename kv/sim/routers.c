@@ -2,7 +2,8 @@
 #include "kv/sim/routers.h"
 
 #include "net/quic/relay.h"
-#include "replica/transport/link_tcp.h"
+#include "peer/transport/link_tcp.h"
+#include "replica/membership/relays.h"
 #include "sim/world/net/nat.h"
 #include "skein/quic.h"
 

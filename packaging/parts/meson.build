@@ -31,7 +31,7 @@ part_table = {
   'sqlite': {'layers': ['db_sqlite'], 'needs': ['db', 'core'], 'table': 'db_sqlite_driver',
     'outside': db_clients.get('sqlite', []), 'text': 'the driver for SQLite'},
   'redis': {'layers': ['db_redis'], 'needs': ['db', 'tls', 'core'], 'text': 'the Redis client'},
-  'replica': {'layers': ['raft', 'disk', 'table', 'replica', 'failure', 'partition'],
+  'replica': {'layers': ['raft', 'disk', 'table', 'peer', 'replica', 'failure', 'partition'],
     'needs': ['quic', 'tls', 'core'], 'outside': [lz4],
     'text': 'Raft, replicated state machines and partitions'},
   'lmdb': {'layers': ['table_lmdb'], 'needs': ['replica', 'quic', 'tls', 'core'],

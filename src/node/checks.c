@@ -9,7 +9,8 @@
 #include "config/origin.h"
 #include "net/addr.h"
 #include "node/settings.h"
-#include "replica/timeouts.h"
+#include "peer/timeouts.h"
+#include "replica/membership/relays.h"
 
 static const char *
 object_to_discovery(const struct node_settings *settings)

@@ -2,7 +2,7 @@
 #ifndef NODE_DEPARTURE_H
 #define NODE_DEPARTURE_H
 
-#include "replica/link.h"
+#include "peer/link.h"
 #include "skein/fiber.h"
 
 /*

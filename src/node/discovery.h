@@ -2,7 +2,7 @@
 #ifndef NODE_DISCOVERY_H
 #define NODE_DISCOVERY_H
 
-#include "replica/transport/link_tcp.h"
+#include "peer/transport/link_tcp.h"
 
 /* A cluster that forms and repairs itself (docs/store/cluster.md). */
 

@@ -3,7 +3,7 @@
 #define NODE_KEYS_H
 
 #include "replica/keys/ticket.h"
-#include "replica/transport/link_tcp.h"
+#include "peer/transport/link_tcp.h"
 #include "skein/replica.h"
 
 /* A node's key and its ticket. */

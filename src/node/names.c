@@ -62,7 +62,7 @@ put_names(const struct node_names *names, struct replica_peers *peers,
         memcpy(peer->host, names->of[i], bytes + 1);
         peer->addr = (struct skein_addr){.port = peer->addr.port};
         for (uint32_t before = 0; before < i; before++) {
-            if (!roster_same_place(&peers->list[before], peer))
+            if (!peer_same_place(&peers->list[before], peer))
                 continue;
             snprintf(out_why, SKEIN_WHY_BYTES_MAX,
                      "a list with each node and address once: at \"%s\"", peer->host);

@@ -8,6 +8,7 @@
 #include "base/units.h"
 #include "net/addr.h"
 #include "replica/options.h"
+#include "replica/membership/relays.h"
 
 #define FIELD(member) SKEIN_OPTION_FIELD(struct node_settings, member)
 

@@ -47,7 +47,7 @@ struct delivery {
     enum delivery_form form; /* the form of the last attempt */
     int status;              /* the last refusal, and in the end the status for the caller */
     uint64_t attempt;        /* the id of the last attempt */
-    /* How often the request has given up on a target (replica/liveness/peer_path.h). */
+    /* How often the request has given up on a target (peer/liveness/peer_path.h). */
     uint32_t suspicion_count;
     bool has_open_attempt; /* an attempt that is no longer awaited may still be executed */
     bool is_reply_lost;    /* the last attempt's reply is lost */

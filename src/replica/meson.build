@@ -4,13 +4,11 @@ libskein_deps += lz4
 replica_lib = static_library('skein_replica',
   'membership/cluster_id.c', 'membership/descent.c', 'membership/bootstrap.c', 'membership/bootstrap_codec.c',
   'membership/identity.c', 'membership/peers.c', 'membership/quorum.c', 'membership/roster.c', 'membership/witness.c',
-  'membership/relays.c', 'link/link_relay.c', 'reconfig/relay_users.c',
-  'link/addresses.c', 'reconfig/open_tickets.c', 'reconfig/refusals.c',
-  'keys/join.c', 'keys/ticket.c', 'timeouts.c',
-  'wire/edition.c', 'wire/entry.c', 'wire/envelope.c', 'wire/link_frame.c',
-  'link/bulk.c', 'transport/link_secure.c', 'link/link_tcp.c', 'link/link_tcp_conn.c', 'link/link_tcp_in.c',
-  'link/link_tcp_out.c', 'link/link_tcp_write.c', 'liveness/peer_table.c', 'liveness/peer_path.c',
-  'liveness/ping.c', 'liveness/ping_handshake.c', 'liveness/ping_meter.c', 'transport/socket.c',
+  'membership/relays.c', 'reconfig/relay_users.c',
+  'reconfig/open_tickets.c', 'reconfig/refusals.c',
+  'keys/join.c', 'keys/ticket.c',
+  'wire/bulk.c', 'wire/edition.c', 'wire/entry.c', 'wire/envelope.c',
+  'liveness/peer_path.c',
   'feed/log.c', 'feed/ring.c', 'state/feed.c', 'api/adapter_feed.c',
   'locks/locks.c', 'locks/locks_stream.c', 'locks/protocol.c',
   'session/control_command.c', 'session/fence_record.c', 'session/forecast.c',
@@ -63,10 +61,10 @@ replica_lib = static_library('skein_replica',
   'api/shortage.c', 'api/table_machine.c',
   c_args: lz4.found() ? ['-DHAVE_LZ4'] : [], include_directories: inc, dependencies: lz4)
 replica = declare_dependency(link_with: replica_lib, include_directories: inc,
-  dependencies: [quic, tls, config, net, table, disk, core, obs, raft, base, lz4])
+  dependencies: [peer, quic, tls, config, net, table, disk, core, obs, raft, base, lz4])
 
 if build_tests
-  foreach t : ['apply/fatal', 'control/exhaustion', 'history/packing', 'locks/locks', 'wire/envelope', 'wire/formats', 'wire/texts', 'request/group_commit', 'membership/bootstrap', 'link/link_tcp', 'liveness/peer_table', 'state/log_clock', 'request/read_round', 'request/detour', 'request/timing', 'membership/roster', 'reconfig/roles', 'reconfig/open_tickets', 'session/registry', 'session/sessions', 'send/deferred_append', 'state/throttle', 'state/trusted_time', 'timeouts', 'peer/twin']
+  foreach t : ['apply/fatal', 'control/exhaustion', 'history/packing', 'locks/locks', 'wire/envelope', 'wire/formats', 'wire/texts', 'request/group_commit', 'membership/bootstrap', 'liveness/peer_table', 'state/log_clock', 'request/read_round', 'request/detour', 'request/timing', 'membership/roster', 'reconfig/roles', 'reconfig/open_tickets', 'session/registry', 'session/sessions', 'send/deferred_append', 'state/throttle', 'state/trusted_time', 'peer/twin']
     test('replica/' + fs.name(t),
       executable('replica_' + fs.name(t) + '_test', t + '_test.c', dependencies: [replica, cmocka]),
       suite: 'unit', protocol: 'exitcode')

@@ -7,7 +7,7 @@
 
 #include "base/bytes.h"
 #include "replica/edition.h"
-#include "replica/link.h"
+#include "peer/link.h"
 #include "skein/error.h"
 
 /* Opening a replica (replica/replica.h), and its options. */

@@ -9,7 +9,7 @@
 #include "disk/progress.h"
 #include "skein/fiber.h"
 #include "raft/raft.h"
-#include "replica/link.h"
+#include "peer/link.h"
 #include "replica/machine.h"
 
 /*

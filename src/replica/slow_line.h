@@ -4,7 +4,7 @@
 
 #include "base/amount.h"
 #include "base/units.h"
-#include "replica/timeouts.h"
+#include "peer/timeouts.h"
 
 /* A network link with a round trip of at least SLOW_LINE_ROUND_TRIP_NS is assumed to be as slow as
  * a home connection of 500 kbit/s. A command crosses such a link three times, to the leader and on

@@ -7,7 +7,7 @@
 
 #include "raft/raft.h"
 #include "replica/edition.h"
-#include "replica/link.h"
+#include "peer/link.h"
 
 /* The phase and the counters of a replica (replica/replica.h). */
 

@@ -8,7 +8,7 @@
 #include "replica/upgrade/edition_raise.h"
 #include "replica/driver/partner.h"
 #include "replica/fence.h"
-#include "replica/link/link_tcp_internal.h"
+#include "peer/conn/link_tcp_internal.h"
 #include "replica/peer/balance.h"
 #include "replica/peer/status_msg.h"
 #include "replica/peer/foreign_cluster.h"

@@ -7,7 +7,7 @@
 #include "base/mem.h"
 #include "base/units.h"
 #include "cluster/partition/internal.h"
-#include "replica/transport/link_tcp.h"
+#include "peer/transport/link_tcp.h"
 #include "skein/cluster.h"
 #include "skein/dns.h"
 #include "skein/file.h"

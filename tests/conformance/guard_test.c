@@ -24,7 +24,7 @@
 #include "skein/tls.h"
 #ifndef PUBLIC_ONLY
 #include "node/monitoring/scrape.h"
-#include "replica/transport/link_tcp.h"
+#include "peer/transport/link_tcp.h"
 #endif
 
 #define MILLIS(count) ((uint64_t)(count)*1000000)

@@ -8,7 +8,8 @@
 
 #include "base/wire.h"
 #include "replica/wire/envelope.h"
-#include "replica/link_frame.h"
+#include "peer/wire/hello.h"
+#include "peer/link_frame.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t count);
 

@@ -4,7 +4,7 @@
  * session commands and records, the identity file, the member list and the answer to a hello. The
  * first byte selects the decoder.
  */
-#include "replica/link_frame.h"
+#include "peer/link_frame.h"
 #include "replica/membership/identity.h"
 #include "replica/membership/roster.h"
 #include "replica/white_box.h"

@@ -13,7 +13,7 @@
 #include "inject/inject.h"
 #include "kv/node.h"
 #include "net/addr.h"
-#include "replica/transport/link_tcp.h"
+#include "peer/transport/link_tcp.h"
 #include "sim/world/net/net.h"
 
 #define LARGE_BYTES 40000

@@ -8,7 +8,7 @@
 #include <cmocka.h>
 
 #include "base/wire.h"
-#include "replica/transport/link_tcp.h"
+#include "peer/transport/link_tcp.h"
 #include "sim/world/net/net.h"
 #include "sim/world/world.h"
 #include "skein/fiber.h"

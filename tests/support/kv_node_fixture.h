@@ -19,7 +19,7 @@
 #include "db/redis/client.h"
 #include "kv/admin/admin.h"
 #include "kv/node.h"
-#include "replica/transport/link_tcp.h"
+#include "peer/transport/link_tcp.h"
 #include "skein/error.h"
 #include "skein/fiber.h"
 #include "skein/socket.h"

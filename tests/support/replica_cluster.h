@@ -6,7 +6,7 @@
 #include "replica/status.h"
 #include "skein/fiber.h"
 #include "skein/file.h"
-#include "replica/transport/link_tcp.h"
+#include "peer/transport/link_tcp.h"
 #include "replica/membership/member_change.h"
 #include "tests/support/scenario.h"
 

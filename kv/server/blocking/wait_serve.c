@@ -8,7 +8,7 @@
 #include "replica/fence.h"
 #include "replica/inspect.h"
 #include "replica/replica.h"
-#include "replica/timeouts.h"
+#include "peer/timeouts.h"
 #include "skein/shard.h"
 
 static struct kv_arg

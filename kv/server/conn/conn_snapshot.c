@@ -8,7 +8,7 @@
 #include "kv/server/conn.h"
 #include "kv/server/local.h"
 #include "resp/resp.h"
-#include "replica/link/bulk.h"
+#include "peer/conn/bulk.h"
 #include "replica/snapshot/backup.h"
 #include "skein/error.h"
 

@@ -48,7 +48,7 @@ struct kv_fanout_link {
     struct peer_table *(*peer_table)(const struct kv_server *server); /* may be NULL */
 };
 
-/* kv_fanout_peer_table - the node's table of peers (replica/liveness/peer_table.h), or NULL. */
+/* kv_fanout_peer_table - the node's table of peers (peer/liveness/peer_table.h), or NULL. */
 struct peer_table *kv_fanout_peer_table(const struct kv_server *server);
 
 /* kv_fanout_is_on - whether this server speaks for the whole cluster. */

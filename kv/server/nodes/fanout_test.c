@@ -7,7 +7,7 @@
 #include "kv/server/pubsub/pubsub_remote.h"
 #include "kv/server/server.h"
 #include "replica/options.h"
-#include "replica/liveness/peer_path.h"
+#include "peer/liveness/peer_path.h"
 #include "tests/support/clock_cases.h"
 
 #define TEXT(literal) bytes_borrow(literal, sizeof(literal) - 1)

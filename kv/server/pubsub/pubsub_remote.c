@@ -17,7 +17,7 @@
 #include "kv/command/glob.h"
 #include "kv/server/nodes/fanout.h"
 #include "kv/server/server.h"
-#include "replica/liveness/peer_table.h"
+#include "peer/liveness/peer_table.h"
 #include "skein/shard.h"
 #include "skein/timer.h"
 #include "table/table.h"

@@ -11,7 +11,7 @@
 #include "kv/command/edition.h"
 #include "kv/machine/keyspace/rows.h"
 #include "kv/server/txn/remote.h"
-#include "replica/timeouts.h"
+#include "peer/timeouts.h"
 #include "tests/support/clock_cases.h"
 #include "tests/support/kv_machine_fixture.h"
 

@@ -6,7 +6,7 @@
 #include "disk/explain.h"
 #include "kv/rdb/import.h"
 #include "replica/membership/cluster_id.h"
-#include "replica/transport/link_tcp.h"
+#include "peer/transport/link_tcp.h"
 #include "replica/snapshot/backup.h"
 #include "replica/txn/participant.h"
 #include "kv/sim/operator/operator.h"

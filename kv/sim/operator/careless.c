@@ -390,7 +390,7 @@ is_wrong(struct sim_operator *admin, const struct replica_peer *listed)
     const struct sim_node *node = machine(admin, listed->node);
     bool rotates = node && replica_key_is_set(&node->previous_key) &&
                    skein_public_key_equal(&listed->key, &node->previous_key);
-    return !roster_same_place(listed, &truth) ||
+    return !peer_same_place(listed, &truth) ||
            (!skein_public_key_equal(&listed->key, &truth.key) && !rotates);
 }
 

@@ -31,7 +31,7 @@ static bool
 is_as_named(const struct replica *replica, const struct replica_peer *named)
 {
     const struct replica_peer *listed = roster_find(members_roster(replica), named->node);
-    return listed && (named->addr.port == 0 || roster_same_place(listed, named)) &&
+    return listed && (named->addr.port == 0 || peer_same_place(listed, named)) &&
            (!replica_key_is_set(&named->key) || skein_public_key_equal(&listed->key, &named->key));
 }
 

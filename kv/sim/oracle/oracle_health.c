@@ -8,7 +8,7 @@
 #include "kv/sim/distances.h"
 #include "kv/sim/operator/operator.h"
 #include "kv/sim/oracle/oracle.h"
-#include "replica/liveness/peer_table.h"
+#include "peer/liveness/peer_table.h"
 #include "replica/replica.h"
 
 #define PAUSE_NS_MAX (6 * SECOND_NS)

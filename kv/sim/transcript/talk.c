@@ -9,7 +9,7 @@
 #include "db/redis/reply.h"
 #include "kv/caller.h"
 #include "kv/command/batch.h"
-#include "replica/link_frame.h"
+#include "peer/link_frame.h"
 #include "kv/sim/transcript/transcript.h"
 #include "sim/world/net/net.h"
 #include "skein/fiber.h"

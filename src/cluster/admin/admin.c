@@ -10,7 +10,7 @@
 #include "replica/api/api.h"
 #include "replica/replica.h"
 #include "replica/status.h"
-#include "replica/transport/link_tcp.h"
+#include "peer/transport/link_tcp.h"
 #include "skein/http.h"
 #include "skein/metrics.h"
 

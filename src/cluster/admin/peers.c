@@ -11,9 +11,9 @@
  */
 #include "cluster/admin/internal.h"
 #include "cluster/partition/transport/ask.h"
-#include "replica/link/link_relay.h"
+#include "peer/conn/link_relay.h"
 #include "replica/membership/member_change.h"
-#include "replica/liveness/peer_table.h"
+#include "peer/liveness/peer_table.h"
 
 #define INBOX_COUNT_MAX 1024
 #define PAUSE_NS (50 * MS_NS)

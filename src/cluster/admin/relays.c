@@ -4,7 +4,7 @@
 #include <stdio.h>
 
 #include "cluster/partition/timeouts.h"
-#include "replica/link/link_relay.h"
+#include "peer/conn/link_relay.h"
 #include "replica/reconfig/steer.h"
 
 /* A node that has just started gets this long to register with its relays. */

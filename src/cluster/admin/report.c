@@ -24,7 +24,7 @@
 #include "replica/apply/shortfall.h"
 #include "replica/membership/member_change.h"
 #include "replica/peer/claim.h"
-#include "replica/liveness/peer_table.h"
+#include "peer/liveness/peer_table.h"
 #include "replica/peer/sickness.h"
 #include "replica/replica.h"
 #include "replica/status.h"

@@ -6,7 +6,7 @@
 #include "cluster/partition/timeouts.h"
 #include "cluster/partition/transport/ask.h"
 #include "cluster/partition/transport/router.h"
-#include "replica/liveness/peer_table.h"
+#include "peer/liveness/peer_table.h"
 #include "skein/shard.h"
 
 /* Counts the nodes and the leaders from which this node could get data. */

@@ -3,7 +3,7 @@
 
 #include "base/amount.h"
 #include "replica/control.h"
-#include "replica/liveness/peer_table.h"
+#include "peer/liveness/peer_table.h"
 #include "replica/replica.h"
 #include "skein/shard.h"
 

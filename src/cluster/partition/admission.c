@@ -20,7 +20,7 @@
 #include "cluster/partition/timeouts.h"
 #include "disk/smallfile.h"
 #include "obs/log.h"
-#include "replica/link/link_relay.h"
+#include "peer/conn/link_relay.h"
 #include "replica/membership/roster.h"
 #include "replica/peer/claim.h"
 #include "skein/file.h"
@@ -256,7 +256,7 @@ admission_check(struct partition_host *host, const struct partition_map *map, ch
     if (rc < 0 || !self)
         return rc;
     const struct replica_peer *given = &host->options.self.peer;
-    if (!roster_same_place(&self->peer, given) &&
+    if (!peer_same_place(&self->peer, given) &&
         mesh_finds_twin(host->shards[0], &self->peer, map->id))
         return explain_twin(host, "at its former address", out_why);
     if ((replica_peer_needs_relay(&self->peer) || replica_peer_needs_relay(given)) &&

@@ -13,8 +13,9 @@
 #include "disk/wal/wal_shared.h"
 #include "obs/log.h"
 #include "obs/metric.h"
-#include "replica/peer_keys.h"
-#include "replica/liveness/peer_table.h"
+#include "peer/node.h"
+#include "peer/peer_keys.h"
+#include "peer/liveness/peer_table.h"
 #include "replica/replica.h"
 #include "skein/file.h"
 
@@ -269,6 +270,7 @@ open_shard(void *arg)
     shard->host = host;
     shard->index = skein_shard_index();
     shard->node = host->options.replica.node;
+    shard->peers = peer_shard_open(host->options.link->node);
     pending_init(&shard->calls);
     metric_reserve(skein_shard_metrics(), SKEIN_PARTITION_COUNT_MAX * SERIES_PER_REPLICA_MAX,
                    SKEIN_PARTITION_COUNT_MAX);
@@ -488,6 +490,8 @@ free_shard(void *arg)
     for (uint32_t i = 0; i < PARTITION_REPLICA_BUCKETS; i++)
         skein_assert(list_is_empty(&shard->part_replicas_by_id[i]));
     mesh_deinit(&shard->mesh);
+    shard->peers->mesh = NULL;
+    peer_shard_close(shard->peers);
     partition_map_unref(shard->map);
     partition_map_unref(shard->fixed_map);
     txn_coordinator_deinit(&shard->router.coordinator);

@@ -18,7 +18,7 @@
 #include "replica/order.h"
 #include "core/pending.h"
 #include "core/trace/trace.h"
-#include "replica/transport/link_tcp.h"
+#include "peer/transport/link_tcp.h"
 #include "skein/call.h"
 #include "skein/file.h"
 #include "skein/shard.h"
@@ -131,6 +131,7 @@ struct partition_shard {
     struct skein_scope part_replica_fibers;
     struct skein_scope serving; /* the fibers that work on the root or for the node itself */
     uint32_t served_count;      /* calls that have no reply yet, with or without a fiber */
+    struct peer_shard *peers;
     struct mesh mesh;
     struct partition_router router;
     struct pending_table calls;

@@ -28,7 +28,7 @@
 #include "replica/control.h"
 #include "replica/reconfig/steer.h"
 #include "replica/replica.h"
-#include "replica/timeouts.h"
+#include "peer/timeouts.h"
 
 #define ATTEMPT_COUNT_MAX 3
 #define LOOK_NS (400 * MS_NS)

@@ -2,7 +2,7 @@
 #ifndef PARTITION_TIMEOUTS_H
 #define PARTITION_TIMEOUTS_H
 
-#include "replica/timeouts.h"
+#include "peer/timeouts.h"
 
 struct partition_shard;
 

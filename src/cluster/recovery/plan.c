@@ -2,7 +2,7 @@
 #include "cluster/recovery/plan.h"
 
 #include "base/mem.h"
-#include "replica/link.h"
+#include "peer/link.h"
 
 enum kind { ANY, FULL, WITNESS };
 

@@ -17,7 +17,7 @@
 #include "replica/recovery/quorum_rescue.h"
 #include "replica/replica.h"
 #include "replica/status.h"
-#include "replica/timeouts.h"
+#include "peer/timeouts.h"
 #include "skein/file.h"
 
 #define ASSIGNMENT_FILE "seat"

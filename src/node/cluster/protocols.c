@@ -15,8 +15,8 @@
 #include "cluster/partition/node.h"
 #include "node/service.h"
 #include "obs/log.h"
-#include "replica/link/link_relay.h"
-#include "replica/transport/link_tcp.h"
+#include "peer/conn/link_relay.h"
+#include "peer/transport/link_tcp.h"
 #include "replica/reconfig/steer.h"
 #include "skein/dns.h"
 

@@ -21,11 +21,12 @@
 #include "replica/keys/join.h"
 #include "replica/control.h"
 #include "replica/submit.h"
-#include "replica/transport/link_tcp.h"
+#include "peer/transport/link_tcp.h"
 #include "replica/membership/peers.h"
 #include "replica/options.h"
 #include "replica/recovery/quorum_rescue.h"
 #include "replica/state/replica.h"
+#include "replica/membership/relays.h"
 #include "skein/call.h"
 #include "skein/fiber.h"
 

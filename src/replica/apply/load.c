@@ -20,7 +20,7 @@
 #include "replica/upgrade/edition_raise.h"
 #include "replica/digest/internal.h"
 #include "replica/inspect.h"
-#include "replica/link/link_relay.h"
+#include "peer/conn/link_relay.h"
 #include "replica/reconfig/members.h"
 #include "replica/replica.h"
 #include "replica/request/answer.h"
@@ -75,7 +75,7 @@ tell_relay(const struct replica *replica, const struct roster *roster)
 {
     struct host *host = replica->host;
     if (link_relays(host->link) && !host->link_started && replica == host->groups[0])
-        link_relay_admit_stored(host->link, roster);
+        link_relay_admit_stored(host->link, roster->peers, roster->count);
 }
 
 /*

@@ -4,8 +4,8 @@
 
 #include "replica/control.h"
 #include "replica/lag.h"
-#include "replica/link/link_relay.h"
-#include "replica/transport/link_secure.h"
+#include "peer/conn/link_relay.h"
+#include "peer/transport/link_secure.h"
 #include "replica/send/send.h"
 #include "replica/state/replica.h"
 #include "skein/shard.h"

@@ -28,7 +28,7 @@
 #include "replica/replica.h"
 #include "replica/session/sessions_internal.h"
 #include "replica/state/replica.h"
-#include "replica/timeouts.h"
+#include "peer/timeouts.h"
 #include "replica/txn/coordinator.h"
 #include "skein/error.h"
 #include "skein/shard.h"

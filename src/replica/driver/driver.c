@@ -4,7 +4,7 @@
 #include "base/audit.h"
 #include "base/mem.h"
 #include "replica/apply/fatal.h"
-#include "replica/liveness/peer_table.h"
+#include "peer/liveness/peer_table.h"
 #include "replica/replica.h"
 #include "replica/state/replica.h"
 #include "skein/group.h"

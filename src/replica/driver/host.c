@@ -3,7 +3,7 @@
 #include "replica/driver/driver.h"
 #include "disk/crash_log.h"
 #include "replica/driver/host.h"
-#include "replica/liveness/peer_table.h"
+#include "peer/liveness/peer_table.h"
 #include "replica/membership/indexes.h"
 #include "replica/peer/foreign_cluster.h"
 #include "replica/log_timer.h"

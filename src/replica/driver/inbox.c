@@ -4,6 +4,7 @@
 #include "base/mutation.h"
 #include "raft/catch_up.h"
 #include "raft/codec.h"
+#include "peer/message.h"
 #include "replica/digest.h"
 #include "replica/apply/internal.h"
 #include "replica/audit.h"
@@ -13,7 +14,7 @@
 #include "replica/driver/ready.h"
 #include "replica/peer/peer.h"
 #include "replica/peer/status_msg.h"
-#include "replica/liveness/peer_table.h"
+#include "peer/liveness/peer_table.h"
 #include "replica/reconfig/reconfig.h"
 #include "replica/reconfig/keys.h"
 #include "replica/reconfig/removal.h"
@@ -79,6 +80,10 @@ inbox_on_message(void *owner, uint32_t from, struct bytes message)
         beat_heard(host, from); /* a beat needs nothing more, so do not wake the driver */
         return;
     }
+    if (message.data[0] == LINK_KIND_PEER) {
+        peer_on_link_message(host->link->node, from, message);
+        return;
+    }
     if (passes_driver(host, from, message)) {
         control_side_on_message(host, from, message);
         return;
@@ -102,6 +107,7 @@ inbox_on_lost(void *owner, uint32_t node)
     struct peer *peer = host_peer(host, node);
     if (!peer)
         return;
+    peer_on_link_lost(host->link->node, node);
     host_note_dropped(host, peer);
     peer->busy_until_ns = 0;
     peer->pauses = false;

@@ -12,7 +12,7 @@
 #include "replica/session/sessions.h"
 #include "replica/state/replica.h"
 #include "replica/submit.h"
-#include "replica/timeouts.h"
+#include "peer/timeouts.h"
 #include "replica/txn/participant.h"
 #include "skein/error.h"
 #include "skein/shard.h"

@@ -6,8 +6,8 @@
  */
 #include "replica/driver/driver.h"
 
-#include "replica/liveness/internal.h"
-#include "replica/liveness/peer_table.h"
+#include "peer/liveness/internal.h"
+#include "peer/liveness/peer_table.h"
 #include "replica/membership/indexes.h"
 #include "replica/peer/peer.h"
 #include "replica/replica.h"

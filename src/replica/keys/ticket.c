@@ -9,6 +9,7 @@
 #include "base/units.h"
 #include "replica/membership/peers.h"
 #include "replica/options.h"
+#include "replica/membership/relays.h"
 #include "skein/error.h"
 
 #define TICKET_VERSION 1

@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "replica/liveness/peer_path.h"
+#include "peer/liveness/peer_path.h"
 
 #include "base/amount.h"
 #include "base/mutation.h"
 #include "base/units.h"
-#include "replica/liveness/internal.h"
+#include "peer/liveness/internal.h"
 #include "replica/options.h"
-#include "replica/liveness/peer_table.h"
+#include "peer/liveness/peer_table.h"
 #include "skein/fiber.h"
 
 /* How long a peer counts as slow after it has answered slightly too late. A slow peer is allowed a
@@ -19,7 +19,7 @@
 #define DIAL_ROUND_TRIPS 6u
 #define GRACE_DOUBLINGS_MAX 10u
 /* After a pause in the probing, this many probes must confirm that the path is still mute
- * (replica/liveness/peer_path.h). */
+ * (peer/liveness/peer_path.h). */
 #define CONFIRMING_COUNT 3u
 #define SAMPLE_KEEP_ALIVES 3u
 

@@ -9,7 +9,7 @@
 #include "base/bytes.h"
 #include "base/wire.h"
 #include "raft/raft.h"
-#include "replica/link.h"
+#include "peer/link.h"
 #include "replica/machine.h"
 
 /*

@@ -3,7 +3,7 @@
 #define REPLICA_MEMBERS_H
 
 #include "raft/raft.h"
-#include "replica/link.h"
+#include "peer/link.h"
 #include "replica/membership/peers.h"
 
 /* Membership changes (docs/design/0008-members-at-run-time.md). A change is given to the leader and

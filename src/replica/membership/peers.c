@@ -112,7 +112,7 @@ parse_peer(const char *text, size_t bytes, bool bare, struct replica_peers *peer
         const struct replica_peer *other = &peers->list[i];
         bool same_key =
             replica_key_is_set(&peer->key) && skein_public_key_equal(&peer->key, &other->key);
-        if (other->node == peer->node || (peer->addr.port && roster_same_place(other, peer)) ||
+        if (other->node == peer->node || (peer->addr.port && peer_same_place(other, peer)) ||
             same_key) {
             snprintf(out_why, 256, "a list with each %s once: at \"%.*s\"",
                      same_key ? "key" : "node and address", (int)(bytes < 40 ? bytes : 40), text);

@@ -2,7 +2,7 @@
 #ifndef REPLICA_PEERS_H
 #define REPLICA_PEERS_H
 
-#include "replica/link.h"
+#include "peer/link.h"
 
 /* The nodes of a cluster, as a person writes them: "1=127.0.0.1:7101,2=127.0.0.1:7102". A host name
  * may replace an address, and a public key may precede either: "3=KEY@db-3:7101". */

@@ -71,7 +71,7 @@ static int
 add_relay(struct replica_relays *relays, const struct replica_relays *one, char out_why[256])
 {
     const struct replica_peer *known = replica_relays_find(relays, &one->list[0].key);
-    if (known && roster_same_place(known, &one->list[0]) &&
+    if (known && peer_same_place(known, &one->list[0]) &&
         relays->tcp_ports[known - relays->list] == one->tcp_ports[0])
         return 0;
     if (known) {
@@ -104,22 +104,6 @@ replica_relays_parse(const char *text, struct replica_relays *relays, char out_w
         text += bytes + strspn(text + bytes, separators);
     } while (rc == 0 && *text);
     return rc;
-}
-
-const struct replica_peer *
-replica_relays_find(const struct replica_relays *relays, const struct skein_public_key *key)
-{
-    for (uint32_t i = 0; i < relays->count; i++)
-        if (skein_public_key_equal(&relays->list[i].key, key))
-            return &relays->list[i];
-    return NULL;
-}
-
-bool
-replica_peer_needs_relay(const struct replica_peer *peer)
-{
-    return peer->addr.port == 0 && !peer->host[0] && net_addr_is_unspecified(&peer->addr) &&
-           replica_key_is_set(&peer->key);
 }
 
 const struct replica_peer *

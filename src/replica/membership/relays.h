@@ -2,22 +2,14 @@
 #ifndef REPLICA_RELAYS_H
 #define REPLICA_RELAYS_H
 
-#include "replica/link.h"
+#include "peer/place.h"
 
 /* The list of relays, and checks for nodes that have no address and so are reached by their key
  * through a relay (docs/design/0096-relays.md). */
 
-#define REPLICA_RELAYS_MAX 8
 /* The text that is shown instead of an address for a node that has none. */
 #define REPLICA_PLACE_RELAY "relay"
 #define REPLICA_RELAY_PLACE_BYTES (REPLICA_HOST_BYTES + sizeof ":65535/tcp=65535" + 2)
-
-struct replica_relays {
-    /* Each has a key and an address, but no node number. */
-    struct replica_peer list[REPLICA_RELAYS_MAX];
-    uint16_t tcp_ports[REPLICA_RELAYS_MAX]; /* 0 means the same port as for UDP */
-    uint32_t count;
-};
 
 /* replica_relays_parse - add the relays of "KEY@HOST:PORT[/tcp=PORT],..." to @relays.
  * **Returns** 0; -SKEIN_EINVALID, with what was expected in @out_why. */
@@ -33,12 +25,7 @@ int replica_relays_parse_place(const char *text, struct replica_relays *relays, 
                                char out_why[128]) SKEIN_MUST_CHECK;
 const char *replica_relays_format_place(const struct replica_relays *relays, uint32_t index,
                                         char out[REPLICA_RELAY_PLACE_BYTES]);
-/* replica_relays_find - the relay that has @key, or NULL. */
-const struct replica_peer *replica_relays_find(const struct replica_relays *relays,
-                                               const struct skein_public_key *key);
 
-/* replica_peer_needs_relay - whether @peer has a key and no address. */
-bool replica_peer_needs_relay(const struct replica_peer *peer);
 /* replica_find_relay_user - the first of @count @peers that needs a relay, or NULL. */
 const struct replica_peer *replica_find_relay_user(const struct replica_peer *peers,
                                                    uint32_t count);

@@ -67,16 +67,6 @@ same_address(const struct skein_addr *a, const struct skein_addr *b)
 }
 
 bool
-roster_same_place(const struct replica_peer *a, const struct replica_peer *b)
-{
-    if (a->addr.port == 0 && a->node != b->node) /* nodes without addresses share none */
-        return false;
-    if (!a->host[0] && !b->host[0])
-        return same_address(&a->addr, &b->addr);
-    return a->addr.port == b->addr.port && strcmp(a->host, b->host) == 0;
-}
-
-bool
 roster_equal(const struct roster *a, const struct roster *b)
 {
     if (a->count != b->count)

@@ -3,7 +3,7 @@
 #define REPLICA_ROSTER_H
 
 #include "base/wire.h"
-#include "replica/link.h"
+#include "peer/place.h"
 
 /*
  * The nodes of a cluster and where each is reached: replicated state, beside the configuration
@@ -34,8 +34,6 @@ void roster_drop(struct roster *roster, uint32_t node);
 const struct replica_peer *roster_find(const struct roster *roster, uint32_t node);
 /* roster_equal - the same members; the ticket floors may differ. */
 bool roster_equal(const struct roster *a, const struct roster *b);
-/* roster_same_place - both are reached at the same host name, or without one the same address. */
-bool roster_same_place(const struct replica_peer *a, const struct replica_peer *b);
 /* roster_succeed - @next replaces @roster, and the tickets of those who leave stay used. */
 void roster_succeed(struct roster *roster, const struct roster *next);
 bool roster_ticket_is_used(const struct roster *roster, uint64_t ticket);

@@ -2,7 +2,7 @@
 #ifndef REPLICA_CLAIM_H
 #define REPLICA_CLAIM_H
 
-#include "replica/link_frame.h"
+#include "peer/link_frame.h"
 #include "replica/membership/cluster_id.h"
 
 /* What the layers above need so that two clusters of one name do not both serve

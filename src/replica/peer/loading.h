@@ -2,7 +2,7 @@
 #ifndef REPLICA_LOADING_H
 #define REPLICA_LOADING_H
 
-#include "replica/link_frame.h"
+#include "peer/link_frame.h"
 #include "skein/fiber.h"
 
 /*

@@ -41,7 +41,7 @@ void former_on_message(struct host *host, uint32_t from, struct bytes message);
 /* ---- silence.c ---- */
 
 /*
- * How a host uses the node's table of peers (replica/liveness/peer_table.h). The host pings a peer
+ * How a host uses the node's table of peers (peer/liveness/peer_table.h). The host pings a peer
  * when a message is overdue, probes the link if a ping is overdue too, and starts elections.
  */
 

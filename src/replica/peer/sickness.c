@@ -3,8 +3,8 @@
 
 #include "base/units.h"
 #include "obs/log.h"
-#include "replica/liveness/internal.h"
-#include "replica/liveness/peer_table.h"
+#include "peer/liveness/internal.h"
+#include "peer/liveness/peer_table.h"
 #include "replica/membership/indexes.h"
 #include "replica/peer/status_msg.h"
 #include "replica/state/reach.h"

@@ -11,7 +11,7 @@
 #include "replica/digest.h"
 #include "replica/upgrade/edition_raise.h"
 #include "replica/upgrade/upgrade.h"
-#include "replica/liveness/peer_table.h"
+#include "peer/liveness/peer_table.h"
 #include "replica/membership/indexes.h"
 #include "replica/membership/peers.h"
 #include "replica/peer/balance.h"
@@ -23,7 +23,7 @@
 #include "replica/state/reach.h"
 #include "replica/state/replica.h"
 #include "replica/peer/peer.h"
-#include "replica/timeouts.h"
+#include "peer/timeouts.h"
 #include "skein/error.h"
 #include "skein/shard.h"
 

@@ -17,7 +17,7 @@
 #include "replica/request/request.h"
 #include "replica/state/log.h"
 #include "replica/state/replica.h"
-#include "replica/timeouts.h"
+#include "peer/timeouts.h"
 #include "skein/error.h"
 
 #define LOG_GAP_NS UINT64_C(10000000000)

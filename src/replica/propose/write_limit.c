@@ -9,7 +9,7 @@
 #include "replica/request/request.h"
 #include "replica/state/log.h"
 #include "replica/state/replica.h"
-#include "replica/timeouts.h"
+#include "peer/timeouts.h"
 #include "replica/wire/entry.h"
 #include "skein/shard.h"
 

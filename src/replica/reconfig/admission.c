@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "replica/reconfig/reconfig.h"
+#include "peer/wire/hello.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -11,7 +12,7 @@
 #include "replica/cluster_time.h"
 #include "replica/fence.h"
 #include "replica/keys/endorsement.h"
-#include "replica/link/link_relay.h"
+#include "peer/conn/link_relay.h"
 #include "replica/membership/indexes.h"
 #include "replica/reconfig/join_wait.h"
 #include "replica/reconfig/keys.h"
@@ -263,7 +264,7 @@ object(const struct host *host, const struct replica_invitation *invitation)
         return "the cluster is full: remove a member first";
     for (uint32_t i = 0; i < roster->count; i++)
         if (roster_at(roster, i)->node == invitation->invited.node ||
-            roster_same_place(roster_at(roster, i), &invitation->invited))
+            peer_same_place(roster_at(roster, i), &invitation->invited))
             return "a member has that number or address already";
     return NULL;
 }

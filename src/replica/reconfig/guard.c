@@ -55,7 +55,7 @@ static bool
 is_at(const struct replica_peer *known, const struct replica_peer *wanted)
 {
     const struct replica_peer unnamed = {.addr = wanted->addr};
-    return roster_same_place(known, wanted) || roster_same_place(known, &unnamed);
+    return peer_same_place(known, wanted) || peer_same_place(known, &unnamed);
 }
 
 /* Nobody has dialled a new address yet, so the node's own word for it has to do. */

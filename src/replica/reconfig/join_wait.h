@@ -2,7 +2,7 @@
 #ifndef REPLICA_JOIN_WAIT_H
 #define REPLICA_JOIN_WAIT_H
 
-#include "replica/link.h"
+#include "peer/link.h"
 
 /*
  * Why a node with a ticket is not yet a member, or not yet a voter.

@@ -19,7 +19,8 @@
 #include "replica/replica.h"
 #include "replica/state/log.h"
 #include "replica/state/replica.h"
-#include "replica/timeouts.h"
+#include "peer/timeouts.h"
+#include "replica/membership/relays.h"
 #include "skein/error.h"
 #include "skein/shard.h"
 
@@ -191,7 +192,7 @@ is_as_named(const struct replica_peer *listed, const struct replica_peer *named)
 {
     /* A host name matches any address, because a cluster with older members records the resolved
      * address instead of the name. */
-    bool has_place = named->addr.port == 0 || named->host[0] || roster_same_place(listed, named);
+    bool has_place = named->addr.port == 0 || named->host[0] || peer_same_place(listed, named);
     return has_place &&
            (!replica_key_is_set(&named->key) || skein_public_key_equal(&listed->key, &named->key));
 }
@@ -291,7 +292,7 @@ check_places(struct wanted *wanted, const struct replica_change *change)
     for (uint32_t i = change->peer_count; change->kind != REPLICA_MOVE && i-- > 0;) {
         const struct replica_peer *peer = roster_find(roster, change->peers[i].node);
         for (uint32_t o = 0; peer && change->peers[i].addr.port && o < roster->count; o++)
-            if (roster_at(roster, o) != peer && roster_same_place(roster_at(roster, o), peer))
+            if (roster_at(roster, o) != peer && peer_same_place(roster_at(roster, o), peer))
                 return complain(wanted, -SKEIN_EINVALID, "node %u has that address already",
                                 roster_at(roster, o)->node);
     }

@@ -8,7 +8,7 @@
 
 #include <cmocka.h>
 
-#include "replica/link/addresses.h"
+#include "peer/table/addresses.h"
 
 /* As version 0.8.0 writes it: the id 9, node 4 until second 100, and 7 to 260 until second 200. */
 static const uint8_t tickets_sample[] = {1, 9, 0, 0, 0, 0, 0, 0, 0, 2,   4, 0, 4, 0, 100, 0, 0,

@@ -6,7 +6,7 @@
 #include <stdint.h>
 
 #include "base/bytes.h"
-#include "replica/link_frame.h"
+#include "peer/link_frame.h"
 #include "replica/membership/member_change.h"
 #include "replica/membership/relays.h"
 #include "replica/membership/roster.h"

@@ -3,7 +3,7 @@
 
 #include <string.h>
 
-#include "replica/link/link_relay.h"
+#include "peer/conn/link_relay.h"
 #include "replica/state/replica.h"
 
 #define TERM_AT 16

@@ -4,9 +4,10 @@
 #include <stdio.h>
 
 #include "base/mutation.h"
-#include "replica/link/link_relay.h"
+#include "peer/conn/link_relay.h"
 #include "replica/membership/indexes.h"
 #include "replica/state/replica.h"
+#include "replica/membership/relays.h"
 
 bool
 relay_users_are_barred(const struct host *host, const struct roster *target, char out_why[512])

@@ -20,7 +20,7 @@
 #include "replica/request/request.h"
 #include "replica/send/outbox.h"
 #include "replica/snapshot/transfer.h"
-#include "replica/timeouts.h"
+#include "peer/timeouts.h"
 #include "skein/error.h"
 #include "skein/shard.h"
 

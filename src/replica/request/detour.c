@@ -2,7 +2,7 @@
 #include "replica/request/detour.h"
 
 #include "core/backoff.h"
-#include "replica/liveness/peer_table.h"
+#include "peer/liveness/peer_table.h"
 #include "replica/membership/indexes.h"
 #include "replica/request/forward.h"
 #include "replica/state/reach.h"

@@ -26,7 +26,7 @@ struct replica;
 uint32_t detour_target(struct replica *replica, uint32_t leader, uint64_t now_ns);
 /* detour_is_heard - whether @peer is connected, and its last status is not overdue. */
 bool detour_is_heard(const struct replica *replica, const struct peer *peer, uint64_t now_ns);
-/* detour_is_mute - whether @node is known not to answer (replica/liveness/peer_path.h). */
+/* detour_is_mute - whether @node is known not to answer (peer/liveness/peer_path.h). */
 bool detour_is_mute(const struct replica *replica, uint32_t node, uint64_t now_ns);
 /* detour_goes_through - whether the current detour goes through @node. */
 bool detour_goes_through(const struct replica *replica, uint32_t node);

@@ -18,7 +18,7 @@
 #include "skein/shard.h"
 #include "replica/request/detour.h"
 #include "replica/state/replica.h"
-#include "replica/timeouts.h"
+#include "peer/timeouts.h"
 #include "skein/error.h"
 #include "skein/timer.h"
 

@@ -16,7 +16,7 @@
 #include "replica/request/request.h"
 #include "replica/send/outbox.h"
 #include "replica/state/replica.h"
-#include "replica/timeouts.h"
+#include "peer/timeouts.h"
 #include "skein/error.h"
 #include "skein/shard.h"
 

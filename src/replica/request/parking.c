@@ -11,7 +11,7 @@
 #include "replica/request/request.h"
 #include "replica/request/wave.h"
 #include "replica/state/replica.h"
-#include "replica/timeouts.h"
+#include "peer/timeouts.h"
 #include "replica/txn/participant.h"
 #include "skein/shard.h"
 

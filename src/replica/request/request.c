@@ -9,7 +9,7 @@
 #include "base/sometimes.h"
 #include "base/spare.h"
 #include "replica/audit.h"
-#include "replica/liveness/internal.h"
+#include "peer/liveness/internal.h"
 #include "replica/replica.h"
 #include "replica/request/answer.h"
 #include "replica/request/forward.h"

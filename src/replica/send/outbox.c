@@ -3,7 +3,8 @@
 
 #include "base/mutation.h"
 #include "base/spare.h"
-#include "replica/link/bulk.h"
+#include "peer/conn/bulk.h"
+#include "replica/wire/bulk.h"
 #include "replica/membership/indexes.h"
 #include "replica/replica.h"
 #include "replica/send/deferred_append.h"

@@ -13,7 +13,7 @@
 void outbox_flush(struct host *host);
 uint64_t outbox_due_ns(const struct host *host);
 /* outbox_send_writer - what @out holds, to @node; empties @out. 0 or the link's answer.
- * outbox_send_ahead - the same, past whatever is longer (replica/link.h). */
+ * outbox_send_ahead - the same, past whatever is longer (peer/link.h). */
 int outbox_send_writer(struct host *host, uint32_t node, struct wire_writer *out);
 int outbox_send_ahead(struct host *host, uint32_t node, struct wire_writer *out);
 /* outbox_send_raft - to the node of its addressee; it leaves with outbox_flush. */

@@ -3,7 +3,7 @@
 #define REPLICA_BACKUP_H
 
 #include "disk/checkpoint/checkpoint.h"
-#include "replica/link.h"
+#include "peer/link.h"
 #include "replica/machine.h"
 #include "replica/snapshot/backup_sink.h"
 

@@ -13,7 +13,7 @@
 #include "base/sometimes.h"
 #include "replica/snapshot/backup.h"
 #include "replica/state/replica.h"
-#include "replica/timeouts.h"
+#include "peer/timeouts.h"
 #include "replica/txn/txn_snapshot.h"
 #include "skein/error.h"
 #include "skein/shard.h"

@@ -7,7 +7,7 @@
 #include "base/sometimes.h"
 #include "raft/inspect.h"
 #include "replica/membership/indexes.h"
-#include "replica/liveness/peer_table.h"
+#include "peer/liveness/peer_table.h"
 #include "replica/snapshot/send.h"
 #include "replica/state/log.h"
 

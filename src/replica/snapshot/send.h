@@ -7,7 +7,7 @@
 #include "replica/snapshot/state_stream.h"
 #include "replica/snapshot/transfer.h"
 #include "replica/state/replica.h"
-#include "replica/timeouts.h"
+#include "peer/timeouts.h"
 
 /* The internals of a transfer to one peer. Each section belongs to the file named above it. */
 

@@ -20,7 +20,7 @@
 #include "core/backoff.h"
 #include "raft/inspect.h"
 #include "replica/membership/indexes.h"
-#include "replica/liveness/peer_table.h"
+#include "peer/liveness/peer_table.h"
 #include "replica/replica.h"
 #include "replica/send/outbox.h"
 #include "replica/snapshot/log_hold.h"

@@ -7,7 +7,7 @@
 #include "replica/membership/bootstrap.h"
 #include "replica/membership/identity.h"
 #include "replica/membership/roster.h"
-#include "replica/liveness/peer_path.h"
+#include "peer/liveness/peer_path.h"
 #include "replica/open.h"
 #include "replica/state/driver.h"
 #include "replica/state/fatal.h"

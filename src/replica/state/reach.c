@@ -3,9 +3,9 @@
 
 #include <string.h>
 
-#include "replica/link/link_relay.h"
+#include "peer/conn/link_relay.h"
 #include "replica/membership/indexes.h"
-#include "replica/liveness/peer_table.h"
+#include "peer/liveness/peer_table.h"
 #include "replica/replica.h"
 #include "replica/state/replica.h"
 #include "skein/shard.h"

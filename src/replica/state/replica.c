@@ -7,12 +7,12 @@
 #include "replica/control.h"
 #include "replica/fence.h"
 #include "replica/membership/indexes.h"
-#include "replica/liveness/peer_table.h"
+#include "peer/liveness/peer_table.h"
 #include "replica/replica.h"
 #include "replica/session/fence_record.h"
 #include "replica/session/sessions_internal.h"
 #include "replica/submit.h"
-#include "replica/timeouts.h"
+#include "peer/timeouts.h"
 #include "skein/shard.h"
 
 /* The limit on the size of the entries that are logged while earlier entries wait to be applied. */

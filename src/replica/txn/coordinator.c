@@ -29,7 +29,7 @@
 #include "base/units.h"
 #include "replica/session/sessions.h"
 #include "replica/locks/locks.h"
-#include "replica/timeouts.h"
+#include "peer/timeouts.h"
 #include "replica/txn/parts.h"
 #include "skein/error.h"
 #include "skein/shard.h"

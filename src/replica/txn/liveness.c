@@ -9,7 +9,7 @@
 #include "base/sometimes.h"
 #include "base/units.h"
 #include "replica/session/sessions.h"
-#include "replica/timeouts.h"
+#include "peer/timeouts.h"
 #include "replica/txn/parts.h"
 #include "skein/error.h"
 #include "skein/shard.h"

@@ -2,7 +2,7 @@
 #ifndef TXN_PARTS_H
 #define TXN_PARTS_H
 
-#include "replica/timeouts.h"
+#include "peer/timeouts.h"
 #include "replica/txn/coordinator.h"
 
 /* What the coordinator's files share about the participants of a transaction. */

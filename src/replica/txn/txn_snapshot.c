@@ -6,7 +6,7 @@
 #include "base/mutation.h"
 #include "base/sometimes.h"
 #include "base/units.h"
-#include "replica/timeouts.h"
+#include "peer/timeouts.h"
 #include "skein/error.h"
 
 #define DOUBLINGS_MAX 4u

@@ -16,7 +16,7 @@
 #include "raft/inspect.h"
 #include "replica/control.h"
 #include "replica/fence.h"
-#include "replica/link/link_relay.h"
+#include "peer/conn/link_relay.h"
 #include "replica/membership/cluster_id.h"
 #include "replica/membership/indexes.h"
 #include "replica/pruning.h"
@@ -26,7 +26,8 @@
 #include "replica/txn/participant.h"
 #include "replica/wire/entry.h"
 #include "replica/state/replica.h"
-#include "replica/timeouts.h"
+#include "peer/timeouts.h"
+#include "replica/membership/relays.h"
 #include "skein/error.h"
 #include "skein/shard.h"
 

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "replica/upgrade/upgrade.h"
 
-#include "replica/oldest.h"
+#include "peer/oldest.h"
 #include "replica/membership/indexes.h"
 #include "replica/replica.h"
 #include "replica/state/log.h"

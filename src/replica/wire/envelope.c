@@ -7,7 +7,13 @@
 #include "replica/inspect.h"
 #include "replica/membership/bootstrap.h"
 #include "replica/membership/peers.h"
+#include "peer/link.h"
 #include "skein/error.h"
+
+_Static_assert((int)ENVELOPE_RAFT == LINK_KIND_RAFT && (int)ENVELOPE_FORWARD == LINK_KIND_FORWARD &&
+                   (int)ENVELOPE_FORWARD_REPLY == LINK_KIND_FORWARD_REPLY &&
+                   (int)ENVELOPE_SNAP_CHUNK == LINK_KIND_SNAPSHOT,
+               "the link chooses a channel by these kinds");
 
 #define FORWARD_HAS_NUMBER 0x08u
 #define FORWARD_PACKED 7u /* an extra byte before the kind byte, which has no free bit */
@@ -17,7 +23,7 @@
 #define FORWARD_HAS_TRACE 0x80u
 #define REPLY_HAS_STAGES 0x80u
 #define STATUS_MSG_VERSION 14
-#define STATUS_MSG_VERSION_OLDEST 14 /* the version of the release in replica/oldest.h */
+#define STATUS_MSG_VERSION_OLDEST 14 /* the version of the release in peer/oldest.h */
 #define STATUS_MSG_VERSION_EDITION 3
 #define PENDING_CHANGE_VERSION 1
 

@@ -14,7 +14,7 @@
 #include "raft/codec.h"
 #include "replica/wire/entry.h"
 #include "replica/wire/envelope.h"
-#include "replica/link_frame.h"
+#include "peer/link_frame.h"
 #include "replica/request/internal.h"
 #include "skein/error.h"
 

@@ -12,9 +12,10 @@
 #include <cmocka.h>
 
 #include "replica/control.h"
+#include "peer/wire/hello.h"
 #include "replica/fence.h"
 #include "replica/keys/ticket.h"
-#include "replica/link_frame.h"
+#include "peer/link_frame.h"
 #include "replica/membership/identity.h"
 #include "replica/open.h"
 #include "replica/session/fence_record.h"
@@ -308,7 +309,7 @@ test_hello(void **state)
     expect_field(85, 2, 1, 0);
     wire_put_u8(&out, 0); /* only a later version may add to it */
     out.data[1]++;
-    expect_field(10, 2, 6, 5);
+    expect_field(10, 2, LINK_VERSION_MAX + 1, LINK_VERSION_MAX);
 
     /* The same with a name that is one byte longer. */
     out.count--;

@@ -11,7 +11,7 @@
 #include "kv/server/timeouts.h"
 #include "replica/control.h"
 #include "replica/fence.h"
-#include "replica/liveness/peer_table.h"
+#include "peer/liveness/peer_table.h"
 #include "replica/status.h"
 
 /* The pause between two checks grows with the number of partitions, so that the cost of checking is

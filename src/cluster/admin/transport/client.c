@@ -10,7 +10,7 @@
 #include "http/json.h"
 #include "net/addr.h"
 #include "net/quic/relay.h"
-#include "replica/link/link_relay.h"
+#include "peer/conn/link_relay.h"
 #include "replica/membership/peers.h"
 #include "skein/http_client.h"
 #include "skein/sync.h"

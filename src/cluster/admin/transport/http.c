@@ -14,7 +14,7 @@
 #include "http/server/server.h"
 #include "http/text.h"
 #include "net/addr.h"
-#include "replica/link/bulk.h"
+#include "peer/conn/bulk.h"
 #include "replica/membership/member_change.h"
 #include "skein/http.h"
 #include "skein/net.h"

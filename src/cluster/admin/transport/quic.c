@@ -12,7 +12,7 @@
 #include <inttypes.h>
 
 #include "cluster/admin/internal.h"
-#include "replica/link/bulk.h"
+#include "peer/conn/bulk.h"
 
 /* The API may use only this many of the endpoint's 256 connections, so that the other members can
  * always connect. */

@@ -18,7 +18,7 @@
 #include "replica/replica.h"
 #include "replica/snapshot/backup.h"
 #include "replica/snapshot/state_stream.h"
-#include "replica/timeouts.h"
+#include "peer/timeouts.h"
 #include "skein/shard.h"
 
 /* The limit on concurrent transfers from one replica. */

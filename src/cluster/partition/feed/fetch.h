@@ -6,7 +6,7 @@
 #include "base/units.h"
 #include "cluster/partition/feed/protocol.h"
 #include "cluster/partition/node.h"
-#include "replica/timeouts.h"
+#include "peer/timeouts.h"
 #include "skein/fiber.h"
 
 /*

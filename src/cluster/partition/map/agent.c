@@ -325,7 +325,7 @@ edit_described(struct partition_map *map, void *arg)
     if (node && strcmp(node->zone, said->zone) == 0 && strcmp(node->client, said->client) == 0 &&
         (node->flags & PARTITION_NODE_NO_DATA) == no_data &&
         node->shard_count == said->shard_count &&
-        (is_member || (roster_same_place(&node->peer, &said->peer) &&
+        (is_member || (peer_same_place(&node->peer, &said->peer) &&
                        skein_public_key_equal(&node->peer.key, &said->peer.key))))
         return 0;
     if (map->epoch == 0 || (!node && (said->flags & PARTITION_NODE_ROOT)))

@@ -13,7 +13,7 @@
 #include "replica/control.h"
 #include "replica/edition.h"
 #include "replica/membership/roster.h"
-#include "replica/timeouts.h"
+#include "peer/timeouts.h"
 
 struct edit {
     struct partition_host *host;
@@ -90,11 +90,11 @@ attach(struct partition_map *map, const struct replica_peer *peer, bool has_keys
         return has_keys ? "the nodes have keys; write the new one as NODE=KEY@HOST:PORT"
                         : "the nodes have no keys, so the new one cannot have a key";
     for (uint32_t i = 0; i < map->node_count; i++)
-        if (partition_node_at(map, i) != node && roster_same_place(&map->nodes[i].peer, peer))
+        if (partition_node_at(map, i) != node && peer_same_place(&map->nodes[i].peer, peer))
             return "another node has this address";
     if (node && node->flags != PARTITION_NODE_NO_DATA) {
         if ((node->flags & (PARTITION_NODE_ROOT | PARTITION_NODE_GONE)) ||
-            !roster_same_place(&node->peer, peer))
+            !peer_same_place(&node->peer, peer))
             return "another node has this number";
         node->peer.key = peer->key; /* attaching again replaces a lost key */
         return NULL;

@@ -13,7 +13,7 @@
 #include "cluster/partition/planner/plan.h"
 #include "cluster/partition/timeouts.h"
 #include "obs/log.h"
-#include "replica/oldest.h"
+#include "peer/oldest.h"
 #include "replica/control.h"
 #include "replica/edition.h"
 #include "replica/membership/member_change.h"
@@ -169,7 +169,7 @@ follow_roster(struct partition_map *map, const struct replica *root)
         uint8_t flags =
             PARTITION_NODE_ROOT |
             (replica_assignment(root, peer->node).is_witness ? PARTITION_NODE_NO_DATA : 0);
-        if (!node || ((node->flags & flags) == flags && roster_same_place(&node->peer, peer) &&
+        if (!node || ((node->flags & flags) == flags && peer_same_place(&node->peer, peer) &&
                       skein_public_key_equal(&node->peer.key, &peer->key)))
             continue;
         node->peer = *peer;

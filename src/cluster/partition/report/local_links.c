@@ -21,7 +21,7 @@
 #include "cluster/partition/timeouts.h"
 #include "cluster/partition/transport/ask.h"
 #include "replica/control.h"
-#include "replica/link/link_relay.h"
+#include "peer/conn/link_relay.h"
 #include "replica/reconfig/steer.h"
 #include "replica/replica.h"
 

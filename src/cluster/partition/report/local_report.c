@@ -20,7 +20,7 @@
 #include "replica/peer/sickness.h"
 #include "replica/reconfig/steer.h"
 #include "replica/replica.h"
-#include "replica/timeouts.h"
+#include "peer/timeouts.h"
 
 /*
  * A readiness probe waits only this long for a read barrier. The next probe sees the result of a

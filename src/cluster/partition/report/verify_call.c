@@ -13,7 +13,7 @@
 #include "cluster/partition/transport/ask.h"
 #include "replica/membership/member_change.h"
 #include "replica/replica.h"
-#include "replica/timeouts.h"
+#include "peer/timeouts.h"
 
 enum { FLAG_CAPTURED = 1, FLAG_HELD = 2, FLAG_LEADS = 4, FLAG_BEHIND = 8, FLAG_HASHING = 16 };
 

@@ -5,8 +5,8 @@
 #include "cluster/partition/node.h"
 #include "cluster/partition/node_list.h"
 #include "core/pending.h"
-#include "replica/liveness/peer_path.h"
-#include "replica/timeouts.h"
+#include "peer/liveness/peer_path.h"
+#include "peer/timeouts.h"
 
 /*
  * Requests to nodes rather than to partitions. They need no leader and no map, and reach members,

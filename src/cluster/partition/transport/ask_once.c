@@ -4,7 +4,7 @@
 
 #include "base/amount.h"
 #include "replica/options.h"
-#include "replica/liveness/peer_table.h"
+#include "peer/liveness/peer_table.h"
 
 static void
 stop_awaiting(struct ask_once *question, uint32_t at)

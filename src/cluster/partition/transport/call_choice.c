@@ -2,7 +2,7 @@
 /* What a shard has learned about the partitions' leaders, and which node gets a call. */
 #include "cluster/partition/transport/attempt.h"
 #include "replica/inspect.h"
-#include "replica/liveness/peer_table.h"
+#include "peer/liveness/peer_table.h"
 #include "replica/reconfig/steer.h"
 #include "skein/shard.h"
 #include "skein/timer.h"

@@ -8,7 +8,7 @@
 #include "base/sometimes.h"
 #include "cluster/partition/transport/attempt.h"
 #include "replica/audit.h"
-#include "replica/liveness/peer_table.h"
+#include "peer/liveness/peer_table.h"
 
 /* A write whose outcome cannot be looked up waits this many election timeouts for a node that does
  * not answer, because the node may come back. */

@@ -6,8 +6,9 @@
 #include "base/spare.h"
 #include "cluster/partition/internal.h"
 #include "core/smp/call.h"
-#include "replica/link/bulk.h"
-#include "replica/liveness/peer_table.h"
+#include "replica/wire/bulk.h"
+#include "peer/liveness/peer_table.h"
+#include "peer/node.h"
 #include "replica/wire/envelope.h"
 #include "skein/call.h"
 #include "skein/dns.h"
@@ -37,11 +38,32 @@ queue_init(struct mesh_queue *queue, struct partition_shard *shard, uint32_t tar
     skein_waitq_init(&queue->redial);
 }
 
+static enum peer_way
+way_to(void *shard, uint32_t node)
+{
+    if (!mesh_connected(shard, node))
+        return PEER_WAY_NONE;
+    return mesh_peer(shard, node)->is_previous ? PEER_WAY_PREVIOUS : PEER_WAY_CURRENT;
+}
+
+static int
+send_typed(void *shard, uint32_t node, const struct peer_head *head, struct bytes first,
+           struct bytes rest, bool ahead)
+{
+    const struct mesh_head same = {head->type, head->from, head->lane, head->subject};
+    return mesh_send(shard, node, &same, first, rest, ahead);
+}
+
 int
 mesh_init(struct partition_shard *shard)
 {
     struct mesh *mesh = &shard->mesh;
     const struct partition_host *host = shard->host;
+    if (shard->peers) {
+        shard->peers->mesh = shard;
+        shard->peers->mesh_way_to = way_to;
+        shard->peers->mesh_send = send_typed;
+    }
     skein_scope_init(&mesh->fibers);
     mesh_guard_init(mesh);
     skein_waitq_init(&mesh->answered);
@@ -434,6 +456,9 @@ deliver(struct partition_shard *shard, uint32_t node, struct bytes message)
         admission_on_yield(shard, head.from);
     } else if (head.type == MESH_RAFT) {
         give_to_part_replica(part_replica_find(shard, head.partition), head.from, message);
+    } else if (shard->peers) {
+        const struct peer_head same = {(uint8_t)head.type, head.from, head.lane, head.partition};
+        peer_deliver(shard->peers, &same, message);
     }
     return 0;
 }
@@ -462,6 +487,8 @@ mesh_on_lost(struct partition_shard *shard, uint32_t node)
     mesh_peer(shard, node)->takes_texts = false;
     skein_wake_all(&shard->mesh.answered);
     call_on_lost(shard, node);
+    if (shard->peers)
+        peer_on_lost(shard->peers, node);
     list_for_each (link, &shard->part_replicas) {
         struct part_replica *part_replica = LIST_ENTRY(link, struct part_replica, link);
         if (part_replica->handler)

@@ -5,8 +5,8 @@
 #include "base/list.h"
 #include "base/wire.h"
 #include "net/guard.h"
-#include "replica/link.h"
-#include "replica/liveness/peer_path.h"
+#include "peer/message.h"
+#include "peer/liveness/peer_path.h"
 #include "replica/texts.h"
 #include "skein/fiber.h"
 
@@ -19,7 +19,7 @@
  * Where a node has no address, the connection is a stream of the link's QUIC connection instead,
  * which the shard borrows from shard 0 (docs/design/0096-relays.md).
  *
- * A message is a frame of replica/link_frame.h that begins with
+ * A message is a frame of peer/link_frame.h that begins with
  *
  *   u8 type | u16 sender | u16 lane, which selects the shard | u32 partition
  */
@@ -67,7 +67,7 @@ struct mesh_queue {
     uint32_t target; /* a node, or a shard if the queue leads to another local shard */
     struct wire_writer frames;
     size_t writing_bytes;
-    uint32_t bulk_count; /* queued or in-flight messages to be paced (replica/link/bulk.h) */
+    uint32_t bulk_count; /* queued or in-flight messages to be paced (peer/conn/bulk.h) */
     struct skein_waitq wake;
     struct skein_waitq redial; /* ends the pause after a failed attempt to connect */
     bool running, up;
@@ -84,6 +84,7 @@ struct mesh_peer {
     uint64_t heard_ns; /* when the peer's last message for this shard arrived; 0 if never */
     struct path_evidence path;
     bool was_mute;    /* the last result of mesh_is_mute */
+    bool is_previous; /* its last handshake was that of the last release */
     bool takes_texts; /* it has sent MESH_TAKES_TEXTS on this connection */
     /*
      * The address from which the peer last connected, and the address at which it says that it
@@ -136,7 +137,7 @@ int mesh_receive(struct partition_shard *shard, struct link_frame_parser *parser
                  const uint8_t *data, size_t count);
 void mesh_on_lost(struct partition_shard *shard, uint32_t node);
 /* mesh_on_error - the connection of @queue has failed. Tells the replicas if that is evidence that
- * the node is down (replica/link.h). */
+ * the node is down (peer/link.h). */
 void mesh_on_error(const struct mesh_queue *queue, int error);
 
 /* The link of every partition replica. Each message of the replica is preceded by a u32, the epoch
@@ -151,7 +152,7 @@ enum peer_reach mesh_reach(struct partition_shard *shard, uint32_t node, uint64_
 int mesh_await_answer(struct partition_shard *shard, uint32_t node,
                       uint64_t deadline_ns) SKEIN_MUST_CHECK;
 void mesh_on_heard(struct partition_shard *shard, uint32_t node);
-/* mesh_watch - probe @node, because a call to it is overdue (replica/liveness/peer_path.h). */
+/* mesh_watch - probe @node, because a call to it is overdue (peer/liveness/peer_path.h). */
 void mesh_watch(struct partition_shard *shard, uint32_t node, uint64_t now_ns);
 /* mesh_is_mute - whether @node, which is another node, is known not to answer calls. */
 bool mesh_is_mute(struct partition_shard *shard, uint32_t node, uint64_t now_ns);

@@ -7,6 +7,7 @@
 #include "core/sched/internal.h"
 #include "net/stream/borrowed.h"
 #include "obs/log.h"
+#include "peer/node.h"
 #include "replica/replica.h"
 #include "skein/file.h"
 #include "skein/group.h"
@@ -110,7 +111,7 @@ shake_hands(struct inbound *in, struct skein_stream **stream)
     bool seeks_twin = in->node == in->shard->node;
     if (seeks_twin && (!in->shard->map || in->map_id != in->shard->map->id))
         return -SKEIN_EIDENTITY;
-    int rc = skein_stream_write(*stream, "\1", 1, deadline_ns);
+    int rc = skein_stream_write(*stream, "\2", 1, deadline_ns);
     if (rc == 0 && in->asks_for_history)
         say_key_history(in, *stream, deadline_ns);
     if (seeks_twin || in->asks_for_history)
@@ -167,6 +168,7 @@ read_frames(struct inbound *in, struct skein_stream *stream)
     link_frame_parser_deinit(&parser);
     mem_free(buffer);
     call_on_lost(shard, in->node);
+    peer_on_lost(shard->peers, in->node);
 }
 
 static void

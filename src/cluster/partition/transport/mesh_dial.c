@@ -25,16 +25,16 @@
 #include "net/dialer.h"
 #include "net/stream/borrowed.h"
 #include "obs/log.h"
-#include "replica/link/bulk.h"
-#include "replica/link/link_relay.h"
-#include "replica/liveness/peer_table.h"
+#include "peer/conn/bulk.h"
+#include "peer/conn/link_relay.h"
+#include "peer/liveness/peer_table.h"
 #include "replica/reconfig/steer.h"
 #include "skein/call.h"
 #include "skein/dial.h"
 #include "skein/group.h"
 #include "skein/stream.h"
 #include "skein/tls.h"
-#include "replica/outage.h"
+#include "peer/outage.h"
 
 #define BACKOFF_NS_MIN (40 * MS_NS)
 #define BACKOFF_NS_MAX (500 * MS_NS)
@@ -150,7 +150,7 @@ choose_place(struct partition_shard *shard, struct replica_peer peer, uint32_t f
     /* Also try the seed's address, which may be newer than what the node announced before a
      * restart. */
     struct replica_peer seed = place_of_seed(shard, peer);
-    if (other.port == 0 || (!roster_same_place(&seed, &peer) && failure_count % 8 < 4))
+    if (other.port == 0 || (!peer_same_place(&seed, &peer) && failure_count % 8 < 4))
         return seed;
     peer.addr = other;
     peer.host[0] = '\0';
@@ -205,6 +205,16 @@ read_verdict(struct mesh_queue *queue, uint64_t deadline_ns)
     return -SKEIN_EIDENTITY;
 }
 
+static int
+read_first_byte(struct mesh_queue *queue, uint64_t deadline_ns)
+{
+    uint8_t byte;
+    int rc = skein_stream_read_all(queue->stream, &byte, 1, deadline_ns);
+    if (rc == 0)
+        mesh_peer(queue->shard, queue->target)->is_previous = byte == 1;
+    return rc;
+}
+
 /* Connects and sends the hello, and then waits for the acceptor's first byte. Each @turn begins
  * with another address of a name, because the one that accepts first may not lead to the node. */
 static int
@@ -213,7 +223,6 @@ greet(struct mesh_queue *queue, const struct replica_peer *peer, uint32_t turn,
 {
     struct skein_dns_addresses addresses;
     struct skein_addr list[SKEIN_DNS_ADDRESSES_MAX];
-    uint8_t answer;
     if (replica_peer_needs_relay(peer))
         return -EHOSTUNREACH;
     int rc = link_resolve(&queue->shard->mesh.dns, peer, &addresses, deadline_ns);
@@ -227,7 +236,7 @@ greet(struct mesh_queue *queue, const struct replica_peer *peer, uint32_t turn,
     queue->stream = skein_stream_from_socket(rc);
     link_watch(rc);
     rc = say_hello(queue, greeting, map_id, deadline_ns);
-    return rc < 0 ? rc : skein_stream_read_all(queue->stream, &answer, 1, deadline_ns);
+    return rc < 0 ? rc : read_first_byte(queue, deadline_ns);
 }
 
 bool
@@ -313,7 +322,6 @@ open_link_stream(struct mesh_queue *queue, const struct replica_peer *peer, uint
 {
     struct partition_shard *shard = queue->shard;
     struct link_dial dial = {shard->host->options.link, peer, partition_timeouts(queue->shard)};
-    uint8_t answer;
     int rc = shard->index == 0 ? dial_link(&dial)
                                : (int)call_own(0, dial_link_in_task, &dial, SKEIN_NEVER);
     if (rc < 0)
@@ -321,7 +329,7 @@ open_link_stream(struct mesh_queue *queue, const struct replica_peer *peer, uint
     queue->stream = stream_borrow(dial.stream, 0);
     rc = say_hello(queue, MESH_KEYED, shard->map ? shard->map->id : 0, deadline_ns);
     if (rc == 0)
-        rc = skein_stream_read_all(queue->stream, &answer, 1, deadline_ns);
+        rc = read_first_byte(queue, deadline_ns);
     return rc < 0 ? rc : read_verdict(queue, deadline_ns);
 }
 

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Probes a shard's connection to a node, and reports the results to the table of peers
- * (replica/liveness/peer_path.h).
+ * (peer/liveness/peer_path.h).
  *
  * TCP needs 10 s to notice a link that drops every packet, and a write sent over such a link needs
  * an inquiry into its outcome (call_inquiry.c). Raft heartbeats would reveal the failure, but idle
@@ -12,7 +12,7 @@
 #include "base/amount.h"
 #include "cluster/partition/transport/ask.h"
 #include "cluster/partition/transport/attempt.h"
-#include "replica/liveness/peer_table.h"
+#include "peer/liveness/peer_table.h"
 #include "skein/timer.h"
 #include "skein/unstable/shard.h"
 

@@ -5,9 +5,9 @@
 #include "cluster/partition/timeouts.h"
 #include "cluster/partition/transport/attempt.h"
 #include "replica/inspect.h"
-#include "replica/liveness/peer_table.h"
+#include "peer/liveness/peer_table.h"
 #include "replica/replica.h"
-#include "replica/timeouts.h"
+#include "peer/timeouts.h"
 #include "skein/shard.h"
 #include "skein/timer.h"
 

@@ -5,7 +5,7 @@
 #include "tests/scenario/fixture/partitions.h"
 #include "base/audit.h"
 #include "core/sched/internal.h"
-#include "replica/link_frame.h"
+#include "peer/link_frame.h"
 #include "sim/world/net/net.h"
 #include "skein/dial.h"
 #include "skein/stream.h"

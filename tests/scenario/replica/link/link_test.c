@@ -1,12 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Goal: a link keeps what replica/link.h and link_tcp.h say, over TCP, TLS and QUIC, with its like
+ * Goal: a link keeps what peer/link.h and link_tcp.h say, over TCP, TLS and QUIC, with its like
  * and with a peer that is played here frame by frame. Node n listens on the port 7100 + n.
  */
 #include <errno.h>
 
 #include "base/arena.h"
-#include "replica/transport/link_tcp.h"
+#include "peer/transport/link_tcp.h"
+#include "peer/wire/hello.h"
 #include "replica/wire/envelope.h"
 #include "tests/scenario/fixture/host.h"
 #include "skein/quic.h"
@@ -202,7 +203,7 @@ talk_over(enum transport transport)
     AWAIT(logged_count(" connected ") == 2, 6 * SECOND_NS);
     sleep_ns(SOON);
     EXPECT(logged_count("peer connected") == 2 && logged_count(names[transport]) == 3);
-    EXPECT_IS(logged_count(transport == PLAIN ? "version=5 encrypted=0" : "version=5 encrypted=1"),
+    EXPECT_IS(logged_count(transport == PLAIN ? "version=6 encrypted=0" : "version=6 encrypted=1"),
               2);
     EXPECT(stats(1).verdicts[LINK_WELCOME] == (transport == PLAIN ? 1 : 4) &&
            stats(1).welcomed_older == 0);
@@ -373,14 +374,14 @@ HOST_SCENARIO(hellos)
         struct link_hello hello;
         struct link_answer answer;
     } rows[] = {{{2, 1, "c", {4, 5}}, {LINK_WELCOME, {5, 5}}},
-                {{2, 1, "c", {5, 9}}, {LINK_WELCOME, {5, 5}}},
+                {{2, 1, "c", {5, 9}}, {LINK_WELCOME, {6, 6}}},
                 {{2, 1, "c", {4, 4}}, {LINK_WRONG_VERSION}},
-                {{2, 1, "c", {6, 7}}, {LINK_WRONG_VERSION, {5, 5}}},
-                {{2, 1, "d", {4, 5}, {{[15] = 7}, true}}, {LINK_WRONG_CLUSTER, {5, 5}}},
-                {{2, 3, "c", {4, 5}}, {LINK_WRONG_NODE, {5, 5}}},
-                {{1, 1, "c", {4, 5}}, {LINK_WRONG_NODE, {5, 5}}},
-                {{3, 1, "c", {4, 5}, {{[15] = 7}, true, true}}, {LINK_WRONG_NODE, {5, 5}}},
-                {{3, 1, "c", {4, 5}, {{[15] = 7}, true}}, {LINK_OTHER_CLUSTER, {5, 5}}},
+                {{2, 1, "c", {7, 8}}, {LINK_WRONG_VERSION, {5, 6}}},
+                {{2, 1, "d", {4, 5}, {{[15] = 7}, true}}, {LINK_WRONG_CLUSTER, {5, 6}}},
+                {{2, 3, "c", {4, 5}}, {LINK_WRONG_NODE, {5, 6}}},
+                {{1, 1, "c", {4, 5}}, {LINK_WRONG_NODE, {5, 6}}},
+                {{3, 1, "c", {4, 5}, {{[15] = 7}, true, true}}, {LINK_WRONG_NODE, {5, 6}}},
+                {{3, 1, "c", {4, 5}, {{[15] = 7}, true}}, {LINK_OTHER_CLUSTER, {5, 6}}},
                 {{2, 1, "c", {4, 5}, {{[15] = 7}, true}}, {LINK_WELCOME, {5, 5}}}};
     for (size_t i = 0; i < BASE_COUNT_OF(rows); i++) {
         struct link_tcp_options options = options_of(1, PLAIN);
@@ -503,7 +504,7 @@ HOST_SCENARIO(answers)
             put_frame(handle, (const uint8_t[]){(uint8_t)verdict, 6, 0, 7, 0}, 5);
             expect_end(handle, SOON);
         }
-        EXPECT_IS(logged_count("versions=5-5 its_versions=6-7"), verdict != LINK_NOT_YET);
+        EXPECT_IS(logged_count("versions=5-6 its_versions=6-7"), verdict != LINK_NOT_YET);
         EXPECT_IS(logged_count(" link "), verdict != LINK_NOT_YET);
         EXPECT(ends[1].refused == (verdict == LINK_WRONG_NODE ? 2 : 0) &&
                ends[1].ticket_refused == 0);
@@ -544,7 +545,7 @@ HOST_SCENARIO(answers)
     EXPECT_IS(ends[1].lost, 0);
     skein_close(handle);
     handle = take_call(listener, &hello, 100 * MS_NS);
-    EXPECT(hello.versions.max == 5 && ends[1].lost == 1);
+    EXPECT(hello.versions.max == 6 && ends[1].lost == 1);
     expect_end(handle, 5 * SECOND_NS + SOON); /* it gets no answer */
     stop(1);
     skein_close(listener);

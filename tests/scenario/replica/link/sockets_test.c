@@ -3,6 +3,7 @@
  * needs. Node n listens on the port 7100 + n. */
 #include "core/sched/internal.h"
 #include "replica/white_box.h"
+#include "peer/wire/hello.h"
 #include "skein/group.h"
 #include "tests/scenario/fixture/host.h"
 

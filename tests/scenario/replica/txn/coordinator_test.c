@@ -3,7 +3,7 @@
  * Goal: a transaction's coordinator sends just the requests that its participants' answers call for
  * (docs/design/0049-transactions.md). The scenarios play the participants.
  */
-#include "replica/timeouts.h"
+#include "peer/timeouts.h"
 #include "tests/scenario/fixture/replicas.h"
 
 static struct txn_coordinator coordinator;

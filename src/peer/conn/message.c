@@ -1,0 +1,126 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Chooses the connection for a typed message, and passes arriving messages to their handlers. */
+#include "base/copy.h"
+#include "base/wire.h"
+#include "peer/node.h"
+#include "skein/error.h"
+
+/* Whether the link reaches @node, and that node understands LINK_KIND_PEER. */
+static bool
+goes_by_link(const struct peer_shard *shard, uint32_t node)
+{
+    struct replica_link *link = shard->node->link;
+    if (shard->index != shard->node->home || node == shard->node->number ||
+        !link->ops->connected(link, node))
+        return false;
+    return !link->ops->is_previous || !link->ops->is_previous(link, node);
+}
+
+enum peer_way
+peer_way_to(struct peer_shard *shard, uint32_t node)
+{
+    struct replica_link *link = shard->node->link;
+    if (node == shard->node->number || goes_by_link(shard, node))
+        return PEER_WAY_CURRENT;
+    if (shard->index == shard->node->home && link->ops->connected(link, node))
+        return PEER_WAY_PREVIOUS;
+    return shard->mesh ? shard->mesh_way_to(shard->mesh, node) : PEER_WAY_NONE;
+}
+
+static int
+send_by_link(struct replica_link *link, uint32_t node, const struct peer_head *head,
+             struct bytes first, struct bytes rest, bool ahead)
+{
+    size_t count = 1 + PEER_HEAD_BYTES + first.count + rest.count;
+    if (count > REPLICA_MESSAGE_BYTES_MAX)
+        return -SKEIN_ETOOBIG;
+    struct skein_bytes_buf *buf = bytes_try_new(count);
+    if (!buf)
+        return -SKEIN_EAGAIN;
+    uint8_t *out = buf->data;
+    out[0] = LINK_KIND_PEER;
+    out[1] = head->type;
+    wire_store(out + 2, head->from, 2);
+    wire_store(out + 4, head->lane, 2);
+    wire_store(out + 6, head->subject, 4);
+    mem_copy(out + 1 + PEER_HEAD_BYTES, first.data, first.count);
+    mem_copy(out + 1 + PEER_HEAD_BYTES + first.count, rest.data, rest.count);
+    struct bytes message = bytes_of(buf, count);
+    int rc = (ahead ? link->ops->send_ahead : link->ops->send)(link, node, message);
+    bytes_unref(&message);
+    return rc;
+}
+
+int
+peer_send(struct peer_shard *shard, uint32_t node, const struct peer_head *head, struct bytes first,
+          struct bytes rest, bool ahead)
+{
+    skein_assert(head->type < PEER_TYPE_END && first.count + rest.count > 0);
+    if (goes_by_link(shard, node))
+        return send_by_link(shard->node->link, node, head, first, rest, ahead);
+    if (!shard->mesh)
+        return -SKEIN_ENOTFOUND;
+    return shard->mesh_send(shard->mesh, node, head, first, rest, ahead);
+}
+
+void
+peer_handle(struct peer_shard *shard, uint8_t type, peer_handler *handler, void *arg)
+{
+    skein_assert(type < PEER_TYPE_END && (!handler || !shard->handlers[type].fn));
+    shard->handlers[type].fn = handler;
+    shard->handlers[type].arg = arg;
+}
+
+void
+peer_deliver(struct peer_shard *shard, const struct peer_head *head, struct bytes body)
+{
+    if (head->type < PEER_TYPE_END && shard->handlers[head->type].fn)
+        shard->handlers[head->type].fn(shard->handlers[head->type].arg, head, body);
+}
+
+void
+peer_on_link_message(struct peer_node *node, uint32_t from, struct bytes message)
+{
+    struct wire_reader in = wire_reader_of(message.data + 1, message.count - 1);
+    struct peer_head head = {.type = wire_get_u8(&in)};
+    head.from = wire_get_u16(&in);
+    head.lane = wire_get_u16(&in);
+    head.subject = wire_get_u32(&in);
+    if (!node || in.failed || wire_left(&in) == 0 || head.from != from)
+        return;
+    struct peer_shard *shard = node->shards[node->home];
+    message.data += 1 + PEER_HEAD_BYTES;
+    message.count -= 1 + PEER_HEAD_BYTES;
+    if (shard->mesh && head.lane % node->shard_count != shard->index)
+        (void)shard->mesh_send(shard->mesh, node->number, &head, message, (struct bytes){0}, false);
+    else
+        peer_deliver(shard, &head, message);
+}
+
+void
+peer_listen(struct peer_shard *shard, struct peer_listener *listener)
+{
+    list_push_back(&shard->listeners, &listener->link);
+}
+
+void
+peer_unlisten(struct peer_listener *listener)
+{
+    list_remove(&listener->link);
+}
+
+void
+peer_on_lost(struct peer_shard *shard, uint32_t node)
+{
+    list_for_each_safe (link, &shard->listeners) {
+        struct peer_listener *listener = LIST_ENTRY(link, struct peer_listener, link);
+        listener->on_lost(listener, node);
+    }
+}
+
+void
+peer_on_link_lost(struct peer_node *node, uint32_t lost)
+{
+    if (node)
+        peer_on_lost(node->shards[node->home], lost);
+}

@@ -1,0 +1,44 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef PEER_LINK_PING_METER_H
+#define PEER_LINK_PING_METER_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+/*
+ * Judges from the delays of a peer's pings when it is silent or unreliable
+ * (docs/design/0098-silence.md). It does no I/O. To initialize a meter, zero it and set timeout_ns
+ * to the election timeout.
+ */
+
+/* The cap, in election timeouts, on the adaptive threshold and on what one outage counts for. */
+#define PING_TIMEOUTS_MAX 2u
+
+struct ping_meter {
+    uint64_t timeout_ns;
+    uint64_t peak_ns[2]; /* the longest delay in the current window and in the one before */
+    uint64_t window;
+    uint64_t lone_delay_ns, lone_ns; /* a long delay of an otherwise prompt peer, and its time */
+    uint64_t round_trip_ns[2];       /* the last two samples */
+    uint64_t bucket_ns;              /* the leaky bucket of outages, as of `outage_ns` */
+    uint64_t outage_ns;              /* when an outage was last observed; 0: never */
+    uint64_t counted_ns; /* how much of the current outage is in the bucket; 0 without an outage */
+};
+
+/* ping_meter_threshold_ns - return how long a ping may go unanswered before the peer is silent. */
+uint64_t ping_meter_threshold_ns(struct ping_meter *meter, uint64_t now_ns);
+/* ping_meter_is_near - whether the last round trips were those of a LAN without queues. */
+bool ping_meter_is_near(const struct ping_meter *meter);
+/* ping_meter_on_wait - record that a ping has gone unanswered for @waited_ns so far. */
+void ping_meter_on_wait(struct ping_meter *meter, uint64_t waited_ns, uint64_t now_ns);
+/* ping_meter_on_loss - record that a packet was lost during the current wait. */
+void ping_meter_on_loss(struct ping_meter *meter, uint64_t now_ns);
+/* ping_meter_on_answer - record that an answer has ended the wait. @round_trip_ns is the round trip
+ * of the newest answered ping. */
+void ping_meter_on_answer(struct ping_meter *meter, uint64_t waited_ns, uint64_t round_trip_ns,
+                          uint64_t now_ns);
+/* ping_meter_unreliable_until_ns - the time until which the peer counts as unreliable. It is 0 or
+ * in the past if the peer is reliable. */
+uint64_t ping_meter_unreliable_until_ns(const struct ping_meter *meter);
+
+#endif

@@ -1,0 +1,52 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef PEER_NODE_H
+#define PEER_NODE_H
+
+#include "peer/message.h"
+
+/* A node's one instance of this layer. The node's link opens and closes it. */
+
+struct peer_node {
+    struct replica_link *link;
+    uint32_t number;
+    unsigned home; /* the shard of the link */
+    /* The home shard's part exists as long as the node. The others are NULL unless they are open.
+     */
+    struct peer_shard **shards;
+    unsigned shard_count;
+};
+
+/* The part of a node that belongs to one shard. */
+struct peer_shard {
+    struct peer_node *node;
+    unsigned index;
+    struct {
+        peer_handler *fn;
+        void *arg;
+    } handlers[PEER_TYPE_END];
+    struct skein_list listeners;
+
+    /* The shard's own connections, while the partitions supply them. */
+    void *mesh;
+    enum peer_way (*mesh_way_to)(void *mesh, uint32_t node);
+    int (*mesh_send)(void *mesh, uint32_t node, const struct peer_head *head, struct bytes first,
+                     struct bytes rest, bool ahead);
+};
+
+/* peer_node_open - create `link->node` for the node @number, on the link's shard. */
+void peer_node_open(struct replica_link *link, uint32_t number);
+/* peer_node_stop - end the node's fibers, while the link can still send. Suspends. */
+void peer_node_stop(struct peer_node *node);
+/* peer_node_close - free @node, once the link delivers nothing more. */
+void peer_node_close(struct peer_node *node);
+
+/* peer_shard_open, peer_shard_close - begin or end the use of the current shard. On the home shard
+ * they create and free nothing. */
+struct peer_shard *peer_shard_open(struct peer_node *node);
+void peer_shard_close(struct peer_shard *shard);
+
+/* peer_deliver - pass a message that has reached its shard to its handler. */
+void peer_deliver(struct peer_shard *shard, const struct peer_head *head, struct bytes body);
+void peer_on_lost(struct peer_shard *shard, uint32_t node);
+
+#endif

@@ -1,0 +1,125 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef PEER_LINK_TCP_H
+#define PEER_LINK_TCP_H
+
+#include "base/units.h"
+#include "peer/link.h"
+#include "peer/link_frame.h"
+#include "peer/place.h"
+
+/*
+ * The link over byte streams: plain TCP, and with a key QUIC or TLS over TCP.
+ *
+ *   node 1                                   node 2
+ *   dialler of 2 <--- connection ----> accepted      carries, both ways
+ *   accepted     <--- connection ----> dialler of 1  stands by
+ *
+ * Each node listens on its peer address and dials every other. The dialler identifies itself in a
+ * hello (link_frame.h), the other side answers with a verdict, and then frames follow in both
+ * directions. While both connections of a pair are up, both sides send on the *carrier*, which is
+ * the connection that the lower-numbered node dialled. TCP's acknowledgement is then piggybacked on
+ * the answer instead of needing its own packet. While the carrier is busy with long messages,
+ * send_ahead uses the other, *standby* connection, so that a value that takes longer than an
+ * election timeout to send does not depose the leader. A node's newer connection replaces its older
+ * one. Plain TCP does not authenticate the dialler, so it is only for loopback and for networks
+ * where nobody else can connect. Two nodes of different builds use the newest version of the
+ * protocol that both speak, or refuse each other and say why.
+ *
+ * A node with a key accepts QUIC and TLS on the UDP and TCP port of its address, and dials with one
+ * of them. Each pair then has one such pair of streams for each enum link_channel, and a peer must
+ * prove the key that is listed for the number in its hello. Plaintext remains possible only with a
+ * peer that has no key, on loopback, and during a migration (docs/design/0034-keyed-members.md).
+ *
+ * Each peer and channel may queue queue_bytes_max. At most 64 connections are accepted at a time,
+ * and a new connection evicts the oldest that has sent no hello. A hello must arrive within 5 s,
+ * and a frame has at most REPLICA_MESSAGE_BYTES_MAX. A peer that reads nothing, or acknowledges
+ * nothing, for 10 s is disconnected.
+ */
+struct link_tcp_options {
+    const char *cluster_name;
+    uint32_t node;
+    const struct replica_peer *peers; /* includes this node, whose entry says where to listen */
+    uint32_t peer_count;
+    uint64_t queue_bytes_max; /* default 64 MiB */
+    /* The protocol versions to offer (link_frame.h); {0, 0} means all that this build speaks. */
+    struct link_versions versions;
+    /* Where to listen. If it is NULL, the link uses this node's entry in `peers`. */
+    const struct skein_addr *listen;
+    const char *listen_host;     /* A host name that replaces the address in `listen`, or NULL. */
+    bool loopback_only;          /* refuse plaintext dials of host names that are not loopback */
+    const struct skein_key *key; /* NULL: plaintext only */
+    const struct skein_key *previous_key; /* during a rotation, or NULL */
+    /* Called before each connection attempt. It may replace *@addr with the current address of the
+     * node that has @key. */
+    void (*locate)(void *arg, const struct skein_public_key *key, struct skein_addr *addr);
+    void *locate_arg;
+    bool awaits_members;      /* see replica_link.await_members_ns */
+    bool migrating, over_tcp; /* as in struct replica_keys */
+    /* Relays need a key and QUIC. If a relay has this node's key, this node serves as that relay.
+     * May be NULL. */
+    const struct replica_relays *relays;
+    const char *data_dir; /* where a link with relays keeps its peers' addresses; may be NULL */
+    /* The election timeout. If it is 0, the link has no peer table (peer/liveness/peer_table.h).
+     */
+    uint64_t election_ns;
+    uint64_t tick_ns; /* the heartbeat interval, for timeout_keep_alive_ns */
+};
+
+/*
+ * link_tcp_open - create a link, and copy @options. The link does nothing until its `start`, which
+ * may return -EADDRINUSE.
+ * **Ownership**: the link's `stop` frees it. **Returns** 0; -SKEIN_EINVALID if @node is not among
+ * the peers, a count is out of range, or this build does not speak the versions.
+ */
+int link_tcp_open(struct replica_link **out_link,
+                  const struct link_tcp_options *options) SKEIN_MUST_CHECK;
+
+/* A first frame that begins with this magic is not a hello. Its connection belongs to another
+ * protocol that shares the port, such as the link's *guest*. */
+#define LINK_GUEST_MAGIC UINT64_C(0x545345554745494b)
+
+struct skein_stream;
+
+struct link_guest {
+    /* Takes ownership of @handle, whose first frame was @frame. Nothing after that frame has been
+     * read, provided that the dialler waits for an answer. */
+    void (*on_connection)(struct link_guest *guest, int handle, struct bytes frame);
+    /* Like on_connection, for a QUIC stream. Only a link with relays calls this. */
+    void (*on_stream)(struct link_guest *guest, struct skein_stream *stream, struct bytes frame);
+    /* Returns whether @key belongs to a node that the guest knows, even if it is not a peer of the
+     * link. Must not suspend. */
+    bool (*knows_key)(struct link_guest *guest, const struct skein_public_key *key);
+};
+
+/* link_tcp_share_port - pass connections that begin with LINK_GUEST_MAGIC to @guest; NULL refuses
+ * them. Does nothing if @link is of another kind. */
+void link_tcp_share_port(struct replica_link *link, struct link_guest *guest);
+
+/* link_tcp_listen_addr - where @link listens; all zero if it is of another kind. */
+struct skein_addr link_tcp_listen_addr(struct replica_link *link);
+/* link_tcp_locate - call the `locate` of @link, if it has one. */
+void link_tcp_locate(struct replica_link *link, const struct skein_public_key *key,
+                     struct skein_addr *addr);
+
+/* link_secure_quic - return the QUIC endpoint of a started link, on which other protocols can be
+ * served too. Returns NULL if @link has none. */
+struct skein_quic *link_secure_quic(const struct replica_link *link);
+
+#define LINK_TCP_SEND_NS (10 * SECOND_NS)
+
+/* link_watch - let the kernel notice within 10 s that the socket's peer has vanished. */
+void link_watch(int handle);
+
+/* link_is_hang_up - whether a connection failed with @error because the other side has closed or
+ * refused it, which suggests that its process has ended (see on_down). */
+bool link_is_hang_up(int error);
+
+/* link_resolve - the addresses to try for @peer, IPv4 first. There is at least one, unless @peer
+ * needs a relay. @dns is opened when it is first needed. Suspends.
+ * **Returns** 0, or an error of skein_dns_lookup. */
+struct skein_dns;
+struct skein_dns_addresses;
+int link_resolve(struct skein_dns **dns, const struct replica_peer *peer,
+                 struct skein_dns_addresses *out_addresses, uint64_t deadline_ns);
+
+#endif
