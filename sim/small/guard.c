@@ -123,7 +123,7 @@ receive_status(struct model *model, uint32_t node)
     struct host *host = model->replica->host;
     struct peer *peer = host_peer(host, node);
     uint32_t heard_mask = model->up_mask & model->listed.mask & ~model->deaf_masks[node];
-    peer->heard_ns = peer->status_msg_ns = skein_now_ns();
+    peer->path.heard_ns = peer->status_msg_ns = skein_now_ns();
     peer->process = (id_of(model, node) + has(model->emptied_mask, node)) << 32;
     peer->reach =
         (struct envelope_reach){.is_told = true, .addr = peer_of(&model->running, node).addr};

@@ -4,6 +4,7 @@ peer_lib = static_library('skein_peer',
   'wire/link_frame.c',
   'transport/link_secure.c', 'transport/socket.c',
   'table/addresses.c', 'table/place.c',
+  'liveness/peer_path.c',
   'liveness/peer_table.c', 'liveness/ping.c', 'liveness/ping_handshake.c', 'liveness/ping_meter.c',
   'conn/bulk.c', 'conn/link_relay.c', 'conn/link_tcp.c', 'conn/link_tcp_conn.c',
   'conn/link_tcp_in.c', 'conn/link_tcp_out.c', 'conn/link_tcp_write.c', 'conn/message.c',
@@ -13,7 +14,7 @@ peer = declare_dependency(link_with: peer_lib, include_directories: inc,
   dependencies: [quic, tls, net, disk, core, obs, base])
 
 if build_tests
-  foreach t : ['conn/link_tcp', 'timeouts']
+  foreach t : ['conn/link_tcp', 'liveness/peer_table', 'timeouts']
     test('peer/' + fs.name(t),
       executable('peer_' + fs.name(t) + '_test', t + '_test.c', dependencies: [peer, cmocka]),
       suite: 'unit', protocol: 'exitcode')

@@ -8,7 +8,6 @@ replica_lib = static_library('skein_replica',
   'reconfig/open_tickets.c', 'reconfig/refusals.c',
   'keys/join.c', 'keys/ticket.c',
   'wire/bulk.c', 'wire/edition.c', 'wire/entry.c', 'wire/envelope.c',
-  'liveness/peer_path.c',
   'feed/log.c', 'feed/ring.c', 'state/feed.c', 'api/adapter_feed.c',
   'locks/locks.c', 'locks/locks_stream.c', 'locks/protocol.c',
   'session/control_command.c', 'session/fence_record.c', 'session/forecast.c',
@@ -64,7 +63,7 @@ replica = declare_dependency(link_with: replica_lib, include_directories: inc,
   dependencies: [peer, quic, tls, config, net, table, disk, core, obs, raft, base, lz4])
 
 if build_tests
-  foreach t : ['apply/fatal', 'control/exhaustion', 'history/packing', 'locks/locks', 'wire/envelope', 'wire/formats', 'wire/texts', 'request/group_commit', 'membership/bootstrap', 'liveness/peer_table', 'state/log_clock', 'request/read_round', 'request/detour', 'request/timing', 'membership/roster', 'reconfig/roles', 'reconfig/open_tickets', 'session/registry', 'session/sessions', 'send/deferred_append', 'state/throttle', 'state/trusted_time', 'peer/twin']
+  foreach t : ['apply/fatal', 'control/exhaustion', 'history/packing', 'locks/locks', 'wire/envelope', 'wire/formats', 'wire/texts', 'request/group_commit', 'membership/bootstrap', 'state/log_clock', 'request/read_round', 'request/detour', 'request/timing', 'membership/roster', 'reconfig/roles', 'reconfig/open_tickets', 'session/registry', 'session/sessions', 'send/deferred_append', 'state/throttle', 'state/trusted_time', 'peer/twin']
     test('replica/' + fs.name(t),
       executable('replica_' + fs.name(t) + '_test', t + '_test.c', dependencies: [replica, cmocka]),
       suite: 'unit', protocol: 'exitcode')

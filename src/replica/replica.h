@@ -44,12 +44,17 @@ replica_raft_node(uint64_t raft_id)
 }
 
 struct driver;
+struct peer_path;
+struct peer_table;
 struct replica;
 struct skein_waitq;
 
 /* replica_driver_open, replica_driver_close - a driver to share. The second suspends. */
 struct driver *replica_driver_open(void);
 void replica_driver_close(struct driver *driver);
+/* replica_driver_use_peer_table - set the table for the replicas of a shared driver, whose own
+ * links have no table. */
+void replica_driver_use_peer_table(struct driver *driver, struct peer_table *table);
 /* replica_dormancy - NULL, unless the replica shares a driver and its group is quiescent. Its role
  * and state then stay as they are until the returned queue is woken, which anybody may do early. */
 struct skein_waitq *replica_dormancy(struct replica *replica);
@@ -72,6 +77,19 @@ struct progress_board *replica_progress(const struct replica *replica);
 /* replica_progress_begin - progress_begin for this Raft group. The task ends before the replica. */
 void replica_progress_begin(const struct replica *replica, struct progress_task *task,
                             enum progress_kind kind, uint32_t peer);
+
+/* replica_peer_table - the table of the replica's node, or NULL. */
+struct peer_table *replica_peer_table(const struct replica *replica);
+/* replica_peer_path - get the path on which @replica forwards requests to @node. Returns false if
+ * @node is not its peer. */
+bool replica_peer_path(struct replica *replica, uint32_t node, struct peer_path *out_path);
+/* replica_keep_alive_ns - the interval at which an unchanged status is repeated to @node. For this
+ * node's own number, it is the interval that this node prefers. */
+uint64_t replica_keep_alive_ns(const struct replica *replica, uint32_t node);
+/* replica_lapse_ns - for how long a message from @node, or a report about it, counts as evidence
+ * that it is up. */
+uint64_t replica_lapse_ns(const struct replica *replica, uint32_t node);
+
 /* replica_peer_loading - whether @node is reading its data directory, and has not stalled
  * (replica/peer/loading.h). @out_task may be NULL. */
 bool replica_peer_loading(const struct replica *replica, uint32_t node,

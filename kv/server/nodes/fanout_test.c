@@ -6,7 +6,6 @@
 #include "kv/server/nodes/fanout.h"
 #include "kv/server/pubsub/pubsub_remote.h"
 #include "kv/server/server.h"
-#include "replica/options.h"
 #include "peer/liveness/peer_path.h"
 #include "tests/support/clock_cases.h"
 
@@ -48,8 +47,7 @@ drop_probe(void *owner, uint32_t node)
 static bool
 path_to(struct kv_server *own, uint32_t node, struct peer_path *out_path)
 {
-    static const struct replica_options options = {.tick_ns = 50 * MS_NS, .election_ticks = 10};
-    *out_path = (struct peer_path){&evidence, NULL, &options, node, .send_probe = drop_probe};
+    *out_path = (struct peer_path){&evidence, NULL, 50 * MS_NS, 10, node, .send_probe = drop_probe};
     return true;
 }
 

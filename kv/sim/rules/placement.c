@@ -179,8 +179,8 @@ is_silent(const struct replica *replica, uint32_t node)
     const struct peer *peer = host_peer(host, node);
     if (node == host->options.node || host->schedule.is_dormant)
         return false;
-    return !peer ||
-           skein_now_ns() - peer->heard_ns > host->options.election_ticks * host->options.tick_ns;
+    return !peer || skein_now_ns() - peer->path.heard_ns >
+                        host->options.election_ticks * host->options.tick_ns;
 }
 
 void

@@ -14,6 +14,7 @@
 #include "peer/conn/link_relay.h"
 #include "replica/membership/member_change.h"
 #include "peer/liveness/peer_table.h"
+#include "replica/replica.h"
 
 #define INBOX_COUNT_MAX 1024
 #define PAUSE_NS (50 * MS_NS)

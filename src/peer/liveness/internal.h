@@ -52,7 +52,7 @@ void peer_path_check(const struct peer_path *path, uint64_t now_ns);
 uint64_t peer_path_check_ns(const struct peer_path *path);
 /* peer_path_patience_ticks - how many probes, sent one per tick, a path with a short round trip may
  * leave unanswered. With more than that, the path counts as mute. */
-uint32_t peer_path_patience_ticks(const struct replica_options *options);
+uint32_t peer_path_patience_ticks(uint32_t election_ticks);
 
 /* ---- deciding whether a write has crashed a peer (replica/outcome.h) ---- */
 

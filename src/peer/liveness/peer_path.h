@@ -19,11 +19,10 @@
 #define PEER_PATH_NS_PER_BYTE 250u
 
 struct peer_table;
-struct replica;
-struct replica_options;
 
 /* The owner keeps one of these for each peer. It starts zeroed. */
 struct path_evidence {
+    uint64_t heard_ns;      /* when a message last arrived on this path; 0: never */
     uint64_t asked_ns;      /* when the first probe since the last answer was sent; 0 if none */
     uint64_t last_ns;       /* the time of the last probe or answer */
     uint64_t slow_until_ns; /* until then the peer counts as busy, and gets more time */
@@ -36,9 +35,9 @@ struct path_evidence {
 struct peer_path {
     struct path_evidence *evidence;
     struct peer_table *table; /* may be NULL */
-    const struct replica_options *options;
+    uint64_t tick_ns;         /* the interval between probes */
+    uint32_t election_ticks;  /* the election timeout, in ticks */
     uint32_t node;
-    uint64_t heard_ns; /* when a message last arrived on this path; 0: never */
     void (*send_probe)(void *owner, uint32_t node);
     void *owner;
 };
@@ -49,12 +48,11 @@ enum peer_reach {
     PEER_SILENT,  /* the peer's process, or this path, does not answer */
 };
 
-/* replica_peer_path - get the path on which @replica forwards requests to @node. Returns false if
- * @node is not its peer. */
-bool replica_peer_path(struct replica *replica, uint32_t node, struct peer_path *out_path);
-
 /* ---- evidence ---- */
 
+/* peer_path_on_heard - record a message from @node, for its path and for the whole node. */
+void peer_path_on_heard(struct path_evidence *evidence, struct peer_table *table, uint32_t node,
+                        uint64_t now_ns);
 /* peer_path_on_answer - record that the peer has replied to a request, or with @is_probe to a
  * probe. */
 void peer_path_on_answer(const struct peer_path *path, bool is_probe, uint64_t now_ns);
@@ -81,7 +79,6 @@ uint64_t peer_path_unanswered_ns(const struct peer_path *path, uint64_t now_ns);
  * route. The time doubles for each of the @suspicion_count peers that it has already given up on,
  * so that it eventually gets through a slow link.
  */
-uint64_t peer_path_grace_ns(const struct replica_options *options, uint64_t bytes,
-                            uint32_t suspicion_count);
+uint64_t peer_path_grace_ns(uint64_t tick_ns, uint64_t bytes, uint32_t suspicion_count);
 
 #endif

@@ -23,20 +23,13 @@
  * These functions run on any shard, do not suspend, and accept a NULL @table and any @node.
  */
 
-struct driver;
 struct peer_table;
-struct replica;
 struct replica_link;
 struct skein_addr;
 struct skein_public_key;
 
 /* link_peer_table - the table of a node's link, which owns it; NULL if it has none. */
 struct peer_table *link_peer_table(const struct replica_link *link);
-/* replica_peer_table - the table of the replica's node, or NULL. */
-struct peer_table *replica_peer_table(const struct replica *replica);
-/* replica_driver_use_peer_table - set the table for the replicas of a shared driver, whose own
- * links have no table. */
-void replica_driver_use_peer_table(struct driver *driver, struct peer_table *table);
 
 /* ---- evidence ---- */
 
@@ -81,14 +74,5 @@ uint64_t peer_table_declines_until_ns(const struct peer_table *table);
 /* peer_table_has_just_declined - whether this node declined to lead so recently that the cause
  * probably persists. */
 bool peer_table_has_just_declined(const struct peer_table *table);
-
-/* ---- timing for the failure detector of the root's leader (cluster/failure/detector.h) ---- */
-
-/* replica_keep_alive_ns - the interval at which an unchanged status is repeated to @node. For this
- * node's own number, it is the interval that this node prefers. */
-uint64_t replica_keep_alive_ns(const struct replica *replica, uint32_t node);
-/* replica_lapse_ns - for how long a message from @node, or a report about it, counts as evidence
- * that it is up. */
-uint64_t replica_lapse_ns(const struct replica *replica, uint32_t node);
 
 #endif

@@ -76,5 +76,6 @@ control_silence_ns(const struct replica *replica, uint32_t node)
     const struct peer *peer = host_peer(replica->host, node);
     if (node == replica->host->options.node)
         return 0;
-    return skein_now_ns() - (peer && peer->heard_ns ? peer->heard_ns : replica->host->started_ns);
+    return skein_now_ns() -
+           (peer && peer->path.heard_ns ? peer->path.heard_ns : replica->host->started_ns);
 }

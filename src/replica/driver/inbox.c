@@ -221,7 +221,7 @@ note_leader(struct replica *replica, uint32_t from, const struct raft_message *m
     bool as_leader = message->type == RAFT_APPEND || message->type == RAFT_HEARTBEAT;
     if (!peer || !as_leader || message->from != raft_leader(replica->raft))
         return;
-    replica->leader_heard_ns = peer->heard_ns;
+    replica->leader_heard_ns = peer->path.heard_ns;
     silence_on_leader(replica, peer);
     replica->removal.replaced_ns = 0;
 }
@@ -243,7 +243,7 @@ note_append_response(struct replica *replica, uint32_t from, const struct raft_m
 {
     const struct peer *peer = host_peer(replica->host, from);
     if (peer)
-        raft_time_answer(replica->raft, peer->heard_ns);
+        raft_time_answer(replica->raft, peer->path.heard_ns);
     if (!response->reject)
         deferred_append_on_accepted(replica, from, response->index);
     if (replica->hold.transfer_count > 0)
@@ -399,7 +399,7 @@ inbox_process(struct host *host)
     for (size_t i = 0; i < count; i++) {
         struct peer *peer = host_peer(host, messages[i].from);
         if (peer)
-            peer->heard_ns = now_ns;
+            peer->path.heard_ns = now_ns;
         if (host->failure == 0)
             dispatch(host, messages[i].from, messages[i].data);
         bytes -= messages[i].data.count + sizeof *messages;

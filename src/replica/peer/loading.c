@@ -97,7 +97,7 @@ loading_on_answer(void *host, uint32_t node, const struct link_loading *figures)
         return;
     struct peer_loading *loading = &peer->loading;
     uint64_t now_ns = skein_now_ns();
-    if (peer->heard_ns >= loading->answered_ns) /* it has run since its last load */
+    if (peer->path.heard_ns >= loading->answered_ns) /* it has run since its last load */
         *loading = (struct peer_loading){.advanced_ns = now_ns};
     loading->restart_count += figures->elapsed_s < loading->figures.elapsed_s;
     if (figures->count != loading->figures.count &&

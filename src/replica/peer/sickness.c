@@ -7,6 +7,7 @@
 #include "peer/liveness/peer_table.h"
 #include "replica/membership/indexes.h"
 #include "replica/peer/status_msg.h"
+#include "replica/replica.h"
 #include "replica/state/reach.h"
 #include "replica/state/replica.h"
 #include "skein/error.h"

@@ -64,12 +64,12 @@ silence_on_leader(struct replica *replica, struct peer *peer)
 {
     const struct host *host = replica->host;
     struct peer_silence *silence = &peer->silence;
-    uint64_t gap_ns = amount_min(peer->heard_ns - silence->led_ns, host->options.tick_ns);
+    uint64_t gap_ns = amount_min(peer->path.heard_ns - silence->led_ns, host->options.tick_ns);
     if (gap_ns > 0)
         silence->gap_ns = amount_max(gap_ns, silence->gap_ns - silence->gap_ns / GAP_DECAY_DIVISOR);
-    silence->led_ns = peer->heard_ns;
+    silence->led_ns = peer->path.heard_ns;
     silence->overdue_ns =
-        raft_asleep(replica->raft) ? 0 : peer->heard_ns + patience_ns(host, silence);
+        raft_asleep(replica->raft) ? 0 : peer->path.heard_ns + patience_ns(host, silence);
 }
 
 /*
@@ -147,7 +147,7 @@ on_silent(struct host *host, const struct peer *peer)
 static bool
 misses_status(struct host *host, struct peer *peer, uint64_t now_ns)
 {
-    uint64_t last_ns = amount_max(peer->heard_ns, peer->silence.missed_ns);
+    uint64_t last_ns = amount_max(peer->path.heard_ns, peer->silence.missed_ns);
     if (host->options.driver ||
         now_ns < last_ns + reach_status_gap_ns(host, peer) + 2 * host->options.tick_ns)
         return false;

@@ -71,7 +71,7 @@ twin_heard(struct host *host, struct peer *peer, const struct envelope_status_ms
         if (!peer->before_spoke)
             peer->process_before = peer->process;
         peer->process = status_msg->process;
-        peer->process_since_ns = peer->heard_ns;
+        peer->process_since_ns = peer->path.heard_ns;
         peer->before_spoke = false;
         peer->has_twin = false;
         return true;

@@ -320,7 +320,7 @@ check_refusals(struct host *host, uint64_t now_ns)
         return;
     for (uint32_t i = 0; i < host->peer_count; i++) {
         const struct peer *peer = peer_at(host, i);
-        if (peer->heard_ns)
+        if (peer->path.heard_ns)
             return;
         if (!judges_key(first, peer))
             continue;

@@ -287,8 +287,8 @@ leader_heard_ns(const struct replica *replica)
     const struct peer *peer = leader != RAFT_NONE && raft_asleep(replica->raft)
                                   ? host_peer(replica->host, replica_raft_node(leader))
                                   : NULL;
-    if (peer && peer->heard_ns > heard_ns)
-        heard_ns = peer->heard_ns;
+    if (peer && peer->path.heard_ns > heard_ns)
+        heard_ns = peer->path.heard_ns;
     return heard_ns > replica->leader_since_ns ? heard_ns : replica->leader_since_ns;
 }
 
@@ -309,7 +309,8 @@ has_dropped(const struct host *host, const struct peer *peer, uint64_t since_ns)
 {
     const struct replica *first = host->groups[0];
     bool is_new = host->let_in_here || (first->phase == REPLICA_JOINING && first->leader_heard_ns);
-    return peer->refused_ns > since_ns && peer->heard_ns <= since_ns && (peer->heard_ns || !is_new);
+    return peer->refused_ns > since_ns && peer->path.heard_ns <= since_ns &&
+           (peer->path.heard_ns || !is_new);
 }
 
 /* Returns whether a peer has sent a roster that lacks this node and is newer than the local commit
@@ -356,7 +357,8 @@ is_accepted_learner(const struct replica *replica, uint64_t since_ns)
     for (uint32_t i = 0; i < replica->config.count; i++) {
         uint64_t id = id_at(&replica->config, i);
         const struct peer *peer = host_peer(replica->host, replica_raft_node(id));
-        if (raft_config_is(&replica->config, id, RAFT_VOTER) && peer && peer->heard_ns > since_ns)
+        if (raft_config_is(&replica->config, id, RAFT_VOTER) && peer &&
+            peer->path.heard_ns > since_ns)
             return true;
     }
     return false;
@@ -399,8 +401,8 @@ is_forgotten(const struct replica *replica, uint64_t now_ns)
         const struct peer *peer = peer_at(replica->host, i);
         /* A joining node's configuration may be far out of date, so such a node counts the peers
          * that have responded instead. */
-        if (peer->is_removed ||
-            (joins ? !peer->heard_ns && !peer->refused_ns : members_find(replica, peer->node) < 0))
+        if (peer->is_removed || (joins ? !peer->path.heard_ns && !peer->refused_ns
+                                       : members_find(replica, peer->node) < 0))
             continue;
         others++;
         refused += has_dropped(replica->host, peer, now_ns - lonely_ns);

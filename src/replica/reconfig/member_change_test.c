@@ -423,7 +423,7 @@ REPLICA_SCENARIO(needed_by_a_stranger, 4)
 static bool
 has_all_beside(struct test_cluster *cluster, uint64_t former)
 {
-    host_peer(replica_of(cluster, 4)->host, (uint32_t)former)->heard_ns = skein_now_ns();
+    host_peer(replica_of(cluster, 4)->host, (uint32_t)former)->path.heard_ns = skein_now_ns();
     return has_applied(cluster, 40);
 }
 
@@ -627,11 +627,11 @@ REPLICA_SCENARIO(refused_without_a_leader, 4)
         test_cut(cluster, node);
     struct host *host = replica_of(cluster, 4)->host;
     for (uint32_t i = 0; i < host->peer_count; i++)
-        host->peers[i].heard_ns = 0;
+        host->peers[i].path.heard_ns = 0;
     refuse_all(cluster, 4, 6000 * MS_NS); /* 20 election timeouts are 4 s */
     EXPECT(host->failure == 0);
     for (uint32_t i = 0; i < host->peer_count; i++)
-        host->peers[i].heard_ns = 1;
+        host->peers[i].path.heard_ns = 1;
     refuse_all(cluster, 4, 6000 * MS_NS);
     EXPECT(host->failure == -SKEIN_EREMOVED);
 }

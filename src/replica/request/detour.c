@@ -29,7 +29,7 @@ is_connected_to(const struct replica *replica, uint32_t node)
 bool
 detour_is_heard(const struct replica *replica, const struct peer *peer, uint64_t now_ns)
 {
-    return now_ns - peer->heard_ns <
+    return now_ns - peer->path.heard_ns <
                timeout_ns(replica) + reach_status_gap_ns(replica->host, peer) &&
            is_connected_to(replica, peer->node);
 }
@@ -76,7 +76,8 @@ is_available(const struct replica *replica, const struct peer *peer, uint64_t no
      * detour_is_heard, which allows for the interval between them. */
     if (may_guess(replica) || detour_goes_through(replica, peer->node))
         return detour_is_heard(replica, peer, now_ns);
-    return now_ns - peer->heard_ns < timeout_ns(replica) && is_connected_to(replica, peer->node);
+    return now_ns - peer->path.heard_ns < timeout_ns(replica) &&
+           is_connected_to(replica, peer->node);
 }
 
 /* Chooses the node for a detour by round robin: the available peer with the next higher number

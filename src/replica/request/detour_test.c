@@ -35,7 +35,7 @@ static uint32_t
 target(uint32_t leader, uint32_t silent, uint64_t now_ns)
 {
     for (uint32_t i = 0; i < host.peer_count; i++)
-        host.peers[i].heard_ns = host.peers[i].node == silent ? now_ns - TIMEOUT_NS : now_ns;
+        host.peers[i].path.heard_ns = host.peers[i].node == silent ? now_ns - TIMEOUT_NS : now_ns;
     return detour_target(&replica, leader, now_ns);
 }
 

@@ -354,13 +354,13 @@ forward_on_reply(struct host *host, uint32_t from, struct bytes message)
     if (rc < 0 || !peer || items.session != host->forwarding.session)
         return;
     const struct peer_path path = forward_path(host, peer);
-    peer_path_on_answer(&path, false, peer->heard_ns);
+    peer_path_on_answer(&path, false, peer->path.heard_ns);
     while ((rc = envelope_next_reply(&items, &reply)) == 0) {
         if (reply.outcome == ENVELOPE_SESSION) {
             if (reply.id != FORWARD_PROBE_TOKEN)
                 take_token(host, peer, &reply, items.token);
             else
-                peer_path_on_answer(&path, true, peer->heard_ns);
+                peer_path_on_answer(&path, true, peer->path.heard_ns);
             continue;
         }
         const struct request_attempt *attempt = find(host, reply.id, from);

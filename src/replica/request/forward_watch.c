@@ -31,9 +31,9 @@ forward_path(struct host *host, struct peer *peer)
 {
     return (struct peer_path){.evidence = &peer->path,
                               .table = host->driver->peer_table,
-                              .options = &host->options,
+                              .tick_ns = host->options.tick_ns,
+                              .election_ticks = host->options.election_ticks,
                               .node = peer->node,
-                              .heard_ns = peer->heard_ns,
                               .send_probe = send_probe,
                               .owner = host};
 }
@@ -95,8 +95,8 @@ weigh(const struct request *request, uint32_t route, uint64_t now_ns)
      * this node passes on for another node, because the origin may have a route that this node
      * lacks. */
     bool has_detour = (route != 0 && route != node) || request->delivery.form == DELIVERY_DETOURED;
-    uint64_t grace_ns =
-        peer_path_grace_ns(options, request->command.count, request->delivery.suspicion_count);
+    uint64_t grace_ns = peer_path_grace_ns(options->tick_ns, request->command.count,
+                                           request->delivery.suspicion_count);
     if (is_mute && has_detour && now_ns >= sent_ns + grace_ns) {
         sometimes("forward.target_bypassed");
         return DELIVERY_ON_SUSPECTED;

@@ -267,7 +267,8 @@ is_stranded(const struct replica *replica, const struct request *request, uint64
 {
     const struct replica_options *options = &replica->host->options;
     if (!request->stamp.number || !replica->raft || replica_is_leader(replica) ||
-        now_ns < replica->leader_since_ns + peer_path_patience_ticks(options) * options->tick_ns)
+        now_ns < replica->leader_since_ns +
+                     peer_path_patience_ticks(options->election_ticks) * options->tick_ns)
         return false;
     return request->state == REQUEST_PROPOSED ||
            (request->state == REQUEST_QUEUED && raft_leader(replica->raft) == RAFT_NONE);

@@ -69,7 +69,7 @@ beat_tick(struct host *host, uint64_t now_ns)
         if (beats)
             say_here(host, peer, now_ns);
         /* While it is silent a group may still be told to sleep by what it said before. */
-        peer->has_missed_beats = now_ns - peer->heard_ns > timeout_ns;
+        peer->has_missed_beats = now_ns - peer->path.heard_ns > timeout_ns;
         if (peer->has_missed_beats)
             wake_led_by(host, peer->node);
     }
@@ -97,7 +97,7 @@ beat_tick_group(struct replica *replica, uint64_t now_ns)
 {
     const struct peer *leader = leader_over_quic(replica);
     if (leader && !raft_asleep(replica->raft) &&
-        now_ns > leader->heard_ns + replica->host->options.tick_ns * 9 / 8)
+        now_ns > leader->path.heard_ns + replica->host->options.tick_ns * 9 / 8)
         beat_probe_leader(replica);
     bool is_awaited = replica->awaits || !list_is_empty(&replica->queue);
     if (replica->host->options.driver && is_awaited)
@@ -109,7 +109,7 @@ beat_heard(struct host *host, uint32_t node)
 {
     struct peer *peer = host_peer(host, node);
     if (peer)
-        peer->heard_ns = skein_now_ns();
+        peer->path.heard_ns = skein_now_ns();
 }
 
 uint32_t

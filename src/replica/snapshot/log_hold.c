@@ -8,6 +8,7 @@
 #include "raft/inspect.h"
 #include "replica/membership/indexes.h"
 #include "peer/liveness/peer_table.h"
+#include "replica/replica.h"
 #include "replica/snapshot/send.h"
 #include "replica/state/log.h"
 

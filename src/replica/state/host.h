@@ -55,7 +55,6 @@ struct peer {
     uint32_t node;
     bool is_removed;         /* the node is no longer a peer, and the slot may be reused */
     uint64_t leaving_ns;     /* when a node that left the roster is dropped; 0 if it stays */
-    uint64_t heard_ns;       /* when its last message arrived; 0 if none has */
     uint64_t own_claim_ns;   /* when it last claimed to be of this node's cluster; 0 if never */
     uint64_t refused_ns;     /* when it last refused this node as unknown; 0 if never */
     uint64_t key_refused_ns; /* when it last refused this node's key; 0 if never */
@@ -92,7 +91,7 @@ struct peer {
     uint64_t load, status_msg_ns;
     uint64_t token;   /* the token that its process gave us for forwarding; 0 if none */
     bool takes_texts; /* The process that gave this token accepts packed texts (replica/texts.h). */
-    struct path_evidence path;  /* whether the peer answers forwarded requests */
+    struct path_evidence path;  /* when its replicas were heard, and whether they answer */
     struct wire_writer appends; /* the pending message with the Raft cores' appends to it */
     /* The pending message with all other, short and urgent, Raft messages. */
     struct wire_writer signs;

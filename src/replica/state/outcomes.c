@@ -357,8 +357,9 @@ may_be_poison(const struct asked_write *write, const struct peer_table *table,
      * suspect. */
     if (write->leader == write->target || !ops || !ops->resolver)
         return false;
-    bool has_hung_shard = write->unanswered_count > peer_path_patience_ticks(options) &&
-                          peer_table_has_kept_answering(table, write->target, write->sent_ns);
+    bool has_hung_shard =
+        write->unanswered_count > peer_path_patience_ticks(options->election_ticks) &&
+        peer_table_has_kept_answering(table, write->target, write->sent_ns);
     return (has_hung_shard || peer_table_could_miss_crash(table, write->target)) &&
            ops->resolver->is_needed(write->command, ops->edition);
 }
@@ -372,8 +373,9 @@ outcome_is_suspect(const struct asked_write *write, uint64_t sequence,
         return false;
     /* Unlike an inquiry, another attempt would not wait for a hung leader's successor. It would
      * wait in a queue, and reach that successor unchecked. */
-    bool has_hung_shard = write->unanswered_count >= peer_path_patience_ticks(options) &&
-                          peer_table_has_kept_answering(table, write->target, write->sent_ns);
+    bool has_hung_shard =
+        write->unanswered_count >= peer_path_patience_ticks(options->election_ticks) &&
+        peer_table_has_kept_answering(table, write->target, write->sent_ns);
     return (has_hung_shard || may_be_poison(write, table, options)) &&
            ops->resolver->is_needed(write->command, ops->edition);
 }

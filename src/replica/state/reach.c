@@ -63,7 +63,8 @@ reach_hears(struct host *host, uint32_t node)
     const struct peer *peer = host_peer(host, node);
     if (node == host->options.node)
         return true;
-    return peer && !peer->is_removed && is_recent(host, peer, peer->heard_ns, skein_now_ns()) &&
+    return peer && !peer->is_removed &&
+           is_recent(host, peer, peer->path.heard_ns, skein_now_ns()) &&
            host->link->ops->connected(host->link, node);
 }
 

@@ -103,7 +103,7 @@ members_answers(const struct replica *replica, uint32_t node)
         timeout_ns += BEAT_DORMANT_NS;
         peer = peer && replica->host->link->ops->connected(replica->host->link, node) ? peer : NULL;
     }
-    return peer && peer->heard_ns && skein_now_ns() - peer->heard_ns <= timeout_ns;
+    return peer && peer->path.heard_ns && skein_now_ns() - peer->path.heard_ns <= timeout_ns;
 }
 
 bool
@@ -217,7 +217,7 @@ replica_peer_loading(const struct replica *replica, uint32_t node,
                      struct progress_figures *out_task)
 {
     const struct peer *peer = host_peer(replica->host, node);
-    if (!peer || peer->heard_ns >= peer->loading.answered_ns ||
+    if (!peer || peer->path.heard_ns >= peer->loading.answered_ns ||
         skein_now_ns() >= peer->loading.answered_ns + LOADING_VALID_NS ||
         skein_now_ns() >= peer->loading.advanced_ns + PROGRESS_PATIENCE_NS)
         return false;

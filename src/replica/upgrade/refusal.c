@@ -55,7 +55,7 @@ refusal_note(struct host *host, struct peer *peer, struct replica_edition editio
                  edition.machine);
     peer->is_refused = true;
     peer->edition = edition;
-    peer->heard_ns = 0; /* its status messages must not make it count as up */
+    peer->path.heard_ns = 0; /* its status messages must not make it count as up */
     if (is_outnumbered(host))
         host_fail(host, -SKEIN_EFORMAT, OLDEST_PEER_FAILURE, peer->node);
 }

@@ -21,18 +21,16 @@ look_at(const struct ask_once *question, uint32_t node, uint64_t since_ns, uint6
     struct peer_path path;
     if (!question->path_to(question->arg, node, &path))
         return 0;
-    const struct replica_options *options = path.options;
-    uint64_t patience_ns =
-        timeout_for(question->patience, options->election_ticks * options->tick_ns,
-                    peer_table_round_trip_ns(path.table, node));
-    if (now_ns >= since_ns + options->tick_ns || path.evidence->asked_ns != 0)
+    uint64_t patience_ns = timeout_for(question->patience, path.election_ticks * path.tick_ns,
+                                       peer_table_round_trip_ns(path.table, node));
+    if (now_ns >= since_ns + path.tick_ns || path.evidence->asked_ns != 0)
         peer_path_probe(&path, now_ns);
     uint64_t look_ns = peer_table_await(path.table, node, since_ns);
     /* Include the time that earlier questions and requests have already waited for this node. */
     uint64_t waited_ns = amount_max(now_ns - since_ns, peer_path_unanswered_ns(&path, now_ns));
     if (waited_ns >= patience_ns || (question->is_hasty && peer_table_is_silent(path.table, node)))
         return 0;
-    return amount_min(look_ns, now_ns + amount_min(options->tick_ns, patience_ns - waited_ns));
+    return amount_min(look_ns, now_ns + amount_min(path.tick_ns, patience_ns - waited_ns));
 }
 
 uint32_t

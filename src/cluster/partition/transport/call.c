@@ -307,7 +307,7 @@ transmit(struct partition_shard *shard, struct attempt *attempt, uint64_t now_ns
     struct mesh_head to = {MESH_CALL, shard->node, attempt->lane, outer->partition};
     struct bytes command = attempt->is_question ? (struct bytes){0} : call->command;
     attempt->trusted_until_ns =
-        now_ns + peer_path_grace_ns(&shard->part_replica_options, command.count,
+        now_ns + peer_path_grace_ns(shard->part_replica_options.tick_ns, command.count,
                                     attempt->delivery.suspicion_count);
     struct wire_writer packed = {0};
     if (pack(shard, attempt, command, &packed)) {

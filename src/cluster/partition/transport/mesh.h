@@ -81,7 +81,6 @@ struct mesh_peer {
     /* Heartbeats and votes use the second queue while the first is congested, so that they never
      * wait behind long messages. */
     struct mesh_queue queues[2];
-    uint64_t heard_ns; /* when the peer's last message for this shard arrived; 0 if never */
     struct path_evidence path;
     bool was_mute;    /* the last result of mesh_is_mute */
     bool is_previous; /* its last handshake was that of the last release */

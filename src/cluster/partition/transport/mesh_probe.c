@@ -35,9 +35,9 @@ path_of(struct partition_shard *shard, struct mesh_peer *peer)
 {
     return (struct peer_path){.evidence = &peer->path,
                               .table = link_peer_table(shard->host->options.link),
-                              .options = &shard->part_replica_options,
+                              .tick_ns = shard->part_replica_options.tick_ns,
+                              .election_ticks = shard->part_replica_options.election_ticks,
                               .node = peer->queues[0].target,
-                              .heard_ns = peer->heard_ns,
                               .send_probe = send_probe,
                               .owner = shard};
 }
@@ -109,10 +109,10 @@ mesh_on_heard(struct partition_shard *shard, uint32_t node)
     if (node == shard->node)
         return;
     struct mesh_peer *peer = mesh_peer(shard, node);
-    if (peer->path.asked_ns >= peer->heard_ns)
+    if (peer->path.asked_ns >= peer->path.heard_ns)
         skein_wake_all(&shard->mesh.answered);
-    peer->heard_ns = skein_coarse_now_ns();
-    peer_table_on_heard(link_peer_table(shard->host->options.link), node, peer->heard_ns);
+    peer_path_on_heard(&peer->path, link_peer_table(shard->host->options.link), node,
+                       skein_coarse_now_ns());
 }
 
 void
@@ -123,5 +123,5 @@ mesh_on_answer(struct partition_shard *shard, uint32_t node, bool is_probe)
     struct mesh_peer *peer = mesh_peer(shard, node);
     const struct peer_path path = path_of(shard, peer);
     peer->was_mute = false;
-    peer_path_on_answer(&path, is_probe, is_probe ? skein_now_ns() : peer->heard_ns);
+    peer_path_on_answer(&path, is_probe, is_probe ? skein_now_ns() : peer->path.heard_ns);
 }

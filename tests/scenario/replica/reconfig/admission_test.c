@@ -406,7 +406,7 @@ REPLICA_SCENARIO(refused_before_admission, 3)
     struct replica *joining = fixture_replica(cluster, 3);
     EXPECT(joining->phase == REPLICA_JOINING && raft_term(joining->raft) == 0);
     for (uint32_t node = 1; node <= 2; node++) {
-        host_peer(joining->host, node)->heard_ns = 1;
+        host_peer(joining->host, node)->path.heard_ns = 1;
         host_peer(joining->host, node)->refused_ns = skein_now_ns();
     }
     members_tick(joining->host, skein_now_ns());

@@ -19,7 +19,6 @@
 #include "net/identity/digest.h"
 #include "peer/liveness/internal.h"
 #include "peer/liveness/peer_entry.h"
-#include "replica/options.h"
 #include "peer/liveness/peer_path.h"
 #include "skein/shard.h"
 #include "skein/stream.h"
@@ -570,7 +569,7 @@ static bool
 probe(const struct peer_path *path, uint32_t count)
 {
     for (uint32_t i = 0; i < count; i++)
-        peer_path_probe(path, now_ns += path->options->tick_ns);
+        peer_path_probe(path, now_ns += path->tick_ns);
     bool is_mute = peer_path_is_silent(path, now_ns);
     peer_path_on_answer(path, true, now_ns);
     return is_mute;
@@ -579,9 +578,9 @@ probe(const struct peer_path *path, uint32_t count)
 static void
 test_a_queue_is_no_mute_path(void **state)
 {
-    const struct replica_options options = {.tick_ns = TIMEOUT_NS / 10, .election_ticks = 10};
     struct path_evidence evidence = {0};
-    const struct peer_path path = {&evidence, .options = &options, .send_probe = drop_probe};
+    const struct peer_path path = {&evidence, .tick_ns = TIMEOUT_NS / 10, .election_ticks = 10,
+                                   .send_probe = drop_probe};
     assert_false(probe(&path, 1));
     assert_true(probe(&path, 6));
 

@@ -5,7 +5,6 @@
 #include "base/mutation.h"
 #include "base/units.h"
 #include "peer/liveness/internal.h"
-#include "replica/options.h"
 #include "peer/liveness/peer_table.h"
 #include "skein/fiber.h"
 
@@ -26,7 +25,7 @@
 static uint64_t
 election_ns(const struct peer_path *path)
 {
-    return path->options->election_ticks * path->options->tick_ns;
+    return path->election_ticks * path->tick_ns;
 }
 
 static uint64_t
@@ -44,15 +43,15 @@ has_lapsed(const struct peer_path *path, uint64_t now_ns)
 }
 
 uint32_t
-peer_path_patience_ticks(const struct replica_options *options)
+peer_path_patience_ticks(uint32_t election_ticks)
 {
-    return (options->election_ticks * 2 + 4) / 5;
+    return (election_ticks * 2 + 4) / 5;
 }
 
 uint64_t
-peer_path_grace_ns(const struct replica_options *options, uint64_t bytes, uint32_t suspicion_count)
+peer_path_grace_ns(uint64_t tick_ns, uint64_t bytes, uint32_t suspicion_count)
 {
-    return (options->tick_ns / 2 + bytes * PEER_PATH_NS_PER_BYTE)
+    return (tick_ns / 2 + bytes * PEER_PATH_NS_PER_BYTE)
            << amount_min(suspicion_count, GRACE_DOUBLINGS_MAX);
 }
 
@@ -67,17 +66,24 @@ peer_path_grace_ns(const struct replica_options *options, uint64_t bytes, uint32
 static void
 note_delay(const struct peer_path *path, uint64_t now_ns)
 {
-    const struct replica_options *options = path->options;
     struct path_evidence *evidence = path->evidence;
     uint32_t count = evidence->unanswered_count;
-    if (count == 0 || count > options->election_ticks ||
-        now_ns > evidence->last_ns + 2 * options->tick_ns)
+    if (count == 0 || count > path->election_ticks ||
+        now_ns > evidence->last_ns + 2 * path->tick_ns)
         return;
-    if (count >= peer_path_patience_ticks(options))
+    if (count >= peer_path_patience_ticks(path->election_ticks))
         evidence->slow_until_ns = now_ns + SLOW_NS;
-    else if (count > 1 + round_trip_ns(path) / options->tick_ns)
+    else if (count > 1 + round_trip_ns(path) / path->tick_ns)
         evidence->slow_until_ns =
             amount_max(evidence->slow_until_ns, now_ns + QUEUED_TIMEOUTS * election_ns(path));
+}
+
+void
+peer_path_on_heard(struct path_evidence *evidence, struct peer_table *table, uint32_t node,
+                   uint64_t now_ns)
+{
+    evidence->heard_ns = now_ns;
+    peer_table_on_heard(table, node, now_ns);
 }
 
 void
@@ -110,11 +116,11 @@ peer_path_probe(const struct peer_path *path, uint64_t now_ns)
     struct path_evidence *evidence = path->evidence;
     /* Probe about once per tick. The threshold is lower than a tick, because ticks are not evenly
      * spaced. */
-    if (now_ns < evidence->last_ns + path->options->tick_ns / 4 * 3)
+    if (now_ns < evidence->last_ns + path->tick_ns / 4 * 3)
         return;
     if (has_lapsed(path, now_ns)) {
         evidence->unanswered_count = 0;
-        if (path->heard_ns >= evidence->asked_ns)
+        if (evidence->heard_ns >= evidence->asked_ns)
             evidence->asked_ns = 0;
     }
     if (evidence->asked_ns == 0)
@@ -154,7 +160,7 @@ can_time_probe(const struct peer_path *path, uint64_t now_ns)
 static bool
 needs_round_trip(const struct peer_path *path, uint64_t now_ns)
 {
-    uint64_t keep_alive_ns = timeout_keep_alive_ns(path->options->tick_ns);
+    uint64_t keep_alive_ns = timeout_keep_alive_ns(path->tick_ns);
     uint64_t extra_ns = keep_alive_ns > SECOND_NS ? SAMPLE_KEEP_ALIVES * keep_alive_ns : 0;
     return peer_table_needs_round_trip(path->table, path->node, amount_less(now_ns, extra_ns));
 }
@@ -178,16 +184,16 @@ peer_path_check(const struct peer_path *path, uint64_t now_ns)
 static bool
 is_mute(const struct peer_path *path, uint64_t now_ns)
 {
-    const struct replica_options *options = path->options;
     const struct path_evidence *evidence = path->evidence;
     if (evidence->unanswered_count == 0 || has_lapsed(path, now_ns) ||
         mutation_on(MUTATION_MUTE_UNNOTICED))
         return false;
     if (mutation_on(MUTATION_SLOW_IS_MUTE))
-        return evidence->unanswered_count > peer_path_patience_ticks(options);
-    uint64_t patience_ticks = now_ns < evidence->slow_until_ns ? options->election_ticks
-                                                               : peer_path_patience_ticks(options);
-    return evidence->unanswered_count > patience_ticks + 2 * round_trip_ns(path) / options->tick_ns;
+        return evidence->unanswered_count > peer_path_patience_ticks(path->election_ticks);
+    uint64_t patience_ticks = now_ns < evidence->slow_until_ns
+                                  ? path->election_ticks
+                                  : peer_path_patience_ticks(path->election_ticks);
+    return evidence->unanswered_count > patience_ticks + 2 * round_trip_ns(path) / path->tick_ns;
 }
 
 bool
@@ -200,7 +206,7 @@ enum peer_reach
 peer_path_reach(const struct peer_path *path, uint64_t now_ns)
 {
     const struct path_evidence *evidence = path->evidence;
-    uint64_t quiet_ns = path->heard_ns ? amount_less(now_ns, path->heard_ns) : UINT64_MAX;
+    uint64_t quiet_ns = evidence->heard_ns ? amount_less(now_ns, evidence->heard_ns) : UINT64_MAX;
     peer_path_check(path, now_ns);
     if (peer_table_is_silent(path->table, path->node))
         return PEER_SILENT;
@@ -213,7 +219,7 @@ peer_path_reach(const struct peer_path *path, uint64_t now_ns)
     peer_path_probe(path, now_ns);
     /* Also judge by elapsed time, because infrequent requests send too few probes for is_mute. */
     uint64_t patience_ns = election_ns(path) / 2 + DIAL_ROUND_TRIPS * round_trip_ns(path);
-    if (evidence->asked_ns > path->heard_ns && now_ns >= evidence->asked_ns + patience_ns)
+    if (evidence->asked_ns > evidence->heard_ns && now_ns >= evidence->asked_ns + patience_ns)
         return PEER_SILENT;
     /* The peer still counts as answering until it has been quiet for two election timeouts, which
      * is also how long a follower may trust its leader. */
@@ -226,7 +232,7 @@ peer_path_unanswered_ns(const struct peer_path *path, uint64_t now_ns)
     const struct path_evidence *evidence = path->evidence;
     uint64_t since_ns = peer_table_silent_since_ns(path->table, path->node);
     uint64_t confirming_count =
-        CONFIRMING_COUNT + DIAL_ROUND_TRIPS * round_trip_ns(path) / path->options->tick_ns;
+        CONFIRMING_COUNT + DIAL_ROUND_TRIPS * round_trip_ns(path) / path->tick_ns;
     if (evidence->unanswered_count >= confirming_count && !has_lapsed(path, now_ns))
         since_ns = amount_min(since_ns, evidence->asked_ns);
     return amount_less(now_ns, since_ns);
