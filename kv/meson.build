@@ -83,7 +83,7 @@ kv = declare_dependency(link_with: kv_lib, include_directories: inc,
   dependencies: [base, raft, obs, core, net, table, table_lmdb, resp, http, redis, db, replica, admin, partition, node, lua, lzf, xxhash, cc.find_library('m'), tls])
 
 if build_tests
-  foreach t : ['acl/account', 'command/category', 'command/glob', 'command/route', 'group/group_stats', 'machine/machine_disk', 'server/stats/latency', 'settings']
+  foreach t : ['acl/account', 'command/category', 'command/glob', 'command/route', 'command/rows', 'group/group_stats', 'machine/machine_disk', 'server/stats/latency', 'settings']
     test('kv/' + fs.name(t), executable('kv_' + fs.name(t) + '_test', t + '_test.c', dependencies: [kv, cmocka]),
       suite: 'unit', protocol: 'exitcode')
   endforeach
