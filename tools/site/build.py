@@ -28,6 +28,11 @@ EXAMPLE = re.compile(r"(^```.*?^```$|(?<=\n\n)(?:    [^\n]*\n)+|^#[^\n]*)", re.M
 NAME = re.compile(r"(?<!\[)`([\w./-]+)`(?![^\[\n]*\]\()")
 IMAGES = (".svg", ".png")
 LIBRARY = Path("docs/library/README.md")
+# The headers of the two upper libraries. All others belong to the runtime.
+UPPER_LIBRARIES = {
+    "Messaging": re.compile(r"msg"),
+    "Replication": re.compile(r"admin|feed|machine|members|node|partition|proposal|raft|replica|table|token|typed|upgrade"),
+}
 
 
 def page_of(path: Path) -> Path:
@@ -46,9 +51,28 @@ def is_example(file: Path) -> bool:
     return file.suffix in (".c", ".cc", ".h", ".proto", ".sql", ".yaml") and "_test" not in file.name
 
 
-def table(title: str, kind: str, rows: list[tuple[str, Path, str]]) -> str:
+def table(heading: str, kind: str, rows: list[tuple[str, Path, str]]) -> str:
     lines = [f"| [{name}]({path}) | {summary} |" for name, path, summary in rows]
-    return "\n".join([f"# {title}", "", f"| {kind} | about |", "|---|---|", *lines])
+    return "\n".join([heading, "", f"| {kind} | about |", "|---|---|", *lines])
+
+
+def taught_names() -> set[str]:
+    """The names in the README and the tutorials, and in the programs in C that those quote."""
+    text = "".join(page.read_text() for page in [TOP / "README.md", *TOP.glob("docs/tutorials/*.md")])
+    text += "".join((TOP / name).read_text() for name in set(re.findall(r"<!-- from: (\S+\.c) -->", text)))
+    return set(re.findall(r"\bskein_\w+", text))
+
+
+def first_functions(functions: dict[Path, list[str]]) -> str:
+    """Lists the functions that the tutorials use, by library and by header."""
+    taught = taught_names()
+    libraries: dict[str, list[str]] = {name: [] for name in ["Runtime", *UPPER_LIBRARIES]}
+    for header, names in functions.items():
+        library = next((name for name, pattern in UPPER_LIBRARIES.items() if pattern.match(str(header))), "Runtime")
+        if used := [f"`{name}`" for name in names if name in taught]:
+            libraries[library].append(f"| [{header}]({header}) | {', '.join(used)} |")
+    return "\n\n".join("\n".join([f"## {name}", "", "| header | functions |", "|---|---|", *rows])
+                       for name, rows in libraries.items())
 
 
 class Site:
@@ -60,6 +84,7 @@ class Site:
 
     def read_headers(self) -> None:
         folder, rows = Path("include/skein"), []
+        functions: dict[Path, list[str]] = {}
         for file in sorted((TOP / folder).rglob("*.h")):
             name = file.relative_to(TOP / folder)
             path = folder / name
@@ -68,7 +93,13 @@ class Site:
             self.names[f"skein/{name}"] = self.names[str(name)] = (path, "")
             self.names.update({function: (path, "#" + at) for function, at in anchors.items()})
             rows.append((str(name), name, summary))
-        self.generated[folder] = table("C reference", "header", rows)
+            functions[name] = list(anchors)
+        self.generated[folder] = "\n\n".join([
+            "# C reference",
+            "The tutorials use the functions below, and most programs need few others.",
+            first_functions(functions),
+            table("## Advanced\n\nThe headers have all other functions, for special needs.", "header", rows),
+        ])  # fmt: skip
 
     def read_commands(self) -> None:
         folder, rows = Path("docs/man"), []
@@ -78,7 +109,7 @@ class Site:
                 self.names[file.stem] = (folder / file.name, "")
             summary = text.partition(" - ")[2].partition("\n")[0]
             rows.append((file.stem.replace("-", " ", 1), Path(file.name), summary))
-        self.generated[folder] = table("The command line", "command", rows)
+        self.generated[folder] = table("# The command line", "command", rows)
 
     def markdown(self, path: Path) -> str:
         source = TOP / path
