@@ -375,5 +375,6 @@ main(int argc, char **argv)
     struct skein_machine_extras extras = SKEIN_MACHINE_EXTRAS_INIT;
     struct skein_http_server *server = NULL;
     describe(&options, &extras, &server);
-    return skein_node_main_with(&options, &extras, argc, argv);
+    options.extras = &extras;
+    return skein_node_main(&options, argc, argv);
 }

@@ -56,5 +56,6 @@ main(int argc, char **argv)
     options.machine = &journal_machine;
     options.start = start;
     options.stop = stop;
-    return skein_node_main_with(&options, &journal_extras, argc, argv);
+    options.extras = &journal_extras;
+    return skein_node_main(&options, argc, argv);
 }
