@@ -13,7 +13,6 @@
 #define APPLY_NS (10 * SECOND_NS)
 
 struct guard {
-    bool is_known; /* a cluster of release 0.9.0 lacks the setting */
     bool is_set, is_abandoned;
     bool is_pending; /* some node has yet to apply it */
 };
@@ -34,7 +33,7 @@ read_guard(struct follow *follow, struct guard *out_guard)
         if (!name || strcmp(name, "following") != 0)
             continue;
         bool is_set = value && strcmp(value, "yes") == 0;
-        *out_guard = (struct guard){true, is_set, value && !is_set,
+        *out_guard = (struct guard){is_set, value && !is_set,
                                     json_array_size(json_object_get(setting, "pending")) > 0};
     }
     json_decref(result);
@@ -75,10 +74,7 @@ follow_guard_begin(struct follow *follow)
 {
     struct guard guard;
     int rc = read_guard(follow, &guard);
-    if (rc == 0 && !guard.is_known)
-        follow_say(follow, "warning: this cluster cannot refuse other writers; keep applications "
-                           "away from it until the cut-over");
-    else if (rc == 0 && !guard.is_set)
+    if (rc == 0 && !guard.is_set)
         rc = change_guard(follow, "set-setting", "value=yes");
     if (rc == -SKEIN_EREFUSED)
         return follow_fail(follow, rc, "%s; making the cluster read-only needs an admin's rights",
@@ -89,7 +85,5 @@ follow_guard_begin(struct follow *follow)
 int
 follow_guard_end(struct follow *follow)
 {
-    struct guard guard;
-    int rc = read_guard(follow, &guard);
-    return rc < 0 || !guard.is_known ? rc : change_guard(follow, "unset-setting", NULL);
+    return change_guard(follow, "unset-setting", NULL);
 }

@@ -171,7 +171,7 @@ struct skein_bytes skein_command_keep(const void *data, size_t count);
  * records undone when it returns. Its caller still gets the reply. A transaction with such a
  * command in its trial (see skein_transaction_write) fails with -SKEIN_EREFUSED.
  * **Returns** 0; -SKEIN_EINVALID anywhere else; -SKEIN_EFORMAT if the machine has no `schema`, and
- * a node may still run release 0.9.0.
+ * the cluster still has the edition of release 0.9.0.
  */
 int skein_command_undo(void) SKEIN_MUST_CHECK;
 

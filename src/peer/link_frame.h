@@ -75,10 +75,9 @@ struct link_claim {
     uint8_t cluster[16]; /* all zero if the node has no cluster yet, or does not report it */
     bool serves;         /* the cluster has a leader */
     bool yields;         /* The cluster gives way to another, so all its nodes must stop. */
-    /* Releases up to 0.9.0 neither set nor read the next three. */
-    bool has_members;  /* it has more than one node */
-    bool is_replaced;  /* it yields to its successor */
-    bool is_contested; /* it has kept its majority beside a recovered cluster that it meets now */
+    bool has_members;    /* it has more than one node */
+    bool is_replaced;    /* it yields to its successor */
+    bool is_contested;   /* it has kept its majority beside a recovered cluster that it meets now */
 };
 struct wire_reader;
 struct wire_writer;

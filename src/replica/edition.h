@@ -35,8 +35,6 @@
 #define REPLICA_EDITION_RENEWALS 9u  /* sessions_renew */
 #define REPLICA_EDITION_SERIAL 9u    /* SESSIONS_SERIAL */
 #define REPLICA_EDITION_BORROWED 10u /* sessions_encode_borrowing */
-/* Every coordinator knows request/lock_queue.c. */
-#define REPLICA_EDITION_LOCK_QUEUE 9u
 /* replica/registry.h */
 #define REPLICA_EDITION_APP_RECORDS 9u
 #define REPLICA_EDITION_TRIALS 10u /* replica/api/adapter_trial.c */

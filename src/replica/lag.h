@@ -7,7 +7,7 @@
 struct replica;
 
 /* replica_is_left_behind - whether the leader's last heartbeat said that this follower may lack
- * committed entries. A leader of release 0.9.0 never says so. */
+ * committed entries. */
 bool replica_is_left_behind(const struct replica *replica);
 
 #endif

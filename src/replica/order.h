@@ -20,8 +20,8 @@
  */
 
 #define ORDER_STAMP_BYTES 24u
-/* A serial with this bit has an *epoch* above its low 32 bits, which rises only when the origin
- * abandons a write that another node coordinates. Release 0.9.0 never sets the bit. */
+/* Every serial but 0 has this bit, and an *epoch* above its low 32 bits. The epoch rises only when
+ * the origin abandons a write that another node coordinates. */
 #define ORDER_HAS_EPOCH (UINT64_C(1) << 62)
 
 struct replica;
@@ -126,7 +126,7 @@ void order_learn_term(struct replica *replica, uint64_t term);
  * already admitted a higher serial from the same origin. */
 bool order_take_serial(struct replica *replica, struct order_stamp stamp);
 /* order_version - a number, never 0, that changes with the applied term and with each new epoch
- * that this replica admits. A new serial without ORDER_HAS_EPOCH counts as a new epoch. */
+ * that this replica admits. */
 uint64_t order_version(const struct replica *replica);
 
 #endif

@@ -15,7 +15,7 @@ from nodes import SKEIN, Client, Cluster, Refused, harness
 
 OLD, NEW = sys.argv[1], SKEIN
 FLAGS = [flag for flag in sys.argv[2:] if flag != "--keys"]
-REMEDY = "upgrade all nodes to 0.9.0 first"
+REMEDY = "upgrade all nodes to 0.10.0 first"
 written = []
 
 

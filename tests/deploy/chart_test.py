@@ -349,8 +349,8 @@ def test_history():
 
 
 def test_released():
-    """The values of a release of chart 0.9.0 upgrade it, and its bucket goes on working."""
-    commit = (TOP / "tests/compat/0.9.0/commit").read_text().strip()
+    """The values of a release of chart 0.10.0 upgrade it, and its bucket goes on working."""
+    commit = (TOP / "tests/compat/0.10.0/commit").read_text().strip()
     run("sh", "-c", 'git -C "$0" archive "$1" deploy/helm/skein | tar -xf -', TOP, commit)
     old_chart = pathlib.Path("deploy/helm/skein").resolve()
     # helm upgrade --reuse-values keeps the old defaults too.
@@ -360,14 +360,14 @@ def test_released():
     assert render(EVERYTHING, verb="upgrade").keys() == render(EVERYTHING, verb="upgrade", chart=old_chart).keys()
 
     os.mkdir("bucket")
-    backup = {"enabled": True, "to": f":local:{os.getcwd()}/bucket"}
+    backup = {"enabled": True, "unencrypted": True, "to": f":local:{os.getcwd()}/bucket"}
     release = Release(old_chart, os.environ["RELEASED_SKEIN"], backup=backup, monitoring={"enabled": True})
     release.fill()
     assert release.job(release.objects["CronJob/skein-backup"]).wait(120) == 0
-    [saved] = os.listdir("bucket")
+    [saved] = (path.name for path in pathlib.Path("bucket").glob("*.snap*"))
 
     release.use(CHART, skein)
-    release.apply(restarts=True, backup=backup | {"unencrypted": True})
+    release.apply(restarts=True, backup=backup)
     release.expect(3)
     assert "skein_version" in run("curl", "-s", "--noproxy", "*", f"http://{release.pods[0].ip}:7401/metrics")
     release.skein("set", "newer", "yes")

@@ -8,7 +8,7 @@ foreach scenario, tier : {'values': 'long', 'life': 'full', 'lost_volumes': 'ful
     suite: ['program', tier], timeout: 900)
 endforeach
 test('deploy/chart_released', find_program('../compat/run.sh'), depends: skein_exe,
-  args: [meson.project_build_root(), 'with', '0.9.0', files('chart_test.py'), skein_exe.full_path(), 'released'],
+  args: [meson.project_build_root(), 'with', '0.10.0', files('chart_test.py'), skein_exe.full_path(), 'released'],
   suite: ['program', 'full', 'unsanitized'], timeout: 900)
 test('deploy/kubernetes_api', find_program('kubernetes_test.py'), args: 'api', suite: 'soak',
   timeout: 1800)

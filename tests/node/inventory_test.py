@@ -11,7 +11,7 @@ sample        a directory of log edition 8, which was stored in the middle of pr
 write_sample  stores that directory; never do so again once it is released
 full          a full node refuses only growth, and a stored log of edition 9 opens
 write_full    stores that log, likewise
-upgrade       five nodes equal a model through an upgrade from 0.9.0, splits, moves, kills and a restore
+upgrade       five nodes equal a model through an upgrade from 0.10.0, splits, moves, kills and a restore
 large         data of twice a node's memory limit is restored
 """
 import collections
@@ -230,12 +230,12 @@ def full():
 
 
 def build_with_old_library(path):
-    release = run(TOP / "tools/build-release", "0.9.0", status=None)
+    release = run(TOP / "tools/build-release", "0.10.0", status=None)
     if release.returncode:
         sys.exit(release.returncode)
     lib = release.stdout.strip() + "/lib"
     flags = run("pkg-config", f"--with-path={lib}/pkgconfig", "--cflags", "--libs", "skein").stdout.split()
-    commit = (TOP / "tests/compat/0.9.0/commit").read_text().strip()
+    commit = (TOP / "tests/compat/0.10.0/commit").read_text().strip()
     source = path.with_suffix(".c")
     source.write_text(run("git", "-C", TOP, "show", f"{commit}:examples/11_transactions.c").stdout)
     run("cc", "-o", path, source, *flags, f"-Wl,--disable-new-dtags,-rpath,{lib}")

@@ -98,13 +98,13 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("skein")
     parser.add_argument("mode", choices=["busy", "quota"])
-    parser.add_argument("--release", help="the program of release 0.9.0; by default it is built")
+    parser.add_argument("--release", help="the program of release 0.10.0; by default it is built")
     parser.add_argument("--seconds", type=int, default=600)
     options = parser.parse_args()
     if not shutil.which("redis-benchmark"):
         sys.exit(SKIP)
     if not options.release:
-        built = run(ROOT / "tools/build-release", "0.9.0", "optimized", status=None, seconds=3600)
+        built = run(ROOT / "tools/build-release", "0.10.0", "optimized", status=None, seconds=3600)
         if built.returncode != 0:
             print(built.output)
             sys.exit(built.returncode)

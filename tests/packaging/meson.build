@@ -36,7 +36,7 @@ foreach name, arguments : {
     'upgrade_keys_partitions': ['upgrade', '0.10.0', '--keys', '--partitions', '4'],
     'upgrade_setup': ['upgrade-setup', '0.10.0'],
     'upgrade_etcd': ['upgrade-etcd', '0.10.0'],
-    'refusal': ['refusal', '0.8.0', '--keys', '--partitions', '4']}
+    'refusal': ['refusal', '0.9.0', '--keys', '--partitions', '4']}
   # The gate builds only the last release.
   is_gated = name in ['data', 'services'] or ('0.10.0' in arguments and name != 'upgrade_setup')
   tier = is_gated ? 'long' : 'full'

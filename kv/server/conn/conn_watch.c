@@ -16,7 +16,7 @@
  * 4. An absent key has no version, so WATCH has its partition mark it, which takes a commit
  *    (kv/machine/keyspace/watched.h). A guard fails if that mark is gone.
  * 5. EXEC fails if the client has seen a watched key differ. Versions and marks ensure that by
- *    themselves. While a node of release 0.9.0 rules out marks, every other batch of a watching
+ *    themselves. While an old edition in force rules out marks, every other batch of a watching
  *    client has guards too, which report without ending the batch.
  * 6. A WATCH that fails leaves the watch BROKEN, even if it has no keys. Redis' WATCH cannot fail,
  *    so clients send their transaction without looking at its reply.

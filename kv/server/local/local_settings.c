@@ -104,13 +104,10 @@ kv_settings_note(struct kv_server *server, struct kv_arg name, struct kv_arg val
     remember(server, name, value, amount_max(last_stamp + 1, skein_wall_ns()));
 }
 
-/* A node of release 0.9.0 gives an empty answer. */
 static void
 take_refusal(void *out_why, struct bytes answer)
 {
-    if (answer.count == 0)
-        snprintf(out_why, KV_SETTING_WHY_BYTES, "it runs an older release");
-    else if (answer.count > 1)
+    if (answer.count > 1)
         snprintf(out_why, KV_SETTING_WHY_BYTES, "%.*s", (int)(answer.count - 1), answer.data + 1);
 }
 

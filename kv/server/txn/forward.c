@@ -80,7 +80,7 @@ has_only_plain_commands(struct bytes batch, uint32_t edition)
     int rc = kv_batch_open(&reader, batch);
     while (rc == 0 && (rc = kv_batch_next(&reader, &argv, &capacity, &argc)) == 0) {
         const struct kv_command *command = kv_data_command_find(argv[0]);
-        /* Release 0.9.0 would refuse these two. */
+        /* An earlier edition does not have these two. */
         bool is_allowed = edition >= KV_EDITION_RECEIPTS &&
                           (kv_txn_is_exec_guard(argv, argc) || kv_txn_is_origin(argv));
         if (!command || (command->internal && !is_allowed) || command->publishes ||

@@ -563,7 +563,7 @@ submit(struct kv_conn *conn, struct replica_call *call, bool may_group,
     if (!spare_allows(BATCH_COPY_COUNT * call->command.count))
         return call->status = KV_TXN_NO_ROOM;
     skein_waitq_init(&request.freed);
-    /* Release 0.9.0 lets a participant's record hold only one session. */
+    /* Before this edition, a participant's record holds only one session. */
     may_group &= !call->session || kv_server_edition(conn->server) >= KV_EDITION_RECEIPTS;
     request.may_group = kv_txn_list_keys(call->command, &request.keys) && may_group &&
                         call->kind == REPLICA_WRITE &&

@@ -225,18 +225,19 @@ def case_released():
         place.command = [SKEIN, "backup"]
         for words in (["save"], ["ship", "once"]):
             place.run(*words, status=1, says="--adopt-from", SKEIN_CONNECT=stranger.address(1))
-        for node in store.founders():
+        for node in store.founders():  # that release cannot run beside this one
             store.stop(node)
+        for node in store.founders():
             store.start(node, program=[SKEIN, "serve"])
-            store.await_ready(*store.founders())
-            moments[f"value-up{node}"] = mark(store, f"value-up{node}")
-            place.run("ship", "once", says="continuing")
+        store.await_ready(*store.founders())
+        moments["value-new"] = mark(store, "value-new")
+        place.run("ship", "once", says="continuing")
         place.run("save")
         assert (place.folder / ".skein-owner").exists() and set(stored) < set(place.pieces())
 
         place.variables |= identity
         assert saved.name.encode() in place.run("list")
-        assert b"value-old" in place.run("fetch", saved.name) and b"value-up3" in place.run("fetch")
+        assert b"value-old" in place.run("fetch", saved.name) and b"value-new" in place.run("fetch")
         assert {value: state_at(place, moment) for value, moment in moments.items()} == {one: one for one in moments}
         place.run("verify")
         place.run("rehearse")

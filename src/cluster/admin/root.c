@@ -16,9 +16,9 @@
 
 #define HOLD_LOOK_COUNT 4
 #define NO_VERSION UINT64_MAX
-/* A request with WAITS_FOR_TIME gets the cluster's time, marked with IS_CLUSTER_TIME. Release 0.9.0
- * takes it for WAITS, and sends log time, which stands still between writes. */
-enum { WAITS = 1, WAITS_FOR_TIME };
+/* A request with WAITS_FOR_TIME gets the cluster's time, marked with IS_CLUSTER_TIME. Any other
+ * gets log time, which stands still between writes. */
+#define WAITS_FOR_TIME 2
 #define IS_CLUSTER_TIME (UINT64_C(1) << 63)
 
 void

@@ -157,7 +157,7 @@ could_serve(const struct partition_map *map, const struct ask_replies *replies)
         uint32_t voter_count = 0, answer_count = 0;
         for (uint32_t k = 0; k < partition->holder_count; k++) {
             const struct ask_reply *reply = ask_replies_find(replies, partition->holders[k].node);
-            bool has_answered = reply && (reply->status == 0 || reply->status == -SKEIN_EPROTO);
+            bool has_answered = reply && reply->status == 0;
             voter_count += partition->holders[k].role == PARTITION_VOTER;
             answer_count += has_answered;
         }
@@ -180,24 +180,19 @@ serve_without_root(struct root_access *root, const struct ask_replies *replies, 
         const struct ask_reply *reply = &replies->list[i];
         bool has_own_users =
             reply->status == 0 && reply->body.count > 0 && reply->body.data[0] != ROOT_UNGUARDED;
-        /* A node of release 0.9.0 serves everybody under its old records. */
-        if (has_own_users || reply->status == -SKEIN_EPROTO)
+        if (has_own_users)
             root->outrun_until_ns = root->serving_until_ns;
     }
 }
 
-/* Returns whether a node runs release 0.9.0 or an earlier one, which cannot be asked in this way.
- */
-static bool
+static void
 ask_others(struct root_access *root)
 {
     struct node_list nodes = {0};
     uint64_t sent_ns = skein_now_ns(), known = root_registry_version(root), confirmed_ns = 0;
-    bool has_older = false;
     node_list_add_cluster(&nodes, root->replica, partition_shard_map(root->partitions), 0);
     struct ask_replies replies = ask_for_rules(root, &nodes, known);
     for (uint32_t i = 0; i < replies.count; i++) {
-        has_older |= replies.list[i].status == -SKEIN_EPROTO;
         if (replies.list[i].status == 0)
             confirmed_ns =
                 amount_max(confirmed_ns, take_rules(root, replies.list[i].body, known, sent_ns));
@@ -207,7 +202,6 @@ ask_others(struct root_access *root)
     if (could_serve(partition_shard_map(root->partitions), &replies))
         serve_without_root(root, &replies, sent_ns);
     ask_replies_deinit(&replies);
-    return has_older;
 }
 
 /* Whether a node that cannot confirm its records has all that its disk can tell. A node that has
@@ -238,8 +232,8 @@ do_without_leader(struct follower *follower)
     /* The other nodes would refuse a member that no leader has admitted. */
     bool may_ask = root->partitions && (!replica || replica_phase(replica) == REPLICA_RUNNING ||
                                         replica_leader(replica));
-    if (may_ask && ask_others(root) && replica && !replica_is_leader(replica))
-        (void)!root_fetch(root, false, skein_deadline_in(wait_ns(root, TIMEOUT_ANSWER)));
+    if (may_ask)
+        ask_others(root);
     bool has_waited = skein_now_ns() - follower->started_ns >= wait_ns(root, TIMEOUT_ANSWER);
     if (!root->is_known && has_waited && has_read_its_disk(root)) {
         root->is_known = true;
@@ -379,7 +373,7 @@ data_node_main(void *arg)
         bool was_known = root->is_known;
         do_without_leader(&follower);
         if (root->is_known && !was_known)
-            (void)ask_others(root);
+            ask_others(root);
         (void)!skein_sleep(skein_deadline_in(ROOT_LOOK_NS));
     }
 }

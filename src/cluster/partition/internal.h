@@ -369,9 +369,10 @@ bool controller_is_current(const struct partition_host *host);
 void controller_turn(struct partition_host *host);
 /*
  * controller_heard - record a poll from @node. @report is the unread rest of the poll. **Returns**
- * false if the node's release is too old.
+ * false if the node's release is too old, as @is_outdated or the report shows.
  */
-bool controller_heard(struct partition_host *host, uint32_t node, struct wire_reader *report);
+bool controller_heard(struct partition_host *host, uint32_t node, bool is_outdated,
+                      struct wire_reader *report);
 void controller_close(struct partition_host *host);
 /* controller_objects - whether to refuse a membership change. It is the root's fence_guard. */
 bool controller_objects(struct fence_guard *guard, const struct roster *wanted,

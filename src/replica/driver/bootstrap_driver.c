@@ -33,9 +33,8 @@
 #define LONG_COPY_BYTES (UINT64_C(4) << 20)
 
 /*
- * The number of Raft groups has a message of its own, because release 0.9.0 puts 1 into a bootstrap
- * message whatever it has, and ignores a peer that does otherwise. It precedes each bootstrap
- * message of a node with several groups. If two numbers differ, the node of lower standing fails.
+ * The number of Raft groups has a message of its own, which precedes each bootstrap message of a
+ * node with several groups. If two numbers differ, the node of lower standing fails.
  */
 #define GROUPS_MESSAGE 3u /* in place of a bootstrap message's version */
 enum standing { STANDING_NEW, STANDING_DECIDES, STANDING_INITIALIZED };

@@ -37,9 +37,7 @@
 #define TXN_ID_BYTES 16u
 /* The hash that stands for the whole partition. */
 #define TXN_ALL UINT64_C(0)
-/* Two values of txn_reply.rival_timestamp that name no rival. TXN_RIVAL_IN_ORDER is also what every
- * leader of release 0.9.0 answers. */
-#define TXN_RIVAL_IN_ORDER UINT64_C(0) /* rivals lock in the order of the partitions */
+/* A txn_reply.rival_timestamp up to this one names no rival. */
 #define TXN_RIVAL_UNKNOWN UINT64_C(1)
 
 struct txn_id {
@@ -50,18 +48,17 @@ struct txn_id {
 enum txn_op { TXN_FORGET, TXN_LOCK, TXN_COMMIT, TXN_ABORT, TXN_FREEZE };
 
 enum {
-    /* The leader parks the LOCK behind any holder. Its transaction holds locks only in partitions
-     * with lower ids, and with TXN_QUEUE as well it holds none, and its further LOCKs queue. */
+    /* The leader parks the LOCK behind any holder. With TXN_QUEUE, its transaction holds no lock,
+     * and its further LOCKs queue. Old logs also have this flag alone. */
     TXN_WAIT = 1,
     TXN_ONCE = 2,        /* the transaction is a write in a session */
     TXN_FORCED = 4,      /* another participant has committed, so a frozen record commits too */
     TXN_TIMED = 8,       /* a LOCK asks for the log time, and a COMMIT gives the transaction's */
     TXN_ASKS_ORDER = 16, /* for txn_reply.order_version */
-    /* The leader lets the LOCK wait for older transactions (request/lock_queue.c). A leader of
-     * release 0.9.0 ignores this, and refuses it. */
+    /* The leader lets the LOCK wait for older transactions (request/lock_queue.c). */
     TXN_QUEUE = 32,
-    TXN_RECEIPTS = 64,  /* release 0.9.0 cannot read such a LOCK */
-    TXN_ONCE_LIST = 128 /* nor this: the transaction has writes of several sessions */
+    TXN_RECEIPTS = 64,  /* the LOCK has receipts to record at the commit */
+    TXN_ONCE_LIST = 128 /* the transaction has writes of several sessions */
 };
 
 enum txn_verdict {

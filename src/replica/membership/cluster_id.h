@@ -18,9 +18,7 @@
  *   successor   random tag   its line             mark   u15 inverted generation |
  *                                                        u16 of its parent's tag | u8 node
  *
- * Release 0.9.0 reads the last field as the time of founding, and stops the younger of two
- * clusters. To that release, a successor looks older than its ancestors, and a copy younger than
- * its original. The ids of versions before 0.3.0 are 16 random bytes, and count as founded.
+ * The ids of versions before 0.3.0 are 16 random bytes, and count as founded.
  */
 
 #define CLUSTER_ID_BYTES 16

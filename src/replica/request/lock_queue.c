@@ -10,8 +10,8 @@
  *    outage. The outage would otherwise spread to the other keys of all waiting transactions.
  * 3. A queueing LOCK *claims* its keys until it is answered, and no younger transaction takes them
  *    meanwhile. This only avoids refusals, so the search for claims may be cut short.
- * 4. It never waits for a transaction that locks in the order of the partitions, as release 0.9.0
- *    does. That one waits for younger transactions too, so the two could wait for each other.
+ * 4. It never waits for a holder that may wait for any transaction, because the two could wait for
+ *    each other. Only the log of an old release can leave such a holder behind.
  *
  * The queue is only in the leader's memory. The log has each LOCK like one that does not wait, so
  * members that know nothing of TXN_QUEUE reach the same state.
@@ -188,17 +188,12 @@ lock_queue_judge_applied(struct replica *replica, const struct txn_request *lock
     return judge_holders(replica, lock, false);
 }
 
-/* A transaction that queues would seldom find all its keys free of rivals that lock in order, so it
- * is told to join that order. That spreads to its own rivals, and must therefore end with the last
- * node of release 0.9.0. */
 struct txn_reply
-lock_queue_refusal(const struct replica *replica, struct lock_ruling ruling)
+lock_queue_refusal(struct lock_ruling ruling)
 {
     struct txn_reply reply = {TXN_CONFLICT, .blocked_hash = ruling.hash,
                               .rival_timestamp = TXN_RIVAL_UNKNOWN};
-    if (ruling.is_unqueued && replica->edition.log < REPLICA_EDITION_LOCK_QUEUE)
-        reply.rival_timestamp = TXN_RIVAL_IN_ORDER;
-    else if (!ruling.is_unqueued && ruling.rival.timestamp != 0)
+    if (!ruling.is_unqueued && ruling.rival.timestamp != 0)
         reply.rival_timestamp = ruling.rival.timestamp;
     return reply;
 }

@@ -20,7 +20,7 @@ struct lock_ruling {
 };
 
 /* lock_queue_refusal - the reply to a LOCK that is refused because of @ruling. */
-struct txn_reply lock_queue_refusal(const struct replica *replica, struct lock_ruling ruling);
+struct txn_reply lock_queue_refusal(struct lock_ruling ruling);
 
 /* lock_queue_enter, lock_queue_leave - a request in a session begins, or one with a claim ends. */
 void lock_queue_enter(struct replica *replica, struct request *request);

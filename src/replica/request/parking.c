@@ -91,7 +91,7 @@ static void
 refuse(struct replica *replica, struct request *request, struct lock_ruling ruling)
 {
     struct wire_writer out = {0};
-    const struct txn_reply reply = lock_queue_refusal(replica, ruling);
+    const struct txn_reply reply = lock_queue_refusal(ruling);
     txn_reply_encode(&out, &reply);
     request_finish(replica, request, 0, out.data, out.count);
     wire_writer_deinit(&out);

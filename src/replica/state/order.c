@@ -90,8 +90,7 @@ order_take_serial(struct replica *replica, struct order_stamp stamp)
     struct order_seen *seen = &order->seen[at];
     seen->used = ++order->use_count;
     if (stamp.serial > seen->serial) {
-        order->raise_count += !(stamp.serial & ORDER_HAS_EPOCH) ||
-                              order_epoch_of(stamp.serial) != order_epoch_of(seen->serial);
+        order->raise_count += order_epoch_of(stamp.serial) != order_epoch_of(seen->serial);
         seen->serial = stamp.serial;
     }
     return stamp.serial == seen->serial;

@@ -10,8 +10,7 @@
  * 3. A participant may forget a commit only after all participants have confirmed it.
  * 4. An attempt's LOCKs either all queue, and then wait only for older transactions
  *    (request/lock_queue.c), or none does. Only a LOCK that is sent while no lock is held may wait
- *    for any transaction. There is thus no deadlock. Beside release 0.9.0, an attempt may instead
- *    take its first locks in the order of the partitions, and no queueing LOCK waits for it.
+ *    for any transaction. There is thus no deadlock.
  * 5. A round ends before the deadline only with answers, or because the failure detector finds a
  *    partition without a live leader. Another attempt would not make a slow commit faster.
  *
@@ -379,17 +378,6 @@ lock_parts(struct txn *txn, uint8_t flags, struct bytes participants, size_t fir
     return rc;
 }
 
-/* Waits for the first locks at one chosen part after another, as release 0.9.0 does. */
-static int
-lock_in_order(struct txn *txn, struct bytes participants)
-{
-    int rc = 0;
-    for (size_t i = 0; i < txn->part_count && rc == 0; i++)
-        if (txn->parts[i]->is_chosen)
-            rc = lock_parts(txn, TXN_WAIT, participants, i, 1);
-    return rc;
-}
-
 /* A part that has not let the last attempt queue comes first and alone, so that this wait blocks
  * nobody. */
 static int
@@ -411,11 +399,7 @@ lock_at_once(struct txn *txn, struct bytes participants)
 static int
 lock_chosen(struct txn *txn, struct bytes participants)
 {
-    int rc;
-    if (txn->locks_in_order && txn->phase == TXN_PHASE_READING)
-        rc = lock_in_order(txn, participants);
-    else
-        rc = lock_at_once(txn, participants);
+    int rc = lock_at_once(txn, participants);
     if (!txn->renews_locks)
         txn_stop_renewal(txn);
     txn->has_first_locks |= rc == 0 && txn->phase == TXN_PHASE_LOCKING;

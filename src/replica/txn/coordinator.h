@@ -160,9 +160,8 @@ struct txn {
     uint64_t lapse_ns; /* from then on, recovery may have ended the prepared attempt */
     bool queues;       /* this attempt's LOCKs have TXN_QUEUE */
     bool has_met_lock;
-    bool locks_in_order; /* it has met rivals or a leader of release 0.9.0, which have no queue */
-    bool has_lost_locks; /* recovery has aborted an earlier attempt */
-    uint32_t loss_count; /* how often; each time doubles the participants' patience */
+    bool has_lost_locks;      /* recovery has aborted an earlier attempt */
+    uint32_t loss_count;      /* how often; each time doubles the participants' patience */
     uint32_t overtaken_count; /* attempts that found a younger transaction in their way */
     uint32_t chase_count;     /* attempts that held all known locks, and failed on another key */
     bool is_overtaken;        /* this attempt is among them */
@@ -236,7 +235,7 @@ int txn_release(struct txn *txn) SKEIN_MUST_CHECK;
 void txn_once(struct txn_part *part, const struct txn_once *once);
 /* txn_add_once - like txn_once, for any number of writes with different sessions or sequences. It
  * copies @once. If their sessions refuse some, txn_prepare fails and leaves them in txn->refusals,
- * for txn_find_refusal. No node of release 0.9.0 may be in the cluster. */
+ * for txn_find_refusal. The edition must allow TXN_ONCE_LIST. */
 void txn_add_once(struct txn_part *part, const struct txn_once *once);
 /* txn_ask_once - have the next LOCK, which must not be the final one, lock that write and look it
  * up. A refusal is added to txn->refusals, and does not fail the LOCK. */

@@ -57,13 +57,9 @@ txn_note_refusal(struct txn *txn, struct txn_part *part)
         txn->blocked_hash = part->reply.blocked_hash;
     if (!txn->queues)
         return;
-    if (rival_us == TXN_RIVAL_IN_ORDER) {
-        txn->locks_in_order = true;
-        return;
-    }
     if (rival_us < txn->id.timestamp) {
         part->is_stuck = true;
-        txn->has_stuck_rival = rival_us != TXN_RIVAL_UNKNOWN;
+        txn->has_stuck_rival = rival_us > TXN_RIVAL_UNKNOWN;
         txn->blocked_hash = part->reply.blocked_hash;
         return;
     }

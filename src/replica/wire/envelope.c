@@ -19,7 +19,6 @@ _Static_assert((int)ENVELOPE_RAFT == LINK_KIND_RAFT && (int)ENVELOPE_FORWARD == 
 #define FORWARD_PACKED 7u /* an extra byte before the kind byte, which has no free bit */
 #define FORWARD_HAS_STAMP 0x10u
 #define FORWARD_HAS_GENERATION 0x20u
-#define FORWARD_IGNORED 0x40u /* release 0.9.0 sets this bit, and nothing reads it */
 #define FORWARD_HAS_TRACE 0x80u
 #define REPLY_HAS_STAGES 0x80u
 #define STATUS_MSG_VERSION 14
@@ -173,8 +172,7 @@ envelope_next_forward(struct envelope_items *items, struct envelope_forward *out
         kind &= (uint8_t)~FORWARD_HAS_NUMBER;
     }
     item.left_ns = wire_get_u64(&items->in);
-    item.kind =
-        kind & ~(FORWARD_HAS_STAMP | FORWARD_HAS_GENERATION | FORWARD_IGNORED | FORWARD_HAS_TRACE);
+    item.kind = kind & ~(FORWARD_HAS_STAMP | FORWARD_HAS_GENERATION | FORWARD_HAS_TRACE);
     if (get_view(items, &item.command) == 0 && (kind & FORWARD_HAS_TRACE))
         item.trace = (const void *)wire_get_raw(&items->in, sizeof(*item.trace));
     if (items->in.failed || item.id == 0 || item.kind >= ENVELOPE_REQUEST_END)

@@ -242,7 +242,7 @@ struct envelope_status_msg {
     uint64_t tick_ns;
     uint32_t election_ticks;
     bool is_quiet;    /* an unchanged status may be repeated rarely */
-    uint32_t release; /* the sender's SKEIN_VERSION_NUMBER, or 0 before release 0.9.0 */
+    uint32_t release; /* the sender's SKEIN_VERSION_NUMBER, or 0 in an older message */
 };
 void envelope_put_status_msg(struct wire_writer *out, const struct envelope_status_msg *status_msg);
 int envelope_get_status_msg(struct bytes frame,

@@ -202,7 +202,7 @@ test_status_msg(void **state)
     wire_writer_deinit(&out);
 }
 
-/* Version 14, of release 0.9.0, as it is on the wire. */
+/* Version 14, as it is on the wire. */
 static void
 test_status_msg_sample(void **state)
 {

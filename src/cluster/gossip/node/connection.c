@@ -167,8 +167,7 @@ receive_state(struct skein_cluster *cluster, struct skein_stream *stream, uint64
     return rc;
 }
 
-/* Both twins send their ages as u64 nanoseconds, and so compare the same two numbers. A node of
- * 0.9.0 hangs up instead. */
+/* Both twins send their ages as u64 nanoseconds, and so compare the same two numbers. */
 static bool
 is_younger_twin(struct skein_cluster *cluster, struct skein_stream *stream, uint64_t other_process,
                 uint64_t deadline_ns)

@@ -507,8 +507,7 @@ partition_api_admit(struct skein_partitions *node, struct bytes key, struct byte
                                 .command = bytes_copy(query.data, query.count)};
     wire_writer_deinit(&query);
     int rc = partition_route(partition_host_shard(node->host), key, &call, deadline_ns);
-    /* Release 0.9.0 tries nothing, and gives an empty reply. A command that undoes itself adds
-     * nothing, and its caller needs its reply. */
+    /* A command that undoes itself adds nothing, and its caller needs its reply. */
     enum undo_cause cause = call.reply.count == 1 ? call.reply.data[0] : UNDO_SHORTAGE;
     if (rc == 0 && cause != UNDO_WANTED)
         rc = adapter_undo_error(cause);

@@ -233,16 +233,15 @@ add_writes(struct skein_transaction *transaction)
     return rc;
 }
 
-/* A leader of release 0.9.0 tries nothing, and gives an empty reply. */
 static int
 judge_trials(struct skein_transaction *transaction)
 {
     for (size_t i = 0; i < transaction->trial_count; i++) {
         const struct trial *trial = &transaction->trials[i];
         const struct bytes reply = txn_take_reply(trial->part);
-        enum undo_cause cause = trial->query.data[1] ? UNDO_SHORTAGE : UNDO_NONE;
-        if (reply.count == 1)
-            cause = reply.data[0];
+        if (reply.count != 1)
+            return -SKEIN_EPROTO;
+        enum undo_cause cause = reply.data[0];
         /* Only a trial shows which rows it needs, so the next attempt queues for all of them. */
         if (cause == UNDO_LOCKED_ROW)
             txn_want(trial->part, TXN_ALL, true);

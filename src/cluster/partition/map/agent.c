@@ -37,11 +37,8 @@
 #define RETRY_NS (50 * MS_NS)
 #define TURN_NS (100 * MS_NS)
 
-/* Release 0.9.0 reads each byte of flags as a boolean, which is the first flag. */
 enum { POLL_TAKES_DELTA = 1, POLL_TAKES_EDITION = 2 };
 enum { REPLY_FROM_LEADER = 1, REPLY_HAS_EDITION = 2 };
-/* A root whose leader does not tell its edition has at most that of release 0.9.0. */
-#define UNTOLD_EDITION ((struct replica_edition){REPLICA_EDITION_SERVICES, 8})
 
 static const char magic[8] = {'S', 'K', 'E', 'I', 'N', 'M', 'A', 'P'};
 
@@ -217,8 +214,6 @@ take_reply(struct partition_host *host, const struct partition_map *base, struct
         return false;
     if (flags & REPLY_HAS_EDITION)
         note_root_edition(host, edition_unpack(edition));
-    else if (leads && !host->options.root && !host->wants_whole_map)
-        note_root_edition(host, UNTOLD_EDITION);
     if (leads) {
         host->silent_count = count;
         host->silent_until_ns =
@@ -443,7 +438,8 @@ agent_answer_poll(struct partition_host *host, uint32_t from, struct bytes reque
     uint64_t until_ns = skein_deadline_in(HOLD_NS);
     uint8_t flags = wire_get_u8(&in);
     bool tells_edition = leads && (flags & POLL_TAKES_EDITION);
-    if (leads && !controller_heard(host, from, &in)) {
+    bool is_outdated = flags == POLL_TAKES_DELTA; /* only a refused release sends that alone */
+    if (leads && !controller_heard(host, from, is_outdated, &in)) {
         (void)!skein_sleep(until_ns < deadline_ns ? until_ns : deadline_ns); /* delay its retry */
         return -SKEIN_EFORMAT;
     }

@@ -64,7 +64,8 @@ sighting_of(struct partition_host *host, uint32_t node)
 }
 
 bool
-controller_heard(struct partition_host *host, uint32_t node, struct wire_reader *report)
+controller_heard(struct partition_host *host, uint32_t node, bool is_outdated,
+                 struct wire_reader *report)
 {
     struct sighting *sighting = sighting_of(host, node);
     uint64_t now_ns = skein_now_ns();
@@ -72,11 +73,12 @@ controller_heard(struct partition_host *host, uint32_t node, struct wire_reader 
     sighting->rank = wire_get_u8(report);
     bool has_started = wire_get_u8(report) != 0;
     const struct partition_room room = partition_room_decode(report);
-    if (!room.is_known && !sighting->is_refused)
+    is_outdated |= !room.is_known;
+    if (is_outdated && !sighting->is_refused)
         obs_log(OBS_ERROR, "partition", "refusing a peer of a release before " OLDEST_PEER_RELEASE,
                 "node=%u peer=%u remedy=\"" OLDEST_PEER_REMEDY "\"", host->options.replica.node,
                 node);
-    sighting->is_refused = !room.is_known;
+    sighting->is_refused = is_outdated;
     if (sighting->is_refused)
         return false;
     if (sighting->polled_ns == 0) {

@@ -338,8 +338,7 @@ send_call(struct partition_shard *shard, struct attempt *attempt, uint64_t now_n
         return;
     attempt->trace = trace_may_be_on() ? skein_trace_current() : NULL;
     attempt->stages = trace_watched_stages();
-    /* Only a lost message, or a receiver of release 0.9.0 that loses its leader, takes this long.
-     */
+    /* Only a lost message takes this long. */
     if (attempt->node && awaits_commit(outer) &&
         (attempt->node == shard->node || !mesh_is_mute(shard, attempt->node, now_ns)))
         attempt->until_ns =

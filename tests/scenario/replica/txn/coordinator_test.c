@@ -202,7 +202,7 @@ static struct far {
     uint64_t round_trip_ms;
     uint32_t refusal_count; /* the queueing LOCKs that are refused there */
     int64_t rival_lead_us;  /* how much younger their rival is; 0: the leader says rival_us */
-    uint32_t round_count, wait_count, ordered_count, abort_count;
+    uint32_t round_count, wait_count, abort_count;
     uint64_t rival_us, timestamp; /* the last of each */
     bool is_late;                 /* a round has ended after its deadline */
 } far;
@@ -235,8 +235,7 @@ call_far(struct txn_coordinator *self, struct txn_call *calls, uint32_t count, u
                 far.rival_us = request.id.timestamp + (uint64_t)far.rival_lead_us;
             reply = (struct txn_reply){TXN_CONFLICT, .rival_timestamp = far.rival_us};
         }
-        if (request.op == TXN_LOCK && !(request.flags & TXN_QUEUE))
-            EXPECT(waits && at->partition == far.ordered_count++);
+        EXPECT(request.op != TXN_LOCK || (request.flags & TXN_QUEUE));
         far.timestamp = request.id.timestamp;
         far.wait_count += waits;
         txn_reply_encode(&out, &reply);
@@ -294,16 +293,9 @@ REPLICA_SCENARIO(a_lasting_rival_is_awaited_without_locks, 1)
 {
     for (int64_t lead_us = -1; lead_us <= 0; lead_us++) {
         EXPECT(run_far((struct far){150, UINT32_MAX, lead_us, .rival_us = TXN_RIVAL_UNKNOWN}) == 0);
-        EXPECT(far.wait_count == 1 && far.ordered_count == 0);
+        EXPECT(far.wait_count == 1);
         EXPECT(far.round_count == 5 && far.abort_count == 2 && !far.is_late);
     }
-}
-
-/* The leader or the rival is of release 0.9.0, which has no queue. */
-REPLICA_SCENARIO(locks_are_taken_in_order_beside_release_0_9_0, 1)
-{
-    EXPECT(run_far((struct far){50, UINT32_MAX, .rival_us = TXN_RIVAL_IN_ORDER}) == 0);
-    EXPECT(far.ordered_count == FAR_PART_COUNT && far.abort_count == 2 && !far.is_late);
 }
 
 static bool

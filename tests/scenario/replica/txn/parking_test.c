@@ -189,7 +189,7 @@ version_after(struct order_origin *origin)
 }
 
 /* A new order version restarts the groups of forwarded writes, so only giving up such a write may
- * change it. A node of release 0.9.0 does not say which kind of write it has abandoned. */
+ * change it. */
 REPLICA_SCENARIO(order_version_follows_epochs, 1)
 {
     struct order_origin origin = {7};
@@ -207,7 +207,6 @@ REPLICA_SCENARIO(order_version_follows_epochs, 1)
     EXPECT_IS(version_after(&origin), first + 1);
     order_abandon_coordinated(&origin, origin.serial);
     EXPECT_IS(version_after(&origin), first + 2);
-    EXPECT_IS(version_after(&(struct order_origin){8, 1}), first + 3);
 }
 
 /* The writes that wait for a lock share the entry of its release, up to the first that locks the
@@ -279,13 +278,11 @@ REPLICA_SCENARIO(locks_queue_by_age, 1)
     EXPECT(calls['D'].verdict == TXN_CONFLICT && replica->parking.claim_count == 0);
 }
 
-/* A transaction of release 0.9.0 waits for any holder while it has locks elsewhere, so a LOCK that
- * queued behind it could deadlock. Such a LOCK is told to lock in order too, but only while that
- * release may be in the cluster. */
-REPLICA_SCENARIO(no_lock_queues_behind_release_0_9_0, 1)
+/* In an old log, a transaction waits for any holder while it has locks elsewhere, so a LOCK that
+ * queued behind it could deadlock. */
+REPLICA_SCENARIO(no_lock_queues_behind_an_unqueued_holder, 1)
 {
     start(cluster);
-    replica->host->options.edition_max.log = replica->edition.log = REPLICA_EDITION_LOCK_QUEUE - 1;
     lock('A', 1, 0);
     lock('B', 1, TXN_WAIT);
     lock('C', 1, TXN_QUEUE);
@@ -293,9 +290,8 @@ REPLICA_SCENARIO(no_lock_queues_behind_release_0_9_0, 1)
     release('A'); /* C has waited for A, and now finds B in its way */
     expect_parked("");
     EXPECT(calls['B'].verdict == TXN_HELD && calls['C'].verdict == TXN_CONFLICT);
-    EXPECT_IS(calls['C'].rival_timestamp, TXN_RIVAL_IN_ORDER);
+    EXPECT_IS(calls['C'].rival_timestamp, TXN_RIVAL_UNKNOWN);
 
-    replica->host->options.edition_max.log = replica->edition.log = REPLICA_EDITION_LOCK_QUEUE;
     lock('D', 1, TXN_QUEUE);
     expect_parked("");
     EXPECT(calls['D'].verdict == TXN_CONFLICT);
